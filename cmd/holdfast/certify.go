@@ -25,6 +25,7 @@ type certifyFlags struct {
 	// What the guest is, with the lab.
 	kind, service string
 	vcpus         int
+	pace          float64
 	// done is called when the report is written; nil: there is nothing to do.
 	done func() error
 }
@@ -40,20 +41,21 @@ archives. No report is written when the run is interrupted.
 
 With --backend lab they run on real Xen hosts in emulated machines (docs/lab.md), protected by a
 driver: Holdfast, or one of the ways that exist today. Scenarios that the driver cannot run are
-skipped with the reason. What clients saw is kept below histories/. The same command goes on where
-it was interrupted, as long as the programs are the same.`,
+skipped with the reason. What clients saw is kept below histories/, what the machines logged below
+logs/. The same command goes on where it was interrupted, as long as the programs are the same.`,
 		Example: "  holdfast certify\n  holdfast certify --only 'ft/*' --seed 7 --out out/ft\n  holdfast certify my.hfs\n  holdfast certify --backend lab --driver holdfast --only 'ft/*'",
 		RunE:    func(cmd *cobra.Command, args []string) error { return a.certify(cmd, args, f) },
 	}
 	cmd.Flags().StringVar(&f.out, "out", "out/certify", "folder for the report; with --backend lab out/lab unless it is given")
 	cmd.Flags().StringSliceVar(&f.only, "only", nil, "run only scenarios whose name matches `PATTERN`, such as 'ft/*' or '*-power-loss-*' (repeatable)")
-	cmd.Flags().IntVar(&f.jobs, "jobs", runtime.GOMAXPROCS(0), "scenarios to run at a time, 1 or more")
+	cmd.Flags().IntVar(&f.jobs, "jobs", runtime.GOMAXPROCS(0), "scenarios to run at a time, 1 or more; with --backend lab one unless it is given")
 	cmd.Flags().Uint64Var(&f.seed, "seed", 1, "seed of every scenario")
 	cmd.Flags().StringVar(&f.backend, "backend", simBackend, "what to run on: sim, or lab")
 	cmd.Flags().StringVar(&f.driver, "driver", "", "with --backend lab: how the VM is protected: "+driverNames())
 	cmd.Flags().StringVar(&f.kind, "type", "", "with --backend lab: how the guest is virtualised: pvh (default), pv or hvm")
 	cmd.Flags().StringVar(&f.service, "service", "", "with --backend lab: what guests with a disk serve: registers (default), redis or postgres")
 	cmd.Flags().IntVar(&f.vcpus, "vcpus", 0, "with --backend lab: processors of the guest (default 1)")
+	cmd.Flags().Float64Var(&f.pace, "pace", 0, "with --backend lab: "+paceHelp)
 	cmd.Flags().BoolVar(&f.json, "json", false, "print the certificate on standard output, progress on standard error")
 	return cmd
 }
@@ -68,6 +70,9 @@ func (a *app) certify(cmd *cobra.Command, args []string, f certifyFlags) error {
 	}
 	if f.backend == labBackend && !cmd.Flags().Changed("out") {
 		f.out = labOut // the simulator's certificate is worth keeping
+	}
+	if f.backend == labBackend && !cmd.Flags().Changed("jobs") {
+		f.jobs = 1 // a lab keeps two processors busy
 	}
 	sources, err := a.sources(cmd.Context(), args, f.only)
 	if err != nil {
@@ -128,6 +133,9 @@ const (
 	labOut     = "out/lab"
 )
 
+// paceHelp explains a flag of all commands that run scripts on the lab.
+const paceHelp = "real `SECONDS` that a second of a script takes (default: as many as the hosts are slower than real ones)"
+
 // checkBackend checks the flags that say where scenarios run.
 func (f *certifyFlags) checkBackend() error {
 	switch {
@@ -137,6 +145,8 @@ func (f *certifyFlags) checkBackend() error {
 		return fmt.Errorf("--driver %s: only --backend lab has drivers; the simulator runs Holdfast's engine", f.driver)
 	case f.backend == simBackend && (f.kind+f.service != "" || f.vcpus != 0):
 		return errors.New("--type, --service and --vcpus describe the lab's guest; they need --backend lab")
+	case f.backend == simBackend && f.pace != 0:
+		return errors.New("--pace needs --backend lab: the simulator has a clock of its own")
 	case f.backend == labBackend:
 		return f.checkLab()
 	}
@@ -154,6 +164,9 @@ func (f *certifyFlags) labFlags() string {
 	}
 	if f.vcpus != 0 {
 		flags += fmt.Sprintf(" --vcpus %d", f.vcpus)
+	}
+	if f.pace != 0 {
+		flags += fmt.Sprintf(" --pace %v", f.pace)
 	}
 	return flags
 }

@@ -5,6 +5,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -18,20 +19,25 @@ import (
 	"holdfast/scenarios/script"
 	"holdfast/xen/lab"
 	"holdfast/xen/lab/certify"
+	"holdfast/xen/lab/lock"
 )
 
-// labName is the lab in which scenarios run; it is not the one of "lab up".
-const labName = "certify"
+// labName names the labs in which scenarios run, from 1 on; none is the one of "lab up".
+func labName(n int) string {
+	if n == 1 {
+		return "certify"
+	}
+	return fmt.Sprint("cert", n)
+}
 
 // labRunner runs scenarios on the lab.
 type labRunner struct {
-	driver string
-	guest  certify.Options // what the guest is
-	say    func(format string, args ...any)
-	// histories is the folder for what clients saw.
-	histories string
-	config    lab.Config
-	results   *results
+	driver  string
+	guest   certify.Options // what the guest is
+	say     func(format string, args ...any)
+	out     string // the report's folder
+	several bool   // scenarios run at the same time
+	results *results
 }
 
 // driverNames lists the drivers for people.
@@ -47,18 +53,18 @@ func (f *certifyFlags) checkLab() error {
 	case f.driver == "":
 		return fmt.Errorf("--backend lab needs --driver: %s", driverNames())
 	}
-	return nil
+	return certify.CheckPace(f.pace)
 }
 
 // guest returns what the flags say about the lab's guest.
 func (f *certifyFlags) guest() certify.Options {
-	return certify.Options{Kind: lab.Kind(f.kind), Service: lab.Service(f.service), VCPUs: f.vcpus}
+	return certify.Options{Kind: lab.Kind(f.kind), Service: lab.Service(f.service), VCPUs: f.vcpus, Pace: f.pace}
 }
 
 // onLab prepares a run on the lab: it returns an app that runs scenarios there, and those of them that can run.
 func (a *app) onLab(f *certifyFlags, sources []source, run *reports.Run, lines stream) (*app, []source, error) {
 	l := &labRunner{
-		driver: f.driver, guest: f.guest(), say: a.steps(lines), histories: filepath.Join(f.out, "histories"),
+		driver: f.driver, guest: f.guest(), say: a.steps(lines), out: f.out, several: f.jobs > 1,
 	}
 	chosen, skipped, err := l.sort(sources)
 	if err != nil {
@@ -67,16 +73,15 @@ func (a *app) onLab(f *certifyFlags, sources []source, run *reports.Run, lines s
 	if len(chosen) == 0 {
 		return nil, nil, fmt.Errorf("none of %d scenarios can run: %s", len(sources), skipped[0].Reason)
 	}
-	if l.config, err = lab.Default(labName); err != nil {
+	c, err := lab.Default(labName(1))
+	if err != nil {
 		return nil, nil, err
 	}
-	l.config.Daemon = hostFiles(l.config)
-	if l.results, err = openResults(filepath.Join(f.out, "results"), l.config.Program, l.config.Daemon); err != nil {
+	if l.results, err = openResults(filepath.Join(f.out, "results"), c.Program, hostFiles(c)); err != nil {
 		return nil, nil, err
 	}
 	f.done = l.results.done
 	run.Backend, run.Skipped = "lab with driver "+f.driver+f.serves(), skipped
-	f.jobs = 1 // two hosts are all that an ordinary computer emulates at a time
 	there := *a
 	there.run = l.run
 	return &there, chosen, nil
@@ -101,22 +106,59 @@ func (l *labRunner) sort(sources []source) (run []source, skipped []reports.Skip
 // run is a runner: it starts a lab, runs one scenario there, and ends the lab.
 func (l *labRunner) run(ctx context.Context, s *script.Script, o runOptions) (*reports.Scenario, error) {
 	opt := l.guest
-	opt.Seed, opt.Say = o.Seed, l.say
+	opt.Seed = o.Seed
 	circumstances := l.results.circumstances(s, l.driver, opt)
 	if kept := l.results.find(s, circumstances); kept != nil {
 		l.say("%s was run before the interruption", s.Name)
 		return kept, nil
 	}
+	log, err := l.createLog(s)
+	if err != nil {
+		return nil, err
+	}
+	defer log.Close()
+	opt.Logs, opt.Say = log, func(format string, args ...any) {
+		text := fmt.Sprintf(format, args...)
+		fmt.Fprintln(log, time.Now().UTC().Format(certify.LogTime), text)
+		if l.several {
+			text = s.Name + ": " + text
+		}
+		l.say("%s", text)
+	}
 	start := time.Now()
-	result, err := certify.RunAlone(ctx, l.config, s, l.driver, opt)
+	result, err := l.onFreeLab(ctx, s, opt)
 	if err != nil {
 		return nil, err
 	}
 	result.Scenario.WallNS = int64(time.Since(start))
-	if err := writeHistory(filepath.Join(l.histories, s.Name+".jsonl"), result.History); err != nil {
+	if err := writeHistory(filepath.Join(l.out, "histories", s.Name+".jsonl"), result.History); err != nil {
 		return nil, err
 	}
 	return result.Scenario, l.results.keep(s, circumstances, result.Scenario)
+}
+
+// onFreeLab runs a scenario on the first lab that no other job or command uses.
+func (l *labRunner) onFreeLab(ctx context.Context, s *script.Script, opt certify.Options) (*certify.Result, error) {
+	for n := 1; ; n++ {
+		c, err := lab.Default(labName(n))
+		if err != nil {
+			return nil, err
+		}
+		c.Daemon = hostFiles(c)
+		result, err := certify.RunAlone(ctx, c, s, l.driver, opt)
+		if !errors.Is(err, lock.ErrHeld) || ctx.Err() != nil {
+			return result, err
+		}
+	}
+}
+
+// createLog makes the file for the steps of a scenario and what its machines logged.
+func (l *labRunner) createLog(s *script.Script) (*os.File, error) {
+	folder := filepath.Join(l.out, "logs")
+	if err := os.MkdirAll(folder, 0o755); err != nil {
+		return nil, err
+	}
+	return os.Create(filepath.Join(folder, s.Name+".log"))
 }
 
 // hostFiles returns the folder with what hosts get of Holdfast, which make build puts beside this program.

@@ -22,6 +22,7 @@ import (
 type baselineFlags struct {
 	out, write string
 	runs       int
+	pace       float64
 	drivers    []string
 	scripts    []string
 }
@@ -51,6 +52,7 @@ made again, so that an interrupted command goes on where it ended. The lab's nam
 	cmd.Flags().StringVar(&f.out, "out", "out/baseline", "folder for results; with --runs 0 also the file that --write made")
 	cmd.Flags().StringVar(&f.write, "write", "", "`PAGE` in which the tables are replaced, with the results beside it in PAGE.jsonl; empty: print them")
 	cmd.Flags().IntVar(&f.runs, "runs", 10, "runs of each script with each driver; 0: make the tables only")
+	cmd.Flags().Float64Var(&f.pace, "pace", 0, paceHelp)
 	cmd.Flags().StringSliceVar(&f.scripts, "script", scripts.List(), "scripts to run (repeatable)")
 	cmd.Flags().StringSliceVar(&f.drivers, "driver", certify.Drivers(), "drivers to run (repeatable)")
 	return cmd
@@ -60,6 +62,9 @@ made again, so that an interrupted command goes on where it ended. The lab's nam
 func (a *app) baseline(ctx context.Context, c lab.Config, f baselineFlags) error {
 	if f.runs < 0 {
 		return fmt.Errorf("--runs %d: 0 or more", f.runs)
+	}
+	if err := certify.CheckPace(f.pace); err != nil {
+		return err
 	}
 	if _, err := baseline.Cases(f.drivers); err != nil {
 		return err
@@ -83,7 +88,7 @@ func (a *app) baseline(ctx context.Context, c lab.Config, f baselineFlags) error
 	p := &baseline.Plan{
 		Out: f.out, Drivers: f.drivers, Scripts: f.scripts, Runs: f.runs, Say: say,
 		Try: func(ctx context.Context, s *script.Script, driver string, seed uint64) (*certify.Result, error) {
-			return certify.RunAlone(ctx, c, s, driver, certify.Options{Seed: seed, Say: say})
+			return certify.RunAlone(ctx, c, s, driver, certify.Options{Seed: seed, Pace: f.pace, Say: say})
 		},
 	}
 	failed := p.Run(ctx)

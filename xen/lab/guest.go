@@ -137,6 +137,8 @@ func (g *Guest) Config() string {
 	set("name", g.Name)
 	set("type", string(g.Kind))
 	fmt.Fprintf(&b, "memory = %d\nvcpus = %d\n", g.Memory, max(1, g.VCPUs))
+	// Guests on servers read the processor's counter themselves. Xen does not trust an emulated one, and would trap each reading.
+	set("tsc_mode", "native")
 	if g.Kind == HVM {
 		b.WriteString(g.emulated())
 		return b.String()
@@ -144,7 +146,7 @@ func (g *Guest) Config() string {
 	set("ramdisk", "/boot/guest.cpio")
 	set("on_crash", "preserve") // so that people can look at it
 	set("kernel", "/boot/vmlinux")
-	command := "holdfast.role=guest holdfast.ip=" + GuestAddress(g.Number) + "/24 loglevel=4 panic=1 console=hvc0 " + clean
+	command := "holdfast.role=guest holdfast.ip=" + GuestAddress(g.Number) + "/24 loglevel=4 panic=1 console=hvc0 pci=off " + clean + " " + agent.LeanKernel
 	var disks []string
 	if g.Disk != "" {
 		command += " holdfast.disk=/dev/xvda"

@@ -67,7 +67,7 @@ func Prepare(ctx context.Context, c Config, say func(format string, args ...any)
 	if err := os.MkdirAll(states, 0o755); err != nil {
 		return nil, err
 	}
-	held, err := lock.Take(filepath.Join(states, "lock"), "the lab's cache of states")
+	held, err := lock.Await(ctx, filepath.Join(states, "lock"), "the lab's cache of states", say)
 	if err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync"
 	"time"
 
 	"holdfast/xen/lab"
@@ -45,9 +46,12 @@ type Calibration struct {
 	ListMS float64 `json:"xl_list_ms"`
 }
 
-// String is one line for people.
-func (c Calibration) String() string {
-	return fmt.Sprintf("1 s of the script takes %.1f s here (%s)", c.Factor, c.measured())
+// CheckPace fails for an Options.Pace that cannot be.
+func CheckPace(pace float64) error {
+	if pace != 0 && !(pace >= minFactor && pace <= maxFactor) {
+		return fmt.Errorf("--pace %v: a second of a script takes %v to %v real ones", pace, minFactor, maxFactor)
+	}
+	return nil
 }
 
 func (c *Calibration) measured() string {
@@ -99,18 +103,23 @@ const (
 
 // calibrate measures once, for a factor of any size.
 func calibrate(ctx context.Context, p *Pool) (Calibration, error) {
-	var c Calibration
-	var lists []float64
-	for _, host := range p.Hosts() {
-		rounds, list, err := speed(ctx, p, host)
-		if err != nil {
-			return c, fmt.Errorf("calibrating host %s: %w", host, err)
-		}
-		c.Rounds += rounds / float64(len(p.Hosts()))
-		lists = append(lists, list...)
+	hosts := p.Hosts()
+	rounds, lists, failures := make([]float64, len(hosts)), make([][]float64, len(hosts)), make([]error, len(hosts))
+	var wait sync.WaitGroup
+	for i, host := range hosts { // at the same time, as they work in a run
+		wait.Go(func() { rounds[i], lists[i], failures[i] = speed(ctx, p, host) })
 	}
-	slices.Sort(lists)
-	c.ListMS = lists[len(lists)/2]
+	wait.Wait()
+	var c Calibration
+	for i, host := range hosts {
+		if failures[i] != nil {
+			return c, fmt.Errorf("calibrating host %s: %w", host, failures[i])
+		}
+		c.Rounds += rounds[i] / float64(len(hosts))
+	}
+	all := slices.Concat(lists...)
+	slices.Sort(all)
+	c.ListMS = all[len(all)/2]
 	c.Factor = factorOf(c.Rounds, c.ListMS)
 	return c, nil
 }

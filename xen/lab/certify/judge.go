@@ -15,13 +15,15 @@ import (
 
 // Format is the number of what Real says and of how it comes about. It rises with every change of drivers, calibration, load of clients, faults
 // or judging after which a result cannot be compared with an earlier one.
-const Format = 4
+const Format = 5
 
 // Real is what a run measured, in nanoseconds of real time.
 type Real struct {
 	Driver      string      `json:"driver"`
 	Scenario    string      `json:"scenario"`
 	Calibration Calibration `json:"calibration"`
+	// Pace is how many real seconds a second of the script took.
+	Pace float64 `json:"pace"`
 	// Loaded is the speed of the hosts when the script's clock began, with the VM protected and its clients at work.
 	// After is their speed at the end of the run, without guests, to be compared with Calibration. The script's clock
 	// does not follow them.
@@ -351,7 +353,7 @@ func outcomeOf(rule string) reports.Outcome {
 // measure computes what is told in real time.
 func (r *run) measure(e *evidence, sides *Sides) Real {
 	m := Real{
-		Driver: r.driver.Name(), Scenario: r.script.Name, Calibration: r.calm, Loaded: r.loaded, After: r.after, FaultNS: -1, RunNS: int64(r.pool.Real(r.script.Run)),
+		Driver: r.driver.Name(), Scenario: r.script.Name, Calibration: r.calm, Pace: r.pool.Factor, Loaded: r.loaded, After: r.after, FaultNS: -1, RunNS: int64(r.pool.Real(r.script.Run)),
 		ReadBack: r.readBack, AnsweringNS: int64(sides.Answering), Running: sides.Running, Boots: e.boots, Resets: e.resets, Timeouts: e.timeouts, Ends: []string{},
 		InUse: r.stock, Left: r.left,
 	}

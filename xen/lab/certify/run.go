@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"sync"
 	"time"
@@ -27,6 +28,10 @@ type Options struct {
 	VCPUs int
 	// Service is what a guest serves that keeps its data on a disk; empty for the lab's registers.
 	Service lab.Service
+	// Pace is how many real seconds a second of the script takes; 0: as many as the hosts are slower than real ones.
+	Pace float64
+	// Logs gets what the machines have logged, at the end of the run; nil: nobody.
+	Logs io.Writer
 	// Limits bound the check of the history; zero values mean their defaults.
 	Limits check.Limits
 	// Say is told what happens; nil: nobody.
@@ -95,6 +100,7 @@ func Run(ctx context.Context, s *script.Script, d Driver, on Lab, opt Options) (
 	}
 	r := newRun(s, d, on, opt)
 	if err := r.prepare(ctx); err != nil {
+		r.keepLogs(ctx)
 		return nil, fmt.Errorf("scenario %s: %w", s.Name, err)
 	}
 	defer r.end()
@@ -115,6 +121,7 @@ func Run(ctx context.Context, s *script.Script, d Driver, on Lab, opt Options) (
 	r.hear(ctx)
 	r.takeover(ctx)
 	r.end() // what is found in the background must be known to the judge, and what comes now is not the driver's doing
+	r.keepLogs(ctx)
 	if !opt.Brief {
 		r.calibrateAgain(ctx)
 	}
@@ -247,14 +254,14 @@ func (r *run) note(format string, args ...any) {
 // prepare brings everything to where the script's clock starts: the VM is redundant, and its clients are served.
 func (r *run) prepare(ctx context.Context) (err error) {
 	most := mostMeasured
-	if r.opt.Brief {
+	if r.opt.Brief || r.opt.Pace != 0 {
 		most = mostInAHurry
 	}
 	if r.calm, err = Calibrate(ctx, r.pool, most); err != nil {
 		return err
 	}
-	r.pool.Factor = r.calm.Factor
-	r.note("%s", r.calm)
+	r.pool.Factor = cmp.Or(r.opt.Pace, r.calm.Factor)
+	r.note("1 s of the script takes %.1f s here (%s)", r.pool.Factor, r.calm.measured())
 	for _, name := range r.pool.Hosts() {
 		if err := r.putConfig(ctx, name); err != nil {
 			return err

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"holdfast/xen/lab/agent"
 	"holdfast/xen/lab/image/cpio"
 )
 
@@ -29,7 +30,7 @@ var boot = recipe{
 
 // bootOptions are the kernel's in an HVM guest: it uses no interface of Xen. All guests boot the same disk; a guest
 // knows its address by its network card.
-const bootOptions = "holdfast.role=guest holdfast.ip=mac holdfast.disk=spare nopv loglevel=4 panic=1 console=ttyS0"
+const bootOptions = "holdfast.role=guest holdfast.ip=mac holdfast.disk=spare nopv loglevel=4 panic=1 console=ttyS0 init_on_free=1 " + agent.LeanKernel
 
 // Where things are on the disk, in sectors. GRUB finds kernel and file system by their places, so that the disk needs no
 // file system of its own.
@@ -43,7 +44,7 @@ const (
 // BuildBootDisk returns the disk from which HVM guests boot the kernel and the guests' file system of an image. It
 // makes it if the cache does not have it.
 func BuildBootDisk(ctx context.Context, o Options, im *Image) (*Service, error) {
-	held, err := o.take()
+	held, err := o.take(ctx)
 	if err != nil {
 		return nil, err
 	}

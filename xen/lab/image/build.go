@@ -93,7 +93,7 @@ func Build(ctx context.Context, o Options) (*Image, error) {
 	if _, err := os.Stat(o.Program); err != nil {
 		return nil, fmt.Errorf("%w: the program that runs inside: %v; \"make build\" makes it", ErrTool, err)
 	}
-	held, err := o.take()
+	held, err := o.take(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -126,14 +126,14 @@ func Build(ctx context.Context, o Options) (*Image, error) {
 }
 
 // take takes the lock of the cache, which is made when missing, and removes what builds that were interrupted left.
-func (o *Options) take() (*lock.Lock, error) {
+func (o *Options) take(ctx context.Context) (*lock.Lock, error) {
 	if o.Mirror == "" {
 		o.Mirror = mirror
 	}
 	if err := os.MkdirAll(o.Cache, 0o755); err != nil {
 		return nil, fmt.Errorf("making the lab's cache: %w", err)
 	}
-	held, err := lock.Take(filepath.Join(o.Cache, "lock"), "the lab's cache")
+	held, err := lock.Await(ctx, filepath.Join(o.Cache, "lock"), "the lab's cache", o.Say)
 	if err != nil {
 		return nil, err
 	}

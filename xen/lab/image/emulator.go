@@ -32,7 +32,7 @@ const emulatorStart = "qemu-system-x86_64"
 
 // BuildEmulator returns the path of an emulator that the cache has, making it if it has none.
 func BuildEmulator(ctx context.Context, o Options) (string, error) {
-	held, err := o.take()
+	held, err := o.take(ctx)
 	if err != nil {
 		return "", err
 	}

@@ -90,7 +90,7 @@ func BuildService(ctx context.Context, o Options, name string) (*Service, error)
 	if !ok {
 		return nil, fmt.Errorf("%w: %q; there are %q", ErrService, name, Services())
 	}
-	held, err := o.take()
+	held, err := o.take(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -5,11 +5,13 @@
 package lock
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -44,6 +46,27 @@ func Take(name, what string) (*Lock, error) {
 			return nil, fmt.Errorf("locking %s: %w", what, err)
 		}
 		return &Lock{f}, nil
+	}
+}
+
+// retry is the time between two tries of Await: the kernel's own wait for a lock cannot be called off.
+const retry = 100 * time.Millisecond
+
+// Await is Take for who can wait until ctx ends. It tells say once that it does.
+func Await(ctx context.Context, name, what string, say func(format string, args ...any)) (*Lock, error) {
+	for first := true; ; first = false {
+		held, err := Take(name, what)
+		if !errors.Is(err, ErrHeld) {
+			return held, err
+		}
+		if first {
+			say("waiting for %s, which another lab uses", what)
+		}
+		select {
+		case <-time.After(retry):
+		case <-ctx.Done():
+			return nil, fmt.Errorf("%w: %w", context.Cause(ctx), err)
+		}
 	}
 }
 

@@ -14,15 +14,18 @@ import (
 // 99 of 470 were wrong, and the host looked well otherwise.
 const cpu = "qemu64,+svm,+npt,-rdtscp,+ssse3,+sse4.1,+sse4.2,+popcnt,+aes"
 
-// xenOptions keeps the hypervisor quiet: at loglvl=info every context save prints to the serial line and costs
-// milliseconds. It also lets a domain run for 20 ms before another one takes its place, instead of 1 ms: emulated hosts are that much slower, and
-// the emulator forgets all that it knows of addresses each time. Protected guests answer in two thirds of the time so.
-const xenOptions = "console=com1 com1=115200,8n1 loglvl=warning guest_loglvl=warning dom0_max_vcpus=1 sched_ratelimit_us=20000"
+// xenOptions fit the hypervisor to an emulator, which forgets all that it knows of addresses at each change between domains.
+const xenOptions = "console=com1 com1=115200,8n1 dom0_max_vcpus=1" +
+	" loglvl=warning guest_loglvl=warning" + // at info every context save prints to the serial line, for milliseconds
+	" sched_ratelimit_us=20000" + // a domain runs for 20 ms, not 1, before another one takes its place
+	" timer_slop=10000000" + // timers strike every 10 ms at most: at their own rate they take half of the processor
+	" spec-ctrl=no,eager-fpu" + // nothing speculates here, and a lazy change of registers costs a trap
+	" bootscrub=0" // the emulator's memory is blank, and takes no room until it is touched
 
 // The options of the kernel: of dom0, and of a machine without Xen.
 const (
-	dom0Options    = "console=hvc0 loglevel=4 holdfast.role=host"
-	witnessOptions = "console=ttyS0 loglevel=4 holdfast.role=witness"
+	dom0Options    = "console=hvc0 loglevel=4 holdfast.role=host " + agent.LeanKernel
+	witnessOptions = "console=ttyS0 loglevel=4 holdfast.role=witness " + agent.LeanKernel
 )
 
 // maxSocket is the longest address of a unix socket in bytes, less one for its end.

@@ -83,6 +83,7 @@ func (m *Machine) spawn(program string) error {
 	}
 	defer log.Close()
 	m.cmd = exec.Command(program, m.config.args()...)
+	m.cmd.Env = append([]string{"GLIBC_TUNABLES=glibc.malloc.hugetlb=1"}, os.Environ()...) // it spends its time in large tables
 	m.cmd.Stdout, m.cmd.Stderr = log, log
 	m.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	if s := m.config.State; s != nil {
