@@ -107,6 +107,9 @@ func (p places) work(ctx context.Context, c member.Config, log *slog.Logger) err
 	if days := c.Disks.CompareDays; days > 0 {
 		cfg.Engine.Mirror.Compare = time.Duration(days) * 24 * time.Hour
 	}
+	if seconds := c.Disks.TimeoutSeconds; seconds > 0 {
+		cfg.Engine.Mirror.IOTimeout = time.Duration(seconds) * time.Second
+	}
 	cfg.State, cfg.Log, cfg.Version = p.state, log, version.Number()
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {

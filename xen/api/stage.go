@@ -5,7 +5,7 @@ import "slices"
 // Stage is a moment in the life of a VM, by its name in the scenario language. A member can be made to stand still there.
 type Stage string
 
-// The stages of a checkpoint, of the first copy, and of decisions, in the order in which they come.
+// The stages of a checkpoint, of a write, of the first copy, and of decisions, in the order in which they come.
 const (
 	StageCapturing       Stage = "capturing"
 	StageEpochStarted    Stage = "epoch-started"
@@ -15,8 +15,13 @@ const (
 	StageSealed          Stage = "sealed"
 	StageAcknowledged    Stage = "acknowledged"
 	StageReleased        Stage = "released"
+	StageWriteIssued     Stage = "write-issued"
+	StageIntentMarked    Stage = "intent-marked"
+	StageWriteLocalDone  Stage = "write-local-done"
+	StageWriteRemoteDone Stage = "write-remote-done"
 	StageMemoryHalfway   Stage = "memory-halfway"
 	StageResyncStarted   Stage = "resync-started"
+	StageResyncHalfway   Stage = "resync-halfway"
 	StageResyncCopied    Stage = "resync-copied"
 	StageAttachProposed  Stage = "attach-proposed"
 	StageAttached        Stage = "attached"
@@ -29,9 +34,10 @@ const (
 )
 
 var stages = []Stage{
-	StageCapturing, StageEpochStarted, StageCaptured, StageSent, StageReceived, StageSealed, StageAcknowledged, StageReleased, StageMemoryHalfway,
-	StageResyncStarted, StageResyncCopied, StageAttachProposed, StageAttached, StageProtected, StageExposeProposed, StageExposed, StagePromoteProposed,
-	StagePromoted, StageStarted,
+	StageCapturing, StageEpochStarted, StageCaptured, StageSent, StageReceived, StageSealed, StageAcknowledged, StageReleased,
+	StageWriteIssued, StageIntentMarked, StageWriteLocalDone, StageWriteRemoteDone,
+	StageMemoryHalfway, StageResyncStarted, StageResyncHalfway, StageResyncCopied,
+	StageAttachProposed, StageAttached, StageProtected, StageExposeProposed, StageExposed, StagePromoteProposed, StagePromoted, StageStarted,
 }
 
 // Stages returns all of them.

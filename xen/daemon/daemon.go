@@ -319,8 +319,11 @@ func (d *Daemon) heard(l model.Link, m *model.Message) {
 	if v := d.vms[m.VM]; m.Kind == model.MsgCheckpoint && (v == nil || v.standby == nil || !v.standby.has(m)) {
 		return
 	}
-	if v := d.vm(m.VM); v != nil && v.storage != nil && withData(m.Kind) {
-		v.storage.arrived(m)
+	if v := d.vm(m.VM); v != nil && v.storage != nil {
+		if withData(m.Kind) {
+			v.storage.arrived(m)
+		}
+		v.atMessage(m)
 	}
 	d.step(&model.Event{Kind: model.EventMessage, Link: l, Message: *m})
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"holdfast/engine/model"
+	"holdfast/xen/api"
 	"holdfast/xen/disk"
 )
 
@@ -77,7 +78,12 @@ func (s *storage) write(id uint64, io *model.IO, data []byte) {
 			return errGivenWay
 		}
 		return c.Write(sector, data, durable)
-	}, func(err error) { s.hear(model.EventDisk, id, err) })
+	}, func(err error) {
+		if err == nil && s.v.instance != nil {
+			s.v.at(api.StageWriteLocalDone)
+		}
+		s.hear(model.EventDisk, id, err)
+	})
 }
 
 // errGivenWay is why a write fails whose data had to make room: nobody acknowledges it, and the copy is brought up to date anew.
@@ -147,9 +153,13 @@ func (s *storage) intend(e *model.Effect) {
 	}
 	then := func(err error) {
 		s.v.d.call(func() {
-			if s.life == life {
-				s.hear(model.EventIntent, id, err)
+			if s.life != life {
+				return
 			}
+			if err == nil {
+				s.v.at(api.StageIntentMarked)
+			}
+			s.hear(model.EventIntent, id, err)
 		})
 	}
 	if e.Data == nil {

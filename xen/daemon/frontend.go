@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"holdfast/engine/model"
+	"holdfast/xen/api"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/layout"
 	"holdfast/xen/disk/nbd"
@@ -107,6 +108,9 @@ func (f *frontend) ask(which int, r *nbd.Request) {
 	if i := f.s.v.instance; r.Op == nbd.Read && (i == nil || i.being.Load()) {
 		f.look(which, r)
 		return
+	}
+	if r.Op == nbd.Write {
+		f.s.v.at(api.StageWriteIssued)
 	}
 	c := &call{request: r}
 	op := map[nbd.Op]model.IOOp{nbd.Read: model.OpRead, nbd.Write: model.OpWrite, nbd.Flush: model.OpFlush}[r.Op]

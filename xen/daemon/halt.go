@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"holdfast/engine/model"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 )
@@ -84,30 +83,6 @@ func (v *vm) at(stage api.Stage) {
 		}
 		h.end(wish)
 	}
-}
-
-// noticed are the stages that the engine tells itself.
-var noticed = map[model.NoticeKind]api.Stage{
-	model.NoticeExposed: api.StageExposed, model.NoticeResync: api.StageResyncStarted, model.NoticeCopied: api.StageResyncCopied,
-	model.NoticeAttached: api.StageAttached, model.NoticeProtected: api.StageProtected,
-}
-
-// proposals are the same by what the pool is asked for.
-var proposals = map[string]api.Stage{
-	"promote": api.StagePromoteProposed, "detach": api.StageExposeProposed, "attach": api.StageAttachProposed,
-}
-
-// atNotice stands still where a notice says that the VM is.
-func (d *Daemon) atNotice(n *model.Notice) {
-	v := d.vms[n.VM]
-	if v == nil {
-		return
-	}
-	stage := noticed[n.Kind]
-	if n.Kind == model.NoticeProposed {
-		stage = proposals[n.Detail]
-	}
-	v.at(stage)
 }
 
 // Halt answers when a VM is where the member is to stand still.

@@ -33,6 +33,7 @@ type vm struct {
 	storage    *storage // nil: it has no disk
 	way        way
 	unfit      model.NodeSet // where it cannot go on from memory, as the engine was told
+	resyncs    bool          // a resync has begun, and has not come halfway
 }
 
 func (d *Daemon) newVMOf(id model.VMID, definition hypervisor.Definition) *vm {

@@ -159,14 +159,19 @@ func (x *Xen) HasDrivers(d Domain) (bool, error) {
 }
 
 // Suspend makes a guest stand still without its help, after the emulated input and output under way has ended. Info tells when.
-func (x *Xen) Suspend(d Domain) error {
+func (x *Xen) Suspend(d Domain) error { return x.shutDown("suspend", d, Suspended) }
+
+// Crash ends a guest as if its kernel had given up. One that is suspended stays so.
+func (x *Xen) Crash(d Domain) error { return x.shutDown("crash", d, Crashed) }
+
+func (x *Xen) shutDown(what string, d Domain, reason Reason) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	clear(x.args[:8])
 	order.PutUint16(x.args, uint16(d))
-	order.PutUint32(x.args[4:], uint32(Suspended))
+	order.PutUint32(x.args[4:], uint32(reason))
 	if _, err := x.call(callSched, schedShutdown, address(x.args)); err != nil {
-		return failed("suspend", d, err)
+		return failed(what, d, err)
 	}
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"net/netip"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/pelletier/go-toml/v2"
 
@@ -49,7 +50,13 @@ type Disks struct {
 	Folder string `toml:"folder,omitempty"`
 	// CompareDays is in how many days both copies of each disk are compared once. 0 means 7.
 	CompareDays int `toml:"compare-days,omitempty"`
+	// TimeoutSeconds is how long a copy may take for an operation before it counts as failed. 0 means DiskTimeout. Short: a guest waits less for a disk
+	// that hangs. Long: storage that changes its path meanwhile costs no resync.
+	TimeoutSeconds int `toml:"timeout-seconds,omitempty"`
 }
+
+// DiskTimeout is Disks.TimeoutSeconds unless it is given.
+const DiskTimeout = 10 * time.Second
 
 // Network says how this machine is reached by the others. Addresses, never names: the server of names may be a VM of this pool.
 type Network struct {
@@ -127,6 +134,9 @@ func (c *Config) validate() error {
 	}
 	if c.Disks.CompareDays < 0 || c.Disks.CompareDays > 365 {
 		return fmt.Errorf("disks.compare-days is %d: it goes from 1 to 365", c.Disks.CompareDays)
+	}
+	if t := c.Disks.TimeoutSeconds; t != 0 && (t < 2 || t > 300) {
+		return fmt.Errorf("disks.timeout-seconds is %d: it goes from 2 to 300", t)
 	}
 	return c.Network.validate()
 }

@@ -178,7 +178,7 @@ func (r *run) calibrateAgain(ctx context.Context) {
 	}
 	var err error
 	if r.after, err = calibrate(ctx, r.pool); err == nil && r.after.Factor > slowed*r.calm.Factor {
-		r.after, err = steady(ctx, r.pool, mostMeasured) // it may have been disturbed
+		r.after, err = steady(ctx, r.pool, mostInAHurry) // it may have been disturbed
 	}
 	if err != nil && ctx.Err() == nil {
 		r.fail("crash", "at the end of the run: %v", err)

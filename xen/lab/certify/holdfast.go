@@ -40,7 +40,8 @@ func (*holdfast) Supports(vm *script.VM) error {
 }
 
 func (*holdfast) Does(vm *script.VM, f *faults.Fault) error {
-	if f.Kind == faults.DiskCorrupt && !(f.Member.Kind == faults.RoleName && f.Member.Name == vm.Home) {
+	home := f.Member.Kind == faults.RolePrimary || f.Member.Kind == faults.RoleName && f.Member.Name == vm.Home
+	if f.Kind == faults.DiskCorrupt && (!home || f.Member.Other) {
 		return errors.New("the other host's copy is a file, and the fault could hit the file system around it")
 	}
 	return nil
@@ -98,7 +99,7 @@ func (d *holdfast) Protect(ctx context.Context, p *Pool) error {
 		if err := d.disks(ctx, p); err != nil {
 			return err
 		}
-		settings += fmt.Sprintf("[disks]\nfolder = %q\n", holdfastDisks)
+		settings += fmt.Sprintf("[disks]\nfolder = %q\ntimeout-seconds = %d\n", holdfastDisks, p.diskTimeout())
 	}
 	for i, name := range p.Machines() {
 		text := settings
@@ -127,7 +128,7 @@ func (d *holdfast) Protect(ctx context.Context, p *Pool) error {
 			return err
 		}
 	}
-	p.Say("the guest's memory goes to the second host")
+	p.Say("the second host gets its copy")
 	_, err = p.Shell(ctx, p.Home, fmt.Sprintf("holdfast protect %s %s", p.Guest.Name, p.Level))
 	return err
 }

@@ -98,8 +98,12 @@ func orderOf(f *faults.Fault) (string, error) {
 		return "resume " + f.Member.Name, nil
 	case faults.ClearFaults:
 		return "clear", nil
+	case faults.Override:
+		return fmt.Sprintf("declare-dead %s --confirm %[1]s", f.Peer.Name), nil
+	case faults.ForceStart:
+		return fmt.Sprintf("force-start %s --confirm %[1]s --on %s", f.VM, f.Member.Name), nil
 	}
-	return "", errors.New("holdfastd has no such order, or a VM without a disk cannot follow it")
+	return "", errors.New("the driver does not give that order")
 }
 
 // Order gives it where a majority is heard. That it is refused is an answer, which the script's expectations judge.
@@ -108,7 +112,11 @@ func (*holdfast) Order(ctx context.Context, p *Pool, f *faults.Fault) error {
 	if err != nil {
 		return err
 	}
-	for _, machine := range p.Machines() {
+	machines := p.Machines()
+	if f.Kind == faults.Override || f.Kind == faults.ForceStart { // nobody else may be left
+		machines = []string{f.Member.Name}
+	}
+	for _, machine := range machines {
 		told := ""
 		told, err = p.Shell(ctx, machine, "holdfast "+command+" --no-wait 2>&1 || [ $? = 1 ]")
 		if err == nil {

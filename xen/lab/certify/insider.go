@@ -157,6 +157,9 @@ func (r *run) order(ctx context.Context, f faults.Fault, hosts []string) error {
 	if len(hosts) == 1 {
 		f.Member = faults.Named(hosts[0])
 	}
+	if err := r.resolve(&f.Peer); err != nil {
+		return err
+	}
 	f.VM = r.pool.Guest.Name
 	if err := r.driver.(insider).Order(ctx, r.pool, &f); err != nil {
 		return err

@@ -65,8 +65,6 @@ func ownDisk(vm *script.VM) error {
 	switch {
 	case vm.Shared:
 		return errors.New("the lab has no shared storage")
-	case vm.Service == script.ServiceBank:
-		return errors.New("no guest of the lab has the service bank")
 	case vm.Home == "":
 		return errors.New("nobody chooses homes here: the script must name one")
 	case vm.Later:

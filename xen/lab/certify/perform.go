@@ -11,6 +11,7 @@ import (
 	"holdfast/faults"
 	"holdfast/reports"
 	"holdfast/xen/lab/agent"
+	"holdfast/xen/lab/disk"
 )
 
 // perform does a fault that Supported has let pass, to the hosts that its first role means. What ends by itself is put into the agenda.
@@ -33,7 +34,7 @@ func (r *run) perform(ctx context.Context, f faults.Fault, hosts []string) error
 	if f.Kind.Class() == faults.ClassOperator {
 		return r.order(ctx, f, hosts)
 	}
-	if f.Kind == faults.HangVM {
+	if f.Kind == faults.HangVM || f.Kind == faults.CrashVM {
 		hosts = []string{r.observer.primary()}
 	}
 	for _, host := range hosts {
@@ -145,6 +146,8 @@ func (r *run) onHost(ctx context.Context, f faults.Fault, host string) (end func
 	switch f.Kind {
 	case faults.HangVM:
 		return r.onThisBoot(host, func(ctx context.Context) error { return r.unhang(ctx, host) }), r.hang(ctx, host)
+	case faults.CrashVM:
+		return nil, r.crash(ctx, host)
 	case faults.KillDaemon, faults.StopDaemon, faults.ContinueDaemon:
 		return r.daemon(ctx, f, host)
 	case faults.ToolstackError, faults.ToolstackHang, faults.HalfCreate:
@@ -159,9 +162,8 @@ func (r *run) disk(ctx context.Context, f faults.Fault, host string) error {
 		f.VM = "vm" // whatever it is called: one name stands for another disk
 	}
 	f.Member, f.For = faults.Named(host), r.pool.Real(f.For)
-	if f.Kind == faults.DiskSlow {
-		f.Amount = r.pool.Real(f.Amount)
-	}
+	f.Amount = r.pool.Real(f.Amount)
+	f.Timeouts = f.Timeouts * r.pool.diskTimeout() / int(disk.Timeout/time.Second)
 	_, err := r.pool.Lab.Fault(ctx, f.String())
 	return err
 }
@@ -202,6 +204,20 @@ func (r *run) goOn(ctx context.Context, name string) error {
 	for _, do := range owed {
 		err = errors.Join(err, do(ctx))
 	}
+	return err
+}
+
+// crash has the guest on a host crash.
+func (r *run) crash(ctx context.Context, name string) error {
+	domains, err := r.pool.Domains(ctx, name)
+	if err != nil {
+		return err
+	}
+	if len(domains) == 0 {
+		r.note("crash-vm: host %s does not run the guest, so there is nothing to hit", r.name(name))
+		return nil
+	}
+	_, err = r.pool.Shell(ctx, name, fmt.Sprint("/init crash ", domains[0].ID))
 	return err
 }
 

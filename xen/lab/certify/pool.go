@@ -104,6 +104,9 @@ func (p *Pool) Seconds(d time.Duration, least int) int {
 	return max(int(math.Ceil(p.Real(d).Seconds())), least)
 }
 
+// diskTimeout returns how many real seconds the time-out T of scripts lasts. Healthy disks of emulated hosts take seconds at times.
+func (p *Pool) diskTimeout() int { return p.Seconds(500*time.Millisecond, 5) }
+
 // errHost is returned when a command on a host failed.
 var errHost = errors.New("a command on a host failed")
 

@@ -321,7 +321,7 @@ func (r *run) startClients(ctx context.Context) error {
 		return err
 	}
 	r.clients, err = workload.Start(ctx, service, dialGuest(r.pool), workload.Load{
-		Object: r.script.VMs[0].Name, Clients: c.Count, Keys: c.Keys, Rate: float64(c.Rate) / r.pool.Factor,
+		Object: r.script.VMs[0].Name, Clients: c.Count, Keys: c.Keys, Bank: r.script.VMs[0].Service == script.ServiceBank, Rate: float64(c.Rate) / r.pool.Factor,
 		Timeout: limit, Connect: limit, Retry: r.pool.Real(retry), First: serveLimit, Seed: r.opt.Seed,
 	})
 	return err

@@ -124,10 +124,7 @@ func actionSupported(s *script.Script, f *faults.Fault, d Driver) error {
 		}
 		return d.Does(&s.VMs[0], f)
 	case faults.ClassToolstack:
-		switch f.Kind {
-		case faults.CrashVM:
-			return errors.New("dom0 cannot make a guest crash that has not asked for it")
-		case faults.ShutDownVM:
+		if f.Kind == faults.ShutDownVM {
 			return errors.New("the lab's guest does not power itself off, also when dom0 asks it to")
 		}
 		return d.Does(&s.VMs[0], f)

@@ -38,7 +38,7 @@ func (*watcher) Supports(vm *script.VM) error {
 	switch {
 	case vm.Level != script.LevelRestart && vm.Level != script.LevelHA:
 		return fmt.Errorf("level %s: it restarts the guest from a mirrored disk, which is level restart or ha", vm.Level)
-	case vm.Service != script.ServiceLog:
+	case vm.Service == script.ServiceRegisters:
 		return fmt.Errorf("service %s: what is not on a disk is lost by a restart", vm.Service)
 	}
 	return nil

@@ -14,6 +14,9 @@ import (
 // ErrFault is returned for a fault that cannot be done to a disk, with the reason.
 var ErrFault = errors.New("this fault cannot be done to a disk of the lab")
 
+// Timeout is the T of io-delay: that of a daemon whose configuration names none.
+const Timeout = 10 * time.Second
+
 // forever is a number of operations that is never used up.
 const forever = -1
 
@@ -22,6 +25,7 @@ type state struct {
 	failReads, failWrites int // operations that fail; forever for all
 	hang, full, lying     bool
 	slow                  time.Duration
+	lateRead, lateWrite   time.Duration // the next one takes so long
 }
 
 // list returns the faults as in a script.
@@ -41,6 +45,12 @@ func (s *state) list() (out []string) {
 	if s.slow > 0 {
 		out = append(out, "disk-slow by "+s.slow.String())
 	}
+	if s.lateRead > 0 {
+		out = append(out, "io-delay read by "+s.lateRead.String())
+	}
+	if s.lateWrite > 0 {
+		out = append(out, "io-delay write by "+s.lateWrite.String())
+	}
 	if s.full {
 		out = append(out, "disk-full")
 	}
@@ -54,10 +64,8 @@ func (s *state) list() (out []string) {
 // at no disk, so that a script can be refused before it runs.
 func Possible(f faults.Fault) error {
 	switch f.Kind {
-	case faults.DiskError, faults.DiskHang, faults.DiskSlow, faults.DiskFull, faults.DiskCorrupt, faults.DiskLyingFlush, faults.DiskHeal, faults.HealAll:
+	case faults.DiskError, faults.DiskHang, faults.DiskSlow, faults.DiskFull, faults.DiskCorrupt, faults.DiskLyingFlush, faults.IODelay, faults.DiskHeal, faults.HealAll:
 		return nil
-	case faults.IODelay:
-		return fmt.Errorf("%w: %s: the lab does not know the I/O time-out T of what runs on its hosts; disk-slow takes a duration", ErrFault, f.Kind)
 	case faults.StorageCut:
 		return fmt.Errorf("%w: %s: the lab's hosts have no shared storage", ErrFault, f.Kind)
 	}
@@ -101,6 +109,12 @@ func (s *state) begin(f faults.Fault) {
 		s.hang = true
 	case faults.DiskSlow:
 		s.slow = f.Amount
+	case faults.IODelay:
+		late := &s.lateWrite
+		if f.IO == faults.IORead {
+			late = &s.lateRead
+		}
+		*late = time.Duration(f.Timeouts)*Timeout/1000 + f.Amount
 	case faults.DiskFull:
 		s.full = true
 	case faults.DiskLyingFlush:
@@ -133,22 +147,28 @@ func (s *state) errors(io faults.IO) *int {
 	return &s.failWrites
 }
 
-// waits reports whether an operation has to wait now.
-func (d *Disk) waits() bool {
+// waits reports whether an operation of a kind has to wait now, and how long at least.
+func (d *Disk) waits(kind uint16) (delay time.Duration, waits bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.faults.hang || d.faults.slow > 0
+	switch kind {
+	case cmdRead:
+		delay, d.faults.lateRead = d.faults.lateRead, 0
+	case cmdWrite:
+		delay, d.faults.lateWrite = d.faults.lateWrite, 0
+	}
+	delay += d.faults.slow
+	return delay, d.faults.hang || delay > 0
 }
 
-// wait returns when an operation may go on: after the delay of a slow disk, and not while the disk hangs. It fails when
+// wait returns when an operation may go on: after its delay, and not while the disk hangs. It fails when
 // ctx ends: whoever asked is gone, and the operation does not happen.
-func (d *Disk) wait(ctx context.Context) error {
+func (d *Disk) wait(ctx context.Context, delay time.Duration) error {
 	d.mu.Lock()
-	slow := d.faults.slow
 	d.stats.Delayed++
 	d.mu.Unlock()
-	if slow > 0 {
-		timer := time.NewTimer(slow)
+	if delay > 0 {
+		timer := time.NewTimer(delay)
 		defer timer.Stop()
 		select {
 		case <-timer.C:

@@ -132,14 +132,15 @@ func (d *Disk) serve(ctx context.Context, conn net.Conn) error {
 				return err
 			}
 		}
-		if !d.waits() {
+		delay, waits := d.waits(req.Kind)
+		if !waits {
 			if err := out.send(req.Cookie, d.do(req, &data), data, req.Kind); err != nil {
 				return err
 			}
 			continue
 		}
 		waiting.Go(func() {
-			if d.wait(ctx) != nil {
+			if d.wait(ctx, delay) != nil {
 				return
 			}
 			if out.send(req.Cookie, d.do(req, &data), data, req.Kind) != nil {

@@ -23,7 +23,9 @@ func NewClient(conn net.Conn) *Client { return &Client{conn: conn, r: bufio.NewR
 type Reply struct {
 	// Value is what Read found.
 	Value int64
-	// Refused is true when CAS found another value than expected.
+	// Balances are what that operation found.
+	Balances []int64
+	// Refused is true when CAS found another value than expected, or Transfer too little.
 	Refused bool
 	// Text is the rest of the line.
 	Text string
@@ -53,6 +55,14 @@ func (c *Client) Do(r Request) (Reply, error) {
 		reply.Refused = true
 	case word != "ok":
 		return reply, fmt.Errorf("service: reply %q to request %d", line, r.ID)
+	case r.Op == Balances:
+		for word := range strings.FieldsSeq(text) {
+			balance, err := strconv.ParseInt(word, 10, 64)
+			if err != nil {
+				return reply, fmt.Errorf("service: reply %q to request %d", line, r.ID)
+			}
+			reply.Balances = append(reply.Balances, balance)
+		}
 	case r.Op == Read:
 		if reply.Value, err = strconv.ParseInt(text, 10, 64); err != nil {
 			return reply, fmt.Errorf("service: reply %q to request %d", line, r.ID)

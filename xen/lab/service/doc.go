@@ -17,7 +17,11 @@
 //	18 write 3 43       18 ok
 //	19 cas 3 43 44      19 ok        or 19 refused, when the value is not 43
 //	20 info             20 ok boot=… durable=true applied=… backwards=0
+//	21 transfer 0 2 30  21 ok        or 21 refused, when account 0 has less than 30
+//	22 balances 2       22 ok 70 100 130
 //	anything else       20 error …   (number 0 if there was none); nothing was done
+//
+// As an account of a bank, a register holds what was added to Opening.
 //
 // A request is executed at most once. When a connection ends before the reply, nobody but the service knows whether it was.
 //
@@ -36,3 +40,6 @@ const Port = 7000
 
 // Keys is the number of registers.
 const Keys = 4096
+
+// Opening is the balance of an account that was never used.
+const Opening = 100

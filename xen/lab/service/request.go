@@ -19,18 +19,21 @@ const (
 	Write Op = "write"
 	CAS   Op = "cas"
 	Info  Op = "info"
+	// Transfer moves New from account Key to account To. Balances reads the accounts up to Key.
+	Transfer Op = "transfer"
+	Balances Op = "balances"
 )
 
 // arguments is the number of arguments of each operation, the key included.
-var arguments = map[Op]int{Read: 1, Write: 2, CAS: 3, Info: 0}
+var arguments = map[Op]int{Read: 1, Write: 2, CAS: 3, Info: 0, Transfer: 3, Balances: 1}
 
 // Request is one operation.
 type Request struct {
 	// ID is chosen by the client and repeated in the reply.
 	ID uint64
 	Op Op
-	// Key is from 0 to Keys−1.
-	Key int
+	// Key and To are from 0 to Keys−1.
+	Key, To int
 	// Old is what CAS expects, New what Write and CAS store.
 	Old, New int64
 }
@@ -38,8 +41,10 @@ type Request struct {
 // String returns the request as a line without its end.
 func (r Request) String() string {
 	switch r.Op {
-	case Read:
-		return fmt.Sprint(r.ID, " read ", r.Key)
+	case Read, Balances:
+		return fmt.Sprint(r.ID, " ", r.Op, " ", r.Key)
+	case Transfer:
+		return fmt.Sprint(r.ID, " transfer ", r.Key, " ", r.To, " ", r.New)
 	case Write:
 		return fmt.Sprint(r.ID, " write ", r.Key, " ", r.New)
 	case CAS:
@@ -82,6 +87,11 @@ func ParseRequest(line string) (r Request, err error) {
 		r.New = values[1]
 	case CAS:
 		r.Old, r.New = values[1], values[2]
+	case Transfer:
+		if values[1] < 0 || values[1] >= Keys || values[2] < 0 {
+			return r, fmt.Errorf("%w: %d cannot go to account %d", ErrRequest, values[2], values[1])
+		}
+		r.To, r.New = int(values[1]), values[2]
 	}
 	if n > 0 {
 		r.Key = int(values[0])

@@ -75,7 +75,7 @@ func (s *Server) Serve(listener net.Listener) error {
 func (s *Server) loop() error {
 	for first := range s.requests {
 		group := []pending{first}
-		for len(group) < maxBatch && len(s.requests) > 0 {
+		for len(group) < maxBatch/2 && len(s.requests) > 0 { // a transfer makes two changes
 			group = append(group, <-s.requests)
 		}
 		if err := s.execute(group); err != nil {
@@ -95,11 +95,9 @@ func (s *Server) execute(group []pending) error {
 			replies[i] = fmt.Sprintf("%d ok boot=%s durable=%t applied=%d backwards=%d\n", p.ID, s.config.Boot, s.journal != nil, s.store.applied, s.backwards)
 			continue
 		}
-		out, c, changed := s.store.apply(p.Request)
-		if changed {
-			changes = append(changes, c)
-		}
-		replies[i] = format(p.Request, out)
+		var reply string
+		reply, changes = s.store.apply(p.Request, changes)
+		replies[i] = fmt.Sprintln(p.ID, reply)
 	}
 	if s.journal != nil && len(changes) > 0 {
 		if err := s.journal.append(changes, &s.store); err != nil {
@@ -110,16 +108,6 @@ func (s *Server) execute(group []pending) error {
 		p.reply <- replies[i]
 	}
 	return nil
-}
-
-func format(r Request, out outcome) string {
-	switch {
-	case out.refused:
-		return fmt.Sprintf("%d refused\n", r.ID)
-	case r.Op == Read:
-		return fmt.Sprintf("%d ok %d\n", r.ID, out.value)
-	}
-	return fmt.Sprintf("%d ok\n", r.ID)
 }
 
 // lookAtClock counts when the guest's wall clock went back.

@@ -24,15 +24,16 @@ const retryPause = 100 * time.Millisecond
 // op is an operation that a client is about to make.
 type op struct {
 	what       history.Func
-	key        int
+	key, to    int
 	old, value int64
 }
 
 // answer is how an operation ended.
 type answer struct {
-	value   int64 // that Read found; history.Nil for none
-	refused bool
-	err     error
+	value    int64 // that Read found; history.Nil for none
+	balances []int64
+	refused  bool
+	err      error
 }
 
 // client is one client. Only one goroutine uses it.
@@ -91,6 +92,9 @@ func (c *client) waitUntil(ctx context.Context, at time.Time) bool {
 
 // choose returns the next operation.
 func (c *client) choose() op {
+	if c.run.load.Bank {
+		return c.chooseInBank()
+	}
 	if c.doubt {
 		return op{what: history.Read, key: c.last.key}
 	}
@@ -190,6 +194,12 @@ func (c *client) ask(ctx context.Context, o op) (a answer) {
 		var swapped bool
 		swapped, a.err = c.session.Cas(ctx, key, strconv.FormatInt(o.old, 10), value)
 		a.refused = !swapped
+	case history.ReadAll:
+		a.balances, a.err = c.session.(Bank).Balances(ctx, c.run.load.Keys)
+	case history.Transfer:
+		var done bool
+		done, a.err = c.session.(Bank).Transfer(ctx, o.key, o.to, o.value)
+		a.refused = !done
 	default:
 		panic(fmt.Sprintf("workload: a client cannot %s", o.what))
 	}
@@ -199,6 +209,8 @@ func (c *client) ask(ctx context.Context, o op) (a answer) {
 // learn takes note of what an answer says about a key.
 func (c *client) learn(o op, a answer) {
 	switch {
+	case c.run.load.Bank:
+		c.doubt = false
 	case o.what == history.Read:
 		c.doubt = false
 		c.seen[o.key] = max(a.value, 0) // Nil is the smallest number

@@ -3,9 +3,11 @@ package workload
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"holdfast/reports/history"
+	"holdfast/xen/lab/service"
 )
 
 // MaxClients is the largest number of clients of one guest: all of them touch every key, and more would make the
@@ -21,6 +23,8 @@ type Load struct {
 	Object string
 	// Clients is their number, 1 to MaxClients; Keys that of the keys they all use, 1 to MaxKeys.
 	Clients, Keys int
+	// Bank: the keys are accounts, two at least, and the service's sessions are a Bank.
+	Bank bool
 	// Rate is how many operations per second they begin together, above 0. A client makes one operation at a time, so slow
 	// answers make it less.
 	Rate float64
@@ -45,6 +49,8 @@ func (l *Load) validate() error {
 		return fmt.Errorf("%w: %d clients; 1 to %d", ErrLoad, l.Clients, MaxClients)
 	case l.Keys < 1 || l.Keys > MaxKeys:
 		return fmt.Errorf("%w: %d keys; 1 to %d", ErrLoad, l.Keys, MaxKeys)
+	case l.Bank && l.Keys < 2:
+		return fmt.Errorf("%w: a bank with one account", ErrLoad)
 	case l.Rate <= 0 || l.Timeout <= 0 || l.Connect <= 0:
 		return fmt.Errorf("%w: rate %v/s, time-out %v, time to connect %v; all three above 0", ErrLoad, l.Rate, l.Timeout, l.Connect)
 	}
@@ -68,5 +74,8 @@ type Stats struct {
 
 // header is the beginning of the history: nothing is known of any key before its first write.
 func (l *Load) header() history.History {
+	if l.Bank {
+		return history.History{Model: history.Bank, Object: l.Object, Balances: slices.Repeat([]int64{service.Opening}, l.Keys)}
+	}
 	return history.History{Model: history.CASRegister, Object: l.Object, Initial: history.Nil}
 }

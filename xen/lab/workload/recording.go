@@ -85,7 +85,7 @@ func (r *Recording) firstWrites(ctx context.Context, clients []*client) error {
 		c.first = r.load.First > 0
 		wait.Go(func() {
 			for key := i; key < len(seen); key += len(clients) {
-				if err := c.until(ctx, func() op { return op{history.Write, key, 0, r.unique()} }); err != nil {
+				if err := c.until(ctx, func() op { return r.touch(history.Write, key) }); err != nil {
 					mu.Lock()
 					defer mu.Unlock()
 					failed = err
@@ -103,6 +103,17 @@ func (r *Recording) firstWrites(ctx context.Context, clients []*client) error {
 	return failed
 }
 
+// touch returns a first write or a last read of a key. A bank begins as its history says, and is read as a whole.
+func (r *Recording) touch(what history.Func, key int) op {
+	switch {
+	case r.load.Bank:
+		return op{what: history.ReadAll}
+	case what == history.Write:
+		return op{what: what, key: key, value: r.unique()}
+	}
+	return op{what: what, key: key}
+}
+
 // Stop has the clients begin nothing more and waits until what was under way has ended. That takes no longer than
 // the load's Timeout and Connect.
 func (r *Recording) Stop() {
@@ -115,7 +126,7 @@ func (r *Recording) LastReads(ctx context.Context) error {
 	c := r.client(MaxClients)
 	defer c.disconnect()
 	for key := range r.load.Keys {
-		if err := c.until(ctx, func() op { return op{history.Read, key, 0, 0} }); err != nil {
+		if err := c.until(ctx, func() op { return r.touch(history.Read, key) }); err != nil {
 			return fmt.Errorf("last read of key %d: %w", key, err)
 		}
 	}
@@ -170,6 +181,8 @@ func (r *Recording) begin(process int64, o op) history.Token {
 		h.Arg = o.value
 	case history.CAS:
 		h.Arg, h.Arg2 = o.old, o.value
+	case history.Transfer:
+		h.Key, h.Arg, h.Arg2, h.Arg3 = 0, int64(o.key), int64(o.to), o.value
 	}
 	return r.rec.Begin(h)
 }
@@ -178,7 +191,7 @@ func (r *Recording) begin(process int64, o op) history.Token {
 func (r *Recording) end(t history.Token, a answer) (process int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	out := history.Outcome{Status: history.OK, Result: a.value, Time: r.now()}
+	out := history.Outcome{Status: history.OK, Result: a.value, Values: a.balances, Time: r.now()}
 	switch {
 	case errors.Is(a.err, ErrNotDone):
 		out = history.Outcome{Status: history.Fail, Time: out.Time}
