@@ -68,7 +68,9 @@ func (p *Primary) sendWrite(now model.Time, o *op, out *model.Effects) {
 
 // touch remembers that the extents of o changed after the present stamp.
 func (p *Primary) touch(o *op) {
-	p.changes++
+	if !o.io.FUA { // else it leaves nothing to flush
+		p.changes++
+	}
 	first, last := o.io.Extents(p.cfg.ExtentSectors)
 	for x := first; x <= last; x++ {
 		p.stamps[x] = p.stamp

@@ -26,6 +26,7 @@ type frontend struct {
 
 	exports []*nbd.Export // of each disk
 
+	habit habit
 	next  uint64
 	calls map[uint64]*call
 }
@@ -112,14 +113,14 @@ func (f *frontend) ask(which int, r *nbd.Request) {
 	if r.Op == nbd.Write {
 		f.s.v.at(api.StageWriteIssued)
 	}
-	c := &call{request: r}
+	c, durable := &call{request: r}, f.habit.durable(r)
 	op := map[nbd.Op]model.IOOp{nbd.Read: model.OpRead, nbd.Write: model.OpWrite, nbd.Flush: model.OpFlush}[r.Op]
 	if r.Op == nbd.Read {
 		c.data = make([]byte, r.Length)
 	}
 	for at := 0; at < r.Length || len(c.pieces) == 0; { // a flush is one piece without data
 		f.next++
-		p := piece{io: model.IO{ID: f.next, Op: op, FUA: r.FUA && r.Op == nbd.Write}, at: at}
+		p := piece{io: model.IO{ID: f.next, Op: op, FUA: durable}, at: at}
 		if r.Length > 0 {
 			place, together := layout.Place(f.s.parts, which, r.Offset+int64(at))
 			n := int(min(together, pieceBytes, int64(r.Length-at)))
