@@ -100,7 +100,7 @@ func (d *Daemon) rememberPromises() {
 // remember writes it down, if the copy is open.
 func (s *storage) remember() {
 	if c := s.copy; c != nil {
-		s.opener.add(func() { s.v.failed("write down what the copy has promised", c.Remember(s.place)) })
+		s.opener.add(func() { s.v.failed("write down what the copy has promised", c.Remember()) })
 	}
 }
 
@@ -111,7 +111,7 @@ func (s *storage) close() {
 	s.copy = nil
 	s.opener.add(func() {
 		ended()
-		s.v.failed("close the copy of its disk", s.shut(func(c *disk.Copy) error { return errors.Join(c.Close(), c.Remember(s.place)) }))
+		s.v.failed("close the copy of its disk", s.shut(func(c *disk.Copy) error { return errors.Join(c.Close(), c.Remember()) }))
 		s.v.failed("close the journal of its disk", s.held.Close())
 	})
 	s.opener.wait()

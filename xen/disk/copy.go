@@ -17,7 +17,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk/device"
@@ -39,7 +38,7 @@ type Copy struct {
 	head  marks.Head
 	lost  bool
 
-	remembered atomic.Uint64 // promises that are written down elsewhere
+	promises promises
 
 	holes holes
 	busy  busy
@@ -169,10 +168,10 @@ func (c *Copy) Write(sector uint64, b []byte, durable bool) error {
 	if err != nil {
 		return err
 	}
-	if _, err := c.data.WriteAt(b, at); err != nil {
+	found := c.holes.within(s)
+	if err := c.put(int64(sector), b, len(found) == 0); err != nil {
 		return errors.Join(fmt.Errorf("write to the disk: %w", err), c.clearSums(s.first, int64(len(fresh))))
 	}
-	found := c.holes.within(s)
 	if err := c.sums.Write(s.first, fresh); err != nil || !durable && len(found) == 0 {
 		return err
 	}
@@ -246,7 +245,7 @@ func (c *Copy) clearSums(first, n int64) error {
 
 // sync makes durable what was written before.
 func (c *Copy) sync() error {
-	err := c.data.Sync()
+	err := c.promises.samples.flush(c.data.Sync)
 	if err != nil {
 		c.mu.Lock()
 		defer c.mu.Unlock()

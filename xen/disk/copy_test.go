@@ -361,7 +361,7 @@ func TestFlushThatFailedOnce(t *testing.T) {
 		m := newMachine(t, t.TempDir(), seed)
 		m.write(0, 8, true)
 		m.write(0, 8, false)
-		m.let(1)
+		m.let(2) // the read for a sample, and the write
 		require.Error(t, m.copy.Write(16, make([]byte, 8*Sector), true))
 		m.let(-1)
 		require.Error(t, m.copy.Flush())
@@ -521,7 +521,7 @@ func TestGrownCopyIsNotBlanked(t *testing.T) {
 func TestLostCopyIsFound(t *testing.T) {
 	m := newMachine(t, t.TempDir(), 1)
 	m.write(0, 1, true)
-	require.NoError(t, m.copy.Remember(m.place))
+	require.NoError(t, m.copy.Remember())
 	require.NoError(t, m.copy.Close())
 	require.NoError(t, os.RemoveAll(m.place.Folder))
 	for range 2 {

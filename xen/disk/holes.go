@@ -113,11 +113,7 @@ func (h *holes) set(changed map[int64]hole) error {
 	if len(next) > mostHoles {
 		return fmt.Errorf("%w: there are more than %d blocks", errHoles, mostHoles)
 	}
-	err := writeDurably(h.path, storedHoles{h.made, next})
-	if err == nil {
-		err = syncFolder(filepath.Dir(h.path))
-	}
-	if err != nil {
+	if err := writeDurably(h.path, storedHoles{h.made, next}); err != nil {
 		return fmt.Errorf("%w: %w", errHoles, err)
 	}
 	h.of = next

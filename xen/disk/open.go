@@ -147,8 +147,8 @@ func (p Place) open(d *Disk) (device.Device, error) {
 
 // begin looks at what the last one to use the copy left.
 func (c *Copy) begin(p Place) error {
-	state, kept := c.marks.State(), readPromises(p.Promises)
-	c.lost = c.lost || state.Lost || kept.Made == c.head.Made && kept.Count > state.Promises
+	state := c.marks.State()
+	c.lost = c.broken(p) || c.lost || state.Lost
 	if err := c.holes.load(p, c.head.Made, c.lost || p.Beside); err != nil {
 		return err
 	}
@@ -177,7 +177,7 @@ func (c *Copy) begin(p Place) error {
 	if err := c.marks.Begin(); err != nil {
 		return err
 	}
-	_ = c.Remember(p) // a full system disk keeps nobody from the copy; whoever uses it tries that again
+	_ = c.Remember() // a full system disk keeps nobody from the copy; whoever uses it tries that again
 	return nil
 }
 
@@ -315,7 +315,7 @@ func (p Place) finishRelease() error {
 		_, err := os.Lstat(filepath.Join(p.Folder, d.File))
 		return d.Path == "" && err == nil
 	})
-	if !left || readPromises(p.Promises) != (kept{}) {
+	if k := readPromises(p.Promises); !left || k.Made != 0 || k.Count != 0 {
 		return nil
 	}
 	return errors.Join(p.setAside(), os.MkdirAll(p.Folder, 0o700))

@@ -5,6 +5,9 @@ import (
 	"errors"
 	"io/fs"
 	"os"
+	"path/filepath"
+	"slices"
+	"sync"
 
 	"holdfast/engine/model"
 )
@@ -12,8 +15,9 @@ import (
 // kept is how often a copy promised that something is durable, as remembered on another device. A copy that shows less lied about that, or somebody
 // put an old one back, or its file system is not there.
 type kept struct {
-	Made  model.Gen `json:"made"`
-	Count uint64    `json:"promises"`
+	Made    model.Gen `json:"made"`
+	Count   uint64    `json:"promises"`
+	Samples []sample  `json:"samples,omitempty"`
 }
 
 func readPromises(path string) (k kept) {
@@ -24,17 +28,64 @@ func readPromises(path string) (k kept) {
 	return k
 }
 
+// promises is the file that keeps them.
+type promises struct {
+	path    string // empty: there is none
+	samples samples
+
+	mu    sync.Mutex // held while it is written
+	count uint64     // as it is there; 0: not known
+}
+
+// broken reads the file, and reports whether the copy lacks something that it had promised.
+func (c *Copy) broken(p Place) bool {
+	c.promises.path = p.Promises
+	k := readPromises(p.Promises)
+	if k.Made != c.head.Made {
+		return false
+	}
+	broken := k.Count > c.marks.State().Promises || !p.Beside && undone(c.data, k.Samples)
+	if c.promises.samples.stored = k.Samples; !broken && !p.Beside {
+		c.promises.samples.durable = slices.Clone(k.Samples)
+	}
+	return broken
+}
+
 // Remember writes down what the copy has promised so far.
-func (c *Copy) Remember(p Place) error {
-	count := c.marks.Promises()
-	if p.Promises == "" || count == c.remembered.Load() {
+func (c *Copy) Remember() error {
+	p := &c.promises
+	if p.path == "" {
 		return nil
 	}
-	if err := writeDurably(p.Promises, kept{Made: c.head.Made, Count: count}); err != nil {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	count := c.marks.Promises()
+	return p.samples.store(count != p.count, func(samples []sample) error {
+		err := writeDurably(p.path, kept{c.head.Made, count, samples})
+		if p.count = 0; err == nil {
+			p.count = count
+		}
 		return err
+	})
+}
+
+// put writes to the device, and keeps the samples true. Nobody else writes to these sectors meanwhile. readable: the device is not known to fail there.
+func (c *Copy) put(sector int64, b []byte, readable bool) error {
+	p := &c.promises
+	if p.samples.withdraw(sector, b) && c.Remember() != nil { // a full system disk keeps no guest from its own
+		if err := errors.Join(removePromises(p.path), syncFolder(filepath.Dir(p.path))); err != nil {
+			return err
+		}
 	}
-	c.remembered.Store(count)
-	return nil
+	var one *sample
+	if readable {
+		one = p.samples.take(c.data, sector, b)
+	}
+	_, err := c.data.WriteAt(b, sector*Sector)
+	if err == nil {
+		p.samples.written(one)
+	}
+	return err
 }
 
 // writeDurably replaces a file by what describes something, in JSON.
@@ -51,7 +102,10 @@ func writeDurably(path string, what any) error {
 	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return err
 	}
-	return os.Rename(f.Name(), path)
+	if err := os.Rename(f.Name(), path); err != nil {
+		return err
+	}
+	return syncFolder(filepath.Dir(path))
 }
 
 func removePromises(path string) error {

@@ -14,10 +14,10 @@ func TestFullSystemDisk(t *testing.T) {
 	place := Place{Folder: filepath.Join(folder, "copy"), Promises: filepath.Join(folder, "system", "promises"), Disks: []Disk{{File: "data", Size: testSize}}}
 	c, err := Open(place, testHead())
 	require.NoError(t, err)
-	require.Error(t, c.Remember(place))
-	require.Error(t, c.Remember(place))
+	require.Error(t, c.Remember())
+	require.Error(t, c.Remember())
 	require.NoError(t, os.Mkdir(filepath.Dir(place.Promises), 0o700))
-	require.NoError(t, c.Remember(place))
+	require.NoError(t, c.Remember())
 	require.Equal(t, c.Marks().Promises(), readPromises(place.Promises).Count)
 	require.NoError(t, c.Close())
 }

@@ -88,7 +88,7 @@ func (c *Copy) adopt(s span, wrong map[int64]hole) error {
 		mine := make([]byte, min(sums.Block, c.head.Size-block*sums.Block))
 		_, err := c.data.ReadAt(mine, block*sums.Block)
 		if err != nil { // so that the guest can write to parts of it
-			_, err = c.data.WriteAt(make([]byte, len(mine)), block*sums.Block)
+			err = c.put(block*sums.Block/Sector, make([]byte, len(mine)), false)
 		}
 		if err != nil {
 			return fmt.Errorf("write to the disk: %w", err)
