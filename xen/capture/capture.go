@@ -14,6 +14,7 @@ import (
 	"fmt"
 
 	"holdfast/xen/hypercall"
+	"holdfast/xen/hypervisor"
 	"holdfast/xen/state"
 	"holdfast/xen/xenstore"
 )
@@ -89,7 +90,7 @@ func newHalt(x *hypercall.Xen, store *xenstore.Store, d hypercall.Domain) (Halt,
 	}
 	drivers, err := x.HasDrivers(d)
 	if err == nil && !drivers {
-		err = fmt.Errorf("domain %d: the guest has no drivers for Xen, or has not loaded them yet; without them it needs type=\"hvm\"", d)
+		err = fmt.Errorf("domain %d: %w; without them it needs type=\"hvm\"", d, hypervisor.ErrBoots)
 	}
 	if err != nil {
 		return nil, err

@@ -2,6 +2,8 @@ package daemon_test
 
 import (
 	"context"
+	"encoding/binary"
+	"sync"
 	"testing"
 	"time"
 
@@ -11,6 +13,7 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/disk/nbd/nbdtest"
 )
 
 // A host that loses its power at whatever stage of a checkpoint takes nothing with it that a client was told.
@@ -83,4 +86,47 @@ func TestHaltsThatNeverCome(t *testing.T) {
 	_, err = client.Halt(ctx, connect.NewRequest(&v1.HaltRequest{Vm: "db", Stage: "promoted"}))
 	require.Error(t, err)
 	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
+}
+
+// halt has a member stand still when db gets to a stage, which the channel tells.
+func halt(t *testing.T, m *daemontest.Member, stage api.Stage) <-chan error {
+	there := make(chan error, 1)
+	go func() {
+		_, err := api.Dial(m.Socket).Halt(t.Context(), connect.NewRequest(&v1.HaltRequest{Vm: "db", Stage: string(stage)}))
+		there <- err
+	}()
+	return there
+}
+
+// Nor does it take a flushed write with it, at whatever stage the next one is.
+func TestPowerLossAtEachStageOfAWrite(t *testing.T) {
+	for _, stage := range []api.Stage{api.StageWriteIssued, api.StageWriteLocalDone, api.StageWriteRemoteDone} {
+		t.Run(string(stage), func(t *testing.T) {
+			t.Parallel()
+			p := daemontest.Start(t)
+			c, block := mirrored(t, p), make([]byte, 4096)
+			var flushed uint64
+			commit := func() bool {
+				binary.LittleEndian.PutUint64(block, flushed+1)
+				return c.Write(0, block) == nil && c.Flush() == nil
+			}
+			for ; flushed < 10; flushed++ {
+				require.True(t, commit())
+			}
+			var guest sync.WaitGroup
+			guest.Go(func() {
+				for commit() {
+					flushed++
+				}
+			})
+			require.NoError(t, <-halt(t, p.A, stage))
+			p.A.PowerOff()
+			guest.Wait()
+			p.B.Await(func(s *v1.StatusResponse) bool { return s.Vms[0].RunsOn == "b" && s.Vms[0].State == v1.VM_ONE_COPY })
+			c, err := nbdtest.Dial(p.B.Disk("db"))
+			require.NoError(t, err)
+			require.NoError(t, c.Read(0, block))
+			require.Contains(t, []uint64{flushed, flushed + 1}, binary.LittleEndian.Uint64(block))
+		})
+	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/hypervisor/memory"
@@ -31,4 +32,16 @@ func TestRestlessGuest(t *testing.T) {
 	answers(t, p, "db")
 	require.Greater(t, at(0).Sub(fourth), 2*time.Second, "eight times as long as it was asked the first time")
 	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
+}
+
+// TestBootingGuestIsWaitedFor: the second copy is begun once, however long the guest takes to load its drivers.
+func TestBootingGuestIsWaitedFor(t *testing.T) {
+	t.Parallel()
+	p := daemontest.Start(t)
+	p.A.Host.Fail(memory.Booting, 6)
+	p.A.Protect("db", "ft")
+	require.Eventually(t, func() bool { return p.A.Host.Failing(memory.Booting) < 6 }, time.Minute, time.Millisecond)
+	again := halt(t, p.A, api.StageResyncStarted)
+	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 })
+	require.Empty(t, again)
 }

@@ -92,14 +92,14 @@ func (v *vm) precopy(e *model.Effect) {
 // begin makes the first copy: all of the memory, or what a twin lacks that has had a copy before.
 func (i *instance) begin(session uint64, node model.NodeID) (err error) {
 	s := &i.source
+	s.use(i.connect(session, node)) // first: the other home makes the twin meanwhile
 	if s.guest == nil {
 		i.closeTwin() // what it has written would count as changed once more
-		if s.guest, err = i.domain.Source(); err != nil {
+		if s.guest, err = i.awaitSource(session); err != nil {
 			s.guest = nil
 			return err
 		}
 	}
-	s.use(i.connect(session, node))
 	twin, err := s.sender.Twin()
 	if err != nil {
 		return err
@@ -121,6 +121,23 @@ func (i *instance) begin(session uint64, node model.NodeID) (err error) {
 	}
 	s.twin, s.lacks = twin, append(s.lacks[:0], all...)
 	return i.copyRunning()
+}
+
+// bootTime is how long a guest may take to load its drivers before people are told that it has none.
+const bootTime = time.Minute
+
+// awaitSource waits until the guest's state can be taken. To fail instead would have both hosts begin anew each second, disks too, while the guest needs the processor.
+func (i *instance) awaitSource(session uint64) (hypervisor.Source, error) {
+	for began := time.Now(); ; {
+		guest, err := i.domain.Source()
+		if !errors.Is(err, hypervisor.ErrBoots) || time.Since(began) > bootTime {
+			return guest, err
+		}
+		i.v.tell(model.Event{Kind: model.EventProgress, ID: session})
+		if err := i.source.sender.Pause(glance); err != nil {
+			return nil, err
+		}
+	}
 }
 
 // connect begins to send to the other home.

@@ -20,6 +20,8 @@ func TestConfigIsKept(t *testing.T) {
 	require.True(t, again.Network.Quiet())
 	require.False(t, new(Network).Quiet(), "without a word it is on")
 
+	_, err = parseConfig("[disks]\ntimeout-seconds = 1\n")
+	require.EqualError(t, err, "disks.timeout-seconds is 1: it goes from 2 to 300")
 	_, err = parseConfig("patience = 51\n")
 	require.EqualError(t, err, "patience is 51: it goes from 1 to 50")
 }

@@ -213,6 +213,16 @@ func (s *Sender) Flush() error {
 	return nil
 }
 
+// Pause returns after a time, or with ErrClosed as soon as the Sender has ended.
+func (s *Sender) Pause(d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-s.ctx.Done():
+		return s.why()
+	}
+}
+
 // why returns why the Sender has ended.
 func (s *Sender) why() error {
 	s.mu.Lock()

@@ -193,7 +193,12 @@ func (d *Domain) Cards() ([]hypervisor.Card, error) {
 }
 
 // Source returns its state, again and again.
-func (d *Domain) Source() (hypervisor.Source, error) { return source{d}, nil }
+func (d *Domain) Source() (hypervisor.Source, error) {
+	if d.host.fail(Booting) != nil {
+		return nil, hypervisor.ErrBoots
+	}
+	return source{d}, nil
+}
 
 // Twin lets its state be replaced.
 func (d *Domain) Twin() (hypervisor.Twin, error) { return twin{d}, nil }

@@ -26,7 +26,7 @@ func writePhases(b *strings.Builder, all map[Case][]Trial, drivers []string) err
 		var list []certify.Phases
 		for _, t := range all[Case{driver, powerLoss}] {
 			if p := t.Real.Phases; p != nil {
-				list = append(list, scaled(p, t.Real.Calibration.Factor))
+				list = append(list, scaled(p, t.Real.Factor()))
 			}
 		}
 		if len(list) > 0 {

@@ -166,10 +166,10 @@ func costOf(all map[Case][]Trial, driver, suffix string) (c cost) {
 			c.runs++
 			rate := float64(s.Operations) / s.Seconds
 			c.rates = append(c.rates, rate)
-			c.perScript = append(c.perScript, rate*t.Real.Calibration.Factor)
+			c.perScript = append(c.perScript, rate*t.Real.Factor())
 			c.p50, c.p99 = append(c.p50, s.P50NS), append(c.p99, s.P99NS)
 			c.checkpoints = append(c.checkpoints, t.Real.Checkpoints...)
-			c.slowness = append(c.slowness, int64(1000*t.Real.Calibration.Factor))
+			c.slowness = append(c.slowness, int64(1000*t.Real.Factor()))
 		}
 	}
 	return c

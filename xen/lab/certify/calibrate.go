@@ -1,6 +1,7 @@
 package certify
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -189,6 +190,9 @@ func (r *run) calibrateAgain(ctx context.Context) {
 const endGuests = `xl list | while read name id rest; do
 	if [[ $id =~ ^[1-9][0-9]*$ ]]; then xl destroy $id; fi
 done`
+
+// Factor returns how many real seconds a second of the script took. Results of format 4 and before have no pace of their own.
+func (r *Real) Factor() float64 { return cmp.Or(r.Pace, r.Calibration.Factor) }
 
 // SlowedDown reports whether the hosts became so much slower in the run that what depends on time is not proven.
 func (r *Real) SlowedDown() bool { return r.After.Factor > slowed*r.Calibration.Factor }

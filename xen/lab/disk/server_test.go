@@ -206,6 +206,18 @@ func TestSlowDisk(t *testing.T) {
 	require.Equal(t, int64(1), d.Stats().Delayed)
 }
 
+func TestOneLateOperation(t *testing.T) {
+	d, _, c := served(t)
+	inject(t, d, "io-delay a db read by 1T")
+	inject(t, d, "io-delay a db write by 0.005T+10ms")
+	start := time.Now()
+	require.Zero(t, c.write("a"))
+	require.GreaterOrEqual(t, time.Since(start), 60*time.Millisecond)
+	require.Zero(t, c.write("a"))
+	require.Equal(t, int64(1), d.Stats().Delayed)
+	require.Equal(t, []string{"io-delay read by 10s"}, d.Stats().Faults)
+}
+
 func TestFaultEndsByItself(t *testing.T) {
 	d, _, c := served(t)
 	inject(t, d, "disk-hang a db for 80ms")

@@ -1,6 +1,7 @@
 package image
 
 import (
+	"context"
 	"encoding/json"
 	"os"
 	"path/filepath"
@@ -108,7 +109,10 @@ func TestErrorsThatPeopleMeet(t *testing.T) {
 	put(t, o)
 	held, err := lock.Take(filepath.Join(o.Cache, "lock"), "the lab's cache")
 	require.NoError(t, err)
-	_, err = Build(t.Context(), o)
+	waiting, giveUp := context.WithCancel(t.Context())
+	impatient := o
+	impatient.Say = func(string, ...any) { giveUp() }
+	_, err = Build(waiting, impatient)
 	require.ErrorIs(t, err, lock.ErrHeld)
 	require.NoError(t, held.Release())
 

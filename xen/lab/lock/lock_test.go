@@ -74,3 +74,17 @@ func TestFolderThatIsNotThere(t *testing.T) {
 	_, err := Take(filepath.Join(t.TempDir(), "no", "lock"), "the cache")
 	require.ErrorIs(t, err, os.ErrNotExist)
 }
+
+func TestAwait(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "lock")
+	first, err := Take(name, "the cache")
+	require.NoError(t, err)
+	told := 0
+	second, err := Await(t.Context(), name, "the cache", func(string, ...any) {
+		told++
+		require.NoError(t, first.Release())
+	})
+	require.NoError(t, err)
+	require.Equal(t, 1, told)
+	require.NoError(t, second.Release())
+}

@@ -273,16 +273,7 @@ func TestNobodyServes(t *testing.T) {
 }
 
 func TestRegisters(t *testing.T) {
-	server, err := service.New(service.Config{Boot: "b1"})
-	require.NoError(t, err)
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	defer listener.Close()
-	go server.Serve(listener)
-	dial := func(ctx context.Context) (net.Conn, error) {
-		var d net.Dialer
-		return d.DialContext(ctx, "tcp", listener.Addr().String())
-	}
+	dial := serve(t, "")
 	s, err := Registers{}.Open(t.Context(), dial)
 	require.NoError(t, err)
 	defer s.Close()
@@ -308,4 +299,18 @@ func TestRegisters(t *testing.T) {
 	v := verdict(t, finish(t, r))
 	require.Equal(t, check.Linearizable, v.Result, v.Message)
 	require.Equal(t, []string{"b1"}, r.Stats().Boots)
+}
+
+// serve runs the lab's own service, with a disk or without.
+func serve(t *testing.T, disk string) Dial {
+	server, err := service.New(service.Config{Boot: "b1", Disk: disk})
+	require.NoError(t, err)
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	t.Cleanup(func() { listener.Close() })
+	go server.Serve(listener)
+	return func(ctx context.Context) (net.Conn, error) {
+		var d net.Dialer
+		return d.DialContext(ctx, "tcp", listener.Addr().String())
+	}
 }
