@@ -1,12 +1,8 @@
 package daemon
 
 import (
-	"bufio"
-	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -14,16 +10,15 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	v1 "holdfast/xen/api/holdfast/v1"
 )
 
 const (
-	// eventsFile keeps the events beside the journal, one a line in JSON, so that they outlive the daemon.
-	eventsFile = "events"
-	// kept is how many events are kept at least. The file has up to twice as many.
+	// skipped is how many numbers a life leaves out. The last one may have told events that did not reach the disk, and cursors name those.
+	skipped = 1000
+	// kept is how many events are kept at least.
 	kept = 5000
 	// repeated is for how long the same word about the same thing is not said again.
 	repeated = 10 * time.Minute
@@ -35,33 +30,24 @@ const orderEvent = "order"
 // events are what this member has to tell, the oldest first. They may be used from several goroutines.
 type events struct {
 	member string // whose they are
-	path   string
-	log    *slog.Logger
+	file   chronicle
 
 	mu    sync.Mutex
 	list  []*v1.Event
-	file  *os.File
-	lines int           // in the file
+	first uint64        // the least number of this life
 	newer chan struct{} // closed with the next event
 }
 
-// open reads what earlier lives have told. What cannot be read is left out: the past must not keep a member from its work.
+// open reads what earlier lives have told.
 func (e *events) open(member, folder string, log *slog.Logger) {
-	e.member, e.path, e.log, e.newer = member, filepath.Join(folder, eventsFile), log, make(chan struct{})
-	file, err := os.Open(e.path)
-	if err != nil {
-		if !errors.Is(err, fs.ErrNotExist) {
-			log.Warn("the earlier events cannot be read", "error", err)
+	e.member, e.newer = member, make(chan struct{})
+	e.file.path, e.file.log = filepath.Join(folder, eventsFile), log
+	e.file.read(func(event *v1.Event) {
+		if event.Number > e.last() {
+			e.append(event)
+			e.first = event.Number + skipped
 		}
-		return
-	}
-	defer file.Close()
-	for lines := bufio.NewScanner(file); lines.Scan(); {
-		var event v1.Event
-		if protojson.Unmarshal(lines.Bytes(), &event) == nil && event.Number > e.last() {
-			e.append(&event)
-		}
-	}
+	})
 }
 
 // unsteady are the kinds of event that a busy machine, or a loose cable, brings about again and again.
@@ -129,66 +115,17 @@ func (e *events) add(event *v1.Event) {
 			break
 		}
 	}
-	event.Number, event.Time = e.last()+1, timestamppb.New(now)
+	event.Number, event.Time = max(e.last()+1, e.first), timestamppb.New(now)
 	e.append(event)
-	if err := e.keep(event); err != nil {
-		e.log.Warn("an event cannot be kept", "error", err)
+	if len(e.list) > 2*kept {
+		e.list = slices.Clone(e.list[len(e.list)-kept:])
 	}
+	e.file.keep(e.list)
 	close(e.newer)
 	e.newer = make(chan struct{})
 }
 
-// keep writes an event behind the others. When there are many, the older half is dropped with a new file. There is a new one also after a write that
-// failed: it may have left half a line.
-func (e *events) keep(event *v1.Event) error {
-	if len(e.list) > 2*kept {
-		e.list = slices.Clone(e.list[len(e.list)-kept:])
-	} else if e.file != nil && e.lines < 3*kept && write(e.file, event) == nil {
-		e.lines++
-		return nil
-	}
-	return e.rewrite()
-}
-
-// rewrite writes all events to a new file. The old one stays if that fails, on a full disk for instance.
-func (e *events) rewrite() error {
-	if e.file != nil {
-		_ = e.file.Close()
-		e.file = nil
-	}
-	file, err := os.OpenFile(e.path+".new", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	for i := 0; i < len(e.list) && err == nil; i++ {
-		err = write(file, e.list[i])
-	}
-	if err == nil {
-		err = os.Rename(file.Name(), e.path)
-	}
-	if err != nil {
-		return errors.Join(err, file.Close(), os.Remove(file.Name()))
-	}
-	e.file, e.lines = file, len(e.list)
-	return nil
-}
-
-func write(file *os.File, event *v1.Event) error {
-	line, err := protojson.Marshal(event)
-	if err == nil {
-		_, err = file.Write(append(line, '\n'))
-	}
-	return err
-}
-
-func (e *events) close() {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.file != nil {
-		_ = e.file.Close()
-		e.file = nil
-	}
-}
+func (e *events) close() { e.file.close() }
 
 // cursor names this member's newest event.
 func (e *events) cursor() string {

@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"syscall"
 	"testing"
 	"time"
 
@@ -49,12 +50,16 @@ func TestEventsOutliveTheDaemon(t *testing.T) {
 	list, next, anew, _ := e.after(cursor)
 	require.Equal(t, []string{"four"}, texts(list))
 	require.False(t, anew)
-	require.Equal(t, "a:4", next)
-	for _, strange := range []string{"b:1", "a:99", "nonsense"} {
+	list, _, _, _ = e.after(next)
+	require.Empty(t, list)
+	list, _, _, _ = e.after("a:4")
+	require.Equal(t, []string{"four"}, texts(list), "who had heard of the event that was lost misses no new one")
+	for _, strange := range []string{"b:1", "a:9999", "nonsense"} {
 		list, _, anew, _ = e.after(strange)
 		require.True(t, anew, strange)
 		require.Len(t, list, 4)
 	}
+	e.close()
 	require.Equal(t, []string{"one", "two", "three", "four"}, texts(openEvents(t, folder).list))
 }
 
@@ -90,9 +95,11 @@ func TestFullDiskKeepsThePast(t *testing.T) {
 	require.NoError(t, os.Symlink("/dev/full", full))
 	e = openEvents(t, folder)
 	e.add(&v1.Event{Weight: normal, Text: "two"})
+	e.file.writer.wait()
 	require.Equal(t, []string{"one"}, texts(openEvents(t, folder).list))
 	require.NoFileExists(t, full) // there is room again
 	e.add(&v1.Event{Weight: normal, Text: "three"})
+	e.file.writer.wait()
 	require.Equal(t, []string{"one", "two", "three"}, texts(openEvents(t, folder).list))
 }
 
@@ -135,4 +142,20 @@ func TestPartsAreCovered(t *testing.T) {
 	require.Equal(t, []string{"suspected a", "exposed dbb", "link-down w", "protected dbb", "exposed dbb"}, texts(chosen(list, time.Time{}, "", false)))
 	require.Len(t, chosen(list, time.Time{}, "", true), len(list))
 	require.Equal(t, []string{"link-down w"}, texts(chosen(list, began.Add(30*time.Second), "w", false)))
+}
+
+// Events are told while their disk does not answer.
+func TestEventsWaitForNoDisk(t *testing.T) {
+	folder := t.TempDir()
+	hangs := filepath.Join(folder, eventsFile+".new")
+	require.NoError(t, syscall.Mkfifo(hangs, 0o600)) // to open it waits for a reader
+	e := openEvents(t, folder)
+	e.add(&v1.Event{Weight: normal, Text: "one"})
+	e.add(&v1.Event{Weight: normal, Text: "two"})
+	list, _, _, _ := e.after("")
+	require.Equal(t, []string{"one", "two"}, texts(list))
+	_, err := os.ReadFile(hangs)
+	require.NoError(t, err)
+	e.close()
+	require.Equal(t, []string{"one", "two"}, texts(openEvents(t, folder).list))
 }

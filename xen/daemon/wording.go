@@ -49,7 +49,7 @@ var sayings = map[model.NoticeKind]saying{
 	model.NoticeRetired:      {warning, "{about} ({detail}) failed too often and is out of service. Mend it, then: holdfast clear"},
 	model.NoticeCleared:      {normal, "Everything that had failed too often is in service again."},
 	model.NoticeDiskFault:    {warning, "A disk of {vm} on {node} does not work. {vm} goes on with the other copy if there is one. Look at the disk."},
-	model.NoticeDiskLost:     {critical, "The disk of {vm} on {node} lacks what it had called written: {detail}. Do not trust that disk."},
+	model.NoticeDiskLost:     {critical, "The disk of {vm} on {node} cannot be trusted: {detail}."},
 	model.NoticeDamaged:      {warning, "The disk of {vm} on {node} returned wrong data, or none, where nobody had asked for them. They are copied from the other host. If that comes again, replace the disk."},
 	model.NoticeDiffers:      {critical, "The disk of {vm} on {node} had something else than that on the other host, and knew of no error. It gets what the other one has. Look at the disk and the memory of {node}."},
 	model.NoticeMended:       {detail, "What was wrong on the disk of {vm} on {node} is right again: {detail}."},

@@ -60,7 +60,11 @@ func (*holdfast) Guest(g *lab.Guest) {
 	if g.Disk == "" {
 		return
 	}
-	g.Setup = "modprobe dm-mod\n" + volume("guest", 64<<20/512, g.Disk)
+	size := 64 << 20
+	if g.Service == lab.Registers {
+		size = 4 << 20 // scripts allow seconds for a whole new copy
+	}
+	g.Setup = "modprobe dm-mod\n" + volume("guest", size/512, g.Disk)
 	if g.Disk = "/dev/mapper/guest"; g.Service != lab.Registers {
 		g.Setup += volume("programs", image.ServiceSize/512, "/dev/lab/"+string(g.Service))
 		g.Programs = "/dev/mapper/programs"
