@@ -17,26 +17,28 @@ import (
 
 // around is what this member notices of its own machine and of others, and the pool's log does not say. It belongs to the loop.
 type around struct {
-	release   hypervisor.Release // of this host
-	clocks    map[model.NodeID]reading
-	strangers map[string]sighting // by what is said of them
-	machines  map[model.NodeID]equipment
-	asked     time.Time // when the members were asked last for what they have
+	release    hypervisor.Release // of this host
+	unbootable map[string]string  // see Daemon.lookAfterWards
+	clocks     map[model.NodeID]reading
+	strangers  map[string]sighting // by what is said of them
+	machines   map[model.NodeID]equipment
+	asked      time.Time // when the members were asked last for what they have
 }
 
 // equipment is what a member had when it was asked last.
 type equipment struct {
 	hypervisor.Machine
-	version string            // of its daemon
-	broken  map[string]string // see Daemon.broken
-	wrong   map[string]string // see Daemon.wrong
+	version    string            // of its daemon
+	broken     map[string]string // see Daemon.broken
+	wrong      map[string]string // see Daemon.wrong
+	unbootable map[string]string // see Daemon.lookAfterWards
 }
 
 func (a *around) has(id model.NodeID, r *reply) {
 	if a.machines == nil {
 		a.machines = map[model.NodeID]equipment{}
 	}
-	e := equipment{version: r.Version, broken: r.Broken, wrong: r.Wrong}
+	e := equipment{version: r.Version, broken: r.Broken, wrong: r.Wrong, unbootable: r.Unbootable}
 	if r.Machine != nil {
 		e.Machine = *r.Machine
 	}
@@ -63,7 +65,7 @@ func (d *Daemon) refresh(ctx context.Context) {
 	}
 	answered := make(chan struct{})
 	go func() {
-		d.machines(d.ctx)
+		d.machines(d.ctx, "")
 		close(answered)
 	}()
 	select {

@@ -18,6 +18,8 @@ import (
 //	guest is to start:  Attach ─► Create with that device ─► … ─► Detach
 //	guest runs:         Attach, Below ─► the copy opens what is below ─► StepIn ─► … ─► Detach, StepOut
 type DiskWay interface {
+	// Prepare gets the host ready for Attach, or returns why that would fail.
+	Prepare() error
 	// Attach makes the disk that is served on a socket a device, Detach takes it away. The name is that of the guest, and for another disk than the first
 	// one it ends with a slash and the disk's own.
 	Attach(name, socket string, size int64) (device string, err error)

@@ -277,3 +277,5 @@ func TestStrayedGuest(t *testing.T) {
 	p.A.Await(redundant)
 	require.Never(t, func() bool { return p.A.Status() == nil }, time.Second, 100*time.Millisecond, "it uses its own device rightly")
 }
+
+func (*notedWay) Prepare() error { return nil }

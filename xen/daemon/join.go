@@ -15,9 +15,6 @@ import (
 // tendEvery is how often a member looks whether the pool knows it as it is.
 const tendEvery = 5 * time.Second
 
-// inspectEvery is how often a host looks whether it was given another version of Xen's tools.
-const inspectEvery = time.Hour
-
 // tend writes into the pool's log what only this member knows: where it is found, the invitations that came with the pool, and that its machine
 // has booted.
 func (d *Daemon) tend() {
@@ -37,18 +34,6 @@ func (d *Daemon) tend() {
 		}
 		select {
 		case <-time.After(tendEvery):
-		case <-d.ctx.Done():
-			return
-		}
-	}
-}
-
-// inspect looks what the host runs guests with, for tend to tell. The toolstack takes its time, and nobody waits for that.
-func (d *Daemon) inspect() {
-	for {
-		d.replyTo(d.ctx, question{Machine: true})
-		select {
-		case <-time.After(inspectEvery):
 		case <-d.ctx.Done():
 			return
 		}

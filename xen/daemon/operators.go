@@ -63,7 +63,7 @@ const mostWait = 50 * time.Second
 func (s service) Do(ctx context.Context, giver api.Giver, r *v1.DoRequest) (*v1.DoResponse, error) {
 	var hosts map[model.NodeID]hypervisor.Machine
 	if r.GetProtect().GetLevel() != "" || r.GetMoveCopy() != nil {
-		hosts = s.d.machines(ctx)
+		hosts = s.d.machines(ctx, r.GetProtect().GetConfig())
 	}
 	var g *given
 	if err := s.d.inLoop(func() { g = s.d.operators.take(giver, r, hosts) }); err != nil {

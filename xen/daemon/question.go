@@ -18,6 +18,8 @@ import (
 type question struct {
 	// Machine asks a host what it has for guests.
 	Machine bool `json:"machine,omitempty"`
+	// Guest, with Machine, is the configuration of a guest that it is to be ready for.
+	Guest string `json:"guest,omitempty"`
 	// Grow asks a home of a VM to get ready for larger disks.
 	Grow *growth `json:"grow,omitempty"`
 	// Runs asks a host whether there is a guest of a VM.
@@ -34,13 +36,14 @@ func (q *question) patience() time.Duration {
 
 // reply is the answer.
 type reply struct {
-	Time    time.Time           `json:"time"`
-	Version string              `json:"version,omitempty"` // of the daemon
-	Machine *hypervisor.Machine `json:"machine,omitempty"`
-	Broken  map[string]string   `json:"broken,omitempty"` // see Daemon.broken; with Machine
-	Wrong   map[string]string   `json:"wrong,omitempty"`  // see Daemon.wrong; with Machine
-	Grow    *string             `json:"grow,omitempty"`   // why it cannot; empty: it is ready
-	Runs    bool                `json:"runs,omitempty"`
+	Time       time.Time           `json:"time"`
+	Version    string              `json:"version,omitempty"` // of the daemon
+	Machine    *hypervisor.Machine `json:"machine,omitempty"`
+	Broken     map[string]string   `json:"broken,omitempty"`     // see Daemon.broken; with Machine
+	Wrong      map[string]string   `json:"wrong,omitempty"`      // see Daemon.wrong; with Machine
+	Unbootable map[string]string   `json:"unbootable,omitempty"` // see Daemon.lookAfterWards; with Machine
+	Grow       *string             `json:"grow,omitempty"`       // why it cannot; empty: it is ready
+	Runs       bool                `json:"runs,omitempty"`
 }
 
 // questionTime is how long an answer may take. The slowest part is the toolstack's, which may wait for another command.
@@ -81,20 +84,33 @@ func (d *Daemon) replyTo(ctx context.Context, q question) reply {
 		_ = d.inLoop(func() { r.Runs = d.node.Runs(q.Runs) }) // or the daemon ends
 	}
 	if q.Machine && d.cfg.Hypervisor != nil {
-		m, err := d.cfg.Hypervisor.Machine(ctx)
-		if err != nil {
-			d.log.Warn("the toolstack does not say what this host has", "error", err)
-			return r
-		}
-		if room, err := device.Room(d.cfg.Disks.Folder); err == nil {
-			m.DiskRoom = &room
-		}
-		r.Machine = &m
-		_ = d.inLoop(func() {
-			d.around.release, r.Broken, r.Wrong = m.Release, d.broken(d.cfg.Engine.ID), d.wrong(d.cfg.Engine.ID)
-		}) // or the daemon ends
+		d.equip(ctx, q.Guest, &r)
 	}
 	return r
+}
+
+// equip adds to a reply what this host has.
+func (d *Daemon) equip(ctx context.Context, guest string, r *reply) {
+	m, err := d.cfg.Hypervisor.Machine(ctx)
+	if err != nil {
+		d.log.Warn("the toolstack does not say what this host has", "error", err)
+		return
+	}
+	if room, err := device.Room(d.cfg.Disks.Folder); err == nil {
+		m.DiskRoom = &room
+	}
+	if guest != "" {
+		if err := d.getReady(ctx, hypervisor.Definition{Config: guest}); err != nil {
+			m.Lacks = reason(err)
+		}
+	}
+	r.Machine = &m
+	var wards []ward // after the free memory was read: who has taken some by now is no ward any more
+	if d.inLoop(func() {
+		d.around.release, r.Broken, r.Wrong, wards = m.Release, d.broken(d.cfg.Engine.ID), d.wrong(d.cfg.Engine.ID), d.wards()
+	}) == nil {
+		r.Unbootable = d.lookAfterWards(ctx, wards, &m)
+	}
 }
 
 // question asks another member, or this one itself.
@@ -119,8 +135,9 @@ func (d *Daemon) question(ctx context.Context, to model.NodeID, q question) (r r
 	return r, err
 }
 
-// machines asks all members that are heard what they have for guests. Who does not answer is left out, and who has none.
-func (d *Daemon) machines(ctx context.Context) map[model.NodeID]hypervisor.Machine {
+// machines asks all members that are heard what they have for guests, and lack for one, if its configuration is given.
+// Who does not answer is left out, and who has none.
+func (d *Daemon) machines(ctx context.Context, guest string) map[model.NodeID]hypervisor.Machine {
 	var members model.NodeSet
 	if d.inLoop(func() { w := d.look(); members = w.members.All() & w.heard }) != nil {
 		return nil
@@ -131,7 +148,7 @@ func (d *Daemon) machines(ctx context.Context) map[model.NodeID]hypervisor.Machi
 	for ; !members.Empty(); members = members.Without(members.First()) {
 		member := members.First()
 		group.Go(func() {
-			r, err := d.question(ctx, member, question{Machine: true})
+			r, err := d.question(ctx, member, question{Machine: true, Guest: guest})
 			if err != nil {
 				return
 			}

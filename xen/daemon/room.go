@@ -62,6 +62,9 @@ func (d *Daemon) serves(level model.Level, g *guest, first, second model.NodeID,
 				"Set autoballoon=\"off\" in /etc/xen/xl.conf there, and dom0_mem= on Xen's command line", d.memberName(id))
 		}
 	}
+	if lacks := hosts[second].Lacks; lacks != "" {
+		return fmt.Errorf("%s could not boot %s: %s. Mend that on %[1]s, or choose another host", d.memberName(second), g.definition.Name, lacks)
+	}
 	if level != model.LevelFT {
 		return nil
 	}

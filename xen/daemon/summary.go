@@ -33,6 +33,11 @@ func (w *view) summary(vms []*v1.VM) (text string, redundant bool) {
 	if hosts := w.needed(); len(hosts) > 0 {
 		return fmt.Sprintf("If %s fails now, no majority of the pool is left, and no VM goes on elsewhere.", either(hosts)), false
 	}
+	for _, v := range vms {
+		if v.State == v1.VM_REDUNDANT && w.d.unbootable(v.OtherCopy, v.Name) != "" {
+			return fmt.Sprintf("If %s fails now, %s stops: %s could not boot it.", v.RunsOn, v.Name, v.OtherCopy), false
+		}
+	}
 	if text := w.unreachable(vms); text != "" {
 		return text, false
 	}
@@ -117,6 +122,9 @@ func (w *view) toDo(s *v1.StatusResponse) (todo []string) {
 		todo = append(todo, fmt.Sprintf("the guests' network on %s is down. VMs of level ha and ft are served by way of the other host meanwhile. Check the cable.", w.d.memberName(rest.First())))
 	}
 	for _, v := range s.Vms {
+		if why := w.d.unbootable(v.OtherCopy, v.Name); why != "" {
+			todo = append(todo, fmt.Sprintf("%s could not boot %s: %s. Mend that on %[1]s.", v.OtherCopy, v.Name, why))
+		}
 		if v.State == v1.VM_OUT_OF_SERVICE {
 			todo = append(todo, fmt.Sprintf("%s failed too often and is out of service. Mend it, then: holdfast clear", v.Name))
 		}

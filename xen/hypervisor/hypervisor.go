@@ -94,6 +94,8 @@ type Machine struct {
 	Balloons bool `json:"balloons,omitempty"`
 	// DiskRoom is how many bytes are free where copies of disks lie; nil: not known. The daemon says it, not the hypervisor.
 	DiskRoom *int64 `json:"diskRoom,omitempty"`
+	// Lacks is why it could not boot the guest that it was asked about. The daemon says that too.
+	Lacks string `json:"lacks,omitempty"`
 }
 
 // Role is what a domain is for.
@@ -150,6 +152,8 @@ type Hypervisor interface {
 	Remembered() ([]Remembered, error)
 	// Machine tells what the host has. It may take a while.
 	Machine(ctx context.Context) (Machine, error)
+	// Prepare gets the host ready to create a domain, or returns what it certainly lacks for that, other than memory.
+	Prepare(ctx context.Context, definition Definition) error
 	// Boots returns the file because of which the host itself starts a guest of that name when it boots; empty: it does not.
 	Boots(name string) (file string, err error)
 	// SetAside has the host not begin a guest by itself when it boots, from its configuration or from what it saved at a shutdown. It returns where

@@ -156,6 +156,8 @@ func find(name string) (index int, found bool) {
 
 // load loads the kernel's module if it is not there.
 func load() error {
+	taking.Lock() // the module shows before its devices do
+	defer taking.Unlock()
 	const place = "/sys/module/nbd"
 	if _, err := os.Stat(place); err != nil {
 		if said, err := exec.Command("modprobe", "nbd", "max_part=0", fmt.Sprintf("nbds_max=%d", devices)).CombinedOutput(); err != nil {

@@ -3,6 +3,9 @@ package kernel
 // Way is this package as an interface's value.
 type Way struct{}
 
+// Prepare loads the kernel's module.
+func (Way) Prepare() error { return load() }
+
 // Attach, Grow, Refresh, Detach, Below, StepIn, StepOut, Strayed and Stepped are the package's functions.
 func (Way) Attach(name, socket string, size int64) (string, error) { return Attach(name, socket, size) }
 func (Way) Grow(name, own string, size int64) error                { return Grow(name, own, size) }

@@ -10,6 +10,7 @@ const (
 	Loading    Operation = "load"    // a state into a twin, which stays as it is
 	Destroying Operation = "destroy" // a domain, which goes on
 	Living     Operation = "live"    // a guest, which ends as soon as it runs
+	Preparing  Operation = "prepare" // for a guest, whose kernel is not there
 	Booting    Operation = "boot"    // a guest, which has not loaded its drivers when its state is to be taken
 	Standing   Operation = "stand"   // a guest, which is asked for a checkpoint and stands still a moment too late
 	Hesitating Operation = "pause"   // a guest, which sees that it is asked for a checkpoint, and takes a while to stand still

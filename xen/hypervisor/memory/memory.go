@@ -234,6 +234,9 @@ func (h *Host) Machine(context.Context) (hypervisor.Machine, error) {
 	return h.machine, nil
 }
 
+// Prepare lacks nothing, unless the host was told to.
+func (h *Host) Prepare(context.Context, hypervisor.Definition) error { return h.fail(Preparing) }
+
 // Boots tells what the host was given.
 func (h *Host) Boots(name string) (string, error) {
 	h.mu.Lock()

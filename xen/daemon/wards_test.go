@@ -1,0 +1,46 @@
+package daemon_test
+
+import (
+	"math"
+	"slices"
+	"testing"
+
+	"connectrpc.com/connect"
+	"github.com/stretchr/testify/require"
+
+	"holdfast/xen/api"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/hypervisor/memory"
+)
+
+// A guest that the other host could not boot is refused.
+func TestSecondHostLacksSomething(t *testing.T) {
+	t.Parallel()
+	p := daemontest.Start(t)
+	p.B.Host.Fail(memory.Preparing, math.MaxInt)
+	answer, err := api.Dial(p.A.Socket).Do(t.Context(), connect.NewRequest(&v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{
+		Vm: "db", Level: "ha", Config: "name = 'db'\ntype = 'pvh'\nmemory = 1\n", Boot: true,
+	}}}))
+	require.NoError(t, err)
+	require.Equal(t, v1.DoResponse_REFUSED, answer.Msg.State)
+	require.Equal(t, "b could not boot db: the host was told to fail. Mend that on b, or choose another host.", answer.Msg.Text)
+}
+
+// Two copies of each disk are no redundancy while the other host has memory for one of two guests only. Every member says so, until it has.
+func TestNoMemoryForAllWards(t *testing.T) {
+	t.Parallel()
+	p := daemontest.Start(t)
+	p.B.Host.Change(func(m *hypervisor.Machine) { m.Free = 10 << 20 })
+	p.A.Protect("db", "ha")
+	p.A.Protect("mail", "restart")
+	for _, m := range []*daemontest.Member{p.B, p.W} {
+		m.Await(func(s *v1.StatusResponse) bool {
+			return !s.Redundant && s.Summary == "If a fails now, mail stops: b could not boot it." &&
+				slices.Contains(s.ToDo, "b could not boot mail: 10 MiB of memory are free, and the guests that would come need 12. Mend that on b.")
+		})
+	}
+	p.B.Host.Change(func(m *hypervisor.Machine) { m.Free = 1 << 30 })
+	p.B.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
+}
