@@ -48,6 +48,9 @@ func main() {
 	case err == nil:
 		err = p.work(ctx, c, log)
 	}
+	if errors.Is(err, syscall.EROFS) {
+		err = fmt.Errorf("%w. The kernel does that after an error of the disk: look at the disk, and reboot this machine to have its file system checked", err)
+	}
 	if err != nil && !errors.Is(err, context.Canceled) {
 		fmt.Fprintln(os.Stderr, "holdfastd:", err)
 		if !*check {

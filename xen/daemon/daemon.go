@@ -52,8 +52,6 @@ type Config struct {
 	Invitations []member.Invitation
 	// Silence is after what time without a word from its other end a connection is given up.
 	Silence time.Duration
-	// Listen is how often guests are asked whether they have said something that waits, while anybody waits for that.
-	Listen time.Duration
 	// Cable is that of link.Config.
 	Cable func(link model.Link, conn net.Conn) error
 	// Clock is the machine's; only people and certificates of theirs go by it.
@@ -77,7 +75,6 @@ type Daemon struct {
 	fatal   context.CancelCauseFunc // ends the daemon
 	began   time.Time
 	wake    *time.Timer
-	ears    ears
 	readers turns.Group // of connections whose requests are done at once
 	vms     map[model.VMID]*vm
 	// unplugged: this host's own way to its guests' networks is broken.
@@ -98,7 +95,7 @@ func Run(ctx context.Context, cfg Config) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	d := &Daemon{
 		cfg: cfg, log: cfg.Log, loop: newLoop(), ctx: ctx, fatal: cancel, began: time.Now(), vms: map[model.VMID]*vm{},
-		wake: time.NewTimer(time.Hour), ears: newEars(cfg.Listen),
+		wake: time.NewTimer(time.Hour),
 	}
 	d.measures.open(cfg.Pool)
 	defer d.close()
@@ -127,14 +124,13 @@ func Run(ctx context.Context, cfg Config) error {
 		select {
 		case <-d.wake.C:
 			d.call(func() { d.step(&model.Event{Kind: model.EventWake}) })
-		case <-d.ears.C:
-			d.call(d.listen)
 		case <-remember:
 			d.call(d.rememberPromises)
 		case <-look:
 			d.readers.Relieve()
 			d.call(d.lookForEnded)
 			d.call(d.lookAtDisks)
+			d.call(d.echo)
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

@@ -19,9 +19,10 @@ type instance struct {
 	end   context.CancelFunc
 	ready bool // launched; until then what follows belongs to the worker
 	// being says that the toolstack is making the domain. A boot loader in dom0, such as pygrub, reads the guest's kernel from its disk then.
-	being atomic.Bool
-	holds bool // what it says waits for the engine's word
-	asked bool // the engine knows that something waits
+	being  atomic.Bool
+	holds  bool // what it says waits for the engine's word
+	asked  bool // the engine knows that something waits
+	echoes bool // it is to be told once more
 	// spoke is since when something waits that no mark lies behind, marked the same of what lies before the mark.
 	spoke, marked time.Time
 	ways          bool              // its traffic goes where it should
@@ -117,7 +118,8 @@ func (i *instance) launched(gen model.Gen, err error, undo func()) {
 			return
 		}
 		i.ready = true
-		i.v.d.ears.prick()
+		i.listen()
+		i.repeatSoon()
 		ev := model.Event{Kind: model.EventStarted, VM: i.v.id, Gen: gen}
 		if err != nil {
 			ev.Flags = model.FlagError
@@ -221,7 +223,7 @@ func (v *vm) adopt(gen model.Gen, anew bool) {
 	i.asked = false
 	v.worker.add(func() {
 		i.source.capturing.Store(false)
-		v.d.call(v.d.ears.prick) // not before: whoever is captured is not listened to
+		v.d.call(i.listen) // not before: whoever is captured is not listened to
 		err := i.domain.Remember(hypervisor.Memory{VM: v.id, Role: hypervisor.Instance, Gen: gen})
 		err = errors.Join(err, i.domain.Run())
 		switch {
@@ -250,7 +252,7 @@ func (v *vm) order(kind model.EffectKind) {
 	if i == nil || !i.ready {
 		return // what it says waits until it is launched
 	}
-	v.d.ears.prick()
+	defer i.listen()
 	switch kind {
 	case model.EffectHold:
 		i.holds = true

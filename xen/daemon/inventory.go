@@ -83,7 +83,7 @@ func (v *vm) found(domain hypervisor.Domain, gen model.Gen) (err error) {
 		return err
 	}
 	i.each("hold its output", hypervisor.Card.Hold)
-	v.d.ears.prick()
+	v.d.soon(i.listen) // when the engine knows the instance
 	return nil
 }
 

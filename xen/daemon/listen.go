@@ -6,48 +6,30 @@ import (
 	"holdfast/engine/model"
 )
 
-// ears tell when guests are to be asked next. They belong to the loop. While no guest says what the engine does not know of, nobody is woken: that would take a
-// slow host a fifth of its processor.
-type ears struct {
-	*time.Timer
-	every   time.Duration
-	pricked bool
-}
-
-func newEars(every time.Duration) ears { return ears{Timer: time.NewTimer(time.Hour), every: every} }
-
-// prick has guests asked soon. Whoever changes for what an instance listens calls it.
-func (e *ears) prick() {
-	if !e.pricked {
-		e.pricked = true
-		e.Reset(e.every)
+// listen tells the engine, once until the next mark, that the guest has said something that waits: now, or as soon as it has. Whoever changes for
+// what an instance listens calls it.
+func (i *instance) listen() {
+	if i.v.instance != i || !i.ready || i.asked || !i.holds || i.source.capturing.Load() { // a checkpoint is on its way already
+		return
+	}
+	for _, card := range i.cards {
+		if card.Spoke(func() { i.v.d.call(i.listen) }) {
+			i.asked = true
+		}
+	}
+	if i.asked {
+		i.spoke, i.echoes = time.Now(), true
+		i.v.tell(model.Event{Kind: model.EventOutput})
 	}
 }
 
-// listen tells the engine, once until the next mark, that a guest has said something that waits.
-func (d *Daemon) listen() {
-	d.ears.pricked = false
+// echo says it once more of guests that spoke since the last glance, because a mark may have overtaken their last packet. With checkpoints
+// the next mark comes anyway.
+func (d *Daemon) echo() {
 	for _, v := range d.vms {
-		i := v.instance
-		if i == nil || !i.ready {
-			continue
-		}
-		if len(i.deaf) > 0 {
-			i.repeat()
-			d.ears.prick()
-		}
-		if i.asked || !i.holds || i.source.capturing.Load() { // a checkpoint is on its way already, and the guest needs the processor to stand still
-			continue
-		}
-		for _, card := range i.cards {
-			spoke, err := card.Spoke()
-			i.asked = i.asked || spoke && err == nil
-		}
-		if i.asked {
-			i.spoke = time.Now()
+		if i := v.instance; i != nil && i.echoes && d.node.Pool().VM(v.id).Level != model.LevelFT {
+			i.echoes = false
 			v.tell(model.Event{Kind: model.EventOutput})
-		} else {
-			d.ears.prick()
 		}
 	}
 }

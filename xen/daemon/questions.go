@@ -52,6 +52,24 @@ func (s *standby) forget() {
 // deafness is how long a guest may take to hear after it went on. A card that it does not use never does.
 const deafness = 10 * time.Second
 
+// repeatEvery is how often it is looked whether it can.
+const repeatEvery = 10 * time.Millisecond
+
+// repeatSoon calls repeat until that is done.
+func (i *instance) repeatSoon() {
+	if len(i.deaf) == 0 {
+		return
+	}
+	time.AfterFunc(repeatEvery, func() {
+		i.v.d.call(func() {
+			if i.v.instance == i {
+				i.repeat()
+				i.repeatSoon()
+			}
+		})
+	})
+}
+
 // repeat asks a guest that went on here again what its clients asked last, on each card as soon as it can hear that.
 func (i *instance) repeat() {
 	late := time.Since(i.since) > deafness

@@ -14,9 +14,6 @@ import (
 // silence is after what time without a word from its other end a connection is given up: longer than the engine takes to suspect a member.
 const silence = 3 * time.Second
 
-// listenEvery is much less than a checkpoint takes.
-const listenEvery = 10 * time.Millisecond
-
 // engineConfig returns the engine's configuration for a member. Its times are for hosts that may stand still for a
 // second, as emulated and busy ones do. So a host counts as lost two seconds after its last word.
 func engineConfig(i *member.Identity) engine.Config {
@@ -42,7 +39,6 @@ func engineConfig(i *member.Identity) engine.Config {
 func (c *Config) BePatient(times int) {
 	factor := time.Duration(max(times, 1))
 	c.Silence *= factor
-	c.Listen *= factor // its checkpoints take longer too
 	for _, d := range []*time.Duration{
 		&c.Engine.Timing.SuspectAfter, &c.Engine.Timing.PromoteWait, &c.Engine.Timing.ColdStartAfter,
 	} {
@@ -58,5 +54,5 @@ func NewConfig(i *member.Identity, addresses [model.NumLinks]string) Config {
 	for id, m := range i.Contacts {
 		members[id] = m
 	}
-	return Config{Engine: engineConfig(i), Key: i.PrivateKey(), Members: members, Pool: i.Pool, Invitations: i.Invitations, Silence: silence, Listen: listenEvery, Clock: time.Now}
+	return Config{Engine: engineConfig(i), Key: i.PrivateKey(), Members: members, Pool: i.Pool, Invitations: i.Invitations, Silence: silence, Clock: time.Now}
 }

@@ -245,7 +245,7 @@ func (v *vm) capture(e *model.Effect) {
 		v.d.call(func() {
 			ev.VM = v.id
 			i.stoodStill(err)
-			v.d.ears.prick()
+			i.listen()
 			v.d.step(&ev)
 			if v.storage != nil {
 				v.storage.late.end()

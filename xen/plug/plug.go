@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"os"
 	"strings"
 	"sync"
 
@@ -31,10 +32,11 @@ const room = 256 << 20
 
 // Plug is the plug of one network card. Its orders may come from several goroutines.
 type Plug struct {
-	card    string           // the card's end in dom0
-	guest   net.HardwareAddr // the guest's own end
-	queue   netlink.Link
-	packets counter // from the guest
+	card  string           // the card's end in dom0
+	guest net.HardwareAddr // the guest's own end
+	queue netlink.Link
+	*bell
+	orders *os.File // a netlink socket: each answer of the guest waits for two orders, and to make a socket takes longer than both
 
 	mu      sync.Mutex
 	passing bool
@@ -43,8 +45,9 @@ type Plug struct {
 // Insert puts a plug between a guest's card and the rest of the network; what the guest says waits from then on. An earlier
 // one in its place goes on as it is. guest is the address of the guest's own end.
 func Insert(card string, guest net.HardwareAddr) (*Plug, error) {
-	p := &Plug{card: card, guest: guest, packets: newCounter(card)}
+	p := &Plug{card: card, guest: guest}
 	if err := p.insert(); err != nil {
+		p.hangUp()
 		return nil, fmt.Errorf("plug for %s: %w", card, err)
 	}
 	return p, nil
@@ -58,6 +61,14 @@ func (p *Plug) insert() error {
 	if err != nil {
 		return err
 	}
+	if p.bell, err = newBell(guest.Attrs().Index); err != nil {
+		return fmt.Errorf("hear when the guest speaks: %w", err)
+	}
+	socket, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_ROUTE)
+	if err != nil {
+		return err
+	}
+	p.orders = os.NewFile(uintptr(socket), "netlink")
 	name, earlier := queueName(p.card), true
 	if p.queue, err = netlink.LinkByName(name); err != nil {
 		earlier = false
@@ -112,8 +123,25 @@ func (p *Plug) change(flags int, action uint32) error {
 	nl.NativeEndian().PutUint32(options, action)
 	nl.NativeEndian().PutUint32(options[4:], room)
 	request.AddData(nl.NewRtAttr(nl.TCA_OPTIONS, options))
-	_, err := request.Execute(unix.NETLINK_ROUTE, 0)
-	return err
+	if _, err := p.orders.Write(request.Serialize()); err != nil {
+		return err
+	}
+	var answer [unix.SizeofNlMsghdr + 4]byte // the head of the only one, and its error; the kernel drops the rest
+	if _, err := p.orders.Read(answer[:]); err != nil {
+		return err
+	}
+	if failure := -int32(nl.NativeEndian().Uint32(answer[unix.SizeofNlMsghdr:])); failure != 0 {
+		return unix.Errno(failure)
+	}
+	return nil
+}
+
+// hangUp closes the sockets that there are.
+func (p *Plug) hangUp() {
+	if p.bell != nil {
+		_ = p.socket.Close()
+	}
+	_ = p.orders.Close()
 }
 
 func (p *Plug) order(what string, action uint32) error {
@@ -196,6 +224,7 @@ func (p *Plug) Shut() error {
 
 // Remove takes the plug away. The card may be gone, or go on without it.
 func (p *Plug) Remove() error {
+	defer p.hangUp()
 	if guest, err := netlink.LinkByName(p.card); err == nil {
 		if err := netlink.QdiscDel(ingress(guest)); err != nil {
 			return fmt.Errorf("plug of %s: let the guest speak without it: %w", p.card, err)

@@ -87,6 +87,7 @@ type Card struct {
 	passes bool
 	shut   bool
 	spoke  bool
+	waiter func() // for that; nil: nobody
 	queue  []func()
 	mark   int // so many of the queue lie before it
 
@@ -141,6 +142,10 @@ func (c *Card) say(said func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.spoke = true
+	if c.waiter != nil {
+		go c.waiter()
+		c.waiter = nil
+	}
 	switch {
 	case c.shut:
 	case c.passes:
@@ -221,13 +226,16 @@ func (c *Card) Remove() error {
 // Announce does nothing: this network finds guests by itself.
 func (c *Card) Announce() error { return nil }
 
-// Spoke reports whether the guest has said something since the last call.
-func (c *Card) Spoke() (bool, error) {
+// Spoke reports whether the guest has said something since the last call, or has then called when it has.
+func (c *Card) Spoke(then func()) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	spoke := c.spoke
 	c.spoke = false
-	return spoke, nil
+	if !spoke {
+		c.waiter = then
+	}
+	return spoke
 }
 
 // Tell has the host of the twin hear what clients ask.
