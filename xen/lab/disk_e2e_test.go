@@ -88,6 +88,6 @@ func TestBootDisks(t *testing.T) {
 	require.NotEqual(t, before, sum(), "one byte is another one")
 	require.Empty(t, status(t, run).Hosts[0].Disks["data"].Faults)
 	fails("no shared storage", "fault", "storage-cut a")
-	fails("does not know the I/O time-out", "fault", "io-delay a db read by 1T")
+	fails("no shared storage", "fault", "storage-cut a")
 	ok("down")
 }

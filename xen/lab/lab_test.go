@@ -325,12 +325,13 @@ func TestGuestConfigurations(t *testing.T) {
 type = "pvh"
 memory = 128
 vcpus = 1
+tsc_mode = "native"
 ramdisk = "/boot/guest.cpio"
 on_crash = "preserve"
 kernel = "/boot/vmlinux"
 disk = [ "format=raw,vdev=xvda,access=rw,script=block-lab,target=/dev/lab/data" ]
 vif = [ "bridge=xenbr0,script=vif-lab,mac=00:16:3e:77:00:01" ]
-cmdline = "holdfast.role=guest holdfast.ip=10.77.8.102/24 loglevel=4 panic=1 console=hvc0 init_on_free=1 holdfast.disk=/dev/xvda"
+cmdline = "holdfast.role=guest holdfast.ip=10.77.8.102/24 loglevel=4 panic=1 console=hvc0 pci=off init_on_free=1 `+agent.LeanKernel+` holdfast.disk=/dev/xvda"
 `, g.Config())
 	require.Equal(t, "10.77.8.102:7000", g.Address())
 	g.Kind, g.Disk = PV, ""

@@ -112,13 +112,13 @@ func (*holdfast) Order(ctx context.Context, p *Pool, f *faults.Fault) error {
 	if err != nil {
 		return err
 	}
-	machines := p.Machines()
+	machines, refused := p.Machines(), "1"
 	if f.Kind == faults.Override || f.Kind == faults.ForceStart { // nobody else may be left
-		machines = []string{f.Member.Name}
+		machines, refused = []string{f.Member.Name}, "[14]" // the exit code for want of a majority too
 	}
 	for _, machine := range machines {
 		told := ""
-		told, err = p.Shell(ctx, machine, "holdfast "+command+" --no-wait 2>&1 || [ $? = 1 ]")
+		told, err = p.Shell(ctx, machine, "holdfast "+command+" --no-wait 2>&1 || [[ $? = "+refused+" ]]")
 		if err == nil {
 			p.Say("holdfast %s: %s", command, lastLines(told, 2))
 			return nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"strings"
 	"time"
 
 	"holdfast/faults"
@@ -21,6 +22,7 @@ var proofs = []proof{
 	{faults.ToolstackError, "toolstack of b", proveError},
 	{faults.ToolstackHang, "toolstack of b", proveToolstackHang},
 	{faults.HalfCreate, "toolstack of b", proveHalf},
+	{faults.CrashVM, "toolstack of b", proveCrash},
 	{faults.HangVM, "a client of the guest", proveHang},
 	{faults.Cut, "pings between dom0s", provePasses("cut a1 a <-> b", "mgmt alink1 lan")},
 	{faults.Cut, "pings between dom0s", provePasses("cut links a -> b", "mgmt lan")},
@@ -39,6 +41,7 @@ var proofs = []proof{
 	{faults.DiskError, "dom0 of b", proveDiskError},
 	{faults.DiskHang, "dom0 of b", proveDiskLate("disk-hang b vm for 5s")},
 	{faults.DiskSlow, "dom0 of b", proveDiskLate("disk-slow b vm by 5s")},
+	{faults.IODelay, "dom0 of b", proveDiskLate("io-delay b vm read by 1T")},
 	{faults.DiskFull, "dom0 of b", proveDiskFull},
 	{faults.DiskCorrupt, "dom0 of b", proveDiskCorrupt},
 	{faults.DiskLyingFlush, "dom0 of b", proveDiskLies},
@@ -220,6 +223,22 @@ func proveHalf(ctx context.Context, t *tester) (string, bool, error) {
 		_, err = t.on(ctx, "b", "xl destroy "+g.Name)
 	}
 	return fmt.Sprintf("xl create: exit code, domains and their state %q", out), out == "1 1 --p---", err
+}
+
+// proveCrash has a guest of its own crash: that of the lab is to stay.
+func proveCrash(ctx context.Context, t *tester) (string, bool, error) {
+	g, err := t.creations(ctx)
+	if err == nil {
+		_, err = t.on(ctx, "b", create(&g))
+	}
+	if err == nil {
+		err = newTester(t.run.pool.Lab, g).run.crash(ctx, "b")
+	}
+	if err != nil {
+		return "", false, err
+	}
+	state, err := t.on(ctx, "b", fmt.Sprintf("set -- $(xl list %s | tail -n 1); echo $5; xl destroy %[1]s", g.Name))
+	return fmt.Sprintf("xl list: state %q", state), strings.Contains(state, "sc"), err
 }
 
 func proveHang(ctx context.Context, t *tester) (string, bool, error) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"holdfast/xen/lab/agent"
 	"holdfast/xen/lab/internal/fakeqemu"
 )
 
@@ -61,8 +62,8 @@ func TestCommandLine(t *testing.T) {
 	got := strings.Join(c.args(), "\n")
 	for _, want := range []string{
 		"-cpu\nqemu64,+svm,+npt,-rdtscp,+ssse3,+sse4.1,+sse4.2,+popcnt,+aes\n",
-		"-kernel\n/i/xen\n-append\nconsole=com1 com1=115200,8n1 loglvl=warning guest_loglvl=warning dom0_max_vcpus=1 sched_ratelimit_us=20000 dom0_mem=1024M,max:1024M\n",
-		"-initrd\n/i/vmlinux console=hvc0 loglevel=4 holdfast.role=host,/i/dom0.cpio\n",
+		"-kernel\n/i/xen\n-append\n" + xenOptions + " dom0_mem=1024M,max:1024M\n",
+		"-initrd\n/i/vmlinux console=hvc0 loglevel=4 holdfast.role=host " + agent.LeanKernel + ",/i/dom0.cpio\n",
 		"-device\nvirtio-net-pci,netdev=alink1,mac=52:54:00:68:64:02,romfile=\n",
 		"-netdev\nstream,server=off,addr.type=unix,addr.path=/r/a-alink1.sock,id=alink1\n",
 		"-device\nvirtio-blk-pci,drive=data,serial=data,werror=report,rerror=report\n",
@@ -82,7 +83,7 @@ func TestCommandLineOfAWitness(t *testing.T) {
 	c := Config{Name: "w", Dir: "/r", Kernel: "/i/vmlinux", Initrd: "/i/witness.cpio", Memory: 192, Network: true}
 	require.NoError(t, c.validate())
 	got := strings.Join(c.args(), "\n")
-	require.Contains(t, got, "-kernel\n/i/vmlinux\n-append\nconsole=ttyS0 loglevel=4 holdfast.role=witness\n-initrd\n/i/witness.cpio\n")
+	require.Contains(t, got, "-kernel\n/i/vmlinux\n-append\nconsole=ttyS0 loglevel=4 holdfast.role=witness "+agent.LeanKernel+"\n-initrd\n/i/witness.cpio\n")
 	require.Contains(t, got, "addr.path=/r/w-mgmt.sock,id=mgmt")
 	require.NotContains(t, got, "alink0")
 	require.NotContains(t, got, "lan")
