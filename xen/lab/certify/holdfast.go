@@ -168,7 +168,7 @@ func (*holdfast) Protected(ctx context.Context, p *Pool) (State, error) {
 			failures = errors.Join(failures, err)
 			continue
 		}
-		state, majority := stateOf(said, p.Guest.Name)
+		state, majority := stateOf(said, p.Guest.Name, p.Witness != "")
 		if majority {
 			return state, nil
 		}
@@ -181,7 +181,8 @@ func (*holdfast) Protected(ctx context.Context, p *Pool) (State, error) {
 }
 
 // stateOf reads the status of a pool with one VM, and says whether the member that told it hears a majority.
-func stateOf(text, vm string) (state State, majority bool) {
+// A pool without a witness never calls itself redundant, so there the VM's two copies are all that can be asked.
+func stateOf(text, vm string, witness bool) (state State, majority bool) {
 	var s v1.StatusResponse
 	if err := protojson.Unmarshal([]byte(text), &s); err != nil {
 		return State{Missing: "holdfast status says " + lastLines(text, 1)}, false
@@ -194,7 +195,7 @@ func stateOf(text, vm string) (state State, majority bool) {
 		state = State{Hopeless: v.State == v1.VM_OFF || v.State == v1.VM_OUT_OF_SERVICE}
 		if v.State != v1.VM_REDUNDANT {
 			state.Missing = fmt.Sprintf("%s: %v; %s", vm, v.State, v.Note)
-		} else if !s.Redundant {
+		} else if witness && !s.Redundant {
 			state.Missing = s.Summary
 		}
 	}

@@ -22,7 +22,7 @@ func TestStateOfAPool(t *testing.T) {
 		{"another VM", `{"majority": true, "redundant": true, "vms": [{"name": "web", "state": "REDUNDANT"}]}`, "vm is not in the pool", false, true},
 		{"no daemon", "", "holdfast status says ", false, false},
 	} {
-		state, majority := stateOf(c.text, "vm")
+		state, majority := stateOf(c.text, "vm", true)
 		require.Equal(t, State{c.missing, c.hopeless}, state, c.name)
 		require.Equal(t, c.majority, majority, c.name)
 	}
@@ -33,4 +33,9 @@ func TestJoins(t *testing.T) {
 		"Pool plant stands on a alone.\n\nOn the second host, within an hour:\n  holdfast join hf1-a\n\nOn a third machine:\n  holdfast join hf1-b\n"))
 	require.Equal(t, " --management 10.77.0.2 --a1 10.77.1.2 --a2 10.77.2.2", addresses("b"))
 	require.Equal(t, " --management 10.77.0.10", addresses(lab.Witness))
+}
+
+func TestStateWithoutWitness(t *testing.T) {
+	state, _ := stateOf(`{"summary": "no majority is left", "vms": [{"name": "vm", "state": "REDUNDANT"}]}`, "vm", false)
+	require.Empty(t, state.Missing)
 }
