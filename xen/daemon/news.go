@@ -53,7 +53,7 @@ func (o *operators) changed(old, c *pool.Config) {
 	}
 	switch {
 	case old.Gen == 0 || c.Off:
-	case old.Primary != c.Primary && old.Level == model.LevelFT && old.Secondary == c.Primary:
+	case old.Primary != c.Primary && old.Level == model.LevelFT && old.Secondary == c.Primary && c.Cause != pool.KindStart:
 		tell(model.NoticePromoted, "")
 	case old.Primary != c.Primary || c.Cause == pool.KindStart && old.Cause != pool.KindStart:
 		tell(model.NoticeStarted, "")
