@@ -3,6 +3,7 @@ package engine
 import (
 	"fmt"
 
+	"holdfast/engine/model"
 	"holdfast/engine/planted"
 	"holdfast/engine/pool"
 )
@@ -18,6 +19,23 @@ func (n *Node) drain() {
 	n.settleReliance()
 	n.countLosses()
 	n.meet()
+	n.greetLeader()
+}
+
+// greetLeader has a new leader asked at once for what VMs wait for. When the lost host led the log, the proposal for its failover went to nobody.
+func (n *Node) greetLeader() {
+	if n.log.Leader() == model.NoNode || n.log.Term() == n.ledIn {
+		return
+	}
+	first := n.ledIn == 0
+	if n.ledIn = n.log.Term(); first {
+		return // a new life has yet to learn what was decided without it
+	}
+	for _, t := range n.vms {
+		if t.Hurry() {
+			n.touch(t)
+		}
+	}
 }
 
 func (n *Node) apply(index uint64, data []byte) {

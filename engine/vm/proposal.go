@@ -46,6 +46,15 @@ func (p *proposal) make(cmd pool.Command) {
 	}
 }
 
+// hurry has the next Reconcile repeat it, and reports whether there is one.
+func (p *proposal) hurry() bool {
+	if p.cmd.Kind == 0 || p.againAt == model.Never {
+		return false
+	}
+	p.againAt = p.now()
+	return true
+}
+
 // withdraw stops repeating a proposal whose reason is gone. It may still be decided.
 func (p *proposal) withdraw() { p.cmd, p.againAt = pool.Command{}, model.Never }
 

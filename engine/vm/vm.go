@@ -316,3 +316,6 @@ func (v *VM) Target() *dr.Target { return v.recovery.target }
 // Ship takes what an effect of this step says about the guest's writes, Unchanged what a durable point of the recovery copy has.
 func (v *VM) Ship(e *model.Effect)  { v.shipping.effect(e) }
 func (v *VM) Unchanged(data []byte) { v.shipping.unchanged(data, v.instance.gen) }
+
+// Hurry has the next Reconcile repeat the VM's proposal, and reports whether there is one.
+func (v *VM) Hurry() bool { return v.proposal.hurry() }
