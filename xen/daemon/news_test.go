@@ -13,6 +13,7 @@ import (
 func TestNewsOfATakeover(t *testing.T) {
 	for cause, want := range map[pool.Kind]string{pool.KindPromote: "promoted", pool.KindStart: "started"} {
 		d := newAlone(t)
+		d.measures.open("plant")
 		t.Cleanup(d.operators.events.close)
 		old := pool.Config{VM: 1, Gen: 2, Level: model.LevelFT, Homes: model.Nodes(2, 3), Primary: 2, Secondary: 3}
 		next := old

@@ -15,16 +15,19 @@ import (
 // tendQuestions makes that as it should be. It is called with each glance, and follows the networks between the hosts.
 func (v *vm) tendQuestions() {
 	c, want := v.d.node.Pool().VM(v.id), hypervisor.Tunnel{}
-	if c.Level == model.LevelFT && !c.Exposed() && !v.d.cfg.Quiet {
+	paired := c.Level == model.LevelFT && !c.Exposed() && !v.d.cfg.Quiet
+	if paired {
 		want = v.d.tunnel(v.id, c.Homes.Other(v.d.cfg.Engine.ID))
 	}
+	// Just when the other host is silent on all links, the twin may need what it has heard.
+	needed := paired && want == hypervisor.Tunnel{} || c.Primary == v.d.cfg.Engine.ID
 	switch i, s := v.instance, v.standby; {
 	case i != nil && i.ready && len(i.deaf) == 0 && (!i.tells || i.told != want):
 		i.tells, i.told = true, want
 		v.d.loop.beside(func() { // the kernel takes its time with devices
 			i.each("have the other host hear what clients ask", func(card hypervisor.Card) error { return card.Tell(want) })
 		})
-	case i == nil && s != nil && s.stands() && s.hears != want:
+	case i == nil && s != nil && s.stands() && s.hears != want && !needed:
 		s.hears = want
 		v.d.loop.beside(func() {
 			v.each(s.cards, "hear what clients ask", func(card hypervisor.Card) error { return card.Hear(want) })

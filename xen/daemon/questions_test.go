@@ -11,7 +11,8 @@ import (
 	"holdfast/xen/daemon/daemontest"
 )
 
-// TestClientsNeedNotAskAgain: what clients had asked when the guest's host was lost, the guest is asked again where it goes on.
+// TestClientsNeedNotAskAgain: what clients had asked when the guest's host was lost, the guest is asked again where it goes on. That holds
+// also if the decision takes a while.
 func TestClientsNeedNotAskAgain(t *testing.T) {
 	t.Parallel()
 	p := daemontest.Start(t)
@@ -27,7 +28,16 @@ func TestClientsNeedNotAskAgain(t *testing.T) {
 		}()
 	}
 	require.Eventually(t, func() bool { return p.Network.Overheard("db") }, time.Minute, 10*time.Millisecond)
+	p.W.Stop()
 	p.A.PowerOff()
+	var since time.Time
+	p.B.Await(func(s *v1.StatusResponse) bool {
+		if s.Majority || since.IsZero() {
+			since = time.Now()
+		}
+		return time.Since(since) > 2*time.Second // without a majority
+	})
+	p.W.Start()
 	p.B.Await(func(s *v1.StatusResponse) bool { return s.Vms[0].RunsOn == "b" })
 	require.Eventually(t, func() bool { return p.Network.Repeated() > 0 }, time.Minute, 10*time.Millisecond)
 }

@@ -244,8 +244,15 @@ func (c *Card) Tell(t hypervisor.Tunnel) error {
 	return nil
 }
 
-// Hear does nothing: all hosts of this network hear it.
-func (c *Card) Hear(hypervisor.Tunnel) error { return nil }
+// Hear needs no beginning: all hosts of this network hear it. Its end forgets what was heard.
+func (c *Card) Hear(t hypervisor.Tunnel) error {
+	if t == (hypervisor.Tunnel{}) {
+		c.host.network.mu.Lock()
+		defer c.host.network.mu.Unlock()
+		delete(c.host.network.asked, c.guest)
+	}
+	return nil
+}
 
 // overheard notes a question, if another host is to hear it.
 func (c *Card) overheard(question func(uint64)) {
