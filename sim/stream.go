@@ -95,6 +95,10 @@ func (p *place) partDue(e *event) {
 	if s.ahead[i].link == s.link {
 		s.link = other(s.link)
 	}
+	// A part that was cut for a fast wire would take a slow one for minutes, even if that is mended meanwhile.
+	rest := max(s.ahead[i].size-p.partSize(), 0)
+	s.ahead[i].size -= rest
+	s.left += rest
 	p.sendPart(&s.ahead[i])
 }
 
