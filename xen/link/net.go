@@ -267,7 +267,7 @@ func (n *Net) Dial(ctx context.Context, to model.NodeID, link model.Link) (net.C
 	if err != nil {
 		return nil, err
 	}
-	return conn, nil
+	return stream{conn}, nil
 }
 
 // Ask opens a connection for a question to a member, over whichever network it can be reached.

@@ -198,7 +198,7 @@ func (s *sender) write(conn *tls.Conn) {
 	if raw, ok := o.wire.Conn.(syscall.Conn); ok {
 		o.socket, _ = raw.SyscallConn()
 	}
-	o.wire.gathers = true
+	o.wire.gather()
 	s.use(o)
 	defer s.use(nil)
 	for {

@@ -5,14 +5,17 @@ import (
 	"crypto/tls"
 	"errors"
 	"net"
+	"sync"
 )
 
 // wire is a connection below its encryption. That reads and writes records of 16 KiB, and each would cost a call of the kernel and wake the other end. The wire
 // takes several together.
 type wire struct {
 	net.Conn
-	reader  *bufio.Reader // nil: nobody has read yet
-	gathers bool          // what is written waits for flush, or until there is much of it
+	reader *bufio.Reader // nil: nobody has read yet
+
+	mu      sync.Mutex // the encryption writes by itself too, when it reads or closes
+	gathers bool       // what is written waits for flush, or until there is much of it
 	waiting []byte
 }
 
@@ -33,18 +36,33 @@ func (w *wire) Read(b []byte) (int, error) {
 func (w *wire) quiet() bool { return w.reader == nil || w.reader.Buffered() == 0 }
 
 func (w *wire) Write(b []byte) (int, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	if !w.gathers {
 		return w.Conn.Write(b)
 	}
 	if w.waiting = append(w.waiting, b...); len(w.waiting) >= together {
-		if err := w.flush(); err != nil {
+		if err := w.send(); err != nil {
 			return 0, err
 		}
 	}
 	return len(b), nil
 }
 
+// gather has what is written wait from now on.
+func (w *wire) gather() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.gathers = true
+}
+
 func (w *wire) flush() error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.send()
+}
+
+func (w *wire) send() error {
 	if len(w.waiting) == 0 {
 		return nil
 	}
@@ -55,3 +73,16 @@ func (w *wire) flush() error {
 
 // flush sends what was put into the outlet.
 func (o *outlet) flush() error { return errors.Join(o.buffer.Flush(), o.wire.flush()) }
+
+// stream is a connection for large writes.
+type stream struct{ *tls.Conn }
+
+func (s stream) Write(b []byte) (int, error) {
+	w := below(s.Conn)
+	w.gather()
+	n, err := s.Conn.Write(b)
+	return n, errors.Join(err, w.flush())
+}
+
+// Close says no farewell, which would wait behind a write that the other end does not take. Parts of a stream have their own lengths.
+func (s stream) Close() error { return s.NetConn().Close() }

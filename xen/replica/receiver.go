@@ -1,12 +1,12 @@
 package replica
 
 import (
-	"bufio"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"net"
+	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -28,7 +28,7 @@ type Checkpoint struct {
 type Receiver struct {
 	// Twin is the number of the twin, which no other one has had; not 0.
 	Twin uint64
-	// Write puts pages of the first copy into the twin.
+	// Write puts pages of the first copy into the twin, and keeps none.
 	Write func(changes *state.Changes) error
 	// Whole takes a checkpoint and the engine's message about it; it must not wait.
 	Whole func(c *Checkpoint, m *model.Message)
@@ -46,7 +46,7 @@ func ReadHello(conn net.Conn) (Hello, error) {
 
 // Serve takes parts until the connection fails.
 func (r *Receiver) Serve(conn net.Conn) error {
-	in := bufio.NewReaderSize(conn, 64<<10)
+	var passing []byte // for pages that the twin takes at once
 	if _, err := conn.Write(binary.LittleEndian.AppendUint64(nil, r.Twin)); err != nil {
 		return err
 	}
@@ -55,18 +55,24 @@ func (r *Receiver) Serve(conn net.Conn) error {
 			return err
 		}
 		var head [partHead]byte
-		if _, err := io.ReadFull(in, head[:]); err != nil {
+		if _, err := io.ReadFull(conn, head[:]); err != nil {
 			return err
 		}
 		size := binary.LittleEndian.Uint32(head[:])
 		if size == 0 || size > largestPart {
 			return fmt.Errorf("%w: %d bytes", ErrPart, size)
 		}
-		body := make([]byte, size-1)
-		if _, err := io.ReadFull(in, body); err != nil {
+		kind, body := partKind(head[4]), []byte(nil)
+		if kind == partCopy {
+			body = slices.Grow(passing[:0], int(size))[:size-1]
+			passing = body
+		} else {
+			body, passing = make([]byte, size-1), nil
+		}
+		if _, err := io.ReadFull(conn, body); err != nil {
 			return err
 		}
-		if err := r.take(partKind(head[4]), body); err != nil {
+		if err := r.take(kind, body); err != nil {
 			return err
 		}
 		r.received++
