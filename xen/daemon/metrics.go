@@ -37,9 +37,15 @@ var (
 	delaySeconds = []float64{.005, .01, .02, .05, .1, .2, .5, 1, 2, 5, 10}
 )
 
-// paused counts for how long a guest stood still for a checkpoint.
-func (m *measures) paused(vm string, d time.Duration) {
-	m.set.GetOrCreatePrometheusHistogramExt(labelled("holdfast_vm_pause_seconds", m.pool, "vm", vm), pauseSeconds).Update(d.Seconds())
+// quantiles are told of the parts of the checkpoints of the last minutes.
+var quantiles = []float64{.5, .99}
+
+// checkpoint counts how long a guest took to get quiet, and then stood still while it was copied and let go on.
+func (m *measures) checkpoint(vm string, quiet, copying, resume time.Duration) {
+	for part, d := range map[string]time.Duration{"quiet": quiet, "copy": copying, "resume": resume} {
+		m.set.GetOrCreateSummaryExt(labelled("holdfast_vm_checkpoint_seconds", m.pool, "vm", vm, "part", part), 5*time.Minute, quantiles).Update(d.Seconds())
+	}
+	m.set.GetOrCreatePrometheusHistogramExt(labelled("holdfast_vm_pause_seconds", m.pool, "vm", vm), pauseSeconds).Update((copying + resume).Seconds())
 }
 
 // delayed counts for how long the first thing that a guest said in an epoch waited.

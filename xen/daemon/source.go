@@ -326,7 +326,7 @@ func (i *instance) take(e *model.Effect) (machine state.Machine, err error) {
 		err = errors.Join(err, s.guest.GoOn())
 		i.v.at(api.StageEpochStarted)
 	}
-	i.v.d.measures.paused(i.v.definition.Name, time.Since(stood))
+	i.v.d.measures.checkpoint(i.v.definition.Name, stood.Sub(began), taken.Sub(stood), time.Since(taken))
 	i.v.d.log.Debug("checkpoint", "vm", i.v.definition.Name, "epoch", e.Epoch, "pages", s.pages.Len(),
 		"quiet", stood.Sub(began), "copy", taken.Sub(stood), "on", time.Since(taken))
 	return machine, err
