@@ -66,7 +66,7 @@ func (r *results) path(s *script.Script) string { return filepath.Join(r.folder,
 
 // circumstances are of one script with one driver and guest.
 func (r *results) circumstances(s *script.Script, driver string, o certify.Options) string {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s %s %d %s %s %d %s %d %v", r.programs, script.Hash(s), certify.Format, driver, o.Kind, o.VCPUs, o.Service, o.Seed, o.Pace))
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s %s %d %s %s %d %s %d %v %d", r.programs, script.Hash(s), certify.Format, driver, o.Kind, o.VCPUs, o.Service, o.Seed, o.Pace, o.Rounds))
 	return hex.EncodeToString(sum[:])
 }
 

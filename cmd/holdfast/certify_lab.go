@@ -58,7 +58,7 @@ func (f *certifyFlags) checkLab() error {
 
 // guest returns what the flags say about the lab's guest.
 func (f *certifyFlags) guest() certify.Options {
-	return certify.Options{Kind: lab.Kind(f.kind), Service: lab.Service(f.service), VCPUs: f.vcpus, Pace: f.pace}
+	return certify.Options{Kind: lab.Kind(f.kind), Service: lab.Service(f.service), VCPUs: f.vcpus, Pace: f.pace, Rounds: f.rounds}
 }
 
 // onLab prepares a run on the lab: it returns an app that runs scenarios there, and those of them that can run.

@@ -40,7 +40,7 @@ func (r *run) describe(out *reports.Scenario, e *evidence, real *Real) {
 	}
 	m := &out.Measures
 	m.Operations, m.Unknown, m.Resets = int64(real.Answered), int64(real.Unknown), e.resets
-	_, pause := check.PauseAt(e.scaled, 0, r.script.Run)
+	_, pause := check.PauseAt(e.scaled, 0, r.played)
 	m.LongestPauseNS = int64(pause)
 	m.LostOperations = int64(max(real.Lost, 0))
 	m.Promotions, m.Restarts = int64(e.promotions()), int64(max(e.boots-1, 0))

@@ -110,6 +110,7 @@ func (d *holdfast) Protect(ctx context.Context, p *Pool) error {
 		if i >= len(p.Hosts()) {
 			text, _, _ = strings.Cut(settings, "[disks]")
 		}
+		text += fmt.Sprintf("[metrics]\nlisten = \"%s:%d\"\n", metricsHost(name), metricsPort)
 		if err := p.Put(ctx, name, member.ConfigFile, text); err != nil {
 			return err
 		}

@@ -29,6 +29,35 @@ type insider interface {
 	Order(ctx context.Context, p *Pool, f *faults.Fault) error
 }
 
+// monitored is a driver with metrics. They cost hosts much less than its tools do.
+type monitored interface {
+	// Mends reports whether the VM is known not to be redundant.
+	Mends(ctx context.Context, p *Pool) bool
+	// Stop tells of the checkpoints that a host took; nil: of none.
+	Stop(ctx context.Context, p *Pool, host string) *Stop
+}
+
+// letMend leaves hosts alone for a while that are busy with a repair.
+func (r *run) letMend(ctx context.Context) {
+	m, is := r.driver.(monitored)
+	ctx, cancel := context.WithTimeout(ctx, r.pool.Real(convergeBudget/2))
+	defer cancel()
+	for is && m.Mends(ctx, r.pool) {
+		select {
+		case <-time.After(2 * time.Second):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// askStop asks the guest's first host for the parts of its checkpoints.
+func (r *run) askStop(ctx context.Context) {
+	if m, is := r.driver.(monitored); is && r.reachable(r.pool.Home) {
+		r.stopParts = m.Stop(ctx, r.pool, r.pool.Home)
+	}
+}
+
 // errOutside is why other drivers cannot do it.
 var errOutside = errors.New("only Holdfast's own daemon tells that, or takes orders")
 

@@ -45,6 +45,8 @@ type Real struct {
 	// Checkpoint is how long the guest stood still for each checkpoint before the first fault.
 	Checkpoint  reports.Delay `json:"checkpoint"`
 	Checkpoints []int64       `json:"checkpoints_ns"`
+	// Stop has the parts of it, over the whole run, if the driver tells them.
+	Stop *Stop `json:"stop,omitempty"`
 	// Verdict on the history, and how many answered writes were certainly lost; -1: that cannot be told.
 	Verdict string `json:"verdict"`
 	Lost    int    `json:"lost"`
@@ -266,11 +268,14 @@ func explained(x *script.Expect, ok bool) bool {
 // compare returns whether an expectation was met, and what was seen.
 func (r *run) compare(x *script.Expect, e *evidence) (ok bool, got string) {
 	counted := func(n int, what string) (bool, string) {
-		return x.Comparator.Holds(int64(n), int64(x.Count)), fmt.Sprintf("%d %s", n, what)
+		if r.opt.rounds() > 1 {
+			what += fmt.Sprintf(", in %d rounds", r.opt.rounds())
+		}
+		return x.Comparator.Holds(int64(n), int64(x.Count*r.opt.rounds())), fmt.Sprintf("%d %s", n, what)
 	}
 	switch x.Kind {
 	case script.ExpectPause:
-		_, d := check.PauseAt(e.scaled, 0, r.script.Run)
+		_, d := check.PauseAt(e.scaled, 0, r.played)
 		return x.Comparator.Holds(int64(d), int64(x.Duration)), "longest pause " + reports.FormatNS(int64(d))
 	case script.ExpectPromotions:
 		return counted(e.promotions(), "moves without a boot")
@@ -353,9 +358,9 @@ func outcomeOf(rule string) reports.Outcome {
 // measure computes what is told in real time.
 func (r *run) measure(e *evidence, sides *Sides) Real {
 	m := Real{
-		Driver: r.driver.Name(), Scenario: r.script.Name, Calibration: r.calm, Pace: r.pool.Factor, Loaded: r.loaded, After: r.after, FaultNS: -1, RunNS: int64(r.pool.Real(r.script.Run)),
+		Driver: r.driver.Name(), Scenario: r.script.Name, Calibration: r.calm, Pace: r.pool.Factor, Loaded: r.loaded, After: r.after, FaultNS: -1, RunNS: int64(r.pool.Real(r.played)),
 		ReadBack: r.readBack, AnsweringNS: int64(sides.Answering), Running: sides.Running, Boots: e.boots, Resets: e.resets, Timeouts: e.timeouts, Ends: []string{},
-		InUse: r.stock, Left: r.left,
+		InUse: r.stock, Left: r.left, Stop: r.stopParts,
 	}
 	for _, host := range e.ends {
 		m.Ends = append(m.Ends, r.name(host))

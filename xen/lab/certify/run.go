@@ -30,6 +30,9 @@ type Options struct {
 	Service lab.Service
 	// Pace is how many real seconds a second of the script takes; 0: as many as the hosts are slower than real ones.
 	Pace float64
+	// Rounds is how often the script's faults happen to the same guest, each time when it is redundant again; 0: once. What the script counts, it
+	// expects for each round.
+	Rounds int
 	// Logs gets what the machines have logged, at the end of the run; nil: nobody.
 	Logs io.Writer
 	// Limits bound the check of the history; zero values mean their defaults.
@@ -104,22 +107,14 @@ func Run(ctx context.Context, s *script.Script, d Driver, on Lab, opt Options) (
 		return nil, fmt.Errorf("scenario %s: %w", s.Name, err)
 	}
 	defer r.end()
-	if err := r.play(ctx); err != nil {
+	if err := r.playRounds(ctx); err != nil {
 		return nil, err
-	}
-	if !opt.Brief {
-		r.heal(ctx)
-		if r.awaitBoots(ctx) {
-			r.converge(ctx)
-		}
-		if r.converged >= 0 {
-			r.takeStock(ctx, &r.left)
-		}
 	}
 	r.step(StepEnd)
 	r.lastReads(ctx)
 	r.hear(ctx)
 	r.takeover(ctx)
+	r.askStop(ctx)
 	r.end() // what is found in the background must be known to the judge, and what comes now is not the driver's doing
 	r.keepLogs(ctx)
 	if !opt.Brief {
@@ -151,6 +146,7 @@ type run struct {
 	wait       sync.WaitGroup
 
 	zero   time.Time       // when the script's clock began
+	played time.Duration   // when the last part with faults ended, on that clock
 	before workload.Stats  // what clients had met by then
 	quiet  time.Time       // when clients were told to begin nothing more
 	due    []event         // what is to happen, in order
@@ -176,7 +172,8 @@ type run struct {
 	ends        []string // lab hosts that run the guest at the end
 	lostPower   bool     // the first fault was a loss of power
 	took        Takeover // in this computer's time
-	readBack    bool     // the last reads were answered
+	stopParts   *Stop
+	readBack    bool // the last reads were answered
 }
 
 // failure is a rule that was broken. late: only because something took too long.
@@ -187,7 +184,7 @@ type failure struct {
 
 func newRun(s *script.Script, d Driver, on Lab, opt Options) *run {
 	r := &run{
-		script: s, driver: d, opt: opt, converged: -1,
+		script: s, driver: d, opt: opt, converged: -1, played: s.Run,
 		pool:  &Pool{Lab: on, Guest: GuestFor(s, d, opt), Level: s.VMs[0].Level, Home: "a", Second: "b", Factor: 1, Say: opt.Say},
 		fired: map[int]bool{}, told: map[string]told{}, arrivals: make(chan arrival), labOf: map[string]string{}, hit: map[string]string{}, hosts: map[string]*host{}, starts: map[string]chan struct{}{},
 	}
@@ -348,6 +345,7 @@ func (r *run) converge(ctx context.Context) {
 	defer cancel()
 	missing := "the driver's tools did not answer"
 	for {
+		r.letMend(ctx)
 		state, err := r.driver.Protected(ctx, r.pool)
 		switch {
 		case err != nil && ctx.Err() != nil:

@@ -1,6 +1,7 @@
 package certify
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -25,7 +26,7 @@ func Supported(s *script.Script, d Driver, opt Options) error {
 	if err := d.Supports(&s.VMs[0]); err != nil {
 		return fmt.Errorf("%w with driver %s: line %d: vm %s: %w", ErrUnsupported, d.Name(), s.VMs[0].Note.Line, s.VMs[0].Name, err)
 	}
-	if err := guestSupported(s, d, opt); err != nil {
+	if err := cmp.Or(guestSupported(s, d, opt), roundsSupported(s, opt)); err != nil {
 		return fmt.Errorf("%w: %w", ErrUnsupported, err)
 	}
 	for i := range s.Actions {

@@ -50,12 +50,10 @@ func (r *run) askRedundant() {
 	}
 }
 
-// play lets happen what the script says, until the end of the part with faults. It fails only if ctx ends.
-func (r *run) play(ctx context.Context) error {
-	r.before = r.clients.Stats()
-	r.zero = time.Now()
-	r.opt.Say("the script's clock starts")
-	r.step(StepProtected)
+// play lets happen what the script says, from an instant on until the end of the part with faults. It fails only if ctx ends.
+func (r *run) play(ctx context.Context, begin time.Duration) error {
+	r.played = begin + r.script.Run
+	clear(r.fired)
 	r.askRedundant()
 	awaiting, end := context.WithCancel(r.background)
 	defer end()
@@ -65,11 +63,11 @@ func (r *run) play(ctx context.Context) error {
 		if a.Trigger.Kind == script.TriggerWhen {
 			do = func(context.Context) { r.wait.Go(func() { r.await(awaiting, i) }) }
 		}
-		r.later(a.Trigger.At, do)
+		r.later(begin+a.Trigger.At, do)
 	}
 	for {
-		end := len(r.due) == 0 || r.due[0].at > r.script.Run
-		at := r.script.Run
+		end := len(r.due) == 0 || r.due[0].at > r.played
+		at := r.played
 		if !end {
 			at = r.due[0].at
 		}
