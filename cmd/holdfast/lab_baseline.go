@@ -23,6 +23,7 @@ type baselineFlags struct {
 	out, write string
 	runs       int
 	pace       float64
+	brief      bool
 	drivers    []string
 	scripts    []string
 }
@@ -53,6 +54,7 @@ made again, so that an interrupted command goes on where it ended. The lab's nam
 	cmd.Flags().StringVar(&f.write, "write", "", "`PAGE` in which the tables are replaced, with the results beside it in PAGE.jsonl; empty: print them")
 	cmd.Flags().IntVar(&f.runs, "runs", 10, "runs of each script with each driver; 0: make the tables only")
 	cmd.Flags().Float64Var(&f.pace, "pace", 0, paceHelp)
+	cmd.Flags().BoolVar(&f.brief, "brief", false, "end each run with the last reads, and do not wait until the VM is redundant again")
 	cmd.Flags().StringSliceVar(&f.scripts, "script", scripts.List(), "scripts to run (repeatable)")
 	cmd.Flags().StringSliceVar(&f.drivers, "driver", certify.Drivers(), "drivers to run (repeatable)")
 	return cmd
@@ -88,7 +90,7 @@ func (a *app) baseline(ctx context.Context, c lab.Config, f baselineFlags) error
 	p := &baseline.Plan{
 		Out: f.out, Drivers: f.drivers, Scripts: f.scripts, Runs: f.runs, Say: say,
 		Try: func(ctx context.Context, s *script.Script, driver string, seed uint64) (*certify.Result, error) {
-			return certify.RunAlone(ctx, c, s, driver, certify.Options{Seed: seed, Pace: f.pace, Say: say})
+			return certify.RunAlone(ctx, c, s, driver, certify.Options{Seed: seed, Pace: f.pace, Brief: f.brief, Say: say})
 		},
 	}
 	failed := p.Run(ctx)

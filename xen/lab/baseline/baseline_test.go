@@ -161,6 +161,34 @@ func TestTablesOfWhatIsNotKnown(t *testing.T) {
 	}
 }
 
+// A file keeps older results of one kind of VM beside newer ones of the other, and never mixes them in a comparison.
+func TestFormatsOfAFile(t *testing.T) {
+	old, outdated, current := Case{"watcher", "freeze-restart"}, Case{"remus", "freeze-ft"}, Case{"holdfast", "links-cut-ft"}
+	all := map[Case][]Trial{}
+	for c, format := range map[Case]int{old: 4, outdated: 4, current: 5} {
+		trial, _, err := c.trial()
+		require.NoError(t, err)
+		trial.Format = format
+		all[c] = []Trial{trial}
+	}
+	var text bytes.Buffer
+	require.NoError(t, Pack(&text, all))
+	file := filepath.Join(t.TempDir(), "page.jsonl")
+	require.NoError(t, os.WriteFile(file, text.Bytes(), 0o644))
+	got, err := Load(file, certify.Drivers())
+	require.NoError(t, err)
+	delete(all, outdated)
+	require.Equal(t, all, got)
+}
+
+func TestTablesOfABriefRun(t *testing.T) {
+	real := certify.Real{Calibration: certify.Calibration{Factor: 10, Rounds: 30}, Stop: &certify.Stop{QuietNS: 90e6, CopyNS: 12e6, ResumeNS: 7e6}}
+	var b strings.Builder
+	require.NoError(t, Write(&b, map[Case][]Trial{{"holdfast", "freeze-ft"}: {{Real: real}}}, certify.Drivers()))
+	require.Contains(t, b.String(), "| 1 | – |\n", "nobody knows whether its hosts became slower")
+	require.Contains(t, b.String(), "| holdfast | 1 | 90 | 12 | 7 |\n")
+}
+
 func TestReplace(t *testing.T) {
 	page, err := os.ReadFile("../../../docs/baseline.md")
 	require.NoError(t, err)

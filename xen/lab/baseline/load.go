@@ -22,7 +22,7 @@ func IsPacked(place string) bool { return strings.HasSuffix(place, packed) }
 func Beside(page string) string { return strings.TrimSuffix(page, filepath.Ext(page)) + packed }
 
 // Load returns all trials in a folder that were made with scripts, drivers and measuring as they are, by case. In one file measuring may have been another, but it is
-// the same for all: those of the newest format count.
+// the same for all that are compared: for each kind of VM those of the newest format count.
 func Load(place string, drivers []string) (map[Case][]Trial, error) {
 	cases, err := Cases(drivers)
 	if err != nil {
@@ -37,9 +37,9 @@ func Load(place string, drivers []string) (map[Case][]Trial, error) {
 	if err != nil {
 		return nil, err
 	}
-	newest := 0
+	newest := map[string]int{}
 	for _, t := range found {
-		newest = max(newest, t.Format)
+		newest[t.kind()] = max(newest[t.kind()], t.Format)
 	}
 	all := map[Case][]Trial{}
 	for _, c := range cases {
@@ -48,7 +48,7 @@ func Load(place string, drivers []string) (map[Case][]Trial, error) {
 			return nil, err
 		}
 		if IsPacked(place) {
-			now.Format = newest
+			now.Format = newest[c.kind()]
 		}
 		for _, t := range found {
 			if t.Case == c && t.like(&now) {

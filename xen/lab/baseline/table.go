@@ -17,6 +17,7 @@ func Write(w io.Writer, all map[Case][]Trial, drivers []string) error {
 	writeFaults(&b, all, drivers)
 	b.WriteString("\n")
 	writeCost(&b, all, drivers)
+	writeStop(&b, all, drivers)
 	if err := writePhases(&b, all, drivers); err != nil {
 		return err
 	}
@@ -35,8 +36,8 @@ func writeFaults(b *strings.Builder, all map[Case][]Trial, drivers []string) {
 				continue
 			}
 			s := sum(trials)
-			fmt.Fprintf(b, "| `%s` | %s | %d | %s | %d | %s | %s | %d | %s | %d | %d |\n", name, driver, s.runs, part(s.illegal, s.runs),
-				s.undecided, s.losses(), part(s.both, s.runs), s.served, s.again(), s.nobody, s.slower)
+			fmt.Fprintf(b, "| `%s` | %s | %d | %s | %d | %s | %s | %d | %s | %d | %s |\n", name, driver, s.runs, part(s.illegal, s.runs),
+				s.undecided, s.losses(), part(s.both, s.runs), s.served, s.again(), s.nobody, s.slowed())
 		}
 	}
 }
@@ -52,6 +53,7 @@ func part(n, of int) string {
 // summary is what the trials of a case came to.
 type summary struct {
 	runs, illegal, undecided, both, served, nobody, slower int
+	brief                                                  int     // runs whose hosts were not measured again
 	lost, untold                                           int     // answered writes that are known to be lost; runs that cannot tell of all
 	recoveries                                             []int64 // nanoseconds of real time
 	late                                                   bool    // some of the recoveries took longer than they say
@@ -74,6 +76,9 @@ func sum(trials []Trial) (s summary) {
 		if t.Real.SlowedDown() {
 			s.slower++
 		}
+		if t.Real.Calibration.Rounds > 0 && t.Real.After.Rounds == 0 {
+			s.brief++
+		}
 		if t.Real.Both() {
 			s.both++
 		}
@@ -87,6 +92,14 @@ func sum(trials []Trial) (s summary) {
 		}
 	}
 	return s
+}
+
+// slowed writes in how many runs the hosts became slower.
+func (s *summary) slowed() string {
+	if s.brief == s.runs {
+		return "–"
+	}
+	return fmt.Sprint(s.slower)
 }
 
 // losses writes how many answered writes were lost: at least so many, or nothing, where runs cannot tell.
@@ -126,7 +139,7 @@ type cost struct {
 }
 
 // kinds of VMs, by the ends of the scripts' names.
-var kinds = []struct{ suffix, what string }{{"-ft", "memory"}, {"-restart", "disk"}}
+var kinds = []struct{ suffix, what string }{{"ft", "memory"}, {"restart", "disk"}}
 
 // writeCost writes what protection costs while nothing fails.
 func writeCost(b *strings.Builder, all map[Case][]Trial, drivers []string) {
@@ -155,7 +168,7 @@ func writeCost(b *strings.Builder, all map[Case][]Trial, drivers []string) {
 
 func costOf(all map[Case][]Trial, driver, suffix string) (c cost) {
 	for _, name := range scripts.List() {
-		if !strings.HasSuffix(name, suffix) {
+		if (Case{Script: name}).kind() != suffix {
 			continue
 		}
 		for _, t := range all[Case{driver, name}] {
@@ -173,6 +186,25 @@ func costOf(all map[Case][]Trial, driver, suffix string) (c cost) {
 		}
 	}
 	return c
+}
+
+// writeStop writes the parts of a checkpoint, for the drivers that tell them.
+func writeStop(b *strings.Builder, all map[Case][]Trial, drivers []string) {
+	head := "\n| a checkpoint with | runs | guest gets quiet, ms | stands for the copy, ms | is let go on, ms |\n|---|---|---|---|---|\n"
+	for _, driver := range drivers {
+		var quiet, copying, resume []int64
+		for _, name := range scripts.List() {
+			for _, t := range all[Case{driver, name}] {
+				if s := t.Real.Stop; s != nil {
+					quiet, copying, resume = append(quiet, s.QuietNS), append(copying, s.CopyNS), append(resume, s.ResumeNS)
+				}
+			}
+		}
+		if len(quiet) > 0 {
+			fmt.Fprintf(b, "%s| %s | %d | %s | %s | %s |\n", head, driver, len(quiet), milliseconds(median(quiet)), milliseconds(median(copying)), milliseconds(median(resume)))
+			head = ""
+		}
+	}
 }
 
 // median returns the middle one, the lower of two; 0 of none.

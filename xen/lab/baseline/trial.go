@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"holdfast/reports"
@@ -23,6 +24,9 @@ type Case struct {
 	Driver string `json:"driver"`
 	Script string `json:"script"`
 }
+
+// kind returns the end of its script's name, which says where the VM keeps its state.
+func (c Case) kind() string { return c.Script[strings.LastIndexByte(c.Script, '-')+1:] }
 
 // Cases returns all scripts with each of the drivers that supports them.
 func Cases(drivers []string) ([]Case, error) {
