@@ -29,7 +29,7 @@ type instance struct {
 	led           hypervisor.Tunnel // there; zero: to this host's own network
 	tells         bool              // the kernel knows what follows; an earlier life may have left something else there
 	told          hypervisor.Tunnel // through it the twin's host hears what clients ask; zero: it does not
-	deaf          []hypervisor.Card // it went on here, and is to be asked again on these what its clients asked last
+	deaf          []deafCard        // it went on here, and is to be asked again on these what its clients asked last
 	since         time.Time         // when it went on
 	copied        bool              // its memory is watched for the twin
 	restless      bool              // it did not stand still for its newest checkpoint

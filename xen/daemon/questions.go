@@ -52,6 +52,23 @@ func (s *standby) forget() {
 	}
 }
 
+// deafCard is a card of a guest that went on here, until the guest has connected it.
+type deafCard struct {
+	hypervisor.Card
+	said [][]byte // before its checkpoint; the host that was lost may not have released it
+}
+
+func (s *standby) deafCards() []deafCard {
+	all := make([]deafCard, len(s.cards))
+	for n, card := range s.cards {
+		all[n].Card = card
+		if len(s.machine.Said) == len(s.cards) { // else it is not known which is which: a guest puts emulated ones away
+			all[n].said = s.machine.Said[n]
+		}
+	}
+	return all
+}
+
 // deafness is how long a guest may take to hear after it went on. A card that it does not use never does.
 const deafness = 10 * time.Second
 
@@ -76,11 +93,11 @@ func (i *instance) repeatSoon() {
 // repeat asks a guest that went on here again what its clients asked last, on each card as soon as it can hear that.
 func (i *instance) repeat() {
 	late := time.Since(i.since) > deafness
-	i.deaf = slices.DeleteFunc(i.deaf, func(card hypervisor.Card) bool {
-		questions, done, err := card.Repeat()
+	i.deaf = slices.DeleteFunc(i.deaf, func(card deafCard) bool {
+		questions, done, err := card.Repeat(card.said)
 		i.v.failed("ask the guest again what its clients asked", err)
 		if questions > 0 {
-			i.v.d.log.Info("asked the guest again what its clients had asked", "vm", i.v.definition.Name, "questions", questions)
+			i.v.d.log.Info("asked the guest again what its clients had asked", "vm", i.v.definition.Name, "questions", questions, "answers", len(card.said))
 		}
 		if done = done || err != nil || late; done {
 			i.v.d.loop.beside(func() { i.v.failed("hear no more what clients ask", card.Hear(hypervisor.Tunnel{})) })

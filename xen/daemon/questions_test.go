@@ -5,8 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"connectrpc.com/connect"
 	"github.com/stretchr/testify/require"
 
+	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 )
@@ -40,6 +42,32 @@ func TestClientsNeedNotAskAgain(t *testing.T) {
 	p.W.Start()
 	p.B.Await(func(s *v1.StatusResponse) bool { return s.Vms[0].RunsOn == "b" })
 	require.Eventually(t, func() bool { return p.Network.Repeated() > 0 }, time.Minute, 10*time.Millisecond)
+}
+
+// TestAnswersGoWithTheirCheckpoint: what waited in the plug of a host that is lost leaves the other host, if that has the checkpoint.
+func TestAnswersGoWithTheirCheckpoint(t *testing.T) {
+	t.Parallel()
+	p := daemontest.Start(t)
+	p.A.Protect("db", "ft")
+	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 })
+	ctx, stop := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer stop()
+	go func() {
+		for ctx.Err() == nil {
+			_, _ = p.Network.Count(ctx, "db")
+		}
+	}()
+	var waits uint64
+	for b := api.Dial(p.B.Socket); waits == 0; {
+		_, err := b.Halt(ctx, connect.NewRequest(&v1.HaltRequest{Vm: "db", Stage: string(api.StageSealed)}))
+		require.NoError(t, err)
+		if waits = p.Network.Taken(); waits > 0 {
+			p.A.PowerOff()
+		}
+		_, err = b.GoOn(ctx, connect.NewRequest(&v1.GoOnRequest{}))
+		require.NoError(t, err)
+	}
+	require.Eventually(t, func() bool { return p.Network.AnsweredAgain() == waits }, time.Minute, 10*time.Millisecond)
 }
 
 // TestQuestionsStayHere: a host can be told to copy nothing of what clients ask, also while it does.

@@ -318,6 +318,9 @@ func (i *instance) take(e *model.Effect) (machine state.Machine, err error) {
 	if !e.Flags.Has(model.FlagFull) {
 		i.must("mark its output", hypervisor.Card.Mark)
 	}
+	for _, card := range i.cards {
+		machine.Said = append(machine.Said, card.Said())
+	}
 	taken := time.Now()
 	if err != nil || !e.Flags.Has(model.FlagFinal) {
 		if i.v.storage != nil {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
-	"slices"
 	"sync"
 	"time"
 
@@ -355,7 +354,7 @@ func (s *standby) wake(i *instance, gen model.Gen, epoch model.Epoch) error {
 	if err := s.twin.Load(&s.machine); err != nil {
 		return err
 	}
-	i.deaf, i.since = slices.Clone(s.cards), time.Now()
+	i.deaf, i.since = s.deafCards(), time.Now()
 	if err := i.run(gen); err != nil {
 		return errors.Join(err, s.domain.Remember(hypervisor.Memory{VM: s.v.id, Role: hypervisor.Standby}))
 	}

@@ -27,9 +27,10 @@ type card struct {
 	number string // among the guest's cards
 	guest  net.HardwareAddr
 
-	mu   sync.Mutex
-	ear  *overhear.Ear // of the twin's host; nil: it does not listen
-	gone bool          // nothing is put in place any more
+	mu     sync.Mutex
+	ear    *overhear.Ear    // of the twin's host; nil: it does not listen
+	record *overhear.Record // of the guest's host; nil: it tells nothing
+	gone   bool             // nothing is put in place any more
 
 	links *detour.Links
 	seen  uint64 // of their changes, when it was looked last whether the guest can hear
@@ -92,9 +93,32 @@ func (c *card) Tell(t hypervisor.Tunnel) error {
 	case !has || c.gone:
 		return nil
 	case t == hypervisor.Tunnel{}:
-		return overhear.Quiet(c.end)
+		return c.quiet()
 	}
-	return overhear.Tell(c.end, way)
+	err := overhear.Tell(c.end, way)
+	if err == nil && c.record == nil {
+		c.record, err = overhear.NewRecord(c.end)
+	}
+	return err
+}
+
+func (c *card) quiet() (err error) {
+	if c.record != nil {
+		err = c.record.Close()
+		c.record = nil
+	}
+	return errors.Join(err, overhear.Quiet(c.end))
+}
+
+func (c *card) Said() [][]byte {
+	if !c.mu.TryLock() {
+		return nil // the guest is not to wait for the kernel's devices
+	}
+	defer c.mu.Unlock()
+	if c.record == nil {
+		return nil
+	}
+	return c.record.Take()
 }
 
 func (c *card) Hear(t hypervisor.Tunnel) error {
@@ -109,7 +133,7 @@ func (c *card) hear(t hypervisor.Tunnel) (err error) {
 		c.ear = nil
 	}
 	if way, has := c.question(t); has && !c.gone && err == nil && t != (hypervisor.Tunnel{}) {
-		c.ear, err = overhear.Listen(way, c.guest)
+		c.ear, err = overhear.Listen(way, c.end, c.guest)
 	}
 	return err
 }
@@ -124,7 +148,7 @@ func (c *card) Forget() {
 	}
 }
 
-func (c *card) Repeat() (questions int, done bool, err error) {
+func (c *card) Repeat(said [][]byte) (questions int, done bool, err error) {
 	if !c.mu.TryLock() {
 		return 0, false, nil
 	}
@@ -140,7 +164,7 @@ func (c *card) Repeat() (questions int, done bool, err error) {
 		return 0, false, nil // it still cannot, and needs the processor itself
 	}
 	c.seen = changes
-	return c.ear.Repeat(c.end)
+	return c.ear.Repeat(c.end, said)
 }
 
 // Remove takes away all that was put in place.
@@ -148,7 +172,7 @@ func (c *card) Remove() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.gone = true
-	return errors.Join(c.hear(hypervisor.Tunnel{}), overhear.Quiet(c.end), c.Plug.Remove())
+	return errors.Join(c.hear(hypervisor.Tunnel{}), c.quiet(), c.Plug.Remove())
 }
 
 // mostCards is how many network cards of a guest have a tunnel of their own.

@@ -244,6 +244,9 @@ type Card interface {
 	Hear(t Tunnel) error
 	// Forget is called with each checkpoint: the twin has what was asked before the last ones.
 	Forget()
+	// Said returns answers that the guest gave since the last call, and that do no harm if they come twice. It stands still for a checkpoint.
+	Said() [][]byte
 	// Repeat asks the twin, which runs now, what its clients asked since then, and returns how much that was. done is false until it can hear that.
-	Repeat() (questions int, done bool, err error)
+	// Its clients get again what it had said before its checkpoint, by way of the plug.
+	Repeat(said [][]byte) (questions int, done bool, err error)
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/vishvananda/netlink"
+	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
 
 	"holdfast/xen/tunnel"
@@ -44,13 +45,20 @@ const inlets = "hfy"
 // New returns one without a tunnel. The guest has an address on its card.
 func New(guest net.HardwareAddr) *Ear { return &Ear{guest: guest, tunnel: -1, bridge: -1} }
 
-// Listen begins to listen to a tunnel for what clients ask a guest.
-func Listen(t tunnel.Tunnel, guest net.HardwareAddr) (*Ear, error) {
+// Listen begins to listen to a tunnel for what clients ask a guest, whose twin has that card.
+func Listen(t tunnel.Tunnel, card string, guest net.HardwareAddr) (*Ear, error) {
+	twin, err := netlink.LinkByName(card)
+	if err != nil {
+		return nil, fmt.Errorf("listen for what clients ask on %s: %w", card, err)
+	}
 	e := New(guest)
 	e.end = inlet(t.Number)
 	end, _, err := t.Open(e.end, nil)
 	if err == nil {
-		e.tunnel, err = open(end.Attrs().Index, nil)
+		err = turn(end, twin)
+	}
+	if err == nil {
+		e.tunnel, err = open(end.Attrs().Index, nil, room)
 	}
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("listen for what clients ask a guest: %w", err), e.Close())
@@ -59,7 +67,7 @@ func Listen(t tunnel.Tunnel, guest net.HardwareAddr) (*Ear, error) {
 }
 
 // open returns a socket for what comes to a device that the filter lets through; device 0 is all of them.
-func open(device int, filter []unix.SockFilter) (int, error) {
+func open(device int, filter []bpf.Instruction, room int) (int, error) {
 	s, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
 	if err != nil {
 		return -1, err
@@ -69,7 +77,7 @@ func open(device int, filter []unix.SockFilter) (int, error) {
 		err = unix.SetsockoptInt(s, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, room)
 	}
 	if err == nil && filter != nil {
-		err = unix.SetsockoptSockFprog(s, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]})
+		err = attach(s, filter)
 	}
 	if err == nil {
 		err = unix.Bind(s, &unix.SockaddrLinklayer{Protocol: network(unix.ETH_P_ALL), Ifindex: device})
@@ -78,6 +86,18 @@ func open(device int, filter []unix.SockFilter) (int, error) {
 		return -1, errors.Join(err, unix.Close(s))
 	}
 	return s, nil
+}
+
+func attach(socket int, program []bpf.Instruction) error {
+	raw, err := bpf.Assemble(program)
+	if err != nil {
+		return err
+	}
+	filter := make([]unix.SockFilter, len(raw))
+	for i, r := range raw {
+		filter[i] = unix.SockFilter{Code: r.Op, Jt: r.Jt, Jf: r.Jf, K: r.K}
+	}
+	return unix.SetsockoptSockFprog(socket, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]})
 }
 
 // network returns a number in the order of bytes that packets have.
@@ -112,18 +132,21 @@ func (e *Ear) take(socket int, wanted func(frame []byte, device int) bool) {
 	}
 }
 
-// Repeat asks the guest on a card again, and returns how much that was. done is false as long as nobody listens there.
-func (e *Ear) Repeat(card string) (questions int, done bool, err error) {
+// Repeat asks the guest on a card again, and returns how much that was. Its clients get again what it said before its checkpoint. done is false as long as
+// nobody listens there.
+func (e *Ear) Repeat(card string, said [][]byte) (questions int, done bool, err error) {
 	link, err := netlink.LinkByName(card)
 	if err != nil {
 		return 0, false, err
 	}
-	if link.Attrs().RawFlags&unix.IFF_LOWER_UP == 0 { // the guest has not connected its card yet
+	const connected = unix.IFF_LOWER_UP | unix.IFF_RUNNING // its queue and its bridge work only with the second one
+	if link.Attrs().RawFlags&connected != connected {      // the guest has not connected its card yet
 		_ = e.stay(link) // without it what comes now is lost, and clients repeat it; what was heard before stays
 		return 0, false, nil
 	}
 	e.hear()
 	e.arrived()
+	e.answer(said)
 	if len(e.heard) == 0 {
 		return 0, true, nil
 	}

@@ -89,7 +89,7 @@ ip -n hf-oclient address add 10.9.8.2/24 dev eth0; ip -n hf-oclient link set eth
 	var ear *Ear
 	b(func() {
 		var err error
-		ear, err = Listen(tunnel.Tunnel{Number: way.Number, Here: way.There, There: way.Here}, net.HardwareAddr{0, 0x16, 0x3e, 0, 0, 7})
+		ear, err = Listen(tunnel.Tunnel{Number: way.Number, Here: way.There, There: way.Here}, "vif9.0", net.HardwareAddr{0, 0x16, 0x3e, 0, 0, 7})
 		require.NoError(t, err)
 	})
 	for range 2 { // once more does no harm
@@ -118,7 +118,7 @@ ip -n hf-oclient address add 10.9.8.2/24 dev eth0; ip -n hf-oclient link set eth
 	ask(make([]byte, 1<<20))
 	require.Less(t, len(ear.heard), 3)
 	b(func() {
-		questions, done, err := ear.Repeat("vif9.0")
+		questions, done, err := ear.Repeat("vif9.0", nil)
 		require.Positive(t, questions)
 		require.True(t, done)
 		require.NoError(t, err)

@@ -26,11 +26,7 @@ func (e *Ear) stay(card netlink.Link) error {
 			e.ports = append(e.ports, a.Index)
 		}
 	}
-	filter, err := toGuest(e.guest)
-	if err == nil {
-		e.bridge, err = open(0, filter)
-	}
-	if err != nil {
+	if e.bridge, err = open(0, toGuest(e.guest), room); err != nil {
 		return fmt.Errorf("listen for what comes to a guest that is not connected yet: %w", err)
 	}
 	return nil
@@ -52,8 +48,8 @@ const (
 
 // toGuest lets through what a bridge would give to a guest, but for what others say to everybody: there only those count who ask for an address. What belongs to
 // a virtual LAN stays out, because its tag is not with the frame any more.
-func toGuest(guest []byte) ([]unix.SockFilter, error) {
-	raw, err := bpf.Assemble([]bpf.Instruction{
+func toGuest(guest []byte) []bpf.Instruction {
+	return []bpf.Instruction{
 		bpf.LoadExtension{Num: bpf.ExtVLANTagPresent},
 		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: 0, SkipTrue: 14},
 		bpf.LoadExtension{Num: bpf.ExtType},
@@ -71,10 +67,5 @@ func toGuest(guest []byte) ([]unix.SockFilter, error) {
 		bpf.JumpIf{Cond: bpf.JumpNotEqual, Val: solicits, SkipTrue: 1},
 		bpf.RetConstant{Val: 2 * largest},
 		bpf.RetConstant{Val: 0},
-	})
-	filter := make([]unix.SockFilter, len(raw))
-	for i, r := range raw {
-		filter[i] = unix.SockFilter{Code: r.Op, Jt: r.Jt, Jf: r.Jf, K: r.K}
 	}
-	return filter, err
 }

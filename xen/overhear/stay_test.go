@@ -28,7 +28,7 @@ ip -n hf-lclient neighbour add 10.9.8.9 lladdr 00:16:3e:00:00:09 dev eth0`)
 	address := net.HardwareAddr{0, 0x16, 0x3e, 0, 0, 7}
 	ear := New(address)
 	host(func() {
-		_, done, err := ear.Repeat("vif9.0")
+		_, done, err := ear.Repeat("vif9.0", nil)
 		require.False(t, done)
 		require.NoError(t, err)
 	})
@@ -53,7 +53,7 @@ ip -n hf-lclient neighbour add 10.9.8.9 lladdr 00:16:3e:00:00:09 dev eth0`)
 		for until, done := time.Now().Add(20*time.Second), false; !done; time.Sleep(time.Millisecond) {
 			var questions int
 			var err error
-			questions, done, err = ear.Repeat("vif9.0")
+			questions, done, err = ear.Repeat("vif9.0", nil)
 			require.NoError(t, err)
 			require.True(t, !done || questions > 0)
 			require.True(t, time.Now().Before(until))

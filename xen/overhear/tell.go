@@ -6,6 +6,8 @@
 //
 // Only small TCP segments with the end of something said go that way, and those that begin a connection: questions, and no bulk data. TCP drops what comes twice,
 // and repeats what is lost, so nothing depends on it. The kernel does all of it while the guest runs.
+//
+// The guest's own small segments go with its checkpoint (Record), and Repeat sends those of the newest one again.
 package overhear
 
 import (
@@ -58,10 +60,21 @@ func tell(card string, t tunnel.Tunnel) error {
 	if err != nil || !made {
 		return err
 	}
-	for _, f := range filters(guest, end) {
-		_ = netlink.FilterDel(f) // it led to another tunnel, if there is one
+	err = lead(guest, &netlink.MirredAction{
+		ActionAttrs: netlink.ActionAttrs{Action: netlink.TC_ACT_PIPE}, MirredAction: netlink.TCA_EGRESS_MIRROR, Ifindex: end.Attrs().Index,
+	})
+	if err != nil {
+		return errors.Join(err, netlink.LinkDel(end))
+	}
+	return nil
+}
+
+// lead does something with the questions or answers that are sent to a device.
+func lead(device netlink.Link, action netlink.Action) error {
+	for _, f := range filters(device, action) {
+		_ = netlink.FilterDel(f) // it led elsewhere, if there is one
 		if err := netlink.FilterAdd(f); err != nil {
-			return errors.Join(fmt.Errorf("copy it (modules cls_u32, act_mirred): %w", err), netlink.LinkDel(end))
+			return fmt.Errorf("copy it (modules cls_u32, act_mirred): %w", err)
 		}
 	}
 	return nil
@@ -79,8 +92,8 @@ func Quiet(card string) error {
 	return nil
 }
 
-// filters copy questions on their way to a guest into a tunnel.
-func filters(guest, end netlink.Link) []netlink.Filter {
+// filters find questions and answers on their way out of a device.
+func filters(device netlink.Link, action netlink.Action) []netlink.Filter {
 	word := func(at int32, mask, value uint32) netlink.TcU32Key {
 		return netlink.TcU32Key{Off: at, Mask: mask, Val: value}
 	}
@@ -105,12 +118,10 @@ func filters(guest, end netlink.Link) []netlink.Filter {
 	for i, k := range kinds {
 		all = append(all, &netlink.U32{
 			FilterAttrs: netlink.FilterAttrs{
-				LinkIndex: guest.Attrs().Index, Parent: netlink.HANDLE_MIN_EGRESS, Priority: uint16(i + 1), Protocol: k.protocol,
+				LinkIndex: device.Attrs().Index, Parent: netlink.HANDLE_MIN_EGRESS, Priority: uint16(i + 1), Protocol: k.protocol,
 			},
-			Sel: &netlink.TcU32Sel{Flags: terminal, Nkeys: uint8(len(k.keys)), Keys: k.keys},
-			Actions: []netlink.Action{&netlink.MirredAction{
-				ActionAttrs: netlink.ActionAttrs{Action: netlink.TC_ACT_PIPE}, MirredAction: netlink.TCA_EGRESS_MIRROR, Ifindex: end.Attrs().Index,
-			}},
+			Sel:     &netlink.TcU32Sel{Flags: terminal, Nkeys: uint8(len(k.keys)), Keys: k.keys},
+			Actions: []netlink.Action{action},
 		})
 	}
 	return all

@@ -8,8 +8,6 @@ import (
 	"net"
 	"slices"
 
-	"google.golang.org/protobuf/encoding/protowire"
-
 	"holdfast/engine/model"
 	"holdfast/xen/link"
 	"holdfast/xen/state"
@@ -91,15 +89,11 @@ func (r *Receiver) take(kind partKind, body []byte) error {
 		}
 		r.open.Changes = append(r.open.Changes, changes)
 	case partMachine:
-		context, n := protowire.ConsumeBytes(body)
-		if n < 0 {
-			return fmt.Errorf("%w: the processors' state", ErrPart)
+		machine, err := decodeMachine(body)
+		if err != nil {
+			return err
 		}
-		devices, n := protowire.ConsumeBytes(body[n:])
-		if n < 0 {
-			return fmt.Errorf("%w: the devices' state", ErrPart)
-		}
-		r.open.Machine = state.Machine{Context: context, Devices: devices}
+		r.open.Machine = machine
 	case partMessage:
 		m, err := link.Decode(body)
 		if err != nil {

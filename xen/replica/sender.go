@@ -21,8 +21,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/protobuf/encoding/protowire"
-
 	"holdfast/engine/model"
 	"holdfast/xen/link"
 	"holdfast/xen/state"
@@ -144,8 +142,7 @@ func (s *Sender) Checkpoint(epoch model.Epoch, pages *state.Pages, machine *stat
 	s.epoch = epoch
 	s.mu.Unlock()
 	s.pages(partPages, s.encoder, pages)
-	b := protowire.AppendBytes(newPart(partMachine, len(machine.Context)+len(machine.Devices)+16), machine.Context)
-	s.add(protowire.AppendBytes(b, machine.Devices))
+	s.add(appendMachine(newPart(partMachine, len(machine.Context)+len(machine.Devices)+16), machine))
 }
 
 // Message sends the engine's word that a checkpoint is whole.

@@ -55,4 +55,6 @@ func (p *Pages) Reset() { p.Frames, p.data = p.Frames[:0], p.data[:0] }
 type Machine struct {
 	Context []byte // processors and interrupt controllers, as the hypervisor has them
 	Devices []byte // the device model's state; none for a guest without one
+	// Said is what it has answered on each network card since the checkpoint before. Any of it may be missing.
+	Said [][][]byte
 }

@@ -80,7 +80,7 @@ func (d *Domain) serve(answer func(uint64)) {
 	other := 1 + count%(Pages-1)
 	binary.LittleEndian.PutUint64(d.pages[other][count%500*8:], count)
 	d.dirty[0], d.dirty[other] = true, true
-	say := func() { d.card.say(func() { answer(count) }) }
+	say := func() { d.card.answer(count, answer) }
 	if writes {
 		go d.write(count, false, say)
 	} else {

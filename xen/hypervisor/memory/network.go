@@ -2,6 +2,7 @@ package memory
 
 import (
 	"context"
+	"encoding/binary"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -25,6 +26,10 @@ type Network struct {
 	voices map[string]*Card
 	// repeated is how many of them were asked again.
 	repeated atomic.Int64
+	// again is the newest count that a host has told in the place of one that was lost.
+	again atomic.Uint64
+	// taken is the newest count that went with the newest checkpoint.
+	taken atomic.Uint64
 }
 
 // questions are what clients asked since the last checkpoint, and before it.
@@ -89,7 +94,8 @@ type Card struct {
 	spoke  bool
 	waiter func() // for that; nil: nobody
 	queue  []func()
-	mark   int // so many of the queue lie before it
+	said   [][]byte // counts, for the next checkpoint
+	mark   int      // so many of the queue lie before it
 
 	former bool // another one has spoken for the guest since; the network has it
 }
@@ -130,6 +136,29 @@ func (c *Card) Lead(hypervisor.Tunnel) error {
 func (c *Card) Back() error {
 	c.led.Store(false)
 	return nil
+}
+
+// answer tells a client a count.
+func (c *Card) answer(count uint64, client func(uint64)) {
+	if c.tells.Load() {
+		c.mu.Lock()
+		c.said = append(c.said, binary.LittleEndian.AppendUint64(nil, count))
+		c.mu.Unlock()
+	}
+	c.say(func() { client(count) })
+}
+
+// Said returns the counts that were told since the last call.
+func (c *Card) Said() (said [][]byte) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	said, c.said = c.said, nil
+	var newest uint64
+	for _, count := range said {
+		newest = binary.LittleEndian.Uint64(count)
+	}
+	c.host.network.taken.Store(newest)
+	return said
 }
 
 func (c *Card) say(said func()) {
@@ -281,13 +310,16 @@ func (c *Card) Forget() {
 	}
 }
 
-// Repeat asks the rest again.
-func (c *Card) Repeat() (questions int, done bool, err error) {
+// Repeat asks the rest again, and tells counts again.
+func (c *Card) Repeat(said [][]byte) (questions int, done bool, err error) {
 	d := c.host.running(c.guest)
 	if d == nil {
 		return 0, false, nil
 	}
 	n := c.host.network
+	for _, count := range said {
+		c.say(func() { n.again.Store(binary.LittleEndian.Uint64(count)) })
+	}
 	n.mu.Lock()
 	q := n.asked[c.guest]
 	delete(n.asked, c.guest)
@@ -312,3 +344,9 @@ func (n *Network) Overheard(guest string) bool {
 
 // Repeated returns how many questions were asked again because another host had heard them.
 func (n *Network) Repeated() int64 { return n.repeated.Load() }
+
+// Taken returns the newest count that went with the newest checkpoint; 0: none.
+func (n *Network) Taken() uint64 { return n.taken.Load() }
+
+// AnsweredAgain returns the newest count that left a host because it had come there with a checkpoint; 0: none.
+func (n *Network) AnsweredAgain() uint64 { return n.again.Load() }

@@ -1,0 +1,52 @@
+package replica
+
+import (
+	"fmt"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"holdfast/xen/state"
+)
+
+// appendMachine appends fields, each behind its length: processors, devices, and for each card its frames in the same form. Earlier versions send and read the first two.
+func appendMachine(b []byte, m *state.Machine) []byte {
+	b = appendFields(b, m.Context, m.Devices)
+	for _, frames := range m.Said {
+		b = appendFields(b, appendFields(nil, frames...))
+	}
+	return b
+}
+
+func decodeMachine(b []byte) (state.Machine, error) {
+	all, ok := fields(b)
+	if !ok || len(all) < 2 {
+		return state.Machine{}, fmt.Errorf("%w: the state of processors and devices", ErrPart)
+	}
+	m := state.Machine{Context: all[0], Devices: all[1]}
+	for _, card := range all[2:] {
+		frames, ok := fields(card)
+		if !ok {
+			return state.Machine{}, fmt.Errorf("%w: the guest's answers", ErrPart)
+		}
+		m.Said = append(m.Said, frames)
+	}
+	return m, nil
+}
+
+func appendFields(b []byte, all ...[]byte) []byte {
+	for _, field := range all {
+		b = protowire.AppendBytes(b, field)
+	}
+	return b
+}
+
+func fields(b []byte) (all [][]byte, ok bool) {
+	for len(b) > 0 {
+		field, n := protowire.ConsumeBytes(b)
+		if n < 0 {
+			return nil, false
+		}
+		all, b = append(all, field), b[n:]
+	}
+	return all, true
+}
