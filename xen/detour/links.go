@@ -8,6 +8,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
+
+	"holdfast/xen/netdev"
 )
 
 // Links knows whether the networks of a host's bridges work. The list of devices is long on a host with many guests, so it is read only after
@@ -72,7 +74,7 @@ func (l *Links) list() ([]netlink.Link, error) {
 		return l.all, nil
 	}
 	l.changed = l.deaf // before the list is read: what changes meanwhile counts
-	all, err := netlink.LinkList()
+	all, err := netdev.List()
 	if err != nil {
 		l.changed = true
 		return nil, err

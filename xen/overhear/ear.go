@@ -11,6 +11,7 @@ import (
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
 
+	"holdfast/xen/netdev"
 	"holdfast/xen/tunnel"
 )
 
@@ -180,7 +181,7 @@ func (e *Ear) Close() error {
 
 // Sweep ends what earlier programs listened to.
 func Sweep() error {
-	links, err := netlink.LinkList()
+	links, err := netdev.List()
 	if err != nil {
 		return fmt.Errorf("see who listens to the questions of guests: %w", err)
 	}

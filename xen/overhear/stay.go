@@ -8,6 +8,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
+
+	"holdfast/xen/netdev"
 )
 
 // stay listens at the door while a guest that goes on here connects its card. Its bridge drops what comes for it then, and its clients would wait until their
@@ -17,7 +19,7 @@ func (e *Ear) stay(card netlink.Link) error {
 	if e.bridge >= 0 || bridge == 0 {
 		return nil // it does already, or the card is routed
 	}
-	links, err := netlink.LinkList()
+	links, err := netdev.List()
 	if err != nil {
 		return fmt.Errorf("see who may ask a guest: %w", err)
 	}

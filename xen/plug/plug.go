@@ -17,6 +17,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
+
+	"holdfast/xen/netdev"
 )
 
 // The actions of the kernel's plug: TCQ_PLUG_* of uapi/linux/pkt_sched.h.
@@ -238,7 +240,7 @@ func (p *Plug) Remove() error {
 
 // Sweep removes the queues of all cards of a domain that is gone, also of cards that were gone before anybody could say so.
 func Sweep(domain string) error {
-	links, err := netlink.LinkList()
+	links, err := netdev.List()
 	if err != nil {
 		return fmt.Errorf("plugs of domain %s: %w", domain, err)
 	}
