@@ -57,7 +57,7 @@ logs/. The same command goes on where it was interrupted, as long as the program
 	cmd.Flags().StringVar(&f.service, "service", "", "with --backend lab: what guests with a disk serve: registers (default), redis or postgres")
 	cmd.Flags().IntVar(&f.vcpus, "vcpus", 0, "with --backend lab: processors of the guest (default 1)")
 	cmd.Flags().Float64Var(&f.pace, "pace", 0, "with --backend lab: "+paceHelp)
-	cmd.Flags().IntVar(&f.rounds, "rounds", 1, "with --backend lab: do a script's faults `N` times to the same guest, each time when it is redundant again")
+	cmd.Flags().IntVar(&f.rounds, "rounds", 0, "with --backend lab: do a script's faults `N` times to the same guest, each time when it is redundant again (default 1)")
 	cmd.Flags().BoolVar(&f.json, "json", false, "print the certificate on standard output, progress on standard error")
 	return cmd
 }
@@ -149,7 +149,7 @@ func (f *certifyFlags) checkBackend() error {
 		return errors.New("--type, --service and --vcpus describe the lab's guest; they need --backend lab")
 	case f.backend == simBackend && f.pace != 0:
 		return errors.New("--pace needs --backend lab: the simulator has a clock of its own")
-	case f.rounds < 1:
+	case f.rounds < 0:
 		return fmt.Errorf("--rounds %d: 1 or more", f.rounds)
 	case f.backend == simBackend && f.rounds > 1:
 		return errors.New("--rounds needs --backend lab; on the simulator, holdfast campaign runs long series")

@@ -40,3 +40,13 @@ func TestSortForTheLab(t *testing.T) {
 	_, _, err = (&labRunner{driver: "nobody"}).sort(all)
 	require.ErrorContains(t, err, "no driver")
 }
+
+func TestCertifyRounds(t *testing.T) {
+	f := certifyFlags{backend: labBackend, driver: "holdfast", rounds: 100}
+	require.NoError(t, f.checkBackend())
+	require.Equal(t, "--driver holdfast --rounds 100", f.labFlags())
+	f.rounds = -1
+	require.ErrorContains(t, f.checkBackend(), "--rounds -1: 1 or more")
+	f = certifyFlags{backend: simBackend, rounds: 2}
+	require.ErrorContains(t, f.checkBackend(), "--rounds needs --backend lab")
+}
