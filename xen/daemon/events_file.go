@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
+	"sort"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
@@ -24,11 +26,13 @@ type chronicle struct {
 	path   string
 	log    *slog.Logger
 	writer worker
+	due    atomic.Pointer[[]*v1.Event] // all events, until the writer has taken them
 
 	// These belong to the writer.
 	file    *os.File
 	lines   int
-	pending bool // it is about to be made durable
+	last    uint64 // the number of the newest event in the file
+	pending bool   // it is about to be made durable
 }
 
 // read hands over what earlier lives have told. What cannot be read is left out: the past must not keep a member from its work.
@@ -49,20 +53,27 @@ func (c *chronicle) read(take func(*v1.Event)) {
 	}
 }
 
-// keep has the last of all events written behind the others. A file that has become long is made anew, and so is one in which a write
-// failed: that may have left half a line.
+// keep has the events written that the file lacks. One job waits at most, however many events come while the disk is slow.
 func (c *chronicle) keep(all []*v1.Event) {
-	c.writer.add(func() {
-		if c.file != nil && c.lines < len(all)+kept && write(c.file, all[len(all)-1]) == nil {
-			c.lines++
-		} else if err := c.rewrite(all); err != nil {
-			c.log.Warn("an event cannot be kept", "error", err)
-		}
-		if !c.pending {
-			c.pending = true
-			time.AfterFunc(settle, func() { c.writer.add(c.sync) })
-		}
-	})
+	if c.due.Swap(&all) == nil {
+		c.writer.add(func() { c.catchUp(*c.due.Swap(nil)) })
+	}
+}
+
+// catchUp writes the new ones of all events behind the others. A file that has become long is made anew, and so is one in which a write
+// failed: that may have left half a line.
+func (c *chronicle) catchUp(all []*v1.Event) {
+	lacking := all[sort.Search(len(all), func(i int) bool { return all[i].Number > c.last }):]
+	if c.file != nil && c.lines < len(all)+kept && write(c.file, lacking) == nil {
+		c.lines += len(lacking)
+	} else if err := c.rewrite(all); err != nil {
+		c.log.Warn("an event cannot be kept", "error", err)
+	}
+	c.last = all[len(all)-1].Number
+	if !c.pending {
+		c.pending = true
+		time.AfterFunc(settle, func() { c.writer.add(c.sync) })
+	}
 }
 
 func (c *chronicle) sync() {
@@ -78,10 +89,7 @@ func (c *chronicle) rewrite(all []*v1.Event) error {
 	if err != nil {
 		return err
 	}
-	for i := 0; i < len(all) && err == nil; i++ {
-		err = write(file, all[i])
-	}
-	if err = errors.Join(err, file.Sync()); err == nil {
+	if err = errors.Join(write(file, all), file.Sync()); err == nil {
 		err = os.Rename(file.Name(), c.path)
 	}
 	if err != nil {
@@ -91,11 +99,15 @@ func (c *chronicle) rewrite(all []*v1.Event) error {
 	return nil
 }
 
-func write(file *os.File, event *v1.Event) error {
-	line, err := protojson.Marshal(event)
-	if err == nil {
-		_, err = file.Write(append(line, '\n'))
+func write(file *os.File, events []*v1.Event) (err error) {
+	var lines []byte
+	for _, event := range events {
+		if lines, err = (protojson.MarshalOptions{}).MarshalAppend(lines, event); err != nil {
+			return err
+		}
+		lines = append(lines, '\n')
 	}
+	_, err = file.Write(lines)
 	return err
 }
 

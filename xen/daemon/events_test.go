@@ -159,3 +159,20 @@ func TestEventsWaitForNoDisk(t *testing.T) {
 	e.close()
 	require.Equal(t, []string{"one", "two"}, texts(openEvents(t, folder).list))
 }
+
+// TestSlowDiskGetsEventsAtOnce: what is told while the disk does not answer is no queue of writes.
+func TestSlowDiskGetsEventsAtOnce(t *testing.T) {
+	folder := t.TempDir()
+	e := openEvents(t, folder)
+	e.add(&v1.Event{Weight: normal, Text: "before"})
+	answers := make(chan struct{})
+	e.file.writer.add(func() { <-answers })
+	for range 100 {
+		e.add(&v1.Event{Weight: warning, Kind: "suspected", Member: "b", Text: "b is silent."})
+		e.add(&v1.Event{Weight: normal, Kind: "heard", Member: "b", Text: "b is back."})
+	}
+	close(answers)
+	e.file.writer.wait()
+	require.Equal(t, texts(e.list), texts(openEvents(t, folder).list))
+	require.LessOrEqual(t, e.file.lines, 2*len(e.list))
+}
