@@ -143,7 +143,7 @@ func (d *Daemon) compareClocks() {
 		}
 		for _, id := range due {
 			asked := d.cfg.Clock()
-			r, err := d.question(d.ctx, id, question{})
+			r, err := d.question(d.ctx, id, question{Time: asked})
 			if err == nil {
 				middle := asked.Add(d.cfg.Clock().Sub(asked) / 2)
 				d.call(func() { d.around.compared(d, id, r.Time.Sub(middle)) })
@@ -165,6 +165,13 @@ func (a *around) due(members model.NodeSet) (due []model.NodeID) {
 		}
 	}
 	return due
+}
+
+// doubt has a member's clock compared again soon. It was right, perhaps until its machine booted.
+func (a *around) doubt(id model.NodeID) {
+	if !a.clocks[id].off() {
+		delete(a.clocks, id)
+	}
 }
 
 // off reports whether people have to set a clock.

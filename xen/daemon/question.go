@@ -24,6 +24,8 @@ type question struct {
 	Grow *growth `json:"grow,omitempty"`
 	// Runs asks a host whether there is a guest of a VM.
 	Runs model.VMID `json:"runs,omitempty"`
+	// Time is that of the member who asks, if it compares clocks.
+	Time time.Time `json:"time,omitzero"`
 }
 
 // patience is how long the answer may take.
@@ -59,6 +61,9 @@ func (d *Daemon) answer(from model.NodeID, conn net.Conn) {
 	}
 	if err == nil {
 		err = conn.SetDeadline(time.Now().Add(q.patience()))
+	}
+	if !q.Time.IsZero() && d.cfg.Clock().Sub(q.Time).Abs() > farOff {
+		d.call(func() { d.around.doubt(from) })
 	}
 	if err == nil {
 		ctx, cancel := context.WithTimeout(d.ctx, q.patience())
