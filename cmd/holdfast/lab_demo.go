@@ -21,6 +21,9 @@ import (
 //go:embed demo.hfs
 var demoScript string
 
+// demoPace is how many real seconds a second of it takes. It times nothing, so one slow measurement of the hosts need not stretch it to minutes.
+const demoPace = 10
+
 func (a *app) labDemo(o *labOptions) *cobra.Command {
 	out := "out/demo"
 	cmd := &cobra.Command{
@@ -61,7 +64,7 @@ func (a *app) demo(ctx context.Context, c lab.Config, out string) error {
 	there := *a
 	var real *certify.Real
 	there.run = func(ctx context.Context, s *script.Script, o runOptions) (*reports.Scenario, error) {
-		result, err := certify.RunAlone(ctx, c, s, "holdfast", certify.Options{Seed: o.Seed, Brief: true, Say: n.prepares, Step: n.step})
+		result, err := certify.RunAlone(ctx, c, s, "holdfast", certify.Options{Seed: o.Seed, Pace: demoPace, Brief: true, Say: n.prepares, Step: n.step})
 		if err != nil {
 			return nil, err
 		}
