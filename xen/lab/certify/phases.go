@@ -3,11 +3,12 @@ package certify
 import (
 	"context"
 	"fmt"
-	"strconv"
-	"strings"
+	"io"
+	"math"
 	"time"
 
 	"holdfast/faults"
+	"holdfast/xen/lab/agent"
 )
 
 // Phases are the parts of the time from the loss of a host's power to the next answer that a client got, in nanoseconds.
@@ -54,19 +55,45 @@ func (r *run) takeover(ctx context.Context) {
 	r.took = t
 }
 
+// tellTime is shell text that tells the time for each line that it gets, and timeRounds how often it is asked.
+const (
+	tellTime   = "while read; do echo $EPOCHREALTIME; done"
+	timeRounds = 10
+)
+
 // clockOf returns by how much the clock of a host is ahead of this computer's.
 func (r *run) clockOf(ctx context.Context, host string) (time.Duration, error) {
-	asked := time.Now()
-	text, err := r.pool.Shell(ctx, host, "echo $EPOCHREALTIME")
-	if err != nil {
-		return 0, err
+	ctx, cancel := context.WithTimeout(ctx, listLimit)
+	defer cancel()
+	in, ask := io.Pipe()
+	answers, out := io.Pipe()
+	defer ask.Close()
+	defer answers.Close()
+	r.wait.Go(func() {
+		_, err := r.pool.Lab.Host(ctx, host).Exec(ctx, agent.Command{Args: []string{"sh", "-c", tellTime}, In: in, Out: out, Err: io.Discard})
+		in.CloseWithError(err)
+		out.CloseWithError(err)
+	})
+	return clockAhead(ask, answers)
+}
+
+// clockAhead asks a clock several times, and believes the quickest answer. The first one waits for the start of a shell, which is as long as a decision.
+func clockAhead(ask io.Writer, answers io.Reader) (ahead time.Duration, err error) {
+	quickest := time.Duration(math.MaxInt64)
+	for range timeRounds {
+		var seconds float64
+		asked := time.Now()
+		if _, err = fmt.Fprintln(ask); err == nil {
+			_, err = fmt.Fscanln(answers, &seconds)
+		}
+		if err != nil {
+			return 0, fmt.Errorf("read its clock: %w", err)
+		}
+		if took := time.Since(asked); took < quickest {
+			quickest, ahead = took, time.UnixMicro(int64(seconds*1e6)).Sub(asked.Add(took/2))
+		}
 	}
-	middle := asked.Add(time.Since(asked) / 2)
-	micros, err := strconv.ParseInt(strings.Replace(text, ".", "", 1), 10, 64)
-	if err != nil {
-		return 0, fmt.Errorf("its clock says %q", text)
-	}
-	return time.UnixMicro(micros).Sub(middle), nil
+	return ahead, nil
 }
 
 // phases parts the time from the first fault to the first answer after it; nil if it is not known when the loss was noticed.

@@ -1,7 +1,10 @@
 package certify
 
 import (
+	"bytes"
+	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -29,4 +32,28 @@ func TestPhasesOfATakeover(t *testing.T) {
 	require.Equal(t, &Phases{DetectNS: 2e9, AnswerNS: 7e9}, phases(fault, Takeover{Noticed: after(2)}, 9*time.Second), "who tells less")
 	require.Nil(t, phases(fault, Takeover{}, 9*time.Second), "who tells nothing")
 	require.Nil(t, phases(fault, took, -1), "nobody was served again")
+}
+
+// slowShell is a clock that is an hour ahead, and takes a second before it is read for the first time.
+type slowShell struct {
+	bytes.Buffer
+	started bool
+}
+
+func (s *slowShell) Write(line []byte) (int, error) {
+	if !s.started {
+		s.started = true
+		time.Sleep(time.Second)
+	}
+	fmt.Fprintf(&s.Buffer, "%.6f\n", float64(time.Now().Add(time.Hour).UnixMicro())/1e6)
+	return len(line), nil
+}
+
+func TestTheStartOfAShellIsNoPartOfItsClock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var s slowShell
+		ahead, err := clockAhead(&s, &s)
+		require.NoError(t, err)
+		require.Equal(t, time.Hour, ahead)
+	})
 }
