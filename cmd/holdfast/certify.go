@@ -27,6 +27,9 @@ type certifyFlags struct {
 	vcpus         int
 	pace          float64
 	rounds        int
+	samePool      bool
+	// end is called when no scenario runs any more; nil: there is nothing to end.
+	end func() error
 	// done is called when the report is written; nil: there is nothing to do.
 	done func() error
 }
@@ -58,6 +61,7 @@ logs/. The same command goes on where it was interrupted, as long as the program
 	cmd.Flags().IntVar(&f.vcpus, "vcpus", 0, "with --backend lab: processors of the guest (default 1)")
 	cmd.Flags().Float64Var(&f.pace, "pace", 0, "with --backend lab: "+paceHelp)
 	cmd.Flags().IntVar(&f.rounds, "rounds", 0, "with --backend lab: do a script's faults `N` times to the same guest, each time when it is redundant again (default 1)")
+	cmd.Flags().BoolVar(&f.samePool, "same-pool", false, "with --driver holdfast: run each script on the pool that the one before left redundant")
 	cmd.Flags().BoolVar(&f.json, "json", false, "print the certificate on standard output, progress on standard error")
 	return cmd
 }
@@ -105,6 +109,9 @@ func (a *app) certify(cmd *cobra.Command, args []string, f certifyFlags) error {
 		run.Scenarios = append(run.Scenarios, s)
 	})
 	p.end()
+	if f.end != nil {
+		err = errors.Join(err, f.end())
+	}
 	if err != nil {
 		return err
 	}
@@ -153,6 +160,8 @@ func (f *certifyFlags) checkBackend() error {
 		return fmt.Errorf("--rounds %d: 1 or more", f.rounds)
 	case f.backend == simBackend && f.rounds > 1:
 		return errors.New("--rounds needs --backend lab; on the simulator, holdfast campaign runs long series")
+	case f.samePool && f.driver != "holdfast":
+		return errors.New("--same-pool needs --backend lab --driver holdfast: no other pool makes itself whole again")
 	case f.backend == labBackend:
 		return f.checkLab()
 	}
@@ -191,6 +200,9 @@ func (f *certifyFlags) serves() string {
 	}
 	if f.service != "" {
 		out += ", " + f.service
+	}
+	if f.samePool {
+		out += ", scripts in a row on one pool"
 	}
 	return out
 }

@@ -38,6 +38,7 @@ type labRunner struct {
 	out     string // the report's folder
 	several bool   // scenarios run at the same time
 	results *results
+	idle    chan *certify.Series // wait for their next scenario; nil: each one gets a new lab
 }
 
 // driverNames lists the drivers for people.
@@ -81,6 +82,10 @@ func (a *app) onLab(f *certifyFlags, sources []source, run *reports.Run, lines s
 		return nil, nil, err
 	}
 	f.done = l.results.done
+	if f.samePool {
+		l.idle, f.end = make(chan *certify.Series, f.jobs), l.end
+		slices.SortStableFunc(chosen, func(a, b source) int { return strings.Compare(certify.Needs(a.Script), certify.Needs(b.Script)) })
+	}
 	run.Backend, run.Skipped = "lab with driver "+f.driver+f.serves(), skipped
 	there := *a
 	there.run = l.run
@@ -103,7 +108,7 @@ func (l *labRunner) sort(sources []source) (run []source, skipped []reports.Skip
 	return run, skipped, nil
 }
 
-// run is a runner: it starts a lab, runs one scenario there, and ends the lab.
+// run is a runner: it runs one scenario on a lab, and keeps what came of it.
 func (l *labRunner) run(ctx context.Context, s *script.Script, o runOptions) (*reports.Scenario, error) {
 	opt := l.guest
 	opt.Seed = o.Seed
@@ -139,17 +144,53 @@ func (l *labRunner) run(ctx context.Context, s *script.Script, o runOptions) (*r
 
 // onFreeLab runs a scenario on the first lab that no other job or command uses.
 func (l *labRunner) onFreeLab(ctx context.Context, s *script.Script, opt certify.Options) (*certify.Result, error) {
+	select {
+	case q := <-l.idle:
+		if result, err := l.inSeries(ctx, q, s, opt); !errors.Is(err, lock.ErrHeld) { // it needed a new lab, and another job was quicker
+			return result, err
+		}
+	default:
+	}
 	for n := 1; ; n++ {
 		c, err := lab.Default(labName(n))
 		if err != nil {
 			return nil, err
 		}
 		c.Daemon = hostFiles(c)
-		result, err := certify.RunAlone(ctx, c, s, l.driver, opt)
+		result, err := l.onNewLab(ctx, c, s, opt)
 		if !errors.Is(err, lock.ErrHeld) || ctx.Err() != nil {
 			return result, err
 		}
 	}
+}
+
+func (l *labRunner) onNewLab(ctx context.Context, c lab.Config, s *script.Script, opt certify.Options) (*certify.Result, error) {
+	if l.idle == nil {
+		return certify.RunAlone(ctx, c, s, l.driver, opt)
+	}
+	q, err := certify.NewSeries(c, l.driver)
+	if err != nil {
+		return nil, err
+	}
+	return l.inSeries(ctx, q, s, opt)
+}
+
+// inSeries runs a scenario, and has its series wait for the next one. After an error a series has no lab.
+func (l *labRunner) inSeries(ctx context.Context, q *certify.Series, s *script.Script, opt certify.Options) (*certify.Result, error) {
+	result, err := q.Run(ctx, s, opt)
+	if err == nil {
+		l.idle <- q
+	}
+	return result, err
+}
+
+// end ends the labs that wait.
+func (l *labRunner) end() (err error) {
+	close(l.idle)
+	for q := range l.idle {
+		err = errors.Join(err, q.Close())
+	}
+	return err
 }
 
 // createLog makes the file for the steps of a scenario and what its machines logged.

@@ -154,18 +154,23 @@ func factorOf(rounds, listMS float64) float64 {
 	return math.Round(max(f, minFactor)*10) / 10
 }
 
-// calibrateAgain looks at the end of a run whether its hosts are those that it had, still as fast as before it, and compute rightly. It ends the
-// guests first: before the run there was one, which had nothing to do.
-func (r *run) calibrateAgain(ctx context.Context) {
+// sameHosts looks at the end of a run whether a host reset itself. It returns false if one is not up, which was said.
+func (r *run) sameHosts(ctx context.Context) bool {
 	for _, host := range r.pool.Hosts() {
 		if !r.reachable(host) {
-			return // that it did not start was said
+			return false
 		}
-	}
-	for _, host := range r.pool.Hosts() {
 		if n, err := r.pool.Lab.Resets(ctx, host); err == nil && n > 0 {
 			r.fail("crash", "host %s reset itself, which no fault of the script was", r.name(host))
 		}
+	}
+	return true
+}
+
+// calibrateAgain looks at the end of a run whether its hosts are as fast as before it, and compute rightly. It ends the
+// guests first: before the run there was one, which had nothing to do.
+func (r *run) calibrateAgain(ctx context.Context) {
+	for _, host := range r.pool.Hosts() {
 		var err error
 		if r.driver.Members() { // it would start them again
 			err = r.killDaemon(ctx, host)

@@ -315,9 +315,14 @@ func play(t *testing.T, l Lab, d Driver, text string) *Result {
 }
 
 func playOften(t *testing.T, l Lab, d Driver, rounds int, text string) *Result {
-	s, err := script.Parse("test.hfs", "scenario test\npurpose \"p\"\nhost a\nhost b\nvm db level ft service registers on a\nclients db count 4 rate 1000/s keys 4\n"+text)
-	require.NoError(t, err)
-	result, err := Run(t.Context(), s, d, l, Options{Seed: 1, Rounds: rounds, Say: t.Logf, look: 20 * time.Millisecond, list: 50 * time.Millisecond})
+	result, err := Run(t.Context(), onTwoHosts(t, text), d, l, Options{Seed: 1, Rounds: rounds, Say: t.Logf, look: 20 * time.Millisecond, list: 50 * time.Millisecond})
 	require.NoError(t, err)
 	return result
+}
+
+// onTwoHosts returns a script with these actions and expectations.
+func onTwoHosts(t *testing.T, text string) *script.Script {
+	s, err := script.Parse("test.hfs", "scenario test\npurpose \"p\"\nhost a\nhost b\nvm db level ft service registers on a\nclients db count 4 rate 1000/s keys 4\n"+text)
+	require.NoError(t, err)
+	return s
 }

@@ -24,9 +24,16 @@ func runAlone(ctx context.Context, c lab.Config, s *script.Script, d Driver, opt
 	if err := Supported(s, d, opt); err != nil {
 		return nil, err
 	}
-	if opt.Say == nil {
-		opt.Say = func(string, ...any) {}
+	l, err := startFor(ctx, c, s, d, opt)
+	if err != nil {
+		return nil, err
 	}
+	result, err := l.do(ctx, func(ctx context.Context) (*Result, error) { return Run(ctx, s, d, l.client, opt) })
+	return result, l.end(err)
+}
+
+// startFor starts the lab that a script needs.
+func startFor(ctx context.Context, c lab.Config, s *script.Script, d Driver, opt Options) (*running, error) {
 	guest := GuestFor(s, d, opt)
 	c.Guest, c.Seed = &guest, opt.Seed
 	if c.Witness = usesWitness(s, d); !d.Members() {
@@ -34,10 +41,7 @@ func runAlone(ctx context.Context, c lab.Config, s *script.Script, d Driver, opt
 	} else if c.Daemon == "" {
 		return nil, errors.New("driver " + d.Name() + " needs the files that hosts get; make build puts them into bin/host")
 	}
-	supervise := func(ctx context.Context, ready func()) error { return lab.Supervise(ctx, c, opt.Say, ready) }
-	return during(ctx, supervise, func(ctx context.Context) (*Result, error) {
-		return Run(ctx, s, d, OfClient(lab.NewClient(c)), opt)
-	})
+	return start(ctx, OfClient(lab.NewClient(c)), func(ctx context.Context, ready func()) error { return lab.Supervise(ctx, c, opt.teller(), ready) })
 }
 
 // usesWitness reports whether the witness of a script is a machine of the lab.
@@ -46,26 +50,48 @@ func usesWitness(s *script.Script, d Driver) bool { return d.Members() && s.Witn
 // errEnded is the cause of the end of a run whose lab ended without an error.
 var errEnded = errors.New("the lab ended during the run: somebody asked it to; try again")
 
-// during does something while a lab is up, and ends the lab. If the lab ends before, so does the context of what is done, with the lab's
-// error as its cause.
-func during(ctx context.Context, supervise func(ctx context.Context, ready func()) error, do func(context.Context) (*Result, error)) (*Result, error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	// The first of started says whether the lab ever was up: a lab that dies at once was.
-	started, ended := make(chan error, 2), make(chan error, 1)
+// running is a lab that was started.
+type running struct {
+	client Lab
+	life   context.Context // ends with the lab, whose error is the cause
+	stop   context.CancelCauseFunc
+	ended  chan error
+}
+
+// start returns when a lab is up. ctx bounds only that.
+func start(ctx context.Context, client Lab, supervise func(ctx context.Context, ready func()) error) (*running, error) {
+	l := &running{client: client, ended: make(chan error, 1)}
+	l.life, l.stop = context.WithCancelCause(context.WithoutCancel(ctx))
+	defer l.endWith(ctx)()
+	started := make(chan error, 2) // the first one says whether the lab ever was up: a lab that dies at once was
 	go func() {
-		err := supervise(ctx, func() { started <- nil })
-		cancel(cmp.Or(err, errEnded))
-		started <- cmp.Or(err, context.Cause(ctx))
-		ended <- err
+		err := supervise(l.life, func() { started <- nil })
+		l.stop(cmp.Or(err, errEnded))
+		started <- cmp.Or(err, context.Cause(l.life))
+		l.ended <- err
 	}()
 	if err := <-started; err != nil {
 		return nil, fmt.Errorf("starting the lab: %w", err)
 	}
-	result, err := do(ctx)
-	cancel(nil)
-	if e := <-ended; e != nil && !errors.Is(e, context.Canceled) && !errors.Is(err, e) {
+	return l, nil
+}
+
+// endWith has the lab end if ctx does, until release is called.
+func (l *running) endWith(ctx context.Context) (release func() bool) {
+	return context.AfterFunc(ctx, func() { l.stop(context.Cause(ctx)) })
+}
+
+// do does something in the lab. Its context ends with ctx, or with the lab.
+func (l *running) do(ctx context.Context, what func(context.Context) (*Result, error)) (*Result, error) {
+	defer l.endWith(ctx)()
+	return what(l.life)
+}
+
+// end ends the lab, and adds to err what went wrong with it.
+func (l *running) end(err error) error {
+	l.stop(nil)
+	if e := <-l.ended; e != nil && !errors.Is(e, context.Canceled) && !errors.Is(err, e) {
 		err = errors.Join(err, e)
 	}
-	return result, err
+	return err
 }

@@ -57,3 +57,13 @@ func TestALabThatLasts(t *testing.T) {
 	_, err = during(ctx, func(ctx context.Context, _ func()) error { <-ctx.Done(); return nil }, nil)
 	require.ErrorIs(t, err, context.Canceled)
 }
+
+// during does something from the start of a lab to its end.
+func during(ctx context.Context, supervise func(context.Context, func()) error, what func(context.Context) (*Result, error)) (*Result, error) {
+	l, err := start(ctx, nil, supervise)
+	if err != nil {
+		return nil, err
+	}
+	result, err := l.do(ctx, what)
+	return result, l.end(err)
+}

@@ -25,7 +25,7 @@ type Pool struct {
 	Guest lab.Guest
 	// Level is the protection that the script asks for.
 	Level script.Level
-	// Home is the host on which the guest was created, Second the other one.
+	// Home is the host on which the guest runs when the script begins, Second the other one.
 	Home, Second string
 	// Witness is the lab's, if the script has one and the driver a use for it; otherwise empty.
 	Witness string

@@ -46,6 +46,17 @@ type Options struct {
 
 	look, list time.Duration // how often the observer looks and asks; tests are in a hurry
 	boot       time.Duration // how long a host may take to start, instead of bootLimit; likewise
+
+	inherits  *legacy // of the script before it in a Series; nil: the lab is new
+	bequeaths bool    // the pool stays for another script
+}
+
+// teller returns Say, or somebody who says nothing.
+func (o *Options) teller() func(format string, args ...any) {
+	if o.Say == nil {
+		return func(string, ...any) {}
+	}
+	return o.Say
 }
 
 // Result is what came of a run.
@@ -55,6 +66,8 @@ type Result struct {
 	// History is what the clients saw, with real times.
 	History *history.History
 	Real    Real
+
+	left *legacy
 }
 
 // Budgets, in real time and in the script's time.
@@ -80,6 +93,9 @@ const (
 // guestName is the VM's name in the toolstack, whatever the script calls it, so that one saved state serves all scripts.
 const guestName = "vm"
 
+// The lab's hosts. A new lab has the guest on the first one.
+const firstHost, secondHost = "a", "b"
+
 // GuestFor returns the guest that a lab has to have on its first host, from its saved state, before Run is called.
 func GuestFor(s *script.Script, d Driver, opt Options) lab.Guest {
 	g := lab.Guest{Name: guestName, Kind: cmp.Or(opt.Kind, lab.PVH), Service: cmp.Or(opt.Service, lab.Registers), VCPUs: opt.VCPUs}
@@ -98,9 +114,7 @@ func Run(ctx context.Context, s *script.Script, d Driver, on Lab, opt Options) (
 	if err := Supported(s, d, opt); err != nil {
 		return nil, err
 	}
-	if opt.Say == nil {
-		opt.Say = func(string, ...any) {}
-	}
+	opt.Say = opt.teller()
 	r := newRun(s, d, on, opt)
 	if err := r.prepare(ctx); err != nil {
 		r.keepLogs(ctx)
@@ -117,7 +131,7 @@ func Run(ctx context.Context, s *script.Script, d Driver, on Lab, opt Options) (
 	r.askStop(ctx)
 	r.end() // what is found in the background must be known to the judge, and what comes now is not the driver's doing
 	r.keepLogs(ctx)
-	if !opt.Brief {
+	if !opt.Brief && r.sameHosts(ctx) && !opt.bequeaths {
 		r.calibrateAgain(ctx)
 	}
 	if err := ctx.Err(); err != nil {
@@ -185,8 +199,11 @@ type failure struct {
 func newRun(s *script.Script, d Driver, on Lab, opt Options) *run {
 	r := &run{
 		script: s, driver: d, opt: opt, converged: -1, played: s.Run,
-		pool:  &Pool{Lab: on, Guest: GuestFor(s, d, opt), Level: s.VMs[0].Level, Home: "a", Second: "b", Factor: 1, Say: opt.Say},
+		pool:  &Pool{Lab: on, Guest: GuestFor(s, d, opt), Level: s.VMs[0].Level, Home: firstHost, Second: secondHost, Factor: 1, Say: opt.Say},
 		fired: map[int]bool{}, told: map[string]told{}, arrivals: make(chan arrival), labOf: map[string]string{}, hit: map[string]string{}, hosts: map[string]*host{}, starts: map[string]chan struct{}{},
+	}
+	if l := opt.inherits; l != nil {
+		r.pool.Home, r.pool.Second = l.home, r.pool.Other(l.home)
 	}
 	if usesWitness(s, d) {
 		r.pool.Witness, r.labOf[s.Witness.Name] = lab.Witness, lab.Witness
@@ -246,82 +263,6 @@ func (r *run) note(format string, args ...any) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.notices = append(r.notices, reports.Mark{At: reports.Time(r.now()), Text: text})
-}
-
-// prepare brings everything to where the script's clock starts: the VM is redundant, and its clients are served.
-func (r *run) prepare(ctx context.Context) (err error) {
-	most := mostMeasured
-	if r.opt.Brief || r.opt.Pace != 0 {
-		most = mostInAHurry
-	}
-	if r.calm, err = Calibrate(ctx, r.pool, most); err != nil {
-		return err
-	}
-	r.pool.Factor = cmp.Or(r.opt.Pace, r.calm.Factor)
-	r.note("1 s of the script takes %.1f s here (%s)", r.pool.Factor, r.calm.measured())
-	for _, name := range r.pool.Hosts() {
-		if err := r.putConfig(ctx, name); err != nil {
-			return err
-		}
-	}
-	r.step(StepReady)
-	r.opt.Say("driver %s protects the VM", r.driver.Name())
-	r.step(StepProtect)
-	if err := r.protect(ctx); err != nil {
-		return fmt.Errorf("driver %s did not protect the VM: %w", r.driver.Name(), err)
-	}
-	if !r.opt.Brief {
-		r.takeStock(ctx, &r.stock)
-	}
-	r.background, r.stop = context.WithCancel(ctx)
-	r.observer = newObserver(r.pool, r.reachable)
-	if r.opt.look > 0 {
-		r.observer.look, r.observer.list = r.opt.look, r.opt.list
-	}
-	if err := r.startClients(r.background); err != nil {
-		r.end()
-		return err
-	}
-	r.wait.Go(func() { r.observer.watch(r.background) })
-	if !r.opt.Brief {
-		if r.loaded, err = calibrate(ctx, r.pool); err != nil {
-			r.end()
-			return err
-		}
-		r.note("with the VM protected and its clients at work: %s", r.loaded.measured())
-	}
-	if r.driver.Checkpoints() { // not earlier: the calibration is work as well, and makes them longer
-		r.pauses = startPauses(r.background, r.pool, &r.wait)
-	}
-	r.hear(ctx)
-	return nil
-}
-
-// protect has the driver protect the VM, and waits until it does.
-func (r *run) protect(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, protectLimit, fmt.Errorf("not within %v", protectLimit))
-	defer cancel()
-	return r.driver.Protect(ctx, r.pool)
-}
-
-// putConfig has the guest's configuration on a host, as an administrator would.
-func (r *run) putConfig(ctx context.Context, name string) error {
-	return r.pool.Put(ctx, name, r.pool.Guest.ConfigFile(), r.pool.Guest.Config())
-}
-
-// startClients starts the clients that the script asks for, and returns when every key was written.
-func (r *run) startClients(ctx context.Context) error {
-	c := r.script.Clients[0]
-	limit := min(max(r.pool.Real(timeout), leastTimeout), mostTimeout)
-	service, err := workload.Named(string(r.pool.Guest.Service))
-	if err != nil {
-		return err
-	}
-	r.clients, err = workload.Start(ctx, service, dialGuest(r.pool), workload.Load{
-		Object: r.script.VMs[0].Name, Clients: c.Count, Keys: c.Keys, Bank: r.script.VMs[0].Service == script.ServiceBank, Rate: float64(c.Rate) / r.pool.Factor,
-		Timeout: limit, Connect: limit, Retry: r.pool.Real(retry), First: serveLimit, Seed: r.opt.Seed,
-	})
-	return err
 }
 
 // end ends everything in the background: nobody uses the lab when it returns.
