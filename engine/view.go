@@ -1,6 +1,8 @@
 package engine
 
 import (
+	"time"
+
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	"holdfast/engine/vm"
@@ -35,6 +37,15 @@ func (n *Node) Others() []Sight {
 		others = append(others, s)
 	}
 	return others
+}
+
+// Silence returns for how long no heartbeat of a member has come, on any link.
+func (n *Node) Silence(id model.NodeID) time.Duration {
+	var newest model.Time
+	for l := range n.peers[id].links {
+		newest = max(newest, n.peers[id].links[l].heardAt)
+	}
+	return n.now.Sub(newest)
 }
 
 // StreamWay returns the link for a copy of a guest's memory to a member. That is the second availability link, if that works, so

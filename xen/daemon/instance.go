@@ -30,7 +30,6 @@ type instance struct {
 	tells         bool              // the kernel knows what follows; an earlier life may have left something else there
 	told          hypervisor.Tunnel // through it the twin's host hears what clients ask; zero: it does not
 	deaf          []deafCard        // it went on here, and is to be asked again on these what its clients asked last
-	since         time.Time         // when it went on
 	copied        bool              // its memory is watched for the twin
 	restless      bool              // it did not stand still for its newest checkpoint
 	ends          bool              // it is to end by itself
@@ -119,12 +118,12 @@ func (i *instance) launched(gen model.Gen, err error, undo func()) {
 		}
 		i.ready = true
 		i.listen()
-		i.repeatSoon()
 		ev := model.Event{Kind: model.EventStarted, VM: i.v.id, Gen: gen}
 		if err != nil {
 			ev.Flags = model.FlagError
 		}
 		i.v.d.step(&ev)
+		i.repeat()
 		if err == nil && i.v.storage != nil {
 			i.v.storage.serve()
 		}

@@ -1,6 +1,8 @@
 package daemon
 
 import (
+	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -10,7 +12,7 @@ import (
 
 // The host with a guest's twin hears what clients ask the guest, so that they need not ask again after a takeover (package overhear):
 //
-//	instance: Tell ─► standby: Hear, and Forget with each checkpoint ─► it goes on: Repeat
+//	instance: Tell ─► standby: Hear, and Forget with each checkpoint ─► its host is overdue: Alert ─► it goes on: Repeat
 
 // tendQuestions makes that as it should be. It is called with each glance, and follows the networks between the hosts.
 func (v *vm) tendQuestions() {
@@ -31,6 +33,20 @@ func (v *vm) tendQuestions() {
 		s.hears = want
 		v.d.loop.beside(func() {
 			v.each(s.cards, "hear what clients ask", func(card hypervisor.Card) error { return card.Hear(want) })
+		})
+	case i == nil && s != nil && s.stands() && c.Primary != v.d.cfg.Engine.ID:
+		s.tendAlert(v.d.node.Silence(c.Primary))
+	}
+}
+
+// tendAlert has the twin's cards listen while the guest's host is overdue. Switches flood what they cannot bring to a dead port, and the guest
+// would have to wait for this work later. Nothing is kept that has become old.
+func (s *standby) tendAlert(silence time.Duration) {
+	lost := s.v.d.cfg.Engine.Timing.SuspectAfter
+	if alert := silence > lost/2 && silence < lost+deafness; alert != s.alert {
+		s.alert = alert
+		s.v.d.loop.beside(func() {
+			s.v.each(s.cards, "listen for the guest's clients", func(card hypervisor.Card) error { return card.Alert(alert) })
 		})
 	}
 }
@@ -72,38 +88,32 @@ func (s *standby) deafCards() []deafCard {
 // deafness is how long a guest may take to hear after it went on. A card that it does not use never does.
 const deafness = 10 * time.Second
 
-// repeatEvery is how often it is looked whether it can.
-const repeatEvery = 10 * time.Millisecond
-
-// repeatSoon calls repeat until that is done.
-func (i *instance) repeatSoon() {
-	if len(i.deaf) == 0 {
-		return
-	}
-	time.AfterFunc(repeatEvery, func() {
-		i.v.d.call(func() {
-			if i.v.instance == i {
-				i.repeat()
-				i.repeatSoon()
-			}
-		})
-	})
-}
+// undisturbed is how long a guest has the host's processors for its first answers, before devices are taken away.
+const undisturbed = time.Second
 
 // repeat asks a guest that went on here again what its clients asked last, on each card as soon as it can hear that.
 func (i *instance) repeat() {
-	late := time.Since(i.since) > deafness
-	i.deaf = slices.DeleteFunc(i.deaf, func(card deafCard) bool {
-		questions, done, err := card.Repeat(card.said)
-		i.v.failed("ask the guest again what its clients asked", err)
-		if questions > 0 {
-			i.v.d.log.Info("asked the guest again what its clients had asked", "vm", i.v.definition.Name, "questions", questions, "answers", len(card.said))
-		}
-		if done = done || err != nil || late; done {
-			i.v.d.loop.beside(func() { i.v.failed("hear no more what clients ask", card.Hear(hypervisor.Tunnel{})) })
-		}
-		return done
-	})
+	for _, card := range i.deaf {
+		go func() {
+			i.repeatOn(card)
+			i.v.d.call(func() { i.deaf = slices.DeleteFunc(i.deaf, func(c deafCard) bool { return c.Card == card.Card }) })
+		}()
+	}
+}
+
+func (i *instance) repeatOn(card deafCard) {
+	ctx, cancel := context.WithTimeout(i.ctx, deafness)
+	defer cancel()
+	questions, err := card.Repeat(ctx, card.said)
+	select {
+	case <-time.After(undisturbed):
+	case <-i.ctx.Done():
+		return // its cards go with it
+	}
+	if questions > 0 {
+		i.v.d.log.Info("asked the guest again what its clients had asked", "vm", i.v.definition.Name, "questions", questions, "answers", len(card.said))
+	}
+	i.v.failed("ask the guest again what its clients asked", errors.Join(err, card.Hear(hypervisor.Tunnel{})))
 }
 
 // leaveTwin lets go of the memory of the twin that the instance was. That takes the host's processor for a while, which the guest needs when it goes on.

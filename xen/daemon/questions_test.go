@@ -97,3 +97,15 @@ func TestQuestionsStayHere(t *testing.T) {
 	time.Sleep(time.Second)
 	require.Zero(t, p.Network.Repeated())
 }
+
+// TestTwinListensWhileItsGuestIsOverdue: it begins before anything is decided, and ends when nothing is decided for long.
+func TestTwinListensWhileItsGuestIsOverdue(t *testing.T) {
+	t.Parallel()
+	p := daemontest.Start(t)
+	p.A.Protect("db", "ft")
+	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 })
+	p.W.Stop()
+	p.A.Stop()
+	require.Eventually(t, p.Network.Alert, time.Minute, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return !p.Network.Alert() }, time.Minute, 10*time.Millisecond)
+}

@@ -39,6 +39,7 @@ type standby struct {
 	whole  map[model.Epoch]*replica.Checkpoint // arrived, and not in the twin
 	newest model.Epoch                         // that arrived
 	hears  hypervisor.Tunnel                   // through it comes what clients ask the guest
+	alert  bool                                // its cards keep what comes for the guest
 
 	serving  sync.Mutex // held while a connection writes into the twin
 	mu       sync.Mutex
@@ -354,7 +355,7 @@ func (s *standby) wake(i *instance, gen model.Gen, epoch model.Epoch) error {
 	if err := s.twin.Load(&s.machine); err != nil {
 		return err
 	}
-	i.deaf, i.since = s.deafCards(), time.Now()
+	i.deaf = s.deafCards()
 	if err := i.run(gen); err != nil {
 		return errors.Join(err, s.domain.Remember(hypervisor.Memory{VM: s.v.id, Role: hypervisor.Standby}))
 	}

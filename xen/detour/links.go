@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
@@ -20,23 +21,28 @@ type Links struct {
 	mu      sync.Mutex
 	all     []netlink.Link
 	changed bool
-	deaf    bool // nobody tells, so every look reads the list
-	count   uint64
+	deaf    bool          // nobody tells, so every look reads the list
+	next    chan struct{} // closed with the next change
 }
 
-// Changes returns another number when a device may have changed since it was called last.
-func (l *Links) Changes() uint64 {
+// guessEvery is how often a device may have changed if the kernel cannot be listened to.
+const guessEvery = 10 * time.Millisecond
+
+// Next returns a channel that is closed as soon as a device may have changed.
+func (l *Links) Next() <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.deaf {
-		l.count++
+		guess := make(chan struct{})
+		time.AfterFunc(guessEvery, func() { close(guess) })
+		return guess
 	}
-	return l.count
+	return l.next
 }
 
 // Watch begins to listen to the kernel. What prevents that makes looks slower and no worse.
 func Watch() *Links {
-	l := &Links{changed: true}
+	l := &Links{changed: true, next: make(chan struct{})}
 	news, err := nl.Subscribe(unix.NETLINK_ROUTE, unix.RTNLGRP_LINK)
 	if err != nil {
 		l.deaf = true
@@ -54,7 +60,8 @@ func (l *Links) listen() {
 		heard = err == nil || errors.Is(err, unix.ENOBUFS)
 		l.mu.Lock()
 		l.changed, l.deaf = true, !heard
-		l.count++
+		close(l.next)
+		l.next = make(chan struct{})
 		l.mu.Unlock()
 	}
 }

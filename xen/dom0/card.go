@@ -1,6 +1,7 @@
 package dom0
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -33,7 +34,6 @@ type card struct {
 	gone   bool             // nothing is put in place any more
 
 	links *detour.Links
-	seen  uint64 // of their changes, when it was looked last whether the guest can hear
 }
 
 // unplugged reports whether the guest has put away its emulated card, because it uses that of Xen's kind. Nothing has to be done about this end then.
@@ -148,23 +148,49 @@ func (c *card) Forget() {
 	}
 }
 
-func (c *card) Repeat(said [][]byte) (questions int, done bool, err error) {
-	if !c.mu.TryLock() {
-		return 0, false, nil
+// listener returns the card's ear; nil: it can have none. One that nobody tells anything still hears what comes to this host.
+func (c *card) listener() *overhear.Ear {
+	if c.ear == nil && !c.gone && !strings.HasSuffix(c.end, emulatedCard) {
+		c.ear = overhear.New(c.guest)
 	}
+	return c.ear
+}
+
+func (c *card) Alert(on bool) error {
+	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.gone || c.ear == nil && strings.HasSuffix(c.end, emulatedCard) {
-		return 0, true, nil
+	switch ear := c.listener(); {
+	case ear == nil:
+		return nil
+	case on:
+		return ear.Stay(c.end)
+	default:
+		return ear.Leave()
 	}
-	if c.ear == nil {
-		c.ear = overhear.New(c.guest) // nobody told it anything, but its guest may miss what comes now
+}
+
+func (c *card) Repeat(ctx context.Context, said [][]byte) (questions int, err error) {
+	for {
+		changed := c.links.Next()
+		questions, done, err := c.repeat(said)
+		if done || err != nil {
+			return questions, err
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return 0, nil
+		}
 	}
-	changes := c.links.Changes()
-	if changes == c.seen {
-		return 0, false, nil // it still cannot, and needs the processor itself
+}
+
+func (c *card) repeat(said [][]byte) (questions int, done bool, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if ear := c.listener(); ear != nil {
+		return ear.Repeat(c.end, said)
 	}
-	c.seen = changes
-	return c.ear.Repeat(c.end, said)
+	return 0, true, nil
 }
 
 // Remove takes away all that was put in place.

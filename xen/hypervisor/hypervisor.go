@@ -246,7 +246,9 @@ type Card interface {
 	Forget()
 	// Said returns answers that the guest gave since the last call, and that do no harm if they come twice. It stands still for a checkpoint.
 	Said() [][]byte
-	// Repeat asks the twin, which runs now, what its clients asked since then, and returns how much that was. done is false until it can hear that.
-	// Its clients get again what it had said before its checkpoint, by way of the plug.
-	Repeat(said [][]byte) (questions int, done bool, err error)
+	// Alert has the card of a twin keep what this host's network brings for the guest, whose own host may be lost. Without on it forgets that.
+	Alert(on bool) error
+	// Repeat waits until the twin, which runs now, can hear, or until ctx ends. It asks it what its clients asked since its checkpoint, and returns how much that was.
+	// Its clients get again what it had said before that, by way of the plug.
+	Repeat(ctx context.Context, said [][]byte) (questions int, err error)
 }

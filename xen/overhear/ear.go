@@ -163,12 +163,10 @@ func (e *Ear) Repeat(card string, said [][]byte) (questions int, done bool, err 
 
 // Close ends all listening.
 func (e *Ear) Close() error {
-	var err error
-	for _, s := range []*int{&e.tunnel, &e.bridge} {
-		if *s >= 0 {
-			err = errors.Join(err, unix.Close(*s))
-			*s = -1
-		}
+	err := e.Leave()
+	if e.tunnel >= 0 {
+		err = errors.Join(err, unix.Close(e.tunnel))
+		e.tunnel = -1
 	}
 	if e.end == "" {
 		return err

@@ -12,8 +12,25 @@ import (
 	"holdfast/xen/netdev"
 )
 
-// stay listens at the door while a guest that goes on here connects its card. Its bridge drops what comes for it then, and its clients would wait until their
+// Stay listens at the door until a guest that goes on here has connected its card. Its bridge drops what comes for it then, and its clients would wait until their
 // network stacks repeat that: each time twice as long as before.
+func (e *Ear) Stay(card string) error {
+	link, err := netlink.LinkByName(card)
+	if err != nil {
+		return fmt.Errorf("listen for what comes to %s: %w", card, err)
+	}
+	return e.stay(link)
+}
+
+// Leave ends Stay, and forgets what came: the guest remains on its host.
+func (e *Ear) Leave() (err error) {
+	if e.bridge >= 0 {
+		err = unix.Close(e.bridge)
+	}
+	e.bridge, e.ports = -1, nil
+	return err
+}
+
 func (e *Ear) stay(card netlink.Link) error {
 	bridge := card.Attrs().MasterIndex
 	if e.bridge >= 0 || bridge == 0 {

@@ -27,7 +27,20 @@ ip -n hf-lclient neighbour add 10.9.8.1 lladdr 00:16:3e:00:00:07 dev eth0
 ip -n hf-lclient neighbour add 10.9.8.9 lladdr 00:16:3e:00:00:09 dev eth0`)
 	address := net.HardwareAddr{0, 0x16, 0x3e, 0, 0, 7}
 	ear := New(address)
+	host(func() { require.NoError(t, ear.Stay("vif9.0")) })
+	client(func() {
+		conn, err := net.Dial("udp", "10.9.8.1:7")
+		require.NoError(t, err)
+		_, err = conn.Write([]byte("in a false alarm"))
+		require.NoError(t, err)
+		require.NoError(t, conn.Close())
+	})
 	host(func() {
+		require.Eventually(t, func() bool {
+			n, _ := unix.IoctlGetInt(ear.bridge, unix.SIOCINQ)
+			return n > 0
+		}, 20*time.Second, time.Millisecond)
+		require.NoError(t, ear.Leave())
 		_, done, err := ear.Repeat("vif9.0", nil)
 		require.False(t, done)
 		require.NoError(t, err)
@@ -64,4 +77,5 @@ ip -n hf-lclient neighbour add 10.9.8.9 lladdr 00:16:3e:00:00:09 dev eth0`)
 	require.Contains(t, came, "for 10.9.8.1:7")
 	require.NotContains(t, came, "for 10.9.8.9:7")
 	require.NotContains(t, came, "for another LAN")
+	require.NotContains(t, came, "in a false alarm")
 }

@@ -25,6 +25,7 @@ type Network struct {
 	// voices are the cards on which guests spoke last, by the guest's name.
 	voices map[string]*Card
 	// repeated is how many of them were asked again.
+	alert    atomic.Bool
 	repeated atomic.Int64
 	// again is the newest count that a host has told in the place of one that was lost.
 	again atomic.Uint64
@@ -310,11 +311,20 @@ func (c *Card) Forget() {
 	}
 }
 
+// Alert is only noted: this network floods nothing.
+func (c *Card) Alert(on bool) error {
+	c.host.network.alert.Store(on)
+	return nil
+}
+
+// Alert reports whether the card of a twin was told last that its guest's host may be lost.
+func (n *Network) Alert() bool { return n.alert.Load() }
+
 // Repeat asks the rest again, and tells counts again.
-func (c *Card) Repeat(said [][]byte) (questions int, done bool, err error) {
+func (c *Card) Repeat(_ context.Context, said [][]byte) (questions int, err error) {
 	d := c.host.running(c.guest)
 	if d == nil {
-		return 0, false, nil
+		return 0, nil
 	}
 	n := c.host.network
 	for _, count := range said {
@@ -325,14 +335,14 @@ func (c *Card) Repeat(said [][]byte) (questions int, done bool, err error) {
 	delete(n.asked, c.guest)
 	n.mu.Unlock()
 	if q == nil {
-		return 0, true, nil
+		return 0, nil
 	}
 	all := append(q.before, q.since...)
 	for _, question := range all {
 		d.serve(question)
 	}
 	n.repeated.Add(int64(len(all)))
-	return len(all), true, nil
+	return len(all), nil
 }
 
 // Overheard reports whether the host of a guest's twin has heard a question.
