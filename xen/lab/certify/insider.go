@@ -136,22 +136,29 @@ func (r *run) hear(ctx context.Context) {
 	if !is {
 		return
 	}
+	var wait sync.WaitGroup
 	for _, machine := range r.pool.Machines() {
-		if !r.reachable(machine) {
-			continue
+		if r.reachable(machine) {
+			wait.Go(func() { r.hearOne(ctx, inside, machine) })
 		}
-		events, err := inside.Events(ctx, r.pool, machine)
-		if err != nil {
-			r.note("%s does not tell what happened: %v", r.name(machine), err)
-			continue
-		}
-		t := r.told[machine]
-		if r.zero.IsZero() && len(events) > 0 {
-			t.before = events[len(events)-1].Number
-		}
-		t.events = events
-		r.told[machine] = t
 	}
+	wait.Wait()
+}
+
+func (r *run) hearOne(ctx context.Context, inside insider, machine string) {
+	events, err := inside.Events(ctx, r.pool, machine)
+	if err != nil {
+		r.note("%s does not tell what happened: %v", r.name(machine), err)
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	t := r.told[machine]
+	if r.zero.IsZero() && len(events) > 0 {
+		t.before = events[len(events)-1].Number
+	}
+	t.events = events
+	r.told[machine] = t
 }
 
 // countEvents counts what was told since the script's clock began about what an expectation is about.

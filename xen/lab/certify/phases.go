@@ -34,7 +34,7 @@ type chronicler interface {
 // takeover asks the host that runs the guest at the end when it took it over, if the first fault was a loss of power.
 func (r *run) takeover(ctx context.Context) {
 	c, tells := r.driver.(chronicler)
-	if !tells || !r.lostPower || len(r.ends) != 1 {
+	if !tells || !r.lostPower || len(r.ends) != 1 || r.opt.inherits != nil { // drivers tell of a pool's first one
 		return
 	}
 	host := r.ends[0]
