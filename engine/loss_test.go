@@ -90,3 +90,18 @@ func (r *runner) lose(id model.NodeID, isolated, lost bool) {
 		r.start(id)
 	}
 }
+
+// The log has a new leader before anybody suspects the old one, so that a failover does not wait for an election.
+func TestALostLeaderIsReplacedEarly(t *testing.T) {
+	r := newPool(t, 7, model.Nodes(1, 2, 3, 4, 5, 6, 7), 0, nil)
+	r.run(2 * time.Second)
+	old := r.leads()
+	r.lose(old, false, true)
+	for waited := 0; r.leads() == model.NoNode; waited++ {
+		require.Less(t, waited, 1000)
+		r.run(time.Millisecond)
+	}
+	for _, other := range r.members[r.leads()].node.Others() {
+		require.True(t, other.Heard, "member %d", other.ID)
+	}
+}

@@ -202,7 +202,7 @@ func (n *Node) heard(p *peer, l model.Link, m *model.Message) {
 
 // believe takes what the newest heartbeat from a peer says.
 func (n *Node) believe(p *peer, m *model.Message) {
-	p.loss.faults = n.pool.Health(hostPart(p.id)).Faults
+	p.loss.faults, p.loss.led = n.pool.Health(hostPart(p.id)).Faults, n.log.Leader() == p.id
 	p.gone, p.leaving = m.Flags.Has(model.FlagGone), m.Flags.Has(model.FlagOff)
 	for i := range p.links {
 		// At the beginning of a life nobody can have heard this node on every link yet.
@@ -263,69 +263,6 @@ func (n *Node) remember(p *peer, m *model.Message) {
 	case m.Subject != model.NoNode:
 		n.log.Observe(m.Subject, m.SubjectPosition)
 	}
-}
-
-// updateLinks finds which links of a peer work in both directions, and whether it is suspected.
-func (n *Node) updateLinks(p *peer) {
-	alive := false
-	for l := range p.links {
-		if p.present&(1<<l) == 0 {
-			continue
-		}
-		w := &p.links[l]
-		up := w.echoed && n.now < w.heardAt.Add(n.patience(p, l))
-		alive = alive || up
-		if up == w.up {
-			continue
-		}
-		w.up = up
-		kind := model.NoticeLinkDown
-		if up {
-			kind = model.NoticeLinkUp
-		}
-		n.out.Notify(kind, 0, p.id).Link = model.Link(l)
-	}
-	if p.leaving {
-		if !alive && !p.silent {
-			p.silent = true
-			n.log.Suspect(n.now, p.id)
-			n.logBusy = true
-		}
-		alive = false // for VMs there is no use in waiting until it is silent
-	}
-	if alive != p.suspected {
-		return
-	}
-	p.suspected, p.since = !alive, n.now
-	if alive {
-		n.out.Notify(model.NoticeHeard, 0, p.id)
-		p.loss.owed = p.loss.owed && n.log.Leading() && !p.loss.doubt
-		n.heardAgain(p.id)
-		n.log.Heard(n.now, p.id)
-	} else {
-		n.out.Notify(model.NoticeSuspected, 0, p.id)
-		if !p.leaving { // it did not fail
-			n.hostLost(p)
-		}
-		n.log.Suspect(n.now, p.id)
-		n.logBusy = true
-	}
-	n.touchAll()
-}
-
-// detect looks for links that have fallen silent.
-func (n *Node) detect() {
-	next := n.now.Add(n.cfg.Timing.SuspectAfter)
-	for _, id := range n.others {
-		p := &n.peers[id]
-		n.updateLinks(p)
-		for l := range p.links {
-			if at := p.links[l].heardAt.Add(n.patience(p, l)); p.present&(1<<l) != 0 && at > n.now {
-				next = min(next, at)
-			}
-		}
-	}
-	n.detectAt = next
 }
 
 // best returns the link to use for a message to p. The first choice works well in both directions. Then comes one that
