@@ -14,6 +14,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
+	"holdfast/xen/netdev"
 	"holdfast/xen/tunnel"
 )
 
@@ -145,7 +146,25 @@ func remove(names ...string) error {
 }
 
 // carried is the name of the other end of a tunnel, on the host that carries the traffic.
-func carried(number uint32) string { return fmt.Sprintf("hfx%d", number) }
+func carried(number uint32) string { return fmt.Sprintf(carriers, number) }
+
+const carriers = "hfx%d"
+
+// Carried returns the numbers of the tunnels whose traffic this host carries.
+func Carried() (map[uint32]bool, error) {
+	links, err := netdev.List()
+	if err != nil {
+		return nil, fmt.Errorf("see whose traffic this host carries: %w", err)
+	}
+	numbers := map[uint32]bool{}
+	for _, link := range links {
+		var number uint32
+		if _, err := fmt.Sscanf(link.Attrs().Name, carriers, &number); err == nil {
+			numbers[number] = true
+		}
+	}
+	return numbers, nil
+}
 
 // Carry attaches the other end of a tunnel to a bridge of this host, which carries the traffic from then on.
 func Carry(bridge string, t tunnel.Tunnel) error {

@@ -114,6 +114,11 @@ ip -n hf-client address add 10.9.8.2/24 dev eth0; ip -n hf-client link set eth0 
 	spaces.Sh(t, "ip -n hf-b link set lan up")
 	require.Eventually(t, works, 20*time.Second, 10*time.Millisecond)
 	do(a, func() error { return Back("vif7.0") })
+	do(b, func() error {
+		found, err := Carried()
+		require.Equal(t, map[uint32]bool{there.Number: true}, found, "a later life of the daemon knows of it")
+		return err
+	})
 	do(b, func() error { return Drop(there.Number) })
 	require.Eventually(t, reached, 20*time.Second, 10*time.Millisecond)
 	for _, name := range []string{"hf-a", "hf-b"} {

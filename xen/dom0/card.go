@@ -234,6 +234,7 @@ func (h *Dom0) Carry(definition hypervisor.Definition, t hypervisor.Tunnel) erro
 	for number, bridge := range bridges {
 		way, e := tunnelOf(t, number)
 		if e == nil {
+			h.carried[way.Number] = true
 			e = detour.Carry(bridge, way)
 		}
 		err = errors.Join(err, e)
@@ -241,12 +242,13 @@ func (h *Dom0) Carry(definition hypervisor.Definition, t hypervisor.Tunnel) erro
 	return err
 }
 
-// Drop ends Carry.
+// Drop ends Carry. Both are for one goroutine at a time.
 func (h *Dom0) Drop(vm model.VMID) (err error) {
 	for number := range mostCards {
 		way, e := tunnelOf(hypervisor.Tunnel{VM: vm}, number)
-		if e == nil {
+		if e == nil && h.carried[way.Number] {
 			e = detour.Drop(way.Number)
+			h.carried[way.Number] = e != nil
 		}
 		err = errors.Join(err, e)
 	}

@@ -31,6 +31,8 @@ type Dom0 struct {
 	links  *detour.Links
 	folder string
 	model  deviceModel
+	// carried are the tunnels that Drop may find. It is called in each failover, where a search for all possible ones would hold up the guest.
+	carried map[uint32]bool
 }
 
 // Open finds Xen. folder is where configurations are put for the toolstack.
@@ -43,10 +45,11 @@ func Open(folder string) (*Dom0, error) {
 	if err != nil {
 		return nil, errors.Join(err, x.Close())
 	}
-	if err := overhear.Sweep(); err != nil { // what an earlier life of the daemon listened to
+	carried, err := detour.Carried()
+	if err := errors.Join(err, overhear.Sweep()); err != nil { // both are about what an earlier life of the daemon left
 		return nil, errors.Join(err, store.Close(), x.Close())
 	}
-	return &Dom0{xen: x, store: store, tools: toolstack.XL{Store: store}, links: detour.Watch(), folder: folder}, nil
+	return &Dom0{xen: x, store: store, tools: toolstack.XL{Store: store}, links: detour.Watch(), folder: folder, carried: carried}, nil
 }
 
 // Close lets go of everything.
