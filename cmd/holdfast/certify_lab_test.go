@@ -41,6 +41,14 @@ func TestSortForTheLab(t *testing.T) {
 	require.ErrorContains(t, err, "no driver")
 }
 
+func TestCertifySamePool(t *testing.T) {
+	f := certifyFlags{backend: labBackend, driver: "holdfast", samePool: true}
+	require.NoError(t, f.checkBackend())
+	for _, f := range []certifyFlags{{backend: simBackend, samePool: true}, {backend: labBackend, driver: "remus", samePool: true}} {
+		require.ErrorContains(t, f.checkBackend(), "--same-pool needs --backend lab --driver holdfast")
+	}
+}
+
 func TestCertifyRounds(t *testing.T) {
 	f := certifyFlags{backend: labBackend, driver: "holdfast", rounds: 100}
 	require.NoError(t, f.checkBackend())
