@@ -88,7 +88,7 @@
 // A failover, from the silence of the host that ran the VM until the other home launches it, which is a start like any other:
 //
 //	node.go             looks who is silent, and has the VMs reconciled
-//	peer.go             from when on a host counts as silent
+//	silence.go          from when on a host counts as silent
 //	vm/vm.go            what this host is to the VM; takes its new configuration
 //	vm/secondary.go     whether this home may take the VM over, and how long it waits before it asks
 //	pair/secondary.go   acknowledges nothing more of the old generation

@@ -41,7 +41,7 @@ func (n *Node) updateLinks(p *peer) {
 		n.log.Heard(n.now, p.id)
 	} else {
 		n.out.Notify(model.NoticeSuspected, 0, p.id)
-		if !p.leaving {       // it did not fail
+		if !p.leaving { // it did not fail
 			n.hostLost(p)
 		}
 		n.log.Suspect(n.now, p.id)

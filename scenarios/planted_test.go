@@ -48,7 +48,7 @@ var catch = map[planted.Bug]struct {
 	planted.AckLocal:            {"disk/ha-error-then-power-loss", []string{"R4"}},
 	planted.BoundaryShort:       {"disk/ft-intent-power-loss", []string{"R6"}},
 	planted.JoinOverLate:        {"found/join-over-late-write", []string{"R7"}},
-	planted.ProposeOnce:         {"clock/frozen-secondary", []string{"expect", "R9"}},
+	planted.ProposeOnce:         {"pool/witness-lost-then-secondary", []string{"expect", "R9"}},
 	planted.StrikesForgotten:    {"health/flapping-disk", []string{"R9", "expect"}},
 	planted.HangIgnored:         {"ha/vm-hang", []string{"R9", "expect"}},
 	planted.RemnantKept:         {"restart/half-create", []string{"R9", "expect"}},
