@@ -41,7 +41,7 @@ func startFor(ctx context.Context, c lab.Config, s *script.Script, d Driver, opt
 	} else if c.Daemon == "" {
 		return nil, errors.New("driver " + d.Name() + " needs the files that hosts get; make build puts them into bin/host")
 	}
-	return start(ctx, OfClient(lab.NewClient(c)), func(ctx context.Context, ready func()) error { return lab.Supervise(ctx, c, opt.teller(), ready) })
+	return launch(ctx, OfClient(lab.NewClient(c)), func(ctx context.Context, ready func()) error { return lab.Supervise(ctx, c, opt.teller(), ready) })
 }
 
 // usesWitness reports whether the witness of a script is a machine of the lab.
@@ -58,8 +58,8 @@ type running struct {
 	ended  chan error
 }
 
-// start returns when a lab is up. ctx bounds only that.
-func start(ctx context.Context, client Lab, supervise func(ctx context.Context, ready func()) error) (*running, error) {
+// launch returns when a lab is up. ctx bounds only that.
+func launch(ctx context.Context, client Lab, supervise func(ctx context.Context, ready func()) error) (*running, error) {
 	l := &running{client: client, ended: make(chan error, 1)}
 	l.life, l.stop = context.WithCancelCause(context.WithoutCancel(ctx))
 	defer l.endWith(ctx)()

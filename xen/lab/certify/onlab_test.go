@@ -60,7 +60,7 @@ func TestALabThatLasts(t *testing.T) {
 
 // during does something from the start of a lab to its end.
 func during(ctx context.Context, supervise func(context.Context, func()) error, what func(context.Context) (*Result, error)) (*Result, error) {
-	l, err := start(ctx, nil, supervise)
+	l, err := launch(ctx, nil, supervise)
 	if err != nil {
 		return nil, err
 	}

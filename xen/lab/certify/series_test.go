@@ -24,7 +24,7 @@ func newFakeSeries(t *testing.T, d *fakeInsider, forgets int) *fakeSeries {
 		l := newFakeLab(t)
 		failsOver(l, forgets)
 		q.labs = append(q.labs, l)
-		return start(ctx, l, func(ctx context.Context, ready func()) error {
+		return launch(ctx, l, func(ctx context.Context, ready func()) error {
 			ready()
 			<-ctx.Done()
 			q.ended++
