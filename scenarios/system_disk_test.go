@@ -21,11 +21,13 @@ import (
 // momentary are scripts, besides those that measure a pause or the age of a recovery point, which strike at moments that suit good disks.
 var momentary = map[string]string{
 	"found/passed-on-then-started": "the host gets to know of the decision after it is cut off",
-	"found/rejoin-among-strangers": "a daemon comes back just when another host asks to start the VM, and the order of both decides",
 	"health/cleared-at-once":       "the faults are cleared before the crash is counted",
 	"shared/freeze-before-w":       "the host thaws in the last moment before its watchdog resets it",
 	"operator/later-order-stands":  "the second order comes before the first one is carried out",
 	"pool/leave-while-hosts-fail":  "the host that is to say that another one left loses power 20 ms after it took over",
+
+	"found/recovery-copy-not-added-again": "a host freezes 3 ms after it took an order, which has to be in the log by then",
+	"found/two-overrides-one-term":        "a daemon is killed 20 ms after an override, which has to be durable by then",
 }
 
 // TestSlowSystemDisks runs the library on members whose system disks take long to make something durable. No rule may be
