@@ -72,7 +72,7 @@ func (n *Node) retiring(part pool.Part) (asked, uncleared bool) {
 // the beginning of this one, at no known time, and does not count.
 func (n *Node) faulted(cmd *pool.Command) {
 	part := cmd.Part()
-	if cmd.By == n.cfg.ID {
+	if cmd.By == n.cfg.ID && cmd.Incarnation == n.incarnation { // a new life applies the old ones again
 		n.out.Notify(model.NoticeFaultCounted, part.VM, part.Node).Detail = part.Component.String()
 	}
 	if n.now < n.graceUntil {
