@@ -64,7 +64,7 @@
 //     campaigns at once, and the others follow one by one, so that they do not split the votes. A witness waits a
 //     moment longer, so that a host leads.
 //   - The leader has been silent for ElectionTimeout, whatever the cause.
-//   - There is no leader. Then it campaigns again and again, at random distances.
+//   - There is no leader. Then it campaigns again and again, at random distances. Votes that come too late make them longer.
 //
 // A member that is content with its leader keeps a request for a pre-vote until it is not. Hence nobody deposes a
 // leader that a quorum hears. For the same reason it does not delay the election if members notice a failure in

@@ -36,10 +36,21 @@ func (l *Log) Receive(now model.Time, from model.NodeID, life uint64, data []byt
 		return fmt.Errorf("%w: from member %d: it claims to be from this member", ErrMessage, from)
 	}
 	l.learn(m)
+	if l.tooLate(m) {
+		l.lateVote(m.GetTerm())
+	}
 	if l.admit(m) {
 		l.step(m)
 	}
 	return nil
+}
+
+// tooLate reports whether a message is a vote that comes after its election was given up.
+func (l *Log) tooLate(m *pb.Message) bool {
+	if m.GetType() != pb.MsgVoteResp || m.GetReject() || l.role.lead != model.NoNode {
+		return false
+	}
+	return m.GetTerm() < l.role.term || l.node.BasicStatus().RaftState != raft.StateCandidate
 }
 
 // step hands a message to raft.

@@ -28,8 +28,11 @@ type clock struct {
 	contact model.Time // last control log message from the leader
 	lost    bool       // the leader was suspected and has not been heard in the log since
 
-	campaignAt model.Time // when not leading
-	tickedAt   model.Time // when leading
+	campaignAt model.Time    // when not leading
+	patience   time.Duration // what an election takes at least, as late votes have shown
+	lateAt     model.Time    // when the last of them came
+	lateIn     uint64        // and for which term
+	tickedAt   model.Time    // when leading
 	tickEvery  time.Duration
 	snapshotAt [model.MaxNode + 1]model.Time // when a follower was first seen to wait for a snapshot
 }
@@ -55,6 +58,25 @@ func (l *Log) pace() time.Duration {
 		return l.cfg.ElectionTimeout / 2
 	}
 	return l.cfg.ElectionTimeout / 4
+}
+
+// lateVote takes a vote for an election that this member has given up. Each vote waits for two disks: with slow ones, every election would be given up.
+func (l *Log) lateVote(term uint64) {
+	if term == l.lateIn {
+		return
+	}
+	l.patience, l.lateAt, l.lateIn = min(4*l.electionTime(), 2*l.cfg.ElectionTimeout), l.now, term
+	if l.node.BasicStatus().RaftState == raft.StateCandidate {
+		l.campaignAt = l.now.Add(l.jitter(l.patience))
+	}
+}
+
+// electionTime is how long this member waits at least for the end of an election in which it has voted.
+func (l *Log) electionTime() time.Duration {
+	if l.now.Sub(l.lateAt) > 5*l.cfg.ElectionTimeout {
+		return l.pace()
+	}
+	return max(l.patience, l.pace())
 }
 
 // NextWake returns the instant at which Wake has something to do, which may have
@@ -166,8 +188,10 @@ func (l *Log) settle() {
 		l.tickedAt, l.tickEvery, l.changing = l.now, l.cfg.ResendEvery, false
 		clear(l.snapshotAt[:])
 		clear(l.held[:])
-	case l.role.lead == model.NoNode && (was.lead != model.NoNode || l.role.vote != was.vote || l.role.term != was.term):
+	case l.role.lead == model.NoNode && (l.role.vote != was.vote || l.role.term != was.term):
 		// Either somebody is about to win, and will be heard before this expires, or nobody is.
+		l.campaignAt = l.now.Add(l.jitter(l.electionTime()))
+	case l.role.lead == model.NoNode && was.lead != model.NoNode:
 		l.campaignAt = l.now.Add(l.jitter(l.pace()))
 	}
 	if l.role.lead != was.lead && l.role.lead != model.NoNode {
