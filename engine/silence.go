@@ -85,7 +85,7 @@ func (n *Node) watchLeader() model.Time {
 		return overdue
 	}
 	if overdue > 0 { // else it is a member of which this one has yet to learn
-		n.log.Suspect(n.now, lead)
+		n.log.Overdue(n.now, lead)
 		p.loss.led, n.logBusy = true, true
 	}
 	return model.Never

@@ -115,10 +115,15 @@ func (l *Log) Wake(now model.Time) {
 }
 
 // Suspect says that node is no longer heard on any link, or that it has
-// restarted. If it leads, this member campaigns at once, unless others come before it; a witness a moment later.
+// restarted. It is Overdue, and does not count for Quorate any more.
 func (l *Log) Suspect(now model.Time, node model.NodeID) {
-	l.now = now
-	l.heard, l.suspected = l.heard.Without(node), l.suspected.With(node)
+	l.heard = l.heard.Without(node)
+	l.Overdue(now, node)
+}
+
+// Overdue says that node may be lost. If it leads, this member campaigns at once, unless others come before it; a witness a moment later.
+func (l *Log) Overdue(now model.Time, node model.NodeID) {
+	l.now, l.suspected = now, l.suspected.With(node)
 	switch {
 	case l.role.leading:
 		l.node.ReportUnreachable(uint64(node))
