@@ -31,8 +31,9 @@ type chronicle struct {
 	// These belong to the writer.
 	file    *os.File
 	lines   int
-	last    uint64 // the number of the newest event in the file
-	pending bool   // it is about to be made durable
+	last    uint64      // the number of the newest event in the file
+	unkept  []*v1.Event // all events, if they could not be written
+	pending bool        // it is about to be made durable
 }
 
 // read hands over what earlier lives have told. What cannot be read is left out: the past must not keep a member from its work.
@@ -64,10 +65,11 @@ func (c *chronicle) keep(all []*v1.Event) {
 // failed: that may have left half a line.
 func (c *chronicle) catchUp(all []*v1.Event) {
 	lacking := all[sort.Search(len(all), func(i int) bool { return all[i].Number > c.last }):]
-	if c.file != nil && c.lines < len(all)+kept && write(c.file, lacking) == nil {
+	if c.unkept = nil; c.file != nil && c.lines < len(all)+kept && write(c.file, lacking) == nil {
 		c.lines += len(lacking)
 	} else if err := c.rewrite(all); err != nil {
 		c.log.Warn("an event cannot be kept", "error", err)
+		c.unkept = all
 	}
 	c.last = all[len(all)-1].Number
 	if !c.pending {
@@ -125,6 +127,9 @@ const closeTime = 5 * time.Second
 func (c *chronicle) close() {
 	done := make(chan struct{})
 	c.writer.add(func() {
+		if c.unkept != nil {
+			c.catchUp(c.unkept)
+		}
 		c.letGo()
 		close(done)
 	})
