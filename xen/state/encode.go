@@ -40,14 +40,14 @@ const (
 // say only what changed. Its zero value remembers none.
 type Encoder struct {
 	slots  map[Frame]int
-	frames []Frame // by slot
-	data   []byte
-	next   int // the slot that is used again next
+	frames []Frame  // by slot
+	pages  [][]byte // likewise; each is made when it is needed, because most guests keep few pages busy
+	next   int      // the slot that is used again next
 }
 
 // NewEncoder returns one that remembers so many pages.
 func NewEncoder(pages int) *Encoder {
-	return &Encoder{slots: make(map[Frame]int, pages), frames: make([]Frame, 0, pages), data: make([]byte, 0, pages*PageBytes)}
+	return &Encoder{slots: make(map[Frame]int, pages), frames: make([]Frame, 0, pages)}
 }
 
 // Encode appends the pages from first on, PartPages at most, to b and returns how many it took.
@@ -92,7 +92,7 @@ func (e *Encoder) before(f Frame) []byte {
 	if !known {
 		return nil
 	}
-	return e.data[slot*PageBytes : (slot+1)*PageBytes]
+	return e.pages[slot]
 }
 
 // remember keeps a page in the place of the one that was remembered first.
@@ -105,11 +105,11 @@ func (e *Encoder) remember(f Frame, page []byte) {
 	e.next = (slot + 1) % room
 	if slot == len(e.frames) {
 		e.frames = append(e.frames, f)
-		e.data = append(e.data, page...)
+		e.pages = append(e.pages, bytes.Clone(page))
 	} else {
 		delete(e.slots, e.frames[slot])
 		e.frames[slot] = f
-		copy(e.data[slot*PageBytes:], page)
+		copy(e.pages[slot], page)
 	}
 	e.slots[f] = slot
 }

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"runtime"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -89,4 +90,15 @@ func FuzzDecode(f *testing.F) {
 			c.Apply(i, page[:])
 		}
 	})
+}
+
+// Each repair of a VM has a new Encoder, so one must not take all its room at once.
+func TestAnEncoderTakesRoomAsItNeedsIt(t *testing.T) {
+	var p Pages
+	p.Add(7, make([]byte, PageBytes))
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	NewEncoder(8192).Encode(nil, &p, 0)
+	runtime.ReadMemStats(&after)
+	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(1<<20))
 }
