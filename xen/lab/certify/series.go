@@ -53,8 +53,11 @@ func Needs(s *script.Script) string {
 
 // serves reports whether a script can begin with it. Faults can corrupt only the disk that the guest brought, so the guest has to run there.
 func (l *legacy) serves(s *script.Script) bool {
-	corrupts := slices.ContainsFunc(s.Actions, func(a script.Action) bool { return a.Fault.Kind == faults.DiskCorrupt })
-	return l != nil && l.needs == Needs(s) && (l.home == firstHost || !corrupts)
+	return l != nil && l.needs == Needs(s) && (l.home == firstHost || !does(s, faults.DiskCorrupt))
+}
+
+func does(s *script.Script, kind faults.Kind) bool {
+	return slices.ContainsFunc(s.Actions, func(a script.Action) bool { return a.Fault.Kind == kind })
 }
 
 // Run is RunAlone for the next script. All scripts have the same guest and pace in their options.
@@ -106,6 +109,9 @@ func (r *run) inherit(ctx context.Context, l *legacy) error {
 
 // legacy returns what the run leaves; nil: nothing with which another script could be judged.
 func (r *run) legacy(outcome reports.Outcome) *legacy {
+	if does(r.script, faults.Maintain) {
+		return nil // a pool is redundant with a host in maintenance too, and moves the guest away from there
+	}
 	if r.converged < 0 || !r.readBack || len(r.ends) != 1 || outcome != reports.Pass && outcome != reports.Liveness {
 		return nil
 	}
