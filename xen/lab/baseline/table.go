@@ -118,12 +118,11 @@ func (s *summary) again() string {
 	if len(s.recoveries) == 0 {
 		return "never"
 	}
-	d := reports.DelayOf(s.recoveries)
 	least := ""
 	if s.late {
 		least = "≥ "
 	}
-	return fmt.Sprintf("%s%.1f (%.1f)", least, seconds(d.P50NS), seconds(d.MaxNS))
+	return fmt.Sprintf("%s%.1f (%.1f)", least, seconds(median(s.recoveries)), seconds(slices.Max(s.recoveries)))
 }
 
 func seconds(ns int64) float64 { return time.Duration(ns).Seconds() }
@@ -207,13 +206,13 @@ func writeStop(b *strings.Builder, all map[Case][]Trial, drivers []string) {
 	}
 }
 
-// median returns the middle one, the lower of two; 0 of none.
+// median returns the middle one, the mean of two; 0 of none.
 func median[T int64 | float64](list []T) T {
 	if len(list) == 0 {
 		return 0
 	}
 	sorted := slices.Sorted(slices.Values(list))
-	return sorted[(len(sorted)-1)/2]
+	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
 }
 
 // Marks between which the tables stand in a page.
