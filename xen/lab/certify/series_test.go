@@ -85,7 +85,7 @@ func TestAPoolServesScriptsOfItsKind(t *testing.T) {
 func TestMaintenanceIsNotInherited(t *testing.T) {
 	t.Parallel()
 	q := newFakeSeries(t, &fakeInsider{}, 0)
-	result, err := q.Run(t.Context(), onTwoHosts(t, "at 10ms maintain b\nrun 50ms\n"), Options{})
+	result, err := q.Run(t.Context(), onTwoHosts(t, "at 10ms maintain b\nrun 300ms\n"), Options{})
 	require.NoError(t, err)
 	require.Equal(t, reports.Pass, result.Scenario.Outcome)
 	require.Equal(t, 1, q.ended)
