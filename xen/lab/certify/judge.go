@@ -70,6 +70,8 @@ type Real struct {
 	// InUse is what both hosts had in use when the script's clock began, and Left when the VM was redundant again afterwards.
 	InUse *Holdings `json:"in_use,omitempty"`
 	Left  *Holdings `json:"left,omitempty"`
+	// PeakKB is the most resident memory that one host's daemon had, checkpoints included; 0: nobody looked.
+	PeakKB int `json:"daemon_peak_kb,omitempty"`
 }
 
 // Service is what clients got in a period.
@@ -360,7 +362,7 @@ func (r *run) measure(e *evidence, sides *Sides) Real {
 	m := Real{
 		Driver: r.driver.Name(), Scenario: r.script.Name, Calibration: r.calm, Pace: r.pool.Factor, Loaded: r.loaded, After: r.after, FaultNS: -1, RunNS: int64(r.pool.Real(r.played)),
 		ReadBack: r.readBack, AnsweringNS: int64(sides.Answering), Running: sides.Running, Boots: e.boots, Resets: e.resets, Timeouts: e.timeouts, Ends: []string{},
-		InUse: r.stock, Left: r.left, Stop: r.stopParts,
+		InUse: r.stock, Left: r.left, PeakKB: r.peakKB, Stop: r.stopParts,
 	}
 	for _, host := range e.ends {
 		m.Ends = append(m.Ends, r.name(host))

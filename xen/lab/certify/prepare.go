@@ -32,6 +32,7 @@ func (r *run) prepare(ctx context.Context) (err error) {
 		return err
 	}
 	r.wait.Go(func() { r.observer.watch(r.background) })
+	r.wait.Go(func() { r.watchPeak(r.background) })
 	if !r.opt.Brief && !r.opt.bequeaths {
 		if r.loaded, err = calibrate(ctx, r.pool); err != nil {
 			r.end()

@@ -40,6 +40,7 @@ func (r *run) playRounds(ctx context.Context) error {
 		if round == r.opt.rounds() || r.failed() {
 			r.converged = slowest
 			r.takeStock(ctx, &r.left)
+			r.tellPeak(ctx)
 			return nil
 		}
 		r.opt.Say("round %d of %d", round+1, r.opt.rounds())

@@ -181,6 +181,7 @@ type run struct {
 	converged time.Duration // real, after healing; -1: never
 	// What hosts had in use when the script's clock began, and when the VM was redundant again; nil: nobody counted.
 	stock, left *Holdings
+	peakKB      int // the most memory that one daemon was seen to have had
 	// redundantBy is for each expectation of that kind what lacked then; empty: nothing.
 	redundantBy map[*script.Expect]string
 	ends        []string // lab hosts that run the guest at the end
