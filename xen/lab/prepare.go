@@ -1,12 +1,14 @@
 package lab
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"time"
 
 	"holdfast/xen/lab/agent"
@@ -72,20 +74,40 @@ func Prepare(ctx context.Context, c Config, say func(format string, args ...any)
 		return nil, err
 	}
 	defer held.Release()
+	if left, err := filepath.Glob(filepath.Join(states, "making-*")); err == nil { // by somebody who was interrupted
+		for _, dir := range left {
+			_ = os.RemoveAll(dir)
+		}
+	}
+	var witness sync.WaitGroup
+	var witnessErr error
+	if bare := *p; c.Witness { // it needs nothing of the hosts, which leave a processor idle
+		witness.Go(func() {
+			if p.WitnessState, witnessErr = c.state(ctx, &bare, states, Witness, nil, say); witnessErr != nil {
+				witnessErr = fmt.Errorf("making the state of a ready witness: %w", witnessErr)
+			}
+		})
+	}
+	err = c.hostStates(ctx, p, states, say)
+	witness.Wait()
+	if err = cmp.Or(err, witnessErr); err != nil {
+		return nil, err
+	}
+	return p, image.Prune(states, keepStates)
+}
+
+// hostStates adds the states of a ready host and, if the lab has a guest, of a host with that.
+func (c *Config) hostStates(ctx context.Context, p *Prepared, states string, say func(string, ...any)) (err error) {
 	if p.State, err = c.state(ctx, p, states, newHost, nil, say); err != nil {
-		return nil, fmt.Errorf("making the state of a ready host: %w", err)
+		return fmt.Errorf("making the state of a ready host: %w", err)
 	}
-	if c.Guest != nil {
-		if p.GuestState, err = c.state(ctx, p, states, newHost, c.Guest, say); err != nil {
-			return nil, fmt.Errorf("making the state of a host with a guest: %w", err)
-		}
+	if c.Guest == nil {
+		return nil
 	}
-	if c.Witness {
-		if p.WitnessState, err = c.state(ctx, p, states, Witness, nil, say); err != nil {
-			return nil, fmt.Errorf("making the state of a ready witness: %w", err)
-		}
+	if p.GuestState, err = c.state(ctx, p, states, newHost, c.Guest, say); err != nil {
+		return fmt.Errorf("making the state of a host with a guest: %w", err)
 	}
-	return p, nil
+	return nil
 }
 
 // newHost is the name of a host whose state is saved for all.
@@ -117,11 +139,6 @@ func (c *Config) state(ctx context.Context, p *Prepared, states, name string, g 
 		image.Touch(dir)
 		return s, err
 	}
-	if left, err := filepath.Glob(filepath.Join(states, "making-*")); err == nil { // by somebody who was interrupted
-		for _, dir := range left {
-			_ = os.RemoveAll(dir)
-		}
-	}
 	if err := image.EnoughSpace(states, "the saved state of a host", stateSpace); err != nil {
 		return nil, err
 	}
@@ -133,10 +150,7 @@ func (c *Config) state(ctx context.Context, p *Prepared, states, name string, g 
 	if err := c.makeState(ctx, p, work, name, g, say); err != nil {
 		return nil, err
 	}
-	if err := os.Rename(work, dir); err != nil {
-		return nil, err
-	}
-	return s, image.Prune(states, keepStates)
+	return s, os.Rename(work, dir)
 }
 
 // stateSpace is what a saved state and the disks that belong to it need, in bytes.

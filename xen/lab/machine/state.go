@@ -23,8 +23,7 @@ type State struct {
 	Disks string
 }
 
-// ErrState is returned for a state that the emulator does not continue. QEMU saves one without a complaint that it refuses later, if the machine's
-// processor just ran a guest of its own.
+// ErrState is returned for a state that the emulator does not continue.
 var ErrState = errors.New("the saved machine cannot go on")
 
 // StateKey names the state of a machine like c: by the emulator's version, the hardware, and what it boots, for which
@@ -55,7 +54,7 @@ func (m *Machine) Save(ctx context.Context, path string) error {
 	}
 	defer os.Remove(f.Name())
 	defer f.Close()
-	if err := m.qmp.Do(ctx, "stop", nil, nil); err != nil {
+	if err := m.stopOutsideGuests(ctx); err != nil {
 		return err
 	}
 	pipe, stored, err := qmp.Drain(f)
@@ -79,6 +78,31 @@ func (m *Machine) Save(ctx context.Context, path string) error {
 		return err
 	}
 	return os.Rename(f.Name(), path)
+}
+
+// inXen is how QEMU prints the instruction pointer of a processor that runs the hypervisor's own code, as an idle one does.
+const inXen = "RIP=ffff82d0"
+
+// stopOutsideGuests stops the machine while its processor runs none of Xen's guests. QEMU would save that without a complaint, and refuse it later.
+func (m *Machine) stopOutsideGuests(ctx context.Context) error {
+	for {
+		if err := m.Freeze(ctx); err != nil || m.config.witness() {
+			return err
+		}
+		var registers string
+		err := m.qmp.Do(ctx, "human-monitor-command", map[string]any{"command-line": "info registers"}, &registers)
+		if err != nil || strings.Contains(registers, inXen) {
+			return err
+		}
+		if err := m.Thaw(ctx); err != nil {
+			return err
+		}
+		select {
+		case <-time.After(migrationPoll):
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
 }
 
 // stored waits until the machine's state has left it, and is where the channel says that it is.

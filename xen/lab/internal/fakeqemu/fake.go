@@ -65,6 +65,8 @@ type fake struct {
 	saved  bool // the machine's state went there
 	reads  bool // a saved state, which it has not whole yet
 	booted bool
+	xen    bool // it boots a hypervisor
+	stops  int  // the first one finds the processor in a guest
 }
 
 func (f *fake) run(args []string) error {
@@ -73,6 +75,7 @@ func (f *fake) run(args []string) error {
 		return nil
 	}
 	f.reads = slices.Contains(args, "-incoming")
+	f.xen = strings.Contains(strings.Join(args, " "), "dom0_mem=")
 	for i, arg := range args {
 		path := between(arg, "path=", ",")
 		switch {
@@ -182,7 +185,13 @@ func (f *fake) command(conn net.Conn, name string, arguments json.RawMessage) st
 	case "set_link":
 		fmt.Println("set_link", string(arguments)) // into the log
 	case "stop":
+		f.stops++
 		event("STOP")
+	case "human-monitor-command":
+		if f.inGuest() {
+			return `"RIP=ffffffff81a3c2de RFL=00000246"`
+		}
+		return `"RIP=ffff82d0402d5f3a RFL=00000246"`
 	case "cont":
 		event("RESUME")
 	case "system_reset":
@@ -191,7 +200,11 @@ func (f *fake) command(conn net.Conn, name string, arguments json.RawMessage) st
 	case "migrate":
 		f.saved = isPipe(f.given)
 		if f.saved {
-			_, err := io.WriteString(f.given, State)
+			state := State
+			if f.inGuest() {
+				state += ", inside a guest"
+			}
+			_, err := io.WriteString(f.given, state)
 			f.saved = err == nil
 		}
 		f.given.Close()
@@ -206,6 +219,9 @@ func (f *fake) command(conn net.Conn, name string, arguments json.RawMessage) st
 	}
 	return "{}"
 }
+
+// inGuest reports whether the processor stands in a guest. QEMU does not continue such a state.
+func (f *fake) inGuest() bool { return f.xen && f.stops == 1 }
 
 // withFiles reads from a connection and keeps the open file that comes with what it reads.
 type withFiles struct {
