@@ -95,7 +95,7 @@ disk-test: ## have hosts, disks and links fail while a guest writes, DISK_ROUNDS
 	HOLDFAST_ROUNDS=$(DISK_ROUNDS) $(GO) test -count=1 -timeout 12h -run Disk -v ./xen/daemon
 
 disk-bench: ## compare a guest's disk, with one copy and with two, with qemu-nbd and the raw file
-	GOGC=100 $(GO) test -run '^$$' -bench Disk -benchtime 1x ./xen/daemon # as the daemon has it on hosts
+	GOGC= $(GO) test -run '^$$' -bench Disk -benchtime 1x ./xen/daemon # as the daemon has it on hosts
 
 idle-bench: ## print the memory and the processor's share of daemons that have nothing to do
 	$(GO) test -run '^$$' -bench Idle -benchtime 1x ./xen/daemon

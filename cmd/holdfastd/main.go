@@ -120,6 +120,7 @@ func (p places) work(ctx context.Context, c member.Config, log *slog.Logger) err
 	}
 	cfg.Boot = strings.TrimSpace(string(boot))
 	if identity.Role == member.Host {
+		daemon.BoundGarbage()
 		if cfg.Hypervisor, err = dom0.Open(p.run); err != nil {
 			return err
 		}

@@ -1,6 +1,7 @@
 package daemon_test
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"math/rand/v2"
@@ -158,25 +159,26 @@ func (p *pattern) measure(b *testing.B, t target, pids []int, d time.Duration) r
 // Rounds take turns, so that a busy machine hits all alike. "make disk-bench" runs it.
 func BenchmarkDisk(b *testing.B) {
 	folder := b.TempDir()
-	blank := func(name string) string {
+	filling := bytes.Repeat([]byte{1}, 1<<20) // a copy does not write zeros where it has none, and would allocate its blocks while it is measured
+	filled := func(name string) string {
 		path := filepath.Join(folder, name)
 		f, err := os.Create(path)
 		require.NoError(b, err)
 		for range benchSize >> 20 {
-			_, err = f.Write(make([]byte, 1<<20))
+			_, err = f.Write(filling)
 			require.NoError(b, err)
 		}
 		require.NoError(b, f.Close())
 		return path
 	}
 	names, targets := []string{"raw file"}, []target{}
-	f, err := os.OpenFile(blank("raw"), os.O_RDWR, 0)
+	f, err := os.OpenFile(filled("raw"), os.O_RDWR, 0)
 	require.NoError(b, err)
 	targets = append(targets, raw{f})
 	servers := [][]int{nil}
 	if path, err := exec.LookPath("qemu-nbd"); err == nil {
 		socket := filepath.Join(folder, "qemu.sock")
-		command := exec.Command(path, "-k", socket, "-f", "raw", "-t", "-e", "4", blank("qemu"))
+		command := exec.Command(path, "-k", socket, "-f", "raw", "-t", "-e", "4", filled("qemu"))
 		require.NoError(b, command.Start())
 		defer func() {
 			_ = command.Process.Kill()
@@ -200,35 +202,49 @@ func BenchmarkDisk(b *testing.B) {
 		c, err := nbdtest.Dial(p.A.Disk("db"))
 		require.NoError(b, err)
 		for at := int64(0); at < benchSize; at += 1 << 20 {
-			require.NoError(b, c.Write(at, make([]byte, 1<<20)))
+			require.NoError(b, c.Write(at, filling))
 		}
 		require.NoError(b, c.Flush())
 		targets, names, servers = append(targets, c), append(names, copies), append(servers, []int{p.A.Pid(), p.B.Pid()})
 	}
-	const rounds = 3
-	each := time.Duration(number("HOLDFAST_BENCH_MS", 1000)) * time.Millisecond
-	for b.Loop() {
-		for i := range patterns {
-			p := &patterns[i]
-			found := make([][]result, len(targets))
-			for range rounds {
-				for j, t := range targets {
-					found[j] = append(found[j], p.measure(b, t, servers[j], each))
-					require.NoError(b, t.Flush()) // else the next one shares the machine's disk with what this one has written
-				}
+	for i := range patterns {
+		b.Run(patterns[i].name, func(b *testing.B) {
+			for b.Loop() {
+				patterns[i].compare(b, names, targets, servers)
 			}
-			line := fmt.Sprintf("%-28s", p.name)
-			for j := range targets {
-				all := found[j]
-				line += fmt.Sprintf(" | %s %6.0f/s %7v", names[j], middle(all, func(r *result) float64 { return r.rate }),
-					middle(all, func(r *result) time.Duration { return r.median }).Round(time.Microsecond))
-				if servers[j] != nil {
-					line += fmt.Sprintf(" cpu %5v sw %4.1f", middle(all, func(r *result) time.Duration { return r.processor }).Round(time.Microsecond),
-						middle(all, func(r *result) float64 { return r.switches }))
-				}
-			}
-			fmt.Println(line)
+			b.ReportMetric(0, "ns/op")
+		})
+	}
+}
+
+// compare measures all targets by turns, and prints the medians. The last ones are one copy and two.
+func (p *pattern) compare(b *testing.B, names []string, targets []target, servers [][]int) {
+	const rounds = 5
+	each := time.Duration(number("HOLDFAST_BENCH_MS", 600)) * time.Millisecond
+	found := make([][]result, len(targets))
+	for range rounds {
+		for j, t := range targets {
+			found[j] = append(found[j], p.measure(b, t, servers[j], each))
+			require.NoError(b, t.Flush()) // else the next one shares the machine's disk with what this one has written
 		}
 	}
-	b.ReportMetric(0, "ns/op")
+	rates, latencies := map[string]float64{}, map[string]time.Duration{}
+	fmt.Println(p.name)
+	for j, name := range names {
+		rates[name] = middle(found[j], func(r *result) float64 { return r.rate })
+		latencies[name] = middle(found[j], func(r *result) time.Duration { return r.median })
+		fmt.Printf("  %-10s %7.0f/s  median %8v", name, rates[name], latencies[name].Round(time.Microsecond))
+		if servers[j] != nil {
+			fmt.Printf("  processor %8v  switches %4.1f", middle(found[j], func(r *result) time.Duration { return r.processor }).Round(time.Microsecond),
+				middle(found[j], func(r *result) float64 { return r.switches }))
+		}
+		fmt.Println()
+	}
+	if peer := rates["qemu-nbd"]; peer > 0 {
+		b.ReportMetric(rates["one copy"]/peer, "one/qemu-nbd")
+	}
+	b.ReportMetric(rates["two copies"]/rates["one copy"], "two/one")
+	if p.depth == 1 {
+		b.ReportMetric(float64(latencies["two copies"])/float64(latencies["one copy"]), "latency-two/one")
+	}
 }

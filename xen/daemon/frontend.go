@@ -37,8 +37,8 @@ type call struct {
 	pieces  []piece
 	left    int
 	failed  bool
-	over    bool   // the guest has its answer
-	data    []byte // of a read
+	over    bool     // the guest has its answer
+	read    [][]byte // by piece
 }
 
 // piece is what the engine takes for one request.
@@ -82,7 +82,7 @@ func (f *frontend) offer(which int, together *nbd.Room) {
 			from = idle
 		}
 		if !s.late.keep(ask) && !s.v.d.callFrom(ask, from) {
-			r.Reply(net.ErrClosed, nil)
+			r.Reply(net.ErrClosed)
 		}
 	}
 	go func() {
@@ -100,10 +100,13 @@ func (f *frontend) offer(which int, together *nbd.Room) {
 	}()
 }
 
+// operations are what the engine calls a client's.
+var operations = [...]model.IOOp{nbd.Read: model.OpRead, nbd.Write: model.OpWrite, nbd.Flush: model.OpFlush}
+
 // ask takes a request for one of the disks.
 func (f *frontend) ask(which int, r *nbd.Request) {
 	if f.calls == nil { // it is closed
-		r.Reply(net.ErrClosed, nil)
+		r.Reply(net.ErrClosed)
 		return
 	}
 	if i := f.s.v.instance; r.Op == nbd.Read && (i == nil || i.being.Load()) {
@@ -114,13 +117,9 @@ func (f *frontend) ask(which int, r *nbd.Request) {
 		f.s.v.at(api.StageWriteIssued)
 	}
 	c, durable := &call{request: r}, f.habit.durable(r)
-	op := map[nbd.Op]model.IOOp{nbd.Read: model.OpRead, nbd.Write: model.OpWrite, nbd.Flush: model.OpFlush}[r.Op]
-	if r.Op == nbd.Read {
-		c.data = make([]byte, r.Length)
-	}
 	for at := 0; at < r.Length || len(c.pieces) == 0; { // a flush is one piece without data
 		f.next++
-		p := piece{io: model.IO{ID: f.next, Op: op, FUA: durable}, at: at}
+		p := piece{io: model.IO{ID: f.next, Op: operations[r.Op], FUA: durable}, at: at}
 		if r.Length > 0 {
 			place, together := layout.Place(f.s.parts, which, r.Offset+int64(at))
 			n := int(min(together, pieceBytes, int64(r.Length-at)))
@@ -130,7 +129,9 @@ func (f *frontend) ask(which int, r *nbd.Request) {
 		c.pieces = append(c.pieces, p)
 		f.calls[p.io.ID] = c
 	}
-	c.left = len(c.pieces)
+	if c.left = len(c.pieces); r.Op == nbd.Read {
+		c.read = make([][]byte, c.left)
+	}
 	if f.serves {
 		f.tell(c)
 	}
@@ -195,21 +196,22 @@ func (f *frontend) complete(e *model.Effect) {
 		return
 	}
 	delete(f.calls, e.IO.ID)
-	p := &c.pieces[e.IO.ID-c.pieces[0].io.ID]
+	n := e.IO.ID - c.pieces[0].io.ID
+	p := &c.pieces[n]
 	p.done = true
 	if e.Flags.Has(model.FlagError) {
 		c.failed = true
 	} else if c.request.Op == nbd.Read {
-		read := f.s.answers.take(0, e.ID)
-		c.failed = c.failed || copy(c.data[p.at:], read) == 0
+		c.read[n] = f.s.answers.take(0, e.ID)
+		c.failed = c.failed || len(c.read[n]) != int(p.io.Count)*disk.Sector
 	}
 	if c.left--; c.left > 0 {
 		return
 	}
 	if c.failed {
-		c.request.Reply(errDisk, nil)
+		c.request.Reply(errDisk)
 	} else {
-		c.request.Reply(nil, c.data)
+		c.request.Reply(nil, c.read...)
 	}
 }
 
@@ -220,7 +222,7 @@ func (f *frontend) close() {
 	for _, c := range f.calls {
 		if !c.over {
 			c.over = true
-			c.request.Reply(net.ErrClosed, nil)
+			c.request.Reply(net.ErrClosed)
 		}
 	}
 	f.calls = nil

@@ -158,6 +158,7 @@ func (s *setup) run() error {
 		<-signals
 		stop(errStopped)
 	}()
+	daemon.BoundGarbage()
 	_ = daemon.Calm(time.Millisecond) // as holdfastd does; it needs root
 	if err := daemon.Run(ctx, cfg); !errors.Is(err, errStopped) {
 		return err

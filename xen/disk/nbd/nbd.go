@@ -14,11 +14,8 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"sync"
 	"sync/atomic"
 	"syscall"
-
-	"golang.org/x/sys/unix"
 
 	"holdfast/xen/turns"
 )
@@ -85,11 +82,7 @@ func (e *Export) Serve(ctx context.Context, raw net.Conn) error {
 		}
 		return err
 	}
-	c := &conn{raw: raw, room: e.Room, ended: make(chan struct{})}
-	c.more = sync.NewCond(&c.mu)
-	if s, ok := raw.(syscall.Conn); ok {
-		c.direct, _ = s.SyscallConn()
-	}
+	c := newConn(raw, e.Room)
 	go c.write()
 	defer context.AfterFunc(ctx, c.close)()
 	over := make(chan error, 1)
@@ -165,8 +158,10 @@ const patience = 64
 // check returns the error of a request that cannot be, or 0.
 func (e *Export) check(q *Request, flags, command uint16, offset uint64, length uint32) uint32 {
 	switch command {
-	case commandRead, commandWrite:
-		q.Op = map[uint16]Op{commandRead: Read, commandWrite: Write}[command]
+	case commandRead:
+		q.Op = Read
+	case commandWrite:
+		q.Op = Write
 	case commandFlush:
 		q.Op = Flush
 		if offset != 0 || length != 0 || flags&^commandFUA != 0 {
@@ -187,166 +182,4 @@ func (e *Export) check(q *Request, flags, command uint16, offset uint64, length 
 		return errorInvalid
 	}
 	return 0
-}
-
-// Reply answers the request: with what was read, if it is a read and there is no error.
-func (q *Request) Reply(err error, data []byte) {
-	number := uint32(0)
-	switch {
-	case err == nil:
-	case errors.Is(err, syscall.ENOSPC):
-		number = errorNoSpace
-	case errors.Is(err, net.ErrClosed):
-		number = errorShutdown
-	default:
-		number = errorIO
-	}
-	q.conn.send(q, number, data)
-}
-
-// conn is a connection with requests under way.
-type conn struct {
-	raw    net.Conn
-	direct syscall.RawConn // nil: there is none
-	room   *Room
-	ended  chan struct{} // closed when nothing is written any more
-	reader turns.Reader
-
-	mu      sync.Mutex
-	more    *sync.Cond
-	writing bool // by the goroutine that does so
-	out     []reply
-	busy    int // requests without a reply on the wire
-	closed  bool
-}
-
-type reply struct {
-	head  [16]byte
-	data  []byte
-	sent  int // so many bytes of both are on their way
-	taken int // of the room
-}
-
-// send queues a reply.
-func (c *conn) send(q *Request, number uint32, data []byte) {
-	r := reply{taken: q.taken}
-	be.PutUint32(r.head[:], magicReply)
-	be.PutUint32(r.head[4:], number)
-	be.PutUint64(r.head[8:], q.cookie)
-	if q.Op == Read && number == 0 {
-		r.data = data
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.closed {
-		c.room.give(r.taken)
-		return
-	}
-	if len(c.out) == 0 && !c.writing && len(r.data) <= little && c.pass(&r) {
-		c.room.give(r.taken)
-		c.busy--
-		if c.busy == 0 {
-			c.more.Broadcast() // for drain
-		}
-		return
-	}
-	c.out = append(c.out, r)
-	c.more.Broadcast()
-}
-
-// little is how large an answer may be that is written at once.
-const little = 64 << 10
-
-// pass writes a reply as far as that can be without waiting, and reports whether that is all. What is left stays in the reply.
-func (c *conn) pass(r *reply) (whole bool) {
-	if c.direct == nil {
-		return false
-	}
-	parts := [][]byte{r.head[:], r.data}
-	if r.data == nil {
-		parts = parts[:1]
-	}
-	n := 0
-	err := c.direct.Write(func(fd uintptr) bool {
-		n, _ = unix.Writev(int(fd), parts)
-		return true // also if there is no room: the other goroutine waits for that
-	})
-	if err != nil || n <= 0 {
-		return false
-	}
-	if r.sent = n; n < len(r.head)+len(r.data) {
-		return false
-	}
-	return true
-}
-
-// begin notes a request, and waits for room for it.
-func (c *conn) begin(q *Request) {
-	q.taken = c.room.take(q.Length)
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.busy++
-}
-
-// drain waits until every request has its reply.
-func (c *conn) drain() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for c.busy > 0 && !c.closed {
-		c.more.Wait()
-	}
-}
-
-// write writes replies, all that wait at once.
-func (c *conn) write() {
-	defer close(c.ended)
-	var out []reply
-	var parts net.Buffers
-	for {
-		c.mu.Lock()
-		for len(c.out) == 0 && !c.closed {
-			c.more.Wait()
-		}
-		out, c.out = c.out, out[:0]
-		closed, n := c.closed, len(out)
-		c.writing = true
-		c.mu.Unlock()
-		parts = parts[:0]
-		taken := 0
-		for i := range out {
-			taken += out[i].taken
-			sent := out[i].sent
-			if head := len(out[i].head); sent < head {
-				parts = append(parts, out[i].head[sent:])
-			}
-			if rest := max(0, sent-len(out[i].head)); rest < len(out[i].data) {
-				parts = append(parts, out[i].data[rest:])
-			}
-		}
-		if !closed {
-			all := parts
-			if _, err := all.WriteTo(c.raw); err != nil {
-				_ = c.raw.Close() // ends the reading
-			}
-		}
-		c.room.give(taken)
-		clear(out)
-		if closed {
-			return
-		}
-		c.mu.Lock()
-		c.busy -= n
-		c.writing = false
-		c.more.Broadcast()
-		c.mu.Unlock()
-	}
-}
-
-// close ends the connection. Replies that come later go nowhere.
-func (c *conn) close() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.closed = true
-	c.more.Broadcast()
-	_ = c.raw.Close()
 }

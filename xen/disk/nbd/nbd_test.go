@@ -33,9 +33,9 @@ func (m *memory) handle(r *nbd.Request, _ bool) {
 	case nbd.Write:
 		m.writes++
 		copy(m.data[r.Offset:], r.Data)
-		r.Reply(nil, nil)
+		r.Reply(nil)
 	default:
-		r.Reply(nil, nil)
+		r.Reply(nil)
 	}
 }
 
@@ -147,10 +147,10 @@ func TestManyRequests(t *testing.T) {
 	}
 	go func() {
 		for _, r := range under {
-			r.Reply(nil, nil)
+			r.Reply(nil)
 		}
 		for range all - nbd.Most {
-			(<-begun).Reply(nil, nil)
+			(<-begun).Reply(nil)
 		}
 	}()
 	read(t, conn, 16*all)
