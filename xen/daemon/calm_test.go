@@ -15,11 +15,7 @@ import (
 
 // TestCalm: the runtime's watch wakes less often while something is done every few milliseconds. So it is the right thread, which no documentation promises.
 func TestCalm(t *testing.T) {
-	if os.Getenv(alone) == "" { // other tests keep their process busy
-		command := exec.Command(os.Args[0], "-test.run", "^TestCalm$", "-test.v")
-		command.Env = append(os.Environ(), alone+"=yes")
-		said, err := command.CombinedOutput()
-		require.NoError(t, err, "%s", said)
+	if !inOwnProcess(t) { // other tests keep their process busy
 		return
 	}
 	watch, err := watchThread()
@@ -52,5 +48,15 @@ func TestCalm(t *testing.T) {
 	require.Less(t, 5*busy(), often)
 }
 
-// alone tells a process that it is there for one test.
-const alone = "HOLDFAST_TEST_ALONE"
+// inOwnProcess reports whether this process is there for one test. If not, it has the test done in such a one.
+func inOwnProcess(t *testing.T) bool {
+	const alone = "HOLDFAST_TEST_ALONE"
+	if os.Getenv(alone) != "" {
+		return true
+	}
+	command := exec.Command(os.Args[0], "-test.run", "^"+t.Name()+"$", "-test.v")
+	command.Env = append(os.Environ(), alone+"=yes")
+	said, err := command.CombinedOutput()
+	require.NoError(t, err, "%s", said)
+	return false
+}

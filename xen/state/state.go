@@ -25,6 +25,7 @@ const (
 type Pages struct {
 	Frames []Frame
 	data   []byte
+	roomy  int // how often in a row most of the room was not needed
 }
 
 // Add copies a page.
@@ -48,8 +49,23 @@ func (p *Pages) Grow(n int) {
 	}
 }
 
-// Reset forgets the pages and keeps their room.
-func (p *Pages) Reset() { p.Frames, p.data = p.Frames[:0], p.data[:0] }
+const (
+	// usualRoom is how many bytes are kept however few are needed.
+	usualRoom = 8 << 20
+	// patience is how often in a row more than that has to be mostly unused before it is given back.
+	patience = 64
+)
+
+// Reset forgets the pages. It keeps their room, but not for ever that of a single large checkpoint.
+func (p *Pages) Reset() {
+	if p.roomy++; cap(p.data) <= max(usualRoom, 4*len(p.data)) {
+		p.roomy = 0
+	}
+	if p.roomy == patience {
+		*p = Pages{}
+	}
+	p.Frames, p.data = p.Frames[:0], p.data[:0]
+}
 
 // Machine is all of a guest but its memory.
 type Machine struct {
