@@ -18,17 +18,9 @@ import (
 	"holdfast/scenarios/library"
 )
 
-// momentary are scripts, besides those that measure a pause or the age of a recovery point, which strike at moments that suit good disks.
-var momentary = map[string]string{
-	"found/passed-on-then-started": "the host gets to know of the decision after it is cut off",
-	"health/cleared-at-once":       "the faults are cleared before the crash is counted",
-	"shared/freeze-before-w":       "the host thaws in the last moment before its watchdog resets it",
-	"operator/later-order-stands":  "the second order comes before the first one is carried out",
-	"pool/leave-while-hosts-fail":  "the host that is to say that another one left loses power 20 ms after it took over",
-
-	"found/recovery-copy-not-added-again": "a host freezes 3 ms after it took an order, which has to be in the log by then",
-	"found/two-overrides-one-term":        "a daemon is killed 20 ms after an override, which has to be durable by then",
-}
+// lastMoment measures a time by all of its expectations: how late a frozen host may thaw before its watchdog resets it. Slow disks renew its lease
+// later, so that moment comes sooner.
+const lastMoment = "shared/freeze-before-w"
 
 // TestSlowSystemDisks runs the library on members whose system disks take long to make something durable. No rule may be
 // broken then, however long that is, and up to 50 ms no script fails but those that measure time.
@@ -61,7 +53,7 @@ func TestSlowSystemDisks(t *testing.T) {
 				}
 				t.Logf("%s: %s: %s", names[i], r.Outcome, scenarios.Deciding(r).Text)
 				assert.Equal(t, reports.Liveness, r.Outcome, "%s breaks a rule", names[i])
-				if d <= 50*time.Millisecond && momentary[names[i]] == "" {
+				if d <= 50*time.Millisecond && names[i] != lastMoment {
 					assert.True(t, measuresTime(r), "%s fails, and not for its measures of time: %v", names[i], r.Failures)
 				}
 			}
