@@ -30,6 +30,7 @@ type keptResult struct {
 type results struct {
 	folder   string
 	programs string // digest of all programs that take part
+	samePool bool   // scripts begin on what others left
 }
 
 // openResults finds out which programs would make results now: this one, the hosts' first process, and what hosts get of Holdfast.
@@ -59,14 +60,15 @@ func openResults(folder, first, hostFiles string) (*results, error) {
 			return nil, fmt.Errorf("which programs take part: %w", err)
 		}
 	}
-	return &results{folder, hex.EncodeToString(sum.Sum(nil))}, nil
+	return &results{folder: folder, programs: hex.EncodeToString(sum.Sum(nil))}, nil
 }
 
 func (r *results) path(s *script.Script) string { return filepath.Join(r.folder, s.Name+".json") }
 
 // circumstances are of one script with one driver and guest.
 func (r *results) circumstances(s *script.Script, driver string, o certify.Options) string {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s %s %d %s %s %d %s %d %v %d", r.programs, script.Hash(s), certify.Format, driver, o.Kind, o.VCPUs, o.Service, o.Seed, o.Pace, o.Rounds))
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s %s %d %s %s %d %s %d %v %d %t",
+		r.programs, script.Hash(s), certify.Format, driver, o.Kind, o.VCPUs, o.Service, o.Seed, o.Pace, o.Rounds, r.samePool))
 	return hex.EncodeToString(sum[:])
 }
 

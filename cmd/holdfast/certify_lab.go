@@ -81,7 +81,7 @@ func (a *app) onLab(f *certifyFlags, sources []source, run *reports.Run, lines s
 	if l.results, err = openResults(filepath.Join(f.out, "results"), c.Program, hostFiles(c)); err != nil {
 		return nil, nil, err
 	}
-	f.done = l.results.done
+	f.done, l.results.samePool = l.results.done, f.samePool
 	if f.samePool {
 		l.idle, f.end = make(chan *certify.Series, f.jobs), l.end
 		slices.SortStableFunc(chosen, func(a, b source) int { return strings.Compare(certify.Needs(a.Script), certify.Needs(b.Script)) })

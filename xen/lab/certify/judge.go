@@ -131,7 +131,7 @@ func (r *run) judge() *Result {
 		r.expect(out, &r.script.Expects[i], e)
 	}
 	r.describe(out, e, &real)
-	return &Result{Scenario: out, History: e.real, Real: real, left: r.legacy(out.Outcome)}
+	return &Result{Scenario: out, History: e.real, Real: real, left: r.legacy(out.Outcome, e.real)}
 }
 
 // scale puts a history on the script's clock.

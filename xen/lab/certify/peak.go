@@ -37,7 +37,8 @@ func (r *run) watchPeak(ctx context.Context) {
 }
 
 // lookAtPeak asks the hosts that can answer. One that fails meanwhile has nothing to tell.
-func (r *run) lookAtPeak(ctx context.Context) (peakKB int) {
+func (r *run) lookAtPeak(ctx context.Context) int {
+	peakKB := 0
 	ctx, cancel := context.WithTimeout(ctx, peakEvery)
 	defer cancel()
 	for _, host := range r.pool.Hosts() {
@@ -52,10 +53,7 @@ func (r *run) lookAtPeak(ctx context.Context) (peakKB int) {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if peakKB > r.peakKB {
-		r.peakKB = peakKB
-		r.opt.Say("a daemon has had %d MB", peakKB>>10)
-	}
+	r.peakKB = max(r.peakKB, peakKB)
 	return r.peakKB
 }
 

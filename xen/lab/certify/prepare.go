@@ -98,9 +98,13 @@ func (r *run) startClients(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	var balances []int64
+	if l := r.opt.inherits; l != nil {
+		balances = l.balances
+	}
 	r.clients, err = workload.Start(ctx, service, dialGuest(r.pool), workload.Load{
 		Object: r.script.VMs[0].Name, Clients: c.Count, Keys: c.Keys, Bank: r.script.VMs[0].Service == script.ServiceBank, Rate: float64(c.Rate) / r.pool.Factor,
-		Timeout: limit, Connect: limit, Retry: r.pool.Real(retry), First: serveLimit, Seed: r.opt.Seed,
+		Timeout: limit, Connect: limit, Retry: r.pool.Real(retry), First: serveLimit, Seed: r.opt.Seed, Balances: balances,
 	})
 	return err
 }

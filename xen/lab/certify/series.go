@@ -8,6 +8,7 @@ import (
 
 	"holdfast/faults"
 	"holdfast/reports"
+	"holdfast/reports/history"
 	"holdfast/scenarios/script"
 	"holdfast/xen/lab"
 )
@@ -29,6 +30,8 @@ type legacy struct {
 	home    string // runs the guest
 	calm    Calibration
 	scripts int // ran on this pool
+	// balances are those of a bank at its last read. Other clients write each key first.
+	balances []int64
 }
 
 // NewSeries returns a series without a lab. The configuration is as for RunAlone.
@@ -48,7 +51,11 @@ func NewSeries(c lab.Config, driver string) (*Series, error) {
 
 // Needs describes the pool that a script needs. Scripts with the same description can follow each other on one pool.
 func Needs(s *script.Script) string {
-	return fmt.Sprintf("%s %s, witness %t", s.VMs[0].Level, s.VMs[0].Service, s.Witness.Name != "")
+	needs := fmt.Sprintf("%s %s, witness %t", s.VMs[0].Level, s.VMs[0].Service, s.Witness.Name != "")
+	if s.VMs[0].Service == script.ServiceBank {
+		needs += fmt.Sprintf(", %d accounts", s.Clients[0].Keys)
+	}
+	return needs
 }
 
 // serves reports whether a script can begin with it. Faults can corrupt only the disk that the guest brought, so the guest has to run there.
@@ -108,7 +115,7 @@ func (r *run) inherit(ctx context.Context, l *legacy) error {
 }
 
 // legacy returns what the run leaves; nil: nothing with which another script could be judged.
-func (r *run) legacy(outcome reports.Outcome) *legacy {
+func (r *run) legacy(outcome reports.Outcome, h *history.History) *legacy {
 	if does(r.script, faults.Maintain) {
 		return nil // a pool is redundant with a host in maintenance too, and moves the guest away from there
 	}
@@ -116,6 +123,9 @@ func (r *run) legacy(outcome reports.Outcome) *legacy {
 		return nil
 	}
 	l := &legacy{needs: Needs(r.script), home: r.ends[0], calm: r.calm, scripts: 1}
+	if h.Model == history.Bank {
+		l.balances = h.Operations[len(h.Operations)-1].Values
+	}
 	if before := r.opt.inherits; before != nil {
 		l.scripts += before.scripts
 	}

@@ -90,3 +90,19 @@ func TestMaintenanceIsNotInherited(t *testing.T) {
 	require.Equal(t, reports.Pass, result.Scenario.Outcome)
 	require.Equal(t, 1, q.ended)
 }
+
+func TestABankBeginsWithWhatTheScriptBeforeLeft(t *testing.T) {
+	t.Parallel()
+	q := newFakeSeries(t, &fakeInsider{}, 0)
+	s := onTwoHosts(t, "run 300ms\n")
+	s.VMs[0].Service = script.ServiceBank
+	var openings [][]int64
+	for range 2 {
+		result, err := q.Run(t.Context(), s, Options{})
+		require.NoError(t, err)
+		require.Equal(t, reports.Pass, result.Scenario.Outcome, "%v", result.Scenario.Failures)
+		openings = append(openings, result.History.Balances)
+	}
+	require.Len(t, q.labs, 1)
+	require.NotEqual(t, openings[0], openings[1])
+}

@@ -25,6 +25,8 @@ type Load struct {
 	Clients, Keys int
 	// Bank: the keys are accounts, two at least, and the service's sessions are a Bank.
 	Bank bool
+	// Balances are what the accounts have at first, one for each key; nil: service.Opening.
+	Balances []int64
 	// Rate is how many operations per second they begin together, above 0. A client makes one operation at a time, so slow
 	// answers make it less.
 	Rate float64
@@ -75,7 +77,11 @@ type Stats struct {
 // header is the beginning of the history: nothing is known of any key before its first write.
 func (l *Load) header() history.History {
 	if l.Bank {
-		return history.History{Model: history.Bank, Object: l.Object, Balances: slices.Repeat([]int64{service.Opening}, l.Keys)}
+		balances := l.Balances
+		if balances == nil {
+			balances = slices.Repeat([]int64{service.Opening}, l.Keys)
+		}
+		return history.History{Model: history.Bank, Object: l.Object, Balances: balances}
 	}
 	return history.History{Model: history.CASRegister, Object: l.Object, Initial: history.Nil}
 }
