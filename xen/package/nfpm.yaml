@@ -21,6 +21,7 @@ contents:
   - {src: "${ROOT}/usr/bin/holdfast", dst: /usr/bin/holdfast, expand: true, file_info: {mode: 0755}}
   - {src: xen/package/holdfastd.service, dst: /usr/lib/systemd/system/holdfastd.service, file_info: {mode: 0644}}
   - {src: xen/package/holdfast-shutdown.service, dst: /usr/lib/systemd/system/holdfast-shutdown.service, file_info: {mode: 0644}}
+  - {src: xen/package/59-holdfast.rules, dst: /usr/lib/udev/rules.d/59-holdfast.rules, file_info: {mode: 0644}}
   - {src: xen/package/alerts.yml, dst: /usr/share/holdfast/alerts.yml, file_info: {mode: 0644}}
   - {src: xen/package/holdfast.toml, dst: /usr/share/holdfast/holdfast.toml, file_info: {mode: 0644}}
   - {src: xen/package/needrestart.conf, dst: /etc/needrestart/conf.d/holdfast.conf, type: config, file_info: {mode: 0644}}

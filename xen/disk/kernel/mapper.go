@@ -16,13 +16,27 @@ import (
 // ErrMapped is wrapped by StepIn for a device whose way cannot be changed while a guest uses it.
 var ErrMapped = errors.New("it is no mapped device, such as an LVM volume, so a running guest cannot be taken off it. Shut the guest down, and protect it with --boot")
 
-// below is the name of the mapped device that has what the guest's own one had: holdfast-db, or holdfast.xvdb-db of a disk db/xvdb. No such name has a slash.
-func below(name string) string {
+// below returns the name of the mapped device that has what the guest's own one had.
+func below(name string) string { return belowAmong(name, anonymous) }
+
+// belowAmong returns holdfast:db, or holdfast.xvdb:db of a disk db/xvdb. LVM's names have no colon, and 59-holdfast.rules knows these.
+// A guest that an earlier version took in has a dash there, as the volume db of a group holdfast has. Only the volume has a UUID.
+func belowAmong(name string, anonymous func(mapped string) bool) string {
+	prefix := "holdfast"
 	guest, disk, several := strings.Cut(name, "/")
-	if !several {
-		return "holdfast-" + guest
+	if several {
+		prefix += "." + disk
 	}
-	return "holdfast." + disk + "-" + guest
+	if earlier := prefix + "-" + guest; anonymous(earlier) {
+		return earlier
+	}
+	return prefix + ":" + guest
+}
+
+// anonymous reports whether there is such a mapped device, and it has no UUID.
+func anonymous(mapped string) (is bool) {
+	_ = mapper(unix.DM_DEV_STATUS, mapped, 0, nil, func(head *unix.DmIoctl, _ []byte) { is = head.Uuid[0] == 0 }) // what fails here fails for the caller too
+	return is
 }
 
 // Below returns a device with what is on the guest's mapped device, which stays there whatever becomes of that one's way.
@@ -35,18 +49,19 @@ func Below(name, device string) (data string, err error) {
 	if err != nil {
 		return "", err
 	}
-	own, err := table(below(name))
+	under := below(name)
+	own, err := table(under)
 	switch {
 	case errors.Is(err, unix.ENXIO):
-		err = create(below(name), present)
+		err = create(under, present)
 	case err == nil && !served(present) && !slices.Equal(own, present):
-		err = swap(below(name), present) // the volume was changed
+		err = swap(under, present) // the volume was changed
 	}
 	if err != nil {
 		return "", err
 	}
-	data = "/dev/mapper/" + below(name)
-	return data, node(below(name), data)
+	data = "/dev/mapper/" + under
+	return data, node(under, data)
 }
 
 // served reports whether a device with such a table leads to a served disk. The number is NBD_MAJOR in
@@ -102,7 +117,8 @@ func lengthen(device string, size int64) error {
 
 // StepOut leads the device back to what is on the disk, and removes what Below made. There need not be anything of that.
 func StepOut(name, device string) error {
-	own, err := table(below(name))
+	under := below(name)
+	own, err := table(under)
 	if errors.Is(err, unix.ENXIO) {
 		return nil
 	}
@@ -117,8 +133,8 @@ func StepOut(name, device string) error {
 	if err != nil {
 		return err
 	}
-	_ = os.Remove("/dev/mapper/" + below(name)) // udev does it where there is one
-	return mapper(unix.DM_DEV_REMOVE, below(name), 0, nil, nil)
+	_ = os.Remove("/dev/mapper/" + under) // udev does it where there is one
+	return mapper(unix.DM_DEV_REMOVE, under, 0, nil, nil)
 }
 
 // Stepped reports whether there is something to undo for StepOut.
