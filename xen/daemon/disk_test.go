@@ -2,6 +2,7 @@ package daemon_test
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"slices"
 	"syscall"
@@ -116,4 +117,27 @@ func TestHangingDiskHoldsUpNobody(t *testing.T) {
 			require.Fail(t, "the disk that hangs holds up the guest")
 		}
 	}
+}
+
+// TestFailedFlushEndsTheGuest: no guest is told that its flush failed, because Linux would take that for a disk without a cache.
+func TestFailedFlushEndsTheGuest(t *testing.T) {
+	t.Parallel()
+	p := daemontest.StartProcesses(t)
+	p.A.ProtectDisk("db", "none", 1<<20)
+	p.A.Await(func(s *v1.StatusResponse) bool { return len(s.Vms) == 1 && s.Vms[0].State == v1.VM_UNPROTECTED })
+	c, err := nbdtest.Dial(p.A.Disk("db"))
+	require.NoError(t, err)
+	flushed := bytes.Repeat([]byte{7}, 4096)
+	require.NoError(t, errors.Join(c.Write(0, flushed), c.Flush(), c.Write(4096, flushed)))
+	p.A.Fault("write data")
+	require.Eventually(t, func() bool { return errors.Is(c.Write(8192, flushed), syscall.EIO) }, time.Minute, time.Millisecond, "a write may fail")
+	require.ErrorContains(t, c.Flush(), "the connection to the disk ended")
+	p.A.Heal()
+	read := make([]byte, 4096)
+	require.Eventually(t, func() bool {
+		c, err := nbdtest.Dial(p.A.Disk("db"))
+		return err == nil && errors.Join(c.Read(0, read), c.Flush(), c.Close()) == nil
+	}, time.Minute, 10*time.Millisecond, "it boots anew")
+	require.Equal(t, flushed, read)
+	require.Equal(t, 1, toldBy(t, p.A)["flush-failed a"])
 }

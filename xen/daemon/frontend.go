@@ -208,10 +208,26 @@ func (f *frontend) complete(e *model.Effect) {
 	if c.left--; c.left > 0 {
 		return
 	}
-	if c.failed {
-		c.request.Reply(errDisk)
-	} else {
+	switch {
+	case !c.failed:
 		c.request.Reply(nil, c.read...)
+	case c.request.Op == nbd.Flush:
+		c.request.Reply(net.ErrClosed)
+		f.s.cannotFlush()
+	default:
+		c.request.Reply(errDisk)
+	}
+}
+
+// cannotFlush ends a guest whose flush no copy could do: to it that is a loss of power, which it is made for. An error is no way to tell it. Linux's
+// blkfront takes a failed flush for done, and asks for no other one until it boots.
+func (s *storage) cannotFlush() {
+	s.withdraw() // a later flush may succeed, although what this one was about is lost
+	d, name, i := s.v.d, s.v.definition.Name, s.v.instance
+	d.operators.say(warning, "flush-failed", name, d.memberName(d.cfg.Engine.ID),
+		"The only copy of %s could not make its writes durable. So it is ended, and boots when a disk works again, with all that it had flushed before. Look at the disk.", name)
+	if i != nil {
+		d.soon(i.die)
 	}
 }
 

@@ -236,13 +236,14 @@ func (v *vm) adopt(gen model.Gen, anew bool) {
 }
 
 // died ends a guest that cannot go on, and tells the engine.
-func (i *instance) died() {
-	i.v.d.call(func() {
-		if i.v.instance == i {
-			i.v.destroy(0)
-			i.v.tell(model.Event{Kind: model.EventDied, Gen: i.gen})
-		}
-	})
+func (i *instance) died() { i.v.d.call(i.die) }
+
+// die does so in the loop.
+func (i *instance) die() {
+	if i.v.instance == i {
+		i.v.destroy(0)
+		i.v.tell(model.Event{Kind: model.EventDied, Gen: i.gen})
+	}
 }
 
 // order is about the guest's output.

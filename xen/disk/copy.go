@@ -273,6 +273,8 @@ func (c *Copy) Close() error {
 	c.mu.Unlock()
 	if err == nil && failed == nil { // else sums would count of what is not there
 		err = c.marks.Rest(blind)
+	} else {
+		device.Evict(c.data, 0, c.head.Size) // the kernel would go on showing what it could not write, and the next guest build on that
 	}
 	return errors.Join(err, c.Abandon())
 }

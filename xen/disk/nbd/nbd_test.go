@@ -170,3 +170,15 @@ func FuzzServe(f *testing.F) {
 		_ = m.export().Serve(context.Background(), server)
 	})
 }
+
+// A server that ends costs its client no error.
+func TestAnEndIsNoAnswer(t *testing.T) {
+	e := &nbd.Export{Name: "db", Size: 1 << 20, Room: nbd.NewRoom(1 << 20), Handle: func(r *nbd.Request, _ bool) { r.Reply(net.ErrClosed) }}
+	conn, _ := connect(t, e)
+	begin(t, conn)
+	_, err := conn.Write(request(3, 0, 0))
+	require.NoError(t, err)
+	said, err := io.ReadAll(conn)
+	require.NoError(t, err)
+	require.Empty(t, said)
+}

@@ -40,8 +40,7 @@ const (
 	commandFlush      = 3
 	commandFUA        = 1 << 0 // a flag
 
-	errorIO       = 5
-	errorInvalid  = 22
-	errorNoSpace  = 28
-	errorShutdown = 108
+	errorIO      = 5
+	errorInvalid = 22
+	errorNoSpace = 28
 )

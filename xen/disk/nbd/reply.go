@@ -12,6 +12,8 @@ import (
 )
 
 // Reply answers the request. A read without an error is answered with its data, in parts that nobody changes afterwards.
+//
+// net.ErrClosed hangs up in place of an answer. The kernel's client then asks the next server, whereas it would pass any error on to the guest.
 func (q *Request) Reply(err error, data ...[]byte) {
 	number := uint32(0)
 	switch {
@@ -19,7 +21,7 @@ func (q *Request) Reply(err error, data ...[]byte) {
 	case errors.Is(err, syscall.ENOSPC):
 		number = errorNoSpace
 	case errors.Is(err, net.ErrClosed):
-		number = errorShutdown
+		q.conn.close()
 	default:
 		number = errorIO
 	}
