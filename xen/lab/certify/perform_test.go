@@ -67,7 +67,7 @@ func TestTheEndOfADaemonsFault(t *testing.T) {
 		{"another boot", "at 20ms kill-daemon b for 60ms\nat 30ms power-off b\nat 40ms power-on b\n", []string{"KILL", "off", "on"}},
 		{"it stands still when it is due", "at 20ms kill-daemon b for 20ms\nat 30ms freeze b for 40ms\n", []string{"KILL", "freeze", "thaw", "start"}},
 		{"it stands still at the end", "at 20ms kill-daemon b for 10s\nat 30ms freeze b\n", []string{"KILL", "freeze", "thaw", "start"}},
-		{"it does not go on while it stands still", "at 20ms stop-daemon b for 20ms\nat 30ms freeze b for 40ms\nat 90ms kill-daemon b for 10s\n", []string{"STOP", "freeze", "thaw", "CONT", "KILL", "start"}},
+		{"it does not go on while it stands still", "at 20ms stop-daemon b for 20ms\nat 30ms freeze b\nat 50ms thaw b\nat 90ms kill-daemon b for 10s\n", []string{"STOP", "freeze", "thaw", "CONT", "KILL", "start"}},
 		{"nothing to hit", "at 20ms power-off b\nat 40ms kill-daemon b for 10ms\n", []string{"off", "on"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
