@@ -24,7 +24,8 @@ type frontend struct {
 	cancel context.CancelFunc
 	serves bool // the engine takes requests of the instance
 
-	exports []*nbd.Export // of each disk
+	exports   []*nbd.Export // of each disk
+	listeners []net.Listener
 
 	habit habit
 	next  uint64
@@ -75,7 +76,7 @@ func (f *frontend) offer(which int, together *nbd.Room) {
 		s.v.failed("offer the guest its disk", err)
 		return
 	}
-	context.AfterFunc(f.ctx, func() { _ = l.Close() })
+	f.listeners = append(f.listeners, l)
 	e.Handle = func(r *nbd.Request, alone bool) {
 		ask, from := func() { f.ask(which, r) }, many
 		if alone {
@@ -234,6 +235,9 @@ func (s *storage) cannotFlush() {
 // close hangs up. What the instance wanted may happen or not, and nobody tells it.
 func (f *frontend) close() {
 	f.cancel()
+	for _, l := range f.listeners {
+		_ = l.Close() // now: it removes the socket's name, which the next frontend has a moment later
+	}
 	f.serves = false
 	for _, c := range f.calls {
 		if !c.over {
