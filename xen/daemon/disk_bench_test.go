@@ -3,6 +3,7 @@ package daemon_test
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -19,6 +20,8 @@ import (
 
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/disk/device"
+	"holdfast/xen/disk/device/devicetest"
 	"holdfast/xen/disk/nbd/nbdtest"
 )
 
@@ -30,7 +33,7 @@ type target interface {
 }
 
 // raw is a file without anybody between.
-type raw struct{ *os.File }
+type raw struct{ device.Device }
 
 func (f raw) Write(at int64, data []byte) error {
 	_, err := f.WriteAt(data, at)
@@ -59,8 +62,10 @@ var patterns = []pattern{
 	{"4 KiB random read, depth 32", 4 << 10, 32, false, false, false},
 	{"1 MiB sequential write", 1 << 20, 4, true, false, true},
 	{"1 MiB sequential read", 1 << 20, 4, false, false, true},
-	{"4 KiB write and flush", 4 << 10, 1, true, true, false},
+	flushed,
 }
+
+var flushed = pattern{"4 KiB write and flush", 4 << 10, 1, true, true, false}
 
 const benchSize = 256 << 20
 
@@ -155,96 +160,138 @@ func (p *pattern) measure(b *testing.B, t target, pids []int, d time.Duration) r
 	return r
 }
 
-// BenchmarkDisk compares ways to a disk side by side: the raw file, qemu-nbd, and a guest's disk with one copy and with two, all on this machine.
-// Rounds take turns, so that a busy machine hits all alike. "make disk-bench" runs it.
-func BenchmarkDisk(b *testing.B) {
-	folder := b.TempDir()
-	filling := bytes.Repeat([]byte{1}, 1<<20) // a copy does not write zeros where it has none, and would allocate its blocks while it is measured
-	filled := func(name string) string {
-		path := filepath.Join(folder, name)
-		f, err := os.Create(path)
-		require.NoError(b, err)
-		for range benchSize >> 20 {
-			_, err = f.Write(filling)
-			require.NoError(b, err)
-		}
-		require.NoError(b, f.Close())
-		return path
+// way is one of those that are compared.
+type way struct {
+	name string
+	target
+	servers []int // its processes
+}
+
+// occupy writes all of a disk. A copy does not write zeros where it has none, and would allocate its blocks while it is measured.
+func occupy(b *testing.B, t target) {
+	filling := bytes.Repeat([]byte{1}, 1<<20)
+	for at := int64(0); at < benchSize; at += 1 << 20 {
+		require.NoError(b, t.Write(at, filling))
 	}
-	names, targets := []string{"raw file"}, []target{}
-	f, err := os.OpenFile(filled("raw"), os.O_RDWR, 0)
+	require.NoError(b, t.Flush())
+}
+
+func rawFile(b *testing.B, devices device.Opener) way {
+	d, err := devices.Create(filepath.Join(b.TempDir(), "raw"), benchSize)
 	require.NoError(b, err)
-	targets = append(targets, raw{f})
-	servers := [][]int{nil}
-	if path, err := exec.LookPath("qemu-nbd"); err == nil {
-		socket := filepath.Join(folder, "qemu.sock")
-		command := exec.Command(path, "-k", socket, "-f", "raw", "-t", "-e", "4", filled("qemu"))
-		require.NoError(b, command.Start())
-		defer func() {
-			_ = command.Process.Kill()
-			_ = command.Wait()
-		}()
-		require.Eventually(b, func() bool {
-			c, err := nbdtest.Dial(socket)
-			if err == nil {
-				targets = append(targets, c)
-			}
-			return err == nil
-		}, 10*time.Second, 10*time.Millisecond)
-		names, servers = append(names, "qemu-nbd"), append(servers, []int{command.Process.Pid})
-	}
-	for _, copies := range []string{"one copy", "two copies"} {
-		p := daemontest.StartServers(b)
-		p.A.ProtectDisk("db", map[string]string{"one copy": "none", "two copies": "ha"}[copies], benchSize)
-		p.A.Await(func(s *v1.StatusResponse) bool {
-			return len(s.Vms) == 1 && (s.Vms[0].State == v1.VM_REDUNDANT || s.Vms[0].State == v1.VM_UNPROTECTED)
-		})
-		c, err := nbdtest.Dial(p.A.Disk("db"))
-		require.NoError(b, err)
-		for at := int64(0); at < benchSize; at += 1 << 20 {
-			require.NoError(b, c.Write(at, filling))
+	b.Cleanup(func() { _ = d.Close() })
+	return way{name: "raw file", target: raw{d}}
+}
+
+func qemuNBD(b *testing.B, program string) way {
+	folder := b.TempDir()
+	socket, file := filepath.Join(folder, "socket"), filepath.Join(folder, "raw")
+	require.NoError(b, errors.Join(os.WriteFile(file, nil, 0o600), os.Truncate(file, benchSize)))
+	command := exec.Command(program, "-k", socket, "-f", "raw", "-t", "-e", "4", file)
+	require.NoError(b, command.Start())
+	b.Cleanup(func() {
+		_ = command.Process.Kill()
+		_ = command.Wait()
+	})
+	w := way{name: "qemu-nbd", servers: []int{command.Process.Pid}}
+	require.Eventually(b, func() bool {
+		var err error
+		w.target, err = nbdtest.Dial(socket)
+		return err == nil
+	}, 10*time.Second, 10*time.Millisecond)
+	return w
+}
+
+// guestDisk returns one at a level. The disks of its own host and of the other one take so much longer for a flush.
+func guestDisk(b *testing.B, name, level string, own, other time.Duration) way {
+	p := daemontest.StartServers(b)
+	for m, lag := range map[*daemontest.Member]time.Duration{p.A: own, p.B: other} {
+		if m.Lag = lag; lag > 0 {
+			m.Stop()
+			m.Start()
 		}
-		require.NoError(b, c.Flush())
-		targets, names, servers = append(targets, c), append(names, copies), append(servers, []int{p.A.Pid(), p.B.Pid()})
 	}
-	for i := range patterns {
-		b.Run(patterns[i].name, func(b *testing.B) {
+	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
+	p.A.ProtectDisk("db", level, benchSize)
+	p.A.Await(func(s *v1.StatusResponse) bool {
+		return len(s.Vms) == 1 && (s.Vms[0].State == v1.VM_REDUNDANT || s.Vms[0].State == v1.VM_UNPROTECTED)
+	})
+	c, err := nbdtest.Dial(p.A.Disk("db"))
+	require.NoError(b, err)
+	return way{name, c, []int{p.A.Pid(), p.B.Pid()}}
+}
+
+// BenchmarkDisk compares ways to a disk side by side: the raw file, qemu-nbd, and a guest's disk with one copy and with two, all on this machine.
+// "make disk-bench" runs it.
+func BenchmarkDisk(b *testing.B) {
+	ways := []way{rawFile(b, device.System)}
+	if path, err := exec.LookPath("qemu-nbd"); err == nil {
+		ways = append(ways, qemuNBD(b, path))
+	}
+	ways = append(ways, guestDisk(b, "one copy", "none", 0, 0), guestDisk(b, "two copies", "ha", 0, 0))
+	for _, w := range ways {
+		occupy(b, w)
+	}
+	for _, p := range patterns {
+		b.Run(p.name, func(b *testing.B) {
 			for b.Loop() {
-				patterns[i].compare(b, names, targets, servers)
+				found := p.compare(b, ways)
+				one, two := found["one copy"], found["two copies"]
+				if peer, there := found["qemu-nbd"]; there {
+					b.ReportMetric(one.rate/peer.rate, "one/qemu-nbd")
+				}
+				b.ReportMetric(two.rate/one.rate, "two/one")
+				if p.depth == 1 {
+					b.ReportMetric(float64(two.median)/float64(one.median), "latency-two/one")
+				}
 			}
 			b.ReportMetric(0, "ns/op")
 		})
 	}
 }
 
-// compare measures all targets by turns, and prints the medians. The last ones are one copy and two.
-func (p *pattern) compare(b *testing.B, names []string, targets []target, servers [][]int) {
+// BenchmarkDiskOnSlowerStores shows whether a mirrored write waits for both stores at the same time. This machine's own disk is too fast to tell, so each
+// flush takes 1 ms more on one store and 2 ms on the other.
+func BenchmarkDiskOnSlowerStores(b *testing.B) {
+	const fast, slow = time.Millisecond, 2 * time.Millisecond
+	ways := []way{rawFile(b, devicetest.Lagging(slow)), guestDisk(b, "slow here", "ha", slow, fast), guestDisk(b, "slow there", "ha", fast, slow)}
+	for _, w := range ways {
+		occupy(b, w)
+	}
+	for b.Loop() {
+		found := flushed.compare(b, ways)
+		b.ReportMetric(float64(found["slow here"].median)/float64(found["raw file"].median), "latency-here/raw")
+		b.ReportMetric(float64(found["slow there"].median)/float64(found["raw file"].median), "latency-there/raw")
+	}
+	b.ReportMetric(0, "ns/op")
+}
+
+// compare prints and returns the medians of several rounds, by the way's name. Ways take turns, so that a busy machine hits all alike.
+func (p *pattern) compare(b *testing.B, ways []way) map[string]result {
 	const rounds = 5
 	each := time.Duration(number("HOLDFAST_BENCH_MS", 600)) * time.Millisecond
-	found := make([][]result, len(targets))
+	found := make([][]result, len(ways))
 	for range rounds {
-		for j, t := range targets {
-			found[j] = append(found[j], p.measure(b, t, servers[j], each))
-			require.NoError(b, t.Flush()) // else the next one shares the machine's disk with what this one has written
+		for i, w := range ways {
+			found[i] = append(found[i], p.measure(b, w, w.servers, each))
+			require.NoError(b, w.Flush()) // else the next one shares the machine's disk with what this one has written
 		}
 	}
-	rates, latencies := map[string]float64{}, map[string]time.Duration{}
+	medians := map[string]result{}
 	fmt.Println(p.name)
-	for j, name := range names {
-		rates[name] = middle(found[j], func(r *result) float64 { return r.rate })
-		latencies[name] = middle(found[j], func(r *result) time.Duration { return r.median })
-		fmt.Printf("  %-10s %7.0f/s  median %8v", name, rates[name], latencies[name].Round(time.Microsecond))
-		if servers[j] != nil {
-			fmt.Printf("  processor %8v  switches %4.1f", middle(found[j], func(r *result) time.Duration { return r.processor }).Round(time.Microsecond),
-				middle(found[j], func(r *result) float64 { return r.switches }))
+	for i, w := range ways {
+		r := result{
+			rate:      middle(found[i], func(r *result) float64 { return r.rate }),
+			median:    middle(found[i], func(r *result) time.Duration { return r.median }),
+			processor: middle(found[i], func(r *result) time.Duration { return r.processor }),
+			switches:  middle(found[i], func(r *result) float64 { return r.switches }),
+		}
+		medians[w.name] = r
+		fmt.Printf("  %-10s %7.0f/s  median %8v", w.name, r.rate, r.median.Round(time.Microsecond))
+		if w.servers != nil {
+			fmt.Printf("  processor %8v  switches %4.1f", r.processor.Round(time.Microsecond), r.switches)
 		}
 		fmt.Println()
 	}
-	if peer := rates["qemu-nbd"]; peer > 0 {
-		b.ReportMetric(rates["one copy"]/peer, "one/qemu-nbd")
-	}
-	b.ReportMetric(rates["two copies"]/rates["one copy"], "two/one")
-	if p.depth == 1 {
-		b.ReportMetric(float64(latencies["two copies"])/float64(latencies["one copy"]), "latency-two/one")
-	}
+	return medians
 }

@@ -52,6 +52,10 @@ type Member struct {
 	Devices device.Opener
 	// Way brings disks to guests; nil: they are found on their sockets only.
 	Way daemon.DiskWay
+	// Lag is how much longer its disks take to make something durable, from the next Start of a process of StartServers on.
+	Lag time.Duration
+	// Settings end the configurations of the guests that it protects.
+	Settings string
 	// Quiet is that of daemon.Config, from the next Start on.
 	Quiet bool
 	// Monitor is what Prometheus and load balancers ask while the daemon runs.
@@ -173,7 +177,7 @@ func (m *Member) protect(name, level, more string) {
 		require.NoError(m.t, m.Host.Start(name))
 	}
 	order := &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{
-		Vm: name, Level: level, Config: "name = '" + name + "'\ntype = 'pvh'\nmemory = 1\n" + more, Boot: m.Host == nil,
+		Vm: name, Level: level, Config: "name = '" + name + "'\ntype = 'pvh'\nmemory = 1\n" + more + m.Settings, Boot: m.Host == nil,
 	}}}
 	answer, err := api.Dial(m.Socket).Do(context.Background(), connect.NewRequest(order))
 	require.NoError(m.t, err)

@@ -54,6 +54,7 @@ type setup struct {
 	Folder    string
 	Socket    string
 	Seed      uint64 // of what its disks lose; 0: nothing
+	Lag       time.Duration
 }
 
 func (p *process) start(m *Member) {
@@ -61,7 +62,7 @@ func (p *process) start(m *Member) {
 	if p.bad {
 		p.lives++
 	}
-	text, err := json.Marshal(setup{m.identity, m.addresses, m.folder, m.Socket, p.lives})
+	text, err := json.Marshal(setup{m.identity, m.addresses, m.folder, m.Socket, p.lives, m.Lag})
 	require.NoError(m.t, err)
 	p.command = exec.Command(os.Args[0])
 	p.command.Env = append(os.Environ(), variable+"="+string(text))
@@ -133,6 +134,8 @@ func (s *setup) run() error {
 	shelf.Fault = faults.device
 	if s.Seed != 0 {
 		m.Devices = shelf
+	} else if s.Lag > 0 {
+		m.Devices = devicetest.Lagging(s.Lag)
 	}
 	cfg := m.config()
 	if s.Seed != 0 {
