@@ -12,13 +12,14 @@ import (
 
 // open ends the operations under way and opens the copy anew.
 func (s *storage) open(id uint64, gen model.Gen) {
-	ended, want, failed, disks, alone := s.end(), s.head, s.fails, s.disks, s.v.instance == nil
+	ended, want, failed, disks := s.end(), s.head, s.fails, s.disks
+	alone, twin := s.v.instance == nil, s.v.standby != nil
 	s.copy, s.opening, want.Made = nil, id, gen
 	s.opener.add(func() {
 		ended()
 		s.v.failed("close the copy of its disk", s.shut((*disk.Copy).Close))
 		if alone && s.v.d.cfg.Disks.Way != nil {
-			s.sweep(disks)
+			s.sweep(disks, twin)
 		}
 		s.place.Failed = failed // operations begin when the guest has been led to the served disk: nobody writes beside the copy
 		c, err := disk.Open(s.place, want)

@@ -9,11 +9,12 @@ import (
 	"strings"
 
 	"holdfast/xen/disk"
+	"holdfast/xen/disk/direct"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/xlcfg"
 )
 
-// DiskWay brings a served disk to a guest: package kernel does it on real hosts. A test's guest finds the socket by itself.
+// DiskWay brings a served disk to a guest: package kernel does it on real hosts, but for guests that package direct can serve. A test's guest finds the socket by itself.
 //
 //	guest is to start:  Attach ─► Create with that device ─► … ─► Detach
 //	guest runs:         Attach, Below ─► the copy opens what is below ─► StepIn ─► … ─► Detach, StepOut
@@ -41,7 +42,8 @@ type DiskWay interface {
 
 // attachment is how the instance is attached. It belongs to the opener.
 type attachment struct {
-	devices []string // of the served disks; nil: there are none
+	devices []string // of the served disks, or their doors; nil: there are none
+	direct  bool     // its device model is the client
 	err     error
 }
 
@@ -53,10 +55,12 @@ func (s *storage) attach(running bool) {
 	}
 	disks, taken := s.disks, running && s.v.d.node.Pool().VM(s.v.id).Gen == 0 // just now
 	s.grew = running && !taken                                                // perhaps, when an earlier life had not told it yet
+	config, _ := xlcfg.Parse(s.v.definition.Config) // withDevices says what is wrong with it
+	doors := !running && config.OnlyEmulated() && !slices.ContainsFunc(disks, func(d served) bool { return !direct.Fits(d.socket) })
 	s.opener.add(func() {
-		s.attached = attachment{}
+		s.attached = attachment{direct: doors}
 		for i, d := range disks {
-			device, err := way.Attach(d.name, d.socket, d.size)
+			device, err := d.attach(way, running && !taken, doors)
 			if d.own != "" && (taken || running && way.Stepped(d.name)) {
 				strayed, unseen := way.Strayed(d.own)
 				s.place.Beside = s.place.Beside || !taken && (strayed || unseen != nil)
@@ -67,6 +71,26 @@ func (s *storage) attach(running bool) {
 		}
 		s.v.failed("give the guest its disks", s.attached.err)
 	})
+}
+
+// attach makes one of them a device, or a door. again: the guest had it from an earlier life of the daemon, and keeps its way.
+func (d *served) attach(way DiskWay, again, door bool) (string, error) {
+	if again {
+		if found, err := direct.Resume(d.socket); found || err != nil {
+			return "", err
+		}
+	} else if err := direct.Close(d.socket); err != nil { // of a guest that ended while there was no daemon
+		return "", err
+	}
+	if door {
+		return direct.Open(d.socket)
+	}
+	return way.Attach(d.name, d.socket, d.size)
+}
+
+// detach takes it away, whichever it is.
+func (d *served) detach(way DiskWay) error {
+	return errors.Join(direct.Close(d.socket), way.Detach(d.name))
 }
 
 // ready waits until the guest can have its disks, or returns why it cannot.
@@ -105,7 +129,7 @@ func (s *storage) unplug() {
 	if way, disks := s.v.d.cfg.Disks.Way, s.disks; way != nil {
 		s.opener.add(func() {
 			for _, d := range disks {
-				s.v.failed("take the twin's disk away", way.Detach(d.name))
+				s.v.failed("take the twin's disk away", d.detach(way))
 			}
 			s.attached = attachment{}
 		})
@@ -156,7 +180,7 @@ func (s *storage) detach() {
 // takeAway takes one of the guest's devices away, and leads its own one back to what is on it. It is for the opener.
 func (s *storage) takeAway(i int, d *served) {
 	way := s.v.d.cfg.Disks.Way
-	err := way.Detach(d.name)
+	err := d.detach(way)
 	if err == nil && d.own != "" && way.Stepped(d.name) {
 		strayed, unseen := way.Strayed(d.own)
 		s.place.Beside = s.place.Beside || strayed || unseen != nil
@@ -167,11 +191,14 @@ func (s *storage) takeAway(i int, d *served) {
 }
 
 // sweep does so for a guest that ended while there was no daemon, and of which nothing is left. Its own device still leads to the served one, and so the copy
-// would lie on itself. It is for the opener.
-func (s *storage) sweep(disks []served) {
+// would lie on itself; or its device model still waits for the disk. twin: there is one, whose door stays. It is for the opener.
+func (s *storage) sweep(disks []served, twin bool) {
 	for i := range disks {
-		if d := &disks[i]; d.own != "" && s.place.Disks[i].Path == d.own && s.v.d.cfg.Disks.Way.Stepped(d.name) {
+		switch d := &disks[i]; {
+		case d.own != "" && s.place.Disks[i].Path == d.own && s.v.d.cfg.Disks.Way.Stepped(d.name):
 			s.takeAway(i, d)
+		case !twin:
+			s.v.failed("end the device model of a guest that is gone", direct.Close(d.socket))
 		}
 	}
 }
@@ -211,6 +238,8 @@ func (s *storage) withDevices(d hypervisor.Definition) (hypervisor.Definition, e
 			}
 		case len(devices) == 0:
 			return d, fmt.Errorf("its configuration has more disks than the %d that the pool keeps", len(s.attached.devices))
+		case s.attached.direct:
+			line, devices = guest.Through(devices[0]), devices[1:]
 		default:
 			line, devices = guest.On(devices[0]), devices[1:]
 		}

@@ -72,7 +72,7 @@ func (d *Daemon) suits(g *guest, first model.NodeID, one string, second model.No
 
 // fits returns why a guest cannot go on from memory on the other of two hosts, or nil. What is not known of a host is no reason.
 func (d *Daemon) fits(g *guest, first model.NodeID, one hypervisor.Release, second model.NodeID, other hypervisor.Release) error {
-	if why := d.differ(first, one, second, other, g.emulated()); why != "" {
+	if why := d.differ(first, one, second, other, g.config.HVM()); why != "" {
 		return fmt.Errorf("%s, so %s cannot go on from memory between them. Bring both to the same version, or give it level ha", why, g.definition.Name)
 	}
 	return d.suits(g, first, one.Processor, second, other.Processor)

@@ -102,11 +102,6 @@ func (d *Daemon) room(g *guest, first, second model.NodeID, hosts map[model.Node
 	return nil
 }
 
-// emulated reports whether the guest has a device model, whose state goes with it.
-func (g *guest) emulated() bool {
-	return g.config.Text("type") == "hvm" || g.config.Text("builder") == "hvm"
-}
-
 // needs returns how much memory a domain for the guest takes: its own, and what the hypervisor keeps for each MiB and each processor.
 func (g *guest) needs() uint64 {
 	memory := g.config.Number("memory", 0)

@@ -15,19 +15,38 @@ type Disk struct {
 
 // On returns the configuration of the same disk on another device.
 func (d Disk) On(target string) string {
+	line := d.forGuest()
+	if d.Script != "" {
+		line += ",script=" + d.Script
+	}
+	return line + ",target=" + target
+}
+
+// Through returns the configuration of the same disk at a target that only the device model can open.
+func (d Disk) Through(target string) string {
+	return d.forGuest() + ",backendtype=qdisk,target=" + target
+}
+
+// forGuest returns the settings that say what the guest sees.
+func (d Disk) forGuest() string {
 	line := "format=raw,vdev=" + d.Device
 	if d.CD {
 		line += ",devtype=cdrom"
 	}
 	if d.ReadOnly {
-		line += ",access=ro"
-	} else {
-		line += ",access=rw"
+		return line + ",access=ro"
 	}
-	if d.Script != "" {
-		line += ",script=" + d.Script
-	}
-	return line + ",target=" + target
+	return line + ",access=rw"
+}
+
+// HVM reports whether the guest has a device model.
+func (c Config) HVM() bool { return c.Text("type") == "hvm" || c.Text("builder") == "hvm" }
+
+// OnlyEmulated reports whether the guest can have none of Xen's own devices, and the host's own QEMU emulates the others with the rights of root.
+func (c Config) OnlyEmulated() bool {
+	confined := c.Number("dm_restrict", 0) != 0 || c.Text("device_model_user") != "" || c.Number("device_model_stubdomain_override", 0) != 0
+	other := c.Text("device_model_override") != "" || c.Text("device_model_version") == "qemu-xen-traditional"
+	return c.HVM() && c.Number("xen_platform_pci", 1) == 0 && !confined && !other
 }
 
 // Disks returns the guest's disks.

@@ -27,3 +27,22 @@ func TestDisks(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyEmulated(t *testing.T) {
+	const plain = "type = 'hvm'\nxen_platform_pci = 0\n"
+	for text, want := range map[string]bool{
+		plain: true,
+		"builder = 'hvm'\nxen_platform_pci = '0'": true,
+		"type = 'hvm'":                                          false,
+		"type = 'pvh'\nxen_platform_pci = 0":                    false,
+		plain + "dm_restrict = 1":                               false,
+		plain + "device_model_user = 'qemu'":                    false,
+		plain + "device_model_stubdomain_override = 1":          false,
+		plain + "device_model_override = '/opt/qemu'":           false,
+		plain + "device_model_version = 'qemu-xen-traditional'": false,
+	} {
+		c, err := Parse(text)
+		require.NoError(t, err)
+		require.Equal(t, want, c.OnlyEmulated(), text)
+	}
+}
