@@ -193,16 +193,34 @@ func TestDiskTorture(t *testing.T) {
 			require.Zero(t, told["differs a"]+told["differs b"], "the copies were compared, and nothing had changed one of them")
 		}
 		for _, l := range loads {
-			read := l.check(t, l.find(), !m.power)
-			for end := time.Now().Add(time.Minute); read == nil; read = l.check(t, l.find(), !m.power) {
-				require.True(t, time.Now().Before(end), "the disk cannot be read")
+			for end := time.Now().Add(time.Minute); ; p.W.Await(redundant) {
+				socket := l.find()
+				before := inSync(runsOn.Load())
+				if read := l.check(t, socket, !m.power); read != nil && before != "" {
+					if err := equalCopies(p, l.name, read); inSync(runsOn.Load()) == before {
+						require.NoError(t, err)
+						break
+					}
+				}
+				require.True(t, time.Now().Before(end), "the disk cannot be read while both copies count")
 				time.Sleep(100 * time.Millisecond)
-				p.W.Await(redundant)
 			}
-			require.NoError(t, equalCopies(p, l.name, read))
 			t.Logf("  %s: %d writes, %d flushes, %v", l.name, l.writes.Swap(0), l.flushes.Swap(0), time.Since(began).Round(time.Millisecond))
 		}
 	}
+}
+
+// inSync returns the revision of the VM if its host counts on both copies, else nothing. The pool may decide about a misfortune when that is over, and
+// a copy that it has given up may differ.
+func inSync(host *daemontest.Member) string {
+	if host == nil {
+		return ""
+	}
+	s := host.Status()
+	if s == nil || len(s.Vms) != 1 || s.Vms[0].State != v1.VM_REDUNDANT {
+		return ""
+	}
+	return s.Vms[0].Revision
 }
 
 // equalCopies compares what lies on both hosts with what the guest reads.
