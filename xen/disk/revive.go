@@ -22,22 +22,24 @@ import (
 // mounts guards the file system with the copies. Whoever opens, makes or removes one needs it to stay.
 var mounts struct {
 	sync.RWMutex
-	away  *mount    // what is unmounted at present; nil: nothing
-	why   error     // it still is; nil: that was not tried yet
-	since time.Time // when that was done last
-	tried time.Time // when it was tried last to mount it
+	away  *mount        // what is unmounted at present; nil: nothing
+	why   error         // it still is; nil: that was not tried yet
+	since time.Time     // when that was done last
+	rest  time.Duration // for how long it is not done again
+	tried time.Time     // when it was tried last to mount it
 }
 
 const (
-	// reviveEvery is how often a file system is unmounted at most. A disk that fails again before that needs a person.
-	reviveEvery = 10 * time.Minute
+	// A file system that was unmounted is left alone for a while, twice as long each time: each check is hard on a disk that is dying. After
+	// forgotten it begins anew.
+	leastRest, mostRest, forgotten = time.Minute, 16 * time.Minute, time.Hour
 	// checkEvery is how often it is checked while the disk still fails.
 	checkEvery = 5 * time.Second
 )
 
 var (
 	// ErrTooSoon is wrapped when a file system became read-only again soon after it was mounted anew.
-	ErrTooSoon = errors.New("its disk failed again within ten minutes")
+	ErrTooSoon = errors.New("its disk failed again soon after it was checked")
 	// errAway is why there are no copies in the meantime.
 	errAway = fmt.Errorf("%w: it is unmounted, and is being checked", unix.EROFS)
 )
@@ -88,7 +90,8 @@ func (p Place) Revive() (anew bool, err error) {
 
 // unmount does so with a read-only file system, and remembers how it was mounted.
 func unmount(folder string) error {
-	if time.Since(mounts.since) < reviveEvery {
+	after := time.Since(mounts.since)
+	if after < mounts.rest {
 		return ErrTooSoon
 	}
 	for _, program := range []string{"fsck", "mount"} {
@@ -111,7 +114,16 @@ func unmount(folder string) error {
 		return errors.Join(fmt.Errorf("unmount %s: %w", folder, err), m.device.Close())
 	}
 	mounts.away, mounts.since, mounts.tried = &m, time.Now(), time.Time{}
+	mounts.rest = nextRest(mounts.rest, after)
 	return nil
+}
+
+// nextRest returns how long a file system is left alone that is unmounted so long after the last time.
+func nextRest(last, after time.Duration) time.Duration {
+	if after > forgotten {
+		return leastRest
+	}
+	return min(2*last, mostRest)
 }
 
 // again checks a file system and mounts it, unless a person has done so.

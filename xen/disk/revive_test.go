@@ -90,3 +90,13 @@ func TestFindMount(t *testing.T) {
 		require.False(t, found, folder)
 	}
 }
+
+func TestRestOfFileSystem(t *testing.T) {
+	var minutes []float64
+	rest := nextRest(0, time.Since(time.Time{}))
+	for range 6 {
+		minutes, rest = append(minutes, rest.Minutes()), nextRest(rest, rest)
+	}
+	require.Equal(t, []float64{1, 2, 4, 8, 16, 16}, minutes)
+	require.Equal(t, time.Minute, nextRest(rest, 2*time.Hour))
+}
