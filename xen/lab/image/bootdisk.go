@@ -29,8 +29,8 @@ var boot = recipe{
 }
 
 // bootOptions are the kernel's in an HVM guest: it uses no interface of Xen. All guests boot the same disk; a guest
-// knows its address by its network card.
-const bootOptions = "holdfast.role=guest holdfast.ip=mac holdfast.disk=spare nopv loglevel=4 panic=1 console=ttyS0 init_on_free=1 " + agent.LeanKernel
+// knows its address by its network card. The kernel's early search of all PCI buses would ask the device model thousands of times, for minutes.
+const bootOptions = "holdfast.role=guest holdfast.ip=mac holdfast.disk=spare nopv pci=noearly loglevel=4 panic=1 console=ttyS0 init_on_free=1 " + agent.LeanKernel
 
 // Where things are on the disk, in sectors. GRUB finds kernel and file system by their places, so that the disk needs no
 // file system of its own.
