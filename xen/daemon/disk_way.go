@@ -55,7 +55,7 @@ func (s *storage) attach(running bool) {
 	}
 	disks, taken := s.disks, running && s.v.d.node.Pool().VM(s.v.id).Gen == 0 // just now
 	s.grew = running && !taken                                                // perhaps, when an earlier life had not told it yet
-	config, _ := xlcfg.Parse(s.v.definition.Config) // withDevices says what is wrong with it
+	config, _ := xlcfg.Parse(s.v.definition.Config)                           // withDevices says what is wrong with it
 	doors := !running && config.OnlyEmulated() && !slices.ContainsFunc(disks, func(d served) bool { return !direct.Fits(d.socket) })
 	s.opener.add(func() {
 		s.attached = attachment{direct: doors}
