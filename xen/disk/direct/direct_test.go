@@ -64,11 +64,12 @@ func writing(t *testing.T, target string) (ended chan error) {
 	if err != nil {
 		t.Skip("there is no QEMU here: make lab-deps")
 	}
-	qemu := exec.CommandContext(t.Context(), path, "-machine", "none", "-nodefaults", "-display", "none", "-monitor", "stdio",
+	qemu := exec.Command(path, "-machine", "none", "-nodefaults", "-display", "none", "-monitor", "stdio",
 		"-drive", fmt.Sprintf("file=%s,if=none,id=disk,format=raw,cache=writeback", target))
 	monitor, err := qemu.StdinPipe()
 	require.NoError(t, err)
 	require.NoError(t, qemu.Start())
+	t.Cleanup(func() { _ = qemu.Process.Kill() })
 	_, err = io.WriteString(monitor, "qemu-io disk \"write -P 7 8k 4k\"\n")
 	require.NoError(t, err)
 	ended = make(chan error, 1)
