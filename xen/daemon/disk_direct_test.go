@@ -19,13 +19,7 @@ import (
 func TestDeviceModelIsTheClient(t *testing.T) {
 	t.Parallel()
 	p := daemontest.Start(t)
-	a, b := newNotedWay(), newNotedWay()
-	for m, way := range map[*daemontest.Member]*notedWay{p.A: a, p.B: b} {
-		m.Stop()
-		m.Way = way
-		m.Start()
-	}
-	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
+	a, b := noteWay(p.A), noteWay(p.B)
 	p.A.Settings = "type = 'hvm'\nxen_platform_pci = 0\n"
 	p.A.ProtectDisk("db", "ha", 1<<20)
 	p.W.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 })

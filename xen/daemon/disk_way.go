@@ -14,7 +14,8 @@ import (
 	"holdfast/xen/xlcfg"
 )
 
-// DiskWay brings a served disk to a guest: package kernel does it on real hosts, but for guests that package direct can serve. A test's guest finds the socket by itself.
+// DiskWay brings a served disk to a guest: package kernel does it on real hosts. A test's guest finds the socket by itself.
+// A guest whose disks are all emulated does without it: see package direct.
 //
 //	guest is to start:  Attach ─► Create with that device ─► … ─► Detach
 //	guest runs:         Attach, Below ─► the copy opens what is below ─► StepIn ─► … ─► Detach, StepOut

@@ -29,7 +29,15 @@ type notedWay struct {
 	led     map[string]bool // by device: its guest uses a served disk instead
 }
 
-func newNotedWay() *notedWay { return &notedWay{stepped: map[string]bool{}, led: map[string]bool{}} }
+// noteWay gives a host one, and returns when its pool is whole again.
+func noteWay(m *daemontest.Member) *notedWay {
+	w := &notedWay{stepped: map[string]bool{}, led: map[string]bool{}}
+	m.Stop()
+	m.Way = w
+	m.Start()
+	m.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
+	return w
+}
 
 func (w *notedWay) note(words ...string) {
 	w.mu.Lock()
@@ -122,13 +130,7 @@ func (w *notedWay) Stepped(name string) bool {
 func TestGuestsGetTheirDisks(t *testing.T) {
 	t.Parallel()
 	p := daemontest.Start(t)
-	a, b := newNotedWay(), newNotedWay()
-	for m, way := range map[*daemontest.Member]*notedWay{p.A: a, p.B: b} {
-		m.Stop()
-		m.Way = way
-		m.Start()
-	}
-	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
+	a, b := noteWay(p.A), noteWay(p.B)
 	image := func(name string, size int64) string {
 		require.NoError(t, os.WriteFile(p.A.Image(name), nil, 0o600))
 		require.NoError(t, os.Truncate(p.A.Image(name), size))
@@ -195,11 +197,7 @@ func there(path string) bool {
 func TestGuestThatLeftNothing(t *testing.T) {
 	t.Parallel()
 	p := daemontest.Start(t)
-	way := newNotedWay()
-	p.A.Stop()
-	p.A.Way = way
-	p.A.Start()
-	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
+	way := noteWay(p.A)
 	p.A.ProtectDisk("db", "ha", 1<<20)
 	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 })
 	p.A.Stop()
@@ -216,11 +214,7 @@ func TestGuestThatLeftNothing(t *testing.T) {
 func TestGuestHearsOfItsSizeLater(t *testing.T) {
 	t.Parallel()
 	p := daemontest.Start(t)
-	way := newNotedWay()
-	p.A.Stop()
-	p.A.Way = way
-	p.A.Start()
-	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
+	way := noteWay(p.A)
 	p.A.ProtectDisk("db", "ha", 1<<20)
 	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 })
 	p.A.Stop()
@@ -234,11 +228,7 @@ func TestGuestHearsOfItsSizeLater(t *testing.T) {
 func TestStrayedGuest(t *testing.T) {
 	t.Parallel()
 	p := daemontest.Start(t)
-	way := newNotedWay()
-	p.A.Stop()
-	p.A.Way = way
-	p.A.Start()
-	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
+	way := noteWay(p.A)
 	redundant := func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 }
 	p.A.ProtectDisk("db", "ha", 1<<20)
 	p.W.Await(redundant)
