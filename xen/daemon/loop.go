@@ -74,7 +74,7 @@ func (l *loop) call(f func(), from caller) bool {
 	case from == idle:
 		last.do(one)
 	default:
-		last.pass()
+		last.pass(from)
 	}
 	return true
 }
@@ -95,18 +95,18 @@ func (l *loop) beside(f func()) { l.leave(errand{do: func(caller) { f() }}) }
 
 // leave does so with an errand, which learns how it stands if it calls the loop in turn.
 func (l *loop) leave(e errand) {
-	l.left.pass()
+	l.left.pass(many)
 	l.left = e
 }
 
-// pass has the errand done by somebody else, if there is one.
-func (e errand) pass() {
+// pass has the errand done by somebody else, if there is one. That of a call which came by itself answers by itself, and waits for no others.
+func (e errand) pass(from caller) {
 	switch {
 	case e.do == nil:
 	case e.worker == nil:
-		go e.do(many)
+		go e.do(from)
 	default:
-		e.worker.add(func() { e.do(many) })
+		e.worker.add(func() { e.do(from) })
 	}
 }
 
@@ -120,7 +120,7 @@ func (l *loop) last() bool {
 // release lets calls begin.
 func (l *loop) release() {
 	l.mu.Lock()
-	l.work().pass()
+	l.work().pass(many)
 }
 
 // work does everything that waits, and returns what is left to be done beside the loop. It begins with mu held, and ends without.
@@ -131,7 +131,7 @@ func (l *loop) work() errand {
 		l.moved.Broadcast()
 		l.mu.Unlock()
 		for i, w := range now {
-			l.left.pass() // others wait, and this must not
+			l.left.pass(many) // others wait, and this must not
 			l.left = errand{}
 			l.from, l.rest = w.from, len(now)-i-1
 			w.do()

@@ -40,3 +40,13 @@ func TestLoopDoesOneCallAtATime(t *testing.T) {
 	require.Equal(t, []int{callers * each, callers * each, callers * each}, []int{calls, soon, int(left.Load())})
 	require.False(t, l.call(func() { t.Error("it has ended") }, idle))
 }
+
+// TestErrandStandsAsItsCall: the answer to a single durable write leaves at once, and those to many leave together.
+func TestErrandStandsAsItsCall(t *testing.T) {
+	for from, want := range map[caller]caller{many: many, one: one, idle: one} {
+		l, stands := newLoop(), make(chan caller, 1)
+		l.release()
+		require.True(t, l.call(func() { l.leave(errand{do: func(c caller) { stands <- c }}) }, from))
+		require.Equal(t, want, <-stands)
+	}
+}
