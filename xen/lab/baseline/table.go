@@ -79,7 +79,7 @@ func sum(trials []Trial) (s summary) {
 		if t.Real.Calibration.Rounds > 0 && t.Real.After.Rounds == 0 {
 			s.brief++
 		}
-		if t.Real.Both() {
+		if t.Real.Both() || len(t.Real.Ends) > 1 { // the second one may still boot when a run ends
 			s.both++
 		}
 		if len(t.Real.Ends) == 0 {

@@ -15,7 +15,7 @@ import (
 
 // Format is the number of what Real says and of how it comes about. It rises with every change of drivers, calibration, load of clients, faults
 // or judging after which a result cannot be compared with an earlier one.
-const Format = 5
+const Format = 6
 
 // Real is what a run measured, in nanoseconds of real time.
 type Real struct {
@@ -33,7 +33,7 @@ type Real struct {
 	RunNS   int64 `json:"run_ns"`
 	FaultNS int64 `json:"fault_ns"`
 	// RecoveryNS reaches from the fault that led to the longest pause to the first answer after that; -1: nobody answered any more. It is 0 if there was no
-	// pause worth the name. If RecoveryLate is true it took longer: the first answer was a last read, which was made when clients had stopped for good.
+	// pause worth the name. If RecoveryLate is true it took longer: the service came back while no client asked, before the last reads.
 	RecoveryNS   int64 `json:"recovery_ns"`
 	RecoveryLate bool  `json:"recovery_late"`
 	// Phases are the parts of RecoveryNS after a loss of power, if the driver tells them.
@@ -380,7 +380,7 @@ func (r *run) measure(e *evidence, sides *Sides) Real {
 	if len(r.struck) > 0 {
 		before = r.struck[0]
 		m.FaultNS = int64(before)
-		fault, d, late := recovery(e.real, r.struck, r.quiet.Sub(r.zero), r.pool.Real(noPause))
+		fault, d, late := recovery(e.real, r.struck, r.quiet.Sub(r.zero), r.reread.Sub(r.zero), r.pool.Real(noPause))
 		m.RecoveryNS, m.RecoveryLate = int64(d), late
 		m.Phases = phases(r.zero.Add(fault), r.took, d)
 	}

@@ -6,6 +6,7 @@ import (
 	"holdfast/reports"
 	"holdfast/reports/check"
 	"holdfast/reports/history"
+	"holdfast/xen/lab/workload"
 )
 
 // noPause is the script's time below which a pause is none: emulated hosts pause for that long by themselves.
@@ -14,10 +15,10 @@ const noPause = 100 * time.Millisecond
 // recovery finds the longest pause that ends after the first fault, and returns which fault led to it and how long it took from there to the first answer;
 // -1: none came any more. It is 0 if there was no pause that is longer than least.
 //
-// At the instant quiet clients were told to begin nothing more. That they were silent from then until the last reads is
-// no pause of the service. A pause that was open then was longer. If only a last read ended it, nobody knows by how
-// much, and late says so.
-func recovery(h *history.History, faults []time.Duration, quiet, least time.Duration) (fault, d time.Duration, late bool) {
+// At the instant quiet clients were told to begin nothing more. That they were silent from then until the last reads, at
+// reread, is no pause of the service. A pause that was open then was longer. If the last reads found the service back,
+// nobody knows by how much, and late says so.
+func recovery(h *history.History, faults []time.Duration, quiet, reread, least time.Duration) (fault, d time.Duration, late bool) {
 	begin, length := check.PauseAt(h, faults[0], quiet)
 	for _, at := range faults { // the first one within the pause, or else the latest before
 		if at > begin+length {
@@ -37,12 +38,13 @@ func recovery(h *history.History, faults []time.Duration, quiet, least time.Dura
 			first = o
 		}
 	}
-	switch {
-	case first == nil:
+	if first == nil {
 		return fault, -1, false
+	}
+	switch waited := time.Duration(first.CallTime) - reread; {
 	case length < least:
 		return fault, 0, false
-	case time.Duration(first.CallTime) <= quiet: // it was under way
+	case waited < 0 || waited > 2*workload.Redial: // a client was waiting for it
 		return fault, time.Duration(first.ReturnTime) - fault, false
 	}
 	return fault, max(quiet-fault, 0), true

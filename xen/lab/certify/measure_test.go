@@ -37,7 +37,7 @@ func TestRecovery(t *testing.T) {
 		{"never, though the end came soon", []time.Duration{1 * s, 1500 * time.Millisecond, 2 * s}, 2 * s, 2500 * time.Millisecond, -1},
 		{"only served before the clock began", []time.Duration{0}, 2 * s, 10 * s, -1},
 	} {
-		_, d, late := recovery(answered(c.at...), []time.Duration{c.fault}, c.end, time.Second)
+		_, d, late := recovery(answered(c.at...), []time.Duration{c.fault}, c.end, c.end, time.Second)
 		require.Equal(t, c.want, d, c.name)
 		require.False(t, late, c.name)
 	}
@@ -54,7 +54,7 @@ func TestRecoveryAfterManyFaults(t *testing.T) {
 		{"the first one in the pause", []time.Duration{2 * s, 13 * s, 15 * s, 23 * s}, 13 * s, 7 * s},
 		{"an answer was still on its way", []time.Duration{2 * s, 11500 * time.Millisecond, 23 * s}, 11500 * time.Millisecond, 8500 * time.Millisecond},
 	} {
-		fault, d, late := recovery(answered(1*s, 2*s, 5*s, 12*s, 20*s, 21*s, 25*s), c.faults, 26*s, time.Second)
+		fault, d, late := recovery(answered(1*s, 2*s, 5*s, 12*s, 20*s, 21*s, 25*s), c.faults, 26*s, 26*s, time.Second)
 		require.Equal(t, c.fault, fault, c.name)
 		require.Equal(t, c.want, d, c.name)
 		require.False(t, late, c.name)
@@ -73,10 +73,12 @@ func TestRecoveryWhileClientsAreStopped(t *testing.T) {
 		{"the last reads come long after", []time.Duration{1 * s, 2 * s, 5 * s, 6 * s, 7 * s, 30 * s}, 2 * s, 3 * s, false},
 		{"no pause but that", []time.Duration{5 * s, 5500 * time.Millisecond, 6 * s, 6500 * time.Millisecond, 7 * s, 7500 * time.Millisecond, 30 * s}, 5 * s, 0, false},
 		{"served by the last reads at the latest", []time.Duration{1 * s, 2 * s, 30 * s, 31 * s}, 2 * s, 6 * s, true},
+		{"the last reads had to wait for it", []time.Duration{1 * s, 2 * s, 35 * s, 36 * s}, 2 * s, 33 * s, false},
+		{"a client was connecting when they stopped", []time.Duration{1 * s, 2 * s, 10 * s, 30 * s}, 2 * s, 8 * s, false},
 		{"what was under way when they stopped", []time.Duration{1 * s, 2 * s, 8*s + 5*time.Millisecond}, 2 * s, 6*s + 5*time.Millisecond, false},
 		{"never", []time.Duration{1 * s, 2 * s}, 2 * s, -1, false},
 	} {
-		_, d, late := recovery(answered(c.at...), []time.Duration{c.fault}, 8*s, time.Second)
+		_, d, late := recovery(answered(c.at...), []time.Duration{c.fault}, 8*s, 29900*time.Millisecond, time.Second)
 		require.Equal(t, c.want, d, c.name)
 		require.Equal(t, c.late, late, c.name)
 	}

@@ -163,6 +163,7 @@ type run struct {
 	played time.Duration   // when the last part with faults ended, on that clock
 	before workload.Stats  // what clients had met by then
 	quiet  time.Time       // when clients were told to begin nothing more
+	reread time.Time       // when the last reads began
 	due    []event         // what is to happen, in order
 	fired  map[int]bool    // actions whose stage was reached
 	told   map[string]told // by the lab's name of a machine
@@ -327,6 +328,7 @@ func (r *run) lastReads(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, r.pool.Real(settleBudget), errors.New("nobody answered"))
 	defer cancel()
+	r.reread = time.Now()
 	err := r.clients.LastReads(ctx)
 	if r.readBack = err == nil; err != nil {
 		r.failLate("R9", "the last reads were not answered within %s: %v", reports.FormatNS(int64(settleBudget)), err)
