@@ -40,7 +40,7 @@ func (r *run) prepare(ctx context.Context) (err error) {
 		}
 		r.note("with the VM protected and its clients at work: %s", r.loaded.measured())
 	}
-	if r.driver.Checkpoints() { // not earlier: the calibration is work as well, and makes them longer
+	if r.driver.Checkpoints() && r.pool.Level == script.LevelFT { // not earlier: the calibration is work as well, and makes them longer
 		r.pauses = startPauses(r.background, r.pool, &r.wait)
 	}
 	r.hear(ctx)

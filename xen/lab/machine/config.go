@@ -24,7 +24,8 @@ const xenOptions = "console=com1 com1=115200,8n1 dom0_max_vcpus=1" +
 
 // The options of the kernel: of dom0, and of a machine without Xen.
 const (
-	dom0Options    = "console=hvc0 loglevel=4 holdfast.role=host " + agent.LeanKernel
+	// The kernel would distrust the emulated counter after a saved state goes on. Then each look at the clock is a call of 95 µs, which no real host makes.
+	dom0Options    = "console=hvc0 loglevel=4 holdfast.role=host tsc=nowatchdog " + agent.LeanKernel
 	witnessOptions = "console=ttyS0 loglevel=4 holdfast.role=witness " + agent.LeanKernel
 )
 
