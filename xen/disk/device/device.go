@@ -195,7 +195,10 @@ func (system) Create(path string, size int64) (Device, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("make a disk of %d MiB, %s: %w", size>>20, path, err), f.Close(), os.Remove(part))
 	}
-	return claim(f, size)
+	if err := f.Close(); err != nil {
+		return nil, fmt.Errorf("make the disk: %w", err)
+	}
+	return System.Open(path, size) // errors name a file as it was opened
 }
 
 // claim keeps others away, as far as the kernel can.

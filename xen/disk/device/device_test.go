@@ -25,6 +25,16 @@ func TestFilesGrow(t *testing.T) {
 	require.EqualValues(t, 10_000, size)
 }
 
+// TestErrorsNameANewFile: people look for the file that an error names.
+func TestErrorsNameANewFile(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "data")
+	d, err := System.Create(path, 4096)
+	require.NoError(t, err)
+	require.NoError(t, d.Close())
+	_, err = d.WriteAt(make([]byte, 512), 0)
+	require.ErrorContains(t, err, path+":")
+}
+
 // TestRoomOfNewFolder: a host that has made no copy yet has the room of the place where its folder will be.
 func TestRoomOfNewFolder(t *testing.T) {
 	there := t.TempDir()
