@@ -71,13 +71,16 @@ func newFakeLab(t *testing.T) *fakeLab {
 }
 
 // newGuest boots a guest that holds nothing.
-func (l *fakeLab) newGuest(boot string) *fakeGuest {
+func (l *fakeLab) newGuest(boot string) *fakeGuest { return l.slowGuest(boot, 0) }
+
+// slowGuest boots one that serves after a while.
+func (l *fakeLab) slowGuest(boot string, after time.Duration) *fakeGuest {
 	server, err := service.New(service.Config{Boot: boot})
 	require.NoError(l.t, err)
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(l.t, err)
 	l.t.Cleanup(func() { listener.Close() })
-	go server.Serve(listener)
+	time.AfterFunc(after, func() { _ = server.Serve(listener) })
 	return &fakeGuest{listener}
 }
 

@@ -82,6 +82,8 @@ const (
 	protectedEvery = 300 * time.Millisecond
 	// settleBudget is the script's time for the last reads.
 	settleBudget = 3 * time.Second
+	// lateBudget is how much longer they are tried. The script has failed then, but only they tell whether a last write is lost.
+	lateBudget = 9 * time.Second
 	// timeout is that of a client's operation in the script's time, with bounds of real time. A connection that is dead
 	// must not hide for long that somebody serves, and a slow answer is not a dead connection.
 	timeout                   = 500 * time.Millisecond
@@ -326,15 +328,20 @@ func (r *run) lastReads(ctx context.Context) {
 		r.explain(ctx)
 		return
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, r.pool.Real(settleBudget), errors.New("nobody answered"))
-	defer cancel()
-	r.reread = time.Now()
-	err := r.clients.LastReads(ctx)
-	if r.readBack = err == nil; err != nil {
-		r.failLate("R9", "the last reads were not answered within %s: %v", reports.FormatNS(int64(settleBudget)), err)
-		return
+	within := func(budget time.Duration) error {
+		ctx, cancel := context.WithTimeoutCause(ctx, r.pool.Real(budget), errors.New("nobody answered"))
+		defer cancel()
+		return r.clients.LastReads(ctx)
 	}
-	r.examine()
+	r.reread = time.Now()
+	err := within(settleBudget)
+	if err != nil {
+		r.failLate("R9", "the last reads were not answered within %s: %v", reports.FormatNS(int64(settleBudget)), err)
+		err = within(lateBudget)
+	}
+	if r.readBack = err == nil; r.readBack {
+		r.examine()
+	}
 }
 
 // examineLimit is how long a service may take to read all of its data.

@@ -74,6 +74,21 @@ func TestLostWork(t *testing.T) {
 	require.Equal(t, 2, r.Real.Boots)
 }
 
+// A guest that boots too slowly for the script must not hide that it lost something.
+func TestLostWorkOfALateGuest(t *testing.T) {
+	t.Parallel()
+	l := newFakeLab(t)
+	l.onEvent = func(l *fakeLab, a string) {
+		if a == "off a" {
+			l.hosts["b"].guest = l.slowGuest("second", minFactor*(settleBudget+lateBudget/6))
+		}
+	}
+	r := play(t, l, fakeDriver{}, "at 100ms power-off primary(db)\nrun 300ms\n")
+	require.Equal(t, reports.Safety, r.Scenario.Outcome)
+	require.Subset(t, rules(r), []string{"R9", "history"})
+	require.True(t, r.Real.ReadBack)
+}
+
 // Nobody fences a primary that only stood still.
 func TestBothSidesAlive(t *testing.T) {
 	t.Parallel()
