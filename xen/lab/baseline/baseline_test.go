@@ -148,12 +148,13 @@ func TestTablesOfWhatIsNotKnown(t *testing.T) {
 	for want, trials := range map[string][]Trial{
 		"1 | 0 | 1 | – | 0 | 1 | 2.0 (2.0) | 0 | 0 |":            {trial("unknown", -1, nil)},
 		"2 | **1** of 2 | 1 | ≥ 7 | 0 | 2 | 2.0 (2.0) | 0 | 0 |": {trial("unknown", -1, nil), trial("illegal", 7, nil)},
-		"2 | 0 | 1 | – | 0 | 2 | 2.0 (2.0) | 0 | 0 |":            {trial("", -1, nil), trial("linearizable", 0, nil)},
+		"2 | 0 | 1 | 0 in 1 of 2 | 0 | 2 | 2.0 (2.0) | 0 | 0 |":  {trial("", -1, nil), trial("linearizable", 0, nil)},
 		"1 | 0 | 0 | 0 | 0 | 1 | ≥ 2.0 (2.0) | 0 | 0 |":          {trial("linearizable", 0, func(r *certify.Real) { r.RecoveryLate = true })},
 		"1 | 0 | 0 | 0 | 0 | 1 | 2.0 (2.0) | 0 | 1 |":            {trial("linearizable", 0, func(r *certify.Real) { r.Calibration.Factor, r.Loaded.Factor, r.After.Factor = 10, 40, 30 })},
 		"1 | 0 | 0 | 0 | 0 | 1 | 2.0 (2.0) | 0 | 0 |":            {trial("linearizable", 0, func(r *certify.Real) { r.AnsweringNS = 5 })},
 		"1 | **1** of 1 | 0 | ≥ 7 | 0 | 1 | 2.0 (2.0) | 0 | 0 |": {trial("illegal", 7, func(r *certify.Real) { r.ReadBack = false })},
 		"1 | 0 | 0 | 0 | **1** of 1 | 1 | 2.0 (2.0) | 0 | 0 |":   {trial("linearizable", 0, func(r *certify.Real) { r.AnsweringNS, r.Running = 5, 1 })},
+		"1 | 0 | 0 | 0 | **1** of 1 | 1 | 3.0 (3.0) | 0 | 0 |":   {trial("linearizable", 0, func(r *certify.Real) { r.Ends, r.RecoveryNS = []string{"a", "b"}, 3e9 })},
 	} {
 		var b strings.Builder
 		require.NoError(t, Write(&b, map[Case][]Trial{{"remus", "freeze-ft"}: trials}, []string{"remus"}))

@@ -102,13 +102,15 @@ func (s *summary) slowed() string {
 	return fmt.Sprint(s.slower)
 }
 
-// losses writes how many answered writes were lost: at least so many, or nothing, where runs cannot tell.
+// losses writes how many answered writes were lost: at least so many, or in how many runs none, where some cannot tell.
 func (s *summary) losses() string {
 	switch {
 	case s.untold == 0:
 		return fmt.Sprint(s.lost)
 	case s.lost > 0:
 		return fmt.Sprintf("≥ %d", s.lost)
+	case s.untold < s.runs:
+		return fmt.Sprintf("0 in %d of %d", s.runs-s.untold, s.runs)
 	}
 	return "–"
 }
