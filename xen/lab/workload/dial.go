@@ -10,8 +10,8 @@ import (
 // away for seconds after it is back.
 const Redial = 500 * time.Millisecond
 
-// insisting returns a Dial that begins a new attempt every so often, and takes the first outcome. Earlier attempts go on: an answer may take longer than that.
-func insisting(dial Dial, every time.Duration) Dial {
+// insisting returns a Dial that begins a new attempt after each Redial, and takes the first outcome. Earlier attempts go on: an answer may take longer than that.
+func insisting(dial Dial) Dial {
 	type outcome struct {
 		conn net.Conn
 		err  error
@@ -21,7 +21,7 @@ func insisting(dial Dial, every time.Duration) Dial {
 		defer end()
 		first, taken := make(chan outcome), make(chan struct{})
 		defer close(taken)
-		for again := time.Tick(every); ; {
+		for again := time.Tick(Redial); ; {
 			go func() {
 				conn, err := dial(attempts)
 				select {

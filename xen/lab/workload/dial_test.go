@@ -22,7 +22,7 @@ func TestClientFindsAServiceThatIsBack(t *testing.T) {
 			}
 			near, _ := net.Pipe()
 			return near, nil
-		}, Redial)(t.Context())
+		})(t.Context())
 		require.NoError(t, err)
 		require.Equal(t, 8500*time.Millisecond, time.Since(began))
 		require.NoError(t, conn.Close())
@@ -38,7 +38,7 @@ func TestClientReachesASlowService(t *testing.T) {
 			near, far := net.Pipe()
 			served <- far
 			return near, nil
-		}, Redial)(t.Context())
+		})(t.Context())
 		require.NoError(t, err)
 		require.Equal(t, 1200*time.Millisecond, time.Since(began))
 		require.NoError(t, conn.Close())
@@ -56,7 +56,7 @@ func TestClientGivesUpInTime(t *testing.T) {
 		_, err := insisting(func(ctx context.Context) (net.Conn, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()
-		}, Redial)(ctx)
+		})(ctx)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 	})
 }

@@ -37,7 +37,7 @@ func Start(ctx context.Context, s Service, dial Dial, l Load) (*Recording, error
 		return nil, err
 	}
 	l.Retry = cmp.Or(l.Retry, retryPause)
-	r := &Recording{load: l, service: s, dial: insisting(dial, Redial), start: time.Now(), stop: make(chan struct{}), rec: history.NewRecorder(l.header(), 4096)}
+	r := &Recording{load: l, service: s, dial: insisting(dial), start: time.Now(), stop: make(chan struct{}), rec: history.NewRecorder(l.header(), 4096)}
 	clients := make([]*client, l.Clients)
 	for i := range clients {
 		clients[i] = r.client(i)
