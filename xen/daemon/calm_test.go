@@ -7,10 +7,13 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
 )
 
 // TestCalm: the runtime's watch wakes less often while something is done every few milliseconds. So it is the right thread, which no documentation promises.
@@ -18,10 +21,10 @@ func TestCalm(t *testing.T) {
 	if !inOwnProcess(t) { // other tests keep their process busy
 		return
 	}
-	watch, err := watchThread()
+	all, err := threads()
 	require.NoError(t, err)
 	wakes := func() (n int) {
-		text, err := os.ReadFile("/proc/self/task/" + watch + "/status")
+		text, err := os.ReadFile("/proc/self/task/" + all[watch] + "/status")
 		require.NoError(t, err)
 		_, after, _ := strings.Cut(string(text), "\nvoluntary_ctxt_switches:")
 		_, err = fmt.Sscan(after, &n)
@@ -38,14 +41,45 @@ func TestCalm(t *testing.T) {
 		}
 		return wakes() - before
 	}
-	err = Calm(50 * time.Microsecond) // as the kernel has it
+	calm(t, 50*time.Microsecond) // as the kernel has it
+	often := busy()
+	calm(t, 100*time.Millisecond)
+	require.Less(t, 5*busy(), often)
+}
+
+// TestCalmLeavesTimersPunctual: the watch starts a thread in place of each that waits in the kernel, and the kernel passes its slack on to them.
+func TestCalmLeavesTimersPunctual(t *testing.T) {
+	if !inOwnProcess(t) {
+		return
+	}
+	calm(t, time.Millisecond)
+	var waiting sync.WaitGroup
+	const many = 32
+	for range many {
+		waiting.Go(func() {
+			for left := unix.NsecToTimespec(int64(300 * time.Millisecond)); unix.Nanosleep(&left, &left) == unix.EINTR; {
+			}
+		})
+	}
+	waiting.Wait()
+	all, err := threads()
+	require.NoError(t, err)
+	require.Greater(t, len(all), many/4)
+	require.EventuallyWithT(t, func(t *assert.CollectT) {
+		for i, thread := range all {
+			slack, err := os.ReadFile(slackOf(thread))
+			require.NoError(t, err)
+			assert.Equal(t, i == watch, string(slack) == "1000000\n", "thread %d has %s", i, slack)
+		}
+	}, 10*time.Second, 100*time.Millisecond)
+}
+
+func calm(t *testing.T, every time.Duration) {
+	err := Calm(t.Context(), every)
 	if errors.Is(err, fs.ErrPermission) {
 		t.Skip("only root may do that, and so may the daemon")
 	}
 	require.NoError(t, err)
-	often := busy()
-	require.NoError(t, Calm(100*time.Millisecond))
-	require.Less(t, 5*busy(), often)
 }
 
 // inOwnProcess reports whether this process is there for one test. If not, it has the test done in such a one.
