@@ -53,11 +53,14 @@ func (e *events) open(member, folder string, log *slog.Logger) {
 // unsteady are the kinds of event that a busy machine, or a loose cable, brings about again and again.
 var unsteady = map[string]bool{
 	"suspected": true, "heard": true, "link-down": true, "link-up": true, "exposed": true, "degraded": true, "protected": true,
-	"proposed": true, "refused": true, "resync": true, "copied": true, "attached": true, "fault-counted": true,
+	"proposed": true, "refused": true, "resync": true, "copied": true, "attached": true, "fault-counted": true, "redirected": true, "direct": true,
 }
 
 // again is behind the text of an event that stands for several.
 const again = " That comes again and again: journalctl -u holdfastd has each time."
+
+// related reports whether two events are about the same VM, or else the same member. What begins for a VM on one member may end on another.
+func related(a, b *v1.Event) bool { return a.Vm == b.Vm && (a.Vm != "" || a.Member == b.Member) }
 
 // alike reports whether two events tell the same of the same.
 func alike(a, b *v1.Event) bool {
@@ -102,13 +105,13 @@ func (e *events) last() uint64 {
 	return e.list[len(e.list)-1].Number
 }
 
-// add tells an event, unless just that was told a moment ago.
+// add tells an event, unless just that was the last word on the matter, a moment ago.
 func (e *events) add(event *v1.Event) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	now := time.Now()
 	for i := len(e.list) - 1; event.Kind != orderEvent && i >= 0 && now.Sub(e.list[i].Time.AsTime()) < repeated; i-- {
-		if old := e.list[i]; old.Vm == event.Vm && old.Member == event.Member && old.Weight > v1.Event_DETAIL && old.Kind != orderEvent {
+		if old := e.list[i]; related(old, event) && old.Weight > v1.Event_DETAIL && old.Kind != orderEvent {
 			if alike(old, event) {
 				return
 			}
@@ -189,8 +192,7 @@ func covered(list []*v1.Event, i int) bool {
 	whole, at := wholes[part.Kind], part.Time.AsTime()
 	for _, step := range []int{-1, 1} {
 		for j := i + step; whole != "" && j >= 0 && j < len(list) && list[j].Time.AsTime().Sub(at).Abs() < together; j += step {
-			same := list[j].Vm == part.Vm && (part.Vm != "" || list[j].Member == part.Member)
-			if same && list[j].Kind == whole && (whole != "protected" || step > 0) {
+			if related(list[j], part) && list[j].Kind == whole && (whole != "protected" || step > 0) {
 				return true
 			}
 		}

@@ -64,6 +64,18 @@ func TestEventsOutliveTheDaemon(t *testing.T) {
 }
 
 // TestCursorOfAnOddName: a member may have any name, and whoever follows its events is not told all of them again with each new one.
+// TestWhatEndedIsToldAgain: else the last word on a VM would be that all is well. The end of a detour names another member than its beginning.
+func TestWhatEndedIsToldAgain(t *testing.T) {
+	e := openEvents(t, t.TempDir())
+	for range 2 {
+		for range 2 {
+			e.add(&v1.Event{Weight: warning, Kind: "redirected", Vm: "db", Member: "b", Text: "over b"})
+		}
+		e.add(&v1.Event{Weight: normal, Kind: "direct", Vm: "db", Member: "a", Text: "direct"})
+	}
+	require.Equal(t, []string{"over b", "direct", "over b", "direct"}, texts(e.list))
+}
+
 func TestCursorOfAnOddName(t *testing.T) {
 	e := &events{}
 	e.open("rack 1: a", t.TempDir(), slog.New(slog.DiscardHandler))
