@@ -8,7 +8,8 @@
 //	          └── joins: the one conversation with a machine that is no member yet
 //
 // All are TLS 1.3 with the members' own keys. A message arrives whole and unchanged, or not at all; the engine's protocol lives with
-// loss, repetition and delay. A connection whose other end is silent is given up by the kernel (TCP_USER_TIMEOUT) and made anew.
+// loss, repetition and delay. A connection whose other end is silent is given up by the kernel (TCP_USER_TIMEOUT).
+// One that has ended is made anew at once, before a message needs it.
 package link
 
 import (

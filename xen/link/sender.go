@@ -132,9 +132,11 @@ func (s *sender) run() {
 		if !s.route.data { // it is made when there is something to send
 			s.drop() // what waited for the connection is old
 		}
+		began := time.Now()
 		s.write(conn)
 		end()
 		hangUp()
+		s.n.pause(s.n.cfg.Silence/8 - time.Since(began)) // who refuses this member hangs up at once, each time
 	}
 }
 
@@ -192,7 +194,7 @@ func (s *sender) put(p *packet) error {
 	return err
 }
 
-// write sends until the connection fails.
+// write sends until the connection fails or ends.
 func (s *sender) write(conn *tls.Conn) {
 	o := &outlet{conn: conn, buffer: bufio.NewWriterSize(conn, 16<<10), wire: below(conn)}
 	if raw, ok := o.wire.Conn.(syscall.Conn); ok {
@@ -201,12 +203,19 @@ func (s *sender) write(conn *tls.Conn) {
 	o.wire.gather()
 	s.use(o)
 	defer s.use(nil)
+	ended := make(chan struct{})
+	go func() { // else a message would find that out, and be lost
+		defer close(ended)
+		_, _ = o.wire.Conn.Read(make([]byte, 1)) // the other end says nothing but its farewell
+	}()
 	for {
 		select {
 		case p := <-s.queue:
 			if s.some(p) != nil {
 				return
 			}
+		case <-ended:
+			return
 		case <-s.ctx.Done():
 			return
 		}

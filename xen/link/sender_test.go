@@ -1,0 +1,98 @@
+package link
+
+import (
+	"crypto/ed25519"
+	"fmt"
+	"log/slog"
+	"net"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"holdfast/engine/model"
+)
+
+// end is a member on loopback.
+type end struct {
+	Config
+	heard    chan uint64    // the numbers of messages
+	accepted chan time.Time // when others connected
+}
+
+// twoEnds returns members 1 and 2, who know each other.
+func twoEnds(t *testing.T) (a, b *end) {
+	members := map[model.NodeID]Member{}
+	one := func(id model.NodeID) *end {
+		public, key, err := ed25519.GenerateKey(nil)
+		require.NoError(t, err)
+		free, err := net.Listen("tcp", "127.0.0.1:0")
+		require.NoError(t, err)
+		t.Cleanup(func() { _ = free.Close() })
+		own := fmt.Sprintf("127.0.0.%d:%d", 1+id, free.Addr().(*net.TCPAddr).Port) // nobody else gets the port while the member is away
+		m := Member{Key: FingerprintOf(public)}
+		m.Addresses[model.LinkA1] = own
+		members[id] = m
+		e := &end{heard: make(chan uint64, 16), accepted: make(chan time.Time, 1<<16)}
+		e.Config = Config{
+			Self: id, Key: key, Members: members, Silence: 4 * time.Second, Log: slog.New(slog.DiscardHandler),
+			Message:  func(_ model.Link, m *model.Message, _ bool) { e.heard <- m.ID },
+			Stranger: func(model.Link, model.NodeID, string, error) {},
+			Cable: func(_ model.Link, conn net.Conn) error {
+				if conn.LocalAddr().String() == own {
+					e.accepted <- time.Now()
+				}
+				return nil
+			},
+		}
+		return e
+	}
+	return one(1), one(2)
+}
+
+func (e *end) open(t *testing.T) *Net {
+	n, err := Open(e.Config)
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = n.Close() })
+	return n
+}
+
+func next[T any](t *testing.T, from <-chan T) (value T) {
+	t.Helper()
+	select {
+	case value = <-from:
+	case <-time.After(30 * time.Second):
+		require.FailNow(t, "nothing came")
+	}
+	return value
+}
+
+// TestEndedConnectionIsMadeAnewUnused: one for data may rest for days. The write that found it ended would be lost, and its guest wait for seconds.
+func TestEndedConnectionIsMadeAnewUnused(t *testing.T) {
+	a, b := twoEnds(t)
+	receiver, sender := b.open(t), a.open(t)
+	write := func(id uint64) {
+		sender.SendData(model.LinkA1, &model.Message{Kind: model.MsgWrite, From: 1, To: 2, ID: id, Data: []byte("block")}, true)
+		require.Equal(t, id, next(t, b.heard))
+	}
+	both := func() { // that for messages, and that for data
+		next(t, b.accepted)
+		next(t, b.accepted)
+	}
+	write(1)
+	both()
+	require.NoError(t, receiver.Close())
+	b.open(t)
+	both()
+	write(2)
+}
+
+// TestWhoHangsUpIsNotPressed: a member that does not know this one's key hangs up after the handshake has ended here.
+func TestWhoHangsUpIsNotPressed(t *testing.T) {
+	a, b := twoEnds(t)
+	b.Members = map[model.NodeID]Member{2: b.Members[2]}
+	b.open(t)
+	a.open(t)
+	first := next(t, b.accepted)
+	require.GreaterOrEqual(t, next(t, b.accepted).Sub(first), a.Silence/8)
+}
