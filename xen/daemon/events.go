@@ -62,6 +62,11 @@ const again = " That comes again and again: journalctl -u holdfastd has each tim
 // related reports whether two events are about the same VM, or else the same member. What begins for a VM on one member may end on another.
 func related(a, b *v1.Event) bool { return a.Vm == b.Vm && (a.Vm != "" || a.Member == b.Member) }
 
+// sideBySide reports whether two events warn of different members. Then neither ends what the other has told.
+func sideBySide(a, b *v1.Event) bool {
+	return a.Member != b.Member && min(a.Weight, b.Weight) >= warning
+}
+
 // alike reports whether two events tell the same of the same.
 func alike(a, b *v1.Event) bool {
 	return a.Kind == b.Kind && a.Vm == b.Vm && a.Member == b.Member && strings.TrimSuffix(a.Text, again) == strings.TrimSuffix(b.Text, again)
@@ -111,7 +116,7 @@ func (e *events) add(event *v1.Event) {
 	defer e.mu.Unlock()
 	now := time.Now()
 	for i := len(e.list) - 1; event.Kind != orderEvent && i >= 0 && now.Sub(e.list[i].Time.AsTime()) < repeated; i-- {
-		if old := e.list[i]; related(old, event) && old.Weight > v1.Event_DETAIL && old.Kind != orderEvent {
+		if old := e.list[i]; related(old, event) && !sideBySide(old, event) && old.Weight > v1.Event_DETAIL && old.Kind != orderEvent {
 			if alike(old, event) {
 				return
 			}
@@ -182,17 +187,27 @@ func (e *events) mention(name string) bool {
 // together is within what time events are parts of one.
 const together = 15 * time.Second
 
-// wholes are the events of which others are only a part, if both come together. A host that is off has no links either.
-// That a VM has one copy only is no news when it has two again.
-var wholes = map[string]string{"link-down": "suspected", "link-up": "heard", "degraded": "exposed", "exposed": "protected"}
+// whole is the kind of event of which another one is only a part, if both come together and none of the kind apart lies between them.
+type whole struct{ kind, apart string }
+
+// wholes are those of each kind. A host that is off has no links either. That a VM has one copy only is no news when it has two again.
+var wholes = map[string]whole{
+	"link-down": {"suspected", "heard"}, "link-up": {"heard", "link-down"}, "degraded": {"exposed", "protected"}, "exposed": {kind: "protected"},
+}
 
 // covered reports whether an event of a list is only a part of another one.
 func covered(list []*v1.Event, i int) bool {
 	part := list[i]
-	whole, at := wholes[part.Kind], part.Time.AsTime()
+	of, at := wholes[part.Kind], part.Time.AsTime()
 	for _, step := range []int{-1, 1} {
-		for j := i + step; whole != "" && j >= 0 && j < len(list) && list[j].Time.AsTime().Sub(at).Abs() < together; j += step {
-			if related(list[j], part) && list[j].Kind == whole && (whole != "protected" || step > 0) {
+		for j := i + step; of.kind != "" && j >= 0 && j < len(list) && list[j].Time.AsTime().Sub(at).Abs() < together; j += step {
+			if !related(list[j], part) {
+				continue
+			}
+			if list[j].Kind == of.apart {
+				break
+			}
+			if list[j].Kind == of.kind && (of.kind != "protected" || step > 0) {
 				return true
 			}
 		}

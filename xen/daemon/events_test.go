@@ -69,11 +69,12 @@ func TestWhatEndedIsToldAgain(t *testing.T) {
 	e := openEvents(t, t.TempDir())
 	for range 2 {
 		for range 2 {
+			e.add(&v1.Event{Weight: warning, Kind: "disk-fault", Vm: "db", Member: "a", Text: "broken"})
 			e.add(&v1.Event{Weight: warning, Kind: "redirected", Vm: "db", Member: "b", Text: "over b"})
 		}
 		e.add(&v1.Event{Weight: normal, Kind: "direct", Vm: "db", Member: "a", Text: "direct"})
 	}
-	require.Equal(t, []string{"over b", "direct", "over b", "direct"}, texts(e.list))
+	require.Equal(t, []string{"broken", "over b", "direct", "broken", "over b", "direct"}, texts(e.list))
 }
 
 func TestCursorOfAnOddName(t *testing.T) {
@@ -154,6 +155,12 @@ func TestPartsAreCovered(t *testing.T) {
 	require.Equal(t, []string{"suspected a", "exposed dbb", "link-down w", "protected dbb", "exposed dbb"}, texts(chosen(list, time.Time{}, "", false)))
 	require.Len(t, chosen(list, time.Time{}, "", true), len(list))
 	require.Equal(t, []string{"link-down w"}, texts(chosen(list, began.Add(30*time.Second), "w", false)))
+
+	list = []*v1.Event{
+		event(0, "suspected", "", "a"), event(3, "heard", "", "a"), event(3, "link-up", "", "a"), event(9, "link-down", "", "a"), event(10, "link-up", "", "a"),
+	}
+	require.Equal(t, []string{"suspected a", "heard a", "link-down a", "link-up a"}, texts(chosen(list, time.Time{}, "", false)),
+		"a link that fails after its host is back is news, and so is its return")
 }
 
 // Events are told while their disk does not answer.
