@@ -101,7 +101,7 @@ func (p places) work(ctx context.Context, c member.Config, log *slog.Logger) err
 			return err
 		}
 	}
-	if err := daemon.Calm(ctx, time.Duration(max(c.Patience, 1)) * time.Millisecond); err != nil {
+	if err := daemon.Calm(ctx, time.Duration(max(c.Patience, 1))*time.Millisecond); err != nil {
 		log.Info("this program looks after its threads more often than it needs to", "reason", err)
 	}
 	cfg := daemon.NewConfig(identity, c.Network.Addresses())
