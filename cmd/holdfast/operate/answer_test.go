@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -20,7 +21,8 @@ type scripted struct {
 	api.Member
 	status *v1.StatusResponse
 	do     func(*v1.DoRequest) (*v1.DoResponse, error)
-	wait   error
+	wait   error        // what whoever waits is told in the end
+	news   atomic.Int32 // how often he gets the status before that
 }
 
 func (s *scripted) Status(context.Context) (*v1.StatusResponse, error) { return s.status, nil }
@@ -30,7 +32,10 @@ func (s *scripted) Do(_ context.Context, _ api.Giver, r *v1.DoRequest) (*v1.DoRe
 }
 
 func (s *scripted) Wait(context.Context, *v1.WaitRequest) (*v1.WaitResponse, error) {
-	return &v1.WaitResponse{Status: s.status}, s.wait
+	if s.wait != nil && s.news.Add(-1) < 0 {
+		return nil, s.wait
+	}
+	return &v1.WaitResponse{Status: s.status}, nil
 }
 
 // serve has it answer, and returns where.
@@ -95,7 +100,7 @@ func TestStartThatFails(t *testing.T) {
 		do:     func(*v1.DoRequest) (*v1.DoResponse, error) { return &v1.DoResponse{State: v1.DoResponse_DONE}, nil },
 	}).serve(t)
 	for _, order := range [][]string{{"start", "db"}, {"protect", "db", "ft"}} {
-		_, errs, code := holdfast(t, socket, append(order, "--within", "2s")...)
+		_, errs, code := holdfast(t, socket, order...)
 		require.Equal(t, exitUnfinished, code)
 		require.Contains(t, errs, "holdfast: db: it failed too often: mend it, then holdfast clear")
 	}
@@ -105,12 +110,28 @@ func TestStartThatFails(t *testing.T) {
 func TestWhoWaitsHearsWhatIsToDo(t *testing.T) {
 	t.Parallel()
 	const todo = "the copy of db on b cannot be used: no space left on device"
-	socket := (&scripted{
+	member := &scripted{
+		wait:   errors.New("the daemon is just ending"),
 		status: &v1.StatusResponse{ToDo: []string{todo, "the copy of web on b cannot be used"}, Vms: []*v1.VM{{Name: "db", State: v1.VM_ONE_COPY, Level: "ha"}}},
 		do:     func(*v1.DoRequest) (*v1.DoResponse, error) { return &v1.DoResponse{State: v1.DoResponse_DONE}, nil },
-	}).serve(t)
-	_, said, code := holdfast(t, socket, "protect", "db", "ha", "--within", "300ms")
+	}
+	member.news.Store(3)
+	_, said, code := holdfast(t, member.serve(t), "protect", "db", "ha")
 	require.Equal(t, exitUnfinished, code)
 	require.Equal(t, 1, strings.Count(said, "  to do: "+todo))
 	require.NotContains(t, said, "web")
+}
+
+// TestWaitEndsInTime: whoever says how long he waits is told that the time is over, however far his order has come by then.
+func TestWaitEndsInTime(t *testing.T) {
+	t.Parallel()
+	socket := (&scripted{
+		status: &v1.StatusResponse{Vms: []*v1.VM{{Name: "db", State: v1.VM_ONE_COPY, Level: "ha"}}},
+		do:     func(*v1.DoRequest) (*v1.DoResponse, error) { return &v1.DoResponse{State: v1.DoResponse_DONE}, nil },
+	}).serve(t)
+	for _, within := range []string{"1ns", "1ms", "300ms"} {
+		_, said, code := holdfast(t, socket, "protect", "db", "ha", "--within", within)
+		require.Equal(t, exitUnfinished, code)
+		require.Contains(t, said, "not finished within "+within)
+	}
 }
