@@ -113,6 +113,9 @@ func (p places) work(ctx context.Context, c member.Config, log *slog.Logger) err
 	if seconds := c.Disks.TimeoutSeconds; seconds > 0 {
 		cfg.Engine.Mirror.IOTimeout = time.Duration(seconds) * time.Second
 	}
+	if poll := c.Disks.PollMicroseconds; poll != nil {
+		cfg.Poll = time.Duration(*poll) * time.Microsecond
+	}
 	cfg.State, cfg.Log, cfg.Version = p.state, log, version.Number()
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {

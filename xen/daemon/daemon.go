@@ -52,7 +52,8 @@ type Config struct {
 	Invitations []member.Invitation
 	// Silence is after what time without a word from its other end a connection is given up.
 	Silence time.Duration
-	// Cable is that of link.Config.
+	// Poll and Cable are those of link.Config.
+	Poll  time.Duration
 	Cable func(link model.Link, conn net.Conn) error
 	// Clock is the machine's; only people and certificates of theirs go by it.
 	Clock func() time.Time
@@ -149,7 +150,7 @@ func (d *Daemon) open() error {
 	}
 	d.operators.open(d)
 	d.net, err = link.Open(link.Config{
-		Self: d.cfg.Engine.ID, Key: d.cfg.Key, Members: d.cfg.Members, Silence: d.cfg.Silence, Log: d.log,
+		Self: d.cfg.Engine.ID, Key: d.cfg.Key, Members: d.cfg.Members, Silence: d.cfg.Silence, Poll: d.cfg.Poll, Log: d.log,
 		Message: d.message, Stream: d.stream, Question: d.answer, Join: d.join, Cable: d.cfg.Cable, Readers: &d.readers,
 		Stranger: func(l model.Link, of model.NodeID, address string, reason error) {
 			d.call(func() { d.around.stranger(d, l, of, address, reason) })

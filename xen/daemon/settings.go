@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"runtime"
 	"time"
 
 	"holdfast/engine"
@@ -54,5 +55,9 @@ func NewConfig(i *member.Identity, addresses [model.NumLinks]string) Config {
 	for id, m := range i.Contacts {
 		members[id] = m
 	}
-	return Config{Engine: engineConfig(i), Key: i.PrivateKey(), Members: members, Pool: i.Pool, Invitations: i.Invitations, Silence: silence, Clock: time.Now}
+	c := Config{Engine: engineConfig(i), Key: i.PrivateKey(), Members: members, Pool: i.Pool, Invitations: i.Invitations, Silence: silence, Clock: time.Now}
+	if runtime.GOMAXPROCS(0) > 1 { // a single processor has better things to do
+		c.Poll = member.DiskPoll
+	}
+	return c
 }

@@ -95,6 +95,28 @@ func encodeHead(b []byte, m *model.Message) []byte {
 	return b
 }
 
+// findData returns where the field with the data begins in a message of a size, and where the data do. ok is false unless its beginning shows that they end it.
+func findData(beginning []byte, size int) (field, data int, ok bool) {
+	for field < len(beginning) {
+		number, kind, n := protowire.ConsumeTag(beginning[field:])
+		if n < 0 {
+			break
+		}
+		rest := beginning[field+n:]
+		if number == fieldData && kind == protowire.BytesType {
+			length, m := protowire.ConsumeVarint(rest)
+			data = field + n + m
+			return field, data, m > 0 && length == uint64(size-data)
+		}
+		value := protowire.ConsumeFieldValue(number, kind, rest)
+		if value < 0 {
+			break
+		}
+		field += n + value
+	}
+	return 0, 0, false
+}
+
 // Decode is the inverse of Encode; the data of the message is that in b. Errors wrap ErrMessage.
 func Decode(b []byte) (model.Message, error) {
 	var m model.Message

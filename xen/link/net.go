@@ -22,6 +22,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -55,6 +56,8 @@ type Config struct {
 	Members map[model.NodeID]Member // this one too
 	// Silence is how long the other end of a connection may not acknowledge anything before the connection is given up.
 	Silence time.Duration
+	// Poll is how long the reader of a guest's data may look for more before it sleeps; 0: it never does.
+	Poll time.Duration
 	// Message takes what a member told. alone says that nothing seems to come right behind. It must not wait, but for what comes alone and with data.
 	Message func(link model.Link, m *model.Message, alone bool)
 	// Readers are those of the connections, among others. Somebody relieves them, so that a message which takes long holds up no other; nil: nobody does.
@@ -80,6 +83,7 @@ type Net struct {
 	ctx         context.Context
 	cancel      context.CancelCauseFunc
 	group       sync.WaitGroup
+	polling     atomic.Bool // a reader does
 
 	mu        sync.Mutex
 	members   map[model.NodeID]Member
@@ -208,11 +212,16 @@ func (n *Net) pause(d time.Duration) {
 	}
 }
 
-// tune has the kernel give up a connection whose other end is silent.
+// tune has the kernel give up a connection whose other end is silent, and send at once. A host may prefer BBR, which spaces packets by a timer while a guest waits.
 func (n *Net) tune(c syscall.RawConn) error {
 	var failure error
 	err := c.Control(func(fd uintptr) {
 		failure = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(n.cfg.Silence/time.Millisecond))
+		for _, way := range []string{"cubic", "reno"} { // the second one anybody may have
+			if unix.SetsockoptString(int(fd), unix.IPPROTO_TCP, unix.TCP_CONGESTION, way) == nil {
+				break
+			}
+		}
 	})
 	return errors.Join(err, failure)
 }
@@ -250,6 +259,9 @@ func (n *Net) accept(link model.Link, raw net.Conn) {
 	case protocolQuestion:
 		n.cfg.Question(from, conn)
 	case protocolData:
+		if w := below(conn); n.cfg.Poll > 0 && w.socket() != nil {
+			w.poller = &poller{socket: w.socket(), most: n.cfg.Poll, turn: &n.polling}
+		}
 		n.receive(link, from, conn, largestData)
 	default:
 		n.receive(link, from, conn, largest)

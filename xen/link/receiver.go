@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"crypto/tls"
 	"encoding/binary"
+	"errors"
 	"io"
 
 	"holdfast/engine/model"
@@ -66,14 +67,39 @@ func (r *receiver) next() (m *model.Message, ok bool) {
 		log.Warn("a message is too large", "from", r.from, "bytes", size)
 		return nil, false
 	}
-	b := make([]byte, size)
-	if _, err := io.ReadFull(r.in, b); err != nil {
+	message, err := readMessage(r.in, int(size))
+	if err != nil && !errors.Is(err, ErrMessage) {
 		return nil, false
 	}
-	message, err := Decode(b)
 	if err != nil || message.From != r.from || message.To != r.n.cfg.Self {
 		log.Warn("a message cannot be read", "from", r.from, "reason", err, "sender", message.From, "receiver", message.To)
 		return nil, false
 	}
 	return &message, true
+}
+
+// longestHead is more than all fields but the data take.
+const longestHead = 512
+
+// readMessage reads one of a size. Its data get a buffer of their own, which suits later ones.
+func readMessage(in *bufio.Reader, size int) (m model.Message, err error) {
+	beginning, err := in.Peek(min(size, longestHead))
+	if err != nil {
+		return m, err
+	}
+	field, data, apart := findData(beginning, size)
+	if !apart {
+		b := make([]byte, size)
+		if _, err := io.ReadFull(in, b); err != nil {
+			return m, err
+		}
+		return Decode(b)
+	}
+	if m, err = Decode(beginning[:field]); err != nil {
+		return m, err
+	}
+	_, _ = in.Discard(data) // they were seen
+	m.Data = buffer(size - data)
+	_, err = io.ReadFull(in, m.Data)
+	return m, err
 }

@@ -50,6 +50,8 @@ type outlet struct {
 	buffer *bufio.Writer
 	wire   *wire
 	socket syscall.RawConn // nil: it is not the kernel's
+
+	unconfirmed int64 // bytes that the other end may not have yet
 }
 
 // packet is a message as it goes over the wire. data are a guest's: nobody changes them, so they are not copied.
@@ -156,6 +158,8 @@ const (
 	// small is how much is written at once, and underway how much the other end may not have confirmed then. The kernel has room for both, so nobody waits.
 	small    = 8 << 10
 	underway = 32 << 10
+	// seal is what the encryption adds to a small message, at most.
+	seal = 64
 )
 
 // atOnce sends a message if nothing is before it, and nobody has to wait for that.
@@ -164,22 +168,29 @@ func (s *sender) atOnce(p *packet) bool {
 		return false
 	}
 	defer s.mu.Unlock()
-	if s.out == nil || s.out.socket == nil {
+	if s.out == nil || !s.out.roomy() {
 		return false
 	}
-	unconfirmed := underway
-	err := s.out.socket.Control(func(fd uintptr) {
-		if n, err := unix.IoctlGetInt(int(fd), unix.SIOCOUTQ); err == nil {
-			unconfirmed = n
-		}
-	})
-	if err != nil || unconfirmed >= underway {
-		return false
-	}
-	if err = s.put(p); err == nil {
+	err := s.put(p)
+	if err == nil {
 		err = s.out.flush()
 	}
 	return err == nil // else the goroutine finds that out as well, and connects anew
+}
+
+// roomy reports whether the kernel takes a small message at once. It asks only when what was sent since the last time may have filled the room.
+func (o *outlet) roomy() bool {
+	if o.socket == nil {
+		return false
+	}
+	if o.unconfirmed >= underway {
+		_ = o.socket.Control(func(fd uintptr) {
+			if n, err := unix.IoctlGetInt(int(fd), unix.SIOCOUTQ); err == nil {
+				o.unconfirmed = int64(n)
+			}
+		})
+	}
+	return o.unconfirmed < underway
 }
 
 // put writes a message to the buffer, which sends when it is full.
@@ -187,6 +198,7 @@ func (s *sender) put(p *packet) error {
 	if err := s.out.conn.SetWriteDeadline(time.Now().Add(s.n.cfg.Silence)); err != nil {
 		return err
 	}
+	s.out.unconfirmed += p.size() + seal
 	if _, err := s.out.buffer.Write(p.head); err != nil {
 		return err
 	}
@@ -196,11 +208,8 @@ func (s *sender) put(p *packet) error {
 
 // write sends until the connection fails or ends.
 func (s *sender) write(conn *tls.Conn) {
-	o := &outlet{conn: conn, buffer: bufio.NewWriterSize(conn, 16<<10), wire: below(conn)}
-	if raw, ok := o.wire.Conn.(syscall.Conn); ok {
-		o.socket, _ = raw.SyscallConn()
-	}
-	o.wire.gather()
+	o := &outlet{conn: conn, buffer: bufio.NewWriterSize(conn, 16<<10), wire: below(conn), socket: below(conn).socket()}
+	o.wire.gather(whole)
 	s.use(o)
 	defer s.use(nil)
 	ended := make(chan struct{})
@@ -228,14 +237,17 @@ func (s *sender) use(o *outlet) {
 	s.out = o
 }
 
-// some sends a message, and what waits behind it.
+// some sends a message, and what waits behind it until there is enough for the kernel.
 func (s *sender) some(p packet) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for {
+	for bytes := int64(0); ; {
 		s.waiting.Add(-p.size())
 		if err := s.put(&p); err != nil {
 			return err
+		}
+		if bytes += p.size(); bytes >= together {
+			return s.out.flush()
 		}
 		select {
 		case p = <-s.queue:

@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
 
 	"holdfast/engine/model"
 )
@@ -95,4 +97,25 @@ func TestWhoHangsUpIsNotPressed(t *testing.T) {
 	a.open(t)
 	first := next(t, b.accepted)
 	require.GreaterOrEqual(t, next(t, b.accepted).Sub(first), a.Silence/8)
+}
+
+// TestNoPacing: both ends of a connection send at once, also on a host that prefers BBR.
+func TestNoPacing(t *testing.T) {
+	a, b := twoEnds(t)
+	ways := make(chan string, 1<<10)
+	a.Cable = func(_ model.Link, conn net.Conn) error {
+		socket, err := conn.(syscall.Conn).SyscallConn()
+		if err != nil {
+			return err
+		}
+		return socket.Control(func(fd uintptr) {
+			way, _ := unix.GetsockoptString(int(fd), unix.IPPROTO_TCP, unix.TCP_CONGESTION)
+			ways <- way
+		})
+	}
+	b.open(t)
+	a.open(t)
+	for range 2 { // its own connection, and the other one's
+		require.Contains(t, []string{"cubic", "reno"}, next(t, ways))
+	}
 }

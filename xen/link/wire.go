@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net"
 	"sync"
+	"syscall"
 )
 
 // wire is a connection below its encryption. That reads and writes records of 16 KiB, and each would cost a call of the kernel and wake the other end. The wire
@@ -13,23 +14,46 @@ import (
 type wire struct {
 	net.Conn
 	reader *bufio.Reader // nil: nobody has read yet
+	poller *poller       // nil: a reader sleeps until something comes
 
 	mu      sync.Mutex // the encryption writes by itself too, when it reads or closes
-	gathers bool       // what is written waits for flush, or until there is much of it
+	most    int        // what is written waits for flush, or until there is so much of it
 	waiting []byte
 }
 
-// together is how many bytes one call of the kernel is to carry.
-const together = 128 << 10
+const (
+	// together is how many bytes one call of the kernel is to carry.
+	together = 128 << 10
+	// whole is up to what size a message leaves in one call all the same. The other end can do nothing with a part, and each would wake it.
+	whole = 2 << 20
+)
 
 // below returns the wire of an encrypted connection.
 func below(conn *tls.Conn) *wire { return conn.NetConn().(*wire) }
 
 func (w *wire) Read(b []byte) (int, error) {
 	if w.reader == nil {
-		w.reader = bufio.NewReaderSize(w.Conn, together)
+		w.reader = bufio.NewReaderSize(source{w}, together)
 	}
 	return w.reader.Read(b)
+}
+
+// source is what fills a wire's reader.
+type source struct{ *wire }
+
+func (s source) Read(b []byte) (int, error) {
+	if s.poller != nil {
+		return s.poller.Read(b)
+	}
+	return s.Conn.Read(b)
+}
+
+// socket returns the kernel's, or nil if the connection is not the kernel's.
+func (w *wire) socket() (socket syscall.RawConn) {
+	if raw, ok := w.Conn.(syscall.Conn); ok {
+		socket, _ = raw.SyscallConn()
+	}
+	return socket
 }
 
 // quiet reports whether nothing more has come than what was read.
@@ -38,10 +62,10 @@ func (w *wire) quiet() bool { return w.reader == nil || w.reader.Buffered() == 0
 func (w *wire) Write(b []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if !w.gathers {
+	if w.most == 0 {
 		return w.Conn.Write(b)
 	}
-	if w.waiting = append(w.waiting, b...); len(w.waiting) >= together {
+	if w.waiting = append(w.waiting, b...); len(w.waiting) >= w.most {
 		if err := w.send(); err != nil {
 			return 0, err
 		}
@@ -49,11 +73,11 @@ func (w *wire) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// gather has what is written wait from now on.
-func (w *wire) gather() {
+// gather has what is written wait from now on, up to so many bytes.
+func (w *wire) gather(most int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.gathers = true
+	w.most = most
 }
 
 func (w *wire) flush() error {
@@ -79,7 +103,7 @@ type stream struct{ *tls.Conn }
 
 func (s stream) Write(b []byte) (int, error) {
 	w := below(s.Conn)
-	w.gather()
+	w.gather(together)
 	n, err := s.Conn.Write(b)
 	return n, errors.Join(err, w.flush())
 }

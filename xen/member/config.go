@@ -53,7 +53,12 @@ type Disks struct {
 	// TimeoutSeconds is how long a copy may take for an operation before it counts as failed. 0 means DiskTimeout. Short: a guest waits less for a disk
 	// that hangs. Long: storage that changes its path meanwhile costs no resync.
 	TimeoutSeconds int `toml:"timeout-seconds,omitempty"`
+	// PollMicroseconds is how long this host looks for the other one's next write before it sleeps. nil means DiskPoll, or 0 with a single processor.
+	PollMicroseconds *int `toml:"poll-microseconds,omitempty"`
 }
+
+// DiskPoll is Disks.PollMicroseconds unless it is given.
+const DiskPoll = 250 * time.Microsecond
 
 // DiskTimeout is Disks.TimeoutSeconds unless it is given.
 const DiskTimeout = 10 * time.Second
@@ -137,6 +142,9 @@ func (c *Config) validate() error {
 	}
 	if t := c.Disks.TimeoutSeconds; t != 0 && (t < 2 || t > 300) {
 		return fmt.Errorf("disks.timeout-seconds is %d: it goes from 2 to 300", t)
+	}
+	if p := c.Disks.PollMicroseconds; p != nil && (*p < 0 || *p > 2000) {
+		return fmt.Errorf("disks.poll-microseconds is %d: it goes from 0 to 2000", *p)
 	}
 	return c.Network.validate()
 }
