@@ -122,7 +122,7 @@ func (p *pattern) measure(b *testing.B, t target, pids []int, d time.Duration) r
 	for range p.depth {
 		group.Go(func() {
 			data, own := make([]byte, p.bytes), []time.Duration(nil)
-			data[0] = 1
+			_, _ = rand.NewChaCha8([32]byte{}).Read(data) // not zeros, which a copy treats apart
 			for time.Since(began) < d {
 				at := rand.Int64N(benchSize/int64(p.bytes)) * int64(p.bytes)
 				if p.sequential {

@@ -8,6 +8,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/api"
 	"holdfast/xen/disk"
+	"holdfast/xen/link"
 )
 
 // operate does what the guest, or the mirror, wants of this copy.
@@ -17,9 +18,9 @@ func (s *storage) operate(e *model.Effect) {
 		s.read(e.ID, &e.IO, e.ID)
 	case model.OpWrite:
 		if e.Flags.Has(model.FlagRemote) { // what the other copy could read
-			s.write(e.ID, &e.IO, s.copies.take(e.Session, e.ID))
+			s.write(e.ID, &e.IO, s.copies.take(e.Session, e.ID), false)
 		} else {
-			s.write(e.ID, &e.IO, s.dataOf(e.ID, &e.IO))
+			s.write(e.ID, &e.IO, s.dataOf(e.ID, &e.IO), false)
 		}
 	default:
 		s.run(e.ID, false, (*disk.Copy).Flush, nil)
@@ -68,7 +69,8 @@ func (s *storage) sum(id uint64, extent uint32) {
 	})
 }
 
-func (s *storage) write(id uint64, io *model.IO, data []byte) {
+// write writes to the copy. last says that the data came from the other home, and that nobody else has them.
+func (s *storage) write(id uint64, io *model.IO, data []byte, last bool) {
 	sector, durable, by := io.Sector, io.FUA, &s.writer
 	if durable {
 		by = nil // it takes long, and others of its kind do not make it longer
@@ -76,6 +78,9 @@ func (s *storage) write(id uint64, io *model.IO, data []byte) {
 	s.leave(by, true, func(c *disk.Copy) error {
 		if data == nil {
 			return errGivenWay
+		}
+		if last {
+			defer link.Reuse(data)
 		}
 		return c.Write(sector, data, durable)
 	}, func(err error) {

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"holdfast/engine/model"
+	"holdfast/engine/pool"
 	"holdfast/xen/api"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/layout"
@@ -49,8 +50,21 @@ type piece struct {
 	done bool
 }
 
-// pieceBytes is the most that the engine hears of at once. At level ft the guest may be 256 writes ahead of the other home, which have room so.
-const pieceBytes = room / 256
+const (
+	// pieceBytes is the most that the engine hears of at once. At level ft, and while a copy is brought up to date, the guest may be 256 writes ahead of the
+	// other home, which have room so.
+	pieceBytes = room / 256
+	// largePiece is the same for a guest that is never ahead. Each piece wakes both hosts.
+	largePiece = 1 << 20
+)
+
+// largest returns how large the pieces of a request may be for a VM.
+func largest(c *pool.Config) int64 {
+	if c.Level == model.LevelNone || c.Level != model.LevelFT && c.InSync == c.Homes {
+		return largePiece
+	}
+	return pieceBytes
+}
 
 // underway is how many bytes the requests of a guest may take that have no answer yet.
 const underway = 32 << 20
@@ -115,15 +129,17 @@ func (f *frontend) ask(which int, r *nbd.Request) {
 		return
 	}
 	if r.Op == nbd.Write {
+		f.s.requests.forget(f.s.v.d.node.Oldest(f.s.v.id)) // else a busy guest's earlier writes would fill their room
 		f.s.v.at(api.StageWriteIssued)
 	}
-	c, durable := &call{request: r}, f.habit.durable(r)
+	config := f.s.v.d.node.Pool().VM(f.s.v.id)
+	c, durable, most := &call{request: r}, f.habit.durable(r), largest(&config)
 	for at := 0; at < r.Length || len(c.pieces) == 0; { // a flush is one piece without data
 		f.next++
 		p := piece{io: model.IO{ID: f.next, Op: operations[r.Op], FUA: durable}, at: at}
 		if r.Length > 0 {
 			place, together := layout.Place(f.s.parts, which, r.Offset+int64(at))
-			n := int(min(together, pieceBytes, int64(r.Length-at)))
+			n := int(min(together, most, int64(r.Length-at)))
 			p.io.Sector, p.io.Count = uint64(place)/disk.Sector, uint32(n/disk.Sector)
 			at += n
 		}

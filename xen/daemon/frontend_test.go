@@ -7,6 +7,9 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"holdfast/engine/model"
+	"holdfast/engine/pool"
 )
 
 // TestNextFrontendKeepsItsSocket: a guest that boots in place of its twin is offered its disk a moment after that was withdrawn.
@@ -21,4 +24,19 @@ func TestNextFrontendKeepsItsSocket(t *testing.T) {
 	}
 	s.withdraw()
 	require.NoFileExists(t, socket)
+}
+
+// TestGuestThatIsAheadHasRoom: what the other home still lacks is kept in pieces of which all fit.
+func TestGuestThatIsAheadHasRoom(t *testing.T) {
+	both, one := model.Nodes(1, 2), model.Nodes(1)
+	for _, c := range []struct {
+		level  model.Level
+		inSync model.NodeSet
+		want   int64
+	}{
+		{model.LevelFT, both, pieceBytes}, {model.LevelFT, one, pieceBytes}, {model.LevelHA, one, pieceBytes}, {model.LevelRestart, one, pieceBytes},
+		{model.LevelHA, both, largePiece}, {model.LevelRestart, both, largePiece}, {model.LevelNone, one, largePiece},
+	} {
+		require.Equal(t, c.want, largest(&pool.Config{Level: c.level, Homes: both, InSync: c.inSync}), "%+v", c)
+	}
 }

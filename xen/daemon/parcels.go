@@ -35,13 +35,11 @@ func (p *parcels) tidy(since time.Time) {
 }
 
 // forget drops what belongs to operations that the engine has no more under way, of which oldest is the oldest; 0: it has none. Numbers rise in one life of a mirror, and
-// those of different lives differ in their upper part.
+// those of different lives differ in their upper part. What came after something that is still needed goes with that.
 func (p *parcels) forget(oldest uint64) {
 	const lifeBits = 40
-	for n := p.first; n != nil; n = n.next {
-		if oldest == 0 || n.key.id < oldest || n.key.id>>lifeBits != oldest>>lifeBits {
-			p.drop(n)
-		}
+	for n := p.first; n != nil && (oldest == 0 || n.key.id < oldest || n.key.id>>lifeBits != oldest>>lifeBits); n = p.first {
+		p.drop(n)
 	}
 }
 
