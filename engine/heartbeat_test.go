@@ -66,3 +66,30 @@ func TestPartnerIsSuspectedAtOnce(t *testing.T) {
 		}
 	}
 }
+
+// TestWritesLeaveACutLinkBeforeItIsDown: patience with a silent host costs a guest nothing when only a cable fails. A member's new life changes nothing in that.
+func TestWritesLeaveACutLinkBeforeItIsDown(t *testing.T) {
+	const patience = 5 * time.Second
+	r := newRunner(t, 3, func(c *engine.Config) {
+		c.Timing.SuspectAfter, c.Timing.ColdStartAfter, c.Mirror.IOTimeout = patience, 4*patience, 2*patience
+	})
+	r.create(model.LevelHA, 1, false)
+	r.run(time.Minute)
+	for life := range uint64(2) {
+		for _, id := range []model.NodeID{1, 2} {
+			r.members[id].cutLinks = [model.NumLinks]bool{model.LinkA1: true, model.LinkA2: true}
+		}
+		began := r.now
+		r.step(1, &model.Event{Kind: model.EventRequest, VM: 1, IO: model.IO{ID: 1 + life, Op: model.OpWrite, Count: 1}})
+		r.until(model.EffectComplete)
+		require.Less(t, r.now.Sub(began), patience/5)
+		require.Equal(t, model.Nodes(1, 2), r.members[1].node.Pool().VM(1).InSync)
+
+		for _, id := range []model.NodeID{1, 2} {
+			clear(r.members[id].cutLinks[:])
+		}
+		r.kill(2, false)
+		r.start(2)
+		r.run(3 * patience)
+	}
+}

@@ -33,6 +33,7 @@ type peer struct {
 // link is one way to a peer.
 type link struct {
 	heardAt model.Time // last heartbeat
+	number  model.Seq  // of the newest one in the peer's present life
 	pace    int        // heartbeat intervals until the next one, as the last one said; 0: none came yet
 	echoed  bool       // the peer hears this node on it
 	up      bool       // heard and echoed
@@ -191,7 +192,7 @@ func (n *Node) leave(leaving bool) {
 func (n *Node) heard(p *peer, l model.Link, m *model.Message) {
 	w := &p.links[l]
 	w.beat(n.now.Sub(w.heardAt), time.Duration(max(w.pace, 1))*n.cfg.Timing.Heartbeat, n.patience(p, int(l)))
-	w.heardAt, w.pace = n.now, min(max(int(m.Count), 1), maxFar)
+	w.heardAt, w.number, w.pace = n.now, max(w.number, m.Seq), min(max(int(m.Count), 1), maxFar)
 	if m.Seq != 0 && m.Seq < p.beat {
 		n.updateLinks(p)
 		return
@@ -273,7 +274,7 @@ func (p *peer) best() model.Link {
 		if p.present&(1<<l) == 0 {
 			continue
 		}
-		if w := &p.links[l]; w.up && !w.garbled && !w.bad {
+		if w := &p.links[l]; w.up && !w.garbled && !w.bad && !p.behind(w) {
 			return model.Link(l)
 		} else if w.up {
 			up = min(up, model.Link(l))
@@ -286,6 +287,15 @@ func (p *peer) best() model.Link {
 		return up
 	}
 	return heard
+}
+
+// behindAfter is how many heartbeats a link lacks before messages avoid it.
+const behindAfter = 3
+
+// behind reports whether heartbeats came over other links that have not come over this one. It is not down until the patience is over, which is long
+// because a silent member may only be slow. One that speaks on another link is not, and a guest waits for its disk meanwhile.
+func (p *peer) behind(w *link) bool {
+	return p.beat >= w.number+model.Seq(behindAfter*max(w.pace, 1))
 }
 
 // tooOld returns which member that is heard could not read a command of the format, or nothing. One that is

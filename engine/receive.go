@@ -42,6 +42,9 @@ func (n *Node) inLife(p *peer, life uint64) bool {
 		}
 		p.incarnation, p.beat, p.eager, p.protocol, p.leaving = life, 0, eagerBeats, model.Protocol1, false // until it is heard itself
 		p.settled, p.silent = 0, false
+		for l := range p.links {
+			p.links[l].number = 0
+		}
 		n.touchAll()
 	}
 	return true

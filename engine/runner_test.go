@@ -89,6 +89,7 @@ type testMember struct {
 
 	failStarts int      // so many instances cannot be created
 	cut        [20]bool // by receiver
+	cutLinks   [model.NumLinks]bool
 }
 
 func newTestMember() *testMember {
@@ -257,7 +258,7 @@ func (r *runner) perform(id model.NodeID, m *testMember, e *model.Effect) {
 		if r.onSend != nil {
 			r.onSend(&e.Message)
 		}
-		if msg := e.Message; !m.cut[msg.To] {
+		if msg := e.Message; !m.cut[msg.To] && !m.cutLinks[e.Link] {
 			r.later(msg.To, linkDelay, model.Event{Kind: model.EventMessage, Link: e.Link, Message: msg})
 		}
 	case model.EffectStart, model.EffectActivate:
