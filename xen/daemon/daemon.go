@@ -129,6 +129,7 @@ func Run(ctx context.Context, cfg Config) error {
 			d.call(d.rememberPromises)
 		case <-look:
 			d.readers.Relieve()
+			d.call(d.tendDrafts)
 			d.call(d.lookForEnded)
 			d.call(d.lookAtDisks)
 			d.call(d.echo)

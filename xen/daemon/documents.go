@@ -51,6 +51,7 @@ func (d *Daemon) member(id model.NodeID) link.Member {
 func (d *Daemon) documentChanged(n *model.Notice) {
 	if v := d.vms[n.VM]; v != nil && v.storage != nil && n.Number == documentDefinition {
 		if definition, known := d.definition(n.VM); known && definition.Disks != nil {
+			v.endDraft()
 			v.storage.become(definition.Disks)
 		}
 	}

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync/atomic"
@@ -49,50 +50,28 @@ func (v *vm) newInstance(gen model.Gen) *instance {
 	return i
 }
 
-// errUnguarded is returned for a VM on shared storage: nothing would keep two hosts from writing there.
-var errUnguarded = errors.New("its disk is shared storage, for which this version of Holdfast has no watchdog: protect the guest with a disk on each host")
-
-// boot makes the domain and lets it start.
+// boot lets the guest start in a new domain.
 func (v *vm) boot(gen model.Gen) {
 	v.endStandby()
+	made, began := v.takeDraft(), time.Now()
 	i := v.newInstance(gen)
 	i.being.Store(true)
+	context.AfterFunc(i.ctx, made.end)
 	ended, refresh := func() {}, func() {}
 	if v.storage != nil {
-		v.storage.offer(false)
 		ended, refresh = v.storage.end(), v.storage.refresh()
 	}
-	shared := v.d.node.Pool().VM(v.id).Shared
 	v.worker.add(func() {
+		i.domain, i.cards = made.domain, made.cards
 		ended()
-		if shared {
-			i.launched(gen, errUnguarded, nil)
-			return
-		}
-		ctx, cancel := context.WithTimeout(i.ctx, toolTime)
-		defer cancel()
-		began, memory := time.Now(), hypervisor.Memory{VM: v.id, Role: hypervisor.Launching, Gen: gen}
-		definition, err := v.definition, error(nil)
-		if v.storage != nil {
-			definition, err = v.storage.withDevices(definition)
-		}
-		attached := time.Now()
-		var domain hypervisor.Domain
-		if err == nil {
-			domain, err = v.d.cfg.Hypervisor.Create(ctx, definition, memory)
-		}
-		created := time.Now()
-		if err == nil {
-			i.domain = domain
-			i.cards, err = domain.Cards()
-		}
+		err := cmp.Or(made.failure, i.ctx.Err())
 		if i.being.Store(false); err == nil {
 			refresh()
 			err = i.run(gen)
 		}
 		if err == nil {
 			v.at(api.StageStarted)
-			v.d.log.Info("the guest boots", "vm", v.definition.Name, "disks", attached.Sub(began), "domain", created.Sub(attached), "rest", time.Since(created))
+			v.d.log.Info("the guest boots", "vm", v.definition.Name, "domain", made.took, "since the decision", time.Since(began))
 		}
 		i.launched(gen, err, nil)
 	})
@@ -142,7 +121,7 @@ func (v *vm) destroy(id uint64) {
 		i.must("shut its output", hypervisor.Card.Shut)
 		i.leave()
 	}
-	if v.storage != nil && v.standby == nil { // a twin that did not wake keeps its disk
+	if v.storage != nil && !v.waits() { // a twin that did not wake keeps its disk
 		v.storage.withdraw()
 		v.storage.detach()
 	}

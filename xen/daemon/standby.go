@@ -52,6 +52,7 @@ func (v *vm) needStandby() *standby {
 	if v.standby != nil {
 		return v.standby
 	}
+	v.endDraft()
 	s := &standby{v: v, number: rand.Uint64() | 1, made: make(chan struct{}), whole: map[model.Epoch]*replica.Checkpoint{}}
 	s.ctx, s.end = context.WithCancel(v.d.ctx)
 	v.standby = s
@@ -304,6 +305,7 @@ func (s *standby) remove() {
 
 // activate lets the twin run. If that fails the twin stays: the engine asks for it again.
 func (v *vm) activate(gen model.Gen, epoch model.Epoch) {
+	v.endDraft()
 	i, s := v.newInstance(gen), v.standby
 	v.standby = nil
 	ended, refresh := func() {}, func() {}

@@ -21,7 +21,7 @@ import (
 //	   │  first part of a copy arrives            │
 //	   └────────────────────────────────────► standby  the paused domain that could
 //
-// It belongs to the loop; its worker does all that touches domains, in order.
+// A boot begins with a draft, which may be older than the decision. A vm belongs to the loop; its worker does all that touches domains, in order.
 type vm struct {
 	d          *Daemon
 	id         model.VMID
@@ -30,6 +30,7 @@ type vm struct {
 	worker     worker
 	instance   *instance
 	standby    *standby
+	draft      *draft   // made ahead; there is neither instance nor standby then
 	storage    *storage // nil: it has no disk
 	way        way
 	unfit      model.NodeSet // where it cannot go on from memory, as the engine was told
@@ -56,6 +57,9 @@ func (d *Daemon) vm(id model.VMID) *vm {
 	}
 	return v
 }
+
+// waits reports whether a paused domain has the VM's disks, in case it is needed.
+func (v *vm) waits() bool { return v.standby != nil || v.draft != nil }
 
 // tell gives the engine an event about the VM.
 func (v *vm) tell(ev model.Event) {
@@ -144,6 +148,7 @@ func (v *vm) perform(e *model.Effect) {
 			v.storage.discard()
 		}
 	case model.EffectErase:
+		v.endDraft()
 		v.endStandby()
 		v.carry(model.NoNode)
 		if v.storage != nil {
@@ -162,6 +167,7 @@ func (v *vm) perform(e *model.Effect) {
 // away then, or died before this was done, it looks for the VM's copy.
 func (d *Daemon) leave(id model.VMID, gen model.Gen) {
 	if v := d.vms[id]; v != nil && v.since <= gen {
+		v.endDraft()
 		v.endStandby()
 		if v.storage != nil {
 			v.storage.release(gen)

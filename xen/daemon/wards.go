@@ -23,7 +23,7 @@ func (d *Daemon) wards() (all []ward) {
 		if c.Off || c.Primary == self || !c.Homes.Has(self) || c.Level == model.LevelNone {
 			continue
 		}
-		if v := d.vms[c.VM]; v != nil && v.instance == nil && v.standby == nil {
+		if v := d.vms[c.VM]; v != nil && v.instance == nil && !v.waits() {
 			all = append(all, ward{v.definition, c.Primary})
 		}
 	}

@@ -56,6 +56,8 @@ type Member struct {
 	Lag time.Duration
 	// Settings end the configurations of the guests that it protects.
 	Settings string
+	// Patience is how many times longer it waits for a silent member, from the next Start on.
+	Patience int
 	// Quiet is that of daemon.Config, from the next Start on.
 	Quiet bool
 	// Monitor is what Prometheus and load balancers ask while the daemon runs.
@@ -298,6 +300,7 @@ func (m *Member) config() daemon.Config {
 	cfg := daemon.NewConfig(m.identity, m.addresses)
 	cfg.Engine.Timing.SuspectAfter = 3 * time.Second // a busy machine must not take a slow member for a dead one
 	cfg.Engine.Mirror.Compare = 10 * time.Second     // a test does not take a week
+	cfg.BePatient(m.Patience)
 	cfg.State, cfg.Log = m.folder, slog.New(slog.NewTextHandler(output(), &slog.HandlerOptions{Level: slog.LevelDebug})).With("at", m.identity.Name)
 	if m.identity.Role == member.Host {
 		cfg.Disks = daemon.Disks{Folder: filepath.Join(m.folder, "disks"), Sockets: m.folder, Devices: m.Devices, Way: m.Way}
