@@ -93,3 +93,17 @@ func TestWritesLeaveACutLinkBeforeItIsDown(t *testing.T) {
 		r.run(3 * patience)
 	}
 }
+
+// TestWhoStoodStillDrawsNoClients: its guest may run elsewhere by now. So it tells the switches nothing until it would have heard of that.
+func TestWhoStoodStillDrawsNoClients(t *testing.T) {
+	r := newRunner(t, 3, nil)
+	r.create(model.LevelHA, 1, false)
+	r.run(3 * time.Second)
+	for range 20 { // at any time between two announcements
+		r.now, r.announced[1] = r.now.Add(time.Minute), model.NoNode
+		r.run(engine.DefaultTiming().SuspectAfter / 2)
+		require.Equal(t, model.NoNode, r.announced[1])
+		r.run(3*time.Second + 37*time.Millisecond)
+		require.Equal(t, model.NodeID(1), r.announced[1], "the others stood still as well")
+	}
+}

@@ -32,6 +32,7 @@ type Node struct {
 
 	now     model.Time // the clock less the time for which this node did not run
 	stalled model.Time // how long that was in all
+	dazed   model.Time // until when it may not know what the pool did meanwhile
 	wakeAt  model.Time // what the runner was asked for, on its clock
 	dueAt   model.Time // the same on this node's
 	ownDue  model.Time // when the node itself has something to do, besides its VMs
@@ -194,6 +195,9 @@ func (n *Node) clock(now model.Time, ev *model.Event) {
 	if late := now - n.wakeAt; n.wakeAt != model.Never && late > model.Time(n.cfg.Timing.Heartbeat) {
 		n.stalled += late
 		n.wakeAt = now // counted
+		if late >= model.Time(n.cfg.Timing.SuspectAfter/2) {
+			n.dazed = (now - n.stalled).Add(n.cfg.Timing.SuspectAfter)
+		}
 	}
 	if ev.Kind == model.EventWake && now < n.wakeAt {
 		n.wakeAt = model.Never // the timer fired too early, and is gone: ask for another one

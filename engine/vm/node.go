@@ -32,6 +32,8 @@ type Node interface {
 	Link(model.NodeID) model.Link
 	// Able returns the members that answer, this one included.
 	Able() model.NodeSet
+	// Dazed reports whether this node has just stood still for so long that the pool may have gone on without it.
+	Dazed() bool
 	// NIC reports whether this host's guest network works and is in service.
 	NIC() bool
 

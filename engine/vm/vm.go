@@ -270,7 +270,7 @@ func (v *VM) announceAgain() {
 	if !v.route.direct() || v.instance.state != running || v.cfg.Gen != v.instance.gen {
 		return
 	}
-	if v.cfg.Shared || v.cfg.Exposed() || !v.pairing.troubled() {
+	if v.cfg.Shared || v.cfg.Exposed() || !v.pairing.troubled() && !v.node.Dazed() {
 		v.route.announce()
 	}
 }
