@@ -21,8 +21,7 @@ type draft struct {
 	end   context.CancelFunc
 
 	// These belong to the worker.
-	domain  hypervisor.Domain
-	cards   []hypervisor.Card
+	shell
 	failure error
 	took    time.Duration
 }
@@ -40,27 +39,11 @@ func (v *vm) newDraft() *draft {
 	v.worker.add(func() {
 		defer end()
 		if r.failure = errUnguarded; !c.Shared {
-			r.failure = r.make(ctx, v, c.Gen)
+			r.failure = r.build(ctx, v, hypervisor.Memory{VM: v.id, Role: hypervisor.Launching, Gen: c.Gen})
 		}
 		r.took = time.Since(r.began)
 	})
 	return r
-}
-
-func (r *draft) make(ctx context.Context, v *vm, gen model.Gen) (err error) {
-	definition := v.definition
-	if v.storage != nil {
-		if definition, err = v.storage.withDevices(definition); err != nil {
-			return err
-		}
-	}
-	domain, err := v.d.cfg.Hypervisor.Create(ctx, definition, hypervisor.Memory{VM: v.id, Role: hypervisor.Launching, Gen: gen})
-	if err != nil {
-		return err
-	}
-	r.domain = domain
-	r.cards, err = domain.Cards()
-	return err
 }
 
 // takeDraft returns the one with which the VM is to boot now.
@@ -82,11 +65,7 @@ func (v *vm) endDraft() {
 	r.end()
 	v.storage.withdraw()
 	v.storage.unplug()
-	v.worker.add(func() {
-		if r.domain != nil && v.remove(r.domain) {
-			v.each(r.cards, "remove the plug of a guest that was not needed", hypervisor.Card.Remove)
-		}
-	})
+	v.worker.add(func() { r.dismantle(v) })
 }
 
 // tendDrafts begins drafts for the guests of overdue hosts, and ends those that are not needed.

@@ -36,8 +36,7 @@ type instance struct {
 	ends          bool              // it is to end by itself
 	reminded      time.Time         // when it was asked for that last
 
-	domain hypervisor.Domain
-	cards  []hypervisor.Card
+	shell
 	source source
 	was    hypervisor.Twin // whose memory the worker still has; nil: none
 }
@@ -62,7 +61,7 @@ func (v *vm) boot(gen model.Gen) {
 		ended, refresh = v.storage.end(), v.storage.refresh()
 	}
 	v.worker.add(func() {
-		i.domain, i.cards = made.domain, made.cards
+		i.shell = made.shell
 		ended()
 		err := cmp.Or(made.failure, i.ctx.Err())
 		if i.being.Store(false); err == nil {
@@ -141,9 +140,7 @@ func (v *vm) destroy(id uint64) {
 // remove ends what there is of the instance.
 func (i *instance) remove() {
 	i.closeSource()
-	if i.domain == nil || i.v.remove(i.domain) {
-		i.each("remove its plug", hypervisor.Card.Remove) // not before: a guest that runs would speak without it
-	}
+	i.dismantle(i.v)
 }
 
 // leave has a later life know that the domain is being ended: its disks and cards go first. What its guest did by itself that life has to find out as it is.

@@ -35,17 +35,17 @@ func (v *vm) tendQuestions() {
 			v.each(s.cards, "hear what clients ask", func(card hypervisor.Card) error { return card.Hear(want) })
 		})
 	case i == nil && s != nil && s.stands() && c.Primary != v.d.cfg.Engine.ID:
-		s.tendAlert(v.d.node.Silence(c.Primary))
+		s.tendAlert(c.Primary)
 	}
 }
 
 // tendAlert has the twin's cards listen while the guest's host is overdue. Switches flood what they cannot bring to a dead port, and the guest
 // would have to wait for this work later. Nothing is kept that has become old.
-func (s *standby) tendAlert(silence time.Duration) {
-	lost := s.v.d.cfg.Engine.Timing.SuspectAfter
-	if alert := silence > lost/2 && silence < lost+deafness; alert != s.alert {
+func (s *standby) tendAlert(host model.NodeID) {
+	d := s.v.d
+	if alert := d.overdue(host) && d.node.Silence(host) < d.cfg.Engine.Timing.SuspectAfter+deafness; alert != s.alert {
 		s.alert = alert
-		s.v.d.loop.beside(func() {
+		d.loop.beside(func() {
 			s.v.each(s.cards, "listen for the guest's clients", func(card hypervisor.Card) error { return card.Alert(alert) })
 		})
 	}

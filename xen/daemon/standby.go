@@ -24,9 +24,8 @@ type standby struct {
 	made chan struct{} // closed when the toolstack is done
 
 	// These belong to the worker.
-	domain  hypervisor.Domain
+	shell
 	twin    hypervisor.Twin
-	cards   []hypervisor.Card
 	number  uint64 // of the twin, so that who sends a copy knows what it has already
 	failure error
 	machine state.Machine // of the newest checkpoint in the twin
@@ -82,17 +81,7 @@ func (s *standby) void(what string, why error) {
 func (s *standby) make() (err error) {
 	ctx, cancel := context.WithTimeout(s.ctx, toolTime)
 	defer cancel()
-	memory, definition := hypervisor.Memory{VM: s.v.id, Role: hypervisor.Standby}, s.v.definition
-	if s.v.storage != nil {
-		if definition, err = s.v.storage.withDevices(definition); err != nil {
-			return err
-		}
-	}
-	if s.domain, err = s.v.d.cfg.Hypervisor.Create(ctx, definition, memory); err != nil {
-		s.domain = nil
-		return err
-	}
-	if s.cards, err = s.domain.Cards(); err != nil { // now: it takes longer than all else that wakes the twin
+	if err := s.build(ctx, s.v, hypervisor.Memory{VM: s.v.id, Role: hypervisor.Standby}); err != nil {
 		return err
 	}
 	if s.twin, err = s.domain.Twin(); err != nil {
@@ -298,9 +287,7 @@ func (s *standby) remove() {
 	if s.twin != nil {
 		s.v.failed("close the twin", s.twin.Close())
 	}
-	if s.domain == nil || s.v.remove(s.domain) {
-		s.v.each(s.cards, "remove the twin's plug", hypervisor.Card.Remove)
-	}
+	s.dismantle(s.v)
 }
 
 // activate lets the twin run. If that fails the twin stays: the engine asks for it again.
@@ -327,7 +314,7 @@ func (v *vm) activate(gen model.Gen, epoch model.Epoch) {
 		refresh()
 		err := s.wake(i, gen, epoch)
 		if err != nil {
-			i.domain, i.cards, i.deaf = nil, nil, nil // they are the twin's again
+			i.shell, i.deaf = shell{}, nil // they are the twin's again
 			if s.failures++; s.failures == mostFailures {
 				v.d.giveUp("the twin does not wake", err) // the next life boots the guest from its disk
 			}
@@ -353,7 +340,7 @@ func (s *standby) wake(i *instance, gen model.Gen, epoch model.Epoch) error {
 	if s.epoch != epoch {
 		return fmt.Errorf("the twin has checkpoint %d, not %d", s.epoch, epoch)
 	}
-	i.domain, i.cards = s.domain, s.cards
+	i.shell = s.shell
 	if err := s.twin.Load(&s.machine); err != nil {
 		return err
 	}
