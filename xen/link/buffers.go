@@ -16,19 +16,19 @@ func shelf(size int) *sync.Pool {
 	return &spare[bits.TrailingZeros(uint(size))]
 }
 
-// buffer returns one with any content.
+// buffer returns one with any content, and with room for a tag behind it.
 func buffer(size int) []byte {
 	if s := shelf(size); s != nil {
 		if b, ok := s.Get().(*[]byte); ok {
 			return *b
 		}
 	}
-	return make([]byte, size)
+	return make([]byte, size, size+tag)
 }
 
 // Reuse gives back the data of a message that came, for those of a later one. Nobody may have them any more. It is optional, and saves clearing and collecting them.
 func Reuse(data []byte) {
-	if s := shelf(len(data)); s != nil {
+	if s := shelf(len(data)); s != nil && cap(data) == len(data)+tag {
 		s.Put(&data)
 	}
 }

@@ -80,41 +80,26 @@ var numbers = [numFields]number{
 }
 
 // Encode appends a message: its fields that are not zero, as protocol buffers write them.
-func Encode(b []byte, m *model.Message) []byte { return append(encodeHead(b, m), m.Data...) }
+func Encode(b []byte, m *model.Message) []byte {
+	return append(announce(encodeNumbers(b, m), m.Data), m.Data...)
+}
 
-// encodeHead appends all of it but its data, which come last.
-func encodeHead(b []byte, m *model.Message) []byte {
+// encodeNumbers appends all of it but its data, which come last.
+func encodeNumbers(b []byte, m *model.Message) []byte {
 	for field := protowire.Number(1); field < fieldData; field++ {
 		if v := numbers[field].get(m); v != 0 {
 			b = protowire.AppendVarint(protowire.AppendTag(b, field, protowire.VarintType), v)
 		}
 	}
-	if len(m.Data) > 0 {
-		b = protowire.AppendVarint(protowire.AppendTag(b, fieldData, protowire.BytesType), uint64(len(m.Data)))
-	}
 	return b
 }
 
-// findData returns where the field with the data begins in a message of a size, and where the data do. ok is false unless its beginning shows that they end it.
-func findData(beginning []byte, size int) (field, data int, ok bool) {
-	for field < len(beginning) {
-		number, kind, n := protowire.ConsumeTag(beginning[field:])
-		if n < 0 {
-			break
-		}
-		rest := beginning[field+n:]
-		if number == fieldData && kind == protowire.BytesType {
-			length, m := protowire.ConsumeVarint(rest)
-			data = field + n + m
-			return field, data, m > 0 && length == uint64(size-data)
-		}
-		value := protowire.ConsumeFieldValue(number, kind, rest)
-		if value < 0 {
-			break
-		}
-		field += n + value
+// announce appends what stands before the data of a message, if it has any.
+func announce(b, data []byte) []byte {
+	if len(data) == 0 {
+		return b
 	}
-	return 0, 0, false
+	return protowire.AppendVarint(protowire.AppendTag(b, fieldData, protowire.BytesType), uint64(len(data)))
 }
 
 // Decode is the inverse of Encode; the data of the message is that in b. Errors wrap ErrMessage.

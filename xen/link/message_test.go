@@ -1,9 +1,6 @@
 package link
 
 import (
-	"bufio"
-	"bytes"
-	"io"
 	"reflect"
 	"testing"
 
@@ -49,47 +46,16 @@ func TestLaterFieldsAreLeftOut(t *testing.T) {
 	require.Equal(t, m, got)
 }
 
-// read reads a message from a connection on which something follows it.
-func read(t *testing.T, b []byte) (model.Message, error) {
-	in := bufio.NewReader(io.MultiReader(bytes.NewReader(b), bytes.NewReader([]byte("next"))))
-	m, err := readMessage(in, len(b))
-	if err == nil {
-		rest, _ := io.ReadAll(in)
-		require.Equal(t, "next", string(rest))
-	}
-	return m, err
-}
-
-// TestUsedBuffersShowNothingOld: data arrive as they were sent, whatever their size and whatever had their buffer before. Half a message is none.
-func TestUsedBuffersShowNothingOld(t *testing.T) {
-	for round := range byte(3) {
-		for _, size := range []int{1, 511, 512, 4096, 4608, 1 << 20} {
-			m := model.Message{Kind: model.MsgWrite, ID: 7, Data: bytes.Repeat([]byte{round}, size)}
-			b := Encode(nil, &m)
-			got, err := read(t, b)
-			require.NoError(t, err)
-			require.Equal(t, m, got)
-			Reuse(got.Data)
-			_, err = readMessage(bufio.NewReader(bytes.NewReader(b[:len(b)-1])), len(b))
-			require.Error(t, err)
-		}
-	}
-}
-
 func FuzzDecode(f *testing.F) {
 	f.Add(append(Encode(nil, &model.Message{Kind: model.MsgWrite, Data: make([]byte, 1024)}), Encode(nil, &model.Message{ID: 1})...))
 	f.Add(Encode(nil, &model.Message{Kind: model.MsgWrite, Data: make([]byte, 1024)})[:600])
 	f.Add(Encode(nil, &model.Message{Kind: model.MsgControl, Data: []byte{1}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		m, err := Decode(b)
-		came, wrong := read(t, b)
 		if err != nil {
 			require.ErrorIs(t, err, ErrMessage)
-			require.ErrorIs(t, wrong, ErrMessage)
 			return
 		}
-		require.NoError(t, wrong)
-		require.Equal(t, m, came)
 		again, err := Decode(Encode(nil, &m))
 		require.NoError(t, err)
 		if len(m.Data) == 0 {

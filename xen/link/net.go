@@ -7,7 +7,7 @@
 //	          ├── questions: a short conversation about what only the other one knows
 //	          └── joins: the one conversation with a machine that is no member yet
 //
-// All are TLS 1.3 with the members' own keys. A message arrives whole and unchanged, or not at all; the engine's protocol lives with
+// All are TLS 1.3 with the members' own keys; data are sealed with keys that it gives. A message arrives whole and unchanged, or not at all; the engine's protocol lives with
 // loss, repetition and delay. A connection whose other end is silent is given up by the kernel (TCP_USER_TIMEOUT).
 // One that has ended is made anew at once, before a message needs it.
 package link
@@ -35,7 +35,8 @@ import (
 // What a connection is for, as the handshake agrees on it. A later version of either gets another number.
 const (
 	protocolMessages = "holdfast-messages/1"
-	protocolData     = "holdfast-data/1"
+	protocolData     = "holdfast-data/1" // with members that do not know the next one
+	protocolSealed   = "holdfast-data/2"
 	protocolStream   = "holdfast-stream/1"
 	protocolQuestion = "holdfast-question/1"
 	protocolJoin     = "holdfast-join/1"
@@ -228,7 +229,7 @@ func (n *Net) tune(c syscall.RawConn) error {
 
 // accept finds out who connects and what for.
 func (n *Net) accept(link model.Link, raw net.Conn) {
-	conn := tls.Server(&wire{Conn: raw}, n.security(model.NoNode, protocolMessages, protocolData, protocolStream, protocolQuestion, protocolJoin))
+	conn := tls.Server(&wire{Conn: raw}, n.security(model.NoNode, protocolMessages, protocolSealed, protocolData, protocolStream, protocolQuestion, protocolJoin))
 	end := context.AfterFunc(n.ctx, func() { _ = conn.Close() })
 	defer end()
 	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Silence)
@@ -258,13 +259,13 @@ func (n *Net) accept(link model.Link, raw net.Conn) {
 		n.cfg.Stream(from, conn)
 	case protocolQuestion:
 		n.cfg.Question(from, conn)
-	case protocolData:
+	case protocolSealed, protocolData:
 		if w := below(conn); n.cfg.Poll > 0 && w.socket() != nil {
 			w.poller = &poller{socket: w.socket(), most: n.cfg.Poll, turn: &n.polling}
 		}
-		n.receive(link, from, conn, largestData)
+		n.receive(link, from, conn)
 	default:
-		n.receive(link, from, conn, largest)
+		n.receive(link, from, conn)
 	}
 }
 
@@ -303,7 +304,7 @@ func (n *Net) Ask(ctx context.Context, to model.NodeID) (net.Conn, error) {
 }
 
 // dial connects from this member's own address on the network, so that the traffic takes that network.
-func (n *Net) dial(ctx context.Context, r route, address, protocol string) (*tls.Conn, error) {
+func (n *Net) dial(ctx context.Context, r route, address string, protocols ...string) (*tls.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.Silence)
 	defer cancel()
 	host, _, err := net.SplitHostPort(n.cfg.Members[n.cfg.Self].Addresses[r.link])
@@ -321,7 +322,7 @@ func (n *Net) dial(ctx context.Context, r route, address, protocol string) (*tls
 	if err != nil {
 		return nil, err
 	}
-	conn := tls.Client(&wire{Conn: raw}, n.security(r.to, protocol))
+	conn := tls.Client(&wire{Conn: raw}, n.security(r.to, protocols...))
 	if err := conn.HandshakeContext(ctx); err != nil {
 		return nil, errors.Join(err, raw.Close())
 	}

@@ -1,12 +1,9 @@
 package link
 
 import (
-	"bufio"
 	"context"
 	"crypto/tls"
-	"encoding/binary"
 	"errors"
-	"net"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -46,18 +43,12 @@ type sender struct {
 
 // outlet is a connection to write to.
 type outlet struct {
-	conn   net.Conn
-	buffer *bufio.Writer
+	coding
 	wire   *wire
 	socket syscall.RawConn // nil: it is not the kernel's
 
 	unconfirmed int64 // bytes that the other end may not have yet
 }
-
-// packet is a message as it goes over the wire. data are a guest's: nobody changes them, so they are not copied.
-type packet struct{ head, data []byte }
-
-func (p *packet) size() int64 { return int64(len(p.head) + len(p.data)) }
 
 func (n *Net) newSender(r route, address string) *sender {
 	s := &sender{n: n, route: r, address: address, queue: make(chan packet, queued)}
@@ -96,13 +87,12 @@ func (n *Net) SendData(link model.Link, m *model.Message, quickly bool) {
 }
 
 func (s *sender) add(m *model.Message, quickly bool) {
-	p := packet{head: make([]byte, 4, 128)}
+	p := packet{fields: make([]byte, 0, 128)}
 	if s.route.data {
-		p.head, p.data = encodeHead(p.head, m), m.Data
+		p.fields, p.data = encodeNumbers(p.fields, m), m.Data
 	} else {
-		p.head = Encode(p.head, m)
+		p.fields = Encode(p.fields, m)
 	}
-	binary.LittleEndian.PutUint32(p.head, uint32(p.size()-4))
 	if quickly && s.atOnce(&p) {
 		return
 	}
@@ -115,12 +105,12 @@ func (s *sender) add(m *model.Message, quickly bool) {
 
 // run keeps the way connected.
 func (s *sender) run() {
-	protocol := protocolMessages
+	protocols := []string{protocolMessages}
 	if s.route.data {
-		protocol = protocolData
+		protocols = []string{protocolSealed, protocolData}
 	}
 	for s.ctx.Err() == nil {
-		conn, err := s.n.dial(s.ctx, s.route, s.address, protocol)
+		conn, err := s.n.dial(s.ctx, s.route, s.address, protocols...)
 		if err != nil {
 			if errors.Is(err, ErrStranger) { // that a member is silent the engine says
 				s.n.cfg.Stranger(s.route.link, s.route.to, s.address, err)
@@ -158,8 +148,8 @@ const (
 	// small is how much is written at once, and underway how much the other end may not have confirmed then. The kernel has room for both, so nobody waits.
 	small    = 8 << 10
 	underway = 32 << 10
-	// seal is what the encryption adds to a small message, at most.
-	seal = 64
+	// wrapping is what a coding adds to a small message, at most.
+	wrapping = 64
 )
 
 // atOnce sends a message if nothing is before it, and nobody has to wait for that.
@@ -195,20 +185,21 @@ func (o *outlet) roomy() bool {
 
 // put writes a message to the buffer, which sends when it is full.
 func (s *sender) put(p *packet) error {
-	if err := s.out.conn.SetWriteDeadline(time.Now().Add(s.n.cfg.Silence)); err != nil {
+	if err := s.out.wire.SetWriteDeadline(time.Now().Add(s.n.cfg.Silence)); err != nil {
 		return err
 	}
-	s.out.unconfirmed += p.size() + seal
-	if _, err := s.out.buffer.Write(p.head); err != nil {
-		return err
-	}
-	_, err := s.out.buffer.Write(p.data)
-	return err
+	s.out.unconfirmed += p.size() + wrapping
+	return s.out.put(p)
 }
 
 // write sends until the connection fails or ends.
 func (s *sender) write(conn *tls.Conn) {
-	o := &outlet{conn: conn, buffer: bufio.NewWriterSize(conn, 16<<10), wire: below(conn), socket: below(conn).socket()}
+	out, err := s.n.coding(conn, false)
+	if err != nil {
+		s.drop() // as without a connection
+		return
+	}
+	o := &outlet{coding: out, wire: below(conn), socket: below(conn).socket()}
 	o.wire.gather(whole)
 	s.use(o)
 	defer s.use(nil)

@@ -9,7 +9,7 @@ import (
 	"syscall"
 )
 
-// wire is a connection below its encryption. That reads and writes records of 16 KiB, and each would cost a call of the kernel and wake the other end. The wire
+// wire is a connection below its encryption. That reads and writes small parts, and each would cost a call of the kernel and wake the other end. The wire
 // takes several together.
 type wire struct {
 	net.Conn
@@ -60,17 +60,20 @@ func (w *wire) socket() (socket syscall.RawConn) {
 func (w *wire) quiet() bool { return w.reader == nil || w.reader.Buffered() == 0 }
 
 func (w *wire) Write(b []byte) (int, error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.most == 0 {
-		return w.Conn.Write(b)
-	}
-	if w.waiting = append(w.waiting, b...); len(w.waiting) >= w.most {
-		if err := w.send(); err != nil {
-			return 0, err
-		}
+	if err := w.add(func(waiting []byte) []byte { return append(waiting, b...) }); err != nil {
+		return 0, err
 	}
 	return len(b), nil
+}
+
+// add writes what more appends to that which waits.
+func (w *wire) add(more func(waiting []byte) []byte) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.waiting = more(w.waiting); len(w.waiting) < w.most {
+		return nil
+	}
+	return w.send()
 }
 
 // gather has what is written wait from now on, up to so many bytes.
@@ -94,9 +97,6 @@ func (w *wire) send() error {
 	w.waiting = w.waiting[:0]
 	return err
 }
-
-// flush sends what was put into the outlet.
-func (o *outlet) flush() error { return errors.Join(o.buffer.Flush(), o.wire.flush()) }
 
 // stream is a connection for large writes.
 type stream struct{ *tls.Conn }

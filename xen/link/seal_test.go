@@ -1,0 +1,192 @@
+package link
+
+import (
+	"bytes"
+	"crypto/hkdf"
+	"crypto/sha256"
+	"crypto/tls"
+	"io"
+	"math"
+	"net"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"holdfast/engine/model"
+)
+
+// tape is a connection that keeps what is written, and reads that.
+type tape struct {
+	net.Conn
+	*bytes.Buffer
+}
+
+func (t tape) Read(b []byte) (int, error)  { return t.Buffer.Read(b) }
+func (t tape) Write(b []byte) (int, error) { return t.Buffer.Write(b) }
+
+// onTape returns an end of a connection whose handshake has given a secret.
+func onTape(b *bytes.Buffer, secret string) *sealed {
+	return &sealed{wire: &wire{Conn: tape{Buffer: b}}, suite: tls.TLS_AES_128_GCM_SHA256, export: func(label string, context []byte, length int) ([]byte, error) {
+		return hkdf.Key(sha256.New, []byte(secret), context, label, length)
+	}}
+}
+
+// recorded returns what goes over the wire for each of some messages.
+func recorded(t *testing.T, messages ...model.Message) (all [][]byte) {
+	var b bytes.Buffer
+	out := onTape(&b, "secret")
+	for _, m := range messages {
+		require.NoError(t, out.put(&packet{encodeNumbers(nil, &m), m.Data}))
+		require.NoError(t, out.flush())
+		all = append(all, bytes.Clone(b.Next(b.Len())))
+	}
+	return all
+}
+
+// taken returns the messages that come over a wire, and why there are no more.
+func taken(secret string, parts ...[]byte) (all []model.Message, err error) {
+	for in := onTape(bytes.NewBuffer(slices.Concat(parts...)), secret); ; {
+		m, err := in.next()
+		if err != nil {
+			return all, err
+		}
+		all = append(all, m)
+	}
+}
+
+func write(id uint64, size int) model.Message {
+	m := model.Message{Kind: model.MsgWrite, From: 1, To: 2, ID: id}
+	for i := range size {
+		m.Data = append(m.Data, byte(id)+byte(i%251))
+	}
+	return m
+}
+
+// TestSealedDataArriveAsTheyWere: that is so whatever their size, and whatever had their buffer before.
+func TestSealedDataArriveAsTheyWere(t *testing.T) {
+	for round := range uint64(3) {
+		var sent []model.Message
+		for _, size := range []int{0, 1, 511, 512, 4096, 4608, part - 1, part, part + 1, part + tag, 1 << 20} {
+			sent = append(sent, write(round, size))
+		}
+		got, err := taken("secret", recorded(t, sent...)...)
+		require.ErrorIs(t, err, io.EOF)
+		require.Equal(t, sent, got)
+		for _, m := range got {
+			Reuse(m.Data)
+			Reuse(make([]byte, len(m.Data))) // as from a member that sends records
+		}
+	}
+}
+
+func TestLongestFieldsAreSealed(t *testing.T) {
+	var m model.Message
+	for _, n := range numbers[1:fieldData] {
+		n.set(&m, math.MaxUint64)
+	}
+	got, _ := taken("secret", recorded(t, m)...)
+	require.Equal(t, []model.Message{m}, got)
+}
+
+func TestNoChangedOrHalfMessageIsTaken(t *testing.T) {
+	whole := recorded(t, write(1, 64))[0]
+	for at := range whole {
+		got, _ := taken("secret", whole[:at])
+		require.Empty(t, got, "cut at byte %d", at)
+		for bit := range 8 {
+			changed := bytes.Clone(whole)
+			changed[at] ^= 1 << bit
+			got, err := taken("secret", changed, make([]byte, longestFields))
+			require.Empty(t, got, "bit %d of byte %d", bit, at)
+			require.ErrorIs(t, err, ErrMessage)
+		}
+	}
+}
+
+func TestPartsCountOnlyInTheirPlace(t *testing.T) {
+	w := recorded(t, write(1, 2*part), write(2, 2*part))
+	second := len(w[0]) - part - tag
+	first := second - part - tag
+	for name, c := range map[string]struct {
+		secret string
+		wire   [][]byte
+		taken  int
+	}{
+		"repeated":              {"secret", [][]byte{w[0], w[0]}, 1},
+		"left out":              {"secret", [][]byte{w[1]}, 0},
+		"exchanged":             {"secret", [][]byte{w[0][:first], w[0][second:], w[0][first:second]}, 0},
+		"of another message":    {"secret", [][]byte{w[0][:second], w[1][second:]}, 0},
+		"of another connection": {"other", w, 0},
+	} {
+		got, err := taken(c.secret, c.wire...)
+		require.ErrorIs(t, err, ErrMessage, name)
+		require.Len(t, got, c.taken, name)
+	}
+}
+
+func TestEachCipherOpensItsOwnOnly(t *testing.T) {
+	suites, m := []uint16{tls.TLS_AES_128_GCM_SHA256, tls.TLS_AES_256_GCM_SHA384, tls.TLS_CHACHA20_POLY1305_SHA256}, write(1, part+1)
+	for _, sender := range suites {
+		for _, receiver := range suites {
+			var b bytes.Buffer
+			out, in := onTape(&b, "secret"), onTape(&b, "secret")
+			out.suite, in.suite = sender, receiver
+			require.NoError(t, out.put(&packet{encodeNumbers(nil, &m), m.Data}))
+			if got, err := in.next(); sender == receiver {
+				require.NoError(t, err)
+				require.Equal(t, m, got)
+			} else {
+				require.ErrorIs(t, err, ErrMessage)
+			}
+		}
+	}
+}
+
+// TestKeysChange: a connection between two copies may last for years.
+func TestKeysChange(t *testing.T) {
+	var b bytes.Buffer
+	out, in := onTape(&b, "secret"), onTape(&b, "secret")
+	keys, export := map[string]bool{}, out.export
+	out.export = func(label string, context []byte, length int) ([]byte, error) {
+		key, err := export(label, context, length)
+		keys[string(key)] = true
+		return key, err
+	}
+	m := write(1, 32)
+	p := &packet{encodeNumbers(nil, &m), m.Data}
+	var first []byte
+	for i := range partsPerKey + 1 { // of two parts each
+		require.NoError(t, out.put(p))
+		require.False(t, bytes.Contains(b.Bytes(), m.Data) || bytes.Equal(b.Bytes(), first))
+		if i == 0 {
+			first = bytes.Clone(b.Bytes())
+		}
+		got, err := in.next()
+		require.NoError(t, err)
+		require.True(t, bytes.Equal(m.Data, got.Data))
+	}
+	require.Len(t, keys, 3)
+}
+
+// TestDataTravelWithEitherCoding: the members of a pool are upgraded one after the other.
+func TestDataTravelWithEitherCoding(t *testing.T) {
+	a, b := twoEnds(t)
+	came := make(chan model.Message, 1)
+	b.Message = func(_ model.Link, m *model.Message, _ bool) { came <- *m }
+	b.open(t)
+	n := a.open(t)
+	for _, protocol := range []string{protocolData, protocolSealed} {
+		conn, err := n.dial(t.Context(), route{2, model.LinkA1, true}, b.Members[2].Addresses[model.LinkA1], protocol)
+		require.NoError(t, err)
+		out, err := n.coding(conn, false)
+		require.NoError(t, err)
+		for _, size := range []int{0, 512, 1 << 20} {
+			m := write(7, size)
+			require.NoError(t, out.put(&packet{encodeNumbers(nil, &m), m.Data}))
+			require.NoError(t, out.flush())
+			require.Equal(t, m, next(t, came), protocol)
+		}
+		require.NoError(t, below(conn).Close())
+	}
+}
