@@ -14,6 +14,7 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -21,6 +22,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/engine/runner"
 	"holdfast/xen/api"
+	"holdfast/xen/disk/nbd"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/journal"
 	"holdfast/xen/link"
@@ -76,7 +78,8 @@ type Daemon struct {
 	fatal   context.CancelCauseFunc // ends the daemon
 	began   time.Time
 	wake    *time.Timer
-	readers turns.Group // of connections whose requests are done at once
+	readers turns.Group    // of connections whose requests are done at once
+	written []*nbd.Request // what the present step has done for guests; they hear of it together
 	vms     map[model.VMID]*vm
 	// unplugged: this host's own way to its guests' networks is broken.
 	unplugged bool
@@ -223,6 +226,8 @@ func (d *Daemon) step(ev *model.Event) {
 		}
 		d.perform(e)
 	}
+	nbd.Confirm(d.written)
+	d.written = slices.Delete(d.written, 0, len(d.written))
 	if d.queue.Sync() {
 		d.syncing.Go(func() {
 			err := d.journal.Sync()

@@ -226,6 +226,8 @@ func (f *frontend) complete(e *model.Effect) {
 		return
 	}
 	switch {
+	case !c.failed && c.request.Op == nbd.Write:
+		f.s.v.d.written = append(f.s.v.d.written, c.request)
 	case !c.failed:
 		c.request.Reply(nil, c.read...)
 	case c.request.Op == nbd.Flush:

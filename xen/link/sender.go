@@ -87,7 +87,7 @@ func (n *Net) SendData(link model.Link, m *model.Message, quickly bool) {
 }
 
 func (s *sender) add(m *model.Message, quickly bool) {
-	p := packet{fields: make([]byte, 0, 128)}
+	p := packet{fields: make([]byte, 0, 128), progress: progressOf(m)}
 	if s.route.data {
 		p.fields, p.data = encodeNumbers(p.fields, m), m.Data
 	} else {
@@ -228,22 +228,26 @@ func (s *sender) use(o *outlet) {
 	s.out = o
 }
 
-// some sends a message, and what waits behind it until there is enough for the kernel.
+// some sends a message, and what waits behind it until there is enough for the kernel. It leaves out what the next one says as well.
 func (s *sender) some(p packet) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for bytes := int64(0); ; {
+	for bytes, more := int64(0), true; more; {
+		var next packet
 		s.waiting.Add(-p.size())
-		if err := s.put(&p); err != nil {
-			return err
+		if bytes, more = bytes+p.size(), false; bytes < together {
+			select {
+			case next, more = <-s.queue:
+			default:
+			}
 		}
-		if bytes += p.size(); bytes >= together {
-			return s.out.flush()
+		if !next.progress.outdates(p.progress) {
+			if err := s.put(&p); err != nil {
+				s.waiting.Add(-next.size())
+				return err
+			}
 		}
-		select {
-		case p = <-s.queue:
-		default:
-			return s.out.flush()
-		}
+		p = next
 	}
+	return s.out.flush()
 }

@@ -119,3 +119,38 @@ func TestNoPacing(t *testing.T) {
 		require.Contains(t, []string{"cubic", "reno"}, next(t, ways))
 	}
 }
+
+// kept is a coding that keeps the messages.
+type kept struct {
+	coding
+	all []model.Message
+}
+
+func (k *kept) flush() error { return nil }
+
+func (k *kept) put(p *packet) error {
+	m, err := Decode(p.fields)
+	k.all = append(k.all, m)
+	return err
+}
+
+// TestOnlyOutdatedProgressIsLeftOut: a flush that is done, or a copy that has failed, is told by one message alone.
+func TestOnlyOutdatedProgressIsLeftOut(t *testing.T) {
+	ack := func(vm model.VMID, session uint64, seq model.Seq) model.Message {
+		return model.Message{Kind: model.MsgMirrorAck, VM: vm, Session: session, Seq: seq}
+	}
+	flushed, failed, other := ack(1, 7, 3), ack(1, 7, 4), ack(1, 7, 9)
+	flushed.ID, failed.Flags, other.Kind = 5, model.FlagError, model.MsgCopied
+	needed := []model.Message{ack(1, 7, 3), flushed, ack(1, 7, 4), failed, ack(1, 7, 6), ack(1, 7, 5), ack(2, 7, 8), ack(2, 8, 8), other, other, ack(1, 7, 9)}
+
+	conn, far := net.Pipe()
+	defer far.Close()
+	out := &kept{}
+	s := &sender{n: &Net{}, queue: make(chan packet, queued), out: &outlet{coding: out, wire: &wire{Conn: conn}}}
+	for _, m := range append([]model.Message{ack(1, 7, 1), ack(1, 7, 2)}, needed...) {
+		s.add(&m, false)
+	}
+	require.NoError(t, s.some(<-s.queue))
+	require.Equal(t, needed, out.all)
+	require.Zero(t, s.waiting.Load())
+}

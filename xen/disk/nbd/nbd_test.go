@@ -182,3 +182,28 @@ func TestAnEndIsNoAnswer(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, said)
 }
+
+// TestWritesAreConfirmedTogether: each client hears of its own, and their room is free for the next ones.
+func TestWritesAreConfirmedTogether(t *testing.T) {
+	asked := make(chan *nbd.Request, 3)
+	e := &nbd.Export{Name: "db", Size: 1 << 20, Handle: func(r *nbd.Request, _ bool) { asked <- r }, Room: nbd.NewRoom(3 * 512)}
+	one, _ := connect(t, e)
+	other, _ := connect(t, e)
+	begin(t, one)
+	begin(t, other)
+	for range 2 {
+		clients := []net.Conn{one, one, other}
+		var writes []*nbd.Request
+		for cookie, conn := range clients {
+			b := append(request(1, 0, 512), make([]byte, 512)...)
+			be.PutUint64(b[8:], uint64(cookie))
+			_, err := conn.Write(b)
+			require.NoError(t, err)
+			writes = append(writes, <-asked)
+		}
+		nbd.Confirm(writes)
+		for cookie, conn := range clients {
+			require.Equal(t, be.AppendUint64([]byte("\x67\x44\x66\x98\x00\x00\x00\x00"), uint64(cookie)), read(t, conn, 16))
+		}
+	}
+}

@@ -70,26 +70,52 @@ func newConn(raw net.Conn, room *Room) *conn {
 // little is how large an answer may be that is written at once.
 const little = 64 << 10
 
-// send writes a reply, or leaves it to the goroutine that may wait.
+// Confirm answers writes that are done. Those of one connection wake its client once.
+func Confirm(writes []*Request) {
+	for len(writes) > 0 {
+		c, heads := writes[0].conn, make([]byte, 0, replyBytes*len(writes))
+		var b batch
+		for ; len(writes) > 0 && writes[0].conn == c; writes = writes[1:] {
+			heads = writes[0].appendHead(heads, 0)
+			b.replies, b.taken = b.replies+1, b.taken+writes[0].taken
+		}
+		b.parts = net.Buffers{heads}
+		c.add(b, true)
+	}
+}
+
+// replyBytes is the size of a reply without data.
+const replyBytes = 16
+
+func (q *Request) appendHead(b []byte, number uint32) []byte {
+	return be.AppendUint64(be.AppendUint32(be.AppendUint32(b, magicReply), number), q.cookie)
+}
+
+// send answers a request.
 func (c *conn) send(q *Request, number uint32, data [][]byte) {
-	parts := append(make(net.Buffers, 0, 1+len(data)), be.AppendUint64(be.AppendUint32(be.AppendUint32(make([]byte, 0, 16), magicReply), number), q.cookie))
+	parts := append(make(net.Buffers, 0, 1+len(data)), q.appendHead(make([]byte, 0, replyBytes), number))
 	if q.Op == Read && number == 0 {
 		parts = append(parts, data...)
 	}
+	c.add(batch{parts, 1, q.taken}, len(parts) == 1 || q.Length <= little)
+}
+
+// add writes small replies at once if it can, and leaves all else to the goroutine that may wait.
+func (c *conn) add(b batch, small bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
-		c.room.give(q.taken)
+		c.room.give(b.taken)
 		return
 	}
-	if c.out.replies == 0 && !c.writing && (len(parts) == 1 || q.Length <= little) {
-		if parts = c.pass(parts); len(parts) == 0 {
-			c.room.give(q.taken)
-			c.written(1)
+	if c.out.replies == 0 && !c.writing && small {
+		if b.parts = c.pass(b.parts); len(b.parts) == 0 {
+			c.room.give(b.taken)
+			c.written(b.replies)
 			return
 		}
 	}
-	c.out = batch{append(c.out.parts, parts...), c.out.replies + 1, c.out.taken + q.taken}
+	c.out = batch{append(c.out.parts, b.parts...), c.out.replies + b.replies, c.out.taken + b.taken}
 	c.more.Signal()
 }
 
