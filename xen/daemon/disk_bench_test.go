@@ -88,6 +88,19 @@ func middle[T cmp.Ordered](all []result, value func(*result) T) T {
 	return list[len(list)/2]
 }
 
+func rate(r *result) float64    { return r.rate }
+func latency(r *result) float64 { return float64(r.median) }
+
+// ratio returns the median of how a way did beside another one in each round. A shared machine changes its speed from one second to the next.
+func ratio(way, other []result, value func(*result) float64) float64 {
+	list := make([]float64, len(way))
+	for i := range way {
+		list[i] = value(&way[i]) / value(&other[i])
+	}
+	slices.Sort(list)
+	return list[len(list)/2]
+}
+
 // used returns the processor time and context switches of processes.
 func used(b *testing.B, pids []int) (processor time.Duration, switches float64) {
 	for _, pid := range pids {
@@ -238,11 +251,11 @@ func BenchmarkDisk(b *testing.B) {
 				found := p.compare(b, ways)
 				one, two := found["one copy"], found["two copies"]
 				if peer, there := found["qemu-nbd"]; there {
-					b.ReportMetric(one.rate/peer.rate, "one/qemu-nbd")
+					b.ReportMetric(ratio(one, peer, rate), "one/qemu-nbd")
 				}
-				b.ReportMetric(two.rate/one.rate, "two/one")
+				b.ReportMetric(ratio(two, one, rate), "two/one")
 				if p.depth == 1 {
-					b.ReportMetric(float64(two.median)/float64(one.median), "latency-two/one")
+					b.ReportMetric(ratio(two, one, latency), "latency-two/one")
 				}
 			}
 			b.ReportMetric(0, "ns/op")
@@ -260,16 +273,16 @@ func BenchmarkDiskOnSlowerStores(b *testing.B) {
 	}
 	for b.Loop() {
 		found := flushed.compare(b, ways)
-		b.ReportMetric(float64(found["slow here"].median)/float64(found["raw file"].median), "latency-here/raw")
-		b.ReportMetric(float64(found["slow there"].median)/float64(found["raw file"].median), "latency-there/raw")
+		b.ReportMetric(ratio(found["slow here"], found["raw file"], latency), "latency-here/raw")
+		b.ReportMetric(ratio(found["slow there"], found["raw file"], latency), "latency-there/raw")
 	}
 	b.ReportMetric(0, "ns/op")
 }
 
-// compare prints and returns the medians of several rounds, by the way's name. Ways take turns, so that a busy machine hits all alike.
-func (p *pattern) compare(b *testing.B, ways []way) map[string]result {
-	const rounds = 5
-	each := time.Duration(number("HOLDFAST_BENCH_MS", 600)) * time.Millisecond
+// compare returns what each round found by the way's name, and prints the medians. Ways take turns, so that a busy machine hits all alike.
+func (p *pattern) compare(b *testing.B, ways []way) map[string][]result {
+	const rounds = 19
+	each := time.Duration(number("HOLDFAST_BENCH_MS", 200)) * time.Millisecond
 	found := make([][]result, len(ways))
 	for range rounds {
 		for i, w := range ways {
@@ -277,21 +290,21 @@ func (p *pattern) compare(b *testing.B, ways []way) map[string]result {
 			require.NoError(b, w.Flush()) // else the next one shares the machine's disk with what this one has written
 		}
 	}
-	medians := map[string]result{}
+	named := map[string][]result{}
 	fmt.Println(p.name)
 	for i, w := range ways {
 		r := result{
-			rate:      middle(found[i], func(r *result) float64 { return r.rate }),
+			rate:      middle(found[i], rate),
 			median:    middle(found[i], func(r *result) time.Duration { return r.median }),
 			processor: middle(found[i], func(r *result) time.Duration { return r.processor }),
 			switches:  middle(found[i], func(r *result) float64 { return r.switches }),
 		}
-		medians[w.name] = r
+		named[w.name] = found[i]
 		fmt.Printf("  %-10s %7.0f/s  median %8v", w.name, r.rate, r.median.Round(time.Microsecond))
 		if w.servers != nil {
 			fmt.Printf("  processor %8v  switches %4.1f", r.processor.Round(time.Microsecond), r.switches)
 		}
 		fmt.Println()
 	}
-	return medians
+	return named
 }
