@@ -221,6 +221,8 @@ type Message struct {
 
 	Position, SubjectPosition Position
 	Data                      []byte // must not be changed after sending
+	// Sums go with a guest's data on real hosts. The engine sees neither.
+	Sums []byte
 }
 
 func name(names []string, i int) string {
@@ -228,4 +230,24 @@ func name(names []string, i int) string {
 		return names[i]
 	}
 	return "unknown"
+}
+
+// Progress is how far the writes to a copy are done, from a message that says nothing else. The zero value: the message is another one.
+type Progress struct {
+	vm      VMID
+	session uint64
+	seq     Seq
+}
+
+// Progress returns what lets a sender leave the message out, if a later one waits behind it.
+func (m *Message) Progress() Progress {
+	if m.Kind != MsgMirrorAck || m.ID != 0 || m.Flags != 0 {
+		return Progress{}
+	}
+	return Progress{m.VM, m.Session, m.Seq}
+}
+
+// Outdates reports whether p says all that an earlier one does.
+func (p Progress) Outdates(earlier Progress) bool {
+	return p.session != 0 && p.vm == earlier.vm && p.session == earlier.session && p.seq >= earlier.seq
 }

@@ -293,8 +293,7 @@ func (d *Daemon) send(e *model.Effect) {
 		return
 	}
 	if v := d.vms[e.Message.VM]; v != nil && v.storage != nil && withData(e.Message.Kind) {
-		m, ok := e.Message, false
-		if m.Data, ok = v.storage.carries(&m); ok {
+		if m := e.Message; v.storage.load(&m) {
 			d.net.SendData(e.Link, &m, d.loop.last())
 		}
 		return

@@ -202,7 +202,7 @@ func (s *storage) perform(e *model.Effect) {
 	case model.EffectExtentSum:
 		s.sum(e.ID, e.Count)
 	case model.EffectExtentWrite:
-		extent, data, unsure := e.Count, s.copies.take(e.Session, uint64(e.Seq)), e.Flags.Has(model.FlagUnsure)
+		extent, data, unsure := e.Count, s.copies.take(e.Session, uint64(e.Seq)).Bytes, e.Flags.Has(model.FlagUnsure)
 		s.run(e.ID, true, func(c *disk.Copy) error { return c.WriteExtent(extent, data, unsure) }, nil)
 	case model.EffectComplete:
 		if s.front != nil {

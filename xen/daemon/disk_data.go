@@ -6,6 +6,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/device"
+	"holdfast/xen/disk/sums"
 )
 
 // tidy gives back the memory of data that nobody asks for any more.
@@ -18,22 +19,24 @@ func (s *storage) tidy() {
 	}
 }
 
-// carries returns the data that travel with a message to another member. ok is false if they are gone: then the message must not be sent.
-func (s *storage) carries(m *model.Message) (data []byte, ok bool) {
+// load gives a message to another member the data that travel with it. If they are gone it returns false, and the message must not be sent.
+func (s *storage) load(m *model.Message) bool {
+	var data sums.Data
 	switch m.Kind {
 	case model.MsgWrite:
 		data = s.dataOf(m.ID, &m.IO)
 	case model.MsgCopy:
-		if data = s.extents.get(0, m.ID); data != nil && device.IsBlank(data) {
-			return nil, true // most of a new disk is
+		if data = s.extents.get(0, m.ID); data.Bytes != nil && device.IsBlank(data.Bytes) {
+			return true // most of a new disk is
 		}
 	case model.MsgReadDone:
 		if m.Flags.Has(model.FlagError) {
-			return nil, true
+			return true
 		}
 		data = s.answers.take(0, m.ID)
 	}
-	return data, data != nil
+	m.Data, m.Sums = data.Bytes, data.Sums
+	return m.Data != nil
 }
 
 // withData reports whether data of a guest's disk travel with messages of a kind.
@@ -43,21 +46,22 @@ func withData(kind model.MessageKind) bool {
 
 // arrived keeps what came with a message until an effect names it.
 func (s *storage) arrived(m *model.Message) {
+	data := sums.Data{Bytes: m.Data, Sums: m.Sums}
+	m.Data, m.Sums = nil, nil
 	switch m.Kind {
 	case model.MsgWrite:
-		s.incoming.put(m.Session, uint64(m.Seq), m.Data)
+		s.incoming.put(m.Session, uint64(m.Seq), data)
 	case model.MsgCopy:
-		if len(m.Data) == 0 && m.Count < s.head.Extents {
+		if len(data.Bytes) == 0 && m.Count < s.head.Extents {
 			extent := int64(s.head.ExtentSectors) * disk.Sector
 			if s.blank == nil {
 				s.blank = make([]byte, extent)
 			}
-			m.Data = s.blank[:min(extent, s.head.Size-int64(m.Count)*extent)]
+			data.Bytes = s.blank[:min(extent, s.head.Size-int64(m.Count)*extent)]
 		}
-		s.copies.put(m.Session, m.ID, m.Data)
+		s.copies.put(m.Session, m.ID, data)
 	case model.MsgReadDone:
-		s.answers.put(0, m.ID, m.Data)
-		s.copies.put(m.Session, m.ID, m.Data)
+		s.answers.put(0, m.ID, data)
+		s.copies.put(m.Session, m.ID, data)
 	}
-	m.Data = nil
 }

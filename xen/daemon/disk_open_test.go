@@ -15,6 +15,7 @@ import (
 	"holdfast/engine"
 	"holdfast/engine/model"
 	"holdfast/xen/disk"
+	"holdfast/xen/disk/sums"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/journal"
 	"holdfast/xen/member"
@@ -72,7 +73,7 @@ func TestNoRoomForHeldWrites(t *testing.T) {
 	}
 	hold := func(seq model.Seq) {
 		require.NoError(t, d.inLoop(func() {
-			s.incoming.put(1, uint64(seq), make([]byte, 40<<20))
+			s.incoming.put(1, uint64(seq), sums.Data{Bytes: make([]byte, 40<<20)})
 			s.perform(&model.Effect{Kind: model.EffectDiskHold, Session: 1, Seq: seq})
 		}))
 	}

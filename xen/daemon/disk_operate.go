@@ -8,6 +8,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/api"
 	"holdfast/xen/disk"
+	"holdfast/xen/disk/sums"
 	"holdfast/xen/link"
 )
 
@@ -27,11 +28,11 @@ func (s *storage) operate(e *model.Effect) {
 	}
 }
 
-// dataOf returns the data of the guest's write, which the operation stands for from the first effect that names it. nil: it is gone.
-func (s *storage) dataOf(operation uint64, io *model.IO) []byte {
+// dataOf returns the data of the guest's write, which the operation stands for from the first effect that names it. Without bytes: it is gone.
+func (s *storage) dataOf(operation uint64, io *model.IO) sums.Data {
 	data := s.requests.get(0, operation)
-	if data == nil && s.front != nil {
-		if data = s.front.written(io.ID); data != nil {
+	if data.Bytes == nil && s.front != nil {
+		if data = s.front.written(io.ID); data.Bytes != nil {
 			s.requests.put(0, operation, data)
 		}
 	}
@@ -44,13 +45,13 @@ func (s *storage) readExtent(id uint64, extent uint32, into *parcels, number uin
 	s.run(id, false, func(c *disk.Copy) (err error) {
 		data, err = c.ReadExtent(extent)
 		return err
-	}, func() { into.put(0, number, data) })
+	}, func() { into.put(0, number, sums.Data{Bytes: data}) })
 }
 
 func (s *storage) read(id uint64, io *model.IO, answer uint64) {
 	// An older version asks so for whole extents too, and the last one ends with the disk.
 	data, sector := make([]byte, min(int64(io.Count)*disk.Sector, s.head.Size-int64(io.Sector)*disk.Sector)), io.Sector
-	s.run(id, false, func(c *disk.Copy) error { return c.Read(sector, data) }, func() { s.answers.put(0, answer, data) })
+	s.run(id, false, func(c *disk.Copy) error { return c.Read(sector, data) }, func() { s.answers.put(0, answer, sums.Data{Bytes: data}) })
 }
 
 // sum tells the engine what the copy has in an extent.
@@ -70,19 +71,19 @@ func (s *storage) sum(id uint64, extent uint32) {
 }
 
 // write writes to the copy. last says that the data came from the other home, and that nobody else has them.
-func (s *storage) write(id uint64, io *model.IO, data []byte, last bool) {
+func (s *storage) write(id uint64, io *model.IO, data sums.Data, last bool) {
 	sector, durable, by := io.Sector, io.FUA, &s.writer
 	if durable {
 		by = nil // it takes long, and others of its kind do not make it longer
 	}
 	s.leave(by, true, func(c *disk.Copy) error {
-		if data == nil {
+		if data.Bytes == nil {
 			return errGivenWay
 		}
 		if last {
-			defer link.Reuse(data)
+			defer link.Reuse(data.Bytes)
 		}
-		return c.Write(sector, data, durable)
+		return c.WriteSummed(sector, data, durable)
 	}, func(err error) {
 		if err == nil && s.v.instance != nil {
 			s.v.at(api.StageWriteLocalDone)

@@ -14,7 +14,7 @@ import (
 
 // hold keeps what arrived of a guest's write until its epoch is acknowledged. If there is no room for it, that epoch is never sealed.
 func (s *storage) hold(e *model.Effect) {
-	data, err := s.incoming.take(e.Session, uint64(e.Seq)), errGivenWay
+	data, err := s.incoming.take(e.Session, uint64(e.Seq)).Bytes, errGivenWay
 	if data != nil {
 		err = s.held.Hold(e.Seq, e.IO.Sector, data)
 	}

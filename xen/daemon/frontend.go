@@ -14,6 +14,7 @@ import (
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/layout"
 	"holdfast/xen/disk/nbd"
+	"holdfast/xen/disk/sums"
 )
 
 // frontend is a guest's way to its disks: for each an export on a socket of this host, which the guest's device is a client of. It belongs to the loop.
@@ -36,6 +37,7 @@ type frontend struct {
 // call is a request of the guest. The engine hears of it in pieces, because a request may be large.
 type call struct {
 	request *nbd.Request
+	data    sums.Data // of a write
 	pieces  []piece
 	left    int
 	failed  bool
@@ -92,7 +94,8 @@ func (f *frontend) offer(which int, together *nbd.Room) {
 	}
 	f.listeners = append(f.listeners, l)
 	e.Handle = func(r *nbd.Request, alone bool) {
-		ask, from := func() { f.ask(which, r) }, many
+		c := &call{request: r, data: sums.Summed(r.Offset, r.Data)} // beside the loop, and while the processor's cache has them
+		ask, from := func() { f.ask(which, c) }, many
 		if alone {
 			from = idle
 		}
@@ -119,7 +122,8 @@ func (f *frontend) offer(which int, together *nbd.Room) {
 var operations = [...]model.IOOp{nbd.Read: model.OpRead, nbd.Write: model.OpWrite, nbd.Flush: model.OpFlush}
 
 // ask takes a request for one of the disks.
-func (f *frontend) ask(which int, r *nbd.Request) {
+func (f *frontend) ask(which int, c *call) {
+	r := c.request
 	if f.calls == nil { // it is closed
 		r.Reply(net.ErrClosed)
 		return
@@ -133,7 +137,7 @@ func (f *frontend) ask(which int, r *nbd.Request) {
 		f.s.v.at(api.StageWriteIssued)
 	}
 	config := f.s.v.d.node.Pool().VM(f.s.v.id)
-	c, durable, most := &call{request: r}, f.habit.durable(r), largest(&config)
+	durable, most := f.habit.durable(r), largest(&config)
 	for at := 0; at < r.Length || len(c.pieces) == 0; { // a flush is one piece without data
 		f.next++
 		p := piece{io: model.IO{ID: f.next, Op: operations[r.Op], FUA: durable}, at: at}
@@ -194,13 +198,13 @@ func (f *frontend) serve() {
 }
 
 // written returns the data of a write that the guest waits for.
-func (f *frontend) written(id uint64) []byte {
+func (f *frontend) written(id uint64) sums.Data {
 	c := f.calls[id]
 	if c == nil || c.request.Op != nbd.Write {
-		return nil
+		return sums.Data{}
 	}
 	p := &c.pieces[id-c.pieces[0].io.ID]
-	return c.request.Data[p.at:][:int(p.io.Count)*disk.Sector]
+	return c.data.Part(p.at, int(p.io.Count)*disk.Sector)
 }
 
 // errDisk is told to a guest of which no copy could do what it wanted.
@@ -219,7 +223,7 @@ func (f *frontend) complete(e *model.Effect) {
 	if e.Flags.Has(model.FlagError) {
 		c.failed = true
 	} else if c.request.Op == nbd.Read {
-		c.read[n] = f.s.answers.take(0, e.ID)
+		c.read[n] = f.s.answers.take(0, e.ID).Bytes
 		c.failed = c.failed || len(c.read[n]) != int(p.io.Count)*disk.Sector
 	}
 	if c.left--; c.left > 0 {

@@ -1,6 +1,10 @@
 package daemon
 
-import "time"
+import (
+	"time"
+
+	"holdfast/xen/disk/sums"
+)
 
 // parcels are data of a guest's disk that belong to messages and operations, each under its numbers until an effect
 // names them. The numbers are a session, 0 where the other one is unique without it, and the number in it.
@@ -19,7 +23,7 @@ type parcelKey struct{ session, id uint64 }
 
 type parcel struct {
 	key          parcelKey
-	data         []byte
+	data         sums.Data
 	came         time.Time
 	before, next *parcel
 }
@@ -44,7 +48,7 @@ func (p *parcels) forget(oldest uint64) {
 }
 
 // put keeps data, in place of what there was under these numbers.
-func (p *parcels) put(session, id uint64, data []byte) {
+func (p *parcels) put(session, id uint64, data sums.Data) {
 	p.take(session, id)
 	n := &parcel{key: parcelKey{session, id}, data: data, came: time.Now(), before: p.last}
 	if p.of == nil {
@@ -56,32 +60,31 @@ func (p *parcels) put(session, id uint64, data []byte) {
 		p.last.next = n
 	}
 	p.last, p.of[n.key] = n, n
-	for p.bytes += len(data); p.bytes > p.most && p.first != n; {
+	for p.bytes += len(data.Bytes); p.bytes > p.most && p.first != n; {
 		p.drop(p.first)
 	}
 }
 
-// get returns what there is under these numbers, or nil.
-func (p *parcels) get(session, id uint64) []byte {
+// get returns what there is under these numbers; its bytes are nil if there is nothing.
+func (p *parcels) get(session, id uint64) (data sums.Data) {
 	if n := p.of[parcelKey{session, id}]; n != nil {
-		return n.data
+		data = n.data
 	}
-	return nil
+	return data
 }
 
-// take removes what there is under these numbers and returns it, or nil.
-func (p *parcels) take(session, id uint64) []byte {
-	n := p.of[parcelKey{session, id}]
-	if n == nil {
-		return nil
+// take does so, and removes it.
+func (p *parcels) take(session, id uint64) (data sums.Data) {
+	if n := p.of[parcelKey{session, id}]; n != nil {
+		p.drop(n)
+		data = n.data
 	}
-	p.drop(n)
-	return n.data
+	return data
 }
 
 func (p *parcels) drop(n *parcel) {
 	delete(p.of, n.key)
-	p.bytes -= len(n.data)
+	p.bytes -= len(n.data.Bytes)
 	if n.before == nil {
 		p.first = n.next
 	} else {

@@ -156,7 +156,12 @@ func (c *Copy) suspect(at int64, n int) {
 
 // Write writes from a sector on; durable: it returns when the device has it for good.
 func (c *Copy) Write(sector uint64, b []byte, durable bool) error {
-	at := int64(sector) * Sector
+	return c.WriteSummed(sector, sums.Data{Bytes: b}, durable)
+}
+
+// WriteSummed does so, and keeps the sums that come with the bytes.
+func (c *Copy) WriteSummed(sector uint64, d sums.Data, durable bool) error {
+	at, b := int64(sector)*Sector, d.Bytes
 	s, begin, end := c.span(at, len(b))
 	c.busy.take(s)
 	defer c.busy.release(s)
@@ -164,7 +169,7 @@ func (c *Copy) Write(sector uint64, b []byte, durable bool) error {
 		return err
 	}
 	var room [64]sums.Sum
-	fresh, err := c.summed(room[:0], b, at, begin, end)
+	fresh, err := c.summed(room[:0], d, at, begin, end)
 	if err != nil {
 		return err
 	}
@@ -181,8 +186,12 @@ func (c *Copy) Write(sector uint64, b []byte, durable bool) error {
 	return c.patch(found, at, int64(len(b)))
 }
 
-// summed returns the sums of the blocks from begin to end once b is written at a place among them. Of a block that b covers in part the rest is read.
-func (c *Copy) summed(fresh []sums.Sum, b []byte, at, begin, end int64) ([]sums.Sum, error) {
+// summed returns the sums of the blocks from begin to end once d is written at a place among them. Of a block that it covers in part the rest is read.
+func (c *Copy) summed(fresh []sums.Sum, d sums.Data, at, begin, end int64) ([]sums.Sum, error) {
+	if brought, ok := d.Brought(fresh, at); ok {
+		return brought, nil
+	}
+	b := d.Bytes
 	for block := begin; block < end; block += sums.Block {
 		next := min(end, block+sums.Block)
 		if at <= block && next <= at+int64(len(b)) {
@@ -192,8 +201,8 @@ func (c *Copy) summed(fresh []sums.Sum, b []byte, at, begin, end int64) ([]sums.
 		rest := make([]byte, next-block)
 		one := span{block / sums.Block, block / sums.Block}
 		err := c.read(one, block, rest, false)
-		if d := (damage)(nil); errors.As(err, &d) { // the rest stays as wrong as it is
-			noted, err := c.note(d)
+		if wrong := (damage)(nil); errors.As(err, &wrong) { // the rest stays as wrong as it is
+			noted, err := c.note(wrong)
 			if err != nil {
 				return nil, err
 			}

@@ -19,6 +19,7 @@ import (
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/device/devicetest"
 	"holdfast/xen/disk/marks"
+	"holdfast/xen/disk/sums"
 )
 
 const (
@@ -118,7 +119,7 @@ func (m *machine) write(sector, n int, durable bool) {
 			m.may[sector+i] = []uint64{m.next}
 		}
 	}
-	require.NoError(m.t, m.copy.Write(uint64(sector), b, durable))
+	require.NoError(m.t, m.copy.WriteSummed(uint64(sector), sums.Summed(int64(sector)*Sector, b), durable))
 }
 
 // copyExtent replaces an extent by that of the other copy, which is the one that knows that they differed.

@@ -26,26 +26,7 @@ type coding interface {
 // packet is a message to be sent. data are a guest's: nobody changes them, so they are not copied. All else is encoded in fields.
 type packet struct {
 	fields, data []byte
-	progress     progress
-}
-
-// progress is how far the writes to a copy are done, from a message that says nothing else. The zero value: the message is another one.
-type progress struct {
-	vm      model.VMID
-	session uint64
-	seq     model.Seq
-}
-
-func progressOf(m *model.Message) progress {
-	if m.Kind != model.MsgMirrorAck || m.ID != 0 || m.Flags != 0 {
-		return progress{}
-	}
-	return progress{m.VM, m.Session, m.Seq}
-}
-
-// outdates reports whether p says all that an earlier one does.
-func (p progress) outdates(earlier progress) bool {
-	return p.session != 0 && p.vm == earlier.vm && p.session == earlier.session && p.seq >= earlier.seq
+	progress     model.Progress
 }
 
 func (p *packet) size() int64 { return int64(len(p.fields) + len(p.data)) }

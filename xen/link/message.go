@@ -41,7 +41,7 @@ const (
 	fieldSubjectTerm
 	fieldSubjectIndex
 	fieldData
-	numFields
+	fieldSums
 )
 
 // number is a place of a message and the number that stands there.
@@ -50,8 +50,8 @@ type number struct {
 	set func(*model.Message, uint64)
 }
 
-// numbers are all fields but the data, which is no number.
-var numbers = [numFields]number{
+// numbers are all fields but the data and their sums.
+var numbers = [fieldData]number{
 	fieldKind:         {func(m *model.Message) uint64 { return uint64(m.Kind) }, func(m *model.Message, v uint64) { m.Kind = model.MessageKind(v) }},
 	fieldFrom:         {func(m *model.Message) uint64 { return uint64(m.From) }, func(m *model.Message, v uint64) { m.From = model.NodeID(v) }},
 	fieldTo:           {func(m *model.Message) uint64 { return uint64(m.To) }, func(m *model.Message, v uint64) { m.To = model.NodeID(v) }},
@@ -81,15 +81,18 @@ var numbers = [numFields]number{
 
 // Encode appends a message: its fields that are not zero, as protocol buffers write them.
 func Encode(b []byte, m *model.Message) []byte {
-	return append(announce(encodeNumbers(b, m), m.Data), m.Data...)
+	return append(announce(encodeFields(b, m), m.Data), m.Data...)
 }
 
-// encodeNumbers appends all of it but its data, which come last.
-func encodeNumbers(b []byte, m *model.Message) []byte {
+// encodeFields appends all of it but its data, which come last.
+func encodeFields(b []byte, m *model.Message) []byte {
 	for field := protowire.Number(1); field < fieldData; field++ {
 		if v := numbers[field].get(m); v != 0 {
 			b = protowire.AppendVarint(protowire.AppendTag(b, field, protowire.VarintType), v)
 		}
+	}
+	if len(m.Sums) > 0 {
+		b = protowire.AppendBytes(protowire.AppendTag(b, fieldSums, protowire.BytesType), m.Sums)
 	}
 	return b
 }
@@ -102,7 +105,7 @@ func announce(b, data []byte) []byte {
 	return protowire.AppendVarint(protowire.AppendTag(b, fieldData, protowire.BytesType), uint64(len(data)))
 }
 
-// Decode is the inverse of Encode; the data of the message is that in b. Errors wrap ErrMessage.
+// Decode is the inverse of Encode; the data of the message is that in b, and nothing else is. Errors wrap ErrMessage.
 func Decode(b []byte) (model.Message, error) {
 	var m model.Message
 	for len(b) > 0 {
@@ -119,6 +122,10 @@ func Decode(b []byte) (model.Message, error) {
 			}
 		case kind == protowire.BytesType && field == fieldData:
 			m.Data, n = protowire.ConsumeBytes(b)
+		case kind == protowire.BytesType && field == fieldSums:
+			var sums []byte
+			sums, n = protowire.ConsumeBytes(b)
+			m.Sums = append([]byte(nil), sums...)
 		default:
 			n = protowire.ConsumeFieldValue(field, kind, b)
 		}

@@ -36,7 +36,7 @@ import (
 const (
 	protocolMessages = "holdfast-messages/1"
 	protocolData     = "holdfast-data/1" // with members that do not know the next one
-	protocolSealed   = "holdfast-data/2"
+	protocolSealed   = "holdfast-data/3" // 2 had no room for sums
 	protocolStream   = "holdfast-stream/1"
 	protocolQuestion = "holdfast-question/1"
 	protocolJoin     = "holdfast-join/1"
@@ -263,7 +263,7 @@ func (n *Net) accept(link model.Link, raw net.Conn) {
 		if w := below(conn); n.cfg.Poll > 0 && w.socket() != nil {
 			w.poller = &poller{socket: w.socket(), most: n.cfg.Poll, turn: &n.polling}
 		}
-		n.receive(link, from, conn)
+		fallthrough
 	default:
 		n.receive(link, from, conn)
 	}

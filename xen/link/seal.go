@@ -42,8 +42,8 @@ const (
 	tag  = 16
 	// partsPerKey keeps a key far below what AES-GCM can safely take, which is about 2^38 bytes (RFC 8446, 5.5).
 	partsPerKey = 1 << 16
-	// longestFields is more than all fields but the data take.
-	longestFields = 512
+	// longestFields is more than all fields but the data take. Most of it is for sums: a MiB of data has a KiB of them.
+	longestFields = 16 << 10
 )
 
 // newSealed returns the coding of one end. The end that listens says when it has left TLS, which would read on into the first message.

@@ -37,7 +37,7 @@ func recorded(t *testing.T, messages ...model.Message) (all [][]byte) {
 	var b bytes.Buffer
 	out := onTape(&b, "secret")
 	for _, m := range messages {
-		require.NoError(t, out.put(&packet{fields: encodeNumbers(nil, &m), data: m.Data}))
+		require.NoError(t, out.put(&packet{fields: encodeFields(nil, &m), data: m.Data}))
 		require.NoError(t, out.flush())
 		all = append(all, bytes.Clone(b.Next(b.Len())))
 	}
@@ -81,7 +81,7 @@ func TestSealedDataArriveAsTheyWere(t *testing.T) {
 }
 
 func TestLongestFieldsAreSealed(t *testing.T) {
-	var m model.Message
+	m := model.Message{Sums: make([]byte, 8<<10)} // of the largest request
 	for _, n := range numbers[1:fieldData] {
 		n.set(&m, math.MaxUint64)
 	}
@@ -132,7 +132,7 @@ func TestEachCipherOpensItsOwnOnly(t *testing.T) {
 			var b bytes.Buffer
 			out, in := onTape(&b, "secret"), onTape(&b, "secret")
 			out.suite, in.suite = sender, receiver
-			require.NoError(t, out.put(&packet{fields: encodeNumbers(nil, &m), data: m.Data}))
+			require.NoError(t, out.put(&packet{fields: encodeFields(nil, &m), data: m.Data}))
 			if got, err := in.next(); sender == receiver {
 				require.NoError(t, err)
 				require.Equal(t, m, got)
@@ -154,7 +154,7 @@ func TestKeysChange(t *testing.T) {
 		return key, err
 	}
 	m := write(1, 32)
-	p := &packet{fields: encodeNumbers(nil, &m), data: m.Data}
+	p := &packet{fields: encodeFields(nil, &m), data: m.Data}
 	var first []byte
 	for i := range partsPerKey + 1 { // of two parts each
 		require.NoError(t, out.put(p))
@@ -183,7 +183,8 @@ func TestDataTravelWithEitherCoding(t *testing.T) {
 		require.NoError(t, err)
 		for _, size := range []int{0, 512, 1 << 20} {
 			m := write(7, size)
-			require.NoError(t, out.put(&packet{fields: encodeNumbers(nil, &m), data: m.Data}))
+			m.Sums = append(m.Sums, m.Data[:size>>10]...)
+			require.NoError(t, out.put(&packet{fields: encodeFields(nil, &m), data: m.Data}))
 			require.NoError(t, out.flush())
 			require.Equal(t, m, next(t, came), protocol)
 		}

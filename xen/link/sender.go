@@ -87,9 +87,9 @@ func (n *Net) SendData(link model.Link, m *model.Message, quickly bool) {
 }
 
 func (s *sender) add(m *model.Message, quickly bool) {
-	p := packet{fields: make([]byte, 0, 128), progress: progressOf(m)}
+	p := packet{fields: make([]byte, 0, 128+len(m.Sums)), progress: m.Progress()}
 	if s.route.data {
-		p.fields, p.data = encodeNumbers(p.fields, m), m.Data
+		p.fields, p.data = encodeFields(p.fields, m), m.Data
 	} else {
 		p.fields = Encode(p.fields, m)
 	}
@@ -241,7 +241,7 @@ func (s *sender) some(p packet) error {
 			default:
 			}
 		}
-		if !next.progress.outdates(p.progress) {
+		if !next.progress.Outdates(p.progress) {
 			if err := s.put(&p); err != nil {
 				s.waiting.Add(-next.size())
 				return err
