@@ -20,6 +20,8 @@ PLAIN       = ./engine/... ./faults/... ./reports/... ./scenarios/... ./sim/...
 RACE       ?= $(addprefix ./,$(patsubst %/,%,$(sort $(dir $(shell grep -rlE '^[[:space:]]+go [a-z]|\.Go.func|AfterFunc.' --include='*.go' --exclude=planted_test.go reports scenarios sim))))) ./cmd/... ./xen/...
 # Misfortunes in make disk-test.
 DISK_ROUNDS ?= 30
+# The size of each of the five disks in make disk-bench.
+DISK_MIB   ?= 256
 # Runs of each script with each driver in make lab-baseline; those that are done are not made again.
 RUNS       ?= 10
 # What a host or a witness gets of Holdfast, from its root. Small, because the lab's machines have it in memory.
@@ -94,8 +96,8 @@ disk-deps: ## install the programs that disk-test and disk-bench use (Debian or 
 disk-test: ## have hosts, disks and links fail while a guest writes, DISK_ROUNDS times (default 30), and programs of others use its disk
 	HOLDFAST_ROUNDS=$(DISK_ROUNDS) $(GO) test -count=1 -timeout 12h -run Disk -v ./xen/daemon
 
-disk-bench: ## compare a guest's disk, with one copy and with two, with qemu-nbd and the raw file
-	GOGC= $(GO) test -run '^$$' -bench Disk -benchtime 1x ./xen/daemon # as the daemon has it on hosts
+disk-bench: ## compare a guest's disk, with one copy and with two, with qemu-nbd and the raw file, each of DISK_MIB (default 256)
+	GOGC= HOLDFAST_BENCH_MIB=$(DISK_MIB) $(GO) test -run '^$$' -bench Disk -benchtime 1x -timeout 2h ./xen/daemon # as the daemon has it on hosts
 
 idle-bench: ## print the memory and the processor's share of daemons that have nothing to do
 	$(GO) test -run '^$$' -bench Idle -benchtime 1x ./xen/daemon

@@ -67,7 +67,8 @@ var patterns = []pattern{
 
 var flushed = pattern{"4 KiB write and flush", 4 << 10, 1, true, true, false}
 
-const benchSize = 256 << 20
+// benchSize is that of each disk. On one of more than a GiB the mirror forgets write intent, and records it again.
+var benchSize = int64(number("HOLDFAST_BENCH_MIB", 256)) << 20
 
 // result is what one measurement found. processor and switches are those of the processes that serve the disk, for each operation: a busy machine
 // changes them little.
@@ -84,6 +85,11 @@ func middle[T cmp.Ordered](all []result, value func(*result) T) T {
 	for i := range all {
 		list[i] = value(&all[i])
 	}
+	return median(list)
+}
+
+// median sorts a list, and returns what is in its middle.
+func median[T cmp.Ordered](list []T) T {
 	slices.Sort(list)
 	return list[len(list)/2]
 }
@@ -97,8 +103,7 @@ func ratio(way, other []result, value func(*result) float64) float64 {
 	for i := range way {
 		list[i] = value(&way[i]) / value(&other[i])
 	}
-	slices.Sort(list)
-	return list[len(list)/2]
+	return median(list)
 }
 
 // used returns the processor time and context switches of processes.
@@ -162,12 +167,11 @@ func (p *pattern) measure(b *testing.B, t target, pids []int, d time.Duration) r
 		})
 	}
 	group.Wait()
-	slices.Sort(all)
 	if len(all) == 0 {
 		return result{}
 	}
 	n := float64(len(all))
-	r := result{rate: n / time.Since(began).Seconds(), median: all[len(all)/2]}
+	r := result{rate: n / time.Since(began).Seconds(), median: median(all)}
 	after, switches := used(b, pids)
 	r.processor, r.switches = time.Duration(float64(after-before)/n), (switches-switched)/n
 	return r
