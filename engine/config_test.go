@@ -41,6 +41,7 @@ func TestConfigValidate(t *testing.T) {
 		"no extents":           {func(c *engine.Config) { c.Mirror.Extents = 0 }, "Extents"},
 		"empty extents":        {func(c *engine.Config) { c.Mirror.ExtentSectors = 0 }, "ExtentSectors"},
 		"no active extents":    {func(c *engine.Config) { c.Mirror.ActiveExtents = 0 }, "ActiveExtents"},
+		"negative lingering":   {func(c *engine.Config) { c.Mirror.Linger = -1 }, "Linger"},
 		"no copies":            {func(c *engine.Config) { c.Mirror.CopyDepth = 0 }, "CopyDepth"},
 		"no I/O time-out":      {func(c *engine.Config) { c.Mirror.IOTimeout = 0 }, "IOTimeout"},
 		"no mirror repetition": {func(c *engine.Config) { c.Mirror.Resend = 0 }, "Resend"},

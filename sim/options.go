@@ -147,7 +147,8 @@ func (o *Options) engineConfig(id model.NodeID) engine.Config {
 		ID: id, Hosts: hosts, Witnesses: witnesses, Witness: int(id) > len(o.Hosts), Contacts: contacts, Voters: o.Voters, Seed: o.Seed, Timing: o.Timing.Engine, Lease: o.Timing.Lease, Pair: pair,
 		Mirror: mirror.Config{
 			Extents: diskExtents, ExtentSectors: extentSectors,
-			ActiveExtents: 24, CopyDepth: 4, IOTimeout: o.Timing.IOTimeout, Resend: min(50*time.Millisecond, o.Timing.IOTimeout/4), Compare: o.Timing.Compare,
+			ActiveExtents: 24, Linger: 100 * time.Millisecond,
+			CopyDepth: 4, IOTimeout: o.Timing.IOTimeout, Resend: min(50*time.Millisecond, o.Timing.IOTimeout/4), Compare: o.Timing.Compare,
 		},
 		// A small journal: a cut of some seconds is longer than what it keeps.
 		Recovery: dr.Config{Journal: 128, Window: 64, CopyDepth: 4},

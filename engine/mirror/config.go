@@ -16,6 +16,9 @@ type Config struct {
 	// both copies durable in order to forget marks. More means fewer extra flushes
 	// and a longer resync after a crash. At least 1.
 	ActiveExtents int
+	// Linger is how long the mark of an extent stays after a write at least, and twice that at most, while more than ActiveExtents are marked.
+	// Longer: a guest that writes all over its disk waits for fewer records, and a resync copies more. 0: no mark stays.
+	Linger time.Duration
 	// CopyDepth is the number of extents copied at the same time while the guest
 	// is idle; while it is busy, one. At least 1.
 	CopyDepth int
@@ -44,8 +47,8 @@ func (c *Config) Validate() error {
 		return fmt.Errorf("mirror: CopyDepth is %d; it must be at least 1", c.CopyDepth)
 	case c.IOTimeout <= 0 || c.Resend <= 0:
 		return fmt.Errorf("mirror: IOTimeout %v and Resend %v must be positive", c.IOTimeout, c.Resend)
-	case c.Compare < 0:
-		return fmt.Errorf("mirror: Compare is %v; it must not be negative", c.Compare)
+	case c.Compare < 0 || c.Linger < 0:
+		return fmt.Errorf("mirror: Compare %v and Linger %v must not be negative", c.Compare, c.Linger)
 	}
 	return nil
 }

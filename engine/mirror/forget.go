@@ -4,20 +4,29 @@ import (
 	"holdfast/engine/model"
 )
 
-// pumpClean begins to forget marks once both copies are in sync and there are too many.
+// crowded is how many times ActiveExtents may linger. That bounds a resync, whatever the guest does.
+const crowded = 8
+
+// pumpClean begins to forget marks once both copies are in sync and there are too many. Those that the guest has used since the last time stay,
+// because each would cost its next write two records.
 func (p *Primary) pumpClean(now model.Time, out *model.Effects) {
 	r := &p.resync
-	if r.cleaning || !p.bothInSync() {
+	if r.cleaning || !p.bothInSync() || !r.cleanDue && p.marked.Len() <= p.cfg.ActiveExtents {
 		return
 	}
-	if r.cleanDue || p.marked.Len() > p.cfg.ActiveExtents {
-		r.cleaning, r.cleanDue = true, false
-		p.stamp++
-		p.own(now, opStable, out)
+	since := p.stamp
+	if r.cleanDue || p.cfg.Linger == 0 || p.marked.Len() > crowded*p.cfg.ActiveExtents {
+		since++
+	} else if now < r.cleanAt {
+		p.wakeBy(r.cleanAt)
+		return
 	}
+	r.cleaning, r.cleanDue, r.cleanAt = true, false, now.Add(p.cfg.Linger)
+	p.stamp++
+	p.own(now, opStable, since, out)
 }
 
-// forget drops the marks of all extents that did not change since the flush o began. Those of which a record is under way
+// forget drops the marks of all extents that did not change since the stamp of the flush o, which began no earlier. Those of which a record is under way
 // stay: that was asked for before, and would have them taken out of it again.
 func (p *Primary) forget(o *op, failed bool, out *model.Effects) {
 	if o.round != p.resync.round {
@@ -30,8 +39,7 @@ func (p *Primary) forget(o *op, failed bool, out *model.Effects) {
 	stable := model.NewBitmap(p.cfg.Extents)
 	n := 0
 	for x, ok := p.marked.Next(0); ok; x, ok = p.marked.Next(x + 1) {
-		recording := p.writesTo(x, phaseIntent)
-		if p.stamps[x] >= o.stamp || recording || p.resync.touches(x, x) || p.writesTo(x, phaseIssued, phaseDone) {
+		if p.stamps[x] >= o.stamp || p.resync.touches(x, x) || p.writesTo(x, phaseIntent, phaseIssued, phaseDone) {
 			continue
 		}
 		stable.Set(x)

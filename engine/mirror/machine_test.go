@@ -96,7 +96,7 @@ const maxPending = 6
 var (
 	everything []string
 	// marking is writing while the marks of earlier writes are forgotten.
-	marking = []string{"write", "write 2", "finish", "finish 2", "finish 3", "deliver", "deliver 2"}
+	marking = []string{"write", "write 2", "finish", "finish 2", "finish 3", "deliver", "deliver 2", "moment"}
 	// reading is reading from copies that fail, in one life after the other, while messages come late.
 	reading = []string{"remote read", "remote read 2", "answer", "set aside", "late", "work", "lose host"}
 	// comparing is writing while the copies are compared.
@@ -121,6 +121,7 @@ func TestMachine(t *testing.T) {
 			rapid.Check(t, func(t *rapid.T) {
 				w := newWorld(t)
 				w.ft, w.version = part.ft, model.Protocol5
+				w.cfg.Linger = rapid.SampledFrom([]time.Duration{0, 5 * time.Millisecond}).Draw(t, "linger")
 				w.inSync = model.Nodes(1)
 				w.run(1)
 				if part.settled || rapid.Bool().Draw(t, "settled") {

@@ -24,6 +24,7 @@ type resync struct {
 
 	cleanDue bool // marks may be forgotten
 	cleaning bool
+	cleanAt  model.Time // from when on lingering marks may be forgotten
 
 	sendAt model.Time // MsgResync again
 }
@@ -245,7 +246,7 @@ func (p *Primary) pump(now model.Time, out *model.Effects) {
 	}
 	if r.target != 0 && state == Joined && !r.joinSent && !p.catchingUp() {
 		r.joinSent = true
-		p.own(now, opJoin, out)
+		p.own(now, opJoin, p.stamp, out)
 	}
 	p.pumpClean(now, out)
 	p.pumpCompare(now, out)
@@ -285,11 +286,11 @@ func (p *Primary) joined(o *op, failed bool) {
 	}
 }
 
-// own starts a flush of the mirror's own.
-func (p *Primary) own(now model.Time, kind opKind, out *model.Effects) {
+// own starts a flush of the mirror's own. It is about the extents that have not changed since a stamp.
+func (p *Primary) own(now model.Time, kind opKind, stamp uint64, out *model.Effects) {
 	o := p.ops.add(kind)
 	o.io.Op = model.OpFlush
-	o.stamp, o.round = p.stamp, p.resync.round
+	o.stamp, o.round = stamp, p.resync.round
 	p.issueFlush(now, o, out)
 	p.finish(o, out)
 }

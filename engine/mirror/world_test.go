@@ -23,6 +23,7 @@ var testConfig = Config{
 type world struct {
 	t   require.TestingT
 	ft  bool
+	cfg Config
 	now model.Time
 
 	// The control log: what it says, and whether the primary has learnt it.
@@ -78,7 +79,7 @@ type packet struct {
 
 func newWorld(t require.TestingT) *world {
 	w := &world{
-		t: t, at: 1, gen: 1, inSync: model.Nodes(1, 2), epoch: 1,
+		t: t, cfg: testConfig, at: 1, gen: 1, inSync: model.Nodes(1, 2), epoch: 1,
 		kept: map[keptKey][]value{}, incoming: map[writeKey][]value{}, open: map[writeKey]bool{},
 		said: map[model.NoticeKind]int{},
 	}
@@ -99,13 +100,13 @@ func (w *world) run(node model.NodeID) {
 	w.at = node
 	w.end(node, func() bool { return false })
 	marks := w.disks[node].marks.Clone()
-	w.p = NewPrimary(vmID, testConfig, node, w.peer(), w.gen, w.inSync, marks, w.token(node))
+	w.p = NewPrimary(vmID, w.cfg, node, w.peer(), w.gen, w.inSync, marks, w.token(node))
 }
 
 // openReplica makes a replica of the other copy.
 func (w *world) openReplica(happens func() bool) {
 	w.end(w.peer(), happens)
-	w.r = NewReplica(vmID, testConfig, w.disks[w.peer()].marks.Clone(), w.token(w.peer()))
+	w.r = NewReplica(vmID, w.cfg, w.disks[w.peer()].marks.Clone(), w.token(w.peer()))
 	w.held, w.attached = nil, 0
 }
 

@@ -27,7 +27,10 @@ func engineConfig(i *member.Identity) engine.Config {
 		ID: i.ID, Hosts: model.Nodes(i.Founder), Witness: i.Role == member.Witness && i.ID != i.Founder,
 		Seed: uint64(i.ID), Timing: timing, Pair: pair,
 		// One blank extent stands for the disk of a VM that has none.
-		Mirror:   mirror.Config{Extents: 1, ExtentSectors: 1, ActiveExtents: 1024, CopyDepth: 4, IOTimeout: member.DiskTimeout, Resend: time.Second, Compare: mirror.Week},
+		Mirror: mirror.Config{
+			Extents: 1, ExtentSectors: 1, ActiveExtents: 1024, Linger: 30 * time.Second,
+			CopyDepth: 4, IOTimeout: member.DiskTimeout, Resend: time.Second, Compare: mirror.Week,
+		},
 		Recovery: dr.Config{Journal: 128, Window: 64, CopyDepth: 4},
 	}
 	for id := range i.Contacts {

@@ -139,7 +139,7 @@ func (s *setup) run() error {
 	}
 	cfg := m.config()
 	if s.Seed != 0 {
-		cfg.Engine.Mirror.ActiveExtents = 16 // so that a small disk has extents that are taken out of the write intent, too
+		cfg.Engine.Mirror.ActiveExtents, cfg.Engine.Mirror.Linger = 16, 50*time.Millisecond // so that a small disk has extents that are taken out of the write intent, too
 	} else {
 		cfg.Engine.Mirror.Compare = mirror.Week // as always, but for other tests
 	}
