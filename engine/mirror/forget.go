@@ -26,8 +26,8 @@ func (p *Primary) pumpClean(now model.Time, out *model.Effects) {
 	p.own(now, opStable, since, out)
 }
 
-// forget drops the marks of all extents that did not change since the stamp of the flush o, which began no earlier. Those of which a record is under way
-// stay: that was asked for before, and would have them taken out of it again.
+// forget drops the marks of all extents whose last change is older than the stamp of o. Its flush has made those durable on both copies.
+// Marks of which a record is under way stay: that was asked for before, and would have them taken out of it again.
 func (p *Primary) forget(o *op, failed bool, out *model.Effects) {
 	if o.round != p.resync.round {
 		return // the copies were apart meanwhile
