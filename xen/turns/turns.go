@@ -33,6 +33,16 @@ func (r *Reader) Do(f func()) bool {
 	return true
 }
 
+// Away returns for how long the reader has been doing something else, or 0.
+func (r *Reader) Away() time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.since.IsZero() {
+		return 0
+	}
+	return time.Since(r.since)
+}
+
 // Relieve has another goroutine read on if the reader is held up.
 func (r *Reader) Relieve(read func()) {
 	r.mu.Lock()

@@ -87,7 +87,7 @@ func (e *Export) Serve(ctx context.Context, raw net.Conn) error {
 	defer context.AfterFunc(ctx, c.close)()
 	over := make(chan error, 1)
 	read := func(together int) {
-		if err := e.requests(c, r, together); !errors.Is(err, errRelieved) {
+		if err := e.requests(c, r, &manner{together: together}); !errors.Is(err, errRelieved) {
 			over <- err
 		}
 	}
@@ -102,8 +102,8 @@ func (e *Export) Serve(ctx context.Context, raw net.Conn) error {
 // errRelieved ends a reader in whose place another one reads.
 var errRelieved = errors.New("nbd: somebody else reads")
 
-// requests takes requests until there are no more. The first ones count as such that come together.
-func (e *Export) requests(c *conn, r *bufio.Reader, together int) error {
+// requests takes requests until there are no more.
+func (e *Export) requests(c *conn, r *bufio.Reader, m *manner) error {
 	for {
 		var head [28]byte
 		if _, err := io.ReadFull(r, head[:]); err != nil {
@@ -128,7 +128,7 @@ func (e *Export) requests(c *conn, r *bufio.Reader, together int) error {
 		if command == commandRead || command == commandWrite {
 			q.Length = int(min(length, Largest))
 		}
-		c.begin(q)
+		others := c.begin(q)
 		if command == commandWrite {
 			q.Data = make([]byte, q.Length)
 			if _, err := io.ReadFull(r, q.Data); err != nil {
@@ -140,20 +140,13 @@ func (e *Export) requests(c *conn, r *bufio.Reader, together int) error {
 			c.send(q, wrong, nil)
 			continue
 		}
-		if r.Buffered() > 0 {
-			together = patience
-		}
-		if together > 0 {
-			together--
+		if !m.alone(r.Buffered() > 0, others) {
 			e.Handle(q, false)
-		} else if !c.reader.Do(func() { e.Handle(q, true) }) {
+		} else if !m.timed(&c.reader, func() { e.Handle(q, true) }) {
 			return errRelieved
 		}
 	}
 }
-
-// patience is how many requests have to come alone before a client counts as one that asks for one thing after the other.
-const patience = 64
 
 // check returns the error of a request that cannot be, or 0.
 func (e *Export) check(q *Request, flags, command uint16, offset uint64, length uint32) uint32 {

@@ -41,7 +41,8 @@ type conn struct {
 	answered *sync.Cond // no request is without its reply
 	writing  bool       // by the goroutine that does so
 	out      batch
-	busy     int // requests without a reply on the wire
+	busy     int  // requests without a reply on the wire
+	passed   bool // a reply has left while a request was unread
 	closed   bool
 }
 
@@ -108,6 +109,7 @@ func (c *conn) add(b batch, small bool) {
 		c.room.give(b.taken)
 		return
 	}
+	c.passed = c.passed || c.unread()
 	if c.out.replies == 0 && !c.writing && small {
 		if b.parts = c.pass(b.parts); len(b.parts) == 0 {
 			c.room.give(b.taken)
@@ -145,12 +147,14 @@ func (c *conn) written(replies int) {
 	}
 }
 
-// begin notes a request, and waits for room for it.
-func (c *conn) begin(q *Request) {
+// begin notes a request, and waits for room for it. It reports whether the request came before an earlier one had its answer.
+func (c *conn) begin(q *Request) (overlaps bool) {
 	q.taken = c.room.take(q.Length)
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	overlaps, c.passed = c.busy > 0 || c.passed, false
 	c.busy++
+	return overlaps
 }
 
 // drain waits until every request has its reply.
