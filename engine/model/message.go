@@ -223,6 +223,8 @@ type Message struct {
 	Data                      []byte // must not be changed after sending
 	// Sums go with a guest's data on real hosts. The engine sees neither.
 	Sums []byte
+	// Alone is for real hosts too: no other data are expected behind this write before its answer.
+	Alone bool
 }
 
 func name(names []string, i int) string {

@@ -80,6 +80,7 @@ type Daemon struct {
 	wake    *time.Timer
 	readers turns.Group    // of connections whose requests are done at once
 	written []*nbd.Request // what the present step has done for guests; they hear of it together
+	company company
 	vms     map[model.VMID]*vm
 	// unplugged: this host's own way to its guests' networks is broken.
 	unplugged bool
@@ -294,6 +295,7 @@ func (d *Daemon) send(e *model.Effect) {
 	}
 	if v := d.vms[e.Message.VM]; v != nil && v.storage != nil && withData(e.Message.Kind) {
 		if m := e.Message; v.storage.load(&m) {
+			m.Alone = d.company.lacks(m.VM, d.now()) && m.Kind == model.MsgWrite && v.storage.front.only(m.IO.ID)
 			d.net.SendData(e.Link, &m, d.loop.last())
 		}
 		return
@@ -308,7 +310,7 @@ func (d *Daemon) send(e *model.Effect) {
 func (d *Daemon) message(l model.Link, m *model.Message, alone bool) {
 	from := many
 	switch {
-	case alone && withData(m.Kind) && !m.IO.FUA: // what has to be durable takes long, and other guests use the connection as well
+	case alone && withData(m.Kind) && (!m.IO.FUA || m.Alone): // what has to be durable takes long, and would hold up what comes behind
 		from = idle
 	case alone:
 		from = one

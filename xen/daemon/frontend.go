@@ -38,6 +38,7 @@ type frontend struct {
 type call struct {
 	request *nbd.Request
 	data    sums.Data // of a write
+	alone   bool      // the guest seems to ask for one thing after the other
 	pieces  []piece
 	left    int
 	failed  bool
@@ -94,7 +95,7 @@ func (f *frontend) offer(which int, together *nbd.Room) {
 	}
 	f.listeners = append(f.listeners, l)
 	e.Handle = func(r *nbd.Request, alone bool) {
-		c := &call{request: r, data: sums.Summed(r.Offset, r.Data)} // beside the loop, and while the processor's cache has them
+		c := &call{request: r, alone: alone, data: sums.Summed(r.Offset, r.Data)} // beside the loop, and while the processor's cache has them
 		ask, from := func() { f.ask(which, c) }, many
 		if alone {
 			from = idle
@@ -205,6 +206,11 @@ func (f *frontend) written(id uint64) sums.Data {
 	}
 	p := &c.pieces[id-c.pieces[0].io.ID]
 	return c.data.Part(p.at, int(p.io.Count)*disk.Sector)
+}
+
+// only reports whether the guest waits for a piece and nothing else, and is not expected to ask for more meanwhile.
+func (f *frontend) only(id uint64) bool {
+	return f != nil && len(f.calls) == 1 && f.calls[id] != nil && f.calls[id].alone
 }
 
 // errDisk is told to a guest of which no copy could do what it wanted.

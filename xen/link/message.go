@@ -42,6 +42,7 @@ const (
 	fieldSubjectIndex
 	fieldData
 	fieldSums
+	fieldAlone
 )
 
 // number is a place of a message and the number that stands there.
@@ -50,7 +51,7 @@ type number struct {
 	set func(*model.Message, uint64)
 }
 
-// numbers are all fields but the data and their sums.
+// numbers are all fields before the data.
 var numbers = [fieldData]number{
 	fieldKind:         {func(m *model.Message) uint64 { return uint64(m.Kind) }, func(m *model.Message, v uint64) { m.Kind = model.MessageKind(v) }},
 	fieldFrom:         {func(m *model.Message) uint64 { return uint64(m.From) }, func(m *model.Message, v uint64) { m.From = model.NodeID(v) }},
@@ -94,6 +95,9 @@ func encodeFields(b []byte, m *model.Message) []byte {
 	if len(m.Sums) > 0 {
 		b = protowire.AppendBytes(protowire.AppendTag(b, fieldSums, protowire.BytesType), m.Sums)
 	}
+	if m.Alone {
+		b = protowire.AppendVarint(protowire.AppendTag(b, fieldAlone, protowire.VarintType), 1)
+	}
 	return b
 }
 
@@ -126,6 +130,9 @@ func Decode(b []byte) (model.Message, error) {
 			var sums []byte
 			sums, n = protowire.ConsumeBytes(b)
 			m.Sums = append([]byte(nil), sums...)
+		case kind == protowire.VarintType && field == fieldAlone:
+			_, n = protowire.ConsumeVarint(b)
+			m.Alone = true
 		default:
 			n = protowire.ConsumeFieldValue(field, kind, b)
 		}

@@ -58,7 +58,7 @@ type Disks struct {
 }
 
 // DiskPoll is Disks.PollMicroseconds unless it is given.
-const DiskPoll = 250 * time.Microsecond
+const DiskPoll = 500 * time.Microsecond
 
 // DiskTimeout is Disks.TimeoutSeconds unless it is given.
 const DiskTimeout = 10 * time.Second
