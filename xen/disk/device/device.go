@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 )
@@ -166,7 +167,8 @@ var (
 // file is a file, or a device of the kernel.
 type file struct {
 	*os.File
-	size int64
+	size    int64
+	reading atomic.Int32 // reads under way
 }
 
 func (system) Open(path string, size int64) (Device, error) {

@@ -2,6 +2,7 @@ package device
 
 import (
 	"bytes"
+	"io"
 	"os"
 	"path/filepath"
 	"testing"
@@ -93,4 +94,30 @@ func TestNoRoomForDisk(t *testing.T) {
 	require.False(t, Fits(1<<30, 1<<30))
 	require.True(t, Fits(1<<30, 1<<30+spare))
 	require.True(t, Fits(1<<20, 2<<20))
+}
+
+// TestReadAmongOthers: it returns the same whether the kernel remembers all of a place, a part or nothing, and fails past the end.
+func TestReadAmongOthers(t *testing.T) {
+	const page, size = 4096, 4 * 4096
+	d, err := System.Create(filepath.Join(t.TempDir(), "data"), size)
+	require.NoError(t, err)
+	defer d.Close()
+	want := make([]byte, size)
+	for at := range int64(size / page) { // so that the kernel can forget single pages
+		part := want[at*page:][:page]
+		copy(part, bytes.Repeat([]byte{byte(at + 1)}, page))
+		_, err = d.WriteAt(part, at*page)
+		require.NoError(t, err)
+	}
+	require.NoError(t, d.Sync())
+	d.(*file).reading.Add(1)
+	for _, remembered := range []int64{size, page, 0} {
+		Evict(d, remembered, size)
+		got := make([]byte, size)
+		n, err := d.ReadAt(got, 0)
+		require.NoError(t, err)
+		require.Equal(t, want, got[:n])
+	}
+	_, err = d.ReadAt(make([]byte, 2*page), size-page)
+	require.ErrorIs(t, err, io.EOF)
 }
