@@ -65,11 +65,11 @@
 //	vm/disk.go          has the mirror do it: Primary where the VM runs, Replica on the other home
 //	mirror/primary.go   what the write waits for: earlier ones, a copy of its extent, the record of its intent
 //	mirror/op.go        which writes are under way, and what each waits for
-//	mirror/extents.go   where the copies may differ
-//	mirror/complete.go  what can go on now, and when the guest is told
 //	mirror/issue.go     to which copies it goes, and which of them the guest waits for
+//	mirror/extents.go   where the copies may differ
 //	receive.go          gives the VM what the other home says
 //	mirror/replica.go   in which order writes get on the other copy, and up to which they are acknowledged
+//	mirror/complete.go  what can go on now, and when the guest is told
 //
 // A checkpoint, from the end of its epoch until the output of that epoch leaves:
 //

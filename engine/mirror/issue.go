@@ -48,7 +48,7 @@ func (p *Primary) issueWrite(now model.Time, o *op, out *model.Effects) {
 // askLocal gives o to the local copy, if it is to do it.
 func (p *Primary) askLocal(o *op, out *model.Effects) {
 	switch {
-	case o.busy&local == 0:
+	case o.busy&local == 0 || o.ahead:
 	case p.localFailed:
 		o.owed = true
 	default:

@@ -22,7 +22,7 @@ type opPhase uint8
 
 const (
 	phaseBlocked opPhase = iota // an earlier operation on the same sectors, or a copy of the extent
-	phaseIntent                 // the intent record
+	phaseIntent                 // the intent record, before it goes to any copy
 	phaseIssued                 // the copies
 	phaseStuck                  // a copy that could serve it; only a change of configuration helps
 	phaseDone                   // the guest has its answer, a copy is still at work
@@ -38,6 +38,7 @@ type op struct {
 	repair  bool // the local copy could not read it
 	stale   bool // a write to the sectors of this read was under way meanwhile: its answer must not mend them
 	intents bool // its intent record is durable
+	ahead   bool // it went to the other copy already, and the local one gets it when that record is durable
 	io      model.IO
 	id      uint64
 	seq     model.Seq

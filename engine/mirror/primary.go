@@ -187,7 +187,7 @@ func (p *Primary) drop(s side) {
 		if s&local == 0 {
 			continue
 		}
-		o.owed = false
+		o.owed, o.ahead = false, false
 		if o.phase == phaseIntent {
 			o.intents = true
 			o.phase = phaseBlocked
@@ -204,10 +204,10 @@ func (p *Primary) redo() {
 		if o.phase == phaseIntent {
 			o.phase = phaseBlocked // its record may have failed, and nobody waits for that any more: it is asked for again
 		}
-		if !o.owed {
+		if !o.owed && !o.ahead {
 			continue
 		}
-		o.owed, o.intents, o.busy, o.need = false, false, 0, 0
+		o.owed, o.ahead, o.intents, o.busy, o.need = false, false, false, 0, 0
 		o.phase = phaseBlocked
 		if o.kind != opGuest {
 			o.phase = phaseDone
@@ -285,9 +285,12 @@ func (p *Primary) admit(now model.Time, o *op, rank int, out *model.Effects) {
 			return
 		}
 		if !o.intents && !p.mark(o, out) {
-			o.phase, o.started = phaseIntent, now
-			p.wakeBy(now.Add(p.cfg.IOTimeout))
-			return
+			// The other copy makes its own record, at the same time. A copy that is not in sync would need this one's to be repaired.
+			if o.ahead = p.bothInSync(); !o.ahead {
+				o.phase, o.started = phaseIntent, now
+				p.wakeBy(now.Add(p.cfg.IOTimeout))
+				return
+			}
 		}
 		p.issueWrite(now, o, out)
 	case model.OpRead:
@@ -366,7 +369,7 @@ func (p *Primary) IntentDone(now model.Time, id uint64, failed bool, out *model.
 		return
 	}
 	o := p.ops.find(id)
-	if o == nil || o.phase != phaseIntent {
+	if o == nil || o.phase != phaseIntent && !o.ahead {
 		return
 	}
 	if failed {
@@ -383,7 +386,12 @@ func (p *Primary) IntentDone(now model.Time, id uint64, failed bool, out *model.
 		p.marked.Set(x)
 		p.recorded.Set(x)
 	}
-	o.intents, o.phase = true, phaseBlocked
+	if o.ahead {
+		o.ahead, o.started = false, now // the record and the write have their time each
+		p.askLocal(o, out)
+	} else {
+		o.intents, o.phase = true, phaseBlocked
+	}
 	p.settle(now, out)
 }
 
