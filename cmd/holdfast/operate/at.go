@@ -72,19 +72,30 @@ func (a *asking) at(ctx context.Context, request *v1.HaltRequest, command []stri
 		return err
 	}
 	if _, err := a.client().Halt(ctx, connect.NewRequest(request)); err != nil {
+		if ctx.Err() != nil { // the member may have got there in the same moment
+			_ = a.goOn(ctx)
+		}
 		return a.failed(ctx, err)
 	}
 	c := exec.CommandContext(ctx, program, command[1:]...)
 	c.Stdin, c.Stdout, c.Stderr = a.In, a.Out, a.Err
 	err = c.Run()
-	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), goOnTime)
-	defer cancel()
-	if _, e := a.client().GoOn(last, connect.NewRequest(&v1.GoOnRequest{})); e != nil && err == nil {
-		return a.failed(last, e)
+	if e := a.goOn(ctx); e != nil && err == nil {
+		return e
 	}
 	var ended *exec.ExitError
 	if errors.As(err, &ended) && ended.ExitCode() > 0 {
 		return &Exit{Code: ended.ExitCode()}
 	}
 	return err
+}
+
+// goOn lets the member go on, also after an interruption.
+func (a *asking) goOn(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), goOnTime)
+	defer cancel()
+	if _, err := a.client().GoOn(ctx, connect.NewRequest(&v1.GoOnRequest{})); err != nil {
+		return a.failed(ctx, err)
+	}
+	return nil
 }
