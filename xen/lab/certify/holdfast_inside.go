@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
 
@@ -32,23 +33,27 @@ func (*holdfast) Tells(e script.Event) error {
 	return errors.New("the daemon tells it the one who gave the order, and nobody else")
 }
 
-// sayAndWait is what a host runs while its daemon stands still: it says so, and ends when its input does.
-const sayAndWait = "echo there; cat"
+// standStill is what a host runs to have its daemon stand still at a stage. It says when that does, and is interrupted when its input ends.
+const standStill = `exec 3<&0; (cat <&3; kill $$) >/dev/null 2>&1 & exec holdfast at "$@" -- sh -c 'echo there; cat'`
 
-// At has the command line of the host do it.
+// interruptTime is how long a host may take for that.
+const interruptTime = 10 * time.Second
+
+// At has the command line of the host do it. That is not killed: its daemon may just have got there, and would stand for half a minute.
 func (*holdfast) At(ctx context.Context, p *Pool, machine string, stage script.Stage, nth int, there func()) error {
 	in, goOn := io.Pipe()
 	defer goOn.Close()
-	// Who waits can be ended at any time. Who is there must let the daemon go on.
 	waiting, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
-	patient := context.AfterFunc(ctx, end)
+	defer context.AfterFunc(ctx, func() {
+		_ = goOn.Close()
+		time.AfterFunc(interruptTime, end)
+	})()
 	said := &once{do: func() {
-		patient()
 		there()
 		_ = goOn.Close()
 	}}
-	command := []string{"holdfast", "at", p.Guest.Name, stage.String(), "--nth", fmt.Sprint(max(nth, 1)), "--", "sh", "-c", sayAndWait}
+	command := []string{"sh", "-c", standStill, "sh", p.Guest.Name, stage.String(), "--nth", fmt.Sprint(max(nth, 1))}
 	code, err := p.Lab.Host(waiting, machine).Exec(waiting, agent.Command{Args: command, Dir: "/root", In: in, Out: said, Err: io.Discard})
 	if err == nil && code != 0 {
 		err = fmt.Errorf("%w: %s: exit code %d", errHost, strings.Join(command, " "), code)
