@@ -4,8 +4,12 @@ import (
 	"context"
 	"errors"
 	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -103,7 +107,7 @@ func (h talking) Exec(ctx context.Context, cmd agent.Command) (int, error) {
 	if _, err := io.Copy(io.Discard, cmd.In); err != nil {
 		return 0, err
 	}
-	h.ended <- cmd.Args[3]
+	h.ended <- cmd.Args[5]
 	return 0, ctx.Err()
 }
 
@@ -115,4 +119,36 @@ func TestDaemonIsLetGoOn(t *testing.T) {
 	p.Guest.Name = guestName
 	require.NoError(t, (&holdfast{}).At(ctx, p, "a", script.StageSealed, 0, cancel))
 	require.Equal(t, "sealed", <-h.ended)
+}
+
+// local is a host whose commands run on this machine.
+type local struct {
+	Lab
+	Dom0
+}
+
+func (h local) Host(context.Context, string) Dom0 { return h }
+
+func (local) Exec(ctx context.Context, cmd agent.Command) (int, error) {
+	c := exec.CommandContext(ctx, cmd.Args[0], cmd.Args[1:]...)
+	c.Stdin = cmd.In
+	return 0, c.Run()
+}
+
+// Who still waits is interrupted, not killed: both hosts may get to a stage in the same moment, and only the command lets its daemon go on.
+func TestWaitingCommandIsInterrupted(t *testing.T) {
+	folder := t.TempDir()
+	const waits = "#!/bin/sh\ntrap 'exit 0' TERM\n: > \"$0.waits\"\nwhile sleep 0.01; do :; done\nexit 1\n"
+	require.NoError(t, os.WriteFile(filepath.Join(folder, "holdfast"), []byte(waits), 0o700))
+	t.Setenv("PATH", folder+":"+os.Getenv("PATH"))
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	ended := make(chan error, 1)
+	go func() { ended <- (&holdfast{}).At(ctx, &Pool{Lab: local{}}, "b", script.StageIntentMarked, 0, nil) }()
+	require.Eventually(t, func() bool {
+		_, err := os.Stat(filepath.Join(folder, "holdfast.waits"))
+		return err == nil
+	}, time.Minute, time.Millisecond)
+	cancel()
+	require.NoError(t, <-ended)
 }
