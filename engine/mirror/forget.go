@@ -8,7 +8,7 @@ import (
 const crowded = 8
 
 // pumpClean begins to forget marks once both copies are in sync and there are too many. Those that the guest has used since the last time stay,
-// because its next write would wait for the records.
+// because the next write to each would wait for the records.
 func (p *Primary) pumpClean(now model.Time, out *model.Effects) {
 	r := &p.resync
 	if r.cleaning || !p.bothInSync() || !r.cleanDue && p.marked.Len() <= p.cfg.ActiveExtents {

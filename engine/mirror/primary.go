@@ -285,7 +285,7 @@ func (p *Primary) admit(now model.Time, o *op, rank int, out *model.Effects) {
 			return
 		}
 		if !o.intents && !p.mark(o, out) {
-			// The other copy makes its own record, at the same time. A copy that is not in sync would need this one's to be repaired.
+			// The other copy makes its own record at the same time. Only while both are in sync: then a record that fails counts as a write that fails.
 			if o.ahead = p.bothInSync(); !o.ahead {
 				o.phase, o.started = phaseIntent, now
 				p.wakeBy(now.Add(p.cfg.IOTimeout))

@@ -80,7 +80,7 @@ type Daemon struct {
 	wake    *time.Timer
 	readers turns.Group    // of connections whose requests are done at once
 	written []*nbd.Request // what the present step has done for guests; they hear of it together
-	company company
+	company company        // of guests whose data leave this host
 	vms     map[model.VMID]*vm
 	// unplugged: this host's own way to its guests' networks is broken.
 	unplugged bool

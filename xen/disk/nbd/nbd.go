@@ -128,7 +128,7 @@ func (e *Export) requests(c *conn, r *bufio.Reader, m *manner) error {
 		if command == commandRead || command == commandWrite {
 			q.Length = int(min(length, Largest))
 		}
-		others := c.begin(q)
+		overlaps := c.begin(q)
 		if command == commandWrite {
 			q.Data = make([]byte, q.Length)
 			if _, err := io.ReadFull(r, q.Data); err != nil {
@@ -140,7 +140,7 @@ func (e *Export) requests(c *conn, r *bufio.Reader, m *manner) error {
 			c.send(q, wrong, nil)
 			continue
 		}
-		if !m.alone(r.Buffered() > 0, others) {
+		if !m.alone(r.Buffered() > 0, overlaps) {
 			e.Handle(q, false)
 		} else if !m.timed(&c.reader, func() { e.Handle(q, true) }) {
 			return errRelieved
