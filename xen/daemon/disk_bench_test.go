@@ -56,7 +56,7 @@ type pattern struct {
 }
 
 var patterns = []pattern{
-	{"4 KiB random write, depth 1", 4 << 10, 1, true, false, false},
+	unflushed,
 	{"4 KiB random write, depth 32", 4 << 10, 32, true, false, false},
 	{"4 KiB random read, depth 1", 4 << 10, 1, false, false, false},
 	{"4 KiB random read, depth 32", 4 << 10, 32, false, false, false},
@@ -65,7 +65,10 @@ var patterns = []pattern{
 	flushed,
 }
 
-var flushed = pattern{"4 KiB write and flush", 4 << 10, 1, true, true, false}
+var (
+	unflushed = pattern{"4 KiB random write, depth 1", 4 << 10, 1, true, false, false}
+	flushed   = pattern{"4 KiB write and flush", 4 << 10, 1, true, true, false}
+)
 
 // benchSize is that of each disk. On one of more than a GiB the mirror forgets write intent, and records it again.
 var benchSize = int64(number("HOLDFAST_BENCH_MIB", 256)) << 20
