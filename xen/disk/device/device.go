@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
@@ -169,6 +170,7 @@ type file struct {
 	*os.File
 	size    int64
 	reading atomic.Int32 // reads under way
+	writing sync.RWMutex // writes share it; zeros that are written ahead have it alone
 }
 
 func (system) Open(path string, size int64) (Device, error) {
@@ -247,7 +249,13 @@ func (f *file) WriteAt(b []byte, at int64) (int, error) {
 	if len(b) >= least && IsBlank(b) && f.untouched(at, int64(len(b))) {
 		return len(b), nil
 	}
-	return f.File.WriteAt(b, at)
+	f.writing.RLock()
+	n, err := f.File.WriteAt(b, at)
+	f.writing.RUnlock()
+	if err == nil {
+		f.writeAhead(at, int64(n))
+	}
+	return n, err
 }
 
 // IsBlank reports whether data are zeros.
