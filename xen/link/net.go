@@ -1,8 +1,8 @@
 // Package link carries what members tell each other, over each of the networks that connect them.
 //
-//	          ┌── messages: one connection for each peer, network and direction; what cannot leave in time is dropped
+//	          ┌── messages: each peer connects on each network, and both send over one of the two; what cannot leave in time is dropped
 //	Net ──────┤
-//	          ├── data: the same for messages that carry a guest's data, so that no other one waits behind them
+//	          ├── data: a connection for each direction, for messages that carry a guest's data, so that no other one waits behind them
 //	          ├── streams: a connection of its own for whatever is large, so that no message waits behind it
 //	          ├── questions: a short conversation about what only the other one knows
 //	          └── joins: the one conversation with a machine that is no member yet
@@ -34,7 +34,8 @@ import (
 
 // What a connection is for, as the handshake agrees on it. A later version of either gets another number.
 const (
-	protocolMessages = "holdfast-messages/1"
+	protocolMessages = "holdfast-messages/1" // with members that do not know the next one
+	protocolBothWays = "holdfast-messages/2"
 	protocolData     = "holdfast-data/1" // with members that do not know the next one
 	protocolSealed   = "holdfast-data/3" // 2 had no room for sums
 	protocolStream   = "holdfast-stream/1"
@@ -229,8 +230,8 @@ func (n *Net) tune(c syscall.RawConn) error {
 
 // accept finds out who connects and what for.
 func (n *Net) accept(link model.Link, raw net.Conn) {
-	conn := tls.Server(&wire{Conn: raw}, n.security(model.NoNode, protocolMessages, protocolSealed, protocolData, protocolStream, protocolQuestion, protocolJoin))
-	end := context.AfterFunc(n.ctx, func() { _ = conn.Close() })
+	conn := tls.Server(&wire{Conn: raw}, n.security(model.NoNode, protocolBothWays, protocolMessages, protocolSealed, protocolData, protocolStream, protocolQuestion, protocolJoin))
+	end := context.AfterFunc(n.ctx, func() { _ = raw.Close() })
 	defer end()
 	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Silence)
 	defer cancel()

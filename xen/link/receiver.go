@@ -19,12 +19,31 @@ type receiver struct {
 	over   chan struct{} // closed when nothing comes any more
 }
 
+// receive serves a connection that another member has made.
 func (n *Net) receive(link model.Link, from model.NodeID, conn *tls.Conn) {
-	defer conn.Close()
+	defer below(conn).Close() // without a farewell, which would have to wait for what is being written
 	in, err := n.coding(conn, true)
 	if err != nil {
 		return // the other end connects anew
 	}
+	n.mu.Lock()
+	s := n.senders[route{to: from, link: link}]
+	n.mu.Unlock()
+	if s != nil && bothWays(conn) && from < n.cfg.Self {
+		back := newOutlet(in, conn)
+		s.back.Store(back)
+		defer s.back.CompareAndSwap(back, nil)
+	}
+	n.take(link, from, in)
+}
+
+// bothWays reports whether both ends of a connection take messages from it.
+func bothWays(conn *tls.Conn) bool {
+	return conn.ConnectionState().NegotiatedProtocol == protocolBothWays
+}
+
+// take takes messages until none come any more.
+func (n *Net) take(link model.Link, from model.NodeID, in coding) {
 	r := &receiver{n: n, link: link, from: from, in: in, over: make(chan struct{})}
 	defer n.cfg.Readers.Add(func() { r.reader.Relieve(func() { r.read(patience) }) })()
 	go r.read(0)

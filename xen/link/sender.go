@@ -39,6 +39,18 @@ type sender struct {
 
 	mu  sync.Mutex // held while something is written
 	out *outlet    // nil: there is no connection
+
+	// back is the connection that the other member has made, if that has the lower number. Messages take it, and so carry TCP's acknowledgements of those
+	// which they answer. With a connection for each direction, the barrier behind each answer of a guest costs four packets in place of two.
+	back atomic.Pointer[outlet]
+}
+
+// way returns where to write, or nil. Its caller holds mu.
+func (s *sender) way() *outlet {
+	if back := s.back.Load(); back != nil && s.out != nil { // a member that cannot be reached at its address is to be noticed
+		return back
+	}
+	return s.out
 }
 
 // outlet is a connection to write to.
@@ -48,6 +60,11 @@ type outlet struct {
 	socket syscall.RawConn // nil: it is not the kernel's
 
 	unconfirmed int64 // bytes that the other end may not have yet
+}
+
+func newOutlet(out coding, conn *tls.Conn) *outlet {
+	below(conn).gather(whole)
+	return &outlet{coding: out, wire: below(conn), socket: below(conn).socket()}
 }
 
 func (n *Net) newSender(r route, address string) *sender {
@@ -105,7 +122,7 @@ func (s *sender) add(m *model.Message, quickly bool) {
 
 // run keeps the way connected.
 func (s *sender) run() {
-	protocols := []string{protocolMessages}
+	protocols := []string{protocolBothWays, protocolMessages}
 	if s.route.data {
 		protocols = []string{protocolSealed, protocolData}
 	}
@@ -121,7 +138,7 @@ func (s *sender) run() {
 		}
 		hangUp := func() { _ = below(conn).Close() } // without a farewell, which would have to wait for what is being written
 		end := context.AfterFunc(s.ctx, hangUp)
-		if !s.route.data { // it is made when there is something to send
+		if !s.route.data && s.back.Load() == nil { // one for data is made when there is something to send, and an unused one may end unnoticed
 			s.drop() // what waited for the connection is old
 		}
 		began := time.Now()
@@ -158,14 +175,19 @@ func (s *sender) atOnce(p *packet) bool {
 		return false
 	}
 	defer s.mu.Unlock()
-	if s.out == nil || !s.out.roomy() {
-		return false
-	}
-	err := s.put(p)
+	o := s.way()
+	return o != nil && o.roomy() && o.end(s.put(o, p))
+}
+
+// end sends what was put, and reports whether all went well. If not it hangs up, and whoever made the connection makes it anew.
+func (o *outlet) end(err error) bool {
 	if err == nil {
-		err = s.out.flush()
+		err = o.flush()
 	}
-	return err == nil // else the goroutine finds that out as well, and connects anew
+	if err != nil {
+		_ = o.wire.Close()
+	}
+	return err == nil
 }
 
 // roomy reports whether the kernel takes a small message at once. It asks only when what was sent since the last time may have filled the room.
@@ -184,12 +206,12 @@ func (o *outlet) roomy() bool {
 }
 
 // put writes a message to the buffer, which sends when it is full.
-func (s *sender) put(p *packet) error {
-	if err := s.out.wire.SetWriteDeadline(time.Now().Add(s.n.cfg.Silence)); err != nil {
+func (s *sender) put(o *outlet, p *packet) error {
+	if err := o.wire.SetWriteDeadline(time.Now().Add(s.n.cfg.Silence)); err != nil {
 		return err
 	}
-	s.out.unconfirmed += p.size() + wrapping
-	return s.out.put(p)
+	o.unconfirmed += p.size() + wrapping
+	return o.put(p)
 }
 
 // write sends until the connection fails or ends.
@@ -199,19 +221,21 @@ func (s *sender) write(conn *tls.Conn) {
 		s.drop() // as without a connection
 		return
 	}
-	o := &outlet{coding: out, wire: below(conn), socket: below(conn).socket()}
-	o.wire.gather(whole)
-	s.use(o)
+	s.use(newOutlet(out, conn))
 	defer s.use(nil)
 	ended := make(chan struct{})
 	go func() { // else a message would find that out, and be lost
 		defer close(ended)
-		_, _ = o.wire.Conn.Read(make([]byte, 1)) // the other end says nothing but its farewell
+		if bothWays(conn) {
+			s.n.take(s.route.link, s.route.to, out)
+		} else {
+			_, _ = below(conn).Conn.Read(make([]byte, 1)) // the other end says nothing but its farewell
+		}
 	}()
 	for {
 		select {
 		case p := <-s.queue:
-			if s.some(p) != nil {
+			if !s.some(p) {
 				return
 			}
 		case <-ended:
@@ -229,9 +253,11 @@ func (s *sender) use(o *outlet) {
 }
 
 // some sends a message, and what waits behind it until there is enough for the kernel. It leaves out what the next one says as well.
-func (s *sender) some(p packet) error {
+// It reports whether all went well.
+func (s *sender) some(p packet) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	o := s.way()
 	for bytes, more := int64(0), true; more; {
 		var next packet
 		s.waiting.Add(-p.size())
@@ -242,12 +268,12 @@ func (s *sender) some(p packet) error {
 			}
 		}
 		if !next.progress.Outdates(p.progress) {
-			if err := s.put(&p); err != nil {
+			if err := s.put(o, &p); err != nil {
 				s.waiting.Add(-next.size())
-				return err
+				return o.end(err)
 			}
 		}
 		p = next
 	}
-	return s.out.flush()
+	return o.end(nil)
 }

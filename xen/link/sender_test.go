@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -150,7 +151,88 @@ func TestOnlyOutdatedProgressIsLeftOut(t *testing.T) {
 	for _, m := range append([]model.Message{ack(1, 7, 1), ack(1, 7, 2)}, needed...) {
 		s.add(&m, false)
 	}
-	require.NoError(t, s.some(<-s.queue))
+	require.True(t, s.some(<-s.queue))
 	require.Equal(t, needed, out.all)
 	require.Zero(t, s.waiting.Load())
+}
+
+// talk has members 1 and 2 answer each other so many times, when both have their connections.
+func talk(t *testing.T, a, b *end, first, second *Net, times int) {
+	for id := range uint64(times) {
+		first.Send(model.LinkA1, &model.Message{Kind: model.MsgBarrier, From: 1, To: 2, ID: id}, true)
+		require.Equal(t, id, next(t, b.heard))
+		second.Send(model.LinkA1, &model.Message{Kind: model.MsgAck, From: 2, To: 1, ID: id}, true)
+		require.Equal(t, id, next(t, a.heard))
+	}
+}
+
+// wayOf waits until a member's way to another one is as wanted: over the connection which that one has made, or over its own. It returns the way.
+func wayOf(t *testing.T, n *Net, to model.NodeID, back bool) (o *outlet) {
+	n.mu.Lock()
+	s := n.senders[route{to: to, link: model.LinkA1}]
+	n.mu.Unlock()
+	require.Eventually(t, func() bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		o = s.way()
+		return o != nil && (o != s.out) == back
+	}, 30*time.Second, time.Millisecond)
+	return o
+}
+
+// TestAnswersCarryAcknowledgements: each packet wakes a host, and a guest's clients wait for that.
+func TestAnswersCarryAcknowledgements(t *testing.T) {
+	const times = 200
+	a, b := twoEnds(t)
+	first, second := a.open(t), b.open(t)
+	way := wayOf(t, first, 2, false)
+	wayOf(t, second, 1, true)
+	talk(t, a, b, first, second, times)
+	require.NoError(t, way.socket.Control(func(fd uintptr) {
+		info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
+		require.NoError(t, err)
+		require.GreaterOrEqual(t, int(info.Data_segs_in), times)
+		require.Less(t, int(info.Segs_in+info.Segs_out), 3*times)
+	}))
+}
+
+// TestEitherConnectionMayEnd: a member that cannot use the other one's connection takes its own, and goes back when there is a new one.
+func TestEitherConnectionMayEnd(t *testing.T) {
+	a, b := twoEnds(t)
+	var refuses atomic.Bool
+	b.Cable = func(_ model.Link, conn net.Conn) error {
+		if refuses.Load() && conn.LocalAddr().String() == b.Members[2].Addresses[model.LinkA1] {
+			return unix.ECONNREFUSED
+		}
+		return nil
+	}
+	first, second := a.open(t), b.open(t)
+	back := wayOf(t, second, 1, true)
+	refuses.Store(true)
+	require.NoError(t, back.wire.Close())
+	wayOf(t, second, 1, false)
+	second.Send(model.LinkA1, &model.Message{Kind: model.MsgAck, From: 2, To: 1, ID: 7}, false)
+	require.EqualValues(t, 7, next(t, a.heard))
+	refuses.Store(false)
+	wayOf(t, second, 1, true)
+	wayOf(t, first, 2, false)
+	talk(t, a, b, first, second, 2)
+}
+
+// TestOlderMemberIsSentNothingBack: it takes whatever comes over its own connection for a farewell.
+func TestOlderMemberIsSentNothingBack(t *testing.T) {
+	a, b := twoEnds(t)
+	reached := a.Members[2]
+	a.Members = map[model.NodeID]Member{1: a.Members[1], 2: {Key: reached.Key}} // so it does not connect by itself
+	first, second := a.open(t), b.open(t)
+	conn, err := first.dial(t.Context(), route{to: 2, link: model.LinkA1}, reached.Addresses[model.LinkA1], protocolMessages)
+	require.NoError(t, err)
+	defer conn.Close()
+	out := newRecords(conn, largest)
+	require.NoError(t, out.put(&packet{fields: Encode(nil, &model.Message{Kind: model.MsgBarrier, From: 1, To: 2, ID: 7})}))
+	require.NoError(t, out.flush())
+	require.EqualValues(t, 7, next(t, b.heard))
+	wayOf(t, second, 1, false)
+	second.Send(model.LinkA1, &model.Message{Kind: model.MsgAck, From: 2, To: 1, ID: 8}, true)
+	require.EqualValues(t, 8, next(t, a.heard))
 }
