@@ -19,8 +19,8 @@ type electorate struct {
 }
 
 // next returns the next change of the control log's members, 0 if all is well. New voters come before old ones go, so
-// that there are never fewer than there were. Only a member that left the pool stops voting even if nobody can take its
-// place.
+// that there are never fewer than there were. That holds for a member that left the pool, too: two voters cannot do
+// without one of them that forgets its log.
 func (e *electorate) next() (control.Change, model.NodeID) {
 	all := e.members.All()
 	want := pool.VotersWanted(all.Len(), e.want)
@@ -36,9 +36,6 @@ func (e *electorate) next() (control.Change, model.NodeID) {
 		if id := e.candidate(); id != model.NoNode {
 			return control.Vote, id
 		}
-	}
-	if left := e.voters &^ all; !left.Empty() {
-		return control.Learn, left.First()
 	}
 	if e.voters.Len() > want {
 		return control.Learn, e.superfluous()
@@ -66,9 +63,12 @@ func (e *electorate) candidate() model.NodeID {
 	return able.First()
 }
 
-// superfluous returns the voter that is needed least: one that is lost or about to leave, else the highest
+// superfluous returns the voter that is needed least: one that left, is lost or is about to leave, else the highest
 // host that does not lead.
 func (e *electorate) superfluous() model.NodeID {
+	if left := e.voters &^ e.members.All(); !left.Empty() {
+		return left.First()
+	}
 	if lost := e.voters & e.lost; !lost.Empty() {
 		return lost.First()
 	}

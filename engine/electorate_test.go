@@ -47,6 +47,10 @@ func TestNextChange(t *testing.T) {
 		{"a host joined", with(func(e *electorate) { e.members.Hosts = e.members.Hosts.With(6) }), control.Learn, 6},
 		{"a host joined and is silent", with(func(e *electorate) { e.members.Hosts, e.silent = e.members.Hosts.With(6), model.Nodes(6) }), 0, 0},
 		{"a voter left", with(func(e *electorate) { e.members.Hosts = e.members.Hosts.Without(5) }), control.Vote, 2},
+		{"a voter left and nobody can replace it", with(func(e *electorate) {
+			e.members.Hosts, e.silent = e.members.Hosts.Without(5), model.Nodes(2, 4)
+		}), 0, 0},
+		{"a voter left and two members stay", with(func(e *electorate) { e.members.Hosts, e.learners = model.Nodes(1, 3), 0 }), control.Learn, 5},
 		{"a voter left and was replaced", with(func(e *electorate) {
 			e.members.Hosts, e.voters, e.learners = e.members.Hosts.Without(5), model.Nodes(1, 2, 3, 5), model.Nodes(4)
 		}), control.Learn, 5},
@@ -65,7 +69,7 @@ func TestNextChange(t *testing.T) {
 }
 
 // Whatever the control log's members are, the changes come to an end. Then as many members vote as are wanted, all of
-// them of the pool. At no time are fewer voters heard than before.
+// them of the pool if it has enough that are heard. At no time are there fewer voters than before, or fewer heard.
 func TestChangesEnd(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		set := func(what string) model.NodeSet {
@@ -78,7 +82,7 @@ func TestChangesEnd(t *testing.T) {
 		e.lost = set("lost") &^ model.Nodes(1)
 		e.silent = e.lost
 		heard := (e.voters & e.members.All() &^ e.lost).Len()
-		want := pool.VotersWanted(e.members.All().Len(), e.want)
+		want, voters := pool.VotersWanted(e.members.All().Len(), e.want), e.voters.Len()
 		for steps := 0; ; steps++ {
 			require.Less(t, steps, 40, "the changes never end")
 			change, id := e.next()
@@ -94,10 +98,13 @@ func TestChangesEnd(t *testing.T) {
 			}
 			now := (e.voters & e.members.All() &^ e.lost).Len()
 			require.GreaterOrEqual(t, now, min(heard, want))
-			heard = now
+			require.GreaterOrEqual(t, e.voters.Len(), min(voters, want))
+			heard, voters = now, e.voters.Len()
 		}
-		require.Zero(t, e.voters&^e.members.All())
 		able := (e.members.All() &^ e.lost).Len()
+		if able >= want {
+			require.Zero(t, e.voters&^e.members.All())
+		}
 		require.GreaterOrEqual(t, heard, min(want, able))
 		require.LessOrEqual(t, e.voters.Len(), max(want, heard))
 	})
