@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"io"
 	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
@@ -17,13 +16,11 @@ import (
 
 // fresh returns a file with reserved room.
 func fresh(t testing.TB, size int64) *file {
-	d, err := System.Create(filepath.Join(t.TempDir(), "data"), size)
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = d.Close() })
-	if !d.(*file).reserved(0, size) {
+	f := created(t, size)
+	if !f.reserved(0, size) {
 		t.Skip("TMPDIR is neither on ext4 nor on XFS")
 	}
-	return d.(*file)
+	return f
 }
 
 // TestOnlyWhoEntersAStretchWritesAhead: a log finds its next blocks written, and a write in the middle of a stretch costs no more than itself.

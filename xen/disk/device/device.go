@@ -250,7 +250,7 @@ func (f *file) WriteAt(b []byte, at int64) (int, error) {
 		return len(b), nil
 	}
 	f.writing.RLock()
-	n, err := f.File.WriteAt(b, at)
+	n, err := f.writeSlices(b, at)
 	f.writing.RUnlock()
 	if err == nil {
 		f.writeAhead(at, int64(n))
