@@ -86,6 +86,8 @@ type Daemon struct {
 	unplugged bool
 	blind     string // why they could not be looked at the last time; it belongs to who looks
 
+	somebodyLeft chan struct{} // tend does not wait for its time then
+
 	promised time.Time // when it was written down last what ends with a boot
 	numbered int       // how many numbers for VMs this life has chosen
 
@@ -100,7 +102,7 @@ func Run(ctx context.Context, cfg Config) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	d := &Daemon{
 		cfg: cfg, log: cfg.Log, loop: newLoop(), ctx: ctx, fatal: cancel, began: time.Now(), vms: map[model.VMID]*vm{},
-		wake: time.NewTimer(time.Hour),
+		wake: time.NewTimer(time.Hour), somebodyLeft: make(chan struct{}, 1),
 	}
 	d.measures.open(cfg.Pool)
 	defer d.close()
@@ -284,6 +286,12 @@ func (d *Daemon) notice(n *model.Notice) {
 	d.atNotice(n)
 	if n.Kind == model.NoticeExposed { // the VM is new here, or may get another home
 		d.soon(d.sayUnfit)
+	}
+	if n.Kind == model.NoticeLeft {
+		select {
+		case d.somebodyLeft <- struct{}{}:
+		default:
+		}
 	}
 }
 

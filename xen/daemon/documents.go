@@ -17,6 +17,7 @@ const (
 	documentDefinition  = 1 // of a VM: hypervisor.Definition
 	documentInvitations = 2 // of the pool: []member.Invitation
 	documentUntilBoot   = 2 // of a member: untilBoot
+	documentLeavers     = 3 // of the pool: leavers
 )
 
 // read decodes a document of the pool's log into what; false: there is none, or it cannot be read.
@@ -41,10 +42,13 @@ func (d *Daemon) definition(id model.VMID) (definition hypervisor.Definition, kn
 // member returns what is known of a member.
 func (d *Daemon) member(id model.NodeID) link.Member {
 	var m link.Member
-	if !d.read(model.DocumentKey{Node: id, Number: documentMember}, &m) {
-		m = d.cfg.Members[id]
+	if d.read(model.DocumentKey{Node: id, Number: documentMember}, &m) {
+		return m
 	}
-	return m
+	if m, known := d.leavers()[id]; known && d.leftVoters().Has(id) {
+		return m
+	}
+	return d.cfg.Members[id]
 }
 
 // documentChanged acts on a document that was written.
@@ -54,6 +58,9 @@ func (d *Daemon) documentChanged(n *model.Notice) {
 			v.endDraft()
 			v.storage.become(definition.Disks)
 		}
+	}
+	if (model.DocumentKey{Node: n.Node, VM: n.VM, Number: n.Number}) == leaversKey {
+		d.knowLeavers()
 	}
 	if n.Node == model.NoNode || n.Number != documentMember {
 		return
@@ -70,6 +77,7 @@ func (d *Daemon) documentChanged(n *model.Notice) {
 
 // knowMembers connects to everybody of whom an earlier life has learnt. What is in the snapshot of the pool's log the engine does not say again.
 func (d *Daemon) knowMembers() {
+	d.knowLeavers()
 	for rest := d.node.Pool().Members().All(); !rest.Empty(); rest = rest.Without(rest.First()) {
 		d.documentChanged(&model.Notice{Node: rest.First(), Number: documentMember})
 	}

@@ -15,8 +15,8 @@ import (
 // tendEvery is how often a member looks whether the pool knows it as it is.
 const tendEvery = 5 * time.Second
 
-// tend writes into the pool's log what only this member knows: where it is found, the invitations that came with the pool, and that its machine
-// has booted.
+// tend writes into the pool's log what only this member may know: where it is found, the invitations that came with the pool, who has left and
+// still votes, and that its machine has booted.
 func (d *Daemon) tend() {
 	for {
 		order := make(chan model.Order, 1)
@@ -34,6 +34,7 @@ func (d *Daemon) tend() {
 		}
 		select {
 		case <-time.After(tendEvery):
+		case <-d.somebodyLeft:
 		case <-d.ctx.Done():
 			return
 		}
@@ -53,6 +54,9 @@ func (d *Daemon) untold() model.Order {
 	invitations := model.DocumentKey{Number: documentInvitations}
 	if len(d.cfg.Invitations) > 0 && d.node.Pool().Document(invitations).Revision == 0 {
 		return d.write(invitations, d.cfg.Invitations)
+	}
+	if o := d.noteLeavers(); o.Kind != 0 {
+		return o
 	}
 	return d.takeBack()
 }
@@ -127,15 +131,16 @@ func (d *Daemon) admit(m link.Member, role member.Role) (member.Welcome, error) 
 	}
 }
 
-// welcomeMember returns the members that a new one can turn to, and its number: one that nobody has had.
+// welcomeMember returns the members that a new one can turn to, and its number: one above all that are in use. A member that left uses its own while it votes.
 func (d *Daemon) welcomeMember(name string) (member.Welcome, error) {
 	w := member.Welcome{ID: 1, Name: name, Founder: d.cfg.Engine.Hosts.First(), Contacts: map[model.NodeID]link.Member{}}
 	var taken error
 	if err := d.inLoop(func() {
 		taken = d.taken(name) // by a machine that joined at the same time
 		members := d.node.Pool().Members().All()
+		used := members | d.node.Voters()
 		for id := model.NodeID(1); id <= model.MaxNode; id++ {
-			if m := d.member(id); members.Has(id) || m.Key != "" {
+			if m := d.member(id); used.Has(id) || m.Key != "" {
 				w.ID = id + 1
 				if members.Has(id) {
 					w.Contacts[id] = m

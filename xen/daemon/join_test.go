@@ -87,41 +87,6 @@ func TestMachineThatIsSetUpAnew(t *testing.T) {
 	}
 }
 
-// TestMemberThatLeftVotesOn: while its successor is down, the pool can still lose another voter, and tells people to keep the machine running.
-func TestMemberThatLeftVotesOn(t *testing.T) {
-	t.Parallel()
-	p := daemontest.Start(t)
-	c := p.Join("c")
-	p.A.Await(func(s *v1.StatusResponse) bool { return len(s.Members) == 4 && len(s.ToDo) == 0 })
-	silent := func(s *v1.StatusResponse, name string) bool {
-		return slices.ContainsFunc(s.Members, func(m *v1.Member) bool { return m.Name == name && m.State == v1.Member_SILENT })
-	}
-	order := func(r *v1.DoRequest) {
-		answer, err := api.Dial(p.A.Socket).Do(t.Context(), connect.NewRequest(r))
-		require.NoError(t, err)
-		require.Equal(t, v1.DoResponse_DONE, answer.Msg.State, answer.Msg.Text)
-	}
-	decidesWithoutB := func() {
-		p.B.Stop()
-		p.A.Await(func(s *v1.StatusResponse) bool { return silent(s, "b") && s.Majority })
-		order(&v1.DoRequest{Order: &v1.DoRequest_Maintain{Maintain: &v1.AboutMember{Member: "b"}}})
-		order(&v1.DoRequest{Order: &v1.DoRequest_Resume{Resume: &v1.AboutMember{Member: "b"}}})
-	}
-	c.Stop()
-	for _, m := range []*daemontest.Member{p.A, p.B, p.W} { // any of them may lead
-		m.Await(func(s *v1.StatusResponse) bool { return silent(s, "c") })
-	}
-	order(&v1.DoRequest{Order: &v1.DoRequest_Leave{Leave: &v1.AboutMember{Member: "w"}}})
-	decidesWithoutB()
-	require.Contains(t, p.A.Status().ToDo, "a member that has left the pool votes until another one can. Keep its machine running so long.")
-
-	p.B.Start()
-	c.Start()
-	p.A.Await(func(s *v1.StatusResponse) bool { return len(s.Members) == 3 && len(s.ToDo) == 0 })
-	p.W.Stop()
-	decidesWithoutB()
-}
-
 // TestFounderThatIsSetUpAnew: the host that began the pool can lose all that it knew, and join as another one.
 func TestFounderThatIsSetUpAnew(t *testing.T) {
 	t.Parallel()

@@ -118,8 +118,8 @@ func (w *view) toDo(s *v1.StatusResponse) (todo []string) {
 			todo = append(todo, fmt.Sprintf("the %s on %s failed too often and is out of service. Mend it, then: holdfast clear", part, m.Name))
 		}
 	}
-	if left := w.d.node.Voters() &^ w.members.All(); left&w.heard != 0 { // the pool has forgotten its name
-		todo = append(todo, "a member that has left the pool votes until another one can. Keep its machine running so long.")
+	for rest := w.d.leftVoters() & w.heard; !rest.Empty(); rest = rest.Without(rest.First()) {
+		todo = append(todo, w.d.memberName(rest.First())+" has left the pool, and votes until another member can. Keep its machine running so long.")
 	}
 	for rest := w.unplugged(); !rest.Empty(); rest = rest.Without(rest.First()) {
 		todo = append(todo, fmt.Sprintf("the guests' network on %s is down. VMs of level ha and ft are served by way of the other host meanwhile. Check the cable.", w.d.memberName(rest.First())))

@@ -153,6 +153,14 @@ func (n *Net) Know(id model.NodeID, m Member) {
 	}
 }
 
+// Known returns what is known of a member, also of one that has left the pool since this Net was opened.
+func (n *Net) Known(id model.NodeID) (m Member, known bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	m = n.members[id]
+	return m, m.Key != ""
+}
+
 // Close ends all connections.
 func (n *Net) Close() error {
 	n.cancel(net.ErrClosed)

@@ -148,6 +148,9 @@ func (p *Pool) invite(role, name string) *member.Token {
 	return token
 }
 
+// Number returns the one that the pool has given the member.
+func (m *Member) Number() model.NodeID { return m.identity.ID }
+
 // Protect starts a guest on this host and has the pool protect it.
 func (m *Member) Protect(name, level string) { m.protect(name, level, "") }
 
