@@ -22,6 +22,7 @@ type certifyFlags struct {
 	json bool
 
 	backend, driver string
+	hostCPUs        int
 	// What the guest is, with the lab.
 	kind, service string
 	vcpus         int
@@ -59,6 +60,7 @@ logs/. The same command goes on where it was interrupted, as long as the program
 	cmd.Flags().StringVar(&f.kind, "type", "", "with --backend lab: how the guest is virtualised: pvh (default), pv or hvm")
 	cmd.Flags().StringVar(&f.service, "service", "", "with --backend lab: what guests with a disk serve: registers (default), redis or postgres")
 	cmd.Flags().IntVar(&f.vcpus, "vcpus", 0, "with --backend lab: processors of the guest (default 1)")
+	cmd.Flags().IntVar(&f.hostCPUs, "host-cpus", 0, "with --backend lab: processors of each host (default 1)")
 	cmd.Flags().Float64Var(&f.pace, "pace", 0, "with --backend lab: "+paceHelp)
 	cmd.Flags().IntVar(&f.rounds, "rounds", 0, "with --backend lab: do a script's faults `N` times to the same guest, each time when it is redundant again (default 1)")
 	cmd.Flags().BoolVar(&f.samePool, "same-pool", false, "with --driver holdfast: run each script on the pool that the one before left redundant")
@@ -154,6 +156,8 @@ func (f *certifyFlags) checkBackend() error {
 		return fmt.Errorf("--driver %s: only --backend lab has drivers; the simulator runs Holdfast's engine", f.driver)
 	case f.backend == simBackend && (f.kind+f.service != "" || f.vcpus != 0):
 		return errors.New("--type, --service and --vcpus describe the lab's guest; they need --backend lab")
+	case f.backend == simBackend && f.hostCPUs != 0:
+		return errors.New("--host-cpus describes the lab's hosts; it needs --backend lab")
 	case f.backend == simBackend && f.pace != 0:
 		return errors.New("--pace needs --backend lab: the simulator has a clock of its own")
 	case f.rounds < 0:
@@ -180,6 +184,9 @@ func (f *certifyFlags) labFlags() string {
 	if f.vcpus != 0 {
 		flags += fmt.Sprintf(" --vcpus %d", f.vcpus)
 	}
+	if f.hostCPUs != 0 {
+		flags += fmt.Sprintf(" --host-cpus %d", f.hostCPUs)
+	}
 	if f.pace != 0 {
 		flags += fmt.Sprintf(" --pace %v", f.pace)
 	}
@@ -189,7 +196,7 @@ func (f *certifyFlags) labFlags() string {
 	return flags
 }
 
-// serves describes the guest where it is not the usual one, for people.
+// serves describes guest and hosts where they are not the usual ones, for people.
 func (f *certifyFlags) serves() string {
 	out := ""
 	if f.kind != "" {
@@ -200,6 +207,9 @@ func (f *certifyFlags) serves() string {
 	}
 	if f.service != "" {
 		out += ", " + f.service
+	}
+	if f.hostCPUs > 1 {
+		out += fmt.Sprintf(", hosts with %d processors", f.hostCPUs)
 	}
 	if f.samePool {
 		out += ", scripts in a row on one pool"

@@ -33,6 +33,9 @@ func TestResultsOfAnInterruptedSeries(t *testing.T) {
 	require.Equal(t, int64(7), r.find(s, now).WallNS)
 	require.Nil(t, r.find(other, now))
 	require.Nil(t, r.find(s, r.circumstances(s, "remus", opt)))
+	larger := *r
+	larger.cpus = 2
+	require.Nil(t, r.find(s, larger.circumstances(s, "holdfast", opt)), "the hosts are others")
 	require.Nil(t, r.find(s, r.circumstances(s, "holdfast", certify.Options{Seed: 2})))
 
 	require.NoError(t, os.WriteFile(program, []byte("2"), 0o755))

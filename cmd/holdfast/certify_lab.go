@@ -34,6 +34,7 @@ func labName(n int) string {
 type labRunner struct {
 	driver  string
 	guest   certify.Options // what the guest is
+	cpus    int             // of each host
 	say     func(format string, args ...any)
 	out     string // the report's folder
 	several bool   // scenarios run at the same time
@@ -65,7 +66,7 @@ func (f *certifyFlags) guest() certify.Options {
 // onLab prepares a run on the lab: it returns an app that runs scenarios there, and those of them that can run.
 func (a *app) onLab(f *certifyFlags, sources []source, run *reports.Run, lines stream) (*app, []source, error) {
 	l := &labRunner{
-		driver: f.driver, guest: f.guest(), say: a.steps(lines), out: f.out, several: f.jobs > 1,
+		driver: f.driver, guest: f.guest(), cpus: f.hostCPUs, say: a.steps(lines), out: f.out, several: f.jobs > 1,
 	}
 	chosen, skipped, err := l.sort(sources)
 	if err != nil {
@@ -74,14 +75,14 @@ func (a *app) onLab(f *certifyFlags, sources []source, run *reports.Run, lines s
 	if len(chosen) == 0 {
 		return nil, nil, fmt.Errorf("none of %d scenarios can run: %s", len(sources), skipped[0].Reason)
 	}
-	c, err := lab.Default(labName(1))
+	c, err := l.config(1)
 	if err != nil {
 		return nil, nil, err
 	}
 	if l.results, err = openResults(filepath.Join(f.out, "results"), c.Program, hostFiles(c)); err != nil {
 		return nil, nil, err
 	}
-	f.done, l.results.samePool = l.results.done, f.samePool
+	f.done, l.results.samePool, l.results.cpus = l.results.done, f.samePool, f.hostCPUs
 	if f.samePool {
 		l.idle, f.end = make(chan *certify.Series, f.jobs), l.end
 		slices.SortStableFunc(chosen, func(a, b source) int { return strings.Compare(certify.Needs(a.Script), certify.Needs(b.Script)) })
@@ -90,6 +91,16 @@ func (a *app) onLab(f *certifyFlags, sources []source, run *reports.Run, lines s
 	there := *a
 	there.run = l.run
 	return &there, chosen, nil
+}
+
+// config returns that of one of the labs, from 1 on.
+func (l *labRunner) config(n int) (lab.Config, error) {
+	c, err := lab.Default(labName(n))
+	if err != nil {
+		return c, err
+	}
+	c.Processors = l.cpus
+	return c, c.Validate()
 }
 
 // sort parts scenarios into those that a driver supports and those that it does not, with the reason.
@@ -152,7 +163,7 @@ func (l *labRunner) onFreeLab(ctx context.Context, s *script.Script, opt certify
 	default:
 	}
 	for n := 1; ; n++ {
-		c, err := lab.Default(labName(n))
+		c, err := l.config(n)
 		if err != nil {
 			return nil, err
 		}

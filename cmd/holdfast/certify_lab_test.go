@@ -49,6 +49,20 @@ func TestCertifySamePool(t *testing.T) {
 	}
 }
 
+func TestCertifyHostCPUs(t *testing.T) {
+	f := certifyFlags{backend: labBackend, driver: "holdfast", hostCPUs: 2}
+	require.NoError(t, f.checkBackend())
+	require.Equal(t, "--driver holdfast --host-cpus 2", f.labFlags())
+	require.Equal(t, ", hosts with 2 processors", f.serves())
+	c, err := (&labRunner{cpus: 2}).config(1)
+	require.NoError(t, err)
+	require.Equal(t, 2, c.Processors)
+	_, err = (&labRunner{cpus: -1}).config(1)
+	require.ErrorContains(t, err, "--host-cpus -1: a host has 1 to 8")
+	f = certifyFlags{backend: simBackend, hostCPUs: 2}
+	require.ErrorContains(t, f.checkBackend(), "it needs --backend lab")
+}
+
 func TestCertifyRounds(t *testing.T) {
 	f := certifyFlags{backend: labBackend, driver: "holdfast", rounds: 100}
 	require.NoError(t, f.checkBackend())

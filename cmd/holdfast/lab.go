@@ -82,6 +82,7 @@ func buildFlags(cmd *cobra.Command, o *labOptions) {
 	cmd.Flags().BoolVar(&o.config.Witness, "witness", false, "with a witness, w: a small machine without Xen, on the management network only")
 	cmd.Flags().BoolVar(&o.config.Cold, "cold", false, "boot hosts from power-on; no state is saved, and none continued")
 	cmd.Flags().IntVar(&o.config.Memory, "memory", o.config.Memory, "memory of each host in MiB, of which dom0 takes 1024")
+	cmd.Flags().IntVar(&o.config.Processors, "host-cpus", 1, "processors of each host")
 	cmd.Flags().IntVar(&o.config.Disk, "disk", o.config.Disk, "size of each of a host's two disks in MiB")
 }
 

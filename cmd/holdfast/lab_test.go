@@ -48,6 +48,7 @@ func TestBadLabCommands(t *testing.T) {
 	for want, args := range map[string][]string{
 		`the name "A/b"`:                 {"lab", "status", "--lab", "A/b"},
 		"5 hosts: 1 to 3":                {"lab", "up", "--hosts", "5"},
+		"a host has 1 to 8":              {"lab", "up", "--host-cpus", "9"},
 		"at least 1280":                  {"lab", "up", "--memory", "1000"},
 		`--type "vax"`:                   {"lab", "guest", "a", "db", "--type", "vax"},
 		"number from 0 to 99":            {"lab", "check", "--number", "100"},

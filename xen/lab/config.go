@@ -22,6 +22,8 @@ var ErrConfig = errors.New("lab: bad configuration")
 const (
 	MaxHosts   = 3
 	dom0Memory = 1024 // MiB, of each host
+	// mostProcessors is how many a host may have. Each is a thread of the emulator.
+	mostProcessors = 8
 )
 
 // Config describes a lab.
@@ -32,6 +34,8 @@ type Config struct {
 	Hosts int
 	// Memory of each host in MiB, of which dom0 takes 1024.
 	Memory int
+	// Processors of each host; 0: one.
+	Processors int
 	// Disk is the size of each of a host's two disks in MiB; they take room as they are written.
 	Disk int
 	// Seed decides what chance decides: which frames are lost, and which writes of a disk that loses its power; 0: the time does.
@@ -89,6 +93,8 @@ func (c *Config) Validate() error {
 		return fmt.Errorf("%w: %d hosts: 1 to %d", ErrConfig, c.Hosts, MaxHosts)
 	case c.Memory < dom0Memory+256:
 		return fmt.Errorf("%w: %d MiB of memory: at least %d, of which dom0 takes %d", ErrConfig, c.Memory, dom0Memory+256, dom0Memory)
+	case c.Processors < 0 || c.Processors > mostProcessors:
+		return fmt.Errorf("%w: --host-cpus %d: a host has 1 to %d", ErrConfig, c.Processors, mostProcessors)
 	case c.Guest != nil && c.Cold:
 		return fmt.Errorf("%w: a host that boots from cold has no guest yet; create it when the lab is up", ErrConfig)
 	case c.Guest != nil && c.Guest.Validate() != nil:

@@ -77,7 +77,7 @@ type Guest struct {
 	Setup string
 }
 
-// mostVCPUs is how many processors a guest may have. All of them take turns on the one of their host.
+// mostVCPUs is how many processors a guest may have. They take turns on those of their host.
 const mostVCPUs = 8
 
 // guestName is what can stand in a file's name and on a command line.

@@ -54,7 +54,7 @@ var hostSteps = []step{
 	}},
 	{"dom0", func() error { return command("xen-init-dom0") }},
 	{"xenconsoled", func() error {
-		return once("/run/xenconsoled.pid", "xenconsoled", "--log=none", "--pid-file=/run/xenconsoled.pid")
+		return once("/run/xenconsoled.pid", "xenconsoled", "--log=guest", "--log-dir=/var/log", "--timestamp=guest", "--pid-file=/run/xenconsoled.pid")
 	}},
 	{"network", hostNetwork},
 	{"disks", disks},

@@ -14,8 +14,11 @@ import (
 // 99 of 470 were wrong, and the host looked well otherwise.
 const cpu = "qemu64,+svm,+npt,-rdtscp,+ssse3,+sse4.1,+sse4.2,+popcnt,+aes"
 
+// asHardware is what a machine with several processors has beside that. It is there to be like hardware, where TLS chooses AES-GCM.
+const asHardware = ",+pclmulqdq"
+
 // xenOptions fit the hypervisor to an emulator, which forgets all that it knows of addresses at each change between domains.
-const xenOptions = "console=com1 com1=115200,8n1 dom0_max_vcpus=1" +
+const xenOptions = "console=com1 com1=115200,8n1" +
 	" loglvl=warning guest_loglvl=warning" + // at info every context save prints to the serial line, for milliseconds
 	" sched_ratelimit_us=20000" + // a domain runs for 20 ms, not 1, before another one takes its place
 	" timer_slop=10000000" + // timers strike every 10 ms at most: at their own rate they take half of the processor
@@ -60,7 +63,9 @@ type Config struct {
 	Xen, Kernel, Initrd string
 	// Memory of the machine and of dom0 in MiB. What is left is for guests and the hypervisor; a witness has neither.
 	Memory, Dom0Memory int
-	Disks              []Disk
+	// Processors of the machine, all of which dom0 may use; 0: one.
+	Processors int
+	Disks      []Disk
 	// Network is true when a switch listens at the NICs' sockets; otherwise the cards are there and lead nowhere.
 	Network bool
 	// State to continue; nil for a cold start.
@@ -72,6 +77,8 @@ const leastWitness = 96
 
 // witness reports whether the machine has no hypervisor.
 func (c *Config) witness() bool { return c.Xen == "" }
+
+func (c *Config) processors() int { return max(c.Processors, 1) }
 
 // nics returns the names of the machine's network cards.
 func (c *Config) nics() []string {
@@ -115,9 +122,13 @@ func (c *Config) Log(kind string) string { return filepath.Join(c.Dir, c.Name+"-
 
 // hardware returns the arguments that describe the machine, as far as a saved state depends on them.
 func (c *Config) hardware() []string {
+	model := cpu
+	if c.processors() > 1 {
+		model += asHardware
+	}
 	args := []string{
 		"-nodefaults", "-no-user-config", "-display", "none",
-		"-machine", "pc,accel=tcg", "-cpu", cpu, "-smp", "1", "-m", fmt.Sprint(c.Memory),
+		"-machine", "pc,accel=tcg", "-cpu", model, "-smp", fmt.Sprint(c.processors()), "-m", fmt.Sprint(c.Memory),
 		// The agent's port, and the one that is kept for a console. QEMU would wait for 31, at each turn of its main loop.
 		"-device", "virtio-serial-pci,max_ports=2", "-device", "virtserialport,chardev=agent,name=" + agent.Port,
 		// A watchdog that is not served resets the machine, as hardware does.

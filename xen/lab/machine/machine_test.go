@@ -61,7 +61,7 @@ func TestCommandLine(t *testing.T) {
 	}
 	got := strings.Join(c.args(), "\n")
 	for _, want := range []string{
-		"-cpu\nqemu64,+svm,+npt,-rdtscp,+ssse3,+sse4.1,+sse4.2,+popcnt,+aes\n",
+		"-cpu\nqemu64,+svm,+npt,-rdtscp,+ssse3,+sse4.1,+sse4.2,+popcnt,+aes\n-smp\n1\n",
 		"-kernel\n/i/xen\n-append\n" + xenOptions + " dom0_mem=1024M,max:1024M\n",
 		"-initrd\n/i/vmlinux console=hvc0 loglevel=4 holdfast.role=host tsc=nowatchdog " + agent.LeanKernel + ",/i/dom0.cpio\n",
 		"-device\nvirtio-net-pci,netdev=alink1,mac=52:54:00:68:64:02,romfile=\n",
@@ -76,6 +76,8 @@ func TestCommandLine(t *testing.T) {
 	got = strings.Join(c.args(), "\n")
 	require.NotContains(t, got, "stream")
 	require.NotContains(t, got, "incoming")
+	c.Processors = 2
+	require.Contains(t, strings.Join(c.args(), "\n"), "+aes,+pclmulqdq\n-smp\n2\n")
 }
 
 // A witness boots the kernel itself, and has one network card.

@@ -83,15 +83,15 @@ func (m *Machine) Save(ctx context.Context, path string) error {
 // inXen is how QEMU prints the instruction pointer of a processor that runs the hypervisor's own code, as an idle one does.
 const inXen = "RIP=ffff82d0"
 
-// stopOutsideGuests stops the machine while its processor runs none of Xen's guests. QEMU would save that without a complaint, and refuse it later.
+// stopOutsideGuests stops the machine while no processor runs a guest of Xen's. QEMU would save that without a complaint, and refuse it later.
 func (m *Machine) stopOutsideGuests(ctx context.Context) error {
 	for {
 		if err := m.Freeze(ctx); err != nil || m.config.witness() {
 			return err
 		}
 		var registers string
-		err := m.qmp.Do(ctx, "human-monitor-command", map[string]any{"command-line": "info registers"}, &registers)
-		if err != nil || strings.Contains(registers, inXen) {
+		err := m.qmp.Do(ctx, "human-monitor-command", map[string]any{"command-line": "info registers -a"}, &registers)
+		if err != nil || strings.Count(registers, inXen) == m.config.processors() {
 			return err
 		}
 		if err := m.Thaw(ctx); err != nil {
