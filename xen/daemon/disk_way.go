@@ -23,8 +23,8 @@ type DiskWay interface {
 	// Prepare gets the host ready for Attach, or returns why that would fail.
 	Prepare() error
 	// Attach makes the disk that is served on a socket a device, Detach takes it away. The name is that of the guest, and for another disk than the first
-	// one it ends with a slash and the disk's own.
-	Attach(name, socket string, size int64) (device string, err error)
+	// one it ends with a slash and the disk's own. A guest that runs keeps the device that it has.
+	Attach(name, socket string, size int64, running bool) (device string, err error)
 	Detach(name string) error
 	// Grow makes such a device larger while the guest uses it, also by way of its own one. What the guest wants must not wait for that.
 	Grow(name, own string, size int64) error
@@ -61,7 +61,7 @@ func (s *storage) attach(running bool) {
 	s.opener.add(func() {
 		s.attached = attachment{direct: doors}
 		for i, d := range disks {
-			device, err := d.attach(way, running && !taken, doors)
+			device, err := d.attach(way, running, taken, doors)
 			if d.own != "" && (taken || running && way.Stepped(d.name)) {
 				strayed, unseen := way.Strayed(d.own)
 				s.place.Beside = s.place.Beside || !taken && (strayed || unseen != nil)
@@ -74,9 +74,9 @@ func (s *storage) attach(running bool) {
 	})
 }
 
-// attach makes one of them a device, or a door. again: the guest had it from an earlier life of the daemon, and keeps its way.
-func (d *served) attach(way DiskWay, again, door bool) (string, error) {
-	if again {
+// attach makes one of them a device, or a door. A guest that runs, and is not just taken in, had it from an earlier life of the daemon, and keeps its way.
+func (d *served) attach(way DiskWay, running, taken, door bool) (string, error) {
+	if running && !taken {
 		if found, err := direct.Resume(d.socket); found || err != nil {
 			return "", err
 		}
@@ -86,7 +86,7 @@ func (d *served) attach(way DiskWay, again, door bool) (string, error) {
 	if door {
 		return direct.Open(d.socket)
 	}
-	return way.Attach(d.name, d.socket, d.size)
+	return way.Attach(d.name, d.socket, d.size, running)
 }
 
 // detach takes it away, whichever it is.

@@ -65,7 +65,7 @@ func (w *notedWay) told() []string {
 	return asked
 }
 
-func (w *notedWay) Attach(name, _ string, _ int64) (string, error) {
+func (w *notedWay) Attach(name, _ string, _ int64, _ bool) (string, error) {
 	w.note("attach", name)
 	return "/dev/of/" + name, nil
 }

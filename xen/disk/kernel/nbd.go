@@ -15,8 +15,6 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"path/filepath"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -54,15 +52,19 @@ const (
 	devices = 64
 )
 
-// owner is what the kernel remembers of a device's server, so that the next life of the daemon finds it.
-func owner(name string) string { return "holdfast:" + name }
-
-// Attach makes the disk of a VM, which is served on a socket, a device. One that an earlier life of the daemon left gets this server.
-func Attach(name, socket string, size int64) (device string, err error) {
+// Attach makes the disk of a VM, which is served on a socket, a device. For a guest that runs, one that an earlier life of the daemon left gets this server.
+// Any other guest gets a new one: the domain before it may still have the old one open, which the kernel gives up as soon as that is closed.
+func Attach(name, socket string, size int64, running bool) (device string, err error) {
 	if err := load(); err != nil {
 		return "", err
 	}
-	index, found := find(name)
+	d, found := find(blockDevices, name)
+	if found && !running {
+		if err := d.disconnect(); err != nil {
+			return "", err
+		}
+		d.turn, found = d.turn+1, false
+	}
 	conn, flags, err := dial(socket)
 	if err != nil {
 		return "", err
@@ -81,16 +83,16 @@ func Attach(name, socket string, size int64) (device string, err error) {
 	serve := func(index int, command uint8, more ...*nl.RtAttr) error {
 		err := order(command, append(more, nl.NewRtAttr(attributeIndex, nl.Uint32Attr(uint32(index))), nl.NewRtAttr(attributeSize, nl.Uint64Attr(uint64(size))),
 			nl.NewRtAttr(attributeTimeout, nl.Uint64Attr(0)), nl.NewRtAttr(attributeDead, nl.Uint64Attr(uint64(dead/time.Second))),
-			nl.NewRtAttr(attributeBackend, nl.ZeroTerminated(owner(name))), sockets)...)
+			nl.NewRtAttr(attributeBackend, nl.ZeroTerminated(d.owner())), sockets)...)
 		if err != nil {
 			err = fmt.Errorf("make the disk of %s the device /dev/nbd%d: %w", name, index, err)
 		}
 		return err
 	}
 	if found {
-		err = serve(index, commandReconfigure)
+		err = serve(d.index, commandReconfigure)
 	} else {
-		index, err = take("/sys/block", func(index int) error {
+		d.index, err = take(blockDevices, func(index int) error {
 			return serve(index, commandConnect, nl.NewRtAttr(attributeBlock, nl.Uint64Attr(sector)), nl.NewRtAttr(attributeServerFlags, nl.Uint64Attr(uint64(flags))))
 		})
 	}
@@ -98,19 +100,19 @@ func Attach(name, socket string, size int64) (device string, err error) {
 		return "", err
 	}
 	// Without this each request that was under way waits for half a minute when the daemon is back.
-	err = os.WriteFile(fmt.Sprintf("/sys/block/nbd%d/queue/io_timeout", index), []byte(retry), 0)
-	return fmt.Sprintf("/dev/nbd%d", index), err
+	err = os.WriteFile(fmt.Sprintf("%s/nbd%d/queue/io_timeout", blockDevices, d.index), []byte(retry), 0)
+	return d.path(), err
 }
 
 // Grow makes the device of a VM's disk larger while the guest uses it, and the guest's own mapped device if StepIn led it there. Xen's block backend
 // tells the guest. Kernels before 5.8 leave it as it is until it is attached anew.
 func Grow(name, own string, size int64) error {
-	index, found := find(name)
+	d, found := find(blockDevices, name)
 	if !found {
 		return nil
 	}
-	err := order(commandReconfigure, nl.NewRtAttr(attributeIndex, nl.Uint32Attr(uint32(index))), nl.NewRtAttr(attributeSize, nl.Uint64Attr(uint64(size))),
-		nl.NewRtAttr(attributeBackend, nl.ZeroTerminated(owner(name))))
+	err := order(commandReconfigure, nl.NewRtAttr(attributeIndex, nl.Uint32Attr(uint32(d.index))), nl.NewRtAttr(attributeSize, nl.Uint64Attr(uint64(size))),
+		nl.NewRtAttr(attributeBackend, nl.ZeroTerminated(d.owner())))
 	if err != nil || own == "" {
 		return err
 	}
@@ -119,11 +121,11 @@ func Grow(name, own string, size int64) error {
 
 // Refresh has the kernel forget what it has read from the device of a VM for others than the guest.
 func Refresh(name string) error {
-	index, found := find(name)
+	d, found := find(blockDevices, name)
 	if !found {
 		return nil
 	}
-	f, err := os.Open(fmt.Sprintf("/dev/nbd%d", index))
+	f, err := os.Open(d.path())
 	if err != nil {
 		return err
 	}
@@ -133,25 +135,16 @@ func Refresh(name string) error {
 
 // Detach takes the device of a VM away. There need not be one.
 func Detach(name string) error {
-	index, found := find(name)
+	d, found := find(blockDevices, name)
 	if !found {
 		return nil
 	}
-	return order(commandDisconnect, nl.NewRtAttr(attributeIndex, nl.Uint32Attr(uint32(index))))
+	return d.disconnect()
 }
 
-// find returns the device of a VM, if there is one.
-func find(name string) (index int, found bool) {
-	paths, _ := filepath.Glob("/sys/block/nbd*/backend")
-	for _, path := range paths {
-		text, err := os.ReadFile(path)
-		if err != nil || strings.TrimRight(string(text), "\x00\n") != owner(name) {
-			continue
-		}
-		index, err = strconv.Atoi(strings.TrimPrefix(filepath.Base(filepath.Dir(path)), "nbd"))
-		return index, err == nil
-	}
-	return 0, false
+// disconnect has all requests fail. The device stays until nobody has it open.
+func (d owned) disconnect() error {
+	return order(commandDisconnect, nl.NewRtAttr(attributeIndex, nl.Uint32Attr(uint32(d.index))))
 }
 
 // load loads the kernel's module if it is not there.

@@ -7,12 +7,14 @@ type Way struct{}
 func (Way) Prepare() error { return load() }
 
 // Attach, Grow, Refresh, Detach, Below, StepIn, StepOut, Strayed and Stepped are the package's functions.
-func (Way) Attach(name, socket string, size int64) (string, error) { return Attach(name, socket, size) }
-func (Way) Grow(name, own string, size int64) error                { return Grow(name, own, size) }
-func (Way) Refresh(name string) error                              { return Refresh(name) }
-func (Way) Detach(name string) error                               { return Detach(name) }
-func (Way) Below(name, device string) (string, error)              { return Below(name, device) }
-func (Way) StepIn(device, to string, size int64) error             { return StepIn(device, to, size) }
-func (Way) StepOut(name, device string) error                      { return StepOut(name, device) }
-func (Way) Strayed(device string) (bool, error)                    { return Strayed(device) }
-func (Way) Stepped(name string) bool                               { return Stepped(name) }
+func (Way) Attach(name, socket string, size int64, running bool) (string, error) {
+	return Attach(name, socket, size, running)
+}
+func (Way) Grow(name, own string, size int64) error    { return Grow(name, own, size) }
+func (Way) Refresh(name string) error                  { return Refresh(name) }
+func (Way) Detach(name string) error                   { return Detach(name) }
+func (Way) Below(name, device string) (string, error)  { return Below(name, device) }
+func (Way) StepIn(device, to string, size int64) error { return StepIn(device, to, size) }
+func (Way) StepOut(name, device string) error          { return StepOut(name, device) }
+func (Way) Strayed(device string) (bool, error)        { return Strayed(device) }
+func (Way) Stepped(name string) bool                   { return Stepped(name) }
