@@ -192,14 +192,15 @@ func (s *storage) takeAway(i int, d *served) {
 }
 
 // sweep does so for a guest that ended while there was no daemon, and of which nothing is left. Its own device still leads to the served one, and so the copy
-// would lie on itself; or its device model still waits for the disk. twin: there is one, whose door stays. It is for the opener.
+// would lie on itself; or its device model, and whoever reads its device, would wait for the disk without end. twin: there is one, whose way stays.
+// It is for the opener.
 func (s *storage) sweep(disks []served, twin bool) {
 	for i := range disks {
 		switch d := &disks[i]; {
 		case d.own != "" && s.place.Disks[i].Path == d.own && s.v.d.cfg.Disks.Way.Stepped(d.name):
 			s.takeAway(i, d)
 		case !twin:
-			s.v.failed("end the device model of a guest that is gone", direct.Close(d.socket))
+			s.v.failed("take away the disk of a guest that is gone", d.detach(s.v.d.cfg.Disks.Way))
 		}
 	}
 }

@@ -24,6 +24,7 @@ import (
 type notedWay struct {
 	mu      sync.Mutex
 	asked   []string
+	devices map[string]bool
 	stepped map[string]bool
 	refuses string          // the device that is no mapped one
 	led     map[string]bool // by device: its guest uses a served disk instead
@@ -31,7 +32,7 @@ type notedWay struct {
 
 // noteWay gives a host one, and returns when its pool is whole again.
 func noteWay(m *daemontest.Member) *notedWay {
-	w := &notedWay{stepped: map[string]bool{}, led: map[string]bool{}}
+	w := &notedWay{devices: map[string]bool{}, stepped: map[string]bool{}, led: map[string]bool{}}
 	m.Stop()
 	m.Way = w
 	m.Start()
@@ -67,6 +68,9 @@ func (w *notedWay) told() []string {
 
 func (w *notedWay) Attach(name, _ string, _ int64, _ bool) (string, error) {
 	w.note("attach", name)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.devices[name] = true
 	return "/dev/of/" + name, nil
 }
 
@@ -78,8 +82,20 @@ func (w *notedWay) Grow(name, _ string, _ int64) error {
 func (w *notedWay) Refresh(string) error { return nil }
 
 func (w *notedWay) Detach(name string) error {
-	w.note("detach", name)
+	if w.has(name) {
+		w.note("detach", name)
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	delete(w.devices, name)
 	return nil
+}
+
+// has reports whether a disk is a device.
+func (w *notedWay) has(name string) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.devices[name]
 }
 
 func (w *notedWay) Below(name, device string) (string, error) {
@@ -166,6 +182,7 @@ func TestGuestsGetTheirDisks(t *testing.T) {
 		`"format=raw,vdev=hdc,devtype=cdrom,access=ro,target=" ]`)
 
 	clear(a.stepped) // with the host's power
+	clear(a.devices)
 	p.A.PowerOn()
 	p.B.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
 	answer = do(&v1.DoRequest{Order: &v1.DoRequest_Stop{Stop: &v1.AboutVM{Vm: "db"}}})
@@ -208,6 +225,35 @@ func TestGuestThatLeftNothing(t *testing.T) {
 	p.A.Start()
 	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
 	require.Regexp(t, "^detach db, step out db", strings.Join(way.told(), ", "))
+}
+
+// TestGuestThatWentOnElsewhere: a guest ends while its host has no daemon, and boots on the other one. Its device must not stay: whoever read it would wait for ever.
+func TestGuestThatWentOnElsewhere(t *testing.T) {
+	t.Parallel()
+	p := daemontest.Start(t)
+	way := noteWay(p.B)
+	p.A.ProtectDisk("db", "ha", 1<<20)
+	runsOn := func(host string) func(*v1.StatusResponse) bool {
+		return func(s *v1.StatusResponse) bool {
+			return len(s.Vms) == 1 && s.Vms[0].RunsOn == host && (s.Redundant || s.Vms[0].State == v1.VM_ONE_COPY)
+		}
+	}
+	whole := func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 }
+	p.W.Await(whole)
+	p.A.PowerOff()
+	p.W.Await(runsOn("b"))
+	p.A.PowerOn()
+	p.W.Await(whole)
+	require.True(t, way.has("db"))
+
+	p.B.Stop()
+	guest, err := p.B.Host.Find("db")
+	require.NoError(t, err)
+	require.NoError(t, guest.Destroy(t.Context()))
+	p.W.Await(runsOn("a"))
+	p.B.Start()
+	p.W.Await(whole)
+	require.False(t, way.has("db"))
 }
 
 // TestGuestHearsOfItsSizeLater: the daemon may end when the pool has decided that a disk is larger, and before the guest knows.
