@@ -231,6 +231,11 @@ func guestDisk(b *testing.B, name, level string, own, other time.Duration) way {
 			m.Start()
 		}
 	}
+	return protected(b, p, name, level)
+}
+
+// protected returns the disk of a new guest of a pool.
+func protected(b *testing.B, p *daemontest.Pool, name, level string) way {
 	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
 	p.A.ProtectDisk("db", level, benchSize)
 	p.A.Await(func(s *v1.StatusResponse) bool {
@@ -239,6 +244,21 @@ func guestDisk(b *testing.B, name, level string, own, other time.Duration) way {
 	c, err := nbdtest.Dial(p.A.Disk("db"))
 	require.NoError(b, err)
 	return way{name, c, []int{p.A.Pid(), p.B.Pid()}}
+}
+
+// remoteDisk returns a guest's disk that only the other host stores: the copy on its own host has failed.
+func remoteDisk(b *testing.B, name string) way {
+	p := daemontest.StartServers(b)
+	p.A.Frail = true
+	p.A.Stop()
+	p.A.Start()
+	w := protected(b, p, name, "ha")
+	p.A.Fault("write data")
+	p.A.Await(func(s *v1.StatusResponse) bool {
+		require.NoError(b, w.Write(0, bytes.Repeat([]byte{1}, 4096))) // until one has met the fault
+		return s.Vms[0].State == v1.VM_ONE_COPY && s.Vms[0].RunsOn == "a"
+	})
+	return w
 }
 
 // BenchmarkDisk compares ways to a disk side by side: the raw file, qemu-nbd, and a guest's disk with one copy and with two, all on this machine.
@@ -264,6 +284,24 @@ func BenchmarkDisk(b *testing.B) {
 				if p.depth == 1 {
 					b.ReportMetric(ratio(two, one, latency), "latency-two/one")
 				}
+			}
+			b.ReportMetric(0, "ns/op")
+		})
+	}
+}
+
+// BenchmarkDiskBesideEachCopy compares a mirrored write with one to each of its two copies alone. The other host's is the slower one, by its link.
+func BenchmarkDiskBesideEachCopy(b *testing.B) {
+	ways := []way{guestDisk(b, "here", "none", 0, 0), remoteDisk(b, "there"), guestDisk(b, "both", "ha", 0, 0)}
+	for _, w := range ways {
+		occupy(b, w)
+	}
+	for _, p := range []pattern{unflushed, flushed} {
+		b.Run(p.name, func(b *testing.B) {
+			for b.Loop() {
+				found := p.compare(b, ways)
+				b.ReportMetric(ratio(found["both"], found["here"], latency), "latency-both/here")
+				b.ReportMetric(ratio(found["both"], found["there"], latency), "latency-both/there")
 			}
 			b.ReportMetric(0, "ns/op")
 		})

@@ -54,6 +54,8 @@ type Member struct {
 	Way daemon.DiskWay
 	// Lag is how much longer its disks take to make something durable, from the next Start of a process of StartServers on.
 	Lag time.Duration
+	// Frail has its disks heed Fault from then on.
+	Frail bool
 	// Settings end the configurations of the guests that it protects.
 	Settings string
 	// Patience is how many times longer it waits for a silent member, from the next Start on.

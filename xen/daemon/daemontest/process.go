@@ -55,6 +55,7 @@ type setup struct {
 	Socket    string
 	Seed      uint64 // of what its disks lose; 0: nothing
 	Lag       time.Duration
+	Frail     bool
 }
 
 func (p *process) start(m *Member) {
@@ -62,7 +63,7 @@ func (p *process) start(m *Member) {
 	if p.bad {
 		p.lives++
 	}
-	text, err := json.Marshal(setup{m.identity, m.addresses, m.folder, m.Socket, p.lives, m.Lag})
+	text, err := json.Marshal(setup{m.identity, m.addresses, m.folder, m.Socket, p.lives, m.Lag, m.Frail})
 	require.NoError(m.t, err)
 	p.command = exec.Command(os.Args[0])
 	p.command.Env = append(os.Environ(), variable+"="+string(text))
@@ -132,7 +133,7 @@ func (s *setup) run() error {
 	m := &Member{folder: s.Folder, Socket: s.Socket, identity: s.Identity, addresses: s.Addresses}
 	shelf := devicetest.New(s.Seed)
 	shelf.Fault = faults.device
-	if s.Seed != 0 {
+	if s.Seed != 0 || s.Frail {
 		m.Devices = shelf
 	} else if s.Lag > 0 {
 		m.Devices = devicetest.Lagging(s.Lag)
