@@ -49,6 +49,7 @@ var witnessSteps = []step{{"network", func() error { return cards(agent.NICs()[:
 // hostSteps make a toolstack.
 var hostSteps = []step{
 	{"folders", folders},
+	{"processors", placeGuests},
 	{"xenstored", func() error {
 		return once("/run/xenstored.pid", "xenstored", "--pid-file", "/run/xenstored.pid")
 	}},
