@@ -33,7 +33,7 @@ func TestChangeOnTheWayIsFoundOut(t *testing.T) {
 
 	var c *disk.Copy
 	require.NoError(t, second.v.d.inLoop(func() {
-		second.arrived(&came)
+		second.arrived(came)
 		second.perform(&model.Effect{Kind: model.EffectDiskCopy, Session: 1, Seq: 1, IO: came.IO})
 		c = second.copy
 	}))

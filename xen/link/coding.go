@@ -15,10 +15,10 @@ import (
 // coding is how messages lie on a connection. One end puts them, and the other one takes them.
 type coding interface {
 	// put sends a message, or keeps it until there are enough or flush is called.
-	put(p *packet) error
+	put(p packet) error
 	flush() error
 	// next waits for a message. The error wraps ErrMessage if what comes is none.
-	next() (model.Message, error)
+	next() (*model.Message, error)
 	// quiet reports whether nothing has come behind that message.
 	quiet() bool
 }
@@ -27,14 +27,15 @@ type coding interface {
 type packet struct {
 	fields, data []byte
 	progress     model.Progress
+	alone        bool // its guest waits for the answer and nothing else
 }
 
-func (p *packet) size() int64 { return int64(len(p.fields) + len(p.data)) }
+func (p packet) size() int64 { return int64(len(p.fields) + len(p.data)) }
 
 // coding returns the one on which both ends of a connection have agreed.
 func (n *Net) coding(conn *tls.Conn, listens bool) (coding, error) {
 	switch conn.ConnectionState().NegotiatedProtocol {
-	case protocolSealed:
+	case protocolAnswered, protocolSealed:
 		_ = conn.SetDeadline(time.Now().Add(n.cfg.Silence)) // it fails on a closed connection, and so does what follows
 		s, err := newSealed(conn, listens)
 		return s, errors.Join(err, conn.SetDeadline(time.Time{}))
@@ -57,7 +58,7 @@ func newRecords(conn *tls.Conn, largest uint32) *records {
 	return &records{bufio.NewReadWriter(bufio.NewReaderSize(conn, record), bufio.NewWriterSize(conn, record)), below(conn), largest}
 }
 
-func (r *records) put(p *packet) error {
+func (r *records) put(p packet) error {
 	between := announce(nil, p.data)
 	size := binary.LittleEndian.AppendUint32(r.AvailableBuffer(), uint32(p.size())+uint32(len(between)))
 	for _, b := range [][]byte{size, p.fields, between, p.data} {
@@ -70,18 +71,18 @@ func (r *records) put(p *packet) error {
 
 func (r *records) flush() error { return errors.Join(r.Flush(), r.wire.flush()) }
 
-func (r *records) next() (m model.Message, err error) {
+func (r *records) next() (m *model.Message, err error) {
 	var head [4]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
-		return m, err
+		return nil, err
 	}
 	size := binary.LittleEndian.Uint32(head[:])
 	if size > r.largest {
-		return m, fmt.Errorf("%w: it has %d bytes", ErrMessage, size)
+		return nil, fmt.Errorf("%w: it has %d bytes", ErrMessage, size)
 	}
 	b := make([]byte, size)
 	if _, err := io.ReadFull(r, b); err != nil {
-		return m, err
+		return nil, err
 	}
 	return Decode(b)
 }

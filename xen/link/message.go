@@ -110,19 +110,19 @@ func announce(b, data []byte) []byte {
 }
 
 // Decode is the inverse of Encode; the data of the message is that in b, and nothing else is. Errors wrap ErrMessage.
-func Decode(b []byte) (model.Message, error) {
-	var m model.Message
+func Decode(b []byte) (*model.Message, error) {
+	m := &model.Message{}
 	for len(b) > 0 {
 		field, kind, n := protowire.ConsumeTag(b)
 		if n < 0 {
-			return m, fmt.Errorf("%w: %w", ErrMessage, protowire.ParseError(n))
+			return nil, fmt.Errorf("%w: %w", ErrMessage, protowire.ParseError(n))
 		}
 		b = b[n:]
 		switch {
 		case kind == protowire.VarintType && field < fieldData:
 			var v uint64
 			if v, n = protowire.ConsumeVarint(b); n >= 0 {
-				numbers[field].set(&m, v)
+				numbers[field].set(m, v)
 			}
 		case kind == protowire.BytesType && field == fieldData:
 			m.Data, n = protowire.ConsumeBytes(b)
@@ -137,7 +137,7 @@ func Decode(b []byte) (model.Message, error) {
 			n = protowire.ConsumeFieldValue(field, kind, b)
 		}
 		if n < 0 {
-			return m, fmt.Errorf("%w: field %d: %w", ErrMessage, field, protowire.ParseError(n))
+			return nil, fmt.Errorf("%w: field %d: %w", ErrMessage, field, protowire.ParseError(n))
 		}
 		b = b[n:]
 	}

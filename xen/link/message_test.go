@@ -33,7 +33,7 @@ func TestEveryFieldTravels(t *testing.T) {
 	fill(reflect.ValueOf(&m).Elem(), &next)
 	got, err := Decode(Encode(nil, &m))
 	require.NoError(t, err)
-	require.Equal(t, m, got)
+	require.Equal(t, m, *got)
 }
 
 func TestLaterFieldsAreLeftOut(t *testing.T) {
@@ -43,7 +43,7 @@ func TestLaterFieldsAreLeftOut(t *testing.T) {
 	b = protowire.AppendString(protowire.AppendTag(b, 101, protowire.BytesType), "later")
 	got, err := Decode(b)
 	require.NoError(t, err)
-	require.Equal(t, m, got)
+	require.Equal(t, m, *got)
 }
 
 func FuzzDecode(f *testing.F) {
@@ -56,7 +56,7 @@ func FuzzDecode(f *testing.F) {
 			require.ErrorIs(t, err, ErrMessage)
 			return
 		}
-		again, err := Decode(Encode(nil, &m))
+		again, err := Decode(Encode(nil, m))
 		require.NoError(t, err)
 		if len(m.Data) == 0 {
 			m.Data, again.Data = nil, nil

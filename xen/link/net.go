@@ -2,7 +2,8 @@
 //
 //	          ┌── messages: each peer connects on each network, and both send over one of the two; what cannot leave in time is dropped
 //	Net ──────┤
-//	          ├── data: a connection for each direction, for messages that carry a guest's data, so that no other one waits behind them
+//	          ├── data: a connection for each direction, for messages that carry a guest's data, so that no other one waits behind them;
+//	          │   a write's acknowledgement comes back over it if it can leave at once
 //	          ├── streams: a connection of its own for whatever is large, so that no message waits behind it
 //	          ├── questions: a short conversation about what only the other one knows
 //	          └── joins: the one conversation with a machine that is no member yet
@@ -37,7 +38,8 @@ const (
 	protocolMessages = "holdfast-messages/1" // with members that do not know the next one
 	protocolBothWays = "holdfast-messages/2"
 	protocolData     = "holdfast-data/1" // with members that do not know the next one
-	protocolSealed   = "holdfast-data/3" // 2 had no room for sums
+	protocolSealed   = "holdfast-data/3" // likewise; 2 had no room for sums
+	protocolAnswered = "holdfast-data/4"
 	protocolStream   = "holdfast-stream/1"
 	protocolQuestion = "holdfast-question/1"
 	protocolJoin     = "holdfast-join/1"
@@ -58,7 +60,7 @@ type Config struct {
 	Members map[model.NodeID]Member // this one too
 	// Silence is how long the other end of a connection may not acknowledge anything before the connection is given up.
 	Silence time.Duration
-	// Poll is how long the reader of a guest's data may look for more before it sleeps; 0: it never does.
+	// Poll is how long the reader of a guest's data may look for more before it sleeps, and Await for their answer; 0: they never do.
 	Poll time.Duration
 	// Message takes what a member told. alone says that nothing seems to come right behind. It must not wait, but for what comes alone and with data.
 	Message func(link model.Link, m *model.Message, alone bool)
@@ -85,7 +87,8 @@ type Net struct {
 	ctx         context.Context
 	cancel      context.CancelCauseFunc
 	group       sync.WaitGroup
-	polling     atomic.Bool // a reader does
+	polling     atomic.Bool             // somebody does
+	awaited     atomic.Pointer[answers] // of the connection over which a write has just left alone
 
 	mu        sync.Mutex
 	members   map[model.NodeID]Member
@@ -238,7 +241,7 @@ func (n *Net) tune(c syscall.RawConn) error {
 
 // accept finds out who connects and what for.
 func (n *Net) accept(link model.Link, raw net.Conn) {
-	conn := tls.Server(&wire{Conn: raw}, n.security(model.NoNode, protocolBothWays, protocolMessages, protocolSealed, protocolData, protocolStream, protocolQuestion, protocolJoin))
+	conn := tls.Server(&wire{Conn: raw}, n.security(model.NoNode, protocolBothWays, protocolMessages, protocolAnswered, protocolSealed, protocolData, protocolStream, protocolQuestion, protocolJoin))
 	end := context.AfterFunc(n.ctx, func() { _ = raw.Close() })
 	defer end()
 	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Silence)
@@ -268,9 +271,9 @@ func (n *Net) accept(link model.Link, raw net.Conn) {
 		n.cfg.Stream(from, conn)
 	case protocolQuestion:
 		n.cfg.Question(from, conn)
-	case protocolSealed, protocolData:
+	case protocolAnswered, protocolSealed, protocolData:
 		if w := below(conn); n.cfg.Poll > 0 && w.socket() != nil {
-			w.poller = &poller{socket: w.socket(), most: n.cfg.Poll, turn: &n.polling}
+			w.source = &poller{socket: w.socket(), most: n.cfg.Poll, turn: &n.polling}
 		}
 		fallthrough
 	default:

@@ -19,6 +19,7 @@ type poller struct {
 
 	record record
 	muted  bool // the kernel wakes nobody for a small message
+	reading
 }
 
 // record is how soon more has come of late.
@@ -40,49 +41,65 @@ func (r *record) note(early bool) {
 	}
 }
 
-func (p *poller) Read(b []byte) (n int, err error) {
-	var began time.Time // to wait
-	polls := p.record >= worthwhile && p.turn.CompareAndSwap(false, true)
-	stop := func() {
-		if polls {
-			polls = false
-			p.turn.Store(false)
-		}
-	}
-	defer stop()
-	if closed := p.socket.Read(func(fd uintptr) (done bool) {
-		for {
-			if n, err = unix.Read(int(fd), b); err != unix.EAGAIN && err != unix.EINTR {
-				return true
-			}
-			if began.IsZero() {
-				began = time.Now()
-			}
-			if polls && time.Since(began) < p.most {
-				p.mute(fd, true)
-				_, _, _ = unix.Syscall(unix.SYS_SCHED_YIELD, 0, 0, 0) // whoever has work goes first
-				continue
-			}
-			if stop(); !p.muted {
-				return false // sleep
-			}
-			p.mute(fd, false) // and look once more: what came until now has woken nobody
-		}
-	}); closed != nil {
+// reading is one read of a poller.
+type reading struct {
+	b     []byte
+	n     int
+	err   error
+	began time.Time // to wait
+	polls bool
+}
+
+func (p *poller) Read(b []byte) (int, error) {
+	p.reading = reading{b: b, polls: p.record >= worthwhile && p.turn.CompareAndSwap(false, true)}
+	defer p.stop()
+	if closed := p.socket.Read(p.try); closed != nil {
 		return 0, closed
 	}
 	switch {
-	case err != nil:
-		return 0, os.NewSyscallError("read", err)
-	case n == 0:
+	case p.err != nil:
+		return 0, os.NewSyscallError("read", p.err)
+	case p.n == 0:
 		return 0, io.EOF
-	case n > 2*small: // there is much to do, and no processor to spare
+	case p.n > 2*small: // there is much to do, and no processor to spare
 		p.record.note(false)
-	case !began.IsZero():
-		p.record.note(time.Since(began) < p.most)
+	case !p.began.IsZero():
+		p.record.note(time.Since(p.began) < p.most)
 	}
-	return n, nil
+	return p.n, nil
 }
+
+// try reads until something has come, or it is time to sleep.
+func (p *poller) try(fd uintptr) (done bool) {
+	for {
+		if p.n, p.err = unix.Read(int(fd), p.b); p.err != unix.EAGAIN && p.err != unix.EINTR {
+			return true
+		}
+		if p.began.IsZero() {
+			p.began = time.Now()
+		}
+		if p.polls && time.Since(p.began) < p.most {
+			p.mute(fd, true)
+			yield()
+			continue
+		}
+		if p.stop(); !p.muted {
+			return false
+		}
+		p.mute(fd, false) // and look once more: what came until now has woken nobody
+	}
+}
+
+// stop lets somebody else poll.
+func (p *poller) stop() {
+	if p.polls {
+		p.polls = false
+		p.turn.Store(false)
+	}
+}
+
+// yield has whoever has work go first.
+func yield() { _, _, _ = unix.Syscall(unix.SYS_SCHED_YIELD, 0, 0, 0) }
 
 // mute says whether the kernel keeps small messages to itself. Else it wakes a thread of Go's runtime for each, although the poller has taken it.
 func (p *poller) mute(fd uintptr, on bool) {

@@ -3,6 +3,7 @@ package link
 import (
 	"crypto/tls"
 	"errors"
+	"fmt"
 
 	"holdfast/engine/model"
 	"holdfast/xen/turns"
@@ -14,6 +15,7 @@ type receiver struct {
 	link model.Link
 	from model.NodeID
 	in   coding
+	came func() // is told of each message before anybody else; nil: nobody is
 
 	reader turns.Reader
 	over   chan struct{} // closed when nothing comes any more
@@ -29,22 +31,24 @@ func (n *Net) receive(link model.Link, from model.NodeID, conn *tls.Conn) {
 	n.mu.Lock()
 	s := n.senders[route{to: from, link: link}]
 	n.mu.Unlock()
-	if s != nil && bothWays(conn) && from < n.cfg.Self {
+	var came func()
+	switch protocol := conn.ConnectionState().NegotiatedProtocol; {
+	case s == nil:
+	case protocol == protocolBothWays && from < n.cfg.Self:
 		back := newOutlet(in, conn)
 		s.back.Store(back)
 		defer s.back.CompareAndSwap(back, nil)
+	case protocol == protocolAnswered:
+		back := newOutlet(in, conn)
+		came = func() { s.owed.Store(back) }
+		defer s.owed.CompareAndSwap(back, nil)
 	}
-	n.take(link, from, in)
-}
-
-// bothWays reports whether both ends of a connection take messages from it.
-func bothWays(conn *tls.Conn) bool {
-	return conn.ConnectionState().NegotiatedProtocol == protocolBothWays
+	n.take(link, from, in, came)
 }
 
 // take takes messages until none come any more.
-func (n *Net) take(link model.Link, from model.NodeID, in coding) {
-	r := &receiver{n: n, link: link, from: from, in: in, over: make(chan struct{})}
+func (n *Net) take(link model.Link, from model.NodeID, in coding, came func()) {
+	r := &receiver{n: n, link: link, from: from, in: in, came: came, over: make(chan struct{})}
 	defer n.cfg.Readers.Add(func() { r.reader.Relieve(func() { r.read(patience) }) })()
 	go r.read(0)
 	select {
@@ -64,6 +68,9 @@ func (r *receiver) read(together int) {
 			close(r.over)
 			return
 		}
+		if r.came != nil {
+			r.came()
+		}
 		alone := together == 0 && r.in.quiet()
 		if together = max(0, together-1); !alone {
 			r.n.cfg.Message(r.link, m, false)
@@ -75,13 +82,15 @@ func (r *receiver) read(together int) {
 
 // next returns the next message; ok is false if there is none, or what comes is none.
 func (r *receiver) next() (m *model.Message, ok bool) {
-	message, err := r.in.next()
-	if err != nil && !errors.Is(err, ErrMessage) {
+	m, err := r.in.next()
+	if err == nil && (m.From != r.from || m.To != r.n.cfg.Self) {
+		err = fmt.Errorf("%w: it is from member %d to member %d", ErrMessage, m.From, m.To)
+	}
+	if errors.Is(err, ErrMessage) {
+		r.n.cfg.Log.Warn("a message cannot be read", "from", r.from, "reason", err)
+	}
+	if err != nil {
 		return nil, false
 	}
-	if err != nil || message.From != r.from || message.To != r.n.cfg.Self {
-		r.n.cfg.Log.Warn("a message cannot be read", "from", r.from, "reason", err, "sender", message.From, "receiver", message.To)
-		return nil, false
-	}
-	return &message, true
+	return m, true
 }

@@ -23,9 +23,9 @@ import (
 //	└────────────┴────────────┴────────────┴────────────┴────────────┴───
 //
 // Each part's nonce is its number on the connection, and its tag covers the sizes too. So a part that is changed, moved, repeated or left out ends the connection.
-// Only the end that has connected sends.
 type sealed struct {
 	wire   *wire
+	label  string // of its keys
 	suite  uint16
 	export func(label string, context []byte, length int) ([]byte, error)
 	parts  uint64 // so far
@@ -46,22 +46,38 @@ const (
 	longestFields = 16 << 10
 )
 
+// sealedWays is a connection's two directions. Each has keys of its own, because both count their parts from zero.
+type sealedWays struct{ out, in *sealed }
+
+func (w sealedWays) put(p packet) error            { return w.out.put(p) }
+func (w sealedWays) flush() error                  { return w.out.wire.flush() }
+func (w sealedWays) next() (*model.Message, error) { return w.in.next() }
+func (w sealedWays) quiet() bool                   { return w.in.wire.quiet() }
+
 // newSealed returns the coding of one end. The end that listens says when it has left TLS, which would read on into the first message.
-func newSealed(conn *tls.Conn, listens bool) (s *sealed, err error) {
+// For the same reason it sends nothing before a message has come.
+func newSealed(conn *tls.Conn, listens bool) (w sealedWays, err error) {
 	if ready := []byte{0}; listens {
 		_, err = conn.Write(ready)
 	} else {
 		_, err = io.ReadFull(conn, ready)
 	}
 	state := conn.ConnectionState()
-	return &sealed{wire: below(conn), suite: state.CipherSuite, export: state.ExportKeyingMaterial}, err
+	way := func(name string) *sealed {
+		return &sealed{wire: below(conn), label: "EXPORTER-" + state.NegotiatedProtocol + name, suite: state.CipherSuite, export: state.ExportKeyingMaterial}
+	}
+	data, answers := way(""), way(" answers")
+	if listens {
+		return sealedWays{out: answers, in: data}, err
+	}
+	return sealedWays{out: data, in: answers}, err
 }
 
 // step makes key and nonce those of the next part.
 func (s *sealed) step() error {
 	binary.BigEndian.PutUint64(s.nonce[4:], s.parts)
 	if s.parts%partsPerKey == 0 {
-		secret, err := s.export("EXPORTER-"+protocolSealed, s.nonce[:], chacha20poly1305.KeySize)
+		secret, err := s.export(s.label, s.nonce[:], chacha20poly1305.KeySize)
 		if err != nil {
 			return err
 		}
@@ -88,7 +104,7 @@ func newKey(suite uint16, secret []byte) (cipher.AEAD, error) {
 	return cipher.NewGCM(block)
 }
 
-func (s *sealed) put(p *packet) error {
+func (s *sealed) put(p packet) error {
 	binary.LittleEndian.PutUint32(s.sizes[:], uint32(len(p.fields)))
 	binary.LittleEndian.PutUint32(s.sizes[4:], uint32(len(p.data)))
 	if _, err := s.wire.Write(s.sizes[:]); err != nil {
@@ -114,18 +130,16 @@ func (s *sealed) seal(b []byte) error {
 	})
 }
 
-func (s *sealed) flush() error { return s.wire.flush() }
-
-func (s *sealed) next() (m model.Message, err error) {
+func (s *sealed) next() (m *model.Message, err error) {
 	if _, err := io.ReadFull(s.wire, s.sizes[:]); err != nil {
-		return m, err
+		return nil, err
 	}
 	fields, data := binary.LittleEndian.Uint32(s.sizes[:]), binary.LittleEndian.Uint32(s.sizes[4:])
 	if fields > longestFields || data > largestData {
-		return m, fmt.Errorf("%w: it has %d and %d bytes", ErrMessage, fields, data)
+		return nil, fmt.Errorf("%w: it has %d and %d bytes", ErrMessage, fields, data)
 	}
 	if err := s.open(s.fields[:fields]); err != nil {
-		return m, err
+		return nil, err
 	}
 	if m, err = Decode(s.fields[:fields]); err != nil || data == 0 {
 		return m, err
@@ -135,6 +149,16 @@ func (s *sealed) next() (m model.Message, err error) {
 		err = s.open(m.Data[at:min(at+part, len(m.Data))])
 	}
 	return m, err
+}
+
+// peek has the wire read all of the next message but its data, and takes nothing of it.
+func (s *sealed) peek() error {
+	r := s.wire.buffered()
+	sizes, err := r.Peek(len(s.sizes))
+	if err == nil {
+		_, err = r.Peek(len(sizes) + int(min(binary.LittleEndian.Uint32(sizes), longestFields)) + tag)
+	}
+	return err
 }
 
 // open fills b with the next part. Its tag is read into the room behind b.
@@ -151,5 +175,3 @@ func (s *sealed) open(b []byte) error {
 	}
 	return nil
 }
-
-func (s *sealed) quiet() bool { return s.wire.quiet() }

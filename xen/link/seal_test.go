@@ -37,8 +37,8 @@ func recorded(t *testing.T, messages ...model.Message) (all [][]byte) {
 	var b bytes.Buffer
 	out := onTape(&b, "secret")
 	for _, m := range messages {
-		require.NoError(t, out.put(&packet{fields: encodeFields(nil, &m), data: m.Data}))
-		require.NoError(t, out.flush())
+		require.NoError(t, out.put(packet{fields: encodeFields(nil, &m), data: m.Data}))
+		require.NoError(t, out.wire.flush())
 		all = append(all, bytes.Clone(b.Next(b.Len())))
 	}
 	return all
@@ -51,7 +51,7 @@ func taken(secret string, parts ...[]byte) (all []model.Message, err error) {
 		if err != nil {
 			return all, err
 		}
-		all = append(all, m)
+		all = append(all, *m)
 	}
 }
 
@@ -132,10 +132,10 @@ func TestEachCipherOpensItsOwnOnly(t *testing.T) {
 			var b bytes.Buffer
 			out, in := onTape(&b, "secret"), onTape(&b, "secret")
 			out.suite, in.suite = sender, receiver
-			require.NoError(t, out.put(&packet{fields: encodeFields(nil, &m), data: m.Data}))
+			require.NoError(t, out.put(packet{fields: encodeFields(nil, &m), data: m.Data}))
 			if got, err := in.next(); sender == receiver {
 				require.NoError(t, err)
-				require.Equal(t, m, got)
+				require.Equal(t, m, *got)
 			} else {
 				require.ErrorIs(t, err, ErrMessage)
 			}
@@ -154,7 +154,7 @@ func TestKeysChange(t *testing.T) {
 		return key, err
 	}
 	m := write(1, 32)
-	p := &packet{fields: encodeFields(nil, &m), data: m.Data}
+	p := packet{fields: encodeFields(nil, &m), data: m.Data}
 	var first []byte
 	for i := range partsPerKey + 1 { // of two parts each
 		require.NoError(t, out.put(p))
@@ -169,14 +169,14 @@ func TestKeysChange(t *testing.T) {
 	require.Len(t, keys, 3)
 }
 
-// TestDataTravelWithEitherCoding: the members of a pool are upgraded one after the other.
-func TestDataTravelWithEitherCoding(t *testing.T) {
+// TestDataTravelWithEachCoding: the members of a pool are upgraded one after the other.
+func TestDataTravelWithEachCoding(t *testing.T) {
 	a, b := twoEnds(t)
 	came := make(chan model.Message, 1)
 	b.Message = func(_ model.Link, m *model.Message, _ bool) { came <- *m }
 	b.open(t)
 	n := a.open(t)
-	for _, protocol := range []string{protocolData, protocolSealed} {
+	for _, protocol := range []string{protocolData, protocolSealed, protocolAnswered} {
 		conn, err := n.dial(t.Context(), route{2, model.LinkA1, true}, b.Members[2].Addresses[model.LinkA1], protocol)
 		require.NoError(t, err)
 		out, err := n.coding(conn, false)
@@ -184,10 +184,35 @@ func TestDataTravelWithEitherCoding(t *testing.T) {
 		for _, size := range []int{0, 512, 1 << 20} {
 			m := write(7, size)
 			m.Sums = append(m.Sums, m.Data[:size>>10]...)
-			require.NoError(t, out.put(&packet{fields: encodeFields(nil, &m), data: m.Data}))
+			require.NoError(t, out.put(packet{fields: encodeFields(nil, &m), data: m.Data}))
 			require.NoError(t, out.flush())
 			require.Equal(t, m, next(t, came), protocol)
 		}
 		require.NoError(t, below(conn).Close())
 	}
+}
+
+// TestEachDirectionHasItsKeys: both count their parts from zero, and a nonce that serves twice gives a key's secrets away.
+// The label of the third version is what released members use.
+func TestEachDirectionHasItsKeys(t *testing.T) {
+	a, b := twoEnds(t)
+	b.open(t)
+	n := a.open(t)
+	require.Equal(t, "EXPORTER-holdfast-data/3", connected(t, n, protocolSealed).out.label)
+	c, m := connected(t, n, protocolAnswered), write(1, 0)
+	var wire bytes.Buffer
+	c.out.wire, c.in.wire = onTape(&wire, "").wire, onTape(&wire, "").wire
+	require.NoError(t, c.put(packet{fields: encodeFields(nil, &m)}))
+	_, err := c.next()
+	require.ErrorIs(t, err, ErrMessage)
+}
+
+// connected returns member 1's end of a new connection for data to member 2.
+func connected(t *testing.T, n *Net, protocol string) sealedWays {
+	conn, err := n.dial(t.Context(), route{2, model.LinkA1, true}, n.cfg.Members[2].Addresses[model.LinkA1], protocol)
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = below(conn).Close() })
+	c, err := newSealed(conn, false)
+	require.NoError(t, err)
+	return c
 }

@@ -1,6 +1,7 @@
 package link
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -43,6 +44,8 @@ type sender struct {
 	// back is the connection that the other member has made, if that has the lower number. Messages take it, and so carry TCP's acknowledgements of those
 	// which they answer. With a connection for each direction, the barrier behind each answer of a guest costs four packets in place of two.
 	back atomic.Pointer[outlet]
+	// owed is the connection over which the other member's data have come last, until a write is acknowledged. That takes it, for the same reason.
+	owed atomic.Pointer[outlet]
 }
 
 // way returns where to write, or nil. Its caller holds mu.
@@ -56,10 +59,12 @@ func (s *sender) way() *outlet {
 // outlet is a connection to write to.
 type outlet struct {
 	coding
-	wire   *wire
-	socket syscall.RawConn // nil: it is not the kernel's
+	wire    *wire
+	socket  syscall.RawConn // nil: it is not the kernel's
+	answers *answers        // to data that leave here; nil: they take another way
 
-	unconfirmed int64 // bytes that the other end may not have yet
+	unconfirmed int64     // bytes that the other end may not have yet
+	renewed     time.Time // the deadline
 }
 
 func newOutlet(out coding, conn *tls.Conn) *outlet {
@@ -104,13 +109,13 @@ func (n *Net) SendData(link model.Link, m *model.Message, quickly bool) {
 }
 
 func (s *sender) add(m *model.Message, quickly bool) {
-	p := packet{fields: make([]byte, 0, 128+len(m.Sums)), progress: m.Progress()}
+	p := packet{fields: make([]byte, 0, 128+len(m.Sums)), progress: m.Progress(), alone: m.Alone}
 	if s.route.data {
 		p.fields, p.data = encodeFields(p.fields, m), m.Data
 	} else {
 		p.fields = Encode(p.fields, m)
 	}
-	if quickly && s.atOnce(&p) {
+	if quickly && s.atOnce(p) {
 		return
 	}
 	select {
@@ -124,7 +129,7 @@ func (s *sender) add(m *model.Message, quickly bool) {
 func (s *sender) run() {
 	protocols := []string{protocolBothWays, protocolMessages}
 	if s.route.data {
-		protocols = []string{protocolSealed, protocolData}
+		protocols = []string{protocolAnswered, protocolSealed, protocolData}
 	}
 	for s.ctx.Err() == nil {
 		conn, err := s.n.dial(s.ctx, s.route, s.address, protocols...)
@@ -170,13 +175,22 @@ const (
 )
 
 // atOnce sends a message if nothing is before it, and nobody has to wait for that.
-func (s *sender) atOnce(p *packet) bool {
+func (s *sender) atOnce(p packet) bool {
 	if p.size() > small || len(s.queue) > 0 || !s.mu.TryLock() {
 		return false
 	}
 	defer s.mu.Unlock()
 	o := s.way()
-	return o != nil && o.roomy() && o.end(s.put(o, p))
+	if o == nil {
+		return false
+	}
+	if p.progress != (model.Progress{}) {
+		o = cmp.Or(s.owed.Swap(nil), o)
+	}
+	if p.alone {
+		s.n.awaited.Store(o.answers)
+	}
+	return o.roomy() && o.end(s.put(o, p))
 }
 
 // end sends what was put, and reports whether all went well. If not it hangs up, and whoever made the connection makes it anew.
@@ -206,9 +220,12 @@ func (o *outlet) roomy() bool {
 }
 
 // put writes a message to the buffer, which sends when it is full.
-func (s *sender) put(o *outlet, p *packet) error {
-	if err := o.wire.SetWriteDeadline(time.Now().Add(s.n.cfg.Silence)); err != nil {
-		return err
+func (s *sender) put(o *outlet, p packet) error {
+	if lasts := s.n.cfg.Silence / 8; time.Since(o.renewed) >= lasts { // to move a timer takes as long as to seal a small message
+		o.renewed = time.Now()
+		if err := o.wire.SetWriteDeadline(o.renewed.Add(lasts + s.n.cfg.Silence)); err != nil {
+			return err
+		}
 	}
 	o.unconfirmed += p.size() + wrapping
 	return o.put(p)
@@ -221,14 +238,21 @@ func (s *sender) write(conn *tls.Conn) {
 		s.drop() // as without a connection
 		return
 	}
-	s.use(newOutlet(out, conn))
+	o, protocol := newOutlet(out, conn), conn.ConnectionState().NegotiatedProtocol
+	if protocol == protocolAnswered {
+		o.answers = s.n.newAnswers(s.route, out.(sealedWays))
+	}
+	s.use(o)
 	defer s.use(nil)
 	ended := make(chan struct{})
 	go func() { // else a message would find that out, and be lost
 		defer close(ended)
-		if bothWays(conn) {
-			s.n.take(s.route.link, s.route.to, out)
-		} else {
+		switch protocol {
+		case protocolBothWays:
+			s.n.take(s.route.link, s.route.to, out, nil)
+		case protocolAnswered:
+			o.answers.read()
+		default:
 			_, _ = below(conn).Conn.Read(make([]byte, 1)) // the other end says nothing but its farewell
 		}
 	}()
@@ -268,7 +292,7 @@ func (s *sender) some(p packet) bool {
 			}
 		}
 		if !next.progress.Outdates(p.progress) {
-			if err := s.put(o, &p); err != nil {
+			if err := s.put(o, p); err != nil {
 				s.waiting.Add(-next.size())
 				return o.end(err)
 			}

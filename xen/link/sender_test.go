@@ -129,9 +129,9 @@ type kept struct {
 
 func (k *kept) flush() error { return nil }
 
-func (k *kept) put(p *packet) error {
+func (k *kept) put(p packet) error {
 	m, err := Decode(p.fields)
-	k.all = append(k.all, m)
+	k.all = append(k.all, *m)
 	return err
 }
 
@@ -229,7 +229,7 @@ func TestOlderMemberIsSentNothingBack(t *testing.T) {
 	require.NoError(t, err)
 	defer conn.Close()
 	out := newRecords(conn, largest)
-	require.NoError(t, out.put(&packet{fields: Encode(nil, &model.Message{Kind: model.MsgBarrier, From: 1, To: 2, ID: 7})}))
+	require.NoError(t, out.put(packet{fields: Encode(nil, &model.Message{Kind: model.MsgBarrier, From: 1, To: 2, ID: 7})}))
 	require.NoError(t, out.flush())
 	require.EqualValues(t, 7, next(t, b.heard))
 	wayOf(t, second, 1, false)

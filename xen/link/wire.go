@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"crypto/tls"
 	"errors"
+	"io"
 	"net"
 	"sync"
 	"syscall"
@@ -14,7 +15,7 @@ import (
 type wire struct {
 	net.Conn
 	reader *bufio.Reader // nil: nobody has read yet
-	poller *poller       // nil: a reader sleeps until something comes
+	source io.Reader     // what fills it; nil: the connection, whose reader sleeps until something comes
 
 	mu      sync.Mutex // the encryption writes by itself too, when it reads or closes
 	most    int        // what is written waits for flush, or until there is so much of it
@@ -31,21 +32,23 @@ const (
 // below returns the wire of an encrypted connection.
 func below(conn *tls.Conn) *wire { return conn.NetConn().(*wire) }
 
-func (w *wire) Read(b []byte) (int, error) {
+func (w *wire) Read(b []byte) (int, error) { return w.buffered().Read(b) }
+
+func (w *wire) buffered() *bufio.Reader {
 	if w.reader == nil {
-		w.reader = bufio.NewReaderSize(source{w}, together)
+		w.reader = bufio.NewReaderSize(filler{w}, together)
 	}
-	return w.reader.Read(b)
+	return w.reader
 }
 
-// source is what fills a wire's reader.
-type source struct{ *wire }
+// filler fills a wire's reader from the source that it has by now.
+type filler struct{ *wire }
 
-func (s source) Read(b []byte) (int, error) {
-	if s.poller != nil {
-		return s.poller.Read(b)
+func (f filler) Read(b []byte) (int, error) {
+	if f.source != nil {
+		return f.source.Read(b)
 	}
-	return s.Conn.Read(b)
+	return f.Conn.Read(b)
 }
 
 // socket returns the kernel's, or nil if the connection is not the kernel's.

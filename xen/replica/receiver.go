@@ -101,7 +101,7 @@ func (r *Receiver) take(kind partKind, body []byte) error {
 		}
 		whole := r.open
 		r.open = Checkpoint{}
-		r.Whole(&whole, &m)
+		r.Whole(&whole, m)
 	default:
 		return fmt.Errorf("%w: kind %d, of a later version", ErrPart, kind)
 	}
