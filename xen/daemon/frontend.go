@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"slices"
+	"sync/atomic"
 
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
@@ -42,8 +43,8 @@ type call struct {
 	pieces  []piece
 	left    int
 	failed  bool
-	over    bool     // the guest has its answer
-	read    [][]byte // by piece
+	over    atomic.Bool // the guest has its answer
+	read    [][]byte    // by piece
 }
 
 // piece is what the engine takes for one request.
@@ -102,6 +103,8 @@ func (f *frontend) offer(which int, together *nbd.Room) {
 		}
 		if !s.late.keep(ask) && !s.v.d.callFrom(ask, from) {
 			r.Reply(net.ErrClosed)
+		} else if alone && r.Op == nbd.Write {
+			s.v.d.net.Await(c.over.Load)
 		}
 	}
 	go func() {
@@ -235,6 +238,7 @@ func (f *frontend) complete(e *model.Effect) {
 	if c.left--; c.left > 0 {
 		return
 	}
+	c.over.Store(true)
 	switch {
 	case !c.failed && c.request.Op == nbd.Write:
 		f.s.v.d.written = append(f.s.v.d.written, c.request)
@@ -268,8 +272,7 @@ func (f *frontend) close() {
 	}
 	f.serves = false
 	for _, c := range f.calls {
-		if !c.over {
-			c.over = true
+		if !c.over.Swap(true) {
 			c.request.Reply(net.ErrClosed)
 		}
 	}
