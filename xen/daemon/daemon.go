@@ -302,9 +302,10 @@ func (d *Daemon) send(e *model.Effect) {
 		return
 	}
 	if v := d.vms[e.Message.VM]; v != nil && v.storage != nil && withData(e.Message.Kind) {
-		if m := e.Message; v.storage.load(&m) {
+		m := e.Message
+		if lease, there := v.storage.load(&m); there {
 			m.Alone = d.company.lacks(m.VM, d.now()) && m.Kind == model.MsgWrite && v.storage.front.only(m.IO.ID)
-			d.net.SendData(e.Link, &m, d.loop.last())
+			d.net.SendData(e.Link, &m, lease, d.loop.last())
 		}
 		return
 	}

@@ -188,7 +188,7 @@ func (s *storage) perform(e *model.Effect) {
 	case model.EffectDisk:
 		s.operate(e)
 	case model.EffectDiskCopy:
-		s.write(e.ID, &e.IO, s.incoming.take(e.Session, uint64(e.Seq)), true)
+		s.write(e.ID, &e.IO, s.incoming.take(e.Session, uint64(e.Seq)))
 	case model.EffectDiskHold:
 		s.hold(e)
 	case model.EffectDiskRead:

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"holdfast/engine/model"
+	"holdfast/xen/buffer"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/sums"
@@ -19,24 +20,24 @@ func (s *storage) tidy() {
 	}
 }
 
-// load gives a message to another member the data that travel with it. If they are gone it returns false, and the message must not be sent.
-func (s *storage) load(m *model.Message) bool {
+// load gives a message to another member the data that travel with it, and returns their lease. If they are gone, the message must not be sent.
+func (s *storage) load(m *model.Message) (lease *buffer.Lease, there bool) {
 	var data sums.Data
 	switch m.Kind {
 	case model.MsgWrite:
 		data = s.dataOf(m.ID, &m.IO)
 	case model.MsgCopy:
 		if data = s.extents.get(0, m.ID); data.Bytes != nil && device.IsBlank(data.Bytes) {
-			return true // most of a new disk is
+			return nil, true // most of a new disk is
 		}
 	case model.MsgReadDone:
 		if m.Flags.Has(model.FlagError) {
-			return true
+			return nil, true
 		}
 		data = s.answers.take(0, m.ID)
 	}
 	m.Data, m.Sums = data.Bytes, data.Sums
-	return m.Data != nil
+	return data.Lease, m.Data != nil
 }
 
 // withData reports whether data of a guest's disk travel with messages of a kind.
@@ -50,6 +51,7 @@ func (s *storage) arrived(m *model.Message) {
 	m.Data, m.Sums = nil, nil
 	switch m.Kind {
 	case model.MsgWrite:
+		data.Lease = buffer.NewLease(data.Bytes)
 		s.incoming.put(m.Session, uint64(m.Seq), data)
 	case model.MsgCopy:
 		if len(data.Bytes) == 0 && m.Count < s.head.Extents {

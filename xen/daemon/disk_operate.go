@@ -9,7 +9,6 @@ import (
 	"holdfast/xen/api"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/sums"
-	"holdfast/xen/link"
 )
 
 // operate does what the guest, or the mirror, wants of this copy.
@@ -19,9 +18,9 @@ func (s *storage) operate(e *model.Effect) {
 		s.read(e.ID, &e.IO, e.ID)
 	case model.OpWrite:
 		if e.Flags.Has(model.FlagRemote) { // what the other copy could read
-			s.write(e.ID, &e.IO, s.copies.take(e.Session, e.ID), false)
+			s.write(e.ID, &e.IO, s.copies.take(e.Session, e.ID))
 		} else {
-			s.write(e.ID, &e.IO, s.dataOf(e.ID, &e.IO), false)
+			s.write(e.ID, &e.IO, s.dataOf(e.ID, &e.IO).Held())
 		}
 	default:
 		s.run(e.ID, false, (*disk.Copy).Flush, nil)
@@ -33,7 +32,7 @@ func (s *storage) dataOf(operation uint64, io *model.IO) sums.Data {
 	data := s.requests.get(0, operation)
 	if data.Bytes == nil && s.front != nil {
 		if data = s.front.written(io.ID); data.Bytes != nil {
-			s.requests.put(0, operation, data)
+			s.requests.put(0, operation, data.Held())
 		}
 	}
 	return data
@@ -70,8 +69,8 @@ func (s *storage) sum(id uint64, extent uint32) {
 	})
 }
 
-// write writes to the copy. last says that the data came from the other home, and that nobody else has them.
-func (s *storage) write(id uint64, io *model.IO, data sums.Data, last bool) {
+// write writes to the copy, and releases the lease of the data then. A disk may take them long after the engine has given it up.
+func (s *storage) write(id uint64, io *model.IO, data sums.Data) {
 	sector, durable, by := io.Sector, io.FUA, &s.writer
 	if durable {
 		by = nil // it takes long, and others of its kind do not make it longer
@@ -80,9 +79,7 @@ func (s *storage) write(id uint64, io *model.IO, data sums.Data, last bool) {
 		if data.Bytes == nil {
 			return errGivenWay
 		}
-		if last {
-			defer link.Reuse(data.Bytes)
-		}
+		defer data.Lease.Release()
 		return c.WriteSummed(sector, data, durable)
 	}, func(err error) {
 		if err == nil && s.v.instance != nil {

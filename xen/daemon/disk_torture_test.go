@@ -17,6 +17,7 @@ import (
 
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/member"
 )
 
 func TestMain(m *testing.M) {
@@ -81,6 +82,11 @@ var misfortunes = []misfortune{
 	{"a disk fails to write", false, fails("write data")},
 	{"a disk fails to read", false, fails("read data")},
 	{"a disk is full", false, fails("full data")},
+	{"a disk hangs", false, func(_ *daemontest.Pool, one, _ *daemontest.Member) {
+		one.Fault("hang data")
+		pause(2 * int(member.DiskTimeout.Milliseconds()))
+		one.Heal()
+	}},
 	{"the records beside a disk cannot be written", false, fails("full marks")},
 	{"a host loses power while a disk becomes larger", true, func(p *daemontest.Pool, one, _ *daemontest.Member) {
 		answered := larger(p)

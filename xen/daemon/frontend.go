@@ -12,6 +12,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	"holdfast/xen/api"
+	"holdfast/xen/buffer"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/layout"
 	"holdfast/xen/disk/nbd"
@@ -38,7 +39,7 @@ type frontend struct {
 // call is a request of the guest. The engine hears of it in pieces, because a request may be large.
 type call struct {
 	request *nbd.Request
-	data    sums.Data // of a write
+	data    sums.Data // of a write; the call holds their lease until the guest has its answer
 	alone   bool      // the guest seems to ask for one thing after the other
 	pieces  []piece
 	left    int
@@ -97,6 +98,9 @@ func (f *frontend) offer(which int, together *nbd.Room) {
 	f.listeners = append(f.listeners, l)
 	e.Handle = func(r *nbd.Request, alone bool) {
 		c := &call{request: r, alone: alone, data: sums.Summed(r.Offset, r.Data)} // beside the loop, and while the processor's cache has them
+		if r.Op == nbd.Write {
+			c.data.Lease = buffer.NewLease(r.Data)
+		}
 		ask, from := func() { f.ask(which, c) }, many
 		if alone {
 			from = idle
@@ -239,6 +243,7 @@ func (f *frontend) complete(e *model.Effect) {
 		return
 	}
 	c.over.Store(true)
+	c.data.Lease.Release()
 	switch {
 	case !c.failed && c.request.Op == nbd.Write:
 		f.s.v.d.written = append(f.s.v.d.written, c.request)

@@ -11,6 +11,8 @@ import (
 //
 // When there is too much, the oldest gives way. The engine lives with that as with a lost message: it asks again, or
 // gives the other copy up.
+//
+// A parcel holds the lease of its data: put takes that over, and take hands it on.
 type parcels struct {
 	most  int // bytes
 	bytes int
@@ -49,7 +51,7 @@ func (p *parcels) forget(oldest uint64) {
 
 // put keeps data, in place of what there was under these numbers.
 func (p *parcels) put(session, id uint64, data sums.Data) {
-	p.take(session, id)
+	p.take(session, id).Lease.Release()
 	n := &parcel{key: parcelKey{session, id}, data: data, came: time.Now(), before: p.last}
 	if p.of == nil {
 		p.of = map[parcelKey]*parcel{}
@@ -76,13 +78,18 @@ func (p *parcels) get(session, id uint64) (data sums.Data) {
 // take does so, and removes it.
 func (p *parcels) take(session, id uint64) (data sums.Data) {
 	if n := p.of[parcelKey{session, id}]; n != nil {
-		p.drop(n)
+		p.remove(n)
 		data = n.data
 	}
 	return data
 }
 
 func (p *parcels) drop(n *parcel) {
+	p.remove(n)
+	n.data.Lease.Release()
+}
+
+func (p *parcels) remove(n *parcel) {
 	delete(p.of, n.key)
 	p.bytes -= len(n.data.Bytes)
 	if n.before == nil {

@@ -29,7 +29,7 @@ func TestAcknowledgementsComeBackWithData(t *testing.T) {
 	wayOf(t, second, 1, true)
 	for id := range uint64(times) {
 		m := write(id, 4096)
-		first.SendData(model.LinkA1, &m, true)
+		first.SendData(model.LinkA1, &m, nil, true)
 		require.Equal(t, id, next(t, b.heard))
 		second.Send(model.LinkA1, progress(id), true)
 		require.Equal(t, id, next(t, a.heard))

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"holdfast/engine/model"
+	"holdfast/xen/buffer"
 )
 
 // coding is how messages lie on a connection. One end puts them, and the other one takes them.
@@ -26,6 +27,7 @@ type coding interface {
 // packet is a message to be sent. data are a guest's: nobody changes them, so they are not copied. All else is encoded in fields.
 type packet struct {
 	fields, data []byte
+	lease        *buffer.Lease // of the data; the queue holds it until they are put
 	progress     model.Progress
 	alone        bool // its guest waits for the answer and nothing else
 }

@@ -63,6 +63,7 @@ type Config struct {
 	// Poll is how long the reader of a guest's data may look for more before it sleeps, and Await for their answer; 0: they never do.
 	Poll time.Duration
 	// Message takes what a member told. alone says that nothing seems to come right behind. It must not wait, but for what comes alone and with data.
+	// Nobody else has the memory of the data.
 	Message func(link model.Link, m *model.Message, alone bool)
 	// Readers are those of the connections, among others. Somebody relieves them, so that a message which takes long holds up no other; nil: nobody does.
 	Readers *turns.Group

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/crypto/chacha20poly1305"
 
 	"holdfast/engine/model"
+	"holdfast/xen/buffer"
 )
 
 // sealed is the coding of a guest's data. TLS tells who the two ends are, and gives them keys (RFC 8446, 7.5). Its records would copy each byte four times more,
@@ -144,7 +145,7 @@ func (s *sealed) next() (m *model.Message, err error) {
 	if m, err = Decode(s.fields[:fields]); err != nil || data == 0 {
 		return m, err
 	}
-	m.Data = buffer(int(data))
+	m.Data = buffer.Get(int(data) + tag)[:data]
 	for at := 0; at < len(m.Data) && err == nil; at += part {
 		err = s.open(m.Data[at:min(at+part, len(m.Data))])
 	}

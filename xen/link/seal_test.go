@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/engine/model"
+	"holdfast/xen/buffer"
 )
 
 // tape is a connection that keeps what is written, and reads that.
@@ -74,8 +75,8 @@ func TestSealedDataArriveAsTheyWere(t *testing.T) {
 		require.ErrorIs(t, err, io.EOF)
 		require.Equal(t, sent, got)
 		for _, m := range got {
-			Reuse(m.Data)
-			Reuse(make([]byte, len(m.Data))) // as from a member that sends records
+			buffer.NewLease(m.Data).Release()
+			buffer.NewLease(make([]byte, len(m.Data))).Release() // as from a member that sends records
 		}
 	}
 }

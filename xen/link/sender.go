@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/engine/model"
+	"holdfast/xen/buffer"
 )
 
 const (
@@ -90,11 +91,12 @@ func (n *Net) Send(link model.Link, m *model.Message, quickly bool) {
 	if s == nil {
 		return
 	}
-	s.add(m, quickly)
+	s.add(m, nil, quickly)
 }
 
 // SendData tells a member something that comes with a guest's data, over a connection of its own. It never waits either: what finds no room is lost.
-func (n *Net) SendData(link model.Link, m *model.Message, quickly bool) {
+// It holds the lease of the data for as long as it needs them.
+func (n *Net) SendData(link model.Link, m *model.Message, lease *buffer.Lease, quickly bool) {
 	r := route{m.To, link, true}
 	n.mu.Lock()
 	s := n.senders[r]
@@ -104,12 +106,12 @@ func (n *Net) SendData(link model.Link, m *model.Message, quickly bool) {
 	}
 	n.mu.Unlock()
 	if s != nil && s.waiting.Load() < queuedData {
-		s.add(m, quickly)
+		s.add(m, lease, quickly)
 	}
 }
 
-func (s *sender) add(m *model.Message, quickly bool) {
-	p := packet{fields: make([]byte, 0, 128+len(m.Sums)), progress: m.Progress(), alone: m.Alone}
+func (s *sender) add(m *model.Message, lease *buffer.Lease, quickly bool) {
+	p := packet{fields: make([]byte, 0, 128+len(m.Sums)), lease: lease, progress: m.Progress(), alone: m.Alone}
 	if s.route.data {
 		p.fields, p.data = encodeFields(p.fields, m), m.Data
 	} else {
@@ -118,6 +120,7 @@ func (s *sender) add(m *model.Message, quickly bool) {
 	if quickly && s.atOnce(p) {
 		return
 	}
+	lease.Hold()
 	select {
 	case s.queue <- p:
 		s.waiting.Add(p.size())
@@ -297,6 +300,7 @@ func (s *sender) some(p packet) bool {
 				return o.end(err)
 			}
 		}
+		p.lease.Release()
 		p = next
 	}
 	return o.end(nil)

@@ -1,6 +1,7 @@
 package link
 
 import (
+	"bytes"
 	"crypto/ed25519"
 	"fmt"
 	"log/slog"
@@ -14,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/engine/model"
+	"holdfast/xen/buffer"
 )
 
 // end is a member on loopback.
@@ -75,7 +77,7 @@ func TestEndedConnectionIsMadeAnewUnused(t *testing.T) {
 	a, b := twoEnds(t)
 	receiver, sender := b.open(t), a.open(t)
 	write := func(id uint64) {
-		sender.SendData(model.LinkA1, &model.Message{Kind: model.MsgWrite, From: 1, To: 2, ID: id, Data: []byte("block")}, true)
+		sender.SendData(model.LinkA1, &model.Message{Kind: model.MsgWrite, From: 1, To: 2, ID: id, Data: []byte("block")}, nil, true)
 		require.Equal(t, id, next(t, b.heard))
 	}
 	both := func() { // that for messages, and that for data
@@ -131,8 +133,30 @@ func (k *kept) flush() error { return nil }
 
 func (k *kept) put(p packet) error {
 	m, err := Decode(p.fields)
+	m.Data = bytes.Clone(p.data)
 	k.all = append(k.all, *m)
 	return err
+}
+
+// byHand returns a sender whose queue the test works off, and what it sends.
+func byHand(t *testing.T, r route) (*sender, *kept) {
+	conn, far := net.Pipe()
+	t.Cleanup(func() { _ = far.Close() })
+	out := &kept{}
+	return &sender{n: &Net{}, route: r, queue: make(chan packet, queued), out: &outlet{coding: out, wire: &wire{Conn: conn}}}, out
+}
+
+// TestQueuedDataStay: a write may still wait for a slow link when it is long done, over another one.
+func TestQueuedDataStay(t *testing.T) {
+	s, out := byHand(t, route{data: true})
+	data := []byte("block")
+	lease := buffer.NewLease(data)
+	s.add(&model.Message{Kind: model.MsgWrite, Data: data}, lease, false)
+	lease.Release()
+	clear(buffer.Get(len(data)))
+	require.True(t, s.some(<-s.queue))
+	require.Equal(t, "block", string(out.all[0].Data))
+	require.Panics(t, lease.Hold, "it was given back")
 }
 
 // TestOnlyOutdatedProgressIsLeftOut: a flush that is done, or a copy that has failed, is told by one message alone.
@@ -144,12 +168,9 @@ func TestOnlyOutdatedProgressIsLeftOut(t *testing.T) {
 	flushed.ID, failed.Flags, other.Kind = 5, model.FlagError, model.MsgCopied
 	needed := []model.Message{ack(1, 7, 3), flushed, ack(1, 7, 4), failed, ack(1, 7, 6), ack(1, 7, 5), ack(2, 7, 8), ack(2, 8, 8), other, other, ack(1, 7, 9)}
 
-	conn, far := net.Pipe()
-	defer far.Close()
-	out := &kept{}
-	s := &sender{n: &Net{}, queue: make(chan packet, queued), out: &outlet{coding: out, wire: &wire{Conn: conn}}}
+	s, out := byHand(t, route{})
 	for _, m := range append([]model.Message{ack(1, 7, 1), ack(1, 7, 2)}, needed...) {
-		s.add(&m, false)
+		s.add(&m, nil, false)
 	}
 	require.True(t, s.some(<-s.queue))
 	require.Equal(t, needed, out.all)

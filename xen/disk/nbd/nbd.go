@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"holdfast/xen/buffer"
 	"holdfast/xen/turns"
 )
 
@@ -44,7 +45,7 @@ type Request struct {
 	FUA    bool   // a write: durable before the reply
 	Offset int64  // in bytes
 	Length int    // in bytes
-	Data   []byte // of a write; it may be kept
+	Data   []byte // of a write; it belongs to Handle, who may keep it or lease it
 
 	conn   *conn
 	cookie uint64
@@ -130,7 +131,7 @@ func (e *Export) requests(c *conn, r *bufio.Reader, m *manner) error {
 		}
 		overlaps := c.begin(q)
 		if command == commandWrite {
-			q.Data = make([]byte, q.Length)
+			q.Data = buffer.Get(q.Length)
 			if _, err := io.ReadFull(r, q.Data); err != nil {
 				c.room.give(q.taken)
 				return err // half a request is none

@@ -3,6 +3,8 @@ package sums
 import (
 	"encoding/binary"
 	"slices"
+
+	"holdfast/xen/buffer"
 )
 
 // Data are bytes on their way to the copies of a disk. Their sums are made once, when they come from the guest, and both copies keep those. So what changes
@@ -11,6 +13,14 @@ type Data struct {
 	Bytes []byte
 	// Sums are those of their blocks, as a device has them; nil: each copy makes its own.
 	Sums []byte
+	// Lease is that of the bytes' memory, if it is to serve again.
+	Lease *buffer.Lease
+}
+
+// Held returns the data for one more holder of their lease.
+func (d Data) Held() Data {
+	d.Lease.Hold()
+	return d
 }
 
 // whole reports whether so many bytes from a place on are whole blocks.
@@ -21,7 +31,7 @@ func Summed(at int64, b []byte) Data {
 	if !whole(at, len(b)) {
 		return Data{Bytes: b}
 	}
-	d := Data{b, make([]byte, 0, len(b)/Block*bytes)}
+	d := Data{Bytes: b, Sums: make([]byte, 0, len(b)/Block*bytes)}
 	for block := range slices.Chunk(b, Block) {
 		d.Sums = binary.LittleEndian.AppendUint32(d.Sums, uint32(Of(block)))
 	}
@@ -33,7 +43,7 @@ func (d Data) fit() bool { return len(d.Sums)*Block == len(d.Bytes)*bytes }
 
 // Part returns n of the bytes from a place among them on.
 func (d Data) Part(from, n int) Data {
-	part := Data{Bytes: d.Bytes[from:][:n]}
+	part := Data{Bytes: d.Bytes[from:][:n], Lease: d.Lease}
 	if d.fit() && whole(int64(from), n) {
 		part.Sums = d.Sums[from/Block*bytes:][:n/Block*bytes]
 	}

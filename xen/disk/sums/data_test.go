@@ -38,7 +38,7 @@ func TestSumsThatDoNotFitAreNotTaken(t *testing.T) {
 	_, ok := d.Brought(nil, Block/2)
 	require.False(t, ok, "at another place")
 	for _, sums := range [][]byte{nil, d.Sums[:bytes], d.Sums[1:], append(d.Sums, d.Sums...)} {
-		_, ok := Data{d.Bytes, sums}.Brought(nil, 0)
+		_, ok := Data{Bytes: d.Bytes, Sums: sums}.Brought(nil, 0)
 		require.False(t, ok, "%d bytes of sums", len(sums))
 	}
 }

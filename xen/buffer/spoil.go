@@ -1,0 +1,6 @@
+//go:build !race
+
+package buffer
+
+// spoil does something under the race detector only.
+func spoil([]byte) {}
