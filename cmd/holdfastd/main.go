@@ -116,7 +116,7 @@ func (p places) work(ctx context.Context, c member.Config, log *slog.Logger) err
 	if poll := c.Disks.PollMicroseconds; poll != nil {
 		cfg.Poll = time.Duration(*poll) * time.Microsecond
 	}
-	cfg.State, cfg.Log, cfg.Version = p.state, log, version.Number()
+	cfg.State, cfg.Run, cfg.Log, cfg.Version = p.state, p.run, log, version.Number()
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
 		return err

@@ -38,6 +38,8 @@ type Config struct {
 	Members map[model.NodeID]link.Member
 	// State is the folder with what must survive a loss of power.
 	State string
+	// Run is a folder in memory, for what only has to outlive the daemon; empty: there is none.
+	Run string
 	// Boot tells one boot of the machine from another.
 	Boot string
 	// Pool is what people call the pool.

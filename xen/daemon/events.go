@@ -39,9 +39,9 @@ type events struct {
 }
 
 // open reads what earlier lives have told.
-func (e *events) open(member, folder string, log *slog.Logger) {
+func (e *events) open(member, folder, refuge string, log *slog.Logger) {
 	e.member, e.newer = member, make(chan struct{})
-	e.file.path, e.file.log = filepath.Join(folder, eventsFile), log
+	e.file.path, e.file.refuge, e.file.log = filepath.Join(folder, eventsFile), refuge, log
 	e.file.read(func(event *v1.Event) {
 		if event.Number > e.last() {
 			e.append(event)
@@ -133,7 +133,13 @@ func (e *events) add(event *v1.Event) {
 	e.newer = make(chan struct{})
 }
 
-func (e *events) close() { e.file.close() }
+func (e *events) close() {
+	e.mu.Lock()
+	all := e.list
+	e.mu.Unlock()
+	e.file.shelter(all)
+	e.file.close()
+}
 
 // cursor names this member's newest event.
 func (e *events) cursor() string {

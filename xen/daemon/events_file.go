@@ -24,6 +24,7 @@ const settle = 2 * time.Second
 // chronicle is that file. A worker writes it, so a disk that does not answer holds up no heartbeat.
 type chronicle struct {
 	path   string
+	refuge string // a file in memory, which has the newest events of the last life; empty: there is none
 	log    *slog.Logger
 	writer worker
 	due    atomic.Pointer[[]*v1.Event] // all events, until the writer has taken them
@@ -36,9 +37,15 @@ type chronicle struct {
 	pending bool        // it is about to be made durable
 }
 
-// read hands over what earlier lives have told. What cannot be read is left out: the past must not keep a member from its work.
+// read hands over what earlier lives have told, the newest perhaps twice.
 func (c *chronicle) read(take func(*v1.Event)) {
-	file, err := os.Open(c.path)
+	c.readFile(c.path, take)
+	c.readFile(c.refuge, take)
+}
+
+// readFile leaves out what cannot be read: the past must not keep a member from its work.
+func (c *chronicle) readFile(path string, take func(*v1.Event)) {
+	file, err := os.Open(path)
 	if err != nil {
 		if !errors.Is(err, fs.ErrNotExist) {
 			c.log.Warn("the earlier events cannot be read", "error", err)
@@ -117,6 +124,23 @@ func (c *chronicle) letGo() {
 	if c.file != nil {
 		_ = c.file.Close()
 		c.file = nil
+	}
+}
+
+// sheltered is how many events the refuge has at most. A life ends within a minute when its disk takes no more.
+const sheltered = 200
+
+// shelter leaves the newest events to the next life. A daemon that ends because of its disk could not write down there why it did (R10).
+func (c *chronicle) shelter(all []*v1.Event) {
+	if c.refuge == "" {
+		return
+	}
+	file, err := os.OpenFile(c.refuge, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
+	if err == nil {
+		err = errors.Join(write(file, all[max(0, len(all)-sheltered):]), file.Close())
+	}
+	if err != nil {
+		c.log.Warn("the newest events cannot be left to the next daemon", "error", err)
 	}
 }
 

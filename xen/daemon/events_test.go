@@ -16,7 +16,7 @@ import (
 
 func openEvents(t *testing.T, folder string) *events {
 	e := &events{}
-	e.open("a", folder, slog.New(slog.DiscardHandler))
+	e.open("a", folder, "", slog.New(slog.DiscardHandler))
 	t.Cleanup(e.close)
 	return e
 }
@@ -79,7 +79,7 @@ func TestWhatEndedIsToldAgain(t *testing.T) {
 
 func TestCursorOfAnOddName(t *testing.T) {
 	e := &events{}
-	e.open("rack 1: a", t.TempDir(), slog.New(slog.DiscardHandler))
+	e.open("rack 1: a", t.TempDir(), "", slog.New(slog.DiscardHandler))
 	t.Cleanup(e.close)
 	e.add(&v1.Event{Weight: normal, Text: "one"})
 	list, _, anew, _ := e.after(e.cursor())
@@ -114,6 +114,26 @@ func TestFullDiskKeepsThePast(t *testing.T) {
 	e.add(&v1.Event{Weight: normal, Text: "three"})
 	e.file.writer.wait()
 	require.Equal(t, []string{"one", "two", "three"}, texts(openEvents(t, folder).list))
+}
+
+// TestLastWordsOutliveTheDisk: people learn afterwards why a member was away, although its disk could not take that.
+func TestLastWordsOutliveTheDisk(t *testing.T) {
+	folder, refuge := t.TempDir(), filepath.Join(t.TempDir(), "refuge")
+	life := func(text string) {
+		e := &events{}
+		e.open("a", folder, refuge, slog.New(slog.DiscardHandler))
+		e.add(&v1.Event{Weight: normal, Text: text})
+		e.close()
+	}
+	life("one")
+	obstacle := filepath.Join(folder, eventsFile+".new")
+	require.NoError(t, os.Mkdir(obstacle, 0o700))
+	life("two")
+	life("three")
+	require.Equal(t, []string{"one"}, texts(openEvents(t, folder).list))
+	require.NoError(t, os.Remove(obstacle))
+	life("four")
+	require.Equal(t, []string{"one", "two", "three", "four"}, texts(openEvents(t, folder).list), "on the disk, each once")
 }
 
 // TestUnsteadyEventsStayFew: a member that is silent for moments all night does not push out what happened before.

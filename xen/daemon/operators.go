@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"time"
 
 	"holdfast/engine/model"
@@ -25,7 +26,11 @@ type operators struct {
 
 func (o *operators) open(d *Daemon) {
 	o.d, o.waiting = d, map[uint64]func(*model.Notice){}
-	o.events.open(d.memberName(d.cfg.Engine.ID), d.cfg.State, d.log)
+	self, refuge := d.cfg.Engine.ID, ""
+	if d.cfg.Run != "" { // by the key: a machine that joins anew has no part in what it told before
+		refuge = filepath.Join(d.cfg.Run, fmt.Sprintf("%s-%.16s", eventsFile, d.cfg.Members[self].Key))
+	}
+	o.events.open(d.memberName(self), d.cfg.State, refuge, d.log)
 }
 
 // errEnding is the answer of a daemon that is about to end.
