@@ -1,6 +1,7 @@
 package certify
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -163,9 +164,10 @@ func (r *run) hearOne(ctx context.Context, inside insider, machine string) {
 
 // countEvents counts what was told since the script's clock began about what an expectation is about.
 func (r *run) countEvents(x *script.Expect) (n int) {
+	member := cmp.Or(r.hit[x.Subject], x.Subject)
 	for _, t := range r.told {
 		for _, e := range t.events {
-			about := e.Vm != "" && x.Subject == r.script.VMs[0].Name || e.Member != "" && x.Subject == r.name(e.Member)
+			about := e.Vm != "" && x.Subject == r.script.VMs[0].Name || e.Member != "" && member == r.name(e.Member)
 			if e.Number > t.before && e.Kind == x.Event.String() && about {
 				n++
 			}

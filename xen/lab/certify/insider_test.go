@@ -72,10 +72,11 @@ func TestStagesEventsAndOrders(t *testing.T) {
 	d.tell("exposed", guestName, "a")
 	result := play(t, l, d, `when db stage captured after 100ms hang-vm db for 200ms
 when db stage sealed after 100ms delay 300ms migrate db
-at 600ms maintain a for 100ms
+at 600ms maintain a for 100ms as victim
 run 1s
 expect event fenced(db)
 expect event fenced(a)
+expect event fenced(victim)
 expect no event exposed(db)
 expect promotions(db) = 1
 expect converged within 5s
