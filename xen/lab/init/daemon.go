@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -88,6 +89,10 @@ func keepDaemon(d agent.Daemon) {
 	say := func(format string, args ...any) {
 		fmt.Fprintf(log, "%s init: %s\n", time.Now().UTC().Format("15:04:05.000"), fmt.Sprintf(format, args...))
 	}
+	if err := takeNotices(); err != nil {
+		say("%v", err)
+	}
+	d.Env = append(d.Env, "NOTIFY_SOCKET="+noticeSocket)
 	for err := prepareDaemon(d); err != nil; err = prepareDaemon(d) {
 		say("%v", err)
 		time.Sleep(mountRetry)
@@ -99,6 +104,18 @@ func keepDaemon(d agent.Daemon) {
 		say("%s", runDaemon(d, log, say))
 		time.Sleep(time.Duration(d.RestartMS) * time.Millisecond)
 	}
+}
+
+// noticeSocket is where the daemon says how it is, as sd_notify(3) describes.
+const noticeSocket = "@daemon"
+
+// takeNotices listens there as systemd does. A daemon that cannot start learns from it that it is started again at once, and waits before it ends.
+func takeNotices() error {
+	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: noticeSocket})
+	if err == nil {
+		go func() { _, _ = io.Copy(io.Discard, conn) }()
+	}
+	return err
 }
 
 // prepareDaemon mounts the disk with the daemon's state and makes its folders.
