@@ -11,7 +11,6 @@ import (
 	"holdfast/faults"
 	"holdfast/reports"
 	"holdfast/xen/lab/agent"
-	"holdfast/xen/lab/disk"
 )
 
 // perform does a fault that Supported has let pass, to the hosts that its first role means. What ends by itself is put into the agenda.
@@ -137,7 +136,7 @@ func (r *run) onHost(ctx context.Context, f faults.Fault, host string) (end func
 		return nil, r.goOn(ctx, host)
 	}
 	if f.Kind.Class() == faults.ClassDisk {
-		return nil, r.disk(ctx, f, host)
+		return r.disk(ctx, f, host)
 	}
 	if !r.reachable(host) {
 		r.note("%s: host %s does not run, so there is nothing to hit", f, r.name(host))
@@ -154,18 +153,6 @@ func (r *run) onHost(ctx context.Context, f faults.Fault, host string) (end func
 		return r.toolstack(ctx, f, host)
 	}
 	return nil, fmt.Errorf("%w: %s", ErrUnsupported, f.Kind)
-}
-
-// disk does a fault of the disk that a host has for the guest, with times stretched as all times of the script. The lab ends it.
-func (r *run) disk(ctx context.Context, f faults.Fault, host string) error {
-	if !r.script.OnSystemDisk(&f) {
-		f.VM = "vm" // whatever it is called: one name stands for another disk
-	}
-	f.Member, f.For = faults.Named(host), r.pool.Real(f.For)
-	f.Amount = r.pool.Real(f.Amount)
-	f.Timeouts = f.Timeouts * r.pool.diskTimeout() / int(disk.Timeout/time.Second)
-	_, err := r.pool.Lab.Fault(ctx, f.String())
-	return err
 }
 
 // onThisBoot returns what does something in a host's dom0 later. It does nothing if the host has lost its power by then: what was to be
@@ -317,7 +304,7 @@ func (r *run) finishDue(ctx context.Context) {
 func (r *run) healEverything(ctx context.Context) error {
 	_, err := r.pool.Lab.Fault(ctx, "heal-all")
 	for _, host := range r.pool.Machines() {
-		err = errors.Join(err, r.powerOn(ctx, host), r.goOn(ctx, host))
+		err = errors.Join(err, r.powerOn(ctx, host), r.goOn(ctx, host), r.makeRoom(ctx, host))
 		if !r.reachable(host) {
 			continue // it boots, and knows nothing of faults
 		}

@@ -24,6 +24,7 @@ type host struct {
 	boot  int                           // how often it was switched on
 	hung  bool                          // its guest was paused
 	owed  []func(context.Context) error // what is to be done in its dom0 when it goes on
+	empty func(context.Context) error   // gives its system disk room again; nil: that was not filled
 }
 
 // phaseOf returns what a host does.

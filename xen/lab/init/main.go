@@ -10,7 +10,8 @@
 //
 // Run by hand in dom0, "init client ADDRESS N" is a client of the service, and "init stream" joins programs on two
 // hosts. "init packets" shows what a network does to packets, and "init pauses DOMAIN" tells when a domain stands
-// still. "init crash DOMAIN" has it crash. By the names vif-lab and block-lab it is the toolstack's script for network cards and for disks. By the name poweroff it ends a guest.
+// still. "init crash DOMAIN" has it crash, and "init fill FOLDER" keeps a file system full.
+// By the names vif-lab and block-lab it is the toolstack's script for network cards and for disks. By the name poweroff it ends a guest.
 //
 // The first process does nothing that can fail later; the second one is started again when it ends. Which of them
 // a machine is stands on the kernel's command line, as holdfast.role.
@@ -57,8 +58,10 @@ func main() {
 		err = runPauses(args[1])
 	case len(args) == 2 && args[0] == "crash":
 		err = runCrash(args[1])
+	case len(args) == 2 && args[0] == "fill":
+		err = runFill(args[1])
 	default:
-		err = errors.New("usage: init host | witness | guest | client ADDRESS N | stream … | packets … | pauses DOMAIN | crash DOMAIN")
+		err = errors.New("usage: init host | witness | guest | client ADDRESS N | stream … | packets … | pauses DOMAIN | crash DOMAIN | fill FOLDER")
 	}
 	if err != nil {
 		fmt.Println("holdfast:", err) // where the machine's console shows it
