@@ -93,21 +93,6 @@ func (g *guest) paravirtual() bool {
 	return kind == "pv" || kind == "" && g.config.Text("builder") != "hvm" && g.config.Number("pvh", 0) == 0
 }
 
-// spare is how much less than its configuration says a guest may have: the toolstack and the guest's own kernel give some back.
-const spare = 16 << 20
-
-// balloons returns what is wrong if the guest's memory may change.
-func (g *guest) balloons() error {
-	name, memory := g.definition.Name, g.config.Number("memory", 0)
-	if most := g.config.Number("maxmem", memory); most > memory {
-		return fmt.Errorf("%s may change its memory (memory = %d, maxmem = %d), and its copy cannot follow that. Give both the same value and start it anew", name, memory, most)
-	}
-	if g.running != nil && g.running.Memory+spare < memory<<20 {
-		return fmt.Errorf("%s has %d MiB of its %d at present, and its copy would keep it there. Give it all: xl mem-set %s %d", name, g.running.Memory>>20, memory, name, memory)
-	}
-	return nil
-}
-
 // fits compares the running guest with its configuration: a copy made by another one would be another machine.
 func (g *guest) fits() error {
 	if g.running == nil {
