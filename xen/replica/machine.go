@@ -9,10 +9,14 @@ import (
 )
 
 // appendMachine appends fields, each behind its length: processors, devices, and for each card its frames in the same form. Earlier versions send and read the first two.
+// The platform comes last, in the form of a card whose first frame is empty.
 func appendMachine(b []byte, m *state.Machine) []byte {
 	b = appendFields(b, m.Context, m.Devices)
 	for _, frames := range m.Said {
 		b = appendFields(b, appendFields(nil, frames...))
+	}
+	if len(m.Platform) > 0 {
+		b = appendFields(b, appendFields(nil, nil, m.Platform))
 	}
 	return b
 }
@@ -27,6 +31,10 @@ func decodeMachine(b []byte) (state.Machine, error) {
 		frames, ok := fields(card)
 		if !ok {
 			return state.Machine{}, fmt.Errorf("%w: the guest's answers", ErrPart)
+		}
+		if len(frames) == 2 && len(frames[0]) == 0 {
+			m.Platform = frames[1]
+			continue
 		}
 		m.Said = append(m.Said, frames)
 	}

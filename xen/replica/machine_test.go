@@ -16,6 +16,7 @@ func TestMachineOfBothVersions(t *testing.T) {
 	require.Equal(t, state.Machine{Context: []byte("cpu"), Devices: []byte("qemu")}, m)
 
 	m.Said = [][][]byte{nil, {[]byte("one"), []byte("two")}}
+	m.Platform = []byte("policy")
 	b := appendMachine(nil, &m)
 	require.Equal(t, earlier, b[:len(earlier)])
 	again, err := decodeMachine(b)

@@ -151,6 +151,8 @@ func isBlank(page []byte) bool { return bytes.Equal(page, blankPage[:]) }
 
 // Changes are decoded pages: what has to be done to memory. They refer to the bytes that they were decoded from.
 type Changes struct {
+	// Absent is where the twin is to give up its memory. A part has either these or pages.
+	Absent   []Range
 	Frames   []Frame
 	contents [][]byte
 	forms    []uint64
@@ -159,13 +161,16 @@ type Changes struct {
 // Len returns how many pages change.
 func (c *Changes) Len() int { return len(c.Frames) }
 
-// Decode reads what Encode appended. Errors wrap ErrDamaged.
+// Decode reads what Encode or EncodeAbsent appended. Errors wrap ErrDamaged.
 func Decode(b []byte) (*Changes, error) {
 	if len(b) < 4 {
 		return nil, fmt.Errorf("%w: %d bytes", ErrDamaged, len(b))
 	}
 	n := int(binary.LittleEndian.Uint32(b))
 	b = b[4:]
+	if n&absentPart != 0 {
+		return decodeAbsent(n&^absentPart, b)
+	}
 	if n > PartPages || len(b) < n*8 {
 		return nil, fmt.Errorf("%w: %d pages in %d bytes", ErrDamaged, n, len(b))
 	}

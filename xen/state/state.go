@@ -24,6 +24,8 @@ const (
 // Pages are copies of pages of a guest's memory. The zero value has none.
 type Pages struct {
 	Frames []Frame
+	// Absent is where the guest has no memory: holes, and what it has ballooned out or moved elsewhere.
+	Absent []Range
 	data   []byte
 	roomy  int // how often in a row most of the room was not needed
 }
@@ -64,7 +66,7 @@ func (p *Pages) Reset() {
 	if p.roomy == patience {
 		*p = Pages{}
 	}
-	p.Frames, p.data = p.Frames[:0], p.data[:0]
+	p.Frames, p.Absent, p.data = p.Frames[:0], p.Absent[:0], p.data[:0]
 }
 
 // Machine is all of a guest but its memory.
@@ -73,4 +75,6 @@ type Machine struct {
 	Devices []byte // the device model's state; none for a guest without one
 	// Said is what it has answered on each network card since the checkpoint before. Any of it may be missing.
 	Said [][][]byte
+	// Platform is what else the hypervisor keeps of it: CPU policy, parameters, the rate of its clock. Earlier versions send none.
+	Platform []byte
 }
