@@ -81,7 +81,8 @@ func buildFlags(cmd *cobra.Command, o *labOptions) {
 	cmd.Flags().StringSliceVar(&o.config.Services, "guests", nil, "what guests can have from the start, with commas: redis, postgres, hvm")
 	cmd.Flags().BoolVar(&o.config.Witness, "witness", false, "with a witness, w: a small machine without Xen, on the management network only")
 	cmd.Flags().BoolVar(&o.config.Cold, "cold", false, "boot hosts from power-on; no state is saved, and none continued")
-	cmd.Flags().IntVar(&o.config.Memory, "memory", o.config.Memory, "memory of each host in MiB, of which dom0 takes 1024")
+	cmd.Flags().IntVar(&o.config.Memory, "memory", o.config.Memory, "memory of each host in MiB, dom0's included")
+	cmd.Flags().IntVar(&o.config.Dom0Memory, "dom0-memory", 1024, "memory of each host's dom0 in MiB")
 	cmd.Flags().IntVar(&o.config.Processors, "host-cpus", 1, "processors of each host")
 	cmd.Flags().IntVar(&o.config.Disk, "disk", o.config.Disk, "size of each of a host's two disks in MiB")
 }

@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,7 +22,8 @@ var ErrConfig = errors.New("lab: bad configuration")
 // Limits of a Config.
 const (
 	MaxHosts   = 3
-	dom0Memory = 1024 // MiB, of each host
+	dom0Memory = 1024 // MiB, of each host unless the Config says otherwise
+	leastDom0  = 512  // MiB
 	// mostProcessors is how many a host may have. Each is a thread of the emulator.
 	mostProcessors = 8
 )
@@ -32,8 +34,10 @@ type Config struct {
 	Name string
 	// Hosts is their number, 1 to MaxHosts. They are called a, b, c.
 	Hosts int
-	// Memory of each host in MiB, of which dom0 takes 1024.
+	// Memory of each host in MiB, dom0's included.
 	Memory int
+	// Dom0Memory is the memory of each host's dom0 in MiB; 0: 1024.
+	Dom0Memory int
 	// Processors of each host; 0: one.
 	Processors int
 	// Disk is the size of each of a host's two disks in MiB; they take room as they are written.
@@ -91,8 +95,10 @@ func (c *Config) Validate() error {
 		return fmt.Errorf("%w: the name %q: at most 8 lower-case letters and digits", ErrConfig, c.Name)
 	case c.Hosts < 1 || c.Hosts > MaxHosts:
 		return fmt.Errorf("%w: %d hosts: 1 to %d", ErrConfig, c.Hosts, MaxHosts)
-	case c.Memory < dom0Memory+256:
-		return fmt.Errorf("%w: %d MiB of memory: at least %d, of which dom0 takes %d", ErrConfig, c.Memory, dom0Memory+256, dom0Memory)
+	case c.dom0Memory() < leastDom0:
+		return fmt.Errorf("%w: --dom0-memory %d: dom0 needs at least %d MiB", ErrConfig, c.Dom0Memory, leastDom0)
+	case c.Memory < c.dom0Memory()+256:
+		return fmt.Errorf("%w: %d MiB of memory: at least %d, of which dom0 takes %d", ErrConfig, c.Memory, c.dom0Memory()+256, c.dom0Memory())
 	case c.Processors < 0 || c.Processors > mostProcessors:
 		return fmt.Errorf("%w: --host-cpus %d: a host has 1 to %d", ErrConfig, c.Processors, mostProcessors)
 	case c.Guest != nil && c.Cold:
@@ -114,6 +120,9 @@ func (c *Config) Validate() error {
 	}
 	return nil
 }
+
+// dom0Memory returns the memory of each host's dom0 in MiB.
+func (c *Config) dom0Memory() int { return cmp.Or(c.Dom0Memory, dom0Memory) }
 
 // services returns the names of the services that are to be there from the start, sorted.
 func (c *Config) services() []string {

@@ -289,7 +289,8 @@ func TestConfigurationsThatCannotBe(t *testing.T) {
 	for name, change := range map[string]func(*Config){
 		"name": func(c *Config) { c.Name = "A b" }, "no hosts": func(c *Config) { c.Hosts = 0 }, "hosts": func(c *Config) { c.Hosts = 4 },
 		"memory": func(c *Config) { c.Memory = 1000 }, "service": func(c *Config) { c.Services = []string{"mysql"} }, "disk": func(c *Config) { c.Disk = 1 },
-		"guest": func(c *Config) { c.Cold, c.Guest = true, &Guest{} },
+		"guest": func(c *Config) { c.Cold, c.Guest = true, &Guest{} }, "small dom0": func(c *Config) { c.Dom0Memory = 256 },
+		"large dom0": func(c *Config) { c.Dom0Memory = c.Memory },
 	} {
 		c := config(t)
 		require.NoError(t, c.Validate())
