@@ -14,8 +14,8 @@ import (
 )
 
 // disks returns the disks of a guest that is taken in; nil: it has none, or this host keeps none. CD drives are none: they go with the guest, and their
-// discs stay.
-func (o *operators) disks(g *guest) (*hypervisor.Disks, error) {
+// discs stay. protected are the VMs that have a copy on this host. It opens devices, and must not be called in the loop.
+func (o *operators) disks(g *guest, protected []hypervisor.Definition) (*hypervisor.Disks, error) {
 	if o.d.cfg.Disks.Folder == "" {
 		return nil, nil
 	}
@@ -25,7 +25,7 @@ func (o *operators) disks(g *guest) (*hypervisor.Disks, error) {
 		if d.CD {
 			continue
 		}
-		size, err := o.sizeOf(&d, all)
+		size, err := o.sizeOf(&d, all, protected)
 		if err != nil {
 			return nil, fmt.Errorf("disk %s of %s: %w", d.Device, g.definition.Name, err)
 		}
@@ -45,7 +45,7 @@ func (o *operators) disks(g *guest) (*hypervisor.Disks, error) {
 const mostDisks = 32
 
 // sizeOf returns the size of a disk that the guest has beside others, or why the pool cannot keep it.
-func (o *operators) sizeOf(d *xlcfg.Disk, others []hypervisor.Disk) (int64, error) {
+func (o *operators) sizeOf(d *xlcfg.Disk, others []hypervisor.Disk, protected []hypervisor.Definition) (int64, error) {
 	self := o.d.cfg.Engine.ID
 	switch {
 	case d.Device == "" || strings.Trim(strings.ToLower(d.Device), "abcdefghijklmnopqrstuvwxyz0123456789") != "":
@@ -59,8 +59,8 @@ func (o *operators) sizeOf(d *xlcfg.Disk, others []hypervisor.Disk) (int64, erro
 	case taken(others, self, d.Target):
 		return 0, fmt.Errorf("another disk of the guest is on %s as well", d.Target)
 	}
-	for _, c := range o.d.node.Pool().VMs() {
-		if definition, _ := o.d.definition(c.VM); definition.Disks != nil && c.Homes.Has(self) && taken(definition.Disks.All(), self, d.Target) {
+	for _, definition := range protected {
+		if definition.Disks != nil && taken(definition.Disks.All(), self, d.Target) {
 			return 0, fmt.Errorf("%s has its disk on %s", definition.Name, d.Target)
 		}
 	}

@@ -1,8 +1,6 @@
 package daemon
 
 import (
-	"fmt"
-
 	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
 )
@@ -84,29 +82,6 @@ func (v *vm) found(domain hypervisor.Domain, gen model.Gen) (err error) {
 	}
 	i.each("hold its output", hypervisor.Card.Hold)
 	v.d.soon(i.listen) // when the engine knows the instance
-	return nil
-}
-
-// takeIn makes a guest that runs already, and is not the pool's, the instance of a VM that is about to be created. Nothing that it says waits
-// meanwhile.
-func (d *Daemon) takeIn(id model.VMID) error {
-	v := d.vm(id)
-	domain, err := d.cfg.Hypervisor.Find(v.definition.Name)
-	if err == nil && domain == nil {
-		err = fmt.Errorf("no guest %s runs on this host", v.definition.Name)
-	}
-	if err != nil {
-		return err
-	}
-	// The pool may create the VM, and this life end before the engine adopts the guest. The next one must not boot another.
-	if err := domain.Remember(hypervisor.Memory{VM: id, Role: hypervisor.Instance}); err != nil {
-		return err
-	}
-	if err := v.takeOver(domain, 0); err != nil {
-		return err
-	}
-	v.order(model.EffectPass)
-	d.step(&model.Event{Kind: model.EventInstance, VM: id})
 	return nil
 }
 

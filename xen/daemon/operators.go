@@ -70,11 +70,21 @@ func (s service) Do(ctx context.Context, giver api.Giver, r *v1.DoRequest) (*v1.
 	if r.GetProtect().GetLevel() != "" || r.GetMoveCopy() != nil {
 		hosts = s.d.machines(ctx, r.GetProtect().GetConfig())
 	}
+	guest, err := s.d.inspectCandidate(r.GetProtect())
+	if err != nil {
+		return nil, err
+	}
 	var g *given
-	if err := s.d.inLoop(func() { g = s.d.operators.take(giver, r, hosts) }); err != nil {
+	if err := s.d.inLoop(func() { g = s.d.operators.take(giver, r, guest, hosts) }); err != nil {
 		return nil, err
 	}
 	if r.NoWait {
+		select {
+		case <-g.begun:
+		case <-ctx.Done():
+		case <-s.d.ctx.Done():
+			return nil, errEnding
+		}
 		select {
 		case <-g.done:
 			return g.answer, nil

@@ -15,6 +15,7 @@ import (
 // given is an order that an operator gave.
 type given struct {
 	id     string
+	begun  chan struct{} // closed when the plan's begin is over, or the order was refused before it
 	done   chan struct{} // closed when there is an answer
 	answer *v1.DoResponse
 }
@@ -32,11 +33,13 @@ type plan struct {
 	order   model.Order
 	vm      string // what it is about: one of both, or none
 	member  string
-	what    string       // it does, as in "move db to b"
-	done    string       // what to say when it is done
-	command string       // the same order on the command line
-	begin   func() error // comes before it is given; nil: nothing does
-	undo    func()       // after begin, when the order is refused; it must not step the engine
+	what    string // it does, as in "move db to b"
+	done    string // what to say when it is done
+	command string // the same order on the command line
+	// begin comes before the order is given, and undo after begin if the order is refused; nil: nothing does. Neither waits: they call done in the
+	// loop. undo must not step the engine.
+	begin func(done func(error))
+	undo  func(done func())
 	// prepare comes after begin, beside the loop, and may take long; nil: nothing does. Then renew has the order be for
 	// the VM as it is by now, and again if that changes before it is decided; false: the order fits no more.
 	prepare func(context.Context) error
@@ -45,25 +48,45 @@ type plan struct {
 }
 
 // take gives the engine an operator's order, unless that was done before. hosts is what they have for guests, if the order asks for that.
-func (o *operators) take(giver api.Giver, r *v1.DoRequest, hosts map[model.NodeID]hypervisor.Machine) *given {
+func (o *operators) take(giver api.Giver, r *v1.DoRequest, guest *candidate, hosts map[model.NodeID]hypervisor.Machine) *given {
 	if i := slices.IndexFunc(o.given, func(g *given) bool { return g.id == r.OrderId }); i >= 0 && r.OrderId != "" {
 		return o.given[i]
 	}
-	g := &given{id: r.OrderId, done: make(chan struct{})}
-	p, refused := o.plan(giver, r, hosts)
+	g := &given{id: r.OrderId, begun: make(chan struct{}), done: make(chan struct{})}
+	p, refused := o.plan(giver, r, guest, hosts)
 	if refused == nil {
-		refused = o.begin(&p, r)
+		refused = o.precheck(&p, r)
 	}
 	if refused != nil {
 		g.finish(refused)
+		close(g.begun)
 		return g
 	}
 	if o.given = append(o.given, g); len(o.given) > remembered {
 		o.given = slices.Delete(o.given, 0, len(o.given)-remembered)
 	}
+	begun := func(err error) {
+		defer close(g.begun)
+		if err != nil {
+			o.given = slices.DeleteFunc(o.given, func(other *given) bool { return other == g }) // it may be tried again
+			g.finish(refuse(model.CodeFailed, o.d.sentence(err.Error()), ""))
+			return
+		}
+		o.prepare(giver, g, &p)
+	}
+	if p.begin == nil {
+		begun(nil)
+	} else {
+		p.begin(begun)
+	}
+	return g
+}
+
+// prepare does the plan's preparation beside the loop, if it has one, and then gives the order.
+func (o *operators) prepare(giver api.Giver, g *given, p *plan) {
 	if p.prepare == nil {
-		o.give(giver, g, &p)
-		return g
+		o.give(giver, g, p)
+		return
 	}
 	go func() {
 		err := p.prepare(o.d.ctx)
@@ -72,13 +95,12 @@ func (o *operators) take(giver api.Giver, r *v1.DoRequest, hosts map[model.NodeI
 			case err != nil:
 				g.finish(refuse(model.CodeFailed, o.d.sentence(err.Error()), ""))
 			case p.renew != nil && !p.renew(&p.order):
-				g.finish(o.explain(model.CodeChanged, "", &p))
+				g.finish(o.explain(model.CodeChanged, "", p))
 			default:
-				o.give(giver, g, &p)
+				o.give(giver, g, p)
 			}
 		})
 	}()
-	return g
 }
 
 // give gives the engine what was planned.
@@ -91,18 +113,19 @@ func (o *operators) give(giver api.Giver, g *given, p *plan) {
 		answer := &v1.DoResponse{State: v1.DoResponse_DONE, Text: p.done}
 		if n.Kind == model.NoticeRefused && !o.moved(n.Code, p) {
 			answer = o.explain(n.Code, n.Detail, p)
-			if p.undo != nil && answer.State == v1.DoResponse_REFUSED {
-				p.undo()
-			}
 		}
 		o.say(normal, orderEvent, p.vm, p.member, "%s ordered to %s. %s", giver.Name, p.what, answer.Text)
+		if p.undo != nil && answer.State == v1.DoResponse_REFUSED {
+			p.undo(func() { g.finish(answer) })
+			return
+		}
 		g.finish(answer)
 	})
 }
 
-// begin does what comes before an order, or only looks at it. It returns the answer if there is nothing more to do. Who does not wait is told at
+// precheck looks at an order before anything is done for it. It returns the answer if there is nothing more to do. Who does not wait is told at
 // least what is in the way already.
-func (o *operators) begin(p *plan, r *v1.DoRequest) *v1.DoResponse {
+func (o *operators) precheck(p *plan, r *v1.DoRequest) *v1.DoResponse {
 	if r.DryRun || r.NoWait || p.begin != nil {
 		if code, why := o.d.node.Judge(&p.order); code != model.CodeNone {
 			return o.explain(code, why, p)
@@ -110,12 +133,6 @@ func (o *operators) begin(p *plan, r *v1.DoRequest) *v1.DoResponse {
 	}
 	if r.DryRun {
 		return &v1.DoResponse{State: v1.DoResponse_POSSIBLE, Text: cmp.Or(p.means, "Possible now: "+p.what+". Nothing was changed.")}
-	}
-	if p.begin == nil {
-		return nil
-	}
-	if err := p.begin(); err != nil {
-		return refuse(model.CodeFailed, o.d.sentence(err.Error()), "")
 	}
 	return nil
 }
@@ -131,10 +148,10 @@ func (o *operators) undecided(r *v1.DoRequest) *v1.DoResponse {
 }
 
 // plan finds out what is asked for. refused says why it cannot be.
-func (o *operators) plan(giver api.Giver, r *v1.DoRequest, hosts map[model.NodeID]hypervisor.Machine) (p plan, refused *v1.DoResponse) {
+func (o *operators) plan(giver api.Giver, r *v1.DoRequest, guest *candidate, hosts map[model.NodeID]hypervisor.Machine) (p plan, refused *v1.DoResponse) {
 	switch order := r.Order.(type) {
 	case *v1.DoRequest_Protect:
-		p, refused = o.protect(order.Protect, hosts)
+		p, refused = o.protect(order.Protect, guest, hosts)
 	case *v1.DoRequest_Start:
 		p, refused = o.aboutVM(model.OrderStart, order.Start, "switch %s on", "%s is on, and is being started.", "start")
 	case *v1.DoRequest_Stop:

@@ -11,7 +11,7 @@ import (
 )
 
 // protect plans to change a VM's level, or to take in a guest that runs on this host.
-func (o *operators) protect(r *v1.Protect, hosts map[model.NodeID]hypervisor.Machine) (plan, *v1.DoResponse) {
+func (o *operators) protect(r *v1.Protect, c *candidate, hosts map[model.NodeID]hypervisor.Machine) (plan, *v1.DoResponse) {
 	level, known := model.ParseLevel(r.GetLevel())
 	if !known {
 		return plan{}, refuse(model.CodeInvalid, fmt.Sprintf("There is no level %q. Levels are none, restart, ha and ft.", r.GetLevel()), "holdfast protect --help")
@@ -25,19 +25,15 @@ func (o *operators) protect(r *v1.Protect, hosts map[model.NodeID]hypervisor.Mac
 		}
 		return p, o.unfit(&p, hosts)
 	}
-	if r.Config == "" {
+	if c == nil {
 		refused := o.unknownVM(r.Vm)
 		refused.Next = p.command + " --from FILE"
 		return p, refused
 	}
-	g, err := readGuest(hypervisor.Definition{Name: r.Vm, Config: r.Config})
-	if err == nil {
-		err = nameable(r.Vm)
+	if c.configErr != nil {
+		return p, refuse(model.CodeInvalid, o.d.sentence(c.configErr.Error()), "")
 	}
-	if err != nil {
-		return p, refuse(model.CodeInvalid, o.d.sentence(err.Error()), "")
-	}
-	return o.takeNew(p, g, level, r, hosts)
+	return o.takeNew(p, c, level, r, hosts)
 }
 
 // staysWhereItIs refuses to have the pool's VM copied to a host that is no home of it: another order does that.
@@ -88,8 +84,8 @@ func (o *operators) unable(p *plan, level model.Level, second model.NodeID, host
 }
 
 // takeNew plans to take in a guest. Without Boot it has to run here: one that runs on another host, unprotected, must not be started a second time.
-func (o *operators) takeNew(p plan, g *guest, level model.Level, r *v1.Protect, hosts map[model.NodeID]hypervisor.Machine) (plan, *v1.DoResponse) {
-	d, self := o.d, o.d.memberName(o.d.cfg.Engine.ID)
+func (o *operators) takeNew(p plan, c *candidate, level model.Level, r *v1.Protect, hosts map[model.NodeID]hypervisor.Machine) (plan, *v1.DoResponse) {
+	d, g, self := o.d, c.guest, o.d.memberName(o.d.cfg.Engine.ID)
 	if d.cfg.Hypervisor == nil {
 		return p, refuse(model.CodeNotHere, self+" is the witness and runs no VMs. Give this order on the host where "+p.vm+" runs.", "")
 	}
@@ -98,27 +94,20 @@ func (o *operators) takeNew(p plan, g *guest, level model.Level, r *v1.Protect, 
 			return p, refuse(model.CodeBusy, p.vm+" is just being taken in, or given up.", "holdfast status")
 		}
 	}
-	running, err := d.cfg.Hypervisor.Find(p.vm)
-	if err == nil && running != nil {
-		var traits hypervisor.Traits
-		traits, err = running.Traits()
-		g.running = &traits
-	}
 	switch {
-	case err != nil:
-		return p, refuse(model.CodeFailed, "The hypervisor does not answer: "+err.Error(), "")
-	case running == nil && !r.Boot:
+	case c.domainErr != nil:
+		return p, refuse(model.CodeFailed, "The hypervisor does not answer: "+c.domainErr.Error(), "")
+	case c.domain == nil && !r.Boot:
 		return p, refuse(model.CodeNotHere, fmt.Sprintf("No guest %s runs on %s. Give this order on the host where it runs. If it runs nowhere, have it started here.", p.vm, self),
 			p.command+" --boot")
 	}
-	if refused := o.unsuited(g, level); refused != nil {
+	if refused := o.unsuited(c, level); refused != nil {
 		return p, refused
 	}
-	disks, err := o.disks(g)
-	if err != nil {
-		return p, refuse(model.CodeInvalid, o.d.sentence(err.Error()), "")
+	if c.disksErr != nil {
+		return p, refuse(model.CodeInvalid, o.d.sentence(c.disksErr.Error()), "")
 	}
-	g.definition.Disks = disks
+	g.definition.Disks = c.disks
 	definition := g.complete()
 	text, err := json.Marshal(definition)
 	if err != nil {
@@ -126,8 +115,8 @@ func (o *operators) takeNew(p plan, g *guest, level model.Level, r *v1.Protect, 
 	}
 	id := d.newVM()
 	p.order = model.Order{Kind: model.OrderCreate, VM: id, Level: level, Node: d.cfg.Engine.ID, Number: documentDefinition, Data: string(text)}
-	if disks != nil {
-		if p.order.Disk, _, err = space(disks); err != nil {
+	if c.disks != nil {
+		if p.order.Disk, _, err = space(c.disks); err != nil {
 			return p, refuse(model.CodeInvalid, o.d.sentence(err.Error()), "")
 		}
 	}
@@ -135,20 +124,20 @@ func (o *operators) takeNew(p plan, g *guest, level model.Level, r *v1.Protect, 
 		return p, refused
 	}
 	p.done = fmt.Sprintf("%s belongs to the pool at level %v.", p.vm, level)
-	if running != nil {
-		p.begin = func() error { return d.adoptNew(id, definition) }
-		p.undo = func() { d.handBack(id) }
+	if c.domain != nil {
+		p.begin = func(done func(error)) { d.takeIn(id, definition, c.domain, done) }
+		p.undo = func(done func()) { d.handBack(id, done) }
 	}
 	return p, nil
 }
 
 // unsuited refuses a guest that cannot have the level, or that somebody else starts as well.
-func (o *operators) unsuited(g *guest, level model.Level) *v1.DoResponse {
+func (o *operators) unsuited(c *candidate, level model.Level) *v1.DoResponse {
+	g, file := c.guest, c.autostart
 	if err := g.Examine(level); err != nil {
 		return refuse(model.CodeInvalid, err.Error()+".", "")
 	}
-	file, err := o.d.cfg.Hypervisor.Boots(g.definition.Name)
-	if err != nil {
+	if err := c.autostartErr; err != nil {
 		return refuse(model.CodeFailed, "It cannot be seen which guests this host starts by itself: "+err.Error(), "")
 	}
 	if file != "" {
@@ -156,36 +145,4 @@ func (o *operators) unsuited(g *guest, level model.Level) *v1.DoResponse {
 			g.definition.Name, o.d.memberName(o.d.cfg.Engine.ID)), "rm "+file)
 	}
 	return nil
-}
-
-// adoptNew makes a guest that runs here the instance of a VM that is about to be created.
-func (d *Daemon) adoptNew(id model.VMID, definition hypervisor.Definition) error {
-	v := d.newVMOf(id, definition)
-	err := d.takeIn(id)
-	if err == nil && v.storage != nil {
-		err = v.storage.ready()
-	}
-	if err != nil {
-		d.handBack(id)
-		return err
-	}
-	v.order(model.EffectPass) // it is nobody's yet, and its clients wait
-	return nil
-}
-
-// handBack lets go of a guest that was taken in for nothing: it goes on as if nobody had looked at it.
-func (d *Daemon) handBack(id model.VMID) {
-	v := d.vms[id]
-	delete(d.vms, id)
-	if v == nil || v.instance == nil {
-		return
-	}
-	v.instance.end()
-	if v.storage != nil {
-		v.storage.withdraw()
-		v.storage.detach()
-		v.storage.opener.wait() // somebody may try again at once
-	}
-	v.instance.each("take its plug away", hypervisor.Card.Remove)
-	d.later(model.Event{Kind: model.EventDied, VM: id, Flags: model.FlagOff})
 }
