@@ -12,7 +12,7 @@ type EffectKind uint8
 //
 // To give up means that the runner ends the daemon, which is started again. To the engine that is a crash between two
 // effects, and the next life recovers from every such crash. To give up is right wherever the engine could not know
-// that something was not done.
+// that something was not done. If only the plug of one VM failed, EventInterrupted does the same for that VM alone.
 const (
 	// EffectWake: deliver EventWake at At. It replaces the instant asked for before.
 	// Performed when the timer is set. If it fails: give up.

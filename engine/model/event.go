@@ -100,6 +100,13 @@ const (
 
 	// EventUnfit: the machines of Hosts are of another kind, so VM cannot go on there from the memory that it has on this one. The newest one counts.
 	EventUnfit
+
+	// EventStandbyFailed: this host cannot take the next checkpoint of VM in the session that it follows. The primary is told to go on without it.
+	// FlagLost: the checkpoint that it acknowledged is gone too, so the VM cannot go on from memory here.
+	EventStandbyFailed
+	// EventInterrupted: an effect on the plug of VM failed, or its guest wrote past the mirror. The runner holds the guest's output, and performs no
+	// effect on the plug until an EffectAdopt with FlagOn. The engine treats the instance as if the daemon had restarted.
+	EventInterrupted
 )
 
 var eventNames = [...]string{
@@ -109,7 +116,7 @@ var eventNames = [...]string{
 	EventIntent: "intent", EventNIC: "nic", EventLeaving: "leaving", EventOperator: "operator", EventDestroyed: "destroyed",
 	EventRecoveryOpened: "recovery-opened", EventRecoverySealed: "recovery-sealed",
 	EventRecoveryApplied: "recovery-applied", EventTested: "tested", EventPersisted: "persisted",
-	EventUnfit: "unfit",
+	EventUnfit: "unfit", EventStandbyFailed: "standby-failed", EventInterrupted: "interrupted",
 }
 
 func (k EventKind) String() string { return name(eventNames[:], int(k)) }

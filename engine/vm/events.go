@@ -51,6 +51,10 @@ func (v *VM) happened(ev *model.Event) {
 		}
 	case model.EventResponding:
 		v.instance.responding(ev)
+	case model.EventStandbyFailed:
+		v.standbyFailed(ev.Flags.Has(model.FlagLost))
+	case model.EventInterrupted:
+		v.interrupted()
 	case model.EventUnfit:
 		v.unfit = ev.Hosts
 	case model.EventOpened:
