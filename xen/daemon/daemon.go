@@ -342,11 +342,3 @@ func (d *Daemon) heard(l model.Link, m *model.Message) {
 	}
 	d.step(&model.Event{Kind: model.EventMessage, Link: l, Message: *m})
 }
-
-// stream takes a connection that carries a guest's state.
-func (d *Daemon) stream(from model.NodeID, conn net.Conn) {
-	defer conn.Close()
-	if err := d.receive(conn); err != nil && d.ctx.Err() == nil {
-		d.log.Debug("the connection of a copy ended", "from", from, "reason", err)
-	}
-}
