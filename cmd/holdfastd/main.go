@@ -44,7 +44,7 @@ func main() {
 	c, err := member.ReadConfig(p.config)
 	switch {
 	case err == nil && *check:
-		fmt.Println(p.config, "is in order")
+		err = reportCheck(p.config)
 	case err == nil:
 		err = p.work(ctx, c, log)
 	}
@@ -58,6 +58,23 @@ func main() {
 		}
 		os.Exit(1)
 	}
+}
+
+// reportCheck prints the result of --check for a configuration that was read without an error. That includes a missing
+// file, which is in order only at the default place: a machine has none there before it joins a pool.
+func reportCheck(path string) error {
+	_, err := os.Stat(path)
+	named := false
+	flag.Visit(func(f *flag.Flag) { named = named || f.Name == "config" })
+	switch {
+	case err == nil:
+		fmt.Println(path, "is in order")
+	case named:
+		return fmt.Errorf("%w %s: there is no such file", member.ErrConfig, path)
+	default:
+		fmt.Println(path + ": there is no such file, so the defaults apply")
+	}
+	return nil
 }
 
 // mending is how long the daemon waits with its end, if systemd starts it anew: what ended it lasts, as a rule, until somebody mends it.

@@ -105,6 +105,9 @@ func TestBadMachines(t *testing.T) {
 			m.write("holdfast.toml", "[network]\nmanagment = \"10.0.0.1\"\n")
 		}, []string{"--check"}},
 		{"name in place of an address", "such as 10.0.0.11:9472", func(m *machine) { m.write("holdfast.toml", "[metrics]\nlisten = \"db:9472\"\n") }, []string{"--check"}},
+		{"no configuration to check", "holdfast.toml: there is no such file", func(m *machine) {
+			require.NoError(m.t, os.Remove(m.folder+"/holdfast.toml"))
+		}, []string{"--check"}},
 		{"identity of a newer version", "it has format 2", func(m *machine) { m.write("state/identity.json", `{"format": 2}`) }, nil},
 		{"journal of a newer version", "install that one again", func(m *machine) { m.write("state/log", "holdfast journal 2\nxyz") }, nil},
 		{"damaged journal", "let this member join anew", func(m *machine) { m.write("state/log", "nonsense") }, nil},
