@@ -15,6 +15,8 @@ import (
 
 	"holdfast/xen/hypercall"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/physmap"
+	"holdfast/xen/internal/platform"
 	"holdfast/xen/state"
 	"holdfast/xen/xenstore"
 )
@@ -33,21 +35,23 @@ type Halt interface {
 
 // Guest is a running guest whose state is taken. It is not safe for concurrent use.
 type Guest struct {
-	xen     *hypercall.Xen
-	domain  hypercall.Domain
-	halt    Halt
-	changed *hypercall.Bitmap
-	frames  uint64
-	context []byte
-	list    []state.Frame
-	often   *hypercall.Kept // pages of checkpoints; they are only read, so the log of changes does not notice
+	xen      *hypercall.Xen
+	domain   hypercall.Domain
+	halt     Halt
+	changed  *hypercall.Bitmap
+	physmap  *physmap.Tracker
+	platform *platform.Source
+	context  []byte
+	list     []state.Frame
+	present  []state.Frame
+	often    *hypercall.Kept // pages of checkpoints; they are only read, so the log of changes does not notice
+
+	// What the last Changed learned of the balloon: it got a new target; it did so before it had reached the one before.
+	retargeted, turned bool
 }
 
 // mostKept bounds how many pages stay mapped between checkpoints: 256 MiB.
 const mostKept = 64 << 10
-
-// contextBytes is room for the state of some 80 processors.
-const contextBytes = 256 << 10
 
 // Open has the hypervisor log what changes in the guest's memory from now on.
 func Open(store *xenstore.Store, d hypercall.Domain) (*Guest, error) {
@@ -55,7 +59,7 @@ func Open(store *xenstore.Store, d hypercall.Domain) (*Guest, error) {
 	if err != nil {
 		return nil, err
 	}
-	g := &Guest{xen: x, domain: d, context: make([]byte, contextBytes), often: x.Keep(d, mostKept, false)}
+	g := &Guest{xen: x, domain: d, often: x.Keep(d, mostKept, false)}
 	if err := g.begin(store); err != nil {
 		return nil, errors.Join(err, g.Close())
 	}
@@ -63,19 +67,28 @@ func Open(store *xenstore.Store, d hypercall.Domain) (*Guest, error) {
 }
 
 func (g *Guest) begin(store *xenstore.Store) (err error) {
-	if g.frames, err = g.xen.Frames(g.domain); err != nil {
+	if g.halt, err = newHalt(g.xen, store, g.domain); err != nil {
 		return err
 	}
-	if g.changed, err = hypercall.NewBitmap(g.frames); err != nil {
-		return fmt.Errorf("domain %d: memory for the log of its changes: %w", g.domain, err)
+	size, err := g.xen.ContextSize(g.domain)
+	if err != nil {
+		return err
 	}
-	if g.halt, err = newHalt(g.xen, store, g.domain); err != nil {
+	g.context = make([]byte, size)
+	if g.platform, err = platform.NewSource(g.xen, store, g.domain); err != nil {
 		return err
 	}
 	if err := g.xen.LogDirty(g.domain); err != nil {
 		return err
 	}
-	return g.xen.Clean(g.domain, g.changed)
+	if g.physmap, err = physmap.Track(g.xen, g.domain); err != nil {
+		return err
+	}
+	if err := g.fitBitmap(); err != nil {
+		return err
+	}
+	_, err = g.Changed()
+	return err
 }
 
 // newHalt returns the way that fits a guest.
@@ -104,40 +117,13 @@ func (g *Guest) Close() error {
 	if g.halt != nil {
 		failures = append(failures, g.halt.Close(), g.xen.LogOff(g.domain))
 	}
+	if g.platform != nil {
+		failures = append(failures, g.platform.Close())
+	}
 	if g.changed != nil {
 		failures = append(failures, g.changed.Free())
 	}
 	return errors.Join(append(failures, g.xen.Close())...)
-}
-
-// Changed returns the frames that changed since the last Changed, or Take. The slice is valid until the next call.
-func (g *Guest) Changed() ([]state.Frame, error) {
-	if err := g.xen.Clean(g.domain, g.changed); err != nil {
-		return nil, err
-	}
-	g.list = g.changed.Frames(g.list[:0])
-	return g.list, nil
-}
-
-// Read adds the frames' pages to pages. A frame without memory is left out.
-func (g *Guest) Read(frames []state.Frame, pages *state.Pages) error {
-	for len(frames) > 0 {
-		some := frames[:min(len(frames), hypercall.Batch)]
-		m, err := g.xen.Map(g.domain, some, false)
-		if err != nil {
-			return err
-		}
-		for i, f := range some {
-			if page := m.Page(i); page != nil {
-				pages.Add(f, page)
-			}
-		}
-		if err := m.Unmap(); err != nil {
-			return err
-		}
-		frames = frames[len(some):]
-	}
-	return nil
 }
 
 // Stop makes the guest stand still. After an error it runs.
@@ -145,22 +131,12 @@ func (g *Guest) Stop(ctx context.Context) error { return g.halt.Stop(ctx) }
 
 // Take adds what changed since the last Changed or Take to pages, and returns the rest of the state. The guest stands.
 func (g *Guest) Take(pages *state.Pages) (state.Machine, error) {
-	frames, err := g.Changed()
+	if err := g.takePages(pages); err != nil {
+		return state.Machine{}, err
+	}
+	described, err := g.platform.Take()
 	if err != nil {
 		return state.Machine{}, err
-	}
-	pages.Grow(len(frames))
-	info, err := g.xen.Info(g.domain)
-	if err != nil {
-		return state.Machine{}, err
-	}
-	if err := g.often.Map(frames, info.Pages); err != nil {
-		return state.Machine{}, err
-	}
-	for _, f := range frames {
-		if page := g.often.Page(f); page != nil {
-			pages.Add(f, page)
-		}
 	}
 	n, err := g.xen.Context(g.domain, g.context)
 	if err != nil {
@@ -170,7 +146,7 @@ func (g *Guest) Take(pages *state.Pages) (state.Machine, error) {
 	if err != nil {
 		return state.Machine{}, err
 	}
-	return state.Machine{Context: append([]byte(nil), g.context[:n]...), Devices: devices}, nil
+	return state.Machine{Context: append([]byte(nil), g.context[:n]...), Devices: devices, Platform: described}, nil
 }
 
 // GoOn lets the guest run again.

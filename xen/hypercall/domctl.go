@@ -116,12 +116,23 @@ func (x *Xen) plain(command uint32, d Domain, what string) error {
 	return nil
 }
 
-// Context reads the state of processors and interrupt controllers into buffer, and returns its size. Of a guest
-// with many processors it has some 3 KiB each.
+// ContextSize returns how large a buffer Context needs. Xen demands room for every processor that the domain may have, each with all
+// registers that the host's have.
+func (x *Xen) ContextSize(d Domain) (size int, err error) {
+	if err := x.domctl(domctlGetContext, d, nil, func(b []byte) { size = int(order.Uint32(b)) }); err != nil {
+		return 0, failed("ask for the size of its processors' state", d, err)
+	}
+	return size, nil
+}
+
+// Context reads the state of processors and interrupt controllers into buffer, which has ContextSize, and returns its size.
 func (x *Xen) Context(d Domain, buffer []byte) (size int, err error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	room := x.data[:min(len(buffer), len(x.data))]
+	if err := x.ensure(len(buffer)); err != nil {
+		return 0, failed("read its processors", d, err)
+	}
+	room := x.data[:len(buffer)]
 	err = x.domctlLocked(domctlGetContext, d, func(b []byte) {
 		order.PutUint32(b, uint32(len(room)))
 		order.PutUint64(b[8:], address(room))
@@ -136,14 +147,14 @@ func (x *Xen) Context(d Domain, buffer []byte) (size int, err error) {
 func (x *Xen) SetContext(d Domain, context []byte) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
+	if err := x.ensure(len(context)); err != nil {
+		return failed("set its processors", d, err)
+	}
 	n := copy(x.data, context)
 	err := x.domctlLocked(domctlSetContext, d, func(b []byte) {
 		order.PutUint32(b, uint32(n))
 		order.PutUint64(b[8:], address(x.data))
 	}, nil)
-	if err == nil && n < len(context) {
-		err = errors.New("its state is larger than any known one")
-	}
 	if err != nil {
 		return failed("set its processors", d, err)
 	}
@@ -185,6 +196,7 @@ const (
 	shadowOff      = 0
 	shadowLogDirty = 2
 	shadowClean    = 11
+	shadowFinal    = 1 // a mode of shadowClean: pages that the hypervisor keeps mapped for writing count as changed
 	shadowTries    = 50
 	shadowPause    = 2 * time.Millisecond
 )
@@ -228,6 +240,7 @@ func (x *Xen) LogOff(d Domain) error {
 func (x *Xen) Clean(d Domain, bitmap *Bitmap) error {
 	return x.shadow(d, "read which memory changed", func(b []byte) {
 		order.PutUint32(b, shadowClean)
+		order.PutUint32(b[4:], shadowFinal)
 		order.PutUint64(b[16:], address(bitmap.memory))
 		order.PutUint64(b[24:], bitmap.frames)
 	}, nil)

@@ -38,6 +38,9 @@ func NewBitmap(frames uint64) (*Bitmap, error) {
 	return &Bitmap{memory: memory, frames: frames}, nil
 }
 
+// Len returns for how many frames it has bits.
+func (b *Bitmap) Len() uint64 { return b.frames }
+
 // Free gives the memory back; the bitmap must not be used any more.
 func (b *Bitmap) Free() error { return unix.Munmap(b.memory) }
 
@@ -129,16 +132,7 @@ func (m *Mapping) Unmap() error { return unix.Munmap(m.memory) }
 
 // Populate gives a domain memory at up to Batch frames that it lacks, and returns how many it got.
 func (x *Xen) Populate(d Domain, frames []state.Frame) (int, error) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	for i, f := range frames {
-		order.PutUint64(x.data[i*8:], uint64(f))
-	}
-	clear(x.args[:48])
-	order.PutUint64(x.args, address(x.data))
-	order.PutUint64(x.args[8:], uint64(len(frames)))
-	order.PutUint16(x.args[24:], uint16(d))
-	n, err := x.call(callMemory, memoryPopulate, address(x.args))
+	n, err := x.reserve(memoryPopulate, d, frames)
 	if err != nil {
 		return 0, failed("give it memory", d, err)
 	}
@@ -147,15 +141,11 @@ func (x *Xen) Populate(d Domain, frames []state.Frame) (int, error) {
 
 // HasDrivers reports whether the guest has told Xen how to interrupt it, as one with Xen's drivers does.
 func (x *Xen) HasDrivers(d Domain) (bool, error) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	clear(x.args[:16])
-	order.PutUint16(x.args, uint16(d))
-	order.PutUint32(x.args[4:], paramCallback)
-	if _, err := x.call(callHVM, hvmGetParam, address(x.args)); err != nil {
+	callback, err := x.param(hvmGetParam, d, paramCallback, 0)
+	if err != nil {
 		return false, failed("ask for its drivers", d, err)
 	}
-	return order.Uint64(x.args[8:]) != 0, nil
+	return callback != 0, nil
 }
 
 // Suspend makes a guest stand still without its help, after the emulated input and output under way has ended. Info tells when.

@@ -59,7 +59,7 @@ type Xen struct {
 
 const (
 	argsBytes = 4096
-	// dataBytes is room for the frames of a batch and their errors, and for the state of processors.
+	// dataBytes is room for the frames of a batch and their errors, and for the state of most guests' processors.
 	dataBytes = 256 << 10
 )
 
@@ -85,6 +85,20 @@ func Open() (*Xen, error) {
 
 // Close gives the way back. Mappings stay.
 func (x *Xen) Close() error { return errors.Join(unix.Munmap(x.memory), unix.Close(x.fd)) }
+
+// ensure makes data hold at least so many bytes. The caller holds mu.
+func (x *Xen) ensure(bytes int) error {
+	if bytes <= len(x.data) {
+		return nil
+	}
+	memory, err := buffer(argsBytes + (bytes+argsBytes-1)&^(argsBytes-1))
+	if err != nil {
+		return err
+	}
+	old := x.memory
+	x.memory, x.args, x.data = memory, memory[:argsBytes], memory[argsBytes:]
+	return unix.Munmap(old)
+}
 
 // bufferDevice has memory that is always there for the hypervisor, which faults nothing in. Locked memory is not: the kernel may move it, and
 // a hypercall at that moment fails.

@@ -9,17 +9,22 @@ import (
 
 	"holdfast/xen/devicemodel"
 	"holdfast/xen/hypercall"
+	"holdfast/xen/internal/physmap"
+	"holdfast/xen/internal/platform"
 	"holdfast/xen/state"
+	"holdfast/xen/xenstore"
 )
 
 // Twin is a paused domain. It is not safe for concurrent use.
 type Twin struct {
-	xen    *hypercall.Xen
-	domain hypercall.Domain
-	memory *hypercall.Kept
-	model  *devicemodel.Model // nil: it has none that waits for a state
-	loaded bool               // it has its state, and runs
-	lack   []int              // changes whose frames it has not; kept for its room
+	xen      *hypercall.Xen
+	store    *xenstore.Store
+	domain   hypercall.Domain
+	memory   *hypercall.Kept
+	physmap  *physmap.Mirror
+	platform *platform.Target
+	model    *devicemodel.Model // nil: it has none that waits for a state
+	loaded   bool               // it has its state, and runs
 }
 
 // mostKept bounds how many pages stay mapped between checkpoints: 32 MiB. They are unmapped when the twin goes on.
@@ -31,15 +36,29 @@ func Open(d hypercall.Domain) (*Twin, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &Twin{xen: x, domain: d, memory: x.Keep(d, mostKept, true)}
-	info, err := x.Info(d)
-	if err == nil && info.Emulated {
-		t.model, err = devicemodel.Open(d)
-	}
+	store, err := xenstore.Open()
 	if err != nil {
 		return nil, errors.Join(err, x.Close())
 	}
+	t := &Twin{xen: x, store: store, domain: d, memory: x.Keep(d, mostKept, true)}
+	if err := t.begin(); err != nil {
+		return nil, errors.Join(err, t.Close())
+	}
 	return t, nil
+}
+
+func (t *Twin) begin() (err error) {
+	if t.platform, err = platform.NewTarget(t.xen, t.store, t.domain); err != nil {
+		return err
+	}
+	if t.physmap, err = physmap.NewMirror(t.xen, t.domain, t.platform.Rings()); err != nil {
+		return err
+	}
+	info, err := t.xen.Info(t.domain)
+	if err == nil && info.Emulated {
+		t.model, err = devicemodel.Open(t.domain)
+	}
+	return err
 }
 
 // Close lets go of the domain, which stays as it is.
@@ -48,7 +67,7 @@ func (t *Twin) Close() error {
 	if t.model != nil {
 		err = errors.Join(err, t.model.Close())
 	}
-	return errors.Join(err, t.xen.Close())
+	return errors.Join(err, t.store.Close(), t.xen.Close())
 }
 
 // Write changes the twin's memory. After an error the twin is void until everything is written again.
@@ -61,54 +80,42 @@ func (t *Twin) Write(changes *state.Changes) error {
 			return err
 		}
 	}
+	if err := t.physmap.Release(changes.Absent, t.memory.Close); err != nil {
+		return err
+	}
+	if err := t.physmap.Populate(changes.Frames); err != nil {
+		return err
+	}
 	if err := t.memory.Map(changes.Frames, 0); err != nil {
 		return err
 	}
-	t.lack = t.lack[:0]
 	for i, f := range changes.Frames {
-		if page := t.memory.Page(f); page != nil {
-			changes.Apply(i, page)
-		} else {
-			t.lack = append(t.lack, i)
+		if t.physmap.Reserved(f) {
+			continue
 		}
-	}
-	if t.model == nil || len(t.lack) == 0 {
-		return nil // what a guest without device model lacks is shared with the hypervisor, and it puts that in place again by itself
-	}
-	return t.add(changes)
-}
-
-// add makes the memory that the twin lacks, and writes it. A device model that waits for a state leaves the memory of its cards to whoever
-// brings that.
-func (t *Twin) add(changes *state.Changes) error {
-	frames := make([]state.Frame, len(t.lack))
-	for i, change := range t.lack {
-		frames[i] = changes.Frames[change]
-	}
-	n, err := t.xen.Populate(t.domain, frames)
-	if err == nil && n < len(frames) {
-		err = fmt.Errorf("domain %d: only %d of %d pages could be added for its devices, from frame %#x on", t.domain, n, len(frames), frames[0])
-	}
-	if err != nil {
-		return err
-	}
-	t.memory.Forget(frames)
-	if err := t.memory.Map(frames, 0); err != nil {
-		return err
-	}
-	for i, change := range t.lack {
-		if page := t.memory.Page(frames[i]); page != nil {
-			changes.Apply(change, page)
+		page := t.memory.Page(f)
+		if page == nil {
+			return fmt.Errorf("domain %d: frame %#x cannot be mapped", t.domain, f)
 		}
+		changes.Apply(i, page)
 	}
 	return nil
 }
 
-// Load gives the twin the state of its processors, and then that of its device model. In the other order the interrupts would be lost that
+// Configure gives the twin the guest's CPU policy and parameters. It fails on a host that cannot offer them.
+func (t *Twin) Configure(machine *state.Machine) error { return t.platform.Configure(machine.Platform) }
+
+// Load gives the twin its platform, the state of its processors, and then that of its device model. In another order the interrupts would be lost that
 // the device model raises while it reads its state. Once that has worked it is not done again.
 func (t *Twin) Load(machine *state.Machine) error {
 	if t.loaded {
 		return nil
+	}
+	if err := t.physmap.Finish(); err != nil {
+		return err
+	}
+	if err := t.platform.Load(machine.Platform); err != nil {
+		return err
 	}
 	if err := t.xen.SetContext(t.domain, machine.Context); err != nil || t.model == nil {
 		return err

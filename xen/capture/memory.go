@@ -1,0 +1,104 @@
+package capture
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"holdfast/xen/hypercall"
+	"holdfast/xen/state"
+)
+
+// All returns the frames that make up the guest's memory. Read finds the holes between them.
+func (g *Guest) All() ([]state.Frame, error) { return g.physmap.All(nil), nil }
+
+// Changed returns the frames that changed since the last Changed, or Take: in content, or by gaining or losing memory.
+// The slice is valid until the next call.
+func (g *Guest) Changed() ([]state.Frame, error) {
+	if err := g.xen.Clean(g.domain, g.changed); err != nil {
+		return nil, err
+	}
+	targets, err := g.platform.NewTargets()
+	if err != nil {
+		return nil, err
+	}
+	// A balloon that turns round may give up a frame and take it again between two looks. Nothing shows that but a log that marks new pages.
+	turned := targets > 1 || targets == 1 && (g.retargeted || g.physmap.Changing())
+	if g.retargeted = targets > 0; g.retargeted {
+		if err := g.often.Close(); err != nil {
+			return nil, err
+		}
+	}
+	if g.list, err = g.physmap.Update(g.changed.Frames(g.list[:0])); err != nil {
+		return nil, err
+	}
+	if (turned || g.turned) && !g.xen.LogsNewPages() { // twice: the guest may not have seen the new target yet
+		g.list = g.physmap.All(g.list[:0])
+	}
+	if g.turned = turned; g.physmap.Changing() {
+		err = g.often.Close()
+	}
+	return g.list, errors.Join(err, g.fitBitmap())
+}
+
+// fitBitmap makes the bitmap of changes as large as the memory map.
+func (g *Guest) fitBitmap() error {
+	if g.changed != nil && g.changed.Len() == g.physmap.End() {
+		return nil
+	}
+	larger, err := hypercall.NewBitmap(g.physmap.End())
+	if err != nil {
+		return fmt.Errorf("domain %d: memory for the log of its changes: %w", g.domain, err)
+	}
+	old := g.changed
+	if g.changed = larger; old == nil {
+		return nil
+	}
+	return old.Free()
+}
+
+// Read adds the frames' pages to pages, and notes where the guest has no memory.
+func (g *Guest) Read(frames []state.Frame, pages *state.Pages) error {
+	g.present = g.physmap.Filter(g.present[:0], frames, pages)
+	for batch := range slices.Chunk(g.present, hypercall.Batch) {
+		m, err := g.xen.Map(g.domain, batch, false)
+		if err != nil {
+			return err
+		}
+		for i, f := range batch {
+			if page := m.Page(i); page != nil {
+				pages.Add(f, page)
+			} else {
+				g.physmap.Lost(f)
+			}
+		}
+		if err := m.Unmap(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// takePages adds what has changed to pages. The guest is suspended, so every page must be there.
+func (g *Guest) takePages(pages *state.Pages) error {
+	frames, err := g.Changed()
+	if err != nil {
+		return err
+	}
+	g.present = g.physmap.Filter(g.present[:0], frames, pages)
+	if err := g.often.Map(g.present, g.physmap.Pages()); err != nil {
+		return err
+	}
+	pages.Grow(len(g.present))
+	for _, f := range g.present {
+		page := g.often.Page(f)
+		if page == nil {
+			return errors.Join(g.often.Close(), fmt.Errorf("domain %d: frame %#x cannot be mapped", g.domain, f))
+		}
+		pages.Add(f, page)
+	}
+	if g.retargeted || g.physmap.Changing() {
+		return g.often.Close()
+	}
+	return nil
+}
