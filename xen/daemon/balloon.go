@@ -2,17 +2,12 @@ package daemon
 
 import "fmt"
 
-// spare is how much less than its configuration says a guest may have: the toolstack and the guest's own kernel give some back.
-const spare = 16 << 20
-
-// balloons returns what is wrong if the guest's memory may change.
+// balloons returns what is wrong if the guest may get more memory than it starts with. Xen then gives it pages on demand, and to look at
+// each of them for a copy could exhaust that reserve and crash it. A balloon below the configured memory is no obstacle.
 func (g *guest) balloons() error {
 	name, memory := g.definition.Name, g.config.Number("memory", 0)
 	if most := g.config.Number("maxmem", memory); most > memory {
-		return fmt.Errorf("%s may change its memory (memory = %d, maxmem = %d), and its copy cannot follow that. Give both the same value and start it anew", name, memory, most)
-	}
-	if g.running != nil && g.running.Memory+spare < memory<<20 {
-		return fmt.Errorf("%s has %d MiB of its %d at present, and its copy would keep it there. Give it all: xl mem-set %s %d", name, g.running.Memory>>20, memory, name, memory)
+		return fmt.Errorf("%s may change its memory (memory = %d, maxmem = %d), and its copy cannot follow that. Give both the same value and start it anew; xl mem-set can lower it then", name, memory, most)
 	}
 	return nil
 }

@@ -35,7 +35,7 @@ func TestExamine(t *testing.T) {
 		{"old way to say HVM", "builder = 'hvm'\n", model.LevelFT, nil, ""},
 		{"balloon", "memory = 1024\nmaxmem = 2048\n" + card, model.LevelFT, &runs, "memory = 1024, maxmem = 2048"},
 		{"balloon at restart", "memory = 1024\nmaxmem = 2048\n" + card, model.LevelRestart, &runs, ""},
-		{"ballooned", "memory = 1024\n" + card, model.LevelFT, &small, "xl mem-set db 1024"},
+		{"ballooned", "memory = 1024\n" + card, model.LevelFT, &small, ""},
 		{"PCI device", "pci = [ '01:00.0' ]\n" + card, model.LevelRestart, &runs, "(pci)"},
 		{"PCI device at none", "pci = [ '01:00.0' ]\n" + card, model.LevelNone, &runs, ""},
 		{"USB device", "usbdev = [ 'hostbus=1,hostaddr=2' ]\n" + card, model.LevelFT, &runs, "(usbdev)"},

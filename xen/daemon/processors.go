@@ -28,6 +28,15 @@ var features = []map[int]string{
 		1: "avx512-vbmi", 2: "umip", 3: "pku", 6: "avx512-vbmi2", 8: "gfni", 9: "vaes", 10: "vpclmulqdq", 11: "avx512-vnni", 12: "avx512-bitalg",
 		14: "avx512-vpopcntdq", 22: "rdpid",
 	},
+	// The words from here on are not in hw_caps. Speculation controls come with microcode; a guest that uses one faults where it is missing.
+	8: {0: "clzero", 12: "ibpb", 14: "ibrs", 15: "amd-stibp", 24: "amd-ssbd", 25: "virt-ssbd", 28: "psfd"},
+	9: {
+		10: "md-clear", 14: "serialize", 22: "amx-bf16", 23: "avx512-fp16", 24: "amx-tile", 25: "amx-int8", 26: "ibrsb", 27: "stibp", 28: "l1d-flush",
+		29: "arch-caps", 31: "ssbd",
+	},
+	10: {4: "avx-vnni", 5: "avx512-bf16"},
+	11: {27: "sbpb"},
+	13: {0: "intel-psfd", 1: "ipred-ctrl", 2: "rrsba-ctrl", 4: "bhi-ctrl"},
 }
 
 // kinds are bits that nothing can hide from a guest: how a processor saves its registers, and sse4a, which all of AMD's have and none of Intel's.
@@ -55,8 +64,11 @@ func apart(one, other string) (names []string, hopeless bool) {
 }
 
 // suits returns why a guest that runs on one of two hosts cannot go on from memory on the other one's processor, or nil.
-func (d *Daemon) suits(g *guest, first model.NodeID, one string, second model.NodeID, other string) error {
-	names, hopeless := apart(one, other)
+func (d *Daemon) suits(g *guest, first model.NodeID, one hypervisor.Release, second model.NodeID, other hypervisor.Release) error {
+	names, hopeless := apart(one.Processor, other.Processor)
+	if one.Features != "" && other.Features != "" {
+		names, _ = apart(one.Features, other.Features)
+	}
 	hidden := strings.Split(strings.ReplaceAll(strings.Join(g.config["cpuid"], ","), " ", ""), ",")
 	names = slices.DeleteFunc(names, func(name string) bool { return slices.Contains(hidden, name+"=0") })
 	hosts := d.memberName(first) + " and " + d.memberName(second)
@@ -66,8 +78,21 @@ func (d *Daemon) suits(g *guest, first model.NodeID, one string, second model.No
 	case len(names) > 0:
 		return fmt.Errorf("the processors of %s differ in %s, so %s could crash when it goes on from memory. Hide that from it, and start it anew: cpuid = \"host,%s=0\". Or give it level ha",
 			hosts, list(names), g.definition.Name, strings.Join(names, "=0,"))
+	case nativeTSC(g) && ratesDiffer(one.MHz, other.MHz):
+		return fmt.Errorf("the processors of %s count time at %d and %d MHz, so the clock of %s would run at the wrong rate after a failover. "+
+			"Remove tsc_mode from its configuration and start it anew, or give it level ha", hosts, one.MHz, other.MHz, g.definition.Name)
 	}
 	return nil
+}
+
+// nativeTSC reports whether a guest reads the host's own time stamp counter, which Xen then neither scales nor emulates.
+func nativeTSC(g *guest) bool {
+	return slices.Contains([]string{"native", "native_paravirt", "2", "3"}, g.config.Text("tsc_mode"))
+}
+
+// ratesDiffer reports whether two known rates are more than 2 % apart: less may be an error of Xen's calibration.
+func ratesDiffer(one, other int) bool {
+	return min(one, other) > 0 && max(one, other)*100 > min(one, other)*102
 }
 
 // fits returns why a guest cannot go on from memory on the other of two hosts, or nil. What is not known of a host is no reason.
@@ -75,7 +100,7 @@ func (d *Daemon) fits(g *guest, first model.NodeID, one hypervisor.Release, seco
 	if why := d.differ(first, one, second, other, g.config.HVM()); why != "" {
 		return fmt.Errorf("%s, so %s cannot go on from memory between them. Bring both to the same version, or give it level ha", why, g.definition.Name)
 	}
-	return d.suits(g, first, one.Processor, second, other.Processor)
+	return d.suits(g, first, one, second, other)
 }
 
 // unfit returns the hosts on which a VM that runs on this one cannot go on from memory.
@@ -119,7 +144,7 @@ func (d *Daemon) misplaced() (todo []string) {
 			continue
 		}
 		second := c.Homes.Other(c.Primary)
-		if err := d.suits(g, c.Primary, d.release(c.Primary).Processor, second, d.release(second).Processor); err != nil {
+		if err := d.suits(g, c.Primary, d.release(c.Primary), second, d.release(second)); err != nil {
 			todo = append(todo, err.Error())
 		}
 	}

@@ -44,3 +44,36 @@ func TestProcessors(t *testing.T) {
 		})
 	}
 }
+
+func TestProcessorsAsGuestsSeeThem(t *testing.T) {
+	const (
+		oldMicrocode = skylake + ":00001000:00000000"
+		newMicrocode = skylake + ":00001000:04000400"
+	)
+	d := newAlone(t)
+	host := func(features string, mhz int) hypervisor.Release {
+		return hypervisor.Release{Processor: skylake, Features: features, MHz: mhz}
+	}
+	for _, c := range []struct {
+		name         string
+		one, other   hypervisor.Release
+		config, want string
+	}{
+		{"other microcode", host(newMicrocode, 0), host(oldMicrocode, 0), "", `cpuid = "host,md-clear=0,ibrsb=0"`},
+		{"hidden", host(newMicrocode, 0), host(oldMicrocode, 0), `cpuid = "host,md-clear=0,ibrsb=0"`, ""},
+		{"an earlier version", host(newMicrocode, 2100), host("", 0), `tsc_mode = "native"`, ""},
+		{"Xen keeps the rate", host("", 2100), host("", 3000), "", ""},
+		{"native TSC", host("", 2100), host("", 3000), `tsc_mode = "native"`, "count time at 2100 and 3000 MHz"},
+		{"native TSC, calibrated", host("", 2099), host("", 2100), `tsc_mode = "native"`, ""},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			g, err := readGuest(hypervisor.Definition{Name: "db", Config: "name = 'db'\n" + c.config})
+			require.NoError(t, err)
+			if err = d.suits(g, 1, c.one, 2, c.other); c.want == "" {
+				require.NoError(t, err)
+			} else {
+				require.ErrorContains(t, err, c.want)
+			}
+		})
+	}
+}

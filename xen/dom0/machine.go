@@ -40,7 +40,8 @@ func (h *Dom0) Machine(ctx context.Context) (hypervisor.Machine, error) {
 	}
 	m := describe(said, string(settings))
 	m.DeviceModel = h.model.version(ctx, models)
-	return m, nil
+	err = h.describeProcessor(&m.Release, said["cpu_mhz"])
+	return m, err
 }
 
 // describe reads what "xl info" says, and the toolstack's settings.

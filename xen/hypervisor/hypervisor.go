@@ -82,6 +82,10 @@ type Release struct {
 	DeviceModel string `json:"deviceModel,omitempty"` // the version of QEMU; empty: there is none
 	// Processor is what its processors can do, as "xl info" has it in hw_caps; empty: not known.
 	Processor string `json:"processor,omitempty"`
+	// Features are those that guests get, in the same form but with more words. They also depend on microcode and on Xen's options. Empty: not known.
+	Features string `json:"features,omitempty"`
+	// MHz is the rate of the time stamp counter; 0: not known.
+	MHz int `json:"mhz,omitempty"`
 }
 
 // Machine is what a host has for guests, now.
