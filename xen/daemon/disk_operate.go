@@ -205,7 +205,18 @@ func (s *storage) tell(kind model.EventKind, id uint64, err error) {
 
 // end ends the operations under way, for the engine at once; what it returns waits until nothing of them reaches the copy any more.
 func (s *storage) end() (wait func()) {
-	s.before, s.under = s.under, &sync.WaitGroup{}
+	s.fence(s.under.Wait)
+	s.under = &sync.WaitGroup{}
 	s.life++
 	return s.before.Wait
+}
+
+// fence holds back all later operations until wait has returned and all earlier fences are lifted.
+func (s *storage) fence(wait func()) {
+	earlier := s.before
+	s.before = &sync.WaitGroup{}
+	s.before.Go(func() {
+		earlier.Wait()
+		wait()
+	})
 }

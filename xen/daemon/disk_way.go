@@ -106,10 +106,10 @@ func (s *storage) stepIn() {
 	if way == nil {
 		return
 	}
-	under, disks, front := s.before, s.disks, s.front
-	under.Add(1)
+	done, disks, front := make(chan struct{}), s.disks, s.front
+	s.fence(func() { <-done })
 	s.opener.add(func() {
-		defer under.Done()
+		defer close(done)
 		var led []string
 		for i, d := range disks {
 			if s.attached.err == nil && d.own != "" && s.place.Disks[i].Path != d.own {
@@ -206,15 +206,19 @@ func (s *storage) sweep(disks []served, twin bool) {
 }
 
 // refresh returns what has the host forget what it read of the disks while their guest was a twin: a device model would take that for their content.
-func (s *storage) refresh() func() {
+// The guest must not run after an error.
+func (s *storage) refresh() func() error {
 	way, disks := s.v.d.cfg.Disks.Way, slices.Clone(s.disks)
 	if way == nil {
-		return func() {}
+		return func() error { return nil }
 	}
-	return func() {
+	return func() error {
 		for _, d := range disks {
-			s.v.failed("read the guest's disk anew", way.Refresh(d.name))
+			if err := way.Refresh(d.name); err != nil {
+				return fmt.Errorf("invalidate dom0's cache of disk %s: %w", d.name, err)
+			}
 		}
+		return nil
 	}
 }
 

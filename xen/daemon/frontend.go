@@ -8,6 +8,7 @@ import (
 	"os"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
@@ -111,19 +112,29 @@ func (f *frontend) offer(which int, together *nbd.Room) {
 			s.v.d.net.Await(c.over.Load)
 		}
 	}
-	go func() {
-		for {
-			conn, err := l.Accept()
-			if err != nil {
-				return // it is closed
+	go f.accept(l, e)
+}
+
+// acceptRetry is the pause after a failed accept.
+const acceptRetry = 100 * time.Millisecond
+
+// accept serves the clients of an export until the listener is closed. Other errors, such as EMFILE, are transient.
+func (f *frontend) accept(l net.Listener, e *nbd.Export) {
+	for failing := false; ; {
+		conn, err := l.Accept()
+		switch {
+		case errors.Is(err, net.ErrClosed):
+			return
+		case err == nil:
+			go func() { f.s.v.failed("serve the guest's disk", e.Serve(f.ctx, conn)) }()
+		default:
+			if !failing {
+				f.s.v.failed("accept a client of the guest's disk; retrying", err)
 			}
-			go func() {
-				if err := e.Serve(f.ctx, conn); err != nil {
-					s.v.failed("serve the guest's disk", err)
-				}
-			}()
+			time.Sleep(acceptRetry)
 		}
-	}()
+		failing = err != nil
+	}
 }
 
 // operations are what the engine calls a client's.
@@ -166,9 +177,10 @@ func (f *frontend) ask(which int, c *call) {
 	}
 }
 
-// look reads what is on this host for whoever makes the domain: a boot loader, or the device model. For a twin that may be old, and without a copy it is blank.
+// look reads what is on this host for whoever makes the domain: a boot loader, or the device model. For a twin that may be old, and it is blank while
+// there is no copy. Every other failure is an error: a guest must not boot from zeros.
 func (f *frontend) look(which int, r *nbd.Request) {
-	data, parts := make([]byte, r.Length), f.s.parts
+	data, parts, standby := make([]byte, r.Length), f.s.parts, f.s.v.instance == nil
 	outcome := f.s.always(func(c *disk.Copy) error {
 		for at := 0; at < r.Length; {
 			place, together := layout.Place(parts, which, r.Offset+int64(at))
@@ -181,7 +193,11 @@ func (f *frontend) look(which int, r *nbd.Request) {
 		return nil
 	})
 	go func() {
-		<-outcome // what cannot be read is blank to it
+		if err := <-outcome; err != nil && !(standby && errors.Is(err, errNotOpen)) {
+			f.s.v.failed("read the disk while the domain is created", err)
+			r.Reply(errDisk)
+			return
+		}
 		r.Reply(nil, data)
 	}()
 }
@@ -198,8 +214,10 @@ func (f *frontend) tell(c *call) {
 // serve has the engine hear of every request that waits.
 func (f *frontend) serve() {
 	f.serves = true
+	var last *call // the pieces of a call have consecutive numbers, and any of them may be complete
 	for _, id := range slices.Sorted(maps.Keys(f.calls)) {
-		if c := f.calls[id]; c != nil && c.pieces[0].io.ID == id {
+		if c := f.calls[id]; c != nil && c != last {
+			last = c
 			f.tell(c)
 		}
 	}

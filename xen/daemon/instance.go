@@ -56,7 +56,7 @@ func (v *vm) boot(gen model.Gen) {
 	i := v.newInstance(gen)
 	i.being.Store(true)
 	context.AfterFunc(i.ctx, made.end)
-	ended, refresh := func() {}, func() {}
+	ended, refresh := func() {}, func() error { return nil }
 	if v.storage != nil {
 		ended, refresh = v.storage.end(), v.storage.refresh()
 	}
@@ -65,7 +65,9 @@ func (v *vm) boot(gen model.Gen) {
 		ended()
 		err := cmp.Or(made.failure, i.ctx.Err())
 		if i.being.Store(false); err == nil {
-			refresh()
+			err = refresh()
+		}
+		if err == nil {
 			err = i.run(gen)
 		}
 		if err == nil {

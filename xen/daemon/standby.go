@@ -295,7 +295,7 @@ func (v *vm) activate(gen model.Gen, epoch model.Epoch) {
 	v.endDraft()
 	i, s := v.newInstance(gen), v.standby
 	v.standby = nil
-	ended, refresh := func() {}, func() {}
+	ended, refresh := func() {}, func() error { return nil }
 	if v.storage != nil {
 		v.storage.discard()
 		ended, refresh = v.storage.end(), v.storage.refresh()
@@ -311,8 +311,10 @@ func (v *vm) activate(gen model.Gen, epoch model.Epoch) {
 		s.serving.Lock()
 		defer s.serving.Unlock()
 		ended()
-		refresh()
-		err := s.wake(i, gen, epoch)
+		err := refresh()
+		if err == nil {
+			err = s.wake(i, gen, epoch)
+		}
 		if err != nil {
 			i.shell, i.deaf = shell{}, nil // they are the twin's again
 			if s.failures++; s.failures == mostFailures {
