@@ -95,7 +95,7 @@ var guest = recipe{
 	Links: [][2]string{{"sbin/poweroff", "/init"}}, // a PVH guest does not end without; it boots anew without any program
 	Dirs:  []string{"dev", "proc", "sys", "run", "tmp"},
 	Loaded: []string{
-		"xen-netfront", "xen-blkfront", "virtio_pci", "virtio_net", "virtio_blk", "e1000", "sym53c8xx", "sd_mod",
+		"xen-netfront", "xen-blkfront", "virtio_pci", "virtio_net", "virtio_blk", "e1000", "sym53c8xx", "sd_mod", "button", "evdev",
 	},
 	Later: []string{"crc32c-generic", "ext4"},
 }

@@ -24,6 +24,7 @@ func runGuest() error {
 	if err := loadModules(bootModules); err != nil {
 		return err
 	}
+	watchPowerButton()
 	if err := guestNetwork(option("holdfast.ip", "")); err != nil {
 		return err
 	}
