@@ -1,0 +1,81 @@
+package xlcfg
+
+import (
+	"cmp"
+	"net"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// NIC is a network interface of a guest, as xl-network-configuration(5) describes it. An empty field was not given.
+type NIC struct {
+	ID      int    // its number among the guest's NICs: the M of vifN.M
+	MAC     string // in the form 00:16:3e:0a:0b:0c; empty: xl picks one each time
+	Bridge  string
+	Script  string // the hotplug script that connects it
+	Backend string // the domain that serves it
+	Name    string // of its device in dom0: vifname
+	VLAN    string // such as 10p/20
+}
+
+// NICs returns the guest's NICs, in the order of the setting vif. Like xl, it skips options that it does not know.
+func (c Config) NICs() []NIC {
+	nics := make([]NIC, len(c["vif"]))
+	for i, spec := range c["vif"] {
+		option := func(key string) string {
+			value, _ := Option(spec, key)
+			return value
+		}
+		nics[i] = NIC{
+			ID: i, MAC: parseMAC(option("mac")), Bridge: option("bridge"), Script: option("script"), Backend: option("backend"),
+			Name: option("vifname"), VLAN: option("vlan"),
+		}
+		if id := option("devid"); id != "" {
+			nics[i].ID = int(leadingNumber(id))
+		}
+	}
+	return nics
+}
+
+// WithDefaults returns the NIC with what xl takes from the host's settings, xl.conf(5), and from libxl.
+func (n NIC) WithDefaults(host Config) NIC {
+	n.Bridge = cmp.Or(n.Bridge, host.Text("vif.default.bridge"), host.Text("defaultbridge"), "xenbr0")
+	n.Script = cmp.Or(n.Script, host.Text("vif.default.script"), host.Text("vifscript"), "vif-bridge")
+	n.Backend = cmp.Or(n.Backend, host.Text("vif.default.backend"))
+	return n
+}
+
+// SetOption returns the specification of a NIC with an option in place of all that it had of that key.
+func SetOption(spec, key, value string) string {
+	others := slices.DeleteFunc(strings.Split(spec, ","), func(part string) bool {
+		_, same := Option(part, key)
+		return same || part == ""
+	})
+	return strings.Join(append([]string{key + "=" + value}, others...), ",")
+}
+
+// macByte is one byte of a MAC address, with whatever character separates it from the next.
+var macByte = regexp.MustCompile(`^[ \t]*(?:0[xX])?([0-9a-fA-F]+).?`)
+
+// parseMAC reads a MAC address as xl does: it stops at the first mistake, and leaves the remaining bytes 0. An address
+// of zeros is none.
+func parseMAC(text string) string {
+	mac := make(net.HardwareAddr, 6)
+	for i := range mac {
+		match := macByte.FindStringSubmatch(text)
+		if match == nil {
+			break
+		}
+		n, err := strconv.ParseUint(match[1], 16, 8)
+		if err != nil {
+			break
+		}
+		mac[i], text = byte(n), text[len(match[0]):]
+	}
+	if slices.Max(mac) == 0 {
+		return ""
+	}
+	return mac.String()
+}
