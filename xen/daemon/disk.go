@@ -86,6 +86,9 @@ type storage struct {
 
 	attached attachment
 	led      []string // devices that the guest uses no more, although it was started with them
+
+	onOwnDevices model.NodeSet // the hosts whose copies are on what the guest brought
+	noDiscards   model.NodeSet // those that run a release without discard
 }
 
 // served is one of the guest's disks.
@@ -94,6 +97,8 @@ type served struct {
 	size   int64
 	socket string
 	own    string // the device that the guest brought; empty: the copy is Holdfast's
+
+	properties hypervisor.DiskProperties
 }
 
 // room is how many bytes of a VM's data each kind may take, beside those that its guest waits for. An extent has a quarter of it at most.
@@ -118,8 +123,11 @@ func (v *vm) newStorage(described *hypervisor.Disks) *storage {
 		if i > 0 {
 			label, file, socket = label+"/"+one.Name, file+"-"+one.Name, socket+"-"+one.Name
 		}
-		s.place.Disks = append(s.place.Disks, disk.Disk{Path: own, File: file, Size: one.Size})
-		s.disks = append(s.disks, served{name: label, size: one.Size, socket: filepath.Join(d.Sockets, socket), own: own})
+		s.place.Disks = append(s.place.Disks, disk.Disk{Path: own, File: file, Size: one.Size, Thin: own != "" && one.Properties.Discard})
+		s.disks = append(s.disks, served{name: label, size: one.Size, socket: filepath.Join(d.Sockets, socket), own: own, properties: one.Properties})
+		for host := range one.Devices {
+			s.onOwnDevices |= model.Nodes(host)
+		}
 	}
 	if err == nil {
 		s.head.Size = layout.Size(parts)

@@ -13,7 +13,7 @@ import (
 // open ends the operations under way and opens the copy anew.
 func (s *storage) open(id uint64, gen model.Gen) {
 	ended, want, failed, disks := s.end(), s.head, s.fails, s.disks
-	alone, twin := s.v.instance == nil, s.v.waits()
+	alone, twin, recoverProperties := s.v.instance == nil, s.v.waits(), s.recoverProperties()
 	s.copy, s.opening, want.Made = nil, id, gen
 	s.opener.add(func() {
 		ended()
@@ -33,6 +33,9 @@ func (s *storage) open(id uint64, gen model.Gen) {
 			} else {
 				s.using = c
 			}
+		}
+		if err == nil {
+			recoverProperties()
 		}
 		s.v.d.call(func() { s.opened(id, c, err) })
 	})

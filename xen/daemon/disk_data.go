@@ -37,7 +37,7 @@ func (s *storage) load(m *model.Message) (lease *buffer.Lease, there bool) {
 		data = s.answers.take(0, m.ID)
 	}
 	m.Data, m.Sums = data.Bytes, data.Sums
-	return data.Lease, m.Data != nil
+	return data.Lease, !data.Missing()
 }
 
 // withData reports whether data of a guest's disk travel with messages of a kind.
@@ -51,7 +51,9 @@ func (s *storage) arrived(m *model.Message) {
 	m.Data, m.Sums = nil, nil
 	switch m.Kind {
 	case model.MsgWrite:
-		data.Lease = buffer.NewLease(data.Bytes)
+		if data.Discard = len(data.Bytes) == 0; !data.Discard {
+			data.Lease = buffer.NewLease(data.Bytes)
+		}
 		s.incoming.put(m.Session, uint64(m.Seq), data)
 	case model.MsgCopy:
 		if len(data.Bytes) == 0 && m.Count < s.head.Extents {

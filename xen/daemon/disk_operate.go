@@ -30,8 +30,8 @@ func (s *storage) operate(e *model.Effect) {
 // dataOf returns the data of the guest's write, which the operation stands for from the first effect that names it. Without bytes: it is gone.
 func (s *storage) dataOf(operation uint64, io *model.IO) sums.Data {
 	data := s.requests.get(0, operation)
-	if data.Bytes == nil && s.front != nil {
-		if data = s.front.written(io.ID); data.Bytes != nil {
+	if data.Missing() && s.front != nil {
+		if data = s.front.written(io.ID); !data.Missing() {
 			s.requests.put(0, operation, data.Held())
 		}
 	}
@@ -71,11 +71,14 @@ func (s *storage) sum(id uint64, extent uint32) {
 
 // write writes to the copy, and releases the lease of the data then. A disk may take them long after the engine has given it up.
 func (s *storage) write(id uint64, io *model.IO, data sums.Data) {
-	sector, durable, by := io.Sector, io.FUA, &s.writer
-	if durable {
+	sector, count, durable, by := io.Sector, io.Count, io.FUA, &s.writer
+	if durable || data.Discard {
 		by = nil // it takes long, and others of its kind do not make it longer
 	}
 	s.leave(by, true, func(c *disk.Copy) error {
+		if data.Discard {
+			return c.Discard(sector, count, durable)
+		}
 		if data.Bytes == nil {
 			return errGivenWay
 		}

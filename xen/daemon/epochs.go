@@ -14,9 +14,13 @@ import (
 
 // hold keeps what arrived of a guest's write until its epoch is acknowledged. If there is no room for it, that epoch is never sealed.
 func (s *storage) hold(e *model.Effect) {
-	data, err := s.incoming.take(e.Session, uint64(e.Seq)).Bytes, errGivenWay
-	if data != nil {
-		err = s.held.Hold(e.Seq, e.IO.Sector, data)
+	data, err := s.incoming.take(e.Session, uint64(e.Seq)), errGivenWay
+	if data.Discard {
+		s.held.HoldDiscard(e.Seq, e.IO.Sector, e.IO.Count)
+		return
+	}
+	if data.Bytes != nil {
+		err = s.held.Hold(e.Seq, e.IO.Sector, data.Bytes)
 	}
 	if err != nil && (s.unheld == 0 || e.Seq < s.unheld) {
 		s.unheld, s.cramped = e.Seq, err

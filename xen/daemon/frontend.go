@@ -32,9 +32,14 @@ type frontend struct {
 	exports   []*nbd.Export // of each disk
 	listeners []net.Listener
 
-	habit habit
-	next  uint64
-	calls map[uint64]*call
+	habit   habit
+	flushed []bool // by disk: the guest has sent a flush
+	next    uint64
+	calls   map[uint64]*call
+
+	discards      []*call       // those among the calls, oldest first
+	discardPause  time.Duration // that discards owe to their rate limit
+	discardPaused bool
 }
 
 // call is a request of the guest. The engine hears of it in pieces, because a request may be large.
@@ -76,7 +81,7 @@ func largest(c *pool.Config) int64 {
 const underway = 32 << 20
 
 func (s *storage) newFrontend() *frontend {
-	f := &frontend{s: s, calls: map[uint64]*call{}}
+	f := &frontend{s: s, calls: map[uint64]*call{}, flushed: make([]bool, len(s.disks))}
 	f.ctx, f.cancel = context.WithCancel(s.v.d.ctx)
 	together := nbd.NewRoom(underway)
 	for i := range s.disks {
@@ -88,7 +93,7 @@ func (s *storage) newFrontend() *frontend {
 // offer offers one of the disks.
 func (f *frontend) offer(which int, together *nbd.Room) {
 	s, d := f.s, &f.s.disks[which]
-	e := &nbd.Export{Name: d.name, Size: d.size, Room: together, Readers: &s.v.d.readers}
+	e := &nbd.Export{Name: d.name, Size: d.size, SectorSize: d.properties.SectorSize, Trim: d.properties.Discard, Room: together, Readers: &s.v.d.readers}
 	f.exports = append(f.exports, e)
 	_ = os.Remove(d.socket) // of an earlier life
 	l, err := net.Listen("unix", d.socket)
@@ -138,7 +143,7 @@ func (f *frontend) accept(l net.Listener, e *nbd.Export) {
 }
 
 // operations are what the engine calls a client's.
-var operations = [...]model.IOOp{nbd.Read: model.OpRead, nbd.Write: model.OpWrite, nbd.Flush: model.OpFlush}
+var operations = [...]model.IOOp{nbd.Read: model.OpRead, nbd.Write: model.OpWrite, nbd.Flush: model.OpFlush, nbd.Trim: model.OpWrite}
 
 // ask takes a request for one of the disks.
 func (f *frontend) ask(which int, c *call) {
@@ -151,12 +156,21 @@ func (f *frontend) ask(which int, c *call) {
 		f.look(which, r)
 		return
 	}
-	if r.Op == nbd.Write {
+	if r.Op == nbd.Trim && f.s.ignoresDiscards() {
+		r.Reply(nil)
+		return
+	}
+	writes := operations[r.Op] == model.OpWrite
+	if writes {
 		f.s.requests.forget(f.s.v.d.node.Oldest(f.s.v.id)) // else a busy guest's earlier writes would fill their room
 		f.s.v.at(api.StageWriteIssued)
 	}
 	config := f.s.v.d.node.Pool().VM(f.s.v.id)
-	durable, most := f.habit.durable(r), largest(&config)
+	through, expected, most := f.writesThrough(which, r), f.habit.durable(r), largest(&config)
+	durable := writes && (through || expected || r.FUA)
+	if r.Op == nbd.Trim {
+		most, f.discards = discardPiece, append(f.discards, c)
+	}
 	for at := 0; at < r.Length || len(c.pieces) == 0; { // a flush is one piece without data
 		f.next++
 		p := piece{io: model.IO{ID: f.next, Op: operations[r.Op], FUA: durable}, at: at}
@@ -204,6 +218,10 @@ func (f *frontend) look(which int, r *nbd.Request) {
 
 // tell tells the engine of a request.
 func (f *frontend) tell(c *call) {
+	if c.request.Op == nbd.Trim {
+		f.tellDiscard()
+		return
+	}
 	for i := range c.pieces {
 		if p := &c.pieces[i]; !p.done {
 			f.s.v.d.step(&model.Event{Kind: model.EventRequest, VM: f.s.v.id, IO: p.io})
@@ -227,7 +245,7 @@ func (f *frontend) serve() {
 func (f *frontend) written(id uint64) sums.Data {
 	c := f.calls[id]
 	if c == nil || c.request.Op != nbd.Write {
-		return sums.Data{}
+		return sums.Data{Discard: c != nil && c.request.Op == nbd.Trim}
 	}
 	p := &c.pieces[id-c.pieces[0].io.ID]
 	return c.data.Part(p.at, int(p.io.Count)*disk.Sector)
@@ -257,7 +275,10 @@ func (f *frontend) complete(e *model.Effect) {
 		c.read[n] = f.s.answers.take(0, e.ID).Bytes
 		c.failed = c.failed || len(c.read[n]) != int(p.io.Count)*disk.Sector
 	}
-	if c.left--; c.left > 0 {
+	if c.left--; c.request.Op == nbd.Trim {
+		f.discarded(&p.io)
+	}
+	if c.left > 0 {
 		return
 	}
 	c.over.Store(true)

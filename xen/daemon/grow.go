@@ -82,14 +82,17 @@ func (s *storage) larger(present *hypervisor.Disks, r *v1.Grow) (*hypervisor.Dis
 	for i, one := range present.All() {
 		size, named := one.Size, r.Disk != "" && (r.Disk == one.Name || len(l.Sizes) == 1 && one.Name == "")
 		found = found || named
+		sector := int64(max(one.Properties.SectorSize, disk.Sector))
 		if named {
-			size = int64(r.Bytes)
+			if size = int64(r.Bytes); size%sector != 0 {
+				return nil, fmt.Errorf("disk %s of %s has sectors of %d bytes, and %d is no multiple of that", r.Disk, s.head.Name, sector, size)
+			}
 		} else if s.disks[i].own != "" && r.Disk == "" {
 			there, err := s.disks[i].present(s.v.d.cfg.Disks.Way)
 			if err != nil {
 				return nil, err
 			}
-			size = max(size, there/disk.Sector*disk.Sector)
+			size = max(size, there/sector*sector)
 		}
 		var err error
 		if l, err = l.Grow(i, size); err != nil {
@@ -169,20 +172,29 @@ func (g *growth) ready(d *Daemon) error {
 	return disk.Prepare(<-places, larger.head)
 }
 
-// become has the copy be one of larger disks when it is opened next.
+// become takes over a changed definition. The copy is one of larger disks when it is opened next.
 func (s *storage) become(described *hypervisor.Disks) {
 	next := s.v.newStorage(described)
-	if next == nil || next.head.Is(s.head) {
+	if next == nil {
 		return
 	}
-	s.head, s.disks, s.parts, s.grew = next.head, next.disks, next.parts, s.front != nil
+	for i := range next.disks {
+		if one := &next.disks[i]; !one.properties.Known() { // an earlier release drops them when it grows a disk
+			one.properties = s.disks[i].properties
+		}
+	}
+	grew := !next.head.Is(s.head)
+	s.head, s.disks, s.parts = next.head, next.disks, next.parts
 	s.opener.add(func() {
 		s.place.Parts = next.parts
-		for i := range s.place.Disks {
-			s.place.Disks[i].Size = next.place.Disks[i].Size
+		for i, one := range next.place.Disks {
+			s.place.Disks[i].Size, s.place.Disks[i].Thin = one.Size, one.Thin
 		}
 	})
-	if s.v.instance == nil {
+	if !grew {
+		return
+	}
+	if s.grew = s.front != nil; s.v.instance == nil {
 		s.enlarge() // for the twin: what it wants waits
 	}
 }

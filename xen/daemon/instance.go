@@ -206,6 +206,7 @@ func (v *vm) adopt(gen model.Gen, anew bool) {
 		switch {
 		case err == nil && anew: // not before it is the pool's: who else boots it anew would be missed
 			v.failed("end the toolstack's own watch over the guest", i.domain.Claim())
+			i.bypassHostCache(v)
 		case err != nil && i.ctx.Err() == nil:
 			v.failed("the guest does not go on", err)
 			i.died()

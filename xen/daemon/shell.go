@@ -10,6 +10,7 @@ import (
 type shell struct {
 	domain hypervisor.Domain // nil: there is none
 	cards  []hypervisor.Card
+	direct bool // bypassHostCache was done
 }
 
 // build has the toolstack make a paused domain. What there is of it after a failure is for dismantle.
@@ -25,6 +26,7 @@ func (s *shell) build(ctx context.Context, v *vm, memory hypervisor.Memory) (err
 		return err
 	}
 	s.domain = domain
+	s.bypassHostCache(v)
 	s.cards, err = domain.Cards() // now: it takes longer than all else that lets the domain run
 	return err
 }

@@ -56,6 +56,9 @@ func (d *Daemon) inspectCandidate(r *v1.Protect) (*candidate, error) {
 		return nil, err
 	}
 	c.disks, c.disksErr = d.operators.disks(c.guest, protected)
+	if c.disks != nil {
+		c.disksErr = d.describeDisks(c.guest, c.domain, c.disks)
+	}
 	return c, nil
 }
 

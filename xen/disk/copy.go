@@ -20,6 +20,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk/device"
+	"holdfast/xen/disk/layout"
 	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
 )
@@ -37,8 +38,10 @@ type Copy struct {
 	sums  *sums.Sums
 	head  marks.Head
 	lost  bool
+	thin  []layout.Part
 
 	promises promises
+	flusher  flusher
 
 	holes holes
 	busy  busy
@@ -173,14 +176,14 @@ func (c *Copy) WriteSummed(sector uint64, d sums.Data, durable bool) error {
 	if err != nil {
 		return err
 	}
-	found := c.holes.within(s)
+	since, found := c.flusher.mark(), c.holes.within(s)
 	if err := c.put(int64(sector), b, len(found) == 0); err != nil {
 		return errors.Join(fmt.Errorf("write to the disk: %w", err), c.clearSums(s.first, int64(len(fresh))))
 	}
 	if err := c.sums.Write(s.first, fresh); err != nil || !durable && len(found) == 0 {
 		return err
 	}
-	if err := c.sync(); err != nil || len(found) == 0 {
+	if err := c.syncSince(since); err != nil || len(found) == 0 {
 		return err
 	}
 	return c.patch(found, at, int64(len(b)))
@@ -253,14 +256,19 @@ func (c *Copy) clearSums(first, n int64) error {
 }
 
 // sync makes durable what was written before.
-func (c *Copy) sync() error {
-	err := c.promises.samples.flush(c.data.Sync)
-	if err != nil {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.failed, c.told = err, false
-	}
-	return err
+func (c *Copy) sync() error { return c.syncSince(c.flusher.mark()) }
+
+// syncSince is like sync, and also fails if another flush has failed since a mark of the flusher.
+func (c *Copy) syncSince(mark uint64) error {
+	return c.flusher.flush(mark, func() error {
+		err := c.promises.samples.flush(c.data.Sync)
+		if err != nil {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			c.failed, c.told = err, false
+		}
+		return err
+	})
 }
 
 // Flush does so for whoever relies on all of it. The kernel tells of a failure once, perhaps to a single write. So a flush hears of that as well.
@@ -268,7 +276,7 @@ func (c *Copy) Flush() error {
 	err := c.sync()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.told {
+	if !c.told && c.failed != nil {
 		err, c.told = c.failed, true
 	}
 	return err

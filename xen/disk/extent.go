@@ -75,7 +75,7 @@ func (c *Copy) WriteExtent(x uint32, b []byte, unsure bool) error {
 		}
 		err = came(b[:n], s, wrong, func(at int, part []byte) error { return c.fill(sector+uint64(at/Sector), part) })
 	} else if err = c.adopt(s, wrong); err == nil {
-		err = came(b[:n], s, wrong, func(at int, part []byte) error { return c.Write(sector+uint64(at/Sector), part, true) })
+		err = came(b[:n], s, wrong, func(at int, part []byte) error { return c.writeOrDiscard(sector+uint64(at/Sector), part) })
 	}
 	return errors.Join(err, <-changed)
 }

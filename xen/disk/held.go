@@ -34,6 +34,7 @@ type held struct {
 	seq     model.Seq
 	sector  uint64
 	data    parcel
+	discard uint32 // sectors to discard, in place of data
 }
 
 // Hold keeps a write until Apply or Discard. A later one may come first: the one before it waited for its write intent.
@@ -42,9 +43,16 @@ func (h *Held) Hold(seq model.Seq, sector uint64, data []byte) error {
 	defer h.mu.Unlock()
 	p, err := h.spill.put(h.Place.Folder, data)
 	if err == nil {
-		h.waiting = slices.Insert(h.waiting, h.upTo(seq), held{h.session, seq, sector, p})
+		h.waiting = slices.Insert(h.waiting, h.upTo(seq), held{session: h.session, seq: seq, sector: sector, data: p})
 	}
 	return err
+}
+
+// HoldDiscard is like Hold, for a guest's discard of count sectors.
+func (h *Held) HoldDiscard(seq model.Seq, sector uint64, count uint32) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.waiting = slices.Insert(h.waiting, h.upTo(seq), held{session: h.session, seq: seq, sector: sector, discard: count})
 }
 
 // Discard drops what waits, and ends the session. What the journal has of it counts until the next Settle.
@@ -132,11 +140,7 @@ func (h *Held) settle(c *Copy) error {
 				return err
 			}
 		}
-		data, err := h.spill.get(w.data, nil)
-		if err == nil {
-			err = c.Write(w.sector, data, false)
-		}
-		if err != nil {
+		if err := h.put(c, &w); err != nil {
 			return err
 		}
 		h.mu.Lock()
@@ -144,6 +148,17 @@ func (h *Held) settle(c *Copy) error {
 		h.spill.drop(w.data)
 		h.mu.Unlock()
 	}
+}
+
+func (h *Held) put(c *Copy, w *held) error {
+	if w.discard > 0 {
+		return c.Discard(w.sector, w.discard, false)
+	}
+	data, err := h.spill.get(w.data, nil)
+	if err != nil {
+		return err
+	}
+	return c.Write(w.sector, data, false)
 }
 
 // Replay puts on a copy that was just opened what an earlier life of the daemon has sealed. What this life did stays as it is.

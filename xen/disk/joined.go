@@ -60,6 +60,18 @@ func (j *joined) Evict(at, size int64) {
 	}
 }
 
+// Discard is device.Discard.
+func (j *joined) Discard(at, size int64) error {
+	for _, p := range j.parts {
+		if first, end := max(at, p.At), min(at+size, p.At+p.Size); first < end {
+			if err := device.Discard(j.disks[p.Disk], p.From+first-p.At, end-first); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
 // Sync makes all disks durable at once: who waits for that waits for the slowest.
 func (j *joined) Sync() error {
 	failures := make([]error, len(j.disks))

@@ -1,6 +1,7 @@
 package disk
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"hash/crc32"
@@ -28,6 +29,10 @@ const (
 	journalFormat = "holdfast epoch 1\n"
 	journalRoom   = 16 << 20 // at least
 	writeHead     = 12
+
+	// discardFormat is used only for an epoch with discards. The length of one has discardBit and counts sectors, and no data follow.
+	discardFormat = "holdfast epoch 2\n"
+	discardBit    = 1 << 31
 )
 
 // epoch describes the writes that follow in the file.
@@ -67,17 +72,22 @@ func (j *journal) write(p Place, c *Copy, writes []held, s *spill, wanted func()
 		e.Sum = crc32.Update(e.Sum, table, b)
 		return err
 	}
+	format := journalFormat
 	for i := range writes {
 		w := &writes[i]
+		length := uint32(w.data.n)
+		if w.discard > 0 {
+			format, length = discardFormat, discardBit|w.discard
+		}
 		data, err := s.get(w.data, b)
 		if err != nil {
 			return err
 		}
-		if w.data.data == nil {
+		if w.data.file != nil {
 			b = data
 		}
 		head := binary.LittleEndian.AppendUint64(make([]byte, 0, writeHead), w.sector)
-		if err := put(binary.LittleEndian.AppendUint32(head, uint32(w.data.n))); err != nil {
+		if err := put(binary.LittleEndian.AppendUint32(head, length)); err != nil {
 			return err
 		}
 		if err := put(data); err != nil {
@@ -87,7 +97,7 @@ func (j *journal) write(p Place, c *Copy, writes []held, s *spill, wanted func()
 	if !wanted() {
 		return errDiscarded
 	}
-	if _, err := j.d.WriteAt(marks.EncodeHead(journalFormat, e), 0); err != nil {
+	if _, err := j.d.WriteAt(marks.EncodeHead(format, e), 0); err != nil {
 		return err
 	}
 	if err := j.d.Sync(); err != nil {
@@ -220,7 +230,11 @@ func (j *journal) epoch() (e epoch, whole bool, err error) {
 	if _, err := io.ReadFull(io.NewSectionReader(j.d, 0, marks.HeadBytes), head); err != nil {
 		return e, false, err
 	}
-	if err := marks.DecodeHead(head, journalFormat, &e); errors.Is(err, marks.ErrNewer) {
+	format := journalFormat
+	if bytes.HasPrefix(head, []byte(discardFormat)) {
+		format = discardFormat
+	}
+	if err := marks.DecodeHead(head, format, &e); errors.Is(err, marks.ErrNewer) {
 		return e, false, err
 	} else if err != nil {
 		return e, false, nil
@@ -238,11 +252,18 @@ func (j *journal) copyTo(c *Copy, n int64) error {
 		} else if err != nil {
 			return err
 		}
-		data := make([]byte, binary.LittleEndian.Uint32(head[8:]))
+		sector, length := binary.LittleEndian.Uint64(head[:]), binary.LittleEndian.Uint32(head[8:])
+		if length&discardBit != 0 {
+			if err := c.Discard(sector, length&^discardBit, false); err != nil {
+				return err
+			}
+			continue
+		}
+		data := make([]byte, length)
 		if _, err := io.ReadFull(r, data); err != nil {
 			return err
 		}
-		if err := c.Write(binary.LittleEndian.Uint64(head[:]), data, false); err != nil {
+		if err := c.Write(sector, data, false); err != nil {
 			return err
 		}
 	}

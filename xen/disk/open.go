@@ -48,6 +48,7 @@ type Disk struct {
 	Path string // a device or file that is there; empty: a file in the folder, which is made
 	File string // the name of that one
 	Size int64
+	Thin bool // it supports discard, so a resync frees blank extents and does not write them
 }
 
 // The files in the folder, beside those with disks.
@@ -75,7 +76,7 @@ func (p Place) beside(name string, size int64) (device.Device, error) {
 // Open opens the copy that want describes, and makes it if there is none. One that was made for an earlier generation is void: all of it counts as
 // different from any other. To the copy of another disk nothing is written.
 func Open(p Place, want marks.Head) (*Copy, error) {
-	c := &Copy{head: want}
+	c := &Copy{head: want, thin: p.thinParts()}
 	c.busy.init()
 	err := checkSize(&want)
 	if err == nil {

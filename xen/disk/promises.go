@@ -72,8 +72,8 @@ func (c *Copy) Remember() error {
 // put writes to the device, and keeps the samples true. Nobody else writes to these sectors meanwhile. readable: the device is not known to fail there.
 func (c *Copy) put(sector int64, b []byte, readable bool) error {
 	p := &c.promises
-	if p.samples.withdraw(sector, b) && c.Remember() != nil { // a full system disk keeps no guest from its own
-		if err := errors.Join(removePromises(p.path), syncFolder(filepath.Dir(p.path))); err != nil {
+	if p.samples.withdraw(sector, b) {
+		if err := c.storeWithdrawal(); err != nil {
 			return err
 		}
 	}
@@ -86,6 +86,14 @@ func (c *Copy) put(sector int64, b []byte, readable bool) error {
 		p.samples.written(one)
 	}
 	return err
+}
+
+// storeWithdrawal takes withdrawn samples out of the file. A full system disk must not stop the guest, so it removes a file that it cannot write.
+func (c *Copy) storeWithdrawal() error {
+	if c.Remember() == nil {
+		return nil
+	}
+	return errors.Join(removePromises(c.promises.path), syncFolder(filepath.Dir(c.promises.path)))
 }
 
 // writeDurably replaces a file by what describes something, in JSON.

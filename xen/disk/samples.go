@@ -79,10 +79,18 @@ func (s *samples) written(one *sample) {
 
 // withdraw drops the samples whose former content is about to be written, and reports whether the file may have one of them.
 func (s *samples) withdraw(sector int64, data []byte) (stored bool) {
-	comesBack := func(one sample) bool {
+	return s.drop(func(one sample) bool {
 		at := (one.Sector - sector) * Sector
 		return at >= 0 && at < int64(len(data)) && sums.Of(data[at:at+Sector]) == one.Former
-	}
+	})
+}
+
+// withdrawRange is like withdraw, for sectors that are about to be discarded.
+func (s *samples) withdrawRange(sector, count int64) (stored bool) {
+	return s.drop(func(one sample) bool { return sector <= one.Sector && one.Sector < sector+count })
+}
+
+func (s *samples) drop(comesBack func(sample) bool) (stored bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.fresh = slices.DeleteFunc(s.fresh, func(one *sample) bool { return comesBack(*one) })

@@ -53,6 +53,8 @@ type Disk struct {
 	Size int64  `json:"size"` // bytes
 	// Devices are the devices or files on which hosts have a copy that they did not make.
 	Devices map[model.NodeID]string `json:"devices,omitempty"`
+	// Properties are what the guest was told about it.
+	Properties DiskProperties `json:"properties,omitzero"`
 }
 
 // All returns the disks in the order in which the guest's configuration has them.
@@ -100,6 +102,8 @@ type Machine struct {
 	DiskRoom *int64 `json:"diskRoom,omitempty"`
 	// Lacks is why it could not boot the guest that it was asked about. The daemon says that too.
 	Lacks string `json:"lacks,omitempty"`
+	// DiskProperties means that its daemon honours the properties of disks. Earlier releases do not.
+	DiskProperties bool `json:"diskProperties,omitempty"`
 }
 
 // Role is what a domain is for.

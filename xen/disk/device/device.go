@@ -171,6 +171,9 @@ type file struct {
 	size    int64
 	reading atomic.Int32 // reads under way
 	writing sync.RWMutex // writes share it; zeros that are written ahead have it alone
+
+	blockDevice  bool
+	preallocated bool // it came from Create, and keeps its space
 }
 
 func (system) Open(path string, size int64) (Device, error) {
@@ -182,6 +185,14 @@ func (system) Open(path string, size int64) (Device, error) {
 }
 
 func (system) Create(path string, size int64) (Device, error) {
+	d, err := create(path, size)
+	if f, is := d.(*file); is {
+		f.preallocated = true
+	}
+	return d, err
+}
+
+func create(path string, size int64) (Device, error) {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err == nil {
 		return claim(f, size)
@@ -214,8 +225,8 @@ func claim(f *os.File, size int64) (Device, error) {
 	if err != nil {
 		return fail(err)
 	}
-	d := &file{File: f, size: info.Size()}
-	if info.Mode()&fs.ModeDevice != 0 {
+	d := &file{File: f, size: info.Size(), blockDevice: info.Mode()&fs.ModeDevice != 0}
+	if d.blockDevice {
 		// Only this refuses a device that is mounted, or below another one.
 		own, err := os.OpenFile(f.Name(), os.O_RDWR|unix.O_EXCL, 0)
 		if errors.Is(err, unix.EBUSY) {

@@ -8,11 +8,8 @@ package kernel
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
-	"net"
 	"os"
 	"os/exec"
 	"strings"
@@ -48,6 +45,8 @@ const (
 	dead = 24 * time.Hour
 	// retry is after what time the kernel looks whether a request can go on, in milliseconds.
 	retry = "1000"
+	// largestDiscard is in bytes. Some kernels would merge discards beyond the 32 bits that a request has for its length.
+	largestDiscard = "1073741824"
 	// devices is how many the module makes.
 	devices = 64
 )
@@ -65,7 +64,7 @@ func Attach(name, socket string, size int64, running bool) (device string, err e
 		}
 		d.turn, found = d.turn+1, false
 	}
-	conn, flags, err := dial(socket)
+	conn, offered, err := dial(socket)
 	if err != nil {
 		return "", err
 	}
@@ -93,14 +92,19 @@ func Attach(name, socket string, size int64, running bool) (device string, err e
 		err = serve(d.index, commandReconfigure)
 	} else {
 		d.index, err = take(blockDevices, func(index int) error {
-			return serve(index, commandConnect, nl.NewRtAttr(attributeBlock, nl.Uint64Attr(sector)), nl.NewRtAttr(attributeServerFlags, nl.Uint64Attr(uint64(flags))))
+			return serve(index, commandConnect, nl.NewRtAttr(attributeBlock, nl.Uint64Attr(uint64(offered.sectorSize))),
+				nl.NewRtAttr(attributeServerFlags, nl.Uint64Attr(uint64(offered.flags))))
 		})
 	}
 	if err != nil {
 		return "", err
 	}
+	queue := fmt.Sprintf("%s/nbd%d/queue/", blockDevices, d.index)
 	// Without this each request that was under way waits for half a minute when the daemon is back.
-	err = os.WriteFile(fmt.Sprintf("%s/nbd%d/queue/io_timeout", blockDevices, d.index), []byte(retry), 0)
+	err = os.WriteFile(queue+"io_timeout", []byte(retry), 0)
+	if err == nil && !found && offered.flags&flagTrim != 0 {
+		err = os.WriteFile(queue+"discard_max_bytes", []byte(largestDiscard), 0)
+	}
 	return d.path(), err
 }
 
@@ -188,26 +192,6 @@ func free(all string) (int, error) {
 		}
 	}
 	return 0, fmt.Errorf("all %d devices of the kernel's module nbd are in use", devices)
-}
-
-// dial connects to a served disk, as far as the kernel wants it: what follows are requests.
-func dial(socket string) (*net.UnixConn, uint16, error) {
-	conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: socket, Net: "unix"})
-	if err != nil {
-		return nil, 0, err
-	}
-	var hello [18]byte
-	var export [10]byte
-	if _, err = io.ReadFull(conn, hello[:]); err == nil {
-		_, err = conn.Write([]byte("\x00\x00\x00\x03IHAVEOPT\x00\x00\x00\x01\x00\x00\x00\x00"))
-	}
-	if err == nil {
-		_, err = io.ReadFull(conn, export[:])
-	}
-	if err != nil {
-		return nil, 0, errors.Join(fmt.Errorf("the disk at %s: %w", socket, err), conn.Close())
-	}
-	return conn, binary.BigEndian.Uint16(export[8:]), nil
 }
 
 // order gives the kernel's client a command.

@@ -1,5 +1,7 @@
 package kernel
 
+import "holdfast/xen/hypervisor"
+
 // Way is this package as an interface's value.
 type Way struct{}
 
@@ -18,3 +20,6 @@ func (Way) StepIn(device, to string, size int64) error { return StepIn(device, t
 func (Way) StepOut(name, device string) error          { return StepOut(name, device) }
 func (Way) Strayed(device string) (bool, error)        { return Strayed(device) }
 func (Way) Stepped(name string) bool                   { return Stepped(name) }
+
+// Describe is the package's function.
+func (Way) Describe(path string) (hypervisor.DiskProperties, error) { return Describe(path) }

@@ -68,7 +68,7 @@ func (e *Export) option(w io.Writer, option uint32, data []byte, noZeroes bool) 
 		if !e.named(string(data)) {
 			return false, fmt.Errorf("%w: there is no export %q", ErrClient, data)
 		}
-		b := be.AppendUint16(be.AppendUint64(nil, e.size()), exportFlags)
+		b := be.AppendUint16(be.AppendUint64(nil, e.size()), e.flags())
 		if !noZeroes {
 			b = append(b, make([]byte, 124)...)
 		}
@@ -104,13 +104,21 @@ func (e *Export) option(w io.Writer, option uint32, data []byte, noZeroes bool) 
 // named reports whether a client means this export: by its name, or by none.
 func (e *Export) named(name string) bool { return name == "" || name == e.Name }
 
+// flags returns the transmission flags.
+func (e *Export) flags() uint16 {
+	if e.Trim {
+		return exportFlags | sendTrim
+	}
+	return exportFlags
+}
+
 // tell tells what the export is.
 func (e *Export) tell(w io.Writer, option uint32) error {
 	b := be.AppendUint64(be.AppendUint16(nil, infoExport), e.size())
-	if err := answer(w, option, answerInfo, be.AppendUint16(b, exportFlags)); err != nil {
+	if err := answer(w, option, answerInfo, be.AppendUint16(b, e.flags())); err != nil {
 		return err
 	}
-	b = be.AppendUint32(be.AppendUint16(nil, infoBlockSize), Sector)
+	b = be.AppendUint32(be.AppendUint16(nil, infoBlockSize), uint32(max(e.SectorSize, Sector)))
 	return answer(w, option, answerInfo, be.AppendUint32(be.AppendUint32(b, preferred), Largest))
 }
 

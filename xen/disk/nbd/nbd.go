@@ -37,6 +37,7 @@ const (
 	Read Op = iota + 1
 	Write
 	Flush
+	Trim // only of an export that offers it; it may be larger than Largest
 )
 
 // Request is what a client asks for. Exactly one call of Reply ends it.
@@ -56,6 +57,10 @@ type Request struct {
 type Export struct {
 	Name string
 	Size int64
+	// SectorSize is the smallest block that clients are told to use; 0: Sector. Requests in whole Sectors are served in any case.
+	SectorSize int
+	// Trim offers clients to discard sectors.
+	Trim bool
 	// Handle takes a request. It may wait, and then so does the client. alone says that the client seems to ask for one
 	// thing after the other. Then nothing is lost if Handle does it before it returns.
 	Handle func(r *Request, alone bool)
@@ -156,6 +161,11 @@ func (e *Export) check(q *Request, flags, command uint16, offset uint64, length 
 		q.Op = Read
 	case commandWrite:
 		q.Op = Write
+	case commandTrim:
+		if !e.Trim {
+			return errorInvalid
+		}
+		q.Op, q.Length = Trim, int(length)
 	case commandFlush:
 		q.Op = Flush
 		if offset != 0 || length != 0 || flags&^commandFUA != 0 {
@@ -167,7 +177,7 @@ func (e *Export) check(q *Request, flags, command uint16, offset uint64, length 
 	}
 	q.Offset = int64(offset)
 	switch size := e.size(); {
-	case flags&^commandFUA != 0 || length == 0 || offset%Sector != 0 || length%Sector != 0 || length > Largest:
+	case flags&^commandFUA != 0 || length == 0 || offset%Sector != 0 || length%Sector != 0 || length > Largest && q.Op != Trim:
 		return errorInvalid
 	case offset > size || uint64(length) > size-offset:
 		if q.Op == Write {

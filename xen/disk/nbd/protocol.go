@@ -31,6 +31,7 @@ const (
 	hasFlags     = 1 << 0
 	sendFlush    = 1 << 2
 	sendFUA      = 1 << 3
+	sendTrim     = 1 << 5
 	canMultiConn = 1 << 8
 	exportFlags  = hasFlags | sendFlush | sendFUA | canMultiConn
 
@@ -38,6 +39,7 @@ const (
 	commandWrite      = 1
 	commandDisconnect = 2
 	commandFlush      = 3
+	commandTrim       = 4
 	commandFUA        = 1 << 0 // a flag
 
 	errorIO      = 5

@@ -15,7 +15,12 @@ type Data struct {
 	Sums []byte
 	// Lease is that of the bytes' memory, if it is to serve again.
 	Lease *buffer.Lease
+	// Discard stands in place of bytes: the sectors are to be discarded.
+	Discard bool
 }
+
+// Missing reports whether there are neither bytes nor a discard.
+func (d Data) Missing() bool { return d.Bytes == nil && !d.Discard }
 
 // Held returns the data for one more holder of their lease.
 func (d Data) Held() Data {

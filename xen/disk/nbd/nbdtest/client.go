@@ -18,6 +18,8 @@ var be = binary.BigEndian
 type Client struct {
 	conn net.Conn
 	Size int64
+	// SectorSize is the smallest block that the server wants.
+	SectorSize int
 
 	out    sync.Mutex
 	mu     sync.Mutex
@@ -46,19 +48,34 @@ func Dial(socket string) (*Client, error) {
 	return c, nil
 }
 
-// handshake takes the export without a name the old way, which has one answer.
+// handshake takes the export without a name, with NBD_OPT_GO.
 func (c *Client) handshake(r io.Reader) error {
 	var hello [18]byte
 	if _, err := io.ReadFull(r, hello[:]); err != nil {
 		return err
 	}
-	if _, err := c.conn.Write([]byte("\x00\x00\x00\x03IHAVEOPT\x00\x00\x00\x01\x00\x00\x00\x00")); err != nil {
+	if _, err := c.conn.Write([]byte("\x00\x00\x00\x03IHAVEOPT\x00\x00\x00\x07\x00\x00\x00\x08\x00\x00\x00\x00\x00\x01\x00\x03")); err != nil {
 		return err
 	}
-	var export [10]byte
-	_, err := io.ReadFull(r, export[:])
-	c.Size = int64(be.Uint64(export[:]))
-	return err
+	const ack, info = 1, 3
+	for {
+		var head [20]byte
+		if _, err := io.ReadFull(r, head[:]); err != nil {
+			return err
+		}
+		kind, data := be.Uint32(head[12:]), make([]byte, be.Uint32(head[16:]))
+		if _, err := io.ReadFull(r, data); err != nil || kind == ack {
+			return err
+		}
+		switch {
+		case kind != info:
+			return fmt.Errorf("the server refuses with reply %#x", kind)
+		case len(data) == 12 && be.Uint16(data) == 0: // NBD_INFO_EXPORT
+			c.Size = int64(be.Uint64(data[2:]))
+		case len(data) == 14 && be.Uint16(data) == 3: // NBD_INFO_BLOCK_SIZE
+			c.SectorSize = int(be.Uint32(data[2:]))
+		}
+	}
 }
 
 // Close hangs up.
@@ -73,7 +90,14 @@ func (c *Client) Read(at int64, data []byte) error { return c.do(0, at, nil, dat
 // Flush makes durable what was written before.
 func (c *Client) Flush() error { return c.do(3, 0, nil, nil) }
 
+// Trim discards so many bytes from a place on.
+func (c *Client) Trim(at int64, length int) error { return c.request(4, at, length, nil, nil) }
+
 func (c *Client) do(command uint16, at int64, write, read []byte) error {
+	return c.request(command, at, max(len(write), len(read)), write, read)
+}
+
+func (c *Client) request(command uint16, at int64, length int, write, read []byte) error {
 	k := &call{data: read, done: make(chan error, 1)}
 	c.mu.Lock()
 	if c.failed != nil {
@@ -86,7 +110,7 @@ func (c *Client) do(command uint16, at int64, write, read []byte) error {
 	c.mu.Unlock()
 	head := be.AppendUint16(be.AppendUint32(make([]byte, 0, 28), 0x25609513), 0)
 	head = be.AppendUint64(be.AppendUint64(be.AppendUint16(head, command), cookie), uint64(at))
-	head = be.AppendUint32(head, uint32(max(len(write), len(read))))
+	head = be.AppendUint32(head, uint32(length))
 	c.out.Lock()
 	parts := net.Buffers{head, write}
 	_, err := parts.WriteTo(c.conn)

@@ -1,0 +1,57 @@
+package devicemodel
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+)
+
+// drive is an entry of QMP's query-block.
+type drive struct {
+	Device   string `json:"device"`
+	Inserted *struct {
+		File     string `json:"file"`
+		ReadOnly bool   `json:"ro"`
+		Cache    struct {
+			Direct bool `json:"direct"`
+		} `json:"cache"`
+	} `json:"inserted"`
+}
+
+// cached reports whether writes to the drive complete in dom0's page cache, above a block device.
+func (d drive) cached() bool {
+	return d.Device != "" && d.Inserted != nil && !d.Inserted.ReadOnly && !d.Inserted.Cache.Direct && strings.HasPrefix(d.Inserted.File, "/dev/")
+}
+
+// BypassHostCache reopens the writable drives on block devices with O_DIRECT. libxl always gives them cache=writeback, with which a write completes
+// before the device below has seen it. The guest notices nothing: its disks keep their write cache, and flushes keep their meaning.
+func (m *Model) BypassHostCache() error {
+	cached, err := m.cachedDrives()
+	if err != nil || len(cached) == 0 {
+		return err
+	}
+	var output strings.Builder
+	for _, name := range cached {
+		// QMP's blockdev-reopen needs every option of a node again, and libxl gives its nodes no names.
+		command, said := fmt.Sprintf(`qemu-io %s "reopen -o cache.direct=on"`, name), ""
+		if err := m.do("reopen drive "+name, "human-monitor-command", map[string]string{"command-line": command}, &said); err != nil {
+			return err
+		}
+		output.WriteString(said)
+	}
+	if cached, err = m.cachedDrives(); err != nil || len(cached) == 0 { // the command reports failure only as text
+		return err
+	}
+	return failed(m.domain, "reopen "+strings.Join(cached, ", ")+" with O_DIRECT", errors.New(strings.TrimSpace(output.String())))
+}
+
+func (m *Model) cachedDrives() (names []string, err error) {
+	var drives []drive
+	err = m.do("list its drives", "query-block", nil, &drives)
+	for _, d := range drives {
+		if d.cached() {
+			names = append(names, d.Device)
+		}
+	}
+	return names, err
+}

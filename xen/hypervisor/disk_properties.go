@@ -1,0 +1,28 @@
+package hypervisor
+
+// DiskProperties are what a guest was told about a disk and relies on. They are recorded when the guest is protected, and hold on every host from then
+// on. The zero value means that they are unknown: an earlier release protected the guest.
+type DiskProperties struct {
+	// SectorSize is the logical sector size in bytes. Partition tables count in it.
+	SectorSize int `json:"sectorSize"`
+	// WriteThrough means that the disk has no volatile cache. The guest may never flush, so each write must be durable when it completes.
+	WriteThrough bool `json:"writeThrough,omitempty"`
+	// Discard means that the guest may discard (TRIM) sectors.
+	Discard bool `json:"discard,omitempty"`
+}
+
+// Known reports whether the properties were recorded.
+func (p DiskProperties) Known() bool { return p.SectorSize != 0 }
+
+// DiskReporter is a Domain that knows what its guest was told about its disks.
+type DiskReporter interface {
+	// DiskProperties returns them by the disks' names in the configuration, such as xvda. Disks that the guest has not connected to are left out.
+	DiskProperties() (map[string]DiskProperties, error)
+}
+
+// CacheBypasser is a Domain whose emulated disks may be cached by the host.
+type CacheBypasser interface {
+	// BypassHostCache makes each write of the guest reach its block device before it completes. It may be repeated, but not while a Source or Twin of
+	// the domain is open.
+	BypassHostCache() error
+}
