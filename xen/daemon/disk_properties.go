@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk"
@@ -28,14 +29,14 @@ const maxSectorSize = 4096
 // describeDisk returns the properties of a disk on a device. told is what its running guest was told, if anything.
 func (d *Daemon) describeDisk(path string, config xlcfg.Disk, told hypervisor.DiskProperties) (p hypervisor.DiskProperties, err error) {
 	p = hypervisor.DiskProperties{SectorSize: disk.Sector, Discard: true}
-	if way, can := d.cfg.Disks.Way.(DiskDescriber); can {
+	if way, can := d.cfg.Disks.Way.(DiskDescriber); can && config.BackendType != "qdisk" { // QEMU presents a device like a file
 		if p, err = way.Describe(path); err != nil {
 			return p, err
 		}
 	}
 	p.SectorSize = cmp.Or(told.SectorSize, p.SectorSize)
 	p.WriteThrough = p.WriteThrough || told.WriteThrough
-	p.Discard = (p.Discard || told.Discard) && !config.ReadOnly
+	p.Discard = (p.Discard || told.Discard) && !config.ReadOnly && !config.NoDiscard
 	if p.SectorSize > maxSectorSize {
 		return p, fmt.Errorf("%s has sectors of %d bytes, and the pool supports up to %d", path, p.SectorSize, maxSectorSize)
 	}
@@ -58,6 +59,10 @@ func (d *Daemon) describeDisks(g *guest, domain hypervisor.Domain, disks *hyperv
 		return fmt.Errorf("read the properties of the disks of %s: %w", g.definition.Name, err)
 	}
 	for i, config := range mirroredDisks(g.config) {
+		if domain != nil && config.BackendType == "qdisk" && !g.config.OnlyEmulated() {
+			return fmt.Errorf("disk %s of %s has backendtype=qdisk, so its writes may complete in dom0's page cache, where the mirror does not see them. "+
+				"Shut the guest down, and protect it with --boot", config.Device, g.definition.Name)
+		}
 		one := nthDisk(disks, i)
 		if one.Properties, err = d.describeDisk(config.Target, config, told[config.Device]); err != nil {
 			return fmt.Errorf("disk %s of %s: %w", config.Device, g.definition.Name, err)
@@ -133,7 +138,7 @@ func (s *storage) recoverProperties() func() {
 		}
 		d.call(func() {
 			s.setProperties(found)
-			go func() { s.v.failed("record the properties of its disks", s.recordProperties(found)) }()
+			go s.recordProperties(found)
 		})
 	}
 }
@@ -151,10 +156,13 @@ func (s *storage) setProperties(all []hypervisor.DiskProperties) {
 // errRecorded ends an attempt to record properties that is not needed any more.
 var errRecorded = errors.New("the properties are recorded, or the VM is gone")
 
-// recordProperties adds them to the VM's definition in the pool's log. After a failure, the next start of the daemon tries again.
-func (s *storage) recordProperties(all []hypervisor.DiskProperties) error {
+// recordRetry is the pause after the pool could not record properties, as without a quorum.
+const recordRetry = 10 * time.Second
+
+// recordProperties adds them to the VM's definition in the pool's log. It returns when they are there, or the daemon ends.
+func (s *storage) recordProperties(all []hypervisor.DiskProperties) {
 	d, id := s.v.d, s.v.id
-	err := d.rewrite(d.ctx, func() (model.Order, error) {
+	change := func() (model.Order, error) {
 		definition, known := d.definition(id)
 		if !known || d.vms[id] != s.v || definition.Disks.Properties.Known() {
 			return model.Order{}, errRecorded
@@ -163,11 +171,19 @@ func (s *storage) recordProperties(all []hypervisor.DiskProperties) error {
 			nthDisk(definition.Disks, i).Properties = p
 		}
 		return d.write(model.DocumentKey{VM: id, Number: documentDefinition}, definition), nil
-	})
-	if errors.Is(err, errRecorded) {
-		return nil
 	}
-	return err
+	for {
+		err := d.rewrite(d.ctx, change)
+		if err == nil || errors.Is(err, errRecorded) {
+			return
+		}
+		select {
+		case <-time.After(recordRetry):
+			d.log.Warn("retrying to record the properties of disks", "vm", s.v.definition.Name, "error", err)
+		case <-d.ctx.Done():
+			return
+		}
+	}
 }
 
 // bypassHostCache keeps the writes to emulated disks out of dom0's page cache, where they would be lost with the host although the guest saw them
