@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"math/big"
 	"net"
+	"net/url"
 	"time"
 
 	"holdfast/engine/model"
@@ -30,8 +31,8 @@ func FingerprintOf(key ed25519.PublicKey) Fingerprint {
 }
 
 // certificate wraps a key as TLS wants it. Its dates mean nothing: a member may wake after years, or in 1970.
-func certificate(key ed25519.PrivateKey) (tls.Certificate, error) {
-	template := &x509.Certificate{SerialNumber: big.NewInt(1), NotBefore: time.Unix(0, 0), NotAfter: time.Unix(1<<40, 0).UTC()}
+func certificate(key ed25519.PrivateKey, names ...*url.URL) (tls.Certificate, error) {
+	template := &x509.Certificate{SerialNumber: big.NewInt(1), NotBefore: time.Unix(0, 0), URIs: names}
 	template.NotAfter = time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {

@@ -11,6 +11,9 @@
 // All are TLS 1.3 with the members' own keys; data are sealed with keys that it gives. A message arrives whole and unchanged, or not at all; the engine's protocol lives with
 // loss, repetition and delay. A connection whose other end is silent is given up by the kernel (TCP_USER_TIMEOUT).
 // One that has ended is made anew at once, before a message needs it.
+//
+// A key alone does not admit a connection. The key of a member that left is revoked, and of two live machines with one
+// key only one is the member (runner.Identity). A machine that is refused for either reason is told why.
 package link
 
 import (
@@ -58,6 +61,10 @@ type Config struct {
 	Self    model.NodeID
 	Key     ed25519.PrivateKey
 	Members map[model.NodeID]Member // this one too
+	// Boot tells one boot of this machine from another, and so from a clone of it.
+	Boot string
+	// Takeover is how long a member's machine must have sent no heartbeat before another machine with its key is admitted.
+	Takeover time.Duration
 	// Silence is how long the other end of a connection may not acknowledge anything before the connection is given up.
 	Silence time.Duration
 	// Poll is how long the reader of a guest's data may look for more before it sleeps, and Await for their answer; 0: they never do.
@@ -74,6 +81,10 @@ type Config struct {
 	// Stranger is told, again and again while it lasts, that somebody has a key that is not the expected one. He
 	// answers for a member at its address, or connects from an address: then of is NoNode.
 	Stranger func(link model.Link, of model.NodeID, address string, reason error)
+	// Duplicate is told, again and again while it lasts, that a second machine with a member's key is refused; nil: nobody is.
+	Duplicate func(of model.NodeID, r Refusal)
+	// Refused is told likewise that a member refuses this machine.
+	Refused func(by model.NodeID, r Refusal)
 	// Join takes a connection of a machine that wants to become a member, with the key that it will have, and closes it.
 	Join func(key Fingerprint, conn net.Conn)
 	// Cable gets each connection before anything is sent over it, and may refuse it; nil: nobody does. Tests cut cables so.
@@ -85,6 +96,7 @@ type Config struct {
 type Net struct {
 	cfg         Config
 	certificate tls.Certificate
+	opened      time.Time
 	ctx         context.Context
 	cancel      context.CancelCauseFunc
 	group       sync.WaitGroup
@@ -93,6 +105,7 @@ type Net struct {
 
 	mu        sync.Mutex
 	members   map[model.NodeID]Member
+	peers     map[model.NodeID]*peer
 	senders   map[route]*sender
 	listeners []net.Listener
 }
@@ -111,9 +124,9 @@ func (r route) forData() route {
 
 // Open listens on this member's addresses and begins to connect to the others.
 func Open(cfg Config) (*Net, error) {
-	n := &Net{cfg: cfg, members: map[model.NodeID]Member{}, senders: map[route]*sender{}}
+	n := &Net{cfg: cfg, opened: time.Now(), members: map[model.NodeID]Member{}, peers: map[model.NodeID]*peer{}, senders: map[route]*sender{}}
 	var err error
-	if n.certificate, err = certificate(cfg.Key); err != nil {
+	if n.certificate, err = certificate(cfg.Key, machineURI(cfg.Boot, cfg.Members[cfg.Self].Addresses)); err != nil {
 		return nil, err
 	}
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
@@ -129,32 +142,6 @@ func Open(cfg Config) (*Net, error) {
 		n.Know(id, m)
 	}
 	return n, nil
-}
-
-// Know makes a member known, or replaces what was known of it.
-func (n *Net) Know(id model.NodeID, m Member) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.members[id] = m
-	if id == n.cfg.Self {
-		return
-	}
-	for link, address := range m.Addresses {
-		r := route{to: id, link: model.Link(link)}
-		old := n.senders[r]
-		if old != nil && old.address == address {
-			continue
-		}
-		for _, r := range []route{r, r.forData()} {
-			if s := n.senders[r]; s != nil {
-				s.stop()
-				delete(n.senders, r)
-			}
-		}
-		if own := n.cfg.Members[n.cfg.Self].Addresses[link]; address != "" && own != "" {
-			n.senders[r] = n.newSender(r, address)
-		}
-	}
 }
 
 // Known returns what is known of a member, also of one that has left the pool since this Net was opened.
@@ -263,8 +250,11 @@ func (n *Net) accept(link model.Link, raw net.Conn) {
 		return
 	}
 	from, err := n.member(conn.ConnectionState())
-	if err != nil { // it was removed a moment ago
-		_ = conn.Close()
+	if err == nil {
+		err = n.admit(from, conn)
+	}
+	if err != nil {
+		n.refuse(from, conn, err)
 		return
 	}
 	switch conn.ConnectionState().NegotiatedProtocol {
@@ -285,7 +275,7 @@ func (n *Net) accept(link model.Link, raw net.Conn) {
 // Dial opens a stream to a member.
 func (n *Net) Dial(ctx context.Context, to model.NodeID, link model.Link) (net.Conn, error) {
 	n.mu.Lock()
-	address := n.members[to].Addresses[link]
+	address := n.addresses(to)[link]
 	n.mu.Unlock()
 	if address == "" {
 		return nil, fmt.Errorf("member %d has no address on %v", to, link)
@@ -295,25 +285,6 @@ func (n *Net) Dial(ctx context.Context, to model.NodeID, link model.Link) (net.C
 		return nil, err
 	}
 	return stream{conn}, nil
-}
-
-// Ask opens a connection for a question to a member, over whichever network it can be reached.
-func (n *Net) Ask(ctx context.Context, to model.NodeID) (net.Conn, error) {
-	n.mu.Lock()
-	addresses := n.members[to].Addresses
-	n.mu.Unlock()
-	failures := fmt.Errorf("member %d has no address", to)
-	for _, link := range []model.Link{model.LinkManagement, model.LinkA1, model.LinkA2} {
-		if addresses[link] == "" || n.cfg.Members[n.cfg.Self].Addresses[link] == "" {
-			continue
-		}
-		conn, err := n.dial(ctx, route{to: to, link: link}, addresses[link], protocolQuestion)
-		if err == nil {
-			return conn, nil
-		}
-		failures = err
-	}
-	return nil, failures
 }
 
 // dial connects from this member's own address on the network, so that the traffic takes that network.
@@ -336,7 +307,10 @@ func (n *Net) dial(ctx context.Context, r route, address string, protocols ...st
 		return nil, err
 	}
 	conn := tls.Client(&wire{Conn: raw}, n.security(r.to, protocols...))
-	if err := conn.HandshakeContext(ctx); err != nil {
+	if err = conn.HandshakeContext(ctx); err == nil {
+		err = n.admit(r.to, conn)
+	}
+	if err != nil {
 		return nil, errors.Join(err, raw.Close())
 	}
 	return conn, nil

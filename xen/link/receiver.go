@@ -92,5 +92,12 @@ func (r *receiver) next() (m *model.Message, ok bool) {
 	if err != nil {
 		return nil, false
 	}
+	switch m.Kind {
+	case kindRefusal:
+		r.n.refused(m)
+		return nil, false
+	case model.MsgHeartbeat:
+		r.n.heartbeat(r.from)
+	}
 	return m, true
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"syscall"
 )
 
@@ -16,6 +17,7 @@ type wire struct {
 	net.Conn
 	reader *bufio.Reader // nil: nobody has read yet
 	source io.Reader     // what fills it; nil: the connection, whose reader sleeps until something comes
+	closed atomic.Pointer[func()]
 
 	mu      sync.Mutex // the encryption writes by itself too, when it reads or closes
 	most    int        // what is written waits for flush, or until there is so much of it
@@ -31,6 +33,16 @@ const (
 
 // below returns the wire of an encrypted connection.
 func below(conn *tls.Conn) *wire { return conn.NetConn().(*wire) }
+
+// onClose has f called by the first Close from now on.
+func (w *wire) onClose(f func()) { w.closed.Store(&f) }
+
+func (w *wire) Close() error {
+	if f := w.closed.Swap(nil); f != nil {
+		(*f)()
+	}
+	return w.Conn.Close()
+}
 
 func (w *wire) Read(b []byte) (int, error) { return w.buffered().Read(b) }
 
