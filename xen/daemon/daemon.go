@@ -95,6 +95,8 @@ type Daemon struct {
 
 	operators operators
 	around    around
+	trust     trust
+	refusals  refusals
 	halts     halts
 	measures  measures
 }
@@ -158,9 +160,16 @@ func (d *Daemon) open() error {
 		return err
 	}
 	d.operators.open(d)
+	if err := d.refusals.load(d); err != nil {
+		return err
+	}
+	timing := d.cfg.Engine.Timing
 	d.net, err = link.Open(link.Config{
 		Self: d.cfg.Engine.ID, Key: d.cfg.Key, Members: d.cfg.Members, Silence: d.cfg.Silence, Poll: d.cfg.Poll, Log: d.log,
 		Message: d.message, Stream: d.stream, Question: d.answer, Join: d.join, Cable: d.cfg.Cable, Readers: &d.readers,
+		Boot: d.cfg.Boot, Takeover: timing.SuspectAfter + time.Duration(timing.Far)*timing.Heartbeat, // far members speak seldom
+		Clone:   func(of model.NodeID, r link.Refusal) { d.call(func() { d.sawClone(of, r) }) },
+		Refused: func(by model.NodeID, r link.Refusal) { d.call(func() { d.wasRefused(by, r) }) },
 		Stranger: func(l model.Link, of model.NodeID, address string, reason error) {
 			d.call(func() { d.around.stranger(d, l, of, address, reason) })
 		},
@@ -208,7 +217,8 @@ func (d *Daemon) start() error {
 		d.log.Error("the number of this daemon's life cannot be kept", "error", err)
 	}
 	d.step(&model.Event{Kind: model.EventStart, ID: life})
-	d.knowMembers()
+	d.updateTrust()
+	d.soon(d.sayUnfit)
 	if d.cfg.Hypervisor == nil {
 		return nil
 	}
@@ -225,6 +235,7 @@ func (d *Daemon) now() model.Time { return model.Time(time.Since(d.began)) }
 // step gives the engine an event and does what it decides.
 func (d *Daemon) step(ev *model.Event) {
 	d.queue.Add(d.node.Step(d.now(), ev))
+	d.followLog()
 	for e := d.queue.Next(); e != nil; e = d.queue.Next() {
 		if d.ctx.Err() != nil {
 			return // what failed must not be followed by anything
@@ -299,6 +310,9 @@ func (d *Daemon) notice(n *model.Notice) {
 
 // send tells another member something. A checkpoint's message follows the checkpoint.
 func (d *Daemon) send(e *model.Effect) {
+	if d.refusals.withdrawn != nil {
+		return
+	}
 	if v := d.vms[e.Message.VM]; v != nil && e.Message.Kind == model.MsgCheckpoint && v.instance != nil {
 		v.instance.announce(e.Link, &e.Message)
 		return
@@ -331,6 +345,9 @@ func (d *Daemon) message(l model.Link, m *model.Message, alone bool) {
 
 // heard gives the engine what a member told over a link. A checkpoint that is announced there again may still be on its way.
 func (d *Daemon) heard(l model.Link, m *model.Message) {
+	if d.refusals.withdrawn != nil || !d.trust.accepts(m) {
+		return
+	}
 	if v := d.vms[m.VM]; m.Kind == model.MsgCheckpoint && (v == nil || v.standby == nil || !v.standby.has(m)) {
 		return
 	}

@@ -59,27 +59,13 @@ func (d *Daemon) documentChanged(n *model.Notice) {
 			v.storage.become(definition.Disks)
 		}
 	}
-	if (model.DocumentKey{Node: n.Node, VM: n.VM, Number: n.Number}) == leaversKey {
-		d.knowLeavers()
-	}
 	if n.Node == model.NoNode || n.Number != documentMember {
 		return
 	}
 	d.soon(d.sayUnfit)
-	if m := d.member(n.Node); m.Key != "" {
-		d.net.Know(n.Node, m)
-	}
 	if o := &d.operators; o.nameless.Has(n.Node) {
 		o.nameless = o.nameless.Without(n.Node)
 		o.tell(&model.Notice{Kind: model.NoticeJoined, Node: n.Node})
-	}
-}
-
-// knowMembers connects to everybody of whom an earlier life has learnt. What is in the snapshot of the pool's log the engine does not say again.
-func (d *Daemon) knowMembers() {
-	d.knowLeavers()
-	for rest := d.node.Pool().Members().All(); !rest.Empty(); rest = rest.Without(rest.First()) {
-		d.documentChanged(&model.Notice{Node: rest.First(), Number: documentMember})
 	}
 }
 

@@ -24,16 +24,6 @@ func (d *Daemon) leftVoters() model.NodeSet {
 	return d.node.Voters() &^ d.node.Pool().Members().All()
 }
 
-// knowLeavers connects to them.
-func (d *Daemon) knowLeavers() {
-	written, members := d.leavers(), d.node.Pool().Members().All()
-	for id, m := range written {
-		if !members.Has(id) { // else another machine has the number by now
-			d.net.Know(id, m)
-		}
-	}
-}
-
 // noteLeavers returns the order that brings the document up to date, or a zero one. A key stays there only while its member votes.
 func (d *Daemon) noteLeavers() model.Order {
 	written, now := d.leavers(), leavers{}

@@ -83,6 +83,7 @@ func (m *measures) write(w io.Writer, s *v1.StatusResponse, unheard []string, ve
 	for _, member := range s.Members {
 		set(member.State != v1.Member_SILENT, "holdfast_member_heard", "member", member.Name)
 		set(member.State == v1.Member_MAINTENANCE, "holdfast_member_maintenance", "member", member.Name)
+		set(len(member.Clones) > 0, "holdfast_member_cloned", "member", member.Name)
 		for _, l := range member.Links {
 			set(l.Up, "holdfast_link_up", "member", member.Name, "link", l.Name)
 		}

@@ -10,7 +10,6 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/hypervisor"
 )
 
 // operators is what the daemon keeps for those who operate the pool. It belongs to the loop, but for the events.
@@ -49,7 +48,7 @@ func (d *Daemon) inLoop(f func()) error {
 }
 
 // Operators is how operators reach the daemon.
-func (d *Daemon) Operators() api.Member { return service{d} }
+func (d *Daemon) Operators() api.Member { return authorized{service{d}} }
 
 // service answers package api.
 type service struct{ d *Daemon }
@@ -66,9 +65,9 @@ const mostWait = 50 * time.Second
 
 // Do gives one order, and waits for its answer for a while.
 func (s service) Do(ctx context.Context, giver api.Giver, r *v1.DoRequest) (*v1.DoResponse, error) {
-	var hosts map[model.NodeID]hypervisor.Machine
-	if r.GetProtect().GetLevel() != "" || r.GetMoveCopy() != nil {
-		hosts = s.d.machines(ctx, r.GetProtect().GetConfig())
+	hosts, err := s.d.survey(ctx, r)
+	if err != nil {
+		return nil, err
 	}
 	guest, err := s.d.inspectCandidate(r.GetProtect())
 	if err != nil {

@@ -35,6 +35,7 @@ type plan struct {
 	member  string
 	what    string // it does, as in "move db to b"
 	done    string // what to say when it is done
+	caveat  string // sentences that follow done, and the answer to a dry run
 	command string // the same order on the command line
 	// begin comes before the order is given, and undo after begin if the order is refused; nil: nothing does. Neither waits: they call done in the
 	// loop. undo must not step the engine.
@@ -110,7 +111,7 @@ func (o *operators) give(giver api.Giver, g *given, p *plan) {
 			o.d.soon(func() { o.give(giver, g, p) })
 			return
 		}
-		answer := &v1.DoResponse{State: v1.DoResponse_DONE, Text: p.done}
+		answer := &v1.DoResponse{State: v1.DoResponse_DONE, Text: p.done + p.caveat}
 		if n.Kind == model.NoticeRefused && !o.moved(n.Code, p) {
 			answer = o.explain(n.Code, n.Detail, p)
 		}
@@ -132,7 +133,7 @@ func (o *operators) precheck(p *plan, r *v1.DoRequest) *v1.DoResponse {
 		}
 	}
 	if r.DryRun {
-		return &v1.DoResponse{State: v1.DoResponse_POSSIBLE, Text: cmp.Or(p.means, "Possible now: "+p.what+". Nothing was changed.")}
+		return &v1.DoResponse{State: v1.DoResponse_POSSIBLE, Text: cmp.Or(p.means, "Possible now: "+p.what+". Nothing was changed.") + p.caveat}
 	}
 	return nil
 }
@@ -149,6 +150,9 @@ func (o *operators) undecided(r *v1.DoRequest) *v1.DoResponse {
 
 // plan finds out what is asked for. refused says why it cannot be.
 func (o *operators) plan(giver api.Giver, r *v1.DoRequest, guest *candidate, hosts map[model.NodeID]hypervisor.Machine) (p plan, refused *v1.DoResponse) {
+	if why := o.d.look().exclusion(); why != "" {
+		return p, refuse(model.CodeNoMember, why, "holdfast status")
+	}
 	switch order := r.Order.(type) {
 	case *v1.DoRequest_Protect:
 		p, refused = o.protect(order.Protect, guest, hosts)

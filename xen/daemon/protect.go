@@ -80,7 +80,10 @@ func (o *operators) unable(p *plan, level model.Level, second model.NodeID, host
 	if err != nil {
 		return refuse(model.CodeInvalid, err.Error()+".", "")
 	}
-	return nil
+	if level == model.LevelNone || level < c.Level { // it asks nothing more of any host
+		return nil
+	}
+	return o.requireSurvey(p, model.Nodes(c.Primary, second), hosts)
 }
 
 // takeNew plans to take in a guest. Without Boot it has to run here: one that runs on another host, unprotected, must not be started a second time.

@@ -60,6 +60,9 @@ func (d *Daemon) answer(from model.NodeID, conn net.Conn) {
 		err = json.NewDecoder(conn).Decode(&q)
 	}
 	if err == nil {
+		err = d.requireMember(from)
+	}
+	if err == nil {
 		err = conn.SetDeadline(time.Now().Add(q.patience()))
 	}
 	if !q.Time.IsZero() && d.cfg.Clock().Sub(q.Time).Abs() > farOff {

@@ -30,14 +30,19 @@ func (o *operators) chooseSecond(p *plan, g *guest, name string, hosts map[model
 			able, why = able.Without(rest.First()), err
 		}
 	}
-	switch {
-	case why == nil: // all serve
-	case able.Empty():
+	switch checked := able &^ unsurveyed(able, hosts); {
+	case p.order.Level == model.LevelNone:
+		return nil
+	case why != nil && able.Empty():
 		return refuse(model.CodeInvalid, why.Error()+".", "")
-	default:
-		p.order.Homes = model.Nodes(self, roomiest(able, hosts))
+	case !checked.Empty():
+		able = checked
 	}
-	return nil
+	if able != others {
+		able = model.Nodes(roomiest(able, hosts))
+		p.order.Homes = able.With(self)
+	}
+	return o.requireSurvey(p, able.With(self), hosts)
 }
 
 // roomiest returns the host with the most free memory.
@@ -51,7 +56,7 @@ func roomiest(able model.NodeSet, hosts map[model.NodeID]hypervisor.Machine) mod
 	return best
 }
 
-// serves returns why a host cannot have the second copy of a VM, or nil. What is not known of a host is no reason.
+// serves returns why a host cannot have the second copy of a VM, or nil. What is not known of a host is for requireSurvey.
 func (d *Daemon) serves(level model.Level, g *guest, first, second model.NodeID, hosts map[model.NodeID]hypervisor.Machine) error {
 	if level == model.LevelNone {
 		return nil

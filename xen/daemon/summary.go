@@ -62,6 +62,9 @@ func (w *view) onlyOn(vms []*v1.VM, state v1.VM_State) (host string, found []str
 // undecided tells what it means that this member hears no majority.
 func (w *view) undecided(vms []*v1.VM) string {
 	self := w.d.memberName(w.self)
+	if why := w.exclusion(); why != "" {
+		return why
+	}
 	if !w.members.All().Has(w.self) {
 		return self + " does not belong to the pool yet, or any more."
 	}
@@ -89,13 +92,16 @@ func (w *view) needed() (hosts []string) {
 
 // toDo returns what a person has to do, the most urgent first.
 func (w *view) toDo(s *v1.StatusResponse) (todo []string) {
+	if todo = w.identityToDo(s); w.exclusion() != "" {
+		return todo // the others are not silent: they refuse this machine
+	}
 	for _, m := range s.Members {
 		if m.State == v1.Member_SILENT {
 			text := fmt.Sprintf("%s is silent. Is it switched on, and are its cables in?", m.Name)
 			if w.members.Maintenance.Has(w.d.findMember(m.Name)) {
 				text = fmt.Sprintf("%s is silent, and in maintenance. Switch it on when the work is done.", m.Name)
 			}
-			if !s.Majority && m.Role == "host" && w.members.Hosts.Has(w.self) {
+			if !s.Majority && m.Role == "host" && w.members.Hosts.Has(w.self) && !w.d.moved() {
 				text += fmt.Sprintf(" If you know that it is off, %s can go on alone: holdfast declare-dead %s", s.By, m.Name)
 			}
 			todo = append(todo, text)

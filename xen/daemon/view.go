@@ -200,6 +200,7 @@ func (w *view) member(id model.NodeID) *v1.Member {
 	case w.members.Leaving.Has(id):
 		m.State = v1.Member_LEAVING
 	}
+	m.Clones = w.clones(id)
 	for _, h := range w.state.Parts() {
 		if h.Retired && h.Node == id {
 			m.OutOfService = append(m.OutOfService, w.part(h.Part))

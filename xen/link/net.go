@@ -81,8 +81,8 @@ type Config struct {
 	// Stranger is told, again and again while it lasts, that somebody has a key that is not the expected one. He
 	// answers for a member at its address, or connects from an address: then of is NoNode.
 	Stranger func(link model.Link, of model.NodeID, address string, reason error)
-	// Duplicate is told, again and again while it lasts, that a second machine with a member's key is refused; nil: nobody is.
-	Duplicate func(of model.NodeID, r Refusal)
+	// Clone is told, again and again while it lasts, that a second machine with a member's key is refused; nil: nobody is.
+	Clone func(of model.NodeID, r Refusal)
 	// Refused is told likewise that a member refuses this machine.
 	Refused func(by model.NodeID, r Refusal)
 	// Join takes a connection of a machine that wants to become a member, with the key that it will have, and closes it.

@@ -123,7 +123,7 @@ func (n *Net) admit(id model.NodeID, conn *tls.Conn) error {
 			return errContested
 		case runner.Refuse:
 			holder, _ := p.identity.Holder()
-			return &Refusal{Reason: Duplicate, Member: hostOf(holder), Refused: hostOf(machine)}
+			return &Refusal{Reason: Clone, Member: hostOf(holder), Refused: hostOf(machine)}
 		}
 		p.announced = machine.Addresses
 	}

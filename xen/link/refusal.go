@@ -18,14 +18,14 @@ type Reason string
 const (
 	// Departed: the member has left the pool.
 	Departed Reason = "departed"
-	// Duplicate: another machine with the same key is alive, and is the member.
-	Duplicate Reason = "duplicate"
+	// Clone: another machine with the same key is alive, and is the member.
+	Clone Reason = "clone"
 )
 
 // Refusal is what a refused machine is told before its connection is closed.
 type Refusal struct {
 	Reason Reason `json:"reason"`
-	// Member and Refused are the IP addresses of the two machines, for a Duplicate.
+	// Member and Refused are the IP addresses of the two machines, for a Clone.
 	Member  string `json:"member,omitempty"`
 	Refused string `json:"refused,omitempty"`
 }
@@ -42,8 +42,8 @@ func (n *Net) refuse(from model.NodeID, conn *tls.Conn, why error) {
 	if !errors.As(why, &refusal) {
 		return
 	}
-	if refusal.Reason == Duplicate && n.cfg.Duplicate != nil {
-		n.cfg.Duplicate(from, *refusal)
+	if refusal.Reason == Clone && n.cfg.Clone != nil {
+		n.cfg.Clone(from, *refusal)
 	}
 	state := conn.ConnectionState()
 	if _, named := machineOf(state.PeerCertificates[0]); !named || state.NegotiatedProtocol != protocolBothWays {

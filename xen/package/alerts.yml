@@ -39,6 +39,11 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.member }} is silent. Is it switched on, and are its cables in? On another member, holdfast status."
+      - alert: HoldfastMemberCloned
+        expr: max by (pool, member) (holdfast_member_cloned) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "A second machine has the key of {{ $labels.member }}, and is refused. Switch it off. For its address, holdfast status."
       - alert: HoldfastLinkDown
         expr: min by (pool, member, link) (holdfast_link_up) == 0 and on (pool, member) min by (pool, member) (holdfast_member_heard) == 1
         for: 5m

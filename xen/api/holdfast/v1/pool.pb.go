@@ -902,6 +902,7 @@ type Member struct {
 	MemoryBytes   uint64                 `protobuf:"varint,7,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`     // of a host, for guests and for dom0; 0: not known
 	FreeBytes     uint64                 `protobuf:"varint,8,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"`           // that nobody has
 	Version       string                 `protobuf:"bytes,9,opt,name=version,proto3" json:"version,omitempty"`                                 // of its daemon
+	Clones        []string               `protobuf:"bytes,10,rep,name=clones,proto3" json:"clones,omitempty"`                                  // IP addresses of other machines that have its key, and are refused
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -997,6 +998,13 @@ func (x *Member) GetVersion() string {
 		return x.Version
 	}
 	return ""
+}
+
+func (x *Member) GetClones() []string {
+	if x != nil {
+		return x.Clones
+	}
+	return nil
 }
 
 // Link is one network to a member.
@@ -2293,7 +2301,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x11_compared_percent\"0\n" +
 	"\x04Disk\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"\xfc\x02\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"\x94\x03\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12/\n" +
@@ -2304,7 +2312,9 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\fmemory_bytes\x18\a \x01(\x04R\vmemoryBytes\x12\x1d\n" +
 	"\n" +
 	"free_bytes\x18\b \x01(\x04R\tfreeBytes\x12\x18\n" +
-	"\aversion\x18\t \x01(\tR\aversion\"R\n" +
+	"\aversion\x18\t \x01(\tR\aversion\x12\x16\n" +
+	"\x06clones\x18\n" +
+	" \x03(\tR\x06clones\"R\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\b\n" +
 	"\x04WELL\x10\x01\x12\n" +
