@@ -196,6 +196,9 @@ func (v *VM) openSession() {
 func (v *VM) join() {
 	p := v.pairing.primary
 	if p.State() == pair.Passing {
+		if v.cfg.Off && v.cfg.Level == model.LevelFT {
+			return // the guest is shutting down: its memory is not worth a copy
+		}
 		v.pairing.begin(v.instance.gen)
 	}
 	if base, ready := p.Base(); ready {
