@@ -35,7 +35,7 @@ type Config struct {
 	Voters int
 	// Seed seeds the jitter of election timers; see control.Config.
 	Seed uint64
-	// Protocol is the newest version of the protocol that this member speaks; 0 means model.ProtocolNewest.
+	// Protocol is the newest version of the protocol that this member speaks; 0 means model.NewestProtocol().
 	// A lower one keeps a member understandable for what is about to be set back to an older version.
 	Protocol uint8
 
@@ -129,8 +129,8 @@ func (c *Config) Validate() error {
 		return fmt.Errorf("%w: ID %d is neither in Hosts %v nor in Witnesses %v", ErrConfig, c.ID, c.Hosts, c.Witnesses)
 	case c.Hosts&c.Witnesses != 0:
 		return fmt.Errorf("%w: %v are both in Hosts and in Witnesses", ErrConfig, c.Hosts&c.Witnesses)
-	case c.Protocol > model.ProtocolNewest:
-		return fmt.Errorf("%w: Protocol is %d; this version speaks up to %d", ErrConfig, c.Protocol, model.ProtocolNewest)
+	case c.Protocol > model.NewestProtocol():
+		return fmt.Errorf("%w: Protocol is %d; this version speaks up to %d", ErrConfig, c.Protocol, model.NewestProtocol())
 	case t.Heartbeat <= 0 || t.SuspectAfter < 2*t.Heartbeat:
 		return fmt.Errorf("%w: SuspectAfter is %v, want at least twice Heartbeat (%v), which must be positive", ErrConfig, t.SuspectAfter, t.Heartbeat)
 	case t.PromoteWait < 0 || t.ColdStartAfter < 0:

@@ -75,7 +75,7 @@ func New(cfg Config, records []model.Record) (*Node, error) {
 		return nil, fmt.Errorf("engine: the records of node %d cannot be read; restore them or let the node join anew: %w", cfg.ID, err)
 	}
 	if cfg.Protocol == 0 {
-		cfg.Protocol = model.ProtocolNewest
+		cfg.Protocol = model.NewestProtocol()
 	}
 	n := &Node{cfg: cfg, pool: newPool(&cfg), nic: true, wakeAt: model.Never}
 	if n.cfg.Lease == (lease.Config{}) {

@@ -96,6 +96,10 @@ const (
 	// MsgSummed: VM, Session, ID, Seq (the sum), Flags (FlagUnsure as in EventDisk; FlagError: the copy cannot read all of it).
 	MsgSum
 	MsgSummed
+
+	// MsgProbe asks the target of a planned move whether it can take the VM: VM, ID; from Protocol7 on. MsgProbeAck says that it can: VM, ID.
+	MsgProbe
+	MsgProbeAck
 )
 
 var messageNames = [...]string{
@@ -106,6 +110,7 @@ var messageNames = [...]string{
 	MsgCopy: "copy", MsgCopied: "copied", MsgForward: "forward", MsgShipOpen: "ship-open", MsgShipState: "ship-state",
 	MsgShipWrite: "ship-write", MsgShipExtent: "ship-extent", MsgShipPoint: "ship-point", MsgShipAck: "ship-ack",
 	MsgChanged: "changed", MsgOrder: "order", MsgAnswer: "answer", MsgSum: "sum", MsgSummed: "summed",
+	MsgProbe: "probe", MsgProbeAck: "probe-ack",
 }
 
 func (k MessageKind) String() string { return name(messageNames[:], int(k)) }

@@ -23,8 +23,21 @@ const (
 	// Protocol6 adds disks that become larger.
 	Protocol6 uint8 = 6
 
-	// ProtocolNewest is the newest version that this engine speaks.
+	// Protocol7 adds the probe before a planned move, and VMs that keep their second disk copy on the way to level ft.
+	Protocol7 uint8 = 7
+
+	// ProtocolNewest is Protocol6.
+	//
+	// Deprecated: a constant keeps its value from release to release. Use NewestProtocol.
 	ProtocolNewest = Protocol6
-	// LogNewest is the newest version that added something to the log.
+	// LogNewest is Protocol6.
+	//
+	// Deprecated: a constant keeps its value from release to release. Use NewestLogFormat.
 	LogNewest = Protocol6
 )
+
+// NewestProtocol returns the newest version that this engine speaks.
+func NewestProtocol() uint8 { return Protocol7 }
+
+// NewestLogFormat returns the newest version that added something to the log.
+func NewestLogFormat() uint8 { return Protocol7 }

@@ -22,8 +22,8 @@ func newDecoder(data []byte) *decoder {
 	if len(data) == 0 {
 		d.at = 0
 		d.fail("it is empty")
-	} else if d.format = data[0]; d.format < model.Protocol1 || d.format > model.LogNewest {
-		d.fail("format version is %d, want %d to %d", d.format, model.Protocol1, model.LogNewest)
+	} else if d.format = data[0]; d.format < model.Protocol1 || d.format > model.NewestLogFormat() {
+		d.fail("format version is %d, want %d to %d", d.format, model.Protocol1, model.NewestLogFormat())
 	}
 	return d
 }

@@ -82,7 +82,7 @@ var Undecided = Obstacle{model.CodeNoMajority, "the pool did not decide it in ti
 
 // beginReturn ends the instance for a fail-back, once little is missing at the former homes; the last point is shipped without it.
 func (v *VM) beginReturn() {
-	if v.wish.is(model.OrderFailBack) && v.shipping.mayReturn() && !v.instance.stopped() {
+	if v.wish.is(model.OrderFailBack) && v.shipping.mayReturn() && !v.instance.stopped() && v.probe.confirms(v.cfg.Recovery) {
 		source := v.shipping.source
 		v.destroy()
 		v.shipping.finish(source)

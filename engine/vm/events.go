@@ -128,6 +128,10 @@ func (v *VM) told(m *model.Message) {
 		if m.From == v.partner.home && v.partner.says(m) { // else it is of a home that was replaced
 			v.announceAgain()
 		}
+	case model.MsgProbe:
+		v.answerProbe(m)
+	case model.MsgProbeAck:
+		v.probe.acknowledged(m)
 	case model.MsgForward:
 		v.route.carry(m)
 	}

@@ -64,6 +64,8 @@ type Peer struct {
 	Silent bool       // it is suspected
 	Since  model.Time // when the suspicion began or ended
 	NIC    bool       // its guest network works
+
+	Protocol uint8 // the newest version that both speak; 0: it has not said so
 }
 
 // Answers reports whether the member was heard and is not suspected.

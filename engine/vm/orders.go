@@ -142,8 +142,15 @@ func (v *VM) CanBeAlone() bool {
 	return v.instance.state == running && m != nil && !m.LocalFailed() && v.cfg.InSync.Has(v.Self)
 }
 
-// endWish gives up a wish whose time is over, unless it has begun: then it comes true, or something is in its way.
+// endWish gives up a wish whose time is over, unless it has begun: then it comes true, or something is in its way. It also gives up a move
+// whose target was lost before it answered.
 func (v *VM) endWish() {
+	switch {
+	case v.wish.is(model.OrderMigrate) && (v.probe.lost() || v.probe.pending() && !v.complete()):
+		v.wish.denied(otherSilent)
+	case v.wish.is(model.OrderFailBack) && v.probe.lost():
+		v.wish.denied(Obstacle{model.CodeNoAnswer, "the host to which the VM is to return does not answer"})
+	}
 	if !v.wish.overdue() {
 		return
 	}

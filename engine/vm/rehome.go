@@ -153,13 +153,14 @@ func (v *VM) complete() bool {
 	return !v.cfg.Exposed() && (v.cfg.InSync == v.cfg.Homes || v.cfg.InSync == model.Nodes(v.partner.home))
 }
 
-// giveAway hands the VM over to the other home. Only ft does so without a boot.
+// giveAway hands the VM over to the other home. Only ft does so without a boot: its guest goes on here if the last checkpoint has no answer.
 func (v *VM) giveAway() {
-	if v.cfg.Level == model.LevelFT {
+	switch {
+	case v.cfg.Level == model.LevelFT:
 		v.handOver()
-		return
+	case v.probe.confirms(v.partner.home):
+		v.giveUp()
 	}
-	v.giveUp()
 }
 
 // sayStays says, once in a generation, that the VM is out of service and stays where it is. A host may be waiting to be

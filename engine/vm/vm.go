@@ -15,6 +15,7 @@ type VM struct {
 	partner  partner
 	proposal proposal
 	wish     wish
+	probe    probe
 	instance instance
 	route    route
 
@@ -39,6 +40,7 @@ func New(id model.VMID, node Node, set *Settings) *VM {
 	v.partner = partner{common: c, tellAt: node.Now()}
 	v.proposal = proposal{common: c, againAt: model.Never}
 	v.wish = wish{common: c, partner: &v.partner}
+	v.probe = probe{common: c}
 	v.instance = instance{common: c, silentSince: model.Never}
 	v.route = route{common: c, partner: &v.partner}
 	v.disk = disk{common: c}
@@ -150,6 +152,7 @@ func (v *VM) Forgotten() {
 // anything of the VM.
 func (v *VM) Reconcile() (keeps bool) {
 	v.seen, v.replicates, v.leaves = v.facts(), false, false
+	v.probe.expire()
 	if v.cfg.Gen == 0 || v.cfg.Gen < v.instance.gen && v.instance.state != absent {
 		return true // the log has not caught up with what this host already has
 	}

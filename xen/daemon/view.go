@@ -179,7 +179,7 @@ func (w *view) member(id model.NodeID) *v1.Member {
 		m.Role = "witness"
 	}
 	if id == w.self {
-		m.Protocol, m.Version = uint32(model.ProtocolNewest), w.d.cfg.Version
+		m.Protocol, m.Version = uint32(model.NewestProtocol()), w.d.cfg.Version
 	}
 	for _, o := range w.others {
 		if o.ID != id {
