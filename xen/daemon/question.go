@@ -107,6 +107,7 @@ func (d *Daemon) equip(ctx context.Context, guest string, r *reply) {
 	if room, err := device.Room(d.cfg.Disks.Folder); err == nil {
 		m.DiskRoom = &room
 	}
+	m.DiskProperties = true
 	if guest != "" {
 		if err := d.getReady(ctx, hypervisor.Definition{Config: guest}); err != nil {
 			m.Lacks = reason(err)
