@@ -58,6 +58,7 @@ type storage struct {
 	parts []layout.Part // where they lie
 	grew  bool          // and the guest does not know it yet
 	fails bool          // the copy failed an operation, and was not opened since
+	stale bool          // the engine wants the newest opening to count the copy as lost
 	wrong error         // why the copy cannot be opened
 	since time.Time     // when that began
 
@@ -177,6 +178,7 @@ func (s *storage) serve() {
 func (s *storage) perform(e *model.Effect) {
 	switch e.Kind {
 	case model.EffectOpen:
+		s.stale = e.Flags.Has(model.FlagLost)
 		s.open(e.ID, e.Gen)
 	case model.EffectTrust:
 		if s.copy != nil {

@@ -12,7 +12,7 @@ import (
 
 // open ends the operations under way and opens the copy anew.
 func (s *storage) open(id uint64, gen model.Gen) {
-	ended, want, failed, disks := s.end(), s.head, s.fails, s.disks
+	ended, want, failed, stale, disks := s.end(), s.head, s.fails, s.stale, s.disks
 	alone, twin, recoverProperties := s.v.instance == nil, s.v.waits(), s.recoverProperties()
 	s.copy, s.opening, want.Made = nil, id, gen
 	s.opener.add(func() {
@@ -22,6 +22,7 @@ func (s *storage) open(id uint64, gen model.Gen) {
 			s.sweep(disks, twin)
 		}
 		s.place.Failed = failed // operations begin when the guest has been led to the served disk: nobody writes beside the copy
+		s.place.Stale = stale
 		c, err := disk.Open(s.place, want)
 		if errors.Is(err, unix.EROFS) && s.revive() {
 			c, err = disk.Open(s.place, want)

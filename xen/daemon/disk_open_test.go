@@ -107,3 +107,18 @@ func TestReadOnlyFileSystem(t *testing.T) {
 	}))
 	require.Contains(t, why, "holdfast maintain "+d.memberName(1)+", reboot it, holdfast resume "+d.memberName(1))
 }
+
+// TestStaleCopyIsLostUntilTrusted: the engine opens it so on a host that was restored from an image.
+func TestStaleCopyIsLostUntilTrusted(t *testing.T) {
+	s := openHome(t)
+	lostAfter := func(e model.Effect) (lost bool) {
+		require.NoError(t, s.v.d.inLoop(func() { s.perform(&e) }))
+		s.opener.wait()
+		require.NoError(t, s.v.d.inLoop(func() { lost = s.copy.Lost() }))
+		return lost
+	}
+	require.True(t, lostAfter(model.Effect{Kind: model.EffectOpen, ID: 2, Flags: model.FlagLost}))
+	require.True(t, lostAfter(model.Effect{Kind: model.EffectOpen, ID: 3}))
+	require.False(t, lostAfter(model.Effect{Kind: model.EffectTrust}))
+	require.False(t, lostAfter(model.Effect{Kind: model.EffectOpen, ID: 4}))
+}

@@ -32,6 +32,8 @@ type Place struct {
 	// Beside says that somebody wrote to the disks who is no user of the copy: all of it counts as different from the
 	// other one.
 	Beside bool
+	// Stale says that the copy may be older than its records show, as on a host that was restored from an image. It counts as lost until Trust.
+	Stale bool
 	// Failed says that the disks refused something since they were opened last: one that takes no writes does not open. It
 	// must not be said while somebody else writes to them.
 	Failed bool
@@ -149,7 +151,7 @@ func (p Place) open(d *Disk) (device.Device, error) {
 // begin looks at what the last one to use the copy left.
 func (c *Copy) begin(p Place) error {
 	state := c.marks.State()
-	c.lost = c.broken(p) || c.lost || state.Lost
+	c.lost = c.broken(p) || c.lost || state.Lost || p.Stale
 	if err := c.holes.load(p, c.head.Made, c.lost || p.Beside); err != nil {
 		return err
 	}
