@@ -5,6 +5,9 @@
 //
 // The card leaves the bridge with the broken network for one of its own, so that no loop arises when that network works again. The kernel
 // does all of it: nothing stops when the daemon does. What the guest says has passed its plug before.
+//
+// The card's own bridge passes frames as the guest sent them, tagged or not. Where the guests' bridge filters VLANs, the far end of the tunnel is a member
+// of the card's VLANs in its place.
 package detour
 
 import (
@@ -14,6 +17,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
+	"holdfast/xen/internal/vlan"
 	"holdfast/xen/netdev"
 	"holdfast/xen/tunnel"
 )
@@ -25,31 +29,50 @@ func own(card string) (bridge, tunnel string) {
 	return name + "b", name + "t"
 }
 
-// outward reports whether a port of a bridge leads out of the host, and not to a guest.
-func outward(link netlink.Link) bool {
-	name := link.Attrs().Name
-	for _, guest := range []string{"vif", "tap", "hf", "vnet"} {
-		if strings.HasPrefix(name, guest) {
-			return false
-		}
-	}
-	return true
-}
-
-// home returns the bridge to which a card belongs, also while it is led elsewhere; empty: to none.
-func home(card string) (string, error) {
+// Home returns the device of which a card is a port, and the card's VLANs if that filters them. For a card that is led elsewhere it returns those to which
+// it will come back. The device is nil if there is none.
+func Home(card string) (bridge netlink.Link, vlans vlan.Set, err error) {
 	link, err := netlink.LinkByName(card)
 	if err != nil || link.Attrs().MasterIndex == 0 {
-		return "", err
+		return nil, nil, err
 	}
-	master, err := netlink.LinkByIndex(link.Attrs().MasterIndex)
-	if err != nil {
-		return "", err
+	if bridge, err = netlink.LinkByIndex(link.Attrs().MasterIndex); err != nil {
+		return nil, nil, err
 	}
-	if bridge, _ := own(card); master.Attrs().Name == bridge {
-		return master.Attrs().Alias, nil
+	if name, _ := own(card); bridge.Attrs().Name == name {
+		return remembered(bridge)
 	}
-	return master.Attrs().Name, nil
+	vlans, err = vlansOn(bridge, link)
+	return bridge, vlans, err
+}
+
+// remember notes on a card's own bridge all that the way back needs, so that the kernel keeps it: the name of the bridge that the card leaves as an alias,
+// and the card's VLANs as those of the bridge device, where they have no effect.
+func remember(detour, home netlink.Link, vlans vlan.Set) error {
+	if netdev.FiltersVLANs(home) {
+		if err := netdev.SetVLANs(detour, vlans); err != nil {
+			return err
+		}
+	}
+	return netlink.LinkSetAlias(detour, home.Attrs().Name)
+}
+
+// remembered returns what remember noted.
+func remembered(detour netlink.Link) (home netlink.Link, vlans vlan.Set, err error) {
+	if home, err = netlink.LinkByName(detour.Attrs().Alias); err != nil {
+		return nil, nil, err
+	}
+	vlans, err = vlansOn(home, detour)
+	return home, vlans, err
+}
+
+// vlansOn returns the VLANs of a device if a bridge filters VLANs, and else none.
+func vlansOn(bridge, device netlink.Link) (vlan.Set, error) {
+	if !netdev.FiltersVLANs(bridge) {
+		return nil, nil
+	}
+	ports, err := netdev.Ports()
+	return ports[device.Attrs().Index].VLANs, err
 }
 
 // Lead leads a card's traffic through a tunnel. One that is there with other ends is replaced.
@@ -61,22 +84,18 @@ func Lead(card string, t tunnel.Tunnel) error {
 }
 
 func lead(card string, t tunnel.Tunnel) error {
-	bridge, err := home(card)
+	home, vlans, err := Home(card)
 	if err != nil {
 		return err
 	}
-	if bridge == "" {
+	if home == nil {
 		return errors.New("it belongs to no bridge")
 	}
 	name, end := own(card)
 	detour, err := netlink.LinkByName(name)
 	if err != nil {
-		from, err := netlink.LinkByName(bridge)
-		if err != nil {
-			return err
-		}
 		attributes := netlink.NewLinkAttrs()
-		attributes.Name, attributes.MTU = name, from.Attrs().MTU
+		attributes.Name, attributes.MTU = name, home.Attrs().MTU
 		if err := netlink.LinkAdd(&netlink.Bridge{LinkAttrs: attributes}); err != nil {
 			return err
 		}
@@ -84,8 +103,7 @@ func lead(card string, t tunnel.Tunnel) error {
 			return err
 		}
 	}
-	// The name of the bridge that it left is all that the way back needs, and the kernel keeps it.
-	if err := errors.Join(netlink.LinkSetAlias(detour, bridge), netlink.LinkSetUp(detour)); err != nil {
+	if err := errors.Join(remember(detour, home, vlans), netlink.LinkSetUp(detour)); err != nil {
 		return err
 	}
 	if _, _, err := t.Open(end, detour); err != nil {
@@ -117,18 +135,25 @@ func Back(card string) error {
 
 // back makes the card, and the emulated one that belongs to it, a port of its old bridge.
 func back(card string, detour netlink.Link) error {
-	bridge, err := netlink.LinkByName(detour.Attrs().Alias)
+	bridge, vlans, err := remembered(detour)
 	if err != nil {
 		return err
 	}
 	card = strings.TrimSuffix(card, "-emu")
 	for _, name := range []string{card, card + "-emu"} {
 		link, err := netlink.LinkByName(name)
-		if err != nil || link.Attrs().MasterIndex != detour.Attrs().Index {
-			continue // the guest has no such card, or it is back
+		if err != nil {
+			continue // the guest has no such card
 		}
-		if err := netlink.LinkSetMaster(link, bridge); err != nil {
-			return err
+		if link.Attrs().MasterIndex == detour.Attrs().Index {
+			if err := netlink.LinkSetMaster(link, bridge); err != nil {
+				return err
+			}
+		}
+		if netdev.FiltersVLANs(bridge) { // also for a card that is back: an earlier attempt may have ended here
+			if err := netdev.SetVLANs(link, vlans); err != nil {
+				return err
+			}
 		}
 	}
 	return nil
@@ -167,13 +192,22 @@ func Carried() (map[uint32]bool, error) {
 }
 
 // Carry attaches the other end of a tunnel to a bridge of this host, which carries the traffic from then on.
-func Carry(bridge string, t tunnel.Tunnel) error {
-	link, err := netlink.LinkByName(bridge)
+func Carry(bridge string, t tunnel.Tunnel) error { return CarryOn(Network{Bridge: bridge}, t) }
+
+// CarryOn is like Carry, for a card that may have VLANs.
+func CarryOn(n Network, t tunnel.Tunnel) error {
+	var end netlink.Link
+	bridge, err := netlink.LinkByName(n.Bridge)
 	if err == nil {
-		_, _, err = t.Open(carried(t.Number), link)
+		end, _, err = t.Open(carried(t.Number), bridge)
+	}
+	if err == nil && len(n.VLANs) > 0 && netdev.FiltersVLANs(bridge) {
+		if err = netdev.SetVLANs(end, n.VLANs); err != nil {
+			err = errors.Join(err, netlink.LinkDel(end)) // it would lead into the default VLAN
+		}
 	}
 	if err != nil {
-		return fmt.Errorf("carry a guest's traffic on bridge %s: %w", bridge, err)
+		return fmt.Errorf("carry a guest's traffic on bridge %s: %w", n.Bridge, err)
 	}
 	return nil
 }

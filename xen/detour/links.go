@@ -6,11 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
-
-	"holdfast/xen/netdev"
 )
 
 // Links knows whether the networks of a host's bridges work. The list of devices is long on a host with many guests, so it is read only after
@@ -19,7 +16,7 @@ type Links struct {
 	news *nl.NetlinkSocket // nil: the kernel cannot be listened to
 
 	mu      sync.Mutex
-	all     []netlink.Link
+	all     topology
 	changed bool
 	deaf    bool          // nobody tells, so every look reads the list
 	next    chan struct{} // closed with the next change
@@ -74,17 +71,17 @@ func (l *Links) Close() {
 }
 
 // list returns the host's devices as they are.
-func (l *Links) list() ([]netlink.Link, error) {
+func (l *Links) list() (topology, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.changed {
 		return l.all, nil
 	}
 	l.changed = l.deaf // before the list is read: what changes meanwhile counts
-	all, err := netdev.List()
+	all, err := readTopology()
 	if err != nil {
 		l.changed = true
-		return nil, err
+		return topology{}, err
 	}
 	l.all = all
 	return all, nil
@@ -93,29 +90,29 @@ func (l *Links) list() ([]netlink.Link, error) {
 // Work reports whether the networks of all these bridges work. One port of each leads out of this host and has a carrier, or
 // there are only guests on it. A bridge that does not exist is in the error, and counts as one that works.
 func (l *Links) Work(bridges []string) (works bool, err error) {
-	if len(bridges) == 0 {
+	networks := make([]Network, len(bridges))
+	for i, bridge := range bridges {
+		networks[i].Bridge = bridge
+	}
+	return l.Reach(networks)
+}
+
+// Reach is like Work, for networks that may have VLANs. Each VLAN that has uplinks needs one with a carrier.
+func (l *Links) Reach(networks []Network) (works bool, err error) {
+	if len(networks) == 0 {
 		return true, nil
 	}
-	links, err := l.list()
+	t, err := l.list()
 	if err != nil {
 		return true, err
 	}
-	exists, leads, up := map[string]int{}, map[int]bool{}, map[int]bool{}
-	for _, link := range links {
-		a := link.Attrs()
-		exists[a.Name] = a.Index
-		if a.MasterIndex != 0 && outward(link) {
-			leads[a.MasterIndex] = true
-			up[a.MasterIndex] = up[a.MasterIndex] || a.RawFlags&unix.IFF_LOWER_UP != 0
-		}
-	}
 	works = true
-	for _, bridge := range bridges {
-		index, there := exists[bridge]
-		if !there {
-			err = errors.Join(err, fmt.Errorf("there is no bridge %s", bridge))
+	for _, n := range networks {
+		if bridge := t.byName[n.Bridge]; bridge == nil {
+			err = errors.Join(err, fmt.Errorf("there is no bridge %s", n.Bridge))
+		} else {
+			works = works && t.works(bridge, n.VLANs)
 		}
-		works = works && (up[index] || !leads[index])
 	}
 	return works, err
 }

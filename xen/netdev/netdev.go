@@ -1,4 +1,4 @@
-// Package netdev lists a host's network devices while guests come and go.
+// Package netdev lists a host's network devices while guests come and go, and reads and sets the VLANs of bridge ports.
 package netdev
 
 import (
@@ -13,7 +13,7 @@ const tries = 10
 // List returns them all. The kernel tells a long list in parts, and calls it void if a device came or went between two of them.
 func List() ([]netlink.Link, error) { return whole(netlink.LinkList) }
 
-func whole(list func() ([]netlink.Link, error)) (all []netlink.Link, err error) {
+func whole[T any](list func() ([]T, error)) (all []T, err error) {
 	for range tries {
 		if all, err = list(); !errors.Is(err, netlink.ErrDumpInterrupted) {
 			break

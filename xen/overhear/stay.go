@@ -40,8 +40,16 @@ func (e *Ear) stay(card netlink.Link) error {
 	if err != nil {
 		return fmt.Errorf("see who may ask a guest: %w", err)
 	}
+	// Only untagged frames are kept, and where the bridge filters VLANs those belong to the PVID of the port by which they come.
+	var ports map[int]netdev.Port
+	if slices.ContainsFunc(links, func(l netlink.Link) bool { return l.Attrs().Index == bridge && netdev.FiltersVLANs(l) }) {
+		if ports, err = netdev.Ports(); err != nil {
+			return fmt.Errorf("see who may ask a guest: %w", err)
+		}
+	}
+	own := ports[card.Attrs().Index].VLANs.PVID()
 	for _, l := range links {
-		if a := l.Attrs(); a.MasterIndex == bridge && a.Index != card.Attrs().Index {
+		if a := l.Attrs(); a.MasterIndex == bridge && a.Index != card.Attrs().Index && ports[a.Index].VLANs.PVID() == own {
 			e.ports = append(e.ports, a.Index)
 		}
 	}

@@ -1,11 +1,16 @@
 package plug
 
 import (
+	"encoding/binary"
+	"errors"
 	"fmt"
 	"net"
+	"slices"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"holdfast/xen/netdev"
 )
 
 // reverseARP is a frame that asks nothing of anybody: switches see it and learn from which port its sender comes. QEMU
@@ -23,24 +28,76 @@ func announcement(guest net.HardwareAddr) []byte {
 	return frame
 }
 
+// tagged returns a frame with an IEEE 802.1Q tag after its addresses.
+func tagged(frame []byte, id uint16) []byte {
+	const addressBytes = 12
+	tag := binary.BigEndian.AppendUint32(nil, unix.ETH_P_8021Q<<16|uint32(id))
+	return slices.Concat(frame[:addressBytes], tag, frame[addressBytes:])
+}
+
 // Announce tells the switches of the guest's network that the guest is here. It sends a frame with the guest's address
-// into the bridge that the card belongs to.
+// into the bridge that the card belongs to, in each of the card's VLANs.
 func (p *Plug) Announce() error {
-	card, err := netlink.LinkByName(p.card)
-	if err != nil {
-		return fmt.Errorf("announce %s: %w", p.card, err)
-	}
-	bridge := card.Attrs().MasterIndex
-	if bridge == 0 || len(p.guest) != 6 {
-		return nil // routed, or without an address: there is no switch that could learn
-	}
-	socket, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0)
-	if err != nil {
-		return fmt.Errorf("announce %s: %w", p.card, err)
-	}
-	defer unix.Close(socket)
-	if err := unix.Sendto(socket, announcement(p.guest), 0, &unix.SockaddrLinklayer{Ifindex: bridge, Halen: 6}); err != nil {
+	if err := p.announce(); err != nil {
 		return fmt.Errorf("announce %s: %w", p.card, err)
 	}
 	return nil
+}
+
+func (p *Plug) announce() error {
+	card, err := netlink.LinkByName(p.card)
+	if err != nil {
+		return err
+	}
+	if card.Attrs().MasterIndex == 0 || len(p.guest) != 6 {
+		return nil // routed, or without an address: there is no switch that could learn
+	}
+	bridge, err := netlink.LinkByIndex(card.Attrs().MasterIndex)
+	if err != nil {
+		return err
+	}
+	socket, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0)
+	if err != nil {
+		return err
+	}
+	defer unix.Close(socket)
+	if netdev.FiltersVLANs(bridge) {
+		return announceOnUplinks(socket, card, announcement(p.guest))
+	}
+	return send(socket, bridge, announcement(p.guest))
+}
+
+// announceOnUplinks sends a frame where a bridge would flood it if it came from the card. The bridge's own device
+// cannot send it: it has VLANs of its own, which are rarely the guest's.
+func announceOnUplinks(socket int, card netlink.Link, frame []byte) error {
+	links, err := netdev.List()
+	if err != nil {
+		return err
+	}
+	ports, err := netdev.Ports()
+	if err != nil {
+		return err
+	}
+	for _, link := range links {
+		port := ports[link.Attrs().Index]
+		if link.Attrs().MasterIndex != card.Attrs().MasterIndex || !netdev.IsUplink(link) || !port.Forwarding {
+			continue
+		}
+		var failure error
+		for _, own := range ports[card.Attrs().Index].VLANs {
+			switch m, carries := port.VLANs.Find(own.ID); {
+			case !carries || failure != nil:
+			case m.Untagged:
+				failure = send(socket, link, frame)
+			default:
+				failure = send(socket, link, tagged(frame, m.ID))
+			}
+		}
+		err = errors.Join(err, failure)
+	}
+	return err
+}
+
+func send(socket int, device netlink.Link, frame []byte) error {
+	return unix.Sendto(socket, frame, 0, &unix.SockaddrLinklayer{Ifindex: device.Attrs().Index, Halen: 6})
 }

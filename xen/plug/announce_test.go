@@ -1,0 +1,49 @@
+package plug
+
+import (
+	"net"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"holdfast/xen/spaces"
+)
+
+// The switch beyond the host learns the guest's address in each of the card's VLANs, and in no other.
+func TestAnnounceInVLANs(t *testing.T) {
+	spaces.Need(t)
+	host := spaces.Host(t, "hf-announce")
+	if exec.Command("ip", "-n", "hf-announce", "link", "add", "name", "xenbr0", "type", "bridge", "vlan_filtering", "1").Run() != nil {
+		t.Skip("this kernel's bridges cannot filter VLANs")
+	}
+	spaces.Sh(t, `
+ip="ip -n hf-announce"; vlan="bridge -n hf-announce vlan"
+$ip link add name switch type bridge vlan_filtering 1
+$ip link add lan type veth peer name cable
+$ip link add vif7.0 type veth peer name guest
+$ip link set lan up master xenbr0; $ip link set vif7.0 up master xenbr0; $ip link set cable up master switch
+$ip link set xenbr0 up; $ip link set switch up
+$vlan del dev vif7.0 vid 1; $vlan add dev vif7.0 vid 30 pvid untagged; $vlan add dev vif7.0 vid 31-32
+$vlan add dev lan vid 30; $vlan add dev lan vid 31 untagged
+$vlan add dev cable vid 30-32; $vlan add dev cable vid 31 pvid`)
+	guest := net.HardwareAddr{0, 0x16, 0x3e, 0, 0, 7}
+	var learned []string
+	require.Eventually(t, func() bool { // the ports take a moment until they forward
+		host(func() {
+			if err := (&Plug{card: "vif7.0", guest: guest}).Announce(); err != nil {
+				t.Error(err)
+			}
+		})
+		learned = nil
+		for line := range strings.Lines(spaces.Sh(t, "bridge -n hf-announce fdb show br switch")) {
+			if fields := strings.Fields(line); fields[0] == guest.String() {
+				learned = append(learned, strings.Join(fields[1:5], " "))
+			}
+		}
+		return len(learned) >= 2
+	}, time.Minute, 50*time.Millisecond)
+	require.ElementsMatch(t, []string{"dev cable vlan 30", "dev cable vlan 31"}, learned)
+}
