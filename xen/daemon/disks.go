@@ -52,6 +52,8 @@ func (o *operators) sizeOf(d *xlcfg.Disk, others []hypervisor.Disk, protected []
 		return 0, errors.New("its configuration has to say what the guest calls it: vdev=xvda")
 	case d.Special != "":
 		return 0, fmt.Errorf("it has %s, and the pool keeps what dom0 gives to guests", d.Special)
+	case unusableTarget(d) != nil:
+		return 0, unusableTarget(d)
 	case d.Format != "raw":
 		return 0, fmt.Errorf("it has the format %s, and the pool keeps raw ones: qemu-img convert makes one of it", d.Format)
 	case slices.ContainsFunc(others, func(other hypervisor.Disk) bool { return other.Name == d.Device }):

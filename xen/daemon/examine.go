@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -35,6 +36,15 @@ func readGuest(definition hypervisor.Definition) (*guest, error) {
 	return &guest{definition: definition, config: config}, nil
 }
 
+// readNewGuest is like readGuest, for a configuration that the pool does not have yet. It refuses one that xl could not start the guest with.
+func readNewGuest(name, config string) (*guest, error) {
+	if err := xlcfg.Check(config); err != nil {
+		return nil, err
+	}
+	g, err := readGuest(hypervisor.Definition{Name: name, Config: config})
+	return g, cmp.Or(err, nameable(name))
+}
+
 // longestName is how many bytes a guest's name may have: the path of a socket has 107, and the disks' sockets are named after the guest.
 const longestName = 80
 
@@ -49,6 +59,12 @@ func nameable(name string) error {
 
 // Examine returns why a guest cannot have a level, or nil. It is the one place for what a guest must not be.
 func (g *guest) Examine(level model.Level) error {
+	if err := g.foreign(); err != nil {
+		return err
+	}
+	if err := g.unsupportedDevice(); err != nil && level != model.LevelNone {
+		return err
+	}
 	if err := g.fits(); err != nil {
 		return err
 	}
@@ -61,7 +77,7 @@ func (g *guest) Examine(level model.Level) error {
 	if g.paravirtual() {
 		return fmt.Errorf("%s is a PV guest: its page tables hold this machine's own addresses, so it cannot go on elsewhere from memory. Give it level ha, or start it anew with type = \"pvh\"", g.definition.Name)
 	}
-	return g.balloons()
+	return cmp.Or(g.unsupportedDeviceModel(), g.balloons())
 }
 
 // passed are the settings that give a guest a part of the machine.
@@ -89,31 +105,7 @@ func (g *guest) paravirtual() bool {
 	if g.running != nil {
 		return g.running.Paravirtual
 	}
-	kind := g.config.Text("type")
-	return kind == "pv" || kind == "" && g.config.Text("builder") != "hvm" && g.config.Number("pvh", 0) == 0
-}
-
-// fits compares the running guest with its configuration: a copy made by another one would be another machine.
-func (g *guest) fits() error {
-	if g.running == nil {
-		return nil
-	}
-	wrong := func(what, file, runs string) error {
-		return fmt.Errorf("%s was not started with this configuration: %s is %s there, and %s in the running guest. Give the right file with --from, or correct it", g.definition.Name, what, file, runs)
-	}
-	if id := g.config.Text("uuid"); id != "" && !strings.EqualFold(id, g.running.UUID) {
-		return wrong("uuid", id, g.running.UUID)
-	}
-	cards := g.config["vif"]
-	if len(cards) != len(g.running.MACs) {
-		return wrong("the number of network cards (vif)", fmt.Sprint(len(cards)), fmt.Sprint(len(g.running.MACs)))
-	}
-	for i, card := range cards {
-		if mac, said := xlcfg.Option(card, "mac"); said && !strings.EqualFold(mac, g.running.MACs[i]) {
-			return wrong(fmt.Sprintf("the MAC address of network card %d", i), mac, g.running.MACs[i])
-		}
-	}
-	return nil
+	return g.config.Type() == xlcfg.TypePV
 }
 
 // complete returns the definition with all that the toolstack would choose anew for each domain: the twin must be the same machine.
@@ -127,15 +119,14 @@ func (g *guest) complete() hypervisor.Definition {
 		more += "uuid = " + xlcfg.Quote(id) + "\n"
 	}
 	cards := slices.Clone(g.config["vif"])
-	for i, card := range cards {
-		if _, said := xlcfg.Option(card, "mac"); said {
-			continue
+	for i, nic := range g.config.NICs() {
+		mac, vlans := g.identityOf(nic)
+		if nic.MAC == "" {
+			cards[i] = xlcfg.SetOption(cards[i], "mac", mac)
 		}
-		mac := newMAC()
-		if g.running != nil {
-			mac = g.running.MACs[i]
+		if nic.VLAN == "" && vlans != "" {
+			cards[i] = xlcfg.SetOption(cards[i], "vlan", vlans)
 		}
-		cards[i] = strings.TrimSuffix("mac="+mac+","+card, ",")
 	}
 	if !slices.Equal(cards, g.config["vif"]) {
 		for i := range cards {
@@ -147,6 +138,18 @@ func (g *guest) complete() hypervisor.Definition {
 		d.Config = strings.TrimRight(d.Config, "\n") + "\n# Fixed by Holdfast, so that every copy is the same machine.\n" + more
 	}
 	return d
+}
+
+// identityOf returns the MAC address of a NIC in the running guest, or a new one, and its VLANs if somebody chose them for its bridge port.
+func (g *guest) identityOf(nic xlcfg.NIC) (mac, vlans string) {
+	if g.running == nil {
+		return newMAC(), ""
+	}
+	i := slices.Index(g.nics(), nic)
+	if attached := g.hardware().NICs; i < len(attached) && !attached[i].DefaultVLAN {
+		vlans = attached[i].VLAN
+	}
+	return g.running.MACs[i], vlans
 }
 
 // newUUID returns a random one, of version 4.

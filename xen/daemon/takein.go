@@ -38,10 +38,7 @@ func (d *Daemon) inspectCandidate(r *v1.Protect) (*candidate, error) {
 		return nil, nil
 	}
 	c := &candidate{}
-	c.guest, c.configErr = readGuest(hypervisor.Definition{Name: r.Vm, Config: r.Config})
-	if c.configErr == nil {
-		c.configErr = nameable(r.Vm)
-	}
+	c.guest, c.configErr = readNewGuest(r.Vm, r.Config)
 	if c.configErr != nil || d.cfg.Hypervisor == nil {
 		return c, nil
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -18,7 +17,6 @@ import (
 	"holdfast/xen/overhear"
 	"holdfast/xen/plug"
 	"holdfast/xen/tunnel"
-	"holdfast/xen/xlcfg"
 )
 
 // card is a guest's network card: its plug, and its way to the network.
@@ -214,28 +212,30 @@ func tunnelOf(t hypervisor.Tunnel, number int) (tunnel.Tunnel, error) {
 
 // Connected looks at the bridges of the guests' cards.
 func (h *Dom0) Connected(definitions []hypervisor.Definition) (bool, error) {
-	var all []string
+	var all []detour.Network
 	var failures error
 	for _, definition := range definitions {
-		bridges, err := bridgesOf(definition)
-		all, failures = append(all, bridges...), errors.Join(failures, err)
+		nics, err := nicsOf(definition)
+		failures = errors.Join(failures, err)
+		for _, nic := range nics {
+			all = append(all, networkOf(nic))
+		}
 	}
-	slices.Sort(all)
-	works, err := h.links.Work(slices.Compact(all))
+	works, err := h.links.Reach(all)
 	return works, errors.Join(failures, err)
 }
 
 // Carry attaches a tunnel for each card to the bridge that the guest's card has here.
 func (h *Dom0) Carry(definition hypervisor.Definition, t hypervisor.Tunnel) error {
-	bridges, err := bridgesOf(definition)
+	nics, err := nicsOf(definition)
 	if err != nil {
 		return err
 	}
-	for number, bridge := range bridges {
-		way, e := tunnelOf(t, number)
+	for _, nic := range nics {
+		way, e := tunnelOf(t, nic.ID)
 		if e == nil {
 			h.carried[way.Number] = true
-			e = detour.Carry(bridge, way)
+			e = detour.CarryOn(networkOf(nic), way)
 		}
 		err = errors.Join(err, e)
 	}
@@ -253,20 +253,4 @@ func (h *Dom0) Drop(vm model.VMID) (err error) {
 		err = errors.Join(err, e)
 	}
 	return err
-}
-
-// bridgesOf returns the bridge of each of a guest's network cards.
-func bridgesOf(definition hypervisor.Definition) (bridges []string, err error) {
-	c, err := xlcfg.Parse(definition.Config)
-	if err != nil {
-		return nil, err
-	}
-	for _, text := range c["vif"] {
-		bridge, there := xlcfg.Option(text, "bridge")
-		if !there {
-			bridge = usualBridge()
-		}
-		bridges = append(bridges, bridge)
-	}
-	return bridges, nil
 }

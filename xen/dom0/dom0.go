@@ -39,7 +39,7 @@ type Dom0 struct {
 func Open(folder string) (*Dom0, error) {
 	x, err := hypercall.Open()
 	if err != nil {
-		return nil, err
+		return nil, blameKernel(err, runningKernel())
 	}
 	store, err := xenstore.Open()
 	if err != nil {
@@ -69,7 +69,7 @@ func (h *Dom0) Create(ctx context.Context, definition hypervisor.Definition, rem
 		create = h.createTwin
 	}
 	file := filepath.Join(h.folder, definition.Name+".cfg")
-	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
+	if err := os.WriteFile(file, []byte(config+"\n"), 0o600); err != nil { // xl rejects a comment that no line feed ends
 		return nil, err
 	}
 	old, found, err := h.tools.Find(definition.Name)
@@ -83,10 +83,14 @@ func (h *Dom0) Create(ctx context.Context, definition hypervisor.Definition, rem
 		return nil, err
 	}
 	number, err := create(ctx, definition.Name, file)
+	d := &domain{h, number, definition.Name}
+	if err == nil {
+		err = d.joinVLANs(definition)
+	}
 	if err != nil {
 		return nil, errors.Join(err, h.clear(definition.Name))
 	}
-	return &domain{h, number, definition.Name}, nil
+	return d, nil
 }
 
 // clearTime is how long the toolstack may take to end a domain that it did not finish.

@@ -105,11 +105,11 @@ func (d *domain) Cards() (cards []hypervisor.Card, err error) {
 		if err != nil {
 			return cards, err
 		}
-		name := fmt.Sprintf("vif%d.%s", d.number, number)
-		for _, end := range []string{name, name + emulatedCard} {
-			if _, err := net.InterfaceByName(end); err != nil && end != name {
-				continue // only a guest with a device model has it
-			}
+		names, err := d.cardNames(number)
+		if err != nil {
+			return cards, err
+		}
+		for _, end := range names {
 			p, err := plug.Insert(end, guest)
 			if err != nil {
 				return cards, err

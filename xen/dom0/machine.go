@@ -79,16 +79,6 @@ func balloons(settings, commandline string) bool {
 	return !fixed.MatchString(commandline)
 }
 
-// usualBridge returns the bridge of network cards whose configuration names none.
-func usualBridge() string {
-	if settings, err := os.ReadFile(settingsFile); err == nil {
-		if c, err := xlcfg.Parse(string(settings)); err == nil && c.Text("vif.default.bridge") != "" {
-			return c.Text("vif.default.bridge")
-		}
-	}
-	return "xenbr0"
-}
-
 var versionNumber = regexp.MustCompile(`version (\d+(\.\d+)+)`)
 
 // deviceModel is the host's QEMU. Its version is asked for anew only when its file has changed, because the program takes long to start.

@@ -21,7 +21,7 @@ func (h *Dom0) Prepare(ctx context.Context, definition hypervisor.Definition) er
 	if err != nil {
 		return err
 	}
-	if err := lacks(c, "/sys/class/net"); err != nil || len(c["vif"]) == 0 {
+	if err := lacks(c, networkDevices); err != nil || len(c["vif"]) == 0 {
 		return err
 	}
 	for _, module := range []string{"ifb", "sch_plug", "sch_ingress", "cls_matchall", "act_mirred"} {
@@ -47,10 +47,10 @@ func lacks(c xlcfg.Config, networks string) error {
 			return fmt.Errorf("its %s %s is not there", key, path)
 		}
 	}
-	for _, card := range c["vif"] {
-		bridge, _ := xlcfg.Option(card, "bridge")
+	for _, nic := range nicsOn(c, networks) {
+		bridge := nic.Bridge
 		plain := bridge[:strings.IndexAny(bridge+".", ".:")] // Open vSwitch has VLANs behind the name
-		if missing(filepath.Join(networks, bridge)) && missing(filepath.Join(networks, plain)) {
+		if !nic.Routed() && missing(filepath.Join(networks, bridge)) && missing(filepath.Join(networks, plain)) {
 			return fmt.Errorf("its bridge %s is not there", bridge)
 		}
 	}

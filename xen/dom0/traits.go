@@ -33,10 +33,11 @@ func (d *domain) Traits() (hypervisor.Traits, error) {
 		}
 		t.MACs = append(t.MACs, mac)
 	}
-	return t, nil
+	t.Hardware, err = d.hardware()
+	return t, err
 }
 
-// number reads the number of a device; devices have no other names.
+// number reads a number of xenstore, such as that of a device; 0: it is none.
 func number(text string) int {
 	n, err := strconv.Atoi(text)
 	if err != nil {

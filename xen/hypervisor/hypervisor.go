@@ -76,6 +76,8 @@ type Traits struct {
 	UUID        string
 	MACs        []string // of its network cards, in their order
 	Memory      uint64   // bytes that it has now
+	// Hardware is all that it has; nil: the hypervisor does not say.
+	Hardware *Hardware
 }
 
 // Release is what two hosts must have in common if guests are to go on from one to the other.
@@ -102,6 +104,8 @@ type Machine struct {
 	DiskRoom *int64 `json:"diskRoom,omitempty"`
 	// Lacks is why it could not boot the guest that it was asked about. The daemon says that too.
 	Lacks string `json:"lacks,omitempty"`
+	// Unsupported is why it could not protect that guest: see Screener.
+	Unsupported string `json:"unsupported,omitempty"`
 	// DiskProperties means that its daemon honours the properties of disks. Earlier releases do not.
 	DiskProperties bool `json:"diskProperties,omitempty"`
 }

@@ -3,6 +3,7 @@ package xlcfg
 import (
 	"cmp"
 	"net"
+	"path"
 	"regexp"
 	"slices"
 	"strconv"
@@ -78,4 +79,29 @@ func parseMAC(text string) string {
 		return ""
 	}
 	return mac.String()
+}
+
+// Routed reports whether the NIC has one of Xen's scripts that connect it to no bridge.
+func (n NIC) Routed() bool { return n.hasScript("vif-route") || n.hasScript("vif-nat") }
+
+func (n NIC) hasScript(name string) bool { return path.Base(n.Script) == name }
+
+// Phrases for what Holdfast cannot protect, to follow the name of a NIC.
+const (
+	OnOpenVSwitch  = "is on Open vSwitch, which Holdfast does not support yet. Use a Linux bridge, with vlan= for VLANs"
+	NotBridged     = "is routed or behind NAT, so its address cannot move to another host. Use a Linux bridge"
+	InDriverDomain = "is served by a driver domain, and Holdfast works on devices in dom0. Remove its backend"
+)
+
+// Unsupported returns one of these phrases if the NIC's options say so, or nothing.
+func (n NIC) Unsupported() string {
+	switch {
+	case !IsDom0(n.Backend):
+		return InDriverDomain
+	case n.hasScript("vif-openvswitch"):
+		return OnOpenVSwitch
+	case n.Routed():
+		return NotBridged
+	}
+	return ""
 }
