@@ -30,6 +30,10 @@ HOST         = bin/host
 LAB_CI_TIME ?= 10m
 # What the lab needs beyond Go, by the names of Debian's packages.
 LAB_PACKAGES = qemu-system-x86 debian-archive-keyring dpkg e2fsprogs xz-utils
+# What stock machines need besides.
+STOCK_PACKAGES = mmdebstrap fakeroot uidmap
+# The version of Xen in make stock-demo: 4.17 (Debian 12) or 4.20 (Debian 13).
+XEN        ?= 4.17
 # A simulated pool is small and makes much garbage: collecting it at every doubling takes a fifth of the time.
 export GOGC ?= 400
 NFPM        = github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0
@@ -42,7 +46,7 @@ STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.2
 HAVE_CC := $(shell command -v "$$($(GO) env CC)" >/dev/null 2>&1 && echo yes)
 
 .DEFAULT_GOAL := build
-.PHONY: help build package api certify campaign test plain race bench idle-bench disk-deps disk-test disk-bench portable lint fmt fuzz planted lab-deps lab lab-test lab-ci lab-baseline demo clean
+.PHONY: help build package api certify campaign test plain race bench idle-bench disk-deps disk-test disk-bench portable lint fmt fuzz planted lab-deps lab lab-test lab-ci lab-baseline demo stock-deps stock-demo clean
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  \1\t/' | expand -t 12
@@ -151,6 +155,12 @@ lab-ci: build ## a short job with real Xen hosts, if this machine can run them: 
 demo: ## a VM survives the loss of its host, on real Xen hosts in emulated machines; writes out/demo/index.html
 	@command -v qemu-system-x86_64 >/dev/null || { echo "make demo: there is no QEMU here, which the hosts run in (make lab-deps installs it)"; exit 0; }; \
 	$(MAKE) --no-print-directory build && bin/holdfast lab demo
+
+stock-deps: ## install what the lab needs for stock machines (Debian or a relative, as root)
+	@$(MAKE) --no-print-directory lab-deps LAB_PACKAGES='$(LAB_PACKAGES) $(STOCK_PACKAGES)'
+
+stock-demo: stock-deps build package ## the package on stock Debian hosts: a Debian guest with Redis on LVM survives a power cut; writes out/stock-demo/index.html
+	bin/holdfast lab demo --stock --xen $(XEN) --package out/holdfast_$(VERSION)_$(ARCH).deb --out out/stock-demo
 
 lab-baseline: build ## measure today's ways to protect a VM, RUNS times each (default 10), and print tables like those of docs/baseline.md
 	bin/holdfast lab baseline --runs $(RUNS)

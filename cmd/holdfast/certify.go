@@ -23,6 +23,7 @@ type certifyFlags struct {
 
 	backend, driver string
 	hostCPUs        int
+	stock           stockFlags
 	// What the guest is, with the lab.
 	kind, service string
 	vcpus         int
@@ -61,6 +62,7 @@ logs/. The same command goes on where it was interrupted, as long as the program
 	cmd.Flags().StringVar(&f.service, "service", "", "with --backend lab: what guests with a disk serve: registers (default), redis or postgres")
 	cmd.Flags().IntVar(&f.vcpus, "vcpus", 0, "with --backend lab: processors of the guest (default 1)")
 	cmd.Flags().IntVar(&f.hostCPUs, "host-cpus", 0, "with --backend lab: processors of each host (default 1)")
+	f.stock.add(cmd, "with --backend lab: ")
 	cmd.Flags().Float64Var(&f.pace, "pace", 0, "with --backend lab: "+paceHelp)
 	cmd.Flags().IntVar(&f.rounds, "rounds", 0, "with --backend lab: do a script's faults `N` times to the same guest, each time when it is redundant again (default 1)")
 	cmd.Flags().BoolVar(&f.samePool, "same-pool", false, "with --driver holdfast: run each script on the pool that the one before left redundant")
@@ -158,6 +160,8 @@ func (f *certifyFlags) checkBackend() error {
 		return errors.New("--type, --service and --vcpus describe the lab's guest; they need --backend lab")
 	case f.backend == simBackend && f.hostCPUs != 0:
 		return errors.New("--host-cpus describes the lab's hosts; it needs --backend lab")
+	case f.backend == simBackend && f.stock.given():
+		return errors.New("--stock, --xen and --package describe the lab's machines; they need --backend lab")
 	case f.backend == simBackend && f.pace != 0:
 		return errors.New("--pace needs --backend lab: the simulator has a clock of its own")
 	case f.rounds < 0:
@@ -174,7 +178,7 @@ func (f *certifyFlags) checkBackend() error {
 
 // labFlags returns the flags that a scenario is run with on the lab.
 func (f *certifyFlags) labFlags() string {
-	flags := "--driver " + f.driver
+	flags := "--driver " + f.driver + f.stock.String()
 	if f.kind != "" {
 		flags += " --type " + f.kind
 	}
@@ -207,6 +211,12 @@ func (f *certifyFlags) serves() string {
 	}
 	if f.service != "" {
 		out += ", " + f.service
+	}
+	if f.stock.stock {
+		out += ", stock Debian machines"
+	}
+	if f.stock.xen != "" {
+		out += ", Xen " + f.stock.xen
 	}
 	if f.hostCPUs > 1 {
 		out += fmt.Sprintf(", hosts with %d processors", f.hostCPUs)

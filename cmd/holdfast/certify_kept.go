@@ -32,6 +32,7 @@ type results struct {
 	programs string // digest of all programs that take part
 	samePool bool   // scripts begin on what others left
 	cpus     int    // of each host
+	machines string // the flags that choose stock machines
 }
 
 // openResults finds out which programs would make results now: this one, the hosts' first process, and what hosts get of Holdfast.
@@ -68,8 +69,8 @@ func (r *results) path(s *script.Script) string { return filepath.Join(r.folder,
 
 // circumstances are of one script with one driver and guest.
 func (r *results) circumstances(s *script.Script, driver string, o certify.Options) string {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s %s %d %s %s %d %s %d %v %d %t %d",
-		r.programs, script.Hash(s), certify.Format, driver, o.Kind, o.VCPUs, o.Service, o.Seed, o.Pace, o.Rounds, r.samePool, r.cpus))
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s %s %d %s %s %d %s %d %v %d %t %d%s",
+		r.programs, script.Hash(s), certify.Format, driver, o.Kind, o.VCPUs, o.Service, o.Seed, o.Pace, o.Rounds, r.samePool, r.cpus, r.machines))
 	return hex.EncodeToString(sum[:])
 }
 

@@ -4,6 +4,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,6 +36,7 @@ type labRunner struct {
 	driver  string
 	guest   certify.Options // what the guest is
 	cpus    int             // of each host
+	stock   *lab.Stock      // nil: small machines
 	say     func(format string, args ...any)
 	out     string // the report's folder
 	several bool   // scenarios run at the same time
@@ -60,13 +62,17 @@ func (f *certifyFlags) checkLab() error {
 
 // guest returns what the flags say about the lab's guest.
 func (f *certifyFlags) guest() certify.Options {
-	return certify.Options{Kind: lab.Kind(f.kind), Service: lab.Service(f.service), VCPUs: f.vcpus, Pace: f.pace, Rounds: f.rounds}
+	return certify.Options{Kind: lab.Kind(f.kind), Service: lab.Service(f.service), VCPUs: f.vcpus, Pace: f.pace, Rounds: f.rounds, Stock: f.stock.stock}
 }
 
 // onLab prepares a run on the lab: it returns an app that runs scenarios there, and those of them that can run.
 func (a *app) onLab(f *certifyFlags, sources []source, run *reports.Run, lines stream) (*app, []source, error) {
 	l := &labRunner{
 		driver: f.driver, guest: f.guest(), cpus: f.hostCPUs, say: a.steps(lines), out: f.out, several: f.jobs > 1,
+	}
+	var err error
+	if l.stock, err = f.stock.machines(); err != nil {
+		return nil, nil, err
 	}
 	chosen, skipped, err := l.sort(sources)
 	if err != nil {
@@ -79,9 +85,10 @@ func (a *app) onLab(f *certifyFlags, sources []source, run *reports.Run, lines s
 	if err != nil {
 		return nil, nil, err
 	}
-	if l.results, err = openResults(filepath.Join(f.out, "results"), c.Program, hostFiles(c)); err != nil {
+	if l.results, err = openResults(filepath.Join(f.out, "results"), c.Program, cmp.Or(f.stock.deb, hostFiles(c))); err != nil {
 		return nil, nil, err
 	}
+	l.results.machines = f.stock.String()
 	f.done, l.results.samePool, l.results.cpus = l.results.done, f.samePool, f.hostCPUs
 	if f.samePool {
 		l.idle, f.end = make(chan *certify.Series, f.jobs), l.end
@@ -99,7 +106,7 @@ func (l *labRunner) config(n int) (lab.Config, error) {
 	if err != nil {
 		return c, err
 	}
-	c.Processors = l.cpus
+	c.Processors, c.Stock = l.cpus, l.stock
 	return c, c.Validate()
 }
 

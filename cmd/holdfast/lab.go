@@ -23,6 +23,7 @@ import (
 type labOptions struct {
 	name   string
 	config lab.Config
+	stock  stockFlags
 }
 
 func (a *app) labCommand() *cobra.Command {
@@ -36,6 +37,9 @@ computer, without root. docs/lab.md tells more.`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 		PersistentPreRunE: func(*cobra.Command, []string) error {
 			c, err := lab.Default(o.name)
+			if err == nil {
+				o.config.Stock, err = o.stock.machines()
+			}
 			if err == nil {
 				o.config.Name, o.config.Cache, o.config.Run, o.config.Program = c.Name, c.Cache, c.Run, c.Program
 				err = o.config.Validate()
@@ -76,6 +80,7 @@ func (a *app) labBuild(o *labOptions) *cobra.Command {
 }
 
 func buildFlags(cmd *cobra.Command, o *labOptions) {
+	o.stock.add(cmd, "")
 	cmd.Flags().BoolVar(&o.config.Refresh, "refresh", false, "read Debian's index of packages anew, for newer versions")
 	cmd.Flags().StringVar(&o.config.Mirror, "mirror", o.config.Mirror, "mirror of Debian's archive; empty: http://deb.debian.org. HOLDFAST_MIRROR sets it for every command")
 	cmd.Flags().StringSliceVar(&o.config.Services, "guests", nil, "what guests can have from the start, with commas: redis, postgres, hvm")

@@ -21,8 +21,30 @@ import (
 //go:embed demo.hfs
 var demoScript string
 
-// demoPace is how many real seconds a second of it takes. It times nothing, so one slow measurement of the hosts need not stretch it to minutes.
-const demoPace = 10
+//go:embed demo_stock.hfs
+var stockDemoScript string
+
+// demonstration is a script, and what is told of it besides demoSteps.
+type demonstration struct {
+	script string
+	// pace is how many real seconds a second of it takes. It times nothing, so one slow measurement of the hosts need not stretch it to minutes.
+	pace float64
+	// start is told before the machines start, and ready when the guest runs.
+	start, ready string
+}
+
+var (
+	smallDemo = demonstration{
+		script: demoScript, pace: 10,
+		start: "Two hosts with Xen and a witness start, each in an emulated machine. The first time everything is fetched and made, which takes minutes.",
+		ready: "Host a runs a guest that keeps everything in memory.",
+	}
+	stockDemo = demonstration{
+		script: stockDemoScript, pace: 30,
+		start: "Two stock Debian hosts with Xen and a witness start, each in an emulated machine, and install the package. The first time Debian is installed and booted, which takes a quarter of an hour.",
+		ready: "Host a runs a Debian guest that booted through GRUB from an LVM volume. Its Redis flushes each write.",
+	}
+)
 
 func (a *app) labDemo(o *labOptions) *cobra.Command {
 	out := "out/demo"
@@ -41,17 +63,22 @@ unless --lab gives another; it is gone afterwards.`,
 					return err
 				}
 			}
-			c.Daemon = hostFiles(c)
+			c.Daemon, c.Stock = hostFiles(c), o.config.Stock
 			return a.demo(cmd.Context(), c, out)
 		},
 	}
 	cmd.Flags().StringVar(&out, "out", out, "folder for the page")
+	o.stock.add(cmd, "")
 	return cmd
 }
 
 // demo runs the script, tells it as a story, and writes its page.
 func (a *app) demo(ctx context.Context, c lab.Config, out string) error {
-	s, err := script.Parse("demo.hfs", demoScript)
+	d := smallDemo
+	if c.Stock != nil {
+		d = stockDemo
+	}
+	s, err := script.Parse("demo.hfs", d.script)
 	if err != nil {
 		return &internalError{err}
 	}
@@ -59,19 +86,19 @@ func (a *app) demo(ctx context.Context, c lab.Config, out string) error {
 	if err != nil {
 		return err
 	}
-	n := &narrator{app: a, began: a.clock.Now()}
-	n.tell("Two hosts with Xen and a witness start, each in an emulated machine. The first time everything is fetched and made, which takes minutes.")
+	n := &narrator{app: a, began: a.clock.Now(), ready: d.ready}
+	n.tell("%s", d.start)
 	there := *a
 	var real *certify.Real
 	there.run = func(ctx context.Context, s *script.Script, o runOptions) (*reports.Scenario, error) {
-		result, err := certify.RunAlone(ctx, c, s, "holdfast", certify.Options{Seed: o.Seed, Pace: demoPace, Brief: true, Say: n.prepares, Step: n.step})
+		result, err := certify.RunAlone(ctx, c, s, "holdfast", certify.Options{Seed: o.Seed, Pace: d.pace, Stock: c.Stock != nil, Brief: true, Say: n.prepares, Step: n.step})
 		if err != nil {
 			return nil, err
 		}
 		real = &result.Real
 		return result.Scenario, nil
 	}
-	result, err := there.executeOne(ctx, source{Group: "demo", Text: demoScript, Script: s}, runOptions{Seed: 1})
+	result, err := there.executeOne(ctx, source{Group: "demo", Text: d.script, Script: s}, runOptions{Seed: 1})
 	if err != nil {
 		return err
 	}
@@ -90,6 +117,7 @@ func (a *app) demo(ctx context.Context, c lab.Config, out string) error {
 type narrator struct {
 	app   *app
 	began time.Time
+	ready string // the sentence for certify.StepReady
 	lines []render.StoryLine
 
 	mu    sync.Mutex
@@ -110,7 +138,6 @@ func (n *narrator) tell(format string, args ...any) {
 
 // demoSteps are the sentences of the story.
 var demoSteps = map[certify.Step]string{
-	certify.StepReady:     "Host a runs a guest that keeps everything in memory.",
 	certify.StepProtect:   "holdfast init, holdfast join, holdfast protect vm ft: the guest runs on while its memory is copied to host b.",
 	certify.StepProtected: "The guest is redundant. Four clients write and read, as fast as they are answered.",
 	certify.StepFault:     "Host a loses its power, without a warning.",
@@ -130,7 +157,11 @@ func (n *narrator) step(s certify.Step) {
 	n.mu.Lock()
 	n.begun = true
 	n.mu.Unlock()
-	n.tell("%s", demoSteps[s])
+	if s == certify.StepReady {
+		n.tell("%s", n.ready)
+	} else {
+		n.tell("%s", demoSteps[s])
+	}
 }
 
 // conclude says what came of it.

@@ -32,13 +32,16 @@ func (g *guestFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&g.service, "service", string(lab.Registers), "what the guest serves: registers, redis or postgres")
 	cmd.Flags().BoolVar(&g.durable, "durable", false, "the guest keeps what clients write on a disk; so it does anyway with --on, redis and postgres")
 	cmd.Flags().StringVar(&g.disk, "on", "/dev/lab/data", "device of dom0 that is the guest's disk")
-	cmd.Flags().IntVar(&g.Memory, "guest-memory", 0, "memory of the guest in MiB (default 128, for postgres and hvm 256)")
+	cmd.Flags().IntVar(&g.Memory, "guest-memory", 0, "memory of the guest in MiB (default 128, for postgres and hvm 256, on stock hosts 384)")
 	cmd.Flags().IntVar(&g.VCPUs, "vcpus", 1, "processors of the guest")
 	cmd.Flags().IntVar(&g.Number, "number", 0, "number of the guest, 0 to 99, which gives it its addresses: each guest of a lab needs its own; that of \"lab up --guest\" has 0")
 }
 
-// guest returns what the flags describe.
-func (g *guestFlags) guest(name string) (lab.Guest, error) {
+// guest returns what the flags describe, for stock hosts or for small ones.
+func (g *guestFlags) guest(name string, stock bool) (lab.Guest, error) {
+	if stock {
+		return g.stockGuest(name)
+	}
 	out := g.Guest
 	out.Name, out.Kind, out.Service = name, lab.Kind(g.kind), lab.Service(g.service)
 	if g.durable || g.flags.Changed("on") || out.Service != lab.Registers {
@@ -58,14 +61,14 @@ func (a *app) labGuest(o *labOptions) *cobra.Command {
 		Example: "  holdfast lab guest a db --durable --number 1\n  holdfast lab guest b shop --service postgres --number 2\n  holdfast lab exec b /init client 10.77.8.101:7000 100\n  holdfast lab exec a xl destroy db",
 		Args:    exactly(2, "a host and a name for the guest"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			guest, err := g.guest(args[1])
+			c := lab.NewClient(o.config)
+			guest, err := g.guest(args[1], hasStock(cmd.Context(), c))
 			if err == nil {
 				err = lab.HasGuests(args[0])
 			}
 			if err != nil {
 				return err
 			}
-			c := lab.NewClient(o.config)
 			if err := c.Provide(cmd.Context(), guest, a.steps(a.out)); err != nil {
 				return err
 			}
@@ -89,11 +92,11 @@ func (a *app) labCheck(o *labOptions) *cobra.Command {
 		Short: "Start a guest on a host, serve a client, and check that dom0 computes right meanwhile",
 		Args:  noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			guest, err := g.guest(firstGuest)
+			c := lab.NewClient(o.config)
+			guest, err := g.guest(firstGuest, hasStock(cmd.Context(), c))
 			if err != nil {
 				return err
 			}
-			c := lab.NewClient(o.config)
 			s, err := c.Status(cmd.Context())
 			if err != nil {
 				return err
@@ -130,6 +133,9 @@ func (a *app) labCheck(o *labOptions) *cobra.Command {
 
 // checkFaults does every kind of fault to the lab, which needs its guest for that, and prints what was seen.
 func (a *app) checkFaults(ctx context.Context, c *lab.Client, s lab.Status, guest lab.Guest) error {
+	if s.Stock {
+		return fmt.Errorf("--faults would erase the disk with the system of stock host b; start the lab without --stock")
+	}
 	if len(s.Hosts) < 2 || lab.HasGuests(s.Hosts[1].Name) != nil {
 		return fmt.Errorf("the lab has one host; faults between hosts need two")
 	}

@@ -42,7 +42,7 @@ lacks is made first. Ctrl-C ends it all again.`,
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if withGuest {
-				guest, err := g.guest(firstGuest)
+				guest, err := g.guest(firstGuest, o.config.Stock != nil)
 				if err != nil {
 					return err
 				}

@@ -78,7 +78,7 @@ func (c *Client) Act(ctx context.Context, host, action string) error {
 // say, and gives it to the hosts.
 func (c *Client) Provide(ctx context.Context, g Guest, say func(format string, args ...any)) error {
 	need := g.needs()
-	if len(need) == 0 {
+	if len(need) == 0 || g.Stock { // stock hosts have the disk of their guests from the start
 		return nil
 	}
 	if _, err := c.Status(ctx); err != nil {

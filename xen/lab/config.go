@@ -53,6 +53,8 @@ type Config struct {
 	Witness bool
 	// Daemon, if not empty, is the absolute path of a folder with a program that every machine keeps running; see package daemon.
 	Daemon string
+	// Stock, if not nil, has stock Debian machines take the place of the lab's small ones. Not together with Daemon or Services.
+	Stock *Stock
 	// Services are those whose programs guests can have from the start, besides the registers; see image.Services. Those of
 	// Guest are added.
 	Services []string
@@ -107,6 +109,9 @@ func (c *Config) Validate() error {
 		return fmt.Errorf("%w: %w", ErrConfig, c.Guest.Validate())
 	case c.Disk < 16:
 		return fmt.Errorf("%w: disks of %d MiB: at least 16", ErrConfig, c.Disk)
+	}
+	if err := c.validateStock(); err != nil {
+		return err
 	}
 	if c.Daemon != "" {
 		if _, err := daemon.Read(c.Daemon); err != nil {

@@ -42,10 +42,12 @@ type Status struct {
 	Run     string       `json:"run"`   // folder of sockets and logs
 	Disks   string       `json:"disks"` // folder of the hosts' disks
 	Hosts   []HostStatus `json:"hosts"`
+	// Stock is true if the machines are stock Debian.
+	Stock bool `json:"stock,omitempty"`
 }
 
 func (l *Lab) status() Status {
-	s := Status{Name: l.config.Name, Started: l.started, Run: l.config.Run, Disks: l.config.disks(), Ready: l.ready()}
+	s := Status{Name: l.config.Name, Started: l.started, Run: l.config.Run, Disks: l.config.disks(), Ready: l.ready(), Stock: l.config.Stock != nil}
 	for _, h := range l.all() {
 		s.Hosts = append(s.Hosts, h.status())
 	}

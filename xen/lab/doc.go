@@ -13,4 +13,6 @@
 //
 // A host is started by continuing the saved state of a host that was ready, and by giving it its identity: name,
 // addresses, time, random numbers. That takes seconds; a cold boot takes half a minute.
+//
+// Hosts are small systems that live in memory, or stock installations of Debian (see Stock).
 package lab

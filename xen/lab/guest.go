@@ -75,6 +75,8 @@ type Guest struct {
 	Programs string
 	// Setup is a shell script that dom0 runs before it creates the guest, such as one that makes Disk; empty for none.
 	Setup string
+	// Stock is true for a guest that boots Debian from its Disk; see StockGuest.
+	Stock bool
 }
 
 // mostVCPUs is how many processors a guest may have. They take turns on those of their host.
@@ -96,6 +98,8 @@ func (g *Guest) Validate() error {
 		return fmt.Errorf("%w: a guest has a number from 0 to 99 and at least 64 MiB", ErrConfig)
 	case g.VCPUs < 0 || g.VCPUs > mostVCPUs:
 		return fmt.Errorf("%w: --vcpus %d: a guest has 1 to %d", ErrConfig, g.VCPUs, mostVCPUs)
+	case g.Stock && (g.Kind != PVH || g.Service != Redis):
+		return fmt.Errorf("%w: a stock guest is of type %s and serves %s", ErrConfig, PVH, Redis)
 	case g.programs() && g.Disk == "":
 		return fmt.Errorf("%w: the service %s needs a disk", ErrConfig, g.Service)
 	case g.programs() && g.Kind == HVM:
@@ -139,6 +143,9 @@ func (g *Guest) Config() string {
 	fmt.Fprintf(&b, "memory = %d\nvcpus = %d\n", g.Memory, max(1, g.VCPUs))
 	// Guests on servers read the processor's counter themselves. Xen does not trust an emulated one, and would trap each reading.
 	set("tsc_mode", "native")
+	if g.Stock {
+		return b.String() + g.stockConfig()
+	}
 	if g.Kind == HVM {
 		b.WriteString(g.emulated())
 		return b.String()

@@ -1,9 +1,11 @@
 package lab
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"sync"
 	"time"
 
@@ -28,6 +30,9 @@ type Host struct {
 	disks    map[string]*served    // by name
 	first    *machine.State        // for the first start only; nil for the usual one
 	down     func() []wire.Segment // NICs that fail; nil: none ever does
+	limit    time.Duration         // of a start; 0: startLimit
+	// What a stock machine gets at its first start: the paths of the agent's program and of a package. Empty: nothing.
+	program, deb string
 
 	switching sync.Mutex // one start at a time, and no loss of power in the middle of it
 
@@ -39,7 +44,8 @@ type Host struct {
 }
 
 // PowerOn starts the host and returns when it is ready and has its identity. Its disks are as they were; its memory
-// is that of a host that has just booted, from a saved state unless cold.
+// is that of a host that has just booted, from a saved state unless cold. A stock machine has a saved state for
+// its first start only.
 func (h *Host) PowerOn(ctx context.Context, cold bool) error {
 	h.switching.Lock()
 	defer h.switching.Unlock()
@@ -58,7 +64,8 @@ func (h *Host) PowerOn(ctx context.Context, cold bool) error {
 	if cold {
 		c.State = nil
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, startLimit, fmt.Errorf("host %s was not ready within %v; end other work on this computer, or see what the host does: holdfast lab console %[1]s", c.Name, startLimit))
+	limit := cmp.Or(h.limit, startLimit)
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("host %s was not ready within %v; end other work on this computer, or see what the host does: holdfast lab console %[1]s", c.Name, limit))
 	defer cancel()
 	var m *machine.Machine
 	if err = h.makeStateDisk(ctx); err == nil {
@@ -67,7 +74,8 @@ func (h *Host) PowerOn(ctx context.Context, cold bool) error {
 	if err == nil {
 		h.set(m, "")
 		if err = h.unplug(ctx, m); err == nil {
-			err = h.settle(ctx, m)
+			err = h.settle(ctx, m, h.program, h.deb)
+			h.program, h.deb = "", ""
 		}
 		if err != nil {
 			m.PowerOff()
@@ -112,10 +120,16 @@ func (h *Host) begin(ctx context.Context) (context.Context, func(), error) {
 	}, nil
 }
 
-// settle waits until a host that boots is ready, and gives it its identity.
-func (h *Host) settle(ctx context.Context, m *machine.Machine) error {
+// settle waits until a host that boots is ready, and gives it its identity. It installs the agent's program
+// and a package, unless their paths are empty.
+func (h *Host) settle(ctx context.Context, m *machine.Machine, program, deb string) error {
 	if err := m.WaitReady(ctx, func(step string) { h.say("host %s: %s", h.config.Name, step) }); err != nil {
 		return err
+	}
+	if program != "" {
+		if err := updateAgent(ctx, m, program); err != nil {
+			return err
+		}
 	}
 	a, err := m.Agent(ctx)
 	if err != nil {
@@ -123,6 +137,12 @@ func (h *Host) settle(ctx context.Context, m *machine.Machine) error {
 	}
 	if err := a.Identify(ctx, h.identity); err != nil {
 		return err
+	}
+	if deb != "" {
+		h.say("host %s installs %s", h.config.Name, filepath.Base(deb))
+		if err := installPackage(ctx, a, deb); err != nil {
+			return fmt.Errorf("host %s: %w", h.config.Name, err)
+		}
 	}
 	h.say("host %s is up", h.config.Name)
 	return nil
@@ -143,8 +163,8 @@ func (h *Host) follow(m *machine.Machine) {
 		if now := m.Resets(); now != seen {
 			seen = now
 			h.say("host %s was reset and boots", h.config.Name)
-			ctx, cancel := context.WithTimeout(context.Background(), startLimit)
-			if err := h.settle(ctx, m); err != nil {
+			ctx, cancel := context.WithTimeout(context.Background(), cmp.Or(h.limit, startLimit))
+			if err := h.settle(ctx, m, "", ""); err != nil {
 				h.say("host %s after its reset: %v", h.config.Name, err)
 			}
 			cancel()

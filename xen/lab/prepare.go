@@ -54,18 +54,14 @@ func Prepare(ctx context.Context, c Config, say func(format string, args ...any)
 	if err != nil {
 		return nil, err
 	}
-	im, err := image.Build(ctx, c.images(say))
-	if err != nil {
-		return nil, err
-	}
-	p := &Prepared{Emulator: emulator, Image: im}
-	if p.Services, err = BuildServices(ctx, c, c.services(), say); err != nil {
+	p := &Prepared{Emulator: emulator}
+	if p.Image, p.Services, err = c.build(ctx, say); err != nil {
 		return nil, err
 	}
 	if c.Cold {
 		return p, nil
 	}
-	states := filepath.Join(c.Cache, "states")
+	states := filepath.Join(c.store(), "states")
 	if err := os.MkdirAll(states, 0o755); err != nil {
 		return nil, err
 	}
@@ -94,6 +90,19 @@ func Prepare(ctx context.Context, c Config, say func(format string, args ...any)
 		return nil, err
 	}
 	return p, image.Prune(states, keepStates)
+}
+
+// build makes what the cache lacks of what machines and guests boot.
+func (c *Config) build(ctx context.Context, say func(string, ...any)) (*image.Image, []*image.Service, error) {
+	if c.Stock != nil {
+		return c.buildStock(ctx, say)
+	}
+	im, err := image.Build(ctx, c.images(say))
+	if err != nil {
+		return nil, nil, err
+	}
+	services, err := BuildServices(ctx, *c, c.services(), say)
+	return im, services, err
 }
 
 // hostStates adds the states of a ready host and, if the lab has a guest, of a host with that.
@@ -132,14 +141,18 @@ func (c *Config) state(ctx context.Context, p *Prepared, states, name string, g 
 	}
 	dir := filepath.Join(states, key)
 	s := &machine.State{Path: filepath.Join(dir, "state")}
-	if g != nil {
+	if g != nil || c.Stock != nil {
 		s.Disks = filepath.Join(dir, "disks")
 	}
 	if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
 		image.Touch(dir)
 		return s, err
 	}
-	if err := image.EnoughSpace(states, "the saved state of a host", stateSpace); err != nil {
+	space := uint64(stateSpace)
+	if c.Stock != nil {
+		space = stockStateSpace
+	}
+	if err := image.EnoughSpace(states, "the saved state of a host", space); err != nil {
 		return nil, err
 	}
 	work, err := os.MkdirTemp(states, "making-")
@@ -154,7 +167,10 @@ func (c *Config) state(ctx context.Context, p *Prepared, states, name string, g 
 }
 
 // stateSpace is what a saved state and the disks that belong to it need, in bytes.
-const stateSpace = 1 << 30
+const (
+	stateSpace      = 1 << 30
+	stockStateSpace = 3 << 30
+)
 
 // keepStates is the number of states that are kept, unless more were used lately.
 const keepStates = 6
@@ -174,11 +190,14 @@ func (p *Prepared) hold(dir string) (*Prepared, error) {
 			return nil, err
 		}
 	}
+	if err := os.Link(p.Image.Root(), im.Root()); err != nil && !errors.Is(err, os.ErrNotExist) { // only stock machines have one
+		return nil, err
+	}
 	for name, state := range map[string]**machine.State{"state": &held.State, "witness-state": &held.WitnessState} {
 		if *state == nil {
 			continue
 		}
-		second := &machine.State{Path: filepath.Join(dir, name)}
+		second := &machine.State{Path: filepath.Join(dir, name), Disks: (*state).Disks}
 		if err := os.Link((*state).Path, second.Path); err != nil {
 			return nil, err
 		}
@@ -195,6 +214,9 @@ func (c *Config) machine(p *Prepared, host, disks string) machine.Config {
 	m := machine.Config{
 		Name: host, Dir: c.Run, QEMU: p.Emulator, Xen: p.Image.Xen(), Kernel: p.Image.Kernel(), Initrd: p.Image.Dom0(),
 		Memory: c.Memory, Dom0Memory: c.dom0Memory(), Processors: c.Processors, State: p.State,
+	}
+	if c.Stock != nil {
+		m.Root = agent.StateDisk
 	}
 	for _, name := range diskNames() {
 		m.Disks = append(m.Disks, ownDisk(disks, host, name))
@@ -220,19 +242,26 @@ func (c *Config) makeState(ctx context.Context, p *Prepared, into, name string, 
 	if err := os.Mkdir(disks, 0o755); err != nil {
 		return err
 	}
-	alone := Config{Run: run, Memory: c.Memory, Dom0Memory: c.Dom0Memory, Processors: c.Processors}
+	alone := Config{Run: run, Memory: c.Memory, Dom0Memory: c.Dom0Memory, Processors: c.Processors, Stock: c.Stock}
 	m := alone.machine(&Prepared{Emulator: p.Emulator, Image: p.Image, State: p.State}, name, disks)
 	if err := errors.Join(makeDisks(m, c.Disk), makeImages(imagesPath(disks), p.Services)); err != nil {
 		return err
 	}
 	defer os.Remove(imagesPath(disks)) // every lab makes its own
+	if c.Stock != nil {
+		if err := fillStockDisks(m, p.Image, m.State); err != nil {
+			return err
+		}
+	}
 	switch {
 	case name == Witness:
 		say("booting the witness for the first time")
+	case m.State == nil && c.Stock != nil:
+		say("booting Debian with Xen %s for the first time; this takes minutes", c.Stock.xen())
 	case m.State == nil:
 		say("booting Xen for the first time; this takes half a minute on free processors")
 	}
-	boot, cancel := context.WithTimeoutCause(ctx, bootLimit, fmt.Errorf("the host did not get ready within %v", bootLimit))
+	boot, cancel := context.WithTimeoutCause(ctx, c.bootLimit(), fmt.Errorf("the host did not get ready within %v", c.bootLimit()))
 	defer cancel()
 	running, err := machine.Start(boot, m)
 	if err != nil {
@@ -256,7 +285,11 @@ const firstServe = 2 * serveLimit
 
 // firstGuest starts a guest on a host that has no identity yet, and waits until it serves.
 func firstGuest(ctx context.Context, m *machine.Machine, g Guest, say func(string, ...any)) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, firstServe, fmt.Errorf("the guest did not answer within %v", firstServe))
+	limit := firstServe
+	if g.Stock {
+		limit = StockBootLimit
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("the guest did not answer within %v", limit))
 	defer cancel()
 	a, err := m.Agent(ctx)
 	if err != nil {
@@ -295,11 +328,15 @@ func makeDisks(m machine.Config, size int) error {
 
 // copyDisks copies the disks that belong to a state to those of a machine, without their holes.
 func copyDisks(m machine.Config, s *machine.State) error {
+	saved := newHost
+	if m.Name == Witness {
+		saved = Witness
+	}
 	for _, d := range m.Disks {
 		if d.ReadOnly {
 			continue
 		}
-		if err := copySparse(ownDisk(s.Disks, newHost, d.Name).Path, d.Path); err != nil {
+		if err := copySparse(ownDisk(s.Disks, saved, d.Name).Path, d.Path); err != nil {
 			return err
 		}
 	}

@@ -2,7 +2,6 @@ package lab
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -57,18 +56,7 @@ func makeImages(path string, services []*image.Service) error {
 }
 
 // partitions returns a master boot record with n partitions, at most four.
-func partitions(n int) []byte {
-	const sector, table, entry, linux = 512, 446, 16, 0x83
-	mbr := make([]byte, sector)
-	for i := range n {
-		e := mbr[table+i*entry:]
-		e[4] = linux
-		binary.LittleEndian.PutUint32(e[8:], uint32(partitionStart+i*image.ServiceSize)/sector)
-		binary.LittleEndian.PutUint32(e[12:], image.ServiceSize/sector)
-	}
-	mbr[510], mbr[511] = 0x55, 0xaa
-	return mbr
-}
+func partitions(n int) []byte { return image.PartitionTable(n, partitionStart, image.ServiceSize) }
 
 // putService writes a service's file system into its partition, which is empty or holds the same.
 func putService(path string, s *image.Service) error {
@@ -149,6 +137,9 @@ func (l *Lab) provide(ctx context.Context, name string) error {
 	defer l.providing.Unlock()
 	if slices.Contains(l.provided, name) {
 		return nil
+	}
+	if l.config.Stock != nil {
+		return fmt.Errorf("%w: stock hosts have one kind of guest, Debian with Redis", ErrConfig)
 	}
 	c := l.config
 	c.Refresh = false // it was done when the lab started

@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -199,9 +200,16 @@ func (l *Lab) plug(p *Prepared, n *network) (hosts []*Host, err error) {
 		h.identity.Daemon = runs
 		if i == 0 && p.GuestState != nil {
 			h.first = p.GuestState
-			if err := copyDisks(c, h.first); err != nil {
-				return nil, err
-			}
+		}
+		if s := l.config.Stock; s != nil {
+			h.first, h.config.State = cmp.Or(h.first, c.State), nil
+			h.limit, h.program, h.deb = StockBootLimit, l.config.Program, s.Package
+			err = fillStockDisks(c, p.Image, h.first)
+		} else if h.first != nil {
+			err = copyDisks(c, h.first)
+		}
+		if err != nil {
+			return nil, err
 		}
 		if err := h.serveDisks(l.seed()); err != nil {
 			return nil, err

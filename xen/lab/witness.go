@@ -18,10 +18,14 @@ const (
 
 // witness returns the configuration of the witness's machine. Its disks lie in a folder.
 func (c *Config) witness(p *Prepared, disks string) machine.Config {
-	return machine.Config{
+	m := machine.Config{
 		Name: Witness, Dir: c.Run, QEMU: p.Emulator, Kernel: p.Image.Kernel(), Initrd: p.Image.Witness(), Memory: witnessMemory, State: p.WitnessState,
 		Disks: []machine.Disk{ownDisk(disks, Witness, agent.StateDisk), imagesDisk(disks)},
 	}
+	if c.Stock != nil {
+		m.Root, m.Memory = agent.StateDisk, stockWitnessMemory
+	}
+	return m
 }
 
 // HasGuests fails for a machine that can have none.

@@ -23,6 +23,9 @@ import (
 // Port is the name of the virtio-serial port.
 const Port = "holdfast.agent"
 
+// Program is where a machine has the lab's own program, xen/lab/init.
+const Program = "/init"
+
 // NICs are the network cards of every host, in the order of their hardware addresses: management, the two
 // availability links, and the network of the guests. A witness has the first one only.
 func NICs() []string { return []string{"mgmt", "alink0", "alink1", "lan"} }

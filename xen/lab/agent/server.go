@@ -48,6 +48,7 @@ func Serve(port io.ReadWriteCloser, host Host, wait func()) error {
 			go serveStream(stream, host)
 		}
 		session.Close()
+		wait()
 	}
 }
 

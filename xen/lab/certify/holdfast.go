@@ -74,6 +74,10 @@ func (*holdfast) Guest(g *lab.Guest) {
 
 // disks has both hosts keep copies: the second one in a file system, and the first one knows the guest's volumes when it boots again.
 func (*holdfast) disks(ctx context.Context, p *Pool) error {
+	if p.Guest.Stock {
+		_, err := p.Shell(ctx, p.Second, mountCopies)
+		return err
+	}
 	if err := p.Put(ctx, p.Home, agent.BootScript, p.Guest.Setup); err != nil {
 		return err
 	}

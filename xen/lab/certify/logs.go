@@ -7,7 +7,7 @@ import (
 )
 
 // printLogs is shell text that prints what a machine has logged since it got its power. Why a guest has ended stands on its console, or on Xen's.
-const printLogs = "cat /var/log/daemon.log /root/*.log 2>/dev/null || true; dmesg | tail -n 40; xl dmesg 2>/dev/null | tail -n 20; tail -v -n 200 /var/log/guest-*.log 2>/dev/null || true"
+const printLogs = "cat /var/log/daemon.log /root/*.log 2>/dev/null || true; journalctl --no-pager --output short-precise --unit holdfastd 2>/dev/null || true; dmesg | tail -n 40; xl dmesg 2>/dev/null | tail -n 20; tail -v -n 200 /var/log/guest-*.log 2>/dev/null || true"
 
 // keepLogs writes down what the machines know of the run, before they end with it. Only events outlive a loss of power.
 func (r *run) keepLogs(ctx context.Context) {

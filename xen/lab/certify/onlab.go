@@ -38,6 +38,10 @@ func startFor(ctx context.Context, c lab.Config, s *script.Script, d Driver, opt
 	c.Guest, c.Seed = &guest, opt.Seed
 	if c.Witness = usesWitness(s, d); !d.Members() {
 		c.Daemon = ""
+	} else if opt.Stock {
+		if c.Daemon = ""; c.Stock == nil || c.Stock.Package == "" {
+			return nil, errNoPackage
+		}
 	} else if c.Daemon == "" {
 		return nil, errors.New("driver " + d.Name() + " needs the files that hosts get; make build puts them into bin/host")
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"holdfast/faults"
+	"holdfast/xen/lab"
 )
 
 // phase is what a host of the lab does, as far as the run has told it.
@@ -135,6 +136,9 @@ func (r *run) thaw(ctx context.Context, name string) error {
 // time for becoming redundant begins afterwards. A host that does not start leaves nothing that could be judged.
 func (r *run) awaitBoots(ctx context.Context) bool {
 	limit := cmp.Or(r.opt.boot, bootLimit)
+	if r.opt.Stock {
+		limit = lab.StockBootLimit
+	}
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
 	for _, name := range r.pool.Machines() {

@@ -28,6 +28,8 @@ type Options struct {
 	VCPUs int
 	// Service is what a guest serves that keeps its data on a disk; empty for the lab's registers.
 	Service lab.Service
+	// Stock is true for a lab with stock machines. Their guest is lab.StockGuest.
+	Stock bool
 	// Pace is how many real seconds a second of the script takes; 0: as many as the hosts are slower than real ones.
 	Pace float64
 	// Rounds is how often the script's faults happen to the same guest, each time when it is redundant again; 0: once. What the script counts, it
@@ -100,6 +102,11 @@ const firstHost, secondHost = "a", "b"
 
 // GuestFor returns the guest that a lab has to have on its first host, from its saved state, before Run is called.
 func GuestFor(s *script.Script, d Driver, opt Options) lab.Guest {
+	if opt.Stock {
+		g := lab.StockGuest(guestName)
+		g.Kind, g.Service, g.VCPUs = cmp.Or(opt.Kind, g.Kind), cmp.Or(opt.Service, g.Service), opt.VCPUs
+		return g
+	}
 	g := lab.Guest{Name: guestName, Kind: cmp.Or(opt.Kind, lab.PVH), Service: cmp.Or(opt.Service, lab.Registers), VCPUs: opt.VCPUs}
 	g.Memory = lab.Memory(g.Kind, g.Service)
 	if s.VMs[0].Service != script.ServiceRegisters {

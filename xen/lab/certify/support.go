@@ -23,6 +23,9 @@ func Supported(s *script.Script, d Driver, opt Options) error {
 	if err := poolSupported(s); err != nil {
 		return fmt.Errorf("%w: %w", ErrUnsupported, err)
 	}
+	if err := stockSupported(s, d, opt); err != nil {
+		return fmt.Errorf("%w with stock machines: %w", ErrUnsupported, err)
+	}
 	if err := d.Supports(&s.VMs[0]); err != nil {
 		return fmt.Errorf("%w with driver %s: line %d: vm %s: %w", ErrUnsupported, d.Name(), s.VMs[0].Note.Line, s.VMs[0].Name, err)
 	}

@@ -14,5 +14,8 @@
 // folder of another name and renamed when it is complete. So a folder named by its key is always whole. Whoever builds
 // holds a lock, which the kernel releases if he dies.
 //
+// Stock machines are whole installations of Debian instead (stock.go). mmdebstrap installs the packages into a tar
+// archive, which is kept. The archive is unpacked under fakeroot, configured, and written as an ext4 file system.
+//
 // The package starts no machine and needs no QEMU.
 package image

@@ -31,11 +31,14 @@ type recipe struct {
 const mirror = "http://deb.debian.org"
 
 // suites returns apt's list of sources below a mirror.
-func suites(mirror string) string {
+func suites(mirror string) string { return sources(mirror, "bookworm") }
+
+// sources returns that list for one release of Debian.
+func sources(mirror, suite string) string {
 	const keys = "[signed-by=/usr/share/keyrings/debian-archive-keyring.gpg arch=amd64]"
-	return "deb " + keys + " " + mirror + "/debian bookworm main\n" +
-		"deb " + keys + " " + mirror + "/debian bookworm-updates main\n" +
-		"deb " + keys + " " + mirror + "/debian-security bookworm-security main\n"
+	return "deb " + keys + " " + mirror + "/debian " + suite + " main\n" +
+		"deb " + keys + " " + mirror + "/debian " + suite + "-updates main\n" +
+		"deb " + keys + " " + mirror + "/debian-security " + suite + "-security main\n"
 }
 
 // dom0 is a host: Xen's toolstack, a shell for its scripts, network and storage tools.

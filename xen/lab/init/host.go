@@ -66,6 +66,12 @@ var hostSteps = []step{
 
 // bringUp does the steps and starts the shell on the console.
 func (h *host) bringUp(steps []step) {
+	h.takeSteps(steps)
+	shells()
+}
+
+// takeSteps does the steps until one fails, and shows in the status how far it is.
+func (h *host) takeSteps(steps []step) {
 	for _, s := range steps {
 		h.set(func(st *agent.Status) { st.Step = s.name })
 		if err := s.do(); err != nil {
@@ -76,7 +82,6 @@ func (h *host) bringUp(steps []step) {
 	}
 	h.set(func(st *agent.Status) { st.Ready = st.Failed == "" })
 	fmt.Println("holdfast: host is up")
-	shells()
 }
 
 func (h *host) set(change func(*agent.Status)) {

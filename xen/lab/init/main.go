@@ -7,6 +7,7 @@
 //	             └──► /init guest:    modules, network, then the service of package service
 //
 // Host and witness keep a daemon running, if their identity names one (package daemon).
+// On a stock machine systemd is the first process, and runs "init stock", which is only the agent.
 //
 // Run by hand in dom0, "init client ADDRESS N" is a client of the service, and "init stream" joins programs on two
 // hosts. "init packets" shows what a network does to packets, and "init pauses DOMAIN" tells when a domain stands
@@ -46,6 +47,8 @@ func main() {
 		err = runHost(hostSteps)
 	case len(args) == 1 && args[0] == "witness":
 		err = runHost(witnessSteps)
+	case len(args) == 1 && args[0] == "stock":
+		err = runStock()
 	case len(args) == 1 && args[0] == "guest":
 		err = runGuest()
 	case len(args) == 3 && args[0] == "client":
@@ -61,7 +64,7 @@ func main() {
 	case len(args) == 2 && args[0] == "fill":
 		err = runFill(args[1])
 	default:
-		err = errors.New("usage: init host | witness | guest | client ADDRESS N | stream … | packets … | pauses DOMAIN | crash DOMAIN | fill FOLDER")
+		err = errors.New("usage: init host | witness | stock | guest | client ADDRESS N | stream … | packets … | pauses DOMAIN | crash DOMAIN | fill FOLDER")
 	}
 	if err != nil {
 		fmt.Println("holdfast:", err) // where the machine's console shows it

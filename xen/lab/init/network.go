@@ -83,6 +83,18 @@ func hostNetwork() error {
 
 // Identify implements agent.Host.
 func (h *host) Identify(id agent.Identity) error {
+	if err := errors.Join(setClockAndName(id), setAddresses(id), writeHosts(id)); err != nil {
+		return err
+	}
+	h.set(func(st *agent.Status) { st.Name = id.Name })
+	if id.Daemon != nil {
+		return install(*id.Daemon)
+	}
+	return nil
+}
+
+// setClockAndName sets the clock, the random numbers and the host name, which all machines of a saved state share.
+func setClockAndName(id agent.Identity) error {
 	now := unix.NsecToTimeval(id.UnixNano)
 	if err := unix.Settimeofday(&now); err != nil {
 		return fmt.Errorf("setting the clock: %w", err)
@@ -93,6 +105,11 @@ func (h *host) Identify(id agent.Identity) error {
 	if err := unix.Sethostname([]byte(id.Name)); err != nil {
 		return fmt.Errorf("setting the host's name: %w", err)
 	}
+	return nil
+}
+
+// setAddresses gives the NICs their MAC and IP addresses.
+func setAddresses(id agent.Identity) error {
 	for card, mac := range id.MACs {
 		if err := setMAC(card, mac); err != nil {
 			return fmt.Errorf("hardware address of %s: %w", card, err)
@@ -106,19 +123,17 @@ func (h *host) Identify(id agent.Identity) error {
 			return fmt.Errorf("address of %s: %w", card, err)
 		}
 	}
+	return nil
+}
+
+// writeHosts writes /etc/hosts.
+func writeHosts(id agent.Identity) error {
 	var hosts strings.Builder
 	hosts.WriteString("127.0.0.1 localhost\n")
 	for name, address := range id.Hosts {
 		fmt.Fprintln(&hosts, address, name)
 	}
-	if err := os.WriteFile("/etc/hosts", []byte(hosts.String()), 0o644); err != nil {
-		return err
-	}
-	h.set(func(st *agent.Status) { st.Name = id.Name })
-	if id.Daemon != nil {
-		return install(*id.Daemon)
-	}
-	return nil
+	return os.WriteFile("/etc/hosts", []byte(hosts.String()), 0o644)
 }
 
 // stir mixes a seed, all of which counts as random, into the kernel's random numbers, and makes it draw from the new

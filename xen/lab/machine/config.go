@@ -61,6 +61,8 @@ type Config struct {
 	// Xen, Kernel and Initrd are the files to boot. A machine without Xen is a witness: its kernel runs on the hardware, and it is on
 	// the management network only.
 	Xen, Kernel, Initrd string
+	// Root is the label of the root file system, and the name of its disk; empty for a machine that stays in its Initrd.
+	Root string
 	// Memory of the machine and of dom0 in MiB. What is left is for guests and the hypervisor; a witness has neither.
 	Memory, Dom0Memory int
 	// Processors of the machine, all of which dom0 may use; 0: one.
@@ -145,10 +147,14 @@ func (c *Config) hardware() []string {
 
 // options returns the command lines of the hypervisor, if there is one, and of the kernel.
 func (c *Config) options() (xen, kernel string) {
-	if c.witness() {
-		return "", witnessOptions
+	root := ""
+	if c.Root != "" {
+		root = " root=LABEL=" + c.Root + " ro quiet net.ifnames=0"
 	}
-	return fmt.Sprintf("%s dom0_mem=%dM,max:%dM", xenOptions, c.Dom0Memory, c.Dom0Memory), dom0Options
+	if c.witness() {
+		return "", witnessOptions + root
+	}
+	return fmt.Sprintf("%s dom0_mem=%dM,max:%dM", xenOptions, c.Dom0Memory, c.Dom0Memory), dom0Options + root
 }
 
 // boots returns the arguments that name what the machine boots. The kernel is a module of the hypervisor, if there is one.

@@ -16,7 +16,7 @@
 //
 // Machines start cold, or from a State: a machine that was saved when it was ready. A state belongs to all hosts
 // of a lab and to all labs: the identity of a host is given to it afterwards, through the agent. Disks are no part of it;
-// a saved host has read nothing of them.
+// a saved host has read nothing of them. The exceptions, a host with a guest and a stock machine, have State.Disks.
 //
 // A machine ends with the process that started it, however that ends.
 package machine

@@ -258,6 +258,16 @@ func (m *Machine) Agent(ctx context.Context) (*agent.Client, error) {
 	return c, nil
 }
 
+// Disconnect closes the connection with the host's agent. The next call of Agent makes a new one.
+func (m *Machine) Disconnect() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.line != nil {
+		m.line.Close()
+	}
+	m.agent, m.line = nil, nil
+}
+
 // connected returns the client of the host's agent, nil if nobody is connected.
 func (m *Machine) connected() (*agent.Client, error) {
 	m.mu.Lock()
