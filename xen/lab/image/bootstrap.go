@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"path"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 )
@@ -16,8 +15,7 @@ import (
 // bootstrap returns the path of a tar archive with a system's packages installed, and nothing changed yet. It runs
 // mmdebstrap if the cache has none, which uses a user namespace when it is not root. Its caller holds the cache's lock.
 func (o *Options) bootstrap(ctx context.Context, s system) (string, error) {
-	packages := slices.Concat(basePackages, s.Packages)
-	archive := filepath.Join(o.Cache, fmt.Sprintf("%s-%s-%s.tar", s.Name, s.Suite, digest(packages, excluded, o.Mirror)))
+	archive := o.archive(s)
 	if _, err := os.Stat(archive); err == nil && !o.Refresh {
 		return archive, nil
 	}
@@ -27,7 +25,7 @@ func (o *Options) bootstrap(ctx context.Context, s system) (string, error) {
 	o.Say("installing Debian %s for the stock %s from %s; this takes minutes", s.Suite, s.Name, o.Mirror)
 	part := archive + ".part"
 	defer os.Remove(part)
-	args := []string{"--variant=apt", "--architectures=amd64", "--format=tar", "--dpkgopt=force-unsafe-io", "--include=" + strings.Join(packages, ",")}
+	args := []string{"--variant=apt", "--architectures=amd64", "--format=tar", "--dpkgopt=force-unsafe-io", "--include=" + strings.Join(s.packages(), ",")}
 	for _, pattern := range excluded {
 		args = append(args, "--dpkgopt=path-exclude="+pattern)
 	}
@@ -37,6 +35,11 @@ func (o *Options) bootstrap(ctx context.Context, s system) (string, error) {
 		return "", fmt.Errorf("installing Debian %s: %w", s.Suite, err)
 	}
 	return archive, os.Rename(part, archive)
+}
+
+// archive returns where the cache keeps the archive of a system.
+func (o *Options) archive(s system) string {
+	return filepath.Join(o.Cache, fmt.Sprintf("%s-%s-%s.tar", s.Name, s.Suite, digest(s.packages(), excluded, o.Mirror)))
 }
 
 // toolLines is how many of the last lines of a failed tool's output its error shows.

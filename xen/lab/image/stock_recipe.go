@@ -39,6 +39,9 @@ type system struct {
 // basePackages are on every stock machine.
 var basePackages = []string{"systemd-sysv", "udev", "dbus", "ifupdown", "iproute2", "iputils-ping", "procps", "kmod", "e2fsprogs", "zstd"}
 
+// packages returns all that are asked for.
+func (s *system) packages() []string { return slices.Concat(basePackages, s.Packages) }
+
 // excluded are paths that dpkg does not install: documentation, and drivers for hardware that no machine of the lab has.
 var excluded = []string{
 	"/usr/share/doc/*", "/usr/share/man/*", "/usr/share/locale/*", "*/modules/*/kernel/sound/*",
