@@ -131,7 +131,12 @@ func (g *Guest) Stop(ctx context.Context) error { return g.halt.Stop(ctx) }
 
 // Take adds what changed since the last Changed or Take to pages, and returns the rest of the state. The guest stands.
 func (g *Guest) Take(pages *state.Pages) (state.Machine, error) {
-	if err := g.takePages(pages); err != nil {
+	return g.TakeWithin(pages, func([]state.Frame) error { return nil })
+}
+
+// TakeWithin is Take, unless admit refuses the changed frames. None is mapped or copied before.
+func (g *Guest) TakeWithin(pages *state.Pages, admit func(changed []state.Frame) error) (state.Machine, error) {
+	if err := g.takePages(pages, admit); err != nil {
 		return state.Machine{}, err
 	}
 	described, err := g.platform.Take()

@@ -80,8 +80,11 @@ func (g *Guest) Read(frames []state.Frame, pages *state.Pages) error {
 }
 
 // takePages adds what has changed to pages. The guest is suspended, so every page must be there.
-func (g *Guest) takePages(pages *state.Pages) error {
+func (g *Guest) takePages(pages *state.Pages, admit func([]state.Frame) error) error {
 	frames, err := g.Changed()
+	if err == nil {
+		err = admit(frames)
+	}
 	if err != nil {
 		return err
 	}

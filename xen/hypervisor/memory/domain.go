@@ -27,17 +27,20 @@ type Domain struct {
 	// watched: the toolstack watches over it, and boots it anew when it reboots.
 	watched atomic.Bool
 
-	mu     sync.Mutex
-	pages  [Pages][state.PageBytes]byte
-	dirty  [Pages]bool
-	on     bool // it runs, or stands for a checkpoint
-	stands bool
-	gone   bool
-	ended  hypervisor.Ending // how it ended by itself; Alive: it did not
+	mu      sync.Mutex
+	pages   [Pages][state.PageBytes]byte
+	dirty   [Pages]bool
+	load    load
+	scratch [state.PageBytes]byte
+	on      bool // it runs, or stands for a checkpoint
+	stands  bool
+	gone    bool
+	ended   hypervisor.Ending // how it ended by itself; Alive: it did not
 }
 
 func newDomain(h *Host, name string) *Domain {
 	d := &Domain{host: h, name: name}
+	d.load = load{words: make([]uint64, h.morePages), changed: make([]bool, h.morePages)}
 	d.card = &Card{host: h, guest: name, passes: true}
 	if h.disks != nil {
 		d.disk = h.disks(name)
@@ -62,7 +65,7 @@ func (d *Domain) end() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.on, d.gone = false, true
-	_ = d.card.Shut()
+	d.card.close()
 }
 
 // serve counts one request and says the count.
@@ -70,8 +73,17 @@ func (d *Domain) serve(answer func(uint64)) {
 	d.card.overheard(answer)
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.handle(answer)
+}
+
+// handle does so with mu held.
+func (d *Domain) handle(answer func(uint64)) {
 	if !d.on || d.stands || d.gone {
 		return // nobody hears it; the client asks again
+	}
+	if d.load.paused {
+		d.load.asked = append(d.load.asked, answer)
+		return
 	}
 	if d.pages[0][atWriting] != 0 {
 		return
@@ -156,6 +168,7 @@ func (d *Domain) goOn() error {
 		d.resume()
 	}
 	d.on, d.stands = true, false
+	d.unpause()
 	return nil
 }
 
@@ -206,7 +219,7 @@ func (d *Domain) Twin() (hypervisor.Twin, error) { return twin{d}, nil }
 type source struct{ d *Domain }
 
 func (s source) All() ([]state.Frame, error) {
-	frames := make([]state.Frame, Pages)
+	frames := make([]state.Frame, Pages+len(s.d.load.words))
 	for i := range frames {
 		frames[i] = state.Frame(i)
 	}
@@ -227,7 +240,7 @@ func (d *Domain) changed() (frames []state.Frame) {
 		}
 		d.dirty[i] = false
 	}
-	return frames
+	return d.load.takeChanged(frames)
 }
 
 func (s source) Read(frames []state.Frame, pages *state.Pages) error {
@@ -236,8 +249,9 @@ func (s source) Read(frames []state.Frame, pages *state.Pages) error {
 	if s.d.gone {
 		return hypervisor.ErrGone
 	}
+	s.d.work()
 	for _, f := range frames {
-		pages.Add(f, s.d.pages[f][:])
+		pages.Add(f, s.d.page(f))
 	}
 	return nil
 }
@@ -279,6 +293,9 @@ func (d *Domain) stand() error {
 	if d.gone || !d.on {
 		return hypervisor.ErrGone
 	}
+	if d.load.paused {
+		return hypervisor.ErrStands
+	}
 	d.stands = true
 	return nil
 }
@@ -290,16 +307,26 @@ func (s source) GoOn() error {
 	return nil
 }
 
-// Take returns with the machine's state a word by which a twin recognises it.
 func (s source) Take(pages *state.Pages) (state.Machine, error) {
+	return s.TakeWithin(pages, func([]state.Frame) error { return nil })
+}
+
+// TakeWithin returns with the machine's state a word by which a twin recognises it.
+func (s source) TakeWithin(pages *state.Pages, admit func([]state.Frame) error) (state.Machine, error) {
 	s.d.mu.Lock()
 	defer s.d.mu.Unlock()
 	if s.d.gone {
 		return state.Machine{}, hypervisor.ErrGone
 	}
-	for _, f := range s.d.changed() {
-		pages.Add(f, s.d.pages[f][:])
+	changed := s.d.changed()
+	if err := admit(changed); err != nil {
+		return state.Machine{}, err
 	}
+	pages.Grow(len(changed))
+	for _, f := range changed {
+		pages.Add(f, s.d.page(f))
+	}
+	s.d.load.largest = max(s.d.load.largest, pages.Len())
 	return state.Machine{Context: []byte(s.d.name)}, nil
 }
 
@@ -308,16 +335,18 @@ func (s source) Close() error { return nil }
 type twin struct{ d *Domain }
 
 func (t twin) Write(changes *state.Changes) error {
+	if err := t.d.host.fail(Writing); err != nil {
+		return err
+	}
 	t.d.mu.Lock()
 	defer t.d.mu.Unlock()
 	if t.d.gone {
 		return hypervisor.ErrGone
 	}
-	for i, f := range changes.Frames {
-		if f >= Pages {
-			return fmt.Errorf("guest %s has no page %d", t.d.name, f)
+	for i := range changes.Frames {
+		if err := t.d.change(changes, i); err != nil {
+			return err
 		}
-		changes.Apply(i, t.d.pages[f][:])
 	}
 	return nil
 }
@@ -331,5 +360,7 @@ func (t twin) Load(machine *state.Machine) error {
 	}
 	return nil
 }
+
+func (t twin) Configure(*state.Machine) error { return t.d.host.fail(Configuring) }
 
 func (t twin) Close() error { return nil }

@@ -18,6 +18,14 @@ const (
 	Ending     Operation = "end"     // a guest, which does not heed that it is to power itself off
 	Plugging   Operation = "plug"    // a guest's cards, one of which holds its output already
 	Telling    Operation = "tell"    // of what is remembered, which takes a while
+
+	Writing     Operation = "write"     // pages into a twin
+	Configuring Operation = "configure" // a twin, whose host cannot offer the guest's platform
+	Holding     Operation = "hold"      // a guest's output
+	Marking     Operation = "mark"      // the end of an epoch in it
+	Releasing   Operation = "release"   // what lies before the mark
+	Passing     Operation = "pass"      // all of it
+	Shutting    Operation = "shut"      // it off
 )
 
 // ErrTold is the answer of a host that was told to fail.

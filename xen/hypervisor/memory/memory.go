@@ -40,6 +40,8 @@ type Host struct {
 	failures map[Operation]int
 	loader   func(guest string) error // runs whenever a domain is made; nil: there is none
 
+	morePages int // that each new domain has
+
 	configs sync.Map // by name
 	carried sync.Map // names of guests whose traffic it carries, by VM
 

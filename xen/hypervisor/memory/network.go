@@ -187,6 +187,9 @@ func (c *Card) say(said func()) {
 
 // Hold makes what comes from now on wait.
 func (c *Card) Hold() error {
+	if err := c.host.fail(Holding); err != nil {
+		return err
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.passes, c.mark = false, len(c.queue)
@@ -195,6 +198,9 @@ func (c *Card) Hold() error {
 
 // Mark remembers the end of an epoch, if output waits at all.
 func (c *Card) Mark() error {
+	if err := c.host.fail(Marking); err != nil {
+		return err
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.passes {
@@ -205,6 +211,9 @@ func (c *Card) Mark() error {
 
 // Release lets go what lies before the mark.
 func (c *Card) Release() error {
+	if err := c.host.fail(Releasing); err != nil {
+		return err
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.passes {
@@ -215,6 +224,9 @@ func (c *Card) Release() error {
 
 // Pass lets everything go, now and from now on.
 func (c *Card) Pass() error {
+	if err := c.host.fail(Passing); err != nil {
+		return err
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.passes = true
@@ -239,10 +251,17 @@ func (c *Card) Drop() error {
 
 // Shut drops what waits and all that still comes.
 func (c *Card) Shut() error {
+	if err := c.host.fail(Shutting); err != nil {
+		return err
+	}
+	c.close()
+	return nil
+}
+
+func (c *Card) close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.shut, c.queue, c.mark = true, nil, 0
-	return nil
 }
 
 // Remove takes away what Cards put in place. A guest that runs speaks without it.

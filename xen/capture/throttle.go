@@ -1,0 +1,26 @@
+package capture
+
+import (
+	"errors"
+
+	"golang.org/x/sys/unix"
+
+	"holdfast/xen/hypervisor"
+)
+
+var _ hypervisor.Throttler = (*Guest)(nil)
+
+// Dirty returns how many pages have changed since the last Changed or Take. Like Pause and Unpause, it may be called from a second goroutine.
+func (g *Guest) Dirty() (int, error) { return g.xen.Dirty(g.domain) }
+
+// Pause stops the guest's processors. Unlike a scheduler cap, that works under every scheduler and leaves the administrator's settings alone.
+func (g *Guest) Pause() error { return g.xen.Pause(g.domain) }
+
+// Unpause undoes one Pause.
+func (g *Guest) Unpause() error {
+	err := g.xen.Unpause(g.domain)
+	if errors.Is(err, unix.EINVAL) { // somebody else has unpaused it
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,16 @@
+package hypervisor
+
+import "holdfast/xen/state"
+
+// Throttler is a Source whose checkpoints can be kept small. Dirty, Pause and Unpause may be called from a second goroutine, beside the Source's own.
+type Throttler interface {
+	// Dirty returns how many pages the guest has changed since the last Changed or Take. They stay marked.
+	Dirty() (int, error)
+	// Pause keeps the guest's processors from running, without the guest's help. Unpause undoes one Pause, and so does Domain.Run.
+	// A paused guest cannot answer Stop.
+	Pause() error
+	Unpause() error
+	// TakeWithin is Take, but calls admit with the changed frames before it copies any. If admit fails, so does TakeWithin, with that error.
+	// The frames then count as returned by Changed.
+	TakeWithin(pages *state.Pages, admit func(changed []state.Frame) error) (state.Machine, error)
+}
