@@ -48,10 +48,13 @@ func appendFields(b []byte, all ...[]byte) []byte {
 	return b
 }
 
+// mostFields is more cards than a guest has, and more answers than are kept of one. Empty fields take far more memory decoded than on the wire.
+const mostFields = 300
+
 func fields(b []byte) (all [][]byte, ok bool) {
 	for len(b) > 0 {
 		field, n := protowire.ConsumeBytes(b)
-		if n < 0 {
+		if n < 0 || len(all) == mostFields {
 			return nil, false
 		}
 		all, b = append(all, field), b[n:]

@@ -8,6 +8,8 @@
 //
 // While the first copy is made, a part is pages to be written at once. Later it is pages of a checkpoint, which are
 // kept, or the rest of its state, or the engine's message that says it is whole.
+//
+// A Receiver keeps a checkpoint until it is whole, so it tells the Sender how many pages it has room for, and refuses what does not fit.
 package replica
 
 import (
@@ -17,11 +19,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"sync"
 	"time"
 
 	"holdfast/engine/model"
+	"holdfast/xen/buffer"
 	"holdfast/xen/link"
 	"holdfast/xen/state"
 )
@@ -40,8 +44,6 @@ const (
 	partHead = 5 // length with the kind, kind
 	// Window is how many parts of the first copy may be under way: they are kept until they are confirmed.
 	Window = 16
-	// remembered is how many pages are remembered to send only what changed in them: 32 MiB.
-	remembered = 8192
 	// largestPart is more than any part has.
 	largestPart = 64 << 20
 )
@@ -57,7 +59,9 @@ var (
 type Hello struct {
 	VM      model.VMID
 	Session uint64
-	Copy    uint64 // tells two copies in one session apart
+	Copy    uint64 // tells two copies in one session apart: the later one has the higher number; below 1<<63
+	// Extended says that the sender wants to know the receiver's limit. It sends absent ranges and the platform only if it is told.
+	Extended bool
 }
 
 const helloBytes = 18
@@ -65,13 +69,17 @@ const helloBytes = 18
 func (h Hello) encode() []byte {
 	b := binary.LittleEndian.AppendUint16(nil, uint16(h.VM))
 	b = binary.LittleEndian.AppendUint64(b, h.Session)
+	if h.Extended {
+		h.Copy |= extendedBit
+	}
 	return binary.LittleEndian.AppendUint64(b, h.Copy)
 }
 
 func decodeHello(b []byte) Hello {
+	number := binary.LittleEndian.Uint64(b[10:])
 	return Hello{
 		VM: model.VMID(binary.LittleEndian.Uint16(b)), Session: binary.LittleEndian.Uint64(b[2:]),
-		Copy: binary.LittleEndian.Uint64(b[10:]),
+		Copy: number &^ extendedBit, Extended: number&extendedBit != 0,
 	}
 }
 
@@ -82,6 +90,8 @@ type Sender struct {
 	progress func(epoch model.Epoch)
 	sent     func()
 	encoder  *state.Encoder // of checkpoints
+	cached   int            // pages that it remembers
+	window   int            // parts of the first copy that may be under way
 	ctx      context.Context
 	cancel   context.CancelFunc
 	done     chan struct{}
@@ -91,6 +101,7 @@ type Sender struct {
 	kept      []part             // not confirmed, the oldest first
 	confirmed uint64             // parts
 	twin      uint64             // at the other end; 0: not known yet
+	limit     int                // pages of a checkpoint that the other end has room for; 0: it does not tell
 	epoch     model.Epoch        // the one that parts belong to; 0: the first copy
 	abandon   context.CancelFunc // ends the present connection, or the attempt to make one; nil: there is none
 	failure   error              // why it ended for good
@@ -102,11 +113,15 @@ type part struct {
 	data  []byte
 }
 
+// recycle gives back the buffer of a part that was confirmed. Nobody writes it any more: it arrived.
+func (p part) recycle() { buffer.NewLease(p.data).Release() }
+
 // NewSender begins to connect. The end of ctx ends it, as Close does. dial finds a way to the other home. progress is
 // called when that has got more of a checkpoint, or of the first copy (0), and must not wait. sent is called when the
 // last byte of a checkpoint has left.
 func NewSender(ctx context.Context, hello Hello, dial func(ctx context.Context) (net.Conn, error), progress func(epoch model.Epoch), sent func()) *Sender {
-	s := &Sender{hello: hello, dial: dial, progress: progress, sent: sent, encoder: state.NewEncoder(remembered), done: make(chan struct{})}
+	s := &Sender{hello: hello, dial: dial, progress: progress, sent: sent, done: make(chan struct{})}
+	s.Resize(Window, CachePages)
 	s.changed = sync.NewCond(&s.mu)
 	s.ctx, s.cancel = context.WithCancel(ctx)
 	go s.run()
@@ -115,6 +130,29 @@ func NewSender(ctx context.Context, hello Hello, dial func(ctx context.Context) 
 
 // Session returns the session that it belongs to.
 func (s *Sender) Session() uint64 { return s.hello.Session }
+
+// Resize sets how many parts of the first copy may be under way, and how many pages are remembered for delta encoding. Another size empties that cache.
+// It is for the goroutine that calls Copy and Checkpoint.
+func (s *Sender) Resize(window, cachePages int) {
+	s.window = max(window, 1)
+	if s.encoder == nil || cachePages != s.cached {
+		s.encoder, s.cached = state.NewEncoder(cachePages), cachePages
+	}
+}
+
+// Limit returns how many pages a checkpoint should have at most. It is known when Twin has returned, unless the other home is of an earlier version.
+func (s *Sender) Limit() (pages int, known bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.limit, s.limit != 0
+}
+
+// Parts returns how many parts were queued so far, and how many of them are confirmed.
+func (s *Sender) Parts() (queued, confirmed uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.confirmed + uint64(len(s.kept)), s.confirmed
+}
 
 // Close ends it. What is not confirmed may have arrived or not.
 func (s *Sender) Close() {
@@ -125,7 +163,7 @@ func (s *Sender) Close() {
 // Copy sends pages that the twin takes at once. It waits while too much is under way, and fails with ErrClosed.
 func (s *Sender) Copy(pages *state.Pages) error {
 	s.mu.Lock()
-	for len(s.kept) >= Window && s.ctx.Err() == nil {
+	for len(s.kept) >= s.window && s.ctx.Err() == nil {
 		s.changed.Wait()
 	}
 	s.mu.Unlock()
@@ -142,36 +180,34 @@ func (s *Sender) Checkpoint(epoch model.Epoch, pages *state.Pages, machine *stat
 	s.epoch = epoch
 	s.mu.Unlock()
 	s.pages(partPages, s.encoder, pages)
-	s.add(appendMachine(newPart(partMachine, len(machine.Context)+len(machine.Devices)+16), machine))
+	if _, extended := s.Limit(); !extended {
+		plain := *machine
+		plain.Platform, machine = nil, &plain
+	}
+	s.add(appendMachine(newPart(partMachine, len(machine.Context)+len(machine.Devices)+len(machine.Platform)+32), machine))
 }
 
 // Message sends the engine's word that a checkpoint is whole.
 func (s *Sender) Message(m *model.Message) { s.add(link.Encode(newPart(partMessage, 128), m)) }
 
+// pages queues the absent ranges, which earlier versions cannot read, and then the pages.
 func (s *Sender) pages(kind partKind, encoder *state.Encoder, pages *state.Pages) {
+	_, extended := s.Limit()
+	for first := 0; extended && first < len(pages.Absent); {
+		part, n := encoder.EncodeAbsent(newPart(kind, 0), pages, first)
+		s.add(part)
+		first += n
+	}
 	for first := 0; first < pages.Len(); {
-		part, n := encoder.Encode(newPart(kind, state.MostBytes), pages, first)
+		room := state.MostBytes - max(first+state.PartPages-pages.Len(), 0)*state.PageBytes
+		part, n := encoder.Encode(newPart(kind, room), pages, first)
 		s.add(part)
 		first += n
 	}
 }
 
-// buffers are of parts that were confirmed, for the next ones: a guest's memory goes through them again and again.
-var buffers = sync.Pool{New: func() any { return new([]byte) }}
-
-// recycle gives back the buffer of a part that was confirmed. Nobody writes it any more: it arrived.
-func recycle(data []byte) {
-	if data != nil {
-		buffers.Put(&data)
-	}
-}
-
 func newPart(kind partKind, room int) []byte {
-	b := (*buffers.Get().(*[]byte))[:0]
-	if cap(b) < partHead+room {
-		b = make([]byte, 0, partHead+room)
-	}
-	return append(b, 0, 0, 0, 0, byte(kind))
+	return append(buffer.Get(partHead + room)[:0], 0, 0, 0, 0, byte(kind))
 }
 
 // add queues a part.
@@ -278,11 +314,11 @@ func (s *Sender) connect() error {
 		return err
 	}
 	r := bufio.NewReader(conn)
-	twin, err := readCount(r)
+	twin, err := readWord(r)
 	if err != nil {
 		return fmt.Errorf("the other home does not take the copy: %w", err)
 	}
-	received, err := readCount(r)
+	received, err := s.readCount(r)
 	if err != nil {
 		return err
 	}
@@ -298,7 +334,7 @@ func (s *Sender) connect() error {
 	failed := make(chan error, 1)
 	go func() {
 		for {
-			n, err := readCount(r)
+			n, err := s.readCount(r)
 			if err != nil {
 				failed <- err
 				_ = conn.Close() // ends the writing
@@ -315,7 +351,20 @@ func (s *Sender) connect() error {
 	return errors.Join(err, <-failed)
 }
 
-func readCount(r io.Reader) (uint64, error) {
+// readCount returns the next count of parts, and takes the limits that come before it.
+func (s *Sender) readCount(r io.Reader) (uint64, error) {
+	for {
+		word, err := readWord(r)
+		if err != nil || word&limitBit == 0 {
+			return word, err
+		}
+		s.mu.Lock()
+		s.limit = int(min(max(word&^limitBit, 1), math.MaxInt32))
+		s.mu.Unlock()
+	}
+}
+
+func readWord(r io.Reader) (uint64, error) {
 	var b [8]byte
 	_, err := io.ReadFull(r, b[:])
 	return binary.LittleEndian.Uint64(b[:]), err
@@ -326,7 +375,9 @@ func (s *Sender) confirm(n uint64) {
 	s.mu.Lock()
 	var newest part
 	for s.confirmed < n && len(s.kept) > 0 {
-		recycle(newest.data)
+		if newest.data != nil {
+			newest.recycle()
+		}
 		newest, s.kept[0] = s.kept[0], part{}
 		s.kept = s.kept[1:]
 		s.confirmed++
@@ -335,7 +386,7 @@ func (s *Sender) confirm(n uint64) {
 	s.mu.Unlock()
 	if newest.data != nil {
 		s.progress(newest.epoch)
-		recycle(newest.data)
+		newest.recycle()
 	}
 }
 
@@ -349,6 +400,10 @@ func (s *Sender) write(conn net.Conn, sent uint64, failed chan error) error {
 		if s.ctx.Err() != nil || len(failed) > 0 {
 			s.mu.Unlock()
 			return nil
+		}
+		if sent < s.confirmed {
+			s.mu.Unlock()
+			return ErrForgotten // it confirmed parts that it never got
 		}
 		next := s.kept[sent-s.confirmed]
 		whole := partKind(next.data[partHead-1]) == partMessage // now: its buffer belongs to others once it is confirmed
