@@ -25,8 +25,9 @@ var errSpill = errors.New("the disk does not answer")
 
 // spill keeps data until they are dropped.
 type spill struct {
-	inMemory   int   // 0: the constant
-	spillBytes int64 // the same
+	inMemory   int    // 0: the constant
+	spillBytes int64  // the same
+	budget     Memory // nil: only inMemory bounds it
 
 	writing sync.Mutex // by whoever writes to a file; after mu
 
@@ -52,7 +53,7 @@ type parcel struct {
 func (s *spill) put(folder string, data []byte) (parcel, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.memory+len(data) <= cmp.Or(s.inMemory, inMemory) {
+	if s.memory+len(data) <= cmp.Or(s.inMemory, inMemory) && (s.budget == nil || s.budget.Reserve(int64(cap(data)))) {
 		s.memory += len(data)
 		return parcel{data: data, n: len(data)}, nil
 	}
@@ -147,6 +148,9 @@ func (s *spill) drop(p parcel) {
 	defer s.mu.Unlock()
 	if p.file == nil {
 		s.memory -= p.n
+		if s.budget != nil {
+			s.budget.Release(int64(cap(p.data)))
+		}
 		return
 	}
 	f := p.file
