@@ -23,6 +23,9 @@ func (d *Daemon) broken(host model.NodeID) map[string]string {
 	}
 	found := map[string]string{}
 	for _, v := range d.vms {
+		if v.twinBlocked() {
+			found[v.definition.Name] = v.twinTrouble.why
+		}
 		switch s := v.storage; {
 		case s == nil:
 		case s.wrong != nil && time.Since(s.since) > lasting:

@@ -24,6 +24,7 @@ import (
 	"holdfast/xen/api"
 	"holdfast/xen/disk/nbd"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/budget"
 	"holdfast/xen/journal"
 	"holdfast/xen/link"
 	"holdfast/xen/member"
@@ -59,6 +60,10 @@ type Config struct {
 	// Poll and Cable are those of link.Config.
 	Poll  time.Duration
 	Cable func(link model.Link, conn net.Conn) error
+	// CheckpointMemory is how many bytes checkpoints may take on this host, sent and received, over all VMs. 0: a quarter of its memory, 2 GiB at most.
+	CheckpointMemory int64
+	// DirtyPoll is how often the changed pages of an ft guest are counted. 0: every 10 ms.
+	DirtyPoll time.Duration
 	// Clock is the machine's; only people and certificates of theirs go by it.
 	Clock func() time.Time
 	Log   *slog.Logger
@@ -99,6 +104,7 @@ type Daemon struct {
 	refusals  refusals
 	halts     halts
 	measures  measures
+	budget    *budget.Budget // of memory for checkpoints
 }
 
 // Run is the daemon's life: from what its disk and its hypervisor hold until ctx ends or nothing can go on.
@@ -109,6 +115,9 @@ func Run(ctx context.Context, cfg Config) error {
 		wake: time.NewTimer(time.Hour), somebodyLeft: make(chan struct{}, 1),
 	}
 	d.measures.open(cfg.Pool)
+	if d.budget = budget.New(cfg.checkpointMemory()); cfg.Hypervisor != nil {
+		d.measureBudget()
+	}
 	defer d.close()
 	defer cancel(nil) // before: also a daemon that could not start has callers who wait for its loop
 	if err := d.open(); err != nil {

@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/direct"
@@ -46,6 +47,7 @@ type attachment struct {
 	devices []string // of the served disks, or their doors; nil: there are none
 	direct  bool     // its device model is the client
 	err     error
+	below   error // why the copy does not lie on what a changed volume has now
 }
 
 // attach makes the served disks devices. running: the guest does, on devices of its own if it was taken in so.
@@ -111,15 +113,19 @@ func (s *storage) stepIn() {
 	s.opener.add(func() {
 		defer close(done)
 		var led []string
+		err := s.attached.below
 		for i, d := range disks {
-			if s.attached.err == nil && d.own != "" && s.place.Disks[i].Path != d.own {
-				s.v.d.giveUp("lead the guest to its mirrored disk", way.StepIn(d.own, s.attached.devices[i], d.size))
+			if err == nil && s.attached.err == nil && d.own != "" && s.place.Disks[i].Path != d.own {
+				err = way.StepIn(d.own, s.attached.devices[i], d.size)
 				led = append(led, d.own)
 			}
 		}
+		if err != nil {
+			time.Sleep(stepInDelay)
+		}
 		s.v.d.call(func() {
 			if s.front == front { // the instance is still that one
-				s.led = led
+				s.steppedIn(led, err)
 			}
 		})
 	})
@@ -137,10 +143,6 @@ func (s *storage) unplug() {
 	}
 }
 
-// errStrayed ends the daemon. Its next life takes the guest in as one that nobody knew: what it wrote meanwhile is on
-// its own device alone.
-var errStrayed = errors.New("the volume was changed, and the guest uses it past its mirror since then")
-
 // lookAtDisks finds out whether running guests use the disks that they were led to.
 func (d *Daemon) lookAtDisks() {
 	for _, v := range d.vms {
@@ -154,8 +156,8 @@ func (d *Daemon) lookAtDisks() {
 			}
 			d.operators.say(warning, "strayed", v.definition.Name, d.memberName(d.cfg.Engine.ID),
 				"%s was changed while %s used it, so its other copy is made anew. Once %s was started anew, that is not necessary any more.", device, v.definition.Name, v.definition.Name)
-			d.giveUp(device, errStrayed)
-			return
+			v.storage.remirror()
+			break
 		}
 	}
 }

@@ -289,8 +289,11 @@ func TestStrayedGuest(t *testing.T) {
 	way.mu.Lock()
 	delete(way.led, p.A.Image("db"))
 	way.mu.Unlock()
-	require.ErrorContains(t, p.A.Ended(), "past its mirror")
-	p.A.Start()
+	require.Eventually(t, func() bool {
+		strayed, _ := way.Strayed(p.A.Image("db"))
+		return !strayed
+	}, time.Minute, time.Millisecond, "it is led to its mirror again")
+	p.A.Await(redundant)
 	p.W.Await(redundant)
 	require.Contains(t, p.A.Grow("db", "", 0), "db has the larger size")
 	p.W.Await(redundant)

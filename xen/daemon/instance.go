@@ -35,6 +35,10 @@ type instance struct {
 	restless      bool              // it did not stand still for its newest checkpoint
 	ends          bool              // it is to end by itself
 	reminded      time.Time         // when it was asked for that last
+	interrupted   bool              // its plugs hold, and take no orders until the pool has confirmed it anew
+	plugFailed    time.Time         // when one of them last did
+	stepIns       int               // how often in a row it could not be led to its mirrored disk
+	report        throttleReport
 
 	shell
 	source source
@@ -119,7 +123,7 @@ func (v *vm) destroy(id uint64) {
 		i.end()
 	}
 	if ready {
-		i.must("shut its output", hypervisor.Card.Shut)
+		i.shut()
 		i.leave()
 	}
 	if v.storage != nil && !v.waits() { // a twin that did not wake keeps its disk
@@ -167,11 +171,7 @@ func hasEnded(domain hypervisor.Domain) (bool, error) {
 func (i *instance) each(what string, do func(hypervisor.Card) error) { i.v.each(i.cards, what, do) }
 
 func (v *vm) each(cards []hypervisor.Card, what string, do func(hypervisor.Card) error) {
-	var failures []error
-	for _, card := range cards {
-		failures = append(failures, do(card))
-	}
-	v.failed(what, errors.Join(failures...))
+	v.failed(what, eachCard(cards, do))
 }
 
 // remindEvery is how often a guest is asked to end. One that boots forgets that, or has nobody yet who would do it.
@@ -197,12 +197,12 @@ func (v *vm) adopt(gen model.Gen, anew bool) {
 		v.storage.enlarge()
 		v.d.soon(v.storage.serve)
 	}
-	i.asked = false
+	i.asked, i.interrupted = false, i.interrupted && !anew
 	v.worker.add(func() {
 		i.source.capturing.Store(false)
 		v.d.call(i.listen) // not before: whoever is captured is not listened to
 		err := i.domain.Remember(hypervisor.Memory{VM: v.id, Role: hypervisor.Instance, Gen: gen})
-		err = errors.Join(err, i.domain.Run())
+		err = errors.Join(err, i.source.throttle.bypass(i.domain.Run))
 		switch {
 		case err == nil && anew: // not before it is the pool's: who else boots it anew would be missed
 			v.failed("end the toolstack's own watch over the guest", i.domain.Claim())
@@ -232,6 +232,9 @@ func (v *vm) order(kind model.EffectKind) {
 		return // what it says waits until it is launched
 	}
 	defer i.listen()
+	if i.copied && (kind == model.EffectPass || kind == model.EffectDrop) { // the pair is over
+		v.worker.add(i.stopSending)
+	}
 	switch kind {
 	case model.EffectHold:
 		i.holds = true
@@ -261,13 +264,6 @@ func (i *instance) mark() {
 		i.marked = i.spoke
 	}
 	i.asked, i.spoke = false, time.Time{}
-}
-
-// must does something with all network cards, or gives up.
-func (i *instance) must(what string, do func(hypervisor.Card) error) {
-	for _, card := range i.cards {
-		i.v.d.giveUp(what, do(card))
-	}
 }
 
 // announce tells the guest's network where it is. The engine has it repeated, so a failure is said and no more.

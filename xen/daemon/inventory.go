@@ -1,6 +1,9 @@
 package daemon
 
 import (
+	"fmt"
+	"time"
+
 	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
 )
@@ -41,9 +44,11 @@ func (d *Daemon) takeInventory() error {
 		}
 		if err := v.takeOver(r.Domain, r.Gen); err != nil {
 			if ended, _ := hasEnded(r.Domain); !ended {
-				return err
+				v.instance.abort(fmt.Errorf("take over its network buffer: %w", err))
+				continue
 			}
 		}
+		v.worker.add(v.instance.unpause)
 		d.step(&model.Event{Kind: model.EventInstance, VM: r.VM, Gen: r.Gen})
 	}
 	return nil
@@ -64,9 +69,17 @@ func (v *vm) sweep(domain hypervisor.Domain) {
 	}
 }
 
+// A guest whose plugs cannot be taken over has to be ended, so that is tried more than once. All other guests wait meanwhile.
+const plugTries, plugDelay = 3, 50 * time.Millisecond
+
 // takeOver makes a domain that exists the VM's instance. What it says waits from now on.
 func (v *vm) takeOver(domain hypervisor.Domain, gen model.Gen) error {
 	err := v.found(domain, gen)
+	for tries := 1; err != nil && tries < plugTries; tries++ {
+		time.Sleep(plugDelay)
+		v.instance.end()
+		err = v.found(domain, gen)
+	}
 	if v.storage != nil {
 		v.storage.offer(true)
 	}
@@ -83,6 +96,13 @@ func (v *vm) found(domain hypervisor.Domain, gen model.Gen) (err error) {
 	i.each("hold its output", hypervisor.Card.Hold)
 	v.d.soon(i.listen) // when the engine knows the instance
 	return nil
+}
+
+// unpause lets a guest run that an earlier daemon had paused to throttle it. That needs no decision of the pool: its output and its disk requests wait.
+func (i *instance) unpause() {
+	if ending, err := i.domain.State(); err == nil && ending == hypervisor.Alive && i.ctx.Err() == nil {
+		i.v.failed("unpause the guest", i.domain.Run())
+	}
 }
 
 // wakeUp lets the guest go on if it stands still and nobody wants that.

@@ -54,6 +54,7 @@ func (d *Daemon) tendWays() (guests []hypervisor.Definition) {
 		v.tendWay()
 		v.tendQuestions()
 		v.tendLevel()
+		v.tendThrottle()
 	}
 	return guests
 }

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"cmp"
 	"runtime"
 	"time"
 
@@ -43,6 +44,7 @@ func engineConfig(i *member.Identity) engine.Config {
 func (c *Config) BePatient(times int) {
 	factor := time.Duration(max(times, 1))
 	c.Silence *= factor
+	c.DirtyPoll = cmp.Or(c.DirtyPoll, dirtyPoll) * factor
 	for _, d := range []*time.Duration{
 		&c.Engine.Timing.SuspectAfter, &c.Engine.Timing.PromoteWait, &c.Engine.Timing.ColdStartAfter,
 	} {

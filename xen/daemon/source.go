@@ -26,6 +26,8 @@ type source struct {
 	link      atomic.Int32  // the network that the next connection takes
 	capturing atomic.Bool   // the guest stands still, or is about to, for a checkpoint
 	copying   progress
+	buffers   sendBuffers
+	throttle  throttle
 
 	mu     sync.Mutex
 	sender *replica.Sender
@@ -43,8 +45,26 @@ func (s *source) use(sender *replica.Sender) {
 	}
 }
 
+// cancel ends what is on its way, from the loop.
+func (s *source) cancel() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.sender != nil {
+		go s.sender.Close()
+	}
+}
+
+// stopSending ends a copy for which nobody waits any more: the guest runs freely, and the memory is returned. Its changes are still logged.
+func (i *instance) stopSending() {
+	s := &i.source
+	s.throttle.set(nil)
+	s.use(nil)
+	s.releaseBuffers()
+}
+
 func (i *instance) closeSource() {
-	i.source.use(nil)
+	i.stopSending()
+	i.source.buffers.close()
 	i.closeTwin()
 	if i.source.guest != nil {
 		i.v.failed("end the captures", i.source.guest.Close())
@@ -74,6 +94,10 @@ func (v *vm) precopy(e *model.Effect) {
 			return
 		}
 		err := i.begin(session, node)
+		if err != nil {
+			i.stopSending()
+			v.d.call(func() { i.overflowed(err) })
+		}
 		if errors.Is(err, replica.ErrClosed) && !errors.Is(err, replica.ErrForgotten) {
 			return // the engine ended it
 		}
@@ -92,6 +116,8 @@ func (v *vm) precopy(e *model.Effect) {
 // begin makes the first copy: all of the memory, or what a twin lacks that has had a copy before.
 func (i *instance) begin(session uint64, node model.NodeID) (err error) {
 	s := &i.source
+	i.stopSending()
+	s.buffers.open(&i.v.memory)
 	s.use(i.connect(session, node)) // first: the other home makes the twin meanwhile
 	if s.guest == nil {
 		i.closeTwin() // what it has written would count as changed once more
@@ -110,9 +136,7 @@ func (i *instance) begin(session uint64, node model.NodeID) (err error) {
 		return err
 	}
 	if twin == s.twin {
-		s.lacks = append(s.lacks, changed...)
-		slices.Sort(s.lacks)
-		s.lacks = slices.Compact(s.lacks)
+		s.lack(changed)
 		return i.copyRunning()
 	}
 	all, err := s.guest.All()
@@ -121,6 +145,13 @@ func (i *instance) begin(session uint64, node model.NodeID) (err error) {
 	}
 	s.twin, s.lacks = twin, append(s.lacks[:0], all...)
 	return i.copyRunning()
+}
+
+// lack adds frames to those that the twin may lack.
+func (s *source) lack(frames []state.Frame) {
+	s.lacks = append(s.lacks, frames...)
+	slices.Sort(s.lacks)
+	s.lacks = slices.Compact(s.lacks)
 }
 
 // bootTime is how long a guest may take to load its drivers before people are told that it has none.
@@ -151,7 +182,9 @@ func (i *instance) connect(session uint64, node model.NodeID) *replica.Sender {
 		}
 		return conn, err
 	}
-	return replica.NewSender(i.ctx, replica.Hello{VM: i.v.id, Session: session, Copy: uint64(i.v.d.now())}, dial, func(epoch model.Epoch) {
+	hello := replica.Hello{VM: i.v.id, Session: session, Copy: uint64(i.v.d.now()), Extended: true}
+	return replica.NewSender(i.ctx, hello, dial, func(epoch model.Epoch) {
+		i.source.throttle.confirmed()
 		if time.Since(told) > progressEvery {
 			told = time.Now()
 			i.v.tell(model.Event{Kind: model.EventProgress, ID: session, Epoch: epoch})
@@ -167,16 +200,22 @@ const (
 	little = 2048
 	// hardly is the share, in percent, above which a round is no use: the guest changes its memory as fast as it is sent.
 	hardly = 80
+	// copyStall is how long a guest stays paused for a first copy that makes no progress. Its clients are served meanwhile, and its changes cost no memory.
+	copyStall = 2 * time.Second
 )
 
-// copyRunning sends what the twin lacks while the guest runs, then what changed meanwhile, until little is left or it does not become less.
+// copyRunning sends what the twin lacks while the guest runs, then what changed meanwhile, until the rest fits well into a checkpoint and is little
+// or does not become less. If a round fails to halve a rest that does not fit, the guest is throttled from then on.
 func (i *instance) copyRunning() error {
 	s := &i.source
 	s.copying.begin(len(s.lacks))
 	defer s.copying.begin(0)
-	for round := 1; ; round++ {
+	for round, throttled := 1, false; ; round++ {
 		before := len(s.lacks)
-		i.v.d.log.Info("copying memory", "vm", i.v.definition.Name, "round", round, "pages", before)
+		i.v.d.log.Info("copying memory", "vm", i.v.definition.Name, "round", round, "pages", before, "throttled", throttled)
+		if err := s.reserveWindow(); err != nil {
+			return err
+		}
 		if err := i.copyFrames(); err != nil {
 			return err
 		}
@@ -186,17 +225,41 @@ func (i *instance) copyRunning() error {
 			return err
 		}
 		s.lacks = append(s.lacks[:0], changed...)
-		if len(changed) <= little || len(changed)*100 > before*hardly {
+		rest, limit := len(changed), s.pageLimit(s.sender)
+		stuck := rest*100 > before*hardly
+		if rest <= limit/2 && (rest <= little || stuck || throttled) {
+			i.limitEpoch(rest)
 			return nil
 		}
+		sent := s.copying.done.Load()
+		switch {
+		case throttled && stuck && rest <= 8*limit: // it changes that much between two polls, so it waits for one short round
+			s.throttle.set(i.newRule(copyStall, func() int { return 0 }, nil))
+		case throttled || rest > limit/2 && rest > before/2: // one page for every two that are sent
+			throttled = true
+			s.throttle.set(i.newRule(copyStall, func() int { return int(s.copying.done.Load()-sent) / 2 }, nil))
+		}
 	}
+}
+
+// limitEpoch keeps the next checkpoint within the budget; it has taken pages already. At half the limit the epoch is made as short as when output waits.
+// At the limit the guest is paused until the checkpoint can be taken.
+func (i *instance) limitEpoch(taken int) {
+	s, sender := &i.source, i.source.sender
+	s.throttle.set(i.newRule(i.v.d.cfg.Engine.Pair.AckTimeout,
+		func() int { return s.pageLimit(sender) - taken },
+		func() { i.v.tell(model.Event{Kind: model.EventOutput}) }))
 }
 
 // copyFrames sends the pages that the twin lacks, and returns when it has them. What it may not have after an error stays in the list.
 func (i *instance) copyFrames() error {
 	s := &i.source
-	for sent := 0; sent < len(s.lacks); {
-		some := s.lacks[sent:min(sent+state.PartPages, len(s.lacks))]
+	type batch struct {
+		frames int
+		parts  uint64 // it has arrived when so many are confirmed
+	}
+	var underWay []batch
+	for some := range slices.Chunk(s.lacks, state.PartPages) {
 		s.pages.Reset()
 		if err := s.guest.Read(some, &s.pages); err != nil {
 			return err
@@ -207,13 +270,9 @@ func (i *instance) copyFrames() error {
 		if s.copying.add(len(some)) {
 			i.v.at(api.StageMemoryHalfway)
 		}
-		if s.pages.Len() == 0 { // nothing of a hole is under way, so it must not push out what is
-			s.lacks = slices.Delete(s.lacks, sent, sent+len(some))
-			continue
-		}
-		if sent += len(some); sent > replica.Window*state.PartPages { // so much is under way at most
-			s.lacks = s.lacks[len(some):]
-			sent -= len(some)
+		queued, confirmed := s.sender.Parts()
+		for underWay = append(underWay, batch{len(some), queued}); len(underWay) > 0 && underWay[0].parts <= confirmed; underWay = underWay[1:] {
+			s.lacks = s.lacks[underWay[0].frames:]
 		}
 	}
 	return s.sender.Flush()
@@ -240,11 +299,15 @@ func (v *vm) capture(e *model.Effect) {
 			ev.Flags = model.FlagError
 		} else {
 			v.at(api.StageCaptured)
+			if !effect.Flags.Has(model.FlagFinal) {
+				i.limitEpoch(0)
+			}
 			i.source.ship(effect.Epoch, &machine)
 		}
 		v.d.call(func() {
 			ev.VM = v.id
 			i.stoodStill(err)
+			i.overflowed(err)
 			i.listen()
 			v.d.step(&ev)
 			if v.storage != nil {
@@ -288,9 +351,11 @@ const standTime = 5 * time.Second
 // take takes the state while the guest stands still. After an error it runs.
 func (i *instance) take(e *model.Effect) (machine state.Machine, err error) {
 	s, began := &i.source, time.Now()
-	if s.guest == nil {
+	if s.guest == nil || s.sender == nil {
 		return machine, errors.New("there was no first copy")
 	}
+	s.beginCheckpoint()
+	s.throttle.set(nil) // it has to run to suspend itself
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(i.ctx), stopTime)
 	defer cancel()
 	defer context.AfterFunc(i.ctx, func() {
@@ -304,22 +369,17 @@ func (i *instance) take(e *model.Effect) (machine state.Machine, err error) {
 	}
 	stood := time.Now()
 	i.v.at(api.StageCapturing)
-	s.pages.Reset()
-	// Nobody would send the checkpoint of an instance that has ended, or whose daemon has.
-	if err = i.ctx.Err(); err == nil && e.Flags.Has(model.FlagFull) { // what the first copy left
-		err = s.guest.Read(s.lacks, &s.pages)
+	if err = i.ctx.Err(); err == nil { // nobody would send the checkpoint of an instance that has ended, or whose daemon has
+		machine, err = s.stage(e.Flags.Has(model.FlagFull))
 	}
-	if err == nil {
-		machine, err = s.guest.Take(&s.pages)
-	}
-	if s.lacks = append(s.lacks[:0], s.pages.Frames...); err != nil {
-		s.twin = 0 // what changed is not known any more
-	}
-	if !e.Flags.Has(model.FlagFull) {
-		i.must("mark its output", hypervisor.Card.Mark)
+	if !e.Flags.Has(model.FlagFull) { // without the mark the checkpoint must not be acknowledged, so it fails
+		err = errors.Join(err, eachCard(i.cards, hypervisor.Card.Mark))
 	}
 	for _, card := range i.cards {
 		machine.Said = append(machine.Said, card.Said())
+	}
+	if err == nil {
+		err = s.reserveCheckpoint(s.pages.Len(), otherBytes(&s.pages, &machine))
 	}
 	taken := time.Now()
 	if err != nil || !e.Flags.Has(model.FlagFinal) {
@@ -332,6 +392,39 @@ func (i *instance) take(e *model.Effect) (machine state.Machine, err error) {
 	i.v.d.measures.checkpoint(i.v.definition.Name, stood.Sub(began), taken.Sub(stood), time.Since(taken))
 	i.v.d.log.Debug("checkpoint", "vm", i.v.definition.Name, "epoch", e.Epoch, "pages", s.pages.Len(),
 		"quiet", stood.Sub(began), "copy", taken.Sub(stood), "on", time.Since(taken))
+	return machine, err
+}
+
+// stage copies the state of the suspended guest, if its pages fit into the budget. full adds what the first copy left.
+// Afterwards lacks has all that the twin would miss without this checkpoint.
+func (s *source) stage(full bool) (machine state.Machine, err error) {
+	if !full {
+		s.lacks = s.lacks[:0] // the checkpoint before is acknowledged
+	}
+	if err := s.reserveCheckpoint(len(s.lacks), 0); err != nil {
+		return machine, err
+	}
+	s.pages.Grow(len(s.lacks))
+	if err := s.guest.Read(s.lacks, &s.pages); err != nil {
+		return machine, err
+	}
+	if guest, can := s.guest.(hypervisor.Throttler); can {
+		machine, err = guest.TakeWithin(&s.pages, func(changed []state.Frame) error {
+			err := s.reserveCheckpoint(s.pages.Len()+len(changed), 0)
+			if err != nil {
+				s.lack(changed)
+			}
+			return err
+		})
+	} else {
+		machine, err = s.guest.Take(&s.pages)
+	}
+	switch {
+	case err == nil:
+		s.lacks = s.pages.AppendFrames(s.lacks[:0])
+	case !errors.Is(err, replica.ErrTooLarge):
+		s.twin = 0 // what changed is not known any more
+	}
 	return machine, err
 }
 

@@ -31,19 +31,22 @@ type standby struct {
 	machine state.Machine // of the newest checkpoint in the twin
 	epoch   model.Epoch   // that one; 0: it has none
 
-	failures int // to wake
+	broken   error // why it has only half of a checkpoint
+	failures int   // to wake
 
 	// These belong to the loop.
-	hello  replica.Hello
-	whole  map[model.Epoch]*replica.Checkpoint // arrived, and not in the twin
-	newest model.Epoch                         // that arrived
-	hears  hypervisor.Tunnel                   // through it comes what clients ask the guest
-	alert  bool                                // its cards keep what comes for the guest
+	hello   replica.Hello
+	whole   map[model.Epoch]*replica.Checkpoint // arrived, and not in the twin
+	newest  model.Epoch                         // that arrived
+	refused bool                                // a checkpoint of this copy did not fit
+	hears   hypervisor.Tunnel                   // through it comes what clients ask the guest
+	alert   bool                                // its cards keep what comes for the guest
 
 	serving  sync.Mutex // held while a connection writes into the twin
 	mu       sync.Mutex
-	conn     net.Conn          // the newest one
-	receiver *replica.Receiver // of the newest copy; the loop replaces it
+	conn     net.Conn           // the newest one
+	hangUp   context.CancelFunc // ends its wait for memory
+	receiver *replica.Receiver  // of the newest copy; the loop replaces it
 }
 
 // needStandby returns the twin, and has it made if there is none.
@@ -55,6 +58,7 @@ func (v *vm) needStandby() *standby {
 	s := &standby{v: v, number: rand.Uint64() | 1, made: make(chan struct{}), whole: map[model.Epoch]*replica.Checkpoint{}}
 	s.ctx, s.end = context.WithCancel(v.d.ctx)
 	v.standby = s
+	v.memory.Open()
 	if v.storage != nil {
 		v.storage.offer(false)
 	}
@@ -63,19 +67,9 @@ func (v *vm) needStandby() *standby {
 		if s.failure = s.make(); s.failure == nil {
 			return
 		}
-		s.void("no twin", s.failure)
+		s.void("its twin cannot be created", s.failure)
 	})
 	return s
-}
-
-// void ends a twin that is of no use. The next connection asks for another one.
-func (s *standby) void(what string, why error) {
-	s.v.failed(what, why)
-	s.v.d.call(func() {
-		if s.v.standby == s {
-			s.v.endStandby()
-		}
-	})
 }
 
 func (s *standby) make() (err error) {
@@ -124,12 +118,17 @@ func (d *Daemon) receive(conn net.Conn) error {
 	case <-s.ctx.Done():
 	}
 	s.v.worker.wait() // nothing of an earlier session touches the twin any more
-	return s.serve(conn, r)
+	if err = s.serve(conn, r); errors.Is(err, replica.ErrTooLarge) {
+		d.call(func() { s.refuse(r) })
+	}
+	return err
 }
 
 // serve has conn bring a copy, unless another one has begun since: that would have pages of both.
 func (s *standby) serve(conn net.Conn, r *replica.Receiver) error {
-	if !s.replace(conn, r) {
+	ctx, hangUp := context.WithCancel(s.ctx)
+	defer hangUp()
+	if !s.replace(conn, hangUp, r) {
 		return errNotNow
 	}
 	s.serving.Lock()
@@ -137,12 +136,12 @@ func (s *standby) serve(conn net.Conn, r *replica.Receiver) error {
 	if s.failure != nil || s.ctx.Err() != nil {
 		return errors.Join(s.failure, s.ctx.Err())
 	}
-	return r.Serve(conn)
+	return r.ServeContext(ctx, conn)
 }
 
 // replace ends the connection before conn: its other end is gone, though nothing here may have told so. nil: there is none from now on. It returns
 // false if conn brings an earlier copy than the newest one.
-func (s *standby) replace(conn net.Conn, r *replica.Receiver) bool {
+func (s *standby) replace(conn net.Conn, hangUp context.CancelFunc, r *replica.Receiver) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if conn != nil && r != s.receiver {
@@ -150,8 +149,9 @@ func (s *standby) replace(conn net.Conn, r *replica.Receiver) bool {
 	}
 	if s.conn != nil {
 		_ = s.conn.Close()
+		s.hangUp()
 	}
-	s.conn = conn
+	s.conn, s.hangUp = conn, hangUp
 	return true
 }
 
@@ -161,36 +161,63 @@ func (d *Daemon) welcome(hello replica.Hello) *standby {
 	if v == nil || v.instance != nil || hello.Session == 0 || d.node.Follows(hello.VM) != hello.Session {
 		return nil
 	}
+	if v.standby == nil && time.Now().Before(v.twinTrouble.retryAt) {
+		return nil
+	}
 	s := v.needStandby()
-	if s.hello != hello {
-		s.follow(hello)
+	if !s.admit(hello) {
+		return nil
 	}
 	return s
 }
 
+// admit reports whether a connection of the followed session belongs to the twin's copy, or begins a newer one. Within a session, a delayed connection of
+// an earlier copy must not start over, and neither may any other once a checkpoint has arrived: the pool may count on it (R3).
+func (s *standby) admit(hello replica.Hello) bool {
+	switch {
+	case hello == s.hello:
+	case hello.Session == s.hello.Session && (hello.Copy <= s.hello.Copy || s.newest != 0):
+		return false
+	default:
+		s.follow(hello)
+	}
+	return true
+}
+
+// dropCopy forgets what has arrived and is not in the twin, and returns its memory.
+func (s *standby) dropCopy() {
+	s.hello, s.newest, s.refused = replica.Hello{}, 0, false
+	clear(s.whole)
+	if r := s.receiver; r != nil {
+		s.v.worker.add(r.Close) // after the checkpoints that are being applied
+	}
+}
+
 // follow begins with nothing.
 func (s *standby) follow(hello replica.Hello) {
-	s.hello, s.newest = hello, 0
-	clear(s.whole)
+	s.dropCopy()
+	s.hello = hello
 	s.v.worker.add(func() { s.epoch = 0 })
 	d := s.v.d
 	r := &replica.Receiver{
-		Twin: s.number,
+		Twin: s.number, Memory: receiveMemory{&s.v.memory}, Extended: hello.Extended,
 		Write: func(changes *state.Changes) error {
 			err := s.twin.Write(changes)
 			if err != nil {
-				s.void("the twin does not take the copy, and is made anew", err)
+				s.void("its twin does not take the copy", err)
 			}
 			return err
 		},
 		Whole: func(c *replica.Checkpoint, m *model.Message) {
 			d.call(func() {
-				if s.hello == hello && s.v.standby == s {
-					s.whole[m.Epoch], s.newest = c, m.Epoch
-					s.forget()
-					s.v.at(api.StageReceived)
-					d.step(&model.Event{Kind: model.EventMessage, Message: *m})
+				if s.hello != hello || s.v.standby != s || m.Epoch <= s.newest {
+					c.Release()
+					return
 				}
+				s.whole[m.Epoch], s.newest = c, m.Epoch
+				s.forget()
+				s.v.at(api.StageReceived)
+				d.step(&model.Event{Kind: model.EventMessage, Message: *m})
 			})
 		},
 	}
@@ -238,13 +265,15 @@ func (v *vm) apply(e *model.Effect) {
 		settled = v.storage.apply(e.Seq)
 	}
 	v.worker.add(func() {
-		for _, changes := range c.Changes {
-			if err := s.twin.Write(changes); err != nil {
-				if s.ctx.Err() == nil {
-					v.d.giveUp("the twin does not take a checkpoint, and has half of it", err)
-				}
-				return
-			}
+		if s.broken != nil {
+			return
+		}
+		if s.broken = s.write(c); s.broken != nil {
+			s.void("its twin does not take a checkpoint", s.broken)
+			return
+		}
+		if s.epoch == 0 {
+			v.d.soon(func() { v.twinTrouble = twinTrouble{reports: v.twinTrouble.reports} })
 		}
 		s.machine, s.epoch = c.Machine, epoch
 		ev := model.Event{Kind: model.EventApplied, ID: session, Epoch: epoch}
@@ -256,11 +285,24 @@ func (v *vm) apply(e *model.Effect) {
 	})
 }
 
+// write puts a checkpoint into the twin, and releases it. After an error the twin has half of it.
+func (s *standby) write(c *replica.Checkpoint) error {
+	defer c.Release()
+	for _, changes := range c.Changes {
+		if err := s.twin.Write(changes); err != nil {
+			return err
+		}
+	}
+	if twin, can := s.twin.(hypervisor.Configurable); can {
+		return twin.Configure(&c.Machine)
+	}
+	return nil
+}
+
 // discard forgets what arrived. The twin stays, for the next copy.
 func (v *vm) discard() {
 	if s := v.standby; s != nil {
-		s.hello = replica.Hello{}
-		clear(s.whole)
+		s.dropCopy()
 	}
 }
 
@@ -287,10 +329,21 @@ func (s *standby) remove() {
 	if s.twin != nil {
 		s.v.failed("close the twin", s.twin.Close())
 	}
+	s.leaveBudget()
 	s.dismantle(s.v)
 }
 
-// activate lets the twin run. If that fails the twin stays: the engine asks for it again.
+// leaveBudget returns the memory and the share of a twin that receives nothing more.
+func (s *standby) leaveBudget() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.receiver != nil {
+		s.receiver.Close()
+	}
+	s.v.memory.Close()
+}
+
+// activate lets the twin run. If that fails the twin stays, and the engine asks for it again, unless it is void.
 func (v *vm) activate(gen model.Gen, epoch model.Epoch) {
 	v.endDraft()
 	i, s := v.newInstance(gen), v.standby
@@ -304,10 +357,11 @@ func (v *vm) activate(gen model.Gen, epoch model.Epoch) {
 	v.d.operators.say(detail, "decided", v.definition.Name, self, "The pool has decided that %s goes on at %s.", v.definition.Name, self)
 	v.worker.add(func() {
 		if s == nil {
-			i.launched(gen, errors.New("there is no twin"), nil)
+			err := errors.New("there is no twin")
+			i.launched(gen, err, func() { v.notWoken(nil, err, true) })
 			return
 		}
-		s.replace(nil, nil)
+		s.replace(nil, nil, nil)
 		s.serving.Lock()
 		defer s.serving.Unlock()
 		ended()
@@ -317,28 +371,21 @@ func (v *vm) activate(gen model.Gen, epoch model.Epoch) {
 		}
 		if err != nil {
 			i.shell, i.deaf = shell{}, nil // they are the twin's again
-			if s.failures++; s.failures == mostFailures {
-				v.d.giveUp("the twin does not wake", err) // the next life boots the guest from its disk
-			}
+			s.failures++
 		}
-		i.launched(gen, err, func() { v.takeBack(s) })
+		final := s.failures >= mostFailures || s.broken != nil
+		i.launched(gen, err, func() { v.notWoken(s, err, final) })
 	})
 }
 
 // mostFailures is how often a twin may fail to wake before it counts as void.
 const mostFailures = 3
 
-// takeBack has the VM's twin again, unless there is another one by now.
-func (v *vm) takeBack(s *standby) {
-	if v.standby == nil {
-		v.standby = s
-		return
-	}
-	v.worker.add(s.remove)
-}
-
 // wake turns the twin into the instance.
 func (s *standby) wake(i *instance, gen model.Gen, epoch model.Epoch) error {
+	if s.broken != nil {
+		return s.broken
+	}
 	if s.epoch != epoch {
 		return fmt.Errorf("the twin has checkpoint %d, not %d", s.epoch, epoch)
 	}
@@ -351,6 +398,7 @@ func (s *standby) wake(i *instance, gen model.Gen, epoch model.Epoch) error {
 		return errors.Join(err, s.domain.Remember(hypervisor.Memory{VM: s.v.id, Role: hypervisor.Standby}))
 	}
 	s.end()
+	s.leaveBudget()
 	i.was = s.twin
 	time.AfterFunc(deafness, func() { s.v.worker.add(i.leaveTwin) })
 	s.v.at(api.StagePromoted)

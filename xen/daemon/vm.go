@@ -10,6 +10,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/disk"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/budget"
 )
 
 // vm is what this host has of one VM:
@@ -23,25 +24,30 @@ import (
 //
 // A boot begins with a draft, which may be older than the decision. A vm belongs to the loop; its worker does all that touches domains, in order.
 type vm struct {
-	d          *Daemon
-	id         model.VMID
-	definition hypervisor.Definition
-	since      model.Gen // no VM that was forgotten in an earlier generation is this one, though it had the number
-	worker     worker
-	instance   *instance
-	standby    *standby
-	draft      *draft   // made ahead; there is neither instance nor standby then
-	storage    *storage // nil: it has no disk
-	way        way
-	unfit      model.NodeSet // where it cannot go on from memory, as the engine was told
-	resyncs    bool          // a resync has begun, and has not come halfway
+	d           *Daemon
+	id          model.VMID
+	definition  hypervisor.Definition
+	since       model.Gen // no VM that was forgotten in an earlier generation is this one, though it had the number
+	worker      worker
+	instance    *instance
+	standby     *standby
+	draft       *draft   // made ahead; there is neither instance nor standby then
+	storage     *storage // nil: it has no disk
+	way         way
+	unfit       model.NodeSet  // where it cannot go on from memory, as the engine was told
+	memory      budget.Account // for its checkpoints
+	twinTrouble twinTrouble
+	resyncs     bool // a resync has begun, and has not come halfway
 }
 
 func (d *Daemon) newVMOf(id model.VMID, definition hypervisor.Definition) *vm {
 	state := d.node.Pool()
 	v := &vm{d: d, id: id, definition: definition, since: max(state.VM(id).Gen, state.Past(id)+1)}
+	v.memory = d.budget.Account()
 	v.way.from = d.cfg.Engine.ID
-	v.storage = v.newStorage(definition.Disks)
+	if v.storage = v.newStorage(definition.Disks); v.storage != nil {
+		v.storage.held.UseMemory(&heldMemory{account: &v.memory})
+	}
 	d.vms[id] = v
 	return v
 }
@@ -75,7 +81,7 @@ func (v *vm) failed(what string, err error) {
 }
 
 // giveUp ends the daemon, because the engine could not know that something was not done. To it that is a crash, from which the next life
-// recovers.
+// recovers. It is for errors of the whole member only; vm_errors.go has those of one VM.
 func (d *Daemon) giveUp(what string, err error) {
 	if err != nil {
 		d.fatal(fmt.Errorf("%s: %w", what, err))

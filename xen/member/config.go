@@ -42,7 +42,19 @@ type Config struct {
 	Network  Network `toml:"network"`
 	Metrics  Metrics `toml:"metrics"`
 	Disks    Disks   `toml:"disks,omitempty"`
+
+	Checkpoints Checkpoints `toml:"checkpoints,omitempty"`
 }
+
+// Checkpoints are the settings for guests of level ft.
+type Checkpoints struct {
+	// MemoryMiB is how much of dom0's memory their checkpoints may take, sent and received, over all guests. 0 means a quarter of it, and 2048 at most.
+	// With less, busy guests are throttled sooner.
+	MemoryMiB int `toml:"memory-mib,omitempty"`
+}
+
+// The range of Checkpoints.MemoryMiB.
+const minCheckpointMiB, maxCheckpointMiB = 32, 1 << 20
 
 // Disks says where this host keeps copies of guests' disks.
 type Disks struct {
@@ -146,6 +158,9 @@ func (c *Config) validate() error {
 	}
 	if p := c.Disks.PollMicroseconds; p != nil && (*p < 0 || *p > 2000) {
 		return fmt.Errorf("disks.poll-microseconds is %d: it goes from 0 to 2000", *p)
+	}
+	if m := c.Checkpoints.MemoryMiB; m != 0 && (m < minCheckpointMiB || m > maxCheckpointMiB) {
+		return fmt.Errorf("checkpoints.memory-mib is %d: it goes from %d to %d", m, minCheckpointMiB, maxCheckpointMiB)
 	}
 	return c.Network.validate()
 }

@@ -62,6 +62,8 @@ type Member struct {
 	Patience int
 	// Quiet is that of daemon.Config, from the next Start on.
 	Quiet bool
+	// CheckpointMemory is that of daemon.Config, from the next Start on.
+	CheckpointMemory int64
 	// Monitor is what Prometheus and load balancers ask while the daemon runs.
 	Monitor http.Handler
 	// Daemon is the one that runs, or did last.
@@ -306,6 +308,7 @@ func (m *Member) config() daemon.Config {
 	cfg.Engine.Timing.SuspectAfter = 3 * time.Second // a busy machine must not take a slow member for a dead one
 	cfg.Engine.Mirror.Compare = 10 * time.Second     // a test does not take a week
 	cfg.BePatient(m.Patience)
+	cfg.CheckpointMemory = m.CheckpointMemory
 	cfg.State, cfg.Log = m.folder, slog.New(slog.NewTextHandler(output(), &slog.HandlerOptions{Level: slog.LevelDebug})).With("at", m.identity.Name)
 	if m.identity.Role == member.Host {
 		cfg.Disks = daemon.Disks{Folder: filepath.Join(m.folder, "disks"), Sockets: m.folder, Devices: m.Devices, Way: m.Way}

@@ -1,0 +1,205 @@
+package daemon_test
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/stretchr/testify/require"
+
+	"holdfast/xen/api"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/hypervisor/memory"
+	"holdfast/xen/state"
+)
+
+// largeGuest is the memory of the guests in these tests. It is more than the smaller budgets.
+const largeGuest = 24 << 20
+
+// poolWithBudgets starts a pool whose hosts have so many bytes for checkpoints, and large guests.
+func poolWithBudgets(t *testing.T, a, b int64) *daemontest.Pool {
+	p := daemontest.Start(t)
+	for m, bytes := range map[*daemontest.Member]int64{p.A: a, p.B: b} {
+		m.Host.AddMemory(largeGuest / state.PageBytes)
+		restartWith(m, func() { m.CheckpointMemory = bytes })
+	}
+	return p
+}
+
+// protectBusy protects a guest that changes its memory faster than it is read, from before its first copy on.
+func protectBusy(t *testing.T, m *daemontest.Member, name string) *memory.Domain {
+	m.Host.Fail(memory.Booting, 1<<30)
+	m.Protect(name, "ft")
+	guest := m.Host.Guest(name)
+	guest.RewriteAll()
+	guest.Churn(state.PartPages + 16)
+	m.Host.Fail(memory.Booting, 0)
+	return guest
+}
+
+// metric returns the sum of a member's series of that name.
+func metric(t *testing.T, m *daemontest.Member, name string) (sum float64) {
+	answer := httptest.NewRecorder()
+	m.Monitor.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+	for line := range strings.Lines(answer.Body.String()) {
+		if strings.HasPrefix(line, name+"{") {
+			fields := strings.Fields(line)
+			value, err := strconv.ParseFloat(fields[len(fields)-1], 64)
+			require.NoError(t, err)
+			sum += value
+		}
+	}
+	return sum
+}
+
+// awaitEventText waits for an event of a kind at a member, and returns its text.
+func awaitEventText(t *testing.T, m *daemontest.Member, kind string) (text string) {
+	t.Helper()
+	require.Eventually(t, func() bool {
+		answer, err := api.Dial(m.Socket).Events(t.Context(), connect.NewRequest(&v1.EventsRequest{All: true}))
+		if err != nil {
+			return false
+		}
+		n := slices.IndexFunc(answer.Msg.Events, func(e *v1.Event) bool { return e.Kind == kind })
+		if n >= 0 {
+			text = answer.Msg.Events[n].Text
+		}
+		return n >= 0
+	}, time.Minute, 20*time.Millisecond, "no event %s", kind)
+	return text
+}
+
+// failsOverWhole cuts the power of a guest's host, and checks that the guest goes on at the other one with all of its memory.
+func failsOverWhole(t *testing.T, p *daemontest.Pool, name string, from, to *daemontest.Member) {
+	t.Helper()
+	guest := from.Host.Guest(name)
+	guest.Churn(0)
+	from.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
+	before, err := p.Network.Count(t.Context(), name) // its checkpoint has every change
+	require.NoError(t, err)
+	want := guest.AddedMemory()
+	from.PowerOff()
+	after, err := p.Network.Count(t.Context(), name)
+	require.NoError(t, err)
+	require.Greater(t, after, before)
+	require.True(t, slices.Equal(want, to.Host.Guest(name).AddedMemory()), "the twin's memory differs")
+	require.Empty(t, p.Network.Complaints())
+}
+
+// TestBusyGuestIsThrottled: a guest that is larger than a budget and never converges becomes redundant, whichever host has the smaller one.
+func TestBusyGuestIsThrottled(t *testing.T) {
+	t.Parallel()
+	const small, large = 16 << 20, 1 << 30
+	for name, budgets := range map[string][2]int64{"small sender": {small, large}, "small receiver": {large, small}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			p := poolWithBudgets(t, budgets[0], budgets[1])
+			guest := protectBusy(t, p.A, "db")
+			p.A.Await(oneRedundantVM)
+			for range 3 {
+				answers(t, p, "db")
+			}
+			require.LessOrEqual(t, guest.LargestCheckpoint()*state.PageBytes, small/2)
+			require.Contains(t, awaitEventText(t, p.A, "throttled"), "db is throttled")
+			require.EqualValues(t, 1, metric(t, p.A, "holdfast_vm_throttled"))
+			require.Positive(t, metric(t, p.A, "holdfast_vm_throttled_seconds_total"))
+			for i, m := range []*daemontest.Member{p.A, p.B} {
+				require.Zero(t, metric(t, m, "holdfast_vm_checkpoint_overflows_total"))
+				require.EqualValues(t, budgets[i], metric(t, m, "holdfast_checkpoint_memory_limit_bytes"))
+				require.Positive(t, metric(t, m, "holdfast_checkpoint_memory_peak_bytes"))
+			}
+			failsOverWhole(t, p, "db", p.A, p.B)
+		})
+	}
+}
+
+// TestHostsSendToEachOther: two busy guests in opposite directions share each budget, and neither waits for the other. Afterwards all memory is back.
+func TestHostsSendToEachOther(t *testing.T) {
+	t.Parallel()
+	p := poolWithBudgets(t, 24<<20, 24<<20)
+	protectBusy(t, p.A, "db")
+	protectBusy(t, p.B, "web")
+	p.W.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 2 })
+	for range 3 {
+		answers(t, p, "db")
+		answers(t, p, "web")
+	}
+	for _, name := range []string{"db", "web"} {
+		order(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: name, Level: "restart"}}})
+	}
+	require.Eventually(t, func() bool {
+		return metric(t, p.A, "holdfast_checkpoint_memory_used_bytes")+metric(t, p.B, "holdfast_checkpoint_memory_used_bytes") == 0
+	}, time.Minute, 50*time.Millisecond)
+	require.False(t, p.A.Host.Guest("db").Paused())
+}
+
+// TestBurstBetweenPolls: a guest changes more than a budget holds before any throttle can act. The checkpoint is dropped, and the twin is resynced.
+func TestBurstBetweenPolls(t *testing.T) {
+	t.Parallel()
+	const small, large = 16 << 20, 1 << 30
+	for name, budgets := range map[string][2]int64{"small sender": {small, large}, "small receiver": {large, small}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			p := poolWithBudgets(t, budgets[0], budgets[1])
+			p.A.Protect("db", "ft")
+			p.A.Await(oneRedundantVM)
+			guest, short := p.A.Host.Guest("db"), p.B
+			guest.RewriteAll()
+			if budgets[0] == small {
+				short = p.A
+			}
+			require.Contains(t, awaitEventText(t, short, "checkpoint-too-large"), "checkpoints.memory-mib")
+			answers(t, p, "db")
+			require.EqualValues(t, 1, metric(t, short, "holdfast_vm_checkpoint_overflows_total"))
+			if short == p.A {
+				require.Less(t, guest.LargestCheckpoint()*state.PageBytes, small/2, "it was refused before it was copied")
+			}
+			failsOverWhole(t, p, "db", p.A, p.B)
+		})
+	}
+}
+
+// TestThrottleEndsWithItsCause: a paused guest runs again when its other host is lost, and when its daemon stops.
+func TestThrottleEndsWithItsCause(t *testing.T) {
+	t.Parallel()
+	for _, stopped := range []string{"a", "b"} {
+		t.Run(stopped, func(t *testing.T) {
+			t.Parallel()
+			p := poolWithBudgets(t, 16<<20, 16<<20)
+			guest := protectBusy(t, p.A, "db")
+			p.A.Await(oneRedundantVM)
+			p.W.Await(oneRedundantVM)
+			halted := halt(t, p.B, api.StageReceived) // no more acknowledgements
+			require.NoError(t, <-halted)
+			require.Eventually(t, guest.Paused, time.Minute, time.Millisecond)
+			if stopped == "a" {
+				p.A.Stop()
+			} else {
+				p.B.PowerOff()
+				answers(t, p, "db")
+			}
+			require.False(t, guest.Paused())
+		})
+	}
+}
+
+// TestNextDaemonUnpauses: a killed daemon leaves a throttled guest paused. The next one lets it run, even without a quorum.
+func TestNextDaemonUnpauses(t *testing.T) {
+	t.Parallel()
+	p := daemontest.Start(t)
+	p.A.Protect("db", "ft")
+	p.A.Await(oneRedundantVM)
+	p.W.Stop()
+	p.B.Stop()
+	p.A.Stop()
+	guest := p.A.Host.Guest("db")
+	guest.Pause()
+	p.A.Start()
+	require.Eventually(t, func() bool { return !guest.Paused() }, time.Minute, time.Millisecond)
+}
