@@ -19,13 +19,16 @@ const deviceWait = 10 * time.Second
 
 // runGuest makes a guest that serves on the network. Its address is holdfast.ip on the kernel's command line; its
 // disk, if it has one, is holdfast.disk. It serves the registers, or holdfast.service with programs from the disk
-// holdfast.root.
+// holdfast.root. With holdfast.dirty it keeps rewriting so many MiB of its memory.
 func runGuest() error {
 	if err := loadModules(bootModules); err != nil {
 		return err
 	}
 	watchPowerButton()
 	if err := guestNetwork(option("holdfast.ip", "")); err != nil {
+		return err
+	}
+	if err := keepDirty(option("holdfast.dirty", "")); err != nil {
 		return err
 	}
 	disk := guestDisk(option("holdfast.disk", ""))
