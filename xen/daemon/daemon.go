@@ -334,6 +334,7 @@ func (d *Daemon) send(e *model.Effect) {
 		}
 		return
 	}
+	announceDiscards(&e.Message)
 	d.net.Send(e.Link, &e.Message, d.loop.last())
 	if v := d.vms[e.Message.VM]; v != nil && e.Message.Kind == model.MsgAck {
 		v.at(api.StageAcknowledged)
@@ -364,6 +365,7 @@ func (d *Daemon) heard(l model.Link, m *model.Message) {
 		if withData(m.Kind) {
 			v.storage.arrived(m)
 		}
+		v.storage.notePeer(m)
 		v.atMessage(m)
 	}
 	d.step(&model.Event{Kind: model.EventMessage, Link: l, Message: *m})
