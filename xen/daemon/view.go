@@ -95,6 +95,7 @@ func (w *view) vm(c *pool.Config) *v1.VM {
 	default:
 		v.State = v1.VM_REDUNDANT
 		v.NeedsMajority = !w.d.node.DecidesWithout(c.Primary) || !w.d.node.DecidesWithout(other)
+		v.Note = w.d.checkpointNote(c.VM, true)
 		w.explainComparison(v, c)
 	}
 	return v
@@ -143,6 +144,9 @@ func (w *view) explainCopy(v *v1.VM, c *pool.Config, other model.NodeID) {
 		v.Note = "it does not stand still for a checkpoint: holdfast events"
 	default:
 		v.Note = w.d.memberName(lacks) + " is being brought up to date, nothing to do"
+		if note := w.d.checkpointNote(c.VM, false); note != "" {
+			v.Note = note
+		}
 		if percent, underWay := w.d.copied(c.VM); underWay {
 			v.CopiedPercent = &percent
 		}
