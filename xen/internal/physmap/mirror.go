@@ -41,7 +41,7 @@ func NewMirror(x Writer, d hypercall.Domain, reserved []state.Frame) (*Mirror, e
 		return nil, err
 	}
 	m := &Mirror{xen: x, domain: d, reserved: reserved, maxPages: info.MaxPages}
-	if err := m.present.scan(x, d, state.Frame(frames)); err != nil {
+	if m.present, err = scan(x, d, state.Frame(frames), info.Pages, nil); err != nil {
 		return nil, err
 	}
 	return m, x.SetMaxPages(d, m.maxPages+headroomPages)

@@ -91,21 +91,52 @@ func (s frameSet) appendRange(list []state.Frame, r state.Range) []state.Frame {
 	return list
 }
 
-// scan asks the hypervisor about every frame below end.
-func (s *frameSet) scan(x Reader, d hypercall.Domain, end state.Frame) error {
+// batchWords are the words of a set that one hypercall covers.
+const batchWords = hypercall.Batch / 64
+
+// scan returns the frames below end where a domain has memory. It asks about every frame until all of the domain's pages are found, and
+// so has no need to search the hole below 4 GiB, which is far larger than a small guest. It begins where memory was before, and with the
+// RAM from frame 0 on; then it goes down from the end.
+func scan(x Reader, d hypercall.Domain, end state.Frame, pages uint64, before frameSet) (frameSet, error) {
+	batches := int((end + hypercall.Batch - 1) / hypercall.Batch)
+	s, done, found := make(frameSet, batches*batchWords), make([]bool, batches), uint64(0)
 	var frames [hypercall.Batch]state.Frame
 	var present [hypercall.Batch]bool
-	for first := state.Frame(0); first < end; first += hypercall.Batch {
-		n := min(end-first, hypercall.Batch)
-		for i := range n {
-			frames[i] = first + i
+	probe := func(batch int) error {
+		for i := range frames {
+			frames[i] = state.Frame(batch*hypercall.Batch + i)
 		}
-		if err := x.Present(d, frames[:n], present[:n]); err != nil {
+		if err := x.Present(d, frames[:], present[:]); err != nil {
 			return err
 		}
-		for i := range n {
-			s.put(first+i, present[i])
+		for i, f := range frames {
+			if present[i] && f < end {
+				s.put(f, true)
+				found++
+			}
+		}
+		done[batch] = true
+		return nil
+	}
+	for batch := range batches {
+		if batch == 0 || before.inBatch(batch) || s.inBatch(batch-1) {
+			if err := probe(batch); err != nil {
+				return nil, err
+			}
 		}
 	}
-	return nil
+	for batch := batches - 1; batch >= 0 && found != pages; batch-- {
+		if !done[batch] {
+			if err := probe(batch); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return s, nil
+}
+
+// inBatch reports whether the set has a frame in that batch of hypercall.Batch frames.
+func (s frameSet) inBatch(batch int) bool {
+	words := s[min(batch*batchWords, len(s)):min((batch+1)*batchWords, len(s))]
+	return slices.ContainsFunc(words, func(w uint64) bool { return w != 0 })
 }

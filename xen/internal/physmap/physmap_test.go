@@ -162,7 +162,7 @@ func TestTwinEqualsGuestAfterEveryCheckpoint(t *testing.T) {
 						guest.add(window+i, guest.pages[video+i])
 						delete(guest.pages, video+i)
 					}
-					video, window = window, window+videoFrames+1
+					video, window = window, window+videoFrames+state.Frame(rapid.IntRange(1, 3000).Draw(t, "gap"))
 				case 1:
 					guest.write(video+f%videoFrames, next)
 				case 2, 3, 4, 5:
@@ -235,6 +235,20 @@ func TestSteadyGuestIsNotScanned(t *testing.T) {
 	p.guest.write(7, 1)
 	require.Equal(t, []state.Frame{7}, p.update(p.guest.clean()))
 	require.Less(t, p.guest.probes, 500)
+}
+
+func TestScanFindsEveryPageAndSparesTheHole(t *testing.T) {
+	guest := newP2M(3000)
+	guest.add(0xfefff, 1)
+	tracker, err := Track(guest, 1)
+	require.NoError(t, err)
+	require.Len(t, tracker.All(nil), 3001)
+	require.Less(t, guest.probes, 10_000)
+
+	guest.add(0x50001, 1) // alone in its 2 MiB, far from all others
+	tracker, err = Track(guest, 1)
+	require.NoError(t, err)
+	require.Contains(t, tracker.All(nil), state.Frame(0x50001))
 }
 
 func TestRingsOfTheTwinStay(t *testing.T) {

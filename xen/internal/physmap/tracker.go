@@ -35,7 +35,8 @@ func Track(x Reader, d hypercall.Domain) (*Tracker, error) {
 	if _, t.info, t.end, err = t.measure(); err != nil {
 		return nil, err
 	}
-	return t, t.present.scan(x, d, t.end)
+	t.present, err = scan(x, d, t.end, t.info.Pages, nil)
+	return t, err
 }
 
 // measure reports whether the size of the domain is still the same.
@@ -97,8 +98,8 @@ func (t *Tracker) asKnown(frames []state.Frame) (bool, error) {
 }
 
 func (t *Tracker) rescan(dirty []state.Frame) ([]state.Frame, error) {
-	var now frameSet
-	if err := now.scan(t.xen, t.domain, t.end); err != nil {
+	now, err := scan(t.xen, t.domain, t.end, t.info.Pages, t.present)
+	if err != nil {
 		return nil, err
 	}
 	dirty = append(dirty, t.added...) // once more: they may have come after the log was cleaned, and been written unnoticed
