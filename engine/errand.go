@@ -55,6 +55,11 @@ func (n *Node) destination(o *model.Order) (to model.NodeID, in obstacle) {
 			return o.Node, obstacle{Code: model.CodeInvalid, Why: "say from which host's copy the VM is to be started"}
 		}
 		return o.Node, obstacle{}
+	case model.OrderDiscardCopy:
+		if o.Node == model.NoNode {
+			return o.Node, obstacle{Code: model.CodeInvalid, Why: "say which host's copy is to be discarded"}
+		}
+		return o.Node, obstacle{}
 	case model.OrderLevel, model.OrderMigrate, model.OrderHandOver, model.OrderReplaceHome, model.OrderFailBack:
 		to = cfg.Primary
 	case model.OrderFailOver, model.OrderTestFailOver:

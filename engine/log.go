@@ -13,9 +13,14 @@ func (n *Node) drain() {
 	if !n.logBusy {
 		return
 	}
+	n.noteWentBack()
 	n.logBusy = false
 	n.leads = n.log.Leading()
 	n.log.Drain(&n.out, n.apply)
+	n.recalled = nil
+	for n.outgrown == nil && n.review() {
+		n.log.Drain(&n.out, n.apply)
+	}
 	n.settleReliance()
 	n.countLosses()
 	n.meet()

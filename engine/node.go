@@ -28,6 +28,7 @@ type Node struct {
 	voters, learners model.NodeSet // as of then
 	settings         *vm.Settings
 	roster
+	standings
 	rely reliance
 
 	now     model.Time // the clock less the time for which this node did not run
@@ -91,6 +92,9 @@ func New(cfg Config, records []model.Record) (*Node, error) {
 	if err != nil {
 		return nil, fmt.Errorf("engine: node %d: %w", cfg.ID, err)
 	}
+	if err := n.readNote(n.log.Note()); err != nil {
+		return nil, fmt.Errorf("engine: the records of node %d cannot be read: %w: %w", cfg.ID, control.ErrStore, err)
+	}
 	n.log.SetSnapshot(n.snapshot, n.restore)
 	n.meet()
 	return n, nil
@@ -153,6 +157,7 @@ func (n *Node) Step(now model.Time, ev *model.Event) []model.Effect {
 	n.inventoried = ev.Kind != model.EventStart && ev.Kind != model.EventInstance
 	if !n.calm() {
 		n.timers()
+		n.review()
 		n.drain()
 		if n.outgrown != nil {
 			n.fallSilent()
@@ -233,9 +238,13 @@ func (n *Node) vmEvent(ev *model.Event) {
 	if t == nil && ev.Kind == model.EventInstance {
 		t = n.addVM(ev.VM) // the log will say what it is
 	}
-	if t != nil {
-		n.happened(t, t.Event(ev))
+	if t == nil {
+		return
 	}
+	if ev.Kind == model.EventRequest && ev.IO.Op == model.OpWrite {
+		n.beforeWrite(t)
+	}
+	n.happened(t, t.Event(ev))
 }
 
 // timers does what is due.
@@ -246,6 +255,7 @@ func (n *Node) timers() {
 	if n.now >= n.heartbeatAt {
 		n.heartbeat()
 		n.govern()
+		n.padLog()
 	}
 	if n.now >= n.log.NextWake() {
 		n.log.Wake(n.now)

@@ -36,6 +36,9 @@ func (n *Node) carryOut(o *model.Order, from asker, until model.Time) {
 		return
 	}
 	switch {
+	case o.Kind == model.OrderDiscardCopy:
+		n.discardCopy(o.VM, from)
+		return
 	case cmd.Kind == 0:
 		n.orderSteps(o, from, until)
 		return
@@ -131,6 +134,7 @@ func (n *Node) orderOverride(cmd pool.Command, from asker) {
 		return
 	}
 	n.grantStarts()
+	n.noteOverride()
 	plain := n.tooOld(model.Protocol2) != "" && n.pool.Format() < model.Protocol2 || n.cfg.Protocol < model.Protocol2
 	n.log.ForceAlone(n.now, func(era uint64) []byte {
 		if !plain && era <= model.MaxEra {

@@ -254,6 +254,7 @@ func (n *Node) remember(p *peer, m *model.Message) {
 		n.log.PeerAmnesia(n.now, p.id)
 	}
 	n.log.Observe(p.id, m.Position)
+	n.heardAt(p.id, m.Position)
 	switch {
 	case m.Subject == n.cfg.ID:
 		if m.ID == n.incarnation {

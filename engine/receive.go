@@ -25,6 +25,9 @@ func (n *Node) receive(ev *model.Event) {
 		n.errandDone(m)
 	default:
 		if t := n.vm(m.VM); t != nil {
+			if (m.Kind == model.MsgWrite || m.Kind == model.MsgCopy) && m.From == t.Config().Primary {
+				n.beforeWrite(t)
+			}
 			n.happened(t, t.Receive(m))
 		}
 	}

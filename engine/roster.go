@@ -29,6 +29,8 @@ type tenant struct {
 	index   int      // in the list of VMs
 	listed  bool     // among those that the step touched
 	counted vm.Needs // in the needs of all
+
+	noted vm.Standing // as the log's note has it
 }
 
 // vm returns the VM with the given id, or nil.
@@ -49,6 +51,7 @@ func (n *Node) addVM(id model.VMID) *tenant {
 	n.vms, n.due = slices.Insert(n.vms, at, t), slices.Insert(n.due, at, model.Never)
 	n.renumber()
 	n.touch(t)
+	n.recall(t)
 	return t
 }
 
@@ -181,6 +184,6 @@ func (n *Node) sweep() {
 	}
 	n.dropped = false
 	n.keepIf(func(t *tenant) bool {
-		return t.Config().Gen == 0 || t.Config().Hosts().Has(n.cfg.ID) || t.HasInstance()
+		return t.Config().Gen == 0 || t.Config().Hosts().Has(n.cfg.ID) || t.HasInstance() || t.Standing().Trust == vm.Diverged
 	})
 }

@@ -66,9 +66,24 @@ func (l *Log) Confirm(now model.Time, known model.Position) {
 func (l *Log) forget(known model.Position) {
 	l.state.floor = max(l.state.floor, l.state.peak.Term, l.state.term, l.role.term, known.Term)
 	l.state.peak = l.state.peak.Max(known)
-	l.needState, l.amnesia = true, true
+	l.needState, l.amnesia, l.wentBack = true, true, true
 	l.raiseTerm(l.state.floor + 1)
 }
+
+// WentBack reports whether this member has found out, since the last Drain, that its disk lost the end of the log. No
+// later life can find that out again. So whatever follows from it must be stored with SetNote before the next Drain.
+func (l *Log) WentBack() bool { return l.wentBack }
+
+// Recovered reports whether this member takes part in the log, and has applied everything that it ever forgot or that
+// an override replaced.
+func (l *Log) Recovered() bool {
+	term, err := l.disk.Term(l.applied)
+	return err == nil && term > l.state.floor && !l.probation && !l.Amnesia()
+}
+
+// Pad appends an entry without content, if this member leads and can commit it. That raises the peak of every member,
+// so that a disk which goes back to an earlier time is detected.
+func (l *Log) Pad() bool { return l.CaughtUp() && l.Quorate() && l.node.Propose(nil) == nil }
 
 // PeerAmnesia says that node's disk went back. This member may lead in a term in which node acknowledged what it
 // forgot. Then it gives that term up and campaigns for a new one, whose votes and acknowledgements are all new. It

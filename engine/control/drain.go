@@ -19,6 +19,7 @@ func (l *Log) Drain(out *model.Effects, apply func(index uint64, data []byte)) {
 	if l.alone != nil {
 		l.forceAlone(out, apply)
 	}
+	l.wentBack = false
 	l.announce(out)
 	if l.needBase {
 		l.persistBase(out)

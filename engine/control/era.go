@@ -39,3 +39,11 @@ func eraAfter(term uint64, id model.NodeID) uint64 {
 func overridden(own, term uint64) bool {
 	return term>>eraShift > own>>eraShift || term >= own+leap
 }
+
+// Era returns the era of the term that this member is in.
+func (l *Log) Era() uint64 { return max(l.state.term, l.role.term) >> eraShift }
+
+// SameEra reports whether a member at pos is in the era of this member's log.
+func (l *Log) SameEra(pos model.Position) bool {
+	return pos.Term>>eraShift == l.Era() && l.lastTerm()>>eraShift == l.Era()
+}

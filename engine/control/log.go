@@ -55,6 +55,7 @@ type Log struct {
 	reshaped            bool                    // the members changed since the last snapshot
 	amnesia, override   bool                    // notices to give
 	overruled           bool                    // another one
+	wentBack            bool                    // see WentBack
 }
 
 // role is what raft said last about elections.

@@ -125,7 +125,7 @@ func (l *Log) startOver(term uint64) {
 	if next.state.term == l.state.term {
 		next.state.vote = l.state.vote
 	}
-	next.state.peak, next.state.known = l.state.peak, l.state.known
+	next.state.peak, next.state.known, next.state.note = l.state.peak, l.state.known, l.state.note
 	l.mustOpen(next)
 	l.needBase, l.reset, l.amnesia = true, true, true
 }

@@ -13,8 +13,8 @@ import (
 
 // Every record's Data is
 //
-//	version state count entry…            RecordState (count 0), RecordEntries
-//	version state conf index term data count entry…        RecordBase
+//	version state count entry… [note]            RecordState (count 0), RecordEntries
+//	version state conf index term data count entry… [note]        RecordBase
 //
 // with
 //
@@ -22,7 +22,7 @@ import (
 //	conf  = voters learners
 //	entry = index term type data
 //
-// where numbers are base-128 varints and data is preceded by its length.
+// where numbers are base-128 varints and data is preceded by its length. So is the note, which is left out if it is empty.
 //
 // The state is in every record, so that one record moves a member from one consistent store to the next. So what the
 // member knows of the others becomes durable with the commit that relied on it.
@@ -33,6 +33,7 @@ type state struct {
 	floor              uint64         // no vote until the log's last term exceeds it; 0: none
 	peak               model.Position // highest term and index ever persisted
 	known              [model.MaxNode + 1]model.Position
+	note               string // see SetNote
 }
 
 func (s *state) hardState() *pb.HardState {
@@ -63,6 +64,13 @@ func (s *state) append(b []byte) []byte {
 	return b
 }
 
+func (s *state) appendNote(b []byte) []byte {
+	if s.note == "" {
+		return b
+	}
+	return protowire.AppendString(b, s.note)
+}
+
 func appendEntries(b []byte, entries []*pb.Entry) []byte {
 	b = appendNumbers(b, uint64(len(entries)))
 	for _, e := range entries {
@@ -73,7 +81,7 @@ func appendEntries(b []byte, entries []*pb.Entry) []byte {
 }
 
 func encodeTail(s *state, entries []*pb.Entry) []byte {
-	return appendEntries(s.append([]byte{model.FormatVersion}), entries)
+	return s.appendNote(appendEntries(s.append([]byte{model.FormatVersion}), entries))
 }
 
 func encodeBase(s *state, snapshot *pb.Snapshot, entries []*pb.Entry) []byte {
@@ -82,7 +90,7 @@ func encodeBase(s *state, snapshot *pb.Snapshot, entries []*pb.Entry) []byte {
 	voters, learners := members(meta.GetConfState())
 	b = appendNumbers(b, uint64(voters), uint64(learners), meta.GetIndex(), meta.GetTerm())
 	b = protowire.AppendBytes(b, snapshot.GetData())
-	return appendEntries(b, entries)
+	return s.appendNote(appendEntries(b, entries))
 }
 
 // decoder reads a record. The first error sticks, and everything after it reads as zero.
@@ -162,6 +170,16 @@ func (d *decoder) entries() (entries []*pb.Entry) {
 	return entries
 }
 
+// note reads the note, if the rest of the record is one.
+func (d *decoder) note() string {
+	v, n := protowire.ConsumeString(d.rest)
+	if n != len(d.rest) || v == "" {
+		return ""
+	}
+	d.rest = nil
+	return v
+}
+
 // end returns the first error; bytes that are left over are one.
 func (d *decoder) end() error {
 	if d.err == nil && len(d.rest) > 0 {
@@ -173,6 +191,7 @@ func (d *decoder) end() error {
 func decodeTail(data []byte) (state, []*pb.Entry, error) {
 	d := newDecoder(data)
 	s, entries := d.state(), d.entries()
+	s.note = d.note()
 	return s, entries, d.end()
 }
 
@@ -190,5 +209,6 @@ func decodeBase(data []byte) (Store, error) {
 	}
 	s.snapshot.Data = d.bytes()
 	s.entries = d.entries()
+	s.state.note = d.note()
 	return s, d.end()
 }

@@ -143,6 +143,9 @@ const (
 	// Gen is the generation in which this host became a home of VM, 0 for its creation. The runner keeps it with the
 	// copy. A copy that was made for an earlier generation is void: a new one with all extents marked takes its place.
 	// A copy for a later generation says that this node does not know the newest configuration yet: FlagError.
+	//
+	// FlagLost: the copy may differ from the other one anywhere, whatever its own records say. Before the answer, record
+	// durably that it is lost and that all extents are marked.
 	// Performed when the operations before have ended. If it fails: FlagError.
 	EffectOpen
 	// EffectTrust: the pool counts on this host's copy of VM again. What it lost before is no longer of interest.

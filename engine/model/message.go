@@ -21,7 +21,8 @@ const (
 	// author and ID the number of the author's life (from Protocol2 on).
 	MsgControl
 	// MsgReport tells the other home what the sender really holds of a VM:
-	// VM, Gen (of the instance), Epoch (of the checkpoint held), Flags.
+	// VM, Gen (of the instance), Epoch (of the checkpoint held), Flags. FlagLost: the sender's copy has diverged.
+	// FlagOff, only to a home that said so: the VM is off, and its guest has ended.
 	MsgReport
 
 	// MsgCheckpoint announces a whole checkpoint that travelled with it: VM, Gen,

@@ -121,6 +121,12 @@ const (
 	NoticeUnmended
 	// NoticeRebooted: the guest of VM on Node rebooted itself; it is booted there.
 	NoticeRebooted
+	// NoticeClone: a second machine has the key of Node, and is refused; Detail says where it is. The runner says so.
+	NoticeClone
+	// NoticeDiverged: Node's copy of VM has writes of a history that an override replaced. It is kept unchanged and unused until an
+	// operator starts the VM from it or discards it. NoticeDiscarded: an operator discarded it.
+	NoticeDiverged
+	NoticeDiscarded
 )
 
 var noticeNames = [...]string{
@@ -140,7 +146,7 @@ var noticeNames = [...]string{
 	NoticeDone: "done", NoticeWaits: "waits", NoticeOff: "off", NoticeForgotten: "forgotten", NoticeDocument: "document",
 	NoticeUnwritable: "unwritable",
 	NoticeDamaged:    "damaged", NoticeDiffers: "differs", NoticeMended: "mended", NoticeUnmended: "unmended",
-	NoticeRebooted: "rebooted",
+	NoticeRebooted: "rebooted", NoticeClone: "clone", NoticeDiverged: "diverged", NoticeDiscarded: "discarded",
 }
 
 func (k NoticeKind) String() string { return name(noticeNames[:], int(k)) }

@@ -60,6 +60,8 @@ const (
 	// OrderGrow gives VM, which runs on this very member or ran there last, the larger size Disk. Data becomes its
 	// document Number in the same step. The runner can open both copies in that size.
 	OrderGrow
+	// OrderDiscardCopy gives up Node's copy of VM, which was kept because it has diverged. It is overwritten by a full resync.
+	OrderDiscardCopy
 )
 
 // Order is an operator's request to the pool, given to any member. Each order that a member takes gets one final answer there while the

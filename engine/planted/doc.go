@@ -98,6 +98,10 @@ const (
 	JournalReversed
 	// FailBackEarly returns a VM to its homes before the last point is durable there.
 	FailBackEarly
+	// ImageTrusted goes on trusting the copies of a host whose log went back.
+	ImageTrusted
+	// RivalOverwritten resyncs a copy that has writes of a history which an override replaced.
+	RivalOverwritten
 	numBugs
 )
 

@@ -66,6 +66,8 @@ var about = [numBugs]struct {
 	PointUncommitted:    {"point-uncommitted", []string{"R6"}, Recovery},
 	JournalReversed:     {"journal-reversed", []string{"R6"}, Recovery},
 	FailBackEarly:       {"fail-back-early", []string{"R5"}, Recovery},
+	ImageTrusted:        {"image-trusted", []string{"R5", "R7"}, Resync},
+	RivalOverwritten:    {"rival-overwritten", []string{"R5"}, Takeover},
 }
 
 // Rules returns the rules that the bug breaks, "R1" to "R10", the first one most of all.

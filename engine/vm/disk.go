@@ -75,6 +75,9 @@ func (d *disk) open() {
 	d.opening, d.openBy = d.node.Token(), d.now().Add(openPatience*d.space().IOTimeout)
 	e := d.out().Add(model.EffectOpen, d.id)
 	e.Gen, e.ID = d.openedFor, d.opening
+	if d.standing.Trust != Trusted {
+		e.Flags = model.FlagLost
+	}
 }
 
 // opened takes the outcome of opening the copy, and reports whether it is open now.
@@ -90,11 +93,17 @@ func (d *disk) opened(ev *model.Event) bool {
 		return false
 	}
 	d.state, d.marks, d.broken = open, marks, false
+	if d.standing.Trust == Unrelated && d.cfg.InSync == model.Nodes(d.Self) {
+		d.trust() // it was chosen, and the other copy gets all of it
+	}
+	d.standing.Trust = Trusted // the runner remembers the rest
 	if d.mirror != nil {
 		d.mirror.LocalOpened(d.now(), marks, d.out())
 	}
 	return true
 }
+
+const wentBack = "its host's log went back, as after a restore from an image, so the copy may be as old; "
 
 // sayLacks says, once, that the copy lost what it had called durable.
 func (d *disk) sayLacks(unfit bool) {
@@ -102,9 +111,15 @@ func (d *disk) sayLacks(unfit bool) {
 		d.saidLacks = d.lacks
 		return
 	}
-	d.saidLacks = true
+	if d.saidLacks = true; d.standing.Trust == Unrelated {
+		return // nothing was lost
+	}
 	notice := d.notify(model.NoticeDiskLost, d.Self)
 	switch {
+	case d.standing.Trust == Stale && d.cfg.InSync == model.Nodes(d.Self):
+		notice.Detail = wentBack + "it is the only copy in sync, so an operator has to choose the copy to start from"
+	case d.standing.Trust == Stale:
+		notice.Detail = wentBack + "it counts again after a full resync"
 	case unfit:
 		notice.Detail = "it called writes durable and lost them; replace the disk or turn its write cache off, then it is copied anew"
 	case d.cfg.InSync == model.Nodes(d.Self):

@@ -109,6 +109,8 @@ type common struct {
 	id     model.VMID
 	cfg    pool.Config // newest known configuration; Gen 0: none
 	lookAt model.Time  // when reconcile has to look again at the latest
+
+	standing Standing
 }
 
 func (c *common) now() model.Time     { return c.node.Now() }

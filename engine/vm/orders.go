@@ -124,7 +124,7 @@ func (v *VM) RefuseStart() Obstacle {
 	if v.instance.state != absent {
 		return Obstacle{model.CodeRunning, "the VM runs on this host"}
 	}
-	if flags, known := v.partner.reported(); !v.isPrimary() && known && flags.Has(model.FlagInstance) {
+	if flags, known := v.partner.reported(); !v.isPrimary() && known && flags.Has(model.FlagInstance) && !flags.Has(model.FlagOff) {
 		if v.instance.stopped() {
 			return v.instance.whyStopped()
 		}

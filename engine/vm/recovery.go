@@ -131,8 +131,14 @@ func (r *recovery) event(ev *model.Event) {
 			maker = 0 // another history, which an override may have discarded when it began no era
 		}
 		r.target = dr.NewTarget(r.now(), r.id, r.disk.recoverySpace(), r.node.Session(), ev.Gen, maker, ev.Epoch)
+		if r.standing.Trust != Trusted {
+			r.target.Doubt()
+		}
 	case ev.Kind == model.EventRecoverySealed && r.target != nil:
 		r.target.Sealed(ev.Epoch, failed, r.out())
+		if !r.target.Doubted() {
+			r.standing.Trust = Trusted
+		}
 	case ev.Kind == model.EventRecoveryApplied && r.target != nil:
 		r.target.Applied(ev.Epoch, failed, r.out())
 	case ev.Kind == model.EventTested && r.testing != 0 && ev.ID == r.testing:

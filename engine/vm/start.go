@@ -24,6 +24,9 @@ func (v *VM) seekStart() {
 	if i.missed() {
 		v.tell()
 	}
+	if v.defers() {
+		return
+	}
 	if !v.cfg.InSync.Has(v.Self) || !v.ensureDisk() || v.disk.lacks {
 		v.cannotRun(!v.disk.truth() || v.disk.unfit(v.partner.unable))
 		return

@@ -28,6 +28,10 @@ type VM struct {
 	unfit   model.NodeSet // hosts where the VM cannot go on from memory
 	staysIn model.Gen     // generation in which it was said that the VM stays, because it is out of service
 
+	behind       bool       // the node's log went back, and has not caught up
+	divergedAt   model.Time // since when this life keeps a diverged copy; 0: it does not
+	saidDiverged bool
+
 	seen       facts // what the newest round of reconcile found
 	replicates bool  // it found nothing in the way of checkpoints
 	leaves     bool  // it found that the guest is to be handed over with the next one, at once
@@ -156,6 +160,9 @@ func (v *VM) Reconcile() (keeps bool) {
 	if v.cfg.Gen == 0 || v.cfg.Gen < v.instance.gen && v.instance.state != absent {
 		return true // the log has not caught up with what this host already has
 	}
+	if v.setAside() {
+		return true
+	}
 	if !v.cfg.Hosts().Has(v.Self) {
 		v.drop()
 		return false
@@ -260,7 +267,7 @@ func (v *VM) tell() {
 		flags |= model.FlagCheckpoint
 		epoch = v.pairing.secondary.Newest()
 	}
-	v.partner.tell(flags, epoch)
+	v.partner.tell(flags|v.divergence(), epoch)
 	if v.instance.state == running {
 		v.route.ask(v.instance.gen)
 	}

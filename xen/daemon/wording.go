@@ -74,8 +74,12 @@ var sayings = map[model.NoticeKind]saying{
 
 	model.NoticeNoQuorum: {critical, "{self} hears no majority of the pool, so nothing moves or starts. Bring another member back, or its links: holdfast status"},
 	model.NoticeAmnesia:  {warning, "The disk of {node} lost a part of the pool's log. {node} has no vote until it has learnt it again. Look at that disk."},
+	model.NoticeClone:    {critical, "A second machine has the key of {node} and is refused: {detail}. Switch it off."},
 	model.NoticeOutgrown: {critical, "{node} is too old to follow the pool and runs nothing: {detail}. Upgrade it."},
 	model.NoticeOverride: {critical, "An operator overrode the rules on {node}: {detail}"},
+
+	model.NoticeDiverged:  {critical, "Split brain: the copy of {vm} on {node} has writes that the pool's copy lacks. Both are kept until you choose one: holdfast status"},
+	model.NoticeDiscarded: {warning, "An operator discarded the diverged copy of {vm} on {node}."},
 
 	model.NoticePolicyBroken: {warning, "A rule about {about} does not hold: {detail}"},
 	model.NoticePolicyKept:   {normal, "The rule about {about} holds again: {detail}"},

@@ -1,0 +1,237 @@
+package engine
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"holdfast/engine/model"
+	"holdfast/engine/pool"
+	"holdfast/engine/vm"
+)
+
+// standings is the node's part in knowing how far its copies can be trusted; vm.Standing has the rules. What has to
+// survive a crash is stored as the note of the control log:
+//
+//	note     = version behind standing…
+//	standing = vm trust gen unheard in-sync overrode wrote
+//
+// All are base-128 varints. The note is empty if the log is not behind and every standing is zero.
+type standings struct {
+	behind   bool          // the log went back, and has not caught up
+	recalled []recalled    // from the note, until the log has been replayed
+	heardIn  model.NodeSet // the members that were heard in this life, in the era
+	era      uint64
+	paddedAt model.Time // when the log was last seen to grow
+	padded   uint64     // its index then
+}
+
+type recalled struct {
+	id model.VMID
+	vm.Standing
+}
+
+const noteVersion = 1
+
+// padEvery is how long the log may stay as it is while a VM runs. A host that is restored from an image is detected only
+// if the log has grown since the image was taken.
+const padEvery = 10 * time.Second
+
+// padLog has an idle log grow.
+func (n *Node) padLog() {
+	if applied := n.log.Applied(); applied != n.padded {
+		n.padded, n.paddedAt = applied, n.now
+	}
+	writes := func(c pool.Config) bool { return !c.Off && !c.Shared }
+	if n.now.Sub(n.paddedAt) >= padEvery && slices.ContainsFunc(n.pool.VMs(), writes) && n.log.Pad() {
+		n.paddedAt, n.logBusy = n.now, true
+	}
+}
+
+// unheard returns the hosts that may be in another history without this node knowing.
+func (n *Node) unheard() model.NodeSet {
+	if n.era != n.log.Era() {
+		n.era, n.heardIn = n.log.Era(), 0
+	}
+	return n.pool.Members().Hosts.Without(n.cfg.ID) &^ n.heardIn
+}
+
+// heardAt takes the position in the log of which a member's heartbeat tells.
+func (n *Node) heardAt(id model.NodeID, pos model.Position) {
+	if n.unheard().Has(id) && n.log.SameEra(pos) {
+		n.heardIn = n.heardIn.With(id)
+		n.touchAll()
+	}
+}
+
+// Unheard returns the hosts without whose knowledge a guest has written to a copy here, as far as this node knows. If
+// one of them is told to decide alone, that copy may diverge.
+func (n *Node) Unheard() (hosts model.NodeSet) {
+	for _, t := range n.vms {
+		hosts |= t.Standing().Unheard
+	}
+	return hosts
+}
+
+// Position returns the highest position in the control log that a member is known to have stored.
+func (n *Node) Position(id model.NodeID) model.Position { return n.log.Known(id) }
+
+// Diverged returns the hosts of which this node knows that they keep a diverged copy of the VM.
+func (n *Node) Diverged(id model.VMID) model.NodeSet {
+	if t := n.vm(id); t != nil {
+		return t.Diverged()
+	}
+	return 0
+}
+
+// beforeWrite has a write to the VM's copy wait until the VM's standing is durable, if the write changes that.
+func (n *Node) beforeWrite(t *tenant) {
+	if t.Writes(n.unheard()) {
+		n.writeNote()
+		t.decided = unnumbered
+	}
+}
+
+// discardCopy carries out the order to give up a diverged copy.
+func (n *Node) discardCopy(id model.VMID, from asker) {
+	t, in := n.vm(id), vm.NotHere
+	if t != nil {
+		in = t.Discard()
+	}
+	if in != (obstacle{}) {
+		n.deny(&from, in)
+		return
+	}
+	n.touch(t)
+	n.writeNote()
+	t.decided = unnumbered
+	n.done(&from)
+}
+
+// noteOverride has the VMs remember, in the record of the override, that this node was told to decide alone.
+func (n *Node) noteOverride() {
+	for _, t := range n.vms {
+		t.Overrides()
+	}
+	n.writeNote()
+}
+
+// noteWentBack stores that the log went back, in the record that would make the next life overlook it.
+func (n *Node) noteWentBack() {
+	if !n.log.WentBack() || n.votesOnly(n.cfg.ID) {
+		return
+	}
+	n.behind = true
+	for _, t := range n.vms {
+		t.WentBack()
+	}
+	n.touchAll()
+	n.writeNote()
+}
+
+// review brings the standings of the VMs that the step has touched up to date, and reports whether there is something to store.
+func (n *Node) review() (changed bool) {
+	if n.behind && n.log.Recovered() {
+		n.behind, changed = false, true
+		for _, t := range n.vms {
+			t.Distrust()
+		}
+		n.touchAll()
+	}
+	outlook := vm.Outlook{Unheard: n.unheard(), Overrider: n.overrider(), Behind: n.behind}
+	for _, t := range n.touched {
+		if !t.stale {
+			continue
+		}
+		if gen := t.Standing().Gen; gen != 0 && gen <= n.pool.Past(t.ID()) {
+			t.Recall(vm.Standing{}) // of a VM that was forgotten
+		}
+		t.Review(outlook)
+		changed = changed || t.Standing() != t.noted
+	}
+	if changed {
+		n.writeNote()
+	}
+	return changed
+}
+
+// overrider returns the member whose override began the present era, or NoNode.
+func (n *Node) overrider() model.NodeID {
+	for _, o := range slices.Backward(n.pool.Overrides()) {
+		if o.Kind == pool.KindOverride {
+			return o.By
+		}
+	}
+	return model.NoNode
+}
+
+// writeNote has the next drain of the log store the standings.
+func (n *Node) writeNote() {
+	var list []byte
+	for _, t := range n.vms {
+		t.noted = t.Standing()
+		if s := &t.noted; *s != (vm.Standing{}) {
+			list = appendNumbers(list, uint64(t.ID()), uint64(s.Trust), uint64(s.Gen), uint64(s.Unheard), uint64(s.InSync),
+				protowire.EncodeBool(s.Overrode), protowire.EncodeBool(s.Wrote))
+		}
+	}
+	var note []byte
+	if n.behind || len(list) > 0 {
+		note = append(appendNumbers(nil, noteVersion, protowire.EncodeBool(n.behind)), list...)
+	}
+	n.log.SetNote(note)
+	n.logBusy, n.rely.newest = true, unnumbered
+}
+
+func appendNumbers(b []byte, numbers ...uint64) []byte {
+	for _, number := range numbers {
+		b = protowire.AppendVarint(b, number)
+	}
+	return b
+}
+
+// readNote takes what an earlier life stored. Its VMs are there before the log is replayed, so that no copy of them is erased.
+func (n *Node) readNote(note []byte) error {
+	var numbers []uint64
+	for len(note) > 0 {
+		number, size := protowire.ConsumeVarint(note)
+		if size < 0 {
+			return errors.New("the note about copies ends early")
+		}
+		numbers, note = append(numbers, number), note[size:]
+	}
+	const head, fields = 2, 7
+	switch {
+	case len(numbers) == 0:
+		return nil
+	case numbers[0] != noteVersion:
+		return fmt.Errorf("the note about copies is of version %d; this version reads %d", numbers[0], noteVersion)
+	case len(numbers)%fields != head:
+		return fmt.Errorf("the note about copies has %d numbers", len(numbers))
+	}
+	n.behind = numbers[1] != 0
+	for f := range slices.Chunk(numbers[head:], fields) {
+		id := model.VMID(f[0])
+		if id == 0 || uint64(id) != f[0] || n.vm(id) != nil || f[1] > uint64(vm.Unrelated) {
+			return fmt.Errorf("the note about copies has trust %d for VM %d", f[1], f[0])
+		}
+		n.recalled = append(n.recalled, recalled{id, vm.Standing{
+			Trust: vm.Trust(f[1]), Gen: model.Gen(f[2]), Unheard: model.NodeSet(f[3]), InSync: model.NodeSet(f[4]), Overrode: f[5] != 0, Wrote: f[6] != 0,
+		}})
+		n.addVM(id)
+	}
+	return nil
+}
+
+// recall gives a VM its stored standing. While the log is replayed, an earlier VM of the same number may come and go.
+func (n *Node) recall(t *tenant) {
+	for _, r := range n.recalled {
+		if r.id == t.ID() {
+			t.Recall(r.Standing)
+			t.noted = r.Standing
+		}
+	}
+}

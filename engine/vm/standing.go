@@ -1,0 +1,255 @@
+package vm
+
+import (
+	"holdfast/engine/model"
+	"holdfast/engine/planted"
+	"holdfast/engine/pool"
+)
+
+// Trust is what a host knows about its copy of a VM that neither the log nor the copy's own records can tell.
+//
+//	           the host's log went back
+//	        ┌───────────────────────────► Stale ──────────────────────────────┐
+//	Trusted ┤                                                                 ├─ opened with FlagLost ─► Trusted
+//	        └───────────────────────────► Diverged ─────────────► Unrelated ──┘
+//	           an override replaced a               discarded, or
+//	           history that wrote to it             started from
+//
+// From the opening on the runner remembers that the copy is lost, until the pool counts on it again.
+type Trust uint8
+
+const (
+	// Trusted: the log says whether the copy is in sync, and the write intent where it may differ.
+	Trusted Trust = iota
+	// Stale: the copy may have gone back in time together with the log. It is not in sync, whatever the log says.
+	Stale
+	// Diverged: the copy has writes that the pool's copy lacks. Nothing reads or writes it.
+	Diverged
+	// Unrelated: the copy may differ from the other one anywhere.
+	Unrelated
+)
+
+// Standing is what a host keeps durably about a VM besides the log. It is zero for nearly every VM, nearly always.
+//
+// It makes a split brain visible. Members that were declared dead may return, hear nobody who knows of the override,
+// and run the VM again. No rule can prevent that. But they know whom they have not heard since they started, and they
+// store that before the guest's first write.
+type Standing struct {
+	Trust Trust
+	// Gen is the newest generation for which the rest holds.
+	Gen model.Gen
+	// Unheard are the hosts that this one had not heard when the guest wrote to the copy here, and has not heard since.
+	// InSync is the in-sync set in Gen, if there are any.
+	Unheard, InSync model.NodeSet
+	// Overrode: this host was told to decide alone, and the other home has not said since that its copy agrees.
+	// Wrote: the copy here may have writes that the other one lacks.
+	Overrode, Wrote bool
+}
+
+// Outlook is what the node knows that bears on the Standing of its VMs.
+type Outlook struct {
+	// Unheard are the hosts that the node has not heard in this life and era.
+	Unheard model.NodeSet
+	// Overrider is the member whose override began the present era.
+	Overrider model.NodeID
+	// Behind: the node's log went back, and has not caught up yet.
+	Behind bool
+}
+
+// Standing returns what the node has to store about the VM.
+func (v *VM) Standing() Standing { return v.standing }
+
+// Recall takes what an earlier life stored about the VM.
+func (v *VM) Recall(s Standing) { v.standing = s }
+
+// WentBack takes that the host's log went back. What the host stored about the VM is as old, and proves nothing.
+func (v *VM) WentBack() { v.standing = Standing{Trust: v.standing.Trust, Gen: v.standing.Gen} }
+
+// Distrust takes that the log has caught up after it went back. The copy here may be as old as that log was.
+func (v *VM) Distrust() {
+	neverRan := v.cfg.Gen == 0 || v.cfg.Cause == pool.KindCreate
+	if neverRan || v.cfg.Shared || v.standing.Trust == Diverged || planted.On(planted.ImageTrusted) {
+		return
+	}
+	v.standing.Trust, v.standing.Gen = Stale, v.cfg.Gen
+	v.recovery.leave()
+	if v.instance.state == foreign {
+		v.disk.close()
+	} else {
+		v.reopen()
+	}
+}
+
+// Overrides takes that this host is told to decide alone.
+func (v *VM) Overrides() {
+	if s := &v.standing; v.partner.home != model.NoNode && !v.cfg.Shared {
+		s.Overrode, s.Gen = true, v.cfg.Gen
+		s.Wrote = s.Wrote || v.HasInstance() || !v.cfg.InSync.Has(v.partner.home)
+	}
+}
+
+// Writes takes that the copy here is written to while some hosts are unheard. It reports whether the write has to wait until the
+// Standing is durable.
+func (v *VM) Writes(unheard model.NodeSet) bool {
+	s, before := &v.standing, v.standing
+	if v.cfg.Shared || v.cfg.Gen == 0 {
+		return false
+	}
+	s.Wrote = s.Wrote || s.Overrode && v.isPrimary()
+	if unheard&^s.Unheard != 0 {
+		s.Unheard, s.InSync, s.Gen = s.Unheard|unheard, v.cfg.InSync, v.cfg.Gen
+	}
+	return *s != before
+}
+
+// Review brings the Standing up to date with the configuration. It must come before Reconcile.
+func (v *VM) Review(o Outlook) {
+	s := &v.standing
+	if v.behind = o.Behind; v.behind || v.cfg.Gen == 0 || v.cfg.Gen < s.Gen {
+		return // the log has yet to catch up
+	}
+	if v.cfg.Gen.Era() != s.Gen.Era() && o.Overrider != v.Self {
+		if s.Unheard.Has(o.Overrider) && v.replaced() {
+			v.diverge()
+		}
+		s.Unheard, s.Overrode = 0, false
+	}
+	if s.Overrode {
+		v.reviewOverride()
+	}
+	if s.Trust == Diverged && v.isPrimary() && v.cfg.InSync == model.Nodes(v.Self) && v.cfg.Gen > s.Gen {
+		s.Trust = Unrelated // it was chosen
+	}
+	s.Unheard &= o.Unheard
+	s.Wrote = s.Wrote && s.Overrode
+	if s.Trust != Diverged {
+		s.Gen = v.cfg.Gen
+	}
+	if s.InSync = v.cfg.InSync; s.Unheard.Empty() {
+		s.InSync = 0
+	}
+	if *s == (Standing{Gen: s.Gen}) || s.Trust != Diverged && !v.cfg.Hosts().Has(v.Self) {
+		*s = Standing{}
+	}
+}
+
+// replaced reports whether the present configuration goes on from another copy than the one that had every write before.
+func (v *VM) replaced() bool {
+	before := v.standing.InSync
+	goesOnHere := v.isPrimary() && v.cfg.InSync.Has(v.Self)
+	return before.Has(v.Self) && v.cfg.InSync&^before != 0 && !goesOnHere && !planted.On(planted.RivalOverwritten)
+}
+
+// reviewOverride looks whether the other home's copy has turned out to agree, or has taken the place of this one.
+func (v *VM) reviewOverride() {
+	s := &v.standing
+	flags, known := v.partner.reported()
+	switch {
+	case s.Wrote && !v.isPrimary() && !v.cfg.InSync.Has(v.Self) && v.cfg.Homes.Has(v.Self):
+		v.diverge()
+		s.Overrode = false
+	case v.partner.home == model.NoNode || known && !flags.Has(model.FlagLost):
+		s.Overrode = false
+	}
+}
+
+func (v *VM) diverge() {
+	if v.standing.Trust != Diverged {
+		v.standing.Trust, v.standing.Gen = Diverged, v.cfg.Gen
+		v.divergedAt, v.saidDiverged = 0, false
+		v.partner.tellSoon()
+	}
+}
+
+// setAside keeps the copy here out of use while nobody knows its age, or while it has diverged. It reports whether it does.
+func (v *VM) setAside() bool {
+	switch {
+	case v.standing.Trust == Diverged:
+		v.keepDiverged()
+	case !v.behind || v.cfg.Shared || v.HasInstance():
+		return false
+	}
+	if v.disk.state != closed {
+		v.disk.close()
+		v.pairing.discard()
+	}
+	v.recovery.leave()
+	v.proposal.withdraw()
+	v.cannotRun(true)
+	return true
+}
+
+// keepDiverged ends the guest of a diverged copy and raises the alarm. But while the other home has no guest, it may still
+// give way (see defers). For that long the guest here stays, with its output held.
+func (v *VM) keepDiverged() {
+	if v.divergedAt == 0 {
+		v.divergedAt = v.now()
+	}
+	flags, known := v.partner.reported()
+	patience := v.divergedAt.Add(v.Timing.ColdStartAfter)
+	if v.partner.home != model.NoNode && !(known && flags.Has(model.FlagInstance)) && v.now() < patience {
+		v.lookAgain(patience)
+		return
+	}
+	if v.HasInstance() {
+		v.fence()
+	}
+	if !v.saidDiverged {
+		v.saidDiverged = true
+		v.notify(model.NoticeDiverged, v.Self).Gen = v.cfg.Gen
+	}
+}
+
+// defers reports whether this host, which was told to decide alone, does not start the VM from its own copy now.
+//
+// It first hears the other home, if that is there: a majority may have run the VM meanwhile. That history goes on if
+// nothing was written here, or if its guest still runs. What was written here is then kept as diverged.
+func (v *VM) defers() bool {
+	if !v.standing.Overrode || v.partner.peer().Silent {
+		return false
+	}
+	flags, known := v.partner.reported()
+	if !known {
+		patience := v.instance.goneSince.Add(v.Timing.ColdStartAfter)
+		v.lookAgain(patience)
+		return v.now() < patience
+	}
+	if !flags.Has(model.FlagLost) || v.standing.Wrote && !flags.Has(model.FlagInstance) {
+		return false
+	}
+	v.proposal.make(pool.Command{Kind: pool.KindStart, Node: v.partner.home, Override: true})
+	return true
+}
+
+// divergence returns what a report to the other home says about a diverged copy, on either side.
+func (v *VM) divergence() (flags model.Flags) {
+	if v.standing.Trust == Diverged {
+		flags |= model.FlagLost | model.FlagCannotRun
+	}
+	if v.partner.report.flags.Has(model.FlagLost) && v.cfg.Off && !v.HasInstance() {
+		flags |= model.FlagOff // an operator may start the VM from the other copy now
+	}
+	return flags
+}
+
+// Diverged returns the hosts of which this one knows that they keep a diverged copy of the VM.
+func (v *VM) Diverged() (hosts model.NodeSet) {
+	if v.standing.Trust == Diverged {
+		hosts = hosts.With(v.Self)
+	}
+	if v.partner.report.flags.Has(model.FlagLost) {
+		hosts = hosts.With(v.partner.home)
+	}
+	return hosts
+}
+
+// Discard gives up a diverged copy, at an operator's order.
+func (v *VM) Discard() Obstacle {
+	if v.standing.Trust != Diverged {
+		return Obstacle{model.CodeNotHere, "this host has no diverged copy of the VM"}
+	}
+	v.standing.Trust = Unrelated
+	v.notify(model.NoticeDiscarded, v.Self).Gen = v.cfg.Gen
+	v.partner.tellSoon()
+	return Obstacle{}
+}
