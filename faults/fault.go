@@ -191,6 +191,8 @@ type Fault struct {
 	KeepLAN bool
 	// OldDisk restores the member's system disk as remembered by the last save-disk.
 	OldDisk bool
+	// OldImage restores the system disk and all copies of VMs' disks on the member, as remembered by the last save-disk.
+	OldImage bool
 	// For ends the fault by itself after this time; 0 means it stays until healed.
 	For time.Duration
 }

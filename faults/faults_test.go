@@ -314,5 +314,5 @@ func TestMends(t *testing.T) {
 		}
 	}
 	require.Equal(t, []Kind{PowerOn, Thaw, ContinueDaemon, Heal, NICUp, HealAll, DiskHeal, Resume, ClearFaults, StartVM}, mends)
-	require.Len(t, Kinds(), 70, "there is a new kind: say in Mends whether it only ends others, and then change this number")
+	require.Len(t, Kinds(), 72, "there is a new kind: say in Mends whether it only ends others, and then change this number")
 }

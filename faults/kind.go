@@ -5,7 +5,7 @@ import "strconv"
 // Kind says what happens. The zero Kind is no fault and never valid.
 type Kind uint8
 
-// The kinds, grouped by what they hit. Doc and Syntax describe each.
+// The kinds, grouped by what they hit; new ones come last. Doc and Syntax describe each.
 const (
 	PowerOff Kind = iota + 1
 	PowerOn
@@ -84,6 +84,9 @@ const (
 	WriteDocument
 	JoinWitness
 	LeaveWitness
+
+	Clone
+	DiscardCopy
 
 	numKinds
 )

@@ -185,8 +185,9 @@ var (
 			return err
 		},
 		print: func(f *Fault) string { return f.Unsynced.String() }}
-	optKeepLAN = flag("keep-lan", func(f *Fault) *bool { return &f.KeepLAN })
-	optOldDisk = flag("with-old-disk", func(f *Fault) *bool { return &f.OldDisk })
+	optKeepLAN  = flag("keep-lan", func(f *Fault) *bool { return &f.KeepLAN })
+	optOldDisk  = flag("with-old-disk", func(f *Fault) *bool { return &f.OldDisk })
+	optOldImage = flag("with-old-image", func(f *Fault) *bool { return &f.OldImage })
 )
 
 // number is a parameter of a keyword and a whole number.

@@ -19,8 +19,8 @@ func init() {
 	table = [numKinds]entry{
 		PowerOff: {"power-off", ClassHost, false, list(paramMember), list(optUnsynced, optFor),
 			"The member loses power. The option says what becomes of unflushed data; without one the seed chooses."},
-		PowerOn: {"power-on", ClassHost, false, list(paramMember), list(optOldDisk),
-			"The member boots, if it is off. with-old-disk first puts its system disk back to the last save-disk."},
+		PowerOn: {"power-on", ClassHost, false, list(paramMember), list(optOldDisk, optOldImage),
+			"The member boots, if it is off. with-old-disk first puts its system disk back to the last save-disk, with-old-image its copies too."},
 		Reboot: {"reboot", ClassHost, false, list(paramMember), list(optFor),
 			"The member loses power, and boots again after that time (default: at once)."},
 		Freeze: {"freeze", ClassHost, false, list(paramMember), list(optFor),
@@ -30,7 +30,7 @@ func init() {
 		SlowCPU: {"slow-cpu", ClassHost, false, list(paramMember, paramFactor), list(optFor),
 			"The member computes that many times slower."},
 		SaveDisk: {"save-disk", ClassHost, false, list(paramMember), nil,
-			"Remembers the member's system disk for power-on with-old-disk."},
+			"Remembers the member's system disk and copies, for power-on."},
 		ShutDown: {"shut-down", ClassHost, false, list(paramMember), list(optFor),
 			"The member shuts down in order: its guests power off, and all data is flushed."},
 
@@ -165,5 +165,10 @@ func init() {
 			"The witness gets power and joins the pool."},
 		LeaveWitness: {"leave-witness", ClassOperator, false, nil, nil,
 			"The witness leaves the pool."},
+
+		Clone: {"clone", ClassHost, false, list(paramMember), list(optFor),
+			"A second machine starts at other addresses, with a copy of the member's system disk and key."},
+		DiscardCopy: {"discard-copy", ClassOperator, true, list(paramVM, paramOn), nil,
+			"That host's diverged copy is given up, and gets a full resync. Refused if it has not diverged."},
 	}
 }

@@ -43,7 +43,13 @@ func (r *run) hitHost(f *faults.Fault, m model.NodeID) {
 		w.PowerOff(m, unsynced[f.Unsynced])
 		r.ends(f, 0, func() { w.PowerOn(m, false) })
 	case faults.PowerOn:
-		w.PowerOn(m, f.OldDisk)
+		if f.OldImage {
+			w.RestoreImage(m)
+		} else {
+			w.PowerOn(m, f.OldDisk)
+		}
+	case faults.Clone:
+		r.ends(f, 0, w.Clone(m))
 	case faults.Reboot:
 		w.PowerOff(m, disk.LossDraw)
 		r.ends(f, time.Millisecond, func() { w.PowerOn(m, false) })
@@ -132,6 +138,9 @@ func (r *run) order(f *faults.Fault, m model.NodeID) {
 	case faults.ForceStart:
 		r.accept(w.VM(f.VM))
 		w.ForceStart(m, w.VM(f.VM))
+	case faults.DiscardCopy:
+		r.accept(w.VM(f.VM))
+		w.DiscardCopy(m, w.VM(f.VM))
 	case faults.SetLevel:
 		w.SetLevel(w.VM(f.VM), levels[f.Level])
 	case faults.Migrate:
@@ -210,6 +219,7 @@ func (r *run) healAll() {
 			w.ResumeVM(model.VMID(i + 1))
 		}
 	}
+	w.StopClones()
 	w.ClearFaults()
 	w.StartAll()
 	for a := model.NodeID(1); a <= r.memberCount(); a++ {

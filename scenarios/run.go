@@ -256,7 +256,7 @@ func (r *run) build() error {
 	for _, v := range s.VMs {
 		spec := sim.VM{
 			Name: v.Name, Level: level(v.Level), Service: service(v.Service), Shared: v.Shared, Storage: v.Storage, Home: v.Home, Second: v.Second,
-			Recovery: v.Recovery, Target: v.Target, Memory: v.Memory, Dirties: v.Dirties, Later: v.Later, Keys: script.DefaultKeys,
+			Recovery: v.Recovery, Target: v.Target, Memory: v.Memory, Dirties: v.Dirties, Later: v.Later, WriteThrough: v.WriteThrough, Keys: script.DefaultKeys,
 		}
 		for i := range s.Actions {
 			f := &s.Actions[i].Fault

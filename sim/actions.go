@@ -76,8 +76,12 @@ func (w *World) ShutDown(id model.NodeID) {
 // Powered reports whether a member has power.
 func (w *World) Powered(id model.NodeID) bool { return id != model.NoNode && w.nodes[id].powered }
 
-// SaveDisk remembers the member's system disk as it is now.
-func (w *World) SaveDisk(id model.NodeID) { w.nodes[id].saved = w.nodes[id].store.Snapshot() }
+// SaveDisk remembers the member's system disk and its copies as they are now.
+func (w *World) SaveDisk(id model.NodeID) {
+	m := w.nodes[id]
+	m.saved = m.store.Snapshot()
+	m.saveCopies()
+}
 
 // Freeze stops everything on a member. Thaw lets it go on.
 func (w *World) Freeze(id model.NodeID) {

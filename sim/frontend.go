@@ -44,6 +44,8 @@ func (p *place) takeOut() {
 		r := &out.Requests[i]
 		c := call{io: r.IO, at: p.w.now}
 		if r.IO.Op == model.OpWrite {
+			// The daemon's rule: a guest that was told of no cache gets none.
+			c.io.FUA = c.io.FUA || p.vm.spec.WriteThrough && !p.w.sabotage.CacheWriteThrough
 			c.att = p.w.grab()
 			c.att.sectors = append(c.att.sectors, r.Data...)
 		}

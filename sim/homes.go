@@ -50,12 +50,13 @@ func (p *place) blank(gen model.Gen) {
 		return
 	}
 	p.w.monitor.discarded(p)
+	p.w.monitor.overwrites(p)
 	p.dropReplica()
 	p.dropLanding()
 	p.dropJournal()
 	p.recovery.blank(p.w)
 	p.disk = disk.New(diskSectors + 1)
-	p.promises, p.lost, p.liar = promises{}, false, false
+	p.promises, p.lost, p.liar, p.restored = promises{}, false, false, false
 	p.lied.Reset()
 	p.marked.Fill(diskExtents)
 	p.made = gen

@@ -44,8 +44,12 @@ type member struct {
 	wasReset bool            // by the watchdog, since the last life of the daemon
 	parted   map[string]bool // it does not reach these shared storages
 
-	store disk.Store
-	saved *disk.Store
+	store       disk.Store
+	saved       *disk.Store
+	savedCopies []*savedCopy // by VMID
+
+	machine    *runner.Machine // the same in every boot: real ones outlast the window of runner.Identity, simulated ones need not
+	identities []identity      // by NodeID: which machine this life of the daemon takes for each member
 
 	node   *engine.Node // nil: the daemon is down
 	life   uint64       // of the daemon; those of two members may be the same
@@ -154,6 +158,7 @@ func (m *member) begin() {
 		return
 	}
 	m.node, m.life, m.began, m.wakeAt = node, m.life+1, w.now, model.Never
+	m.identities = make([]identity, len(w.nodes))
 	m.disturb()
 	m.queue.Reset()
 	m.synced, m.stuck, m.inbox, m.boxes = false, false, m.inbox[:0], m.boxes[:0]

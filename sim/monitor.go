@@ -40,6 +40,7 @@ type watch struct {
 	past     model.Gen     // the last generation of a VM of the number that was forgotten
 	truth    []pool.Config // committed configurations in order
 	since    []model.Time  // when each was first seen
+	rival    []pool.Config // those of a rival history
 	seenBy   []sighting
 	starts   []model.Gen  // generations that were booted or activated
 	asked    []proposal   // what members proposed

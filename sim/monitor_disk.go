@@ -19,6 +19,9 @@ func (o *monitor) completed(p *place, c *call, failed bool) {
 	if failed || p.m.node == nil || v.replaced(p.inst.gen) {
 		return
 	}
+	if c.io.Op == model.OpWrite {
+		o.wrote(p)
+	}
 	cfg := p.m.node.Pool().VM(p.vm.id)
 	if cfg.Level == model.LevelFT {
 		if c.io.Op == model.OpWrite {
@@ -31,7 +34,7 @@ func (o *monitor) completed(p *place, c *call, failed bool) {
 		o.has(p, &cfg, c, &c.io, c.att.sectors, false)
 		v.supersede(o.w, &c.io)
 		v.writes = append(v.writes, written{io: c.io, at: o.w.now, att: c.att.share()})
-		if c.io.FUA {
+		if c.io.FUA || p.vm.spec.WriteThrough {
 			o.has(p, &cfg, c, &c.io, c.att.sectors, true)
 		}
 	case model.OpFlush:

@@ -108,7 +108,7 @@ func (o *monitor) undo(m *member) {
 // an era that is over after it was over has nobody else who knows it.
 func (o *monitor) agrees(m *member, v *watch, cfg *pool.Config) {
 	late := cfg.Gen.Era() < v.newest().Gen.Era() && !slices.ContainsFunc(v.truth, func(c pool.Config) bool { return c.Gen == cfg.Gen })
-	if late && cfg.Gen != 0 {
+	if late && cfg.Gen != 0 && !o.rivals(m, v, cfg) {
 		o.breaks("R2", o.w.nodes[cfg.Primary].place(cfg.VM), "generation %v is %v by %d for %s, after an override had begun another history",
 			cfg.Gen, cfg.Cause, cfg.By, m.name)
 	}
@@ -140,7 +140,7 @@ func (o *monitor) committed(v *watch, before, cfg *pool.Config) {
 	}
 	switch cfg.Cause {
 	case pool.KindStart, pool.KindPromote:
-		if single && !before.InSync.Has(cfg.Primary) && v.ordered != cfg.Primary && !over {
+		if !o.chosen(v, before, cfg) && single && !before.InSync.Has(cfg.Primary) && v.ordered != cfg.Primary && !over {
 			o.breaks("R5", p, "generation %v starts from a copy that is not in the in-sync set %v", cfg.Gen, before.InSync)
 		}
 	case pool.KindAttach:

@@ -77,7 +77,7 @@ func (o *monitor) acknowledged(p *place, msg *model.Message) {
 // this host holds the only copy by the log's word (R1, R2).
 func (o *monitor) released(p *place, epoch model.Epoch) {
 	v := &o.vms[p.vm.id]
-	cfg := v.newest()
+	cfg := v.newestFor(p.inst.gen)
 	if cfg.Shared {
 		o.releasedShared(p)
 		return
@@ -109,6 +109,9 @@ func (o *monitor) starting(p *place, gen model.Gen) {
 	}
 	if p.lost && o.vms[p.vm.id].forced != p.m.id {
 		o.breaks("R5", p, "generation %v starts from a copy that lost what it had promised", gen)
+	}
+	if p.restored && v.forced != p.m.id && v.newest().Former.Empty() {
+		o.breaks("R5", p, "generation %v starts from the copy of an old image", gen)
 	}
 	v.starts, v.orphans = append(v.starts, gen), v.orphans[:0]
 	o.atHome(p, gen)

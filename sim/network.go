@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"holdfast/engine/model"
+	"holdfast/engine/runner"
 	"holdfast/sim/guest"
 )
 
@@ -160,7 +161,7 @@ func (w *World) arrive(e *event) {
 	m := w.nodes[e.node]
 	ev := model.Event{Kind: model.EventMessage, Link: e.link, Message: e.msg}
 	att := e.att
-	if !m.powered || m.node == nil {
+	if !m.powered || m.node == nil || m.admits(ev.Message.From, w.nodes[ev.Message.From].machine) != runner.Admit {
 		w.drop(att)
 		return
 	}

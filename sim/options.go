@@ -59,6 +59,7 @@ type VM struct {
 	Service      guest.Service
 	Home, Second string        // hosts; both empty: the policies choose
 	Shared       bool          // its disk is shared storage that both of them reach
+	WriteThrough bool          // its guest was told that the disk has no volatile cache, and never flushes
 	Storage      string        // the name of that storage
 	Recovery     string        // host with a copy at another place; empty: none
 	Target       time.Duration // recovery point target; needed with Recovery
@@ -159,6 +160,6 @@ func (o *Options) engineConfig(id model.NodeID) engine.Config {
 func (v *VM) guestConfig(id model.VMID) guest.Config {
 	return guest.Config{
 		VM: id, Service: v.Service, Clients: max(v.Clients, 1), Keys: max(v.Keys, 2), Balance: InitialBalance,
-		Sectors: diskSectors, Pages: 64, Churn: 2,
+		Sectors: diskSectors, Pages: 64, Churn: 2, WriteThrough: v.WriteThrough,
 	}
 }

@@ -64,6 +64,10 @@ type place struct {
 
 	recovery recovery // what there is of a copy at another place
 
+	restored bool      // the copy is that of an old image, and the pool has not dealt with that (for checks)
+	wroteIn  model.Gen // of the newest write that a guest here saw complete (for checks)
+	diverged bool      // the copy has such writes of a history that does not go on (for checks)
+
 	learnt   model.Gen  // the generation that the member knows (for checks)
 	learntAt model.Time // when it learnt of it
 
@@ -365,7 +369,7 @@ func (p *place) perform(e *model.Effect) {
 		p.dropReplica()
 		p.dropJournal()
 	case model.EffectTrust:
-		p.lost = false
+		p.lost, p.restored = false, false
 	default:
 		p.performDisk(e)
 	}

@@ -144,6 +144,9 @@ func (t *points) moved(w *World, p *place) {
 	if !t.on || cfg.Recovery != p.m.id || p.recovery.history != cfg.History {
 		return // of an earlier history: it is replaced as a whole
 	}
+	if p.restored || w.monitor.vms[t.vm].inRival(p.recovery.maker) {
+		return // so is one from an old image, or of a rival history
+	}
 	t.begun = true
 	t.content(p)
 	differ := 0

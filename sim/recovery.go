@@ -188,7 +188,8 @@ func (p *place) recoveryDone(e *event, att *attachment) {
 			for r.sealed < len(r.journal) && r.journal[r.sealed].seq <= seq {
 				r.sealed++
 			}
-			r.history, r.point, r.maker = model.Gen(id), epoch, maker
+			r.history, r.point, r.maker, p.restored = model.Gen(id), epoch, maker, false
+			p.w.monitor.overwrites(p)
 			p.w.monitor.points[p.vm.id].moved(p.w, p)
 			p.w.stage(StagePointSealed, p)
 		}

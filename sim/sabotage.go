@@ -9,6 +9,8 @@ type Sabotage struct {
 	LeakOutput bool
 	// SkipCopies reports extents of a resync as written without writing them.
 	SkipCopies bool
+	// CacheWriteThrough leaves the writes of a guest that never flushes in the volatile cache, as those of any other.
+	CacheWriteThrough bool
 }
 
 // Sabotage makes the runner do wrong from now on.

@@ -45,6 +45,10 @@ func (p *place) performDisk(e *model.Effect) {
 		p.endOpenings()
 		p.endOperations()
 		p.renew(e.Gen)
+		if e.Flags.Has(model.FlagLost) {
+			p.lost = true
+			p.marked.Fill(diskExtents)
+		}
 		p.opening.id = e.ID
 		p.submit(opOpen, openTime, e, nil)
 	case model.EffectIntent:
@@ -68,6 +72,7 @@ func (p *place) performDisk(e *model.Effect) {
 	case model.EffectExtentSum:
 		p.submit(opExtentSum, readTime, e, p.w.grab())
 	case model.EffectExtentWrite:
+		p.w.monitor.overwrites(p)
 		p.recovery.changed.Set(e.Count)
 		p.submit(opExtentWrite, flushTime, e, p.copies.Take(e.Session, uint64(e.Seq)))
 	case model.EffectComplete:

@@ -23,6 +23,7 @@ type World struct {
 
 	rNet, rDisk, rHyper *random.Stream
 
+	clones  []*clone
 	actions []func()
 	spare   []*attachment
 	lives   uint64       // numbers for lives of daemons, hosts, instances
@@ -159,6 +160,7 @@ func (w *World) addMembers() error {
 	for i, name := range names {
 		id := model.NodeID(i + 1)
 		m := &member{w: w, id: id, name: name, host: i < len(w.opt.Hosts), spare: w.opt.spare(name), nic: true, slow: 1, lostPower: -1}
+		m.machine = newMachine(name)
 		w.links[id] = make([][model.NumLinks]wire, len(names)+1)
 		m.vms = make([]*place, len(w.vms))
 		for _, v := range w.vms[1:] {

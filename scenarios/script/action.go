@@ -115,6 +115,10 @@ func (p *parser) sensible(t lex.Token, a Action, mentions []faults.Mention) erro
 		p.saved = true
 	case f.OldDisk && !p.saved:
 		return p.c.Problem(t, "found with-old-disk, but no disk was saved", "a save-disk in an action above", "")
+	case f.OldImage && !p.saved:
+		return p.c.Problem(t, "found with-old-image, but no disk was saved", "a save-disk in an action above", "")
+	case f.OldImage && f.OldDisk:
+		return p.c.Problem(t, "found with-old-disk and with-old-image", "one of them: an image has the system disk too", "")
 	case f.Kind == faults.DiskError && f.IO == faults.IORead && p.s.OnSystemDisk(&f):
 		return p.c.Problem(t, "found disk-error read of a member's own disk, which a daemon reads only when it begins", "disk-error with write, or kill-daemon", "")
 	case f.Kind == faults.SetLevel && p.s.VMs[p.names[f.VM].vm].Service == ServiceRegisters:

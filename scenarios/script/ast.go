@@ -71,6 +71,8 @@ type VM struct {
 	Name    string
 	Level   Level
 	Service Service
+	// WriteThrough: the guest was taken in from storage without a volatile cache, and never flushes.
+	WriteThrough bool
 	// Shared: the disk is shared storage that both homes reach; level restart only.
 	Shared bool
 	// Storage names that storage; empty: the one without a name.

@@ -134,6 +134,9 @@ func (p *parser) vm(n Note) error {
 	if vm.Level, vm.Service = Level(level), Service(service); vm.Service == ServiceRegisters && vm.Level != LevelFT {
 		return p.c.Problem(at, fmt.Sprintf("found service registers at level %s", vm.Level), "service log or bank, or level ft: registers live in memory, which only ft keeps", "")
 	}
+	if err := p.cache(&vm); err != nil {
+		return err
+	}
 	if err := p.storage(&vm); err != nil {
 		return err
 	}
@@ -182,6 +185,15 @@ func (p *parser) recovery(vm *VM) (err error) {
 	}
 	vm.Target, err = p.c.Duration("a recovery point target", MinTune, MaxRun)
 	return err
+}
+
+// cache takes what the guest believes of its disk's cache, if that is said.
+func (p *parser) cache(vm *VM) error {
+	at := p.c.Peek()
+	if vm.WriteThrough = p.c.Accept("write-through"); vm.WriteThrough && vm.Service == ServiceRegisters {
+		return p.c.Problem(at, "found write-through with service registers", "service log or bank: registers write to no disk", "")
+	}
+	return nil
 }
 
 // storage takes what kind of disk the VM has, if that is said.

@@ -119,6 +119,9 @@ func formatHost(h Member, what string) string {
 
 func formatVM(vm VM, withSecond bool) string {
 	s := fmt.Sprintf("vm %s level %s service %s", vm.Name, vm.Level, vm.Service)
+	if vm.WriteThrough {
+		s += " write-through"
+	}
 	if vm.Shared {
 		s += " storage shared"
 	}

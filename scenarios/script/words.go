@@ -303,6 +303,9 @@ var (
 		{"differs", "copies differed without an error"},
 		{"mended", "that was copied anew"},
 		{"unmended", "both copies are wrong there"},
+		{"clone", "a second machine has a member's key, and is refused"},
+		{"diverged", "a copy has writes of another history, and is kept"},
+		{"discarded", "an operator gave it up"},
 	}
 	policyWords = []word{
 		{"apart", "no host runs two of the VMs; a failover may break it, and the pool mends it"},

@@ -61,6 +61,9 @@ type Config struct {
 	// Churn is the number of scratch pages that each executed request changes: how
 	// many dirty pages a checkpoint finds beyond the service's own.
 	Churn int
+	// WriteThrough: the machine believes that its disk has no volatile cache. Like Linux it then sends neither flushes
+	// nor FUA, and takes every completed write for durable.
+	WriteThrough bool
 }
 
 // ErrConfig is returned for a Config outside its limits.

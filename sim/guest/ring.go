@@ -23,7 +23,14 @@ func (m *Machine) transfer(op model.IOOp, sector, sectors uint64, addr int, fua 
 	}
 }
 
-func (m *Machine) flush(out *Out) { m.post(model.OpFlush, 0, 0, 0, false, out) }
+// flush makes what was written durable. It is the only request of its stage.
+func (m *Machine) flush(out *Out) {
+	if m.config.WriteThrough {
+		m.advance(out)
+		return
+	}
+	m.post(model.OpFlush, 0, 0, 0, false, out)
+}
 
 // post puts one request in the ring and emits it.
 func (m *Machine) post(op model.IOOp, sector, sectors uint64, addr int, fua bool, out *Out) {
@@ -34,7 +41,7 @@ func (m *Machine) post(op model.IOOp, sector, sectors uint64, addr int, fua bool
 	}
 	m.mem.store(hdrRing, used|1<<i)
 	what := uint64(op) | sectors<<16
-	if fua {
+	if fua && !m.config.WriteThrough {
 		what |= 1 << 8
 	}
 	entry := m.entry(i)

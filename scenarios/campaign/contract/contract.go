@@ -28,6 +28,10 @@ type Contract struct {
 	calm    time.Duration       // nothing may go wrong before: a member has lost its memory of the log
 	corrupt map[model.VMID]bool // VMs with a corrupted copy
 
+	world       *sim.World
+	wentBack    model.NodeID  // the member whose system disk did
+	undisturbed time.Duration // nothing may go wrong before, not even in an unbounded plan
+
 	powered map[model.NodeID]time.Duration // until when a loss of power may give the host power again by itself
 	leaving map[model.NodeID]bool          // hosts that were told to leave, and not to join since
 
@@ -80,6 +84,7 @@ func New(s *script.Script, unbounded bool) *Contract {
 
 // Admit decides about an action that is about to happen. It has the form of scenarios.Options.Guard.
 func (c *Contract) Admit(m *scenarios.Moment) (faults.Fault, bool) {
+	c.world = m.World
 	c.expire(m.At)
 	c.slowest = max(c.slowest, m.World.SyncTime()-sim.DefaultSyncTime)
 	if n := m.World.Members().All().Len(); n > 0 {
@@ -180,7 +185,7 @@ func (c *Contract) happens(m *scenarios.Moment, f faults.Fault) {
 
 // decide returns the fault that may happen. A reason says that it is not the one drawn; then Kind 0 is none.
 func (c *Contract) decide(m *scenarios.Moment) (f faults.Fault, why string) {
-	for _, rule := range []func(*scenarios.Moment) (faults.Fault, string){c.something, c.operator, c.recovery, c.lease, c.log, c.systemDisk, c.disk, c.memory} {
+	for _, rule := range []func(*scenarios.Moment) (faults.Fault, string){c.something, c.clone, c.operator, c.recovery, c.lease, c.log, c.systemDisk, c.disk, c.memory} {
 		if f, why = rule(m); why != "" {
 			return f, why
 		}

@@ -9,6 +9,7 @@
 //   - Memory of an ft VM is on two hosts, so it survives the loss of one of them at a time.
 //   - A block that changed silently is mended from the other copy, so that one must stay.
 //   - A pool in which too many members forgot stops for good.
+//   - An old image, and a clone, are found out by members that hear the host and know its log.
 //   - An operator who overrides the rules has to be right.
 //
 // Whether a fault breaks such a limit depends on what the pool is doing at that moment, and a plan speaks of roles and

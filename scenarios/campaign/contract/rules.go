@@ -35,6 +35,9 @@ func (c *Contract) operator(m *scenarios.Moment) (faults.Fault, string) {
 	if f.Kind == faults.Override && c.rolled > 0 {
 		return faults.Fault{}, "a member forgot the log, and whoever decides alone must know it all"
 	}
+	if f.Kind == faults.Override && m.World.Unheard(acting) {
+		return faults.Fault{}, "another host wrote to a copy without having heard this one, and would keep it for an operator"
+	}
 	if f.Kind == faults.Override && c.covered {
 		return c.decidesAlone(m)
 	}
@@ -71,14 +74,12 @@ func (c *Contract) operator(m *scenarios.Moment) (faults.Fault, string) {
 // unbounded plans as well: if whoever knew is gone, nobody can notice that something is missing.
 func (c *Contract) log(m *scenarios.Moment) (faults.Fault, string) {
 	f := m.Fault
-	if f.OldDisk && c.alone {
-		f.OldDisk = false
-		return f, "after an override one host decides alone, and nobody remembers what it forgets"
-	}
-	if f.OldDisk {
+	if f.OldDisk || f.OldImage {
 		plain := f
-		plain.OldDisk = false
+		plain.OldDisk, plain.OldImage = false, false
 		switch {
+		case c.alone:
+			return plain, "after an override one host decides alone, and nobody remembers what it forgets"
 		case len(m.Members) != 1 || m.World.Powered(m.Members[0]):
 			return plain, "a disk can go back only while its member is off"
 		case c.rolled > 0:
@@ -89,9 +90,18 @@ func (c *Contract) log(m *scenarios.Moment) (faults.Fault, string) {
 			return plain, "a member forgets while a watchdog may be about to reset another one"
 		case c.othersTroubled(m):
 			return plain, "a member forgets while another one is away"
+		case !c.unbounded && c.neededCopy(m):
+			return plain, "the only copy of a VM would count as stale, and wait for an operator"
+		}
+		calm := m.At + bootTime + c.settle()
+		if f.OldImage {
+			if why := c.image(m); why != "" {
+				return plain, why
+			}
+			c.undisturbed = calm
 		}
 		c.rolled++
-		c.calm = m.At + bootTime + c.settle()
+		c.calm, c.wentBack = calm, m.Members[0]
 		return f, ""
 	}
 	if !c.unbounded && m.At < c.calm && ends[f.Kind] == nil && f.Kind != faults.HealAll {
@@ -201,7 +211,7 @@ func harmless(k faults.Kind, vm *script.VM) bool {
 	switch k {
 	case faults.NICDown:
 		return vm.Level != script.LevelFT // it goes to the other host when its port fails too often
-	case faults.NICUp, faults.SaveDisk, faults.HealAll, faults.Duplicate, faults.ClockDrift:
+	case faults.NICUp, faults.SaveDisk, faults.Clone, faults.HealAll, faults.Duplicate, faults.ClockDrift:
 		return true
 	}
 	return false
@@ -214,7 +224,7 @@ func (c *Contract) Explain() string {
 	for i := range c.fate {
 		for _, h := range c.fate[i].happened {
 			count[h.fault.Kind]++
-			if h.fault.OldDisk {
+			if h.fault.OldDisk || h.fault.OldImage {
 				rolled++
 			}
 		}
@@ -224,6 +234,8 @@ func (c *Contract) Explain() string {
 		return ""
 	case rolled > 0 && 2*rolled >= c.fewest:
 		return "so many members forgot the control log that no majority is left which remembers it"
+	case c.stranded():
+		return "the only copy of a VM is on a host whose log went back"
 	case count[faults.DiskCorrupt] > 0:
 		return "a block was corrupted and its other copy may have been lost"
 	case count[faults.Override] > 0:

@@ -130,6 +130,7 @@ func simplerFaults(s, _ *script.Script) []*script.Script {
 		try(func(f *faults.Fault) { f.Unsynced = faults.UnsyncedSeeded })
 		try(func(f *faults.Fault) { f.KeepLAN = false })
 		try(func(f *faults.Fault) { f.OldDisk = false })
+		try(func(f *faults.Fault) { f.OldDisk, f.OldImage = f.OldDisk || f.OldImage, false })
 		try(func(f *faults.Fault) { f.OneWay = false })
 		if f.Kind == faults.Reboot {
 			try(func(f *faults.Fault) { f.Kind = faults.PowerOff })

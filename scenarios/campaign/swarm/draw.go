@@ -66,6 +66,10 @@ func Draw(seed uint64, o Options) *script.Script {
 	if d.Chance(1, 2) { // last, so that the rest of a seed's plan does not depend on it
 		d.tune(script.SettingCompareEvery, d.magnitude(time.Second, time.Minute))
 	}
+	for i := range d.script.VMs {
+		vm := &d.script.VMs[i]
+		vm.WriteThrough = vm.Service != script.ServiceRegisters && d.Chance(1, 4)
+	}
 	return d.script
 }
 

@@ -30,7 +30,7 @@ var table = []weighted{
 	{kind: faults.Freeze, weight: 8, draw: (*drawer).freeze},
 	{kind: faults.Thaw, with: faults.Freeze},
 	{kind: faults.SlowCPU, weight: 2, draw: (*drawer).slowCPU},
-	{kind: faults.SaveDisk, weight: 2, draw: (*drawer).oldDisk},
+	{kind: faults.SaveDisk, weight: 4, draw: (*drawer).oldDisk},
 	{kind: faults.ShutDown, weight: 3, draw: lasting(faults.ShutDown, 6*time.Second)},
 
 	{kind: faults.KillDaemon, weight: 6, draw: lasting(faults.KillDaemon, 4*time.Second)},
@@ -107,6 +107,8 @@ var table = []weighted{
 	{kind: faults.JoinWitness, left: "a pool of a plan has its witness from the beginning, or none; the scripts certify it"},
 	{kind: faults.LeaveWitness, left: "a pool of a plan keeps its witness; the scripts certify it"},
 	{kind: faults.MTBF, weight: 2, draw: (*drawer).mtbf},
+	{kind: faults.Clone, weight: 2, draw: (*drawer).clone},
+	{kind: faults.DiscardCopy, left: "the operator of a plan is right, so no copy diverges; the scripts certify it"},
 }
 
 // offCertified is why plans switch no VM off.
@@ -193,19 +195,28 @@ func (d *drawer) slowCPU() []part {
 	return one(fault{Kind: faults.SlowCPU, Member: d.member(), Factor: 1 << d.Int(1, 7), For: d.length(8 * time.Second)})
 }
 
-// oldDisk is a member whose system disk goes back to an earlier time: saved, later off, then on with it.
+// oldDisk is a member whose system disk goes back to an earlier time: saved, later off, then on with it. Mostly its
+// copies go back too, as from an image.
 func (d *drawer) oldDisk() []part {
 	if d.rolled {
 		return d.powerOff()
 	}
 	d.rolled = true
 	m := d.fixed()
-	off := d.magnitude(time.Second, 10*time.Second)
+	off, image := d.magnitude(time.Second, 10*time.Second), d.Chance(2, 3)
+	if image {
+		off += d.magnitude(time.Second, 10*time.Second) // it shows only if the log has grown
+	}
 	return []part{
 		{fault: fault{Kind: faults.SaveDisk, Member: m}},
 		{fault: fault{Kind: faults.PowerOff, Member: m}, after: off},
-		{fault: fault{Kind: faults.PowerOn, Member: m, OldDisk: true}, after: off + d.magnitude(10*time.Millisecond, 4*time.Second)},
+		{fault: fault{Kind: faults.PowerOn, Member: m, OldDisk: !image, OldImage: image}, after: off + d.magnitude(10*time.Millisecond, 4*time.Second)},
 	}
+}
+
+// clone is a second machine with a member's key, for about as long as it takes to refuse it.
+func (d *drawer) clone() []part {
+	return one(fault{Kind: faults.Clone, Member: d.member(), For: d.magnitude(500*time.Millisecond, 4*time.Second)})
 }
 
 func (d *drawer) crashDaemon() []part {

@@ -74,6 +74,8 @@ func poolSupported(s *script.Script) error {
 		return fmt.Errorf("line %d: voters: the drivers vote on nothing", s.VotersNote.Line)
 	case s.Bandwidth != 0:
 		return fmt.Errorf("line %d: bandwidth: the lab's links are as fast as the machine that emulates them", s.BandwidthNote.Line)
+	case s.VMs[0].WriteThrough:
+		return fmt.Errorf("line %d: vm %s: write-through: the drivers give the guest a disk with a write cache", s.VMs[0].Note.Line, s.VMs[0].Name)
 	case s.VMs[0].Memory != 0:
 		return fmt.Errorf("line %d: vm %s: memory: a guest of the lab has as much as its saved state", s.VMs[0].Note.Line, s.VMs[0].Name)
 	}
@@ -171,6 +173,10 @@ func hostSupported(f *faults.Fault) error {
 		return errors.New("an emulated processor has no speed that could be set")
 	case f.Kind == faults.SaveDisk || f.OldDisk:
 		return errors.New("the lab does not remember what a system disk held")
+	case f.OldImage:
+		return errors.New("the lab keeps no image of a host that it could put back")
+	case f.Kind == faults.Clone:
+		return errors.New("the lab has no spare machine for a clone")
 	}
 	return nil
 }
