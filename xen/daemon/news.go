@@ -22,6 +22,7 @@ type known struct {
 
 // news tells what the pool has decided since it was called last.
 func (o *operators) news() {
+	o.replay.update(o.d)
 	state := o.d.node.Pool()
 	if state.Applied() == o.known.applied {
 		return

@@ -20,6 +20,7 @@ type operators struct {
 	waiting  map[uint64]func(*model.Notice) // by the number of the order
 	given    []*given                       // the last orders, the newest last
 	known    known
+	replay   replay
 	nameless model.NodeSet // who joined, and is told of as soon as the pool's log has the name
 }
 

@@ -106,7 +106,7 @@ var awayForWork = saying{normal, "{node} is in maintenance, and off or about to 
 
 // notice takes what the engine says: an answer to an order, or something for people.
 func (o *operators) notice(n *model.Notice) {
-	if !o.answered(n) {
+	if !o.answered(n) && !o.replay.repeats(n) {
 		o.tell(n)
 	}
 }
