@@ -57,8 +57,10 @@ type service struct{ d *Daemon }
 // Status tells how the pool is now.
 func (s service) Status(ctx context.Context) (status *v1.StatusResponse, err error) {
 	s.d.refresh(ctx)
-	err = s.d.inLoop(func() { status = s.d.status() })
-	return status, err
+	if err = s.d.inLoop(func() { status = s.d.status() }); err != nil {
+		return nil, err
+	}
+	return status, s.d.addProgress(ctx, status)
 }
 
 // mostWait is for how long an answer is kept back when there is nothing to say.

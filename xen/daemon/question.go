@@ -24,6 +24,8 @@ type question struct {
 	Grow *growth `json:"grow,omitempty"`
 	// Runs asks a host whether there is a guest of a VM.
 	Runs model.VMID `json:"runs,omitempty"`
+	// Progress asks a host how far the copies of the VMs are that it runs.
+	Progress bool `json:"progress,omitempty"`
 	// Time is that of the member who asks, if it compares clocks.
 	Time time.Time `json:"time,omitzero"`
 }
@@ -45,6 +47,7 @@ type reply struct {
 	Wrong      map[string]string   `json:"wrong,omitempty"`      // see Daemon.wrong; with Machine
 	Unbootable map[string]string   `json:"unbootable,omitempty"` // see Daemon.lookAfterWards; with Machine
 	Grow       *string             `json:"grow,omitempty"`       // why it cannot; empty: it is ready
+	Progress   []vmProgress        `json:"progress,omitempty"`
 	Runs       bool                `json:"runs,omitempty"`
 }
 
@@ -90,6 +93,12 @@ func (d *Daemon) replyTo(ctx context.Context, q question) reply {
 	}
 	if q.Runs != 0 {
 		_ = d.inLoop(func() { r.Runs = d.node.Runs(q.Runs) }) // or the daemon ends
+	}
+	if q.Progress {
+		var own []vmProgress
+		if d.inLoop(func() { own = d.ownProgress() }) == nil {
+			r.Progress = own
+		}
 	}
 	if q.Machine && d.cfg.Hypervisor != nil {
 		d.equip(ctx, q.Guest, &r)
