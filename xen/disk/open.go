@@ -302,13 +302,7 @@ func (p Place) setAside() error {
 	if os.Remove(p.Folder) == nil {
 		return nil // all disks were given
 	}
-	to := p.Folder + ".released"
-	for n := 2; ; n++ {
-		if _, taken := os.Lstat(to); taken != nil {
-			return os.Rename(p.Folder, to)
-		}
-		to = fmt.Sprintf("%s.released-%d", p.Folder, n)
-	}
+	return os.Rename(p.Folder, p.Released())
 }
 
 // finishRelease sets disks aside that Release left where a new copy is to be. Nothing remembers promises of theirs: else the records of a copy are lost, and

@@ -1,0 +1,223 @@
+package disk
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"holdfast/engine/model"
+	"holdfast/xen/disk/marks"
+)
+
+// ErrObsolete is returned for a baseline whose copy has been opened since, or is gone. It says nothing about the disks.
+var ErrObsolete = errors.New("the baseline is not that of the present copy")
+
+// Baseline records the state of a closed copy, to detect writes that bypass Holdfast, such as a backup that is restored from dom0. Those are in neither
+// the write intent nor the checksums, so the mirror would take them for damage and repair a part of them from the other copy.
+//
+// There are three checks, the cheapest first:
+//
+//	stamps     mtime of a file, write counter of a block device   no I/O
+//	samples    checksums of up to 8 MiB of each disk              see a snapshot that was rolled back below the device
+//	checksums  of all blocks that Holdfast has written            only if the stamps are inconclusive, as a device's are after a reboot
+//
+// Its methods may be called from several goroutines.
+type Baseline struct {
+	// Pool, VM and Made identify the copy, as in marks.Head. Gen is the VM's generation when the baseline was taken.
+	Pool      string
+	VM        model.VMID
+	Made, Gen model.Gen
+
+	path    string
+	changed atomic.Bool
+	checked atomic.Int64 // see Progress
+
+	mu      sync.Mutex // held during a check
+	stored  storedBaseline
+	current bool // a check in this process has found it to be that of the present copy, and has compared what it had to
+}
+
+// storedBaseline is the file of a baseline, in JSON. See docs/disk-format.md.
+type storedBaseline struct {
+	Pool string     `json:"pool"`
+	VM   model.VMID `json:"number"`
+	Made model.Gen  `json:"made"`
+	Gen  model.Gen  `json:"generation"`
+	// Records is the length of the copy's log. Every Open adds to it, also that of a release which knows no baselines.
+	Records uint64        `json:"records"`
+	Stamps  []stamp       `json:"stamps"`
+	Samples []diskSamples `json:"samples"`
+	// Unverified says that the disks may have been changed before the baseline was taken.
+	Unverified bool `json:"unverified,omitempty"`
+	Changed    bool `json:"changed,omitempty"`
+}
+
+func newBaseline(path string, s storedBaseline) *Baseline {
+	b := &Baseline{Pool: s.Pool, VM: s.VM, Made: s.Made, Gen: s.Gen, path: path, stored: s}
+	b.changed.Store(s.Changed)
+	return b
+}
+
+// TakeBaseline records the state of a closed copy of want's VM in the file path. watched says that the copy was in use until now; otherwise the first
+// check compares all checksums. If only the file cannot be written, the baseline is returned with the error.
+func TakeBaseline(p Place, want marks.Head, path string, gen model.Gen, watched bool) (*Baseline, error) {
+	done, err := p.stay()
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	head, state, err := p.readMarks()
+	if err != nil {
+		return nil, err
+	}
+	if head.Pool != want.Pool || head.VM != want.VM {
+		return nil, ErrOther
+	}
+	s := storedBaseline{Pool: head.Pool, VM: head.VM, Made: head.Made, Gen: gen, Records: state.Promises, Unverified: !watched}
+	p.syncDisks()
+	s.Stamps = p.stamps()
+	if disks, err := p.openDisks(); err == nil { // else the stamps and checksums have to do
+		for _, d := range disks {
+			s.Samples = append(s.Samples, takeSamples(d, d.Size()))
+		}
+		_ = closeAll(disks) // nothing was written
+	}
+	return newBaseline(path, s), writeDurably(path, s)
+}
+
+// ReadBaseline reads the file that TakeBaseline wrote. It returns nil if there is none.
+func ReadBaseline(path string) (*Baseline, error) {
+	text, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	var s storedBaseline
+	if err == nil {
+		err = json.Unmarshal(text, &s)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", path, err)
+	}
+	return newBaseline(path, s), nil
+}
+
+// Changed reports whether a check has found a change. That stays so until the baseline is removed. It does not wait.
+func (b *Baseline) Changed() bool { return b.changed.Load() }
+
+// Progress returns how many bytes of the copy a running comparison of checksums has passed, or 0. It does not wait.
+func (b *Baseline) Progress() int64 { return b.checked.Load() }
+
+// Poll looks for a change. It reads the disks only if their stamps have changed inconclusively, so it can be called often.
+func (b *Baseline) Poll(ctx context.Context, p Place) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.current && (b.stored.Changed || slices.Equal(p.stamps(), b.stored.Stamps)) {
+		return nil
+	}
+	return b.check(ctx, p)
+}
+
+// Check looks for a change before the copy is used. It may have to read the whole copy, until ctx ends. After an error nothing is known.
+func (b *Baseline) Check(ctx context.Context, p Place) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.check(ctx, p)
+}
+
+func (b *Baseline) check(ctx context.Context, p Place) error {
+	done, err := p.stay()
+	if err != nil {
+		return err
+	}
+	defer done()
+	head, state, err := p.readMarks()
+	switch {
+	case errors.Is(err, fs.ErrNotExist) || errors.Is(err, marks.ErrNone) || errors.Is(err, marks.ErrDamaged):
+		return ErrObsolete // Open finds out what was lost
+	case err != nil:
+		return err
+	case head.Pool != b.Pool || head.VM != b.VM || head.Made != b.Made || state.Promises != b.stored.Records:
+		return ErrObsolete
+	case b.stored.Changed:
+		b.current = true
+		return nil
+	}
+	p.syncDisks()
+	now := p.stamps()
+	found := weigh(now, b.stored.Stamps)
+	changed := found == written
+	if !changed {
+		if changed, err = b.compare(ctx, p, &head, &state, found == inconclusive || b.stored.Unverified); err != nil {
+			return err
+		}
+		changed = changed || weigh(p.stamps(), now) == written
+	}
+	b.current = true
+	b.store(now, changed)
+	return nil
+}
+
+// store records the outcome of a check.
+func (b *Baseline) store(stamps []stamp, changed bool) {
+	s := &b.stored
+	if !changed && !s.Unverified && slices.Equal(stamps, s.Stamps) {
+		return
+	}
+	s.Stamps, s.Unverified, s.Changed = stamps, false, changed
+	b.changed.Store(changed)
+	_ = writeDurably(b.path, s) // with a full system disk the old file stays, and the next daemon checks again
+}
+
+// Allow runs write, with which Holdfast itself changes the disks outside the guest's data, and does not count that as a change.
+func (b *Baseline) Allow(ctx context.Context, p Place, write func() error) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	unchanged := b.check(ctx, p) == nil && !b.stored.Changed
+	err := write()
+	if unchanged {
+		p.syncDisks()
+		b.store(p.stamps(), false)
+	}
+	return err
+}
+
+// Remove deletes the baseline's file.
+func (b *Baseline) Remove() error { return removeFile(b.path) }
+
+// DropJournal deletes the checkpoint journal of a closed copy whose disks were changed. Replayed, it would write old data over the new.
+func DropJournal(p Place) error {
+	if err := removeFile(filepath.Join(p.Folder, journalFile)); err != nil {
+		return err
+	}
+	return syncFolder(p.Folder)
+}
+
+func removeFile(path string) error {
+	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// readMarks returns what the log of a closed copy says, and writes nothing.
+func (p Place) readMarks() (marks.Head, marks.State, error) {
+	if err := p.mounted(); err != nil {
+		return marks.Head{}, marks.State{}, err
+	}
+	d, err := p.devices().Open(filepath.Join(p.Folder, marksFile), 0)
+	if err != nil {
+		return marks.Head{}, marks.State{}, err
+	}
+	m, err := marks.Open(d)
+	if err != nil {
+		return marks.Head{}, marks.State{}, errors.Join(err, d.Close())
+	}
+	return m.Head(), m.State(), m.Close()
+}

@@ -1,0 +1,151 @@
+package disk
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"path/filepath"
+	"slices"
+
+	"holdfast/xen/disk/device"
+	"holdfast/xen/disk/marks"
+	"holdfast/xen/disk/sums"
+)
+
+// A disk is sampled in sampleCount pieces of sampleBytes. The first leadingSamples are contiguous, because partition tables and superblocks are there.
+const (
+	sampleBytes    = 64 << 10
+	sampleCount    = 128
+	leadingSamples = 32
+)
+
+// diskSamples are the checksums of some pieces of a disk of Size bytes. 0 stands for a piece that could not be read.
+type diskSamples struct {
+	Size int64      `json:"size"`
+	Sums []sums.Sum `json:"sums"`
+}
+
+// takeSamples reads the samples of the first size bytes of a disk from the medium.
+func takeSamples(d device.Device, size int64) diskSamples {
+	s, buffer := diskSamples{Size: size}, make([]byte, sampleBytes)
+	pieces := (size + sampleBytes - 1) / sampleBytes
+	for i := range min(pieces, sampleCount) {
+		piece := i
+		if pieces > sampleCount && i >= leadingSamples {
+			piece = leadingSamples + (i-leadingSamples)*(pieces-1-leadingSamples)/(sampleCount-1-leadingSamples)
+		}
+		at := piece * sampleBytes
+		b, sum := buffer[:min(sampleBytes, size-at)], sums.Sum(0)
+		if readMedium(d, b, at) == nil {
+			sum = sums.Of(b)
+		}
+		s.Sums = append(s.Sums, sum)
+	}
+	return s
+}
+
+// differ reports whether a disk has other data in one of the samples. What cannot be read proves nothing.
+func (s diskSamples) differ(d device.Device) bool {
+	return !slices.EqualFunc(s.Sums, takeSamples(d, s.Size).Sums, func(old, now sums.Sum) bool { return old == now || old == 0 || now == 0 })
+}
+
+// readMedium reads past the page cache, and leaves nothing in it.
+func readMedium(d device.Device, b []byte, at int64) error {
+	device.Evict(d, at, int64(len(b)))
+	_, err := d.ReadAt(b, at)
+	device.Evict(d, at, int64(len(b)))
+	return err
+}
+
+// compare reports whether the disks' content has changed, judged by the samples and, if all is set, by every known checksum.
+func (b *Baseline) compare(ctx context.Context, p Place, head *marks.Head, state *marks.State, all bool) (changed bool, err error) {
+	disks, err := p.openDisks()
+	if errors.Is(err, errDeleted) {
+		return true, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	defer func() { err = errors.Join(err, closeAll(disks)) }()
+	for i, samples := range b.stored.Samples {
+		if i < len(disks) && samples.differ(disks[i]) {
+			return true, nil
+		}
+	}
+	if !all {
+		return false, nil
+	}
+	return b.compareSums(ctx, p, join(p.Parts, disks), head, state)
+}
+
+// compareSums reports whether a block differs from its checksum. It skips blocks without one, and those known to be damaged.
+func (b *Baseline) compareSums(ctx context.Context, p Place, data device.Device, head *marks.Head, state *marks.State) (changed bool, err error) {
+	var damaged holes
+	if err := damaged.load(p, head.Made, false); err != nil {
+		return false, err
+	}
+	file, err := p.devices().Open(filepath.Join(p.Folder, sumsFile), sums.Bytes(head.Size))
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	table := sums.New(file)
+	defer func() { err = errors.Join(err, table.Close()) }()
+	defer b.checked.Store(0)
+
+	unreliable := state.Marked // after a crash
+	if state.Clean {
+		unreliable = state.Blind
+	}
+	extent := int64(head.ExtentSectors) * Sector
+	buffer, known := make([]byte, extent), make([]sums.Sum, extent/sums.Block)
+	for x := range head.Extents {
+		if ctx.Err() != nil {
+			return false, ctx.Err()
+		}
+		at := int64(x) * extent
+		content, first := buffer[:min(extent, head.Size-at)], at/sums.Block
+		want := known[:(len(content)+sums.Block-1)/sums.Block]
+		b.checked.Store(at + int64(len(content)))
+		if err := table.Read(first, want); err != nil {
+			return false, err
+		}
+		if unreliable.Has(x) || slices.Max(want) == 0 || readMedium(data, content, at) != nil {
+			continue
+		}
+		for i, sum := range want {
+			block := content[i*sums.Block : min(len(content), (i+1)*sums.Block)]
+			if _, skip := damaged.of[first+int64(i)]; sum != 0 && !skip && sums.Of(block) != sum {
+				return true, nil
+			}
+		}
+	}
+	return false, nil
+}
+
+// errDeleted is returned if a file that Holdfast made for a disk is gone.
+var errDeleted = errors.New("the file of a disk was deleted")
+
+// openDisks opens the disks as they are, and creates none.
+func (p Place) openDisks() (disks []device.Device, err error) {
+	for i := range p.Disks {
+		d, err := p.devices().Open(p.path(&p.Disks[i]), 0)
+		if p.Disks[i].Path == "" && errors.Is(err, fs.ErrNotExist) {
+			err = errDeleted
+		}
+		if err != nil {
+			return nil, errors.Join(err, closeAll(disks))
+		}
+		disks = append(disks, d)
+	}
+	return disks, nil
+}
+
+func closeAll(disks []device.Device) (err error) {
+	for _, d := range disks {
+		err = errors.Join(err, d.Close())
+	}
+	return err
+}
