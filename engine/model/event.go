@@ -107,6 +107,12 @@ const (
 	// EventInterrupted: an effect on the plug of VM failed, or its guest wrote past the mirror. The runner holds the guest's output, and performs no
 	// effect on the plug until an EffectAdopt with FlagOn. The engine treats the instance as if the daemon had restarted.
 	EventInterrupted
+
+	// EventClosed: the runner has closed its copy of the disk of VM, which has no instance here. The engine asks with EffectOpen when it needs the copy
+	// again. The runner may take its time with the answer.
+	EventClosed
+	// EventShutdownTime: the guest of VM, after an EffectShutdown, has Count seconds from now to end by itself, in place of Timing.ShutdownAfter.
+	EventShutdownTime
 )
 
 var eventNames = [...]string{
@@ -117,6 +123,7 @@ var eventNames = [...]string{
 	EventRecoveryOpened: "recovery-opened", EventRecoverySealed: "recovery-sealed",
 	EventRecoveryApplied: "recovery-applied", EventTested: "tested", EventPersisted: "persisted",
 	EventUnfit: "unfit", EventStandbyFailed: "standby-failed", EventInterrupted: "interrupted",
+	EventClosed: "closed", EventShutdownTime: "shutdown-time",
 }
 
 func (k EventKind) String() string { return name(eventNames[:], int(k)) }

@@ -1,6 +1,8 @@
 package vm
 
 import (
+	"time"
+
 	"holdfast/engine/mirror"
 	"holdfast/engine/model"
 	"holdfast/engine/pair"
@@ -55,6 +57,10 @@ func (v *VM) happened(ev *model.Event) {
 		v.standbyFailed(ev.Flags.Has(model.FlagLost))
 	case model.EventInterrupted:
 		v.interrupted()
+	case model.EventClosed:
+		v.reopen()
+	case model.EventShutdownTime:
+		v.instance.allow(time.Duration(ev.Count) * time.Second)
 	case model.EventUnfit:
 		v.unfit = ev.Hosts
 	case model.EventOpened:

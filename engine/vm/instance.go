@@ -1,6 +1,8 @@
 package vm
 
 import (
+	"time"
+
 	"holdfast/engine/model"
 	"holdfast/engine/planted"
 	"holdfast/engine/pool"
@@ -131,6 +133,13 @@ func (i *instance) shutDown() bool {
 	}
 	i.lookAgain(i.offBy)
 	return i.now() >= i.offBy
+}
+
+// allow sets the time that is left to a guest that was asked to shut down.
+func (i *instance) allow(left time.Duration) {
+	if i.offBy != 0 {
+		i.offBy = i.now().Add(left)
+	}
 }
 
 // died takes that the instance is gone without this host having destroyed it.
