@@ -87,7 +87,7 @@ func (d *domain) Destroy(ctx context.Context) error {
 	if err := d.host.destroy(ctx, d.number); err != nil {
 		return err
 	}
-	return plug.Sweep(strconv.Itoa(int(d.number)))
+	return errors.Join(d.host.forget(d.name), plug.Sweep(strconv.Itoa(int(d.number))))
 }
 
 func (d *domain) Cards() (cards []hypervisor.Card, err error) {

@@ -128,7 +128,7 @@ type Memory struct {
 	Gen  model.Gen
 }
 
-// Remembered is a domain that an earlier life of the daemon may have left. What is remembered lasts until the host boots:
+// Remembered is a domain that an earlier life of the daemon may have left. What is remembered lasts until Destroy, or until the host boots:
 // the VM may be forgotten, and the domain by that name somebody else's.
 type Remembered struct {
 	Memory

@@ -268,6 +268,7 @@ func (h *Host) drop(d *Domain) {
 	defer h.mu.Unlock()
 	if h.domains[d.name] == d {
 		delete(h.domains, d.name)
+		h.forget(d.name)
 	}
 }
 
