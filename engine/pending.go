@@ -153,6 +153,7 @@ func (n *Node) ask(o *pendingOrder) (in obstacle, final bool) {
 	if (cmd.Kind.ForVM() && cmd.Kind != pool.KindCreate || cmd.Kind == pool.KindForget) && !o.fixed {
 		cmd.Expect = n.pool.VM(cmd.VM).Gen
 	}
+	cmd.KeepCopy = cmd.Kind == pool.KindLevel && n.pool.VM(cmd.VM).CanKeepCopy(cmd.Level) && n.allSpeak(model.Protocol7)
 	n.lastOrder++
 	if cmd.Kind.Numbered() {
 		cmd.Expect = model.Gen(n.lastOrder)
@@ -168,6 +169,17 @@ func (n *Node) ask(o *pendingOrder) (in obstacle, final bool) {
 	}
 	o.sent = cmd
 	return obstacle{}, false
+}
+
+// allSpeak reports whether every member spoke a protocol when it was heard last. Unlike tooOld it minds those that are away: an order that an
+// older format can carry out as well must not shut them out.
+func (n *Node) allSpeak(protocol uint8) bool {
+	for rest := n.pool.Members().All().Without(n.cfg.ID); !rest.Empty(); rest = rest.Without(rest.First()) {
+		if n.peers[rest.First()].protocol < protocol {
+			return false
+		}
+	}
+	return n.tooOld(protocol) == ""
 }
 
 // askAgain repeats what the log was asked for and has not answered. When the order's time is over, it is withdrawn instead. Without a

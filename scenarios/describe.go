@@ -190,7 +190,7 @@ func (r *run) protectionEvents(vm model.VMID) []protectionEvent {
 			kind = reports.Down
 		case c.Config.Exposed():
 			kind = reports.Exposed
-		case c.Config.InSync == c.Config.Homes:
+		case c.Config.InSync == c.Config.Homes && !c.Config.DiskOnly:
 			kind = reports.Protected
 		}
 		list = append(list, protectionEvent{c.At, kind})

@@ -60,6 +60,7 @@ type watch struct {
 	copiedAt model.Time // when a copy that was brought up to date lacked nothing more
 	joining  bool       // it is not in the in-sync set yet
 	captures []capture  // newest ones
+	barriers bool       // no checkpoint was taken since the newest barrier
 	covered  model.Time // what a guest of level ft wrote before it is in a checkpoint that was acknowledged
 
 	holder model.NodeID // of a VM on shared storage: who started it last

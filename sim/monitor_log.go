@@ -144,7 +144,9 @@ func (o *monitor) committed(v *watch, before, cfg *pool.Config) {
 			o.breaks("R5", p, "generation %v starts from a copy that is not in the in-sync set %v", cfg.Gen, before.InSync)
 		}
 	case pool.KindAttach:
-		o.compareCopies(v, p, cfg)
+		if !before.DiskOnly || before.InSync != cfg.InSync { // else it is about the memory alone
+			o.compareCopies(v, p, cfg)
+		}
 	case pool.KindFailBack:
 		o.points[cfg.VM].failedBack(o.w, p)
 	}

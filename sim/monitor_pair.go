@@ -10,9 +10,9 @@ import (
 // acked is the newest epoch that was acknowledged in a session. Sessions with different partners may
 // overlap: the last word of the former one can still be on its way when the next begins.
 type acked struct {
-	session     uint64
-	epoch       model.Epoch
-	checkpoints bool // it proves by checkpoints
+	session uint64
+	epoch   model.Epoch
+	full    model.Epoch // from here on it proves by checkpoints; 0: by barriers
 }
 
 // capture is when a checkpoint was taken.
@@ -49,8 +49,10 @@ func (o *monitor) sent(m *member, msg *model.Message, att *attachment) {
 	switch msg.Kind {
 	case model.MsgCheckpoint, model.MsgBarrier:
 		m.vms[msg.VM].session = msg.Session
-		if msg.Kind == model.MsgCheckpoint {
-			o.vms[msg.VM].ackedIn(msg.Session).checkpoints = true
+		if v := &o.vms[msg.VM]; msg.Kind == model.MsgBarrier {
+			v.barriers = true
+		} else if a := v.ackedIn(msg.Session); a.full == 0 {
+			a.full = msg.Epoch
 		}
 	case model.MsgAck:
 		o.acknowledged(m.vms[msg.VM], msg)
@@ -65,7 +67,7 @@ func (o *monitor) sent(m *member, msg *model.Message, att *attachment) {
 func (o *monitor) acknowledged(p *place, msg *model.Message) {
 	v := &o.vms[msg.VM]
 	a := v.ackedIn(msg.Session)
-	if a.checkpoints && p.sealed < msg.Epoch {
+	if a.full != 0 && msg.Epoch >= a.full && p.sealed < msg.Epoch {
 		o.breaks("R1", p, "acknowledges checkpoint %d; the newest that it holds as a whole is %d", msg.Epoch, p.sealed)
 	}
 	a.epoch = max(a.epoch, msg.Epoch)
@@ -142,7 +144,7 @@ func (o *monitor) captured(p *place, epoch model.Epoch, full bool) {
 	if len(v.captures) == 8 {
 		v.captures = append(v.captures[:0], v.captures[1:]...)
 	}
-	v.captures = append(v.captures, capture{epoch, o.w.now})
+	v.captures, v.barriers = append(v.captures, capture{epoch, o.w.now}), false
 	o.points[p.vm.id].captured(epoch)
 	if full && p.vm.spec.Service.OnDisk() {
 		v.shadow.begin(p)

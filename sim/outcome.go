@@ -34,7 +34,7 @@ func (w *World) Redundant(vm model.VMID) bool {
 	if cfg.Shared && !w.nodes[cfg.Secondary].running() {
 		return false
 	}
-	whole := !cfg.Exposed() && cfg.InSync == cfg.Homes || cfg.Level == model.LevelNone
+	whole := !cfg.Exposed() && cfg.InSync == cfg.Homes && !cfg.DiskOnly || cfg.Level == model.LevelNone
 	return cfg.Gen != 0 && whole && w.Serving(vm) != model.NoNode
 }
 

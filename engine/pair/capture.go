@@ -10,7 +10,7 @@ import (
 // WantsCapture reports whether the running epoch should end now. A capture that a given-up pair
 // began has to end first: a hypervisor takes one at a time.
 func (p *Primary) WantsCapture(now model.Time) bool {
-	return p.checkpoints && now >= p.captureAt && p.capturing == 0 && p.sent.Kind == 0 && !p.final && !p.failed
+	return (p.checkpoints || p.upgrade == upgradeCopied) && now >= p.captureAt && p.capturing == 0 && p.sent.Kind == 0 && !p.final && !p.failed
 }
 
 // staging reports that the checkpoint in sent is not staged yet.
@@ -26,7 +26,10 @@ func (p *Primary) HandOver(now model.Time) {
 
 // Capture ends the running epoch, as soon as the guest stands still. final: the guest is to stay suspended.
 func (p *Primary) Capture(now model.Time, gen model.Gen, final bool, out *model.Effects) {
-	full := p.state == Baseline
+	if p.upgrade == upgradeCopied {
+		p.upgrade = upgradeCaptures
+	}
+	full := p.state == Baseline || p.upgrade == upgradeCaptures
 	e := out.Add(model.EffectCapture, p.vm)
 	e.Gen, e.Epoch = gen, p.epoch
 	m := &p.sent
@@ -55,15 +58,28 @@ func (p *Primary) Captured(now model.Time, epoch model.Epoch, pages uint32, fail
 		p.capturing = 0
 	}
 	if !staged || epoch != p.sent.Epoch {
-		return false // of a pair that was given up meanwhile
+		p.upgradeFailed = p.upgradeFailed || failed && p.Upgrading() // this guest would not stand still for the next capture either
+		return false                                                 // of a pair that was given up meanwhile
 	}
 	if failed {
-		p.failed = true
+		p.captureFailed()
 		return false
+	}
+	if p.upgrade == upgradeCaptures {
+		p.upgraded()
 	}
 	p.sent.Count, p.cost = pages, now.Sub(p.askedAt)
 	p.adapt(now, pages)
 	return true
+}
+
+// captureFailed takes that the checkpoint in sent will not be staged.
+func (p *Primary) captureFailed() {
+	if p.Upgrading() {
+		p.upgradeFailed = true
+	} else {
+		p.failed = true
+	}
 }
 
 // Ship sends the staged checkpoint. last is the newest disk write of its epoch, durable whether the guest asked for durability in it.

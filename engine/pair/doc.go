@@ -24,6 +24,8 @@
 // Holding starts before the secondary becomes one in the log. So at the moment when
 // the log allows it to take over, nothing has left that it does not hold.
 //
+// A pair with barriers changes to checkpoints without leaving Holding: see Primary.Upgrade.
+//
 // The secondary's side:
 //
 //	Empty ── full checkpoint sealed ──► Ready(e) ── next sealed ──► Ready(e+1) …

@@ -55,13 +55,17 @@ type Primary struct {
 	capturing model.Epoch // the capture under way in the runner; 0: none. It may be of a pair that was given up
 	final     bool        // the guest stays suspended after this capture
 	copying   bool        // the first copy is on its way, while the guest runs
+	copiedAt  model.Time  // when more of it got through last
+
+	upgrade       upgrade
+	upgradeFailed bool // the next Wake cancels it
 
 	holds  bool // the plug holds output
 	marked bool // there is a mark in it that was not released
 
 	sent     model.Message // the unacknowledged checkpoint or barrier; Kind 0: none
 	sentAt   model.Time
-	heardAt  model.Time // when more of it, or of the first copy, got through last
+	heardAt  model.Time // when more of it got through last
 	resendAt model.Time
 	interval time.Duration // until the next repetition
 	usual    time.Duration // smoothed time from sending to acknowledgement; 0: not known
@@ -118,9 +122,8 @@ func (p *Primary) Begin(now model.Time, gen model.Gen, partner model.NodeID, ses
 	p.drop(out)
 	p.partner, p.session = partner, session
 	if p.checkpoints {
-		p.state, p.copying, p.heardAt = Baseline, true, now
-		e := out.Add(model.EffectPrecopy, p.vm)
-		e.Gen, e.Node, e.Session, e.Flags = gen, partner, session, model.FlagOn
+		p.state, p.copying, p.copiedAt = Baseline, true, now
+		p.precopy(gen, out)
 		return
 	}
 	p.hold(out)
@@ -161,10 +164,11 @@ func (p *Primary) Continue(gen model.Gen) {
 
 // drop forgets what is under way with the present peer.
 func (p *Primary) drop(out *model.Effects) {
-	if p.copying {
+	if p.copying || p.Upgrading() {
 		out.Add(model.EffectPrecopy, p.vm).Session = p.session
 	}
 	p.waiting, p.failed, p.copying = false, false, false
+	p.upgrade, p.upgradeFailed = noUpgrade, false
 	p.sent = model.Message{}
 	p.captureAt, p.resendAt = model.Never, model.Never
 }
@@ -185,6 +189,9 @@ const capturePatience = 10
 func (p *Primary) barrier(now model.Time, gen model.Gen, out *model.Effects) {
 	if p.checkpoints || !p.waiting || p.sent.Kind != 0 || p.failed || p.session == 0 {
 		return
+	}
+	if p.upgrade == upgradeCopied && p.capturing == 0 {
+		return // it is the turn of the full checkpoint
 	}
 	// The plug remembers one mark. One of an earlier session that was not released serves again; what came after it goes next.
 	p.waiting = p.marked
@@ -247,8 +254,13 @@ func (p *Primary) Refused(m *model.Message) {
 func (p *Primary) Wake(now model.Time, gen model.Gen, out *model.Effects) {
 	p.wokenAt = now
 	if p.capturing != 0 && now >= p.lostAt {
-		p.failed = p.failed || p.staging()
+		if p.staging() {
+			p.captureFailed()
+		}
 		p.capturing = 0
+	}
+	if p.upgradeFailed || p.upgrade == upgradeCopies && now >= p.copyLostAt() {
+		p.CancelUpgrade(now, gen, out)
 	}
 	if p.failed || p.staging() {
 		return
@@ -276,6 +288,9 @@ func (p *Primary) NextWake() model.Time {
 	if p.failed || p.state == Passing {
 		return model.Never
 	}
+	if !p.checkpoints {
+		return p.nextBarrierWake()
+	}
 	if p.copying && p.capturing != 0 {
 		return min(p.copyLostAt(), p.lostAt)
 	}
@@ -292,4 +307,22 @@ func (p *Primary) NextWake() model.Time {
 		return model.Never
 	}
 	return p.captureAt
+}
+
+// nextBarrierWake is NextWake of a pair with barriers. They go on beside the first copy of an upgrade, and beside a capture that was given up.
+func (p *Primary) nextBarrierWake() model.Time {
+	if p.upgradeFailed {
+		return p.wokenAt
+	}
+	at := model.Never
+	if p.upgrade == upgradeCopies {
+		at = p.copyLostAt()
+	}
+	if p.capturing != 0 {
+		at = min(at, p.lostAt)
+	}
+	if p.sent.Kind == model.MsgBarrier {
+		at = min(at, p.resendAt, p.heardAt.Add(p.timing.AckTimeout))
+	}
+	return at
 }

@@ -261,8 +261,8 @@ func start(cur Config, cmd Command) (Config, error) {
 
 func promote(cur Config, cmd Command) (Config, error) {
 	switch {
-	case cur.Level != model.LevelFT:
-		return cur, fmt.Errorf("%w: %v", ErrLevel, cur.Level)
+	case cur.Protection() != model.LevelFT:
+		return cur, fmt.Errorf("%w: %v", ErrLevel, cur.Protection())
 	case cmd.Node != cur.Secondary || cmd.By != cmd.Node:
 		return cur, fmt.Errorf("%w: node %d, secondary %d", ErrProposer, cmd.Node, cur.Secondary)
 	case !cur.InSync.Has(cmd.Node):
@@ -274,7 +274,7 @@ func promote(cur Config, cmd Command) (Config, error) {
 // alone makes node the VM's only copy.
 func alone(cur Config, node model.NodeID) Config {
 	cur.Primary, cur.Secondary = node, model.NoNode
-	cur.InSync, cur.BaseEpoch = model.Nodes(node), 0
+	cur.InSync, cur.BaseEpoch, cur.DiskOnly = model.Nodes(node), 0, false
 	return cur
 }
 
@@ -289,13 +289,13 @@ func detach(cur Config, cmd Command) (Config, error) {
 		return cur, fmt.Errorf("%w: node %d, in sync %v", ErrNotInSync, cmd.Node, cur.InSync)
 	case cur.InSync.Without(cmd.Node).Empty():
 		return cur, fmt.Errorf("%w: node %d", ErrLastCopy, cmd.Node)
-	case cmd.Node == cur.Primary && cur.Level != model.LevelHA:
+	case cmd.Node == cur.Primary && cur.Protection() != model.LevelHA:
 		// Only ha serves a guest from the other host's disk.
 		return cur, fmt.Errorf("%w: the primary's own copy at level %v", ErrLevel, cur.Level)
 	}
 	cur.InSync = cur.InSync.Without(cmd.Node)
 	if cmd.Node == cur.Secondary {
-		cur.Secondary, cur.BaseEpoch = model.NoNode, 0
+		cur.Secondary, cur.BaseEpoch, cur.DiskOnly = model.NoNode, 0, false
 	}
 	return cur, nil
 }
@@ -308,6 +308,8 @@ func attach(cur Config, cmd Command) (Config, error) {
 	switch {
 	case !cur.Homes.Has(cmd.Node):
 		return cur, fmt.Errorf("%w: node %d, homes %v", ErrNotHome, cmd.Node, cur.Homes)
+	case cur.DiskOnly && cmd.Node == secondary:
+		return attachMemory(cur, cmd)
 	case cur.InSync.Has(cmd.Node):
 		return cur, fmt.Errorf("%w: node %d", ErrInSync, cmd.Node)
 	case cur.Level == model.LevelNone:
@@ -319,6 +321,18 @@ func attach(cur Config, cmd Command) (Config, error) {
 	if cur.InSync.Has(secondary) {
 		cur.Secondary, cur.BaseEpoch = secondary, cmd.BaseEpoch
 	}
+	return cur, nil
+}
+
+// attachMemory completes the way to level ft: the secondary, which had the disk only, has a checkpoint too.
+func attachMemory(cur Config, cmd Command) (Config, error) {
+	switch {
+	case cmd.BaseEpoch == 0:
+		return cur, fmt.Errorf("%w: %d at level %v", ErrBaseEpoch, cmd.BaseEpoch, cur.Level)
+	case !cur.InSync.Has(cur.Primary):
+		return cur, fmt.Errorf("%w: node %d, in sync %v", ErrOwnCopy, cur.Primary, cur.InSync)
+	}
+	cur.BaseEpoch, cur.DiskOnly = cmd.BaseEpoch, false
 	return cur, nil
 }
 

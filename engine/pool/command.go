@@ -30,7 +30,7 @@ const (
 	KindPromote
 	// KindDetach: the copy on Node is no longer in sync.
 	KindDetach
-	// KindAttach: the copy on Node is in sync. BaseEpoch for ft.
+	// KindAttach: the copy on Node is in sync. BaseEpoch for ft, also for a secondary that had the disk only.
 	KindAttach
 	// KindBump: only the generation changes, so that an earlier proposal whose fate is unknown cannot succeed any more.
 	// That is a proposal of the primary, or a fail-over by the host with the recovery copy.
@@ -49,7 +49,7 @@ const (
 	// KindLeave: Node is to give up its copies. It is a host until it is the home of no VM.
 	KindLeave
 	// KindLevel: Level, the protection that the VM has from now on. Unless both levels keep disks only, the primary goes on
-	// with the only copy until its redundancy is complete at the new one.
+	// with the only copy until its redundancy is complete at the new one. KeepCopy: on the way to ft the secondary stays (Config.DiskOnly).
 	KindLevel
 	// KindMaintain: VMs are to run elsewhere than on Node, if they can, and nothing new comes to it (Override: no longer).
 	KindMaintain
@@ -160,14 +160,17 @@ type Command struct {
 	Number      uint16 // of the document, which KindDocument writes, and KindCreate and KindGrow with Data
 	Data        string
 	Disk        model.Space // of KindCreate and KindGrow only
+	KeepCopy    bool        // of KindLevel only
 }
 
 // Format returns the version of the format that first had such a command. For most commands that is the version of
 // their kind. Shared storage and a new era need the second version. A number of its own and a document need the third,
-// and a disk with a size of its own the fourth. One that grows needs the sixth.
+// and a disk with a size of its own the fourth. One that grows needs the sixth, KeepCopy the seventh.
 func (c Command) Format() uint8 {
 	least := model.Protocol1
 	switch {
+	case c.KeepCopy:
+		least = model.Protocol7
 	case c.Disk != model.Space{}:
 		least = model.Protocol4
 	case c.Order != 0 || c.Data != "":
@@ -181,7 +184,7 @@ func (c Command) Format() uint8 {
 // Encode returns the command's only encoding. It begins with the version of the format that has such a command. Every
 // field follows as a base-128 varint, in the order of the struct. Some fields are special:
 //
-//   - Override and Shared are one number (1 and 2).
+//   - Override, Shared and KeepCopy are one number (1, 2 and 4).
 //   - Only KindPolicy has the fields of Policy, only KindAddRecovery has TargetMS, and only KindRepair has Repair.
 //   - The third format has Order after that. For KindDocument, KindCreate and KindGrow it also has Number and Data,
 //     preceded by its length.
@@ -191,7 +194,7 @@ func (c Command) Encode() []byte {
 	b := []byte{format}
 	for _, v := range [...]uint64{
 		uint64(c.Kind), uint64(c.VM), uint64(c.Expect), uint64(c.By), c.Incarnation, uint64(c.Node),
-		uint64(c.Level), uint64(c.Homes), uint64(c.BaseEpoch), uint64(c.Component), flag(c.Override) + 2*flag(c.Shared),
+		uint64(c.Level), uint64(c.Homes), uint64(c.BaseEpoch), uint64(c.Component), flag(c.Override) + 2*flag(c.Shared) + 4*flag(c.KeepCopy),
 	} {
 		b = protowire.AppendVarint(b, v)
 	}
@@ -234,8 +237,12 @@ func Decode(data []byte) (Command, error) {
 		Level: model.Level(d.below("level", uint64(model.LevelFT)+1)), Homes: d.nodes("homes"),
 		BaseEpoch: model.Epoch(d.number("base epoch")), Component: model.Component(d.below("component", uint64(model.NumComponents))),
 	}
-	marks := d.below("override and shared", 4)
-	c.Override, c.Shared = marks&1 != 0, marks&2 != 0
+	limit := uint64(4)
+	if c.Kind == KindLevel && d.format >= model.Protocol7 {
+		limit = 8
+	}
+	marks := d.below("override and shared", limit)
+	c.Override, c.Shared, c.KeepCopy = marks&1 != 0, marks&2 != 0, marks&4 != 0
 	if c.Kind == KindPolicy {
 		c.Policy = d.policy()
 	}

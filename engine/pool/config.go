@@ -38,6 +38,10 @@ type Config struct {
 	// secondary is complete in this configuration; 0 otherwise.
 	BaseEpoch model.Epoch
 
+	// DiskOnly: the level was raised to LevelFT, and the secondary has the disk but not the memory yet. BaseEpoch is 0.
+	// The VM has the protection of LevelHA until KindAttach names the secondary's first checkpoint.
+	DiskOnly bool
+
 	// Recovery is the host at another place that keeps a recovery copy; NoNode: none. A copy of another History is
 	// replaced as a whole. TargetMS is the recovery point target in milliseconds.
 	Recovery model.NodeID
@@ -74,7 +78,7 @@ func (c Config) Validate() error {
 		return fail("in-sync set %v is not a non-empty part of homes %v", c.InSync, c.Homes)
 	case !c.Homes.Has(c.Primary):
 		return fail("primary %d is not one of homes %v", c.Primary, c.Homes)
-	case !c.InSync.Has(c.Primary) && c.Level != model.LevelHA:
+	case !c.InSync.Has(c.Primary) && c.Protection() != model.LevelHA:
 		return fail("primary %d has no disk in sync (%v), which only level ha allows", c.Primary, c.InSync)
 	case !c.InSync.Has(c.Primary) && c.Secondary == model.NoNode:
 		return fail("primary %d has no disk in sync and no secondary to serve it", c.Primary)
@@ -82,7 +86,9 @@ func (c Config) Validate() error {
 		return fail("member %d is both primary and secondary", c.Primary)
 	case c.Secondary != model.NoNode && !c.InSync.Has(c.Secondary):
 		return fail("secondary %d is not in sync (%v)", c.Secondary, c.InSync)
-	case (c.BaseEpoch > 0) != (c.Level == model.LevelFT && c.Secondary != model.NoNode):
+	case c.DiskOnly && (c.Level != model.LevelFT || c.Exposed()):
+		return fail("a secondary without memory at level %v with secondary %d", c.Level, c.Secondary)
+	case (c.BaseEpoch > 0) != (c.Protection() == model.LevelFT && c.Secondary != model.NoNode):
 		return fail("base epoch %d at level %v with secondary %d", c.BaseEpoch, c.Level, c.Secondary)
 	case c.Shared && (c.Level != model.LevelRestart || c.InSync != c.Homes || c.Secondary == model.NoNode):
 		return fail("shared storage at level %v with secondary %d and in-sync set %v", c.Level, c.Secondary, c.InSync)
@@ -105,6 +111,14 @@ func (c Config) Validate() error {
 
 // Exposed reports whether the VM has no second host to go on with.
 func (c Config) Exposed() bool { return c.Secondary == model.NoNode }
+
+// Protection returns the level whose rules hold at present. That is Level, but LevelHA while the secondary has the disk only.
+func (c Config) Protection() model.Level {
+	if c.DiskOnly {
+		return model.LevelHA
+	}
+	return c.Level
+}
 
 // Partner returns the home that is not node, or NoNode if node is not a home.
 func (c Config) Partner(node model.NodeID) model.NodeID {

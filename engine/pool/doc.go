@@ -21,6 +21,9 @@
 // Start is possible in each of them. It leads to exposed, on the node that starts. Bump leads back to where it came
 // from.
 //
+// Level leads to exposed, except between restart and ha, and from either to ft with KeepCopy. That one stays protected as at
+// ha (Config.DiskOnly), until an Attach says that the secondary has the memory too.
+//
 // Rehome puts another host in the place of a home that is not in sync. The configuration is exposed before and after.
 // The copy that a home holds belongs to the generation in which it became a home (Config.HomeSince). What a dropped
 // home held is void for ever, also if it becomes a home again.

@@ -29,8 +29,8 @@ func rehome(cur Config, cmd Command) (Config, error) {
 }
 
 // relevel gives the VM another level. Levels restart and ha keep the same of a VM, so nothing else changes between
-// them. For any other change, what the other home has was not kept for the new level. So the primary goes on alone
-// until it has proved that the new redundancy is complete.
+// them. From either to ft the secondary stays with the disk that it has, if the command says so. For any other change, what the
+// other home has was not kept for the new level. So the primary goes on alone until it has proved that the new redundancy is complete.
 func relevel(cur Config, cmd Command) (Config, error) {
 	switch {
 	case cmd.Level > model.LevelFT || cmd.Level == cur.Level:
@@ -47,8 +47,9 @@ func relevel(cur Config, cmd Command) (Config, error) {
 		return cur, fromPrimary(cur, cmd)
 	}
 	same := disksOnly(cur.Level) && disksOnly(cmd.Level)
+	cur.DiskOnly = cmd.KeepCopy && cur.CanKeepCopy(cmd.Level)
 	cur.Level = cmd.Level
-	if same {
+	if same || cur.DiskOnly {
 		return cur, nil
 	}
 	if planted.On(planted.LevelKeepsSecondary) {
@@ -59,6 +60,11 @@ func relevel(cur Config, cmd Command) (Config, error) {
 		return cur, nil
 	}
 	return alone(cur, cur.Primary), nil
+}
+
+// CanKeepCopy reports whether a change to the level is one for which Command.KeepCopy makes a difference.
+func (c Config) CanKeepCopy(level model.Level) bool {
+	return level == model.LevelFT && disksOnly(c.Level) && !c.Exposed()
 }
 
 // disksOnly reports whether the second home of a VM of the level has its disk, and nothing else.

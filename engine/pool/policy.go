@@ -31,7 +31,7 @@ func (s *State) View() policy.View {
 	for i := range s.vms {
 		c := &s.vms[i]
 		v.VMs[i] = policy.Placed{
-			VM: c.VM, Level: c.Level, Homes: c.Homes, Primary: c.Primary, Whole: c.InSync == c.Homes && !c.Exposed(),
+			VM: c.VM, Level: c.Level, Homes: c.Homes, Primary: c.Primary, Whole: c.InSync == c.Homes && !c.Exposed() && !c.DiskOnly,
 			Stopped: (c.Off || s.Retired(Part{Component: model.ComponentVM, VM: c.VM})),
 			Waits:   s.waits(c),
 			Fixed:   c.Shared || c.KeepsHomes(), Elsewhere: c.Hosts() &^ c.Homes,

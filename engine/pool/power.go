@@ -12,7 +12,7 @@ func power(cur Config, cmd Command) (Config, error) {
 		return cur, ErrNotOff
 	}
 	cur.Off = cmd.Kind == KindOff
-	if cur.Off || cur.Level != model.LevelFT {
+	if cur.Off || cur.Protection() != model.LevelFT {
 		return cur, nil
 	}
 	// The guest whose memory the secondary has was ended. Both disks are as good as ever, and the VM boots from one of

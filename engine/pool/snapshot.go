@@ -27,6 +27,7 @@ const shared = uint64(model.LevelFT) + 1
 //	            parts that had faults, and sections: appendRules, appendRecovery, appendOrders
 //	version 3   … sections: appendOff, appendPast, appendDocuments
 //	version 4   … a section: appendSpaces
+//	version 7   … VMs of level ft with a secondary and base epoch 0, which is Config.DiskOnly
 //
 // A pool has a later version only when it uses what came with it, and a section only when it needs that.
 func (s *State) Snapshot() []byte {
@@ -70,6 +71,9 @@ func (s *State) Snapshot() []byte {
 // Format returns the oldest version of the format that can hold the state. So members that are to be set back can read
 // it as long as possible.
 func (s *State) Format() uint8 {
+	if slices.ContainsFunc(s.vms, func(c Config) bool { return c.DiskOnly }) {
+		return model.Protocol7
+	}
 	if slices.ContainsFunc(s.vms, func(c Config) bool { return c.Cause.Format() >= model.Protocol6 }) {
 		return model.Protocol6
 	}
@@ -160,6 +164,7 @@ func (d *decoder) vms(s *State) {
 		if c.Level >= model.Level(shared) {
 			c.Level, c.Shared = c.Level-model.Level(shared), true
 		}
+		c.DiskOnly = d.format >= model.Protocol7 && c.Level == model.LevelFT && !c.Exposed() && c.BaseEpoch == 0
 		if c.VM <= last {
 			d.fail("VM %d follows VM %d", c.VM, last)
 		}

@@ -198,6 +198,7 @@ type facts struct {
 
 	pair               pair.State
 	proven, lost, away bool
+	upgrading          bool
 
 	held, final, landed, replicaFailed, lacks bool
 	session                                   uint64
@@ -233,6 +234,7 @@ func (v *VM) facts() (f facts) {
 	if p := v.pairing.primary; p != nil {
 		f.pair, f.lost, f.away = p.State(), p.Failed(), p.Suspended()
 		_, f.proven = p.Base()
+		f.upgrading = p.Upgrading()
 	}
 	s := v.pairing.secondary
 	f.held, f.final, f.landed = s.Newest() != 0, s.HandedOver(), s.Landed()

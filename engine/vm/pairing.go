@@ -20,6 +20,7 @@ type pairing struct {
 	session    uint64      // present session, as primary
 	life       uint64      // of the other home, that it was opened with
 	openAt     model.Time  // no session is opened before
+	upgradeAt  model.Time  // no upgrade begins before
 	balks      balks
 	attachedIn model.Gen // generation out of which an attach was proposed
 
@@ -38,7 +39,7 @@ type followed struct {
 // serve makes the primary's side of an instance on this host. Epochs start after last.
 func (p *pairing) serve(last model.Epoch) {
 	p.session, p.attachedIn, p.balks = 0, 0, balks{}
-	p.primary = pair.NewPrimary(p.id, p.Pair, p.cfg.Level == model.LevelFT, last)
+	p.primary = pair.NewPrimary(p.id, p.Pair, p.cfg.Protection() == model.LevelFT, last)
 }
 
 // end forgets the primary's side with the instance.
@@ -60,8 +61,13 @@ func (p *pairing) open() {
 
 // begin replicates to the other home from now on. The first copy goes by the link that its messages take.
 func (p *pairing) begin(gen model.Gen) {
+	p.primary.Begin(p.now(), gen, p.partner.home, p.session, p.out())
+	p.chooseLink()
+}
+
+// chooseLink completes the newest effect, if that begins a first copy.
+func (p *pairing) chooseLink() {
 	out := p.out()
-	p.primary.Begin(p.now(), gen, p.partner.home, p.session, out)
 	if e := &out.List[len(out.List)-1]; e.Kind == model.EffectPrecopy {
 		e.Link = p.node.Link(p.partner.home)
 	}
@@ -85,8 +91,16 @@ func (p *pairing) capture(gen model.Gen, gone func() bool) {
 // write of the epoch is known only now.
 func (p *pairing) captured(ev *model.Event) bool {
 	p.balks.answer(p.now(), ev.Flags.Has(model.FlagError))
-	if p.primary == nil || !p.primary.Captured(p.now(), ev.Epoch, ev.Count, ev.Flags.Has(model.FlagError)) {
+	if p.primary == nil {
 		return false
+	}
+	upgrading := p.primary.Upgrading()
+	if !p.primary.Captured(p.now(), ev.Epoch, ev.Count, ev.Flags.Has(model.FlagError)) {
+		return false
+	}
+	if upgrading {
+		// Not before: only a checkpoint gets held writes onto the other disk, and the capture might have failed.
+		p.disk.mirror.HoldBack(p.primary.Epoch())
 	}
 	last, durable := p.disk.mirror.Boundary(p.primary.Epoch())
 	if planted.On(planted.BoundaryShort) && last > 0 {

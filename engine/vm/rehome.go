@@ -140,7 +140,7 @@ func (v *VM) elsewhere() bool {
 // service, and the other home's is not. Nobody notices such a move. At the other levels a move is a restart, and the
 // way over the other host serves as well.
 func (v *VM) portFails() bool {
-	return v.cfg.Level == model.LevelFT && v.portRetired(v.Self) && !v.portRetired(v.partner.home) && v.partner.peer().NIC
+	return v.cfg.Protection() == model.LevelFT && v.portRetired(v.Self) && !v.portRetired(v.partner.home) && v.partner.peer().NIC
 }
 
 // portRetired reports whether a host's guest network port is out of service.
@@ -148,15 +148,16 @@ func (v *VM) portRetired(node model.NodeID) bool {
 	return v.node.Retired(pool.Part{Component: model.ComponentNIC, Node: node})
 }
 
-// complete reports whether the other home has all of the VM: it is in sync, be it as the only one.
+// complete reports whether the other home has all of the VM: it is in sync, be it as the only one. A VM that can become
+// ft waits for that, so that it moves without a boot.
 func (v *VM) complete() bool {
-	return !v.cfg.Exposed() && (v.cfg.InSync == v.cfg.Homes || v.cfg.InSync == model.Nodes(v.partner.home))
+	return !v.cfg.Exposed() && (v.cfg.InSync == v.cfg.Homes && !v.cfg.DiskOnly || v.cfg.InSync == model.Nodes(v.partner.home))
 }
 
 // giveAway hands the VM over to the other home. Only ft does so without a boot: its guest goes on here if the last checkpoint has no answer.
 func (v *VM) giveAway() {
 	switch {
-	case v.cfg.Level == model.LevelFT:
+	case v.cfg.Protection() == model.LevelFT:
 		v.handOver()
 	case v.probe.confirms(v.partner.home):
 		v.giveUp()
@@ -171,7 +172,7 @@ func (v *VM) sayStays() {
 	wanted := members.Leaving&v.cfg.Homes != 0 || members.Maintenance.Has(v.Self) && !v.LeftAlone()
 	if v.instance.state != absent {
 		m := v.disk.mirror
-		broken := m != nil && m.LocalFailed() && v.cfg.Level != model.LevelHA
+		broken := m != nil && m.LocalFailed() && v.cfg.Protection() != model.LevelHA
 		wanted = (members.Leaving | members.Maintenance).Has(v.Self) || migrates || broken
 	}
 	if !wanted || !v.instance.stopped() {

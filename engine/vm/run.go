@@ -95,7 +95,7 @@ func (v *VM) sayAttached(own bool) {
 		v.notify(model.NoticeDirect, node).Gen = gen
 	}
 	v.notify(model.NoticeAttached, node).Gen = gen
-	if v.cfg.InSync == v.cfg.Homes && !v.cfg.Exposed() {
+	if v.cfg.InSync == v.cfg.Homes && !v.cfg.Exposed() && !v.cfg.DiskOnly {
 		v.notify(model.NoticeProtected, v.Self).Gen = gen
 	}
 }
@@ -105,6 +105,10 @@ func (v *VM) sayAttached(own bool) {
 // is restarted there. checkLocal reports whether there is nothing to wait for.
 func (v *VM) checkLocal() bool {
 	m, out := v.disk.mirror, v.out()
+	level := v.cfg.Protection()
+	if m.LocalFailed() {
+		v.pairing.primary.CancelUpgrade(v.now(), v.instance.gen, out) // the other copy may have to serve the guest
+	}
 	switch {
 	case m.Local() == mirror.Absent:
 		v.ensureDisk()
@@ -119,12 +123,15 @@ func (v *VM) checkLocal() bool {
 	case m.Local() != mirror.InSync:
 		m.LocalLost(v.now(), out)
 		v.disk.fail()
-	case v.cfg.Level != model.LevelRestart && v.pairing.troubled():
+	case level != model.LevelRestart && v.pairing.troubled():
 		return true // the other home is no better: it may have lost its cache, or the checkpoint
-	case v.cfg.Level == model.LevelHA:
+	case v.cfg.DiskOnly && v.pairing.primary.Checkpoints():
+		v.attachMemory() // the other copy holds writes back and cannot serve the guest, so it goes on as at ft
+		return false
+	case level == model.LevelHA:
 		v.proposal.make(pool.Command{Kind: pool.KindDetach, Node: v.Self})
 		return false
-	case v.cfg.Level == model.LevelFT:
+	case level == model.LevelFT:
 		v.disk.sayBroken()
 		v.cannotRun(true) // the instance stays until the log has the other home go on: that may be lost just now
 		return false
@@ -163,6 +170,8 @@ func (v *VM) replicate() {
 		v.join()
 	case m.Local() != mirror.InSync && m.Connected() && p.primary.Session() != p.session:
 		p.begin(v.instance.gen)
+	case v.cfg.DiskOnly:
+		v.upgrade()
 	}
 	v.replicates = true
 	v.capture()

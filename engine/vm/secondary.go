@@ -45,7 +45,7 @@ func (v *VM) keepCopy() {
 // hasMemory reports whether this home can continue the VM without losing memory.
 func (v *VM) hasMemory() bool {
 	holds, r := v.pairing.secondary.Newest(), v.disk.replica
-	return v.cfg.Level == model.LevelFT && v.cfg.Secondary == v.Self && v.disk.truth() &&
+	return v.cfg.Protection() == model.LevelFT && v.cfg.Secondary == v.Self && v.disk.truth() &&
 		holds >= v.cfg.BaseEpoch && holds != 0 && r != nil && !r.Failed()
 }
 
@@ -65,8 +65,9 @@ func (v *VM) seekPromotion() {
 		if v.silentFor(v.promoteWait()) || (gone || stuck || memory.HandedOver()) && memory.Landed() {
 			v.takeUp(pool.KindPromote)
 		}
-	case v.cfg.Secondary == v.Self && v.cfg.Level != model.LevelFT:
-		if v.silentFor(v.promoteWait()) || unable {
+	case v.cfg.Secondary == v.Self && v.cfg.Protection() != model.LevelFT:
+		// At the end of an upgrade to ft, output leaves with checkpoints. Their writes have to be on the disk that boots.
+		if (v.silentFor(v.promoteWait()) || unable) && memory.Landed() {
 			v.takeUp(pool.KindStart)
 		}
 	default:

@@ -64,7 +64,7 @@ func (s *shipping) current(gen model.Gen) *dr.Source {
 	for _, io := range s.disk.mirror.Writes() {
 		s.source.Underway(&io)
 	}
-	if s.cfg.Level == model.LevelFT && s.pairing.primary.State() == pair.Holding {
+	if p := s.pairing.primary; p.Checkpoints() && p.State() == pair.Holding {
 		s.source.Await()
 	}
 	return s.source

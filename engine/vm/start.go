@@ -39,7 +39,7 @@ func (v *VM) seekStart() {
 		v.cannotRun(true) // the other home starts it
 		return
 	}
-	if v.cfg.Level == model.LevelFT && v.cfg.Secondary != model.NoNode && !v.bootsHere() {
+	if v.cfg.Protection() == model.LevelFT && v.cfg.Secondary != model.NoNode && !v.bootsHere() {
 		flags, known := v.partner.reported()
 		patience := i.goneSince.Add(v.Timing.ColdStartAfter)
 		if known && flags.Has(model.FlagCheckpoint) || !known && v.now() < patience {
@@ -47,7 +47,7 @@ func (v *VM) seekStart() {
 			return // the secondary has the VM's memory and takes over
 		}
 	}
-	if v.cfg.Level == model.LevelFT && v.cfg.Cause != pool.KindCreate && v.cfg.Cause != pool.KindOn && i.failedIn != v.cfg.Gen && !i.reboots {
+	if v.cfg.Protection() == model.LevelFT && v.cfg.Cause != pool.KindCreate && v.cfg.Cause != pool.KindOn && i.failedIn != v.cfg.Gen && !i.reboots {
 		i.loses()
 	}
 	v.proposal.make(pool.Command{Kind: pool.KindStart, Node: v.Self})
@@ -83,7 +83,7 @@ func (v *VM) confirm() {
 // onlyMemory reports whether an instance that an earlier life left behind is worth waiting for its disk: as far as this home knows, the
 // other one has no checkpoint.
 func (v *VM) onlyMemory() bool {
-	if flags, known := v.partner.reported(); v.cfg.Level != model.LevelFT || known && flags.Has(model.FlagCheckpoint) {
+	if flags, known := v.partner.reported(); v.cfg.Protection() != model.LevelFT || known && flags.Has(model.FlagCheckpoint) {
 		return false
 	}
 	patience := v.instance.foundAt.Add(v.Timing.ColdStartAfter)
@@ -117,7 +117,7 @@ func (v *VM) bootAnew() {
 	case v.instance.stopped():
 		v.destroy()
 	default:
-		if v.cfg.Level == model.LevelFT {
+		if v.cfg.Protection() == model.LevelFT {
 			v.instance.loses()
 		}
 		v.proposal.make(pool.Command{Kind: pool.KindStart, Node: v.Self})

@@ -74,6 +74,7 @@ func (v *VM) Take(next *pool.Config) {
 		v.reopen()
 	}
 	v.instance.entitle(next)
+	v.upgradeChanges(next)
 	if next.Shared {
 		v.storage.follow(next)
 	}

@@ -27,7 +27,7 @@ func (i *instance) listen() {
 // the next mark comes anyway.
 func (d *Daemon) echo() {
 	for _, v := range d.vms {
-		if i := v.instance; i != nil && i.echoes && d.node.Pool().VM(v.id).Level != model.LevelFT {
+		if i := v.instance; i != nil && i.echoes && d.node.Pool().VM(v.id).Protection() != model.LevelFT {
 			i.echoes = false
 			v.tell(model.Event{Kind: model.EventOutput})
 		}

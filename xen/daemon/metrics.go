@@ -113,7 +113,7 @@ func writeVM(set func(value bool, name string, labels ...string), vm *v1.VM) {
 	case v1.VM_OUT_OF_SERVICE:
 		set(true, "holdfast_out_of_service", "component", vm.Name, "host", vm.RunsOn)
 	}
-	runs := vm.State == v1.VM_REDUNDANT || vm.State == v1.VM_ONE_COPY || vm.State == v1.VM_UNPROTECTED
+	runs := hasBothDisks(vm) || vm.State == v1.VM_ONE_COPY || vm.State == v1.VM_UNPROTECTED
 	set(runs, "holdfast_vm_up", labels...)
 	if vm.Level != model.LevelNone.String() {
 		set(vm.State == v1.VM_REDUNDANT, "holdfast_vm_redundant", labels...)

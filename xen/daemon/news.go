@@ -62,7 +62,7 @@ func (o *operators) changed(old, c *pool.Config) {
 	if old.Gen != 0 && old.Level != c.Level {
 		tell(model.NoticeLevel, c.Level.String())
 	}
-	whole := func(c *pool.Config) bool { return c.InSync == c.Homes && !c.Exposed() }
+	whole := func(c *pool.Config) bool { return c.InSync == c.Homes && !c.Exposed() && !c.DiskOnly }
 	switch {
 	case c.Off && !old.Off:
 		tell(model.NoticeOff, "")

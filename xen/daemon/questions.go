@@ -17,7 +17,7 @@ import (
 // tendQuestions makes that as it should be. It is called with each glance, and follows the networks between the hosts.
 func (v *vm) tendQuestions() {
 	c, want := v.d.node.Pool().VM(v.id), hypervisor.Tunnel{}
-	paired := c.Level == model.LevelFT && !c.Exposed() && !v.d.cfg.Quiet
+	paired := c.Protection() == model.LevelFT && !c.Exposed() && !v.d.cfg.Quiet
 	if paired {
 		want = v.d.tunnel(v.id, c.Homes.Other(v.d.cfg.Engine.ID))
 	}

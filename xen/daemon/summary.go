@@ -34,12 +34,15 @@ func (w *view) summary(vms []*v1.VM) (text string, redundant bool) {
 		return fmt.Sprintf("If %s fails now, no majority of the pool is left, and no VM goes on elsewhere.", either(hosts)), false
 	}
 	for _, v := range vms {
-		if v.State == v1.VM_REDUNDANT && w.d.unbootable(v.OtherCopy, v.Name) != "" {
+		if hasBothDisks(v) && w.d.unbootable(v.OtherCopy, v.Name) != "" {
 			return fmt.Sprintf("If %s fails now, %s stops: %s could not boot it.", v.RunsOn, v.Name, v.OtherCopy), false
 		}
 	}
 	if text := w.unreachable(vms); text != "" {
 		return text, false
+	}
+	if boot := names(vms, v1.VM_UPGRADING); len(boot) > 0 {
+		return upgradeSummary(boot), false
 	}
 	if alone := names(vms, v1.VM_UNPROTECTED); len(alone) > 0 {
 		return "Any one host may fail, but " + list(alone) + verb(alone, " stops with its host", " stop with their hosts") + ", as level none says.", true
@@ -152,7 +155,7 @@ func (w *view) unreachable(vms []*v1.VM) string {
 	for rest := w.unplugged(); !rest.Empty(); rest = rest.Without(rest.First()) {
 		dark := w.d.memberName(rest.First())
 		for _, v := range vms {
-			if v.State != v1.VM_REDUNDANT || v.RunsOn != dark && v.OtherCopy != dark {
+			if !hasBothDisks(v) || v.RunsOn != dark && v.OtherCopy != dark {
 				continue
 			}
 			other := v.RunsOn

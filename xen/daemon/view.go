@@ -92,6 +92,8 @@ func (w *view) vm(c *pool.Config) *v1.VM {
 	case c.Exposed() || c.InSync != c.Homes || !w.heard.Has(other):
 		v.State = v1.VM_ONE_COPY
 		w.explainCopy(v, c, other)
+	case c.DiskOnly:
+		w.explainUpgrade(v, c, other)
 	default:
 		v.State = v1.VM_REDUNDANT
 		v.NeedsMajority = !w.d.node.DecidesWithout(c.Primary) || !w.d.node.DecidesWithout(other)

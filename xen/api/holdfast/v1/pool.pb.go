@@ -37,6 +37,7 @@ const (
 	VM_OFF               VM_State = 6 // it was switched off
 	VM_OUT_OF_SERVICE    VM_State = 7 // it failed too often, and waits for somebody to clear it
 	VM_STANDS_STILL      VM_State = 8 // its other host is silent, and the pool has not decided yet that it may go on alone
+	VM_UPGRADING         VM_State = 9 // its level was raised to ft, and it has the protection of ha until its memory is copied
 )
 
 // Enum value maps for VM_State.
@@ -51,6 +52,7 @@ var (
 		6: "OFF",
 		7: "OUT_OF_SERVICE",
 		8: "STANDS_STILL",
+		9: "UPGRADING",
 	}
 	VM_State_value = map[string]int32{
 		"STATE_UNSPECIFIED": 0,
@@ -62,6 +64,7 @@ var (
 		"OFF":               6,
 		"OUT_OF_SERVICE":    7,
 		"STANDS_STILL":      8,
+		"UPGRADING":         9,
 	}
 )
 
@@ -2266,7 +2269,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x03vms\x18\b \x03(\v2\x0f.holdfast.v1.VMR\x03vms\x12-\n" +
 	"\amembers\x18\t \x03(\v2\x13.holdfast.v1.MemberR\amembers\x12\x16\n" +
 	"\x06cursor\x18\n" +
-	" \x01(\tR\x06cursor\"\xd4\x05\n" +
+	" \x01(\tR\x06cursor\"\xe3\x05\n" +
 	"\x02VM\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\tR\x05level\x12\x17\n" +
@@ -2285,7 +2288,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x10compared_percent\x18\f \x01(\rH\x02R\x0fcomparedPercent\x88\x01\x01\x12'\n" +
 	"\x05disks\x18\r \x03(\v2\x11.holdfast.v1.DiskR\x05disks\x12\x16\n" +
 	"\x06ending\x18\x0e \x01(\bR\x06ending\x12%\n" +
-	"\x0eneeds_majority\x18\x0f \x01(\bR\rneedsMajority\"\x98\x01\n" +
+	"\x0eneeds_majority\x18\x0f \x01(\bR\rneedsMajority\"\xa7\x01\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tNOT_KNOWN\x10\x01\x12\r\n" +
@@ -2295,7 +2298,8 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\bSTARTING\x10\x05\x12\a\n" +
 	"\x03OFF\x10\x06\x12\x12\n" +
 	"\x0eOUT_OF_SERVICE\x10\a\x12\x10\n" +
-	"\fSTANDS_STILL\x10\bB\x11\n" +
+	"\fSTANDS_STILL\x10\b\x12\r\n" +
+	"\tUPGRADING\x10\tB\x11\n" +
 	"\x0f_copied_percentB\x13\n" +
 	"\x11_ready_in_secondsB\x13\n" +
 	"\x11_compared_percent\"0\n" +
