@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/vlan"
 	"holdfast/xen/xlcfg"
@@ -75,6 +76,26 @@ func unusableTarget(d *xlcfg.Disk) error {
 		return fmt.Errorf("the script %s provides it from %q, and the pool needs the device itself. Name that in its place: '/dev/…,raw,%s,rw'", d.Script, d.Target, d.Device)
 	case !filepath.IsAbs(d.Target):
 		return fmt.Errorf("its target %q is no absolute path. Give the whole path, beginning with /", d.Target)
+	}
+	return nil
+}
+
+// screen returns why this host cannot protect a guest even if it could boot it, or nothing.
+func (d *Daemon) screen(config string) string {
+	if s, can := d.cfg.Hypervisor.(hypervisor.Screener); can {
+		if err := s.Screen(hypervisor.Definition{Config: config}); err != nil {
+			return reason(err)
+		}
+	}
+	return ""
+}
+
+// unsupportedOn returns the first objection that screen had on one of two hosts, or nil.
+func (d *Daemon) unsupportedOn(g *guest, first, second model.NodeID, hosts map[model.NodeID]hypervisor.Machine) error {
+	for _, id := range []model.NodeID{first, second} {
+		if why := hosts[id].Unsupported; why != "" {
+			return fmt.Errorf("%s cannot protect %s: %s", d.memberName(id), g.definition.Name, why)
+		}
 	}
 	return nil
 }

@@ -121,6 +121,7 @@ func (d *Daemon) equip(ctx context.Context, guest string, r *reply) {
 		if err := d.getReady(ctx, hypervisor.Definition{Config: guest}); err != nil {
 			m.Lacks = reason(err)
 		}
+		m.Unsupported = d.screen(guest)
 	}
 	r.Machine = &m
 	var wards []ward // after the free memory was read: who has taken some by now is no ward any more

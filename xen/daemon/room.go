@@ -70,6 +70,9 @@ func (d *Daemon) serves(level model.Level, g *guest, first, second model.NodeID,
 	if lacks := hosts[second].Lacks; lacks != "" {
 		return fmt.Errorf("%s could not boot %s: %s. Mend that on %[1]s, or choose another host", d.memberName(second), g.definition.Name, lacks)
 	}
+	if err := d.unsupportedOn(g, first, second, hosts); err != nil {
+		return err
+	}
 	if err := d.servesSectors(g, second, hosts); err != nil {
 		return err
 	}

@@ -1,6 +1,10 @@
 package memory
 
-import "errors"
+import (
+	"errors"
+
+	"holdfast/xen/hypervisor"
+)
 
 // Operation is something that a host can be told to fail at.
 type Operation string
@@ -26,6 +30,7 @@ const (
 	Releasing   Operation = "release"   // what lies before the mark
 	Passing     Operation = "pass"      // all of it
 	Shutting    Operation = "shut"      // it off
+	Screening   Operation = "screen"    // a guest, which the host's set-up does not suit
 )
 
 // ErrTold is the answer of a host that was told to fail.
@@ -58,3 +63,6 @@ func (h *Host) fail(what Operation) error {
 	h.failures[what]--
 	return ErrTold
 }
+
+// Screen implements hypervisor.Screener. It objects only when the host was told to.
+func (h *Host) Screen(hypervisor.Definition) error { return h.fail(Screening) }
