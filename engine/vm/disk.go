@@ -243,6 +243,9 @@ func (d *disk) answered(m *model.Message) {
 	switch m.Kind {
 	case model.MsgIntent:
 		d.mirror.Intent(now, m, out)
+		if d.mirror.Connected() {
+			d.standing.Overrode = false // a diverged copy follows no session
+		}
 	case model.MsgMirrorAck:
 		d.mirror.MirrorAck(now, m, out)
 	case model.MsgReadDone:
