@@ -97,18 +97,24 @@ func (n *Node) beforeWrite(t *tenant) {
 
 // discardCopy carries out the order to give up a diverged copy.
 func (n *Node) discardCopy(id model.VMID, from asker) {
-	t, in := n.vm(id), vm.NotHere
-	if t != nil {
-		in = t.Discard()
-	}
-	if in != (obstacle{}) {
+	if in := n.refuseDiscard(id); in != (obstacle{}) {
 		n.deny(&from, in)
 		return
 	}
+	t := n.vm(id)
+	t.Discard()
 	n.touch(t)
 	n.writeNote()
 	t.decided = unnumbered
 	n.done(&from)
+}
+
+// refuseDiscard returns why this host's copy of a VM cannot be given up.
+func (n *Node) refuseDiscard(id model.VMID) obstacle {
+	if !n.Diverged(id).Has(n.cfg.ID) {
+		return obstacle{Code: model.CodeInvalid, Why: fmt.Sprintf("host %d has no diverged copy of VM %d", n.cfg.ID, id)}
+	}
+	return obstacle{}
 }
 
 // noteOverride has the VMs remember, in the record of the override, that this node was told to decide alone.

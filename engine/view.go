@@ -102,6 +102,8 @@ func (n *Node) judge(o *model.Order) obstacle {
 		return in
 	case to != n.cfg.ID && n.peers[to].suspected:
 		return noAnswer
+	case o.Kind == model.OrderDiscardCopy && to == n.cfg.ID:
+		return n.refuseDiscard(o.VM)
 	case cmd.Kind == 0 && to == n.cfg.ID:
 		return n.refuseSteps(n.vm(o.VM), o)
 	case cmd.Kind == 0 || cmd.Kind == pool.KindOverride || cmd.Kind == pool.KindCreate && o.Homes.Empty():

@@ -41,7 +41,7 @@ type Standing struct {
 	// Unheard are the hosts that this one had not heard when the guest wrote to the copy here, and has not heard since.
 	// InSync is the in-sync set in Gen, if there are any.
 	Unheard, InSync model.NodeSet
-	// Overrode: this host was told to decide alone, and the other home has not said since that its copy agrees.
+	// Overrode: this host was told to decide alone, and the other home has not shown since that its copy agrees.
 	// Wrote: the copy here may have writes that the other one lacks.
 	Overrode, Wrote bool
 }
@@ -107,6 +107,9 @@ func (v *VM) Review(o Outlook) {
 	s := &v.standing
 	if v.behind = o.Behind; v.behind || v.cfg.Gen == 0 || v.cfg.Gen < s.Gen {
 		return // the log has yet to catch up
+	}
+	if *s == (Standing{}) {
+		return
 	}
 	if v.cfg.Gen.Era() != s.Gen.Era() && o.Overrider != v.Self {
 		if s.Unheard.Has(o.Overrider) && v.replaced() {
@@ -243,13 +246,9 @@ func (v *VM) Diverged() (hosts model.NodeSet) {
 	return hosts
 }
 
-// Discard gives up a diverged copy, at an operator's order.
-func (v *VM) Discard() Obstacle {
-	if v.standing.Trust != Diverged {
-		return Obstacle{model.CodeNotHere, "this host has no diverged copy of the VM"}
-	}
+// Discard gives up the diverged copy here, at an operator's order.
+func (v *VM) Discard() {
 	v.standing.Trust = Unrelated
 	v.notify(model.NoticeDiscarded, v.Self).Gen = v.cfg.Gen
 	v.partner.tellSoon()
-	return Obstacle{}
 }
