@@ -201,7 +201,7 @@ func TestBoundedPlansPass(t *testing.T) {
 	if testing.Short() {
 		plans = 15
 	}
-	const sitePartly = 689 // draws an action about a site of which a part is refused
+	const sitePartly = 227 // draws an action about a site of which a part is refused
 	for plan := range plans {
 		seed := plan
 		if plan == 0 {
