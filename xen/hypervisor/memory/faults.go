@@ -31,6 +31,7 @@ const (
 	Passing     Operation = "pass"      // all of it
 	Shutting    Operation = "shut"      // it off
 	Screening   Operation = "screen"    // a guest, which the host's set-up does not suit
+	Describing  Operation = "describe"  // the machine, whose toolstack does not answer
 )
 
 // ErrTold is the answer of a host that was told to fail.

@@ -231,6 +231,9 @@ func (h *Host) Remembered() ([]hypervisor.Remembered, error) {
 
 // Machine tells what the host was given.
 func (h *Host) Machine(context.Context) (hypervisor.Machine, error) {
+	if err := h.fail(Describing); err != nil {
+		return hypervisor.Machine{}, err
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.machine, nil

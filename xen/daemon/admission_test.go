@@ -1,0 +1,39 @@
+package daemon_test
+
+import (
+	"math"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/hypervisor/memory"
+)
+
+// TestAdmissionSkipsNoHostSilently: a host that cannot be checked is a reason to refuse, or is named in the answer.
+func TestAdmissionSkipsNoHostSilently(t *testing.T) {
+	t.Parallel()
+	p := daemontest.Start(t)
+	protect := func(r *v1.Protect) *v1.DoResponse { return orderProtect(t, p.A, r) }
+	p.A.Protect("db", "ha")
+	p.A.Await(allIsWell)
+
+	p.B.Host.Fail(memory.Preparing, math.MaxInt)
+	require.Contains(t, protect(&v1.Protect{Vm: "db", Level: "ft"}).Text, "b could not boot db", "an order without a file is checked as well")
+	p.B.Host.Fail(memory.Preparing, 0)
+
+	p.B.Host.Fail(memory.Describing, math.MaxInt)
+	for _, r := range []*v1.Protect{{Vm: "db", Level: "ft"}, {Vm: "web", Level: "ft", Config: "name = 'web'\ntype = 'pvh'\nmemory = 1\n", Boot: true}} {
+		answer := protect(r)
+		require.Equal(t, "NO_ANSWER", answer.Code, answer.Text)
+		require.Contains(t, answer.Text, "b did not report its memory")
+	}
+	require.Equal(t, v1.DoResponse_DONE, protect(&v1.Protect{Vm: "db", Level: "restart"}).State, "a lower level needs nothing of b")
+
+	stopNoticed(p.B, "b", p.A, p.W)
+	p.A.Await(func(s *v1.StatusResponse) bool { return s.Majority })
+	answer := protect(&v1.Protect{Vm: "db", Level: "ft"})
+	require.Equal(t, v1.DoResponse_DONE, answer.State, answer.Text)
+	require.Contains(t, answer.Text, "b is silent, so it was not checked")
+}
