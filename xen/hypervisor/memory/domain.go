@@ -26,6 +26,8 @@ type Domain struct {
 	traits hypervisor.Traits
 	// watched: the toolstack watches over it, and boots it anew when it reboots.
 	watched atomic.Bool
+	// platform is the string that a twin was last configured with.
+	platform atomic.Value
 
 	mu      sync.Mutex
 	pages   [Pages][state.PageBytes]byte
@@ -250,9 +252,7 @@ func (s source) Read(frames []state.Frame, pages *state.Pages) error {
 		return hypervisor.ErrGone
 	}
 	s.d.work()
-	for _, f := range frames {
-		pages.Add(f, s.d.page(f))
-	}
+	s.d.read(frames, pages)
 	return nil
 }
 
@@ -323,11 +323,9 @@ func (s source) TakeWithin(pages *state.Pages, admit func([]state.Frame) error) 
 		return state.Machine{}, err
 	}
 	pages.Grow(len(changed))
-	for _, f := range changed {
-		pages.Add(f, s.d.page(f))
-	}
+	s.d.read(changed, pages)
 	s.d.load.largest = max(s.d.load.largest, pages.Len())
-	return state.Machine{Context: []byte(s.d.name)}, nil
+	return state.Machine{Context: []byte(s.d.name), Platform: []byte(s.d.name)}, nil
 }
 
 func (s source) Close() error { return nil }
@@ -342,6 +340,9 @@ func (t twin) Write(changes *state.Changes) error {
 	defer t.d.mu.Unlock()
 	if t.d.gone {
 		return hypervisor.ErrGone
+	}
+	for _, r := range changes.Absent {
+		t.d.release(r)
 	}
 	for i := range changes.Frames {
 		if err := t.d.change(changes, i); err != nil {
@@ -361,6 +362,15 @@ func (t twin) Load(machine *state.Machine) error {
 	return nil
 }
 
-func (t twin) Configure(*state.Machine) error { return t.d.host.fail(Configuring) }
+func (t twin) Configure(machine *state.Machine) error {
+	t.d.platform.Store(string(machine.Platform))
+	return t.d.host.fail(Configuring)
+}
+
+// Platform returns what a twin was last configured with: the name of its guest, or nothing if that did not come.
+func (d *Domain) Platform() string {
+	platform, _ := d.platform.Load().(string)
+	return platform
+}
 
 func (t twin) Close() error { return nil }

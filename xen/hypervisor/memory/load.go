@@ -50,7 +50,7 @@ func (d *Domain) RewriteAll() {
 	d.load.rewrite(len(d.load.words))
 }
 
-// AddedMemory returns the content of the added pages, a word for each.
+// AddedMemory returns the content of the added pages, a word for each, or Absent.
 func (d *Domain) AddedMemory() []uint64 {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -96,11 +96,17 @@ func (d *Domain) work() {
 
 func (l *load) rewrite(pages int) {
 	for range min(pages, len(l.words)) {
-		if l.words[l.next]++; !l.changed[l.next] {
-			l.changed[l.next] = true
-			l.dirty++
+		if word := l.words[l.next]; word != Absent {
+			l.set(l.next, word+1)
 		}
 		l.next = (l.next + 1) % len(l.words)
+	}
+}
+
+func (l *load) set(page int, word uint64) {
+	if l.words[page] = word; !l.changed[page] {
+		l.changed[page] = true
+		l.dirty++
 	}
 }
 
