@@ -106,6 +106,11 @@ func TestBusyGuestIsThrottled(t *testing.T) {
 				answers(t, p, "db")
 			}
 			require.LessOrEqual(t, guest.LargestCheckpoint()*state.PageBytes, small/2)
+			for _, m := range []*daemontest.Member{p.A, p.W} {
+				m.Await(func(s *v1.StatusResponse) bool {
+					return oneRedundantVM(s) && strings.HasPrefix(s.Vms[0].Note, "throttled")
+				})
+			}
 			require.Contains(t, awaitEventText(t, p.A, "throttled"), "db is throttled")
 			require.EqualValues(t, 1, metric(t, p.A, "holdfast_vm_throttled"))
 			require.Positive(t, metric(t, p.A, "holdfast_vm_throttled_seconds_total"))
@@ -150,7 +155,9 @@ func TestBurstBetweenPolls(t *testing.T) {
 			p.A.Protect("db", "ft")
 			p.A.Await(oneRedundantVM)
 			guest, short := p.A.Host.Guest("db"), p.B
+			twin := p.B.Host.Guest("db")
 			guest.RewriteAll()
+			guest.BalloonOut(100, 200) // this is lost with the checkpoint too
 			if budgets[0] == small {
 				short = p.A
 			}
@@ -161,8 +168,48 @@ func TestBurstBetweenPolls(t *testing.T) {
 				require.Less(t, guest.LargestCheckpoint()*state.PageBytes, small/2, "it was refused before it was copied")
 			}
 			failsOverWhole(t, p, "db", p.A, p.B)
+			require.Same(t, twin, p.B.Host.Guest("db"), "it got only what it lacked")
 		})
 	}
+}
+
+// TestAbandonedFirstCopy: the other host is lost before it acknowledges the checkpoint that completes the first copy. Until then status says why
+// the guest is slow. Afterwards the guest runs freely, and the memory is back.
+func TestAbandonedFirstCopy(t *testing.T) {
+	t.Parallel()
+	p := poolWithBudgets(t, 16<<20, 16<<20)
+	p.A.Host.Fail(memory.Balking, always)
+	guest := protectBusy(t, p.A, "db")
+	awaitEventText(t, p.A, "restless")
+	halted := halt(t, p.B, api.StageReceived)
+	p.A.Host.Fail(memory.Balking, 0)
+	require.NoError(t, <-halted)
+	p.A.Await(func(s *v1.StatusResponse) bool { return !s.Redundant && strings.HasPrefix(s.Vms[0].Note, "throttled") })
+	p.B.PowerOff()
+	require.Eventually(t, func() bool { return metric(t, p.A, "holdfast_checkpoint_memory_used_bytes") == 0 }, time.Minute, 50*time.Millisecond)
+	require.False(t, guest.Paused())
+}
+
+// TestThrottledUpgrade: every member says that a guest is throttled on its way from ha to ft. An attempt that fails gives its memory back.
+func TestThrottledUpgrade(t *testing.T) {
+	t.Parallel()
+	p := poolWithBudgets(t, 16<<20, 16<<20)
+	p.A.ProtectDisk("db", "ha", 1<<20)
+	p.A.Await(oneRedundantVM)
+	guest := p.A.Host.Guest("db")
+	guest.RewriteAll()
+	guest.Churn(state.PartPages + 16)
+	p.A.Host.Fail(memory.Balking, always)
+	order(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: "db", Level: "ft"}}})
+	for _, m := range []*daemontest.Member{p.A, p.W} {
+		m.Await(func(s *v1.StatusResponse) bool {
+			return s.Vms[0].State == v1.VM_UPGRADING && strings.Contains(s.Vms[0].Note, "throttled")
+		})
+	}
+	require.Eventually(t, func() bool { return metric(t, p.A, "holdfast_checkpoint_memory_used_bytes") == 0 }, time.Minute, 50*time.Millisecond)
+	p.A.Host.Fail(memory.Balking, 0)
+	p.A.Await(oneRedundantVM)
+	failsOverWhole(t, p, "db", p.A, p.B)
 }
 
 // TestThrottleEndsWithItsCause: a paused guest runs again when its other host is lost, and when its daemon stops.

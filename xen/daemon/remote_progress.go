@@ -41,7 +41,7 @@ func (d *Daemon) addProgress(ctx context.Context, s *v1.StatusResponse) error {
 	byHost := map[model.NodeID][]*v1.VM{}
 	if err := d.inLoop(func() {
 		for _, v := range s.Vms {
-			if v.RunsOn != s.By && (v.State == v1.VM_ONE_COPY || v.State == v1.VM_REDUNDANT && v.Level == model.LevelFT.String()) {
+			if v.RunsOn != s.By && (v.State == v1.VM_ONE_COPY || hasBothDisks(v) && v.Level == model.LevelFT.String()) {
 				host := d.findMember(v.RunsOn)
 				byHost[host] = append(byHost[host], v)
 			}

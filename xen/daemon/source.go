@@ -84,6 +84,7 @@ func (v *vm) precopy(e *model.Effect) {
 			go s.Close() // it may just be connecting
 		}
 		i.source.mu.Unlock()
+		v.worker.add(i.stopSending) // no EffectPass follows if the pair goes on with barriers
 		return
 	}
 	i.copied = true

@@ -16,6 +16,9 @@ func (w *view) explainUpgrade(v *v1.VM, c *pool.Config, other model.NodeID) {
 	if w.d.restless(c.VM) {
 		v.Note += "; it does not stand still for a checkpoint: holdfast events"
 	}
+	if note := w.d.checkpointNote(c.VM, false); note != "" {
+		v.Note += "; " + note
+	}
 	if percent, underWay := w.d.copied(c.VM); underWay {
 		v.CopiedPercent = &percent
 	}
