@@ -98,6 +98,10 @@ type Daemon struct {
 	promised time.Time // when it was written down last what ends with a boot
 	numbered int       // how many numbers for VMs this life has chosen
 
+	homeStates homeStates
+	alarms     alarms
+	unmanaged  map[model.VMID]bool // see findUnmanaged; nil before it has looked
+
 	operators operators
 	around    around
 	trust     trust
@@ -112,7 +116,7 @@ func Run(ctx context.Context, cfg Config) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	d := &Daemon{
 		cfg: cfg, log: cfg.Log, loop: newLoop(), ctx: ctx, fatal: cancel, began: time.Now(), vms: map[model.VMID]*vm{},
-		wake: time.NewTimer(time.Hour), somebodyLeft: make(chan struct{}, 1),
+		wake: time.NewTimer(time.Hour), homeStates: homeStates{}, somebodyLeft: make(chan struct{}, 1),
 	}
 	d.measures.open(cfg.Pool)
 	if d.budget = budget.New(cfg.checkpointMemory()); cfg.Hypervisor != nil {
@@ -128,6 +132,8 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	go d.tend()
 	go d.inspect()
+	go d.watchStopping()
+	go d.watchAlarms()
 	go d.compareClocks()
 	d.syncing.Go(d.tryStore)
 	if cfg.Started != nil {
@@ -151,6 +157,7 @@ func Run(ctx context.Context, cfg Config) error {
 			d.call(d.tendDrafts)
 			d.call(d.lookForEnded)
 			d.call(d.lookAtDisks)
+			d.call(d.tendOfflineCopies)
 			d.call(d.echo)
 		case <-ctx.Done():
 			return context.Cause(ctx)

@@ -13,11 +13,15 @@ import (
 
 // The numbers of documents in the pool's log. Each is JSON; later versions add fields.
 const (
-	documentMember      = 1 // of a member: memberDocument
-	documentDefinition  = 1 // of a VM: hypervisor.Definition
-	documentInvitations = 2 // of the pool: []member.Invitation
-	documentUntilBoot   = 2 // of a member: untilBoot
-	documentLeavers     = 3 // of the pool: leavers
+	documentMember       = 1 // of a member: memberDocument
+	documentDefinition   = 1 // of a VM: hypervisor.Definition
+	documentInvitations  = 2 // of the pool: []member.Invitation
+	documentUntilBoot    = 2 // of a member: untilBoot
+	documentLeavers      = 3 // of the pool: leavers
+	documentAlarms       = 3 // of a member: hostAlarms
+	documentKeptCopy     = 2 // of a VM: keptCopy
+	documentShutdownTime = 3 // of a VM: shutdownTime
+	documentStaleDisks   = 4 // of the pool: []staleDisks
 )
 
 // read decodes a document of the pool's log into what; false: there is none, or it cannot be read.
@@ -58,6 +62,9 @@ func (d *Daemon) documentChanged(n *model.Notice) {
 			v.endDraft()
 			v.storage.become(definition.Disks)
 		}
+	}
+	if v := d.vms[n.VM]; v != nil && n.Number == documentShutdownTime {
+		v.applyShutdownTime()
 	}
 	if n.Node == model.NoNode || n.Number != documentMember {
 		return

@@ -169,7 +169,8 @@ func (g *growth) ready(d *Daemon) error {
 	if larger == nil {
 		return errors.New("it has no copy of them")
 	}
-	return disk.Prepare(<-places, larger.head)
+	place := <-places
+	return d.allowWrites(g.VM, place, func() error { return disk.Prepare(place, larger.head) })
 }
 
 // become takes over a changed definition. The copy is one of larger disks when it is opened next.

@@ -33,6 +33,9 @@ func (d *Daemon) takeInventory() error {
 			d.log.Warn("a domain belongs to a VM that is not known", "vm", r.VM, "name", r.Name)
 			continue
 		}
+		if r.Role != hypervisor.Standby && v.offline.endedBefore(r.Gen) {
+			continue // somebody has started a guest of that name with xl
+		}
 		switch r.Role {
 		case hypervisor.Instance:
 		case hypervisor.Leaving:

@@ -94,6 +94,8 @@ func (m *measures) write(w io.Writer, s *v1.StatusResponse, unheard []string, ve
 	if s.Majority { // without one, others may know better
 		set(s.Redundant, "holdfast_pool_survives_host_loss")
 		for _, vm := range s.Vms {
+			now.GetOrCreateGauge(labelled("holdfast_vm_unmanaged_domains", m.pool, "vm", vm.Name), nil).Set(float64(len(vm.UnmanagedOn)))
+			now.GetOrCreateGauge(labelled("holdfast_vm_changed_copies", m.pool, "vm", vm.Name), nil).Set(float64(len(vm.ChangedOn)))
 			if vm.State != v1.VM_NOT_KNOWN || slices.Contains(unheard, vm.RunsOn) { // else another member knows
 				writeVM(set, vm)
 			}

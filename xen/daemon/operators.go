@@ -57,6 +57,7 @@ type service struct{ d *Daemon }
 // Status tells how the pool is now.
 func (s service) Status(ctx context.Context) (status *v1.StatusResponse, err error) {
 	s.d.refresh(ctx)
+	s.d.refreshForStatus(ctx)
 	if err = s.d.inLoop(func() { status = s.d.status() }); err != nil {
 		return nil, err
 	}
@@ -76,6 +77,7 @@ func (s service) Do(ctx context.Context, giver api.Giver, r *v1.DoRequest) (*v1.
 	if err != nil {
 		return nil, err
 	}
+	s.d.refreshForOrder(ctx, r)
 	var g *given
 	if err := s.d.inLoop(func() { g = s.d.operators.take(giver, r, guest, hosts) }); err != nil {
 		return nil, err

@@ -3,6 +3,7 @@ package daemon
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -45,7 +46,9 @@ type plan struct {
 	// the VM as it is by now, and again if that changes before it is decided; false: the order fits no more.
 	prepare func(context.Context) error
 	renew   func(*model.Order) bool
-	means   string // what a person has to know before he gives it; empty: nothing is at stake
+	// follow comes after the order is done and before its answer, beside the loop; nil: nothing does.
+	follow func(context.Context) error
+	means  string // what a person has to know before he gives it; empty: nothing is at stake
 }
 
 // take gives the engine an operator's order, unless that was done before. hosts is what they have for guests, if the order asks for that.
@@ -92,7 +95,10 @@ func (o *operators) prepare(giver api.Giver, g *given, p *plan) {
 	go func() {
 		err := p.prepare(o.d.ctx)
 		o.d.call(func() {
-			switch {
+			switch refused, ok := errors.AsType[refusal](err); {
+			case ok:
+				o.say(normal, orderEvent, p.vm, p.member, "%s ordered to %s. %s", giver.Name, p.what, refused.answer.Text)
+				g.finish(refused.answer)
 			case err != nil:
 				g.finish(refuse(model.CodeFailed, o.d.sentence(err.Error()), ""))
 			case p.renew != nil && !p.renew(&p.order):
@@ -111,6 +117,10 @@ func (o *operators) give(giver api.Giver, g *given, p *plan) {
 			o.d.soon(func() { o.give(giver, g, p) })
 			return
 		}
+		if n.Kind == model.NoticeDone && p.follow != nil {
+			go o.follow(giver, g, p)
+			return
+		}
 		answer := &v1.DoResponse{State: v1.DoResponse_DONE, Text: p.done + p.caveat}
 		if n.Kind == model.NoticeRefused && !o.moved(n.Code, p) {
 			answer = o.explain(n.Code, n.Detail, p)
@@ -120,6 +130,21 @@ func (o *operators) give(giver api.Giver, g *given, p *plan) {
 			p.undo(func() { g.finish(answer) })
 			return
 		}
+		g.finish(answer)
+	})
+}
+
+// follow does what follows an order, and answers. It is not for the loop.
+func (o *operators) follow(giver api.Giver, g *given, p *plan) {
+	err := p.follow(o.d.ctx)
+	o.d.call(func() {
+		answer := &v1.DoResponse{State: v1.DoResponse_DONE, Text: p.done}
+		if err != nil {
+			answer = &v1.DoResponse{
+				State: v1.DoResponse_NOT_KNOWN, Code: codeWord(model.CodeFailed), Text: "The order was begun, but not completed. " + o.d.sentence(err.Error()), Next: p.command,
+			}
+		}
+		o.say(normal, orderEvent, p.vm, p.member, "%s ordered to %s. %s", giver.Name, p.what, answer.Text)
 		g.finish(answer)
 	})
 }
@@ -141,6 +166,9 @@ func (o *operators) precheck(p *plan, r *v1.DoRequest) *v1.DoResponse {
 // undecided is the answer while there is none.
 func (o *operators) undecided(r *v1.DoRequest) *v1.DoResponse {
 	answer := &v1.DoResponse{State: v1.DoResponse_ACCEPTED, Text: "Taken, and not decided yet.", Next: "holdfast events", OrderId: r.OrderId}
+	if c := o.d.node.Pool().VM(o.d.findVM(r.GetStart().GetVm())); c.Off {
+		answer.Text = cmp.Or(o.d.describeCheck(&c), answer.Text)
+	}
 	if !o.d.node.Decides() {
 		answer.Code = codeWord(model.CodeNoMajority)
 		answer.Text = o.d.memberName(o.d.cfg.Engine.ID) + " hears no majority of the pool, so it is not decided. It may still be carried out when there is one."
@@ -155,17 +183,17 @@ func (o *operators) plan(giver api.Giver, r *v1.DoRequest, guest *candidate, hos
 	}
 	switch order := r.Order.(type) {
 	case *v1.DoRequest_Protect:
-		p, refused = o.protect(order.Protect, guest, hosts)
-	case *v1.DoRequest_Start:
-		p, refused = o.aboutVM(model.OrderStart, order.Start, "switch %s on", "%s is on, and is being started.", "start")
-	case *v1.DoRequest_Stop:
-		p, refused = o.aboutVM(model.OrderStop, order.Stop, "switch %s off", "%s is switched off and stays off until it is started again.", "stop")
-	case *v1.DoRequest_Forget:
-		p, refused = o.aboutVM(model.OrderForget, order.Forget, "protect %s no longer", "%s is not Holdfast's any more. Its disks stay where they are.", "forget")
-		if refused == nil {
-			refused = dangerous(giver, r, p.vm, p.command)
-			p.prepare = o.d.ended(p.order.VM)
+		if p, refused = o.protect(order.Protect, guest, hosts); refused == nil && !r.Force {
+			refused = refuseStale(&p, guest)
 		}
+	case *v1.DoRequest_Start:
+		p, refused = o.start(r)
+	case *v1.DoRequest_Stop:
+		p, refused = o.stop(r)
+	case *v1.DoRequest_Forget:
+		p, refused = o.forget(giver, r)
+	case *v1.DoRequest_KeepCopy:
+		return o.keepCopy(giver, r) // the revision that it expects is not that of its document
 	case *v1.DoRequest_Migrate:
 		p, refused = o.migrate(order.Migrate)
 	case *v1.DoRequest_Maintain:

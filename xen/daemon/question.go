@@ -26,6 +26,8 @@ type question struct {
 	Runs model.VMID `json:"runs,omitempty"`
 	// Progress asks a host how far the copies of the VMs are that it runs.
 	Progress bool `json:"progress,omitempty"`
+	// Home asks a home of a VM about its guest and its copy.
+	Home *homeQuery `json:"home,omitempty"`
 	// Time is that of the member who asks, if it compares clocks.
 	Time time.Time `json:"time,omitzero"`
 }
@@ -49,6 +51,7 @@ type reply struct {
 	Grow       *string             `json:"grow,omitempty"`       // why it cannot; empty: it is ready
 	Progress   []vmProgress        `json:"progress,omitempty"`
 	Runs       bool                `json:"runs,omitempty"`
+	Home       *homeState          `json:"home,omitempty"`
 }
 
 // questionTime is how long an answer may take. The slowest part is the toolstack's, which may wait for another command.
@@ -90,6 +93,9 @@ func (d *Daemon) replyTo(ctx context.Context, q question) reply {
 			why = err.Error()
 		}
 		r.Grow = &why
+	}
+	if q.Home != nil {
+		r.Home = d.answerHome(q.Home)
 	}
 	if q.Runs != 0 {
 		_ = d.inLoop(func() { r.Runs = d.node.Runs(q.Runs) }) // or the daemon ends

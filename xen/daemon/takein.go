@@ -29,6 +29,8 @@ type candidate struct {
 
 	disks    *hypervisor.Disks
 	disksErr error
+
+	stale *staleDisks // nil unless forget handed one of its disks back out of date
 }
 
 // inspectCandidate reads the configuration of a protect order and looks at the guest's domain and disks. It returns nil if the order has no configuration.
@@ -49,10 +51,12 @@ func (d *Daemon) inspectCandidate(r *v1.Protect) (*candidate, error) {
 	}
 	c.autostart, c.autostartErr = d.cfg.Hypervisor.Boots(r.Vm)
 	var protected []hypervisor.Definition
-	if err := d.inLoop(func() { protected = d.homedHere() }); err != nil {
+	var stale []staleDisks
+	if err := d.inLoop(func() { protected, stale = d.homedHere(), d.staleDisks() }); err != nil {
 		return nil, err
 	}
 	c.disks, c.disksErr = d.operators.disks(c.guest, protected)
+	c.stale = d.findStale(stale, c.disks)
 	if c.disks != nil {
 		c.disksErr = d.describeDisks(c.guest, c.domain, c.disks)
 	}

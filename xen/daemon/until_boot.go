@@ -37,7 +37,13 @@ func (o *operators) endsWithBoot(p *plan) *v1.DoResponse {
 	if code, why := o.d.node.Judge(&order); code != model.CodeNone {
 		return o.explain(code, why, p) // what somebody else ordered before is not taken back
 	}
+	before := p.prepare
 	p.prepare = func(ctx context.Context) error {
+		if before != nil {
+			if err := before(ctx); err != nil {
+				return err
+			}
+		}
 		return o.d.changeUntilBoot(ctx, func(u *untilBoot) {
 			u.Boot, o.d.promised = o.d.cfg.Boot, time.Now()
 			u.Resume = u.Resume || maintain

@@ -55,6 +55,7 @@ func (d *Daemon) status() *v1.StatusResponse {
 	}
 	s.Summary, s.Redundant = w.summary(s.Vms)
 	s.ToDo = w.toDo(s)
+	w.addAlarms(s)
 	return s
 }
 

@@ -38,6 +38,10 @@ type vm struct {
 	memory      budget.Account // for its checkpoints
 	twinTrouble twinTrouble
 	resyncs     bool // a resync has begun, and has not come halfway
+
+	offline   offlineCopy
+	askedOff  time.Time // when its guest was asked to shut down
+	forcedOff bool      // and it was destroyed, because it did not
 }
 
 func (d *Daemon) newVMOf(id model.VMID, definition hypervisor.Definition) *vm {
@@ -48,6 +52,7 @@ func (d *Daemon) newVMOf(id model.VMID, definition hypervisor.Definition) *vm {
 	if v.storage = v.newStorage(definition.Disks); v.storage != nil {
 		v.storage.held.UseMemory(&heldMemory{account: &v.memory})
 	}
+	v.loadBaseline()
 	d.vms[id] = v
 	return v
 }
@@ -121,11 +126,10 @@ func (v *vm) perform(e *model.Effect) {
 	case model.EffectActivate:
 		v.activate(e.Gen, e.Epoch)
 	case model.EffectDestroy:
+		v.noteForcedOff()
 		v.destroy(e.ID)
 	case model.EffectShutdown:
-		if v.instance != nil {
-			v.instance.powerOff()
-		}
+		v.shutDown()
 	case model.EffectAdopt:
 		v.adopt(e.Gen, e.Flags.Has(model.FlagOn))
 	case model.EffectPrecopy:
@@ -158,13 +162,16 @@ func (v *vm) perform(e *model.Effect) {
 		v.endStandby()
 		v.carry(model.NoNode)
 		if v.storage != nil {
-			v.storage.erase(e.Gen)
+			v.eraseCopy(e.Gen)
 		}
 	default:
-		if v.storage != nil {
-			v.storage.perform(e)
-		} else {
+		switch {
+		case v.storage == nil:
 			v.performDisk(e)
+		case e.Kind == model.EffectOpen:
+			v.openCopy(e)
+		default:
+			v.storage.perform(e)
 		}
 	}
 }
@@ -176,6 +183,7 @@ func (d *Daemon) leave(id model.VMID, gen model.Gen) {
 		v.endDraft()
 		v.endStandby()
 		if v.storage != nil {
+			v.dropBaseline()
 			v.storage.release(gen)
 		}
 		v.carry(model.NoNode)

@@ -42,3 +42,10 @@ func (w *worker) wait() {
 	w.add(func() { close(done) })
 	<-done
 }
+
+// idle reports whether no job is running or waiting.
+func (w *worker) idle() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return !w.busy
+}

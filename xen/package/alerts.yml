@@ -21,6 +21,17 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.vm }} does not run. On a member, holdfast status {{ $labels.vm }}."
+      - alert: HoldfastUnmanagedDomain
+        expr: max by (pool, vm) (holdfast_vm_unmanaged_domains) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.vm }} was started outside Holdfast, and may run twice. On a member, holdfast status."
+      - alert: HoldfastDiskChanged
+        expr: max by (pool, vm) (holdfast_vm_changed_copies) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "A disk of {{ $labels.vm }} was changed from dom0, and is not used until you choose a copy. On a member, holdfast status."
       - alert: HoldfastNotRedundant
         expr: min by (pool, vm) (holdfast_vm_redundant) == 0 unless on (pool) max by (pool) (holdfast_member_maintenance) == 1
         for: 2m

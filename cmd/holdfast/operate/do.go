@@ -42,7 +42,7 @@ type goal func(s *v1.StatusResponse) (done bool, text string)
 func (o *ordering) order(ctx context.Context, r *v1.DoRequest, until goal) error {
 	ctx, cancel := o.limited(ctx)
 	defer cancel()
-	o.vm = cmp.Or(r.GetStart().GetVm(), r.GetProtect().GetVm(), r.GetGrow().GetVm())
+	o.vm = cmp.Or(r.GetStart().GetVm(), r.GetProtect().GetVm(), r.GetGrow().GetVm(), r.GetKeepCopy().GetVm())
 	answer, err := o.give(ctx, r)
 	if err != nil {
 		return err
@@ -76,8 +76,9 @@ func (o *ordering) finish(ctx context.Context, answer *v1.DoResponse, until goal
 // soon are the reasons that go away by themselves.
 var soon = map[string]bool{
 	"NO_MAJORITY": true, "NO_ANSWER": true, "NOT_HERE": true, "OTHER_HOME_NOT_READY": true, "NOT_PROTECTED": true, "BUSY": true, "RUNNING": true, "CHANGED": true,
-	"NOT_OFF": true,                      // it is just being switched off
-	"POLICY":  true, "UNAVAILABLE": true, // hosts come and go
+	"NOT_OFF":          true,                      // it is just being switched off
+	"UNMANAGED_DOMAIN": true,                      // it may be shutting down
+	"POLICY":           true, "UNAVAILABLE": true, // hosts come and go
 }
 
 // askAgain is how long --when-ready waits between two orders.
@@ -107,6 +108,10 @@ func (o *ordering) give(ctx context.Context, r *v1.DoRequest) (*v1.DoResponse, e
 		a := answer.Msg
 		switch {
 		case a.State == v1.DoResponse_ACCEPTED && !o.noWait && (a.Code == "" || o.whenReady):
+			if r.GetStart() != nil && a.Text != said { // its disks are being checked
+				said = a.Text
+				fmt.Fprintln(o.Err, said)
+			}
 			continue // ask what became of it
 		case a.State != v1.DoResponse_REFUSED || !o.whenReady || !soon[a.Code], a.Code == "CHANGED" && r.Expect != "":
 			return a, nil // what changed since somebody looked at it, he has to look at again

@@ -21,7 +21,7 @@ and wants the name typed once more; scripts give --confirm MEMBER.`,
 		Args: names(1, "the name of one member"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r := &v1.DoRequest{Order: &v1.DoRequest_DeclareDead{DeclareDead: &v1.AboutMember{Member: args[0]}}}
-			return o.risk(cmd.Context(), r, args[0], confirm)
+			return o.risk(cmd.Context(), r, args[0], confirm, nil)
 		},
 	}
 	o.flags(cmd)
@@ -46,7 +46,7 @@ this starts it from the one that is left. What that lacks is lost. Wants the nam
 			if err := o.revision(cmd.Context(), r, args[0]); err != nil {
 				return err
 			}
-			return o.risk(cmd.Context(), r, args[0], confirm)
+			return o.risk(cmd.Context(), r, args[0], confirm, nil)
 		},
 	}
 	o.flags(cmd)
@@ -92,7 +92,7 @@ func (o *ordering) revision(ctx context.Context, r *v1.DoRequest, vm string) err
 }
 
 // risk gives an order after which something may be lost. It first shows what that means, and has the name typed.
-func (o *ordering) risk(ctx context.Context, r *v1.DoRequest, name, confirm string) error {
+func (o *ordering) risk(ctx context.Context, r *v1.DoRequest, name, confirm string, until goal) error {
 	if o.dryRun {
 		return o.order(ctx, r, nil)
 	}
@@ -107,5 +107,5 @@ func (o *ordering) risk(ctx context.Context, r *v1.DoRequest, name, confirm stri
 	if r.Confirm, err = o.confirm(name, confirm, answer.Msg.Text); err != nil {
 		return err
 	}
-	return o.order(ctx, r, nil)
+	return o.order(ctx, r, until)
 }

@@ -130,8 +130,11 @@ func moved(host string) goal {
 // ended is the goal that a VM which was switched off has ended.
 func ended(vm string) goal {
 	return func(s *v1.StatusResponse) (bool, string) {
-		if v := find(s, vm); v.Ending || v.State != v1.VM_OFF {
+		switch v := find(s, vm); {
+		case v.Ending || v.State != v1.VM_OFF:
 			return false, vm + " is being switched off"
+		case v.ForcedOff:
+			return true, vm + " did not shut down in time and was destroyed. It is off until this machine has booted."
 		}
 		return true, vm + " is off until this machine has booted."
 	}

@@ -22,14 +22,9 @@ type simpleOrder struct {
 
 var simpleOrders = []simpleOrder{
 	{
-		use: "start VM", short: "Switch a VM on", long: "Switches a VM on, and waits until it runs.",
+		use: "start VM", short: "Switch a VM on", long: "Switches a VM on, and waits until it runs. It refuses if a disk was changed from dom0 meanwhile: see keep-copy.",
 		fill:  func(r *v1.DoRequest, name string) { r.Order = &v1.DoRequest_Start{Start: &v1.AboutVM{Vm: name}} },
 		until: running,
-	},
-	{
-		use: "stop VM", short: "Switch a VM off; it stays off",
-		long: "Asks the guest to shut down, and ends it if that takes more than a minute. The VM stays off, whatever restarts, until \"holdfast start\". Its copies are kept.",
-		fill: func(r *v1.DoRequest, name string) { r.Order = &v1.DoRequest_Stop{Stop: &v1.AboutVM{Vm: name}} },
 	},
 	{
 		use: "resume HOST", short: "Use a host again after maintenance", long: "Ends the maintenance of a host: VMs may run there again. \"holdfast migrate\" moves one back.",
@@ -84,7 +79,7 @@ const configurations = "/etc/xen"
 func protectCommand(t Terminal) *cobra.Command {
 	o := ordering{asking: asking{Terminal: t}}
 	var from, second string
-	var boot bool
+	var boot, force bool
 	cmd := &cobra.Command{
 		Use:   "protect VM restart|ha|ft|none",
 		Short: "Protect a VM that runs on this host, or change its level",
@@ -110,13 +105,14 @@ runs on meanwhile. Waits until its second copy is complete.
 			if p.Level != "none" {
 				until = redundant(p.Vm, p.Level, o.step())
 			}
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: p}}, until)
+			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: p}, Force: force}, until)
 		},
 	}
 	o.flags(cmd)
 	cmd.Flags().StringVar(&from, "from", "", "the guest's configuration, xl.cfg(5), if it is not "+configurations+"/VM.cfg")
 	cmd.Flags().StringVar(&second, "second", "", "the host for its second copy (default: the pool chooses)")
 	cmd.Flags().BoolVar(&boot, "boot", false, "start the guest here first; it must not run anywhere else")
+	cmd.Flags().BoolVar(&force, "force", false, "take in a disk that was out of date when forget handed it back")
 	return cmd
 }
 
@@ -141,14 +137,15 @@ func (o *ordering) configuration(cmd *cobra.Command, vm, from string) (string, e
 
 func forgetCommand(t Terminal) *cobra.Command {
 	o := ordering{asking: asking{Terminal: t}}
-	confirm := ""
+	confirm, force := "", false
 	cmd := &cobra.Command{
 		Use: "forget VM", Short: "Protect a VM no longer; its disks stay",
-		Long: "Ends the protection of a VM that is switched off. Its disks stay where they are. Wants the name typed once more; scripts give --confirm VM.",
+		Long: `Ends the protection of a VM that is switched off. Its disks stay where they are. It refuses if the guest's own disk
+is out of date, and says where the newest data is. Confirm by typing the VM's name; scripts give --confirm VM.`,
 		Args: names(1, "the name of one VM"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := args[0]
-			r := &v1.DoRequest{Order: &v1.DoRequest_Forget{Forget: &v1.AboutVM{Vm: name}}}
+			r := &v1.DoRequest{Order: &v1.DoRequest_Forget{Forget: &v1.AboutVM{Vm: name}}, Force: force}
 			err := o.revision(cmd.Context(), r, name)
 			if err != nil {
 				return err
@@ -163,6 +160,7 @@ func forgetCommand(t Terminal) *cobra.Command {
 	}
 	o.flags(cmd)
 	cmd.Flags().StringVar(&confirm, "confirm", "", "the name of the VM once more, for scripts")
+	cmd.Flags().BoolVar(&force, "force", false, "hand back the guest's own disk although it is out of date")
 	return cmd
 }
 

@@ -117,7 +117,7 @@ func only(s *v1.StatusResponse, name string, code int) (int, error) {
 	for _, v := range s.Vms {
 		if all = append(all, v.Name); v.Name == name {
 			s.Vms, s.Members, s.ToDo = []*v1.VM{v}, nil, nil
-			if v.State == v1.VM_REDUNDANT && !v.NeedsMajority {
+			if v.State == v1.VM_REDUNDANT && !v.NeedsMajority && len(v.UnmanagedOn) == 0 {
 				code = 0
 			} else if code == 0 {
 				code = exitRefused
@@ -186,6 +186,9 @@ func (a *asking) print(s *v1.StatusResponse, whole bool) {
 
 // sentence says how one VM is.
 func sentence(v *v1.VM) string {
+	if len(v.UnmanagedOn) > 0 {
+		return fmt.Sprintf("%s %s.", v.Name, v.Note)
+	}
 	switch v.State {
 	case v1.VM_REDUNDANT:
 		text := fmt.Sprintf("%s is redundant at level %s: %s.", v.Name, v.Level, meanings[v.Level])
@@ -249,6 +252,9 @@ func note(v *v1.VM) string {
 
 // stateOf prints what needs attention in capitals.
 func stateOf(v *v1.VM) string {
+	if len(v.UnmanagedOn) > 0 {
+		return "CONFLICT"
+	}
 	word := strings.ReplaceAll(v.State.String(), "_", " ")
 	switch v.State {
 	case v1.VM_REDUNDANT, v1.VM_OFF, v1.VM_STARTING, v1.VM_UNPROTECTED:

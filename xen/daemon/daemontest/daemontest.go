@@ -64,6 +64,8 @@ type Member struct {
 	Quiet bool
 	// CheckpointMemory is that of daemon.Config, from the next Start on.
 	CheckpointMemory int64
+	// Protocol is the newest version that it speaks, from the next Start on; 0: the newest that there is.
+	Protocol uint8
 	// Monitor is what Prometheus and load balancers ask while the daemon runs.
 	Monitor http.Handler
 	// Daemon is the one that runs, or did last.
@@ -309,6 +311,7 @@ func (m *Member) config() daemon.Config {
 	cfg.Engine.Mirror.Compare = 10 * time.Second     // a test does not take a week
 	cfg.BePatient(m.Patience)
 	cfg.CheckpointMemory = m.CheckpointMemory
+	cfg.Engine.Protocol = m.Protocol
 	cfg.State, cfg.Log = m.folder, slog.New(slog.NewTextHandler(output(), &slog.HandlerOptions{Level: slog.LevelDebug})).With("at", m.identity.Name)
 	if m.identity.Role == member.Host {
 		cfg.Disks = daemon.Disks{Folder: filepath.Join(m.folder, "disks"), Sockets: m.folder, Devices: m.Devices, Way: m.Way}

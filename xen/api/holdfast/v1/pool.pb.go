@@ -205,7 +205,7 @@ func (x DoResponse_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DoResponse_State.Descriptor instead.
 func (DoResponse_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{21, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{22, 0}
 }
 
 type Event_Weight int32
@@ -260,7 +260,7 @@ func (x Event_Weight) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Weight.Descriptor instead.
 func (Event_Weight) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{22, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{23, 0}
 }
 
 type HaltRequest struct {
@@ -698,9 +698,14 @@ type VM struct {
 	// How far the present comparison of its disk's two copies is. Only the host that runs it knows.
 	ComparedPercent *uint32 `protobuf:"varint,12,opt,name=compared_percent,json=comparedPercent,proto3,oneof" json:"compared_percent,omitempty"`
 	Disks           []*Disk `protobuf:"bytes,13,rep,name=disks,proto3" json:"disks,omitempty"`    // those that the pool keeps copies of
-	Ending          bool    `protobuf:"varint,14,opt,name=ending,proto3" json:"ending,omitempty"` // it was switched off, and its guest still runs on the host that answers
+	Ending          bool    `protobuf:"varint,14,opt,name=ending,proto3" json:"ending,omitempty"` // it was switched off, and its guest still runs or its disks are still in use
 	// Both copies are complete, but without one of its hosts no majority of the pool is left: if that fails, the VM waits.
 	NeedsMajority bool `protobuf:"varint,15,opt,name=needs_majority,json=needsMajority,proto3" json:"needs_majority,omitempty"`
+	// Hosts that have a domain of this name which Holdfast did not start, for example with xl create.
+	UnmanagedOn []string `protobuf:"bytes,16,rep,name=unmanaged_on,json=unmanagedOn,proto3" json:"unmanaged_on,omitempty"`
+	// Hosts whose copy of its disks was changed from dom0 while it was off. Such a copy is not used before KeepCopy.
+	ChangedOn     []string `protobuf:"bytes,17,rep,name=changed_on,json=changedOn,proto3" json:"changed_on,omitempty"`
+	ForcedOff     bool     `protobuf:"varint,18,opt,name=forced_off,json=forcedOff,proto3" json:"forced_off,omitempty"` // it is off, and its guest was destroyed because it did not shut down in time
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -836,6 +841,27 @@ func (x *VM) GetEnding() bool {
 func (x *VM) GetNeedsMajority() bool {
 	if x != nil {
 		return x.NeedsMajority
+	}
+	return false
+}
+
+func (x *VM) GetUnmanagedOn() []string {
+	if x != nil {
+		return x.UnmanagedOn
+	}
+	return nil
+}
+
+func (x *VM) GetChangedOn() []string {
+	if x != nil {
+		return x.ChangedOn
+	}
+	return nil
+}
+
+func (x *VM) GetForcedOff() bool {
+	if x != nil {
+		return x.ForcedOff
 	}
 	return false
 }
@@ -1080,6 +1106,10 @@ type DoRequest struct {
 	Confirm string `protobuf:"bytes,6,opt,name=confirm,proto3" json:"confirm,omitempty"`
 	// The member that is asked takes the order back as soon as its machine has booted. Of maintain, if that is its own, and of stop.
 	UntilBoot bool `protobuf:"varint,7,opt,name=until_boot,json=untilBoot,proto3" json:"until_boot,omitempty"`
+	// Of forget: hand back a disk that is out of date. Of protect: take in a disk that was out of date when it was handed back.
+	Force bool `protobuf:"varint,8,opt,name=force,proto3" json:"force,omitempty"`
+	// Of stop: how long the guest may take to shut down before it is destroyed. Unset: a minute.
+	ShutdownSeconds *uint32 `protobuf:"varint,9,opt,name=shutdown_seconds,json=shutdownSeconds,proto3,oneof" json:"shutdown_seconds,omitempty"`
 	// Types that are valid to be assigned to Order:
 	//
 	//	*DoRequest_Protect
@@ -1095,6 +1125,7 @@ type DoRequest struct {
 	//	*DoRequest_DeclareDead
 	//	*DoRequest_ForceStart
 	//	*DoRequest_Grow
+	//	*DoRequest_KeepCopy
 	Order         isDoRequest_Order `protobuf_oneof:"order"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1177,6 +1208,20 @@ func (x *DoRequest) GetUntilBoot() bool {
 		return x.UntilBoot
 	}
 	return false
+}
+
+func (x *DoRequest) GetForce() bool {
+	if x != nil {
+		return x.Force
+	}
+	return false
+}
+
+func (x *DoRequest) GetShutdownSeconds() uint32 {
+	if x != nil && x.ShutdownSeconds != nil {
+		return *x.ShutdownSeconds
+	}
+	return 0
 }
 
 func (x *DoRequest) GetOrder() isDoRequest_Order {
@@ -1303,6 +1348,15 @@ func (x *DoRequest) GetGrow() *Grow {
 	return nil
 }
 
+func (x *DoRequest) GetKeepCopy() *KeepCopy {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_KeepCopy); ok {
+			return x.KeepCopy
+		}
+	}
+	return nil
+}
+
 type isDoRequest_Order interface {
 	isDoRequest_Order()
 }
@@ -1362,6 +1416,10 @@ type DoRequest_Grow struct {
 	Grow *Grow `protobuf:"bytes,22,opt,name=grow,proto3,oneof"`
 }
 
+type DoRequest_KeepCopy struct {
+	KeepCopy *KeepCopy `protobuf:"bytes,23,opt,name=keep_copy,json=keepCopy,proto3,oneof"`
+}
+
 func (*DoRequest_Protect) isDoRequest_Order() {}
 
 func (*DoRequest_Start) isDoRequest_Order() {}
@@ -1387,6 +1445,8 @@ func (*DoRequest_DeclareDead) isDoRequest_Order() {}
 func (*DoRequest_ForceStart) isDoRequest_Order() {}
 
 func (*DoRequest_Grow) isDoRequest_Order() {}
+
+func (*DoRequest_KeepCopy) isDoRequest_Order() {}
 
 // Migrate has a VM run on its other host.
 type Migrate struct {
@@ -1618,6 +1678,59 @@ func (x *ForceStart) GetOn() string {
 	return ""
 }
 
+// KeepCopy chooses the copy that counts after a disk was changed from dom0. The other copy is overwritten. A VM that does not run is started.
+type KeepCopy struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Vm            string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
+	On            string                 `protobuf:"bytes,2,opt,name=on,proto3" json:"on,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeepCopy) Reset() {
+	*x = KeepCopy{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeepCopy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeepCopy) ProtoMessage() {}
+
+func (x *KeepCopy) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeepCopy.ProtoReflect.Descriptor instead.
+func (*KeepCopy) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *KeepCopy) GetVm() string {
+	if x != nil {
+		return x.Vm
+	}
+	return ""
+}
+
+func (x *KeepCopy) GetOn() string {
+	if x != nil {
+		return x.On
+	}
+	return ""
+}
+
 // Protect takes a VM in, or changes its level.
 type Protect struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1635,7 +1748,7 @@ type Protect struct {
 
 func (x *Protect) Reset() {
 	*x = Protect{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1647,7 +1760,7 @@ func (x *Protect) String() string {
 func (*Protect) ProtoMessage() {}
 
 func (x *Protect) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1660,7 +1773,7 @@ func (x *Protect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Protect.ProtoReflect.Descriptor instead.
 func (*Protect) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{17}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Protect) GetVm() string {
@@ -1707,7 +1820,7 @@ type AboutVM struct {
 
 func (x *AboutVM) Reset() {
 	*x = AboutVM{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1719,7 +1832,7 @@ func (x *AboutVM) String() string {
 func (*AboutVM) ProtoMessage() {}
 
 func (x *AboutVM) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1732,7 +1845,7 @@ func (x *AboutVM) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutVM.ProtoReflect.Descriptor instead.
 func (*AboutVM) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{18}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AboutVM) GetVm() string {
@@ -1751,7 +1864,7 @@ type AboutMember struct {
 
 func (x *AboutMember) Reset() {
 	*x = AboutMember{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1763,7 +1876,7 @@ func (x *AboutMember) String() string {
 func (*AboutMember) ProtoMessage() {}
 
 func (x *AboutMember) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1776,7 +1889,7 @@ func (x *AboutMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutMember.ProtoReflect.Descriptor instead.
 func (*AboutMember) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{19}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AboutMember) GetMember() string {
@@ -1795,7 +1908,7 @@ type Clear struct {
 
 func (x *Clear) Reset() {
 	*x = Clear{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1807,7 +1920,7 @@ func (x *Clear) String() string {
 func (*Clear) ProtoMessage() {}
 
 func (x *Clear) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1820,7 +1933,7 @@ func (x *Clear) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clear.ProtoReflect.Descriptor instead.
 func (*Clear) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{20}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{21}
 }
 
 type DoResponse struct {
@@ -1836,7 +1949,7 @@ type DoResponse struct {
 
 func (x *DoResponse) Reset() {
 	*x = DoResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1848,7 +1961,7 @@ func (x *DoResponse) String() string {
 func (*DoResponse) ProtoMessage() {}
 
 func (x *DoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1861,7 +1974,7 @@ func (x *DoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DoResponse.ProtoReflect.Descriptor instead.
 func (*DoResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{21}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DoResponse) GetState() DoResponse_State {
@@ -1915,7 +2028,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1927,7 +2040,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1940,7 +2053,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{22}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Event) GetNumber() uint64 {
@@ -2004,7 +2117,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2016,7 +2129,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2029,7 +2142,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{23}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *EventsRequest) GetAfter() string {
@@ -2071,7 +2184,7 @@ type EventsResponse struct {
 
 func (x *EventsResponse) Reset() {
 	*x = EventsResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2083,7 +2196,7 @@ func (x *EventsResponse) String() string {
 func (*EventsResponse) ProtoMessage() {}
 
 func (x *EventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2096,7 +2209,7 @@ func (x *EventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
 func (*EventsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{24}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *EventsResponse) GetEvents() []*Event {
@@ -2131,7 +2244,7 @@ type WaitRequest struct {
 
 func (x *WaitRequest) Reset() {
 	*x = WaitRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2143,7 +2256,7 @@ func (x *WaitRequest) String() string {
 func (*WaitRequest) ProtoMessage() {}
 
 func (x *WaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2156,7 +2269,7 @@ func (x *WaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
 func (*WaitRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{25}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *WaitRequest) GetAfter() string {
@@ -2191,7 +2304,7 @@ type WaitResponse struct {
 
 func (x *WaitResponse) Reset() {
 	*x = WaitResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2203,7 +2316,7 @@ func (x *WaitResponse) String() string {
 func (*WaitResponse) ProtoMessage() {}
 
 func (x *WaitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2216,7 +2329,7 @@ func (x *WaitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitResponse.ProtoReflect.Descriptor instead.
 func (*WaitResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{26}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *WaitResponse) GetStatus() *StatusResponse {
@@ -2269,7 +2382,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x03vms\x18\b \x03(\v2\x0f.holdfast.v1.VMR\x03vms\x12-\n" +
 	"\amembers\x18\t \x03(\v2\x13.holdfast.v1.MemberR\amembers\x12\x16\n" +
 	"\x06cursor\x18\n" +
-	" \x01(\tR\x06cursor\"\xe3\x05\n" +
+	" \x01(\tR\x06cursor\"\xc4\x06\n" +
 	"\x02VM\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\tR\x05level\x12\x17\n" +
@@ -2288,7 +2401,12 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x10compared_percent\x18\f \x01(\rH\x02R\x0fcomparedPercent\x88\x01\x01\x12'\n" +
 	"\x05disks\x18\r \x03(\v2\x11.holdfast.v1.DiskR\x05disks\x12\x16\n" +
 	"\x06ending\x18\x0e \x01(\bR\x06ending\x12%\n" +
-	"\x0eneeds_majority\x18\x0f \x01(\bR\rneedsMajority\"\xa7\x01\n" +
+	"\x0eneeds_majority\x18\x0f \x01(\bR\rneedsMajority\x12!\n" +
+	"\funmanaged_on\x18\x10 \x03(\tR\vunmanagedOn\x12\x1d\n" +
+	"\n" +
+	"changed_on\x18\x11 \x03(\tR\tchangedOn\x12\x1d\n" +
+	"\n" +
+	"forced_off\x18\x12 \x01(\bR\tforcedOff\"\xa7\x01\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tNOT_KNOWN\x10\x01\x12\r\n" +
@@ -2328,7 +2446,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\aLEAVING\x10\x04\"*\n" +
 	"\x04Link\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02up\x18\x02 \x01(\bR\x02up\"\xeb\x06\n" +
+	"\x02up\x18\x02 \x01(\bR\x02up\"\xfc\a\n" +
 	"\tDoRequest\x12\x19\n" +
 	"\border_id\x18\x01 \x01(\tR\aorderId\x12\x16\n" +
 	"\x06expect\x18\x02 \x01(\tR\x06expect\x12%\n" +
@@ -2337,7 +2455,9 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\ano_wait\x18\x05 \x01(\bR\x06noWait\x12\x18\n" +
 	"\aconfirm\x18\x06 \x01(\tR\aconfirm\x12\x1d\n" +
 	"\n" +
-	"until_boot\x18\a \x01(\bR\tuntilBoot\x120\n" +
+	"until_boot\x18\a \x01(\bR\tuntilBoot\x12\x14\n" +
+	"\x05force\x18\b \x01(\bR\x05force\x12.\n" +
+	"\x10shutdown_seconds\x18\t \x01(\rH\x01R\x0fshutdownSeconds\x88\x01\x01\x120\n" +
 	"\aprotect\x18\n" +
 	" \x01(\v2\x14.holdfast.v1.ProtectH\x00R\aprotect\x12,\n" +
 	"\x05start\x18\v \x01(\v2\x14.holdfast.v1.AboutVMH\x00R\x05start\x12*\n" +
@@ -2352,8 +2472,10 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\fdeclare_dead\x18\x14 \x01(\v2\x18.holdfast.v1.AboutMemberH\x00R\vdeclareDead\x12:\n" +
 	"\vforce_start\x18\x15 \x01(\v2\x17.holdfast.v1.ForceStartH\x00R\n" +
 	"forceStart\x12'\n" +
-	"\x04grow\x18\x16 \x01(\v2\x11.holdfast.v1.GrowH\x00R\x04growB\a\n" +
-	"\x05order\")\n" +
+	"\x04grow\x18\x16 \x01(\v2\x11.holdfast.v1.GrowH\x00R\x04grow\x124\n" +
+	"\tkeep_copy\x18\x17 \x01(\v2\x15.holdfast.v1.KeepCopyH\x00R\bkeepCopyB\a\n" +
+	"\x05orderB\x13\n" +
+	"\x11_shutdown_seconds\")\n" +
 	"\aMigrate\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\tR\x02to\"@\n" +
@@ -2367,6 +2489,9 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x02to\x18\x03 \x01(\tR\x02to\",\n" +
 	"\n" +
 	"ForceStart\x12\x0e\n" +
+	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x0e\n" +
+	"\x02on\x18\x02 \x01(\tR\x02on\"*\n" +
+	"\bKeepCopy\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x0e\n" +
 	"\x02on\x18\x02 \x01(\tR\x02on\"s\n" +
 	"\aProtect\x12\x0e\n" +
@@ -2449,7 +2574,7 @@ func file_holdfast_v1_pool_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_holdfast_v1_pool_proto_goTypes = []any{
 	(VM_State)(0),                 // 0: holdfast.v1.VM.State
 	(Member_State)(0),             // 1: holdfast.v1.Member.State
@@ -2472,65 +2597,67 @@ var file_holdfast_v1_pool_proto_goTypes = []any{
 	(*Grow)(nil),                  // 18: holdfast.v1.Grow
 	(*MoveCopy)(nil),              // 19: holdfast.v1.MoveCopy
 	(*ForceStart)(nil),            // 20: holdfast.v1.ForceStart
-	(*Protect)(nil),               // 21: holdfast.v1.Protect
-	(*AboutVM)(nil),               // 22: holdfast.v1.AboutVM
-	(*AboutMember)(nil),           // 23: holdfast.v1.AboutMember
-	(*Clear)(nil),                 // 24: holdfast.v1.Clear
-	(*DoResponse)(nil),            // 25: holdfast.v1.DoResponse
-	(*Event)(nil),                 // 26: holdfast.v1.Event
-	(*EventsRequest)(nil),         // 27: holdfast.v1.EventsRequest
-	(*EventsResponse)(nil),        // 28: holdfast.v1.EventsResponse
-	(*WaitRequest)(nil),           // 29: holdfast.v1.WaitRequest
-	(*WaitResponse)(nil),          // 30: holdfast.v1.WaitResponse
-	(*timestamppb.Timestamp)(nil), // 31: google.protobuf.Timestamp
+	(*KeepCopy)(nil),              // 21: holdfast.v1.KeepCopy
+	(*Protect)(nil),               // 22: holdfast.v1.Protect
+	(*AboutVM)(nil),               // 23: holdfast.v1.AboutVM
+	(*AboutMember)(nil),           // 24: holdfast.v1.AboutMember
+	(*Clear)(nil),                 // 25: holdfast.v1.Clear
+	(*DoResponse)(nil),            // 26: holdfast.v1.DoResponse
+	(*Event)(nil),                 // 27: holdfast.v1.Event
+	(*EventsRequest)(nil),         // 28: holdfast.v1.EventsRequest
+	(*EventsResponse)(nil),        // 29: holdfast.v1.EventsResponse
+	(*WaitRequest)(nil),           // 30: holdfast.v1.WaitRequest
+	(*WaitResponse)(nil),          // 31: holdfast.v1.WaitResponse
+	(*timestamppb.Timestamp)(nil), // 32: google.protobuf.Timestamp
 }
 var file_holdfast_v1_pool_proto_depIdxs = []int32{
-	31, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
+	32, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
 	12, // 1: holdfast.v1.StatusResponse.vms:type_name -> holdfast.v1.VM
 	14, // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
 	0,  // 3: holdfast.v1.VM.state:type_name -> holdfast.v1.VM.State
 	13, // 4: holdfast.v1.VM.disks:type_name -> holdfast.v1.Disk
 	1,  // 5: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
 	15, // 6: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
-	21, // 7: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
-	22, // 8: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
-	22, // 9: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
-	22, // 10: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
+	22, // 7: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
+	23, // 8: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
+	23, // 9: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
+	23, // 10: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
 	17, // 11: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
-	23, // 12: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
-	23, // 13: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
-	24, // 14: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
-	23, // 15: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
+	24, // 12: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
+	24, // 13: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
+	25, // 14: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
+	24, // 15: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
 	19, // 16: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
-	23, // 17: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
+	24, // 17: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
 	20, // 18: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
 	18, // 19: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
-	2,  // 20: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
-	31, // 21: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
-	3,  // 22: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
-	31, // 23: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
-	26, // 24: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
-	11, // 25: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
-	26, // 26: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
-	10, // 27: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
-	16, // 28: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
-	27, // 29: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
-	29, // 30: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
-	8,  // 31: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
-	4,  // 32: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
-	6,  // 33: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
-	11, // 34: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
-	25, // 35: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
-	28, // 36: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
-	30, // 37: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
-	9,  // 38: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
-	5,  // 39: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
-	7,  // 40: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
-	34, // [34:41] is the sub-list for method output_type
-	27, // [27:34] is the sub-list for method input_type
-	27, // [27:27] is the sub-list for extension type_name
-	27, // [27:27] is the sub-list for extension extendee
-	0,  // [0:27] is the sub-list for field type_name
+	21, // 20: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
+	2,  // 21: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
+	32, // 22: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
+	3,  // 23: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
+	32, // 24: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
+	27, // 25: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
+	11, // 26: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
+	27, // 27: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
+	10, // 28: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
+	16, // 29: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
+	28, // 30: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
+	30, // 31: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
+	8,  // 32: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
+	4,  // 33: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
+	6,  // 34: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
+	11, // 35: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
+	26, // 36: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
+	29, // 37: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
+	31, // 38: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
+	9,  // 39: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
+	5,  // 40: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
+	7,  // 41: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
+	35, // [35:42] is the sub-list for method output_type
+	28, // [28:35] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_pool_proto_init() }
@@ -2553,6 +2680,7 @@ func file_holdfast_v1_pool_proto_init() {
 		(*DoRequest_DeclareDead)(nil),
 		(*DoRequest_ForceStart)(nil),
 		(*DoRequest_Grow)(nil),
+		(*DoRequest_KeepCopy)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -2560,7 +2688,7 @@ func file_holdfast_v1_pool_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_pool_proto_rawDesc), len(file_holdfast_v1_pool_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   27,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -1,0 +1,94 @@
+package operate
+
+import (
+	"math"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"holdfast/engine/model"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/daemon/daemontest"
+	guests "holdfast/xen/hypervisor/memory"
+)
+
+// TestStopWaitsForTheGuest: whichever member is asked, stop returns when the guest is off, and not before.
+func TestStopWaitsForTheGuest(t *testing.T) {
+	t.Parallel()
+	g := newDiskGuest(t, daemontest.Start(t), "ha")
+	g.A.Host.Fail(guests.Ending, math.MaxInt)
+	guest, err := g.A.Host.Find("db")
+	require.NoError(t, err)
+	var out strings.Builder
+	returned := make(chan int, 1)
+	go func() {
+		_, code := run(t.Context(), &out, g.W.Socket, "stop", "db")
+		returned <- code
+	}()
+	for _, m := range []*daemontest.Member{g.A, g.B, g.W} {
+		m.Await(func(s *v1.StatusResponse) bool { return find(s, "db").Ending })
+	}
+	require.Never(t, func() bool { return len(returned) > 0 }, 2*time.Second, 100*time.Millisecond)
+
+	g.A.Host.Fail(guests.Ending, 0)
+	require.NoError(t, guest.PowerOff())
+	require.Zero(t, <-returned)
+	require.Equal(t, "db is switched off and stays off until it is started again.\n", out.String())
+	guest, err = g.A.Host.Find("db")
+	require.NoError(t, err)
+	require.Nil(t, guest)
+}
+
+// TestStopByForce: a guest that does not shut down in the time allowed is destroyed, and stop says so. The time is for that order only.
+func TestStopByForce(t *testing.T) {
+	t.Parallel()
+	g := newDiskGuest(t, daemontest.Start(t), "ha")
+	g.A.Host.Fail(guests.Ending, math.MaxInt)
+	began := time.Now()
+	require.Contains(t, succeeds(t, g.B, "stop", "db", "--timeout", "2s"), "did not shut down in time and was destroyed")
+	require.Greater(t, time.Since(began), 2*time.Second)
+	require.Less(t, time.Since(began), 50*time.Second)
+	awaitEvent(t, g.A, "was destroyed, as in a power cut")
+
+	succeeds(t, g.A, "start", "db")
+	g.A.Host.Fail(guests.Ending, 1) // it heeds the reminder, which comes after 5 s
+	require.Contains(t, succeeds(t, g.B, "stop", "db"), "db is switched off")
+
+	_, errs, code := holdfast(t, g.B.Socket, "stop", "db", "--timeout", "-1s")
+	require.Equal(t, exitUsage, code)
+	require.Contains(t, errs, "--timeout must be between")
+}
+
+// TestStopSooner: a second order replaces the time that is left.
+func TestStopSooner(t *testing.T) {
+	t.Parallel()
+	g := newDiskGuest(t, daemontest.Start(t), "ha")
+	g.A.Host.Fail(guests.Ending, math.MaxInt)
+	_, errs, code := holdfast(t, g.B.Socket, "stop", "db", "--timeout", "1h", "--within", "5s")
+	require.Equal(t, exitUnfinished, code, errs)
+	g.B.Await(func(s *v1.StatusResponse) bool { return find(s, "db").Ending })
+	require.Contains(t, succeeds(t, g.B, "stop", "db", "--timeout", "0", "--within", "45s"), "was destroyed")
+	require.Contains(t, isRefused(t, g.B, "stop", "db", "--timeout", "0"), "db is switched off")
+}
+
+// TestStopOnAnEarlierRelease: what its host would ignore is refused.
+func TestStopOnAnEarlierRelease(t *testing.T) {
+	t.Parallel()
+	p := daemontest.Start(t)
+	p.A.Protocol = model.Protocol6
+	restart(p.A)
+	g := newDiskGuest(t, p, "ha")
+	require.Contains(t, isRefused(t, g.B, "stop", "db", "--timeout", "1h"), "a runs an earlier release")
+	succeeds(t, g.B, "stop", "db")
+	require.Contains(t, isRefused(t, g.B, "keep-copy", "db", "--on", "a", "--confirm", "db"), "a runs an earlier release")
+}
+
+func TestStopWithASilentHost(t *testing.T) {
+	t.Parallel()
+	g := newDiskGuest(t, daemontest.Start(t), "none")
+	g.B.Await(func(s *v1.StatusResponse) bool { return len(s.Vms) == 1 })
+	g.A.Stop()
+	require.Contains(t, succeeds(t, g.B, "stop", "db", "--when-ready"), "but a does not answer")
+}

@@ -1,0 +1,60 @@
+package operate
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	v1 "holdfast/xen/api/holdfast/v1"
+)
+
+// longestShutdown is the most that --timeout takes.
+const longestShutdown = 24 * time.Hour
+
+func stopCommand(t Terminal) *cobra.Command {
+	o := ordering{asking: asking{Terminal: t}}
+	var timeout time.Duration
+	cmd := &cobra.Command{
+		Use: "stop VM", Short: "Switch a VM off; it stays off",
+		Long: `Asks the guest to shut down, and waits until it is off. A guest that takes longer than --timeout is destroyed, as in
+a power cut, and the answer says so. The VM stays off, whatever restarts, until "holdfast start". Its copies are kept.
+While the guest shuts down, another stop with --timeout replaces the time that is left.`,
+		Example: "  holdfast stop db\n  holdfast stop db --timeout 15m",
+		Args:    names(1, "the name of one VM"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			r := &v1.DoRequest{Order: &v1.DoRequest_Stop{Stop: &v1.AboutVM{Vm: args[0]}}}
+			if timeout < 0 || timeout > longestShutdown {
+				return fmt.Errorf("--timeout must be between 0 and 24h, not %v", timeout)
+			}
+			if cmd.Flags().Changed("timeout") {
+				r.ShutdownSeconds = new(uint32((timeout + time.Second - 1) / time.Second))
+			}
+			return o.order(cmd.Context(), r, stopped(args[0]))
+		},
+	}
+	o.flags(cmd)
+	cmd.Flags().DurationVar(&timeout, "timeout", time.Minute, "how long the guest may take to shut down before it is destroyed; 0 destroys it at once")
+	return cmd
+}
+
+// stopped is the goal that the guest of a VM that was switched off has ended.
+func stopped(vm string) goal {
+	return func(s *v1.StatusResponse) (bool, string) {
+		v := find(s, vm)
+		switch {
+		case v.State != v1.VM_OFF:
+			return true, vm + " was switched off, but somebody has started or forgotten it since: holdfast events " + vm
+		case v.Ending:
+			return false, vm + " is shutting down"
+		case v.ForcedOff:
+			return true, vm + " did not shut down in time and was destroyed. It stays off until it is started again."
+		}
+		for _, m := range s.Members {
+			if m.Name == v.RunsOn && m.State == v1.Member_SILENT {
+				return true, fmt.Sprintf("%s is switched off, but %s does not answer. If the guest still runs there, it is shut down when %[2]s is back.", vm, m.Name)
+			}
+		}
+		return true, vm + " is switched off and stays off until it is started again."
+	}
+}
