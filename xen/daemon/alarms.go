@@ -27,8 +27,19 @@ type alarmKind string
 
 const (
 	unmanagedDomain alarmKind = "unmanaged-domain" // see unmanaged.go
+	unmanagedDevice alarmKind = "unmanaged-device" // see hotplug.go
 	diskChanged     alarmKind = "disk-changed"     // see offline.go
 )
+
+// alarmKinds are those that this release knows. cleared takes the names of the VM and the host.
+var alarmKinds = map[alarmKind]struct {
+	weight  v1.Event_Weight
+	cleared string
+}{
+	unmanagedDomain: {critical, "The domain %s on %s that Holdfast did not start is gone."},
+	unmanagedDevice: {critical, "The device that was attached to %s on %s outside Holdfast is gone."},
+	diskChanged:     {warning, "The changed disk of %s on %s needs no decision any more."},
+}
 
 // hostAlarms is a member's document with its alarms. The VMs of each kind are sorted.
 type hostAlarms map[alarmKind][]model.VMID
@@ -67,6 +78,9 @@ func (d *Daemon) alarmsOf(host model.NodeID) hostAlarms {
 		if d.unmanaged[c.VM] {
 			found[unmanagedDomain] = append(found[unmanagedDomain], c.VM)
 		}
+		if d.hotplugged[c.VM] {
+			found[unmanagedDevice] = append(found[unmanagedDevice], c.VM)
+		}
 		if !c.Homes.Has(host) {
 			continue
 		}
@@ -100,7 +114,7 @@ func (d *Daemon) announceAlarms() {
 	for rest := state.Members().Hosts; !rest.Empty(); rest = rest.Without(rest.First()) {
 		for kind, vms := range d.alarmsOf(rest.First()) {
 			for _, vm := range vms {
-				if (kind == unmanagedDomain || kind == diskChanged) && state.VM(vm).Gen != 0 {
+				if _, known := alarmKinds[kind]; known && state.VM(vm).Gen != 0 {
 					now[alarm{kind, vm, rest.First()}] = true
 				}
 			}
@@ -110,30 +124,26 @@ func (d *Daemon) announceAlarms() {
 	d.alarms = now
 	for _, a := range now.sorted() {
 		if c := state.VM(a.vm); !before[a] {
-			weight := warning
-			if a.kind == unmanagedDomain {
-				weight = critical
-			}
-			d.operators.say(weight, string(a.kind), d.vmName(a.vm), d.memberName(a.host), "%s", d.describeAlarm(a.kind, &c, now.hosts(a.kind, a.vm)))
+			d.operators.say(alarmKinds[a.kind].weight, string(a.kind), d.vmName(a.vm), d.memberName(a.host), "%s", d.describeAlarm(a.kind, &c, now.hosts(a.kind, a.vm)))
 		}
 	}
 	for _, a := range before.sorted() {
 		if now[a] || state.VM(a.vm).Gen == 0 {
 			continue
 		}
-		text := "The changed disk of %s on %s needs no decision any more."
-		if a.kind == unmanagedDomain {
-			text = "The domain %s on %s that Holdfast did not start is gone."
-		}
 		vm, host := d.vmName(a.vm), d.memberName(a.host)
-		d.operators.say(normal, string(a.kind)+"-cleared", vm, host, text, vm, host)
+		d.operators.say(normal, string(a.kind)+"-cleared", vm, host, alarmKinds[a.kind].cleared, vm, host)
 	}
 }
 
 // describeAlarm says what some hosts have found, and what to do.
 func (d *Daemon) describeAlarm(kind alarmKind, c *pool.Config, hosts model.NodeSet) string {
-	if kind == diskChanged {
+	switch kind {
+	case diskChanged:
 		return d.describeChange(c, hosts)
+	case unmanagedDevice:
+		return fmt.Sprintf("A disk, NIC or PCI device was attached to %s on %s outside Holdfast. It is not protected, and a failover would lose it. "+
+			"Detach it there with xl; xl block-list, network-list and pci-list show the devices.", d.vmName(c.VM), list(d.memberNames(hosts)))
 	}
 	return fmt.Sprintf("A domain %s that Holdfast did not start runs on %s. Its writes are not mirrored, and it may use the addresses of the protected guest. "+
 		"Shut it down there: xl shutdown %[1]s", d.vmName(c.VM), list(d.memberNames(hosts)))
@@ -152,6 +162,13 @@ func (w *view) addAlarms(s *v1.StatusResponse) {
 			v.ChangedOn = w.d.memberNames(hosts)
 			v.Note = fmt.Sprintf("its disk on %s was changed from dom0: holdfast keep-copy", list(v.ChangedOn))
 			todo = append(todo, lowerFirst(w.d.describeAlarm(diskChanged, &c, hosts)))
+		}
+		if hosts := w.d.alarms.hosts(unmanagedDevice, c.VM); hosts.Has(c.Primary) {
+			v.Note = "has a device that was attached outside Holdfast"
+			urgent = append(urgent, lowerFirst(w.d.describeAlarm(unmanagedDevice, &c, hosts)))
+			if s.Redundant {
+				s.Redundant, s.Summary = false, fmt.Sprintf("%s %s.", v.Name, v.Note)
+			}
 		}
 		if hosts := w.d.alarms.hosts(unmanagedDomain, c.VM); !hosts.Empty() {
 			v.UnmanagedOn = w.d.memberNames(hosts)
@@ -172,8 +189,13 @@ const alarmEvery = 2 * time.Second
 
 // watchAlarms does that, and announces the alarms of all hosts, until the daemon ends.
 func (d *Daemon) watchAlarms() {
+	var scanned time.Time // for hot-plugged devices
 	for {
 		if d.cfg.Hypervisor != nil {
+			if time.Since(scanned) >= hotplugEvery {
+				d.findHotplugged()
+				scanned = time.Now()
+			}
 			d.findUnmanaged()
 			ctx, cancel := context.WithTimeout(d.ctx, alarmEvery) // the next scan must not wait for a majority
 			d.publishAlarms(ctx)

@@ -101,6 +101,7 @@ type Daemon struct {
 	homeStates homeStates
 	alarms     alarms
 	unmanaged  map[model.VMID]bool // see findUnmanaged; nil before it has looked
+	hotplugged hotplugged
 
 	operators operators
 	around    around

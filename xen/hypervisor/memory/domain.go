@@ -24,6 +24,8 @@ type Domain struct {
 	disk string // the socket of its disk; empty: it has none
 	// traits are set before it runs.
 	traits hypervisor.Traits
+	// hardware replaces that of the traits; nil: it has not changed.
+	hardware atomic.Pointer[hypervisor.Hardware]
 	// watched: the toolstack watches over it, and boots it anew when it reboots.
 	watched atomic.Bool
 	// platform is the string that a twin was last configured with.
@@ -200,7 +202,16 @@ func (d *Domain) Destroy(context.Context) error {
 }
 
 // Traits tells what it was started as.
-func (d *Domain) Traits() (hypervisor.Traits, error) { return d.traits, nil }
+func (d *Domain) Traits() (hypervisor.Traits, error) {
+	traits := d.traits
+	if hardware := d.hardware.Load(); hardware != nil {
+		traits.Hardware = hardware
+	}
+	return traits, nil
+}
+
+// SetHardware changes the devices of a running domain, as an administrator does with the toolstack.
+func (d *Domain) SetHardware(h hypervisor.Hardware) { d.hardware.Store(&h) }
 
 // Cards returns its one network card. What it says waits from now on.
 func (d *Domain) Cards() ([]hypervisor.Card, error) {
