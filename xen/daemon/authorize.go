@@ -36,13 +36,21 @@ func (a authorized) Do(ctx context.Context, giver api.Giver, r *v1.DoRequest) (*
 		return refused, nil
 	}
 
+	change := describeConfigChange(stored, protect)
+	if change != "" && !protect.ConfigIsDefault {
+		refused := refuse(model.CodeInvalid, change+" That takes an administrator.", "")
+		refused.OrderId = r.OrderId
+		return refused, nil
+	}
+
 	// The command line sends the file in /etc/xen unasked, and an operator may change the level.
 	r = proto.CloneOf(r)
 	r.GetProtect().Config = ""
 	answer, err := a.service.Do(ctx, giver, r)
-	if err == nil && answer.State != v1.DoResponse_REFUSED && !strings.HasPrefix(stored, strings.TrimRight(protect.Config, "\n")) {
+	if err == nil && answer.State != v1.DoResponse_REFUSED && change != "" {
+		const warning = " Its configuration file was not read: that takes an administrator."
 		answer = proto.CloneOf(answer) // the original is kept for whoever asks again
-		answer.Text += " Its configuration file was not read: that takes an administrator."
+		answer.Text, answer.Warning = answer.Text+warning, strings.TrimSpace(answer.Warning+warning)
 	}
 	return answer, err
 }

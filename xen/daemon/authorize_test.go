@@ -14,10 +14,11 @@ import (
 func TestOnlyAdministratorsSupplyConfigurations(t *testing.T) {
 	t.Parallel()
 	p := daemontest.Start(t)
+	named := false // the file, with --from
 	asOperator := func(vm, level string, boot, dryRun bool) *v1.DoResponse {
 		t.Helper()
 		config := "name = '" + vm + "'\ntype = 'pvh'\nmemory = 1\nkernel = '" + p.A.Image("kernel") + "'\n"
-		order := &v1.DoRequest{DryRun: dryRun, Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: vm, Level: level, Config: config, Boot: boot}}}
+		order := &v1.DoRequest{DryRun: dryRun, Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: vm, Level: level, Config: config, Boot: boot, ConfigIsDefault: !named}}}
 		answer, err := p.A.Daemon.Operators().Do(t.Context(), api.Giver{Name: "operator", Role: api.Operator}, order)
 		require.NoError(t, err)
 		return answer
@@ -40,4 +41,9 @@ func TestOnlyAdministratorsSupplyConfigurations(t *testing.T) {
 	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant && s.Vms[0].Level == "ft" })
 	require.Contains(t, p.B.Host.Config("db"), "name = 'db'")
 	require.NotContains(t, p.B.Host.Config("db"), "kernel")
+
+	named = true
+	answer = asOperator("db", "ha", false, false)
+	require.Equal(t, v1.DoResponse_REFUSED, answer.State, answer.Text)
+	require.Contains(t, answer.Text, "differs in kernel")
 }

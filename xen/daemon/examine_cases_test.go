@@ -89,3 +89,17 @@ func TestUnsupportedGuestsAreRefused(t *testing.T) {
 	}
 	require.Empty(t, p.A.Status().Vms)
 }
+
+// TestLeftoverFileBlocksNoChangeOfLevel: nobody named the file, so the level changes, and the answer says that the file was not applied.
+func TestLeftoverFileBlocksNoChangeOfLevel(t *testing.T) {
+	t.Parallel()
+	p := daemontest.Start(t)
+	p.A.Protect("db", "ha")
+	p.A.Await(allIsWell)
+	order := &v1.Protect{Vm: "db", Level: "ha", Config: "name = 'db'; type = 'pvh'; memory = 2", ConfigIsDefault: true}
+	require.Equal(t, v1.DoResponse_REFUSED, orderProtect(t, p.A, order).State, "the file is all that such an order can be about")
+	order.Level = "restart"
+	answer := orderProtect(t, p.A, order)
+	require.Equal(t, v1.DoResponse_DONE, answer.State, answer.Text)
+	require.Contains(t, answer.Warning, "the file differs in memory")
+}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"holdfast/engine/model"
 	"holdfast/xen/api"
@@ -121,7 +122,7 @@ func (o *operators) give(giver api.Giver, g *given, p *plan) {
 			go o.follow(giver, g, p)
 			return
 		}
-		answer := &v1.DoResponse{State: v1.DoResponse_DONE, Text: p.done + p.caveat}
+		answer := &v1.DoResponse{State: v1.DoResponse_DONE, Text: p.done + p.caveat, Warning: strings.TrimSpace(p.caveat)}
 		if n.Kind == model.NoticeRefused && !o.moved(n.Code, p) {
 			answer = o.explain(n.Code, n.Detail, p)
 		}
@@ -158,7 +159,7 @@ func (o *operators) precheck(p *plan, r *v1.DoRequest) *v1.DoResponse {
 		}
 	}
 	if r.DryRun {
-		return &v1.DoResponse{State: v1.DoResponse_POSSIBLE, Text: cmp.Or(p.means, "Possible now: "+p.what+". Nothing was changed.") + p.caveat}
+		return &v1.DoResponse{State: v1.DoResponse_POSSIBLE, Text: cmp.Or(p.means, "Possible now: "+p.what+". Nothing was changed.") + p.caveat, Warning: strings.TrimSpace(p.caveat)}
 	}
 	return nil
 }

@@ -23,7 +23,11 @@ func (o *operators) protect(r *v1.Protect, c *candidate, hosts map[model.NodeID]
 		if refused := o.staysWhereItIs(&p, r.Second); refused != nil {
 			return p, refused
 		}
-		return p, o.unfit(&p, hosts)
+		if refused := o.refuseConfigChange(&p, r); refused != nil {
+			return p, refused
+		}
+		refused := o.unfit(&p, hosts) // it may add to p
+		return p, refused
 	}
 	if c == nil {
 		refused := o.unknownVM(r.Vm)

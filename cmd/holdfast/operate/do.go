@@ -64,6 +64,9 @@ func (o *ordering) finish(ctx context.Context, answer *v1.DoResponse, until goal
 		if answer.Text, err = o.reach(ctx, until); err != nil {
 			return err
 		}
+		if answer.Warning != "" {
+			answer.Text += " " + answer.Warning
+		}
 	}
 	if o.json {
 		if err := o.printJSON(answer); err != nil {

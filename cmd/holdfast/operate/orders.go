@@ -95,7 +95,7 @@ runs on meanwhile. Waits until its second copy is complete.
 			if level := args[1]; !slices.Contains(levels, level) {
 				return fmt.Errorf("there is no level %q; say restart, ha, ft or none", level)
 			}
-			p := &v1.Protect{Vm: args[0], Level: args[1], Second: second, Boot: boot}
+			p := &v1.Protect{Vm: args[0], Level: args[1], Second: second, Boot: boot, ConfigIsDefault: from == ""}
 			config, err := o.configuration(cmd, args[0], from)
 			if err != nil {
 				return err

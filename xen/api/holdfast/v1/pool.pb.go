@@ -1736,14 +1736,16 @@ type Protect struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Vm    string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
 	Level string                 `protobuf:"bytes,2,opt,name=level,proto3" json:"level,omitempty"` // none, restart, ha or ft
-	// The toolstack's configuration, xl.cfg(5). Only for a VM that the pool does not have yet.
+	// The toolstack's configuration, xl.cfg(5). For a VM that the pool has, leave it empty: one that differs from the stored one is refused.
 	Config string `protobuf:"bytes,3,opt,name=config,proto3" json:"config,omitempty"`
 	// The host for the second copy; empty: the pool chooses.
 	Second string `protobuf:"bytes,4,opt,name=second,proto3" json:"second,omitempty"`
 	// Start the guest here, because it runs nowhere. Without this one that does not run on this host is refused.
-	Boot          bool `protobuf:"varint,5,opt,name=boot,proto3" json:"boot,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Boot bool `protobuf:"varint,5,opt,name=boot,proto3" json:"boot,omitempty"`
+	// Nobody named the file that config comes from. If it differs from the stored one, a change of level is still carried out, with a warning.
+	ConfigIsDefault bool `protobuf:"varint,6,opt,name=config_is_default,json=configIsDefault,proto3" json:"config_is_default,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Protect) Reset() {
@@ -1807,6 +1809,13 @@ func (x *Protect) GetSecond() string {
 func (x *Protect) GetBoot() bool {
 	if x != nil {
 		return x.Boot
+	}
+	return false
+}
+
+func (x *Protect) GetConfigIsDefault() bool {
+	if x != nil {
+		return x.ConfigIsDefault
 	}
 	return false
 }
@@ -1943,6 +1952,7 @@ type DoResponse struct {
 	Text          string                 `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"` // the same for people
 	Next          string                 `protobuf:"bytes,4,opt,name=next,proto3" json:"next,omitempty"` // the command that helps, if there is one
 	OrderId       string                 `protobuf:"bytes,5,opt,name=order_id,json=orderId,proto3" json:"order_id,omitempty"`
+	Warning       string                 `protobuf:"bytes,6,opt,name=warning,proto3" json:"warning,omitempty"` // the end of text, if that says what the order left unchecked or undone
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2008,6 +2018,13 @@ func (x *DoResponse) GetNext() string {
 func (x *DoResponse) GetOrderId() string {
 	if x != nil {
 		return x.OrderId
+	}
+	return ""
+}
+
+func (x *DoResponse) GetWarning() string {
+	if x != nil {
+		return x.Warning
 	}
 	return ""
 }
@@ -2493,25 +2510,27 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x02on\x18\x02 \x01(\tR\x02on\"*\n" +
 	"\bKeepCopy\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x0e\n" +
-	"\x02on\x18\x02 \x01(\tR\x02on\"s\n" +
+	"\x02on\x18\x02 \x01(\tR\x02on\"\x9f\x01\n" +
 	"\aProtect\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\tR\x05level\x12\x16\n" +
 	"\x06config\x18\x03 \x01(\tR\x06config\x12\x16\n" +
 	"\x06second\x18\x04 \x01(\tR\x06second\x12\x12\n" +
-	"\x04boot\x18\x05 \x01(\bR\x04boot\"\x19\n" +
+	"\x04boot\x18\x05 \x01(\bR\x04boot\x12*\n" +
+	"\x11config_is_default\x18\x06 \x01(\bR\x0fconfigIsDefault\"\x19\n" +
 	"\aAboutVM\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\"%\n" +
 	"\vAboutMember\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\"\a\n" +
-	"\x05Clear\"\xfa\x01\n" +
+	"\x05Clear\"\x94\x02\n" +
 	"\n" +
 	"DoResponse\x123\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x1d.holdfast.v1.DoResponse.StateR\x05state\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x12\n" +
 	"\x04text\x18\x03 \x01(\tR\x04text\x12\x12\n" +
 	"\x04next\x18\x04 \x01(\tR\x04next\x12\x19\n" +
-	"\border_id\x18\x05 \x01(\tR\aorderId\"`\n" +
+	"\border_id\x18\x05 \x01(\tR\aorderId\x12\x18\n" +
+	"\awarning\x18\x06 \x01(\tR\awarning\"`\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\b\n" +
 	"\x04DONE\x10\x01\x12\v\n" +

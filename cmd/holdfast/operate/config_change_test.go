@@ -1,0 +1,56 @@
+package operate
+
+import (
+	"io"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/xlcfg"
+)
+
+// TestEditedConfiguration: protect refuses a changed file, and the steps that it names apply the change and keep the data.
+func TestEditedConfiguration(t *testing.T) {
+	t.Parallel()
+	g := newDiskGuest(t, daemontest.Start(t), "ha")
+	g.writes(g.A, "B", diskBlocks)
+	succeeds(t, g.A, "protect", "db", "ha", "--from", g.config)
+
+	data := g.A.Image("data")
+	g.fill(data, "D", diskBlocks)
+	text, err := os.ReadFile(g.config)
+	require.NoError(t, err)
+	text = append(text, "memory = 2\nvif = [ 'bridge=br1' ]\ndisk += [ '"+data+",raw,xvdb,rw' ]\n"...)
+	require.NoError(t, os.WriteFile(g.config, text, 0o600))
+	require.Contains(t, isRefused(t, g.A, "protect", "db", "ft", "--from", g.config), "differs in disk, memory and vif")
+	require.Contains(t, isRefused(t, g.A, "protect", "db", "ha", "--from", g.config),
+		"holdfast stop db, then holdfast forget db, then holdfast protect db ha --boot --from FILE")
+
+	succeeds(t, g.A, "stop", "db")
+	succeeds(t, g.A, "forget", "db", "--confirm", "db")
+	succeeds(t, g.A, "protect", "db", "ha", "--boot", "--from", g.config, "--when-ready")
+	created, err := xlcfg.Parse(g.A.Host.Config("db"))
+	require.NoError(t, err)
+	require.EqualValues(t, 2, created.MaxMemoryMiB())
+	require.Len(t, created.NICs(), 1)
+	require.Len(t, created.Disks(), 2)
+	require.Equal(t, blocks{"B": diskBlocks}, g.reads(g.A))
+}
+
+// TestWarningOutlastsTheWait: an order that waits for its goal prints another text than the daemon's answer, but keeps the warning.
+func TestWarningOutlastsTheWait(t *testing.T) {
+	t.Parallel()
+	p := daemontest.Start(t)
+	p.A.Protect("db", "ha")
+	var out strings.Builder
+	o := ordering{asking: asking{Terminal: Terminal{Out: &out, Err: io.Discard, Now: time.Now}, socket: p.A.Socket}, whenReady: true}
+	order := &v1.Protect{Vm: "db", Level: "ft", Config: "name = 'db'; type = 'pvh'; memory = 2", ConfigIsDefault: true}
+	require.NoError(t, o.order(t.Context(), &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: order}}, redundant("db", "ft", o.step())))
+	require.Contains(t, out.String(), "db is redundant at level ft")
+	require.Contains(t, out.String(), "the file differs in memory")
+}
