@@ -206,7 +206,13 @@ func TestThrottledUpgrade(t *testing.T) {
 			return s.Vms[0].State == v1.VM_UPGRADING && strings.Contains(s.Vms[0].Note, "throttled")
 		})
 	}
-	require.Eventually(t, func() bool { return metric(t, p.A, "holdfast_checkpoint_memory_used_bytes") == 0 }, time.Minute, 50*time.Millisecond)
+	free := 0 // polls in a row: the start of each attempt frees the memory too, for a moment
+	require.Eventually(t, func() bool {
+		if free++; metric(t, p.A, "holdfast_checkpoint_memory_used_bytes") > 0 {
+			free = 0
+		}
+		return free == 10
+	}, time.Minute, 50*time.Millisecond)
 	p.A.Host.Fail(memory.Balking, 0)
 	p.A.Await(oneRedundantVM)
 	failsOverWhole(t, p, "db", p.A, p.B)
