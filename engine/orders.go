@@ -43,7 +43,7 @@ func (n *Node) carryOut(o *model.Order, from asker, until model.Time) {
 		n.orderSteps(o, from, until)
 		return
 	case cmd.Kind == pool.KindOverride:
-		n.orderOverride(*cmd, from)
+		n.declareDead(*cmd, from, until)
 		return
 	case o.Kind == model.OrderForceStart:
 		if in := n.refuseStart(cmd.VM); in != (obstacle{}) {

@@ -34,6 +34,7 @@ type pendingOrder struct {
 type orderBook struct {
 	orders     []pendingOrder
 	lastOrder  uint64 // the number of this life's newest order that the log was asked for
+	overrides  []waitingOverride
 	errands    []errand
 	lastErrand uint64
 	taken      []taken
@@ -77,6 +78,7 @@ func (n *Node) replace(cmd *pool.Command) {
 
 // pushOrders does the next step of what was ordered and is due.
 func (n *Node) pushOrders() {
+	n.pushOverrides()
 	n.pushPending()
 	n.runErrands()
 }
@@ -327,7 +329,7 @@ func (n *Node) heardAgain(id model.NodeID) {
 
 // ordersAt returns when pushOrders has something to do.
 func (n *Node) ordersAt() model.Time {
-	at := n.errandsAt()
+	at := min(n.errandsAt(), n.overridesAt())
 	for i := range n.orders {
 		at = min(at, n.orders[i].at)
 	}
