@@ -47,6 +47,17 @@ func (p *peer) badLinks() (links uint8) {
 	return links
 }
 
+// lateLinks returns the links that came back from an outage with a delay. Only the receiver sees a delay in one direction, so it has to
+// tell the peer to avoid them. A link that merely falls behind under load is not among them: its load would only move to the next one.
+func (p *peer) lateLinks() (links uint8) {
+	for l := range p.links {
+		if p.links[l].late {
+			links |= 1 << l
+		}
+	}
+	return links
+}
+
 // heardBadly returns the members that this node hears, but on no link well.
 func (n *Node) heardBadly() (s model.NodeSet) {
 	for _, id := range n.others {

@@ -37,7 +37,8 @@ type link struct {
 	pace    int        // heartbeat intervals until the next one, as the last one said; 0: none came yet
 	echoed  bool       // the peer hears this node on it
 	up      bool       // heard and echoed
-	garbled bool       // the peer hears this node badly on it
+	garbled bool       // the peer hears this node badly or late on it
+	late    bool       // it has been behind another link ever since it was silent
 	hearing
 }
 
@@ -119,7 +120,7 @@ func (n *Node) heartbeat() {
 			n.out.List[len(n.out.List)-1].Link = l
 			m.Links, m.Hears, m.Flags, m.Position, m.ID = heard, hears, n.flags(), position, about
 			m.Subject, m.SubjectPosition, m.Count = subject, n.log.Known(subject), uint32(pace)
-			m.Seq, m.Epoch, m.Session = model.Seq(n.gossip), model.Epoch(p.badLinks()), uint64(badly)
+			m.Seq, m.Epoch, m.Session = model.Seq(n.gossip), model.Epoch(p.badLinks()|p.lateLinks()), uint64(badly)
 		}
 	}
 }
@@ -191,8 +192,10 @@ func (n *Node) leave(leaving bool) {
 // when the next one is due there. What else it says was so before.
 func (n *Node) heard(p *peer, l model.Link, m *model.Message) {
 	w := &p.links[l]
+	returns := n.now >= w.heardAt.Add(n.patience(p, int(l)))
 	w.beat(n.now.Sub(w.heardAt), time.Duration(max(w.pace, 1))*n.cfg.Timing.Heartbeat, n.patience(p, int(l)))
 	w.heardAt, w.number, w.pace = n.now, max(w.number, m.Seq), min(max(int(m.Count), 1), maxFar)
+	w.late = (w.late || returns) && p.behind(w)
 	if m.Seq != 0 && m.Seq < p.beat {
 		n.updateLinks(p)
 		return
