@@ -49,6 +49,9 @@ func drawCommand(t *rapid.T, s *State) Command {
 	if cur := s.VM(c.VM); c.Kind == KindAttach && cur.Gen != 0 && rapid.Bool().Draw(t, "sensible") {
 		c.By, c.Node = cur.Primary, cur.Homes.Other(cur.Primary)
 	}
+	if c.Kind == KindLevel {
+		c.KeepCopy = rapid.Bool().Draw(t, "keep copy")
+	}
 	if c.Kind == KindRepair {
 		c.Repair.Mode = model.RepairMode(rapid.IntRange(0, int(model.NumRepairModes)-1).Draw(t, "mode"))
 		if c.Repair.Mode == model.RepairByMTBF {
@@ -95,6 +98,10 @@ func TestInvariants(t *testing.T) {
 			s.Apply(1, Command{Kind: KindCreate, VM: 1, By: 1, Node: 1, Level: model.LevelHA, Homes: model.Nodes(1, 2)})
 			s.Apply(2, Command{Kind: KindAttach, VM: 1, Expect: 1, By: 1, Node: 2})
 			index = 2
+			if rapid.IntRange(0, 2).Draw(t, "upgrading") == 0 {
+				index++
+				s.Apply(index, Command{Kind: KindLevel, VM: 1, Expect: 2, By: 1, Level: model.LevelFT, KeepCopy: true})
+			}
 		}
 		for range rapid.IntRange(0, 60).Draw(t, "commands") {
 			cmd := drawCommand(t, s)
@@ -152,7 +159,8 @@ func changed(t *rapid.T, before, after Config, cmd Command, overrides int) {
 		onlyTheHolderStarts(t, before, after, cmd)
 	}
 	if cmd.Kind == KindLevel {
-		if mirrors := []model.Level{model.LevelRestart, model.LevelHA}; slices.Contains(mirrors, before.Level) && slices.Contains(mirrors, after.Level) {
+		mirrors := []model.Level{model.LevelRestart, model.LevelHA}
+		if slices.Contains(mirrors, before.Level) && (slices.Contains(mirrors, after.Level) || after.Level == model.LevelFT && cmd.KeepCopy && !before.Exposed()) {
 			require.Equal(t, before.InSync, after.InSync, "the second copy is as good as before")
 		} else {
 			require.Equal(t, model.Nodes(before.Primary), after.InSync, "the primary goes on alone")
@@ -167,7 +175,7 @@ func changed(t *rapid.T, before, after Config, cmd Command, overrides int) {
 	stale := after.InSync&^before.InSync != 0
 	switch cmd.Kind {
 	case KindAttach:
-		require.True(t, stale)
+		require.True(t, stale || before.DiskOnly && !after.DiskOnly, "it adds a disk, or the memory")
 	case KindStart:
 		require.Equal(t, stale || before.Shared && cmd.Override, overrides == 1, "an override is recorded, and nothing else is")
 	default:
