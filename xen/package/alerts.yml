@@ -37,13 +37,13 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.vm }} has one copy only: if its host fails now, it stops. On a member, holdfast status {{ $labels.vm }}."
+          summary: "{{ $labels.vm }} is not protected at its level: if its host fails now, it stops, or boots if it is UPGRADING. On a member, holdfast status {{ $labels.vm }}."
       - alert: HoldfastNotRedundantLong
         expr: min by (pool, vm) (holdfast_vm_redundant) == 0 unless on (pool) max by (pool) (holdfast_member_maintenance) == 1
         for: 30m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.vm }} has had one copy only for half an hour, and does not mend itself. On a member, holdfast status."
+          summary: "{{ $labels.vm }} has not been protected at its level for half an hour, and does not mend itself. On a member, holdfast status."
       - alert: HoldfastMemberSilent
         expr: max by (pool, member) (holdfast_member_heard) == 0 unless on (pool, member) max by (pool, member) (holdfast_member_maintenance) == 1
         for: 2m

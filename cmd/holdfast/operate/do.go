@@ -276,7 +276,7 @@ func running(vm string) goal {
 	return func(s *v1.StatusResponse) (bool, string) {
 		v := find(s, vm)
 		switch v.State {
-		case v1.VM_REDUNDANT, v1.VM_ONE_COPY, v1.VM_UNPROTECTED:
+		case v1.VM_REDUNDANT, v1.VM_UPGRADING, v1.VM_ONE_COPY, v1.VM_UNPROTECTED:
 			return true, fmt.Sprintf("%s runs on %s.", vm, v.RunsOn)
 		}
 		return false, fmt.Sprintf("%s is being started", vm)

@@ -111,7 +111,7 @@ func moved(host string) goal {
 	return func(s *v1.StatusResponse) (bool, string) {
 		var movable, stuck []*v1.VM
 		for _, v := range left(s, host) {
-			if v.State == v1.VM_REDUNDANT {
+			if v.State == v1.VM_REDUNDANT || v.State == v1.VM_UPGRADING { // that one moves when it has reached ft
 				movable = append(movable, v)
 			} else {
 				stuck = append(stuck, v)
