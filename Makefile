@@ -31,7 +31,7 @@ LAB_CI_TIME ?= 10m
 # What the lab needs beyond Go, by the names of Debian's packages.
 LAB_PACKAGES = qemu-system-x86 debian-archive-keyring dpkg e2fsprogs xz-utils
 # What stock machines need besides.
-STOCK_PACKAGES = mmdebstrap fakeroot uidmap
+STOCK_PACKAGES = mmdebstrap fakeroot uidmap zstd
 # The version of Xen in make stock-demo: 4.17 (Debian 12) or 4.20 (Debian 13).
 XEN        ?= 4.17
 # A simulated pool is small and makes much garbage: collecting it at every doubling takes a fifth of the time.

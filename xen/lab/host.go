@@ -135,6 +135,11 @@ func (h *Host) settle(ctx context.Context, m *machine.Machine, program, deb stri
 	if err != nil {
 		return err
 	}
+	if h.config.Xen != "" {
+		if err := correctClock(ctx, shellOf(a), h.config.Name, h.say); err != nil {
+			return err
+		}
+	}
 	if err := a.Identify(ctx, h.identity); err != nil {
 		return err
 	}

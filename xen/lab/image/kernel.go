@@ -12,9 +12,10 @@ import (
 	"os/exec"
 )
 
-// Guests and dom0 start from the unpacked kernel: an emulated processor needs 14 s to unpack one.
+// Guests and dom0 start from the unpacked kernel: an emulated processor needs 14 s to unpack one, and on a busy
+// computer so long that Xen's platform timer wraps meanwhile, which leaves dom0 with a wrong clock.
 
-// errKernel is returned for a kernel that is not packed in the one way that Debian packs it.
+// errKernel is returned for a kernel that is not packed in a way that Debian packs it.
 var errKernel = errors.New("kernel not understood")
 
 // Offsets in a bzImage, from Documentation/x86/boot.rst of the kernel.
@@ -50,12 +51,18 @@ func unpackKernel(ctx context.Context, bzImage, name string) error {
 	if err != nil {
 		return err
 	}
-	if !bytes.HasPrefix(packed, []byte("\xfd7zXZ\x00")) {
-		return fmt.Errorf("%w: it is packed with something else than xz", errKernel)
+	var tool, debian string
+	switch {
+	case bytes.HasPrefix(packed, []byte("\xfd7zXZ\x00")):
+		tool, debian = "xz", "xz-utils"
+	case bytes.HasPrefix(packed, []byte("\x28\xb5\x2f\xfd")): // since Debian 13
+		tool, debian = "zstd", "zstd"
+	default:
+		return fmt.Errorf("%w: it is compressed with neither xz nor zstd", errKernel)
 	}
-	program, err := exec.LookPath("xz")
+	program, err := exec.LookPath(tool)
 	if err != nil {
-		return fmt.Errorf("%w: xz; it belongs to Debian's package xz-utils", ErrTool)
+		return fmt.Errorf("%w: %s; it belongs to Debian's package %s", ErrTool, tool, debian)
 	}
 	out, err := os.Create(name)
 	if err != nil {

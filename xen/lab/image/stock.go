@@ -22,7 +22,8 @@ const rootFile = "root.img"
 func (i *Image) Root() string { return filepath.Join(i.Dir, rootFile) }
 
 // BuildStock returns what stock hosts and witnesses boot: Debian with one of XenVersions, on a root file system of
-// size bytes. Kernel, Dom0 and Witness are Debian's own kernel and initramfs. It makes what the cache lacks.
+// size bytes. Kernel, Dom0 and Witness are Debian's own kernel, uncompressed, and initramfs.
+// It makes what the cache lacks.
 func BuildStock(ctx context.Context, o Options, xen string, size int64) (*Image, error) {
 	if xenSuites[xen] == "" {
 		return nil, fmt.Errorf("%w: %q; there are %q", ErrXen, xen, XenVersions())
@@ -35,7 +36,7 @@ func BuildStock(ctx context.Context, o Options, xen string, size int64) (*Image,
 		im := &Image{Dir: made}
 		return errors.Join(
 			unpackXen(t.path("boot/xen-"+xen+"-amd64.gz"), im.Xen()),
-			copyFile(t.path("vmlinuz"), im.Kernel()),
+			unpackKernel(ctx, t.path("vmlinuz"), im.Kernel()),
 			copyFile(t.path("initrd.img"), im.Dom0()),
 			os.Link(im.Dom0(), im.Witness()),
 			t.root.WriteFile(strings.TrimPrefix(agent.Program, "/"), program, 0o755),

@@ -10,8 +10,9 @@ import (
 )
 
 // stockFormat is part of the key of every stock image. The agent's program is not, because a lab replaces it in the
-// machines that it starts. Raise the format when an older agent could no longer be asked to do that.
-const stockFormat = 1
+// machines that it starts. Raise the format when an older agent could no longer be asked to do that, or when the
+// files of an image are made in another way.
+const stockFormat = 2
 
 // DefaultXen is the version of Xen on stock hosts unless another one is chosen.
 const DefaultXen = "4.17"

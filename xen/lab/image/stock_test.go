@@ -82,19 +82,47 @@ func TestStockGuestDisk(t *testing.T) {
 	require.Regexp(t, `User: +0 +Group: +0`, inspect(t, partition, "stat /boot/grub/grub.cfg"))
 }
 
+// compressedKernel returns a bzImage whose payload a tool has compressed, or skips the test if the tool is missing.
+func compressedKernel(t *testing.T, tool, text string) []byte {
+	if _, err := exec.LookPath(tool); err != nil {
+		t.Skipf("no %s here; make stock-deps installs it", tool)
+	}
+	cmd := exec.Command(tool, "-c")
+	cmd.Stdin = strings.NewReader(text)
+	packed, err := cmd.Output()
+	require.NoError(t, err)
+	return bzImage(packed)
+}
+
+// Debian 12 compresses its kernel with xz, and Debian 13 with zstd.
+func TestKernelCompressions(t *testing.T) {
+	for tool, want := range map[string]error{"xz": nil, "zstd": nil, "gzip": errKernel} {
+		t.Run(tool, func(t *testing.T) {
+			from, to := filepath.Join(t.TempDir(), "vmlinuz"), filepath.Join(t.TempDir(), "vmlinux")
+			require.NoError(t, os.WriteFile(from, compressedKernel(t, tool, "kernel"), 0o644))
+			require.ErrorIs(t, unpackKernel(t.Context(), from, to), want)
+			if want == nil {
+				kernel, err := os.ReadFile(to)
+				require.NoError(t, err)
+				require.Equal(t, "kernel", string(kernel))
+			}
+		})
+	}
+}
+
 // A new build of the agent must not cost a new image, and with it new saved states.
 func TestStockImageOutlivesTheAgent(t *testing.T) {
 	o := stockOptions(t)
 	var xen bytes.Buffer
 	require.NoError(t, gzip.NewWriter(&xen).Close())
 	seed(t, o, stockHost(DefaultXen), member{name: "boot/xen-4.17-amd64.gz", text: xen.String()}, member{name: "etc/default/xen"},
-		member{name: "boot/vmlinuz-6", text: "kernel"}, member{name: "vmlinuz", link: "boot/vmlinuz-6"}, member{name: "initrd.img"})
+		member{name: "boot/vmlinuz-6", text: string(compressedKernel(t, "xz", "kernel"))}, member{name: "vmlinuz", link: "boot/vmlinuz-6"}, member{name: "initrd.img"})
 	first, err := BuildStock(t.Context(), o, DefaultXen, 16<<20)
 	require.NoError(t, err)
 	require.Equal(t, "agent", inspect(t, first.Root(), "cat /init"))
 	kernel, err := os.ReadFile(first.Kernel())
 	require.NoError(t, err)
-	require.Equal(t, "kernel", string(kernel))
+	require.Equal(t, "kernel", string(kernel), "Xen gets it uncompressed")
 
 	require.NoError(t, os.WriteFile(o.Program, []byte("newer agent"), 0o755))
 	second, err := BuildStock(t.Context(), o, DefaultXen, 16<<20)
