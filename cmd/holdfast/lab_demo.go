@@ -6,6 +6,7 @@ import (
 	"context"
 	_ "embed"
 	"fmt"
+	"os"
 	"sync"
 	"time"
 
@@ -72,6 +73,9 @@ unless --lab gives another; it is gone afterwards.`,
 	return cmd
 }
 
+// demoLogs is the file beside the page that gets the machines' events and logs.
+const demoLogs = "machines.log"
+
 // demo runs the script, tells it as a story, and writes its page.
 func (a *app) demo(ctx context.Context, c lab.Config, out string) error {
 	d := smallDemo
@@ -86,12 +90,17 @@ func (a *app) demo(ctx context.Context, c lab.Config, out string) error {
 	if err != nil {
 		return err
 	}
+	logs, err := os.Create(folder.Path(demoLogs))
+	if err != nil {
+		return err
+	}
+	defer logs.Close()
 	n := &narrator{app: a, began: a.clock.Now(), ready: d.ready}
 	n.tell("%s", d.start)
 	there := *a
 	var real *certify.Real
 	there.run = func(ctx context.Context, s *script.Script, o runOptions) (*reports.Scenario, error) {
-		result, err := certify.RunAlone(ctx, c, s, "holdfast", certify.Options{Seed: o.Seed, Pace: d.pace, Stock: c.Stock != nil, Brief: true, Say: n.prepares, Step: n.step})
+		result, err := certify.RunAlone(ctx, c, s, "holdfast", certify.Options{Seed: o.Seed, Pace: d.pace, Stock: c.Stock != nil, Brief: true, Logs: logs, Say: n.prepares, Step: n.step})
 		if err != nil {
 			return nil, err
 		}
@@ -109,7 +118,7 @@ func (a *app) demo(ctx context.Context, c lab.Config, out string) error {
 	if err := folder.WriteStory(story); err != nil {
 		return &internalError{err}
 	}
-	fmt.Fprintf(a.out, "\n%s %s\nBoth hosts in one picture: %s\n", story.Headline, story.Lead, folder.Path(render.PageFile))
+	fmt.Fprintf(a.out, "\n%s %s\nBoth hosts in one picture: %s\nTheir events and logs: %s\n", story.Headline, story.Lead, folder.Path(render.PageFile), logs.Name())
 	return concluded(result.Outcome)
 }
 
@@ -164,17 +173,24 @@ func (n *narrator) step(s certify.Step) {
 	}
 }
 
+// demoVerdict says what the clients' history proves. Only the last reads can show that no write was lost.
+func demoVerdict(real *certify.Real) string {
+	switch {
+	case real.Verdict != string(reports.Linearizable):
+		return fmt.Sprintf("What the clients saw is %s: %s", real.Verdict, real.Message)
+	case !real.ReadBack:
+		return fmt.Sprintf("All %d answers are consistent, but the last reads got no answer, so writes may have been lost.", real.Answered)
+	}
+	return fmt.Sprintf("Proven: there is an order in which every one of %d answers is right, so nothing acknowledged was lost.", real.Answered)
+}
+
 // conclude says what came of it.
 func (n *narrator) conclude(s *reports.Scenario, real *certify.Real) *render.Story {
 	pause := fmt.Sprintf("%.1f s", time.Duration(real.PauseNS).Seconds())
 	if real.RecoveryNS >= 0 {
 		n.tell("Host b had gone on with the guest, from memory. The clients had waited for %s, and %d of their connections broke.", pause, real.Resets)
 	}
-	if real.Verdict == string(reports.Linearizable) {
-		n.tell("Proven: there is an order in which every one of %d answers is right, so nothing acknowledged was lost.", real.Answered)
-	} else {
-		n.tell("What the clients saw is %s: %s", real.Verdict, real.Message)
-	}
+	n.tell("%s", demoVerdict(real))
 	for _, f := range s.Failures {
 		n.tell("Not as it should be: %s: %s", f.Rule, f.Text)
 	}
