@@ -87,6 +87,13 @@ func (n *Node) Diverged(id model.VMID) model.NodeSet {
 	return 0
 }
 
+// OnlyCopyStale reports whether this host has the VM's only copy in sync, and does not start the VM from it unasked
+// because it may be out of date.
+func (n *Node) OnlyCopyStale(id model.VMID) bool {
+	t := n.vm(id)
+	return t != nil && t.OnlyCopyStale()
+}
+
 // beforeWrite has a write to the VM's copy wait until the VM's standing is durable, if the write changes that.
 func (n *Node) beforeWrite(t *tenant) {
 	if t.Writes(n.unheard()) {

@@ -252,3 +252,9 @@ func (v *VM) Discard() {
 	v.notify(model.NoticeDiscarded, v.Self).Gen = v.cfg.Gen
 	v.partner.tellSoon()
 }
+
+// OnlyCopyStale reports whether the VM waits for an operator, because the copy here is the only one in sync and may
+// lack what it had called durable.
+func (v *VM) OnlyCopyStale() bool {
+	return v.disk.lacks && v.cfg.InSync == model.Nodes(v.Self) && !v.HasInstance()
+}

@@ -29,6 +29,8 @@ const (
 	unmanagedDomain alarmKind = "unmanaged-domain" // see unmanaged.go
 	unmanagedDevice alarmKind = "unmanaged-device" // see hotplug.go
 	diskChanged     alarmKind = "disk-changed"     // see offline.go
+	copyDiverged    alarmKind = "split-brain"      // see split_brain.go
+	copyStale       alarmKind = "stale-copy"       // see stale_copy.go
 )
 
 // alarmKinds are those that this release knows. cleared takes the names of the VM and the host.
@@ -39,6 +41,8 @@ var alarmKinds = map[alarmKind]struct {
 	unmanagedDomain: {critical, "The domain %s on %s that Holdfast did not start is gone."},
 	unmanagedDevice: {critical, "The device that was attached to %s on %s outside Holdfast is gone."},
 	diskChanged:     {warning, "The changed disk of %s on %s needs no decision any more."},
+	copyDiverged:    {critical, "The diverged copy of %s on %s needs no decision any more."},
+	copyStale:       {critical, "The stale copy of %s on %s needs no decision any more."},
 }
 
 // hostAlarms is a member's document with its alarms. The VMs of each kind are sorted.
@@ -80,6 +84,12 @@ func (d *Daemon) alarmsOf(host model.NodeID) hostAlarms {
 		}
 		if d.hotplugged[c.VM] {
 			found[unmanagedDevice] = append(found[unmanagedDevice], c.VM)
+		}
+		if d.node.Diverged(c.VM).Has(host) {
+			found[copyDiverged] = append(found[copyDiverged], c.VM)
+		}
+		if d.node.OnlyCopyStale(c.VM) {
+			found[copyStale] = append(found[copyStale], c.VM)
 		}
 		if !c.Homes.Has(host) {
 			continue
@@ -141,6 +151,10 @@ func (d *Daemon) describeAlarm(kind alarmKind, c *pool.Config, hosts model.NodeS
 	switch kind {
 	case diskChanged:
 		return d.describeChange(c, hosts)
+	case copyDiverged:
+		return d.describeSplit(c, hosts)
+	case copyStale:
+		return d.describeStale(c, hosts.First())
 	case unmanagedDevice:
 		return fmt.Sprintf("A disk, NIC or PCI device was attached to %s on %s outside Holdfast. It is not protected, and a failover would lose it. "+
 			"Detach it there with xl; xl block-list, network-list and pci-list show the devices.", d.vmName(c.VM), list(d.memberNames(hosts)))

@@ -40,6 +40,9 @@ func (o *operators) forget(giver api.Giver, r *v1.DoRequest) (plan, *v1.DoRespon
 	if refused == nil {
 		refused = dangerous(giver, r, p.vm, p.command)
 	}
+	if refused == nil {
+		refused = o.refuseSplit(p.order.VM)
+	}
 	if refused != nil {
 		return p, refused
 	}

@@ -96,6 +96,7 @@ func (m *measures) write(w io.Writer, s *v1.StatusResponse, unheard []string, ve
 		for _, vm := range s.Vms {
 			now.GetOrCreateGauge(labelled("holdfast_vm_unmanaged_domains", m.pool, "vm", vm.Name), nil).Set(float64(len(vm.UnmanagedOn)))
 			now.GetOrCreateGauge(labelled("holdfast_vm_changed_copies", m.pool, "vm", vm.Name), nil).Set(float64(len(vm.ChangedOn)))
+			now.GetOrCreateGauge(labelled("holdfast_vm_diverged_copies", m.pool, "vm", vm.Name), nil).Set(float64(len(vm.DivergedOn)))
 			if vm.State != v1.VM_NOT_KNOWN || slices.Contains(unheard, vm.RunsOn) { // else another member knows
 				writeVM(set, vm)
 			}

@@ -217,6 +217,10 @@ func (o *operators) plan(giver api.Giver, r *v1.DoRequest, guest *candidate, hos
 		if p, refused = o.forceStart(order.ForceStart); refused == nil {
 			refused = dangerous(giver, r, p.vm, p.command)
 		}
+	case *v1.DoRequest_DiscardCopy:
+		if p, refused = o.discardCopy(order.DiscardCopy); refused == nil {
+			refused = dangerous(giver, r, p.vm, p.command)
+		}
 	default:
 		return p, refuse(model.CodeInvalid, "This daemon does not know that order. Is it older than the program that gave it?", "holdfast version")
 	}

@@ -25,10 +25,9 @@ const progressTime = 500 * time.Millisecond
 
 // ownProgress returns the progress of the VMs that this host runs.
 func (d *Daemon) ownProgress() (all []vmProgress) {
-	w := d.look()
-	for _, c := range w.state.VMs() {
-		if c.Primary == w.self {
-			v := w.vm(&c)
+	s := d.status() // with the notes of alarms
+	for _, v := range s.Vms {
+		if v.RunsOn == s.By {
 			all = append(all, vmProgress{v.Name, v.Revision, v.State, v.Note, v.CopiedPercent, v.ReadyInSeconds})
 		}
 	}

@@ -55,7 +55,9 @@ func (d *Daemon) status() *v1.StatusResponse {
 	}
 	s.Summary, s.Redundant = w.summary(s.Vms)
 	s.ToDo = w.toDo(s)
+	w.addStaleCopies(s)
 	w.addAlarms(s)
+	w.addSplits(s)
 	return s
 }
 

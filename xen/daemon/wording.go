@@ -78,7 +78,7 @@ var sayings = map[model.NoticeKind]saying{
 	model.NoticeOutgrown: {critical, "{node} is too old to follow the pool and runs nothing: {detail}. Upgrade it."},
 	model.NoticeOverride: {critical, "An operator overrode the rules on {node}: {detail}"},
 
-	model.NoticeDiverged:  {critical, "Split brain: the copy of {vm} on {node} has writes that the pool's copy lacks. Both are kept until you choose one: holdfast status"},
+	model.NoticeDiverged:  {detail, "The copy of {vm} on {node} has diverged, and is kept."}, // its alarm says what to do
 	model.NoticeDiscarded: {warning, "An operator discarded the diverged copy of {vm} on {node}."},
 
 	model.NoticePolicyBroken: {warning, "A rule about {about} does not hold: {detail}"},

@@ -26,6 +26,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.vm }} was started outside Holdfast, and may run twice. On a member, holdfast status."
+      - alert: HoldfastSplitBrain
+        expr: max by (pool, vm) (holdfast_vm_diverged_copies) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The copies of {{ $labels.vm }} have diverged in a split brain. Both are kept until you choose one. On a member, holdfast status."
       - alert: HoldfastDiskChanged
         expr: max by (pool, vm) (holdfast_vm_changed_copies) > 0
         for: 30m

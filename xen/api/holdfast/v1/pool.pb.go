@@ -205,7 +205,7 @@ func (x DoResponse_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DoResponse_State.Descriptor instead.
 func (DoResponse_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{22, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{23, 0}
 }
 
 type Event_Weight int32
@@ -260,7 +260,7 @@ func (x Event_Weight) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Weight.Descriptor instead.
 func (Event_Weight) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{23, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{24, 0}
 }
 
 type HaltRequest struct {
@@ -704,8 +704,10 @@ type VM struct {
 	// Hosts that have a domain of this name which Holdfast did not start, for example with xl create.
 	UnmanagedOn []string `protobuf:"bytes,16,rep,name=unmanaged_on,json=unmanagedOn,proto3" json:"unmanaged_on,omitempty"`
 	// Hosts whose copy of its disks was changed from dom0 while it was off. Such a copy is not used before KeepCopy.
-	ChangedOn     []string `protobuf:"bytes,17,rep,name=changed_on,json=changedOn,proto3" json:"changed_on,omitempty"`
-	ForcedOff     bool     `protobuf:"varint,18,opt,name=forced_off,json=forcedOff,proto3" json:"forced_off,omitempty"` // it is off, and its guest was destroyed because it did not shut down in time
+	ChangedOn []string `protobuf:"bytes,17,rep,name=changed_on,json=changedOn,proto3" json:"changed_on,omitempty"`
+	ForcedOff bool     `protobuf:"varint,18,opt,name=forced_off,json=forcedOff,proto3" json:"forced_off,omitempty"` // it is off, and its guest was destroyed because it did not shut down in time
+	// Hosts that keep a copy with writes of the other side of a split brain, until DiscardCopy or ForceStart.
+	DivergedOn    []string `protobuf:"bytes,19,rep,name=diverged_on,json=divergedOn,proto3" json:"diverged_on,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -864,6 +866,13 @@ func (x *VM) GetForcedOff() bool {
 		return x.ForcedOff
 	}
 	return false
+}
+
+func (x *VM) GetDivergedOn() []string {
+	if x != nil {
+		return x.DivergedOn
+	}
+	return nil
 }
 
 // Disk is one disk of a VM.
@@ -1126,6 +1135,7 @@ type DoRequest struct {
 	//	*DoRequest_ForceStart
 	//	*DoRequest_Grow
 	//	*DoRequest_KeepCopy
+	//	*DoRequest_DiscardCopy
 	Order         isDoRequest_Order `protobuf_oneof:"order"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1357,6 +1367,15 @@ func (x *DoRequest) GetKeepCopy() *KeepCopy {
 	return nil
 }
 
+func (x *DoRequest) GetDiscardCopy() *DiscardCopy {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_DiscardCopy); ok {
+			return x.DiscardCopy
+		}
+	}
+	return nil
+}
+
 type isDoRequest_Order interface {
 	isDoRequest_Order()
 }
@@ -1420,6 +1439,10 @@ type DoRequest_KeepCopy struct {
 	KeepCopy *KeepCopy `protobuf:"bytes,23,opt,name=keep_copy,json=keepCopy,proto3,oneof"`
 }
 
+type DoRequest_DiscardCopy struct {
+	DiscardCopy *DiscardCopy `protobuf:"bytes,24,opt,name=discard_copy,json=discardCopy,proto3,oneof"`
+}
+
 func (*DoRequest_Protect) isDoRequest_Order() {}
 
 func (*DoRequest_Start) isDoRequest_Order() {}
@@ -1447,6 +1470,8 @@ func (*DoRequest_ForceStart) isDoRequest_Order() {}
 func (*DoRequest_Grow) isDoRequest_Order() {}
 
 func (*DoRequest_KeepCopy) isDoRequest_Order() {}
+
+func (*DoRequest_DiscardCopy) isDoRequest_Order() {}
 
 // Migrate has a VM run on its other host.
 type Migrate struct {
@@ -1731,6 +1756,59 @@ func (x *KeepCopy) GetOn() string {
 	return ""
 }
 
+// DiscardCopy gives up the copy that a host has kept after a split brain. What only that copy has is lost.
+type DiscardCopy struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Vm            string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
+	On            string                 `protobuf:"bytes,2,opt,name=on,proto3" json:"on,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiscardCopy) Reset() {
+	*x = DiscardCopy{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiscardCopy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiscardCopy) ProtoMessage() {}
+
+func (x *DiscardCopy) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiscardCopy.ProtoReflect.Descriptor instead.
+func (*DiscardCopy) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *DiscardCopy) GetVm() string {
+	if x != nil {
+		return x.Vm
+	}
+	return ""
+}
+
+func (x *DiscardCopy) GetOn() string {
+	if x != nil {
+		return x.On
+	}
+	return ""
+}
+
 // Protect takes a VM in, or changes its level.
 type Protect struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1750,7 +1828,7 @@ type Protect struct {
 
 func (x *Protect) Reset() {
 	*x = Protect{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1762,7 +1840,7 @@ func (x *Protect) String() string {
 func (*Protect) ProtoMessage() {}
 
 func (x *Protect) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1775,7 +1853,7 @@ func (x *Protect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Protect.ProtoReflect.Descriptor instead.
 func (*Protect) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{18}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Protect) GetVm() string {
@@ -1829,7 +1907,7 @@ type AboutVM struct {
 
 func (x *AboutVM) Reset() {
 	*x = AboutVM{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1841,7 +1919,7 @@ func (x *AboutVM) String() string {
 func (*AboutVM) ProtoMessage() {}
 
 func (x *AboutVM) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1854,7 +1932,7 @@ func (x *AboutVM) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutVM.ProtoReflect.Descriptor instead.
 func (*AboutVM) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{19}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AboutVM) GetVm() string {
@@ -1873,7 +1951,7 @@ type AboutMember struct {
 
 func (x *AboutMember) Reset() {
 	*x = AboutMember{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1885,7 +1963,7 @@ func (x *AboutMember) String() string {
 func (*AboutMember) ProtoMessage() {}
 
 func (x *AboutMember) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1898,7 +1976,7 @@ func (x *AboutMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutMember.ProtoReflect.Descriptor instead.
 func (*AboutMember) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{20}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AboutMember) GetMember() string {
@@ -1917,7 +1995,7 @@ type Clear struct {
 
 func (x *Clear) Reset() {
 	*x = Clear{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1929,7 +2007,7 @@ func (x *Clear) String() string {
 func (*Clear) ProtoMessage() {}
 
 func (x *Clear) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1942,7 +2020,7 @@ func (x *Clear) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clear.ProtoReflect.Descriptor instead.
 func (*Clear) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{21}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{22}
 }
 
 type DoResponse struct {
@@ -1959,7 +2037,7 @@ type DoResponse struct {
 
 func (x *DoResponse) Reset() {
 	*x = DoResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1971,7 +2049,7 @@ func (x *DoResponse) String() string {
 func (*DoResponse) ProtoMessage() {}
 
 func (x *DoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1984,7 +2062,7 @@ func (x *DoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DoResponse.ProtoReflect.Descriptor instead.
 func (*DoResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{22}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DoResponse) GetState() DoResponse_State {
@@ -2045,7 +2123,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2057,7 +2135,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2070,7 +2148,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{23}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Event) GetNumber() uint64 {
@@ -2134,7 +2212,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2146,7 +2224,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2159,7 +2237,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{24}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *EventsRequest) GetAfter() string {
@@ -2201,7 +2279,7 @@ type EventsResponse struct {
 
 func (x *EventsResponse) Reset() {
 	*x = EventsResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2213,7 +2291,7 @@ func (x *EventsResponse) String() string {
 func (*EventsResponse) ProtoMessage() {}
 
 func (x *EventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2226,7 +2304,7 @@ func (x *EventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
 func (*EventsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{25}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *EventsResponse) GetEvents() []*Event {
@@ -2261,7 +2339,7 @@ type WaitRequest struct {
 
 func (x *WaitRequest) Reset() {
 	*x = WaitRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2273,7 +2351,7 @@ func (x *WaitRequest) String() string {
 func (*WaitRequest) ProtoMessage() {}
 
 func (x *WaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2286,7 +2364,7 @@ func (x *WaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
 func (*WaitRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{26}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *WaitRequest) GetAfter() string {
@@ -2321,7 +2399,7 @@ type WaitResponse struct {
 
 func (x *WaitResponse) Reset() {
 	*x = WaitResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2333,7 +2411,7 @@ func (x *WaitResponse) String() string {
 func (*WaitResponse) ProtoMessage() {}
 
 func (x *WaitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2346,7 +2424,7 @@ func (x *WaitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitResponse.ProtoReflect.Descriptor instead.
 func (*WaitResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{27}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *WaitResponse) GetStatus() *StatusResponse {
@@ -2399,7 +2477,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x03vms\x18\b \x03(\v2\x0f.holdfast.v1.VMR\x03vms\x12-\n" +
 	"\amembers\x18\t \x03(\v2\x13.holdfast.v1.MemberR\amembers\x12\x16\n" +
 	"\x06cursor\x18\n" +
-	" \x01(\tR\x06cursor\"\xc4\x06\n" +
+	" \x01(\tR\x06cursor\"\xe5\x06\n" +
 	"\x02VM\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\tR\x05level\x12\x17\n" +
@@ -2423,7 +2501,9 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\n" +
 	"changed_on\x18\x11 \x03(\tR\tchangedOn\x12\x1d\n" +
 	"\n" +
-	"forced_off\x18\x12 \x01(\bR\tforcedOff\"\xa7\x01\n" +
+	"forced_off\x18\x12 \x01(\bR\tforcedOff\x12\x1f\n" +
+	"\vdiverged_on\x18\x13 \x03(\tR\n" +
+	"divergedOn\"\xa7\x01\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tNOT_KNOWN\x10\x01\x12\r\n" +
@@ -2463,7 +2543,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\aLEAVING\x10\x04\"*\n" +
 	"\x04Link\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02up\x18\x02 \x01(\bR\x02up\"\xfc\a\n" +
+	"\x02up\x18\x02 \x01(\bR\x02up\"\xbb\b\n" +
 	"\tDoRequest\x12\x19\n" +
 	"\border_id\x18\x01 \x01(\tR\aorderId\x12\x16\n" +
 	"\x06expect\x18\x02 \x01(\tR\x06expect\x12%\n" +
@@ -2490,7 +2570,8 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\vforce_start\x18\x15 \x01(\v2\x17.holdfast.v1.ForceStartH\x00R\n" +
 	"forceStart\x12'\n" +
 	"\x04grow\x18\x16 \x01(\v2\x11.holdfast.v1.GrowH\x00R\x04grow\x124\n" +
-	"\tkeep_copy\x18\x17 \x01(\v2\x15.holdfast.v1.KeepCopyH\x00R\bkeepCopyB\a\n" +
+	"\tkeep_copy\x18\x17 \x01(\v2\x15.holdfast.v1.KeepCopyH\x00R\bkeepCopy\x12=\n" +
+	"\fdiscard_copy\x18\x18 \x01(\v2\x18.holdfast.v1.DiscardCopyH\x00R\vdiscardCopyB\a\n" +
 	"\x05orderB\x13\n" +
 	"\x11_shutdown_seconds\")\n" +
 	"\aMigrate\x12\x0e\n" +
@@ -2509,6 +2590,9 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x0e\n" +
 	"\x02on\x18\x02 \x01(\tR\x02on\"*\n" +
 	"\bKeepCopy\x12\x0e\n" +
+	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x0e\n" +
+	"\x02on\x18\x02 \x01(\tR\x02on\"-\n" +
+	"\vDiscardCopy\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x0e\n" +
 	"\x02on\x18\x02 \x01(\tR\x02on\"\x9f\x01\n" +
 	"\aProtect\x12\x0e\n" +
@@ -2593,7 +2677,7 @@ func file_holdfast_v1_pool_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_holdfast_v1_pool_proto_goTypes = []any{
 	(VM_State)(0),                 // 0: holdfast.v1.VM.State
 	(Member_State)(0),             // 1: holdfast.v1.Member.State
@@ -2617,66 +2701,68 @@ var file_holdfast_v1_pool_proto_goTypes = []any{
 	(*MoveCopy)(nil),              // 19: holdfast.v1.MoveCopy
 	(*ForceStart)(nil),            // 20: holdfast.v1.ForceStart
 	(*KeepCopy)(nil),              // 21: holdfast.v1.KeepCopy
-	(*Protect)(nil),               // 22: holdfast.v1.Protect
-	(*AboutVM)(nil),               // 23: holdfast.v1.AboutVM
-	(*AboutMember)(nil),           // 24: holdfast.v1.AboutMember
-	(*Clear)(nil),                 // 25: holdfast.v1.Clear
-	(*DoResponse)(nil),            // 26: holdfast.v1.DoResponse
-	(*Event)(nil),                 // 27: holdfast.v1.Event
-	(*EventsRequest)(nil),         // 28: holdfast.v1.EventsRequest
-	(*EventsResponse)(nil),        // 29: holdfast.v1.EventsResponse
-	(*WaitRequest)(nil),           // 30: holdfast.v1.WaitRequest
-	(*WaitResponse)(nil),          // 31: holdfast.v1.WaitResponse
-	(*timestamppb.Timestamp)(nil), // 32: google.protobuf.Timestamp
+	(*DiscardCopy)(nil),           // 22: holdfast.v1.DiscardCopy
+	(*Protect)(nil),               // 23: holdfast.v1.Protect
+	(*AboutVM)(nil),               // 24: holdfast.v1.AboutVM
+	(*AboutMember)(nil),           // 25: holdfast.v1.AboutMember
+	(*Clear)(nil),                 // 26: holdfast.v1.Clear
+	(*DoResponse)(nil),            // 27: holdfast.v1.DoResponse
+	(*Event)(nil),                 // 28: holdfast.v1.Event
+	(*EventsRequest)(nil),         // 29: holdfast.v1.EventsRequest
+	(*EventsResponse)(nil),        // 30: holdfast.v1.EventsResponse
+	(*WaitRequest)(nil),           // 31: holdfast.v1.WaitRequest
+	(*WaitResponse)(nil),          // 32: holdfast.v1.WaitResponse
+	(*timestamppb.Timestamp)(nil), // 33: google.protobuf.Timestamp
 }
 var file_holdfast_v1_pool_proto_depIdxs = []int32{
-	32, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
+	33, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
 	12, // 1: holdfast.v1.StatusResponse.vms:type_name -> holdfast.v1.VM
 	14, // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
 	0,  // 3: holdfast.v1.VM.state:type_name -> holdfast.v1.VM.State
 	13, // 4: holdfast.v1.VM.disks:type_name -> holdfast.v1.Disk
 	1,  // 5: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
 	15, // 6: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
-	22, // 7: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
-	23, // 8: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
-	23, // 9: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
-	23, // 10: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
+	23, // 7: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
+	24, // 8: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
+	24, // 9: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
+	24, // 10: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
 	17, // 11: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
-	24, // 12: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
-	24, // 13: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
-	25, // 14: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
-	24, // 15: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
+	25, // 12: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
+	25, // 13: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
+	26, // 14: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
+	25, // 15: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
 	19, // 16: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
-	24, // 17: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
+	25, // 17: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
 	20, // 18: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
 	18, // 19: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
 	21, // 20: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
-	2,  // 21: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
-	32, // 22: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
-	3,  // 23: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
-	32, // 24: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
-	27, // 25: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
-	11, // 26: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
-	27, // 27: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
-	10, // 28: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
-	16, // 29: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
-	28, // 30: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
-	30, // 31: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
-	8,  // 32: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
-	4,  // 33: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
-	6,  // 34: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
-	11, // 35: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
-	26, // 36: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
-	29, // 37: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
-	31, // 38: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
-	9,  // 39: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
-	5,  // 40: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
-	7,  // 41: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
-	35, // [35:42] is the sub-list for method output_type
-	28, // [28:35] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	22, // 21: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
+	2,  // 22: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
+	33, // 23: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
+	3,  // 24: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
+	33, // 25: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
+	28, // 26: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
+	11, // 27: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
+	28, // 28: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
+	10, // 29: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
+	16, // 30: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
+	29, // 31: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
+	31, // 32: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
+	8,  // 33: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
+	4,  // 34: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
+	6,  // 35: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
+	11, // 36: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
+	27, // 37: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
+	30, // 38: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
+	32, // 39: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
+	9,  // 40: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
+	5,  // 41: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
+	7,  // 42: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
+	36, // [36:43] is the sub-list for method output_type
+	29, // [29:36] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_pool_proto_init() }
@@ -2700,6 +2786,7 @@ func file_holdfast_v1_pool_proto_init() {
 		(*DoRequest_ForceStart)(nil),
 		(*DoRequest_Grow)(nil),
 		(*DoRequest_KeepCopy)(nil),
+		(*DoRequest_DiscardCopy)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -2707,7 +2794,7 @@ func file_holdfast_v1_pool_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_pool_proto_rawDesc), len(file_holdfast_v1_pool_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   28,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
