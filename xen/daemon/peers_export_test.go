@@ -26,3 +26,13 @@ func (d *Daemon) QueryPeer(ctx context.Context, to model.NodeID) error {
 	_, err := d.question(ctx, to, question{Machine: true})
 	return err
 }
+
+// ListedAt reports whether this member's copy of the pool's log has a member at an IP address.
+func (d *Daemon) ListedAt(id model.NodeID, ip string) (listed bool) {
+	_ = d.inLoop(func() { // or the daemon has ended
+		m, _ := d.described(id)
+		host, _, _ := net.SplitHostPort(m.Addresses[model.LinkManagement])
+		listed = host == ip
+	})
+	return listed
+}

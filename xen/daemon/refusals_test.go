@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"connectrpc.com/connect"
 	"github.com/stretchr/testify/require"
@@ -81,6 +82,27 @@ func TestCloneIsRefused(t *testing.T) {
 	p.B.Boot = "second"
 	p.B.PowerOn()
 	p.B.Await(allIsWell)
+}
+
+// TestCloneOfAStoppedHostReplacesIt: it looks like b with new addresses. Only one of the two is ever the member, so the original is refused when it returns.
+func TestCloneOfAStoppedHostReplacesIt(t *testing.T) {
+	t.Parallel()
+	p := daemontest.Start(t)
+	p.A.ProtectDisk("db", "ha", 4<<20)
+	p.A.Await(allIsWell)
+	p.B.Stop()
+	clone := p.Clone(p.B)
+	clone.Move(5)
+	clone.Start()
+	clone.Await(allIsWell)
+	require.Eventually(t, func() bool { return p.A.Daemon.ListedAt(p.B.Number(), "127.0.0.5") && p.W.Daemon.ListedAt(p.B.Number(), "127.0.0.5") },
+		time.Minute, 50*time.Millisecond)
+
+	p.B.Start()
+	p.B.Await(func(s *v1.StatusResponse) bool {
+		return strings.HasPrefix(s.Summary, "This machine is a clone of b, which is running at 127.0.0.5.")
+	})
+	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
 }
 
 // TestRestartAndRebootMakeNoClone: neither is taken for a second machine, however fast it is.
