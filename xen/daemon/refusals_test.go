@@ -95,7 +95,9 @@ func TestCloneOfAStoppedHostReplacesIt(t *testing.T) {
 	clone.Move(5)
 	clone.Start()
 	clone.Await(allIsWell)
-	require.Eventually(t, func() bool { return p.A.Daemon.ListedAt(p.B.Number(), "127.0.0.5") && p.W.Daemon.ListedAt(p.B.Number(), "127.0.0.5") },
+	require.Eventually(t, func() bool {
+		return p.A.Daemon.ListedAt(p.B.Number(), "127.0.0.5") && p.W.Daemon.ListedAt(p.B.Number(), "127.0.0.5")
+	},
 		time.Minute, 50*time.Millisecond)
 
 	p.B.Start()
