@@ -12,8 +12,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/disk"
 	"holdfast/xen/disk/nbd/nbdtest"
 )
 
@@ -39,6 +41,13 @@ func newDiskGuest(t *testing.T, p *daemontest.Pool, level string) *diskGuest {
 	require.NoError(t, os.WriteFile(g.config, fmt.Appendf(nil, "name = 'db'\ntype = 'pvh'\nmemory = 1\ndisk = [ '%s,raw,xvda,rw' ]\n", g.image), 0o600))
 	succeeds(t, p.A, "protect", "db", level, "--from", g.config, "--boot", "--when-ready")
 	return g
+}
+
+// number returns the VM's number in the pool.
+func (g *diskGuest) number() model.VMID {
+	head, err := disk.Place{Folder: g.A.Copies("db")}.Found()
+	require.NoError(g.t, err)
+	return head.VM
 }
 
 // copyOn returns the file with a host's copy.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 )
@@ -74,6 +75,42 @@ func TestRestoreWithoutDaemons(t *testing.T) {
 	require.Contains(t, isRefused(t, g.A, "start", "db"), "on a was changed")
 	succeeds(t, g.A, "keep-copy", "db", "--on", "a", "--confirm", "db")
 	g.serves(g.A, blocks{"R": 1, "A": diskBlocks - 1})
+}
+
+// TestRestoreAfterTheGuestPoweredOff: nobody has ordered a stop.
+func TestRestoreAfterTheGuestPoweredOff(t *testing.T) {
+	t.Parallel()
+	g := newDiskGuest(t, daemontest.Start(t), "ha")
+	guest, err := g.A.Host.Find("db")
+	require.NoError(t, err)
+	require.NoError(t, guest.PowerOff())
+	g.W.Await(func(s *v1.StatusResponse) bool {
+		v := find(s, "db")
+		return v.State == v1.VM_OFF && !v.Ending
+	})
+	g.fill(g.image, "R", diskBlocks)
+	require.Contains(t, isRefused(t, g.W, "start", "db", "--no-wait"), "on a was changed")
+	succeeds(t, g.W, "keep-copy", "db", "--on", "a", "--confirm", "db")
+	g.serves(g.A, restored)
+}
+
+// TestRestoreAndAnUncheckedStart: a start that asks no host, as that of an earlier release, does not get the changed copy served.
+func TestRestoreAndAnUncheckedStart(t *testing.T) {
+	t.Parallel()
+	g := stoppedGuest(t, "ha")
+	g.fill(g.image, "R", diskBlocks)
+	answer, err := g.W.Daemon.Ask(t.Context(), model.Order{Kind: model.OrderStart, VM: g.number()})
+	require.NoError(t, err)
+	require.Equal(t, model.NoticeDone, answer.Kind)
+	g.W.Await(func(s *v1.StatusResponse) bool { return len(find(s, "db").ChangedOn) > 0 })
+	guest, err := g.A.Host.Find("db")
+	require.NoError(t, err)
+	require.Nil(t, guest)
+	require.Equal(t, restored, g.holds(g.image))
+
+	succeeds(t, g.W, "stop", "db", "--when-ready")
+	succeeds(t, g.W, "keep-copy", "db", "--on", "a", "--confirm", "db", "--when-ready")
+	g.serves(g.A, restored)
 }
 
 // TestKeepCopyWithoutAnAlarm: keep-copy also serves for a change that no check has found.
