@@ -106,6 +106,7 @@ func TestBusyGuestIsThrottled(t *testing.T) {
 				answers(t, p, "db")
 			}
 			require.LessOrEqual(t, guest.LargestCheckpoint()*state.PageBytes, small/2)
+			require.Less(t, guest.ReadBeforePause()*state.PageBytes, largeGuest, "no whole round was sent in vain")
 			for _, m := range []*daemontest.Member{p.A, p.W} {
 				m.Await(func(s *v1.StatusResponse) bool {
 					return oneRedundantVM(s) && strings.HasPrefix(s.Vms[0].Note, "throttled")

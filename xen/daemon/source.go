@@ -23,6 +23,7 @@ type source struct {
 	pages     state.Pages
 	twin      uint64        // the twin that has the guest's memory, but for lacks and what the guest changed since; 0: none
 	lacks     []state.Frame // pages of which it is not certain that the twin has them
+	mostDirty int           // changed pages above which a round of the first copy ends early; 0: it does not
 	link      atomic.Int32  // the network that the next connection takes
 	capturing atomic.Bool   // the guest stands still, or is about to, for a checkpoint
 	copying   progress
@@ -203,10 +204,12 @@ const (
 	hardly = 80
 	// copyStall is how long a guest stays paused for a first copy that makes no progress. Its clients are served meanwhile, and its changes cost no memory.
 	copyStall = 2 * time.Second
+	// sentPerDirty is how many pages are sent for each one that a throttled guest may change. What is left then costs a third more to send.
+	sentPerDirty = 4
 )
 
 // copyRunning sends what the twin lacks while the guest runs, then what changed meanwhile, until the rest fits well into a checkpoint and is little
-// or does not become less. If a round fails to halve a rest that does not fit, the guest is throttled from then on.
+// or does not become less. Once a round cannot halve a rest that does not fit, it ends, and the guest is throttled from then on.
 func (i *instance) copyRunning() error {
 	s := &i.source
 	s.copying.begin(len(s.lacks))
@@ -217,6 +220,9 @@ func (i *instance) copyRunning() error {
 		if err := s.reserveWindow(); err != nil {
 			return err
 		}
+		if s.mostDirty = 0; !throttled {
+			s.mostDirty = max(before, s.pageLimit(s.sender)) / 2
+		}
 		if err := i.copyFrames(); err != nil {
 			return err
 		}
@@ -225,8 +231,8 @@ func (i *instance) copyRunning() error {
 			s.twin = 0
 			return err
 		}
-		s.lacks = append(s.lacks[:0], changed...)
-		rest, limit := len(changed), s.pageLimit(s.sender)
+		s.lack(changed)
+		rest, limit := len(s.lacks), s.pageLimit(s.sender)
 		stuck := rest*100 > before*hardly
 		if rest <= limit/2 && (rest <= little || stuck || throttled) {
 			i.limitEpoch(rest)
@@ -236,11 +242,21 @@ func (i *instance) copyRunning() error {
 		switch {
 		case throttled && stuck && rest <= 8*limit: // it changes that much between two polls, so it waits for one short round
 			s.throttle.set(i.newRule(copyStall, func() int { return 0 }, nil))
-		case throttled || rest > limit/2 && rest > before/2: // one page for every two that are sent
+		case throttled || rest > s.mostDirty:
 			throttled = true
-			s.throttle.set(i.newRule(copyStall, func() int { return int(s.copying.done.Load()-sent) / 2 }, nil))
+			s.throttle.set(i.newRule(copyStall, func() int { return int(s.copying.done.Load()-sent) / sentPerDirty }, nil))
 		}
 	}
+}
+
+// outrun reports whether the guest is known to have changed too many pages for the present round to go on.
+func (s *source) outrun() bool {
+	guest, can := s.guest.(hypervisor.Throttler)
+	if !can || s.mostDirty == 0 {
+		return false
+	}
+	dirty, err := guest.Dirty()
+	return err == nil && dirty > s.mostDirty
 }
 
 // limitEpoch keeps the next checkpoint within the budget; it has taken pages already. At half the limit the epoch is made as short as when output waits.
@@ -252,7 +268,7 @@ func (i *instance) limitEpoch(taken int) {
 		func() { i.v.tell(model.Event{Kind: model.EventOutput}) }))
 }
 
-// copyFrames sends the pages that the twin lacks, and returns when it has them. What it may not have after an error stays in the list.
+// copyFrames sends the pages that the twin lacks, unless the guest outruns it, and returns when it has them. What it may not have stays in the list.
 func (i *instance) copyFrames() error {
 	s := &i.source
 	type batch struct {
@@ -260,6 +276,7 @@ func (i *instance) copyFrames() error {
 		parts  uint64 // it has arrived when so many are confirmed
 	}
 	var underWay []batch
+	unsent := s.lacks
 	for some := range slices.Chunk(s.lacks, state.PartPages) {
 		s.pages.Reset()
 		if err := s.guest.Read(some, &s.pages); err != nil {
@@ -268,15 +285,22 @@ func (i *instance) copyFrames() error {
 		if err := s.sender.Copy(&s.pages); err != nil {
 			return err
 		}
-		if s.copying.add(len(some)) {
+		if unsent = unsent[len(some):]; s.copying.add(len(some)) {
 			i.v.at(api.StageMemoryHalfway)
 		}
 		queued, confirmed := s.sender.Parts()
 		for underWay = append(underWay, batch{len(some), queued}); len(underWay) > 0 && underWay[0].parts <= confirmed; underWay = underWay[1:] {
 			s.lacks = s.lacks[underWay[0].frames:]
 		}
+		if s.outrun() {
+			break
+		}
 	}
-	return s.sender.Flush()
+	if err := s.sender.Flush(); err != nil {
+		return err
+	}
+	s.lacks = unsent
+	return nil
 }
 
 // capture has a checkpoint taken.

@@ -264,6 +264,9 @@ func (s source) Read(frames []state.Frame, pages *state.Pages) error {
 	}
 	s.d.work()
 	s.d.read(frames, pages)
+	if !s.d.load.slowed {
+		s.d.load.read += len(frames)
+	}
 	return nil
 }
 

@@ -20,6 +20,8 @@ type load struct {
 	paused  bool
 	asked   []func(uint64) // requests that came during the pause
 	largest int            // pages of the largest checkpoint
+	slowed  bool           // it was paused at some time
+	read    int            // pages that were read before that
 }
 
 // AddMemory gives the guests that this host makes from now on so many more pages.
@@ -64,11 +66,18 @@ func (d *Domain) LargestCheckpoint() int {
 	return d.load.largest
 }
 
+// ReadBeforePause returns how many pages were read while the guest had never been paused.
+func (d *Domain) ReadBeforePause() int {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.load.read
+}
+
 // Pause pauses the guest. Run undoes that.
 func (d *Domain) Pause() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.load.paused = true
+	d.load.paused, d.load.slowed = true, true
 }
 
 // Paused reports whether the guest is paused.
