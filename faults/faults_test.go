@@ -252,6 +252,8 @@ func drawParam(t *rapid.T, p *param, f *Fault) {
 		f.KeepLAN = true
 	case optOldDisk:
 		f.OldDisk = true
+	case optOldImage:
+		f.OldImage = true
 	default:
 		t.Fatalf("no generator for the parameter %q", p.syntax)
 	}
