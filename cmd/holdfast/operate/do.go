@@ -22,6 +22,7 @@ type ordering struct {
 	noWait, dryRun, whenReady bool
 	within                    time.Duration
 	vm                        string // that is to run when the order is carried out; empty: none in particular
+	protects                  bool   // the order is protect, whose goal a VM that is off cannot reach
 }
 
 func (o *ordering) flags(cmd *cobra.Command) {
@@ -43,6 +44,7 @@ func (o *ordering) order(ctx context.Context, r *v1.DoRequest, until goal) error
 	ctx, cancel := o.limited(ctx)
 	defer cancel()
 	o.vm = cmp.Or(r.GetStart().GetVm(), r.GetProtect().GetVm(), r.GetGrow().GetVm(), r.GetKeepCopy().GetVm())
+	o.protects = r.GetProtect() != nil
 	answer, err := o.give(ctx, r)
 	if err != nil {
 		return err
@@ -203,7 +205,7 @@ func (o *ordering) reach(ctx context.Context, until goal) (string, error) {
 			}
 			return text, nil
 		}
-		if v := find(r.Msg.Status, o.vm); v.State == v1.VM_OUT_OF_SERVICE {
+		if v := find(r.Msg.Status, o.vm); v.State == v1.VM_OUT_OF_SERVICE || v.State == v1.VM_OFF && o.protects {
 			return "", &Exit{exitUnfinished, v.Name + ": " + v.Note}
 		}
 		switch {

@@ -31,6 +31,9 @@ func TestForgetRefusesAStaleDisk(t *testing.T) {
 	g := staleGuest(t)
 	why := isRefused(t, g.A, "forget", "db", "--confirm", "db", "--when-ready")
 	require.Contains(t, why, g.image+") is out of date: the newest data is on b")
+	_, errs, code := holdfast(t, g.A.Socket, "protect", "db", "ha", "--from", g.config, "--boot", "--when-ready")
+	require.Equal(t, exitUnfinished, code, "a script that goes on does not wait without end")
+	require.Contains(t, errs, "holdfast start db")
 
 	succeeds(t, g.A, "start", "db")
 	g.serves(g.B, blocks{"B": diskBlocks})
