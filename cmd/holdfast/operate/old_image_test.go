@@ -1,16 +1,23 @@
 package operate
 
 import (
+	"os"
+	"path/filepath"
 	"testing"
+	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/disk/device"
+	"holdfast/xen/disk/marks"
 )
 
 // imageOf returns a machine that has what a host's system disk has now, with its log and its copies.
 func (g *diskGuest) imageOf(m *daemontest.Member) *daemontest.Member {
+	g.awaitNoIntent(m)
 	m.Stop()
 	image := g.Clone(m)
 	m.Start()
@@ -18,11 +25,29 @@ func (g *diskGuest) imageOf(m *daemontest.Member) *daemontest.Member {
 	return image
 }
 
-// reboots has the guest stop and start, and waits until it is redundant on a.
+// awaitNoIntent waits until a host's write intent is empty. An extent in it would be resynced whatever the copy's age.
+func (g *diskGuest) awaitNoIntent(m *daemontest.Member) {
+	snapshot := filepath.Join(g.t.TempDir(), "marks") // the daemon has the file to itself
+	require.EventuallyWithT(g.t, func(t *assert.CollectT) {
+		data, err := os.ReadFile(filepath.Join(m.Copies("db"), "marks"))
+		require.NoError(t, err)
+		require.NoError(t, os.WriteFile(snapshot, data, 0o600))
+		d, err := device.System.Open(snapshot, 0)
+		require.NoError(t, err)
+		defer d.Close()
+		records, err := marks.Open(d)
+		require.NoError(t, err)
+		assert.Zero(t, records.State().Marked.Len())
+		assert.NoError(t, records.Detach())
+	}, time.Minute, 50*time.Millisecond)
+}
+
+// reboots has the guest stop and start on a. The resync after that clears the write intent.
 func (g *diskGuest) reboots(want blocks) {
 	succeeds(g.t, g.A, "stop", "db")
 	succeeds(g.t, g.A, "start", "db", "--when-ready")
 	g.serves(g.A, want)
+	g.awaitNoIntent(g.A)
 }
 
 // TestHostFromOldImage: b returns with an old log and the copy that fits it. The pool is redundant only when that copy
@@ -33,7 +58,7 @@ func TestHostFromOldImage(t *testing.T) {
 	restored := g.imageOf(g.B)
 	g.serves(g.A, blocks{"A": diskBlocks})
 	g.writes(g.A, "B", diskBlocks)
-	g.reboots(blocks{"B": diskBlocks}) // no write intent is left that would have the blocks copied anyway
+	g.reboots(blocks{"B": diskBlocks})
 
 	g.B.PowerOff()
 	g.A.Await(func(s *v1.StatusResponse) bool { return find(s, "db").State == v1.VM_ONE_COPY })
