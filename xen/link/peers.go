@@ -61,10 +61,10 @@ func (n *Net) Revoke(id model.NodeID) {
 	}
 }
 
-// addresses returns where to dial a member. Its caller holds mu.
+// addresses returns where to dial a member. One that is known without any address is not dialled. Its caller holds mu.
 func (n *Net) addresses(id model.NodeID) (none [model.NumLinks]string) {
 	switch p := n.peers[id]; {
-	case p == nil || p.revoked:
+	case p == nil || p.revoked || n.members[id].Addresses == none:
 		return none
 	case p.announced != none:
 		return p.announced
