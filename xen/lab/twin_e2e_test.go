@@ -40,6 +40,11 @@ func newTwinPool(t *testing.T, up ...string) twinLab {
 	l.ok("exec", "w", joins[1]+" --management 10.77.0.10")
 	t.Cleanup(func() {
 		if t.Failed() {
+			logs, _ := filepath.Glob(filepath.Join(status(t, l.run).Run, "*-qemu.log"))
+			for _, name := range logs {
+				text, _ := os.ReadFile(name)
+				t.Logf("%s:\n%s", name, text)
+			}
 			for _, host := range []string{"a", "b"} {
 				_, _ = l.run("exec", host, "holdfast status; holdfast events; tail -n 60 /var/log/daemon.log; xl list; xl dmesg | tail -n 30")
 			}
