@@ -2,11 +2,16 @@ package main
 
 import (
 	"fmt"
+	"net"
 	"os"
 	"strconv"
+	"sync/atomic"
 
 	"golang.org/x/sys/unix"
 )
+
+// passesPort is where a guest that keeps its memory dirty tells how many passes it has completed.
+const passesPort = 7001
 
 // keepDirty writes to each page of so many MiB, again and again, as fast as it can; empty: to none. It returns after the first pass.
 // A page that does not hold what the last pass wrote powers the guest off, so a failover onto a stale page does not go unnoticed.
@@ -31,10 +36,21 @@ func keepDirty(mib string) error {
 			memory[at]++
 		}
 	}
+	listener, err := net.Listen("tcp", fmt.Sprintf(":%d", passesPort))
+	if err != nil {
+		return fmt.Errorf("holdfast.dirty: %w", err)
+	}
+	var passes atomic.Uint64
 	pass(0)
 	go func() {
-		for last := byte(1); ; last++ {
-			pass(last)
+		for {
+			pass(byte(passes.Add(1)))
+		}
+	}()
+	go func() {
+		for conn, err := listener.Accept(); err == nil; conn, err = listener.Accept() {
+			fmt.Fprintln(conn, passes.Load())
+			conn.Close()
 		}
 	}()
 	return nil
