@@ -170,25 +170,21 @@ func load() error {
 // taking is held while a device is chosen and taken: when a host fails, all of its guests begin on another one together.
 var taking sync.Mutex
 
-// take takes a device that nobody uses, and returns its number.
-func take(folder string, connect func(index int) error) (index int, err error) {
+// take connects the first device that nobody uses, and returns its number. The kernel refuses one that has no server but
+// is open: udev probes each device right after the module is loaded, and again when its server has gone.
+func take(all string, connect func(index int) error) (int, error) {
 	taking.Lock()
 	defer taking.Unlock()
-	if index, err = free(folder); err == nil {
-		err = connect(index)
-	}
-	return index, err
-}
-
-// free returns the number of a device that nobody uses.
-func free(all string) (int, error) {
 	for index := range devices {
 		folder := fmt.Sprintf("%s/nbd%d", all, index)
 		if _, err := os.Stat(folder); err != nil {
 			return 0, errors.New("the kernel has no free device for a guest's disk: is its module nbd loaded (modprobe nbd max_part=0)?")
 		}
-		if _, err := os.Stat(folder + "/pid"); err != nil {
-			return index, nil
+		if _, err := os.Stat(folder + "/pid"); err == nil {
+			continue
+		}
+		if err := connect(index); !errors.Is(err, unix.EBUSY) {
+			return index, err
 		}
 	}
 	return 0, fmt.Errorf("all %d devices of the kernel's module nbd are in use", devices)

@@ -39,3 +39,26 @@ func TestGuestsBeginTogether(t *testing.T) {
 	_, err := take(all, connect)
 	require.ErrorContains(t, err, "no free device")
 }
+
+// A device that udev has open looks free, but the kernel refuses to connect it.
+func TestTakeSkipsOpenDevices(t *testing.T) {
+	all := t.TempDir()
+	for index := range devices {
+		require.NoError(t, os.Mkdir(fmt.Sprintf("%s/nbd%d", all, index), 0o755))
+	}
+	refuse := func(first int, why error) func(int) error {
+		return func(index int) error {
+			if index < first {
+				return fmt.Errorf("nbd%d: %w", index, why)
+			}
+			return nil
+		}
+	}
+	index, err := take(all, refuse(2, unix.EBUSY))
+	require.NoError(t, err)
+	require.Equal(t, 2, index)
+	_, err = take(all, refuse(devices, unix.EBUSY))
+	require.ErrorContains(t, err, "are in use")
+	_, err = take(all, refuse(2, unix.EINVAL))
+	require.ErrorIs(t, err, unix.EINVAL, "another device would fail alike")
+}
