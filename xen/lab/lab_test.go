@@ -33,6 +33,8 @@ func config(t *testing.T) Config {
 	require.NoError(t, err)
 	t.Setenv(env[0], env[1])
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+	// Fake hosts run their commands on this computer. This xl answers for Xen and for dom0, so that correctClock leaves its clock alone.
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "xl"), []byte("#!/bin/sh\n[ \"$*\" = 'info cpu_mhz' ] && echo 2000 2000\n"), 0o755))
 	c, err := Default("test")
 	require.NoError(t, err)
 	c.Cache, c.Run = filepath.Join(dir, "cache"), filepath.Join(dir, "run", "lab")
