@@ -120,6 +120,9 @@ func (s saying) word(of subject) string {
 	if of.vm != "" {
 		about = of.vm + " on " + of.node
 	}
+	if text, cut := strings.CutSuffix(s.text, ": {detail}"); cut && of.detail == "" {
+		s.text = text + "."
+	}
 	return strings.NewReplacer(
 		"{vm}", of.vm, "{node}", of.node, "{other}", of.other, "{self}", of.self, "{about}", about, "{link}", of.link, "{detail}", of.detail, "{start}", api.Command("start", of.vm),
 	).Replace(s.text)

@@ -45,3 +45,7 @@ func TestSayings(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, string(want), text.String(), "go test ./xen/daemon -update rewrites it")
 }
+
+func TestSayingWithoutDetailIsASentence(t *testing.T) {
+	require.Equal(t, "An operator overrode the rules on a.", sayings[model.NoticeOverride].word(subject{node: "a"}))
+}
