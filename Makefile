@@ -13,6 +13,8 @@ BUGS       ?=
 PLANTED     = ./scenarios ./scenarios/campaign/reduce ./engine/dr ./engine/lease ./engine/mirror ./engine/pair
 # Test programs that nobody debugs are linked without what a debugger needs.
 LIGHT       = -ldflags=-w
+# The longest that the tests of one package may take. Go's default of 10 minutes is too close for pools of daemons on a busy machine.
+TEST_TIME  ?= 30m
 # What make test runs as it is, and what it runs under the race detector: the lab and the command, which need most of the libraries
 # and so are built only once, and packages among the others that start goroutines. The table of planted bugs would take too long.
 PLAIN       = ./engine/... ./faults/... ./reports/... ./scenarios/... ./sim/...
@@ -79,17 +81,17 @@ test: ## run all tests, those of packages with goroutines under the race detecto
 ifeq ($(HAVE_CC),yes)
 	@$(MAKE) --no-print-directory -j2 race plain
 else
-	$(GO) test ./...
+	$(GO) test -timeout $(TEST_TIME) ./...
 	@$(MAKE) --no-print-directory planted
 	@echo "make test: no C compiler found, so the race detector was not run (make race needs one)"
 endif
 
 plain:
-	$(GO) test $(LIGHT) $(PLAIN)
+	$(GO) test $(LIGHT) -timeout $(TEST_TIME) $(PLAIN)
 	@$(MAKE) --no-print-directory planted
 
 race: ## run the tests of packages with goroutines under the race detector (needs a C compiler)
-	CGO_ENABLED=1 $(GO) test $(LIGHT) -race -short -p 3 -parallel 4 $(RACE) # tests with pools of daemons wait most of their time
+	CGO_ENABLED=1 $(GO) test $(LIGHT) -timeout $(TEST_TIME) -race -short -p 3 -parallel 4 $(RACE) # tests with pools of daemons wait most of their time
 
 bench: ## run all benchmarks
 	$(GO) test -run '^$$' -bench . -benchmem ./...

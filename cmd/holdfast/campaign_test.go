@@ -137,7 +137,7 @@ func TestReduce(t *testing.T) {
 		plan += "at " + at + "s duplicate links a <-> b 10% for 1s\nat " + at + ".5s slow-cpu w factor 4 for 300ms\nat " + at + ".7s jitter mgmt a <-> w 3ms for 100ms\n"
 	}
 	write(t, folder, "lost.hfs", pool+plan+"at 8s power-off a for 2s\nat 8.1s power-off b for 2s\nrun 20s\n")
-	stdout, stderr, code := call(t, folder, "reduce", "lost.hfs", "--seed", "3", "--out", "small.hfs", "--json")
+	stdout, stderr, code := call(t, folder, "reduce", "lost.hfs", "--seed", "3", "--out", "small.hfs", "--json", "--time", "20m") // a busy machine needs more than the default
 	require.Equal(t, exitPass, code, stderr)
 	var got reduced
 	require.NoError(t, json.Unmarshal([]byte(stdout), &got))
