@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
@@ -19,8 +20,22 @@ func (d *Daemon) survey(ctx context.Context, r *v1.DoRequest) (map[model.NodeID]
 	if err != nil {
 		return nil, err
 	}
-	return d.machines(ctx, cmp.Or(stored, r.GetProtect().GetConfig())), nil
+	hosts := map[model.NodeID]hypervisor.Machine{}
+	for range surveyAttempts {
+		maps.Copy(hosts, d.machines(ctx, cmp.Or(stored, r.GetProtect().GetConfig())))
+		var heard model.NodeSet
+		if err := d.inLoop(func() { w := d.look(); heard = w.members.Hosts & w.heard }); err != nil {
+			return nil, err
+		}
+		if unsurveyed(heard, hosts).Empty() {
+			break
+		}
+	}
+	return hosts, nil
 }
+
+// surveyAttempts is how often the hosts are asked while one that is heard has not answered. Its toolstack may be busy, or it may just have come back.
+const surveyAttempts = 3
 
 // unsurveyed returns those of some hosts that the survey has no answer from.
 func unsurveyed(some model.NodeSet, hosts map[model.NodeID]hypervisor.Machine) model.NodeSet {

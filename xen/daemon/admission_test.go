@@ -37,3 +37,12 @@ func TestAdmissionSkipsNoHostSilently(t *testing.T) {
 	require.Equal(t, v1.DoResponse_DONE, answer.State, answer.Text)
 	require.Contains(t, answer.Text, "b is silent, so it was not checked")
 }
+
+// TestAdmissionAsksAgain: one answer that is missing refuses no order.
+func TestAdmissionAsksAgain(t *testing.T) {
+	t.Parallel()
+	p := daemontest.Start(t)
+	p.B.Host.Fail(memory.Describing, 2)
+	p.A.Protect("db", "ft")
+	p.A.Await(allIsWell)
+}
