@@ -202,6 +202,7 @@ func TestBoundedPlansPass(t *testing.T) {
 		plans = 15
 	}
 	const sitePartly = 227 // draws an action about a site of which a part is refused
+	const allWeakened = 40 // draws an action about all members, and each gets a weaker one
 	for plan := range plans {
 		seed := plan
 		if plan == 0 {
@@ -220,7 +221,8 @@ func TestBoundedPlansPass(t *testing.T) {
 		free, _ := run(t, happened, seed, false)
 		require.Empty(t, free.Refused(), "seed %d: what was admitted is admitted again", seed)
 		left := len(s.Actions) - len(kept.Unfired()) - dropped(kept)
-		require.Equal(t, seed == sitePartly, len(happened.Actions) > left, "seed %d: %d actions happened, as %d", seed, left, len(happened.Actions))
+		split := seed == sitePartly || seed == allWeakened
+		require.Equal(t, split, len(happened.Actions) > left, "seed %d: %d actions happened, as %d", seed, left, len(happened.Actions))
 		require.GreaterOrEqual(t, len(happened.Actions), left, "seed %d", seed)
 	}
 }
