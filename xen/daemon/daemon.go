@@ -57,9 +57,10 @@ type Config struct {
 	Invitations []member.Invitation
 	// Silence is after what time without a word from its other end a connection is given up.
 	Silence time.Duration
-	// Poll and Cable are those of link.Config.
-	Poll  time.Duration
-	Cable func(link model.Link, conn net.Conn) error
+	// Poll, Network and Cable are those of link.Config.
+	Poll    time.Duration
+	Network link.Network
+	Cable   func(link model.Link, conn net.Conn) error
 	// CheckpointMemory is how many bytes checkpoints may take on this host, sent and received, over all VMs. 0: a quarter of its memory, 2 GiB at most.
 	CheckpointMemory int64
 	// DirtyPoll is how often the changed pages of an ft guest are counted. 0: every 10 ms.
@@ -183,7 +184,7 @@ func (d *Daemon) open() error {
 	timing := d.cfg.Engine.Timing
 	d.net, err = link.Open(link.Config{
 		Self: d.cfg.Engine.ID, Key: d.cfg.Key, Members: d.cfg.Members, Silence: d.cfg.Silence, Poll: d.cfg.Poll, Log: d.log,
-		Message: d.message, Stream: d.stream, Question: d.answer, Join: d.join, Cable: d.cfg.Cable, Readers: &d.readers,
+		Message: d.message, Stream: d.stream, Question: d.answer, Join: d.join, Network: d.cfg.Network, Cable: d.cfg.Cable, Readers: &d.readers,
 		Boot: d.cfg.Boot, Takeover: timing.SuspectAfter + time.Duration(timing.Far)*timing.Heartbeat, // far members speak seldom
 		Clone:   func(of model.NodeID, r link.Refusal) { d.call(func() { d.sawClone(of, r) }) },
 		Refused: func(by model.NodeID, r link.Refusal) { d.call(func() { d.wasRefused(by, r) }) },

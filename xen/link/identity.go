@@ -91,11 +91,23 @@ func (n *Net) security(expect model.NodeID, protocols ...string) *tls.Config {
 
 // DialJoin connects a machine that is no member yet, and will have key, to the member whose address and key its token says.
 func DialJoin(ctx context.Context, address string, expect Fingerprint, key ed25519.PrivateKey) (net.Conn, error) {
+	return DialJoinOver(ctx, nil, "", address, expect, key)
+}
+
+// DialJoinOver is like DialJoin on the given network; nil: TCP. from is passed to Network.Dial.
+func DialJoinOver(ctx context.Context, network Network, from, address string, expect Fingerprint, key ed25519.PrivateKey) (net.Conn, error) {
+	if network == nil {
+		network = tcp{}
+	}
 	own, err := certificate(key)
 	if err != nil {
 		return nil, err
 	}
-	dialer := tls.Dialer{Config: &tls.Config{
+	raw, err := network.Dial(ctx, from, address)
+	if err != nil {
+		return nil, err
+	}
+	conn := tls.Client(raw, &tls.Config{
 		Certificates: []tls.Certificate{own}, MinVersion: tls.VersionTLS13, NextProtos: []string{protocolJoin},
 		InsecureSkipVerify: true, // the key is compared instead
 		VerifyConnection: func(state tls.ConnectionState) error {
@@ -104,6 +116,10 @@ func DialJoin(ctx context.Context, address string, expect Fingerprint, key ed255
 			}
 			return nil
 		},
-	}}
-	return dialer.DialContext(ctx, "tcp", address)
+	})
+	if err := conn.HandshakeContext(ctx); err != nil {
+		_ = raw.Close()
+		return nil, err
+	}
+	return conn, nil
 }

@@ -24,10 +24,8 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -87,6 +85,8 @@ type Config struct {
 	Refused func(by model.NodeID, r Refusal)
 	// Join takes a connection of a machine that wants to become a member, with the key that it will have, and closes it.
 	Join func(key Fingerprint, conn net.Conn)
+	// Network listens and dials; nil: TCP.
+	Network Network
 	// Cable gets each connection before anything is sent over it, and may refuse it; nil: nobody does. Tests cut cables so.
 	Cable func(link model.Link, conn net.Conn) error
 	Log   *slog.Logger
@@ -124,6 +124,9 @@ func (r route) forData() route {
 
 // Open listens on this member's addresses and begins to connect to the others.
 func Open(cfg Config) (*Net, error) {
+	if cfg.Network == nil {
+		cfg.Network = tcp{cfg.Silence}
+	}
 	n := &Net{cfg: cfg, opened: time.Now(), members: map[model.NodeID]Member{}, peers: map[model.NodeID]*peer{}, senders: map[route]*sender{}}
 	var err error
 	if n.certificate, err = certificate(cfg.Key, machineURI(cfg.Boot, cfg.Members[cfg.Self].Addresses)); err != nil {
@@ -166,8 +169,7 @@ func (n *Net) Close() error {
 
 // listen takes connections of other members on one network.
 func (n *Net) listen(link model.Link, address string) error {
-	config := net.ListenConfig{Control: func(_, _ string, c syscall.RawConn) error { return n.tune(c) }}
-	l, err := config.Listen(n.ctx, "tcp", address)
+	l, err := n.cfg.Network.Listen(n.ctx, address)
 	if errors.Is(err, unix.EADDRINUSE) {
 		return fmt.Errorf("another program uses %s, where other members look for this one: end it (ss -ltnp shows it): %w", address, err)
 	}
@@ -211,20 +213,6 @@ func (n *Net) pause(d time.Duration) {
 	case <-time.After(d):
 	case <-n.ctx.Done():
 	}
-}
-
-// tune has the kernel give up a connection whose other end is silent, and send at once. A host may prefer BBR, which spaces packets by a timer while a guest waits.
-func (n *Net) tune(c syscall.RawConn) error {
-	var failure error
-	err := c.Control(func(fd uintptr) {
-		failure = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(n.cfg.Silence/time.Millisecond))
-		for _, way := range []string{"cubic", "reno"} { // the second one anybody may have
-			if unix.SetsockoptString(int(fd), unix.IPPROTO_TCP, unix.TCP_CONGESTION, way) == nil {
-				break
-			}
-		}
-	})
-	return errors.Join(err, failure)
 }
 
 // accept finds out who connects and what for.
@@ -291,15 +279,11 @@ func (n *Net) Dial(ctx context.Context, to model.NodeID, link model.Link) (net.C
 func (n *Net) dial(ctx context.Context, r route, address string, protocols ...string) (*tls.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.Silence)
 	defer cancel()
-	host, _, err := net.SplitHostPort(n.cfg.Members[n.cfg.Self].Addresses[r.link])
-	if err != nil {
-		return nil, fmt.Errorf("own address on %v: %w", r.link, err)
+	from := n.cfg.Members[n.cfg.Self].Addresses[r.link]
+	if from == "" {
+		return nil, fmt.Errorf("this member has no address on %v", r.link)
 	}
-	dialer := net.Dialer{
-		LocalAddr: &net.TCPAddr{IP: net.ParseIP(strings.Trim(host, "[]"))},
-		Control:   func(_, _ string, c syscall.RawConn) error { return n.tune(c) },
-	}
-	raw, err := dialer.DialContext(ctx, "tcp", address)
+	raw, err := n.cfg.Network.Dial(ctx, from, address)
 	if err == nil {
 		err = n.plug(r.link, raw)
 	}

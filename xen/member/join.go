@@ -37,6 +37,11 @@ const joinTime = 30 * time.Second
 
 // Join asks the pool that made the token to take this machine in, and returns who it is from now on.
 func Join(ctx context.Context, t *Token, name string, addresses [model.NumLinks]string) (*Identity, error) {
+	return JoinOver(ctx, nil, t, name, addresses)
+}
+
+// JoinOver is like Join on the given network; nil: TCP. It dials from any address of the machine.
+func JoinOver(ctx context.Context, network link.Network, t *Token, name string, addresses [model.NumLinks]string) (*Identity, error) {
 	key, err := NewKey()
 	if err != nil {
 		return nil, err
@@ -44,7 +49,7 @@ func Join(ctx context.Context, t *Token, name string, addresses [model.NumLinks]
 	i := &Identity{Pool: t.Pool, Role: t.Role, Key: key}
 	ctx, cancel := context.WithTimeout(ctx, joinTime)
 	defer cancel()
-	conn, err := link.DialJoin(ctx, t.Address, t.Key, i.PrivateKey())
+	conn, err := link.DialJoinOver(ctx, network, "", t.Address, t.Key, i.PrivateKey())
 	if err != nil {
 		return nil, fmt.Errorf("reach the pool %s: %w", t.Pool, err)
 	}
