@@ -164,7 +164,7 @@ stock-deps: ## install what the lab needs for stock machines (Debian or a relati
 stock-demo: stock-deps build package ## the package on stock Debian hosts: a Debian guest with Redis on LVM survives a power cut; writes out/stock-demo/index.html
 	bin/holdfast lab demo --stock --xen $(XEN) --package out/holdfast_$(VERSION)_$(ARCH).deb --out out/stock-demo
 
-lab-baseline: build ## measure today's ways to protect a VM, RUNS times each (default 10), and print tables like those of docs/baseline.md
+lab-baseline: build ## measure today's ways to protect a VM, RUNS times each (default 10), and print tables like those of docs/performance.md
 	bin/holdfast lab baseline --runs $(RUNS)
 
 clean: ## remove what the other targets wrote

@@ -109,7 +109,7 @@ func TestSharedRandom(t *testing.T) {
 }
 
 // TestSharedAssumptions takes away what the argument rests on, one thing at a time. Each time two instances
-// must meet, and the monitor must see them: these are the limits that docs/protocol.md names.
+// must meet, and the monitor must see them: these are the limits that docs/dev/protocol.md names.
 func TestSharedAssumptions(t *testing.T) {
 	if testing.Short() {
 		t.Skip("each run is one goroutine")

@@ -45,7 +45,7 @@ func (a *app) certifyCommand() *cobra.Command {
 output folder: index.html for people, junit.xml for build servers, certificate.json for
 archives. No report is written when the run is interrupted.
 
-With --backend lab they run on real Xen hosts in emulated machines (docs/lab.md), protected by a
+With --backend lab they run on real Xen hosts in emulated machines (docs/dev/lab.md), protected by a
 driver: Holdfast, or one of the ways that exist today. Scenarios that the driver cannot run are
 skipped with the reason. What clients saw is kept below histories/, what the machines logged below
 logs/. The same command goes on where it was interrupted, as long as the programs are the same.`,

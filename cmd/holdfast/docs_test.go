@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -34,7 +35,9 @@ func manual(t *testing.T) (pages []page) {
 	t.Helper()
 	paths, err := filepath.Glob("../../docs/*.md")
 	require.NoError(t, err)
-	for _, path := range append(paths, "../../README.md") {
+	dev, err := filepath.Glob("../../docs/dev/*.md")
+	require.NoError(t, err)
+	for _, path := range slices.Concat(paths, dev, []string{"../../README.md"}) {
 		text, err := os.ReadFile(path)
 		require.NoError(t, err)
 		p := page{path: path, text: string(text)}
@@ -51,7 +54,7 @@ func TestDocsRun(t *testing.T) {
 	self, err := os.Executable()
 	require.NoError(t, err)
 	for _, p := range manual(t) {
-		t.Run(filepath.Base(p.path), func(t *testing.T) {
+		t.Run(strings.TrimPrefix(p.path, "../../"), func(t *testing.T) {
 			folder := t.TempDir()
 			require.NoError(t, os.Mkdir(filepath.Join(folder, "bin"), 0o755))
 			require.NoError(t, os.Symlink(self, filepath.Join(folder, "bin", "holdfast")))
@@ -167,11 +170,11 @@ func TestAdviceNamesWhatExists(t *testing.T) {
 			assert.True(t, err == nil && cmd != root, "%s: %s", path, found[0])
 		}
 	}
-	for _, folder := range []string{"operate", "../../xen/daemon", "../../xen/member", "../../xen/api", "../../xen/package"} {
-		files, err := os.ReadDir(folder)
+	for _, folder := range []string{"operate", "../../xen/daemon", "../../xen/internal/*", "../../xen/member", "../../xen/api", "../../xen/package"} {
+		paths, err := filepath.Glob(folder + "/*")
 		require.NoError(t, err)
-		for _, file := range files {
-			path := filepath.Join(folder, file.Name())
+		require.NotEmpty(t, paths, folder)
+		for _, path := range paths {
 			if filepath.Ext(path) == ".yml" {
 				text, err := os.ReadFile(path)
 				require.NoError(t, err)

@@ -32,7 +32,7 @@ func (a *app) labCommand() *cobra.Command {
 		Use:   "lab",
 		Short: "Run real Xen hosts in emulated machines on this computer",
 		Long: `Runs real Xen hosts in emulated machines (QEMU, in software) on an ordinary Linux
-computer, without root. docs/lab.md tells more.`,
+computer, without root. docs/dev/lab.md tells more.`,
 		Args: knownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 		PersistentPreRunE: func(*cobra.Command, []string) error {
@@ -218,8 +218,8 @@ func (a *app) labFault(o *labOptions) *cobra.Command {
 		Use:   "fault FAULT",
 		Short: "Do a fault to the lab's network, disks or power, written as in a scenario",
 		Long: `Does a fault to the lab's network, to a host's disk or to its power, written as in a scenario
-script (docs/scenarios.md), with the hosts' names. What each fault does is in docs/lab.md
-and docs/lab-network.md.`,
+script (docs/dev/scenarios.md), with the hosts' names. What each fault does is in docs/dev/lab.md
+and docs/dev/lab-network.md.`,
 		Example: "  holdfast lab fault 'cut a1 a <-> b for 10s'\n  holdfast lab fault 'disk-slow a db by 50ms for 1m'\n  holdfast lab fault 'power-off b lose-unsynced'\n  holdfast lab fault 'isolate b'\n  holdfast lab fault heal-all",
 		Args:    someArguments("a fault, written as in a script"),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -37,7 +37,7 @@ func (a *app) labBaseline(o *labOptions) *cobra.Command {
 prints what came of them as tables. Results and histories are kept below --out; a run that is done is not
 made again, so that an interrupted command goes on where it ended. The lab's name is "baseline", unless
 --lab gives another.`,
-		Example: "  holdfast lab baseline --runs 10\n  holdfast lab baseline --runs 0 --out docs/baseline.jsonl",
+		Example: "  holdfast lab baseline --runs 10\n  holdfast lab baseline --runs 0 --out docs/performance.jsonl",
 		Args:    noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c := o.config

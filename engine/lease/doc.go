@@ -34,7 +34,7 @@
 //	Wait ≥ (Timeout + Margin)·(1+ρ)/(1−ρ)
 //
 // ρ is Config.Drift: the bound of the drift of the watchdog's clock, and of the successor's, against true time.
-// docs/shared-storage.md has the proof and the list of what is assumed.
+// docs/dev/shared-storage.md has the proof and the list of what is assumed.
 //
 // # On a host with Xen
 //

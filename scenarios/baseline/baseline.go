@@ -1,7 +1,7 @@
 // Package baseline holds the scenario scripts that show what today's ways to protect a VM do when something fails. Each
 // of three faults has two scripts: one for a VM whose state is in memory (level ft), one for a VM whose state is on a
 // disk (level restart). Their clients ask as fast as they are answered, so that throughput can be compared.
-// docs/baseline.md has what came of them.
+// docs/performance.md has what came of them.
 package baseline
 
 import (

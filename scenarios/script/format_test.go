@@ -166,7 +166,7 @@ func TestEventsAreTheEnginesNotices(t *testing.T) {
 	}
 }
 
-var update = flag.Bool("update", false, "rewrite the tables of docs/scenarios.md and docs/settings.md")
+var update = flag.Bool("update", false, "rewrite the tables of docs/dev/scenarios.md and docs/dev/settings.md")
 
 // tables returns the tables of the reference that the code knows: what precedes each one, and its rows.
 func tables() map[string][]string {
@@ -194,7 +194,7 @@ func tables() map[string][]string {
 
 func TestReferenceIsComplete(t *testing.T) {
 	pages := map[string]string{"scenarios.md": "", "settings.md": ""}
-	path := func(name string) string { return filepath.Join("..", "..", "docs", name) }
+	path := func(name string) string { return filepath.Join("..", "..", "docs", "dev", name) }
 	for name := range pages {
 		b, err := os.ReadFile(path(name))
 		require.NoError(t, err)
@@ -231,13 +231,13 @@ func TestReferenceIsComplete(t *testing.T) {
 
 // Every example in the reference is a script that is accepted as it stands.
 func TestReferenceExamplesParse(t *testing.T) {
-	b, err := os.ReadFile(filepath.Join("..", "..", "docs", "scenarios.md"))
+	b, err := os.ReadFile(filepath.Join("..", "..", "docs", "dev", "scenarios.md"))
 	require.NoError(t, err)
 	blocks := strings.Split(string(b), "```hfs\n")[1:]
 	require.NotEmpty(t, blocks)
 	for _, block := range blocks {
 		text, _, _ := strings.Cut(block, "```")
-		_, err := Parse("docs/scenarios.md", text)
+		_, err := Parse("docs/dev/scenarios.md", text)
 		assert.NoError(t, err)
 	}
 }

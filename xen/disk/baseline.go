@@ -44,7 +44,7 @@ type Baseline struct {
 	current bool // a check in this process has found it to be that of the present copy, and has compared what it had to
 }
 
-// storedBaseline is the file of a baseline, in JSON. See docs/disk-format.md.
+// storedBaseline is the file of a baseline, in JSON. See docs/dev/disk-format.md.
 type storedBaseline struct {
 	Pool string     `json:"pool"`
 	VM   model.VMID `json:"number"`

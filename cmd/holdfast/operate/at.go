@@ -24,7 +24,7 @@ func atCommand(t Terminal) *cobra.Command {
 command, and lets the member go on. A command that cuts the host's power, or a link, so strikes
 exactly at that moment. The member stands still for half a minute at most.
 
-Stages, which docs/scenarios.md explains:` + stages(),
+Stages, which docs/dev/scenarios.md explains:` + stages(),
 		Example: "  holdfast at db captured -- ipmitool -H bmc-a chassis power off",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if cmd.ArgsLenAtDash() != 2 || len(args) < 3 {

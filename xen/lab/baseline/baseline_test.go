@@ -191,7 +191,7 @@ func TestTablesOfABriefRun(t *testing.T) {
 }
 
 func TestReplace(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/baseline.md")
+	page, err := os.ReadFile("../../../docs/performance.md")
 	require.NoError(t, err)
 	out, err := Replace(string(page), "the tables\n")
 	require.NoError(t, err)
@@ -205,7 +205,7 @@ func TestReplace(t *testing.T) {
 
 // The page names every script.
 func TestPageNamesScripts(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/baseline.md")
+	page, err := os.ReadFile("../../../docs/performance.md")
 	require.NoError(t, err)
 	for _, name := range scripts.List() {
 		require.Contains(t, string(page), "`"+name+"`")
@@ -214,7 +214,7 @@ func TestPageNamesScripts(t *testing.T) {
 
 // The results beside the page say what its tables say, also when today's lab measures otherwise.
 func TestPageHasTheTablesOfItsResults(t *testing.T) {
-	const place = "../../../docs/baseline.md"
+	const place = "../../../docs/performance.md"
 	page, err := os.ReadFile(place)
 	require.NoError(t, err)
 	all, err := Load(Beside(place), certify.Drivers())

@@ -3,7 +3,7 @@
 //
 //	Cases ──► for each seed, each case: Trial, unless its file is there ──► out/DRIVER/SCRIPT/SEED.json, .jsonl
 //	                                                                          │
-//	                                                                 Load ──► Write: the tables of docs/baseline.md; Pack: docs/baseline.jsonl
+//	                                                                 Load ──► Write: the tables of docs/performance.md; Pack: docs/performance.jsonl
 //
 // One trial comes after the other, seeds outermost, so an interrupted run has about as many trials of each case. The
 // next run goes on where it ended. A trial is done when its file is there and was made by script, driver and measuring

@@ -111,7 +111,7 @@ func TestDriversOnHosts(t *testing.T) {
 	}{
 		{"holdfast", "power-loss-ft", []loss{{Verdict: "linearizable", Ends: "b", Boots: 1, Recovered: true, Checkpoints: true}}},
 		{"watcher", "power-loss-restart", []loss{{Verdict: "linearizable", Ends: "b", Boots: 2, Recovered: true}}},
-		// Of one boot: its memory went on. Often that was not what clients had seen last: docs/baseline.md.
+		// Of one boot: its memory went on. Often that was not what clients had seen last: docs/performance.md.
 		{"remus", "power-loss-ft", []loss{
 			{Verdict: "linearizable", Ends: "b", Boots: 1, Recovered: true, Checkpoints: true},
 			{Verdict: "illegal", Ends: "b", Boots: 1, Recovered: true, Checkpoints: true},
@@ -166,7 +166,7 @@ func TestDriversOnHosts(t *testing.T) {
 }
 
 // waitsForEver reports whether nobody runs the guest because of a mistake of Xen's. A stream that ends between the two
-// records with which a checkpoint ends leaves its receiver waiting for the second one (docs/baseline.md).
+// records with which a checkpoint ends leaves its receiver waiting for the second one (docs/performance.md).
 func waitsForEver(r *Result) bool {
 	return slices.ContainsFunc(r.Scenario.Notices, func(n reports.Mark) bool {
 		for _, sign := range []string{"nobody runs the guest; host b: domain vm--incoming is in state", "xl migrate-receive -r runs", "stream: the connection ended"} {
