@@ -39,6 +39,8 @@ type Config struct {
 	Members map[model.NodeID]link.Member
 	// State is the folder with what must survive a loss of power.
 	State string
+	// Journal holds the pool's log; nil: the folder State does.
+	Journal journal.Storage
 	// Run is a folder in memory, for what only has to outlive the daemon; empty: there is none.
 	Run string
 	// Boot tells one boot of the machine from another.
@@ -49,6 +51,8 @@ type Config struct {
 	Version string
 	// Disks are how this host keeps the disks of VMs.
 	Disks Disks
+	// ListenDisk opens the socket at a path in Disks.Sockets on which a guest's disk is served; nil: a Unix socket.
+	ListenDisk func(path string) (net.Listener, error)
 	// Quiet: the other host hears nothing of what clients ask the guests on this one.
 	Quiet bool
 	// Hypervisor runs the guests; a witness has none. Run closes it.
@@ -169,7 +173,7 @@ func Run(ctx context.Context, cfg Config) error {
 
 // open opens the journal and the links.
 func (d *Daemon) open() error {
-	j, records, err := journal.Open(d.cfg.State)
+	j, records, err := journal.OpenOn(d.cfg.Journal, d.cfg.State)
 	if err != nil {
 		return err
 	}

@@ -95,8 +95,11 @@ func (f *frontend) offer(which int, together *nbd.Room) {
 	s, d := f.s, &f.s.disks[which]
 	e := &nbd.Export{Name: d.name, Size: d.size, SectorSize: d.properties.SectorSize, Trim: d.properties.Discard, Room: together, Readers: &s.v.d.readers}
 	f.exports = append(f.exports, e)
-	_ = os.Remove(d.socket) // of an earlier life
-	l, err := net.Listen("unix", d.socket)
+	listen := s.v.d.cfg.ListenDisk
+	if listen == nil {
+		listen = listenUnix
+	}
+	l, err := listen(d.socket)
 	if err != nil {
 		s.v.failed("offer the guest its disk", err)
 		return
@@ -118,6 +121,12 @@ func (f *frontend) offer(which int, together *nbd.Room) {
 		}
 	}
 	go f.accept(l, e)
+}
+
+// listenUnix listens on a Unix socket, in place of one that an earlier daemon left.
+func listenUnix(path string) (net.Listener, error) {
+	_ = os.Remove(path)
+	return net.Listen("unix", path)
 }
 
 // acceptRetry is the pause after a failed accept.

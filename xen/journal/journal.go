@@ -13,11 +13,9 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io/fs"
-	"os"
 	"path/filepath"
+	"strconv"
 	"sync"
-
-	"golang.org/x/sys/unix"
 
 	"holdfast/engine/model"
 )
@@ -32,7 +30,7 @@ var (
 const (
 	// File is the log's name in the folder.
 	File      = "log"
-	newNames  = "log.new-*"
+	newPrefix = "log.new-"
 	format    = family + "1\n"
 	family    = "holdfast journal " // its formats begin so, and their number follows
 	headBytes = 8
@@ -42,27 +40,39 @@ const (
 
 var table = crc32.MakeTable(crc32.Castagnoli)
 
-// Journal is the open journal of one member. One goroutine appends; Sync may run beside it.
+// Journal is the open journal of one member. One goroutine appends; one Sync at a time may run beside it.
 type Journal struct {
-	folder string
-	mu     sync.Mutex
-	file   *os.File
-	fresh  bool     // file is not in its place yet
-	synced *os.File // the one that a Sync is about to put there
+	storage Storage
+	begun   int // files so far; it belongs to the goroutine that appends
+
+	mu      sync.Mutex // never held across I/O
+	file    *segment   // takes the records
+	syncing *segment   // a Sync is at work on it, and closes it if another one has replaced it meanwhile
+}
+
+// segment is one file of the journal, from a base on.
+type segment struct {
+	Writer
+	temporary string // its name until a Sync renames it to File; empty afterwards
 }
 
 // Open reads the journal in a folder, which need not have one, and returns its records in their order.
-func Open(folder string) (*Journal, []model.Record, error) {
-	j := &Journal{folder: folder}
-	left, err := filepath.Glob(filepath.Join(folder, newNames))
-	for _, path := range left { // they never took their place
-		err = errors.Join(err, os.Remove(path))
+func Open(folder string) (*Journal, []model.Record, error) { return OpenOn(nil, folder) }
+
+// OpenOn is Open on a given storage, for which folder is only the name in errors. A nil storage is that folder of this machine.
+func OpenOn(storage Storage, folder string) (*Journal, []model.Record, error) {
+	if storage == nil {
+		storage = osFolder(folder)
+	}
+	j := &Journal{storage: storage}
+	left, err := storage.Glob(newPrefix + "*")
+	for _, name := range left { // they never took their place
+		err = errors.Join(err, storage.Remove(name))
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("journal: %w", err)
 	}
-	path := filepath.Join(folder, File)
-	data, err := os.ReadFile(path)
+	data, err := storage.Read(File)
 	if errors.Is(err, fs.ErrNotExist) {
 		if err := j.begin([]byte(format)); err != nil {
 			return nil, nil, err
@@ -74,7 +84,7 @@ func Open(folder string) (*Journal, []model.Record, error) {
 	}
 	records, whole, err := parse(data)
 	if err != nil {
-		return nil, nil, fmt.Errorf("journal %s: %w", path, err)
+		return nil, nil, fmt.Errorf("journal %s: %w", filepath.Join(folder, File), err)
 	}
 	// All of it is written anew. After a sync that failed the system may show what the disk does not have. A disk that
 	// takes no more has to show now, not when the pool counts on this member.
@@ -141,7 +151,9 @@ func follows(b []byte) bool {
 
 // begin goes on in a new file. Until the next Sync the old one counts.
 func (j *Journal) begin(content []byte) error {
-	file, err := os.CreateTemp(j.folder, newNames)
+	j.begun++
+	name := newPrefix + strconv.Itoa(j.begun)
+	file, err := j.storage.Create(name)
 	if err != nil {
 		return fmt.Errorf("journal: %w", err)
 	}
@@ -149,16 +161,17 @@ func (j *Journal) begin(content []byte) error {
 		return errors.Join(fmt.Errorf("journal: %w", err), file.Close())
 	}
 	j.mu.Lock()
-	defer j.mu.Unlock()
-	old, wasFresh := j.file, j.fresh
-	j.file, j.fresh = file, true
+	old := j.file
+	inUse := old == j.syncing
+	j.file = &segment{Writer: file, temporary: name}
+	j.mu.Unlock()
 	switch {
-	case wasFresh && old != j.synced: // nobody ever counted on it
-		return errors.Join(os.Remove(old.Name()), old.Close())
-	case old != nil:
-		return old.Close()
+	case old == nil || inUse:
+		return nil
+	case old.temporary != "": // nobody ever counted on it
+		return errors.Join(j.storage.Remove(old.temporary), old.Close())
 	}
-	return nil
+	return old.Close()
 }
 
 func encode(b []byte, r *model.Record) []byte {
@@ -194,41 +207,28 @@ func (j *Journal) Append(records ...model.Record) error {
 // Sync makes durable what was appended before.
 func (j *Journal) Sync() error {
 	j.mu.Lock()
-	file, fresh := j.file, j.fresh
-	if fresh {
-		j.synced = file
-	}
-	// A descriptor of its own: another file may take its place meanwhile.
-	fd, err := unix.Dup(int(file.Fd()))
+	file := j.file
+	j.syncing = file
 	j.mu.Unlock()
-	if err == nil {
-		err = errors.Join(unix.Fsync(fd), unix.Close(fd))
+
+	err := file.Sync()
+	if err == nil && file.temporary != "" {
+		if err = j.storage.Rename(file.temporary, File); err == nil {
+			file.temporary = ""
+		}
 	}
-	if err == nil && fresh {
-		err = j.place(file)
+
+	j.mu.Lock()
+	replaced := j.file != file
+	j.syncing = nil
+	j.mu.Unlock()
+	if replaced {
+		err = errors.Join(err, file.Close())
 	}
 	if err != nil {
 		return fmt.Errorf("journal: make it durable: %w", err)
 	}
 	return nil
-}
-
-// place puts a new file into the place of the old one.
-func (j *Journal) place(file *os.File) error {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.synced = nil
-	if err := os.Rename(file.Name(), filepath.Join(j.folder, File)); err != nil {
-		return err
-	}
-	if j.file == file {
-		j.fresh = false
-	}
-	folder, err := os.Open(j.folder)
-	if err != nil {
-		return err
-	}
-	return errors.Join(folder.Sync(), folder.Close())
 }
 
 // Close closes the file.
