@@ -74,6 +74,8 @@ type Config struct {
 	Log   *slog.Logger
 	// Started is called when the daemon can take orders.
 	Started func(*Daemon)
+	// Hooks are for test harnesses.
+	Hooks Hooks
 }
 
 // Daemon is one member of a pool at work.
@@ -257,8 +259,14 @@ func (d *Daemon) now() model.Time { return model.Time(time.Since(d.began)) }
 // step gives the engine an event and does what it decides.
 func (d *Daemon) step(ev *model.Event) {
 	d.queue.Add(d.node.Step(d.now(), ev))
+	if d.cfg.Hooks.Step != nil {
+		d.cfg.Hooks.Step(d.node)
+	}
 	d.followLog()
 	for e := d.queue.Next(); e != nil; e = d.queue.Next() {
+		if d.cfg.Hooks.Effect != nil {
+			d.cfg.Hooks.Effect(e)
+		}
 		if d.ctx.Err() != nil {
 			return // what failed must not be followed by anything
 		}

@@ -70,6 +70,9 @@ func (h *halts) meet(vm string, stage api.Stage) (met []*halt) {
 
 // at has whoever calls it stand still, if somebody wants that when the VM gets to the stage. Its caller is just there, and does nothing else.
 func (v *vm) at(stage api.Stage) {
+	if hook := v.d.cfg.Hooks.Stage; hook != nil {
+		hook(v.definition.Name, stage)
+	}
 	h := &v.d.halts
 	if h.wanted.Load() == 0 {
 		return

@@ -1,0 +1,18 @@
+package daemon
+
+import (
+	"holdfast/engine"
+	"holdfast/engine/model"
+	"holdfast/xen/api"
+)
+
+// Hooks let a test harness follow a daemon. Each may be nil. A hook that blocks holds up its caller, which is how a harness
+// stops a daemon or makes a fault strike at an exact point.
+type Hooks struct {
+	// Step is called in the loop after each step of the engine, before its effects. It may read the node until it returns.
+	Step func(*engine.Node)
+	// Effect is called in the loop before each effect is performed.
+	Effect func(*model.Effect)
+	// Stage is called by the goroutine that takes a VM to a stage.
+	Stage func(vm string, stage api.Stage)
+}
