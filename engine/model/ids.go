@@ -48,9 +48,16 @@ func (s NodeSet) Len() int { return bits.OnesCount64(uint64(s)) }
 // Empty reports whether the set has no member.
 func (s NodeSet) Empty() bool { return s == 0 }
 
-// First returns the lowest member, or NoNode. Iterate in ascending order with
-//
-//	for rest := s; !rest.Empty(); rest = rest.Without(rest.First()) { … }
+// All yields the members in ascending order.
+func (s NodeSet) All() func(yield func(NodeID) bool) {
+	return func(yield func(NodeID) bool) {
+		for rest := s; !rest.Empty() && yield(rest.First()); {
+			rest = rest.Without(rest.First())
+		}
+	}
+}
+
+// First returns the lowest member, or NoNode.
 func (s NodeSet) First() NodeID {
 	if s == 0 {
 		return NoNode
