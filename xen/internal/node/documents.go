@@ -1,0 +1,109 @@
+package node
+
+import (
+	"encoding/json"
+
+	"holdfast/engine/model"
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/link"
+)
+
+// The numbers of the documents in the pool's log. Each is JSON, to which later versions add fields.
+const (
+	// Of a member.
+	DocumentMember    = 1
+	DocumentUntilBoot = 2
+	DocumentAlarms    = 3
+
+	// Of a VM.
+	DocumentDefinition   = 1
+	DocumentKeptCopy     = 2
+	DocumentShutdownTime = 3
+
+	// Of the pool.
+	DocumentInvitations = 2
+	DocumentLeavers     = 3
+	DocumentStaleDisks  = 4
+)
+
+// MemberDocument says where a member is reached, and what it runs guests with.
+type MemberDocument struct {
+	link.Member
+	hypervisor.Release
+}
+
+// Leavers are members that have left the pool and still vote. Their own documents were deleted when they left, so without this one a
+// daemon that starts could not reach them.
+type Leavers map[model.NodeID]link.Member
+
+// LeaversKey is the key of that document.
+var LeaversKey = model.DocumentKey{Number: DocumentLeavers}
+
+// Read decodes a document into v. It returns false if there is none, or it cannot be decoded.
+func (n *Node) Read(key model.DocumentKey, v any) bool {
+	document := n.Pool().Document(key)
+	if document.Revision == 0 {
+		return false
+	}
+	if err := json.Unmarshal([]byte(document.Data), v); err != nil {
+		n.Log().Error("cannot decode a document of the pool", "key", key, "error", err)
+		return false
+	}
+	return true
+}
+
+// Write returns the order that replaces the present revision of a document.
+func (n *Node) Write(key model.DocumentKey, v any) model.Order {
+	order := Create(key, v)
+	order.Revision = n.Pool().Document(key).Revision
+	return order
+}
+
+// Create returns the order that writes a document if it does not exist yet.
+func Create(key model.DocumentKey, v any) model.Order {
+	text, err := json.Marshal(v)
+	if err != nil {
+		panic(err) // documents are plain data
+	}
+	return model.Order{Kind: model.OrderDocument, Node: key.Node, VM: key.VM, Number: key.Number, Data: string(text)}
+}
+
+// Definition returns how a VM's domain is created.
+func (n *Node) Definition(id model.VMID) (definition hypervisor.Definition, known bool) {
+	known = n.Read(model.DocumentKey{VM: id, Number: DocumentDefinition}, &definition)
+	return definition, known
+}
+
+// Described returns a member as its own document has it.
+func (n *Node) Described(id model.NodeID) (m link.Member, found bool) {
+	found = n.Read(model.DocumentKey{Node: id, Number: DocumentMember}, &m)
+	return m, found && m.Key != ""
+}
+
+// Member returns what is known of a member, from the pool's log or else from the contacts.
+func (n *Node) Member(id model.NodeID) link.Member {
+	var m link.Member
+	if n.Read(model.DocumentKey{Node: id, Number: DocumentMember}, &m) {
+		return m
+	}
+	if m, known := n.Leavers()[id]; known && n.LeftVoters().Has(id) {
+		return m
+	}
+	return n.cfg.Contacts[id]
+}
+
+// Release returns what a host runs guests with, as the pool's log has it.
+func (n *Node) Release(id model.NodeID) hypervisor.Release {
+	var m MemberDocument
+	n.Read(model.DocumentKey{Node: id, Number: DocumentMember}, &m)
+	return m.Release
+}
+
+// Leavers returns those that the pool's log has.
+func (n *Node) Leavers() (written Leavers) {
+	n.Read(LeaversKey, &written)
+	return written
+}
+
+// LeftVoters returns the members that have left and still vote.
+func (n *Node) LeftVoters() model.NodeSet { return n.Voters() &^ n.Pool().Members().All() }

@@ -1,0 +1,121 @@
+package node
+
+import (
+	"fmt"
+
+	"holdfast/engine/model"
+)
+
+// deferredLimit is how many effects of one VM may wait before its messages are dropped. The engine repeats those on a timer. Its
+// other effects wait for answers, which bounds them.
+const deferredLimit = 4096
+
+// dispatcher hands effects to the parts of the daemon.
+type dispatcher struct {
+	handlers      [1 << 8]func(*model.Effect)
+	listeners     []func(*model.Notice)
+	before, after []func()
+	deferred      map[model.VMID]*deferral
+}
+
+// deferral holds the effects of one VM that wait for work outside the loop.
+type deferral struct {
+	jobs    int
+	effects []model.Effect
+}
+
+// Handle registers the handler for kinds of effects. A handler must not call Step, and must not keep the pointer.
+func (n *Node) Handle(handler func(*model.Effect), kinds ...model.EffectKind) {
+	for _, kind := range kinds {
+		if n.Handles(kind) {
+			panic(fmt.Sprintf("node: two handlers for effect %v", kind))
+		}
+		n.handlers[kind] = handler
+	}
+}
+
+// Handles reports whether a kind of effect has a handler.
+func (n *Node) Handles(kind model.EffectKind) bool { return n.handlers[kind] != nil }
+
+// OnNotice registers a listener for all notices but the answers to orders. It is called like a handler.
+func (n *Node) OnNotice(listener func(*model.Notice)) { n.listeners = append(n.listeners, listener) }
+
+// BeforeEffects has f called after each step of the engine, before its effects are performed.
+func (n *Node) BeforeEffects(f func()) { n.before = append(n.before, f) }
+
+// AfterEffects has f called whenever a batch of effects was performed.
+func (n *Node) AfterEffects(f func()) { n.after = append(n.after, f) }
+
+// Step gives the engine an event and performs the effects that need not wait.
+func (n *Node) Step(ev *model.Event) {
+	n.effects.Add(n.Node.Step(n.Now(), ev))
+	for _, f := range n.before {
+		f()
+	}
+	for e := n.effects.Next(); e != nil; e = n.effects.Next() {
+		if d := n.deferred[e.VM]; d == nil {
+			n.perform(e)
+		} else if e.Kind != model.EffectSend || len(d.effects) < deferredLimit {
+			d.effects = append(d.effects, *e)
+		}
+	}
+	n.performed()
+}
+
+func (n *Node) perform(e *model.Effect) {
+	switch handler := n.handlers[e.Kind]; {
+	case n.ctx.Err() != nil: // nothing may follow an effect that failed
+	case handler == nil:
+		n.Fail(fmt.Errorf("the daemon has no handler for effect %v", e.Kind))
+	default:
+		handler(e)
+	}
+}
+
+func (n *Node) performed() {
+	if n.ctx.Err() != nil {
+		return
+	}
+	n.store.wantSync = n.effects.Sync() || n.store.wantSync
+	n.flushStore()
+	for _, f := range n.after {
+		f()
+	}
+}
+
+// Defer holds back all further effects of a VM until resume is called, while heartbeats and other VMs go on. The engine counts on
+// an effect being performed before the next one of the same VM, so a handler that leaves that to a worker needs this.
+// resume must be called once, in the loop, and not from a handler.
+func (n *Node) Defer(vm model.VMID) (resume func()) {
+	d := n.deferred[vm]
+	if d == nil {
+		if d = (&deferral{}); n.deferred == nil {
+			n.deferred = map[model.VMID]*deferral{}
+		}
+		n.deferred[vm] = d
+	}
+	d.jobs++
+	return func() {
+		for d.jobs--; d.jobs == 0 && len(d.effects) > 0; d.effects = d.effects[1:] {
+			n.perform(&d.effects[0]) // it may defer the rest again
+		}
+		if d.jobs == 0 {
+			delete(n.deferred, vm)
+		}
+		n.performed()
+	}
+}
+
+func (n *Node) notify(notice *model.Notice) {
+	if notice.Kind != model.NoticeDocument {
+		n.Log().Info(notice.Kind.String(), "vm", n.VMName(notice.VM), "member", n.MemberName(notice.Node),
+			"detail", notice.Detail, "gen", notice.Gen.String(), "epoch", notice.Epoch)
+		if notice.Order != 0 {
+			n.answer(notice)
+			return
+		}
+	}
+	for _, listener := range n.listeners {
+		listener(notice)
+	}
+}

@@ -1,0 +1,109 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"sync"
+
+	"holdfast/engine/model"
+)
+
+// inboxLimit is how many calls may wait before Post does.
+const inboxLimit = 4096
+
+// ErrStopping is returned when the daemon ends before it has done what was asked.
+var ErrStopping = errors.New("the daemon is shutting down; try again when it is back")
+
+// inbox holds the calls that wait for the loop, in the order of their arrival.
+type inbox struct {
+	mu      sync.Mutex
+	arrived *sync.Cond // the loop waits here
+	room    *sync.Cond // and Post here
+	calls   []func()
+	closed  bool
+
+	stopped chan struct{} // closed when no call is running, and none will
+	stop    func()
+	rest    int // calls of the loop's present batch that wait behind the running one
+}
+
+func newInbox() *inbox {
+	b := &inbox{stopped: make(chan struct{})}
+	b.arrived, b.room = sync.NewCond(&b.mu), sync.NewCond(&b.mu)
+	b.stop = sync.OnceFunc(func() { close(b.stopped) })
+	return b
+}
+
+func (b *inbox) put(f func(), wait bool) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for wait && len(b.calls) >= inboxLimit && !b.closed {
+		b.room.Wait()
+	}
+	if b.closed {
+		return false
+	}
+	b.calls = append(b.calls, f)
+	b.arrived.Signal()
+	return true
+}
+
+func (b *inbox) close() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.closed = true
+	b.arrived.Signal()
+	b.room.Broadcast()
+}
+
+// run makes the calls, in batches, until ctx ends.
+func (b *inbox) run(ctx context.Context) {
+	defer b.stop()
+	var batch []func()
+	for ctx.Err() == nil {
+		b.mu.Lock()
+		for len(b.calls) == 0 && !b.closed {
+			b.arrived.Wait()
+		}
+		batch, b.calls = b.calls, batch[:0]
+		b.room.Broadcast()
+		b.mu.Unlock()
+		for i := 0; i < len(batch) && ctx.Err() == nil; i++ {
+			b.rest = len(batch) - i - 1
+			batch[i]()
+			batch[i] = nil
+		}
+	}
+}
+
+// Post has the loop call f. It waits while the inbox is full, so it is not for the loop. It returns false if the node has ended.
+func (n *Node) Post(f func()) bool { return n.ctx.Err() == nil && n.inbox.put(f, true) }
+
+// Do is Post, and waits until f has returned. Its error is ErrStopping.
+func (n *Node) Do(f func()) error {
+	done := make(chan struct{})
+	if !n.Post(func() { f(); close(done) }) {
+		return ErrStopping
+	}
+	select {
+	case <-done:
+		return nil
+	case <-n.inbox.stopped:
+		return ErrStopping
+	}
+}
+
+// Soon is Post without the wait, and may be called from any goroutine. It is for follow-ups of work that was already admitted, of
+// which there is a bounded amount. What comes from outside the daemon uses Post.
+func (n *Node) Soon(f func()) { n.inbox.put(f, false) }
+
+// Later gives the engine an event after the present step. It may be called from any goroutine, like Soon.
+func (n *Node) Later(ev model.Event) { n.Soon(func() { n.Step(&ev) }) }
+
+// Idle reports whether no other call is waiting. What the present one sends should then be flushed at once.
+func (n *Node) Idle() bool {
+	b := n.inbox
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.rest == 0 && len(b.calls) == 0
+}

@@ -1,0 +1,70 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"holdfast/engine/model"
+)
+
+// firstOrder is the lowest ID of the orders that Submit gives the engine.
+const firstOrder = 1 << 32
+
+// Submit gives the engine an order. then is called with the final answer, NoticeDone or NoticeRefused, like a handler of effects.
+func (n *Node) Submit(order model.Order, then func(*model.Notice)) {
+	n.submitted++
+	order.ID = firstOrder + n.submitted
+	n.waiting[order.ID] = then
+	n.Step(&model.Event{Kind: model.EventOperator, Order: order})
+}
+
+func (n *Node) answer(notice *model.Notice) {
+	if then := n.waiting[notice.Order]; then != nil && notice.Kind != model.NoticeWaits {
+		delete(n.waiting, notice.Order)
+		then(new(*notice))
+	}
+}
+
+// Ask submits an order and waits for its final answer. It is not for the loop.
+func (n *Node) Ask(ctx context.Context, order model.Order) (model.Notice, error) {
+	answer := make(chan model.Notice, 1)
+	n.Post(func() { n.Submit(order, func(notice *model.Notice) { answer <- *notice }) })
+	select {
+	case notice := <-answer:
+		return notice, nil
+	case <-ctx.Done():
+		return model.Notice{}, context.Cause(ctx)
+	case <-n.ctx.Done():
+		return model.Notice{}, context.Cause(n.ctx)
+	}
+}
+
+// ErrConflict is wrapped when an order is refused because its subject has changed since the order was made.
+var ErrConflict = errors.New("another change came first")
+
+// Commit is Ask, and turns a refusal into an error.
+func (n *Node) Commit(ctx context.Context, order model.Order) error {
+	answer, err := n.Ask(ctx, order)
+	switch {
+	case err != nil || answer.Kind == model.NoticeDone:
+		return err
+	case answer.Code == model.CodeChanged:
+		return fmt.Errorf("%w: %s", ErrConflict, answer.Detail)
+	}
+	return errors.New(answer.Detail)
+}
+
+// Rewrite commits the order that change returns, and starts over after a conflict. change runs in the loop; Rewrite does not.
+func (n *Node) Rewrite(ctx context.Context, change func() (model.Order, error)) error {
+	for {
+		var order model.Order
+		var refused error
+		if err := n.Do(func() { order, refused = change() }); err != nil || refused != nil {
+			return errors.Join(err, refused)
+		}
+		if err := n.Commit(ctx, order); !errors.Is(err, ErrConflict) {
+			return err
+		}
+	}
+}

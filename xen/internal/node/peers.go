@@ -1,0 +1,24 @@
+package node
+
+import "holdfast/engine/model"
+
+// Reach returns the members that this one hears, itself included, and those that it or any of them hears.
+func (n *Node) Reach() (heard, reached model.NodeSet) {
+	heard = model.Nodes(n.Self())
+	for _, o := range n.Others() {
+		if o.Heard {
+			heard, reached = heard.With(o.ID), reached|o.Hears
+		}
+	}
+	return heard, reached | heard
+}
+
+// Overdue reports whether a member has been silent for three eighths of the failure timeout: by default, for three heartbeats.
+func (n *Node) Overdue(id model.NodeID) bool {
+	return n.Silence(id) >= n.cfg.Engine.Timing.SuspectAfter*3/8
+}
+
+// Linked reports whether this member and another one both have an address on a link.
+func (n *Node) Linked(id model.NodeID, l model.Link) bool {
+	return n.Member(id).Addresses[l] != "" && n.Member(n.Self()).Addresses[l] != ""
+}
