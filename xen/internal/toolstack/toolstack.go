@@ -1,0 +1,69 @@
+// Package toolstack is the daemon's only contact with the format of a guest's configuration.
+//
+// A [Toolstack] turns a configuration into a [Spec], which the other packages read, and creates domains from it. [XL] is
+// the implementation for Xen's xl. The methods of Spec decide whether a guest can be protected; the advice in their errors
+// uses xl's names for settings.
+//
+// The package has no state. Only Toolstack.Create, and Spec.Check for a running guest, make system calls: everything else may
+// be called in the node's loop.
+package toolstack
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"unicode"
+
+	"holdfast/xen/hypervisor"
+)
+
+// Toolstack reads guest configurations and creates domains from them. It is safe for concurrent use.
+type Toolstack interface {
+	// Parse reads a definition. It tolerates the mistakes that a pool may have stored; see Spec.Invalid.
+	Parse(hypervisor.Definition) (*Spec, error)
+	// Create creates a paused domain whose mirrored disks are on the given devices, in the order of Spec.Disks.
+	// With nil devices the configuration is used unchanged.
+	Create(context.Context, hypervisor.Definition, []Device, hypervisor.Memory) (hypervisor.Domain, error)
+	// Complete returns the definition of a Spec from Parse, with everything pinned that the toolstack would choose anew for each
+	// domain: a twin must be the same machine. The values are those of the running guest, if there is one.
+	Complete(*Spec) hypervisor.Definition
+	// Diff returns the names of the settings in which a given configuration differs from a stored one, apart from what Complete
+	// added. It fails if the given one cannot be read, and returns nothing if there is nothing to compare.
+	Diff(stored, given string) ([]string, error)
+}
+
+// Device is where a mirrored disk is served.
+type Device struct {
+	Path string
+	// Direct means that Path is no block device, but a target that only the guest's device model can open.
+	Direct bool
+}
+
+// ParseNew parses a configuration that the pool does not have yet. It refuses one that the toolstack could not start a guest with.
+func ParseNew(t Toolstack, name, config string) (*Spec, error) {
+	s, err := t.Parse(hypervisor.Definition{Name: name, Config: config})
+	switch {
+	case err != nil:
+		return nil, err
+	case s.Invalid != nil:
+		return nil, s.Invalid
+	case s.Name == "":
+		return nil, errors.New("the configuration has no line name = \"…\", as xl.cfg(5) wants it")
+	case s.Name != name:
+		return nil, fmt.Errorf("the configuration is that of a guest %s, not of %s", s.Name, name)
+	}
+	return s, checkName(name)
+}
+
+// maxNameBytes limits a guest's name: the sockets of its disks are named after it, and the path of a socket has 107 bytes.
+const maxNameBytes = 80
+
+// checkName refuses a name that is unsafe in a path or on a command line.
+func checkName(name string) error {
+	unsafe := func(r rune) bool { return r == '/' || unicode.IsControl(r) }
+	if len(name) > maxNameBytes || strings.HasPrefix(name, ".") || strings.HasPrefix(name, "-") || strings.ContainsFunc(name, unsafe) {
+		return fmt.Errorf("files are named after a guest, and %q cannot be the name of one. Give the guest another name, in its configuration and with xl rename", name)
+	}
+	return nil
+}
