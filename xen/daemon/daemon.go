@@ -254,7 +254,13 @@ func (d *Daemon) start() error {
 }
 
 // now is the engine's clock.
-func (d *Daemon) now() model.Time { return model.Time(time.Since(d.began)) }
+func (d *Daemon) now() model.Time {
+	uptime := model.Time(time.Since(d.began))
+	if d.cfg.Hooks.Clock != nil {
+		return d.cfg.Hooks.Clock(uptime)
+	}
+	return uptime
+}
 
 // step gives the engine an event and does what it decides.
 func (d *Daemon) step(ev *model.Event) {

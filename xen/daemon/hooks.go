@@ -15,4 +15,6 @@ type Hooks struct {
 	Effect func(*model.Effect)
 	// Stage is called by the goroutine that takes a VM to a stage.
 	Stage func(vm string, stage api.Stage)
+	// Clock turns the time since the daemon started into what the engine's clock shows, which must never go back.
+	Clock func(uptime model.Time) model.Time
 }
