@@ -1,0 +1,83 @@
+package cluster
+
+import (
+	"time"
+
+	"holdfast/engine/model"
+	"holdfast/xen/hypervisor"
+)
+
+// Request is what one member asks another. It travels as JSON, to which later releases add fields; a member ignores those that it does not know.
+type Request struct {
+	// Machine asks a host what it has for guests.
+	Machine bool `json:"machine,omitempty"`
+	// Guest, with Machine, is the configuration of a guest that the host is to prepare for.
+	Guest string `json:"guest,omitempty"`
+	// Grow asks a home of a VM to prepare its copy for larger disks.
+	Grow *GrowRequest `json:"grow,omitempty"`
+	// Runs asks a host whether it runs a VM's guest.
+	Runs model.VMID `json:"runs,omitempty"`
+	// Progress asks a host about the resyncs and memory copies of the VMs that it runs.
+	Progress bool `json:"progress,omitempty"`
+	// Home asks a home of a VM about its guest and its copy.
+	Home *HomeRequest `json:"home,omitempty"`
+	// Time is that of the sender, if it is comparing clocks.
+	Time time.Time `json:"time,omitzero"`
+}
+
+// Reply answers a Request. A field is empty if it was not asked for, or if the member's release does not know it.
+type Reply struct {
+	Time    time.Time `json:"time"`
+	Version string    `json:"version,omitempty"` // of the daemon
+
+	// These answer Request.Machine. The maps give a reason for each VM, by its name.
+	Machine    *hypervisor.Machine `json:"machine,omitempty"`
+	Broken     map[string]string   `json:"broken,omitempty"`     // its copy on the host cannot be used
+	Corrupt    map[string]string   `json:"wrong,omitempty"`      // these sectors of its copy cannot be read
+	Unbootable map[string]string   `json:"unbootable,omitempty"` // the host could not restart it
+
+	Grow     *string    `json:"grow,omitempty"` // why the host cannot; empty: it is ready
+	Progress []Progress `json:"progress,omitempty"`
+	Runs     bool       `json:"runs,omitempty"`
+	Home     *HomeState `json:"home,omitempty"`
+}
+
+// GrowRequest has the disks of a VM with their new sizes.
+type GrowRequest struct {
+	VM    model.VMID        `json:"vm"`
+	Disks *hypervisor.Disks `json:"disks"`
+}
+
+// Progress is the part of a VM's status that only the host which runs it knows.
+type Progress struct {
+	Name     string `json:"name"`
+	Revision string `json:"revision"`
+	State    int32  `json:"state"` // a VM_State of the operators' API
+
+	Note           string  `json:"note,omitempty"`
+	CopiedPercent  *uint32 `json:"copiedPercent,omitempty"`
+	ReadyInSeconds *uint32 `json:"readyInSeconds,omitempty"`
+}
+
+// HomeRequest asks a home of a VM for what the pool's log does not say about it.
+type HomeRequest struct {
+	VM model.VMID `json:"vm"`
+	// Check has the host begin to check its copy for changes from dom0, if the copy is closed.
+	Check bool `json:"check,omitempty"`
+}
+
+// HomeState answers a HomeRequest.
+type HomeState struct {
+	Gen model.Gen `json:"generation"` // the VM's, as far as the host knows
+	// Guest means that the VM's guest exists there, and Forced that it was destroyed because it did not shut down in time.
+	Guest  bool `json:"guest,omitempty"`
+	Forced bool `json:"forced,omitempty"`
+	// Settled means that the VM is off, and that the host has released its guest and disks.
+	Settled bool `json:"settled,omitempty"`
+	// Checking means that a check is under way, and has passed Checked bytes. Changed is its result.
+	Checking bool  `json:"checking,omitempty"`
+	Checked  int64 `json:"checked,omitempty"`
+	Changed  bool  `json:"changed,omitempty"`
+	// Released is the folder to which forget would move the disks that the host created.
+	Released string `json:"released,omitempty"`
+}
