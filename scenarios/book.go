@@ -23,7 +23,7 @@ func newBook(vm *sim.VM, capacity int, now func() int64) *book {
 		header.Model = history.Bank
 		header.Balances = slices.Repeat([]int64{sim.InitialBalance}, vm.Keys)
 	}
-	return &book{rec: history.NewRecorder(header, capacity), now: now}
+	return &book{rec: history.NewRecorder(header, capacity), clients: vm.Clients > 0, now: now}
 }
 
 // finish ends the history and puts it on the script's clock, which began at zero.

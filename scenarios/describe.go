@@ -18,7 +18,6 @@ const maxPoints = 1200
 
 // describe fills in what people want to see of the run.
 func (r *run) describe(out *reports.Scenario, histories []*history.History) {
-	w := r.world
 	for i := range r.script.VMs {
 		vm := model.VMID(i + 1)
 		out.VMs = append(out.VMs, reports.VM{
@@ -28,7 +27,7 @@ func (r *run) describe(out *reports.Scenario, histories []*history.History) {
 		out.Latency = append(out.Latency, reports.Sample(check.Points(histories[i], r.script.VMs[i].Name, r.now()), maxPoints)...)
 		r.measures(&out.Measures, vm, histories[i])
 	}
-	for _, n := range w.Notices() {
+	for _, n := range r.record.Notices {
 		if n.Kind == model.NoticeLinkUp || n.Kind == model.NoticeLinkDown {
 			continue // the suspicion that follows says more
 		}
@@ -38,11 +37,8 @@ func (r *run) describe(out *reports.Scenario, histories []*history.History) {
 		out.Notices = append(out.Notices, reports.Mark{At: r.at(n.At), Text: r.name(n.Member) + ": " + r.words(&n)})
 	}
 	m := &out.Measures
-	sample, packets, longestDelay := w.OutputDelays()
-	m.OutputDelay = reports.DelayOf(sample)
-	m.OutputDelay.Count, m.OutputDelay.MaxNS = packets, longestDelay
-	count, sum, longest := w.Captures()
-	m.Epochs, m.StoppedNS, m.StoppedMax = count, int64(sum), int64(longest)
+	m.OutputDelay = r.record.OutputDelay
+	m.Epochs, m.StoppedNS, m.StoppedMax = r.record.Checkpoints, int64(r.record.Suspended), int64(r.record.LongestSuspended)
 	m.ConvergenceNS = int64(r.healing())
 }
 
@@ -59,10 +55,8 @@ func (r *run) measures(m *reports.Measures, vm model.VMID, h *history.History) {
 	l := r.losses[vm-1]
 	m.LostOperations, m.LostAccepted = m.LostOperations+int64(l.total), m.LostAccepted+int64(l.accepted)
 	m.LostInFailOver += int64(l.inFailOver)
-	if int(vm) <= len(r.recoveryAge) {
-		m.RecoveryAgeNS = max(m.RecoveryAgeNS, int64(r.recoveryAge[vm-1]))
-	}
-	m.Resets += int64(r.world.ClientStats(vm).Resets)
+	m.RecoveryAgeNS = max(m.RecoveryAgeNS, int64(r.of(vm).RecoveryAge))
+	m.Resets += int64(r.pool.ClientStats(vm).Resets)
 	if r.books[vm-1].clients {
 		_, pause := check.PauseAt(h, 0, r.script.Run)
 		m.LongestPauseNS = max(m.LongestPauseNS, int64(pause))
@@ -71,7 +65,7 @@ func (r *run) measures(m *reports.Measures, vm model.VMID, h *history.History) {
 	m.Restarts += int64(r.restarts(vm))
 	m.Resyncs += int64(r.countNotices(model.NoticeResync, vm))
 	m.Refused += int64(r.countNotices(model.NoticeRefused, vm))
-	changes := r.world.Changes(vm)
+	changes := r.of(vm).Changes
 	for i, c := range changes {
 		if c.At >= r.zero {
 			m.Generations++
@@ -79,7 +73,7 @@ func (r *run) measures(m *reports.Measures, vm model.VMID, h *history.History) {
 		if !c.Config.Exposed() || c.At < r.zero {
 			continue
 		}
-		end := r.world.Now()
+		end := r.end
 		if i+1 < len(changes) {
 			end = changes[i+1].At
 		}
@@ -96,7 +90,7 @@ func (r *run) recoveries(vm model.VMID, h *history.History) []int64 {
 	var list []int64
 	times := check.AnswerTimes(h)
 	first, served := true, -1 // by its number, the answer that ended the newest recovery
-	for _, n := range r.world.Notices() {
+	for _, n := range r.record.Notices {
 		if n.VM != vm || n.Kind != model.NoticePromoted && n.Kind != model.NoticeStarted {
 			continue
 		}
@@ -147,7 +141,7 @@ var spanKinds = map[sim.InstanceState]reports.SpanKind{
 // spans returns who had an instance of the VM.
 func (r *run) spans(vm model.VMID) []reports.Span {
 	var list []reports.Span
-	for _, s := range r.world.Spans(vm) {
+	for _, s := range r.of(vm).Spans {
 		if s.To > r.zero {
 			list = append(list, reports.Span{Host: r.name(s.Host), From: r.at(s.From), To: r.at(s.To), Kind: spanKinds[s.State]})
 		}
@@ -171,7 +165,7 @@ func (r *run) protection(vm model.VMID) []reports.Span {
 	for _, e := range r.protectionEvents(vm) {
 		next(r.at(e.at), e.kind)
 	}
-	next(r.at(r.world.Now()), "")
+	next(r.at(r.end), "")
 	return list
 }
 
@@ -183,7 +177,7 @@ type protectionEvent struct {
 // protectionEvents merges committed configurations and the beginnings of resyncs.
 func (r *run) protectionEvents(vm model.VMID) []protectionEvent {
 	var list []protectionEvent
-	for _, c := range r.world.Changes(vm) {
+	for _, c := range r.of(vm).Changes {
 		kind := reports.Degraded
 		switch {
 		case c.Config.Cause == pool.KindCreate:
@@ -195,7 +189,7 @@ func (r *run) protectionEvents(vm model.VMID) []protectionEvent {
 		}
 		list = append(list, protectionEvent{c.At, kind})
 	}
-	for _, n := range r.world.Notices() {
+	for _, n := range r.record.Notices {
 		if n.VM == vm && n.Kind == model.NoticeResync {
 			list = append(list, protectionEvent{n.At, reports.Resync})
 		}

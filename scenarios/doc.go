@@ -1,5 +1,5 @@
-// Package scenarios runs scenario scripts on the simulated pool and judges what
-// happened.
+// Package scenarios runs scenario scripts and judges what happened. A Backend is what they run on. Run is the
+// simulator's, and Drive does the same with any Pool, such as one of real daemons.
 //
 //	script ──► World: pool, VMs, clients ──► run with faults ──► heal everything ──►
 //	    convergence within its budget ──► clients end ──► every key is read once ──► verdicts

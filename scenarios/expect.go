@@ -25,7 +25,7 @@ func (r *run) expect(out *reports.Scenario, e *script.Expect, histories []*histo
 
 // measure returns whether an expectation was met, and what was seen.
 func (r *run) measure(e *script.Expect, histories []*history.History) (ok bool, got string) {
-	vm := r.world.VM(e.VM)
+	vm := r.vmID(e.VM)
 	counted := func(n int, what string) (bool, string) {
 		return e.Comparator.Holds(int64(n), int64(e.Count)), fmt.Sprintf("%d %s", n, what)
 	}
@@ -34,14 +34,14 @@ func (r *run) measure(e *script.Expect, histories []*history.History) (ok bool, 
 		_, d := check.PauseAt(histories[vm-1], 0, r.script.Run)
 		return e.Comparator.Holds(int64(d), int64(e.Duration)), "longest pause " + reports.FormatNS(int64(d))
 	case script.ExpectRPO:
-		d := r.recoveryAge[vm-1]
+		d := r.of(vm).RecoveryAge
 		return e.Comparator.Holds(int64(d), int64(e.Duration)), "longest age of the recovery point " + reports.FormatNS(int64(d))
 	case script.ExpectPromotions:
 		return counted(r.countNotices(model.NoticePromoted, vm), "promotions")
 	case script.ExpectRestarts:
 		return counted(r.restarts(vm), "restarts")
 	case script.ExpectResets:
-		return counted(int(r.world.ClientStats(vm).Resets), "connections lost")
+		return counted(int(r.pool.ClientStats(vm).Resets), "connections lost")
 	case script.ExpectRedundant:
 		if r.redundantBy[e] {
 			return true, "it was"
@@ -50,7 +50,7 @@ func (r *run) measure(e *script.Expect, histories []*history.History) (ok bool, 
 	case script.ExpectLost:
 		return counted(r.losses[vm-1].total, "answered changes lost")
 	case script.ExpectPrimary:
-		at := r.world.Serving(vm)
+		at := r.of(vm).Serving
 		want := r.members(e.Role)
 		return len(want) == 1 && at == want[0], "it runs on " + r.name(at)
 	case script.ExpectSecondary:
@@ -78,12 +78,12 @@ func (r *run) measure(e *script.Expect, histories []*history.History) (ok bool, 
 
 // events counts the notices after the first action that an expectation is about.
 func (r *run) events(e *script.Expect) int {
-	vm, member := r.world.VM(e.Subject), r.world.Member(e.Subject)
+	vm, member := r.vmID(e.Subject), r.memberID(e.Subject)
 	if bound, ok := r.names[e.Subject]; ok {
 		member = bound
 	}
 	n := 0
-	for _, note := range r.world.Notices() {
+	for _, note := range r.record.Notices {
 		if r.began < 0 || note.At.Sub(r.zero) < r.began || note.Kind.String() != e.Event.String() {
 			continue
 		}
@@ -96,14 +96,14 @@ func (r *run) events(e *script.Expect) int {
 
 // apart reports whether two VMs had different primaries, at the end or all through a period.
 func (r *run) apart(e *script.Expect) (ok bool, got string) {
-	a, b := r.world.VM(e.VM), r.world.VM(e.Other)
+	a, b := r.vmID(e.VM), r.vmID(e.Other)
 	from, to := r.zero.Add(e.From), r.zero.Add(e.To)
 	if e.To == 0 {
-		from, to = r.world.Now(), r.world.Now()
+		from, to = r.end, r.end
 	}
 	times := []model.Time{from}
 	for _, vm := range []model.VMID{a, b} {
-		for _, c := range r.world.Changes(vm) {
+		for _, c := range r.of(vm).Changes {
 			if c.At > from && c.At <= to {
 				times = append(times, c.At)
 			}
@@ -119,7 +119,7 @@ func (r *run) apart(e *script.Expect) (ok bool, got string) {
 
 // primaryAt returns the primary of a VM by the newest configuration that was committed at t or before.
 func (r *run) primaryAt(vm model.VMID, t model.Time) (at model.NodeID) {
-	for _, c := range r.world.Changes(vm) {
+	for _, c := range r.of(vm).Changes {
 		if c.At <= t {
 			at = c.Config.Primary
 		}
@@ -129,9 +129,9 @@ func (r *run) primaryAt(vm model.VMID, t model.Time) (at model.NodeID) {
 
 // refused reports whether a refusal about the VM, after the first action, has the reason that the script expects.
 func (r *run) refused(e *script.Expect) (ok bool, got string) {
-	vm := r.world.VM(e.VM)
+	vm := r.vmID(e.VM)
 	got = "nothing about it was refused"
-	for _, n := range r.world.Notices() {
+	for _, n := range r.record.Notices {
 		if n.Kind != model.NoticeRefused || n.VM != vm || r.began < 0 || n.At.Sub(r.zero) < r.began {
 			continue
 		}

@@ -9,39 +9,40 @@ import (
 	"holdfast/sim/disk"
 )
 
-// ends arranges for the end of a fault that lasts.
-func (r *run) ends(f *faults.Fault, after time.Duration, end func()) {
+// ends arranges for the end of a fault that lasts: after its own duration, or else after the given one, if that is not 0.
+func ends(p Pool, f *faults.Fault, after time.Duration, end func()) {
 	if f.For > 0 {
 		after = f.For
 	}
 	if after > 0 {
-		r.world.At(r.world.Now().Add(after), end)
+		p.At(p.Now().Add(after), end)
 	}
 }
 
-// hit lets a fault happen to a member.
-func (r *run) hit(f *faults.Fault, m model.NodeID) {
+// Inject implements Pool.
+func (w *simulation) Inject(f *faults.Fault, m, peer model.NodeID) error {
 	switch f.Kind.Class() {
 	case faults.ClassHost:
-		r.hitHost(f, m)
+		w.hitHost(f, m)
 	case faults.ClassNetwork:
-		r.hitNetwork(f, m)
+		w.NIC(m, f.Kind == faults.NICUp)
+		ends(w, f, 0, func() { w.NIC(m, true) })
 	case faults.ClassDisk:
-		r.hitDisk(f, m)
+		return w.hitDisk(f, m)
 	case faults.ClassOperator:
-		r.order(f, m)
+		w.order(f, m, peer)
 	default:
-		r.hitSoftware(f, m)
+		w.hitSoftware(f, m)
 	}
+	return nil
 }
 
 // hitHost handles power, halts and speed of a host.
-func (r *run) hitHost(f *faults.Fault, m model.NodeID) {
-	w := r.world
+func (w *simulation) hitHost(f *faults.Fault, m model.NodeID) {
 	switch f.Kind {
 	case faults.PowerOff:
 		w.PowerOff(m, unsynced[f.Unsynced])
-		r.ends(f, 0, func() { w.PowerOn(m, false) })
+		ends(w, f, 0, func() { w.PowerOn(m, false) })
 	case faults.PowerOn:
 		if f.OldImage {
 			w.RestoreImage(m)
@@ -49,23 +50,23 @@ func (r *run) hitHost(f *faults.Fault, m model.NodeID) {
 			w.PowerOn(m, f.OldDisk)
 		}
 	case faults.Clone:
-		r.ends(f, 0, w.Clone(m))
+		ends(w, f, 0, w.Clone(m))
 	case faults.Reboot:
 		w.PowerOff(m, disk.LossDraw)
-		r.ends(f, time.Millisecond, func() { w.PowerOn(m, false) })
+		ends(w, f, time.Millisecond, func() { w.PowerOn(m, false) })
 	case faults.Freeze:
 		w.Freeze(m)
-		r.ends(f, 0, func() { w.Thaw(m) })
+		ends(w, f, 0, func() { w.Thaw(m) })
 	case faults.Thaw:
 		w.Thaw(m)
 	case faults.SlowCPU:
 		w.SlowCPU(m, f.Factor)
-		r.ends(f, 0, func() { w.SlowCPU(m, 1) })
+		ends(w, f, 0, func() { w.SlowCPU(m, 1) })
 	case faults.SaveDisk:
 		w.SaveDisk(m)
 	case faults.ShutDown:
 		w.ShutDown(m)
-		r.ends(f, 0, func() { w.PowerOn(m, false) })
+		ends(w, f, 0, func() { w.PowerOn(m, false) })
 	}
 }
 
@@ -74,8 +75,7 @@ var levels = map[faults.Level]model.Level{
 }
 
 // hitSoftware handles daemons, toolstacks, guests and clocks.
-func (r *run) hitSoftware(f *faults.Fault, m model.NodeID) {
-	w := r.world
+func (w *simulation) hitSoftware(f *faults.Fault, m model.NodeID) {
 	switch f.Kind {
 	case faults.KillDaemon:
 		down := f.For
@@ -85,10 +85,10 @@ func (r *run) hitSoftware(f *faults.Fault, m model.NodeID) {
 		w.KillDaemon(m, down)
 	case faults.OldDaemon:
 		w.OldDaemon(m, true, faults.DefaultDaemonRestart)
-		r.ends(f, 0, func() { w.OldDaemon(m, false, faults.DefaultDaemonRestart) })
+		ends(w, f, 0, func() { w.OldDaemon(m, false, faults.DefaultDaemonRestart) })
 	case faults.StopDaemon:
 		w.StopDaemon(m)
-		r.ends(f, 0, func() { w.ContinueDaemon(m) })
+		ends(w, f, 0, func() { w.ContinueDaemon(m) })
 	case faults.ContinueDaemon:
 		w.ContinueDaemon(m)
 	case faults.CrashDaemon:
@@ -110,36 +110,30 @@ func (r *run) hitSoftware(f *faults.Fault, m model.NodeID) {
 	case faults.HangVM:
 		vm := w.VM(f.VM)
 		w.HangVM(vm)
-		r.hung[vm-1] = f.For == 0
-		r.ends(f, 0, func() { w.ResumeVM(vm) })
+		w.hung[vm-1] = f.For == 0
+		ends(w, f, 0, func() { w.ResumeVM(vm) })
 	case faults.ClockJump:
 		w.ClockJump(m, f.Amount)
 	case faults.ClockDrift:
 		w.ClockDrift(m, f.DriftPPM)
-		r.ends(f, 0, func() { w.ClockDrift(m, 0) })
+		ends(w, f, 0, func() { w.ClockDrift(m, 0) })
 	case faults.WatchdogDrift:
 		w.WatchdogDrift(m, f.DriftPPM)
-		r.ends(f, 0, func() { w.WatchdogDrift(m, 0) })
+		ends(w, f, 0, func() { w.WatchdogDrift(m, 0) })
 	case faults.ClockFreeze:
 		w.ClockStop(m)
-		r.ends(f, 0, func() { w.ClockResume(m) })
+		ends(w, f, 0, func() { w.ClockResume(m) })
 	}
 }
 
 // order gives an operator's order; members are addressed by m where there is one.
-func (r *run) order(f *faults.Fault, m model.NodeID) {
-	w := r.world
+func (w *simulation) order(f *faults.Fault, m, peer model.NodeID) {
 	switch f.Kind {
 	case faults.Override:
-		if dead := r.members(f.Peer); len(dead) == 1 {
-			r.accept(0)
-			w.DeclareDead(m, dead[0])
-		}
+		w.DeclareDead(m, peer)
 	case faults.ForceStart:
-		r.accept(w.VM(f.VM))
 		w.ForceStart(m, w.VM(f.VM))
 	case faults.DiscardCopy:
-		r.accept(w.VM(f.VM))
 		w.DiscardCopy(m, w.VM(f.VM))
 	case faults.SetLevel:
 		w.SetLevel(w.VM(f.VM), levels[f.Level])
@@ -147,11 +141,11 @@ func (r *run) order(f *faults.Fault, m model.NodeID) {
 		w.Migrate(w.VM(f.VM))
 	case faults.Maintain:
 		w.Maintain(m, true)
-		r.ends(f, 0, func() { w.Maintain(m, false) })
+		ends(w, f, 0, func() { w.Maintain(m, false) })
 	case faults.ClearFaults:
 		w.ClearFaults()
 	case faults.MTBF:
-		r.rule(f, m)
+		w.rule(f, m)
 	case faults.Resume:
 		w.Maintain(m, false)
 	case faults.JoinHost:
@@ -163,9 +157,7 @@ func (r *run) order(f *faults.Fault, m model.NodeID) {
 	case faults.HandOver:
 		w.HandOver(w.VM(f.VM))
 	case faults.ReplaceHome:
-		if to := r.members(f.Peer); len(to) == 1 {
-			w.ReplaceHome(w.VM(f.VM), m, to[0])
-		}
+		w.ReplaceHome(w.VM(f.VM), m, peer)
 	case faults.FailOver:
 		w.FailOver(m, w.VM(f.VM))
 	case faults.FailBack:
@@ -185,9 +177,9 @@ func (r *run) order(f *faults.Fault, m model.NodeID) {
 	case faults.WriteDocument:
 		w.WriteDocument(w.VM(f.VM))
 	case faults.JoinWitness:
-		w.JoinWitness(w.Member(r.script.Witness.Name))
+		w.JoinWitness(w.Member(w.script.Witness.Name))
 	case faults.LeaveWitness:
-		w.LeaveHost(w.Member(r.script.Witness.Name))
+		w.LeaveHost(w.Member(w.script.Witness.Name))
 	}
 }
 
@@ -200,21 +192,20 @@ var (
 )
 
 // rule states when a component is taken out of service.
-func (r *run) rule(f *faults.Fault, m model.NodeID) {
+func (w *simulation) rule(f *faults.Fault, m model.NodeID) {
 	o := model.Order{Component: parts[f.Part], Repair: model.Repair{Mode: modes[f.Repair], MTBF: f.Amount}}
 	if f.Part != faults.PartVM {
 		o.Node = m
 	}
 	if f.Part >= faults.PartDisk {
-		o.VM = r.world.VM(f.VM)
+		o.VM = w.VM(f.VM)
 	}
-	r.world.StateRule(o)
+	w.StateRule(o)
 }
 
-// healAll ends every fault that is in effect. A guest that hangs for good nobody mends but the engine, which boots it anew.
-func (r *run) healAll() {
-	w := r.world
-	for i, forever := range r.hung {
+// HealAll ends every fault that is in effect. A guest that hangs for good nobody mends but the engine, which boots it anew.
+func (w *simulation) HealAll() {
+	for i, forever := range w.hung {
 		if !forever {
 			w.ResumeVM(model.VMID(i + 1))
 		}
@@ -222,8 +213,8 @@ func (r *run) healAll() {
 	w.StopClones()
 	w.ClearFaults()
 	w.StartAll()
-	for a := model.NodeID(1); a <= r.memberCount(); a++ {
-		for b := model.NodeID(1); b <= r.memberCount(); b++ {
+	for a := model.NodeID(1); a <= memberCount(w.script); a++ {
+		for b := model.NodeID(1); b <= memberCount(w.script); b++ {
 			for l := model.LinkA1; l < model.NumLinks; l++ {
 				*w.Wire(a, b, l) = sim.Wire{}
 			}
@@ -237,14 +228,14 @@ func (r *run) healAll() {
 		w.ClockResume(a)
 		w.ClockDrift(a, 0)
 		w.WatchdogDrift(a, 0)
-		r.cutStorage("", a, false)
+		w.cutStorage("", a, false)
 		w.CutLAN(a, false)
 		w.NIC(a, true)
 		w.ToolstackErrors(a, 0)
 		w.HalfCreates(a, 0)
 		w.ToolstackHang(a, w.Now())
-		for i := range r.script.VMs {
-			if int(a) <= len(r.script.Hosts) {
+		for i := range w.script.VMs {
+			if int(a) <= len(w.script.Hosts) {
 				w.HealDisk(a, model.VMID(i+1))
 			}
 		}

@@ -15,60 +15,58 @@ var unsynced = map[faults.Unsynced]disk.Loss{
 }
 
 // hitDisk handles a disk copy, a member's own disk, or a host's way to shared storage.
-func (r *run) hitDisk(f *faults.Fault, m model.NodeID) {
-	w, vm := r.world, r.world.VM(f.VM)
+func (w *simulation) hitDisk(f *faults.Fault, m model.NodeID) error {
+	vm := w.VM(f.VM)
 	if f.Kind == faults.StorageCut {
-		r.cutStorage(f.Storage, m, true)
-		r.ends(f, 0, func() { r.cutStorage(f.Storage, m, false) })
-		return
+		w.cutStorage(f.Storage, m, true)
+		ends(w, f, 0, func() { w.cutStorage(f.Storage, m, false) })
+		return nil
 	}
-	if r.script.OnSystemDisk(f) {
-		r.hitHealth(f, func(change func(*disk.Health)) { w.ChangeSystemDisk(m, change) })
-		return
+	if w.script.OnSystemDisk(f) {
+		InjectHealth(w, w.script, f, func(change func(*disk.Health)) { w.ChangeSystemDisk(m, change) })
+		return nil
 	}
 	h := w.Disk(m, vm)
 	if h == nil {
-		if !r.opt.AllowUnfired { // nobody can tell where the roles of a drawn plan lead to
-			r.fail("expect", "%s hit nothing: %s has nothing of %s then", f, r.name(m), f.VM)
-		}
-		return
+		return ErrNoCopy
 	}
 	switch f.Kind {
 	case faults.DiskCorrupt:
 		w.CorruptDisk(m, vm)
 	case faults.DiskLyingFlush:
 		w.LieAboutFlushes(m, vm, true)
-		r.ends(f, 0, func() { w.LieAboutFlushes(m, vm, false) })
+		ends(w, f, 0, func() { w.LieAboutFlushes(m, vm, false) })
 	case faults.DiskHeal:
 		w.HealDisk(m, vm)
 	default:
-		r.hitHealth(f, func(change func(*disk.Health)) {
+		InjectHealth(w, w.script, f, func(change func(*disk.Health)) {
 			hung := h.Hang
 			if change(h); hung && !h.Hang {
 				w.ResumeDisk(m, vm)
 			}
 		})
 	}
+	return nil
 }
 
 // cutStorage cuts a host's way to a shared storage, or to all of them, or mends it.
-func (r *run) cutStorage(storage string, m model.NodeID, cut bool) {
-	for _, name := range r.script.Storages() {
+func (w *simulation) cutStorage(storage string, m model.NodeID, cut bool) {
+	for _, name := range w.script.Storages() {
 		if storage == "" || storage == name {
-			r.world.CutStorage(m, name, cut)
+			w.CutStorage(m, name, cut)
 		}
 	}
 }
 
-// hitHealth does a fault to the health of a disk, which only change may touch.
-func (r *run) hitHealth(f *faults.Fault, change func(func(*disk.Health))) {
+// InjectHealth is the part of Pool.Inject for a fault of the health of a disk, which only change may touch.
+func InjectHealth(p Pool, s *script.Script, f *faults.Fault, change func(func(*disk.Health))) {
 	count := f.Count
 	if count == 0 {
 		count = -1
 	}
 	set := func(begin, end func(*disk.Health)) {
 		change(begin)
-		r.ends(f, 0, func() { change(end) })
+		ends(p, f, 0, func() { change(end) })
 	}
 	switch f.Kind {
 	case faults.DiskError:
@@ -88,7 +86,7 @@ func (r *run) hitHealth(f *faults.Fault, change func(func(*disk.Health))) {
 	case faults.DiskHeal:
 		change(func(h *disk.Health) { *h = disk.Health{} })
 	case faults.IODelay:
-		d := time.Duration(f.Timeouts)*r.script.Value(script.SettingIOTimeout)/1000 + f.Amount
+		d := time.Duration(f.Timeouts)*s.Value(script.SettingIOTimeout)/1000 + f.Amount
 		change(func(h *disk.Health) {
 			if f.IO == faults.IORead {
 				h.NextReadDelay = d

@@ -12,30 +12,24 @@ var links = map[faults.Link]model.Link{
 	faults.LinkA1: model.LinkA1, faults.LinkA2: model.LinkA2, faults.LinkManagement: model.LinkManagement,
 }
 
-// hitNetwork handles links, partitions and guest network ports.
+// hitNetwork handles links and partitions.
 func (r *run) hitNetwork(f *faults.Fault, m model.NodeID) {
-	w := r.world
 	switch f.Kind {
 	case faults.Isolate:
 		r.isolate(m, true, f.KeepLAN)
-		r.ends(f, 0, func() { r.isolate(m, false, f.KeepLAN) })
+		ends(r.pool, f, 0, func() { r.isolate(m, false, f.KeepLAN) })
 	case faults.Partition:
 		pairs := r.acrossGroups(f)
 		r.cutPairs(pairs, true)
-		r.ends(f, 0, func() { r.cutPairs(pairs, false) })
-	case faults.NICDown:
-		w.NIC(m, false)
-		r.ends(f, 0, func() { w.NIC(m, true) })
-	case faults.NICUp:
-		w.NIC(m, true)
+		ends(r.pool, f, 0, func() { r.cutPairs(pairs, false) })
 	case faults.HealAll:
-		r.healAll()
+		r.pool.HealAll()
 	default:
 		peers := r.peers(f, []model.NodeID{m})
 		for _, peer := range peers {
 			r.onWires(f, m, peer, func(wire *sim.Wire) { apply(f, wire) })
 		}
-		r.ends(f, 0, func() {
+		ends(r.pool, f, 0, func() {
 			for _, peer := range peers {
 				r.onWires(f, m, peer, func(wire *sim.Wire) { undo(f, wire) })
 			}
@@ -54,9 +48,9 @@ func (r *run) peers(f *faults.Fault, members []model.NodeID) []model.NodeID {
 // onWires does something to each wire that a link fault names.
 func (r *run) onWires(f *faults.Fault, a, b model.NodeID, do func(*sim.Wire)) {
 	for _, part := range f.Link.Parts() {
-		do(r.world.Wire(a, b, links[part]))
+		r.pool.ChangeWire(a, b, links[part], do)
 		if !f.OneWay {
-			do(r.world.Wire(b, a, links[part]))
+			r.pool.ChangeWire(b, a, links[part], do)
 		}
 	}
 }
@@ -99,14 +93,14 @@ func undo(f *faults.Fault, wire *sim.Wire) {
 // isolate cuts a member off from all others, or ends that; with it, unless keepLAN, the host's guest network.
 func (r *run) isolate(m model.NodeID, cut, keepLAN bool) {
 	var pairs [][2]model.NodeID
-	for id := model.NodeID(1); id <= r.memberCount(); id++ {
+	for id := model.NodeID(1); id <= memberCount(r.script); id++ {
 		if id != m {
 			pairs = append(pairs, [2]model.NodeID{m, id})
 		}
 	}
 	r.cutPairs(pairs, cut)
 	if !keepLAN {
-		r.world.CutLAN(m, cut)
+		r.pool.CutLAN(m, cut)
 	}
 }
 
@@ -134,10 +128,11 @@ func (r *run) acrossGroups(f *faults.Fault) [][2]model.NodeID {
 }
 
 func (r *run) cutPairs(pairs [][2]model.NodeID, cut bool) {
+	set := func(wire *sim.Wire) { wire.Cut = cut }
 	for _, p := range pairs {
 		for l := model.LinkA1; l < model.NumLinks; l++ {
-			r.world.Wire(p[0], p[1], l).Cut = cut
-			r.world.Wire(p[1], p[0], l).Cut = cut
+			r.pool.ChangeWire(p[0], p[1], l, set)
+			r.pool.ChangeWire(p[1], p[0], l, set)
 		}
 	}
 }

@@ -14,13 +14,12 @@ import (
 
 // judge collects every conclusion about the run.
 func (r *run) judge() *reports.Scenario {
-	w := r.world
 	out := &reports.Scenario{
 		Name: r.script.Name, Purpose: r.script.Purpose, Seed: r.opt.Seed,
-		TraceHash: fmt.Sprintf("%016x", w.Trace()), SimulatedNS: int64(r.now()), Events: int64(w.Events()),
+		TraceHash: r.record.TraceHash, SimulatedNS: int64(r.now()), Events: r.record.Events,
 		Faults: r.marks, Outcome: reports.Pass,
 	}
-	for _, v := range w.Violations() {
+	for _, v := range r.record.Violations {
 		out.Failures = append(out.Failures, reports.Failure{Rule: v.Rule, At: r.at(v.At), Text: v.Text})
 		out.Outcome = reports.Worst(out.Outcome, outcomeOf(v.Rule))
 	}
@@ -43,6 +42,9 @@ func (r *run) judge() *reports.Scenario {
 	r.describe(out, histories)
 	return out
 }
+
+// of returns what the pool observed of a VM.
+func (r *run) of(vm model.VMID) *VMRecord { return &r.record.VMs[vm-1] }
 
 // outcomeOf says what it means that a rule failed.
 func outcomeOf(rule string) reports.Outcome {
@@ -76,14 +78,14 @@ func (r *run) unconverged() string {
 	text := fmt.Sprintf("%v after the faults stopped:", convergeBudget+copying(r.script))
 	for i := range r.script.VMs {
 		vm := model.VMID(i + 1)
-		if r.world.Redundant(vm) || r.script.VMs[i].Later && !r.world.Exists(vm) {
+		if r.of(vm).Redundant || r.script.VMs[i].Later && !r.exists(vm) {
 			continue
 		}
-		cfg := r.world.Config(vm)
+		cfg := r.pool.Config(vm)
 		text += fmt.Sprintf(" %s in generation %v has primary %s, secondary %s, in-sync copies %v, served by %s;",
-			r.script.VMs[i].Name, cfg.Gen, r.name(cfg.Primary), r.name(cfg.Secondary), cfg.InSync, r.name(r.world.Serving(vm)))
+			r.script.VMs[i].Name, cfg.Gen, r.name(cfg.Primary), r.name(cfg.Secondary), cfg.InSync, r.name(r.of(vm).Serving))
 	}
-	if what := r.world.MembersUnsettled(); what != "" {
+	if what := r.pool.MembersUnsettled(); what != "" {
 		text += " " + what + ";"
 	}
 	return text
@@ -91,15 +93,15 @@ func (r *run) unconverged() string {
 
 // verdict checks what the clients of a VM saw, and what the guest itself noticed.
 func (r *run) verdict(out *reports.Scenario, h *history.History, vm *script.VM, id model.VMID) {
-	if err := r.world.GuestFault(id); err != nil {
+	if err := r.of(id).GuestFault; err != nil {
 		r.fail("R3", "the guest of %s found its own state wrong: %v", vm.Name, err)
 	}
-	stats := r.world.ClientStats(id)
+	stats := r.pool.ClientStats(id)
 	if stats.TimeBack > 0 {
 		r.fail("R3", "clients of %s saw the guest's time go back %d times", vm.Name, stats.TimeBack)
 	}
 	if r.alwaysFT(id) && !r.permits(script.ExpectStateLost, vm.Name) {
-		r.checkMemory(vm.Name, r.world.MemoryLosses(id), stats.Resets)
+		r.checkMemory(vm.Name, r.of(id).MemoryLosses, stats.Resets)
 	}
 	if len(h.Operations) == 0 {
 		return
@@ -114,7 +116,7 @@ func (r *run) verdict(out *reports.Scenario, h *history.History, vm *script.VM, 
 	case check.Illegal:
 		result = reports.Illegal
 		out.Outcome = reports.Worst(out.Outcome, reports.Safety)
-		out.Failures = append(out.Failures, reports.Failure{Rule: "history", At: r.at(r.world.Now()), Text: vm.Name + ": " + v.Message})
+		out.Failures = append(out.Failures, reports.Failure{Rule: "history", At: r.at(r.end), Text: vm.Name + ": " + v.Message})
 	case check.Unknown:
 		result = reports.Undecided
 		out.Outcome = reports.Worst(out.Outcome, reports.Inconclusive)
@@ -139,7 +141,7 @@ func (r *run) checkMemory(vm string, losses []sim.MemoryLoss, resets uint64) {
 
 // alwaysFT reports whether the VM had level ft all the time.
 func (r *run) alwaysFT(id model.VMID) bool {
-	for _, c := range r.world.Changes(id) {
+	for _, c := range r.of(id).Changes {
 		if c.Config.Level != model.LevelFT {
 			return false
 		}
@@ -169,7 +171,7 @@ func (r *run) checkTriggers() {
 // countNotices counts notices of a kind about a VM since the script began.
 func (r *run) countNotices(kind model.NoticeKind, vm model.VMID) int {
 	n := 0
-	for _, note := range r.world.Notices() {
+	for _, note := range r.record.Notices {
 		if note.Kind == kind && note.VM == vm && note.At >= r.zero {
 			n++
 		}
@@ -178,4 +180,4 @@ func (r *run) countNotices(kind model.NoticeKind, vm model.VMID) int {
 }
 
 // restarts counts how often the VM's system came up after the first time.
-func (r *run) restarts(vm model.VMID) int { return max(r.world.Boots(vm)-1, 0) }
+func (r *run) restarts(vm model.VMID) int { return max(r.of(vm).Boots-1, 0) }

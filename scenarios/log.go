@@ -23,7 +23,7 @@ func (r *run) trace(to io.Writer, out *reports.Scenario) {
 	for _, m := range r.marks {
 		lines = append(lines, line{m.At.Duration(), "**** " + m.Text})
 	}
-	for _, n := range r.world.Notices() {
+	for _, n := range r.record.Notices {
 		lines = append(lines, line{n.At.Sub(r.zero), fmt.Sprintf("%-4s %s", r.name(n.Member), r.words(&n))})
 	}
 	slices.SortStableFunc(lines, func(a, b line) int { return cmp.Compare(a.at, b.at) })

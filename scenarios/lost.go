@@ -79,8 +79,8 @@ type losses struct {
 // about the rest.
 func (r *run) judgeLosses(h *history.History, id model.VMID) (v check.Verdict, err error) {
 	vm, l := r.script.VMs[id-1].Name, &r.losses[id-1]
-	point := lose(h, r.world.Cuts(id), r.zero)
-	memory := lose(point, r.world.MemoryCuts(id), r.zero)
+	point := lose(h, r.of(id).Cuts, r.zero)
+	memory := lose(point, r.of(id).MemoryCuts, r.zero)
 	undone, open := countLost(h, point)
 	gone, _ := countLost(point, memory)
 	*l = losses{total: undone + gone, accepted: undone, inFailOver: undone}

@@ -2,6 +2,7 @@ package scenarios
 
 import (
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -31,7 +32,7 @@ func (r *run) members(role faults.Role) []model.NodeID {
 		}
 		return there
 	case faults.RoleWitness:
-		id = r.world.Member(r.script.Witness.Name)
+		id = r.memberID(r.script.Witness.Name)
 	case faults.RolePrimary:
 		id = r.primary(role.Name)
 	case faults.RoleSecondary:
@@ -39,10 +40,10 @@ func (r *run) members(role faults.Role) []model.NodeID {
 	default:
 		bound, ok := r.names[role.Name]
 		if id = bound; !ok {
-			id = r.world.Member(role.Name)
+			id = r.memberID(role.Name)
 		}
 		if id == model.NoNode && role.Name == faults.Leader {
-			id = r.world.Leader()
+			id = r.pool.Leader()
 		}
 		if id == model.NoNode {
 			r.fail("expect", "nobody is bound to %q when an action needs it", role.Name)
@@ -70,20 +71,33 @@ func (r *run) vm(name string) *script.VM {
 	return nil
 }
 
+// vmID returns the number of the named VM, or 0.
+func (r *run) vmID(name string) model.VMID {
+	return model.VMID(slices.IndexFunc(r.script.VMs, func(v script.VM) bool { return v.Name == name }) + 1)
+}
+
+// memberID returns the number of the named member, or NoNode.
+func (r *run) memberID(name string) model.NodeID {
+	if name != "" && name == r.script.Witness.Name {
+		return memberCount(r.script)
+	}
+	return model.NodeID(slices.IndexFunc(r.script.Hosts, func(h script.Member) bool { return h.Name == name }) + 1)
+}
+
 // primary returns the host that runs the VM by the newest committed configuration.
 func (r *run) primary(vm string) model.NodeID {
-	if cfg := r.world.Config(r.world.VM(vm)); cfg.Gen != 0 {
+	if cfg := r.pool.Config(r.vmID(vm)); cfg.Gen != 0 {
 		return cfg.Primary
 	}
-	return r.world.Member(r.vm(vm).Home)
+	return r.memberID(r.vm(vm).Home)
 }
 
 // secondary returns the other home of the VM by the newest committed configuration.
 func (r *run) secondary(vm string) model.NodeID {
-	if cfg := r.world.Config(r.world.VM(vm)); cfg.Gen != 0 {
+	if cfg := r.pool.Config(r.vmID(vm)); cfg.Gen != 0 {
 		return cfg.Homes.Other(cfg.Primary)
 	}
-	return r.world.Member(r.vm(vm).Second)
+	return r.memberID(r.vm(vm).Second)
 }
 
 // name returns what the script calls a member.
@@ -117,9 +131,9 @@ func (r *run) named(text string) string {
 }
 
 // memberCount returns the number of members of the pool.
-func (r *run) memberCount() model.NodeID {
-	n := model.NodeID(len(r.script.Hosts))
-	if r.script.Witness.Name != "" {
+func memberCount(s *script.Script) model.NodeID {
+	n := model.NodeID(len(s.Hosts))
+	if s.Witness.Name != "" {
 		n++
 	}
 	return n

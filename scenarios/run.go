@@ -14,7 +14,6 @@ import (
 	"holdfast/reports/check"
 	"holdfast/scenarios/script"
 	"holdfast/sim"
-	"holdfast/sim/guest"
 )
 
 // Options say how a script is run.
@@ -52,29 +51,39 @@ const RuleSetup = "setup"
 // Run runs a script and returns what came of it. It fails only if ctx ends, with ErrEvents, or if the
 // script describes a pool that cannot be.
 func Run(ctx context.Context, s *script.Script, opt Options) (*reports.Scenario, error) {
-	r := &run{script: s, opt: opt}
-	if err := r.build(); err != nil {
+	simulated := &simulation{script: s, opt: opt}
+	r := &run{script: s, opt: opt, pool: simulated, simulated: simulated}
+	return r.drive(ctx)
+}
+
+// Drive runs a script on another pool than the simulator's, with the same phases and the same judge. Of the options it
+// uses Seed, Trace, Limits and AllowUnfired. It fails only if ctx ends or the pool cannot be started.
+func Drive(ctx context.Context, s *script.Script, p Pool, opt Options) (*reports.Scenario, error) {
+	r := &run{script: s, pool: p, opt: Options{Seed: opt.Seed, Trace: opt.Trace, Limits: opt.Limits, AllowUnfired: opt.AllowUnfired}}
+	return r.drive(ctx)
+}
+
+// drive takes the pool through the phases of a run.
+func (r *run) drive(ctx context.Context) (*reports.Scenario, error) {
+	s, opt := r.script, r.opt
+	if err := r.start(); err != nil {
 		return nil, fmt.Errorf("scenario %s: %w", s.Name, err)
 	}
 	extra := copying(s)
 	if err := r.until(ctx, setupBudget+extra, r.ready); err != nil {
 		return nil, err
 	}
-	r.zero = r.world.Now()
+	r.zero = r.pool.Now()
 	if !r.ready() {
 		r.fail(RuleSetup, "the pool was not set up within %v", setupBudget+extra)
 	}
 	r.whole = 0
-	r.world.ResetMeasures()
-	for i := range s.VMs {
-		r.world.ResetRecoveryAge(model.VMID(i + 1))
-	}
 	r.schedule()
 	if opt.Watch != nil {
-		opt.Watch.Begin(r.world)
+		opt.Watch.Begin(r.simulated.World)
 	}
 	if opt.Prepare != nil {
-		opt.Prepare(r.world)
+		opt.Prepare(r.simulated.World)
 	}
 	if err := r.until(ctx, s.Run, nil); err != nil {
 		return nil, err
@@ -82,11 +91,10 @@ func Run(ctx context.Context, s *script.Script, opt Options) (*reports.Scenario,
 	if opt.Watch != nil {
 		opt.Watch.Heal(r.now())
 	}
-	for i := range s.VMs {
-		_, longest := r.world.RecoveryAge(model.VMID(i + 1))
-		r.recoveryAge = append(r.recoveryAge, longest)
+	if r.simulated != nil {
+		r.simulated.noteRecoveryAges()
 	}
-	r.healAll()
+	r.pool.HealAll()
 	healed := r.now()
 	if err := r.until(ctx, s.Run+convergeBudget+extra, r.settled); err != nil {
 		return nil, err
@@ -98,7 +106,7 @@ func Run(ctx context.Context, s *script.Script, opt Options) (*reports.Scenario,
 	if err := r.finalReads(ctx); err != nil {
 		return nil, err
 	}
-	r.world.CheckEnd()
+	r.record, r.end = r.pool.Finish(), r.pool.Now()
 	if opt.Watch != nil {
 		opt.Watch.End(r.now())
 	}
@@ -111,17 +119,18 @@ func Run(ctx context.Context, s *script.Script, opt Options) (*reports.Scenario,
 
 // run is one execution of a script.
 type run struct {
-	script  *script.Script
-	opt     Options
-	world   *sim.World
-	books   []*book // one for each VM, in the order of the script
-	pending []*trigger
-	names   map[string]model.NodeID // bound by "as"
-	began   time.Duration           // first action; -1: none yet
-	marks   []reports.Mark
-	kinds   []faults.Kind     // of the marks
-	broken  []reports.Failure // what the script itself could not do
-	hung    []bool            // VMs whose guest was last made to hang for good
+	script *script.Script
+	opt    Options
+	pool   Pool
+	// simulated is the pool if that is the simulator's. Some options are for it alone.
+	simulated *simulation
+	books     []*book // one for each VM, in the order of the script
+	pending   []*trigger
+	names     map[string]model.NodeID // bound by "as"
+	began     time.Duration           // first action; -1: none yet
+	marks     []reports.Mark
+	kinds     []faults.Kind     // of the marks
+	broken    []reports.Failure // what the script itself could not do
 	// accepted are the VMs of which an operator's order may have lost something, losses what was.
 	accepted []bool
 	losses   []losses
@@ -131,17 +140,49 @@ type run struct {
 	zero      model.Time    // when the script's clock began
 	whole     time.Duration // since when the redundancy has been complete; -1: it is not
 	converged time.Duration // after healing; -1: never
-	// recoveryAge is for each VM the highest age of its recovery point in the run.
-	recoveryAge []time.Duration
+	end       model.Time    // when the pool was finished
+	record    *Record       // nil until then
+}
+
+// start starts the pool, with a book for the clients of each VM.
+func (r *run) start() error {
+	s := r.script
+	r.names, r.began = make(map[string]model.NodeID), -1
+	r.accepted, r.losses = make([]bool, len(s.VMs)), make([]losses, len(s.VMs))
+	vms := make([]sim.VM, len(s.VMs))
+	for i, v := range s.VMs {
+		spec := sim.VM{
+			Name: v.Name, Level: level(v.Level), Service: service(v.Service), Shared: v.Shared, Storage: v.Storage, Home: v.Home, Second: v.Second,
+			Recovery: v.Recovery, Target: v.Target, Memory: v.Memory, Dirties: v.Dirties, Later: v.Later, WriteThrough: v.WriteThrough, Keys: script.DefaultKeys,
+			Covered: slices.ContainsFunc(s.Actions, func(a script.Action) bool { return a.Fault.Kind == faults.AddRecovery && a.Fault.VM == v.Name }),
+		}
+		for _, c := range s.Clients {
+			if c.VM == v.Name {
+				spec.Clients, spec.Rate, spec.Keys = c.Count, c.Rate, c.Keys
+			}
+		}
+		b := newBook(&spec, int(s.Run/time.Second+1)*spec.Rate*2, func() int64 { return int64(r.pool.Now()) })
+		spec.Recorder = b
+		r.books, vms[i] = append(r.books, b), spec
+	}
+	return r.pool.Start(vms)
 }
 
 // now returns the time of the script's clock.
-func (r *run) now() time.Duration { return r.world.Now().Sub(r.zero) }
+func (r *run) now() time.Duration { return r.instant().Sub(r.zero) }
 
-// at returns an instant of the world on the script's clock; what was before it is at 0.
+// instant returns the pool's time, which ends with the pool: judging takes real time.
+func (r *run) instant() model.Time {
+	if r.record != nil {
+		return r.end
+	}
+	return r.pool.Now()
+}
+
+// at returns an instant of the pool on the script's clock; what was before it is at 0.
 func (r *run) at(t model.Time) reports.Time { return reports.Time(max(t-r.zero, 0)) }
 
-// until runs the world up to a time of the script's clock, or until done says so.
+// until runs the pool up to a time of the script's clock, or until done says so.
 func (r *run) until(ctx context.Context, end time.Duration, done func() bool) error {
 	for r.now() < end {
 		if err := ctx.Err(); err != nil {
@@ -150,10 +191,10 @@ func (r *run) until(ctx context.Context, end time.Duration, done func() bool) er
 		if done != nil && done() {
 			return nil
 		}
-		if r.opt.MaxEvents > 0 && r.world.Events() > r.opt.MaxEvents {
+		if r.opt.MaxEvents > 0 && r.simulated.Events() > r.opt.MaxEvents {
 			return ErrEvents
 		}
-		r.world.Run(r.zero.Add(min(r.now()+slice, end)))
+		r.pool.Run(r.zero.Add(min(r.now()+slice, end)))
 		r.watch()
 	}
 	return nil
@@ -161,7 +202,7 @@ func (r *run) until(ctx context.Context, end time.Duration, done func() bool) er
 
 // watch notes since when every VM has had its redundancy without a break, and who leads.
 func (r *run) watch() {
-	r.world.Leader()
+	r.pool.Leader()
 	switch whole := r.redundant(); {
 	case !whole:
 		r.whole = -1
@@ -193,7 +234,7 @@ func (r *run) healing() time.Duration {
 // ready reports whether the pool is set up: every VM has its redundancy, and its clients are served.
 func (r *run) ready() bool {
 	for i, b := range r.books {
-		if r.world.ClientStats(model.VMID(i+1)).Answered == 0 && b.clients {
+		if r.pool.ClientStats(model.VMID(i+1)).Answered == 0 && b.clients {
 			return false
 		}
 	}
@@ -203,122 +244,34 @@ func (r *run) ready() bool {
 func (r *run) redundant() bool {
 	for i := range r.script.VMs {
 		vm := model.VMID(i + 1)
-		if !r.world.Redundant(vm) && (!r.script.VMs[i].Later || r.world.Exists(vm)) {
+		if !r.pool.Redundant(vm) && (!r.script.VMs[i].Later || r.exists(vm)) {
 			return false
 		}
 	}
 	return true
 }
 
+func (r *run) exists(vm model.VMID) bool { return r.pool.Config(vm).Gen != 0 }
+
 // settled reports whether every VM has its redundancy, and the pool the members and voters that it should have.
-func (r *run) settled() bool { return r.redundant() && r.world.MembersUnsettled() == "" }
+func (r *run) settled() bool { return r.redundant() && r.pool.MembersUnsettled() == "" }
 
 // finalReads lets clients finish and then reads everything once, so that a lost last write is seen.
 func (r *run) finalReads(ctx context.Context) error {
-	r.world.StopClients()
-	if err := r.until(ctx, r.now()+settleBudget, r.world.ClientsIdle); err != nil {
+	r.pool.StopClients()
+	if err := r.until(ctx, r.now()+settleBudget, r.pool.ClientsIdle); err != nil {
 		return err
 	}
-	r.world.FinalReads()
-	if err := r.until(ctx, r.now()+settleBudget, r.world.ClientsIdle); err != nil {
+	r.pool.FinalReads()
+	if err := r.until(ctx, r.now()+settleBudget, r.pool.ClientsIdle); err != nil {
 		return err
 	}
-	if !r.world.ClientsIdle() {
+	if !r.pool.ClientsIdle() {
 		r.fail("R9", "the last reads were not answered within %v", settleBudget)
 	}
 	return nil
 }
 
 func (r *run) fail(rule, format string, args ...any) {
-	r.broken = append(r.broken, reports.Failure{Rule: rule, At: r.at(r.world.Now()), Text: fmt.Sprintf(format, args...)})
-}
-
-// build makes the world that the script describes.
-func (r *run) build() error {
-	s := r.script
-	r.names, r.hung = make(map[string]model.NodeID), make([]bool, len(s.VMs))
-	r.accepted, r.losses = make([]bool, len(s.VMs)), make([]losses, len(s.VMs))
-	r.began = -1
-	opt := sim.Options{
-		Seed: r.opt.Seed, Witness: s.Witness.Name, Voters: s.Voters, Bandwidth: s.Bandwidth, Timing: timing(s), Policies: policies(s), SyncTime: r.opt.SyncTime,
-	}
-	older := func(a script.Action) bool { return a.Fault.Kind == faults.OldDaemon } // which could not read documents
-	opt.Documents = r.opt.Seed%2 == 0 && !slices.ContainsFunc(s.Actions, older)
-	for _, h := range s.Hosts {
-		opt.Hosts = append(opt.Hosts, h.Name)
-		if h.Spare {
-			opt.Spares = append(opt.Spares, h.Name)
-		}
-	}
-	if s.Witness.Spare {
-		opt.Spares = append(opt.Spares, s.Witness.Name)
-	}
-	for _, v := range s.VMs {
-		spec := sim.VM{
-			Name: v.Name, Level: level(v.Level), Service: service(v.Service), Shared: v.Shared, Storage: v.Storage, Home: v.Home, Second: v.Second,
-			Recovery: v.Recovery, Target: v.Target, Memory: v.Memory, Dirties: v.Dirties, Later: v.Later, WriteThrough: v.WriteThrough, Keys: script.DefaultKeys,
-		}
-		for i := range s.Actions {
-			f := &s.Actions[i].Fault
-			spec.Covered = spec.Covered || f.Kind == faults.AddRecovery && f.VM == v.Name
-		}
-		for _, c := range s.Clients {
-			if c.VM == v.Name {
-				spec.Clients, spec.Rate, spec.Keys = c.Count, c.Rate, c.Keys
-			}
-		}
-		b := newBook(&spec, int(s.Run/time.Second+1)*spec.Rate*2, func() int64 { return int64(r.world.Now()) })
-		b.clients = spec.Clients > 0
-		spec.Recorder = b
-		r.books = append(r.books, b)
-		opt.VMs = append(opt.VMs, spec)
-	}
-	var err error
-	r.world, err = sim.New(opt)
-	return err
-}
-
-func timing(s *script.Script) sim.Timing {
-	t := sim.DefaultTiming()
-	t.Engine.Heartbeat = s.Value(script.SettingHeartbeat)
-	t.Engine.SuspectAfter = s.Value(script.SettingSuspectAfter)
-	t.Engine.PromoteWait = s.Value(script.SettingPromoteWait)
-	t.Engine.ColdStartAfter = s.Value(script.SettingColdStartAfter)
-	t.Engine.MTBF = s.Value(script.SettingMTBF)
-	t.Engine.HangAfter = s.Value(script.SettingHangAfter)
-	t.Engine.RehomeAfter = s.Value(script.SettingRehomeAfter)
-	t.Engine.VoterLostAfter = s.Value(script.SettingVoterLostAfter)
-	t.Engine.MendAfter = s.Value(script.SettingMendAfter)
-	t.Lease.Timeout = s.Value(script.SettingLeaseTimeout)
-	t.Lease.Every = t.Lease.Timeout / 4
-	t.IOTimeout = s.Value(script.SettingIOTimeout)
-	t.Compare = s.Value(script.SettingCompareEvery)
-	t.AckTimeout = s.Value(script.SettingAckTimeout)
-	t.EpochMax = s.Value(script.SettingEpochMax)
-	t.Epoch = s.Value(script.SettingEpoch)
-	return t
-}
-
-func level(l script.Level) model.Level {
-	switch l {
-	case script.LevelFT:
-		return model.LevelFT
-	case script.LevelHA:
-		return model.LevelHA
-	case script.LevelNone:
-		return model.LevelNone
-	default:
-		return model.LevelRestart
-	}
-}
-
-func service(s script.Service) guest.Service {
-	switch s {
-	case script.ServiceBank:
-		return guest.Bank
-	case script.ServiceLog:
-		return guest.Log
-	default:
-		return guest.Registers
-	}
+	r.broken = append(r.broken, reports.Failure{Rule: rule, At: r.at(r.instant()), Text: fmt.Sprintf(format, args...)})
 }

@@ -1,6 +1,8 @@
 package scenarios
 
 import (
+	"errors"
+
 	"holdfast/engine/model"
 	"holdfast/faults"
 	"holdfast/reports"
@@ -37,24 +39,29 @@ var stages = map[script.Stage]sim.Stage{
 	script.StageFailOverProposed: sim.StageFailOverProposed, script.StageOverflow: sim.StageOverflow,
 }
 
+// StageOf returns the simulator's name of a stage of the language.
+func StageOf(s script.Stage) sim.Stage { return stages[s] }
+
 // schedule arranges for the script's actions.
 func (r *run) schedule() {
 	for i := range r.script.Actions {
 		a := &r.script.Actions[i]
 		if a.Trigger.Kind == script.TriggerAt {
-			r.world.At(r.zero.Add(a.Trigger.At), func() { r.act(i) })
+			r.pool.At(r.zero.Add(a.Trigger.At), func() { r.act(i) })
 			continue
 		}
-		r.pending = append(r.pending, &trigger{action: a, index: i, stage: stages[a.Trigger.Stage], vm: r.world.VM(a.Trigger.VM)})
+		r.pending = append(r.pending, &trigger{action: a, index: i, stage: stages[a.Trigger.Stage], vm: r.vmID(a.Trigger.VM)})
 	}
 	r.redundantBy = map[*script.Expect]bool{}
 	for i := range r.script.Expects {
 		if e := &r.script.Expects[i]; e.Kind == script.ExpectRedundant {
-			r.world.At(r.zero.Add(e.To), func() { r.redundantBy[e] = r.world.Redundant(r.world.VM(e.VM)) })
+			r.pool.At(r.zero.Add(e.To), func() { r.redundantBy[e] = r.pool.Redundant(r.vmID(e.VM)) })
 		}
 	}
 	if len(r.pending) > 0 || r.opt.Watch != nil {
-		r.world.OnStage = r.onStage
+		r.pool.Begin(r.onStage)
+	} else {
+		r.pool.Begin(nil)
 	}
 }
 
@@ -73,7 +80,7 @@ func (r *run) onStage(vm model.VMID, stage sim.Stage, member model.NodeID) {
 		}
 		t.fired = true
 		if d := t.action.Trigger.Delay; d > 0 {
-			r.world.At(r.world.Now().Add(d), func() { r.act(t.index) })
+			r.pool.At(r.pool.Now().Add(d), func() { r.act(t.index) })
 		} else {
 			r.act(t.index)
 		}
@@ -111,7 +118,7 @@ func (r *run) perform(index int, asked *faults.Fault, members []model.NodeID) {
 	if as := r.script.Actions[index].As; as != "" && len(members) == 1 {
 		r.names[as] = members[0]
 	}
-	mark := reports.Mark{At: r.at(r.world.Now()), Text: f.String(), Order: !f.Kind.Breaks()}
+	mark := reports.Mark{At: r.at(r.pool.Now()), Text: f.String(), Order: !f.Kind.Breaks()}
 	if f.For > 0 {
 		mark.Until = mark.At + reports.Time(f.For)
 	}
@@ -121,5 +128,31 @@ func (r *run) perform(index int, asked *faults.Fault, members []model.NodeID) {
 	}
 	for _, m := range members {
 		r.hit(f, m)
+	}
+}
+
+// hit lets a fault happen to a member.
+func (r *run) hit(f *faults.Fault, m model.NodeID) {
+	if f.Kind.Class() == faults.ClassNetwork && f.Kind != faults.NICDown && f.Kind != faults.NICUp {
+		r.hitNetwork(f, m)
+		return
+	}
+	peer := model.NoNode
+	if f.Kind == faults.Override || f.Kind == faults.ReplaceHome {
+		peers := r.members(f.Peer)
+		if len(peers) != 1 {
+			return
+		}
+		peer = peers[0]
+	}
+	if f.Kind == faults.Override || f.Kind == faults.ForceStart || f.Kind == faults.DiscardCopy {
+		r.accept(r.vmID(f.VM))
+	}
+	switch err := r.pool.Inject(f, m, peer); {
+	case err == nil:
+	case !errors.Is(err, ErrNoCopy):
+		r.fail("crash", "%s: %v", f, err)
+	case !r.opt.AllowUnfired: // nobody can tell where the roles of a drawn plan lead to
+		r.fail("expect", "%s hit nothing: %s has nothing of %s then", f, r.name(m), f.VM)
 	}
 }

@@ -37,7 +37,7 @@ type Moment struct {
 
 // moment describes an action that is about to happen.
 func (r *run) moment(index int, f *faults.Fault, members []model.NodeID) Moment {
-	return Moment{World: r.world, At: r.now(), Action: index, Fault: *f, Members: members, Peers: r.peers(f, members)}
+	return Moment{World: r.simulated.World, At: r.now(), Action: index, Fault: *f, Members: members, Peers: r.peers(f, members)}
 }
 
 // admit asks the guard about an action, tells the watcher, and returns the fault to perform; false: none.
