@@ -26,6 +26,8 @@ type holes struct {
 	made model.Gen
 	some atomic.Bool // there are any
 
+	sorted atomic.Pointer[[]int64] // their blocks, for those who must not wait for mu: it is held while the file is written
+
 	mu sync.Mutex
 	of map[int64]hole // by block
 }
@@ -78,8 +80,7 @@ func (h *holes) load(p Place, made model.Gen, void bool) error {
 		return fmt.Errorf("read which blocks are wrong: %w", err)
 	}
 	if stored.Made == made && stored.Blocks != nil {
-		h.of = stored.Blocks
-		h.some.Store(len(h.of) > 0)
+		h.publish(stored.Blocks)
 	}
 	return nil
 }
@@ -116,16 +117,22 @@ func (h *holes) set(changed map[int64]hole) error {
 	if err := writeDurably(h.path, storedHoles{h.made, next}); err != nil {
 		return fmt.Errorf("%w: %w", errHoles, err)
 	}
-	h.of = next
-	h.some.Store(len(next) > 0)
+	h.publish(next)
 	return nil
 }
 
-// Wrong returns the blocks of sums.Block bytes that are known to be wrong, in their order.
+func (h *holes) publish(of map[int64]hole) {
+	h.of = of
+	h.some.Store(len(of) > 0)
+	h.sorted.Store(new(slices.Sorted(maps.Keys(of))))
+}
+
+// Wrong returns the blocks of sums.Block bytes that are known to be wrong, in their order. It never waits.
 func (c *Copy) Wrong() []int64 {
-	c.holes.mu.Lock()
-	defer c.holes.mu.Unlock()
-	return slices.Sorted(maps.Keys(c.holes.of))
+	if blocks := c.holes.sorted.Load(); blocks != nil {
+		return slices.Clone(*blocks)
+	}
+	return nil
 }
 
 // sectors returns which sectors of a block so many bytes from a place on touch.
