@@ -1,0 +1,24 @@
+// Package volume is this host's side of a VM's mirrored disks. It serves them to the guest over NBD, performs the engine's disk
+// effects on the local copy, and guards that copy while the VM is off. It decides nothing about replication and touches no domain.
+//
+//	guest ─► Attacher ─► NBD ─► frontend ─► engine ─► Perform ─► the local copy (package disk)
+//	                                          └─────► Send ─► link ─► Receive ─► engine ─► Perform ─► the peer's copy
+//
+// The engine sees no disk data, only numbers. The data waits in payload caches until an effect names it.
+//
+// # Owners
+//
+//	Store, Volume, frontend, offlineGuard   the node's loop
+//	opener                                  one worker per volume, which opens and closes the copy and attaches the disks
+//	heldWrites                              one worker per volume, for the writes that wait for their checkpoint
+//	listeners                               one worker per host
+//
+// Reads and writes run on goroutines of their own, ordered by ioFence, and post their results to the loop. The loop waits for no
+// file, device or socket: package nbd writes a reply only if that cannot block, and queues it otherwise.
+//
+// # Wiring
+//
+// Call NewStore before the loop runs and SetLinks before the first step. Call Confirm after the effects of each step, and Throttle
+// before a peer's message is posted. When the loop has ended, close each Volume and then the Store. All other methods are for the
+// loop unless their comment says otherwise.
+package volume

@@ -1,0 +1,92 @@
+package volume
+
+import (
+	"net/url"
+	"path/filepath"
+
+	"holdfast/engine/model"
+	"holdfast/xen/disk"
+	"holdfast/xen/disk/layout"
+	"holdfast/xen/disk/marks"
+	"holdfast/xen/hypervisor"
+)
+
+// ExtentSize returns the size of the extents in which disks of so many bytes are mirrored. That is 1 MiB, less for small disks, and
+// more for those that would have over a million extents.
+func ExtentSize(total int64) int64 {
+	const few, many = 1 << 8, 1 << 20
+	extent := int64(64 << 10)
+	for total/extent > few && extent < 1<<20 || total/extent >= many {
+		extent *= 2
+	}
+	return extent
+}
+
+// Space returns the size of a VM's disks as the engine counts it.
+func Space(disks *hypervisor.Disks) (model.Space, error) {
+	space, _, err := layOut(disks)
+	return space, err
+}
+
+func layOut(disks *hypervisor.Disks) (model.Space, []layout.Part, error) {
+	l := disks.Layout()
+	parts, err := l.Parts()
+	if err != nil {
+		return model.Space{}, nil, err
+	}
+	extents := (layout.Size(parts) + l.Extent - 1) / l.Extent
+	return model.Space{Extents: uint32(extents), ExtentSectors: uint32(l.Extent / disk.Sector)}, parts, nil
+}
+
+// geometry describes a VM's disks, and how they lie in the single address space that the engine mirrors. Its slices are replaced and
+// never changed, so a job can keep a copy of the value.
+type geometry struct {
+	head  marks.Head // without the generation
+	parts []layout.Part
+	disks []guestDisk
+	// onOwnDevices are the hosts whose copy is on devices that the guest brought.
+	onOwnDevices model.NodeSet
+}
+
+type guestDisk struct {
+	Disk
+	file       string // in the copy's folder, unless the guest brought a device
+	properties hypervisor.DiskProperties
+}
+
+// geometryOf returns the geometry on this host. Any goroutine may call it. After an error it has the disks, but no copy opens with it.
+func (s *Store) geometryOf(id model.VMID, name string, disks *hypervisor.Disks) (geometry, error) {
+	space, parts, err := layOut(disks)
+	g := geometry{
+		head:  marks.Head{Pool: s.cfg.Pool, Name: name, VM: id, Extents: space.Extents, ExtentSectors: space.ExtentSectors},
+		parts: parts,
+	}
+	if err == nil {
+		g.head.Size = layout.Size(parts)
+	}
+	for i, one := range disks.All() {
+		label, file, socket := name, "data", url.PathEscape(name)+".disk"
+		if i > 0 {
+			label, file, socket = label+"/"+one.Name, file+"-"+one.Name, socket+"-"+one.Name
+		}
+		d := Disk{Name: label, Socket: filepath.Join(s.cfg.Sockets, socket), Size: one.Size, Own: one.Devices[s.cfg.Node.Self()]}
+		g.disks = append(g.disks, guestDisk{Disk: d, file: file, properties: one.Properties})
+		for host := range one.Devices {
+			g.onOwnDevices |= model.Nodes(host)
+		}
+	}
+	if len(g.disks) > 1 {
+		g.head.Disks = disks.Layout().Sizes
+	}
+	return g, err
+}
+
+// placeFor returns where the copy of such disks is, as long as none is interposed. Any goroutine may call it.
+func (s *Store) placeFor(g geometry) disk.Place {
+	p := s.Place(g.head.Name)
+	p.Parts = g.parts
+	for _, d := range g.disks {
+		p.Disks = append(p.Disks, disk.Disk{Path: d.Own, File: d.file, Size: d.Size, Thin: d.Own != "" && d.properties.Discard})
+	}
+	return p
+}

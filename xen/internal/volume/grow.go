@@ -1,0 +1,139 @@
+package volume
+
+import (
+	"fmt"
+	"slices"
+
+	"holdfast/xen/disk"
+	"holdfast/xen/disk/device"
+	"holdfast/xen/hypervisor"
+)
+
+// Disks grow while the guest uses them:
+//
+//	Grown ─► PrepareGrowth on both homes ─► the pool decides ─► Redefine ─► both reopen their copies ─► Adopt resizes the devices
+//
+// The guest waits while its copy is reopened. The other home is resynced like one that was away.
+
+// Grown returns a VM's disks with the named one at the given size. Without a name, each disk gets the size that the guest's own device
+// has now. It opens devices, and must not be called in the loop.
+func (s *Store) Grown(definition hypervisor.Definition, name string, bytes int64) (*hypervisor.Disks, error) {
+	present := definition.Disks
+	g, err := s.geometryOf(0, definition.Name, present)
+	if err != nil {
+		return nil, err
+	}
+	l, found := present.Layout(), false
+	for i, one := range present.All() {
+		size, sector := one.Size, int64(max(one.Properties.SectorSize, disk.Sector))
+		switch {
+		case name != "" && (name == one.Name || len(l.Sizes) == 1 && one.Name == ""):
+			if size, found = bytes, true; size%sector != 0 {
+				return nil, fmt.Errorf("disk %s of %s has sectors of %d bytes, and %d is no multiple of that", name, definition.Name, sector, size)
+			}
+		case name == "" && g.disks[i].Own != "":
+			available, err := s.ownDeviceSize(g.disks[i].Disk)
+			if err != nil {
+				return nil, err
+			}
+			size = max(size, available/sector*sector)
+		}
+		if l, err = l.Grow(i, size); err != nil {
+			return nil, err
+		}
+	}
+	if name != "" && !found {
+		return nil, fmt.Errorf("there is no disk %s of %s", name, definition.Name)
+	}
+	grown := *present
+	grown.More, grown.Runs = slices.Clone(present.More), l.Runs
+	for i, size := range l.Sizes {
+		nthDisk(&grown, i).Size = size
+	}
+	return &grown, nil
+}
+
+// ownDeviceSize returns the size of the device that the guest brought. An interposed one counts with its backing device.
+func (s *Store) ownDeviceSize(d Disk) (size int64, err error) {
+	path := d.Own
+	if interposer := s.cfg.interposer(); interposer.HasBacking(d) {
+		if path, err = interposer.Backing(d); err != nil {
+			return 0, err
+		}
+	}
+	return device.SizeOf(path)
+}
+
+// PrepareGrowth makes the copy ready for larger disks. That can take hours on a device that has to be zeroed by writing. It must not be
+// called in the loop.
+func (v *Volume) PrepareGrowth(larger *hypervisor.Disks) error {
+	g, err := v.store.geometryOf(v.env.ID, v.definition.Name, larger)
+	if err != nil {
+		return err
+	}
+	place := v.store.placeFor(g)
+	if n := len(v.definition.Disks.All()); len(place.Disks) != n {
+		return fmt.Errorf("%s has %d disks, not %d", v.env.Name, n, len(place.Disks))
+	}
+	<-addJob(v.opener.queue, func() {
+		for i, d := range v.opener.place.Disks {
+			place.Disks[i].Path = d.Path // it may be a backing device
+		}
+	})
+	var baseline *disk.Baseline
+	if err := v.node.Do(func() { baseline = v.offline.baseline }); err != nil {
+		return err
+	}
+	prepare := func() error { return disk.Prepare(place, g.head) }
+	if baseline == nil {
+		return prepare()
+	}
+	return baseline.Allow(v.node.Context(), place, prepare) // or it would count as a change from dom0
+}
+
+// Redefine takes over the disks of a changed definition. The copy grows when it is opened next.
+func (v *Volume) Redefine(disks *hypervisor.Disks) {
+	next := v.layOut(disks)
+	o, place := v.opener, v.store.placeFor(next)
+	o.queue.Add(func() {
+		o.place.Parts = place.Parts
+		for i, d := range place.Disks {
+			o.place.Disks[i].Size, o.place.Disks[i].Thin = d.Size, d.Thin
+		}
+	})
+	for i := range next.disks {
+		if d := &next.disks[i]; !d.properties.Known() { // an earlier release drops them when it grows a disk
+			d.properties = v.disks[i].properties
+		}
+	}
+	grew := !next.head.Is(v.head)
+	if v.geometry = next; !grew {
+		return
+	}
+	if v.resizePending = v.front != nil; !v.guest.Domains().Running {
+		v.resize() // a paused domain need not wait for the copy: its requests do
+	}
+}
+
+// resize gives the guest the present sizes, if it may not have them. The engine must be able to take requests for all of them.
+func (v *Volume) resize() {
+	if !v.resizePending || v.front == nil {
+		return
+	}
+	v.resizePending = false
+	disks, attacher := v.disks, v.store.cfg.Attacher
+	for i, export := range v.front.exports {
+		export.Grow(disks[i].Size)
+	}
+	if attacher == nil {
+		return
+	}
+	// After the mirror is interposed, but not on the opener: resizing waits for the guest's requests, which may wait for the opener.
+	v.opener.queue.Add(func() {
+		go func() {
+			for _, d := range disks {
+				v.env.Failed("resize the guest's disk", attacher.Resize(d.Disk))
+			}
+		}()
+	})
+}
