@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
-	"sort"
 	"sync/atomic"
 	"time"
 
@@ -16,45 +15,51 @@ import (
 	"holdfast/xen/internal/worker"
 )
 
-// File keeps the events beside the journal, one a line in JSON, so that they outlive the daemon and the power.
+// File is the name of the file beside the journal that holds the events, one per line in JSON.
 const File = "events"
 
-// settle is how long an event waits until it is made durable: what it tells of may need the disk for a decision first.
-const settle = 2 * time.Second
+const (
+	// syncDelay is how long an event waits before it is made durable: the failure that it reports may need the disk for a decision first.
+	syncDelay = 2 * time.Second
+	// closeTimeout is how long an unresponsive disk may delay the daemon's end.
+	closeTimeout = 5 * time.Second
+	// maxSpilled is how many events the spill file holds. A daemon ends within a minute when its disk takes no more writes.
+	maxSpilled = 200
+)
 
-// chronicle is that file. A worker writes it, so a disk that does not answer holds up no heartbeat.
-type chronicle struct {
+// file stores the events. A worker writes it, so an unresponsive disk holds up no heartbeat. At most one write and one sync are queued.
+type file struct {
 	path   string
-	refuge string // a file in memory, which has the newest events of the last life; empty: there is none
+	spill  string // a file in memory with the newest events of the last incarnation; empty: there is none
 	log    *slog.Logger
 	writer worker.Queue
-	due    atomic.Pointer[[]*v1.Event] // all events, until the writer has taken them
+	due    atomic.Pointer[[]*v1.Event] // all events, until the writer takes them
 
 	// These belong to the writer.
-	file    *os.File
+	out     *os.File
 	lines   int
 	last    uint64      // the number of the newest event in the file
-	unkept  []*v1.Event // all events, if they could not be written
-	pending bool        // it is about to be made durable
+	unsaved []*v1.Event // all events, if they could not be written
+	syncDue bool
 }
 
-// read hands over what earlier lives have told, the newest perhaps twice.
-func (c *chronicle) read(take func(*v1.Event)) {
-	c.readFile(c.path, take)
-	c.readFile(c.refuge, take)
+// read passes on the events of earlier incarnations, the newest perhaps twice.
+func (f *file) read(take func(*v1.Event)) {
+	f.readFrom(f.path, take)
+	f.readFrom(f.spill, take)
 }
 
-// readFile leaves out what cannot be read: the past must not keep a member from its work.
-func (c *chronicle) readFile(path string, take func(*v1.Event)) {
-	file, err := os.Open(path)
+// readFrom skips what cannot be read: damaged history must not keep a member from starting.
+func (f *file) readFrom(path string, take func(*v1.Event)) {
+	in, err := os.Open(path)
 	if err != nil {
 		if !errors.Is(err, fs.ErrNotExist) {
-			c.log.Warn("the earlier events cannot be read", "error", err)
+			f.log.Warn("cannot read the earlier events", "error", err)
 		}
 		return
 	}
-	defer file.Close()
-	for lines := bufio.NewScanner(file); lines.Scan(); {
+	defer in.Close()
+	for lines := bufio.NewScanner(in); lines.Scan(); {
 		var event v1.Event
 		if protojson.Unmarshal(lines.Bytes(), &event) == nil {
 			take(&event)
@@ -62,54 +67,54 @@ func (c *chronicle) readFile(path string, take func(*v1.Event)) {
 	}
 }
 
-// keep has the events written that the file lacks. One job waits at most, however many events come while the disk is slow.
-func (c *chronicle) keep(all []*v1.Event) {
-	if c.due.Swap(&all) == nil {
-		c.writer.Add(func() { c.catchUp(*c.due.Swap(nil)) })
+// save has the writer bring the file up to date with a list of all events. It replaces a list that is still waiting.
+func (f *file) save(all []*v1.Event) {
+	if f.due.Swap(&all) == nil {
+		f.writer.Add(func() { f.update(*f.due.Swap(nil)) })
 	}
 }
 
-// catchUp writes the new ones of all events behind the others. A file that has become long is made anew, and so is one in which a write
-// failed: that may have left half a line.
-func (c *chronicle) catchUp(all []*v1.Event) {
-	lacking := all[sort.Search(len(all), func(i int) bool { return all[i].Number > c.last }):]
-	if c.unkept = nil; c.file != nil && c.lines < len(all)+kept && write(c.file, lacking) == nil {
-		c.lines += len(lacking)
-	} else if err := c.rewrite(all); err != nil {
-		c.log.Warn("an event cannot be kept", "error", err)
-		c.unkept = all
+// update appends the events that the file lacks. It rewrites a file that has grown too long, or in which a write failed: that may have
+// left half a line.
+func (f *file) update(all []*v1.Event) {
+	missing := newerThan(all, f.last)
+	if f.unsaved = nil; f.out != nil && f.lines < len(all)+minKept && writeEvents(f.out, missing) == nil {
+		f.lines += len(missing)
+	} else if err := f.rewrite(all); err != nil {
+		f.log.Warn("cannot store an event", "error", err)
+		f.unsaved = all
 	}
-	c.last = all[len(all)-1].Number
-	if !c.pending {
-		c.pending = true
-		time.AfterFunc(settle, func() { c.writer.Add(c.sync) })
+	f.last = all[len(all)-1].Number
+	if !f.syncDue {
+		f.syncDue = true
+		time.AfterFunc(syncDelay, func() { f.writer.Add(f.sync) })
 	}
 }
 
-func (c *chronicle) sync() {
-	if c.pending = false; c.file != nil && c.file.Sync() != nil {
-		c.letGo() // the next event has all of them written again
+func (f *file) sync() {
+	if f.syncDue = false; f.out != nil && f.out.Sync() != nil {
+		f.release() // the next event rewrites the file
 	}
 }
 
 // rewrite writes all events to a new file. The old one stays if that fails, on a full disk for instance.
-func (c *chronicle) rewrite(all []*v1.Event) error {
-	c.letGo()
-	file, err := os.OpenFile(c.path+".new", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
+func (f *file) rewrite(all []*v1.Event) error {
+	f.release()
+	out, err := os.OpenFile(f.path+".new", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
-	if err = errors.Join(write(file, all), file.Sync()); err == nil {
-		err = os.Rename(file.Name(), c.path)
+	if err = errors.Join(writeEvents(out, all), out.Sync()); err == nil {
+		err = os.Rename(out.Name(), f.path)
 	}
 	if err != nil {
-		return errors.Join(err, file.Close(), os.Remove(file.Name()))
+		return errors.Join(err, out.Close(), os.Remove(out.Name()))
 	}
-	c.file, c.lines = file, len(all)
+	f.out, f.lines = out, len(all)
 	return nil
 }
 
-func write(file *os.File, events []*v1.Event) (err error) {
+func writeEvents(out *os.File, events []*v1.Event) (err error) {
 	var lines []byte
 	for _, event := range events {
 		if lines, err = (protojson.MarshalOptions{}).MarshalAppend(lines, event); err != nil {
@@ -117,49 +122,43 @@ func write(file *os.File, events []*v1.Event) (err error) {
 		}
 		lines = append(lines, '\n')
 	}
-	_, err = file.Write(lines)
+	_, err = out.Write(lines)
 	return err
 }
 
-func (c *chronicle) letGo() {
-	if c.file != nil {
-		_ = c.file.Close()
-		c.file = nil
+func (f *file) release() {
+	if f.out != nil {
+		_ = f.out.Close()
+		f.out = nil
 	}
 }
 
-// sheltered is how many events the refuge has at most. A life ends within a minute when its disk takes no more.
-const sheltered = 200
-
-// shelter leaves the newest events to the next life. A daemon that ends because of its disk could not write down there why it did (R10).
-func (c *chronicle) shelter(all []*v1.Event) {
-	if c.refuge == "" {
+// writeSpill leaves the newest events to the next incarnation. A daemon that ends because of its disk could not record the reason there (R10).
+func (f *file) writeSpill(all []*v1.Event) {
+	if f.spill == "" {
 		return
 	}
-	file, err := os.OpenFile(c.refuge, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
+	out, err := os.OpenFile(f.spill, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err == nil {
-		err = errors.Join(write(file, all[max(0, len(all)-sheltered):]), file.Close())
+		err = errors.Join(writeEvents(out, all[max(0, len(all)-maxSpilled):]), out.Close())
 	}
 	if err != nil {
-		c.log.Warn("the newest events cannot be left to the next daemon", "error", err)
+		f.log.Warn("cannot leave the newest events to the next daemon", "error", err)
 	}
 }
 
-// closeTime is how long a disk that does not answer keeps a daemon from its end.
-const closeTime = 5 * time.Second
-
-// close returns when all events are written.
-func (c *chronicle) close() {
+// close returns when all events are written, or after closeTimeout.
+func (f *file) close() {
 	done := make(chan struct{})
-	c.writer.Add(func() {
-		if c.unkept != nil {
-			c.catchUp(c.unkept)
+	f.writer.Add(func() {
+		if f.unsaved != nil {
+			f.update(f.unsaved)
 		}
-		c.letGo()
+		f.release()
 		close(done)
 	})
 	select {
 	case <-done:
-	case <-time.After(closeTime):
+	case <-time.After(closeTimeout):
 	}
 }

@@ -1,4 +1,10 @@
-// Package events keeps what a member tells its operators, and words the engine's notices.
+// Package events keeps what a member reports to its operators.
+//
+// A [Log] holds the events in memory, behind a mutex that is never held across I/O; a worker writes them to a file. A reporter (see [Report]), which
+// belongs to the node's loop, turns the engine's notices and the pool's decisions into events. Nothing in the daemon acts on events, and
+// losing them harms no guest.
+//
+// The wiring calls [Open] and [Report] before it starts the node, and Log.Close after the node has stopped.
 package events
 
 import (
@@ -6,10 +12,10 @@ import (
 	"log/slog"
 	"path/filepath"
 	"slices"
+	"sort"
 	"strconv"
 	"strings"
 	"sync"
-	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -17,12 +23,11 @@ import (
 )
 
 const (
-	// skipped is how many numbers a life leaves out. The last one may have told events that did not reach the disk, and cursors name those.
-	skipped = 1000
-	// kept is how many events are kept at least.
-	kept = 5000
-	// repeated is for how long the same word about the same thing is not said again.
-	repeated = 10 * time.Minute
+	// numberGap is how many numbers a new incarnation skips. The last one may have reported events that never reached the disk, and
+	// clients hold cursors to those.
+	numberGap = 1000
+	// minKept is how many events are kept at least. There are never more than twice as many.
+	minKept = 5000
 )
 
 // Weight is how much an event matters.
@@ -36,207 +41,106 @@ const (
 	Critical = v1.Event_CRITICAL
 )
 
-// KindOrder is the kind of event that tells of an order.
+// KindOrder is the kind of event that records an operator's command.
 const KindOrder = "order"
 
-// Log is what this member has to tell, the oldest first. They may be used from several goroutines.
+// Log is a member's events. It is safe for concurrent use.
 type Log struct {
-	member string // whose they are
-	file   chronicle
+	member string
+	file   file
 
-	mu    sync.Mutex
-	list  []*v1.Event
-	first uint64        // the least number of this life
-	newer chan struct{} // closed with the next event
+	mu     sync.Mutex
+	list   []*v1.Event   // the oldest first; readers share it, so only appending changes it in place
+	first  uint64        // the lowest number for this incarnation
+	newer  chan struct{} // closed at the next event
+	closed bool
 }
 
-// Open reads the events of earlier incarnations from a folder. refuge is a file in memory for those that the disk did not take, or empty.
-func Open(member, folder, refuge string, log *slog.Logger) *Log {
-	e := &Log{}
-	e.member, e.newer = member, make(chan struct{})
-	e.file.path, e.file.refuge, e.file.log = filepath.Join(folder, File), refuge, log
-	e.file.read(func(event *v1.Event) {
-		if event.Number > e.last() {
-			e.append(event)
-			e.first = event.Number + skipped
+// Open reads the events of earlier incarnations from a folder. spill is a file in memory for those that the disk did not take, or empty.
+func Open(member, folder, spill string, log *slog.Logger) *Log {
+	l := &Log{member: member, newer: make(chan struct{}), file: file{path: filepath.Join(folder, File), spill: spill, log: log}}
+	l.file.read(func(event *v1.Event) {
+		if event.Number > l.last() {
+			l.list = appendCollapsed(l.list, event)
+			l.first = event.Number + numberGap
 		}
 	})
-	return e
+	return l
 }
 
-// unsteady are the kinds of event that a busy machine, or a loose cable, brings about again and again.
-var unsteady = map[string]bool{
-	"suspected": true, "heard": true, "link-down": true, "link-up": true, "exposed": true, "degraded": true, "protected": true,
-	"proposed": true, "refused": true, "resync": true, "copied": true, "attached": true, "fault-counted": true, "redirected": true, "direct": true,
+// Say adds an event about a VM or a member, unless it only repeats the latest one on that subject. It never waits for the disk.
+func (l *Log) Say(weight Weight, kind, vm, member, format string, args ...any) {
+	l.add(&v1.Event{Weight: weight, Kind: kind, Vm: vm, Member: member, Text: fmt.Sprintf(format, args...)})
 }
 
-// again is behind the text of an event that stands for several.
-const again = " That comes again and again: journalctl -u holdfastd has each time."
-
-// related reports whether two events are about the same VM, or else the same member. What begins for a VM on one member may end on another.
-func related(a, b *v1.Event) bool { return a.Vm == b.Vm && (a.Vm != "" || a.Member == b.Member) }
-
-// sideBySide reports whether two events warn of different members. Then neither ends what the other has told.
-func sideBySide(a, b *v1.Event) bool {
-	return a.Member != b.Member && min(a.Weight, b.Weight) >= Warning
-}
-
-// alike reports whether two events tell the same of the same.
-func alike(a, b *v1.Event) bool {
-	return a.Kind == b.Kind && a.Vm == b.Vm && a.Member == b.Member && strings.TrimSuffix(a.Text, again) == strings.TrimSuffix(b.Text, again)
-}
-
-// append puts an event behind the others. Of those that come again and again the first and the last one stay, so that they do not push out what matters.
-// Others may be reading the list: it is made anew.
-func (e *Log) append(event *v1.Event) {
-	if i := e.before(event); i >= 0 {
-		e.list = slices.Concat(e.list[:i], e.list[i+1:])
-		event.Text = strings.TrimSuffix(event.Text, again) + again
+func (l *Log) add(event *v1.Event) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	event.Number, event.Time = max(l.last()+1, l.first), timestamppb.Now()
+	if l.closed || duplicate(l.list, event) { // after Close the file may belong to the next daemon
+		return
 	}
-	e.list = append(e.list, event)
-}
-
-// before returns the place of the event that one like it takes, -1 for none: the second of three, with less than a while between them.
-func (e *Log) before(event *v1.Event) int {
-	later, place := event, -1
-	for i := len(e.list) - 1; i >= 0 && unsteady[event.Kind]; i-- {
-		old := e.list[i]
-		if later.Time.AsTime().Sub(old.Time.AsTime()) > repeated {
-			return -1
-		}
-		if !alike(old, event) {
-			continue
-		}
-		if place >= 0 {
-			return place
-		}
-		if later, place = old, i; strings.HasSuffix(old.Text, again) {
-			return place
-		}
+	l.list = appendCollapsed(l.list, event)
+	if len(l.list) > 2*minKept {
+		l.list = slices.Clone(l.list[len(l.list)-minKept:])
 	}
-	return -1
+	l.file.save(l.list)
+	close(l.newer)
+	l.newer = make(chan struct{})
 }
 
-func (e *Log) last() uint64 {
-	if len(e.list) == 0 {
+func (l *Log) last() uint64 {
+	if len(l.list) == 0 {
 		return 0
 	}
-	return e.list[len(e.list)-1].Number
-}
-
-// add tells an event, unless just that was the last word on the matter, a moment ago.
-func (e *Log) add(event *v1.Event) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	now := time.Now()
-	for i := len(e.list) - 1; event.Kind != KindOrder && i >= 0 && now.Sub(e.list[i].Time.AsTime()) < repeated; i-- {
-		if old := e.list[i]; related(old, event) && !sideBySide(old, event) && old.Weight > v1.Event_DETAIL && old.Kind != KindOrder {
-			if alike(old, event) {
-				return
-			}
-			break
-		}
-	}
-	event.Number, event.Time = max(e.last()+1, e.first), timestamppb.New(now)
-	e.append(event)
-	if len(e.list) > 2*kept {
-		e.list = slices.Clone(e.list[len(e.list)-kept:])
-	}
-	e.file.keep(e.list)
-	close(e.newer)
-	e.newer = make(chan struct{})
+	return l.list[len(l.list)-1].Number
 }
 
 // Close writes the remaining events.
-func (e *Log) Close() {
-	e.mu.Lock()
-	all := e.list
-	e.mu.Unlock()
-	e.file.shelter(all)
-	e.file.close()
+func (l *Log) Close() {
+	l.mu.Lock()
+	all := l.list
+	l.closed = true
+	l.mu.Unlock()
+	l.file.writeSpill(all)
+	l.file.close()
 }
 
-// Cursor names this member's newest event.
-func (e *Log) Cursor() string {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.cursorAt(e.last())
+// Cursor names the newest event.
+func (l *Log) Cursor() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.cursor()
 }
 
-func (e *Log) cursorAt(number uint64) string {
-	return e.member + ":" + strconv.FormatUint(number, 10)
-}
+func (l *Log) cursor() string { return l.member + ":" + strconv.FormatUint(l.last(), 10) }
 
-// After returns the events behind a cursor, the cursor behind them, and a channel that is closed with the next one.
-// anew says that the cursor is not one of this member's, or too old.
-func (e *Log) After(cursor string) (list []*v1.Event, next string, anew bool, newer <-chan struct{}) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	colon := strings.LastIndexByte(cursor, ':') // the member's name may have some too
+// After returns the events after a cursor, the cursor after them, and a channel that is closed at the next event.
+// reset means that the cursor is too old, or not this member's; the list then has all events.
+func (l *Log) After(cursor string) (list []*v1.Event, next string, reset bool, newer <-chan struct{}) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	colon := strings.LastIndexByte(cursor, ':') // the member's name may contain colons too
 	number, err := strconv.ParseUint(cursor[colon+1:], 10, 64)
-	first := 0
+	list = slices.Clip(l.list)
 	switch {
 	case cursor == "":
-	case err != nil || cursor[:max(colon, 0)] != e.member || number > e.last() || len(e.list) > 0 && number+1 < e.list[0].Number:
-		anew = true
+	case err != nil || cursor[:max(colon, 0)] != l.member || number > l.last() || len(list) > 0 && number+1 < list[0].Number:
+		reset = true
 	default:
-		for first < len(e.list) && e.list[first].Number <= number {
-			first++
-		}
+		list = newerThan(list, number)
 	}
-	return e.list[first:len(e.list):len(e.list)], e.cursorAt(e.last()), anew, e.newer
+	return list, l.cursor(), reset, l.newer
 }
 
-// Filter returns the events of a list that somebody asks for.
-func Filter(list []*v1.Event, since time.Time, about string, all bool) (found []*v1.Event) {
-	for i, event := range list {
-		told := all || event.Weight > v1.Event_DETAIL && !covered(list, i)
-		if told && !event.Time.AsTime().Before(since) && (about == "" || event.Vm == about || event.Member == about) {
-			found = append(found, event)
-		}
-	}
-	return found
+// newerThan returns the events of a list that have a higher number.
+func newerThan(list []*v1.Event, number uint64) []*v1.Event {
+	return list[sort.Search(len(list), func(i int) bool { return list[i].Number > number }):]
 }
 
-// Mentions reports whether anything is told of a VM or member.
-func (e *Log) Mentions(name string) bool {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return slices.ContainsFunc(e.list, func(event *v1.Event) bool { return event.Vm == name || event.Member == name })
-}
-
-// together is within what time events are parts of one.
-const together = 15 * time.Second
-
-// whole is the kind of event of which another one is only a part, if both come together and none of the kind apart lies between them.
-type whole struct{ kind, apart string }
-
-// wholes are those of each kind. A host that is off has no links either. That a VM has one copy only is no news when it has two again.
-var wholes = map[string]whole{
-	"link-down": {"suspected", "heard"}, "link-up": {"heard", "link-down"}, "degraded": {"exposed", "protected"}, "exposed": {kind: "protected"},
-}
-
-// covered reports whether an event of a list is only a part of another one.
-func covered(list []*v1.Event, i int) bool {
-	part := list[i]
-	of, at := wholes[part.Kind], part.Time.AsTime()
-	for _, step := range []int{-1, 1} {
-		for j := i + step; of.kind != "" && j >= 0 && j < len(list) && list[j].Time.AsTime().Sub(at).Abs() < together; j += step {
-			if !related(list[j], part) {
-				continue
-			}
-			if list[j].Kind == of.apart {
-				break
-			}
-			if list[j].Kind == of.kind && (of.kind != "protected" || step > 0) {
-				return true
-			}
-		}
-	}
-	return false
-}
-
-// Say tells people something about a VM or a member.
-func (e *Log) Say(weight Weight, kind, vm, member, format string, args ...any) {
-	e.add(&v1.Event{Weight: weight, Kind: kind, Vm: vm, Member: member, Text: fmt.Sprintf(format, args...)})
+// Mentions reports whether any event is about a VM or member.
+func (l *Log) Mentions(name string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.ContainsFunc(l.list, func(event *v1.Event) bool { return event.Vm == name || event.Member == name })
 }

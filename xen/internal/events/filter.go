@@ -1,0 +1,111 @@
+package events
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	v1 "holdfast/xen/api/holdfast/v1"
+)
+
+// Three things keep the events readable: a duplicate is not recorded, a flapping series is collapsed, and a symptom is hidden behind its cause.
+
+// sameSubject reports whether two events are about the same VM, or else the same member. What begins for a VM on one member may end on another.
+func sameSubject(a, b *v1.Event) bool { return a.Vm == b.Vm && (a.Vm != "" || a.Member == b.Member) }
+
+// equal reports whether two events say the same about the same subject.
+func equal(a, b *v1.Event) bool {
+	return a.Kind == b.Kind && a.Vm == b.Vm && a.Member == b.Member && strings.TrimSuffix(a.Text, recurring) == strings.TrimSuffix(b.Text, recurring)
+}
+
+// duplicate reports whether an event equals the latest one on its subject, within RepeatAfter.
+func duplicate(list []*v1.Event, event *v1.Event) bool {
+	for _, old := range slices.Backward(list) {
+		if event.Kind == KindOrder || event.Time.AsTime().Sub(old.Time.AsTime()) >= RepeatAfter {
+			break
+		}
+		independent := old.Member != event.Member && min(old.Weight, event.Weight) >= Warning // a warning about one member does not end that about another
+		if sameSubject(old, event) && !independent && old.Weight > Detail && old.Kind != KindOrder {
+			return equal(old, event)
+		}
+	}
+	return false
+}
+
+// flapping are the kinds of events that a busy machine, or a loose cable, causes again and again.
+var flapping = map[string]bool{
+	"suspected": true, "heard": true, "link-down": true, "link-up": true, "exposed": true, "degraded": true, "protected": true,
+	"proposed": true, "refused": true, "resync": true, "copied": true, "attached": true, "fault-counted": true, "redirected": true, "direct": true,
+}
+
+// recurring ends the text of an event that stands for several.
+const recurring = " That comes again and again: journalctl -u holdfastd has each time."
+
+// appendCollapsed appends an event. Of a flapping series only the first and the last event stay, so that it does not push out what matters.
+// Others may be reading the list, so it is copied for that.
+func appendCollapsed(list []*v1.Event, event *v1.Event) []*v1.Event {
+	if i := superseded(list, event); i >= 0 {
+		list = slices.Concat(list[:i], list[i+1:])
+		event.Text = strings.TrimSuffix(event.Text, recurring) + recurring
+	}
+	return append(list, event)
+}
+
+// superseded returns the index of the event that a new one replaces, or -1: the second of three equal ones with at most RepeatAfter between them.
+func superseded(list []*v1.Event, event *v1.Event) int {
+	later, second := event, -1
+	for i, old := range slices.Backward(list) {
+		switch {
+		case !flapping[event.Kind] || later.Time.AsTime().Sub(old.Time.AsTime()) > RepeatAfter:
+			return -1
+		case !equal(old, event):
+		case second >= 0:
+			return second
+		case strings.HasSuffix(old.Text, recurring):
+			return i
+		default:
+			later, second = old, i
+		}
+	}
+	return -1
+}
+
+// Filter returns the events of a list since a time, and about a VM or member unless that is empty. Details and symptoms are left out, unless all is set.
+func Filter(list []*v1.Event, since time.Time, about string, all bool) (found []*v1.Event) {
+	for i, event := range list {
+		shown := all || event.Weight > Detail && !symptom(list, i)
+		if shown && !event.Time.AsTime().Before(since) && (about == "" || event.Vm == about || event.Member == about) {
+			found = append(found, event)
+		}
+	}
+	return found
+}
+
+// symptomWindow is how close in time a symptom is to its cause.
+const symptomWindow = 15 * time.Second
+
+// causes says, for a kind of event, which other kind hides it, unless an event of the kind unless lies between the two. A host that is off
+// has no links either, and that a VM had only one copy is of no interest once it has two again.
+var causes = map[string]struct{ kind, unless string }{
+	"link-down": {"suspected", "heard"}, "link-up": {"heard", "link-down"}, "degraded": {"exposed", "protected"}, "exposed": {kind: "protected"},
+}
+
+// symptom reports whether an event of a list is hidden by another one.
+func symptom(list []*v1.Event, i int) bool {
+	event := list[i]
+	cause, at := causes[event.Kind], event.Time.AsTime()
+	for _, step := range []int{-1, 1} {
+		for j := i + step; cause.kind != "" && j >= 0 && j < len(list) && list[j].Time.AsTime().Sub(at).Abs() < symptomWindow; j += step {
+			if !sameSubject(list[j], event) {
+				continue
+			}
+			if list[j].Kind == cause.unless {
+				break
+			}
+			if list[j].Kind == cause.kind && (cause.kind != "protected" || step > 0) {
+				return true
+			}
+		}
+	}
+	return false
+}
