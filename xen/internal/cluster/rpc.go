@@ -94,7 +94,7 @@ func (c *Cluster) answer(from model.NodeID, conn net.Conn) error {
 	if err := json.NewDecoder(conn).Decode(&q); err != nil {
 		return err
 	}
-	if err := c.RequireMember(from); err != nil {
+	if err := c.requireMember(from); err != nil {
 		return err
 	}
 	if !q.Time.IsZero() && c.cfg.Clock().Sub(q.Time).Abs() > maxSkew {

@@ -36,8 +36,8 @@ func (c *Cluster) Accepts(m *model.Message) bool {
 	return !c.trust.departed.Has(m.From)
 }
 
-// RequireMember fails if a peer has left the pool. It is not for the loop.
-func (c *Cluster) RequireMember(id model.NodeID) error {
+// requireMember fails if a peer has left the pool. It is not for the loop.
+func (c *Cluster) requireMember(id model.NodeID) error {
 	var departed bool
 	if err := c.node.Do(func() { departed = c.trust.departed.Has(id) }); err != nil {
 		return err

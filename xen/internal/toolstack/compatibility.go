@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/events"
 )
 
 // Host is a host's name, and the software and processor that it runs guests with.
@@ -57,19 +58,12 @@ func (s *Spec) CheckProcessors(a, b Host) error {
 		return fmt.Errorf("the processors of %s are of different kinds, so %s cannot go on from memory between them. Give it level ha", hosts, vm)
 	case len(names) > 0:
 		return fmt.Errorf("the processors of %s differ in %s, so %s could crash when it goes on from memory. Hide that from it, and start it anew: cpuid = \"host,%s=0\". Or give it level ha",
-			hosts, list(names), vm, strings.Join(names, "=0,"))
+			hosts, events.List(names), vm, strings.Join(names, "=0,"))
 	case s.NativeTSC && ratesDiffer(a.MHz, b.MHz):
 		return fmt.Errorf("the processors of %s count time at %d and %d MHz, so the clock of %s would run at the wrong rate after a failover. "+
 			"Remove tsc_mode from its configuration and start it anew, or give it level ha", hosts, a.MHz, b.MHz, vm)
 	}
 	return nil
-}
-
-func list(names []string) string {
-	if last := len(names) - 1; last > 0 {
-		return strings.Join(names[:last], ", ") + " and " + names[last]
-	}
-	return names[0]
 }
 
 // ratesDiffer reports whether two known rates are more than 2 % apart: less may be an error of Xen's calibration.
