@@ -17,6 +17,9 @@ const timeout = 30 * time.Second
 
 // Set holds a member's breakpoints. Its methods may be called from any goroutine, and the zero value is empty.
 type Set struct {
+	// Observe, if set, is called at every stage. It is for test harnesses.
+	Observe func(vm string, stage api.Stage)
+
 	count atomic.Int32 // so that a stage without a breakpoint costs one load
 	mu    sync.Mutex
 	list  []*breakpoint
@@ -64,6 +67,9 @@ func (s *Set) remove(which func(*breakpoint) bool) {
 
 // Reach blocks its caller if there is a breakpoint for the VM at the stage, and calls stopped before it does.
 func (s *Set) Reach(ctx context.Context, vm string, stage api.Stage, stopped func()) {
+	if s.Observe != nil {
+		s.Observe(vm, stage)
+	}
 	if s.count.Load() == 0 {
 		return
 	}

@@ -15,6 +15,7 @@ type dispatcher struct {
 	handlers      [1 << 8]func(*model.Effect)
 	listeners     []func(*model.Notice)
 	before, after []func()
+	observer      func(*model.Effect)
 	deferred      map[model.VMID]*deferral
 }
 
@@ -22,6 +23,7 @@ type dispatcher struct {
 type deferral struct {
 	jobs    int
 	effects []model.Effect
+	then    []func()
 }
 
 // Handle registers the handler for kinds of effects. A handler must not call Step, and must not keep the pointer.
@@ -46,6 +48,9 @@ func (n *Node) BeforeEffects(f func()) { n.before = append(n.before, f) }
 // AfterEffects has f called whenever a batch of effects was performed.
 func (n *Node) AfterEffects(f func()) { n.after = append(n.after, f) }
 
+// Observe has f called before each effect is performed. It is for test harnesses.
+func (n *Node) Observe(f func(*model.Effect)) { n.observer = f }
+
 // Step gives the engine an event and performs the effects that need not wait.
 func (n *Node) Step(ev *model.Event) {
 	n.effects.Add(n.Node.Step(n.Now(), ev))
@@ -63,6 +68,9 @@ func (n *Node) Step(ev *model.Event) {
 }
 
 func (n *Node) perform(e *model.Effect) {
+	if n.observer != nil {
+		n.observer(e)
+	}
 	switch handler := n.handlers[e.Kind]; {
 	case n.ctx.Err() != nil: // nothing may follow an effect that failed
 	case handler == nil:
@@ -99,11 +107,21 @@ func (n *Node) Defer(vm model.VMID) (resume func()) {
 		for d.jobs--; d.jobs == 0 && len(d.effects) > 0; d.effects = d.effects[1:] {
 			n.perform(&d.effects[0]) // it may defer the rest again
 		}
-		if d.jobs == 0 {
-			delete(n.deferred, vm)
+		if n.performed(); d.jobs > 0 {
+			return
 		}
-		n.performed()
+		delete(n.deferred, vm)
+		for _, f := range d.then {
+			f()
+		}
 	}
+}
+
+// AfterDeferred calls f as soon as no effect of a VM is held back any more, so that what the engine decides from then on is not
+// confused with what it decided before. It is for use between Defer and resume. f may call Step.
+func (n *Node) AfterDeferred(vm model.VMID, f func()) {
+	d := n.deferred[vm]
+	d.then = append(d.then, f)
 }
 
 func (n *Node) notify(notice *model.Notice) {

@@ -31,6 +31,8 @@ type Config struct {
 	Journal Journal
 	Records []model.Record
 	Log     *slog.Logger
+	// Clock turns the uptime into the engine's time; nil: they are equal. It is for test harnesses.
+	Clock func(uptime model.Time) model.Time
 }
 
 // Node is the engine with its loop. The engine's queries, such as Pool, are available in the loop.
@@ -122,7 +124,12 @@ func (n *Node) Log() *slog.Logger { return n.cfg.Log }
 func (n *Node) Uptime() time.Duration { return time.Since(n.began) }
 
 // Now is the engine's clock.
-func (n *Node) Now() model.Time { return model.Time(n.Uptime()) }
+func (n *Node) Now() model.Time {
+	if n.cfg.Clock != nil {
+		return n.cfg.Clock(model.Time(n.Uptime()))
+	}
+	return model.Time(n.Uptime())
+}
 
 // Fail ends the daemon because the engine could not know that something was not done. To the engine that is a crash, from which the
 // next incarnation recovers. An error that concerns only one VM never leads here.

@@ -1,0 +1,110 @@
+package checkpoint
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"holdfast/engine/model"
+	"holdfast/xen/api"
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/replica"
+	"holdfast/xen/state"
+)
+
+const (
+	// suspendTimeout is how long a guest may take to suspend. It usually takes a quarter of a second.
+	suspendTimeout = 20 * time.Second
+	// exitGrace is how long a daemon that ends waits for a guest that it has asked to suspend: nobody would resume it later.
+	exitGrace = 5 * time.Second
+)
+
+// capture suspends the guest and takes its state into c.pages and machine. The guest resumes, unless the capture is final and
+// succeeds. full says that it completes the first copy.
+func (c *copier) capture(epoch model.Epoch, full, final bool) (machine state.Machine, err error) {
+	began := time.Now()
+	if c.memory == nil || c.sender.Load() == nil {
+		return machine, errors.New("there was no first copy")
+	}
+	c.beginCheckpoint()
+	if err := c.suspend(); err != nil {
+		return machine, err
+	}
+	suspended := time.Now()
+	c.Env.At(api.StageCapturing)
+	if err = c.ctx.Err(); err == nil { // nobody would send the checkpoint of an instance that has ended
+		machine, err = c.stage(full)
+	}
+	said, unmarked := c.guest.EndEpoch(!full) // without its mark a checkpoint must not be acknowledged
+	if machine.Said, err = said, errors.Join(err, unmarked); err == nil {
+		err = c.reserveCheckpoint(c.pages.Len(), otherBytes(&c.pages, &machine))
+	}
+	copied := time.Now()
+	if err != nil || !final {
+		c.guest.BeginEpoch()
+		err = errors.Join(err, c.memory.GoOn())
+		c.Env.At(api.StageEpochStarted)
+	}
+	c.Env.Metrics.Checkpoint(c.Env.Name, suspended.Sub(began), copied.Sub(suspended), time.Since(copied))
+	c.Env.Node.Log().Debug("checkpoint", "vm", c.Env.Name, "epoch", epoch, "pages", c.pages.Len(),
+		"suspend", suspended.Sub(began), "copy", copied.Sub(suspended), "resume", time.Since(copied))
+	return machine, err
+}
+
+func (c *copier) suspend() error {
+	c.throttle.set(nil) // the guest has to run to suspend itself
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.ctx), suspendTimeout)
+	defer cancel()
+	defer context.AfterFunc(c.ctx, func() {
+		if c.Env.Node.Context().Err() != nil { // else the guest is being destroyed
+			select {
+			case <-time.After(exitGrace):
+			case <-ctx.Done():
+			}
+		}
+		cancel()
+	})()
+	return c.memory.Stop(ctx)
+}
+
+// stage copies the state of the suspended guest, if its pages fit into the budget. full adds what the first copy left. Afterwards
+// c.missing has all that the twin would lack without this checkpoint.
+func (c *copier) stage(full bool) (machine state.Machine, err error) {
+	if !full {
+		c.missing = c.missing[:0] // the previous checkpoint is acknowledged
+	}
+	if err := c.reserveCheckpoint(len(c.missing), 0); err != nil {
+		return machine, err
+	}
+	c.pages.Grow(len(c.missing))
+	if err := c.memory.Read(c.missing, &c.pages); err != nil {
+		return machine, err
+	}
+	if guest, can := c.memory.(hypervisor.Throttler); can {
+		machine, err = guest.TakeWithin(&c.pages, func(changed []state.Frame) error {
+			err := c.reserveCheckpoint(c.pages.Len()+len(changed), 0)
+			if err != nil {
+				c.addMissing(changed)
+			}
+			return err
+		})
+	} else {
+		machine, err = c.memory.Take(&c.pages)
+	}
+	switch {
+	case err == nil:
+		c.missing = c.pages.AppendFrames(c.missing[:0])
+	case !errors.Is(err, replica.ErrTooLarge):
+		c.twin = 0 // what was dirtied is no longer known
+	}
+	return machine, err
+}
+
+// limitEpoch keeps the next checkpoint within the budget, of which it has taken pages already. At half the limit the epoch is made as
+// short as when output waits. At the limit the guest is paused until the checkpoint can be taken.
+func (c *copier) limitEpoch(taken int) {
+	sender := c.sender.Load()
+	c.throttle.set(c.newRule(c.Env.Node.Settings().Pair.AckTimeout,
+		func() int { return c.pageLimit(sender) - taken },
+		func() { c.Env.Later(model.Event{Kind: model.EventOutput}) }))
+}

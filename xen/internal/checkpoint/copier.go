@@ -1,0 +1,100 @@
+package checkpoint
+
+import (
+	"context"
+	"net"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"holdfast/engine/model"
+	"holdfast/xen/api"
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/replica"
+	"holdfast/xen/state"
+)
+
+// copier is the part of a Source that belongs to the VM's worker.
+type copier struct {
+	Config
+	*shared
+	ctx   context.Context
+	guest Guest
+
+	memory      hypervisor.Source // nil: dirty pages are not logged
+	pages       state.Pages
+	buffers     sendBuffers
+	twin        uint64        // the twin that has the guest's memory, but for missing and what was dirtied since; 0: none
+	missing     []state.Frame // pages that the twin may lack
+	dirtyLimit  int           // dirty pages above which a round of the first copy ends early; 0: no limit
+	unannounced model.Epoch   // the checkpoint whose data is under way, and whose message is not
+}
+
+// shared is what the loop and the sender's goroutines use too.
+type shared struct {
+	sender    atomic.Pointer[replica.Sender] // only the worker replaces it
+	link      atomic.Int32                   // for the next connection
+	capturing atomic.Bool
+	progress  progress
+	throttle  throttle
+}
+
+// progressEvery is how often the engine hears that a copy makes progress. Its timeouts are seconds.
+const progressEvery = 250 * time.Millisecond
+
+// connect begins a stream to the other home.
+func (c *copier) connect(session uint64, to model.NodeID) {
+	dial := func(ctx context.Context) (net.Conn, error) {
+		l := model.Link(c.link.Load())
+		conn, err := c.Links.Dial(ctx, to, l)
+		if err != nil {
+			c.link.CompareAndSwap(int32(l), int32((l+1)%model.NumLinks)) // try another one, unless the loop has chosen
+		}
+		return conn, err
+	}
+	var reported time.Time
+	confirmed := func(epoch model.Epoch) {
+		c.throttle.confirmed()
+		if time.Since(reported) > progressEvery {
+			reported = time.Now()
+			c.Env.Later(model.Event{Kind: model.EventProgress, ID: session, Epoch: epoch})
+		}
+	}
+	hello := replica.Hello{VM: c.Env.ID, Session: session, Copy: uint64(c.Env.Node.Now()), Extended: true}
+	c.sender.Store(replica.NewSender(c.ctx, hello, dial, confirmed, func() { c.Env.At(api.StageSent) }))
+}
+
+// stopSending ends the stream, lets the guest run freely and returns the memory. Dirty pages are still logged.
+func (c *copier) stopSending() {
+	c.throttle.set(nil)
+	if sender := c.sender.Swap(nil); sender != nil {
+		sender.Close()
+	}
+	c.unannounced = 0
+	c.releaseBuffers()
+}
+
+func (c *copier) close() {
+	c.stopSending()
+	c.buffers.close()
+	if c.memory != nil {
+		c.Env.Failed("stop logging dirty pages", c.memory.Close())
+		c.memory, c.twin = nil, 0
+	}
+}
+
+// addMissing adds frames to those that the twin may lack.
+func (c *copier) addMissing(frames []state.Frame) {
+	c.missing = append(c.missing, frames...)
+	slices.Sort(c.missing)
+	c.missing = slices.Compact(c.missing)
+}
+
+// changed returns the frames that were dirtied since the last call. After an error the twin needs a full copy.
+func (c *copier) changed() ([]state.Frame, error) {
+	frames, err := c.memory.Changed()
+	if err != nil {
+		c.twin = 0
+	}
+	return frames, err
+}

@@ -1,0 +1,149 @@
+package checkpoint
+
+import (
+	"fmt"
+
+	"golang.org/x/sys/unix"
+
+	"holdfast/xen/internal/budget"
+	"holdfast/xen/internal/node"
+	"holdfast/xen/replica"
+	"holdfast/xen/state"
+)
+
+// A VM's share of the host's checkpoint memory (package budget) is spent like this:
+//
+//	sending    ¼ delta cache, ¾ one checkpoint: the copied pages and their encoded parts
+//	receiving  ½ checkpoints until they are in the twin, ½ disk writes held for their epoch; more writes go to files
+//
+// The throttle keeps a checkpoint near the smaller of the two hosts' limits. What the guest dirties beyond that, between two polls or
+// while it suspends, is borrowed from the common reserve. If that is used up too, the checkpoint fails before any page is copied, and
+// the twin is resynced.
+
+// maxDefaultMemory caps the default, because a dom0 that balloons starts with all of the machine's memory and loses most of it to guests.
+const maxDefaultMemory = 2 << 30
+
+// DefaultMemory returns the default of the host's budget in bytes: a quarter of dom0's memory.
+func DefaultMemory() int64 {
+	var info unix.Sysinfo_t
+	_ = unix.Sysinfo(&info) // it fails only for a bad pointer
+	return min(int64(info.Totalram)*int64(info.Unit)/4, maxDefaultMemory)
+}
+
+// MemoryAdvice ends every message about a checkpoint that did not fit.
+const MemoryAdvice = "Raise checkpoints.memory-mib in " + node.ConfigFile + ", or give dom0 more memory"
+
+// sendBuffers is the memory that one guest's source has reserved. It belongs to the VM's worker.
+type sendBuffers struct {
+	account  *budget.Account // nil until open
+	reserved int64
+	cache    int // pages in the delta cache
+	staged   int // pages that copier.pages has room for
+}
+
+// open claims a share for the source, unless it has one.
+func (b *sendBuffers) open(account *budget.Account) {
+	if b.account == nil {
+		b.account = account
+		account.Open()
+	}
+}
+
+// close gives the share up.
+func (b *sendBuffers) close() {
+	if b.account != nil {
+		b.account.Release(b.reserved)
+		b.account.Close()
+		*b = sendBuffers{}
+	}
+}
+
+// resize changes the reservation to bytes. Errors wrap replica.ErrTooLarge.
+func (b *sendBuffers) resize(bytes int64) error {
+	switch more := bytes - b.reserved; {
+	case more < 0:
+		b.account.Release(-more)
+	case more > 0 && !b.account.Reserve(more):
+		return fmt.Errorf("%w: it needs %d MiB", replica.ErrTooLarge, (bytes+1<<20-1)>>20)
+	}
+	b.reserved = bytes
+	return nil
+}
+
+// cachePages returns the size of the delta cache that the present share allows.
+func (b *sendBuffers) cachePages() int {
+	return int(min(b.account.Share()/4/replica.CachedPageBytes, replica.CachePages))
+}
+
+// pageLimit returns how many pages a checkpoint may have to stay within the VM's share on both hosts.
+func (c *copier) pageLimit(sender *replica.Sender) int {
+	b := &c.buffers
+	room := b.account.Share() - int64(b.cachePages())*replica.CachedPageBytes
+	limit := int(room / (state.PageBytes + replica.EncodedPageBytes))
+	if theirs, known := sender.Limit(); known {
+		limit = min(limit, theirs)
+	}
+	return max(limit, minPageLimit)
+}
+
+// minPageLimit is about what an idle guest dirties merely by suspending. No throttle gets below that.
+const minPageLimit = 128
+
+// reserveWindow makes room for a round of the first copy: one batch of pages, and as many parts under way as the share allows.
+func (c *copier) reserveWindow() error {
+	b := &c.buffers
+	window := min(max(b.account.Share()/replica.PartBytes-2, 1), replica.Window)
+	c.pages, b.cache, b.staged = state.Pages{}, 0, state.PartPages
+	if err := b.resize((window + 2) * replica.PartBytes); err != nil {
+		return err
+	}
+	c.pages.Grow(state.PartPages)
+	c.sender.Load().Resize(int(window), 0)
+	return nil
+}
+
+// beginCheckpoint empties the pages, and gives back what the present share no longer covers.
+func (c *copier) beginCheckpoint() {
+	b := &c.buffers
+	if c.pages.Reset(); b.staged > c.pageLimit(c.sender.Load()) {
+		c.pages, b.staged = state.Pages{}, 0
+	}
+	b.cache = b.cachePages()
+	c.sender.Load().Resize(replica.Window, b.cache)
+}
+
+// reserveCheckpoint makes room for a checkpoint of so many pages, and of other bytes besides. The one before is confirmed, so its parts are gone.
+func (c *copier) reserveCheckpoint(pages, other int) error {
+	b := &c.buffers
+	staged := max(b.staged, pages)
+	err := b.resize(int64(b.cache)*replica.CachedPageBytes + int64(staged)*state.PageBytes + int64(pages)*replica.EncodedPageBytes + 2*int64(other))
+	if err == nil {
+		b.staged = staged
+	}
+	return err
+}
+
+// releaseBuffers gives back all memory of a source without a sender. It keeps its share.
+func (c *copier) releaseBuffers() {
+	if b := &c.buffers; b.account != nil {
+		b.account.Release(b.reserved)
+		c.pages, b.reserved, b.cache, b.staged = state.Pages{}, 0, 0, 0
+	}
+}
+
+// otherBytes returns the size of what a checkpoint has besides pages.
+func otherBytes(pages *state.Pages, m *state.Machine) int {
+	const rangeBytes = 16
+	n := len(pages.Absent)*rangeBytes + len(m.Context) + len(m.Devices) + len(m.Platform)
+	for _, frames := range m.Said {
+		for _, frame := range frames {
+			n += len(frame)
+		}
+	}
+	return n
+}
+
+// receiveMemory is the half of a VM's share that is for arriving checkpoints.
+type receiveMemory struct{ *budget.Account }
+
+func (m receiveMemory) Share() int64 { return m.Account.Share() / 2 }

@@ -1,0 +1,38 @@
+package checkpoint
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"holdfast/engine/runner"
+	"holdfast/xen/internal/budget"
+	"holdfast/xen/internal/worker"
+	"holdfast/xen/replica"
+)
+
+// A delayed connection of an earlier copy in the same session would make the twin forget its checkpoint, and a failover would fail.
+func TestStaleStreamDoesNotResetTheTwin(t *testing.T) {
+	account, queue := budget.New(1<<20).Account(), &worker.Queue{}
+	s := NewStandby(t.Context(), Config{Worker: queue, Account: &account}, nil)
+	admit := func(session, number uint64) *Stream {
+		return s.Admit(replica.Hello{VM: 1, Session: session, Copy: number})
+	}
+	require.NotNil(t, admit(1, 10))
+	require.NotNil(t, admit(1, 20), "a later copy replaces one that has no checkpoint")
+	require.Nil(t, admit(1, 10))
+
+	queue.Wait()
+	require.True(t, s.checkpoints.Add(runner.StreamID{Session: 1, Copy: 20}, 7, &replica.Checkpoint{}))
+	s.image.epoch = 7
+	receiver := s.receiver
+	require.Nil(t, admit(1, 10))
+	require.Nil(t, admit(1, 30), "the pool may count on the checkpoint")
+	require.Same(t, receiver, admit(1, 20).receiver, "the copy itself may connect again")
+	queue.Wait()
+	require.EqualValues(t, 7, s.image.epoch)
+
+	require.NotSame(t, receiver, admit(2, 5).receiver, "a new session starts over")
+	queue.Wait()
+	require.Zero(t, s.image.epoch)
+}

@@ -1,0 +1,216 @@
+package guestnet
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"holdfast/engine/model"
+	"holdfast/xen/api"
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/events"
+)
+
+// Instance is the running guest behind an Output. It is called in the loop.
+type Instance interface {
+	// Capturing reports whether a checkpoint is being taken.
+	Capturing() bool
+	// Interrupted says that output commit has stopped, so that checkpoints are of no use.
+	Interrupted()
+	// Abort says that the guest's output cannot be controlled. The guest has to be destroyed.
+	Abort(why error)
+}
+
+// Output is the output buffer of a running guest. The VM's further effects wait until the plugs have done what the engine asked for:
+// a mark that came after its barrier would release output that nobody has confirmed.
+type Output struct {
+	port     *Port
+	instance Instance
+	nics     []NIC // they never change
+
+	holds    bool // output waits for the engine
+	reported bool // the engine knows that some is waiting
+	repeat   bool // and is to be told once more
+	// unmarkedSince is when the oldest output behind the mark was noticed, markedSince the same for that before the mark.
+	unmarkedSince, markedSince time.Time
+
+	commit   commitState
+	failedAt time.Time // when a plug last failed
+
+	mirrored *hypervisor.Tunnel // where the kernel mirrors to; nil: unknown, an earlier incarnation may have left something
+	replays  int                // NICs that still replay packets after a failover
+}
+
+// commitState says whether the plugs follow the engine.
+type commitState uint8
+
+const (
+	committing   commitState = iota
+	interrupting             // they hold, and the engine does not know yet
+	interrupted              // they hold until the pool has confirmed the guest again
+)
+
+// Attach makes NICs those of the VM's running guest. holds says whether their plugs hold at present.
+func (p *Port) Attach(nics []NIC, holds bool, instance Instance) *Output {
+	p.output = &Output{port: p, instance: instance, nics: nics, holds: holds}
+	return p.output
+}
+
+// Detach makes the port forget the guest, and leaves its plugs as they are.
+func (o *Output) Detach() {
+	o.port.output = nil
+	o.port.reroute(false)
+}
+
+// Shut detaches the guest and cuts off its output. If that fails the output waits instead, and nothing releases it. The plugs worker
+// then calls also, and the loop then, before any further effect of the VM.
+func (o *Output) Shut(also, then func()) {
+	o.Detach()
+	o.run(func() error {
+		if err := Each(o.nics, NIC.Shut); err != nil {
+			o.port.env.Failed("shut the guest's output", errors.Join(err, Each(o.nics, NIC.Hold)))
+		}
+		also()
+		return nil
+	}, func(error) { then() })
+}
+
+// run does a job on the plugs worker, and defers the VM's effects until then has returned.
+func (o *Output) run(job func() error, then func(error)) {
+	env := o.port.env
+	resume := env.Node.Defer(env.ID)
+	o.port.plugs.Add(func() {
+		err := job()
+		env.Node.Soon(func() {
+			then(err)
+			resume()
+		})
+	})
+}
+
+// Effects are the kinds that Output.Perform handles.
+func Effects() []model.EffectKind {
+	return []model.EffectKind{model.EffectHold, model.EffectPass, model.EffectDrop, model.EffectMark, model.EffectRelease}
+}
+
+// Perform performs an effect on the plugs.
+func (o *Output) Perform(kind model.EffectKind) {
+	switch kind {
+	case model.EffectHold:
+		o.holds = true
+		o.command(kind, "hold its output", NIC.Hold)
+	case model.EffectPass:
+		o.holds = false
+		o.command(kind, "let its output pass", NIC.Pass)
+	case model.EffectDrop:
+		o.holds, o.reported = true, false
+		o.command(kind, "drop its output", NIC.Drop)
+	case model.EffectMark:
+		o.Marking()
+		o.command(kind, "mark its output", NIC.Mark)
+	case model.EffectRelease:
+		if !o.markedSince.IsZero() {
+			o.port.env.Metrics.Delayed(o.port.env.Name, time.Since(o.markedSince))
+			o.markedSince = time.Time{}
+		}
+		o.command(kind, "release its output", NIC.Release)
+	}
+}
+
+// command gives all plugs a command, unless output commit is interrupted.
+func (o *Output) command(kind model.EffectKind, what string, do func(NIC) error) {
+	done := func(err error) {
+		if err != nil && o.port.output == o {
+			o.failed(fmt.Errorf("%s: %w", what, err))
+		}
+		if kind == model.EffectRelease {
+			o.port.env.At(api.StageReleased)
+		}
+		o.Listen()
+	}
+	if o.commit != committing || len(o.nics) == 0 {
+		done(nil)
+		return
+	}
+	o.run(func() error { return Each(o.nics, do) }, done)
+}
+
+// plugRetry is the time within which a second failure shows that a plug stays broken.
+const plugRetry = time.Minute
+
+// failed handles an error of a plug. Output commit cannot go on, because nobody knows what the plugs hold and where their marks are.
+func (o *Output) failed(err error) {
+	if time.Since(o.failedAt) < plugRetry {
+		o.instance.Abort(err)
+		return
+	}
+	o.failedAt = time.Now()
+	env := o.port.env
+	env.Failed("a plug has failed", err)
+	env.Say(events.Warning, "plug-failed", "The network buffer of %s failed (%s). It keeps running, and its other copy is resynced.",
+		env.Name, events.Reason(err))
+	o.Interrupt()
+}
+
+// Interrupt does for one guest what a restart of the daemon does for all: its output waits until the pool has confirmed that it still
+// runs here.
+func (o *Output) Interrupt() {
+	env := o.port.env
+	o.commit, o.holds = interrupting, true // Hold is also a mark: a release would now let unacknowledged output go
+	o.run(func() error { return Each(o.nics, NIC.Hold) }, func(err error) {
+		if o.port.output != o {
+			return
+		}
+		if err != nil {
+			o.instance.Abort(fmt.Errorf("hold its output: %w", err))
+			return
+		}
+		o.instance.Interrupted()
+		env.Node.AfterDeferred(env.ID, func() {
+			if o.port.output == o {
+				o.commit = interrupted
+				env.Step(model.Event{Kind: model.EventInterrupted})
+			}
+		})
+	})
+}
+
+// Adopt follows an EffectAdopt. confirmed says that the engine begins to serve the guest anew.
+func (o *Output) Adopt(confirmed bool) {
+	if o.reported = false; confirmed && o.commit == interrupted {
+		o.commit = committing
+	}
+}
+
+// Marking notes that the guest's output so far is about to get a mark.
+func (o *Output) Marking() {
+	if o.markedSince.IsZero() {
+		o.markedSince = o.unmarkedSince
+	}
+	o.reported, o.unmarkedSince = false, time.Time{}
+}
+
+// Listen tells the engine, once for each mark, that output is waiting: now, or as soon as there is some.
+func (o *Output) Listen() {
+	if o.port.output != o || o.reported || !o.holds || o.instance.Capturing() {
+		return
+	}
+	env := o.port.env
+	for _, nic := range o.nics {
+		if nic.Spoke(func() { env.Node.Post(o.Listen) }) {
+			o.reported = true
+		}
+	}
+	if o.reported {
+		o.unmarkedSince, o.repeat = time.Now(), true
+		env.Later(model.Event{Kind: model.EventOutput})
+	}
+}
+
+// Poll reports the guest's last output once more, because a mark may have overtaken it. With checkpoints the next mark comes anyway.
+func (o *Output) Poll() {
+	if c := o.port.env.Config(); o.repeat && c.Protection() != model.LevelFT {
+		o.repeat = false
+		o.port.env.Later(model.Event{Kind: model.EventOutput})
+	}
+}
