@@ -9,11 +9,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"sync"
 	"sync/atomic"
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk/marks"
+	"holdfast/xen/internal/iolock"
 )
 
 // ErrObsolete is returned for a baseline whose copy has been opened since, or is gone. It says nothing about the disks.
@@ -39,7 +39,7 @@ type Baseline struct {
 	changed atomic.Bool
 	checked atomic.Int64 // see Progress
 
-	mu      sync.Mutex // held during a check
+	mu      iolock.Mutex // held during a check
 	stored  storedBaseline
 	current bool // a check in this process has found it to be that of the present copy, and has compared what it had to
 }

@@ -16,13 +16,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/layout"
 	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
+	"holdfast/xen/internal/iolock"
 )
 
 // Sector is the unit in which guests and the engine count.
@@ -45,7 +45,7 @@ type Copy struct {
 
 	holes holes
 	busy  busy
-	mu    sync.Mutex
+	mu    iolock.Mutex
 	blind model.Bitmap // extents whose sums count for nothing: those that the last loss of power found in the write intent
 	some  bool         // there are any
 

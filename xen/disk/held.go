@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"holdfast/engine/model"
+	"holdfast/xen/internal/iolock"
 )
 
 // Held are writes of a guest whose memory this host keeps too: they wait until the checkpoint to which they belong is acknowledged (R6). They outlive the
@@ -18,7 +19,7 @@ type Held struct {
 	// Place is where the copy is.
 	Place Place
 
-	work    sync.Mutex // taken by whoever touches copy or journal; before mu
+	work    iolock.Mutex // taken by whoever touches copy or journal; before mu
 	journal journal
 
 	mu      sync.Mutex

@@ -6,10 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"sync"
 	"sync/atomic"
 
 	"holdfast/xen/disk/device"
+	"holdfast/xen/internal/iolock"
 )
 
 // Block is the number of bytes that share a sum. The last block of a disk may be shorter.
@@ -45,7 +45,7 @@ type page struct {
 // several goroutines; what they do to one block is theirs to order.
 type Sums struct {
 	d     device.Device
-	mu    sync.Mutex
+	mu    iolock.Mutex // held while pages are read and written
 	pages map[int64]*page
 
 	failed atomic.Bool // some may never be durable
