@@ -39,6 +39,11 @@ func Dial(socket string) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	return New(conn)
+}
+
+// New does the handshake on a connection, which it closes after an error.
+func New(conn net.Conn) (*Client, error) {
 	c := &Client{conn: conn, calls: map[uint64]*call{}}
 	r := bufio.NewReaderSize(conn, 256<<10)
 	if err := c.handshake(r); err != nil {
@@ -84,6 +89,12 @@ func (c *Client) Close() error { return c.conn.Close() }
 // Write writes at a place.
 func (c *Client) Write(at int64, data []byte) error { return c.do(1, at, data, nil) }
 
+// WriteFUA writes at a place, durably.
+func (c *Client) WriteFUA(at int64, data []byte) error { return c.do(flagFUA|1, at, data, nil) }
+
+// flagFUA is NBD_CMD_FLAG_FUA, in the upper half of a command.
+const flagFUA = 1 << 16
+
 // Read reads from a place.
 func (c *Client) Read(at int64, data []byte) error { return c.do(0, at, nil, data) }
 
@@ -93,11 +104,11 @@ func (c *Client) Flush() error { return c.do(3, 0, nil, nil) }
 // Trim discards so many bytes from a place on.
 func (c *Client) Trim(at int64, length int) error { return c.request(4, at, length, nil, nil) }
 
-func (c *Client) do(command uint16, at int64, write, read []byte) error {
+func (c *Client) do(command uint32, at int64, write, read []byte) error {
 	return c.request(command, at, max(len(write), len(read)), write, read)
 }
 
-func (c *Client) request(command uint16, at int64, length int, write, read []byte) error {
+func (c *Client) request(command uint32, at int64, length int, write, read []byte) error {
 	k := &call{data: read, done: make(chan error, 1)}
 	c.mu.Lock()
 	if c.failed != nil {
@@ -108,8 +119,8 @@ func (c *Client) request(command uint16, at int64, length int, write, read []byt
 	cookie := c.next
 	c.calls[cookie] = k
 	c.mu.Unlock()
-	head := be.AppendUint16(be.AppendUint32(make([]byte, 0, 28), 0x25609513), 0)
-	head = be.AppendUint64(be.AppendUint64(be.AppendUint16(head, command), cookie), uint64(at))
+	head := be.AppendUint32(make([]byte, 0, 28), 0x25609513)
+	head = be.AppendUint64(be.AppendUint64(be.AppendUint32(head, command), cookie), uint64(at))
 	head = be.AppendUint32(head, uint32(length))
 	c.out.Lock()
 	parts := net.Buffers{head, write}

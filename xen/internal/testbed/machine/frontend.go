@@ -1,0 +1,190 @@
+package machine
+
+import (
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"math"
+	"net"
+	"syscall"
+	"time"
+
+	"holdfast/engine/model"
+	"holdfast/sim/disk"
+	"holdfast/sim/guest"
+	"holdfast/xen/disk/nbd/nbdtest"
+	"holdfast/xen/hypervisor"
+)
+
+const (
+	diskName = "xvda"
+	// Each sector of the simulated machine takes one block of the real disk, padded with zeros, because real guests write whole blocks.
+	sectorSize  = 4096
+	diskSectors = 256
+
+	// requestTime is how long a request takes from the guest to the daemon; retryTime is the pause after a failure.
+	requestTime = 50 * time.Microsecond
+	retryTime   = 10 * time.Millisecond
+
+	// scanID is the ID of the request with which a guest reads its whole disk when it starts. The simulated machine ignores its completion.
+	scanID = math.MaxUint64
+)
+
+// frontend is a guest's disk driver together with the host's NBD client. It does one request at a time.
+type frontend struct {
+	device *blockDevice // nil: it has none yet
+	queue  []*request
+	busy   bool       // a request is under way
+	done   []*request // that the guest has not seen yet
+	conn   net.Conn
+}
+
+func (f *frontend) disconnect() {
+	if f.conn != nil {
+		_ = f.conn.Close() // a pipe cannot fail to
+		f.conn = nil
+	}
+}
+
+type request struct {
+	io   model.IO
+	data []byte
+	err  error
+}
+
+func newRequest(from *guest.DiskRequest) *request {
+	r := &request{io: from.IO, data: make([]byte, from.IO.Count*sectorSize)}
+	for i := range from.Data {
+		putWords(r.data[i*sectorSize:], from.Data[i][:])
+	}
+	return r
+}
+
+func (d *domain) scanRequest() *request {
+	return newRequest(&guest.DiskRequest{IO: model.IO{ID: scanID, Op: model.OpRead, Count: uint32(d.vm.config.Sectors)}})
+}
+
+// sectors returns the request's data as the simulated machine has them.
+func (r *request) sectors() []disk.Sector {
+	sectors := make([]disk.Sector, r.io.Count)
+	for i := range sectors {
+		getWords(sectors[i][:], r.data[i*sectorSize:])
+	}
+	return sectors
+}
+
+func (r *request) send(c *nbdtest.Client) error {
+	at := int64(r.io.Sector) * sectorSize
+	switch {
+	case r.io.Op == model.OpRead:
+		return c.Read(at, r.data)
+	case r.io.Op == model.OpFlush:
+		return c.Flush()
+	case r.io.FUA:
+		return c.WriteFUA(at, r.data)
+	}
+	return c.Write(at, r.data)
+}
+
+// serveDisk does the guest's requests until it ends. When the connection breaks it connects anew and sends the request again, as the kernel does.
+func (d *domain) serveDisk() {
+	var client *nbdtest.Client
+	for r := d.nextRequest(); r != nil; r = d.nextRequest() {
+		time.Sleep(requestTime)
+		for {
+			if client == nil {
+				if client = d.connect(); client == nil {
+					return
+				}
+			}
+			r.err = r.send(client)
+			if _, answered := errors.AsType[syscall.Errno](r.err); answered || r.err == nil {
+				break
+			}
+			client = nil
+			time.Sleep(retryTime)
+		}
+		d.complete(r)
+		if r.err != nil {
+			time.Sleep(retryTime)
+		}
+	}
+}
+
+// await waits until a condition holds, and reports false if the guest ends first. The mutex is held.
+func (d *domain) await(holds func() bool) bool {
+	for d.ending == hypervisor.Alive {
+		if holds() {
+			return true
+		}
+		d.m.changed.Wait()
+	}
+	return false
+}
+
+// nextRequest waits for a request, and returns nil when the guest has ended.
+func (d *domain) nextRequest() *request {
+	d.m.lan.mu.Lock()
+	defer d.m.lan.mu.Unlock()
+	f := &d.disk
+	if !d.await(func() bool { return len(f.queue) > 0 && f.device != nil && d.executes() }) {
+		return nil
+	}
+	r := f.queue[0]
+	f.queue, f.busy = f.queue[1:], true
+	return r
+}
+
+// connect waits until a daemon serves the guest's device, and returns nil when the guest has ended.
+func (d *domain) connect() *nbdtest.Client {
+	for conn := d.dial(); conn != nil; conn = d.dial() {
+		if client, err := nbdtest.New(conn); err == nil {
+			return client
+		}
+		time.Sleep(retryTime)
+	}
+	return nil
+}
+
+func (d *domain) dial() net.Conn {
+	d.m.lan.mu.Lock()
+	defer d.m.lan.mu.Unlock()
+	f := &d.disk
+	f.disconnect()
+	if !d.await(func() bool { return d.m.listenerOf(d.vm, f.device) != nil }) {
+		return nil
+	}
+	f.conn = d.m.listenerOf(d.vm, f.device).dial()
+	return f.conn
+}
+
+// complete gives the guest the outcome of a request.
+func (d *domain) complete(r *request) {
+	d.m.lan.mu.Lock()
+	defer d.m.lan.mu.Unlock()
+	if !d.live() {
+		return
+	}
+	d.verify(r)
+	d.disk.busy, d.disk.done = false, append(d.disk.done, r)
+	d.m.changed.Broadcast()
+	d.advance()
+}
+
+// verify keeps the checksums in the guest's memory up to date, and reports a read that contradicts them. They travel with the checkpoints, so
+// after a failover the scan finds a disk that is behind the memory or ahead of it.
+func (d *domain) verify(r *request) {
+	if r.io.Op == model.OpRead && r.err != nil {
+		return
+	}
+	for i := range uint64(r.io.Count) {
+		sector, sum := r.io.Sector+i, max(1, crc32.ChecksumIEEE(r.data[i*sectorSize:][:sectorSize]))
+		if r.err != nil {
+			sum = 0 // a failed write may or may not be on the disk
+		}
+		if known := d.memory.checksum(sector); r.io.Op == model.OpRead && known != 0 && known != sum {
+			d.report("R6", fmt.Sprintf("block %d of its disk is not as the guest last read or wrote it", sector))
+		}
+		d.memory.setChecksum(sector, sum)
+	}
+}

@@ -1,0 +1,237 @@
+package machine
+
+import (
+	"context"
+	"encoding/binary"
+	"slices"
+
+	"holdfast/sim/guest"
+	"holdfast/xen/hypervisor"
+)
+
+// plug is the kernel's sch_plug. It knows no epochs: it counts packets and remembers one mark. A second mark before a release forgets the
+// count of the first, so that as many packets stay behind until everything passes.
+type plug struct {
+	passing, shut bool
+	queue         []guest.Packet
+	current       int // packets since the newest mark
+	last          int // packets between that and the mark before it
+}
+
+// block is the kernel's one command to hold and to mark.
+func (p *plug) block() { p.last, p.current, p.passing = p.current, 0, false }
+
+// nic is what the host's kernel has of a guest's network interface. It outlives the daemon.
+type nic struct {
+	plug   *plug // nil: output passes
+	spoke  bool
+	waiter func() // for the next packet
+
+	led, tell, hear hypervisor.Tunnel
+	alert           bool
+	said            [][]byte       // replies since the last checkpoint
+	heard           []guest.Packet // requests to the running guest, on its twin
+	older           int            // how many of those came before the last checkpoint
+}
+
+// insertPlug leaves a plug of an earlier daemon as it is.
+func (n *nic) insertPlug() {
+	if n.plug == nil {
+		n.plug = &plug{}
+	}
+	n.spoke, n.waiter = false, nil
+}
+
+// transmit takes a packet from the guest.
+func (d *domain) transmit(p *guest.Packet) {
+	n := &d.nic
+	if n.spoke = true; n.waiter != nil {
+		go n.waiter()
+		n.waiter = nil
+	}
+	if n.tell != (hypervisor.Tunnel{}) && p.Kind == guest.Reply {
+		frame, _ := binary.Append(nil, binary.LittleEndian, p) // it has a fixed size
+		n.said = append(n.said, frame)
+	}
+	switch {
+	case n.plug == nil || n.plug.passing:
+		d.emit(p)
+	case !n.plug.shut:
+		n.plug.queue = append(n.plug.queue, *p)
+		n.plug.current++
+	}
+}
+
+// release lets the oldest packets out of the plug.
+func (d *domain) release(count int) {
+	p := d.nic.plug
+	for i := range p.queue[:count] {
+		d.emit(&p.queue[i])
+	}
+	p.queue = slices.Delete(p.queue, 0, count)
+}
+
+func (d *domain) emit(p *guest.Packet) {
+	if d.reachSwitch() {
+		d.m.lan.toClient(d.vm, *p)
+	}
+}
+
+// reachSwitch sends a frame, through the tunnel if there is one. It reports whether that arrives at the switch, which then learns the port.
+func (d *domain) reachSwitch() bool {
+	exit := d.m
+	if d.nic.led != (hypervisor.Tunnel{}) {
+		exit = d.m.lan.otherEnd(d.nic.led, func(m *Machine) hypervisor.Tunnel { return m.carried[d.vm] })
+	}
+	if exit == nil || !exit.onLAN() {
+		return false
+	}
+	d.vm.port = exit
+	return true
+}
+
+// receive takes a client's packet from the switch: for a guest here, for one whose traffic this host carries, or for a twin that listens.
+func (m *Machine) receive(v *vm, p *guest.Packet) {
+	d := m.domains[v]
+	if far := m.lan.otherEnd(m.carried[v], func(m *Machine) hypervisor.Tunnel { return m.nicOf(v).led }); far != nil {
+		far.domains[v].receive(p)
+	} else if d != nil && d.started && d.nic.led == (hypervisor.Tunnel{}) {
+		d.receive(p)
+	} else if d != nil && d.nic.alert {
+		d.nic.overhear(p)
+	}
+}
+
+func (m *Machine) nicOf(v *vm) *nic {
+	if d := m.domains[v]; d != nil {
+		return &d.nic
+	}
+	return &nic{}
+}
+
+// receive gives a packet to the guest, and a copy to its twin's host.
+func (d *domain) receive(p *guest.Packet) {
+	if other := d.m.lan.otherEnd(d.nic.tell, func(m *Machine) hypervisor.Tunnel { return m.nicOf(d.vm).hear }); other != nil {
+		other.nicOf(d.vm).overhear(p)
+	}
+	d.deliver(p)
+}
+
+func (n *nic) overhear(p *guest.Packet) {
+	if p.Kind == guest.Request {
+		n.heard = append(n.heard, *p)
+	}
+}
+
+// card is a process's hypervisor.Card. Like package plug, it knows only what it has itself told the kernel.
+type card struct {
+	domainHandle
+	passing bool
+}
+
+// command gives the plug a command, unless it is shut or gone.
+func (c *card) command(do func(*plug)) error {
+	return c.p.call(func() error {
+		if p := c.d.nic.plug; p != nil && !p.shut {
+			do(p)
+		}
+		return nil
+	})
+}
+
+// configure changes the NIC. That of a destroyed domain is connected to nothing.
+func (c *card) configure(do func(*nic)) error {
+	return c.p.call(func() error {
+		do(&c.d.nic)
+		return nil
+	})
+}
+
+func (c *card) Hold() error {
+	return c.command(func(p *plug) {
+		c.passing = false
+		p.block()
+	})
+}
+
+func (c *card) Mark() error {
+	return c.command(func(p *plug) {
+		if !c.passing {
+			p.block()
+		}
+	})
+}
+
+func (c *card) Release() error {
+	return c.command(func(p *plug) {
+		c.d.release(p.last)
+		p.last = 0
+	})
+}
+
+func (c *card) Pass() error {
+	return c.command(func(p *plug) {
+		c.d.release(len(p.queue))
+		c.passing, *p = true, plug{passing: true}
+	})
+}
+
+func (c *card) Drop() error { return c.command(func(p *plug) { c.passing, *p = false, plug{} }) }
+func (c *card) Shut() error { return c.command(func(p *plug) { *p = plug{shut: true} }) }
+
+func (c *card) Remove() error                  { return c.configure(func(n *nic) { *n = nic{} }) }
+func (c *card) Lead(t hypervisor.Tunnel) error { return c.configure(func(n *nic) { n.led = t }) }
+func (c *card) Back() error                    { return c.Lead(hypervisor.Tunnel{}) }
+func (c *card) Tell(t hypervisor.Tunnel) error { return c.configure(func(n *nic) { n.tell = t }) }
+func (c *card) Alert(on bool) error            { return c.configure(func(n *nic) { n.alert = on }) }
+func (c *card) Announce() error                { return c.set(func() { c.d.reachSwitch() }) }
+
+func (c *card) Hear(t hypervisor.Tunnel) error {
+	return c.configure(func(n *nic) {
+		if n.hear = t; t == (hypervisor.Tunnel{}) {
+			n.heard, n.older = nil, 0
+		}
+	})
+}
+
+// Spoke, Forget and Said have no way to tell a killed process that they did nothing.
+
+func (c *card) Spoke(then func()) (spoke bool) {
+	_ = c.configure(func(n *nic) {
+		if spoke, n.spoke = n.spoke, false; !spoke {
+			n.waiter = then
+		}
+	})
+	return spoke
+}
+
+func (c *card) Forget() {
+	_ = c.configure(func(n *nic) {
+		n.heard = slices.Delete(n.heard, 0, n.older)
+		n.older = len(n.heard)
+	})
+}
+
+func (c *card) Said() (said [][]byte) {
+	_ = c.configure(func(n *nic) { said, n.said = n.said, nil })
+	return said
+}
+
+func (c *card) Repeat(_ context.Context, said [][]byte) (requests int, err error) {
+	err = c.call(func() error {
+		for _, frame := range said {
+			var reply guest.Packet
+			if _, err := binary.Decode(frame, binary.LittleEndian, &reply); err != nil {
+				return err
+			}
+			c.d.transmit(&reply)
+		}
+		n := &c.d.nic
+		for i := range n.heard {
+			c.d.deliver(&n.heard[i])
+		}
+		requests, n.heard, n.older, n.alert = len(n.heard), nil, 0, false
+		return nil
+	})
+	return requests, err
+}

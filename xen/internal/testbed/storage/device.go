@@ -1,0 +1,250 @@
+package storage
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"time"
+
+	"holdfast/faults"
+	"holdfast/sim/disk"
+	"holdfast/xen/disk/device"
+)
+
+const (
+	// sectorSize is what a disk writes atomically.
+	sectorSize = 512
+	// flushTime is how long a healthy disk takes to flush. Reads and writes are served from the cache and take no time.
+	flushTime = 200 * time.Microsecond
+	// dataFile is the name of a copy's data in its folder, unless they are in the VM's image.
+	dataFile = "data"
+)
+
+// file is a file of a disk copy. The real file stands for the page cache. The medium differs from it by the undo log.
+type file struct {
+	cache  *os.File // stays open until the power is off, so that no other file gets its inode
+	info   fs.FileInfo
+	vm     string
+	data   bool             // it holds the guest's data, not the write-intent log, the checksums or an epoch
+	undo   map[int64][]byte // the durable content of unflushed sectors, by offset
+	holder *handle          // has it open; nil: nobody
+}
+
+// rollBack undoes the unflushed writes that a power cut loses.
+func (f *file) rollBack(loss faults.Unsynced, random *rand.Rand) error {
+	for _, at := range slices.Sorted(maps.Keys(f.undo)) {
+		if loss == faults.UnsyncedLost || loss == faults.UnsyncedTorn && random.IntN(2) == 0 {
+			if _, err := f.cache.WriteAt(f.undo[at], at); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// write writes to the cache, and keeps the durable content of the sectors that it touches.
+func (f *file) write(b []byte, at int64) (int, error) {
+	first, end := at/sectorSize*sectorSize, (at+int64(len(b))+sectorSize-1)/sectorSize*sectorSize
+	old := make([]byte, end-first)
+	n, err := f.cache.ReadAt(old, first)
+	if err != nil && err != io.EOF { // a file need not end with a whole sector
+		return 0, err
+	}
+	for sector := range slices.Chunk(old[:n], sectorSize) {
+		if f.undo[first] == nil {
+			f.undo[first] = sector
+		}
+		first += sectorSize
+	}
+	return f.cache.WriteAt(b, at)
+}
+
+// file returns the file at a path, whatever name it had when it was last opened.
+func (s *Storage) file(path string) (*file, error) {
+	info, err := os.Stat(path)
+	if err != nil {
+		return nil, err
+	}
+	if i := slices.IndexFunc(s.files, func(f *file) bool { return os.SameFile(f.info, info) }); i >= 0 {
+		s.files[i].info = info
+		return s.files[i], nil
+	}
+	cache, err := os.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		return nil, err
+	}
+	f := &file{cache: cache, info: info, undo: map[int64][]byte{}}
+	f.vm, f.data = s.owner(path)
+	s.files = append(s.files, f)
+	return f, nil
+}
+
+// owner returns the VM to whose copy a path belongs, and whether it has the guest's data.
+func (s *Storage) owner(path string) (vm string, data bool) {
+	name := filepath.Base(path)
+	if path == s.image(name) {
+		return name, true
+	}
+	return filepath.Base(filepath.Dir(path)), name == dataFile
+}
+
+// dataOf returns the file with the data of this member's copy of a VM's disk.
+func (s *Storage) dataOf(vm string) (*file, error) {
+	if f, err := s.file(filepath.Join(s.Copies(), vm, dataFile)); !errors.Is(err, fs.ErrNotExist) {
+		return f, err
+	}
+	return s.file(s.image(vm))
+}
+
+// Has reports whether the member has a copy of a VM's disk.
+func (s *Storage) Has(vm string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, err := s.dataOf(vm)
+	return err == nil
+}
+
+// Corrupt silently flips a bit in the first sector of a copy, which every guest reads when it boots, and in a few others.
+func (s *Storage) Corrupt(vm string) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f, err := s.dataOf(vm)
+	if err != nil {
+		return fmt.Errorf("corrupt the copy of %s: %w", vm, err)
+	}
+	size := f.info.Size()
+	for _, at := range []int64{0, s.random.Int64N(size), s.random.Int64N(size), s.random.Int64N(size)} {
+		var b [1]byte
+		if _, err := f.cache.ReadAt(b[:], at); err != nil {
+			return err
+		}
+		b[0] ^= 1
+		if _, err := f.cache.WriteAt(b[:], at); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func createSparse(path string, size int64) error {
+	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Truncate(size), f.Close())
+}
+
+// Create implements device.Opener.
+func (m *Mount) Create(path string, size int64) (device.Device, error) {
+	err := m.cached(func() error {
+		if _, err := os.Stat(path); err == nil {
+			return nil
+		}
+		if vm, _ := m.s.owner(path); m.s.healthOf(vm).Full {
+			return syscall.ENOSPC
+		}
+		return createSparse(path, size)
+	})
+	if err != nil {
+		return nil, fmt.Errorf("create %s: %w", path, err)
+	}
+	return m.Open(path, size)
+}
+
+// Open implements device.Opener.
+func (m *Mount) Open(path string, size int64) (device.Device, error) {
+	h := &handle{m: m}
+	err := m.cached(func() (err error) {
+		if h.file, err = m.s.file(path); err != nil {
+			return err
+		}
+		if other := h.file.holder; other != nil && !other.m.isRevoked() {
+			return device.ErrInUse
+		}
+		if h.size = h.file.info.Size(); h.size < size {
+			return device.ErrSize
+		}
+		h.file.holder = h
+		return nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("open %s: %w", path, err)
+	}
+	return h, nil
+}
+
+// handle is an open file. Lasting errors and hangs hit all files of a copy. Counted errors and delays hit only its data, because scripts count
+// the requests of the guest.
+type handle struct {
+	m    *Mount
+	file *file
+	size int64
+}
+
+// do does one operation, unless the disk fails it.
+func (h *handle) do(latency time.Duration, delay func(*disk.Health) time.Duration, works func(*disk.Health) bool, op func(*disk.Health) error) error {
+	begin := func(health *disk.Health) time.Duration {
+		if h.file.data {
+			return latency + delay(health)
+		}
+		return latency
+	}
+	return h.m.access(h.file.vm, begin, func(health *disk.Health) error {
+		if !h.file.data {
+			health = &disk.Health{FailReads: min(health.FailReads, 0), FailWrites: min(health.FailWrites, 0), Full: health.Full, IgnoreFlush: health.IgnoreFlush}
+		}
+		switch {
+		case h.file.holder != h:
+			return fs.ErrClosed
+		case !works(health):
+			return syscall.EIO
+		}
+		return op(health)
+	})
+}
+
+func (h *handle) ReadAt(b []byte, at int64) (n int, err error) {
+	err = h.do(0, (*disk.Health).ReadDelay, (*disk.Health).Read, func(*disk.Health) (err error) {
+		n, err = h.file.cache.ReadAt(b, at)
+		return err
+	})
+	return n, err
+}
+
+func (h *handle) WriteAt(b []byte, at int64) (n int, err error) {
+	err = h.do(0, (*disk.Health).WriteDelay, (*disk.Health).Flush, func(health *disk.Health) (err error) {
+		if health.Full || at+int64(len(b)) > h.size {
+			return syscall.ENOSPC
+		}
+		n, err = h.file.write(b, at)
+		return err
+	})
+	return n, err
+}
+
+func (h *handle) Sync() error {
+	return h.do(flushTime, (*disk.Health).ReadDelay, (*disk.Health).Flush, func(health *disk.Health) error {
+		if !health.IgnoreFlush {
+			clear(h.file.undo)
+		}
+		return nil
+	})
+}
+
+func (h *handle) Size() int64 { return h.size }
+
+func (h *handle) Close() error {
+	h.m.s.mu.Lock()
+	defer h.m.s.mu.Unlock()
+	if h.file.holder == h {
+		h.file.holder = nil
+	}
+	return nil
+}
