@@ -135,12 +135,14 @@ planted: ## plant each of the protocol bugs: every one must be found; prints wha
 	  $(GO) test $(LIGHT) -vet=off -count=1 -timeout 12h -tags planted -run Planted $(PLANTED); \
 	  status=$$?; cat out/planted.md; exit $$status
 
-lab-deps: ## install what the lab needs: QEMU and tools (Debian or a relative, as root)
+lab-deps: ## install what the lab needs: QEMU and tools (Debian or a derivative; as root or with sudo)
 	@command -v apt-get >/dev/null || { echo "make lab-deps: no apt-get here. The lab needs Debian's archive tools (apt-get, dpkg-deb), xz and QEMU 7.2 or newer (qemu-system-x86_64)."; exit 1; }
 	@missing=""; for p in $(LAB_PACKAGES); do dpkg-query -W -f '$${Status}' $$p 2>/dev/null | grep -q ' installed' || missing="$$missing $$p"; done; \
 	if [ -z "$$missing" ]; then echo "make lab-deps: everything is there"; exit 0; fi; \
-	if [ "$$(id -u)" != 0 ]; then echo "make lab-deps: missing:$$missing. Run as root: make lab-deps, or: apt-get install --no-install-recommends$$missing"; exit 1; fi; \
-	apt-get -q update && DEBIAN_FRONTEND=noninteractive apt-get -q -y install --no-install-recommends $$missing
+	sudo=""; [ "$$(id -u)" = 0 ] || sudo=sudo; \
+	if [ -n "$$sudo" ] && ! command -v sudo >/dev/null; then echo "make lab-deps: missing:$$missing. Run as root: make lab-deps, or: apt-get install --no-install-recommends$$missing"; exit 1; fi; \
+	echo "make lab-deps: installing$$missing"; \
+	$$sudo apt-get -q update && $$sudo env DEBIAN_FRONTEND=noninteractive apt-get -q -y install --no-install-recommends $$missing
 
 lab: build ## start two real Xen hosts in emulated machines, with a guest, and check them; "bin/holdfast lab down" ends it
 	bin/holdfast lab up --guest
@@ -155,8 +157,8 @@ lab-ci: build ## a short job with real Xen hosts, if this machine can run them: 
 	HOLDFAST_LAB=if-possible $(GO) test -count=1 -timeout $(LAB_CI_TIME) -run DriversOnHosts -v ./xen/lab/certify
 
 demo: ## a VM survives the loss of its host, on real Xen hosts in emulated machines; writes out/demo/index.html
-	@command -v qemu-system-x86_64 >/dev/null || { echo "make demo: there is no QEMU here, which the hosts run in (make lab-deps installs it)"; exit 0; }; \
-	$(MAKE) --no-print-directory build && bin/holdfast lab demo
+	@command -v qemu-system-x86_64 >/dev/null || $(MAKE) --no-print-directory lab-deps
+	@$(MAKE) --no-print-directory build && bin/holdfast lab demo
 
 stock-deps: ## install what the lab needs for stock machines (Debian or a relative, as root)
 	@$(MAKE) --no-print-directory lab-deps LAB_PACKAGES='$(LAB_PACKAGES) $(STOCK_PACKAGES)'
