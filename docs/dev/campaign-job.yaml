@@ -1,11 +1,11 @@
-# A campaign of 100,000 seeds on eight pods. Each pod runs one share and writes it to the shared volume; a last step,
-# anywhere with that volume, puts them together:
+# A campaign of 100,000 seeds on eight pods. Each pod runs one shard and writes it to the shared volume. Merge the shards
+# afterwards, on any machine with that volume:
 #
 #   holdfast report merge /campaign/shard-* --out /campaign/merged
 #
-# A pod that was evicted is replaced by one that goes on where it was. Kubernetes would count that as a failure; the first rule
-# says that it is none. Exit codes 1 to 5 are results or bad input, not accidents: such a pod is not run again.
-# holdfast:latest is an image of yours that holds bin/holdfast, a static program, and nothing else.
+# An evicted pod is replaced by one that resumes its shard; the first rule keeps Kubernetes from counting that as a failure.
+# Exit codes 1 to 5 are verdicts or invalid input, so such a pod is not retried.
+# holdfast:latest stands for your own image, which needs nothing but the static program bin/holdfast.
 apiVersion: batch/v1
 kind: Job
 metadata:

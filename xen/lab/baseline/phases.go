@@ -40,7 +40,7 @@ func writePhases(b *strings.Builder, all map[Case][]Trial, drivers []string) err
 	if err != nil {
 		return err
 	}
-	b.WriteString("\n| `" + powerLoss + "` with | runs | noticed after, ms | decided, ms | guest runs, ms | first answer, ms | since it was noticed, ms |\n|---|---|---|---|---|---|---|\n")
+	b.WriteString("\n| `" + powerLoss + "` phases | Runs | Detection, ms | Decision, ms | Activation, ms | First reply, ms | Total after detection, ms |\n|---|---|---|---|---|---|---|\n")
 	writeRow(b, "holdfast, simulated", simulated)
 	b.WriteString(rows.String())
 	return nil

@@ -27,7 +27,7 @@ func Write(w io.Writer, all map[Case][]Trial, drivers []string) error {
 
 // writeFaults writes what the faults did.
 func writeFaults(b *strings.Builder, all map[Case][]Trial, drivers []string) {
-	b.WriteString("| script | driver | runs | not linearizable | not decided | answered writes lost, in all | both sides alive | served again | after, median (longest), s | nobody runs it at the end | became slower |\n")
+	b.WriteString("| Script | Driver | Runs | Not linearizable | Undecided | Acknowledged writes lost | Split brain | Recovered | Recovery time, median (max), s | Down at the end | Hosts slowed down |\n")
 	b.WriteString("|---|---|---|---|---|---|---|---|---|---|---|\n")
 	for _, name := range scripts.List() {
 		for _, driver := range drivers {
@@ -144,7 +144,7 @@ var kinds = []struct{ suffix, what string }{{"ft", "memory"}, {"restart", "disk"
 
 // writeCost writes what protection costs while nothing fails.
 func writeCost(b *strings.Builder, all map[Case][]Trial, drivers []string) {
-	b.WriteString("| state in | driver | runs | operations/s | of the unprotected guest's | latency p50, ms | p99, ms | checkpoints seen | pause of each p50, ms | p99, ms | 1 s of the script took, s |\n")
+	b.WriteString("| State in | Driver | Runs | Operations/s | Share of unprotected | Latency p50, ms | p99, ms | Checkpoints sampled | Pause p50, ms | p99, ms | Pace |\n")
 	b.WriteString("|---|---|---|---|---|---|---|---|---|---|---|\n")
 	for _, kind := range kinds {
 		unprotected := costOf(all, "none", kind.suffix)
@@ -191,7 +191,7 @@ func costOf(all map[Case][]Trial, driver, suffix string) (c cost) {
 
 // writeStop writes the parts of a checkpoint, for the drivers that tell them.
 func writeStop(b *strings.Builder, all map[Case][]Trial, drivers []string) {
-	head := "\n| a checkpoint with | runs | guest gets quiet, ms | stands for the copy, ms | is let go on, ms |\n|---|---|---|---|---|\n"
+	head := "\n| Checkpoint phases | Runs | Suspend, ms | Copy, ms | Resume, ms |\n|---|---|---|---|---|\n"
 	for _, driver := range drivers {
 		var quiet, copying, resume []int64
 		for _, name := range scripts.List() {
