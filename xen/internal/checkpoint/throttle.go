@@ -2,11 +2,11 @@ package checkpoint
 
 import (
 	"cmp"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/iolock"
 )
 
 // throttle slows a guest that dirties its memory faster than it can be copied. It polls the number of dirty pages, and keeps the guest
@@ -18,7 +18,7 @@ type throttle struct {
 	progress atomic.Pointer[time.Time] // when the other home last confirmed something
 	paused   atomic.Int64              // total of all pauses, in nanoseconds
 
-	mu     hypercallLock
+	mu     iolock.Mutex
 	rule   *throttleRule // nil: the guest runs freely
 	timer  *time.Timer
 	since  time.Time // when the present pause began; zero: there is none
@@ -26,19 +26,6 @@ type throttle struct {
 	busy   time.Time // when the guest was last near its allowance
 	lapsed bool      // a pause has timed out, and nothing was confirmed since
 }
-
-// hypercallLock is a mutex that may be held across calls of the hypervisor. A wait for a sync.Mutex would stop virtual time in tests.
-type hypercallLock struct {
-	once sync.Once
-	held chan struct{}
-}
-
-func (l *hypercallLock) Lock() {
-	l.once.Do(func() { l.held = make(chan struct{}, 1) })
-	l.held <- struct{}{}
-}
-
-func (l *hypercallLock) Unlock() { <-l.held }
 
 // throttleRule says when a guest has to wait.
 type throttleRule struct {

@@ -24,7 +24,6 @@ type inbox struct {
 
 	stopped chan struct{} // closed when no call is running, and none will
 	stop    func()
-	rest    int // calls of the loop's present batch that wait behind the running one
 }
 
 func newInbox() *inbox {
@@ -69,7 +68,6 @@ func (b *inbox) run(ctx context.Context) {
 		b.room.Broadcast()
 		b.mu.Unlock()
 		for i := 0; i < len(batch) && ctx.Err() == nil; i++ {
-			b.rest = len(batch) - i - 1
 			batch[i]()
 			batch[i] = nil
 		}
@@ -99,11 +97,3 @@ func (n *Node) Soon(f func()) { n.inbox.put(f, false) }
 
 // Later gives the engine an event after the present step. It may be called from any goroutine, like Soon.
 func (n *Node) Later(ev model.Event) { n.Soon(func() { n.Step(&ev) }) }
-
-// Idle reports whether no other call is waiting. What the present one sends should then be flushed at once.
-func (n *Node) Idle() bool {
-	b := n.inbox
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.rest == 0 && len(b.calls) == 0
-}
