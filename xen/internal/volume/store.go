@@ -43,7 +43,7 @@ type Config struct {
 
 // Links sends messages with disk data to other members. *link.Net implements it.
 type Links interface {
-	SendData(l model.Link, m *model.Message, lease *buffer.Lease, flush bool)
+	SendData(l model.Link, m *model.Message, lease *buffer.Lease, _ bool)
 }
 
 // Store is what the volumes of one host share.
