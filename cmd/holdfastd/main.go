@@ -118,9 +118,6 @@ func (p places) work(ctx context.Context, c member.Config, log *slog.Logger) err
 			return err
 		}
 	}
-	if err := daemon.Calm(ctx, time.Duration(max(c.Patience, 1))*time.Millisecond); err != nil {
-		log.Info("this program looks after its threads more often than it needs to", "reason", err)
-	}
 	cfg := daemon.NewConfig(identity, c.Network.Addresses())
 	cfg.BePatient(c.Patience)
 	cfg.Quiet = c.Network.Quiet()

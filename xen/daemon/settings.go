@@ -2,7 +2,6 @@ package daemon
 
 import (
 	"cmp"
-	"runtime"
 	"time"
 
 	"holdfast/engine"
@@ -60,9 +59,5 @@ func NewConfig(i *member.Identity, addresses [model.NumLinks]string) Config {
 	for id, m := range i.Contacts {
 		members[id] = m
 	}
-	c := Config{Engine: engineConfig(i), Key: i.PrivateKey(), Members: members, Pool: i.Pool, Invitations: i.Invitations, Silence: silence, Clock: time.Now}
-	if runtime.GOMAXPROCS(0) > 1 { // a single processor has better things to do
-		c.Poll = member.DiskPoll
-	}
-	return c
+	return Config{Engine: engineConfig(i), Key: i.PrivateKey(), Members: members, Pool: i.Pool, Invitations: i.Invitations, Silence: silence, Clock: time.Now}
 }

@@ -13,6 +13,14 @@ import (
 	"holdfast/xen/buffer"
 )
 
+const (
+	// largest is the size limit of a message. A member that is new, or was away for long, gets the pool's whole state in one,
+	// and documents alone may have 4 MiB.
+	largest = 16 << 20
+	// largestData is the limit on a data connection: an extent of a disk, and the other fields.
+	largestData = 65 << 20
+)
+
 // coding is how messages lie on a connection. One end puts them, and the other one takes them.
 type coding interface {
 	// put sends a message, or keeps it until there are enough or flush is called.
@@ -20,8 +28,6 @@ type coding interface {
 	flush() error
 	// next waits for a message. The error wraps ErrMessage if what comes is none.
 	next() (*model.Message, error)
-	// quiet reports whether nothing has come behind that message.
-	quiet() bool
 }
 
 // packet is a message to be sent. data are a guest's: nobody changes them, so they are not copied. All else is encoded in fields.
@@ -29,15 +35,22 @@ type packet struct {
 	fields, data []byte
 	lease        *buffer.Lease // of the data; the queue holds it until they are put
 	progress     model.Progress
-	alone        bool // its guest waits for the answer and nothing else
 }
 
 func (p packet) size() int64 { return int64(len(p.fields) + len(p.data)) }
 
+// fits reports whether the receiver on a route accepts a packet of this size, in any coding.
+func (p packet) fits(r route) bool {
+	if !r.data {
+		return p.size() <= largest
+	}
+	return len(p.fields) <= longestFields && p.size()+int64(len(announce(nil, p.data))) <= largestData
+}
+
 // coding returns the one on which both ends of a connection have agreed.
 func (n *Net) coding(conn *tls.Conn, listens bool) (coding, error) {
 	switch conn.ConnectionState().NegotiatedProtocol {
-	case protocolAnswered, protocolSealed:
+	case protocolSealed:
 		_ = conn.SetDeadline(time.Now().Add(n.cfg.Silence)) // it fails on a closed connection, and so does what follows
 		s, err := newSealed(conn, listens)
 		return s, errors.Join(err, conn.SetDeadline(time.Time{}))
@@ -88,5 +101,3 @@ func (r *records) next() (m *model.Message, err error) {
 	}
 	return Decode(b)
 }
-
-func (r *records) quiet() bool { return r.Reader.Buffered() == 0 && r.wire.quiet() }

@@ -2,8 +2,7 @@
 //
 //	          ┌── messages: each peer connects on each network, and both send over one of the two; what cannot leave in time is dropped
 //	Net ──────┤
-//	          ├── data: a connection for each direction, for messages that carry a guest's data, so that no other one waits behind them;
-//	          │   a write's acknowledgement comes back over it if it can leave at once
+//	          ├── data: a connection for each direction, for messages that carry a guest's data, so that no other one waits behind them
 //	          ├── streams: a connection of its own for whatever is large, so that no message waits behind it
 //	          ├── questions: a short conversation about what only the other one knows
 //	          └── joins: the one conversation with a machine that is no member yet
@@ -14,6 +13,9 @@
 //
 // A key alone does not admit a connection. The key of a member that left is revoked, and of two live machines with one
 // key only one is the member (runner.Identity). A machine that is refused for either reason is told why.
+//
+// A Net runs in a testing/synctest bubble if Config.Network is in memory. For that, its mutex is never held across I/O, and
+// a connection from Dial or Ask must have at most one reader and one writer at a time: crypto/tls queues further ones on a mutex.
 package link
 
 import (
@@ -34,17 +36,20 @@ import (
 	"holdfast/xen/turns"
 )
 
-// What a connection is for, as the handshake agrees on it. A later version of either gets another number.
+// What a connection is for, negotiated by ALPN. An incompatible change gets a new number, and a release keeps speaking
+// at least one version of each protocol that the release before it speaks.
 const (
-	protocolMessages = "holdfast-messages/1" // with members that do not know the next one
 	protocolBothWays = "holdfast-messages/2"
-	protocolData     = "holdfast-data/1" // with members that do not know the next one
-	protocolSealed   = "holdfast-data/3" // likewise; 2 had no room for sums
-	protocolAnswered = "holdfast-data/4"
+	protocolMessages = "holdfast-messages/1" // one direction only
+	protocolSealed   = "holdfast-data/3"     // see sealed; the numbers 2 and 4 are retired
+	protocolData     = "holdfast-data/1"     // in TLS records
 	protocolStream   = "holdfast-stream/1"
 	protocolQuestion = "holdfast-question/1"
 	protocolJoin     = "holdfast-join/1"
 )
+
+// accepted are the protocols that a listener speaks, the preferred version first.
+var accepted = []string{protocolBothWays, protocolMessages, protocolSealed, protocolData, protocolStream, protocolQuestion, protocolJoin}
 
 // Member is who can be talked with.
 type Member struct {
@@ -65,12 +70,12 @@ type Config struct {
 	Takeover time.Duration
 	// Silence is how long the other end of a connection may not acknowledge anything before the connection is given up.
 	Silence time.Duration
-	// Poll is how long the reader of a guest's data may look for more before it sleeps, and Await for their answer; 0: they never do.
+	// Poll is how long the reader of a data connection busy-polls for the next message before it sleeps. 0: never. It is
+	// ignored on connections without a descriptor.
 	Poll time.Duration
-	// Message takes what a member told. alone says that nothing seems to come right behind. It must not wait, but for what comes alone and with data.
-	// Nobody else has the memory of the data.
+	// Message takes a received message, and owns its data. While it waits the connection is not read. alone is always false.
 	Message func(link model.Link, m *model.Message, alone bool)
-	// Readers are those of the connections, among others. Somebody relieves them, so that a message which takes long holds up no other; nil: nobody does.
+	// Deprecated: Readers is ignored.
 	Readers *turns.Group
 	// Stream takes a connection that a member opened, and closes it.
 	Stream func(from model.NodeID, conn net.Conn)
@@ -100,8 +105,7 @@ type Net struct {
 	ctx         context.Context
 	cancel      context.CancelCauseFunc
 	group       sync.WaitGroup
-	polling     atomic.Bool             // somebody does
-	awaited     atomic.Pointer[answers] // of the connection over which a write has just left alone
+	polling     atomic.Bool // a reader is busy-polling
 
 	mu        sync.Mutex
 	members   map[model.NodeID]Member
@@ -120,6 +124,14 @@ type route struct {
 func (r route) forData() route {
 	r.data = true
 	return r
+}
+
+// protocols returns the versions that a sender offers.
+func (r route) protocols() []string {
+	if r.data {
+		return []string{protocolSealed, protocolData}
+	}
+	return []string{protocolBothWays, protocolMessages}
 }
 
 // Open listens on this member's addresses and begins to connect to the others.
@@ -155,12 +167,15 @@ func (n *Net) Known(id model.NodeID) (m Member, known bool) {
 	return m, m.Key != ""
 }
 
-// Close ends all connections.
+// Close ends all connections, and waits for the Net's goroutines and for the calls of Config's functions.
 func (n *Net) Close() error {
 	n.cancel(net.ErrClosed)
 	n.mu.Lock()
 	for _, l := range n.listeners {
 		_ = l.Close() // it has nothing to lose
+	}
+	for _, p := range n.peers {
+		p.disconnect(nil)
 	}
 	n.mu.Unlock()
 	n.group.Wait()
@@ -180,7 +195,7 @@ func (n *Net) listen(link model.Link, address string) error {
 	n.group.Go(func() {
 		for {
 			conn, err := l.Accept()
-			if errors.Is(err, net.ErrClosed) {
+			if err != nil && n.ctx.Err() != nil {
 				return
 			}
 			if err != nil { // out of descriptors, for example
@@ -217,7 +232,7 @@ func (n *Net) pause(d time.Duration) {
 
 // accept finds out who connects and what for.
 func (n *Net) accept(link model.Link, raw net.Conn) {
-	conn := tls.Server(&wire{Conn: raw}, n.security(model.NoNode, protocolBothWays, protocolMessages, protocolAnswered, protocolSealed, protocolData, protocolStream, protocolQuestion, protocolJoin))
+	conn := tls.Server(newWire(raw), n.security(model.NoNode, accepted...))
 	end := context.AfterFunc(n.ctx, func() { _ = raw.Close() })
 	defer end()
 	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Silence)
@@ -250,7 +265,7 @@ func (n *Net) accept(link model.Link, raw net.Conn) {
 		n.cfg.Stream(from, conn)
 	case protocolQuestion:
 		n.cfg.Question(from, conn)
-	case protocolAnswered, protocolSealed, protocolData:
+	case protocolSealed, protocolData:
 		if w := below(conn); n.cfg.Poll > 0 && w.socket() != nil {
 			w.source = &poller{socket: w.socket(), most: n.cfg.Poll, turn: &n.polling}
 		}
@@ -279,6 +294,7 @@ func (n *Net) Dial(ctx context.Context, to model.NodeID, link model.Link) (net.C
 func (n *Net) dial(ctx context.Context, r route, address string, protocols ...string) (*tls.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.Silence)
 	defer cancel()
+	defer context.AfterFunc(n.ctx, cancel)()
 	from := n.cfg.Members[n.cfg.Self].Addresses[r.link]
 	if from == "" {
 		return nil, fmt.Errorf("this member has no address on %v", r.link)
@@ -290,7 +306,7 @@ func (n *Net) dial(ctx context.Context, r route, address string, protocols ...st
 	if err != nil {
 		return nil, err
 	}
-	conn := tls.Client(&wire{Conn: raw}, n.security(r.to, protocols...))
+	conn := tls.Client(newWire(raw), n.security(r.to, protocols...))
 	if err = conn.HandshakeContext(ctx); err == nil {
 		err = n.admit(r.to, conn)
 	}

@@ -3,6 +3,7 @@ package link
 import (
 	"crypto/tls"
 	"errors"
+	"net"
 	"time"
 
 	"holdfast/engine/model"
@@ -111,6 +112,8 @@ func (n *Net) admit(id model.NodeID, conn *tls.Conn) error {
 	defer n.mu.Unlock()
 	p := n.peers[id]
 	switch {
+	case n.ctx.Err() != nil:
+		return net.ErrClosed // Close would miss this connection
 	case err != nil || p == nil || n.members[id].Key != key:
 		return ErrStranger // it has this member's own key, or was replaced a moment ago
 	case p.revoked:

@@ -22,6 +22,9 @@ type poller struct {
 	reading
 }
 
+// small is the size of a write for which polling pays.
+const small = 8 << 10
+
 // record is how soon more has come of late.
 type record int
 

@@ -47,31 +47,18 @@ const (
 	longestFields = 16 << 10
 )
 
-// sealedWays is a connection's two directions. Each has keys of its own, because both count their parts from zero.
-type sealedWays struct{ out, in *sealed }
-
-func (w sealedWays) put(p packet) error            { return w.out.put(p) }
-func (w sealedWays) flush() error                  { return w.out.wire.flush() }
-func (w sealedWays) next() (*model.Message, error) { return w.in.next() }
-func (w sealedWays) quiet() bool                   { return w.in.wire.quiet() }
-
-// newSealed returns the coding of one end. The end that listens says when it has left TLS, which would read on into the first message.
-// For the same reason it sends nothing before a message has come.
-func newSealed(conn *tls.Conn, listens bool) (w sealedWays, err error) {
+// newSealed leaves TLS on a connection. The dialling end sends and the listening end receives, never the reverse: both
+// directions would have the same keys and nonces.
+//
+// The sender waits for one byte from the receiver. Otherwise the receiver's TLS could read ahead into the first message.
+func newSealed(conn *tls.Conn, listens bool) (s *sealed, err error) {
 	if ready := []byte{0}; listens {
 		_, err = conn.Write(ready)
 	} else {
 		_, err = io.ReadFull(conn, ready)
 	}
 	state := conn.ConnectionState()
-	way := func(name string) *sealed {
-		return &sealed{wire: below(conn), label: "EXPORTER-" + state.NegotiatedProtocol + name, suite: state.CipherSuite, export: state.ExportKeyingMaterial}
-	}
-	data, answers := way(""), way(" answers")
-	if listens {
-		return sealedWays{out: answers, in: data}, err
-	}
-	return sealedWays{out: data, in: answers}, err
+	return &sealed{wire: below(conn), label: "EXPORTER-" + state.NegotiatedProtocol, suite: state.CipherSuite, export: state.ExportKeyingMaterial}, err
 }
 
 // step makes key and nonce those of the next part.
@@ -122,6 +109,8 @@ func (s *sealed) put(p packet) error {
 	return nil
 }
 
+func (s *sealed) flush() error { return s.wire.flush() }
+
 func (s *sealed) seal(b []byte) error {
 	if err := s.step(); err != nil {
 		return err
@@ -142,24 +131,21 @@ func (s *sealed) next() (m *model.Message, err error) {
 	if err := s.open(s.fields[:fields]); err != nil {
 		return nil, err
 	}
-	if m, err = Decode(s.fields[:fields]); err != nil || data == 0 {
-		return m, err
+	if m, err = Decode(s.fields[:fields]); err != nil {
+		return nil, err
 	}
-	m.Data = buffer.Get(int(data) + tag)[:data]
-	for at := 0; at < len(m.Data) && err == nil; at += part {
-		err = s.open(m.Data[at:min(at+part, len(m.Data))])
+	if m.Data != nil { // they would lie in s.fields, which the next message overwrites
+		return nil, fmt.Errorf("%w: it has data among its fields", ErrMessage)
 	}
-	return m, err
-}
-
-// peek has the wire read all of the next message but its data, and takes nothing of it.
-func (s *sealed) peek() error {
-	r := s.wire.buffered()
-	sizes, err := r.Peek(len(s.sizes))
-	if err == nil {
-		_, err = r.Peek(len(sizes) + int(min(binary.LittleEndian.Uint32(sizes), longestFields)) + tag)
+	if data > 0 {
+		m.Data = buffer.Get(int(data) + tag)[:data]
 	}
-	return err
+	for at := 0; at < len(m.Data); at += part {
+		if err := s.open(m.Data[at:min(at+part, len(m.Data))]); err != nil {
+			return nil, err
+		}
+	}
+	return m, nil
 }
 
 // open fills b with the next part. Its tag is read into the room behind b.

@@ -1,35 +1,25 @@
 package link
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
-	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"holdfast/engine/model"
 	"holdfast/xen/buffer"
 )
 
 const (
-	// queued is how many messages may wait for one way. What comes then is dropped: the engine says it again.
+	// queued is how many messages may wait on one route. Further ones are dropped, and the engine repeats them.
 	queued = 1024
-	// largest is the largest message that is taken. Who was away for long, or is new, gets the pool's whole state in one: documents alone may have 4 MiB.
-	largest = 16 << 20
-	// largestData is the same for those with data: an extent of a disk, and a head.
-	largestData = 65 << 20
-	// queuedData is how many bytes of them may wait for one way, and queuedParts how many there may be.
+	// queuedData and queuedParts bound a data route's queue, in bytes and in messages.
 	queuedData  = 128 << 20
 	queuedParts = 8192
 )
 
-// sender sends messages one way. Whoever has one for it sends it himself, if that takes no time: to wake another thread takes a busy host longer than all
-// else. Otherwise a goroutine of its own does.
+// sender keeps one route connected and sends its queue in batches. Only its goroutine writes to its outlets.
 type sender struct {
 	n       *Net
 	route   route
@@ -39,38 +29,22 @@ type sender struct {
 	ctx     context.Context
 	stop    context.CancelFunc
 
-	mu  sync.Mutex // held while something is written
-	out *outlet    // nil: there is no connection
-
-	// back is the connection that the other member has made, if that has the lower number. Messages take it, and so carry TCP's acknowledgements of those
-	// which they answer. With a connection for each direction, the barrier behind each answer of a guest costs four packets in place of two.
+	// out is the connection that the sender has dialled; nil: there is none.
+	out atomic.Pointer[outlet]
+	// back is the connection that the peer has dialled, if the peer has the lower number. Messages prefer it, so that replies
+	// carry TCP's acknowledgements. With a connection for each direction, each barrier costs four packets instead of two.
 	back atomic.Pointer[outlet]
-	// owed is the connection over which the other member's data have come last, until a write is acknowledged. That takes it, for the same reason.
-	owed atomic.Pointer[outlet]
-}
-
-// way returns where to write, or nil. Its caller holds mu.
-func (s *sender) way() *outlet {
-	if back := s.back.Load(); back != nil && s.out != nil { // a member that cannot be reached at its address is to be noticed
-		return back
-	}
-	return s.out
 }
 
 // outlet is a connection to write to.
 type outlet struct {
 	coding
-	wire    *wire
-	socket  syscall.RawConn // nil: it is not the kernel's
-	answers *answers        // to data that leave here; nil: they take another way
-
-	unconfirmed int64     // bytes that the other end may not have yet
-	renewed     time.Time // the deadline
+	wire *wire
 }
 
 func newOutlet(out coding, conn *tls.Conn) *outlet {
 	below(conn).gather(whole)
-	return &outlet{coding: out, wire: below(conn), socket: below(conn).socket()}
+	return &outlet{coding: out, wire: below(conn)}
 }
 
 func (n *Net) newSender(r route, address string) *sender {
@@ -83,20 +57,20 @@ func (n *Net) newSender(r route, address string) *sender {
 	return s
 }
 
-// Send tells a member something. It never waits: a message that finds no way is lost. quickly says that its caller has time to send it.
-func (n *Net) Send(link model.Link, m *model.Message, quickly bool) {
+// Send queues a message for a member. It never waits: without a route, or room in its queue, the message is lost.
+// The last argument is ignored.
+func (n *Net) Send(link model.Link, m *model.Message, _ bool) {
 	n.mu.Lock()
 	s := n.senders[route{to: m.To, link: link}]
 	n.mu.Unlock()
-	if s == nil {
-		return
+	if s != nil {
+		s.add(m, nil)
 	}
-	s.add(m, nil, quickly)
 }
 
-// SendData tells a member something that comes with a guest's data, over a connection of its own. It never waits either: what finds no room is lost.
-// It holds the lease of the data for as long as it needs them.
-func (n *Net) SendData(link model.Link, m *model.Message, lease *buffer.Lease, quickly bool) {
+// SendData is like Send for a message with a guest's disk data, which takes a connection of its own. It does not copy the
+// data, and holds their lease until they are sent.
+func (n *Net) SendData(link model.Link, m *model.Message, lease *buffer.Lease, _ bool) {
 	r := route{m.To, link, true}
 	n.mu.Lock()
 	s := n.senders[r]
@@ -106,18 +80,19 @@ func (n *Net) SendData(link model.Link, m *model.Message, lease *buffer.Lease, q
 	}
 	n.mu.Unlock()
 	if s != nil && s.waiting.Load() < queuedData {
-		s.add(m, lease, quickly)
+		s.add(m, lease)
 	}
 }
 
-func (s *sender) add(m *model.Message, lease *buffer.Lease, quickly bool) {
-	p := packet{fields: make([]byte, 0, 128+len(m.Sums)), lease: lease, progress: m.Progress(), alone: m.Alone}
+func (s *sender) add(m *model.Message, lease *buffer.Lease) {
+	p := packet{fields: make([]byte, 0, 128+len(m.Sums)), lease: lease, progress: m.Progress()}
 	if s.route.data {
 		p.fields, p.data = encodeFields(p.fields, m), m.Data
 	} else {
 		p.fields = Encode(p.fields, m)
 	}
-	if quickly && s.atOnce(p) {
+	if !p.fits(s.route) { // the peer would hang up, and lose the messages behind this one too
+		s.n.cfg.Log.Error("message too large to send", "kind", m.Kind, "to", m.To, "bytes", p.size())
 		return
 	}
 	lease.Hold()
@@ -125,35 +100,29 @@ func (s *sender) add(m *model.Message, lease *buffer.Lease, quickly bool) {
 	case s.queue <- p:
 		s.waiting.Add(p.size())
 	default:
+		lease.Release()
 	}
 }
 
-// run keeps the way connected.
+// run keeps the route connected.
 func (s *sender) run() {
-	protocols := []string{protocolBothWays, protocolMessages}
-	if s.route.data {
-		protocols = []string{protocolAnswered, protocolSealed, protocolData}
-	}
 	for s.ctx.Err() == nil {
-		conn, err := s.n.dial(s.ctx, s.route, s.address, protocols...)
+		conn, err := s.n.dial(s.ctx, s.route, s.address, s.route.protocols()...)
 		if err != nil {
-			if errors.Is(err, ErrStranger) { // that a member is silent the engine says
+			if errors.Is(err, ErrStranger) { // the engine reports a member that is merely silent
 				s.n.cfg.Stranger(s.route.link, s.route.to, s.address, err)
 			}
 			s.drop()
 			s.n.pause(s.n.cfg.Silence / 8)
 			continue
 		}
-		hangUp := func() { _ = below(conn).Close() } // without a farewell, which would have to wait for what is being written
-		end := context.AfterFunc(s.ctx, hangUp)
-		if !s.route.data && s.back.Load() == nil { // one for data is made when there is something to send, and an unused one may end unnoticed
-			s.drop() // what waited for the connection is old
+		// What waited for the connection is stale. But a data route is first dialled for the message that waits.
+		if !s.route.data && s.back.Load() == nil {
+			s.drop()
 		}
 		began := time.Now()
-		s.write(conn)
-		end()
-		hangUp()
-		s.n.pause(s.n.cfg.Silence/8 - time.Since(began)) // who refuses this member hangs up at once, each time
+		s.serve(conn)
+		s.n.pause(s.n.cfg.Silence/8 - time.Since(began)) // a peer that refuses this member hangs up at once, each time
 	}
 }
 
@@ -163,106 +132,42 @@ func (s *sender) drop() {
 		select {
 		case p := <-s.queue:
 			s.waiting.Add(-p.size())
+			p.lease.Release()
 		default:
 			return
 		}
 	}
 }
 
-const (
-	// small is how much is written at once, and underway how much the other end may not have confirmed then. The kernel has room for both, so nobody waits.
-	small    = 8 << 10
-	underway = 32 << 10
-	// wrapping is what a coding adds to a small message, at most.
-	wrapping = 64
-)
-
-// atOnce sends a message if nothing is before it, and nobody has to wait for that.
-func (s *sender) atOnce(p packet) bool {
-	if p.size() > small || len(s.queue) > 0 || !s.mu.TryLock() {
-		return false
-	}
-	defer s.mu.Unlock()
-	o := s.way()
-	if o == nil {
-		return false
-	}
-	if p.progress != (model.Progress{}) {
-		o = cmp.Or(s.owed.Swap(nil), o)
-	}
-	if p.alone {
-		s.n.awaited.Store(o.answers)
-	}
-	return o.roomy() && o.end(s.put(o, p))
-}
-
-// end sends what was put, and reports whether all went well. If not it hangs up, and whoever made the connection makes it anew.
-func (o *outlet) end(err error) bool {
-	if err == nil {
-		err = o.flush()
-	}
-	if err != nil {
-		_ = o.wire.Close()
-	}
-	return err == nil
-}
-
-// roomy reports whether the kernel takes a small message at once. It asks only when what was sent since the last time may have filled the room.
-func (o *outlet) roomy() bool {
-	if o.socket == nil {
-		return false
-	}
-	if o.unconfirmed >= underway {
-		_ = o.socket.Control(func(fd uintptr) {
-			if n, err := unix.IoctlGetInt(int(fd), unix.SIOCOUTQ); err == nil {
-				o.unconfirmed = int64(n)
-			}
-		})
-	}
-	return o.unconfirmed < underway
-}
-
-// put writes a message to the buffer, which sends when it is full.
-func (s *sender) put(o *outlet, p packet) error {
-	if lasts := s.n.cfg.Silence / 8; time.Since(o.renewed) >= lasts { // to move a timer takes as long as to seal a small message
-		o.renewed = time.Now()
-		if err := o.wire.SetWriteDeadline(o.renewed.Add(lasts + s.n.cfg.Silence)); err != nil {
-			return err
-		}
-	}
-	o.unconfirmed += p.size() + wrapping
-	return o.put(p)
-}
-
-// write sends until the connection fails or ends.
-func (s *sender) write(conn *tls.Conn) {
+// serve sends until the connection fails or the sender is stopped, and closes the connection.
+func (s *sender) serve(conn *tls.Conn) {
+	hangUp := func() { _ = below(conn).Close() } // without TLS's close_notify, which would wait behind a blocked write
+	defer hangUp()
+	defer context.AfterFunc(s.ctx, hangUp)()
 	out, err := s.n.coding(conn, false)
 	if err != nil {
 		s.drop() // as without a connection
 		return
 	}
-	o, protocol := newOutlet(out, conn), conn.ConnectionState().NegotiatedProtocol
-	if protocol == protocolAnswered {
-		o.answers = s.n.newAnswers(s.route, out.(sealedWays))
-	}
-	s.use(o)
-	defer s.use(nil)
+	s.out.Store(newOutlet(out, conn))
+	defer s.out.Store(nil)
+
+	// Reading notices at once that the connection has ended. Otherwise the next message would, and be lost.
 	ended := make(chan struct{})
-	go func() { // else a message would find that out, and be lost
+	bothWays := conn.ConnectionState().NegotiatedProtocol == protocolBothWays
+	s.n.group.Go(func() {
 		defer close(ended)
-		switch protocol {
-		case protocolBothWays:
-			s.n.take(s.route.link, s.route.to, out, nil)
-		case protocolAnswered:
-			o.answers.read()
-		default:
-			_, _ = below(conn).Conn.Read(make([]byte, 1)) // the other end says nothing but its farewell
+		if bothWays {
+			s.n.take(s.route.link, s.route.to, out)
+		} else {
+			_, _ = below(conn).Conn.Read(make([]byte, 1)) // the peer sends nothing but close_notify
 		}
-	}()
+	})
 	for {
 		select {
 		case p := <-s.queue:
-			if !s.some(p) {
+			if o := s.way(); s.batch(o, p) != nil {
+				_ = o.wire.Close() // whoever dialled it dials again
 				return
 			}
 		case <-ended:
@@ -273,35 +178,37 @@ func (s *sender) write(conn *tls.Conn) {
 	}
 }
 
-func (s *sender) use(o *outlet) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.out = o
+// way returns where to write, or nil. The peer's connection alone does not count: that a member cannot be reached at its
+// address has to be noticed.
+func (s *sender) way() *outlet {
+	out := s.out.Load()
+	if back := s.back.Load(); back != nil && out != nil {
+		return back
+	}
+	return out
 }
 
-// some sends a message, and what waits behind it until there is enough for the kernel. It leaves out what the next one says as well.
-// It reports whether all went well.
-func (s *sender) some(p packet) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	o := s.way()
+// batch sends p and what waits behind it, until there is enough for one system call. It skips an acknowledgement that the next
+// one supersedes.
+func (s *sender) batch(o *outlet, p packet) error {
+	err := o.wire.SetWriteDeadline(time.Now().Add(s.n.cfg.Silence))
 	for bytes, more := int64(0), true; more; {
 		var next packet
 		s.waiting.Add(-p.size())
-		if bytes, more = bytes+p.size(), false; bytes < together {
+		if bytes, more = bytes+p.size(), false; bytes < together && err == nil {
 			select {
 			case next, more = <-s.queue:
 			default:
 			}
 		}
-		if !next.progress.Outdates(p.progress) {
-			if err := s.put(o, p); err != nil {
-				s.waiting.Add(-next.size())
-				return o.end(err)
-			}
+		if err == nil && !next.progress.Outdates(p.progress) {
+			err = o.put(p)
 		}
 		p.lease.Release()
 		p = next
 	}
-	return o.end(nil)
+	if err != nil {
+		return err
+	}
+	return o.flush()
 }

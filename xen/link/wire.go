@@ -6,7 +6,6 @@ import (
 	"errors"
 	"io"
 	"net"
-	"sync"
 	"sync/atomic"
 	"syscall"
 )
@@ -19,8 +18,10 @@ type wire struct {
 	source io.Reader     // what fills it; nil: the connection, whose reader sleeps until something comes
 	closed atomic.Pointer[func()]
 
-	mu      sync.Mutex // the encryption writes by itself too, when it reads or closes
-	most    int        // what is written waits for flush, or until there is so much of it
+	// writing is the lock of what follows: TLS also writes alerts when it reads or closes. It is held while a write blocks, so
+	// it is a channel. Waiting for a mutex would stop the clock of a synctest bubble, and the write's deadline with it.
+	writing chan struct{}
+	most    int // what is written waits for flush, or until there is so much of it
 	waiting []byte
 }
 
@@ -30,6 +31,11 @@ const (
 	// whole is up to what size a message leaves in one call all the same. The other end can do nothing with a part, and each would wake it.
 	whole = 2 << 20
 )
+
+func newWire(conn net.Conn) *wire { return &wire{Conn: conn, writing: make(chan struct{}, 1)} }
+
+func (w *wire) lock()   { w.writing <- struct{}{} }
+func (w *wire) unlock() { <-w.writing }
 
 // below returns the wire of an encrypted connection.
 func below(conn *tls.Conn) *wire { return conn.NetConn().(*wire) }
@@ -44,13 +50,11 @@ func (w *wire) Close() error {
 	return w.Conn.Close()
 }
 
-func (w *wire) Read(b []byte) (int, error) { return w.buffered().Read(b) }
-
-func (w *wire) buffered() *bufio.Reader {
+func (w *wire) Read(b []byte) (int, error) {
 	if w.reader == nil {
 		w.reader = bufio.NewReaderSize(filler{w}, together)
 	}
-	return w.reader
+	return w.reader.Read(b)
 }
 
 // filler fills a wire's reader from the source that it has by now.
@@ -71,9 +75,6 @@ func (w *wire) socket() (socket syscall.RawConn) {
 	return socket
 }
 
-// quiet reports whether nothing more has come than what was read.
-func (w *wire) quiet() bool { return w.reader == nil || w.reader.Buffered() == 0 }
-
 func (w *wire) Write(b []byte) (int, error) {
 	if err := w.add(func(waiting []byte) []byte { return append(waiting, b...) }); err != nil {
 		return 0, err
@@ -83,8 +84,8 @@ func (w *wire) Write(b []byte) (int, error) {
 
 // add writes what more appends to that which waits.
 func (w *wire) add(more func(waiting []byte) []byte) error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	w.lock()
+	defer w.unlock()
 	if w.waiting = more(w.waiting); len(w.waiting) < w.most {
 		return nil
 	}
@@ -93,14 +94,14 @@ func (w *wire) add(more func(waiting []byte) []byte) error {
 
 // gather has what is written wait from now on, up to so many bytes.
 func (w *wire) gather(most int) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	w.lock()
+	defer w.unlock()
 	w.most = most
 }
 
 func (w *wire) flush() error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	w.lock()
+	defer w.unlock()
 	return w.send()
 }
 

@@ -65,12 +65,12 @@ type Disks struct {
 	// TimeoutSeconds is how long a copy may take for an operation before it counts as failed. 0 means DiskTimeout. Short: a guest waits less for a disk
 	// that hangs. Long: storage that changes its path meanwhile costs no resync.
 	TimeoutSeconds int `toml:"timeout-seconds,omitempty"`
-	// PollMicroseconds is how long this host looks for the other one's next write, or its answer to one, before it sleeps.
-	// nil means DiskPoll, or 0 with a single processor.
+	// PollMicroseconds is how long this host busy-polls for the other one's next write before it sleeps. That costs up to one
+	// processor while a guest writes. nil means 0: never.
 	PollMicroseconds *int `toml:"poll-microseconds,omitempty"`
 }
 
-// DiskPoll is Disks.PollMicroseconds unless it is given.
+// DiskPoll is a reasonable Disks.PollMicroseconds for a host that is to poll. Polling is off by default.
 const DiskPoll = 500 * time.Microsecond
 
 // DiskTimeout is Disks.TimeoutSeconds unless it is given.

@@ -1,92 +1,31 @@
-// Package turns has a connection read on while its reader is held up. Whoever reads a request does best to carry it out himself: to wake another thread takes
-// a busy host longer than all else. But a disk may not answer, and others ask for something over the same connection.
+// Package turns does nothing. It handed a connection to another goroutine while its reader executed a request; readers now
+// only queue requests. The package remains so that programs which import it still compile.
 package turns
 
-import (
-	"sync"
-	"time"
-)
+import "time"
 
-// heldUp is after what time a reader is relieved. An answer of a slow disk comes sooner.
-const heldUp = 100 * time.Millisecond
+// Reader is the reader of a connection, which is never replaced.
+//
+// Deprecated: queue the request instead of executing it in the reader.
+type Reader struct{}
 
-// Reader is who reads a connection at present. The zero value is ready.
-type Reader struct {
-	mu    sync.Mutex
-	turn  int
-	since time.Time // when the present one began to do something else; zero: it reads
-}
-
-// Do does something else in between, and reports whether the caller is still the reader then. If not, it reads no more.
-func (r *Reader) Do(f func()) bool {
-	r.mu.Lock()
-	turn := r.turn
-	r.since = time.Now()
-	r.mu.Unlock()
+// Do calls f and returns true.
+func (*Reader) Do(f func()) bool {
 	f()
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.turn != turn {
-		return false
-	}
-	r.since = time.Time{}
 	return true
 }
 
-// Away returns for how long the reader has been doing something else, or 0.
-func (r *Reader) Away() time.Duration {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.since.IsZero() {
-		return 0
-	}
-	return time.Since(r.since)
-}
+// Away returns 0.
+func (*Reader) Away() time.Duration { return 0 }
 
-// Relieve has another goroutine read on if the reader is held up.
-func (r *Reader) Relieve(read func()) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.since.IsZero() || time.Since(r.since) < heldUp {
-		return
-	}
-	r.turn++
-	r.since = time.Time{}
-	go read()
-}
+// Relieve does nothing.
+func (*Reader) Relieve(read func()) {}
 
-// Group are the connections of which somebody looks after the readers. The zero value is empty.
-type Group struct {
-	mu   sync.Mutex
-	next int
-	all  map[int]func()
-}
+// Group is the type of link.Config.Readers and nbd.Export.Readers, which are ignored.
+type Group struct{}
 
-// Add has relieve called with each Relieve of the group, until the function that it returns is called. nil is a group that nobody looks after.
-func (g *Group) Add(relieve func()) (remove func()) {
-	if g == nil {
-		return func() {}
-	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.all == nil {
-		g.all = map[int]func(){}
-	}
-	g.next++
-	number := g.next
-	g.all[number] = relieve
-	return func() {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		delete(g.all, number)
-	}
-}
+// Add does nothing, and neither does the function that it returns.
+func (*Group) Add(relieve func()) (remove func()) { return func() {} }
 
-// Relieve relieves the readers that are held up.
-func (g *Group) Relieve() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for _, relieve := range g.all {
-		relieve()
-	}
-}
+// Relieve does nothing.
+func (*Group) Relieve() {}

@@ -163,7 +163,6 @@ func (s *setup) run() error {
 		stop(errStopped)
 	}()
 	daemon.BoundGarbage()
-	_ = daemon.Calm(ctx, time.Millisecond) // as holdfastd does; it needs root
 	if err := daemon.Run(ctx, cfg); !errors.Is(err, errStopped) {
 		return err
 	}

@@ -61,12 +61,11 @@ type Export struct {
 	SectorSize int
 	// Trim offers clients to discard sectors.
 	Trim bool
-	// Handle takes a request. It may wait, and then so does the client. alone says that the client seems to ask for one
-	// thing after the other. Then nothing is lost if Handle does it before it returns.
+	// Handle takes a request, in the goroutine that reads its connection. While it waits, so does the client. alone is always false.
 	Handle func(r *Request, alone bool)
 	// Room bounds the requests under way, of all connections together.
 	Room *Room
-	// Readers are those of the connections, among others. Somebody relieves them, so that a request which Handle does before it returns holds up no other; nil: nobody does.
+	// Deprecated: Readers is ignored.
 	Readers *turns.Group
 
 	grown atomic.Int64 // the size by now, if Grow was called
@@ -91,25 +90,14 @@ func (e *Export) Serve(ctx context.Context, raw net.Conn) error {
 	c := newConn(raw, e.Room)
 	go c.write()
 	defer context.AfterFunc(ctx, c.close)()
-	over := make(chan error, 1)
-	read := func(together int) {
-		if err := e.requests(c, r, &manner{together: together}); !errors.Is(err, errRelieved) {
-			over <- err
-		}
-	}
-	defer e.Readers.Add(func() { c.reader.Relieve(func() { read(patience) }) })()
-	go read(0)
-	err := <-over
+	err := e.requests(c, r)
 	c.close()
 	<-c.ended
 	return err
 }
 
-// errRelieved ends a reader in whose place another one reads.
-var errRelieved = errors.New("nbd: somebody else reads")
-
 // requests takes requests until there are no more.
-func (e *Export) requests(c *conn, r *bufio.Reader, m *manner) error {
+func (e *Export) requests(c *conn, r *bufio.Reader) error {
 	for {
 		var head [28]byte
 		if _, err := io.ReadFull(r, head[:]); err != nil {
@@ -134,7 +122,7 @@ func (e *Export) requests(c *conn, r *bufio.Reader, m *manner) error {
 		if command == commandRead || command == commandWrite {
 			q.Length = int(min(length, Largest))
 		}
-		overlaps := c.begin(q)
+		c.begin(q)
 		if command == commandWrite {
 			q.Data = buffer.Get(q.Length)
 			if _, err := io.ReadFull(r, q.Data); err != nil {
@@ -146,11 +134,7 @@ func (e *Export) requests(c *conn, r *bufio.Reader, m *manner) error {
 			c.send(q, wrong, nil)
 			continue
 		}
-		if !m.alone(r.Buffered() > 0, overlaps) {
-			e.Handle(q, false)
-		} else if !m.timed(&c.reader, func() { e.Handle(q, true) }) {
-			return errRelieved
-		}
+		e.Handle(q, false)
 	}
 }
 

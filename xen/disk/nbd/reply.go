@@ -7,11 +7,9 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
-
-	"holdfast/xen/turns"
 )
 
-// Reply answers the request. A read without an error is answered with its data, in parts that nobody changes afterwards.
+// Reply answers the request, and never waits. A read without an error is answered with its data, in parts that nobody changes afterwards.
 //
 // net.ErrClosed hangs up in place of an answer. The kernel's client then asks the next server, whereas it would pass any error on to the guest.
 func (q *Request) Reply(err error, data ...[]byte) {
@@ -30,19 +28,15 @@ func (q *Request) Reply(err error, data ...[]byte) {
 
 // conn is a connection with requests under way.
 type conn struct {
-	raw    net.Conn
-	direct syscall.RawConn // nil: there is none
-	room   *Room
-	ended  chan struct{} // closed when nothing is written any more
-	reader turns.Reader
+	raw   net.Conn
+	room  *Room
+	ended chan struct{} // closed when nothing is written any more
 
 	mu       sync.Mutex
 	more     *sync.Cond // there is something to write
 	answered *sync.Cond // no request is without its reply
-	writing  bool       // by the goroutine that does so
 	out      batch
-	busy     int  // requests without a reply on the wire
-	passed   bool // a reply has left while a request was unread
+	busy     int // requests without a reply on the wire
 	closed   bool
 }
 
@@ -60,16 +54,12 @@ func newConn(raw net.Conn, room *Room) *conn {
 	c := &conn{raw: raw, room: room, ended: make(chan struct{})}
 	c.more, c.answered = sync.NewCond(&c.mu), sync.NewCond(&c.mu)
 	if s, ok := raw.(syscall.Conn); ok {
-		c.direct, _ = s.SyscallConn()
-	}
-	if c.direct != nil { // a wish, which only root has granted
-		_ = c.direct.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, ahead) })
+		if socket, err := s.SyscallConn(); err == nil { // best effort: only root may force the size
+			_ = socket.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_SNDBUFFORCE, ahead) })
+		}
 	}
 	return c
 }
-
-// little is how large an answer may be that is written at once.
-const little = 64 << 10
 
 // Confirm answers writes that are done. Those of one connection wake its client once.
 func Confirm(writes []*Request) {
@@ -81,7 +71,7 @@ func Confirm(writes []*Request) {
 			b.replies, b.taken = b.replies+1, b.taken+writes[0].taken
 		}
 		b.parts = net.Buffers{heads}
-		c.add(b, true)
+		c.add(b)
 	}
 }
 
@@ -98,63 +88,27 @@ func (c *conn) send(q *Request, number uint32, data [][]byte) {
 	if q.Op == Read && number == 0 {
 		parts = append(parts, data...)
 	}
-	c.add(batch{parts, 1, q.taken}, len(parts) == 1 || q.Length <= little)
+	c.add(batch{parts, 1, q.taken})
 }
 
-// add writes small replies at once if it can, and leaves all else to the goroutine that may wait.
-func (c *conn) add(b batch, small bool) {
+// add queues replies for the writing goroutine. The room bounds that queue.
+func (c *conn) add(b batch) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
 		c.room.give(b.taken)
 		return
 	}
-	c.passed = c.passed || c.unread()
-	if c.out.replies == 0 && !c.writing && small {
-		if b.parts = c.pass(b.parts); len(b.parts) == 0 {
-			c.room.give(b.taken)
-			c.written(b.replies)
-			return
-		}
-	}
 	c.out = batch{append(c.out.parts, b.parts...), c.out.replies + b.replies, c.out.taken + b.taken}
 	c.more.Signal()
 }
 
-// pass writes as much as it can without waiting, and returns the rest.
-func (c *conn) pass(parts net.Buffers) net.Buffers {
-	if c.direct == nil {
-		return parts
-	}
-	n := 0
-	_ = c.direct.Write(func(fd uintptr) bool { // the other goroutine meets the error as well
-		n, _ = unix.Writev(int(fd), parts)
-		return true
-	})
-	for len(parts) > 0 && n >= len(parts[0]) {
-		n, parts = n-len(parts[0]), parts[1:]
-	}
-	if n > 0 {
-		parts[0] = parts[0][n:]
-	}
-	return parts
-}
-
-// written notes that replies are on the wire. Its caller holds mu.
-func (c *conn) written(replies int) {
-	if c.busy -= replies; c.busy == 0 {
-		c.answered.Broadcast()
-	}
-}
-
-// begin notes a request, and waits for room for it. It reports whether the request came before an earlier one had its answer.
-func (c *conn) begin(q *Request) (overlaps bool) {
+// begin notes a request, and waits for room for it.
+func (c *conn) begin(q *Request) {
 	q.taken = c.room.take(q.Length)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	overlaps, c.passed = c.busy > 0 || c.passed, false
 	c.busy++
-	return overlaps
 }
 
 // drain waits until every request has its reply.
@@ -177,15 +131,16 @@ func (c *conn) write() {
 			continue
 		}
 		out := c.out
-		c.out, c.writing = batch{}, true
+		c.out = batch{}
 		c.mu.Unlock()
 		if _, err := out.parts.WriteTo(c.raw); err != nil {
 			_ = c.raw.Close() // ends the reading
 		}
 		c.room.give(out.taken)
 		c.mu.Lock()
-		c.writing = false
-		c.written(out.replies)
+		if c.busy -= out.replies; c.busy == 0 {
+			c.answered.Broadcast()
+		}
 	}
 	c.room.give(c.out.taken)
 }
@@ -193,9 +148,9 @@ func (c *conn) write() {
 // close ends the connection. Replies that come later go nowhere.
 func (c *conn) close() {
 	c.mu.Lock()
-	defer c.mu.Unlock()
 	c.closed = true
 	c.more.Signal()
 	c.answered.Broadcast()
+	c.mu.Unlock()
 	_ = c.raw.Close()
 }

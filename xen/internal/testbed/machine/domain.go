@@ -47,7 +47,7 @@ func (m *Machine) createDomain(name string) (*domain, error) {
 	if d.guest, err = guest.NewMachine(v.config); err != nil {
 		return nil, err
 	}
-	d.memory = newMemory(d.guest)
+	d.memory = newMemory(d.guest, v.spec.Memory)
 	if old := m.domains[v]; old != nil {
 		old.destroy()
 	}

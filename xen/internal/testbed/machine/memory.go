@@ -4,6 +4,8 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"slices"
+	"time"
 
 	"holdfast/sim/guest"
 	"holdfast/xen/hypervisor"
@@ -11,19 +13,30 @@ import (
 )
 
 // memory is a guest's memory as the hypervisor shows it, in frames: the pages of the simulated machine, then a checksum for each sector of its disk.
+//
+// A guest with a stated size also has one blank frame of ballast for each MiB, which takes as long to read as that MiB would. So its first copy lasts
+// long enough for faults to hit it, and costs little. Ballast never changes.
 type memory struct {
 	bytes     []byte
 	checksums int    // where those begin
 	dirty     []bool // by frame
 	changes   guest.Checkpoint
+	ballast   []bool // whether each frame was written to a twin
 }
 
-func newMemory(g *guest.Machine) memory {
-	m := memory{checksums: g.Pages() * guest.PageBytes}
+// ballastTime is how long a MiB takes at 10 Gbit/s.
+const ballastTime = 850 * time.Microsecond
+
+func newMemory(g *guest.Machine, sizeMiB int) memory {
+	m := memory{checksums: g.Pages() * guest.PageBytes, ballast: make([]bool, sizeMiB)}
 	frames := (m.checksums + 4*int(g.Config().Sectors) + state.PageBytes - 1) / state.PageBytes
 	m.bytes, m.dirty = make([]byte, frames*state.PageBytes), make([]bool, frames)
 	return m
 }
+
+func (m *memory) frames() int { return len(m.dirty) + len(m.ballast) }
+
+func (m *memory) isBallast(f state.Frame) bool { return f >= state.Frame(len(m.dirty)) }
 
 func (m *memory) frame(f state.Frame) []byte {
 	return m.bytes[f*state.PageBytes:][:state.PageBytes]
@@ -68,8 +81,13 @@ func (d *domain) takeDirty() (frames []state.Frame) {
 
 func (d *domain) readFrames(frames []state.Frame, pages *state.Pages) {
 	d.refresh()
+	var blank [state.PageBytes]byte
 	for _, f := range frames {
-		pages.Add(f, d.memory.frame(f))
+		if d.memory.isBallast(f) {
+			pages.Add(f, blank[:])
+		} else {
+			pages.Add(f, d.memory.frame(f))
+		}
 	}
 }
 
@@ -89,6 +107,9 @@ func (d *domain) load(cpu []byte) error {
 	}
 	if err := image.Apply(&whole); err != nil {
 		return err
+	}
+	if missing := slices.Index(d.memory.ballast, false); missing >= 0 {
+		d.report("R3", fmt.Sprintf("MiB %d of its memory was never copied", missing))
 	}
 	d.vm.lives++
 	d.loaded = true
@@ -114,7 +135,7 @@ var _ hypervisor.Throttler = source{}
 
 func (s source) All() (frames []state.Frame, err error) {
 	err = s.set(func() {
-		for f := range s.d.memory.dirty {
+		for f := range s.d.memory.frames() {
 			frames = append(frames, state.Frame(f))
 		}
 	})
@@ -139,6 +160,15 @@ func (s source) Dirty() (count int, err error) {
 }
 
 func (s source) Read(frames []state.Frame, pages *state.Pages) error {
+	var took time.Duration
+	for _, f := range frames {
+		if s.d.memory.isBallast(f) {
+			took += ballastTime
+		}
+	}
+	if took > 0 {
+		s.p.sleep(took)
+	}
 	return s.set(func() { s.d.readFrames(frames, pages) })
 }
 
@@ -211,10 +241,14 @@ func (t twin) Write(changes *state.Changes) error {
 			t.d.report("R3", "a checkpoint was written into its memory while it ran")
 		}
 		for i, f := range changes.Frames {
-			if f >= state.Frame(len(t.d.memory.dirty)) {
+			switch m := &t.d.memory; {
+			case f >= state.Frame(m.frames()):
 				return fmt.Errorf("guest %s has no frame %d", t.d.vm.spec.Name, f)
+			case m.isBallast(f):
+				m.ballast[int(f)-len(m.dirty)] = true
+			default:
+				changes.Apply(i, m.frame(f))
 			}
-			changes.Apply(i, t.d.memory.frame(f))
 		}
 		return nil
 	})
