@@ -261,10 +261,10 @@ func remoteDisk(b *testing.B, name string) way {
 	return w
 }
 
-// BenchmarkDisk compares ways to a disk side by side: the raw file, qemu-nbd, and a guest's disk with one copy and with two, all on this machine.
+// BenchmarkDisk compares ways to a disk side by side: qemu-nbd, and a guest's disk with one copy and with two, all on this machine.
 // "make disk-bench" runs it.
 func BenchmarkDisk(b *testing.B) {
-	ways := []way{rawFile(b, device.System)}
+	var ways []way
 	if path, err := exec.LookPath("qemu-nbd"); err == nil {
 		ways = append(ways, qemuNBD(b, path))
 	}
@@ -276,13 +276,8 @@ func BenchmarkDisk(b *testing.B) {
 		b.Run(p.name, func(b *testing.B) {
 			for b.Loop() {
 				found := p.compare(b, ways)
-				one, two := found["one copy"], found["two copies"]
 				if peer, there := found["qemu-nbd"]; there {
-					b.ReportMetric(ratio(one, peer, rate), "one/qemu-nbd")
-				}
-				b.ReportMetric(ratio(two, one, rate), "two/one")
-				if p.depth == 1 {
-					b.ReportMetric(ratio(two, one, latency), "latency-two/one")
+					b.ReportMetric(ratio(found["one copy"], peer, rate), "one/qemu-nbd")
 				}
 			}
 			b.ReportMetric(0, "ns/op")
@@ -290,9 +285,9 @@ func BenchmarkDisk(b *testing.B) {
 	}
 }
 
-// BenchmarkDiskBesideEachCopy compares a mirrored write with one to each of its two copies alone. The other host's is the slower one, by its link.
-func BenchmarkDiskBesideEachCopy(b *testing.B) {
-	ways := []way{guestDisk(b, "here", "none", 0, 0), remoteDisk(b, "there"), guestDisk(b, "both", "ha", 0, 0)}
+// BenchmarkDiskBesideRemoteCopy compares a mirrored write with one to the other host's copy alone. No synchronous mirror can be faster than that.
+func BenchmarkDiskBesideRemoteCopy(b *testing.B) {
+	ways := []way{remoteDisk(b, "there"), guestDisk(b, "both", "ha", 0, 0)}
 	for _, w := range ways {
 		occupy(b, w)
 	}
@@ -300,7 +295,6 @@ func BenchmarkDiskBesideEachCopy(b *testing.B) {
 		b.Run(p.name, func(b *testing.B) {
 			for b.Loop() {
 				found := p.compare(b, ways)
-				b.ReportMetric(ratio(found["both"], found["here"], latency), "latency-both/here")
 				b.ReportMetric(ratio(found["both"], found["there"], latency), "latency-both/there")
 			}
 			b.ReportMetric(0, "ns/op")

@@ -1,6 +1,8 @@
 package daemon
 
 import (
+	"os"
+	"os/exec"
 	"runtime"
 	"runtime/metrics"
 	"testing"
@@ -27,4 +29,17 @@ func TestBoundGarbage(t *testing.T) {
 		}, 10*time.Second, 10*time.Millisecond, "with %d bytes alive", held)
 		runtime.KeepAlive(checkpoint)
 	}
+}
+
+// inOwnProcess reports whether this process is there for one test. If not, it has the test done in such a one.
+func inOwnProcess(t *testing.T) bool {
+	const alone = "HOLDFAST_TEST_ALONE"
+	if os.Getenv(alone) != "" {
+		return true
+	}
+	command := exec.Command(os.Args[0], "-test.run", "^"+t.Name()+"$", "-test.v")
+	command.Env = append(os.Environ(), alone+"=yes")
+	said, err := command.CombinedOutput()
+	require.NoError(t, err, "%s", said)
+	return false
 }

@@ -195,7 +195,7 @@ func (n *Net) listen(link model.Link, address string) error {
 	n.group.Go(func() {
 		for {
 			conn, err := l.Accept()
-			if err != nil && n.ctx.Err() != nil {
+			if errors.Is(err, net.ErrClosed) {
 				return
 			}
 			if err != nil { // out of descriptors, for example

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"holdfast/engine/model"
 )
 
 // polled is a connection whose reader has had all its messages early so far.
@@ -26,7 +28,7 @@ func newPolled(t *testing.T, most time.Duration, turn *atomic.Bool) *polled {
 	p.to, err = l.Accept()
 	require.NoError(t, err)
 	t.Cleanup(func() { _, _ = p.from.Close(), p.to.Close() })
-	p.poller = &poller{socket: (&wire{Conn: p.to}).socket(), most: most, turn: turn, record: best}
+	p.poller = &poller{socket: newWire(p.to).socket(), most: most, turn: turn, record: best}
 	return p
 }
 
@@ -95,4 +97,23 @@ func TestPollingHasToPay(t *testing.T) {
 			require.Equal(t, polls, r >= worthwhile, pattern)
 		}
 	}
+}
+
+// TestDataArriveWhilePolling: Config.Poll makes the reader of a data connection poll once writes follow each other closely.
+func TestDataArriveWhilePolling(t *testing.T) {
+	a, b := twoEnds(t)
+	b.Poll = 10 * time.Second
+	receiver, sender := b.open(t), a.open(t)
+	id := uint64(0)
+	send := func() {
+		id++
+		m := write(id, 512)
+		sender.SendData(model.LinkA1, &m, nil, false)
+		require.Equal(t, id, next(t, b.heard))
+	}
+	for deadline := time.Now().Add(time.Minute); !receiver.polling.Load(); send() {
+		require.True(t, time.Now().Before(deadline), "it never polls")
+	}
+	send()
+	require.NoError(t, sender.Close()) // which ends the polling
 }

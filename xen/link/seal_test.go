@@ -5,9 +5,11 @@ import (
 	"crypto/hkdf"
 	"crypto/sha256"
 	"crypto/tls"
+	"errors"
 	"io"
 	"math"
 	"net"
+	"os"
 	"slices"
 	"testing"
 
@@ -28,13 +30,13 @@ func (t tape) Write(b []byte) (int, error) { return t.Buffer.Write(b) }
 
 // onTape returns an end of a connection whose handshake has given a secret.
 func onTape(b *bytes.Buffer, secret string) *sealed {
-	return &sealed{wire: &wire{Conn: tape{Buffer: b}}, suite: tls.TLS_AES_128_GCM_SHA256, export: func(label string, context []byte, length int) ([]byte, error) {
+	return &sealed{wire: newWire(tape{Buffer: b}), suite: tls.TLS_AES_128_GCM_SHA256, export: func(label string, context []byte, length int) ([]byte, error) {
 		return hkdf.Key(sha256.New, []byte(secret), context, label, length)
 	}}
 }
 
 // recorded returns what goes over the wire for each of some messages.
-func recorded(t *testing.T, messages ...model.Message) (all [][]byte) {
+func recorded(t testing.TB, messages ...model.Message) (all [][]byte) {
 	var b bytes.Buffer
 	out := onTape(&b, "secret")
 	for _, m := range messages {
@@ -177,7 +179,7 @@ func TestDataTravelWithEachCoding(t *testing.T) {
 	b.Message = func(_ model.Link, m *model.Message, _ bool) { came <- *m }
 	b.open(t)
 	n := a.open(t)
-	for _, protocol := range []string{protocolData, protocolSealed, protocolAnswered} {
+	for _, protocol := range []string{protocolData, protocolSealed} {
 		conn, err := n.dial(t.Context(), route{2, model.LinkA1, true}, b.Members[2].Addresses[model.LinkA1], protocol)
 		require.NoError(t, err)
 		out, err := n.coding(conn, false)
@@ -193,27 +195,78 @@ func TestDataTravelWithEachCoding(t *testing.T) {
 	}
 }
 
-// TestEachDirectionHasItsKeys: both count their parts from zero, and a nonce that serves twice gives a key's secrets away.
-// The label of the third version is what released members use.
-func TestEachDirectionHasItsKeys(t *testing.T) {
+// TestReleasedMemberSealsAlike: testdata/sealed-819dd6c is what that release sends for these messages. It opens here, and this
+// release sends the same bytes.
+func TestReleasedMemberSealsAlike(t *testing.T) {
+	released, err := os.ReadFile("testdata/sealed-819dd6c")
+	require.NoError(t, err)
+	messages := []model.Message{write(1, 512), write(2, 0), write(3, 1024)}
+	messages[0].Sums, messages[0].Alone = []byte("sums"), true
+	got, err := taken("secret", released)
+	require.ErrorIs(t, err, io.EOF)
+	require.Equal(t, messages, got)
+	require.Equal(t, released, slices.Concat(recorded(t, messages...)...))
+}
+
+// TestReleasedMemberAgreesOnProtocols: the lists are those of release 819dd6c, which prefers a version of the data protocol
+// that is retired.
+func TestReleasedMemberAgreesOnProtocols(t *testing.T) {
 	a, b := twoEnds(t)
 	b.open(t)
 	n := a.open(t)
-	require.Equal(t, "EXPORTER-holdfast-data/3", connected(t, n, protocolSealed).out.label)
-	c, m := connected(t, n, protocolAnswered), write(1, 0)
-	var wire bytes.Buffer
-	c.out.wire, c.in.wire = onTape(&wire, "").wire, onTape(&wire, "").wire
-	require.NoError(t, c.put(packet{fields: encodeFields(nil, &m)}))
-	_, err := c.next()
-	require.ErrorIs(t, err, ErrMessage)
+	for r, c := range map[route]struct {
+		released []string
+		want     string
+	}{
+		{2, model.LinkA1, true}:  {[]string{"holdfast-data/4", "holdfast-data/3", "holdfast-data/1"}, "holdfast-data/3"},
+		{2, model.LinkA1, false}: {[]string{"holdfast-messages/2", "holdfast-messages/1"}, "holdfast-messages/2"},
+	} {
+		conn, err := n.dial(t.Context(), r, b.Members[2].Addresses[model.LinkA1], c.released...)
+		require.NoError(t, err)
+		require.Equal(t, c.want, conn.ConnectionState().NegotiatedProtocol, "the released member dials")
+		if r.data {
+			out, err := newSealed(conn, false)
+			require.NoError(t, err)
+			require.Equal(t, "EXPORTER-holdfast-data/3", out.label)
+		}
+		require.NoError(t, below(conn).Close())
+
+		chosen := slices.IndexFunc(c.released, func(p string) bool { return slices.Contains(r.protocols(), p) })
+		require.Equal(t, c.want, c.released[chosen], "the released member listens")
+	}
 }
 
-// connected returns member 1's end of a new connection for data to member 2.
-func connected(t *testing.T, n *Net, protocol string) sealedWays {
-	conn, err := n.dial(t.Context(), route{2, model.LinkA1, true}, n.cfg.Members[2].Addresses[model.LinkA1], protocol)
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = below(conn).Close() })
-	c, err := newSealed(conn, false)
-	require.NoError(t, err)
-	return c
+// FuzzSealed sends fields and data with valid tags, twice, and then overwrites a part of the recording and appends to it.
+// Whatever is delivered must have been sent, and must not change when the next message is read.
+func FuzzSealed(f *testing.F) {
+	m := write(1, 600)
+	f.Add(encodeFields(nil, &m), m.Data, uint16(0), []byte{})
+	f.Add(encodeFields(nil, &m), m.Data, uint16(4), []byte{0xff, 0xff, 0xff, 0xff})
+	f.Add(encodeFields(nil, &m), m.Data, uint16(700), []byte("noise"))
+	f.Add(Encode(nil, &m), []byte{}, uint16(0), []byte{})
+	f.Add([]byte{0xff}, []byte{}, uint16(0), []byte{})
+	f.Fuzz(func(t *testing.T, fields, data []byte, at uint16, noise []byte) {
+		var b bytes.Buffer
+		out, p := onTape(&b, "secret"), packet{fields: fields, data: data}
+		require.NoError(t, errors.Join(out.put(p), out.put(p)))
+		damaged := bytes.Clone(b.Bytes())
+		copy(damaged[int(at)%len(damaged):], noise)
+		got, err := taken("secret", damaged, noise)
+		require.True(t, errors.Is(err, ErrMessage) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF), err)
+
+		want, invalid := Decode(fields)
+		switch {
+		case invalid != nil || want.Data != nil || len(fields) > longestFields:
+			require.Empty(t, got)
+		case bytes.Equal(damaged, b.Bytes()):
+			require.Len(t, got, 2)
+		default:
+			require.Less(t, len(got), 2)
+		}
+		for _, m := range got {
+			require.True(t, bytes.Equal(data, m.Data))
+			m.Data = nil
+			require.Equal(t, *want, m)
+		}
+	})
 }

@@ -138,23 +138,23 @@ func (k *kept) put(p packet) error {
 	return err
 }
 
-// byHand returns a sender whose queue the test works off, and what it sends.
-func byHand(t *testing.T, r route) (*sender, *kept) {
+// byHand returns a sender whose queue the test works off with send, and what it sends.
+func byHand(t *testing.T, r route) (s *sender, out *kept, send func()) {
 	conn, far := net.Pipe()
 	t.Cleanup(func() { _ = far.Close() })
-	out := &kept{}
-	return &sender{n: &Net{}, route: r, queue: make(chan packet, queued), out: &outlet{coding: out, wire: &wire{Conn: conn}}}, out
+	s, out = &sender{n: &Net{}, route: r, queue: make(chan packet, queued)}, &kept{}
+	return s, out, func() { require.NoError(t, s.batch(&outlet{coding: out, wire: newWire(conn)}, <-s.queue)) }
 }
 
 // TestQueuedDataStay: a write may still wait for a slow link when it is long done, over another one.
 func TestQueuedDataStay(t *testing.T) {
-	s, out := byHand(t, route{data: true})
+	s, out, send := byHand(t, route{data: true})
 	data := []byte("block")
 	lease := buffer.NewLease(data)
-	s.add(&model.Message{Kind: model.MsgWrite, Data: data}, lease, false)
+	s.add(&model.Message{Kind: model.MsgWrite, Data: data}, lease)
 	lease.Release()
 	clear(buffer.Get(len(data)))
-	require.True(t, s.some(<-s.queue))
+	send()
 	require.Equal(t, "block", string(out.all[0].Data))
 	require.Panics(t, lease.Hold, "it was given back")
 }
@@ -168,11 +168,11 @@ func TestOnlyOutdatedProgressIsLeftOut(t *testing.T) {
 	flushed.ID, failed.Flags, other.Kind = 5, model.FlagError, model.MsgCopied
 	needed := []model.Message{ack(1, 7, 3), flushed, ack(1, 7, 4), failed, ack(1, 7, 6), ack(1, 7, 5), ack(2, 7, 8), ack(2, 8, 8), other, other, ack(1, 7, 9)}
 
-	s, out := byHand(t, route{})
+	s, out, send := byHand(t, route{})
 	for _, m := range append([]model.Message{ack(1, 7, 1), ack(1, 7, 2)}, needed...) {
-		s.add(&m, nil, false)
+		s.add(&m, nil)
 	}
-	require.True(t, s.some(<-s.queue))
+	send()
 	require.Equal(t, needed, out.all)
 	require.Zero(t, s.waiting.Load())
 }
@@ -193,10 +193,8 @@ func wayOf(t *testing.T, n *Net, to model.NodeID, back bool) (o *outlet) {
 	s := n.senders[route{to: to, link: model.LinkA1}]
 	n.mu.Unlock()
 	require.Eventually(t, func() bool {
-		s.mu.Lock()
-		defer s.mu.Unlock()
 		o = s.way()
-		return o != nil && (o != s.out) == back
+		return o != nil && (o != s.out.Load()) == back
 	}, 30*time.Second, time.Millisecond)
 	return o
 }
@@ -209,7 +207,7 @@ func TestAnswersCarryAcknowledgements(t *testing.T) {
 	way := wayOf(t, first, 2, false)
 	wayOf(t, second, 1, true)
 	talk(t, a, b, first, second, times)
-	require.NoError(t, way.socket.Control(func(fd uintptr) {
+	require.NoError(t, way.wire.socket().Control(func(fd uintptr) {
 		info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
 		require.NoError(t, err)
 		require.GreaterOrEqual(t, int(info.Data_segs_in), times)

@@ -8,6 +8,7 @@ import (
 	"net"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -206,4 +207,24 @@ func TestWritesAreConfirmedTogether(t *testing.T) {
 			require.Equal(t, be.AppendUint64([]byte("\x67\x44\x66\x98\x00\x00\x00\x00"), uint64(cookie)), read(t, conn, 16))
 		}
 	}
+}
+
+// TestVirtualTime: a client that reads no replies blocks neither Reply nor the bubble's clock, and no goroutine outlives Serve.
+func TestVirtualTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &memory{data: make([]byte, 1<<20)}
+		client, server := net.Pipe()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		ended := make(chan error)
+		go func() { ended <- m.export().Serve(ctx, server) }()
+		begin(t, client)
+		for range 3 {
+			_, err := client.Write(append(request(1, 0, 512), make([]byte, 512)...))
+			require.NoError(t, err)
+		}
+		<-ended
+		require.ErrorIs(t, ctx.Err(), context.DeadlineExceeded)
+		require.Equal(t, 3, m.writes)
+	})
 }
