@@ -1,0 +1,110 @@
+package inventory
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"holdfast/engine/model"
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/cluster"
+	"holdfast/xen/internal/events"
+)
+
+// candidate is a VM that this host has to restart if another host fails. Nothing of it runs here until then, so only a check shows
+// whether the host could.
+type candidate struct {
+	definition hypervisor.Definition
+	host       model.NodeID // that runs it
+}
+
+// candidates returns them all. A VM that has a domain here needs no check.
+func (inv *Inventory) candidates() (all []candidate) {
+	self := inv.node.Self()
+	for _, c := range inv.node.Pool().VMs() {
+		if c.Off || c.Primary == self || !c.Homes.Has(self) || c.Level == model.LevelNone {
+			continue
+		}
+		if v := inv.cfg.Guests.Find(c.VM); v != nil && !v.State().Running && !v.State().Paused {
+			all = append(all, candidate{v.Definition(), c.Primary})
+		}
+	}
+	return all
+}
+
+// inspectInterval is how often a host inspects itself, in case its software or its networks were changed.
+const inspectInterval = 10 * time.Minute
+
+// watchCandidates inspects this host periodically, and whenever its candidates change. The toolstack is slow, so nobody waits for that.
+func (inv *Inventory) watchCandidates() {
+	n := inv.node
+	var checked, now []candidate
+	var inspected time.Time
+	unbootable := false
+	for n.Do(func() { now, unbootable = inv.candidates(), inv.anyUnbootable() }) == nil {
+		if unbootable {
+			inv.Refresh(n.Context()) // so that the metrics show a repair even if nobody asks for the status
+		}
+		if inv.cfg.Hypervisor != nil && (time.Since(inspected) > inspectInterval || !slices.Equal(now, checked)) {
+			inv.answerMachine(n.Context(), "", &cluster.Reply{})
+			checked, inspected = now, time.Now()
+		}
+		n.Sleep(cluster.CheckInterval)
+	}
+}
+
+// prepare gets this host ready to boot a guest, which also shortens a failover, or returns why it could not boot it.
+func (inv *Inventory) prepare(ctx context.Context, definition hypervisor.Definition) error {
+	if definition.Disks != nil {
+		if err := inv.cfg.Volumes.Prepare(); err != nil {
+			return err
+		}
+	}
+	return inv.cfg.Hypervisor.Prepare(ctx, definition)
+}
+
+// checkCandidates returns why this host could not restart some of its candidates now, by name. Each new case is an event. It is not for the loop.
+func (inv *Inventory) checkCandidates(ctx context.Context, candidates []candidate, m *hypervisor.Machine) map[string]string {
+	found, needed := map[string]string{}, map[model.NodeID]uint64{} // one host fails at a time
+	for _, c := range candidates {
+		spec, err := inv.cfg.Toolstack.Parse(c.definition)
+		if err == nil {
+			needed[c.host] += spec.MemoryNeeded()
+			err = inv.prepare(ctx, c.definition)
+		}
+		if err == nil && needed[c.host] > m.Free && !m.Balloons {
+			err = fmt.Errorf("%d MiB of memory are free, and the guests that would come need %d", m.Free>>20, needed[c.host]>>20)
+		}
+		if err != nil {
+			found[c.definition.Name] = events.Reason(err)
+		}
+	}
+	n := inv.node
+	_ = n.Do(func() { // or the daemon ends
+		self := n.SelfName()
+		for _, c := range candidates {
+			if vm := c.definition.Name; found[vm] != "" && inv.unbootable[vm] == "" {
+				inv.cfg.Events.Say(events.Warning, "unbootable", vm, self, "%s could not boot %s if %s failed: %s.", self, vm, n.MemberName(c.host), found[vm])
+			}
+		}
+		inv.unbootable = found
+	})
+	return found
+}
+
+// ShortOfMemory reports whether this host could not restart one of the VMs that it is the second home of. Memory is the usual reason.
+func (inv *Inventory) ShortOfMemory() bool { return len(inv.unbootable) > 0 }
+
+// anyUnbootable reports whether any host has such a VM, according to its last reply.
+func (inv *Inventory) anyUnbootable() bool {
+	return len(inv.unbootable) > 0 || slices.ContainsFunc(inv.members[:], func(m Member) bool { return len(m.unbootable) > 0 })
+}
+
+// Unbootable returns why a host could not restart a VM, according to its last reply, or "". Both are given by name.
+func (inv *Inventory) Unbootable(host, vm string) string {
+	if id := inv.node.FindMember(host); id != inv.node.Self() {
+		return inv.members[id].unbootable[vm]
+	}
+	return inv.unbootable[vm]
+}
