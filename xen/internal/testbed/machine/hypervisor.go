@@ -10,13 +10,14 @@ import (
 	"holdfast/xen/hypervisor"
 )
 
-// How long the toolstack and the guest take, as in the simulator.
+// How long the toolstack and the guest take. Where the simulator has such a time, it is the same.
 const (
 	createTime  = 250 * time.Millisecond
 	destroyTime = 10 * time.Millisecond
 	loadTime    = 12 * time.Millisecond
 	bootTime    = 600 * time.Millisecond
 	suspendTime = 1200 * time.Microsecond
+	resumeTime  = 500 * time.Microsecond
 )
 
 var errToolstack = errors.New("the toolstack failed to create the domain")
