@@ -1,4 +1,5 @@
-// Package metrics counts what happens on a member, and writes it in the format of Prometheus.
+// Package metrics counts what happens on a member, and writes it in Prometheus's text format. A Set synchronizes itself, so any
+// goroutine may update it. Nothing in the daemon reads a metric to make a decision.
 package metrics
 
 import (
@@ -11,7 +12,7 @@ import (
 	"holdfast/engine/model"
 )
 
-// Set is what the daemon counts while it runs. Any goroutine may use it. The gauges that follow from the status are in package status.
+// Set is what the daemon counts while it runs. The gauges that follow from the status are in package status.
 type Set struct {
 	pool string
 	set  *metrics.Set
@@ -31,29 +32,29 @@ func (m *Set) Name(name string, labels ...string) string {
 	return name + "}"
 }
 
-// pauseSeconds and delaySeconds are the upper ends of what a guest's pauses and delays are sorted into.
+// pauseSeconds and delaySeconds are the upper bounds of the histograms' buckets.
 var (
 	pauseSeconds = []float64{.002, .005, .01, .02, .05, .1, .2, .5, 1, 2, 5}
 	delaySeconds = []float64{.005, .01, .02, .05, .1, .2, .5, 1, 2, 5, 10}
 )
 
-// quantiles are told of the parts of the checkpoints of the last minutes.
+// quantiles are reported for each phase of the recent checkpoints.
 var quantiles = []float64{.5, .99}
 
-// Checkpoint counts how long a guest took to get quiet, and then stood still while it was copied and let go on.
-func (m *Set) Checkpoint(vm string, quiet, copying, resume time.Duration) {
-	for part, d := range map[string]time.Duration{"quiet": quiet, "copy": copying, "resume": resume} {
+// Checkpoint records how long a guest took to suspend, to be copied, and to resume.
+func (m *Set) Checkpoint(vm string, suspend, copying, resume time.Duration) {
+	for part, d := range map[string]time.Duration{"quiet": suspend, "copy": copying, "resume": resume} {
 		m.set.GetOrCreateSummaryExt(m.Name("holdfast_vm_checkpoint_seconds", "vm", vm, "part", part), 5*time.Minute, quantiles).Update(d.Seconds())
 	}
 	m.set.GetOrCreatePrometheusHistogramExt(m.Name("holdfast_vm_pause_seconds", "vm", vm), pauseSeconds).Update((copying + resume).Seconds())
 }
 
-// Delayed counts for how long the first thing that a guest said in an epoch waited.
+// Delayed records how long a guest's first output of an epoch was buffered.
 func (m *Set) Delayed(vm string, d time.Duration) {
 	m.set.GetOrCreatePrometheusHistogramExt(m.Name("holdfast_vm_output_delay_seconds", "vm", vm), delaySeconds).Update(d.Seconds())
 }
 
-// Notice counts what people are told.
+// Notice counts a notice that was reported as an event.
 func (m *Set) Notice(kind model.NoticeKind, vm, host, detail string) {
 	switch kind {
 	case model.NoticePromoted:
