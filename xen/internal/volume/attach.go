@@ -34,7 +34,7 @@ func (v *Volume) attach(running bool) {
 		return
 	}
 	mode, o, disks := forNewDomain, v.opener, v.disks
-	if running && v.config().Gen == 0 {
+	if running && v.env.Config().Gen == 0 {
 		mode = forTakeIn
 	} else if running {
 		mode = forTakeOver

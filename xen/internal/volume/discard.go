@@ -31,13 +31,13 @@ func (v *Volume) noteDiscardSupport(intent *model.Message) {
 }
 
 // peerLacksDiscard reports whether the other home runs a release without discard. A discard is only a hint, so both copies ignore it then.
-func (v *Volume) peerLacksDiscard() bool { return v.config().Homes&v.noDiscards != 0 }
+func (v *Volume) peerLacksDiscard() bool { return v.env.Config().Homes&v.noDiscards != 0 }
 
 // paceDiscards schedules the next piece of a discard, after one of so many sectors has completed.
 func (f *frontend) paceDiscards(sectors uint32) {
 	v := f.v
 	// At level ft the guest does not wait for the second copy. A slower one would fall further behind with every checkpoint.
-	if c := v.config(); c.Level == model.LevelFT && v.onOwnDevices.Has(c.Secondary) {
+	if c := v.env.Config(); c.Level == model.LevelFT && v.onOwnDevices.Has(c.Secondary) {
 		f.discardDebt += time.Duration(sectors) * time.Second / (heldDiscardRate / disk.Sector)
 	}
 	if f.discardDebt < time.Millisecond {

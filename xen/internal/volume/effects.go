@@ -45,8 +45,7 @@ func PerformWithoutDisk(env *vmenv.Env, e *model.Effect) {
 		ev.Kind, ev.Count, ev.Data, ev.Changed = model.EventOpened, uint32(extents), none, none
 	case model.EffectIntent:
 		ev.Kind = model.EventIntent
-	case model.EffectDisk, model.EffectDiskCopy, model.EffectDiskRead, model.EffectExtentRead, model.EffectExtentWrite,
-		model.EffectExtentSum, model.EffectShipRead:
+	case model.EffectDisk, model.EffectDiskCopy, model.EffectDiskRead, model.EffectExtentRead, model.EffectExtentWrite, model.EffectExtentSum:
 		ev.Kind = model.EventDisk
 	default:
 		return // it has no answer

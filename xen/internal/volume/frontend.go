@@ -94,8 +94,8 @@ func (v *Volume) Withdraw() {
 }
 
 // receive runs on the client's goroutine. The checksums are computed here, outside the loop and while the data is in the processor's cache.
-func (f *frontend) receive(disk int, q *nbd.Request) {
-	r := &request{Request: q, disk: disk, data: sums.Summed(q.Offset, q.Data)}
+func (f *frontend) receive(index int, q *nbd.Request) {
+	r := &request{Request: q, disk: index, data: sums.Summed(q.Offset, q.Data)}
 	if q.Op == nbd.Write {
 		r.data.Lease = buffer.NewLease(q.Data)
 	}
@@ -137,7 +137,7 @@ var ioOps = [...]model.IOOp{nbd.Read: model.OpRead, nbd.Write: model.OpWrite, nb
 
 // transfer translates a request into the engine's terms.
 func (f *frontend) transfer(r *request) runner.Transfer {
-	config, parts := f.v.config(), f.v.parts
+	config, parts := f.v.env.Config(), f.v.parts
 	writeThrough, predicted := f.writeThrough(r.disk, r.Op), f.predictor.durable(r.Request)
 	t := runner.Transfer{
 		Op: ioOps[r.Op], Discard: r.Op == nbd.Trim, Sectors: uint64(r.Length) / disk.Sector, MaxPiece: maxPiece(&config) / disk.Sector,
@@ -163,12 +163,12 @@ func maxPiece(c *pool.Config) uint32 {
 
 // writeThrough takes note of a request, and reports whether the guest expects writes to that disk to be durable without a flush. If the
 // definition does not say, it is assumed until the guest has flushed once.
-func (f *frontend) writeThrough(disk int, op nbd.Op) bool {
-	if p := f.v.disks[disk].properties; p.Known() {
+func (f *frontend) writeThrough(index int, op nbd.Op) bool {
+	if p := f.v.disks[index].properties; p.Known() {
 		return p.WriteThrough
 	}
-	f.flushed[disk] = f.flushed[disk] || op == nbd.Flush
-	return !f.flushed[disk]
+	f.flushed[index] = f.flushed[index] || op == nbd.Flush
+	return !f.flushed[index]
 }
 
 // submit gives the engine the pieces that are due.

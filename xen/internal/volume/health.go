@@ -28,7 +28,7 @@ func (v *Volume) Failure() string {
 	}
 	var notHeld error
 	v.held.withGaps(func(gaps *runner.EpochGaps) { notHeld = gaps.Cause() })
-	if notHeld != nil && !v.config().InSync.Has(v.node.Self()) {
+	if notHeld != nil && !v.env.Config().InSync.Has(v.node.Self()) {
 		return events.Reason(notHeld)
 	}
 	return ""

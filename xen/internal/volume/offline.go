@@ -55,7 +55,7 @@ func (v *Volume) Offline() OfflineState {
 	state := OfflineState{Changed: g.changed(), Checking: g.checksDone < g.checksWanted && !g.changed()}
 	if g.baseline != nil {
 		state.Closed, state.Checked = true, g.baseline.Progress()
-	} else if g.closedIn == v.config().Gen { // a stalled disk must not keep stop from returning
+	} else if g.closedIn == v.env.Config().Gen { // a stalled disk must not keep stop from returning
 		state.Closed = g.job == nil || time.Since(g.closedAt) > v.node.Settings().Mirror.IOTimeout
 	}
 	return state
@@ -101,7 +101,7 @@ func (g *offlineGuard) changed() bool { return g.baseline != nil && g.baseline.C
 // advance takes the next step of the diagram.
 func (g *offlineGuard) advance() {
 	v := g.v
-	c := v.config()
+	c := v.env.Config()
 	switch {
 	case v.released || !c.Homes.Has(v.node.Self()):
 	case g.baseline != nil:

@@ -54,9 +54,9 @@ type Store struct {
 	backlog   backlog
 	baselines map[string]loadedBaseline // by path, until a volume takes its own
 
-	written         []*nbd.Request             // the writes that the present step has completed
-	orphansReleased <-chan struct{}            // closed when the newest ReleaseOrphan is done
-	releasing       map[string]<-chan struct{} // by VM name; closed when its Volume.Release is done
+	written         []*nbd.Request           // the writes that the present step has completed
+	orphansReleased <-chan struct{}          // closed when the newest ReleaseOrphan is done
+	releasing       map[string]*worker.Queue // the openers of released volumes, by VM name
 }
 
 // NewStore reads the baselines that an earlier daemon left, so it must not be called in the loop.
@@ -66,7 +66,7 @@ func NewStore(cfg Config) *Store {
 	}
 	s := &Store{
 		cfg: cfg, sockets: cfg.Node.NewWorker(), orphans: cfg.Node.NewWorker(),
-		orphansReleased: closedChannel(), releasing: map[string]<-chan struct{}{},
+		orphansReleased: closedChannel(), releasing: map[string]*worker.Queue{},
 	}
 	s.loadBaselines()
 	return s
@@ -122,8 +122,8 @@ func (s *Store) ReleaseOrphan(id model.VMID, gen model.Gen) {
 
 // Close waits for the disks that are still being released. The loop must have ended.
 func (s *Store) Close() {
-	for _, released := range s.releasing {
-		<-released
+	for _, opener := range s.releasing {
+		opener.Wait()
 	}
 	s.orphans.Wait()
 }

@@ -1,10 +1,10 @@
 package volume
 
 import (
+	"maps"
 	"time"
 
 	"holdfast/engine/model"
-	"holdfast/engine/pool"
 	"holdfast/xen/disk"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/budget"
@@ -75,8 +75,8 @@ func (s *Store) New(env *vmenv.Env, definition hypervisor.Definition, account *b
 	v.geometry = v.layOut(definition.Disks)
 	v.held = newHeldWrites(n.NewWorker(), s.Place(definition.Name), account)
 	v.opener = &opener{queue: n.NewWorker(), cfg: &s.cfg, env: env, held: &v.held.writes, place: s.placeFor(v.geometry)}
-	if released := s.releasing[definition.Name]; released != nil { // a forgotten VM had the name, and so the folder
-		v.opener.queue.Add(func() { <-released })
+	if earlier := s.releasing[env.Name]; earlier != nil { // a forgotten VM had the name, and so the folder
+		v.opener.queue.Add(earlier.Wait)
 	}
 	v.offline = offlineGuard{v: v, baseline: s.takeBaseline(env)}
 	return v
@@ -87,8 +87,6 @@ func (v *Volume) layOut(disks *hypervisor.Disks) geometry {
 	v.env.Failed("lay out the disks", err)
 	return g
 }
-
-func (v *Volume) config() pool.Config { return v.node.Pool().VM(v.env.ID) }
 
 // tidyInterval is how often the copy's durability counter is saved on the system disk, and unused payloads are freed.
 const tidyInterval = 2 * time.Second
@@ -127,16 +125,8 @@ func (v *Volume) Release(gen model.Gen) {
 	v.offline.drop()
 	v.release(gen)
 	v.released = true
-	s, name := v.store, v.definition.Name
-	released := addJob(v.opener.queue, func() {})
-	s.releasing[name] = released
-	v.opener.queue.Add(func() {
-		v.node.Post(func() {
-			if s.releasing[name] == released {
-				delete(s.releasing, name)
-			}
-		})
-	})
+	maps.DeleteFunc(v.store.releasing, func(_ string, q *worker.Queue) bool { return q.Idle() })
+	v.store.releasing[v.env.Name] = v.opener.queue
 }
 
 func (v *Volume) release(gen model.Gen) {
