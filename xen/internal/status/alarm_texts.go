@@ -1,0 +1,125 @@
+package status
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"holdfast/engine/model"
+	"holdfast/engine/pool"
+	"holdfast/xen/api"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/events"
+)
+
+// Each describe function says what some hosts have found out about a VM, and what to do. The same text serves as event, to-do item and refusal.
+
+func (r *Reporter) describeUnmanagedDomain(c *pool.Config, hosts model.NodeSet) string {
+	return fmt.Sprintf("A domain %s that Holdfast did not start runs on %s. Its writes are not mirrored, and it may use the addresses of the protected guest. "+
+		"Shut it down there: xl shutdown %[1]s", r.node.VMName(c.VM), events.List(r.node.MemberNames(hosts)))
+}
+
+func (r *Reporter) describeUnmanagedDevice(c *pool.Config, hosts model.NodeSet) string {
+	return fmt.Sprintf("A disk, NIC or PCI device was attached to %s on %s outside Holdfast. It is not protected, and a failover would lose it. "+
+		"Detach it there with xl; xl block-list, network-list and pci-list show the devices.", r.node.VMName(c.VM), events.List(r.node.MemberNames(hosts)))
+}
+
+// DescribeChangedDisk says that the copies on some hosts were changed from dom0, and how to choose one.
+func (r *Reporter) DescribeChangedDisk(c *pool.Config, hosts model.NodeSet) string {
+	vm := r.node.VMName(c.VM)
+	keep := func(host model.NodeID) string { return api.Command("keep-copy", vm, "--on", r.node.MemberName(host)) }
+	host, other := hosts.First(), c.Homes.Other(hosts.First())
+	text := fmt.Sprintf("The disk of %s on %s was changed from dom0 while %[1]s was off, and is not used until you choose.",
+		vm, events.List(r.node.MemberNames(hosts)))
+	switch {
+	case hosts.Has(other):
+		return fmt.Sprintf("%s Keep one copy and overwrite the other: %q or %q.", text, keep(host), keep(other))
+	case !c.InSync.Has(other):
+		return fmt.Sprintf("%s No other copy is up to date. To keep the change: %q.", text, keep(host))
+	}
+	return fmt.Sprintf("%s To keep the change: %q. To discard it: %q.", text, keep(host), keep(other))
+}
+
+// DescribeSplitBrain says which copies differ, and how to choose between them.
+func (r *Reporter) DescribeSplitBrain(c *pool.Config, hosts model.NodeSet) string {
+	vm, host, primary := r.node.VMName(c.VM), r.node.MemberName(hosts.First()), r.node.MemberName(c.Primary)
+	text := fmt.Sprintf("Split brain: the copy of %s on %s has writes that the one on %s lacks, and is kept unchanged. To give these writes up: %s",
+		vm, host, primary, api.Command("discard-copy", vm, "--on", host))
+	if c.Homes.Has(hosts.First()) {
+		text += fmt.Sprintf(". To go on from them, and give up those on %s: %s, then %s",
+			primary, api.Command("stop", vm), api.Command("force-start", vm, "--on", host))
+	}
+	return text
+}
+
+func (r *Reporter) describeStaleCopy(c *pool.Config, hosts model.NodeSet) string {
+	vm, host := r.node.VMName(c.VM), r.node.MemberName(hosts.First())
+	text := fmt.Sprintf("The only complete copy of %s, on %s, may be out of date: its host was restored from an image, or its disk lost writes. "+
+		"To start from it anyway: %s", vm, host, api.Command("force-start", vm, "--on", host))
+	if other := r.node.MemberName(c.Homes.Other(hosts.First())); other != "" {
+		text += fmt.Sprintf(". If the copy on %s is newer: %s", other, api.Command("force-start", vm, "--on", other))
+	}
+	return text
+}
+
+// addStaleCopies adds the VMs that do not start because their only in-sync copy may be out of date.
+func (w *view) addStaleCopies(s *v1.StatusResponse) {
+	var todo []string
+	for i, c := range w.pool.VMs() {
+		host := w.alarms.hosts(copyStale, c.VM).First()
+		if host == model.NoNode || c.InSync != model.Nodes(host) {
+			continue
+		}
+		todo = append(todo, asItem(w.describeStaleCopy(&c, c.InSync)))
+		if v := s.Vms[i]; !c.Off {
+			v.State, v.Note = v1.VM_STARTING, fmt.Sprintf("waits for you: its only copy, on %s, may be out of date", w.node.MemberName(host))
+		}
+	}
+	if len(todo) > 0 && s.Majority {
+		s.Summary, s.Redundant = w.summary(s.Vms)
+	}
+	s.ToDo = append(todo, s.ToDo...)
+}
+
+// addOutsideChanges adds what was done to VMs without Holdfast: disks written from dom0, devices attached and domains created with xl.
+func (w *view) addOutsideChanges(s *v1.StatusResponse) {
+	var urgent, later []string
+	for i, c := range w.pool.VMs() {
+		v := s.Vms[i]
+		unprotected := func(note, advice string) {
+			v.Note, urgent = note, append(urgent, asItem(advice))
+			if s.Redundant {
+				s.Redundant, s.Summary = false, fmt.Sprintf("%s %s.", v.Name, note)
+			}
+		}
+		if hosts := w.alarms.hosts(diskChanged, c.VM); !hosts.Empty() {
+			v.ChangedOn = w.node.MemberNames(hosts)
+			v.Note = fmt.Sprintf("its disk on %s was changed from dom0: holdfast keep-copy", events.List(v.ChangedOn))
+			later = append(later, asItem(w.DescribeChangedDisk(&c, hosts)))
+		}
+		if hosts := w.alarms.hosts(unmanagedDevice, c.VM); hosts.Has(c.Primary) {
+			unprotected("has a device that was attached outside Holdfast", w.describeUnmanagedDevice(&c, hosts))
+		}
+		if hosts := w.UnmanagedOn(c.VM); !hosts.Empty() {
+			v.UnmanagedOn = w.node.MemberNames(hosts)
+			unprotected("was started outside Holdfast on "+events.List(v.UnmanagedOn), w.describeUnmanagedDomain(&c, hosts))
+		}
+	}
+	s.ToDo = slices.Concat(urgent, s.ToDo, later)
+}
+
+// addSplitBrains adds the diverged copies, which every member shows until an operator has chosen.
+func (w *view) addSplitBrains(s *v1.StatusResponse) {
+	var todo []string
+	for i, c := range w.pool.VMs() {
+		if v, hosts := s.Vms[i], w.DivergedOn(c.VM); !hosts.Empty() {
+			v.DivergedOn, v.CopiedPercent = w.node.MemberNames(hosts), nil
+			v.Note = fmt.Sprintf("split brain: the copy on %s is kept until you choose", events.List(v.DivergedOn))
+			todo = append(todo, asItem(w.DescribeSplitBrain(&c, hosts)))
+		}
+	}
+	s.ToDo = append(todo, s.ToDo...)
+}
+
+// asItem makes a sentence an item of the to-do list, which begins in lower case.
+func asItem(text string) string { return strings.ToLower(text[:1]) + text[1:] }

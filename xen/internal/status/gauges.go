@@ -1,0 +1,85 @@
+package status
+
+import (
+	"io"
+	"slices"
+
+	prometheus "github.com/VictoriaMetrics/metrics"
+
+	"holdfast/engine/model"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/metrics"
+)
+
+// gauges are the metrics that follow from one status. They are made anew for each scrape, so no series outlives its VM or member.
+type gauges struct {
+	values *prometheus.Set
+	names  *metrics.Set
+}
+
+func (g gauges) count(n int, name string, labels ...string) {
+	g.values.GetOrCreateGauge(g.names.Name(name, labels...), nil).Set(float64(n))
+}
+
+func (g gauges) flag(on bool, name string, labels ...string) {
+	n := 0
+	if on {
+		n = 1
+	}
+	g.count(n, name, labels...)
+}
+
+// writeMetrics writes all metrics in Prometheus's text format. It may be called from any goroutine.
+func (r *Reporter) writeMetrics(w io.Writer, s snapshot) {
+	g := gauges{prometheus.NewSet(), r.cfg.Metrics}
+	g.flag(true, "holdfast_build_info", "version", r.cfg.Version)
+	g.flag(s.Majority, "holdfast_quorum")
+	g.count(len(s.ToDo), "holdfast_to_do")
+	for _, m := range s.Members {
+		g.member(m)
+	}
+	if s.Majority { // without quorum, other members may know better
+		g.flag(s.Redundant, "holdfast_pool_survives_host_loss")
+		for _, v := range s.Vms {
+			g.alarms(v)
+			if v.State != v1.VM_NOT_KNOWN || slices.Contains(s.unreachable, v.RunsOn) { // otherwise another member knows
+				g.availability(v)
+			}
+		}
+	}
+	g.values.WritePrometheus(w)
+	r.cfg.Metrics.Write(w)
+}
+
+func (g gauges) member(m *v1.Member) {
+	g.flag(m.State != v1.Member_SILENT, "holdfast_member_heard", "member", m.Name)
+	g.flag(m.State == v1.Member_MAINTENANCE, "holdfast_member_maintenance", "member", m.Name)
+	g.flag(len(m.Clones) > 0, "holdfast_member_cloned", "member", m.Name)
+	for _, l := range m.Links {
+		g.flag(l.Up, "holdfast_link_up", "member", m.Name, "link", l.Name)
+	}
+	for _, component := range m.OutOfService {
+		g.flag(true, "holdfast_out_of_service", "component", component, "host", m.Name)
+	}
+}
+
+func (g gauges) alarms(v *v1.VM) {
+	g.count(len(v.UnmanagedOn), "holdfast_vm_unmanaged_domains", "vm", v.Name)
+	g.count(len(v.ChangedOn), "holdfast_vm_changed_copies", "vm", v.Name)
+	g.count(len(v.DivergedOn), "holdfast_vm_diverged_copies", "vm", v.Name)
+}
+
+// availability reports whether a VM has what its level promises. Nothing is promised for one that is switched off.
+func (g gauges) availability(v *v1.VM) {
+	switch v.State {
+	case v1.VM_OFF:
+		return
+	case v1.VM_OUT_OF_SERVICE:
+		g.flag(true, "holdfast_out_of_service", "component", v.Name, "host", v.RunsOn)
+	}
+	labels := []string{"vm", v.Name, "level", v.Level}
+	g.flag(hasBothDisks(v) || v.State == v1.VM_ONE_COPY || v.State == v1.VM_UNPROTECTED, "holdfast_vm_up", labels...)
+	if v.Level != model.LevelNone.String() {
+		g.flag(v.State == v1.VM_REDUNDANT, "holdfast_vm_redundant", labels...)
+	}
+}

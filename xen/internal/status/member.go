@@ -1,0 +1,73 @@
+package status
+
+import (
+	"holdfast/engine/model"
+	"holdfast/engine/pool"
+	v1 "holdfast/xen/api/holdfast/v1"
+)
+
+// describeMember returns the state of one member.
+func (w *view) describeMember(id model.NodeID) *v1.Member {
+	machine := w.cfg.Inventory.Member(id)
+	m := &v1.Member{
+		Name: w.node.MemberName(id), Role: "host", State: v1.Member_WELL, Clones: w.cfg.Cluster.Clones(id),
+		MemoryBytes: machine.Memory, FreeBytes: machine.Free, Version: machine.Version,
+	}
+	if id == w.members.Witness {
+		m.Role = "witness"
+	}
+	if id == w.self {
+		m.Protocol, m.Version = uint32(model.NewestProtocol()), w.cfg.Version
+	}
+	for _, o := range w.others {
+		if o.ID != id {
+			continue
+		}
+		m.Protocol = uint32(o.Protocol)
+		for l := range model.Link(model.NumLinks) {
+			if o.Links&(1<<l) != 0 && w.node.Linked(id, l) {
+				m.Links = append(m.Links, &v1.Link{Name: l.String(), Up: o.Up&(1<<l) != 0})
+			}
+		}
+	}
+	switch {
+	case !w.heard.Has(id):
+		m.State = v1.Member_SILENT
+	case w.members.Maintenance.Has(id):
+		m.State = v1.Member_MAINTENANCE
+	case w.members.Leaving.Has(id):
+		m.State = v1.Member_LEAVING
+	}
+	for _, health := range w.pool.Parts() {
+		if health.Retired && health.Node == id {
+			m.OutOfService = append(m.OutOfService, w.componentName(health.Part))
+		}
+	}
+	return m
+}
+
+// componentName names a component of a host. The names are also labels of metrics.
+func (w *view) componentName(p pool.Part) string {
+	switch p.Component {
+	case model.ComponentNIC:
+		return "guest network"
+	case model.ComponentDisk:
+		return "disk of " + w.node.VMName(p.VM)
+	case model.ComponentVM:
+		return w.node.VMName(p.VM)
+	}
+	return "host"
+}
+
+// guestNetworkDown returns the hosts whose own connection to the guest network is broken.
+func (w *view) guestNetworkDown() (hosts model.NodeSet) {
+	if w.cfg.Guests.Uplink().Down() {
+		hosts = model.Nodes(w.self)
+	}
+	for _, o := range w.others {
+		if o.Heard && !o.NIC && w.members.Hosts.Has(o.ID) {
+			hosts = hosts.With(o.ID)
+		}
+	}
+	return hosts
+}

@@ -1,0 +1,114 @@
+// Package status tells operators and monitoring systems how the pool is: the state of each VM and member, whether a host may fail now, the alarms,
+// and what a person has to do.
+//
+//	engine, guests, cluster, inventory ──► view ──► v1.StatusResponse ──► package manage, /metrics, /health
+//
+// A status is built anew for each request, in one call of the node's loop, so it describes a single moment. The only state of the package is the
+// set of alarms that have been announced, and the loop owns it. The package changes no VM, and writes nothing but this host's alarms to the control log.
+//
+// The wiring calls New before it starts the node, and runs Reporter.Run in a goroutine.
+package status
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"holdfast/engine"
+	"holdfast/engine/model"
+	"holdfast/engine/pool"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/cluster"
+	"holdfast/xen/internal/events"
+	"holdfast/xen/internal/guest"
+	"holdfast/xen/internal/inventory"
+	"holdfast/xen/internal/metrics"
+	"holdfast/xen/internal/node"
+)
+
+// Config is what a Reporter reports on.
+type Config struct {
+	Node      *node.Node
+	Events    *events.Log
+	Metrics   *metrics.Set
+	Guests    *guest.Host
+	Cluster   *cluster.Cluster
+	Inventory *inventory.Inventory
+
+	Pool    string // the pool's name
+	Version string // of this program
+	// Witness says that this member has no hypervisor, and so raises no alarms of its own.
+	Witness bool
+}
+
+// Reporter builds the status. Its methods must be called in the loop, unless they say otherwise.
+type Reporter struct {
+	cfg    Config
+	node   *node.Node
+	alarms alarmSet // those that have been announced
+}
+
+// New returns a Reporter, and registers it with the cluster.
+func New(cfg Config) *Reporter {
+	r := &Reporter{cfg: cfg, node: cfg.Node}
+	cfg.Cluster.OnRequest(r.answerProgress)
+	return r
+}
+
+// Status returns the state of the pool, after asking the other members for what only they know. It must not be called in the loop.
+func (r *Reporter) Status(ctx context.Context) (*v1.StatusResponse, error) {
+	r.cfg.Inventory.Refresh(ctx)
+	r.cfg.Inventory.RefreshStopping(ctx)
+	var s *v1.StatusResponse
+	var remote map[model.NodeID][]*v1.VM
+	if err := r.node.Do(func() { s = r.view().status(); remote = r.remoteVMs(s) }); err != nil {
+		return nil, err
+	}
+	r.addProgress(ctx, remote)
+	return s, nil
+}
+
+// view is the pool at one moment, as this member knows it. It lives within one call of the loop.
+type view struct {
+	*Reporter
+	self    model.NodeID
+	pool    *pool.State
+	members pool.Members
+	others  []engine.Sight
+	heard   model.NodeSet // including this member
+	reached model.NodeSet // those, and the members that they hear
+	quorum  bool
+
+	onlyCopy map[string]string // the host of each VM that has a single usable copy; describeVM fills it in
+}
+
+func (r *Reporter) view() *view {
+	n := r.node
+	w := &view{
+		Reporter: r, self: n.Self(), pool: n.Pool(), members: n.Pool().Members(), others: n.Others(), quorum: n.Decides(),
+		onlyCopy: map[string]string{},
+	}
+	w.heard, w.reached = n.Reach()
+	return w
+}
+
+// status returns the state of the pool as far as this member knows it without asking.
+func (w *view) status() *v1.StatusResponse {
+	s := &v1.StatusResponse{
+		Pool: w.cfg.Pool, By: w.node.SelfName(), AsOf: timestamppb.New(time.Now()), Majority: w.quorum, Cursor: w.cfg.Events.Cursor(),
+	}
+	for _, c := range w.pool.VMs() {
+		s.Vms = append(s.Vms, w.describeVM(&c))
+	}
+	for id := range w.members.All().All() {
+		s.Members = append(s.Members, w.describeMember(id))
+	}
+	s.Summary, s.Redundant = w.summary(s.Vms)
+	s.ToDo = w.toDo(s)
+	// Each of these overrides the notes of those before it, and puts its urgent items first in the to-do list.
+	w.addStaleCopies(s)
+	w.addOutsideChanges(s)
+	w.addSplitBrains(s)
+	return s
+}

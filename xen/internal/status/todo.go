@@ -1,0 +1,85 @@
+package status
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"holdfast/engine/model"
+	"holdfast/engine/pool"
+	v1 "holdfast/xen/api/holdfast/v1"
+)
+
+// toDo returns what a person has to do, the most urgent first. The items for alarms are added later.
+func (w *view) toDo(s *v1.StatusResponse) []string {
+	todo := w.cfg.Cluster.IdentityToDo()
+	if w.cfg.Cluster.Exclusion() != "" {
+		return todo // the others are not silent: they refuse this machine
+	}
+	for _, m := range s.Members {
+		todo = append(todo, w.memberToDo(m)...)
+	}
+	for _, name := range w.node.MemberNames(w.node.LeftVoters() & w.heard) {
+		todo = append(todo, name+" has left the pool, and votes until another member can. Keep its machine running so long.")
+	}
+	for _, name := range w.node.MemberNames(w.guestNetworkDown()) {
+		todo = append(todo, fmt.Sprintf("the guests' network on %s is down. "+
+			"VMs of level ha and ft are served by way of the other host meanwhile. Check the cable.", name))
+	}
+	for _, v := range s.Vms {
+		if why := w.cfg.Inventory.Unbootable(v.OtherCopy, v.Name); why != "" {
+			todo = append(todo, fmt.Sprintf("%s could not boot %s: %s. Mend that on %[1]s.", v.OtherCopy, v.Name, why))
+		}
+		if v.State == v1.VM_OUT_OF_SERVICE {
+			todo = append(todo, v.Name+" failed too often and is out of service. Mend it, then: holdfast clear")
+		}
+	}
+	switch hosts := w.members.Hosts.Len(); {
+	case hosts < pool.MinHosts:
+		todo = append(todo, "the pool has one host only, and can protect nothing. Let a second one join: holdfast invite host NAME")
+	case hosts == pool.MinHosts && w.members.Witness == model.NoNode:
+		todo = append(todo, "the pool has no witness, so neither host can go on without the other. Add one: holdfast invite witness NAME")
+	}
+	return slices.Concat(todo, w.cfg.Cluster.ToDo(), w.cfg.Inventory.ToDo())
+}
+
+// memberToDo returns what a person has to do about one member.
+func (w *view) memberToDo(m *v1.Member) (todo []string) {
+	id := w.node.FindMember(m.Name)
+	if m.State == v1.Member_SILENT {
+		return []string{w.silentAdvice(id)}
+	}
+	for _, l := range m.Links {
+		if !l.Up {
+			todo = append(todo, fmt.Sprintf("link %s between %s and %s is down. Check the cable.", l.Name, w.node.SelfName(), m.Name))
+		}
+	}
+	broken := w.cfg.Inventory.Broken(id)
+	for _, vm := range slices.Sorted(maps.Keys(broken)) {
+		todo = append(todo, fmt.Sprintf("the copy of %s on %s cannot be used: %s. Once that is mended, the copy is brought up to date by itself",
+			vm, m.Name, broken[vm]))
+	}
+	corrupt := w.cfg.Inventory.Corrupt(id)
+	for _, vm := range slices.Sorted(maps.Keys(corrupt)) {
+		todo = append(todo, fmt.Sprintf("%s cannot be read on %s. If %s needs what was there, get it from a backup: what is written anew can be read",
+			corrupt[vm], m.Name, vm))
+	}
+	for _, component := range m.OutOfService {
+		todo = append(todo, fmt.Sprintf("the %s on %s failed too often and is out of service. Mend it, then: holdfast clear", component, m.Name))
+	}
+	return todo
+}
+
+// silentAdvice says what to do about a member that this one does not hear.
+func (w *view) silentAdvice(id model.NodeID) string {
+	name := w.node.MemberName(id)
+	text := name + " is silent. Is it switched on, and are its cables in?"
+	if w.members.Maintenance.Has(id) {
+		text = name + " is silent, and in maintenance. Switch it on when the work is done."
+	}
+	// A machine whose addresses have changed may be the one that is cut off, or a clone.
+	if !w.quorum && id != w.members.Witness && w.members.Hosts.Has(w.self) && !w.cfg.Cluster.Moved() {
+		text += fmt.Sprintf(" If you know that it is off, %s can go on alone: holdfast declare-dead %s", w.node.SelfName(), name)
+	}
+	return text
+}
