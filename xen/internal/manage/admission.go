@@ -1,0 +1,219 @@
+package manage
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+
+	"holdfast/engine/model"
+	"holdfast/xen/disk"
+	"holdfast/xen/disk/device"
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/toolstack"
+)
+
+// Admission refuses to give a host a copy of a VM that it could not keep or run.
+
+// survey is what the hosts have reported about their capacity, and about what they lack for one guest. Hosts that did not answer are missing.
+type survey map[model.NodeID]hypervisor.Machine
+
+// missing returns those of some hosts that have not answered.
+func (s survey) missing(hosts model.NodeSet) model.NodeSet {
+	for id := range s {
+		hosts = hosts.Without(id)
+	}
+	return hosts
+}
+
+// mostFreeMemory returns the one of some hosts that has it.
+func (s survey) mostFreeMemory(hosts model.NodeSet) model.NodeID {
+	best := hosts.First()
+	for id := range hosts.All() {
+		if s[id].Free > s[best].Free {
+			best = id
+		}
+	}
+	return best
+}
+
+// surveyAttempts is how often the hosts are asked while one that is heard has not answered. Its toolstack may be busy, or it may just have returned.
+const surveyAttempts = 3
+
+// survey asks the hosts about a VM. config counts only if the pool has none for it. It must not be called in the loop.
+func (m *Manager) survey(ctx context.Context, vm, config string) (survey, error) {
+	stored, err := m.storedConfig(vm)
+	if err != nil {
+		return nil, err
+	}
+	s := survey{}
+	if config = cmp.Or(stored, config); config == "" { // there is no such VM, and the planner says so
+		return s, nil
+	}
+	for range surveyAttempts {
+		maps.Copy(s, m.cfg.Inventory.Machines(ctx, config))
+		heard, err := inLoop(m.node, func() model.NodeSet { return m.node.Pool().Members().Hosts & m.heard() })
+		if err != nil {
+			return nil, err
+		}
+		if s.missing(heard).Empty() {
+			break
+		}
+	}
+	return s, nil
+}
+
+// requireSurvey deals with the hosts that a plan needs and that could not be checked. One that is heard should have answered, so the command is
+// refused for now. One that is down does not hold it up, and the answer says so.
+func (m *Manager) requireSurvey(p *plan, s survey, needed model.NodeSet) error {
+	missing := s.missing(needed & m.node.Pool().Members().Hosts)
+	if heard := missing & m.heard(); !heard.Empty() {
+		return refuse(model.CodeNoAnswer, fmt.Sprintf("%s did not report its memory, disk space and networks, so it is not known whether it can take %s. "+
+			"If this lasts, check that xl info works there.", m.node.MemberName(heard.First()), p.vm), p.command+" --when-ready")
+	}
+	for _, name := range m.node.MemberNames(missing) {
+		p.warning += fmt.Sprintf(" %s is silent, so it was not checked whether it can take %s.", name, p.vm)
+	}
+	return nil
+}
+
+// admit refuses to have a host keep the second copy of a VM of the pool at a level, if it cannot.
+func (m *Manager) admit(p *plan, s survey, level model.Level, second model.NodeID) error {
+	definition, known := m.node.Definition(p.order.VM)
+	if !known {
+		return nil
+	}
+	c := m.node.Pool().VM(p.order.VM)
+	spec, err := m.cfg.Toolstack.Parse(definition)
+	if err == nil {
+		err = spec.Check(level)
+	}
+	if err == nil {
+		err = checkHosts(spec, level, m.surveyed(s, c.Primary), m.surveyed(s, second))
+	}
+	if err == nil && !c.Homes.Has(second) {
+		err = checkDiskSpace(spec, m.surveyed(s, second))
+	}
+	if err != nil {
+		return inadmissible(err)
+	}
+	if level == model.LevelNone || level < c.Level { // it asks nothing more of any host
+		return nil
+	}
+	return m.requireSurvey(p, s, model.Nodes(c.Primary, second))
+}
+
+// admitNew finds the host for the second copy of a new VM. The pool chooses, unless one is named or the hosts differ in what they can take.
+func (m *Manager) admitNew(p *plan, s survey, spec *toolstack.Spec, named string) error {
+	self, level := m.node.Self(), p.order.Level
+	others := m.node.Pool().Members().Hosts.Without(self)
+	if named != "" {
+		second := m.node.FindMember(named)
+		if second == model.NoNode {
+			return m.unknownMember("host "+named, named)
+		}
+		others, p.order.Homes = model.Nodes(second), model.Nodes(self, second)
+	}
+	if level == model.LevelNone {
+		return nil
+	}
+	able, objection := others, error(nil)
+	for id := range others.All() {
+		if err := cmp.Or(checkHosts(spec, level, m.surveyed(s, self), m.surveyed(s, id)), checkDiskSpace(spec, m.surveyed(s, id))); err != nil {
+			able, objection = able.Without(id), err
+		}
+	}
+	if objection != nil && able.Empty() {
+		return inadmissible(objection)
+	}
+	able = cmp.Or(able&^s.missing(able), able) // prefer those that were checked
+	if able != others {
+		able = model.Nodes(s.mostFreeMemory(able))
+		p.order.Homes = able.With(self)
+	}
+	return m.requireSurvey(p, s, able.With(self))
+}
+
+// inadmissible refuses a command with the error of a check. That begins with the name of a host or VM, so it is not capitalized.
+func inadmissible(err error) error { return refuse(model.CodeInvalid, err.Error()+".", "") }
+
+// host is one host as a survey found it. What is not known of it is no objection: see requireSurvey.
+type host struct {
+	hypervisor.Machine
+	id       model.NodeID
+	name     string
+	answered bool
+}
+
+func (m *Manager) surveyed(s survey, id model.NodeID) host {
+	machine, answered := s[id]
+	return host{machine, id, m.node.MemberName(id), answered}
+}
+
+// checkHosts returns why two hosts cannot protect a guest at a level, or nil.
+func checkHosts(spec *toolstack.Spec, level model.Level, primary, second host) error {
+	if level == model.LevelNone {
+		return nil
+	}
+	vm, both := spec.Definition.Name, []host{primary, second}
+	for _, h := range both {
+		if h.Balloons {
+			return fmt.Errorf("%s takes memory from dom0 for guests, and then one command of the toolstack waits for the other. "+
+				"Set autoballoon=\"off\" in /etc/xen/xl.conf there, and dom0_mem= on Xen's command line", h.name)
+		}
+	}
+	if second.Lacks != "" {
+		return fmt.Errorf("%s could not boot %s: %s. Mend that on %[1]s, or choose another host", second.name, vm, second.Lacks)
+	}
+	for _, h := range both {
+		if h.Unsupported != "" {
+			return fmt.Errorf("%s cannot protect %s: %s", h.name, vm, h.Unsupported)
+		}
+	}
+	if err := checkSectorSize(spec, second); err != nil || level != model.LevelFT {
+		return err
+	}
+	return checkTwin(spec, primary, second)
+}
+
+// checkSectorSize returns why a host could not give a guest the sector size that it has, or nil.
+func checkSectorSize(spec *toolstack.Spec, h host) error {
+	if spec.Definition.Disks == nil || !h.answered || h.DiskProperties {
+		return nil
+	}
+	for _, d := range spec.Definition.Disks.All() {
+		if d.Properties.SectorSize > disk.Sector {
+			return fmt.Errorf("disk %s of %s has sectors of %d bytes, which the version of Holdfast on %s cannot serve. Upgrade it there, or choose another host",
+				d.Name, spec.Definition.Name, d.Properties.SectorSize, h.name)
+		}
+	}
+	return nil
+}
+
+// checkTwin returns why the second host cannot keep the twin of a guest, or nil.
+func checkTwin(spec *toolstack.Spec, primary, second host) error {
+	err := spec.CheckResume(toolstack.Host{Name: primary.name, Release: primary.Release}, toolstack.Host{Name: second.name, Release: second.Release})
+	if err == nil && second.answered && second.Free < spec.MemoryNeeded() {
+		err = fmt.Errorf("%s has %d MiB of free memory, and the copy of %s needs %d. End a guest there, give it less, or choose another host",
+			second.name, second.Free>>20, spec.Definition.Name, spec.MemoryNeeded()>>20)
+	}
+	return err
+}
+
+// checkDiskSpace returns why a host has no room for new copies of a guest's disks, or nil.
+func checkDiskSpace(spec *toolstack.Spec, h host) error {
+	if spec.Definition.Disks == nil || h.DiskRoom == nil {
+		return nil
+	}
+	var needed int64
+	for _, d := range spec.Definition.Disks.All() {
+		if d.Devices[h.id] == "" {
+			needed += d.Size
+		}
+	}
+	if device.Fits(needed, *h.DiskRoom) {
+		return nil
+	}
+	return fmt.Errorf("%s has %d MiB free for disks, and the copy of %s needs %d and some to spare. "+
+		"Make room there, give holdfast.toml a folder on a larger disk, or choose another host", h.name, *h.DiskRoom>>20, spec.Definition.Name, needed>>20)
+}

@@ -1,0 +1,78 @@
+package manage
+
+import (
+	"context"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"holdfast/engine/model"
+	"holdfast/xen/api"
+	v1 "holdfast/xen/api/holdfast/v1"
+)
+
+// Package api admits operators and administrators to Do. Two kinds of command need an administrator: those that lose data or protection, and
+// those that supply a guest's configuration.
+
+// confirm refuses a command that loses data or protection unless an administrator certainly means it: the request has to repeat the name of
+// what it is about and, for a VM, the revision that the administrator saw.
+func confirm(r request, p *plan) error {
+	name := p.vm + p.member
+	switch {
+	case r.principal.Role < api.Admin:
+		return refuse(model.CodeInvalid, r.principal.Name+" may not give this order: it wants an administrator.", "sudo "+p.command)
+	case r.DryRun:
+		return nil
+	case r.Confirm != name:
+		return refuse(model.CodeInvalid, "This order wants the name "+name+" once more.", p.command+" --confirm "+name)
+	case r.Expect == "" && p.vm != "":
+		return refuse(model.CodeInvalid, "This order wants the revision of "+name+" that was looked at.", p.command+" --confirm "+name)
+	}
+	return nil
+}
+
+// doWithoutConfig runs a protect command whose principal is no administrator, without ever inspecting its configuration. A configuration names
+// disks, kernels, scripts and device models that the toolstack opens or runs as root, so whoever can supply one is root on every host.
+// Protect.Config is the only field of a command that holds a definition, a path or a device.
+func (m *Manager) doWithoutConfig(ctx context.Context, r request) (*v1.DoResponse, error) {
+	protect := r.GetProtect()
+	denied := func(text, next string) (*v1.DoResponse, error) {
+		answer := refuse(model.CodeInvalid, text, next).answer
+		answer.OrderId = r.OrderId
+		return answer, nil
+	}
+	stored, err := m.storedConfig(protect.Vm)
+	if err != nil {
+		return nil, err
+	}
+	if stored == "" {
+		next := "sudo " + api.Command("protect", protect.Vm, protect.Level)
+		if protect.Boot {
+			next += " --boot"
+		}
+		return denied(r.principal.Name+" may not add a VM: its configuration gives access to the hosts' disks and programs, so that takes an administrator.", next)
+	}
+	change := m.describeConfigChange(stored, protect)
+	if change != "" && !protect.ConfigIsDefault {
+		return denied(change+" That takes an administrator.", "")
+	}
+
+	// The command line sends the file in /etc/xen without being asked to, and an operator may change the level.
+	r.DoRequest = proto.CloneOf(r.DoRequest)
+	r.GetProtect().Config = ""
+	answer, err := m.do(ctx, r)
+	if err == nil && answer.State != v1.DoResponse_REFUSED && change != "" {
+		const warning = " Its configuration file was not read: that takes an administrator."
+		answer = proto.CloneOf(answer) // the operation keeps the original
+		answer.Text, answer.Warning = answer.Text+warning, strings.TrimSpace(answer.Warning+warning)
+	}
+	return answer, err
+}
+
+// storedConfig returns the configuration of a VM of the pool, or "". It must not be called in the loop.
+func (m *Manager) storedConfig(vm string) (string, error) {
+	return inLoop(m.node, func() string {
+		definition, _ := m.node.Definition(m.node.FindVM(vm))
+		return definition.Config
+	})
+}

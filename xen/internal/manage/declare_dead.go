@@ -1,0 +1,45 @@
+package manage
+
+import (
+	"fmt"
+	"strings"
+
+	"holdfast/engine/model"
+	"holdfast/engine/pool"
+)
+
+// planDeclareDead plans to let this member decide without quorum, because a person knows that another one is switched off.
+func (m *Manager) planDeclareDead(r request) (*plan, error) {
+	p, err := m.planForMember(model.OrderDeclareDead, "declare-dead", r.GetDeclareDead().GetMember())
+	if err != nil {
+		return nil, err
+	}
+	p.action = "go on without " + p.member + ", which is dead"
+	p.result = p.member + " counts as dead: this member decides alone until the others are back."
+
+	var text strings.Builder
+	fmt.Fprintf(&text, "Only you can know whether %s is off. If it runs, what its clients do from now on is LOST.\n", p.member)
+	for _, c := range m.node.Pool().VMs() {
+		if dead := p.order.Node; !c.Off && (c.Homes.Has(dead) || c.Primary == dead) {
+			fmt.Fprintf(&text, "  %s   %s\n", m.node.VMName(c.VM), m.outcomeWithout(&c, dead))
+		}
+	}
+	fmt.Fprintf(&text, "Switch %s off, or pull its plugs, before %s goes on alone.", p.member, m.node.SelfName())
+	p.consequence = text.String()
+	return p, confirm(r, p)
+}
+
+// outcomeWithout says what becomes of a VM when one of its hosts is declared dead, as far as this member knows.
+func (m *Manager) outcomeWithout(c *pool.Config, dead model.NodeID) string {
+	switch n := m.node; {
+	case c.Primary == n.Self():
+		return "runs here, and goes on"
+	case c.Primary != dead:
+		return fmt.Sprintf("runs on %s, and loses its other copy", n.MemberName(c.Primary))
+	case !c.Homes.Has(n.Self()):
+		return fmt.Sprintf("stays off: %s has no copy of it", n.SelfName())
+	case c.InSync.Has(n.Self()) && !c.Exposed():
+		return fmt.Sprintf("complete here as far as %s knows: goes on here", n.SelfName())
+	}
+	return fmt.Sprintf("stays off: its newest data is on %s only", m.node.MemberName(dead))
+}

@@ -1,0 +1,33 @@
+package manage
+
+import (
+	"fmt"
+
+	"holdfast/engine/model"
+	"holdfast/xen/api"
+)
+
+// planDiscardCopy plans to give up the diverged copy that a host has kept after a split brain. Only that host knows for certain that it has one.
+func (m *Manager) planDiscardCopy(r request) (*plan, error) {
+	on := r.GetDiscardCopy().GetOn()
+	p, host, err := m.planForCopy(model.OrderDiscardCopy, "discard-copy", r.GetDiscardCopy().GetVm(), on)
+	if err != nil {
+		return nil, err
+	}
+	c := m.node.Pool().VM(p.order.VM)
+	if diverged := m.cfg.Status.DivergedOn(c.VM) | m.node.Diverged(c.VM); !diverged.Has(host) {
+		return nil, refuse(model.CodeInvalid, fmt.Sprintf("%s has no diverged copy of %s.", on, p.vm), api.Command("status", p.vm))
+	}
+	if !m.heard().Has(host) {
+		return nil, refuse(model.CodeNoAnswer, on+" has the copy, and does not answer.", "holdfast status")
+	}
+	fate := "deleted"
+	if c.Hosts().Has(host) {
+		fate = "overwritten by a resync"
+	}
+	p.action = fmt.Sprintf("discard the diverged copy of %s on %s", p.vm, on)
+	p.consequence = fmt.Sprintf("The copy of %s on %s is %s. The writes that only it has are LOST, although clients were told that they are done.",
+		p.vm, on, fate)
+	p.result = fmt.Sprintf("The diverged copy of %s on %s is %s.", p.vm, on, fate)
+	return p, confirm(r, p)
+}

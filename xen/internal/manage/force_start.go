@@ -1,0 +1,20 @@
+package manage
+
+import (
+	"fmt"
+
+	"holdfast/engine/model"
+)
+
+// planForceStart plans to start a VM from a copy that may lack acknowledged writes.
+func (m *Manager) planForceStart(r request) (*plan, error) {
+	on := r.GetForceStart().GetOn()
+	p, _, err := m.planForCopy(model.OrderForceStart, "force-start", r.GetForceStart().GetVm(), on)
+	if err != nil {
+		return nil, err
+	}
+	p.action = fmt.Sprintf("start %s on %s from the copy there", p.vm, on)
+	p.consequence = fmt.Sprintf("%s starts on %s as its copy there is. What clients were told since that copy was complete is LOST.", p.vm, on)
+	p.result = fmt.Sprintf("%s starts on %s, from the copy there.", p.vm, on)
+	return p, confirm(r, p)
+}

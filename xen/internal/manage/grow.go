@@ -1,0 +1,97 @@
+package manage
+
+import (
+	"context"
+	"fmt"
+
+	"holdfast/engine/model"
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/node"
+)
+
+// How a VM's disks grow while the guest uses them:
+//
+//	the owner's device is larger ─► both hosts prepare their copies ─► the pool decides ─► both reopen them ─► the guest gets the new size
+//
+// The guest waits while its copy is reopened. The other host counts as one that was away: it lacks what was written meanwhile.
+
+// growth is what the inspection of a grow command found.
+type growth struct {
+	vm       model.VMID
+	revision uint64 // of the definition that disks were derived from
+	disks    *hypervisor.Disks
+	err      error // why there are no disks
+}
+
+// inspectGrow finds out the sizes that the disks are to have, for which it may open their devices.
+func (m *Manager) inspectGrow(r request) (planner, error) {
+	var g growth
+	var definition hypervisor.Definition
+	if err := m.node.Do(func() {
+		g.vm = m.node.FindVM(r.GetGrow().GetVm())
+		if m.node.Pool().VM(g.vm).Primary == m.node.Self() && m.hasVolume(g.vm) {
+			definition, _ = m.node.Definition(g.vm)
+			g.revision = m.definitionRevision(g.vm)
+		}
+	}); err != nil {
+		return nil, err
+	}
+	if definition.Disks != nil {
+		g.disks, g.err = m.cfg.Volumes.Grown(definition, r.GetGrow().Disk, int64(r.GetGrow().Bytes))
+	}
+	return func(r request) (*plan, error) { return m.planGrow(r, g) }, nil
+}
+
+// planGrow plans to give a VM that runs on this host larger disks.
+func (m *Manager) planGrow(r request, g growth) (*plan, error) {
+	p, err := m.planForVM(model.OrderGrow, "grow", r.GetGrow().GetVm())
+	if err != nil {
+		return nil, err
+	}
+	c := m.node.Pool().VM(p.order.VM)
+	definition, _ := m.node.Definition(c.VM)
+	unchanged := func() bool { return c.VM == g.vm && m.definitionRevision(c.VM) == g.revision }
+	switch {
+	case c.Primary != m.node.Self():
+		return nil, refuse(model.CodeNotHere, fmt.Sprintf("%s belongs to %s at present. Give this order there.", p.vm, m.node.MemberName(c.Primary)), "")
+	case definition.Disks == nil || !m.hasVolume(c.VM):
+		return nil, refuse(model.CodeInvalid, "The pool keeps no disk of "+p.vm+".", "")
+	case !unchanged():
+		return nil, m.explain(p, model.CodeChanged, "")
+	case g.err != nil:
+		return nil, m.invalid(g.err)
+	}
+	definition.Disks = g.disks
+	if err := setDefinition(&p.order, definition); err != nil {
+		return nil, m.invalid(err)
+	}
+	if p.order.Disk.Extents <= c.Disk.Extents {
+		return nil, refuse(model.CodeInvalid, fmt.Sprintf("No disk of %s became larger by %d KiB or more. "+
+			"Make its device larger first, or say which disk is to have what size.", p.vm, g.disks.Extent>>10), p.command+" xvda 20G")
+	}
+	p.action, p.result = "make disks of "+p.vm+" larger", p.vm+" has the larger size."
+	for host := range c.InSync.All() {
+		name := m.node.MemberName(host)
+		p.alsoPrepare(func(ctx context.Context) error {
+			if err := m.cfg.Inventory.PrepareGrowth(ctx, host, c.VM, g.disks); err != nil {
+				return fmt.Errorf("%s cannot have larger disks of %s: %w", name, p.vm, err)
+			}
+			return nil
+		})
+	}
+	p.renew = func(order *model.Order) bool {
+		before := order.Expect
+		order.Expect = m.node.Pool().VM(c.VM).Gen
+		return order.Expect != before && unchanged()
+	}
+	return p, nil
+}
+
+func (m *Manager) hasVolume(id model.VMID) bool {
+	v := m.cfg.Guests.Get(id)
+	return v != nil && v.Volume() != nil
+}
+
+func (m *Manager) definitionRevision(id model.VMID) uint64 {
+	return m.node.Pool().Document(model.DocumentKey{VM: id, Number: node.DocumentDefinition}).Revision
+}

@@ -1,0 +1,45 @@
+package manage
+
+import (
+	"fmt"
+
+	"holdfast/engine/model"
+	"holdfast/xen/api"
+	v1 "holdfast/xen/api/holdfast/v1"
+)
+
+// planMigrate plans to have a VM run on its other host.
+func (m *Manager) planMigrate(r request) (*plan, error) {
+	p, err := m.planForVM(model.OrderMigrate, "migrate", r.GetMigrate().GetVm())
+	if err != nil {
+		return nil, err
+	}
+	c := m.node.Pool().VM(p.order.VM)
+	to := c.Homes.Other(c.Primary)
+	if named := r.GetMigrate().GetTo(); named != "" {
+		switch to, err = m.findHost(named); {
+		case err != nil:
+			return nil, err
+		case to == c.Primary && !c.Off:
+			return nil, answerError{p.answer(v1.DoResponse_DONE, fmt.Sprintf("%s is on %s already.", p.vm, named))}
+		case !c.Homes.Has(to):
+			return nil, refuse(model.CodeInvalid, fmt.Sprintf("%s has no copy on %s.", p.vm, named), api.Command("status", p.vm))
+		}
+		p.command = api.Command("migrate", p.vm, "--to", named)
+	}
+	if c.Shared {
+		p.order.Kind = model.OrderHandOver
+	}
+	p.order.Node = to // so that the same command, given twice at once, does not move it back
+	p.action, p.result = "move "+p.vm+" to its other host", p.vm+" runs on its other host now."
+	if name := m.node.MemberName(to); name != "" {
+		p.action, p.result = fmt.Sprintf("move %s to %s", p.vm, name), fmt.Sprintf("%s runs on %s now.", p.vm, name)
+	}
+	return p, nil
+}
+
+// migratedMeanwhile reports whether the engine refused a migration only because another one has moved the VM to the same host.
+func (m *Manager) migratedMeanwhile(p *plan, code model.Code) bool {
+	c, migration := m.node.Pool().VM(p.order.VM), p.order.Kind == model.OrderMigrate || p.order.Kind == model.OrderHandOver
+	return migration && code == model.CodeNotHere && c.Primary == p.order.Node && !c.Off
+}

@@ -1,0 +1,175 @@
+package manage
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"holdfast/engine/model"
+	"holdfast/faults/lex"
+	"holdfast/xen/api"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/events"
+)
+
+// plan is what a command means: one order for the engine, the optional steps around it, and the words for the operator.
+type plan struct {
+	order model.Order
+	// unconditional says that the request's Expect is only checked when it is planned, and that UntilBoot does not apply.
+	unconditional bool
+
+	vm, member  string // what it is about: one of them, or neither
+	command     string // as it is typed on the command line
+	action      string // "move db to b"
+	result      string // the answer when it is done
+	consequence string // the answer to a dry run, if data is at stake
+	warning     string // sentences that follow both answers, each after a space
+
+	// begin comes first, and a caller that does not wait for the answer still waits for it. undo reverts it if the order is refused, and must
+	// not step the engine. Both return at once, and call done in the loop.
+	begin func(done func(error))
+	undo  func(done func())
+	// prepare comes before the order is submitted. It runs outside the loop, and may take long.
+	prepare func(context.Context) error
+	// renew points the order at the VM's current generation: after prepare, and whenever the engine finds it stale. It returns false if the
+	// order no longer applies.
+	renew func(*model.Order) bool
+	// followUp comes after the order is done and before the answer. It runs outside the loop.
+	followUp func(context.Context) error
+}
+
+// alsoPrepare adds a step to the end of prepare.
+func (p *plan) alsoPrepare(step func(context.Context) error) {
+	earlier := p.prepare
+	p.prepare = func(ctx context.Context) error {
+		if earlier != nil {
+			if err := earlier(ctx); err != nil {
+				return err
+			}
+		}
+		return step(ctx)
+	}
+}
+
+// plan plans a request, and applies the options that all commands have.
+func (m *Manager) plan(r request, planner planner) (*plan, error) {
+	if why := m.cfg.Cluster.Exclusion(); why != "" {
+		return nil, refuse(model.CodeNoMember, why, "holdfast status")
+	}
+	p, err := planner(r)
+	if err != nil {
+		return nil, err
+	}
+	if r.UntilBoot && !p.unconditional {
+		if err := m.revertAfterBoot(p); err != nil {
+			return nil, err
+		}
+	}
+	if r.Expect != "" && p.vm != "" {
+		gen := m.node.Pool().VM(p.order.VM).Gen
+		if r.Expect != gen.String() {
+			return nil, m.explain(p, model.CodeChanged, "")
+		}
+		if !p.unconditional {
+			p.order.Expect, p.renew = gen, nil
+		}
+	}
+	p.order.Within = r.patience()
+	// What is already in the way is reported before anything is begun, and to callers who will not hear the engine's answer.
+	if r.DryRun || r.NoWait || p.begin != nil {
+		if err := m.precheck(p); err != nil {
+			return nil, err
+		}
+	}
+	return p, nil
+}
+
+// precheck refuses a plan whose order the engine could not carry out right now.
+func (m *Manager) precheck(p *plan) error {
+	if code, why := m.node.Judge(&p.order); code != model.CodeNone {
+		return m.explain(p, code, why)
+	}
+	return nil
+}
+
+func (p *plan) dryRunAnswer() *v1.DoResponse {
+	return p.answer(v1.DoResponse_POSSIBLE, cmp.Or(p.consequence, "Possible now: "+p.action+". Nothing was changed."))
+}
+
+func (p *plan) answer(state v1.DoResponse_State, text string) *v1.DoResponse {
+	return &v1.DoResponse{State: state, Text: text + p.warning, Warning: strings.TrimSpace(p.warning)}
+}
+
+// planForVM starts the plan of a command about a VM of the pool.
+func (m *Manager) planForVM(kind model.OrderKind, command, name string) (*plan, error) {
+	id := m.node.FindVM(name)
+	if id == 0 {
+		return nil, m.unknownVM(name, "holdfast status")
+	}
+	return &plan{order: model.Order{Kind: kind, VM: id}, vm: name, command: api.Command(command, name)}, nil
+}
+
+// planForCopy starts the plan of a command about the copy of a VM on a host.
+func (m *Manager) planForCopy(kind model.OrderKind, command, vm, on string) (*plan, model.NodeID, error) {
+	p, err := m.planForVM(kind, command, vm)
+	if err != nil {
+		return nil, model.NoNode, err
+	}
+	p.command = api.Command(command, vm, "--on", on)
+	p.order.Node, err = m.findHost(on)
+	return p, p.order.Node, err
+}
+
+// planForMember starts the plan of a command about a member.
+func (m *Manager) planForMember(kind model.OrderKind, command, name string) (*plan, error) {
+	id := m.node.FindMember(name)
+	if id == model.NoNode {
+		return nil, m.unknownMember("member "+name, name)
+	}
+	return &plan{order: model.Order{Kind: kind, Node: id}, member: name, command: api.Command(command, name)}, nil
+}
+
+// findHost returns the host with a name.
+func (m *Manager) findHost(name string) (model.NodeID, error) {
+	id := m.node.FindMember(name)
+	if !m.node.Pool().Members().Hosts.Has(id) {
+		return model.NoNode, m.unknownMember(fmt.Sprintf("host %q", name), name)
+	}
+	return id, nil
+}
+
+func (m *Manager) unknownVM(name, next string) error {
+	var names []string
+	for _, c := range m.node.Pool().VMs() {
+		names = append(names, m.node.VMName(c.VM))
+	}
+	return refuse(model.CodeUnknownVM, fmt.Sprintf("The pool has no VM %s.%s", name, suggest(name, names)), next)
+}
+
+func (m *Manager) unknownMember(what, name string) error {
+	names := m.node.MemberNames(m.node.Pool().Members().All())
+	return refuse(model.CodeUnknownMember, fmt.Sprintf("The pool has no %s.%s", what, suggest(name, names)), "holdfast status")
+}
+
+// suggest returns a sentence, after a space, with the name that was probably meant, or else with all of them.
+func suggest(name string, names []string) string {
+	if nearest := lex.Nearest(name, names); nearest != "" {
+		return " Did you mean " + nearest + "?"
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return " There is " + events.List(slices.Sorted(slices.Values(names))) + "."
+}
+
+// requireProtocol7 refuses a command that one of some hosts would get wrong, because its release is too old. shortcoming says in what way.
+func (m *Manager) requireProtocol7(hosts model.NodeSet, shortcoming string) error {
+	for _, other := range m.node.Others() {
+		if hosts.Has(other.ID) && other.Heard && other.Protocol < model.Protocol7 {
+			return refuse(model.CodeOldMember, m.node.MemberName(other.ID)+" runs an earlier release, which "+shortcoming+". Upgrade it first.", "holdfast status")
+		}
+	}
+	return nil
+}

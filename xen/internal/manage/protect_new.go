@@ -1,0 +1,96 @@
+package manage
+
+import (
+	"encoding/json"
+	"fmt"
+	"math"
+	"slices"
+
+	"holdfast/engine/model"
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/events"
+	"holdfast/xen/internal/guest"
+	"holdfast/xen/internal/node"
+	"holdfast/xen/internal/volume"
+)
+
+// planNewVM completes the plan that adds a guest to the pool. One that is running is taken in before the pool decides, and handed back if the
+// pool refuses.
+func (m *Manager) planNewVM(p *plan, r request, c *candidate, hosts survey) error {
+	if err := m.checkCandidate(p, c, r.GetProtect().Boot); err != nil {
+		return err
+	}
+	c.spec.Definition.Disks = c.disks
+	definition, id := m.cfg.Toolstack.Complete(c.spec), m.newVMID()
+	p.order.Kind, p.order.VM, p.order.Node = model.OrderCreate, id, m.node.Self()
+	if err := setDefinition(&p.order, definition); err != nil {
+		return m.invalid(err)
+	}
+	if err := m.admitNew(p, hosts, c.spec, r.GetProtect().Second); err != nil {
+		return err
+	}
+	if s := c.stale; s != nil && !r.Force {
+		return refuseAs(codeStaleDisk, fmt.Sprintf("%s was out of date when %s was forgotten. The newest data was left %s. "+
+			"If you have copied it back, or want the disk as it is, repeat the order with --force.", events.List(s.Devices), s.VM, s.Newest), "")
+	}
+	p.result = fmt.Sprintf("%s belongs to the pool at level %v.", p.vm, p.order.Level)
+	if c.domain != nil {
+		p.begin = func(done func(error)) { m.cfg.Guests.TakeIn(id, definition, c.domain, done) }
+		p.undo = func(done func()) { m.cfg.Guests.HandBack(id, done) }
+	}
+	return nil
+}
+
+// checkCandidate refuses a guest that the pool cannot have at the plan's level. Without boot it has to run on this host: one that runs
+// unprotected on another must not be started a second time.
+func (m *Manager) checkCandidate(p *plan, c *candidate, boot bool) error {
+	self := m.node.SelfName()
+	switch {
+	case c.specErr != nil:
+		return m.invalid(c.specErr)
+	case m.cfg.Hypervisor == nil:
+		return refuse(model.CodeNotHere, self+" is the witness and runs no VMs. Give this order on the host where "+p.vm+" runs.", "")
+	case slices.ContainsFunc(m.cfg.Guests.All(), func(v *guest.VM) bool { return v.Definition().Name == p.vm }):
+		return refuse(model.CodeBusy, p.vm+" is just being taken in, or given up.", "holdfast status")
+	case c.domainErr != nil:
+		return refuse(model.CodeFailed, "The hypervisor does not answer: "+c.domainErr.Error(), "")
+	case c.domain == nil && !boot:
+		return refuse(model.CodeNotHere, fmt.Sprintf("No guest %s runs on %s. Give this order on the host where it runs. "+
+			"If it runs nowhere, have it started here.", p.vm, self), p.command+" --boot")
+	case c.levelErr != nil:
+		return inadmissible(c.levelErr)
+	case c.autostartErr != nil:
+		return refuse(model.CodeFailed, "It cannot be seen which guests this host starts by itself: "+c.autostartErr.Error(), "")
+	case c.autostart != "":
+		return refuse(model.CodeInvalid, fmt.Sprintf("%s starts by itself when %s boots, also while it runs on its other host. "+
+			"From now on the pool starts it.", p.vm, self), "rm "+c.autostart)
+	case c.disksErr != nil:
+		return m.invalid(c.disksErr)
+	}
+	return nil
+}
+
+// setDefinition has an order store a VM's definition, and tell the engine the size of its disks.
+func setDefinition(order *model.Order, definition hypervisor.Definition) error {
+	text, err := json.Marshal(definition)
+	order.Number, order.Data = node.DocumentDefinition, string(text)
+	if err == nil && definition.Disks != nil {
+		order.Disk, err = volume.Space(definition.Disks)
+	}
+	return err
+}
+
+// newVMID returns an ID that no VM has, or 0. Other members may choose one at the same moment, so each has IDs of its own, and takes the next
+// one every time.
+func (m *Manager) newVMID() model.VMID {
+	const members = int(model.MaxNode) + 1
+	const perMember = (math.MaxUint16 + 1) / members
+	for range perMember {
+		id := model.VMID(int(m.node.Self()) + m.vmIDsTried%perMember*members)
+		m.vmIDsTried++
+		if _, defined := m.node.Definition(id); !defined && m.node.Pool().VM(id).Gen == 0 && m.cfg.Guests.Find(id) == nil {
+			return id
+		}
+	}
+	return 0
+}

@@ -1,0 +1,120 @@
+package manage
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+
+	"holdfast/engine/model"
+	"holdfast/xen/api"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/events"
+)
+
+// Codes of the refusals that the daemon decides on, and not the engine.
+const (
+	codeDiskChanged     = "DISK_CHANGED"
+	codeStaleDisk       = "STALE_DISK"
+	codeUnmanagedDomain = "UNMANAGED_DOMAIN"
+)
+
+// codeName is how scripts see one of the engine's codes: NO_MAJORITY.
+func codeName(code model.Code) string {
+	return strings.ToUpper(strings.ReplaceAll(code.String(), "-", "_"))
+}
+
+// answerError ends an operation early, with a complete answer. Nearly always that is a refusal.
+type answerError struct{ answer *v1.DoResponse }
+
+func (e answerError) Error() string { return e.answer.Text }
+
+// refuse returns a refusal. next is the command that helps, if there is one.
+func refuse(code model.Code, text, next string) answerError {
+	return refuseAs(codeName(code), text, next)
+}
+
+func refuseAs(code, text, next string) answerError {
+	return answerError{&v1.DoResponse{State: v1.DoResponse_REFUSED, Code: code, Text: text, Next: next}}
+}
+
+// invalid refuses a command because of an error in what it asks for.
+func (m *Manager) invalid(err error) error {
+	return refuse(model.CodeInvalid, events.Sentence(m.node, err.Error()), "")
+}
+
+// answerOf returns the answer for an error of a planner or a step. Any but an answerError is a failure.
+func (m *Manager) answerOf(err error) *v1.DoResponse {
+	if e, ok := errors.AsType[answerError](err); ok {
+		return e.answer
+	}
+	return refuse(model.CodeFailed, events.Sentence(m.node, err.Error()), "").answer
+}
+
+// numberedVM matches a VM as the engine names it.
+var numberedVM = regexp.MustCompile(`\bVM \d+\b`)
+
+// explain says why the engine refuses a plan's order, and which command helps. why is the engine's own reason.
+func (m *Manager) explain(p *plan, code model.Code, why string) error {
+	n, c := m.node, m.node.Pool().VM(p.order.VM)
+	text, next, retry := events.Sentence(n, why), "holdfast status", p.command+" --when-ready"
+	switch code {
+	case model.CodeUnknownMember:
+		if p.order.Node != model.NoNode && p.order.Node == n.Pool().Members().Witness {
+			text = p.member + " is the witness and runs no VMs."
+		}
+	case model.CodeTooLarge:
+		if p.order.Kind == model.OrderLeave {
+			text = fmt.Sprintf("Without %s the pool has one host only, and can protect nothing. Let another one join first.", p.member)
+			next = "holdfast invite host NAME"
+		}
+	case model.CodeNoMajority:
+		text = n.SelfName() + " hears no majority of the pool, so nothing can be decided."
+	case model.CodeOutcomeUnknown:
+		return answerError{&v1.DoResponse{
+			State: v1.DoResponse_NOT_KNOWN, Code: codeName(code), Next: "holdfast events",
+			Text: "Nobody has said what became of it: it may have been carried out. Look before you give it again.",
+		}}
+	case model.CodeNoMember:
+		text = n.SelfName() + " does not belong to a pool yet, or any more."
+	case model.CodeExists:
+		text = "There is one already."
+	case model.CodeChanged:
+		text, next = p.vm+" has changed since you looked at it. Look again.", api.Command("status", p.vm)
+	case model.CodeNoAnswer:
+		if p.order.Kind == model.OrderReplaceHome { // it depends on the new host as well, and the engine says which one is silent
+			next = retry
+		} else {
+			text = n.MemberName(c.Primary) + " has to do it, and does not answer."
+		}
+	case model.CodeNotHere:
+		text, next = p.vm+" does not run at present, or is just changing its host.", retry
+	case model.CodeOtherHomeNotReady, model.CodeNotProtected:
+		text, next = m.describeOtherCopy(p, n.MemberName(c.Homes.Other(c.Primary))), retry
+	case model.CodeOnlyCopy:
+		text = "It has the only complete copy of a VM."
+	case model.CodeOldCopy:
+		vm := events.Named(n, numberedVM.FindString(why)) // the first of those that are in the way
+		next = api.Command("force-start", vm, "--on", n.SelfName(), "--no-wait", "--within", "10m")
+	case model.CodeOff:
+		text, next = p.vm+" is switched off.", api.Command("start", p.vm)
+	case model.CodeNotOff:
+		text, next = p.vm+" is not switched off.", api.Command("stop", p.vm)
+	case model.CodeOutOfService:
+		text, next = p.vm+" failed too often and is out of service. Mend it first.", "holdfast clear"
+	case model.CodeBusy:
+		text, next = "Another order about "+p.vm+" is under way.", retry
+	}
+	return refuse(code, text, next)
+}
+
+// describeOtherCopy says why the copy on a VM's other host is not ready.
+func (m *Manager) describeOtherCopy(p *plan, host string) string {
+	if host == "" {
+		return p.vm + " has one copy only."
+	}
+	if percent, running := m.cfg.Status.ResyncPercent(p.order.VM); running {
+		return fmt.Sprintf("%s still lacks %d %% of %s.", host, 100-percent, p.vm)
+	}
+	return fmt.Sprintf("%s does not have all of %s yet, or does not answer.", host, p.vm)
+}

@@ -1,0 +1,44 @@
+package manage
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"holdfast/engine/model"
+)
+
+func TestStaleDisksAreReplacedByDevice(t *testing.T) {
+	onA := staleDisks{VM: "db", Host: 1, Devices: []string{"/dev/vg/root", "/dev/vg/data"}, Newest: "on b"}
+	onB := staleDisks{VM: "web", Host: 2, Devices: []string{"/dev/vg/data"}, Newest: "on a"}
+	again := staleDisks{VM: "renamed", Host: 1, Devices: []string{"/dev/vg/data"}, Newest: "on c"}
+	require.Equal(t, []staleDisks{onB, again}, updateStale([]staleDisks{onA, onB}, &again, true))
+	require.Equal(t, []staleDisks{onB}, updateStale([]staleDisks{onA, onB}, &again, false))
+}
+
+func TestStaleDisksFitTheirDocument(t *testing.T) {
+	var all []staleDisks
+	for i := range 300 {
+		disks := staleDisks{VM: "db", Host: 1, Devices: []string{fmt.Sprint("/dev/vg/", i)}, Newest: strings.Repeat("x", model.MaxDocument/100)}
+		all = updateStale(all, &disks, true)
+		require.Equal(t, disks, all[len(all)-1])
+	}
+	text, err := json.Marshal(all)
+	require.NoError(t, err)
+	require.LessOrEqual(t, len(text), model.MaxDocument)
+}
+
+// Other releases read and write these documents.
+func TestStoredFormats(t *testing.T) {
+	for want, document := range map[string]any{
+		`{"vm":"db","host":1,"devices":["/dev/vg/db"],"newest":"on b"}`: staleDisks{"db", 1, []string{"/dev/vg/db"}, "on b"},
+		`{"Boot":"first","Resume":true,"Start":[1,65]}`:                 untilBoot{"first", true, []model.VMID{1, 65}},
+	} {
+		text, err := json.Marshal(document)
+		require.NoError(t, err)
+		require.JSONEq(t, want, string(text))
+	}
+}

@@ -1,0 +1,55 @@
+package manage
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"holdfast/engine/model"
+	"holdfast/engine/pool"
+	"holdfast/xen/api"
+	"holdfast/xen/internal/events"
+	"holdfast/xen/internal/volume"
+)
+
+// planStart plans to switch a VM on, after its hosts have checked their copies for changes from dom0.
+func (m *Manager) planStart(r request) (*plan, error) {
+	p, err := m.planForVM(model.OrderStart, "start", r.GetStart().GetVm())
+	if err != nil {
+		return nil, err
+	}
+	p.action, p.result = "switch "+p.vm+" on", p.vm+" is on, and is being started."
+	c := m.node.Pool().VM(p.order.VM)
+	if !c.Off {
+		return p, nil // the engine says so
+	}
+	if r.DryRun || r.NoWait { // inspect has had the copies checked
+		if err := m.checkStart(&c); err != nil {
+			return nil, err
+		}
+	}
+	homes := c.Homes & m.heard() // one that is down checks its copy when it returns
+	p.prepare = func(ctx context.Context) error {
+		m.awaitChecks(ctx, &c, homes)
+		refusal, err := inLoop(m.node, func() error { return m.checkStart(&c) })
+		return cmp.Or(err, refusal)
+	}
+	return p, nil
+}
+
+// checkStart returns why a VM that is off must not be started now, or nil.
+func (m *Manager) checkStart(c *pool.Config) error {
+	n, vm := m.node, m.node.VMName(c.VM)
+	if hosts := m.cfg.Status.UnmanagedOn(c.VM) & m.heard(); !hosts.Empty() {
+		return refuseAs(codeUnmanagedDomain, fmt.Sprintf("A domain %s that Holdfast did not start runs on %s. Shut it down there first.",
+			vm, events.List(n.MemberNames(hosts))), "xl shutdown "+vm)
+	}
+	if kept := (volume.KeptCopy{}); n.Read(volume.KeptCopyKey(c.VM), &kept) && kept.Gen == c.Gen {
+		return refuseAs(codeDiskChanged, "A keep-copy order for "+vm+" has not been completed. Repeat it.",
+			api.Command("keep-copy", vm, "--on", n.MemberName(kept.Host)))
+	}
+	if hosts := m.cfg.Status.ChangedOn(c); !hosts.Empty() {
+		return refuseAs(codeDiskChanged, m.cfg.Status.DescribeChangedDisk(c, hosts), api.Command("keep-copy", vm, "--on")+" HOST")
+	}
+	return nil
+}
