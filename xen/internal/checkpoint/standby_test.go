@@ -1,6 +1,8 @@
 package checkpoint
 
 import (
+	"io"
+	"net"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -35,4 +37,26 @@ func TestStaleStreamDoesNotResetTheTwin(t *testing.T) {
 	require.NotSame(t, receiver, admit(2, 5).receiver, "a new session starts over")
 	queue.Wait()
 	require.Zero(t, s.image.epoch)
+}
+
+// Two copies of a guest began at almost the same moment, and the connection of the earlier one reaches the twin last. Nothing of it
+// gets there, and the later one goes on.
+func TestCopiesAreNotMixed(t *testing.T) {
+	account := budget.New(1 << 20).Account()
+	s := NewStandby(t.Context(), Config{Worker: &worker.Queue{}, Account: &account}, nil)
+	s.Created(nil, nil)
+	earlier, later := s.Admit(replica.Hello{VM: 1, Session: 1}), s.Admit(replica.Hello{VM: 1, Session: 2})
+
+	here, there := net.Pipe()
+	ended := make(chan error, 1)
+	go func() { ended <- later.Serve(here) }()
+	_, err := io.ReadFull(there, make([]byte, 16)) // the twin's number, and how many parts have arrived
+	require.NoError(t, err)
+
+	late, _ := net.Pipe()
+	require.ErrorIs(t, earlier.Serve(late), runner.ErrNotFollowed)
+	_, err = there.Write([]byte{0})
+	require.NoError(t, err, "the later copy was ended")
+	require.NoError(t, there.Close())
+	require.Error(t, <-ended)
 }

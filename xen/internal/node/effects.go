@@ -57,6 +57,10 @@ func (n *Node) Step(ev *model.Event) {
 	for _, f := range n.before {
 		f()
 	}
+	n.dispatch()
+}
+
+func (n *Node) dispatch() {
 	for e := n.effects.Next(); e != nil; e = n.effects.Next() {
 		if d := n.deferred[e.VM]; d == nil {
 			n.perform(e)
