@@ -1,11 +1,73 @@
 package daemon
 
 import (
+	"context"
+	"net"
+
+	"holdfast/engine/model"
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/cluster"
+	"holdfast/xen/internal/node"
 	"holdfast/xen/link"
 	"holdfast/xen/member"
 )
 
+// Handles reports whether a kind of effect has a handler.
+func (d *Daemon) Handles(kind model.EffectKind) (handles bool) {
+	_ = d.node.Do(func() { handles = d.node.Handles(kind) })
+	return handles
+}
+
 // Admit makes a machine a member without an invitation.
 func (d *Daemon) Admit(m link.Member, role member.Role) (member.Welcome, error) {
-	return d.admit(m, role)
+	return d.cluster.Admit(m, role)
+}
+
+// DialStream opens a checkpoint stream to another member.
+func (d *Daemon) DialStream(ctx context.Context, to model.NodeID) (net.Conn, error) {
+	return d.links.Dial(ctx, to, model.LinkManagement)
+}
+
+// FollowedSession returns the number of a VM, and the session whose checkpoints this member takes.
+func (d *Daemon) FollowedSession(name string) (vm model.VMID, session uint64) {
+	_ = d.node.Do(func() {
+		vm = d.node.FindVM(name)
+		session = d.node.Follows(vm)
+	})
+	return vm, session
+}
+
+// QueryPeer asks another member what it has for guests.
+func (d *Daemon) QueryPeer(ctx context.Context, to model.NodeID) error {
+	_, err := d.cluster.Call(ctx, to, cluster.Request{Machine: true})
+	return err
+}
+
+// ListedAt reports whether this member's copy of the pool's log has a member at an IP address.
+func (d *Daemon) ListedAt(id model.NodeID, ip string) (listed bool) {
+	_ = d.node.Do(func() { // or the daemon has ended
+		m, _ := d.node.Described(id)
+		host, _, _ := net.SplitHostPort(m.Addresses[model.LinkManagement])
+		listed = host == ip
+	})
+	return listed
+}
+
+// StoredDefinition returns a VM's definition as the pool's log has it.
+func (d *Daemon) StoredDefinition(name string) (text []byte, err error) {
+	err = d.node.Do(func() {
+		text = []byte(d.node.Pool().Document(model.DocumentKey{VM: d.node.FindVM(name), Number: node.DocumentDefinition}).Data)
+	})
+	return text, err
+}
+
+// DropDiskProperties rewrites the definition of a VM with one disk as an earlier release would have stored it.
+func (d *Daemon) DropDiskProperties(name string) error {
+	n := d.node
+	return n.Rewrite(n.Context(), func() (model.Order, error) {
+		id := n.FindVM(name)
+		definition, _ := n.Definition(id)
+		definition.Disks.Properties = hypervisor.DiskProperties{}
+		return n.Write(model.DocumentKey{VM: id, Number: node.DocumentDefinition}, definition), nil
+	})
 }

@@ -1,6 +1,8 @@
 package daemon
 
 import (
+	"net"
+
 	"holdfast/engine"
 	"holdfast/engine/model"
 	"holdfast/xen/api"
@@ -15,6 +17,8 @@ type Hooks struct {
 	Effect func(*model.Effect)
 	// Stage is called by the goroutine that takes a VM to a stage.
 	Stage func(vm string, stage api.Stage)
+	// Stream wraps each checkpoint stream that arrives.
+	Stream func(net.Conn) net.Conn
 	// Clock turns the time since the daemon started into what the engine's clock shows, which must never go back.
 	Clock func(uptime model.Time) model.Time
 }

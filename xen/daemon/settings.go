@@ -8,6 +8,7 @@ import (
 	"holdfast/engine/dr"
 	"holdfast/engine/mirror"
 	"holdfast/engine/model"
+	"holdfast/xen/internal/checkpoint"
 	"holdfast/xen/link"
 	"holdfast/xen/member"
 )
@@ -43,7 +44,7 @@ func engineConfig(i *member.Identity) engine.Config {
 func (c *Config) BePatient(times int) {
 	factor := time.Duration(max(times, 1))
 	c.Silence *= factor
-	c.DirtyPoll = cmp.Or(c.DirtyPoll, dirtyPoll) * factor
+	c.DirtyPoll = cmp.Or(c.DirtyPoll, checkpoint.DefaultDirtyPoll) * factor
 	for _, d := range []*time.Duration{
 		&c.Engine.Timing.SuspectAfter, &c.Engine.Timing.PromoteWait, &c.Engine.Timing.ColdStartAfter,
 	} {

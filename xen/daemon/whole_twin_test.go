@@ -1,6 +1,7 @@
 package daemon_test
 
 import (
+	"net"
 	"slices"
 	"testing"
 	"time"
@@ -52,11 +53,29 @@ func TestTwinFollowsTheBalloon(t *testing.T) {
 	failsOverWhole(t, p, "db", p.A, p.B)
 }
 
+// earlierRelease hides from its reader that the sender understands extensions: the top bit of the 18 bytes that begin a stream.
+type earlierRelease struct {
+	net.Conn
+	read int
+}
+
+func (c *earlierRelease) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if last := 17 - c.read; last >= 0 && last < n {
+		b[last] &^= 0x80
+	}
+	c.read += n
+	return n, err
+}
+
 // TestReceiverOfAnEarlierRelease: it gets neither absent ranges nor the platform, which it could not read, and the guest fails over to it.
 func TestReceiverOfAnEarlierRelease(t *testing.T) {
 	t.Parallel()
 	p, guest := balloonedGuest(t)
-	require.NoError(t, p.B.Daemon.ReceiveAsEarlierRelease())
+	p.B.Stop()
+	p.B.Hooks.Stream = func(conn net.Conn) net.Conn { return &earlierRelease{Conn: conn} }
+	p.B.Start()
+	p.B.Await(oneRedundantVM)
 	twin := raiseToFT(t, p)
 	guest.RewriteAll()
 	before, want := countOf(t, p, "db"), guest.AddedMemory()

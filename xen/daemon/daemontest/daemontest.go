@@ -66,6 +66,8 @@ type Member struct {
 	CheckpointMemory int64
 	// Protocol is the newest version that it speaks, from the next Start on; 0: the newest that there is.
 	Protocol uint8
+	// Hooks are those of daemon.Config, from the next Start on.
+	Hooks daemon.Hooks
 	// Monitor is what Prometheus and load balancers ask while the daemon runs.
 	Monitor http.Handler
 	// Daemon is the one that runs, or did last.
@@ -289,7 +291,7 @@ func (m *Member) begin() (ready chan struct{}) {
 	m.stop, m.done = stop, make(chan error, 1)
 	ready = make(chan struct{})
 	cfg := m.config()
-	cfg.Boot, cfg.Quiet = m.Boot, m.Quiet
+	cfg.Boot, cfg.Quiet, cfg.Hooks = m.Boot, m.Quiet, m.Hooks
 	if m.Host != nil {
 		cfg.Hypervisor = m.Host
 	}

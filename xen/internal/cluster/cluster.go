@@ -46,6 +46,8 @@ type Config struct {
 	Network       link.Network
 	Cable         func(model.Link, net.Conn) error
 
+	// Throttle, if set, may delay a message before it reaches the loop.
+	Throttle func(*model.Message)
 	// Message is called in the loop for each message that Accepts allows, unless this machine has withdrawn.
 	Message func(model.Link, *model.Message)
 	// Stream is called outside the loop with a connection that a member opened. It closes the connection.
@@ -117,6 +119,9 @@ func (c *Cluster) Close() error {
 func (c *Cluster) Links() *link.Net { return c.links }
 
 func (c *Cluster) receive(l model.Link, m *model.Message, _ bool) {
+	if c.cfg.Throttle != nil {
+		c.cfg.Throttle(m)
+	}
 	c.node.Post(func() {
 		if !c.Withdrawn() && c.Accepts(m) {
 			c.cfg.Message(l, m)

@@ -1,0 +1,63 @@
+package daemon
+
+import (
+	"crypto/ed25519"
+	"log/slog"
+	"net"
+	"time"
+
+	"holdfast/engine"
+	"holdfast/engine/model"
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/journal"
+	"holdfast/xen/link"
+	"holdfast/xen/member"
+)
+
+// Config is what a daemon has to know of its pool and its machine. NewConfig returns the defaults.
+type Config struct {
+	Engine engine.Config
+	Key    ed25519.PrivateKey
+	// Members are this one and those that it can reach before the pool's log describes them.
+	Members map[model.NodeID]link.Member
+	// State is the folder for what must survive a power cut.
+	State string
+	// Journal stores the pool's log; nil: the folder State does.
+	Journal journal.Storage
+	// Run is a folder in memory, for what only has to outlive the daemon; empty: there is none.
+	Run string
+	// Boot tells one boot of the machine from another.
+	Boot string
+	// Pool is the pool's name.
+	Pool string
+	// Version is that of the program, for the metrics.
+	Version string
+	// Disks are how this host keeps the disks of VMs.
+	Disks Disks
+	// ListenDisk opens the socket at a path in Disks.Sockets on which a guest's disk is served; nil: a Unix socket.
+	ListenDisk func(path string) (net.Listener, error)
+	// Quiet turns packet mirroring off: the other host gets no copy of what clients send to the guests on this one.
+	Quiet bool
+	// Hypervisor runs the guests; a witness has none. Run closes it.
+	Hypervisor hypervisor.Hypervisor
+	// Invitations are those that the founder of the pool made before the pool existed.
+	Invitations []member.Invitation
+	// Silence is how long the other end of a connection may be silent before the connection is closed.
+	Silence time.Duration
+	// Poll, Network and Cable are those of link.Config.
+	Poll    time.Duration
+	Network link.Network
+	Cable   func(link model.Link, conn net.Conn) error
+	// CheckpointMemory is how many bytes checkpoints may take on this host, sent and received, over all VMs. 0: a quarter of its memory,
+	// and at most 2 GiB.
+	CheckpointMemory int64
+	// DirtyPoll is how often the dirty pages of an ft guest are counted. 0: every 10 ms.
+	DirtyPoll time.Duration
+	// Clock is the machine's wall clock. No decision depends on it.
+	Clock func() time.Time
+	Log   *slog.Logger
+	// Started is called when the daemon can take commands.
+	Started func(*Daemon)
+	// Hooks are for test harnesses.
+	Hooks Hooks
+}

@@ -1,0 +1,26 @@
+package daemon_test
+
+import (
+	"math"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+
+	"holdfast/engine/model"
+	"holdfast/xen/daemon/daemontest"
+)
+
+// An effect that is added to the engine needs a handler in the daemon, or an entry in unsupportedEffects.
+func TestEveryEffectHasAHandler(t *testing.T) {
+	t.Parallel()
+	p := daemontest.Start(t)
+	kinds := 0
+	for kind := model.EffectKind(1); kind < math.MaxUint8; kind++ {
+		if kind.String() != "unknown" {
+			kinds++
+			assert.True(t, p.A.Daemon.Handles(kind), "a host has no handler for %v", kind)
+			assert.True(t, p.W.Daemon.Handles(kind), "a witness has no handler for %v", kind)
+		}
+	}
+	assert.GreaterOrEqual(t, kinds, int(model.EffectExtentSum))
+}

@@ -1,0 +1,172 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"path/filepath"
+
+	"holdfast/engine/model"
+	"holdfast/engine/pool"
+	"holdfast/xen/internal/breakpoint"
+	"holdfast/xen/internal/budget"
+	"holdfast/xen/internal/checkpoint"
+	"holdfast/xen/internal/cluster"
+	"holdfast/xen/internal/events"
+	"holdfast/xen/internal/guest"
+	"holdfast/xen/internal/guestnet"
+	"holdfast/xen/internal/inventory"
+	"holdfast/xen/internal/manage"
+	"holdfast/xen/internal/metrics"
+	"holdfast/xen/internal/node"
+	"holdfast/xen/internal/status"
+	"holdfast/xen/internal/toolstack"
+	"holdfast/xen/internal/volume"
+	"holdfast/xen/journal"
+	"holdfast/xen/link"
+)
+
+// parts are those of a daemon, in the order in which they are opened. One that was not opened is nil.
+type parts struct {
+	node        *node.Node
+	events      *events.Log
+	metrics     *metrics.Set
+	breakpoints breakpoint.Set
+	toolstack   toolstack.Toolstack
+	volumes     *volume.Store
+	guests      *guest.Host
+	cluster     *cluster.Cluster
+	inventory   *inventory.Inventory
+	status      *status.Reporter
+	manager     *manage.Manager
+
+	// links are the cluster's. Guests and volumes exist before it, because it calls them as soon as it listens.
+	links struct{ *link.Net }
+}
+
+func (p *parts) open(ctx context.Context, cfg *Config) error {
+	if err := p.openNode(ctx, cfg); err != nil {
+		return err
+	}
+	p.openEvents(cfg)
+	p.openGuests(cfg)
+	if err := p.openCluster(cfg); err != nil {
+		return err
+	}
+	p.openManagement(cfg)
+	return nil
+}
+
+func (p *parts) openNode(ctx context.Context, cfg *Config) error {
+	j, records, err := journal.OpenOn(cfg.Journal, cfg.State)
+	if err != nil {
+		return err
+	}
+	p.node, err = node.Open(ctx, node.Config{
+		Engine: cfg.Engine, Contacts: cfg.Members, State: cfg.State, Journal: j, Records: records, Log: cfg.Log, Clock: cfg.Hooks.Clock,
+	})
+	if err != nil {
+		return errors.Join(err, j.Close())
+	}
+	p.node.Observe(cfg.Hooks.Effect)
+	p.breakpoints.Observe = cfg.Hooks.Stage
+	if cfg.Hooks.Step != nil {
+		p.node.BeforeEffects(func() { cfg.Hooks.Step(p.node.Node) })
+	}
+	p.node.Handle(p.unsupported, unsupportedEffects...)
+	return nil
+}
+
+func (p *parts) openEvents(cfg *Config) {
+	refuge := ""
+	if cfg.Run != "" { // named by the key: a machine that joins anew has no part in its earlier events
+		refuge = filepath.Join(cfg.Run, fmt.Sprintf("%s-%.16s", events.File, cfg.Members[cfg.Engine.ID].Key))
+	}
+	p.events, p.metrics = events.Open(p.node.SelfName(), cfg.State, refuge, cfg.Log), metrics.New(cfg.Pool)
+	events.Report(events.ReporterConfig{Node: p.node, Log: p.events, Count: p.metrics.Notice, Running: func(id model.VMID) bool {
+		v := p.guests.Find(id)
+		return v != nil && v.State().Running
+	}})
+}
+
+// openGuests chooses the toolstack, the disk attachment and the guest network.
+func (p *parts) openGuests(cfg *Config) {
+	p.toolstack = toolstack.XL(cfg.Hypervisor)
+	p.volumes = volume.NewStore(volume.Config{
+		Node: p.node, Events: p.events, Toolstack: p.toolstack, Links: &p.links, Pool: cfg.Pool, State: cfg.State,
+		Folder: cfg.Disks.Folder, Sockets: cfg.Disks.Sockets, Devices: cfg.Disks.Devices, Listen: cfg.ListenDisk,
+		Attacher: volume.FromWay(cfg.Disks.Way),
+	})
+	p.node.AfterEffects(p.volumes.Confirm)
+	memory := budget.New(cmp.Or(max(cfg.CheckpointMemory, 0), checkpoint.DefaultMemory()))
+	if cfg.Hypervisor != nil {
+		p.metrics.WatchBudget(memory.Usage)
+	}
+	p.guests = guest.NewHost(guest.Config{
+		Node: p.node, Events: p.events, Metrics: p.metrics, Breakpoints: &p.breakpoints, Links: &p.links,
+		Hypervisor: cfg.Hypervisor, Toolstack: p.toolstack, Network: guestnet.Of(cfg.Hypervisor), Volumes: p.volumes,
+		Budget: memory, DirtyPoll: cfg.DirtyPoll, PacketMirroring: !cfg.Quiet,
+		PeerGuestEnded: func(c *pool.Config) bool { return p.inventory.PeerGuestEnded(c) },
+		ShortOfMemory:  func() bool { return p.inventory.ShortOfMemory() },
+	})
+}
+
+func (p *parts) openCluster(cfg *Config) (err error) {
+	stream := p.guests.ServeStream
+	if wrap := cfg.Hooks.Stream; wrap != nil {
+		stream = func(from model.NodeID, conn net.Conn) { p.guests.ServeStream(from, wrap(conn)) }
+	}
+	p.cluster, err = cluster.Open(cluster.Config{
+		Node: p.node, Events: p.events, Pool: cfg.Pool, Version: cfg.Version, State: cfg.State, Invitations: cfg.Invitations,
+		Clock: cfg.Clock, Key: cfg.Key, Boot: cfg.Boot, Silence: cfg.Silence, Poll: cfg.Poll, Network: cfg.Network, Cable: cfg.Cable,
+		Throttle: p.volumes.Throttle, Message: p.guests.Receive, Stream: stream,
+	})
+	if err != nil {
+		return err
+	}
+	p.links.Net = p.cluster.Links()
+	p.node.Handle(func(e *model.Effect) {
+		if !p.cluster.Withdrawn() {
+			p.guests.Send(e)
+		}
+	}, model.EffectSend)
+	return nil
+}
+
+func (p *parts) openManagement(cfg *Config) {
+	p.inventory = inventory.New(inventory.Config{
+		Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Volumes: p.volumes,
+		Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor,
+	})
+	p.status = status.New(status.Config{
+		Node: p.node, Events: p.events, Metrics: p.metrics, Guests: p.guests, Cluster: p.cluster,
+		Inventory: p.inventory, Pool: cfg.Pool, Version: cfg.Version, Witness: cfg.Hypervisor == nil,
+	})
+	p.manager = manage.New(manage.Config{
+		Node: p.node, Events: p.events, Breakpoints: &p.breakpoints, Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor,
+		Volumes: p.volumes, Guests: p.guests, Cluster: p.cluster, Inventory: p.inventory, Status: p.status, Boot: cfg.Boot,
+	})
+}
+
+// close closes what was opened, also after a start that failed.
+func (p *parts) close(cfg *Config) {
+	var failures []error
+	if p.node != nil {
+		p.node.Stop()
+		if p.cluster != nil {
+			failures = append(failures, p.cluster.Close())
+		}
+		p.guests.Close()
+		p.volumes.Close()
+		p.events.Close()
+		failures = append(failures, p.node.Close())
+	}
+	if cfg.Hypervisor != nil {
+		failures = append(failures, cfg.Hypervisor.Close())
+	}
+	if err := errors.Join(failures...); err != nil {
+		cfg.Log.Warn("something was not closed", "error", err)
+	}
+}
