@@ -98,7 +98,7 @@ func TestWhoMayDoWhat(t *testing.T) {
 func TestAdminOnly(t *testing.T) {
 	_, err := Dial(serve(t, Giver{"bob", Operator})).Invite(t.Context(), connect.NewRequest(&v1.InviteRequest{}))
 	require.Equal(t, connect.CodePermissionDenied, connect.CodeOf(err))
-	require.ErrorContains(t, err, "bob may not do that: it wants an administrator; use sudo")
+	require.ErrorContains(t, err, "bob may not do that: it requires an administrator; use sudo")
 }
 
 // TestKernelTells: the real server finds out who asks.

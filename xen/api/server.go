@@ -84,7 +84,7 @@ func allow(ctx context.Context, least Role) (Giver, error) {
 		name = "somebody unknown"
 	}
 	if least == Admin {
-		return giver, connect.NewError(connect.CodePermissionDenied, fmt.Errorf("%s may not do that: it wants an administrator; use sudo", name))
+		return giver, connect.NewError(connect.CodePermissionDenied, fmt.Errorf("%s may not do that: it requires an administrator; use sudo", name))
 	}
 	return giver, connect.NewError(connect.CodePermissionDenied,
 		fmt.Errorf("%s may not do that; use sudo, or become a member of the group %s: usermod -aG %s %s", name, Group, Group, name))

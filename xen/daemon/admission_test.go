@@ -35,7 +35,7 @@ func TestAdmissionSkipsNoHostSilently(t *testing.T) {
 	p.A.Await(func(s *v1.StatusResponse) bool { return s.Majority })
 	answer := protect(&v1.Protect{Vm: "db", Level: "ft"})
 	require.Equal(t, v1.DoResponse_DONE, answer.State, answer.Text)
-	require.Contains(t, answer.Text, "b is silent, so it was not checked")
+	require.Contains(t, answer.Text, "b is unreachable, so it was not checked")
 }
 
 // TestAdmissionAsksAgain: one answer that is missing refuses no order.

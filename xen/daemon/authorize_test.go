@@ -28,7 +28,7 @@ func TestOnlyAdministratorsSupplyConfigurations(t *testing.T) {
 		asOperator("new", "restart", true, false), asOperator("new", "restart", true, true), asOperator("running", "restart", false, false),
 	} {
 		require.Equal(t, v1.DoResponse_REFUSED, answer.State, answer.Text)
-		require.Contains(t, answer.Text, "takes an administrator")
+		require.Contains(t, answer.Text, "requires an administrator")
 		require.Contains(t, answer.Next, "sudo holdfast protect")
 	}
 	require.Empty(t, p.A.Status().Vms)

@@ -85,8 +85,8 @@ func TestBrokenCopyIsTold(t *testing.T) {
 	p := daemontest.StartProcesses(t)
 	c := mirrored(t, p)
 	p.A.Fault("write data")
-	const told = "the copy of db on a cannot be used: input/output error. Once that is mended, the copy is brought up to date by itself"
-	const retired = "the disk of db on a failed too often and is out of service. Mend it, then: holdfast clear" // on a busy machine that comes first
+	const told = "the copy of db on a cannot be used: input/output error. Resync starts automatically once that is repaired."
+	const retired = "the disk of db on a failed too often and is out of service. Repair it, then run: holdfast clear" // on a busy machine that comes first
 	p.A.Await(func(s *v1.StatusResponse) bool {
 		require.NoError(t, c.Write(0, make([]byte, 4096))) // again and again: the fault may come after the first one
 		return (slices.Contains(s.ToDo, told) || slices.Contains(s.ToDo, retired)) && s.Summary == "If b fails now, db stops until b is back."

@@ -39,7 +39,7 @@ func stopNoticed(m *daemontest.Member, name string, others ...*daemontest.Member
 // votesOn reports whether people are told to keep the machine of a member running.
 func votesOn(name string) func(*v1.StatusResponse) bool {
 	return func(s *v1.StatusResponse) bool {
-		return slices.Contains(s.ToDo, name+" has left the pool, and votes until another member can. Keep its machine running so long.")
+		return slices.Contains(s.ToDo, name+" has left the pool, but still votes until another member can take over. Keep it running until then.")
 	}
 }
 

@@ -22,7 +22,7 @@ func TestLostWithItsOnlyCopy(t *testing.T) {
 	p.A.PowerOff()
 	p.B.Start()
 	p.W.Await(func(s *v1.StatusResponse) bool {
-		return s.Summary == "Nobody hears a, and db can run nowhere else until a is back."
+		return s.Summary == "No member can reach a, and db cannot run anywhere else until a is back."
 	})
 	answer := httptest.NewRecorder()
 	p.W.Monitor.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/metrics", nil))

@@ -77,7 +77,7 @@ func TestBrokenNetworkIsRedirected(t *testing.T) {
 	require.Equal(t, 1, told("redirected"))
 	for _, m := range []*daemontest.Member{p.A, p.W} {
 		m.Await(func(s *v1.StatusResponse) bool {
-			return len(s.ToDo) == 1 && strings.Contains(s.ToDo[0], "network on a is down") && !s.Redundant && strings.Contains(s.Summary, "If b fails now, nobody reaches db")
+			return len(s.ToDo) == 1 && strings.Contains(s.ToDo[0], "network on a is down") && !s.Redundant && strings.Contains(s.Summary, "If b fails now, clients cannot reach db")
 		})
 	}
 	p.A.Stop()

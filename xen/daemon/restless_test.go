@@ -26,7 +26,7 @@ func TestRestlessGuest(t *testing.T) {
 	}
 	at(2)
 	p.A.Await(func(s *v1.StatusResponse) bool {
-		return len(s.Vms) == 1 && strings.Contains(s.Vms[0].Note, "does not stand still")
+		return len(s.Vms) == 1 && strings.Contains(s.Vms[0].Note, "does not suspend")
 	})
 	fourth := at(1)
 	answers(t, p, "db")

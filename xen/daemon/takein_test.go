@@ -78,7 +78,7 @@ func TestTakingInDoesNotBlockTheLoop(t *testing.T) {
 		require.Eventually(t, func() bool { return p.A.Status() != nil }, 10*time.Second, 10*time.Millisecond, "the loop waits for %s", call)
 		_, err := p.Network.Count(t.Context(), "db")
 		require.NoError(t, err)
-		assert.Contains(t, (<-protect()).Text, "being taken in")
+		assert.Contains(t, (<-protect()).Text, "being added to the pool")
 		way.results <- result
 	}
 

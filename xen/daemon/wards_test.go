@@ -25,7 +25,7 @@ func TestSecondHostLacksSomething(t *testing.T) {
 	}}}))
 	require.NoError(t, err)
 	require.Equal(t, v1.DoResponse_REFUSED, answer.Msg.State)
-	require.Equal(t, "b could not boot db: the host was told to fail. Mend that on b, or choose another host.", answer.Msg.Text)
+	require.Equal(t, "b could not boot db: the host was told to fail. Fix that on b, or choose another host.", answer.Msg.Text)
 }
 
 // Two copies of each disk are no redundancy while the other host has memory for one of two guests only. Every member says so, until it has.
@@ -38,7 +38,7 @@ func TestNoMemoryForAllWards(t *testing.T) {
 	for _, m := range []*daemontest.Member{p.B, p.W} {
 		m.Await(func(s *v1.StatusResponse) bool {
 			return !s.Redundant && s.Summary == "If a fails now, mail stops: b could not boot it." &&
-				slices.Contains(s.ToDo, "b could not boot mail: 10 MiB of memory are free, and the guests that would come need 12. Mend that on b.")
+				slices.Contains(s.ToDo, "b could not boot mail: 10 MiB of memory are free, and the guests that would come need 12. Fix that on b.")
 		})
 	}
 	p.B.Host.Change(func(m *hypervisor.Machine) { m.Free = 1 << 30 })

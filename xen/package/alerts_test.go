@@ -78,7 +78,7 @@ func TestAlertsUseMetricsThatExist(t *testing.T) {
 	p.W.Await(func(s *v1.StatusResponse) bool { return !s.Majority })
 	code, text = ask(p.W, "/health")
 	require.Equal(t, http.StatusServiceUnavailable, code)
-	require.Contains(t, text, "w hears no majority of the pool")
+	require.Contains(t, text, "w has no quorum")
 	_, text = ask(p.W, "/metrics")
 	require.Contains(t, text, `holdfast_quorum{pool="plant"} 0`)
 	require.NotContains(t, text, "holdfast_vm_up", "others may know better")

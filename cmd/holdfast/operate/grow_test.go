@@ -29,7 +29,7 @@ func TestGrow(t *testing.T) {
 	require.Contains(t, out, "xvda   9.0 MB")
 	_, said, code := holdfast(t, p.A.Socket, "grow", "db")
 	require.Equal(t, exitRefused, code)
-	require.Contains(t, said, "Refused, nothing was changed: No disk of db became larger")
+	require.Contains(t, said, "Refused, nothing was changed: No disk of db has grown")
 }
 
 func TestSizes(t *testing.T) {

@@ -32,13 +32,13 @@ func TestWorstNight(t *testing.T) {
 	require.Contains(t, out, "holdfast declare-dead")
 	out, _, code = holdfast(t, p.B.Socket, "declare-dead", "a", "--dry-run")
 	require.Zero(t, code)
-	require.Contains(t, out, "db   complete here as far as b knows: goes on here")
+	require.Contains(t, out, "db   fails over: the copy here is in sync, as far as b knows")
 	_, errs, code = holdfast(t, p.B.Socket, "declare-dead", "a", "--confirm", "b")
 	require.Equal(t, exitUsage, code)
 	require.Contains(t, errs, "b is not a; nothing was changed")
 	out, _, code = holdfast(t, p.B.Socket, "declare-dead", "a", "--confirm", "a")
 	require.Zero(t, code)
-	require.Contains(t, out, "a counts as dead")
+	require.Contains(t, out, "a is declared dead")
 	for range 10 {
 		counted(t, p, &last)
 	}
@@ -86,7 +86,7 @@ func TestCopyThatMayBeOld(t *testing.T) {
 	require.Zero(t, code)
 	out, _, code := holdfast(t, p.B.Socket, "declare-dead", "a", "--confirm", "a")
 	require.Zero(t, code)
-	require.Contains(t, out, "a counts as dead")
+	require.Contains(t, out, "a is declared dead")
 	p.B.Await(func(s *v1.StatusResponse) bool { return s.Vms[0].RunsOn == "b" })
 }
 
@@ -110,7 +110,7 @@ func TestHostThatIsReplaced(t *testing.T) {
 	require.Contains(t, errs, `no host "x"`)
 	out, _, code := holdfast(t, p.A.Socket, "move-copy", "db", "--from", "b", "--to", "c", "--when-ready")
 	require.Zero(t, code)
-	require.Contains(t, out, "The second copy of db is on c from now on.")
+	require.Contains(t, out, "The second copy of db is now on c.")
 	out, _, code = holdfast(t, p.A.Socket, "leave", "b")
 	require.Zero(t, code)
 	require.Contains(t, out, "b does not belong to the pool any more.")

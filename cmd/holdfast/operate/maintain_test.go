@@ -47,7 +47,7 @@ func TestMaintainUntilBoot(t *testing.T) {
 	p.A.PowerOff()
 	p.B.Await(func(s *v1.StatusResponse) bool { return s.Members[0].State == v1.Member_SILENT })
 	out, _, _ = holdfast(t, p.B.Socket, "status")
-	require.Contains(t, out, "to do: a is silent, and in maintenance. Switch it on when the work is done.\n")
+	require.Contains(t, out, "to do: a is in maintenance and unreachable. Switch it on when the work is done.\n")
 	p.A.Boot = "second"
 	p.A.PowerOn()
 	p.A.Await(stateOfVM("alone", v1.VM_UNPROTECTED, "a"))

@@ -88,10 +88,10 @@ func TestOnlyCopyFromOldImage(t *testing.T) {
 
 	g.A.PowerOn()
 	restored.Start()
-	awaitEvent(t, g.A, "The only complete copy of db, on b, may be out of date")
+	awaitEvent(t, g.A, "The only in-sync copy of db, on b, may be out of date")
 	hearsAll(g.A)
 	out, _, _ := holdfast(t, g.A.Socket, "status")
-	require.Contains(t, out, "db does not run at present.")
+	require.Contains(t, out, "db is not running.")
 	require.Contains(t, out, "holdfast force-start db --on a")
 	succeeds(t, g.A, "force-start", "db", "--on", "a", "--confirm", "db", "--when-ready")
 	g.B = restored

@@ -114,7 +114,7 @@ func TestNightOfAPool(t *testing.T) {
 	}
 	out, _, code = holdfast(t, p.B.Socket, "migrate", "db")
 	require.Zero(t, code)
-	require.Contains(t, out, "db runs on b now.")
+	require.Contains(t, out, "db now runs on b.")
 	for range 20 {
 		counted(t, p, &last)
 	}
@@ -165,7 +165,7 @@ func TestBadInput(t *testing.T) {
 		{"events of nothing", p.A.Socket, []string{"events", "dbb"}, exitUsage, []string{"nothing is known of dbb"}},
 		{"unknown level", p.A.Socket, []string{"protect", "db", "fft"}, exitUsage, []string{`no level "fft"`, "restart, ha, ft"}},
 		{"no level", p.A.Socket, []string{"protect", "db"}, exitUsage, []string{"a VM and a level"}},
-		{"guest of another host", p.B.Socket, []string{"protect", "mail", "ft", "--from", other}, exitRefused, []string{"No guest mail runs on b"}},
+		{"guest of another host", p.B.Socket, []string{"protect", "mail", "ft", "--from", other}, exitRefused, []string{"No guest mail is running on b"}},
 		{"on the witness", p.W.Socket, []string{"protect", "mail", "ft", "--from", other}, exitRefused, []string{"w is the witness"}},
 		{"configuration of another guest", p.A.Socket, []string{"protect", "mail", "ft", "--from", config}, exitRefused, []string{"that of a guest db, not of mail"}},
 		{"no configuration", p.A.Socket, []string{"protect", "mail", "ft"}, exitRefused, []string{"no VM mail", "--from FILE"}},
@@ -173,7 +173,7 @@ func TestBadInput(t *testing.T) {
 		{"forget without the name", p.A.Socket, []string{"forget", "db"}, exitUsage, []string{"--confirm db"}},
 		{"forget with another name", p.A.Socket, []string{"forget", "db", "--confirm", "mail"}, exitUsage, []string{"mail is not db"}},
 		{"second copy elsewhere", p.A.Socket, []string{"protect", "db", "ft", "--second", "x"}, exitRefused, []string{`no host "x"`}},
-		{"last but one host", p.A.Socket, []string{"leave", "b"}, exitRefused, []string{"Without b the pool has one host only, and can protect nothing.", "holdfast invite host NAME"}},
+		{"last but one host", p.A.Socket, []string{"leave", "b"}, exitRefused, []string{"Without b the pool would have only one host and could not protect any VM.", "holdfast invite host NAME"}},
 		{"work on the witness", p.A.Socket, []string{"maintain", "w"}, exitRefused, []string{"w is the witness and runs no VMs"}},
 		{"no daemon", filepath.Join(folder, "none.sock"), []string{"status"}, exitNoAnswer, []string{"no daemon answers", "systemctl start holdfastd"}},
 	} {
@@ -200,11 +200,11 @@ func TestBadInput(t *testing.T) {
 	p.A.Await(func(s *v1.StatusResponse) bool { return !s.Majority })
 	_, errs, code := holdfast(t, p.A.Socket, "protect", "db", "ha")
 	require.Equal(t, exitNoAnswer, code)
-	require.Contains(t, errs, "a hears no majority of the pool")
+	require.Contains(t, errs, "a has no quorum")
 	out, _, code = holdfast(t, p.A.Socket, "status")
 	require.Equal(t, exitNoAnswer, code)
 	require.Contains(t, out, "NO MAJORITY")
-	require.Contains(t, out, "db stands still until b or w is back")
+	require.Contains(t, out, "db is blocked until b or w is back")
 }
 
 // TestRestartOfDaemons: guests go on without their daemons, and are theirs again afterwards.
@@ -226,7 +226,7 @@ func TestRestartOfDaemons(t *testing.T) {
 		require.Zero(t, code, "it is redundant again")
 	}
 	out, _, _ := holdfast(t, p.A.Socket, "events")
-	require.Contains(t, out, "root ordered to protect db", "what earlier lives told is kept")
+	require.Contains(t, out, "root asked to protect db", "what earlier lives told is kept")
 }
 
 // TestLifeOfAVM gives each of the other orders.
@@ -242,17 +242,17 @@ func TestLifeOfAVM(t *testing.T) {
 	}{
 		{[]string{"protect", "db", "ha", "--from", config, "--boot"}, "db is redundant at level ha"},
 		{[]string{"maintain", "a"}, "No VM runs on a any more"},
-		{[]string{"resume", "a"}, "a is in use again."},
+		{[]string{"resume", "a"}, "a is back in service."},
 		{[]string{"protect", "db", "restart"}, "db is redundant at level restart"},
 		{[]string{"protect", "db", "none"}, "db has level none."},
-		{[]string{"status"}, "db stops with its host, as level none says."},
-		{[]string{"clear"}, "in service again."},
+		{[]string{"status"}, "db has level none and stops with its host."},
+		{[]string{"clear"}, "back in service."},
 		{[]string{"stop", "db"}, "db is switched off"},
 		{[]string{"start", "db"}, "db runs on"},
-		{[]string{"clear", "--no-wait"}, "Taken."},
+		{[]string{"clear", "--no-wait"}, "Accepted."},
 		{[]string{"stop", "db"}, "db is switched off"},
 		{[]string{"forget", "db", "--confirm", "db", "--when-ready"}, "Its disks stay where they are."},
-		{[]string{"events", "db"}, "ordered to switch db off."},
+		{[]string{"events", "db"}, "asked to switch db off."},
 	} {
 		out, _, code := holdfast(t, p.A.Socket, step.args...)
 		require.Zero(t, code, step.args)

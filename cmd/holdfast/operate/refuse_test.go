@@ -45,10 +45,10 @@ func TestRefusedGuests(t *testing.T) {
 		{"boots by itself", plain, func() func() {
 			p.A.Host.StartAtBoot("db", "/etc/xen/auto/db")
 			return func() { p.A.Host.StartAtBoot("db", "") }
-		}, []string{"starts by itself when a boots", "rm /etc/xen/auto/db"}},
+		}, []string{"starts automatically when a boots", "rm /etc/xen/auto/db"}},
 		{"no room", plain, change(p.B, func(m *hypervisor.Machine) { m.Free = 2 << 20 }), []string{"b has 2 MiB of free memory, and the copy of db needs 6"}},
 		{"another Xen", plain, change(p.B, func(m *hypervisor.Machine) { m.Xen = "4.19.1" }), []string{"a has Xen 4.17.5 and b has 4.19.1"}},
-		{"dom0's memory changes", plain, change(p.B, func(m *hypervisor.Machine) { m.Balloons = true }), []string{"b takes memory from dom0", "dom0_mem="}},
+		{"dom0's memory changes", plain, change(p.B, func(m *hypervisor.Machine) { m.Balloons = true }), []string{"b balloons dom0", "dom0_mem="}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if c.before != nil {

@@ -49,7 +49,7 @@ func TestRestoreFromDom0(t *testing.T) {
 
 			succeeds(t, g.W, "keep-copy", "db", "--on", test.keep, "--confirm", "db")
 			g.serves(hosts[test.keep], test.want)
-			awaitEvent(t, g.W, "needs no decision any more")
+			awaitEvent(t, g.W, "no longer needs a decision")
 			for _, m := range hosts {
 				require.NotRegexp(t, "does not work|wrong data|cannot be trusted", succeeds(t, m, "events"), "the disk is not to blame")
 			}

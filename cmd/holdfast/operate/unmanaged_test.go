@@ -15,7 +15,7 @@ func alarmed(t *testing.T, p *daemontest.Pool, on *daemontest.Member, meanwhile 
 	t.Helper()
 	members := []*daemontest.Member{p.A, p.B, p.W}
 	for _, m := range members {
-		awaitEvent(t, m, "A domain db that Holdfast did not start runs on "+on.Name())
+		awaitEvent(t, m, "A domain db that Holdfast did not start is running on "+on.Name())
 		out, _, code := holdfast(t, m.Socket, "status")
 		require.Equal(t, exitRefused, code)
 		require.Contains(t, out, "NOT REDUNDANT   db was started outside Holdfast on "+on.Name())

@@ -72,7 +72,7 @@ func (m *Manager) requireSurvey(p *plan, s survey, needed model.NodeSet) error {
 			"If this lasts, check that xl info works there.", m.node.MemberName(heard.First()), p.vm), p.command+" --when-ready")
 	}
 	for _, name := range m.node.MemberNames(missing) {
-		p.warning += fmt.Sprintf(" %s is silent, so it was not checked whether it can take %s.", name, p.vm)
+		p.warning += fmt.Sprintf(" %s is unreachable, so it was not checked whether it can take %s.", name, p.vm)
 	}
 	return nil
 }
@@ -158,12 +158,12 @@ func checkHosts(spec *toolstack.Spec, level model.Level, primary, second host) e
 	vm, both := spec.Definition.Name, []host{primary, second}
 	for _, h := range both {
 		if h.Balloons {
-			return fmt.Errorf("%s takes memory from dom0 for guests, and then one command of the toolstack waits for the other. "+
+			return fmt.Errorf("%s balloons dom0 to make room for guests, so toolstack commands wait for each other. "+
 				"Set autoballoon=\"off\" in /etc/xen/xl.conf there, and dom0_mem= on Xen's command line", h.name)
 		}
 	}
 	if second.Lacks != "" {
-		return fmt.Errorf("%s could not boot %s: %s. Mend that on %[1]s, or choose another host", second.name, vm, second.Lacks)
+		return fmt.Errorf("%s could not boot %s: %s. Fix that on %[1]s, or choose another host", second.name, vm, second.Lacks)
 	}
 	for _, h := range both {
 		if h.Unsupported != "" {
@@ -183,7 +183,7 @@ func checkSectorSize(spec *toolstack.Spec, h host) error {
 	}
 	for _, d := range spec.Definition.Disks.All() {
 		if d.Properties.SectorSize > disk.Sector {
-			return fmt.Errorf("disk %s of %s has sectors of %d bytes, which the version of Holdfast on %s cannot serve. Upgrade it there, or choose another host",
+			return fmt.Errorf("disk %s of %s has sectors of %d bytes, which the Holdfast release on %s cannot serve. Upgrade it there, or choose another host",
 				d.Name, spec.Definition.Name, d.Properties.SectorSize, h.name)
 		}
 	}
@@ -194,7 +194,7 @@ func checkSectorSize(spec *toolstack.Spec, h host) error {
 func checkTwin(spec *toolstack.Spec, primary, second host) error {
 	err := spec.CheckResume(toolstack.Host{Name: primary.name, Release: primary.Release}, toolstack.Host{Name: second.name, Release: second.Release})
 	if err == nil && second.answered && second.Free < spec.MemoryNeeded() {
-		err = fmt.Errorf("%s has %d MiB of free memory, and the copy of %s needs %d. End a guest there, give it less, or choose another host",
+		err = fmt.Errorf("%s has %d MiB of free memory, and the copy of %s needs %d MiB. Stop a guest there, reduce its memory, or choose another host",
 			second.name, second.Free>>20, spec.Definition.Name, spec.MemoryNeeded()>>20)
 	}
 	return err
@@ -214,6 +214,6 @@ func checkDiskSpace(spec *toolstack.Spec, h host) error {
 	if device.Fits(needed, *h.DiskRoom) {
 		return nil
 	}
-	return fmt.Errorf("%s has %d MiB free for disks, and the copy of %s needs %d and some to spare. "+
-		"Make room there, give holdfast.toml a folder on a larger disk, or choose another host", h.name, *h.DiskRoom>>20, spec.Definition.Name, needed>>20)
+	return fmt.Errorf("%s has %d MiB free for disks, and the copy of %s needs %d MiB plus a reserve. "+
+		"Free some space there, set a folder on a larger disk in holdfast.toml, or choose another host", h.name, *h.DiskRoom>>20, spec.Definition.Name, needed>>20)
 }

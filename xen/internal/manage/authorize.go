@@ -20,13 +20,13 @@ func confirm(r request, p *plan) error {
 	name := p.vm + p.member
 	switch {
 	case r.principal.Role < api.Admin:
-		return refuse(model.CodeInvalid, r.principal.Name+" may not give this order: it wants an administrator.", "sudo "+p.command)
+		return refuse(model.CodeInvalid, r.principal.Name+" may not run this command: it requires an administrator.", "sudo "+p.command)
 	case r.DryRun:
 		return nil
 	case r.Confirm != name:
-		return refuse(model.CodeInvalid, "This order wants the name "+name+" once more.", p.command+" --confirm "+name)
+		return refuse(model.CodeInvalid, "Confirm with --confirm "+name+".", p.command+" --confirm "+name)
 	case r.Expect == "" && p.vm != "":
-		return refuse(model.CodeInvalid, "This order wants the revision of "+name+" that was looked at.", p.command+" --confirm "+name)
+		return refuse(model.CodeInvalid, "The request must name the revision of "+name+" that you checked, in the field expect.", p.command+" --confirm "+name)
 	}
 	return nil
 }
@@ -50,11 +50,11 @@ func (m *Manager) doWithoutConfig(ctx context.Context, r request) (*v1.DoRespons
 		if protect.Boot {
 			next += " --boot"
 		}
-		return denied(r.principal.Name+" may not add a VM: its configuration gives access to the hosts' disks and programs, so that takes an administrator.", next)
+		return denied(r.principal.Name+" may not add a VM: its configuration gives access to the hosts' disks and programs, so that requires an administrator.", next)
 	}
 	change := m.describeConfigChange(stored, protect)
 	if change != "" && !protect.ConfigIsDefault {
-		return denied(change+" That takes an administrator.", "")
+		return denied(change+" That requires an administrator.", "")
 	}
 
 	// The command line sends the file in /etc/xen without being asked to, and an operator may change the level.
@@ -62,7 +62,7 @@ func (m *Manager) doWithoutConfig(ctx context.Context, r request) (*v1.DoRespons
 	r.GetProtect().Config = ""
 	answer, err := m.do(ctx, r)
 	if err == nil && answer.State != v1.DoResponse_REFUSED && change != "" {
-		const warning = " Its configuration file was not read: that takes an administrator."
+		const warning = " Its configuration file was not read: that requires an administrator."
 		answer = proto.CloneOf(answer) // the operation keeps the original
 		answer.Text, answer.Warning = answer.Text+warning, strings.TrimSpace(answer.Warning+warning)
 	}

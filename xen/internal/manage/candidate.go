@@ -93,7 +93,7 @@ func inspectDisks(spec *toolstack.Spec, self model.NodeID, protected []hyperviso
 		all = append(all, hypervisor.Disk{Name: d.Name, Size: size, Devices: map[model.NodeID]string{self: d.Target}})
 	}
 	if len(all) > maxDisks {
-		return nil, fmt.Errorf("there are %d disks of %s, and the pool can keep %d", len(all), spec.Definition.Name, maxDisks)
+		return nil, fmt.Errorf("the guest %s has %d disks, and Holdfast mirrors at most %d", spec.Definition.Name, len(all), maxDisks)
 	}
 	return &hypervisor.Disks{Disk: all[0], More: all[1:], Extent: volume.ExtentSize(total)}, nil
 }
@@ -106,7 +106,7 @@ func sizeOfUnused(d toolstack.Disk, self model.NodeID, others []hypervisor.Disk,
 	case slices.ContainsFunc(others, func(other hypervisor.Disk) bool { return other.Name == d.Name }):
 		return 0, errors.New("another disk of the guest has the same name")
 	case usesDevice(others, self, d.Target):
-		return 0, fmt.Errorf("another disk of the guest is on %s as well", d.Target)
+		return 0, fmt.Errorf("another disk of the guest is also on %s", d.Target)
 	}
 	for _, vm := range protected {
 		if vm.Disks != nil && usesDevice(vm.Disks.All(), self, d.Target) {
@@ -115,7 +115,7 @@ func sizeOfUnused(d toolstack.Disk, self model.NodeID, others []hypervisor.Disk,
 	}
 	size, err := device.SizeOf(d.Target)
 	if err == nil && (size == 0 || size%disk.Sector != 0) {
-		err = fmt.Errorf("%s has %d bytes, and a disk has whole sectors of %d", d.Target, size, disk.Sector)
+		err = fmt.Errorf("%s has %d bytes, and a disk must consist of whole sectors of %d bytes", d.Target, size, disk.Sector)
 	}
 	return size, err
 }

@@ -64,7 +64,7 @@ func (m *Manager) inspect(ctx context.Context, r request) (planner, error) {
 	case *v1.DoRequest_Clear:
 		return planClear, nil
 	}
-	return failing(refuse(model.CodeInvalid, "This daemon does not know that order. Is it older than the program that gave it?", "holdfast version")), nil
+	return failing(refuse(model.CodeInvalid, "This daemon does not know that command. It may be older than the program that sent it.", "holdfast version")), nil
 }
 
 // failing returns a planner for a command that its inspection has refused. The refusal waits for the planner's turn, because a command that is
@@ -115,10 +115,10 @@ func (m *Manager) do(ctx context.Context, r request) (*v1.DoResponse, error) {
 func (m *Manager) pending(r request) *v1.DoResponse {
 	n := m.node
 	c := n.Pool().VM(n.FindVM(r.GetStart().GetVm()))
-	answer := accepted(r.OrderId, cmp.Or(m.cfg.Status.DescribeCheck(&c), "Taken, and not decided yet."))
+	answer := accepted(r.OrderId, cmp.Or(m.cfg.Status.DescribeCheck(&c), "Accepted, and still in progress."))
 	if !n.Decides() {
 		answer.Code = codeName(model.CodeNoMajority)
-		answer.Text = n.SelfName() + " hears no majority of the pool, so it is not decided. It may still be carried out when there is one."
+		answer.Text = n.SelfName() + " has no quorum, so the operation is pending. It may still be carried out when quorum returns."
 	}
 	return answer
 }

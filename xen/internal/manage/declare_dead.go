@@ -14,17 +14,17 @@ func (m *Manager) planDeclareDead(r request) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.action = "go on without " + p.member + ", which is dead"
-	p.result = p.member + " counts as dead: this member decides alone until the others are back."
+	p.action = "declare " + p.member + " dead"
+	p.result = p.member + " is declared dead: this member continues without quorum until the others are back."
 
 	var text strings.Builder
-	fmt.Fprintf(&text, "Only you can know whether %s is off. If it runs, what its clients do from now on is LOST.\n", p.member)
+	fmt.Fprintf(&text, "Only you can know whether %s is off. If it is still running, whatever its clients do from now on is LOST.\n", p.member)
 	for _, c := range m.node.Pool().VMs() {
 		if dead := p.order.Node; !c.Off && (c.Homes.Has(dead) || c.Primary == dead) {
 			fmt.Fprintf(&text, "  %s   %s\n", m.node.VMName(c.VM), m.outcomeWithout(&c, dead))
 		}
 	}
-	fmt.Fprintf(&text, "Switch %s off, or pull its plugs, before %s goes on alone.", p.member, m.node.SelfName())
+	fmt.Fprintf(&text, "Switch %s off, or unplug it, before %s continues alone.", p.member, m.node.SelfName())
 	p.consequence = text.String()
 	return p, confirm(r, p)
 }
@@ -33,13 +33,13 @@ func (m *Manager) planDeclareDead(r request) (*plan, error) {
 func (m *Manager) outcomeWithout(c *pool.Config, dead model.NodeID) string {
 	switch n := m.node; {
 	case c.Primary == n.Self():
-		return "runs here, and goes on"
+		return "continues to run here"
 	case c.Primary != dead:
 		return fmt.Sprintf("runs on %s, and loses its other copy", n.MemberName(c.Primary))
 	case !c.Homes.Has(n.Self()):
 		return fmt.Sprintf("stays off: %s has no copy of it", n.SelfName())
 	case c.InSync.Has(n.Self()) && !c.Exposed():
-		return fmt.Sprintf("complete here as far as %s knows: goes on here", n.SelfName())
+		return fmt.Sprintf("fails over: the copy here is in sync, as far as %s knows", n.SelfName())
 	}
-	return fmt.Sprintf("stays off: its newest data is on %s only", m.node.MemberName(dead))
+	return fmt.Sprintf("stays off: its newest data is only on %s", m.node.MemberName(dead))
 }

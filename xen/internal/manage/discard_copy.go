@@ -19,14 +19,14 @@ func (m *Manager) planDiscardCopy(r request) (*plan, error) {
 		return nil, refuse(model.CodeInvalid, fmt.Sprintf("%s has no diverged copy of %s.", on, p.vm), api.Command("status", p.vm))
 	}
 	if !m.heard().Has(host) {
-		return nil, refuse(model.CodeNoAnswer, on+" has the copy, and does not answer.", "holdfast status")
+		return nil, refuse(model.CodeNoAnswer, on+" has the copy, and does not respond.", "holdfast status")
 	}
 	fate := "deleted"
 	if c.Hosts().Has(host) {
 		fate = "overwritten by a resync"
 	}
 	p.action = fmt.Sprintf("discard the diverged copy of %s on %s", p.vm, on)
-	p.consequence = fmt.Sprintf("The copy of %s on %s is %s. The writes that only it has are LOST, although clients were told that they are done.",
+	p.consequence = fmt.Sprintf("The copy of %s on %s will be %s. The writes that only it has are LOST, although they were acknowledged to clients.",
 		p.vm, on, fate)
 	p.result = fmt.Sprintf("The diverged copy of %s on %s is %s.", p.vm, on, fate)
 	return p, confirm(r, p)

@@ -14,7 +14,7 @@ func (m *Manager) planForceStart(r request) (*plan, error) {
 		return nil, err
 	}
 	p.action = fmt.Sprintf("start %s on %s from the copy there", p.vm, on)
-	p.consequence = fmt.Sprintf("%s starts on %s as its copy there is. What clients were told since that copy was complete is LOST.", p.vm, on)
-	p.result = fmt.Sprintf("%s starts on %s, from the copy there.", p.vm, on)
+	p.consequence = fmt.Sprintf("%s will start on %s from the copy there. All writes acknowledged since that copy was last in sync are LOST.", p.vm, on)
+	p.result = fmt.Sprintf("%s is starting on %s from the copy there.", p.vm, on)
 	return p, confirm(r, p)
 }

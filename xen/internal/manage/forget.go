@@ -27,7 +27,7 @@ func (m *Manager) planForget(r request) (*plan, error) {
 	if hosts := m.cfg.Status.DivergedOn(c.VM); !hosts.Empty() { // it would end a split brain without a choice
 		return nil, refuse(model.CodeInvalid, m.cfg.Status.DescribeSplitBrain(&c, hosts), api.Command("status", p.vm))
 	}
-	p.action, p.result = "protect "+p.vm+" no longer", p.vm+" is not Holdfast's any more. Its disks stay where they are."
+	p.action, p.result = "remove "+p.vm+" from the pool", p.vm+" was removed from the pool. Its disks stay where they are."
 	p.prepare = func(ctx context.Context) error { return m.awaitShutdown(ctx, &c) }
 	if own := m.ownDisks(&c); own != nil && c.Off { // the engine refuses a VM that is not off
 		return p, m.planHandBack(p, &c, own, r.Force)
@@ -47,7 +47,7 @@ func (m *Manager) planHandBack(p *plan, c *pool.Config, own *staleDisks, force b
 		p.consequence = fmt.Sprintf("The disk of %s on %s (%s) is OUT OF DATE. The newest data is %s.", p.vm, host, devices, own.Newest)
 		p.result += " " + p.consequence
 	case c.Level == model.LevelFT && c.Primary != own.Host:
-		p.result += fmt.Sprintf(" The disk on %s has all that clients were told, but may lack the last writes of the shutdown. These are %s.",
+		p.result += fmt.Sprintf(" The disk on %s has all acknowledged writes, but may lack the last writes of the shutdown. These are %s.",
 			host, m.releasedCopy(c, c.Primary))
 	}
 	if stale || slices.ContainsFunc(m.staleDisks(), own.overlaps) {

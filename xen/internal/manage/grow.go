@@ -53,9 +53,9 @@ func (m *Manager) planGrow(r request, g growth) (*plan, error) {
 	unchanged := func() bool { return c.VM == g.vm && m.definitionRevision(c.VM) == g.revision }
 	switch {
 	case c.Primary != m.node.Self():
-		return nil, refuse(model.CodeNotHere, fmt.Sprintf("%s belongs to %s at present. Give this order there.", p.vm, m.node.MemberName(c.Primary)), "")
+		return nil, refuse(model.CodeNotHere, fmt.Sprintf("%s is on %s. Run this command there.", p.vm, m.node.MemberName(c.Primary)), "")
 	case definition.Disks == nil || !m.hasVolume(c.VM):
-		return nil, refuse(model.CodeInvalid, "The pool keeps no disk of "+p.vm+".", "")
+		return nil, refuse(model.CodeInvalid, "The pool mirrors no disk of "+p.vm+".", "")
 	case !unchanged():
 		return nil, m.explain(p, model.CodeChanged, "")
 	case g.err != nil:
@@ -66,15 +66,15 @@ func (m *Manager) planGrow(r request, g growth) (*plan, error) {
 		return nil, m.invalid(err)
 	}
 	if p.order.Disk.Extents <= c.Disk.Extents {
-		return nil, refuse(model.CodeInvalid, fmt.Sprintf("No disk of %s became larger by %d KiB or more. "+
-			"Make its device larger first, or say which disk is to have what size.", p.vm, g.disks.Extent>>10), p.command+" xvda 20G")
+		return nil, refuse(model.CodeInvalid, fmt.Sprintf("No disk of %s has grown by %d KiB or more. "+
+			"Enlarge its device first, or specify a disk and its new size.", p.vm, g.disks.Extent>>10), p.command+" xvda 20G")
 	}
-	p.action, p.result = "make disks of "+p.vm+" larger", p.vm+" has the larger size."
+	p.action, p.result = "grow the disks of "+p.vm, p.vm+" now has the larger size."
 	for host := range c.InSync.All() {
 		name := m.node.MemberName(host)
 		p.alsoPrepare(func(ctx context.Context) error {
 			if err := m.cfg.Inventory.PrepareGrowth(ctx, host, c.VM, g.disks); err != nil {
-				return fmt.Errorf("%s cannot have larger disks of %s: %w", name, p.vm, err)
+				return fmt.Errorf("%s cannot grow the disks of %s: %w", name, p.vm, err)
 			}
 			return nil
 		})

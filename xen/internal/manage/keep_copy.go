@@ -29,14 +29,14 @@ func (m *Manager) planKeepCopy(r request) (*plan, error) {
 	if err := m.checkKeptCopy(p, &c, host, primary.Guest); err != nil {
 		return nil, err
 	}
-	if err := m.requireProtocol7(c.Homes, "takes a change from dom0 for damage"); err != nil {
+	if err := m.requireProtocol7(c.Homes, "treats a change from dom0 as corruption"); err != nil {
 		return nil, err
 	}
 	other := m.node.MemberName(c.Homes.Other(host))
 	p.order = m.node.Write(volume.KeptCopyKey(c.VM), volume.KeptCopy{Host: host, Gen: c.Gen})
 	p.unconditional = true // the document names the generation that it applies to
 	p.action = fmt.Sprintf("keep the copy of %s on %s", p.vm, on)
-	p.consequence = fmt.Sprintf("%s runs from its copy on %s, as that is now. The copy on %s is overwritten: what only that has is LOST.", p.vm, on, other)
+	p.consequence = fmt.Sprintf("%s will run from its copy on %s, as it is now. The copy on %s will be overwritten, and data that only it has is LOST.", p.vm, on, other)
 	p.result = fmt.Sprintf("%s runs from its copy on %s. The copy on %s is overwritten by a resync.", p.vm, on, other)
 	if !primary.Guest {
 		p.followUp = func(ctx context.Context) error { return m.startFromCopy(ctx, &c, host) }
@@ -51,16 +51,16 @@ func (m *Manager) checkKeptCopy(p *plan, c *pool.Config, host model.NodeID, runn
 	case !c.Homes.Has(host):
 		return refuse(model.CodeInvalid, fmt.Sprintf("%s has no copy of %s.", on, p.vm), api.Command("status", p.vm))
 	case !answered || !m.heard().Has(host):
-		return refuse(model.CodeNoAnswer, on+" does not answer.", p.command+" --when-ready")
+		return refuse(model.CodeNoAnswer, on+" does not respond.", p.command+" --when-ready")
 	case running && c.Off:
 		return refuse(model.CodeBusy, p.vm+" is still shutting down.", p.command+" --when-ready")
 	case !changed.Has(host) && !c.InSync.Has(host):
 		return refuse(model.CodeInvalid, fmt.Sprintf("The copy of %s on %s is out of date, and was not changed from dom0.", p.vm, on),
 			api.Command("force-start", p.vm, "--on", on))
 	case running && changed.Has(host):
-		return refuse(model.CodeInvalid, p.vm+" runs from its other copy. Stop it first. What it has written there will be lost.", api.Command("stop", p.vm))
+		return refuse(model.CodeInvalid, p.vm+" is running from its other copy. Stop it first. What it has written there will be lost.", api.Command("stop", p.vm))
 	case running && changed.Empty():
-		return refuse(model.CodeInvalid, p.vm+" runs, and no copy of it was changed from dom0.", api.Command("status", p.vm))
+		return refuse(model.CodeInvalid, p.vm+" is running, and no copy of it was changed from dom0.", api.Command("status", p.vm))
 	}
 	return nil
 }
@@ -74,7 +74,7 @@ func (m *Manager) startFromCopy(ctx context.Context, c *pool.Config, host model.
 		deadline := time.Now().Add(cluster.CallTimeout)
 		for m.cfg.Inventory.AskHomes(ctx, c, model.Nodes(host), false)[host].Gen <= c.Gen {
 			if time.Now().After(deadline) || !m.node.Sleep(hostPoll) {
-				return errors.New("its host does not answer")
+				return errors.New("its host does not respond")
 			}
 		}
 	}

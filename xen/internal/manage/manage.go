@@ -102,7 +102,7 @@ func (m *Manager) Status(ctx context.Context) (*v1.StatusResponse, error) {
 func (m *Manager) Invite(ctx context.Context, r *v1.InviteRequest) (*v1.InviteResponse, error) {
 	role := member.Role(r.Role)
 	if role != member.Host && role != member.Witness {
-		return nil, fmt.Errorf("there is no role %q: host or witness", r.Role)
+		return nil, fmt.Errorf("there is no role %q: use host or witness", r.Role)
 	}
 	token, err := m.cfg.Cluster.Invite(ctx, role, r.Name)
 	switch {
@@ -117,7 +117,7 @@ func (m *Manager) Invite(ctx context.Context, r *v1.InviteRequest) (*v1.InviteRe
 // Halt sets a breakpoint, and returns when the VM has reached it.
 func (m *Manager) Halt(ctx context.Context, r *v1.HaltRequest) (*v1.HaltResponse, error) {
 	if !slices.Contains(api.Stages(), api.Stage(r.Stage)) {
-		return nil, fmt.Errorf("%w of a stage %q; there are %s", api.ErrUnknown, r.Stage, strings.Trim(fmt.Sprint(api.Stages()), "[]"))
+		return nil, fmt.Errorf("%w of a stage %q; the stages are %s", api.ErrUnknown, r.Stage, strings.Trim(fmt.Sprint(api.Stages()), "[]"))
 	}
 	id, err := inLoop(m.node, func() model.VMID { return m.node.FindVM(r.Vm) })
 	if err != nil {

@@ -9,7 +9,7 @@ func (m *Manager) planMaintain(r request) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.action, p.result = "put "+p.member+" into maintenance", p.member+" is in maintenance: its VMs move away if they can."
+	p.action, p.result = "put "+p.member+" into maintenance", p.member+" is in maintenance. Its VMs are migrated away where possible."
 	return p, nil
 }
 
@@ -18,7 +18,7 @@ func (m *Manager) planResume(r request) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.action, p.result = "use "+p.member+" again", p.member+" is in use again."
+	p.action, p.result = "put "+p.member+" back into service", p.member+" is back in service."
 	return p, nil
 }
 
@@ -27,13 +27,13 @@ func (m *Manager) planLeave(r request) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.action, p.result = "let "+p.member+" leave the pool", p.member+" leaves the pool as soon as nothing is left there that others need."
+	p.action, p.result = "remove "+p.member+" from the pool", p.member+" leaves the pool as soon as no other member needs it."
 	return p, nil
 }
 
 func planClear(request) (*plan, error) {
 	return &plan{
 		order: model.Order{Kind: model.OrderClear}, command: "holdfast clear",
-		action: "put everything back into service", result: "Everything that had failed too often is in service again.",
+		action: "put everything back into service", result: "All components that had failed too often are back in service.",
 	}, nil
 }

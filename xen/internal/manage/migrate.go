@@ -21,7 +21,7 @@ func (m *Manager) planMigrate(r request) (*plan, error) {
 		case err != nil:
 			return nil, err
 		case to == c.Primary && !c.Off:
-			return nil, answerError{p.answer(v1.DoResponse_DONE, fmt.Sprintf("%s is on %s already.", p.vm, named))}
+			return nil, answerError{p.answer(v1.DoResponse_DONE, fmt.Sprintf("%s is already on %s.", p.vm, named))}
 		case !c.Homes.Has(to):
 			return nil, refuse(model.CodeInvalid, fmt.Sprintf("%s has no copy on %s.", p.vm, named), api.Command("status", p.vm))
 		}
@@ -31,9 +31,9 @@ func (m *Manager) planMigrate(r request) (*plan, error) {
 		p.order.Kind = model.OrderHandOver
 	}
 	p.order.Node = to // so that the same command, given twice at once, does not move it back
-	p.action, p.result = "move "+p.vm+" to its other host", p.vm+" runs on its other host now."
+	p.action, p.result = "move "+p.vm+" to its other host", p.vm+" now runs on its other host."
 	if name := m.node.MemberName(to); name != "" {
-		p.action, p.result = fmt.Sprintf("move %s to %s", p.vm, name), fmt.Sprintf("%s runs on %s now.", p.vm, name)
+		p.action, p.result = fmt.Sprintf("move %s to %s", p.vm, name), fmt.Sprintf("%s now runs on %s.", p.vm, name)
 	}
 	return p, nil
 }

@@ -30,7 +30,7 @@ func (m *Manager) planMoveCopy(r *v1.MoveCopy, hosts survey) (*plan, error) {
 	p.order.Node, p.order.Homes = from, model.Nodes(to)
 	p.command += " --from " + r.From + " --to " + r.To
 	p.action = fmt.Sprintf("move the second copy of %s from %s to %s", p.vm, r.From, r.To)
-	p.result = fmt.Sprintf("The second copy of %s is on %s from now on.", p.vm, r.To)
+	p.result = fmt.Sprintf("The second copy of %s is now on %s.", p.vm, r.To)
 	if c := m.node.Pool().VM(p.order.VM); !c.Homes.Has(to) {
 		return p, m.admit(p, hosts, c.Level, to)
 	}

@@ -105,7 +105,7 @@ func (m *Manager) followUp(op *operation) {
 		if err != nil {
 			answer = &v1.DoResponse{
 				State: v1.DoResponse_NOT_KNOWN, Code: codeName(model.CodeFailed), Next: p.command,
-				Text: "The order was begun, but not completed. " + events.Sentence(m.node, err.Error()),
+				Text: "The operation was started, but not completed. " + events.Sentence(m.node, err.Error()),
 			}
 		}
 		m.conclude(op, answer)
@@ -115,7 +115,7 @@ func (m *Manager) followUp(op *operation) {
 // conclude records the outcome of an operation as an event, undoes its begin if it was refused, and answers.
 func (m *Manager) conclude(op *operation, answer *v1.DoResponse) {
 	p := op.plan
-	m.cfg.Events.Say(events.Normal, events.KindOrder, p.vm, p.member, "%s ordered to %s. %s", op.principal, p.action, answer.Text)
+	m.cfg.Events.Say(events.Normal, events.KindOrder, p.vm, p.member, "%s asked to %s. %s", op.principal, p.action, answer.Text)
 	if p.undo != nil && answer.State == v1.DoResponse_REFUSED {
 		p.undo(func() { op.finish(answer) })
 		return
@@ -150,5 +150,5 @@ func (op *operation) awaitBegin(ctx context.Context) (*v1.DoResponse, error) {
 	if err := context.Cause(ctx); errors.Is(err, node.ErrStopping) {
 		return nil, err
 	}
-	return accepted(op.id, "Taken."), nil
+	return accepted(op.id, "Accepted."), nil
 }

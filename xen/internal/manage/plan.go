@@ -161,7 +161,7 @@ func suggest(name string, names []string) string {
 	if len(names) == 0 {
 		return ""
 	}
-	return " There is " + events.List(slices.Sorted(slices.Values(names))) + "."
+	return " It has " + events.List(slices.Sorted(slices.Values(names))) + "."
 }
 
 // requireProtocol7 refuses a command that one of some hosts would get wrong, because its release is too old. shortcoming says in what way.

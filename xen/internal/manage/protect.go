@@ -52,7 +52,7 @@ func (m *Manager) planLevel(p *plan, r *v1.Protect, hosts survey) error {
 			return err
 		}
 		if from := m.node.MemberName(second); !c.Homes.Has(named) {
-			return refuse(model.CodeInvalid, fmt.Sprintf("%s has its second copy on %s already, and this order does not move it.", p.vm, from),
+			return refuse(model.CodeInvalid, fmt.Sprintf("%s already has its second copy on %s, and protect does not move it.", p.vm, from),
 				api.Command("move-copy", p.vm, "--from", from, "--to", r.Second))
 		}
 	}

@@ -31,9 +31,9 @@ func (m *Manager) planNewVM(p *plan, r request, c *candidate, hosts survey) erro
 	}
 	if s := c.stale; s != nil && !r.Force {
 		return refuseAs(codeStaleDisk, fmt.Sprintf("%s was out of date when %s was forgotten. The newest data was left %s. "+
-			"If you have copied it back, or want the disk as it is, repeat the order with --force.", events.List(s.Devices), s.VM, s.Newest), "")
+			"If you have copied it back, or want the disk as it is, repeat the command with --force.", events.List(s.Devices), s.VM, s.Newest), "")
 	}
-	p.result = fmt.Sprintf("%s belongs to the pool at level %v.", p.vm, p.order.Level)
+	p.result = fmt.Sprintf("%s was added to the pool at level %v.", p.vm, p.order.Level)
 	if c.domain != nil {
 		p.begin = func(done func(error)) { m.cfg.Guests.TakeIn(id, definition, c.domain, done) }
 		p.undo = func(done func()) { m.cfg.Guests.HandBack(id, done) }
@@ -49,21 +49,21 @@ func (m *Manager) checkCandidate(p *plan, c *candidate, boot bool) error {
 	case c.specErr != nil:
 		return m.invalid(c.specErr)
 	case m.cfg.Hypervisor == nil:
-		return refuse(model.CodeNotHere, self+" is the witness and runs no VMs. Give this order on the host where "+p.vm+" runs.", "")
+		return refuse(model.CodeNotHere, self+" is the witness and runs no VMs. Run this command on the host of "+p.vm+".", "")
 	case slices.ContainsFunc(m.cfg.Guests.All(), func(v *guest.VM) bool { return v.Definition().Name == p.vm }):
-		return refuse(model.CodeBusy, p.vm+" is just being taken in, or given up.", "holdfast status")
+		return refuse(model.CodeBusy, p.vm+" is being added to the pool or removed from it.", "holdfast status")
 	case c.domainErr != nil:
-		return refuse(model.CodeFailed, "The hypervisor does not answer: "+c.domainErr.Error(), "")
+		return refuse(model.CodeFailed, "The hypervisor does not respond: "+c.domainErr.Error(), "")
 	case c.domain == nil && !boot:
-		return refuse(model.CodeNotHere, fmt.Sprintf("No guest %s runs on %s. Give this order on the host where it runs. "+
-			"If it runs nowhere, have it started here.", p.vm, self), p.command+" --boot")
+		return refuse(model.CodeNotHere, fmt.Sprintf("No guest %s is running on %s. Run this command on the guest's host. "+
+			"If it is not running anywhere, add --boot to start it here.", p.vm, self), p.command+" --boot")
 	case c.levelErr != nil:
 		return inadmissible(c.levelErr)
 	case c.autostartErr != nil:
-		return refuse(model.CodeFailed, "It cannot be seen which guests this host starts by itself: "+c.autostartErr.Error(), "")
+		return refuse(model.CodeFailed, "The guests that this host starts at boot cannot be listed: "+c.autostartErr.Error(), "")
 	case c.autostart != "":
-		return refuse(model.CodeInvalid, fmt.Sprintf("%s starts by itself when %s boots, also while it runs on its other host. "+
-			"From now on the pool starts it.", p.vm, self), "rm "+c.autostart)
+		return refuse(model.CodeInvalid, fmt.Sprintf("%s starts automatically when %s boots, even while it is running on its other host. "+
+			"Turn that off: from now on the pool starts it.", p.vm, self), "rm "+c.autostart)
 	case c.disksErr != nil:
 		return m.invalid(c.disksErr)
 	}

@@ -65,34 +65,34 @@ func (m *Manager) explain(p *plan, code model.Code, why string) error {
 		}
 	case model.CodeTooLarge:
 		if p.order.Kind == model.OrderLeave {
-			text = fmt.Sprintf("Without %s the pool has one host only, and can protect nothing. Let another one join first.", p.member)
+			text = fmt.Sprintf("Without %s the pool would have only one host and could not protect any VM. Add another host first.", p.member)
 			next = "holdfast invite host NAME"
 		}
 	case model.CodeNoMajority:
-		text = n.SelfName() + " hears no majority of the pool, so nothing can be decided."
+		text = n.SelfName() + " has no quorum, so nothing can be changed."
 	case model.CodeOutcomeUnknown:
 		return answerError{&v1.DoResponse{
 			State: v1.DoResponse_NOT_KNOWN, Code: codeName(code), Next: "holdfast events",
-			Text: "Nobody has said what became of it: it may have been carried out. Look before you give it again.",
+			Text: "The outcome is unknown: the operation may have been carried out. Check before you repeat it.",
 		}}
 	case model.CodeNoMember:
-		text = n.SelfName() + " does not belong to a pool yet, or any more."
+		text = n.SelfName() + " has not joined a pool yet, or has left it."
 	case model.CodeExists:
-		text = "There is one already."
+		text = "It already exists."
 	case model.CodeChanged:
-		text, next = p.vm+" has changed since you looked at it. Look again.", api.Command("status", p.vm)
+		text, next = p.vm+" has changed in the meantime. Check its status and try again.", api.Command("status", p.vm)
 	case model.CodeNoAnswer:
 		if p.order.Kind == model.OrderReplaceHome { // it depends on the new host as well, and the engine says which one is silent
 			next = retry
 		} else {
-			text = n.MemberName(c.Primary) + " has to do it, and does not answer."
+			text = n.MemberName(c.Primary) + " has to carry out the operation, and does not respond."
 		}
 	case model.CodeNotHere:
-		text, next = p.vm+" does not run at present, or is just changing its host.", retry
+		text, next = p.vm+" is not running, or is moving to another host.", retry
 	case model.CodeOtherHomeNotReady, model.CodeNotProtected:
 		text, next = m.describeOtherCopy(p, n.MemberName(c.Homes.Other(c.Primary))), retry
 	case model.CodeOnlyCopy:
-		text = "It has the only complete copy of a VM."
+		text = "It has the only in-sync copy of a VM."
 	case model.CodeOldCopy:
 		vm := events.Named(n, numberedVM.FindString(why)) // the first of those that are in the way
 		next = api.Command("force-start", vm, "--on", n.SelfName(), "--no-wait", "--within", "10m")
@@ -101,9 +101,9 @@ func (m *Manager) explain(p *plan, code model.Code, why string) error {
 	case model.CodeNotOff:
 		text, next = p.vm+" is not switched off.", api.Command("stop", p.vm)
 	case model.CodeOutOfService:
-		text, next = p.vm+" failed too often and is out of service. Mend it first.", "holdfast clear"
+		text, next = p.vm+" failed too often and is out of service. Repair it first.", "holdfast clear"
 	case model.CodeBusy:
-		text, next = "Another order about "+p.vm+" is under way.", retry
+		text, next = "Another operation on "+p.vm+" is in progress.", retry
 	}
 	return refuse(code, text, next)
 }
@@ -111,10 +111,10 @@ func (m *Manager) explain(p *plan, code model.Code, why string) error {
 // describeOtherCopy says why the copy on a VM's other host is not ready.
 func (m *Manager) describeOtherCopy(p *plan, host string) string {
 	if host == "" {
-		return p.vm + " has one copy only."
+		return p.vm + " has only one copy."
 	}
 	if percent, running := m.cfg.Status.ResyncPercent(p.order.VM); running {
 		return fmt.Sprintf("%s still lacks %d %% of %s.", host, 100-percent, p.vm)
 	}
-	return fmt.Sprintf("%s does not have all of %s yet, or does not answer.", host, p.vm)
+	return fmt.Sprintf("%s has no in-sync copy of %s yet, or does not respond.", host, p.vm)
 }

@@ -18,7 +18,7 @@ func (m *Manager) planStart(r request) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.action, p.result = "switch "+p.vm+" on", p.vm+" is on, and is being started."
+	p.action, p.result = "switch "+p.vm+" on", p.vm+" is switched on and starting."
 	c := m.node.Pool().VM(p.order.VM)
 	if !c.Off {
 		return p, nil // the engine says so
@@ -41,11 +41,11 @@ func (m *Manager) planStart(r request) (*plan, error) {
 func (m *Manager) checkStart(c *pool.Config) error {
 	n, vm := m.node, m.node.VMName(c.VM)
 	if hosts := m.cfg.Status.UnmanagedOn(c.VM) & m.heard(); !hosts.Empty() {
-		return refuseAs(codeUnmanagedDomain, fmt.Sprintf("A domain %s that Holdfast did not start runs on %s. Shut it down there first.",
+		return refuseAs(codeUnmanagedDomain, fmt.Sprintf("A domain %s that Holdfast did not start is running on %s. Shut it down there first.",
 			vm, events.List(n.MemberNames(hosts))), "xl shutdown "+vm)
 	}
 	if kept := (volume.KeptCopy{}); n.Read(volume.KeptCopyKey(c.VM), &kept) && kept.Gen == c.Gen {
-		return refuseAs(codeDiskChanged, "A keep-copy order for "+vm+" has not been completed. Repeat it.",
+		return refuseAs(codeDiskChanged, "A keep-copy operation for "+vm+" has not been completed. Repeat it.",
 			api.Command("keep-copy", vm, "--on", n.MemberName(kept.Host)))
 	}
 	if hosts := m.cfg.Status.ChangedOn(c); !hosts.Empty() {

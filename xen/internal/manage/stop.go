@@ -14,7 +14,7 @@ func (m *Manager) planStop(r request) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	p.action, p.result = "switch "+p.vm+" off", p.vm+" shuts down and stays off until it is started again."
+	p.action, p.result = "switch "+p.vm+" off", p.vm+" is shutting down, and stays off until it is started again."
 	n, c, key := m.node, m.node.Pool().VM(p.order.VM), guest.ShutdownTimeKey(p.order.VM)
 	var stored guest.ShutdownTime
 	if n.Read(key, &stored); stored.Seconds == nil && r.ShutdownSeconds == nil {

@@ -37,7 +37,7 @@ func (m *Manager) revertAfterBoot(p *plan) error {
 	order := p.order
 	maintain := order.Kind == model.OrderMaintain && order.Node == m.node.Self()
 	if !maintain && order.Kind != model.OrderStop {
-		return refuse(model.CodeInvalid, "Only maintenance of the machine that is asked, and the stop of a VM, can end when it has booted.", "")
+		return refuse(model.CodeInvalid, "Only maintenance of this host and stopping a VM can be limited to the next boot.", "")
 	}
 	p.alsoPrepare(func(ctx context.Context) error {
 		return m.changeUntilBoot(ctx, func(u *untilBoot) {
@@ -59,7 +59,7 @@ func (m *Manager) changeUntilBoot(ctx context.Context, change func(*untilBoot)) 
 		return m.node.Write(m.untilBootKey(), u), nil
 	})
 	if err != nil {
-		return fmt.Errorf("the pool does not take down what is to be taken back: %w", err)
+		return fmt.Errorf("the pool could not record what to revert after the boot: %w", err)
 	}
 	return nil
 }

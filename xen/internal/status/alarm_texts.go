@@ -15,7 +15,7 @@ import (
 // Each describe function says what some hosts have found out about a VM, and what to do. The same text serves as event, to-do item and refusal.
 
 func (r *Reporter) describeUnmanagedDomain(c *pool.Config, hosts model.NodeSet) string {
-	return fmt.Sprintf("A domain %s that Holdfast did not start runs on %s. Its writes are not mirrored, and it may use the addresses of the protected guest. "+
+	return fmt.Sprintf("A domain %s that Holdfast did not start is running on %s. Its writes are not mirrored, and it may use the addresses of the protected guest. "+
 		"Shut it down there: xl shutdown %[1]s", r.node.VMName(c.VM), events.List(r.node.MemberNames(hosts)))
 }
 
@@ -35,7 +35,7 @@ func (r *Reporter) DescribeChangedDisk(c *pool.Config, hosts model.NodeSet) stri
 	case hosts.Has(other):
 		return fmt.Sprintf("%s Keep one copy and overwrite the other: %q or %q.", text, keep(host), keep(other))
 	case !c.InSync.Has(other):
-		return fmt.Sprintf("%s No other copy is up to date. To keep the change: %q.", text, keep(host))
+		return fmt.Sprintf("%s No other copy is in sync. To keep the change: %q.", text, keep(host))
 	}
 	return fmt.Sprintf("%s To keep the change: %q. To discard it: %q.", text, keep(host), keep(other))
 }
@@ -43,10 +43,10 @@ func (r *Reporter) DescribeChangedDisk(c *pool.Config, hosts model.NodeSet) stri
 // DescribeSplitBrain says which copies differ, and how to choose between them.
 func (r *Reporter) DescribeSplitBrain(c *pool.Config, hosts model.NodeSet) string {
 	vm, host, primary := r.node.VMName(c.VM), r.node.MemberName(hosts.First()), r.node.MemberName(c.Primary)
-	text := fmt.Sprintf("Split brain: the copy of %s on %s has writes that the one on %s lacks, and is kept unchanged. To give these writes up: %s",
+	text := fmt.Sprintf("Split brain: the copy of %s on %s has writes that the one on %s lacks, and is kept unchanged. To discard these writes: %s",
 		vm, host, primary, api.Command("discard-copy", vm, "--on", host))
 	if c.Homes.Has(hosts.First()) {
-		text += fmt.Sprintf(". To go on from them, and give up those on %s: %s, then %s",
+		text += fmt.Sprintf(". To keep them and discard those on %s: %s, then %s",
 			primary, api.Command("stop", vm), api.Command("force-start", vm, "--on", host))
 	}
 	return text
@@ -54,7 +54,7 @@ func (r *Reporter) DescribeSplitBrain(c *pool.Config, hosts model.NodeSet) strin
 
 func (r *Reporter) describeStaleCopy(c *pool.Config, hosts model.NodeSet) string {
 	vm, host := r.node.VMName(c.VM), r.node.MemberName(hosts.First())
-	text := fmt.Sprintf("The only complete copy of %s, on %s, may be out of date: its host was restored from an image, or its disk lost writes. "+
+	text := fmt.Sprintf("The only in-sync copy of %s, on %s, may be out of date: its host was restored from an image, or its disk lost writes. "+
 		"To start from it anyway: %s", vm, host, api.Command("force-start", vm, "--on", host))
 	if other := r.node.MemberName(c.Homes.Other(hosts.First())); other != "" {
 		text += fmt.Sprintf(". If the copy on %s is newer: %s", other, api.Command("force-start", vm, "--on", other))
@@ -72,7 +72,7 @@ func (w *view) addStaleCopies(s *v1.StatusResponse) {
 		}
 		todo = append(todo, asItem(w.describeStaleCopy(&c, c.InSync)))
 		if v := s.Vms[i]; !c.Off {
-			v.State, v.Note = v1.VM_STARTING, fmt.Sprintf("waits for you: its only copy, on %s, may be out of date", w.node.MemberName(host))
+			v.State, v.Note = v1.VM_STARTING, fmt.Sprintf("needs your decision: its only copy, on %s, may be out of date", w.node.MemberName(host))
 		}
 	}
 	if len(todo) > 0 && s.Majority {

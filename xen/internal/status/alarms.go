@@ -41,9 +41,9 @@ var alarmKinds = map[alarmKind]struct {
 }{
 	unmanagedDomain: {events.Critical, (*Reporter).describeUnmanagedDomain, "The domain %s on %s that Holdfast did not start is gone."},
 	unmanagedDevice: {events.Critical, (*Reporter).describeUnmanagedDevice, "The device that was attached to %s on %s outside Holdfast is gone."},
-	diskChanged:     {events.Warning, (*Reporter).DescribeChangedDisk, "The changed disk of %s on %s needs no decision any more."},
-	copyDiverged:    {events.Critical, (*Reporter).DescribeSplitBrain, "The diverged copy of %s on %s needs no decision any more."},
-	copyStale:       {events.Critical, (*Reporter).describeStaleCopy, "The stale copy of %s on %s needs no decision any more."},
+	diskChanged:     {events.Warning, (*Reporter).DescribeChangedDisk, "The changed disk of %s on %s no longer needs a decision."},
+	copyDiverged:    {events.Critical, (*Reporter).DescribeSplitBrain, "The diverged copy of %s on %s no longer needs a decision."},
+	copyStale:       {events.Critical, (*Reporter).describeStaleCopy, "The stale copy of %s on %s no longer needs a decision."},
 }
 
 // hostAlarms is the document in which a member publishes its alarms. The VMs of each kind are sorted.

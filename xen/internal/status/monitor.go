@@ -53,7 +53,7 @@ type snapshot struct {
 // snapshotTimeout is after what time a loop that does not respond counts as hung.
 const snapshotTimeout = 5 * time.Second
 
-var errHung = errors.New("the daemon does not answer within 5 s")
+var errHung = errors.New("the daemon did not respond within 5 s")
 
 // snapshot fails instead of waiting for a hung loop: that is what a health check is there to find.
 func (r *Reporter) snapshot() (snapshot, error) {

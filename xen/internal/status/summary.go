@@ -19,7 +19,7 @@ func (w *view) summary(vms []*v1.VM) (text string, redundant bool) {
 		return problem, false
 	}
 	if unprotected := names(vms, v1.VM_UNPROTECTED); len(unprotected) > 0 {
-		return "Any one host may fail, but " + subject(unprotected, "stops with its host", "stop with their hosts") + ", as level none says.", true
+		return "Any one host may fail, but " + subject(unprotected, "has level none and stops with its host.", "have level none and stop with their hosts."), true
 	}
 	if len(names(vms, v1.VM_REDUNDANT)) > 0 {
 		return "Any one host may fail.", true
@@ -34,29 +34,29 @@ func (w *view) noQuorum(vms []*v1.VM) string {
 	}
 	self := w.node.SelfName()
 	if !w.members.All().Has(w.self) {
-		return self + " does not belong to the pool yet, or any more."
+		return self + " has not joined the pool yet, or has left it."
 	}
 	silent, blocked := w.node.MemberNames(w.members.All()&^w.heard), names(vms, v1.VM_STANDS_STILL)
 	if len(blocked) == 0 || len(silent) == 0 {
-		return self + " hears no majority of the pool: what runs goes on, nothing moves or starts. Other members may know better."
+		return self + " has no quorum: running VMs continue, but none can fail over or start. Other members may have newer information."
 	}
-	return fmt.Sprintf("%s hears no majority of the pool. %s still until %s is back, unless other members let it go on elsewhere.",
-		self, subject(blocked, "stands", "stand"), either(silent))
+	return fmt.Sprintf("%s has no quorum. %s blocked until %s is back, unless the other members carry out a failover.",
+		self, subject(blocked, "is", "are"), either(silent))
 }
 
 // outage names VMs that should serve their clients and do not, or may not. It returns "" if there are none.
 func (w *view) outage(vms []*v1.VM) string {
 	if blocked := names(vms, v1.VM_STANDS_STILL); len(blocked) > 0 {
-		return subject(blocked, "goes", "go") + " on in a moment: the other host is silent."
+		return subject(blocked, "continues", "continue") + " in a moment: the other host is unreachable."
 	}
 	if down := names(vms, v1.VM_OUT_OF_SERVICE, v1.VM_STARTING); len(down) > 0 {
-		return subject(down, "does", "do") + " not run at present."
+		return subject(down, "is", "are") + " not running."
 	}
 	if host, waiting := w.onlyOn(vms, v1.VM_NOT_KNOWN); len(waiting) > 0 {
-		return fmt.Sprintf("Nobody hears %s, and %s can run nowhere else until %[1]s is back.", host, events.List(waiting))
+		return fmt.Sprintf("No member can reach %s, and %s cannot run anywhere else until %[1]s is back.", host, events.List(waiting))
 	}
 	if unknown := names(vms, v1.VM_NOT_KNOWN); len(unknown) > 0 {
-		return fmt.Sprintf("%s cannot tell whether %s: it does not hear the host.", w.node.SelfName(), subject(unknown, "runs", "run"))
+		return fmt.Sprintf("%s cannot tell whether %s running: it cannot reach the host.", w.node.SelfName(), subject(unknown, "is", "are"))
 	}
 	return ""
 }
@@ -67,7 +67,7 @@ func (w *view) risk(vms []*v1.VM) string {
 		return fmt.Sprintf("If %s fails now, %s until %[1]s is back.", host, subject(exposed, "stops", "stop"))
 	}
 	if hosts := w.neededForQuorum(); len(hosts) > 0 {
-		return fmt.Sprintf("If %s fails now, no majority of the pool is left, and no VM goes on elsewhere.", either(hosts))
+		return fmt.Sprintf("If %s fails now, the pool loses quorum, and no VM can fail over.", either(hosts))
 	}
 	for _, v := range vms {
 		if hasBothDisks(v) && w.cfg.Inventory.Unbootable(v.OtherCopy, v.Name) != "" {
@@ -95,7 +95,7 @@ func (w *view) networkRisk(vms []*v1.VM) string {
 			if connected == down {
 				connected = v.OtherCopy
 			}
-			return fmt.Sprintf("If %s fails now, nobody reaches %s: the guests' network on %s is down.", connected, v.Name, down)
+			return fmt.Sprintf("If %s fails now, clients cannot reach %s: the guest network on %s is down.", connected, v.Name, down)
 		}
 	}
 	return ""

@@ -20,25 +20,25 @@ func (w *view) toDo(s *v1.StatusResponse) []string {
 		todo = append(todo, w.memberToDo(m)...)
 	}
 	for _, name := range w.node.MemberNames(w.node.LeftVoters() & w.heard) {
-		todo = append(todo, name+" has left the pool, and votes until another member can. Keep its machine running so long.")
+		todo = append(todo, name+" has left the pool, but still votes until another member can take over. Keep it running until then.")
 	}
 	for _, name := range w.node.MemberNames(w.guestNetworkDown()) {
-		todo = append(todo, fmt.Sprintf("the guests' network on %s is down. "+
-			"VMs of level ha and ft are served by way of the other host meanwhile. Check the cable.", name))
+		todo = append(todo, fmt.Sprintf("the guest network on %s is down. "+
+			"Traffic of VMs at levels ha and ft is redirected through the other host. Check the cable.", name))
 	}
 	for _, v := range s.Vms {
 		if why := w.cfg.Inventory.Unbootable(v.OtherCopy, v.Name); why != "" {
-			todo = append(todo, fmt.Sprintf("%s could not boot %s: %s. Mend that on %[1]s.", v.OtherCopy, v.Name, why))
+			todo = append(todo, fmt.Sprintf("%s could not boot %s: %s. Fix that on %[1]s.", v.OtherCopy, v.Name, why))
 		}
 		if v.State == v1.VM_OUT_OF_SERVICE {
-			todo = append(todo, v.Name+" failed too often and is out of service. Mend it, then: holdfast clear")
+			todo = append(todo, v.Name+" failed too often and is out of service. Repair it, then run: holdfast clear")
 		}
 	}
 	switch hosts := w.members.Hosts.Len(); {
 	case hosts < pool.MinHosts:
-		todo = append(todo, "the pool has one host only, and can protect nothing. Let a second one join: holdfast invite host NAME")
+		todo = append(todo, "the pool has only one host and cannot protect any VM. Add a second one: holdfast invite host NAME")
 	case hosts == pool.MinHosts && w.members.Witness == model.NoNode:
-		todo = append(todo, "the pool has no witness, so neither host can go on without the other. Add one: holdfast invite witness NAME")
+		todo = append(todo, "the pool has no witness, so neither host can continue without the other. Add one: holdfast invite witness NAME")
 	}
 	return slices.Concat(todo, w.cfg.Cluster.ToDo(), w.cfg.Inventory.ToDo())
 }
@@ -56,16 +56,16 @@ func (w *view) memberToDo(m *v1.Member) (todo []string) {
 	}
 	broken := w.cfg.Inventory.Broken(id)
 	for _, vm := range slices.Sorted(maps.Keys(broken)) {
-		todo = append(todo, fmt.Sprintf("the copy of %s on %s cannot be used: %s. Once that is mended, the copy is brought up to date by itself",
+		todo = append(todo, fmt.Sprintf("the copy of %s on %s cannot be used: %s. Resync starts automatically once that is repaired.",
 			vm, m.Name, broken[vm]))
 	}
 	corrupt := w.cfg.Inventory.Corrupt(id)
 	for _, vm := range slices.Sorted(maps.Keys(corrupt)) {
-		todo = append(todo, fmt.Sprintf("%s cannot be read on %s. If %s needs what was there, get it from a backup: what is written anew can be read",
+		todo = append(todo, fmt.Sprintf("%s cannot be read on %s. If %s needs that data, restore it from a backup: the sectors are readable again once they are rewritten.",
 			corrupt[vm], m.Name, vm))
 	}
 	for _, component := range m.OutOfService {
-		todo = append(todo, fmt.Sprintf("the %s on %s failed too often and is out of service. Mend it, then: holdfast clear", component, m.Name))
+		todo = append(todo, fmt.Sprintf("the %s on %s failed too often and is out of service. Repair it, then run: holdfast clear", component, m.Name))
 	}
 	return todo
 }
@@ -73,13 +73,13 @@ func (w *view) memberToDo(m *v1.Member) (todo []string) {
 // silentAdvice says what to do about a member that this one does not hear.
 func (w *view) silentAdvice(id model.NodeID) string {
 	name := w.node.MemberName(id)
-	text := name + " is silent. Is it switched on, and are its cables in?"
+	text := name + " is unreachable. Check its power and its cables."
 	if w.members.Maintenance.Has(id) {
-		text = name + " is silent, and in maintenance. Switch it on when the work is done."
+		text = name + " is in maintenance and unreachable. Switch it on when the work is done."
 	}
 	// A machine whose addresses have changed may be the one that is cut off, or a clone.
 	if !w.quorum && id != w.members.Witness && w.members.Hosts.Has(w.self) && !w.cfg.Cluster.Moved() {
-		text += fmt.Sprintf(" If you know that it is off, %s can go on alone: holdfast declare-dead %s", w.node.SelfName(), name)
+		text += fmt.Sprintf(" If you know that it is off, %s can continue alone: holdfast declare-dead %s", w.node.SelfName(), name)
 	}
 	return text
 }

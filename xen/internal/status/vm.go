@@ -29,19 +29,19 @@ func (w *view) describeVM(c *pool.Config) *v1.VM {
 	case c.Off:
 		w.describeOff(v, c)
 	case w.pool.Retired(pool.Part{Component: model.ComponentVM, VM: c.VM}):
-		v.State, v.Note = v1.VM_OUT_OF_SERVICE, "it failed too often: mend it, then holdfast clear"
+		v.State, v.Note = v1.VM_OUT_OF_SERVICE, "failed too often: repair it, then run holdfast clear"
 	case !w.heard.Has(c.Primary):
-		v.State, v.Note = v1.VM_NOT_KNOWN, fmt.Sprintf("%s does not hear %s", n.SelfName(), v.RunsOn)
+		v.State, v.Note = v1.VM_NOT_KNOWN, fmt.Sprintf("%s cannot reach %s", n.SelfName(), v.RunsOn)
 		if w.waitsForHost(c) {
-			w.onlyCopy[v.Name], v.Note = v.RunsOn, fmt.Sprintf("waits for %s, which nobody hears", v.RunsOn)
+			w.onlyCopy[v.Name], v.Note = v.RunsOn, fmt.Sprintf("waiting for %s, which is unreachable", v.RunsOn)
 		}
 	case here && !n.Runs(c.VM):
-		v.State, v.Note = v1.VM_STARTING, "is being started on "+v.RunsOn
+		v.State, v.Note = v1.VM_STARTING, "is starting on "+v.RunsOn
 	case c.Level == model.LevelNone:
 		v.State, v.Note = v1.VM_UNPROTECTED, "stops when its host fails"
 	case here && !c.Exposed() && !c.Shared && !w.heard.Has(other):
 		v.State = v1.VM_STANDS_STILL
-		v.Note = fmt.Sprintf("%s is silent, and nobody may go on alone without a majority", v.OtherCopy)
+		v.Note = fmt.Sprintf("%s is unreachable, and continuing without it needs quorum", v.OtherCopy)
 	case c.Exposed() || c.InSync != c.Homes || !w.heard.Has(other):
 		w.describeOneCopy(v, c)
 	case c.DiskOnly:
@@ -63,7 +63,7 @@ func (w *view) describeOff(v *v1.VM, c *pool.Config) {
 	primary, _ := w.cfg.Inventory.Home(c, c.Primary)
 	v.State, v.Note, v.ForcedOff = v1.VM_OFF, "switched off: "+api.Command("start", v.Name), primary.Forced
 	if c.Primary == w.self && w.node.Runs(c.VM) || !w.cfg.Inventory.Unsettled(c).Empty() {
-		v.Ending, v.Note = true, "is just being switched off"
+		v.Ending, v.Note = true, "is shutting down"
 	}
 	v.Note = cmp.Or(w.DescribeCheck(c), v.Note)
 }
@@ -76,7 +76,7 @@ func (r *Reporter) DescribeCheck(c *pool.Config) string {
 	}
 	for host := range c.Homes.All() {
 		if home, _ := r.cfg.Inventory.Home(c, host); home.Checking && home.Checked > 0 {
-			return fmt.Sprintf("%s checks its copy for changes from dom0: %d %%", r.node.MemberName(host), 100*home.Checked/size)
+			return fmt.Sprintf("%s is checking its copy for changes from dom0: %d %%", r.node.MemberName(host), 100*home.Checked/size)
 		}
 	}
 	return ""
@@ -94,15 +94,15 @@ func (w *view) describeOneCopy(v *v1.VM, c *pool.Config) {
 	case other == model.NoNode:
 		v.Note = "runs on its recovery copy"
 	case !w.heard.Has(other):
-		v.Note = v.OtherCopy + " is silent; the copy is mended when it is back"
+		v.Note = v.OtherCopy + " is unreachable; resync starts when it returns"
 	case w.pool.Retired(pool.Part{Component: model.ComponentDisk, Node: behind, VM: c.VM}):
-		v.Note = fmt.Sprintf("the disk on %s failed too often: mend it, then holdfast clear", name)
+		v.Note = fmt.Sprintf("the disk on %s failed too often: repair it, then run holdfast clear", name)
 	case w.cfg.Inventory.Broken(behind)[v.Name] != "":
 		v.Note = fmt.Sprintf("the copy on %s cannot be used", name)
 	case c.Level == model.LevelFT && g.SuspendTimedOut:
 		v.Note = suspendNote
 	default:
-		v.Note = cmp.Or(memoryCopyNote(g), name+" is being brought up to date, nothing to do")
+		v.Note = cmp.Or(memoryCopyNote(g), "resync to "+name+" in progress, no action needed")
 		w.addResyncProgress(v, c.VM)
 	}
 }
@@ -134,11 +134,11 @@ func (w *view) describeRedundant(v *v1.VM, c *pool.Config) {
 	v.ComparedPercent = new(uint32(100 * done / int(c.Disk.Extents)))
 	switch {
 	case corruptHere > 0 && corruptThere > 0:
-		v.Note = "both disks returned wrong data: holdfast events"
+		v.Note = "both disks returned corrupt data: see holdfast events"
 	case corruptHere > 0:
-		v.Note = fmt.Sprintf("the disk on %s returned wrong data: holdfast events", v.RunsOn)
+		v.Note = fmt.Sprintf("the disk on %s returned corrupt data: see holdfast events", v.RunsOn)
 	case corruptThere > 0:
-		v.Note = fmt.Sprintf("the disk on %s returned wrong data: holdfast events", v.OtherCopy)
+		v.Note = fmt.Sprintf("the disk on %s returned corrupt data: see holdfast events", v.OtherCopy)
 	}
 }
 
@@ -147,13 +147,13 @@ func (w *view) quorumNeedsHomes(c *pool.Config) bool {
 	return !w.node.DecidesWithout(c.Primary) || !w.node.DecidesWithout(c.Homes.Other(c.Primary))
 }
 
-const suspendNote = "it does not stand still for a checkpoint: holdfast events"
+const suspendNote = "it does not suspend for checkpoints: see holdfast events"
 
 // memoryCopyNote says what slows down the copy of a guest's memory, if anything does.
 func memoryCopyNote(g guest.State) string {
 	switch {
 	case g.Overflowed:
-		return "a checkpoint did not fit into dom0's memory: holdfast events"
+		return "a checkpoint did not fit into dom0's memory: see holdfast events"
 	case g.Throttled:
 		return "throttled, so that the copy of its memory can finish"
 	}
