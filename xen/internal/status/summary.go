@@ -24,6 +24,9 @@ func (w *view) summary(vms []*v1.VM) (text string, redundant bool) {
 	if len(names(vms, v1.VM_REDUNDANT)) > 0 {
 		return "Any one host may fail.", true
 	}
+	if slices.ContainsFunc(vms, func(v *v1.VM) bool { return v.Level != model.LevelNone.String() }) { // no other state is left for them
+		return "Any one host may fail: all protected VMs are switched off.", true
+	}
 	return "Any one host may fail, but no VM is protected yet.", true
 }
 
