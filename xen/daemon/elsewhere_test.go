@@ -44,7 +44,7 @@ func TestCopyGoesWhereItCanRun(t *testing.T) {
 	answer, err := api.Dial(p.A.Socket).Do(t.Context(), connect.NewRequest(order))
 	require.NoError(t, err)
 	require.Equal(t, v1.DoResponse_REFUSED, answer.Msg.State)
-	require.Contains(t, answer.Msg.Text, "the processors of a and c are of different kinds")
+	require.Contains(t, answer.Msg.Text, "the processors of a and c are incompatible")
 
 	tells := func(s *v1.StatusResponse) bool {
 		return strings.Contains(strings.Join(s.ToDo, "\n"), "the processors of a and b are")

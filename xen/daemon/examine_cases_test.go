@@ -70,8 +70,8 @@ func TestUnsupportedGuestsAreRefused(t *testing.T) {
 		require.Equal(t, v1.DoResponse_REFUSED, answer.State, answer.Text)
 		require.Contains(t, answer.Text, want)
 	}
-	refused("db", "disk = [ 'drbd:ledger,xvda,w' ]", `xvda of db: the script block-drbd provides it from "ledger", and the pool needs the device itself`)
-	refused("db", "disk = [ 'images/dns.img,raw,xvda,rw' ]", "Give the whole path")
+	refused("db", "disk = [ 'drbd:ledger,xvda,w' ]", `xvda of db: the script block-drbd provides it from "ledger", and Holdfast needs the device itself`)
+	refused("db", "disk = [ 'images/dns.img,raw,xvda,rw' ]", "Specify the full path")
 	refused("db", "vif = [ 'script=vif-openvswitch,bridge=sw0.30' ]", "Open vSwitch, which Holdfast does not support yet. Use a Linux bridge")
 	refused("db", "vif = [ 'script=vif-route' ]", "is routed")
 	refused("db", "disk = '/dev/vg/db,raw,xvda,rw'", "line 2: xl ignores disk unless it is a list")
@@ -79,7 +79,7 @@ func TestUnsupportedGuestsAreRefused(t *testing.T) {
 	require.NoError(t, p.A.Host.StartAs("large", hypervisor.Traits{Memory: 4096 << 20}))
 	refused("large", "", "large was not started with this configuration")
 	require.NoError(t, p.A.Host.StartAs("owned", hypervisor.Traits{Hardware: &hypervisor.Hardware{Manager: "libvirt"}}))
-	refused("owned", "", "owned belongs to libvirt")
+	refused("owned", "", "owned is managed by libvirt")
 
 	// Either host may be the one with XAPI, an old kernel or another kind of bridge.
 	for _, m := range []*daemontest.Member{p.A, p.B} {

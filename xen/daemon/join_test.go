@@ -38,11 +38,11 @@ func TestTokens(t *testing.T) {
 	token, err := invite("host", "")
 	require.NoError(t, err)
 	_, err = join(token, "b")
-	require.ErrorContains(t, err, "choose another name with --name")
+	require.ErrorContains(t, err, "Choose another name with --name")
 	c, err := join(token, "c")
 	require.NoError(t, err, "it can do what it was told")
 	_, err = join(token, "x")
-	require.ErrorContains(t, err, "used already")
+	require.ErrorContains(t, err, "already used")
 
 	type answer struct {
 		identity *member.Identity
@@ -113,6 +113,6 @@ func TestHostWithoutItsCables(t *testing.T) {
 	p.B.Forget(model.LinkA1)
 	p.B.Forget(model.LinkA2)
 	p.B.Start()
-	const want = "b has no address on a1 and a2, where a has one: copies of VMs take another network. Set it in holdfast.toml on b, then: systemctl restart holdfastd"
+	const want = "b has no address on a1 and a2, although a has one, so replication uses another network. Set it in holdfast.toml on b, then run: systemctl restart holdfastd"
 	p.W.Await(func(s *v1.StatusResponse) bool { return slices.Contains(s.ToDo, want) })
 }

@@ -33,8 +33,8 @@ func TestMaintainUntilBoot(t *testing.T) {
 	p.B.Await(stateOfVM("db", v1.VM_ONE_COPY, "b")) // b does not count on a any more, though a still answers
 
 	out, _, _ = holdfast(t, p.B.Socket, "events")
-	require.Contains(t, out, "a is in maintenance, and off or about to be.")
-	require.NotContains(t, out, "silent")
+	require.Contains(t, out, "a is in maintenance, and is off or shutting down.")
+	require.NotContains(t, out, "unreachable")
 
 	inMaintenance := func(s *v1.StatusResponse) bool { return s.Members[0].State == v1.Member_MAINTENANCE }
 	p.A.Stop()

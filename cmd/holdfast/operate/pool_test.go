@@ -124,7 +124,7 @@ func TestNightOfAPool(t *testing.T) {
 	require.Zero(t, code, "it is redundant again")
 
 	watched := watch(t, p.B.Socket, "If b fails now, db stops until b is back.", "status", "--watch")
-	followed := watch(t, p.W.Socket, "db went on at b, from memory.", "events", "--follow", "--since", "0s")
+	followed := watch(t, p.W.Socket, "db resumed on b from its last checkpoint.", "events", "--follow", "--since", "0s")
 	p.A.PowerOff()
 	for range 20 {
 		counted(t, p, &last)
@@ -136,8 +136,8 @@ func TestNightOfAPool(t *testing.T) {
 	require.Contains(t, out, "NOT REDUNDANT")
 	out, _, code = holdfast(t, p.B.Socket, "events")
 	require.Zero(t, code)
-	require.Contains(t, out, "a is silent on all links.")
-	require.Contains(t, out, "db went on at b, from memory.")
+	require.Contains(t, out, "a is unreachable on all links.")
+	require.Contains(t, out, "db resumed on b from its last checkpoint.")
 }
 
 // TestBadInput: one clear line with the next step, and the exit code that says what kind of trouble it is.
@@ -167,7 +167,7 @@ func TestBadInput(t *testing.T) {
 		{"no level", p.A.Socket, []string{"protect", "db"}, exitUsage, []string{"a VM and a level"}},
 		{"guest of another host", p.B.Socket, []string{"protect", "mail", "ft", "--from", other}, exitRefused, []string{"No guest mail is running on b"}},
 		{"on the witness", p.W.Socket, []string{"protect", "mail", "ft", "--from", other}, exitRefused, []string{"w is the witness"}},
-		{"configuration of another guest", p.A.Socket, []string{"protect", "mail", "ft", "--from", config}, exitRefused, []string{"that of a guest db, not of mail"}},
+		{"configuration of another guest", p.A.Socket, []string{"protect", "mail", "ft", "--from", config}, exitRefused, []string{"for a guest named db, not mail"}},
 		{"no configuration", p.A.Socket, []string{"protect", "mail", "ft"}, exitRefused, []string{"no VM mail", "--from FILE"}},
 		{"forget what runs", p.A.Socket, []string{"forget", "db", "--confirm", "db"}, exitRefused, []string{"db is not switched off", "holdfast stop db"}},
 		{"forget without the name", p.A.Socket, []string{"forget", "db"}, exitUsage, []string{"--confirm db"}},

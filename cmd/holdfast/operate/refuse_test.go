@@ -39,8 +39,8 @@ func TestRefusedGuests(t *testing.T) {
 		want         []string
 	}{
 		{"broken file", file("broken", "vcpus 2\n"), nil, []string{"line 3"}},
-		{"balloon", file("balloon", "maxmem = 2\n"), nil, []string{"memory = 1, maxmem = 2", "Give both the same value"}},
-		{"device", file("device", "pci = [ '01:00.0' ]\n"), nil, []string{"a device of this very machine (pci)"}},
+		{"balloon", file("balloon", "maxmem = 2\n"), nil, []string{"memory = 1, maxmem = 2", "Set both to the same value"}},
+		{"device", file("device", "pci = [ '01:00.0' ]\n"), nil, []string{"a passthrough device (pci)"}},
 		{"another file", file("another", "uuid = 'x'\n"), nil, []string{"was not started with this configuration", "--from"}},
 		{"boots by itself", plain, func() func() {
 			p.A.Host.StartAtBoot("db", "/etc/xen/auto/db")
@@ -99,8 +99,8 @@ func TestStatusTellsOfTheNeighbourhood(t *testing.T) {
 	p.B.Stop()
 	p.B.SetUpAnew()
 	p.B.Start()
-	told(p.A, "is not b, but belongs to another pool")
+	told(p.A, "is not b: it belongs to another pool")
 	out, _, code := holdfast(t, p.A.Socket, "events")
 	require.Zero(t, code)
-	require.Contains(t, out, "is not b, but belongs to another pool or was set up anew.")
+	require.Contains(t, out, "is not b: it belongs to another pool or was reinstalled.")
 }

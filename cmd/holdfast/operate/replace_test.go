@@ -27,7 +27,7 @@ func TestDeadHostIsReplaced(t *testing.T) {
 	})
 	counted(t, p, &last)
 	out, _, _ := holdfast(t, p.A.Socket, "events")
-	require.Contains(t, out, "c belongs to the pool.", "by its name, which the pool's log has a moment later than the member")
+	require.Contains(t, out, "c has joined the pool.", "by its name, which the pool's log has a moment later than the member")
 }
 
 // TestDeadWitnessIsReplaced: the same for the witness.
@@ -40,7 +40,7 @@ func TestDeadWitnessIsReplaced(t *testing.T) {
 	require.Zero(t, code)
 	require.Contains(t, out, "w does not belong to the pool any more.")
 	out, _, _ = holdfast(t, p.A.Socket, "events")
-	require.Contains(t, out, "The witness w is silent on all links.")
+	require.Contains(t, out, "The witness w is unreachable on all links.")
 	out, _, _ = holdfast(t, p.A.Socket, "status")
 	require.Contains(t, out, "holdfast invite witness NAME")
 	_, _, code = holdfast(t, p.A.Socket, "invite", "witness", "w2")

@@ -51,7 +51,7 @@ func TestRestoreFromDom0(t *testing.T) {
 			g.serves(hosts[test.keep], test.want)
 			awaitEvent(t, g.W, "no longer needs a decision")
 			for _, m := range hosts {
-				require.NotRegexp(t, "does not work|wrong data|cannot be trusted", succeeds(t, m, "events"), "the disk is not to blame")
+				require.NotRegexp(t, "A disk of db on . has failed|corrupt|cannot be trusted", succeeds(t, m, "events"), "the disk is not to blame")
 			}
 		})
 	}

@@ -66,7 +66,7 @@ func (c *Cluster) noteClock(id model.NodeID, ahead time.Duration) {
 }
 
 func (c *Cluster) describeSkew(id model.NodeID) string {
-	return fmt.Sprintf("the clocks of %s and %s differ by %v, so the times of events mislead. Set the wrong one: timedatectl",
+	return fmt.Sprintf("the clocks of %s and %s differ by %v, so the times of events are misleading. Correct the wrong one with timedatectl",
 		c.node.SelfName(), c.node.MemberName(id), c.clocks[id].ahead.Abs().Round(time.Second))
 }
 

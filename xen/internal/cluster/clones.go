@@ -52,7 +52,7 @@ func (c *Cluster) sawClone(of model.NodeID, r link.Refusal) {
 }
 
 func cloneAdvice(name, address string) string {
-	return fmt.Sprintf("a second machine at %s has the key of %s, and is refused as a clone. Switch it off, or run holdfast status there.", address, name)
+	return fmt.Sprintf("a second machine at %s has the key of %s and is refused as a clone. Switch it off, or run holdfast status there.", address, name)
 }
 
 // wasRefused notes that a member refuses this machine. A clone that is not at the addresses in the pool's log withdraws for good,
@@ -84,7 +84,7 @@ func (c *Cluster) describeRefusal(r link.Refusal) string {
 	case link.Clone:
 		return fmt.Sprintf("This machine is a clone of %s, which is running at %s. The pool refuses it, and it starts no VM.", self, r.Member)
 	case link.Departed:
-		return self + " does not belong to the pool any more, and its key is revoked."
+		return self + " has left the pool, and its key is revoked."
 	}
 	return fmt.Sprintf("The pool refuses this machine: %s.", r.Reason)
 }
@@ -129,17 +129,17 @@ func (c *Cluster) Moved() bool {
 // IdentityToDo returns what an operator has to do about clones, revoked keys and changed addresses.
 func (c *Cluster) IdentityToDo() (todo []string) {
 	n := c.node
-	rejoin := fmt.Sprintf("to make this machine a new member, remove identity.json from %s, restart holdfastd, and use holdfast invite on a member.", c.cfg.State)
+	rejoin := fmt.Sprintf("to make this machine a new member, remove identity.json from %s, restart holdfastd, and run holdfast invite on a member.", c.cfg.State)
 	switch {
 	case c.Withdrawn():
-		return []string{rejoin, fmt.Sprintf("to have it replace %s, switch that off for good, remove %s here, and restart holdfastd.", n.SelfName(), member.ClonePath(c.cfg.State))}
+		return []string{rejoin, fmt.Sprintf("to make it replace %s, switch the original off permanently, remove %s here, and restart holdfastd.", n.SelfName(), member.ClonePath(c.cfg.State))}
 	case c.refusal() != nil:
 		return []string{rejoin}
 	case c.Moved() && !n.Decides():
 		listed, _ := n.Described(n.Self())
 		addresses := slices.DeleteFunc(listed.Addresses[:], func(a string) bool { return a == "" })
-		todo = append(todo, fmt.Sprintf("the addresses of %s have changed, and the pool still has the old ones: %s. It follows as soon as %[1]s reaches members that are up to date "+
-			"and have kept theirs. Check routes and firewalls, or put the old addresses back in %[3]s.", n.SelfName(), strings.Join(addresses, ", "), node.ConfigFile))
+		todo = append(todo, fmt.Sprintf("the addresses of %s have changed, and the pool still has the old ones: %s. It is updated as soon as %[1]s reaches members that are up to date "+
+			"and have kept their addresses. Check routes and firewalls, or put the old addresses back in %[3]s.", n.SelfName(), strings.Join(addresses, ", "), node.ConfigFile))
 	}
 	for id := range n.Pool().Members().All().All() {
 		for _, address := range c.Clones(id) {

@@ -149,7 +149,7 @@ func (c *Cluster) linksToDo() (todo []string) {
 			}
 		}
 		if len(missing) > 0 {
-			todo = append(todo, fmt.Sprintf("%s has no address on %s, where %s has one: copies of VMs take another network. Set it in %s on %[1]s, then: systemctl restart holdfastd",
+			todo = append(todo, fmt.Sprintf("%s has no address on %s, although %s has one, so replication uses another network. Set it in %s on %[1]s, then run: systemctl restart holdfastd",
 				host.Name, events.List(missing), other.Name, node.ConfigFile))
 		}
 	}

@@ -56,7 +56,7 @@ func (c *Cluster) invitations() (all []member.Invitation) {
 // checkVacancy returns why no machine can join with a name and role, or nil.
 func (c *Cluster) checkVacancy(name string, role member.Role) error {
 	if witness := c.node.Pool().Members().Witness; role == member.Witness && witness != model.NoNode {
-		return RefusedError(fmt.Sprintf("the pool has a witness already, %s, and needs no other one. If that is lost: holdfast leave %[1]s", c.node.MemberName(witness)))
+		return RefusedError(fmt.Sprintf("the pool already has a witness, %s. If that machine is lost, remove it first: holdfast leave %[1]s", c.node.MemberName(witness)))
 	}
 	return c.checkName(name)
 }
@@ -66,7 +66,7 @@ func (c *Cluster) checkName(name string) error {
 	if name == "" || c.node.FindMember(name) == model.NoNode {
 		return nil
 	}
-	return RefusedError(fmt.Sprintf("the pool has a member named %s already: choose another name with --name, or let that one leave first: holdfast leave %[1]s", name))
+	return RefusedError(fmt.Sprintf("the pool already has a member named %s. Choose another name with --name, or remove that member first: holdfast leave %[1]s", name))
 }
 
 // join serves the connection of a machine that wants to become a member.
@@ -91,9 +91,9 @@ func (c *Cluster) redeem(m *link.Member, secret []byte) (role member.Role, err e
 		i := slices.IndexFunc(all, func(i member.Invitation) bool { return i.Is(secret) })
 		switch {
 		case i < 0:
-			return model.Order{}, errors.New("the token was used already, or is of another pool: make a new one with holdfast invite")
+			return model.Order{}, errors.New("the token was already used, or belongs to another pool. Create a new one with holdfast invite")
 		case time.Now().After(all[i].Expires):
-			return model.Order{}, errors.New("the token is older than an hour: make a new one with holdfast invite")
+			return model.Order{}, errors.New("the token is more than an hour old. Create a new one with holdfast invite")
 		case all[i].Name != "":
 			m.Name = all[i].Name
 		}

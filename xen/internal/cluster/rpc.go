@@ -48,7 +48,7 @@ func (c *Cluster) Call(ctx context.Context, to model.NodeID, q Request) (r Reply
 		err = json.NewDecoder(conn).Decode(&r)
 	}
 	if err != nil {
-		err = errors.Join(fmt.Errorf("member %d does not answer a question: %w", to, err), ctx.Err())
+		err = errors.Join(fmt.Errorf("member %d did not reply: %w", to, err), ctx.Err())
 	}
 	return r, err
 }

@@ -37,9 +37,9 @@ func (c *Cluster) sawStranger(l model.Link, of model.NodeID, address string, rea
 	if host, _, err := net.SplitHostPort(address); err == nil {
 		address = host
 	}
-	text := fmt.Sprintf("a machine of another pool, or one that was set up anew, connects from %s on %s. Take it off this network, or correct its addresses in %s", address, l, node.ConfigFile)
+	text := fmt.Sprintf("a machine with an unknown key connects from %s on %s. It belongs to another pool or was reinstalled. Remove it from this network, or correct its addresses in %s", address, l, node.ConfigFile)
 	if of != model.NoNode {
-		text = fmt.Sprintf("who answers at %s on %s is not %s, but belongs to another pool or was set up anew. Look at the addresses of both", address, l, n.MemberName(of))
+		text = fmt.Sprintf("the machine at %s on %s is not %s: it belongs to another pool or was reinstalled. Check the addresses of both", address, l, n.MemberName(of))
 	}
 	now := time.Now()
 	maps.DeleteFunc(c.strangers, func(_ string, s sighting) bool { return now.Sub(s.last) > strangerExpiry })

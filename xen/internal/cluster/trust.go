@@ -25,7 +25,7 @@ type trust struct {
 }
 
 // errDeparted is the reason for refusing a request of a member that has left.
-var errDeparted = errors.New("it does not belong to the pool any more")
+var errDeparted = errors.New("the member has left the pool")
 
 // Accepts reports whether a message may reach the engine.
 func (c *Cluster) Accepts(m *model.Message) bool {

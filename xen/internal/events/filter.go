@@ -39,7 +39,7 @@ var flapping = map[string]bool{
 }
 
 // recurring ends the text of an event that stands for several.
-const recurring = " That comes again and again: journalctl -u holdfastd has each time."
+const recurring = " This keeps recurring; journalctl -u holdfastd lists each occurrence."
 
 // appendCollapsed appends an event. Of a flapping series only the first and the last event stay, so that it does not push out what matters.
 // Others may be reading the list, so it is copied for that.

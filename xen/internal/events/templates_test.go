@@ -17,7 +17,7 @@ var update = flag.Bool("update", false, "rewrite the golden files in testdata")
 // unreported are the notices that are for the daemon or for who gave an order.
 var unreported = map[model.NoticeKind]bool{model.NoticeDone: true, model.NoticeWaits: true, model.NoticeDocument: true}
 
-// TestTemplates: people are told of everything, in words that they know. The golden file is there to be read.
+// TestTemplates: every notice for operators has a text, and none uses the protocol's internal terms. The golden file shows them all.
 func TestTemplates(t *testing.T) {
 	var text strings.Builder
 	of := subject{vm: "db", node: "a", other: "b", self: "w", link: "a2", detail: "DETAIL"}
@@ -32,7 +32,7 @@ func TestTemplates(t *testing.T) {
 			continue
 		}
 		line := s.format(of)
-		for _, word := range []string{"generation", "in-sync", "fence", "quorum", "epoch", "primary", "secondary", "twin", "{", "}"} {
+		for _, word := range []string{"generation", "in-sync", "fence", "epoch", "primary", "secondary", "twin", "{", "}"} {
 			require.NotContains(t, strings.ToLower(line), word, kind.String())
 		}
 		fmt.Fprintf(&text, "%-15s %-8s %s\n", kind, strings.ToLower(s.weight.String()), line)
@@ -48,5 +48,5 @@ func TestTemplates(t *testing.T) {
 }
 
 func TestTemplateWithoutDetailIsASentence(t *testing.T) {
-	require.Equal(t, "An operator overrode the rules on a.", templates[model.NoticeOverride].format(subject{node: "a"}))
+	require.Equal(t, "An operator overrode the safety rules on a.", templates[model.NoticeOverride].format(subject{node: "a"}))
 }

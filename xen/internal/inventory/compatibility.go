@@ -50,7 +50,7 @@ func (inv *Inventory) ToDo() (todo []string) {
 	hosts := inv.node.Pool().Members().Hosts
 	for other := range hosts.Without(hosts.First()).All() {
 		if why := toolstack.VersionConflict(inv.host(hosts.First()), inv.host(other), true); why != "" {
-			todo = append(todo, why+". No VM can be taken to level ft between them; bring both to the same version")
+			todo = append(todo, why+". Level ft is not possible between them. Install the same version on both")
 		}
 	}
 	for _, c := range inv.node.Pool().VMs() {

@@ -51,7 +51,7 @@ func (inv *Inventory) PrepareGrowth(ctx context.Context, home model.NodeID, vm m
 	case err != nil:
 		return err
 	case r.Grow == nil:
-		return errors.New("its daemon is older, and does not know how")
+		return errors.New("it runs an earlier release, which cannot grow disks")
 	case *r.Grow != "":
 		return errors.New(*r.Grow)
 	}
@@ -69,7 +69,7 @@ func (inv *Inventory) answerGrow(q *cluster.GrowRequest) error {
 		return err
 	}
 	if disks == nil || q.Disks == nil {
-		return errors.New("it has no copy of them")
+		return errors.New("it has no copy of the disks")
 	}
 	return disks.PrepareGrowth(q.Disks)
 }

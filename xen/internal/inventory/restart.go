@@ -74,7 +74,7 @@ func (inv *Inventory) checkCandidates(ctx context.Context, candidates []candidat
 			err = inv.prepare(ctx, c.definition)
 		}
 		if err == nil && needed[c.host] > m.Free && !m.Balloons {
-			err = fmt.Errorf("%d MiB of memory are free, and the guests that would come need %d", m.Free>>20, needed[c.host]>>20)
+			err = fmt.Errorf("%d MiB of memory are free, and the guests that would fail over need %d MiB", m.Free>>20, needed[c.host]>>20)
 		}
 		if err != nil {
 			found[c.definition.Name] = events.Reason(err)

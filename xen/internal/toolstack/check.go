@@ -14,7 +14,7 @@ import (
 func (s *Spec) Check(level model.Level) error {
 	name := s.Definition.Name
 	if manager := s.hardware().Manager; manager != "" {
-		return fmt.Errorf("%s belongs to %s, which would start and stop it behind the pool's back. Holdfast supports only guests of xl: shut it down, remove it there, and start it with xl create",
+		return fmt.Errorf("%s is managed by %s, which would start and stop it without the pool's knowledge. Holdfast supports only xl guests: shut it down, remove it from %[2]s, and start it with xl create",
 			name, manager)
 	}
 	if level == model.LevelNone {
@@ -24,7 +24,7 @@ func (s *Spec) Check(level model.Level) error {
 		return err
 	}
 	if s.Passthrough != "" {
-		return fmt.Errorf("%s uses a device of this very machine (%s), which no other host can give it. Take that line out of its configuration and start it anew", name, s.Passthrough)
+		return fmt.Errorf("%s uses a passthrough device (%s), which no other host can provide. Remove that setting from its configuration and restart it", name, s.Passthrough)
 	}
 	if level != model.LevelFT {
 		return nil
@@ -63,7 +63,7 @@ func (s *Spec) checkType() error {
 		paravirtual = s.Running.Paravirtual
 	}
 	if paravirtual {
-		return fmt.Errorf("%s is a PV guest: its page tables hold this machine's own addresses, so it cannot go on elsewhere from memory. Give it level ha, or start it anew with type = \"pvh\"", s.Definition.Name)
+		return fmt.Errorf("%s is a PV guest: its page tables hold machine addresses, so it cannot resume on another host. Use level ha, or restart it with type = \"pvh\"", s.Definition.Name)
 	}
 	return nil
 }
@@ -79,14 +79,14 @@ func (s *Spec) checkDeviceModel() error {
 	default:
 		return nil
 	}
-	return fmt.Errorf("%s has a device model that %s, and Holdfast cannot checkpoint that. Give it level ha, or restart it without %s", s.Definition.Name, what, setting)
+	return fmt.Errorf("%s has a device model that %s, and Holdfast cannot checkpoint that. Use level ha, or restart it without %s", s.Definition.Name, what, setting)
 }
 
 // checkMemory refuses a guest that may get more memory than it boots with. Xen populates its pages on demand, and reading them all
 // for a copy could exhaust that reserve and crash the guest. A balloon below the configured memory is no obstacle.
 func (s *Spec) checkMemory() error {
 	if s.MemoryGrows {
-		return fmt.Errorf("%s may change its memory (memory = %d, maxmem = %d), and its copy cannot follow that. Give both the same value and start it anew; xl mem-set can lower it then",
+		return fmt.Errorf("%s can grow its memory (memory = %d, maxmem = %d), which checkpoints do not support. Set both to the same value and restart it; xl mem-set can still lower it afterwards",
 			s.Definition.Name, s.MemoryMiB, s.MaxMemoryMiB)
 	}
 	return nil
@@ -96,11 +96,11 @@ func (s *Spec) checkMemory() error {
 func (d Disk) Check() error {
 	switch {
 	case d.Name == "" || strings.Trim(strings.ToLower(d.Name), "abcdefghijklmnopqrstuvwxyz0123456789") != "":
-		return errors.New("its configuration has to say what the guest calls it: vdev=xvda")
+		return errors.New("its configuration must name the virtual device, as in vdev=xvda")
 	case d.Unavailable != nil:
 		return d.Unavailable
 	case d.Format != "raw":
-		return fmt.Errorf("it has the format %s, and the pool keeps raw ones: qemu-img convert makes one of it", d.Format)
+		return fmt.Errorf("it has the format %s, and Holdfast mirrors only raw disks. Convert it with qemu-img convert", d.Format)
 	}
 	return nil
 }

@@ -42,8 +42,8 @@ func TestCheck(t *testing.T) {
 		{"old way to say USB device", "usbdevice = [ 'tablet', 'host:1.2' ]\n" + card, model.LevelFT, &runs, "(usbdevice)"},
 		{"reserved memory", "rdm = 'strategy=host,policy=relaxed'\n" + card, model.LevelFT, &runs, "(rdm)"},
 		{"another uuid", "uuid = '6e1a6e0c-0000-4a7b-8f2e-3b1c5d7e9f01'\n" + card, model.LevelHA, &runs, "uuid is 6e1a6e0c-0000"},
-		{"another MAC address", "vif = [ 'mac=00:16:3e:00:00:02' ]\n", model.LevelHA, &runs, "network card 0 is 00:16:3e:00:00:02"},
-		{"another number of cards", "", model.LevelHA, &runs, "the number of network cards (vif) is 0"},
+		{"another MAC address", "vif = [ 'mac=00:16:3e:00:00:02' ]\n", model.LevelHA, &runs, "NIC 0 is 00:16:3e:00:00:02"},
+		{"another number of cards", "", model.LevelHA, &runs, "the number of NICs (vif) is 0"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			g, err := XL(nil).Parse(hypervisor.Definition{Name: "db", Config: "name = 'db'\n" + c.config})

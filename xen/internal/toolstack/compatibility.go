@@ -21,7 +21,7 @@ type Host struct {
 // What is not known of a host is no obstacle.
 func (s *Spec) CheckResume(a, b Host) error {
 	if why := VersionConflict(a, b, s.HVM); why != "" {
-		return fmt.Errorf("%s, so %s cannot go on from memory between them. Bring both to the same version, or give it level ha", why, s.Definition.Name)
+		return fmt.Errorf("%s, so %s cannot resume from a checkpoint on the other host. Install the same version on both, or use level ha", why, s.Definition.Name)
 	}
 	return s.CheckProcessors(a, b)
 }
@@ -55,13 +55,13 @@ func (s *Spec) CheckProcessors(a, b Host) error {
 	hosts, vm := a.Name+" and "+b.Name, s.Definition.Name
 	switch {
 	case incompatible:
-		return fmt.Errorf("the processors of %s are of different kinds, so %s cannot go on from memory between them. Give it level ha", hosts, vm)
+		return fmt.Errorf("the processors of %s are incompatible, so %s cannot resume from a checkpoint on the other host. Use level ha", hosts, vm)
 	case len(names) > 0:
-		return fmt.Errorf("the processors of %s differ in %s, so %s could crash when it goes on from memory. Hide that from it, and start it anew: cpuid = \"host,%s=0\". Or give it level ha",
+		return fmt.Errorf("the processors of %s differ in %s, so %s could crash after a failover. Hide these features with cpuid = \"host,%s=0\" and restart it, or use level ha",
 			hosts, events.List(names), vm, strings.Join(names, "=0,"))
 	case s.NativeTSC && ratesDiffer(a.MHz, b.MHz):
-		return fmt.Errorf("the processors of %s count time at %d and %d MHz, so the clock of %s would run at the wrong rate after a failover. "+
-			"Remove tsc_mode from its configuration and start it anew, or give it level ha", hosts, a.MHz, b.MHz, vm)
+		return fmt.Errorf("the time stamp counters of %s run at %d and %d MHz, so the clock of %s would run at the wrong rate after a failover. "+
+			"Remove tsc_mode from its configuration and restart it, or use level ha", hosts, a.MHz, b.MHz, vm)
 	}
 	return nil
 }

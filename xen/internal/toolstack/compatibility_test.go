@@ -26,8 +26,8 @@ func TestProcessors(t *testing.T) {
 		{"older", skylake, avx512, "", `cpuid = "host,avx512f=0,avx512dq=0,clwb=0,avx512cd=0,avx512bw=0,avx512vl=0"`},
 		{"hidden", avx512, skylake, `cpuid = "host, avx512f=0,avx512dq=0,clwb=0,avx512cd=0,avx512bw=0,avx512vl=0"`, ""},
 		{"hidden but for one", avx512, skylake, `cpuid = "host,avx512f=0,avx512dq=0,clwb=0,avx512bw=0,avx512vl=0"`, "differ in avx512cd, so"},
-		{"other registers", skylake, older, "", "of different kinds"},
-		{"another maker", skylake, zen, "", "of different kinds"},
+		{"other registers", skylake, older, "", "are incompatible"},
+		{"another maker", skylake, zen, "", "are incompatible"},
 		{"what no guest sees", emulated, "0781abfd:82d82209:20100800:00000065:00000000:00000000:00000000:00000100", "", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -60,7 +60,7 @@ func TestProcessorsAsGuestsSeeThem(t *testing.T) {
 		{"hidden", host(newMicrocode, 0), host(oldMicrocode, 0), `cpuid = "host,md-clear=0,ibrsb=0"`, ""},
 		{"an earlier version", host(newMicrocode, 2100), host("", 0), `tsc_mode = "native"`, ""},
 		{"Xen keeps the rate", host("", 2100), host("", 3000), "", ""},
-		{"native TSC", host("", 2100), host("", 3000), `tsc_mode = "native"`, "count time at 2100 and 3000 MHz"},
+		{"native TSC", host("", 2100), host("", 3000), `tsc_mode = "native"`, "run at 2100 and 3000 MHz"},
 		{"native TSC, calibrated", host("", 2099), host("", 2100), `tsc_mode = "native"`, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -34,7 +34,7 @@ func (s *Spec) checkRunning() error {
 		err = cmp.Or(s.compareIdentity(), s.compareMemory())
 	}
 	if err != nil {
-		return fmt.Errorf("%s was not started with this configuration, or was changed since: %w. Give the right file with --from, or correct it", s.Definition.Name, err)
+		return fmt.Errorf("%s was not started with this configuration, or was changed since: %w. Specify the right file with --from, or correct it", s.Definition.Name, err)
 	}
 	return nil
 }
@@ -57,7 +57,7 @@ func (s *Spec) compareHardware(h *hypervisor.Hardware) error {
 		compare("the memory in MiB (maxmem, or else memory)", s.MaxMemoryMiB, h.MaxMemoryMiB),
 		compare("vcpus", s.VCPUs, h.VCPUs),
 		compare("maxvcpus", cmp.Or(s.MaxVCPUs, h.MaxVCPUs), h.MaxVCPUs),
-		compare("the use of a PCI device of the host", s.PCI, h.Passthrough),
+		compare("PCI passthrough", s.PCI, h.Passthrough),
 		s.compareNICs(h.NICs),
 		s.compareTargets(h.Disks),
 	)
@@ -67,12 +67,12 @@ func (s *Spec) compareIdentity() error {
 	if s.UUID != "" && !strings.EqualFold(s.UUID, s.Running.UUID) {
 		return compare("uuid", s.UUID, s.Running.UUID)
 	}
-	if err := compare("the number of network cards (vif)", len(s.NICs), len(s.Running.MACs)); err != nil {
+	if err := compare("the number of NICs (vif)", len(s.NICs), len(s.Running.MACs)); err != nil {
 		return err
 	}
 	for i, nic := range s.nicsByID() {
 		if nic.MAC != "" && !strings.EqualFold(nic.MAC, s.Running.MACs[i]) {
-			return compare(fmt.Sprintf("the MAC address of network card %d", nic.ID), nic.MAC, s.Running.MACs[i])
+			return compare(fmt.Sprintf("the MAC address of NIC %d", nic.ID), nic.MAC, s.Running.MACs[i])
 		}
 	}
 	return nil
@@ -142,11 +142,11 @@ func (s *Spec) compareTargets(attached []hypervisor.AttachedDisk) error {
 }
 
 func (s *Spec) compareNICs(attached []hypervisor.AttachedNIC) error {
-	if err := compare("the number of network cards (vif)", len(s.NICs), len(attached)); err != nil {
+	if err := compare("the number of NICs (vif)", len(s.NICs), len(attached)); err != nil {
 		return err
 	}
 	for i, nic := range s.nicsByID() {
-		a, of := attached[i], fmt.Sprintf(" of network card %d", nic.ID)
+		a, of := attached[i], fmt.Sprintf(" of NIC %d", nic.ID)
 		err := compare("the devid"+of, nic.ID, a.ID)
 		if a.Unsupported == "" && (nic.Bridge != "" || !a.DefaultBridge) {
 			err = cmp.Or(err, compare("the bridge"+of, cmp.Or(nic.Bridge, "the host's default"), a.Bridge))

@@ -42,18 +42,18 @@ func TestCheckRunningGuest(t *testing.T) {
 		{name: "read-only disk", change: func(h *hardware) { h.Disks[0].ReadOnly = true }, want: "a read-only disk in the running guest"},
 		{name: "another volume", change: func(h *hardware) { h.Disks[0].Target = "/dev/vg/new" }, want: "the device of hda is /dev/vg/db"},
 		{name: "another format", change: func(h *hardware) { h.Disks[0].Format = "qcow2" }, want: "the format of hda is raw"},
-		{name: "hot-attached NIC", change: func(h *hardware) { h.NICs = append(h.NICs, hypervisor.AttachedNIC{ID: 1}) }, want: "the number of network cards"},
-		{name: "replaced NIC", change: func(h *hardware) { h.NICs[0].ID = 1 }, want: "the devid of network card 0"},
-		{name: "hot-attached PCI device", change: func(h *hardware) { h.Passthrough = true }, want: "PCI device"},
-		{name: "another bridge", edit: "vif = [ 'bridge=dmz' ]", want: "the bridge of network card 0 is dmz"},
+		{name: "hot-attached NIC", change: func(h *hardware) { h.NICs = append(h.NICs, hypervisor.AttachedNIC{ID: 1}) }, want: "the number of NICs"},
+		{name: "replaced NIC", change: func(h *hardware) { h.NICs[0].ID = 1 }, want: "the devid of NIC 0"},
+		{name: "hot-attached PCI device", change: func(h *hardware) { h.Passthrough = true }, want: "PCI passthrough"},
+		{name: "another bridge", edit: "vif = [ 'bridge=dmz' ]", want: "the bridge of NIC 0 is dmz"},
 		{name: "not the default bridge", edit: "vif = [ '' ]", want: "is the host's default in the configuration, and lan"},
 		{name: "the default bridge", edit: "vif = [ '' ]", change: func(h *hardware) { h.NICs[0].DefaultBridge = true }},
 		{name: "MAC address in short form", edit: "vif = [ 'bridge=lan,mac=0:16:3E:0:0:1' ]"},
 		{name: "the same VLANs", edit: "vif = [ 'bridge=lan,vlan=31/30p' ]", change: func(h *hardware) { h.NICs[0].VLAN = "30p/31" }},
-		{name: "another VLAN", edit: "vif = [ 'bridge=lan,vlan=30' ]", change: func(h *hardware) { h.NICs[0].VLAN = "1" }, want: "the VLAN of network card 0 is 30"},
+		{name: "another VLAN", edit: "vif = [ 'bridge=lan,vlan=30' ]", change: func(h *hardware) { h.NICs[0].VLAN = "1" }, want: "the VLAN of NIC 0 is 30"},
 		{name: "no VLAN", edit: "vif = [ 'bridge=lan,vlan=5000' ]", want: "within 1 to 4094"},
 
-		{name: "libvirt", change: func(h *hardware) { *h = hardware{Manager: "libvirt"} }, want: "db belongs to libvirt"},
+		{name: "libvirt", change: func(h *hardware) { *h = hardware{Manager: "libvirt"} }, want: "db is managed by libvirt"},
 		{name: "Open vSwitch", edit: "vif = [ 'script=vif-openvswitch,bridge=sw0.30' ]", want: "NIC 0 of db is on Open vSwitch"},
 		{name: "routed", edit: "vif = [ 'script=vif-route,ip=10.0.0.1' ]", want: "NIC 0 of db is routed"},
 		{name: "routed by a script of the site", change: func(h *hardware) { h.NICs[0].Unsupported = xlcfg.NotBridged }, want: "NIC 0 of db is routed"},
@@ -108,7 +108,7 @@ func TestUnavailableTarget(t *testing.T) {
 		"/dev/vg/db,raw,xvda,rw,script=block-site": "",
 		"drbd:ledger,xvda,w":                       `the script block-drbd provides it from "ledger"`,
 		"vdev=xvda,script=block-dummy,target=/x":   "the script block-dummy",
-		"images/dns.img,raw,xvda,rw":               "Give the whole path",
+		"images/dns.img,raw,xvda,rw":               "Specify the full path",
 	} {
 		if err := xlUnavailable(xlcfg.Config{"disk": {spec}}.Disks()[0]); want == "" {
 			require.NoError(t, err, spec)

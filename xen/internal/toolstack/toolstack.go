@@ -49,9 +49,9 @@ func ParseNew(t Toolstack, name, config string) (*Spec, error) {
 	case s.Invalid != nil:
 		return nil, s.Invalid
 	case s.Name == "":
-		return nil, errors.New("the configuration has no line name = \"…\", as xl.cfg(5) wants it")
+		return nil, errors.New("the configuration lacks the line name = \"…\", which xl.cfg(5) requires")
 	case s.Name != name:
-		return nil, fmt.Errorf("the configuration is that of a guest %s, not of %s", s.Name, name)
+		return nil, fmt.Errorf("the configuration is for a guest named %s, not %s", s.Name, name)
 	}
 	return s, checkName(name)
 }
@@ -63,7 +63,7 @@ const maxNameBytes = 80
 func checkName(name string) error {
 	unsafe := func(r rune) bool { return r == '/' || unicode.IsControl(r) }
 	if len(name) > maxNameBytes || strings.HasPrefix(name, ".") || strings.HasPrefix(name, "-") || strings.ContainsFunc(name, unsafe) {
-		return fmt.Errorf("files are named after a guest, and %q cannot be the name of one. Give the guest another name, in its configuration and with xl rename", name)
+		return fmt.Errorf("%q is not valid as a file name, and Holdfast names files after the guest. Rename the guest in its configuration and with xl rename", name)
 	}
 	return nil
 }

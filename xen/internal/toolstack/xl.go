@@ -78,11 +78,11 @@ var targetScripts = []string{"block-drbd", "block-drbd-probe", "block-iscsi", "b
 func xlUnavailable(d xlcfg.Disk) error {
 	switch {
 	case d.Special != "":
-		return fmt.Errorf("it has %s, and the pool keeps what dom0 gives to guests", d.Special)
+		return fmt.Errorf("it has %s, and Holdfast mirrors only disks that dom0 serves", d.Special)
 	case d.Script != "" && (!filepath.IsAbs(d.Target) || slices.Contains(targetScripts, filepath.Base(d.Script))):
-		return fmt.Errorf("the script %s provides it from %q, and the pool needs the device itself. Name that in its place: '/dev/…,raw,%s,rw'", d.Script, d.Target, d.Device)
+		return fmt.Errorf("the script %s provides it from %q, and Holdfast needs the device itself. Specify that instead: '/dev/…,raw,%s,rw'", d.Script, d.Target, d.Device)
 	case !filepath.IsAbs(d.Target):
-		return fmt.Errorf("its target %q is no absolute path. Give the whole path, beginning with /", d.Target)
+		return fmt.Errorf("its target %q is not an absolute path. Specify the full path, beginning with /", d.Target)
 	}
 	return nil
 }
@@ -112,7 +112,7 @@ func xlDiskSetting(config string, devices []Device) (string, error) {
 				specs[i] = d.On("") // the image is on another host, so the guest starts with an empty drive
 			}
 		case len(unused) == 0:
-			return "", fmt.Errorf("its configuration has more disks than the %d that the pool keeps", len(devices))
+			return "", fmt.Errorf("its configuration has more disks than the %d that the pool mirrors", len(devices))
 		case unused[0].Direct:
 			specs[i], unused = d.Through(unused[0].Path), unused[1:]
 		default:
