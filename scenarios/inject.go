@@ -191,9 +191,14 @@ var (
 	modes = map[faults.Repair]model.RepairMode{faults.RepairAlways: model.RepairAlways, faults.RepairNever: model.RepairNever}
 )
 
+// RuleOf returns the order that a fault of the kind MTBF stands for, without its member and VM.
+func RuleOf(f *faults.Fault) model.Order {
+	return model.Order{Kind: model.OrderRepair, Component: parts[f.Part], Repair: model.Repair{Mode: modes[f.Repair], MTBF: f.Amount}}
+}
+
 // rule states when a component is taken out of service.
 func (w *simulation) rule(f *faults.Fault, m model.NodeID) {
-	o := model.Order{Component: parts[f.Part], Repair: model.Repair{Mode: modes[f.Repair], MTBF: f.Amount}}
+	o := RuleOf(f)
 	if f.Part != faults.PartVM {
 		o.Node = m
 	}

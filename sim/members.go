@@ -64,22 +64,26 @@ func (w *World) Wisest() *pool.State {
 // MembersUnsettled says what is still to be done about the members of the pool, or nothing. The electorate may not be
 // what the pool should have, or a host that is told to leave, and could, may still be there.
 func (w *World) MembersUnsettled() string {
-	state := w.Wisest()
-	members, voters := state.Members(), w.Electorate()
-	want := pool.VotersWanted(members.All().Len(), w.opt.Voters)
+	return MembersUnsettled(w.Wisest(), w.Electorate(), w.opt.Voters, func(vm model.VMID) string { return w.opt.VMs[vm-1].Name })
+}
+
+// MembersUnsettled is the World's method for any pool, given its state, who votes, its setting of voters, and the names of its VMs.
+func MembersUnsettled(state *pool.State, voters model.NodeSet, setting int, name func(model.VMID) string) string {
+	members := state.Members()
+	want := pool.VotersWanted(members.All().Len(), setting)
 	if voters.Len() != want || voters&^members.All() != 0 {
 		return fmt.Sprintf("%v vote, of the members %v it should be %d", voters, members.All(), want)
 	}
 	for _, cfg := range state.VMs() {
-		if leaves := cfg.Homes & members.Leaving; !leaves.Empty() && w.couldGoOn(state, &cfg) {
-			return fmt.Sprintf("%v should leave and is still a home of %s", leaves, w.opt.VMs[cfg.VM-1].Name)
+		if leaves := cfg.Homes & members.Leaving; !leaves.Empty() && couldGoOn(state, &cfg) {
+			return fmt.Sprintf("%v should leave and is still a home of %s", leaves, name(cfg.VM))
 		}
 	}
 	return ""
 }
 
 // couldGoOn reports whether a VM with a home that leaves could do without it.
-func (w *World) couldGoOn(state *pool.State, cfg *pool.Config) bool {
+func couldGoOn(state *pool.State, cfg *pool.Config) bool {
 	members := state.Members()
 	second := cfg.Homes.Other(cfg.Primary)
 	if members.Leaving.Has(second) {
