@@ -1,0 +1,53 @@
+// Package backend runs scenario scripts on real daemons in one process.
+//
+//	scenarios.Drive ──► pool ──► member ──► daemon.Run ◄──► memnet (links between members)
+//	 (phases, judge)     ▲                      │     ◄──► machine (hypervisor, guests, clients, disks)
+//	                     └──── observer ◄── daemon.Hooks
+//
+// The daemons get the engine timing that scripts are written for, and orders through the operators' API. Everything waits on
+// channels and timers, so a run takes real time in a program and virtual time in a testing/synctest bubble.
+//
+// The goroutine that calls Run owns the pool and its members. Daemons and operators reach it through the agenda. The observer
+// and each process's controls have their own mutexes, which are never held while waiting. The package opens no socket, and
+// writes only below a temporary folder.
+package backend
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+
+	"holdfast/reports"
+	"holdfast/scenarios"
+	"holdfast/scenarios/script"
+)
+
+// Daemons is the backend.
+type Daemons struct{}
+
+var _ scenarios.Backend = Daemons{}
+
+// Run runs a script on a new pool, and leaves no goroutine and no file behind. The daemons' logs go to the options' Trace.
+func (d Daemons) Run(ctx context.Context, s *script.Script, opt scenarios.Options) (result *reports.Scenario, err error) {
+	if err := d.Supports(s); err != nil {
+		return nil, fmt.Errorf("scenario %s: %w", s.Name, err)
+	}
+	folder, err := tempFolder()
+	if err != nil {
+		return nil, fmt.Errorf("scenario %s: %w", s.Name, err)
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(folder)) }()
+	p := newPool(s, opt, folder)
+	defer p.close()
+	return scenarios.Drive(ctx, s, p, opt)
+}
+
+// tempFolder prefers memory: some of a daemon's files are real, and waiting for their fsync would prove nothing.
+func tempFolder() (string, error) {
+	const pattern = "holdfast-pool-"
+	if folder, err := os.MkdirTemp("/dev/shm", pattern); err == nil {
+		return folder, nil
+	}
+	return os.MkdirTemp("", pattern)
+}

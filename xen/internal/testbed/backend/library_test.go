@@ -1,0 +1,59 @@
+package backend
+
+import (
+	"bytes"
+	"flag"
+	"slices"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	"holdfast/reports"
+	"holdfast/scenarios"
+	"holdfast/scenarios/library"
+	"holdfast/scenarios/script"
+)
+
+var (
+	seed    = flag.Uint64("seed", 1, "seed of the scripts")
+	showLog = flag.Bool("log", false, "print the daemons' logs of scripts that pass, too")
+)
+
+// sample is what -short runs, as under the race detector.
+var sample = []string{"ft/ft-bank-power-loss", "ha/ha-bank-power-loss"}
+
+// run runs a script in virtual time, and returns its result and the daemons' logs.
+func run(t *testing.T, s *script.Script) (result *reports.Scenario, log string) {
+	t.Helper()
+	var trace bytes.Buffer
+	synctest.Test(t, func(t *testing.T) {
+		var err error
+		result, err = Daemons{}.Run(t.Context(), s, scenarios.Options{Seed: *seed, Trace: &trace})
+		require.NoError(t, err)
+	})
+	return result, trace.String()
+}
+
+func TestLibrary(t *testing.T) {
+	names := library.List()
+	if testing.Short() {
+		require.Subset(t, names, sample)
+		names = slices.Clone(sample)
+	}
+	for _, name := range names {
+		s, err := library.Get(name)
+		require.NoError(t, err)
+		t.Run(s.Name, func(t *testing.T) {
+			if err := (Daemons{}).Supports(s); err != nil {
+				t.Skip(err)
+			}
+			t.Parallel()
+			result, log := run(t, s)
+			if result.Outcome != reports.Pass || *showLog {
+				t.Log("\n" + log)
+			}
+			require.Equal(t, reports.Pass, result.Outcome, "%v", result.Failures)
+		})
+	}
+}

@@ -1,0 +1,159 @@
+package backend
+
+import (
+	"time"
+
+	"holdfast/engine/model"
+	"holdfast/faults"
+	"holdfast/xen/internal/testbed/machine"
+	"holdfast/xen/internal/testbed/memnet"
+	membership "holdfast/xen/member"
+)
+
+// bootTime is how long after power-on a member's daemon starts, as in the simulator.
+const bootTime = 1500 * time.Millisecond
+
+// member is a machine of the pool, with the service manager that keeps its daemon running.
+type member struct {
+	pool      *pool
+	id        model.NodeID // in the script; the pool's number is in identity
+	name      string
+	witness   bool
+	addresses [model.NumLinks]string
+	host      *memnet.Host
+	machine   *machine.Machine
+	clock     clock
+
+	spare    bool                 // it has not been told to join
+	identity *membership.Identity // nil until it has joined
+	off      bool
+	frozen   bool
+	boots    int
+	old      bool // its daemon speaks the previous protocol
+	// badSystemDisk is set for good by a fault of that disk, after which the daemon may end by itself.
+	badSystemDisk bool
+
+	process *process   // nil: no daemon runs
+	ending  bool       // the goroutines of the last one have not ended yet
+	startAt model.Time // no daemon starts earlier
+}
+
+// startAfter has a daemon started after a while, unless the machine is off then.
+func (m *member) startAfter(d time.Duration) {
+	m.startAt = m.pool.Now().Add(d)
+	m.pool.At(m.startAt, m.start)
+}
+
+// start starts a daemon if one is due and nothing is in its way. It is called whenever that may have changed.
+func (m *member) start() {
+	if m.identity != nil && !m.off && !m.frozen && m.process == nil && !m.ending && m.pool.Now() >= m.startAt {
+		m.process = m.newProcess()
+	}
+}
+
+// exited is called when a daemon's Run has returned.
+func (m *member) exited(p *process, err error) {
+	if m.process == p {
+		if !m.badSystemDisk {
+			m.pool.violate("crash", "the daemon of %s ended by itself: %v", m.name, err)
+		}
+		m.restart(faults.DefaultDaemonRestart)
+	}
+	m.ending = false
+	m.start()
+}
+
+// kill ends the daemon as SIGKILL does.
+func (m *member) kill() {
+	if m.process == nil {
+		return
+	}
+	m.process.kill()
+	m.process, m.ending = nil, true
+	for _, v := range m.pool.vms {
+		if !m.machine.Guest(v.Name).Exists { // the checkpoints of a secondary do not outlive its daemon
+			m.pool.wipe(v, m)
+		}
+	}
+}
+
+// restart kills the daemon, if there is one, and starts another after a while.
+func (m *member) restart(down time.Duration) {
+	if m.process != nil {
+		m.kill()
+		m.startAfter(down)
+	}
+}
+
+func (m *member) powerOff(unsynced faults.Unsynced) {
+	if m.off || m.spare {
+		return
+	}
+	m.off, m.frozen = true, false
+	m.host.SetDown(true)
+	if m.process != nil {
+		m.process.stack.Drop()
+	}
+	m.machine.PowerOff(unsynced)
+	m.kill()
+	for _, v := range m.pool.vms {
+		m.pool.wipe(v, m)
+	}
+}
+
+func (m *member) powerOn() {
+	if !m.off {
+		return
+	}
+	m.off = false
+	m.boots++
+	m.machine.PowerOn()
+	m.startAfter(bootTime)
+	boots := m.boots
+	m.pool.after(bootTime, func() { m.host.SetDown(m.off || m.frozen || m.boots != boots) })
+}
+
+func (m *member) freeze(frozen bool) {
+	if m.off || m.frozen == frozen {
+		return
+	}
+	m.frozen = frozen
+	m.host.SetDown(frozen)
+	m.machine.Freeze(frozen)
+	if m.process != nil {
+		m.process.pause(frozen || m.process.stopped)
+	}
+	m.start()
+}
+
+// stopDaemon is SIGSTOP or SIGCONT.
+func (m *member) stopDaemon(stopped bool) {
+	p := m.process
+	if p == nil || p.stopped == stopped {
+		return
+	}
+	if p.stopped = stopped; stopped {
+		p.system.Stop()
+	} else {
+		p.system.Continue()
+	}
+	p.pause(stopped || m.frozen)
+}
+
+func (m *member) setOld(old bool) {
+	if m.old != old {
+		m.old = old
+		m.restart(faults.DefaultDaemonRestart)
+	}
+}
+
+// view returns what the member's daemon knows; false if none runs and takes orders.
+func (m *member) view() (view, bool) {
+	p := m.process
+	if p == nil || p.daemon == nil || p.stopped || m.frozen {
+		return view{}, false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.view, true
+}

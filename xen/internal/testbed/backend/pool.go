@@ -1,0 +1,216 @@
+package backend
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"holdfast/engine/model"
+	enginepool "holdfast/engine/pool"
+	"holdfast/scenarios"
+	"holdfast/scenarios/script"
+	"holdfast/sim"
+	"holdfast/sim/client"
+	"holdfast/xen/internal/testbed/machine"
+	"holdfast/xen/internal/testbed/memnet"
+)
+
+// pool is a scenarios.Pool of daemons. Its methods take and return the script's numbers of members and VMs.
+type pool struct {
+	*agenda
+	script *script.Script
+	seed   uint64
+	folder string
+	log    slog.Handler
+
+	ctx        context.Context
+	cancel     context.CancelFunc
+	goroutines sync.WaitGroup
+
+	network  *memnet.Network
+	lan      *machine.LAN
+	observer *observer
+	members  []*member // in the script's order
+	vms      []*vm     // likewise
+
+	led        model.NodeID
+	onStage    func(model.VMID, sim.Stage, model.NodeID)
+	violations []sim.Violation
+}
+
+func newPool(s *script.Script, opt scenarios.Options, folder string) *pool {
+	p := &pool{agenda: newAgenda(), script: s, seed: opt.Seed, folder: folder, log: slog.DiscardHandler}
+	p.ctx, p.cancel = context.WithCancel(context.Background())
+	p.network = memnet.New(opt.Seed, silence(s))
+	p.lan = machine.NewLAN(opt.Seed, p.network.Passes)
+	p.observer = newObserver(p.Now)
+	if opt.Trace != nil {
+		p.log = slog.NewTextHandler(opt.Trace, &slog.HandlerOptions{Level: slog.LevelDebug, ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+			if a.Key == slog.TimeKey {
+				a.Value = slog.DurationValue(time.Duration(p.Now()).Round(time.Microsecond))
+			}
+			return a
+		}})
+	}
+	return p
+}
+
+// silence is after what time a connection is given up. It is to the time of suspicion as on real hosts.
+func silence(s *script.Script) time.Duration { return s.Value(script.SettingSuspectAfter) * 3 / 2 }
+
+// Start implements scenarios.Pool.
+func (p *pool) Start(vms []sim.VM) error {
+	declared := slices.Clone(p.script.Hosts)
+	if p.script.Witness.Name != "" {
+		declared = append(declared, p.script.Witness)
+	}
+	for i, d := range declared {
+		if err := p.addMember(d, i >= len(p.script.Hosts)); err != nil {
+			return err
+		}
+	}
+	for _, spec := range vms {
+		if err := p.lan.AddVM(spec); err != nil {
+			return err
+		}
+		p.vms = append(p.vms, &vm{VM: spec, id: model.VMID(len(p.vms) + 1), wiped: map[*member]bool{}, open: map[*member]sim.Span{}})
+	}
+	p.lan.StartClients()
+	return p.found()
+}
+
+func (p *pool) addMember(d script.Member, witness bool) (err error) {
+	m := &member{pool: p, id: model.NodeID(len(p.members) + 1), name: d.Name, witness: witness, spare: d.Spare}
+	var addresses []netip.Addr
+	for link := range model.NumLinks {
+		if !witness || link == model.LinkManagement {
+			addresses = append(addresses, address(m.id, link))
+			m.addresses[link] = netip.AddrPortFrom(address(m.id, link), port).String()
+		}
+	}
+	m.host = p.network.NewHost(addresses...)
+	folder := filepath.Join(p.folder, d.Name)
+	if err := os.Mkdir(folder, 0o700); err != nil {
+		return err
+	}
+	p.members = append(p.members, m)
+	m.machine, err = p.lan.NewMachine(d.Name, folder)
+	return err
+}
+
+// port is where members listen.
+const port = 9470
+
+func address(id model.NodeID, link model.Link) netip.Addr {
+	return netip.AddrFrom4([4]byte{10, 0, byte(link), byte(id)})
+}
+
+// close ends all daemons, operators and guests, and waits for them.
+func (p *pool) close() {
+	for _, m := range p.members {
+		m.kill()
+	}
+	p.cancel()
+	p.lan.Close()
+	p.goroutines.Wait()
+}
+
+// Run implements scenarios.Pool.
+func (p *pool) Run(until model.Time) {
+	p.run(until)
+	for _, v := range p.vms {
+		v.sample(p.members, p.Now())
+	}
+}
+
+// Begin implements scenarios.Pool.
+func (p *pool) Begin(onStage func(model.VMID, sim.Stage, model.NodeID)) {
+	p.onStage = onStage
+	for _, v := range p.vms {
+		v.checkpoints = checkpoints{}
+	}
+}
+
+// violate reports a failure that is not for the script's expectations to judge. Any goroutine may call it.
+func (p *pool) violate(rule, format string, args ...any) {
+	v := sim.Violation{Rule: rule, At: p.Now(), Text: fmt.Sprintf(format, args...)}
+	p.after(0, func() { p.violations = append(p.violations, v) })
+}
+
+func (p *pool) memberNamed(name string) *member {
+	return p.members[slices.IndexFunc(p.members, func(m *member) bool { return m.name == name })]
+}
+
+// vmNamed returns nil if the script has no such VM.
+func (p *pool) vmNamed(name string) *vm {
+	if i := slices.IndexFunc(p.vms, func(v *vm) bool { return v.Name == name }); i >= 0 {
+		return p.vms[i]
+	}
+	return nil
+}
+
+// leader returns what the running member knows that leads the log. Of two who believe so, it is the one who has applied more.
+func (p *pool) leader() (leader *member, known view) {
+	for _, m := range p.members {
+		if v, running := m.view(); running && v.leader == m.identity.ID && v.applied >= known.applied {
+			leader, known = m, v
+		}
+	}
+	return leader, known
+}
+
+// Leader implements scenarios.Pool.
+func (p *pool) Leader() model.NodeID {
+	if m, _ := p.leader(); m != nil {
+		p.led = m.id
+	}
+	return p.led
+}
+
+// Config implements scenarios.Pool.
+func (p *pool) Config(id model.VMID) enginepool.Config {
+	return p.scriptConfig(id, p.observer.newest(p.vms[id-1].Name))
+}
+
+// serving returns the VM's primary if its guest serves there, else NoNode.
+func (p *pool) serving(id model.VMID) model.NodeID {
+	at := p.Config(id).Primary
+	if at == model.NoNode || p.members[at-1].frozen || !p.members[at-1].machine.Guest(p.vms[id-1].Name).Serving {
+		return model.NoNode
+	}
+	return at
+}
+
+// Redundant implements scenarios.Pool.
+func (p *pool) Redundant(id model.VMID) bool {
+	c := p.Config(id)
+	whole := !c.Exposed() && c.InSync == c.Homes && !c.DiskOnly || c.Level == model.LevelNone
+	return whole && !c.Off && p.serving(id) != model.NoNode
+}
+
+// MembersUnsettled implements scenarios.Pool.
+func (p *pool) MembersUnsettled() string {
+	leader, known := p.leader()
+	if leader == nil {
+		return "nobody leads the pool's log"
+	}
+	return known.unsettled
+}
+
+// ClientStats implements scenarios.Pool.
+func (p *pool) ClientStats(id model.VMID) client.Stats { return p.lan.ClientStats(p.vms[id-1].Name) }
+
+// StopClients implements scenarios.Pool.
+func (p *pool) StopClients() { p.lan.StopClients() }
+
+// ClientsIdle implements scenarios.Pool.
+func (p *pool) ClientsIdle() bool { return p.lan.ClientsIdle() }
+
+// FinalReads implements scenarios.Pool.
+func (p *pool) FinalReads() { p.lan.FinalReads() }

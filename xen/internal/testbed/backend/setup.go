@@ -1,0 +1,125 @@
+package backend
+
+import (
+	"context"
+	"time"
+
+	"holdfast/engine/model"
+	"holdfast/scenarios"
+	v1 "holdfast/xen/api/holdfast/v1"
+	membership "holdfast/xen/member"
+)
+
+// found does what "holdfast init" does on the first host. Then an operator lets the others join and protects the VMs.
+func (p *pool) found() error {
+	var founders []*member
+	for _, m := range p.members {
+		if !m.spare {
+			founders = append(founders, m)
+		}
+	}
+	key, err := membership.NewKey()
+	if err != nil {
+		return err
+	}
+	first := founders[0]
+	first.identity = &membership.Identity{Pool: "pool", ID: 1, Name: first.name, Role: membership.Host, Key: key, Founder: 1}
+	first.start()
+	p.goroutines.Go(func() {
+		for _, m := range founders[1:] {
+			p.join(m)
+		}
+		p.waitUntil(p.formed)
+		for _, v := range p.vms {
+			if !v.Later {
+				p.goroutines.Go(func() { p.protect(v, true) })
+			}
+		}
+	})
+	return nil
+}
+
+// formed reports whether the pool has its voters, and all its members know that.
+func (p *pool) formed() bool {
+	_, newest := p.leader()
+	for _, m := range p.members {
+		if v, running := m.view(); !m.spare && (!running || v.applied != newest.applied || v.leader == model.NoNode) {
+			return false
+		}
+	}
+	return p.MembersUnsettled() == ""
+}
+
+// waitUntil polls a condition in the pool's goroutine. It is for operators, and returns false if the pool ends first.
+func (p *pool) waitUntil(holds func() bool) bool {
+	for {
+		held := make(chan bool, 1)
+		if !p.await(p.ctx, func() { held <- holds() }) {
+			return false
+		}
+		if <-held {
+			return true
+		}
+		sleep(p.ctx, retryEvery)
+	}
+}
+
+// join is "holdfast invite" on a member and "holdfast join" on a new machine, repeated until it succeeds.
+func (p *pool) join(m *member) {
+	for p.ctx.Err() == nil {
+		identity, err := p.tryJoin(m)
+		if err == nil {
+			p.await(p.ctx, func() {
+				m.identity = identity
+				m.start()
+			})
+			return
+		}
+		p.say("%s has not joined: %v", m.name, err)
+		sleep(p.ctx, retryEvery)
+	}
+}
+
+func (p *pool) tryJoin(m *member) (*membership.Identity, error) {
+	at, err := p.connect(nil, m)
+	if err != nil {
+		return nil, err
+	}
+	role := membership.Host
+	if m.witness {
+		role = membership.Witness
+	}
+	invitation, err := at.daemon.Operators().Invite(p.ctx, &v1.InviteRequest{Role: string(role), Name: m.name})
+	if err != nil {
+		return nil, err
+	}
+	token, err := membership.ParseToken(invitation.Token)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(p.ctx, time.Minute)
+	defer cancel()
+	stack := m.host.NewStack()
+	defer stack.Close()
+	return membership.JoinOver(ctx, stack, token, m.name, m.addresses)
+}
+
+// protect is "holdfast protect" on a VM's home. It takes in a running guest if that must not see a write cache, and has
+// others booted by the pool.
+func (p *pool) protect(v *vm, setup bool) {
+	home := p.memberNamed(v.Home)
+	config, err := home.machine.Define(v.Name)
+	if err == nil && v.WriteThrough {
+		err = home.machine.StartGuest(v.Name)
+	}
+	if err != nil {
+		p.violate("crash", "%s cannot be defined on %s: %v", v.Name, home.name, err)
+		return
+	}
+	answer := p.give(request{at: home, vm: v, DoRequest: &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{
+		Vm: v.Name, Level: v.Level.String(), Config: config, Second: v.Second, Boot: !v.WriteThrough,
+	}}}})
+	if setup && answer.GetState() != v1.DoResponse_DONE {
+		p.violate(scenarios.RuleSetup, "%s was not protected: %s", v.Name, answer.GetText())
+	}
+}

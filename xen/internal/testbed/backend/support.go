@@ -1,0 +1,72 @@
+package backend
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"holdfast/faults"
+	"holdfast/scenarios/script"
+	"holdfast/xen/api"
+)
+
+// The reasons why a script cannot run. The developers' guide counts the library's scripts by them.
+var (
+	errSharedStorage = errors.New("the daemon has no shared storage")
+	errRecoveryCopy  = errors.New("the daemon has no recovery copies")
+	errPolicy        = errors.New("the daemon has no placement policies")
+	errHostShutdown  = errors.New("the daemon has no notice of a host's shutdown; its service unit orders maintenance instead")
+	errGuestMemory   = errors.New("in-memory guests have a fixed size")
+	errStage         = errors.New("the daemon has no such stage")
+	errClone         = errors.New("in-memory machines cannot be cloned")
+	errDocument      = errors.New("the daemon writes its own documents, and takes none from operators")
+)
+
+// unsupportedFaults has every kind that Inject does not do.
+var unsupportedFaults = map[faults.Kind]error{
+	faults.StorageCut: errSharedStorage, faults.WatchdogDrift: errSharedStorage, faults.HandOver: errSharedStorage,
+	faults.FailOver: errRecoveryCopy, faults.FailBack: errRecoveryCopy, faults.TestFailOver: errRecoveryCopy,
+	faults.AddRecovery: errRecoveryCopy, faults.RemoveRecovery: errRecoveryCopy,
+	faults.ShutDown: errHostShutdown, faults.Clone: errClone, faults.WriteDocument: errDocument,
+}
+
+// Supports returns the first thing in a script that cannot be done with daemons, and why.
+func (Daemons) Supports(s *script.Script) error {
+	for i := range s.VMs {
+		if v := &s.VMs[i]; supportsVM(v) != nil {
+			return fmt.Errorf("line %d: vm %s: %w", v.Note.Line, v.Name, supportsVM(v))
+		}
+	}
+	if len(s.Policies) > 0 {
+		return fmt.Errorf("line %d: policy: %w", s.Policies[0].Note.Line, errPolicy)
+	}
+	for _, h := range s.Hosts {
+		if h.Memory != 0 {
+			return fmt.Errorf("line %d: host %s: memory: %w", h.Note.Line, h.Name, errPolicy)
+		}
+	}
+	for i := range s.Actions {
+		a := &s.Actions[i]
+		if err := unsupportedFaults[a.Fault.Kind]; err != nil {
+			return fmt.Errorf("line %d: %s: %w", a.Note.Line, a.Fault, err)
+		}
+		if a.Trigger.Kind == script.TriggerWhen && !slices.Contains(api.Stages(), api.Stage(a.Trigger.Stage.String())) {
+			return fmt.Errorf("line %d: stage %s: %w", a.Note.Line, a.Trigger.Stage, errStage)
+		}
+	}
+	return nil
+}
+
+func supportsVM(v *script.VM) error {
+	switch {
+	case v.Shared:
+		return errSharedStorage
+	case v.Recovery != "":
+		return errRecoveryCopy
+	case v.Home == "":
+		return errPolicy
+	case v.Memory != 0:
+		return errGuestMemory
+	}
+	return nil
+}
