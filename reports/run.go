@@ -118,8 +118,11 @@ func (s Scenario) Replay() string {
 func (s Scenario) Reduce() string { return s.command("reduce") }
 
 // OnLab returns the command line that runs s on the lab, with flags such as "--driver remus".
-func (s Scenario) OnLab(flags string) string {
-	word := "certify --backend lab " + flags
+func (s Scenario) OnLab(flags string) string { return s.OnBackend("lab " + flags) }
+
+// OnBackend returns the command line that runs s on a backend, whose name may be followed by flags.
+func (s Scenario) OnBackend(backend string) string {
+	word := "certify --backend " + backend
 	if s.Path == "" {
 		word += " --only"
 	}

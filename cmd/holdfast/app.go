@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"encoding/json"
 	"io"
 	"os"
@@ -11,7 +10,7 @@ import (
 	"golang.org/x/term"
 
 	"holdfast/reports"
-	"holdfast/scenarios/script"
+	"holdfast/scenarios"
 	"holdfast/xen/version"
 )
 
@@ -23,15 +22,11 @@ type app struct {
 	library  func() ([]source, error)
 }
 
-// runner executes one parsed scenario. It returns an error only when it could not execute it, or when ctx ended;
-// broken rules and unmet expectations are in the result.
-type runner func(ctx context.Context, s *script.Script, o runOptions) (*reports.Scenario, error)
-
-// runOptions are the choices a user has about one execution.
-type runOptions struct {
-	Seed  uint64
-	Trace io.Writer // receives the trace as text; nil for none
-}
+// runner executes one parsed scenario, and runOptions are the choices a user has about that.
+type (
+	runner     = scenarios.BackendFunc
+	runOptions = scenarios.Options
+)
 
 // stream is an output with what it can show.
 type stream struct {

@@ -11,6 +11,7 @@ import (
 
 	"holdfast/reports"
 	"holdfast/reports/render"
+	"holdfast/scenarios"
 )
 
 // certifyFlags are the flags of certify.
@@ -30,6 +31,8 @@ type certifyFlags struct {
 	pace          float64
 	rounds        int
 	samePool      bool
+	// begin is called with the scenarios that can run, and may reorder them; nil: there is nothing to prepare.
+	begin func([]source) error
 	// end is called when no scenario runs any more; nil: there is nothing to end.
 	end func() error
 	// done is called when the report is written; nil: there is nothing to do.
@@ -45,18 +48,22 @@ func (a *app) certifyCommand() *cobra.Command {
 output folder: index.html for people, junit.xml for build servers, certificate.json for
 archives. No report is written when the run is interrupted.
 
+With --backend daemon they run on real daemons in this process, in real time, with guests, disks and
+network in memory (docs/dev/daemon-backend.md). Scenarios that need what the daemon does not have are
+skipped with the reason. The daemons' logs are kept below logs/.
+
 With --backend lab they run on real Xen hosts in emulated machines (docs/dev/lab.md), protected by a
 driver: Holdfast, or one of the ways that exist today. Scenarios that the driver cannot run are
 skipped with the reason. What clients saw is kept below histories/, what the machines logged below
 logs/. The same command goes on where it was interrupted, as long as the programs are the same.`,
-		Example: "  holdfast certify\n  holdfast certify --only 'ft/*' --seed 7 --out out/ft\n  holdfast certify my.hfs\n  holdfast certify --backend lab --driver holdfast --only 'ft/*'",
+		Example: "  holdfast certify\n  holdfast certify --only 'ft/*' --seed 7 --out out/ft\n  holdfast certify my.hfs\n  holdfast certify --backend daemon\n  holdfast certify --backend lab --driver holdfast --only 'ft/*'",
 		RunE:    func(cmd *cobra.Command, args []string) error { return a.certify(cmd, args, f) },
 	}
-	cmd.Flags().StringVar(&f.out, "out", "out/certify", "folder for the report; with --backend lab out/lab unless it is given")
+	cmd.Flags().StringVar(&f.out, "out", "out/certify", "folder for the report; with another backend out/daemon or out/lab unless it is given")
 	cmd.Flags().StringSliceVar(&f.only, "only", nil, "run only scenarios whose name matches `PATTERN`, such as 'ft/*' or '*-power-loss-*' (repeatable)")
-	cmd.Flags().IntVar(&f.jobs, "jobs", runtime.GOMAXPROCS(0), "scenarios to run at a time, 1 or more; with --backend lab one unless it is given")
+	cmd.Flags().IntVar(&f.jobs, "jobs", runtime.GOMAXPROCS(0), "scenarios to run at a time, 1 or more; unless it is given, 4 for each processor with --backend daemon, one with --backend lab")
 	cmd.Flags().Uint64Var(&f.seed, "seed", 1, "seed of every scenario")
-	cmd.Flags().StringVar(&f.backend, "backend", simBackend, "what to run on: sim, or lab")
+	cmd.Flags().StringVar(&f.backend, "backend", simBackend, "what to run on: sim, daemon, or lab")
 	cmd.Flags().StringVar(&f.driver, "driver", "", "with --backend lab: how the VM is protected: "+driverNames())
 	cmd.Flags().StringVar(&f.kind, "type", "", "with --backend lab: how the guest is virtualised: pvh (default), pv or hvm")
 	cmd.Flags().StringVar(&f.service, "service", "", "with --backend lab: what guests with a disk serve: registers (default), redis or postgres")
@@ -78,12 +85,7 @@ func (a *app) certify(cmd *cobra.Command, args []string, f certifyFlags) error {
 	if err := f.checkBackend(); err != nil {
 		return err
 	}
-	if f.backend == labBackend && !cmd.Flags().Changed("out") {
-		f.out = labOut // the simulator's certificate is worth keeping
-	}
-	if f.backend == labBackend && !cmd.Flags().Changed("jobs") {
-		f.jobs = 1 // a lab keeps two processors busy
-	}
+	f.setDefaults(cmd)
 	sources, err := a.sources(cmd.Context(), args, f.only)
 	if err != nil {
 		return err
@@ -99,15 +101,27 @@ func (a *app) certify(cmd *cobra.Command, args []string, f certifyFlags) error {
 	if f.json || a.err.terminal {
 		lines = a.err
 	}
-	if f.backend == labBackend {
-		if a, sources, err = a.onLab(&f, sources, run, lines); err != nil {
+	backend, err := a.openBackend(&f, run, lines)
+	if err != nil {
+		return err
+	}
+	if sources, run.Skipped = supported(backend, sources); len(sources) == 0 && len(run.Skipped) > 0 {
+		return fmt.Errorf("none of %d scenarios can run: %s", len(run.Skipped), run.Skipped[0].Reason)
+	}
+	if f.begin != nil {
+		if err := f.begin(sources); err != nil {
 			return err
 		}
 	}
+	on := *a
+	on.run = backend.Run
 	p := newProgress(lines, len(sources))
-	err = a.executeAll(cmd.Context(), sources, f.seed, f.jobs, func(s reports.Scenario) {
-		if run.Backend != "" {
+	err = on.executeAll(cmd.Context(), sources, f.seed, f.jobs, func(s reports.Scenario) {
+		switch f.backend {
+		case labBackend:
 			s.Again = s.OnLab(f.labFlags())
+		case daemonBackend:
+			s.Again = s.OnBackend(daemonBackend)
 		}
 		p.show(s)
 		run.Scenarios = append(run.Scenarios, s)
@@ -139,12 +153,55 @@ func (a *app) certify(cmd *cobra.Command, args []string, f certifyFlags) error {
 	return concluded(run.Totals.Outcome)
 }
 
-// The backends, and where a run on the lab goes unless it is said.
+// The backends.
 const (
-	simBackend = "sim"
-	labBackend = "lab"
-	labOut     = "out/lab"
+	simBackend    = "sim"
+	daemonBackend = "daemon"
+	labBackend    = "lab"
 )
+
+// daemonJobs is how many scenarios run on daemons at a time for each processor. They wait most of the time, but a daemon that
+// has to wait for a processor is taken for dead.
+const daemonJobs = 4
+
+// setDefaults gives the flags that were not given the backend's values.
+func (f *certifyFlags) setDefaults(cmd *cobra.Command) {
+	if f.backend != simBackend && !cmd.Flags().Changed("out") {
+		f.out = "out/" + f.backend // the simulator's certificate is worth keeping
+	}
+	switch {
+	case cmd.Flags().Changed("jobs"):
+	case f.backend == daemonBackend:
+		f.jobs *= daemonJobs
+	case f.backend == labBackend:
+		f.jobs = 1 // a lab keeps two processors busy
+	}
+}
+
+// openBackend returns the backend that the flags choose, and names it in the run.
+func (a *app) openBackend(f *certifyFlags, run *reports.Run, lines stream) (scenarios.Backend, error) {
+	switch f.backend {
+	case daemonBackend:
+		run.Backend = "daemon backend"
+		return openDaemons(f)
+	case labBackend:
+		run.Backend = "lab with driver " + f.driver + f.serves()
+		return a.openLab(f, lines)
+	}
+	return a.run, nil
+}
+
+// supported parts scenarios into those that a backend can run and those that it cannot, with the reason.
+func supported(backend scenarios.Backend, sources []source) (run []source, skipped []reports.Skipped) {
+	for _, s := range sources {
+		if err := backend.Supports(s.Script); err != nil {
+			skipped = append(skipped, reports.Skipped{Name: s.Script.Name, Group: s.Group, Reason: err.Error()})
+		} else {
+			run = append(run, s)
+		}
+	}
+	return run, skipped
+}
 
 // paceHelp explains a flag of all commands that run scripts on the lab.
 const paceHelp = "real `SECONDS` that a second of a script takes (default: as many as the hosts are slower than real ones)"
@@ -152,21 +209,21 @@ const paceHelp = "real `SECONDS` that a second of a script takes (default: as ma
 // checkBackend checks the flags that say where scenarios run.
 func (f *certifyFlags) checkBackend() error {
 	switch {
-	case f.backend != simBackend && f.backend != labBackend:
-		return fmt.Errorf("--backend %q: the backends are sim and lab", f.backend)
-	case f.backend == simBackend && f.driver != "":
-		return fmt.Errorf("--driver %s: only --backend lab has drivers; the simulator runs Holdfast's engine", f.driver)
-	case f.backend == simBackend && (f.kind+f.service != "" || f.vcpus != 0):
+	case f.backend != simBackend && f.backend != daemonBackend && f.backend != labBackend:
+		return fmt.Errorf("--backend %q: the backends are sim, daemon and lab", f.backend)
+	case f.backend != labBackend && f.driver != "":
+		return fmt.Errorf("--driver %s: only --backend lab has drivers; the others run Holdfast itself", f.driver)
+	case f.backend != labBackend && (f.kind+f.service != "" || f.vcpus != 0):
 		return errors.New("--type, --service and --vcpus describe the lab's guest; they need --backend lab")
-	case f.backend == simBackend && f.hostCPUs != 0:
+	case f.backend != labBackend && f.hostCPUs != 0:
 		return errors.New("--host-cpus describes the lab's hosts; it needs --backend lab")
-	case f.backend == simBackend && f.stock.given():
+	case f.backend != labBackend && f.stock.given():
 		return errors.New("--stock, --xen and --package describe the lab's machines; they need --backend lab")
-	case f.backend == simBackend && f.pace != 0:
-		return errors.New("--pace needs --backend lab: the simulator has a clock of its own")
+	case f.backend != labBackend && f.pace != 0:
+		return errors.New("--pace needs --backend lab: the others have their own clocks")
 	case f.rounds < 0:
 		return fmt.Errorf("--rounds %d: 1 or more", f.rounds)
-	case f.backend == simBackend && f.rounds > 1:
+	case f.backend != labBackend && f.rounds > 1:
 		return errors.New("--rounds needs --backend lab; on the simulator, holdfast campaign runs long series")
 	case f.samePool && f.driver != "holdfast":
 		return errors.New("--same-pool needs --backend lab --driver holdfast: no other pool makes itself whole again")

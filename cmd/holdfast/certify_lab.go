@@ -17,6 +17,7 @@ import (
 	"holdfast/reports"
 	"holdfast/reports/history"
 	"holdfast/reports/render"
+	"holdfast/scenarios"
 	"holdfast/scenarios/script"
 	"holdfast/xen/lab"
 	"holdfast/xen/lab/certify"
@@ -31,7 +32,7 @@ func labName(n int) string {
 	return fmt.Sprint("cert", n)
 }
 
-// labRunner runs scenarios on the lab.
+// labRunner is the backend of the lab.
 type labRunner struct {
 	driver  string
 	guest   certify.Options // what the guest is
@@ -65,28 +66,30 @@ func (f *certifyFlags) guest() certify.Options {
 	return certify.Options{Kind: lab.Kind(f.kind), Service: lab.Service(f.service), VCPUs: f.vcpus, Pace: f.pace, Rounds: f.rounds, Stock: f.stock.stock}
 }
 
-// onLab prepares a run on the lab: it returns an app that runs scenarios there, and those of them that can run.
-func (a *app) onLab(f *certifyFlags, sources []source, run *reports.Run, lines stream) (*app, []source, error) {
+// openLab returns the lab as a backend. Nothing is started before a scenario runs.
+func (a *app) openLab(f *certifyFlags, lines stream) (scenarios.Backend, error) {
 	l := &labRunner{
 		driver: f.driver, guest: f.guest(), cpus: f.hostCPUs, say: a.steps(lines), out: f.out, several: f.jobs > 1,
 	}
 	var err error
 	if l.stock, err = f.stock.machines(); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	chosen, skipped, err := l.sort(sources)
-	if err != nil {
-		return nil, nil, err
+	if _, err := certify.NewDriver(l.driver); err != nil {
+		return nil, err
 	}
-	if len(chosen) == 0 {
-		return nil, nil, fmt.Errorf("none of %d scenarios can run: %s", len(sources), skipped[0].Reason)
-	}
+	f.begin = func(chosen []source) error { return l.begin(f, chosen) }
+	return l, nil
+}
+
+// begin opens the results of an interrupted run, and orders the scenarios so that those with equal needs share a pool.
+func (l *labRunner) begin(f *certifyFlags, chosen []source) error {
 	c, err := l.config(1)
 	if err != nil {
-		return nil, nil, err
+		return err
 	}
 	if l.results, err = openResults(filepath.Join(f.out, "results"), c.Program, cmp.Or(f.stock.deb, hostFiles(c))); err != nil {
-		return nil, nil, err
+		return err
 	}
 	l.results.machines = f.stock.String()
 	f.done, l.results.samePool, l.results.cpus = l.results.done, f.samePool, f.hostCPUs
@@ -94,10 +97,7 @@ func (a *app) onLab(f *certifyFlags, sources []source, run *reports.Run, lines s
 		l.idle, f.end = make(chan *certify.Series, f.jobs), l.end
 		slices.SortStableFunc(chosen, func(a, b source) int { return strings.Compare(certify.Needs(a.Script), certify.Needs(b.Script)) })
 	}
-	run.Backend, run.Skipped = "lab with driver "+f.driver+f.serves(), skipped
-	there := *a
-	there.run = l.run
-	return &there, chosen, nil
+	return nil
 }
 
 // config returns that of one of the labs, from 1 on.
@@ -110,24 +110,17 @@ func (l *labRunner) config(n int) (lab.Config, error) {
 	return c, c.Validate()
 }
 
-// sort parts scenarios into those that a driver supports and those that it does not, with the reason.
-func (l *labRunner) sort(sources []source) (run []source, skipped []reports.Skipped, err error) {
+// Supports implements scenarios.Backend.
+func (l *labRunner) Supports(s *script.Script) error {
 	d, err := certify.NewDriver(l.driver)
 	if err != nil {
-		return nil, nil, err
+		return err
 	}
-	for _, s := range sources {
-		if err := certify.Supported(s.Script, d, l.guest); err != nil {
-			skipped = append(skipped, reports.Skipped{Name: s.Script.Name, Group: s.Group, Reason: err.Error()})
-		} else {
-			run = append(run, s)
-		}
-	}
-	return run, skipped, nil
+	return certify.Supported(s, d, l.guest)
 }
 
-// run is a runner: it runs one scenario on a lab, and keeps what came of it.
-func (l *labRunner) run(ctx context.Context, s *script.Script, o runOptions) (*reports.Scenario, error) {
+// Run runs one scenario on a lab, and keeps what came of it.
+func (l *labRunner) Run(ctx context.Context, s *script.Script, o runOptions) (*reports.Scenario, error) {
 	opt := l.guest
 	opt.Seed = o.Seed
 	circumstances := l.results.circumstances(s, l.driver, opt)

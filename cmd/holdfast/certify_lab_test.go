@@ -29,15 +29,14 @@ func TestSortForTheLab(t *testing.T) {
 	all, err := libraryScripts()
 	require.NoError(t, err)
 	l := &labRunner{driver: "watcher"}
-	run, skipped, err := l.sort(all)
-	require.NoError(t, err)
+	run, skipped := supported(l, all)
 	require.Len(t, all, len(run)+len(skipped))
 	require.NotEmpty(t, run)
 	for _, s := range skipped {
 		require.NotEmpty(t, s.Reason)
 		require.NotEmpty(t, s.Group)
 	}
-	_, _, err = (&labRunner{driver: "nobody"}).sort(all)
+	_, err = new(app).openLab(&certifyFlags{driver: "nobody"}, stream{})
 	require.ErrorContains(t, err, "no driver")
 }
 

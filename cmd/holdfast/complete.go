@@ -26,7 +26,7 @@ func (a *app) complete(cmd *cobra.Command) {
 		}
 	}
 	for name, word := range map[string]string{
-		"backend": simBackend + "|" + labBackend, "type": "pvh|pv|hvm", "service": "registers|redis|postgres", "only": "SCENARIO",
+		"backend": simBackend + "|" + labBackend + "|" + daemonBackend, "type": "pvh|pv|hvm", "service": "registers|redis|postgres", "only": "SCENARIO",
 		"rule":  "R1|R2|R3|R4|R5|R6|R7|R8|R9|R10|history|setup|expect|crash",
 		"model": alternatives(history.Models()), "locks": alternatives(history.KnownLocks()),
 		"on": "HOST", "to": "HOST", "second": "HOST",

@@ -31,6 +31,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/faults/lex"
+	"holdfast/scenarios"
 )
 
 func main() {
@@ -43,7 +44,7 @@ func main() {
 	context.AfterFunc(ctx, stop)
 	a := &app{
 		out: newStream(os.Stdout), err: newStream(os.Stderr), clock: clockwork.NewRealClock(),
-		run: runScenario, library: libraryScripts,
+		run: scenarios.Simulator(), library: libraryScripts,
 	}
 	os.Exit(a.execute(ctx, os.Args[1:]))
 }

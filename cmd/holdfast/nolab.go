@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"holdfast/reports"
+	"holdfast/scenarios"
 )
 
 // This build is for hosts: the lab brings network stacks and clients of databases, which are three quarters of the program.
@@ -40,8 +40,14 @@ func driverNames() string { return "those of " + labProgram }
 
 func (*certifyFlags) checkLab() error { return handOver() }
 
-func (*app) onLab(*certifyFlags, []source, *reports.Run, stream) (*app, []source, error) {
-	return nil, nil, errNoLab
+func (*app) openLab(*certifyFlags, stream) (scenarios.Backend, error) { return nil, errNoLab }
+
+// openDaemons hands over as well: the daemon is not in this program.
+func openDaemons(*certifyFlags) (scenarios.Backend, error) {
+	if err := handOver(); !errors.Is(err, errNoLab) {
+		return nil, err
+	}
+	return nil, errors.New("--backend daemon needs Linux and the program " + labProgram + ", which is not installed here")
 }
 
 func asRemoteExit(error) (int, bool) { return 0, false }

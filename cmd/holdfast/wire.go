@@ -1,13 +1,10 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"strings"
 
 	"holdfast/engine/model"
-	"holdfast/reports"
-	"holdfast/scenarios"
 	"holdfast/scenarios/library"
 	"holdfast/scenarios/script"
 )
@@ -31,9 +28,4 @@ func libraryScripts() ([]source, error) {
 		out = append(out, source{Group: group, Entry: name, Text: text, Script: parsed})
 	}
 	return out, nil
-}
-
-// runScenario executes one scenario on the simulated pool.
-func runScenario(ctx context.Context, s *script.Script, o runOptions) (*reports.Scenario, error) {
-	return scenarios.Run(ctx, s, scenarios.Options{Seed: o.Seed, Trace: o.Trace})
 }

@@ -94,7 +94,9 @@ func (m *member) powerOff(unsynced faults.Unsynced) {
 	if m.process != nil {
 		m.process.stack.Drop()
 	}
-	m.machine.PowerOff(unsynced)
+	if err := m.machine.PowerOff(unsynced); err != nil {
+		m.pool.violate("crash", "power off %s: %v", m.name, err)
+	}
 	m.kill()
 	for _, v := range m.pool.vms {
 		m.pool.wipe(v, m)

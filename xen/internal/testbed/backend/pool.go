@@ -88,7 +88,7 @@ func (p *pool) Start(vms []sim.VM) error {
 func (p *pool) addMember(d script.Member, witness bool) (err error) {
 	m := &member{pool: p, id: model.NodeID(len(p.members) + 1), name: d.Name, witness: witness, spare: d.Spare}
 	var addresses []netip.Addr
-	for link := range model.NumLinks {
+	for link := range model.Link(model.NumLinks) {
 		if !witness || link == model.LinkManagement {
 			addresses = append(addresses, address(m.id, link))
 			m.addresses[link] = netip.AddrPortFrom(address(m.id, link), port).String()
@@ -117,7 +117,7 @@ func (p *pool) close() {
 		m.kill()
 	}
 	p.cancel()
-	p.lan.Close()
+	_ = p.lan.Close() // its files are about to be removed
 	p.goroutines.Wait()
 }
 
