@@ -46,7 +46,7 @@ type Pool interface {
 	// Begin is called when the pool is set up. From then on Run calls onStage, unless it is nil, whenever a VM reaches a
 	// stage. The member stays at the stage until onStage returns.
 	Begin(onStage func(vm model.VMID, stage sim.Stage, member model.NodeID))
-	// Finish ends all clients and returns what was observed.
+	// Finish ends all clients and returns what was observed. Only Now, Leader, Config and ClientStats are called after it.
 	Finish() *Record
 
 	// Now is the pool's time.
@@ -97,6 +97,8 @@ type Record struct {
 	Violations []sim.Violation
 	// Notices are those of all engines, in order.
 	Notices []sim.Notice
+	// MembersUnsettled is what the method of that name says at the end.
+	MembersUnsettled string
 	// VMs are in the order of the script.
 	VMs []VMRecord
 	// OutputDelay is how long the output of ft guests was held back, since Begin.

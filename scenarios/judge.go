@@ -85,7 +85,7 @@ func (r *run) unconverged() string {
 		text += fmt.Sprintf(" %s in generation %v has primary %s, secondary %s, in-sync copies %v, served by %s;",
 			r.script.VMs[i].Name, cfg.Gen, r.name(cfg.Primary), r.name(cfg.Secondary), cfg.InSync, r.name(r.of(vm).Serving))
 	}
-	if what := r.pool.MembersUnsettled(); what != "" {
+	if what := r.record.MembersUnsettled; what != "" {
 		text += " " + what + ";"
 	}
 	return text

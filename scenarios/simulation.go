@@ -71,6 +71,7 @@ func (w *simulation) noteRecoveryAges() {
 func (w *simulation) Finish() *Record {
 	w.CheckEnd()
 	r := &Record{TraceHash: fmt.Sprintf("%016x", w.Trace()), Events: int64(w.Events()), Violations: w.Violations(), Notices: w.Notices()}
+	r.MembersUnsettled = w.MembersUnsettled()
 	sample, packets, longest := w.OutputDelays()
 	r.OutputDelay = reports.DelayOf(sample)
 	r.OutputDelay.Count, r.OutputDelay.MaxNS = packets, longest

@@ -17,7 +17,7 @@ import (
 // Finish implements scenarios.Pool.
 func (p *pool) Finish() *scenarios.Record {
 	p.Run(p.Now())
-	r := &scenarios.Record{Violations: p.violations, Notices: p.notices()}
+	r := &scenarios.Record{Violations: p.violations, Notices: p.notices(), MembersUnsettled: p.MembersUnsettled()}
 	for _, v := range p.vms {
 		r.VMs = append(r.VMs, p.recordOf(v))
 		c := v.checkpoints
