@@ -119,7 +119,7 @@ func TestTwinThatDoesNotWake(t *testing.T) {
 	twin, web := p.B.Host.Guest("db"), p.B.Host.Guest("web")
 	p.B.Host.Fail(memory.Loading, always)
 	p.A.PowerOff()
-	require.Contains(t, awaitEventText(t, p.B, "twin-failed"), "does not wake")
+	require.Contains(t, awaitEventText(t, p.B, "twin-failed"), "does not resume")
 	answers(t, p, "db")
 	require.NotSame(t, twin, p.B.Host.Guest("db"))
 	require.Same(t, web, p.B.Host.Guest("web"))

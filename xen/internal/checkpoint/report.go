@@ -66,9 +66,9 @@ func (s *Source) Poll() {
 func (s *Source) reportSuspend(err error) {
 	s.report.suspendTimedOut = errors.Is(err, hypervisor.ErrStands) && s.copier.ctx.Err() == nil // else it is being destroyed
 	if env := s.cfg.Env; s.report.suspendTimedOut {
-		env.Say(events.Warning, "restless", "%s does not stand still for a checkpoint, so it has one copy only. "+
-			"Perhaps it boots, or a process in it waits for a file server or a disk that does not answer. "+
-			"It is tried again, less and less often: the guest may do nothing meanwhile.", env.Name)
+		env.Say(events.Warning, "restless", "%s did not suspend for a checkpoint in time, so it is not redundant. "+
+			"It may be booting, or one of its processes may be waiting for a file server or a disk. "+
+			"Holdfast retries at growing intervals, and the guest may stall during each attempt.", env.Name)
 	}
 }
 
@@ -83,6 +83,6 @@ func (s *Source) reportOverflow(err error) {
 func ReportOverflow(env *vmenv.Env, say bool) {
 	if env.Metrics.Overflowed(env.Name); say {
 		env.Say(events.Warning, "checkpoint-too-large", "A checkpoint of %s did not fit into the memory for checkpoints on %s, "+
-			"so it has one copy until its memory is resynced. If that happens again: %s.", env.Name, env.Node.SelfName(), MemoryAdvice)
+			"so it is not redundant until its memory is resynced. If that happens again: %s.", env.Name, env.Node.SelfName(), MemoryAdvice)
 	}
 }

@@ -28,6 +28,7 @@ func (h *Host) Recover() error {
 			n.Log().Warn("a domain belongs to an unknown VM", "vm", d.VM, "name", d.Name)
 		}
 	}
+	h.cfg.Volumes.WaitListening()
 	h.uplink.Check(h.definitions())() // before guests are routed to a network that is down
 	return h.cfg.Hypervisor.Watch(func() {
 		n.Post(func() {

@@ -64,5 +64,5 @@ func (v *VM) noteForcedOff() {
 	}
 	v.forcedOff = true
 	v.env.Say(events.Warning, "forced-off", "%s had not shut down after %v and was destroyed, as in a power cut. Check its file systems. "+
-		"A longer time is set with stop --timeout.", v.env.Name, time.Since(v.shutdownAt).Round(time.Second))
+		"To allow more time, use stop --timeout.", v.env.Name, time.Since(v.shutdownAt).Round(time.Second))
 }

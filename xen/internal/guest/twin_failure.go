@@ -33,7 +33,7 @@ func (v *VM) giveUpTwin(what string, err error) {
 		f.retryAt = time.Now().Add(min(time.Second<<min(f.times-2, 8), maxTwinDelay))
 	}
 	if f.reports.Due(what) {
-		v.env.Say(events.Warning, "twin-failed", "%s cannot go on from memory on %s: %s.", v.env.Name, v.env.Node.SelfName(), f.why)
+		v.env.Say(events.Warning, "twin-failed", "%s cannot resume from a checkpoint on %s: %s.", v.env.Name, v.env.Node.SelfName(), f.why)
 	}
 	v.dropTwin()
 }
@@ -59,7 +59,7 @@ func (v *VM) resumeFailed(t *twin, err error, corrupt bool) {
 		t.failures++
 	}
 	if corrupt || t.failures >= maxResumeFailures {
-		v.giveUpTwin("its twin does not wake", err)
+		v.giveUpTwin("its twin does not resume", err)
 		v.env.Step(model.Event{Kind: model.EventStandbyFailed, Flags: model.FlagLost})
 	}
 }

@@ -96,6 +96,9 @@ func (s *Store) Prepare() error {
 	return s.cfg.Attacher.Prepare()
 }
 
+// WaitListening returns when the sockets of all disks that were offered are open. It must not be called in the loop.
+func (s *Store) WaitListening() { s.sockets.Wait() }
+
 // Confirm answers the writes that the present step has completed. Answered together, they wake each client once.
 func (s *Store) Confirm() {
 	nbd.Confirm(s.written)
