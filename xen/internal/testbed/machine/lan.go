@@ -1,6 +1,7 @@
 package machine
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -20,10 +21,11 @@ const lanLatency = 150 * time.Microsecond
 
 // LAN is the guests' network: one switch with machines and clients on it. Its methods may be called from any goroutine.
 type LAN struct {
-	seed      uint64
-	began     time.Time
-	reachable func(from, to netip.Addr) bool
-	disks     sync.WaitGroup // the goroutines that do the guests' disk requests
+	seed       uint64
+	timePerMiB time.Duration // of a guest's first copy
+	began      time.Time
+	reachable  func(from, to netip.Addr) bool
+	disks      sync.WaitGroup // the goroutines that do the guests' disk requests
 
 	mu         sync.Mutex
 	closed     bool
@@ -52,7 +54,14 @@ type Violation struct{ VM, Rule, Text string }
 // NewLAN returns an empty network. reachable tells whether a tunnel's packet gets from one member's address to another's at that moment. It is
 // called with the LAN's mutex held.
 func NewLAN(seed uint64, reachable func(from, to netip.Addr) bool) *LAN {
-	return &LAN{seed: seed, began: time.Now(), reachable: reachable}
+	l := &LAN{seed: seed, began: time.Now(), reachable: reachable}
+	l.SetCopyRate(0)
+	return l
+}
+
+// SetCopyRate sets how fast the memory of a guest with a stated size is copied, in KiB/s; 0: at 1 Gbit/s. Call it before any daemon starts.
+func (l *LAN) SetCopyRate(rate int) {
+	l.timePerMiB = 1024 * time.Second / time.Duration(cmp.Or(rate, 120_000))
 }
 
 // Close powers all machines off, and waits for their goroutines.

@@ -103,6 +103,7 @@ func (m *Machine) HalfCreates(n int) { m.change(func() { m.halfCreates = n }) }
 func (m *Machine) HangToolstack(on bool) { m.change(func() { m.toolstackHangs = on }) }
 
 // HangCalls makes every call to the hypervisor, to a domain and to a NIC wait, whatever its context says, or lets them continue. Guests run on.
+// The exceptions are a NIC's Spoke, Said and Forget, which need no kernel.
 func (m *Machine) HangCalls(on bool) { m.change(func() { m.callsHang = on }) }
 
 // Define creates a VM's blank disk image on this host, and returns the xl configuration with which to protect the VM.

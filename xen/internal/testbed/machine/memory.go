@@ -14,7 +14,7 @@ import (
 
 // memory is a guest's memory as the hypervisor shows it, in frames: the pages of the simulated machine, then a checksum for each sector of its disk.
 //
-// A guest with a stated size also has one blank frame of ballast for each MiB, which takes as long to read as that MiB would. So its first copy lasts
+// A guest with a stated size also has one blank frame of ballast for each MiB, which takes as long to read as that MiB would to send. So its first copy lasts
 // long enough for faults to hit it, and costs little. Ballast never changes.
 type memory struct {
 	bytes     []byte
@@ -23,9 +23,6 @@ type memory struct {
 	changes   guest.Checkpoint
 	ballast   []bool // whether each frame was written to a twin
 }
-
-// ballastTime is how long a MiB takes at 10 Gbit/s.
-const ballastTime = 850 * time.Microsecond
 
 func newMemory(g *guest.Machine, sizeMiB int) memory {
 	m := memory{checksums: g.Pages() * guest.PageBytes, ballast: make([]bool, sizeMiB)}
@@ -163,7 +160,7 @@ func (s source) Read(frames []state.Frame, pages *state.Pages) error {
 	var took time.Duration
 	for _, f := range frames {
 		if s.d.memory.isBallast(f) {
-			took += ballastTime
+			took += s.d.m.lan.timePerMiB
 		}
 	}
 	if took > 0 {

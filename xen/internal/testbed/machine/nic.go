@@ -194,10 +194,17 @@ func (c *card) Hear(t hypervisor.Tunnel) error {
 	})
 }
 
-// Spoke, Forget and Said have no way to tell a killed process that they did nothing.
+// local is a call that only touches the daemon's own memory, and so never waits.
+func (c *card) local(do func(*nic)) {
+	c.p.m.lan.mu.Lock()
+	defer c.p.m.lan.mu.Unlock()
+	if c.p.ctx.Err() == nil {
+		do(&c.d.nic)
+	}
+}
 
 func (c *card) Spoke(then func()) (spoke bool) {
-	_ = c.configure(func(n *nic) {
+	c.local(func(n *nic) {
 		if spoke, n.spoke = n.spoke, false; !spoke {
 			n.waiter = then
 		}
@@ -206,14 +213,14 @@ func (c *card) Spoke(then func()) (spoke bool) {
 }
 
 func (c *card) Forget() {
-	_ = c.configure(func(n *nic) {
+	c.local(func(n *nic) {
 		n.heard = slices.Delete(n.heard, 0, n.older)
 		n.older = len(n.heard)
 	})
 }
 
 func (c *card) Said() (said [][]byte) {
-	_ = c.configure(func(n *nic) { said, n.said = n.said, nil })
+	c.local(func(n *nic) { said, n.said = n.said, nil })
 	return said
 }
 

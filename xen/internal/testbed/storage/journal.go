@@ -106,8 +106,8 @@ type logWriter struct {
 }
 
 func (w logWriter) Write(b []byte) (n int, err error) {
-	err = w.m.cached(func() error {
-		if w.m.s.healthOf(System).Full {
+	err = w.m.access(System, func(*disk.Health) time.Duration { return 0 }, func(h *disk.Health) error {
+		if h.Full {
 			return syscall.ENOSPC
 		}
 		w.file.data, n = append(w.file.data, b...), len(b)

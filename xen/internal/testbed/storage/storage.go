@@ -12,6 +12,7 @@ package storage
 import (
 	"errors"
 	"fmt"
+	"io/fs"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -143,10 +144,33 @@ func (s *Storage) Restore(copies bool) error {
 	return replaceFolders(s.root, filepath.Join(s.root, savedFolder), folders...)
 }
 
+// CopySystemFrom replaces the system disk with a copy of another member's, as cloning a machine does. No daemon must run here.
+func (s *Storage) CopySystemFrom(other *Storage) error {
+	other.mu.Lock()
+	log := other.log.clone()
+	other.mu.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.log = log
+	return replaceFolders(s.root, other.root, stateFolder)
+}
+
 func replaceFolders(to, from string, folders ...string) (err error) {
 	for _, folder := range folders {
 		target := filepath.Join(to, folder)
-		err = errors.Join(err, os.RemoveAll(target), os.CopyFS(target, os.DirFS(filepath.Join(from, folder))))
+		err = errors.Join(err, os.RemoveAll(target), copyFolder(target, filepath.Join(from, folder)))
+	}
+	return err
+}
+
+// copyFolder starts over when a file disappears, because a running daemon renames and removes its files without the mutex.
+func copyFolder(to, from string) (err error) {
+	const attempts = 10
+	for range attempts {
+		if err = os.CopyFS(to, os.DirFS(from)); !errors.Is(err, fs.ErrNotExist) {
+			break
+		}
+		err = errors.Join(err, os.RemoveAll(to))
 	}
 	return err
 }
