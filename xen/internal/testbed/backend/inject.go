@@ -125,7 +125,6 @@ func (p *pool) hitToolstack(f *faults.Fault, m *member) (undo func()) {
 			m.machine.ShutDownGuest(v.Name)
 		}
 	case faults.HangVM:
-		v.hangsForGood = f.For == 0
 		p.hang(v, true)
 		return func() { p.hang(v, false) }
 	}
@@ -161,7 +160,7 @@ func (p *pool) hitDisk(f *faults.Fault, m *member) error {
 	}
 	switch f.Kind {
 	case faults.DiskCorrupt:
-		disks.Corrupt(name)
+		return disks.Corrupt(name)
 	case faults.DiskLyingFlush:
 		disks.Lie(name, true)
 		p.ends(f, func() { disks.Lie(name, false) })
@@ -181,13 +180,11 @@ func (p *pool) ChangeWire(from, to model.NodeID, link model.Link, change func(*s
 // CutLAN implements scenarios.Pool.
 func (p *pool) CutLAN(host model.NodeID, cut bool) { p.member(host).machine.CutLAN(cut) }
 
-// HealAll implements scenarios.Pool. A guest that hangs for good is left to the daemons, which boot it again.
+// HealAll implements scenarios.Pool.
 func (p *pool) HealAll() {
 	p.network.Heal()
 	for _, v := range p.vms {
-		if !v.hangsForGood {
-			p.hang(v, false)
-		}
+		p.hang(v, false)
 	}
 	for _, m := range p.members {
 		m.heal()

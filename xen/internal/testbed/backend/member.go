@@ -1,16 +1,18 @@
 package backend
 
 import (
+	"os"
 	"time"
 
 	"holdfast/engine/model"
 	"holdfast/faults"
+	"holdfast/scenarios/script"
 	"holdfast/xen/internal/testbed/machine"
 	"holdfast/xen/internal/testbed/memnet"
 	membership "holdfast/xen/member"
 )
 
-// bootTime is how long after power-on a member's daemon starts, as in the simulator.
+// bootTime is how long after power-on a member is heard, as in the simulator.
 const bootTime = 1500 * time.Millisecond
 
 // member is a machine of the pool, with the service manager that keeps its daemon running.
@@ -26,6 +28,7 @@ type member struct {
 
 	spare    bool                 // it has not been told to join
 	identity *membership.Identity // nil until it has joined
+	numbers  model.NodeSet        // all that the pool has given it
 	off      bool
 	frozen   bool
 	boots    int
@@ -38,9 +41,27 @@ type member struct {
 	startAt model.Time // no daemon starts earlier
 }
 
-// startAfter has a daemon started after a while, unless the machine is off then.
+// install gives the member a machine with empty disks.
+func (m *member) install() error {
+	folder, err := os.MkdirTemp(m.pool.folder, m.name)
+	if err != nil {
+		return err
+	}
+	installed, err := m.pool.lan.NewMachine(m.name, folder)
+	if err == nil {
+		m.machine = installed
+	}
+	return err
+}
+
+func (m *member) setIdentity(i *membership.Identity) { m.identity, m.numbers = i, m.numbers.With(i.ID) }
+
+// startAfter has a daemon started so that the others hear it after a while, unless the machine is off then. That is what the
+// duration of a script's fault means. A daemon's first heartbeat is lost, because its links are not connected yet.
 func (m *member) startAfter(d time.Duration) {
-	m.startAt = m.pool.Now().Add(d)
+	// Odd and unequal, so that the daemon's timers fire neither with those of others nor with the script's actions.
+	connectTime := 5*time.Millisecond + time.Duration(m.id)*137*time.Microsecond
+	m.startAt = m.pool.Now().Add(max(d-m.pool.script.Value(script.SettingHeartbeat)-connectTime, 0))
 	m.pool.At(m.startAt, m.start)
 }
 
@@ -111,8 +132,7 @@ func (m *member) powerOn() {
 	m.boots++
 	m.machine.PowerOn()
 	m.startAfter(bootTime)
-	boots := m.boots
-	m.pool.after(bootTime, func() { m.host.SetDown(m.off || m.frozen || m.boots != boots) })
+	m.host.SetDown(false)
 }
 
 func (m *member) freeze(frozen bool) {

@@ -84,10 +84,7 @@ func (p *pool) task(f *faults.Fault, m *member, v *vm) error {
 		m = p.members[len(p.members)-1]
 		fallthrough
 	case faults.JoinHost:
-		if m.powerOn(); m.spare {
-			m.spare = false
-			p.goroutines.Go(func() { p.join(m) })
-		}
+		return p.add(m)
 	case faults.OrderVM:
 		p.goroutines.Go(func() { p.protect(v, false) })
 	case faults.ClearFaults:

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/netip"
-	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -85,7 +83,7 @@ func (p *pool) Start(vms []sim.VM) error {
 	return p.found()
 }
 
-func (p *pool) addMember(d script.Member, witness bool) (err error) {
+func (p *pool) addMember(d script.Member, witness bool) error {
 	m := &member{pool: p, id: model.NodeID(len(p.members) + 1), name: d.Name, witness: witness, spare: d.Spare}
 	var addresses []netip.Addr
 	for link := range model.Link(model.NumLinks) {
@@ -95,13 +93,8 @@ func (p *pool) addMember(d script.Member, witness bool) (err error) {
 		}
 	}
 	m.host = p.network.NewHost(addresses...)
-	folder := filepath.Join(p.folder, d.Name)
-	if err := os.Mkdir(folder, 0o700); err != nil {
-		return err
-	}
 	p.members = append(p.members, m)
-	m.machine, err = p.lan.NewMachine(d.Name, folder)
-	return err
+	return m.install()
 }
 
 // port is where members listen.

@@ -92,7 +92,7 @@ func (p *pool) daemonNotices(m *member) (list []sim.Notice) {
 
 func (p *pool) scriptMember(id model.NodeID) model.NodeID {
 	for _, m := range p.members {
-		if m.identity != nil && m.identity.ID == id {
+		if m.numbers.Has(id) {
 			return m.id
 		}
 	}
@@ -101,7 +101,7 @@ func (p *pool) scriptMember(id model.NodeID) model.NodeID {
 
 func (p *pool) scriptMembers(set model.NodeSet) (out model.NodeSet) {
 	for _, m := range p.members {
-		if m.identity != nil && set.Has(m.identity.ID) {
+		if set&m.numbers != 0 {
 			out = out.With(m.id)
 		}
 	}

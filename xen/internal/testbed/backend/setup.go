@@ -5,26 +5,26 @@ import (
 	"time"
 
 	"holdfast/engine/model"
+	enginepool "holdfast/engine/pool"
+	"holdfast/faults"
 	"holdfast/scenarios"
 	v1 "holdfast/xen/api/holdfast/v1"
 	membership "holdfast/xen/member"
 )
 
+// startTime is when the first daemon is heard.
+const startTime = 200 * time.Millisecond
+
 // found does what "holdfast init" does on the first host. Then an operator lets the others join and protects the VMs.
 func (p *pool) found() error {
-	var founders []*member
-	for _, m := range p.members {
-		if !m.spare {
-			founders = append(founders, m)
-		}
-	}
+	founders := p.founders()
 	key, err := membership.NewKey()
 	if err != nil {
 		return err
 	}
 	first := founders[0]
-	first.identity = &membership.Identity{Pool: "pool", ID: 1, Name: first.name, Role: membership.Host, Key: key, Founder: 1}
-	first.start()
+	first.setIdentity(&membership.Identity{Pool: "pool", ID: 1, Name: first.name, Role: membership.Host, Key: key, Founder: 1})
+	first.startAfter(startTime)
 	p.goroutines.Go(func() {
 		for _, m := range founders[1:] {
 			p.join(m)
@@ -36,6 +36,49 @@ func (p *pool) found() error {
 			}
 		}
 	})
+	return nil
+}
+
+// founders returns the members of the new pool in the order in which they join. The first to join become voters, so those
+// come first whom scripts expect to vote.
+func (p *pool) founders() (list []*member) {
+	var all enginepool.Members
+	for _, m := range p.members {
+		switch {
+		case m.spare:
+		case m.witness:
+			all.Witness = m.id
+		default:
+			all.Hosts = all.Hosts.With(m.id)
+		}
+	}
+	voters := enginepool.FirstVoters(all, p.script.Voters)
+	for _, set := range []model.NodeSet{voters, all.All() &^ voters} {
+		for _, m := range p.members {
+			if set.Has(m.id) {
+				list = append(list, m)
+			}
+		}
+	}
+	return list
+}
+
+// add has a spare machine join. One that has left the pool is installed again first, because the pool has revoked its key.
+func (p *pool) add(m *member) error {
+	if _, known := p.leader(); !m.spare && (m.identity == nil || known.members.Has(m.identity.ID)) {
+		m.powerOn()
+		return nil
+	}
+	if !m.spare {
+		m.powerOff(faults.UnsyncedLost)
+		m.identity = nil
+		if err := m.install(); err != nil {
+			return err
+		}
+		m.powerOn()
+	}
+	m.spare = false
+	p.goroutines.Go(func() { p.join(m) })
 	return nil
 }
 
@@ -70,7 +113,7 @@ func (p *pool) join(m *member) {
 		identity, err := p.tryJoin(m)
 		if err == nil {
 			p.await(p.ctx, func() {
-				m.identity = identity
+				m.setIdentity(identity)
 				m.start()
 			})
 			return
@@ -108,9 +151,14 @@ func (p *pool) tryJoin(m *member) (*membership.Identity, error) {
 // others booted by the pool.
 func (p *pool) protect(v *vm, setup bool) {
 	home := p.memberNamed(v.Home)
-	config, err := home.machine.Define(v.Name)
-	if err == nil && v.WriteThrough {
-		err = home.machine.StartGuest(v.Name)
+	var config string
+	var err error
+	if !p.await(p.ctx, func() {
+		if config, err = home.machine.Define(v.Name); err == nil && v.WriteThrough {
+			err = home.machine.StartGuest(v.Name)
+		}
+	}) {
+		return
 	}
 	if err != nil {
 		p.violate("crash", "%s cannot be defined on %s: %v", v.Name, home.name, err)

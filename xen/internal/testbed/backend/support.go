@@ -16,7 +16,7 @@ var (
 	errRecoveryCopy  = errors.New("the daemon has no recovery copies")
 	errPolicy        = errors.New("the daemon has no placement policies")
 	errHostShutdown  = errors.New("the daemon has no notice of a host's shutdown; its service unit orders maintenance instead")
-	errGuestMemory   = errors.New("in-memory guests have a fixed size")
+	errHungGuest     = errors.New("the daemon does not detect a hung guest")
 	errStage         = errors.New("the daemon has no such stage")
 	errClone         = errors.New("in-memory machines cannot be cloned")
 	errDocument      = errors.New("the daemon writes its own documents, and takes none from operators")
@@ -50,6 +50,9 @@ func (Daemons) Supports(s *script.Script) error {
 		if err := unsupportedFaults[a.Fault.Kind]; err != nil {
 			return fmt.Errorf("line %d: %s: %w", a.Note.Line, a.Fault, err)
 		}
+		if f := &a.Fault; f.Kind == faults.HangVM && (f.For == 0 || f.For >= s.Value(script.SettingHangAfter)) {
+			return fmt.Errorf("line %d: %s: %w", a.Note.Line, a.Fault, errHungGuest)
+		}
 		if a.Trigger.Kind == script.TriggerWhen && !slices.Contains(api.Stages(), api.Stage(a.Trigger.Stage.String())) {
 			return fmt.Errorf("line %d: stage %s: %w", a.Note.Line, a.Trigger.Stage, errStage)
 		}
@@ -65,8 +68,6 @@ func supportsVM(v *script.VM) error {
 		return errRecoveryCopy
 	case v.Home == "":
 		return errPolicy
-	case v.Memory != 0:
-		return errGuestMemory
 	}
 	return nil
 }

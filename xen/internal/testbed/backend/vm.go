@@ -13,8 +13,7 @@ import (
 // vm is one VM of the script, with what the pool's goroutine has seen of it.
 type vm struct {
 	sim.VM
-	id           model.VMID // in the script
-	hangsForGood bool
+	id model.VMID // in the script
 
 	wiped    map[*member]bool // a fault took what the host had of its memory
 	perished bool             // from every host that had to have it

@@ -39,7 +39,7 @@ type conn struct {
 	readable     signal
 	readDeadline time.Time
 
-	unsent        []segment // the first was lost, and the others wait behind it
+	unsent        []segment // the first was lost or waits for the link, and the others wait behind it
 	unread        int       // bytes written here that the other end has not read
 	writable      signal
 	writeDeadline time.Time
@@ -108,7 +108,7 @@ func (c *conn) Write(p []byte) (n int, err error) {
 			return n, opError("write", c.peer.address, err)
 		}
 		for n < len(p) && c.unread < window && c.err == nil {
-			size := min(len(p)-n, largestSegment)
+			size := min(len(p)-n, largestSegment, max(c.wire().rate()/int(time.Second/queueTime), 2*mtu))
 			c.unread += size
 			c.send(segment{data: bytes.Clone(p[n : n+size])})
 			n += size
@@ -132,9 +132,11 @@ func (c *conn) usable(deadline time.Time) error {
 	return nil
 }
 
+func (c *conn) wire() *wire { return c.network.wire(c.address.Addr(), c.peer.address.Addr()) }
+
 func passed(t time.Time) bool { return !time.Now().Before(t) }
 
-// send transmits a segment, unless an earlier one is lost.
+// send transmits a segment, unless an earlier one waits.
 func (c *conn) send(s segment) {
 	if c.unsent = append(c.unsent, s); len(c.unsent) == 1 {
 		c.transmit()
@@ -147,6 +149,11 @@ func (c *conn) transmit() {
 	answered := n.connected(to, from)
 	for len(c.unsent) > 0 && n.passes(from, to) {
 		s := c.unsent[0]
+		if wait := c.wire().busyUntil.Sub(time.Now().Add(queueTime)); wait > 0 && len(s.data) > mtu && answered {
+			c.unackedSince = time.Time{}
+			c.timer.Reset(wait)
+			return
+		}
 		c.unsent[0], c.unsent = segment{}, c.unsent[1:]
 		if c.peer.err != nil || c.peer.closed && len(s.data) > 0 {
 			if answered {

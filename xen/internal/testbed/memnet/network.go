@@ -11,6 +11,7 @@
 package memnet
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"net/netip"
 	"sync"
@@ -25,6 +26,8 @@ const (
 	fullBandwidth = 120_000 // KiB/s
 	// mtu is the largest write that does not queue behind those of other connections, as with fair queueing.
 	mtu = 1500
+	// queueTime is how far ahead a link is booked. The rest waits with the sender, and profits when the link recovers.
+	queueTime = 10 * time.Millisecond
 	// certain is a chance of 100 % in a sim.Wire.
 	certain = 1_000_000
 )
@@ -44,6 +47,9 @@ type wire struct {
 	sim.Wire
 	busyUntil time.Time
 }
+
+// rate is in bytes per second.
+func (w *wire) rate() int { return min(cmp.Or(w.Bandwidth, fullBandwidth), fullBandwidth) << 10 }
 
 // Host is a machine on the network.
 type Host struct {
@@ -131,14 +137,10 @@ func (n *Network) wire(from, to netip.Addr) *wire {
 // arrival puts so many bytes on a wire and returns when they arrive.
 func (n *Network) arrival(from, to netip.Addr, size int) time.Time {
 	w, at := n.wire(from, to), time.Now()
-	rate := fullBandwidth
-	if w.Bandwidth > 0 {
-		rate = min(w.Bandwidth, rate)
-	}
 	if size > mtu && w.busyUntil.After(at) {
 		at = w.busyUntil
 	}
-	at = at.Add(time.Duration(size) * time.Second / time.Duration(rate<<10))
+	at = at.Add(time.Duration(size) * time.Second / time.Duration(w.rate()))
 	if size > mtu {
 		w.busyUntil = at
 	}
