@@ -1,7 +1,7 @@
 // Package sim is the simulated pool: hosts with hypervisor, disks, networks and
 // clocks, a witness, guests that run real services in simulated memory, and clients
-// outside. The engine that it runs is the one that runs on real hosts; only the
-// runner around it is simulated.
+// outside. The engine that it runs is the one that runs on real hosts, and so are the
+// rules of its runner (package runner); the devices around them are simulated.
 //
 //	clients ──► guest LAN ──► host: plug, guest, disks ──► engine.Node
 //	                             ▲            │ effects        ▲

@@ -33,6 +33,7 @@ const (
 	evPartDone                       // the confirmation of part id of the stream life arrives at node
 	evPartDue                        // it should have been there by now
 	evQuiet                          // the guest of vm on node stands still, to be captured
+	evCaptured                       // it runs again, and the engine hears of its checkpoint, which has id pages
 )
 
 // Classes of events within one instant: what the world does to the pool goes first.
@@ -68,8 +69,10 @@ type attachment struct {
 	refs    int
 	sectors []disk.Sector
 	ck      guest.Checkpoint
-	state   uint64 // checkpoint: life of the instance that it was taken from
-	bulk    int64  // checkpoint: bytes beyond the pages that the model really has, which lack at the other home
+	state   uint64     // checkpoint: life of the instance that it was taken from
+	copy    uint64     // checkpoint: number of the first copy that it builds on
+	at      model.Time // when the checkpoint was taken, or the guest made the write (for checks)
+	bulk    int64      // checkpoint: bytes beyond the pages that the model really has, which lack at the other home
 }
 
 // pages returns the number of pages of a checkpoint.

@@ -26,7 +26,7 @@ func (p *place) launch(e *model.Effect) {
 	p.opening, p.recovery.opening = opening{}, opening{}
 	p.endOperations()
 	p.destroy()
-	p.dropLate()
+	p.dropRequests()
 	if e.Kind == model.EffectActivate && p.health.Hang && len(p.landing) > 0 {
 		launch := *e
 		p.inst.stalled = &launch
@@ -38,10 +38,12 @@ func (p *place) launch(e *model.Effect) {
 	}
 	p.inst.booting, p.inst.gen, p.inst.present = true, e.Gen, true
 	p.inst.voided = p.m.life
+	p.pending.Replay()
 	if e.Kind == model.EffectActivate {
 		p.inst.fed = true
 		w.monitor.activating(p, e.Epoch)
-		p.discardOpen(e.Epoch)
+		p.dropOpenEpochs()
+		p.dropJournal()
 	} else {
 		w.monitor.starting(p, e.Gen)
 		p.replayRecovery()
@@ -221,7 +223,8 @@ func (p *place) adopt(e *model.Effect) {
 	p.inst.gen, p.inst.final = e.Gen, false
 	if e.Flags.Has(model.FlagOn) {
 		p.inst.voided = p.m.life
-		p.askAnew()
+		p.dropUnseen()
+		p.pending.Replay()
 		p.w.stage(StageAdopted, p)
 		p.plug.asked = false
 		p.askOutput()
@@ -230,9 +233,7 @@ func (p *place) adopt(e *model.Effect) {
 		p.inst.suspended = false
 		p.deliverWaiting()
 	}
-	for i := range p.inst.calls {
-		p.ask(&p.inst.calls[i])
-	}
+	p.askAll()
 	p.w.tape.instance(p)
 }
 
@@ -281,7 +282,7 @@ func (p *place) quiet(flags model.Flags, gen model.Gen, epoch model.Epoch) {
 	p.staged, p.stagedAs = w.grab(), epoch
 	p.inst.machine.SetTime(p.guestTime())
 	p.inst.machine.Capture(full, &p.staged.ck)
-	p.staged.state = p.inst.life
+	p.staged.state, p.staged.copy, p.staged.at = p.inst.life, p.copy.number, w.now
 	p.stageBulk(p.staged)
 	w.monitor.captured(p, epoch, full)
 	d := suspendTime + time.Duration(p.staged.pages())*pageTime
@@ -330,6 +331,7 @@ func (p *place) captured(flags model.Flags, gen model.Gen, epoch model.Epoch) {
 		return
 	}
 	if !p.inst.final {
+		p.gate.Close()
 		p.inst.suspended = false
 		p.deliverWaiting()
 		p.w.stage(StageEpoch, p)
@@ -337,5 +339,12 @@ func (p *place) captured(flags model.Flags, gen model.Gen, epoch model.Epoch) {
 	if p.inst.life != life {
 		return
 	}
-	p.m.tell(&model.Event{Kind: model.EventCaptured, VM: p.vm.id, Gen: gen, Epoch: epoch, Count: pages})
+	ev := p.w.add(p.w.now, classDevice, p.m.id, evCaptured) // as on a real host, the guest is ahead of the engine
+	ev.vm, ev.life, ev.gen, ev.epoch, ev.id = p.vm.id, life, gen, epoch, uint64(pages)
+}
+
+// sayCaptured tells the engine of a checkpoint, and then of what the guest has asked for since.
+func (p *place) sayCaptured(e *event) {
+	p.m.tell(&model.Event{Kind: model.EventCaptured, VM: p.vm.id, Gen: e.gen, Epoch: e.epoch, Count: uint32(e.id)})
+	p.openGate()
 }

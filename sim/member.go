@@ -258,6 +258,10 @@ func (m *member) give(ev *model.Event, att *attachment) {
 		return
 	}
 	if ev.Kind == model.EventMessage {
+		if ev.Message.Kind == model.MsgCheckpoint && !m.receiveCheckpoint(&ev.Message, att) {
+			m.w.drop(att)
+			return
+		}
 		m.receive(&ev.Message, att)
 	}
 	m.w.drop(att)

@@ -73,8 +73,8 @@ func (v *watch) supersede(w *World, io *model.IO) {
 
 // pendingOn reports whether the guest has a newer write to some of the sectors under way.
 func (p *place) pendingOn(io *model.IO) bool {
-	for i := range p.inst.calls {
-		if c := &p.inst.calls[i]; c.io.Op == model.OpWrite && overlaps(&c.io, io) {
+	for _, c := range p.inst.calls {
+		if c.io.Op == model.OpWrite && overlaps(&c.io, io) {
 			return true
 		}
 	}
@@ -222,6 +222,7 @@ type shadowWrite struct {
 	session uint64
 	seq     model.Seq
 	epoch   model.Epoch
+	at      model.Time // when the guest made it
 	sector  uint64
 	sectors []disk.Sector
 }
@@ -233,8 +234,8 @@ func (s *shadow) begin(p *place) {
 	}
 	s.base.CopyFrom(p.disk)
 	s.writes, s.either = s.writes[:0], s.either[:0]
-	for i := range p.inst.calls {
-		if c := &p.inst.calls[i]; c.att != nil {
+	for _, c := range p.inst.calls {
+		if c.att != nil {
 			s.either = append(s.either, c.io)
 		}
 	}
@@ -250,7 +251,7 @@ func (s *shadow) write(msg *model.Message, att *attachment) {
 	}
 	s.first = msg.Seq + 1
 	s.writes = append(s.writes, shadowWrite{
-		session: msg.Session, seq: msg.Seq, epoch: msg.Epoch, sector: msg.IO.Sector, sectors: slices.Clone(att.sectors),
+		session: msg.Session, seq: msg.Seq, epoch: msg.Epoch, at: att.at, sector: msg.IO.Sector, sectors: slices.Clone(att.sectors),
 	})
 }
 

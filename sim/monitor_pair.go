@@ -54,11 +54,25 @@ func (o *monitor) sent(m *member, msg *model.Message, att *attachment) {
 		} else if a := v.ackedIn(msg.Session); a.full == 0 {
 			a.full = msg.Epoch
 		}
+		if att != nil {
+			o.endsEpoch(m.vms[msg.VM], msg, att.at)
+		}
 	case model.MsgAck:
 		o.acknowledged(m.vms[msg.VM], msg)
 	case model.MsgWrite:
 		if msg.Flags.Has(model.FlagHold) && o.vms[msg.VM].newest().Primary == m.id {
 			o.vms[msg.VM].shadow.write(msg, att)
+		}
+	}
+}
+
+// endsEpoch checks that a checkpoint counts no write that the guest made after it was taken (R6).
+func (o *monitor) endsEpoch(p *place, msg *model.Message, taken model.Time) {
+	writes := o.vms[msg.VM].shadow.writes
+	for i := range writes {
+		if s := &writes[i]; s.session == msg.Session && s.seq <= msg.Seq && s.at > taken {
+			o.breaks("R6", p, "checkpoint %d counts disk write %d, which the guest made after it", msg.Epoch, s.seq)
+			return
 		}
 	}
 }
@@ -159,7 +173,7 @@ func (o *monitor) sealing(p *place, session uint64, epoch model.Epoch, last mode
 		if s.session != session || s.seq > last || s.epoch > epoch {
 			continue
 		}
-		if p.incoming.Get(session, uint64(s.seq)) == nil {
+		if !slices.ContainsFunc(p.held, func(h heldWrite) bool { return h.seq == s.seq }) {
 			o.breaks("R6", p, "seals checkpoint %d without its disk write %d", epoch, s.seq)
 			return
 		}

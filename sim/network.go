@@ -187,31 +187,16 @@ func (m *member) receive(msg *model.Message, att *attachment) {
 	}
 	p := m.vms[msg.VM]
 	switch msg.Kind {
-	case model.MsgCheckpoint:
-		p.inbound[p.inboundNext].take(m.w, msg, att)
-		p.inboundNext = (p.inboundNext + 1) % len(p.inbound)
 	case model.MsgWrite:
-		m.w.drop(p.incoming.Replace(msg.Session, uint64(msg.Seq), att.share()))
+		p.keep(&p.incoming, msg.Session, uint64(msg.Seq), att.share())
 	case model.MsgCopy:
-		m.w.drop(p.copies.Put(msg.Session, msg.ID, att.share()))
+		p.keep(&p.copies, msg.Session, msg.ID, att.share())
 	case model.MsgShipWrite, model.MsgShipExtent:
-		m.w.drop(p.recovery.incoming.Replace(msg.Session, uint64(msg.Seq), att.share()))
+		p.keep(&p.recovery.incoming, msg.Session, uint64(msg.Seq), att.share())
 	case model.MsgReadDone:
-		m.w.drop(p.answers.Put(0, msg.ID, att.share()))
-		m.w.drop(p.copies.Put(msg.Session, msg.ID, att.share()))
+		p.keep(&p.answers, 0, msg.ID, att.share())
+		p.keep(&p.copies, msg.Session, msg.ID, att.share())
 	}
-}
-
-// inbound is a checkpoint that arrived and that the engine has not decided about.
-type inbound struct {
-	session uint64
-	epoch   model.Epoch
-	att     *attachment
-}
-
-func (i *inbound) take(w *World, msg *model.Message, att *attachment) {
-	w.drop(i.att)
-	*i = inbound{session: msg.Session, epoch: msg.Epoch, att: att.share()}
 }
 
 // connected reports whether any link carries traffic from one member to another.

@@ -34,27 +34,26 @@ type place struct {
 	gone    uint64        // the ops life that ended with the host: what had left it still reaches shared storage
 
 	inst    instance
-	late    []call // writes of a guest that crashed, until the daemon has heard of it
-	remnant bool   // a creation that failed left a domain behind, which never runs
+	remnant bool // a creation that failed left a domain behind, which never runs
 	plug    plug
 
 	// What the daemon holds in memory.
 	staged      *attachment // the last checkpoint taken here
 	stagedAs    model.Epoch
-	copy        precopy                   // of the guest's memory, for the other home
-	stream      stream                    // memory that is on its way there
-	requests    runner.Ring[*attachment]  // the guest's writes, by the operation
-	answers     runner.Shelf[*attachment] // what was read, for the guest or for a peer's request
-	extents     runner.Shelf[*attachment] // what was read here to be copied
-	copies      runner.Shelf[*attachment] // what a peer sent: extents, and what mends a copy
-	incoming    runner.Ring[*attachment]  // a primary's writes, by session and sequence
-	inbound     [4]inbound                // checkpoints that came
-	inboundNext int
-	held        []heldWrite // writes of open and sealed epochs
-	landing     []heldWrite // writes of applied epochs that the disk refused
-	arrived     *attachment // the checkpoint that is being sealed
-	asEpoch     model.Epoch
-	sealed      model.Epoch // the newest checkpoint that is one unit; its pages are in arrived until applied
+	copy        precopy                         // of the guest's memory, for the other home
+	stream      stream                          // memory that is on its way there
+	gate        runner.EpochGate[*call]         // calls since a capture of which the engine has not heard
+	pending     runner.Requests[request]        // calls that have no answer
+	writes      payloads                        // the guest's writes, by the operation
+	answers     payloads                        // what was read, for the guest or for a peer's request
+	extents     payloads                        // what was read here to be copied
+	copies      payloads                        // what a peer sent: extents, and what mends a copy
+	incoming    payloads                        // a primary's writes, by session and sequence
+	checkpoints runner.Checkpoints[*attachment] // that came, and are not applied
+	held        []heldWrite                     // writes of open and sealed epochs
+	gaps        runner.EpochGaps                // those that are missing there
+	landing     []heldWrite                     // writes of applied epochs that the disk refused
+	sealed      model.Epoch                     // the newest checkpoint that is one unit
 	image       *guest.Image
 	imageAt     model.Epoch
 	wiped       bool // a fault took what there was of the VM's memory (for checks)
@@ -91,29 +90,35 @@ type instance struct {
 	turned    model.Time // when its guest began to hang, or went on, last
 	base      uint64     // guest time at since
 	since     model.Time // on the host's clock
-	asked     []uint64   // guest requests that this life of the daemon was told of
 	waiting   []guest.Packet
 	unseen    []completion  // for a guest that hangs
 	capture   *model.Effect // to be begun when the one under way has ended
 	launch    *model.Effect // to be begun when the toolstack does not hang any more
 	stalled   *model.Effect // to be begun when the disk does not hang any more
-	calls     []call        // requests that the guest waits for
+	calls     []*call       // requests that the guest waits for
 }
 
 // completion is the answer to a request of the guest, with what was read.
 type completion struct {
-	effect model.Effect
+	call   *call
+	failed bool
 	data   *attachment
 }
 
 // call is a disk request that the guest waits for, with the data of a write.
 type call struct {
-	io  model.IO
-	at  model.Time
-	att *attachment
-	// done: the mirror completed it, without an error, and the guest, which hangs, has not been told.
-	done bool
+	io    model.IO
+	at    model.Time
+	att   *attachment
+	asked bool  // this life of the daemon has it
+	done  uint8 // a bit for each piece that some life has completed without an error (for checks)
 }
+
+// payloads is a cache of the daemon. Each attachment counts as 1 towards its limit.
+type payloads = runner.Payloads[*attachment]
+
+// keptWrites is how many writes a daemon keeps: more than the 512 that the engine can ask for (model.IO).
+const keptWrites = 1024
 
 func newPlace(w *World, m *member, v *load) (*place, error) {
 	image, err := guest.NewImage(v.guest)
@@ -130,20 +135,14 @@ func newPlace(w *World, m *member, v *load) (*place, error) {
 	// A new copy has never been compared with the other one: all of it counts as different.
 	p.marked.Fill(diskExtents)
 	p.recovery.changed = model.NewBitmap(diskExtents)
-	for _, s := range []*runner.Shelf[*attachment]{&p.answers, &p.extents, &p.copies} {
-		s.Size = 2 * diskExtents
-	}
+	writes := payloads{Limit: keptWrites, Release: w.drop}
+	p.writes, p.incoming, p.recovery.incoming = writes, writes, writes
+	// More than a resync of a whole copy puts there while one extent is lost on its way and waits to be sent again.
+	extents := payloads{Limit: 2 * diskExtents, Release: w.drop}
+	p.answers, p.extents, p.copies = extents, extents, extents
+	p.checkpoints.Release = w.drop
 	p.opsLife = w.nextLife()
 	return p, nil
-}
-
-// askAnew forgets what the daemon was asked for. The daemon is told of all requests again, also of those that it
-// completed and that the guest, which hangs, has not seen.
-func (p *place) askAnew() {
-	for i := range p.inst.unseen {
-		p.w.drop(p.inst.unseen[i].data)
-	}
-	p.inst.asked, p.inst.unseen = p.inst.asked[:0], p.inst.unseen[:0]
 }
 
 // forget drops what the daemon held in memory.
@@ -152,17 +151,16 @@ func (p *place) forget() {
 	w.drop(p.staged)
 	p.staged, p.stagedAs = nil, 0
 	p.stopStreams()
-	p.requests.Clear(w.drop)
+	p.writes.Clear()
 	p.dropReplica()
 	p.dropLanding()
 	p.recovery.forget(w)
-	p.answers.Clear(w.drop)
-	p.extents.Clear(w.drop)
-	p.copies.Clear(w.drop)
+	p.answers.Clear()
+	p.extents.Clear()
+	p.copies.Clear()
 	p.inst.capture, p.inst.stalled = nil, nil
-	p.dropLate()
+	p.dropRequests()
 	p.opening, p.recovery.opening = opening{}, opening{}
-	p.askAnew() // the next life
 	p.forwardTo = model.NoNode
 	if p.inst.fed && p.inst.booting && p.inst.machine == nil {
 		p.destroy() // the daemon was building it
@@ -171,19 +169,9 @@ func (p *place) forget() {
 
 // dropReplica drops what this host holds of the VM's memory and open writes.
 func (p *place) dropReplica() {
-	w := p.w
-	p.incoming.Clear(w.drop)
-	for i := range p.inbound {
-		w.drop(p.inbound[i].att)
-		p.inbound[i] = inbound{}
-	}
-	p.acked = 0
-	for i := range p.held {
-		w.drop(p.held[i].att)
-	}
-	p.held = p.held[:0]
-	w.drop(p.arrived)
-	p.arrived, p.asEpoch, p.sealed = nil, 0, 0
+	p.incoming.Clear()
+	p.dropOpenEpochs()
+	p.acked, p.sealed = 0, 0
 	p.image.Clear()
 	p.imageAt = 0
 }
@@ -196,15 +184,16 @@ func (p *place) destroy() {
 
 // endInstance ends the instance; what its plug held is gone.
 func (p *place) endInstance() {
-	for i := range p.inst.calls {
-		if c := &p.inst.calls[i]; c.io.Op == model.OpWrite {
+	for _, c := range p.inst.calls {
+		if c.io.Op == model.OpWrite {
 			v := &p.w.monitor.vms[p.vm.id]
 			v.orphans = append(v.orphans, c.io)
 		}
-		p.w.drop(p.inst.calls[i].att)
+		p.w.drop(c.att)
 	}
-	p.askAnew()
-	p.inst = instance{life: p.w.nextLife(), calls: p.inst.calls[:0], waiting: p.inst.waiting[:0], asked: p.inst.asked[:0]}
+	p.dropUnseen()
+	p.gate.Open()
+	p.inst = instance{life: p.w.nextLife(), calls: p.inst.calls[:0], waiting: p.inst.waiting[:0]}
 	p.plug.reset()
 	p.stopStreams()
 	p.via = model.NoNode
@@ -285,6 +274,10 @@ func (p *place) device(e *event) {
 	case evResume:
 		if e.life == p.inst.life && !p.laboursOn(e) {
 			p.captured(e.flags, e.gen, e.epoch)
+		}
+	case evCaptured:
+		if e.life == p.inst.life {
+			p.sayCaptured(e)
 		}
 	case evPartDone:
 		p.partDone(e)

@@ -60,16 +60,15 @@ func (t *points) add(c change) {
 	t.log = append(t.log, c)
 }
 
-// completed takes a write that the mirror has completed, where the VM runs by the pool's word. A guest that hangs is told
+// completed takes a piece of a write that the mirror has completed, where the VM runs by the pool's word. A guest that hangs is told
 // later, if ever.
-func (t *points) completed(w *World, p *place, c *call, failed bool) {
-	if !t.on || c.io.Op != model.OpWrite || w.monitor.vms[t.vm].newest().Primary != p.m.id {
+func (t *points) completed(w *World, p *place, first uint64, sectors []disk.Sector, failed bool) {
+	if !t.on || w.monitor.vms[t.vm].newest().Primary != p.m.id {
 		return
 	}
 	n := change{at: w.now}
-	for i := range c.att.sectors {
-		s := c.io.Sector + uint64(i)
-		data := c.att.sectors[i]
+	for i, data := range sectors {
+		s := first + uint64(i)
 		if failed {
 			_ = p.disk.Read(s, 1, t.got[:1]) // whatever it left; the range was checked
 			data = t.got[0]

@@ -32,7 +32,6 @@ func (p *place) off() {
 
 // endGuest ends the guest by itself, and tells the engine.
 func (p *place) endGuest(how model.Flags) {
-	p.bequeath()
 	gen := p.inst.gen
 	p.destroy()
 	p.m.tell(&model.Event{Kind: model.EventDied, VM: p.vm.id, Gen: gen, Flags: how})

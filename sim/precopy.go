@@ -16,6 +16,7 @@ const (
 // precopy is the copy of a guest's memory that is made while it runs.
 type precopy struct {
 	session uint64     // 0: there is none
+	number  uint64     // higher for a later one
 	since   model.Time // what the guest changed after it lacks: the beginning of the last round, or the last capture
 	round   int64      // bytes of the last round
 	halved  bool       // half of the memory is there, and that was said
@@ -24,7 +25,7 @@ type precopy struct {
 // startCopy begins the first copy.
 func (p *place) startCopy(e *model.Effect) {
 	size := max(p.memory(), firstPart)
-	p.copy = precopy{session: e.Session, since: p.w.now, round: size}
+	p.copy = precopy{session: e.Session, number: p.w.nextLife(), since: p.w.now, round: size}
 	p.flow(e.Node, p.m.node.StreamWay(e.Node, e.Link), e.Session, 0, size)
 }
 

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"holdfast/engine/model"
-	"holdfast/engine/runner"
 )
 
 // recovery is what a place has of a copy at another place. The VM's home has the data that is kept for shipping, and
@@ -15,8 +14,8 @@ type recovery struct {
 	changed model.Bitmap // durable: the change record of a home
 	kept    []shipped    // ascending; the daemon's memory
 
-	incoming runner.Ring[*attachment] // entries that came; the daemon's memory
-	journal  []journalled             // the first sealed ones are durable; of the others nothing survives
+	incoming payloads     // entries that came; the daemon's memory
+	journal  []journalled // the first sealed ones are durable; of the others nothing survives
 	sealed   int
 	since    model.Gen // durable: the generation in which the host got the copy; 0: it has none
 	history  model.Gen // durable, with the seal
@@ -79,7 +78,7 @@ func (r *recovery) forget(w *World) {
 		w.drop(r.kept[i].att)
 	}
 	r.kept = r.kept[:0]
-	r.incoming.Clear(w.drop)
+	r.incoming.Clear()
 }
 
 // cut drops the journal from entry n on.
@@ -108,7 +107,7 @@ func (p *place) performRecovery(e *model.Effect) {
 	r := &p.recovery
 	switch e.Kind {
 	case model.EffectShipKeep:
-		r.keep(e.ID, p.written(&e.IO).share())
+		r.keep(e.ID, p.written(&e.IO))
 	case model.EffectShipDrop:
 		r.drop(p.w, e.ID)
 	case model.EffectShipRead:

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"errors"
 	"slices"
 	"time"
 
@@ -15,25 +16,35 @@ type heldWrite struct {
 	att    *attachment
 }
 
+// errNotHeld is why an epoch has a gap.
+var errNotHeld = errors.New("no room for a write")
+
+// hold keeps a write until its epoch is applied. A daemon keeps large epochs on the disk, so a full one has no room.
+func (p *place) hold(e *model.Effect) {
+	att := p.incoming.Take(e.Session, uint64(e.Seq))
+	if att == nil || p.health.Full {
+		p.w.drop(att)
+		p.gaps.Add(e.Seq, errNotHeld)
+		return
+	}
+	p.held = append(p.held, heldWrite{seq: e.Seq, epoch: e.Epoch, sector: e.IO.Sector, att: att})
+}
+
 // seal makes the arrived checkpoint and its writes one unit.
 func (p *place) seal(e *model.Effect) {
 	d := 40 * time.Microsecond
 	if e.Flags.Has(model.FlagDurable) {
 		d = flushTime
 	}
-	for i := range p.inbound {
-		if in := &p.inbound[i]; in.att != nil && in.session == e.Session && in.epoch == e.Epoch {
-			p.w.drop(p.arrived)
-			p.arrived, p.asEpoch = in.att.share(), e.Epoch
-		}
+	if p.gaps.Check(e.Seq) == nil {
+		p.w.monitor.sealing(p, e.Session, e.Epoch, e.Seq)
 	}
-	p.w.monitor.sealing(p, e.Session, e.Epoch, e.Seq)
 	ev := p.w.after(d, classDevice, p.m.id, evSealed)
 	ev.vm, ev.life, ev.gen, ev.epoch, ev.flags, ev.id = p.vm.id, p.m.life, model.Gen(e.Seq), e.Epoch, e.Flags, e.Session
 }
 
 func (p *place) sealDone(session uint64, last model.Gen, epoch model.Epoch, flags model.Flags) {
-	if !p.m.powered || p.asEpoch != epoch {
+	if !p.m.powered || !p.checkpoints.Holds(epoch) {
 		return
 	}
 	durable := flags.Has(model.FlagDurable)
@@ -42,7 +53,7 @@ func (p *place) sealDone(session uint64, last model.Gen, epoch model.Epoch, flag
 		ev.vm, ev.life, ev.gen, ev.epoch, ev.flags, ev.id = p.vm.id, p.m.life, last, epoch, flags, session
 		return
 	}
-	if !p.land() || durable && !p.health.Flush() {
+	if p.gaps.Check(model.Seq(last)) != nil || !p.land() || durable && !p.health.Flush() {
 		p.m.tell(&model.Event{Kind: model.EventSealed, VM: p.vm.id, Epoch: epoch, ID: session, Flags: model.FlagError})
 		return
 	}
@@ -55,6 +66,7 @@ func (p *place) sealDone(session uint64, last model.Gen, epoch model.Epoch, flag
 		}
 	}
 	p.sealed = epoch
+	p.gaps.Sealed()
 	life := p.m.life
 	p.w.stage(StageSealed, p)
 	if p.m.life != life || p.m.node == nil {
@@ -65,16 +77,16 @@ func (p *place) sealDone(session uint64, last model.Gen, epoch model.Epoch, flag
 
 // apply merges the sealed checkpoint into the image and its writes into the disk.
 func (p *place) apply(e *model.Effect) {
-	if p.arrived == nil || p.asEpoch != e.Epoch {
+	arrived, ok := p.checkpoints.Take(e.Epoch)
+	if !ok {
 		p.w.violation("R3", p.vm.id, p.m.name+" applies a checkpoint that it does not hold")
 		return
 	}
-	if err := p.image.Apply(&p.arrived.ck); err != nil {
+	if err := p.image.Apply(&arrived.ck); err != nil {
 		p.w.violation("R3", p.vm.id, p.m.name+" applies a checkpoint that does not fit: "+err.Error())
 	}
 	p.imageAt, p.wiped = e.Epoch, false
-	p.w.drop(p.arrived)
-	p.arrived = nil
+	p.w.drop(arrived)
 	kept := p.held[:0]
 	for _, h := range p.held {
 		if h.seq > e.Seq {
@@ -139,15 +151,14 @@ func (p *place) dropLanding() {
 	p.landing = p.landing[:0]
 }
 
-// discardOpen drops the writes of epochs after the one that is activated (R6).
-func (p *place) discardOpen(epoch model.Epoch) {
+// dropOpenEpochs drops the checkpoints that are not applied, and their writes (R6).
+func (p *place) dropOpenEpochs() {
 	for i := range p.held {
 		p.w.drop(p.held[i].att)
 	}
 	p.held = p.held[:0]
-	p.w.drop(p.arrived)
-	p.arrived = nil
-	p.dropJournal()
+	p.gaps.Discard()
+	p.checkpoints.Discard()
 }
 
 // replay writes what was sealed durably to the disk.

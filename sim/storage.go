@@ -62,9 +62,9 @@ func (p *place) performDisk(e *model.Effect) {
 	case model.EffectDisk:
 		p.submitGuest(e)
 	case model.EffectDiskCopy:
-		p.submit(opCopy, p.writeTime(&e.IO), e, p.incoming.Get(e.Session, uint64(e.Seq)).share())
+		p.submit(opCopy, p.writeTime(&e.IO), e, p.incoming.Take(e.Session, uint64(e.Seq)))
 	case model.EffectDiskHold:
-		p.held = append(p.held, heldWrite{seq: e.Seq, epoch: e.Epoch, sector: e.IO.Sector, att: p.incoming.Get(e.Session, uint64(e.Seq)).share()})
+		p.hold(e)
 	case model.EffectDiskRead:
 		p.submit(opPeerRead, readTime, e, p.w.grab())
 	case model.EffectExtentRead:
@@ -170,11 +170,11 @@ func (p *place) diskDone(e *event) {
 		p.report(id, p.write(io.Sector, att, io.FUA))
 	case opPeerRead:
 		ok := p.read(&io, att)
-		p.w.drop(p.answers.Put(0, number, att.share()))
+		p.keep(&p.answers, 0, number, att.share())
 		p.report(id, ok)
 	case opExtentRead:
 		ok := p.readExtent(extent, att)
-		p.w.drop(p.extents.Put(0, id, att.share()))
+		p.keep(&p.extents, 0, id, att.share())
 		p.report(id, ok)
 	case opExtentSum:
 		p.sum(id, extent, att)
@@ -197,7 +197,7 @@ func (p *place) guestOp(io *model.IO, id uint64, att *attachment) bool {
 		if !p.read(io, att) {
 			return false
 		}
-		p.w.drop(p.answers.Put(0, id, att.share()))
+		p.keep(&p.answers, 0, id, att.share())
 		return true
 	default:
 		if !p.land() || !p.health.Flush() {

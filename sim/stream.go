@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"holdfast/engine/model"
+	"holdfast/engine/runner"
 )
 
 // Parts of a stream.
@@ -72,7 +73,7 @@ func (p *place) sendPart(part *part) {
 		if at, room := w.cross(wi, s.link, s.to, int(part.size), true); room {
 			e := w.add(at, classArrival, s.to, evPart)
 			e.vm, e.client, e.link, e.life, e.id = p.vm.id, 0, s.link, s.partner, part.number
-			e.msg = model.Message{From: p.m.id, ID: s.life}
+			e.msg = model.Message{From: p.m.id, ID: s.life, Session: s.session, Seq: model.Seq(p.copy.number)}
 		}
 	}
 	// Like TCP the sender has learnt how long a confirmation takes.
@@ -129,13 +130,41 @@ func (s *stream) find(e *event) int {
 func (w *World) partArrives(e *event) {
 	m := w.nodes[e.node]
 	from, wi := e.msg.From, &w.links[e.node][e.msg.From][e.link]
-	if !m.running() || m.life != e.life || w.loses(wi) {
+	if !m.running() || m.life != e.life || !m.admitStream(e.vm, from, runner.StreamID{Session: e.msg.Session, Copy: uint64(e.msg.Seq)}) || w.loses(wi) {
 		return
 	}
 	vm, life, number := e.vm, e.msg.ID, e.id
 	at, _ := w.cross(wi, e.link, from, messageBytes, false)
 	n := w.add(at, classArrival, from, evPartDone)
 	n.vm, n.client, n.life, n.id = vm, 0, life, number
+}
+
+// admitStream reports whether what comes of a stream may touch the twin. A stream that begins leaves nothing of the one before.
+func (m *member) admitStream(vm model.VMID, from model.NodeID, id runner.StreamID) bool {
+	p := m.vms[vm]
+	standby := runner.Standby{Primary: m.node.Pool().VM(vm).Primary, Follows: m.node.Follows(vm), Running: p != nil && p.inst.present}
+	if standby.Check(from, id) != nil {
+		return false
+	}
+	p = m.place(vm)
+	verdict := p.checkpoints.Admit(id)
+	if verdict == runner.StreamBegins {
+		p.image.Clear()
+		p.imageAt = 0
+	}
+	return verdict != runner.StreamStale
+}
+
+// receiveCheckpoint takes the last part of a checkpoint, and reports whether the engine may hear of the message that announces it.
+func (m *member) receiveCheckpoint(msg *model.Message, att *attachment) bool {
+	if att != nil {
+		id := runner.StreamID{Session: msg.Session, Copy: att.copy}
+		if m.admitStream(msg.VM, msg.From, id) && m.vms[msg.VM].checkpoints.Add(id, msg.Epoch, att) {
+			att.share()
+		}
+	}
+	p := m.vms[msg.VM]
+	return p != nil && p.checkpoints.Arrived(msg.Session, msg.Epoch)
 }
 
 // partDone takes the confirmation of a part: the engine hears of it, and more is sent.

@@ -16,6 +16,8 @@ type item[T comparable] struct {
 const RingSize = 1024
 
 // Ring remembers the data of the newest writes, each to be read as often as it takes. The zero value is an empty one.
+//
+// Deprecated: Use Payloads, as the daemon and the simulator do.
 type Ring[T comparable] struct {
 	items [RingSize]item[T]
 	next  int
@@ -78,6 +80,8 @@ func (r *Ring[T]) Clear(drop func(T)) {
 // Shelf holds data until the message or operation that it belongs to takes it. When there are Size of them, the oldest
 // gives way. Size must be set: more than a resync of a whole copy puts there while one extent is lost on its way and
 // waits to be sent again.
+//
+// Deprecated: Use Payloads, as the daemon and the simulator do.
 type Shelf[T comparable] struct {
 	Size  int
 	items []item[T]

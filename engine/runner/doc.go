@@ -1,5 +1,28 @@
-// Package runner has what every runner of the engine must keep, whatever its hosts are: simulated ones, or real ones
-// that a daemon drives. It does nothing itself: no I/O, clock or goroutine. A runner has one Queue for each life of its Node:
+// Package runner has the rules that every runner of the engine must follow: the simulator, and the daemon on real hosts.
+// Both use these types, so campaigns execute the code that protects real guests.
+//
+// The types only decide and remember. They have no goroutine, clock, lock or I/O, each value has one owner, and guest data
+// is a type parameter that they never look into.
+//
+//	Queue        which effects may be performed now, and when records are synced
+//	Identity     which machine is a member, and which one is its clone
+//	Requests     splitting a guest's disk requests into pieces, and replaying those that are not complete
+//	EpochGate    on the primary: a write made after a checkpoint never counts towards it (R6)
+//	EpochGaps    on the secondary: an epoch that lacks a write is never sealed (R6)
+//	Standby      whether a host takes a stream of guest memory at all
+//	Checkpoints  which stream may write to the twin (R3), and which checkpoints are complete (R1)
+//	Payloads     the data of messages and disk operations, kept until an effect names it
+//
+// A write and a checkpoint of a guest at level ft pass them in this order:
+//
+//	            primary                            secondary
+//	write ────► EpochGate ─► Requests ─► engine ─► Payloads ─► engine ─► hold, or EpochGaps ─┐
+//	                                                                                         ├─► seal ─► acknowledge
+//	checkpoint ─► stream ────────────────────────► Standby ─► Checkpoints ─► engine ─────────┘
+//
+// # The order of effects
+//
+// A runner has one Queue for each incarnation of its Node:
 //
 //	       events                  effects
 //	world ────────► node.Step ────────────► Queue ── Next ──► world   what may be performed now
@@ -23,19 +46,15 @@
 //		}
 //	}
 //
-// # The order
-//
-// Nothing but these rules orders effects, so a slow system disk holds up what relies on it and nothing else:
+// Only these rules order effects, so a slow system disk delays what relies on it and nothing else:
 //
 //   - An effect waits until the record that it relies on (After) is durable.
-//   - Effects of one VM stay in their order: what follows one that waits does so too.
-//   - Of the effects that may be performed, the older one comes first.
+//   - The effects of one VM stay in order: those behind a waiting one wait too.
+//   - Of the effects that may be performed, the oldest comes first.
 //
-// Records are made durable in groups: all that are appended while a sync runs share the next one. None is begun while nothing
-// waits, so that a record on which nothing ever relies costs no sync.
+// Records are committed in groups: all that are appended during a sync share the next one. No sync begins while nothing
+// waits, so a record on which nothing relies costs none.
 //
-// Ring and Shelf keep the data that travels with messages: the engine sees numbers only.
-//
-// A sync that fails ends the life: what the disk holds is not known any more, also if a second attempt succeeds. The next
-// life reads what is there.
+// A failed sync ends the incarnation, because the content of the disk is unknown even if a second attempt succeeds. The next
+// incarnation reads what is there.
 package runner
