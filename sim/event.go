@@ -29,7 +29,7 @@ const (
 	evWatchdog                       // a timer of the hardware watchdog of node ends; id is the timer
 	evOff                            // the guest of vm on node powers itself off
 	evDestroyed                      // nothing of the instance of vm on node is left
-	evPart                           // part id of a stream arrives at node; msg says whose
+	evPart                           // part id of a stream arrives at node; msg has its sender, life (ID), session and copy (Seq)
 	evPartDone                       // the confirmation of part id of the stream life arrives at node
 	evPartDue                        // it should have been there by now
 	evQuiet                          // the guest of vm on node stands still, to be captured

@@ -54,6 +54,9 @@ func (m *member) send(e *model.Effect) {
 		w.transmit(wi, e.Link, msg, att)
 		if wi.Duplicate > 0 && w.rNet.Chance(int64(wi.Duplicate), allChances) {
 			w.transmit(wi, e.Link, msg, att)
+			if msg.Kind == model.MsgCheckpoint && att != nil {
+				w.sendStaleStream(wi, e.Link, msg, att.copy-1)
+			}
 		}
 	}
 	w.drop(att)

@@ -139,6 +139,14 @@ func (w *World) partArrives(e *event) {
 	n.vm, n.client, n.life, n.id = vm, 0, life, number
 }
 
+// sendStaleStream has a wire that repeats things deliver the beginning of an earlier copy, right behind a checkpoint of the
+// present one. Nobody waits for its confirmation.
+func (w *World) sendStaleStream(wi *wire, link model.Link, checkpoint *model.Message, earlier uint64) {
+	e := w.add(max(w.now, wi.lastArrival), classArrival, checkpoint.To, evPart)
+	e.vm, e.client, e.link, e.life, e.id = checkpoint.VM, 0, link, w.nodes[checkpoint.To].life, 0
+	e.msg = model.Message{From: checkpoint.From, Session: checkpoint.Session, Seq: model.Seq(earlier)}
+}
+
 // admitStream reports whether what comes of a stream may touch the twin. A stream that begins leaves nothing of the one before.
 func (m *member) admitStream(vm model.VMID, from model.NodeID, id runner.StreamID) bool {
 	p := m.vms[vm]
