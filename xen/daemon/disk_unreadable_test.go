@@ -91,7 +91,7 @@ func copyUnreadable(t *testing.T, level string, fails bool) {
 	p.B.PowerOn()
 	p.A.Await(redundant)
 	named := func(s *v1.StatusResponse) bool {
-		return strings.Contains(strings.Join(s.ToDo, "\n"), "8 sectors from 136 on")
+		return strings.Contains(strings.Join(s.ToDo, "\n"), "sectors 136 to 143 of db")
 	}
 	p.A.Await(named)
 	for range 3 {

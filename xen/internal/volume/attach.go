@@ -92,7 +92,7 @@ func (v *Volume) OnAttached(done func(error)) {
 }
 
 // errDetached is returned for a domain whose disks were taken away before it could be created.
-var errDetached = errors.New("its disks are not attached any more")
+var errDetached = errors.New("its disks are no longer attached")
 
 // Devices waits until the disks of the last Offer can be used, and returns them for the toolstack. Without an Attacher they are nil.
 // It must be called before each domain is created, and not in the loop.

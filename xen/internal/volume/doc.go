@@ -18,7 +18,6 @@
 //
 // # Wiring
 //
-// Call NewStore before the loop runs and SetLinks before the first step. Call Confirm after the effects of each step, and Throttle
-// before a peer's message is posted. When the loop has ended, close each Volume and then the Store. All other methods are for the
-// loop unless their comment says otherwise.
+// Call NewStore before the loop runs, Confirm after the effects of each step, and Throttle before a peer's message is posted. When
+// the loop has ended, close each Volume and then the Store. All other methods are for the loop unless their comment says otherwise.
 package volume

@@ -29,7 +29,7 @@ func (s *Store) Grown(definition hypervisor.Definition, name string, bytes int64
 		switch {
 		case name != "" && (name == one.Name || len(l.Sizes) == 1 && one.Name == ""):
 			if size, found = bytes, true; size%sector != 0 {
-				return nil, fmt.Errorf("disk %s of %s has sectors of %d bytes, and %d is no multiple of that", name, definition.Name, sector, size)
+				return nil, fmt.Errorf("disk %s of %s has sectors of %d bytes, and %d is not a multiple of that", name, definition.Name, sector, size)
 			}
 		case name == "" && g.disks[i].Own != "":
 			available, err := s.ownDeviceSize(g.disks[i].Disk)

@@ -23,8 +23,8 @@ func (v *Volume) Failure() string {
 			return events.Reason(err)
 		}
 		// The opener could not remount it: it stays read-only, or too much else is on it.
-		return events.Reason(err) + fmt.Sprintf(". The kernel does that after an error of the disk. Look at the disk, and have its file system checked: "+
-			"holdfast maintain %[1]s, reboot it, holdfast resume %[1]s", v.node.SelfName())
+		return events.Reason(err) + fmt.Sprintf(". The kernel remounts a file system read-only after a disk error. Check the disk, "+
+			"then have the file system checked: holdfast maintain %[1]s, reboot it, holdfast resume %[1]s", v.node.SelfName())
 	}
 	var notHeld error
 	v.held.withGaps(func(gaps *runner.EpochGaps) { notHeld = gaps.Cause() })
@@ -52,7 +52,7 @@ func (v *Volume) Corrupt() string {
 	for _, p := range v.parts {
 		if p.At <= at && at < p.At+p.Size {
 			from, size := p.From+at-p.At, min(run*sums.Block, p.At+p.Size-at)
-			text = fmt.Sprintf("%d sectors from %d on of %s", size/disk.Sector, from/disk.Sector, v.disks[p.Disk].Name)
+			text = fmt.Sprintf("sectors %d to %d of %s", from/disk.Sector, (from+size)/disk.Sector-1, v.disks[p.Disk].Name)
 		}
 	}
 	if rest := int64(len(blocks)) - run; rest > 0 {

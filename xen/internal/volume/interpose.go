@@ -81,7 +81,7 @@ func (v *Volume) interposeDone(interposed []Disk, err error) {
 		v.remirror()
 		return
 	}
-	v.guest.Abort(fmt.Errorf("lead it to its mirrored disk: %w", err))
+	v.guest.Abort(fmt.Errorf("switch it to its mirrored disk: %w", err))
 }
 
 // watchForBypass checks that the guest's own devices still lead to the mirror. It does not use the opener, which a slow disk can hold up.
@@ -110,9 +110,8 @@ func (v *Volume) watchForBypass() {
 }
 
 func (v *Volume) sayBypassed(d Disk) {
-	v.env.Say(events.Warning, "strayed",
-		"%s was changed while %s used it, so its other copy is made anew. Once %[2]s was started anew, that is not necessary any more.",
-		d.Own, v.env.Name)
+	v.env.Say(events.Warning, "strayed", "%s was reconfigured while %s was using it, and writes have bypassed the mirror. "+
+		"The other copy is fully resynced. This cannot happen any more once %[2]s has been restarted.", d.Own, v.env.Name)
 }
 
 // remirror starts over with a running guest that writes past its mirror.

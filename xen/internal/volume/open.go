@@ -126,7 +126,7 @@ func (o *opener) remount() bool {
 		n.Post(func() {
 			host := n.SelfName()
 			o.cfg.Events.Say(events.Warning, "revived", "", host,
-				"The file system with copies on %s had become read-only after an error of its disk. It was checked, and is used again. Look at the disk.", host)
+				"A disk error made the file system with the disk copies on %s read-only. Holdfast has checked and remounted it. Check the disk.", host)
 		})
 	}
 	return true

@@ -20,7 +20,7 @@ const (
 )
 
 // errEvicted fails a write whose data is not in its cache any more. Nobody acknowledges the write, and the copy is resynced.
-var errEvicted = errors.New("the data of a write took too much room")
+var errEvicted = errors.New("a write was dropped because the buffer for disk data was full")
 
 type payloadCache = runner.Payloads[sums.Data]
 

@@ -37,7 +37,7 @@ type Config struct {
 	Attacher Attacher
 	// Listen opens an NBD socket; nil: a Unix socket.
 	Listen func(path string) (net.Listener, error)
-	// Links may be set later, with SetLinks.
+	// Links is not used before the first step.
 	Links Links
 }
 
@@ -71,9 +71,6 @@ func NewStore(cfg Config) *Store {
 	s.loadBaselines()
 	return s
 }
-
-// SetLinks sets Config.Links.
-func (s *Store) SetLinks(links Links) { s.cfg.Links = links }
 
 // Folder returns Config.Folder. Any goroutine may call it.
 func (s *Store) Folder() string { return s.cfg.Folder }
