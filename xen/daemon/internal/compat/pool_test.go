@@ -1,0 +1,207 @@
+package compat
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/stretchr/testify/require"
+
+	"holdfast/engine/model"
+	"holdfast/xen/api"
+	v1 "holdfast/xen/api/holdfast/v1"
+)
+
+// timeout is how long anything may take on a busy machine.
+const timeout = 2 * time.Minute
+
+// pool is the hosts a and b and the witness w. Each has its state in a folder of its name.
+type pool struct {
+	t       *testing.T
+	folder  string
+	a, b, w *process
+}
+
+// process is a member of a pool.
+type process struct {
+	setup
+	t       *testing.T
+	program string
+	state   string
+
+	command *exec.Cmd // nil: it is off
+	input   io.Writer
+	output  *bufio.Reader
+}
+
+// newPool returns a pool whose members are not started.
+func newPool(t *testing.T, a, b, w string) *pool {
+	p := &pool{t: t, folder: t.TempDir()}
+	p.a, p.b, p.w = p.newProcess("a", a), p.newProcess("b", b), p.newProcess("w", w)
+	return p
+}
+
+func (p *pool) members() []*process { return []*process{p.a, p.b, p.w} }
+
+func (p *pool) newProcess(name, program string) *process {
+	t := p.t
+	sockets, err := os.MkdirTemp("", "compat") // the names of t.TempDir are too long for a socket
+	require.NoError(t, err)
+	m := &process{setup: setup{Name: name, Sockets: sockets}, t: t, program: program, state: filepath.Join(p.folder, name)}
+	require.NoError(t, os.Mkdir(m.state, 0o700))
+	for link := range model.Link(model.NumLinks) {
+		if name != "w" || link == model.LinkManagement {
+			m.Addresses[link] = freeAddress(t)
+		}
+	}
+	t.Cleanup(func() {
+		m.kill()
+		if log, _ := os.ReadFile(m.logFile()); t.Failed() {
+			t.Logf("the log of %s ends:\n%s", name, log[max(len(log)-4000, 0):])
+		}
+		_ = os.RemoveAll(sockets)
+	})
+	return m
+}
+
+// freeAddress returns an address that stays free while a member is off. Its port is below those that the kernel gives to
+// connections, and its IP address is not the one that other tests use.
+func freeAddress(t *testing.T) string {
+	for range 100 {
+		address := fmt.Sprintf("127.0.%d.%d:%d", 1+rand.IntN(250), 1+rand.IntN(250), 10_000+rand.IntN(20_000))
+		if l, err := net.Listen("tcp", address); err == nil {
+			require.NoError(t, l.Close())
+			return address
+		}
+	}
+	t.Fatal("there is no free loopback address")
+	return ""
+}
+
+// found has a found the pool, and b and w join it.
+func (p *pool) found() {
+	p.a.start()
+	for i, m := range []*process{p.b, p.w} {
+		request := &v1.InviteRequest{Role: []string{"host", "witness"}[i], Name: m.Name}
+		p.a.await("a quorum", func(s *v1.StatusResponse) bool {
+			invitation, err := api.Dial(p.a.socket()).Invite(p.t.Context(), connect.NewRequest(request))
+			if err == nil {
+				m.Token = invitation.Msg.Token
+			}
+			return err == nil
+		})
+		m.start()
+	}
+	p.awaitRedundant(0)
+}
+
+// awaitRedundant waits until every member says that any of them may fail.
+func (p *pool) awaitRedundant(vms int) {
+	p.t.Helper()
+	for _, m := range p.members() {
+		m.await("redundancy", func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Members) == 3 && len(s.Vms) == vms })
+	}
+}
+
+func (m *process) logFile() string { return filepath.Join(m.Sockets, "log") }
+func (m *process) socket() string  { return filepath.Join(m.Sockets, "api") }
+
+// start returns when the member takes operations.
+func (m *process) start() {
+	m.t.Helper()
+	text, err := json.Marshal(m.setup)
+	require.NoError(m.t, err)
+	log, err := os.OpenFile(m.logFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	require.NoError(m.t, err)
+	defer log.Close()
+	command := exec.Command(m.program)
+	command.Dir, command.Stderr = m.state, log
+	command.Env = append(os.Environ(), setupVariable+"="+string(text), "GORACE=halt_on_error=1")
+	m.input, err = command.StdinPipe()
+	require.NoError(m.t, err)
+	output, err := command.StdoutPipe()
+	require.NoError(m.t, err)
+	require.NoError(m.t, command.Start())
+	m.command, m.output = command, bufio.NewReader(output)
+	_, err = m.output.ReadString('\n')
+	require.NoError(m.t, err, "%s did not start", m.Name)
+}
+
+// kill ends the member and its guests at once. What it has written stays, flushed or not.
+func (m *process) kill() {
+	if m.command == nil {
+		return
+	}
+	_ = m.command.Process.Kill()
+	_ = m.command.Wait()
+	if m.command.ProcessState.Exited() {
+		m.t.Errorf("%s had ended by itself", m.Name)
+	}
+	m.command = nil
+}
+
+// await waits until something holds of the pool as this member sees it.
+func (m *process) await(what string, holds func(*v1.StatusResponse) bool) {
+	m.t.Helper()
+	ctx, cancel := context.WithTimeout(m.t.Context(), timeout)
+	defer cancel()
+	var last *v1.StatusResponse
+	for request := (&v1.WaitRequest{WithinSeconds: 1}); ; request.After = last.Cursor {
+		r, err := api.Dial(m.socket()).Wait(ctx, connect.NewRequest(request))
+		require.NoError(m.t, err, "%s waited for %s: %v", m.Name, what, last)
+		if last = r.Msg.Status; holds(last) {
+			return
+		}
+	}
+}
+
+// awaitRunning waits until all VMs run on this host, in a state.
+func (m *process) awaitRunning(state v1.VM_State) {
+	m.t.Helper()
+	m.await("its VMs to be "+state.String(), func(s *v1.StatusResponse) bool {
+		return len(s.Vms) > 0 && !slices.ContainsFunc(s.Vms, func(v *v1.VM) bool { return v.RunsOn != m.Name || v.State != state })
+	})
+}
+
+// protect boots a guest on this host, with blank disks xvda, xvdb and so on.
+func (m *process) protect(name, level string, disks int) {
+	m.t.Helper()
+	var specs []string
+	for i := range disks {
+		device := "xvd" + string(rune('a'+i))
+		image := name + "-" + device + ".img"
+		require.NoError(m.t, os.WriteFile(filepath.Join(m.state, image), make([]byte, diskBytes), 0o600))
+		specs = append(specs, fmt.Sprintf("'%s/%s,raw,%s,rw'", workDir, image, device))
+	}
+	config := fmt.Sprintf("name = '%s'\ntype = 'pvh'\nmemory = 1\ndisk = [ %s ]\n", name, strings.Join(specs, ", "))
+	protect := &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: name, Level: level, Config: config, Boot: true}}}
+	answer, err := api.Dial(m.socket()).Do(m.t.Context(), connect.NewRequest(protect))
+	require.NoError(m.t, err)
+	require.Equal(m.t, v1.DoResponse_DONE, answer.Msg.State, answer.Msg.Text)
+}
+
+// count has a guest on this host count once more, in its memory and on its disk.
+func (m *process) count(guest string) uint64 {
+	m.t.Helper()
+	_, err := fmt.Fprintln(m.input, guest)
+	require.NoError(m.t, err)
+	line, err := m.output.ReadBytes('\n')
+	require.NoError(m.t, err)
+	var reply countReply
+	require.NoError(m.t, json.Unmarshal(line, &reply))
+	require.Empty(m.t, reply.Complaints)
+	require.NotZero(m.t, reply.Count, "%s does not answer on %s", guest, m.Name)
+	return reply.Count
+}

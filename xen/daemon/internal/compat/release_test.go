@@ -1,0 +1,80 @@
+package compat
+
+import (
+	"archive/zip"
+	"bytes"
+	"crypto/sha256"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"runtime"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+const repository = "../../../.."
+
+// releasedCommit returns the commit that the developers' guide names.
+func releasedCommit(t *testing.T) string {
+	guide, err := os.ReadFile(filepath.Join(repository, "docs/dev/README.md"))
+	require.NoError(t, err)
+	found := regexp.MustCompile("(?m)^Released commit: `([0-9a-f]+)`").FindSubmatch(guide)
+	require.NotNil(t, found, "docs/dev/README.md names no released commit")
+	return string(found[1])
+}
+
+// todaysProgram returns the program of a member of today's version.
+func todaysProgram(t *testing.T) string {
+	program, err := os.Executable()
+	require.NoError(t, err)
+	return program
+}
+
+// releasedProgram returns the program of a released member. It is built once, and kept in the user's cache.
+func releasedProgram(t *testing.T) string {
+	commit := releasedCommit(t)
+	source, err := os.ReadFile("member_test.go")
+	require.NoError(t, err)
+	cache, err := os.UserCacheDir()
+	if err != nil || os.MkdirAll(filepath.Join(cache, "holdfast"), 0o755) != nil {
+		cache = t.TempDir()
+	} else {
+		cache = filepath.Join(cache, "holdfast")
+	}
+	program := filepath.Join(cache, fmt.Sprintf("member-%s-%s-%.6x", commit, runtime.Version(), sha256.Sum256(source)))
+	if _, err := os.Stat(program); err == nil {
+		return program
+	}
+
+	folder := filepath.Join(checkOut(t, commit), "xen/compat")
+	require.NoError(t, os.Mkdir(folder, 0o755))
+	require.NoError(t, os.WriteFile(filepath.Join(folder, "member_test.go"), source, 0o644))
+	partial := fmt.Sprintf("%s.%d", program, os.Getpid())
+	build := exec.CommandContext(t.Context(), "go", "test", "-c", "-trimpath", "-vet=off", "-ldflags=-s -w", "-o", partial)
+	build.Dir, build.Env = folder, append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=", "GOWORK=off")
+	output, err := build.CombinedOutput()
+	require.NoError(t, err, "member_test.go does not compile with the release:\n%s", output)
+	require.NoError(t, os.Rename(partial, program))
+	return program
+}
+
+// checkOut returns a folder with the source tree of a commit. It skips the test if the commit is not there.
+func checkOut(t *testing.T, commit string) string {
+	if exec.Command("git", "-C", repository, "cat-file", "-e", commit+"^{commit}").Run() != nil {
+		t.Skipf("the released commit %s is not in this checkout; a shallow clone needs git fetch --unshallow", commit)
+	}
+	packed, err := exec.Command("git", "-C", repository, "archive", "--format=zip", "-0", commit).Output()
+	require.NoError(t, err)
+	tree := t.TempDir()
+	unzip(t, packed, tree)
+	return tree
+}
+
+func unzip(t *testing.T, packed []byte, folder string) {
+	archive, err := zip.NewReader(bytes.NewReader(packed), int64(len(packed)))
+	require.NoError(t, err)
+	require.NoError(t, os.CopyFS(folder, archive))
+}
