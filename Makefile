@@ -43,12 +43,18 @@ NFPM        = github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0
 VERSION    ?= $(shell git log -1 --format=0.1.0~git%cd.%h --date=format:%Y%m%d%H%M%S 2>/dev/null || echo 0.1.0)
 ARCH       ?= amd64
 STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.2
+APIDIFF     = golang.org/x/exp/cmd/apidiff@v0.0.0-20261211212107-2c960c75c82f
+# The commit whose Go API must keep working, and where that API is cached. A shallow clone or a source archive lacks the commit.
+RELEASED    = $(shell sed -n 's/^Released commit: `\([0-9a-f]*\)`.*/\1/p' docs/dev/README.md)
+RELEASED_API = $(CURDIR)/out/api/$(RELEASED)-$(shell $(GO) env GOVERSION)-$(lastword $(subst -, ,$(APIDIFF)))
+HAVE_RELEASED = git cat-file -e '$(RELEASED)^{commit}' 2>/dev/null
+NO_RELEASED = the released commit $(RELEASED) is not in this checkout (a shallow clone needs: git fetch --unshallow)
 
 # The race detector needs a C compiler on most systems. Without one its run is left out, and said so.
 HAVE_CC := $(shell command -v "$$($(GO) env CC)" >/dev/null 2>&1 && echo yes)
 
 .DEFAULT_GOAL := build
-.PHONY: help build package api certify campaign test plain race bench idle-bench disk-deps disk-test disk-bench portable lint fmt fuzz planted lab-deps lab lab-test lab-ci lab-baseline demo stock-deps stock-demo clean
+.PHONY: help build package api certify campaign test plain race bench idle-bench disk-deps disk-test disk-bench portable apidiff lint fmt fuzz planted lab-deps lab lab-test lab-ci lab-baseline demo stock-deps stock-demo clean
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  \1\t/' | expand -t 12
@@ -85,6 +91,7 @@ else
 	@$(MAKE) --no-print-directory planted
 	@echo "make test: no C compiler found, so the race detector was not run (make race needs one)"
 endif
+	@$(HAVE_RELEASED) || echo "make test: the pool of mixed versions may have been SKIPPED: $(NO_RELEASED)"
 
 plain:
 	$(GO) test $(LIGHT) -timeout $(TEST_TIME) $(PLAIN)
@@ -111,7 +118,20 @@ idle-bench: ## print the memory and the processor's share of daemons that have n
 portable: ## build the part of holdfast that proves for macOS and Windows; it is not run
 	@for system in darwin windows; do echo "build for $$system"; CGO_ENABLED=0 GOOS=$$system GOARCH=$(ARCH) $(GO) build -o /dev/null ./cmd/holdfast || exit 1; done
 
-lint: portable ## check formatting, go vet and staticcheck
+apidiff: ## fail if the exported Go API has an incompatible change since the released commit
+	@[ -n "$(RELEASED)" ] || { echo "make apidiff: docs/dev/README.md names no released commit"; exit 1; }
+	@set -e; export CGO_ENABLED=0; api='$(RELEASED_API)'; \
+	if [ ! -f "$$api" ]; then \
+	  $(HAVE_RELEASED) || { echo "make apidiff: SKIPPED, compatibility is NOT checked: $(NO_RELEASED)"; exit 0; }; \
+	  tree=$$(mktemp -d); trap 'rm -rf "$$tree"' EXIT; mkdir -p out/api; \
+	  git archive $(RELEASED) | tar -x -C "$$tree"; \
+	  (cd "$$tree" && GOFLAGS=-trimpath $(GO) run $(APIDIFF) -m -w "$$api.partial" holdfast); mv "$$api.partial" "$$api"; \
+	fi; \
+	changes=$$(GOFLAGS=-trimpath $(GO) run $(APIDIFF) -m -incompatible "$$api" holdfast 2>"$$api.log") || { cat "$$api.log"; exit 1; }; \
+	if [ -n "$$changes" ]; then echo "make apidiff: incompatible changes since $(RELEASED):"; echo "$$changes"; exit 1; fi; \
+	echo "make apidiff: no incompatible change since $(RELEASED)"
+
+lint: portable apidiff ## check formatting, go vet, staticcheck and the Go API's compatibility
 	@unformatted=$$(gofmt -l .); if [ -n "$$unformatted" ]; then echo "not formatted, run make fmt:"; echo "$$unformatted"; exit 1; fi
 	$(GO) vet ./...
 	$(GO) vet -tags planted ./...
