@@ -16,6 +16,10 @@ import (
 // stepTime is how much longer each step of an engine takes for each factor by which its processor is slower.
 const stepTime = 40 * time.Microsecond
 
+// writeRatio is how much larger a guest's write is on a link here than in the simulator: 4 KiB against 64 bytes, each with a
+// header of 160. A slowed link gets that much more bandwidth, so that it carries as many writes as its script assumes.
+const writeRatio = (4096 + 160) / (64 + 160)
+
 // Inject implements scenarios.Pool.
 func (p *pool) Inject(f *faults.Fault, id, peer model.NodeID) error {
 	m := p.member(id)
@@ -80,6 +84,12 @@ func (p *pool) hitHost(f *faults.Fault, m *member) error {
 	case faults.SlowCPU:
 		m.control(func(c *controls) { c.delay = time.Duration(f.Factor-1) * stepTime })
 		p.ends(f, func() { m.control(func(c *controls) { c.delay = 0 }) })
+	case faults.Clone:
+		c, err := m.clone()
+		if err != nil {
+			return err
+		}
+		p.ends(f, func() { c.powerOff(faults.UnsyncedLost) })
 	case faults.SaveDisk:
 		return m.machine.Storage.Save()
 	default:
@@ -174,7 +184,11 @@ func (p *pool) hitDisk(f *faults.Fault, m *member) error {
 
 // ChangeWire implements scenarios.Pool.
 func (p *pool) ChangeWire(from, to model.NodeID, link model.Link, change func(*sim.Wire)) {
-	p.network.Change(address(from, link), address(to, link), change)
+	p.network.Change(address(byte(from), link), address(byte(to), link), func(w *sim.Wire) {
+		w.Bandwidth /= writeRatio
+		change(w)
+		w.Bandwidth *= writeRatio
+	})
 }
 
 // CutLAN implements scenarios.Pool.
@@ -183,6 +197,9 @@ func (p *pool) CutLAN(host model.NodeID, cut bool) { p.member(host).machine.CutL
 // HealAll implements scenarios.Pool.
 func (p *pool) HealAll() {
 	p.network.Heal()
+	for _, c := range p.clones {
+		c.powerOff(faults.UnsyncedLost)
+	}
 	for _, v := range p.vms {
 		p.hang(v, false)
 	}

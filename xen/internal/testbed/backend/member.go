@@ -1,6 +1,8 @@
 package backend
 
 import (
+	"fmt"
+	"net/netip"
 	"os"
 	"time"
 
@@ -21,6 +23,7 @@ type member struct {
 	id        model.NodeID // in the script; the pool's number is in identity
 	name      string
 	witness   bool
+	isClone   bool // what its engine says is not the pool's
 	addresses [model.NumLinks]string
 	host      *memnet.Host
 	machine   *machine.Machine
@@ -39,6 +42,41 @@ type member struct {
 	process *process   // nil: no daemon runs
 	ending  bool       // the goroutines of the last one have not ended yet
 	startAt model.Time // no daemon starts earlier
+}
+
+// port is where members listen.
+const port = 9470
+
+func address(number byte, link model.Link) netip.Addr {
+	return netip.AddrFrom4([4]byte{10, 0, byte(link), number})
+}
+
+// connect puts the machine on the network, at the addresses that end in a number.
+func (m *member) connect(number byte) {
+	var addresses []netip.Addr
+	for link := range model.Link(model.NumLinks) {
+		if !m.witness || link == model.LinkManagement {
+			addresses = append(addresses, address(number, link))
+			m.addresses[link] = netip.AddrPortFrom(address(number, link), port).String()
+		}
+	}
+	m.host = m.pool.network.NewHost(addresses...)
+}
+
+// clone starts another machine from a copy of the member's system disk, at other addresses.
+func (m *member) clone() (*member, error) {
+	p := m.pool
+	c := &member{pool: p, id: m.id, name: fmt.Sprintf("%s-clone-%d", m.name, len(p.clones)+1), witness: m.witness, identity: m.identity, isClone: true}
+	c.connect(byte(int(model.MaxNode) + 1 + len(p.clones)))
+	if err := c.install(); err != nil {
+		return nil, err
+	}
+	if err := c.machine.Storage.CopySystemFrom(m.machine.Storage); err != nil {
+		return nil, err
+	}
+	p.clones = append(p.clones, c)
+	c.start()
+	return c, nil
 }
 
 // install gives the member a machine with empty disks.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"net/netip"
 	"slices"
 	"sync"
 	"time"
@@ -36,6 +35,7 @@ type pool struct {
 	observer *observer
 	members  []*member // in the script's order
 	vms      []*vm     // likewise
+	clones   []*member
 
 	led        model.NodeID
 	onStage    func(model.VMID, sim.Stage, model.NodeID)
@@ -69,9 +69,12 @@ func (p *pool) Start(vms []sim.VM) error {
 		declared = append(declared, p.script.Witness)
 	}
 	for i, d := range declared {
-		if err := p.addMember(d, i >= len(p.script.Hosts)); err != nil {
+		m := &member{pool: p, id: model.NodeID(i + 1), name: d.Name, witness: i >= len(p.script.Hosts), spare: d.Spare}
+		m.connect(byte(m.id))
+		if err := m.install(); err != nil {
 			return err
 		}
+		p.members = append(p.members, m)
 	}
 	for _, spec := range vms {
 		if err := p.lan.AddVM(spec); err != nil {
@@ -79,34 +82,14 @@ func (p *pool) Start(vms []sim.VM) error {
 		}
 		p.vms = append(p.vms, &vm{VM: spec, id: model.VMID(len(p.vms) + 1), wiped: map[*member]bool{}, open: map[*member]sim.Span{}})
 	}
+	p.lan.SetCopyRate(p.script.Bandwidth)
 	p.lan.StartClients()
 	return p.found()
 }
 
-func (p *pool) addMember(d script.Member, witness bool) error {
-	m := &member{pool: p, id: model.NodeID(len(p.members) + 1), name: d.Name, witness: witness, spare: d.Spare}
-	var addresses []netip.Addr
-	for link := range model.Link(model.NumLinks) {
-		if !witness || link == model.LinkManagement {
-			addresses = append(addresses, address(m.id, link))
-			m.addresses[link] = netip.AddrPortFrom(address(m.id, link), port).String()
-		}
-	}
-	m.host = p.network.NewHost(addresses...)
-	p.members = append(p.members, m)
-	return m.install()
-}
-
-// port is where members listen.
-const port = 9470
-
-func address(id model.NodeID, link model.Link) netip.Addr {
-	return netip.AddrFrom4([4]byte{10, 0, byte(link), byte(id)})
-}
-
 // close ends all daemons, operators and guests, and waits for them.
 func (p *pool) close() {
-	for _, m := range p.members {
+	for _, m := range slices.Concat(p.members, p.clones) {
 		m.kill()
 	}
 	p.cancel()

@@ -157,7 +157,7 @@ func (p *process) onEffect(e *model.Effect) {
 			}
 		})
 	}
-	if p.schedule() && e.Kind == model.EffectNotify {
+	if p.schedule() && e.Kind == model.EffectNotify && !m.isClone {
 		m.pool.observer.notice(m.id, e.Notice)
 		if e.Notice.Kind == model.NoticeStateLost {
 			id := e.Notice.VM

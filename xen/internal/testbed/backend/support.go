@@ -18,7 +18,6 @@ var (
 	errHostShutdown  = errors.New("the daemon has no notice of a host's shutdown; its service unit orders maintenance instead")
 	errHungGuest     = errors.New("the daemon does not detect a hung guest")
 	errStage         = errors.New("the daemon has no such stage")
-	errClone         = errors.New("in-memory machines cannot be cloned")
 	errDocument      = errors.New("the daemon writes its own documents, and takes none from operators")
 )
 
@@ -27,7 +26,7 @@ var unsupportedFaults = map[faults.Kind]error{
 	faults.StorageCut: errSharedStorage, faults.WatchdogDrift: errSharedStorage, faults.HandOver: errSharedStorage,
 	faults.FailOver: errRecoveryCopy, faults.FailBack: errRecoveryCopy, faults.TestFailOver: errRecoveryCopy,
 	faults.AddRecovery: errRecoveryCopy, faults.RemoveRecovery: errRecoveryCopy,
-	faults.ShutDown: errHostShutdown, faults.Clone: errClone, faults.WriteDocument: errDocument,
+	faults.ShutDown: errHostShutdown, faults.WriteDocument: errDocument,
 }
 
 // Supports returns the first thing in a script that cannot be done with daemons, and why.
