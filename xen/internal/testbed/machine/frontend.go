@@ -82,6 +82,12 @@ func (r *request) send(c *nbdtest.Client) error {
 		return c.Flush()
 	case r.io.FUA:
 		return c.WriteFUA(at, r.data)
+	case r.io.Count > 1:
+		// A driver may split a write. If each flush followed a single one, the daemon would predict them all, and none would be tested.
+		if err := c.Write(at, r.data[:sectorSize]); err != nil {
+			return err
+		}
+		return c.Write(at+sectorSize, r.data[sectorSize:])
 	}
 	return c.Write(at, r.data)
 }
