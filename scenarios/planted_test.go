@@ -111,6 +111,9 @@ func TestPlantedBugs(t *testing.T) {
 		}
 		t.Log(r.line())
 	}
+	if len(rows) == 0 && slices.ContainsFunc(planted.InDaemon(), func(bug planted.Bug) bool { return strings.Contains(only, bug.String()) }) {
+		t.Skip("the simulator does not execute the daemon's bugs")
+	}
 	require.NotEmpty(t, rows, "there are no bugs %s", only)
 	if only == "" && rounds > 0 {
 		require.Greater(t, byPlans, len(rows)/2, "bugs that random plans found")

@@ -102,15 +102,30 @@ const (
 	ImageTrusted
 	// RivalOverwritten resyncs a copy that has writes of a history which an override replaced.
 	RivalOverwritten
+
+	// DaemonReleasesEarly releases a guest's output when its checkpoint is taken, without waiting for the engine.
+	DaemonReleasesEarly
+	// DaemonWrongEpoch counts the first writes of a guest that has resumed among those of the checkpoint before them.
+	DaemonWrongEpoch
+	// DaemonSkipsFlush reports a flush of a disk copy without doing it.
+	DaemonSkipsFlush
 	numBugs
 )
 
+// firstInDaemon divides the bugs in the engine from those in the daemon, which the simulator does not execute.
+const firstInDaemon = DaemonReleasesEarly
+
 func (b Bug) String() string { return about[b].name }
 
-// All lists every planted bug.
-func All() []Bug {
-	all := make([]Bug, 0, numBugs-1)
-	for b := None + 1; b < numBugs; b++ {
+// All lists every bug that is planted in the engine.
+func All() []Bug { return span(None+1, firstInDaemon) }
+
+// InDaemon lists every bug that is planted in the daemon.
+func InDaemon() []Bug { return span(firstInDaemon, numBugs) }
+
+func span(first, end Bug) []Bug {
+	all := make([]Bug, 0, end-first)
+	for b := first; b < end; b++ {
 		all = append(all, b)
 	}
 	return all

@@ -68,6 +68,9 @@ var about = [numBugs]struct {
 	FailBackEarly:       {"fail-back-early", []string{"R5"}, Recovery},
 	ImageTrusted:        {"image-trusted", []string{"R5", "R7"}, Resync},
 	RivalOverwritten:    {"rival-overwritten", []string{"R5"}, Takeover},
+	DaemonReleasesEarly: {"daemon-releases-early", []string{"R1"}, Epochs},
+	DaemonWrongEpoch:    {"daemon-wrong-epoch", []string{"R6"}, Epochs},
+	DaemonSkipsFlush:    {"daemon-skips-flush", []string{"R4"}, Mirror},
 }
 
 // Rules returns the rules that the bug breaks, "R1" to "R10", the first one most of all.

@@ -12,7 +12,7 @@ import (
 func TestEveryRuleHasBugs(t *testing.T) {
 	rules, areas := map[string]int{}, map[Area]int{}
 	seen := map[string]bool{}
-	for _, bug := range All() {
+	for _, bug := range append(All(), InDaemon()...) {
 		require.NotEmpty(t, bug.String(), "bug %d has no name", uint8(bug))
 		require.False(t, seen[bug.String()], "two bugs are called %v", bug)
 		seen[bug.String()] = true

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"holdfast/engine/model"
+	"holdfast/engine/planted"
 	"holdfast/xen/api"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/checkpoint"
@@ -167,6 +168,9 @@ func (i *instance) OpenSource() (hypervisor.Source, error) {
 func (i *instance) EndEpoch(mark bool) (said [][][]byte, err error) {
 	if mark {
 		err = guestnet.Each(i.nics, guestnet.NIC.Mark)
+	}
+	if mark && err == nil && planted.On(planted.DaemonReleasesEarly) {
+		err = guestnet.Each(i.nics, guestnet.NIC.Release)
 	}
 	return guestnet.Said(i.nics), err
 }

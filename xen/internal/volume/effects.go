@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"holdfast/engine/model"
+	"holdfast/engine/planted"
 	"holdfast/xen/api"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/sums"
@@ -99,6 +100,8 @@ func (v *Volume) localIO(e *model.Effect) {
 	switch {
 	case e.IO.Op == model.OpRead:
 		v.read(id, e.IO, id)
+	case e.IO.Op == model.OpFlush && planted.On(planted.DaemonSkipsFlush):
+		v.start(operation{do: func(*disk.Copy) error { return nil }, done: func(err error) { v.report(model.EventDisk, id, err) }})
 	case e.IO.Op != model.OpWrite:
 		v.start(operation{do: (*disk.Copy).Flush, done: func(err error) { v.report(model.EventDisk, id, err) }})
 	case e.Flags.Has(model.FlagRemote): // a repair with what the peer has read

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"holdfast/engine/model"
+	"holdfast/engine/planted"
 	"holdfast/engine/runner"
 	"holdfast/xen/disk"
 	"holdfast/xen/internal/budget"
@@ -152,7 +153,11 @@ func (g *epochGate) open() []func() {
 }
 
 // BeginEpoch must be called before the guest resumes from a capture. Its requests wait until EpochKnown. Any goroutine may call it.
-func (v *Volume) BeginEpoch() { v.gate.close() }
+func (v *Volume) BeginEpoch() {
+	if !planted.On(planted.DaemonWrongEpoch) {
+		v.gate.close()
+	}
+}
 
 // EpochKnown must be called when the engine has had EventCaptured. It is not for use inside an effect.
 func (v *Volume) EpochKnown() {
