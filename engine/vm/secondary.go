@@ -86,13 +86,15 @@ func (v *VM) takeUp(kind pool.Kind) {
 	v.proposal.make(pool.Command{Kind: kind, Node: v.Self, Override: planted.On(planted.StartStale)})
 }
 
-// silentFor reports whether the primary has been silent for so long.
+// silentFor reports whether the primary has been silent for so long. One that has just attached this host was alive then, although a
+// host that returns may not have had its heartbeats yet.
 func (v *VM) silentFor(wait model.Time) bool {
 	p := v.partner.peer()
+	end := max(p.Since, v.attachedAt) + wait
 	if p.Silent {
-		v.lookAgain(p.Since + wait)
+		v.lookAgain(end)
 	}
-	return p.Silent && v.now() >= p.Since+wait
+	return p.Silent && v.now() >= end
 }
 
 // promoteWait is how long a secondary waits after it began to suspect the primary. If somebody else still hears the

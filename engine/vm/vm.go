@@ -28,6 +28,7 @@ type VM struct {
 	unfit   model.NodeSet // hosts where the VM cannot go on from memory
 	staysIn model.Gen     // generation in which it was said that the VM stays, because it is out of service
 
+	attachedAt   model.Time // when the primary last made this host its secondary
 	behind       bool       // the node's log went back, and has not caught up
 	divergedAt   model.Time // since when this life keeps a diverged copy; 0: it does not
 	saidDiverged bool
@@ -77,6 +78,9 @@ func (v *VM) Take(next *pool.Config) {
 	v.upgradeChanges(next)
 	if next.Shared {
 		v.storage.follow(next)
+	}
+	if v.cfg.Gen != 0 && v.cfg.Secondary != v.Self && next.Secondary == v.Self && next.Primary == v.cfg.Primary {
+		v.attachedAt = v.now()
 	}
 	v.cfg = *next
 	if home := next.Partner(v.Self); home != v.partner.home {
