@@ -109,7 +109,7 @@ disk-deps: ## install the programs that disk-test and disk-bench use (Debian or 
 disk-test: ## have hosts, disks and links fail while a guest writes, DISK_ROUNDS times (default 30), and programs of others use its disk
 	HOLDFAST_ROUNDS=$(DISK_ROUNDS) $(GO) test -count=1 -timeout 12h -run Disk -v ./xen/daemon
 
-disk-bench: ## compare a guest's disk, with one copy and with two, with qemu-nbd, a bare mirror and the raw file, each of DISK_MIB (default 256)
+disk-bench: ## compare a guest's disk with qemu-nbd, and a mirrored write with one to the other host's copy; disks of DISK_MIB (default 256)
 	GOGC= HOLDFAST_BENCH_MIB=$(DISK_MIB) $(GO) test -run '^$$' -bench Disk -benchtime 1x -timeout 2h ./xen/daemon # as the daemon has it on hosts
 
 idle-bench: ## print the memory and the processor's share of daemons that have nothing to do
