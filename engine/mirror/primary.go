@@ -129,6 +129,11 @@ func (p *Primary) Oldest() uint64 {
 // HoldBack makes writes from now on belong to epoch and be held by the replica (ft).
 func (p *Primary) HoldBack(epoch model.Epoch) { p.hold, p.epoch = true, epoch }
 
+// Hold is the former name of HoldBack.
+//
+// Deprecated: Use HoldBack.
+func (p *Primary) Hold(epoch model.Epoch) { p.HoldBack(epoch) }
+
 // Boundary ends the running epoch and returns its last write and whether the guest asked for durability.
 func (p *Primary) Boundary(next model.Epoch) (last model.Seq, durable bool) {
 	durable = p.durable

@@ -37,6 +37,11 @@ func (s *Secondary) Reset(session uint64, out *model.Effects) {
 // Newest returns the newest acknowledged checkpoint, or 0.
 func (s *Secondary) Newest() model.Epoch { return s.newest }
 
+// Holds is the former name of Newest.
+//
+// Deprecated: Use Newest.
+func (s *Secondary) Holds() model.Epoch { return s.Newest() }
+
 // HandedOver reports that the newest checkpoint came with the request to take over.
 func (s *Secondary) HandedOver() bool { return s.final && s.newest != 0 }
 
