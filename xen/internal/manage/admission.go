@@ -15,7 +15,8 @@ import (
 
 // Admission refuses to give a host a copy of a VM that it could not keep or run.
 
-// survey is what the hosts have reported about their capacity, and about what they lack for one guest. Hosts that did not answer are missing.
+// survey is what the hosts have reported about their capacity, and about what they lack for one guest. Hosts that did not answer
+// are missing.
 type survey map[model.NodeID]hypervisor.Machine
 
 // missing returns those of some hosts that have not answered.
@@ -37,7 +38,8 @@ func (s survey) mostFreeMemory(hosts model.NodeSet) model.NodeID {
 	return best
 }
 
-// surveyAttempts is how often the hosts are asked while one that is heard has not answered. Its toolstack may be busy, or it may just have returned.
+// surveyAttempts is how often the hosts are asked while one that is heard has not answered. Its toolstack may be busy, or it may
+// just have returned.
 const surveyAttempts = 3
 
 // survey asks the hosts about a VM. config counts only if the pool has none for it. It must not be called in the loop.
@@ -63,13 +65,14 @@ func (m *Manager) survey(ctx context.Context, vm, config string) (survey, error)
 	return s, nil
 }
 
-// requireSurvey deals with the hosts that a plan needs and that could not be checked. One that is heard should have answered, so the command is
-// refused for now. One that is down does not hold it up, and the answer says so.
+// requireSurvey deals with the hosts that a plan needs and that could not be checked. One that is heard should have answered, so
+// the command is refused for now. One that is down does not hold it up, and the answer says so.
 func (m *Manager) requireSurvey(p *plan, s survey, needed model.NodeSet) error {
 	missing := s.missing(needed & m.node.Pool().Members().Hosts)
 	if heard := missing & m.heard(); !heard.Empty() {
-		return refuse(model.CodeNoAnswer, fmt.Sprintf("%s did not report its memory, disk space and networks, so it is not known whether it can take %s. "+
-			"If this lasts, check that xl info works there.", m.node.MemberName(heard.First()), p.vm), p.command+" --when-ready")
+		return refuse(model.CodeNoAnswer, fmt.Sprintf("%s did not report its memory, disk space and networks, "+
+			"so it is not known whether it can take %s. If this lasts, check that xl info works there.",
+			m.node.MemberName(heard.First()), p.vm), p.command+" --when-ready")
 	}
 	for _, name := range m.node.MemberNames(missing) {
 		p.warning += fmt.Sprintf(" %s is unreachable, so it was not checked whether it can take %s.", name, p.vm)
@@ -103,7 +106,8 @@ func (m *Manager) admit(p *plan, s survey, level model.Level, second model.NodeI
 	return m.requireSurvey(p, s, model.Nodes(c.Primary, second))
 }
 
-// admitNew finds the host for the second copy of a new VM. The pool chooses, unless one is named or the hosts differ in what they can take.
+// admitNew finds the host for the second copy of a new VM. The pool chooses, unless one is named or the hosts differ in what they
+// can take.
 func (m *Manager) admitNew(p *plan, s survey, spec *toolstack.Spec, named string) error {
 	self, level := m.node.Self(), p.order.Level
 	others := m.node.Pool().Members().Hosts.Without(self)
@@ -183,8 +187,8 @@ func checkSectorSize(spec *toolstack.Spec, h host) error {
 	}
 	for _, d := range spec.Definition.Disks.All() {
 		if d.Properties.SectorSize > disk.Sector {
-			return fmt.Errorf("disk %s of %s has sectors of %d bytes, which the Holdfast release on %s cannot serve. Upgrade it there, or choose another host",
-				d.Name, spec.Definition.Name, d.Properties.SectorSize, h.name)
+			return fmt.Errorf("disk %s of %s has sectors of %d bytes, which the Holdfast release on %s cannot serve. "+
+				"Upgrade it there, or choose another host", d.Name, spec.Definition.Name, d.Properties.SectorSize, h.name)
 		}
 	}
 	return nil
@@ -215,5 +219,6 @@ func checkDiskSpace(spec *toolstack.Spec, h host) error {
 		return nil
 	}
 	return fmt.Errorf("%s has %d MiB free for disks, and the copy of %s needs %d MiB plus a reserve. "+
-		"Free some space there, set a folder on a larger disk in holdfast.toml, or choose another host", h.name, *h.DiskRoom>>20, spec.Definition.Name, needed>>20)
+		"Free some space there, set a folder on a larger disk in holdfast.toml, or choose another host",
+		h.name, *h.DiskRoom>>20, spec.Definition.Name, needed>>20)
 }

@@ -11,11 +11,11 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 )
 
-// Package api admits operators and administrators to Do. Two kinds of command need an administrator: those that lose data or protection, and
-// those that supply a guest's configuration.
+// Package api admits operators and administrators to Do. Two kinds of command need an administrator: those that lose data or
+// protection, and those that supply a guest's configuration.
 
-// confirm refuses a command that loses data or protection unless an administrator certainly means it: the request has to repeat the name of
-// what it is about and, for a VM, the revision that the administrator saw.
+// confirm refuses a command that loses data or protection unless an administrator certainly means it: the request has to repeat the
+// name of what it is about and, for a VM, the revision that the administrator saw.
 func confirm(r request, p *plan) error {
 	name := p.vm + p.member
 	switch {
@@ -26,14 +26,15 @@ func confirm(r request, p *plan) error {
 	case r.Confirm != name:
 		return refuse(model.CodeInvalid, "Confirm with --confirm "+name+".", p.command+" --confirm "+name)
 	case r.Expect == "" && p.vm != "":
-		return refuse(model.CodeInvalid, "The request must name the revision of "+name+" that you checked, in the field expect.", p.command+" --confirm "+name)
+		return refuse(model.CodeInvalid, "The request must name the revision of "+name+" that you checked, in the field expect.",
+			p.command+" --confirm "+name)
 	}
 	return nil
 }
 
-// doWithoutConfig runs a protect command whose principal is no administrator, without ever inspecting its configuration. A configuration names
-// disks, kernels, scripts and device models that the toolstack opens or runs as root, so whoever can supply one is root on every host.
-// Protect.Config is the only field of a command that holds a definition, a path or a device.
+// doWithoutConfig runs a protect command whose principal is no administrator, without ever inspecting its configuration. A
+// configuration names disks, kernels, scripts and device models that the toolstack opens or runs as root, so whoever can supply one
+// is root on every host. Protect.Config is the only field of a command that holds a definition, a path or a device.
 func (m *Manager) doWithoutConfig(ctx context.Context, r request) (*v1.DoResponse, error) {
 	protect := r.GetProtect()
 	denied := func(text, next string) (*v1.DoResponse, error) {
@@ -50,7 +51,8 @@ func (m *Manager) doWithoutConfig(ctx context.Context, r request) (*v1.DoRespons
 		if protect.Boot {
 			next += " --boot"
 		}
-		return denied(r.principal.Name+" may not add a VM: its configuration gives access to the hosts' disks and programs, so that requires an administrator.", next)
+		return denied(r.principal.Name+" may not add a VM: its configuration gives access to the hosts' disks and programs, "+
+			"so that requires an administrator.", next)
 	}
 	change := m.describeConfigChange(stored, protect)
 	if change != "" && !protect.ConfigIsDefault {

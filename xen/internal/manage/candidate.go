@@ -34,8 +34,8 @@ type candidate struct {
 	stale *staleDisks // nil unless forget handed one of its disks back out of date
 }
 
-// inspectCandidate parses the configuration in a protect command, and looks at the guest's domain and disks. It returns nil if the command has
-// no configuration. The hypervisor and block devices can stall, so it must not be called in the loop.
+// inspectCandidate parses the configuration in a protect command, and looks at the guest's domain and disks. It returns nil if the
+// command has no configuration. The hypervisor and block devices can stall, so it must not be called in the loop.
 func (m *Manager) inspectCandidate(r *v1.Protect, level model.Level) (*candidate, error) {
 	if r.Config == "" {
 		return nil, nil
@@ -79,8 +79,8 @@ func (m *Manager) protectedHere() (all []hypervisor.Definition) {
 // maxDisks is how many disks of one guest the pool mirrors.
 const maxDisks = 32
 
-// inspectDisks opens the disks of a guest that has at least one, and returns them as its definition is to have them. protected are the VMs
-// whose devices on this host are taken.
+// inspectDisks opens the disks of a guest that has at least one, and returns them as its definition is to have them. protected are
+// the VMs whose devices on this host are taken.
 func inspectDisks(spec *toolstack.Spec, self model.NodeID, protected []hypervisor.Definition) (*hypervisor.Disks, error) {
 	var all []hypervisor.Disk
 	var total int64

@@ -64,11 +64,12 @@ func (m *Manager) inspect(ctx context.Context, r request) (planner, error) {
 	case *v1.DoRequest_Clear:
 		return planClear, nil
 	}
-	return failing(refuse(model.CodeInvalid, "This daemon does not know that command. It may be older than the program that sent it.", "holdfast version")), nil
+	const text = "This daemon does not know that command. It may be older than the program that sent it."
+	return failing(refuse(model.CodeInvalid, text, "holdfast version")), nil
 }
 
-// failing returns a planner for a command that its inspection has refused. The refusal waits for the planner's turn, because a command that is
-// sent again must get the answer of its first run.
+// failing returns a planner for a command that its inspection has refused. The refusal waits for the planner's turn, because a
+// command that is sent again must get the answer of its first run.
 func failing(err error) planner { return func(request) (*plan, error) { return nil, err } }
 
 const (

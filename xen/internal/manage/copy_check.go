@@ -9,13 +9,14 @@ import (
 	"holdfast/xen/internal/cluster"
 )
 
-// While a VM is off, its disks can be written from dom0. The commands that depend on that have its hosts check their copies first, and their
-// planners read the results from the inventory. Nothing in this file may be called in the loop.
+// While a VM is off, its disks can be written from dom0. The commands that depend on that have its hosts check their copies first,
+// and their planners read the results from the inventory. Nothing in this file may be called in the loop.
 
 const (
 	// hostPoll is the shortest pause between two requests of an operation that waits for a host.
 	hostPoll = 100 * time.Millisecond
-	// checkStall is how long a start waits for a check that makes no progress. The host then keeps its copy closed until the check is over.
+	// checkStall is how long a start waits for a check that makes no progress. The host then keeps its copy closed until the check
+	// is over.
 	checkStall = 30 * time.Second
 )
 

@@ -7,7 +7,8 @@ import (
 	"holdfast/xen/api"
 )
 
-// planDiscardCopy plans to give up the diverged copy that a host has kept after a split brain. Only that host knows for certain that it has one.
+// planDiscardCopy plans to give up the diverged copy that a host has kept after a split brain. Only that host knows for certain
+// that it has one.
 func (m *Manager) planDiscardCopy(r request) (*plan, error) {
 	on := r.GetDiscardCopy().GetOn()
 	p, host, err := m.planForCopy(model.OrderDiscardCopy, "discard-copy", r.GetDiscardCopy().GetVm(), on)

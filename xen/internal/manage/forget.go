@@ -100,8 +100,9 @@ func (m *Manager) releasedCopy(c *pool.Config, host model.NodeID) string {
 // shutdownPoll is how often a host is asked whether a guest still runs.
 const shutdownPoll = 500 * time.Millisecond
 
-// awaitShutdown waits until the guest of a VM that was switched off has ended: until then it needs its disks. It does not wait for a host that
-// does not answer, nor for a VM that is on again, which the engine refuses to forget. It must not be called in the loop.
+// awaitShutdown waits until the guest of a VM that was switched off has ended: until then it needs its disks. It does not wait for
+// a host that does not answer, nor for a VM that is on again, which the engine refuses to forget. It must not be called in the
+// loop.
 func (m *Manager) awaitShutdown(ctx context.Context, c *pool.Config) error {
 	for {
 		if off, err := inLoop(m.node, func() bool { return m.node.Pool().VM(c.VM).Off }); !off {

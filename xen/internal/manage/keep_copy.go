@@ -13,8 +13,9 @@ import (
 	"holdfast/xen/internal/volume"
 )
 
-// planKeepCopy plans to make one host's copy the valid one after a change from dom0. The order writes the choice to the control log, where a
-// host that is down finds it later. A VM that is not running is then started from that copy, which takes the other one out of the in-sync set.
+// planKeepCopy plans to make one host's copy the valid one after a change from dom0. The order writes the choice to the control
+// log, where a host that is down finds it later. A VM that is not running is then started from that copy, which takes the other one
+// out of the in-sync set.
 func (m *Manager) planKeepCopy(r request) (*plan, error) {
 	on := r.GetKeepCopy().GetOn()
 	p, host, err := m.planForCopy(model.OrderDocument, "keep-copy", r.GetKeepCopy().GetVm(), on)
@@ -36,7 +37,8 @@ func (m *Manager) planKeepCopy(r request) (*plan, error) {
 	p.order = m.node.Write(volume.KeptCopyKey(c.VM), volume.KeptCopy{Host: host, Gen: c.Gen})
 	p.unconditional = true // the document names the generation that it applies to
 	p.action = fmt.Sprintf("keep the copy of %s on %s", p.vm, on)
-	p.consequence = fmt.Sprintf("%s will run from its copy on %s, as it is now. The copy on %s will be overwritten, and data that only it has is LOST.", p.vm, on, other)
+	p.consequence = fmt.Sprintf("%s will run from its copy on %s, as it is now. "+
+		"The copy on %s will be overwritten, and data that only it has is LOST.", p.vm, on, other)
 	p.result = fmt.Sprintf("%s runs from its copy on %s. The copy on %s is overwritten by a resync.", p.vm, on, other)
 	if !primary.Guest {
 		p.followUp = func(ctx context.Context) error { return m.startFromCopy(ctx, &c, host) }
@@ -58,7 +60,8 @@ func (m *Manager) checkKeptCopy(p *plan, c *pool.Config, host model.NodeID, runn
 		return refuse(model.CodeInvalid, fmt.Sprintf("The copy of %s on %s is out of date, and was not changed from dom0.", p.vm, on),
 			api.Command("force-start", p.vm, "--on", on))
 	case running && changed.Has(host):
-		return refuse(model.CodeInvalid, p.vm+" is running from its other copy. Stop it first. What it has written there will be lost.", api.Command("stop", p.vm))
+		return refuse(model.CodeInvalid, p.vm+" is running from its other copy. Stop it first. What it has written there will be lost.",
+			api.Command("stop", p.vm))
 	case running && changed.Empty():
 		return refuse(model.CodeInvalid, p.vm+" is running, and no copy of it was changed from dom0.", api.Command("status", p.vm))
 	}

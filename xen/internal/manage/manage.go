@@ -1,16 +1,17 @@
-// Package manage is what operators talk to: it implements api.Member, so the command line, and any other listener that can name its caller, gets
-// the same authorization, admission checks and answers.
+// Package manage is what operators talk to: it implements api.Member, so the command line, and any other listener that can name its
+// caller, gets the same authorization, admission checks and answers.
 //
 // A command (v1.DoRequest) becomes an operation, which passes through these steps. All but plan and submit are optional.
 //
 //	inspect ──► plan ──► begin ──► prepare ──► submit ──► follow up ──► answer
 //	(caller)    (loop)   (loop)    (goroutine) (loop)     (goroutine)
 //
-// Inspect gathers what takes time to find out: from other hosts, the hypervisor or devices. Plan authorizes the command, decides from that and
-// from the pool's state, and changes nothing; a dry run ends there. Submit hands the engine the plan's model.Order. The type plan describes the rest.
+// Inspect gathers what takes time to find out: from other hosts, the hypervisor or devices. Plan authorizes the command, decides
+// from that and from the pool's state, and changes nothing; a dry run ends there. Submit hands the engine the plan's model.Order.
+// The type plan describes the rest.
 //
-// To add a command, add its message to the API schema, write a file with its planner, and name that in Manager.inspect. A field that holds a
-// path, a device or a guest's configuration needs an administrator: see authorize.go.
+// To add a command, add its message to the API schema, write a file with its planner, and name that in Manager.inspect. A field
+// that holds a path, a device or a guest's configuration needs an administrator: see authorize.go.
 //
 // The node's loop owns all state of the package, and nothing that runs there touches a file, a device, the hypervisor or the network.
 //

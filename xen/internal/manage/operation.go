@@ -11,7 +11,8 @@ import (
 	"holdfast/xen/internal/node"
 )
 
-// operation is a command that is being carried out, or has been. The loop owns it; callers wait on its channels, and read answer after done.
+// operation is a command that is being carried out, or has been. The loop owns it; callers wait on its channels, and read answer
+// after done.
 type operation struct {
 	id        string // chosen by the caller; may be empty
 	principal string

@@ -27,14 +27,14 @@ type plan struct {
 	consequence string // the answer to a dry run, if data is at stake
 	warning     string // sentences that follow both answers, each after a space
 
-	// begin comes first, and a caller that does not wait for the answer still waits for it. undo reverts it if the order is refused, and must
-	// not step the engine. Both return at once, and call done in the loop.
+	// begin comes first, and a caller that does not wait for the answer still waits for it. undo reverts it if the order is
+	// refused, and must not step the engine. Both return at once, and call done in the loop.
 	begin func(done func(error))
 	undo  func(done func())
 	// prepare comes before the order is submitted. It runs outside the loop, and may take long.
 	prepare func(context.Context) error
-	// renew points the order at the VM's current generation: after prepare, and whenever the engine finds it stale. It returns false if the
-	// order no longer applies.
+	// renew points the order at the VM's current generation: after prepare, and whenever the engine finds it stale. It returns
+	// false if the order no longer applies.
 	renew func(*model.Order) bool
 	// followUp comes after the order is done and before the answer. It runs outside the loop.
 	followUp func(context.Context) error
@@ -164,11 +164,13 @@ func suggest(name string, names []string) string {
 	return " It has " + events.List(slices.Sorted(slices.Values(names))) + "."
 }
 
-// requireProtocol7 refuses a command that one of some hosts would get wrong, because its release is too old. shortcoming says in what way.
+// requireProtocol7 refuses a command that one of some hosts would get wrong, because its release is too old. shortcoming says in
+// what way.
 func (m *Manager) requireProtocol7(hosts model.NodeSet, shortcoming string) error {
 	for _, other := range m.node.Others() {
 		if hosts.Has(other.ID) && other.Heard && other.Protocol < model.Protocol7 {
-			return refuse(model.CodeOldMember, m.node.MemberName(other.ID)+" runs an earlier release, which "+shortcoming+". Upgrade it first.", "holdfast status")
+			text := m.node.MemberName(other.ID) + " runs an earlier release, which " + shortcoming + ". Upgrade it first."
+			return refuse(model.CodeOldMember, text, "holdfast status")
 		}
 	}
 	return nil

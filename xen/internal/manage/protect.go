@@ -56,7 +56,8 @@ func (m *Manager) planLevel(p *plan, r *v1.Protect, hosts survey) error {
 				api.Command("move-copy", p.vm, "--from", from, "--to", r.Second))
 		}
 	}
-	// A VM keeps the configuration that it was added with. A file that nobody named may be a leftover, so it does not block a change of level.
+	// A VM keeps the configuration that it was added with. A file that nobody named may be a leftover, so it does not block a
+	// change of level.
 	definition, _ := m.node.Definition(c.VM)
 	if change := m.describeConfigChange(definition.Config, r); change != "" {
 		if !r.ConfigIsDefault || c.Level == p.order.Level {
@@ -70,8 +71,8 @@ func (m *Manager) planLevel(p *plan, r *v1.Protect, hosts survey) error {
 	return m.admit(p, hosts, p.order.Level, second)
 }
 
-// describeConfigChange says how the configuration in a command differs from the stored one, and how to apply it. It returns "" if they mean the
-// same, and may be called from any goroutine.
+// describeConfigChange says how the configuration in a command differs from the stored one, and how to apply it. It returns "" if
+// they mean the same, and may be called from any goroutine.
 func (m *Manager) describeConfigChange(stored string, r *v1.Protect) string {
 	changed, err := m.cfg.Toolstack.Diff(stored, r.Config)
 	switch {
@@ -80,6 +81,7 @@ func (m *Manager) describeConfigChange(stored string, r *v1.Protect) string {
 	case len(changed) == 0:
 		return ""
 	}
-	return fmt.Sprintf("The pool keeps its configuration of %s, although the file differs in %s. To apply the file: %s, then %s, then %s --boot --from FILE.",
+	return fmt.Sprintf("The pool keeps its configuration of %s, although the file differs in %s. "+
+		"To apply the file: %s, then %s, then %s --boot --from FILE.",
 		r.Vm, events.List(changed), api.Command("stop", r.Vm), api.Command("forget", r.Vm), api.Command("protect", r.Vm, r.Level))
 }

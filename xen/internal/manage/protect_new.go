@@ -14,8 +14,8 @@ import (
 	"holdfast/xen/internal/volume"
 )
 
-// planNewVM completes the plan that adds a guest to the pool. One that is running is taken in before the pool decides, and handed back if the
-// pool refuses.
+// planNewVM completes the plan that adds a guest to the pool. One that is running is taken in before the pool decides, and handed
+// back if the pool refuses.
 func (m *Manager) planNewVM(p *plan, r request, c *candidate, hosts survey) error {
 	if err := m.checkCandidate(p, c, r.GetProtect().Boot); err != nil {
 		return err
@@ -80,8 +80,8 @@ func setDefinition(order *model.Order, definition hypervisor.Definition) error {
 	return err
 }
 
-// newVMID returns an ID that no VM has, or 0. Other members may choose one at the same moment, so each has IDs of its own, and takes the next
-// one every time.
+// newVMID returns an ID that no VM has, or 0. Other members may choose one at the same moment, so each has IDs of its own, and
+// takes the next one every time.
 func (m *Manager) newVMID() model.VMID {
 	const members = int(model.MaxNode) + 1
 	const perMember = (math.MaxUint16 + 1) / members

@@ -9,8 +9,8 @@ import (
 	"holdfast/xen/internal/node"
 )
 
-// staleDisks are the devices of a guest that were out of date when it was forgotten. The pool keeps a list of them in a document, so that
-// protect does not boot old data without being told to.
+// staleDisks are the devices of a guest that were out of date when it was forgotten. The pool keeps a list of them in a document,
+// so that protect does not boot old data without being told to.
 type staleDisks struct {
 	VM      string       `json:"vm"`
 	Host    model.NodeID `json:"host"`
@@ -34,8 +34,8 @@ func (s *staleDisks) overlaps(other staleDisks) bool {
 	return s.Host == other.Host && slices.ContainsFunc(s.Devices, func(path string) bool { return slices.Contains(other.Devices, path) })
 }
 
-// updateStale returns the list without earlier entries about a guest's devices, and with a new one if they are stale. If it gets too long, the
-// oldest entries are dropped.
+// updateStale returns the list without earlier entries about a guest's devices, and with a new one if they are stale. If it gets
+// too long, the oldest entries are dropped.
 func updateStale(all []staleDisks, disks *staleDisks, stale bool) []staleDisks {
 	all = slices.DeleteFunc(all, disks.overlaps)
 	if stale {

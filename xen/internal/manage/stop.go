@@ -7,8 +7,9 @@ import (
 	"holdfast/xen/internal/guest"
 )
 
-// planStop plans to switch a VM off. The time that its guest is allowed goes into the control log before the order does, so that its host has
-// it even after a restart of the daemon. If the guest is already shutting down, a command with a time replaces the time that is left.
+// planStop plans to switch a VM off. The time that its guest is allowed goes into the control log before the order does, so that
+// its host has it even after a restart of the daemon. If the guest is already shutting down, a command with a time replaces the
+// time that is left.
 func (m *Manager) planStop(r request) (*plan, error) {
 	p, err := m.planForVM(model.OrderStop, "stop", r.GetStop().GetVm())
 	if err != nil {

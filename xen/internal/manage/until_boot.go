@@ -67,8 +67,8 @@ func (m *Manager) changeUntilBoot(ctx context.Context, change func(*untilBoot)) 
 // decidedWithin is how long after it was recorded in the document an order has certainly been decided.
 const decidedWithin = time.Minute
 
-// afterBoot returns the next order that reverts something because the machine has booted, or a zero one. Before the boot, its orders drop from
-// the document what an operator has reverted already.
+// afterBoot returns the next order that reverts something because the machine has booted, or a zero one. Before the boot, its
+// orders drop from the document what an operator has reverted already.
 func (m *Manager) afterBoot() model.Order {
 	u, self, state := m.untilBoot(), m.node.Self(), m.node.Pool()
 	if u.Boot == "" {

@@ -12,16 +12,19 @@ import (
 	"holdfast/xen/internal/events"
 )
 
-// Each describe function says what some hosts have found out about a VM, and what to do. The same text serves as event, to-do item and refusal.
+// Each describe function says what some hosts have found out about a VM, and what to do. The same text serves as event, to-do item
+// and refusal.
 
 func (r *Reporter) describeUnmanagedDomain(c *pool.Config, hosts model.NodeSet) string {
-	return fmt.Sprintf("A domain %s that Holdfast did not start is running on %s. Its writes are not mirrored, and it may use the addresses of the protected guest. "+
-		"Shut it down there: xl shutdown %[1]s", r.node.VMName(c.VM), events.List(r.node.MemberNames(hosts)))
+	return fmt.Sprintf("A domain %s that Holdfast did not start is running on %s. "+
+		"Its writes are not mirrored, and it may use the addresses of the protected guest. Shut it down there: xl shutdown %[1]s",
+		r.node.VMName(c.VM), events.List(r.node.MemberNames(hosts)))
 }
 
 func (r *Reporter) describeUnmanagedDevice(c *pool.Config, hosts model.NodeSet) string {
 	return fmt.Sprintf("A disk, NIC or PCI device was attached to %s on %s outside Holdfast. It is not protected, and a failover would lose it. "+
-		"Detach it there with xl; xl block-list, network-list and pci-list show the devices.", r.node.VMName(c.VM), events.List(r.node.MemberNames(hosts)))
+		"Detach it there with xl; xl block-list, network-list and pci-list show the devices.",
+		r.node.VMName(c.VM), events.List(r.node.MemberNames(hosts)))
 }
 
 // DescribeChangedDisk says that the copies on some hosts were changed from dom0, and how to choose one.

@@ -14,8 +14,8 @@ import (
 	"holdfast/xen/internal/node"
 )
 
-// An alarm is something that one host finds out about a VM, and that needs a person. The host writes its alarms to the control log, so every
-// member reports them in events, status and metrics, even while that host is down.
+// An alarm is something that one host finds out about a VM, and that needs a person. The host writes its alarms to the control log,
+// so every member reports them in events, status and metrics, even while that host is down.
 type alarm struct {
 	kind alarmKind
 	vm   model.VMID
@@ -174,7 +174,8 @@ func (r *Reporter) DivergedOn(id model.VMID) model.NodeSet {
 	return r.alarms.hosts(copyDiverged, id) | r.node.Diverged(id)&model.Nodes(r.node.Self())
 }
 
-// ChangedOn returns the hosts whose copy of a VM is known to be changed from dom0: from their latest answers, or else from their alarms.
+// ChangedOn returns the hosts whose copy of a VM is known to be changed from dom0: from their latest answers, or else from their
+// alarms.
 func (r *Reporter) ChangedOn(c *pool.Config) (hosts model.NodeSet) {
 	heard, _ := r.node.Reach()
 	for host := range c.Homes.All() {

@@ -79,8 +79,8 @@ func (r *Reporter) snapshot() (snapshot, error) {
 // listenRetry is the pause between attempts to listen on an address that the machine does not have yet.
 const listenRetry = 5 * time.Second
 
-// Serve serves a handler on a TCP address until ctx ends. An address that is not available must not keep a member from its work, so Serve
-// warns once and keeps trying.
+// Serve serves a handler on a TCP address until ctx ends. An address that is not available must not keep a member from its work, so
+// Serve warns once and keeps trying.
 func Serve(ctx context.Context, address string, handler http.Handler, log *slog.Logger) {
 	for warned := false; ; warned = true {
 		err := serveOnce(ctx, address, handler, log)

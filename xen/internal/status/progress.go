@@ -24,7 +24,8 @@ func (r *Reporter) answerProgress(_ context.Context, request *cluster.Request, r
 	for _, v := range s.Vms {
 		if v.RunsOn == s.By {
 			reply.Progress = append(reply.Progress, cluster.Progress{
-				Name: v.Name, Revision: v.Revision, State: int32(v.State), Note: v.Note, CopiedPercent: v.CopiedPercent, ReadyInSeconds: v.ReadyInSeconds,
+				Name: v.Name, Revision: v.Revision, State: int32(v.State),
+				Note: v.Note, CopiedPercent: v.CopiedPercent, ReadyInSeconds: v.ReadyInSeconds,
 			})
 		}
 	}
@@ -42,8 +43,8 @@ func (r *Reporter) remoteVMs(s *v1.StatusResponse) map[model.NodeID][]*v1.VM {
 	return byHost
 }
 
-// addProgress completes VMs with what their hosts know. A host that answers late, or runs an older release, leaves its VMs as they are. It must
-// not be called in the loop.
+// addProgress completes VMs with what their hosts know. A host that answers late, or runs an older release, leaves its VMs as they
+// are. It must not be called in the loop.
 func (r *Reporter) addProgress(ctx context.Context, byHost map[model.NodeID][]*v1.VM) {
 	ctx, cancel := context.WithTimeout(ctx, progressTimeout)
 	defer cancel()

@@ -1,10 +1,11 @@
-// Package status tells operators and monitoring systems how the pool is: the state of each VM and member, whether a host may fail now, the alarms,
-// and what a person has to do.
+// Package status tells operators and monitoring systems how the pool is: the state of each VM and member, whether a host may fail
+// now, the alarms, and what a person has to do.
 //
 //	engine, guests, cluster, inventory ──► view ──► v1.StatusResponse ──► package manage, /metrics, /health
 //
-// A status is built anew for each request, in one call of the node's loop, so it describes a single moment. The only state of the package is the
-// set of alarms that have been announced, and the loop owns it. The package changes no VM, and writes nothing but this host's alarms to the control log.
+// A status is built anew for each request, in one call of the node's loop, so it describes a single moment. The only state of the
+// package is the set of alarms that have been announced, and the loop owns it. The package changes no VM, and writes nothing but
+// this host's alarms to the control log.
 //
 // The wiring calls New before it starts the node, and runs Reporter.Run in a goroutine.
 package status

@@ -19,7 +19,8 @@ func (w *view) summary(vms []*v1.VM) (text string, redundant bool) {
 		return problem, false
 	}
 	if unprotected := names(vms, v1.VM_UNPROTECTED); len(unprotected) > 0 {
-		return "Any one host may fail, but " + subject(unprotected, "has level none and stops with its host.", "have level none and stop with their hosts."), true
+		exception := subject(unprotected, "has level none and stops with its host.", "have level none and stop with their hosts.")
+		return "Any one host may fail, but " + exception, true
 	}
 	if len(names(vms, v1.VM_REDUNDANT)) > 0 {
 		return "Any one host may fail.", true

@@ -61,8 +61,8 @@ func (w *view) memberToDo(m *v1.Member) (todo []string) {
 	}
 	corrupt := w.cfg.Inventory.Corrupt(id)
 	for _, vm := range slices.Sorted(maps.Keys(corrupt)) {
-		todo = append(todo, fmt.Sprintf("%s cannot be read on %s. If %s needs that data, restore it from a backup: the sectors are readable again once they are rewritten.",
-			corrupt[vm], m.Name, vm))
+		todo = append(todo, fmt.Sprintf("%s cannot be read on %s. If %s needs that data, restore it from a backup: "+
+			"the sectors are readable again once they are rewritten.", corrupt[vm], m.Name, vm))
 	}
 	for _, component := range m.OutOfService {
 		todo = append(todo, fmt.Sprintf("the %s on %s failed too often and is out of service. Repair it, then run: holdfast clear", component, m.Name))

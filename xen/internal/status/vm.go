@@ -68,7 +68,8 @@ func (w *view) describeOff(v *v1.VM, c *pool.Config) {
 	v.Note = cmp.Or(w.DescribeCheck(c), v.Note)
 }
 
-// DescribeCheck says how far the hosts of a VM that is off are with the disk checks that a start waits for. It returns "" if there are none.
+// DescribeCheck says how far the hosts of a VM that is off are with the disk checks that a start waits for. It returns "" if there
+// are none.
 func (r *Reporter) DescribeCheck(c *pool.Config) string {
 	size := int64(c.Disk.Extents) * int64(c.Disk.ExtentSectors) * disk.Sector
 	if !c.Off || size == 0 {
