@@ -10,7 +10,7 @@ FUZZTIME   ?= 10s
 ROUNDS     ?= 0
 # Planted bugs, with commas between them, that the table of make planted is about; none: all.
 BUGS       ?=
-PLANTED     = ./scenarios ./scenarios/campaign/reduce ./engine/dr ./engine/lease ./engine/mirror ./engine/pair
+PLANTED     = ./scenarios ./scenarios/campaign/reduce ./engine/dr ./engine/lease ./engine/mirror ./engine/pair ./xen/internal/testbed/backend
 # Test programs that nobody debugs are linked without what a debugger needs.
 LIGHT       = -ldflags=-w
 # The longest that the tests of one package may take. Go's default of 10 minutes is too close for pools of daemons on a busy machine.
@@ -150,10 +150,10 @@ fuzz: ## fuzz every parser for FUZZTIME each (default 10s)
 	done
 
 planted: ## plant each of the protocol bugs: every one must be found; prints what found it (ROUNDS=3: random plans as well)
-	@mkdir -p out && rm -f out/planted.md
-	HOLDFAST_ROUNDS=$(ROUNDS) HOLDFAST_BUGS=$(BUGS) HOLDFAST_TABLE=$(CURDIR)/out/planted.md \
+	@mkdir -p out && rm -f out/planted.md out/planted-daemon.md
+	HOLDFAST_ROUNDS=$(ROUNDS) HOLDFAST_BUGS=$(BUGS) HOLDFAST_TABLE=$(CURDIR)/out/planted.md HOLDFAST_DAEMON_TABLE=$(CURDIR)/out/planted-daemon.md \
 	  $(GO) test $(LIGHT) -vet=off -count=1 -timeout 12h -tags planted -run Planted $(PLANTED); \
-	  status=$$?; cat out/planted.md; exit $$status
+	  status=$$?; cat out/planted.md out/planted-daemon.md 2>/dev/null; exit $$status
 
 lab-deps: ## install what the lab needs: QEMU and tools (Debian or a derivative; as root or with sudo)
 	@command -v apt-get >/dev/null || { echo "make lab-deps: no apt-get here. The lab needs Debian's archive tools (apt-get, dpkg-deb), xz and QEMU 7.2 or newer (qemu-system-x86_64)."; exit 1; }
