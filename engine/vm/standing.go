@@ -72,6 +72,8 @@ func (v *VM) Distrust() {
 		return
 	}
 	v.standing.Trust, v.standing.Gen = Stale, v.cfg.Gen
+	// With a wrong clock, a restored host repeats the number of a later life, and would take that life's right to launch for its own.
+	v.instance.right = right{}
 	v.recovery.leave()
 	if v.instance.state == foreign {
 		v.disk.close()
