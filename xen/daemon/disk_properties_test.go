@@ -135,7 +135,7 @@ func TestSectorSizeFollowsTheGuest(t *testing.T) {
 	p.A.Await(oneRedundantVM)
 	require.Contains(t, p.A.Grow("db", "xvda", 2<<20+512), "has sectors of 4096 bytes")
 	require.NoError(t, os.Truncate(p.A.Image("db"), 2<<20+512))
-	require.Contains(t, p.A.Grow("db", "", 0), "db has the larger size")
+	require.Contains(t, p.A.Grow("db", "", 0), "db now has the larger size")
 	p.B.Await(func(s *v1.StatusResponse) bool { return oneRedundantVM(s) && s.Vms[0].Disks[0].Bytes == 2<<20 })
 	p.A.PowerOff()
 	p.B.Await(runsAloneOnB)

@@ -77,7 +77,7 @@ func TestHalfDoneWriteIsReplayed(t *testing.T) {
 	go func() { answer <- c.Write(0, written) }()
 	<-stalled
 	require.NoError(t, os.Truncate(p.A.Image("db"), 9<<20))
-	require.Contains(t, p.A.Grow("db", "", 0), "db has the larger size")
+	require.Contains(t, p.A.Grow("db", "", 0), "db now has the larger size")
 	release()
 	select {
 	case err := <-answer:

@@ -295,7 +295,7 @@ func TestStrayedGuest(t *testing.T) {
 	}, time.Minute, time.Millisecond, "it is led to its mirror again")
 	p.A.Await(redundant)
 	p.W.Await(redundant)
-	require.Contains(t, p.A.Grow("db", "", 0), "db has the larger size")
+	require.Contains(t, p.A.Grow("db", "", 0), "db now has the larger size")
 	p.W.Await(redundant)
 	ours, err := os.ReadFile(p.A.Image("db"))
 	require.NoError(t, err)

@@ -121,7 +121,7 @@ func TestDisksGrowWithTheirMemory(t *testing.T) {
 	}
 	count()
 	require.NoError(t, os.Truncate(p.A.Image("db"), 2<<20))
-	require.Contains(t, p.A.Grow("db", "", 0), "db has the larger size")
+	require.Contains(t, p.A.Grow("db", "", 0), "db now has the larger size")
 	count()
 	p.A.Await(redundant)
 	p.A.PowerOff()

@@ -77,7 +77,7 @@ func TestHaltsThatNeverCome(t *testing.T) {
 	p.A.Protect("db", "ft")
 	client := api.Dial(p.A.Socket)
 	_, err := client.Halt(t.Context(), connect.NewRequest(&v1.HaltRequest{Vm: "db", Stage: "sealt"}))
-	require.ErrorContains(t, err, `"sealt"; there are capturing`)
+	require.ErrorContains(t, err, `"sealt"; the stages are capturing`)
 	_, err = client.Halt(t.Context(), connect.NewRequest(&v1.HaltRequest{Vm: "mail", Stage: "sealed"}))
 	require.ErrorContains(t, err, "mail")
 
