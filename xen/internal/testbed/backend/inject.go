@@ -2,7 +2,6 @@ package backend
 
 import (
 	"cmp"
-	"fmt"
 	"time"
 
 	"holdfast/engine/model"
@@ -47,6 +46,9 @@ func (p *pool) Inject(f *faults.Fault, id, peer model.NodeID) error {
 	p.ends(f, undo)
 	return nil
 }
+
+// unknown fails the run for a kind of fault that is neither implemented nor listed as unsupported.
+func (p *pool) unknown(f *faults.Fault) { p.violate("crash", "%v is not implemented", f.Kind) }
 
 // member returns nil for NoNode.
 func (p *pool) member(id model.NodeID) *member {
@@ -93,7 +95,7 @@ func (p *pool) hitHost(f *faults.Fault, m *member) error {
 	case faults.SaveDisk:
 		return m.machine.Storage.Save()
 	default:
-		return fmt.Errorf("%v is not implemented", f.Kind)
+		p.unknown(f)
 	}
 	return nil
 }
@@ -110,6 +112,8 @@ func (m *member) hitDaemon(f *faults.Fault) (undo func()) {
 		return func() { m.stopDaemon(false) }
 	case faults.CrashDaemon:
 		m.control(func(c *controls) { c.crashIn = f.Effect })
+	default:
+		m.pool.unknown(f)
 	}
 	return nil
 }
@@ -137,6 +141,8 @@ func (p *pool) hitToolstack(f *faults.Fault, m *member) (undo func()) {
 	case faults.HangVM:
 		p.hang(v, true)
 		return func() { p.hang(v, false) }
+	default:
+		p.unknown(f)
 	}
 	return nil
 }
@@ -157,6 +163,8 @@ func (m *member) hitClock(f *faults.Fault) (undo func()) {
 	case faults.ClockFreeze:
 		m.clock.stop(true)
 		return func() { m.clock.stop(false) }
+	default:
+		m.pool.unknown(f)
 	}
 	return nil
 }

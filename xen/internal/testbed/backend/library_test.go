@@ -21,7 +21,9 @@ var (
 )
 
 // sample is what -short runs, as under the race detector.
-var sample = []string{"ft/ft-bank-power-loss", "ha/ha-bank-power-loss"}
+var sample = []string{
+	"ft/bank-power-loss", "ha/bank-power-loss", "ft/daemon-crash-between-effects", "ft/freeze-long", "kind/disk-hang-restart", "operator/migrate-ft",
+}
 
 // run runs a script in virtual time, and returns its result and the daemons' logs.
 func run(t *testing.T, s *script.Script) (result *reports.Scenario, log string) {

@@ -99,7 +99,7 @@ func (p *pool) task(f *faults.Fault, m *member, v *vm) error {
 		}
 		p.ask(o, m)
 	default:
-		return fmt.Errorf("%v is not implemented", f.Kind)
+		p.unknown(f)
 	}
 	return nil
 }

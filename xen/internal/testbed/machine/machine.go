@@ -114,7 +114,8 @@ func (m *Machine) Define(name string) (config string, err error) {
 	if err != nil {
 		return "", err
 	}
-	image, err := m.Storage.CreateImage(name, int64(v.config.Sectors)*sectorSize)
+	// The guest overwrites all of its sectors within seconds. In one more, damage stays until a scrub finds it.
+	image, err := m.Storage.CreateImage(name, int64(v.config.Sectors+1)*sectorSize)
 	return fmt.Sprintf("name = '%s'\ntype = 'pvh'\nmemory = 1\ndisk = [ '%s,raw,%s,rw' ]\n", name, image, diskName), err
 }
 

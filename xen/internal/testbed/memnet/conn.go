@@ -178,7 +178,7 @@ func (c *conn) transmit() {
 		c.unackedSince = time.Time{}
 		c.timer.Reset(keepAlive)
 	case c.unackedSince.IsZero():
-		c.unackedSince, c.backoff = time.Now(), n.retransmissionTimeout()
+		c.unackedSince, c.backoff = time.Now(), n.firstRetransmission()
 		c.timer.Reset(c.backoff)
 	}
 }

@@ -65,8 +65,10 @@ func New(seed uint64, timeout time.Duration) *Network {
 	return &Network{timeout: timeout, random: rand.New(rand.NewPCG(seed, 0)), hosts: map[netip.Addr]*Host{}, wires: map[[2]netip.Addr]*wire{}}
 }
 
-// retransmissionTimeout is to the timeout as Linux's 200 ms are to the 3 s that the daemon uses on real hosts.
-func (n *Network) retransmissionTimeout() time.Duration { return n.timeout / 15 }
+// The intervals of retransmission are to the timeout as Linux's are to the 3 s that the daemon uses on real hosts. A segment is
+// first repeated after the 10 ms of a tail loss probe, which also stands for fast retransmit, and a SYN after a second.
+func (n *Network) firstRetransmission() time.Duration { return n.timeout / 300 }
+func (n *Network) synInterval() time.Duration { return n.timeout / 3 }
 
 // NewHost adds a machine.
 func (n *Network) NewHost(addresses ...netip.Addr) *Host {

@@ -105,7 +105,7 @@ func (s *Stack) Dial(ctx context.Context, _, address string) (net.Conn, error) {
 	return client, nil
 }
 
-// handshake returns when a packet has made the round trip. Linux repeats a SYN after five times the timeout of other segments.
+// handshake returns when a packet has made the round trip.
 func (s *Stack) handshake(ctx context.Context, from, to netip.Addr) error {
 	n := s.host.network
 	for answered := false; ; {
@@ -118,7 +118,7 @@ func (s *Stack) handshake(ctx context.Context, from, to netip.Addr) error {
 		case answered:
 			return nil
 		}
-		until := time.Now().Add(5 * n.retransmissionTimeout())
+		until := time.Now().Add(n.synInterval())
 		if answered = n.passes(from, to) && n.passes(to, from); answered {
 			until = n.arrival(from, to, 0).Add(time.Until(n.arrival(to, from, 0)))
 		}

@@ -111,7 +111,7 @@ func (s *Storage) Has(vm string) bool {
 	return err == nil
 }
 
-// Corrupt silently flips a bit in the first sector of a copy, which every guest reads when it boots, and in a few others.
+// Corrupt silently flips a bit in the first sector of a copy, which every guest reads when it boots, in the last one, and in a few others.
 func (s *Storage) Corrupt(vm string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -120,7 +120,7 @@ func (s *Storage) Corrupt(vm string) error {
 		return fmt.Errorf("corrupt the copy of %s: %w", vm, err)
 	}
 	size := f.info.Size()
-	for _, at := range []int64{0, s.random.Int64N(size), s.random.Int64N(size), s.random.Int64N(size)} {
+	for _, at := range []int64{0, size - 1, s.random.Int64N(size), s.random.Int64N(size), s.random.Int64N(size)} {
 		var b [1]byte
 		if _, err := f.cache.ReadAt(b[:], at); err != nil {
 			return err
