@@ -17,6 +17,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"time"
 
 	"holdfast/reports"
 	"holdfast/scenarios"
@@ -28,7 +29,7 @@ type Daemons struct{}
 
 var _ scenarios.Backend = Daemons{}
 
-// Run runs a script on a new pool, and leaves no goroutine and no file behind. The daemons' logs go to the options' Trace.
+// Run runs a script on a new pool, and removes that afterwards. The daemons' logs go to the options' Trace.
 func (d Daemons) Run(ctx context.Context, s *script.Script, opt scenarios.Options) (result *reports.Scenario, err error) {
 	if err := d.Supports(s); err != nil {
 		return nil, fmt.Errorf("scenario %s: %w", s.Name, err)
@@ -37,10 +38,19 @@ func (d Daemons) Run(ctx context.Context, s *script.Script, opt scenarios.Option
 	if err != nil {
 		return nil, fmt.Errorf("scenario %s: %w", s.Name, err)
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(folder)) }()
+	defer func() { err = errors.Join(err, remove(folder)) }()
 	p := newPool(s, opt, folder)
 	defer p.close()
 	return scenarios.Drive(ctx, s, p, opt)
+}
+
+// remove tries twice, because a daemon's workers may finish one more job after its Run has returned.
+func remove(folder string) error {
+	if os.RemoveAll(folder) == nil {
+		return nil
+	}
+	time.Sleep(time.Second)
+	return os.RemoveAll(folder)
 }
 
 // tempFolder prefers memory: some of a daemon's files are real, and waiting for their fsync would prove nothing.

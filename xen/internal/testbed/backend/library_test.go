@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -33,6 +34,7 @@ func run(t *testing.T, s *script.Script) (result *reports.Scenario, log string) 
 		var err error
 		result, err = Daemons{}.Run(t.Context(), s, scenarios.Options{Seed: *seed, Trace: &trace})
 		require.NoError(t, err)
+		time.Sleep(time.Minute) // a goroutine of a killed daemon may wait for a timer; one that is still there then has leaked
 	})
 	return result, trace.String()
 }

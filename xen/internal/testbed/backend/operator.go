@@ -3,7 +3,6 @@ package backend
 import (
 	"errors"
 	"fmt"
-	"log/slog"
 	"time"
 
 	"holdfast/engine/model"
@@ -221,5 +220,5 @@ func (p *pool) refused(r request, by *member, why string) {
 
 // say writes a line of the operator's into the log.
 func (p *pool) say(format string, args ...any) {
-	slog.New(p.log).Info(fmt.Sprintf(format, args...), "at", "operator")
+	p.log.Info(fmt.Sprintf(format, args...), "at", "operator")
 }

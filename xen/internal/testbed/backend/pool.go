@@ -3,7 +3,6 @@ package backend
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"slices"
 	"sync"
 	"time"
@@ -24,7 +23,7 @@ type pool struct {
 	script *script.Script
 	seed   uint64
 	folder string
-	log    slog.Handler
+	log    *log
 
 	ctx        context.Context
 	cancel     context.CancelFunc
@@ -43,19 +42,11 @@ type pool struct {
 }
 
 func newPool(s *script.Script, opt scenarios.Options, folder string) *pool {
-	p := &pool{agenda: newAgenda(), script: s, seed: opt.Seed, folder: folder, log: slog.DiscardHandler}
+	p := &pool{agenda: newAgenda(), script: s, seed: opt.Seed, folder: folder}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.network = memnet.New(opt.Seed, silence(s))
 	p.lan = machine.NewLAN(opt.Seed, p.network.Passes)
-	p.observer = newObserver(p.Now)
-	if opt.Trace != nil {
-		p.log = slog.NewTextHandler(opt.Trace, &slog.HandlerOptions{Level: slog.LevelDebug, ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
-			if a.Key == slog.TimeKey {
-				a.Value = slog.DurationValue(time.Duration(p.Now()).Round(time.Microsecond))
-			}
-			return a
-		}})
-	}
+	p.observer, p.log = newObserver(p.Now), newLog(opt.Trace, p.Now)
 	return p
 }
 
@@ -95,6 +86,7 @@ func (p *pool) close() {
 	p.cancel()
 	_ = p.lan.Close() // its files are about to be removed
 	p.goroutines.Wait()
+	p.log.close()
 }
 
 // Run implements scenarios.Pool.

@@ -3,7 +3,6 @@ package backend
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"strconv"
 	"sync"
 	"time"
@@ -71,7 +70,7 @@ func (p *process) config() daemon.Config {
 		e.Protocol = model.NewestProtocol() - 1
 	}
 	cfg.Silence, cfg.Poll = silence(s), 0
-	cfg.Boot, cfg.Log = m.name+"-"+strconv.Itoa(m.boots), slog.New(m.pool.log).With("at", m.name)
+	cfg.Boot, cfg.Log = m.name+"-"+strconv.Itoa(m.boots), m.pool.log.With("at", m.name)
 	cfg.Network, cfg.Journal, cfg.State = p.stack, p.system.Journal(), m.machine.Storage.State()
 	if !m.witness {
 		cfg.Hypervisor, cfg.ListenDisk = p.system.Hypervisor(), p.system.ListenDisk
