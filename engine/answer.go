@@ -20,13 +20,13 @@ type obstacle = vm.Obstacle
 
 // The obstacles that are no matter of the log.
 var (
-	noMajority = obstacle{Code: model.CodeNoMajority, Why: "no majority of the pool answers; restore the connection to another member, and give the order again"}
-	noMember   = obstacle{Code: model.CodeNoMember, Why: "this member does not belong to the pool; give the order to one that does"}
-	replaced   = obstacle{Code: model.CodeReplaced, Why: "an order that was given later takes its place"}
-	inTurn     = obstacle{Code: model.CodeBusy, Why: "an order about the VM that was given before waits; give this one again"}
+	noMajority = obstacle{Code: model.CodeNoMajority, Why: "the pool has no quorum; restore the connection to another member, and try again"}
+	noMember   = obstacle{Code: model.CodeNoMember, Why: "this member does not belong to the pool; run the command on one that does"}
+	replaced   = obstacle{Code: model.CodeReplaced, Why: "a later operation has replaced it"}
+	inTurn     = obstacle{Code: model.CodeBusy, Why: "an earlier operation on the VM is pending; try again"}
 	notAlone   = obstacle{Code: model.CodeNotProtected, Why: "the VM does not run on a copy of its own that is in sync; wait until it does"}
-	stillHeard = obstacle{Code: model.CodeRunning, Why: "the member that is said to be dead is heard; take its power away, and give the order again when it is silent"}
-	noAnswer   = obstacle{Code: model.CodeNoAnswer, Why: "the host that has to do it does not answer"}
+	stillHeard = obstacle{Code: model.CodeRunning, Why: "the member that is declared dead still responds; power it off, and try again"}
+	noAnswer   = obstacle{Code: model.CodeNoAnswer, Why: "the host that must carry it out does not answer"}
 )
 
 // done says that an order is carried out, or that what it asks for is so.
@@ -56,7 +56,7 @@ func (n *Node) sayWaits(a *asker) {
 	}
 	notice := n.out.Notify(model.NoticeWaits, a.vm, a.node)
 	notice.Order, notice.Code = a.id, model.CodeNoMajority
-	notice.Detail = "the pool was asked for it before the majority was lost, and may still carry it out; what becomes of it is said when a majority answers"
+	notice.Detail = "it was proposed before quorum was lost, and may still be carried out; the outcome is reported when quorum returns"
 }
 
 // refuse tells people why something about the VM (0: none in particular) or the member is not done that nobody ordered just now.

@@ -30,7 +30,7 @@ func (n *Node) oldCopy() obstacle {
 	}
 	for _, t := range n.vms {
 		if n.mayBeOld(t) && n.forcedStart(t.ID()) < 0 {
-			return obstacle{Code: model.CodeOldCopy, Why: fmt.Sprintf("this host has heard nobody since it started; its copy of VM %d may be older than what the others acknowledged since "+
+			return obstacle{Code: model.CodeOldCopy, Why: fmt.Sprintf("this host has reached no other member since it started; its copy of VM %d may be older than what the others acknowledged since "+
 				"generation %v, the newest that it knows; bring another member back, or, if what is missing may be lost, force the start of the VM from this copy and declare the other one dead while that waits", t.ID(), t.Config().Gen)}
 		}
 	}

@@ -52,12 +52,12 @@ func (n *Node) destination(o *model.Order) (to model.NodeID, in obstacle) {
 	switch o.Kind {
 	case model.OrderForceStart:
 		if o.Node == model.NoNode {
-			return o.Node, obstacle{Code: model.CodeInvalid, Why: "say from which host's copy the VM is to be started"}
+			return o.Node, obstacle{Code: model.CodeInvalid, Why: "specify the host whose copy the VM starts from"}
 		}
 		return o.Node, obstacle{}
 	case model.OrderDiscardCopy:
 		if o.Node == model.NoNode {
-			return o.Node, obstacle{Code: model.CodeInvalid, Why: "say which host's copy is to be discarded"}
+			return o.Node, obstacle{Code: model.CodeInvalid, Why: "specify the host whose copy is discarded"}
 		}
 		return o.Node, obstacle{}
 	case model.OrderLevel, model.OrderMigrate, model.OrderHandOver, model.OrderReplaceHome, model.OrderFailBack:
@@ -109,7 +109,7 @@ func (n *Node) run(e *errand) bool {
 		case again: // what it wanted there has ended with that
 			e.to = model.NoNode
 		case n.now >= e.until.Add(answerPatience):
-			n.deny(&e.from, obstacle{Code: model.CodeOutcomeUnknown, Why: "the host that was to carry it out has not said what became of it; look at what it is about, and give the order again if need be"})
+			n.deny(&e.from, obstacle{Code: model.CodeOutcomeUnknown, Why: "the host that was to carry it out has not reported the outcome; check the status, and try again if necessary"})
 			return true
 		default:
 			n.send(e)
@@ -130,7 +130,7 @@ func (n *Node) run(e *errand) bool {
 	case p.id == model.NoNode || p.suspected || p.incarnation == 0:
 		e.in = noAnswer
 	case p.protocol < model.Protocol3:
-		e.in = obstacle{Code: model.CodeOldMember, Why: "the host that has to do it runs an older version; upgrade it first, or give it the order itself"}
+		e.in = obstacle{Code: model.CodeOldMember, Why: "the host that must carry it out runs an older version; upgrade it first, or run the command there"}
 	case n.now < e.until:
 		n.lastErrand++
 		e.to, e.life, e.number = to, p.incarnation, n.lastErrand
@@ -202,7 +202,7 @@ func (n *Node) takeErrand(m *model.Message) {
 }
 
 // elsewhere is the answer of a host that is not the one to ask any more, or does not know yet that it is.
-var elsewhere = obstacle{Code: model.CodeNotHere, Why: "the VM is just changing its place; give the order again"}
+var elsewhere = obstacle{Code: model.CodeNotHere, Why: "the VM is moving to another host; try again"}
 
 // dropTaken forgets the oldest answers when there are many.
 func (n *Node) dropTaken() {

@@ -77,7 +77,7 @@ func (n *Node) sayUnrenewed(waits bool) {
 	if d, late := n.lease.Late(n.now); late && !n.unsafe {
 		n.unsafe = true
 		notice := n.out.Notify(model.NoticeUnrenewed, 0, n.cfg.ID)
-		notice.Detail = "no majority of the pool has answered for " + d.Round(time.Millisecond).String() + "; the watchdog is about to reset this host, because it runs a VM on shared storage"
+		notice.Detail = "the pool has had no quorum for " + d.Round(time.Millisecond).String() + "; the watchdog is about to reset this host, because it runs a VM on shared storage"
 	}
 }
 

@@ -180,7 +180,7 @@ func (n *Node) orderSteps(o *model.Order, from asker, until model.Time) {
 func (n *Node) refuseSteps(t *tenant, o *model.Order) obstacle {
 	switch {
 	case o.Kind > model.OrderGrow:
-		return obstacle{Code: model.CodeInvalid, Why: "there is no such order"}
+		return obstacle{Code: model.CodeInvalid, Why: "there is no such operation"}
 	case t == nil:
 		return vm.NotHere
 	}

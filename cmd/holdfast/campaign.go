@@ -43,10 +43,10 @@ func (a *app) campaignCommand() *cobra.Command {
 	var f campaignFlags
 	cmd := &cobra.Command{
 		Use:   "campaign",
-		Short: "Run many random plans of faults and report what came of them",
-		Long: `Draws a pool, its load and a plan of faults from each seed, runs it on the simulated pool,
+		Short: "Run random fault plans and write a report",
+		Long: `Generates a pool, a workload and a fault plan from each seed, runs them on the simulator,
 and checks safety, convergence and what clients saw. The output folder gets campaign.json,
-index.html, and below failures/ the script of each seed that did not pass.`,
+index.html, and the script of each failed seed in failures/.`,
 		Example: "  holdfast campaign --seeds 1000\n  holdfast campaign --seeds 100000 --time 8h --resume\n  holdfast campaign --commit $(git rev-parse HEAD) --shard 0/4 --out out/shard-0",
 		Args:    knownCommand,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return a.campaign(cmd, f) },
@@ -57,11 +57,11 @@ index.html, and below failures/ the script of each seed that did not pass.`,
 	flags.Uint64Var(&f.first, "first", 1, "first seed")
 	flags.StringVar(&f.commit, "commit", "", "derive the first seed from this commit `HASH`: new commits get new plans")
 	flags.IntVar(&f.jobs, "jobs", runtime.GOMAXPROCS(0), "seeds to run at a time, 1 or more")
-	flags.DurationVar(&f.budget, "time", 0, "end after so much real time, such as 10m; 0 means when all seeds ran")
-	flags.DurationVar(&f.run, "run", swarm.DefaultRun, "simulated length of the part with faults of each seed")
+	flags.DurationVar(&f.budget, "time", 0, "real time limit, such as 10m; 0 means no limit")
+	flags.DurationVar(&f.run, "run", swarm.DefaultRun, "simulated length of each seed's fault phase")
 	flags.StringVar(&f.shard, "shard", "", "run only share `I/N` of the seeds, I from 0 to N-1")
-	flags.BoolVar(&f.unbounded, "unbounded", false, "let anything happen, and demand only that nothing lies")
-	flags.BoolVar(&f.resume, "resume", false, "go on with the campaign in the output folder")
+	flags.BoolVar(&f.unbounded, "unbounded", false, "allow almost any fault, and check only safety")
+	flags.BoolVar(&f.resume, "resume", false, "resume the campaign in the output folder")
 	flags.BoolVar(&f.json, "json", false, "print the result on standard output, progress on standard error")
 	cmd.MarkFlagsMutuallyExclusive("first", "commit")
 	cmd.AddCommand(a.campaignShowCommand())
@@ -89,7 +89,7 @@ func (f *campaignFlags) plan() (reports.CampaignPlan, error) {
 		p.First = first
 	}
 	if p.First > math.MaxUint64-uint64(f.seeds) {
-		return p, fmt.Errorf("--first %d: there are no %d seeds behind it", p.First, f.seeds)
+		return p, fmt.Errorf("--first %d: fewer than %d seeds follow it", p.First, f.seeds)
 	}
 	if f.shard == "" {
 		return p, nil
@@ -159,7 +159,7 @@ func (a *app) finishCampaign(c *reports.Campaign, folder *render.Folder, asJSON 
 		return &internalError{errors.Join(err, werr)}
 	}
 	if errors.Is(err, context.Canceled) {
-		return &interruptedError{fmt.Sprintf("%d of %d seeds ran; the same command with --resume goes on", c.Done, c.Plan.Share())}
+		return &interruptedError{fmt.Sprintf("%d of %d seeds ran; add --resume to the same command to continue", c.Done, c.Plan.Share())}
 	}
 	if err != nil {
 		return &internalError{err}
@@ -237,9 +237,9 @@ func (a *app) campaignShowCommand() *cobra.Command {
 	var run time.Duration
 	cmd := &cobra.Command{
 		Use:   "show SEED",
-		Short: "Print the script that a seed draws",
-		Long: `Prints the script of a seed as it is drawn. When it runs in a campaign, some of its faults may not
-happen: those whose stage is never reached, and those that no protocol can be held to.`,
+		Short: "Print the script that a seed generates",
+		Long: `Prints the script that a seed generates. A campaign may skip some of its faults: those whose
+stage is never reached, and those that exceed what the protocol is designed to survive.`,
 		Args: exactly(1, "one seed"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			seed, err := strconv.ParseUint(args[0], 10, 64)
@@ -255,7 +255,7 @@ happen: those whose stage is never reached, and those that no protocol can be he
 			return err
 		},
 	}
-	cmd.Flags().BoolVar(&unbounded, "unbounded", false, "draw for an unbounded campaign")
-	cmd.Flags().DurationVar(&run, "run", swarm.DefaultRun, "simulated length of the part with faults")
+	cmd.Flags().BoolVar(&unbounded, "unbounded", false, "generate the script for an unbounded campaign")
+	cmd.Flags().DurationVar(&run, "run", swarm.DefaultRun, "simulated length of the fault phase")
 	return cmd
 }

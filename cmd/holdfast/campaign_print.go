@@ -81,7 +81,7 @@ func (a *app) printCampaign(c *reports.Campaign, folder *render.Folder) {
 	for _, f := range c.Failures {
 		fmt.Fprintf(w, "%s seed %d  %s: %s\n  %s\n  %s\n", w.paint(f.Outcome, fmt.Sprintf("%-12s", f.Outcome)), f.Seed, f.Rule, f.Text, f.Replay, f.Reduce)
 		if !f.Repeats {
-			fmt.Fprintf(w, "  (its script alone does not fail in the same way: holdfast campaign show %d has the plan as drawn)\n", f.Seed)
+			fmt.Fprintf(w, "  (its script alone does not fail in the same way: holdfast campaign show %d prints the original plan)\n", f.Seed)
 		}
 	}
 	if c.Unlisted > 0 {

@@ -49,7 +49,7 @@ func (a *app) checkCommand() *cobra.Command {
 		Short: "Decide whether recorded client histories are linearizable",
 		Long: `Reads histories in Holdfast's own format (JSON Lines), or as Jepsen and Knossos write them:
 history.edn, history.txt and jepsen.log. It decides whether one correct object could have
-given these answers. The format is recognised by itself; docs/dev/history.md describes it.
+given these answers. The format is detected automatically; docs/dev/history.md describes it.
 The file - is standard input.`,
 		Example: "  holdfast check history.jsonl\n  holdfast check --initial 0 --html failure.html history.edn",
 		Args:    someArguments("one history file or more"),
@@ -62,7 +62,7 @@ The file - is standard input.`,
 	cmd.Flags().StringVar(&f.initial, "initial", "", "`VALUE` of every key before the first write: an integer, a text, or nil for none")
 	cmd.Flags().StringVar(&f.locks, "locks", "", fmt.Sprintf("what values of acquire mean, if the file leaves it open: %v (names of locks, or one lock)", history.KnownLocks()))
 	cmd.Flags().DurationVar(&f.timeout, "timeout", 10*time.Second, "time limit for each partition, 1ms to 1h")
-	cmd.Flags().StringVar(&f.html, "html", "", "draw the partition that decided against a pass into this `FILE`; for one history")
+	cmd.Flags().StringVar(&f.html, "html", "", "visualize the partition that did not pass in this `FILE`; for one history only")
 	cmd.Flags().BoolVar(&f.json, "json", false, "print verdicts and measures as JSON")
 	return cmd
 }

@@ -32,7 +32,7 @@ func (a *app) labCommand() *cobra.Command {
 		Use:   "lab",
 		Short: "Run real Xen hosts in emulated machines on this computer",
 		Long: `Runs real Xen hosts in emulated machines (QEMU, in software) on an ordinary Linux
-computer, without root. docs/dev/lab.md tells more.`,
+computer, without root. See docs/dev/lab.md.`,
 		Args: knownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 		PersistentPreRunE: func(*cobra.Command, []string) error {
@@ -49,7 +49,7 @@ computer, without root. docs/dev/lab.md tells more.`,
 	}
 	standard, _ := lab.Default("default") // an error is reported before any command runs
 	o.config = standard
-	cmd.PersistentFlags().StringVar(&o.name, "lab", "default", "name of the lab, up to 8 small letters and digits; several can run at a time")
+	cmd.PersistentFlags().StringVar(&o.name, "lab", "default", "name of the lab, up to 8 lowercase letters and digits; several can run at a time")
 	cmd.AddCommand(a.labBuild(o), a.labUp(o), a.labDown(o), a.labStatus(o), a.labExec(o), a.labPush(o), a.labPower(o), a.labFault(o), a.labConsole(o), a.labGuest(o), a.labCheck(o), a.labBaseline(o), a.labDemo(o), a.labSupervise())
 	return cmd
 }
@@ -81,11 +81,11 @@ func (a *app) labBuild(o *labOptions) *cobra.Command {
 
 func buildFlags(cmd *cobra.Command, o *labOptions) {
 	o.stock.add(cmd, "")
-	cmd.Flags().BoolVar(&o.config.Refresh, "refresh", false, "read Debian's index of packages anew, for newer versions")
+	cmd.Flags().BoolVar(&o.config.Refresh, "refresh", false, "reload Debian's package index to get newer versions")
 	cmd.Flags().StringVar(&o.config.Mirror, "mirror", o.config.Mirror, "mirror of Debian's archive; empty: http://deb.debian.org. HOLDFAST_MIRROR sets it for every command")
-	cmd.Flags().StringSliceVar(&o.config.Services, "guests", nil, "what guests can have from the start, with commas: redis, postgres, hvm")
+	cmd.Flags().StringSliceVar(&o.config.Services, "guests", nil, "guest features to include, separated by commas: redis, postgres, hvm")
 	cmd.Flags().BoolVar(&o.config.Witness, "witness", false, "with a witness, w: a small machine without Xen, on the management network only")
-	cmd.Flags().BoolVar(&o.config.Cold, "cold", false, "boot hosts from power-on; no state is saved, and none continued")
+	cmd.Flags().BoolVar(&o.config.Cold, "cold", false, "boot hosts from power-on; do not save or restore machine states")
 	cmd.Flags().IntVar(&o.config.Memory, "memory", o.config.Memory, "memory of each host in MiB, dom0's included")
 	cmd.Flags().IntVar(&o.config.Dom0Memory, "dom0-memory", 1024, "memory of each host's dom0 in MiB")
 	cmd.Flags().IntVar(&o.config.Processors, "host-cpus", 1, "processors of each host")
@@ -95,7 +95,7 @@ func buildFlags(cmd *cobra.Command, o *labOptions) {
 func (a *app) labDown(o *labOptions) *cobra.Command {
 	return &cobra.Command{
 		Use:   "down",
-		Short: "End the lab and remove all that it left, except the cache",
+		Short: "Stop the lab and remove its files, except the cache",
 		Args:  noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			was, err := lab.NewClient(o.config).Down(cmd.Context())
@@ -148,8 +148,8 @@ func (a *app) labExec(o *labOptions) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "exec HOST COMMAND [ARGUMENT…]",
 		Short: "Run a command in a host's dom0",
-		Long: `Runs a command in a host's dom0, with this command's input and output, and ends with its
-exit code. A single word is run by the shell. The way to the host does not depend on the
+		Long: `Runs a command in a host's dom0, with this command's input and output, and exits with its
+exit code. A single argument is run by the shell. The connection does not depend on the
 lab's networks.`,
 		Example: "  holdfast lab exec a xl list\n  holdfast lab exec a 'xl list | wc -l'",
 		Args:    atLeast(2, "a host and a command"),
@@ -163,7 +163,7 @@ lab's networks.`,
 			})
 			switch {
 			case errors.Is(err, lab.ErrNotRunning) && slices.Contains(words, "--lab"):
-				return fmt.Errorf("%w. --lab NAME stands before the host", err)
+				return fmt.Errorf("%w. --lab NAME must come before the host", err)
 			case err == nil && code != 0:
 				return remoteExit(code)
 			}
@@ -177,7 +177,7 @@ lab's networks.`,
 func (a *app) labPush(o *labOptions) *cobra.Command {
 	return &cobra.Command{
 		Use:   "push HOST FILE PLACE",
-		Short: "Copy a file to a host's dom0, whole or not at all",
+		Short: "Copy a file to a host's dom0 atomically",
 		Args:  exactly(3, "a host, a file here, and its absolute path there"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !path.IsAbs(args[2]) {
@@ -204,8 +204,8 @@ func (a *app) labPower(o *labOptions) *cobra.Command {
 	return &cobra.Command{
 		Use:   "power HOST on|cold|off|reset|freeze|thaw",
 		Short: "Switch a host's power, reset it, or stop its processor",
-		Long: `on continues the saved state of a ready host with the host's own disks; cold boots it; both
-wait until it is ready. off cuts the power. freeze stops the processor, thaw lets it go on.`,
+		Long: `on restores the saved state of a ready host with the host's own disks; cold boots it; both
+wait until it is ready. off cuts the power. freeze stops the processor, thaw resumes it.`,
 		Args: exactly(2, "a host and what to do"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return lab.NewClient(o.config).Act(cmd.Context(), args[0], args[1])
@@ -216,8 +216,8 @@ wait until it is ready. off cuts the power. freeze stops the processor, thaw let
 func (a *app) labFault(o *labOptions) *cobra.Command {
 	return &cobra.Command{
 		Use:   "fault FAULT",
-		Short: "Do a fault to the lab's network, disks or power, written as in a scenario",
-		Long: `Does a fault to the lab's network, to a host's disk or to its power, written as in a scenario
+		Short: "Inject a network, disk or power fault, in scenario syntax",
+		Long: `Injects a fault into the lab's network, a host's disk or its power, written as in a scenario
 script (docs/dev/scenarios.md), with the hosts' names. What each fault does is in docs/dev/lab.md
 and docs/dev/lab-network.md.`,
 		Example: "  holdfast lab fault 'cut a1 a <-> b for 10s'\n  holdfast lab fault 'disk-slow a db by 50ms for 1m'\n  holdfast lab fault 'power-off b lose-unsynced'\n  holdfast lab fault 'isolate b'\n  holdfast lab fault heal-all",

@@ -32,10 +32,10 @@ func (a *app) labBaseline(o *labOptions) *cobra.Command {
 	var f baselineFlags
 	cmd := &cobra.Command{
 		Use:   "baseline",
-		Short: "Measure what today's ways to protect a VM do when something fails",
+		Short: "Compare Holdfast with Remus and DRBD under faults",
 		Long: `Runs the scripts of scenarios/baseline with each driver, each several times, on a lab of its own, and
-prints what came of them as tables. Results and histories are kept below --out; a run that is done is not
-made again, so that an interrupted command goes on where it ended. The lab's name is "baseline", unless
+prints the results as tables. Results and histories are saved in --out. Completed runs are not
+repeated, so an interrupted command can be resumed. The lab's name is "baseline", unless
 --lab gives another.`,
 		Example: "  holdfast lab baseline --runs 10\n  holdfast lab baseline --runs 0 --out docs/performance.jsonl",
 		Args:    noArguments,
@@ -95,7 +95,7 @@ func (a *app) baseline(ctx context.Context, c lab.Config, f baselineFlags) error
 	}
 	failed := p.Run(ctx)
 	if ctx.Err() != nil {
-		return &interruptedError{"what is done is kept in " + f.out + "; the same command goes on"}
+		return &interruptedError{"completed runs are saved in " + f.out + "; repeat the command to continue"}
 	}
 	if err := a.writeTables(f); err != nil {
 		return err

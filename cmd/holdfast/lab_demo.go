@@ -37,7 +37,7 @@ type demonstration struct {
 var (
 	smallDemo = demonstration{
 		script: demoScript, pace: 10,
-		start: "Two hosts with Xen and a witness start, each in an emulated machine. The first time everything is fetched and made, which takes minutes.",
+		start: "Two hosts with Xen and a witness start, each in an emulated machine. The first run downloads and builds their images, which takes minutes.",
 		ready: "Host a runs a guest that keeps everything in memory.",
 	}
 	stockDemo = demonstration{
@@ -147,7 +147,7 @@ func (n *narrator) tell(format string, args ...any) {
 
 // demoSteps are the sentences of the story.
 var demoSteps = map[certify.Step]string{
-	certify.StepProtect:   "holdfast init, holdfast join, holdfast protect vm ft: the guest runs on while its memory is copied to host b.",
+	certify.StepProtect:   "holdfast init, holdfast join, holdfast protect vm ft: the guest keeps running while its memory is copied to host b.",
 	certify.StepProtected: "The guest is redundant. Four clients write and read, as fast as they are answered.",
 	certify.StepFault:     "Host a loses its power, without a warning.",
 	certify.StepEnd:       "The clients stop, and read once more what they had written.",
@@ -188,15 +188,15 @@ func demoVerdict(real *certify.Real) string {
 func (n *narrator) conclude(s *reports.Scenario, real *certify.Real) *render.Story {
 	pause := fmt.Sprintf("%.1f s", time.Duration(real.PauseNS).Seconds())
 	if real.RecoveryNS >= 0 {
-		n.tell("Host b had gone on with the guest, from memory. The clients had waited for %s, and %d of their connections broke.", pause, real.Resets)
+		n.tell("Host b resumed the guest from memory. The clients waited for %s, and %d of their connections broke.", pause, real.Resets)
 	}
 	n.tell("%s", demoVerdict(real))
 	for _, f := range s.Failures {
-		n.tell("Not as it should be: %s: %s", f.Rule, f.Text)
+		n.tell("Failed expectation: %s: %s", f.Rule, f.Text)
 	}
 	story := &render.Story{Headline: "A host died, and nothing was lost.", Lines: n.lines, Scenario: *s}
 	if s.Outcome != reports.Pass {
-		story.Headline = "This did not go as it should."
+		story.Headline = "The demo failed."
 	}
 	story.Lead = fmt.Sprintf("Clients saw a pause of %s on emulated hosts, which are about %.0f times slower than real ones.", pause, real.Calibration.Factor)
 	return story

@@ -30,7 +30,7 @@ func (g *guestFlags) add(cmd *cobra.Command) {
 	g.flags = cmd.Flags()
 	cmd.Flags().StringVar(&g.kind, "type", string(lab.PVH), "how the guest is virtualised: pvh, pv or hvm")
 	cmd.Flags().StringVar(&g.service, "service", string(lab.Registers), "what the guest serves: registers, redis or postgres")
-	cmd.Flags().BoolVar(&g.durable, "durable", false, "the guest keeps what clients write on a disk; so it does anyway with --on, redis and postgres")
+	cmd.Flags().BoolVar(&g.durable, "durable", false, "store the service's data on a disk; implied by --on, redis and postgres")
 	cmd.Flags().StringVar(&g.disk, "on", "/dev/lab/data", "device of dom0 that is the guest's disk")
 	cmd.Flags().IntVar(&g.Memory, "guest-memory", 0, "memory of the guest in MiB (default 128, for postgres and hvm 256, on stock hosts 384)")
 	cmd.Flags().IntVar(&g.VCPUs, "vcpus", 1, "processors of the guest")
@@ -127,7 +127,7 @@ func (a *app) labCheck(o *labOptions) *cobra.Command {
 	}
 	g.add(cmd)
 	cmd.Flags().IntVar(&operations, "operations", 100, "operations of the client")
-	cmd.Flags().BoolVar(&faults, "faults", false, "instead, do every kind of fault and look from inside whether it does what it says; host b loses its power and the data on its disks")
+	cmd.Flags().BoolVar(&faults, "faults", false, "instead, inject every kind of fault and verify its effect from inside; host b loses its power and the data on its disks")
 	return cmd
 }
 

@@ -37,8 +37,8 @@ func (a *app) labUp(o *labOptions) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "up",
 		Short: "Start the lab in the background and wait until its hosts are ready",
-		Long: `Starts the lab in the background and waits until all its hosts are ready. Whatever the cache
-lacks is made first. Ctrl-C ends it all again.`,
+		Long: `Starts the lab in the background and waits until all its hosts are ready. Missing images
+are built first. Ctrl-C cancels the start.`,
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if withGuest {
@@ -150,7 +150,7 @@ func spawnSupervisor(c lab.Config) (*exec.Cmd, io.ReadCloser, error) {
 func (a *app) labSupervise() *cobra.Command {
 	return &cobra.Command{
 		Use:    "supervise",
-		Short:  "Be the process of a lab (started by up)",
+		Short:  "Run a lab's background process (started by up)",
 		Hidden: true,
 		Args:   noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {

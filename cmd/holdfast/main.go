@@ -89,16 +89,15 @@ func (a *app) root() *cobra.Command {
 	root := &cobra.Command{
 		Use:   "holdfast",
 		Short: "Keep virtual machines running when hardware fails, and prove it",
-		Long: `Holdfast keeps virtual machines on Xen running through the failure of the hardware
-under them. This tool runs a pool of hosts, and proves the claim: it runs fault scenarios
-against the protocol engine on a simulated pool and checks what clients saw.
+		Long: `Holdfast keeps Xen virtual machines running when a host fails. This tool manages a pool
+of hosts. It also verifies Holdfast, by running fault scenarios and checking what clients saw.
 
-Exit codes of proofs: 0 pass, 1 safety, 2 usage or bad input, 3 liveness, 4 crash,
-5 inconclusive, 130 interrupted. Those of a pool's commands: 0 done or redundant,
-1 refused or not redundant, 2 usage, 3 not finished in time, 4 no majority or no answer,
-5 outcome unknown, 130 interrupted.
+Exit codes of pool commands: 0 done or redundant, 1 refused or not redundant, 2 usage error,
+3 not finished in time, 4 no quorum or no response, 5 outcome unknown, 130 interrupted.
+Exit codes of verification commands: 0 pass, 1 safety, 2 usage error or bad input, 3 liveness,
+4 crash, 5 inconclusive, 130 interrupted.
 
-The shell completes commands, names and values: "holdfast completion --help" says how.`,
+To enable shell completion, see "holdfast completion --help".`,
 		Version:       versionLine(thisTool()),
 		Args:          knownCommand,
 		SilenceUsage:  true,
@@ -113,10 +112,10 @@ The shell completes commands, names and values: "holdfast completion --help" say
 		return fmt.Errorf("%w; %q lists the flags", err, cmd.CommandPath()+" --help")
 	})
 	if pool := a.poolCommands(); len(pool) > 0 {
-		root.AddGroup(&cobra.Group{ID: groupPool, Title: "Run a pool:"})
+		root.AddGroup(&cobra.Group{ID: groupPool, Title: "Pool commands:"})
 		addGroup(root, groupPool, pool...)
 	}
-	root.AddGroup(&cobra.Group{ID: groupProof, Title: "Prove it:"})
+	root.AddGroup(&cobra.Group{ID: groupProof, Title: "Verification commands:"})
 	addGroup(root, groupProof, a.certifyCommand(), a.campaignCommand(), a.replayCommand(), a.reduceCommand(), a.checkCommand(), a.scenariosCommand(), a.reportCommand(), a.labCommand())
 	root.AddCommand(a.versionCommand())
 	a.complete(root)

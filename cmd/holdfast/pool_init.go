@@ -28,10 +28,10 @@ type machine struct {
 // flags adds the flags of a machine to a command.
 func (m *machine) flags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&m.name, "name", "", "the member's name (default: that of the machine)")
-	f.StringVar(&m.network.Management, "management", "", "this machine's IP address on the network of all members (default: its only one)")
-	f.StringVar(&m.network.A1, "a1", "", "this machine's IP address on the first cable between the hosts")
-	f.StringVar(&m.network.A2, "a2", "", "this machine's IP address on the second cable between the hosts")
+	f.StringVar(&m.name, "name", "", "the member's name (default: the host name)")
+	f.StringVar(&m.network.Management, "management", "", "this machine's IP address on the management network (default: its only address)")
+	f.StringVar(&m.network.A1, "a1", "", "this machine's IP address on the first replication link")
+	f.StringVar(&m.network.A2, "a2", "", "this machine's IP address on the second replication link")
 	f.IntVar(&m.network.Port, "port", member.Port, "TCP port on which members listen for each other")
 	f.StringVar(&m.config, "config", member.ConfigFile, "configuration file of this machine")
 	f.StringVar(&m.state, "state", member.StateFolder, "folder with the member's key and the pool's log")
@@ -98,13 +98,13 @@ func (a *app) initCommand() *cobra.Command {
 	var alone bool
 	cmd := &cobra.Command{
 		Use:   "init POOL",
-		Short: "Begin a pool on this host, and print how the others join",
-		Long: `Makes this host the first member of a new pool called POOL, and starts the daemon. Prints a line to type
-on the second host, and one for the witness. Each works once, within an hour; holdfast invite makes new ones.`,
+		Short: "Create a pool on this host, and print the join commands",
+		Long: `Makes this host the first member of a new pool called POOL, and starts the daemon. Prints a join command
+for the second host and one for the witness. Each is valid once, for an hour; holdfast invite prints new ones.`,
 		Example: "  holdfast init plant --a1 10.1.1.1 --a2 10.1.2.1",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return errors.New("init wants a name for the new pool: holdfast init POOL")
+				return errors.New("init needs a name for the new pool: holdfast init POOL")
 			}
 			return nil
 		},
@@ -113,7 +113,7 @@ on the second host, and one for the witness. Each works once, within an hour; ho
 		},
 	}
 	m.flags(cmd)
-	cmd.Flags().BoolVar(&alone, "no-witness", false, "print no line for a witness; without one, each host stops when the other fails")
+	cmd.Flags().BoolVar(&alone, "no-witness", false, "do not invite a witness; without one, the pool loses quorum when a host fails")
 	return cmd
 }
 
@@ -121,7 +121,7 @@ on the second host, and one for the witness. Each works once, within an hour; ho
 func (a *app) beginPool(ctx context.Context, m *machine, pool string, alone bool) error {
 	if old, err := member.ReadIdentity(m.state); !errors.Is(err, member.ErrNone) {
 		if err == nil {
-			err = fmt.Errorf("this machine belongs to the pool %s already", old.Pool)
+			err = fmt.Errorf("this machine already belongs to the pool %s", old.Pool)
 		}
 		return err
 	}
@@ -151,14 +151,14 @@ func (a *app) beginPool(ctx context.Context, m *machine, pool string, alone bool
 	if err := m.enter(ctx, i); err != nil {
 		return err
 	}
-	fmt.Fprintf(a.out, "Pool %s stands on %s alone. It protects nothing before a second host is in it.\n", pool, m.name)
+	fmt.Fprintf(a.out, "Created pool %s with %s as its only member. VMs can be protected once a second host has joined.\n", pool, m.name)
 	for _, t := range tokens {
-		who := "On the second host, within an hour"
+		who := "On the second host, run this within an hour"
 		if m.network.A1 != "" {
-			who += ", with its own --a1 and --a2"
+			who += ", adding its own --a1 and --a2"
 		}
 		if t.Role == member.Witness {
-			who = "On a third machine, the witness, within an hour; any Linux will do"
+			who = "On the witness, which can be any Linux machine, run this within an hour"
 		}
 		fmt.Fprintf(a.out, "\n%s:\n  holdfast join %s\n", who, t)
 	}
@@ -169,11 +169,11 @@ func (a *app) joinCommand() *cobra.Command {
 	var m machine
 	cmd := &cobra.Command{
 		Use:   "join TOKEN",
-		Short: "Make this machine a member of a pool: a host or a witness, as the token says",
+		Short: "Add this machine to a pool, as a host or witness",
 		Long:  "Makes this machine a member of a pool, and starts the daemon. TOKEN is what \"holdfast init\" or \"holdfast invite\" printed on another member.",
 		Args: func(_ *cobra.Command, args []string) error { // a token that was copied with line breaks is several
 			if len(args) == 0 {
-				return errors.New("join wants the token that \"holdfast init\" or \"holdfast invite\" printed on a member: holdfast join TOKEN")
+				return errors.New("join needs the token that \"holdfast init\" or \"holdfast invite\" printed on a member: holdfast join TOKEN")
 			}
 			return nil
 		},
@@ -196,7 +196,7 @@ func (a *app) joinPool(ctx context.Context, m *machine, args []string) error {
 	}
 	if old, err := member.ReadIdentity(m.state); !errors.Is(err, member.ErrNone) {
 		if err == nil {
-			err = fmt.Errorf("this machine belongs to the pool %s already", old.Pool)
+			err = fmt.Errorf("this machine already belongs to the pool %s", old.Pool)
 		}
 		return err
 	}

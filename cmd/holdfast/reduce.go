@@ -43,7 +43,7 @@ func (a *app) reduceCommand() *cobra.Command {
 		Use:   "reduce FILE|NAME",
 		Short: "Search for the smallest script that fails in the same way",
 		Long: `Removes what a failing script does not need: first whole actions, then options, hosts, VMs, load
-and time. When that helps no more it draws scripts of fewer actions at other times and places.
+and time. It then tries scripts with fewer actions, at other times and on other targets.
 The result fails with the same rule, and its first line says with which seed.
 It is printed, or written to the file given with --out.`,
 		Example: "  holdfast reduce out/campaign/failures/seed-42.hfs --seed 42 --out small.hfs",
@@ -58,11 +58,11 @@ It is printed, or written to the file given with --out.`,
 	}
 	flags := cmd.Flags()
 	flags.Uint64Var(&f.seed, "seed", 1, "seed with which the script fails")
-	flags.StringVar(&f.rule, "rule", "", "the `RULE` that must go on failing, such as R2 or history; the first that fails if not given")
+	flags.StringVar(&f.rule, "rule", "", "the `RULE` that must keep failing, such as R2 or history; the first that fails if not given")
 	flags.StringVar(&f.out, "out", "", "write the result to this `FILE` instead of printing it")
 	flags.IntVar(&f.jobs, "jobs", runtime.GOMAXPROCS(0), "candidates to run at a time, 1 or more")
-	flags.IntVar(&f.tries, "tries", 3, "other seeds to try when the first helps no more")
-	flags.DurationVar(&f.budget, "time", 50*time.Second, "end after so much real time with what was found")
+	flags.IntVar(&f.tries, "tries", 3, "number of other seeds to try when the first gives no more progress")
+	flags.DurationVar(&f.budget, "time", 50*time.Second, "real time limit; the best result so far is kept")
 	flags.BoolVar(&f.json, "json", false, "print the result as JSON")
 	return cmd
 }
@@ -124,7 +124,7 @@ func (a *app) printReduced(r *reduce.Result, s source, f reduceFlags, wall time.
 	}
 	ended := ""
 	if !r.Finished {
-		ended = "; the time was over, more may be possible with --time"
+		ended = "; the time limit was reached, and a longer --time may reduce it further"
 	}
 	fmt.Fprintf(a.err, "%d of %d actions are left after %d runs in %s%s\nreplay: %s\n", len(r.Script.Actions), r.Before, r.Runs,
 		reports.FormatNS(wall.Nanoseconds()), ended, reports.Scenario{Path: where, Seed: r.Seed}.Replay())

@@ -16,7 +16,7 @@ import (
 func (a *app) reportCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "report",
-		Short: "Put reports together",
+		Short: "Merge reports",
 		Args:  knownCommand,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -29,7 +29,7 @@ func (a *app) mergeCommand() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "merge FOLDER…",
-		Short: "Put the shards of a campaign together",
+		Short: "Merge the shards of a campaign",
 		Long: `Reads campaign.json from each folder and writes one campaign with the scripts of all failures. The
 shards must have the same plan and version. If one is missing the result is inconclusive.`,
 		Example: "  holdfast report merge out/shard-* --out out/campaign",

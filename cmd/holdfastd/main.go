@@ -31,7 +31,7 @@ func main() {
 	flag.StringVar(&p.config, "config", member.ConfigFile, "configuration `file` of this machine")
 	flag.StringVar(&p.state, "state", member.StateFolder, "`folder` with the member's key and the pool's log")
 	flag.StringVar(&p.run, "run", member.RunFolder, "`folder` with the daemon's sockets")
-	check := flag.Bool("check", false, "check the configuration and end")
+	check := flag.Bool("check", false, "check the configuration and exit")
 	verbose := flag.Bool("verbose", false, "log every checkpoint")
 	flag.Parse()
 	ctx, cancel := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
@@ -49,7 +49,7 @@ func main() {
 		err = p.work(ctx, c, log)
 	}
 	if errors.Is(err, syscall.EROFS) {
-		err = fmt.Errorf("%w. The kernel does that after an error of the disk: look at the disk, and reboot this machine to have its file system checked", err)
+		err = fmt.Errorf("%w. The kernel makes a file system read-only after a disk error: check the disk, and reboot this machine to repair the file system", err)
 	}
 	if err != nil && !errors.Is(err, context.Canceled) {
 		fmt.Fprintln(os.Stderr, "holdfastd:", err)
@@ -68,7 +68,7 @@ func reportCheck(path string) error {
 	flag.Visit(func(f *flag.Flag) { named = named || f.Name == "config" })
 	switch {
 	case err == nil:
-		fmt.Println(path, "is in order")
+		fmt.Println(path, "is valid")
 	case named:
 		return fmt.Errorf("%w %s: there is no such file", member.ErrConfig, path)
 	default:
@@ -149,7 +149,7 @@ func (p places) work(ctx context.Context, c member.Config, log *slog.Logger) err
 	cfg.Started = func(d *daemon.Daemon) {
 		server, err := api.Listen(filepath.Join(p.run, member.Socket), d.Operators(), log)
 		if err != nil {
-			log.Error("operators cannot reach this member", "error", err)
+			log.Error("cannot serve the API", "error", err)
 			return
 		}
 		context.AfterFunc(ctx, func() { _ = server.Close() })
@@ -157,7 +157,7 @@ func (p places) work(ctx context.Context, c member.Config, log *slog.Logger) err
 			go daemon.ServeMonitor(ctx, c.Metrics.Listen, d.Monitor(), log)
 		}
 		worked = true
-		member.Notify("READY=1\nSTATUS=" + identity.Name + " works in the pool " + identity.Pool)
+		member.Notify("READY=1\nSTATUS=" + identity.Name + " is a member of the pool " + identity.Pool)
 		if every := member.Watchdog(); every > 0 {
 			go d.Beat(every/3, func() { member.Notify("WATCHDOG=1") })
 		}

@@ -110,7 +110,7 @@ func TestBadMachines(t *testing.T) {
 		}, []string{"--check"}},
 		{"identity of a newer version", "it has format 2", func(m *machine) { m.write("state/identity.json", `{"format": 2}`) }, nil},
 		{"journal of a newer version", "install that one again", func(m *machine) { m.write("state/log", "holdfast journal 2\nxyz") }, nil},
-		{"damaged journal", "let this member join anew", func(m *machine) { m.write("state/log", "nonsense") }, nil},
+		{"damaged journal", "join this member to the pool again", func(m *machine) { m.write("state/log", "nonsense") }, nil},
 		{"no folder", "not a directory", func(m *machine) { m.write("run", "") }, nil},
 		{"port in use", "another program uses 127.0.0.1:", func(m *machine) {
 			l, err := net.Listen("tcp", m.ports[0])
@@ -177,9 +177,9 @@ func TestUnderSystemd(t *testing.T) {
 	cmd.Env = append(cmd.Env, "NOTIFY_SOCKET="+m.folder+"/notify", "WATCHDOG_USEC=300000")
 	require.NoError(t, cmd.Start())
 	defer func() { _ = cmd.Process.Kill() }()
-	heard("READY=1\nSTATUS=w works in the pool plant")
+	heard("READY=1\nSTATUS=w is a member of the pool plant")
 	heard("WATCHDOG=1")
-	m.fails("another holdfastd works there already")
+	m.fails("another holdfastd is already using it")
 
 	require.Eventually(t, func() bool {
 		answer, err := http.Get("http://" + m.ports[1] + "/health")

@@ -58,7 +58,7 @@ func (l *Log) announce(out *model.Effects) {
 	}
 	if l.overruled {
 		l.overruled = false
-		out.Notify(model.NoticeOverride, 0, l.cfg.ID).Detail = "others were told to go on without this member, which does not vote until it has caught up"
+		out.Notify(model.NoticeOverride, 0, l.cfg.ID).Detail = "other members were told to continue without this member, which does not vote until it has caught up"
 	}
 }
 

@@ -59,7 +59,7 @@ func (p *Primary) localError(now model.Time, o *op, out *model.Effects) {
 		p.remoteFailed, o.owed = true, true
 	default:
 		o.busy, o.need = 0, 0 // the last copy: the guest must know
-		p.sayUnfit("the last copy in sync failed an operation, and the guest was told", out)
+		p.sayUnfit("the last copy in sync failed an operation, and the guest got an I/O error", out)
 		p.complete(o, true, out)
 	}
 }

@@ -346,7 +346,7 @@ func (p *Primary) record(o *op, out *model.Effects) {
 }
 
 // noRecord is said of a last copy that does not take records; see IntentDone.
-const noRecord = "the last copy in sync refuses to record which blocks are about to differ; writes to others wait, and no second copy is made, until it takes records again"
+const noRecord = "the last copy in sync cannot write its write-intent log; until it can, writes to unlogged extents wait, and no resync starts"
 
 // sayUnrecorded says, once until a record succeeds, that the last copy takes none.
 func (p *Primary) sayUnrecorded(out *model.Effects) {

@@ -213,9 +213,9 @@ func (v *View) misplaced(rule model.SiteRule, node, primary model.NodeID) string
 	case rule == model.SiteAny || planted.On(planted.SitesIgnored):
 		return ""
 	case here == model.NoSite:
-		return fmt.Sprintf("host %d: nobody said at which site it is", node)
+		return fmt.Sprintf("host %d: its site is not set", node)
 	case there == model.NoSite:
-		return fmt.Sprintf("host %d: nobody said at which site host %d is", node, primary)
+		return fmt.Sprintf("host %d: the site of host %d is not set", node, primary)
 	case rule == model.SiteOther && here == there:
 		return fmt.Sprintf("host %d: same site as host %d", node, primary)
 	case rule == model.SiteSame && here != there:

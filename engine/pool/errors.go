@@ -10,9 +10,9 @@ var (
 	ErrUnknownVM = errors.New("the VM does not exist")
 	// ErrStale: somebody was first. The VM's generation or era is not the expected one. Or the part that was to be
 	// retired has another rule now, or lost its faults.
-	ErrStale = errors.New("what it starts from is not so any more")
+	ErrStale = errors.New("the state that it is based on has changed")
 	// ErrOvertaken: the member's order with this number, or a later one, was decided before. Only Apply returns it.
-	ErrOvertaken = errors.New("this order of the member, or a later one, was decided before")
+	ErrOvertaken = errors.New("this operation of the member, or a later one, was already decided")
 	// ErrProposer: this member may not propose this.
 	ErrProposer = errors.New("the proposer is not entitled to it")
 	// ErrHomes: the homes are not two hosts of the pool, or the level is unknown.

@@ -103,7 +103,7 @@ func TestPolicyCommands(t *testing.T) {
 	}
 	refused = apply(create(1, 1, 3)).Refused
 	require.ErrorIs(t, refused, policy.ErrNoPlace)
-	require.EqualError(t, refused, "create of VM 1 by member 1: policies do not allow it: no place for the VM: host 3: nobody said at which site it is")
+	require.EqualError(t, refused, "create of VM 1 by member 1: policies do not allow it: no place for the VM: host 3: its site is not set")
 	require.True(t, apply(create(1, 1, 2)).OK)
 	require.EqualError(t, apply(create(9, 2, 3)).Refused, "create of VM 9 by member 1: policies do not allow it: no place for the VM: host 2: 1024 of 2048 MiB used or reserved, 2048 needed")
 	require.True(t, apply(create(9, 1, 3)).OK)
@@ -144,7 +144,7 @@ func TestPolicyOfThirdHomes(t *testing.T) {
 	}
 	require.True(t, apply(Command{Kind: KindCreate, VM: 1, Node: 1, Level: model.LevelFT, Homes: model.Nodes(1, 2)}).OK)
 	_, err := s.Third(1, model.Nodes(1, 3, 4))
-	require.EqualError(t, err, "no place for the VM: host 3: nobody said at which site it is; host 4: nobody said at which site it is")
+	require.EqualError(t, err, "no place for the VM: host 3: its site is not set; host 4: its site is not set")
 	require.ErrorIs(t, apply(Command{Kind: KindRehome, VM: 1, Expect: 1, Homes: model.Nodes(1, 3)}).Refused, ErrPolicy)
 	require.True(t, apply(Command{Kind: KindPolicy, Node: 4, Policy: model.Policy{Kind: model.PolicyHost, Site: 9}}).OK)
 	third, err := s.Third(1, model.Nodes(1, 3, 4))

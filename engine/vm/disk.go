@@ -119,13 +119,13 @@ func (d *disk) sayLacks(unfit bool) {
 	case d.standing.Trust == Stale && d.cfg.InSync == model.Nodes(d.Self):
 		notice.Detail = wentBack + "it is the only copy in sync, so an operator has to choose the copy to start from"
 	case d.standing.Trust == Stale:
-		notice.Detail = wentBack + "it counts again after a full resync"
+		notice.Detail = wentBack + "it is used again after a full resync"
 	case unfit:
-		notice.Detail = "it called writes durable and lost them; replace the disk or turn its write cache off, then it is copied anew"
+		notice.Detail = "it lost writes that it had reported durable; replace the disk or turn its write cache off, and it is resynced"
 	case d.cfg.InSync == model.Nodes(d.Self):
-		notice.Detail = "it is the only copy in sync, and lacks writes that it had called durable; an operator has to choose the copy to start from"
+		notice.Detail = "it is the only copy in sync, and lacks writes that it had reported durable; an operator has to choose the copy to start from"
 	default:
-		notice.Detail = "it lacks writes that it had called durable, and is copied anew"
+		notice.Detail = "it lacks writes that it had reported durable, and is fully resynced"
 	}
 }
 

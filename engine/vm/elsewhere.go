@@ -36,7 +36,7 @@ func (v *VM) reconcileElsewhere() {
 }
 
 // OutcomeUnknown is said of an order whose end nobody saw.
-var OutcomeUnknown = Obstacle{model.CodeOutcomeUnknown, "it is not known what became of the order while this host was away; look at what it is about, and give it again if need be"}
+var OutcomeUnknown = Obstacle{model.CodeOutcomeUnknown, "the outcome of the operation is unknown, because this host was away; check the status, and try again if necessary"}
 
 // noPoint is why nothing can be started from a recovery copy.
 var noPoint = Obstacle{model.CodeRecoveryCopy, "the recovery copy has no consistent point yet; wait until the first one is complete"}
@@ -78,7 +78,7 @@ func (v *VM) failOver() {
 }
 
 // Undecided is why an order was not carried out that the log had to decide.
-var Undecided = Obstacle{model.CodeNoMajority, "the pool did not decide it in time; give the order again"}
+var Undecided = Obstacle{model.CodeNoMajority, "the pool did not decide it in time; try again"}
 
 // beginReturn ends the instance for a fail-back, once little is missing at the former homes; the last point is shipped without it.
 func (v *VM) beginReturn() {

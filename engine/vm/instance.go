@@ -118,7 +118,7 @@ func (i *instance) whyStopped() Obstacle {
 // off and retired are why a VM stays where it is.
 var (
 	off     = Obstacle{model.CodeOff, "the VM is switched off, and stays where it is; start it first"}
-	retired = Obstacle{model.CodeOutOfService, "the VM is out of service because of its failures, and stays where it is; have its faults cleared, and give the order again if it is to be moved"}
+	retired = Obstacle{model.CodeOutOfService, "the VM is out of service because of its failures, and stays where it is; clear its faults, and try again to move it"}
 )
 
 // shutDown asks the guest of a VM that is off to end, and reports whether its time is over: it is to be ended. A VM that was switched on

@@ -7,10 +7,10 @@ import (
 
 // Why this host does not carry an operator's order out.
 var (
-	NotHere     = Obstacle{model.CodeNotHere, "this host has nothing of the VM"}
-	notRunning  = Obstacle{model.CodeNotHere, "the VM does not run at present; look at it, and give the order again when it does"}
-	otherSilent = Obstacle{model.CodeOtherHomeNotReady, "the other home does not answer, or cannot run the VM"}
-	busy        = Obstacle{model.CodeBusy, "another order about the VM is under way; wait until it is done"}
+	NotHere     = Obstacle{model.CodeNotHere, "this host has no copy of the VM"}
+	notRunning  = Obstacle{model.CodeNotHere, "the VM is not running; try again when it runs"}
+	otherSilent = Obstacle{model.CodeOtherHomeNotReady, "the other host does not answer, or cannot run the VM"}
+	busy        = Obstacle{model.CodeBusy, "another operation on the VM is under way; wait until it is done"}
 )
 
 // Order begins to carry out an order that takes this host several steps, unless something is in the way.
@@ -54,7 +54,7 @@ func (v *VM) Refuse(o *model.Order) Obstacle {
 	case v.instance.stopped():
 		return v.instance.whyStopped()
 	case !v.complete():
-		return Obstacle{model.CodeOtherHomeNotReady, "the other home is not ready to take the VM over; wait until it is protected"}
+		return Obstacle{model.CodeOtherHomeNotReady, "the other host is not ready to take the VM over; wait until it is protected"}
 	case v.partner.peer().Silent || v.partner.cannotRun() || v.cfg.Shared && !v.partner.able():
 		return otherSilent
 	}
@@ -161,11 +161,11 @@ func (v *VM) endWish() {
 		}
 	case model.OrderReplaceHome:
 		if v.partner.askedIn != v.cfg.Gen {
-			v.wish.denied(Obstacle{model.CodeNoAnswer, "the second copy could not be moved in time; look at the new home, and give the order again"})
+			v.wish.denied(Obstacle{model.CodeNoAnswer, "the second copy could not be moved in time; check the new host, and try again"})
 		}
 	case model.OrderFailBack:
 		if v.shipping.last == nil {
-			v.wish.denied(Obstacle{model.CodeOtherHomeNotReady, "the copy at the former homes has not caught up in time; give the order again when it has"})
+			v.wish.denied(Obstacle{model.CodeOtherHomeNotReady, "the copy at the former homes has not caught up in time; try again when it has"})
 		}
 	}
 }
@@ -174,7 +174,7 @@ func (v *VM) endWish() {
 func (v *VM) moved(next *pool.Config) {
 	if v.wish.is(model.OrderMigrate) {
 		if next.Primary == v.Self {
-			v.wish.denied(Obstacle{model.CodeFailed, "the VM could not be moved; give the order again if it is to run on its other home"})
+			v.wish.denied(Obstacle{model.CodeFailed, "the VM could not be moved to its other host; try again"})
 		} else {
 			v.wish.granted()
 		}
@@ -183,7 +183,7 @@ func (v *VM) moved(next *pool.Config) {
 		return
 	}
 	if v.wish.is(model.OrderReplaceHome) {
-		v.wish.denied(Obstacle{model.CodeNotHere, "the VM runs on its other home by now; give the order again if it is to have another second home"})
+		v.wish.denied(Obstacle{model.CodeNotHere, "the VM runs on its other home by now; try again if it still needs another second home"})
 	}
 	v.partner.stay()
 }
@@ -194,6 +194,6 @@ func (v *VM) endWishForPartner(home model.NodeID) {
 	case v.wish.is(model.OrderReplaceHome) && home == v.partner.instead:
 		v.wish.granted()
 	case v.wish.is(model.OrderReplaceHome) || v.wish.is(model.OrderMigrate):
-		v.wish.denied(Obstacle{model.CodeNotHere, "the VM has another second home by now; look at it, and give the order again if need be"})
+		v.wish.denied(Obstacle{model.CodeNotHere, "the VM has another second home by now; check the status, and try again if necessary"})
 	}
 }

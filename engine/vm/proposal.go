@@ -42,7 +42,7 @@ func (p *proposal) make(cmd pool.Command) {
 		p.since = model.Never // said once
 		notice := p.notify(model.NoticeNoQuorum, cmd.Node)
 		notice.Gen = p.cfg.Gen
-		notice.Detail = "no majority of the pool answers; restore the connection to another member, or, if it is certain that the other host is dead, declare it dead"
+		notice.Detail = "the pool has no quorum; restore the connection to another member, or, if it is certain that the other host is dead, declare it dead"
 	}
 }
 

@@ -30,7 +30,7 @@ func (r *recovery) keep() {
 	}
 	if r.target != nil && r.target.Failed() {
 		r.target = nil
-		r.endTest(Obstacle{model.CodeFailed, "the recovery copy failed during the test; give the order again when it works"})
+		r.endTest(Obstacle{model.CodeFailed, "the recovery copy failed during the test; try again when it works"})
 		r.fail()
 	}
 	if r.target != nil || r.opening != 0 {
@@ -80,7 +80,7 @@ func (r *recovery) overrule() {
 }
 
 // copyGone is why a fail-over or a test that was ordered is over.
-var copyGone = Obstacle{model.CodeRecoveryCopy, "the recovery copy that the order was about is none any more: it was removed, the VM runs from it, or an operator's override began another history; look at the VM, and give the order again where it has one"}
+var copyGone = Obstacle{model.CodeRecoveryCopy, "the recovery copy no longer exists: it was removed, the VM runs from it, or an operator's override began another history; check the VM's status, and try again where it has one"}
 
 // beginTest runs the VM from a snapshot of the copy.
 func (r *recovery) beginTest() {

@@ -101,7 +101,7 @@ func (v *VM) Govern(move policy.Move, due bool) (changed bool) {
 	if yield := mine && move.Kind == policy.MoveSides; p.takes(yield) {
 		changed = true
 		if yield {
-			v.notify(model.NoticeMoving, move.To).Detail = "its second home goes on with it"
+			v.notify(model.NoticeMoving, move.To).Detail = "it moves to its second home"
 		}
 	}
 	switch {

@@ -136,7 +136,7 @@ func (v *VM) Overrule() {
 	}
 	v.cfg = pool.Config{}
 	v.recovery.overrule()
-	v.wish.denied(Obstacle{model.CodeChanged, "an operator's override began another history; the VM stays where that has it, and the order has to be given again"})
+	v.wish.denied(Obstacle{model.CodeChanged, "an operator's override began another history; the VM stays where that has it, and the command must be repeated"})
 	v.shipping.overrule()
 	v.storage.overrule()
 	v.proposal.overrule()

@@ -19,7 +19,7 @@ const Group = "holdfast"
 func identify(conn net.Conn) (Giver, error) {
 	local, ok := conn.(*net.UnixConn)
 	if !ok {
-		return Giver{}, errors.New("only connections of this machine can tell who they are")
+		return Giver{}, errors.New("only local connections have credentials")
 	}
 	raw, err := local.SyscallConn()
 	if err != nil {
@@ -34,7 +34,7 @@ func identify(conn net.Conn) (Giver, error) {
 		}
 	})
 	if err := errors.Join(err, failure); err != nil {
-		return Giver{}, fmt.Errorf("find out who asks: %w", err)
+		return Giver{}, fmt.Errorf("identify the caller: %w", err)
 	}
 	return giver(peer.Uid, append(groups, peer.Gid)), nil
 }

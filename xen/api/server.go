@@ -32,15 +32,15 @@ func Listen(path string, member Member, log *slog.Logger) (*Server, error) {
 
 func listen(path string, member Member, log *slog.Logger, who func(net.Conn) (Giver, error)) (*Server, error) {
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
-		return nil, fmt.Errorf("listen for operators: %w", err)
+		return nil, fmt.Errorf("listen on the API socket: %w", err)
 	}
 	listener, err := net.Listen("unix", path)
 	if err != nil {
-		return nil, fmt.Errorf("listen for operators: %w", err)
+		return nil, fmt.Errorf("listen on the API socket: %w", err)
 	}
 	// Everybody may connect, so that whoever may do nothing is told why.
 	if err := os.Chmod(path, 0o666); err != nil {
-		return nil, errors.Join(fmt.Errorf("listen for operators: %w", err), listener.Close())
+		return nil, errors.Join(fmt.Errorf("listen on the API socket: %w", err), listener.Close())
 	}
 	s := &Server{member: member, log: log, who: who}
 	mux := http.NewServeMux()
@@ -50,7 +50,7 @@ func listen(path string, member Member, log *slog.Logger, who func(net.Conn) (Gi
 	}
 	go func() {
 		if err := s.http.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
-			log.Error("operators get no answer any more", "error", err)
+			log.Error("the API server has stopped", "error", err)
 		}
 	}()
 	return s, nil
@@ -68,7 +68,7 @@ type giverKey struct{}
 func (s *Server) recognise(ctx context.Context, conn net.Conn) context.Context {
 	giver, err := s.who(conn)
 	if err != nil {
-		s.log.Warn("an operator was not recognised", "error", err)
+		s.log.Warn("cannot identify an API caller", "error", err)
 	}
 	return context.WithValue(ctx, giverKey{}, giver)
 }

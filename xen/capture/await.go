@@ -33,7 +33,7 @@ func await(ctx context.Context, x processors, d hypercall.Domain, hurry <-chan s
 		case info.Shutdown && info.Reason == hypercall.Suspended:
 			return nil
 		case info.Shutdown:
-			return fmt.Errorf("domain %d: it ended instead of standing still", d)
+			return fmt.Errorf("domain %d: it shut down instead of suspending", d)
 		}
 		select {
 		case <-hurry:

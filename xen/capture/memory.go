@@ -48,7 +48,7 @@ func (g *Guest) fitBitmap() error {
 	}
 	larger, err := hypercall.NewBitmap(g.physmap.End())
 	if err != nil {
-		return fmt.Errorf("domain %d: memory for the log of its changes: %w", g.domain, err)
+		return fmt.Errorf("domain %d: allocate its dirty page log: %w", g.domain, err)
 	}
 	old := g.changed
 	if g.changed = larger; old == nil {

@@ -34,7 +34,7 @@ func Ask(ctx context.Context, store *xenstore.Store, d hypercall.Domain, request
 		}
 	}
 	if request == suspend && (value == PowerOff || value == reboot) {
-		return fmt.Errorf("domain %d: %w: it has not seen yet that it was asked for %q", d, hypervisor.ErrStands, value)
+		return fmt.Errorf("domain %d: %w: it has not acknowledged the request %q yet", d, hypervisor.ErrStands, value)
 	}
 	return store.Write(path, request)
 }

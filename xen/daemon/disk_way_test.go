@@ -100,7 +100,7 @@ func (w *notedWay) has(name string) bool {
 
 func (w *notedWay) Below(name, device string) (string, error) {
 	if device == w.refuses {
-		return "", errors.New("it is no mapped device")
+		return "", errors.New("it is not a device-mapper device")
 	}
 	w.note("below", name)
 	w.mu.Lock()
@@ -162,7 +162,7 @@ func TestGuestsGetTheirDisks(t *testing.T) {
 	}
 	require.NoError(t, p.A.Host.Start("db"))
 	a.refuses = log
-	require.Contains(t, do(&v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: protect}}).Text, "no mapped device")
+	require.Contains(t, do(&v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: protect}}).Text, "not a device-mapper device")
 	a.hears(t, "attach db", "below db", "attach db/xvdb", "detach db", "step out db", "detach db/xvdb")
 	a.refuses = ""
 	answer := do(&v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: protect}})

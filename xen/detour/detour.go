@@ -78,7 +78,7 @@ func vlansOn(bridge, device netlink.Link) (vlan.Set, error) {
 // Lead leads a card's traffic through a tunnel. One that is there with other ends is replaced.
 func Lead(card string, t tunnel.Tunnel) error {
 	if err := lead(card, t); err != nil {
-		return fmt.Errorf("lead the traffic of %s over the other host: %w", card, err)
+		return fmt.Errorf("redirect the traffic of %s through the other host: %w", card, err)
 	}
 	return nil
 }
@@ -128,7 +128,7 @@ func Back(card string) error {
 		err = remove(end, name)
 	}
 	if err != nil {
-		return fmt.Errorf("lead the traffic of %s to this host's own network: %w", card, err)
+		return fmt.Errorf("return the traffic of %s to this host's network: %w", card, err)
 	}
 	return nil
 }
@@ -179,7 +179,7 @@ const carriers = "hfx%d"
 func Carried() (map[uint32]bool, error) {
 	links, err := netdev.List()
 	if err != nil {
-		return nil, fmt.Errorf("see whose traffic this host carries: %w", err)
+		return nil, fmt.Errorf("list the guests whose traffic this host forwards: %w", err)
 	}
 	numbers := map[uint32]bool{}
 	for _, link := range links {
@@ -207,7 +207,7 @@ func CarryOn(n Network, t tunnel.Tunnel) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("carry a guest's traffic on bridge %s: %w", n.Bridge, err)
+		return fmt.Errorf("forward a guest's traffic on bridge %s: %w", n.Bridge, err)
 	}
 	return nil
 }

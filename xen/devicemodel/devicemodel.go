@@ -105,7 +105,7 @@ func (m *Model) End() error {
 }
 
 func (m *Model) log(on bool) error {
-	return m.do("log what it changes", "xen-set-global-dirty-log", map[string]bool{"enable": on}, nil)
+	return m.do("log its dirty pages", "xen-set-global-dirty-log", map[string]bool{"enable": on}, nil)
 }
 
 // Stop makes the devices stand still. Nothing of them changes the guest's memory then. Their state is being saved when it returns.

@@ -66,22 +66,22 @@ func (m *Model) Load(state []byte) error {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	if err := m.client.SendPipe(ctx, "state", pipe); err != nil {
-		return failed(m.domain, "take a state", err)
+		return failed(m.domain, "load its state", err)
 	}
-	if err := m.do("take a state", "migrate-incoming", map[string]string{"uri": "fd:state"}, nil); err != nil {
+	if err := m.do("load its state", "migrate-incoming", map[string]string{"uri": "fd:state"}, nil); err != nil {
 		return err
 	}
 	for {
 		select {
 		case e, open := <-m.client.Events():
 			if !open {
-				return failed(m.domain, "take a state", fmt.Errorf("%w: it ends when it cannot use one", qmp.ErrClosed))
+				return failed(m.domain, "load its state", fmt.Errorf("%w: it exits when it cannot load a state", qmp.ErrClosed))
 			}
 			if e.Name == "RESUME" {
 				return nil
 			}
 		case <-ctx.Done():
-			return failed(m.domain, "take a state", context.Cause(ctx))
+			return failed(m.domain, "load its state", context.Cause(ctx))
 		}
 	}
 }

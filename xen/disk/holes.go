@@ -57,9 +57,9 @@ const mostHoles = 1024
 
 var (
 	// ErrNowhere is wrapped with ErrWrong for data that no other copy is known to have.
-	ErrNowhere = errors.New("no copy has what belongs there")
+	ErrNowhere = errors.New("no copy has the correct data")
 	// errHoles is wrapped when it cannot be recorded which blocks are wrong.
-	errHoles = errors.New("not all of what is wrong is recorded")
+	errHoles = errors.New("not all bad blocks are recorded")
 )
 
 // load reads what an earlier life knew of the copy that was made in a generation. void: it has other data since.
@@ -77,7 +77,7 @@ func (h *holes) load(p Place, made model.Gen, void bool) error {
 		err = json.Unmarshal(text, &stored)
 	}
 	if err != nil {
-		return fmt.Errorf("read which blocks are wrong: %w", err)
+		return fmt.Errorf("read the bad block list: %w", err)
 	}
 	if stored.Made == made && stored.Blocks != nil {
 		h.publish(stored.Blocks)

@@ -105,7 +105,7 @@ func unmount(folder string) error {
 	}
 	m, found := findMount(string(table), folder)
 	if !found {
-		return fmt.Errorf("%s is no file system of its own, or was mounted read-only", folder)
+		return fmt.Errorf("%s is not a separate file system, or was mounted read-only", folder)
 	}
 	if m.device, err = os.Open(m.source); err != nil {
 		return err
@@ -137,7 +137,7 @@ func (m *mount) again() error {
 	}
 	// The kernel still has in memory what the disk did not take. fsck would find that, and the next mount what is there.
 	if err := unix.IoctlSetInt(int(m.device.Fd()), unix.BLKFLSBUF, 0); err != nil {
-		return fmt.Errorf("have the kernel forget what it knows of %s: %w", m.source, err)
+		return fmt.Errorf("drop the kernel's cache of %s: %w", m.source, err)
 	}
 	if err := run("fsck", "-p", "-f", m.source); err != nil { // all of it: the failing disk did not take the mark that something is wrong
 		return err

@@ -47,7 +47,7 @@ func shared(text []byte, s span) (found map[int64]hole, err error) {
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("what is wrong in an extent: %w", err)
+		return nil, fmt.Errorf("bad blocks of an extent: %w", err)
 	}
 	return found, nil
 }

@@ -59,7 +59,7 @@ func (s *spill) put(folder string, data []byte) (parcel, error) {
 	}
 	f, err := s.write(folder, data)
 	if err != nil {
-		return parcel{}, fmt.Errorf("keep what a guest wrote: %w", err)
+		return parcel{}, fmt.Errorf("buffer a guest's writes: %w", err)
 	}
 	p := parcel{file: f, at: f.end, n: len(data)}
 	f.end += int64(len(data))

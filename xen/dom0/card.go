@@ -205,7 +205,7 @@ const mostCards = 16
 // tunnelOf returns the tunnel of one of the guest's cards.
 func tunnelOf(t hypervisor.Tunnel, number int) (tunnel.Tunnel, error) {
 	if number >= mostCards {
-		return tunnel.Tunnel{}, fmt.Errorf("a guest's network card %d: only %d can be led over the other host", number, mostCards)
+		return tunnel.Tunnel{}, fmt.Errorf("guest NIC %d: only %d NICs can be redirected through the other host", number, mostCards)
 	}
 	return tunnel.Tunnel{Number: uint32(t.VM)*mostCards + uint32(number), Here: t.Here.AsSlice(), There: t.There.AsSlice()}, nil
 }

@@ -44,14 +44,14 @@ func lacks(c xlcfg.Config, networks string) error {
 	}
 	for _, key := range files {
 		if path := c.Text(key); filepath.IsAbs(path) && missing(path) {
-			return fmt.Errorf("its %s %s is not there", key, path)
+			return fmt.Errorf("its %s %s does not exist", key, path)
 		}
 	}
 	for _, nic := range nicsOn(c, networks) {
 		bridge := nic.Bridge
 		plain := bridge[:strings.IndexAny(bridge+".", ".:")] // Open vSwitch has VLANs behind the name
 		if !nic.Routed() && missing(filepath.Join(networks, bridge)) && missing(filepath.Join(networks, plain)) {
-			return fmt.Errorf("its bridge %s is not there", bridge)
+			return fmt.Errorf("its bridge %s does not exist", bridge)
 		}
 	}
 	return nil

@@ -18,12 +18,12 @@ func TestLacks(t *testing.T) {
 	}
 	for config, want := range map[string]string{
 		`kernel = "@/vmlinuz"`:                                    "",
-		"kernel = '@/vmlinuz'\nramdisk = '@/initrd'":              "its ramdisk @/initrd is not there",
+		"kernel = '@/vmlinuz'\nramdisk = '@/initrd'":              "its ramdisk @/initrd does not exist",
 		"bootloader = 'pygrub'\nkernel = '@/in-the-guest'":        "",
 		`firmware = "uefi"`:                                       "",
 		`vif = [ "bridge=xenbr0", "bridge=br.7", "ip=10.0.0.1" ]`: "",
 		`vif = [ "bridge=xenbr0.102", "bridge=xenbr0:1:2" ]`:      "",
-		`vif = [ "bridge=xenbr0", "bridge=xenbr1" ]`:              "its bridge xenbr1 is not there",
+		`vif = [ "bridge=xenbr0", "bridge=xenbr1" ]`:              "its bridge xenbr1 does not exist",
 	} {
 		c, err := xlcfg.Parse(strings.ReplaceAll(config, "@", folder))
 		require.NoError(t, err)

@@ -70,7 +70,7 @@ func notLinuxBridge(device netlink.Link) string {
 	case device.Type() == "openvswitch":
 		return xlcfg.OnOpenVSwitch
 	case device.Type() != "bridge":
-		return fmt.Sprintf("is on %s, which is no Linux bridge. Use one", device.Attrs().Name)
+		return fmt.Sprintf("is on %s, which is not a Linux bridge. Use one", device.Attrs().Name)
 	}
 	return ""
 }

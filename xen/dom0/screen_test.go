@@ -27,7 +27,7 @@ func TestScreenNIC(t *testing.T) {
 		{"vlan=30", "6.1", plain, "does not filter VLANs"},
 		{"bridge=sw0", "6.1", &netlink.GenericLink{LinkType: "openvswitch"}, "Open vSwitch"},
 		{"bridge=sw0.30", "6.1", nil, "needs a Linux bridge sw0.30"},
-		{"bridge=eth0", "6.1", &netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "eth0"}}, "eth0, which is no Linux bridge"},
+		{"bridge=eth0", "6.1", &netlink.Device{LinkAttrs: netlink.LinkAttrs{Name: "eth0"}}, "eth0, which is not a Linux bridge"},
 		{"script=/etc/xen/scripts/vif-nat", "6.1", plain, "NAT"},
 	} {
 		err := screenNIC(xlcfg.Config{"vif": {c.spec}}.NICs()[0], c.bridge, parseKernel(c.kernel))
@@ -58,7 +58,7 @@ func TestOtherToolstack(t *testing.T) {
 func TestDefaultBridgeIsLookedFor(t *testing.T) {
 	devices, unnamed := t.TempDir(), xlcfg.Config{"vif": {"model=e1000"}}
 	bridge := xlcfg.NIC{}.WithDefaults(hostSettings()).Bridge
-	require.EqualError(t, lacks(unnamed, devices), "its bridge "+bridge+" is not there")
+	require.EqualError(t, lacks(unnamed, devices), "its bridge "+bridge+" does not exist")
 	require.NoError(t, lacks(xlcfg.Config{"vif": {"script=vif-route"}}, devices))
 
 	require.NoError(t, os.MkdirAll(filepath.Join(devices, "eth1", "bridge"), 0o700))

@@ -95,7 +95,7 @@ func (x *Xen) Info(d Domain) (Info, error) {
 		err = ErrNoDomain
 	}
 	if err != nil {
-		return Info{}, failed("ask what it is", d, err)
+		return Info{}, failed("get its domain info", d, err)
 	}
 	return i, nil
 }
@@ -120,7 +120,7 @@ func (x *Xen) plain(command uint32, d Domain, what string) error {
 // registers that the host's have.
 func (x *Xen) ContextSize(d Domain) (size int, err error) {
 	if err := x.domctl(domctlGetContext, d, nil, func(b []byte) { size = int(order.Uint32(b)) }); err != nil {
-		return 0, failed("ask for the size of its processors' state", d, err)
+		return 0, failed("get the size of its HVM context", d, err)
 	}
 	return size, nil
 }
@@ -130,7 +130,7 @@ func (x *Xen) Context(d Domain, buffer []byte) (size int, err error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if err := x.ensure(len(buffer)); err != nil {
-		return 0, failed("read its processors", d, err)
+		return 0, failed("read its HVM context", d, err)
 	}
 	room := x.data[:len(buffer)]
 	err = x.domctlLocked(domctlGetContext, d, func(b []byte) {
@@ -138,7 +138,7 @@ func (x *Xen) Context(d Domain, buffer []byte) (size int, err error) {
 		order.PutUint64(b[8:], address(room))
 	}, func(b []byte) { size = int(order.Uint32(b)) })
 	if err != nil {
-		return 0, failed("read its processors", d, err)
+		return 0, failed("read its HVM context", d, err)
 	}
 	return copy(buffer, room[:size]), nil
 }
@@ -148,7 +148,7 @@ func (x *Xen) SetContext(d Domain, context []byte) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if err := x.ensure(len(context)); err != nil {
-		return failed("set its processors", d, err)
+		return failed("set its HVM context", d, err)
 	}
 	n := copy(x.data, context)
 	err := x.domctlLocked(domctlSetContext, d, func(b []byte) {
@@ -156,7 +156,7 @@ func (x *Xen) SetContext(d Domain, context []byte) error {
 		order.PutUint64(b[8:], address(x.data))
 	}, nil)
 	if err != nil {
-		return failed("set its processors", d, err)
+		return failed("set its HVM context", d, err)
 	}
 	return nil
 }
@@ -228,17 +228,17 @@ func (x *Xen) LogDirty(d Domain) error {
 }
 
 func (x *Xen) logDirty(d Domain) error {
-	return x.shadow(d, "log changed memory", func(b []byte) { order.PutUint32(b, shadowLogDirty) }, nil)
+	return x.shadow(d, "start the dirty page log", func(b []byte) { order.PutUint32(b, shadowLogDirty) }, nil)
 }
 
 // LogOff ends that.
 func (x *Xen) LogOff(d Domain) error {
-	return x.shadow(d, "end the log of changed memory", func(b []byte) { order.PutUint32(b, shadowOff) }, nil)
+	return x.shadow(d, "stop the dirty page log", func(b []byte) { order.PutUint32(b, shadowOff) }, nil)
 }
 
 // Clean writes which frames changed since the last Clean into the bitmap, one bit each, and begins anew.
 func (x *Xen) Clean(d Domain, bitmap *Bitmap) error {
-	return x.shadow(d, "read which memory changed", func(b []byte) {
+	return x.shadow(d, "read the dirty page log", func(b []byte) {
 		order.PutUint32(b, shadowClean)
 		order.PutUint32(b[4:], shadowFinal)
 		order.PutUint64(b[16:], address(bitmap.memory))

@@ -32,12 +32,12 @@ func (x *Xen) Present(d Domain, frames []state.Frame, present []bool) error {
 		order.PutUint64(b[8:], address(x.data))
 	}, nil)
 	if err != nil {
-		return failed("ask where it has memory", d, err)
+		return failed("read its memory map", d, err)
 	}
 	for i := range frames {
 		kind := order.Uint64(x.data[i*8:]) >> frameTypeShift & 0xf
 		if kind == frameBroken {
-			return failed("ask where it has memory", d, errors.New("the hardware has reported one of its pages as broken"))
+			return failed("read its memory map", d, errors.New("the hardware has reported one of its pages as broken"))
 		}
 		present[i] = kind != frameAbsent
 	}

@@ -22,7 +22,7 @@ import (
 
 var (
 	// ErrNoXen is returned by Open where there is no hypervisor to ask.
-	ErrNoXen = errors.New("this is no dom0 of Xen: /dev/xen/privcmd cannot be opened")
+	ErrNoXen = errors.New("this machine is not a Xen dom0: /dev/xen/privcmd cannot be opened")
 	// ErrVersion is returned by Open for a hypervisor whose interface is not known.
 	ErrVersion = errors.New("this version of Xen is not known: install one from 4.17 to 4.22, or a newer Holdfast")
 	// ErrNoDomain is wrapped where a domain is not there, or not any more.

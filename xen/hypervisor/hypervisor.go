@@ -19,11 +19,11 @@ var (
 	// ErrGone is wrapped when a domain is not there any more.
 	ErrGone = errors.New("the domain is gone")
 	// ErrStands is wrapped when a guest did not stand still in time.
-	ErrStands = errors.New("the guest does not stand still")
+	ErrStands = errors.New("the guest does not suspend")
 	// ErrBoots is wrapped when the state of a guest cannot be taken before it has got further with its boot.
-	ErrBoots = errors.New("the guest has no drivers for Xen, or has not loaded them yet")
+	ErrBoots = errors.New("the guest has no Xen PV drivers, or has not loaded them yet")
 	// ErrBroken is wrapped when a domain is there whose guest can never go on.
-	ErrBroken = errors.New("the guest cannot go on")
+	ErrBroken = errors.New("the guest cannot be resumed")
 )
 
 // Definition is all that is needed to make a VM's domain on any host.

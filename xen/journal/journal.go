@@ -22,7 +22,7 @@ import (
 
 var (
 	// ErrDamaged is wrapped by Open when records are missing in the midst of the journal.
-	ErrDamaged = errors.New("the journal of the pool's log is damaged; let this member join anew")
+	ErrDamaged = errors.New("the journal of the pool's log is damaged; join this member to the pool again")
 	// ErrNewer is wrapped by Open for a journal that a later version of Holdfast has written.
 	ErrNewer = errors.New("a newer version of Holdfast has written the journal of the pool's log; install that one again")
 )

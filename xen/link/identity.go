@@ -48,7 +48,7 @@ func keyOf(state tls.ConnectionState) (Fingerprint, error) {
 	}
 	key, ok := state.PeerCertificates[0].PublicKey.(ed25519.PublicKey)
 	if !ok {
-		return "", errors.New("its key is of another kind than members have")
+		return "", errors.New("its key is of the wrong type")
 	}
 	return FingerprintOf(key), nil
 }
@@ -112,7 +112,7 @@ func DialJoinOver(ctx context.Context, network Network, from, address string, ex
 		InsecureSkipVerify: true, // the key is compared instead
 		VerifyConnection: func(state tls.ConnectionState) error {
 			if found, err := keyOf(state); err != nil || found != expect {
-				return errors.Join(err, fmt.Errorf("who answers at %s is not the member that made the token", address))
+				return errors.Join(err, fmt.Errorf("the machine at %s is not the member that issued the token", address))
 			}
 			return nil
 		},

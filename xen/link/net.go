@@ -186,7 +186,7 @@ func (n *Net) Close() error {
 func (n *Net) listen(link model.Link, address string) error {
 	l, err := n.cfg.Network.Listen(n.ctx, address)
 	if errors.Is(err, unix.EADDRINUSE) {
-		return fmt.Errorf("another program uses %s, where other members look for this one: end it (ss -ltnp shows it): %w", address, err)
+		return fmt.Errorf("another program uses %s, which this member must listen on: stop it (ss -ltnp shows it): %w", address, err)
 	}
 	if err != nil {
 		return fmt.Errorf("listen for other members on %v: %w", link, err)

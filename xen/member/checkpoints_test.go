@@ -11,5 +11,5 @@ func TestCheckpointMemory(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, 512, c.Checkpoints.MemoryMiB)
 	_, err = parseConfig("[checkpoints]\nmemory-mib = 1\n")
-	require.EqualError(t, err, "checkpoints.memory-mib is 1: it goes from 32 to 1048576")
+	require.EqualError(t, err, "checkpoints.memory-mib is 1: the valid range is 32 to 1048576")
 }

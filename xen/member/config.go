@@ -142,25 +142,25 @@ const maxPatience = 50
 
 func (c *Config) validate() error {
 	if c.Patience < 0 || c.Patience > maxPatience {
-		return fmt.Errorf("patience is %d: it goes from 1 to %d", c.Patience, maxPatience)
+		return fmt.Errorf("patience is %d: the valid range is 1 to %d", c.Patience, maxPatience)
 	}
 	if _, err := netip.ParseAddrPort(c.Metrics.Listen); c.Metrics.Listen != "" && err != nil {
 		return fmt.Errorf("metrics.listen is %q: an IP address and a port are needed, such as 10.0.0.11:9472", c.Metrics.Listen)
 	}
 	if c.Disks.Folder != "" && !filepath.IsAbs(c.Disks.Folder) {
-		return fmt.Errorf("disks.folder is %q: a path from the root on is needed", c.Disks.Folder)
+		return fmt.Errorf("disks.folder is %q: an absolute path is needed", c.Disks.Folder)
 	}
 	if c.Disks.CompareDays < 0 || c.Disks.CompareDays > 365 {
-		return fmt.Errorf("disks.compare-days is %d: it goes from 1 to 365", c.Disks.CompareDays)
+		return fmt.Errorf("disks.compare-days is %d: the valid range is 1 to 365", c.Disks.CompareDays)
 	}
 	if t := c.Disks.TimeoutSeconds; t != 0 && (t < 2 || t > 300) {
-		return fmt.Errorf("disks.timeout-seconds is %d: it goes from 2 to 300", t)
+		return fmt.Errorf("disks.timeout-seconds is %d: the valid range is 2 to 300", t)
 	}
 	if p := c.Disks.PollMicroseconds; p != nil && (*p < 0 || *p > 2000) {
-		return fmt.Errorf("disks.poll-microseconds is %d: it goes from 0 to 2000", *p)
+		return fmt.Errorf("disks.poll-microseconds is %d: the valid range is 0 to 2000", *p)
 	}
 	if m := c.Checkpoints.MemoryMiB; m != 0 && (m < minCheckpointMiB || m > maxCheckpointMiB) {
-		return fmt.Errorf("checkpoints.memory-mib is %d: it goes from %d to %d", m, minCheckpointMiB, maxCheckpointMiB)
+		return fmt.Errorf("checkpoints.memory-mib is %d: the valid range is %d to %d", m, minCheckpointMiB, maxCheckpointMiB)
 	}
 	return c.Network.validate()
 }
@@ -168,7 +168,7 @@ func (c *Config) validate() error {
 func (n *Network) validate() error {
 	for name, address := range map[string]string{"management": n.Management, "a1": n.A1, "a2": n.A2} {
 		if _, err := netip.ParseAddr(address); address != "" && err != nil {
-			return fmt.Errorf("network.%s is %q: an IP address is needed, no name and no port", name, address)
+			return fmt.Errorf("network.%s is %q: an IP address is needed, without a port; host names are not accepted", name, address)
 		}
 	}
 	switch {
@@ -201,7 +201,7 @@ func (n *Network) Addresses() [model.NumLinks]string {
 
 // Write stores the configuration for people to read and change.
 func (c *Config) Write(path string) error {
-	text := "# This machine only. Everything else belongs to the pool. An unknown key is an error: holdfastd --check\n"
+	text := "# Settings of this machine. Everything else is stored in the pool. To validate this file: holdfastd --check\n"
 	body, err := toml.Marshal(c)
 	if err != nil {
 		return err

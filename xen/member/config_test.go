@@ -21,12 +21,12 @@ func TestConfigIsKept(t *testing.T) {
 	require.False(t, new(Network).Quiet(), "without a word it is on")
 
 	_, err = parseConfig("[disks]\ntimeout-seconds = 1\n")
-	require.EqualError(t, err, "disks.timeout-seconds is 1: it goes from 2 to 300")
+	require.EqualError(t, err, "disks.timeout-seconds is 1: the valid range is 2 to 300")
 	c, err = parseConfig("[disks]\npoll-microseconds = 0\n")
 	require.NoError(t, err)
 	require.Equal(t, new(int), c.Disks.PollMicroseconds, "never is not the default")
 	_, err = parseConfig("[disks]\npoll-microseconds = -1\n")
-	require.EqualError(t, err, "disks.poll-microseconds is -1: it goes from 0 to 2000")
+	require.EqualError(t, err, "disks.poll-microseconds is -1: the valid range is 0 to 2000")
 	_, err = parseConfig("patience = 51\n")
-	require.EqualError(t, err, "patience is 51: it goes from 1 to 50")
+	require.EqualError(t, err, "patience is 51: the valid range is 1 to 50")
 }

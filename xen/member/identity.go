@@ -19,7 +19,7 @@ import (
 
 var (
 	// ErrNone is returned by ReadIdentity for a machine that is in no pool.
-	ErrNone = errors.New("this machine is in no pool: holdfast init begins one, holdfast join enters one")
+	ErrNone = errors.New("this machine is in no pool: run holdfast init to create one, or holdfast join to join one")
 	// ErrIdentity is wrapped when the identity cannot be read.
 	ErrIdentity = errors.New("identity")
 )
@@ -100,8 +100,8 @@ func (i *Identity) Forgets(folder, log string, now time.Time) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%w: the pool's log is gone from %s, and %s would begin another pool. On another member run: holdfast invite host %[3]s2. Then remove %s here, run the line that was printed, and on the other member: holdfast leave %[3]s. "+
-		"If there is no other member, remove that file and begin anew: holdfast init", ErrIdentity, folder, i.Name, filepath.Join(folder, identityFile))
+	return fmt.Errorf("%w: the pool's log is gone from %s, and %s would create a second pool. On another member run: holdfast invite host %[3]s2. Then remove %s here, run the printed join command, and on the other member: holdfast leave %[3]s. "+
+		"If there is no other member, remove that file and start over: holdfast init", ErrIdentity, folder, i.Name, filepath.Join(folder, identityFile))
 }
 
 func (i *Identity) validate() error {
@@ -109,7 +109,7 @@ func (i *Identity) validate() error {
 	case i.Format > identityFormat:
 		return fmt.Errorf("it has format %d, this version reads up to %d: install the newer version again", i.Format, identityFormat)
 	case len(i.Key) != ed25519.SeedSize || i.ID == model.NoNode || i.ID > model.MaxNode || i.Founder == model.NoNode:
-		return errors.New("it is damaged; let the machine join the pool anew")
+		return errors.New("it is damaged; join this machine to the pool again")
 	}
 	return nil
 }
@@ -120,7 +120,7 @@ func (i *Identity) Write(folder string) error {
 	path := filepath.Join(folder, identityFile)
 	if old, err := ReadIdentity(folder); !errors.Is(err, ErrNone) {
 		if err == nil {
-			err = fmt.Errorf("this machine belongs to the pool %s already", old.Pool)
+			err = fmt.Errorf("this machine already belongs to the pool %s", old.Pool)
 		}
 		return err
 	}

@@ -60,7 +60,7 @@ func JoinOver(ctx context.Context, network link.Network, t *Token, name string, 
 		return nil, err
 	}
 	if err := json.NewDecoder(conn).Decode(&welcome); err != nil {
-		return nil, fmt.Errorf("%s does not answer; whether this machine was taken in is not known: %w", t.Address, err)
+		return nil, fmt.Errorf("%s does not answer; it is unknown whether this machine has joined: %w", t.Address, err)
 	}
 	if welcome.Refused != "" {
 		return nil, fmt.Errorf("%w: %s", ErrRefused, welcome.Refused)

@@ -11,7 +11,7 @@ import (
 )
 
 // ErrLocked is wrapped by Lock when another daemon has the folder.
-var ErrLocked = errors.New("another holdfastd works there already")
+var ErrLocked = errors.New("another holdfastd is already using it")
 
 const lockFile = "lock"
 

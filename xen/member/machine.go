@@ -25,7 +25,7 @@ func OwnAddress(besides ...string) (string, error) {
 		}
 	}
 	if len(found) != 1 {
-		return "", fmt.Errorf("this machine has the addresses %s: say with --management which one the other members use", strings.Join(found, ", "))
+		return "", fmt.Errorf("this machine has the addresses %s: use --management to select the one that the other members reach", strings.Join(found, ", "))
 	}
 	return found[0], nil
 }
@@ -55,7 +55,7 @@ func StartDaemon(ctx context.Context, folder string) error {
 		select {
 		case <-time.After(100 * time.Millisecond):
 		case <-ctx.Done():
-			return fmt.Errorf("the machine is set up, but its daemon does not answer: start holdfastd, or look at what it says (journalctl -u holdfastd). %s", lastWord())
+			return fmt.Errorf("the machine is set up, but its daemon does not answer: start holdfastd, or read its log (journalctl -u holdfastd). %s", lastWord())
 		}
 	}
 }

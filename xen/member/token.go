@@ -80,7 +80,7 @@ func ParseToken(text string) (*Token, error) {
 		err = json.Unmarshal(data, t)
 	}
 	if err != nil || len(t.Secret) != secretBytes {
-		return nil, fmt.Errorf("%w: it is not whole; copy all of the line", ErrToken)
+		return nil, fmt.Errorf("%w: it is incomplete; copy the whole line", ErrToken)
 	}
 	return t, nil
 }

@@ -29,7 +29,7 @@ func NewRecord(card string) (*Record, error) {
 	// The kernel counts more than half a KiB for each frame, and doubles this: so Take leaves none behind that would get old.
 	socket, err := open(link.Attrs().Index, fromGuest, mostAnswers<<8)
 	if err != nil {
-		return nil, fmt.Errorf("keep what the guest on %s answers: %w", card, err)
+		return nil, fmt.Errorf("capture the guest's replies on %s: %w", card, err)
 	}
 	return &Record{socket: socket}, nil
 }

@@ -50,7 +50,7 @@ func New(guest net.HardwareAddr) *Ear { return &Ear{guest: guest, tunnel: -1, br
 func Listen(t tunnel.Tunnel, card string, guest net.HardwareAddr) (*Ear, error) {
 	twin, err := netlink.LinkByName(card)
 	if err != nil {
-		return nil, fmt.Errorf("listen for what clients ask on %s: %w", card, err)
+		return nil, fmt.Errorf("receive mirrored packets on %s: %w", card, err)
 	}
 	e := New(guest)
 	e.end = inlet(t.Number)
@@ -62,7 +62,7 @@ func Listen(t tunnel.Tunnel, card string, guest net.HardwareAddr) (*Ear, error) 
 		e.tunnel, err = open(end.Attrs().Index, nil, room)
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("listen for what clients ask a guest: %w", err), e.Close())
+		return nil, errors.Join(fmt.Errorf("receive a guest's mirrored packets: %w", err), e.Close())
 	}
 	return e, nil
 }
@@ -155,7 +155,7 @@ func (e *Ear) Repeat(card string, said [][]byte) (questions int, done bool, err 
 	to := &unix.SockaddrLinklayer{Ifindex: link.Attrs().Index, Halen: uint8(len(e.guest))}
 	for _, frame := range e.heard {
 		if err := unix.Sendto(s, frame, 0, to); err != nil {
-			return 0, true, fmt.Errorf("ask the guest on %s again: %w", card, err)
+			return 0, true, fmt.Errorf("replay packets to the guest on %s: %w", card, err)
 		}
 	}
 	return len(e.heard), true, nil
@@ -181,7 +181,7 @@ func (e *Ear) Close() error {
 func Sweep() error {
 	links, err := netdev.List()
 	if err != nil {
-		return fmt.Errorf("see who listens to the questions of guests: %w", err)
+		return fmt.Errorf("list the receivers of mirrored packets: %w", err)
 	}
 	for _, link := range links {
 		if strings.HasPrefix(link.Attrs().Name, inlets) {

@@ -17,7 +17,7 @@ import (
 func (e *Ear) Stay(card string) error {
 	link, err := netlink.LinkByName(card)
 	if err != nil {
-		return fmt.Errorf("listen for what comes to %s: %w", card, err)
+		return fmt.Errorf("capture packets for %s: %w", card, err)
 	}
 	return e.stay(link)
 }
@@ -38,13 +38,13 @@ func (e *Ear) stay(card netlink.Link) error {
 	}
 	links, err := netdev.List()
 	if err != nil {
-		return fmt.Errorf("see who may ask a guest: %w", err)
+		return fmt.Errorf("list the bridge ports that can reach a guest: %w", err)
 	}
 	// Only untagged frames are kept, and where the bridge filters VLANs those belong to the PVID of the port by which they come.
 	var ports map[int]netdev.Port
 	if slices.ContainsFunc(links, func(l netlink.Link) bool { return l.Attrs().Index == bridge && netdev.FiltersVLANs(l) }) {
 		if ports, err = netdev.Ports(); err != nil {
-			return fmt.Errorf("see who may ask a guest: %w", err)
+			return fmt.Errorf("list the bridge ports that can reach a guest: %w", err)
 		}
 	}
 	own := ports[card.Attrs().Index].VLANs.PVID()
@@ -54,7 +54,7 @@ func (e *Ear) stay(card netlink.Link) error {
 		}
 	}
 	if e.bridge, err = open(0, toGuest(e.guest), room); err != nil {
-		return fmt.Errorf("listen for what comes to a guest that is not connected yet: %w", err)
+		return fmt.Errorf("capture packets for a guest that is not connected yet: %w", err)
 	}
 	return nil
 }

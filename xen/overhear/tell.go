@@ -39,7 +39,7 @@ func outlet(card string) string {
 // Tell has the other end of a tunnel hear what clients ask the guest on a card. The card has its plug.
 func Tell(card string, t tunnel.Tunnel) error {
 	if err := tell(card, t); err != nil {
-		return fmt.Errorf("let the other host hear what clients ask on %s: %w", card, err)
+		return fmt.Errorf("mirror the packets on %s to the other host: %w", card, err)
 	}
 	return nil
 }
@@ -87,7 +87,7 @@ func Quiet(card string) error {
 		return nil // nobody listens
 	}
 	if err := netlink.LinkDel(end); err != nil { // its filters go nowhere then, and Tell replaces them
-		return fmt.Errorf("let nobody hear what clients ask on %s: %w", card, err)
+		return fmt.Errorf("stop mirroring the packets on %s: %w", card, err)
 	}
 	return nil
 }

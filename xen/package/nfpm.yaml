@@ -7,12 +7,12 @@ section: admin
 priority: optional
 maintainer: Holdfast <holdfast@localhost>
 description: |-
-  virtual machines on Xen go on when their host fails
-  Two hosts and a witness form a pool. A protected guest has a second copy,
-  which goes on from memory, or boots, when the host of the first one fails.
+  fault tolerance for Xen virtual machines
+  Two hosts and a witness form a pool. When a host fails, its protected guests
+  resume from memory, or boot, on the other host.
   .
-  Nothing is started by installing it: "holdfast init" begins a pool, and
-  "holdfast join" enters one.
+  Installing the package starts nothing. Run "holdfast init" to create a pool,
+  or "holdfast join" to join one.
 license: Apache-2.0
 suggests:
   - xen-utils

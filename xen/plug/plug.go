@@ -64,7 +64,7 @@ func (p *Plug) insert() error {
 		return err
 	}
 	if p.bell, err = newBell(guest.Attrs().Index); err != nil {
-		return fmt.Errorf("hear when the guest speaks: %w", err)
+		return fmt.Errorf("watch for the guest's output: %w", err)
 	}
 	socket, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_ROUTE)
 	if err != nil {
@@ -91,7 +91,7 @@ func (p *Plug) insert() error {
 	}
 	entrance := ingress(guest)
 	if err := netlink.QdiscAdd(entrance); err != nil && !errors.Is(err, unix.EEXIST) {
-		return fmt.Errorf("see what the guest sends (module sch_ingress): %w", err)
+		return fmt.Errorf("intercept the guest's output (module sch_ingress): %w", err)
 	}
 	redirect := &netlink.MatchAll{
 		FilterAttrs: netlink.FilterAttrs{LinkIndex: guest.Attrs().Index, Parent: netlink.HANDLE_MIN_INGRESS, Priority: 1, Handle: 1, Protocol: unix.ETH_P_ALL},
@@ -102,7 +102,7 @@ func (p *Plug) insert() error {
 		err = nil // an earlier life led it there
 	}
 	if err != nil {
-		return fmt.Errorf("lead it through the plug (modules cls_matchall, act_mirred): %w", err)
+		return fmt.Errorf("redirect it through the plug (modules cls_matchall, act_mirred): %w", err)
 	}
 	return nil
 }
@@ -229,7 +229,7 @@ func (p *Plug) Remove() error {
 	defer p.hangUp()
 	if guest, err := netlink.LinkByName(p.card); err == nil {
 		if err := netlink.QdiscDel(ingress(guest)); err != nil {
-			return fmt.Errorf("plug of %s: let the guest speak without it: %w", p.card, err)
+			return fmt.Errorf("plug of %s: bypass it: %w", p.card, err)
 		}
 	}
 	if err := netlink.LinkDel(p.queue); err != nil && !errors.Is(err, unix.ENODEV) { // Sweep may have been here

@@ -99,7 +99,7 @@ func Dial(ctx context.Context, path string) (*Client, error) {
 		return nil, context.Cause(ctx)
 	}
 	if err == nil && hello.QMP == nil {
-		err = errors.New("qmp: what listens there is no QEMU")
+		err = errors.New("qmp: the peer is not QEMU")
 	}
 	if err != nil {
 		conn.Close()

@@ -52,7 +52,7 @@ var (
 	// ErrClosed is returned by a Sender that was closed.
 	ErrClosed = errors.New("replica: closed")
 	// ErrForgotten is returned when the other home has less than it had confirmed: its daemon began a new life.
-	ErrForgotten = errors.New("the other home lost what it had of the copy")
+	ErrForgotten = errors.New("the other host lost its part of the memory copy")
 )
 
 // Hello begins every connection: what it is about.
@@ -316,7 +316,7 @@ func (s *Sender) connect() error {
 	r := bufio.NewReader(conn)
 	twin, err := readWord(r)
 	if err != nil {
-		return fmt.Errorf("the other home does not take the copy: %w", err)
+		return fmt.Errorf("the other host does not accept the memory copy: %w", err)
 	}
 	received, err := s.readCount(r)
 	if err != nil {

@@ -26,7 +26,7 @@ func (x XL) Claim(name string) error {
 	processes, err := watchers("/proc", name, d)
 	for _, process := range processes {
 		if e := syscall.Kill(process, syscall.SIGTERM); e != nil && e != syscall.ESRCH {
-			err = errors.Join(err, fmt.Errorf("%w: end xl's watch over %s, process %d: %w", ErrTool, name, process, e))
+			err = errors.Join(err, fmt.Errorf("%w: stop the xl monitor of %s, process %d: %w", ErrTool, name, process, e))
 		}
 	}
 	return err

@@ -73,7 +73,7 @@ func (t *Twin) Close() error {
 // Write changes the twin's memory. After an error the twin is void until everything is written again.
 func (t *Twin) Write(changes *state.Changes) error {
 	if t.loaded {
-		return fmt.Errorf("domain %d: its devices run already, and take no other state", t.domain)
+		return fmt.Errorf("domain %d: its devices are already running, and cannot load another state", t.domain)
 	}
 	if t.model != nil {
 		if err := t.model.Alive(); err != nil {

@@ -214,7 +214,7 @@ func (p *diskParser) oneOf(key, value string, known ...string) {
 func (p *diskParser) finish() (Disk, error) {
 	switch {
 	case !p.hasDevice:
-		p.fail("it does not say what the guest calls it: vdev=xvda")
+		p.fail("it has no device name, such as vdev=xvda")
 	case !p.hasTarget && !p.CD:
 		p.fail("it has no target")
 	}

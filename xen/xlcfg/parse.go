@@ -99,7 +99,7 @@ func (p *parser) assignment(name token) error {
 		return unexpected(t, "=")
 	}
 	if !settingName.MatchString(name.text) {
-		p.tolerate(name.line, "%q is no name of a setting: those have lower-case letters, digits, _ and .", name.text)
+		p.tolerate(name.line, "%q is not a valid setting name: names have lower-case letters, digits, _ and .", name.text)
 	}
 	t = p.next()
 	s.line, s.list = name.line, t.kind == '['

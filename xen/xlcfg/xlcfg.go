@@ -19,7 +19,7 @@ import (
 )
 
 // ErrSyntax is wrapped by the errors of Parse and Check. Their text has the line.
-var ErrSyntax = errors.New("this is no configuration as xl.cfg(5) describes it")
+var ErrSyntax = errors.New("this is not a valid xl.cfg(5) configuration")
 
 // Config is a configuration: the values of each setting. One that is no list has one value.
 type Config map[string][]string

@@ -89,7 +89,7 @@ func TestDaemonThatEnds(t *testing.T) {
 	socket = (&scripted{wait: ending, do: func(*v1.DoRequest) (*v1.DoResponse, error) { return &v1.DoResponse{State: v1.DoResponse_DONE}, nil }}).serve(t)
 	_, errs, code = holdfast(t, socket, "start", "db")
 	require.Equal(t, exitUnfinished, code)
-	require.Contains(t, errs, "the order stands")
+	require.Contains(t, errs, "the operation continues")
 }
 
 // TestStartThatFails: nobody waits for a VM that the pool does not try to start any more.

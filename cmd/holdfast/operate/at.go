@@ -19,16 +19,16 @@ func atCommand(t Terminal) *cobra.Command {
 	request := &v1.HaltRequest{}
 	cmd := &cobra.Command{
 		Use:   "at VM STAGE [flags] -- COMMAND [ARGUMENT…]",
-		Short: "Run a command just when a VM gets to a stage, to test an installation",
-		Long: `Waits until a VM gets to a stage on this member, has the member stand still there, runs the
-command, and lets the member go on. A command that cuts the host's power, or a link, so strikes
-exactly at that moment. The member stands still for half a minute at most.
+		Short: "Run a command when a VM reaches a stage, to test a failover",
+		Long: `Waits until a VM reaches a stage on this member, suspends the member at that point, runs the
+command, and resumes the member. A command that cuts the host's power or a link therefore takes
+effect at exactly that moment. The member stays suspended for at most 30 seconds.
 
-Stages, which docs/dev/scenarios.md explains:` + stages(),
+Stages (see docs/dev/scenarios.md):` + stages(),
 		Example: "  holdfast at db captured -- ipmitool -H bmc-a chassis power off",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if cmd.ArgsLenAtDash() != 2 || len(args) < 3 {
-				return errors.New("this wants a VM, a stage, and a command behind --: holdfast at db captured -- COMMAND")
+				return errors.New("at needs a VM, a stage, and a command after --: holdfast at db captured -- COMMAND")
 			}
 			return nil
 		},
@@ -47,7 +47,7 @@ Stages, which docs/dev/scenarios.md explains:` + stages(),
 	}
 	a.flags(cmd)
 	cmd.Flags().Lookup("json").Hidden = true // the command prints what it likes
-	cmd.Flags().Uint32Var(&request.Nth, "nth", 1, "wait until it gets there for the nth time")
+	cmd.Flags().Uint32Var(&request.Nth, "nth", 1, "wait until the VM reaches the stage for the nth time")
 	return cmd
 }
 

@@ -27,10 +27,10 @@ type ordering struct {
 
 func (o *ordering) flags(cmd *cobra.Command) {
 	o.asking.flags(cmd)
-	cmd.Flags().BoolVar(&o.noWait, "no-wait", false, "return as soon as the order is taken, and do not wait for the end")
-	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "change nothing, and tell whether it is possible now")
-	cmd.Flags().BoolVar(&o.whenReady, "when-ready", false, "repeat the order while it is refused only for now")
-	cmd.Flags().DurationVar(&o.within, "within", 0, "how long to wait for the end, such as 10m (default: as long as it takes); with --no-wait: how long the order may wait for what it needs")
+	cmd.Flags().BoolVar(&o.noWait, "no-wait", false, "return as soon as the operation is accepted")
+	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "check whether the operation is possible, and change nothing")
+	cmd.Flags().BoolVar(&o.whenReady, "when-ready", false, "retry while the operation is refused for a temporary reason")
+	cmd.Flags().DurationVar(&o.within, "within", 0, "how long to wait, such as 10m (default: no limit); with --no-wait, how long the operation may stay pending")
 }
 
 // patience is how long a member waits for what an order needs unless it is told otherwise, and a little more.
@@ -108,7 +108,7 @@ func (o *ordering) give(ctx context.Context, r *v1.DoRequest) (*v1.DoResponse, e
 			if r.DryRun || absent(err) {
 				code = exitNoAnswer // nobody took it
 			}
-			return nil, o.interrupted(ctx, err, code, "the order stands if it was taken; \"holdfast events\" tells")
+			return nil, o.interrupted(ctx, err, code, "the operation continues if it was accepted; see \"holdfast events\"")
 		}
 		a := answer.Msg
 		switch {
@@ -128,7 +128,7 @@ func (o *ordering) give(ctx context.Context, r *v1.DoRequest) (*v1.DoResponse, e
 		select {
 		case <-time.After(askAgain):
 		case <-ctx.Done():
-			return nil, o.interrupted(ctx, ctx.Err(), exitNoAnswer, "the order was not carried out")
+			return nil, o.interrupted(ctx, ctx.Err(), exitNoAnswer, "the operation was not carried out")
 		}
 		r.OrderId = rand.Text()
 	}
@@ -195,7 +195,7 @@ func (o *ordering) reach(ctx context.Context, until goal) (string, error) {
 	for {
 		r, err := client.Wait(ctx, connect.NewRequest(request))
 		if err != nil {
-			return "", o.interrupted(ctx, err, exitUnfinished, "the order stands and goes on by itself; \"holdfast status\" shows it")
+			return "", o.interrupted(ctx, err, exitUnfinished, "the operation continues in the background; see \"holdfast status\"")
 		}
 		request.After = r.Msg.Status.Cursor
 		done, text := until(r.Msg.Status)
@@ -236,9 +236,9 @@ func (o *ordering) needs(s *v1.StatusResponse, told map[string]bool) {
 
 // meanings say what a level is good for.
 var meanings = map[string]string{
-	"restart": "if a host fails, it is booted on the other one",
-	"ha":      "if a host fails, it is booted on the other one at once, with all that it had written",
-	"ft":      "if a host fails, it goes on without a boot",
+	"restart": "if a host fails, it boots on the other one",
+	"ha":      "if a host fails, it boots on the other one with every acknowledged write",
+	"ft":      "if a host fails, it keeps running without a reboot",
 }
 
 func find(s *v1.StatusResponse, vm string) *v1.VM {
@@ -247,7 +247,7 @@ func find(s *v1.StatusResponse, vm string) *v1.VM {
 			return v
 		}
 	}
-	return &v1.VM{Name: vm, Note: "is not there yet"}
+	return &v1.VM{Name: vm, Note: "is not in the pool yet"}
 }
 
 // step is by how many percent progress is told: a log needs fewer lines than a person who watches.
@@ -290,9 +290,9 @@ func gone(name string) goal {
 	return func(s *v1.StatusResponse) (bool, string) {
 		for _, m := range s.Members {
 			if m.Name == name {
-				return false, name + " still has copies of VMs that other hosts are taking over"
+				return false, name + " is still handing its copies of VMs over to other hosts"
 			}
 		}
-		return true, name + " does not belong to the pool any more."
+		return true, name + " has left the pool."
 	}
 }

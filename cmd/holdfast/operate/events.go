@@ -19,11 +19,11 @@ func eventsCommand(t Terminal) *cobra.Command {
 	var follow, all bool
 	cmd := &cobra.Command{
 		Use:   "events [NAME]",
-		Short: "Tell what happened, the oldest first",
-		Long: `Tells what happened as the member on this machine saw it, the oldest first. NAME, a VM or a
-member, shows only what is about that.
+		Short: "Show the event history",
+		Long: `Shows the events that this member has recorded, oldest first. With NAME, shows only those
+about that VM or member.
 
-A line begins with "!" if one more failure would stop a VM, and with "!!" if a VM stands still or data is in danger.`,
+"!" marks a warning: one more failure would stop a VM. "!!" is critical: a VM is blocked, or data is at risk.`,
 		Example: "  holdfast events --since 18:00\n  holdfast events db --since 2h --all",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -39,9 +39,9 @@ A line begins with "!" if one more failure would stop a VM, and with "!!" if a V
 		},
 	}
 	a.flags(cmd)
-	cmd.Flags().StringVar(&since, "since", "", "leave out what is older: 18:00, \"2026-12-18 18:00\", or 2h")
-	cmd.Flags().BoolVar(&follow, "follow", false, "go on, and tell what happens next")
-	cmd.Flags().BoolVar(&all, "all", false, "with every detail")
+	cmd.Flags().StringVar(&since, "since", "", "show only events since this time: 18:00, \"2026-12-18 18:00\", or 2h")
+	cmd.Flags().BoolVar(&follow, "follow", false, "keep running, and print new events")
+	cmd.Flags().BoolVar(&all, "all", false, "include minor events")
 	return cmd
 }
 
@@ -64,7 +64,7 @@ func moment(text string, now time.Time) (time.Time, error) {
 			return t, nil
 		}
 	}
-	return time.Time{}, fmt.Errorf("--since %s is no time; say 18:00, \"2026-12-18 18:00\" or 2h", text)
+	return time.Time{}, fmt.Errorf("--since %s is not a valid time; use 18:00, \"2026-12-18 18:00\" or 2h", text)
 }
 
 // events prints events, and with follow those that come.
@@ -84,7 +84,7 @@ func (a *asking) events(ctx context.Context, request *v1.EventsRequest, follow b
 		}
 		if !follow {
 			if len(r.Msg.Events) == 0 && !a.json {
-				fmt.Fprintln(a.Err, "Nothing happened.")
+				fmt.Fprintln(a.Err, "No events.")
 			}
 			return nil
 		}

@@ -14,16 +14,16 @@ import (
 func growCommand(t Terminal) *cobra.Command {
 	o := ordering{asking: asking{Terminal: t}}
 	cmd := &cobra.Command{
-		Use: "grow VM [DISK SIZE]", Short: "Tell a VM that its disks became larger",
-		Long: `Gives a VM the new size of its disks, and has its other copy grow as well. The VM runs on meanwhile. Give this order on
-the host where it runs, and make the device larger first, with lvextend for instance. A disk that Holdfast made on this
-host has no such device: say which disk it is, and its new size.`,
+		Use: "grow VM [DISK SIZE]", Short: "Enlarge a VM's disks",
+		Long: `Passes the new size of its disks to a VM, and enlarges the second copy. The VM keeps running. Extend the device
+first, for example with lvextend, and run this command on the VM's host. If the copy on that host is a file that
+Holdfast created, specify the disk and its new size instead.`,
 		Example: "  holdfast grow db\n  holdfast grow db xvdb 200G",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 || len(args) == 3 {
 				return nil
 			}
-			return fmt.Errorf("grow wants a VM, or a VM, a disk and its size: holdfast %s", cmd.Use)
+			return fmt.Errorf("grow needs a VM, or a VM, a disk and its size: holdfast %s", cmd.Use)
 		},
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			g := &v1.Grow{Vm: args[0]}
@@ -46,7 +46,7 @@ func bytesOf(text string) (uint64, error) {
 	n, err := strconv.ParseUint(digits, 10, 64)
 	shift := map[string]int{"k": 10, "m": 20, "g": 30, "t": 40}[strings.ToLower(text[len(digits):])]
 	if err != nil || shift == 0 || n == 0 || n > math.MaxInt64>>shift {
-		return 0, fmt.Errorf("%q is no size such as 500M, 20G or 2T", text)
+		return 0, fmt.Errorf("%q is not a valid size; use a size such as 500M, 20G or 2T", text)
 	}
 	return n << shift, nil
 }

@@ -14,10 +14,10 @@ func inviteCommand(t Terminal) *cobra.Command {
 	a := asking{Terminal: t}
 	cmd := &cobra.Command{
 		Use:   "invite host|witness [NAME]",
-		Short: "Print the line with which another machine joins the pool, within an hour",
+		Short: "Print a join command for another machine, valid for one hour",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) < 1 || len(args) > 2 {
-				return fmt.Errorf("invite wants what the machine is to be, and perhaps its name: holdfast %s", cmd.Use)
+				return fmt.Errorf("invite needs a role, and optionally a name: holdfast %s", cmd.Use)
 			}
 			return nil
 		},
@@ -46,8 +46,8 @@ func (a *asking) invite(ctx context.Context, request *v1.InviteRequest) error {
 	}
 	links := ""
 	if request.Role == "host" {
-		links = ", with --a1 and --a2 if it has such links to the others"
+		links = ", adding --a1 and --a2 if it has replication links"
 	}
-	_, err = fmt.Fprintf(a.Out, "On the new machine, within an hour%s:\n  holdfast join %s\n", links, answer.Msg.Token)
+	_, err = fmt.Fprintf(a.Out, "On the new machine, run this within an hour%s:\n  holdfast join %s\n", links, answer.Msg.Token)
 	return err
 }

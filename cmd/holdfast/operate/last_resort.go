@@ -14,10 +14,10 @@ func declareDeadCommand(t Terminal) *cobra.Command {
 	o := ordering{asking: asking{Terminal: t}}
 	confirm := ""
 	cmd := &cobra.Command{
-		Use: "declare-dead MEMBER", Short: "Let this host go on alone, because you know that another one is off",
-		Long: `When too few members are left for a majority, nobody goes on by himself: the others may be alive, and only
-cut off. If you know that they are off, this host can decide alone. It first tells what becomes of each VM,
-and wants the name typed once more; scripts give --confirm MEMBER.`,
+		Use: "declare-dead MEMBER", Short: "Continue without quorum, when you know that another member is off",
+		Long: `Without quorum, a host does not take over VMs, because the other members may still be running behind a
+broken network. If you know that they are powered off, this command lets this host continue alone. It first
+shows what will happen to each VM. Confirm by typing the member's name, or with --confirm MEMBER.`,
 		Args: names(1, "the name of one member"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r := &v1.DoRequest{Order: &v1.DoRequest_DeclareDead{DeclareDead: &v1.AboutMember{Member: args[0]}}}
@@ -25,7 +25,7 @@ and wants the name typed once more; scripts give --confirm MEMBER.`,
 		},
 	}
 	o.flags(cmd)
-	cmd.Flags().StringVar(&confirm, "confirm", "", "the name of the member once more, for scripts")
+	cmd.Flags().StringVar(&confirm, "confirm", "", "the member's name, to confirm without a prompt")
 	return cmd
 }
 
@@ -33,14 +33,14 @@ func forceStartCommand(t Terminal) *cobra.Command {
 	o := ordering{asking: asking{Terminal: t}}
 	confirm, on := "", ""
 	cmd := &cobra.Command{
-		Use: "force-start VM --on HOST", Short: "Start a VM from an old copy, because there is no better one",
-		Long: `A VM does not start by itself from a copy that lacks something. If the host with the newest copy is lost for good,
-this starts it from the one that is left. What that lacks is lost. Wants the name typed once more; scripts give
---confirm VM.`,
+		Use: "force-start VM --on HOST", Short: "Start a VM from an outdated copy, and lose the later writes",
+		Long: `A VM never starts automatically from an outdated copy. If the host with the newest copy is permanently lost, this
+command starts the VM from the remaining copy. The writes that this copy lacks are lost. Confirm by typing the
+VM's name, or with --confirm VM.`,
 		Args: names(1, "the name of one VM"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if on == "" {
-				return errors.New("this order wants to know which copy: --on HOST")
+				return errors.New("specify the copy to start from with --on HOST")
 			}
 			r := &v1.DoRequest{Order: &v1.DoRequest_ForceStart{ForceStart: &v1.ForceStart{Vm: args[0], On: on}}}
 			if err := o.revision(cmd.Context(), r, args[0]); err != nil {
@@ -50,7 +50,7 @@ this starts it from the one that is left. What that lacks is lost. Wants the nam
 		},
 	}
 	o.flags(cmd)
-	cmd.Flags().StringVar(&confirm, "confirm", "", "the name of the VM once more, for scripts")
+	cmd.Flags().StringVar(&confirm, "confirm", "", "the VM's name, to confirm without a prompt")
 	cmd.Flags().StringVar(&on, "on", "", "the host whose copy it starts from")
 	return cmd
 }
@@ -59,7 +59,7 @@ func moveCopyCommand(t Terminal) *cobra.Command {
 	o := ordering{asking: asking{Terminal: t}}
 	move := &v1.MoveCopy{}
 	cmd := &cobra.Command{
-		Use: "move-copy VM --from HOST --to HOST", Short: "Have another host keep a VM's second copy",
+		Use: "move-copy VM --from HOST --to HOST", Short: "Move a VM's second copy to another host",
 		Args: names(1, "the name of one VM"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			move.Vm = args[0]
@@ -68,7 +68,7 @@ func moveCopyCommand(t Terminal) *cobra.Command {
 	}
 	o.flags(cmd)
 	cmd.Flags().StringVar(&move.From, "from", "", "the host that has the copy")
-	cmd.Flags().StringVar(&move.To, "to", "", "the host that is to have it")
+	cmd.Flags().StringVar(&move.To, "to", "", "the host that receives the copy")
 	for _, name := range []string{"from", "to"} {
 		if err := cmd.MarkFlagRequired(name); err != nil {
 			panic(err) // there is no such flag

@@ -61,10 +61,10 @@ func TestWithoutAWitness(t *testing.T) {
 	p.B.Await(func(s *v1.StatusResponse) bool { return !s.Redundant })
 	out, _, code := holdfast(t, p.B.Socket, "status", "db")
 	require.Equal(t, exitRefused, code)
-	require.Contains(t, out, "Both hosts have all of db, but if one of them fails now, db waits: no majority of the pool would be left.\n")
+	require.Contains(t, out, "Both copies of db are in sync, but if a host fails now, db is blocked: the pool would lose quorum.\n")
 	out, _, code = holdfast(t, p.A.Socket, "protect", "db", "ft")
 	require.Zero(t, code, "more cannot be done about the VM")
-	require.Contains(t, out, "no majority of the pool would be left")
+	require.Contains(t, out, "the pool would lose quorum")
 }
 
 // TestCopyThatMayBeOld: a host that was off itself cannot know what the others did without it, and says so before it goes on alone.
@@ -80,7 +80,7 @@ func TestCopyThatMayBeOld(t *testing.T) {
 	p.B.Await(func(s *v1.StatusResponse) bool { return !s.Majority })
 	_, errs, code := holdfast(t, p.B.Socket, "declare-dead", "a", "--confirm", "a")
 	require.Equal(t, exitRefused, code)
-	require.Contains(t, errs, "has heard nobody since it started")
+	require.Contains(t, errs, "has reached no other member since it started")
 	require.Contains(t, errs, "Next:  holdfast force-start db --on b --no-wait --within 10m\n")
 	_, _, code = holdfast(t, p.B.Socket, "force-start", "db", "--on", "b", "--no-wait", "--within", "10m", "--confirm", "db")
 	require.Zero(t, code)
@@ -113,7 +113,7 @@ func TestHostThatIsReplaced(t *testing.T) {
 	require.Contains(t, out, "The second copy of db is now on c.")
 	out, _, code = holdfast(t, p.A.Socket, "leave", "b")
 	require.Zero(t, code)
-	require.Contains(t, out, "b does not belong to the pool any more.")
+	require.Contains(t, out, "b has left the pool.")
 	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
 	counted(t, p, &last)
 	p.A.PowerOff()

@@ -14,11 +14,12 @@ import (
 func maintainCommand(t Terminal) *cobra.Command {
 	o, untilBoot := ordering{asking: asking{Terminal: t}}, false
 	cmd := &cobra.Command{
-		Use: "maintain HOST", Short: "Empty a host to work on it",
-		Long: `Moves the VMs of a host away and waits until none runs there. The host keeps its copies. Afterwards: holdfast resume HOST
+		Use: "maintain HOST", Short: "Move all VMs off a host for maintenance",
+		Long: `Migrates all VMs off a host, and waits until none runs there. The host keeps its disk copies.
+To end the maintenance, run: holdfast resume HOST
 
-With --until-boot it is this machine, and nobody has to resume it. VMs that no other host can run at once are switched
-off; they are on again when it has booted. A host with systemd does so by itself whenever it is shut down.`,
+With --until-boot, the command applies to this host, and maintenance ends at its next boot. VMs that cannot move
+are stopped until then. Under systemd, a host does this automatically whenever it shuts down.`,
 		Example: "  holdfast maintain b\n  holdfast maintain --until-boot && reboot",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if untilBoot && len(args) == 0 {
@@ -34,7 +35,7 @@ off; they are on again when it has booted. A host with systemd does so by itself
 		},
 	}
 	o.flags(cmd)
-	cmd.Flags().BoolVar(&untilBoot, "until-boot", false, "empty this machine completely, until it has booted")
+	cmd.Flags().BoolVar(&untilBoot, "until-boot", false, "move or stop all VMs on this host until its next boot")
 	return cmd
 }
 
@@ -102,7 +103,7 @@ func empty(host string) goal {
 		if vms := left(s, host); len(vms) > 0 {
 			return false, fmt.Sprintf("%s still runs: %s", host, listed(vms))
 		}
-		return true, fmt.Sprintf("No VM runs on %s any more: it can be worked on. Afterwards: holdfast resume %s", host, host)
+		return true, fmt.Sprintf("No VM runs on %s any more, so it is ready for maintenance. Afterwards: holdfast resume %s", host, host)
 	}
 }
 
@@ -121,9 +122,9 @@ func moved(host string) goal {
 		case len(movable) > 0:
 			return false, fmt.Sprintf("%s still runs: %s", host, listed(movable))
 		case len(stuck) > 0:
-			return true, fmt.Sprintf("No other host can run at once: %s", listed(stuck))
+			return true, fmt.Sprintf("Cannot be moved to another host now: %s", listed(stuck))
 		}
-		return true, fmt.Sprintf("No VM runs on %s any more. It is used again when it has booted.", host)
+		return true, fmt.Sprintf("No VM runs on %s any more. Its maintenance ends at its next boot.", host)
 	}
 }
 

@@ -29,7 +29,7 @@ func TestMaintainUntilBoot(t *testing.T) {
 
 	out, _, code := holdfast(t, p.A.Socket, "maintain", "--until-boot")
 	require.Zero(t, code)
-	require.Equal(t, "No other host can run at once: alone, mail\nalone is off until this machine has booted.\nmail is off until this machine has booted.\n", out)
+	require.Equal(t, "Cannot be moved to another host now: alone, mail\nalone is off until this machine has booted.\nmail is off until this machine has booted.\n", out)
 	p.B.Await(stateOfVM("db", v1.VM_ONE_COPY, "b")) // b does not count on a any more, though a still answers
 
 	out, _, _ = holdfast(t, p.B.Socket, "events")

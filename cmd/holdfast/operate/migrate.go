@@ -10,8 +10,8 @@ func migrateCommand(t Terminal) *cobra.Command {
 	o := ordering{asking: asking{Terminal: t}}
 	to := ""
 	cmd := &cobra.Command{
-		Use: "migrate VM", Short: "Let a VM run on its other host",
-		Long: "Moves a VM to its other host. At level ft it goes on without a boot; at the others it is booted there.",
+		Use: "migrate VM", Short: "Move a VM to its other host",
+		Long: "Moves a VM to its other host. At level ft it keeps running; at the other levels it reboots there.",
 		Args: names(1, "the name of one VM"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if to == "" && o.whenReady { // whoever else moves it meanwhile, the repeated order does not move it back
@@ -25,6 +25,6 @@ func migrateCommand(t Terminal) *cobra.Command {
 		},
 	}
 	o.flags(cmd)
-	cmd.Flags().StringVar(&to, "to", "", "the host that is to run it; nothing is done if it runs there (default: the one that does not run it now)")
+	cmd.Flags().StringVar(&to, "to", "", "the target host; nothing happens if the VM already runs there (default: its other host)")
 	return cmd
 }

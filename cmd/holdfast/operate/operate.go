@@ -65,7 +65,7 @@ type asking struct {
 
 func (a *asking) flags(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&a.socket, "socket", api.Socket, "socket of the daemon on this machine")
-	cmd.Flags().BoolVar(&a.json, "json", false, "print the API's answer, and nothing else, on standard output")
+	cmd.Flags().BoolVar(&a.json, "json", false, "print only the API's response on standard output")
 }
 
 func (a *asking) client() holdfastv1connect.PoolClient { return api.Dial(a.socket) }
@@ -92,7 +92,7 @@ func (a *asking) failed(ctx context.Context, err error) error {
 		if _, err := member.ReadIdentity(member.StateFolder); a.socket == api.Socket && errors.Is(err, member.ErrNone) {
 			return &Exit{exitNoAnswer, err.Error()}
 		}
-		return &Exit{exitNoAnswer, "no daemon answers at " + a.socket + ". The VMs of this host wait for it, or go on at the other one. Start it: systemctl start holdfastd. Why it ended: journalctl -u holdfastd"}
+		return &Exit{exitNoAnswer, "cannot reach the daemon at " + a.socket + ". This host's VMs wait for it, or fail over. To start it: systemctl start holdfastd. To see why it exited: journalctl -u holdfastd"}
 	case !errors.As(err, &answer):
 		return &Exit{exitNoAnswer, err.Error()}
 	}
@@ -102,7 +102,7 @@ func (a *asking) failed(ctx context.Context, err error) error {
 	case connect.CodeNotFound, connect.CodeInvalidArgument:
 		return &Exit{exitUsage, answer.Message()}
 	case connect.CodeUnimplemented:
-		return &Exit{exitUsage, "the daemon is older than this program and does not know that; upgrade it"}
+		return &Exit{exitUsage, "the daemon is older than this program and does not support this command; upgrade it"}
 	}
 	if connect.IsWireError(err) { // it says itself why it cannot
 		return &Exit{exitNoAnswer, answer.Message()}
@@ -119,7 +119,7 @@ func absent(err error) bool {
 func names(n int, what string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) != n {
-			return fmt.Errorf("%s wants %s: holdfast %s", cmd.Name(), what, cmd.Use)
+			return fmt.Errorf("%s takes %s: holdfast %s", cmd.Name(), what, cmd.Use)
 		}
 		return nil
 	}

@@ -22,19 +22,19 @@ type simpleOrder struct {
 
 var simpleOrders = []simpleOrder{
 	{
-		use: "start VM", short: "Switch a VM on", long: "Switches a VM on, and waits until it runs. It refuses if a disk was changed from dom0 meanwhile: see keep-copy.",
+		use: "start VM", short: "Start a VM", long: "Starts a VM, and waits until it runs. Refuses if a disk was changed from dom0 while the VM was off: see keep-copy.",
 		fill:  func(r *v1.DoRequest, name string) { r.Order = &v1.DoRequest_Start{Start: &v1.AboutVM{Vm: name}} },
 		until: running,
 	},
 	{
-		use: "resume HOST", short: "Use a host again after maintenance", long: "Ends the maintenance of a host: VMs may run there again. \"holdfast migrate\" moves one back.",
+		use: "resume HOST", short: "End a host's maintenance", long: "Ends the maintenance of a host: VMs may run there again. \"holdfast migrate\" moves one back.",
 		fill: func(r *v1.DoRequest, name string) {
 			r.Order = &v1.DoRequest_Resume{Resume: &v1.AboutMember{Member: name}}
 		},
 	},
 	{
-		use: "leave MEMBER", short: "Take a host or the witness out of the pool",
-		long: "Has a host give up its copies, if other hosts can take them, and then leaves it out of the pool. A witness leaves at once.",
+		use: "leave MEMBER", short: "Remove a host or the witness from the pool",
+		long: "Moves a host's copies to other hosts, and then removes it from the pool. A witness is removed immediately.",
 		fill: func(r *v1.DoRequest, name string) {
 			r.Order = &v1.DoRequest_Leave{Leave: &v1.AboutMember{Member: name}}
 		},
@@ -60,8 +60,8 @@ func (s simpleOrder) command(t Terminal) *cobra.Command {
 func clearCommand(t Terminal) *cobra.Command {
 	o := ordering{asking: asking{Terminal: t}}
 	cmd := &cobra.Command{
-		Use: "clear", Short: "Put back into service what had failed too often",
-		Long: "Disks, hosts and VMs that fail too often are taken out of service. When they are mended, this forgets their failures and uses all of them again.",
+		Use: "clear", Short: "Return repaired components to service",
+		Long: "Disks, hosts and VMs that fail too often are taken out of service. After a repair, this command resets all failure counts and returns them to service.",
 		Args: names(0, "no name"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Clear{Clear: &v1.Clear{}}}, nil)
@@ -83,17 +83,17 @@ func protectCommand(t Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "protect VM restart|ha|ft|none",
 		Short: "Protect a VM that runs on this host, or change its level",
-		Long: `Protects a guest that runs on this host, or changes the level of a VM that the pool has. The VM
-runs on meanwhile. Waits until its second copy is complete.
+		Long: `Adds a guest that runs on this host to the pool, or changes the level of a protected VM. The VM
+keeps running. The command waits until the second copy is complete.
 
-  restart   a host fails: the VM is booted on the other one
-  ha        the same, and a failed disk or network card of its host does not stop it
-  ft        a host fails: the VM goes on from memory, without a boot
+  restart   if its host fails, the VM boots on the other host
+  ha        like restart, but a failed disk or NIC does not interrupt the VM
+  ft        if its host fails, the VM resumes from memory on the other host
   none      the VM stops with its host`,
 		Args: names(2, "a VM and a level"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if level := args[1]; !slices.Contains(levels, level) {
-				return fmt.Errorf("there is no level %q; say restart, ha, ft or none", level)
+				return fmt.Errorf("there is no level %q; use restart, ha, ft or none", level)
 			}
 			p := &v1.Protect{Vm: args[0], Level: args[1], Second: second, Boot: boot, ConfigIsDefault: from == ""}
 			config, err := o.configuration(cmd, args[0], from)
@@ -112,7 +112,7 @@ runs on meanwhile. Waits until its second copy is complete.
 	cmd.Flags().StringVar(&from, "from", "", "the guest's configuration, xl.cfg(5), if it is not "+configurations+"/VM.cfg")
 	cmd.Flags().StringVar(&second, "second", "", "the host for its second copy (default: the pool chooses)")
 	cmd.Flags().BoolVar(&boot, "boot", false, "start the guest here first; it must not run anywhere else")
-	cmd.Flags().BoolVar(&force, "force", false, "take in a disk that was out of date when forget handed it back")
+	cmd.Flags().BoolVar(&force, "force", false, "accept a disk that was out of date when forget released it")
 	return cmd
 }
 
@@ -121,7 +121,7 @@ func (o *ordering) configuration(cmd *cobra.Command, vm, from string) (string, e
 	file := from
 	if file == "" {
 		if strings.ContainsRune(vm, filepath.Separator) {
-			return "", fmt.Errorf("%s is no name of a VM; a file is given with --from", vm)
+			return "", fmt.Errorf("%s is not a VM name; use --from to specify a file", vm)
 		}
 		file = filepath.Join(configurations, vm+".cfg")
 	}
@@ -139,9 +139,9 @@ func forgetCommand(t Terminal) *cobra.Command {
 	o := ordering{asking: asking{Terminal: t}}
 	confirm, force := "", false
 	cmd := &cobra.Command{
-		Use: "forget VM", Short: "Protect a VM no longer; its disks stay",
-		Long: `Ends the protection of a VM that is switched off. Its disks stay where they are. It refuses if the guest's own disk
-is out of date, and says where the newest data is. Confirm by typing the VM's name; scripts give --confirm VM.`,
+		Use: "forget VM", Short: "Stop protecting a VM, and keep its disks",
+		Long: `Removes a stopped VM from the pool, and keeps its disks. Refuses if the guest's original disk is out of date, and
+says where the newest data is. Confirm by typing the VM's name, or with --confirm VM.`,
 		Args: names(1, "the name of one VM"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := args[0]
@@ -151,7 +151,7 @@ is out of date, and says where the newest data is. Confirm by typing the VM's na
 				return err
 			}
 			if r.Expect != "" && !o.dryRun {
-				if r.Confirm, err = o.confirm(name, confirm, "Nobody starts "+name+" any more when its host fails. Its disks stay where they are."); err != nil {
+				if r.Confirm, err = o.confirm(name, confirm, name+" will no longer be protected. Its disks are kept."); err != nil {
 					return err
 				}
 			}
@@ -159,15 +159,15 @@ is out of date, and says where the newest data is. Confirm by typing the VM's na
 		},
 	}
 	o.flags(cmd)
-	cmd.Flags().StringVar(&confirm, "confirm", "", "the name of the VM once more, for scripts")
-	cmd.Flags().BoolVar(&force, "force", false, "hand back the guest's own disk although it is out of date")
+	cmd.Flags().StringVar(&confirm, "confirm", "", "the VM's name, to confirm without a prompt")
+	cmd.Flags().BoolVar(&force, "force", false, "release the guest's original disk even if it is out of date")
 	return cmd
 }
 
 // confirm makes certain that an order is meant: the name has to be typed, or given.
 func (o *ordering) confirm(name, given, meaning string) (string, error) {
 	if given == "" && o.Watched && !o.json {
-		fmt.Fprintf(o.Out, "%s\nType its name to go on: ", meaning)
+		fmt.Fprintf(o.Out, "%s\nType %s to confirm: ", meaning, name)
 		line, err := bufio.NewReader(o.In).ReadString('\n')
 		if err != nil {
 			return "", &Exit{exitInterrupted, "nothing was changed"}
@@ -178,7 +178,7 @@ func (o *ordering) confirm(name, given, meaning string) (string, error) {
 	case name:
 		return name, nil
 	case "":
-		return "", &Exit{exitUsage, "this order wants the name once more: --confirm " + name}
+		return "", &Exit{exitUsage, "confirm this command with --confirm " + name}
 	}
 	return "", &Exit{exitUsage, given + " is not " + name + "; nothing was changed"}
 }

@@ -175,7 +175,7 @@ func TestBadInput(t *testing.T) {
 		{"second copy elsewhere", p.A.Socket, []string{"protect", "db", "ft", "--second", "x"}, exitRefused, []string{`no host "x"`}},
 		{"last but one host", p.A.Socket, []string{"leave", "b"}, exitRefused, []string{"Without b the pool would have only one host and could not protect any VM.", "holdfast invite host NAME"}},
 		{"work on the witness", p.A.Socket, []string{"maintain", "w"}, exitRefused, []string{"w is the witness and runs no VMs"}},
-		{"no daemon", filepath.Join(folder, "none.sock"), []string{"status"}, exitNoAnswer, []string{"no daemon answers", "systemctl start holdfastd"}},
+		{"no daemon", filepath.Join(folder, "none.sock"), []string{"status"}, exitNoAnswer, []string{"cannot reach the daemon", "systemctl start holdfastd"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			out, errs, code := holdfast(t, c.socket, c.args...)
@@ -191,7 +191,7 @@ func TestBadInput(t *testing.T) {
 	require.Zero(t, code)
 	out, _, code := holdfast(t, p.A.Socket, "status", "db")
 	require.Zero(t, code)
-	require.Contains(t, out, "db is redundant at level ft: if a host fails, it goes on without a boot.\n\nVM ")
+	require.Contains(t, out, "db is redundant at level ft: if a host fails, it keeps running without a reboot.\n\nVM ")
 	out, _, _ = holdfast(t, p.A.Socket, "status", "db", "--json")
 	require.Contains(t, out, `"runsOn":`, "nothing was moved")
 

@@ -19,7 +19,7 @@ func removableCommand(t Terminal) *cobra.Command {
 	a := asking{Terminal: t}
 	state := ""
 	cmd := &cobra.Command{
-		Use: "removable", Short: "Tell whether this machine can do without Holdfast", Hidden: true,
+		Use: "removable", Short: "Check whether Holdfast can be removed from this machine", Hidden: true,
 		Args: names(0, "no name"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := a.removable(cmd.Context(), state); err != nil {
@@ -44,8 +44,8 @@ func (a *asking) removable(ctx context.Context, state string) error {
 	}
 	answer, err := a.client().Status(ctx, connect.NewRequest(&v1.StatusRequest{}))
 	if err != nil {
-		return fmt.Errorf("%s is a member of the pool %s, and its daemon does not say whether it has copies of VMs: start it (systemctl start holdfastd). "+
-			"If the machine is to forget the pool, move %s away", identity.Name, identity.Pool, state)
+		return fmt.Errorf("%s is a member of the pool %s, and may have copies of VMs. Start its daemon to check (systemctl start holdfastd). "+
+			"To make the machine forget the pool instead, move %s away", identity.Name, identity.Pool, state)
 	}
 	var vms []string
 	for _, v := range answer.Msg.Vms {

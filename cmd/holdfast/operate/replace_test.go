@@ -38,7 +38,7 @@ func TestDeadWitnessIsReplaced(t *testing.T) {
 	p.A.Await(func(s *v1.StatusResponse) bool { return !s.Redundant })
 	out, _, code := holdfast(t, p.B.Socket, "leave", "w")
 	require.Zero(t, code)
-	require.Contains(t, out, "w does not belong to the pool any more.")
+	require.Contains(t, out, "w has left the pool.")
 	out, _, _ = holdfast(t, p.A.Socket, "events")
 	require.Contains(t, out, "The witness w is unreachable on all links.")
 	out, _, _ = holdfast(t, p.A.Socket, "status")

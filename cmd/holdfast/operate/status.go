@@ -20,10 +20,11 @@ func statusCommand(t Terminal) *cobra.Command {
 	watch := false
 	cmd := &cobra.Command{
 		Use:   "status [NAME]",
-		Short: "Tell whether a host may fail now, and how everything is",
-		Long: `Answers first whether a host may fail now. NAME, a VM or a member, shows only that.
+		Short: "Show whether the pool can survive a host failure",
+		Long: `Shows whether the pool can survive a host failure, and the state of its VMs and members.
+With NAME, shows only that VM or member.
 
-Exit codes: 0 redundant, 1 not redundant, 4 no majority of the pool, or no answer.`,
+Exit codes: 0 redundant, 1 not redundant, 4 no quorum or no response.`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := strings.Join(args, "")
@@ -38,7 +39,7 @@ Exit codes: 0 redundant, 1 not redundant, 4 no majority of the pool, or no answe
 		},
 	}
 	a.flags(cmd)
-	cmd.Flags().BoolVar(&watch, "watch", false, "go on, and show what changes")
+	cmd.Flags().BoolVar(&watch, "watch", false, "keep running, and show changes")
 	return cmd
 }
 
@@ -193,10 +194,10 @@ func sentence(v *v1.VM) string {
 	case v1.VM_REDUNDANT:
 		text := fmt.Sprintf("%s is redundant at level %s: %s.", v.Name, v.Level, meanings[v.Level])
 		if v.NeedsMajority {
-			text = fmt.Sprintf("Both hosts have all of %s, but if one of them fails now, %[1]s waits: no majority of the pool would be left.", v.Name)
+			text = fmt.Sprintf("Both copies of %s are in sync, but if a host fails now, %[1]s is blocked: the pool would lose quorum.", v.Name)
 		}
 		if v.ComparedPercent != nil {
-			text += fmt.Sprintf(" Both copies of its disk are being compared: %d %%.", v.GetComparedPercent())
+			text += fmt.Sprintf(" Its disks are being scrubbed: %d %%.", v.GetComparedPercent())
 		}
 		return text
 	case v1.VM_ONE_COPY:

@@ -16,9 +16,9 @@ func stopCommand(t Terminal) *cobra.Command {
 	o := ordering{asking: asking{Terminal: t}}
 	var timeout time.Duration
 	cmd := &cobra.Command{
-		Use: "stop VM", Short: "Switch a VM off; it stays off",
+		Use: "stop VM", Short: "Shut a VM down and keep it off",
 		Long: `Asks the guest to shut down, and waits until it is off. A guest that takes longer than --timeout is destroyed, as in
-a power cut, and the answer says so. The VM stays off, whatever restarts, until "holdfast start". Its copies are kept.
+a power cut, and the output says so. The VM stays off, also across reboots, until "holdfast start". Its copies are kept.
 While the guest shuts down, another stop with --timeout replaces the time that is left.`,
 		Example: "  holdfast stop db\n  holdfast stop db --timeout 15m",
 		Args:    names(1, "the name of one VM"),
@@ -44,7 +44,7 @@ func stopped(vm string) goal {
 		v := find(s, vm)
 		switch {
 		case v.State != v1.VM_OFF:
-			return true, vm + " was switched off, but somebody has started or forgotten it since: holdfast events " + vm
+			return true, vm + " was switched off, but has since been started or removed from the pool: holdfast events " + vm
 		case v.Ending:
 			return false, vm + " is shutting down"
 		case v.ForcedOff:

@@ -80,7 +80,7 @@ func Room(folder string) (int64, error) {
 		err = unix.Statfs(folder, &room)
 	}
 	if err != nil {
-		return 0, fmt.Errorf("look how much room there is in %s: %w", folder, err)
+		return 0, fmt.Errorf("check the free space in %s: %w", folder, err)
 	}
 	return int64(room.Bavail) * room.Bsize, nil
 }
@@ -123,7 +123,7 @@ func Blank(path string, from, to int64, guard func(step func() error) error) err
 		err = guard(func() error { return blank(f, from, min(step, to-from)) })
 	}
 	if err != nil {
-		return fmt.Errorf("blank what is new of the disk: %w", err)
+		return fmt.Errorf("zero the added part of the disk: %w", err)
 	}
 	return f.Sync()
 }
@@ -202,16 +202,16 @@ func create(path string, size int64) (Device, error) {
 	}
 	part := path + ".new"
 	if f, err = os.OpenFile(part, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600); err != nil {
-		return nil, fmt.Errorf("make the disk: %w", err)
+		return nil, fmt.Errorf("create the disk: %w", err)
 	}
 	if err = reserve(f, 0, size); err == nil {
 		err = errors.Join(f.Sync(), os.Rename(part, path))
 	}
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("make a disk of %d MiB, %s: %w", size>>20, path, err), f.Close(), os.Remove(part))
+		return nil, errors.Join(fmt.Errorf("create a disk of %d MiB, %s: %w", size>>20, path, err), f.Close(), os.Remove(part))
 	}
 	if err := f.Close(); err != nil {
-		return nil, fmt.Errorf("make the disk: %w", err)
+		return nil, fmt.Errorf("create the disk: %w", err)
 	}
 	return System.Open(path, size) // errors name a file as it was opened
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // ErrMapped is wrapped by StepIn for a device whose way cannot be changed while a guest uses it.
-var ErrMapped = errors.New("it is no mapped device, such as an LVM volume, so a running guest cannot be taken off it. Shut the guest down, and protect it with --boot")
+var ErrMapped = errors.New("it is not a device-mapper device, such as an LVM volume, so it cannot be mirrored while the guest runs. Shut the guest down, and protect it with --boot")
 
 // below returns the name of the mapped device that has what the guest's own one had.
 func below(name string) string { return belowAmong(name, anonymous) }

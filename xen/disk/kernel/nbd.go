@@ -84,7 +84,7 @@ func Attach(name, socket string, size int64, running bool) (device string, err e
 			nl.NewRtAttr(attributeTimeout, nl.Uint64Attr(0)), nl.NewRtAttr(attributeDead, nl.Uint64Attr(uint64(dead/time.Second))),
 			nl.NewRtAttr(attributeBackend, nl.ZeroTerminated(d.owner())), sockets)...)
 		if err != nil {
-			err = fmt.Errorf("make the disk of %s the device /dev/nbd%d: %w", name, index, err)
+			err = fmt.Errorf("attach the disk of %s as /dev/nbd%d: %w", name, index, err)
 		}
 		return err
 	}

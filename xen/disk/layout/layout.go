@@ -42,7 +42,7 @@ type Part struct {
 }
 
 // ErrLayout is wrapped for what is none.
-var ErrLayout = errors.New("disks cannot lie like that")
+var ErrLayout = errors.New("invalid disk layout")
 
 // runs returns the parts of disks in the order of the space.
 func (l *Layout) runs() []Run {
@@ -63,7 +63,7 @@ func (l *Layout) extents(size int64) int64 { return (size + l.Extent - 1) / l.Ex
 func (l *Layout) Grow(disk int, size int64) (Layout, error) {
 	old := l.Sizes[disk]
 	if size < old {
-		return *l, fmt.Errorf("%w: a disk never becomes smaller, from %d bytes to %d", ErrLayout, old, size)
+		return *l, fmt.Errorf("%w: a disk cannot shrink from %d bytes to %d", ErrLayout, old, size)
 	}
 	more := Layout{Extent: l.Extent, Sizes: slices.Clone(l.Sizes), Runs: slices.Clone(l.runs())}
 	more.Sizes[disk] = size

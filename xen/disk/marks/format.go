@@ -22,7 +22,7 @@ var (
 	// ErrNewer is returned for a copy that a later version of Holdfast has made.
 	ErrNewer = errors.New("a newer version of Holdfast made this copy; install that one again")
 	// ErrDamaged is wrapped for what is no log although it looks like one.
-	ErrDamaged = errors.New("the records beside the copy are damaged")
+	ErrDamaged = errors.New("the copy's write-intent log is damaged")
 )
 
 // Head is what a copy is. It is written once.
@@ -96,14 +96,14 @@ func DecodeHead(b []byte, format string, into any) error {
 	case !known && len(bytes.Trim(b, "\x00")) == 0:
 		return ErrNone
 	case !known:
-		return fmt.Errorf("%w: they begin with %.20q", ErrDamaged, b)
+		return fmt.Errorf("%w: it begins with %.20q", ErrDamaged, b)
 	}
 	text, rest, _ := bytes.Cut(rest, []byte("\n"))
 	if want := fmt.Appendf(nil, "%08x\n", crc32.Checksum(text, table)); !bytes.HasPrefix(rest, want) {
-		return fmt.Errorf("%w: the head has another sum than it says", ErrDamaged)
+		return fmt.Errorf("%w: the header's checksum is wrong", ErrDamaged)
 	}
 	if err := json.Unmarshal(text, into); err != nil {
-		return fmt.Errorf("%w: the head: %w", ErrDamaged, err)
+		return fmt.Errorf("%w: the header: %w", ErrDamaged, err)
 	}
 	return nil
 }
@@ -221,7 +221,7 @@ func (m *Marks) read() error {
 	for area := range 2 {
 		b := make([]byte, m.head.areaBytes())
 		if _, err := m.d.ReadAt(b, m.head.areaAt(area)); err != nil && !errors.Is(err, io.EOF) {
-			return fmt.Errorf("read the records beside the copy: %w", err)
+			return fmt.Errorf("read the copy's write-intent log: %w", err)
 		}
 		serial := binary.LittleEndian.Uint64(b)
 		if k, _, size := nextRecord(b[serialBytes:], serial); size > 0 && k == summary && serial > m.serial {

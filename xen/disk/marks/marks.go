@@ -85,7 +85,7 @@ func Grow(d device.Device, head Head, known State) (*Marks, error) {
 func create(d device.Device, head Head, known State) (*Marks, error) {
 	m := &Marks{d: d, head: head, state: known}
 	if d.Size() < head.Bytes() {
-		return nil, fmt.Errorf("the records beside the copy: %w: %d bytes of %d", device.ErrSize, d.Size(), head.Bytes())
+		return nil, fmt.Errorf("the copy's write-intent log: %w: %d bytes of %d", device.ErrSize, d.Size(), head.Bytes())
 	}
 	if _, err := d.WriteAt(make([]byte, HeadBytes), 0); err != nil {
 		return nil, err
@@ -258,7 +258,7 @@ func (m *Marks) do(jobs []job) error {
 		err, m.untold = m.untold, nil
 	}
 	if err != nil {
-		return fmt.Errorf("record which blocks differ: %w", err)
+		return fmt.Errorf("write the write-intent log: %w", err)
 	}
 	return nil
 }

@@ -87,7 +87,7 @@ func (s *Sums) page(number int64) (*page, error) {
 	}
 	var b [pageSize]byte
 	if _, err := s.d.ReadAt(b[:s.room(number)], number*pageSize); err != nil {
-		return nil, fmt.Errorf("read the sums of blocks: %w", err)
+		return nil, fmt.Errorf("read the block checksums: %w", err)
 	}
 	p := &page{}
 	for i := range p.sums {
@@ -109,7 +109,7 @@ func (s *Sums) write(number int64, p *page) error {
 		b = binary.LittleEndian.AppendUint32(b, uint32(sum))
 	}
 	if _, err := s.d.WriteAt(b[:s.room(number)], number*pageSize); err != nil {
-		return fmt.Errorf("write the sums of blocks: %w", err)
+		return fmt.Errorf("write the block checksums: %w", err)
 	}
 	p.dirty = false
 	return nil
@@ -129,7 +129,7 @@ func (s *Sums) Write(first int64, sums []Sum) error {
 }
 
 // errFailed is why nothing is durable after a Sync that failed: the kernel tells of that once, and takes for written what is not.
-var errFailed = errors.New("the sums of blocks could not be made durable before")
+var errFailed = errors.New("an earlier flush of the block checksums failed")
 
 // Sync makes durable what was written before. Once that has failed it always does.
 func (s *Sums) Sync() error {

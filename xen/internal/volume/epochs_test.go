@@ -37,13 +37,13 @@ func TestNoRoomForHeldWrites(t *testing.T) {
 	hold(1)
 	hold(2)
 	require.NoError(t, <-v.seal(1, false))
-	require.ErrorContains(t, <-v.seal(2, false), "keep what a guest wrote")
-	require.Contains(t, why(), "keep what a guest wrote")
+	require.ErrorContains(t, <-v.seal(2, false), "buffer a guest's writes")
+	require.Contains(t, why(), "buffer a guest's writes")
 	require.NoError(t, context.Cause(v.node.Context()))
 
 	v.do(v.Discard)
 	hold(1)
-	require.Contains(t, why(), "keep what a guest wrote", "it is not known yet whether there is room")
+	require.Contains(t, why(), "buffer a guest's writes", "it is not known yet whether there is room")
 	require.NoError(t, <-v.seal(1, false), "it is another session")
 	require.Empty(t, why())
 }

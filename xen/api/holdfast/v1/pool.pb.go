@@ -4,8 +4,8 @@
 // 	protoc        (unknown)
 // source: holdfast/v1/pool.proto
 
-// The operators' interface of a member: JSON by POST, so that curl works, and nothing that streams.
-// Within v1 fields and orders are only added. "make api" writes the Go code anew.
+// The API of a member: JSON over POST, so that curl works, with no streams. Field names call an operation an "order".
+// Within v1, fields and operations are only added. "make api" regenerates the Go code.
 
 package holdfastv1
 
@@ -29,14 +29,14 @@ type VM_State int32
 
 const (
 	VM_STATE_UNSPECIFIED VM_State = 0
-	VM_NOT_KNOWN         VM_State = 1 // the host that has it does not answer
+	VM_NOT_KNOWN         VM_State = 1 // its host is unreachable
 	VM_REDUNDANT         VM_State = 2 // either of its hosts may fail
 	VM_ONE_COPY          VM_State = 3 // it runs, and stops if its host fails
-	VM_UNPROTECTED       VM_State = 4 // it runs, and its level promises no more
-	VM_STARTING          VM_State = 5 // it is to run, and does not yet
+	VM_UNPROTECTED       VM_State = 4 // it runs at level none
+	VM_STARTING          VM_State = 5 // it is being started
 	VM_OFF               VM_State = 6 // it was switched off
-	VM_OUT_OF_SERVICE    VM_State = 7 // it failed too often, and waits for somebody to clear it
-	VM_STANDS_STILL      VM_State = 8 // its other host is silent, and the pool has not decided yet that it may go on alone
+	VM_OUT_OF_SERVICE    VM_State = 7 // it failed too often, and stays off until Clear
+	VM_STANDS_STILL      VM_State = 8 // its I/O is blocked: its other host is unreachable, and the pool has not yet let it continue alone
 	VM_UPGRADING         VM_State = 9 // its level was raised to ft, and it has the protection of ha until its memory is copied
 )
 
@@ -100,7 +100,7 @@ type Member_State int32
 const (
 	Member_STATE_UNSPECIFIED Member_State = 0
 	Member_WELL              Member_State = 1
-	Member_SILENT            Member_State = 2 // the member that answers does not hear it
+	Member_SILENT            Member_State = 2 // the responding member cannot reach it
 	Member_MAINTENANCE       Member_State = 3
 	Member_LEAVING           Member_State = 4
 )
@@ -157,7 +157,7 @@ const (
 	DoResponse_DONE              DoResponse_State = 1
 	DoResponse_REFUSED           DoResponse_State = 2 // nothing was changed
 	DoResponse_ACCEPTED          DoResponse_State = 3 // not decided yet; ask again with the same order_id
-	DoResponse_NOT_KNOWN         DoResponse_State = 4 // it may have been carried out: look at what it is about
+	DoResponse_NOT_KNOWN         DoResponse_State = 4 // it may have been carried out: check the status
 	DoResponse_POSSIBLE          DoResponse_State = 5 // the answer to a dry run
 )
 
@@ -212,10 +212,10 @@ type Event_Weight int32
 
 const (
 	Event_WEIGHT_UNSPECIFIED Event_Weight = 0
-	Event_DETAIL             Event_Weight = 1 // for whoever wants to know everything
+	Event_DETAIL             Event_Weight = 1 // minor; returned only with all
 	Event_NORMAL             Event_Weight = 2
-	Event_WARNING            Event_Weight = 3 // a failure more would be felt
-	Event_CRITICAL           Event_Weight = 4 // a VM stands, or data is in danger
+	Event_WARNING            Event_Weight = 3 // one more failure would interrupt a VM
+	Event_CRITICAL           Event_Weight = 4 // a VM is blocked, or data is at risk
 )
 
 // Enum value maps for Event_Weight.
@@ -266,8 +266,8 @@ func (Event_Weight) EnumDescriptor() ([]byte, []int) {
 type HaltRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Vm            string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
-	Stage         string                 `protobuf:"bytes,2,opt,name=stage,proto3" json:"stage,omitempty"` // captured, sealed, …: a word of the scenario language
-	Nth           uint32                 `protobuf:"varint,3,opt,name=nth,proto3" json:"nth,omitempty"`    // stand still the nth time; 0: the first
+	Stage         string                 `protobuf:"bytes,2,opt,name=stage,proto3" json:"stage,omitempty"` // a stage of the scenario language, such as captured or sealed
+	Nth           uint32                 `protobuf:"varint,3,opt,name=nth,proto3" json:"nth,omitempty"`    // halt when the stage is reached for the nth time; 0 means the first
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -434,7 +434,7 @@ func (*GoOnResponse) Descriptor() ([]byte, []int) {
 type InviteRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Role          string                 `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"` // host or witness
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // of the new member; empty: that of its machine
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // of the new member; empty means its host name
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -566,14 +566,14 @@ func (*StatusRequest) Descriptor() ([]byte, []int) {
 type StatusResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Pool  string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`             // its name; empty if it has none
-	By    string                 `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`                 // the member that answers
+	By    string                 `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`                 // the responding member
 	AsOf  *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=as_of,json=asOf,proto3" json:"as_of,omitempty"` // by that member's clock
-	// Whether a majority of the pool answers. Without one, others may know better than this member.
+	// Whether this member has quorum. Without it, this status may be outdated.
 	Majority bool `protobuf:"varint,4,opt,name=majority,proto3" json:"majority,omitempty"`
-	// Whether any one host may fail now without a VM losing its service for longer than its level says.
+	// Whether any one host can fail now without interrupting a VM for longer than its level allows.
 	Redundant     bool      `protobuf:"varint,5,opt,name=redundant,proto3" json:"redundant,omitempty"`
-	Summary       string    `protobuf:"bytes,6,opt,name=summary,proto3" json:"summary,omitempty"`       // the same for people, in a sentence
-	ToDo          []string  `protobuf:"bytes,7,rep,name=to_do,json=toDo,proto3" json:"to_do,omitempty"` // what a person has to do about it, the most urgent first
+	Summary       string    `protobuf:"bytes,6,opt,name=summary,proto3" json:"summary,omitempty"`       // the same as a sentence
+	ToDo          []string  `protobuf:"bytes,7,rep,name=to_do,json=toDo,proto3" json:"to_do,omitempty"` // actions for the operator, most urgent first
 	Vms           []*VM     `protobuf:"bytes,8,rep,name=vms,proto3" json:"vms,omitempty"`
 	Members       []*Member `protobuf:"bytes,9,rep,name=members,proto3" json:"members,omitempty"`
 	Cursor        string    `protobuf:"bytes,10,opt,name=cursor,proto3" json:"cursor,omitempty"` // of the newest event, for Wait and Events
@@ -686,20 +686,20 @@ type VM struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Name           string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Level          string                 `protobuf:"bytes,2,opt,name=level,proto3" json:"level,omitempty"`                          // none, restart, ha or ft
-	RunsOn         string                 `protobuf:"bytes,3,opt,name=runs_on,json=runsOn,proto3" json:"runs_on,omitempty"`          // the host that runs it, or is to
+	RunsOn         string                 `protobuf:"bytes,3,opt,name=runs_on,json=runsOn,proto3" json:"runs_on,omitempty"`          // the host that runs it, or will
 	OtherCopy      string                 `protobuf:"bytes,4,opt,name=other_copy,json=otherCopy,proto3" json:"other_copy,omitempty"` // the host with its second copy
 	State          VM_State               `protobuf:"varint,5,opt,name=state,proto3,enum=holdfast.v1.VM_State" json:"state,omitempty"`
-	Note           string                 `protobuf:"bytes,6,opt,name=note,proto3" json:"note,omitempty"`                                               // what a person wants to know beyond that
-	Revision       string                 `protobuf:"bytes,7,opt,name=revision,proto3" json:"revision,omitempty"`                                       // changes with each decision about the VM; an order may expect it
-	CopiedPercent  *uint32                `protobuf:"varint,8,opt,name=copied_percent,json=copiedPercent,proto3,oneof" json:"copied_percent,omitempty"` // of the second copy, while it is being made
-	RecoveryCopy   string                 `protobuf:"bytes,9,opt,name=recovery_copy,json=recoveryCopy,proto3" json:"recovery_copy,omitempty"`           // the host with its copy at another place
+	Note           string                 `protobuf:"bytes,6,opt,name=note,proto3" json:"note,omitempty"`                                               // further details for the operator
+	Revision       string                 `protobuf:"bytes,7,opt,name=revision,proto3" json:"revision,omitempty"`                                       // changes with each decision about the VM; see DoRequest.expect
+	CopiedPercent  *uint32                `protobuf:"varint,8,opt,name=copied_percent,json=copiedPercent,proto3,oneof" json:"copied_percent,omitempty"` // progress of the resync, while one is running
+	RecoveryCopy   string                 `protobuf:"bytes,9,opt,name=recovery_copy,json=recoveryCopy,proto3" json:"recovery_copy,omitempty"`           // the host with its copy at another site
 	SharedDisk     bool                   `protobuf:"varint,10,opt,name=shared_disk,json=sharedDisk,proto3" json:"shared_disk,omitempty"`
-	ReadyInSeconds *uint32                `protobuf:"varint,11,opt,name=ready_in_seconds,json=readyInSeconds,proto3,oneof" json:"ready_in_seconds,omitempty"` // about when the second copy is complete, while it is being made
-	// How far the present comparison of its disk's two copies is. Only the host that runs it knows.
+	ReadyInSeconds *uint32                `protobuf:"varint,11,opt,name=ready_in_seconds,json=readyInSeconds,proto3,oneof" json:"ready_in_seconds,omitempty"` // estimated time left, while a resync is running
+	// Progress of the current scrub. Only the host that runs the VM reports it.
 	ComparedPercent *uint32 `protobuf:"varint,12,opt,name=compared_percent,json=comparedPercent,proto3,oneof" json:"compared_percent,omitempty"`
-	Disks           []*Disk `protobuf:"bytes,13,rep,name=disks,proto3" json:"disks,omitempty"`    // those that the pool keeps copies of
-	Ending          bool    `protobuf:"varint,14,opt,name=ending,proto3" json:"ending,omitempty"` // it was switched off, and its guest still runs or its disks are still in use
-	// Both copies are complete, but without one of its hosts no majority of the pool is left: if that fails, the VM waits.
+	Disks           []*Disk `protobuf:"bytes,13,rep,name=disks,proto3" json:"disks,omitempty"`    // the mirrored disks
+	Ending          bool    `protobuf:"varint,14,opt,name=ending,proto3" json:"ending,omitempty"` // it was switched off, but its guest is still running or its disks are still in use
+	// Both copies are in sync, but the pool would lose quorum if one of the VM's hosts failed. The VM would then be blocked.
 	NeedsMajority bool `protobuf:"varint,15,opt,name=needs_majority,json=needsMajority,proto3" json:"needs_majority,omitempty"`
 	// Hosts that have a domain of this name which Holdfast did not start, for example with xl create.
 	UnmanagedOn []string `protobuf:"bytes,16,rep,name=unmanaged_on,json=unmanagedOn,proto3" json:"unmanaged_on,omitempty"`
@@ -878,7 +878,7 @@ func (x *VM) GetDivergedOn() []string {
 // Disk is one disk of a VM.
 type Disk struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // as the guest's configuration has it, such as xvda
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // as in the guest's configuration, such as xvda
 	Bytes         uint64                 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -934,11 +934,11 @@ type Member struct {
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Role          string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"` // host or witness
 	State         Member_State           `protobuf:"varint,3,opt,name=state,proto3,enum=holdfast.v1.Member_State" json:"state,omitempty"`
-	Links         []*Link                `protobuf:"bytes,4,rep,name=links,proto3" json:"links,omitempty"`                                     // between it and the member that answers
+	Links         []*Link                `protobuf:"bytes,4,rep,name=links,proto3" json:"links,omitempty"`                                     // between it and the responding member
 	Protocol      uint32                 `protobuf:"varint,5,opt,name=protocol,proto3" json:"protocol,omitempty"`                              // newest version of the protocol that it speaks; 0: not known
-	OutOfService  []string               `protobuf:"bytes,6,rep,name=out_of_service,json=outOfService,proto3" json:"out_of_service,omitempty"` // its parts that failed too often
+	OutOfService  []string               `protobuf:"bytes,6,rep,name=out_of_service,json=outOfService,proto3" json:"out_of_service,omitempty"` // its components that failed too often
 	MemoryBytes   uint64                 `protobuf:"varint,7,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`     // of a host, for guests and for dom0; 0: not known
-	FreeBytes     uint64                 `protobuf:"varint,8,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"`           // that nobody has
+	FreeBytes     uint64                 `protobuf:"varint,8,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"`           // unallocated memory
 	Version       string                 `protobuf:"bytes,9,opt,name=version,proto3" json:"version,omitempty"`                                 // of its daemon
 	Clones        []string               `protobuf:"bytes,10,rep,name=clones,proto3" json:"clones,omitempty"`                                  // IP addresses of other machines that have its key, and are refused
 	unknownFields protoimpl.UnknownFields
@@ -1100,24 +1100,24 @@ func (x *Link) GetUp() bool {
 
 type DoRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The giver's own number of the order: any text. Asked again with the same one, the member tells what became of it and does
-	// nothing twice. It knows the last orders of its daemon's life.
+	// An idempotency key that the caller chooses. If it is sent again, the member returns the outcome and does not repeat
+	// the operation. The member remembers its recent operations until its daemon restarts.
 	OrderId string `protobuf:"bytes,1,opt,name=order_id,json=orderId,proto3" json:"order_id,omitempty"`
-	// The revision of the VM that the giver looked at. If the VM changed since, the order is refused.
+	// The VM's revision as the caller last saw it. The operation is refused if the VM has changed since.
 	Expect string `protobuf:"bytes,2,opt,name=expect,proto3" json:"expect,omitempty"`
-	// For how long the order may wait for what it needs, up to an hour; 0: 10 seconds. Then it is refused.
+	// How long the operation may stay pending before it is refused, up to an hour; 0 means 10 seconds.
 	WithinSeconds uint32 `protobuf:"varint,3,opt,name=within_seconds,json=withinSeconds,proto3" json:"within_seconds,omitempty"`
-	// Change nothing, and tell what the order would meet.
+	// Check whether the operation is possible, and change nothing.
 	DryRun bool `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	// Answer as soon as the order is taken.
+	// Return as soon as the operation is accepted.
 	NoWait bool `protobuf:"varint,5,opt,name=no_wait,json=noWait,proto3" json:"no_wait,omitempty"`
-	// The name of what the order is about, typed once more. Orders after which something is no longer protected want it.
+	// The name of the VM or member, as confirmation. Operations that can lose data or end protection require it.
 	Confirm string `protobuf:"bytes,6,opt,name=confirm,proto3" json:"confirm,omitempty"`
-	// The member that is asked takes the order back as soon as its machine has booted. Of maintain, if that is its own, and of stop.
+	// For stop, and for maintain of the responding member: undo the operation when that member's machine next boots.
 	UntilBoot bool `protobuf:"varint,7,opt,name=until_boot,json=untilBoot,proto3" json:"until_boot,omitempty"`
-	// Of forget: hand back a disk that is out of date. Of protect: take in a disk that was out of date when it was handed back.
+	// For forget: release a disk that is out of date. For protect: accept a disk that was out of date when it was released.
 	Force bool `protobuf:"varint,8,opt,name=force,proto3" json:"force,omitempty"`
-	// Of stop: how long the guest may take to shut down before it is destroyed. Unset: a minute.
+	// For stop: how long the guest may take to shut down before it is destroyed. The default is one minute.
 	ShutdownSeconds *uint32 `protobuf:"varint,9,opt,name=shutdown_seconds,json=shutdownSeconds,proto3,oneof" json:"shutdown_seconds,omitempty"`
 	// Types that are valid to be assigned to Order:
 	//
@@ -1413,7 +1413,7 @@ type DoRequest_Clear struct {
 }
 
 type DoRequest_Leave struct {
-	// Give up all copies that a host has, and then the host; a witness goes at once.
+	// Move a host's copies to other hosts, and then remove it from the pool. A witness is removed immediately.
 	Leave *AboutMember `protobuf:"bytes,18,opt,name=leave,proto3,oneof"`
 }
 
@@ -1422,8 +1422,8 @@ type DoRequest_MoveCopy struct {
 }
 
 type DoRequest_DeclareDead struct {
-	// Let the member that is asked decide alone, because a person knows that another one is off. If that is not so, what its clients do from now
-	// on is lost. A dry run tells what it means for each VM.
+	// Let the responding member continue without quorum, because the operator knows that the named member is off. If it is
+	// still running, everything that its clients do from now on is lost. A dry run shows the effect on each VM.
 	DeclareDead *AboutMember `protobuf:"bytes,20,opt,name=declare_dead,json=declareDead,proto3,oneof"`
 }
 
@@ -1473,11 +1473,11 @@ func (*DoRequest_KeepCopy) isDoRequest_Order() {}
 
 func (*DoRequest_DiscardCopy) isDoRequest_Order() {}
 
-// Migrate has a VM run on its other host.
+// Migrate moves a VM to its other host.
 type Migrate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Vm    string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
-	// The host that is to run it. If it runs there already, nothing is done. Empty: whichever does not run it now.
+	// The target host. Nothing happens if the VM already runs there. Empty means its other host.
 	To            string `protobuf:"bytes,2,opt,name=to,proto3" json:"to,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1527,11 +1527,11 @@ func (x *Migrate) GetTo() string {
 	return ""
 }
 
-// Grow takes over that disks of a VM became larger. The host that runs the VM takes it.
+// Grow enlarges a VM's disks. Send it to the host that runs the VM.
 type Grow struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Vm    string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
-	// One disk, and the size that it is to have. Without a disk, each that the guest brought to this host gets the size that its device has by now.
+	// One disk and its new size. If empty, each of the guest's original devices on this host is adopted at its current size.
 	Disk          string `protobuf:"bytes,2,opt,name=disk,proto3" json:"disk,omitempty"`
 	Bytes         uint64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1589,7 +1589,7 @@ func (x *Grow) GetBytes() uint64 {
 	return 0
 }
 
-// MoveCopy has another host keep a VM's second copy.
+// MoveCopy moves a VM's second copy to another host.
 type MoveCopy struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Vm            string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
@@ -1650,7 +1650,7 @@ func (x *MoveCopy) GetTo() string {
 	return ""
 }
 
-// ForceStart starts a VM from the copy that a host has, whatever that copy lacks. What it lacks is lost.
+// ForceStart starts a VM from a host's copy, even if that is outdated. The writes that it lacks are lost.
 type ForceStart struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Vm            string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
@@ -1703,7 +1703,7 @@ func (x *ForceStart) GetOn() string {
 	return ""
 }
 
-// KeepCopy chooses the copy that counts after a disk was changed from dom0. The other copy is overwritten. A VM that does not run is started.
+// KeepCopy selects the copy to keep after a disk was changed from dom0. The other copy is overwritten. A stopped VM is started.
 type KeepCopy struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Vm            string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
@@ -1756,7 +1756,7 @@ func (x *KeepCopy) GetOn() string {
 	return ""
 }
 
-// DiscardCopy gives up the copy that a host has kept after a split brain. What only that copy has is lost.
+// DiscardCopy discards the copy that a host has kept after a split brain. Writes that only this copy has are lost.
 type DiscardCopy struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Vm            string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
@@ -1809,7 +1809,7 @@ func (x *DiscardCopy) GetOn() string {
 	return ""
 }
 
-// Protect takes a VM in, or changes its level.
+// Protect adds a VM to the pool, or changes its level.
 type Protect struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Vm    string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
@@ -1818,9 +1818,9 @@ type Protect struct {
 	Config string `protobuf:"bytes,3,opt,name=config,proto3" json:"config,omitempty"`
 	// The host for the second copy; empty: the pool chooses.
 	Second string `protobuf:"bytes,4,opt,name=second,proto3" json:"second,omitempty"`
-	// Start the guest here, because it runs nowhere. Without this one that does not run on this host is refused.
+	// Start the guest on this host; it must not be running anywhere. Without this, the guest must already run on this host.
 	Boot bool `protobuf:"varint,5,opt,name=boot,proto3" json:"boot,omitempty"`
-	// Nobody named the file that config comes from. If it differs from the stored one, a change of level is still carried out, with a warning.
+	// config comes from the default file, not from one that the operator named. If it differs from the stored one, a change of level is still carried out, with a warning.
 	ConfigIsDefault bool `protobuf:"varint,6,opt,name=config_is_default,json=configIsDefault,proto3" json:"config_is_default,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -1986,7 +1986,7 @@ func (x *AboutMember) GetMember() string {
 	return ""
 }
 
-// Clear puts everything back into service that failed too often.
+// Clear returns all components that failed too often to service.
 type Clear struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -2026,9 +2026,9 @@ func (*Clear) Descriptor() ([]byte, []int) {
 type DoResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	State         DoResponse_State       `protobuf:"varint,1,opt,name=state,proto3,enum=holdfast.v1.DoResponse_State" json:"state,omitempty"`
-	Code          string                 `protobuf:"bytes,2,opt,name=code,proto3" json:"code,omitempty"` // why, for scripts: NO_MAJORITY, UNKNOWN_VM, …
-	Text          string                 `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"` // the same for people
-	Next          string                 `protobuf:"bytes,4,opt,name=next,proto3" json:"next,omitempty"` // the command that helps, if there is one
+	Code          string                 `protobuf:"bytes,2,opt,name=code,proto3" json:"code,omitempty"` // the reason, for scripts: NO_MAJORITY, UNKNOWN_VM, …
+	Text          string                 `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"` // the reason, for people
+	Next          string                 `protobuf:"bytes,4,opt,name=next,proto3" json:"next,omitempty"` // a suggested next command, if any
 	OrderId       string                 `protobuf:"bytes,5,opt,name=order_id,json=orderId,proto3" json:"order_id,omitempty"`
 	Warning       string                 `protobuf:"bytes,6,opt,name=warning,proto3" json:"warning,omitempty"` // the end of text, if that says what the order left unchecked or undone
 	unknownFields protoimpl.UnknownFields
@@ -2110,13 +2110,13 @@ func (x *DoResponse) GetWarning() string {
 // Event is one thing that happened.
 type Event struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"` // rises
+	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"` // increases with each event
 	Time          *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
 	Weight        Event_Weight           `protobuf:"varint,3,opt,name=weight,proto3,enum=holdfast.v1.Event_Weight" json:"weight,omitempty"`
 	Kind          string                 `protobuf:"bytes,4,opt,name=kind,proto3" json:"kind,omitempty"` // one word for scripts, such as exposed
 	Vm            string                 `protobuf:"bytes,5,opt,name=vm,proto3" json:"vm,omitempty"`
 	Member        string                 `protobuf:"bytes,6,opt,name=member,proto3" json:"member,omitempty"`
-	Text          string                 `protobuf:"bytes,7,opt,name=text,proto3" json:"text,omitempty"` // who, what, what it means, what to do
+	Text          string                 `protobuf:"bytes,7,opt,name=text,proto3" json:"text,omitempty"` // what happened, and what to do
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2271,8 +2271,8 @@ func (x *EventsRequest) GetAll() bool {
 type EventsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Events        []*Event               `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
-	Cursor        string                 `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"` // where to go on
-	Anew          bool                   `protobuf:"varint,3,opt,name=anew,proto3" json:"anew,omitempty"`    // the cursor was not one of this member's present events: these are all that it has
+	Cursor        string                 `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"` // pass as after in the next call
+	Anew          bool                   `protobuf:"varint,3,opt,name=anew,proto3" json:"anew,omitempty"`    // this member did not recognize the cursor, and returned all its events
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2331,7 +2331,7 @@ func (x *EventsResponse) GetAnew() bool {
 type WaitRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	After         string                 `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`                                       // a cursor of this member
-	WithinSeconds uint32                 `protobuf:"varint,2,opt,name=within_seconds,json=withinSeconds,proto3" json:"within_seconds,omitempty"` // when to answer at the latest; 0: 50 seconds, which is also the most
+	WithinSeconds uint32                 `protobuf:"varint,2,opt,name=within_seconds,json=withinSeconds,proto3" json:"within_seconds,omitempty"` // the timeout; 0 means 50 seconds, which is also the maximum
 	All           bool                   `protobuf:"varint,3,opt,name=all,proto3" json:"all,omitempty"`                                          // with events of weight DETAIL
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -2,8 +2,8 @@
 //
 // Source: holdfast/v1/pool.proto
 
-// The operators' interface of a member: JSON by POST, so that curl works, and nothing that streams.
-// Within v1 fields and orders are only added. "make api" writes the Go code anew.
+// The API of a member: JSON over POST, so that curl works, with no streams. Field names call an operation an "order".
+// Within v1, fields and operations are only added. "make api" regenerates the Go code.
 package holdfastv1connect
 
 import (
@@ -53,20 +53,20 @@ const (
 
 // PoolClient is a client for the holdfast.v1.Pool service.
 type PoolClient interface {
-	// Status tells how the pool is now, as this member knows it.
+	// Status returns the current state of the pool, as this member knows it.
 	Status(context.Context, *connect.Request[v1.StatusRequest]) (*connect.Response[v1.StatusResponse], error)
-	// Do gives one order, or asks what became of one.
+	// Do runs one operation, or returns the outcome of an earlier one.
 	Do(context.Context, *connect.Request[v1.DoRequest]) (*connect.Response[v1.DoResponse], error)
-	// Events tells what happened, the oldest first.
+	// Events returns the event history, oldest first.
 	Events(context.Context, *connect.Request[v1.EventsRequest]) (*connect.Response[v1.EventsResponse], error)
-	// Wait answers when there is a newer event than those up to a cursor, or after a while, with the status as it is then.
+	// Wait returns the status as soon as there is an event after the cursor, or after a timeout.
 	Wait(context.Context, *connect.Request[v1.WaitRequest]) (*connect.Response[v1.WaitResponse], error)
-	// Invite makes a token with which one machine can join the pool, within an hour.
+	// Invite returns a token that lets one machine join the pool within an hour.
 	Invite(context.Context, *connect.Request[v1.InviteRequest]) (*connect.Response[v1.InviteResponse], error)
-	// Halt answers when a VM gets to a stage on this member, which then stands still just there until GoOn, for half a minute at most. It is for
-	// tests of an installation: a fault can strike exactly at that moment.
+	// Halt returns when a VM reaches a stage on this member. The member stays suspended there until GoOn, for at most 30 seconds.
+	// This lets a failover test inject a fault at exactly that moment.
 	Halt(context.Context, *connect.Request[v1.HaltRequest]) (*connect.Response[v1.HaltResponse], error)
-	// GoOn ends what Halt began.
+	// GoOn resumes a member that Halt has suspended.
 	GoOn(context.Context, *connect.Request[v1.GoOnRequest]) (*connect.Response[v1.GoOnResponse], error)
 }
 
@@ -174,20 +174,20 @@ func (c *poolClient) GoOn(ctx context.Context, req *connect.Request[v1.GoOnReque
 
 // PoolHandler is an implementation of the holdfast.v1.Pool service.
 type PoolHandler interface {
-	// Status tells how the pool is now, as this member knows it.
+	// Status returns the current state of the pool, as this member knows it.
 	Status(context.Context, *connect.Request[v1.StatusRequest]) (*connect.Response[v1.StatusResponse], error)
-	// Do gives one order, or asks what became of one.
+	// Do runs one operation, or returns the outcome of an earlier one.
 	Do(context.Context, *connect.Request[v1.DoRequest]) (*connect.Response[v1.DoResponse], error)
-	// Events tells what happened, the oldest first.
+	// Events returns the event history, oldest first.
 	Events(context.Context, *connect.Request[v1.EventsRequest]) (*connect.Response[v1.EventsResponse], error)
-	// Wait answers when there is a newer event than those up to a cursor, or after a while, with the status as it is then.
+	// Wait returns the status as soon as there is an event after the cursor, or after a timeout.
 	Wait(context.Context, *connect.Request[v1.WaitRequest]) (*connect.Response[v1.WaitResponse], error)
-	// Invite makes a token with which one machine can join the pool, within an hour.
+	// Invite returns a token that lets one machine join the pool within an hour.
 	Invite(context.Context, *connect.Request[v1.InviteRequest]) (*connect.Response[v1.InviteResponse], error)
-	// Halt answers when a VM gets to a stage on this member, which then stands still just there until GoOn, for half a minute at most. It is for
-	// tests of an installation: a fault can strike exactly at that moment.
+	// Halt returns when a VM reaches a stage on this member. The member stays suspended there until GoOn, for at most 30 seconds.
+	// This lets a failover test inject a fault at exactly that moment.
 	Halt(context.Context, *connect.Request[v1.HaltRequest]) (*connect.Response[v1.HaltResponse], error)
-	// GoOn ends what Halt began.
+	// GoOn resumes a member that Halt has suspended.
 	GoOn(context.Context, *connect.Request[v1.GoOnRequest]) (*connect.Response[v1.GoOnResponse], error)
 }
 
