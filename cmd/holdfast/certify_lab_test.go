@@ -36,7 +36,7 @@ func TestSortForTheLab(t *testing.T) {
 		require.NotEmpty(t, s.Reason)
 		require.NotEmpty(t, s.Group)
 	}
-	_, err = new(app).openLab(&certifyFlags{driver: "nobody"}, stream{})
+	_, err = newHarness(nil).openLab(&certifyFlags{driver: "nobody"}, stream{})
 	require.ErrorContains(t, err, "no driver")
 }
 

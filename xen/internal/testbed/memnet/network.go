@@ -68,7 +68,7 @@ func New(seed uint64, timeout time.Duration) *Network {
 // The intervals of retransmission are to the timeout as Linux's are to the 3 s that the daemon uses on real hosts. A segment is
 // first repeated after the 10 ms of a tail loss probe, which also stands for fast retransmit, and a SYN after a second.
 func (n *Network) firstRetransmission() time.Duration { return n.timeout / 300 }
-func (n *Network) synInterval() time.Duration { return n.timeout / 3 }
+func (n *Network) synInterval() time.Duration         { return n.timeout / 3 }
 
 // NewHost adds a machine.
 func (n *Network) NewHost(addresses ...netip.Addr) *Host {
