@@ -53,9 +53,9 @@ network in memory (docs/dev/daemon-backend.md). Scenarios that need what the dae
 skipped with the reason. The daemons' logs are kept below logs/.
 
 With --backend lab they run on real Xen hosts in emulated machines (docs/dev/lab.md), protected by a
-driver: Holdfast, or one of the ways that exist today. Scenarios that the driver cannot run are
-skipped with the reason. What clients saw is kept below histories/, what the machines logged below
-logs/. The same command goes on where it was interrupted, as long as the programs are the same.`,
+driver: Holdfast, or another tool for comparison. Scenarios that the driver cannot run are
+skipped with the reason. Client histories are saved in histories/, and machine logs in logs/.
+Repeat an interrupted command to resume it, provided that the programs are unchanged.`,
 		Example: "  holdfast certify\n  holdfast certify --only 'ft/*' --seed 7 --out out/ft\n  holdfast certify my.hfs\n  holdfast certify --backend daemon\n  holdfast certify --backend lab --driver holdfast --only 'ft/*'",
 		RunE:    func(cmd *cobra.Command, args []string) error { return a.certify(cmd, args, f) },
 	}
@@ -71,8 +71,8 @@ logs/. The same command goes on where it was interrupted, as long as the program
 	cmd.Flags().IntVar(&f.hostCPUs, "host-cpus", 0, "with --backend lab: processors of each host (default 1)")
 	f.stock.add(cmd, "with --backend lab: ")
 	cmd.Flags().Float64Var(&f.pace, "pace", 0, "with --backend lab: "+paceHelp)
-	cmd.Flags().IntVar(&f.rounds, "rounds", 0, "with --backend lab: do a script's faults `N` times to the same guest, each time when it is redundant again (default 1)")
-	cmd.Flags().BoolVar(&f.samePool, "same-pool", false, "with --driver holdfast: run each script on the pool that the one before left redundant")
+	cmd.Flags().IntVar(&f.rounds, "rounds", 0, "with --backend lab: inject a script's faults `N` times into the same guest, waiting for redundancy in between (default 1)")
+	cmd.Flags().BoolVar(&f.samePool, "same-pool", false, "with --driver holdfast: run each script on the pool that the previous one left")
 	cmd.Flags().BoolVar(&f.json, "json", false, "print the certificate on standard output, progress on standard error")
 	return cmd
 }
@@ -204,7 +204,7 @@ func supported(backend scenarios.Backend, sources []source) (run []source, skipp
 }
 
 // paceHelp explains a flag of all commands that run scripts on the lab.
-const paceHelp = "real `SECONDS` that a second of a script takes (default: as many as the hosts are slower than real ones)"
+const paceHelp = "real `SECONDS` that a second of a script takes (default: the measured slowdown of the hosts)"
 
 // checkBackend checks the flags that say where scenarios run.
 func (f *certifyFlags) checkBackend() error {
@@ -226,7 +226,7 @@ func (f *certifyFlags) checkBackend() error {
 	case f.backend != labBackend && f.rounds > 1:
 		return errors.New("--rounds needs --backend lab; on the simulator, holdfast campaign runs long series")
 	case f.samePool && f.driver != "holdfast":
-		return errors.New("--same-pool needs --backend lab --driver holdfast: no other pool makes itself whole again")
+		return errors.New("--same-pool needs --backend lab --driver holdfast: no other driver restores redundancy by itself")
 	case f.backend == labBackend:
 		return f.checkLab()
 	}

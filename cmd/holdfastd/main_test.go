@@ -153,7 +153,7 @@ func TestHostWithoutXen(t *testing.T) {
 	}
 	m := newMachine(t)
 	m.enter(member.Host)
-	m.fails("this is no dom0 of Xen")
+	m.fails("this machine is not a Xen dom0")
 }
 
 // TestUnderSystemd: the daemon says when it takes orders and that it is alive, keeps a second one out, and ends when it is told to.
