@@ -28,7 +28,7 @@ func newPolled(t *testing.T, most time.Duration, turn *atomic.Bool) *polled {
 	p.to, err = l.Accept()
 	require.NoError(t, err)
 	t.Cleanup(func() { _, _ = p.from.Close(), p.to.Close() })
-	p.poller = &poller{socket: newWire(p.to).socket(), most: most, turn: turn, record: best}
+	p.poller = &poller{socket: (&wire{Conn: p.to}).socket(), most: most, turn: turn, record: best}
 	return p
 }
 

@@ -30,7 +30,7 @@ func (t tape) Write(b []byte) (int, error) { return t.Buffer.Write(b) }
 
 // onTape returns an end of a connection whose handshake has given a secret.
 func onTape(b *bytes.Buffer, secret string) *sealed {
-	return &sealed{wire: newWire(tape{Buffer: b}), suite: tls.TLS_AES_128_GCM_SHA256, export: func(label string, context []byte, length int) ([]byte, error) {
+	return &sealed{wire: &wire{Conn: tape{Buffer: b}}, suite: tls.TLS_AES_128_GCM_SHA256, export: func(label string, context []byte, length int) ([]byte, error) {
 		return hkdf.Key(sha256.New, []byte(secret), context, label, length)
 	}}
 }

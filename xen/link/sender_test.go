@@ -143,7 +143,7 @@ func byHand(t *testing.T, r route) (s *sender, out *kept, send func()) {
 	conn, far := net.Pipe()
 	t.Cleanup(func() { _ = far.Close() })
 	s, out = &sender{n: &Net{}, route: r, queue: make(chan packet, queued)}, &kept{}
-	return s, out, func() { require.NoError(t, s.batch(&outlet{coding: out, wire: newWire(conn)}, <-s.queue)) }
+	return s, out, func() { require.NoError(t, s.batch(&outlet{coding: out, wire: &wire{Conn: conn}}, <-s.queue)) }
 }
 
 // TestQueuedDataStay: a write may still wait for a slow link when it is long done, over another one.

@@ -8,6 +8,8 @@ import (
 	"net"
 	"sync/atomic"
 	"syscall"
+
+	"holdfast/xen/internal/iolock"
 )
 
 // wire is a connection below its encryption. That reads and writes small parts, and each would cost a call of the kernel and wake the other end. The wire
@@ -18,10 +20,8 @@ type wire struct {
 	source io.Reader     // what fills it; nil: the connection, whose reader sleeps until something comes
 	closed atomic.Pointer[func()]
 
-	// writing is the lock of what follows: TLS also writes alerts when it reads or closes. It is held while a write blocks, so
-	// it is a channel. Waiting for a mutex would stop the clock of a synctest bubble, and the write's deadline with it.
-	writing chan struct{}
-	most    int // what is written waits for flush, or until there is so much of it
+	mu      iolock.Mutex // TLS also writes alerts when it reads or closes
+	most    int          // what is written waits for flush, or until there is so much of it
 	waiting []byte
 }
 
@@ -31,11 +31,6 @@ const (
 	// whole is up to what size a message leaves in one call all the same. The other end can do nothing with a part, and each would wake it.
 	whole = 2 << 20
 )
-
-func newWire(conn net.Conn) *wire { return &wire{Conn: conn, writing: make(chan struct{}, 1)} }
-
-func (w *wire) lock()   { w.writing <- struct{}{} }
-func (w *wire) unlock() { <-w.writing }
 
 // below returns the wire of an encrypted connection.
 func below(conn *tls.Conn) *wire { return conn.NetConn().(*wire) }
@@ -84,8 +79,8 @@ func (w *wire) Write(b []byte) (int, error) {
 
 // add writes what more appends to that which waits.
 func (w *wire) add(more func(waiting []byte) []byte) error {
-	w.lock()
-	defer w.unlock()
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	if w.waiting = more(w.waiting); len(w.waiting) < w.most {
 		return nil
 	}
@@ -94,14 +89,14 @@ func (w *wire) add(more func(waiting []byte) []byte) error {
 
 // gather has what is written wait from now on, up to so many bytes.
 func (w *wire) gather(most int) {
-	w.lock()
-	defer w.unlock()
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	w.most = most
 }
 
 func (w *wire) flush() error {
-	w.lock()
-	defer w.unlock()
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	return w.send()
 }
 
