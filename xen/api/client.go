@@ -12,8 +12,15 @@ import (
 
 // Dial returns a client of the member that listens on a Unix socket. Nothing is sent before the first call.
 func Dial(socket string) holdfastv1connect.PoolClient {
-	transport := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return (&net.Dialer{}).DialContext(ctx, "unix", socket)
-	}}
-	return holdfastv1connect.NewPoolClient(&http.Client{Transport: transport}, "http://pool", connect.WithProtoJSON())
+	return DialWith(func(ctx context.Context) (net.Conn, error) { return (&net.Dialer{}).DialContext(ctx, "unix", socket) })
+}
+
+// DialWith is like Dial for a member that dial connects to.
+func DialWith(dial func(context.Context) (net.Conn, error)) holdfastv1connect.PoolClient {
+	transport := &http.Transport{
+		DialContext:        func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) },
+		DisableCompression: true,
+	}
+	noGzip := connect.WithAcceptCompression("gzip", nil, nil) // on a local socket it only costs the daemon time
+	return holdfastv1connect.NewPoolClient(&http.Client{Transport: transport}, "http://pool", connect.WithProtoJSON(), noGzip)
 }

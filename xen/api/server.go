@@ -21,8 +21,7 @@ type Server struct {
 	member Member
 	log    *slog.Logger
 	http   http.Server
-	// who is identify but in tests.
-	who func(net.Conn) (Giver, error)
+	who    func(net.Conn) (Giver, error)
 }
 
 // Listen begins to answer for a member on a Unix socket. What is left there of an earlier life is replaced.
@@ -42,6 +41,11 @@ func listen(path string, member Member, log *slog.Logger, who func(net.Conn) (Gi
 	if err := os.Chmod(path, 0o666); err != nil {
 		return nil, errors.Join(fmt.Errorf("listen on the API socket: %w", err), listener.Close())
 	}
+	return Serve(listener, member, log, who), nil
+}
+
+// Serve is like Listen on any listener. who identifies the client of a connection, and so decides what it may do.
+func Serve(listener net.Listener, member Member, log *slog.Logger, who func(net.Conn) (Giver, error)) *Server {
 	s := &Server{member: member, log: log, who: who}
 	mux := http.NewServeMux()
 	mux.Handle(holdfastv1connect.NewPoolHandler(s, connect.WithReadMaxBytes(largest), connect.WithCodec(plain{})))
@@ -53,7 +57,7 @@ func listen(path string, member Member, log *slog.Logger, who func(net.Conn) (Gi
 			log.Error("the API server has stopped", "error", err)
 		}
 	}()
-	return s, nil
+	return s
 }
 
 // largest is more than any order has: a VM's definition is the largest part.

@@ -27,6 +27,7 @@ type Terminal struct {
 	Watched  bool // a person sees what is printed at once, and can be asked
 	Colour   bool
 	Now      func() time.Time
+	Dial     func(socket string) holdfastv1connect.PoolClient // nil: api.Dial
 }
 
 // The exit codes, as documented in docs/cli.md.
@@ -68,7 +69,12 @@ func (a *asking) flags(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&a.json, "json", false, "print only the API's response on standard output")
 }
 
-func (a *asking) client() holdfastv1connect.PoolClient { return api.Dial(a.socket) }
+func (a *asking) client() holdfastv1connect.PoolClient {
+	if a.Dial != nil {
+		return a.Dial(a.socket)
+	}
+	return api.Dial(a.socket)
+}
 
 func (a *asking) printJSON(message proto.Message) error {
 	text, err := api.JSON(message)

@@ -1,5 +1,6 @@
 // Package daemontest runs a pool of daemons in a test's own process. Links on the loopback network, journals and the
-// operators' API are real. Guests are of package memory, in place of Xen.
+// operators' API are real. Guests are of package memory, in place of Xen. Within Virtual the pool runs in virtual time,
+// and its links and sockets are in memory.
 package daemontest
 
 import (
@@ -28,6 +29,7 @@ import (
 	"holdfast/xen/daemon"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/hypervisor/memory"
+	"holdfast/xen/link"
 	"holdfast/xen/member"
 )
 
@@ -35,7 +37,11 @@ import (
 type Pool struct {
 	Network *memory.Network
 	A, B, W *Member
-	folder  string
+	// Links is the network between the members, for member.JoinOver; nil in real time: TCP.
+	Links link.Network
+
+	folder   string
+	loopback *loopback // nil in real time
 }
 
 // Member is one member, with its daemon if that runs.
@@ -74,6 +80,7 @@ type Member struct {
 	Daemon *daemon.Daemon
 
 	t         testing.TB
+	loopback  *loopback // nil in real time
 	folder    string
 	identity  *member.Identity
 	addresses [model.NumLinks]string
@@ -92,8 +99,9 @@ func start(t testing.TB, like *process) *Pool {
 	folder, err := os.MkdirTemp("", "pool")
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = os.RemoveAll(folder) })
-	p := &Pool{Network: &memory.Network{}, folder: folder}
-	free := ports(t, 7)
+	p := &Pool{Network: &memory.Network{DialDisk: DialDisk}, folder: folder, loopback: newLoopback(t, folder)}
+	p.Links = p.loopback.network()
+	free := p.addresses(t, 7)
 	p.A, p.B, p.W = p.member(t, "a", free[:3]), p.member(t, "b", free[3:6]), p.member(t, "w", []string{"", "", free[6]})
 	if like != nil {
 		for _, m := range []*Member{p.A, p.B, p.W} {
@@ -128,7 +136,7 @@ func start(t testing.TB, like *process) *Pool {
 func (p *Pool) Join(name string) *Member {
 	t := p.A.t
 	t.Helper()
-	m := p.member(t, name, ports(t, 3))
+	m := p.member(t, name, p.addresses(t, 3))
 	m.Host = p.Network.NewHost()
 	m.join(p.invite("host", name), name)
 	return m
@@ -149,7 +157,7 @@ func (p *Pool) invite(role, name string) *member.Token {
 	if asked.stop == nil && asked.process == nil {
 		asked = p.B
 	}
-	answer, err := api.Dial(asked.Socket).Invite(context.Background(), connect.NewRequest(&v1.InviteRequest{Role: role, Name: name}))
+	answer, err := Client(asked.Socket).Invite(context.Background(), connect.NewRequest(&v1.InviteRequest{Role: role, Name: name}))
 	require.NoError(t, err)
 	token, err := member.ParseToken(answer.Msg.Token)
 	require.NoError(t, err)
@@ -192,7 +200,7 @@ func (m *Member) protect(name, level, more string) {
 	order := &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{
 		Vm: name, Level: level, Config: "name = '" + name + "'\ntype = 'pvh'\nmemory = 1\n" + more + m.Settings, Boot: m.Host == nil,
 	}}}
-	answer, err := api.Dial(m.Socket).Do(context.Background(), connect.NewRequest(order))
+	answer, err := Client(m.Socket).Do(context.Background(), connect.NewRequest(order))
 	require.NoError(m.t, err)
 	require.Equal(m.t, v1.DoResponse_DONE, answer.Msg.State, answer.Msg.Text)
 }
@@ -203,7 +211,7 @@ func (m *Member) Await(holds func(*v1.StatusResponse) bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	for request := (&v1.WaitRequest{WithinSeconds: 1}); ; {
-		r, err := api.Dial(m.Socket).Wait(ctx, connect.NewRequest(request))
+		r, err := Client(m.Socket).Wait(ctx, connect.NewRequest(request))
 		require.NoError(m.t, err, "%s has not come to that", m.identity.Name)
 		if holds(r.Msg.Status) {
 			return
@@ -213,10 +221,10 @@ func (m *Member) Await(holds func(*v1.StatusResponse) bool) {
 }
 
 func (p *Pool) member(t testing.TB, name string, addresses []string) *Member {
-	m := &Member{t: t, Boot: "first", folder: filepath.Join(p.folder, name), Socket: filepath.Join(p.folder, name+".sock")}
+	m := &Member{t: t, loopback: p.loopback, Boot: "first", folder: filepath.Join(p.folder, name), Socket: filepath.Join(p.folder, name+".sock")}
 	require.NoError(t, os.Mkdir(m.folder, 0o700))
 	copy(m.addresses[:], addresses)
-	t.Cleanup(m.Stop)
+	t.Cleanup(m.end)
 	return m
 }
 
@@ -225,12 +233,20 @@ func (m *Member) join(token *member.Token, name string) {
 	m.t.Helper()
 	var err error
 	for end := time.Now().Add(time.Minute); m.identity == nil && time.Now().Before(end); {
-		if m.identity, err = member.Join(context.Background(), token, name, m.addresses); err != nil {
+		if m.identity, err = member.JoinOver(context.Background(), m.loopback.network(), token, name, m.addresses); err != nil {
 			time.Sleep(100 * time.Millisecond)
 		}
 	}
 	require.NoError(m.t, err, "%s did not join", name)
 	m.Start()
+}
+
+// addresses returns n on which nobody listens.
+func (p *Pool) addresses(t testing.TB, n int) []string {
+	if p.loopback != nil {
+		return p.loopback.addresses(n)
+	}
+	return ports(t, n)
 }
 
 // given are the ports that pools of this process have, also of members that are away.
@@ -315,6 +331,9 @@ func (m *Member) config() daemon.Config {
 	cfg.CheckpointMemory = m.CheckpointMemory
 	cfg.Engine.Protocol = m.Protocol
 	cfg.State, cfg.Log = m.folder, slog.New(slog.NewTextHandler(output(), &slog.HandlerOptions{Level: slog.LevelDebug})).With("at", m.identity.Name)
+	if m.loopback != nil {
+		cfg.Network, cfg.ListenDisk = m.loopback, m.loopback.listenSocket
+	}
 	if m.identity.Role == member.Host {
 		cfg.Disks = daemon.Disks{Folder: filepath.Join(m.folder, "disks"), Sockets: m.folder, Devices: m.Devices, Way: m.Way}
 	}
@@ -325,7 +344,7 @@ func (m *Member) config() daemon.Config {
 func (m *Member) serve(ctx context.Context, cfg *daemon.Config, stop context.CancelCauseFunc, ready func(*daemon.Daemon)) {
 	log := cfg.Log
 	cfg.Started = func(d *daemon.Daemon) {
-		server, err := api.Listen(m.Socket, d.Operators(), log)
+		server, err := m.listen(d.Operators(), log)
 		if err != nil {
 			stop(err)
 			return
@@ -337,6 +356,18 @@ func (m *Member) serve(ctx context.Context, cfg *daemon.Config, stop context.Can
 		})
 		ready(d)
 	}
+}
+
+// listen serves the operators' API. In memory, every client is root.
+func (m *Member) listen(operators api.Member, log *slog.Logger) (*api.Server, error) {
+	if m.loopback == nil {
+		return api.Listen(m.Socket, operators, log)
+	}
+	l, err := m.loopback.listenSocket(m.Socket)
+	if err != nil {
+		return nil, err
+	}
+	return api.Serve(l, operators, log, func(net.Conn) (api.Giver, error) { return api.Giver{Name: "root", Role: api.Admin}, nil }), nil
 }
 
 var errStopped = errors.New("stopped by the test")
@@ -394,6 +425,12 @@ func (m *Member) PowerOff() {
 	m.Stop()
 }
 
+// end stops the daemon and then the guests, which would otherwise outlive the test.
+func (m *Member) end() {
+	m.Stop()
+	m.PowerOff()
+}
+
 // PowerOn starts the member again after PowerOff.
 func (m *Member) PowerOn() {
 	m.t.Helper()
@@ -423,7 +460,7 @@ func (m *Member) Name() string { return m.identity.Name }
 func (m *Member) Status() *v1.StatusResponse {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	r, err := api.Dial(m.Socket).Status(ctx, connect.NewRequest(&v1.StatusRequest{}))
+	r, err := Client(m.Socket).Status(ctx, connect.NewRequest(&v1.StatusRequest{}))
 	if err != nil {
 		return nil
 	}
@@ -441,7 +478,7 @@ func (m *Member) Copies(name string) string { return filepath.Join(m.folder, "di
 func (m *Member) Grow(name, disk string, size int64) string {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	answer, err := api.Dial(m.Socket).Do(ctx, connect.NewRequest(&v1.DoRequest{Order: &v1.DoRequest_Grow{Grow: &v1.Grow{Vm: name, Disk: disk, Bytes: uint64(size)}}}))
+	answer, err := Client(m.Socket).Do(ctx, connect.NewRequest(&v1.DoRequest{Order: &v1.DoRequest_Grow{Grow: &v1.Grow{Vm: name, Disk: disk, Bytes: uint64(size)}}}))
 	if err != nil {
 		return err.Error()
 	}
@@ -452,5 +489,5 @@ func (m *Member) Grow(name, disk string, size int64) string {
 func (m *Member) Clear() {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	_, _ = api.Dial(m.Socket).Do(ctx, connect.NewRequest(&v1.DoRequest{Order: &v1.DoRequest_Clear{Clear: &v1.Clear{}}}))
+	_, _ = Client(m.Socket).Do(ctx, connect.NewRequest(&v1.DoRequest{Order: &v1.DoRequest_Clear{Clear: &v1.Clear{}}}))
 }

@@ -14,11 +14,11 @@ func (p *Pool) Clone(m *Member) *Member {
 	folder, err := os.MkdirTemp(p.folder, "clone")
 	require.NoError(m.t, err)
 	require.NoError(m.t, os.CopyFS(folder, os.DirFS(m.folder)))
-	c := &Member{t: m.t, Boot: folder, folder: folder, Socket: folder + ".sock", identity: m.identity, addresses: m.addresses}
+	c := &Member{t: m.t, loopback: p.loopback, Boot: folder, folder: folder, Socket: folder + ".sock", identity: m.identity, addresses: m.addresses}
 	if m.Host != nil {
 		c.Host = p.Network.NewHost()
 	}
-	m.t.Cleanup(c.Stop)
+	m.t.Cleanup(c.end)
 	return c
 }
 

@@ -73,6 +73,10 @@ func (d *Domain) finish(then func()) bool {
 
 // onDisk does something with the disk, again if its server went away. It returns false if the guest has ended.
 func (d *Domain) onDisk(do func(*nbdtest.Client) error) bool {
+	dial := d.host.network.DialDisk
+	if dial == nil {
+		dial = nbdtest.Dial
+	}
 	for ; ; time.Sleep(10 * time.Millisecond) {
 		d.mu.Lock()
 		gone := d.gone
@@ -80,7 +84,7 @@ func (d *Domain) onDisk(do func(*nbdtest.Client) error) bool {
 		if gone {
 			return false
 		}
-		c, err := nbdtest.Dial(d.disk)
+		c, err := dial(d.disk)
 		if err != nil {
 			continue
 		}

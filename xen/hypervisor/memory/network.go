@@ -9,11 +9,15 @@ import (
 	"time"
 
 	"holdfast/engine/model"
+	"holdfast/xen/disk/nbd/nbdtest"
 	"holdfast/xen/hypervisor"
 )
 
 // Network is what hosts and clients of guests are on.
 type Network struct {
+	// DialDisk connects a guest to its disk; nil: nbdtest.Dial.
+	DialDisk func(socket string) (*nbdtest.Client, error)
+
 	mu    sync.Mutex
 	hosts []*Host
 	// complaints are what guests found wrong.
@@ -49,6 +53,9 @@ func (n *Network) NewHost() *Host {
 // askAgain is how long a client waits for an answer before it asks anew.
 const askAgain = time.Second
 
+// travel is how long a request takes to reach the guest. Without it, a client that asks in a loop would stop a virtual clock.
+const travel = time.Millisecond
+
 // Count has the guest count once more and returns the count that it tells. A request whose answer is lost is repeated,
 // and may have been counted. So the count rises by one or more with each call, and never falls while no acknowledged
 // state is lost.
@@ -60,6 +67,7 @@ func (n *Network) Count(ctx context.Context, guest string) (uint64, error) {
 		default: // another one came first
 		}
 	}
+	time.Sleep(travel)
 	repeat := time.NewTicker(askAgain)
 	defer repeat.Stop()
 	for {

@@ -10,6 +10,8 @@ import (
 	"net"
 	"sync"
 	"syscall"
+
+	"holdfast/xen/internal/iolock"
 )
 
 var be = binary.BigEndian
@@ -21,7 +23,7 @@ type Client struct {
 	// SectorSize is the smallest block that the server wants.
 	SectorSize int
 
-	out    sync.Mutex
+	out    iolock.Mutex
 	mu     sync.Mutex
 	next   uint64
 	calls  map[uint64]*call
@@ -44,6 +46,11 @@ func Dial(socket string) (*Client, error) {
 
 // New does the handshake on a connection, which it closes after an error.
 func New(conn net.Conn) (*Client, error) {
+	return NewClient(conn)
+}
+
+// NewClient is like Dial over a connection, which it closes on an error.
+func NewClient(conn net.Conn) (*Client, error) {
 	c := &Client{conn: conn, calls: map[uint64]*call{}}
 	r := bufio.NewReaderSize(conn, 256<<10)
 	if err := c.handshake(r); err != nil {

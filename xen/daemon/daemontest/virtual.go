@@ -1,0 +1,137 @@
+package daemontest
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/netip"
+	"path/filepath"
+	"sync"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/VictoriaMetrics/metrics"
+
+	"holdfast/xen/api"
+	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
+	"holdfast/xen/disk/nbd/nbdtest"
+	"holdfast/xen/internal/testbed/memnet"
+	"holdfast/xen/link"
+)
+
+// Virtual runs test in virtual time, in parallel with other tests. A pool that it starts has its links and sockets in memory,
+// so reach it with Client, DialDisk and Pool.Links. Files are real, and take no time.
+//
+// The rules of testing/synctest apply: test must not call t.Run or t.Parallel, and no goroutine may outlive it.
+func Virtual(t *testing.T, test func(*testing.T)) {
+	t.Parallel()
+	metrics.NewSet().NewSummary("first") // the first one of a process starts a goroutine that never ends
+	synctest.Test(t, func(t *testing.T) {
+		bubbles.Store(t, true)
+		defer bubbles.Delete(t)
+		t.Cleanup(func() { time.Sleep(time.Minute) }) // the clock stops when the test ends, and a goroutine may still sleep
+		test(t)
+	})
+}
+
+// RunVirtual is like t.Run for a subtest in virtual time.
+func RunVirtual(t *testing.T, name string, test func(*testing.T)) {
+	t.Run(name, func(t *testing.T) { Virtual(t, test) })
+}
+
+var (
+	bubbles   sync.Map // the tests that run in virtual time
+	loopbacks sync.Map // *loopback, by the folder of its pool
+)
+
+// loopback is the loopback interface and the Unix sockets of a pool in virtual time.
+type loopback struct {
+	*memnet.Stack
+
+	mu      sync.Mutex
+	port    int               // the last one that was given out
+	sockets map[string]string // the address that stands for each path
+}
+
+// newLoopback returns the loopback of the pool in folder, or nil if the test runs in real time.
+func newLoopback(t testing.TB, folder string) *loopback {
+	if _, virtual := bubbles.Load(t); !virtual {
+		return nil
+	}
+	var addresses []netip.Addr
+	for n := range byte(254) {
+		addresses = append(addresses, netip.AddrFrom4([4]byte{127, 0, 0, n + 1}))
+	}
+	l := &loopback{Stack: memnet.New(1, 3*time.Second).NewHost(addresses...).NewStack(), port: 10_000, sockets: map[string]string{}}
+	loopbacks.Store(folder, l)
+	t.Cleanup(func() {
+		loopbacks.Delete(folder)
+		l.Drop()
+	})
+	return l
+}
+
+// network returns l as a link.Network, which is nil if l is.
+func (l *loopback) network() link.Network {
+	if l == nil {
+		return nil
+	}
+	return l
+}
+
+// addresses returns n that nobody has.
+func (l *loopback) addresses(n int) (addresses []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for range n {
+		l.port++
+		addresses = append(addresses, fmt.Sprintf("127.0.0.1:%d", l.port))
+	}
+	return addresses
+}
+
+// listenSocket listens at a path, in place of whoever did before.
+func (l *loopback) listenSocket(path string) (net.Listener, error) {
+	address := l.addresses(1)[0]
+	listener, err := l.Listen(context.Background(), address)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.sockets[path] = address
+	return listener, err
+}
+
+func (l *loopback) dialSocket(ctx context.Context, path string) (net.Conn, error) {
+	l.mu.Lock()
+	address := l.sockets[path]
+	l.mu.Unlock()
+	if address == "" {
+		return nil, &net.OpError{Op: "dial", Net: "unix", Addr: &net.UnixAddr{Name: path, Net: "unix"}, Err: syscall.ENOENT}
+	}
+	return l.Dial(ctx, "", address)
+}
+
+// dial connects to a Unix socket, which is in memory if it lies in the folder of a pool in virtual time.
+func dial(ctx context.Context, path string) (net.Conn, error) {
+	for folder := path; folder != filepath.Dir(folder); folder = filepath.Dir(folder) {
+		if l, found := loopbacks.Load(folder); found {
+			return l.(*loopback).dialSocket(ctx, path)
+		}
+	}
+	return (&net.Dialer{}).DialContext(ctx, "unix", path)
+}
+
+// Client is like api.Dial for a Member.Socket, in real or in virtual time.
+func Client(socket string) holdfastv1connect.PoolClient {
+	return api.DialWith(func(ctx context.Context) (net.Conn, error) { return dial(ctx, socket) })
+}
+
+// DialDisk is like nbdtest.Dial for a Member.Disk, in real or in virtual time.
+func DialDisk(socket string) (*nbdtest.Client, error) {
+	conn, err := dial(context.Background(), socket)
+	if err != nil {
+		return nil, err
+	}
+	return nbdtest.NewClient(conn)
+}
