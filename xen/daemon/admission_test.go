@@ -13,7 +13,10 @@ import (
 
 // TestAdmissionSkipsNoHostSilently: a host that cannot be checked is a reason to refuse, or is named in the answer.
 func TestAdmissionSkipsNoHostSilently(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testAdmissionSkipsNoHostSilently)
+}
+
+func testAdmissionSkipsNoHostSilently(t *testing.T) {
 	p := daemontest.Start(t)
 	protect := func(r *v1.Protect) *v1.DoResponse { return orderProtect(t, p.A, r) }
 	p.A.Protect("db", "ha")
@@ -39,8 +42,9 @@ func TestAdmissionSkipsNoHostSilently(t *testing.T) {
 }
 
 // TestAdmissionAsksAgain: one answer that is missing refuses no order.
-func TestAdmissionAsksAgain(t *testing.T) {
-	t.Parallel()
+func TestAdmissionAsksAgain(t *testing.T) { daemontest.Virtual(t, testAdmissionAsksAgain) }
+
+func testAdmissionAsksAgain(t *testing.T) {
 	p := daemontest.Start(t)
 	p.B.Host.Fail(memory.Describing, 2)
 	p.A.Protect("db", "ft")

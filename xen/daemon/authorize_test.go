@@ -12,7 +12,10 @@ import (
 
 // TestOnlyAdministratorsSupplyConfigurations: a configuration names what root opens and runs. Operators still change levels.
 func TestOnlyAdministratorsSupplyConfigurations(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testOnlyAdministratorsSupplyConfigurations)
+}
+
+func testOnlyAdministratorsSupplyConfigurations(t *testing.T) {
 	p := daemontest.Start(t)
 	named := false // the file, with --from
 	asOperator := func(vm, level string, boot, dryRun bool) *v1.DoResponse {

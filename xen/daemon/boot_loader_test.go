@@ -10,27 +10,25 @@ import (
 
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
-	"holdfast/xen/disk/nbd/nbdtest"
 )
 
 // TestBootLoaderReadsTheDisk: a boot loader such as pygrub runs in dom0 while the toolstack makes the domain, and finds the kernel that the guest has installed.
 func TestBootLoaderReadsTheDisk(t *testing.T) {
 	t.Parallel()
 	for _, level := range []string{"restart", "ha"} {
-		t.Run(level, func(t *testing.T) {
-			t.Parallel()
+		daemontest.RunVirtual(t, level, func(t *testing.T) {
 			p := daemontest.Start(t)
 			p.A.ProtectDisk("db", level, 8<<20)
 			p.W.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 })
 			kernel := bytes.Repeat([]byte("kernel. "), 512)
-			guest, err := nbdtest.Dial(p.A.Disk("db"))
+			guest, err := daemontest.DialDisk(p.A.Disk("db"))
 			require.NoError(t, err)
 			require.NoError(t, guest.Write(0, kernel))
 			require.NoError(t, guest.Flush())
 			p.B.Host.Load(func(string) error {
 				read, done := make([]byte, len(kernel)), make(chan error, 1)
 				go func() {
-					c, err := nbdtest.Dial(p.B.Disk("db"))
+					c, err := daemontest.DialDisk(p.B.Disk("db"))
 					if err == nil {
 						err = c.Read(0, read)
 					}

@@ -62,7 +62,7 @@ func metric(t *testing.T, m *daemontest.Member, name string) (sum float64) {
 func awaitEventText(t *testing.T, m *daemontest.Member, kind string) (text string) {
 	t.Helper()
 	require.Eventually(t, func() bool {
-		answer, err := api.Dial(m.Socket).Events(t.Context(), connect.NewRequest(&v1.EventsRequest{All: true}))
+		answer, err := daemontest.Client(m.Socket).Events(t.Context(), connect.NewRequest(&v1.EventsRequest{All: true}))
 		if err != nil {
 			return false
 		}
@@ -97,8 +97,7 @@ func TestBusyGuestIsThrottled(t *testing.T) {
 	t.Parallel()
 	const small, large = 16 << 20, 1 << 30
 	for name, budgets := range map[string][2]int64{"small sender": {small, large}, "small receiver": {large, small}} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		daemontest.RunVirtual(t, name, func(t *testing.T) {
 			p := poolWithBudgets(t, budgets[0], budgets[1])
 			guest := protectBusy(t, p.A, "db")
 			p.A.Await(oneRedundantVM)
@@ -126,8 +125,9 @@ func TestBusyGuestIsThrottled(t *testing.T) {
 }
 
 // TestHostsSendToEachOther: two busy guests in opposite directions share each budget, and neither waits for the other. Afterwards all memory is back.
-func TestHostsSendToEachOther(t *testing.T) {
-	t.Parallel()
+func TestHostsSendToEachOther(t *testing.T) { daemontest.Virtual(t, testHostsSendToEachOther) }
+
+func testHostsSendToEachOther(t *testing.T) {
 	p := poolWithBudgets(t, 24<<20, 24<<20)
 	protectBusy(t, p.A, "db")
 	protectBusy(t, p.B, "web")
@@ -150,8 +150,7 @@ func TestBurstBetweenPolls(t *testing.T) {
 	t.Parallel()
 	const small, large = 16 << 20, 1 << 30
 	for name, budgets := range map[string][2]int64{"small sender": {small, large}, "small receiver": {large, small}} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		daemontest.RunVirtual(t, name, func(t *testing.T) {
 			p := poolWithBudgets(t, budgets[0], budgets[1])
 			p.A.Protect("db", "ft")
 			p.A.Await(oneRedundantVM)
@@ -176,8 +175,9 @@ func TestBurstBetweenPolls(t *testing.T) {
 
 // TestAbandonedFirstCopy: the other host is lost before it acknowledges the checkpoint that completes the first copy. Until then status says why
 // the guest is slow. Afterwards the guest runs freely, and the memory is back.
-func TestAbandonedFirstCopy(t *testing.T) {
-	t.Parallel()
+func TestAbandonedFirstCopy(t *testing.T) { daemontest.Virtual(t, testAbandonedFirstCopy) }
+
+func testAbandonedFirstCopy(t *testing.T) {
 	p := poolWithBudgets(t, 16<<20, 16<<20)
 	p.A.Host.Fail(memory.Balking, always)
 	guest := protectBusy(t, p.A, "db")
@@ -192,8 +192,9 @@ func TestAbandonedFirstCopy(t *testing.T) {
 }
 
 // TestThrottledUpgrade: every member says that a guest is throttled on its way from ha to ft. An attempt that fails gives its memory back.
-func TestThrottledUpgrade(t *testing.T) {
-	t.Parallel()
+func TestThrottledUpgrade(t *testing.T) { daemontest.Virtual(t, testThrottledUpgrade) }
+
+func testThrottledUpgrade(t *testing.T) {
 	p := poolWithBudgets(t, 16<<20, 16<<20)
 	p.A.ProtectDisk("db", "ha", 1<<20)
 	p.A.Await(oneRedundantVM)
@@ -223,8 +224,7 @@ func TestThrottledUpgrade(t *testing.T) {
 func TestThrottleEndsWithItsCause(t *testing.T) {
 	t.Parallel()
 	for _, stopped := range []string{"a", "b"} {
-		t.Run(stopped, func(t *testing.T) {
-			t.Parallel()
+		daemontest.RunVirtual(t, stopped, func(t *testing.T) {
 			p := poolWithBudgets(t, 16<<20, 16<<20)
 			guest := protectBusy(t, p.A, "db")
 			p.A.Await(oneRedundantVM)
@@ -244,8 +244,9 @@ func TestThrottleEndsWithItsCause(t *testing.T) {
 }
 
 // TestNextDaemonUnpauses: a killed daemon leaves a throttled guest paused. The next one lets it run, even without a quorum.
-func TestNextDaemonUnpauses(t *testing.T) {
-	t.Parallel()
+func TestNextDaemonUnpauses(t *testing.T) { daemontest.Virtual(t, testNextDaemonUnpauses) }
+
+func testNextDaemonUnpauses(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "ft")
 	p.A.Await(oneRedundantVM)

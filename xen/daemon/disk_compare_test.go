@@ -13,18 +13,15 @@ import (
 	"connectrpc.com/connect"
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
-	"holdfast/xen/disk/nbd/nbdtest"
 )
 
 // TestUnreadDataAreCompared: a byte changes on each copy where nobody reads. It is found, told and mended, and then the other host may be lost.
 func TestUnreadDataAreCompared(t *testing.T) {
 	t.Parallel()
 	for _, level := range []string{"ha", "ft"} {
-		t.Run(level, func(t *testing.T) {
-			t.Parallel()
+		daemontest.RunVirtual(t, level, func(t *testing.T) {
 			compareUnread(t, level)
 		})
 	}
@@ -35,7 +32,7 @@ func compareUnread(t *testing.T, level string) {
 	p := daemontest.Start(t)
 	p.A.ProtectDisk("db", level, size)
 	p.W.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 })
-	c, err := nbdtest.Dial(p.A.Disk("db"))
+	c, err := daemontest.DialDisk(p.A.Disk("db"))
 	require.NoError(t, err)
 	written := make([]byte, size) // the rest is as the guest brought it, so a cannot know what belongs there
 	copy(written, bytes.Repeat([]byte("it was so. "), 600_000)[:6<<20])
@@ -76,7 +73,7 @@ func compareUnread(t *testing.T, level string) {
 
 	p.A.PowerOff()
 	p.B.Await(func(s *v1.StatusResponse) bool { return s.Vms[0].RunsOn == "b" && s.Vms[0].State == v1.VM_ONE_COPY })
-	c, err = nbdtest.Dial(p.B.Disk("db"))
+	c, err = daemontest.DialDisk(p.B.Disk("db"))
 	require.NoError(t, err)
 	read := make([]byte, 3<<20)
 	require.NoError(t, c.Read(4<<20, read))
@@ -86,7 +83,7 @@ func compareUnread(t *testing.T, level string) {
 // toldBy counts what a member has told, by kind and whom it is about.
 func toldBy(t *testing.T, m *daemontest.Member) map[string]int {
 	t.Helper()
-	answer, err := api.Dial(m.Socket).Events(context.Background(), connect.NewRequest(&v1.EventsRequest{All: true}))
+	answer, err := daemontest.Client(m.Socket).Events(context.Background(), connect.NewRequest(&v1.EventsRequest{All: true}))
 	require.NoError(t, err)
 	told := map[string]int{}
 	for _, event := range answer.Msg.Events {

@@ -11,7 +11,6 @@ import (
 
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
-	"holdfast/xen/disk/nbd/nbdtest"
 )
 
 // TestDeviceModelIsTheClient: a guest with emulated disks is taken in through the kernel. From its next start it has a door, which outlives daemons
@@ -36,14 +35,14 @@ func TestDeviceModelIsTheClient(t *testing.T) {
 		return found[1]
 	}
 	first, written := door(), bytes.Repeat([]byte{7}, 4096)
-	c, err := nbdtest.Dial(first)
+	c, err := daemontest.DialDisk(first)
 	require.NoError(t, err)
 	require.NoError(t, c.Write(0, written))
 
 	p.B.Stop()
 	p.B.Start()
 	require.Eventually(t, func() bool {
-		c, err = nbdtest.Dial(first)
+		c, err = daemontest.DialDisk(first)
 		return err == nil
 	}, 10*time.Second, time.Millisecond)
 	read := make([]byte, len(written))

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/disk/nbd/nbdtest"
 )
 
@@ -98,7 +99,7 @@ func (l *diskLoad) run(ctx context.Context) {
 
 func (l *diskLoad) connect(ctx context.Context) *nbdtest.Client {
 	if socket := l.find(); socket != "" {
-		if c, err := nbdtest.Dial(socket); err == nil {
+		if c, err := daemontest.DialDisk(socket); err == nil {
 			return c
 		}
 	}
@@ -171,7 +172,7 @@ func (l *diskLoad) flush(c *nbdtest.Client) error {
 // check reads the whole disk while nobody writes. The disk owes what was acknowledged, or only what was flushed if a guest lost its host's power. What it has
 // counts from then on. It returns what it read; nil: the guest ended meanwhile, because the pool had not decided about the last misfortune yet.
 func (l *diskLoad) check(t require.TestingT, socket string, everything bool) []byte {
-	c, err := nbdtest.Dial(socket)
+	c, err := daemontest.DialDisk(socket)
 	if err != nil {
 		return nil
 	}

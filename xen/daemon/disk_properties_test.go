@@ -32,7 +32,7 @@ func newDescribedWay(p hypervisor.DiskProperties) describedWay {
 
 func dialDisk(t *testing.T, m *daemontest.Member) *nbdtest.Client {
 	t.Helper()
-	c, err := nbdtest.Dial(m.Disk("db"))
+	c, err := daemontest.DialDisk(m.Disk("db"))
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = c.Close() })
 	return c
@@ -62,8 +62,7 @@ func volatilePool(t *testing.T, properties hypervisor.DiskProperties) (p *daemon
 func TestWriteThroughSurvivesPowerLoss(t *testing.T) {
 	t.Parallel()
 	for _, level := range []string{"ha", "ft"} {
-		t.Run(level, func(t *testing.T) {
-			t.Parallel()
+		daemontest.RunVirtual(t, level, func(t *testing.T) {
 			p, a, b := volatilePool(t, hypervisor.DiskProperties{SectorSize: 512, WriteThrough: true})
 			p.A.ProtectDisk("db", level, 1<<20)
 			p.A.Await(oneRedundantVM)
@@ -97,7 +96,10 @@ func TestWriteThroughSurvivesPowerLoss(t *testing.T) {
 
 // TestPropertiesOfEarlierReleasesAreRecovered: the definition of a guest that is still on its own device has none. Its host finds and records them.
 func TestPropertiesOfEarlierReleasesAreRecovered(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testPropertiesOfEarlierReleasesAreRecovered)
+}
+
+func testPropertiesOfEarlierReleasesAreRecovered(t *testing.T) {
 	want := hypervisor.DiskProperties{SectorSize: 4096, WriteThrough: true, Discard: true}
 	p, a, b := volatilePool(t, want)
 	p.A.ProtectDisk("db", "ha", 1<<20)
@@ -128,7 +130,10 @@ func definitionOn(t *testing.T, m *daemontest.Member) []byte {
 
 // TestSectorSizeFollowsTheGuest: a 4Kn disk is one on the other host too, and grows only by whole sectors.
 func TestSectorSizeFollowsTheGuest(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testSectorSizeFollowsTheGuest)
+}
+
+func testSectorSizeFollowsTheGuest(t *testing.T) {
 	p := daemontest.Start(t)
 	restartWith(p.A, func() { p.A.Way = newDescribedWay(hypervisor.DiskProperties{SectorSize: 4096}) })
 	p.A.ProtectDisk("db", "ha", 1<<20)
@@ -149,8 +154,7 @@ func TestSectorSizeFollowsTheGuest(t *testing.T) {
 func TestDiscardIsMirrored(t *testing.T) {
 	t.Parallel()
 	for _, level := range []string{"ha", "ft"} {
-		t.Run(level, func(t *testing.T) {
-			t.Parallel()
+		daemontest.RunVirtual(t, level, func(t *testing.T) {
 			const size, chunk = 36 << 20, 1 << 20
 			p := daemontest.Start(t)
 			p.A.ProtectDisk("db", level, size)

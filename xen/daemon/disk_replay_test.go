@@ -54,8 +54,9 @@ func (d interceptedImage) WriteAt(b []byte, at int64) (int, error) {
 }
 
 // TestHalfDoneWriteIsReplayed: grow resets the mirror while the first piece of a large write is complete and the second is not.
-func TestHalfDoneWriteIsReplayed(t *testing.T) {
-	t.Parallel()
+func TestHalfDoneWriteIsReplayed(t *testing.T) { daemontest.Virtual(t, testHalfDoneWriteIsReplayed) }
+
+func testHalfDoneWriteIsReplayed(t *testing.T) {
 	p := daemontest.Start(t)
 	stalled, gate := make(chan struct{}), make(chan struct{})
 	release := sync.OnceFunc(func() { close(gate) })
@@ -108,8 +109,7 @@ func (w *staleCacheWay) Refresh(string) error {
 func TestNoFailoverOntoStaleCache(t *testing.T) {
 	t.Parallel()
 	for _, level := range []string{"ha", "ft"} {
-		t.Run(level, func(t *testing.T) {
-			t.Parallel()
+		daemontest.RunVirtual(t, level, func(t *testing.T) {
 			p := daemontest.Start(t)
 			way := &staleCacheWay{DiskWay: &notedWay{devices: map[string]bool{}}}
 			restartWith(p.B, func() { p.B.Way = way })

@@ -17,15 +17,16 @@ import (
 )
 
 // TestDisksSurviveTheirHost: what a guest has written and flushed is there when its host is gone, on each of its disks, to the last sector.
-func TestDisksSurviveTheirHost(t *testing.T) {
-	t.Parallel()
+func TestDisksSurviveTheirHost(t *testing.T) { daemontest.Virtual(t, testDisksSurviveTheirHost) }
+
+func testDisksSurviveTheirHost(t *testing.T) {
 	p := daemontest.Start(t)
 	sizes := map[string]int64{"db": 8<<20 + 512, "db/xvdb": 3 << 20, "db/xvdc": 70_144}
 	p.A.ProtectDisk("db", "ha", sizes["db"], sizes["db/xvdb"], sizes["db/xvdc"])
 	p.W.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 })
 	written := map[string][]byte{}
 	for name, size := range sizes {
-		c, err := nbdtest.Dial(p.A.Disk(name))
+		c, err := daemontest.DialDisk(p.A.Disk(name))
 		require.NoError(t, err)
 		written[name] = bytes.Repeat([]byte(name+" has this. "), int(size))[:size]
 		for at := int64(0); at < size; at += 3 << 20 {
@@ -37,7 +38,7 @@ func TestDisksSurviveTheirHost(t *testing.T) {
 	p.A.PowerOff()
 	p.B.Await(func(s *v1.StatusResponse) bool { return s.Vms[0].RunsOn == "b" && s.Vms[0].State == v1.VM_ONE_COPY })
 	for name, size := range sizes {
-		c, err := nbdtest.Dial(p.B.Disk(name))
+		c, err := daemontest.DialDisk(p.B.Disk(name))
 		require.NoError(t, err)
 		read := make([]byte, size)
 		for at := int64(0); at < size; at += 3 << 20 {
@@ -53,14 +54,15 @@ func TestDisksSurviveTheirHost(t *testing.T) {
 func mirrored(t *testing.T, p *daemontest.Pool) *nbdtest.Client {
 	p.A.ProtectDisk("db", "ha", 8<<20)
 	p.W.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 })
-	c, err := nbdtest.Dial(p.A.Disk("db"))
+	c, err := daemontest.DialDisk(p.A.Disk("db"))
 	require.NoError(t, err)
 	return c
 }
 
 // TestWrongDataAreMended: a disk that returns something else than was written there is found out, the other copy answers, and the block is right again.
-func TestWrongDataAreMended(t *testing.T) {
-	t.Parallel()
+func TestWrongDataAreMended(t *testing.T) { daemontest.Virtual(t, testWrongDataAreMended) }
+
+func testWrongDataAreMended(t *testing.T) {
 	p := daemontest.Start(t)
 	c := mirrored(t, p)
 	written, read := bytes.Repeat([]byte("answer"), 2048), make([]byte, 12288)
@@ -125,7 +127,7 @@ func TestFailedFlushEndsTheGuest(t *testing.T) {
 	p := daemontest.StartProcesses(t)
 	p.A.ProtectDisk("db", "none", 1<<20)
 	p.A.Await(func(s *v1.StatusResponse) bool { return len(s.Vms) == 1 && s.Vms[0].State == v1.VM_UNPROTECTED })
-	c, err := nbdtest.Dial(p.A.Disk("db"))
+	c, err := daemontest.DialDisk(p.A.Disk("db"))
 	require.NoError(t, err)
 	flushed := bytes.Repeat([]byte{7}, 4096)
 	require.NoError(t, errors.Join(c.Write(0, flushed), c.Flush(), c.Write(4096, flushed)))
@@ -135,7 +137,7 @@ func TestFailedFlushEndsTheGuest(t *testing.T) {
 	p.A.Heal()
 	read := make([]byte, 4096)
 	require.Eventually(t, func() bool {
-		c, err := nbdtest.Dial(p.A.Disk("db"))
+		c, err := daemontest.DialDisk(p.A.Disk("db"))
 		return err == nil && errors.Join(c.Read(0, read), c.Flush(), c.Close()) == nil
 	}, time.Minute, 10*time.Millisecond, "it boots anew")
 	require.Equal(t, flushed, read)

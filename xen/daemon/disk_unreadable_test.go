@@ -13,7 +13,6 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/disk/device"
-	"holdfast/xen/disk/nbd/nbdtest"
 )
 
 // worn has a disk that cannot read one place, if that is spoilt, until somebody writes there.
@@ -56,8 +55,7 @@ func TestUnreadableBlockIsNoObstacle(t *testing.T) {
 	t.Parallel()
 	for _, level := range []string{"ha", "ft"} {
 		for _, fails := range []bool{false, true} {
-			t.Run(fmt.Sprintf("%s %t", level, fails), func(t *testing.T) {
-				t.Parallel()
+			daemontest.RunVirtual(t, fmt.Sprintf("%s %t", level, fails), func(t *testing.T) {
 				copyUnreadable(t, level, fails)
 			})
 		}
@@ -76,7 +74,7 @@ func copyUnreadable(t *testing.T, level string, fails bool) {
 	p.A.Await(redundant)
 	p.B.PowerOff()
 	p.A.Await(func(s *v1.StatusResponse) bool { return s.Vms[0].State == v1.VM_ONE_COPY })
-	c, err := nbdtest.Dial(p.A.Disk("db"))
+	c, err := daemontest.DialDisk(p.A.Disk("db"))
 	require.NoError(t, err)
 	written := bytes.Repeat([]byte("it was so. "), 100_000)[:1<<20]
 	require.NoError(t, c.Write(0, written))
@@ -105,7 +103,7 @@ func copyUnreadable(t *testing.T, level string, fails bool) {
 	p.A.PowerOff()
 	p.B.Await(func(s *v1.StatusResponse) bool { return s.Vms[0].RunsOn == "b" && s.Vms[0].State == v1.VM_ONE_COPY })
 	p.B.Await(named)
-	c, err = nbdtest.Dial(p.B.Disk("db"))
+	c, err = daemontest.DialDisk(p.B.Disk("db"))
 	require.NoError(t, err)
 	require.Error(t, c.Read(17*4096, read))
 	for _, at := range []int64{0, 16 * 4096, 18 * 4096} {

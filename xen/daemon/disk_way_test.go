@@ -14,10 +14,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
-	"holdfast/xen/disk/nbd/nbdtest"
 )
 
 // notedWay notes what is asked of a host's kernel, and has devices with names that tell whose they are.
@@ -143,8 +141,9 @@ func (w *notedWay) Stepped(name string) bool {
 }
 
 // TestGuestsGetTheirDisks: a running guest is led to all of its disks, on the other host it is made with them, and both get their own back.
-func TestGuestsGetTheirDisks(t *testing.T) {
-	t.Parallel()
+func TestGuestsGetTheirDisks(t *testing.T) { daemontest.Virtual(t, testGuestsGetTheirDisks) }
+
+func testGuestsGetTheirDisks(t *testing.T) {
 	p := daemontest.Start(t)
 	a, b := noteWay(p.A), noteWay(p.B)
 	image := func(name string, size int64) string {
@@ -156,7 +155,7 @@ func TestGuestsGetTheirDisks(t *testing.T) {
 	protect := &v1.Protect{Vm: "db", Level: "ha", Config: "name = 'db'\ndisk = [ '" + system + ",raw,xvda,rw', '" + log + ",,xvdb,ro', '/nowhere/win.iso,,hdc,cdrom' ]"}
 	do := func(r *v1.DoRequest) *v1.DoResponse {
 		t.Helper()
-		answer, err := api.Dial(p.A.Socket).Do(t.Context(), connect.NewRequest(r))
+		answer, err := daemontest.Client(p.A.Socket).Do(t.Context(), connect.NewRequest(r))
 		require.NoError(t, err)
 		return answer.Msg
 	}
@@ -211,8 +210,9 @@ func there(path string) bool {
 
 // TestGuestThatLeftNothing: a guest that was taken in while it ran may be ended while there is no daemon. Its copy is not opened before its device leads to
 // what is on it again.
-func TestGuestThatLeftNothing(t *testing.T) {
-	t.Parallel()
+func TestGuestThatLeftNothing(t *testing.T) { daemontest.Virtual(t, testGuestThatLeftNothing) }
+
+func testGuestThatLeftNothing(t *testing.T) {
 	p := daemontest.Start(t)
 	way := noteWay(p.A)
 	p.A.ProtectDisk("db", "ha", 1<<20)
@@ -228,8 +228,9 @@ func TestGuestThatLeftNothing(t *testing.T) {
 }
 
 // TestGuestThatWentOnElsewhere: a guest ends while its host has no daemon, and boots on the other one. Its device must not stay: whoever read it would wait for ever.
-func TestGuestThatWentOnElsewhere(t *testing.T) {
-	t.Parallel()
+func TestGuestThatWentOnElsewhere(t *testing.T) { daemontest.Virtual(t, testGuestThatWentOnElsewhere) }
+
+func testGuestThatWentOnElsewhere(t *testing.T) {
 	p := daemontest.Start(t)
 	way := noteWay(p.B)
 	p.A.ProtectDisk("db", "ha", 1<<20)
@@ -257,8 +258,9 @@ func TestGuestThatWentOnElsewhere(t *testing.T) {
 }
 
 // TestGuestHearsOfItsSizeLater: the daemon may end when the pool has decided that a disk is larger, and before the guest knows.
-func TestGuestHearsOfItsSizeLater(t *testing.T) {
-	t.Parallel()
+func TestGuestHearsOfItsSizeLater(t *testing.T) { daemontest.Virtual(t, testGuestHearsOfItsSizeLater) }
+
+func testGuestHearsOfItsSizeLater(t *testing.T) {
 	p := daemontest.Start(t)
 	way := noteWay(p.A)
 	p.A.ProtectDisk("db", "ha", 1<<20)
@@ -271,14 +273,15 @@ func TestGuestHearsOfItsSizeLater(t *testing.T) {
 
 // TestStrayedGuest: when somebody changes the volume of a guest that was taken in while it ran, the guest writes past
 // its mirror. What it wrote counts, and its other copy is made anew.
-func TestStrayedGuest(t *testing.T) {
-	t.Parallel()
+func TestStrayedGuest(t *testing.T) { daemontest.Virtual(t, testStrayedGuest) }
+
+func testStrayedGuest(t *testing.T) {
 	p := daemontest.Start(t)
 	way := noteWay(p.A)
 	redundant := func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 }
 	p.A.ProtectDisk("db", "ha", 1<<20)
 	p.W.Await(redundant)
-	c, err := nbdtest.Dial(p.A.Disk("db"))
+	c, err := daemontest.DialDisk(p.A.Disk("db"))
 	require.NoError(t, err)
 	require.NoError(t, c.Write(0, bytes.Repeat([]byte("first "), 1<<17)))
 	require.NoError(t, c.Flush())
@@ -308,7 +311,7 @@ func TestStrayedGuest(t *testing.T) {
 	for _, order := range []*v1.DoRequest{
 		{Order: &v1.DoRequest_Stop{Stop: &v1.AboutVM{Vm: "db"}}}, {Order: &v1.DoRequest_Start{Start: &v1.AboutVM{Vm: "db"}}},
 	} {
-		answer, err := api.Dial(p.A.Socket).Do(t.Context(), connect.NewRequest(order))
+		answer, err := daemontest.Client(p.A.Socket).Do(t.Context(), connect.NewRequest(order))
 		require.NoError(t, err)
 		require.Equal(t, v1.DoResponse_DONE, answer.Msg.State, answer.Msg.Text)
 		p.A.Await(func(s *v1.StatusResponse) bool { return redundant(s) || s.Vms[0].State == v1.VM_OFF })

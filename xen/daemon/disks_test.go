@@ -10,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/engine/model"
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/disk/layout"
@@ -18,8 +17,9 @@ import (
 )
 
 // TestUnfitDisks: a disk that the pool cannot keep is refused before anything happens, and the answer says which one and why.
-func TestUnfitDisks(t *testing.T) {
-	t.Parallel()
+func TestUnfitDisks(t *testing.T) { daemontest.Virtual(t, testUnfitDisks) }
+
+func testUnfitDisks(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.ProtectDisk("db", "ha", 1<<20)
 	folder := t.TempDir()
@@ -42,7 +42,7 @@ func TestUnfitDisks(t *testing.T) {
 		"'" + good + ",raw'":                                                  "vdev=xvda",
 		"'" + good + ",raw,xvda,rw,backend=storage'":                          "backend=storage",
 	} {
-		answer, err := api.Dial(p.A.Socket).Do(t.Context(), connect.NewRequest(&v1.DoRequest{Order: &v1.DoRequest_Protect{
+		answer, err := daemontest.Client(p.A.Socket).Do(t.Context(), connect.NewRequest(&v1.DoRequest{Order: &v1.DoRequest_Protect{
 			Protect: &v1.Protect{Vm: "web", Level: "ha", Config: "name = 'web'\ndisk = [ " + disks + " ]", Boot: true},
 		}}))
 		require.NoError(t, err)

@@ -10,13 +10,13 @@ import (
 
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
-	"holdfast/xen/disk/nbd/nbdtest"
 	"holdfast/xen/hypervisor"
 )
 
 // TestDomainIsMadeAhead: the second home has the domain when the pool decides, and has none when the host was only late. A boot loader reads no disk before that.
-func TestDomainIsMadeAhead(t *testing.T) {
-	t.Parallel()
+func TestDomainIsMadeAhead(t *testing.T) { daemontest.Virtual(t, testDomainIsMadeAhead) }
+
+func testDomainIsMadeAhead(t *testing.T) {
 	p := daemontest.Start(t)
 	p.B.Stop()
 	p.B.Patience = 6 // a busy machine has ten seconds between the draft and the decision
@@ -56,7 +56,7 @@ func TestDomainIsMadeAhead(t *testing.T) {
 	p.B.Await(redundant)
 
 	written, read := bytes.Repeat([]byte("answer. "), 512), make([]byte, 4096)
-	guest, err := nbdtest.Dial(p.A.Disk("db"))
+	guest, err := daemontest.DialDisk(p.A.Disk("db"))
 	require.NoError(t, err)
 	require.NoError(t, guest.Write(1<<20, written))
 	require.NoError(t, guest.Flush())
@@ -66,7 +66,7 @@ func TestDomainIsMadeAhead(t *testing.T) {
 		return s.Vms[0].RunsOn == "b" && s.Vms[0].State == v1.VM_ONE_COPY && s.Vms[1].RunsOn == "b" && s.Vms[1].State == v1.VM_ONE_COPY
 	})
 	require.EqualValues(t, 2, made.Load(), "one for each silence, and none after the decision")
-	guest, err = nbdtest.Dial(p.B.Disk("db"))
+	guest, err = daemontest.DialDisk(p.B.Disk("db"))
 	require.NoError(t, err)
 	require.NoError(t, guest.Read(1<<20, read))
 	require.Equal(t, written, read)

@@ -11,8 +11,9 @@ import (
 )
 
 // An effect that is added to the engine needs a handler in the daemon, or an entry in unsupportedEffects.
-func TestEveryEffectHasAHandler(t *testing.T) {
-	t.Parallel()
+func TestEveryEffectHasAHandler(t *testing.T) { daemontest.Virtual(t, testEveryEffectHasAHandler) }
+
+func testEveryEffectHasAHandler(t *testing.T) {
 	p := daemontest.Start(t)
 	kinds := 0
 	for kind := model.EffectKind(1); kind < math.MaxUint8; kind++ {

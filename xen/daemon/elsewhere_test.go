@@ -9,7 +9,6 @@ import (
 	"connectrpc.com/connect"
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/hypervisor"
@@ -27,8 +26,9 @@ func is(m *daemontest.Member, processor string) {
 
 // TestCopyGoesWhereItCanRun: a guest's memory is of no use to a host with another processor, so its second copy is not moved there. If it lies on such a host
 // already, people are told.
-func TestCopyGoesWhereItCanRun(t *testing.T) {
-	t.Parallel()
+func TestCopyGoesWhereItCanRun(t *testing.T) { daemontest.Virtual(t, testCopyGoesWhereItCanRun) }
+
+func testCopyGoesWhereItCanRun(t *testing.T) {
 	p := daemontest.Start(t)
 	c := p.Join("c")
 	is(p.A, usual)
@@ -41,7 +41,7 @@ func TestCopyGoesWhereItCanRun(t *testing.T) {
 	})
 
 	order := &v1.DoRequest{Order: &v1.DoRequest_MoveCopy{MoveCopy: &v1.MoveCopy{Vm: "db", From: "b", To: "c"}}}
-	answer, err := api.Dial(p.A.Socket).Do(t.Context(), connect.NewRequest(order))
+	answer, err := daemontest.Client(p.A.Socket).Do(t.Context(), connect.NewRequest(order))
 	require.NoError(t, err)
 	require.Equal(t, v1.DoResponse_REFUSED, answer.Msg.State)
 	require.Contains(t, answer.Msg.Text, "the processors of a and c are incompatible")
@@ -50,21 +50,24 @@ func TestCopyGoesWhereItCanRun(t *testing.T) {
 		return strings.Contains(strings.Join(s.ToDo, "\n"), "the processors of a and b are")
 	}
 	status := func() *v1.StatusResponse {
-		s, err := api.Dial(p.A.Socket).Status(t.Context(), connect.NewRequest(&v1.StatusRequest{}))
+		s, err := daemontest.Client(p.A.Socket).Status(t.Context(), connect.NewRequest(&v1.StatusRequest{}))
 		require.NoError(t, err)
 		return s.Msg
 	}
 	require.False(t, tells(status()))
 	is(p.B, other)
 	order = &v1.DoRequest{DryRun: true, Order: order.Order} // it asks all hosts anew
-	_, err = api.Dial(p.A.Socket).Do(t.Context(), connect.NewRequest(order))
+	_, err = daemontest.Client(p.A.Socket).Do(t.Context(), connect.NewRequest(order))
 	require.NoError(t, err)
 	require.Eventually(t, func() bool { return tells(status()) }, 20*time.Second, 100*time.Millisecond)
 }
 
 // TestPoolMovesCopyWhereItCanRun: when a host leaves, the pool itself gives a guest's memory to one on which the guest can go on, and to no other.
 func TestPoolMovesCopyWhereItCanRun(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testPoolMovesCopyWhereItCanRun)
+}
+
+func testPoolMovesCopyWhereItCanRun(t *testing.T) {
 	p := daemontest.Start(t)
 	c, _ := p.Join("c"), p.Join("e")
 	c.Host.Change(func(machine *hypervisor.Machine) { machine.Xen = "4.18.0" })
@@ -75,7 +78,7 @@ func TestPoolMovesCopyWhereItCanRun(t *testing.T) {
 		return len(s.Members) == 5 && !silent && strings.Contains(strings.Join(s.ToDo, "\n"), "c has 4.18.0")
 	})
 	order := func(o *v1.DoRequest) {
-		answer, err := api.Dial(p.A.Socket).Do(t.Context(), connect.NewRequest(o))
+		answer, err := daemontest.Client(p.A.Socket).Do(t.Context(), connect.NewRequest(o))
 		require.NoError(t, err)
 		require.Equal(t, v1.DoResponse_DONE, answer.Msg.State, answer.Msg.Text)
 	}

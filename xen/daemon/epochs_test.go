@@ -17,7 +17,10 @@ import (
 // TestMemoryAndDiskAreOfOneInstant: a guest that keeps its memory when its host is lost finds on its disk what it knows to be there (R6). Nothing that it
 // has told anybody is lost.
 func TestMemoryAndDiskAreOfOneInstant(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testMemoryAndDiskAreOfOneInstant)
+}
+
+func testMemoryAndDiskAreOfOneInstant(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Host.GiveDisks(p.A.Disk)
 	p.B.Host.GiveDisks(p.B.Disk)

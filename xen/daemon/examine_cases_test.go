@@ -9,7 +9,6 @@ import (
 	"connectrpc.com/connect"
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/hypervisor"
@@ -20,14 +19,17 @@ import (
 // orderProtect gives a protect order as an administrator, and returns the answer.
 func orderProtect(t *testing.T, m *daemontest.Member, p *v1.Protect) *v1.DoResponse {
 	t.Helper()
-	answer, err := api.Dial(m.Socket).Do(t.Context(), connect.NewRequest(&v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: p}}))
+	answer, err := daemontest.Client(m.Socket).Do(t.Context(), connect.NewRequest(&v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: p}}))
 	require.NoError(t, err)
 	return answer.Msg
 }
 
 // TestOrdinaryConfigurationsAreAccepted: the domain that the pool creates has the disks and NICs that xl would have made of the file.
 func TestOrdinaryConfigurationsAreAccepted(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testOrdinaryConfigurationsAreAccepted)
+}
+
+func testOrdinaryConfigurationsAreAccepted(t *testing.T) {
 	p := daemontest.Start(t)
 	noteWay(p.A)
 	for name, c := range map[string]struct {
@@ -61,7 +63,10 @@ func TestOrdinaryConfigurationsAreAccepted(t *testing.T) {
 
 // TestUnsupportedGuestsAreRefused: each refusal has its true reason, and leaves nothing in the pool.
 func TestUnsupportedGuestsAreRefused(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testUnsupportedGuestsAreRefused)
+}
+
+func testUnsupportedGuestsAreRefused(t *testing.T) {
 	p := daemontest.Start(t)
 	refused := func(name, settings, want string) {
 		t.Helper()
@@ -92,7 +97,10 @@ func TestUnsupportedGuestsAreRefused(t *testing.T) {
 
 // TestLeftoverFileBlocksNoChangeOfLevel: nobody named the file, so the level changes, and the answer says that the file was not applied.
 func TestLeftoverFileBlocksNoChangeOfLevel(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testLeftoverFileBlocksNoChangeOfLevel)
+}
+
+func testLeftoverFileBlocksNoChangeOfLevel(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "ha")
 	p.A.Await(allIsWell)

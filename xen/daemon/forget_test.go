@@ -8,7 +8,6 @@ import (
 	"connectrpc.com/connect"
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/hypervisor/memory"
@@ -16,7 +15,7 @@ import (
 
 func order(t *testing.T, at *daemontest.Member, r *v1.DoRequest) {
 	t.Helper()
-	answer, err := api.Dial(at.Socket).Do(t.Context(), connect.NewRequest(r))
+	answer, err := daemontest.Client(at.Socket).Do(t.Context(), connect.NewRequest(r))
 	require.NoError(t, err)
 	require.Equal(t, v1.DoResponse_DONE, answer.Msg.State, answer.Msg.Text)
 }
@@ -48,7 +47,10 @@ func vmOf(s *v1.StatusResponse, name string) *v1.VM {
 // TestForgottenGuestIsLeftAlone: the guest of a VM that was forgotten is its owner's, who starts it by hand. It goes on when the daemon restarts, also
 // if another VM has the number by then.
 func TestForgottenGuestIsLeftAlone(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testForgottenGuestIsLeftAlone)
+}
+
+func testForgottenGuestIsLeftAlone(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "ha")
 	p.A.Await(func(s *v1.StatusResponse) bool { return vmOf(s, "db").State == v1.VM_REDUNDANT })
@@ -70,8 +72,9 @@ func TestForgottenGuestIsLeftAlone(t *testing.T) {
 
 // TestForgottenDisksAreLeft: what lies beside the disks of a VM goes when it was forgotten, also on a host that was away then. So the guest can come
 // back, whatever its number is then.
-func TestForgottenDisksAreLeft(t *testing.T) {
-	t.Parallel()
+func TestForgottenDisksAreLeft(t *testing.T) { daemontest.Virtual(t, testForgottenDisksAreLeft) }
+
+func testForgottenDisksAreLeft(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.ProtectDisk("db", "ha", 1<<20)
 	p.A.Await(func(s *v1.StatusResponse) bool { return vmOf(s, "db").State == v1.VM_REDUNDANT })
@@ -85,8 +88,9 @@ func TestForgottenDisksAreLeft(t *testing.T) {
 }
 
 // TestGuestThatForgetsToEnd: a guest that still boots may take no notice when it is asked to end. It is asked again, and not ended by force.
-func TestGuestThatForgetsToEnd(t *testing.T) {
-	t.Parallel()
+func TestGuestThatForgetsToEnd(t *testing.T) { daemontest.Virtual(t, testGuestThatForgetsToEnd) }
+
+func testGuestThatForgetsToEnd(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "restart")
 	p.A.Await(func(s *v1.StatusResponse) bool { return vmOf(s, "db").State == v1.VM_REDUNDANT })
@@ -99,7 +103,10 @@ func TestGuestThatForgetsToEnd(t *testing.T) {
 
 // TestForgottenInTheMidstOfItsShutdown: a guest that is still ending is left in peace, whichever member is asked to forget it.
 func TestForgottenInTheMidstOfItsShutdown(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testForgottenInTheMidstOfItsShutdown)
+}
+
+func testForgottenInTheMidstOfItsShutdown(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.ProtectDisk("db", "ha", 1<<20)
 	p.A.Await(func(s *v1.StatusResponse) bool { return vmOf(s, "db").State == v1.VM_REDUNDANT })

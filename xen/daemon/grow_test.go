@@ -9,15 +9,15 @@ import (
 	"connectrpc.com/connect"
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/disk/nbd/nbdtest"
 )
 
 // TestDisksGrow: a guest that runs gets more of its disks, behind what it has, and both hosts have that.
-func TestDisksGrow(t *testing.T) {
-	t.Parallel()
+func TestDisksGrow(t *testing.T) { daemontest.Virtual(t, testDisksGrow) }
+
+func testDisksGrow(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.ProtectDisk("db", "ha", 1<<20+512, 1<<20)
 	redundant := func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 }
@@ -25,13 +25,13 @@ func TestDisksGrow(t *testing.T) {
 	grow := func(m *daemontest.Member, g *v1.Grow) *v1.DoResponse {
 		t.Helper()
 		g.Vm = "db"
-		answer, err := api.Dial(m.Socket).Do(t.Context(), connect.NewRequest(&v1.DoRequest{Order: &v1.DoRequest_Grow{Grow: g}}))
+		answer, err := daemontest.Client(m.Socket).Do(t.Context(), connect.NewRequest(&v1.DoRequest{Order: &v1.DoRequest_Grow{Grow: g}}))
 		require.NoError(t, err)
 		return answer.Msg
 	}
 	disks := map[string]*nbdtest.Client{}
 	for _, name := range []string{"db", "db/xvdb"} {
-		c, err := nbdtest.Dial(p.A.Disk(name))
+		c, err := daemontest.DialDisk(p.A.Disk(name))
 		require.NoError(t, err)
 		require.NoError(t, c.Write(0, bytes.Repeat([]byte(name+" "), 1<<20)[:1<<20]))
 		disks[name] = c
@@ -68,7 +68,7 @@ func TestDisksGrow(t *testing.T) {
 	check := func(m *daemontest.Member) {
 		t.Helper()
 		for _, name := range []string{"db", "db/xvdb"} {
-			c, err := nbdtest.Dial(m.Disk(name))
+			c, err := daemontest.DialDisk(m.Disk(name))
 			require.NoError(t, err)
 			read := make([]byte, 1<<20)
 			require.NoError(t, c.Read(0, read))
@@ -101,8 +101,9 @@ func TestDisksGrow(t *testing.T) {
 
 // TestDisksGrowWithTheirMemory: at level ft the guest goes on from memory on the other host, and finds the larger disk
 // there.
-func TestDisksGrowWithTheirMemory(t *testing.T) {
-	t.Parallel()
+func TestDisksGrowWithTheirMemory(t *testing.T) { daemontest.Virtual(t, testDisksGrowWithTheirMemory) }
+
+func testDisksGrowWithTheirMemory(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Host.GiveDisks(p.A.Disk)
 	p.B.Host.GiveDisks(p.B.Disk)
@@ -127,7 +128,7 @@ func TestDisksGrowWithTheirMemory(t *testing.T) {
 	p.A.PowerOff()
 	count()
 	require.Empty(t, p.Network.Complaints())
-	c, err := nbdtest.Dial(p.B.Disk("db"))
+	c, err := daemontest.DialDisk(p.B.Disk("db"))
 	require.NoError(t, err)
 	require.EqualValues(t, 2<<20, c.Size)
 	require.NoError(t, c.Write(1<<20, bytes.Repeat([]byte("more"), 1<<18)))

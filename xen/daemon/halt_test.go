@@ -13,7 +13,6 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
-	"holdfast/xen/disk/nbd/nbdtest"
 )
 
 // A host that loses its power at whatever stage of a checkpoint takes nothing with it that a client was told.
@@ -21,8 +20,7 @@ func TestPowerLossAtEachStage(t *testing.T) {
 	for _, stage := range []api.Stage{
 		api.StageCapturing, api.StageEpochStarted, api.StageCaptured, api.StageSent, api.StageReceived, api.StageSealed, api.StageAcknowledged, api.StageReleased,
 	} {
-		t.Run(string(stage), func(t *testing.T) {
-			t.Parallel()
+		daemontest.RunVirtual(t, string(stage), func(t *testing.T) {
 			if testing.Short() && stage != api.StageCaptured && stage != api.StageSealed {
 				t.Skip("the two most telling stages only")
 			}
@@ -37,7 +35,7 @@ func TestPowerLossAtEachStage(t *testing.T) {
 			defer cancel()
 			there := make(chan error, 1)
 			go func() {
-				_, err := api.Dial(at.Socket).Halt(ctx, connect.NewRequest(&v1.HaltRequest{Vm: "db", Stage: string(stage), Nth: 3}))
+				_, err := daemontest.Client(at.Socket).Halt(ctx, connect.NewRequest(&v1.HaltRequest{Vm: "db", Stage: string(stage), Nth: 3}))
 				there <- err
 			}()
 			var last uint64
@@ -56,7 +54,7 @@ func TestPowerLossAtEachStage(t *testing.T) {
 			require.NoError(t, <-there)
 			p.A.PowerOff()
 			if at == p.B {
-				_, err := api.Dial(p.B.Socket).GoOn(ctx, connect.NewRequest(&v1.GoOnRequest{}))
+				_, err := daemontest.Client(p.B.Socket).GoOn(ctx, connect.NewRequest(&v1.GoOnRequest{}))
 				require.NoError(t, err)
 			}
 			p.B.Await(func(s *v1.StatusResponse) bool {
@@ -75,7 +73,7 @@ func TestPowerLossAtEachStage(t *testing.T) {
 func TestHaltsThatNeverCome(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "ft")
-	client := api.Dial(p.A.Socket)
+	client := daemontest.Client(p.A.Socket)
 	_, err := client.Halt(t.Context(), connect.NewRequest(&v1.HaltRequest{Vm: "db", Stage: "sealt"}))
 	require.ErrorContains(t, err, `"sealt"; the stages are capturing`)
 	_, err = client.Halt(t.Context(), connect.NewRequest(&v1.HaltRequest{Vm: "mail", Stage: "sealed"}))
@@ -92,7 +90,7 @@ func TestHaltsThatNeverCome(t *testing.T) {
 func halt(t *testing.T, m *daemontest.Member, stage api.Stage) <-chan error {
 	there := make(chan error, 1)
 	go func() {
-		_, err := api.Dial(m.Socket).Halt(t.Context(), connect.NewRequest(&v1.HaltRequest{Vm: "db", Stage: string(stage)}))
+		_, err := daemontest.Client(m.Socket).Halt(t.Context(), connect.NewRequest(&v1.HaltRequest{Vm: "db", Stage: string(stage)}))
 		there <- err
 	}()
 	return there
@@ -101,8 +99,7 @@ func halt(t *testing.T, m *daemontest.Member, stage api.Stage) <-chan error {
 // Nor does it take a flushed write with it, at whatever stage the next one is.
 func TestPowerLossAtEachStageOfAWrite(t *testing.T) {
 	for _, stage := range []api.Stage{api.StageWriteIssued, api.StageWriteLocalDone, api.StageWriteRemoteDone} {
-		t.Run(string(stage), func(t *testing.T) {
-			t.Parallel()
+		daemontest.RunVirtual(t, string(stage), func(t *testing.T) {
 			p := daemontest.Start(t)
 			c, block := mirrored(t, p), make([]byte, 4096)
 			var flushed uint64
@@ -123,7 +120,7 @@ func TestPowerLossAtEachStageOfAWrite(t *testing.T) {
 			p.A.PowerOff()
 			guest.Wait()
 			p.B.Await(func(s *v1.StatusResponse) bool { return s.Vms[0].RunsOn == "b" && s.Vms[0].State == v1.VM_ONE_COPY })
-			c, err := nbdtest.Dial(p.B.Disk("db"))
+			c, err := daemontest.DialDisk(p.B.Disk("db"))
 			require.NoError(t, err)
 			require.NoError(t, c.Read(0, block))
 			require.Contains(t, []uint64{flushed, flushed + 1}, binary.LittleEndian.Uint64(block))

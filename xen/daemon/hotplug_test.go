@@ -13,7 +13,10 @@ import (
 
 // TestHotpluggedDevicesRaiseAnAlarm: every member says that such a guest is not redundant, until the device is detached. A CD drive does not count.
 func TestHotpluggedDevicesRaiseAnAlarm(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testHotpluggedDevicesRaiseAnAlarm)
+}
+
+func testHotpluggedDevicesRaiseAnAlarm(t *testing.T) {
 	p := daemontest.Start(t)
 	own := hypervisor.AttachedDisk{Name: "xvda"}
 	guests := map[string]hypervisor.Hardware{

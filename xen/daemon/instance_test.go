@@ -26,7 +26,10 @@ func answers(t *testing.T, p *daemontest.Pool, guest string) {
 
 // TestGuestThatDoesNotEndIsSilent: a guest went on elsewhere while its daemon was away. Nobody hears it here, however often the toolstack fails to end it.
 func TestGuestThatDoesNotEndIsSilent(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testGuestThatDoesNotEndIsSilent)
+}
+
+func testGuestThatDoesNotEndIsSilent(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "ft")
 	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 })
@@ -43,7 +46,10 @@ func TestGuestThatDoesNotEndIsSilent(t *testing.T) {
 
 // TestGuestThatEndsAtOnceIsStartedAgain: it is noticed that a guest has ended, however soon that was.
 func TestGuestThatEndsAtOnceIsStartedAgain(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testGuestThatEndsAtOnceIsStartedAgain)
+}
+
+func testGuestThatEndsAtOnceIsStartedAgain(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "ha")
 	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 })
@@ -55,7 +61,10 @@ func TestGuestThatEndsAtOnceIsStartedAgain(t *testing.T) {
 
 // TestGuestThatStandsTooLateGoesOn: a guest that stands still for a checkpoint that was given up is let go on, whether there is ever another one or not.
 func TestGuestThatStandsTooLateGoesOn(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testGuestThatStandsTooLateGoesOn)
+}
+
+func testGuestThatStandsTooLateGoesOn(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Host.Fail(memory.Standing, 1)
 	p.A.Protect("db", "ft")
@@ -65,14 +74,15 @@ func TestGuestThatStandsTooLateGoesOn(t *testing.T) {
 }
 
 // TestRefusedGuestGoesOn: a guest that could not be taken in is as it was, and its clients reach it.
-func TestRefusedGuestGoesOn(t *testing.T) {
-	t.Parallel()
+func TestRefusedGuestGoesOn(t *testing.T) { daemontest.Virtual(t, testRefusedGuestGoesOn) }
+
+func testRefusedGuestGoesOn(t *testing.T) {
 	p := daemontest.Start(t)
 	require.NoError(t, p.A.Host.Start("db"))
 	p.A.Host.Fail(memory.Plugging, 1)
 	protect := func() v1.DoResponse_State {
 		order := &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: "db", Level: "ft", Config: "name = 'db'\nmemory = 1\n"}}}
-		answer, err := api.Dial(p.A.Socket).Do(t.Context(), connect.NewRequest(order))
+		answer, err := daemontest.Client(p.A.Socket).Do(t.Context(), connect.NewRequest(order))
 		require.NoError(t, err)
 		return answer.Msg.State
 	}
@@ -86,7 +96,10 @@ func TestRefusedGuestGoesOn(t *testing.T) {
 // TestDaemonStartsWhileGuestEnds: a daemon that died while the toolstack ended a guest finds what is left of that, without network cards. All other
 // guests of the host wait for the daemon.
 func TestDaemonStartsWhileGuestEnds(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testDaemonStartsWhileGuestEnds)
+}
+
+func testDaemonStartsWhileGuestEnds(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "ft")
 	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 })
@@ -116,7 +129,10 @@ func TestDaemonStartsWhileGuestEnds(t *testing.T) {
 
 // TestGuestGoesOnWithoutItsDaemon: a guest that is about to stand still for its first checkpoint when the daemon is stopped serves its clients all the same.
 func TestGuestGoesOnWithoutItsDaemon(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testGuestGoesOnWithoutItsDaemon)
+}
+
+func testGuestGoesOnWithoutItsDaemon(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Host.Fail(memory.Hesitating, 1)
 	p.A.Protect("db", "ft")
@@ -128,12 +144,15 @@ func TestGuestGoesOnWithoutItsDaemon(t *testing.T) {
 
 // TestGuestIsShutDownDuringItsFirstCopy: that takes as long as the guest is large, and who switches the guest off does not wait for it.
 func TestGuestIsShutDownDuringItsFirstCopy(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testGuestIsShutDownDuringItsFirstCopy)
+}
+
+func testGuestIsShutDownDuringItsFirstCopy(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "ft")
 	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 })
 	p.B.Stop()
-	client, copying := api.Dial(p.A.Socket), make(chan error, 1)
+	client, copying := daemontest.Client(p.A.Socket), make(chan error, 1)
 	go func() {
 		_, err := client.Halt(t.Context(), connect.NewRequest(&v1.HaltRequest{Vm: "db", Stage: string(api.StageMemoryHalfway)}))
 		copying <- err

@@ -12,7 +12,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/engine/model"
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/link"
@@ -20,21 +19,22 @@ import (
 )
 
 // TestMachinesJoinAtOnce: whoever sets up several machines at once has each of them invited and taken in, with a number of its own.
-func TestMachinesJoinAtOnce(t *testing.T) {
-	t.Parallel()
+func TestMachinesJoinAtOnce(t *testing.T) { daemontest.Virtual(t, testMachinesJoinAtOnce) }
+
+func testMachinesJoinAtOnce(t *testing.T) {
 	p := daemontest.Start(t)
 	var group sync.WaitGroup
 	found := make([]*member.Identity, 6)
 	for i := range found {
 		at, name := []*daemontest.Member{p.A, p.B}[i%2], "new"+strconv.Itoa(i)
 		group.Go(func() {
-			answer, err := api.Dial(at.Socket).Invite(t.Context(), connect.NewRequest(&v1.InviteRequest{Role: "host", Name: name}))
+			answer, err := daemontest.Client(at.Socket).Invite(t.Context(), connect.NewRequest(&v1.InviteRequest{Role: "host", Name: name}))
 			if !assert.NoError(t, err) {
 				return
 			}
 			token, err := member.ParseToken(answer.Msg.Token)
 			assert.NoError(t, err)
-			found[i], err = member.Join(t.Context(), token, name, [model.NumLinks]string{})
+			found[i], err = member.JoinOver(t.Context(), p.Links, token, name, [model.NumLinks]string{})
 			assert.NoError(t, err)
 		})
 	}
@@ -48,8 +48,9 @@ func TestMachinesJoinAtOnce(t *testing.T) {
 }
 
 // TestNumbersOfNewMembers: no two machines get the same number, though other members take them in at the same moment.
-func TestNumbersOfNewMembers(t *testing.T) {
-	t.Parallel()
+func TestNumbersOfNewMembers(t *testing.T) { daemontest.Virtual(t, testNumbersOfNewMembers) }
+
+func testNumbersOfNewMembers(t *testing.T) {
 	p := daemontest.Start(t)
 	var group sync.WaitGroup
 	numbers := make([]model.NodeID, 6)
@@ -67,8 +68,9 @@ func TestNumbersOfNewMembers(t *testing.T) {
 }
 
 // TestJoinManyVMs: a new member learns all that the pool knows, though that is much.
-func TestJoinManyVMs(t *testing.T) {
-	t.Parallel()
+func TestJoinManyVMs(t *testing.T) { daemontest.Virtual(t, testJoinManyVMs) }
+
+func testJoinManyVMs(t *testing.T) {
 	p := daemontest.Start(t)
 	for _, m := range []*daemontest.Member{p.A, p.B, p.W} { // so that the log begins with a snapshot
 		m.Stop()

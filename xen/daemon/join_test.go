@@ -9,25 +9,25 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/engine/model"
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/member"
 )
 
 // TestTokens: a token counts once, for a machine that can join. One that is refused keeps it, and others that come at the same time disturb nobody.
-func TestTokens(t *testing.T) {
-	t.Parallel()
+func TestTokens(t *testing.T) { daemontest.Virtual(t, testTokens) }
+
+func testTokens(t *testing.T) {
 	p := daemontest.Start(t)
 	invite := func(role, name string) (*member.Token, error) {
-		answer, err := api.Dial(p.A.Socket).Invite(t.Context(), connect.NewRequest(&v1.InviteRequest{Role: role, Name: name}))
+		answer, err := daemontest.Client(p.A.Socket).Invite(t.Context(), connect.NewRequest(&v1.InviteRequest{Role: role, Name: name}))
 		if err != nil {
 			return nil, err
 		}
 		return member.ParseToken(answer.Msg.Token)
 	}
 	join := func(token *member.Token, name string) (*member.Identity, error) {
-		return member.Join(t.Context(), token, name, [model.NumLinks]string{"", "", "127.0.0.1:1"})
+		return member.JoinOver(t.Context(), p.Links, token, name, [model.NumLinks]string{"", "", "127.0.0.1:1"})
 	}
 	_, err := invite("host", "b")
 	require.Equal(t, connect.CodeFailedPrecondition, connect.CodeOf(err))
@@ -69,12 +69,13 @@ func TestTokens(t *testing.T) {
 }
 
 // TestMachineThatIsSetUpAnew: a new witness may have the address of the old one, and nobody takes it for a stranger.
-func TestMachineThatIsSetUpAnew(t *testing.T) {
-	t.Parallel()
+func TestMachineThatIsSetUpAnew(t *testing.T) { daemontest.Virtual(t, testMachineThatIsSetUpAnew) }
+
+func testMachineThatIsSetUpAnew(t *testing.T) {
 	p := daemontest.Start(t)
 	p.Join("c") // numbers are given anew from the end only
 	p.W.Stop()
-	answer, err := api.Dial(p.A.Socket).Do(t.Context(), connect.NewRequest(&v1.DoRequest{Order: &v1.DoRequest_Leave{Leave: &v1.AboutMember{Member: "w"}}}))
+	answer, err := daemontest.Client(p.A.Socket).Do(t.Context(), connect.NewRequest(&v1.DoRequest{Order: &v1.DoRequest_Leave{Leave: &v1.AboutMember{Member: "w"}}}))
 	require.NoError(t, err)
 	require.Equal(t, v1.DoResponse_DONE, answer.Msg.State, answer.Msg.Text)
 	p.Replace(p.W, "witness", "w2")
@@ -88,8 +89,9 @@ func TestMachineThatIsSetUpAnew(t *testing.T) {
 }
 
 // TestFounderThatIsSetUpAnew: the host that began the pool can lose all that it knew, and join as another one.
-func TestFounderThatIsSetUpAnew(t *testing.T) {
-	t.Parallel()
+func TestFounderThatIsSetUpAnew(t *testing.T) { daemontest.Virtual(t, testFounderThatIsSetUpAnew) }
+
+func testFounderThatIsSetUpAnew(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "ft")
 	p.B.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 })
@@ -97,7 +99,7 @@ func TestFounderThatIsSetUpAnew(t *testing.T) {
 	p.B.Await(func(s *v1.StatusResponse) bool { return s.Vms[0].RunsOn == "b" })
 	p.A.Host.PowerOn()
 	p.Replace(p.A, "host", "a2")
-	answer, err := api.Dial(p.B.Socket).Do(t.Context(), connect.NewRequest(&v1.DoRequest{Order: &v1.DoRequest_Leave{Leave: &v1.AboutMember{Member: "a"}}}))
+	answer, err := daemontest.Client(p.B.Socket).Do(t.Context(), connect.NewRequest(&v1.DoRequest{Order: &v1.DoRequest_Leave{Leave: &v1.AboutMember{Member: "a"}}}))
 	require.NoError(t, err)
 	require.Equal(t, v1.DoResponse_DONE, answer.Msg.State, answer.Msg.Text)
 	p.B.Await(func(s *v1.StatusResponse) bool {
@@ -106,8 +108,9 @@ func TestFounderThatIsSetUpAnew(t *testing.T) {
 }
 
 // TestHostWithoutItsCables: whoever forgets the addresses of the second host on the links between both is told so, although all works.
-func TestHostWithoutItsCables(t *testing.T) {
-	t.Parallel()
+func TestHostWithoutItsCables(t *testing.T) { daemontest.Virtual(t, testHostWithoutItsCables) }
+
+func testHostWithoutItsCables(t *testing.T) {
 	p := daemontest.Start(t)
 	p.B.Stop()
 	p.B.Forget(model.LinkA1)

@@ -8,7 +8,6 @@ import (
 	"connectrpc.com/connect"
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 )
@@ -16,7 +15,7 @@ import (
 // carryOut has a member carry out an order.
 func carryOut(t *testing.T, m *daemontest.Member, r *v1.DoRequest) {
 	t.Helper()
-	answer, err := api.Dial(m.Socket).Do(t.Context(), connect.NewRequest(r))
+	answer, err := daemontest.Client(m.Socket).Do(t.Context(), connect.NewRequest(r))
 	require.NoError(t, err)
 	require.Equal(t, v1.DoResponse_DONE, answer.Msg.State, answer.Msg.Text)
 }
@@ -48,8 +47,9 @@ func onlyMembersVote(s *v1.StatusResponse) bool {
 }
 
 // TestMemberThatLeftVotesOn: while its successor is down, the pool can still lose another voter, also after all daemons have started anew.
-func TestMemberThatLeftVotesOn(t *testing.T) {
-	t.Parallel()
+func TestMemberThatLeftVotesOn(t *testing.T) { daemontest.Virtual(t, testMemberThatLeftVotesOn) }
+
+func testMemberThatLeftVotesOn(t *testing.T) {
 	p := daemontest.Start(t)
 	c := p.Join("c")
 	p.A.Await(func(s *v1.StatusResponse) bool { return len(s.Members) == 4 && len(s.ToDo) == 0 })
@@ -80,8 +80,9 @@ func TestMemberThatLeftVotesOn(t *testing.T) {
 }
 
 // TestNumberOfAVoterIsTaken: a new machine under the number of a voter would vote without that one's log.
-func TestNumberOfAVoterIsTaken(t *testing.T) {
-	t.Parallel()
+func TestNumberOfAVoterIsTaken(t *testing.T) { daemontest.Virtual(t, testNumberOfAVoterIsTaken) }
+
+func testNumberOfAVoterIsTaken(t *testing.T) {
 	p := daemontest.Start(t)
 	c, d := p.Join("c"), p.Join("d")
 	p.A.Await(func(s *v1.StatusResponse) bool { return len(s.Members) == 5 && len(s.ToDo) == 0 })

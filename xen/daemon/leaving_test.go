@@ -13,7 +13,10 @@ import (
 // TestGuestThatWasBeingEndedIsEnded: a daemon that died while it ended a guest may have taken the guest's disks away. The next life ends what is left of it,
 // also if the VM is to run there.
 func TestGuestThatWasBeingEndedIsEnded(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testGuestThatWasBeingEndedIsEnded)
+}
+
+func testGuestThatWasBeingEndedIsEnded(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "ha")
 	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 })

@@ -7,14 +7,14 @@ import (
 	"connectrpc.com/connect"
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 )
 
 // TestLowerLevelNeedsNoTwin: a VM that leaves level ft gives the other host its memory back, and gets a new twin when it returns.
-func TestLowerLevelNeedsNoTwin(t *testing.T) {
-	t.Parallel()
+func TestLowerLevelNeedsNoTwin(t *testing.T) { daemontest.Virtual(t, testLowerLevelNeedsNoTwin) }
+
+func testLowerLevelNeedsNoTwin(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "ft")
 	twins := func() int {
@@ -27,7 +27,7 @@ func TestLowerLevelNeedsNoTwin(t *testing.T) {
 	require.Equal(t, 1, twins())
 	level := func(level string) {
 		r := &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: "db", Level: level}}}
-		answer, err := api.Dial(p.A.Socket).Do(t.Context(), connect.NewRequest(r))
+		answer, err := daemontest.Client(p.A.Socket).Do(t.Context(), connect.NewRequest(r))
 		require.NoError(t, err)
 		require.Equal(t, v1.DoResponse_DONE, answer.Msg.State, answer.Msg.Text)
 	}

@@ -11,8 +11,9 @@ import (
 )
 
 // TestMovedAlready: an order to move a VM names the host. So one that comes when somebody else has moved it there does not move it back.
-func TestMovedAlready(t *testing.T) {
-	t.Parallel()
+func TestMovedAlready(t *testing.T) { daemontest.Virtual(t, testMovedAlready) }
+
+func testMovedAlready(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "ft")
 	p.W.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 })

@@ -12,8 +12,9 @@ import (
 )
 
 // TestLostWithItsOnlyCopy: a VM whose host died with the only complete copy is down, and whoever watches the pool is told so, although nobody can be certain.
-func TestLostWithItsOnlyCopy(t *testing.T) {
-	t.Parallel()
+func TestLostWithItsOnlyCopy(t *testing.T) { daemontest.Virtual(t, testLostWithItsOnlyCopy) }
+
+func testLostWithItsOnlyCopy(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "ft")
 	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 })

@@ -9,7 +9,6 @@ import (
 	"connectrpc.com/connect"
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 )
@@ -17,7 +16,10 @@ import (
 // TestCarriesNoLongerThanNeeded: a host that carried the traffic of another one's guest ends that when it is over. So it does if its daemon was away then, or
 // if the guest goes on there.
 func TestCarriesNoLongerThanNeeded(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testCarriesNoLongerThanNeeded)
+}
+
+func testCarriesNoLongerThanNeeded(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "ha")
 	redundant := func(s *v1.StatusResponse) bool { return len(s.Vms) == 1 && s.Vms[0].State == v1.VM_REDUNDANT }
@@ -46,7 +48,10 @@ func TestCarriesNoLongerThanNeeded(t *testing.T) {
 
 // A host whose guest network breaks keeps its guest, whose clients are served by way of the other host; also when the daemon begins a new life meanwhile.
 func TestBrokenNetworkIsRedirected(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testBrokenNetworkIsRedirected)
+}
+
+func testBrokenNetworkIsRedirected(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "ft")
 	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 })
@@ -61,7 +66,7 @@ func TestBrokenNetworkIsRedirected(t *testing.T) {
 		last = count
 	}
 	told := func(kind string) int {
-		r, err := api.Dial(p.A.Socket).Events(t.Context(), connect.NewRequest(&v1.EventsRequest{About: "db", All: true}))
+		r, err := daemontest.Client(p.A.Socket).Events(t.Context(), connect.NewRequest(&v1.EventsRequest{About: "db", All: true}))
 		require.NoError(t, err)
 		n := 0
 		for _, e := range r.Msg.Events {

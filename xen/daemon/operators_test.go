@@ -6,16 +6,16 @@ import (
 	"connectrpc.com/connect"
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 )
 
 // TestOrdersOnce: whoever lost the answer to an order asks again, and nothing is done twice.
-func TestOrdersOnce(t *testing.T) {
-	t.Parallel()
+func TestOrdersOnce(t *testing.T) { daemontest.Virtual(t, testOrdersOnce) }
+
+func testOrdersOnce(t *testing.T) {
 	p := daemontest.Start(t)
-	client := api.Dial(p.A.Socket)
+	client := daemontest.Client(p.A.Socket)
 	do := func(r *v1.DoRequest) *v1.DoResponse {
 		t.Helper()
 		answer, err := client.Do(t.Context(), connect.NewRequest(r))

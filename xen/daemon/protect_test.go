@@ -13,8 +13,9 @@ import (
 )
 
 // TestGuestsTakenInAtOnce: two operators have guests of different hosts protected at the same moment, and both are.
-func TestGuestsTakenInAtOnce(t *testing.T) {
-	t.Parallel()
+func TestGuestsTakenInAtOnce(t *testing.T) { daemontest.Virtual(t, testGuestsTakenInAtOnce) }
+
+func testGuestsTakenInAtOnce(t *testing.T) {
 	p := daemontest.Start(t)
 	var group sync.WaitGroup
 	group.Go(func() { p.A.Protect("db", "ha") })

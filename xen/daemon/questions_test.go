@@ -15,8 +15,9 @@ import (
 
 // TestClientsNeedNotAskAgain: what clients had asked when the guest's host was lost, the guest is asked again where it goes on. That holds
 // also if the decision takes a while.
-func TestClientsNeedNotAskAgain(t *testing.T) {
-	t.Parallel()
+func TestClientsNeedNotAskAgain(t *testing.T) { daemontest.Virtual(t, testClientsNeedNotAskAgain) }
+
+func testClientsNeedNotAskAgain(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "ft")
 	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 })
@@ -46,7 +47,10 @@ func TestClientsNeedNotAskAgain(t *testing.T) {
 
 // TestAnswersGoWithTheirCheckpoint: what waited in the plug of a host that is lost leaves the other host, if that has the checkpoint.
 func TestAnswersGoWithTheirCheckpoint(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testAnswersGoWithTheirCheckpoint)
+}
+
+func testAnswersGoWithTheirCheckpoint(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "ft")
 	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 })
@@ -58,7 +62,7 @@ func TestAnswersGoWithTheirCheckpoint(t *testing.T) {
 		}
 	}()
 	var waits uint64
-	for b := api.Dial(p.B.Socket); waits == 0; {
+	for b := daemontest.Client(p.B.Socket); waits == 0; {
 		_, err := b.Halt(ctx, connect.NewRequest(&v1.HaltRequest{Vm: "db", Stage: string(api.StageSealed)}))
 		require.NoError(t, err)
 		if waits = p.Network.Taken(); waits > 0 {
@@ -71,8 +75,9 @@ func TestAnswersGoWithTheirCheckpoint(t *testing.T) {
 }
 
 // TestQuestionsStayHere: a host can be told to copy nothing of what clients ask, also while it does.
-func TestQuestionsStayHere(t *testing.T) {
-	t.Parallel()
+func TestQuestionsStayHere(t *testing.T) { daemontest.Virtual(t, testQuestionsStayHere) }
+
+func testQuestionsStayHere(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "ft")
 	redundant := func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 }
@@ -100,7 +105,10 @@ func TestQuestionsStayHere(t *testing.T) {
 
 // TestTwinListensWhileItsGuestIsOverdue: it begins before anything is decided, and ends when nothing is decided for long.
 func TestTwinListensWhileItsGuestIsOverdue(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testTwinListensWhileItsGuestIsOverdue)
+}
+
+func testTwinListensWhileItsGuestIsOverdue(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "ft")
 	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 })

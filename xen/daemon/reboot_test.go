@@ -16,8 +16,7 @@ import (
 func TestGuestReboots(t *testing.T) {
 	t.Parallel()
 	for _, level := range []string{"restart", "ft"} {
-		t.Run(level, func(t *testing.T) {
-			t.Parallel()
+		daemontest.RunVirtual(t, level, func(t *testing.T) {
 			p := daemontest.Start(t)
 			p.A.Protect("db", level)
 			redundant := func(s *v1.StatusResponse) bool {

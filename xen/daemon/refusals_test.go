@@ -11,7 +11,6 @@ import (
 	"connectrpc.com/connect"
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 )
@@ -19,7 +18,7 @@ import (
 // eventsOfKind returns the texts of a member's events of one kind.
 func eventsOfKind(t *testing.T, m *daemontest.Member, kind string) (texts []string) {
 	t.Helper()
-	answer, err := api.Dial(m.Socket).Events(t.Context(), connect.NewRequest(&v1.EventsRequest{All: true}))
+	answer, err := daemontest.Client(m.Socket).Events(t.Context(), connect.NewRequest(&v1.EventsRequest{All: true}))
 	require.NoError(t, err)
 	for _, event := range answer.Msg.Events {
 		if event.Kind == kind {
@@ -35,8 +34,9 @@ func allIsWell(s *v1.StatusResponse) bool {
 }
 
 // TestCloneIsRefused: a machine made from an image of b, whose log says that it runs db, stays out while b is heard and while b is down.
-func TestCloneIsRefused(t *testing.T) {
-	t.Parallel()
+func TestCloneIsRefused(t *testing.T) { daemontest.Virtual(t, testCloneIsRefused) }
+
+func testCloneIsRefused(t *testing.T) {
 	p := daemontest.Start(t)
 	p.B.Protect("db", "ha")
 	p.B.Await(allIsWell)
@@ -67,7 +67,7 @@ func TestCloneIsRefused(t *testing.T) {
 		})
 		require.NotContains(t, strings.Join(clone.Status().ToDo, "\n"), "declare-dead")
 		order := &v1.DoRequest{Confirm: "a", Order: &v1.DoRequest_DeclareDead{DeclareDead: &v1.AboutMember{Member: "a"}}}
-		answer, err := api.Dial(clone.Socket).Do(t.Context(), connect.NewRequest(order))
+		answer, err := daemontest.Client(clone.Socket).Do(t.Context(), connect.NewRequest(order))
 		require.NoError(t, err)
 		require.Equal(t, "NO_MEMBER", answer.Msg.Code, answer.Msg.Text)
 		require.Empty(t, clone.Host.Config("db"), "the clone has made a domain")
@@ -86,7 +86,10 @@ func TestCloneIsRefused(t *testing.T) {
 
 // TestCloneOfAStoppedHostReplacesIt: it looks like b with new addresses. Only one of the two is ever the member, so the original is refused when it returns.
 func TestCloneOfAStoppedHostReplacesIt(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testCloneOfAStoppedHostReplacesIt)
+}
+
+func testCloneOfAStoppedHostReplacesIt(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.ProtectDisk("db", "ha", 4<<20)
 	p.A.Await(allIsWell)
@@ -109,7 +112,10 @@ func TestCloneOfAStoppedHostReplacesIt(t *testing.T) {
 
 // TestRestartAndRebootMakeNoClone: neither is taken for a second machine, however fast it is.
 func TestRestartAndRebootMakeNoClone(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testRestartAndRebootMakeNoClone)
+}
+
+func testRestartAndRebootMakeNoClone(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "ha")
 	for _, boot := range []string{p.B.Boot, "second"} {
@@ -127,8 +133,7 @@ func TestRestartAndRebootMakeNoClone(t *testing.T) {
 func TestHostWithNewAddressesComesBack(t *testing.T) {
 	t.Parallel()
 	for _, movers := range []string{"a", "b", "ab"} {
-		t.Run(movers, func(t *testing.T) {
-			t.Parallel()
+		daemontest.RunVirtual(t, movers, func(t *testing.T) {
 			p := daemontest.Start(t)
 			p.A.ProtectDisk("db", "ha", 4<<20)
 			p.A.Await(allIsWell)
@@ -148,7 +153,10 @@ func TestHostWithNewAddressesComesBack(t *testing.T) {
 
 // TestNewAddressesAreNamedAsTheCause: a host that moved and reaches nobody cannot know that the other one is dead.
 func TestNewAddressesAreNamedAsTheCause(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testNewAddressesAreNamedAsTheCause)
+}
+
+func testNewAddressesAreNamedAsTheCause(t *testing.T) {
 	p := daemontest.Start(t)
 	for _, m := range []*daemontest.Member{p.A, p.B, p.W} {
 		m.Stop()

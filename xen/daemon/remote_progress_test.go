@@ -42,7 +42,10 @@ func (d gatedDevice) WriteAt(b []byte, at int64) (int, error) {
 
 // TestProgressIsTheSameOnEveryMember: only the VM's host makes the copy, and the other host and the witness show its percentage.
 func TestProgressIsTheSameOnEveryMember(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testProgressIsTheSameOnEveryMember)
+}
+
+func testProgressIsTheSameOnEveryMember(t *testing.T) {
 	const size = 32 << 20
 	p := daemontest.Start(t)
 	gate := gatedDevices{device.System, size / 2, make(chan struct{})}

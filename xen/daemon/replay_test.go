@@ -10,8 +10,9 @@ import (
 )
 
 // TestReplayMakesNoEvents: a daemon that starts applies the log again, and does not report those decisions a second time.
-func TestReplayMakesNoEvents(t *testing.T) {
-	t.Parallel()
+func TestReplayMakesNoEvents(t *testing.T) { daemontest.Virtual(t, testReplayMakesNoEvents) }
+
+func testReplayMakesNoEvents(t *testing.T) {
 	p := daemontest.Start(t)
 	switchOff := func() (revision string) {
 		p.A.Await(func(s *v1.StatusResponse) bool { return len(s.Vms) == 1 && s.Vms[0].State == v1.VM_REDUNDANT })

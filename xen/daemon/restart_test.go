@@ -9,7 +9,10 @@ import (
 
 // A member that restarts knows the others again, also those that joined after it, and takes none for a stranger.
 func TestRestartedMemberKnowsTheOthers(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testRestartedMemberKnowsTheOthers)
+}
+
+func testRestartedMemberKnowsTheOthers(t *testing.T) {
 	p := daemontest.Start(t)
 	for range 3 {
 		for _, m := range []*daemontest.Member{p.B, p.W, p.A} {

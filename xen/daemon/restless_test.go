@@ -15,8 +15,9 @@ import (
 
 // TestRestlessGuest: a guest that does not stand still for a checkpoint may do nothing else while it is asked. So it is asked more and more seldom, and people
 // hear why it has one copy only. As soon as it does, it has two.
-func TestRestlessGuest(t *testing.T) {
-	t.Parallel()
+func TestRestlessGuest(t *testing.T) { daemontest.Virtual(t, testRestlessGuest) }
+
+func testRestlessGuest(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Host.Fail(memory.Balking, 5)
 	p.A.Protect("db", "ft")
@@ -35,8 +36,9 @@ func TestRestlessGuest(t *testing.T) {
 }
 
 // TestBootingGuestIsWaitedFor: the second copy is begun once, however long the guest takes to load its drivers.
-func TestBootingGuestIsWaitedFor(t *testing.T) {
-	t.Parallel()
+func TestBootingGuestIsWaitedFor(t *testing.T) { daemontest.Virtual(t, testBootingGuestIsWaitedFor) }
+
+func testBootingGuestIsWaitedFor(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Host.Fail(memory.Booting, 6)
 	p.A.Protect("db", "ft")

@@ -10,14 +10,16 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/engine/model"
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 )
 
 // A VM on shared storage may run only where a watchdog stops it in time, and this daemon arms none. Other runners of the engine can make one.
 func TestNoVMOnSharedStorageStarts(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testNoVMOnSharedStorageStarts)
+}
+
+func testNoVMOnSharedStorageStarts(t *testing.T) {
 	p := daemontest.Start(t)
 	answer, err := p.A.Daemon.Ask(t.Context(), model.Order{
 		Kind: model.OrderCreate, VM: 7, Level: model.LevelRestart, Shared: true, Node: 1, Homes: model.Nodes(1, 2),
@@ -27,7 +29,7 @@ func TestNoVMOnSharedStorageStarts(t *testing.T) {
 	require.Equal(t, model.NoticeDone, answer.Kind, answer.Detail)
 	for _, m := range []*daemontest.Member{p.A, p.B} { // the second host tries when the first could not
 		require.Eventually(t, func() bool {
-			said, err := api.Dial(m.Socket).Events(t.Context(), connect.NewRequest(&v1.EventsRequest{About: "db", All: true}))
+			said, err := daemontest.Client(m.Socket).Events(t.Context(), connect.NewRequest(&v1.EventsRequest{About: "db", All: true}))
 			require.NoError(t, err)
 			return slices.ContainsFunc(said.Msg.Events, func(e *v1.Event) bool {
 				return strings.Contains(e.Text, "the hypervisor could not create the instance")

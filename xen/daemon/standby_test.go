@@ -14,7 +14,10 @@ import (
 
 // TestTwinThatWakesLateHasItsDisk: a twin that could not be woken at first goes on a little later, and its disk with it.
 func TestTwinThatWakesLateHasItsDisk(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testTwinThatWakesLateHasItsDisk)
+}
+
+func testTwinThatWakesLateHasItsDisk(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Host.GiveDisks(p.A.Disk)
 	p.B.Host.GiveDisks(p.B.Disk)
@@ -33,8 +36,9 @@ func TestTwinThatWakesLateHasItsDisk(t *testing.T) {
 }
 
 // TestTwinThatIsGoneIsMadeAnew: a twin that ended while nothing came for it does not keep its guest from having a copy again.
-func TestTwinThatIsGoneIsMadeAnew(t *testing.T) {
-	t.Parallel()
+func TestTwinThatIsGoneIsMadeAnew(t *testing.T) { daemontest.Virtual(t, testTwinThatIsGoneIsMadeAnew) }
+
+func testTwinThatIsGoneIsMadeAnew(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "ft")
 	redundant := func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 }
@@ -53,7 +57,10 @@ func TestTwinThatIsGoneIsMadeAnew(t *testing.T) {
 
 // TestDaemonThatCannotStartEnds: so it does although somebody brings a copy meanwhile, and the next life has it.
 func TestDaemonThatCannotStartEnds(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testDaemonThatCannotStartEnds)
+}
+
+func testDaemonThatCannotStartEnds(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "ft")
 	redundant := func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 }

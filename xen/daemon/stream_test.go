@@ -14,7 +14,10 @@ import (
 
 // TestStreamComesFromThePrimaryOnly: a member that knows the session cannot write to the twin of a VM that it does not run.
 func TestStreamComesFromThePrimaryOnly(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testStreamComesFromThePrimaryOnly)
+}
+
+func testStreamComesFromThePrimaryOnly(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "ft")
 	p.B.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 })

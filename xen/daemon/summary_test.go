@@ -11,8 +11,9 @@ import (
 )
 
 // A VM that is switched off is still protected, unless its level is none.
-func TestSummaryWhileAllVMsAreOff(t *testing.T) {
-	t.Parallel()
+func TestSummaryWhileAllVMsAreOff(t *testing.T) { daemontest.Virtual(t, testSummaryWhileAllVMsAreOff) }
+
+func testSummaryWhileAllVMsAreOff(t *testing.T) {
 	p := daemontest.Start(t)
 	for _, step := range []struct{ vm, level, want string }{
 		{"scratch", "none", "Any one host may fail, but no VM is protected yet."},

@@ -10,7 +10,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon"
 	"holdfast/xen/daemon/daemontest"
@@ -50,7 +49,10 @@ func (w *stallingWay) Detach(name string) error {
 
 // TestTakingInDoesNotBlockTheLoop: while a block device stalls in being attached or removed, the daemon answers and the guest serves its clients.
 func TestTakingInDoesNotBlockTheLoop(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testTakingInDoesNotBlockTheLoop)
+}
+
+func testTakingInDoesNotBlockTheLoop(t *testing.T) {
 	p := daemontest.Start(t)
 	way := &stallingWay{DiskWay: noteWay(p.A), calls: make(chan string), results: make(chan error), over: t.Context().Done()}
 	p.A.Stop()
@@ -64,7 +66,7 @@ func TestTakingInDoesNotBlockTheLoop(t *testing.T) {
 		answer := make(chan *v1.DoResponse, 1)
 		order := &v1.Protect{Vm: "db", Level: "ha", Config: "name = 'db'\ndisk = [ '" + p.A.Image("db") + ",raw,xvda,rw' ]"}
 		go func() {
-			r, err := api.Dial(p.A.Socket).Do(t.Context(), connect.NewRequest(&v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: order}, WithinSeconds: 45}))
+			r, err := daemontest.Client(p.A.Socket).Do(t.Context(), connect.NewRequest(&v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: order}, WithinSeconds: 45}))
 			if err != nil {
 				r = connect.NewResponse(&v1.DoResponse{Text: err.Error()})
 			}

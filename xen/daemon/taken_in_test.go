@@ -20,8 +20,9 @@ func (s slow) Create(path string, size int64) (device.Device, error) {
 }
 
 // TestRestartWhileTakenIn: a guest that runs is taken in, and its daemon restarts before it has made its copy ready. The guest goes on, and is not booted.
-func TestRestartWhileTakenIn(t *testing.T) {
-	t.Parallel()
+func TestRestartWhileTakenIn(t *testing.T) { daemontest.Virtual(t, testRestartWhileTakenIn) }
+
+func testRestartWhileTakenIn(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Stop()
 	p.A.Devices = slow{device.System}

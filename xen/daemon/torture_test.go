@@ -16,9 +16,10 @@ import (
 
 // TestTorture ends daemons and whole hosts at random moments, again and again, while a client counts. The guest never forgets a count
 // that it told, and becomes redundant again each time. HOLDFAST_ROUNDS says how often; HOLDFAST_SEED repeats the choices of a run.
-func TestTorture(t *testing.T) {
-	t.Parallel()
-	rounds, seed := number("HOLDFAST_ROUNDS", 4), number("HOLDFAST_SEED", time.Now().UnixNano())
+func TestTorture(t *testing.T) { daemontest.Virtual(t, testTorture) }
+
+func testTorture(t *testing.T) {
+	rounds, seed := number("HOLDFAST_ROUNDS", 4), number("HOLDFAST_SEED", rand.Int64())
 	t.Logf("HOLDFAST_SEED=%d", seed)
 	random := rand.New(rand.NewPCG(uint64(seed), 0))
 	p := daemontest.Start(t)

@@ -17,8 +17,9 @@ func keyIsRevoked(s *v1.StatusResponse) bool {
 }
 
 // TestMemberThatLeftIsShutOut: its open connections end and its requests fail, also on a member that has it among its contacts and restarts.
-func TestMemberThatLeftIsShutOut(t *testing.T) {
-	t.Parallel()
+func TestMemberThatLeftIsShutOut(t *testing.T) { daemontest.Virtual(t, testMemberThatLeftIsShutOut) }
+
+func testMemberThatLeftIsShutOut(t *testing.T) {
 	p := daemontest.Start(t)
 	c := p.Join("c")
 	c.Await(func(s *v1.StatusResponse) bool { return len(s.Members) == 4 && len(s.ToDo) == 0 })
@@ -43,7 +44,10 @@ func TestMemberThatLeftIsShutOut(t *testing.T) {
 
 // TestMemberThatLeftWhileDownIsTold: it never reads that in the log, and must not take the others for dead.
 func TestMemberThatLeftWhileDownIsTold(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testMemberThatLeftWhileDownIsTold)
+}
+
+func testMemberThatLeftWhileDownIsTold(t *testing.T) {
 	p := daemontest.Start(t)
 	c := p.Join("c")
 	c.Await(func(s *v1.StatusResponse) bool { return len(s.Members) == 4 && len(s.ToDo) == 0 })
@@ -60,8 +64,9 @@ func TestMemberThatLeftWhileDownIsTold(t *testing.T) {
 }
 
 // TestVoterThatLeftOnlyVotes: the pool decides with it, and takes none of its requests.
-func TestVoterThatLeftOnlyVotes(t *testing.T) {
-	t.Parallel()
+func TestVoterThatLeftOnlyVotes(t *testing.T) { daemontest.Virtual(t, testVoterThatLeftOnlyVotes) }
+
+func testVoterThatLeftOnlyVotes(t *testing.T) {
 	p := daemontest.Start(t)
 	c := p.Join("c")
 	p.A.Await(func(s *v1.StatusResponse) bool { return len(s.Members) == 4 && len(s.ToDo) == 0 })

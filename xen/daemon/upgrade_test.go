@@ -9,10 +9,8 @@ import (
 	"connectrpc.com/connect"
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
-	"holdfast/xen/disk/nbd/nbdtest"
 	"holdfast/xen/hypervisor/memory"
 )
 
@@ -24,7 +22,7 @@ func upgrading(t *testing.T, fault memory.Operation) *daemontest.Pool {
 	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 })
 	p.A.Host.Fail(fault, math.MaxInt32)
 	r := &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: "db", Level: "ft"}}}
-	answer, err := api.Dial(p.A.Socket).Do(t.Context(), connect.NewRequest(r))
+	answer, err := daemontest.Client(p.A.Socket).Do(t.Context(), connect.NewRequest(r))
 	require.NoError(t, err)
 	require.Equal(t, v1.DoResponse_DONE, answer.Msg.State, answer.Msg.Text)
 	require.Eventually(t, func() bool { return p.A.Host.Failing(fault) < math.MaxInt32 }, time.Minute, time.Millisecond)
@@ -34,8 +32,7 @@ func upgrading(t *testing.T, fault memory.Operation) *daemontest.Pool {
 // TestUpgradeKeepsHA: while the memory of a guest is on its way, every member says that it has the protection of ha, and it has.
 func TestUpgradeKeepsHA(t *testing.T) {
 	for _, fault := range []memory.Operation{memory.Booting, memory.Balking} {
-		t.Run(string(fault), func(t *testing.T) {
-			t.Parallel()
+		daemontest.RunVirtual(t, string(fault), func(t *testing.T) {
 			p := upgrading(t, fault)
 			for _, m := range []*daemontest.Member{p.A, p.B, p.W} {
 				m.Await(func(s *v1.StatusResponse) bool { return len(s.Vms) == 1 && s.Vms[0].State == v1.VM_UPGRADING })
@@ -47,14 +44,14 @@ func TestUpgradeKeepsHA(t *testing.T) {
 			}
 			answers(t, p, "db")
 			written := bytes.Repeat([]byte("upgrade!"), 512)
-			c, err := nbdtest.Dial(p.A.Disk("db"))
+			c, err := daemontest.DialDisk(p.A.Disk("db"))
 			require.NoError(t, err)
 			require.NoError(t, c.Write(8192, written))
 			require.NoError(t, c.Flush())
 
 			p.A.PowerOff()
 			p.B.Await(func(s *v1.StatusResponse) bool { return s.Vms[0].RunsOn == "b" && s.Vms[0].State == v1.VM_ONE_COPY })
-			c, err = nbdtest.Dial(p.B.Disk("db"))
+			c, err = daemontest.DialDisk(p.B.Disk("db"))
 			require.NoError(t, err)
 			read := make([]byte, len(written))
 			require.NoError(t, c.Read(8192, read))
@@ -64,8 +61,9 @@ func TestUpgradeKeepsHA(t *testing.T) {
 }
 
 // TestUpgradeReachesFT: after checkpoints that failed, the guest gets to ft and survives its host with its memory.
-func TestUpgradeReachesFT(t *testing.T) {
-	t.Parallel()
+func TestUpgradeReachesFT(t *testing.T) { daemontest.Virtual(t, testUpgradeReachesFT) }
+
+func testUpgradeReachesFT(t *testing.T) {
 	p := upgrading(t, memory.Balking)
 	p.A.Host.Fail(memory.Balking, 0)
 	p.B.Await(func(s *v1.StatusResponse) bool { return s.Redundant && s.Vms[0].Level == "ft" })

@@ -51,8 +51,7 @@ func countOf(t *testing.T, p *daemontest.Pool, name string) uint64 {
 func TestTwinThatTakesNoCheckpoint(t *testing.T) {
 	t.Parallel()
 	for _, op := range []memory.Operation{memory.Writing, memory.Configuring} {
-		t.Run(string(op), func(t *testing.T) {
-			t.Parallel()
+		daemontest.RunVirtual(t, string(op), func(t *testing.T) {
 			p := poolWithBystander(t, "ft")
 			guest, twin := p.A.Host.Guest("db"), p.B.Host.Guest("db")
 			p.B.Host.Fail(op, 1)
@@ -73,8 +72,9 @@ func TestTwinThatTakesNoCheckpoint(t *testing.T) {
 }
 
 // TestTwinThatNeverFits: status names the reason, and the guest is served meanwhile.
-func TestTwinThatNeverFits(t *testing.T) {
-	t.Parallel()
+func TestTwinThatNeverFits(t *testing.T) { daemontest.Virtual(t, testTwinThatNeverFits) }
+
+func testTwinThatNeverFits(t *testing.T) {
 	p := daemontest.Start(t)
 	p.B.Host.Fail(memory.Configuring, always)
 	p.A.Protect("db", "ft")
@@ -88,8 +88,9 @@ func TestTwinThatNeverFits(t *testing.T) {
 }
 
 // TestVoidTwinIsNeverActivated: the primary loses power just as the twin fails to take an acknowledged checkpoint. The VM boots, and not from the twin (R3).
-func TestVoidTwinIsNeverActivated(t *testing.T) {
-	t.Parallel()
+func TestVoidTwinIsNeverActivated(t *testing.T) { daemontest.Virtual(t, testVoidTwinIsNeverActivated) }
+
+func testVoidTwinIsNeverActivated(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "ft")
 	p.A.Await(oneRedundantVM)
@@ -98,7 +99,7 @@ func TestVoidTwinIsNeverActivated(t *testing.T) {
 	p.B.Host.Fail(memory.Configuring, 1)
 	p.B.Host.Fail(memory.Loading, 1)
 	p.A.PowerOff()
-	_, err := api.Dial(p.B.Socket).GoOn(t.Context(), connect.NewRequest(&v1.GoOnRequest{}))
+	_, err := daemontest.Client(p.B.Socket).GoOn(t.Context(), connect.NewRequest(&v1.GoOnRequest{}))
 	require.NoError(t, err)
 	awaitEventText(t, p.B, "twin-failed")
 	p.A.PowerOn()
@@ -109,8 +110,9 @@ func TestVoidTwinIsNeverActivated(t *testing.T) {
 }
 
 // TestTwinThatDoesNotWake: the VM boots on the twin's host, and the other guest there goes on.
-func TestTwinThatDoesNotWake(t *testing.T) {
-	t.Parallel()
+func TestTwinThatDoesNotWake(t *testing.T) { daemontest.Virtual(t, testTwinThatDoesNotWake) }
+
+func testTwinThatDoesNotWake(t *testing.T) {
 	p := daemontest.Start(t)
 	p.B.Protect("web", "none")
 	p.A.ProtectDisk("db", "ft", 1<<20)
@@ -131,8 +133,7 @@ func TestPlugThatFailsOnce(t *testing.T) {
 	t.Parallel()
 	for _, level := range []string{"ha", "ft"} {
 		for _, op := range []memory.Operation{memory.Marking, memory.Releasing} {
-			t.Run(level+"/"+string(op), func(t *testing.T) {
-				t.Parallel()
+			daemontest.RunVirtual(t, level+"/"+string(op), func(t *testing.T) {
 				p := daemontest.Start(t)
 				p.A.Protect("db", level)
 				p.A.Await(oneRedundantVM)
@@ -150,14 +151,15 @@ func TestPlugThatFailsOnce(t *testing.T) {
 }
 
 // TestPlugThatStaysBroken: the guest is ended, and goes on at its other host with all that it has told its clients.
-func TestPlugThatStaysBroken(t *testing.T) {
-	t.Parallel()
+func TestPlugThatStaysBroken(t *testing.T) { daemontest.Virtual(t, testPlugThatStaysBroken) }
+
+func testPlugThatStaysBroken(t *testing.T) {
 	p := poolWithBystander(t, "ft")
 	web, before := p.A.Host.Guest("web"), countOf(t, p, "db")
 	for _, op := range []memory.Operation{memory.Shutting, memory.Holding, memory.Releasing} {
 		p.A.Host.Fail(op, always)
 	}
-	require.Contains(t, awaitEventText(t, p.A, "aborted"), "db is ended")
+	require.Contains(t, awaitEventText(t, p.A, "aborted"), "db was destroyed")
 	p.B.Await(func(s *v1.StatusResponse) bool { return vmOf(s, "db").RunsOn == "b" })
 	require.Greater(t, countOf(t, p, "db"), before)
 	require.Same(t, web, p.A.Host.Guest("web"))
@@ -166,8 +168,9 @@ func TestPlugThatStaysBroken(t *testing.T) {
 }
 
 // TestPlugThatNeverOpens: a guest whose output cannot be let go is not left mute, but booted again.
-func TestPlugThatNeverOpens(t *testing.T) {
-	t.Parallel()
+func TestPlugThatNeverOpens(t *testing.T) { daemontest.Virtual(t, testPlugThatNeverOpens) }
+
+func testPlugThatNeverOpens(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "ha")
 	p.A.Await(oneRedundantVM)
@@ -182,7 +185,10 @@ func TestPlugThatNeverOpens(t *testing.T) {
 
 // TestDaemonStartsWithoutOneGuestsPlug: that guest is ended and recovered, and the other one is taken over.
 func TestDaemonStartsWithoutOneGuestsPlug(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testDaemonStartsWithoutOneGuestsPlug)
+}
+
+func testDaemonStartsWithoutOneGuestsPlug(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "ft")
 	p.A.Protect("web", "none")
@@ -191,7 +197,7 @@ func TestDaemonStartsWithoutOneGuestsPlug(t *testing.T) {
 	p.A.Stop()
 	p.A.Host.Fail(memory.Plugging, 3)
 	p.A.Start()
-	require.Contains(t, awaitEventText(t, p.A, "aborted"), "db is ended")
+	require.Contains(t, awaitEventText(t, p.A, "aborted"), "db was destroyed")
 	require.Greater(t, countOf(t, p, "db"), before)
 	answers(t, p, "web")
 	require.Same(t, web, p.A.Host.Guest("web"))
@@ -215,8 +221,7 @@ func (w *reluctantWay) StepIn(device, to string, size int64) error {
 func TestGuestThatCannotBeLedToItsMirror(t *testing.T) {
 	t.Parallel()
 	for name, failures := range map[string]int32{"once": 1, "always": always} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+		daemontest.RunVirtual(t, name, func(t *testing.T) {
 			p := daemontest.Start(t)
 			way := &reluctantWay{notedWay: noteWay(p.A)}
 			way.failures.Store(failures)

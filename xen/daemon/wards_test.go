@@ -8,7 +8,6 @@ import (
 	"connectrpc.com/connect"
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/hypervisor"
@@ -16,11 +15,12 @@ import (
 )
 
 // A guest that the other host could not boot is refused.
-func TestSecondHostLacksSomething(t *testing.T) {
-	t.Parallel()
+func TestSecondHostLacksSomething(t *testing.T) { daemontest.Virtual(t, testSecondHostLacksSomething) }
+
+func testSecondHostLacksSomething(t *testing.T) {
 	p := daemontest.Start(t)
 	p.B.Host.Fail(memory.Preparing, math.MaxInt)
-	answer, err := api.Dial(p.A.Socket).Do(t.Context(), connect.NewRequest(&v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{
+	answer, err := daemontest.Client(p.A.Socket).Do(t.Context(), connect.NewRequest(&v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{
 		Vm: "db", Level: "ha", Config: "name = 'db'\ntype = 'pvh'\nmemory = 1\n", Boot: true,
 	}}}))
 	require.NoError(t, err)
@@ -29,8 +29,9 @@ func TestSecondHostLacksSomething(t *testing.T) {
 }
 
 // Two copies of each disk are no redundancy while the other host has memory for one of two guests only. Every member says so, until it has.
-func TestNoMemoryForAllWards(t *testing.T) {
-	t.Parallel()
+func TestNoMemoryForAllWards(t *testing.T) { daemontest.Virtual(t, testNoMemoryForAllWards) }
+
+func testNoMemoryForAllWards(t *testing.T) {
 	p := daemontest.Start(t)
 	p.B.Host.Change(func(m *hypervisor.Machine) { m.Free = 10 << 20 })
 	p.A.Protect("db", "ha")

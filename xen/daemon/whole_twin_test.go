@@ -35,8 +35,9 @@ func raiseToFT(t *testing.T, p *daemontest.Pool) *memory.Domain {
 }
 
 // TestTwinFollowsTheBalloon: the twin lacks the pages that the guest lacks, after the first copy and after checkpoints, and gets the platform before a failover.
-func TestTwinFollowsTheBalloon(t *testing.T) {
-	t.Parallel()
+func TestTwinFollowsTheBalloon(t *testing.T) { daemontest.Virtual(t, testTwinFollowsTheBalloon) }
+
+func testTwinFollowsTheBalloon(t *testing.T) {
 	p, guest := balloonedGuest(t)
 	twin := raiseToFT(t, p)
 	await := func(what string, holds func() bool) {
@@ -70,7 +71,10 @@ func (c *earlierRelease) Read(b []byte) (int, error) {
 
 // TestReceiverOfAnEarlierRelease: it gets neither absent ranges nor the platform, which it could not read, and the guest fails over to it.
 func TestReceiverOfAnEarlierRelease(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testReceiverOfAnEarlierRelease)
+}
+
+func testReceiverOfAnEarlierRelease(t *testing.T) {
 	p, guest := balloonedGuest(t)
 	p.B.Stop()
 	p.B.Hooks.Stream = func(conn net.Conn) net.Conn { return &earlierRelease{Conn: conn} }

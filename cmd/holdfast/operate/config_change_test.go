@@ -15,8 +15,9 @@ import (
 )
 
 // TestEditedConfiguration: protect refuses a changed file, and the steps that it names apply the change and keep the data.
-func TestEditedConfiguration(t *testing.T) {
-	t.Parallel()
+func TestEditedConfiguration(t *testing.T) { daemontest.Virtual(t, testEditedConfiguration) }
+
+func testEditedConfiguration(t *testing.T) {
 	g := newDiskGuest(t, daemontest.Start(t), "ha")
 	g.writes(g.A, "B", diskBlocks)
 	succeeds(t, g.A, "protect", "db", "ha", "--from", g.config)
@@ -43,12 +44,13 @@ func TestEditedConfiguration(t *testing.T) {
 }
 
 // TestWarningOutlastsTheWait: an order that waits for its goal prints another text than the daemon's answer, but keeps the warning.
-func TestWarningOutlastsTheWait(t *testing.T) {
-	t.Parallel()
+func TestWarningOutlastsTheWait(t *testing.T) { daemontest.Virtual(t, testWarningOutlastsTheWait) }
+
+func testWarningOutlastsTheWait(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "ha")
 	var out strings.Builder
-	o := ordering{asking: asking{Terminal: Terminal{Out: &out, Err: io.Discard, Now: time.Now}, socket: p.A.Socket}, whenReady: true}
+	o := ordering{asking: asking{Terminal: Terminal{Out: &out, Err: io.Discard, Now: time.Now, Dial: daemontest.Client}, socket: p.A.Socket}, whenReady: true}
 	order := &v1.Protect{Vm: "db", Level: "ft", Config: "name = 'db'; type = 'pvh'; memory = 2", ConfigIsDefault: true}
 	require.NoError(t, o.order(t.Context(), &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: order}}, redundant("db", "ft", o.step())))
 	require.Contains(t, out.String(), "db is redundant at level ft")

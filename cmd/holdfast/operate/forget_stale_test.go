@@ -26,8 +26,9 @@ func staleGuest(t *testing.T) *diskGuest {
 }
 
 // TestForgetRefusesAStaleDisk: and what it advises leads to a disk that is up to date.
-func TestForgetRefusesAStaleDisk(t *testing.T) {
-	t.Parallel()
+func TestForgetRefusesAStaleDisk(t *testing.T) { daemontest.Virtual(t, testForgetRefusesAStaleDisk) }
+
+func testForgetRefusesAStaleDisk(t *testing.T) {
 	g := staleGuest(t)
 	why := isRefused(t, g.A, "forget", "db", "--confirm", "db", "--when-ready")
 	require.Contains(t, why, g.image+") is out of date: the newest data is on b")
@@ -44,8 +45,9 @@ func TestForgetRefusesAStaleDisk(t *testing.T) {
 }
 
 // TestForgetByForce: it says where the newest data is, and protect remembers, also after a restart.
-func TestForgetByForce(t *testing.T) {
-	t.Parallel()
+func TestForgetByForce(t *testing.T) { daemontest.Virtual(t, testForgetByForce) }
+
+func testForgetByForce(t *testing.T) {
 	g := staleGuest(t)
 	released := g.B.Copies("db") + ".released"
 	require.Contains(t, succeeds(t, g.W, "forget", "db", "--confirm", "db", "--force"), "is OUT OF DATE. The newest data is on b, in "+released+".")
@@ -65,15 +67,19 @@ func TestForgetByForce(t *testing.T) {
 
 // TestForgetAfterARestoreOnTheOtherHost: the backup there is the newest data.
 func TestForgetAfterARestoreOnTheOtherHost(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testForgetAfterARestoreOnTheOtherHost)
+}
+
+func testForgetAfterARestoreOnTheOtherHost(t *testing.T) {
 	g := stoppedGuest(t, "ha")
 	g.fill(g.copyOn(g.B), "R", diskBlocks)
 	require.Contains(t, isRefused(t, g.A, "forget", "db", "--confirm", "db"), "the newest data is on b")
 }
 
 // TestForgetAtLevelFT: the secondary's disk ends with the last checkpoint, so forget says where the writes after that are.
-func TestForgetAtLevelFT(t *testing.T) {
-	t.Parallel()
+func TestForgetAtLevelFT(t *testing.T) { daemontest.Virtual(t, testForgetAtLevelFT) }
+
+func testForgetAtLevelFT(t *testing.T) {
 	g := newDiskGuest(t, daemontest.Start(t), "ft")
 	succeeds(t, g.A, "migrate", "db")
 	g.serves(g.B, blocks{"A": diskBlocks})

@@ -10,8 +10,9 @@ import (
 	"holdfast/xen/daemon/daemontest"
 )
 
-func TestGrow(t *testing.T) {
-	t.Parallel()
+func TestGrow(t *testing.T) { daemontest.Virtual(t, testGrow) }
+
+func testGrow(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.ProtectDisk("db", "ha", 1<<20, 2<<20)
 	p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 })

@@ -68,7 +68,7 @@ func (g *diskGuest) fill(path, letter string, n int) {
 }
 
 func (g *diskGuest) dial(on *daemontest.Member) *nbdtest.Client {
-	c, err := nbdtest.Dial(on.Disk("db"))
+	c, err := daemontest.DialDisk(on.Disk("db"))
 	require.NoError(g.t, err)
 	return c
 }

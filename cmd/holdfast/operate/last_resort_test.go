@@ -11,8 +11,9 @@ import (
 
 // TestWorstNight: the host of a guest and the witness are lost at once. Nobody may go on by himself, a person decides, and nothing that was told
 // is forgotten. When the others are back the pool is whole again.
-func TestWorstNight(t *testing.T) {
-	t.Parallel()
+func TestWorstNight(t *testing.T) { daemontest.Virtual(t, testWorstNight) }
+
+func testWorstNight(t *testing.T) {
 	p := daemontest.Start(t)
 	var last uint64
 	p.A.Protect("db", "ft")
@@ -50,8 +51,9 @@ func TestWorstNight(t *testing.T) {
 }
 
 // TestWithoutAWitness: what is told of one VM is as true as what is told of the pool. With the witness lost, neither host may fail.
-func TestWithoutAWitness(t *testing.T) {
-	t.Parallel()
+func TestWithoutAWitness(t *testing.T) { daemontest.Virtual(t, testWithoutAWitness) }
+
+func testWithoutAWitness(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "ft")
 	p.B.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 })
@@ -68,8 +70,9 @@ func TestWithoutAWitness(t *testing.T) {
 }
 
 // TestCopyThatMayBeOld: a host that was off itself cannot know what the others did without it, and says so before it goes on alone.
-func TestCopyThatMayBeOld(t *testing.T) {
-	t.Parallel()
+func TestCopyThatMayBeOld(t *testing.T) { daemontest.Virtual(t, testCopyThatMayBeOld) }
+
+func testCopyThatMayBeOld(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "ft")
 	p.B.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 })
@@ -91,8 +94,9 @@ func TestCopyThatMayBeOld(t *testing.T) {
 }
 
 // TestHostThatIsReplaced: another host takes the place of one that is to go, and the guest runs on meanwhile.
-func TestHostThatIsReplaced(t *testing.T) {
-	t.Parallel()
+func TestHostThatIsReplaced(t *testing.T) { daemontest.Virtual(t, testHostThatIsReplaced) }
+
+func testHostThatIsReplaced(t *testing.T) {
 	p := daemontest.Start(t)
 	var last uint64
 	p.A.Protect("db", "ft")

@@ -15,8 +15,9 @@ func stateOfVM(vm string, state v1.VM_State, on string) func(*v1.StatusResponse)
 
 // TestMaintainUntilBoot: a machine that is about to boot gives its guests away, and switches those off that it alone can run. It takes
 // that back when it has booted, not when only its daemon starts again.
-func TestMaintainUntilBoot(t *testing.T) {
-	t.Parallel()
+func TestMaintainUntilBoot(t *testing.T) { daemontest.Virtual(t, testMaintainUntilBoot) }
+
+func testMaintainUntilBoot(t *testing.T) {
 	p := daemontest.Start(t)
 	decides := func(s *v1.StatusResponse) bool { return s.Majority }
 	p.A.Protect("db", "ft")
@@ -58,7 +59,10 @@ func TestMaintainUntilBoot(t *testing.T) {
 
 // TestMaintenanceThatWasEndedByHand: what somebody took back before the machine booted is not taken back again, whatever he ordered since.
 func TestMaintenanceThatWasEndedByHand(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testMaintenanceThatWasEndedByHand)
+}
+
+func testMaintenanceThatWasEndedByHand(t *testing.T) {
 	p := daemontest.Start(t)
 	for _, order := range [][]string{{"maintain", "--until-boot"}, {"resume", "a"}} {
 		_, _, code := holdfast(t, p.A.Socket, order...)
@@ -75,7 +79,10 @@ func TestMaintenanceThatWasEndedByHand(t *testing.T) {
 }
 
 func TestMaintainUntilBootIsForThisMachine(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testMaintainUntilBootIsForThisMachine)
+}
+
+func testMaintainUntilBootIsForThisMachine(t *testing.T) {
 	p := daemontest.Start(t)
 	_, errs, code := holdfast(t, p.A.Socket, "maintain", "b", "--until-boot")
 	require.Equal(t, exitUsage, code)

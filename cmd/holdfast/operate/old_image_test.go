@@ -52,8 +52,9 @@ func (g *diskGuest) reboots(want blocks) {
 
 // TestHostFromOldImage: b returns with an old log and the copy that fits it. The pool is redundant only when that copy
 // has been resynced in full, so the guest finds all its writes after a failover.
-func TestHostFromOldImage(t *testing.T) {
-	t.Parallel()
+func TestHostFromOldImage(t *testing.T) { daemontest.Virtual(t, testHostFromOldImage) }
+
+func testHostFromOldImage(t *testing.T) {
 	g := newDiskGuest(t, daemontest.Start(t), "ha")
 	restored := g.imageOf(g.B)
 	g.serves(g.A, blocks{"A": diskBlocks})
@@ -75,8 +76,9 @@ func TestHostFromOldImage(t *testing.T) {
 }
 
 // TestOnlyCopyFromOldImage: the host that was restored had the only copy in sync. The VM does not start from it unasked.
-func TestOnlyCopyFromOldImage(t *testing.T) {
-	t.Parallel()
+func TestOnlyCopyFromOldImage(t *testing.T) { daemontest.Virtual(t, testOnlyCopyFromOldImage) }
+
+func testOnlyCopyFromOldImage(t *testing.T) {
 	g := newDiskGuest(t, daemontest.Start(t), "ha")
 	restored := g.imageOf(g.B)
 	g.serves(g.A, blocks{"A": diskBlocks})

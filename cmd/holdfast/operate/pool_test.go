@@ -34,7 +34,7 @@ func holdfast(t *testing.T, socket string, args ...string) (stdout, stderr strin
 func run(ctx context.Context, out io.Writer, socket string, args ...string) (stderr string, code int) {
 	var errs bytes.Buffer
 	root := &cobra.Command{Use: "holdfast", SilenceErrors: true, SilenceUsage: true}
-	root.AddCommand(Commands(Terminal{In: strings.NewReader(""), Out: out, Err: &errs, Now: time.Now})...)
+	root.AddCommand(Commands(Terminal{In: strings.NewReader(""), Out: out, Err: &errs, Now: time.Now, Dial: daemontest.Client})...)
 	root.SetOut(io.Discard)
 	root.SetArgs(append([]string{args[0], "--socket", socket}, args[1:]...))
 	err := root.ExecuteContext(ctx)
@@ -93,8 +93,9 @@ func counted(t *testing.T, p *daemontest.Pool, last *uint64) {
 }
 
 // TestNightOfAPool is what a pool is for: a guest is taken in, its host dies for good, and it goes on with all that it ever told anybody.
-func TestNightOfAPool(t *testing.T) {
-	t.Parallel()
+func TestNightOfAPool(t *testing.T) { daemontest.Virtual(t, testNightOfAPool) }
+
+func testNightOfAPool(t *testing.T) {
 	p := daemontest.Start(t)
 	var last uint64
 	require.NoError(t, p.A.Host.Start("db"))
@@ -208,8 +209,9 @@ func TestBadInput(t *testing.T) {
 }
 
 // TestRestartOfDaemons: guests go on without their daemons, and are theirs again afterwards.
-func TestRestartOfDaemons(t *testing.T) {
-	t.Parallel()
+func TestRestartOfDaemons(t *testing.T) { daemontest.Virtual(t, testRestartOfDaemons) }
+
+func testRestartOfDaemons(t *testing.T) {
 	p := daemontest.Start(t)
 	var last uint64
 	require.NoError(t, p.A.Host.Start("db"))
@@ -230,8 +232,9 @@ func TestRestartOfDaemons(t *testing.T) {
 }
 
 // TestLifeOfAVM gives each of the other orders.
-func TestLifeOfAVM(t *testing.T) {
-	t.Parallel()
+func TestLifeOfAVM(t *testing.T) { daemontest.Virtual(t, testLifeOfAVM) }
+
+func testLifeOfAVM(t *testing.T) {
 	p := daemontest.Start(t)
 	var last uint64
 	config := filepath.Join(t.TempDir(), "db.cfg")
@@ -267,18 +270,19 @@ func TestLifeOfAVM(t *testing.T) {
 	require.Contains(t, out, "no VM is protected yet")
 }
 
-func TestInvite(t *testing.T) {
-	t.Parallel()
+func TestInvite(t *testing.T) { daemontest.Virtual(t, testInvite) }
+
+func testInvite(t *testing.T) {
 	p := daemontest.Start(t)
 	out, _, code := holdfast(t, p.B.Socket, "invite", "host", "c")
 	require.Zero(t, code)
 	fields := strings.Fields(out)
 	token, err := member.ParseToken(fields[len(fields)-1])
 	require.NoError(t, err)
-	identity, err := member.Join(t.Context(), token, "ignored", [model.NumLinks]string{"", "", "127.0.0.1:1"})
+	identity, err := member.JoinOver(t.Context(), p.Links, token, "ignored", [model.NumLinks]string{"", "", "127.0.0.1:1"})
 	require.NoError(t, err)
 	require.Equal(t, "c", identity.Name)
-	_, err = member.Join(t.Context(), token, "again", [model.NumLinks]string{"", "", "127.0.0.1:1"})
+	_, err = member.JoinOver(t.Context(), p.Links, token, "again", [model.NumLinks]string{"", "", "127.0.0.1:1"})
 	require.ErrorIs(t, err, member.ErrRefused, "a token counts once")
 	_, errs, code := holdfast(t, p.A.Socket, "invite", "guest")
 	require.Equal(t, exitUsage, code)

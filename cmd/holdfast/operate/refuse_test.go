@@ -68,8 +68,9 @@ func TestRefusedGuests(t *testing.T) {
 }
 
 // TestRefusedLevel: a level that a VM of the pool cannot have is refused as it is for a new one.
-func TestRefusedLevel(t *testing.T) {
-	t.Parallel()
+func TestRefusedLevel(t *testing.T) { daemontest.Virtual(t, testRefusedLevel) }
+
+func testRefusedLevel(t *testing.T) {
 	p := daemontest.Start(t)
 	config := filepath.Join(t.TempDir(), "db.cfg")
 	require.NoError(t, os.WriteFile(config, []byte("name = 'db'\ntype = 'pv'\n"), 0o600))
@@ -82,7 +83,10 @@ func TestRefusedLevel(t *testing.T) {
 
 // TestStatusTellsOfTheNeighbourhood: a wrong clock, other versions and a machine of another pool are told, and stop nobody.
 func TestStatusTellsOfTheNeighbourhood(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testStatusTellsOfTheNeighbourhood)
+}
+
+func testStatusTellsOfTheNeighbourhood(t *testing.T) {
 	p := daemontest.Start(t)
 	told := func(m *daemontest.Member, text string) {
 		t.Helper()

@@ -12,8 +12,9 @@ import (
 )
 
 // TestRemovable: the package is not taken from a host that has copies of VMs, nor from one that does not say whether it has.
-func TestRemovable(t *testing.T) {
-	t.Parallel()
+func TestRemovable(t *testing.T) { daemontest.Virtual(t, testRemovable) }
+
+func testRemovable(t *testing.T) {
 	key, err := member.NewKey()
 	require.NoError(t, err)
 	state, none := t.TempDir(), filepath.Join(t.TempDir(), "none.sock")

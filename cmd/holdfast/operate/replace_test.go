@@ -10,8 +10,9 @@ import (
 )
 
 // TestDeadHostIsReplaced: a host is lost for good, and a new one takes its place, as the manual says.
-func TestDeadHostIsReplaced(t *testing.T) {
-	t.Parallel()
+func TestDeadHostIsReplaced(t *testing.T) { daemontest.Virtual(t, testDeadHostIsReplaced) }
+
+func testDeadHostIsReplaced(t *testing.T) {
 	p := daemontest.Start(t)
 	var last uint64
 	p.A.Protect("db", "ft")
@@ -31,8 +32,9 @@ func TestDeadHostIsReplaced(t *testing.T) {
 }
 
 // TestDeadWitnessIsReplaced: the same for the witness.
-func TestDeadWitnessIsReplaced(t *testing.T) {
-	t.Parallel()
+func TestDeadWitnessIsReplaced(t *testing.T) { daemontest.Virtual(t, testDeadWitnessIsReplaced) }
+
+func testDeadWitnessIsReplaced(t *testing.T) {
 	p := daemontest.Start(t)
 	p.W.PowerOff()
 	p.A.Await(func(s *v1.StatusResponse) bool { return !s.Redundant })

@@ -35,8 +35,7 @@ func TestRestoreFromDom0(t *testing.T) {
 		{"ha", "a", "a", restored}, {"ha", "a", "b", lastWritten}, {"ha", "b", "b", restored}, {"ha", "b", "a", lastWritten}, {"ft", "b", "b", restored},
 		{"ft", "a", "a", restored}, {"restart", "a", "a", restored},
 	} {
-		t.Run(test.level+", changed on "+test.changed+", kept on "+test.keep, func(t *testing.T) {
-			t.Parallel()
+		daemontest.RunVirtual(t, test.level+", changed on "+test.changed+", kept on "+test.keep, func(t *testing.T) {
 			g := stoppedGuest(t, test.level)
 			hosts := map[string]*daemontest.Member{"a": g.A, "b": g.B}
 			g.fill(g.copyOn(hosts[test.changed]), "R", diskBlocks)
@@ -58,8 +57,9 @@ func TestRestoreFromDom0(t *testing.T) {
 }
 
 // TestRestoreWithoutDaemons: one block that the guest never wrote is changed while no daemon runs.
-func TestRestoreWithoutDaemons(t *testing.T) {
-	t.Parallel()
+func TestRestoreWithoutDaemons(t *testing.T) { daemontest.Virtual(t, testRestoreWithoutDaemons) }
+
+func testRestoreWithoutDaemons(t *testing.T) {
 	g := newDiskGuest(t, daemontest.Start(t), "ha")
 	succeeds(t, g.A, "stop", "db")
 	g.A.PowerOff()
@@ -79,7 +79,10 @@ func TestRestoreWithoutDaemons(t *testing.T) {
 
 // TestRestoreAfterTheGuestPoweredOff: nobody has ordered a stop.
 func TestRestoreAfterTheGuestPoweredOff(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testRestoreAfterTheGuestPoweredOff)
+}
+
+func testRestoreAfterTheGuestPoweredOff(t *testing.T) {
 	g := newDiskGuest(t, daemontest.Start(t), "ha")
 	guest, err := g.A.Host.Find("db")
 	require.NoError(t, err)
@@ -96,7 +99,10 @@ func TestRestoreAfterTheGuestPoweredOff(t *testing.T) {
 
 // TestRestoreAndAnUncheckedStart: a start that asks no host, as that of an earlier release, does not get the changed copy served.
 func TestRestoreAndAnUncheckedStart(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testRestoreAndAnUncheckedStart)
+}
+
+func testRestoreAndAnUncheckedStart(t *testing.T) {
 	g := stoppedGuest(t, "ha")
 	g.fill(g.image, "R", diskBlocks)
 	answer, err := g.W.Daemon.Ask(t.Context(), model.Order{Kind: model.OrderStart, VM: g.number()})
@@ -114,16 +120,18 @@ func TestRestoreAndAnUncheckedStart(t *testing.T) {
 }
 
 // TestKeepCopyWithoutAnAlarm: keep-copy also serves for a change that no check has found.
-func TestKeepCopyWithoutAnAlarm(t *testing.T) {
-	t.Parallel()
+func TestKeepCopyWithoutAnAlarm(t *testing.T) { daemontest.Virtual(t, testKeepCopyWithoutAnAlarm) }
+
+func testKeepCopyWithoutAnAlarm(t *testing.T) {
 	g := stoppedGuest(t, "ha")
 	succeeds(t, g.A, "keep-copy", "db", "--on", "b", "--confirm", "db")
 	g.serves(g.B, lastWritten)
 }
 
 // TestRestoreByRename: the secondary's file is replaced, and not written to.
-func TestRestoreByRename(t *testing.T) {
-	t.Parallel()
+func TestRestoreByRename(t *testing.T) { daemontest.Virtual(t, testRestoreByRename) }
+
+func testRestoreByRename(t *testing.T) {
 	g := stoppedGuest(t, "ha")
 	g.fill(g.copyOn(g.B)+".new", "R", diskBlocks)
 	require.NoError(t, os.Rename(g.copyOn(g.B)+".new", g.copyOn(g.B)))
@@ -136,8 +144,7 @@ func TestRestoreByRename(t *testing.T) {
 func TestRestoreOnAHostThatIsDown(t *testing.T) {
 	t.Parallel()
 	for _, keep := range []string{"a", "b"} {
-		t.Run("kept on "+keep, func(t *testing.T) {
-			t.Parallel()
+		daemontest.RunVirtual(t, "kept on "+keep, func(t *testing.T) {
 			g := stoppedGuest(t, "ha")
 			g.A.Stop()
 			g.fill(g.image, "R", diskBlocks)
@@ -165,8 +172,9 @@ func TestRestoreOnAHostThatIsDown(t *testing.T) {
 }
 
 // TestUnchangedDiskStarts: reading a disk, restarting daemons and growing it are no changes.
-func TestUnchangedDiskStarts(t *testing.T) {
-	t.Parallel()
+func TestUnchangedDiskStarts(t *testing.T) { daemontest.Virtual(t, testUnchangedDiskStarts) }
+
+func testUnchangedDiskStarts(t *testing.T) {
 	g := stoppedGuest(t, "ha")
 	require.Equal(t, lastWritten, g.holds(g.image))
 	restart(g.A, g.B)

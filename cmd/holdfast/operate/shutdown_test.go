@@ -15,8 +15,9 @@ import (
 )
 
 // TestStopWaitsForTheGuest: whichever member is asked, stop returns when the guest is off, and not before.
-func TestStopWaitsForTheGuest(t *testing.T) {
-	t.Parallel()
+func TestStopWaitsForTheGuest(t *testing.T) { daemontest.Virtual(t, testStopWaitsForTheGuest) }
+
+func testStopWaitsForTheGuest(t *testing.T) {
 	g := newDiskGuest(t, daemontest.Start(t), "ha")
 	g.A.Host.Fail(guests.Ending, math.MaxInt)
 	guest, err := g.A.Host.Find("db")
@@ -42,8 +43,9 @@ func TestStopWaitsForTheGuest(t *testing.T) {
 }
 
 // TestStopByForce: a guest that does not shut down in the time allowed is destroyed, and stop says so. The time is for that order only.
-func TestStopByForce(t *testing.T) {
-	t.Parallel()
+func TestStopByForce(t *testing.T) { daemontest.Virtual(t, testStopByForce) }
+
+func testStopByForce(t *testing.T) {
 	g := newDiskGuest(t, daemontest.Start(t), "ha")
 	g.A.Host.Fail(guests.Ending, math.MaxInt)
 	began := time.Now()
@@ -62,8 +64,9 @@ func TestStopByForce(t *testing.T) {
 }
 
 // TestStopSooner: a second order replaces the time that is left.
-func TestStopSooner(t *testing.T) {
-	t.Parallel()
+func TestStopSooner(t *testing.T) { daemontest.Virtual(t, testStopSooner) }
+
+func testStopSooner(t *testing.T) {
 	g := newDiskGuest(t, daemontest.Start(t), "ha")
 	g.A.Host.Fail(guests.Ending, math.MaxInt)
 	_, errs, code := holdfast(t, g.B.Socket, "stop", "db", "--timeout", "1h", "--within", "5s")
@@ -74,8 +77,9 @@ func TestStopSooner(t *testing.T) {
 }
 
 // TestStopOnAnEarlierRelease: what its host would ignore is refused.
-func TestStopOnAnEarlierRelease(t *testing.T) {
-	t.Parallel()
+func TestStopOnAnEarlierRelease(t *testing.T) { daemontest.Virtual(t, testStopOnAnEarlierRelease) }
+
+func testStopOnAnEarlierRelease(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protocol = model.Protocol6
 	restart(p.A)
@@ -85,8 +89,9 @@ func TestStopOnAnEarlierRelease(t *testing.T) {
 	require.Contains(t, isRefused(t, g.B, "keep-copy", "db", "--on", "a", "--confirm", "db"), "a runs an earlier release")
 }
 
-func TestStopWithASilentHost(t *testing.T) {
-	t.Parallel()
+func TestStopWithASilentHost(t *testing.T) { daemontest.Virtual(t, testStopWithASilentHost) }
+
+func testStopWithASilentHost(t *testing.T) {
 	g := newDiskGuest(t, daemontest.Start(t), "none")
 	g.B.Await(func(s *v1.StatusResponse) bool { return len(s.Vms) == 1 })
 	g.A.Stop()

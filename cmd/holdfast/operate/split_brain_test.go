@@ -56,8 +56,9 @@ func (g *diskGuest) keepsBoth() {
 	require.Equal(g.t, historyOfB, g.holds(g.copyOn(g.B)))
 }
 
-func TestSplitBrainDiscarded(t *testing.T) {
-	t.Parallel()
+func TestSplitBrainDiscarded(t *testing.T) { daemontest.Virtual(t, testSplitBrainDiscarded) }
+
+func testSplitBrainDiscarded(t *testing.T) {
 	g := splitBrain(t)
 	awaitEvent(t, g.W, "Split brain: the copy of db on a")
 	out, _, code := holdfast(t, g.W.Socket, "status")
@@ -84,8 +85,9 @@ func TestSplitBrainDiscarded(t *testing.T) {
 }
 
 // TestSplitBrainChosen: the operator goes on from the copy that was kept. Nothing of the other history remains.
-func TestSplitBrainChosen(t *testing.T) {
-	t.Parallel()
+func TestSplitBrainChosen(t *testing.T) { daemontest.Virtual(t, testSplitBrainChosen) }
+
+func testSplitBrainChosen(t *testing.T) {
 	g := splitBrain(t)
 	succeeds(t, g.B, "stop", "db")
 	succeeds(t, g.A, "force-start", "db", "--on", "a", "--confirm", "db", "--when-ready")

@@ -12,8 +12,9 @@ import (
 
 // TestDaemonsEndAtAnyMoment: whatever a daemon is just doing when it is told to end, its guest runs on. The next life finds it with all that it
 // ever told anybody.
-func TestDaemonsEndAtAnyMoment(t *testing.T) {
-	t.Parallel()
+func TestDaemonsEndAtAnyMoment(t *testing.T) { daemontest.Virtual(t, testDaemonsEndAtAnyMoment) }
+
+func testDaemonsEndAtAnyMoment(t *testing.T) {
 	p := daemontest.Start(t)
 	var last uint64
 	p.A.Protect("db", "ft") // its first copy is about to begin

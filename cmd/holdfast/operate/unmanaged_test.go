@@ -39,8 +39,9 @@ func alarmed(t *testing.T, p *daemontest.Pool, on *daemontest.Member, meanwhile 
 	}
 }
 
-func TestXLCreateOnTheOtherHost(t *testing.T) {
-	t.Parallel()
+func TestXLCreateOnTheOtherHost(t *testing.T) { daemontest.Virtual(t, testXLCreateOnTheOtherHost) }
+
+func testXLCreateOnTheOtherHost(t *testing.T) {
 	g := newDiskGuest(t, daemontest.Start(t), "ha")
 	succeeds(t, g.A, "migrate", "db") // a remembers the domain that it had
 	g.serves(g.B, blocks{"A": diskBlocks})
@@ -49,15 +50,19 @@ func TestXLCreateOnTheOtherHost(t *testing.T) {
 }
 
 func TestXLCreateOnAHostWithoutACopy(t *testing.T) {
-	t.Parallel()
+	daemontest.Virtual(t, testXLCreateOnAHostWithoutACopy)
+}
+
+func testXLCreateOnAHostWithoutACopy(t *testing.T) {
 	g := newDiskGuest(t, daemontest.Start(t), "ha")
 	c := g.Join("c")
 	require.NoError(t, c.Host.Start("db"))
 	alarmed(t, g.Pool, c, func() {})
 }
 
-func TestXLCreateWhileOff(t *testing.T) {
-	t.Parallel()
+func TestXLCreateWhileOff(t *testing.T) { daemontest.Virtual(t, testXLCreateWhileOff) }
+
+func testXLCreateWhileOff(t *testing.T) {
 	g := stoppedGuest(t, "ha")
 	require.NoError(t, g.A.Host.Start("db"))
 	alarmed(t, g.Pool, g.A, func() {
