@@ -58,7 +58,9 @@ func TestHungHostKeepsSendingHeartbeats(t *testing.T) {
 	require.NoError(t, err)
 	hangs := map[string]func(m *member, on bool){
 		"hypervisor and NICs": func(m *member, on bool) { m.machine.HangCalls(on) },
-		"journal":             func(m *member, on bool) { m.machine.Storage.Change(storage.System, func(h *disk.Health) { h.Hang = on }) },
+		"journal": func(m *member, on bool) {
+			m.machine.Storage.Change(storage.System, func(h *disk.Health) { h.Hang = on })
+		},
 	}
 	for what, hang := range hangs {
 		for _, host := range []string{"a", "b"} {
