@@ -52,6 +52,9 @@ func (v *VM) bringUp() {
 	}
 }
 
+// waive gives up the right to launch.
+func (i *instance) waive() { i.right = right{} }
+
 // mayLaunch reports whether the right to launch holds and was not used yet.
 func (i *instance) mayLaunch() bool { return i.right.in == i.cfg.Gen && i.launched != i.cfg.Gen }
 

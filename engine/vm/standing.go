@@ -73,7 +73,7 @@ func (v *VM) Distrust() {
 	}
 	v.standing.Trust, v.standing.Gen = Stale, v.cfg.Gen
 	// With a wrong clock, a restored host repeats the number of a later life, and would take that life's right to launch for its own.
-	v.instance.right = right{}
+	v.instance.waive()
 	v.recovery.leave()
 	if v.instance.state == foreign {
 		v.disk.close()
