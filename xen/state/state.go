@@ -5,6 +5,12 @@
 // Of a page that was sent before, an Encoder says only what changed in it where that is less than half a page.
 package state
 
+import (
+	"runtime"
+	"slices"
+	"sync"
+)
+
 // Frame is the number of a page in a guest's own view of its memory.
 type Frame uint64
 
@@ -36,6 +42,47 @@ func (p *Pages) Add(f Frame, page []byte) {
 	p.data = append(p.data, page...)
 }
 
+// AddAll copies the pages of many frames. page returns the PageBytes of frames[i]. For a large set it is called from several
+// goroutines at once. AddAll allocates no room that Grow or Prepare has made.
+func (p *Pages) AddAll(frames []Frame, page func(i int) []byte) {
+	p.Grow(len(frames))
+	first := p.Len()
+	p.Frames, p.data = append(p.Frames, frames...), p.data[:len(p.data)+len(frames)*PageBytes]
+	threads := threadsFor(len(frames))
+	if threads == 1 {
+		p.fill(first, 0, len(frames), page)
+		return
+	}
+	var others sync.WaitGroup
+	for t := 1; t < threads; t++ {
+		others.Go(func() { p.fill(first, t*len(frames)/threads, (t+1)*len(frames)/threads, page) })
+	}
+	p.fill(first, 0, len(frames)/threads, page)
+	others.Wait()
+}
+
+// fill copies page(i) to the place first+i, for each i from begin up to end.
+func (p *Pages) fill(first, begin, end int, page func(i int) []byte) {
+	for i := begin; i < end; i++ {
+		copy(p.Page(first+i), page(i)[:PageBytes])
+	}
+}
+
+const (
+	// threadPages is the least work that is worth waking another thread for: 4 MiB.
+	threadPages = 1024
+	// maxThreads saturate the memory bus, and leave the other processors of a large dom0 to other guests.
+	maxThreads = 4
+)
+
+// threadsFor returns how many goroutines should share the work on so many pages.
+func threadsFor(pages int) int {
+	if pages < 2*threadPages {
+		return 1
+	}
+	return min(pages/threadPages, runtime.GOMAXPROCS(0), maxThreads)
+}
+
 // Page returns the content of the i-th page.
 func (p *Pages) Page(i int) []byte { return p.data[i*PageBytes : (i+1)*PageBytes : (i+1)*PageBytes] }
 
@@ -48,6 +95,24 @@ func (p *Pages) Grow(n int) {
 		data := make([]byte, len(p.data), need)
 		copy(data, p.data)
 		p.data = data
+	}
+	p.Frames = slices.Grow(p.Frames, n)
+}
+
+// Room returns how many pages fit without an allocation, including those that are there.
+func (p *Pages) Room() int { return cap(p.data) / PageBytes }
+
+// Prepare forgets the pages and makes room for at least n. It writes to new room once, because the kernel provides memory only at
+// the first write, which takes ten times as long as the copy.
+func (p *Pages) Prepare(n int) {
+	p.Frames, p.Absent, p.data = p.Frames[:0], p.Absent[:0], p.data[:0]
+	if n <= p.Room() {
+		return
+	}
+	p.data, p.roomy = nil, 0 // the collector may take the old room first
+	p.Grow(n)
+	for at, room := 0, p.data[:cap(p.data)]; at < len(room); at += PageBytes {
+		room[at] = 0
 	}
 }
 

@@ -1,6 +1,8 @@
 package state
 
 import (
+	"bytes"
+	"encoding/binary"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -27,4 +29,34 @@ func TestRoomFollowsTheCheckpoints(t *testing.T) {
 	take(10, 2)
 	require.LessOrEqual(t, cap(p.data), usualRoom)
 	require.Equal(t, 10, p.Len())
+}
+
+func TestAddAllEqualsAdd(t *testing.T) {
+	for _, n := range []int{0, 1, 300, 2*threadPages + 1} {
+		memory, frames := make([]byte, n*PageBytes), make([]Frame, n)
+		page := func(i int) []byte { return memory[i*PageBytes:][:PageBytes] }
+		var one, all Pages
+		one.Add(9, blankPage[:])
+		all.Add(9, blankPage[:])
+		for i := range frames {
+			frames[i] = Frame(3 * i)
+			binary.LittleEndian.PutUint32(page(i)[PageBytes-4:], uint32(i+1))
+			one.Add(frames[i], page(i))
+		}
+		all.AddAll(frames, page)
+		require.Equal(t, one.Frames, all.Frames)
+		require.True(t, bytes.Equal(one.data, all.data), "%d pages", n)
+	}
+}
+
+func TestPreparedPagesDoNotAllocate(t *testing.T) {
+	var p Pages
+	frames, page := make([]Frame, 500), func(int) []byte { return blankPage[:] }
+	p.Prepare(len(frames))
+	room := &p.data[:1][0]
+	require.Zero(t, testing.AllocsPerRun(3, func() {
+		p.Reset()
+		p.AddAll(frames, page)
+	}))
+	require.Same(t, room, &p.data[0])
 }
