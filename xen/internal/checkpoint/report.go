@@ -20,6 +20,17 @@ type Status struct {
 	Copying       bool
 	CopyPercent   uint32
 	CopyRemaining time.Duration
+
+	// The rest is what protection cost in the last minute, or since it began if that is less.
+
+	// Pause is the median time for which a checkpoint stopped the guest; 0: there was none.
+	Pause time.Duration
+	// CheckpointsPerSecond counts the checkpoints that were taken.
+	CheckpointsPerSecond float64
+	// BytesPerSecond is what the memory stream sent, after delta encoding and compression.
+	BytesPerSecond float64
+	// ThrottledShare is the part of the time, from 0 to 1, for which the throttle paused the guest.
+	ThrottledShare float64
 }
 
 // report is the loop's record of a Source's troubles.
