@@ -38,6 +38,7 @@ type Node struct {
 	dueAt   model.Time // the same on this node's
 	ownDue  model.Time // when the node itself has something to do, besides its VMs
 
+	rate        rate
 	heartbeatAt model.Time
 	detectAt    model.Time
 	graceUntil  model.Time // until then links get the benefit of the doubt
@@ -197,10 +198,10 @@ func (n *Node) clock(now model.Time, ev *model.Event) {
 		n.logBusy = true
 		return
 	}
-	if late := now - n.wakeAt; n.wakeAt != model.Never && late > model.Time(n.cfg.Timing.Heartbeat) {
+	if late := now - n.wakeAt; n.wakeAt != model.Never && late > model.Time(n.beatEvery()) {
 		n.stalled += late
 		n.wakeAt = now // counted
-		if late >= model.Time(n.cfg.Timing.SuspectAfter/2) {
+		if late >= model.Time(n.suspectAfter()/2) {
 			n.dazed = (now - n.stalled).Add(n.cfg.Timing.SuspectAfter)
 		}
 	}
@@ -221,6 +222,8 @@ func (n *Node) handle(ev *model.Event) {
 		n.touchAll()
 	case model.EventLeaving:
 		n.leave(ev.Flags.Has(model.FlagOn))
+	case model.EventHeartbeatInterval:
+		n.setInterval(ev.Count)
 	case model.EventOperator:
 		n.order(&ev.Order)
 	case model.EventStart:

@@ -40,6 +40,8 @@ type link struct {
 	garbled bool       // the peer hears this node badly or late on it
 	late    bool       // it has been behind another link ever since it was silent
 	hearing
+
+	interval, timeout time.Duration // as of the last heartbeat; 0: as configured. See rate.
 }
 
 // eagerBeats is the number of full-rate heartbeats that a far member gets when it has begun a new life, or was near
@@ -82,12 +84,12 @@ func (n *Node) patience(p *peer, l int) time.Duration {
 	if pace == 0 {
 		pace = n.pace(p)
 	}
-	return time.Duration(pace) * n.cfg.Timing.SuspectAfter
+	return time.Duration(pace) * n.timeout(&p.links[l])
 }
 
 // heartbeat tells every peer on every link that this node lives and whom it hears.
 func (n *Node) heartbeat() {
-	n.heartbeatAt = n.now.Add(n.cfg.Timing.Heartbeat)
+	n.heartbeatAt = n.now.Add(n.beatEvery())
 	n.gossip++
 	position, hears, badly := n.log.Position(), n.hears(), n.heardBadly()
 	n.tellLines(n.cfg.ID, hears, badly)
@@ -121,6 +123,7 @@ func (n *Node) heartbeat() {
 			m.Links, m.Hears, m.Flags, m.Position, m.ID = heard, hears, n.flags(), position, about
 			m.Subject, m.SubjectPosition, m.Count = subject, n.log.Known(subject), uint32(pace)
 			m.Seq, m.Epoch, m.Session = model.Seq(n.gossip), model.Epoch(p.badLinks()|p.lateLinks()), uint64(badly)
+			m.Gen = model.Gen(n.rate.interval / time.Microsecond)
 		}
 	}
 }
@@ -193,7 +196,9 @@ func (n *Node) leave(leaving bool) {
 func (n *Node) heard(p *peer, l model.Link, m *model.Message) {
 	w := &p.links[l]
 	returns := n.now >= w.heardAt.Add(n.patience(p, int(l)))
-	w.beat(n.now.Sub(w.heardAt), time.Duration(max(w.pace, 1))*n.cfg.Timing.Heartbeat, n.patience(p, int(l)))
+	every := time.Duration(max(w.pace, 1)) * n.scale(n.cfg.Timing.Heartbeat, w.interval)
+	w.beat(n.now.Sub(w.heardAt), every, n.patience(p, int(l)))
+	n.takeInterval(w, m)
 	w.heardAt, w.number, w.pace = n.now, max(w.number, m.Seq), min(max(int(m.Count), 1), maxFar)
 	w.late = (w.late || returns) && p.behind(w)
 	if m.Seq != 0 && m.Seq < p.beat {

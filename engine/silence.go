@@ -52,7 +52,7 @@ func (n *Node) updateLinks(p *peer) {
 
 // detect looks for links that have fallen silent. It tells of a silent member at once, because the second homes of its VMs wait for that word.
 func (n *Node) detect() {
-	next, heard := n.now.Add(n.cfg.Timing.SuspectAfter), n.hears()
+	next, heard := n.now.Add(n.suspectAfter()), n.hears()
 	for _, id := range n.others {
 		p := &n.peers[id]
 		n.updateLinks(p)

@@ -113,6 +113,9 @@ const (
 	EventClosed
 	// EventShutdownTime: the guest of VM, after an EffectShutdown, has Count seconds from now to end by itself, in place of Timing.ShutdownAfter.
 	EventShutdownTime
+	// EventHeartbeatInterval: heartbeats are Count microseconds apart from now on, if that is less than Timing.Heartbeat; 0: as configured.
+	// Timing.SuspectAfter and Timing.PromoteWait shrink in proportion, the former only for members that have shortened their interval too.
+	EventHeartbeatInterval
 )
 
 var eventNames = [...]string{
@@ -124,6 +127,7 @@ var eventNames = [...]string{
 	EventRecoveryApplied: "recovery-applied", EventTested: "tested", EventPersisted: "persisted",
 	EventUnfit: "unfit", EventStandbyFailed: "standby-failed", EventInterrupted: "interrupted",
 	EventClosed: "closed", EventShutdownTime: "shutdown-time",
+	EventHeartbeatInterval: "heartbeat-interval",
 }
 
 func (k EventKind) String() string { return name(eventNames[:], int(k)) }

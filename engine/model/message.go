@@ -10,6 +10,7 @@ const (
 	//
 	//   - Seq: its number in the sender's life, the same on all links (0: it has none).
 	//   - Count: heartbeat intervals until the sender's next one.
+	//   - Gen: the length of such an interval in microseconds, after an EventHeartbeatInterval (0: as configured).
 	//   - Links: on which links the sender hears the receiver. Epoch: on which of them it hears the receiver badly or late.
 	//   - Hears: which members the sender does not suspect. Session: which of them it hears badly.
 	//   - Flags.
