@@ -1,5 +1,7 @@
 package model
 
+import "time"
+
 // EventKind says what happened.
 type EventKind uint8
 
@@ -38,7 +40,8 @@ const (
 	// as responding, so that a slow boot is no hang. It is told again after EventInstance if it does not respond.
 	EventResponding
 	// EventCaptured: the checkpoint (VM, Gen, Epoch) is staged; the guest runs again
-	// unless it was final. Count is the number of pages, FlagDurable as in MsgCheckpoint.
+	// unless it was final. Count is the number of pages, FlagDurable as in MsgCheckpoint. Duration is the guest's pause, or 0 if
+	// that is not known.
 	EventCaptured
 	// EventPrecopied: the first copy of the session ID is with the partner, but for what the guest changed since the last
 	// round. FlagError: it cannot be made, or the partner does not take it.
@@ -116,6 +119,11 @@ const (
 	// EventHeartbeatInterval: heartbeats are Count microseconds apart from now on, if that is less than Timing.Heartbeat; 0: as configured.
 	// Timing.SuspectAfter and Timing.PromoteWait shrink in proportion, the former only for members that have shortened their interval too.
 	EventHeartbeatInterval
+	// EventLatencyTarget: the output of VM may wait for Duration at level ft, if that saves checkpoints; 0: as briefly as possible.
+	EventLatencyTarget
+	// EventDirty: the guest of VM has changed more memory in the running epoch than an idle one does. FlagOn: so much that the epoch
+	// should end as soon as possible.
+	EventDirty
 )
 
 var eventNames = [...]string{
@@ -127,7 +135,7 @@ var eventNames = [...]string{
 	EventRecoveryApplied: "recovery-applied", EventTested: "tested", EventPersisted: "persisted",
 	EventUnfit: "unfit", EventStandbyFailed: "standby-failed", EventInterrupted: "interrupted",
 	EventClosed: "closed", EventShutdownTime: "shutdown-time",
-	EventHeartbeatInterval: "heartbeat-interval",
+	EventHeartbeatInterval: "heartbeat-interval", EventLatencyTarget: "latency-target", EventDirty: "dirty",
 }
 
 func (k EventKind) String() string { return name(eventNames[:], int(k)) }
@@ -150,4 +158,6 @@ type Event struct {
 	Hosts   NodeSet
 	Data    []byte
 	Changed []byte
+
+	Duration time.Duration
 }

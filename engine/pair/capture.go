@@ -1,8 +1,6 @@
 package pair
 
 import (
-	"time"
-
 	"holdfast/engine/model"
 	"holdfast/engine/planted"
 )
@@ -45,7 +43,8 @@ func (p *Primary) Capture(now model.Time, gen model.Gen, final bool, out *model.
 		m.Flags |= model.FlagFinal
 		p.final = true
 	}
-	p.capturing, p.askedAt, p.lostAt = p.epoch, now, now.Add(capturePatience*p.timing.AckTimeout)
+	p.capturing, p.lostAt = p.epoch, now.Add(capturePatience*p.timing.AckTimeout)
+	p.schedule.asked(now, p.waiting)
 	p.captureAt, p.waiting = model.Never, false
 	p.epoch++
 }
@@ -68,8 +67,10 @@ func (p *Primary) Captured(now model.Time, epoch model.Epoch, pages uint32, fail
 	if p.upgrade == upgradeCaptures {
 		p.upgraded()
 	}
-	p.sent.Count, p.cost = pages, now.Sub(p.askedAt)
-	p.adapt(now, pages)
+	if p.sent.Count = pages; p.sent.Flags.Has(model.FlagFull) {
+		pages, p.schedule.quiet = 0, 0 // nothing is known yet of what the guest does in an epoch
+	}
+	p.schedule.staged(now, pages)
 	return true
 }
 
@@ -109,34 +110,15 @@ func (p *Primary) Output(now model.Time, gen model.Gen, out *model.Effects) {
 	if p.state != Holding {
 		return
 	}
-	p.waiting = true
+	if !p.waiting {
+		p.schedule.outputAt = now
+		if p.sent.Kind != 0 {
+			p.schedule.outputAt = p.schedule.beganAt // a runner may not notice output before it has staged the checkpoint
+		}
+	}
+	p.waiting, p.schedule.quiet = true, 0
 	if p.checkpoints {
-		p.schedule(now)
+		p.reschedule(now)
 	}
 	p.barrier(now, gen, out)
-}
-
-// leastWork divides the time that the last checkpoint took. For so long the guest works before the next one, though output waits: else one that takes long to
-// stand still would get nothing done.
-const leastWork = 2
-
-// schedule decides when the running epoch ends, if a checkpoint could be sent then.
-func (p *Primary) schedule(now model.Time) {
-	if p.sent.Kind != 0 || p.final || p.failed || p.session == 0 {
-		return // Ack comes back to it, or nobody is there
-	}
-	length := max(p.timing.Epoch, p.cost/leastWork)
-	if !p.waiting {
-		length = max(length, min(p.timing.EpochMax, p.longest))
-	}
-	p.captureAt = max(now, p.beganAt.Add(length))
-}
-
-// adapt learns from the pages of the epoch that ended how long one may be.
-func (p *Primary) adapt(now model.Time, pages uint32) {
-	took := now.Sub(p.beganAt)
-	p.beganAt, p.longest = now, p.timing.EpochMax
-	if p.timing.DirtyPages > 0 && pages > 0 && took > 0 && !p.sent.Flags.Has(model.FlagFull) {
-		p.longest = min(p.longest, took/time.Duration(pages)*time.Duration(p.timing.DirtyPages))
-	}
 }

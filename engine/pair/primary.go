@@ -10,8 +10,8 @@ import (
 // Timing holds the pair's time-outs. They decide only when somebody proposes
 // something or sends it again, never what is safe (R8).
 type Timing struct {
-	// Epoch is the time from the end of one capture to the beginning of the next while output
-	// waits. Longer epochs cost less and delay output more. 5 ms to 1 s. After a capture that took more than twice as long it is half of that.
+	// Epoch is the least time from the end of one capture to the beginning of the next, which counts while output waits. Longer
+	// epochs cost less and delay output more. 1 ms to 1 s. After a pause of more than twice that length it is half of the pause.
 	Epoch time.Duration
 	// EpochMax is that time while no output waits, at least Epoch. Then nobody outside has to wait, so a guest that
 	// computes or idles is stopped less often. Up to 10 s. The longer it is, the more work is done again after a
@@ -28,6 +28,12 @@ type Timing struct {
 	// AckTimeout is the silence after which the secondary counts as failed: neither an acknowledgement came, nor did more of
 	// the checkpoint get through. How long a checkpoint takes as a whole does not matter.
 	AckTimeout time.Duration
+	// EpochIdle takes the place of EpochMax for a guest that sends nothing, writes nothing and changes few pages (IdlePages). A broken
+	// stream may go unnoticed for that long, and a failover sets the guest back by up to that time. 0: EpochMax.
+	EpochIdle time.Duration
+	// Gather is the longest time for which the guest keeps running after a release, so that its replies to the clients' next requests
+	// share one checkpoint. The wait is half of the last pause, so only a guest that is slow to suspend has one. 0: no wait.
+	Gather time.Duration
 }
 
 // State is the primary's side of the pair.
@@ -71,14 +77,11 @@ type Primary struct {
 	usual    time.Duration // smoothed time from sending to acknowledgement; 0: not known
 	acked    model.Epoch
 
-	captureAt model.Time    // when the running epoch should end
-	askedAt   model.Time    // when the guest was asked to stand still for it
-	cost      time.Duration // how long the last one took from then on; the guest did little meanwhile
-	lostAt    model.Time    // when the capture under way is taken for lost
-	beganAt   model.Time    // when the running epoch began: the end of the last capture
-	longest   time.Duration // what the dirty pages of the last epoch allow
-	wokenAt   model.Time    // the last Wake
-	waiting   bool          // output waits that no barrier or checkpoint covers
+	schedule  schedule
+	captureAt model.Time // when the running epoch should end
+	lostAt    model.Time // when the capture under way is taken for lost
+	wokenAt   model.Time // the last Wake
+	waiting   bool       // output waits that no barrier or checkpoint covers
 	failed    bool
 }
 
@@ -213,7 +216,7 @@ func (p *Primary) Ack(now model.Time, m *model.Message, gen model.Gen, out *mode
 	if p.sent.Kind == 0 || p.staging() || m.From != p.partner || m.Session != p.session || m.Epoch != p.sent.Epoch {
 		return
 	}
-	p.acked = m.Epoch
+	p.acked, p.schedule.releasedAt = m.Epoch, now
 	p.sent.Kind = 0
 	p.observe(now.Sub(p.sentAt))
 	p.resendAt = model.Never
@@ -228,7 +231,7 @@ func (p *Primary) Ack(now model.Time, m *model.Message, gen model.Gen, out *mode
 		p.captureAt = now
 	case Holding:
 		if p.checkpoints {
-			p.schedule(now)
+			p.reschedule(now)
 		}
 		p.barrier(now, gen, out)
 	}

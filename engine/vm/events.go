@@ -24,7 +24,7 @@ func (v *VM) Event(ev *model.Event) (changed bool) {
 		if v.pairing.captured(ev) {
 			v.shipping.boundary(ev.Epoch)
 		}
-	case model.EventPrecopied, model.EventProgress, model.EventOutput, model.EventSealed, model.EventApplied:
+	case model.EventPrecopied, model.EventProgress, model.EventOutput, model.EventDirty, model.EventSealed, model.EventApplied:
 		v.pairing.event(ev, gen)
 	default:
 		v.happened(ev)
@@ -61,6 +61,8 @@ func (v *VM) happened(ev *model.Event) {
 		v.reopen()
 	case model.EventShutdownTime:
 		v.instance.allow(time.Duration(ev.Count) * time.Second)
+	case model.EventLatencyTarget:
+		v.pairing.setLatencyTarget(ev.Duration)
 	case model.EventUnfit:
 		v.unfit = ev.Hosts
 	case model.EventOpened:
@@ -81,6 +83,7 @@ func (v *VM) request(io *model.IO) {
 	case m != nil:
 		v.shipping.request(io, v.instance.gen)
 		v.disk.request(io)
+		v.pairing.request(io)
 	case r != nil:
 		r.request(v.now(), io, v.out())
 		due, _ := r.slow(v.now())

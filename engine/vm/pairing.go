@@ -1,6 +1,8 @@
 package vm
 
 import (
+	"time"
+
 	"holdfast/engine/mirror"
 	"holdfast/engine/model"
 	"holdfast/engine/pair"
@@ -24,6 +26,8 @@ type pairing struct {
 	balks      balks
 	attachedIn model.Gen // generation out of which an attach was proposed
 
+	latencyTarget time.Duration // it outlasts the instance
+
 	followed followed   // as secondary
 	joined   uint64     // as secondary: session in which the copy joined
 	landBy   model.Time // when the copy counts as failed if the writes of a checkpoint are not on it
@@ -40,6 +44,21 @@ type followed struct {
 func (p *pairing) serve(last model.Epoch) {
 	p.session, p.attachedIn, p.balks = 0, 0, balks{}
 	p.primary = pair.NewPrimary(p.id, p.Pair, p.cfg.Protection() == model.LevelFT, last)
+	p.primary.SetLatencyTarget(p.now(), p.latencyTarget)
+}
+
+func (p *pairing) setLatencyTarget(target time.Duration) {
+	if p.latencyTarget = target; p.primary != nil {
+		p.primary.SetLatencyTarget(p.now(), target)
+	}
+}
+
+// request takes a guest's disk request. The secondary holds writes and flushes back until their checkpoint, so a guest that
+// issues them must not get the long epochs of an idle one.
+func (p *pairing) request(io *model.IO) {
+	if p.primary != nil && io.Op != model.OpRead {
+		p.primary.Active(p.now())
+	}
 }
 
 // end forgets the primary's side with the instance.
@@ -95,6 +114,7 @@ func (p *pairing) captured(ev *model.Event) bool {
 		return false
 	}
 	upgrading := p.primary.Upgrading()
+	p.primary.Paused(ev.Epoch, ev.Duration)
 	if !p.primary.Captured(p.now(), ev.Epoch, ev.Count, ev.Flags.Has(model.FlagError)) {
 		return false
 	}
@@ -107,6 +127,9 @@ func (p *pairing) captured(ev *model.Event) bool {
 		last--
 	}
 	p.primary.Ship(p.now(), last, durable, p.out())
+	if p.cfg.Recovery != model.NoNode {
+		p.primary.Active(p.now()) // recovery points wait for checkpoints
+	}
 	return true
 }
 
@@ -173,6 +196,10 @@ func (p *pairing) event(ev *model.Event, gen model.Gen) {
 		p.primary.Progress(now, ev.ID, ev.Epoch)
 	case ev.Kind == model.EventOutput:
 		p.primary.Output(now, gen, out)
+	case ev.Kind == model.EventDirty && ev.Flags.Has(model.FlagOn):
+		p.primary.Full(now)
+	case ev.Kind == model.EventDirty:
+		p.primary.Active(now)
 	}
 }
 

@@ -57,6 +57,7 @@ func (v *VM) newInstance(gen model.Gen) *instance {
 // begin puts the instance into the running phase. holds says whether its plugs hold.
 func (i *instance) begin(holds bool) {
 	i.phase, i.output = running, i.vm.port.Attach(i.nics, holds, i)
+	i.vm.applyLatencyTarget()
 }
 
 // prepareDisks ends the operations under way on the VM's copy. What it returns is for the worker: it waits for them, and drops what
@@ -130,6 +131,7 @@ func (v *VM) adopt(e *model.Effect) {
 		v.volume.Adopt()
 	}
 	i.output.Adopt(anew)
+	v.applyLatencyTarget() // a daemon that restarts finds the guest before it has read the pool's log
 	v.worker.Add(func() {
 		i.source.EndCapture()
 		v.env.Node.Post(i.output.Listen) // only now: nobody listens to a guest that is being captured

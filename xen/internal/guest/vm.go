@@ -30,11 +30,12 @@ type VM struct {
 	twin       *twin
 	precreated *precreated
 
-	twinFailure twinFailure
-	unfit       model.NodeSet // as the engine was told
-	resyncing   bool          // a resync has begun, and is not half done
-	shutdownAt  time.Time     // when the guest was asked to shut down
-	forcedOff   bool          // and it was destroyed because it did not
+	twinFailure      twinFailure
+	unfit            model.NodeSet // as the engine was told
+	hadLatencyTarget bool          // the engine was told one
+	resyncing        bool          // a resync has begun, and is not half done
+	shutdownAt       time.Time     // when the guest was asked to shut down
+	forcedOff        bool          // and it was destroyed because it did not
 }
 
 // State is a VM's state on this host.
@@ -48,6 +49,8 @@ type State struct {
 	ForcedOff bool
 	// TwinFailure is why this host cannot have the VM's twin, or empty.
 	TwinFailure string
+	// AddedLatency is how long the guest's output waited in the last minute.
+	AddedLatency guestnet.Latency
 	checkpoint.Status
 }
 
@@ -70,7 +73,7 @@ func (v *VM) State() State {
 		s.Status = v.instance.source.Status()
 	}
 	if i := v.running(); i != nil {
-		s.Domain = i.Domain
+		s.Domain, s.AddedLatency = i.Domain, i.output.Latency()
 	}
 	return s
 }

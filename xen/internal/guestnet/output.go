@@ -33,6 +33,7 @@ type Output struct {
 	repeat   bool // and is to be told once more
 	// unmarkedSince is when the oldest output behind the mark was noticed, markedSince the same for that before the mark.
 	unmarkedSince, markedSince time.Time
+	waits                      latencyWindow
 
 	commit   commitState
 	failedAt time.Time // when a plug last failed
@@ -100,17 +101,19 @@ func (o *Output) Perform(kind model.EffectKind) {
 		o.holds = true
 		o.command(kind, "hold its output", NIC.Hold)
 	case model.EffectPass:
-		o.holds = false
+		o.holds, o.markedSince, o.unmarkedSince = false, time.Time{}, time.Time{} // else the next release counts the time until then
 		o.command(kind, "let its output pass", NIC.Pass)
 	case model.EffectDrop:
-		o.holds, o.reported = true, false
+		o.holds, o.reported, o.markedSince, o.unmarkedSince = true, false, time.Time{}, time.Time{}
 		o.command(kind, "drop its output", NIC.Drop)
 	case model.EffectMark:
 		o.Marking()
 		o.command(kind, "mark its output", NIC.Mark)
 	case model.EffectRelease:
 		if !o.markedSince.IsZero() {
-			o.port.env.Metrics.Delayed(o.port.env.Name, time.Since(o.markedSince))
+			wait := time.Since(o.markedSince)
+			o.port.env.Metrics.Delayed(o.port.env.Name, wait)
+			o.waits.add(time.Now(), wait)
 			o.markedSince = time.Time{}
 		}
 		o.command(kind, "release its output", NIC.Release)

@@ -16,9 +16,10 @@ const (
 	DocumentAlarms    = 3
 
 	// Of a VM.
-	DocumentDefinition   = 1
-	DocumentKeptCopy     = 2
-	DocumentShutdownTime = 3
+	DocumentDefinition    = 1
+	DocumentKeptCopy      = 2
+	DocumentShutdownTime  = 3
+	DocumentLatencyTarget = 4
 
 	// Of the pool.
 	DocumentInvitations = 2

@@ -1,0 +1,153 @@
+package pair
+
+import (
+	"time"
+
+	"holdfast/engine/model"
+)
+
+const (
+	// leastWork divides the last pause. The guest runs for that long before the next one, even if output waits: else one that takes
+	// long to suspend would get nothing done.
+	leastWork = 2
+	// idleAfter is the number of checkpoints without activity after which a guest counts as idle. The first one releases a packet
+	// that a mark has overtaken. With the second one the secondary drops the mirrored packets of the last activity.
+	idleAfter = 2
+	// idleShare divides Timing.DirtyPages for an idle guest, whose next output has to wait until those pages are sent.
+	idleShare = 4
+)
+
+// schedule decides when an epoch ends. It affects only latency and cost: output commit is safe with any schedule.
+//
+//	asked     resumed   staged    acknowledged
+//	  ├─ pause ─┼─ encode ─┼─ send ─┤
+//	            ├─ Epoch, or half the pause ─►|     the earliest end
+//	                                ├─ gather ─►|   the earliest end for output, if the acknowledgement released some
+//	            ├─ EpochMax or EpochIdle, less if many pages change ─────────►|   the latest end
+type schedule struct {
+	target time.Duration // the VM's latency target; 0: automatic
+
+	// Of the last checkpoint.
+	askedAt    model.Time    // when the guest was asked to suspend
+	pause      time.Duration // how long it did not run from then on
+	staging    time.Duration // how long it took from then on until the checkpoint could be sent
+	perPage    time.Duration // the length of its epoch, divided by its pages; negative: that sets no bound
+	hadOutput  bool
+	releasedAt model.Time // when it was acknowledged
+
+	// Of the running epoch.
+	beganAt  model.Time
+	outputAt model.Time // since when output waits, if some does
+	full     bool       // its checkpoint is about to outgrow the runner's memory
+	quiet    int        // checkpoints since the guest's last activity, up to idleAfter+1
+}
+
+// asked notes that the running epoch ends, with or without output.
+func (s *schedule) asked(now model.Time, output bool) {
+	s.askedAt, s.pause, s.hadOutput, s.full = now, 0, output, false
+	s.quiet = min(s.quiet+1, idleAfter+1) // the first of them covers the activity itself
+}
+
+// staged learns what the checkpoint cost. pages is 0 if they say nothing about the rate at which the guest changes its memory.
+func (s *schedule) staged(now model.Time, pages uint32) {
+	s.staging = now.Sub(s.askedAt)
+	if s.pause <= 0 || s.pause > s.staging {
+		s.pause = s.staging
+	}
+	resumedAt := s.askedAt.Add(s.pause)
+	length := resumedAt.Sub(s.beganAt)
+	s.beganAt, s.perPage = resumedAt, -1
+	if pages > 0 && length > 0 {
+		s.perPage = length / time.Duration(pages)
+	}
+}
+
+// end returns when the running epoch should end. ack is the usual time from sending a checkpoint to its acknowledgement.
+func (s *schedule) end(t *Timing, output bool, ack time.Duration) model.Time {
+	earliest := s.beganAt.Add(max(t.Epoch, s.pause/leastWork))
+	latest := s.beganAt.Add(s.longest(t))
+	switch {
+	case s.full:
+		return earliest
+	case !output:
+		return max(earliest, latest)
+	}
+	// A wait that is shorter than Epoch would gather little, and a timer would overshoot it.
+	if gather := min(t.Gather, s.pause/leastWork); s.hadOutput && gather >= t.Epoch {
+		earliest = max(earliest, s.releasedAt.Add(gather))
+	}
+	if s.target == 0 {
+		return earliest
+	}
+	return max(earliest, min(latest, max(s.outputAt, s.beganAt).Add(s.target-s.staging-ack)))
+}
+
+// longest returns how long the running epoch may be if nobody waits for it.
+func (s *schedule) longest(t *Timing) time.Duration {
+	within := func(limit time.Duration, pages uint32) time.Duration {
+		if t.DirtyPages == 0 || s.perPage < 0 {
+			return limit
+		}
+		return min(limit, s.perPage*time.Duration(pages))
+	}
+	longest := within(t.EpochMax, t.DirtyPages)
+	if s.quiet > idleAfter {
+		longest = max(longest, within(t.EpochIdle, t.IdlePages()))
+	}
+	return longest
+}
+
+// IdlePages returns the number of changed pages up to which a guest counts as idle, or 0 if there is no such bound.
+func (t Timing) IdlePages() uint32 {
+	if t.EpochIdle == 0 {
+		return 0
+	}
+	return t.DirtyPages / idleShare
+}
+
+// SetLatencyTarget lets output wait for up to target, from the guest to its release, so that fewer checkpoints are needed. Epochs never
+// get shorter than their cost allows, so 0, or any target that cannot be met, asks for the lowest latency.
+func (p *Primary) SetLatencyTarget(now model.Time, target time.Duration) {
+	p.schedule.target = target
+	if p.waiting {
+		p.advance(now)
+	}
+}
+
+// Paused tells for how long the guest was suspended for the checkpoint of epoch. It precedes Captured. Without it all the time from
+// Capture to Captured counts as the pause.
+func (p *Primary) Paused(epoch model.Epoch, pause time.Duration) {
+	if epoch == p.capturing {
+		p.schedule.pause = pause
+	}
+}
+
+// Active tells that the guest is not idle, although no output may wait: it writes to its disk, or changes much of its memory.
+func (p *Primary) Active(now model.Time) {
+	idle := p.schedule.quiet > idleAfter
+	if p.schedule.quiet = 0; idle && p.timing.EpochIdle != 0 {
+		p.advance(now)
+	}
+}
+
+// Full tells that the running epoch has changed so much memory that it should end as soon as its cost allows.
+func (p *Primary) Full(now model.Time) {
+	p.schedule.full, p.schedule.quiet = true, 0
+	p.advance(now)
+}
+
+// advance is reschedule for what can only make an epoch shorter. So it does not undo a HandOver.
+func (p *Primary) advance(now model.Time) {
+	if before := p.captureAt; p.checkpoints && p.state == Holding {
+		p.reschedule(now)
+		p.captureAt = min(p.captureAt, max(before, now))
+	}
+}
+
+// reschedule decides when the running epoch ends, if a checkpoint could be sent then.
+func (p *Primary) reschedule(now model.Time) {
+	if p.sent.Kind != 0 || p.final || p.failed || p.session == 0 {
+		return // Ack comes back to it, or nobody is there
+	}
+	p.captureAt = max(now, p.schedule.end(&p.timing, p.waiting, p.usual))
+}
