@@ -45,6 +45,7 @@ func (c *copier) capture(epoch model.Epoch, full, final bool) (machine state.Mac
 		err = errors.Join(err, c.memory.GoOn())
 		c.Env.At(api.StageEpochStarted)
 	}
+	c.pause = time.Since(began)
 	c.Env.Metrics.Checkpoint(c.Env.Name, suspended.Sub(began), copied.Sub(suspended), time.Since(copied))
 	c.Env.Node.Log().Debug("checkpoint", "vm", c.Env.Name, "epoch", epoch, "pages", c.pages.Len(),
 		"suspend", suspended.Sub(began), "copy", copied.Sub(suspended), "resume", time.Since(copied))
@@ -101,10 +102,14 @@ func (c *copier) stage(full bool) (machine state.Machine, err error) {
 }
 
 // limitEpoch keeps the next checkpoint within the budget, of which it has taken pages already. At half the limit the epoch is made as
-// short as when output waits. At the limit the guest is paused until the checkpoint can be taken.
+// short as its cost allows. At the limit the guest is paused until the checkpoint can be taken.
 func (c *copier) limitEpoch(taken int) {
-	sender := c.sender.Load()
-	c.throttle.set(c.newRule(c.Env.Node.Settings().Pair.AckTimeout,
+	sender, timing := c.sender.Load(), c.Env.Node.Settings().Pair
+	rule := c.newRule(timing.AckTimeout,
 		func() int { return c.pageLimit(sender) - taken },
-		func() { c.Env.Later(model.Event{Kind: model.EventOutput}) }))
+		func() { c.Env.Later(model.Event{Kind: model.EventDirty, Flags: model.FlagOn}) })
+	if rule != nil && timing.IdlePages() > 0 {
+		rule.idlePages, rule.active = int(timing.IdlePages()), func() { c.Env.Later(model.Event{Kind: model.EventDirty}) }
+	}
+	c.throttle.set(rule)
 }

@@ -28,6 +28,7 @@ type copier struct {
 	missing     []state.Frame // pages that the twin may lack
 	dirtyLimit  int           // dirty pages above which a round of the first copy ends early; 0: no limit
 	unannounced model.Epoch   // the checkpoint whose data is under way, and whose message is not
+	pause       time.Duration // of the guest, for the last checkpoint
 }
 
 // shared is what the loop and the sender's goroutines use too.

@@ -108,6 +108,7 @@ func (s *Source) Capture(e *model.Effect) {
 		env.Failed("take a checkpoint", err)
 		ev := model.Event{Kind: model.EventCaptured, Gen: gen, Epoch: epoch, Count: uint32(c.pages.Len()), Flags: errorFlag(err)}
 		if err == nil {
+			ev.Duration = c.pause
 			env.At(api.StageCaptured)
 			if !final {
 				c.limitEpoch(0)

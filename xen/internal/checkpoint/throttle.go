@@ -37,6 +37,10 @@ type throttleRule struct {
 	failed  func(what string, err error)
 	poll    time.Duration
 	timeout time.Duration
+
+	// active, if set, is called once, when the guest has more than idlePages dirty pages.
+	active    func()
+	idlePages int
 }
 
 const (
@@ -100,6 +104,10 @@ func (t *throttle) poll(r *throttleRule) {
 			r.halfway()
 			r.halfway = nil
 		}
+	}
+	if r.active != nil && dirty > r.idlePages {
+		r.active()
+		r.active = nil
 	}
 	confirmed := t.progress.Load()
 	stalled := confirmed == nil || now.Sub(*confirmed) > r.timeout
