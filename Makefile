@@ -25,6 +25,8 @@ RACE       ?= $(addprefix ./,$(patsubst %/,%,$(sort $(dir $(shell grep -rlE '^[[
 DISK_ROUNDS ?= 30
 # The size of each of the five disks in make disk-bench.
 DISK_MIB   ?= 256
+# A regular expression for the rows of make ft-bench, such as whole-5000 or light; references are rows too.
+ROWS       ?= .
 # Runs of each script with each driver in make lab-baseline; those that are done are not made again.
 RUNS       ?= 10
 # What a host or a witness gets of Holdfast, from its root. Small, because the lab's machines have it in memory.
@@ -55,7 +57,7 @@ NO_RELEASED = the released commit $(RELEASED) is not in this checkout (a shallow
 HAVE_CC := $(shell command -v "$$($(GO) env CC)" >/dev/null 2>&1 && echo yes)
 
 .DEFAULT_GOAL := build
-.PHONY: help build package api certify campaign test plain race bench idle-bench disk-deps disk-test disk-bench portable apidiff lint fmt fuzz planted lab-deps lab lab-test lab-ci lab-baseline demo stock-deps stock-demo clean
+.PHONY: help build package api certify campaign test plain race bench ft-bench idle-bench disk-deps disk-test disk-bench portable apidiff lint fmt fuzz planted lab-deps lab lab-test lab-ci lab-baseline demo stock-deps stock-demo clean
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  \1\t/' | expand -t 12
@@ -112,6 +114,9 @@ disk-test: ## have hosts, disks and links fail while a guest writes, DISK_ROUNDS
 
 disk-bench: ## compare a guest's disk with qemu-nbd, and a mirrored write with one to the other host's copy; disks of DISK_MIB (default 256)
 	GOGC= HOLDFAST_BENCH_MIB=$(DISK_MIB) $(GO) test -run '^$$' -bench Disk -benchtime 1x -timeout 2h ./xen/daemon # as the daemon has it on hosts
+
+ft-bench: ## measure checkpoints between two daemons without Xen, beside memcpy, bare TLS and QEMU's multifd; ROWS chooses rows
+	HOLDFAST_FT_ROWS='$(value ROWS)' $(GO) test $(LIGHT) -run '^$$' -bench FT -benchtime 1x -timeout 1h ./xen/internal/testbed/ftbench
 
 idle-bench: ## print the memory and the processor's share of daemons that have nothing to do
 	$(GO) test -run '^$$' -bench Idle -benchtime 1x ./xen/daemon

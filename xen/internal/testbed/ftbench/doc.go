@@ -1,0 +1,10 @@
+// Package ftbench measures the checkpoint pipeline without Xen. "make ft-bench" runs it, and docs/performance.md has the method.
+//
+//	benchmark ──► process a: daemon, guests, clients ══ TLS on loopback ══► process b: daemon, twins
+//	          ──► process w: the witness
+//	          ──► references: memcpy, a bare TLS stream, QEMU's multifd migration
+//
+// Each row of the table gets a new pool, whose processes own the guests and their counters. The benchmark only starts them and reads
+// the counters. It uses nothing but the daemon's exported API and the hypervisor interfaces, and never fails because of a figure.
+// All of its code is in test files.
+package ftbench
