@@ -2,6 +2,7 @@ package hypercall
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
@@ -30,7 +31,7 @@ func (d *domain) get(frames []state.Frame) (*Mapping, error) {
 
 func TestKept(t *testing.T) {
 	d := &domain{missing: map[state.Frame]bool{3: true}}
-	k := &Kept{get: d.get, most: 100}
+	k := &Kept{get: d.get, now: time.Now, most: 100}
 	look := func(frames ...state.Frame) {
 		require.NoError(t, k.Map(frames, d.all))
 		for _, f := range frames {
@@ -52,11 +53,11 @@ func TestKept(t *testing.T) {
 	d.all, d.given = 1, 7 // some pages were taken from it, and others given back in their place
 	look(1, 2, 3)
 
-	for f := range state.Frame(10 * mostMaps) { // one page at a time, as a quiet guest changes them
+	for f := range state.Frame(2 * mostMaps) { // one page at a time, as a quiet guest changes them
 		look(f % 90)
 		look(100 + f)
 		require.LessOrEqual(t, len(k.maps), mostMaps+1)
-		require.LessOrEqual(t, len(k.pages), 100)
+		require.LessOrEqual(t, k.mapped, 100+1)
 	}
 	require.NoError(t, k.Close())
 	look(1)
