@@ -271,3 +271,12 @@ func TestGuestCannotExhaustDom0OrTheOtherHost(t *testing.T) {
 	_, err := p.tracker.Update(nil)
 	require.ErrorContains(t, err, "more than 1 TiB beyond its RAM")
 }
+
+func TestUpdateOfAnUnchangedMapAllocatesNothing(t *testing.T) {
+	guest := &p2m{pages: map[state.Frame]int{0: 0, 1: 0}, end: 2, maxPages: 2}
+	tracker, err := Track(guest, 1)
+	require.NoError(t, err)
+	dirty := []state.Frame{0, 1}
+	require.Zero(t, testing.AllocsPerRun(10, func() { _, err = tracker.Update(dirty) })) // its warm-up run ends the rescans
+	require.NoError(t, err)
+}

@@ -26,6 +26,8 @@ type Tracker struct {
 	sentinels []state.Frame
 	added     []state.Frame // by the newest scan
 	changing  bool          // the newest Update saw a change
+
+	answers [hypercall.Batch]bool // for asKnown, which must not allocate while the guest is suspended
 }
 
 // Track looks at every frame of a domain whose dirty log is on. Update must follow before any page is read.
@@ -83,13 +85,12 @@ func (t *Tracker) Update(dirty []state.Frame) ([]state.Frame, error) {
 
 // asKnown reports whether all of the frames have memory, or none, as they had at the newest scan.
 func (t *Tracker) asKnown(frames []state.Frame) (bool, error) {
-	var present [hypercall.Batch]bool
 	for batch := range slices.Chunk(frames, hypercall.Batch) {
-		if err := t.xen.Present(t.domain, batch, present[:len(batch)]); err != nil {
+		if err := t.xen.Present(t.domain, batch, t.answers[:len(batch)]); err != nil {
 			return false, err
 		}
 		for i, f := range batch {
-			if t.present.has(f) != present[i] {
+			if t.present.has(f) != t.answers[i] {
 				return false, nil
 			}
 		}
