@@ -12,6 +12,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"holdfast/xen/hypercall"
 	"holdfast/xen/hypervisor"
@@ -41,17 +42,21 @@ type Guest struct {
 	changed  *hypercall.Bitmap
 	physmap  *physmap.Tracker
 	platform *platform.Source
-	context  []byte
+	context  []byte // for the next Take, which gives it away
 	list     []state.Frame
 	present  []state.Frame
 	often    *hypercall.Kept // pages of checkpoints; they are only read, so the log of changes does not notice
+
+	contextBytes int
+	page         func(i int) []byte // often.Nth; a method value is allocated where it is made
+	housekeeper  housekeeper        // owns often from GoOn until it is stopped
 
 	// What the last Changed learned of the balloon: it got a new target; it did so before it had reached the one before.
 	retargeted, turned bool
 }
 
-// mostKept bounds how many pages stay mapped between checkpoints: 256 MiB.
-const mostKept = 64 << 10
+// mostKeptPVH bounds how many pages a PVH dom0 keeps mapped between checkpoints: 256 MiB.
+const mostKeptPVH = 64 << 10
 
 // Open has the hypervisor log what changes in the guest's memory from now on.
 func Open(store *xenstore.Store, d hypercall.Domain) (*Guest, error) {
@@ -59,7 +64,8 @@ func Open(store *xenstore.Store, d hypercall.Domain) (*Guest, error) {
 	if err != nil {
 		return nil, err
 	}
-	g := &Guest{xen: x, domain: d, often: x.Keep(d, mostKept, false)}
+	g := &Guest{xen: x, domain: d, often: x.Keep(d, x.MostKept(mostKeptPVH), false)}
+	g.page = g.often.Nth
 	if err := g.begin(store); err != nil {
 		return nil, errors.Join(err, g.Close())
 	}
@@ -70,11 +76,9 @@ func (g *Guest) begin(store *xenstore.Store) (err error) {
 	if g.halt, err = newHalt(g.xen, store, g.domain); err != nil {
 		return err
 	}
-	size, err := g.xen.ContextSize(g.domain)
-	if err != nil {
+	if g.contextBytes, err = g.xen.ContextSize(g.domain); err != nil {
 		return err
 	}
-	g.context = make([]byte, size)
 	if g.platform, err = platform.NewSource(g.xen, store, g.domain); err != nil {
 		return err
 	}
@@ -82,9 +86,6 @@ func (g *Guest) begin(store *xenstore.Store) (err error) {
 		return err
 	}
 	if g.physmap, err = physmap.Track(g.xen, g.domain); err != nil {
-		return err
-	}
-	if err := g.fitBitmap(); err != nil {
 		return err
 	}
 	_, err = g.Changed()
@@ -113,7 +114,7 @@ func newHalt(x *hypercall.Xen, store *xenstore.Store, d hypercall.Domain) (Halt,
 
 // Close ends the log. The guest runs on.
 func (g *Guest) Close() error {
-	failures := []error{g.often.Close()}
+	failures := []error{g.housekeeper.stop(), g.often.Close()}
 	if g.halt != nil {
 		failures = append(failures, g.halt.Close(), g.xen.LogOff(g.domain))
 	}
@@ -127,7 +128,33 @@ func (g *Guest) Close() error {
 }
 
 // Stop makes the guest stand still. After an error it runs.
-func (g *Guest) Stop(ctx context.Context) error { return g.halt.Stop(ctx) }
+func (g *Guest) Stop(ctx context.Context) error {
+	if err := g.prepare(); err != nil {
+		return err
+	}
+	return g.halt.Stop(ctx)
+}
+
+// mostSpare bounds the room that lists get ahead of need: 3 MiB in all. The last list may have had every frame of the guest.
+const mostSpare = 64 << 10
+
+// prepare does what Take would otherwise do while the guest is suspended. The lists get room for twice the last checkpoint.
+func (g *Guest) prepare() error {
+	if err := g.housekeeper.stop(); err != nil {
+		return err
+	}
+	room := min(max(2*len(g.list), hypercall.Batch), mostSpare)
+	g.list, g.present = slices.Grow(g.list[:0], room), slices.Grow(g.present[:0], room)
+	g.often.Reserve(room)
+	g.fitContext()
+	return g.fitBitmap()
+}
+
+func (g *Guest) fitContext() {
+	if g.context == nil {
+		g.context = make([]byte, g.contextBytes)
+	}
+}
 
 // Take adds what changed since the last Changed or Take to pages, and returns the rest of the state. The guest stands.
 func (g *Guest) Take(pages *state.Pages) (state.Machine, error) {
@@ -143,6 +170,7 @@ func (g *Guest) TakeWithin(pages *state.Pages, admit func(changed []state.Frame)
 	if err != nil {
 		return state.Machine{}, err
 	}
+	g.fitContext()
 	n, err := g.xen.Context(g.domain, g.context)
 	if err != nil {
 		return state.Machine{}, err
@@ -151,8 +179,14 @@ func (g *Guest) TakeWithin(pages *state.Pages, admit func(changed []state.Frame)
 	if err != nil {
 		return state.Machine{}, err
 	}
-	return state.Machine{Context: append([]byte(nil), g.context[:n]...), Devices: devices, Platform: described}, nil
+	machine := state.Machine{Context: g.context[:n:n], Devices: devices, Platform: described}
+	g.context = nil
+	return machine, nil
 }
 
-// GoOn lets the guest run again.
-func (g *Guest) GoOn() error { return g.halt.GoOn() }
+// GoOn lets the guest run again. Mappings are then evicted in the background, so that sending the checkpoint does not wait for it.
+func (g *Guest) GoOn() error {
+	err := g.halt.GoOn()
+	g.housekeeper.start(g.often)
+	return err
+}

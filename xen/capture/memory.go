@@ -15,6 +15,9 @@ func (g *Guest) All() ([]state.Frame, error) { return g.physmap.All(nil), nil }
 // Changed returns the frames that changed since the last Changed, or Take: in content, or by gaining or losing memory.
 // The slice is valid until the next call.
 func (g *Guest) Changed() ([]state.Frame, error) {
+	if err := errors.Join(g.housekeeper.stop(), g.fitBitmap()); err != nil {
+		return nil, err
+	}
 	if err := g.xen.Clean(g.domain, g.changed); err != nil {
 		return nil, err
 	}
@@ -38,7 +41,7 @@ func (g *Guest) Changed() ([]state.Frame, error) {
 	if g.turned = turned; g.physmap.Changing() {
 		err = g.often.Close()
 	}
-	return g.list, errors.Join(err, g.fitBitmap())
+	return g.list, err
 }
 
 // fitBitmap makes the bitmap of changes as large as the memory map.
@@ -92,14 +95,12 @@ func (g *Guest) takePages(pages *state.Pages, admit func([]state.Frame) error) e
 	if err := g.often.Map(g.present, g.physmap.Pages()); err != nil {
 		return err
 	}
-	pages.Grow(len(g.present))
-	for _, f := range g.present {
-		page := g.often.Page(f)
-		if page == nil {
+	for i, f := range g.present {
+		if g.page(i) == nil {
 			return errors.Join(g.often.Close(), fmt.Errorf("domain %d: frame %#x cannot be mapped", g.domain, f))
 		}
-		pages.Add(f, page)
 	}
+	pages.AddAll(g.present, g.page)
 	if g.retargeted || g.physmap.Changing() {
 		return g.often.Close()
 	}
