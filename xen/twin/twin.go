@@ -25,10 +25,12 @@ type Twin struct {
 	platform *platform.Target
 	model    *devicemodel.Model // nil: it has none that waits for a state
 	loaded   bool               // it has its state, and runs
+
+	copied bool // the first copy is complete
 }
 
-// mostKept bounds how many pages stay mapped between checkpoints: 32 MiB. They are unmapped when the twin goes on.
-const mostKept = 8 << 10
+// mostKeptPVH bounds how many pages a PVH dom0 keeps mapped between checkpoints: 32 MiB. They are unmapped when the twin goes on.
+const mostKeptPVH = 8 << 10
 
 // Open takes a domain that is paused and has never run.
 func Open(d hypercall.Domain) (*Twin, error) {
@@ -40,7 +42,7 @@ func Open(d hypercall.Domain) (*Twin, error) {
 	if err != nil {
 		return nil, errors.Join(err, x.Close())
 	}
-	t := &Twin{xen: x, store: store, domain: d, memory: x.Keep(d, mostKept, true)}
+	t := &Twin{xen: x, store: store, domain: d, memory: x.Keep(d, x.MostKept(mostKeptPVH), true)}
 	if err := t.begin(); err != nil {
 		return nil, errors.Join(err, t.Close())
 	}
@@ -93,17 +95,24 @@ func (t *Twin) Write(changes *state.Changes) error {
 		if t.physmap.Reserved(f) {
 			continue
 		}
-		page := t.memory.Page(f)
+		page := t.memory.Nth(i)
 		if page == nil {
 			return fmt.Errorf("domain %d: frame %#x cannot be mapped", t.domain, f)
 		}
 		changes.Apply(i, page)
 	}
-	return nil
+	if !t.copied { // most of these pages are never written again, and a failover would have to unmap them all
+		return t.memory.Close()
+	}
+	return t.memory.Tidy()
 }
 
 // Configure gives the twin the guest's CPU policy and parameters. It fails on a host that cannot offer them.
-func (t *Twin) Configure(machine *state.Machine) error { return t.platform.Configure(machine.Platform) }
+// It follows each checkpoint, so pages stay mapped from its first call on.
+func (t *Twin) Configure(machine *state.Machine) error {
+	t.copied = true
+	return t.platform.Configure(machine.Platform)
+}
 
 // Load gives the twin its platform, the state of its processors, and then that of its device model. In another order the interrupts would be lost that
 // the device model raises while it reads its state. Once that has worked it is not done again.
