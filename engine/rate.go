@@ -38,12 +38,12 @@ func (n *Node) scale(d, interval time.Duration) time.Duration {
 	return d * (interval / time.Microsecond) / (n.cfg.Timing.Heartbeat / time.Microsecond)
 }
 
-// setInterval takes an EventHeartbeatInterval.
+// setInterval takes an EventHeartbeatInterval. PromoteWait stays: it gives a live primary time for a decision of the pool, which takes
+// no less, and a secondary skips it when nobody hears the primary.
 func (n *Node) setInterval(microseconds uint32) {
 	// A peer that misses all announcements for this long would have suspected this node anyway.
 	announced := n.now.Add(time.Duration(n.cfg.Timing.Far) * n.suspectAfter())
 	n.rate = rate{interval: n.intervalOf(microseconds), earlier: n.beatEvery(), earlierUntil: max(n.rate.earlierUntil, announced)}
-	n.settings.Timing.PromoteWait = n.scale(n.cfg.Timing.PromoteWait, n.rate.interval)
 	n.heartbeatAt, n.detectAt = n.now, n.now
 }
 

@@ -117,7 +117,7 @@ const (
 	// EventShutdownTime: the guest of VM, after an EffectShutdown, has Count seconds from now to end by itself, in place of Timing.ShutdownAfter.
 	EventShutdownTime
 	// EventHeartbeatInterval: heartbeats are Count microseconds apart from now on, if that is less than Timing.Heartbeat; 0: as configured.
-	// Timing.SuspectAfter and Timing.PromoteWait shrink in proportion, the former only for members that have shortened their interval too.
+	// Timing.SuspectAfter shrinks in proportion, for members that have shortened their interval too.
 	EventHeartbeatInterval
 	// EventLatencyTarget: the output of VM may wait for Duration at level ft, if that saves checkpoints; 0: as briefly as possible.
 	EventLatencyTarget
