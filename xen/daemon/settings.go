@@ -9,6 +9,7 @@ import (
 	"holdfast/engine/mirror"
 	"holdfast/engine/model"
 	"holdfast/xen/internal/checkpoint"
+	"holdfast/xen/internal/node"
 	"holdfast/xen/link"
 	"holdfast/xen/member"
 )
@@ -17,10 +18,10 @@ import (
 const silence = 3 * time.Second
 
 // engineConfig returns the engine's configuration for a member. Its times are for hosts that may stand still for a
-// second, as emulated and busy ones do. So a host counts as lost two seconds after its last word.
+// second, as emulated and busy ones do. So a host counts as lost two seconds after its last word, unless the pool's setting shortens that.
 func engineConfig(i *member.Identity) engine.Config {
 	timing := engine.DefaultTiming()
-	timing.Heartbeat, timing.SuspectAfter, timing.PromoteWait = 250*time.Millisecond, 2*time.Second, 250*time.Millisecond
+	timing.Heartbeat, timing.SuspectAfter, timing.PromoteWait = 250*time.Millisecond, node.DefaultFailureDetection, 250*time.Millisecond
 	timing.ProposeEvery, timing.ColdStartAfter = 500*time.Millisecond, 30*time.Second
 	pair := engine.DefaultPair()
 	pair.Epoch, pair.EpochMax, pair.AckTimeout, pair.Resend = 50*time.Millisecond, time.Second, 10*time.Second, 2*time.Second

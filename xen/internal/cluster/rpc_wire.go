@@ -57,6 +57,17 @@ type Progress struct {
 	Note           string  `json:"note,omitempty"`
 	CopiedPercent  *uint32 `json:"copiedPercent,omitempty"`
 	ReadyInSeconds *uint32 `json:"readyInSeconds,omitempty"`
+	Cost           *Cost   `json:"cost,omitempty"`
+}
+
+// Cost is what protection at level ft cost a VM in the last minute. The fields are those of the operators' API.
+type Cost struct {
+	PauseMs              float64 `json:"pauseMs"`
+	AddedLatencyP50Ms    float64 `json:"addedLatencyP50Ms"`
+	AddedLatencyP99Ms    float64 `json:"addedLatencyP99Ms"`
+	CheckpointsPerSecond float64 `json:"checkpointsPerSecond"`
+	BytesPerSecond       float64 `json:"bytesPerSecond"`
+	ThrottledShare       float64 `json:"throttledShare"`
 }
 
 // HomeRequest asks a home of a VM for what the pool's log does not say about it.

@@ -11,16 +11,24 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 )
 
-// Package api admits operators and administrators to Do. Two kinds of command need an administrator: those that lose data or
-// protection, and those that supply a guest's configuration.
+// Package api admits operators and administrators to Do. Three kinds of command need an administrator: those that lose data or
+// protection, those that supply a guest's configuration, and those that change the pool's settings.
+
+func requireAdmin(r request, p *plan) error {
+	if r.principal.Role < api.Admin {
+		return refuse(model.CodeInvalid, r.principal.Name+" may not run this command: it requires an administrator.", "sudo "+p.command)
+	}
+	return nil
+}
 
 // confirm refuses a command that loses data or protection unless an administrator certainly means it: the request has to repeat the
 // name of what it is about and, for a VM, the revision that the administrator saw.
 func confirm(r request, p *plan) error {
+	if err := requireAdmin(r, p); err != nil {
+		return err
+	}
 	name := p.vm + p.member
 	switch {
-	case r.principal.Role < api.Admin:
-		return refuse(model.CodeInvalid, r.principal.Name+" may not run this command: it requires an administrator.", "sudo "+p.command)
 	case r.DryRun:
 		return nil
 	case r.Confirm != name:

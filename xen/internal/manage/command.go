@@ -61,6 +61,10 @@ func (m *Manager) inspect(ctx context.Context, r request) (planner, error) {
 		return m.planLeave, nil
 	case *v1.DoRequest_DeclareDead:
 		return m.planDeclareDead, nil
+	case *v1.DoRequest_Set:
+		return m.planSet, nil
+	case *v1.DoRequest_Settings:
+		return m.planSettings, nil
 	case *v1.DoRequest_Clear:
 		return planClear, nil
 	}

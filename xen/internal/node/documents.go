@@ -22,9 +22,10 @@ const (
 	DocumentLatencyTarget = 4
 
 	// Of the pool.
-	DocumentInvitations = 2
-	DocumentLeavers     = 3
-	DocumentStaleDisks  = 4
+	DocumentInvitations      = 2
+	DocumentLeavers          = 3
+	DocumentStaleDisks       = 4
+	DocumentFailureDetection = 5
 )
 
 // MemberDocument says where a member is reached, and what it runs guests with.

@@ -51,6 +51,7 @@ type Node struct {
 	wake      *time.Timer
 	submitted uint64
 	waiting   map[uint64]func(*model.Notice) // by the order's ID
+	detection time.Duration                  // the pool's failure detection time, as the engine has it
 }
 
 // Open restores the engine from the journal's records. The node ends with ctx. After an error the journal is still open.
@@ -61,11 +62,13 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	cfg.Records = nil
 	n := &Node{Node: e, cfg: cfg, began: time.Now(), inbox: newInbox(), waiting: map[uint64]func(*model.Notice){}}
+	n.detection = DefaultFailureDetection
 	n.ctx, n.fail = context.WithCancelCause(ctx)
 	context.AfterFunc(n.ctx, n.inbox.close)
 	n.Handle(n.setWake, model.EffectWake)
 	n.Handle(n.persist, model.EffectPersist)
 	n.Handle(func(e *model.Effect) { n.notify(&e.Notice) }, model.EffectNotify)
+	n.OnNotice(n.noticeFailureDetection)
 	return n, nil
 }
 
@@ -76,6 +79,7 @@ func (n *Node) Start() {
 		n.Log().Error("cannot store the daemon's incarnation number", "error", err)
 	}
 	n.Step(&model.Event{Kind: model.EventStart, ID: incarnation})
+	n.Soon(n.applyFailureDetection) // a snapshot may have it; not at once, because the engine must first learn of running guests
 }
 
 // Run is the loop. It returns why the node has ended.
@@ -108,7 +112,7 @@ func (n *Node) setWake(e *model.Effect) {
 // Self returns this member's number.
 func (n *Node) Self() model.NodeID { return n.cfg.Engine.ID }
 
-// Settings returns the engine's configuration, which must not be changed.
+// Settings returns the engine's configuration, which must not be changed. Its timing is that of the default FailureDetection.
 func (n *Node) Settings() *engine.Config { return &n.cfg.Engine }
 
 // Contacts returns Config.Contacts, which must not be changed.

@@ -15,7 +15,7 @@ func (n *Node) Reach() (heard, reached model.NodeSet) {
 
 // Overdue reports whether a member has been silent for three eighths of the failure timeout: by default, for three heartbeats.
 func (n *Node) Overdue(id model.NodeID) bool {
-	return n.Silence(id) >= n.cfg.Engine.Timing.SuspectAfter*3/8
+	return n.Silence(id) >= n.Timeout(id)*3/8
 }
 
 // Linked reports whether this member and another one both have an address on a link.

@@ -10,7 +10,7 @@ import (
 	"holdfast/xen/internal/cluster"
 )
 
-// Only the host that runs a VM knows how far its resync is, and whether it is throttled. The other members ask it for each status.
+// Only the host that runs a VM knows how far its resync is, and what its protection costs. The other members ask it for each status.
 
 // progressTimeout is how long a status waits for other hosts. One that has just failed must not hold it up.
 const progressTimeout = 500 * time.Millisecond
@@ -25,7 +25,7 @@ func (r *Reporter) answerProgress(_ context.Context, request *cluster.Request, r
 		if v.RunsOn == s.By {
 			reply.Progress = append(reply.Progress, cluster.Progress{
 				Name: v.Name, Revision: v.Revision, State: int32(v.State),
-				Note: v.Note, CopiedPercent: v.CopiedPercent, ReadyInSeconds: v.ReadyInSeconds,
+				Note: v.Note, CopiedPercent: v.CopiedPercent, ReadyInSeconds: v.ReadyInSeconds, Cost: costToWire(v.Cost),
 			})
 		}
 	}
@@ -65,6 +65,7 @@ func mergeProgress(vms []*v1.VM, reported []cluster.Progress) {
 		for _, v := range vms {
 			if v.Name == p.Name && v.Revision == p.Revision && v.State == v1.VM_State(p.State) {
 				v.Note, v.CopiedPercent, v.ReadyInSeconds = p.Note, p.CopiedPercent, p.ReadyInSeconds
+				v.Cost = costFromWire(p.Cost)
 			}
 		}
 	}

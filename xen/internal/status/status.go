@@ -98,6 +98,7 @@ func (r *Reporter) view() *view {
 func (w *view) status() *v1.StatusResponse {
 	s := &v1.StatusResponse{
 		Pool: w.cfg.Pool, By: w.node.SelfName(), AsOf: timestamppb.New(time.Now()), Majority: w.quorum, Cursor: w.cfg.Events.Cursor(),
+		Settings: &v1.PoolSettings{FailureDetectionMs: new(uint32(w.node.FailureDetection().Milliseconds()))},
 	}
 	for _, c := range w.pool.VMs() {
 		s.Vms = append(s.Vms, w.describeVM(&c))

@@ -49,6 +49,7 @@ func (w *view) describeVM(c *pool.Config) *v1.VM {
 	default:
 		w.describeRedundant(v, c)
 	}
+	w.addCost(v, c)
 	return v
 }
 

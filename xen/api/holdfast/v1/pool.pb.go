@@ -92,7 +92,7 @@ func (x VM_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use VM_State.Descriptor instead.
 func (VM_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{8, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{9, 0}
 }
 
 type Member_State int32
@@ -147,7 +147,7 @@ func (x Member_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Member_State.Descriptor instead.
 func (Member_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{10, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{12, 0}
 }
 
 type DoResponse_State int32
@@ -205,7 +205,7 @@ func (x DoResponse_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DoResponse_State.Descriptor instead.
 func (DoResponse_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{23, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{26, 0}
 }
 
 type Event_Weight int32
@@ -260,7 +260,7 @@ func (x Event_Weight) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Weight.Descriptor instead.
 func (Event_Weight) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{24, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{27, 0}
 }
 
 type HaltRequest struct {
@@ -571,12 +571,13 @@ type StatusResponse struct {
 	// Whether this member has quorum. Without it, this status may be outdated.
 	Majority bool `protobuf:"varint,4,opt,name=majority,proto3" json:"majority,omitempty"`
 	// Whether any one host can fail now without interrupting a VM for longer than its level allows.
-	Redundant     bool      `protobuf:"varint,5,opt,name=redundant,proto3" json:"redundant,omitempty"`
-	Summary       string    `protobuf:"bytes,6,opt,name=summary,proto3" json:"summary,omitempty"`       // the same as a sentence
-	ToDo          []string  `protobuf:"bytes,7,rep,name=to_do,json=toDo,proto3" json:"to_do,omitempty"` // actions for the operator, most urgent first
-	Vms           []*VM     `protobuf:"bytes,8,rep,name=vms,proto3" json:"vms,omitempty"`
-	Members       []*Member `protobuf:"bytes,9,rep,name=members,proto3" json:"members,omitempty"`
-	Cursor        string    `protobuf:"bytes,10,opt,name=cursor,proto3" json:"cursor,omitempty"` // of the newest event, for Wait and Events
+	Redundant     bool          `protobuf:"varint,5,opt,name=redundant,proto3" json:"redundant,omitempty"`
+	Summary       string        `protobuf:"bytes,6,opt,name=summary,proto3" json:"summary,omitempty"`       // the same as a sentence
+	ToDo          []string      `protobuf:"bytes,7,rep,name=to_do,json=toDo,proto3" json:"to_do,omitempty"` // actions for the operator, most urgent first
+	Vms           []*VM         `protobuf:"bytes,8,rep,name=vms,proto3" json:"vms,omitempty"`
+	Members       []*Member     `protobuf:"bytes,9,rep,name=members,proto3" json:"members,omitempty"`
+	Cursor        string        `protobuf:"bytes,10,opt,name=cursor,proto3" json:"cursor,omitempty"`     // of the newest event, for Wait and Events
+	Settings      *PoolSettings `protobuf:"bytes,11,opt,name=settings,proto3" json:"settings,omitempty"` // with every field set
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -681,6 +682,60 @@ func (x *StatusResponse) GetCursor() string {
 	return ""
 }
 
+func (x *StatusResponse) GetSettings() *PoolSettings {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+// PoolSettings are the same on all members. As an operation, it changes the fields that are set, and needs an administrator.
+type PoolSettings struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// How long a member may be silent before it counts as failed, from 200 to 2000. In an operation, 0 means the default, 2000.
+	// Each machine multiplies it by patience in its configuration file.
+	FailureDetectionMs *uint32 `protobuf:"varint,1,opt,name=failure_detection_ms,json=failureDetectionMs,proto3,oneof" json:"failure_detection_ms,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
+}
+
+func (x *PoolSettings) Reset() {
+	*x = PoolSettings{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PoolSettings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PoolSettings) ProtoMessage() {}
+
+func (x *PoolSettings) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PoolSettings.ProtoReflect.Descriptor instead.
+func (*PoolSettings) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *PoolSettings) GetFailureDetectionMs() uint32 {
+	if x != nil && x.FailureDetectionMs != nil {
+		return *x.FailureDetectionMs
+	}
+	return 0
+}
+
 // VM is one protected VM.
 type VM struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -707,14 +762,16 @@ type VM struct {
 	ChangedOn []string `protobuf:"bytes,17,rep,name=changed_on,json=changedOn,proto3" json:"changed_on,omitempty"`
 	ForcedOff bool     `protobuf:"varint,18,opt,name=forced_off,json=forcedOff,proto3" json:"forced_off,omitempty"` // it is off, and its guest was destroyed because it did not shut down in time
 	// Hosts that keep a copy with writes of the other side of a split brain, until DiscardCopy or ForceStart.
-	DivergedOn    []string `protobuf:"bytes,19,rep,name=diverged_on,json=divergedOn,proto3" json:"diverged_on,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	DivergedOn      []string `protobuf:"bytes,19,rep,name=diverged_on,json=divergedOn,proto3" json:"diverged_on,omitempty"`
+	Cost            *Cost    `protobuf:"bytes,20,opt,name=cost,proto3" json:"cost,omitempty"`                                                 // only while it is redundant at level ft, and its host reports it
+	LatencyTargetMs uint32   `protobuf:"varint,21,opt,name=latency_target_ms,json=latencyTargetMs,proto3" json:"latency_target_ms,omitempty"` // see Set; 0: automatic
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *VM) Reset() {
 	*x = VM{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[8]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -726,7 +783,7 @@ func (x *VM) String() string {
 func (*VM) ProtoMessage() {}
 
 func (x *VM) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[8]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -739,7 +796,7 @@ func (x *VM) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VM.ProtoReflect.Descriptor instead.
 func (*VM) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{8}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *VM) GetName() string {
@@ -875,6 +932,106 @@ func (x *VM) GetDivergedOn() []string {
 	return nil
 }
 
+func (x *VM) GetCost() *Cost {
+	if x != nil {
+		return x.Cost
+	}
+	return nil
+}
+
+func (x *VM) GetLatencyTargetMs() uint32 {
+	if x != nil {
+		return x.LatencyTargetMs
+	}
+	return 0
+}
+
+// Cost is what protection at level ft cost a VM in the last minute.
+type Cost struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	PauseMs float64                `protobuf:"fixed64,1,opt,name=pause_ms,json=pauseMs,proto3" json:"pause_ms,omitempty"` // the median time for which a checkpoint stopped the guest; 0: there was none
+	// How long the guest's output waited for its checkpoint: the median and the 99th percentile. 0: no output waited.
+	AddedLatencyP50Ms    float64 `protobuf:"fixed64,2,opt,name=added_latency_p50_ms,json=addedLatencyP50Ms,proto3" json:"added_latency_p50_ms,omitempty"`
+	AddedLatencyP99Ms    float64 `protobuf:"fixed64,3,opt,name=added_latency_p99_ms,json=addedLatencyP99Ms,proto3" json:"added_latency_p99_ms,omitempty"`
+	CheckpointsPerSecond float64 `protobuf:"fixed64,4,opt,name=checkpoints_per_second,json=checkpointsPerSecond,proto3" json:"checkpoints_per_second,omitempty"`
+	BytesPerSecond       float64 `protobuf:"fixed64,5,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"` // of memory, as sent to the other host; disk writes are not included
+	ThrottledShare       float64 `protobuf:"fixed64,6,opt,name=throttled_share,json=throttledShare,proto3" json:"throttled_share,omitempty"`   // the part of the time, from 0 to 1, for which the guest was paused to slow it down
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
+}
+
+func (x *Cost) Reset() {
+	*x = Cost{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Cost) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Cost) ProtoMessage() {}
+
+func (x *Cost) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Cost.ProtoReflect.Descriptor instead.
+func (*Cost) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *Cost) GetPauseMs() float64 {
+	if x != nil {
+		return x.PauseMs
+	}
+	return 0
+}
+
+func (x *Cost) GetAddedLatencyP50Ms() float64 {
+	if x != nil {
+		return x.AddedLatencyP50Ms
+	}
+	return 0
+}
+
+func (x *Cost) GetAddedLatencyP99Ms() float64 {
+	if x != nil {
+		return x.AddedLatencyP99Ms
+	}
+	return 0
+}
+
+func (x *Cost) GetCheckpointsPerSecond() float64 {
+	if x != nil {
+		return x.CheckpointsPerSecond
+	}
+	return 0
+}
+
+func (x *Cost) GetBytesPerSecond() float64 {
+	if x != nil {
+		return x.BytesPerSecond
+	}
+	return 0
+}
+
+func (x *Cost) GetThrottledShare() float64 {
+	if x != nil {
+		return x.ThrottledShare
+	}
+	return 0
+}
+
 // Disk is one disk of a VM.
 type Disk struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -886,7 +1043,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[9]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -898,7 +1055,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[9]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -911,7 +1068,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{9}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Disk) GetName() string {
@@ -947,7 +1104,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[10]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -959,7 +1116,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[10]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -972,7 +1129,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{10}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Member) GetName() string {
@@ -1056,7 +1213,7 @@ type Link struct {
 
 func (x *Link) Reset() {
 	*x = Link{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[11]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1068,7 +1225,7 @@ func (x *Link) String() string {
 func (*Link) ProtoMessage() {}
 
 func (x *Link) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[11]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1081,7 +1238,7 @@ func (x *Link) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Link.ProtoReflect.Descriptor instead.
 func (*Link) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{11}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Link) GetName() string {
@@ -1136,6 +1293,8 @@ type DoRequest struct {
 	//	*DoRequest_Grow
 	//	*DoRequest_KeepCopy
 	//	*DoRequest_DiscardCopy
+	//	*DoRequest_Set
+	//	*DoRequest_Settings
 	Order         isDoRequest_Order `protobuf_oneof:"order"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1143,7 +1302,7 @@ type DoRequest struct {
 
 func (x *DoRequest) Reset() {
 	*x = DoRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[12]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1155,7 +1314,7 @@ func (x *DoRequest) String() string {
 func (*DoRequest) ProtoMessage() {}
 
 func (x *DoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[12]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1168,7 +1327,7 @@ func (x *DoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DoRequest.ProtoReflect.Descriptor instead.
 func (*DoRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{12}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *DoRequest) GetOrderId() string {
@@ -1376,6 +1535,24 @@ func (x *DoRequest) GetDiscardCopy() *DiscardCopy {
 	return nil
 }
 
+func (x *DoRequest) GetSet() *Set {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_Set); ok {
+			return x.Set
+		}
+	}
+	return nil
+}
+
+func (x *DoRequest) GetSettings() *PoolSettings {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_Settings); ok {
+			return x.Settings
+		}
+	}
+	return nil
+}
+
 type isDoRequest_Order interface {
 	isDoRequest_Order()
 }
@@ -1443,6 +1620,14 @@ type DoRequest_DiscardCopy struct {
 	DiscardCopy *DiscardCopy `protobuf:"bytes,24,opt,name=discard_copy,json=discardCopy,proto3,oneof"`
 }
 
+type DoRequest_Set struct {
+	Set *Set `protobuf:"bytes,25,opt,name=set,proto3,oneof"`
+}
+
+type DoRequest_Settings struct {
+	Settings *PoolSettings `protobuf:"bytes,26,opt,name=settings,proto3,oneof"`
+}
+
 func (*DoRequest_Protect) isDoRequest_Order() {}
 
 func (*DoRequest_Start) isDoRequest_Order() {}
@@ -1473,6 +1658,64 @@ func (*DoRequest_KeepCopy) isDoRequest_Order() {}
 
 func (*DoRequest_DiscardCopy) isDoRequest_Order() {}
 
+func (*DoRequest_Set) isDoRequest_Order() {}
+
+func (*DoRequest_Settings) isDoRequest_Order() {}
+
+// Set changes the settings of a VM whose fields are set.
+type Set struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // of the VM
+	// How long replies may be delayed at level ft, up to 1000. A longer time means fewer checkpoints. 0: automatic.
+	LatencyTargetMs *uint32 `protobuf:"varint,2,opt,name=latency_target_ms,json=latencyTargetMs,proto3,oneof" json:"latency_target_ms,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *Set) Reset() {
+	*x = Set{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Set) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Set) ProtoMessage() {}
+
+func (x *Set) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Set.ProtoReflect.Descriptor instead.
+func (*Set) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *Set) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Set) GetLatencyTargetMs() uint32 {
+	if x != nil && x.LatencyTargetMs != nil {
+		return *x.LatencyTargetMs
+	}
+	return 0
+}
+
 // Migrate moves a VM to its other host.
 type Migrate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1485,7 +1728,7 @@ type Migrate struct {
 
 func (x *Migrate) Reset() {
 	*x = Migrate{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[13]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1497,7 +1740,7 @@ func (x *Migrate) String() string {
 func (*Migrate) ProtoMessage() {}
 
 func (x *Migrate) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[13]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1510,7 +1753,7 @@ func (x *Migrate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Migrate.ProtoReflect.Descriptor instead.
 func (*Migrate) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{13}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Migrate) GetVm() string {
@@ -1540,7 +1783,7 @@ type Grow struct {
 
 func (x *Grow) Reset() {
 	*x = Grow{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[14]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1552,7 +1795,7 @@ func (x *Grow) String() string {
 func (*Grow) ProtoMessage() {}
 
 func (x *Grow) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[14]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1565,7 +1808,7 @@ func (x *Grow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grow.ProtoReflect.Descriptor instead.
 func (*Grow) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{14}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Grow) GetVm() string {
@@ -1601,7 +1844,7 @@ type MoveCopy struct {
 
 func (x *MoveCopy) Reset() {
 	*x = MoveCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[15]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1613,7 +1856,7 @@ func (x *MoveCopy) String() string {
 func (*MoveCopy) ProtoMessage() {}
 
 func (x *MoveCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[15]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1626,7 +1869,7 @@ func (x *MoveCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveCopy.ProtoReflect.Descriptor instead.
 func (*MoveCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{15}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *MoveCopy) GetVm() string {
@@ -1661,7 +1904,7 @@ type ForceStart struct {
 
 func (x *ForceStart) Reset() {
 	*x = ForceStart{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[16]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1673,7 +1916,7 @@ func (x *ForceStart) String() string {
 func (*ForceStart) ProtoMessage() {}
 
 func (x *ForceStart) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[16]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1686,7 +1929,7 @@ func (x *ForceStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceStart.ProtoReflect.Descriptor instead.
 func (*ForceStart) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{16}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ForceStart) GetVm() string {
@@ -1714,7 +1957,7 @@ type KeepCopy struct {
 
 func (x *KeepCopy) Reset() {
 	*x = KeepCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1726,7 +1969,7 @@ func (x *KeepCopy) String() string {
 func (*KeepCopy) ProtoMessage() {}
 
 func (x *KeepCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1739,7 +1982,7 @@ func (x *KeepCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepCopy.ProtoReflect.Descriptor instead.
 func (*KeepCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{17}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *KeepCopy) GetVm() string {
@@ -1767,7 +2010,7 @@ type DiscardCopy struct {
 
 func (x *DiscardCopy) Reset() {
 	*x = DiscardCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1779,7 +2022,7 @@ func (x *DiscardCopy) String() string {
 func (*DiscardCopy) ProtoMessage() {}
 
 func (x *DiscardCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1792,7 +2035,7 @@ func (x *DiscardCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscardCopy.ProtoReflect.Descriptor instead.
 func (*DiscardCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{18}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DiscardCopy) GetVm() string {
@@ -1828,7 +2071,7 @@ type Protect struct {
 
 func (x *Protect) Reset() {
 	*x = Protect{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1840,7 +2083,7 @@ func (x *Protect) String() string {
 func (*Protect) ProtoMessage() {}
 
 func (x *Protect) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1853,7 +2096,7 @@ func (x *Protect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Protect.ProtoReflect.Descriptor instead.
 func (*Protect) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{19}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Protect) GetVm() string {
@@ -1907,7 +2150,7 @@ type AboutVM struct {
 
 func (x *AboutVM) Reset() {
 	*x = AboutVM{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1919,7 +2162,7 @@ func (x *AboutVM) String() string {
 func (*AboutVM) ProtoMessage() {}
 
 func (x *AboutVM) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1932,7 +2175,7 @@ func (x *AboutVM) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutVM.ProtoReflect.Descriptor instead.
 func (*AboutVM) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{20}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *AboutVM) GetVm() string {
@@ -1951,7 +2194,7 @@ type AboutMember struct {
 
 func (x *AboutMember) Reset() {
 	*x = AboutMember{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1963,7 +2206,7 @@ func (x *AboutMember) String() string {
 func (*AboutMember) ProtoMessage() {}
 
 func (x *AboutMember) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1976,7 +2219,7 @@ func (x *AboutMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutMember.ProtoReflect.Descriptor instead.
 func (*AboutMember) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{21}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *AboutMember) GetMember() string {
@@ -1995,7 +2238,7 @@ type Clear struct {
 
 func (x *Clear) Reset() {
 	*x = Clear{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2007,7 +2250,7 @@ func (x *Clear) String() string {
 func (*Clear) ProtoMessage() {}
 
 func (x *Clear) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2020,7 +2263,7 @@ func (x *Clear) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clear.ProtoReflect.Descriptor instead.
 func (*Clear) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{22}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{25}
 }
 
 type DoResponse struct {
@@ -2037,7 +2280,7 @@ type DoResponse struct {
 
 func (x *DoResponse) Reset() {
 	*x = DoResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2049,7 +2292,7 @@ func (x *DoResponse) String() string {
 func (*DoResponse) ProtoMessage() {}
 
 func (x *DoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2062,7 +2305,7 @@ func (x *DoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DoResponse.ProtoReflect.Descriptor instead.
 func (*DoResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{23}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *DoResponse) GetState() DoResponse_State {
@@ -2123,7 +2366,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2135,7 +2378,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2148,7 +2391,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{24}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Event) GetNumber() uint64 {
@@ -2212,7 +2455,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2224,7 +2467,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2237,7 +2480,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{25}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *EventsRequest) GetAfter() string {
@@ -2279,7 +2522,7 @@ type EventsResponse struct {
 
 func (x *EventsResponse) Reset() {
 	*x = EventsResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2291,7 +2534,7 @@ func (x *EventsResponse) String() string {
 func (*EventsResponse) ProtoMessage() {}
 
 func (x *EventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2304,7 +2547,7 @@ func (x *EventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
 func (*EventsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{26}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *EventsResponse) GetEvents() []*Event {
@@ -2339,7 +2582,7 @@ type WaitRequest struct {
 
 func (x *WaitRequest) Reset() {
 	*x = WaitRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2351,7 +2594,7 @@ func (x *WaitRequest) String() string {
 func (*WaitRequest) ProtoMessage() {}
 
 func (x *WaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2364,7 +2607,7 @@ func (x *WaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
 func (*WaitRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{27}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *WaitRequest) GetAfter() string {
@@ -2399,7 +2642,7 @@ type WaitResponse struct {
 
 func (x *WaitResponse) Reset() {
 	*x = WaitResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2411,7 +2654,7 @@ func (x *WaitResponse) String() string {
 func (*WaitResponse) ProtoMessage() {}
 
 func (x *WaitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2424,7 +2667,7 @@ func (x *WaitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitResponse.ProtoReflect.Descriptor instead.
 func (*WaitResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{28}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *WaitResponse) GetStatus() *StatusResponse {
@@ -2465,7 +2708,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"&\n" +
 	"\x0eInviteResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\"\x0f\n" +
-	"\rStatusRequest\"\xb8\x02\n" +
+	"\rStatusRequest\"\xef\x02\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x12/\n" +
@@ -2477,7 +2720,11 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x03vms\x18\b \x03(\v2\x0f.holdfast.v1.VMR\x03vms\x12-\n" +
 	"\amembers\x18\t \x03(\v2\x13.holdfast.v1.MemberR\amembers\x12\x16\n" +
 	"\x06cursor\x18\n" +
-	" \x01(\tR\x06cursor\"\xe5\x06\n" +
+	" \x01(\tR\x06cursor\x125\n" +
+	"\bsettings\x18\v \x01(\v2\x19.holdfast.v1.PoolSettingsR\bsettings\"^\n" +
+	"\fPoolSettings\x125\n" +
+	"\x14failure_detection_ms\x18\x01 \x01(\rH\x00R\x12failureDetectionMs\x88\x01\x01B\x17\n" +
+	"\x15_failure_detection_ms\"\xb8\a\n" +
 	"\x02VM\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\tR\x05level\x12\x17\n" +
@@ -2503,7 +2750,9 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\n" +
 	"forced_off\x18\x12 \x01(\bR\tforcedOff\x12\x1f\n" +
 	"\vdiverged_on\x18\x13 \x03(\tR\n" +
-	"divergedOn\"\xa7\x01\n" +
+	"divergedOn\x12%\n" +
+	"\x04cost\x18\x14 \x01(\v2\x11.holdfast.v1.CostR\x04cost\x12*\n" +
+	"\x11latency_target_ms\x18\x15 \x01(\rR\x0flatencyTargetMs\"\xa7\x01\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tNOT_KNOWN\x10\x01\x12\r\n" +
@@ -2517,7 +2766,14 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\tUPGRADING\x10\tB\x11\n" +
 	"\x0f_copied_percentB\x13\n" +
 	"\x11_ready_in_secondsB\x13\n" +
-	"\x11_compared_percent\"0\n" +
+	"\x11_compared_percent\"\x8c\x02\n" +
+	"\x04Cost\x12\x19\n" +
+	"\bpause_ms\x18\x01 \x01(\x01R\apauseMs\x12/\n" +
+	"\x14added_latency_p50_ms\x18\x02 \x01(\x01R\x11addedLatencyP50Ms\x12/\n" +
+	"\x14added_latency_p99_ms\x18\x03 \x01(\x01R\x11addedLatencyP99Ms\x124\n" +
+	"\x16checkpoints_per_second\x18\x04 \x01(\x01R\x14checkpointsPerSecond\x12(\n" +
+	"\x10bytes_per_second\x18\x05 \x01(\x01R\x0ebytesPerSecond\x12'\n" +
+	"\x0fthrottled_share\x18\x06 \x01(\x01R\x0ethrottledShare\"0\n" +
 	"\x04Disk\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"\x94\x03\n" +
@@ -2543,7 +2799,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\aLEAVING\x10\x04\"*\n" +
 	"\x04Link\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02up\x18\x02 \x01(\bR\x02up\"\xbb\b\n" +
+	"\x02up\x18\x02 \x01(\bR\x02up\"\x9a\t\n" +
 	"\tDoRequest\x12\x19\n" +
 	"\border_id\x18\x01 \x01(\tR\aorderId\x12\x16\n" +
 	"\x06expect\x18\x02 \x01(\tR\x06expect\x12%\n" +
@@ -2571,9 +2827,15 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"forceStart\x12'\n" +
 	"\x04grow\x18\x16 \x01(\v2\x11.holdfast.v1.GrowH\x00R\x04grow\x124\n" +
 	"\tkeep_copy\x18\x17 \x01(\v2\x15.holdfast.v1.KeepCopyH\x00R\bkeepCopy\x12=\n" +
-	"\fdiscard_copy\x18\x18 \x01(\v2\x18.holdfast.v1.DiscardCopyH\x00R\vdiscardCopyB\a\n" +
+	"\fdiscard_copy\x18\x18 \x01(\v2\x18.holdfast.v1.DiscardCopyH\x00R\vdiscardCopy\x12$\n" +
+	"\x03set\x18\x19 \x01(\v2\x10.holdfast.v1.SetH\x00R\x03set\x127\n" +
+	"\bsettings\x18\x1a \x01(\v2\x19.holdfast.v1.PoolSettingsH\x00R\bsettingsB\a\n" +
 	"\x05orderB\x13\n" +
-	"\x11_shutdown_seconds\")\n" +
+	"\x11_shutdown_seconds\"`\n" +
+	"\x03Set\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12/\n" +
+	"\x11latency_target_ms\x18\x02 \x01(\rH\x00R\x0flatencyTargetMs\x88\x01\x01B\x14\n" +
+	"\x12_latency_target_ms\")\n" +
 	"\aMigrate\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\tR\x02to\"@\n" +
@@ -2677,7 +2939,7 @@ func file_holdfast_v1_pool_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_holdfast_v1_pool_proto_goTypes = []any{
 	(VM_State)(0),                 // 0: holdfast.v1.VM.State
 	(Member_State)(0),             // 1: holdfast.v1.Member.State
@@ -2691,78 +2953,85 @@ var file_holdfast_v1_pool_proto_goTypes = []any{
 	(*InviteResponse)(nil),        // 9: holdfast.v1.InviteResponse
 	(*StatusRequest)(nil),         // 10: holdfast.v1.StatusRequest
 	(*StatusResponse)(nil),        // 11: holdfast.v1.StatusResponse
-	(*VM)(nil),                    // 12: holdfast.v1.VM
-	(*Disk)(nil),                  // 13: holdfast.v1.Disk
-	(*Member)(nil),                // 14: holdfast.v1.Member
-	(*Link)(nil),                  // 15: holdfast.v1.Link
-	(*DoRequest)(nil),             // 16: holdfast.v1.DoRequest
-	(*Migrate)(nil),               // 17: holdfast.v1.Migrate
-	(*Grow)(nil),                  // 18: holdfast.v1.Grow
-	(*MoveCopy)(nil),              // 19: holdfast.v1.MoveCopy
-	(*ForceStart)(nil),            // 20: holdfast.v1.ForceStart
-	(*KeepCopy)(nil),              // 21: holdfast.v1.KeepCopy
-	(*DiscardCopy)(nil),           // 22: holdfast.v1.DiscardCopy
-	(*Protect)(nil),               // 23: holdfast.v1.Protect
-	(*AboutVM)(nil),               // 24: holdfast.v1.AboutVM
-	(*AboutMember)(nil),           // 25: holdfast.v1.AboutMember
-	(*Clear)(nil),                 // 26: holdfast.v1.Clear
-	(*DoResponse)(nil),            // 27: holdfast.v1.DoResponse
-	(*Event)(nil),                 // 28: holdfast.v1.Event
-	(*EventsRequest)(nil),         // 29: holdfast.v1.EventsRequest
-	(*EventsResponse)(nil),        // 30: holdfast.v1.EventsResponse
-	(*WaitRequest)(nil),           // 31: holdfast.v1.WaitRequest
-	(*WaitResponse)(nil),          // 32: holdfast.v1.WaitResponse
-	(*timestamppb.Timestamp)(nil), // 33: google.protobuf.Timestamp
+	(*PoolSettings)(nil),          // 12: holdfast.v1.PoolSettings
+	(*VM)(nil),                    // 13: holdfast.v1.VM
+	(*Cost)(nil),                  // 14: holdfast.v1.Cost
+	(*Disk)(nil),                  // 15: holdfast.v1.Disk
+	(*Member)(nil),                // 16: holdfast.v1.Member
+	(*Link)(nil),                  // 17: holdfast.v1.Link
+	(*DoRequest)(nil),             // 18: holdfast.v1.DoRequest
+	(*Set)(nil),                   // 19: holdfast.v1.Set
+	(*Migrate)(nil),               // 20: holdfast.v1.Migrate
+	(*Grow)(nil),                  // 21: holdfast.v1.Grow
+	(*MoveCopy)(nil),              // 22: holdfast.v1.MoveCopy
+	(*ForceStart)(nil),            // 23: holdfast.v1.ForceStart
+	(*KeepCopy)(nil),              // 24: holdfast.v1.KeepCopy
+	(*DiscardCopy)(nil),           // 25: holdfast.v1.DiscardCopy
+	(*Protect)(nil),               // 26: holdfast.v1.Protect
+	(*AboutVM)(nil),               // 27: holdfast.v1.AboutVM
+	(*AboutMember)(nil),           // 28: holdfast.v1.AboutMember
+	(*Clear)(nil),                 // 29: holdfast.v1.Clear
+	(*DoResponse)(nil),            // 30: holdfast.v1.DoResponse
+	(*Event)(nil),                 // 31: holdfast.v1.Event
+	(*EventsRequest)(nil),         // 32: holdfast.v1.EventsRequest
+	(*EventsResponse)(nil),        // 33: holdfast.v1.EventsResponse
+	(*WaitRequest)(nil),           // 34: holdfast.v1.WaitRequest
+	(*WaitResponse)(nil),          // 35: holdfast.v1.WaitResponse
+	(*timestamppb.Timestamp)(nil), // 36: google.protobuf.Timestamp
 }
 var file_holdfast_v1_pool_proto_depIdxs = []int32{
-	33, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
-	12, // 1: holdfast.v1.StatusResponse.vms:type_name -> holdfast.v1.VM
-	14, // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
-	0,  // 3: holdfast.v1.VM.state:type_name -> holdfast.v1.VM.State
-	13, // 4: holdfast.v1.VM.disks:type_name -> holdfast.v1.Disk
-	1,  // 5: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
-	15, // 6: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
-	23, // 7: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
-	24, // 8: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
-	24, // 9: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
-	24, // 10: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
-	17, // 11: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
-	25, // 12: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
-	25, // 13: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
-	26, // 14: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
-	25, // 15: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
-	19, // 16: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
-	25, // 17: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
-	20, // 18: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
-	18, // 19: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
-	21, // 20: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
-	22, // 21: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
-	2,  // 22: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
-	33, // 23: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
-	3,  // 24: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
-	33, // 25: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
-	28, // 26: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
-	11, // 27: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
-	28, // 28: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
-	10, // 29: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
-	16, // 30: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
-	29, // 31: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
-	31, // 32: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
-	8,  // 33: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
-	4,  // 34: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
-	6,  // 35: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
-	11, // 36: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
-	27, // 37: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
-	30, // 38: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
-	32, // 39: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
-	9,  // 40: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
-	5,  // 41: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
-	7,  // 42: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
-	36, // [36:43] is the sub-list for method output_type
-	29, // [29:36] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	36, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
+	13, // 1: holdfast.v1.StatusResponse.vms:type_name -> holdfast.v1.VM
+	16, // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
+	12, // 3: holdfast.v1.StatusResponse.settings:type_name -> holdfast.v1.PoolSettings
+	0,  // 4: holdfast.v1.VM.state:type_name -> holdfast.v1.VM.State
+	15, // 5: holdfast.v1.VM.disks:type_name -> holdfast.v1.Disk
+	14, // 6: holdfast.v1.VM.cost:type_name -> holdfast.v1.Cost
+	1,  // 7: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
+	17, // 8: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
+	26, // 9: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
+	27, // 10: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
+	27, // 11: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
+	27, // 12: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
+	20, // 13: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
+	28, // 14: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
+	28, // 15: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
+	29, // 16: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
+	28, // 17: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
+	22, // 18: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
+	28, // 19: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
+	23, // 20: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
+	21, // 21: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
+	24, // 22: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
+	25, // 23: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
+	19, // 24: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
+	12, // 25: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
+	2,  // 26: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
+	36, // 27: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
+	3,  // 28: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
+	36, // 29: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
+	31, // 30: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
+	11, // 31: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
+	31, // 32: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
+	10, // 33: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
+	18, // 34: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
+	32, // 35: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
+	34, // 36: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
+	8,  // 37: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
+	4,  // 38: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
+	6,  // 39: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
+	11, // 40: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
+	30, // 41: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
+	33, // 42: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
+	35, // 43: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
+	9,  // 44: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
+	5,  // 45: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
+	7,  // 46: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
+	40, // [40:47] is the sub-list for method output_type
+	33, // [33:40] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_pool_proto_init() }
@@ -2771,7 +3040,8 @@ func file_holdfast_v1_pool_proto_init() {
 		return
 	}
 	file_holdfast_v1_pool_proto_msgTypes[8].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[12].OneofWrappers = []any{
+	file_holdfast_v1_pool_proto_msgTypes[9].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[14].OneofWrappers = []any{
 		(*DoRequest_Protect)(nil),
 		(*DoRequest_Start)(nil),
 		(*DoRequest_Stop)(nil),
@@ -2787,14 +3057,17 @@ func file_holdfast_v1_pool_proto_init() {
 		(*DoRequest_Grow)(nil),
 		(*DoRequest_KeepCopy)(nil),
 		(*DoRequest_DiscardCopy)(nil),
+		(*DoRequest_Set)(nil),
+		(*DoRequest_Settings)(nil),
 	}
+	file_holdfast_v1_pool_proto_msgTypes[15].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_pool_proto_rawDesc), len(file_holdfast_v1_pool_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   29,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
