@@ -51,6 +51,7 @@ func (e *Exit) Error() string { return e.Text }
 // Commands returns the commands.
 func Commands(t Terminal) []*cobra.Command {
 	all := []*cobra.Command{statusCommand(t), eventsCommand(t), inviteCommand(t), protectCommand(t), growCommand(t), migrateCommand(t), forgetCommand(t), clearCommand(t), removableCommand(t), atCommand(t), moveCopyCommand(t), declareDeadCommand(t), forceStartCommand(t), maintainCommand(t), stopCommand(t), keepCopyCommand(t), discardCopyCommand(t)}
+	all = append(all, setCommand(t), settingsCommand(t))
 	for _, simple := range simpleOrders {
 		all = append(all, simple.command(t))
 	}

@@ -22,7 +22,7 @@ func statusCommand(t Terminal) *cobra.Command {
 		Use:   "status [NAME]",
 		Short: "Show whether the pool can survive a host failure",
 		Long: `Shows whether the pool can survive a host failure, and the state of its VMs and members.
-With NAME, shows only that VM or member.
+With NAME, shows only that VM or member. For a VM at level ft, that includes what its protection costs.
 
 Exit codes: 0 redundant, 1 not redundant, 4 no quorum or no response.`,
 		Args: cobra.MaximumNArgs(1),
@@ -161,6 +161,9 @@ func (a *asking) print(s *v1.StatusResponse, whole bool) {
 			fmt.Fprintf(a.Out, "  to do: %s\n", todo)
 		}
 		fmt.Fprintf(a.Out, "  seen by %s at %s\n", s.By, clock(s))
+		if ms := s.Settings.GetFailureDetectionMs(); ms != 0 {
+			fmt.Fprintf(a.Out, "  failure detection: %d ms\n", ms)
+		}
 	} else {
 		fmt.Fprintln(a.Out, sentence(s.Vms[0]))
 	}
@@ -175,6 +178,7 @@ func (a *asking) print(s *v1.StatusResponse, whole bool) {
 			disks = append(disks, []string{cmp.Or(d.Name, "-"), size(d.Bytes)})
 		}
 		a.table(disks)
+		a.printCost(s.Vms[0])
 	}
 	members := [][]string{{"MEMBER", "ROLE", "STATE", "A1", "A2", "MGMT", "MEMORY FREE", "VERSION", "NOTE"}}
 	for _, m := range s.Members {

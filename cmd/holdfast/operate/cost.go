@@ -1,0 +1,44 @@
+package operate
+
+import (
+	"fmt"
+
+	v1 "holdfast/xen/api/holdfast/v1"
+)
+
+// printCost prints what the protection of a VM costs, and its latency target.
+func (a *asking) printCost(v *v1.VM) {
+	target := "auto"
+	if v.LatencyTargetMs != 0 {
+		target = fmt.Sprintf("%d ms", v.LatencyTargetMs)
+	}
+	c := v.Cost
+	if c == nil {
+		if v.LatencyTargetMs != 0 {
+			fmt.Fprintf(a.Out, "\nlatency target: %s\n", target)
+		}
+		return
+	}
+	latency, pause := "-", "-"
+	if c.AddedLatencyP99Ms > 0 {
+		latency = fmt.Sprintf("%.1f ms median, %.1f ms p99", c.AddedLatencyP50Ms, c.AddedLatencyP99Ms)
+	}
+	if c.PauseMs > 0 {
+		pause = fmt.Sprintf("%.1f ms median", c.PauseMs)
+	}
+	a.table([][]string{
+		{"COST", "LAST MINUTE"},
+		{"added latency", fmt.Sprintf("%s (target: %s)", latency, target)},
+		{"pause", pause},
+		{"checkpoints", fmt.Sprintf("%.1f a second", c.CheckpointsPerSecond)},
+		{"bandwidth", bandwidth(c.BytesPerSecond)},
+		{"throttled", fmt.Sprintf("%.1f %% of the time", 100*c.ThrottledShare)},
+	})
+}
+
+func bandwidth(bytesPerSecond float64) string {
+	if bytesPerSecond < 1<<20 {
+		return fmt.Sprintf("%.1f KB/s", bytesPerSecond/(1<<10))
+	}
+	return size(uint64(bytesPerSecond)) + "/s"
+}

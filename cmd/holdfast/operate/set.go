@@ -1,0 +1,135 @@
+package operate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	v1 "holdfast/xen/api/holdfast/v1"
+)
+
+func setCommand(t Terminal) *cobra.Command {
+	o := ordering{asking: asking{Terminal: t}}
+	cmd := &cobra.Command{
+		Use: "set VM KEY=VALUE...", Short: "Change a setting of a VM",
+		Long: `Changes a setting of a VM, which keeps running. "holdfast status VM" shows the present value.
+
+  latency-target   How long replies of a VM at level ft may be delayed, from 1ms to 1000ms. A longer time means fewer
+                   checkpoints. The default, auto, is the lowest latency that the cost of a checkpoint allows.`,
+		Example: "  holdfast set db latency-target=20ms\n  holdfast set db latency-target=auto",
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) < 2 {
+				return fmt.Errorf("set takes a VM and a setting: holdfast %s", cmd.Use)
+			}
+			return nil
+		},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			s := &v1.Set{Name: args[0]}
+			if err := assign(args[1:], setting{"latency-target", parseMilliseconds(&s.LatencyTargetMs, "auto")}); err != nil {
+				return err
+			}
+			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Set{Set: s}}, nil)
+		},
+	}
+	o.flags(cmd)
+	return cmd
+}
+
+func settingsCommand(t Terminal) *cobra.Command {
+	o := ordering{asking: asking{Terminal: t}}
+	cmd := &cobra.Command{
+		Use: "settings [KEY=VALUE...]", Short: "Show or change the settings of the pool",
+		Long: `Shows the settings of the pool, or changes them on all members. No daemon has to be restarted.
+
+  failure-detection   How long a member may be silent before it counts as failed, from 200ms to 2000ms, or default,
+                      which is 2000ms. A shorter time makes failovers faster, but a host that only stalls for that long
+                      loses its VMs too. Each machine multiplies the time by patience in its holdfast.toml.`,
+		Example: "  holdfast settings\n  holdfast settings failure-detection=500ms",
+		Args:    cobra.ArbitraryArgs,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				return o.showSettings(cmd.Context())
+			}
+			s := &v1.PoolSettings{}
+			if err := assign(args, setting{"failure-detection", parseMilliseconds(&s.FailureDetectionMs, "default")}); err != nil {
+				return err
+			}
+			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Settings{Settings: s}}, nil)
+		},
+	}
+	o.flags(cmd)
+	return cmd
+}
+
+func (a *asking) showSettings(ctx context.Context) error {
+	s, err := a.status(ctx)
+	switch {
+	case err != nil:
+		return err
+	case s.Settings == nil:
+		return &Exit{exitUsage, "the daemon is older than this program and has no pool settings; upgrade it"}
+	case a.json:
+		err = a.printJSON(s.Settings)
+	default:
+		_, err = fmt.Fprintf(a.Out, "failure-detection=%dms\n", s.Settings.GetFailureDetectionMs())
+	}
+	if err == nil && !s.Majority {
+		return &Exit{exitNoAnswer, s.By + " has no quorum, so these settings may be outdated"}
+	}
+	return err
+}
+
+// setting is a key that a command takes, and what reads its value.
+type setting struct {
+	key   string
+	parse func(value string) error
+}
+
+// assign reads arguments of the form KEY=VALUE. The daemon checks the ranges of the values.
+func assign(args []string, settings ...setting) error {
+	var keys []string
+	parsers, given := map[string]func(string) error{}, map[string]bool{}
+	for _, s := range settings {
+		keys, parsers[s.key] = append(keys, s.key), s.parse
+	}
+	for _, arg := range args {
+		key, value, found := strings.Cut(arg, "=")
+		switch {
+		case parsers[key] == nil:
+			return fmt.Errorf("there is no setting %q; use %s", key, strings.Join(keys, ", "))
+		case !found:
+			return fmt.Errorf("%s needs a value: %[1]s=VALUE", key)
+		case given[key]:
+			return fmt.Errorf("%s is given twice", key)
+		}
+		given[key] = true
+		if err := parsers[key](value); err != nil {
+			return fmt.Errorf("%q is not valid for %s; %w", value, key, err)
+		}
+	}
+	return nil
+}
+
+// parseMilliseconds returns a parser for a time, in which a bare number means milliseconds. The word reset stands for the API's 0.
+func parseMilliseconds(field **uint32, reset string) func(string) error {
+	return func(value string) error {
+		if value == reset {
+			*field = new(uint32)
+			return nil
+		}
+		if strings.Trim(value, "0123456789") == "" {
+			value += "ms"
+		}
+		d, err := time.ParseDuration(value)
+		if err != nil || d <= 0 || d%time.Millisecond != 0 || d.Milliseconds() > math.MaxUint32 {
+			return errors.New("use a positive time in whole milliseconds, such as 500ms, or " + reset)
+		}
+		*field = new(uint32(d.Milliseconds()))
+		return nil
+	}
+}

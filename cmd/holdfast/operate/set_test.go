@@ -1,0 +1,89 @@
+package operate
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"holdfast/engine/model"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/daemon/daemontest"
+)
+
+func TestLatencyTarget(t *testing.T) { daemontest.Virtual(t, testLatencyTarget) }
+
+func testLatencyTarget(t *testing.T) {
+	p := daemontest.Start(t)
+	p.A.Protect("db", "ha")
+	p.W.Await(func(s *v1.StatusResponse) bool { return len(s.Vms) == 1 && s.Redundant })
+	target := func() uint32 { return p.W.Status().Vms[0].LatencyTargetMs }
+
+	require.Contains(t, succeeds(t, p.W, "set", "db", "latency-target=20ms", "--dry-run"), "Nothing was changed")
+	require.Zero(t, target())
+	require.Equal(t, "The latency target of db is now 20 ms. It has no effect until db is at level ft.\n",
+		succeeds(t, p.W, "set", "db", "latency-target=20ms"))
+	require.Contains(t, succeeds(t, p.W, "status", "db"), "latency target: 20 ms")
+	require.Contains(t, succeeds(t, p.W, "events", "db"), "root asked to set the latency target of db to 20 ms.")
+	require.Contains(t, succeeds(t, p.W, "set", "db", "latency-target=1s", "--json"), `"DONE"`)
+	require.Contains(t, isRefused(t, p.W, "set", "db", "latency-target=1001"), "from 1 to 1000 ms")
+	require.Contains(t, isRefused(t, p.W, "set", "dbb", "latency-target=5"), "Did you mean db?")
+
+	p.B.Stop()
+	p.B.Protocol = model.Protocol6
+	p.B.Start()
+	p.W.Await(func(s *v1.StatusResponse) bool { return s.Members[1].Protocol == uint32(model.Protocol6) })
+	require.Contains(t, isRefused(t, p.W, "set", "db", "latency-target=5"), "b runs an earlier release")
+	require.EqualValues(t, 1000, target())
+	succeeds(t, p.W, "set", "db", "latency-target=auto")
+	require.Zero(t, target())
+}
+
+func TestPoolSettings(t *testing.T) { daemontest.Virtual(t, testPoolSettings) }
+
+func testPoolSettings(t *testing.T) {
+	p := daemontest.Start(t)
+	require.Contains(t, succeeds(t, p.B, "settings", "failure-detection=500ms", "--dry-run"), "Nothing was changed")
+	require.Equal(t, "failure-detection=2000ms\n", succeeds(t, p.B, "settings"))
+	require.Equal(t, "The failure detection time is now 500 ms.\n", succeeds(t, p.B, "settings", "failure-detection=500"))
+	require.JSONEq(t, `{"failureDetectionMs": 500}`, succeeds(t, p.B, "settings", "--json"))
+	require.Contains(t, succeeds(t, p.B, "events"), "root asked to set the failure detection time to 500 ms.")
+	p.W.Await(func(s *v1.StatusResponse) bool { return s.Settings.GetFailureDetectionMs() == 500 })
+	require.Contains(t, succeeds(t, p.W, "status"), "failure detection: 500 ms")
+	require.Contains(t, succeeds(t, p.B, "settings", "failure-detection=default"), "now 2000 ms")
+}
+
+func TestMalformedSettings(t *testing.T) {
+	for line, want := range map[string]string{
+		"set db":                                   "takes a VM and a setting",
+		"set db latency=5":                         `no setting "latency"; use latency-target`,
+		"set db latency-target":                    "needs a value",
+		"set db latency-target=":                   "or auto",
+		"set db latency-target=0":                  "or auto",
+		"set db latency-target=-5ms":               "positive",
+		"set db latency-target=1.5ms":              "whole milliseconds",
+		"set db latency-target=4294967297":         "not valid",
+		"set db latency-target=1 latency-target=2": "given twice",
+		"settings failure-detection=fast":          "or default",
+	} {
+		_, stderr, code := holdfast(t, "unused", strings.Fields(line)...)
+		require.Equal(t, exitUsage, code, line)
+		require.Contains(t, stderr, want, line)
+	}
+}
+
+func TestPrintedCost(t *testing.T) {
+	var out strings.Builder
+	a := asking{Terminal: Terminal{Out: &out}}
+	a.printCost(&v1.VM{Cost: &v1.Cost{
+		PauseMs: 0.84, AddedLatencyP50Ms: 2.5, AddedLatencyP99Ms: 9, CheckpointsPerSecond: 120, BytesPerSecond: 3 << 20, ThrottledShare: 0.25,
+	}})
+	require.Equal(t, `
+COST            LAST MINUTE
+added latency   2.5 ms median, 9.0 ms p99 (target: auto)
+pause           0.8 ms median
+checkpoints     120.0 a second
+bandwidth       3.0 MB/s
+throttled       25.0 % of the time
+`, out.String())
+}
