@@ -42,24 +42,9 @@ func (e *Encoder) EncodeAbsent(b []byte, p *Pages, first int) ([]byte, int) {
 	for _, r := range p.Absent[first : first+n] {
 		b = binary.LittleEndian.AppendUint64(b, uint64(r.First))
 		b = binary.LittleEndian.AppendUint64(b, uint64(r.End))
-		e.forget(r)
+		e.cache.forget(r)
 	}
 	return b, n
-}
-
-// forget has the frames of a range sent whole the next time: the twin gives up their content.
-func (e *Encoder) forget(r Range) {
-	if r.End-r.First < Frame(len(e.slots)) {
-		for f := r.First; f < r.End; f++ {
-			delete(e.slots, f)
-		}
-		return
-	}
-	for f := range e.slots {
-		if r.First <= f && f < r.End {
-			delete(e.slots, f)
-		}
-	}
 }
 
 // decodeAbsent reads the n ranges of such a part.

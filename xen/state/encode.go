@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"sync"
 )
 
 // ErrDamaged is wrapped by Decode for what no Encoder made.
@@ -36,108 +37,139 @@ const (
 	worthwhile = PageBytes / 2
 )
 
-// Encoder encodes pages of one guest for one receiver, which gets all of them in order. It remembers the newest pages to
-// say only what changed. Its zero value remembers none.
+// Encoder encodes pages of one guest for one receiver, which gets all of them in order. It caches pages that it has sent, to
+// say only what changed in them. Its zero value caches none.
 type Encoder struct {
-	slots  map[Frame]int
-	frames []Frame  // by slot
-	pages  [][]byte // likewise; each is made when it is needed, because most guests keep few pages busy
-	next   int      // the slot that is used again next
+	cache   deltaCache
+	entries []*cachedPage // of the pages that are being encoded
 }
 
-// NewEncoder returns one that remembers so many pages.
+// NewEncoder returns one that caches up to so many pages.
 func NewEncoder(pages int) *Encoder {
-	return &Encoder{slots: make(map[Frame]int, pages), frames: make([]Frame, 0, pages)}
+	e := &Encoder{}
+	e.Resize(pages)
+	return e
 }
+
+// Resize changes how many pages it may cache. It keeps those that still fit.
+func (e *Encoder) Resize(pages int) { e.cache.resize(pages) }
 
 // Encode appends the pages from first on, PartPages at most, to b and returns how many it took.
 func (e *Encoder) Encode(b []byte, p *Pages, first int) ([]byte, int) {
 	n := min(PartPages, p.Len()-first)
-	b = binary.LittleEndian.AppendUint32(b, uint32(n))
+	e.entries = e.cache.claim(e.entries[:0], p.Frames[first:first+n])
+	defer clear(e.entries)
+	return appendPart(b, p, first, e.entries), n
+}
+
+// EncodeAll encodes all pages, a large set with several threads, and calls emit with each part in order. A part is appended to
+// what begin returns, which should have room for so many more bytes. begin may be called from several goroutines at once.
+func (e *Encoder) EncodeAll(p *Pages, begin func(room int) []byte, emit func(part []byte)) {
+	for first := 0; first < p.Len(); {
+		threads := threadsFor(p.Len() - first)
+		n := min(p.Len()-first, PartPages)
+		if threads > 1 {
+			n = threads * threadPages
+		}
+		e.encodeBatch(p, first, n, threads, begin, emit)
+		first += n
+	}
+}
+
+// encodeBatch encodes n pages from first on. Each thread takes every threads-th part.
+func (e *Encoder) encodeBatch(p *Pages, first, n, threads int, begin func(room int) []byte, emit func(part []byte)) {
+	e.entries = e.cache.claim(e.entries[:0], p.Frames[first:first+n])
+	defer clear(e.entries)
+	parts := make([][]byte, (n+PartPages-1)/PartPages)
+	encode := func(thread int) {
+		for i := thread; i < len(parts); i += threads {
+			entries := e.entries[i*PartPages : min((i+1)*PartPages, n)]
+			parts[i] = appendPart(begin(4+len(entries)*(8+PageBytes)), p, first+i*PartPages, entries)
+		}
+	}
+	var others sync.WaitGroup
+	for thread := 1; thread < threads; thread++ {
+		others.Go(func() { encode(thread) })
+	}
+	encode(0)
+	others.Wait()
+	for _, part := range parts {
+		emit(part)
+	}
+}
+
+// appendPart appends the pages from first on, one for each of their entries in the cache.
+func appendPart(b []byte, p *Pages, first int, entries []*cachedPage) []byte {
+	b = binary.LittleEndian.AppendUint32(b, uint32(len(entries)))
 	heads := len(b)
-	for _, f := range p.Frames[first : first+n] {
+	for _, f := range p.Frames[first : first+len(entries)] {
 		b = binary.LittleEndian.AppendUint64(b, uint64(f))
 	}
-	for i := range n {
-		f, page := p.Frames[first+i], p.Page(first+i)
-		form := uint64(0)
-		b, form = e.page(b, f, page)
+	for i, entry := range entries {
+		var form uint64
+		b, form = appendPage(b, p.Page(first+i), entry)
 		b[heads+i*8+7] |= byte(form >> 56)
 	}
-	return b, n
+	return b
 }
 
-// page appends the content of a page and returns how it comes.
-func (e *Encoder) page(b []byte, f Frame, page []byte) ([]byte, uint64) {
-	before := e.before(f)
-	if before == nil {
-		e.remember(f, page)
-		if isBlank(page) {
-			return b, blank
+// appendPage appends the content of a page and returns how it comes. entry may be nil.
+func appendPage(b, page []byte, entry *cachedPage) ([]byte, uint64) {
+	if entry != nil {
+		if longer, ok := entry.appendDelta(b, page); ok {
+			return longer, changed
 		}
-		return append(b, page...), 0
 	}
-	start := len(b)
-	b, fits := appendRuns(b, before, page)
-	copy(before, page)
-	if !fits {
-		return append(b[:start], page...), 0
+	if isBlank(page) {
+		return b, blank
 	}
-	return b, changed
-}
-
-// before returns what was sent of a frame last, nil if that is not known.
-func (e *Encoder) before(f Frame) []byte {
-	slot, known := e.slots[f]
-	if !known {
-		return nil
-	}
-	return e.pages[slot]
-}
-
-// remember keeps a page in the place of the one that was remembered first.
-func (e *Encoder) remember(f Frame, page []byte) {
-	room := cap(e.frames)
-	if room == 0 || Shared(f) {
-		return
-	}
-	slot := e.next
-	e.next = (slot + 1) % room
-	if slot == len(e.frames) {
-		e.frames = append(e.frames, f)
-		e.pages = append(e.pages, bytes.Clone(page))
-	} else {
-		delete(e.slots, e.frames[slot])
-		e.frames[slot] = f
-		copy(e.pages[slot], page)
-	}
-	e.slots[f] = slot
+	return append(b, page...), 0
 }
 
 // appendRuns appends the words of page that differ from before; fits is false if that does not pay.
 func appendRuns(b, before, page []byte) (_ []byte, fits bool) {
 	start, runs := len(b), 0
 	b = append(b, 0, 0)
-	for w := 0; w < words; w++ {
-		if w%blockWords == 0 && bytes.Equal(before[w*wordBytes:(w+blockWords)*wordBytes], page[w*wordBytes:(w+blockWords)*wordBytes]) {
-			w += blockWords - 1
-			continue
+	for w := nextDifference(before, page, 0); w < words; w = nextDifference(before, page, w) {
+		first, room := w, (worthwhile-(len(b)-start)-4)/wordBytes
+		for w++; w < words && w-first <= room && !same(before, page, w); w++ {
 		}
-		if same(before, page, w) {
-			continue
-		}
-		first := w
-		for w++; w < words && !same(before, page, w); w++ {
+		if w-first > room {
+			return b, false
 		}
 		b = binary.LittleEndian.AppendUint16(b, uint16(first))
 		b = binary.LittleEndian.AppendUint16(b, uint16(w-first))
 		b = append(b, page[first*wordBytes:w*wordBytes]...)
-		if runs++; len(b)-start > worthwhile {
-			return b, false
-		}
+		runs++
 	}
 	binary.LittleEndian.PutUint16(b[start:], uint16(runs))
 	return b, true
+}
+
+// nextDifference returns the first word from w on in which two pages differ, or words. It skips equal blocks with bytes.Equal,
+// which uses the processor's vector instructions.
+func nextDifference(a, b []byte, w int) int {
+	for w < words {
+		at, end := w*wordBytes, (w+blockWords)*wordBytes
+		switch {
+		case w%blockWords == 0 && bytes.Equal(a[at:end], b[at:end]):
+			w += blockWords
+		case same(a, b, w):
+			w++
+		default:
+			return w
+		}
+	}
+	return words
+}
+
+// applyRuns writes runs, which are known to be well-formed, into a page.
+func applyRuns(page, runs []byte) {
+	for runs = runs[2:]; len(runs) > 0; {
+		first, length := int(binary.LittleEndian.Uint16(runs)), int(binary.LittleEndian.Uint16(runs[2:]))
+		n := copy(page[first*wordBytes:(first+length)*wordBytes], runs[4:])
+		runs = runs[4+n:]
+	}
 }
 
 func same(a, b []byte, word int) bool {
@@ -226,10 +258,6 @@ func (c *Changes) Apply(i int, page []byte) {
 	case 0:
 		copy(page, content)
 	case changed:
-		for content = content[2:]; len(content) > 0; {
-			first, length := int(binary.LittleEndian.Uint16(content)), int(binary.LittleEndian.Uint16(content[2:]))
-			n := copy(page[first*wordBytes:(first+length)*wordBytes], content[4:])
-			content = content[4+n:]
-		}
+		applyRuns(page, content)
 	}
 }

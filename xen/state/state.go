@@ -69,8 +69,8 @@ func (p *Pages) fill(first, begin, end int, page func(i int) []byte) {
 }
 
 const (
-	// threadPages is the least work that is worth waking another thread for: 4 MiB.
-	threadPages = 1024
+	// threadPages is the least work that is worth waking another thread for: 4 MiB, in whole parts.
+	threadPages = 4 * PartPages
 	// maxThreads saturate the memory bus, and leave the other processors of a large dom0 to other guests.
 	maxThreads = 4
 )
@@ -103,7 +103,7 @@ func (p *Pages) Grow(n int) {
 func (p *Pages) Room() int { return cap(p.data) / PageBytes }
 
 // Prepare forgets the pages and makes room for at least n. It writes to new room once, because the kernel provides memory only at
-// the first write, which takes ten times as long as the copy.
+// the first write, and that takes far longer than the copy.
 func (p *Pages) Prepare(n int) {
 	p.Frames, p.Absent, p.data = p.Frames[:0], p.Absent[:0], p.data[:0]
 	if n <= p.Room() {
