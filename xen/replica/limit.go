@@ -22,7 +22,11 @@ type Memory interface {
 // A sender that understands limits sets extendedBit in the copy number of its Hello; earlier receivers only compare that number. A receiver that sees the
 // bit sends its limit in pages, marked by limitBit, before its first count of parts and whenever the limit changes. So each side learns the other's
 // version, and an earlier one sees nothing new.
+//
+// Compression is agreed in the same way: the sender sets compressBit beside extendedBit, and the receiver answers with it in its limit. To an earlier
+// receiver the bit is part of the copy number. All copies of a session have it, so their order stays the same.
 const (
+	compressBit = 1 << 62
 	extendedBit = 1 << 63
 	limitBit    = 1 << 63
 )
@@ -35,12 +39,13 @@ const (
 	EncodedPageBytes = PartBytes/state.PartPages + 1
 	// CachedPageBytes is for each page that is remembered for delta encoding, with its index.
 	CachedPageBytes = state.PageBytes + 96
-	// CachePages is the largest and the initial size of that cache: 32 MiB.
+	// CachePages is the size of that cache until Resize: 32 MiB.
 	CachePages = 8192
 )
 
 // receivedBytes returns the most memory that a part takes at a Receiver, decoded. A page without content has 8 bytes on the wire and an index of 40.
-func receivedBytes(size int64) int64 { return size + min(5*size, 64<<10) + 256 }
+// A pooled buffer is up to an eighth larger than the part.
+func receivedBytes(size int64) int64 { return size + size/8 + min(5*size, 64<<10) + 256 }
 
 // ledger is what one Receiver has reserved.
 type ledger struct {
@@ -126,10 +131,13 @@ func (r *Receiver) Close() {
 	l.wake()
 }
 
-// Release drops the checkpoint's pages and returns its memory. Machine stays valid.
+// Release drops the checkpoint's pages and returns its memory. Nobody may use its Changes afterwards. Machine stays valid.
 func (c *Checkpoint) Release() {
+	for _, body := range c.bodies {
+		recycle(body)
+	}
 	if c.from != nil {
 		c.from.account(c.bytes, -1)
 	}
-	c.Changes, c.from = nil, nil
+	c.Changes, c.bodies, c.from = nil, nil, nil
 }

@@ -1,15 +1,16 @@
 package replica
 
 import (
+	"bufio"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"net"
-	"slices"
 
 	"holdfast/engine/model"
+	"holdfast/xen/buffer"
 	"holdfast/xen/link"
 	"holdfast/xen/state"
 )
@@ -22,8 +23,9 @@ type Checkpoint struct {
 	Changes []*state.Changes
 	Machine state.Machine
 
-	from  *Receiver // that has reserved bytes for it
-	bytes int64
+	from   *Receiver // that has reserved bytes for it
+	bytes  int64
+	bodies [][]byte // the pooled buffers that Changes refer to
 }
 
 // Receiver takes the state of one guest in one session. Serve is called once for each connection, one at a time.
@@ -36,8 +38,8 @@ type Receiver struct {
 	Whole func(c *Checkpoint, m *model.Message)
 	// Memory bounds what the Receiver keeps, whatever the sender does; nil: nothing does.
 	Memory Memory
-	// Extended is that of the sender's Hello.
-	Extended bool
+	// Extended and Compress are those of the sender's Hello.
+	Extended, Compress bool
 
 	received uint64
 	open     Checkpoint
@@ -61,17 +63,18 @@ func (r *Receiver) ServeContext(ctx context.Context, conn net.Conn) error {
 	if r.refused != nil {
 		return r.refused
 	}
-	var passing []byte // for pages that the twin takes at once
+	in := bufio.NewReaderSize(conn, readAhead)
 	var told uint64
 	answer := binary.LittleEndian.AppendUint64(nil, r.Twin)
 	for ; ; answer = answer[:0] {
-		if limit := r.limit(); r.Extended && limit != told {
-			answer, told = binary.LittleEndian.AppendUint64(answer, limitBit|limit), limit
+		if limit := r.limitWord(); r.Extended && limit != told {
+			answer, told = binary.LittleEndian.AppendUint64(answer, limit), limit
 		}
-		if _, err := conn.Write(binary.LittleEndian.AppendUint64(answer, r.received)); err != nil {
+		answer = binary.LittleEndian.AppendUint64(answer, r.received)
+		if _, err := conn.Write(answer); err != nil {
 			return err
 		}
-		err := r.part(ctx, conn, &passing)
+		err := r.batch(ctx, in)
 		if errors.Is(err, ErrTooLarge) {
 			r.account(r.open.bytes, 0)
 			r.open, r.refused = Checkpoint{}, err
@@ -79,49 +82,101 @@ func (r *Receiver) ServeContext(ctx context.Context, conn net.Conn) error {
 		if err != nil {
 			return err
 		}
-		r.received++
 	}
+}
+
+// readAhead is more than a TLS record, so that the Receiver sees whether another part came with the present one.
+const readAhead = 32 << 10
+
+// limitWord returns the limit as it is sent.
+func (r *Receiver) limitWord() uint64 {
+	if r.Compress {
+		return limitBit | compressBit | r.limit()
+	}
+	return limitBit | r.limit()
+}
+
+// batch takes parts that are confirmed together: small ones that arrived at once, up to the end of a checkpoint.
+func (r *Receiver) batch(ctx context.Context, in *bufio.Reader) error {
+	for taken := int64(0); taken < batchBytes; {
+		head, err := r.readHead(in)
+		if err == nil {
+			err = r.part(ctx, in, head)
+		}
+		if err != nil {
+			return err
+		}
+		r.received++
+		if taken += partHead + head.size; head.kind == partMessage || in.Buffered() == 0 {
+			break
+		}
+	}
+	return nil
 }
 
 // largest is the size of the largest body of each kind of part.
 var largest = map[partKind]int64{partCopy: state.MostBytes, partPages: state.MostBytes, partMachine: largestPart, partMessage: 4 << 10}
 
-// part reads and takes one part. Nothing is allocated for it before its memory is reserved.
-func (r *Receiver) part(ctx context.Context, conn net.Conn, passing *[]byte) error {
-	var head [partHead]byte
-	if _, err := io.ReadFull(conn, head[:]); err != nil {
-		return err
+// header is what precedes the body of a part.
+type header struct {
+	kind       partKind
+	size       int64 // of the body, uncompressed
+	compressed bool
+}
+
+func (r *Receiver) readHead(in io.Reader) (header, error) {
+	var b [partHead]byte
+	if _, err := io.ReadFull(in, b[:]); err != nil {
+		return header{}, err
 	}
-	kind, size := partKind(head[4]), int64(binary.LittleEndian.Uint32(head[:]))-1
-	switch most, known := largest[kind]; {
+	h := header{kind: kindOf(b[:]), size: int64(binary.LittleEndian.Uint32(b[:])) - 1}
+	if plain := h.kind &^ compressedKind; r.Compress && plain != h.kind && plain.hasPages() {
+		h.kind, h.compressed = plain, true
+	}
+	switch most, known := largest[h.kind]; {
 	case !known:
-		return fmt.Errorf("%w: kind %d, of a later version", ErrPart, kind)
-	case size < 0 || size > most:
-		return fmt.Errorf("%w: %d bytes", ErrPart, size)
-	case kind == partCopy && r.copied:
-		return fmt.Errorf("%w: pages of the first copy after a checkpoint", ErrPart)
+		return h, fmt.Errorf("%w: kind %d, of a later version", ErrPart, h.kind)
+	case h.size < 0 || h.size > most:
+		return h, fmt.Errorf("%w: %d bytes", ErrPart, h.size)
+	case h.kind == partCopy && r.copied:
+		return h, fmt.Errorf("%w: pages of the first copy after a checkpoint", ErrPart)
 	}
-	bytes := receivedBytes(size)
+	return h, nil
+}
+
+// part reads and takes the body of a part. Nothing is allocated for it before its memory is reserved.
+func (r *Receiver) part(ctx context.Context, in io.Reader, h header) error {
+	bytes := receivedBytes(h.size)
 	if err := r.reserve(ctx, bytes); err != nil {
 		return err
 	}
-	var body []byte
-	if kind == partCopy {
-		body = slices.Grow((*passing)[:0], int(size))[:size]
-		*passing = body
-	} else {
-		body, *passing = make([]byte, size), nil
-	}
-	_, err := io.ReadFull(conn, body)
+	body, err := readBody(in, h)
 	if err == nil {
-		err = r.take(kind, body)
+		err = r.take(h.kind, body)
 	}
-	if err == nil && (kind == partPages || kind == partMachine) {
+	if err == nil && (h.kind == partPages || h.kind == partMachine) {
 		r.open.bytes += bytes
-	} else {
-		r.account(bytes, 0)
+		return nil
 	}
+	if h.kind.hasPages() {
+		recycle(body)
+	}
+	r.account(bytes, 0)
 	return err
+}
+
+// readBody reads pages into a pooled buffer. What is decoded from other parts outlives their checkpoint.
+func readBody(in io.Reader, h header) (body []byte, err error) {
+	if h.kind.hasPages() {
+		body = buffer.Get(int(h.size))
+	} else {
+		body = make([]byte, h.size)
+	}
+	if h.compressed {
+		return body, readBlocks(in, body)
+	}
+	_, err = io.ReadFull(in, body)
+	return body, err
 }
 
 func (r *Receiver) take(kind partKind, body []byte) error {
@@ -134,7 +189,7 @@ func (r *Receiver) take(kind partKind, body []byte) error {
 		if kind == partCopy {
 			return r.Write(changes)
 		}
-		r.open.Changes = append(r.open.Changes, changes)
+		r.open.Changes, r.open.bodies = append(r.open.Changes, changes), append(r.open.bodies, body)
 	case partMachine:
 		machine, err := decodeMachine(body)
 		if err != nil {

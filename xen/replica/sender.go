@@ -40,6 +40,8 @@ const (
 	partMessage                     // the engine's message
 )
 
+func (k partKind) hasPages() bool { return k == partCopy || k == partPages }
+
 const (
 	partHead = 5 // length with the kind, kind
 	// Window is how many parts of the first copy may be under way: they are kept until they are confirmed.
@@ -59,9 +61,11 @@ var (
 type Hello struct {
 	VM      model.VMID
 	Session uint64
-	Copy    uint64 // tells two copies in one session apart: the later one has the higher number; below 1<<63
+	Copy    uint64 // tells two copies in one session apart: the later one has the higher number; below 1<<62
 	// Extended says that the sender wants to know the receiver's limit. It sends absent ranges and the platform only if it is told.
 	Extended bool
+	// Compress asks whether the receiver can decompress. It counts only with Extended.
+	Compress bool
 }
 
 const helloBytes = 18
@@ -72,15 +76,19 @@ func (h Hello) encode() []byte {
 	if h.Extended {
 		h.Copy |= extendedBit
 	}
+	if h.Extended && h.Compress {
+		h.Copy |= compressBit
+	}
 	return binary.LittleEndian.AppendUint64(b, h.Copy)
 }
 
 func decodeHello(b []byte) Hello {
 	number := binary.LittleEndian.Uint64(b[10:])
-	return Hello{
-		VM: model.VMID(binary.LittleEndian.Uint16(b)), Session: binary.LittleEndian.Uint64(b[2:]),
-		Copy: number &^ extendedBit, Extended: number&extendedBit != 0,
+	h := Hello{VM: model.VMID(binary.LittleEndian.Uint16(b)), Session: binary.LittleEndian.Uint64(b[2:]), Copy: number}
+	if h.Extended = number&extendedBit != 0; h.Extended {
+		h.Copy, h.Compress = number&^(extendedBit|compressBit), number&compressBit != 0
 	}
+	return h
 }
 
 // Sender sends the state of one guest in one session.
@@ -90,7 +98,6 @@ type Sender struct {
 	progress func(epoch model.Epoch)
 	sent     func()
 	encoder  *state.Encoder // of checkpoints
-	cached   int            // pages that it remembers
 	window   int            // parts of the first copy that may be under way
 	ctx      context.Context
 	cancel   context.CancelFunc
@@ -104,6 +111,7 @@ type Sender struct {
 	limit     int                // pages of a checkpoint that the other end has room for; 0: it does not tell
 	epoch     model.Epoch        // the one that parts belong to; 0: the first copy
 	abandon   context.CancelFunc // ends the present connection, or the attempt to make one; nil: there is none
+	corked    bool               // less than a batch waits for the next Message
 	failure   error              // why it ended for good
 }
 
@@ -113,14 +121,14 @@ type part struct {
 	data  []byte
 }
 
-// recycle gives back the buffer of a part that was confirmed. Nobody writes it any more: it arrived.
-func (p part) recycle() { buffer.NewLease(p.data).Release() }
+// recycle gives back a pooled buffer that nobody uses any more. That holds for a part once it is confirmed: it arrived.
+func recycle(b []byte) { buffer.NewLease(b).Release() }
 
 // NewSender begins to connect. The end of ctx ends it, as Close does. dial finds a way to the other home. progress is
 // called when that has got more of a checkpoint, or of the first copy (0), and must not wait. sent is called when the
 // last byte of a checkpoint has left.
 func NewSender(ctx context.Context, hello Hello, dial func(ctx context.Context) (net.Conn, error), progress func(epoch model.Epoch), sent func()) *Sender {
-	s := &Sender{hello: hello, dial: dial, progress: progress, sent: sent, done: make(chan struct{})}
+	s := &Sender{hello: hello, dial: dial, progress: progress, sent: sent, encoder: &state.Encoder{}, done: make(chan struct{})}
 	s.Resize(Window, CachePages)
 	s.changed = sync.NewCond(&s.mu)
 	s.ctx, s.cancel = context.WithCancel(ctx)
@@ -131,13 +139,11 @@ func NewSender(ctx context.Context, hello Hello, dial func(ctx context.Context) 
 // Session returns the session that it belongs to.
 func (s *Sender) Session() uint64 { return s.hello.Session }
 
-// Resize sets how many parts of the first copy may be under way, and how many pages are remembered for delta encoding. Another size empties that cache.
+// Resize sets how many parts of the first copy may be under way, and how many pages are cached for delta encoding. What fits stays cached.
 // It is for the goroutine that calls Copy and Checkpoint.
 func (s *Sender) Resize(window, cachePages int) {
 	s.window = max(window, 1)
-	if s.encoder == nil || cachePages != s.cached {
-		s.encoder, s.cached = state.NewEncoder(cachePages), cachePages
-	}
+	s.encoder.Resize(cachePages)
 }
 
 // Limit returns how many pages a checkpoint should have at most. It is known when Twin has returned, unless the other home is of an earlier version.
@@ -187,6 +193,13 @@ func (s *Sender) Checkpoint(epoch model.Epoch, pages *state.Pages, machine *stat
 	s.add(appendMachine(newPart(partMachine, len(machine.Context)+len(machine.Devices)+len(machine.Platform)+32), machine))
 }
 
+// Cork holds small parts back until the next Message or Flush, so that a small checkpoint leaves in one write with its message.
+func (s *Sender) Cork() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.corked = true
+}
+
 // Message sends the engine's word that a checkpoint is whole.
 func (s *Sender) Message(m *model.Message) { s.add(link.Encode(newPart(partMessage, 128), m)) }
 
@@ -198,12 +211,16 @@ func (s *Sender) pages(kind partKind, encoder *state.Encoder, pages *state.Pages
 		s.add(part)
 		first += n
 	}
-	for first := 0; first < pages.Len(); {
-		room := state.MostBytes - max(first+state.PartPages-pages.Len(), 0)*state.PageBytes
-		part, n := encoder.Encode(newPart(kind, room), pages, first)
-		s.add(part)
-		first += n
+	encoder.EncodeAll(pages, func(room int) []byte { return newPart(kind, room) }, func(part []byte) { s.add(trim(part)) })
+}
+
+// trim moves a part that uses little of its buffer to a smaller one. The large one then serves the next part.
+func trim(part []byte) []byte {
+	if len(part) > cap(part)/8 {
+		return part
 	}
+	defer recycle(part)
+	return append(buffer.Get(len(part))[:0], part...)
 }
 
 func newPart(kind partKind, room int) []byte {
@@ -216,6 +233,7 @@ func (s *Sender) add(data []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.kept = append(s.kept, part{s.epoch, data})
+	s.corked = s.corked && kindOf(data) != partMessage
 	s.changed.Broadcast()
 }
 
@@ -236,6 +254,8 @@ func (s *Sender) Twin() (uint64, error) {
 // Flush returns when the twin has everything that was sent.
 func (s *Sender) Flush() error {
 	s.mu.Lock()
+	s.corked = false
+	s.changed.Broadcast()
 	for len(s.kept) > 0 && s.ctx.Err() == nil {
 		s.changed.Wait()
 	}
@@ -318,7 +338,7 @@ func (s *Sender) connect() error {
 	if err != nil {
 		return fmt.Errorf("the other host does not accept the memory copy: %w", err)
 	}
-	received, err := s.readCount(r)
+	received, compress, err := s.readCount(r)
 	if err != nil {
 		return err
 	}
@@ -334,7 +354,7 @@ func (s *Sender) connect() error {
 	failed := make(chan error, 1)
 	go func() {
 		for {
-			n, err := s.readCount(r)
+			n, _, err := s.readCount(r)
 			if err != nil {
 				failed <- err
 				_ = conn.Close() // ends the writing
@@ -346,20 +366,22 @@ func (s *Sender) connect() error {
 			s.confirm(n)
 		}
 	}()
-	err = s.write(conn, received, failed)
+	err = s.write(&partWriter{conn: conn, compress: compress}, received, failed)
 	_ = conn.Close()
 	return errors.Join(err, <-failed)
 }
 
-// readCount returns the next count of parts, and takes the limits that come before it.
-func (s *Sender) readCount(r io.Reader) (uint64, error) {
+// readCount returns the next count of parts, and takes the limits that come before it. compress says that one of them offered
+// to decompress.
+func (s *Sender) readCount(r io.Reader) (count uint64, compress bool, _ error) {
 	for {
 		word, err := readWord(r)
 		if err != nil || word&limitBit == 0 {
-			return word, err
+			return word, compress, err
 		}
+		compress = compress || word&compressBit != 0
 		s.mu.Lock()
-		s.limit = int(min(max(word&^limitBit, 1), math.MaxInt32))
+		s.limit = int(min(max(word&^(limitBit|compressBit), 1), math.MaxInt32))
 		s.mu.Unlock()
 	}
 }
@@ -376,7 +398,7 @@ func (s *Sender) confirm(n uint64) {
 	var newest part
 	for s.confirmed < n && len(s.kept) > 0 {
 		if newest.data != nil {
-			newest.recycle()
+			recycle(newest.data)
 		}
 		newest, s.kept[0] = s.kept[0], part{}
 		s.kept = s.kept[1:]
@@ -386,34 +408,6 @@ func (s *Sender) confirm(n uint64) {
 	s.mu.Unlock()
 	if newest.data != nil {
 		s.progress(newest.epoch)
-		newest.recycle()
-	}
-}
-
-// write sends the parts after the first sent ones as they come.
-func (s *Sender) write(conn net.Conn, sent uint64, failed chan error) error {
-	for {
-		s.mu.Lock()
-		for s.ctx.Err() == nil && len(failed) == 0 && sent >= s.confirmed+uint64(len(s.kept)) {
-			s.changed.Wait()
-		}
-		if s.ctx.Err() != nil || len(failed) > 0 {
-			s.mu.Unlock()
-			return nil
-		}
-		if sent < s.confirmed {
-			s.mu.Unlock()
-			return ErrForgotten // it confirmed parts that it never got
-		}
-		next := s.kept[sent-s.confirmed]
-		whole := partKind(next.data[partHead-1]) == partMessage // now: its buffer belongs to others once it is confirmed
-		s.mu.Unlock()
-		if _, err := conn.Write(next.data); err != nil {
-			return err
-		}
-		if whole {
-			s.sent()
-		}
-		sent++
+		recycle(newest.data)
 	}
 }
