@@ -22,11 +22,11 @@ const (
 // capture suspends the guest and takes its state into c.pages and machine. The guest resumes, unless the capture is final and
 // succeeds. full says that it completes the first copy.
 func (c *copier) capture(epoch model.Epoch, full, final bool) (machine state.Machine, err error) {
-	began := time.Now()
 	if c.memory == nil || c.sender.Load() == nil {
 		return machine, errors.New("there was no first copy")
 	}
-	c.beginCheckpoint()
+	c.beginCheckpoint(full)
+	began := time.Now()
 	if err := c.suspend(); err != nil {
 		return machine, err
 	}
@@ -45,11 +45,22 @@ func (c *copier) capture(epoch model.Epoch, full, final bool) (machine state.Mac
 		err = errors.Join(err, c.memory.GoOn())
 		c.Env.At(api.StageEpochStarted)
 	}
-	c.pause = time.Since(began)
+	if c.pause = time.Since(began); err == nil {
+		c.cost.addCheckpoint(c.pause)
+	}
 	c.Env.Metrics.Checkpoint(c.Env.Name, suspended.Sub(began), copied.Sub(suspended), time.Since(copied))
 	c.Env.Node.Log().Debug("checkpoint", "vm", c.Env.Name, "epoch", epoch, "pages", c.pages.Len(),
 		"suspend", suspended.Sub(began), "copy", copied.Sub(suspended), "resume", time.Since(copied))
 	return machine, err
+}
+
+// send encodes and queues the checkpoint that capture has taken. The guest runs meanwhile.
+func (c *copier) send(epoch model.Epoch, machine *state.Machine) {
+	sender := c.sender.Load()
+	sender.Cork()
+	sender.Checkpoint(epoch, &c.pages, machine)
+	c.unannounced = epoch
+	c.encoding.Store(false)
 }
 
 func (c *copier) suspend() error {

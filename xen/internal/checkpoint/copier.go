@@ -36,6 +36,8 @@ type shared struct {
 	sender    atomic.Pointer[replica.Sender] // only the worker replaces it
 	link      atomic.Int32                   // for the next connection
 	capturing atomic.Bool
+	encoding  atomic.Bool // the engine may have heard of a checkpoint that is not queued in full yet
+	cost      cost
 	progress  progress
 	throttle  throttle
 }
@@ -50,8 +52,9 @@ func (c *copier) connect(session uint64, to model.NodeID) {
 		conn, err := c.Links.Dial(ctx, to, l)
 		if err != nil {
 			c.link.CompareAndSwap(int32(l), int32((l+1)%model.NumLinks)) // try another one, unless the loop has chosen
+			return nil, err
 		}
-		return conn, err
+		return meteredConn{conn, &c.cost}, nil
 	}
 	var reported time.Time
 	confirmed := func(epoch model.Epoch) {
@@ -61,7 +64,7 @@ func (c *copier) connect(session uint64, to model.NodeID) {
 			c.Env.Later(model.Event{Kind: model.EventProgress, ID: session, Epoch: epoch})
 		}
 	}
-	hello := replica.Hello{VM: c.Env.ID, Session: session, Copy: uint64(c.Env.Node.Now()), Extended: true}
+	hello := replica.Hello{VM: c.Env.ID, Session: session, Copy: uint64(c.Env.Node.Now()), Extended: true, Compress: true}
 	c.sender.Store(replica.NewSender(c.ctx, hello, dial, confirmed, func() { c.Env.At(api.StageSent) }))
 }
 
@@ -78,6 +81,7 @@ func (c *copier) stopSending() {
 func (c *copier) close() {
 	c.stopSending()
 	c.buffers.close()
+	c.cost.reset()
 	if c.memory != nil {
 		c.Env.Failed("stop logging dirty pages", c.memory.Close())
 		c.memory, c.twin = nil, 0

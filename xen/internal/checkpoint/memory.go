@@ -72,14 +72,21 @@ func (b *sendBuffers) resize(bytes int64) error {
 
 // cachePages returns the size of the delta cache that the present share allows.
 func (b *sendBuffers) cachePages() int {
-	return int(min(b.account.Share()/4/replica.CachedPageBytes, replica.CachePages))
+	return int(b.account.Share() / 4 / replica.CachedPageBytes)
 }
+
+// pageLimit returns how many pages a checkpoint may have to stay within the share, with an eighth more room than it needs.
+func (b *sendBuffers) pageLimit() int {
+	room := b.account.Share() - int64(b.cachePages())*replica.CachedPageBytes
+	return max(int(room/(state.PageBytes*9/8+replica.EncodedPageBytes)), minPageLimit)
+}
+
+// roomLimit returns for how many pages the source may keep room. It is above the limit, which a throttled guest overshoots a little.
+func (b *sendBuffers) roomLimit() int { return b.pageLimit() * 9 / 8 }
 
 // pageLimit returns how many pages a checkpoint may have to stay within the VM's share on both hosts.
 func (c *copier) pageLimit(sender *replica.Sender) int {
-	b := &c.buffers
-	room := b.account.Share() - int64(b.cachePages())*replica.CachedPageBytes
-	limit := int(room / (state.PageBytes + replica.EncodedPageBytes))
+	limit := c.buffers.pageLimit()
 	if theirs, known := sender.Limit(); known {
 		limit = min(limit, theirs)
 	}
@@ -102,21 +109,47 @@ func (c *copier) reserveWindow() error {
 	return nil
 }
 
-// beginCheckpoint empties the pages, and gives back what the present share no longer covers.
-func (c *copier) beginCheckpoint() {
-	b := &c.buffers
-	if c.pages.Reset(); b.staged > c.pageLimit(c.sender.Load()) {
+// beginCheckpoint empties the pages, gives back what the present share no longer covers, and makes room for the next checkpoint
+// while the guest still runs. full says that it completes the first copy.
+func (c *copier) beginCheckpoint(full bool) {
+	b, sender := &c.buffers, c.sender.Load()
+	limit, expected := b.roomLimit(), max(c.pages.Len(), int(c.throttle.dirty.Load()))
+	if full {
+		expected += len(c.missing)
+	}
+	c.pages.Reset()
+	if b.staged = min(b.staged, c.pages.Room()); b.staged > limit {
 		c.pages, b.staged = state.Pages{}, 0
 	}
 	b.cache = b.cachePages()
-	c.sender.Load().Resize(replica.Window, b.cache)
+	sender.Resize(replica.Window, b.cache)
+	// Without this room the checkpoint may still fit, so it is for stage to fail.
+	if room := stagingRoom(b.staged, expected, limit); room > b.staged && b.resize(b.bytes(room, 0, 0)) == nil {
+		b.staged = room
+		c.pages.Prepare(room)
+	}
+}
+
+// stagingRoom returns for how many pages to have room, given the present room and the pages that a checkpoint is expected to have. The
+// guest dirties more until it is suspended, so some room is spare. It grows in large steps, so that it rarely has to.
+// For a checkpoint above the limit it does not grow, because that room would be replaced at once.
+func stagingRoom(room, expected, limit int) int {
+	if room >= expected+expected/8+minPageLimit || expected > limit {
+		return room
+	}
+	return min(expected+expected/2+2*minPageLimit, limit)
+}
+
+// bytes returns the memory for the cache, for room for staged pages, and for an encoded checkpoint of so many pages and other bytes.
+func (b *sendBuffers) bytes(staged, pages, other int) int64 {
+	return int64(b.cache)*replica.CachedPageBytes + int64(staged)*state.PageBytes + int64(pages)*replica.EncodedPageBytes + 2*int64(other)
 }
 
 // reserveCheckpoint makes room for a checkpoint of so many pages, and of other bytes besides. The one before is confirmed, so its parts are gone.
 func (c *copier) reserveCheckpoint(pages, other int) error {
 	b := &c.buffers
 	staged := max(b.staged, pages)
-	err := b.resize(int64(b.cache)*replica.CachedPageBytes + int64(staged)*state.PageBytes + int64(pages)*replica.EncodedPageBytes + 2*int64(other))
+	err := b.resize(b.bytes(staged, pages, other))
 	if err == nil {
 		b.staged = staged
 	}

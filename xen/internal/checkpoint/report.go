@@ -49,10 +49,12 @@ const lately = 30 * time.Second
 func (s *Source) Status() Status {
 	r, p := &s.report, &s.copier.progress
 	percent, copying := p.percent()
-	return Status{
+	status := Status{
 		SuspendTimedOut: r.suspendTimedOut, Throttled: !r.pausedAt.IsZero(), Overflowed: time.Since(r.overflowAt) < lately,
 		Copying: copying, CopyPercent: percent, CopyRemaining: p.remaining(),
 	}
+	s.copier.cost.fill(&status)
+	return status
 }
 
 // Poll brings events and metrics up to date with the throttle.
@@ -66,6 +68,7 @@ func (s *Source) Poll() {
 				"A faster link between the hosts, or more memory for checkpoints on both, lets it run faster.", env.Name)
 		}
 		r.pausedAt = time.Now()
+		s.copier.cost.addThrottled(more)
 	case !r.pausedAt.IsZero() && time.Since(r.pausedAt) > lately:
 		r.pausedAt = time.Time{}
 		env.Say(events.Detail, "unthrottled", "%s is no longer throttled.", env.Name)

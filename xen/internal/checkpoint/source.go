@@ -113,15 +113,18 @@ func (s *Source) Capture(e *model.Effect) {
 			if !final {
 				c.limitEpoch(0)
 			}
-			c.sender.Load().Checkpoint(epoch, &c.pages, &machine)
-			c.unannounced = epoch
 		}
+		// The guest's disk requests wait for the event, so it goes first. The MsgCheckpoint that it causes queues behind this job.
+		c.encoding.Store(err == nil)
 		env.Node.Post(func() {
 			s.reportSuspend(err)
 			s.reportOverflow(err)
 			env.Step(ev)
 			c.guest.Captured()
 		})
+		if err == nil {
+			c.send(epoch, &machine)
+		}
 		s.checkBroken(err)
 	})
 }
@@ -143,12 +146,14 @@ func errorFlag(err error) model.Flags {
 func (s *Source) Announce(l model.Link, m *model.Message) {
 	c, message := s.copier, *m
 	way := s.cfg.Env.Node.StreamWay(m.To, l)
+	encoding := c.encoding.Load()
 	s.cfg.Worker.Add(func() {
 		switch sender := c.sender.Load(); {
 		case sender == nil:
 		case c.unannounced == message.Epoch:
 			c.unannounced = 0
 			sender.Message(&message)
+		case encoding: // a repeat, but the message has only just left: the connection is not to blame
 		default: // nothing got through for a while, or the acknowledgement was lost
 			c.link.Store(int32(way))
 			sender.Again()

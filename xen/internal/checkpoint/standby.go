@@ -91,13 +91,13 @@ func (s *Standby) Admit(hello replica.Hello) *Stream {
 	case runner.StreamBegins:
 		s.closeReceiver()
 		s.cfg.Worker.Add(func() { s.image.epoch = 0 })
-		s.receiver = s.newReceiver(id, hello.Extended)
+		s.receiver = s.newReceiver(id, hello)
 		s.gate.admit(s.receiver)
 	}
 	return &Stream{s, s.receiver}
 }
 
-func (s *Standby) newReceiver(id runner.StreamID, extended bool) *replica.Receiver {
+func (s *Standby) newReceiver(id runner.StreamID, hello replica.Hello) *replica.Receiver {
 	env := s.cfg.Env
 	write := func(changes *state.Changes) error {
 		err := s.image.domain.Write(changes)
@@ -117,7 +117,9 @@ func (s *Standby) newReceiver(id runner.StreamID, extended bool) *replica.Receiv
 			env.Node.Step(&model.Event{Kind: model.EventMessage, Message: *m})
 		})
 	}
-	return &replica.Receiver{Twin: s.number, Memory: receiveMemory{s.cfg.Account}, Extended: extended, Write: write, Whole: complete}
+	return &replica.Receiver{
+		Twin: s.number, Memory: receiveMemory{s.cfg.Account}, Extended: hello.Extended, Compress: hello.Compress, Write: write, Whole: complete,
+	}
 }
 
 // closeReceiver returns the memory of all that has arrived, after the checkpoints that are being applied.

@@ -17,6 +17,7 @@ import (
 type throttle struct {
 	progress atomic.Pointer[time.Time] // when the other home last confirmed something
 	paused   atomic.Int64              // total of all pauses, in nanoseconds
+	dirty    atomic.Int64              // pages at the last poll
 
 	mu     iolock.Mutex
 	rule   *throttleRule // nil: the guest runs freely
@@ -97,6 +98,7 @@ func (t *throttle) poll(r *throttleRule) {
 		t.unpause()
 		return // the next rule tries again, and checkpoints are bounded without it
 	}
+	t.dirty.Store(int64(dirty))
 	now, allowance := time.Now(), r.allowance()
 	if 2*dirty >= allowance {
 		t.busy = now
