@@ -3,8 +3,10 @@ package operate
 import (
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/encoding/protojson"
 
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
@@ -69,6 +71,28 @@ func TestMalformedSettings(t *testing.T) {
 		_, stderr, code := holdfast(t, "unused", strings.Fields(line)...)
 		require.Equal(t, exitUsage, code, line)
 		require.Contains(t, stderr, want, line)
+	}
+}
+
+func TestEveryMemberShowsTheCost(t *testing.T) { daemontest.Virtual(t, testEveryMemberShowsTheCost) }
+
+func testEveryMemberShowsTheCost(t *testing.T) {
+	p := daemontest.Start(t)
+	p.A.Protect("db", "ft")
+	p.W.Await(func(s *v1.StatusResponse) bool { return len(s.Vms) == 1 && s.Redundant })
+	succeeds(t, p.A, "set", "db", "latency-target=30")
+	var last uint64
+	for end := time.Now().Add(3 * time.Second); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
+		counted(t, p, &last)
+	}
+	for _, m := range []*daemontest.Member{p.A, p.B, p.W} {
+		var s v1.StatusResponse
+		require.NoError(t, protojson.Unmarshal([]byte(succeeds(t, m, "status", "db", "--json")), &s))
+		cost := s.Vms[0].Cost
+		require.Positive(t, cost.GetCheckpointsPerSecond())
+		require.Positive(t, cost.GetBytesPerSecond())
+		require.Positive(t, cost.GetAddedLatencyP99Ms())
+		require.Contains(t, succeeds(t, m, "status", "db"), "ms p99 (target: 30 ms)")
 	}
 }
 
