@@ -105,6 +105,8 @@ func Timing(s *script.Script) sim.Timing {
 	t.AckTimeout = s.Value(script.SettingAckTimeout)
 	t.EpochMax = s.Value(script.SettingEpochMax)
 	t.Epoch = s.Value(script.SettingEpoch)
+	t.EpochIdle = s.Value(script.SettingEpochIdle)
+	t.Gather = s.Value(script.SettingGather)
 	return t
 }
 

@@ -66,6 +66,9 @@ type Member struct {
 	Settings string
 	// Patience is how many times longer it waits for a silent member, from the next Start on.
 	Patience int
+	// ShortEpochs gives it the daemon's own least epoch in place of 50 ms, from the next Start on. An in-memory guest suspends at no
+	// cost, so a client that asks in a loop then causes up to a thousand checkpoints a second.
+	ShortEpochs bool
 	// Quiet is that of daemon.Config, from the next Start on.
 	Quiet bool
 	// CheckpointMemory is that of daemon.Config, from the next Start on.
@@ -327,6 +330,9 @@ func (m *Member) config() daemon.Config {
 	cfg := daemon.NewConfig(m.identity, m.addresses)
 	cfg.Engine.Timing.SuspectAfter = 3 * time.Second // a busy machine must not take a slow member for a dead one
 	cfg.Engine.Mirror.Compare = 10 * time.Second     // a test does not take a week
+	if !m.ShortEpochs {
+		cfg.Engine.Pair.Epoch = 50 * time.Millisecond
+	}
 	cfg.BePatient(m.Patience)
 	cfg.CheckpointMemory = m.CheckpointMemory
 	cfg.Engine.Protocol = m.Protocol
