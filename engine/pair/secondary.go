@@ -48,6 +48,9 @@ func (s *Secondary) HandedOver() bool { return s.final && s.newest != 0 }
 // Landed reports that the disk has what belongs to it by the newest checkpoint, so that the VM can go on from there.
 func (s *Secondary) Landed() bool { return s.landed == s.newest }
 
+// NewestApplied returns the newest checkpoint whose disk writes are on the disk, or 0.
+func (s *Secondary) NewestApplied() model.Epoch { return s.landed }
+
 // Applied tells that the disk writes of the checkpoint epoch are on the disk.
 func (s *Secondary) Applied(epoch model.Epoch) { s.landed = max(s.landed, epoch) }
 

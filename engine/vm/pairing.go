@@ -28,9 +28,9 @@ type pairing struct {
 
 	latencyTarget time.Duration // it outlasts the instance
 
-	followed followed   // as secondary
-	joined   uint64     // as secondary: session in which the copy joined
-	landBy   model.Time // when the copy counts as failed if the writes of a checkpoint are not on it
+	followed followed // as secondary
+	joined   uint64   // as secondary: session in which the copy joined
+	applyBy  applyDeadline
 }
 
 // followed is the newest session that a replica here followed, in this life.
@@ -221,9 +221,11 @@ func (p *pairing) landed(ev *model.Event) {
 		p.disk.replica.Applied(seq, p.out())
 	}
 	if before {
-		p.landBy = p.now().Add(openPatience * p.disk.space().IOTimeout)
+		p.applyBy = applyDeadline{ev.Epoch, p.now().Add(p.applyPatience())}
 	}
 }
+
+func (p *pairing) applyPatience() time.Duration { return openPatience * p.disk.space().IOTimeout }
 
 // poll seals the checkpoint that waits for disk writes, once the copy has received them.
 func (p *pairing) poll() { p.secondary.Poll(p.disk.replica.Received(), p.out()) }

@@ -23,7 +23,8 @@ func (v *VM) reconcileSecondary() {
 func (v *VM) keepCopy() {
 	d, p := &v.disk, &v.pairing
 	if d.replica != nil && !p.secondary.Landed() {
-		if v.lookAgain(p.landBy); v.now() >= p.landBy {
+		missed := p.applyBy.missed(v.now(), p.secondary.NewestApplied(), p.secondary.Newest(), p.applyPatience())
+		if v.lookAgain(p.applyBy.at); missed {
 			d.refused()
 		}
 	}
