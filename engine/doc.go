@@ -81,7 +81,8 @@
 //	vm/run.go           whether the guest stays suspended, for the other home to go on with
 //	vm/pairing.go       brings disk and memory of an epoch together, on both homes
 //	vm/balks.go         has a guest rest that did not stand still
-//	pair/capture.go     how long an epoch lasts; has it captured, then sends it
+//	pair/capture.go     has the epoch captured, then sends it
+//	pair/schedule.go    how long an epoch lasts
 //	mirror/primary.go   which write is the last of the epoch
 //	receive.go          gives the VM what the other home says
 //	pair/secondary.go   when the checkpoint has all its disk writes, and is acknowledged
