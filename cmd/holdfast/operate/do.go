@@ -175,6 +175,10 @@ var errLate = fmt.Errorf("the time is over")
 
 // interrupted tells an end before the answer from a member that does not give one. code is for the latter, and stands says what became of the order.
 func (o *ordering) interrupted(ctx context.Context, err error, code int, stands string) error {
+	// The member gets the deadline rounded down to milliseconds, so a call can fail because of it just before ctx ends.
+	if deadline, has := ctx.Deadline(); has && time.Until(deadline) <= time.Millisecond {
+		<-ctx.Done()
+	}
 	switch {
 	case context.Cause(ctx) == errLate:
 		return &Exit{exitUnfinished, "not finished within " + o.within.String() + "; " + stands}
