@@ -36,7 +36,7 @@ func TestConfigValidate(t *testing.T) {
 		"no repetition":        {func(c *engine.Config) { c.Timing.ProposeEvery = 0 }, "ProposeEvery"},
 		"no reports":           {func(c *engine.Config) { c.Timing.ReportEvery = 0 }, "ReportEvery"},
 		"no repair":            {func(c *engine.Config) { c.Timing.RepairEvery = 0 }, "RepairEvery"},
-		"negative gather":      {func(c *engine.Config) { c.Pair.Gather = -1 }, "must not be negative"},
+		"negative idle epoch":  {func(c *engine.Config) { c.Pair.EpochIdle = -1 }, "must not be negative"},
 		"no epoch":             {func(c *engine.Config) { c.Pair.Epoch = 0 }, "pair timing"},
 		"time-out too short":   {func(c *engine.Config) { c.Pair.AckTimeout = c.Pair.Resend - 1 }, "AckTimeout"},
 		"no extents":           {func(c *engine.Config) { c.Mirror.Extents = 0 }, "Extents"},

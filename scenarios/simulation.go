@@ -106,7 +106,6 @@ func Timing(s *script.Script) sim.Timing {
 	t.EpochMax = s.Value(script.SettingEpochMax)
 	t.Epoch = s.Value(script.SettingEpoch)
 	t.EpochIdle = s.Value(script.SettingEpochIdle)
-	t.Gather = s.Value(script.SettingGather)
 	return t
 }
 

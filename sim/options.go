@@ -51,7 +51,6 @@ type Timing struct {
 	Compare    time.Duration // default a week
 	Lease      lease.Config  // default lease.Default
 	EpochIdle  time.Duration // default 0: EpochMax
-	Gather     time.Duration // default 0: no wait
 }
 
 // VM is one protected machine and its clients.
@@ -145,7 +144,7 @@ func (o *Options) engineConfig(id model.NodeID) engine.Config {
 	pair := engine.DefaultPair()
 	pair.Epoch, pair.AckTimeout = o.Timing.Epoch, o.Timing.AckTimeout
 	pair.EpochMax = max(o.Timing.EpochMax, pair.Epoch)
-	pair.EpochIdle, pair.Gather = o.Timing.EpochIdle, o.Timing.Gather
+	pair.EpochIdle = o.Timing.EpochIdle
 	pair.Resend = min(pair.Resend, pair.AckTimeout)
 	return engine.Config{
 		ID: id, Hosts: hosts, Witnesses: witnesses, Witness: int(id) > len(o.Hosts), Contacts: contacts, Voters: o.Voters, Seed: o.Seed, Timing: o.Timing.Engine, Lease: o.Timing.Lease, Pair: pair,

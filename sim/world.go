@@ -114,7 +114,7 @@ func (t Timing) withDefaults() Timing {
 	if t.Lease.Timeout != 0 {
 		d.Lease = t.Lease
 	}
-	d.EpochIdle, d.Gather = t.EpochIdle, t.Gather
+	d.EpochIdle = t.EpochIdle
 	return d
 }
 

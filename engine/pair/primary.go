@@ -31,9 +31,6 @@ type Timing struct {
 	// EpochIdle takes the place of EpochMax for a guest that sends nothing, writes nothing and changes few pages (IdlePages). A broken
 	// stream may go unnoticed for that long, and a failover sets the guest back by up to that time. 0: EpochMax.
 	EpochIdle time.Duration
-	// Gather is the longest time for which the guest keeps running after a release, so that its replies to the clients' next requests
-	// share one checkpoint. The wait is half of the last pause, so only a guest that is slow to suspend has one. 0: no wait.
-	Gather time.Duration
 }
 
 // State is the primary's side of the pair.
@@ -216,7 +213,7 @@ func (p *Primary) Ack(now model.Time, m *model.Message, gen model.Gen, out *mode
 	if p.sent.Kind == 0 || p.staging() || m.From != p.partner || m.Session != p.session || m.Epoch != p.sent.Epoch {
 		return
 	}
-	p.acked, p.schedule.releasedAt = m.Epoch, now
+	p.acked = m.Epoch
 	p.sent.Kind = 0
 	p.observe(now.Sub(p.sentAt))
 	p.resendAt = model.Never

@@ -22,18 +22,15 @@ const (
 //	asked     resumed   staged    acknowledged
 //	  ├─ pause ─┼─ encode ─┼─ send ─┤
 //	            ├─ Epoch, or half the pause ─►|     the earliest end
-//	                                ├─ gather ─►|   the earliest end for output, if the acknowledgement released some
 //	            ├─ EpochMax or EpochIdle, less if many pages change ─────────►|   the latest end
 type schedule struct {
 	target time.Duration // the VM's latency target; 0: automatic
 
 	// Of the last checkpoint.
-	askedAt    model.Time    // when the guest was asked to suspend
-	pause      time.Duration // how long it did not run from then on
-	staging    time.Duration // how long it took from then on until the checkpoint could be sent
-	perPage    time.Duration // the length of its epoch, divided by its pages; negative: that sets no bound
-	hadOutput  bool
-	releasedAt model.Time // when it was acknowledged
+	askedAt model.Time    // when the guest was asked to suspend
+	pause   time.Duration // how long it did not run from then on
+	staging time.Duration // how long it took from then on until the checkpoint could be sent
+	perPage time.Duration // the length of its epoch, divided by its pages; negative: that sets no bound
 
 	// Of the running epoch.
 	beganAt  model.Time
@@ -42,9 +39,9 @@ type schedule struct {
 	quiet    int        // checkpoints since the guest's last activity, up to idleAfter+1
 }
 
-// asked notes that the running epoch ends, with or without output.
-func (s *schedule) asked(now model.Time, output bool) {
-	s.askedAt, s.pause, s.hadOutput, s.full = now, 0, output, false
+// asked notes that the running epoch ends.
+func (s *schedule) asked(now model.Time) {
+	s.askedAt, s.pause, s.full = now, 0, false
 	s.quiet = min(s.quiet+1, idleAfter+1) // the first of them covers the activity itself
 }
 
@@ -71,10 +68,6 @@ func (s *schedule) end(t *Timing, output bool, ack time.Duration) model.Time {
 		return earliest
 	case !output:
 		return max(earliest, latest)
-	}
-	// A wait that is shorter than Epoch would gather little, and a timer would overshoot it.
-	if gather := min(t.Gather, s.pause/leastWork); s.hadOutput && gather >= t.Epoch {
-		earliest = max(earliest, s.releasedAt.Add(gather))
 	}
 	if s.target == 0 {
 		return earliest

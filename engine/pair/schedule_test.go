@@ -14,7 +14,7 @@ const ms = time.Millisecond
 
 // daemonTiming has the daemon's values.
 var daemonTiming = Timing{
-	Epoch: ms, Gather: 200 * ms, EpochMax: time.Second, EpochIdle: 10 * time.Second, DirtyPages: 4096,
+	Epoch: ms, EpochMax: time.Second, EpochIdle: 10 * time.Second, DirtyPages: 4096,
 	Resend: 2 * time.Second, AckTimeout: 10 * time.Second,
 }
 
@@ -87,10 +87,7 @@ func TestEndOfAnEpoch(t *testing.T) {
 		"free checkpoints do not spin": {cost{}, func(p *clocked) { p.reply(); p.output() }, ms},
 		"encoding is no pause":         {cost{pause: ms, encode: 100 * ms}, func(p *clocked) { p.reply(); p.output() }, 0},
 		"half a pause of work":         {cost{pause: 100 * ms, send: 10 * ms}, (*clocked).output, 40 * ms},
-		"replies gather":               {slowGuest, func(p *clocked) { p.reply(); p.output() }, 75 * ms},
-		"gathering is bounded":         {cost{pause: time.Second, send: time.Second}, func(p *clocked) { p.reply(); p.output() }, 200 * ms},
-		"nothing was released":         {slowGuest, (*clocked).output, 0},
-		"a late reply does not gather": {slowGuest, func(p *clocked) { p.reply(); p.sleep(80 * ms); p.output() }, 0},
+		"output of a slow guest":       {slowGuest, func(p *clocked) { p.reply(); p.output() }, 0},
 
 		"no output":            {fastGuest, (*clocked).checkpoint, time.Second - sinceResume},
 		"not idle yet":         {fastGuest, func(p *clocked) { p.reply(); p.pages = 0; p.checkpoint() }, time.Second - sinceResume},
@@ -103,7 +100,7 @@ func TestEndOfAnEpoch(t *testing.T) {
 
 		"target":                 {fastGuest, func(p *clocked) { p.target(50 * ms); p.output() }, 48 * ms},
 		"target of oldest reply": {fastGuest, func(p *clocked) { p.target(50 * ms); p.output(); p.sleep(8 * ms); p.output() }, 40 * ms},
-		"target below the cost":  {slowGuest, func(p *clocked) { p.target(ms); p.reply(); p.output() }, 75 * ms},
+		"target below the cost":  {slowGuest, func(p *clocked) { p.target(ms); p.reply(); p.output() }, 0},
 		"target is removed":      {fastGuest, func(p *clocked) { p.target(50 * ms); p.output(); p.target(0) }, 0},
 		"target beyond EpochMax": {fastGuest, func(p *clocked) { p.target(time.Hour); p.output() }, time.Second - sinceResume},
 		"full despite a target":  {fastGuest, func(p *clocked) { p.target(50 * ms); p.output(); p.Full(p.now) }, 0},
@@ -146,24 +143,4 @@ func TestScheduleKeepsItsBounds(t *testing.T) {
 			}
 		}
 	})
-}
-
-// Clients that wait for each reply ask again when it is released. If the guest is suspended before it has answered them all, the
-// others wait for one more checkpoint.
-func TestRepliesOfASlowGuestShareACheckpoint(t *testing.T) {
-	const clients, serve, rounds = 50, ms, 20
-	served := func(gather time.Duration) (replies int) {
-		p := newClocked(slowGuest)
-		p.timing.Gather = gather
-		for range rounds {
-			released := p.now
-			p.sleep(serve)
-			p.output()
-			replies += min(clients, int(p.captureAt.Sub(released)/serve))
-			p.checkpoint()
-		}
-		return replies
-	}
-	require.Equal(t, 1+(rounds-1)*clients, served(daemonTiming.Gather), "all but those of the first round, which no release preceded")
-	require.Equal(t, rounds, served(0))
 }

@@ -25,7 +25,7 @@ func engineConfig(i *member.Identity) engine.Config {
 	timing.ProposeEvery, timing.ColdStartAfter = 500*time.Millisecond, 30*time.Second
 	pair := engine.DefaultPair()
 	pair.AckTimeout, pair.Resend = 10*time.Second, 2*time.Second
-	pair.Epoch, pair.Gather, pair.EpochMax, pair.EpochIdle = time.Millisecond, 200*time.Millisecond, time.Second, 10*time.Second
+	pair.Epoch, pair.EpochMax, pair.EpochIdle = time.Millisecond, time.Second, 10*time.Second
 	c := engine.Config{
 		ID: i.ID, Hosts: model.Nodes(i.Founder), Witness: i.Role == member.Witness && i.ID != i.Founder,
 		Seed: uint64(i.ID), Timing: timing, Pair: pair,
