@@ -3,6 +3,7 @@ package memory
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -89,8 +90,7 @@ func (n *Network) Count(ctx context.Context, guest string) (uint64, error) {
 	}
 }
 
-// Card is a guest's network card. Its plug remembers one mark, as that of Linux does: a mark takes the place of the one
-// before it if that was not released.
+// Card is a guest's network card. Its plug holds two marks, like that of package plug.
 type Card struct {
 	host  *Host
 	guest string
@@ -104,7 +104,7 @@ type Card struct {
 	waiter func() // for that; nil: nobody
 	queue  []func()
 	said   [][]byte // counts, for the next checkpoint
-	mark   int      // so many of the queue lie before it
+	marks  []int    // oldest first: so many of the queue lie before each
 
 	former bool // another one has spoken for the guest since; the network has it
 }
@@ -200,7 +200,7 @@ func (c *Card) Hold() error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.passes, c.mark = false, len(c.queue)
+	c.passes, c.marks = false, nil
 	return nil
 }
 
@@ -211,21 +211,29 @@ func (c *Card) Mark() error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if len(c.marks) == c.Marks() {
+		return errors.New("the plug has no room for another mark")
+	}
 	if !c.passes {
-		c.mark = len(c.queue)
+		c.marks = append(c.marks, len(c.queue))
 	}
 	return nil
 }
 
-// Release lets go what lies before the mark.
+// Marks returns how many unreleased marks the plug holds.
+func (c *Card) Marks() int { return 2 }
+
+// Release lets go what lies before the oldest mark.
 func (c *Card) Release() error {
 	if err := c.host.fail(Releasing); err != nil {
 		return err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !c.passes {
-		c.leave(c.mark)
+	if len(c.marks) > 0 {
+		n := c.marks[0]
+		c.marks = c.marks[1:]
+		c.leave(n)
 	}
 	return nil
 }
@@ -237,7 +245,7 @@ func (c *Card) Pass() error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.passes = true
+	c.passes, c.marks = true, nil
 	c.leave(len(c.queue))
 	return nil
 }
@@ -246,14 +254,17 @@ func (c *Card) leave(n int) {
 	for _, packet := range c.queue[:n] {
 		packet()
 	}
-	c.queue, c.mark = c.queue[n:], 0
+	c.queue = c.queue[n:]
+	for i := range c.marks {
+		c.marks[i] -= n
+	}
 }
 
-// Drop drops what waits, and its mark. What comes from now on waits.
+// Drop drops what waits, and its marks. What comes from now on waits.
 func (c *Card) Drop() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.passes, c.queue, c.mark = false, nil, 0
+	c.passes, c.queue, c.marks = false, nil, nil
 	return nil
 }
 
@@ -269,7 +280,7 @@ func (c *Card) Shut() error {
 func (c *Card) close() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.shut, c.queue, c.mark = true, nil, 0
+	c.shut, c.queue, c.marks = true, nil, nil
 }
 
 // Remove takes away what Cards put in place. A guest that runs speaks without it.

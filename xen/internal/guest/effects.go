@@ -75,6 +75,6 @@ func (i *instance) commandPlugs(e *model.Effect) {
 }
 
 func (i *instance) capture(e *model.Effect) {
-	i.output.Marking()
+	i.output.Capturing(e.Flags.Has(model.FlagFull))
 	i.source.Capture(e)
 }

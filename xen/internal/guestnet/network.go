@@ -41,6 +41,28 @@ type NIC interface {
 	Spoke(then func()) bool
 }
 
+// MultiMarker is a NIC whose plug says how many marks it holds. They form a FIFO: Release lets the output before the oldest one go,
+// and Hold, Pass and Drop forget them all. One mark too many is an error. Marks never changes, and must not block.
+type MultiMarker interface {
+	Marks() int
+}
+
+// maxMarks is the most that overlapping epochs need.
+const maxMarks = 2
+
+// Marks returns how many unreleased marks all of these NICs can hold: 1 or 2. A NIC that is no MultiMarker holds one.
+func Marks(nics []NIC) int {
+	marks := maxMarks
+	for _, nic := range nics {
+		m, is := nic.(MultiMarker)
+		if !is {
+			return 1
+		}
+		marks = min(marks, m.Marks())
+	}
+	return marks
+}
+
 // Redirector is a NIC whose traffic can go through a tunnel. Without it a guest is cut off while its host's network is down.
 type Redirector interface {
 	Lead(hypervisor.Tunnel) error

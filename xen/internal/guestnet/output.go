@@ -3,6 +3,7 @@ package guestnet
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"holdfast/engine/model"
@@ -31,9 +32,11 @@ type Output struct {
 	holds    bool // output waits for the engine
 	reported bool // the engine knows that some is waiting
 	repeat   bool // and is to be told once more
-	// unmarkedSince is when the oldest output behind the mark was noticed, markedSince the same for that before the mark.
-	unmarkedSince, markedSince time.Time
-	waits                      latencyWindow
+	// unmarkedSince is when the oldest output behind the newest mark was noticed; zero: there is none. markedSince has the same for
+	// each marked epoch, oldest first.
+	unmarkedSince time.Time
+	markedSince   []time.Time
+	waits         latencyWindow
 
 	commit   commitState
 	failedAt time.Time // when a plug last failed
@@ -101,21 +104,16 @@ func (o *Output) Perform(kind model.EffectKind) {
 		o.holds = true
 		o.command(kind, "hold its output", NIC.Hold)
 	case model.EffectPass:
-		o.holds, o.markedSince, o.unmarkedSince = false, time.Time{}, time.Time{} // else the next release counts the time until then
+		o.holds, o.markedSince, o.unmarkedSince = false, nil, time.Time{} // else the next release counts the time until then
 		o.command(kind, "let its output pass", NIC.Pass)
 	case model.EffectDrop:
-		o.holds, o.reported, o.markedSince, o.unmarkedSince = true, false, time.Time{}, time.Time{}
+		o.holds, o.reported, o.markedSince, o.unmarkedSince = true, false, nil, time.Time{}
 		o.command(kind, "drop its output", NIC.Drop)
 	case model.EffectMark:
 		o.Marking()
 		o.command(kind, "mark its output", NIC.Mark)
 	case model.EffectRelease:
-		if !o.markedSince.IsZero() {
-			wait := time.Since(o.markedSince)
-			o.port.env.Metrics.Delayed(o.port.env.Name, wait)
-			o.waits.add(time.Now(), wait)
-			o.markedSince = time.Time{}
-		}
+		o.releasing()
 		o.command(kind, "release its output", NIC.Release)
 	}
 }
@@ -159,7 +157,7 @@ func (o *Output) failed(err error) {
 // runs here.
 func (o *Output) Interrupt() {
 	env := o.port.env
-	o.commit, o.holds = interrupting, true // Hold is also a mark: a release would now let unacknowledged output go
+	o.commit, o.holds = interrupting, true // Hold forgets the marks, so releases would no longer match their epochs
 	o.run(func() error { return Each(o.nics, NIC.Hold) }, func(err error) {
 		if o.port.output != o {
 			return
@@ -187,11 +185,36 @@ func (o *Output) Adopt(confirmed bool) {
 
 // Marking notes that the guest's output so far is about to get a mark.
 func (o *Output) Marking() {
-	if o.markedSince.IsZero() {
-		o.markedSince = o.unmarkedSince
+	if o.holds {
+		o.markedSince = append(o.markedSince, o.unmarkedSince)
 	}
 	o.reported, o.unmarkedSince = false, time.Time{}
 }
+
+// Capturing notes that a checkpoint is about to be taken. A full one sets no mark.
+func (o *Output) Capturing(full bool) {
+	if full {
+		o.reported = false
+	} else {
+		o.Marking()
+	}
+}
+
+// releasing records how long the output of the oldest marked epoch has waited.
+func (o *Output) releasing() {
+	if len(o.markedSince) == 0 {
+		return
+	}
+	if since := o.markedSince[0]; !since.IsZero() {
+		wait := time.Since(since)
+		o.port.env.Metrics.Delayed(o.port.env.Name, wait)
+		o.waits.add(time.Now(), wait)
+	}
+	o.markedSince = slices.Delete(o.markedSince, 0, 1)
+}
+
+// Marks returns how many unreleased marks the guest's plugs can hold.
+func (o *Output) Marks() int { return Marks(o.nics) }
 
 // Listen tells the engine, once for each mark, that output is waiting: now, or as soon as there is some.
 func (o *Output) Listen() {
@@ -205,7 +228,9 @@ func (o *Output) Listen() {
 		}
 	}
 	if o.reported {
-		o.unmarkedSince, o.repeat = time.Now(), true
+		if o.repeat = true; o.unmarkedSince.IsZero() {
+			o.unmarkedSince = time.Now()
+		}
 		env.Later(model.Event{Kind: model.EventOutput})
 	}
 }

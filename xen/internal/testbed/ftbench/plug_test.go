@@ -7,14 +7,13 @@ import (
 	"holdfast/xen/hypervisor"
 )
 
-// plug is a guest's NIC. Like sch_plug it has one mark, and a new mark replaces one that was not released. A packet is a channel with
-// room for one value, which it gets when the packet leaves.
+// plug is a guest's NIC. Its marks form a FIFO. A packet is a channel with room for one value, which it gets when the packet leaves.
 type plug struct {
 	mu     sync.Mutex
 	passes bool
 	shut   bool
 	queue  []chan<- struct{}
-	mark   int // packets before it
+	marks  []int // packets before each
 	spoke  bool
 	waiter func() // of Spoke
 }
@@ -40,7 +39,10 @@ func (p *plug) release(n int) {
 	for _, packet := range p.queue[:n] {
 		packet <- struct{}{}
 	}
-	p.queue, p.mark = p.queue[n:], 0
+	p.queue = p.queue[n:]
+	for i := range p.marks {
+		p.marks[i] -= n
+	}
 }
 
 func (p *plug) update(change func()) error {
@@ -50,16 +52,32 @@ func (p *plug) update(change func()) error {
 	return nil
 }
 
-func (p *plug) Hold() error    { return p.update(func() { p.passes, p.mark = false, len(p.queue) }) }
-func (p *plug) Mark() error    { return p.update(func() { p.mark = len(p.queue) }) }
-func (p *plug) Release() error { return p.update(func() { p.release(p.mark) }) }
-func (p *plug) Drop() error    { return p.update(func() { p.passes, p.queue, p.mark = false, nil, 0 }) }
-func (p *plug) Shut() error    { return p.update(func() { p.shut, p.queue, p.mark = true, nil, 0 }) }
-func (p *plug) Remove() error  { return p.Pass() }
+func (p *plug) Hold() error   { return p.update(func() { p.passes, p.marks = false, nil }) }
+func (p *plug) Marks() int    { return 2 }
+func (p *plug) Drop() error   { return p.update(func() { p.passes, p.queue, p.marks = false, nil, nil }) }
+func (p *plug) Shut() error   { return p.update(func() { p.shut, p.queue, p.marks = true, nil, nil }) }
+func (p *plug) Remove() error { return p.Pass() }
+
+func (p *plug) Mark() error {
+	return p.update(func() {
+		if !p.passes {
+			p.marks = append(p.marks, len(p.queue))
+		}
+	})
+}
+
+func (p *plug) Release() error {
+	return p.update(func() {
+		if len(p.marks) > 0 {
+			p.release(p.marks[0])
+			p.marks = p.marks[1:]
+		}
+	})
+}
 
 func (p *plug) Pass() error {
 	return p.update(func() {
-		p.passes = true
+		p.passes, p.marks = true, nil
 		p.release(len(p.queue))
 	})
 }

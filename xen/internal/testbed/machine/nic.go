@@ -3,23 +3,21 @@ package machine
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"slices"
 
 	"holdfast/sim/guest"
 	"holdfast/xen/hypervisor"
 )
 
-// plug is the kernel's sch_plug. It knows no epochs: it counts packets and remembers one mark. A second mark before a release forgets the
-// count of the first, so that as many packets stay behind until everything passes.
+// plug is the output buffer of package plug. Like sch_plug it only counts packets. Hold forgets the counts, so that as many packets
+// stay behind until everything passes.
 type plug struct {
 	passing, shut bool
 	queue         []guest.Packet
-	current       int // packets since the newest mark
-	last          int // packets between that and the mark before it
+	current       int   // packets since the newest mark
+	marked        []int // packets of each marked epoch, oldest first
 }
-
-// block is the kernel's one command to hold and to mark.
-func (p *plug) block() { p.last, p.current, p.passing = p.current, 0, false }
 
 // nic is what the host's kernel has of a guest's network interface. It outlives the daemon.
 type nic struct {
@@ -149,23 +147,33 @@ func (c *card) configure(do func(*nic)) error {
 
 func (c *card) Hold() error {
 	return c.command(func(p *plug) {
-		c.passing = false
-		p.block()
+		c.passing, p.passing, p.current, p.marked = false, false, 0, nil
 	})
 }
 
 func (c *card) Mark() error {
-	return c.command(func(p *plug) {
-		if !c.passing {
-			p.block()
+	var full error
+	err := c.command(func(p *plug) {
+		if len(p.marked) == c.Marks() {
+			full = errors.New("the plug has no room for another mark")
+		} else if !c.passing {
+			p.passing, p.current, p.marked = false, 0, append(p.marked, p.current)
 		}
 	})
+	if err != nil {
+		return err
+	}
+	return full
 }
+
+func (c *card) Marks() int { return 2 }
 
 func (c *card) Release() error {
 	return c.command(func(p *plug) {
-		c.d.release(p.last)
-		p.last = 0
+		if len(p.marked) > 0 {
+			c.d.release(p.marked[0])
+			p.marked = p.marked[1:]
+		}
 	})
 }
 
