@@ -31,7 +31,7 @@ const (
 	//
 	// The engine sends the message again when there was no progress for a while. Then the runner sends only the parts
 	// that lack, on Link. After an EffectPass of VM the runner ends what is still on its way of a checkpoint, because
-	// nobody waits for it.
+	// nobody waits for it. If two checkpoints are unacknowledged, the partner's engine hears of them in order.
 	EffectSend
 	// EffectNotify: tell people and metrics of Notice.
 	// Performed when it is queued for them. If it fails: try again, in its own time.
@@ -82,7 +82,8 @@ const (
 	// those that it makes when it runs again the engine hears after EventCaptured.
 	// The plug gets the mark Epoch while the guest stands still, unless everything passes by then: to the kernel's plug
 	// that would be the command to hold. FlagFull: the checkpoint completes the first copy. Its pages are those that
-	// EffectPrecopy left, and output passes.
+	// EffectPrecopy left, and output passes. FlagOn: the checkpoint before is still unacknowledged. The runner keeps it, and
+	// its EffectSend and EffectRelease may come at any time during this capture.
 	// Performed when the guest is asked. If it fails: let the guest run and answer with FlagError; if the guest cannot go
 	// on: destroy it and say EventDied.
 	EffectCapture
@@ -90,6 +91,7 @@ const (
 	// The plug is the kernel's sch_plug, or behaves like it. It counts packets and remembers one mark. A second mark
 	// before a release makes it forget how many packets came before the first, and so many stay behind for good. It
 	// cannot take a mark back. The engine sees to it that each mark is released, passed or dropped before the next one.
+	// Only a runner that says FlagOn in EventCaptured gets a second mark. Its plug keeps both, and releases the older one first.
 
 	// EffectHold: the plug of VM holds output until released ("block"). To a plug that holds already this is one more
 	// mark. That happens only where EffectPass or EffectDrop comes before the next release.
@@ -105,8 +107,8 @@ const (
 	// EffectMark: everything in the plug of VM so far belongs to Epoch or earlier ("block").
 	// Performed when the mark is set. If it fails: give up.
 	EffectMark
-	// EffectRelease: let the output of VM up to the plug's mark go ("release"). Epoch is what was acknowledged. The
-	// mark is of that epoch or an earlier one.
+	// EffectRelease: let the output of VM up to the plug's oldest mark go ("release"). Epoch is what was acknowledged. The
+	// mark is of that epoch or an earlier one. Without a mark nothing goes.
 	// Performed when the kernel has the command, so that no later mark can come before it. If it fails: give up.
 	EffectRelease
 	// EffectAnnounce: attach VM's address to this host's own guest network and tell the switches.

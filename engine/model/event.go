@@ -41,7 +41,8 @@ const (
 	EventResponding
 	// EventCaptured: the checkpoint (VM, Gen, Epoch) is staged; the guest runs again
 	// unless it was final. Count is the number of pages, FlagDurable as in MsgCheckpoint. Duration is the guest's pause, or 0 if
-	// that is not known.
+	// that is not known. FlagOn: the runner can take the next capture while this checkpoint is unacknowledged, because the plug
+	// holds two marks and there is memory for two checkpoints.
 	EventCaptured
 	// EventPrecopied: the first copy of the session ID is with the partner, but for what the guest changed since the last
 	// round. FlagError: it cannot be made, or the partner does not take it.

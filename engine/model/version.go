@@ -24,6 +24,7 @@ const (
 	Protocol6 uint8 = 6
 
 	// Protocol7 adds the probe before a planned move, and VMs that keep their second disk copy on the way to level ft.
+	// A secondary takes a checkpoint before it has acknowledged the one before.
 	Protocol7 uint8 = 7
 
 	// ProtocolNewest is Protocol6.

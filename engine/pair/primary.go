@@ -31,6 +31,9 @@ type Timing struct {
 	// EpochIdle takes the place of EpochMax for a guest that sends nothing, writes nothing and changes few pages (IdlePages). A broken
 	// stream may go unnoticed for that long, and a failover sets the guest back by up to that time. 0: EpochMax.
 	EpochIdle time.Duration
+	// Overlap allows a capture while the checkpoint before it is unacknowledged, if the runner and the secondary support that.
+	// Output then waits less on a slow link or disk, and a VM may need memory for two checkpoints.
+	Overlap bool
 }
 
 // State is the primary's side of the pair.
