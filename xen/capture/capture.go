@@ -45,6 +45,7 @@ type Guest struct {
 	context  []byte // for the next Take, which gives it away
 	list     []state.Frame
 	present  []state.Frame
+	marked   []state.Frame   // by MarkDirty, for the next Changed
 	often    *hypercall.Kept // pages of checkpoints; they are only read, so the log of changes does not notice
 
 	contextBytes int

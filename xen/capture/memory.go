@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"holdfast/xen/hypercall"
+	"holdfast/xen/hypervisor"
 	"holdfast/xen/state"
 )
 
@@ -21,6 +22,10 @@ func (g *Guest) Changed() ([]state.Frame, error) {
 	if err := g.xen.Clean(g.domain, g.changed); err != nil {
 		return nil, err
 	}
+	for _, f := range g.marked {
+		g.changed.Set(f)
+	}
+	g.marked = g.marked[:0]
 	targets, err := g.platform.NewTargets()
 	if err != nil {
 		return nil, err
@@ -43,6 +48,11 @@ func (g *Guest) Changed() ([]state.Frame, error) {
 	}
 	return g.list, err
 }
+
+var _ hypervisor.DirtyMarker = (*Guest)(nil)
+
+// MarkDirty has the next Changed or Take include frames that Changed has returned before.
+func (g *Guest) MarkDirty(frames []state.Frame) { g.marked = append(g.marked, frames...) }
 
 // fitBitmap makes the bitmap of changes as large as the memory map.
 func (g *Guest) fitBitmap() error {

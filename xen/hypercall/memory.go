@@ -44,6 +44,12 @@ func (b *Bitmap) Len() uint64 { return b.frames }
 // Free gives the memory back; the bitmap must not be used any more.
 func (b *Bitmap) Free() error { return unix.Munmap(b.memory) }
 
+// Set sets the bit of a frame, which must be below Len.
+func (b *Bitmap) Set(f state.Frame) {
+	word := b.memory[f/64*8:]
+	order.PutUint64(word, order.Uint64(word)|1<<(f%64))
+}
+
 // Frames appends the frames whose bits are set to list, in rising order.
 func (b *Bitmap) Frames(list []state.Frame) []state.Frame {
 	for word := uint64(0); word*64 < b.frames; word++ {

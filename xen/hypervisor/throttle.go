@@ -14,3 +14,9 @@ type Throttler interface {
 	// The frames then count as returned by Changed.
 	TakeWithin(pages *state.Pages, admit func(changed []state.Frame) error) (state.Machine, error)
 }
+
+// DirtyMarker is a Source whose pages can be sent ahead of their checkpoint.
+type DirtyMarker interface {
+	// MarkDirty has the next Changed or Take include frames that Changed has returned before. Dirty need not count them.
+	MarkDirty(frames []state.Frame)
+}

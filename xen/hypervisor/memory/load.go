@@ -168,6 +168,20 @@ func (s source) Dirty() (int, error) {
 	return s.d.load.dirty, nil
 }
 
+var _ hypervisor.DirtyMarker = source{}
+
+func (s source) MarkDirty(frames []state.Frame) {
+	s.d.mu.Lock()
+	defer s.d.mu.Unlock()
+	for _, f := range frames {
+		if f < Pages {
+			s.d.dirty[f] = true
+		} else {
+			s.d.load.set(int(f-Pages), s.d.load.words[f-Pages])
+		}
+	}
+}
+
 func (s source) Pause() error {
 	s.d.Pause()
 	return nil

@@ -25,6 +25,7 @@ func (c *copier) capture(epoch model.Epoch, full, final bool) (machine state.Mac
 	if c.memory == nil || c.sender.Load() == nil {
 		return machine, errors.New("there was no first copy")
 	}
+	c.endAhead()
 	c.beginCheckpoint(full)
 	began := time.Now()
 	if err := c.suspend(); err != nil {
@@ -59,7 +60,7 @@ func (c *copier) send(epoch model.Epoch, machine *state.Machine) {
 	sender := c.sender.Load()
 	sender.Cork()
 	sender.Checkpoint(epoch, &c.pages, machine)
-	c.unannounced = epoch
+	c.unannounced, c.buffers.queued = epoch, 0
 	c.encoding.Store(false)
 }
 
@@ -80,10 +81,10 @@ func (c *copier) suspend() error {
 }
 
 // stage copies the state of the suspended guest, if its pages fit into the budget. full adds what the first copy left. Afterwards
-// c.missing has all that the twin would lack without this checkpoint.
+// c.missing, c.earlier and c.ahead have all that the twin would lack without this checkpoint and the one before.
 func (c *copier) stage(full bool) (machine state.Machine, err error) {
 	if !full {
-		c.missing = c.missing[:0] // the previous checkpoint is acknowledged
+		c.earlier, c.missing = c.missing, c.earlier[:0] // the last checkpoint but one is acknowledged
 	}
 	if err := c.reserveCheckpoint(len(c.missing), 0); err != nil {
 		return machine, err
@@ -105,7 +106,7 @@ func (c *copier) stage(full bool) (machine state.Machine, err error) {
 	}
 	switch {
 	case err == nil:
-		c.missing = c.pages.AppendFrames(c.missing[:0])
+		c.missing = append(c.pages.AppendFrames(c.missing[:0]), c.ahead.sent...)
 	case !errors.Is(err, replica.ErrTooLarge):
 		c.twin = 0 // what was dirtied is no longer known
 	}
@@ -119,6 +120,9 @@ func (c *copier) limitEpoch(taken int) {
 	rule := c.newRule(timing.AckTimeout,
 		func() int { return c.pageLimit(sender) - taken },
 		func() { c.Env.Later(model.Event{Kind: model.EventDirty, Flags: model.FlagOn}) })
+	if rule != nil {
+		rule.counted = c.aheadTrigger()
+	}
 	if rule != nil && timing.IdlePages() > 0 {
 		rule.idlePages, rule.active = int(timing.IdlePages()), func() { c.Env.Later(model.Event{Kind: model.EventDirty}) }
 	}

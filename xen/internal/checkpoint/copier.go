@@ -26,6 +26,8 @@ type copier struct {
 	buffers     sendBuffers
 	twin        uint64        // the twin that has the guest's memory, but for missing and what was dirtied since; 0: none
 	missing     []state.Frame // pages that the twin may lack
+	earlier     []state.Frame // more of them: those of the checkpoint before the newest one
+	ahead       ahead
 	dirtyLimit  int           // dirty pages above which a round of the first copy ends early; 0: no limit
 	unannounced model.Epoch   // the checkpoint whose data is under way, and whose message is not
 	pause       time.Duration // of the guest, for the last checkpoint
@@ -35,6 +37,7 @@ type copier struct {
 type shared struct {
 	sender    atomic.Pointer[replica.Sender] // only the worker replaces it
 	link      atomic.Int32                   // for the next connection
+	requested atomic.Int32                   // captures that wait for the worker
 	capturing atomic.Bool
 	encoding  atomic.Bool // the engine may have heard of a checkpoint that is not queued in full yet
 	cost      cost
@@ -75,6 +78,9 @@ func (c *copier) stopSending() {
 		sender.Close()
 	}
 	c.unannounced = 0
+	c.addMissing(slices.Concat(c.earlier, c.ahead.pending, c.ahead.sent))
+	c.earlier = c.earlier[:0]
+	c.ahead.begin(0)
 	c.releaseBuffers()
 }
 
@@ -89,11 +95,7 @@ func (c *copier) close() {
 }
 
 // addMissing adds frames to those that the twin may lack.
-func (c *copier) addMissing(frames []state.Frame) {
-	c.missing = append(c.missing, frames...)
-	slices.Sort(c.missing)
-	c.missing = slices.Compact(c.missing)
-}
+func (c *copier) addMissing(frames []state.Frame) { c.missing = union(c.missing, frames) }
 
 // changed returns the frames that were dirtied since the last call. After an error the twin needs a full copy.
 func (c *copier) changed() ([]state.Frame, error) {

@@ -37,8 +37,9 @@ const MemoryAdvice = "Raise checkpoints.memory-mib in " + node.ConfigFile + ", o
 type sendBuffers struct {
 	account  *budget.Account // nil until open
 	reserved int64
-	cache    int // pages in the delta cache
-	staged   int // pages that copier.pages has room for
+	queued   int64 // what the sender may still keep of earlier pages when the next checkpoint is taken
+	cache    int   // pages in the delta cache
+	staged   int   // pages that copier.pages has room for
 }
 
 // open claims a share for the source, unless it has one.
@@ -113,7 +114,10 @@ func (c *copier) reserveWindow() error {
 // while the guest still runs. full says that it completes the first copy.
 func (c *copier) beginCheckpoint(full bool) {
 	b, sender := &c.buffers, c.sender.Load()
-	limit, expected := b.roomLimit(), max(c.pages.Len(), int(c.throttle.dirty.Load()))
+	limit, expected := b.roomLimit(), max(c.pages.Len(), int(c.throttle.dirty.Load())+len(c.ahead.pending))
+	if queued, confirmed := sender.Parts(); queued == confirmed {
+		b.queued = 0
+	}
 	if full {
 		expected += len(c.missing)
 	}
@@ -140,12 +144,17 @@ func stagingRoom(room, expected, limit int) int {
 	return min(expected+expected/2+2*minPageLimit, limit)
 }
 
-// bytes returns the memory for the cache, for room for staged pages, and for an encoded checkpoint of so many pages and other bytes.
+// bytes returns the memory for the cache, for what is queued, for room for staged pages, and for one more encoded checkpoint.
 func (b *sendBuffers) bytes(staged, pages, other int) int64 {
-	return int64(b.cache)*replica.CachedPageBytes + int64(staged)*state.PageBytes + int64(pages)*replica.EncodedPageBytes + 2*int64(other)
+	return int64(b.cache)*replica.CachedPageBytes + b.queued + int64(staged)*state.PageBytes + encodedBytes(pages, other)
 }
 
-// reserveCheckpoint makes room for a checkpoint of so many pages, and of other bytes besides. The one before is confirmed, so its parts are gone.
+// encodedBytes returns the memory for so many pages and other bytes, until they are confirmed.
+func encodedBytes(pages, other int) int64 {
+	return int64(pages)*replica.EncodedPageBytes + 2*int64(other)
+}
+
+// reserveCheckpoint makes room for a checkpoint of so many pages, and of other bytes besides.
 func (c *copier) reserveCheckpoint(pages, other int) error {
 	b := &c.buffers
 	staged := max(b.staged, pages)
@@ -160,7 +169,7 @@ func (c *copier) reserveCheckpoint(pages, other int) error {
 func (c *copier) releaseBuffers() {
 	if b := &c.buffers; b.account != nil {
 		b.account.Release(b.reserved)
-		c.pages, b.reserved, b.cache, b.staged = state.Pages{}, 0, 0, 0
+		c.pages, *b = state.Pages{}, sendBuffers{account: b.account}
 	}
 }
 

@@ -98,19 +98,22 @@ func (s *Source) Precopy(e *model.Effect) {
 func (s *Source) Capture(e *model.Effect) {
 	c, env := s.copier, s.cfg.Env
 	gen, epoch, full, final := e.Gen, e.Epoch, e.Flags.Has(model.FlagFull), e.Flags.Has(model.FlagFinal)
+	c.requested.Add(1)
 	s.cfg.Worker.Add(func() {
-		if c.ctx.Err() != nil {
+		if c.requested.Add(-1); c.ctx.Err() != nil {
 			return
 		}
 		c.capturing.Store(true)
 		machine, err := c.capture(epoch, full, final)
 		c.capturing.Store(final && err == nil)
 		env.Failed("take a checkpoint", err)
-		ev := model.Event{Kind: model.EventCaptured, Gen: gen, Epoch: epoch, Count: uint32(c.pages.Len()), Flags: errorFlag(err)}
+		pages := c.pages.Len() + len(c.ahead.sent)
+		ev := model.Event{Kind: model.EventCaptured, Gen: gen, Epoch: epoch, Count: uint32(pages), Flags: errorFlag(err)}
 		if err == nil {
 			ev.Duration = c.pause
 			env.At(api.StageCaptured)
 			if !final {
+				c.ahead.begin(epoch + 1)
 				c.limitEpoch(0)
 			}
 		}

@@ -42,6 +42,8 @@ type throttleRule struct {
 	// active, if set, is called once, when the guest has more than idlePages dirty pages.
 	active    func()
 	idlePages int
+	// counted, if set, is called with the result of each poll.
+	counted func(dirty int)
 }
 
 const (
@@ -110,6 +112,9 @@ func (t *throttle) poll(r *throttleRule) {
 	if r.active != nil && dirty > r.idlePages {
 		r.active()
 		r.active = nil
+	}
+	if r.counted != nil {
+		r.counted(dirty)
 	}
 	confirmed := t.progress.Load()
 	stalled := confirmed == nil || now.Sub(*confirmed) > r.timeout
