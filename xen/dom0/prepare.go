@@ -33,6 +33,9 @@ func (h *Dom0) Prepare(ctx context.Context, definition hypervisor.Definition) er
 			return fmt.Errorf("the kernel's module %s cannot be loaded: %w: %s", module, err, bytes.TrimSpace(said))
 		}
 	}
+	if missing("/sys/module/sch_prio") {
+		_ = exec.CommandContext(ctx, "modprobe", "sch_prio").Run() // without it a plug holds one mark, and epochs do not overlap
+	}
 	return nil
 }
 

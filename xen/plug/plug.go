@@ -1,9 +1,13 @@
 // Package plug holds back what a guest says to its network until it may leave the host (R1).
 //
-//	guest ─► vif ─► ingress: redirect ─► ifb ─► qdisc "plug" ─► (as if it came from the vif) ─► bridge
+//	guest ─► vif ─► ingress: redirect ─► ifb ─► qdisc "prio" ─┬─► qdisc "plug" ─┬─► (as if it came from the vif) ─► bridge
+//	                                                          └─► qdisc "plug" ─┘
 //
-// The kernel's plug counts packets and remembers one mark. A mark that comes before the one before it was released takes that one's place, and
-// what lies before it waits for Pass.
+// The kernel's plug counts packets and remembers one mark, so two of them hold the two marks that overlapping epochs need. Without
+// sch_prio, or if an earlier daemon left it so, there is a single plug and one mark.
+//
+// The kernel has the packets and keeps holding them if the daemon dies. The marks belong to the Plug and die with it: what lies
+// before a forgotten mark waits for Pass or Drop.
 package plug
 
 import (
@@ -15,22 +19,10 @@ import (
 	"sync"
 
 	"github.com/vishvananda/netlink"
-	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
 	"holdfast/xen/netdev"
 )
-
-// The actions of the kernel's plug: TCQ_PLUG_* of uapi/linux/pkt_sched.h.
-const (
-	actionMark    = 0
-	actionRelease = 1
-	actionPass    = 2
-	actionLimit   = 3
-)
-
-// room is how many bytes of output may wait. More than a guest says in an epoch; what comes then is dropped, as by any full queue.
-const room = 256 << 20
 
 // Plug is the plug of one network card. Its orders may come from several goroutines.
 type Plug struct {
@@ -38,10 +30,11 @@ type Plug struct {
 	guest net.HardwareAddr // the guest's own end
 	queue netlink.Link
 	*bell
-	orders *os.File // a netlink socket: each answer of the guest waits for two orders, and to make a socket takes longer than both
 
-	mu      sync.Mutex
-	passing bool
+	mu     sync.Mutex
+	qdiscs qdiscs
+	buffer buffer
+	marks  int // never changes
 }
 
 // Insert puts a plug between a guest's card and the rest of the network; what the guest says waits from then on. An earlier
@@ -70,7 +63,7 @@ func (p *Plug) insert() error {
 	if err != nil {
 		return err
 	}
-	p.orders = os.NewFile(uintptr(socket), "netlink")
+	p.qdiscs.socket = os.NewFile(uintptr(socket), "netlink")
 	name, earlier := queueName(p.card), true
 	if p.queue, err = netlink.LinkByName(name); err != nil {
 		earlier = false
@@ -83,12 +76,10 @@ func (p *Plug) insert() error {
 			return err
 		}
 	}
-	if err := p.change(unix.NLM_F_CREATE|unix.NLM_F_REPLACE, actionLimit); err != nil { // to one that is there it says its limit once more
-		return fmt.Errorf("add the plug (module sch_plug): %w", err)
-	}
-	if err := netlink.LinkSetUp(p.queue); err != nil {
+	if err := p.adopt(); err != nil {
 		return err
 	}
+	p.marks = p.buffer.bands
 	entrance := ingress(guest)
 	if err := netlink.QdiscAdd(entrance); err != nil && !errors.Is(err, unix.EEXIST) {
 		return fmt.Errorf("intercept the guest's output (module sch_ingress): %w", err)
@@ -114,28 +105,30 @@ func ingress(guest netlink.Link) netlink.Qdisc {
 	}}
 }
 
-// change gives the plug an order, or makes it.
-func (p *Plug) change(flags int, action uint32) error {
-	request := nl.NewNetlinkRequest(unix.RTM_NEWQDISC, flags|unix.NLM_F_ACK)
-	request.AddData(&nl.TcMsg{
-		Family: nl.FAMILY_ALL, Ifindex: int32(p.queue.Attrs().Index), Handle: netlink.MakeHandle(1, 0), Parent: netlink.HANDLE_ROOT,
-	})
-	request.AddData(nl.NewRtAttr(nl.TCA_KIND, nl.ZeroTerminated("plug")))
-	options := make([]byte, 8)
-	nl.NativeEndian().PutUint32(options, action)
-	nl.NativeEndian().PutUint32(options[4:], room)
-	request.AddData(nl.NewRtAttr(nl.TCA_OPTIONS, options))
-	if _, err := p.orders.Write(request.Serialize()); err != nil {
+// adopt goes on with the qdiscs that the queue has, or builds them.
+func (p *Plug) adopt() error {
+	p.qdiscs.device = p.queue
+	current, complete, err := p.qdiscs.find()
+	if err != nil {
+		return fmt.Errorf("look for an earlier plug: %w", err)
+	}
+	if !complete {
+		return p.rebuild()
+	}
+	p.buffer = buffer{kernel: &p.qdiscs, bands: p.qdiscs.bands(), current: current}
+	if err := p.qdiscs.command(current, actionLimit, room); err != nil {
+		return fmt.Errorf("set the limit of the plug: %w", err)
+	}
+	return netlink.LinkSetUp(p.queue)
+}
+
+// rebuild gives the queue new qdiscs, which hold.
+func (p *Plug) rebuild() error {
+	if err := p.qdiscs.build(); err != nil {
 		return err
 	}
-	var answer [unix.SizeofNlMsghdr + 4]byte // the head of the only one, and its error; the kernel drops the rest
-	if _, err := p.orders.Read(answer[:]); err != nil {
-		return err
-	}
-	if failure := -int32(nl.NativeEndian().Uint32(answer[unix.SizeofNlMsghdr:])); failure != 0 {
-		return unix.Errno(failure)
-	}
-	return nil
+	p.buffer = buffer{kernel: &p.qdiscs, bands: p.qdiscs.bands()}
+	return netlink.LinkSetUp(p.queue)
 }
 
 // hangUp closes the sockets that there are.
@@ -143,78 +136,35 @@ func (p *Plug) hangUp() {
 	if p.bell != nil {
 		_ = p.socket.Close()
 	}
-	_ = p.orders.Close()
+	_ = p.qdiscs.socket.Close()
 }
 
-func (p *Plug) order(what string, action uint32) error {
-	if err := p.change(0, action); err != nil {
+func (p *Plug) locked(what string, do func() error) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if err := do(); err != nil {
 		return fmt.Errorf("plug of %s: %s: %w", p.card, what, err)
 	}
 	return nil
 }
 
-// Hold makes what the guest says from now on wait.
-func (p *Plug) Hold() error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.passing = false
-	return p.order("hold", actionMark) // the kernel has one order for both
-}
+// Marks returns how many unreleased marks the plug can hold: 1 or 2.
+func (p *Plug) Marks() int { return p.marks }
 
-// Mark remembers where in the output an epoch ends, if it waits at all.
-func (p *Plug) Mark() error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.passing {
-		return nil // the kernel would take it for Hold
-	}
-	return p.order("mark", actionMark)
-}
+// Hold makes what the guest says from now on wait, and forgets the marks.
+func (p *Plug) Hold() error { return p.locked("hold", p.buffer.hold) }
 
-// Release lets everything before the mark go.
-func (p *Plug) Release() error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.passing {
-		return nil
-	}
-	return p.order("release", actionRelease)
-}
+// Mark remembers where in the output an epoch ends, if it waits at all. It fails if the plug already has as many marks as it can hold.
+func (p *Plug) Mark() error { return p.locked("mark", p.buffer.mark) }
+
+// Release lets everything before the oldest mark go, and forgets that mark.
+func (p *Plug) Release() error { return p.locked("release", p.buffer.release) }
 
 // Pass lets everything go, now and from now on.
-func (p *Plug) Pass() error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.passing = true
-	return p.order("pass", actionPass)
-}
+func (p *Plug) Pass() error { return p.locked("pass", p.buffer.pass) }
 
 // Drop puts a new plug, which holds, in the place of this one.
-func (p *Plug) Drop() error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if err := netlink.LinkSetDown(p.queue); err != nil { // what is led to a device that is down is dropped
-		return fmt.Errorf("plug of %s: drop: %w", p.card, err)
-	}
-	if err := p.remove(); err != nil {
-		return fmt.Errorf("plug of %s: drop: %w", p.card, err)
-	}
-	p.passing = false
-	if err := p.change(unix.NLM_F_CREATE|unix.NLM_F_REPLACE, actionLimit); err != nil {
-		return fmt.Errorf("plug of %s: drop: %w", p.card, err)
-	}
-	if err := netlink.LinkSetUp(p.queue); err != nil {
-		return fmt.Errorf("plug of %s: drop: %w", p.card, err)
-	}
-	return nil
-}
-
-// remove removes the plug from its queue, with what waits there.
-func (p *Plug) remove() error {
-	return netlink.QdiscDel(&netlink.GenericQdisc{QdiscType: "plug", QdiscAttrs: netlink.QdiscAttrs{
-		LinkIndex: p.queue.Attrs().Index, Handle: netlink.MakeHandle(1, 0), Parent: netlink.HANDLE_ROOT,
-	}})
-}
+func (p *Plug) Drop() error { return p.locked("drop", p.rebuild) }
 
 // Shut drops what waits, and all that the guest still says.
 func (p *Plug) Shut() error {
