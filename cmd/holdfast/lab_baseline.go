@@ -5,6 +5,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 
@@ -24,6 +25,8 @@ type baselineFlags struct {
 	runs       int
 	pace       float64
 	brief      bool
+	update     bool
+	clients    []int
 	drivers    []string
 	scripts    []string
 }
@@ -57,6 +60,8 @@ repeated, so an interrupted command can be resumed. The lab's name is "baseline"
 	cmd.Flags().BoolVar(&f.brief, "brief", false, "end each run with the last reads, and do not wait until the VM is redundant again")
 	cmd.Flags().StringSliceVar(&f.scripts, "script", scripts.List(), "scripts to run (repeatable)")
 	cmd.Flags().StringSliceVar(&f.drivers, "driver", certify.Drivers(), "drivers to run (repeatable)")
+	cmd.Flags().IntSliceVar(&f.clients, "clients", nil, "numbers of clients to run each script with, 1 to 64 (repeatable; default: the script's 4)")
+	cmd.Flags().BoolVar(&f.update, "update", false, "with --write: keep the page's results of the scripts that --out does not have")
 	return cmd
 }
 
@@ -75,6 +80,17 @@ func (a *app) baseline(ctx context.Context, c lab.Config, f baselineFlags) error
 		if _, err := scripts.Get(name); err != nil {
 			return err
 		}
+		for _, clients := range f.clients {
+			if clients == 0 {
+				return errors.New("--clients 0: 1 or more")
+			}
+			if _, err := scripts.WithClients(name, clients); err != nil {
+				return fmt.Errorf("--clients: %w", err)
+			}
+		}
+	}
+	if f.update && (f.write == "" || baseline.IsPacked(f.out)) {
+		return errors.New("--update needs --write with the page to update, and a folder of results in --out")
 	}
 	if baseline.IsPacked(f.out) {
 		if f.runs > 0 {
@@ -88,7 +104,7 @@ func (a *app) baseline(ctx context.Context, c lab.Config, f baselineFlags) error
 	say := a.steps(a.err)
 	c.Daemon = hostFiles(c)
 	p := &baseline.Plan{
-		Out: f.out, Drivers: f.drivers, Scripts: f.scripts, Runs: f.runs, Say: say,
+		Out: f.out, Drivers: f.drivers, Scripts: f.scripts, Clients: f.clients, Runs: f.runs, Say: say,
 		Try: func(ctx context.Context, s *script.Script, driver string, seed uint64) (*certify.Result, error) {
 			return certify.RunAlone(ctx, c, s, driver, certify.Options{Seed: seed, Pace: f.pace, Brief: f.brief, Say: say})
 		},
@@ -111,6 +127,13 @@ func (a *app) writeTables(f baselineFlags) error {
 	}
 	if len(all) == 0 {
 		return fmt.Errorf("there are no results in %s, and so no tables; --out names another folder", f.out)
+	}
+	if f.update {
+		stored, err := baseline.Load(baseline.Beside(f.write), certify.Drivers())
+		if err != nil {
+			return err
+		}
+		all = baseline.Update(stored, all)
 	}
 	var tables bytes.Buffer
 	if err := baseline.Write(&tables, all, certify.Drivers()); err != nil {

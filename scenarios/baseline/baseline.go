@@ -6,6 +6,7 @@ package baseline
 
 import (
 	"embed"
+	"fmt"
 	"io/fs"
 	"sort"
 	"strings"
@@ -37,4 +38,18 @@ func Get(name string) (*script.Script, error) {
 		return nil, err
 	}
 	return script.Parse("scenarios/baseline/"+name+".hfs", string(text))
+}
+
+// WithClients is like Get, with another number of clients; 0: the script's own. The script gets the keys that they need.
+func WithClients(name string, clients int) (*script.Script, error) {
+	s, err := Get(name)
+	if err != nil || clients == 0 {
+		return s, err
+	}
+	c := &s.Clients[0]
+	if limit := script.ClientLimit(s.VMs[0].Service, script.MaxKeys); clients < 1 || clients > limit {
+		return nil, fmt.Errorf("%d clients: script %s takes 1 to %d", clients, name, limit)
+	}
+	c.Count, c.Keys = clients, max(c.Keys, clients)
+	return s, nil
 }

@@ -35,3 +35,18 @@ func TestTheEngineMeetsThem(t *testing.T) {
 		require.Equal(t, reports.Pass, result.Outcome, "%s: %+v", name, result.Failures)
 	}
 }
+
+func TestFiftyClients(t *testing.T) {
+	s, err := WithClients("power-loss-ft", 50)
+	require.NoError(t, err)
+	s, err = script.Parse("fifty.hfs", script.Format(s))
+	require.NoError(t, err)
+	require.Equal(t, 50, s.Clients[0].Count)
+	result, err := scenarios.Run(t.Context(), s, scenarios.Options{Seed: 1})
+	require.NoError(t, err)
+	require.Equal(t, reports.Pass, result.Outcome, "%+v", result.Failures)
+	for _, clients := range []int{-1, 65} {
+		_, err = WithClients("power-loss-ft", clients)
+		require.ErrorContains(t, err, "takes 1 to 64")
+	}
+}

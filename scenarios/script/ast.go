@@ -114,10 +114,22 @@ const (
 	MaxKeys        = 4_096
 )
 
+// clientCeiling is the number of clients that a simulated guest has room for.
+const clientCeiling = 64
+
+// ClientLimit returns the largest number of clients for a service with so many keys. Keys are checked one by one, so there may be
+// more than MaxClientCount clients if there are as many keys. A bank is checked as a whole.
+func ClientLimit(service Service, keys int) int {
+	if service == ServiceBank {
+		return MaxClientCount
+	}
+	return min(max(MaxClientCount, keys), clientCeiling)
+}
+
 // Clients use the service of one VM from outside, over the guest network.
 type Clients struct {
 	VM string
-	// Count is the number of concurrent clients, 1 to MaxClientCount.
+	// Count is the number of concurrent clients, 1 to ClientLimit.
 	Count int
 	// Rate is what they ask for together, in operations per second, 1 to MaxRate.
 	Rate int

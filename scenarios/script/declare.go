@@ -266,6 +266,7 @@ func (p *parser) clients(n Note) error {
 	}
 	settings := []string{"count", "rate", "keys"}
 	seen := [3]bool{}
+	var count lex.Token
 	for !p.c.Empty() {
 		at := p.c.Peek()
 		i, err := p.c.OneOf("count, rate or keys", settings)
@@ -278,7 +279,8 @@ func (p *parser) clients(n Note) error {
 		seen[i] = true
 		switch settings[i] {
 		case "count":
-			c.Count, err = p.c.Int("a number of clients", 1, MaxClientCount)
+			count = p.c.Peek()
+			c.Count, err = p.c.Int("a number of clients", 1, clientCeiling)
 		case "rate":
 			c.Rate, err = p.rate()
 		default:
@@ -287,6 +289,9 @@ func (p *parser) clients(n Note) error {
 		if err != nil {
 			return err
 		}
+	}
+	if limit := ClientLimit(p.s.VMs[s.vm].Service, c.Keys); c.Count > limit {
+		return p.c.Problem(count, "found "+count.String(), fmt.Sprintf("a number of clients from 1 to %d", limit), "")
 	}
 	p.s.Clients = append(p.s.Clients, c)
 	return nil

@@ -86,6 +86,8 @@ func TestParseErrors(t *testing.T) {
 		{"clients of a host", pool + "clients a", `f:8:9: found "a", which is a host, expected a VM declared above`},
 		{"clients twice", pool + "clients db", `f:8:9: found a second clients statement for "db", expected one for each VM; the first is on line 7`},
 		{"too many clients", pool + "vm x level ft service log on a\nclients x count 9", `f:9:17: found "9", expected a number of clients from 1 to 8`},
+		{"more clients than keys", pool + "vm x level ft service log on a\nclients x count 50 keys 20", `f:9:17: found "50", expected a number of clients from 1 to 20`},
+		{"many clients of a bank", pool + "vm x level ft service bank on a\nclients x count 9 keys 20", `f:9:17: found "9", expected a number of clients from 1 to 8`},
 		{"rate without /s", pool + "vm x level ft service log on a\nclients x rate 50", `f:9:16: found "50", expected operations per second from 1/s to 10000/s; did you mean "50/s"?`},
 		{"one account", pool + "vm x level ft service bank on a\nclients x keys 1", `f:9:16: found "1", expected a number of keys from 2 to 4096`},
 		{"count twice", pool + "vm x level ft service log on a\nclients x count 1 count 2", `f:9:19: found a second count, expected each setting once`},

@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -167,7 +169,7 @@ func TestFormatsOfAFile(t *testing.T) {
 	old, outdated, current := Case{"watcher", "freeze-restart"}, Case{"remus", "freeze-ft"}, Case{"holdfast", "links-cut-ft"}
 	all := map[Case][]Trial{}
 	for c, format := range map[Case]int{old: 4, outdated: 4, current: 5} {
-		trial, _, err := c.trial()
+		trial, _, err := c.trialWith(usualClients)
 		require.NoError(t, err)
 		trial.Format = format
 		all[c] = []Trial{trial}
@@ -227,4 +229,49 @@ func TestPageHasTheTablesOfItsResults(t *testing.T) {
 			require.Contains(t, string(page), line)
 		}
 	}
+}
+
+// A new series replaces the rows of its script and the cost of its kind of VM. All other rows stay, although their format is older.
+func TestUpdateWithSeveralNumbersOfClients(t *testing.T) {
+	p, _ := plan(t, 1)
+	require.NoError(t, p.Run(t.Context()))
+	stored, err := Load(p.Out, certify.Drivers())
+	require.NoError(t, err)
+	for _, trials := range stored {
+		trials[0].Clients, trials[0].Format = 0, certify.Format-1
+	}
+
+	p, _ = plan(t, 2)
+	p.Drivers, p.Scripts, p.Clients = []string{"none", "holdfast"}, []string{powerLoss}, []int{4, 50}
+	var turns []string
+	try := p.Try
+	p.Try = func(ctx context.Context, s *script.Script, driver string, seed uint64) (*certify.Result, error) {
+		turns = append(turns, fmt.Sprint(driver, " ", s.Clients[0].Count))
+		result, err := try(ctx, s, driver, seed)
+		result.Real.Before.Operations *= s.Clients[0].Count
+		return result, err
+	}
+	for range 2 {
+		require.NoError(t, p.Run(t.Context()))
+		require.Equal(t, slices.Repeat([]string{"none 4", "holdfast 4", "none 50", "holdfast 50"}, 2), turns)
+	}
+	fresh, err := Load(p.Out, certify.Drivers())
+	require.NoError(t, err)
+
+	var text bytes.Buffer
+	require.NoError(t, Pack(&text, Update(stored, fresh)))
+	file := filepath.Join(t.TempDir(), "page.jsonl")
+	require.NoError(t, os.WriteFile(file, text.Bytes(), 0o644))
+	all, err := Load(file, certify.Drivers())
+	require.NoError(t, err)
+	var b strings.Builder
+	require.NoError(t, Write(&b, all, certify.Drivers()))
+	for _, row := range []string{
+		"| `freeze-ft` | remus | 1 |", "| `power-loss-ft` | holdfast | 2 |", "| `power-loss-ft`, 50 clients | holdfast | 2 |",
+		"| memory | holdfast | 2 | 100.0 | 25 % |", "| memory, 50 clients | holdfast | 2 | 1250.0 | 25 % |", "| disk | watcher | 3 |",
+	} {
+		require.Contains(t, b.String(), row)
+	}
+	require.NotContains(t, b.String(), "| `power-loss-ft` | remus")
+	require.NotContains(t, b.String(), "| memory | remus")
 }

@@ -5,6 +5,9 @@
 //	                                                                          │
 //	                                                                 Load ──► Write: the tables of docs/performance.md; Pack: docs/performance.jsonl
 //
+// A case may be run with several numbers of clients, which get rows of their own. Update replaces the results of some scripts with a
+// newer series; no figure is made of two series.
+//
 // One trial comes after the other, seeds outermost, so an interrupted run has about as many trials of each case. The
 // next run goes on where it ended. A trial is done when its file is there and was made by script, driver and measuring
 // as they are now. All others are no part of the table, and are made again.

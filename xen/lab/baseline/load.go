@@ -1,6 +1,7 @@
 package baseline
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 )
 
 // packed ends the name of a file that holds the trials of a folder, one a line.
@@ -22,7 +24,7 @@ func IsPacked(place string) bool { return strings.HasSuffix(place, packed) }
 func Beside(page string) string { return strings.TrimSuffix(page, filepath.Ext(page)) + packed }
 
 // Load returns all trials in a folder that were made with scripts, drivers and measuring as they are, by case. In one file measuring may have been another, but it is
-// the same for all that are compared: for each kind of VM those of the newest format count.
+// the same for all that are compared: for each kind of VM and each series those of the newest format count.
 func Load(place string, drivers []string) (map[Case][]Trial, error) {
 	cases, err := Cases(drivers)
 	if err != nil {
@@ -37,26 +39,101 @@ func Load(place string, drivers []string) (map[Case][]Trial, error) {
 	if err != nil {
 		return nil, err
 	}
-	newest := map[string]int{}
+	type comparison struct {
+		kind   string
+		series int64
+	}
+	newest := map[comparison]int{}
 	for _, t := range found {
-		newest[t.kind()] = max(newest[t.kind()], t.Format)
+		of := comparison{t.kind(), t.Series.Unix()}
+		newest[of] = max(newest[of], t.Format)
 	}
 	all := map[Case][]Trial{}
-	for _, c := range cases {
-		now, _, err := c.trial()
+	for _, t := range found {
+		if !slices.Contains(cases, t.Case) {
+			continue
+		}
+		now, _, err := t.trialWith(t.clients())
 		if err != nil {
-			return nil, err
+			return nil, fmt.Errorf("%s: %w", place, err)
 		}
 		if IsPacked(place) {
-			now.Format = newest[c.kind()]
+			now.Format = newest[comparison{t.kind(), t.Series.Unix()}]
 		}
-		for _, t := range found {
-			if t.Case == c && t.like(&now) {
-				all[c] = append(all[c], t)
-			}
+		if t.like(&now) {
+			all[t.Case] = append(all[t.Case], t)
 		}
 	}
 	return all, nil
+}
+
+// Update returns stored trials with fresh ones as a new series. Of each script that the series has, it replaces all stored trials,
+// whatever their driver, so that a script's rows compare one build on one machine.
+func Update(stored, fresh map[Case][]Trial) map[Case][]Trial {
+	var began time.Time
+	replaced := map[string]bool{}
+	for c, trials := range fresh {
+		for _, t := range trials {
+			if replaced[c.Script] = true; began.IsZero() || t.Started.Before(began) {
+				began = t.Started
+			}
+		}
+	}
+	all := map[Case][]Trial{}
+	for c, trials := range stored {
+		if !replaced[c.Script] {
+			all[c] = trials
+		}
+	}
+	for c, trials := range fresh {
+		for _, t := range trials {
+			t.Series = began
+			all[c] = append(all[c], t)
+		}
+	}
+	return all
+}
+
+// filter returns the trials that are kept.
+func filter(all map[Case][]Trial, keep func(*Trial) bool) map[Case][]Trial {
+	kept := map[Case][]Trial{}
+	for c, trials := range all {
+		for _, t := range trials {
+			if keep(&t) {
+				kept[c] = append(kept[c], t)
+			}
+		}
+	}
+	return kept
+}
+
+// withClients returns the trials with so many clients.
+func withClients(all map[Case][]Trial, clients int) map[Case][]Trial {
+	return filter(all, func(t *Trial) bool { return t.clients() == clients })
+}
+
+// clientCounts returns the numbers of clients that trials have, in ascending order.
+func clientCounts(all map[Case][]Trial) (counts []int) {
+	for _, trials := range all {
+		for _, t := range trials {
+			counts = append(counts, t.clients())
+		}
+	}
+	slices.Sort(counts)
+	return slices.Compact(counts)
+}
+
+// newestSeries returns, of each kind of VM, the trials of the newest series. It is for figures that are made of several scripts.
+func newestSeries(all map[Case][]Trial) map[Case][]Trial {
+	newest := map[string]time.Time{}
+	for _, trials := range all {
+		for _, t := range trials {
+			if t.Series.After(newest[t.kind()]) {
+				newest[t.kind()] = t.Series
+			}
+		}
+	}
+	return filter(all, func(t *Trial) bool { return t.Series.Equal(newest[t.kind()]) })
 }
 
 // gather reads the files of a folder.
@@ -96,14 +173,14 @@ func unpack(file string) (found []Trial, err error) {
 	}
 }
 
-// Pack writes trials as one file has them: by driver, script and seed.
+// Pack writes trials as one file has them: by driver, script, clients and seed.
 func Pack(w io.Writer, all map[Case][]Trial) error {
 	var list []Trial
 	for _, trials := range all {
 		list = append(list, trials...)
 	}
 	slices.SortStableFunc(list, func(a, b Trial) int {
-		return strings.Compare(fmt.Sprintf("%s %s %9d", a.Driver, a.Script, a.Seed), fmt.Sprintf("%s %s %9d", b.Driver, b.Script, b.Seed))
+		return cmp.Or(cmp.Compare(a.Driver, b.Driver), cmp.Compare(a.Script, b.Script), a.clients()-b.clients(), cmp.Compare(a.Seed, b.Seed))
 	})
 	e := json.NewEncoder(w)
 	for _, t := range list {

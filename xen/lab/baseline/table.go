@@ -16,9 +16,10 @@ func Write(w io.Writer, all map[Case][]Trial, drivers []string) error {
 	var b strings.Builder
 	writeFaults(&b, all, drivers)
 	b.WriteString("\n")
-	writeCost(&b, all, drivers)
-	writeStop(&b, all, drivers)
-	if err := writePhases(&b, all, drivers); err != nil {
+	newest := newestSeries(all)
+	writeCost(&b, newest, drivers)
+	writeStop(&b, newest, drivers)
+	if err := writePhases(&b, withClients(all, usualClients), drivers); err != nil {
 		return err
 	}
 	_, err := io.WriteString(w, b.String())
@@ -30,15 +31,21 @@ func writeFaults(b *strings.Builder, all map[Case][]Trial, drivers []string) {
 	b.WriteString("| Script | Driver | Runs | Not linearizable | Undecided | Acknowledged writes lost | Split brain | Recovered | Recovery time, median (max), s | Down at the end | Hosts slowed down |\n")
 	b.WriteString("|---|---|---|---|---|---|---|---|---|---|---|\n")
 	for _, name := range scripts.List() {
-		for _, driver := range drivers {
-			trials := all[Case{driver, name}]
-			if len(trials) == 0 {
-				continue
-			}
-			s := sum(trials)
-			fmt.Fprintf(b, "| `%s` | %s | %d | %s | %d | %s | %s | %d | %s | %d | %s |\n", name, driver, s.runs, part(s.illegal, s.runs),
-				s.undecided, s.losses(), part(s.both, s.runs), s.served, s.again(), s.nobody, s.slowed())
+		for _, clients := range clientCounts(all) {
+			writeFaultRows(b, withClients(all, clients), drivers, name, label("`"+name+"`", clients))
 		}
+	}
+}
+
+func writeFaultRows(b *strings.Builder, all map[Case][]Trial, drivers []string, name, title string) {
+	for _, driver := range drivers {
+		trials := all[Case{driver, name}]
+		if len(trials) == 0 {
+			continue
+		}
+		s := sum(trials)
+		fmt.Fprintf(b, "| %s | %s | %d | %s | %d | %s | %s | %d | %s | %d | %s |\n", title, driver, s.runs, part(s.illegal, s.runs),
+			s.undecided, s.losses(), part(s.both, s.runs), s.served, s.again(), s.nobody, s.slowed())
 	}
 }
 
@@ -147,23 +154,29 @@ func writeCost(b *strings.Builder, all map[Case][]Trial, drivers []string) {
 	b.WriteString("| State in | Driver | Runs | Operations/s | Share of unprotected | Latency p50, ms | p99, ms | Checkpoints sampled | Pause p50, ms | p99, ms | Pace |\n")
 	b.WriteString("|---|---|---|---|---|---|---|---|---|---|---|\n")
 	for _, kind := range kinds {
-		unprotected := costOf(all, "none", kind.suffix)
-		for _, driver := range drivers {
-			c := costOf(all, driver, kind.suffix)
-			if c.runs == 0 {
-				continue
-			}
-			share := "–"
-			if m := median(unprotected.perScript); m > 0 && driver != "none" {
-				share = fmt.Sprintf("%.0f %%", 100*median(c.perScript)/m)
-			}
-			p50, p99 := "–", "–"
-			if d := reports.DelayOf(c.checkpoints); d.Count > 0 {
-				p50, p99 = milliseconds(d.P50NS), milliseconds(d.P99NS)
-			}
-			fmt.Fprintf(b, "| %s | %s | %d | %.1f | %s | %s | %s | %d | %s | %s | %.1f |\n", kind.what, driver, c.runs, median(c.rates), share,
-				milliseconds(median(c.p50)), milliseconds(median(c.p99)), len(c.checkpoints), p50, p99, float64(median(c.slowness))/1000)
+		for _, clients := range clientCounts(all) {
+			writeCostRows(b, withClients(all, clients), drivers, kind.suffix, label(kind.what, clients))
 		}
+	}
+}
+
+func writeCostRows(b *strings.Builder, all map[Case][]Trial, drivers []string, suffix, title string) {
+	unprotected := costOf(all, "none", suffix)
+	for _, driver := range drivers {
+		c := costOf(all, driver, suffix)
+		if c.runs == 0 {
+			continue
+		}
+		share := "–"
+		if m := median(unprotected.perScript); m > 0 && driver != "none" {
+			share = fmt.Sprintf("%.0f %%", 100*median(c.perScript)/m)
+		}
+		p50, p99 := "–", "–"
+		if d := reports.DelayOf(c.checkpoints); d.Count > 0 {
+			p50, p99 = milliseconds(d.P50NS), milliseconds(d.P99NS)
+		}
+		fmt.Fprintf(b, "| %s | %s | %d | %.1f | %s | %s | %s | %d | %s | %s | %.1f |\n", title, driver, c.runs, median(c.rates), share,
+			milliseconds(median(c.p50)), milliseconds(median(c.p99)), len(c.checkpoints), p50, p99, float64(median(c.slowness))/1000)
 	}
 }
 
@@ -192,18 +205,22 @@ func costOf(all map[Case][]Trial, driver, suffix string) (c cost) {
 // writeStop writes the parts of a checkpoint, for the drivers that tell them.
 func writeStop(b *strings.Builder, all map[Case][]Trial, drivers []string) {
 	head := "\n| Checkpoint phases | Runs | Suspend, ms | Copy, ms | Resume, ms |\n|---|---|---|---|---|\n"
-	for _, driver := range drivers {
-		var quiet, copying, resume []int64
-		for _, name := range scripts.List() {
-			for _, t := range all[Case{driver, name}] {
-				if s := t.Real.Stop; s != nil {
-					quiet, copying, resume = append(quiet, s.QuietNS), append(copying, s.CopyNS), append(resume, s.ResumeNS)
+	for _, clients := range clientCounts(all) {
+		trials := withClients(all, clients)
+		for _, driver := range drivers {
+			var quiet, copying, resume []int64
+			for _, name := range scripts.List() {
+				for _, t := range trials[Case{driver, name}] {
+					if s := t.Real.Stop; s != nil {
+						quiet, copying, resume = append(quiet, s.QuietNS), append(copying, s.CopyNS), append(resume, s.ResumeNS)
+					}
 				}
 			}
-		}
-		if len(quiet) > 0 {
-			fmt.Fprintf(b, "%s| %s | %d | %s | %s | %s |\n", head, driver, len(quiet), milliseconds(median(quiet)), milliseconds(median(copying)), milliseconds(median(resume)))
-			head = ""
+			if len(quiet) > 0 {
+				fmt.Fprintf(b, "%s| %s | %d | %s | %s | %s |\n", head, label(driver, clients), len(quiet),
+					milliseconds(median(quiet)), milliseconds(median(copying)), milliseconds(median(resume)))
+				head = ""
+			}
 		}
 	}
 }

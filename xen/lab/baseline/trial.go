@@ -2,6 +2,7 @@ package baseline
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -53,6 +54,11 @@ func Cases(drivers []string) ([]Case, error) {
 type Trial struct {
 	Case
 	Seed uint64 `json:"seed"`
+	// Clients is their number. Results of earlier releases have 0, which means usualClients.
+	Clients int `json:"clients,omitempty"`
+	// Series tells the trials that Update added to a file from those that it had before, which another build made. It is when the
+	// first of them started; zero for those of the first series.
+	Series time.Time `json:"series,omitzero"`
 	// Hash is that of the script.
 	Hash string `json:"hash"`
 	// Format is certify.Format when it was made.
@@ -64,6 +70,11 @@ type Trial struct {
 	Real     certify.Real      `json:"real"`
 }
 
+// usualClients is the number of clients in the scripts.
+const usualClients = 4
+
+func (t *Trial) clients() int { return cmp.Or(t.Clients, usualClients) }
+
 // Plan is what shall be run where.
 type Plan struct {
 	// Out is the folder of the results.
@@ -72,6 +83,8 @@ type Plan struct {
 	Drivers []string
 	// Scripts to run; none: all.
 	Scripts []string
+	// Clients are the numbers of clients with which each case is run; none: the script's own.
+	Clients []int
 	// Runs of each case, with the seeds 1 to Runs.
 	Runs int
 	// Try runs one script, on a lab of its own.
@@ -93,15 +106,21 @@ func (p *Plan) Run(ctx context.Context) error {
 	if len(p.Scripts) > 0 {
 		cases = slices.DeleteFunc(cases, func(c Case) bool { return !slices.Contains(p.Scripts, c.Script) })
 	}
+	var turns []turn
+	for _, clients := range p.clients() {
+		for _, c := range cases {
+			turns = append(turns, turn{c, clients})
+		}
+	}
 	var failed error
 	failures, done := 0, 0
 	for seed := uint64(1); seed <= uint64(p.Runs); seed++ {
-		for _, c := range cases {
+		for _, c := range turns {
 			done++
 			if p.done(c, seed) {
 				continue
 			}
-			p.Say("%d of %d: driver %s, %s, run %d", done, len(cases)*p.Runs, c.Driver, c.Script, seed)
+			p.Say("%d of %d: %s, run %d", done, len(turns)*p.Runs, c, seed)
 			err := p.try(ctx, c, seed)
 			switch {
 			case ctx.Err() != nil:
@@ -110,7 +129,7 @@ func (p *Plan) Run(ctx context.Context) error {
 				failures = 0
 				continue
 			}
-			failed = fmt.Errorf("driver %s, %s, run %d: %w", c.Driver, c.Script, seed, err)
+			failed = fmt.Errorf("%s, run %d: %w", c, seed, err)
 			p.Say("it could not be run: %v", failed)
 			if failures++; failures == tooMany {
 				return fmt.Errorf("%d trials in succession could not be run; the last one: %w", tooMany, failed)
@@ -120,14 +139,44 @@ func (p *Plan) Run(ctx context.Context) error {
 	return failed
 }
 
+func (p *Plan) clients() []int {
+	if len(p.Clients) == 0 {
+		return []int{usualClients}
+	}
+	return p.Clients
+}
+
+// turn is a case with a number of clients.
+type turn struct {
+	Case
+	clients int
+}
+
+func (c turn) String() string { return label("driver "+c.Driver+", "+c.Script, c.clients) }
+
+// label adds the number of clients to a name, unless it is the usual one.
+func label(name string, clients int) string {
+	switch clients {
+	case usualClients:
+		return name
+	case 1:
+		return name + ", 1 client"
+	}
+	return fmt.Sprintf("%s, %d clients", name, clients)
+}
+
 // file returns the file of a trial, without the end of its name.
-func (p *Plan) file(c Case, seed uint64) string {
-	return filepath.Join(p.Out, c.Driver, c.Script, fmt.Sprint(seed))
+func (p *Plan) file(c turn, seed uint64) string {
+	name := fmt.Sprint(seed)
+	if c.clients != usualClients {
+		name += fmt.Sprintf("-clients-%d", c.clients)
+	}
+	return filepath.Join(p.Out, c.Driver, c.Script, name)
 }
 
 // done reports whether there is a result of a trial with script, driver and measuring as they are.
-func (p *Plan) done(c Case, seed uint64) bool {
-	now, _, err := c.trial()
+func (p *Plan) done(c turn, seed uint64) bool {
+	now, _, err := c.trialWith(c.clients)
 	if err != nil {
 		return false
 	}
@@ -135,12 +184,12 @@ func (p *Plan) done(c Case, seed uint64) bool {
 	return err == nil && t.like(&now)
 }
 
-// trial returns a case's script, and a trial of it that has no result yet.
-func (c Case) trial() (t Trial, s *script.Script, err error) {
-	if s, err = scripts.Get(c.Script); err != nil {
+// trialWith returns a case's script for so many clients, and a trial of it that has no result yet.
+func (c Case) trialWith(clients int) (t Trial, s *script.Script, err error) {
+	if s, err = scripts.WithClients(c.Script, clients); err != nil {
 		return t, nil, err
 	}
-	return Trial{Case: c, Hash: script.Hash(s), Format: certify.Format}, s, nil
+	return Trial{Case: c, Clients: clients, Hash: script.Hash(s), Format: certify.Format}, s, nil
 }
 
 // like reports whether two trials were made with the same script, driver and measuring.
@@ -155,8 +204,8 @@ func read(file string) (t Trial, err error) {
 }
 
 // try makes one trial and keeps its result, the history first.
-func (p *Plan) try(ctx context.Context, c Case, seed uint64) error {
-	t, s, err := c.trial()
+func (p *Plan) try(ctx context.Context, c turn, seed uint64) error {
+	t, s, err := c.trialWith(c.clients)
 	if err != nil {
 		return err
 	}

@@ -16,7 +16,7 @@
 //   - Every value that is written is written once in a run.
 //   - An operation that ended with an error may have happened, unless the error is ErrNotDone. It stays open for
 //     ever; its client goes on as a new process and reads before it writes again.
-//   - At most MaxClients clients touch one key.
+//   - There are at most MaxClients clients, or as many keys as clients, so that few operations on one key overlap.
 //   - In the beginning every key is written once, so that nothing depends on what the guest held before; in the end
 //     one client reads every key, so that a last write that was lost is seen.
 //

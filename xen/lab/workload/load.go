@@ -10,8 +10,8 @@ import (
 	"holdfast/xen/lab/service"
 )
 
-// MaxClients is the largest number of clients of one guest: all of them touch every key, and more would make the
-// check of a key hopeless.
+// MaxClients is the largest number of clients of one guest, unless there are as many keys as clients: all of them touch
+// every key, and more would make the check of a key hopeless. A bank is checked as a whole, and never has more.
 const MaxClients = 8
 
 // MaxKeys is the largest number of keys. Each is written once before a run begins.
@@ -21,7 +21,7 @@ const MaxKeys = 4096
 type Load struct {
 	// Object names the guest in the history.
 	Object string
-	// Clients is their number, 1 to MaxClients; Keys that of the keys they all use, 1 to MaxKeys.
+	// Clients is their number, see MaxClients; Keys that of the keys they all use, 1 to MaxKeys.
 	Clients, Keys int
 	// Bank: the keys are accounts, two at least, and the service's sessions are a Bank.
 	Bank bool
@@ -46,9 +46,13 @@ type Load struct {
 var ErrLoad = errors.New("workload: bad load")
 
 func (l *Load) validate() error {
+	most := MaxClients
+	if !l.Bank {
+		most = max(most, l.Keys)
+	}
 	switch {
-	case l.Clients < 1 || l.Clients > MaxClients:
-		return fmt.Errorf("%w: %d clients; 1 to %d", ErrLoad, l.Clients, MaxClients)
+	case l.Clients < 1 || l.Clients > most:
+		return fmt.Errorf("%w: %d clients; 1 to %d", ErrLoad, l.Clients, most)
 	case l.Keys < 1 || l.Keys > MaxKeys:
 		return fmt.Errorf("%w: %d keys; 1 to %d", ErrLoad, l.Keys, MaxKeys)
 	case l.Bank && l.Keys < 2:

@@ -123,7 +123,7 @@ func (r *Recording) Stop() {
 
 // LastReads reads every key once, after Stop, and repeats what fails until ctx ends.
 func (r *Recording) LastReads(ctx context.Context) error {
-	c := r.client(MaxClients)
+	c := r.client(max(MaxClients, r.load.Clients))
 	defer c.disconnect()
 	for key := range r.load.Keys {
 		if err := c.until(ctx, func() op { return r.touch(history.Read, key) }); err != nil {
