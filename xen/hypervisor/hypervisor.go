@@ -229,16 +229,17 @@ type Twin interface {
 	Close() error
 }
 
-// Card holds back what a guest says on one network card. It remembers one mark; its methods may be called from several goroutines.
+// Card holds back what a guest says on one network card. Its methods may be called from several goroutines.
 type Card interface {
 	// Hold makes what comes from now on wait.
 	Hold() error
-	// Mark remembers the end of an epoch, if output waits at all. Release lets go what lies before the mark.
+	// Mark remembers the end of an epoch, if output waits at all. Release lets go what lies before the oldest mark, if there is one.
+	// A card holds one unreleased mark, or as many as its optional method Marks() int says. One more is an error.
 	Mark() error
 	Release() error
 	// Pass lets everything go, now and from now on.
 	Pass() error
-	// Drop drops what waits, and its mark. What comes from now on waits; at no moment does anything pass.
+	// Drop drops what waits, and its marks. What comes from now on waits; at no moment does anything pass.
 	Drop() error
 	// Shut drops what waits and all that still comes.
 	Shut() error

@@ -3,6 +3,7 @@ package checkpoint
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"holdfast/engine/model"
@@ -20,11 +21,15 @@ const (
 )
 
 // capture suspends the guest and takes its state into c.pages and machine. The guest resumes, unless the capture is final and
-// succeeds. full says that it completes the first copy.
-func (c *copier) capture(epoch model.Epoch, full, final bool) (machine state.Machine, err error) {
-	if c.memory == nil || c.sender.Load() == nil {
+// succeeds. flags are those of the EffectCapture.
+func (c *copier) capture(epoch model.Epoch, flags model.Flags) (machine state.Machine, err error) {
+	switch {
+	case c.memory == nil || c.sender.Load() == nil:
 		return machine, errors.New("there was no first copy")
+	case c.unannounced != 0: // only its message ends a checkpoint, so the secondary would take both for that one
+		return machine, fmt.Errorf("checkpoint %d has not been announced", c.unannounced)
 	}
+	full, final := flags.Has(model.FlagFull), flags.Has(model.FlagFinal)
 	c.endAhead()
 	c.beginCheckpoint(full)
 	began := time.Now()
@@ -37,7 +42,10 @@ func (c *copier) capture(epoch model.Epoch, full, final bool) (machine state.Mac
 		machine, err = c.stage(full)
 	}
 	said, unmarked := c.guest.EndEpoch(!full) // without its mark a checkpoint must not be acknowledged
-	if machine.Said, err = said, errors.Join(err, unmarked); err == nil {
+	if machine.Said = said; flags.Has(model.FlagOn) {
+		machine.Said = joinReplies(c.said, said)
+	}
+	if c.said, err = said, errors.Join(err, unmarked); err == nil {
 		err = c.reserveCheckpoint(c.pages.Len(), otherBytes(&c.pages, &machine))
 	}
 	copied := time.Now()
@@ -60,8 +68,8 @@ func (c *copier) send(epoch model.Epoch, machine *state.Machine) {
 	sender := c.sender.Load()
 	sender.Cork()
 	sender.Checkpoint(epoch, &c.pages, machine)
-	c.unannounced, c.buffers.queued = epoch, 0
-	c.encoding.Store(false)
+	c.unannounced = epoch
+	c.encoding.Store(0)
 }
 
 func (c *copier) suspend() error {
@@ -111,6 +119,19 @@ func (c *copier) stage(full bool) (machine state.Machine, err error) {
 		c.twin = 0 // what was dirtied is no longer known
 	}
 	return machine, err
+}
+
+// nextEpoch sets up the epoch that follows a checkpoint of so many pages, and reports whether it may end before that is acknowledged.
+func (c *copier) nextEpoch(epoch model.Epoch, pages int, machine *state.Machine) (overlap bool) {
+	c.ahead.begin(epoch)
+	if !c.canOverlap(pages) {
+		c.buffers.queued = 0
+		c.limitEpoch(0)
+		return false
+	}
+	c.buffers.queued = encodedBytes(pages, otherBytes(&c.pages, machine))
+	c.limitEpoch(pages)
+	return true
 }
 
 // limitEpoch keeps the next checkpoint within the budget, of which it has taken pages already. At half the limit the epoch is made as

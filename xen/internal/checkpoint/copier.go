@@ -30,6 +30,8 @@ type copier struct {
 	ahead       ahead
 	dirtyLimit  int           // dirty pages above which a round of the first copy ends early; 0: no limit
 	unannounced model.Epoch   // the checkpoint whose data is under way, and whose message is not
+	said        [][][]byte    // the guest's replies in the epoch of the last checkpoint
+	reported    chan struct{} // closed when Guest.Captured has followed the last capture; nil: there was none
 	pause       time.Duration // of the guest, for the last checkpoint
 }
 
@@ -39,7 +41,7 @@ type shared struct {
 	link      atomic.Int32                   // for the next connection
 	requested atomic.Int32                   // captures that wait for the worker
 	capturing atomic.Bool
-	encoding  atomic.Bool // the engine may have heard of a checkpoint that is not queued in full yet
+	encoding  atomic.Uint64 // the checkpoint of which the engine may have heard, and that is not queued in full yet
 	cost      cost
 	progress  progress
 	throttle  throttle

@@ -2,6 +2,7 @@
 //
 //	primary                                                          secondary
 //	guest ──► Source: first copy, capture ──► replica.Sender ══► replica.Receiver ──► Standby: admit, hold, apply ──► twin
+//	            ├── cold pages ahead, in a long epoch
 //	            └── throttle, while the guest dirties too much
 //
 // Source and Standby belong to the node's loop. Everything that touches a domain runs on the VM's worker, in order with the

@@ -13,7 +13,7 @@ import (
 
 // A VM's share of the host's checkpoint memory (package budget) is spent like this:
 //
-//	sending    ¼ delta cache, ¾ one checkpoint: the copied pages and their encoded parts
+//	sending    ¼ delta cache, ¾ one checkpoint: the copied pages and their encoded parts, with those of a small one before it
 //	receiving  ½ checkpoints until they are in the twin, ½ disk writes held for their epoch; more writes go to files
 //
 // The throttle keeps a checkpoint near the smaller of the two hosts' limits. What the guest dirties beyond that, between two polls or

@@ -39,6 +39,8 @@ type Guest interface {
 	OpenSource() (hypervisor.Source, error)
 	// EndEpoch is called while the guest is suspended. If mark is set, it marks the guest's output. It returns state.Machine.Said.
 	EndEpoch(mark bool) (said [][][]byte, err error)
+	// Marks returns how many unreleased marks its output can have.
+	Marks() int
 	// BeginEpoch is called just before the guest resumes.
 	BeginEpoch()
 
@@ -97,29 +99,31 @@ func (s *Source) Precopy(e *model.Effect) {
 // Capture performs an EffectCapture.
 func (s *Source) Capture(e *model.Effect) {
 	c, env := s.copier, s.cfg.Env
-	gen, epoch, full, final := e.Gen, e.Epoch, e.Flags.Has(model.FlagFull), e.Flags.Has(model.FlagFinal)
+	gen, epoch, flags := e.Gen, e.Epoch, e.Flags
 	c.requested.Add(1)
 	s.cfg.Worker.Add(func() {
-		if c.requested.Add(-1); c.ctx.Err() != nil {
+		if c.requested.Add(-1); !c.awaitReported() {
 			return
 		}
 		c.capturing.Store(true)
-		machine, err := c.capture(epoch, full, final)
-		c.capturing.Store(final && err == nil)
+		machine, err := c.capture(epoch, flags)
+		c.capturing.Store(flags.Has(model.FlagFinal) && err == nil)
 		env.Failed("take a checkpoint", err)
 		pages := c.pages.Len() + len(c.ahead.sent)
 		ev := model.Event{Kind: model.EventCaptured, Gen: gen, Epoch: epoch, Count: uint32(pages), Flags: errorFlag(err)}
 		if err == nil {
 			ev.Duration = c.pause
 			env.At(api.StageCaptured)
-			if !final {
-				c.ahead.begin(epoch + 1)
-				c.limitEpoch(0)
+			if !flags.Has(model.FlagFinal) && c.nextEpoch(epoch+1, pages, &machine) {
+				ev.Flags |= model.FlagOn
 			}
+			c.encoding.Store(uint64(epoch))
 		}
 		// The guest's disk requests wait for the event, so it goes first. The MsgCheckpoint that it causes queues behind this job.
-		c.encoding.Store(err == nil)
+		reported := make(chan struct{})
+		c.reported = reported
 		env.Node.Post(func() {
+			defer close(reported)
 			s.reportSuspend(err)
 			s.reportOverflow(err)
 			env.Step(ev)
@@ -149,7 +153,7 @@ func errorFlag(err error) model.Flags {
 func (s *Source) Announce(l model.Link, m *model.Message) {
 	c, message := s.copier, *m
 	way := s.cfg.Env.Node.StreamWay(m.To, l)
-	encoding := c.encoding.Load()
+	encoding := c.encoding.Load() == uint64(m.Epoch)
 	s.cfg.Worker.Add(func() {
 		switch sender := c.sender.Load(); {
 		case sender == nil:

@@ -18,8 +18,9 @@ import (
 type Twin interface {
 	// Current reports whether it is still the VM's twin, and is not being activated.
 	Current() bool
-	// Received says that a checkpoint has arrived, Restored that the first one of a copy is in the domain.
-	Received()
+	// Received says that a checkpoint has arrived, and whether it was taken before the one before it was acknowledged.
+	Received(overlapped bool)
+	// Restored says that the first one of a copy is in the domain.
 	Restored()
 	// TooLarge says that a checkpoint did not fit. The domain keeps the one before.
 	TooLarge()
@@ -112,7 +113,7 @@ func (s *Standby) newReceiver(id runner.StreamID, hello replica.Hello) *replica.
 				c.Release()
 				return
 			}
-			s.twin.Received()
+			s.twin.Received(m.Flags.Has(model.FlagOn))
 			env.At(api.StageReceived)
 			env.Node.Step(&model.Event{Kind: model.EventMessage, Message: *m})
 		})

@@ -177,6 +177,8 @@ func (i *instance) EndEpoch(mark bool) (said [][][]byte, err error) {
 	return guestnet.Said(i.nics), err
 }
 
+func (i *instance) Marks() int { return guestnet.Marks(i.nics) }
+
 func (i *instance) BeginEpoch() {
 	if i.vm.volume != nil {
 		i.vm.volume.BeginEpoch()

@@ -19,6 +19,7 @@ type twin struct {
 	cancel   context.CancelFunc
 	standby  *checkpoint.Standby
 	listener *guestnet.Listener // nil until the domain exists
+	dropped  bool               // mirrored packets, when the last checkpoint arrived
 	failures int                // of attempts to resume it
 
 	domain *domain // it belongs to the worker

@@ -68,8 +68,10 @@ func (v *VM) resumeFailed(t *twin, err error, corrupt bool) {
 
 func (t *twin) Current() bool { return t.vm.twin == t }
 
-func (t *twin) Received() {
-	if t.listener != nil {
+// Received drops the mirrored packets from before the last time that it did so. An overlapped checkpoint is sure to contain only those
+// from before the last checkpoint but one, so then it skips every other turn.
+func (t *twin) Received(overlapped bool) {
+	if t.dropped = !overlapped || !t.dropped; t.dropped && t.listener != nil {
 		t.listener.Checkpointed()
 	}
 }
