@@ -128,12 +128,14 @@ func (c *client) connect(ctx context.Context) bool {
 	if c.session != nil {
 		return true
 	}
+	dial := c.run.firstDial
 	if !c.first { // a server that is new to its clients may need seconds for each of them
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, c.run.load.Connect)
 		defer cancel()
+		dial = c.run.dial
 	}
-	s, err := c.run.service.Open(ctx, c.run.dial)
+	s, err := c.run.service.Open(ctx, dial)
 	if err != nil {
 		return false
 	}

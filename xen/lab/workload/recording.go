@@ -15,14 +15,15 @@ import (
 
 // Recording is a run of clients.
 type Recording struct {
-	load    Load
-	service Service
-	dial    Dial
-	start   time.Time
-	cancel  context.CancelFunc
-	stop    chan struct{} // closed when clients shall begin nothing more
-	once    sync.Once
-	clients sync.WaitGroup
+	load      Load
+	service   Service
+	dial      Dial
+	firstDial Dial // for the first writes
+	start     time.Time
+	cancel    context.CancelFunc
+	stop      chan struct{} // closed when clients shall begin nothing more
+	once      sync.Once
+	clients   sync.WaitGroup
 
 	mu      sync.Mutex
 	rec     *history.Recorder
@@ -38,6 +39,10 @@ func Start(ctx context.Context, s Service, dial Dial, l Load) (*Recording, error
 	}
 	l.Retry = cmp.Or(l.Retry, retryPause)
 	r := &Recording{load: l, service: s, dial: insisting(dial), start: time.Now(), stop: make(chan struct{}), rec: history.NewRecorder(l.header(), 4096)}
+	if r.firstDial = r.dial; l.Clients > MaxClients {
+		// So many handshakes take longer than Redial at level ft. Further attempts would flood the guest, and the run would measure that.
+		r.firstDial = dial
+	}
 	clients := make([]*client, l.Clients)
 	for i := range clients {
 		clients[i] = r.client(i)
