@@ -75,6 +75,7 @@ var catch = map[planted.Bug]struct {
 	planted.FailBackEarly:       {"dr/fail-back-slow-disk", []string{"R5"}},
 	planted.ImageTrusted:        {"image/secondary-ha", []string{"R7"}},
 	planted.RivalOverwritten:    {"found/rival-overrides-recovery-copy", []string{"R5"}},
+	planted.ReleaseBothEpochs:   {"ft/overlap-power-loss", []string{"R1"}},
 }
 
 // Bounds of the search for a bug, in seeds.

@@ -38,12 +38,22 @@ func (w *simulation) Start(vms []sim.VM) error {
 			opt.Spares = append(opt.Spares, h.Name)
 		}
 	}
+	opt.Overlap, opt.OneMark = overlap(w.opt.Seed, opt.Hosts)
 	if s.Witness.Spare {
 		opt.Spares = append(opt.Spares, s.Witness.Name)
 	}
 	var err error
 	w.World, err = sim.New(opt)
 	return err
+}
+
+// overlap returns whether epochs may overlap with a seed, and the hosts that cannot do it. Of eight seeds, one has no overlap, and one
+// has it on all hosts but one. It depends on nothing else, so that a campaign's failure is replayed from its script and seed.
+func overlap(seed uint64, hosts []string) (on bool, except []string) {
+	if seed%8 == 7 {
+		except = []string{hosts[seed/8%uint64(len(hosts))]}
+	}
+	return seed%8 != 0, except
 }
 
 // Begin implements Pool.

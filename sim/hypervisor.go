@@ -278,17 +278,20 @@ func (p *place) quiet(flags model.Flags, gen model.Gen, epoch model.Epoch) {
 	if !full && !p.plug.passing { // else output passes, and goes on to
 		p.plug.mark(epoch)
 	}
-	w.drop(p.staged)
-	p.staged, p.stagedAs = w.grab(), epoch
+	overlaps := flags.Has(model.FlagOn)
+	staged := p.staged.add(w, epoch, overlaps)
 	p.inst.machine.SetTime(p.guestTime())
-	p.inst.machine.Capture(full, &p.staged.ck)
-	p.staged.state, p.staged.copy, p.staged.at = p.inst.life, p.copy.number, w.now
-	p.stageBulk(p.staged)
+	p.inst.machine.Capture(full, &staged.ck)
+	staged.state, staged.copy, staged.at = p.inst.life, p.copy.number, w.now
+	p.stageBulk(staged)
 	w.monitor.captured(p, epoch, full)
-	d := suspendTime + time.Duration(p.staged.pages())*pageTime
+	d := suspendTime + time.Duration(staged.pages())*pageTime
 	w.tape.stopped(d * time.Duration(p.m.slow))
 	ev := p.labour(d, evResume)
 	ev.gen, ev.epoch, ev.flags = gen, epoch, flags
+	if overlaps {
+		w.stage(StageOverlapped, p)
+	}
 	w.stage(StageCapturing, p)
 }
 
@@ -317,14 +320,18 @@ func (p *place) captured(flags model.Flags, gen model.Gen, epoch model.Epoch) {
 	if p.captureNext() {
 		return
 	}
-	if p.m.node == nil || p.staged == nil || p.stagedAs != epoch {
+	staged := p.staged.get(epoch)
+	if p.m.node == nil || staged == nil {
 		if p.m.node != nil && p.inst.voided == p.m.life && !p.inst.final {
 			p.inst.suspended = false // another life has adopted it, and waits for no state of it
 			p.deliverWaiting()
 		}
 		return // if nobody is there to let it run, it stays suspended until it is adopted
 	}
-	pages := p.staged.pages()
+	pages, offer := staged.pages(), model.Flags(0)
+	if p.offersOverlap(staged) {
+		offer = model.FlagOn
+	}
 	life := p.inst.life
 	p.w.stage(StageCaptured, p)
 	if p.inst.life != life {
@@ -340,11 +347,11 @@ func (p *place) captured(flags model.Flags, gen model.Gen, epoch model.Epoch) {
 		return
 	}
 	ev := p.w.add(p.w.now, classDevice, p.m.id, evCaptured) // as on a real host, the guest is ahead of the engine
-	ev.vm, ev.life, ev.gen, ev.epoch, ev.id = p.vm.id, life, gen, epoch, uint64(pages)
+	ev.vm, ev.life, ev.gen, ev.epoch, ev.id, ev.flags = p.vm.id, life, gen, epoch, uint64(pages), offer
 }
 
 // sayCaptured tells the engine of a checkpoint, and then of what the guest has asked for since.
 func (p *place) sayCaptured(e *event) {
-	p.m.tell(&model.Event{Kind: model.EventCaptured, VM: p.vm.id, Gen: e.gen, Epoch: e.epoch, Count: uint32(e.id)})
+	p.m.tell(&model.Event{Kind: model.EventCaptured, VM: p.vm.id, Gen: e.gen, Epoch: e.epoch, Count: uint32(e.id), Flags: e.flags})
 	p.openGate()
 }

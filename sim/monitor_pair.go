@@ -77,6 +77,14 @@ func (o *monitor) endsEpoch(p *place, msg *model.Message, taken model.Time) {
 	}
 }
 
+// received checks that a daemon of the first version gets no overlapping checkpoint in a session that it follows. It would refuse it,
+// and the VM would lose its protection.
+func (o *monitor) received(p *place, msg *model.Message) {
+	if p.m.first && msg.Flags.Has(model.FlagOn) {
+		o.breaks("R9", p, "gets checkpoint %d before it has acknowledged the one before, which its version does not support", msg.Epoch)
+	}
+}
+
 // acknowledged checks that a secondary holds what it acknowledges.
 func (o *monitor) acknowledged(p *place, msg *model.Message) {
 	v := &o.vms[msg.VM]
@@ -167,6 +175,9 @@ func (o *monitor) captured(p *place, epoch model.Epoch, full bool) {
 
 // sealing checks that nothing is missing in what is about to be made one unit.
 func (o *monitor) sealing(p *place, session uint64, epoch model.Epoch, last model.Seq) {
+	if p.imageAt != 0 && epoch != p.imageAt+1 {
+		o.breaks("R3", p, "seals checkpoint %d on top of checkpoint %d", epoch, p.imageAt)
+	}
 	v := &o.vms[p.vm.id]
 	for i := range v.shadow.writes {
 		s := &v.shadow.writes[i]

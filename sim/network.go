@@ -144,9 +144,7 @@ func (m *member) attach(msg *model.Message) *attachment {
 	p := m.vms[msg.VM]
 	switch msg.Kind {
 	case model.MsgCheckpoint:
-		if p.stagedAs == msg.Epoch {
-			return p.staged.share()
-		}
+		return p.staged.get(msg.Epoch).share()
 	case model.MsgWrite:
 		return p.dataOf(msg.ID, &msg.IO).share()
 	case model.MsgCopy:

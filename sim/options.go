@@ -36,6 +36,9 @@ type Options struct {
 	Timing Timing
 	// SyncTime is how long the system disk of each member takes to make something durable; 0: DefaultSyncTime.
 	SyncTime time.Duration
+	// Overlap allows a capture while the checkpoint before it is unacknowledged, except on the hosts in OneMark, whose plugs hold one mark.
+	Overlap bool
+	OneMark []string
 }
 
 // DefaultSyncTime is that of a disk with a cache that outlives a loss of power.
@@ -144,7 +147,7 @@ func (o *Options) engineConfig(id model.NodeID) engine.Config {
 	pair := engine.DefaultPair()
 	pair.Epoch, pair.AckTimeout = o.Timing.Epoch, o.Timing.AckTimeout
 	pair.EpochMax = max(o.Timing.EpochMax, pair.Epoch)
-	pair.EpochIdle = o.Timing.EpochIdle
+	pair.EpochIdle, pair.Overlap = o.Timing.EpochIdle, o.Overlap
 	pair.Resend = min(pair.Resend, pair.AckTimeout)
 	return engine.Config{
 		ID: id, Hosts: hosts, Witnesses: witnesses, Witness: int(id) > len(o.Hosts), Contacts: contacts, Voters: o.Voters, Seed: o.Seed, Timing: o.Timing.Engine, Lease: o.Timing.Lease, Pair: pair,

@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"slices"
+
 	"holdfast/engine/model"
 	"holdfast/engine/runner"
 	"holdfast/sim/disk"
@@ -38,8 +40,7 @@ type place struct {
 	plug    plug
 
 	// What the daemon holds in memory.
-	staged      *attachment // the last checkpoint taken here
-	stagedAs    model.Epoch
+	staged      stagedCheckpoints
 	copy        precopy                         // of the guest's memory, for the other home
 	stream      stream                          // memory that is on its way there
 	gate        runner.EpochGate[*call]         // calls since a capture of which the engine has not heard
@@ -141,6 +142,7 @@ func newPlace(w *World, m *member, v *load) (*place, error) {
 	extents := payloads{Limit: 2 * diskExtents, Release: w.drop}
 	p.answers, p.extents, p.copies = extents, extents, extents
 	p.checkpoints.Release = w.drop
+	p.plug.twoMarks = w.opt.Overlap && !slices.Contains(w.opt.OneMark, m.name)
 	p.opsLife = w.nextLife()
 	return p, nil
 }
@@ -148,8 +150,7 @@ func newPlace(w *World, m *member, v *load) (*place, error) {
 // forget drops what the daemon held in memory.
 func (p *place) forget() {
 	w := p.w
-	w.drop(p.staged)
-	p.staged, p.stagedAs = nil, 0
+	p.staged.clear(w)
 	p.stopStreams()
 	p.writes.Clear()
 	p.dropReplica()

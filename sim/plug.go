@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"slices"
+
 	"holdfast/engine/model"
 	"holdfast/sim/guest"
 )
@@ -8,13 +10,15 @@ import (
 // plug holds a guest's network output as the kernel's sch_plug does (net/sched/sch_plug.c in Linux). It knows no
 // epochs: it counts packets, and remembers one mark. A second mark before a release forgets how many packets came
 // before the first. The release then lets as many go, oldest first, as came between the two. As many as are forgotten
-// stay behind for good.
+// stay behind for good. With twoMarks it remembers one more, and a release is for the older one.
 type plug struct {
+	twoMarks bool
+
 	passing bool
 	asked   bool // the engine knows that output waits
 	queue   []output
-	current int // packets that came since the newest mark
-	last    int // packets that came between that and the mark before; a release lets so many go
+	current int   // packets that came since the newest mark
+	marks   []int // for each mark, oldest first, the packets that came between the mark before and it
 }
 
 // output is one packet in a plug. epoch is the first mark that was set behind it (for checks); 0: none yet.
@@ -24,15 +28,21 @@ type output struct {
 	at    model.Time
 }
 
-func (g *plug) reset() { *g = plug{queue: g.queue[:0]} }
+func (g *plug) reset() { *g = plug{twoMarks: g.twoMarks, queue: g.queue[:0], marks: g.marks[:0]} }
 
 // block is the kernel's one command for both: a plug that passes holds from now on, and one that holds gets a mark.
 func (g *plug) block() {
-	g.last, g.current, g.passing, g.asked = g.current, 0, false, false
+	if len(g.marks) == 2 || !g.twoMarks {
+		g.count() // forgotten
+	}
+	if !g.passing {
+		g.marks = append(g.marks, g.current)
+	}
+	g.current, g.passing, g.asked = 0, false, false
 }
 
 // unplug lets everything pass, and forgets all counts.
-func (g *plug) unplug() { g.passing, g.asked, g.current, g.last = true, false, 0, 0 }
+func (g *plug) unplug() { g.passing, g.asked, g.current, g.marks = true, false, 0, g.marks[:0] }
 
 // take holds a packet.
 func (g *plug) take(o output) {
@@ -42,8 +52,11 @@ func (g *plug) take(o output) {
 
 // count returns how many packets a release lets go now.
 func (g *plug) count() int {
-	n := g.last
-	g.last = 0
+	if len(g.marks) == 0 {
+		return 0
+	}
+	n := g.marks[0]
+	g.marks = slices.Delete(g.marks, 0, 1)
 	return n
 }
 
@@ -83,7 +96,7 @@ func (p *place) output(pkt *guest.Packet) {
 	p.askOutput()
 }
 
-// release lets go what the newest mark covers, by the plug's count.
+// release lets go what the oldest mark covers, by the plug's count.
 func (p *place) release() {
 	p.letGo(p.plug.count())
 }

@@ -24,21 +24,31 @@ func TestPlugCountsAsTheKernel(t *testing.T) {
 		"a mark to a plug that passes makes it hold": {"opmoo", 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			g := plug{}
-			for i, command := range c.commands {
-				switch command {
-				case 'o':
-					g.take(output{})
-				case 'm':
-					g.mark(model.Epoch(i + 1))
-				case 'r':
-					g.queue = g.queue[g.count():]
-				case 'p':
-					g.unplug()
-					g.queue = g.queue[:0]
-				}
-			}
-			assert.Len(t, g.queue, c.left)
+			assert.Equal(t, c.left, packetsLeft(plug{}, c.commands))
 		})
 	}
+}
+
+func TestPlugWithTwoMarksReleasesTheOlderOne(t *testing.T) {
+	for commands, left := range map[string]int{"ooomoomor": 3, "ooomoomorr": 1, "ooomoomorrr": 1, "ooomoomromr": 1, "opmoomr": 0} {
+		assert.Equal(t, left, packetsLeft(plug{twoMarks: true}, commands), commands)
+	}
+}
+
+// packetsLeft returns how many packets are in a plug after some commands.
+func packetsLeft(g plug, commands string) int {
+	for i, command := range commands {
+		switch command {
+		case 'o':
+			g.take(output{})
+		case 'm':
+			g.mark(model.Epoch(i + 1))
+		case 'r':
+			g.queue = g.queue[g.count():]
+		case 'p':
+			g.unplug()
+			g.queue = g.queue[:0]
+		}
+	}
+	return len(g.queue)
 }

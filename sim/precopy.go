@@ -80,14 +80,20 @@ func (p *place) stageBulk(att *attachment) {
 }
 
 // streams reports whether there is more of the checkpoint that e announces than travels with a message. Then that
-// goes first. If it is on its way already, only what lacks is sent again.
+// goes first. If it is on its way already, only what lacks is sent again. A checkpoint waits for the one before it.
 func (p *place) streams(e *model.Effect) bool {
 	m, s := &e.Message, &p.stream
-	if p.staged == nil || p.stagedAs != m.Epoch || p.staged.bulk == 0 {
+	staged, flows := p.staged.get(m.Epoch), s.life != 0 && s.session == m.Session
+	switch {
+	case staged == nil:
 		return false
-	}
-	if s.life == 0 || s.epoch != m.Epoch || s.session != m.Session {
-		p.flow(m.To, e.Link, m.Session, m.Epoch, p.staged.bulk)
+	case flows && m.Flags.Has(model.FlagOn) && s.epoch+1 == m.Epoch:
+		s.behind = *e
+		return true
+	case staged.bulk == 0:
+		return false
+	case !flows || s.epoch != m.Epoch:
+		p.flow(m.To, e.Link, m.Session, m.Epoch, staged.bulk)
 	}
 	s.message, s.link = *e, p.m.node.StreamWay(m.To, e.Link)
 	return true

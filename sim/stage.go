@@ -44,6 +44,7 @@ const (
 	StageAdopted      // a daemon took over an instance that an earlier life of it had left
 	StageLaunchFailed // the toolstack could not create an instance
 	StageMended       // data that the other copy had is written over a bad block
+	StageOverlapped   // the guest is suspended for a checkpoint that was asked for while the one before was unacknowledged
 )
 
 // stage tells whoever wants to know that the VM reached a stage on a host.

@@ -30,6 +30,7 @@ type stream struct {
 	next    uint64       // number of the next part
 	ahead   []part       // sent and not confirmed
 	message model.Effect // announces the checkpoint when all of it is there
+	behind  model.Effect // sends the next checkpoint after that; Kind 0: none waits
 }
 
 type part struct {
@@ -167,8 +168,12 @@ func (m *member) admitStream(vm model.VMID, from model.NodeID, id runner.StreamI
 func (m *member) receiveCheckpoint(msg *model.Message, att *attachment) bool {
 	if att != nil {
 		id := runner.StreamID{Session: msg.Session, Copy: att.copy}
-		if m.admitStream(msg.VM, msg.From, id) && m.vms[msg.VM].checkpoints.Add(id, msg.Epoch, att) {
-			att.share()
+		if m.admitStream(msg.VM, msg.From, id) {
+			p := m.vms[msg.VM]
+			m.w.monitor.received(p, msg)
+			if p.checkpoints.Continues(msg.Epoch) && p.checkpoints.Add(id, msg.Epoch, att) {
+				att.share()
+			}
 		}
 	}
 	p := m.vms[msg.VM]
@@ -203,7 +208,12 @@ func (p *place) partDone(e *event) {
 		p.endRound()
 		return
 	}
-	p.staged.bulk = 0
-	message := s.message
+	if staged := p.staged.get(s.epoch); staged != nil {
+		staged.bulk = 0
+	}
+	message, behind, daemon := s.message, s.behind, p.m.life
 	p.m.send(&message)
+	if behind.Kind != 0 && p.m.life == daemon {
+		p.m.send(&behind)
+	}
 }

@@ -5,7 +5,7 @@ import (
 	"holdfast/engine/planted"
 )
 
-// maxEnds bounds the epochs that wait for their acknowledgement; the pair has one at a time.
+// maxEnds bounds the epochs that wait for their acknowledgement; the pair has at most two.
 const maxEnds = 4
 
 // Boundary tells that the guest of level ft was captured at the end of an epoch. From now on points wait for

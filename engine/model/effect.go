@@ -92,6 +92,7 @@ const (
 	// before a release makes it forget how many packets came before the first, and so many stay behind for good. It
 	// cannot take a mark back. The engine sees to it that each mark is released, passed or dropped before the next one.
 	// Only a runner that says FlagOn in EventCaptured gets a second mark. Its plug keeps both, and releases the older one first.
+	// A runner may treat a mark that its plug has no room for as a failure of the plug.
 
 	// EffectHold: the plug of VM holds output until released ("block"). To a plug that holds already this is one more
 	// mark. That happens only where EffectPass or EffectDrop comes before the next release.

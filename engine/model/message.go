@@ -28,11 +28,11 @@ const (
 
 	// MsgCheckpoint announces a whole checkpoint that travelled with it: VM, Gen,
 	// Epoch, Session, Seq (last disk write of the epoch), Count (pages),
-	// Flags (FlagFull, FlagFinal, FlagDurable).
+	// Flags (FlagFull, FlagFinal, FlagDurable). FlagOn, from Protocol7 on: it was captured while the one before was unacknowledged.
 	MsgCheckpoint
 	// MsgBarrier asks for leave to let the output before it go: VM, Gen, Epoch.
 	MsgBarrier
-	// MsgAck acknowledges a checkpoint or barrier: VM, Gen, Epoch.
+	// MsgAck acknowledges a checkpoint or barrier, and with it all before: VM, Gen, Epoch.
 	MsgAck
 	// MsgRefuse says that a checkpoint, barrier or mirror message was not and will
 	// not be accepted: VM, Gen (the newest the sender knows), Epoch, Session.

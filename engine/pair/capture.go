@@ -8,11 +8,8 @@ import (
 // WantsCapture reports whether the running epoch should end now. A capture that a given-up pair
 // began has to end first: a hypervisor takes one at a time.
 func (p *Primary) WantsCapture(now model.Time) bool {
-	return (p.checkpoints || p.upgrade == upgradeCopied) && now >= p.captureAt && p.capturing == 0 && p.sent.Kind == 0 && !p.final && !p.failed
+	return (p.checkpoints || p.upgrade == upgradeCopied) && now >= p.captureAt && p.capturing == 0 && p.hasRoom() && !p.final && !p.failed
 }
-
-// staging reports that the checkpoint in sent is not staged yet.
-func (p *Primary) staging() bool { return p.sent.Kind != 0 && p.capturing == p.sent.Epoch }
 
 // HandOver ends the running epoch as soon as possible and leaves the guest suspended, so that
 // the secondary can take over without losing anything.
@@ -31,12 +28,15 @@ func (p *Primary) Capture(now model.Time, gen model.Gen, final bool, out *model.
 	e := out.Add(model.EffectCapture, p.vm)
 	e.Gen, e.Epoch = gen, p.epoch
 	m := &p.sent
-	*m = model.Message{Kind: model.MsgCheckpoint, To: p.partner, VM: p.vm, Gen: gen, Epoch: p.epoch, Session: p.session}
+	if m.Kind != 0 {
+		m, e.Flags = &p.next, model.FlagOn
+	}
+	*m = model.Message{Kind: model.MsgCheckpoint, To: p.partner, VM: p.vm, Gen: gen, Epoch: p.epoch, Session: p.session, Flags: e.Flags}
 	if full {
 		e.Flags |= model.FlagFull
 		m.Flags |= model.FlagFull
 	} else {
-		p.marked = true
+		p.marks++
 	}
 	if final {
 		e.Flags |= model.FlagFinal
@@ -45,18 +45,18 @@ func (p *Primary) Capture(now model.Time, gen model.Gen, final bool, out *model.
 	}
 	p.capturing, p.lostAt = p.epoch, now.Add(capturePatience*p.timing.AckTimeout)
 	p.schedule.asked(now)
-	p.captureAt, p.waiting = model.Never, false
+	p.captureAt, p.waiting, p.overlap = model.Never, false, false
 	p.epoch++
 }
 
 // Captured tells that the checkpoint of epoch is staged with the given number of pages, and reports whether Ship is to follow. If it failed
 // there is none, and nothing can continue what the secondary holds: the pair has to begin anew.
 func (p *Primary) Captured(now model.Time, epoch model.Epoch, pages uint32, failed bool) (ship bool) {
-	staged := p.staging()
+	staged, m := p.staging(), p.newest()
 	if epoch == p.capturing {
 		p.capturing = 0
 	}
-	if !staged || epoch != p.sent.Epoch {
+	if !staged || epoch != m.Epoch {
 		p.upgradeFailed = p.upgradeFailed || failed && p.Upgrading() // this guest would not stand still for the next capture either
 		return false                                                 // of a pair that was given up meanwhile
 	}
@@ -67,14 +67,14 @@ func (p *Primary) Captured(now model.Time, epoch model.Epoch, pages uint32, fail
 	if p.upgrade == upgradeCaptures {
 		p.upgraded()
 	}
-	if p.sent.Count = pages; p.sent.Flags.Has(model.FlagFull) {
+	if m.Count = pages; m.Flags.Has(model.FlagFull) {
 		pages, p.schedule.quiet = 0, 0 // nothing is known yet of what the guest does in an epoch
 	}
 	p.schedule.staged(now, pages)
 	return true
 }
 
-// captureFailed takes that the checkpoint in sent will not be staged.
+// captureFailed takes that the newest checkpoint will not be staged.
 func (p *Primary) captureFailed() {
 	if p.Upgrading() {
 		p.upgradeFailed = true
@@ -85,19 +85,28 @@ func (p *Primary) captureFailed() {
 
 // Ship sends the staged checkpoint. last is the newest disk write of its epoch, durable whether the guest asked for durability in it.
 func (p *Primary) Ship(now model.Time, last model.Seq, durable bool, out *model.Effects) {
-	p.sent.Seq = last
+	m := p.newest()
+	m.Seq = last
 	if durable {
-		p.sent.Flags |= model.FlagDurable
+		m.Flags |= model.FlagDurable
 	}
-	p.sentAt, p.heardAt, p.interval = now, now, max(p.timing.Resend, 2*p.usual)
-	p.transmit(now, out)
+	if m == &p.next {
+		*out.Send(m.Kind, m.To, p.vm) = *m // the time-outs of the one before go on
+	} else {
+		p.await(now)
+		p.transmit(now, out)
+	}
 	if planted.On(planted.ReleaseOnSend) && p.state == Holding {
-		out.Add(model.EffectRelease, p.vm).Epoch = p.sent.Epoch
+		out.Add(model.EffectRelease, p.vm).Epoch = m.Epoch
 	}
 }
 
+// transmit sends all that is staged and unacknowledged.
 func (p *Primary) transmit(now model.Time, out *model.Effects) {
 	*out.Send(p.sent.Kind, p.sent.To, p.vm) = p.sent
+	if p.shipped(&p.next) {
+		*out.Send(p.next.Kind, p.next.To, p.vm) = p.next
+	}
 	p.resendAt = now.Add(p.interval)
 	if p.usual == 0 {
 		p.interval *= 2

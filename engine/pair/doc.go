@@ -33,6 +33,7 @@
 //	  └── Reset (new session, restart) ◄───┴── Renounce ──► Renounced(e): acks nothing,
 //	                                                        e is what a promotion activates
 //
-// At most one checkpoint or barrier is unacknowledged at any time, because the
-// kernel's plug remembers only one mark. One that waits when a session ends serves again in the next.
+// At most one barrier is unacknowledged at any time, because the kernel's plug remembers only one mark. One that waits when a
+// session ends serves again in the next. The same limit holds for checkpoints, unless the runner's plug holds two marks: then
+// epochs may overlap, and two are unacknowledged. See Primary.AllowOverlap.
 package pair

@@ -68,7 +68,9 @@ func (s *stage) perform(command string, args golden.Args) []string {
 	seq := model.Seq(s.number(args, "seq"))
 	switch command {
 	case "primary":
-		s.p = NewPrimary(vmID, testTiming, !args.Has("barriers"), epoch)
+		timing := testTiming
+		timing.Overlap = args.Has("overlap")
+		s.p = NewPrimary(vmID, timing, !args.Has("barriers"), epoch)
 		s.p.Pass(&s.out) // as always when an instance begins to run
 		s.out.Reset()
 	case "gen":
@@ -87,6 +89,9 @@ func (s *stage) perform(command string, args golden.Args) []string {
 	case "captured":
 		if s.p.Captured(s.now, epoch, uint32(s.number(args, "pages")), args.Has("failed")) {
 			s.p.Ship(s.now, seq, args.Has("durable"), &s.out)
+			if args.Has("overlap") {
+				s.p.AllowOverlap(s.now)
+			}
 		}
 	case "precopied":
 		s.p.Precopied(s.now, s.number(args, "session"), args.Has("failed"))
@@ -107,7 +112,8 @@ func (s *stage) perform(command string, args golden.Args) []string {
 		s.held = seq
 		s.s.Poll(s.held, &s.out)
 	case "sealed":
-		if applied := s.s.Sealed(epoch, &s.out); applied != 0 {
+		applied := s.s.Sealed(epoch, &s.out)
+		if s.s.Poll(s.held, &s.out); applied != 0 {
 			return []string{"disk writes up to " + strconv.FormatUint(uint64(applied), 10)}
 		}
 	case "deliver", "again", "lose":

@@ -15,6 +15,7 @@ import (
 // effect against that.
 type pairMachine struct {
 	checkpoints bool
+	overlap     bool // the plug holds two marks
 	now         model.Time
 	gen         model.Gen
 	sessions    uint64
@@ -30,10 +31,11 @@ type pairMachine struct {
 
 	copying uint64 // session whose first copy is under way; 0: none
 
-	// The plug counts, as the kernel's does: what came since the newest mark, and between that and the one before.
-	plug          []model.Epoch // the epoch of each output that waits
-	passing       bool
-	current, last int
+	// The plug counts, as the kernel's does: what came since the newest mark, and before each mark that is not released.
+	plug    []model.Epoch // the epoch of each output that waits
+	passing bool
+	current int
+	marks   []int
 
 	sealing model.Message
 	sealed  map[uint64]model.Epoch // by session: the newest that was sealed and acknowledged
@@ -41,9 +43,11 @@ type pairMachine struct {
 	chain   model.Epoch            // the newest of the secondary's present session
 }
 
-func newPairMachine(checkpoints bool) *pairMachine {
+func newPairMachine(checkpoints, overlap bool) *pairMachine {
+	timing := testTiming
+	timing.Overlap = true
 	m := &pairMachine{
-		checkpoints: checkpoints, gen: 1, p: NewPrimary(vmID, testTiming, checkpoints, 0), s: NewSecondary(vmID),
+		checkpoints: checkpoints, overlap: overlap, gen: 1, p: NewPrimary(vmID, timing, checkpoints, 0), s: NewSecondary(vmID),
 		passing: true, sealed: map[uint64]model.Epoch{}, acks: map[uint64]model.Epoch{},
 	}
 	m.p.Pass(&m.out) // as always when an instance begins to run
@@ -80,7 +84,7 @@ func (m *pairMachine) effect(t require.TestingT, e *model.Effect) {
 		require.True(t, m.passing, "to a plug that holds it is one more mark")
 		m.passing = false
 	case model.EffectPass:
-		m.passing, m.current, m.last, m.plug = true, 0, 0, nil
+		m.passing, m.current, m.marks, m.plug = true, 0, nil, nil
 	case model.EffectRelease:
 		m.release(t, e.Epoch)
 	case model.EffectSeal:
@@ -96,7 +100,8 @@ func (m *pairMachine) effect(t require.TestingT, e *model.Effect) {
 
 func (m *pairMachine) mark(t require.TestingT) {
 	require.False(t, m.passing, "a mark makes a plug hold that is to pass")
-	m.last, m.current = m.current, 0
+	require.True(t, len(m.marks) == 0 || m.overlap && len(m.marks) == 1, "more marks than the plug holds")
+	m.marks, m.current = append(m.marks, m.current), 0
 }
 
 // release checks R1: the epoch was acknowledged in this session by a secondary that holds it.
@@ -108,10 +113,11 @@ func (m *pairMachine) release(t require.TestingT, epoch model.Epoch) {
 	if m.checkpoints {
 		require.GreaterOrEqual(t, m.sealed[session], epoch, "R1: released without checkpoint")
 	}
-	for _, of := range m.plug[:m.last] {
+	require.NotEmpty(t, m.marks, "release without a mark")
+	for _, of := range m.plug[:m.marks[0]] {
 		require.LessOrEqual(t, of, epoch, "R1: output of a later epoch leaves")
 	}
-	m.plug, m.last = m.plug[m.last:], 0
+	m.plug, m.marks = m.plug[m.marks[0]:], m.marks[1:]
 }
 
 func (m *pairMachine) send(t require.TestingT, msg *model.Message) {
@@ -157,6 +163,7 @@ func (m *pairMachine) seal(t require.TestingT) {
 		m.sealed[done.Session] = done.Epoch
 	}
 	m.s.Sealed(done.Epoch, &m.out)
+	m.s.Poll(m.held, &m.out)
 	m.settle(t)
 	if m.checkpoints {
 		require.Equal(t, m.chain, m.s.Newest())
@@ -214,6 +221,9 @@ func (m *pairMachine) endCapture(t require.TestingT, failed bool) {
 		m.capture = 0
 		if m.p.Captured(m.now, epoch, 1, failed) {
 			m.p.Ship(m.now, m.written, false, &m.out)
+			if m.overlap {
+				m.p.AllowOverlap(m.now)
+			}
 		}
 		m.settle(t)
 	}
@@ -252,12 +262,28 @@ func TestMachine(t *testing.T) {
 		checkpoints := name == "checkpoints"
 		t.Run(name, func(t *testing.T) {
 			rapid.Check(t, func(t *rapid.T) {
-				m := newPairMachine(checkpoints)
+				m := newPairMachine(checkpoints, false)
 				t.Repeat(m.actions())
 				m.heal(t)
 			})
 		})
 	}
+}
+
+// TestMachineWithOverlap begins with a pair that is protected, so that most runs have two checkpoints unacknowledged.
+func TestMachineWithOverlap(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		m := newPairMachine(true, true)
+		m.connect(t)
+		m.heal(t)
+		for i := 0; m.p.Unacknowledged() < 2; i++ {
+			require.Less(t, i, 10, "epochs do not overlap")
+			m.endCapture(t, false)
+			m.wait(t, testTiming.Epoch)
+		}
+		t.Repeat(m.actions())
+		m.heal(t)
+	})
 }
 
 func (m *pairMachine) actions() map[string]func(*rapid.T) {

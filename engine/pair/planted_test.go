@@ -14,4 +14,5 @@ func TestMachineFindsPlantedBugs(t *testing.T) {
 	hunt.Finds(t, test, planted.ReleaseOnSend, "released without acknowledgement")
 	hunt.Finds(t, test, planted.AckUnsealed, "acknowledged without having sealed")
 	hunt.Finds(t, test, planted.PromoteUnsealed, "sealed without its disk writes")
+	hunt.Finds(t, "^TestMachineWithOverlap$", planted.ReleaseBothEpochs, "released without acknowledgement")
 }

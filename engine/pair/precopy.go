@@ -31,16 +31,19 @@ func (p *Primary) Precopied(now model.Time, session uint64, failed bool) {
 }
 
 // Progress tells that more of the checkpoint epoch, or with epoch 0 of the first copy, got through to the secondary in
-// session. What makes progress is neither given up nor sent again, however long it takes.
+// session. What makes progress is neither given up nor sent again, however long it takes. Two unacknowledged checkpoints share one
+// stream, so the progress of either counts for both.
 func (p *Primary) Progress(now model.Time, session uint64, epoch model.Epoch) {
 	switch {
 	case session != p.session:
 	case epoch == 0:
 		p.copiedAt = now // of the first copy; when that is done, it counts for nothing
-	case p.sent.Kind == 0 || epoch != p.sent.Epoch:
-	case p.staging():
-		p.lostAt = now.Add(capturePatience * p.timing.AckTimeout)
-	default:
-		p.heardAt, p.resendAt = now, now.Add(p.interval)
+	case p.sent.Kind != 0 && p.sent.Epoch <= epoch && epoch <= p.newest().Epoch:
+		if p.staging() {
+			p.lostAt = now.Add(capturePatience * p.timing.AckTimeout)
+		}
+		if p.shipped(&p.sent) {
+			p.heardAt, p.resendAt = now, now.Add(p.interval)
+		}
 	}
 }

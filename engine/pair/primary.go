@@ -66,11 +66,14 @@ type Primary struct {
 	upgrade       upgrade
 	upgradeFailed bool // the next Wake cancels it
 
-	holds  bool // the plug holds output
-	marked bool // there is a mark in it that was not released
+	holds bool // the plug holds output
+	marks int  // marks in it that were not released
 
-	sent     model.Message // the unacknowledged checkpoint or barrier; Kind 0: none
-	sentAt   model.Time
+	sent    model.Message // the oldest unacknowledged checkpoint or barrier; Kind 0: none
+	next    model.Message // the checkpoint after it, if epochs overlap; Kind 0: none
+	overlap bool          // a capture may begin before the newest checkpoint is acknowledged
+
+	sentAt   model.Time // since when sent is on its way with nothing ahead of it
 	heardAt  model.Time // when more of it got through last
 	resendAt model.Time
 	interval time.Duration // until the next repetition
@@ -138,7 +141,7 @@ func (p *Primary) Begin(now model.Time, gen model.Gen, partner model.NodeID, ses
 // holds the VM's only copy allows it (R1b).
 func (p *Primary) Pass(out *model.Effects) {
 	p.drop(out)
-	p.state, p.final, p.holds, p.marked = Passing, false, false, false
+	p.state, p.final, p.holds, p.marks = Passing, false, false, 0
 	out.Add(model.EffectPass, p.vm)
 }
 
@@ -163,6 +166,9 @@ func (p *Primary) Continue(gen model.Gen) {
 	if p.sent.Kind != 0 {
 		p.sent.Gen = gen
 	}
+	if p.next.Kind != 0 {
+		p.next.Gen = gen
+	}
 }
 
 // drop forgets what is under way with the present peer.
@@ -172,7 +178,7 @@ func (p *Primary) drop(out *model.Effects) {
 	}
 	p.waiting, p.failed, p.copying = false, false, false
 	p.upgrade, p.upgradeFailed = noUpgrade, false
-	p.sent = model.Message{}
+	p.sent, p.next, p.overlap = model.Message{}, model.Message{}, false
 	p.captureAt, p.resendAt = model.Never, model.Never
 }
 
@@ -197,14 +203,14 @@ func (p *Primary) barrier(now model.Time, gen model.Gen, out *model.Effects) {
 		return // it is the turn of the full checkpoint
 	}
 	// The plug remembers one mark. One of an earlier session that was not released serves again; what came after it goes next.
-	p.waiting = p.marked
-	if !p.marked {
-		p.marked = true
+	p.waiting = p.marks > 0
+	if p.marks == 0 {
+		p.marks = 1
 		out.Add(model.EffectMark, p.vm).Epoch = p.epoch
 	}
 	p.sent = model.Message{Kind: model.MsgBarrier, To: p.partner, VM: p.vm, Gen: gen, Epoch: p.epoch, Session: p.session}
 	p.epoch++
-	p.sentAt, p.heardAt, p.interval = now, now, max(p.timing.Resend, 2*p.usual)
+	p.await(now)
 	p.transmit(now, out)
 	if planted.On(planted.BarrierIgnored) {
 		out.Add(model.EffectRelease, p.vm).Epoch = p.sent.Epoch
@@ -213,17 +219,17 @@ func (p *Primary) barrier(now model.Time, gen model.Gen, out *model.Effects) {
 
 // Ack takes the secondary's acknowledgement m and lets the output that it covers go.
 func (p *Primary) Ack(now model.Time, m *model.Message, gen model.Gen, out *model.Effects) {
-	if p.sent.Kind == 0 || p.staging() || m.From != p.partner || m.Session != p.session || m.Epoch != p.sent.Epoch {
+	first, second := p.shipped(&p.sent) && m.Epoch == p.sent.Epoch, p.shipped(&p.next) && m.Epoch == p.next.Epoch
+	if m.From != p.partner || m.Session != p.session || !first && !second {
 		return
 	}
-	p.acked = m.Epoch
-	p.sent.Kind = 0
 	p.observe(now.Sub(p.sentAt))
-	p.resendAt = model.Never
-	if p.marked {
-		p.marked = false
-		e := out.Add(model.EffectRelease, p.vm)
-		e.Gen, e.Epoch = gen, m.Epoch
+	p.commit(gen, out)
+	if second || planted.On(planted.ReleaseBothEpochs) && p.shipped(&p.sent) {
+		p.commit(gen, out)
+	}
+	if p.resendAt = model.Never; p.shipped(&p.sent) {
+		p.await(now)
 	}
 	switch p.state {
 	case Baseline:
@@ -235,6 +241,23 @@ func (p *Primary) Ack(now model.Time, m *model.Message, gen model.Gen, out *mode
 		}
 		p.barrier(now, gen, out)
 	}
+}
+
+// commit takes the oldest unacknowledged message as acknowledged. That releases every mark but the one of the checkpoint behind it, so
+// also those that an earlier session has left.
+func (p *Primary) commit(gen model.Gen, out *model.Effects) {
+	p.acked = p.sent.Epoch
+	p.sent, p.next.Kind = p.next, 0
+	for ; p.marks > p.Unacknowledged(); p.marks-- {
+		e := out.Add(model.EffectRelease, p.vm)
+		e.Gen, e.Epoch = gen, p.acked
+	}
+}
+
+// await starts the time-outs of the oldest unacknowledged message.
+func (p *Primary) await(now model.Time) {
+	p.sentAt, p.heardAt, p.interval = now, now, max(p.timing.Resend, 2*p.usual)
+	p.resendAt = now.Add(p.interval)
 }
 
 // observe learns how long an acknowledgement takes.
@@ -265,7 +288,7 @@ func (p *Primary) Wake(now model.Time, gen model.Gen, out *model.Effects) {
 	if p.upgradeFailed || p.upgrade == upgradeCopies && now >= p.copyLostAt() {
 		p.CancelUpgrade(now, gen, out)
 	}
-	if p.failed || p.staging() {
+	if p.failed || p.staging() && p.next.Kind == 0 {
 		return
 	}
 	if p.copying {
@@ -294,22 +317,20 @@ func (p *Primary) NextWake() model.Time {
 	if !p.checkpoints {
 		return p.nextBarrierWake()
 	}
-	if p.copying && p.capturing != 0 {
-		return min(p.copyLostAt(), p.lostAt)
+	at := model.Never
+	if p.shipped(&p.sent) {
+		at = min(p.resendAt, p.heardAt.Add(p.timing.AckTimeout))
 	}
 	if p.copying {
-		return p.copyLostAt()
+		at = p.copyLostAt()
 	}
-	if p.capturing != 0 {
-		return p.lostAt
+	switch {
+	case p.capturing != 0:
+		return min(at, p.lostAt)
+	case p.copying || p.final || !p.hasRoom() || p.captureAt <= p.wokenAt:
+		return at
 	}
-	if p.sent.Kind != 0 {
-		return min(p.resendAt, p.heardAt.Add(p.timing.AckTimeout))
-	}
-	if p.final || p.captureAt <= p.wokenAt {
-		return model.Never
-	}
-	return p.captureAt
+	return min(at, p.captureAt)
 }
 
 // nextBarrierWake is NextWake of a pair with barriers. They go on beside the first copy of an upgrade, and beside a capture that was given up.

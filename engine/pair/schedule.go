@@ -75,6 +75,18 @@ func (s *schedule) end(t *Timing, output bool, ack time.Duration) model.Time {
 	return max(earliest, min(latest, max(s.outputAt, s.beganAt).Add(s.target-s.staging-ack)))
 }
 
+// overlappedEnd is end while the checkpoint before is unacknowledged, and its acknowledgement is expected at ackAt.
+func (s *schedule) overlappedEnd(t *Timing, output bool, ack time.Duration, ackAt model.Time) model.Time {
+	if !output && !s.full {
+		return model.Never // nobody would gain from the extra pause
+	}
+	// Where the pause dominates, the guest does most of its work while a checkpoint travels. An overlap must leave it half of the time.
+	fair := s.beganAt.Add(s.pause)
+	// A checkpoint that is ready before the link is free would only wait, and miss the output that comes meanwhile.
+	inTime := ackAt.Add(-s.pause)
+	return max(s.end(t, output, ack), fair, inTime)
+}
+
 // longest returns how long the running epoch may be if nobody waits for it.
 func (s *schedule) longest(t *Timing) time.Duration {
 	within := func(limit time.Duration, pages uint32) time.Duration {
@@ -139,8 +151,11 @@ func (p *Primary) advance(now model.Time) {
 
 // reschedule decides when the running epoch ends, if a checkpoint could be sent then.
 func (p *Primary) reschedule(now model.Time) {
-	if p.sent.Kind != 0 || p.final || p.failed || p.session == 0 {
-		return // Ack comes back to it, or nobody is there
+	switch {
+	case !p.hasRoom() || p.final || p.failed || p.session == 0: // Ack comes back to it, or nobody is there
+	case p.sent.Kind != 0:
+		p.captureAt = max(now, p.schedule.overlappedEnd(&p.timing, p.waiting, p.usual, p.sentAt.Add(p.usual)))
+	default:
+		p.captureAt = max(now, p.schedule.end(&p.timing, p.waiting, p.usual))
 	}
-	p.captureAt = max(now, p.schedule.end(&p.timing, p.waiting, p.usual))
 }

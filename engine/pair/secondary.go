@@ -12,6 +12,7 @@ type Secondary struct {
 
 	newest  model.Epoch   // newest sealed and acknowledged checkpoint; 0: none
 	arrived model.Message // a checkpoint that came whole and is not sealed; Kind 0: none
+	behind  model.Message // the one after it, if epochs overlap; Kind 0: none
 	sealing bool
 	final   bool        // the newest checkpoint is a hand-over
 	landed  model.Epoch // newest checkpoint whose disk writes are on the disk
@@ -71,8 +72,12 @@ func (s *Secondary) Checkpoint(m *model.Message, ready model.Seq, out *model.Eff
 		s.refuse(m, out)
 	case m.Epoch <= s.newest:
 		s.ack(m, out) // the acknowledgement was lost
+	case s.arrived.Kind != 0 && m.Epoch == s.arrived.Epoch+1:
+		s.behind = *m
 	case s.arrived.Kind != 0:
 		// the same one again while it is being sealed
+	case m.Flags.Has(model.FlagOn) && s.newest != 0 && m.Epoch == s.newest+2:
+		// it has overtaken the one before, and the primary repeats both
 	case !m.Flags.Has(model.FlagFull) && m.Epoch != s.newest+1:
 		s.refuse(m, out) // a delta to something that is not held
 	default:
@@ -108,17 +113,19 @@ func (s *Secondary) Waiting() model.Seq {
 }
 
 // Sealed tells that the checkpoint of epoch is one unit with its disk writes, and acknowledges it. applied is the last
-// disk write that goes to the disk with it, or 0 if the checkpoint came too late to count.
+// disk write that goes to the disk with it, or 0 if the checkpoint came too late to count. Poll must follow, for a checkpoint that
+// has arrived behind it.
 func (s *Secondary) Sealed(epoch model.Epoch, out *model.Effects) (applied model.Seq) {
 	m := s.arrived
 	if !s.sealing || m.Epoch != epoch {
 		return 0
 	}
 	s.sealing = false
-	s.arrived = model.Message{}
 	if s.Renounced(m.Gen) {
+		s.arrived, s.behind = model.Message{}, model.Message{}
 		return 0 // promotion uses what was acknowledged before
 	}
+	s.arrived, s.behind = s.behind, model.Message{}
 	s.newest = epoch
 	s.final = m.Flags.Has(model.FlagFinal)
 	s.ack(&m, out)

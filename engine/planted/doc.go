@@ -102,6 +102,8 @@ const (
 	ImageTrusted
 	// RivalOverwritten resyncs a copy that has writes of a history which an override replaced.
 	RivalOverwritten
+	// ReleaseBothEpochs lets the output of two overlapping epochs go when the first one is acknowledged.
+	ReleaseBothEpochs
 
 	// DaemonReleasesEarly releases a guest's output when its checkpoint is taken, without waiting for the engine.
 	DaemonReleasesEarly

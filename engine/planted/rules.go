@@ -68,6 +68,7 @@ var about = [numBugs]struct {
 	FailBackEarly:       {"fail-back-early", []string{"R5"}, Recovery},
 	ImageTrusted:        {"image-trusted", []string{"R5", "R7"}, Resync},
 	RivalOverwritten:    {"rival-overwritten", []string{"R5"}, Takeover},
+	ReleaseBothEpochs:   {"release-both-epochs", []string{"R1"}, Epochs},
 	DaemonReleasesEarly: {"daemon-releases-early", []string{"R1"}, Epochs},
 	DaemonWrongEpoch:    {"daemon-wrong-epoch", []string{"R6"}, Epochs},
 	DaemonSkipsFlush:    {"daemon-skips-flush", []string{"R4"}, Mirror},

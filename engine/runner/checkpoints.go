@@ -91,6 +91,12 @@ func (c *Checkpoints[T]) Add(id StreamID, epoch model.Epoch, data T) bool {
 	return true
 }
 
+// Continues reports whether a checkpoint follows the newest one directly, or is the first of its stream. With overlapping epochs a
+// transport that reorders or loses checkpoints must Add no other one, or Arrived would vouch for the one that is missing.
+func (c *Checkpoints[T]) Continues(epoch model.Epoch) bool {
+	return c.newest == 0 || epoch == c.newest+1
+}
+
 // Arrived reports whether a checkpoint has arrived completely; it may be applied by now. The engine must not hear of a
 // MsgCheckpoint otherwise: the message can overtake its data, and the engine would acknowledge it (R1).
 func (c *Checkpoints[T]) Arrived(session uint64, epoch model.Epoch) bool {

@@ -71,6 +71,17 @@ func TestCheckpointIsAnnouncedOnlyWhenComplete(t *testing.T) {
 	require.False(t, c.Arrived(5, 1))
 }
 
+func TestOnlyTheNextCheckpointContinuesAStream(t *testing.T) {
+	var c runner.Checkpoints[string]
+	id := runner.StreamID{Session: 5, Copy: 20}
+	c.Admit(id)
+	require.True(t, c.Continues(7), "the first one may have any number")
+	c.Add(id, 7, "first")
+	require.False(t, c.Continues(7))
+	require.False(t, c.Continues(9))
+	require.True(t, c.Continues(8))
+}
+
 // TestCheckpointsSurviveStreamsOfTheirSession: whatever connects, only a new session or the engine takes a checkpoint away, and each
 // one is taken or released exactly once.
 func TestCheckpointsSurviveStreamsOfTheirSession(t *testing.T) {

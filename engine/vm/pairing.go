@@ -102,6 +102,9 @@ func (p *pairing) capture(gen model.Gen, gone func() bool) {
 		p.disk.mirror.HoldBack(p.primary.Epoch())
 	}
 	final := p.primary.State() == pair.Holding && !p.cfg.Exposed() && gone()
+	if final && p.primary.Unacknowledged() > 0 {
+		return // the guest would stand still while the checkpoint before travels too
+	}
 	p.balks.ask(p.now())
 	p.primary.Capture(p.now(), gen, final, p.out())
 }
@@ -127,6 +130,9 @@ func (p *pairing) captured(ev *model.Event) bool {
 		last--
 	}
 	p.primary.Ship(p.now(), last, durable, p.out())
+	if ev.Flags.Has(model.FlagOn) && p.partner.peer().Protocol >= model.Protocol7 {
+		p.primary.AllowOverlap(p.now())
+	}
 	if p.cfg.Recovery != model.NoNode {
 		p.primary.Active(p.now()) // recovery points wait for checkpoints
 	}
@@ -222,6 +228,9 @@ func (p *pairing) landed(ev *model.Event) {
 	}
 	if before {
 		p.applyBy = applyDeadline{ev.Epoch, p.now().Add(p.applyPatience())}
+	}
+	if p.disk.replica != nil {
+		p.poll()
 	}
 }
 

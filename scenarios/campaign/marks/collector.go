@@ -11,11 +11,13 @@ import (
 	"holdfast/sim"
 )
 
-// lanes are what a VM goes through at the same time: its checkpoints, its configurations, and the points of its recovery copy.
+// lanes are what a VM goes through at the same time: its checkpoints, its configurations, the points of its recovery copy, and
+// the overlap of two epochs.
 const (
 	checkpoints = iota
 	configurations
 	points
+	overlaps
 	numLanes
 )
 
@@ -45,6 +47,12 @@ var stages = []struct {
 	{sim.StagePointSealed, points, "point-sealed", "a recovery point was being applied"},
 	{sim.StageFailOverProposed, points, "fail-over", "the log was asked for a start from the recovery copy"},
 	{sim.StagePointApplied, points, "", ""},
+
+	{sim.StageOverlapped, overlaps, "overlapped", "two checkpoints were unacknowledged"},
+	{sim.StageReleased, overlaps, "", ""},
+	{sim.StageExposed, overlaps, "", ""},
+	{sim.StageStarted, overlaps, "", ""},
+	{sim.StagePromoted, overlaps, "", ""},
 }
 
 type hit struct {
@@ -61,7 +69,7 @@ var hits = []hit{
 	{"disk", "had trouble with its disk", []faults.Kind{faults.DiskError, faults.DiskHang, faults.DiskFull, faults.DiskCorrupt}},
 }
 
-// Mark is a stage × fault.
+// Mark is a stage × fault. Only the last of All is a stage alone: it counts the overlapped captures.
 type Mark struct{ Name, Text string }
 
 // All returns every mark.
@@ -73,7 +81,7 @@ func All() (all []Mark) {
 			}
 		}
 	}
-	return all
+	return append(all, Mark{Name: "overlapped-capture", Text: "a checkpoint was taken while the one before was unacknowledged"})
 }
 
 // Collector counts the marks of one run. It implements scenarios.Watcher.
@@ -88,7 +96,7 @@ type Collector struct {
 func New(s *script.Script) *Collector {
 	c := &Collector{script: s, at: make([][numLanes]int, len(s.VMs)), counts: make([]int, len(All()))}
 	for i := range c.at {
-		c.at[i] = [numLanes]int{-1, -1, -1}
+		c.at[i] = [numLanes]int{-1, -1, -1, -1}
 	}
 	return c
 }
@@ -105,6 +113,9 @@ func (c *Collector) End(time.Duration)  {}
 
 // Stage implements scenarios.Watcher.
 func (c *Collector) Stage(_ time.Duration, vm model.VMID, stage sim.Stage, _ model.NodeID) {
+	if stage == sim.StageOverlapped {
+		c.counts[len(c.counts)-1]++
+	}
 	first := 0
 	for _, s := range stages {
 		if s.stage == stage && s.name == "" {

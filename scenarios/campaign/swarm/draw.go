@@ -70,6 +70,9 @@ func Draw(seed uint64, o Options) *script.Script {
 		vm := &d.script.VMs[i]
 		vm.WriteThrough = vm.Service != script.ServiceRegisters && d.Chance(1, 4)
 	}
+	if d.Chance(1, 4) {
+		d.daemonEpochs()
+	}
 	return d.script
 }
 

@@ -1,6 +1,7 @@
 package swarm
 
 import (
+	"slices"
 	"time"
 
 	"holdfast/scenarios/script"
@@ -45,6 +46,14 @@ func (d *drawer) tunes() {
 	if len(s.Policies) > 0 {
 		d.tune(script.SettingMendAfter, d.magnitude(300*time.Millisecond, 10*time.Second))
 	}
+}
+
+// daemonEpochs gives the plan the epoch timing that the daemon ships with, in place of what was drawn.
+func (d *drawer) daemonEpochs() {
+	d.script.Tunes = slices.DeleteFunc(d.script.Tunes, func(t script.Tune) bool { return t.Setting == script.SettingEpoch })
+	d.tune(script.SettingEpoch, time.Millisecond)
+	d.tune(script.SettingEpochMax, time.Second)
+	d.tune(script.SettingEpochIdle, 10*time.Second)
 }
 
 // tune changes a setting, unless that is its default.
