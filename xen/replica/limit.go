@@ -25,7 +25,13 @@ type Memory interface {
 //
 // Compression is agreed in the same way: the sender sets compressBit beside extendedBit, and the receiver answers with it in its limit. To an earlier
 // receiver the bit is part of the copy number. All copies of a session have it, so their order stays the same.
+//
+// So is a second connection, with spreadBit. Only a receiver that has answered with it gets a Hello with secondBit, or a partSkip. It
+// then also sends receipts: the number of a part that it has read and perhaps cannot take yet, marked by receiptBit without limitBit.
 const (
+	secondBit   = 1 << 60
+	spreadBit   = 1 << 61
+	receiptBit  = 1 << 62
 	compressBit = 1 << 62
 	extendedBit = 1 << 63
 	limitBit    = 1 << 63
@@ -96,6 +102,21 @@ func (r *Receiver) reserve(ctx context.Context, bytes int64) error {
 	}
 	l.reserved += bytes
 	return nil
+}
+
+// reserveEarly makes room for a part that has overtaken another, if that leaves room in the share for the one that is due. It never waits.
+func (r *Receiver) reserveEarly(bytes int64) bool {
+	if r.Memory == nil {
+		return true
+	}
+	l := &r.ledger
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.closed || l.whole > mostWhole || l.reserved+bytes+receivedBytes(state.MostBytes) > r.Memory.Share() || !r.Memory.Reserve(bytes) {
+		return false
+	}
+	l.reserved += bytes
+	return true
 }
 
 // account notes that bytes are free again, and that the number of complete checkpoints has changed by whole.

@@ -8,9 +8,11 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"sync"
 
 	"holdfast/engine/model"
 	"holdfast/xen/buffer"
+	"holdfast/xen/internal/iolock"
 	"holdfast/xen/link"
 	"holdfast/xen/state"
 )
@@ -29,6 +31,7 @@ type Checkpoint struct {
 }
 
 // Receiver takes the state of one guest in one session. Serve is called once for each connection, one at a time.
+// ServeSecond runs beside it. Write and Whole are called one at a time, in the order of the parts.
 type Receiver struct {
 	// Twin is the number of the twin, which no other one has had; not 0.
 	Twin uint64
@@ -38,14 +41,21 @@ type Receiver struct {
 	Whole func(c *Checkpoint, m *model.Message)
 	// Memory bounds what the Receiver keeps, whatever the sender does; nil: nothing does.
 	Memory Memory
-	// Extended and Compress are those of the sender's Hello.
-	Extended, Compress bool
+	// Extended, Compress and Spread are those of the sender's Hello.
+	Extended, Compress, Spread bool
 
-	received uint64
-	open     Checkpoint
-	copied   bool  // a checkpoint is complete, so the first copy is over
-	refused  error // why it takes nothing more
-	ledger   ledger
+	// These belong to the connection that has the part which is due.
+	open   Checkpoint
+	copied bool // a checkpoint is complete, so the first copy is over
+
+	refused error // why it takes nothing more
+	ledger  ledger
+
+	mu       sync.Mutex
+	received uint64              // parts that were taken, and so the number of the one that is due
+	claimed  map[uint64]*arrival // parts that are being read, or wait for their turn
+	advanced chan struct{}       // closed when received grows; nil if nobody waits
+	serving  *serving            // nil: there is no connection
 }
 
 // ReadHello reads what a connection is about.
@@ -63,26 +73,69 @@ func (r *Receiver) ServeContext(ctx context.Context, conn net.Conn) error {
 	if r.refused != nil {
 		return r.refused
 	}
-	in := bufio.NewReaderSize(conn, readAhead)
-	var told uint64
-	answer := binary.LittleEndian.AppendUint64(nil, r.Twin)
-	for ; ; answer = answer[:0] {
-		if limit := r.limitWord(); r.Extended && limit != told {
-			answer, told = binary.LittleEndian.AppendUint64(answer, limit), limit
+	ctx, cancel := context.WithCancel(ctx)
+	s := &serving{ctx: ctx, cancel: cancel, first: conn}
+	r.mu.Lock()
+	r.serving, r.claimed = s, map[uint64]*arrival{}
+	r.mu.Unlock()
+
+	first := r.newInbound(conn)
+	first.tells = r.Extended
+	err := first.serve(ctx)
+	if failure := r.endServing(s); failure != nil && !errors.Is(err, ErrTooLarge) {
+		err = failure
+	}
+	if errors.Is(err, ErrTooLarge) {
+		r.account(r.open.bytes, 0)
+		r.open, r.refused = Checkpoint{}, err
+	}
+	return err
+}
+
+// inbound is one connection of a Receiver.
+type inbound struct {
+	*Receiver
+	conn   net.Conn
+	in     *bufio.Reader
+	next   uint64 // the number of the next part on this connection
+	inPart bool   // it has begun a part, which no other connection will bring
+	tells  bool   // it tells the limit; only one connection does, or an old limit could overtake a new one
+	told   uint64 // the limit that the sender knows
+
+	writing iolock.Mutex
+	out     []byte
+}
+
+func (r *Receiver) newInbound(conn net.Conn) *inbound {
+	return &inbound{Receiver: r, conn: conn, in: bufio.NewReaderSize(conn, readAhead), next: r.count()}
+}
+
+// serve takes and confirms parts until something fails.
+func (c *inbound) serve(ctx context.Context) error {
+	words := append(make([]uint64, 0, 3), c.Twin)
+	for ; ; words = words[:0] {
+		if limit := c.limitWord(); c.tells && limit != c.told {
+			words, c.told = append(words, limit), limit
 		}
-		answer = binary.LittleEndian.AppendUint64(answer, r.received)
-		if _, err := conn.Write(answer); err != nil {
+		if err := c.write(append(words, c.count())...); err != nil {
 			return err
 		}
-		err := r.batch(ctx, in)
-		if errors.Is(err, ErrTooLarge) {
-			r.account(r.open.bytes, 0)
-			r.open, r.refused = Checkpoint{}, err
-		}
-		if err != nil {
+		if err := c.batch(ctx); err != nil {
 			return err
 		}
 	}
+}
+
+// write sends words in one write. The other connection may call it too.
+func (c *inbound) write(words ...uint64) error {
+	c.writing.Lock()
+	defer c.writing.Unlock()
+	c.out = c.out[:0]
+	for _, word := range words {
+		c.out = binary.LittleEndian.AppendUint64(c.out, word)
+	}
+	_, err := c.conn.Write(c.out)
+	return err
 }
 
 // readAhead is more than a TLS record, so that the Receiver sees whether another part came with the present one.
@@ -90,24 +143,25 @@ const readAhead = 32 << 10
 
 // limitWord returns the limit as it is sent.
 func (r *Receiver) limitWord() uint64 {
-	if r.Compress {
-		return limitBit | compressBit | r.limit()
-	}
-	return limitBit | r.limit()
+	return limitBit | bitIf(r.Compress, compressBit) | bitIf(r.Spread, spreadBit) | r.limit()
 }
 
 // batch takes parts that are confirmed together: small ones that arrived at once, up to the end of a checkpoint.
-func (r *Receiver) batch(ctx context.Context, in *bufio.Reader) error {
+func (c *inbound) batch(ctx context.Context) error {
 	for taken := int64(0); taken < batchBytes; {
-		head, err := r.readHead(in)
+		head, err := c.readHead(c.in)
+		if err == nil && head.kind == partSkip {
+			if err = c.skip(); err == nil {
+				continue
+			}
+		}
 		if err == nil {
-			err = r.part(ctx, in, head)
+			err = c.part(ctx, head)
 		}
 		if err != nil {
 			return err
 		}
-		r.received++
-		if taken += partHead + head.size; head.kind == partMessage || in.Buffered() == 0 {
+		if taken += partHead + head.size; head.kind == partMessage || c.in.Buffered() == 0 {
 			break
 		}
 	}
@@ -134,35 +188,69 @@ func (r *Receiver) readHead(in io.Reader) (header, error) {
 		h.kind, h.compressed = plain, true
 	}
 	switch most, known := largest[h.kind]; {
+	case h.kind == partSkip && r.Spread && h.size == skipBytes:
 	case !known:
 		return h, fmt.Errorf("%w: kind %d, of a later version", ErrPart, h.kind)
 	case h.size < 0 || h.size > most:
 		return h, fmt.Errorf("%w: %d bytes", ErrPart, h.size)
-	case h.kind == partCopy && r.copied:
-		return h, fmt.Errorf("%w: pages of the first copy after a checkpoint", ErrPart)
 	}
 	return h, nil
 }
 
-// part reads and takes the body of a part. Nothing is allocated for it before its memory is reserved.
-func (r *Receiver) part(ctx context.Context, in io.Reader, h header) error {
-	bytes := receivedBytes(h.size)
-	if err := r.reserve(ctx, bytes); err != nil {
+// part reads the body of a part, and takes it when it is due. Nothing is allocated for it before its memory is reserved.
+func (c *inbound) part(ctx context.Context, h header) error {
+	c.inPart = true
+	a := &arrival{header: h, number: c.next, from: c}
+	c.next++
+	if err := c.claim(ctx, a); err != nil {
 		return err
 	}
-	body, err := readBody(in, h)
-	if err == nil {
-		err = r.take(h.kind, body)
+	var err error
+	if a.body, err = readBody(c.in, h); err != nil {
+		return err
 	}
-	if err == nil && (h.kind == partPages || h.kind == partMachine) {
-		r.open.bytes += bytes
-		return nil
+	if c.needsReceipt(a) {
+		if err := c.write(receiptBit | a.number); err != nil {
+			return err
+		}
 	}
-	if h.kind.hasPages() {
-		recycle(body)
+	if err := c.takeFrom(c.arrive(a)); err != nil {
+		return err
 	}
-	r.account(bytes, 0)
-	return err
+	c.inPart = false
+	return nil
+}
+
+// takeFrom takes a part that is due, and those that have waited for it. a may be nil.
+func (c *inbound) takeFrom(a *arrival) error {
+	var other *inbound
+	for ; a != nil; a = c.advance() {
+		if err := c.take(a.kind, a.body); err != nil {
+			return err
+		}
+		if a.kind == partPages || a.kind == partMachine {
+			c.open.bytes += a.reserved
+		} else {
+			c.drop(a)
+		}
+		if a.from != c {
+			other = a.from
+		}
+	}
+	if other != nil {
+		_ = other.write(c.count()) // in case this link has just failed; the other connection notices its own errors
+		// The receipt is repeated, so that the sender does not count the time since the first one against this link.
+		return c.write(receiptBit | (c.next - 1))
+	}
+	return nil
+}
+
+// drop gives back the memory of a part.
+func (r *Receiver) drop(a *arrival) {
+	if a.kind.hasPages() && a.body != nil {
+		recycle(a.body)
+	}
+	r.account(a.reserved, 0)
 }
 
 // readBody reads pages into a pooled buffer. What is decoded from other parts outlives their checkpoint.
@@ -182,6 +270,9 @@ func readBody(in io.Reader, h header) (body []byte, err error) {
 func (r *Receiver) take(kind partKind, body []byte) error {
 	switch kind {
 	case partCopy, partPages:
+		if kind == partCopy && r.copied {
+			return fmt.Errorf("%w: pages of the first copy after a checkpoint", ErrPart)
+		}
 		changes, err := state.Decode(body)
 		if err != nil {
 			return err

@@ -6,6 +6,9 @@
 // Parts come in order and each of them once, whatever happens to connections. What the other side did not confirm is
 // sent again over the next connection, and nothing else.
 //
+// A backlog is spread over a second connection on another link, and the Receiver restores the order. If either connection fails or
+// holds the other up, both are closed, and the stream continues on a new one. So no part is ever under way twice.
+//
 // While the first copy is made, a part is pages to be written at once. Later it is pages of a checkpoint, which are
 // kept, or the rest of its state, or the engine's message that says it is whole.
 //
@@ -13,13 +16,9 @@
 package replica
 
 import (
-	"bufio"
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
-	"io"
-	"math"
 	"net"
 	"sync"
 	"time"
@@ -38,6 +37,7 @@ const (
 	partPages                       // pages of a checkpoint
 	partMachine                     // processors and devices of a checkpoint
 	partMessage                     // the engine's message
+	partSkip                        // not counted as a part: the number of the next one on this connection, if those between take the other
 )
 
 func (k partKind) hasPages() bool { return k == partCopy || k == partPages }
@@ -61,11 +61,15 @@ var (
 type Hello struct {
 	VM      model.VMID
 	Session uint64
-	Copy    uint64 // tells two copies in one session apart: the later one has the higher number; below 1<<62
+	Copy    uint64 // tells two copies in one session apart: the later one has the higher number; below 1<<60
 	// Extended says that the sender wants to know the receiver's limit. It sends absent ranges and the platform only if it is told.
 	Extended bool
 	// Compress asks whether the receiver can decompress. It counts only with Extended.
 	Compress bool
+	// Spread asks whether the receiver takes a second connection. It counts only with Extended.
+	Spread bool
+	// Second says that this is such a connection, for Receiver.ServeSecond. The Sender sets it.
+	Second bool
 }
 
 const helloBytes = 18
@@ -74,10 +78,7 @@ func (h Hello) encode() []byte {
 	b := binary.LittleEndian.AppendUint16(nil, uint16(h.VM))
 	b = binary.LittleEndian.AppendUint64(b, h.Session)
 	if h.Extended {
-		h.Copy |= extendedBit
-	}
-	if h.Extended && h.Compress {
-		h.Copy |= compressBit
+		h.Copy |= extendedBit | bitIf(h.Compress, compressBit) | bitIf(h.Spread, spreadBit) | bitIf(h.Second, secondBit)
 	}
 	return binary.LittleEndian.AppendUint64(b, h.Copy)
 }
@@ -86,22 +87,31 @@ func decodeHello(b []byte) Hello {
 	number := binary.LittleEndian.Uint64(b[10:])
 	h := Hello{VM: model.VMID(binary.LittleEndian.Uint16(b)), Session: binary.LittleEndian.Uint64(b[2:]), Copy: number}
 	if h.Extended = number&extendedBit != 0; h.Extended {
-		h.Copy, h.Compress = number&^(extendedBit|compressBit), number&compressBit != 0
+		h.Copy = number &^ (extendedBit | compressBit | spreadBit | secondBit)
+		h.Compress, h.Spread, h.Second = number&compressBit != 0, number&spreadBit != 0, number&secondBit != 0
 	}
 	return h
 }
 
+func bitIf(set bool, bit uint64) uint64 {
+	if set {
+		return bit
+	}
+	return 0
+}
+
 // Sender sends the state of one guest in one session.
 type Sender struct {
-	hello    Hello
-	dial     func(ctx context.Context) (net.Conn, error)
-	progress func(epoch model.Epoch)
-	sent     func()
-	encoder  *state.Encoder // of checkpoints
-	window   int            // parts of the first copy that may be under way
-	ctx      context.Context
-	cancel   context.CancelFunc
-	done     chan struct{}
+	hello     Hello
+	dial      func(ctx context.Context) (net.Conn, error)
+	progress  func(epoch model.Epoch)
+	sent      func()
+	encoder   *state.Encoder // of checkpoints
+	window    int            // parts of the first copy that may be under way
+	ctx       context.Context
+	cancel    context.CancelFunc
+	done      chan struct{}
+	reporting sync.Mutex // progress is called by one connection at a time
 
 	mu        sync.Mutex
 	changed   *sync.Cond
@@ -112,7 +122,9 @@ type Sender struct {
 	epoch     model.Epoch        // the one that parts belong to; 0: the first copy
 	abandon   context.CancelFunc // ends the present connection, or the attempt to make one; nil: there is none
 	corked    bool               // less than a batch waits for the next Message
+	corkedAt  uint64             // the first part that may wait so
 	failure   error              // why it ended for good
+	second    secondLink
 }
 
 // part is a part on its way.
@@ -180,7 +192,7 @@ func (s *Sender) Copy(pages *state.Pages) error {
 	return nil
 }
 
-// Checkpoint sends what a checkpoint consists of. It never waits: the engine begins no other one before this one is acknowledged.
+// Checkpoint sends what a checkpoint consists of. It never waits: the engine bounds how many are unacknowledged.
 func (s *Sender) Checkpoint(epoch model.Epoch, pages *state.Pages, machine *state.Machine) {
 	s.mu.Lock()
 	s.epoch = epoch
@@ -194,10 +206,11 @@ func (s *Sender) Checkpoint(epoch model.Epoch, pages *state.Pages, machine *stat
 }
 
 // Cork holds small parts back until the next Message or Flush, so that a small checkpoint leaves in one write with its message.
+// Parts that are queued already are not held back.
 func (s *Sender) Cork() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.corked = true
+	s.corked, s.corkedAt = true, s.confirmed+uint64(len(s.kept))
 }
 
 // Message sends the engine's word that a checkpoint is whole.
@@ -292,6 +305,15 @@ func (s *Sender) Again() {
 	}
 }
 
+// Reconnect gives the present connection up even if it works, because dial would now find a better way.
+func (s *Sender) Reconnect() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.abandon != nil {
+		s.abandon()
+	}
+}
+
 // again is the pause between attempts to connect.
 const again = 100 * time.Millisecond
 
@@ -304,92 +326,23 @@ func (s *Sender) run() {
 		s.mu.Unlock()
 	})()
 	for s.ctx.Err() == nil {
-		if err := s.connect(); errors.Is(err, ErrForgotten) {
+		switch err := s.connect(); {
+		case errors.Is(err, ErrForgotten):
 			s.mu.Lock()
 			s.failure = err
 			s.mu.Unlock()
 			s.cancel()
+		case errors.Is(err, errFirstLags):
+			s.second.Prefer()
+			continue
+		case errors.Is(err, errSecondLost):
+			continue // the first link works, and the second has a backoff of its own
 		}
 		select {
 		case <-time.After(again):
 		case <-s.ctx.Done():
 		}
 	}
-}
-
-// connect serves one connection until it fails.
-func (s *Sender) connect() error {
-	ctx, cancel := context.WithCancel(s.ctx)
-	defer cancel()
-	s.mu.Lock()
-	s.abandon = cancel
-	s.mu.Unlock()
-	conn, err := s.dial(ctx)
-	if err != nil {
-		return err
-	}
-	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	if _, err := conn.Write(s.hello.encode()); err != nil {
-		return err
-	}
-	r := bufio.NewReader(conn)
-	twin, err := readWord(r)
-	if err != nil {
-		return fmt.Errorf("the other host does not accept the memory copy: %w", err)
-	}
-	received, compress, err := s.readCount(r)
-	if err != nil {
-		return err
-	}
-	s.mu.Lock()
-	forgotten := received < s.confirmed || s.twin != 0 && s.twin != twin
-	s.twin = twin
-	s.changed.Broadcast()
-	s.mu.Unlock()
-	if forgotten {
-		return ErrForgotten
-	}
-	s.confirm(received)
-	failed := make(chan error, 1)
-	go func() {
-		for {
-			n, _, err := s.readCount(r)
-			if err != nil {
-				failed <- err
-				_ = conn.Close() // ends the writing
-				s.mu.Lock()
-				s.changed.Broadcast()
-				s.mu.Unlock()
-				return
-			}
-			s.confirm(n)
-		}
-	}()
-	err = s.write(&partWriter{conn: conn, compress: compress}, received, failed)
-	_ = conn.Close()
-	return errors.Join(err, <-failed)
-}
-
-// readCount returns the next count of parts, and takes the limits that come before it. compress says that one of them offered
-// to decompress.
-func (s *Sender) readCount(r io.Reader) (count uint64, compress bool, _ error) {
-	for {
-		word, err := readWord(r)
-		if err != nil || word&limitBit == 0 {
-			return word, compress, err
-		}
-		compress = compress || word&compressBit != 0
-		s.mu.Lock()
-		s.limit = int(min(max(word&^(limitBit|compressBit), 1), math.MaxInt32))
-		s.mu.Unlock()
-	}
-}
-
-func readWord(r io.Reader) (uint64, error) {
-	var b [8]byte
-	_, err := io.ReadFull(r, b[:])
-	return binary.LittleEndian.Uint64(b[:]), err
 }
 
 // confirm forgets parts that arrived.
@@ -407,7 +360,9 @@ func (s *Sender) confirm(n uint64) {
 	s.changed.Broadcast()
 	s.mu.Unlock()
 	if newest.data != nil {
+		s.reporting.Lock()
 		s.progress(newest.epoch)
+		s.reporting.Unlock()
 		recycle(newest.data)
 	}
 }

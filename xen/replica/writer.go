@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"encoding/binary"
 	"io"
 	"slices"
 	"time"
@@ -11,43 +12,97 @@ import (
 // batchBytes is up to what size several parts leave in one write. Each write costs a system call and wakes the other host.
 const batchBytes = 128 << 10
 
-// write sends the parts after the first sent ones as they come, until the connection has failed.
-func (s *Sender) write(w *partWriter, sent uint64, failed chan error) error {
+// write sends a flow's parts as they come, until the flow has ended.
+func (t *transfer) write(f *flow) error {
+	s := t.sender
 	var parts [][]byte
 	for {
 		s.mu.Lock()
-		for s.ctx.Err() == nil && len(failed) == 0 && !s.due(sent) {
+		for f.ctx.Err() == nil && t.next >= s.confirmed && !t.due(f) {
 			s.changed.Wait()
 		}
-		if s.ctx.Err() != nil || len(failed) > 0 {
+		if f.ctx.Err() != nil {
 			s.mu.Unlock()
 			return nil
 		}
-		if sent < s.confirmed {
+		if t.next < s.confirmed {
 			s.mu.Unlock()
 			return ErrForgotten // it confirmed parts that it never got
 		}
-		parts = appendBatch(parts[:0], s.kept[sent-s.confirmed:])
-		sent += uint64(len(parts))
+		number, skips := t.next, t.next != f.after
+		parts = t.assign(f, parts[:0])
 		whole := kindOf(parts[len(parts)-1]) == partMessage // now: its buffer belongs to others once it is confirmed
-		backlog := s.backlog(sent)
+		backlog := s.backlog(t.next)
 		s.mu.Unlock()
-		if err := w.write(parts, backlog); err != nil {
+		if skips {
+			if _, err := f.conn.Write(skipTo(number)); err != nil {
+				return err
+			}
+		}
+		if err := f.writer.write(parts, backlog); err != nil {
 			return err
 		}
-		if clear(parts); whole {
+		clear(parts)
+		for range t.written(f, whole) {
 			s.sent()
 		}
 	}
 }
 
-// due reports whether the writer has something to do after the first sent parts. mu is held.
-func (s *Sender) due(sent uint64) bool {
-	if sent < s.confirmed {
-		return true
+// skipTo returns the partSkip that announces a part.
+func skipTo(number uint64) []byte {
+	return binary.LittleEndian.AppendUint64([]byte{1 + skipBytes, 0, 0, 0, byte(partSkip)}, number)
+}
+
+// due reports whether the next part is for a flow to write. mu is held.
+func (t *transfer) due(f *flow) bool {
+	s := t.sender
+	backlog := s.backlog(t.next)
+	switch {
+	case backlog == 0:
+		return false
+	case t.suitsSecond():
+		return f == t.second
+	case f != t.first || t.spreading() && !t.nextIsOfOldest():
+		return false
 	}
-	backlog := s.backlog(sent)
-	return backlog >= batchBytes || backlog > 0 && !s.corked
+	return backlog >= batchBytes || !s.corked || t.next < s.corkedAt
+}
+
+// assign appends the next parts to batch, and leaves them to a flow. mu is held.
+func (t *transfer) assign(f *flow, batch [][]byte) [][]byte {
+	s := t.sender
+	waiting := s.kept[t.next-s.confirmed:]
+	if f != t.first {
+		waiting = waiting[:1]
+	}
+	if len(f.inFlight) == 0 {
+		f.since = time.Now()
+	}
+	batch = appendBatch(batch, waiting)
+	for _, part := range batch {
+		f.inFlight, f.bytes = append(f.inFlight, flight{t.next, len(part)}), f.bytes+len(part)
+		t.next++
+	}
+	f.after, f.writing = t.next, true
+	t.dialSecond()
+	if t.second != nil {
+		s.changed.Broadcast() // the part after these may be for the other flow
+	}
+	return batch
+}
+
+// written notes the end of a write, which completed a checkpoint if whole. It returns how many checkpoints have left entirely with it.
+func (t *transfer) written(f *flow, whole bool) (checkpoints int) {
+	t.sender.mu.Lock()
+	defer t.sender.mu.Unlock()
+	if f.writing = false; whole {
+		t.leaving++
+	}
+	if t.second == nil || !t.second.writing {
+		checkpoints, t.leaving = t.leaving, 0
+	}
+	return checkpoints
 }
 
 // backlog returns the size of the parts after the first sent ones. It stops counting at batchBytes. mu is held.
