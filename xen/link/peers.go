@@ -19,6 +19,8 @@ type peer struct {
 	announced [model.NumLinks]string
 	// connections are the open ones, with the machine at the other end.
 	connections map[*wire]runner.Machine
+	// refusing are the links on which it has refused this machine, or a stranger has answered, since its last heartbeat there.
+	refusing [model.NumLinks]bool
 }
 
 // errContested is the reason to hang up on a machine while it is undecided whether that is the member.
@@ -143,10 +145,11 @@ func (n *Net) admit(id model.NodeID, conn *tls.Conn) error {
 }
 
 // heartbeat notes that the machine which was admitted for a member is alive. No other one has a connection.
-func (n *Net) heartbeat(from model.NodeID) {
+func (n *Net) heartbeat(from model.NodeID, link model.Link) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	p := n.peers[from]
+	p.refusing[link] = false
 	holder, held := p.identity.Holder()
 	if !held {
 		return

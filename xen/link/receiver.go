@@ -19,6 +19,7 @@ func (n *Net) receive(link model.Link, from model.NodeID, conn *tls.Conn) {
 	s := n.senders[route{to: from, link: link}]
 	n.mu.Unlock()
 	if s != nil && from < n.cfg.Self && conn.ConnectionState().NegotiatedProtocol == protocolBothWays {
+		below(conn).prioritize()
 		back := newOutlet(in, conn)
 		s.back.Store(back)
 		defer s.back.CompareAndSwap(back, nil)
@@ -36,15 +37,19 @@ func (n *Net) take(link model.Link, from model.NodeID, in coding) {
 		if errors.Is(err, ErrMessage) {
 			n.cfg.Log.Warn("a message cannot be read", "from", from, "reason", err)
 		}
+		if isAlert(err) {
+			n.setRefusing(from, link)
+		}
 		if err != nil {
 			return
 		}
 		switch m.Kind {
 		case kindRefusal:
+			n.setRefusing(from, link)
 			n.refused(m)
 			return
 		case model.MsgHeartbeat:
-			n.heartbeat(from)
+			n.heartbeat(from, link)
 		}
 		n.cfg.Message(link, m, false)
 	}

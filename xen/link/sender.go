@@ -28,6 +28,7 @@ type sender struct {
 	waiting atomic.Int64 // bytes in the queue
 	ctx     context.Context
 	stop    context.CancelFunc
+	backoff time.Duration // see pause
 
 	// out is the connection that the sender has dialled; nil: there is none.
 	out atomic.Pointer[outlet]
@@ -111,9 +112,10 @@ func (s *sender) run() {
 		if err != nil {
 			if errors.Is(err, ErrStranger) { // the engine reports a member that is merely silent
 				s.n.cfg.Stranger(s.route.link, s.route.to, s.address, err)
+				s.n.setRefusing(s.route.to, s.route.link)
 			}
 			s.drop()
-			s.n.pause(s.n.cfg.Silence / 8)
+			s.pause(0)
 			continue
 		}
 		// What waited for the connection is stale. But a data route is first dialled for the message that waits.
@@ -122,7 +124,7 @@ func (s *sender) run() {
 		}
 		began := time.Now()
 		s.serve(conn)
-		s.n.pause(s.n.cfg.Silence/8 - time.Since(began)) // a peer that refuses this member hangs up at once, each time
+		s.pause(time.Since(began)) // a peer that refuses this member hangs up at once, each time
 	}
 }
 
@@ -148,6 +150,9 @@ func (s *sender) serve(conn *tls.Conn) {
 	if err != nil {
 		s.drop() // as without a connection
 		return
+	}
+	if !s.route.data {
+		below(conn).prioritize()
 	}
 	s.out.Store(newOutlet(out, conn))
 	defer s.out.Store(nil)

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"golang.org/x/sys/unix"
+
 	"holdfast/xen/internal/iolock"
 )
 
@@ -68,6 +70,17 @@ func (w *wire) socket() (socket syscall.RawConn) {
 		socket, _ = raw.SyscallConn()
 	}
 	return socket
+}
+
+// interactive is TC_PRIO_INTERACTIVE, the highest priority of a socket that needs no privilege.
+const interactive = 6
+
+// prioritize has the connection's packets leave before those of bulk copies that fill the NIC's queue. pfifo_fast, the kernel's default
+// queueing discipline, needs that; fq_codel prefers a thin flow by itself.
+func (w *wire) prioritize() {
+	if socket := w.socket(); socket != nil { // without the priority the connection still works
+		_ = socket.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_PRIORITY, interactive) })
+	}
 }
 
 func (w *wire) Write(b []byte) (int, error) {
