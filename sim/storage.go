@@ -25,6 +25,7 @@ const (
 	opRecoverySeal
 	opRecoveryApply
 	opTest
+	opWriteCheck // whether the copy takes a durable write
 )
 
 // opens reports whether it is the opening of a copy.
@@ -105,7 +106,11 @@ func (p *place) submitGuest(e *model.Effect) {
 	case model.OpRead:
 		p.submit(opGuest, readTime+p.health.ReadDelay(), e, p.w.grab())
 	default:
-		p.submit(opGuest, flushTime+p.health.ReadDelay(), e, nil)
+		op := opGuest
+		if e.Flags.Has(model.FlagFinal) {
+			op = opWriteCheck
+		}
+		p.submit(op, flushTime+p.health.ReadDelay(), e, nil)
 	}
 }
 
@@ -166,6 +171,8 @@ func (p *place) diskDone(e *event) {
 			p.w.stage(StageWriteLocal, p)
 		}
 		p.report(id, ok)
+	case opWriteCheck:
+		p.report(id, p.health.Write() && p.guestOp(&io, id, att))
 	case opCopy:
 		p.report(id, p.write(io.Sector, att, io.FUA))
 	case opPeerRead:

@@ -165,7 +165,8 @@ const (
 	// If it fails: leave them recorded; they are copied once more than needed.
 	EffectForget
 	// EffectDisk: perform IO of the guest of VM on the local copy → EventDisk with ID. FlagRemote: what is to be
-	// written arrived in the MsgReadDone that answered request ID of Session.
+	// written arrived in the MsgReadDone that answered request ID of Session. FlagFinal, with a flush: the VM is about
+	// to move here, so check also that the copy takes a durable write, without changing its data.
 	// Performed when it has begun; the engine keeps apart what must not meet. If it fails: FlagError. So do the next
 	// four.
 	EffectDisk

@@ -97,7 +97,7 @@ func (v *VM) diskDone(ev *model.Event) {
 		r.done(ev.ID, ev.Flags.Has(model.FlagError), v.partner.able(), v.out())
 		return
 	}
-	if !v.shipping.done(ev) {
+	if !v.check.done(ev) && !v.shipping.done(ev) {
 		v.disk.done(ev)
 		v.follow()
 	}
@@ -207,6 +207,7 @@ type facts struct {
 	session                                   uint64
 
 	storageFailed bool
+	writable      bool
 
 	// What a round itself changed, so that there is more to do in the next one.
 	instance state
@@ -241,6 +242,7 @@ func (v *VM) facts() (f facts) {
 	}
 	s := v.pairing.secondary
 	f.held, f.final, f.landed = s.Newest() != 0, s.HandedOver(), s.Landed()
+	f.writable = v.check.passed
 	if r := v.disk.replica; r != nil {
 		f.replicaFailed, f.session = r.Failed(), r.Session()
 	}

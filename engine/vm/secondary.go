@@ -28,6 +28,7 @@ func (v *VM) keepCopy() {
 			d.refused()
 		}
 	}
+	v.check.expire()
 	if d.replica != nil && d.replica.Failed() {
 		d.fail()
 	}
@@ -63,7 +64,7 @@ func (v *VM) seekPromotion() {
 	switch {
 	case v.hasMemory():
 		stuck := known && flags.Has(model.FlagCannotRun) // its disk failed
-		if v.silentFor(v.promoteWait()) || (gone || stuck || memory.HandedOver()) && memory.Landed() {
+		if v.silentFor(v.promoteWait()) || memory.Landed() && (gone || stuck || v.acceptsHandOver()) {
 			v.takeUp(pool.KindPromote)
 		}
 	case v.cfg.Secondary == v.Self && v.cfg.Protection() != model.LevelFT:
@@ -79,6 +80,12 @@ func (v *VM) seekPromotion() {
 			v.takeUp(pool.KindStart)
 		}
 	}
+}
+
+// acceptsHandOver reports whether the primary has handed the guest over, and the copy here has taken a write since.
+func (v *VM) acceptsHandOver() bool {
+	memory := v.pairing.secondary
+	return memory.HandedOver() && v.check.passes(memory.Session(), model.NoNode)
 }
 
 // takeUp asks the log for the VM. From then on this host acknowledges nothing more of the present generation (R3).

@@ -16,6 +16,7 @@ type VM struct {
 	proposal proposal
 	wish     wish
 	probe    probe
+	check    writeCheck
 	instance instance
 	route    route
 
@@ -46,6 +47,7 @@ func New(id model.VMID, node Node, set *Settings) *VM {
 	v.proposal = proposal{common: c, againAt: model.Never}
 	v.wish = wish{common: c, partner: &v.partner}
 	v.probe = probe{common: c}
+	v.check = writeCheck{disk: &v.disk}
 	v.instance = instance{common: c, silentSince: model.Never}
 	v.route = route{common: c, partner: &v.partner}
 	v.disk = disk{common: c}

@@ -94,12 +94,14 @@ func (v *Volume) clearChanges(e *model.Effect) {
 	}
 }
 
-// localIO does a piece of a guest's request, a repair or a flush on this copy.
+// localIO does a piece of a guest's request, a repair, a flush or a write check on this copy.
 func (v *Volume) localIO(e *model.Effect) {
 	id := e.ID
 	switch {
 	case e.IO.Op == model.OpRead:
 		v.read(id, e.IO, id)
+	case e.IO.Op == model.OpFlush && e.Flags.Has(model.FlagFinal):
+		v.start(operation{do: (*disk.Copy).CheckWritable, done: func(err error) { v.report(model.EventDisk, id, err) }})
 	case e.IO.Op == model.OpFlush && planted.On(planted.DaemonSkipsFlush):
 		v.start(operation{do: func(*disk.Copy) error { return nil }, done: func(err error) { v.report(model.EventDisk, id, err) }})
 	case e.IO.Op != model.OpWrite:
