@@ -6,7 +6,9 @@ import (
 	"net"
 	"net/netip"
 	"path/filepath"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -14,6 +16,7 @@ import (
 
 	"github.com/VictoriaMetrics/metrics"
 
+	"holdfast/sim"
 	"holdfast/xen/api"
 	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
 	"holdfast/xen/disk/nbd/nbdtest"
@@ -49,6 +52,8 @@ var (
 // loopback is the loopback interface and the Unix sockets of a pool in virtual time.
 type loopback struct {
 	*memnet.Stack
+	wires   *memnet.Network
+	delayed atomic.Bool // 127.0.0.1 is, so new sockets get another address
 
 	mu      sync.Mutex
 	port    int               // the last one that was given out
@@ -64,13 +69,21 @@ func newLoopback(t testing.TB, folder string) *loopback {
 	for n := range byte(254) {
 		addresses = append(addresses, netip.AddrFrom4([4]byte{127, 0, 0, n + 1}))
 	}
-	l := &loopback{Stack: memnet.New(1, 3*time.Second).NewHost(addresses...).NewStack(), port: 10_000, sockets: map[string]string{}}
+	wires := memnet.New(1, 3*time.Second)
+	l := &loopback{Stack: wires.NewHost(addresses...).NewStack(), wires: wires, port: 10_000, sockets: map[string]string{}}
 	loopbacks.Store(folder, l)
 	t.Cleanup(func() {
 		loopbacks.Delete(folder)
 		l.Drop()
 	})
 	return l
+}
+
+// DelayLinks has the links of a pool in virtual time take that much longer each way. A member's sockets do too, until its next Start.
+func (p *Pool) DelayLinks(d time.Duration) {
+	l, address := p.loopback, netip.AddrFrom4([4]byte{127, 0, 0, 1})
+	l.wires.Change(address, address, func(w *sim.Wire) { w.Delay = d })
+	l.delayed.Store(true)
 }
 
 // network returns l as a link.Network, which is nil if l is.
@@ -95,6 +108,9 @@ func (l *loopback) addresses(n int) (addresses []string) {
 // listenSocket listens at a path, in place of whoever did before.
 func (l *loopback) listenSocket(path string) (net.Listener, error) {
 	address := l.addresses(1)[0]
+	if l.delayed.Load() {
+		address = strings.Replace(address, "127.0.0.1", "127.0.0.254", 1)
+	}
 	listener, err := l.Listen(context.Background(), address)
 	l.mu.Lock()
 	defer l.mu.Unlock()

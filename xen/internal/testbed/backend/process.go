@@ -63,7 +63,7 @@ func (p *process) config() daemon.Config {
 	e.Seed, e.Voters, e.Timing = m.pool.seed+uint64(m.id), s.Voters, timing.Engine
 	e.Pair = engine.DefaultPair()
 	e.Pair.Epoch, e.Pair.EpochMax = timing.Epoch, max(timing.EpochMax, timing.Epoch)
-	e.Pair.EpochIdle = timing.EpochIdle
+	e.Pair.EpochIdle, e.Pair.Overlap = timing.EpochIdle, true
 	e.Pair.AckTimeout, e.Pair.Resend = timing.AckTimeout, min(e.Pair.Resend, timing.AckTimeout)
 	e.Mirror.IOTimeout, e.Mirror.Resend, e.Mirror.Compare = timing.IOTimeout, min(50*time.Millisecond, timing.IOTimeout/4), timing.Compare
 	e.Mirror.Linger = 100 * time.Millisecond
