@@ -20,6 +20,12 @@ type row struct {
 	Pages   int  // of each guest; all of them change in each epoch
 	Changed int  // bytes in each page
 	Idle    bool // nothing changes, and there is no client
+	// Delay is that of each link, in each direction.
+	Delay time.Duration
+	// Clients of each guest, if more than one, wait for up to Think before each request. Epochs overlap only if output comes while a
+	// checkpoint travels, and clients that never wait all send right after a release.
+	Clients int
+	Think   time.Duration
 	// Patience is the argument of daemon.Config.BePatient, and Lossy breaks the twin. Only tests set them.
 	Patience int
 	Lossy    bool
@@ -38,8 +44,18 @@ func allRows() (rows []row) {
 	}
 	return append(rows,
 		row{Name: "ten-guests", Guests: 10, Pages: 500, Changed: light},
-		row{Name: "idle", Guests: 1, Pages: 500, Changed: light, Idle: true})
+		row{Name: "delay-1ms", Guests: 1, Pages: 500, Changed: light, Delay: time.Millisecond, Clients: 8, Think: 20 * time.Millisecond})
 }
+
+// idleRow needs a long time and almost no CPU, so it is measured while the other rows run.
+var idleRow = row{Name: "idle", Guests: 1, Pages: 500, Changed: 64, Idle: true}
+
+const (
+	// idleWarmUp covers the three epochs of a second after which a guest counts as idle.
+	idleWarmUp = 4 * time.Second
+	// idleLeast covers three checkpoints of an idle guest.
+	idleLeast = 30 * time.Second
+)
 
 // budget returns each host's checkpoint memory in bytes. Half of it is shared among the VMs, a share has to hold a checkpoint's pages,
 // their encoding and the delta cache, and epochs are cut short at half of what fits.
@@ -59,25 +75,48 @@ type result struct {
 
 // run measures a row in a new pool, for at least the given time. It returns an error if a twin differs from its guest.
 func run(t testing.TB, r row, least time.Duration) (result, error) {
+	return start(t, r, least/4).finish(t, least)
+}
+
+// measurement is a row that is being measured.
+type measurement struct {
+	row
+	primary, secondary *process
+	before             [2]Report // of the primary and the secondary
+	began              time.Time
+}
+
+// start starts a row's pool, and returns after its warm-up. The first checkpoints allocate buffers and fill the delta cache.
+func start(t testing.TB, r row, warmUp time.Duration) *measurement {
 	primary, secondary := startPool(t, r)
 	primary.protect(r.Guests)
-	// The first checkpoints allocate buffers and fill the delta cache.
-	warmUp, span := Span{Time: least / 4}, Span{Time: least}
 	if !r.Idle {
-		warmUp.Checkpoints, span.Checkpoints = 3, 3
 		primary.measure(Span{}) // discards the checkpoints of the first copy
 		require.NoError(t, primary.call("Rewrite", true, &None{}))
 	}
-	a0, b0, began := primary.measure(warmUp), secondary.measure(Span{}), time.Now()
-	a1, b1, ended := primary.measure(span), secondary.measure(Span{}), time.Now()
+	return &measurement{r, primary, secondary, [2]Report{primary.measure(r.span(warmUp)), secondary.measure(Span{})}, time.Now()}
+}
 
-	// Each reply needs a checkpoint of its own. That of a client's first reply may be older than the measurement, and so may the next.
-	require.LessOrEqual(t, len(a1.Samples.Latencies), len(a1.Samples.Pauses)+2*r.Guests, "replies left without a checkpoint")
+// span returns what a measurement of at least the given time covers.
+func (r row) span(least time.Duration) Span {
+	if r.Idle {
+		return Span{Time: least}
+	}
+	return Span{Time: least, Checkpoints: 3}
+}
+
+// finish ends the measurement once it has lasted for the given time.
+func (m *measurement) finish(t testing.TB, least time.Duration) (result, error) {
+	a0, b0 := m.before[0], m.before[1]
+	a1, b1, ended := m.primary.measure(m.span(least-time.Since(m.began))), m.secondary.measure(Span{}), time.Now()
+
+	// Each reply to a client needs a new checkpoint. That of its first reply may be older than the measurement, and so may the next.
+	require.LessOrEqual(t, len(a1.Samples.Latencies), (len(a1.Samples.Pauses)+2*m.Guests)*max(m.Clients, 1), "replies left without a checkpoint")
 	require.Zero(t, a1.Samples.Resyncs, "a twin was resynced during the measurement")
 	return result{
-		row: r, samples: a1.Samples, elapsed: ended.Sub(began), cpu: a1.CPU - a0.CPU + b1.CPU - b0.CPU,
+		row: m.row, samples: a1.Samples, elapsed: ended.Sub(m.began), cpu: a1.CPU - a0.CPU + b1.CPU - b0.CPU,
 		wireBytes: b1.WireBytes - b0.WireBytes, peakBytes: [2]int64{a1.PeakBytes, b1.PeakBytes},
-	}, verify(primary, secondary)
+	}, verify(m.primary, m.secondary)
 }
 
 // verify compares all memory of twins and guests. It does so with both images, because a twin that is stuck equals one of them.
@@ -113,6 +152,10 @@ func BenchmarkFT(b *testing.B) {
 			b.Run(name, measure)
 		}
 	}
+	var idle *measurement
+	if chosen.MatchString(idleRow.Name) {
+		idle = start(b, idleRow, idleWarmUp)
+	}
 	for _, r := range allRows() {
 		step(r.Name, func(b *testing.B) {
 			result, err := run(b, r, 3*time.Second)
@@ -127,6 +170,11 @@ func BenchmarkFT(b *testing.B) {
 			})
 		}
 	}
+	step(idleRow.Name, func(b *testing.B) {
+		result, err := idle.finish(b, idleLeast)
+		require.NoError(b, err)
+		table.results = append(table.results, result)
+	})
 	require.Regexp(b, regexp.MustCompile("(?m)"+pattern), strings.Join(names, "\n"), "HOLDFAST_FT_ROWS matches no row")
 	table.print(os.Stdout)
 }

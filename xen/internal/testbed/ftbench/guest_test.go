@@ -3,6 +3,7 @@ package ftbench
 import (
 	"context"
 	"encoding/binary"
+	"math/rand/v2"
 	"sync"
 	"time"
 
@@ -71,11 +72,14 @@ func (g *guest) rewrite(busy bool) {
 	g.dirty, g.busy = true, busy
 }
 
-// client sends requests until the process ends, each as soon as it has the previous reply. The guest replies at once whenever it runs,
-// so all of the latency is added by protection.
-func (g *guest) client() {
+// client sends requests until the process ends, each at a random time of up to think after the previous reply. The guest replies at once
+// whenever it runs, so all of the latency is added by protection.
+func (g *guest) client(think time.Duration) {
 	reply := make(chan struct{}, 1)
 	for {
+		if think > 0 {
+			time.Sleep(rand.N(think))
+		}
 		sent := time.Now()
 		g.waitFor(g.runs)
 		g.plug.send(reply)

@@ -51,6 +51,7 @@ func (c exitingConn) Read(p []byte) (int, error) {
 
 // Member is the process of one member. Its exported methods are called through net/rpc, one at a time.
 type Member struct {
+	row     row
 	host    *host
 	wire    wire
 	clients sync.Once
@@ -71,9 +72,13 @@ func socketIn(folder string) string { return filepath.Join(folder, "api") }
 
 // Start starts the daemon with the settings of holdfastd, and returns when it takes commands. The founder is the primary.
 func (m *Member) Start(s Setup, _ *None) (err error) {
+	m.row = s.Row
 	cfg := daemon.NewConfig(s.Identity, s.Addresses)
 	cfg.BePatient(s.Row.Patience)
 	cfg.CheckpointMemory, cfg.State, cfg.Boot, cfg.Cable = s.Row.budget(), s.Folder, "first", m.wire.add
+	if s.Row.Delay > 0 {
+		cfg.Network = delayedNetwork{s.Row.Delay}
+	}
 	cfg.Log = slog.New(slog.NewTextHandler(os.Stderr, nil)).With("member", s.Identity.Name)
 	if s.Identity.Role == member.Host {
 		cfg.Hypervisor = m.host
@@ -103,7 +108,9 @@ func (m *Member) Rewrite(busy bool, _ *None) error {
 	}
 	m.clients.Do(func() {
 		for _, g := range m.host.guests {
-			go g.client()
+			for range max(m.row.Clients, 1) {
+				go g.client(m.row.Think)
+			}
 		}
 	})
 	return nil
