@@ -32,7 +32,8 @@ const (
 	toolSocket = "/var/run/xen/qmp-libxl-%d"
 )
 
-// patience is how long QEMU may take for one command. To stop, it waits for its disks.
+// patience is how long QEMU may take for one command. To stop, it completes its disk requests and flushes its disks. Until then it answers
+// nothing on any socket, and afterwards it executes the commands that nobody waits for any more.
 const patience = 10 * time.Second
 
 // Model is the device model of one domain. It is not safe for concurrent use.
@@ -43,19 +44,24 @@ type Model struct {
 	sink   *os.File // the same, as QEMU has it
 	path   string   // where QEMU finds it
 	saving *qmp.Pending
+
+	timeout time.Duration // for one command
+	stopped bool          // QEMU has not confirmed a GoOn since the last Stop, so that Stop's save may still be to come
 }
 
 // Open connects with a domain's device model.
 func Open(d hypercall.Domain) (*Model, error) { return open(d, keptSocket) }
 
-func open(d hypercall.Domain, socket string) (*Model, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+func open(d hypercall.Domain, socket string) (*Model, error) { return openWithin(d, socket, patience) }
+
+func openWithin(d hypercall.Domain, socket string, timeout time.Duration) (*Model, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	client, err := qmp.Dial(ctx, fmt.Sprintf(socket, d))
 	if err != nil {
 		return nil, failed(d, "connect", err)
 	}
-	return &Model{domain: d, client: client}, nil
+	return &Model{domain: d, client: client, timeout: timeout}, nil
 }
 
 func failed(d hypercall.Domain, what string, err error) error {
@@ -80,7 +86,7 @@ func (m *Model) Close() error {
 func (m *Model) Alive() error { return wrap(m.domain, "be there", m.client.Err()) }
 
 func (m *Model) do(what, command string, arguments, result any) error {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), m.timeout)
 	defer cancel()
 	if err := m.client.Do(ctx, command, arguments, result); err != nil {
 		return failed(m.domain, what, err)
@@ -110,6 +116,12 @@ func (m *Model) log(on bool) error {
 
 // Stop makes the devices stand still. Nothing of them changes the guest's memory then. Their state is being saved when it returns.
 func (m *Model) Stop() error {
+	if m.stopped { // QEMU shares the file's offset: a late save would move it after the Seek, and the next state would not start at 0
+		if err := m.do("finish the previous checkpoint", "query-status", nil, nil); err != nil {
+			return err
+		}
+	}
+	m.stopped = true
 	if _, err := m.sink.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
@@ -120,11 +132,11 @@ func (m *Model) Stop() error {
 	if err != nil {
 		return failed(m.domain, "stop", err)
 	}
-	return m.wait(stopping, "stop")
+	return m.wait(stopping, "complete its disk requests and stop")
 }
 
 func (m *Model) wait(p *qmp.Pending, what string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), m.timeout)
 	defer cancel()
 	return wrap(m.domain, what, p.Wait(ctx, nil))
 }
@@ -148,7 +160,9 @@ func (m *Model) GoOn() error {
 	if m.saving != nil {
 		m.saving.Forget() // nobody may have waited for it
 	}
-	return m.do("go on", "cont", nil, nil)
+	err := m.do("go on", "cont", nil, nil)
+	m.stopped = m.stopped && err != nil
+	return err
 }
 
 // prepare gives QEMU the file that its state goes to. QEMU wants one that can be written only.
@@ -159,7 +173,7 @@ func (m *Model) prepare() (err error) {
 	if m.sink, err = os.OpenFile(fmt.Sprintf("/proc/self/fd/%d", m.state.Fd()), os.O_WRONLY, 0); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), m.timeout)
 	defer cancel()
 	m.path, err = m.client.AddFile(ctx, m.sink)
 	return err
@@ -174,9 +188,13 @@ func memory() (*os.File, error) {
 	return os.NewFile(uintptr(fd), "the device model's state"), nil
 }
 
-// GoOn lets the devices of a domain go on, whoever stopped them.
+// longestReconnect is the longest time between two attempts of QEMU's NBD client to reconnect (nbd/client-connection.c).
+const longestReconnect = 16 * time.Second
+
+// GoOn lets the devices of a domain go on, whoever stopped them. If that was a daemon that has ended, QEMU may still be waiting for that
+// daemon's disks, and answers only when it has reconnected to them.
 func GoOn(d hypercall.Domain) error {
-	m, err := open(d, toolSocket)
+	m, err := openWithin(d, toolSocket, longestReconnect+patience)
 	if err != nil {
 		return err
 	}

@@ -63,7 +63,7 @@ func (m *Model) Load(state []byte) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), m.timeout)
 	defer cancel()
 	if err := m.client.SendPipe(ctx, "state", pipe); err != nil {
 		return failed(m.domain, "load its state", err)

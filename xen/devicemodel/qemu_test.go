@@ -1,0 +1,107 @@
+package devicemodel
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"holdfast/xen/disk/nbd"
+)
+
+// startQEMU returns a real QEMU that is ready for checkpoints. Its firmware only halts.
+func startQEMU(t testing.TB, args ...string) *Model {
+	qemu, err := exec.LookPath("qemu-system-x86_64")
+	if err != nil || testing.Short() {
+		t.Skip("needs qemu-system-x86_64, and no -short")
+	}
+	const hlt = 0xf4
+	socket, firmware := filepath.Join(t.TempDir(), "qmp-%d"), filepath.Join(t.TempDir(), "firmware")
+	require.NoError(t, os.WriteFile(firmware, bytes.Repeat([]byte{hlt}, 64<<10), 0o600))
+	cmd := exec.Command(qemu, append(args, "-bios", firmware, "-nodefaults", "-display", "none", "-m", "16",
+		"-qmp", "unix:"+fmt.Sprintf(socket, domain)+",server=on,wait=off")...)
+	cmd.Stderr = os.Stderr
+	require.NoError(t, cmd.Start())
+	t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
+	var m *Model
+	require.Eventually(t, func() bool {
+		m, err = openWithin(domain, socket, time.Minute)
+		return err == nil
+	}, time.Minute, 20*time.Millisecond)
+	t.Cleanup(func() { m.Close() })
+	require.NoError(t, m.prepare())
+	return m
+}
+
+func takeState(t testing.TB, m *Model) []byte {
+	require.NoError(t, m.Stop())
+	state, err := m.Save()
+	require.NoError(t, err)
+	require.NoError(t, m.GoOn())
+	return state
+}
+
+// slowDisk serves a disk whose writes wait for the test, and returns its socket.
+func slowDisk(t *testing.T, writes chan<- *nbd.Request) string {
+	socket := filepath.Join(t.TempDir(), "nbd")
+	listener, err := net.Listen("unix", socket)
+	require.NoError(t, err)
+	t.Cleanup(func() { listener.Close() })
+	export := &nbd.Export{Size: 1 << 20, Room: nbd.NewRoom(1 << 20), Handle: func(r *nbd.Request, _ bool) {
+		switch r.Op {
+		case nbd.Write:
+			writes <- r
+		case nbd.Read:
+			r.Reply(nil, make([]byte, r.Length))
+		default:
+			r.Reply(nil)
+		}
+	}}
+	go func() {
+		if conn, err := listener.Accept(); err == nil {
+			_ = export.Serve(t.Context(), conn) // until the test ends
+		}
+	}()
+	return socket
+}
+
+// TestStalledDisk: while one disk request is pending, QEMU answers neither stop nor cont. It executes them later, with the save in between.
+// That save must not get into the state of the next checkpoint, which no twin could load then.
+func TestStalledDisk(t *testing.T) {
+	writes := make(chan *nbd.Request, 1)
+	m := startQEMU(t, "-drive", "if=ide,id=disk,format=raw,file=nbd:unix:"+slowDisk(t, writes))
+	want := takeState(t, m)
+	require.NoError(t, m.do("write", "human-monitor-command", map[string]string{"command-line": `qemu-io disk "aio_write -q 0 4k"`}, nil))
+	write := <-writes
+
+	m.timeout = 100 * time.Millisecond
+	require.ErrorIs(t, m.Stop(), context.DeadlineExceeded)
+	require.ErrorIs(t, m.GoOn(), context.DeadlineExceeded)
+
+	time.AfterFunc(m.timeout, func() { write.Reply(nil) }) // during the next Stop
+	m.timeout = time.Minute
+	got := takeState(t, m)
+	require.Equal(t, "QEVM", string(got[:4]))
+	require.Less(t, len(got), 2*len(want))
+}
+
+// BenchmarkCheckpoint measures QEMU's share of a pause, with each of the NICs that guests usually have.
+func BenchmarkCheckpoint(b *testing.B) {
+	for _, nic := range []string{"rtl8139", "e1000"} {
+		b.Run(nic, func(b *testing.B) {
+			m := startQEMU(b, "-netdev", "hubport,id=n,hubid=0", "-device", nic+",netdev=n,romfile=")
+			var state []byte
+			for b.Loop() {
+				state = takeState(b, m)
+			}
+			b.ReportMetric(float64(len(state)), "state-bytes")
+		})
+	}
+}
