@@ -160,7 +160,11 @@ func (m *Model) GoOn() error {
 	if m.saving != nil {
 		m.saving.Forget() // nobody may have waited for it
 	}
-	err := m.do("go on", "cont", nil, nil)
+	resuming, err := m.client.Begin("cont", nil)
+	if err != nil {
+		return failed(m.domain, "go on", err)
+	}
+	err = m.wait(resuming, "go on")
 	m.stopped = m.stopped && err != nil
 	return err
 }

@@ -62,13 +62,13 @@ type message struct {
 		Class string `json:"class"`
 		Desc  string `json:"desc"`
 	} `json:"error"`
-	ID *uint64 `json:"id"`
+	ID uint64 `json:"id"` // 0: none
 }
 
 type command struct {
 	Execute   string `json:"execute"`
 	Arguments any    `json:"arguments,omitempty"`
-	ID        uint64 `json:"id"`
+	ID        uint64 `json:"id,omitempty"`
 }
 
 // Client is a connection with one QEMU. Its methods may be called from several goroutines.
@@ -80,7 +80,8 @@ type Client struct {
 	mu      sync.Mutex
 	last    uint64
 	waiting map[uint64]chan message
-	closed  error // why there is no connection any more
+	ordered []uint64 // the commands that were sent without their id and have no reply yet, oldest first
+	closed  error    // why there is no connection any more
 }
 
 // Dial connects with the QEMU that listens at the unix socket path, and agrees on the protocol.
@@ -146,7 +147,7 @@ func (c *Client) AddFile(ctx context.Context, f *os.File) (path string, err erro
 }
 
 func (c *Client) do(ctx context.Context, name string, arguments, result any, rights []byte) error {
-	p, err := c.begin(name, arguments, rights)
+	p, err := c.begin(name, arguments, rights, true)
 	if err != nil {
 		return err
 	}
@@ -162,22 +163,34 @@ type Pending struct {
 }
 
 // Begin sends a command and does not wait for its reply. QEMU does one command after the other.
+//
+// QEMU reads its socket one byte at a time, which takes longer than most commands do. So the command has no id, and its reply is found by its
+// position. That is safe because Dial has had a reply with an id: whatever QEMU still owed an earlier client came before that.
 func (c *Client) Begin(name string, arguments any) (*Pending, error) {
-	return c.begin(name, arguments, nil)
+	return c.begin(name, arguments, nil, false)
 }
 
-func (c *Client) begin(name string, arguments any, rights []byte) (*Pending, error) {
+func (c *Client) begin(name string, arguments any, rights []byte, withID bool) (*Pending, error) {
 	id, reply, err := c.expect()
 	if err != nil {
 		return nil, err
 	}
 	p := &Pending{c, name, id, reply}
-	text, err := json.Marshal(command{name, arguments, id})
+	request := command{Execute: name, Arguments: arguments}
+	if withID {
+		request.ID = id
+	}
+	text, err := json.Marshal(request)
 	if err != nil {
 		p.Forget()
 		return nil, fmt.Errorf("qmp: arguments of %s: %w", name, err)
 	}
 	c.sending.Lock()
+	if !withID {
+		c.mu.Lock()
+		c.ordered = append(c.ordered, id)
+		c.mu.Unlock()
+	}
 	_, _, err = c.conn.WriteMsgUnix(append(text, '\n'), rights, nil)
 	c.sending.Unlock()
 	if err != nil { // what follows must not take it for alive, though receive may not have noticed yet
@@ -275,11 +288,11 @@ func (c *Client) receive(lines *bufio.Scanner) {
 			c.event(Event{m.Event, m.Data, time.Unix(m.Timestamp.Seconds, m.Timestamp.Microseconds*1000)})
 			continue
 		}
-		if m.ID == nil {
-			continue // an error without number answers something that was no command
-		}
 		c.mu.Lock()
-		reply := c.waiting[*m.ID]
+		if m.ID == 0 && len(c.ordered) > 0 {
+			m.ID, c.ordered = c.ordered[0], c.ordered[1:]
+		}
+		reply := c.waiting[m.ID]
 		c.mu.Unlock()
 		if reply != nil {
 			reply <- m

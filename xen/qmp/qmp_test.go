@@ -73,6 +73,30 @@ func TestCommandAndResult(t *testing.T) {
 	require.Equal(t, "query-statusmap[a:1]", got.Status)
 }
 
+// TestRepliesWithoutID: each one goes to its own command, also behind one that was given up, and after one that was meant for an earlier client.
+func TestRepliesWithoutID(t *testing.T) {
+	c := dial(t, fake(t, hello+`{"return": "for an earlier client"}`+"\n", func(c command) string {
+		if c.ID != 0 {
+			return fmt.Sprintf(`{"return": "with an id", "id": %d}`, c.ID)
+		}
+		return fmt.Sprintf(`{"return": %q}`, c.Execute)
+	}))
+	pending := map[string]*Pending{}
+	for _, name := range []string{"first", "given up", "last"} {
+		p, err := c.Begin(name, nil)
+		require.NoError(t, err)
+		pending[name] = p
+	}
+	pending["given up"].Forget()
+	var got string
+	require.NoError(t, c.Do(t.Context(), "between", nil, &got))
+	require.Equal(t, "with an id", got)
+	for _, name := range []string{"last", "first"} {
+		require.NoError(t, pending[name].Wait(t.Context(), &got))
+		require.Equal(t, name, got)
+	}
+}
+
 func TestRefusedCommand(t *testing.T) {
 	c := dial(t, fake(t, hello, func(c command) string {
 		return fmt.Sprintf(`{"id": %d, "error": {"class": "CommandNotFound", "desc": "no such command"}}`, c.ID)
