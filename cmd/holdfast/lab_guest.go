@@ -33,6 +33,7 @@ func (g *guestFlags) add(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&g.durable, "durable", false, "store the service's data on a disk; implied by --on, redis and postgres")
 	cmd.Flags().StringVar(&g.disk, "on", "/dev/lab/data", "device of dom0 that is the guest's disk")
 	cmd.Flags().IntVar(&g.Memory, "guest-memory", 0, "memory of the guest in MiB (default 128, for postgres and hvm 256, on stock hosts 384)")
+	cmd.Flags().BoolVar(&g.Drivers, "pv-drivers", false, "let an HVM guest use Xen's PV drivers")
 	cmd.Flags().IntVar(&g.VCPUs, "vcpus", 1, "processors of the guest")
 	cmd.Flags().IntVar(&g.Number, "number", 0, "number of the guest, 0 to 99, which gives it its addresses: each guest of a lab needs its own; that of \"lab up --guest\" has 0")
 }

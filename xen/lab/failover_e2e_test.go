@@ -6,10 +6,13 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"holdfast/xen/lab"
 )
 
 // hostFiles makes the folder with what a host gets of Holdfast, as the Makefile does.
@@ -72,4 +75,31 @@ func TestBootHVMFailsOver(t *testing.T) {
 	redundant("b")
 	ok("power", "b", "off")
 	require.Equal(t, first, boot("a"), "and back")
+}
+
+// TestCheckpointsOfEachGuestType protects one guest of each type in turn, and logs what its checkpoints cost under a client's requests.
+// Then the HVM guests fail over.
+func TestCheckpointsOfEachGuestType(t *testing.T) {
+	l := newTwinPool(t, "--guests", "hvm")
+	guests := []struct {
+		name  string
+		flags []string
+	}{{"pvh", nil}, {"hvm", []string{"--type", "hvm"}}, {"hvm-drivers", []string{"--type", "hvm", "--pv-drivers"}}}
+	var boots []string
+	for number, g := range guests {
+		l.ok(append([]string{"guest", "a", g.name, "--guest-memory", "256", "--number", strconv.Itoa(number)}, g.flags...)...)
+		boots = append(boots, l.boot("a", number))
+		l.ok("exec", "a", "holdfast protect "+g.name+" ft")
+		l.await("a", "holdfast status")
+		l.await("b", "/init client "+(&lab.Guest{Number: number}).Address()+" 8")
+		l.await("a", "holdfast status "+g.name)
+		if g.name == "pvh" {
+			l.ok("exec", "a", "holdfast stop pvh")
+		}
+	}
+	l.await("a", "holdfast status")
+	l.ok("power", "a", "off")
+	for number := 1; number < len(guests); number++ {
+		require.Equal(t, boots[number], l.boot("b", number), "%s goes on without a boot", guests[number].name)
+	}
 }

@@ -75,6 +75,8 @@ type Guest struct {
 	Programs string
 	// Setup is a shell script that dom0 runs before it creates the guest, such as one that makes Disk; empty for none.
 	Setup string
+	// Drivers is true for an HVM guest that uses Xen's PV drivers. It has no Disk.
+	Drivers bool
 	// Stock is true for a guest that boots Debian from its Disk; see StockGuest.
 	Stock bool
 }
@@ -102,6 +104,8 @@ func (g *Guest) Validate() error {
 		return fmt.Errorf("%w: a stock guest is of type %s and serves %s", ErrConfig, PVH, Redis)
 	case g.programs() && g.Disk == "":
 		return fmt.Errorf("%w: the service %s needs a disk", ErrConfig, g.Service)
+	case g.Drivers && (g.Kind != HVM || g.Disk != ""):
+		return fmt.Errorf("%w: --pv-drivers is for an HVM guest without a disk", ErrConfig)
 	case g.programs() && g.Kind == HVM:
 		return fmt.Errorf("%w: an HVM guest serves registers only", ErrConfig)
 	}
@@ -178,15 +182,19 @@ func (g *Guest) emulated() string {
 	if g.Disk != "" {
 		disks = fmt.Sprintf("disk = [ %q ]\n", "format=raw,vdev=sda,access=rw,script=block-lab,target="+g.Disk)
 	}
+	platform, offset, nic := 0, "", "type=ioemu,model=e1000"
+	if g.Drivers {
+		platform, offset, nic = 1, fmt.Sprintf(",offset=%d", image.DriversOffset), "type=vif"
+	}
 	return disks + fmt.Sprintf(`on_crash = "preserve"
 boot = "c"
-xen_platform_pci = 0
+xen_platform_pci = %d
 serial = "pty"
 vga = "none"
 nographic = 1
-device_model_args_hvm = [ "-drive", "file=/dev/lab/%s,if=none,format=raw,id=boot,readonly=on", "-device", "virtio-blk-pci,drive=boot,bootindex=0" ]
-vif = [ "type=ioemu,model=e1000,bridge=xenbr0,script=vif-lab,mac=%s" ]
-`, image.BootDisk, g.MAC())
+device_model_args_hvm = [ "-drive", "file=/dev/lab/%s,if=none,format=raw%s,id=boot,readonly=on", "-device", "virtio-blk-pci,drive=boot,bootindex=0" ]
+vif = [ "%s,bridge=xenbr0,script=vif-lab,mac=%s" ]
+`, platform, image.BootDisk, offset, nic, g.MAC())
 }
 
 // clean has the guest's kernel blank the memory that it frees. Less has to be copied to protect the guest, in three quarters of the time.

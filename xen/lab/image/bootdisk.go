@@ -28,9 +28,20 @@ var boot = recipe{
 	Files:    []string{"usr/bin/grub-mkimage", "usr/lib/grub/i386-pc"},
 }
 
-// bootOptions are the kernel's in an HVM guest: it uses no interface of Xen. All guests boot the same disk; a guest
+// DriversOffset is where a second disk starts within the boot disk, in bytes. A guest that boots from it uses Xen's PV drivers.
+const DriversOffset = ServiceSize / 2
+
+// bootOptions are the kernel's in an HVM guest. All guests boot the same disk; a guest
 // knows its address by its network card. The kernel's early search of all PCI buses would ask the device model thousands of times, for minutes.
-const bootOptions = "holdfast.role=guest holdfast.ip=mac holdfast.disk=spare nopv pci=noearly loglevel=4 panic=1 console=ttyS0 init_on_free=1 " + agent.LeanKernel
+const bootOptions = "holdfast.role=guest holdfast.ip=mac holdfast.disk=spare pci=noearly loglevel=4 panic=1 init_on_free=1 " + agent.LeanKernel
+
+// bootVariants are the disks within the boot disk. They differ in the kernel's options.
+var bootVariants = []bootVariant{{0, bootOptions + " console=ttyS0 nopv"}, {DriversOffset, bootOptions + " console=hvc0"}}
+
+type bootVariant struct {
+	Offset  int64
+	Options string
+}
 
 // Where things are on the disk, in sectors. GRUB finds kernel and file system by their places, so that the disk needs no
 // file system of its own.
@@ -54,14 +65,33 @@ func BuildBootDisk(ctx context.Context, o Options, im *Image) (*Service, error) 
 	if err != nil {
 		return nil, err
 	}
-	key := digest(bootFormat, packages, im.Key, bootOptions)
+	key := digest(bootFormat, packages, im.Key, bootVariants)
 	return b.file(ctx, BootDisk, key, packages, func(all files, work, made string) error {
 		return writeBootDisk(ctx, all, im, work, made)
 	})
 }
 
-// writeBootDisk writes the disk: GRUB's first sector, GRUB, the kernel, the file system.
+// writeBootDisk writes the disk with all its variants.
 func writeBootDisk(ctx context.Context, all files, im *Image, work, made string) error {
+	out, err := os.Create(made)
+	if err != nil {
+		return err
+	}
+	defer out.Close()
+	for _, v := range bootVariants {
+		dir, err := os.MkdirTemp(work, "")
+		if err != nil {
+			return err
+		}
+		if err := writeVariant(ctx, all, im, dir, v.Options, io.NewOffsetWriter(out, v.Offset)); err != nil {
+			return err
+		}
+	}
+	return errors.Join(out.Truncate(ServiceSize), out.Close())
+}
+
+// writeVariant writes GRUB's first sector, GRUB, the kernel and the file system.
+func writeVariant(ctx context.Context, all files, im *Image, work, options string, out io.WriterAt) error {
 	kernel, err := sectors(im.Packed())
 	if err != nil {
 		return err
@@ -71,7 +101,7 @@ func writeBootDisk(ctx context.Context, all files, im *Image, work, made string)
 		return err
 	}
 	const modules = "usr/lib/grub/i386-pc/"
-	config := fmt.Sprintf("linux (hd0)%d+%d %s\ninitrd (hd0)%d+%d\nboot\n", kernelStart, kernel, bootOptions, kernelStart+kernel, guest)
+	config := fmt.Sprintf("linux (hd0)%d+%d %s\ninitrd (hd0)%d+%d\nboot\n", kernelStart, kernel, options, kernelStart+kernel, guest)
 	core := filepath.Join(work, "core.img")
 	if err := makeCore(ctx, all, work, config, core); err != nil {
 		return err
@@ -83,11 +113,6 @@ func writeBootDisk(ctx context.Context, all files, im *Image, work, made string)
 	if err != nil || len(first) < bootCode {
 		return fmt.Errorf("%w: GRUB's first sector: %v", ErrPackage, err)
 	}
-	out, err := os.Create(made)
-	if err != nil {
-		return err
-	}
-	defer out.Close()
 	sector := append(append([]byte{}, first[:bootCode]...), make([]byte, bootSector-bootCode)...)
 	sector[510], sector[511] = 0x55, 0xaa
 	if _, err := out.WriteAt(sector, 0); err != nil {
@@ -101,7 +126,7 @@ func writeBootDisk(ctx context.Context, all files, im *Image, work, made string)
 			return err
 		}
 	}
-	return errors.Join(out.Truncate(ServiceSize), out.Close())
+	return nil
 }
 
 // sectors returns how many sectors a file takes.
@@ -114,7 +139,7 @@ func sectors(name string) (int64, error) {
 }
 
 // place writes a file to a place of another one.
-func place(out *os.File, name string, at int64) error {
+func place(out io.WriterAt, name string, at int64) error {
 	in, err := os.Open(name)
 	if err != nil {
 		return err
