@@ -38,8 +38,8 @@ type copier struct {
 // shared is what the loop and the sender's goroutines use too.
 type shared struct {
 	sender    atomic.Pointer[replica.Sender] // only the worker replaces it
-	link      atomic.Int32                   // for the next connection
-	requested atomic.Int32                   // captures that wait for the worker
+	route     route
+	requested atomic.Int32 // captures that wait for the worker
 	capturing atomic.Bool
 	encoding  atomic.Uint64 // the checkpoint of which the engine may have heard, and that is not queued in full yet
 	cost      cost
@@ -52,11 +52,9 @@ const progressEvery = 250 * time.Millisecond
 
 // connect begins a stream to the other home.
 func (c *copier) connect(session uint64, to model.NodeID) {
-	dial := func(ctx context.Context) (net.Conn, error) {
-		l := model.Link(c.link.Load())
+	dial := func(ctx context.Context, l model.Link) (net.Conn, error) {
 		conn, err := c.Links.Dial(ctx, to, l)
 		if err != nil {
-			c.link.CompareAndSwap(int32(l), int32((l+1)%model.NumLinks)) // try another one, unless the loop has chosen
 			return nil, err
 		}
 		return meteredConn{conn, &c.cost}, nil
@@ -69,8 +67,11 @@ func (c *copier) connect(session uint64, to model.NodeID) {
 			c.Env.Later(model.Event{Kind: model.EventProgress, ID: session, Epoch: epoch})
 		}
 	}
-	hello := replica.Hello{VM: c.Env.ID, Session: session, Copy: uint64(c.Env.Node.Now()), Extended: true, Compress: true}
-	c.sender.Store(replica.NewSender(c.ctx, hello, dial, confirmed, func() { c.Env.At(api.StageSent) }))
+	hello := replica.Hello{VM: c.Env.ID, Session: session, Copy: uint64(c.Env.Node.Now()), Extended: true, Compress: true, Spread: true}
+	first := func(ctx context.Context) (net.Conn, error) { return c.route.dialFirst(ctx, dial) }
+	sender := replica.NewSender(c.ctx, hello, first, confirmed, func() { c.Env.At(api.StageSent) })
+	sender.Spread(secondLink{&c.route, dial})
+	c.sender.Store(sender)
 }
 
 // stopSending ends the stream, lets the guest run freely and returns the memory. Dirty pages are still logged.

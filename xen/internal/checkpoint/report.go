@@ -57,8 +57,9 @@ func (s *Source) Status() Status {
 	return status
 }
 
-// Poll brings events and metrics up to date with the throttle.
+// Poll brings events and metrics up to date with the throttle, and the stream with the state of the links.
 func (s *Source) Poll() {
+	s.pollLinks()
 	r, env := &s.report, s.cfg.Env
 	more := time.Duration(s.copier.throttle.paused.Load()) - r.paused
 	switch r.paused += more; {

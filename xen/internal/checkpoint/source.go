@@ -54,10 +54,11 @@ type Guest interface {
 
 // Source sends the state of one instance to the other home.
 type Source struct {
-	cfg    Config
-	copier *copier
-	used   bool // a first copy was begun, so the guest's dirty pages may be logged
-	report report
+	cfg     Config
+	copier  *copier
+	used    bool // a first copy was begun, so the guest's dirty pages may be logged
+	report  report
+	partner partner
 }
 
 // NewSource returns the source of an instance, which ends with ctx. It costs nothing until the first Precopy.
@@ -77,7 +78,9 @@ func (s *Source) Precopy(e *model.Effect) {
 	}
 	s.used = true
 	session, to := e.Session, e.Node
-	c.link.Store(int32(env.Node.StreamWay(to, e.Link)))
+	s.partner = partner{to, e.Link}
+	s.checkLinks()
+	c.route.choose(env.Node.StreamWay(to, e.Link))
 	s.cfg.Worker.Add(func() {
 		if c.ctx.Err() != nil {
 			return
@@ -152,6 +155,7 @@ func errorFlag(err error) model.Flags {
 // Announce sends the engine's MsgCheckpoint: the first time behind the checkpoint's data, and after that over a link.
 func (s *Source) Announce(l model.Link, m *model.Message) {
 	c, message := s.copier, *m
+	s.partner.messages = l
 	way := s.cfg.Env.Node.StreamWay(m.To, l)
 	encoding := c.encoding.Load() == uint64(m.Epoch)
 	s.cfg.Worker.Add(func() {
@@ -162,7 +166,7 @@ func (s *Source) Announce(l model.Link, m *model.Message) {
 			sender.Message(&message)
 		case encoding: // a repeat, but the message has only just left: the connection is not to blame
 		default: // nothing got through for a while, or the acknowledgement was lost
-			c.link.Store(int32(way))
+			c.route.choose(way)
 			sender.Again()
 			c.Links.Send(l, &message, false)
 		}

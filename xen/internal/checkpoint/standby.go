@@ -95,7 +95,7 @@ func (s *Standby) Admit(hello replica.Hello) *Stream {
 		s.receiver = s.newReceiver(id, hello)
 		s.gate.admit(s.receiver)
 	}
-	return &Stream{s, s.receiver}
+	return &Stream{s, s.receiver, hello.Second}
 }
 
 func (s *Standby) newReceiver(id runner.StreamID, hello replica.Hello) *replica.Receiver {
@@ -119,7 +119,8 @@ func (s *Standby) newReceiver(id runner.StreamID, hello replica.Hello) *replica.
 		})
 	}
 	return &replica.Receiver{
-		Twin: s.number, Memory: receiveMemory{s.cfg.Account}, Extended: hello.Extended, Compress: hello.Compress, Write: write, Whole: complete,
+		Twin: s.number, Memory: receiveMemory{s.cfg.Account}, Write: write, Whole: complete,
+		Extended: hello.Extended, Compress: hello.Compress, Spread: hello.Spread,
 	}
 }
 

@@ -14,10 +14,14 @@ import (
 type Stream struct {
 	standby  *Standby
 	receiver *replica.Receiver
+	second   bool // the connection is an addition to the one that has passed the gate
 }
 
 // Serve receives from conn until it fails or a newer connection replaces it. It is not for the loop.
 func (t *Stream) Serve(conn net.Conn) error {
+	if t.second {
+		return t.receiver.ServeSecond(conn) // it ends before the first one leaves the gate, which also reports its errors
+	}
 	s := t.standby
 	ctx, hangUp := context.WithCancel(s.ctx)
 	defer hangUp()
