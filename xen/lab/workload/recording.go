@@ -18,7 +18,7 @@ type Recording struct {
 	load      Load
 	service   Service
 	dial      Dial
-	firstDial Dial // for the first writes
+	firstDial Dial // for the first writes, if Load.First is set
 	start     time.Time
 	cancel    context.CancelFunc
 	stop      chan struct{} // closed when clients shall begin nothing more

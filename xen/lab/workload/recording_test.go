@@ -6,7 +6,9 @@ import (
 	"net"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -247,6 +249,35 @@ func TestValuesAreUnique(t *testing.T) {
 		require.False(t, value != 0 && seen[value], "value %d is written twice", value)
 		seen[value] = true
 	}
+}
+
+// dialingStore is a store that needs a connection for each session.
+type dialingStore struct{ *store }
+
+func (s dialingStore) Open(ctx context.Context, dial Dial) (Session, error) {
+	if _, err := dial(ctx); err != nil {
+		return nil, err
+	}
+	return s.store.Open(ctx, dial)
+}
+
+func TestFiftyClientsDialOnceAndAreDecided(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var dials atomic.Int64
+		dial := func(context.Context) (net.Conn, error) {
+			dials.Add(1)
+			time.Sleep(3 * Redial)
+			conn, _ := net.Pipe()
+			return conn, nil
+		}
+		l := someLoad()
+		l.Clients, l.Keys, l.Connect, l.First = 50, 50, time.Minute, time.Minute
+		r := start(t, dialingStore{newStore()}, dial, l)
+		require.EqualValues(t, 50, dials.Load())
+		waitFor(t, r, 500)
+		require.Equal(t, check.Linearizable, verdict(t, finish(t, r)).Result)
+		time.Sleep(3 * Redial) // the last reader's further attempts end
+	})
 }
 
 func TestBadLoads(t *testing.T) {
