@@ -27,6 +27,10 @@ const (
 	// A secondary takes a checkpoint before it has acknowledged the one before.
 	Protocol7 uint8 = 7
 
+	// Protocol8 adds VMs with a recovery copy whose homes change. A daemon that speaks it also carries out the effects for recovery
+	// copies and watchdogs, which earlier daemons ignore, and knows placement policies.
+	Protocol8 uint8 = 8
+
 	// ProtocolNewest is Protocol6.
 	//
 	// Deprecated: a constant keeps its value from release to release. Use NewestProtocol.
@@ -38,7 +42,7 @@ const (
 )
 
 // NewestProtocol returns the newest version that this engine speaks.
-func NewestProtocol() uint8 { return Protocol7 }
+func NewestProtocol() uint8 { return Protocol8 }
 
 // NewestLogFormat returns the newest version that added something to the log.
-func NewestLogFormat() uint8 { return Protocol7 }
+func NewestLogFormat() uint8 { return Protocol8 }

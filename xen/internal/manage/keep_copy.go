@@ -30,7 +30,7 @@ func (m *Manager) planKeepCopy(r request) (*plan, error) {
 	if err := m.checkKeptCopy(p, &c, host, primary.Guest); err != nil {
 		return nil, err
 	}
-	if err := m.requireProtocol7(c.Homes, "treats a change from dom0 as corruption"); err != nil {
+	if err := m.requireProtocol(model.Protocol7, c.Homes, "treats a change from dom0 as corruption"); err != nil {
 		return nil, err
 	}
 	other := m.node.MemberName(c.Homes.Other(host))

@@ -164,11 +164,11 @@ func suggest(name string, names []string) string {
 	return " It has " + events.List(slices.Sorted(slices.Values(names))) + "."
 }
 
-// requireProtocol7 refuses a command that one of some hosts would get wrong, because its release is too old. shortcoming says in
-// what way.
-func (m *Manager) requireProtocol7(hosts model.NodeSet, shortcoming string) error {
+// requireProtocol refuses a command that one of some hosts would get wrong, because it speaks a protocol before version.
+// shortcoming says in what way.
+func (m *Manager) requireProtocol(version uint8, hosts model.NodeSet, shortcoming string) error {
 	for _, other := range m.node.Others() {
-		if hosts.Has(other.ID) && other.Heard && other.Protocol < model.Protocol7 {
+		if hosts.Has(other.ID) && other.Heard && other.Protocol < version {
 			text := m.node.MemberName(other.ID) + " runs an earlier release, which " + shortcoming + ". Upgrade it first."
 			return refuse(model.CodeOldMember, text, "holdfast status")
 		}

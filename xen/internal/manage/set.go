@@ -27,7 +27,7 @@ func (m *Manager) planSet(r request) (*plan, error) {
 	value, word := "auto", "automatic"
 	if ms != 0 {
 		value, word = fmt.Sprintf("%dms", ms), fmt.Sprintf("%d ms", ms)
-		if err := m.requireProtocol7(c.Homes, "ignores latency targets"); err != nil {
+		if err := m.requireProtocol(model.Protocol7, c.Homes, "ignores latency targets"); err != nil {
 			return nil, err
 		}
 		if c.Level != model.LevelFT {
@@ -74,7 +74,7 @@ func (m *Manager) checkFailureDetection(detection time.Duration) error {
 	case detection > most:
 		return refuse(model.CodeInvalid, text+" For a longer time, raise patience in "+node.ConfigFile+" on each member.", "")
 	case detection < node.DefaultFailureDetection:
-		return m.requireProtocol7(m.node.Pool().Members().All(), "cannot detect failures sooner")
+		return m.requireProtocol(model.Protocol7, m.node.Pool().Members().All(), "cannot detect failures sooner")
 	}
 	return nil
 }
