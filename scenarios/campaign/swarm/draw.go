@@ -62,7 +62,6 @@ func Draw(seed uint64, o Options) *script.Script {
 	d.distance()
 	d.episodes()
 	d.declare()
-	d.title(seed)
 	if d.Chance(1, 2) { // last, so that the rest of a seed's plan does not depend on it
 		d.tune(script.SettingCompareEvery, d.magnitude(time.Second, time.Minute))
 	}
@@ -72,7 +71,11 @@ func Draw(seed uint64, o Options) *script.Script {
 	}
 	if d.Chance(1, 4) {
 		d.daemonEpochs()
+		if d.Chance(1, 2) {
+			d.delayedHomes()
+		}
 	}
+	d.title(seed)
 	return d.script
 }
 

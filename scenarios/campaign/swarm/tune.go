@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"holdfast/faults"
 	"holdfast/scenarios/script"
 )
 
@@ -54,6 +55,20 @@ func (d *drawer) daemonEpochs() {
 	d.tune(script.SettingEpoch, time.Millisecond)
 	d.tune(script.SettingEpochMax, time.Second)
 	d.tune(script.SettingEpochIdle, 10*time.Second)
+}
+
+// delayedHomes delays the links of a pool of two hosts from the start. Checkpoints then travel for long enough that epochs overlap all the
+// time, and so most faults find two of them unacknowledged.
+func (d *drawer) delayedHomes() {
+	s := d.script
+	if d.shape != pair || len(s.Actions) == script.MaxActions || !slices.ContainsFunc(s.VMs, func(vm script.VM) bool { return vm.Level == script.LevelFT }) {
+		return
+	}
+	delay := fault{
+		Kind: faults.Delay, Member: faults.Named(s.Hosts[0].Name), Peer: faults.Named(s.Hosts[1].Name), Link: faults.LinkAll,
+		Amount: time.Duration(d.Int(6, 16)) * time.Millisecond,
+	}
+	s.Actions = slices.Insert(s.Actions, 0, script.Action{Trigger: at(calm / 5), Fault: delay})
 }
 
 // tune changes a setting, unless that is its default.
