@@ -205,7 +205,7 @@ func (x DoResponse_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DoResponse_State.Descriptor instead.
 func (DoResponse_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{26, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{28, 0}
 }
 
 type Event_Weight int32
@@ -260,7 +260,7 @@ func (x Event_Weight) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Weight.Descriptor instead.
 func (Event_Weight) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{27, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{29, 0}
 }
 
 type HaltRequest struct {
@@ -738,18 +738,20 @@ func (x *PoolSettings) GetFailureDetectionMs() uint32 {
 
 // VM is one protected VM.
 type VM struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	Name           string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Level          string                 `protobuf:"bytes,2,opt,name=level,proto3" json:"level,omitempty"`                          // none, restart, ha or ft
-	RunsOn         string                 `protobuf:"bytes,3,opt,name=runs_on,json=runsOn,proto3" json:"runs_on,omitempty"`          // the host that runs it, or will
-	OtherCopy      string                 `protobuf:"bytes,4,opt,name=other_copy,json=otherCopy,proto3" json:"other_copy,omitempty"` // the host with its second copy
-	State          VM_State               `protobuf:"varint,5,opt,name=state,proto3,enum=holdfast.v1.VM_State" json:"state,omitempty"`
-	Note           string                 `protobuf:"bytes,6,opt,name=note,proto3" json:"note,omitempty"`                                               // further details for the operator
-	Revision       string                 `protobuf:"bytes,7,opt,name=revision,proto3" json:"revision,omitempty"`                                       // changes with each decision about the VM; see DoRequest.expect
-	CopiedPercent  *uint32                `protobuf:"varint,8,opt,name=copied_percent,json=copiedPercent,proto3,oneof" json:"copied_percent,omitempty"` // progress of the resync, while one is running
-	RecoveryCopy   string                 `protobuf:"bytes,9,opt,name=recovery_copy,json=recoveryCopy,proto3" json:"recovery_copy,omitempty"`           // the host with its copy at another site
-	SharedDisk     bool                   `protobuf:"varint,10,opt,name=shared_disk,json=sharedDisk,proto3" json:"shared_disk,omitempty"`
-	ReadyInSeconds *uint32                `protobuf:"varint,11,opt,name=ready_in_seconds,json=readyInSeconds,proto3,oneof" json:"ready_in_seconds,omitempty"` // estimated time left, while a resync is running
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Level         string                 `protobuf:"bytes,2,opt,name=level,proto3" json:"level,omitempty"`                          // none, restart, ha or ft
+	RunsOn        string                 `protobuf:"bytes,3,opt,name=runs_on,json=runsOn,proto3" json:"runs_on,omitempty"`          // the host that runs it, or will
+	OtherCopy     string                 `protobuf:"bytes,4,opt,name=other_copy,json=otherCopy,proto3" json:"other_copy,omitempty"` // the host with its second copy
+	State         VM_State               `protobuf:"varint,5,opt,name=state,proto3,enum=holdfast.v1.VM_State" json:"state,omitempty"`
+	Note          string                 `protobuf:"bytes,6,opt,name=note,proto3" json:"note,omitempty"`                                               // further details for the operator
+	Revision      string                 `protobuf:"bytes,7,opt,name=revision,proto3" json:"revision,omitempty"`                                       // changes with each decision about the VM; see DoRequest.expect
+	CopiedPercent *uint32                `protobuf:"varint,8,opt,name=copied_percent,json=copiedPercent,proto3,oneof" json:"copied_percent,omitempty"` // progress of the resync, while one is running
+	RecoveryCopy  string                 `protobuf:"bytes,9,opt,name=recovery_copy,json=recoveryCopy,proto3" json:"recovery_copy,omitempty"`           // the host with its copy at another site
+	SharedDisk    bool                   `protobuf:"varint,10,opt,name=shared_disk,json=sharedDisk,proto3" json:"shared_disk,omitempty"`
+	// Set while a backup is being written to its disks. Only the host that does so reports more than 0.
+	RestoredPercent *uint32 `protobuf:"varint,55,opt,name=restored_percent,json=restoredPercent,proto3,oneof" json:"restored_percent,omitempty"`
+	ReadyInSeconds  *uint32 `protobuf:"varint,11,opt,name=ready_in_seconds,json=readyInSeconds,proto3,oneof" json:"ready_in_seconds,omitempty"` // estimated time left, while a resync is running
 	// Progress of the current scrub. Only the host that runs the VM reports it.
 	ComparedPercent *uint32 `protobuf:"varint,12,opt,name=compared_percent,json=comparedPercent,proto3,oneof" json:"compared_percent,omitempty"`
 	Disks           []*Disk `protobuf:"bytes,13,rep,name=disks,proto3" json:"disks,omitempty"`    // the mirrored disks
@@ -867,6 +869,13 @@ func (x *VM) GetSharedDisk() bool {
 		return x.SharedDisk
 	}
 	return false
+}
+
+func (x *VM) GetRestoredPercent() uint32 {
+	if x != nil && x.RestoredPercent != nil {
+		return *x.RestoredPercent
+	}
+	return 0
 }
 
 func (x *VM) GetReadyInSeconds() uint32 {
@@ -1292,6 +1301,8 @@ type DoRequest struct {
 	//	*DoRequest_ForceStart
 	//	*DoRequest_Grow
 	//	*DoRequest_KeepCopy
+	//	*DoRequest_Backup
+	//	*DoRequest_Restore
 	//	*DoRequest_DiscardCopy
 	//	*DoRequest_Set
 	//	*DoRequest_Settings
@@ -1526,6 +1537,24 @@ func (x *DoRequest) GetKeepCopy() *KeepCopy {
 	return nil
 }
 
+func (x *DoRequest) GetBackup() *Backup {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_Backup); ok {
+			return x.Backup
+		}
+	}
+	return nil
+}
+
+func (x *DoRequest) GetRestore() *Restore {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_Restore); ok {
+			return x.Restore
+		}
+	}
+	return nil
+}
+
 func (x *DoRequest) GetDiscardCopy() *DiscardCopy {
 	if x != nil {
 		if x, ok := x.Order.(*DoRequest_DiscardCopy); ok {
@@ -1616,6 +1645,15 @@ type DoRequest_KeepCopy struct {
 	KeepCopy *KeepCopy `protobuf:"bytes,23,opt,name=keep_copy,json=keepCopy,proto3,oneof"`
 }
 
+type DoRequest_Backup struct {
+	// These two carry disk data, so Do accepts them only as dry runs. Send them to /v1/download and /v1/upload.
+	Backup *Backup `protobuf:"bytes,60,opt,name=backup,proto3,oneof"`
+}
+
+type DoRequest_Restore struct {
+	Restore *Restore `protobuf:"bytes,61,opt,name=restore,proto3,oneof"`
+}
+
 type DoRequest_DiscardCopy struct {
 	DiscardCopy *DiscardCopy `protobuf:"bytes,24,opt,name=discard_copy,json=discardCopy,proto3,oneof"`
 }
@@ -1655,6 +1693,10 @@ func (*DoRequest_ForceStart) isDoRequest_Order() {}
 func (*DoRequest_Grow) isDoRequest_Order() {}
 
 func (*DoRequest_KeepCopy) isDoRequest_Order() {}
+
+func (*DoRequest_Backup) isDoRequest_Order() {}
+
+func (*DoRequest_Restore) isDoRequest_Order() {}
 
 func (*DoRequest_DiscardCopy) isDoRequest_Order() {}
 
@@ -1999,6 +2041,114 @@ func (x *KeepCopy) GetOn() string {
 	return ""
 }
 
+// Backup returns an image of all disks of a VM at one instant. Send it to the host that runs the VM.
+type Backup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Vm    string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
+	// How much space the backup may use for data that the guest overwrites meanwhile. 0: half of the free space.
+	SpillLimitBytes uint64 `protobuf:"varint,2,opt,name=spill_limit_bytes,json=spillLimitBytes,proto3" json:"spill_limit_bytes,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *Backup) Reset() {
+	*x = Backup{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Backup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Backup) ProtoMessage() {}
+
+func (x *Backup) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Backup.ProtoReflect.Descriptor instead.
+func (*Backup) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *Backup) GetVm() string {
+	if x != nil {
+		return x.Vm
+	}
+	return ""
+}
+
+func (x *Backup) GetSpillLimitBytes() uint64 {
+	if x != nil {
+		return x.SpillLimitBytes
+	}
+	return 0
+}
+
+// Restore replaces the disks of a VM that is off with those of a backup, and starts it. Send it to a host with an in-sync copy.
+type Restore struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Vm    string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
+	// For a dry run: the backup's manifest.json. An upload uses the one in the backup.
+	Manifest      string `protobuf:"bytes,2,opt,name=manifest,proto3" json:"manifest,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Restore) Reset() {
+	*x = Restore{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Restore) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Restore) ProtoMessage() {}
+
+func (x *Restore) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Restore.ProtoReflect.Descriptor instead.
+func (*Restore) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *Restore) GetVm() string {
+	if x != nil {
+		return x.Vm
+	}
+	return ""
+}
+
+func (x *Restore) GetManifest() string {
+	if x != nil {
+		return x.Manifest
+	}
+	return ""
+}
+
 // DiscardCopy discards the copy that a host has kept after a split brain. Writes that only this copy has are lost.
 type DiscardCopy struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2010,7 +2160,7 @@ type DiscardCopy struct {
 
 func (x *DiscardCopy) Reset() {
 	*x = DiscardCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2022,7 +2172,7 @@ func (x *DiscardCopy) String() string {
 func (*DiscardCopy) ProtoMessage() {}
 
 func (x *DiscardCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2035,7 +2185,7 @@ func (x *DiscardCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscardCopy.ProtoReflect.Descriptor instead.
 func (*DiscardCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{21}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DiscardCopy) GetVm() string {
@@ -2071,7 +2221,7 @@ type Protect struct {
 
 func (x *Protect) Reset() {
 	*x = Protect{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2083,7 +2233,7 @@ func (x *Protect) String() string {
 func (*Protect) ProtoMessage() {}
 
 func (x *Protect) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2096,7 +2246,7 @@ func (x *Protect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Protect.ProtoReflect.Descriptor instead.
 func (*Protect) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{22}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Protect) GetVm() string {
@@ -2150,7 +2300,7 @@ type AboutVM struct {
 
 func (x *AboutVM) Reset() {
 	*x = AboutVM{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2162,7 +2312,7 @@ func (x *AboutVM) String() string {
 func (*AboutVM) ProtoMessage() {}
 
 func (x *AboutVM) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2175,7 +2325,7 @@ func (x *AboutVM) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutVM.ProtoReflect.Descriptor instead.
 func (*AboutVM) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{23}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *AboutVM) GetVm() string {
@@ -2194,7 +2344,7 @@ type AboutMember struct {
 
 func (x *AboutMember) Reset() {
 	*x = AboutMember{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2206,7 +2356,7 @@ func (x *AboutMember) String() string {
 func (*AboutMember) ProtoMessage() {}
 
 func (x *AboutMember) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2219,7 +2369,7 @@ func (x *AboutMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutMember.ProtoReflect.Descriptor instead.
 func (*AboutMember) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{24}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *AboutMember) GetMember() string {
@@ -2238,7 +2388,7 @@ type Clear struct {
 
 func (x *Clear) Reset() {
 	*x = Clear{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2250,7 +2400,7 @@ func (x *Clear) String() string {
 func (*Clear) ProtoMessage() {}
 
 func (x *Clear) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2263,7 +2413,7 @@ func (x *Clear) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clear.ProtoReflect.Descriptor instead.
 func (*Clear) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{25}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{27}
 }
 
 type DoResponse struct {
@@ -2280,7 +2430,7 @@ type DoResponse struct {
 
 func (x *DoResponse) Reset() {
 	*x = DoResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2292,7 +2442,7 @@ func (x *DoResponse) String() string {
 func (*DoResponse) ProtoMessage() {}
 
 func (x *DoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2305,7 +2455,7 @@ func (x *DoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DoResponse.ProtoReflect.Descriptor instead.
 func (*DoResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{26}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *DoResponse) GetState() DoResponse_State {
@@ -2366,7 +2516,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2378,7 +2528,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2391,7 +2541,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{27}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Event) GetNumber() uint64 {
@@ -2455,7 +2605,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2467,7 +2617,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2480,7 +2630,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{28}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *EventsRequest) GetAfter() string {
@@ -2522,7 +2672,7 @@ type EventsResponse struct {
 
 func (x *EventsResponse) Reset() {
 	*x = EventsResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2534,7 +2684,7 @@ func (x *EventsResponse) String() string {
 func (*EventsResponse) ProtoMessage() {}
 
 func (x *EventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2547,7 +2697,7 @@ func (x *EventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
 func (*EventsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{29}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *EventsResponse) GetEvents() []*Event {
@@ -2582,7 +2732,7 @@ type WaitRequest struct {
 
 func (x *WaitRequest) Reset() {
 	*x = WaitRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2594,7 +2744,7 @@ func (x *WaitRequest) String() string {
 func (*WaitRequest) ProtoMessage() {}
 
 func (x *WaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2607,7 +2757,7 @@ func (x *WaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
 func (*WaitRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{30}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *WaitRequest) GetAfter() string {
@@ -2642,7 +2792,7 @@ type WaitResponse struct {
 
 func (x *WaitResponse) Reset() {
 	*x = WaitResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2654,7 +2804,7 @@ func (x *WaitResponse) String() string {
 func (*WaitResponse) ProtoMessage() {}
 
 func (x *WaitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2667,7 +2817,7 @@ func (x *WaitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitResponse.ProtoReflect.Descriptor instead.
 func (*WaitResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{31}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *WaitResponse) GetStatus() *StatusResponse {
@@ -2724,7 +2874,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\bsettings\x18\v \x01(\v2\x19.holdfast.v1.PoolSettingsR\bsettings\"^\n" +
 	"\fPoolSettings\x125\n" +
 	"\x14failure_detection_ms\x18\x01 \x01(\rH\x00R\x12failureDetectionMs\x88\x01\x01B\x17\n" +
-	"\x15_failure_detection_ms\"\xb8\a\n" +
+	"\x15_failure_detection_ms\"\xfd\a\n" +
 	"\x02VM\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\tR\x05level\x12\x17\n" +
@@ -2738,9 +2888,10 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\rrecovery_copy\x18\t \x01(\tR\frecoveryCopy\x12\x1f\n" +
 	"\vshared_disk\x18\n" +
 	" \x01(\bR\n" +
-	"sharedDisk\x12-\n" +
-	"\x10ready_in_seconds\x18\v \x01(\rH\x01R\x0ereadyInSeconds\x88\x01\x01\x12.\n" +
-	"\x10compared_percent\x18\f \x01(\rH\x02R\x0fcomparedPercent\x88\x01\x01\x12'\n" +
+	"sharedDisk\x12.\n" +
+	"\x10restored_percent\x187 \x01(\rH\x01R\x0frestoredPercent\x88\x01\x01\x12-\n" +
+	"\x10ready_in_seconds\x18\v \x01(\rH\x02R\x0ereadyInSeconds\x88\x01\x01\x12.\n" +
+	"\x10compared_percent\x18\f \x01(\rH\x03R\x0fcomparedPercent\x88\x01\x01\x12'\n" +
 	"\x05disks\x18\r \x03(\v2\x11.holdfast.v1.DiskR\x05disks\x12\x16\n" +
 	"\x06ending\x18\x0e \x01(\bR\x06ending\x12%\n" +
 	"\x0eneeds_majority\x18\x0f \x01(\bR\rneedsMajority\x12!\n" +
@@ -2765,6 +2916,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\fSTANDS_STILL\x10\b\x12\r\n" +
 	"\tUPGRADING\x10\tB\x11\n" +
 	"\x0f_copied_percentB\x13\n" +
+	"\x11_restored_percentB\x13\n" +
 	"\x11_ready_in_secondsB\x13\n" +
 	"\x11_compared_percent\"\x8c\x02\n" +
 	"\x04Cost\x12\x19\n" +
@@ -2799,7 +2951,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\aLEAVING\x10\x04\"*\n" +
 	"\x04Link\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02up\x18\x02 \x01(\bR\x02up\"\x9a\t\n" +
+	"\x02up\x18\x02 \x01(\bR\x02up\"\xfb\t\n" +
 	"\tDoRequest\x12\x19\n" +
 	"\border_id\x18\x01 \x01(\tR\aorderId\x12\x16\n" +
 	"\x06expect\x18\x02 \x01(\tR\x06expect\x12%\n" +
@@ -2826,7 +2978,9 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\vforce_start\x18\x15 \x01(\v2\x17.holdfast.v1.ForceStartH\x00R\n" +
 	"forceStart\x12'\n" +
 	"\x04grow\x18\x16 \x01(\v2\x11.holdfast.v1.GrowH\x00R\x04grow\x124\n" +
-	"\tkeep_copy\x18\x17 \x01(\v2\x15.holdfast.v1.KeepCopyH\x00R\bkeepCopy\x12=\n" +
+	"\tkeep_copy\x18\x17 \x01(\v2\x15.holdfast.v1.KeepCopyH\x00R\bkeepCopy\x12-\n" +
+	"\x06backup\x18< \x01(\v2\x13.holdfast.v1.BackupH\x00R\x06backup\x120\n" +
+	"\arestore\x18= \x01(\v2\x14.holdfast.v1.RestoreH\x00R\arestore\x12=\n" +
 	"\fdiscard_copy\x18\x18 \x01(\v2\x18.holdfast.v1.DiscardCopyH\x00R\vdiscardCopy\x12$\n" +
 	"\x03set\x18\x19 \x01(\v2\x10.holdfast.v1.SetH\x00R\x03set\x127\n" +
 	"\bsettings\x18\x1a \x01(\v2\x19.holdfast.v1.PoolSettingsH\x00R\bsettingsB\a\n" +
@@ -2853,7 +3007,13 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x02on\x18\x02 \x01(\tR\x02on\"*\n" +
 	"\bKeepCopy\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x0e\n" +
-	"\x02on\x18\x02 \x01(\tR\x02on\"-\n" +
+	"\x02on\x18\x02 \x01(\tR\x02on\"D\n" +
+	"\x06Backup\x12\x0e\n" +
+	"\x02vm\x18\x01 \x01(\tR\x02vm\x12*\n" +
+	"\x11spill_limit_bytes\x18\x02 \x01(\x04R\x0fspillLimitBytes\"5\n" +
+	"\aRestore\x12\x0e\n" +
+	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x1a\n" +
+	"\bmanifest\x18\x02 \x01(\tR\bmanifest\"-\n" +
 	"\vDiscardCopy\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x0e\n" +
 	"\x02on\x18\x02 \x01(\tR\x02on\"\x9f\x01\n" +
@@ -2939,7 +3099,7 @@ func file_holdfast_v1_pool_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_holdfast_v1_pool_proto_goTypes = []any{
 	(VM_State)(0),                 // 0: holdfast.v1.VM.State
 	(Member_State)(0),             // 1: holdfast.v1.Member.State
@@ -2966,21 +3126,23 @@ var file_holdfast_v1_pool_proto_goTypes = []any{
 	(*MoveCopy)(nil),              // 22: holdfast.v1.MoveCopy
 	(*ForceStart)(nil),            // 23: holdfast.v1.ForceStart
 	(*KeepCopy)(nil),              // 24: holdfast.v1.KeepCopy
-	(*DiscardCopy)(nil),           // 25: holdfast.v1.DiscardCopy
-	(*Protect)(nil),               // 26: holdfast.v1.Protect
-	(*AboutVM)(nil),               // 27: holdfast.v1.AboutVM
-	(*AboutMember)(nil),           // 28: holdfast.v1.AboutMember
-	(*Clear)(nil),                 // 29: holdfast.v1.Clear
-	(*DoResponse)(nil),            // 30: holdfast.v1.DoResponse
-	(*Event)(nil),                 // 31: holdfast.v1.Event
-	(*EventsRequest)(nil),         // 32: holdfast.v1.EventsRequest
-	(*EventsResponse)(nil),        // 33: holdfast.v1.EventsResponse
-	(*WaitRequest)(nil),           // 34: holdfast.v1.WaitRequest
-	(*WaitResponse)(nil),          // 35: holdfast.v1.WaitResponse
-	(*timestamppb.Timestamp)(nil), // 36: google.protobuf.Timestamp
+	(*Backup)(nil),                // 25: holdfast.v1.Backup
+	(*Restore)(nil),               // 26: holdfast.v1.Restore
+	(*DiscardCopy)(nil),           // 27: holdfast.v1.DiscardCopy
+	(*Protect)(nil),               // 28: holdfast.v1.Protect
+	(*AboutVM)(nil),               // 29: holdfast.v1.AboutVM
+	(*AboutMember)(nil),           // 30: holdfast.v1.AboutMember
+	(*Clear)(nil),                 // 31: holdfast.v1.Clear
+	(*DoResponse)(nil),            // 32: holdfast.v1.DoResponse
+	(*Event)(nil),                 // 33: holdfast.v1.Event
+	(*EventsRequest)(nil),         // 34: holdfast.v1.EventsRequest
+	(*EventsResponse)(nil),        // 35: holdfast.v1.EventsResponse
+	(*WaitRequest)(nil),           // 36: holdfast.v1.WaitRequest
+	(*WaitResponse)(nil),          // 37: holdfast.v1.WaitResponse
+	(*timestamppb.Timestamp)(nil), // 38: google.protobuf.Timestamp
 }
 var file_holdfast_v1_pool_proto_depIdxs = []int32{
-	36, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
+	38, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
 	13, // 1: holdfast.v1.StatusResponse.vms:type_name -> holdfast.v1.VM
 	16, // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
 	12, // 3: holdfast.v1.StatusResponse.settings:type_name -> holdfast.v1.PoolSettings
@@ -2989,49 +3151,51 @@ var file_holdfast_v1_pool_proto_depIdxs = []int32{
 	14, // 6: holdfast.v1.VM.cost:type_name -> holdfast.v1.Cost
 	1,  // 7: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
 	17, // 8: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
-	26, // 9: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
-	27, // 10: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
-	27, // 11: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
-	27, // 12: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
+	28, // 9: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
+	29, // 10: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
+	29, // 11: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
+	29, // 12: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
 	20, // 13: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
-	28, // 14: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
-	28, // 15: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
-	29, // 16: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
-	28, // 17: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
+	30, // 14: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
+	30, // 15: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
+	31, // 16: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
+	30, // 17: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
 	22, // 18: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
-	28, // 19: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
+	30, // 19: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
 	23, // 20: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
 	21, // 21: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
 	24, // 22: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
-	25, // 23: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
-	19, // 24: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
-	12, // 25: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
-	2,  // 26: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
-	36, // 27: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
-	3,  // 28: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
-	36, // 29: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
-	31, // 30: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
-	11, // 31: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
-	31, // 32: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
-	10, // 33: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
-	18, // 34: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
-	32, // 35: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
-	34, // 36: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
-	8,  // 37: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
-	4,  // 38: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
-	6,  // 39: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
-	11, // 40: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
-	30, // 41: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
-	33, // 42: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
-	35, // 43: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
-	9,  // 44: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
-	5,  // 45: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
-	7,  // 46: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
-	40, // [40:47] is the sub-list for method output_type
-	33, // [33:40] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	25, // 23: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
+	26, // 24: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
+	27, // 25: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
+	19, // 26: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
+	12, // 27: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
+	2,  // 28: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
+	38, // 29: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
+	3,  // 30: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
+	38, // 31: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
+	33, // 32: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
+	11, // 33: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
+	33, // 34: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
+	10, // 35: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
+	18, // 36: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
+	34, // 37: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
+	36, // 38: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
+	8,  // 39: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
+	4,  // 40: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
+	6,  // 41: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
+	11, // 42: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
+	32, // 43: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
+	35, // 44: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
+	37, // 45: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
+	9,  // 46: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
+	5,  // 47: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
+	7,  // 48: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
+	42, // [42:49] is the sub-list for method output_type
+	35, // [35:42] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_pool_proto_init() }
@@ -3056,6 +3220,8 @@ func file_holdfast_v1_pool_proto_init() {
 		(*DoRequest_ForceStart)(nil),
 		(*DoRequest_Grow)(nil),
 		(*DoRequest_KeepCopy)(nil),
+		(*DoRequest_Backup)(nil),
+		(*DoRequest_Restore)(nil),
 		(*DoRequest_DiscardCopy)(nil),
 		(*DoRequest_Set)(nil),
 		(*DoRequest_Settings)(nil),
@@ -3067,7 +3233,7 @@ func file_holdfast_v1_pool_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_pool_proto_rawDesc), len(file_holdfast_v1_pool_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   32,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
