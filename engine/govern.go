@@ -12,6 +12,21 @@ type governor struct {
 	said  []policy.Breach // breaches that this node told people of, while it leads
 	move  policy.Move     // the next move that the policies ask for
 	since model.Time      // since when
+
+	limits map[model.VMID]limits
+}
+
+// limits are what the newest EventPlacement said about a VM.
+type limits struct {
+	unfit  model.NodeSet
+	pinned bool
+}
+
+func (g *governor) limit(ev *model.Event) {
+	if g.limits == nil {
+		g.limits = map[model.VMID]limits{}
+	}
+	g.limits[ev.VM] = limits{ev.Hosts, ev.Flags.Has(model.FlagOn)}
 }
 
 // govern compares the pool with its policies, at the pace of heartbeats. The leader says what does not hold; what
@@ -22,6 +37,10 @@ func (n *Node) govern() {
 		return
 	}
 	view := n.pool.View()
+	for i := range view.VMs {
+		p := &view.VMs[i]
+		p.Unfit, p.Pinned = g.limits[p.VM].unfit, g.limits[p.VM].pinned
+	}
 	n.sayBreaches(&view)
 	if move := view.Plan(n.able()); move != g.move {
 		g.move, g.since = move, n.now

@@ -224,6 +224,8 @@ func (n *Node) handle(ev *model.Event) {
 		n.leave(ev.Flags.Has(model.FlagOn))
 	case model.EventHeartbeatInterval:
 		n.setInterval(ev.Count)
+	case model.EventPlacement:
+		n.governor.limit(ev)
 	case model.EventOperator:
 		n.order(&ev.Order)
 	case model.EventStart:

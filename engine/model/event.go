@@ -125,6 +125,9 @@ const (
 	// EventDirty: the guest of VM has changed more memory in the running epoch than an idle one does. FlagOn: so much that the epoch
 	// should end as soon as possible.
 	EventDirty
+	// EventPlacement: Hosts lack something that VM needs, so the policies do not choose them for its second copy. FlagOn: they do not
+	// move that copy for balance either. It is for any VM of the pool, also one without a copy here. The newest one counts.
+	EventPlacement
 )
 
 var eventNames = [...]string{
@@ -137,6 +140,7 @@ var eventNames = [...]string{
 	EventUnfit: "unfit", EventStandbyFailed: "standby-failed", EventInterrupted: "interrupted",
 	EventClosed: "closed", EventShutdownTime: "shutdown-time",
 	EventHeartbeatInterval: "heartbeat-interval", EventLatencyTarget: "latency-target", EventDirty: "dirty",
+	EventPlacement: "placement",
 }
 
 func (k EventKind) String() string { return name(eventNames[:], int(k)) }

@@ -42,10 +42,13 @@ func (v *View) Broken() (list []Breach) {
 		}
 	}
 	var homes []Breach
+	var groups []*Group // of a, if they keep it apart. Most VMs have none, and this runs at every heartbeat.
 	for i := range v.VMs {
-		for j := i + 1; j < len(v.VMs); j++ {
-			a, b := &v.VMs[i], &v.VMs[j]
-			switch apart, shared := v.Rules.apart(a.VM, b.VM), a.Homes&b.Homes; {
+		a := &v.VMs[i]
+		groups = v.Rules.appendApart(groups[:0], a.VM)
+		for j := i + 1; j < len(v.VMs) && len(groups) > 0; j++ {
+			b := &v.VMs[j]
+			switch apart, shared := strictest(groups, b.VM), a.Homes&b.Homes; {
 			case apart != model.ApartNot && a.Primary == b.Primary:
 				list = append(list, Breach{Kind: BreachPrimaries, VM: a.VM, Other: b.VM, Node: a.Primary})
 			case apart == model.ApartHomes && !shared.Empty():

@@ -98,7 +98,7 @@ func (v *View) second(p *Placed, able model.NodeSet) Move {
 	if p.Fixed {
 		return Move{}
 	}
-	_, to, err := v.Place(Request{VM: p.VM, Level: p.Level, Primary: p.Primary, Among: able &^ p.Homes})
+	_, to, err := v.Place(Request{VM: p.VM, Level: p.Level, Primary: p.Primary, Among: able &^ p.Homes &^ p.Unfit})
 	if err != nil {
 		return Move{}
 	}
@@ -117,17 +117,21 @@ func (v *View) sides(p *Placed, able model.NodeSet) Move {
 // balance returns the move between the two hosts whose loads differ most. They must differ by more than Margin, and the
 // move must not merely exchange their places.
 func (v *View) balance(able model.NodeSet) (best Move) {
+	var loads [model.MaxNode + 1]uint64
+	for _, h := range v.Rules.Hosts {
+		loads[h.Node] = v.Load(h.Node).Memory()
+	}
 	widest := uint64(Margin)
 	for i := range v.VMs {
 		p := &v.VMs[i]
 		memory := uint64(v.Rules.VM(p.VM).Memory)
 		from := p.second()
-		if memory == 0 || p.Fixed || !reserves(p.Level) || !p.moves(able) {
+		if memory == 0 || p.Fixed || p.Pinned || !reserves(p.Level) || !p.moves(able) {
 			continue
 		}
-		for rest := able & v.Hosts &^ p.Homes; !rest.Empty(); rest = rest.Without(rest.First()) {
+		for rest := able & v.Hosts &^ p.Homes &^ p.Unfit; !rest.Empty(); rest = rest.Without(rest.First()) {
 			to := rest.First()
-			apart, ok := v.spread(from, to, memory)
+			apart, ok := v.spread(&loads, from, to, memory)
 			if ok && apart > widest && v.Admit(p.VM, p.Level, p.Primary, to) == nil && v.fragile(p.VM, p.Primary, to) <= v.fragile(p.VM, p.Primary, from) {
 				best, widest = Move{Kind: MoveSecond, VM: p.VM, From: from, To: to}, apart
 			}
@@ -138,12 +142,12 @@ func (v *View) balance(able model.NodeSet) (best Move) {
 
 // spread returns how many percentage points more of from is taken than of to. ok is false if from would be the emptier
 // one after so much memory moved, or if nobody said how much room they have.
-func (v *View) spread(from, to model.NodeID, memory uint64) (points uint64, ok bool) {
+func (v *View) spread(loads *[model.MaxNode + 1]uint64, from, to model.NodeID, memory uint64) (points uint64, ok bool) {
 	roomFrom, roomTo := uint64(v.Rules.Host(from).Memory), uint64(v.Rules.Host(to).Memory)
 	if roomFrom == 0 || roomTo == 0 {
 		return 0, false
 	}
-	full, empty := v.Load(from).Memory(), v.Load(to).Memory()
+	full, empty := loads[from], loads[to]
 	if full < memory || (full-memory)*roomTo < (empty+memory)*roomFrom {
 		return 0, false
 	}

@@ -75,13 +75,33 @@ func (r *Rules) Sites(vm model.VMID) model.SiteRule {
 }
 
 // apart returns how far two VMs must be kept from each other.
-func (r *Rules) apart(a, b model.VMID) (strictest model.Apart) {
+func (r *Rules) apart(a, b model.VMID) (most model.Apart) {
 	for i := range r.Groups {
-		if g := &r.Groups[i]; g.Apart > strictest && g.has(a) && g.has(b) {
-			strictest = g.Apart
+		if g := &r.Groups[i]; g.Apart > most && g.has(a) && g.has(b) {
+			most = g.Apart
 		}
 	}
-	return strictest
+	return most
+}
+
+// appendApart appends the groups that keep a VM apart from others.
+func (r *Rules) appendApart(list []*Group, vm model.VMID) []*Group {
+	for i := range r.Groups {
+		if g := &r.Groups[i]; g.Apart != model.ApartNot && g.has(vm) {
+			list = append(list, g)
+		}
+	}
+	return list
+}
+
+// strictest returns the most that one of some groups demands of a VM.
+func strictest(groups []*Group, vm model.VMID) (apart model.Apart) {
+	for _, g := range groups {
+		if g.Apart > apart && g.has(vm) {
+			apart = g.Apart
+		}
+	}
+	return apart
 }
 
 func (g *Group) has(vm model.VMID) bool {

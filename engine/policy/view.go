@@ -31,6 +31,10 @@ type Placed struct {
 	// Elsewhere are hosts at another place that keep room for the VM. Usually that is the one with its recovery copy.
 	// While the VM runs there and has only that home, it is the homes to which it returns.
 	Elsewhere model.NodeSet
+	// Unfit are hosts that lack something which the VM needs. Plan moves no copy there.
+	Unfit model.NodeSet
+	// Pinned: its second copy moves to satisfy a rule, but not for balance.
+	Pinned bool
 }
 
 // second returns the home that is not the primary; NoNode while the VM runs on its recovery copy.

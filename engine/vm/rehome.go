@@ -85,6 +85,14 @@ func (v *VM) successor() model.NodeID {
 	return model.NoNode
 }
 
+// NamedHome returns the host to which an operator wants the second copy moved, or NoNode.
+func (v *VM) NamedHome() model.NodeID {
+	if v.partner.governed {
+		return model.NoNode
+	}
+	return v.partner.instead
+}
+
 // fit returns the hosts on which the VM can go on as its level promises.
 func (v *VM) fit(hosts model.NodeSet) model.NodeSet {
 	if v.cfg.Level == model.LevelFT {

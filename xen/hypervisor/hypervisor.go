@@ -102,6 +102,8 @@ type Machine struct {
 	Balloons bool `json:"balloons,omitempty"`
 	// DiskRoom is how many bytes are free where copies of disks lie; nil: not known. The daemon says it, not the hypervisor.
 	DiskRoom *int64 `json:"diskRoom,omitempty"`
+	// CapacityMiB is how much memory the pool's VMs can have here, including what they have now; 0: not known. The daemon says that too.
+	CapacityMiB uint32 `json:"capacityMiB,omitempty"`
 	// Lacks is why it could not boot the guest that it was asked about. The daemon says that too.
 	Lacks string `json:"lacks,omitempty"`
 	// Unsupported is why it could not protect that guest: see Screener.

@@ -205,7 +205,7 @@ func (x DoResponse_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DoResponse_State.Descriptor instead.
 func (DoResponse_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{28, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{34, 0}
 }
 
 type Event_Weight int32
@@ -260,7 +260,7 @@ func (x Event_Weight) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Weight.Descriptor instead.
 func (Event_Weight) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{29, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{35, 0}
 }
 
 type HaltRequest struct {
@@ -576,8 +576,10 @@ type StatusResponse struct {
 	ToDo          []string      `protobuf:"bytes,7,rep,name=to_do,json=toDo,proto3" json:"to_do,omitempty"` // actions for the operator, most urgent first
 	Vms           []*VM         `protobuf:"bytes,8,rep,name=vms,proto3" json:"vms,omitempty"`
 	Members       []*Member     `protobuf:"bytes,9,rep,name=members,proto3" json:"members,omitempty"`
-	Cursor        string        `protobuf:"bytes,10,opt,name=cursor,proto3" json:"cursor,omitempty"`     // of the newest event, for Wait and Events
-	Settings      *PoolSettings `protobuf:"bytes,11,opt,name=settings,proto3" json:"settings,omitempty"` // with every field set
+	Cursor        string        `protobuf:"bytes,10,opt,name=cursor,proto3" json:"cursor,omitempty"`                              // of the newest event, for Wait and Events
+	Settings      *PoolSettings `protobuf:"bytes,11,opt,name=settings,proto3" json:"settings,omitempty"`                          // with every field set
+	Policies      *Policies     `protobuf:"bytes,35,opt,name=policies,proto3" json:"policies,omitempty"`                          // absent if none are set
+	BrokenRules   []string      `protobuf:"bytes,36,rep,name=broken_rules,json=brokenRules,proto3" json:"broken_rules,omitempty"` // the policies that do not hold now, as sentences; to_do has them too
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -689,6 +691,20 @@ func (x *StatusResponse) GetSettings() *PoolSettings {
 	return nil
 }
 
+func (x *StatusResponse) GetPolicies() *Policies {
+	if x != nil {
+		return x.Policies
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetBrokenRules() []string {
+	if x != nil {
+		return x.BrokenRules
+	}
+	return nil
+}
+
 // PoolSettings are the same on all members. As an operation, it changes the fields that are set, and needs an administrator.
 type PoolSettings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -767,6 +783,8 @@ type VM struct {
 	DivergedOn      []string `protobuf:"bytes,19,rep,name=diverged_on,json=divergedOn,proto3" json:"diverged_on,omitempty"`
 	Cost            *Cost    `protobuf:"bytes,20,opt,name=cost,proto3" json:"cost,omitempty"`                                                 // only while it is redundant at level ft, and its host reports it
 	LatencyTargetMs uint32   `protobuf:"varint,21,opt,name=latency_target_ms,json=latencyTargetMs,proto3" json:"latency_target_ms,omitempty"` // see Set; 0: automatic
+	Group           string   `protobuf:"bytes,35,opt,name=group,proto3" json:"group,omitempty"`
+	StartOrder      uint32   `protobuf:"varint,36,opt,name=start_order,json=startOrder,proto3" json:"start_order,omitempty"` // its own, or that of its group; 0: none
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -955,6 +973,20 @@ func (x *VM) GetLatencyTargetMs() uint32 {
 	return 0
 }
 
+func (x *VM) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *VM) GetStartOrder() uint32 {
+	if x != nil {
+		return x.StartOrder
+	}
+	return 0
+}
+
 // Cost is what protection at level ft cost a VM in the last minute.
 type Cost struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -1096,19 +1128,22 @@ func (x *Disk) GetBytes() uint64 {
 
 // Member is a host or the witness.
 type Member struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Role          string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"` // host or witness
-	State         Member_State           `protobuf:"varint,3,opt,name=state,proto3,enum=holdfast.v1.Member_State" json:"state,omitempty"`
-	Links         []*Link                `protobuf:"bytes,4,rep,name=links,proto3" json:"links,omitempty"`                                     // between it and the responding member
-	Protocol      uint32                 `protobuf:"varint,5,opt,name=protocol,proto3" json:"protocol,omitempty"`                              // newest version of the protocol that it speaks; 0: not known
-	OutOfService  []string               `protobuf:"bytes,6,rep,name=out_of_service,json=outOfService,proto3" json:"out_of_service,omitempty"` // its components that failed too often
-	MemoryBytes   uint64                 `protobuf:"varint,7,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`     // of a host, for guests and for dom0; 0: not known
-	FreeBytes     uint64                 `protobuf:"varint,8,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"`           // unallocated memory
-	Version       string                 `protobuf:"bytes,9,opt,name=version,proto3" json:"version,omitempty"`                                 // of its daemon
-	Clones        []string               `protobuf:"bytes,10,rep,name=clones,proto3" json:"clones,omitempty"`                                  // IP addresses of other machines that have its key, and are refused
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Name           string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Role           string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"` // host or witness
+	State          Member_State           `protobuf:"varint,3,opt,name=state,proto3,enum=holdfast.v1.Member_State" json:"state,omitempty"`
+	Links          []*Link                `protobuf:"bytes,4,rep,name=links,proto3" json:"links,omitempty"`                                     // between it and the responding member
+	Protocol       uint32                 `protobuf:"varint,5,opt,name=protocol,proto3" json:"protocol,omitempty"`                              // newest version of the protocol that it speaks; 0: not known
+	OutOfService   []string               `protobuf:"bytes,6,rep,name=out_of_service,json=outOfService,proto3" json:"out_of_service,omitempty"` // its components that failed too often
+	MemoryBytes    uint64                 `protobuf:"varint,7,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`     // of a host, for guests and for dom0; 0: not known
+	FreeBytes      uint64                 `protobuf:"varint,8,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"`           // unallocated memory
+	Version        string                 `protobuf:"bytes,9,opt,name=version,proto3" json:"version,omitempty"`                                 // of its daemon
+	Clones         []string               `protobuf:"bytes,10,rep,name=clones,proto3" json:"clones,omitempty"`                                  // IP addresses of other machines that have its key, and are refused
+	Site           string                 `protobuf:"bytes,35,opt,name=site,proto3" json:"site,omitempty"`
+	CapacityBytes  uint64                 `protobuf:"varint,36,opt,name=capacity_bytes,json=capacityBytes,proto3" json:"capacity_bytes,omitempty"`    // the memory that the pool's VMs may take on a host; 0: not known, and not limited
+	CommittedBytes uint64                 `protobuf:"varint,37,opt,name=committed_bytes,json=committedBytes,proto3" json:"committed_bytes,omitempty"` // how much of that they use, or have reserved for a failover
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Member) Reset() {
@@ -1211,6 +1246,27 @@ func (x *Member) GetClones() []string {
 	return nil
 }
 
+func (x *Member) GetSite() string {
+	if x != nil {
+		return x.Site
+	}
+	return ""
+}
+
+func (x *Member) GetCapacityBytes() uint64 {
+	if x != nil {
+		return x.CapacityBytes
+	}
+	return 0
+}
+
+func (x *Member) GetCommittedBytes() uint64 {
+	if x != nil {
+		return x.CommittedBytes
+	}
+	return 0
+}
+
 // Link is one network to a member.
 type Link struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1306,6 +1362,9 @@ type DoRequest struct {
 	//	*DoRequest_DiscardCopy
 	//	*DoRequest_Set
 	//	*DoRequest_Settings
+	//	*DoRequest_Apart
+	//	*DoRequest_Apply
+	//	*DoRequest_Place
 	Order         isDoRequest_Order `protobuf_oneof:"order"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1582,6 +1641,33 @@ func (x *DoRequest) GetSettings() *PoolSettings {
 	return nil
 }
 
+func (x *DoRequest) GetApart() *Apart {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_Apart); ok {
+			return x.Apart
+		}
+	}
+	return nil
+}
+
+func (x *DoRequest) GetApply() *Apply {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_Apply); ok {
+			return x.Apply
+		}
+	}
+	return nil
+}
+
+func (x *DoRequest) GetPlace() *Place {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_Place); ok {
+			return x.Place
+		}
+	}
+	return nil
+}
+
 type isDoRequest_Order interface {
 	isDoRequest_Order()
 }
@@ -1666,6 +1752,18 @@ type DoRequest_Settings struct {
 	Settings *PoolSettings `protobuf:"bytes,26,opt,name=settings,proto3,oneof"`
 }
 
+type DoRequest_Apart struct {
+	Apart *Apart `protobuf:"bytes,40,opt,name=apart,proto3,oneof"`
+}
+
+type DoRequest_Apply struct {
+	Apply *Apply `protobuf:"bytes,41,opt,name=apply,proto3,oneof"`
+}
+
+type DoRequest_Place struct {
+	Place *Place `protobuf:"bytes,42,opt,name=place,proto3,oneof"`
+}
+
 func (*DoRequest_Protect) isDoRequest_Order() {}
 
 func (*DoRequest_Start) isDoRequest_Order() {}
@@ -1704,10 +1802,18 @@ func (*DoRequest_Set) isDoRequest_Order() {}
 
 func (*DoRequest_Settings) isDoRequest_Order() {}
 
-// Set changes the settings of a VM whose fields are set.
+func (*DoRequest_Apart) isDoRequest_Order() {}
+
+func (*DoRequest_Apply) isDoRequest_Order() {}
+
+func (*DoRequest_Place) isDoRequest_Order() {}
+
+// Set changes the settings of a VM, member or group whose fields are set.
 type Set struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // of the VM
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // of the VM, member or group
+	// Keys and values as in a policy file, such as "site": "north". The value "default" removes a key.
+	Policy map[string]string `protobuf:"bytes,35,rep,name=policy,proto3" json:"policy,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// How long replies may be delayed at level ft, up to 1000. A longer time means fewer checkpoints. 0: automatic.
 	LatencyTargetMs *uint32 `protobuf:"varint,2,opt,name=latency_target_ms,json=latencyTargetMs,proto3,oneof" json:"latency_target_ms,omitempty"`
 	unknownFields   protoimpl.UnknownFields
@@ -1751,11 +1857,400 @@ func (x *Set) GetName() string {
 	return ""
 }
 
+func (x *Set) GetPolicy() map[string]string {
+	if x != nil {
+		return x.Policy
+	}
+	return nil
+}
+
 func (x *Set) GetLatencyTargetMs() uint32 {
 	if x != nil && x.LatencyTargetMs != nil {
 		return *x.LatencyTargetMs
 	}
 	return 0
+}
+
+// Policies are what operators have set about members, groups and VMs. The maps are by name.
+type Policies struct {
+	state         protoimpl.MessageState        `protogen:"open.v1"`
+	Hosts         map[string]*Policies_Settings `protobuf:"bytes,1,rep,name=hosts,proto3" json:"hosts,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // and the witness
+	Groups        map[string]*Policies_Settings `protobuf:"bytes,2,rep,name=groups,proto3" json:"groups,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Vms           map[string]*Policies_Settings `protobuf:"bytes,3,rep,name=vms,proto3" json:"vms,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Apart         []*Apart                      `protobuf:"bytes,4,rep,name=apart,proto3" json:"apart,omitempty"`
+	File          string                        `protobuf:"bytes,5,opt,name=file,proto3" json:"file,omitempty"` // all of them as a file for Apply
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Policies) Reset() {
+	*x = Policies{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Policies) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Policies) ProtoMessage() {}
+
+func (x *Policies) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Policies.ProtoReflect.Descriptor instead.
+func (*Policies) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *Policies) GetHosts() map[string]*Policies_Settings {
+	if x != nil {
+		return x.Hosts
+	}
+	return nil
+}
+
+func (x *Policies) GetGroups() map[string]*Policies_Settings {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+func (x *Policies) GetVms() map[string]*Policies_Settings {
+	if x != nil {
+		return x.Vms
+	}
+	return nil
+}
+
+func (x *Policies) GetApart() []*Apart {
+	if x != nil {
+		return x.Apart
+	}
+	return nil
+}
+
+func (x *Policies) GetFile() string {
+	if x != nil {
+		return x.File
+	}
+	return ""
+}
+
+// Apart keeps VMs from running on the same host.
+type Apart struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Vms           []string               `protobuf:"bytes,1,rep,name=vms,proto3" json:"vms,omitempty"`
+	Copies        bool                   `protobuf:"varint,2,opt,name=copies,proto3" json:"copies,omitempty"` // no host has a copy of two of them either
+	Remove        bool                   `protobuf:"varint,3,opt,name=remove,proto3" json:"remove,omitempty"` // remove the rule for exactly these VMs
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Apart) Reset() {
+	*x = Apart{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Apart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Apart) ProtoMessage() {}
+
+func (x *Apart) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Apart.ProtoReflect.Descriptor instead.
+func (*Apart) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *Apart) GetVms() []string {
+	if x != nil {
+		return x.Vms
+	}
+	return nil
+}
+
+func (x *Apart) GetCopies() bool {
+	if x != nil {
+		return x.Copies
+	}
+	return false
+}
+
+func (x *Apart) GetRemove() bool {
+	if x != nil {
+		return x.Remove
+	}
+	return false
+}
+
+// Apply replaces all policies with those of a file, and gives VMs the levels of their groups. It needs an administrator.
+type Apply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	File          string                 `protobuf:"bytes,1,opt,name=file,proto3" json:"file,omitempty"`                         // the TOML text
+	FileName      string                 `protobuf:"bytes,2,opt,name=file_name,json=fileName,proto3" json:"file_name,omitempty"` // for messages
+	Revision      string                 `protobuf:"bytes,3,opt,name=revision,proto3" json:"revision,omitempty"`                 // from PolicyPlan; if set, the operation is refused if its plan is no longer the same
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Apply) Reset() {
+	*x = Apply{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Apply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Apply) ProtoMessage() {}
+
+func (x *Apply) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Apply.ProtoReflect.Descriptor instead.
+func (*Apply) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *Apply) GetFile() string {
+	if x != nil {
+		return x.File
+	}
+	return ""
+}
+
+func (x *Apply) GetFileName() string {
+	if x != nil {
+		return x.FileName
+	}
+	return ""
+}
+
+func (x *Apply) GetRevision() string {
+	if x != nil {
+		return x.Revision
+	}
+	return ""
+}
+
+// PolicyPlan is what Set, Apart or Apply change.
+type PolicyPlan struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Changes       []string               `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`                               // one line each
+	LevelChanges  []string               `protobuf:"bytes,2,rep,name=level_changes,json=levelChanges,proto3" json:"level_changes,omitempty"` // the VMs that get another level
+	Revision      string                 `protobuf:"bytes,3,opt,name=revision,proto3" json:"revision,omitempty"`                             // identifies the changes
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PolicyPlan) Reset() {
+	*x = PolicyPlan{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PolicyPlan) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PolicyPlan) ProtoMessage() {}
+
+func (x *PolicyPlan) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PolicyPlan.ProtoReflect.Descriptor instead.
+func (*PolicyPlan) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *PolicyPlan) GetChanges() []string {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *PolicyPlan) GetLevelChanges() []string {
+	if x != nil {
+		return x.LevelChanges
+	}
+	return nil
+}
+
+func (x *PolicyPlan) GetRevision() string {
+	if x != nil {
+		return x.Revision
+	}
+	return ""
+}
+
+// Place asks on which hosts the pool would put a new VM. It changes nothing, and its answer is POSSIBLE or REFUSED.
+type Place struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Vm            string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
+	Level         string                 `protobuf:"bytes,2,opt,name=level,proto3" json:"level,omitempty"` // none, restart, ha or ft
+	MemoryMib     uint32                 `protobuf:"varint,3,opt,name=memory_mib,json=memoryMib,proto3" json:"memory_mib,omitempty"`
+	Vcpus         uint32                 `protobuf:"varint,4,opt,name=vcpus,proto3" json:"vcpus,omitempty"` // 0 means 1
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Place) Reset() {
+	*x = Place{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Place) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Place) ProtoMessage() {}
+
+func (x *Place) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Place.ProtoReflect.Descriptor instead.
+func (*Place) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *Place) GetVm() string {
+	if x != nil {
+		return x.Vm
+	}
+	return ""
+}
+
+func (x *Place) GetLevel() string {
+	if x != nil {
+		return x.Level
+	}
+	return ""
+}
+
+func (x *Place) GetMemoryMib() uint32 {
+	if x != nil {
+		return x.MemoryMib
+	}
+	return 0
+}
+
+func (x *Place) GetVcpus() uint32 {
+	if x != nil {
+		return x.Vcpus
+	}
+	return 0
+}
+
+// Placement answers Place.
+type Placement struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RunsOn        string                 `protobuf:"bytes,1,opt,name=runs_on,json=runsOn,proto3" json:"runs_on,omitempty"`
+	OtherCopy     string                 `protobuf:"bytes,2,opt,name=other_copy,json=otherCopy,proto3" json:"other_copy,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Placement) Reset() {
+	*x = Placement{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Placement) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Placement) ProtoMessage() {}
+
+func (x *Placement) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Placement.ProtoReflect.Descriptor instead.
+func (*Placement) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *Placement) GetRunsOn() string {
+	if x != nil {
+		return x.RunsOn
+	}
+	return ""
+}
+
+func (x *Placement) GetOtherCopy() string {
+	if x != nil {
+		return x.OtherCopy
+	}
+	return ""
 }
 
 // Migrate moves a VM to its other host.
@@ -1770,7 +2265,7 @@ type Migrate struct {
 
 func (x *Migrate) Reset() {
 	*x = Migrate{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[16]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1782,7 +2277,7 @@ func (x *Migrate) String() string {
 func (*Migrate) ProtoMessage() {}
 
 func (x *Migrate) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[16]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1795,7 +2290,7 @@ func (x *Migrate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Migrate.ProtoReflect.Descriptor instead.
 func (*Migrate) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{16}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Migrate) GetVm() string {
@@ -1825,7 +2320,7 @@ type Grow struct {
 
 func (x *Grow) Reset() {
 	*x = Grow{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1837,7 +2332,7 @@ func (x *Grow) String() string {
 func (*Grow) ProtoMessage() {}
 
 func (x *Grow) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1850,7 +2345,7 @@ func (x *Grow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grow.ProtoReflect.Descriptor instead.
 func (*Grow) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{17}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Grow) GetVm() string {
@@ -1886,7 +2381,7 @@ type MoveCopy struct {
 
 func (x *MoveCopy) Reset() {
 	*x = MoveCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1898,7 +2393,7 @@ func (x *MoveCopy) String() string {
 func (*MoveCopy) ProtoMessage() {}
 
 func (x *MoveCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1911,7 +2406,7 @@ func (x *MoveCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveCopy.ProtoReflect.Descriptor instead.
 func (*MoveCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{18}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *MoveCopy) GetVm() string {
@@ -1946,7 +2441,7 @@ type ForceStart struct {
 
 func (x *ForceStart) Reset() {
 	*x = ForceStart{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1958,7 +2453,7 @@ func (x *ForceStart) String() string {
 func (*ForceStart) ProtoMessage() {}
 
 func (x *ForceStart) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1971,7 +2466,7 @@ func (x *ForceStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceStart.ProtoReflect.Descriptor instead.
 func (*ForceStart) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{19}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ForceStart) GetVm() string {
@@ -1999,7 +2494,7 @@ type KeepCopy struct {
 
 func (x *KeepCopy) Reset() {
 	*x = KeepCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2011,7 +2506,7 @@ func (x *KeepCopy) String() string {
 func (*KeepCopy) ProtoMessage() {}
 
 func (x *KeepCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2024,7 +2519,7 @@ func (x *KeepCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepCopy.ProtoReflect.Descriptor instead.
 func (*KeepCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{20}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *KeepCopy) GetVm() string {
@@ -2053,7 +2548,7 @@ type Backup struct {
 
 func (x *Backup) Reset() {
 	*x = Backup{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2065,7 +2560,7 @@ func (x *Backup) String() string {
 func (*Backup) ProtoMessage() {}
 
 func (x *Backup) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2078,7 +2573,7 @@ func (x *Backup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backup.ProtoReflect.Descriptor instead.
 func (*Backup) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{21}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Backup) GetVm() string {
@@ -2107,7 +2602,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2119,7 +2614,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2132,7 +2627,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{22}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Restore) GetVm() string {
@@ -2160,7 +2655,7 @@ type DiscardCopy struct {
 
 func (x *DiscardCopy) Reset() {
 	*x = DiscardCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2172,7 +2667,7 @@ func (x *DiscardCopy) String() string {
 func (*DiscardCopy) ProtoMessage() {}
 
 func (x *DiscardCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2185,7 +2680,7 @@ func (x *DiscardCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscardCopy.ProtoReflect.Descriptor instead.
 func (*DiscardCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{23}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *DiscardCopy) GetVm() string {
@@ -2221,7 +2716,7 @@ type Protect struct {
 
 func (x *Protect) Reset() {
 	*x = Protect{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2233,7 +2728,7 @@ func (x *Protect) String() string {
 func (*Protect) ProtoMessage() {}
 
 func (x *Protect) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2246,7 +2741,7 @@ func (x *Protect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Protect.ProtoReflect.Descriptor instead.
 func (*Protect) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{24}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Protect) GetVm() string {
@@ -2300,7 +2795,7 @@ type AboutVM struct {
 
 func (x *AboutVM) Reset() {
 	*x = AboutVM{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2312,7 +2807,7 @@ func (x *AboutVM) String() string {
 func (*AboutVM) ProtoMessage() {}
 
 func (x *AboutVM) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2325,7 +2820,7 @@ func (x *AboutVM) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutVM.ProtoReflect.Descriptor instead.
 func (*AboutVM) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{25}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *AboutVM) GetVm() string {
@@ -2344,7 +2839,7 @@ type AboutMember struct {
 
 func (x *AboutMember) Reset() {
 	*x = AboutMember{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2356,7 +2851,7 @@ func (x *AboutMember) String() string {
 func (*AboutMember) ProtoMessage() {}
 
 func (x *AboutMember) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2369,7 +2864,7 @@ func (x *AboutMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutMember.ProtoReflect.Descriptor instead.
 func (*AboutMember) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{26}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AboutMember) GetMember() string {
@@ -2388,7 +2883,7 @@ type Clear struct {
 
 func (x *Clear) Reset() {
 	*x = Clear{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2400,7 +2895,7 @@ func (x *Clear) String() string {
 func (*Clear) ProtoMessage() {}
 
 func (x *Clear) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2413,7 +2908,7 @@ func (x *Clear) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clear.ProtoReflect.Descriptor instead.
 func (*Clear) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{27}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{33}
 }
 
 type DoResponse struct {
@@ -2424,13 +2919,15 @@ type DoResponse struct {
 	Next          string                 `protobuf:"bytes,4,opt,name=next,proto3" json:"next,omitempty"` // a suggested next command, if any
 	OrderId       string                 `protobuf:"bytes,5,opt,name=order_id,json=orderId,proto3" json:"order_id,omitempty"`
 	Warning       string                 `protobuf:"bytes,6,opt,name=warning,proto3" json:"warning,omitempty"` // the end of text, if that says what the order left unchecked or undone
+	PolicyPlan    *PolicyPlan            `protobuf:"bytes,35,opt,name=policy_plan,json=policyPlan,proto3" json:"policy_plan,omitempty"`
+	Placement     *Placement             `protobuf:"bytes,36,opt,name=placement,proto3" json:"placement,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DoResponse) Reset() {
 	*x = DoResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2442,7 +2939,7 @@ func (x *DoResponse) String() string {
 func (*DoResponse) ProtoMessage() {}
 
 func (x *DoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2455,7 +2952,7 @@ func (x *DoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DoResponse.ProtoReflect.Descriptor instead.
 func (*DoResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{28}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *DoResponse) GetState() DoResponse_State {
@@ -2500,6 +2997,20 @@ func (x *DoResponse) GetWarning() string {
 	return ""
 }
 
+func (x *DoResponse) GetPolicyPlan() *PolicyPlan {
+	if x != nil {
+		return x.PolicyPlan
+	}
+	return nil
+}
+
+func (x *DoResponse) GetPlacement() *Placement {
+	if x != nil {
+		return x.Placement
+	}
+	return nil
+}
+
 // Event is one thing that happened.
 type Event struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2516,7 +3027,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2528,7 +3039,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2541,7 +3052,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{29}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Event) GetNumber() uint64 {
@@ -2605,7 +3116,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2617,7 +3128,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2630,7 +3141,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{30}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *EventsRequest) GetAfter() string {
@@ -2672,7 +3183,7 @@ type EventsResponse struct {
 
 func (x *EventsResponse) Reset() {
 	*x = EventsResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2684,7 +3195,7 @@ func (x *EventsResponse) String() string {
 func (*EventsResponse) ProtoMessage() {}
 
 func (x *EventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2697,7 +3208,7 @@ func (x *EventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
 func (*EventsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{31}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *EventsResponse) GetEvents() []*Event {
@@ -2732,7 +3243,7 @@ type WaitRequest struct {
 
 func (x *WaitRequest) Reset() {
 	*x = WaitRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2744,7 +3255,7 @@ func (x *WaitRequest) String() string {
 func (*WaitRequest) ProtoMessage() {}
 
 func (x *WaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2757,7 +3268,7 @@ func (x *WaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
 func (*WaitRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{32}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *WaitRequest) GetAfter() string {
@@ -2792,7 +3303,7 @@ type WaitResponse struct {
 
 func (x *WaitResponse) Reset() {
 	*x = WaitResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2804,7 +3315,7 @@ func (x *WaitResponse) String() string {
 func (*WaitResponse) ProtoMessage() {}
 
 func (x *WaitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2817,7 +3328,7 @@ func (x *WaitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitResponse.ProtoReflect.Descriptor instead.
 func (*WaitResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{33}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *WaitResponse) GetStatus() *StatusResponse {
@@ -2841,6 +3352,50 @@ func (x *WaitResponse) GetAnew() bool {
 	return false
 }
 
+type Policies_Settings struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Values        map[string]string      `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // as in Set.policy
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Policies_Settings) Reset() {
+	*x = Policies_Settings{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Policies_Settings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Policies_Settings) ProtoMessage() {}
+
+func (x *Policies_Settings) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Policies_Settings.ProtoReflect.Descriptor instead.
+func (*Policies_Settings) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{16, 0}
+}
+
+func (x *Policies_Settings) GetValues() map[string]string {
+	if x != nil {
+		return x.Values
+	}
+	return nil
+}
+
 var File_holdfast_v1_pool_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_pool_proto_rawDesc = "" +
@@ -2858,7 +3413,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"&\n" +
 	"\x0eInviteResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\"\x0f\n" +
-	"\rStatusRequest\"\xef\x02\n" +
+	"\rStatusRequest\"\xc5\x03\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x12/\n" +
@@ -2871,10 +3426,12 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\amembers\x18\t \x03(\v2\x13.holdfast.v1.MemberR\amembers\x12\x16\n" +
 	"\x06cursor\x18\n" +
 	" \x01(\tR\x06cursor\x125\n" +
-	"\bsettings\x18\v \x01(\v2\x19.holdfast.v1.PoolSettingsR\bsettings\"^\n" +
+	"\bsettings\x18\v \x01(\v2\x19.holdfast.v1.PoolSettingsR\bsettings\x121\n" +
+	"\bpolicies\x18# \x01(\v2\x15.holdfast.v1.PoliciesR\bpolicies\x12!\n" +
+	"\fbroken_rules\x18$ \x03(\tR\vbrokenRules\"^\n" +
 	"\fPoolSettings\x125\n" +
 	"\x14failure_detection_ms\x18\x01 \x01(\rH\x00R\x12failureDetectionMs\x88\x01\x01B\x17\n" +
-	"\x15_failure_detection_ms\"\xfd\a\n" +
+	"\x15_failure_detection_ms\"\xb4\b\n" +
 	"\x02VM\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\tR\x05level\x12\x17\n" +
@@ -2903,7 +3460,10 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\vdiverged_on\x18\x13 \x03(\tR\n" +
 	"divergedOn\x12%\n" +
 	"\x04cost\x18\x14 \x01(\v2\x11.holdfast.v1.CostR\x04cost\x12*\n" +
-	"\x11latency_target_ms\x18\x15 \x01(\rR\x0flatencyTargetMs\"\xa7\x01\n" +
+	"\x11latency_target_ms\x18\x15 \x01(\rR\x0flatencyTargetMs\x12\x14\n" +
+	"\x05group\x18# \x01(\tR\x05group\x12\x1f\n" +
+	"\vstart_order\x18$ \x01(\rR\n" +
+	"startOrder\"\xa7\x01\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tNOT_KNOWN\x10\x01\x12\r\n" +
@@ -2928,7 +3488,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x0fthrottled_share\x18\x06 \x01(\x01R\x0ethrottledShare\"0\n" +
 	"\x04Disk\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"\x94\x03\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"\xf8\x03\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12/\n" +
@@ -2941,7 +3501,10 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"free_bytes\x18\b \x01(\x04R\tfreeBytes\x12\x18\n" +
 	"\aversion\x18\t \x01(\tR\aversion\x12\x16\n" +
 	"\x06clones\x18\n" +
-	" \x03(\tR\x06clones\"R\n" +
+	" \x03(\tR\x06clones\x12\x12\n" +
+	"\x04site\x18# \x01(\tR\x04site\x12%\n" +
+	"\x0ecapacity_bytes\x18$ \x01(\x04R\rcapacityBytes\x12'\n" +
+	"\x0fcommitted_bytes\x18% \x01(\x04R\x0ecommittedBytes\"R\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\b\n" +
 	"\x04WELL\x10\x01\x12\n" +
@@ -2951,7 +3514,8 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\aLEAVING\x10\x04\"*\n" +
 	"\x04Link\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02up\x18\x02 \x01(\bR\x02up\"\xfb\t\n" +
+	"\x02up\x18\x02 \x01(\bR\x02up\"\xff\n" +
+	"\n" +
 	"\tDoRequest\x12\x19\n" +
 	"\border_id\x18\x01 \x01(\tR\aorderId\x12\x16\n" +
 	"\x06expect\x18\x02 \x01(\tR\x06expect\x12%\n" +
@@ -2983,13 +3547,64 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\arestore\x18= \x01(\v2\x14.holdfast.v1.RestoreH\x00R\arestore\x12=\n" +
 	"\fdiscard_copy\x18\x18 \x01(\v2\x18.holdfast.v1.DiscardCopyH\x00R\vdiscardCopy\x12$\n" +
 	"\x03set\x18\x19 \x01(\v2\x10.holdfast.v1.SetH\x00R\x03set\x127\n" +
-	"\bsettings\x18\x1a \x01(\v2\x19.holdfast.v1.PoolSettingsH\x00R\bsettingsB\a\n" +
+	"\bsettings\x18\x1a \x01(\v2\x19.holdfast.v1.PoolSettingsH\x00R\bsettings\x12*\n" +
+	"\x05apart\x18( \x01(\v2\x12.holdfast.v1.ApartH\x00R\x05apart\x12*\n" +
+	"\x05apply\x18) \x01(\v2\x12.holdfast.v1.ApplyH\x00R\x05apply\x12*\n" +
+	"\x05place\x18* \x01(\v2\x12.holdfast.v1.PlaceH\x00R\x05placeB\a\n" +
 	"\x05orderB\x13\n" +
-	"\x11_shutdown_seconds\"`\n" +
+	"\x11_shutdown_seconds\"\xd1\x01\n" +
 	"\x03Set\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\x12/\n" +
-	"\x11latency_target_ms\x18\x02 \x01(\rH\x00R\x0flatencyTargetMs\x88\x01\x01B\x14\n" +
-	"\x12_latency_target_ms\")\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x124\n" +
+	"\x06policy\x18# \x03(\v2\x1c.holdfast.v1.Set.PolicyEntryR\x06policy\x12/\n" +
+	"\x11latency_target_ms\x18\x02 \x01(\rH\x00R\x0flatencyTargetMs\x88\x01\x01\x1a9\n" +
+	"\vPolicyEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x14\n" +
+	"\x12_latency_target_ms\"\x86\x05\n" +
+	"\bPolicies\x126\n" +
+	"\x05hosts\x18\x01 \x03(\v2 .holdfast.v1.Policies.HostsEntryR\x05hosts\x129\n" +
+	"\x06groups\x18\x02 \x03(\v2!.holdfast.v1.Policies.GroupsEntryR\x06groups\x120\n" +
+	"\x03vms\x18\x03 \x03(\v2\x1e.holdfast.v1.Policies.VmsEntryR\x03vms\x12(\n" +
+	"\x05apart\x18\x04 \x03(\v2\x12.holdfast.v1.ApartR\x05apart\x12\x12\n" +
+	"\x04file\x18\x05 \x01(\tR\x04file\x1a\x89\x01\n" +
+	"\bSettings\x12B\n" +
+	"\x06values\x18\x01 \x03(\v2*.holdfast.v1.Policies.Settings.ValuesEntryR\x06values\x1a9\n" +
+	"\vValuesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aX\n" +
+	"\n" +
+	"HostsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x124\n" +
+	"\x05value\x18\x02 \x01(\v2\x1e.holdfast.v1.Policies.SettingsR\x05value:\x028\x01\x1aY\n" +
+	"\vGroupsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x124\n" +
+	"\x05value\x18\x02 \x01(\v2\x1e.holdfast.v1.Policies.SettingsR\x05value:\x028\x01\x1aV\n" +
+	"\bVmsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x124\n" +
+	"\x05value\x18\x02 \x01(\v2\x1e.holdfast.v1.Policies.SettingsR\x05value:\x028\x01\"I\n" +
+	"\x05Apart\x12\x10\n" +
+	"\x03vms\x18\x01 \x03(\tR\x03vms\x12\x16\n" +
+	"\x06copies\x18\x02 \x01(\bR\x06copies\x12\x16\n" +
+	"\x06remove\x18\x03 \x01(\bR\x06remove\"T\n" +
+	"\x05Apply\x12\x12\n" +
+	"\x04file\x18\x01 \x01(\tR\x04file\x12\x1b\n" +
+	"\tfile_name\x18\x02 \x01(\tR\bfileName\x12\x1a\n" +
+	"\brevision\x18\x03 \x01(\tR\brevision\"g\n" +
+	"\n" +
+	"PolicyPlan\x12\x18\n" +
+	"\achanges\x18\x01 \x03(\tR\achanges\x12#\n" +
+	"\rlevel_changes\x18\x02 \x03(\tR\flevelChanges\x12\x1a\n" +
+	"\brevision\x18\x03 \x01(\tR\brevision\"b\n" +
+	"\x05Place\x12\x0e\n" +
+	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x14\n" +
+	"\x05level\x18\x02 \x01(\tR\x05level\x12\x1d\n" +
+	"\n" +
+	"memory_mib\x18\x03 \x01(\rR\tmemoryMib\x12\x14\n" +
+	"\x05vcpus\x18\x04 \x01(\rR\x05vcpus\"C\n" +
+	"\tPlacement\x12\x17\n" +
+	"\aruns_on\x18\x01 \x01(\tR\x06runsOn\x12\x1d\n" +
+	"\n" +
+	"other_copy\x18\x02 \x01(\tR\totherCopy\")\n" +
 	"\aMigrate\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\tR\x02to\"@\n" +
@@ -3028,7 +3643,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\"%\n" +
 	"\vAboutMember\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\"\a\n" +
-	"\x05Clear\"\x94\x02\n" +
+	"\x05Clear\"\x84\x03\n" +
 	"\n" +
 	"DoResponse\x123\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x1d.holdfast.v1.DoResponse.StateR\x05state\x12\x12\n" +
@@ -3036,7 +3651,10 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x04text\x18\x03 \x01(\tR\x04text\x12\x12\n" +
 	"\x04next\x18\x04 \x01(\tR\x04next\x12\x19\n" +
 	"\border_id\x18\x05 \x01(\tR\aorderId\x12\x18\n" +
-	"\awarning\x18\x06 \x01(\tR\awarning\"`\n" +
+	"\awarning\x18\x06 \x01(\tR\awarning\x128\n" +
+	"\vpolicy_plan\x18# \x01(\v2\x17.holdfast.v1.PolicyPlanR\n" +
+	"policyPlan\x124\n" +
+	"\tplacement\x18$ \x01(\v2\x16.holdfast.v1.PlacementR\tplacement\"`\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\b\n" +
 	"\x04DONE\x10\x01\x12\v\n" +
@@ -3099,7 +3717,7 @@ func file_holdfast_v1_pool_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
 var file_holdfast_v1_pool_proto_goTypes = []any{
 	(VM_State)(0),                 // 0: holdfast.v1.VM.State
 	(Member_State)(0),             // 1: holdfast.v1.Member.State
@@ -3121,81 +3739,108 @@ var file_holdfast_v1_pool_proto_goTypes = []any{
 	(*Link)(nil),                  // 17: holdfast.v1.Link
 	(*DoRequest)(nil),             // 18: holdfast.v1.DoRequest
 	(*Set)(nil),                   // 19: holdfast.v1.Set
-	(*Migrate)(nil),               // 20: holdfast.v1.Migrate
-	(*Grow)(nil),                  // 21: holdfast.v1.Grow
-	(*MoveCopy)(nil),              // 22: holdfast.v1.MoveCopy
-	(*ForceStart)(nil),            // 23: holdfast.v1.ForceStart
-	(*KeepCopy)(nil),              // 24: holdfast.v1.KeepCopy
-	(*Backup)(nil),                // 25: holdfast.v1.Backup
-	(*Restore)(nil),               // 26: holdfast.v1.Restore
-	(*DiscardCopy)(nil),           // 27: holdfast.v1.DiscardCopy
-	(*Protect)(nil),               // 28: holdfast.v1.Protect
-	(*AboutVM)(nil),               // 29: holdfast.v1.AboutVM
-	(*AboutMember)(nil),           // 30: holdfast.v1.AboutMember
-	(*Clear)(nil),                 // 31: holdfast.v1.Clear
-	(*DoResponse)(nil),            // 32: holdfast.v1.DoResponse
-	(*Event)(nil),                 // 33: holdfast.v1.Event
-	(*EventsRequest)(nil),         // 34: holdfast.v1.EventsRequest
-	(*EventsResponse)(nil),        // 35: holdfast.v1.EventsResponse
-	(*WaitRequest)(nil),           // 36: holdfast.v1.WaitRequest
-	(*WaitResponse)(nil),          // 37: holdfast.v1.WaitResponse
-	(*timestamppb.Timestamp)(nil), // 38: google.protobuf.Timestamp
+	(*Policies)(nil),              // 20: holdfast.v1.Policies
+	(*Apart)(nil),                 // 21: holdfast.v1.Apart
+	(*Apply)(nil),                 // 22: holdfast.v1.Apply
+	(*PolicyPlan)(nil),            // 23: holdfast.v1.PolicyPlan
+	(*Place)(nil),                 // 24: holdfast.v1.Place
+	(*Placement)(nil),             // 25: holdfast.v1.Placement
+	(*Migrate)(nil),               // 26: holdfast.v1.Migrate
+	(*Grow)(nil),                  // 27: holdfast.v1.Grow
+	(*MoveCopy)(nil),              // 28: holdfast.v1.MoveCopy
+	(*ForceStart)(nil),            // 29: holdfast.v1.ForceStart
+	(*KeepCopy)(nil),              // 30: holdfast.v1.KeepCopy
+	(*Backup)(nil),                // 31: holdfast.v1.Backup
+	(*Restore)(nil),               // 32: holdfast.v1.Restore
+	(*DiscardCopy)(nil),           // 33: holdfast.v1.DiscardCopy
+	(*Protect)(nil),               // 34: holdfast.v1.Protect
+	(*AboutVM)(nil),               // 35: holdfast.v1.AboutVM
+	(*AboutMember)(nil),           // 36: holdfast.v1.AboutMember
+	(*Clear)(nil),                 // 37: holdfast.v1.Clear
+	(*DoResponse)(nil),            // 38: holdfast.v1.DoResponse
+	(*Event)(nil),                 // 39: holdfast.v1.Event
+	(*EventsRequest)(nil),         // 40: holdfast.v1.EventsRequest
+	(*EventsResponse)(nil),        // 41: holdfast.v1.EventsResponse
+	(*WaitRequest)(nil),           // 42: holdfast.v1.WaitRequest
+	(*WaitResponse)(nil),          // 43: holdfast.v1.WaitResponse
+	nil,                           // 44: holdfast.v1.Set.PolicyEntry
+	(*Policies_Settings)(nil),     // 45: holdfast.v1.Policies.Settings
+	nil,                           // 46: holdfast.v1.Policies.HostsEntry
+	nil,                           // 47: holdfast.v1.Policies.GroupsEntry
+	nil,                           // 48: holdfast.v1.Policies.VmsEntry
+	nil,                           // 49: holdfast.v1.Policies.Settings.ValuesEntry
+	(*timestamppb.Timestamp)(nil), // 50: google.protobuf.Timestamp
 }
 var file_holdfast_v1_pool_proto_depIdxs = []int32{
-	38, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
+	50, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
 	13, // 1: holdfast.v1.StatusResponse.vms:type_name -> holdfast.v1.VM
 	16, // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
 	12, // 3: holdfast.v1.StatusResponse.settings:type_name -> holdfast.v1.PoolSettings
-	0,  // 4: holdfast.v1.VM.state:type_name -> holdfast.v1.VM.State
-	15, // 5: holdfast.v1.VM.disks:type_name -> holdfast.v1.Disk
-	14, // 6: holdfast.v1.VM.cost:type_name -> holdfast.v1.Cost
-	1,  // 7: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
-	17, // 8: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
-	28, // 9: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
-	29, // 10: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
-	29, // 11: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
-	29, // 12: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
-	20, // 13: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
-	30, // 14: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
-	30, // 15: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
-	31, // 16: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
-	30, // 17: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
-	22, // 18: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
-	30, // 19: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
-	23, // 20: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
-	21, // 21: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
-	24, // 22: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
-	25, // 23: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
-	26, // 24: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
-	27, // 25: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
-	19, // 26: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
-	12, // 27: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
-	2,  // 28: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
-	38, // 29: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
-	3,  // 30: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
-	38, // 31: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
-	33, // 32: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
-	11, // 33: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
-	33, // 34: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
-	10, // 35: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
-	18, // 36: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
-	34, // 37: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
-	36, // 38: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
-	8,  // 39: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
-	4,  // 40: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
-	6,  // 41: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
-	11, // 42: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
-	32, // 43: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
-	35, // 44: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
-	37, // 45: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
-	9,  // 46: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
-	5,  // 47: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
-	7,  // 48: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
-	42, // [42:49] is the sub-list for method output_type
-	35, // [35:42] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	20, // 4: holdfast.v1.StatusResponse.policies:type_name -> holdfast.v1.Policies
+	0,  // 5: holdfast.v1.VM.state:type_name -> holdfast.v1.VM.State
+	15, // 6: holdfast.v1.VM.disks:type_name -> holdfast.v1.Disk
+	14, // 7: holdfast.v1.VM.cost:type_name -> holdfast.v1.Cost
+	1,  // 8: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
+	17, // 9: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
+	34, // 10: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
+	35, // 11: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
+	35, // 12: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
+	35, // 13: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
+	26, // 14: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
+	36, // 15: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
+	36, // 16: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
+	37, // 17: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
+	36, // 18: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
+	28, // 19: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
+	36, // 20: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
+	29, // 21: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
+	27, // 22: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
+	30, // 23: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
+	31, // 24: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
+	32, // 25: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
+	33, // 26: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
+	19, // 27: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
+	12, // 28: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
+	21, // 29: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
+	22, // 30: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
+	24, // 31: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
+	44, // 32: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
+	46, // 33: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
+	47, // 34: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
+	48, // 35: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
+	21, // 36: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
+	2,  // 37: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
+	23, // 38: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
+	25, // 39: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
+	50, // 40: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
+	3,  // 41: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
+	50, // 42: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
+	39, // 43: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
+	11, // 44: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
+	39, // 45: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
+	49, // 46: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
+	45, // 47: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	45, // 48: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	45, // 49: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	10, // 50: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
+	18, // 51: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
+	40, // 52: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
+	42, // 53: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
+	8,  // 54: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
+	4,  // 55: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
+	6,  // 56: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
+	11, // 57: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
+	38, // 58: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
+	41, // 59: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
+	43, // 60: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
+	9,  // 61: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
+	5,  // 62: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
+	7,  // 63: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
+	57, // [57:64] is the sub-list for method output_type
+	50, // [50:57] is the sub-list for method input_type
+	50, // [50:50] is the sub-list for extension type_name
+	50, // [50:50] is the sub-list for extension extendee
+	0,  // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_pool_proto_init() }
@@ -3225,6 +3870,9 @@ func file_holdfast_v1_pool_proto_init() {
 		(*DoRequest_DiscardCopy)(nil),
 		(*DoRequest_Set)(nil),
 		(*DoRequest_Settings)(nil),
+		(*DoRequest_Apart)(nil),
+		(*DoRequest_Apply)(nil),
+		(*DoRequest_Place)(nil),
 	}
 	file_holdfast_v1_pool_proto_msgTypes[15].OneofWrappers = []any{}
 	type x struct{}
@@ -3233,7 +3881,7 @@ func file_holdfast_v1_pool_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_pool_proto_rawDesc), len(file_holdfast_v1_pool_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   34,
+			NumMessages:   46,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
