@@ -205,7 +205,7 @@ func (x DoResponse_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DoResponse_State.Descriptor instead.
 func (DoResponse_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{34, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{37, 0}
 }
 
 type Event_Weight int32
@@ -260,7 +260,7 @@ func (x Event_Weight) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Weight.Descriptor instead.
 func (Event_Weight) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{35, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{38, 0}
 }
 
 type HaltRequest struct {
@@ -1355,6 +1355,7 @@ type DoRequest struct {
 	//	*DoRequest_MoveCopy
 	//	*DoRequest_DeclareDead
 	//	*DoRequest_ForceStart
+	//	*DoRequest_ImportVm
 	//	*DoRequest_Grow
 	//	*DoRequest_KeepCopy
 	//	*DoRequest_Backup
@@ -1578,6 +1579,15 @@ func (x *DoRequest) GetForceStart() *ForceStart {
 	return nil
 }
 
+func (x *DoRequest) GetImportVm() *Import {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_ImportVm); ok {
+			return x.ImportVm
+		}
+	}
+	return nil
+}
+
 func (x *DoRequest) GetGrow() *Grow {
 	if x != nil {
 		if x, ok := x.Order.(*DoRequest_Grow); ok {
@@ -1723,6 +1733,10 @@ type DoRequest_ForceStart struct {
 	ForceStart *ForceStart `protobuf:"bytes,21,opt,name=force_start,json=forceStart,proto3,oneof"`
 }
 
+type DoRequest_ImportVm struct {
+	ImportVm *Import `protobuf:"bytes,65,opt,name=import_vm,json=importVm,proto3,oneof"`
+}
+
 type DoRequest_Grow struct {
 	Grow *Grow `protobuf:"bytes,22,opt,name=grow,proto3,oneof"`
 }
@@ -1787,6 +1801,8 @@ func (*DoRequest_MoveCopy) isDoRequest_Order() {}
 func (*DoRequest_DeclareDead) isDoRequest_Order() {}
 
 func (*DoRequest_ForceStart) isDoRequest_Order() {}
+
+func (*DoRequest_ImportVm) isDoRequest_Order() {}
 
 func (*DoRequest_Grow) isDoRequest_Order() {}
 
@@ -2786,6 +2802,234 @@ func (x *Protect) GetConfigIsDefault() bool {
 	return false
 }
 
+// Import creates a protected VM with new disks on the responding host. It needs an administrator, and takes two operations:
+//
+//  1. Without folder, the host checks that the pool can take the VM, and creates an empty sparse file for each disk. The answer has
+//     them in staged. The caller locks their folder with flock(2), and writes the data. Files that stay unlocked for 10 s are removed.
+//  2. With folder, and the other fields unchanged, the host makes the files durable, and the pool boots and protects the VM.
+type Import struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Vm    string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
+	Level string                 `protobuf:"bytes,2,opt,name=level,proto3" json:"level,omitempty"` // none, restart, ha or ft
+	// The toolstack's configuration, xl.cfg(5). Its name and the targets of its disks are replaced. If it has no disks, they are added.
+	Config        string        `protobuf:"bytes,3,opt,name=config,proto3" json:"config,omitempty"`
+	Second        string        `protobuf:"bytes,4,opt,name=second,proto3" json:"second,omitempty"`                               // the host for the second copy; empty: the pool chooses
+	Disks         []*ImportDisk `protobuf:"bytes,5,rep,name=disks,proto3" json:"disks,omitempty"`                                 // in the order of config
+	NewIdentity   bool          `protobuf:"varint,6,opt,name=new_identity,json=newIdentity,proto3" json:"new_identity,omitempty"` // replace the UUID and the MAC addresses in config
+	Folder        string        `protobuf:"bytes,7,opt,name=folder,proto3" json:"folder,omitempty"`                               // from the answer to the first operation
+	Cancel        bool          `protobuf:"varint,8,opt,name=cancel,proto3" json:"cancel,omitempty"`                              // instead of the second operation, and after unlocking folder: remove the files, unless the pool has the VM
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Import) Reset() {
+	*x = Import{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Import) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Import) ProtoMessage() {}
+
+func (x *Import) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Import.ProtoReflect.Descriptor instead.
+func (*Import) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *Import) GetVm() string {
+	if x != nil {
+		return x.Vm
+	}
+	return ""
+}
+
+func (x *Import) GetLevel() string {
+	if x != nil {
+		return x.Level
+	}
+	return ""
+}
+
+func (x *Import) GetConfig() string {
+	if x != nil {
+		return x.Config
+	}
+	return ""
+}
+
+func (x *Import) GetSecond() string {
+	if x != nil {
+		return x.Second
+	}
+	return ""
+}
+
+func (x *Import) GetDisks() []*ImportDisk {
+	if x != nil {
+		return x.Disks
+	}
+	return nil
+}
+
+func (x *Import) GetNewIdentity() bool {
+	if x != nil {
+		return x.NewIdentity
+	}
+	return false
+}
+
+func (x *Import) GetFolder() string {
+	if x != nil {
+		return x.Folder
+	}
+	return ""
+}
+
+func (x *Import) GetCancel() bool {
+	if x != nil {
+		return x.Cancel
+	}
+	return false
+}
+
+// ImportDisk is one disk of a new VM.
+type ImportDisk struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // as the guest sees it, such as xvda
+	Bytes         uint64                 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	SectorBytes   uint32                 `protobuf:"varint,3,opt,name=sector_bytes,json=sectorBytes,proto3" json:"sector_bytes,omitempty"` // 512 or 4096; 0 means 512
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportDisk) Reset() {
+	*x = ImportDisk{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportDisk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportDisk) ProtoMessage() {}
+
+func (x *ImportDisk) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportDisk.ProtoReflect.Descriptor instead.
+func (*ImportDisk) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *ImportDisk) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ImportDisk) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *ImportDisk) GetSectorBytes() uint32 {
+	if x != nil {
+		return x.SectorBytes
+	}
+	return 0
+}
+
+// Staged is where the disks of a new VM are written. After a dry run, the files do not exist.
+type Staged struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Folder        string                 `protobuf:"bytes,1,opt,name=folder,proto3" json:"folder,omitempty"`
+	Files         []string               `protobuf:"bytes,2,rep,name=files,proto3" json:"files,omitempty"`   // in the order of Import.disks
+	Config        string                 `protobuf:"bytes,3,opt,name=config,proto3" json:"config,omitempty"` // the VM's configuration, without the UUID and MAC addresses that the pool has yet to choose
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Staged) Reset() {
+	*x = Staged{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Staged) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Staged) ProtoMessage() {}
+
+func (x *Staged) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Staged.ProtoReflect.Descriptor instead.
+func (*Staged) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *Staged) GetFolder() string {
+	if x != nil {
+		return x.Folder
+	}
+	return ""
+}
+
+func (x *Staged) GetFiles() []string {
+	if x != nil {
+		return x.Files
+	}
+	return nil
+}
+
+func (x *Staged) GetConfig() string {
+	if x != nil {
+		return x.Config
+	}
+	return ""
+}
+
 type AboutVM struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Vm            string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
@@ -2795,7 +3039,7 @@ type AboutVM struct {
 
 func (x *AboutVM) Reset() {
 	*x = AboutVM{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2807,7 +3051,7 @@ func (x *AboutVM) String() string {
 func (*AboutVM) ProtoMessage() {}
 
 func (x *AboutVM) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2820,7 +3064,7 @@ func (x *AboutVM) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutVM.ProtoReflect.Descriptor instead.
 func (*AboutVM) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{31}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *AboutVM) GetVm() string {
@@ -2839,7 +3083,7 @@ type AboutMember struct {
 
 func (x *AboutMember) Reset() {
 	*x = AboutMember{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2851,7 +3095,7 @@ func (x *AboutMember) String() string {
 func (*AboutMember) ProtoMessage() {}
 
 func (x *AboutMember) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2864,7 +3108,7 @@ func (x *AboutMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutMember.ProtoReflect.Descriptor instead.
 func (*AboutMember) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{32}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *AboutMember) GetMember() string {
@@ -2883,7 +3127,7 @@ type Clear struct {
 
 func (x *Clear) Reset() {
 	*x = Clear{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2895,7 +3139,7 @@ func (x *Clear) String() string {
 func (*Clear) ProtoMessage() {}
 
 func (x *Clear) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2908,7 +3152,7 @@ func (x *Clear) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clear.ProtoReflect.Descriptor instead.
 func (*Clear) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{33}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{36}
 }
 
 type DoResponse struct {
@@ -2918,6 +3162,7 @@ type DoResponse struct {
 	Text          string                 `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"` // the reason, for people
 	Next          string                 `protobuf:"bytes,4,opt,name=next,proto3" json:"next,omitempty"` // a suggested next command, if any
 	OrderId       string                 `protobuf:"bytes,5,opt,name=order_id,json=orderId,proto3" json:"order_id,omitempty"`
+	Staged        *Staged                `protobuf:"bytes,60,opt,name=staged,proto3" json:"staged,omitempty"`  // the answer to the first operation of an Import
 	Warning       string                 `protobuf:"bytes,6,opt,name=warning,proto3" json:"warning,omitempty"` // the end of text, if that says what the order left unchecked or undone
 	PolicyPlan    *PolicyPlan            `protobuf:"bytes,35,opt,name=policy_plan,json=policyPlan,proto3" json:"policy_plan,omitempty"`
 	Placement     *Placement             `protobuf:"bytes,36,opt,name=placement,proto3" json:"placement,omitempty"`
@@ -2927,7 +3172,7 @@ type DoResponse struct {
 
 func (x *DoResponse) Reset() {
 	*x = DoResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2939,7 +3184,7 @@ func (x *DoResponse) String() string {
 func (*DoResponse) ProtoMessage() {}
 
 func (x *DoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2952,7 +3197,7 @@ func (x *DoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DoResponse.ProtoReflect.Descriptor instead.
 func (*DoResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{34}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *DoResponse) GetState() DoResponse_State {
@@ -2988,6 +3233,13 @@ func (x *DoResponse) GetOrderId() string {
 		return x.OrderId
 	}
 	return ""
+}
+
+func (x *DoResponse) GetStaged() *Staged {
+	if x != nil {
+		return x.Staged
+	}
+	return nil
 }
 
 func (x *DoResponse) GetWarning() string {
@@ -3027,7 +3279,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3039,7 +3291,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3052,7 +3304,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{35}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Event) GetNumber() uint64 {
@@ -3116,7 +3368,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3128,7 +3380,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3141,7 +3393,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{36}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *EventsRequest) GetAfter() string {
@@ -3183,7 +3435,7 @@ type EventsResponse struct {
 
 func (x *EventsResponse) Reset() {
 	*x = EventsResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3195,7 +3447,7 @@ func (x *EventsResponse) String() string {
 func (*EventsResponse) ProtoMessage() {}
 
 func (x *EventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3208,7 +3460,7 @@ func (x *EventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
 func (*EventsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{37}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *EventsResponse) GetEvents() []*Event {
@@ -3243,7 +3495,7 @@ type WaitRequest struct {
 
 func (x *WaitRequest) Reset() {
 	*x = WaitRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3255,7 +3507,7 @@ func (x *WaitRequest) String() string {
 func (*WaitRequest) ProtoMessage() {}
 
 func (x *WaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3268,7 +3520,7 @@ func (x *WaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
 func (*WaitRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{38}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *WaitRequest) GetAfter() string {
@@ -3303,7 +3555,7 @@ type WaitResponse struct {
 
 func (x *WaitResponse) Reset() {
 	*x = WaitResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3315,7 +3567,7 @@ func (x *WaitResponse) String() string {
 func (*WaitResponse) ProtoMessage() {}
 
 func (x *WaitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3328,7 +3580,7 @@ func (x *WaitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitResponse.ProtoReflect.Descriptor instead.
 func (*WaitResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{39}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *WaitResponse) GetStatus() *StatusResponse {
@@ -3361,7 +3613,7 @@ type Policies_Settings struct {
 
 func (x *Policies_Settings) Reset() {
 	*x = Policies_Settings{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3373,7 +3625,7 @@ func (x *Policies_Settings) String() string {
 func (*Policies_Settings) ProtoMessage() {}
 
 func (x *Policies_Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3514,8 +3766,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\aLEAVING\x10\x04\"*\n" +
 	"\x04Link\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02up\x18\x02 \x01(\bR\x02up\"\xff\n" +
-	"\n" +
+	"\x02up\x18\x02 \x01(\bR\x02up\"\xb3\v\n" +
 	"\tDoRequest\x12\x19\n" +
 	"\border_id\x18\x01 \x01(\tR\aorderId\x12\x16\n" +
 	"\x06expect\x18\x02 \x01(\tR\x06expect\x12%\n" +
@@ -3540,7 +3791,8 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\tmove_copy\x18\x13 \x01(\v2\x15.holdfast.v1.MoveCopyH\x00R\bmoveCopy\x12=\n" +
 	"\fdeclare_dead\x18\x14 \x01(\v2\x18.holdfast.v1.AboutMemberH\x00R\vdeclareDead\x12:\n" +
 	"\vforce_start\x18\x15 \x01(\v2\x17.holdfast.v1.ForceStartH\x00R\n" +
-	"forceStart\x12'\n" +
+	"forceStart\x122\n" +
+	"\timport_vm\x18A \x01(\v2\x13.holdfast.v1.ImportH\x00R\bimportVm\x12'\n" +
 	"\x04grow\x18\x16 \x01(\v2\x11.holdfast.v1.GrowH\x00R\x04grow\x124\n" +
 	"\tkeep_copy\x18\x17 \x01(\v2\x15.holdfast.v1.KeepCopyH\x00R\bkeepCopy\x12-\n" +
 	"\x06backup\x18< \x01(\v2\x13.holdfast.v1.BackupH\x00R\x06backup\x120\n" +
@@ -3638,19 +3890,38 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x06config\x18\x03 \x01(\tR\x06config\x12\x16\n" +
 	"\x06second\x18\x04 \x01(\tR\x06second\x12\x12\n" +
 	"\x04boot\x18\x05 \x01(\bR\x04boot\x12*\n" +
-	"\x11config_is_default\x18\x06 \x01(\bR\x0fconfigIsDefault\"\x19\n" +
+	"\x11config_is_default\x18\x06 \x01(\bR\x0fconfigIsDefault\"\xe0\x01\n" +
+	"\x06Import\x12\x0e\n" +
+	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x14\n" +
+	"\x05level\x18\x02 \x01(\tR\x05level\x12\x16\n" +
+	"\x06config\x18\x03 \x01(\tR\x06config\x12\x16\n" +
+	"\x06second\x18\x04 \x01(\tR\x06second\x12-\n" +
+	"\x05disks\x18\x05 \x03(\v2\x17.holdfast.v1.ImportDiskR\x05disks\x12!\n" +
+	"\fnew_identity\x18\x06 \x01(\bR\vnewIdentity\x12\x16\n" +
+	"\x06folder\x18\a \x01(\tR\x06folder\x12\x16\n" +
+	"\x06cancel\x18\b \x01(\bR\x06cancel\"Y\n" +
+	"\n" +
+	"ImportDisk\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12!\n" +
+	"\fsector_bytes\x18\x03 \x01(\rR\vsectorBytes\"N\n" +
+	"\x06Staged\x12\x16\n" +
+	"\x06folder\x18\x01 \x01(\tR\x06folder\x12\x14\n" +
+	"\x05files\x18\x02 \x03(\tR\x05files\x12\x16\n" +
+	"\x06config\x18\x03 \x01(\tR\x06config\"\x19\n" +
 	"\aAboutVM\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\"%\n" +
 	"\vAboutMember\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\"\a\n" +
-	"\x05Clear\"\x84\x03\n" +
+	"\x05Clear\"\xb1\x03\n" +
 	"\n" +
 	"DoResponse\x123\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x1d.holdfast.v1.DoResponse.StateR\x05state\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x12\n" +
 	"\x04text\x18\x03 \x01(\tR\x04text\x12\x12\n" +
 	"\x04next\x18\x04 \x01(\tR\x04next\x12\x19\n" +
-	"\border_id\x18\x05 \x01(\tR\aorderId\x12\x18\n" +
+	"\border_id\x18\x05 \x01(\tR\aorderId\x12+\n" +
+	"\x06staged\x18< \x01(\v2\x13.holdfast.v1.StagedR\x06staged\x12\x18\n" +
 	"\awarning\x18\x06 \x01(\tR\awarning\x128\n" +
 	"\vpolicy_plan\x18# \x01(\v2\x17.holdfast.v1.PolicyPlanR\n" +
 	"policyPlan\x124\n" +
@@ -3717,7 +3988,7 @@ func file_holdfast_v1_pool_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
+var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
 var file_holdfast_v1_pool_proto_goTypes = []any{
 	(VM_State)(0),                 // 0: holdfast.v1.VM.State
 	(Member_State)(0),             // 1: holdfast.v1.Member.State
@@ -3754,25 +4025,28 @@ var file_holdfast_v1_pool_proto_goTypes = []any{
 	(*Restore)(nil),               // 32: holdfast.v1.Restore
 	(*DiscardCopy)(nil),           // 33: holdfast.v1.DiscardCopy
 	(*Protect)(nil),               // 34: holdfast.v1.Protect
-	(*AboutVM)(nil),               // 35: holdfast.v1.AboutVM
-	(*AboutMember)(nil),           // 36: holdfast.v1.AboutMember
-	(*Clear)(nil),                 // 37: holdfast.v1.Clear
-	(*DoResponse)(nil),            // 38: holdfast.v1.DoResponse
-	(*Event)(nil),                 // 39: holdfast.v1.Event
-	(*EventsRequest)(nil),         // 40: holdfast.v1.EventsRequest
-	(*EventsResponse)(nil),        // 41: holdfast.v1.EventsResponse
-	(*WaitRequest)(nil),           // 42: holdfast.v1.WaitRequest
-	(*WaitResponse)(nil),          // 43: holdfast.v1.WaitResponse
-	nil,                           // 44: holdfast.v1.Set.PolicyEntry
-	(*Policies_Settings)(nil),     // 45: holdfast.v1.Policies.Settings
-	nil,                           // 46: holdfast.v1.Policies.HostsEntry
-	nil,                           // 47: holdfast.v1.Policies.GroupsEntry
-	nil,                           // 48: holdfast.v1.Policies.VmsEntry
-	nil,                           // 49: holdfast.v1.Policies.Settings.ValuesEntry
-	(*timestamppb.Timestamp)(nil), // 50: google.protobuf.Timestamp
+	(*Import)(nil),                // 35: holdfast.v1.Import
+	(*ImportDisk)(nil),            // 36: holdfast.v1.ImportDisk
+	(*Staged)(nil),                // 37: holdfast.v1.Staged
+	(*AboutVM)(nil),               // 38: holdfast.v1.AboutVM
+	(*AboutMember)(nil),           // 39: holdfast.v1.AboutMember
+	(*Clear)(nil),                 // 40: holdfast.v1.Clear
+	(*DoResponse)(nil),            // 41: holdfast.v1.DoResponse
+	(*Event)(nil),                 // 42: holdfast.v1.Event
+	(*EventsRequest)(nil),         // 43: holdfast.v1.EventsRequest
+	(*EventsResponse)(nil),        // 44: holdfast.v1.EventsResponse
+	(*WaitRequest)(nil),           // 45: holdfast.v1.WaitRequest
+	(*WaitResponse)(nil),          // 46: holdfast.v1.WaitResponse
+	nil,                           // 47: holdfast.v1.Set.PolicyEntry
+	(*Policies_Settings)(nil),     // 48: holdfast.v1.Policies.Settings
+	nil,                           // 49: holdfast.v1.Policies.HostsEntry
+	nil,                           // 50: holdfast.v1.Policies.GroupsEntry
+	nil,                           // 51: holdfast.v1.Policies.VmsEntry
+	nil,                           // 52: holdfast.v1.Policies.Settings.ValuesEntry
+	(*timestamppb.Timestamp)(nil), // 53: google.protobuf.Timestamp
 }
 var file_holdfast_v1_pool_proto_depIdxs = []int32{
-	50, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
+	53, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
 	13, // 1: holdfast.v1.StatusResponse.vms:type_name -> holdfast.v1.VM
 	16, // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
 	12, // 3: holdfast.v1.StatusResponse.settings:type_name -> holdfast.v1.PoolSettings
@@ -3783,64 +4057,67 @@ var file_holdfast_v1_pool_proto_depIdxs = []int32{
 	1,  // 8: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
 	17, // 9: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
 	34, // 10: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
-	35, // 11: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
-	35, // 12: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
-	35, // 13: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
+	38, // 11: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
+	38, // 12: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
+	38, // 13: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
 	26, // 14: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
-	36, // 15: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
-	36, // 16: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
-	37, // 17: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
-	36, // 18: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
+	39, // 15: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
+	39, // 16: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
+	40, // 17: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
+	39, // 18: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
 	28, // 19: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
-	36, // 20: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
+	39, // 20: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
 	29, // 21: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
-	27, // 22: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
-	30, // 23: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
-	31, // 24: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
-	32, // 25: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
-	33, // 26: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
-	19, // 27: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
-	12, // 28: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
-	21, // 29: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
-	22, // 30: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
-	24, // 31: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
-	44, // 32: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
-	46, // 33: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
-	47, // 34: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
-	48, // 35: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
-	21, // 36: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
-	2,  // 37: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
-	23, // 38: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
-	25, // 39: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
-	50, // 40: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
-	3,  // 41: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
-	50, // 42: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
-	39, // 43: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
-	11, // 44: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
-	39, // 45: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
-	49, // 46: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
-	45, // 47: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	45, // 48: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	45, // 49: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	10, // 50: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
-	18, // 51: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
-	40, // 52: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
-	42, // 53: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
-	8,  // 54: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
-	4,  // 55: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
-	6,  // 56: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
-	11, // 57: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
-	38, // 58: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
-	41, // 59: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
-	43, // 60: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
-	9,  // 61: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
-	5,  // 62: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
-	7,  // 63: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
-	57, // [57:64] is the sub-list for method output_type
-	50, // [50:57] is the sub-list for method input_type
-	50, // [50:50] is the sub-list for extension type_name
-	50, // [50:50] is the sub-list for extension extendee
-	0,  // [0:50] is the sub-list for field type_name
+	35, // 22: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
+	27, // 23: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
+	30, // 24: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
+	31, // 25: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
+	32, // 26: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
+	33, // 27: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
+	19, // 28: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
+	12, // 29: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
+	21, // 30: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
+	22, // 31: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
+	24, // 32: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
+	47, // 33: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
+	49, // 34: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
+	50, // 35: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
+	51, // 36: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
+	21, // 37: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
+	36, // 38: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
+	2,  // 39: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
+	37, // 40: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
+	23, // 41: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
+	25, // 42: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
+	53, // 43: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
+	3,  // 44: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
+	53, // 45: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
+	42, // 46: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
+	11, // 47: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
+	42, // 48: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
+	52, // 49: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
+	48, // 50: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	48, // 51: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	48, // 52: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	10, // 53: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
+	18, // 54: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
+	43, // 55: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
+	45, // 56: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
+	8,  // 57: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
+	4,  // 58: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
+	6,  // 59: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
+	11, // 60: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
+	41, // 61: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
+	44, // 62: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
+	46, // 63: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
+	9,  // 64: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
+	5,  // 65: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
+	7,  // 66: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
+	60, // [60:67] is the sub-list for method output_type
+	53, // [53:60] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	53, // [53:53] is the sub-list for extension extendee
+	0,  // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_pool_proto_init() }
@@ -3863,6 +4140,7 @@ func file_holdfast_v1_pool_proto_init() {
 		(*DoRequest_MoveCopy)(nil),
 		(*DoRequest_DeclareDead)(nil),
 		(*DoRequest_ForceStart)(nil),
+		(*DoRequest_ImportVm)(nil),
 		(*DoRequest_Grow)(nil),
 		(*DoRequest_KeepCopy)(nil),
 		(*DoRequest_Backup)(nil),
@@ -3881,7 +4159,7 @@ func file_holdfast_v1_pool_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_pool_proto_rawDesc), len(file_holdfast_v1_pool_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   46,
+			NumMessages:   49,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
