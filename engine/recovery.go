@@ -33,6 +33,9 @@ type RecoveryPoint struct {
 	Point model.Epoch   // the newest durable one; 0: none
 	Age   time.Duration // of the oldest completed write that it lacks; 0: it lacks none
 	State dr.State      // of the source
+
+	Exact   bool // if not, Age is only a lower bound
+	Backlog int  // extents that have yet to be copied whole
 }
 
 // RecoveryPoint returns the recovery point of a VM that runs here; ok is false if it has no recovery copy.
@@ -42,7 +45,7 @@ func (n *Node) RecoveryPoint(id model.VMID) (p RecoveryPoint, ok bool) {
 		return p, false
 	}
 	s := t.Source()
-	return RecoveryPoint{Point: s.Point(), Age: s.Age(n.now), State: s.State()}, true
+	return RecoveryPoint{Point: s.Point(), Age: s.Age(n.now), State: s.State(), Exact: s.Exact(), Backlog: s.Backlog()}, true
 }
 
 // RecoveryCopy returns the newest durable point of the recovery copy that this host keeps, and how long ago it was

@@ -111,6 +111,7 @@ func (s *Source) sendPoint(now model.Time, out *model.Effects) {
 // durable takes the target's word that the announced point is durable.
 func (s *Source) durable(out *model.Effects) {
 	s.pointOut, s.sealed, s.sealedSeq, s.lackSince = false, s.point, s.pointSeq, s.pointLack
+	s.exact = true
 	if s.lacks == 0 && s.reading == 0 {
 		s.state, s.overflow = Shipping, false
 	}

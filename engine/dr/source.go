@@ -54,6 +54,7 @@ type Source struct {
 	pointSent model.Time
 	sealed    model.Epoch
 	sealedSeq model.Seq
+	exact     bool       // see Exact
 	cutAt     model.Time // not before this instant
 	lackSince model.Time // first completed write that the durable point lacks; Never: none
 
@@ -99,6 +100,21 @@ func (s *Source) Point() model.Epoch { return s.sealed }
 
 // Lacking returns the number of extents that are still to be read for the copy.
 func (s *Source) Lacking() int { return s.lacks }
+
+// Backlog returns the number of extents that the target has yet to receive whole: those that lack, and those on their way.
+func (s *Source) Backlog() int {
+	n := s.lacks
+	for i := range s.queue.n {
+		if s.queue.at(i).whole {
+			n++
+		}
+	}
+	return n
+}
+
+// Exact reports whether Age can be relied on. Until the source has made a point, or has found that the copy lacks nothing, Age is
+// only a lower bound: the copy may lack writes from long before the source was made.
+func (s *Source) Exact() bool { return s.exact }
 
 // Waiting returns the number of entries that are kept for the target, at most Config.Journal.
 func (s *Source) Waiting() int { return s.queue.n }
@@ -196,11 +212,11 @@ func (s *Source) Answer(now model.Time, m *model.Message, out *model.Effects) {
 	if m.Gen != s.history || strange {
 		s.lacking.Fill(s.cfg.Extents)
 		s.unsealed.Fill(s.cfg.Extents)
-		s.lacks = s.cfg.Extents
+		s.lacks, s.exact = s.cfg.Extents, false
 		s.lackSince = min(s.lackSince, now)
 	}
 	if s.lacks == 0 && !s.floorOpen {
-		s.state = Shipping
+		s.state, s.exact = Shipping, true
 	} else {
 		out.Notify(model.NoticeResync, s.vm, s.target).Gen = s.gen
 	}

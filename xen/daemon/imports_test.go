@@ -14,8 +14,10 @@ import (
 // parts lists the packages below xen/internal that each part of the daemon may import. docs/dev/daemon.md draws them.
 var parts = map[string]string{
 	"manage":     "status inventory cluster guest volume toolstack breakpoint events node",
-	"status":     "inventory cluster guest guestnet volume metrics events node",
+	"status":     "rpo inventory cluster guest guestnet volume metrics events node",
 	"inventory":  "cluster guest volume toolstack events node",
+	"rpo":        "cluster node",
+	"bridgemap":  "guestnet toolstack node",
 	"cluster":    "events node worker",
 	"guest":      "volume checkpoint guestnet toolstack vmenv breakpoint metrics events node worker budget",
 	"volume":     "toolstack vmenv events node worker budget",

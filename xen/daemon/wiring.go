@@ -11,6 +11,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	"holdfast/xen/internal/breakpoint"
+	"holdfast/xen/internal/bridgemap"
 	"holdfast/xen/internal/budget"
 	"holdfast/xen/internal/checkpoint"
 	"holdfast/xen/internal/cluster"
@@ -21,6 +22,7 @@ import (
 	"holdfast/xen/internal/manage"
 	"holdfast/xen/internal/metrics"
 	"holdfast/xen/internal/node"
+	"holdfast/xen/internal/rpo"
 	"holdfast/xen/internal/status"
 	"holdfast/xen/internal/toolstack"
 	"holdfast/xen/internal/volume"
@@ -39,6 +41,7 @@ type parts struct {
 	guests      *guest.Host
 	cluster     *cluster.Cluster
 	inventory   *inventory.Inventory
+	rpo         *rpo.Tracker
 	status      *status.Reporter
 	manager     *manage.Manager
 
@@ -104,9 +107,10 @@ func (p *parts) openGuests(cfg *Config) {
 	if cfg.Hypervisor != nil {
 		p.metrics.WatchBudget(memory.Usage)
 	}
+	bridges := bridgemap.New(p.node, p.toolstack)
 	p.guests = guest.NewHost(guest.Config{
 		Node: p.node, Events: p.events, Metrics: p.metrics, Breakpoints: &p.breakpoints, Links: &p.links,
-		Hypervisor: cfg.Hypervisor, Toolstack: p.toolstack, Network: guestnet.Of(cfg.Hypervisor), Volumes: p.volumes,
+		Hypervisor: cfg.Hypervisor, Toolstack: bridges.Toolstack(), Network: bridges.Network(guestnet.Of(cfg.Hypervisor)), Volumes: p.volumes,
 		Budget: memory, DirtyPoll: cfg.DirtyPoll, PacketMirroring: !cfg.Quiet,
 		PeerGuestEnded: func(c *pool.Config) bool { return p.inventory.PeerGuestEnded(c) },
 		ShortOfMemory:  func() bool { return p.inventory.ShortOfMemory() },
@@ -140,9 +144,10 @@ func (p *parts) openManagement(cfg *Config) {
 		Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Volumes: p.volumes,
 		Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor,
 	})
+	p.rpo = rpo.New(rpo.Config{Node: p.node, Cluster: p.cluster, State: cfg.State})
 	p.status = status.New(status.Config{
 		Node: p.node, Events: p.events, Metrics: p.metrics, Guests: p.guests, Cluster: p.cluster,
-		Inventory: p.inventory, Pool: cfg.Pool, Version: cfg.Version, Witness: cfg.Hypervisor == nil,
+		Inventory: p.inventory, RPO: p.rpo, Pool: cfg.Pool, Version: cfg.Version, Witness: cfg.Hypervisor == nil,
 	})
 	p.manager = manage.New(manage.Config{
 		Node: p.node, Events: p.events, Breakpoints: &p.breakpoints, Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor,
@@ -157,6 +162,9 @@ func (p *parts) close(cfg *Config) {
 		p.node.Stop()
 		if p.cluster != nil {
 			failures = append(failures, p.cluster.Close())
+		}
+		if p.rpo != nil {
+			p.rpo.Close()
 		}
 		p.guests.Close()
 		p.volumes.Close()

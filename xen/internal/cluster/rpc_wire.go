@@ -21,6 +21,8 @@ type Request struct {
 	Progress bool `json:"progress,omitempty"`
 	// Home asks a home of a VM about its guest and its copy.
 	Home *HomeRequest `json:"home,omitempty"`
+	// Recovery asks a host about the recovery copies that it sends or keeps.
+	Recovery *RecoveryRequest `json:"recovery,omitempty"`
 	// Time is that of the sender, if it is comparing clocks.
 	Time time.Time `json:"time,omitzero"`
 }
@@ -40,6 +42,30 @@ type Reply struct {
 	Progress []Progress `json:"progress,omitempty"`
 	Runs     bool       `json:"runs,omitempty"`
 	Home     *HomeState `json:"home,omitempty"`
+
+	Recovery []RecoveryReport `json:"recovery,omitempty"`
+}
+
+// RecoveryRequest has the reports on the recovery copies that the sender keeps, if any.
+type RecoveryRequest struct {
+	Kept []RecoveryReport `json:"kept,omitempty"`
+}
+
+// RecoveryReport is what one of the two hosts of a recovery copy knows about it. It has durations instead of times, so that the
+// clocks of two sites need not agree.
+type RecoveryReport struct {
+	VM      model.VMID `json:"vm"`
+	History model.Gen  `json:"history"`
+	// Empty means that the copy has no recovery point yet.
+	Empty bool `json:"empty,omitempty"`
+	// Age is the time since the oldest write that the copy may lack; nil: not known.
+	Age *time.Duration `json:"age,omitempty"`
+	// Exact means that the VM's host has just measured Age.
+	Exact bool `json:"exact,omitempty"`
+	// Sending means that the VM runs, and that its host is in contact with the host of the copy.
+	Sending bool `json:"sending,omitempty"`
+	// CopiedPercent is the progress of a first copy or a catch-up.
+	CopiedPercent *uint32 `json:"copiedPercent,omitempty"`
 }
 
 // GrowRequest has the disks of a VM with their new sizes.

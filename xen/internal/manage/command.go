@@ -53,6 +53,18 @@ func (m *Manager) inspect(ctx context.Context, r request) (planner, error) {
 		return m.planDiscardCopy, nil
 	case *v1.DoRequest_ForceStart:
 		return m.planForceStart, nil
+	case *v1.DoRequest_AddRecovery:
+		return m.inspectAddRecovery(ctx, r)
+	case *v1.DoRequest_RemoveRecovery:
+		return m.planRemoveRecovery, nil
+	case *v1.DoRequest_TestRecovery:
+		return m.planTestRecovery, nil
+	case *v1.DoRequest_FailOver:
+		m.cfg.Status.RefreshRecovery(ctx)
+		return m.planFailOver, nil
+	case *v1.DoRequest_FailBack:
+		m.cfg.Status.RefreshRecovery(ctx)
+		return m.planFailBack, nil
 	case *v1.DoRequest_Maintain:
 		return m.planMaintain, nil
 	case *v1.DoRequest_Resume:

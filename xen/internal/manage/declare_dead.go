@@ -6,6 +6,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
+	"holdfast/xen/api"
 )
 
 // planDeclareDead plans to let this member decide without quorum, because a person knows that another one is switched off.
@@ -34,6 +35,8 @@ func (m *Manager) outcomeWithout(c *pool.Config, dead model.NodeID) string {
 	switch n := m.node; {
 	case c.Primary == n.Self():
 		return "continues to run here"
+	case c.Recovery == n.Self() && (c.Homes & m.heard()).Empty():
+		return "can then be started from its recovery copy: " + api.Command("fail-over", n.VMName(c.VM))
 	case c.Primary != dead:
 		return fmt.Sprintf("runs on %s, and loses its other copy", n.MemberName(c.Primary))
 	case !c.Homes.Has(n.Self()):

@@ -38,6 +38,8 @@ type plan struct {
 	renew func(*model.Order) bool
 	// followUp comes after the order is done and before the answer. It runs outside the loop.
 	followUp func(context.Context) error
+	// explain words a refusal of the engine for this command. If it returns nil, Manager.explain does.
+	explain func(code model.Code, why string) error
 }
 
 // alsoPrepare adds a step to the end of prepare.
@@ -76,7 +78,7 @@ func (m *Manager) plan(r request, planner planner) (*plan, error) {
 			p.order.Expect, p.renew = gen, nil
 		}
 	}
-	p.order.Within = r.patience()
+	p.order.Within = max(p.order.Within, r.patience()) // a planner may know that its order takes longer
 	// What is already in the way is reported before anything is begun, and to callers who will not hear the engine's answer.
 	if r.DryRun || r.NoWait || p.begin != nil {
 		if err := m.precheck(p); err != nil {

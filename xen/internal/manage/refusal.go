@@ -56,6 +56,11 @@ var numberedVM = regexp.MustCompile(`\bVM \d+\b`)
 
 // explain says why the engine refuses a plan's order, and which command helps. why is the engine's own reason.
 func (m *Manager) explain(p *plan, code model.Code, why string) error {
+	if p.explain != nil {
+		if err := p.explain(code, why); err != nil {
+			return err
+		}
+	}
 	n, c := m.node, m.node.Pool().VM(p.order.VM)
 	text, next, retry := events.Sentence(n, why), "holdfast status", p.command+" --when-ready"
 	switch code {

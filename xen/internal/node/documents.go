@@ -20,6 +20,7 @@ const (
 	DocumentKeptCopy      = 2
 	DocumentShutdownTime  = 3
 	DocumentLatencyTarget = 4
+	DocumentRecovery      = 5
 
 	// Of the pool.
 	DocumentInvitations      = 2

@@ -2,6 +2,7 @@ package status
 
 import (
 	"io"
+	"math"
 	"slices"
 
 	prometheus "github.com/VictoriaMetrics/metrics"
@@ -17,9 +18,11 @@ type gauges struct {
 	names  *metrics.Set
 }
 
-func (g gauges) count(n int, name string, labels ...string) {
-	g.values.GetOrCreateGauge(g.names.Name(name, labels...), nil).Set(float64(n))
+func (g gauges) set(value float64, name string, labels ...string) {
+	g.values.GetOrCreateGauge(g.names.Name(name, labels...), nil).Set(value)
 }
+
+func (g gauges) count(n int, name string, labels ...string) { g.set(float64(n), name, labels...) }
 
 func (g gauges) flag(on bool, name string, labels ...string) {
 	n := 0
@@ -37,6 +40,11 @@ func (r *Reporter) writeMetrics(w io.Writer, s snapshot) {
 	g.count(len(s.ToDo), "holdfast_to_do")
 	for _, m := range s.Members {
 		g.member(m)
+	}
+	for _, v := range s.Vms {
+		if s.By == v.RunsOn || s.By == v.RecoveryCopy { // these two know without asking, and without quorum
+			g.recovery(v)
+		}
 	}
 	if s.Majority { // without quorum, other members may know better
 		g.flag(s.Redundant, "holdfast_pool_survives_host_loss")
@@ -82,4 +90,20 @@ func (g gauges) availability(v *v1.VM) {
 	if v.Level != model.LevelNone.String() {
 		g.flag(v.State == v1.VM_REDUNDANT, "holdfast_vm_redundant", labels...)
 	}
+}
+
+// recovery reports the age of a VM's recovery copy, which is infinite while there is no usable one or its age is unknown. Nothing is
+// sent for a VM that is not running, so it has no age.
+func (g gauges) recovery(v *v1.VM) {
+	r := v.Recovery
+	if r == nil || r.State == v1.Recovery_PAUSED || r.State == v1.Recovery_NOT_KNOWN {
+		return
+	}
+	age := math.Inf(1)
+	if r.AgeMs != nil {
+		age = float64(r.GetAgeMs()) / 1000
+	}
+	labels := []string{"vm", v.Name, "host", v.RecoveryCopy}
+	g.set(age, "holdfast_vm_recovery_point_age_seconds", labels...)
+	g.set(float64(r.TargetMs)/1000, "holdfast_vm_recovery_point_target_seconds", labels...)
 }

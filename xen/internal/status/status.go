@@ -26,6 +26,7 @@ import (
 	"holdfast/xen/internal/inventory"
 	"holdfast/xen/internal/metrics"
 	"holdfast/xen/internal/node"
+	"holdfast/xen/internal/rpo"
 )
 
 // Config is what a Reporter reports on.
@@ -36,6 +37,7 @@ type Config struct {
 	Guests    *guest.Host
 	Cluster   *cluster.Cluster
 	Inventory *inventory.Inventory
+	RPO       *rpo.Tracker
 
 	Pool    string // the pool's name
 	Version string // of this program
@@ -61,6 +63,7 @@ func New(cfg Config) *Reporter {
 func (r *Reporter) Status(ctx context.Context) (*v1.StatusResponse, error) {
 	r.cfg.Inventory.Refresh(ctx)
 	r.cfg.Inventory.RefreshStopping(ctx)
+	r.RefreshRecovery(ctx)
 	var s *v1.StatusResponse
 	var remote map[model.NodeID][]*v1.VM
 	if err := r.node.Do(func() { s = r.view().status(); remote = r.remoteVMs(s) }); err != nil {
@@ -108,6 +111,7 @@ func (w *view) status() *v1.StatusResponse {
 	}
 	s.Summary, s.Redundant = w.summary(s.Vms)
 	s.ToDo = w.toDo(s)
+	w.addRecoveryCopies(s)
 	// Each of these overrides the notes of those before it, and puts its urgent items first in the to-do list.
 	w.addStaleCopies(s)
 	w.addOutsideChanges(s)

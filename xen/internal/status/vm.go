@@ -94,7 +94,7 @@ func (w *view) describeOneCopy(v *v1.VM, c *pool.Config) {
 	}
 	switch g, name := w.guestState(c.VM), w.node.MemberName(behind); {
 	case other == model.NoNode:
-		v.Note = "runs on its recovery copy"
+		v.Note = "failed over to its recovery host"
 	case !w.heard.Has(other):
 		v.Note = v.OtherCopy + " is unreachable; resync starts when it returns"
 	case w.pool.Retired(pool.Part{Component: model.ComponentDisk, Node: behind, VM: c.VM}):

@@ -31,6 +31,8 @@ type Toolstack interface {
 	// Diff returns the names of the settings in which a given configuration differs from a stored one, apart from what Complete
 	// added. It fails if the given one cannot be read, and returns nothing if there is nothing to compare.
 	Diff(stored, given string) ([]string, error)
+	// RenameBridges returns a definition in which the NICs on the bridges that are keys of names are on the corresponding values.
+	RenameBridges(d hypervisor.Definition, names map[string]string) hypervisor.Definition
 }
 
 // Device is where a mirrored disk is served.

@@ -95,6 +95,67 @@ func (VM_State) EnumDescriptor() ([]byte, []int) {
 	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{9, 0}
 }
 
+type Recovery_State int32
+
+const (
+	Recovery_STATE_UNSPECIFIED Recovery_State = 0
+	Recovery_NOT_KNOWN         Recovery_State = 1 // the responding member has no report from the hosts that know
+	Recovery_FIRST_COPY        Recovery_State = 2 // the copy is being made, and the VM cannot be started from it yet
+	Recovery_ON_TARGET         Recovery_State = 3 // its age is within the target
+	Recovery_LATE              Recovery_State = 4 // it is usable, but older than the target
+	Recovery_PAUSED            Recovery_State = 5 // the VM is not running, so nothing is sent
+	Recovery_CUT_OFF           Recovery_State = 6 // its host cannot reach the VM's host
+)
+
+// Enum value maps for Recovery_State.
+var (
+	Recovery_State_name = map[int32]string{
+		0: "STATE_UNSPECIFIED",
+		1: "NOT_KNOWN",
+		2: "FIRST_COPY",
+		3: "ON_TARGET",
+		4: "LATE",
+		5: "PAUSED",
+		6: "CUT_OFF",
+	}
+	Recovery_State_value = map[string]int32{
+		"STATE_UNSPECIFIED": 0,
+		"NOT_KNOWN":         1,
+		"FIRST_COPY":        2,
+		"ON_TARGET":         3,
+		"LATE":              4,
+		"PAUSED":            5,
+		"CUT_OFF":           6,
+	}
+)
+
+func (x Recovery_State) Enum() *Recovery_State {
+	p := new(Recovery_State)
+	*p = x
+	return p
+}
+
+func (x Recovery_State) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Recovery_State) Descriptor() protoreflect.EnumDescriptor {
+	return file_holdfast_v1_pool_proto_enumTypes[1].Descriptor()
+}
+
+func (Recovery_State) Type() protoreflect.EnumType {
+	return &file_holdfast_v1_pool_proto_enumTypes[1]
+}
+
+func (x Recovery_State) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Recovery_State.Descriptor instead.
+func (Recovery_State) EnumDescriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{10, 0}
+}
+
 type Member_State int32
 
 const (
@@ -134,11 +195,11 @@ func (x Member_State) String() string {
 }
 
 func (Member_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[1].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[2].Descriptor()
 }
 
 func (Member_State) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[1]
+	return &file_holdfast_v1_pool_proto_enumTypes[2]
 }
 
 func (x Member_State) Number() protoreflect.EnumNumber {
@@ -147,7 +208,7 @@ func (x Member_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Member_State.Descriptor instead.
 func (Member_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{12, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{15, 0}
 }
 
 type DoResponse_State int32
@@ -192,11 +253,11 @@ func (x DoResponse_State) String() string {
 }
 
 func (DoResponse_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[2].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[3].Descriptor()
 }
 
 func (DoResponse_State) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[2]
+	return &file_holdfast_v1_pool_proto_enumTypes[3]
 }
 
 func (x DoResponse_State) Number() protoreflect.EnumNumber {
@@ -205,7 +266,7 @@ func (x DoResponse_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DoResponse_State.Descriptor instead.
 func (DoResponse_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{37, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{40, 0}
 }
 
 type Event_Weight int32
@@ -247,11 +308,11 @@ func (x Event_Weight) String() string {
 }
 
 func (Event_Weight) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[3].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[4].Descriptor()
 }
 
 func (Event_Weight) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[3]
+	return &file_holdfast_v1_pool_proto_enumTypes[4]
 }
 
 func (x Event_Weight) Number() protoreflect.EnumNumber {
@@ -260,7 +321,7 @@ func (x Event_Weight) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Weight.Descriptor instead.
 func (Event_Weight) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{38, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{41, 0}
 }
 
 type HaltRequest struct {
@@ -780,11 +841,12 @@ type VM struct {
 	ChangedOn []string `protobuf:"bytes,17,rep,name=changed_on,json=changedOn,proto3" json:"changed_on,omitempty"`
 	ForcedOff bool     `protobuf:"varint,18,opt,name=forced_off,json=forcedOff,proto3" json:"forced_off,omitempty"` // it is off, and its guest was destroyed because it did not shut down in time
 	// Hosts that keep a copy with writes of the other side of a split brain, until DiscardCopy or ForceStart.
-	DivergedOn      []string `protobuf:"bytes,19,rep,name=diverged_on,json=divergedOn,proto3" json:"diverged_on,omitempty"`
-	Cost            *Cost    `protobuf:"bytes,20,opt,name=cost,proto3" json:"cost,omitempty"`                                                 // only while it is redundant at level ft, and its host reports it
-	LatencyTargetMs uint32   `protobuf:"varint,21,opt,name=latency_target_ms,json=latencyTargetMs,proto3" json:"latency_target_ms,omitempty"` // see Set; 0: automatic
-	Group           string   `protobuf:"bytes,35,opt,name=group,proto3" json:"group,omitempty"`
-	StartOrder      uint32   `protobuf:"varint,36,opt,name=start_order,json=startOrder,proto3" json:"start_order,omitempty"` // its own, or that of its group; 0: none
+	DivergedOn      []string  `protobuf:"bytes,19,rep,name=diverged_on,json=divergedOn,proto3" json:"diverged_on,omitempty"`
+	Cost            *Cost     `protobuf:"bytes,20,opt,name=cost,proto3" json:"cost,omitempty"`                                                 // only while it is redundant at level ft, and its host reports it
+	LatencyTargetMs uint32    `protobuf:"varint,21,opt,name=latency_target_ms,json=latencyTargetMs,proto3" json:"latency_target_ms,omitempty"` // see Set; 0: automatic
+	Group           string    `protobuf:"bytes,35,opt,name=group,proto3" json:"group,omitempty"`
+	StartOrder      uint32    `protobuf:"varint,36,opt,name=start_order,json=startOrder,proto3" json:"start_order,omitempty"` // its own, or that of its group; 0: none
+	Recovery        *Recovery `protobuf:"bytes,30,opt,name=recovery,proto3" json:"recovery,omitempty"`                        // only if it has a recovery copy
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -987,6 +1049,238 @@ func (x *VM) GetStartOrder() uint32 {
 	return 0
 }
 
+func (x *VM) GetRecovery() *Recovery {
+	if x != nil {
+		return x.Recovery
+	}
+	return nil
+}
+
+// Recovery describes the recovery copy of a VM, which is on the host VM.recovery_copy.
+type Recovery struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	State    Recovery_State         `protobuf:"varint,1,opt,name=state,proto3,enum=holdfast.v1.Recovery_State" json:"state,omitempty"`
+	TargetMs uint32                 `protobuf:"varint,2,opt,name=target_ms,json=targetMs,proto3" json:"target_ms,omitempty"` // the recovery point objective
+	// The time since the oldest write that the copy lacks, or may lack: the work that a fail-over would lose.
+	AgeMs *uint64 `protobuf:"varint,3,opt,name=age_ms,json=ageMs,proto3,oneof" json:"age_ms,omitempty"`
+	// The copy has every write that the guest completed before this time, by the responding member's clock.
+	CompleteUntil          *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=complete_until,json=completeUntil,proto3" json:"complete_until,omitempty"`
+	CopiedPercent          *uint32                `protobuf:"varint,5,opt,name=copied_percent,json=copiedPercent,proto3,oneof" json:"copied_percent,omitempty"`                                   // progress of the first copy, or of a catch-up
+	BandwidthBitsPerSecond uint64                 `protobuf:"varint,6,opt,name=bandwidth_bits_per_second,json=bandwidthBitsPerSecond,proto3" json:"bandwidth_bits_per_second,omitempty"`          // the limit; 0: none
+	Bridges                map[string]string      `protobuf:"bytes,7,rep,name=bridges,proto3" json:"bridges,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // see AddRecovery
+	FailedOver             bool                   `protobuf:"varint,8,opt,name=failed_over,json=failedOver,proto3" json:"failed_over,omitempty"`                                                  // the VM runs at the recovery site, and this copy is the one that FailBack returns to
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
+}
+
+func (x *Recovery) Reset() {
+	*x = Recovery{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Recovery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Recovery) ProtoMessage() {}
+
+func (x *Recovery) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Recovery.ProtoReflect.Descriptor instead.
+func (*Recovery) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *Recovery) GetState() Recovery_State {
+	if x != nil {
+		return x.State
+	}
+	return Recovery_STATE_UNSPECIFIED
+}
+
+func (x *Recovery) GetTargetMs() uint32 {
+	if x != nil {
+		return x.TargetMs
+	}
+	return 0
+}
+
+func (x *Recovery) GetAgeMs() uint64 {
+	if x != nil && x.AgeMs != nil {
+		return *x.AgeMs
+	}
+	return 0
+}
+
+func (x *Recovery) GetCompleteUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.CompleteUntil
+	}
+	return nil
+}
+
+func (x *Recovery) GetCopiedPercent() uint32 {
+	if x != nil && x.CopiedPercent != nil {
+		return *x.CopiedPercent
+	}
+	return 0
+}
+
+func (x *Recovery) GetBandwidthBitsPerSecond() uint64 {
+	if x != nil {
+		return x.BandwidthBitsPerSecond
+	}
+	return 0
+}
+
+func (x *Recovery) GetBridges() map[string]string {
+	if x != nil {
+		return x.Bridges
+	}
+	return nil
+}
+
+func (x *Recovery) GetFailedOver() bool {
+	if x != nil {
+		return x.FailedOver
+	}
+	return false
+}
+
+// AddRecovery gives a VM a recovery copy at another site. For a VM that has one, it changes the fields that are set.
+type AddRecovery struct {
+	state                  protoimpl.MessageState `protogen:"open.v1"`
+	Vm                     string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
+	On                     string                 `protobuf:"bytes,2,opt,name=on,proto3" json:"on,omitempty"`                                                                                  // the host for the copy
+	TargetMs               *uint32                `protobuf:"varint,3,opt,name=target_ms,json=targetMs,proto3,oneof" json:"target_ms,omitempty"`                                               // the recovery point objective, up to a day; the default is 10 seconds
+	BandwidthBitsPerSecond *uint64                `protobuf:"varint,4,opt,name=bandwidth_bits_per_second,json=bandwidthBitsPerSecond,proto3,oneof" json:"bandwidth_bits_per_second,omitempty"` // 0: no limit
+	Bridges                *BridgeMap             `protobuf:"bytes,5,opt,name=bridges,proto3" json:"bridges,omitempty"`                                                                        // needs an administrator
+	unknownFields          protoimpl.UnknownFields
+	sizeCache              protoimpl.SizeCache
+}
+
+func (x *AddRecovery) Reset() {
+	*x = AddRecovery{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddRecovery) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddRecovery) ProtoMessage() {}
+
+func (x *AddRecovery) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddRecovery.ProtoReflect.Descriptor instead.
+func (*AddRecovery) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *AddRecovery) GetVm() string {
+	if x != nil {
+		return x.Vm
+	}
+	return ""
+}
+
+func (x *AddRecovery) GetOn() string {
+	if x != nil {
+		return x.On
+	}
+	return ""
+}
+
+func (x *AddRecovery) GetTargetMs() uint32 {
+	if x != nil && x.TargetMs != nil {
+		return *x.TargetMs
+	}
+	return 0
+}
+
+func (x *AddRecovery) GetBandwidthBitsPerSecond() uint64 {
+	if x != nil && x.BandwidthBitsPerSecond != nil {
+		return *x.BandwidthBitsPerSecond
+	}
+	return 0
+}
+
+func (x *AddRecovery) GetBridges() *BridgeMap {
+	if x != nil {
+		return x.Bridges
+	}
+	return nil
+}
+
+// BridgeMap gives the names that a guest's bridges have on one host. The keys are the names in the guest's configuration.
+type BridgeMap struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Names         map[string]string      `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BridgeMap) Reset() {
+	*x = BridgeMap{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BridgeMap) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BridgeMap) ProtoMessage() {}
+
+func (x *BridgeMap) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BridgeMap.ProtoReflect.Descriptor instead.
+func (*BridgeMap) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *BridgeMap) GetNames() map[string]string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
 // Cost is what protection at level ft cost a VM in the last minute.
 type Cost struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -1003,7 +1297,7 @@ type Cost struct {
 
 func (x *Cost) Reset() {
 	*x = Cost{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[10]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1015,7 +1309,7 @@ func (x *Cost) String() string {
 func (*Cost) ProtoMessage() {}
 
 func (x *Cost) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[10]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1028,7 +1322,7 @@ func (x *Cost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cost.ProtoReflect.Descriptor instead.
 func (*Cost) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{10}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Cost) GetPauseMs() float64 {
@@ -1084,7 +1378,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[11]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1096,7 +1390,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[11]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1109,7 +1403,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{11}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Disk) GetName() string {
@@ -1148,7 +1442,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[12]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1160,7 +1454,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[12]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1173,7 +1467,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{12}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Member) GetName() string {
@@ -1278,7 +1572,7 @@ type Link struct {
 
 func (x *Link) Reset() {
 	*x = Link{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[13]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1290,7 +1584,7 @@ func (x *Link) String() string {
 func (*Link) ProtoMessage() {}
 
 func (x *Link) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[13]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1303,7 +1597,7 @@ func (x *Link) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Link.ProtoReflect.Descriptor instead.
 func (*Link) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{13}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Link) GetName() string {
@@ -1366,6 +1660,11 @@ type DoRequest struct {
 	//	*DoRequest_Apart
 	//	*DoRequest_Apply
 	//	*DoRequest_Place
+	//	*DoRequest_AddRecovery
+	//	*DoRequest_RemoveRecovery
+	//	*DoRequest_TestRecovery
+	//	*DoRequest_FailOver
+	//	*DoRequest_FailBack
 	Order         isDoRequest_Order `protobuf_oneof:"order"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1373,7 +1672,7 @@ type DoRequest struct {
 
 func (x *DoRequest) Reset() {
 	*x = DoRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[14]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1385,7 +1684,7 @@ func (x *DoRequest) String() string {
 func (*DoRequest) ProtoMessage() {}
 
 func (x *DoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[14]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1398,7 +1697,7 @@ func (x *DoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DoRequest.ProtoReflect.Descriptor instead.
 func (*DoRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{14}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DoRequest) GetOrderId() string {
@@ -1678,6 +1977,51 @@ func (x *DoRequest) GetPlace() *Place {
 	return nil
 }
 
+func (x *DoRequest) GetAddRecovery() *AddRecovery {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_AddRecovery); ok {
+			return x.AddRecovery
+		}
+	}
+	return nil
+}
+
+func (x *DoRequest) GetRemoveRecovery() *AboutVM {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_RemoveRecovery); ok {
+			return x.RemoveRecovery
+		}
+	}
+	return nil
+}
+
+func (x *DoRequest) GetTestRecovery() *AboutVM {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_TestRecovery); ok {
+			return x.TestRecovery
+		}
+	}
+	return nil
+}
+
+func (x *DoRequest) GetFailOver() *AboutVM {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_FailOver); ok {
+			return x.FailOver
+		}
+	}
+	return nil
+}
+
+func (x *DoRequest) GetFailBack() *AboutVM {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_FailBack); ok {
+			return x.FailBack
+		}
+	}
+	return nil
+}
+
 type isDoRequest_Order interface {
 	isDoRequest_Order()
 }
@@ -1778,6 +2122,29 @@ type DoRequest_Place struct {
 	Place *Place `protobuf:"bytes,42,opt,name=place,proto3,oneof"`
 }
 
+type DoRequest_AddRecovery struct {
+	AddRecovery *AddRecovery `protobuf:"bytes,30,opt,name=add_recovery,json=addRecovery,proto3,oneof"`
+}
+
+type DoRequest_RemoveRecovery struct {
+	RemoveRecovery *AboutVM `protobuf:"bytes,31,opt,name=remove_recovery,json=removeRecovery,proto3,oneof"`
+}
+
+type DoRequest_TestRecovery struct {
+	// Boot a snapshot of the recovery copy without a network. The VM and the copy are not affected.
+	TestRecovery *AboutVM `protobuf:"bytes,32,opt,name=test_recovery,json=testRecovery,proto3,oneof"`
+}
+
+type DoRequest_FailOver struct {
+	// Start the VM from its recovery copy. The writes that the copy lacks are lost. A dry run says how old the copy is.
+	FailOver *AboutVM `protobuf:"bytes,33,opt,name=fail_over,json=failOver,proto3,oneof"`
+}
+
+type DoRequest_FailBack struct {
+	// Return a VM to its own hosts after a fail-over. It is booted there, and loses no write.
+	FailBack *AboutVM `protobuf:"bytes,34,opt,name=fail_back,json=failBack,proto3,oneof"`
+}
+
 func (*DoRequest_Protect) isDoRequest_Order() {}
 
 func (*DoRequest_Start) isDoRequest_Order() {}
@@ -1824,6 +2191,16 @@ func (*DoRequest_Apply) isDoRequest_Order() {}
 
 func (*DoRequest_Place) isDoRequest_Order() {}
 
+func (*DoRequest_AddRecovery) isDoRequest_Order() {}
+
+func (*DoRequest_RemoveRecovery) isDoRequest_Order() {}
+
+func (*DoRequest_TestRecovery) isDoRequest_Order() {}
+
+func (*DoRequest_FailOver) isDoRequest_Order() {}
+
+func (*DoRequest_FailBack) isDoRequest_Order() {}
+
 // Set changes the settings of a VM, member or group whose fields are set.
 type Set struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1838,7 +2215,7 @@ type Set struct {
 
 func (x *Set) Reset() {
 	*x = Set{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[15]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1850,7 +2227,7 @@ func (x *Set) String() string {
 func (*Set) ProtoMessage() {}
 
 func (x *Set) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[15]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1863,7 +2240,7 @@ func (x *Set) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Set.ProtoReflect.Descriptor instead.
 func (*Set) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{15}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Set) GetName() string {
@@ -1901,7 +2278,7 @@ type Policies struct {
 
 func (x *Policies) Reset() {
 	*x = Policies{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[16]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1913,7 +2290,7 @@ func (x *Policies) String() string {
 func (*Policies) ProtoMessage() {}
 
 func (x *Policies) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[16]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1926,7 +2303,7 @@ func (x *Policies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Policies.ProtoReflect.Descriptor instead.
 func (*Policies) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{16}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Policies) GetHosts() map[string]*Policies_Settings {
@@ -1976,7 +2353,7 @@ type Apart struct {
 
 func (x *Apart) Reset() {
 	*x = Apart{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1988,7 +2365,7 @@ func (x *Apart) String() string {
 func (*Apart) ProtoMessage() {}
 
 func (x *Apart) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2001,7 +2378,7 @@ func (x *Apart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Apart.ProtoReflect.Descriptor instead.
 func (*Apart) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{17}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Apart) GetVms() []string {
@@ -2037,7 +2414,7 @@ type Apply struct {
 
 func (x *Apply) Reset() {
 	*x = Apply{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2049,7 +2426,7 @@ func (x *Apply) String() string {
 func (*Apply) ProtoMessage() {}
 
 func (x *Apply) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2062,7 +2439,7 @@ func (x *Apply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Apply.ProtoReflect.Descriptor instead.
 func (*Apply) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{18}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Apply) GetFile() string {
@@ -2098,7 +2475,7 @@ type PolicyPlan struct {
 
 func (x *PolicyPlan) Reset() {
 	*x = PolicyPlan{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2110,7 +2487,7 @@ func (x *PolicyPlan) String() string {
 func (*PolicyPlan) ProtoMessage() {}
 
 func (x *PolicyPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2123,7 +2500,7 @@ func (x *PolicyPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyPlan.ProtoReflect.Descriptor instead.
 func (*PolicyPlan) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{19}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *PolicyPlan) GetChanges() []string {
@@ -2160,7 +2537,7 @@ type Place struct {
 
 func (x *Place) Reset() {
 	*x = Place{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2172,7 +2549,7 @@ func (x *Place) String() string {
 func (*Place) ProtoMessage() {}
 
 func (x *Place) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2185,7 +2562,7 @@ func (x *Place) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Place.ProtoReflect.Descriptor instead.
 func (*Place) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{20}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Place) GetVm() string {
@@ -2227,7 +2604,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2239,7 +2616,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2252,7 +2629,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{21}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Placement) GetRunsOn() string {
@@ -2281,7 +2658,7 @@ type Migrate struct {
 
 func (x *Migrate) Reset() {
 	*x = Migrate{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2293,7 +2670,7 @@ func (x *Migrate) String() string {
 func (*Migrate) ProtoMessage() {}
 
 func (x *Migrate) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2306,7 +2683,7 @@ func (x *Migrate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Migrate.ProtoReflect.Descriptor instead.
 func (*Migrate) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{22}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Migrate) GetVm() string {
@@ -2336,7 +2713,7 @@ type Grow struct {
 
 func (x *Grow) Reset() {
 	*x = Grow{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2348,7 +2725,7 @@ func (x *Grow) String() string {
 func (*Grow) ProtoMessage() {}
 
 func (x *Grow) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2361,7 +2738,7 @@ func (x *Grow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grow.ProtoReflect.Descriptor instead.
 func (*Grow) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{23}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Grow) GetVm() string {
@@ -2397,7 +2774,7 @@ type MoveCopy struct {
 
 func (x *MoveCopy) Reset() {
 	*x = MoveCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2409,7 +2786,7 @@ func (x *MoveCopy) String() string {
 func (*MoveCopy) ProtoMessage() {}
 
 func (x *MoveCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2422,7 +2799,7 @@ func (x *MoveCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveCopy.ProtoReflect.Descriptor instead.
 func (*MoveCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{24}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *MoveCopy) GetVm() string {
@@ -2457,7 +2834,7 @@ type ForceStart struct {
 
 func (x *ForceStart) Reset() {
 	*x = ForceStart{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2469,7 +2846,7 @@ func (x *ForceStart) String() string {
 func (*ForceStart) ProtoMessage() {}
 
 func (x *ForceStart) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2482,7 +2859,7 @@ func (x *ForceStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceStart.ProtoReflect.Descriptor instead.
 func (*ForceStart) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{25}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ForceStart) GetVm() string {
@@ -2510,7 +2887,7 @@ type KeepCopy struct {
 
 func (x *KeepCopy) Reset() {
 	*x = KeepCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2522,7 +2899,7 @@ func (x *KeepCopy) String() string {
 func (*KeepCopy) ProtoMessage() {}
 
 func (x *KeepCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2535,7 +2912,7 @@ func (x *KeepCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepCopy.ProtoReflect.Descriptor instead.
 func (*KeepCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{26}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *KeepCopy) GetVm() string {
@@ -2564,7 +2941,7 @@ type Backup struct {
 
 func (x *Backup) Reset() {
 	*x = Backup{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2576,7 +2953,7 @@ func (x *Backup) String() string {
 func (*Backup) ProtoMessage() {}
 
 func (x *Backup) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2589,7 +2966,7 @@ func (x *Backup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backup.ProtoReflect.Descriptor instead.
 func (*Backup) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{27}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Backup) GetVm() string {
@@ -2618,7 +2995,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2630,7 +3007,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2643,7 +3020,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{28}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Restore) GetVm() string {
@@ -2671,7 +3048,7 @@ type DiscardCopy struct {
 
 func (x *DiscardCopy) Reset() {
 	*x = DiscardCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2683,7 +3060,7 @@ func (x *DiscardCopy) String() string {
 func (*DiscardCopy) ProtoMessage() {}
 
 func (x *DiscardCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2696,7 +3073,7 @@ func (x *DiscardCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscardCopy.ProtoReflect.Descriptor instead.
 func (*DiscardCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{29}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *DiscardCopy) GetVm() string {
@@ -2732,7 +3109,7 @@ type Protect struct {
 
 func (x *Protect) Reset() {
 	*x = Protect{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2744,7 +3121,7 @@ func (x *Protect) String() string {
 func (*Protect) ProtoMessage() {}
 
 func (x *Protect) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2757,7 +3134,7 @@ func (x *Protect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Protect.ProtoReflect.Descriptor instead.
 func (*Protect) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{30}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Protect) GetVm() string {
@@ -2824,7 +3201,7 @@ type Import struct {
 
 func (x *Import) Reset() {
 	*x = Import{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2836,7 +3213,7 @@ func (x *Import) String() string {
 func (*Import) ProtoMessage() {}
 
 func (x *Import) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2849,7 +3226,7 @@ func (x *Import) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Import.ProtoReflect.Descriptor instead.
 func (*Import) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{31}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Import) GetVm() string {
@@ -2920,7 +3297,7 @@ type ImportDisk struct {
 
 func (x *ImportDisk) Reset() {
 	*x = ImportDisk{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2932,7 +3309,7 @@ func (x *ImportDisk) String() string {
 func (*ImportDisk) ProtoMessage() {}
 
 func (x *ImportDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2945,7 +3322,7 @@ func (x *ImportDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportDisk.ProtoReflect.Descriptor instead.
 func (*ImportDisk) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{32}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ImportDisk) GetName() string {
@@ -2981,7 +3358,7 @@ type Staged struct {
 
 func (x *Staged) Reset() {
 	*x = Staged{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2993,7 +3370,7 @@ func (x *Staged) String() string {
 func (*Staged) ProtoMessage() {}
 
 func (x *Staged) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3006,7 +3383,7 @@ func (x *Staged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Staged.ProtoReflect.Descriptor instead.
 func (*Staged) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{33}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Staged) GetFolder() string {
@@ -3039,7 +3416,7 @@ type AboutVM struct {
 
 func (x *AboutVM) Reset() {
 	*x = AboutVM{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3051,7 +3428,7 @@ func (x *AboutVM) String() string {
 func (*AboutVM) ProtoMessage() {}
 
 func (x *AboutVM) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3064,7 +3441,7 @@ func (x *AboutVM) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutVM.ProtoReflect.Descriptor instead.
 func (*AboutVM) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{34}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *AboutVM) GetVm() string {
@@ -3083,7 +3460,7 @@ type AboutMember struct {
 
 func (x *AboutMember) Reset() {
 	*x = AboutMember{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3095,7 +3472,7 @@ func (x *AboutMember) String() string {
 func (*AboutMember) ProtoMessage() {}
 
 func (x *AboutMember) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3108,7 +3485,7 @@ func (x *AboutMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutMember.ProtoReflect.Descriptor instead.
 func (*AboutMember) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{35}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *AboutMember) GetMember() string {
@@ -3127,7 +3504,7 @@ type Clear struct {
 
 func (x *Clear) Reset() {
 	*x = Clear{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3139,7 +3516,7 @@ func (x *Clear) String() string {
 func (*Clear) ProtoMessage() {}
 
 func (x *Clear) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3152,7 +3529,7 @@ func (x *Clear) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clear.ProtoReflect.Descriptor instead.
 func (*Clear) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{36}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{39}
 }
 
 type DoResponse struct {
@@ -3172,7 +3549,7 @@ type DoResponse struct {
 
 func (x *DoResponse) Reset() {
 	*x = DoResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3184,7 +3561,7 @@ func (x *DoResponse) String() string {
 func (*DoResponse) ProtoMessage() {}
 
 func (x *DoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3197,7 +3574,7 @@ func (x *DoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DoResponse.ProtoReflect.Descriptor instead.
 func (*DoResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{37}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *DoResponse) GetState() DoResponse_State {
@@ -3279,7 +3656,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3291,7 +3668,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3304,7 +3681,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{38}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Event) GetNumber() uint64 {
@@ -3368,7 +3745,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3380,7 +3757,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3393,7 +3770,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{39}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *EventsRequest) GetAfter() string {
@@ -3435,7 +3812,7 @@ type EventsResponse struct {
 
 func (x *EventsResponse) Reset() {
 	*x = EventsResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3447,7 +3824,7 @@ func (x *EventsResponse) String() string {
 func (*EventsResponse) ProtoMessage() {}
 
 func (x *EventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3460,7 +3837,7 @@ func (x *EventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
 func (*EventsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{40}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *EventsResponse) GetEvents() []*Event {
@@ -3495,7 +3872,7 @@ type WaitRequest struct {
 
 func (x *WaitRequest) Reset() {
 	*x = WaitRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3507,7 +3884,7 @@ func (x *WaitRequest) String() string {
 func (*WaitRequest) ProtoMessage() {}
 
 func (x *WaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3520,7 +3897,7 @@ func (x *WaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
 func (*WaitRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{41}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *WaitRequest) GetAfter() string {
@@ -3555,7 +3932,7 @@ type WaitResponse struct {
 
 func (x *WaitResponse) Reset() {
 	*x = WaitResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3567,7 +3944,7 @@ func (x *WaitResponse) String() string {
 func (*WaitResponse) ProtoMessage() {}
 
 func (x *WaitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3580,7 +3957,7 @@ func (x *WaitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitResponse.ProtoReflect.Descriptor instead.
 func (*WaitResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{42}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *WaitResponse) GetStatus() *StatusResponse {
@@ -3613,7 +3990,7 @@ type Policies_Settings struct {
 
 func (x *Policies_Settings) Reset() {
 	*x = Policies_Settings{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3625,7 +4002,7 @@ func (x *Policies_Settings) String() string {
 func (*Policies_Settings) ProtoMessage() {}
 
 func (x *Policies_Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3638,7 +4015,7 @@ func (x *Policies_Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Policies_Settings.ProtoReflect.Descriptor instead.
 func (*Policies_Settings) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{16, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{19, 0}
 }
 
 func (x *Policies_Settings) GetValues() map[string]string {
@@ -3683,7 +4060,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\fbroken_rules\x18$ \x03(\tR\vbrokenRules\"^\n" +
 	"\fPoolSettings\x125\n" +
 	"\x14failure_detection_ms\x18\x01 \x01(\rH\x00R\x12failureDetectionMs\x88\x01\x01B\x17\n" +
-	"\x15_failure_detection_ms\"\xb4\b\n" +
+	"\x15_failure_detection_ms\"\xe7\b\n" +
 	"\x02VM\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\tR\x05level\x12\x17\n" +
@@ -3715,7 +4092,8 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x11latency_target_ms\x18\x15 \x01(\rR\x0flatencyTargetMs\x12\x14\n" +
 	"\x05group\x18# \x01(\tR\x05group\x12\x1f\n" +
 	"\vstart_order\x18$ \x01(\rR\n" +
-	"startOrder\"\xa7\x01\n" +
+	"startOrder\x121\n" +
+	"\brecovery\x18\x1e \x01(\v2\x15.holdfast.v1.RecoveryR\brecovery\"\xa7\x01\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tNOT_KNOWN\x10\x01\x12\r\n" +
@@ -3730,7 +4108,47 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x0f_copied_percentB\x13\n" +
 	"\x11_restored_percentB\x13\n" +
 	"\x11_ready_in_secondsB\x13\n" +
-	"\x11_compared_percent\"\x8c\x02\n" +
+	"\x11_compared_percent\"\xca\x04\n" +
+	"\bRecovery\x121\n" +
+	"\x05state\x18\x01 \x01(\x0e2\x1b.holdfast.v1.Recovery.StateR\x05state\x12\x1b\n" +
+	"\ttarget_ms\x18\x02 \x01(\rR\btargetMs\x12\x1a\n" +
+	"\x06age_ms\x18\x03 \x01(\x04H\x00R\x05ageMs\x88\x01\x01\x12A\n" +
+	"\x0ecomplete_until\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\rcompleteUntil\x12*\n" +
+	"\x0ecopied_percent\x18\x05 \x01(\rH\x01R\rcopiedPercent\x88\x01\x01\x129\n" +
+	"\x19bandwidth_bits_per_second\x18\x06 \x01(\x04R\x16bandwidthBitsPerSecond\x12<\n" +
+	"\abridges\x18\a \x03(\v2\".holdfast.v1.Recovery.BridgesEntryR\abridges\x12\x1f\n" +
+	"\vfailed_over\x18\b \x01(\bR\n" +
+	"failedOver\x1a:\n" +
+	"\fBridgesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"o\n" +
+	"\x05State\x12\x15\n" +
+	"\x11STATE_UNSPECIFIED\x10\x00\x12\r\n" +
+	"\tNOT_KNOWN\x10\x01\x12\x0e\n" +
+	"\n" +
+	"FIRST_COPY\x10\x02\x12\r\n" +
+	"\tON_TARGET\x10\x03\x12\b\n" +
+	"\x04LATE\x10\x04\x12\n" +
+	"\n" +
+	"\x06PAUSED\x10\x05\x12\v\n" +
+	"\aCUT_OFF\x10\x06B\t\n" +
+	"\a_age_msB\x11\n" +
+	"\x0f_copied_percent\"\xed\x01\n" +
+	"\vAddRecovery\x12\x0e\n" +
+	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x0e\n" +
+	"\x02on\x18\x02 \x01(\tR\x02on\x12 \n" +
+	"\ttarget_ms\x18\x03 \x01(\rH\x00R\btargetMs\x88\x01\x01\x12>\n" +
+	"\x19bandwidth_bits_per_second\x18\x04 \x01(\x04H\x01R\x16bandwidthBitsPerSecond\x88\x01\x01\x120\n" +
+	"\abridges\x18\x05 \x01(\v2\x16.holdfast.v1.BridgeMapR\abridgesB\f\n" +
+	"\n" +
+	"_target_msB\x1c\n" +
+	"\x1a_bandwidth_bits_per_second\"~\n" +
+	"\tBridgeMap\x127\n" +
+	"\x05names\x18\x01 \x03(\v2!.holdfast.v1.BridgeMap.NamesEntryR\x05names\x1a8\n" +
+	"\n" +
+	"NamesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8c\x02\n" +
 	"\x04Cost\x12\x19\n" +
 	"\bpause_ms\x18\x01 \x01(\x01R\apauseMs\x12/\n" +
 	"\x14added_latency_p50_ms\x18\x02 \x01(\x01R\x11addedLatencyP50Ms\x12/\n" +
@@ -3766,7 +4184,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\aLEAVING\x10\x04\"*\n" +
 	"\x04Link\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02up\x18\x02 \x01(\bR\x02up\"\xb3\v\n" +
+	"\x02up\x18\x02 \x01(\bR\x02up\"\xda\r\n" +
 	"\tDoRequest\x12\x19\n" +
 	"\border_id\x18\x01 \x01(\tR\aorderId\x12\x16\n" +
 	"\x06expect\x18\x02 \x01(\tR\x06expect\x12%\n" +
@@ -3802,7 +4220,12 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\bsettings\x18\x1a \x01(\v2\x19.holdfast.v1.PoolSettingsH\x00R\bsettings\x12*\n" +
 	"\x05apart\x18( \x01(\v2\x12.holdfast.v1.ApartH\x00R\x05apart\x12*\n" +
 	"\x05apply\x18) \x01(\v2\x12.holdfast.v1.ApplyH\x00R\x05apply\x12*\n" +
-	"\x05place\x18* \x01(\v2\x12.holdfast.v1.PlaceH\x00R\x05placeB\a\n" +
+	"\x05place\x18* \x01(\v2\x12.holdfast.v1.PlaceH\x00R\x05place\x12=\n" +
+	"\fadd_recovery\x18\x1e \x01(\v2\x18.holdfast.v1.AddRecoveryH\x00R\vaddRecovery\x12?\n" +
+	"\x0fremove_recovery\x18\x1f \x01(\v2\x14.holdfast.v1.AboutVMH\x00R\x0eremoveRecovery\x12;\n" +
+	"\rtest_recovery\x18  \x01(\v2\x14.holdfast.v1.AboutVMH\x00R\ftestRecovery\x123\n" +
+	"\tfail_over\x18! \x01(\v2\x14.holdfast.v1.AboutVMH\x00R\bfailOver\x123\n" +
+	"\tfail_back\x18\" \x01(\v2\x14.holdfast.v1.AboutVMH\x00R\bfailBackB\a\n" +
 	"\x05orderB\x13\n" +
 	"\x11_shutdown_seconds\"\xd1\x01\n" +
 	"\x03Set\x12\x12\n" +
@@ -3987,137 +4410,154 @@ func file_holdfast_v1_pool_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_pool_proto_rawDescData
 }
 
-var file_holdfast_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
+var file_holdfast_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
+var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 54)
 var file_holdfast_v1_pool_proto_goTypes = []any{
 	(VM_State)(0),                 // 0: holdfast.v1.VM.State
-	(Member_State)(0),             // 1: holdfast.v1.Member.State
-	(DoResponse_State)(0),         // 2: holdfast.v1.DoResponse.State
-	(Event_Weight)(0),             // 3: holdfast.v1.Event.Weight
-	(*HaltRequest)(nil),           // 4: holdfast.v1.HaltRequest
-	(*HaltResponse)(nil),          // 5: holdfast.v1.HaltResponse
-	(*GoOnRequest)(nil),           // 6: holdfast.v1.GoOnRequest
-	(*GoOnResponse)(nil),          // 7: holdfast.v1.GoOnResponse
-	(*InviteRequest)(nil),         // 8: holdfast.v1.InviteRequest
-	(*InviteResponse)(nil),        // 9: holdfast.v1.InviteResponse
-	(*StatusRequest)(nil),         // 10: holdfast.v1.StatusRequest
-	(*StatusResponse)(nil),        // 11: holdfast.v1.StatusResponse
-	(*PoolSettings)(nil),          // 12: holdfast.v1.PoolSettings
-	(*VM)(nil),                    // 13: holdfast.v1.VM
-	(*Cost)(nil),                  // 14: holdfast.v1.Cost
-	(*Disk)(nil),                  // 15: holdfast.v1.Disk
-	(*Member)(nil),                // 16: holdfast.v1.Member
-	(*Link)(nil),                  // 17: holdfast.v1.Link
-	(*DoRequest)(nil),             // 18: holdfast.v1.DoRequest
-	(*Set)(nil),                   // 19: holdfast.v1.Set
-	(*Policies)(nil),              // 20: holdfast.v1.Policies
-	(*Apart)(nil),                 // 21: holdfast.v1.Apart
-	(*Apply)(nil),                 // 22: holdfast.v1.Apply
-	(*PolicyPlan)(nil),            // 23: holdfast.v1.PolicyPlan
-	(*Place)(nil),                 // 24: holdfast.v1.Place
-	(*Placement)(nil),             // 25: holdfast.v1.Placement
-	(*Migrate)(nil),               // 26: holdfast.v1.Migrate
-	(*Grow)(nil),                  // 27: holdfast.v1.Grow
-	(*MoveCopy)(nil),              // 28: holdfast.v1.MoveCopy
-	(*ForceStart)(nil),            // 29: holdfast.v1.ForceStart
-	(*KeepCopy)(nil),              // 30: holdfast.v1.KeepCopy
-	(*Backup)(nil),                // 31: holdfast.v1.Backup
-	(*Restore)(nil),               // 32: holdfast.v1.Restore
-	(*DiscardCopy)(nil),           // 33: holdfast.v1.DiscardCopy
-	(*Protect)(nil),               // 34: holdfast.v1.Protect
-	(*Import)(nil),                // 35: holdfast.v1.Import
-	(*ImportDisk)(nil),            // 36: holdfast.v1.ImportDisk
-	(*Staged)(nil),                // 37: holdfast.v1.Staged
-	(*AboutVM)(nil),               // 38: holdfast.v1.AboutVM
-	(*AboutMember)(nil),           // 39: holdfast.v1.AboutMember
-	(*Clear)(nil),                 // 40: holdfast.v1.Clear
-	(*DoResponse)(nil),            // 41: holdfast.v1.DoResponse
-	(*Event)(nil),                 // 42: holdfast.v1.Event
-	(*EventsRequest)(nil),         // 43: holdfast.v1.EventsRequest
-	(*EventsResponse)(nil),        // 44: holdfast.v1.EventsResponse
-	(*WaitRequest)(nil),           // 45: holdfast.v1.WaitRequest
-	(*WaitResponse)(nil),          // 46: holdfast.v1.WaitResponse
-	nil,                           // 47: holdfast.v1.Set.PolicyEntry
-	(*Policies_Settings)(nil),     // 48: holdfast.v1.Policies.Settings
-	nil,                           // 49: holdfast.v1.Policies.HostsEntry
-	nil,                           // 50: holdfast.v1.Policies.GroupsEntry
-	nil,                           // 51: holdfast.v1.Policies.VmsEntry
-	nil,                           // 52: holdfast.v1.Policies.Settings.ValuesEntry
-	(*timestamppb.Timestamp)(nil), // 53: google.protobuf.Timestamp
+	(Recovery_State)(0),           // 1: holdfast.v1.Recovery.State
+	(Member_State)(0),             // 2: holdfast.v1.Member.State
+	(DoResponse_State)(0),         // 3: holdfast.v1.DoResponse.State
+	(Event_Weight)(0),             // 4: holdfast.v1.Event.Weight
+	(*HaltRequest)(nil),           // 5: holdfast.v1.HaltRequest
+	(*HaltResponse)(nil),          // 6: holdfast.v1.HaltResponse
+	(*GoOnRequest)(nil),           // 7: holdfast.v1.GoOnRequest
+	(*GoOnResponse)(nil),          // 8: holdfast.v1.GoOnResponse
+	(*InviteRequest)(nil),         // 9: holdfast.v1.InviteRequest
+	(*InviteResponse)(nil),        // 10: holdfast.v1.InviteResponse
+	(*StatusRequest)(nil),         // 11: holdfast.v1.StatusRequest
+	(*StatusResponse)(nil),        // 12: holdfast.v1.StatusResponse
+	(*PoolSettings)(nil),          // 13: holdfast.v1.PoolSettings
+	(*VM)(nil),                    // 14: holdfast.v1.VM
+	(*Recovery)(nil),              // 15: holdfast.v1.Recovery
+	(*AddRecovery)(nil),           // 16: holdfast.v1.AddRecovery
+	(*BridgeMap)(nil),             // 17: holdfast.v1.BridgeMap
+	(*Cost)(nil),                  // 18: holdfast.v1.Cost
+	(*Disk)(nil),                  // 19: holdfast.v1.Disk
+	(*Member)(nil),                // 20: holdfast.v1.Member
+	(*Link)(nil),                  // 21: holdfast.v1.Link
+	(*DoRequest)(nil),             // 22: holdfast.v1.DoRequest
+	(*Set)(nil),                   // 23: holdfast.v1.Set
+	(*Policies)(nil),              // 24: holdfast.v1.Policies
+	(*Apart)(nil),                 // 25: holdfast.v1.Apart
+	(*Apply)(nil),                 // 26: holdfast.v1.Apply
+	(*PolicyPlan)(nil),            // 27: holdfast.v1.PolicyPlan
+	(*Place)(nil),                 // 28: holdfast.v1.Place
+	(*Placement)(nil),             // 29: holdfast.v1.Placement
+	(*Migrate)(nil),               // 30: holdfast.v1.Migrate
+	(*Grow)(nil),                  // 31: holdfast.v1.Grow
+	(*MoveCopy)(nil),              // 32: holdfast.v1.MoveCopy
+	(*ForceStart)(nil),            // 33: holdfast.v1.ForceStart
+	(*KeepCopy)(nil),              // 34: holdfast.v1.KeepCopy
+	(*Backup)(nil),                // 35: holdfast.v1.Backup
+	(*Restore)(nil),               // 36: holdfast.v1.Restore
+	(*DiscardCopy)(nil),           // 37: holdfast.v1.DiscardCopy
+	(*Protect)(nil),               // 38: holdfast.v1.Protect
+	(*Import)(nil),                // 39: holdfast.v1.Import
+	(*ImportDisk)(nil),            // 40: holdfast.v1.ImportDisk
+	(*Staged)(nil),                // 41: holdfast.v1.Staged
+	(*AboutVM)(nil),               // 42: holdfast.v1.AboutVM
+	(*AboutMember)(nil),           // 43: holdfast.v1.AboutMember
+	(*Clear)(nil),                 // 44: holdfast.v1.Clear
+	(*DoResponse)(nil),            // 45: holdfast.v1.DoResponse
+	(*Event)(nil),                 // 46: holdfast.v1.Event
+	(*EventsRequest)(nil),         // 47: holdfast.v1.EventsRequest
+	(*EventsResponse)(nil),        // 48: holdfast.v1.EventsResponse
+	(*WaitRequest)(nil),           // 49: holdfast.v1.WaitRequest
+	(*WaitResponse)(nil),          // 50: holdfast.v1.WaitResponse
+	nil,                           // 51: holdfast.v1.Recovery.BridgesEntry
+	nil,                           // 52: holdfast.v1.BridgeMap.NamesEntry
+	nil,                           // 53: holdfast.v1.Set.PolicyEntry
+	(*Policies_Settings)(nil),     // 54: holdfast.v1.Policies.Settings
+	nil,                           // 55: holdfast.v1.Policies.HostsEntry
+	nil,                           // 56: holdfast.v1.Policies.GroupsEntry
+	nil,                           // 57: holdfast.v1.Policies.VmsEntry
+	nil,                           // 58: holdfast.v1.Policies.Settings.ValuesEntry
+	(*timestamppb.Timestamp)(nil), // 59: google.protobuf.Timestamp
 }
 var file_holdfast_v1_pool_proto_depIdxs = []int32{
-	53, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
-	13, // 1: holdfast.v1.StatusResponse.vms:type_name -> holdfast.v1.VM
-	16, // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
-	12, // 3: holdfast.v1.StatusResponse.settings:type_name -> holdfast.v1.PoolSettings
-	20, // 4: holdfast.v1.StatusResponse.policies:type_name -> holdfast.v1.Policies
+	59, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
+	14, // 1: holdfast.v1.StatusResponse.vms:type_name -> holdfast.v1.VM
+	20, // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
+	13, // 3: holdfast.v1.StatusResponse.settings:type_name -> holdfast.v1.PoolSettings
+	24, // 4: holdfast.v1.StatusResponse.policies:type_name -> holdfast.v1.Policies
 	0,  // 5: holdfast.v1.VM.state:type_name -> holdfast.v1.VM.State
-	15, // 6: holdfast.v1.VM.disks:type_name -> holdfast.v1.Disk
-	14, // 7: holdfast.v1.VM.cost:type_name -> holdfast.v1.Cost
-	1,  // 8: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
-	17, // 9: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
-	34, // 10: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
-	38, // 11: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
-	38, // 12: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
-	38, // 13: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
-	26, // 14: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
-	39, // 15: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
-	39, // 16: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
-	40, // 17: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
-	39, // 18: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
-	28, // 19: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
-	39, // 20: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
-	29, // 21: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
-	35, // 22: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
-	27, // 23: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
-	30, // 24: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
-	31, // 25: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
-	32, // 26: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
-	33, // 27: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
-	19, // 28: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
-	12, // 29: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
-	21, // 30: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
-	22, // 31: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
-	24, // 32: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
-	47, // 33: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
-	49, // 34: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
-	50, // 35: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
-	51, // 36: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
-	21, // 37: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
-	36, // 38: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
-	2,  // 39: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
-	37, // 40: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
-	23, // 41: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
-	25, // 42: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
-	53, // 43: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
-	3,  // 44: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
-	53, // 45: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
-	42, // 46: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
-	11, // 47: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
-	42, // 48: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
-	52, // 49: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
-	48, // 50: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	48, // 51: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	48, // 52: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	10, // 53: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
-	18, // 54: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
-	43, // 55: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
-	45, // 56: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
-	8,  // 57: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
-	4,  // 58: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
-	6,  // 59: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
-	11, // 60: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
-	41, // 61: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
-	44, // 62: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
-	46, // 63: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
-	9,  // 64: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
-	5,  // 65: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
-	7,  // 66: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
-	60, // [60:67] is the sub-list for method output_type
-	53, // [53:60] is the sub-list for method input_type
-	53, // [53:53] is the sub-list for extension type_name
-	53, // [53:53] is the sub-list for extension extendee
-	0,  // [0:53] is the sub-list for field type_name
+	19, // 6: holdfast.v1.VM.disks:type_name -> holdfast.v1.Disk
+	18, // 7: holdfast.v1.VM.cost:type_name -> holdfast.v1.Cost
+	15, // 8: holdfast.v1.VM.recovery:type_name -> holdfast.v1.Recovery
+	1,  // 9: holdfast.v1.Recovery.state:type_name -> holdfast.v1.Recovery.State
+	59, // 10: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
+	51, // 11: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
+	17, // 12: holdfast.v1.AddRecovery.bridges:type_name -> holdfast.v1.BridgeMap
+	52, // 13: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
+	2,  // 14: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
+	21, // 15: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
+	38, // 16: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
+	42, // 17: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
+	42, // 18: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
+	42, // 19: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
+	30, // 20: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
+	43, // 21: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
+	43, // 22: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
+	44, // 23: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
+	43, // 24: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
+	32, // 25: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
+	43, // 26: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
+	33, // 27: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
+	39, // 28: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
+	31, // 29: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
+	34, // 30: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
+	35, // 31: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
+	36, // 32: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
+	37, // 33: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
+	23, // 34: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
+	13, // 35: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
+	25, // 36: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
+	26, // 37: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
+	28, // 38: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
+	16, // 39: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
+	42, // 40: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
+	42, // 41: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
+	42, // 42: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
+	42, // 43: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
+	53, // 44: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
+	55, // 45: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
+	56, // 46: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
+	57, // 47: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
+	25, // 48: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
+	40, // 49: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
+	3,  // 50: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
+	41, // 51: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
+	27, // 52: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
+	29, // 53: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
+	59, // 54: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
+	4,  // 55: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
+	59, // 56: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
+	46, // 57: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
+	12, // 58: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
+	46, // 59: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
+	58, // 60: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
+	54, // 61: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	54, // 62: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	54, // 63: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	11, // 64: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
+	22, // 65: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
+	47, // 66: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
+	49, // 67: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
+	9,  // 68: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
+	5,  // 69: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
+	7,  // 70: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
+	12, // 71: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
+	45, // 72: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
+	48, // 73: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
+	50, // 74: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
+	10, // 75: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
+	6,  // 76: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
+	8,  // 77: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
+	71, // [71:78] is the sub-list for method output_type
+	64, // [64:71] is the sub-list for method input_type
+	64, // [64:64] is the sub-list for extension type_name
+	64, // [64:64] is the sub-list for extension extendee
+	0,  // [0:64] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_pool_proto_init() }
@@ -4127,7 +4567,9 @@ func file_holdfast_v1_pool_proto_init() {
 	}
 	file_holdfast_v1_pool_proto_msgTypes[8].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[9].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[14].OneofWrappers = []any{
+	file_holdfast_v1_pool_proto_msgTypes[10].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[11].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[17].OneofWrappers = []any{
 		(*DoRequest_Protect)(nil),
 		(*DoRequest_Start)(nil),
 		(*DoRequest_Stop)(nil),
@@ -4151,15 +4593,20 @@ func file_holdfast_v1_pool_proto_init() {
 		(*DoRequest_Apart)(nil),
 		(*DoRequest_Apply)(nil),
 		(*DoRequest_Place)(nil),
+		(*DoRequest_AddRecovery)(nil),
+		(*DoRequest_RemoveRecovery)(nil),
+		(*DoRequest_TestRecovery)(nil),
+		(*DoRequest_FailOver)(nil),
+		(*DoRequest_FailBack)(nil),
 	}
-	file_holdfast_v1_pool_proto_msgTypes[15].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[18].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_pool_proto_rawDesc), len(file_holdfast_v1_pool_proto_rawDesc)),
-			NumEnums:      4,
-			NumMessages:   49,
+			NumEnums:      5,
+			NumMessages:   54,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
