@@ -101,7 +101,9 @@ func (n *Node) command(o *model.Order) pool.Command {
 	case model.OrderStop:
 		cmd.Kind = pool.KindOff
 	case model.OrderStart:
-		cmd.Kind = pool.KindOn
+		if cmd.Kind = pool.KindOn; o.Data != "" {
+			cmd.Disk, cmd.Number, cmd.Data = o.Disk, o.Number, o.Data
+		}
 	case model.OrderForget:
 		cmd.Kind = pool.KindForget
 	case model.OrderGrow:

@@ -372,7 +372,8 @@ func (n *Node) agreed(cmd *pool.Command) bool {
 	case pool.KindRemoveRecovery:
 		return cfg.Gen != 0 && cfg.Recovery == model.NoNode
 	case pool.KindOff, pool.KindOn:
-		return cfg.Gen != 0 && cfg.Off == (cmd.Kind == pool.KindOff)
+		written := cmd.Data == "" || n.pool.Document(cmd.DocumentKey()).Data == cmd.Data
+		return cfg.Gen != 0 && cfg.Off == (cmd.Kind == pool.KindOff) && written
 	case pool.KindDocument:
 		return n.pool.Document(cmd.DocumentKey()).Data == cmd.Data
 	}

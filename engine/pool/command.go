@@ -82,7 +82,8 @@ const (
 	// KindDocument: Data is the document Number of Node, of VM, or of the pool; none: it is removed. Expect is the revision that it takes the
 	// place of.
 	KindDocument
-	// KindOff: the VM is switched off. KindOn: it is not any more, and is to be started.
+	// KindOff: the VM is switched off. KindOn: it is not any more, and is to be started. With Data, KindOn also replaces the
+	// document Number, and may give the VM a larger Disk as KindGrow does.
 	KindOff
 	KindOn
 	// KindForget: the VM, which is off, is none of the pool's any more.
@@ -116,8 +117,10 @@ func (k Kind) Format() uint8 {
 	return model.Protocol1
 }
 
-// documents reports whether commands of this kind can write a document.
-func (k Kind) documents() bool { return k == KindDocument || k == KindCreate || k == KindGrow }
+// documents reports whether commands of this kind have the fields of a document in a format.
+func (k Kind) documents(format uint8) bool {
+	return k == KindDocument || k == KindCreate || k == KindGrow || k == KindOn && format >= model.Protocol8
+}
 
 var kindNames = [...]string{
 	KindCreate: "create", KindStart: "start", KindPromote: "promote", KindDetach: "detach",
@@ -157,18 +160,21 @@ type Command struct {
 	Repair      model.Repair
 	TargetMS    uint32 // recovery point target in milliseconds; of KindAddRecovery only
 	Order       uint64 // the number of the order, if it has one and Expect says something else; see OrderNumber
-	Number      uint16 // of the document, which KindDocument writes, and KindCreate and KindGrow with Data
+	Number      uint16 // of the document, which KindDocument writes, and KindCreate, KindGrow and KindOn with Data
 	Data        string
-	Disk        model.Space // of KindCreate and KindGrow only
+	Disk        model.Space // of KindCreate, KindGrow and KindOn only
 	KeepCopy    bool        // of KindLevel only
 }
 
 // Format returns the version of the format that first had such a command. For most commands that is the version of
 // their kind. Shared storage and a new era need the second version. A number of its own and a document need the third,
-// and a disk with a size of its own the fourth. One that grows needs the sixth, KeepCopy the seventh.
+// and a disk with a size of its own the fourth. One that grows needs the sixth, KeepCopy the seventh, and KindOn
+// with a document the eighth.
 func (c Command) Format() uint8 {
 	least := model.Protocol1
 	switch {
+	case c.Kind == KindOn && c.Data != "":
+		least = model.Protocol8
 	case c.KeepCopy:
 		least = model.Protocol7
 	case c.Disk != model.Space{}:
@@ -187,7 +193,7 @@ func (c Command) Format() uint8 {
 //   - Override, Shared and KeepCopy are one number (1, 2 and 4).
 //   - Only KindPolicy has the fields of Policy, only KindAddRecovery has TargetMS, and only KindRepair has Repair.
 //   - The third format has Order after that. For KindDocument, KindCreate and KindGrow it also has Number and Data,
-//     preceded by its length.
+//     preceded by its length. KindOn has them in the eighth format.
 //   - The fourth format has Disk at the end.
 func (c Command) Encode() []byte {
 	format := c.Format()
@@ -210,7 +216,7 @@ func (c Command) Encode() []byte {
 		return b
 	}
 	b = protowire.AppendVarint(b, c.Order)
-	if c.Kind.documents() {
+	if c.Kind.documents(format) {
 		b = protowire.AppendString(protowire.AppendVarint(b, uint64(c.Number)), c.Data)
 	}
 	if format >= model.Protocol4 {
@@ -254,7 +260,7 @@ func Decode(data []byte) (Command, error) {
 	}
 	if d.format >= model.Protocol3 {
 		c.Order = d.number("number of the order")
-		if c.Kind.documents() {
+		if c.Kind.documents(d.format) {
 			c.Number, c.Data = uint16(d.below("number of the document", 1<<16)), d.text("document", model.MaxDocument)
 		}
 	}

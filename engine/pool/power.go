@@ -11,6 +11,13 @@ func power(cur Config, cmd Command) (Config, error) {
 	case cmd.Kind == KindOn && !cur.Off:
 		return cur, ErrNotOff
 	}
+	if cmd.Kind == KindOn && cmd.Data != "" && cmd.Disk != (model.Space{}) {
+		cmd.By = cur.Primary // no guest runs, so any member may ask
+		var err error
+		if cur, err = grow(cur, cmd); err != nil {
+			return cur, err
+		}
+	}
 	cur.Off = cmd.Kind == KindOff
 	if cur.Off || cur.Protection() != model.LevelFT {
 		return cur, nil

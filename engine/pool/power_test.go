@@ -1,0 +1,49 @@
+package pool
+
+import (
+	"encoding/hex"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"holdfast/engine/model"
+)
+
+// A VM is switched on and redefined in one entry, so that no start can come between the two.
+func TestOnWithADocument(t *testing.T) {
+	s, key, index := New(three), model.DocumentKey{VM: 1, Number: 1}, uint64(0)
+	apply := func(c Command) error {
+		index++
+		c.VM, c.By = 1, 2
+		decoded, err := Decode(c.Encode())
+		require.NoError(t, err)
+		require.Equal(t, c, decoded)
+		return s.Apply(index, c).Refused
+	}
+	small, large := model.Space{Extents: 4, ExtentSectors: 128}, model.Space{Extents: 9, ExtentSectors: 128}
+	require.NoError(t, apply(Command{Kind: KindCreate, Level: model.LevelHA, Homes: model.Nodes(1, 2), Node: 1, Disk: small, Number: 1, Data: "old"}))
+	require.ErrorIs(t, apply(Command{Kind: KindOn, Expect: 1, Number: 1, Data: "new"}), ErrNotOff)
+	require.NoError(t, apply(Command{Kind: KindOff, Expect: 1}))
+	require.ErrorIs(t, apply(Command{Kind: KindOn, Expect: 1, Number: 1, Data: "new"}), ErrStale)
+	require.ErrorIs(t, apply(Command{Kind: KindOn, Expect: 2, Number: 1, Data: "new", Disk: small}), ErrSpace)
+	require.Equal(t, "old", s.Document(key).Data)
+	require.True(t, s.VM(1).Off)
+
+	require.NoError(t, apply(Command{Kind: KindOn, Expect: 2, Number: 1, Data: "new", Disk: large}))
+	require.Equal(t, "new", s.Document(key).Data)
+	require.False(t, s.VM(1).Off)
+	require.Equal(t, large, s.VM(1).Disk)
+	require.Equal(t, model.Nodes(1), s.VM(1).InSync)
+}
+
+func TestOnIsStoredInTheOldestFormat(t *testing.T) {
+	plain := Command{Kind: KindOn, VM: 1, Expect: 2, By: 2}
+	require.Equal(t, model.Protocol3, plain.Format())
+
+	stored, err := hex.DecodeString("081b0102020000000000000000" + "01036e6577" + "098001")
+	require.NoError(t, err)
+	decoded, err := Decode(stored)
+	require.NoError(t, err)
+	plain.Number, plain.Data, plain.Disk = 1, "new", model.Space{Extents: 9, ExtentSectors: 128}
+	require.Equal(t, plain, decoded)
+}
