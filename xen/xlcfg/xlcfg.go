@@ -8,7 +8,8 @@
 // Parse gives every text that xl accepts the meaning that it has for xl. It also tolerates some mistakes, because a
 // pool may have stored them. Check is for new input: it names the first thing that xl would reject or ignore.
 //
-// The last of several settings of one name counts, so a configuration is changed by appending to it.
+// The last of several settings of one name counts, so a configuration can be changed by appending to it. SetNumber and
+// its relatives change a setting where it stands.
 package xlcfg
 
 import (
