@@ -81,6 +81,7 @@ func TakeBaseline(p Place, want marks.Head, path string, gen model.Gen, watched 
 		return nil, ErrOther
 	}
 	s := storedBaseline{Pool: head.Pool, VM: head.VM, Made: head.Made, Gen: gen, Records: state.Promises, Unverified: !watched}
+	p = p.oldest(len(head.Sizes()))
 	p.syncDisks()
 	s.Stamps = p.stamps()
 	if disks, err := p.openDisks(); err == nil { // else the stamps and checksums have to do
@@ -118,7 +119,7 @@ func (b *Baseline) Progress() int64 { return b.checked.Load() }
 func (b *Baseline) Poll(ctx context.Context, p Place) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.current && (b.stored.Changed || slices.Equal(p.stamps(), b.stored.Stamps)) {
+	if b.current && (b.stored.Changed || slices.Equal(b.covered(p).stamps(), b.stored.Stamps)) {
 		return nil
 	}
 	return b.check(ctx, p)
@@ -149,6 +150,7 @@ func (b *Baseline) check(ctx context.Context, p Place) error {
 		b.current = true
 		return nil
 	}
+	p = b.covered(p)
 	p.syncDisks()
 	now := p.stamps()
 	found := weigh(now, b.stored.Stamps)
@@ -163,6 +165,9 @@ func (b *Baseline) check(ctx context.Context, p Place) error {
 	b.store(now, changed)
 	return nil
 }
+
+// covered leaves out the disks that were added since the baseline was taken.
+func (b *Baseline) covered(p Place) Place { return p.oldest(len(b.stored.Stamps)) }
 
 // store records the outcome of a check.
 func (b *Baseline) store(stamps []stamp, changed bool) {
@@ -183,7 +188,7 @@ func (b *Baseline) Allow(ctx context.Context, p Place, write func() error) error
 	err := write()
 	if unchanged {
 		p.syncDisks()
-		b.store(p.stamps(), false)
+		b.store(b.covered(p).stamps(), false)
 	}
 	return err
 }

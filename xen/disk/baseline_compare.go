@@ -68,7 +68,7 @@ func (b *Baseline) compare(ctx context.Context, p Place, head *marks.Head, state
 	}
 	defer func() { err = errors.Join(err, closeAll(disks)) }()
 	for i, samples := range b.stored.Samples {
-		if i < len(disks) && samples.differ(disks[i]) {
+		if i < len(disks) && !p.Disks[i].removed() && samples.differ(disks[i]) {
 			return true, nil
 		}
 	}
@@ -91,7 +91,7 @@ func (b *Baseline) compareSums(ctx context.Context, p Place, data device.Device,
 	if err != nil {
 		return false, err
 	}
-	table := sums.New(file)
+	table := p.sumsOn(file)
 	defer func() { err = errors.Join(err, table.Close()) }()
 	defer b.checked.Store(0)
 
@@ -131,6 +131,10 @@ var errDeleted = errors.New("the file of a disk was deleted")
 // openDisks opens the disks as they are, and creates none.
 func (p Place) openDisks() (disks []device.Device, err error) {
 	for i := range p.Disks {
+		if p.Disks[i].removed() {
+			disks = append(disks, nullDevice(p.Disks[i].Size))
+			continue
+		}
 		d, err := p.devices().Open(p.path(&p.Disks[i]), 0)
 		if p.Disks[i].Path == "" && errors.Is(err, fs.ErrNotExist) {
 			err = errDeleted

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"holdfast/engine/model"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
@@ -108,7 +109,7 @@ func (p Place) lock() (unlock func(), err error) {
 // extend makes room in files.
 func (p Place) extend(want marks.Head) (err error) {
 	for _, d := range p.Disks {
-		if d.Path == "" {
+		if d.Path == "" && !d.removed() {
 			err = errors.Join(err, device.Extend(filepath.Join(p.Folder, d.File), d.Size))
 		}
 	}
@@ -117,7 +118,7 @@ func (p Place) extend(want marks.Head) (err error) {
 
 // blank makes zeros of what devices have behind the old sizes of their disks. In files there are some.
 func (p Place) blank(old []int64, guard func(step func() error) error) error {
-	for i, d := range p.Disks {
+	for i, d := range p.oldest(len(old)).Disks {
 		if d.Path == "" || d.Size == old[i] {
 			continue
 		}
@@ -144,10 +145,14 @@ func (p Place) grow(want *marks.Head) error {
 			return err
 		}
 	}
+	brought, err := p.addDisks(found, want)
+	if err != nil {
+		return err
+	}
 	if err := p.forgetEnd(found.Size); err != nil {
 		return err
 	}
-	return p.succeed(want)
+	return p.succeed(want, brought)
 }
 
 // prepared reports whether Prepare has done its work for just this.
@@ -175,8 +180,8 @@ func (p Place) forgetEnd(size int64) error {
 }
 
 // succeed has a larger log take the place of the present one, with all that this knows. One that is damaged stays, to
-// be found so.
-func (p Place) succeed(want *marks.Head) error {
+// be found so. differing are the new extents that are not blank.
+func (p Place) succeed(want *marks.Head, differing model.Bitmap) error {
 	old, err := p.devices().Open(filepath.Join(p.Folder, marksFile), 0)
 	if err != nil {
 		return err
@@ -194,7 +199,12 @@ func (p Place) succeed(want *marks.Head) error {
 	if err != nil {
 		return err
 	}
-	m, err := marks.Grow(d, *want, known.State())
+	state := known.State()
+	for x, ok := state.Marked.Next(0); ok; x, ok = state.Marked.Next(x + 1) {
+		differing.Set(x)
+	}
+	state.Marked = differing
+	m, err := marks.Grow(d, *want, state)
 	if err != nil {
 		return errors.Join(err, d.Close())
 	}

@@ -80,6 +80,7 @@ func (h *holes) load(p Place, made model.Gen, void bool) error {
 		return fmt.Errorf("read the bad block list: %w", err)
 	}
 	if stored.Made == made && stored.Blocks != nil {
+		maps.DeleteFunc(stored.Blocks, func(block int64, _ hole) bool { return p.removedAt(block * sums.Block) })
 		h.publish(stored.Blocks)
 	}
 	return nil

@@ -51,6 +51,8 @@ type Disk struct {
 	File string // the name of that one
 	Size int64
 	Thin bool // it supports discard, so a resync frees blank extents and does not write them
+	// KeptAs is set if the disk was removed from the guest, and says where SetAsideRemoved puts its file. Path is empty then.
+	KeptAs string
 }
 
 // The files in the folder, beside those with disks.
@@ -123,7 +125,7 @@ func (c *Copy) open(p Place) (err error) {
 	if err != nil {
 		return err
 	}
-	c.sums = sums.New(d)
+	c.sums = p.sumsOn(d)
 	return c.begin(p)
 }
 
@@ -142,6 +144,9 @@ func (c *Copy) openData(p Place) error {
 }
 
 func (p Place) open(d *Disk) (device.Device, error) {
+	if d.removed() {
+		return nullDevice(d.Size), nil
+	}
 	if d.Path != "" {
 		return p.devices().Open(d.Path, d.Size)
 	}

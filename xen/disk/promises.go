@@ -44,6 +44,7 @@ func (c *Copy) broken(p Place) bool {
 	if k.Made != c.head.Made {
 		return false
 	}
+	k.Samples = slices.DeleteFunc(k.Samples, func(s sample) bool { return p.removedAt(s.Sector * Sector) })
 	broken := k.Count > c.marks.State().Promises || !p.Beside && undone(c.data, k.Samples)
 	if c.promises.samples.stored = k.Samples; !broken && !p.Beside {
 		c.promises.samples.durable = slices.Clone(k.Samples)

@@ -25,6 +25,9 @@ type stamp struct {
 	Written uint64 `json:"written,omitempty"`
 }
 
+// removedStamp stands for a disk that was removed from the guest. Its owner may do with it what they like.
+var removedStamp = stamp{Size: -1}
+
 // evidence is what two stamps of a disk say about its content. The larger value outweighs the smaller.
 type evidence uint8
 
@@ -37,6 +40,8 @@ const (
 // since compares a stamp with an earlier one of the same disk.
 func (s stamp) since(old stamp) evidence {
 	switch {
+	case s == removedStamp:
+		return untouched
 	case s == stamp{} || old == stamp{}:
 		return inconclusive
 	case s == old:
@@ -110,7 +115,9 @@ func (p Place) path(d *Disk) string {
 func (p Place) stamps() []stamp {
 	all := make([]stamp, len(p.Disks))
 	for i := range p.Disks {
-		all[i] = stampOf(p.path(&p.Disks[i]))
+		if all[i] = removedStamp; !p.Disks[i].removed() {
+			all[i] = stampOf(p.path(&p.Disks[i]))
+		}
 	}
 	return all
 }

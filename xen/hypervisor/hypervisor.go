@@ -44,6 +44,16 @@ type Disks struct {
 	Extent int64 `json:"extent"`
 	// Runs are how the disks lie among the extents; see layout.Layout.
 	Runs []layout.Run `json:"runs,omitempty"`
+	// Removed are the disks that the guest had earlier. An extent never moves, so they keep their place, which reads as zeros.
+	Removed []RemovedDisk `json:"removed,omitempty"`
+}
+
+// RemovedDisk is a disk that was removed from its guest.
+type RemovedDisk struct {
+	Name string `json:"name"`
+	Size int64  `json:"size"`
+	// KeptAs is the name under which a host that made a file for the disk keeps that.
+	KeptAs string `json:"keptAs"`
 }
 
 // Disk is one of them.
@@ -60,10 +70,13 @@ type Disk struct {
 // All returns the disks in the order in which the guest's configuration has them.
 func (d *Disks) All() []Disk { return append([]Disk{d.Disk}, d.More...) }
 
-// Layout returns where they lie in the space that the engine knows.
+// Layout returns where they lie in the space that the engine knows. The removed disks are numbered after those of All.
 func (d *Disks) Layout() layout.Layout {
 	l := layout.Layout{Extent: d.Extent, Runs: d.Runs}
 	for _, one := range d.All() {
+		l.Sizes = append(l.Sizes, one.Size)
+	}
+	for _, one := range d.Removed {
 		l.Sizes = append(l.Sizes, one.Size)
 	}
 	return l

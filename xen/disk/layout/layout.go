@@ -117,3 +117,34 @@ func Place(parts []Part, disk int, from int64) (at, n int64) {
 	}
 	return 0, 0
 }
+
+// Add returns the layout with another disk, which lies behind everything else. Errors wrap ErrLayout.
+func (l *Layout) Add(size int64) (Layout, error) {
+	if size <= 0 || size%Sector != 0 || size/l.Extent >= model.MaxExtents {
+		return *l, fmt.Errorf("%w: a disk of %d bytes in extents of %d bytes", ErrLayout, size, l.Extent)
+	}
+	run := Run{len(l.Sizes), uint32(l.extents(size))}
+	return Layout{Extent: l.Extent, Sizes: append(slices.Clone(l.Sizes), size), Runs: append(slices.Clone(l.runs()), run)}, nil
+}
+
+// Renumber returns the same space with the disks numbered differently. order has the old number of each.
+func (l *Layout) Renumber(order []int) Layout {
+	next := Layout{Extent: l.Extent}
+	for _, old := range order {
+		next.Sizes = append(next.Sizes, l.Sizes[old])
+	}
+	for _, r := range l.runs() {
+		next.Runs = append(next.Runs, Run{slices.Index(order, r.Disk), r.Extents})
+	}
+	return next
+}
+
+// ByAge returns the numbers of the disks in the order in which they were added. Unlike their numbers, that never changes.
+func ByAge(parts []Part) (disks []int) {
+	for _, p := range parts {
+		if p.From == 0 {
+			disks = append(disks, p.Disk)
+		}
+	}
+	return disks
+}

@@ -36,18 +36,18 @@ type Head struct {
 	Size          int64  `json:"size"`
 	Extents       uint32 `json:"extents"`
 	ExtentSectors uint32 `json:"extentSectors"`
-	// Disks are the sizes of the disks if there are several: the others are those of the space in which they lie.
+	// Disks are the sizes of the disks if there are several, the oldest first: the others are those of the space in which they lie.
 	Disks []int64 `json:"disks,omitempty"`
 }
 
 // Is reports whether both describe the same copy.
 func (h Head) Is(other Head) bool { return bytes.Equal(h.encode(), other.encode()) }
 
-// Within reports whether h is the copy of the same disks when some of them were smaller and none was larger. It may
-// also be one that is void by now.
+// Within reports whether h is the copy of the same disks when some of them were smaller or not added yet, and none was
+// larger. It may also be one that is void by now.
 func (h Head) Within(larger Head) bool {
 	old, sizes := h.Sizes(), larger.Sizes()
-	if h.Pool != larger.Pool || h.Name != larger.Name || h.VM != larger.VM || h.ExtentSectors != larger.ExtentSectors || h.Made > larger.Made || len(old) != len(sizes) {
+	if h.Pool != larger.Pool || h.Name != larger.Name || h.VM != larger.VM || h.ExtentSectors != larger.ExtentSectors || h.Made > larger.Made || len(old) > len(sizes) {
 		return false
 	}
 	for i := range old {

@@ -266,7 +266,7 @@ func (x DoResponse_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DoResponse_State.Descriptor instead.
 func (DoResponse_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{40, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{43, 0}
 }
 
 type Event_Weight int32
@@ -321,7 +321,7 @@ func (x Event_Weight) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Weight.Descriptor instead.
 func (Event_Weight) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{41, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{44, 0}
 }
 
 type HaltRequest struct {
@@ -845,8 +845,9 @@ type VM struct {
 	Cost            *Cost     `protobuf:"bytes,20,opt,name=cost,proto3" json:"cost,omitempty"`                                                 // only while it is redundant at level ft, and its host reports it
 	LatencyTargetMs uint32    `protobuf:"varint,21,opt,name=latency_target_ms,json=latencyTargetMs,proto3" json:"latency_target_ms,omitempty"` // see Set; 0: automatic
 	Group           string    `protobuf:"bytes,35,opt,name=group,proto3" json:"group,omitempty"`
-	StartOrder      uint32    `protobuf:"varint,36,opt,name=start_order,json=startOrder,proto3" json:"start_order,omitempty"` // its own, or that of its group; 0: none
-	Recovery        *Recovery `protobuf:"bytes,30,opt,name=recovery,proto3" json:"recovery,omitempty"`                        // only if it has a recovery copy
+	StartOrder      uint32    `protobuf:"varint,36,opt,name=start_order,json=startOrder,proto3" json:"start_order,omitempty"`          // its own, or that of its group; 0: none
+	Recovery        *Recovery `protobuf:"bytes,30,opt,name=recovery,proto3" json:"recovery,omitempty"`                                 // only if it has a recovery copy
+	ConfigPending   bool      `protobuf:"varint,50,opt,name=config_pending,json=configPending,proto3" json:"config_pending,omitempty"` // its configuration has changes that take effect when it is next started
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1054,6 +1055,13 @@ func (x *VM) GetRecovery() *Recovery {
 		return x.Recovery
 	}
 	return nil
+}
+
+func (x *VM) GetConfigPending() bool {
+	if x != nil {
+		return x.ConfigPending
+	}
+	return false
 }
 
 // Recovery describes the recovery copy of a VM, which is on the host VM.recovery_copy.
@@ -1434,8 +1442,9 @@ type Member struct {
 	Version        string                 `protobuf:"bytes,9,opt,name=version,proto3" json:"version,omitempty"`                                 // of its daemon
 	Clones         []string               `protobuf:"bytes,10,rep,name=clones,proto3" json:"clones,omitempty"`                                  // IP addresses of other machines that have its key, and are refused
 	Site           string                 `protobuf:"bytes,35,opt,name=site,proto3" json:"site,omitempty"`
-	CapacityBytes  uint64                 `protobuf:"varint,36,opt,name=capacity_bytes,json=capacityBytes,proto3" json:"capacity_bytes,omitempty"`    // the memory that the pool's VMs may take on a host; 0: not known, and not limited
-	CommittedBytes uint64                 `protobuf:"varint,37,opt,name=committed_bytes,json=committedBytes,proto3" json:"committed_bytes,omitempty"` // how much of that they use, or have reserved for a failover
+	CapacityBytes  uint64                 `protobuf:"varint,36,opt,name=capacity_bytes,json=capacityBytes,proto3" json:"capacity_bytes,omitempty"`                                             // the memory that the pool's VMs may take on a host; 0: not known, and not limited
+	CommittedBytes uint64                 `protobuf:"varint,37,opt,name=committed_bytes,json=committedBytes,proto3" json:"committed_bytes,omitempty"`                                          // how much of that they use, or have reserved for a failover
+	Addresses      map[string]string      `protobuf:"bytes,50,rep,name=addresses,proto3" json:"addresses,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // IP address and port by link, as the pool's log has them
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1561,6 +1570,13 @@ func (x *Member) GetCommittedBytes() uint64 {
 	return 0
 }
 
+func (x *Member) GetAddresses() map[string]string {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
+}
+
 // Link is one network to a member.
 type Link struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1665,6 +1681,8 @@ type DoRequest struct {
 	//	*DoRequest_TestRecovery
 	//	*DoRequest_FailOver
 	//	*DoRequest_FailBack
+	//	*DoRequest_ShowConfig
+	//	*DoRequest_Configure
 	Order         isDoRequest_Order `protobuf_oneof:"order"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2022,6 +2040,24 @@ func (x *DoRequest) GetFailBack() *AboutVM {
 	return nil
 }
 
+func (x *DoRequest) GetShowConfig() *AboutVM {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_ShowConfig); ok {
+			return x.ShowConfig
+		}
+	}
+	return nil
+}
+
+func (x *DoRequest) GetConfigure() *Configure {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_Configure); ok {
+			return x.Configure
+		}
+	}
+	return nil
+}
+
 type isDoRequest_Order interface {
 	isDoRequest_Order()
 }
@@ -2145,6 +2181,15 @@ type DoRequest_FailBack struct {
 	FailBack *AboutVM `protobuf:"bytes,34,opt,name=fail_back,json=failBack,proto3,oneof"`
 }
 
+type DoRequest_ShowConfig struct {
+	// Return a VM's configuration in DoResponse.config, and change nothing.
+	ShowConfig *AboutVM `protobuf:"bytes,55,opt,name=show_config,json=showConfig,proto3,oneof"`
+}
+
+type DoRequest_Configure struct {
+	Configure *Configure `protobuf:"bytes,56,opt,name=configure,proto3,oneof"`
+}
+
 func (*DoRequest_Protect) isDoRequest_Order() {}
 
 func (*DoRequest_Start) isDoRequest_Order() {}
@@ -2200,6 +2245,10 @@ func (*DoRequest_TestRecovery) isDoRequest_Order() {}
 func (*DoRequest_FailOver) isDoRequest_Order() {}
 
 func (*DoRequest_FailBack) isDoRequest_Order() {}
+
+func (*DoRequest_ShowConfig) isDoRequest_Order() {}
+
+func (*DoRequest_Configure) isDoRequest_Order() {}
 
 // Set changes the settings of a VM, member or group whose fields are set.
 type Set struct {
@@ -2762,6 +2811,262 @@ func (x *Grow) GetBytes() uint64 {
 	return 0
 }
 
+// Configure changes the configuration that a VM gets when it is next started, and needs an administrator. The changes add to
+// those that are pending, in the order of the fields. One that removes a disk needs DoRequest.confirm.
+type Configure struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Vm            string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
+	Discard       bool                   `protobuf:"varint,2,opt,name=discard,proto3" json:"discard,omitempty"` // drop the pending changes
+	Config        string                 `protobuf:"bytes,3,opt,name=config,proto3" json:"config,omitempty"`    // a complete xl.cfg(5). Where it has no UUID or MAC address, the VM keeps the one that it has.
+	MemoryMib     *uint64                `protobuf:"varint,4,opt,name=memory_mib,json=memoryMib,proto3,oneof" json:"memory_mib,omitempty"`
+	MaxmemMib     *uint64                `protobuf:"varint,5,opt,name=maxmem_mib,json=maxmemMib,proto3,oneof" json:"maxmem_mib,omitempty"`
+	Vcpus         *uint32                `protobuf:"varint,6,opt,name=vcpus,proto3,oneof" json:"vcpus,omitempty"`
+	Maxvcpus      *uint32                `protobuf:"varint,7,opt,name=maxvcpus,proto3,oneof" json:"maxvcpus,omitempty"`
+	RemoveNics    []string               `protobuf:"bytes,8,rep,name=remove_nics,json=removeNics,proto3" json:"remove_nics,omitempty"`     // each by its number or its MAC address
+	AddNics       []string               `protobuf:"bytes,9,rep,name=add_nics,json=addNics,proto3" json:"add_nics,omitempty"`              // each as in xl-network-configuration(5), such as bridge=xenbr1
+	RemoveDisks   []string               `protobuf:"bytes,10,rep,name=remove_disks,json=removeDisks,proto3" json:"remove_disks,omitempty"` // such as xvdb
+	AddDisks      []*NewDisk             `protobuf:"bytes,11,rep,name=add_disks,json=addDisks,proto3" json:"add_disks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Configure) Reset() {
+	*x = Configure{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Configure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Configure) ProtoMessage() {}
+
+func (x *Configure) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Configure.ProtoReflect.Descriptor instead.
+func (*Configure) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *Configure) GetVm() string {
+	if x != nil {
+		return x.Vm
+	}
+	return ""
+}
+
+func (x *Configure) GetDiscard() bool {
+	if x != nil {
+		return x.Discard
+	}
+	return false
+}
+
+func (x *Configure) GetConfig() string {
+	if x != nil {
+		return x.Config
+	}
+	return ""
+}
+
+func (x *Configure) GetMemoryMib() uint64 {
+	if x != nil && x.MemoryMib != nil {
+		return *x.MemoryMib
+	}
+	return 0
+}
+
+func (x *Configure) GetMaxmemMib() uint64 {
+	if x != nil && x.MaxmemMib != nil {
+		return *x.MaxmemMib
+	}
+	return 0
+}
+
+func (x *Configure) GetVcpus() uint32 {
+	if x != nil && x.Vcpus != nil {
+		return *x.Vcpus
+	}
+	return 0
+}
+
+func (x *Configure) GetMaxvcpus() uint32 {
+	if x != nil && x.Maxvcpus != nil {
+		return *x.Maxvcpus
+	}
+	return 0
+}
+
+func (x *Configure) GetRemoveNics() []string {
+	if x != nil {
+		return x.RemoveNics
+	}
+	return nil
+}
+
+func (x *Configure) GetAddNics() []string {
+	if x != nil {
+		return x.AddNics
+	}
+	return nil
+}
+
+func (x *Configure) GetRemoveDisks() []string {
+	if x != nil {
+		return x.RemoveDisks
+	}
+	return nil
+}
+
+func (x *Configure) GetAddDisks() []*NewDisk {
+	if x != nil {
+		return x.AddDisks
+	}
+	return nil
+}
+
+// NewDisk is a disk to add to a VM. It has either bytes or a device.
+type NewDisk struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`     // such as xvdb
+	Bytes         uint64                 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`  // of a blank disk
+	Device        string                 `protobuf:"bytes,3,opt,name=device,proto3" json:"device,omitempty"` // a device or file on the responding host, whose data the guest gets
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NewDisk) Reset() {
+	*x = NewDisk{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NewDisk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NewDisk) ProtoMessage() {}
+
+func (x *NewDisk) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NewDisk.ProtoReflect.Descriptor instead.
+func (*NewDisk) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *NewDisk) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *NewDisk) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *NewDisk) GetDevice() string {
+	if x != nil {
+		return x.Device
+	}
+	return ""
+}
+
+// Configuration is the xl.cfg(5) of a VM.
+type Configuration struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Current       string                 `protobuf:"bytes,1,opt,name=current,proto3" json:"current,omitempty"`
+	Pending       string                 `protobuf:"bytes,2,opt,name=pending,proto3" json:"pending,omitempty"`    // what it gets when it is next started; empty: the same
+	Changes       []string               `protobuf:"bytes,3,rep,name=changes,proto3" json:"changes,omitempty"`    // the differences, for people
+	Redacted      bool                   `protobuf:"varint,4,opt,name=redacted,proto3" json:"redacted,omitempty"` // the caller is no administrator, so comments and values that may be secret are left out
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Configuration) Reset() {
+	*x = Configuration{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Configuration) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Configuration) ProtoMessage() {}
+
+func (x *Configuration) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Configuration.ProtoReflect.Descriptor instead.
+func (*Configuration) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *Configuration) GetCurrent() string {
+	if x != nil {
+		return x.Current
+	}
+	return ""
+}
+
+func (x *Configuration) GetPending() string {
+	if x != nil {
+		return x.Pending
+	}
+	return ""
+}
+
+func (x *Configuration) GetChanges() []string {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *Configuration) GetRedacted() bool {
+	if x != nil {
+		return x.Redacted
+	}
+	return false
+}
+
 // MoveCopy moves a VM's second copy to another host.
 type MoveCopy struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2774,7 +3079,7 @@ type MoveCopy struct {
 
 func (x *MoveCopy) Reset() {
 	*x = MoveCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2786,7 +3091,7 @@ func (x *MoveCopy) String() string {
 func (*MoveCopy) ProtoMessage() {}
 
 func (x *MoveCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2799,7 +3104,7 @@ func (x *MoveCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveCopy.ProtoReflect.Descriptor instead.
 func (*MoveCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{27}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *MoveCopy) GetVm() string {
@@ -2834,7 +3139,7 @@ type ForceStart struct {
 
 func (x *ForceStart) Reset() {
 	*x = ForceStart{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2846,7 +3151,7 @@ func (x *ForceStart) String() string {
 func (*ForceStart) ProtoMessage() {}
 
 func (x *ForceStart) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2859,7 +3164,7 @@ func (x *ForceStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceStart.ProtoReflect.Descriptor instead.
 func (*ForceStart) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{28}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ForceStart) GetVm() string {
@@ -2887,7 +3192,7 @@ type KeepCopy struct {
 
 func (x *KeepCopy) Reset() {
 	*x = KeepCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2899,7 +3204,7 @@ func (x *KeepCopy) String() string {
 func (*KeepCopy) ProtoMessage() {}
 
 func (x *KeepCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2912,7 +3217,7 @@ func (x *KeepCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepCopy.ProtoReflect.Descriptor instead.
 func (*KeepCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{29}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *KeepCopy) GetVm() string {
@@ -2941,7 +3246,7 @@ type Backup struct {
 
 func (x *Backup) Reset() {
 	*x = Backup{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2953,7 +3258,7 @@ func (x *Backup) String() string {
 func (*Backup) ProtoMessage() {}
 
 func (x *Backup) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2966,7 +3271,7 @@ func (x *Backup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backup.ProtoReflect.Descriptor instead.
 func (*Backup) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{30}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Backup) GetVm() string {
@@ -2995,7 +3300,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3007,7 +3312,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3020,7 +3325,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{31}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Restore) GetVm() string {
@@ -3048,7 +3353,7 @@ type DiscardCopy struct {
 
 func (x *DiscardCopy) Reset() {
 	*x = DiscardCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3060,7 +3365,7 @@ func (x *DiscardCopy) String() string {
 func (*DiscardCopy) ProtoMessage() {}
 
 func (x *DiscardCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3073,7 +3378,7 @@ func (x *DiscardCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscardCopy.ProtoReflect.Descriptor instead.
 func (*DiscardCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{32}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *DiscardCopy) GetVm() string {
@@ -3109,7 +3414,7 @@ type Protect struct {
 
 func (x *Protect) Reset() {
 	*x = Protect{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3121,7 +3426,7 @@ func (x *Protect) String() string {
 func (*Protect) ProtoMessage() {}
 
 func (x *Protect) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3134,7 +3439,7 @@ func (x *Protect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Protect.ProtoReflect.Descriptor instead.
 func (*Protect) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{33}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Protect) GetVm() string {
@@ -3201,7 +3506,7 @@ type Import struct {
 
 func (x *Import) Reset() {
 	*x = Import{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3213,7 +3518,7 @@ func (x *Import) String() string {
 func (*Import) ProtoMessage() {}
 
 func (x *Import) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3226,7 +3531,7 @@ func (x *Import) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Import.ProtoReflect.Descriptor instead.
 func (*Import) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{34}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Import) GetVm() string {
@@ -3297,7 +3602,7 @@ type ImportDisk struct {
 
 func (x *ImportDisk) Reset() {
 	*x = ImportDisk{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3309,7 +3614,7 @@ func (x *ImportDisk) String() string {
 func (*ImportDisk) ProtoMessage() {}
 
 func (x *ImportDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3322,7 +3627,7 @@ func (x *ImportDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportDisk.ProtoReflect.Descriptor instead.
 func (*ImportDisk) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{35}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ImportDisk) GetName() string {
@@ -3358,7 +3663,7 @@ type Staged struct {
 
 func (x *Staged) Reset() {
 	*x = Staged{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3370,7 +3675,7 @@ func (x *Staged) String() string {
 func (*Staged) ProtoMessage() {}
 
 func (x *Staged) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3383,7 +3688,7 @@ func (x *Staged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Staged.ProtoReflect.Descriptor instead.
 func (*Staged) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{36}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Staged) GetFolder() string {
@@ -3416,7 +3721,7 @@ type AboutVM struct {
 
 func (x *AboutVM) Reset() {
 	*x = AboutVM{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3428,7 +3733,7 @@ func (x *AboutVM) String() string {
 func (*AboutVM) ProtoMessage() {}
 
 func (x *AboutVM) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3441,7 +3746,7 @@ func (x *AboutVM) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutVM.ProtoReflect.Descriptor instead.
 func (*AboutVM) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{37}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *AboutVM) GetVm() string {
@@ -3460,7 +3765,7 @@ type AboutMember struct {
 
 func (x *AboutMember) Reset() {
 	*x = AboutMember{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3472,7 +3777,7 @@ func (x *AboutMember) String() string {
 func (*AboutMember) ProtoMessage() {}
 
 func (x *AboutMember) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3485,7 +3790,7 @@ func (x *AboutMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutMember.ProtoReflect.Descriptor instead.
 func (*AboutMember) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{38}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *AboutMember) GetMember() string {
@@ -3504,7 +3809,7 @@ type Clear struct {
 
 func (x *Clear) Reset() {
 	*x = Clear{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3516,7 +3821,7 @@ func (x *Clear) String() string {
 func (*Clear) ProtoMessage() {}
 
 func (x *Clear) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3529,7 +3834,7 @@ func (x *Clear) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clear.ProtoReflect.Descriptor instead.
 func (*Clear) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{39}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{42}
 }
 
 type DoResponse struct {
@@ -3543,13 +3848,14 @@ type DoResponse struct {
 	Warning       string                 `protobuf:"bytes,6,opt,name=warning,proto3" json:"warning,omitempty"` // the end of text, if that says what the order left unchecked or undone
 	PolicyPlan    *PolicyPlan            `protobuf:"bytes,35,opt,name=policy_plan,json=policyPlan,proto3" json:"policy_plan,omitempty"`
 	Placement     *Placement             `protobuf:"bytes,36,opt,name=placement,proto3" json:"placement,omitempty"`
+	Config        *Configuration         `protobuf:"bytes,50,opt,name=config,proto3" json:"config,omitempty"` // the answer to show_config
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DoResponse) Reset() {
 	*x = DoResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3561,7 +3867,7 @@ func (x *DoResponse) String() string {
 func (*DoResponse) ProtoMessage() {}
 
 func (x *DoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3574,7 +3880,7 @@ func (x *DoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DoResponse.ProtoReflect.Descriptor instead.
 func (*DoResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{40}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *DoResponse) GetState() DoResponse_State {
@@ -3640,6 +3946,13 @@ func (x *DoResponse) GetPlacement() *Placement {
 	return nil
 }
 
+func (x *DoResponse) GetConfig() *Configuration {
+	if x != nil {
+		return x.Config
+	}
+	return nil
+}
+
 // Event is one thing that happened.
 type Event struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3656,7 +3969,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3668,7 +3981,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3681,7 +3994,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{41}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Event) GetNumber() uint64 {
@@ -3745,7 +4058,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3757,7 +4070,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3770,7 +4083,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{42}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *EventsRequest) GetAfter() string {
@@ -3812,7 +4125,7 @@ type EventsResponse struct {
 
 func (x *EventsResponse) Reset() {
 	*x = EventsResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3824,7 +4137,7 @@ func (x *EventsResponse) String() string {
 func (*EventsResponse) ProtoMessage() {}
 
 func (x *EventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3837,7 +4150,7 @@ func (x *EventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
 func (*EventsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{43}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *EventsResponse) GetEvents() []*Event {
@@ -3872,7 +4185,7 @@ type WaitRequest struct {
 
 func (x *WaitRequest) Reset() {
 	*x = WaitRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3884,7 +4197,7 @@ func (x *WaitRequest) String() string {
 func (*WaitRequest) ProtoMessage() {}
 
 func (x *WaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3897,7 +4210,7 @@ func (x *WaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
 func (*WaitRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{44}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *WaitRequest) GetAfter() string {
@@ -3932,7 +4245,7 @@ type WaitResponse struct {
 
 func (x *WaitResponse) Reset() {
 	*x = WaitResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3944,7 +4257,7 @@ func (x *WaitResponse) String() string {
 func (*WaitResponse) ProtoMessage() {}
 
 func (x *WaitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3957,7 +4270,7 @@ func (x *WaitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitResponse.ProtoReflect.Descriptor instead.
 func (*WaitResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{45}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *WaitResponse) GetStatus() *StatusResponse {
@@ -3990,7 +4303,7 @@ type Policies_Settings struct {
 
 func (x *Policies_Settings) Reset() {
 	*x = Policies_Settings{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4002,7 +4315,7 @@ func (x *Policies_Settings) String() string {
 func (*Policies_Settings) ProtoMessage() {}
 
 func (x *Policies_Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4060,7 +4373,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\fbroken_rules\x18$ \x03(\tR\vbrokenRules\"^\n" +
 	"\fPoolSettings\x125\n" +
 	"\x14failure_detection_ms\x18\x01 \x01(\rH\x00R\x12failureDetectionMs\x88\x01\x01B\x17\n" +
-	"\x15_failure_detection_ms\"\xe7\b\n" +
+	"\x15_failure_detection_ms\"\x8e\t\n" +
 	"\x02VM\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\tR\x05level\x12\x17\n" +
@@ -4093,7 +4406,8 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x05group\x18# \x01(\tR\x05group\x12\x1f\n" +
 	"\vstart_order\x18$ \x01(\rR\n" +
 	"startOrder\x121\n" +
-	"\brecovery\x18\x1e \x01(\v2\x15.holdfast.v1.RecoveryR\brecovery\"\xa7\x01\n" +
+	"\brecovery\x18\x1e \x01(\v2\x15.holdfast.v1.RecoveryR\brecovery\x12%\n" +
+	"\x0econfig_pending\x182 \x01(\bR\rconfigPending\"\xa7\x01\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tNOT_KNOWN\x10\x01\x12\r\n" +
@@ -4158,7 +4472,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x0fthrottled_share\x18\x06 \x01(\x01R\x0ethrottledShare\"0\n" +
 	"\x04Disk\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"\xf8\x03\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"\xf8\x04\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12/\n" +
@@ -4174,7 +4488,11 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	" \x03(\tR\x06clones\x12\x12\n" +
 	"\x04site\x18# \x01(\tR\x04site\x12%\n" +
 	"\x0ecapacity_bytes\x18$ \x01(\x04R\rcapacityBytes\x12'\n" +
-	"\x0fcommitted_bytes\x18% \x01(\x04R\x0ecommittedBytes\"R\n" +
+	"\x0fcommitted_bytes\x18% \x01(\x04R\x0ecommittedBytes\x12@\n" +
+	"\taddresses\x182 \x03(\v2\".holdfast.v1.Member.AddressesEntryR\taddresses\x1a<\n" +
+	"\x0eAddressesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"R\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\b\n" +
 	"\x04WELL\x10\x01\x12\n" +
@@ -4184,7 +4502,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\aLEAVING\x10\x04\"*\n" +
 	"\x04Link\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02up\x18\x02 \x01(\bR\x02up\"\xda\r\n" +
+	"\x02up\x18\x02 \x01(\bR\x02up\"\xcb\x0e\n" +
 	"\tDoRequest\x12\x19\n" +
 	"\border_id\x18\x01 \x01(\tR\aorderId\x12\x16\n" +
 	"\x06expect\x18\x02 \x01(\tR\x06expect\x12%\n" +
@@ -4225,7 +4543,10 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x0fremove_recovery\x18\x1f \x01(\v2\x14.holdfast.v1.AboutVMH\x00R\x0eremoveRecovery\x12;\n" +
 	"\rtest_recovery\x18  \x01(\v2\x14.holdfast.v1.AboutVMH\x00R\ftestRecovery\x123\n" +
 	"\tfail_over\x18! \x01(\v2\x14.holdfast.v1.AboutVMH\x00R\bfailOver\x123\n" +
-	"\tfail_back\x18\" \x01(\v2\x14.holdfast.v1.AboutVMH\x00R\bfailBackB\a\n" +
+	"\tfail_back\x18\" \x01(\v2\x14.holdfast.v1.AboutVMH\x00R\bfailBack\x127\n" +
+	"\vshow_config\x187 \x01(\v2\x14.holdfast.v1.AboutVMH\x00R\n" +
+	"showConfig\x126\n" +
+	"\tconfigure\x188 \x01(\v2\x16.holdfast.v1.ConfigureH\x00R\tconfigureB\a\n" +
 	"\x05orderB\x13\n" +
 	"\x11_shutdown_seconds\"\xd1\x01\n" +
 	"\x03Set\x12\x12\n" +
@@ -4286,7 +4607,36 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x04Grow\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x12\n" +
 	"\x04disk\x18\x02 \x01(\tR\x04disk\x12\x14\n" +
-	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\">\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"\x98\x03\n" +
+	"\tConfigure\x12\x0e\n" +
+	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x18\n" +
+	"\adiscard\x18\x02 \x01(\bR\adiscard\x12\x16\n" +
+	"\x06config\x18\x03 \x01(\tR\x06config\x12\"\n" +
+	"\n" +
+	"memory_mib\x18\x04 \x01(\x04H\x00R\tmemoryMib\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"maxmem_mib\x18\x05 \x01(\x04H\x01R\tmaxmemMib\x88\x01\x01\x12\x19\n" +
+	"\x05vcpus\x18\x06 \x01(\rH\x02R\x05vcpus\x88\x01\x01\x12\x1f\n" +
+	"\bmaxvcpus\x18\a \x01(\rH\x03R\bmaxvcpus\x88\x01\x01\x12\x1f\n" +
+	"\vremove_nics\x18\b \x03(\tR\n" +
+	"removeNics\x12\x19\n" +
+	"\badd_nics\x18\t \x03(\tR\aaddNics\x12!\n" +
+	"\fremove_disks\x18\n" +
+	" \x03(\tR\vremoveDisks\x121\n" +
+	"\tadd_disks\x18\v \x03(\v2\x14.holdfast.v1.NewDiskR\baddDisksB\r\n" +
+	"\v_memory_mibB\r\n" +
+	"\v_maxmem_mibB\b\n" +
+	"\x06_vcpusB\v\n" +
+	"\t_maxvcpus\"K\n" +
+	"\aNewDisk\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x16\n" +
+	"\x06device\x18\x03 \x01(\tR\x06device\"y\n" +
+	"\rConfiguration\x12\x18\n" +
+	"\acurrent\x18\x01 \x01(\tR\acurrent\x12\x18\n" +
+	"\apending\x18\x02 \x01(\tR\apending\x12\x18\n" +
+	"\achanges\x18\x03 \x03(\tR\achanges\x12\x1a\n" +
+	"\bredacted\x18\x04 \x01(\bR\bredacted\">\n" +
 	"\bMoveCopy\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
@@ -4336,7 +4686,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\"%\n" +
 	"\vAboutMember\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\"\a\n" +
-	"\x05Clear\"\xb1\x03\n" +
+	"\x05Clear\"\xe5\x03\n" +
 	"\n" +
 	"DoResponse\x123\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x1d.holdfast.v1.DoResponse.StateR\x05state\x12\x12\n" +
@@ -4348,7 +4698,8 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\awarning\x18\x06 \x01(\tR\awarning\x128\n" +
 	"\vpolicy_plan\x18# \x01(\v2\x17.holdfast.v1.PolicyPlanR\n" +
 	"policyPlan\x124\n" +
-	"\tplacement\x18$ \x01(\v2\x16.holdfast.v1.PlacementR\tplacement\"`\n" +
+	"\tplacement\x18$ \x01(\v2\x16.holdfast.v1.PlacementR\tplacement\x122\n" +
+	"\x06config\x182 \x01(\v2\x1a.holdfast.v1.ConfigurationR\x06config\"`\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\b\n" +
 	"\x04DONE\x10\x01\x12\v\n" +
@@ -4411,7 +4762,7 @@ func file_holdfast_v1_pool_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 54)
+var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
 var file_holdfast_v1_pool_proto_goTypes = []any{
 	(VM_State)(0),                 // 0: holdfast.v1.VM.State
 	(Recovery_State)(0),           // 1: holdfast.v1.Recovery.State
@@ -4445,37 +4796,41 @@ var file_holdfast_v1_pool_proto_goTypes = []any{
 	(*Placement)(nil),             // 29: holdfast.v1.Placement
 	(*Migrate)(nil),               // 30: holdfast.v1.Migrate
 	(*Grow)(nil),                  // 31: holdfast.v1.Grow
-	(*MoveCopy)(nil),              // 32: holdfast.v1.MoveCopy
-	(*ForceStart)(nil),            // 33: holdfast.v1.ForceStart
-	(*KeepCopy)(nil),              // 34: holdfast.v1.KeepCopy
-	(*Backup)(nil),                // 35: holdfast.v1.Backup
-	(*Restore)(nil),               // 36: holdfast.v1.Restore
-	(*DiscardCopy)(nil),           // 37: holdfast.v1.DiscardCopy
-	(*Protect)(nil),               // 38: holdfast.v1.Protect
-	(*Import)(nil),                // 39: holdfast.v1.Import
-	(*ImportDisk)(nil),            // 40: holdfast.v1.ImportDisk
-	(*Staged)(nil),                // 41: holdfast.v1.Staged
-	(*AboutVM)(nil),               // 42: holdfast.v1.AboutVM
-	(*AboutMember)(nil),           // 43: holdfast.v1.AboutMember
-	(*Clear)(nil),                 // 44: holdfast.v1.Clear
-	(*DoResponse)(nil),            // 45: holdfast.v1.DoResponse
-	(*Event)(nil),                 // 46: holdfast.v1.Event
-	(*EventsRequest)(nil),         // 47: holdfast.v1.EventsRequest
-	(*EventsResponse)(nil),        // 48: holdfast.v1.EventsResponse
-	(*WaitRequest)(nil),           // 49: holdfast.v1.WaitRequest
-	(*WaitResponse)(nil),          // 50: holdfast.v1.WaitResponse
-	nil,                           // 51: holdfast.v1.Recovery.BridgesEntry
-	nil,                           // 52: holdfast.v1.BridgeMap.NamesEntry
-	nil,                           // 53: holdfast.v1.Set.PolicyEntry
-	(*Policies_Settings)(nil),     // 54: holdfast.v1.Policies.Settings
-	nil,                           // 55: holdfast.v1.Policies.HostsEntry
-	nil,                           // 56: holdfast.v1.Policies.GroupsEntry
-	nil,                           // 57: holdfast.v1.Policies.VmsEntry
-	nil,                           // 58: holdfast.v1.Policies.Settings.ValuesEntry
-	(*timestamppb.Timestamp)(nil), // 59: google.protobuf.Timestamp
+	(*Configure)(nil),             // 32: holdfast.v1.Configure
+	(*NewDisk)(nil),               // 33: holdfast.v1.NewDisk
+	(*Configuration)(nil),         // 34: holdfast.v1.Configuration
+	(*MoveCopy)(nil),              // 35: holdfast.v1.MoveCopy
+	(*ForceStart)(nil),            // 36: holdfast.v1.ForceStart
+	(*KeepCopy)(nil),              // 37: holdfast.v1.KeepCopy
+	(*Backup)(nil),                // 38: holdfast.v1.Backup
+	(*Restore)(nil),               // 39: holdfast.v1.Restore
+	(*DiscardCopy)(nil),           // 40: holdfast.v1.DiscardCopy
+	(*Protect)(nil),               // 41: holdfast.v1.Protect
+	(*Import)(nil),                // 42: holdfast.v1.Import
+	(*ImportDisk)(nil),            // 43: holdfast.v1.ImportDisk
+	(*Staged)(nil),                // 44: holdfast.v1.Staged
+	(*AboutVM)(nil),               // 45: holdfast.v1.AboutVM
+	(*AboutMember)(nil),           // 46: holdfast.v1.AboutMember
+	(*Clear)(nil),                 // 47: holdfast.v1.Clear
+	(*DoResponse)(nil),            // 48: holdfast.v1.DoResponse
+	(*Event)(nil),                 // 49: holdfast.v1.Event
+	(*EventsRequest)(nil),         // 50: holdfast.v1.EventsRequest
+	(*EventsResponse)(nil),        // 51: holdfast.v1.EventsResponse
+	(*WaitRequest)(nil),           // 52: holdfast.v1.WaitRequest
+	(*WaitResponse)(nil),          // 53: holdfast.v1.WaitResponse
+	nil,                           // 54: holdfast.v1.Recovery.BridgesEntry
+	nil,                           // 55: holdfast.v1.BridgeMap.NamesEntry
+	nil,                           // 56: holdfast.v1.Member.AddressesEntry
+	nil,                           // 57: holdfast.v1.Set.PolicyEntry
+	(*Policies_Settings)(nil),     // 58: holdfast.v1.Policies.Settings
+	nil,                           // 59: holdfast.v1.Policies.HostsEntry
+	nil,                           // 60: holdfast.v1.Policies.GroupsEntry
+	nil,                           // 61: holdfast.v1.Policies.VmsEntry
+	nil,                           // 62: holdfast.v1.Policies.Settings.ValuesEntry
+	(*timestamppb.Timestamp)(nil), // 63: google.protobuf.Timestamp
 }
 var file_holdfast_v1_pool_proto_depIdxs = []int32{
-	59, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
+	63, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
 	14, // 1: holdfast.v1.StatusResponse.vms:type_name -> holdfast.v1.VM
 	20, // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
 	13, // 3: holdfast.v1.StatusResponse.settings:type_name -> holdfast.v1.PoolSettings
@@ -4485,79 +4840,84 @@ var file_holdfast_v1_pool_proto_depIdxs = []int32{
 	18, // 7: holdfast.v1.VM.cost:type_name -> holdfast.v1.Cost
 	15, // 8: holdfast.v1.VM.recovery:type_name -> holdfast.v1.Recovery
 	1,  // 9: holdfast.v1.Recovery.state:type_name -> holdfast.v1.Recovery.State
-	59, // 10: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
-	51, // 11: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
+	63, // 10: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
+	54, // 11: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
 	17, // 12: holdfast.v1.AddRecovery.bridges:type_name -> holdfast.v1.BridgeMap
-	52, // 13: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
+	55, // 13: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
 	2,  // 14: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
 	21, // 15: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
-	38, // 16: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
-	42, // 17: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
-	42, // 18: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
-	42, // 19: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
-	30, // 20: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
-	43, // 21: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
-	43, // 22: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
-	44, // 23: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
-	43, // 24: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
-	32, // 25: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
-	43, // 26: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
-	33, // 27: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
-	39, // 28: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
-	31, // 29: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
-	34, // 30: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
-	35, // 31: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
-	36, // 32: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
-	37, // 33: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
-	23, // 34: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
-	13, // 35: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
-	25, // 36: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
-	26, // 37: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
-	28, // 38: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
-	16, // 39: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
-	42, // 40: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
-	42, // 41: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
-	42, // 42: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
-	42, // 43: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
-	53, // 44: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
-	55, // 45: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
-	56, // 46: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
-	57, // 47: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
-	25, // 48: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
-	40, // 49: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
-	3,  // 50: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
-	41, // 51: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
-	27, // 52: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
-	29, // 53: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
-	59, // 54: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
-	4,  // 55: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
-	59, // 56: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
-	46, // 57: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
-	12, // 58: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
-	46, // 59: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
-	58, // 60: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
-	54, // 61: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	54, // 62: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	54, // 63: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	11, // 64: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
-	22, // 65: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
-	47, // 66: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
-	49, // 67: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
-	9,  // 68: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
-	5,  // 69: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
-	7,  // 70: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
-	12, // 71: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
-	45, // 72: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
-	48, // 73: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
-	50, // 74: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
-	10, // 75: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
-	6,  // 76: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
-	8,  // 77: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
-	71, // [71:78] is the sub-list for method output_type
-	64, // [64:71] is the sub-list for method input_type
-	64, // [64:64] is the sub-list for extension type_name
-	64, // [64:64] is the sub-list for extension extendee
-	0,  // [0:64] is the sub-list for field type_name
+	56, // 16: holdfast.v1.Member.addresses:type_name -> holdfast.v1.Member.AddressesEntry
+	41, // 17: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
+	45, // 18: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
+	45, // 19: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
+	45, // 20: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
+	30, // 21: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
+	46, // 22: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
+	46, // 23: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
+	47, // 24: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
+	46, // 25: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
+	35, // 26: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
+	46, // 27: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
+	36, // 28: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
+	42, // 29: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
+	31, // 30: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
+	37, // 31: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
+	38, // 32: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
+	39, // 33: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
+	40, // 34: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
+	23, // 35: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
+	13, // 36: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
+	25, // 37: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
+	26, // 38: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
+	28, // 39: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
+	16, // 40: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
+	45, // 41: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
+	45, // 42: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
+	45, // 43: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
+	45, // 44: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
+	45, // 45: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
+	32, // 46: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
+	57, // 47: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
+	59, // 48: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
+	60, // 49: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
+	61, // 50: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
+	25, // 51: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
+	33, // 52: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
+	43, // 53: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
+	3,  // 54: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
+	44, // 55: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
+	27, // 56: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
+	29, // 57: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
+	34, // 58: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
+	63, // 59: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
+	4,  // 60: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
+	63, // 61: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
+	49, // 62: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
+	12, // 63: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
+	49, // 64: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
+	62, // 65: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
+	58, // 66: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	58, // 67: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	58, // 68: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	11, // 69: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
+	22, // 70: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
+	50, // 71: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
+	52, // 72: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
+	9,  // 73: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
+	5,  // 74: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
+	7,  // 75: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
+	12, // 76: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
+	48, // 77: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
+	51, // 78: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
+	53, // 79: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
+	10, // 80: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
+	6,  // 81: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
+	8,  // 82: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
+	76, // [76:83] is the sub-list for method output_type
+	69, // [69:76] is the sub-list for method input_type
+	69, // [69:69] is the sub-list for extension type_name
+	69, // [69:69] is the sub-list for extension extendee
+	0,  // [0:69] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_pool_proto_init() }
@@ -4598,15 +4958,18 @@ func file_holdfast_v1_pool_proto_init() {
 		(*DoRequest_TestRecovery)(nil),
 		(*DoRequest_FailOver)(nil),
 		(*DoRequest_FailBack)(nil),
+		(*DoRequest_ShowConfig)(nil),
+		(*DoRequest_Configure)(nil),
 	}
 	file_holdfast_v1_pool_proto_msgTypes[18].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[27].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_pool_proto_rawDesc), len(file_holdfast_v1_pool_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   54,
+			NumMessages:   58,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
