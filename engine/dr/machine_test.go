@@ -218,6 +218,7 @@ func (w *world) actions() map[string]func(*rapid.T) {
 		"deliver 3":  func(t *rapid.T) { w.deliver(take(t)) },
 		"repeat":     func(t *rapid.T) { w.deliver(w.bag[index(t, len(w.bag))]) },
 		"lose":       func(t *rapid.T) { take(t) },
+		"memory":     func(*rapid.T) { w.noMemory = !w.noMemory },
 		"forget":     func(*rapid.T) { w.forget() },
 		"capture":    func(*rapid.T) { w.capture() },
 		"ack":        func(*rapid.T) { w.acknowledge() },

@@ -225,7 +225,7 @@ func (s *Source) Answer(now model.Time, m *model.Message, out *model.Effects) {
 
 // Write tells that the guest asked for a write; its data must be kept until its end is known.
 func (s *Source) Write(io *model.IO, out *model.Effects) {
-	if end := uint64(s.cfg.Extents) * uint64(s.cfg.ExtentSectors); io.Count == 0 || io.Sector >= end || uint64(io.Count) > end-io.Sector {
+	if s.outside(io) {
 		return // it will fail, and touches nothing
 	}
 	w := underway{id: s.newID(), guest: io.ID, io: *io}
@@ -236,6 +236,27 @@ func (s *Source) Write(io *model.IO, out *model.Effects) {
 	}
 	e := out.Add(model.EffectShipKeep, s.vm)
 	e.ID, e.IO = w.id, *io
+}
+
+func (s *Source) outside(io *model.IO) bool {
+	end := uint64(s.cfg.Extents) * uint64(s.cfg.ExtentSectors)
+	return io.Count == 0 || io.Sector >= end || uint64(io.Count) > end-io.Sector
+}
+
+// WriteUnkept is Write for a runner that has no memory left for the data. The write's extents are read again instead.
+func (s *Source) WriteUnkept(io *model.IO, out *model.Effects) {
+	if !s.outside(io) {
+		s.Underway(io)
+		s.sayOverflow(out)
+	}
+}
+
+// sayOverflow tells people that writes are given up, once until the copy has caught up.
+func (s *Source) sayOverflow(out *model.Effects) {
+	if !s.overflow {
+		s.overflow = true
+		out.Notify(model.NoticeOverflow, s.vm, s.target).Gen = s.gen
+	}
 }
 
 // Underway tells of a write that the guest asked for before the source was made, and that is not completed. Reading an
@@ -305,10 +326,7 @@ func (s *Source) lack(first, last uint32) {
 func (s *Source) append(w *underway, out *model.Effects) {
 	if s.queue.full() {
 		s.giveUp(s.sent, out)
-		if !s.overflow {
-			s.overflow = true
-			out.Notify(model.NoticeOverflow, s.vm, s.target).Gen = s.gen
-		}
+		s.sayOverflow(out)
 		if s.lacksAny(w.first, w.last) {
 			s.lack(w.first, w.last)
 			out.Add(model.EffectShipDrop, s.vm).ID = w.id

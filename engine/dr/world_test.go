@@ -52,6 +52,8 @@ type packet struct {
 // world is a naive model. It has a guest whose completed writes make a list of disks, one for each prefix. The source
 // is beside it on member 1 (or 2, after a promotion), and the target on member 3.
 type world struct {
+	noMemory bool // the runner cannot keep the data of writes
+
 	t                      require.TestingT
 	ft                     bool
 	now                    model.Time
@@ -248,7 +250,11 @@ func (w *world) request(sector, count int) bool {
 		w.marks.Set(x)
 	}
 	w.writes = append(w.writes, wr)
-	w.src.Write(&wr.io, &w.out)
+	if w.noMemory {
+		w.src.WriteUnkept(&wr.io, &w.out)
+	} else {
+		w.src.Write(&wr.io, &w.out)
+	}
 	w.perform(1)
 	return true
 }

@@ -68,7 +68,7 @@ const (
 	// EffectTrust.
 	EventOpened
 	// EventRequest: the guest of VM asks IO of its disk. Not before the instance was started, or
-	// adopted, in this life.
+	// adopted, in this life. FlagFull: the runner has no memory for an EffectShipKeep of this write.
 	EventRequest
 	// EventDisk: the disk operation ID of VM has finished; FlagError: it failed. Of an EffectExtentSum, Sum is the sum, and
 	// FlagUnsure says that the copy does not know of each part what was written there. Of a read that failed it says that no other copy is

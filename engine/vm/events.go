@@ -14,7 +14,7 @@ func (v *VM) Event(ev *model.Event) (changed bool) {
 	gen := v.instance.gen
 	switch ev.Kind {
 	case model.EventRequest:
-		v.request(&ev.IO)
+		v.request(&ev.IO, ev.Flags)
 	case model.EventDisk:
 		v.diskDone(ev)
 	case model.EventIntent:
@@ -77,11 +77,11 @@ func (v *VM) happened(ev *model.Event) {
 }
 
 // request takes what the guest asks of its disk.
-func (v *VM) request(io *model.IO) {
+func (v *VM) request(io *model.IO, flags model.Flags) {
 	switch m, r := v.disk.mirror, v.storage.requests; {
 	case m != nil && m.Pending(io.ID): // told of again when the instance was taken over
 	case m != nil:
-		v.shipping.request(io, v.instance.gen)
+		v.shipping.request(io, flags, v.instance.gen)
 		v.disk.request(io)
 		v.pairing.request(io)
 	case r != nil:

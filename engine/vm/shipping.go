@@ -71,11 +71,15 @@ func (s *shipping) current(gen model.Gen) *dr.Source {
 }
 
 // request takes a guest's request before the mirror does.
-func (s *shipping) request(io *model.IO, gen model.Gen) {
+func (s *shipping) request(io *model.IO, flags model.Flags, gen model.Gen) {
 	if io.Op != model.OpWrite {
 		return
 	}
-	if o := s.current(gen); o != nil {
+	switch o := s.current(gen); {
+	case o == nil:
+	case flags.Has(model.FlagFull):
+		o.WriteUnkept(io, s.out())
+	default:
 		o.Write(io, s.out())
 	}
 }
