@@ -37,6 +37,9 @@ type Place struct {
 	// Failed says that the disks refused something since they were opened last: one that takes no writes does not open. It
 	// must not be said while somebody else writes to them.
 	Failed bool
+	// Supersedes is the latest generation whose copy may be taken over although the wanted one is of an earlier generation, as a recovery
+	// copy is. Its data stays, and all of it counts as different from the other one.
+	Supersedes model.Gen
 	// Promises is a file on another device than the copy, if there is one, that remembers what the copy promised.
 	Promises string
 	// Mounted is a file on another device, too, that remembers whether the copies have a file system of their own; empty: nobody asks.
@@ -228,7 +231,7 @@ func (c *Copy) openMarks(p Place) error {
 	}
 	if err == nil {
 		found := m.Head()
-		if err = c.replaces(&found); err == nil {
+		if err = c.replaces(&found, p.Supersedes); err == nil {
 			err = m.Detach()
 		} else {
 			return errors.Join(err, m.Close())
@@ -253,11 +256,11 @@ func (c *Copy) openMarks(p Place) error {
 }
 
 // replaces returns why a new copy must not take the place of the one that was found, or nil.
-func (c *Copy) replaces(found *marks.Head) error {
+func (c *Copy) replaces(found *marks.Head, supersedes model.Gen) error {
 	switch want := &c.head; {
 	case found.Pool != want.Pool || found.Name != want.Name || found.VM != want.VM:
 		return fmt.Errorf("%w: VM %s (%d) of the pool %s", ErrOther, found.Name, found.VM, found.Pool)
-	case found.Made > want.Made:
+	case found.Made > max(want.Made, supersedes):
 		return fmt.Errorf("%w: %v, not %v", ErrLater, found.Made, want.Made)
 	case found.Made == want.Made:
 		return fmt.Errorf("%w: of %v bytes, not of %v", ErrOther, found.Sizes(), want.Sizes())

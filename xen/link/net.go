@@ -4,6 +4,7 @@
 //	Net ──────┤
 //	          ├── data: a connection for each direction, for messages that carry a guest's data, so that no other one waits behind them
 //	          ├── streams: a connection of its own for whatever is large, so that no message waits behind it
+//	          ├── recovery streams: a connection for each VM whose writes go to a recovery copy
 //	          ├── questions: a short conversation about what only the other one knows
 //	          └── joins: the one conversation with a machine that is no member yet
 //
@@ -44,12 +45,15 @@ const (
 	protocolSealed   = "holdfast-data/3"     // see sealed; the numbers 2 and 4 are retired
 	protocolData     = "holdfast-data/1"     // in TLS records
 	protocolStream   = "holdfast-stream/1"
+	protocolRecovery = "holdfast-recovery/1"
 	protocolQuestion = "holdfast-question/1"
 	protocolJoin     = "holdfast-join/1"
 )
 
 // accepted are the protocols that a listener speaks, the preferred version first.
-var accepted = []string{protocolBothWays, protocolMessages, protocolSealed, protocolData, protocolStream, protocolQuestion, protocolJoin}
+var accepted = []string{
+	protocolBothWays, protocolMessages, protocolSealed, protocolData, protocolStream, protocolRecovery, protocolQuestion, protocolJoin,
+}
 
 // Member is who can be talked with.
 type Member struct {
@@ -79,6 +83,8 @@ type Config struct {
 	Readers *turns.Group
 	// Stream takes a connection that a member opened, and closes it.
 	Stream func(from model.NodeID, conn net.Conn)
+	// Recovery takes a connection from DialRecovery, and closes it; nil: such connections are closed at once.
+	Recovery func(link model.Link, from model.NodeID, conn net.Conn)
 	// Question takes a connection on which a member asks something, and closes it.
 	Question func(from model.NodeID, conn net.Conn)
 	// Stranger is told, again and again while it lasts, that somebody has a key that is not the expected one. He
@@ -263,6 +269,12 @@ func (n *Net) accept(link model.Link, raw net.Conn) {
 	switch conn.ConnectionState().NegotiatedProtocol {
 	case protocolStream:
 		n.cfg.Stream(from, conn)
+	case protocolRecovery:
+		if n.cfg.Recovery == nil {
+			_ = stream{conn}.Close()
+			return
+		}
+		n.cfg.Recovery(link, from, stream{conn})
 	case protocolQuestion:
 		n.cfg.Question(from, conn)
 	case protocolSealed, protocolData:
@@ -277,13 +289,22 @@ func (n *Net) accept(link model.Link, raw net.Conn) {
 
 // Dial opens a stream to a member.
 func (n *Net) Dial(ctx context.Context, to model.NodeID, link model.Link) (net.Conn, error) {
+	return n.dialStream(ctx, to, link, protocolStream)
+}
+
+// DialRecovery opens a stream to the member that has a recovery copy.
+func (n *Net) DialRecovery(ctx context.Context, to model.NodeID, link model.Link) (net.Conn, error) {
+	return n.dialStream(ctx, to, link, protocolRecovery)
+}
+
+func (n *Net) dialStream(ctx context.Context, to model.NodeID, link model.Link, protocol string) (net.Conn, error) {
 	n.mu.Lock()
 	address := n.addresses(to)[link]
 	n.mu.Unlock()
 	if address == "" {
 		return nil, fmt.Errorf("member %d has no address on %v", to, link)
 	}
-	conn, err := n.dial(ctx, route{to: to, link: link}, address, protocolStream)
+	conn, err := n.dial(ctx, route{to: to, link: link}, address, protocol)
 	if err != nil {
 		return nil, err
 	}

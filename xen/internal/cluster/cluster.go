@@ -52,6 +52,8 @@ type Config struct {
 	Message func(model.Link, *model.Message)
 	// Stream is called outside the loop with a connection that a member opened. It closes the connection.
 	Stream func(model.NodeID, net.Conn)
+	// Recovery is like Stream for a connection with writes for a recovery copy. deliver takes its messages, as if a link had brought them.
+	Recovery func(from model.NodeID, conn net.Conn, deliver func(*model.Message))
 }
 
 // Cluster is this member's side of its relations with the others.
@@ -87,7 +89,7 @@ func Open(cfg Config) (*Cluster, error) {
 		Silence: cfg.Silence, Poll: cfg.Poll, Network: cfg.Network, Cable: cfg.Cable,
 		Takeover: timing.SuspectAfter + time.Duration(timing.Far)*timing.Heartbeat, // distant members send fewer heartbeats
 
-		Message: c.receive, Stream: cfg.Stream, Question: c.serve, Join: c.join,
+		Message: c.receive, Stream: cfg.Stream, Question: c.serve, Join: c.join, Recovery: c.serveRecovery,
 		Clone:   func(of model.NodeID, r link.Refusal) { n.Post(func() { c.sawClone(of, r) }) },
 		Refused: func(by model.NodeID, r link.Refusal) { n.Post(func() { c.wasRefused(by, r) }) },
 		Stranger: func(l model.Link, of model.NodeID, address string, reason error) {
@@ -127,6 +129,10 @@ func (c *Cluster) receive(l model.Link, m *model.Message, _ bool) {
 			c.cfg.Message(l, m)
 		}
 	})
+}
+
+func (c *Cluster) serveRecovery(l model.Link, from model.NodeID, conn net.Conn) {
+	c.cfg.Recovery(from, conn, func(m *model.Message) { c.receive(l, m, false) })
 }
 
 // ToDo returns what an operator has to do about strangers, clocks and missing links.
