@@ -30,6 +30,7 @@ func Run(ctx context.Context, cfg Config) error {
 		return err
 	}
 	go d.guests.Run()
+	go d.manager.CleanUpImports()
 	go d.cluster.Run()
 	go d.inventory.Run()
 	go d.status.Run()

@@ -13,7 +13,7 @@ import (
 
 // parts lists the packages below xen/internal that each part of the daemon may import. docs/dev/daemon.md draws them.
 var parts = map[string]string{
-	"manage":     "status inventory cluster guest volume toolstack breakpoint events node",
+	"manage":     "status inventory cluster guest volume staging toolstack breakpoint metrics events node",
 	"status":     "rpo inventory cluster guest guestnet volume metrics events node",
 	"inventory":  "cluster guest volume toolstack events node",
 	"rpo":        "cluster node",
@@ -25,6 +25,7 @@ var parts = map[string]string{
 	"guestnet":   "vmenv events node worker",
 	"toolstack":  "events vlan",
 	"vmenv":      "breakpoint metrics events node",
+	"staging":    "",
 	"breakpoint": "",
 	"metrics":    "",
 	"events":     "node worker",

@@ -11,6 +11,9 @@ import (
 // ErrNotMounted is wrapped when the file system with the copies is not there. Copies made anew in its place would fill the system disk.
 var ErrNotMounted = errors.New("its file system is not mounted")
 
+// CheckMounted fails with ErrNotMounted if new files in the folder with all copies would end up on the wrong file system.
+func (p Place) CheckMounted() error { return p.mounted() }
+
 // mounted checks that the folder in which the copy's own is lies on a file system other than the host's first one, if it ever did. The file that remembers this has
 // the folder's path.
 func (p Place) mounted() error {

@@ -42,7 +42,7 @@ func confirm(r request, p *plan) error {
 
 // doWithoutConfig runs a protect command whose principal is no administrator, without ever inspecting its configuration. A
 // configuration names disks, kernels, scripts and device models that the toolstack opens or runs as root, so whoever can supply one
-// is root on every host. Protect.Config is the only field of a command that holds a definition, a path or a device.
+// is root on every host. Other commands that hold a definition, a path or a device call requireAdmin.
 func (m *Manager) doWithoutConfig(ctx context.Context, r request) (*v1.DoResponse, error) {
 	protect := r.GetProtect()
 	denied := func(text, next string) (*v1.DoResponse, error) {

@@ -30,6 +30,8 @@ func (m *Manager) inspect(ctx context.Context, r request) (planner, error) {
 	switch r.Order.(type) {
 	case *v1.DoRequest_Protect:
 		return m.inspectProtect(ctx, r)
+	case *v1.DoRequest_ImportVm:
+		return m.inspectImport(ctx, r)
 	case *v1.DoRequest_Forget:
 		m.checkCopies(ctx, r.GetForget().GetVm())
 		return m.planForget, nil

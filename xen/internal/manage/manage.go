@@ -15,7 +15,7 @@
 //
 // The node's loop owns all state of the package, and nothing that runs there touches a file, a device, the hypervisor or the network.
 //
-// The wiring calls New before it starts the node.
+// The wiring calls New before it starts the node, and runs CleanUpImports in a goroutine.
 package manage
 
 import (
@@ -35,6 +35,7 @@ import (
 	"holdfast/xen/internal/events"
 	"holdfast/xen/internal/guest"
 	"holdfast/xen/internal/inventory"
+	"holdfast/xen/internal/metrics"
 	"holdfast/xen/internal/node"
 	"holdfast/xen/internal/status"
 	"holdfast/xen/internal/toolstack"
@@ -46,6 +47,7 @@ import (
 type Config struct {
 	Node        *node.Node
 	Events      *events.Log
+	Metrics     *metrics.Set
 	Breakpoints *breakpoint.Set
 	Toolstack   toolstack.Toolstack
 	Hypervisor  hypervisor.Hypervisor // nil on a witness
@@ -67,6 +69,8 @@ type Manager struct {
 	operations  []*operation // the most recent ones, the newest last
 	vmIDsTried  int          // by newVMID
 	untilBootAt time.Time    // when an operation was last recorded as ending with the next boot
+
+	imports imports
 }
 
 var _ api.Member = (*Manager)(nil)
@@ -74,6 +78,7 @@ var _ api.Member = (*Manager)(nil)
 // New returns a Manager, and registers it with the node and the cluster.
 func New(cfg Config) *Manager {
 	m := &Manager{cfg: cfg, node: cfg.Node}
+	m.imports.created = make(chan struct{}, 1)
 	cfg.Node.OnNotice(m.notice)
 	cfg.Cluster.OnRegister(m.afterBoot)
 	return m

@@ -27,6 +27,7 @@ const (
 	DocumentLeavers          = 3
 	DocumentStaleDisks       = 4
 	DocumentFailureDetection = 5
+	DocumentImportBarrier    = 7
 )
 
 // MemberDocument says where a member is reached, and what it runs guests with.

@@ -28,6 +28,8 @@ type Toolstack interface {
 	// Complete returns the definition of a Spec from Parse, with everything pinned that the toolstack would choose anew for each
 	// domain: a twin must be the same machine. The values are those of the running guest, if there is one.
 	Complete(*Spec) hypervisor.Definition
+	// Relocate returns the configuration of the same guest on new disks. It fails for a name that is unsafe in a path.
+	Relocate(config string, to Relocation) (string, error)
 	// Diff returns the names of the settings in which a given configuration differs from a stored one, apart from what Complete
 	// added. It fails if the given one cannot be read, and returns nothing if there is nothing to compare.
 	Diff(stored, given string) ([]string, error)
