@@ -10,9 +10,10 @@ import (
 // keepLease does what is due for the lease of this host, if it is a home of VMs on shared storage.
 func (n *Node) keepLease() {
 	n.recount()
-	if n.needs.Home == 0 {
+	if n.needs.Home == 0 && !n.leaseUnused { // after the last such VM, the watchdog has yet to be stopped
 		return
 	}
+	n.leaseUnused = false
 	want, risk := n.needs.Want > 0, n.needs.Risk > 0
 	n.lease.Tick(n.now, want, risk, &n.out)
 	round, asking := n.lease.Asking()

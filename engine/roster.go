@@ -18,6 +18,8 @@ type roster struct {
 	needs   vm.Needs            // of all
 	erased  map[model.VMID]bool // the VMs whose copy this life has had erased
 	dropped bool                // a VM is not at home here any more
+
+	leaseUnused bool // a VM on shared storage was forgotten, and nothing of it is left here
 }
 
 // tenant is a VM in the roster.
@@ -158,6 +160,9 @@ func (n *Node) letGo() {
 	for _, p := range n.pool.Forgotten() {
 		if t := n.vm(p.VM); t != nil && n.forgotten(t) {
 			t.Forgotten()
+			if needs := t.Needs(); needs.Home > 0 && needs.Risk == 0 {
+				n.leaseUnused = true
+			}
 			n.keepIf(func(other *tenant) bool { return other != t })
 		}
 		if n.incarnation != 0 && n.past[p.VM] < p.Gen {

@@ -43,6 +43,7 @@ func (v *VM) happened(ev *model.Event) {
 		}
 		v.instance.found(ev.Gen)
 		v.storage.found()
+		v.storage.takenIn = ev.Gen == 0
 	case model.EventStarted:
 		v.started(ev)
 	case model.EventDied:

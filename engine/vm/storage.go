@@ -24,6 +24,8 @@ type storage struct {
 	settled   bool      // nothing of an instance is left here, by the runner's word
 	ending    uint64    // the EffectDestroy that is not answered; 0: none
 	mineSince model.Gen // generation since which nobody but this host has changed the VM
+	createdIn model.Gen // generation in which this host created the VM; 0: it did not
+	takenIn   bool      // the instance was running before the pool had the VM
 	claim     lease.Claim
 
 	away       bool       // the other home should run the VM
@@ -38,6 +40,9 @@ type storage struct {
 // this host has changed the VM, and only in order to keep it. Lives of its daemon that died one after the other each
 // asked for a generation. An override that found the known configuration changes nothing about that.
 func (s *storage) follow(next *pool.Config) {
+	if next.Cause == pool.KindCreate && next.By == s.Self {
+		s.createdIn = next.Gen
+	}
 	kept := next.By == s.Self && (next.Cause == pool.KindBump || next.Cause == pool.KindStart)
 	switch {
 	case next.Cause == pool.KindOverride && next.Gen == s.cfg.Gen.In(next.Gen.Era()):
@@ -50,17 +55,19 @@ func (s *storage) follow(next *pool.Config) {
 }
 
 // byRight reports whether no other host was given the VM since an instance of the generation gen was started here. That
-// is so in three cases:
+// is so in four cases:
 //
 //   - gen is the present generation.
 //   - Since gen only this host changed the VM.
 //   - An override found the VM in gen.
+//   - The instance is older than the VM, which this host created for it and has kept since.
 func (s *storage) byRight(gen model.Gen) bool {
 	if s.cfg.Gen == 0 || !s.isPrimary() {
 		return false
 	}
 	found := s.cfg.Cause == pool.KindOverride && s.cfg.Gen == gen.In(s.cfg.Gen.Era())
-	return found || gen <= s.cfg.Gen && gen >= s.mineSince
+	takenIn := gen == 0 && s.takenIn && s.mineSince == s.createdIn
+	return found || takenIn || gen <= s.cfg.Gen && gen >= s.mineSince
 }
 
 // unproven reports whether the other home may still run the VM, which belongs to this host: it was claimed from there.
@@ -70,7 +77,7 @@ func (s *storage) unproven() bool {
 }
 
 // overrule forgets what was decided in a history that is void.
-func (s *storage) overrule() { s.claim, s.said, s.passed = lease.Claim{}, 0, 0 }
+func (s *storage) overrule() { s.claim, s.said, s.passed, s.takenIn = lease.Claim{}, 0, 0, false }
 
 // serve takes the requests of an instance from now on.
 func (s *storage) serve() {
