@@ -33,6 +33,9 @@ type Dom0 struct {
 	model  deviceModel
 	// carried are the tunnels that Drop may find. It is called in each failover, where a search for all possible ones would hold up the guest.
 	carried map[uint32]bool
+
+	watchdog *hypercall.Xen // a handle of its own, so that a renewal waits for no other hypercall
+	records  bootRecords
 }
 
 // Open finds Xen. folder is where configurations are put for the toolstack.
@@ -49,13 +52,21 @@ func Open(folder string) (*Dom0, error) {
 	if err := errors.Join(err, overhear.Sweep()); err != nil { // both are about what an earlier life of the daemon left
 		return nil, errors.Join(err, store.Close(), x.Close())
 	}
-	return &Dom0{xen: x, store: store, tools: toolstack.XL{Store: store}, links: detour.Watch(), folder: folder, carried: carried}, nil
+	h := &Dom0{xen: x, store: store, tools: toolstack.XL{Store: store}, folder: folder, carried: carried}
+	if h.records, err = openBootRecords(folder); err == nil {
+		h.watchdog, err = hypercall.Open()
+	}
+	if err != nil {
+		return nil, errors.Join(err, store.Close(), x.Close())
+	}
+	h.links = detour.Watch()
+	return h, nil
 }
 
 // Close lets go of everything.
 func (h *Dom0) Close() error {
 	h.links.Close()
-	return errors.Join(h.store.Close(), h.xen.Close())
+	return errors.Join(h.store.Close(), h.xen.Close(), h.watchdog.Close())
 }
 
 // Create has the toolstack make a domain.

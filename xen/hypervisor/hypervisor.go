@@ -33,6 +33,8 @@ type Definition struct {
 	Config string `json:"config"`
 	// Disks are the guest's disks, if the pool keeps them.
 	Disks *Disks `json:"disk,omitempty"`
+	// Shared are its disks instead, if they are on storage that both hosts reach.
+	Shared *SharedDisks `json:"shared,omitempty"`
 }
 
 // Disks are the disks of a guest of which the pool keeps copies. What is stored has the first one's fields beside the others', as it was when a guest

@@ -1,0 +1,139 @@
+package dom0
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"holdfast/xen/disk/device"
+	"holdfast/xen/hypervisor"
+)
+
+// ProbeDisk implements hypervisor.SharedStorage.
+func (*Dom0) ProbeDisk(path string) error {
+	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_DIRECT, 0)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	page, err := unix.Mmap(-1, 0, os.Getpagesize(), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANON) // O_DIRECT needs alignment
+	if err != nil {
+		return err
+	}
+	if _, err = f.Read(page); errors.Is(err, io.EOF) {
+		err = fmt.Errorf("%s is empty, or not connected", path)
+	}
+	return errors.Join(err, unix.Munmap(page))
+}
+
+// InvalidateDisk implements hypervisor.SharedStorage. Dirty pages are written first.
+func (*Dom0) InvalidateDisk(path string) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	switch {
+	case err != nil:
+	case info.Mode()&fs.ModeDevice != 0:
+		err = unix.IoctlSetInt(int(f.Fd()), unix.BLKFLSBUF, 0)
+	default:
+		err = errors.Join(f.Sync(), unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED))
+	}
+	if err != nil {
+		return fmt.Errorf("drop the page cache of %s: %w", path, err)
+	}
+	return nil
+}
+
+// IdentifyDisk implements hypervisor.SharedStorage.
+func (*Dom0) IdentifyDisk(path string) (id hypervisor.DiskIdentity, err error) {
+	var s unix.Stat_t
+	if err := unix.Stat(path, &s); err != nil {
+		return id, &fs.PathError{Op: "stat", Path: path, Err: err}
+	}
+	number := func(device uint64) string { return fmt.Sprintf("%d:%d", unix.Major(device), unix.Minor(device)) }
+	if s.Mode&unix.S_IFMT == unix.S_IFBLK {
+		id = identifyDevice("/sys/dev/block/" + number(s.Rdev))
+	} else {
+		mounts, err := os.ReadFile("/proc/self/mountinfo")
+		if err != nil {
+			return id, err
+		}
+		id = identifyFile(string(mounts), number(s.Dev), s.Ino)
+	}
+	id.Size, err = device.SizeOf(path)
+	return id, err
+}
+
+// identifyDevice reads the identity of a block device from its folder in sysfs.
+func identifyDevice(folder string) (id hypervisor.DiskIdentity) {
+	folder, err := filepath.EvalSymlinks(folder)
+	if err != nil {
+		return id
+	}
+	read := func(name string) string {
+		text, _ := os.ReadFile(filepath.Join(folder, name)) // which attributes exist depends on the kind of device
+		return strings.TrimSpace(string(text))
+	}
+	switch uuid, wwid, export := read("dm/uuid"), cmp.Or(read("wwid"), read("device/wwid")), read("backend"); {
+	case read("partition") != "":
+		if id = identifyDevice(filepath.Dir(folder)); id.ID != "" {
+			id.ID += " from sector " + read("start")
+		}
+	case strings.HasPrefix(uuid, "mpath-"): // it contains the WWID, and the paths below it come and go
+		id.ID, id.Backing = uuid, uuid
+	case uuid != "":
+		id.ID, id.Backing = uuid, backingOf(folder)
+	case strings.HasPrefix(wwid, "naa.") || strings.HasPrefix(wwid, "eui.") || strings.HasPrefix(wwid, "uuid."):
+		id.ID, id.Backing = wwid, wwid
+	case wwid != "": // made of a model and a serial number, which emulated disks repeat
+		id.ID = wwid
+	case export != "": // the identifier that an NBD client was given
+		id.ID, id.Backing = "nbd "+export, "nbd "+export
+	}
+	return id
+}
+
+// backingOf names the storage below a mapped device, or returns "" if some of it has no name.
+func backingOf(folder string) string {
+	below, _ := filepath.Glob(filepath.Join(folder, "slaves", "*")) // the pattern is valid
+	var names []string
+	for _, one := range below {
+		name := identifyDevice(one).Backing
+		if name == "" {
+			return ""
+		}
+		names = append(names, name)
+	}
+	slices.Sort(names)
+	return strings.Join(slices.Compact(names), ", ")
+}
+
+// localFileSystems can be mounted by only one host at a time.
+var localFileSystems = []string{"btrfs", "ext2", "ext3", "ext4", "f2fs", "overlay", "ramfs", "rootfs", "tmpfs", "vfat", "xfs", "zfs"}
+
+// identifyFile returns the identity of a file from the text of mountinfo, which proc(5) describes, and the numbers of its device and inode.
+func identifyFile(mounts, device string, inode uint64) (id hypervisor.DiskIdentity) {
+	for line := range strings.Lines(mounts) {
+		head, tail, _ := strings.Cut(line, " - ")
+		mount, system := strings.Fields(head), strings.Fields(tail)
+		if len(mount) < 3 || len(system) < 2 || mount[2] != device {
+			continue
+		}
+		if id.Local = slices.Contains(localFileSystems, system[0]); strings.HasPrefix(system[0], "nfs") {
+			id.ID, id.Backing = "nfs", fmt.Sprintf("inode %d of %s", inode, system[1])
+		}
+		break
+	}
+	return id
+}
