@@ -1683,6 +1683,7 @@ type DoRequest struct {
 	//	*DoRequest_FailBack
 	//	*DoRequest_ShowConfig
 	//	*DoRequest_Configure
+	//	*DoRequest_ProtectShared
 	Order         isDoRequest_Order `protobuf_oneof:"order"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2058,6 +2059,15 @@ func (x *DoRequest) GetConfigure() *Configure {
 	return nil
 }
 
+func (x *DoRequest) GetProtectShared() *Protect {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_ProtectShared); ok {
+			return x.ProtectShared
+		}
+	}
+	return nil
+}
+
 type isDoRequest_Order interface {
 	isDoRequest_Order()
 }
@@ -2190,6 +2200,12 @@ type DoRequest_Configure struct {
 	Configure *Configure `protobuf:"bytes,56,opt,name=configure,proto3,oneof"`
 }
 
+type DoRequest_ProtectShared struct {
+	// Like protect, for a guest whose disks are on storage that both hosts reach. The level must be restart. It lets the watchdog
+	// reset those hosts, so it needs confirm; a dry run returns the warning. With force, disks without an identifier are accepted.
+	ProtectShared *Protect `protobuf:"bytes,50,opt,name=protect_shared,json=protectShared,proto3,oneof"`
+}
+
 func (*DoRequest_Protect) isDoRequest_Order() {}
 
 func (*DoRequest_Start) isDoRequest_Order() {}
@@ -2249,6 +2265,8 @@ func (*DoRequest_FailBack) isDoRequest_Order() {}
 func (*DoRequest_ShowConfig) isDoRequest_Order() {}
 
 func (*DoRequest_Configure) isDoRequest_Order() {}
+
+func (*DoRequest_ProtectShared) isDoRequest_Order() {}
 
 // Set changes the settings of a VM, member or group whose fields are set.
 type Set struct {
@@ -4502,7 +4520,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\aLEAVING\x10\x04\"*\n" +
 	"\x04Link\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02up\x18\x02 \x01(\bR\x02up\"\xcb\x0e\n" +
+	"\x02up\x18\x02 \x01(\bR\x02up\"\x8a\x0f\n" +
 	"\tDoRequest\x12\x19\n" +
 	"\border_id\x18\x01 \x01(\tR\aorderId\x12\x16\n" +
 	"\x06expect\x18\x02 \x01(\tR\x06expect\x12%\n" +
@@ -4546,7 +4564,8 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\tfail_back\x18\" \x01(\v2\x14.holdfast.v1.AboutVMH\x00R\bfailBack\x127\n" +
 	"\vshow_config\x187 \x01(\v2\x14.holdfast.v1.AboutVMH\x00R\n" +
 	"showConfig\x126\n" +
-	"\tconfigure\x188 \x01(\v2\x16.holdfast.v1.ConfigureH\x00R\tconfigureB\a\n" +
+	"\tconfigure\x188 \x01(\v2\x16.holdfast.v1.ConfigureH\x00R\tconfigure\x12=\n" +
+	"\x0eprotect_shared\x182 \x01(\v2\x14.holdfast.v1.ProtectH\x00R\rprotectSharedB\a\n" +
 	"\x05orderB\x13\n" +
 	"\x11_shutdown_seconds\"\xd1\x01\n" +
 	"\x03Set\x12\x12\n" +
@@ -4877,47 +4896,48 @@ var file_holdfast_v1_pool_proto_depIdxs = []int32{
 	45, // 44: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
 	45, // 45: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
 	32, // 46: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
-	57, // 47: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
-	59, // 48: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
-	60, // 49: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
-	61, // 50: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
-	25, // 51: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
-	33, // 52: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
-	43, // 53: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
-	3,  // 54: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
-	44, // 55: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
-	27, // 56: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
-	29, // 57: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
-	34, // 58: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
-	63, // 59: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
-	4,  // 60: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
-	63, // 61: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
-	49, // 62: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
-	12, // 63: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
-	49, // 64: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
-	62, // 65: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
-	58, // 66: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	58, // 67: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	58, // 68: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	11, // 69: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
-	22, // 70: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
-	50, // 71: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
-	52, // 72: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
-	9,  // 73: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
-	5,  // 74: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
-	7,  // 75: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
-	12, // 76: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
-	48, // 77: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
-	51, // 78: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
-	53, // 79: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
-	10, // 80: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
-	6,  // 81: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
-	8,  // 82: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
-	76, // [76:83] is the sub-list for method output_type
-	69, // [69:76] is the sub-list for method input_type
-	69, // [69:69] is the sub-list for extension type_name
-	69, // [69:69] is the sub-list for extension extendee
-	0,  // [0:69] is the sub-list for field type_name
+	41, // 47: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
+	57, // 48: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
+	59, // 49: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
+	60, // 50: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
+	61, // 51: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
+	25, // 52: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
+	33, // 53: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
+	43, // 54: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
+	3,  // 55: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
+	44, // 56: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
+	27, // 57: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
+	29, // 58: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
+	34, // 59: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
+	63, // 60: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
+	4,  // 61: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
+	63, // 62: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
+	49, // 63: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
+	12, // 64: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
+	49, // 65: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
+	62, // 66: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
+	58, // 67: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	58, // 68: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	58, // 69: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	11, // 70: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
+	22, // 71: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
+	50, // 72: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
+	52, // 73: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
+	9,  // 74: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
+	5,  // 75: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
+	7,  // 76: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
+	12, // 77: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
+	48, // 78: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
+	51, // 79: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
+	53, // 80: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
+	10, // 81: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
+	6,  // 82: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
+	8,  // 83: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
+	77, // [77:84] is the sub-list for method output_type
+	70, // [70:77] is the sub-list for method input_type
+	70, // [70:70] is the sub-list for extension type_name
+	70, // [70:70] is the sub-list for extension extendee
+	0,  // [0:70] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_pool_proto_init() }
@@ -4960,6 +4980,7 @@ func file_holdfast_v1_pool_proto_init() {
 		(*DoRequest_FailBack)(nil),
 		(*DoRequest_ShowConfig)(nil),
 		(*DoRequest_Configure)(nil),
+		(*DoRequest_ProtectShared)(nil),
 	}
 	file_holdfast_v1_pool_proto_msgTypes[18].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[27].OneofWrappers = []any{}
