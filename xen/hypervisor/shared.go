@@ -76,3 +76,15 @@ type Watchdog interface {
 
 // ErrNoTimer is returned when all timers of a Watchdog are in use.
 var ErrNoTimer = errors.New("no watchdog timer is free")
+
+// SharedReport says whether a member is fit for a guest on shared storage. The daemon makes it, not the hypervisor.
+type SharedReport struct {
+	// TooSlow is empty unless the member detects failures too slowly for the lease, and then says so.
+	TooSlow string `json:"tooSlow,omitempty"`
+	// Unfit is why the member could not run the guest, or empty.
+	Unfit string `json:"unfit,omitempty"`
+	// Runs means that it has a domain with the guest's name.
+	Runs bool `json:"runs,omitempty"`
+	// Disks are what it has at the paths of the guest's disks, unless it is unfit.
+	Disks []DiskIdentity `json:"disks,omitempty"`
+}
