@@ -49,6 +49,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.vm }} has not been protected at its level for 30 minutes, and is not recovering. Run holdfast status on a member."
+      - alert: HoldfastRecoveryCopyLate
+        expr: max by (pool, vm) (holdfast_vm_recovery_point_age_seconds) > max by (pool, vm) (holdfast_vm_recovery_point_target_seconds)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The recovery copy of {{ $labels.vm }} is older than its target, or not complete yet. Check the link to its site. Run holdfast status {{ $labels.vm }} on a member."
       - alert: HoldfastMemberSilent
         expr: max by (pool, member) (holdfast_member_heard) == 0 unless on (pool, member) max by (pool, member) (holdfast_member_maintenance) == 1
         for: 2m

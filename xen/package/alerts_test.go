@@ -52,6 +52,9 @@ func TestAlertsUseMetricsThatExist(t *testing.T) {
 
 	labels := map[string]string{ // what is wrong in no pool of a test
 		"holdfast_out_of_service": "pool,component,host",
+		// This pool has no recovery copy. TestSiteLoss in cmd/holdfast/operate reads these two.
+		"holdfast_vm_recovery_point_age_seconds":    "pool,vm,host",
+		"holdfast_vm_recovery_point_target_seconds": "pool,vm,host",
 	}
 	for _, found := range sample.FindAllStringSubmatch(text+there, -1) {
 		for _, l := range label.FindAllStringSubmatch(found[2], -1) {

@@ -43,7 +43,7 @@ type goal func(s *v1.StatusResponse) (done bool, text string)
 func (o *ordering) order(ctx context.Context, r *v1.DoRequest, until goal) error {
 	ctx, cancel := o.limited(ctx)
 	defer cancel()
-	o.vm = cmp.Or(r.GetStart().GetVm(), r.GetProtect().GetVm(), r.GetGrow().GetVm(), r.GetKeepCopy().GetVm())
+	o.vm = cmp.Or(o.vm, r.GetStart().GetVm(), r.GetProtect().GetVm(), r.GetGrow().GetVm(), r.GetKeepCopy().GetVm())
 	o.protects = r.GetProtect() != nil
 	answer, err := o.give(ctx, r)
 	if err != nil {

@@ -102,7 +102,7 @@ func (o *ordering) risk(ctx context.Context, r *v1.DoRequest, name, confirm stri
 		return o.failed(ctx, err)
 	}
 	if answer.Msg.State != v1.DoResponse_POSSIBLE {
-		return o.end(answer.Msg)
+		return o.finish(ctx, answer.Msg, nil)
 	}
 	if r.Confirm, err = o.confirm(name, confirm, answer.Msg.Text); err != nil {
 		return err

@@ -130,7 +130,7 @@ func only(s *v1.StatusResponse, name string, code int) (int, error) {
 		if all = append(all, m.Name); m.Name == name {
 			var here []*v1.VM
 			for _, v := range s.Vms {
-				if v.RunsOn == name || v.OtherCopy == name {
+				if v.RunsOn == name || v.OtherCopy == name || v.RecoveryCopy == name {
 					here = append(here, v)
 				}
 			}
@@ -169,7 +169,7 @@ func (a *asking) print(s *v1.StatusResponse, whole bool) {
 	}
 	vms := [][]string{{"VM", "LEVEL", "RUNS ON", "OTHER COPY", "STATE", "NOTE"}}
 	for _, v := range s.Vms {
-		vms = append(vms, []string{v.Name, v.Level, host(v), copyOf(v), stateOf(v), note(v)})
+		vms = append(vms, []string{v.Name, v.Level, host(v), copyOf(v), stateOf(v), withRecoveryNote(note(v), v)})
 	}
 	a.table(vms)
 	if !whole && len(s.Vms) == 1 {
@@ -178,6 +178,7 @@ func (a *asking) print(s *v1.StatusResponse, whole bool) {
 			disks = append(disks, []string{cmp.Or(d.Name, "-"), size(d.Bytes)})
 		}
 		a.table(disks)
+		a.printRecovery(s.Vms[0])
 		a.printCost(s.Vms[0])
 	}
 	members := [][]string{{"MEMBER", "ROLE", "STATE", "A1", "A2", "MGMT", "MEMORY FREE", "VERSION", "NOTE"}}

@@ -35,7 +35,9 @@ func (r *reporter) reportDecisions() {
 		return
 	}
 	for _, c := range state.VMs() {
-		if old := before.vms[c.VM]; c != old && c.Primary != r.node.Self() {
+		old := before.vms[c.VM]
+		r.reportRecovery(&old, &c)
+		if c != old && c.Primary != r.node.Self() {
 			r.reportChange(&old, &c)
 		}
 	}

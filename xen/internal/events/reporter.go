@@ -62,6 +62,10 @@ func (r *reporter) report(notice *model.Notice) {
 		t = witnessSuspected
 	case notice.Kind == model.NoticeSuspected && members.Maintenance.Has(notice.Node):
 		t = maintainedSuspected
+	case notice.Kind == model.NoticeRecoveryLate && r.makesFirstCopy(notice.VM):
+		t = firstCopy
+	case notice.Kind == model.NoticeExposed && !n.Pool().VM(notice.VM).Former.Empty():
+		t = exposedAfterFailOver
 	}
 	s := subject{node: cmp.Or(n.MemberName(notice.Node), n.SelfName()), self: n.SelfName(), link: notice.Link.String(), detail: Named(n, notice.Detail)}
 	if notice.VM != 0 {

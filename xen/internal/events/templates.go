@@ -106,12 +106,12 @@ var templates = map[model.NoticeKind]template{
 	model.NoticeReset:     {Warning, "The watchdog reset {node} because it could not reach the pool."},
 
 	model.NoticeRecoveryPoint: {Normal, "The recovery copy of {vm} on {node} meets its recovery point objective."},
-	model.NoticeRecoveryLate:  {Warning, "The recovery copy of {vm} on {node} is too far behind: {detail}. Check the link to it."},
+	model.NoticeRecoveryLate:  {Warning, "The recovery copy of {vm} on {node} is older than its target, so a fail-over would lose more than planned. Check the link to {node}, its disk, and the bandwidth limit."},
 	model.NoticeOverflow:      {Detail, "{vm} writes faster than the link to its recovery copy on {node} can carry."},
-	model.NoticeFailedOver:    {Critical, "An operator started {vm} on {node} from its recovery copy."},
+	model.NoticeFailedOver:    {Critical, "An operator started {vm} on {node} from its recovery copy. The writes that this copy lacked are lost."},
 	model.NoticeFailedBack:    {Normal, "{vm} has failed back to its own hosts and runs on {node}."},
 	model.NoticeTested:        {Normal, "The recovery copy of {vm} on {node} passed its test."},
-	model.NoticeTestFailed:    {Warning, "The recovery copy of {vm} on {node} failed its test. Create it again."},
+	model.NoticeTestFailed:    {Warning, "The recovery copy of {vm} on {node} failed its test, so a fail-over may not work. The events on {node} say why."},
 }
 
 // witnessSuspected replaces NoticeSuspected for a member that has no VMs.

@@ -154,6 +154,8 @@ func (m *Manager) recoveryHost(p *plan, c *pool.Config, add *v1.AddRecovery) (ho
 	case c.Recovery != model.NoNode && host != c.Recovery:
 		text := fmt.Sprintf("%s already has a recovery copy, on %s. Remove that one first.", p.vm, m.node.MemberName(c.Recovery))
 		err = refuse(model.CodeRecoveryCopy, text, api.Command("recovery", "remove", p.vm))
+	case c.Shared:
+		err = refuse(model.CodeSharedStorage, p.vm+" is on shared storage, which Holdfast does not copy. Use the storage's own replication.", "")
 	case c.Level == model.LevelNone:
 		err = refuse(model.CodeInvalid, p.vm+" has level none. Protect it first.", api.Command("protect", p.vm, "ha"))
 	}
@@ -200,7 +202,7 @@ func (m *Manager) admitRecovery(p *plan, c *pool.Config, bridges *v1.BridgeMap, 
 	if err == nil {
 		err = cmp.Or(checkBridgeMap(spec, bridges.GetNames()), checkRecoveryHost(spec, h))
 	}
-	if err == nil && first && !c.Shared { // the engine refuses shared storage
+	if err == nil && first {
 		err = cmp.Or(checkHasDisks(definition), checkDiskSpace(spec, h))
 	}
 	if err != nil {

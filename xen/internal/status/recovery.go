@@ -80,7 +80,7 @@ func (w *view) siteLost(c *pool.Config, r *v1.Recovery) bool {
 
 func (w *view) failOverAdvice(c *pool.Config, r *v1.Recovery) string {
 	n := w.node
-	return fmt.Sprintf("%s is unreachable with %s. %s If its site is lost: %s",
+	return fmt.Sprintf("%s cannot be reached on %s. %s If its site is lost: %s",
 		n.VMName(c.VM), n.MemberName(c.Primary), w.DescribeRecoveryPoint(c, r), w.FailOverCommands(c))
 }
 

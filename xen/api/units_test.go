@@ -1,0 +1,19 @@
+package api
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestAgeRoundsUp(t *testing.T) {
+	for ms, want := range map[uint64]string{0: "0.0s", 201: "0.3s", 9900: "9.9s", 9901: "10s", 3_600_001: "1h0m1s"} {
+		require.Equal(t, want, Age(ms))
+	}
+}
+
+func TestBitRate(t *testing.T) {
+	for bits, want := range map[uint64]string{500: "500bit", 64e3: "64kbit", 20e6: "20Mbit", 1_100_000_000: "1.1Gbit"} {
+		require.Equal(t, want, BitRate(bits))
+	}
+}

@@ -1,0 +1,39 @@
+package events
+
+import (
+	"holdfast/engine/dr"
+	"holdfast/engine/model"
+	"holdfast/engine/pool"
+)
+
+// firstCopy replaces NoticeRecoveryLate while a new copy is being made: it cannot be within its target yet.
+var firstCopy = template{Normal, "The first copy of {vm} to its recovery host {node} is in progress. Until it is complete, {vm} cannot be started there."}
+
+// exposedAfterFailOver replaces NoticeExposed for a VM that has no second host to resync to.
+var exposedAfterFailOver = template{Warning, "{vm} has no second host at its recovery site, and stops if {node} fails."}
+
+// makesFirstCopy reports whether this host is sending a VM's disks to a recovery copy that has no point yet.
+func (r *reporter) makesFirstCopy(vm model.VMID) bool {
+	point, running := r.node.RecoveryPoint(vm)
+	return running && point.State == dr.Copying && point.Point == 0
+}
+
+// reportRecovery reports what a decision means for a VM's recovery copy. Every member does, because one site may be unreachable.
+func (r *reporter) reportRecovery(old, c *pool.Config) {
+	n := r.node
+	vm := n.VMName(c.VM)
+	switch {
+	case old.Gen == 0 || old.Recovery == c.Recovery:
+	case old.Recovery == model.NoNode:
+		host := n.MemberName(c.Recovery)
+		r.cfg.Log.Say(Normal, "recovery-added", vm, host, "%s is getting a recovery copy on %s.", vm, host)
+	case c.Recovery == model.NoNode:
+		host := n.MemberName(old.Recovery)
+		r.cfg.Log.Say(Normal, "recovery-removed", vm, host, "%s no longer has a recovery copy on %s.", vm, host)
+	// The host that carried out a fail-over or a fail-back has the engine's notice.
+	case c.Cause == pool.KindFailOver && c.Primary != n.Self():
+		r.report(&model.Notice{Kind: model.NoticeFailedOver, VM: c.VM, Node: c.Primary})
+	case c.Cause == pool.KindFailBack && old.Primary != n.Self():
+		r.report(&model.Notice{Kind: model.NoticeFailedBack, VM: c.VM, Node: c.Primary})
+	}
+}
