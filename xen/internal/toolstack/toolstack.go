@@ -33,6 +33,12 @@ type Toolstack interface {
 	// Diff returns the names of the settings in which a given configuration differs from a stored one, apart from what Complete
 	// added. It fails if the given one cannot be read, and returns nothing if there is nothing to compare.
 	Diff(stored, given string) ([]string, error)
+	// Edit returns a configuration with some changes, and all else as it was. A new NIC gets a MAC address.
+	Edit(config string, e Edit) (string, error)
+	// Inherit returns a configuration that is to replace another one, with the UUID, MAC addresses and VLANs of that where it has none.
+	Inherit(config, replaced string) (string, error)
+	// Redact returns the settings of a configuration, without its comments and without the values that may be secret.
+	Redact(config string) string
 	// RenameBridges returns a definition in which the NICs on the bridges that are keys of names are on the corresponding values.
 	RenameBridges(d hypervisor.Definition, names map[string]string) hypervisor.Definition
 }
