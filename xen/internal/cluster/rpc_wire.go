@@ -117,4 +117,6 @@ type HomeState struct {
 	Changed  bool  `json:"changed,omitempty"`
 	// Released is the folder to which forget would move the disks that the host created.
 	Released string `json:"released,omitempty"`
+	// Removed is the folder in which it keeps those of them that are removed from the guest.
+	Removed string `json:"removed,omitempty"`
 }

@@ -37,6 +37,9 @@ func (v *VM) destroy(then func()) {
 				v.remove(&i.domain)
 			})
 		}
+		if v.outdated {
+			v.followDefinition()
+		}
 		then()
 	}
 	if i != nil {

@@ -27,14 +27,14 @@ type domain struct {
 }
 
 // create has the toolstack create a paused domain. What is left of it after an error is for remove.
-func (v *VM) create(ctx context.Context, d *domain, metadata hypervisor.Memory) (err error) {
+func (v *VM) create(ctx context.Context, d *domain, definition hypervisor.Definition, metadata hypervisor.Memory) (err error) {
 	var devices []toolstack.Device
 	if v.volume != nil {
 		if devices, err = v.volume.Devices(); err != nil {
 			return err
 		}
 	}
-	created, err := v.cfg.Toolstack.Create(ctx, v.definition, devices, metadata)
+	created, err := v.cfg.Toolstack.Create(ctx, definition, devices, metadata)
 	if err != nil {
 		return err
 	}

@@ -126,11 +126,8 @@ func (h *Host) notice(n *model.Notice) {
 		v.applyShutdownTime()
 	case n.Number == node.DocumentLatencyTarget:
 		v.applyLatencyTarget()
-	case n.Number == node.DocumentDefinition && v.volume != nil:
-		if definition, known := h.cfg.Node.Definition(n.VM); known && definition.Disks != nil {
-			v.dropPrecreated()
-			v.volume.Redefine(definition.Disks)
-		}
+	case n.Number == node.DocumentDefinition:
+		v.followDefinition()
 	}
 }
 

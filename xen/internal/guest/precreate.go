@@ -32,14 +32,14 @@ var errNoWatchdog = errors.New("its disk is shared storage, for which this versi
 
 func (v *VM) precreate() *precreated {
 	ctx, cancel := context.WithTimeout(v.env.Node.Context(), toolstackTimeout)
-	p, c := &precreated{began: time.Now(), cancel: cancel, creation: &creation{}}, v.env.Config()
+	p, c, definition := &precreated{began: time.Now(), cancel: cancel, creation: &creation{}}, v.env.Config(), v.definition
 	if v.volume != nil {
 		v.volume.Offer(false)
 	}
 	v.worker.Add(func() {
 		defer cancel()
 		if p.failure = errNoWatchdog; !c.Shared {
-			p.failure = v.create(ctx, &p.domain, hypervisor.Memory{VM: v.ID(), Role: hypervisor.Launching, Gen: c.Gen})
+			p.failure = v.create(ctx, &p.domain, definition, hypervisor.Memory{VM: v.ID(), Role: hypervisor.Launching, Gen: c.Gen})
 		}
 		p.took = time.Since(p.began)
 	})

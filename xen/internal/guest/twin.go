@@ -34,10 +34,11 @@ func (v *VM) createTwin() {
 	if v.volume != nil {
 		v.volume.Offer(false)
 	}
+	definition := v.definition
 	v.worker.Add(func() {
 		ctx, cancel := context.WithTimeout(ctx, toolstackTimeout)
 		defer cancel()
-		if err := v.create(ctx, t.domain, t.metadata()); err != nil {
+		if err := v.create(ctx, t.domain, definition, t.metadata()); err != nil {
 			t.standby.Created(nil, err)
 			return
 		}

@@ -16,15 +16,17 @@ import (
 // VM is what this host has of one VM.
 type VM struct {
 	// These never change, and workers read them too.
-	cfg        *Config
-	env        *vmenv.Env
-	definition hypervisor.Definition
-	since      model.Gen      // a VM that was forgotten in an earlier generation is another one, although it had this number
-	worker     *worker.Queue  // for everything that changes a domain
-	monitor    *worker.Queue  // for what must not wait behind a copy of the guest's memory
-	memory     budget.Account // for checkpoints
-	port       *guestnet.Port
-	volume     *volume.Volume // nil: it has no disks
+	cfg     *Config
+	env     *vmenv.Env
+	since   model.Gen      // a VM that was forgotten in an earlier generation is another one, although it had this number
+	worker  *worker.Queue  // for everything that changes a domain
+	monitor *worker.Queue  // for what must not wait behind a copy of the guest's memory
+	memory  budget.Account // for checkpoints
+	port    *guestnet.Port
+	volume  *volume.Volume // nil: it has no disks
+
+	definition hypervisor.Definition // see followDefinition
+	outdated   bool                  // the pool has another configuration, which waits for the end of the instance
 
 	instance   *instance
 	twin       *twin
@@ -60,7 +62,7 @@ func (s State) HasGuest() bool { return s.Running || s.Busy }
 // ID returns the VM's number.
 func (v *VM) ID() model.VMID { return v.env.ID }
 
-// Definition returns the VM's definition as it was when this host learnt of the VM.
+// Definition returns the definition of the VM's present or next domain on this host. Its disks may have grown since.
 func (v *VM) Definition() hypervisor.Definition { return v.definition }
 
 // Volume returns this host's copy of the VM's disks, or nil if it has none.

@@ -40,6 +40,9 @@ func NewPort(env *vmenv.Env, network Network, definition hypervisor.Definition, 
 	}
 }
 
+// Redefine takes over a changed definition, while the VM has no guest.
+func (p *Port) Redefine(definition hypervisor.Definition) { p.definition = definition }
+
 // Plug is Network.Plug. It is not for the loop.
 func (p *Port) Plug(domain hypervisor.Domain) ([]NIC, error) { return p.network.Plug(domain) }
 
@@ -77,6 +80,8 @@ func (p *Port) Poll(twin *Listener) {
 
 // routes say where a VM's traffic should go. A zero tunnel means that there is no link for it at present.
 type routes struct {
+	definition hypervisor.Definition
+
 	carry   bool
 	carried hypervisor.Tunnel
 
@@ -103,7 +108,7 @@ type appliedRoutes struct {
 func (p *Port) reroute(announce bool) {
 	r := &p.router
 	r.wanted.Store(&routes{
-		carry: p.from != model.NoNode, carried: p.tunnelTo(p.from),
+		definition: p.definition, carry: p.from != model.NoNode, carried: p.tunnelTo(p.from),
 		output: p.output, redirect: p.via != model.NoNode, redirected: p.tunnelTo(p.via),
 	})
 	if announce {
@@ -128,7 +133,7 @@ func (p *Port) applyCarry(a *appliedRoutes, want *routes) (err error) {
 	switch {
 	case want.carry && want.carried != none && want.carried != a.carried:
 		a.clean = false // even if only some of its NICs get there
-		err = p.network.Carry(p.definition, want.carried)
+		err = p.network.Carry(want.definition, want.carried)
 	case !want.carry && !a.clean:
 		err = p.network.Drop(p.env.ID)
 	default:

@@ -122,7 +122,8 @@ func (inv *Inventory) answerHome(q *cluster.HomeRequest) *cluster.HomeState {
 		return nil
 	}
 	if name != "" {
-		state.Released = inv.cfg.Volumes.Place(name).Released()
+		place := inv.cfg.Volumes.Place(name)
+		state.Released, state.Removed = place.Released(), place.RemovedFolder()
 	}
 	return &state
 }

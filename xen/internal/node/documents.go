@@ -21,6 +21,7 @@ const (
 	DocumentShutdownTime  = 3
 	DocumentLatencyTarget = 4
 	DocumentRecovery      = 5
+	DocumentPendingConfig = 8
 
 	// Of the pool.
 	DocumentInvitations      = 2

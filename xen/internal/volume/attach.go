@@ -33,14 +33,14 @@ func (v *Volume) attach(running bool) {
 	if v.store.cfg.Attacher == nil {
 		return
 	}
-	mode, o, disks := forNewDomain, v.opener, v.disks
+	mode, o, definition, disks := forNewDomain, v.opener, v.definition, v.disks
 	if running && v.env.Config().Gen == 0 {
 		mode = forTakeIn
 	} else if running {
 		mode = forTakeOver
 	}
 	v.resizePending = mode == forTakeOver // the earlier daemon may have ended before it told the guest
-	o.queue.Add(func() { o.attach(v.definition, disks, mode) })
+	o.queue.Add(func() { o.attach(definition, disks, mode) })
 }
 
 func (o *opener) attach(definition hypervisor.Definition, disks []guestDisk, mode attachMode) {

@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"fmt"
 	"net/url"
 	"path/filepath"
 
@@ -44,6 +45,8 @@ type geometry struct {
 	head  marks.Head // without the generation
 	parts []layout.Part
 	disks []guestDisk
+	// removed are the disks that the guest had earlier. parts numbers them after disks.
+	removed []disk.Disk
 	// onOwnDevices are the hosts whose copy is on devices that the guest brought.
 	onOwnDevices model.NodeSet
 }
@@ -67,7 +70,7 @@ func (s *Store) geometryOf(id model.VMID, name string, disks *hypervisor.Disks) 
 	for i, one := range disks.All() {
 		label, file, socket := name, "data", url.PathEscape(name)+".disk"
 		if i > 0 {
-			label, file, socket = label+"/"+one.Name, file+"-"+one.Name, socket+"-"+one.Name
+			label, file, socket = label+"/"+one.Name, fileOf(one.Name, disks.Removed), socket+"-"+one.Name
 		}
 		d := Disk{Name: label, Socket: filepath.Join(s.cfg.Sockets, socket), Size: one.Size, Own: one.Devices[s.cfg.Node.Self()]}
 		g.disks = append(g.disks, guestDisk{Disk: d, file: file, properties: one.Properties})
@@ -75,10 +78,27 @@ func (s *Store) geometryOf(id model.VMID, name string, disks *hypervisor.Disks) 
 			g.onOwnDevices |= model.Nodes(host)
 		}
 	}
-	if len(g.disks) > 1 {
-		g.head.Disks = disks.Layout().Sizes
+	for i, one := range disks.Removed {
+		g.removed = append(g.removed, disk.Disk{File: fileOf(one.Name, disks.Removed[:i]), Size: one.Size, KeptAs: one.KeptAs})
+	}
+	if sizes := disks.Layout().Sizes; len(sizes) > 1 {
+		for _, i := range layout.ByAge(parts) {
+			g.head.Disks = append(g.head.Disks, sizes[i])
+		}
 	}
 	return g, err
+}
+
+// fileOf returns the name of the file for any disk but the first. A disk never gets the file of one that was removed before it.
+func fileOf(name string, removed []hypervisor.RemovedDisk) string {
+	file, nth := "data-"+name, 1
+	for _, earlier := range removed {
+		if earlier.Name == name {
+			nth++
+			file = fmt.Sprintf("data-%s.%d", name, nth)
+		}
+	}
+	return file
 }
 
 // placeFor returns where the copy of such disks is, as long as none is interposed. Any goroutine may call it.
@@ -88,5 +108,6 @@ func (s *Store) placeFor(g geometry) disk.Place {
 	for _, d := range g.disks {
 		p.Disks = append(p.Disks, disk.Disk{Path: d.Own, File: d.file, Size: d.Size, Thin: d.Own != "" && d.properties.Discard})
 	}
+	p.Disks = append(p.Disks, g.removed...)
 	return p
 }

@@ -47,8 +47,8 @@ func (s *Store) Grown(definition hypervisor.Definition, name string, bytes int64
 	}
 	grown := *present
 	grown.More, grown.Runs = slices.Clone(present.More), l.Runs
-	for i, size := range l.Sizes {
-		nthDisk(&grown, i).Size = size
+	for i := range present.All() {
+		nthDisk(&grown, i).Size = l.Sizes[i]
 	}
 	return &grown, nil
 }
@@ -72,14 +72,18 @@ func (v *Volume) PrepareGrowth(larger *hypervisor.Disks) error {
 		return err
 	}
 	place := v.store.placeFor(g)
-	if n := len(v.definition.Disks.All()); len(place.Disks) != n {
-		return fmt.Errorf("%s has %d disks, not %d", v.env.Name, n, len(place.Disks))
-	}
 	<-addJob(v.opener.queue, func() {
+		if n := len(v.opener.place.Disks); len(place.Disks) != n {
+			err = fmt.Errorf("%s has %d disks, not %d", v.env.Name, n, len(place.Disks))
+			return
+		}
 		for i, d := range v.opener.place.Disks {
 			place.Disks[i].Path = d.Path // it may be a backing device
 		}
 	})
+	if err != nil {
+		return err
+	}
 	var baseline *disk.Baseline
 	if err := v.node.Do(func() { baseline = v.offline.baseline }); err != nil {
 		return err

@@ -50,7 +50,7 @@ func (v *Volume) Corrupt() string {
 	}
 	text, at := "", blocks[0]*sums.Block
 	for _, p := range v.parts {
-		if p.At <= at && at < p.At+p.Size {
+		if p.At <= at && at < p.At+p.Size && p.Disk < len(v.disks) {
 			from, size := p.From+at-p.At, min(run*sums.Block, p.At+p.Size-at)
 			text = fmt.Sprintf("sectors %d to %d of %s", from/disk.Sector, (from+size)/disk.Sector-1, v.disks[p.Disk].Name)
 		}

@@ -26,7 +26,7 @@ type copyState struct {
 // open ends the I/O in flight and opens the copy, also if it is open.
 func (v *Volume) open(e *model.Effect) {
 	id, stale, ioFailed := e.ID, e.Flags.Has(model.FlagLost), v.copy.ioFailed
-	g, domains := v.geometry, v.guest.Domains()
+	g, definition, domains := v.geometry, v.definition, v.guest.Domains()
 	g.head.Made = e.Gen
 	v.closeCopy(func(o *opener) {
 		o.close((*disk.Copy).Close)
@@ -38,7 +38,7 @@ func (v *Volume) open(e *model.Effect) {
 		c, err := o.open(g.head)
 		if err == nil {
 			// Before the engine hears that the copy is open: the guest's first write already depends on them.
-			if found := o.recoverProperties(v.definition, g.disks, domains.Domain); found != nil {
+			if found := o.recoverProperties(definition, g.disks, domains.Domain); found != nil {
 				v.node.Post(func() { v.adoptProperties(found) })
 			}
 		}
@@ -109,6 +109,7 @@ func (o *opener) open(want marks.Head) (*disk.Copy, error) {
 	if err := errors.Join(o.held.Replay(c), o.held.Settle(c, false)); err != nil {
 		return nil, errors.Join(err, c.Abandon())
 	}
+	o.env.Failed("move the files of removed disks aside", o.place.SetAsideRemoved())
 	o.copy = c
 	return c, nil
 }

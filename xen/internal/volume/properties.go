@@ -101,6 +101,9 @@ func (o *opener) recoverProperties(definition hypervisor.Definition, disks []gue
 
 // adoptProperties uses recovered properties from now on, and has the pool record them.
 func (v *Volume) adoptProperties(found []hypervisor.DiskProperties) {
+	if len(found) != len(v.disks) { // disks were added or removed meanwhile
+		return
+	}
 	v.disks = slices.Clone(v.disks)
 	for i, p := range found {
 		if p.Known() {
@@ -121,7 +124,7 @@ func (v *Volume) recordProperties(all []hypervisor.DiskProperties) {
 	n, id := v.node, v.env.ID
 	change := func() (model.Order, error) {
 		definition, known := n.Definition(id)
-		if !known || v.released || definition.Disks.Properties.Known() {
+		if !known || v.released || definition.Disks.Properties.Known() || len(all) != len(definition.Disks.All()) {
 			return model.Order{}, errRecorded
 		}
 		for i, p := range all {
