@@ -33,11 +33,21 @@ const (
 	StageStarted         Stage = "started"
 )
 
+// The stages of a recovery copy.
+const (
+	StagePointSent        Stage = "point-sent"
+	StagePointSealed      Stage = "point-sealed"
+	StagePointApplied     Stage = "point-applied"
+	StageFailOverProposed Stage = "fail-over-proposed"
+	StageOverflow         Stage = "overflow"
+)
+
 var stages = []Stage{
 	StageCapturing, StageEpochStarted, StageCaptured, StageSent, StageReceived, StageSealed, StageAcknowledged, StageReleased,
 	StageWriteIssued, StageIntentMarked, StageWriteLocalDone, StageWriteRemoteDone,
 	StageMemoryHalfway, StageResyncStarted, StageResyncHalfway, StageResyncCopied,
 	StageAttachProposed, StageAttached, StageProtected, StageExposeProposed, StageExposed, StagePromoteProposed, StagePromoted, StageStarted,
+	StagePointSent, StagePointSealed, StagePointApplied, StageFailOverProposed, StageOverflow,
 }
 
 // Stages returns all of them.

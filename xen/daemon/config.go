@@ -53,6 +53,8 @@ type Config struct {
 	CheckpointMemory int64
 	// DirtyPoll is how often the dirty pages of an ft guest are counted. 0: every 10 ms.
 	DirtyPoll time.Duration
+	// RecoveryTestTime is how long the guest of a recovery test has to run to pass. 0: 30 s.
+	RecoveryTestTime time.Duration
 	// Clock is the machine's wall clock. No decision depends on it.
 	Clock func() time.Time
 	Log   *slog.Logger

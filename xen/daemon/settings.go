@@ -35,7 +35,9 @@ func engineConfig(i *member.Identity) engine.Config {
 			Extents: 1, ExtentSectors: 1, ActiveExtents: 1024, Linger: 30 * time.Second,
 			CopyDepth: 4, IOTimeout: member.DiskTimeout, Resend: time.Second, Compare: mirror.Week,
 		},
-		Recovery: dr.Config{Journal: 128, Window: 64, CopyDepth: 4},
+		// The window carries 5,000 writes a second at a round trip of 100 ms. Package volume bounds their memory. TCP repeats what is
+		// lost on the way, so Resend only matters when the other daemon was not ready.
+		Recovery: dr.Config{Journal: 16 << 10, Window: dr.MaxWindow, CopyDepth: 4, PointEvery: 250 * time.Millisecond, Resend: 500 * time.Millisecond},
 	}
 	for id := range i.Contacts {
 		c.Contacts = c.Contacts.With(id)

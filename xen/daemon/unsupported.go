@@ -6,10 +6,6 @@ import "holdfast/engine/model"
 var unsupportedEffects = []model.EffectKind{
 	// Shared storage. Such a VM never boots here, so no watchdog has to stop it.
 	model.EffectWatchdogNext, model.EffectWatchdogKeep, model.EffectWatchdogOff,
-	// Recovery copies.
-	model.EffectShipKeep, model.EffectShipDrop, model.EffectShipRead,
-	model.EffectRecoveryOpen, model.EffectRecoveryStore, model.EffectRecoverySeal, model.EffectRecoveryApply, model.EffectRecoveryDrop,
-	model.EffectTestStart, model.EffectTestStop,
 }
 
 func (p *parts) unsupported(e *model.Effect) {

@@ -100,7 +100,10 @@ func (p *parts) openGuests(cfg *Config) {
 	p.volumes = volume.NewStore(volume.Config{
 		Node: p.node, Events: p.events, Toolstack: p.toolstack, Links: &p.links, Pool: cfg.Pool, State: cfg.State,
 		Folder: cfg.Disks.Folder, Sockets: cfg.Disks.Sockets, Devices: cfg.Disks.Devices, Listen: cfg.ListenDisk,
-		Attacher: volume.FromWay(cfg.Disks.Way),
+		Attacher: volume.FromWay(cfg.Disks.Way), Silence: cfg.Silence,
+		DialRecovery: func(ctx context.Context, to model.NodeID, l model.Link) (net.Conn, error) {
+			return p.links.DialRecovery(ctx, to, l)
+		},
 	})
 	p.node.AfterEffects(p.volumes.Confirm)
 	memory := budget.New(cmp.Or(max(cfg.CheckpointMemory, 0), checkpoint.DefaultMemory()))
@@ -111,7 +114,7 @@ func (p *parts) openGuests(cfg *Config) {
 	p.guests = guest.NewHost(guest.Config{
 		Node: p.node, Events: p.events, Metrics: p.metrics, Breakpoints: &p.breakpoints, Links: &p.links,
 		Hypervisor: cfg.Hypervisor, Toolstack: bridges.Toolstack(), Network: bridges.Network(guestnet.Of(cfg.Hypervisor)), Volumes: p.volumes,
-		Budget: memory, DirtyPoll: cfg.DirtyPoll, PacketMirroring: !cfg.Quiet,
+		Budget: memory, DirtyPoll: cfg.DirtyPoll, PacketMirroring: !cfg.Quiet, RecoveryTestTime: cfg.RecoveryTestTime,
 		PeerGuestEnded: func(c *pool.Config) bool { return p.inventory.PeerGuestEnded(c) },
 		ShortOfMemory:  func() bool { return p.inventory.ShortOfMemory() },
 	})
@@ -125,7 +128,7 @@ func (p *parts) openCluster(cfg *Config) (err error) {
 	p.cluster, err = cluster.Open(cluster.Config{
 		Node: p.node, Events: p.events, Pool: cfg.Pool, Version: cfg.Version, State: cfg.State, Invitations: cfg.Invitations,
 		Clock: cfg.Clock, Key: cfg.Key, Boot: cfg.Boot, Silence: cfg.Silence, Poll: cfg.Poll, Network: cfg.Network, Cable: cfg.Cable,
-		Throttle: p.volumes.Throttle, Message: p.guests.Receive, Stream: stream,
+		Throttle: p.volumes.Throttle, Message: p.guests.Receive, Stream: stream, Recovery: p.guests.ServeRecovery,
 	})
 	if err != nil {
 		return err

@@ -11,6 +11,8 @@
 //	  ├──────────────────────► twin ────────────────────┘            │
 //	  └───────────── taken in, or found when the daemon starts ──────┘
 //
+// A host with a VM's recovery copy has none of these, but may run a recovery test.
+//
 // All of that belongs to the node's loop. Each VM has a worker that creates, captures, resumes and destroys its domains in order, and
 // posts the results. Packages volume, checkpoint and guestnet do the work on disks, memory and network.
 //

@@ -21,6 +21,9 @@ var handlers = map[model.EffectKind]func(*VM, *model.Effect){
 	model.EffectApply:   (*VM).apply,
 	model.EffectDiscard: (*VM).discard,
 
+	model.EffectTestStart: (*VM).startTest,
+	model.EffectTestStop:  func(v *VM, _ *model.Effect) { v.stopTest() },
+
 	model.EffectAnnounce: func(v *VM, _ *model.Effect) { v.port.Redirect(model.NoNode) },
 	model.EffectVia:      func(v *VM, e *model.Effect) { v.port.Redirect(e.Node) },
 	model.EffectForward:  (*VM).forward,

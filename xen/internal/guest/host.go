@@ -35,9 +35,10 @@ type Config struct {
 	Network    guestnet.Network
 	Volumes    *volume.Store
 
-	Budget          *budget.Budget // of memory for checkpoints
-	DirtyPoll       time.Duration  // see checkpoint.Config
-	PacketMirroring bool
+	Budget           *budget.Budget // of memory for checkpoints
+	DirtyPoll        time.Duration  // see checkpoint.Config
+	PacketMirroring  bool
+	RecoveryTestTime time.Duration // 0: DefaultRecoveryTestTime
 
 	// PeerGuestEnded reports whether a VM's primary, which is another host, has said that its guest is gone.
 	PeerGuestEnded func(*pool.Config) bool

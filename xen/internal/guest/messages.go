@@ -8,6 +8,7 @@ import (
 	"holdfast/engine/runner"
 	"holdfast/xen/api"
 	"holdfast/xen/internal/checkpoint"
+	"holdfast/xen/internal/recovery"
 	"holdfast/xen/internal/volume"
 	"holdfast/xen/replica"
 )
@@ -26,6 +27,9 @@ func (h *Host) Send(e *model.Effect) {
 		if v != nil && m.Kind == model.MsgAck {
 			v.env.At(api.StageAcknowledged)
 		}
+		if v != nil && m.Kind == model.MsgShipPoint {
+			v.env.At(api.StagePointSent)
+		}
 	}
 }
 
@@ -35,6 +39,9 @@ func (h *Host) Receive(l model.Link, m *model.Message) {
 		return // it is a repetition, and the checkpoint is still on its way
 	}
 	if v := h.Get(m.VM); v != nil && v.volume != nil {
+		if recovery.IsEntry(m.Kind) && !v.volume.ReceiveEntry(m) {
+			return // the engine of the sender repeats it
+		}
 		v.volume.Receive(m)
 		v.stageOfMessage(m)
 	}

@@ -9,10 +9,11 @@ import (
 var (
 	noticeStages = map[model.NoticeKind]api.Stage{
 		model.NoticeExposed: api.StageExposed, model.NoticeResync: api.StageResyncStarted, model.NoticeCopied: api.StageResyncCopied,
-		model.NoticeAttached: api.StageAttached, model.NoticeProtected: api.StageProtected,
+		model.NoticeAttached: api.StageAttached, model.NoticeProtected: api.StageProtected, model.NoticeOverflow: api.StageOverflow,
 	}
 	proposalStages = map[string]api.Stage{
 		"promote": api.StagePromoteProposed, "detach": api.StageExposeProposed, "attach": api.StageAttachProposed,
+		"fail-over": api.StageFailOverProposed,
 	}
 )
 

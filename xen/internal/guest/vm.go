@@ -31,6 +31,7 @@ type VM struct {
 	instance   *instance
 	twin       *twin
 	precreated *precreated
+	test       *recoveryTest
 
 	twinFailure      twinFailure
 	unfit            model.NodeSet // as the engine was told
@@ -145,6 +146,7 @@ func (v *VM) release(gen model.Gen) {
 
 // dropStandby ends all that this host does for a guest on another one.
 func (v *VM) dropStandby() {
+	v.stopTest()
 	v.dropPrecreated()
 	v.dropTwin()
 	v.port.Carry(model.NoNode)

@@ -30,6 +30,8 @@ type Toolstack interface {
 	Complete(*Spec) hypervisor.Definition
 	// Relocate returns the configuration of the same guest on new disks. It fails for a name that is unsafe in a path.
 	Relocate(config string, to Relocation) (string, error)
+	// Isolate returns a definition whose guest has no NICs.
+	Isolate(hypervisor.Definition) hypervisor.Definition
 	// Diff returns the names of the settings in which a given configuration differs from a stored one, apart from what Complete
 	// added. It fails if the given one cannot be read, and returns nothing if there is nothing to compare.
 	Diff(stored, given string) ([]string, error)

@@ -4,6 +4,8 @@
 //	guest ─► Attacher ─► NBD ─► frontend ─► engine ─► Perform ─► the local copy (package disk)
 //	                                          └─────► Send ─► link ─► Receive ─► engine ─► Perform ─► the peer's copy
 //
+// A recovery copy gets the guest's completed writes through package recovery. On its host the same copy is opened with a journal.
+//
 // The engine sees no disk data, only numbers. The data waits in payload caches until an effect names it.
 //
 // # Owners
@@ -11,6 +13,7 @@
 //	Store, Volume, frontend, offlineGuard   the node's loop
 //	opener                                  one worker per volume, which opens and closes the copy and attaches the disks
 //	heldWrites                              one worker per volume, for the writes that wait for their checkpoint
+//	recovery.Journal                        one worker per volume
 //	listeners                               one worker per host
 //
 // Reads and writes run on goroutines of their own, ordered by ioFence, and post their results to the loop. The loop waits for no

@@ -28,6 +28,15 @@ var handlers = map[model.EffectKind]func(*Volume, *model.Effect){
 	model.EffectExtentSum:   (*Volume).sumExtent,
 	model.EffectExtentWrite: (*Volume).writeExtent,
 	model.EffectComplete:    (*Volume).complete,
+
+	model.EffectShipKeep:      (*Volume).shipKeep,
+	model.EffectShipDrop:      (*Volume).shipDrop,
+	model.EffectShipRead:      (*Volume).shipRead,
+	model.EffectRecoveryOpen:  (*Volume).openRecovery,
+	model.EffectRecoveryStore: (*Volume).storeEntry,
+	model.EffectRecoverySeal:  (*Volume).sealPoint,
+	model.EffectRecoveryApply: (*Volume).applyPoint,
+	model.EffectRecoveryDrop:  (*Volume).dropUnsealed,
 }
 
 // Effects returns the kinds of effects that Perform and PerformWithoutDisk handle.
@@ -46,6 +55,8 @@ func PerformWithoutDisk(env *vmenv.Env, e *model.Effect) {
 		ev.Kind, ev.Count, ev.Data, ev.Changed = model.EventOpened, uint32(extents), none, none
 	case model.EffectIntent:
 		ev.Kind = model.EventIntent
+	case model.EffectRecoveryOpen: // there is nothing to recover
+		ev.Kind, ev.Flags = model.EventRecoveryOpened, model.FlagError
 	case model.EffectDisk, model.EffectDiskCopy, model.EffectDiskRead, model.EffectExtentRead, model.EffectExtentWrite, model.EffectExtentSum:
 		ev.Kind = model.EventDisk
 	default:

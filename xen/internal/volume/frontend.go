@@ -174,7 +174,7 @@ func (f *frontend) writeThrough(index int, op nbd.Op) bool {
 // submit gives the engine the pieces that are due.
 func (f *frontend) submit() {
 	for io, ok := f.requests.Next(); ok; io, ok = f.requests.Next() {
-		f.v.node.Step(&model.Event{Kind: model.EventRequest, VM: f.v.env.ID, IO: io})
+		f.v.node.Step(&model.Event{Kind: model.EventRequest, VM: f.v.env.ID, IO: io, Flags: f.v.shipping.requestFlags()})
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/marks"
 	"holdfast/xen/internal/events"
+	"holdfast/xen/internal/recovery"
 	"holdfast/xen/internal/vmenv"
 	"holdfast/xen/internal/worker"
 )
@@ -49,14 +50,8 @@ func (v *Volume) open(e *model.Effect) {
 
 // opened gives the engine the result of an EffectOpen. If the copy is not wanted any more, the job that closes it is already queued.
 func (v *Volume) opened(id uint64, c *disk.Copy, err error) {
+	v.noteOpenResult(err)
 	s := &v.copy
-	if s.err == nil {
-		s.errSince = time.Now()
-	}
-	if err != nil && (s.err == nil || s.err.Error() != err.Error()) { // the engine retries every second
-		v.env.Failed("open the copy", err)
-	}
-	s.err = err
 	ev := model.Event{Kind: model.EventOpened, VM: v.env.ID, ID: id, Flags: errorFlags(err)}
 	switch {
 	case err != nil:
@@ -71,6 +66,18 @@ func (v *Volume) opened(id uint64, c *disk.Copy, err error) {
 		}
 	}
 	v.node.Step(&ev)
+}
+
+// noteOpenResult records why the copy could not be opened, or that it could.
+func (v *Volume) noteOpenResult(err error) {
+	s := &v.copy
+	if s.err == nil {
+		s.errSince = time.Now()
+	}
+	if err != nil && (s.err == nil || s.err.Error() != err.Error()) { // the engine retries every second
+		v.env.Failed("open the copy", err)
+	}
+	s.err = err
 }
 
 // closeCopy takes the copy out of use at once. job runs on the opener when no I/O can reach the copy any more, and has to close it.
@@ -92,11 +99,12 @@ type opener struct {
 	held  *disk.Held
 
 	place    disk.Place
-	copy     *disk.Copy // the open one, even if the loop does not know of it yet, or any more
+	copy     *disk.Copy        // the open one, even if the loop does not know of it yet, or any more
+	journal  *recovery.Journal // of that copy, if it is open as a recovery copy
 	attached attachment
 }
 
-// open opens the copy, and replays onto it the checkpoint that was sealed last.
+// open opens the copy, and replays onto it the checkpoint or the recovery point that was sealed last.
 func (o *opener) open(want marks.Head) (*disk.Copy, error) {
 	c, err := disk.Open(o.place, want)
 	if errors.Is(err, unix.EROFS) && o.remount() {
@@ -106,7 +114,7 @@ func (o *opener) open(want marks.Head) (*disk.Copy, error) {
 		return nil, err
 	}
 	o.place.Beside = false // the write-intent log has it now
-	if err := errors.Join(o.held.Replay(c), o.held.Settle(c, false)); err != nil {
+	if err := errors.Join(o.held.Replay(c), o.held.Settle(c, false), recovery.Replay(o.place, c)); err != nil {
 		return nil, errors.Join(err, c.Abandon())
 	}
 	o.env.Failed("move the files of removed disks aside", o.place.SetAsideRemoved())
@@ -136,7 +144,10 @@ func (o *opener) remount() bool {
 // takeCopy returns the open copy, or nil. The caller has to close it.
 func (o *opener) takeCopy() *disk.Copy {
 	c := o.copy
-	o.copy = nil
+	if o.journal != nil {
+		o.env.Failed("close the recovery journal", o.journal.Close())
+	}
+	o.copy, o.journal = nil, nil
 	return c
 }
 

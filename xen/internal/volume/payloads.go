@@ -10,6 +10,7 @@ import (
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/sums"
+	"holdfast/xen/internal/recovery"
 )
 
 const (
@@ -74,6 +75,10 @@ func carriesData(kind model.MessageKind) bool {
 // Send sends a message together with its disk data, or drops it if the data is gone. It returns false, and does nothing, for the kinds of
 // messages that carry none.
 func (v *Volume) Send(l model.Link, m *model.Message) bool {
+	if recovery.IsEntry(m.Kind) {
+		v.ship(l, m)
+		return true
+	}
 	if !carriesData(m.Kind) {
 		return false
 	}

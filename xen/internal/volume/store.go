@@ -1,11 +1,13 @@
 package volume
 
 import (
+	"context"
 	"net"
 	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"holdfast/engine/model"
 	"holdfast/xen/buffer"
@@ -39,6 +41,9 @@ type Config struct {
 	Listen func(path string) (net.Listener, error)
 	// Links is not used before the first step.
 	Links Links
+	// DialRecovery connects to the host with a recovery copy, and Silence is how long that may not answer before it is dialed again.
+	DialRecovery func(ctx context.Context, to model.NodeID, l model.Link) (net.Conn, error)
+	Silence      time.Duration
 }
 
 // Links sends messages with disk data to other members. *link.Net implements it.
@@ -111,7 +116,7 @@ func (s *Store) ReleaseOrphan(id model.VMID, gen model.Gen) {
 			place := s.placeOf(f.Name())
 			head, err := place.Found()
 			if err == nil && head != nil && head.VM == id && head.Pool == s.cfg.Pool {
-				err = disk.Release(place, gen)
+				err = release(place, gen)
 			}
 			if err != nil {
 				s.cfg.Node.Log().Error("release the disks of a forgotten VM", "vm", id, "folder", place.Folder, "error", err)

@@ -9,6 +9,7 @@ import (
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/budget"
 	"holdfast/xen/internal/node"
+	"holdfast/xen/internal/recovery"
 	"holdfast/xen/internal/vmenv"
 	"holdfast/xen/internal/worker"
 )
@@ -50,6 +51,9 @@ type Volume struct {
 	gate     epochGate
 	bypass   bypassState
 	offline  offlineGuard
+	shipping shipping
+	meter    recovery.Meter
+	recovery recoveryCopy
 
 	opener  *opener
 	held    *heldWrites
@@ -72,7 +76,7 @@ func (s *Store) New(env *vmenv.Env, definition hypervisor.Definition, account *b
 		store: s, node: n, env: env, guest: guest, definition: definition,
 		io: newIOFence(), payloads: newPayloads(), writer: n.NewWorker(), monitor: n.NewWorker(), tidiedAt: time.Now(),
 	}
-	v.geometry = v.layOut(definition.Disks)
+	v.geometry, v.recovery.queue = v.layOut(definition.Disks), n.NewWorker()
 	v.held = newHeldWrites(n.NewWorker(), s.Place(definition.Name), account)
 	v.opener = &opener{queue: n.NewWorker(), cfg: &s.cfg, env: env, held: &v.held.writes, place: s.placeFor(v.geometry)}
 	if earlier := s.releasing[env.Name]; earlier != nil { // a forgotten VM had the name, and so the folder
@@ -99,6 +103,7 @@ func (v *Volume) Poll() {
 		return
 	}
 	v.tidiedAt = time.Now()
+	v.pollShipping()
 	v.payloads.tidy(v.node.Oldest(v.env.ID), v.node.Now())
 	if c := v.copy.open; c != nil {
 		v.opener.queue.AddOnce("durability counter", func() { v.env.Failed("save the copy's durability counter", c.Remember()) })
@@ -123,6 +128,7 @@ func (v *Volume) Close() {
 // The volume must not be used afterwards.
 func (v *Volume) Release(gen model.Gen) {
 	v.offline.drop()
+	v.shipping.end()
 	v.release(gen)
 	v.released = true
 	maps.DeleteFunc(v.store.releasing, func(_ string, q *worker.Queue) bool { return q.Idle() })
@@ -134,7 +140,7 @@ func (v *Volume) release(gen model.Gen) {
 	v.closeCopy(func(o *opener) {
 		o.close(o.settled((*disk.Copy).Close))
 		o.closeJournal()
-		o.env.Failed("release the disks", disk.Release(o.place, gen))
+		o.env.Failed("release the disks", release(o.place, gen))
 	})
 }
 
@@ -148,11 +154,13 @@ func (v *Volume) Erase(gen model.Gen) {
 			return
 		}
 	}
+	disks := v.disks
+	v.recovery.inbox.clear()
 	v.closeCopy(func(o *opener) {
 		if c := o.takeCopy(); c != nil {
 			_ = c.Abandon() // nothing of it is needed any more
 		}
 		o.closeJournal()
-		o.env.Failed("remove the copy", disk.Erase(o.place, gen))
+		o.env.Failed("remove the copy", o.erase(disks, gen))
 	})
 }
