@@ -114,3 +114,6 @@ func (n *Node) judge(o *model.Order) obstacle {
 	_, err := n.pool.Check(cmd)
 	return vm.Because(err)
 }
+
+// Stalled returns for how long in all this node has found its own steps overdue. The ages that it reports leave that time out.
+func (n *Node) Stalled() time.Duration { return time.Duration(n.stalled) }

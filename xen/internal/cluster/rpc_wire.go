@@ -13,6 +13,8 @@ type Request struct {
 	Machine bool `json:"machine,omitempty"`
 	// Guest, with Machine, is the configuration of a guest that the host is to prepare for.
 	Guest string `json:"guest,omitempty"`
+	// BridgesRenamed says that Guest has the host's own names for its bridges, so that the host's stored bridge map does not apply.
+	BridgesRenamed bool `json:"bridgesRenamed,omitempty"`
 	// Grow asks a home of a VM to prepare its copy for larger disks.
 	Grow *GrowRequest `json:"grow,omitempty"`
 	// Runs asks a host whether it runs a VM's guest.

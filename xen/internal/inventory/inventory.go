@@ -138,7 +138,7 @@ func (inv *Inventory) answer(ctx context.Context, q *cluster.Request, r *cluster
 		r.Home = inv.answerHome(q.Home)
 	}
 	if q.Machine && inv.cfg.Hypervisor != nil {
-		inv.answerMachine(ctx, q.Guest, r)
+		inv.answerMachine(ctx, inv.guestOf(q), r)
 	}
 }
 

@@ -27,7 +27,7 @@ func (inv *Inventory) candidates() (all []candidate) {
 			continue
 		}
 		if v := inv.cfg.Guests.Find(c.VM); v != nil && !v.State().Running && !v.State().Paused {
-			all = append(all, candidate{v.Definition(), c.Primary})
+			all = append(all, candidate{inv.withLocalBridges(c.VM, v.Definition()), c.Primary})
 		}
 	}
 	return all

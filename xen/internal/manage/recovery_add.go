@@ -15,6 +15,7 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/cluster"
 	"holdfast/xen/internal/events"
 	"holdfast/xen/internal/node"
 	"holdfast/xen/internal/toolstack"
@@ -30,26 +31,32 @@ const (
 // bridgeName matches the names of Linux network devices that are also safe in a guest's configuration.
 var bridgeName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,14}$`)
 
-// inspectAddRecovery asks the hosts what they lack for the guest, with the bridges that it will have on the recovery host.
+// inspectAddRecovery asks the recovery host what it lacks for the guest, with the bridges that the guest will have there.
 func (m *Manager) inspectAddRecovery(ctx context.Context, r request) (planner, error) {
 	add := r.GetAddRecovery()
 	if err := checkAddRecovery(r, add); err != nil {
 		return failing(err), nil
 	}
-	config, err := inLoop(m.node, func() string {
-		c := m.node.Pool().VM(m.node.FindVM(add.GetVm()))
-		host := cmp.Or(m.node.FindMember(add.GetOn()), c.Recovery)
+	var host model.NodeID
+	var config string
+	if err := m.node.Do(func() {
+		c := m.node.Pool().VM(m.node.FindVM(add.Vm))
 		definition, _ := m.node.Definition(c.VM)
-		if host == c.Recovery && add.GetBridges() == nil { // nothing changes that the host could object to
-			return ""
+		host = cmp.Or(m.node.FindMember(add.On), c.Recovery)
+		if m.heard().Has(host) && (host != c.Recovery || add.Bridges != nil) { // or nothing changes that the host could object to
+			config = m.cfg.Toolstack.RenameBridges(definition, m.recoverySettings(&c, host, add).Bridges[host]).Config
 		}
-		return m.cfg.Toolstack.RenameBridges(definition, add.GetBridges().GetNames()).Config
-	})
-	if err != nil {
+	}); err != nil {
 		return nil, err
 	}
-	hosts, err := m.survey(ctx, "", config) // without a VM's name it is about this very configuration
-	return func(r request) (*plan, error) { return m.planAddRecovery(r, hosts) }, err
+	hosts := survey{}
+	for attempt := 0; config != "" && len(hosts) == 0 && attempt < surveyAttempts; attempt++ {
+		reply, err := m.cfg.Cluster.Call(ctx, host, cluster.Request{Machine: true, Guest: config, BridgesRenamed: true})
+		if err == nil && reply.Machine != nil {
+			hosts[host] = *reply.Machine
+		}
+	}
+	return func(r request) (*plan, error) { return m.planAddRecovery(r, hosts) }, nil
 }
 
 // checkAddRecovery refuses values that are wrong in any pool.
@@ -124,7 +131,7 @@ func (m *Manager) planAddRecovery(r request, hosts survey) (*plan, error) {
 	p.result = fmt.Sprintf("%s has a recovery copy on %s, with a target of %v.", p.vm, on, p.order.Target)
 
 	key, settings := node.RecoverySettingsKey(c.VM), m.recoverySettings(&c, p.order.Node, add)
-	if c.Recovery != model.NoNode && p.order.Target.Milliseconds() == int64(c.TargetMS) {
+	if c.Recovery == p.order.Node && p.order.Target.Milliseconds() == int64(c.TargetMS) {
 		return p, m.overwrite(r, p, key, settings)
 	}
 	if reflect.DeepEqual(settings, m.node.RecoverySettings(c.VM)) {
@@ -146,12 +153,12 @@ func (m *Manager) recoveryHost(p *plan, c *pool.Config, add *v1.AddRecovery) (ho
 	switch {
 	case host == model.NoNode:
 		err = refuse(model.CodeInvalid, p.vm+" has no recovery copy yet. Name its host with --on.", p.command+" --on HOST")
-	case !c.Former.Empty() && (host != c.Recovery || add.Bridges != nil):
-		text := p.vm + " has failed over. Until it is back, only the target and the bandwidth can be changed, without --on."
+	case !c.Former.Empty() && add.On == "" && add.Bridges != nil: // it would be taken for the map of the host where the VM runs
+		text := p.vm + " has failed over. Its bridges on the recovery host can be changed when it is back."
 		err = refuse(model.CodeRecoveryCopy, text, api.Command("fail-back", p.vm))
 	case c.Homes.Has(host):
-		err = refuse(model.CodeRecoveryCopy, fmt.Sprintf("%s is one of the two hosts of %s. A recovery copy needs a third host.", add.On, p.vm), "")
-	case c.Recovery != model.NoNode && host != c.Recovery:
+		err = refuse(model.CodeRecoveryCopy, fmt.Sprintf("%s is a host of %s. A recovery copy needs a third host.", add.On, p.vm), "")
+	case c.Recovery != model.NoNode && host != c.Recovery && c.Former.Empty(): // after a fail-over this chooses the host to return to
 		text := fmt.Sprintf("%s already has a recovery copy, on %s. Remove that one first.", p.vm, m.node.MemberName(c.Recovery))
 		err = refuse(model.CodeRecoveryCopy, text, api.Command("recovery", "remove", p.vm))
 	case c.Shared:
@@ -190,7 +197,7 @@ func withoutRecoveryCopy(s node.RecoverySettings, c *pool.Config) node.RecoveryS
 
 // admitRecovery refuses a recovery host that could not keep the copy or boot the guest.
 func (m *Manager) admitRecovery(p *plan, c *pool.Config, bridges *v1.BridgeMap, hosts survey) error {
-	h, first := m.surveyed(hosts, p.order.Node), c.Recovery == model.NoNode
+	h, first := m.surveyed(hosts, p.order.Node), p.order.Node != c.Recovery
 	if err := m.requireProtocol(model.Protocol8, c.Hosts().With(h.id), "has no recovery copies"); err != nil {
 		return err
 	}
@@ -202,7 +209,7 @@ func (m *Manager) admitRecovery(p *plan, c *pool.Config, bridges *v1.BridgeMap, 
 	if err == nil {
 		err = cmp.Or(checkBridgeMap(spec, bridges.GetNames()), checkRecoveryHost(spec, h))
 	}
-	if err == nil && first {
+	if err == nil && !c.Hosts().Has(h.id) { // any other host has the room already
 		err = cmp.Or(checkHasDisks(definition), checkDiskSpace(spec, h))
 	}
 	if err != nil {

@@ -39,6 +39,7 @@ type Tracker struct {
 	cluster *cluster.Cluster
 	file    file
 
+	stalls   stalls
 	received map[model.VMID]received
 	complete map[model.VMID]completion // of the copies on this host
 }
@@ -67,6 +68,7 @@ func New(cfg Config) *Tracker {
 	if t.complete, err = t.file.read(); err != nil {
 		t.node.Log().Warn("the age of the recovery copies here is unknown until their VMs' hosts answer", "error", err)
 	}
+	cfg.Node.BeforeEffects(func() { t.stalls.note(t.node.Stalled()) })
 	cfg.Cluster.OnRequest(t.answer)
 	return t
 }
@@ -115,7 +117,7 @@ func (t *Tracker) reportSent(c *pool.Config) (r cluster.RecoveryReport, known bo
 		return r, known
 	}
 	if point.Exact {
-		r.Empty, r.Age, r.Exact = false, &point.Age, true
+		r.Empty, r.Age, r.Exact = false, new(t.stalls.realAge(point.Age)), true
 	}
 	if point.State == dr.Copying && !point.Exact && point.Point == 0 && !fresh {
 		r.Empty = true
@@ -152,6 +154,7 @@ func (t *Tracker) answer(_ context.Context, q *cluster.Request, reply *cluster.R
 		return
 	}
 	_ = t.node.Do(func() { // or the daemon ends
+		t.node.Step(&model.Event{Kind: model.EventWake}) // the engine's ages are as of its last step, which must follow the question
 		self := t.node.Self()
 		for _, r := range q.Recovery.Kept {
 			if c := t.node.Pool().VM(r.VM); c.Primary == self && c.History == r.History {
