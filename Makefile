@@ -57,7 +57,7 @@ NO_RELEASED = the released commit $(RELEASED) is not in this checkout (a shallow
 HAVE_CC := $(shell command -v "$$($(GO) env CC)" >/dev/null 2>&1 && echo yes)
 
 .DEFAULT_GOAL := build
-.PHONY: help build package api certify campaign test plain race bench ft-bench idle-bench disk-deps disk-test disk-bench portable apidiff lint fmt fuzz planted lab-deps lab lab-test lab-ci lab-baseline demo stock-deps stock-demo clean
+.PHONY: help build package api certify campaign test plain race bench ft-bench idle-bench import-deps disk-deps disk-test disk-bench portable apidiff lint fmt fuzz planted lab-deps lab lab-test lab-ci lab-baseline demo stock-deps stock-demo clean
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  \1\t/' | expand -t 12
@@ -105,6 +105,10 @@ race: ## run the tests of packages with goroutines under the race detector (need
 
 bench: ## run all benchmarks
 	$(GO) test -run '^$$' -bench . -benchmem ./...
+
+import-deps: ## install the programs that write archives and images for the tests of import (Debian or a relative, as root)
+	command -v qemu-img && command -v xva-img || \
+	  { apt-get -q update && DEBIAN_FRONTEND=noninteractive apt-get -q -y install --no-install-recommends qemu-utils xva-img; }
 
 disk-deps: ## install the programs that disk-test and disk-bench use (Debian or a relative, as root)
 	DEBIAN_FRONTEND=noninteractive apt-get -q -y install --no-install-recommends fio libnbd-bin qemu-utils e2fsprogs

@@ -16,6 +16,7 @@ description: |-
 license: Apache-2.0
 suggests:
   - xen-utils
+  - qemu-utils
 contents:
   - {src: "${ROOT}/usr/sbin/holdfastd", dst: /usr/sbin/holdfastd, expand: true, file_info: {mode: 0755}}
   - {src: "${ROOT}/usr/bin/holdfast", dst: /usr/bin/holdfast, expand: true, file_info: {mode: 0755}}

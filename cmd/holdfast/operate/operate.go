@@ -53,6 +53,7 @@ func Commands(t Terminal) []*cobra.Command {
 	all := []*cobra.Command{statusCommand(t), eventsCommand(t), inviteCommand(t), protectCommand(t), growCommand(t), migrateCommand(t), forgetCommand(t), clearCommand(t), removableCommand(t), atCommand(t), moveCopyCommand(t), declareDeadCommand(t), forceStartCommand(t), maintainCommand(t), stopCommand(t), keepCopyCommand(t), discardCopyCommand(t)}
 	all = append(all, setCommand(t), settingsCommand(t))
 	all = append(all, recoveryCommand(t), failOverCommand(t), failBackCommand(t))
+	all = append(all, importCommand(t))
 	for _, simple := range simpleOrders {
 		all = append(all, simple.command(t))
 	}

@@ -1,0 +1,122 @@
+package vmsource
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"runtime"
+	"strings"
+	"syscall"
+)
+
+// qemu-img gets open files, so that no name can be taken for an option or a protocol, and it reads the file that was checked.
+const inputPath, outputPath = "/dev/fd/3", "/dev/fd/4"
+
+// run runs a command of qemu-img on the image, and has its standard output read. output is the second file, if the command has one.
+func (im *image) run(ctx context.Context, output *os.File, read func(io.Reader) error, command string, args ...string) error {
+	driver := im.format
+	if driver == "vhd" {
+		driver = "vpc"
+	}
+	cmd := exec.CommandContext(ctx, "qemu-img", append([]string{command, "-f", driver}, args...)...)
+	var complaint strings.Builder
+	cmd.ExtraFiles, cmd.Stderr = []*os.File{im.file, output}, &truncated{&complaint}
+	// It ends through ctx, or with this thread if the program is killed. A Ctrl-C that reached it first would look like a failure.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	stdout, err := cmd.StdoutPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
+	if errors.Is(err, exec.ErrNotFound) {
+		return errors.New("a disk image needs the program qemu-img. Install the package qemu-utils")
+	}
+	if err != nil {
+		return err
+	}
+	readErr := read(stdout)
+	_, _ = io.Copy(io.Discard, stdout) // Wait tells how it ended
+	if err := cmd.Wait(); err != nil {
+		line, _, _ := strings.Cut(strings.TrimSpace(complaint.String()), "\n")
+		return fmt.Errorf("qemu-img %s failed (%w): %q", command, err, strings.ReplaceAll(line, inputPath, im.file.Name()))
+	}
+	return readErr
+}
+
+// truncated keeps only the start of what is written: a damaged image can make qemu-img complain about each of its clusters.
+type truncated struct{ *strings.Builder }
+
+func (t *truncated) Write(b []byte) (int, error) {
+	t.Builder.Write(b[:min(len(b), max(0, 1024-t.Len()))])
+	return len(b), nil
+}
+
+// inspect finds the size of the disk, and refuses an image that is damaged.
+func (im *image) inspect(ctx context.Context) error {
+	var info struct {
+		Size    int64  `json:"virtual-size"`
+		Backing string `json:"backing-filename"`
+	}
+	if err := im.run(ctx, nil, func(r io.Reader) error { return json.NewDecoder(r).Decode(&info) }, "info", "--output=json", inputPath); err != nil {
+		return err
+	}
+	if info.Backing != "" {
+		return errBackingFile
+	}
+	if im.diskBytes = info.Size; im.format == "raw" {
+		return nil
+	}
+	// convert reads what lies beyond the end of the file as zeros. check finds tables there, and map finds data.
+	if im.format != "vhd" {
+		const onlyLeaks = 3
+		err := im.run(ctx, nil, func(io.Reader) error { return nil }, "check", "-q", inputPath)
+		if exit, is := errors.AsType[*exec.ExitError](err); err != nil && (!is || exit.ExitCode() != onlyLeaks) {
+			return fmt.Errorf("it is truncated or damaged: %w", err)
+		}
+	}
+	return im.run(ctx, nil, im.checkMap, "map", "--output=json", inputPath)
+}
+
+// checkMap reads the output of qemu-img map, which can be long.
+func (im *image) checkMap(r io.Reader) error {
+	decoder := json.NewDecoder(r)
+	if _, err := decoder.Token(); err != nil {
+		return err
+	}
+	for decoder.More() {
+		var extent struct {
+			Length int64
+			Offset *int64 // in the file; not for a hole, or compressed data
+		}
+		if err := decoder.Decode(&extent); err != nil {
+			return err
+		}
+		if extent.Offset != nil && *extent.Offset+extent.Length > im.fileBytes {
+			return errors.New("it is truncated: some of its data lies beyond the end of the file")
+		}
+	}
+	return nil
+}
+
+// convert writes the disk into a file of zeros, and reports its progress from 0 to 1.
+func (im *image) convert(ctx context.Context, to *os.File, progress func(float64)) error {
+	follow := func(r io.Reader) error {
+		for lines := bufio.NewReader(r); ; {
+			line, err := lines.ReadString('\r')
+			if err != nil {
+				return nil // progress is all that is lost
+			}
+			var percent float64
+			if _, err := fmt.Sscanf(strings.TrimSpace(line), "(%f/100%%)", &percent); err == nil {
+				progress(percent / 100)
+			}
+		}
+	}
+	return im.run(ctx, to, follow, "convert", "-p", "-n", "--target-is-zero", "-O", "raw", inputPath, outputPath)
+}

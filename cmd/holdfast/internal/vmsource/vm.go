@@ -1,0 +1,198 @@
+package vmsource
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"regexp"
+	"strings"
+
+	"holdfast/xen/xlcfg"
+)
+
+// VM is a virtual machine as its export describes it. What the export does not say is empty.
+type VM struct {
+	Name       string // letters, digits and .-_
+	UUID       string
+	Type       string // hvm, pvh or pv; never empty
+	UEFI       bool
+	Windows    bool
+	MemoryMiB  uint64
+	VCPUs      uint64
+	KernelArgs string // of a guest that is not of type hvm
+	NICs       []NIC
+	Disks      []Disk
+	OnlyDisks  bool // the source is disk images, so the rest is a guess
+
+	// Warnings are sentences about what the import leaves out or cannot check.
+	Warnings []string
+}
+
+// NIC is a network interface.
+type NIC struct {
+	MAC     string
+	Network string // on the hypervisor that exported it
+	Bridge  string // in the pool; no export sets it
+}
+
+// Disk is a disk.
+type Disk struct {
+	Name  string // xvda, xvdb and so on
+	Bytes int64
+}
+
+const (
+	sector = 512
+	// maxDiskBytes keeps all sums of offsets and sizes from overflowing.
+	maxDiskBytes = 1 << 50
+	maxDisks     = 32
+	maxNameBytes = 64
+)
+
+var errTPM = errors.New("the VM has a virtual TPM, which Holdfast cannot replicate, and a disk that is encrypted with it would stay locked. " +
+	"Turn that encryption off, remove the TPM, and export the VM again")
+
+var (
+	unsafeInName = regexp.MustCompile(`[^A-Za-z0-9._]+`)
+	uuidPattern  = regexp.MustCompile(`^[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}$`)
+)
+
+// guestName turns a label such as "Mail (old)" into a name that is safe in a path and on a command line.
+func guestName(label string) string {
+	name := unsafeInName.ReplaceAllString(label, "-")
+	return strings.Trim(name[:min(len(name), maxNameBytes)], "-.")
+}
+
+// diskName returns the name of a guest's nth disk, counted from 0 and below 702.
+func diskName(n int) string {
+	if n < 26 {
+		return "xvd" + string(rune('a'+n))
+	}
+	return "xvd" + string(rune('a'+n/26-1)) + string(rune('a'+n%26))
+}
+
+// ParseMAC returns the usual notation of a unicast Ethernet address.
+func ParseMAC(text string) (string, error) {
+	mac, err := net.ParseMAC(strings.TrimSpace(text))
+	if err != nil || len(mac) != 6 || mac[0]&1 != 0 {
+		return "", fmt.Errorf("%.40q is not a unicast MAC address, such as 00:16:3e:12:34:56", text)
+	}
+	return mac.String(), nil
+}
+
+func (vm *VM) warn(format string, args ...any) {
+	vm.Warnings = append(vm.Warnings, fmt.Sprintf(format, args...))
+}
+
+// check refuses a description that no disk reader may be used with, and normalizes its addresses.
+func (vm *VM) check() (err error) {
+	if len(vm.Disks) == 0 || len(vm.Disks) > maxDisks {
+		return fmt.Errorf("the VM has %d disks, and an import needs from 1 to %d", len(vm.Disks), maxDisks)
+	}
+	for _, d := range vm.Disks {
+		if d.Bytes <= 0 || d.Bytes > maxDiskBytes || d.Bytes%sector != 0 {
+			return fmt.Errorf("disk %s has %d bytes, and a disk must consist of whole sectors of %d bytes, up to 1 PiB", d.Name, d.Bytes, sector)
+		}
+	}
+	for i := range vm.NICs {
+		if nic := &vm.NICs[i]; nic.MAC != "" {
+			if nic.MAC, err = ParseMAC(nic.MAC); err != nil {
+				return fmt.Errorf("NIC %d: %w", i, err)
+			}
+		}
+	}
+	if !uuidPattern.MatchString(vm.UUID) {
+		vm.UUID = ""
+	}
+	return nil
+}
+
+// Setting is a line of xl.cfg(5). Value is in that syntax, with its quotes or brackets.
+type Setting struct{ Key, Value string }
+
+// Config returns the guest's configuration for xl, without its disks. The extra settings replace those with the same key.
+func (vm *VM) Config(extra []Setting) string {
+	overridden := map[string]bool{}
+	for _, s := range extra {
+		overridden[s.Key] = true
+	}
+	var config strings.Builder
+	set := func(key string, value any) {
+		if !overridden[key] {
+			fmt.Fprintf(&config, "%s = %v\n", key, value)
+		}
+	}
+	set("name", xlcfg.Quote(vm.Name))
+	if vm.UUID != "" {
+		set("uuid", xlcfg.Quote(vm.UUID))
+	}
+	set("type", xlcfg.Quote(vm.Type))
+	set("memory", vm.MemoryMiB)
+	set("vcpus", vm.VCPUs)
+	if vm.Type == xlcfg.TypeHVM {
+		set("serial", `"pty"`)
+		if vm.UEFI {
+			set("bios", `"ovmf"`)
+		}
+		if vm.Windows {
+			set("viridian", 1)
+		}
+	} else {
+		if !overridden["kernel"] {
+			set("bootloader", `"pygrub"`)
+		}
+		if vm.KernelArgs != "" && !overridden["cmdline"] {
+			set("extra", xlcfg.Quote(vm.KernelArgs))
+		}
+	}
+	if len(vm.NICs) > 0 {
+		set("vif", vm.vifs())
+	}
+	for _, s := range extra {
+		fmt.Fprintf(&config, "%s = %s\n", s.Key, s.Value)
+	}
+	return config.String()
+}
+
+func (vm *VM) vifs() string {
+	var vifs []string
+	for _, nic := range vm.NICs {
+		var options []string
+		if nic.MAC != "" {
+			options = append(options, "mac="+nic.MAC)
+		}
+		if nic.Bridge != "" {
+			options = append(options, "bridge="+nic.Bridge)
+		}
+		if vm.Type == xlcfg.TypeHVM { // more systems have a driver for it than for xl's default
+			options = append(options, "model=e1000")
+		}
+		vifs = append(vifs, xlcfg.Quote(strings.Join(options, ",")))
+	}
+	return "[ " + strings.Join(vifs, ", ") + " ]"
+}
+
+// emulatedDisks is how many disks the IDE controller of an HVM guest has.
+const emulatedDisks = 4
+
+// BootWarnings returns sentences about what may keep the guest from working on Xen, with a configuration from Config.
+func (vm *VM) BootWarnings(config string) (warnings []string) {
+	c, _ := xlcfg.Parse(config) // the daemon reports a mistake
+	if c.HVM() && c.Text("bios") == "ovmf" {
+		warnings = append(warnings, "The VM boots with UEFI. Both hosts need OVMF for Xen. Its UEFI variables are not imported, "+
+			`so there is no Secure Boot, and its boot loader must be at \EFI\BOOT\BOOTX64.EFI.`)
+	}
+	if vm.Windows {
+		warnings = append(warnings, "The VM runs Windows, and gets other disk and network devices than it had. Windows may then fail to boot, "+
+			"lose its static IP addresses, or ask for activation. Keep the original until you have checked the new VM.")
+	}
+	if c.HVM() && len(vm.Disks) > 0 {
+		if last := vm.Disks[len(vm.Disks)-1].Name; len(last) > len("xvda") || last >= diskName(emulatedDisks) {
+			warnings = append(warnings, "The guest needs Xen's PV drivers to see the disks after xvdd.")
+		}
+	}
+	if c.Text("bootloader") == "pygrub" {
+		warnings = append(warnings, "The VM boots with pygrub, which reads the guest's file system in dom0. Use that only for a guest that you trust.")
+	}
+	return warnings
+}

@@ -1,0 +1,238 @@
+package operate
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/cmd/holdfast/internal/vmsource"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/xlcfg"
+)
+
+// importFlags are the choices that replace or complete what an export says.
+type importFlags struct {
+	name, level, second, format string
+	memory, guestType, firmware string
+	vcpus                       uint16
+	bridges, macs, settings     []string
+}
+
+func importCommand(t Terminal) *cobra.Command {
+	o := ordering{asking: asking{Terminal: t}}
+	var f importFlags
+	cmd := &cobra.Command{
+		Use: "import FILE…", Short: "Create a protected VM from an XVA, an OVA or disk images",
+		Long: `Copies a VM from XenServer, XCP-ng, VMware or another hypervisor to this host, boots it, and protects it. It keeps its
+MAC addresses, so shut the original down first. The command waits until the second copy is complete.
+
+FILE is an XVA or OVA, which may be compressed with gzip or zstd, or - to read one from standard input. It can also be an
+.ovf file, or a qcow2, VHD, VHDX, VMDK or raw image for each disk. Images need qemu-img.
+
+--dry-run shows the configuration that the VM would get. An import that fails or is interrupted leaves nothing behind.`,
+		Example: "  holdfast import mail.xva --dry-run\n  holdfast import mail.ova --level ft --bridge xenbr1\n" +
+			"  holdfast import system.vhdx data.vhdx --name erp --memory 8G --vcpus 4",
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				return fmt.Errorf("import needs an archive or disk images: holdfast %s", cmd.Use)
+			}
+			return nil
+		},
+		RunE: func(cmd *cobra.Command, args []string) error { return o.importVM(cmd.Context(), args, &f) },
+	}
+	o.flags(cmd)
+	flags := cmd.Flags()
+	flags.StringVar(&f.name, "name", "", "the VM's name (default: as exported)")
+	flags.StringVar(&f.level, "level", "ha", "restart, ha, ft or none")
+	flags.StringVar(&f.second, "second", "", "the host for its second copy (default: the pool chooses)")
+	flags.StringSliceVar(&f.bridges, "bridge", nil, "the bridge for all NICs, or a list with one for each (default: the host's default bridge)")
+	flags.StringSliceVar(&f.macs, "mac", nil, "a list with a MAC address for each NIC, or \"new\"; the VM then also gets a new UUID")
+	flags.StringVar(&f.memory, "memory", "", "its memory, such as 4G (default: as exported, or 1G)")
+	flags.Uint16Var(&f.vcpus, "vcpus", 0, "its processors (default: as exported, or 1)")
+	flags.StringVar(&f.guestType, "type", "", "hvm, pvh or pv (default: as exported, or hvm)")
+	flags.StringVar(&f.firmware, "firmware", "", "bios or uefi (default: as exported, or bios)")
+	flags.StringVar(&f.format, "format", "", "the format of the images: "+strings.Join(vmsource.ImageFormats, ", ")+" (default: detected)")
+	flags.StringArrayVar(&f.settings, "set", nil, "another setting of xl.cfg(5), as KEY=VALUE; may be repeated")
+	return cmd
+}
+
+func (o *ordering) importVM(ctx context.Context, paths []string, f *importFlags) error {
+	settings, err := f.check()
+	if err != nil {
+		return err
+	}
+	source, err := vmsource.Open(ctx, paths, f.format, o.In)
+	switch {
+	case err == nil:
+		defer source.Close()
+	case ctx.Err() != nil:
+		return &Exit{exitInterrupted, "interrupted; nothing was changed"}
+	default:
+		return o.finish(ctx, refusedInput(err), nil)
+	}
+	if err := f.apply(&source.VM); err != nil {
+		return err
+	}
+	request := &v1.Import{Vm: source.Name, Level: f.level, Second: f.second, Config: source.Config(settings)}
+	for _, d := range source.Disks {
+		request.Disks = append(request.Disks, &v1.ImportDisk{Name: d.Name, Bytes: uint64(d.Bytes)})
+	}
+	known := len(source.Warnings)
+	o.printWarnings(slices.Concat(source.Warnings, source.BootWarnings(request.Config)))
+	return o.createVM(ctx, request, func(ctx context.Context, files []*os.File) error {
+		stop := o.showReading(source)
+		err := source.Extract(ctx, files)
+		if stop(); err == nil {
+			o.printWarnings(source.Warnings[known:])
+		}
+		return err
+	})
+}
+
+func (o *ordering) printWarnings(warnings []string) {
+	for _, w := range warnings {
+		fmt.Fprintln(o.Err, "Warning: "+w)
+	}
+}
+
+var (
+	bridgeName = regexp.MustCompile(`^[\w.:-]+$`)
+	xlSetting  = regexp.MustCompile(`(?s)^\s*([a-z][\w.]*)\s*=\s*(.*)$`)
+	xlLiteral  = regexp.MustCompile(`^(["'\[]|\d+$)`)
+)
+
+// check refuses flags that are wrong for any VM, and returns the settings of --set.
+func (f *importFlags) check() (settings []vmsource.Setting, err error) {
+	oneOf := func(flag, value string, values ...string) error {
+		if value == "" || slices.Contains(values, value) {
+			return nil
+		}
+		return fmt.Errorf("there is no %s %q; use %s", flag, value, strings.Join(values, ", "))
+	}
+	if err := cmp.Or(oneOf("level", f.level, levels...), oneOf("type", f.guestType, xlcfg.TypeHVM, xlcfg.TypePVH, xlcfg.TypePV),
+		oneOf("firmware", f.firmware, "bios", "uefi"), oneOf("format", f.format, vmsource.ImageFormats...)); err != nil {
+		return nil, err
+	}
+	for _, bridge := range f.bridges {
+		if !bridgeName.MatchString(bridge) {
+			return nil, fmt.Errorf("%q is not the name of a bridge", bridge)
+		}
+	}
+	for _, text := range f.settings {
+		match := xlSetting.FindStringSubmatch(text)
+		if match == nil {
+			return nil, fmt.Errorf("--set %q: use KEY=VALUE, such as kernel=/boot/vmlinuz", text)
+		}
+		if !xlLiteral.MatchString(match[2]) {
+			match[2] = xlcfg.Quote(match[2])
+		}
+		if _, err := xlcfg.Parse(match[1] + " = " + match[2] + "\n"); err != nil {
+			return nil, fmt.Errorf("--set %q: %w", text, err)
+		}
+		settings = append(settings, vmsource.Setting{Key: match[1], Value: match[2]})
+	}
+	return settings, nil
+}
+
+// apply changes an exported VM as the flags say.
+func (f *importFlags) apply(vm *vmsource.VM) error {
+	if vm.Name = cmp.Or(f.name, vm.Name); vm.Name == "" {
+		return errors.New("the exported VM has no usable name; give it one with --name")
+	}
+	if f.memory != "" {
+		bytes, err := bytesOf(f.memory)
+		if err != nil || bytes < 1<<20 {
+			return fmt.Errorf("--memory %q: use a size such as 512M or 4G", f.memory)
+		}
+		vm.MemoryMiB = bytes >> 20
+	}
+	if vm.MemoryMiB == 0 {
+		vm.MemoryMiB, vm.Warnings = 1024, append(vm.Warnings, "The VM's memory is not known, so it gets 1 GiB. Choose it with --memory.")
+	}
+	vm.VCPUs, vm.Type = cmp.Or(uint64(f.vcpus), vm.VCPUs, 1), cmp.Or(f.guestType, vm.Type)
+	if f.firmware != "" {
+		vm.UEFI = f.firmware == "uefi"
+	}
+	if vm.OnlyDisks || len(vm.NICs) == 0 { // the flags say how many it has
+		vm.NICs = make([]vmsource.NIC, max(len(vm.NICs), len(f.bridges), len(f.macs)))
+	}
+	return cmp.Or(f.applyBridges(vm.NICs), f.applyMACs(vm))
+}
+
+func (f *importFlags) applyBridges(nics []vmsource.NIC) error {
+	var networks []string
+	for _, nic := range nics {
+		networks = append(networks, nic.Network)
+	}
+	switch {
+	case len(f.bridges) == 0 && len(slices.Compact(slices.Clone(networks))) > 1: // the default bridge would join what was kept apart
+		return fmt.Errorf("the VM's NICs were on different networks, %.40q; name a bridge for each, as in --bridge xenbr0,xenbr1", networks)
+	case len(f.bridges) == 0:
+		return nil
+	case len(f.bridges) != 1 && len(f.bridges) != len(nics):
+		return fmt.Errorf("--bridge names %d bridges, and the number of NICs is %d", len(f.bridges), len(nics))
+	}
+	for i := range nics {
+		nics[i].Bridge = f.bridges[min(i, len(f.bridges)-1)]
+	}
+	return nil
+}
+
+func (f *importFlags) applyMACs(vm *vmsource.VM) (err error) {
+	if len(f.macs) == 0 {
+		return nil
+	}
+	if len(f.macs) != len(vm.NICs) && !slices.Equal(f.macs, []string{"new"}) {
+		return fmt.Errorf("--mac names %d addresses, and the number of NICs is %d", len(f.macs), len(vm.NICs))
+	}
+	vm.UUID = "" // it is another machine, and may run beside the original
+	for i := range vm.NICs {
+		if mac := f.macs[min(i, len(f.macs)-1)]; mac == "new" {
+			vm.NICs[i].MAC = ""
+		} else if vm.NICs[i].MAC, err = vmsource.ParseMAC(mac); err != nil {
+			return fmt.Errorf("--mac: %w", err)
+		}
+	}
+	return nil
+}
+
+// showReading shows how much of a source was read, until the returned function is called.
+func (o *ordering) showReading(source *vmsource.Source) (stop func()) {
+	interval, format := 10*time.Second, "%s\n"
+	if o.Watched {
+		interval, format = time.Second/2, "\r\x1b[K%s"
+	}
+	var showing sync.WaitGroup
+	stopped := make(chan struct{})
+	showing.Go(func() {
+		for start, wait := time.Now(), min(interval, 2*time.Second); ; wait = interval {
+			select {
+			case <-stopped:
+				return
+			case <-time.After(wait):
+			}
+			read, total := source.Progress()
+			line := fmt.Sprintf("%s: read %s", source.Name, size(uint64(read)))
+			if total > 0 {
+				line += fmt.Sprintf(" of %s  %d %%", size(uint64(total)), read*100/total)
+			}
+			fmt.Fprintf(o.Err, format, fmt.Sprintf("%s  %s/s", line, size(uint64(float64(read)/time.Since(start).Seconds()))))
+		}
+	})
+	return func() {
+		close(stopped)
+		showing.Wait()
+		if o.Watched {
+			fmt.Fprintf(o.Err, format, "")
+		}
+	}
+}

@@ -1,0 +1,38 @@
+<value><struct><member><name>objects</name><value><array><data>
+<value><struct>
+ <member><name>class</name><value>VM</value></member>
+ <member><name>id</name><value>Ref:1</value></member>
+ <member><name>snapshot</name><value><struct>
+  <member><name>name_label</name><value>db</value></member>
+  <member><name>uuid</name><value>6f1c2a34-0b5d-4e6f-8a7b-9c0d1e2f3a4b</value></member>
+  <member><name>domain_type</name><value>pvh</value></member>
+  <member><name>memory_static_max</name><value>134217728</value></member>
+  <member><name>VCPUs_at_startup</name><value>1</value></member>
+ </struct></value></member>
+</struct></value>
+<value><struct>
+ <member><name>class</name><value>VIF</value></member>
+ <member><name>id</name><value>Ref:2</value></member>
+ <member><name>snapshot</name><value><struct>
+  <member><name>VM</name><value>Ref:1</value></member>
+  <member><name>MAC</name><value>00:16:3e:77:00:00</value></member>
+ </struct></value></member>
+</struct></value>
+<value><struct>
+ <member><name>class</name><value>VBD</value></member>
+ <member><name>id</name><value>Ref:3</value></member>
+ <member><name>snapshot</name><value><struct>
+  <member><name>VM</name><value>Ref:1</value></member>
+  <member><name>VDI</name><value>Ref:4</value></member>
+  <member><name>type</name><value>Disk</value></member>
+  <member><name>userdevice</name><value>0</value></member>
+ </struct></value></member>
+</struct></value>
+<value><struct>
+ <member><name>class</name><value>VDI</value></member>
+ <member><name>id</name><value>Ref:4</value></member>
+ <member><name>snapshot</name><value><struct>
+  <member><name>virtual_size</name><value>8388608</value></member>
+ </struct></value></member>
+</struct></value>
+</data></array></value></member></struct></value>
