@@ -13,8 +13,10 @@ import (
 
 // parts lists the packages below xen/internal that each part of the daemon may import. docs/dev/daemon.md draws them.
 var parts = map[string]string{
-	"manage":     "status inventory cluster guest volume staging toolstack breakpoint metrics events node",
-	"status":     "rpo inventory cluster guest guestnet volume metrics events node",
+	"manage":     "status placement policyfile inventory cluster guest volume staging toolstack breakpoint metrics events node",
+	"status":     "rpo placement policyfile inventory cluster guest guestnet volume metrics events node",
+	"placement":  "policyfile inventory cluster guest events node",
+	"policyfile": "",
 	"inventory":  "cluster guest volume toolstack events node",
 	"rpo":        "cluster node",
 	"bridgemap":  "guestnet toolstack node",

@@ -22,6 +22,7 @@ import (
 	"holdfast/xen/internal/manage"
 	"holdfast/xen/internal/metrics"
 	"holdfast/xen/internal/node"
+	"holdfast/xen/internal/placement"
 	"holdfast/xen/internal/rpo"
 	"holdfast/xen/internal/status"
 	"holdfast/xen/internal/toolstack"
@@ -41,6 +42,7 @@ type parts struct {
 	guests      *guest.Host
 	cluster     *cluster.Cluster
 	inventory   *inventory.Inventory
+	placement   *placement.Controller
 	rpo         *rpo.Tracker
 	status      *status.Reporter
 	manager     *manage.Manager
@@ -117,6 +119,7 @@ func (p *parts) openGuests(cfg *Config) {
 		Budget: memory, DirtyPoll: cfg.DirtyPoll, PacketMirroring: !cfg.Quiet, RecoveryTestTime: cfg.RecoveryTestTime,
 		PeerGuestEnded: func(c *pool.Config) bool { return p.inventory.PeerGuestEnded(c) },
 		ShortOfMemory:  func() bool { return p.inventory.ShortOfMemory() },
+		Turn:           func(ctx context.Context, vm model.VMID) <-chan struct{} { return p.placement.Turn(ctx, vm) },
 	})
 }
 
@@ -148,13 +151,15 @@ func (p *parts) openManagement(cfg *Config) {
 		Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor,
 	})
 	p.rpo = rpo.New(rpo.Config{Node: p.node, Cluster: p.cluster, State: cfg.State})
+	p.placement = placement.New(placement.Config{Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Inventory: p.inventory})
 	p.status = status.New(status.Config{
 		Node: p.node, Events: p.events, Metrics: p.metrics, Guests: p.guests, Cluster: p.cluster,
-		Inventory: p.inventory, RPO: p.rpo, Pool: cfg.Pool, Version: cfg.Version, Witness: cfg.Hypervisor == nil,
+		Inventory: p.inventory, Placement: p.placement, RPO: p.rpo, Pool: cfg.Pool, Version: cfg.Version, Witness: cfg.Hypervisor == nil,
 	})
 	p.manager = manage.New(manage.Config{
 		Node: p.node, Events: p.events, Metrics: p.metrics, Breakpoints: &p.breakpoints, Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor,
 		Volumes: p.volumes, Guests: p.guests, Cluster: p.cluster, Inventory: p.inventory, Status: p.status, Boot: cfg.Boot,
+		Placement: p.placement,
 	})
 }
 

@@ -54,6 +54,7 @@ func Commands(t Terminal) []*cobra.Command {
 	all = append(all, setCommand(t), settingsCommand(t))
 	all = append(all, recoveryCommand(t), failOverCommand(t), failBackCommand(t))
 	all = append(all, importCommand(t))
+	all = append(all, policiesCommand(t), apartCommand(t), applyCommand(t), placeCommand(t))
 	for _, simple := range simpleOrders {
 		all = append(all, simple.command(t))
 	}

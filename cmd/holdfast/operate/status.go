@@ -117,7 +117,7 @@ func only(s *v1.StatusResponse, name string, code int) (int, error) {
 	var all []string
 	for _, v := range s.Vms {
 		if all = append(all, v.Name); v.Name == name {
-			s.Vms, s.Members, s.ToDo = []*v1.VM{v}, nil, nil
+			s.Vms, s.Members, s.ToDo, s.Policies = []*v1.VM{v}, nil, nil, nil
 			if v.State == v1.VM_REDUNDANT && !v.NeedsMajority && len(v.UnmanagedOn) == 0 {
 				code = 0
 			} else if code == 0 {
@@ -188,6 +188,7 @@ func (a *asking) print(s *v1.StatusResponse, whole bool) {
 		})
 	}
 	a.table(members)
+	a.printSites(s.Members)
 }
 
 // sentence says how one VM is.

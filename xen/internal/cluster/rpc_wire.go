@@ -21,6 +21,8 @@ type Request struct {
 	Runs model.VMID `json:"runs,omitempty"`
 	// Progress asks a host about the resyncs and memory copies of the VMs that it runs.
 	Progress bool `json:"progress,omitempty"`
+	// Boots asks a host which of its guests run, or wait for their turn in the start order.
+	Boots bool `json:"boots,omitempty"`
 	// Home asks a home of a VM about its guest and its copy.
 	Home *HomeRequest `json:"home,omitempty"`
 	// Recovery asks a host about the recovery copies that it sends or keeps.
@@ -39,6 +41,8 @@ type Reply struct {
 	Broken     map[string]string   `json:"broken,omitempty"`     // its copy on the host cannot be used
 	Corrupt    map[string]string   `json:"wrong,omitempty"`      // these sectors of its copy cannot be read
 	Unbootable map[string]string   `json:"unbootable,omitempty"` // the host could not restart it
+
+	Boots map[model.VMID]Boot `json:"boots,omitempty"`
 
 	Grow     *string    `json:"grow,omitempty"` // why the host cannot; empty: it is ready
 	Progress []Progress `json:"progress,omitempty"`
@@ -68,6 +72,14 @@ type RecoveryReport struct {
 	Sending bool `json:"sending,omitempty"`
 	// CopiedPercent is the progress of a first copy or a catch-up.
 	CopiedPercent *uint32 `json:"copiedPercent,omitempty"`
+}
+
+// Boot is a guest that runs on a host, unless it is Waiting.
+type Boot struct {
+	// Waiting means that it waits for VMs that are earlier in the start order.
+	Waiting bool `json:"waiting,omitempty"`
+	// Age is the time since it booted; nil: this daemon found it running, or resumed it.
+	Age *time.Duration `json:"age,omitempty"`
 }
 
 // GrowRequest has the disks of a VM with their new sizes.

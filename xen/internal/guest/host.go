@@ -2,6 +2,7 @@ package guest
 
 import (
 	"cmp"
+	"context"
 	"maps"
 	"slices"
 	"time"
@@ -44,6 +45,8 @@ type Config struct {
 	PeerGuestEnded func(*pool.Config) bool
 	// ShortOfMemory reports whether this host could not boot all the VMs for which it stands by.
 	ShortOfMemory func() bool
+	// Turn returns a channel that is closed when the start order lets a VM boot, or nil. ctx ends if the boot is given up.
+	Turn func(ctx context.Context, vm model.VMID) <-chan struct{}
 }
 
 // Host has the VMs on this host. Its methods are for the loop, unless they say otherwise.

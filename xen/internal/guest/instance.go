@@ -37,6 +37,7 @@ type instance struct {
 	output       *guestnet.Output // from running on
 	shuttingDown bool             // the guest was asked to power off
 	askedAt      time.Time        // when that was last
+	bootedAt     time.Time        // zero if it was resumed or found running
 
 	// creating says that the toolstack is creating the domain. A boot loader in dom0, such as pygrub, reads the guest's disk then.
 	creating atomic.Bool
@@ -76,10 +77,16 @@ func (v *VM) boot(e *model.Effect) {
 	i := v.newInstance(e.Gen)
 	i.creating.Store(true)
 	context.AfterFunc(i.ctx, p.cancel)
-	disksReady := v.prepareDisks()
+	disksReady, turn := v.prepareDisks(), v.cfg.Turn(i.ctx, v.ID())
 	v.worker.Add(func() {
 		i.domain = p.domain
 		i.creating.Store(false)
+		if turn != nil && p.failure == nil {
+			select {
+			case <-turn:
+			case <-i.ctx.Done():
+			}
+		}
 		stale := disksReady()
 		err := cmp.Or(p.failure, i.ctx.Err(), stale)
 		if err == nil {
@@ -90,7 +97,7 @@ func (v *VM) boot(e *model.Effect) {
 			v.env.Node.Log().Info("the guest boots", "vm", v.env.Name, "domain", p.took, "since the decision", time.Since(decided))
 		}
 		v.env.Failed("boot the guest", err)
-		v.env.Node.Post(func() { i.launched(err) })
+		v.env.Node.Post(func() { i.bootedAt = time.Now(); i.launched(err) })
 	})
 }
 

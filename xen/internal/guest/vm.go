@@ -46,6 +46,8 @@ type State struct {
 	// Running says that the VM has an instance, which may be launching or ending. Domain is nil in those cases.
 	Running bool
 	Domain  hypervisor.Domain
+	// BootedAt is when this daemon booted the guest of Domain. It is zero for one that was resumed, or found running.
+	BootedAt time.Time
 	// Paused says that it has a twin or a precreated domain, Busy that its worker may be creating or destroying a domain.
 	Paused, Busy bool
 	// ForcedOff says that the guest was destroyed because it did not shut down in time.
@@ -76,7 +78,7 @@ func (v *VM) State() State {
 		s.Status = v.instance.source.Status()
 	}
 	if i := v.running(); i != nil {
-		s.Domain, s.AddedLatency = i.Domain, i.output.Latency()
+		s.Domain, s.BootedAt, s.AddedLatency = i.Domain, i.bootedAt, i.output.Latency()
 	}
 	return s
 }

@@ -1,7 +1,7 @@
 // Package inventory knows what this member and the others have beyond what the pool's log says: free memory and disk space, software
 // releases, unusable copies, VMs that a host could not restart, and domains or devices that were added outside Holdfast. It collects that
 // from the local guests and volumes, answers the requests of other members with it, and caches their replies. It decides nothing:
-// admission and status read it.
+// placement, admission and status read it.
 //
 // The node's loop owns all state. Methods are for the loop, unless their comment says otherwise.
 //
@@ -44,6 +44,13 @@ type Inventory struct {
 	unbootable map[string]string // this host's; see checkCandidates
 	homes      map[homeKey]cluster.HomeState
 
+	capacity   capacity
+	needs      map[model.VMID]need
+	balloons   bool // this host's toolstack does
+	unfit      []model.VMID
+	fitnessDue chan struct{}
+	changed    func()
+
 	unmanaged   map[model.VMID]bool // nil before the first scan
 	hotplugged  map[model.VMID]bool
 	hotplugScan time.Time // when the last one ended
@@ -59,7 +66,10 @@ type Member struct {
 
 // New returns an inventory, and registers it with the node and the cluster.
 func New(cfg Config) *Inventory {
-	inv := &Inventory{cfg: cfg, node: cfg.Node, homes: map[homeKey]cluster.HomeState{}}
+	inv := &Inventory{
+		cfg: cfg, node: cfg.Node, homes: map[homeKey]cluster.HomeState{},
+		needs: map[model.VMID]need{}, fitnessDue: make(chan struct{}, 1), changed: func() {},
+	}
 	cfg.Cluster.OnRequest(inv.answer)
 	cfg.Node.OnNotice(inv.notice)
 	cfg.Node.Soon(inv.updateUnfit)
@@ -69,6 +79,9 @@ func New(cfg Config) *Inventory {
 // Run keeps the inventory up to date until the node ends. It is not for the loop.
 func (inv *Inventory) Run() {
 	go inv.watchCandidates()
+	if inv.cfg.Hypervisor != nil {
+		go inv.watchFitness()
+	}
 	for inv.node.Sleep(node.PollInterval) {
 		inv.refreshStopping(inv.node.Context())
 	}
@@ -145,6 +158,10 @@ func (inv *Inventory) answer(ctx context.Context, q *cluster.Request, r *cluster
 // answerMachine adds what this host has to a reply, and what it lacks for the guest with a configuration, if one is given.
 func (inv *Inventory) answerMachine(ctx context.Context, config string, r *cluster.Reply) {
 	n := inv.node
+	held, exact := uint64(0), false
+	if n.Do(func() { held, exact = inv.heldMiB() }) != nil {
+		return
+	}
 	m, err := inv.cfg.Hypervisor.Machine(ctx)
 	if err != nil {
 		n.Log().Warn("cannot read this host's resources from the toolstack", "error", err)
@@ -168,6 +185,7 @@ func (inv *Inventory) answerMachine(ctx context.Context, config string, r *clust
 	var candidates []candidate // after the free memory was read: a VM that has taken some by now is no candidate any more
 	if n.Do(func() {
 		inv.cfg.Cluster.SetRelease(m.Release)
+		m.CapacityMiB, inv.balloons = inv.measureCapacity(&m, held, exact), m.Balloons
 		r.Broken, r.Corrupt, candidates = inv.Broken(n.Self()), inv.Corrupt(n.Self()), inv.candidates()
 	}) == nil {
 		r.Unbootable = inv.checkCandidates(ctx, candidates, &m)

@@ -41,12 +41,12 @@ func (inv *Inventory) watchCandidates() {
 	n := inv.node
 	var checked, now []candidate
 	var inspected time.Time
-	unbootable := false
-	for n.Do(func() { now, unbootable = inv.candidates(), inv.anyUnbootable() }) == nil {
+	unbootable, unsettled := false, false
+	for n.Do(func() { now, unbootable, unsettled = inv.candidates(), inv.anyUnbootable(), inv.capacity.unsettled }) == nil {
 		if unbootable {
 			inv.Refresh(n.Context()) // so that the metrics show a repair even if nobody asks for the status
 		}
-		if inv.cfg.Hypervisor != nil && (time.Since(inspected) > inspectInterval || !slices.Equal(now, checked)) {
+		if inv.cfg.Hypervisor != nil && (unsettled || time.Since(inspected) > inspectInterval || !slices.Equal(now, checked)) {
 			inv.answerMachine(n.Context(), "", &cluster.Reply{})
 			checked, inspected = now, time.Now()
 		}

@@ -3,13 +3,17 @@ package manage
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
+	"slices"
+	"strings"
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/inventory"
 	"holdfast/xen/internal/toolstack"
 )
 
@@ -25,17 +29,6 @@ func (s survey) missing(hosts model.NodeSet) model.NodeSet {
 		hosts = hosts.Without(id)
 	}
 	return hosts
-}
-
-// mostFreeMemory returns the one of some hosts that has it.
-func (s survey) mostFreeMemory(hosts model.NodeSet) model.NodeID {
-	best := hosts.First()
-	for id := range hosts.All() {
-		if s[id].Free > s[best].Free {
-			best = id
-		}
-	}
-	return best
 }
 
 // surveyAttempts is how often the hosts are asked while one that is heard has not answered. Its toolstack may be busy, or it may
@@ -82,6 +75,14 @@ func (m *Manager) requireSurvey(p *plan, s survey, needed model.NodeSet) error {
 
 // admit refuses to have a host keep the second copy of a VM of the pool at a level, if it cannot.
 func (m *Manager) admit(p *plan, s survey, level model.Level, second model.NodeID) error {
+	if err := m.admitByRules(p, s, level, second); err != nil {
+		return err
+	}
+	return m.admitHosts(p, s, level, second)
+}
+
+// admitHosts is the part of admit that is about what the hosts have now.
+func (m *Manager) admitHosts(p *plan, s survey, level model.Level, second model.NodeID) error {
 	definition, known := m.node.Definition(p.order.VM)
 	if !known {
 		return nil
@@ -106,8 +107,8 @@ func (m *Manager) admit(p *plan, s survey, level model.Level, second model.NodeI
 	return m.requireSurvey(p, s, model.Nodes(c.Primary, second))
 }
 
-// admitNew finds the host for the second copy of a new VM. The pool chooses, unless one is named or the hosts differ in what they
-// can take.
+// admitNew finds the host for the second copy of a new VM. The placement rules choose among the hosts that could take it, unless
+// one is named.
 func (m *Manager) admitNew(p *plan, s survey, spec *toolstack.Spec, named string) error {
 	self, level := m.node.Self(), p.order.Level
 	others := m.node.Pool().Members().Hosts.Without(self)
@@ -118,24 +119,40 @@ func (m *Manager) admitNew(p *plan, s survey, spec *toolstack.Spec, named string
 		}
 		others, p.order.Homes = model.Nodes(second), model.Nodes(self, second)
 	}
+	if err := m.requireGroupLevel(p.vm, level); err != nil {
+		return err
+	}
 	if level == model.LevelNone {
-		return nil
+		_, err := m.placeNew(p, s, spec, others)
+		return err
 	}
-	able, objection := others, error(nil)
-	for id := range others.All() {
-		if err := cmp.Or(checkHosts(spec, level, m.surveyed(s, self), m.surveyed(s, id)), checkDiskSpace(spec, m.surveyed(s, id))); err != nil {
-			able, objection = able.Without(id), err
-		}
-	}
-	if objection != nil && able.Empty() {
-		return inadmissible(objection)
+	able, objections := m.ableHosts(s, spec, level, others)
+	if objections != "" && able.Empty() {
+		return refuse(model.CodeInvalid, objections, "")
 	}
 	able = cmp.Or(able&^s.missing(able), able) // prefer those that were checked
-	if able != others {
-		able = model.Nodes(s.mostFreeMemory(able))
+	second, err := m.placeNew(p, s, spec, able)
+	if refusal, is := errors.AsType[answerError](err); is {
+		refusal.answer.Text = strings.TrimSpace(refusal.answer.Text + " " + objections)
+		return refusal
+	}
+	if able != others { // otherwise the engine chooses, and chooses again if another VM takes the room first
+		able = model.Nodes(cmp.Or(second, able.First()))
 		p.order.Homes = able.With(self)
 	}
 	return m.requireSurvey(p, s, able.With(self))
+}
+
+// ableHosts returns those of some hosts that could keep the second copy of a guest on this one, and a sentence about each of the others.
+func (m *Manager) ableHosts(s survey, spec *toolstack.Spec, level model.Level, hosts model.NodeSet) (model.NodeSet, string) {
+	var objections []string
+	for id := range hosts.All() {
+		second := m.surveyed(s, id)
+		if err := cmp.Or(checkHosts(spec, level, m.surveyed(s, m.node.Self()), second), checkDiskSpace(spec, second)); err != nil {
+			hosts, objections = hosts.Without(id), append(objections, err.Error()+".")
+		}
+	}
+	return hosts, strings.Join(slices.Compact(objections), " ")
 }
 
 // inadmissible refuses a command with the error of a check. That begins with the name of a host or VM, so it is not capitalized.
@@ -209,12 +226,7 @@ func checkDiskSpace(spec *toolstack.Spec, h host) error {
 	if spec.Definition.Disks == nil || h.DiskRoom == nil {
 		return nil
 	}
-	var needed int64
-	for _, d := range spec.Definition.Disks.All() {
-		if d.Devices[h.id] == "" {
-			needed += d.Size
-		}
-	}
+	needed := inventory.DiskSpaceNeeded(spec.Definition.Disks, h.id)
 	if device.Fits(needed, *h.DiskRoom) {
 		return nil
 	}

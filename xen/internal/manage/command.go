@@ -76,7 +76,13 @@ func (m *Manager) inspect(ctx context.Context, r request) (planner, error) {
 	case *v1.DoRequest_DeclareDead:
 		return m.planDeclareDead, nil
 	case *v1.DoRequest_Set:
-		return m.planSet, nil
+		return m.inspectSet(ctx, r)
+	case *v1.DoRequest_Apart:
+		return m.inspectApart(ctx, r.GetApart())
+	case *v1.DoRequest_Apply:
+		return m.inspectApply(ctx, r)
+	case *v1.DoRequest_Place:
+		return m.inspectPlace(ctx, r)
 	case *v1.DoRequest_Settings:
 		return m.planSettings, nil
 	case *v1.DoRequest_Clear:

@@ -37,6 +37,7 @@ import (
 	"holdfast/xen/internal/inventory"
 	"holdfast/xen/internal/metrics"
 	"holdfast/xen/internal/node"
+	"holdfast/xen/internal/placement"
 	"holdfast/xen/internal/status"
 	"holdfast/xen/internal/toolstack"
 	"holdfast/xen/internal/volume"
@@ -55,6 +56,7 @@ type Config struct {
 	Guests      *guest.Host
 	Cluster     *cluster.Cluster
 	Inventory   *inventory.Inventory
+	Placement   *placement.Controller
 	Status      *status.Reporter
 
 	// Boot tells one boot of the machine from another.

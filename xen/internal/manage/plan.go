@@ -27,6 +27,10 @@ type plan struct {
 	consequence string // the answer to a dry run, if data is at stake
 	warning     string // sentences that follow both answers, each after a space
 
+	// These are for commands that change policies. setsLevelOf says which VMs are to get the level of their group; nil: none.
+	policies    *v1.PolicyPlan
+	setsLevelOf func(vm string) bool
+
 	// begin comes first, and a caller that does not wait for the answer still waits for it. undo reverts it if the order is
 	// refused, and must not step the engine. Both return at once, and call done in the loop.
 	begin func(done func(error))
@@ -70,7 +74,7 @@ func (m *Manager) plan(r request, planner planner) (*plan, error) {
 		}
 	}
 	if r.Expect != "" && p.vm != "" {
-		gen := m.node.Pool().VM(p.order.VM).Gen
+		gen := m.node.Pool().VM(cmp.Or(p.order.VM, m.node.FindVM(p.vm))).Gen
 		if r.Expect != gen.String() {
 			return nil, m.explain(p, model.CodeChanged, "")
 		}
@@ -101,7 +105,7 @@ func (p *plan) dryRunAnswer() *v1.DoResponse {
 }
 
 func (p *plan) answer(state v1.DoResponse_State, text string) *v1.DoResponse {
-	return &v1.DoResponse{State: state, Text: text + p.warning, Warning: strings.TrimSpace(p.warning)}
+	return &v1.DoResponse{State: state, Text: text + p.warning, Warning: strings.TrimSpace(p.warning), PolicyPlan: p.policies}
 }
 
 // planForVM starts the plan of a command about a VM of the pool.
@@ -143,11 +147,7 @@ func (m *Manager) findHost(name string) (model.NodeID, error) {
 }
 
 func (m *Manager) unknownVM(name, next string) error {
-	var names []string
-	for _, c := range m.node.Pool().VMs() {
-		names = append(names, m.node.VMName(c.VM))
-	}
-	return refuse(model.CodeUnknownVM, fmt.Sprintf("The pool has no VM %s.%s", name, suggest(name, names)), next)
+	return refuse(model.CodeUnknownVM, fmt.Sprintf("The pool has no VM %s.%s", name, suggest(name, m.vmNames())), next)
 }
 
 func (m *Manager) unknownMember(what, name string) error {

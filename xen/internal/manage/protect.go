@@ -68,6 +68,9 @@ func (m *Manager) planLevel(p *plan, r *v1.Protect, hosts survey) error {
 	if c.Level == p.order.Level {
 		return nil
 	}
+	if err := m.requireGroupLevel(p.vm, p.order.Level); err != nil {
+		return err
+	}
 	return m.admit(p, hosts, p.order.Level, second)
 }
 

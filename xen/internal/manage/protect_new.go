@@ -88,7 +88,9 @@ func (m *Manager) newVMID() model.VMID {
 	for range perMember {
 		id := model.VMID(int(m.node.Self()) + m.vmIDsTried%perMember*members)
 		m.vmIDsTried++
-		if _, defined := m.node.Definition(id); !defined && m.node.Pool().VM(id).Gen == 0 && m.cfg.Guests.Find(id) == nil {
+		_, defined := m.node.Definition(id)
+		reserved := m.node.Pool().Rules().VM(id).Memory != 0 // for a VM that was not created after all; that takes up no memory
+		if !defined && !reserved && m.node.Pool().VM(id).Gen == 0 && m.cfg.Guests.Find(id) == nil {
 			return id
 		}
 	}

@@ -7,9 +7,11 @@ import (
 	"strings"
 
 	"holdfast/engine/model"
+	"holdfast/engine/policy"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/events"
+	"holdfast/xen/internal/placement"
 )
 
 // Codes of the refusals that the daemon decides on, and not the engine.
@@ -84,7 +86,14 @@ func (m *Manager) explain(p *plan, code model.Code, why string) error {
 		text = n.SelfName() + " has not joined a pool yet, or has left it."
 	case model.CodeExists:
 		text = "It already exists."
+	case model.CodePolicy:
+		if strings.Contains(why, policy.ErrNoPlace.Error()) {
+			return m.noPlace(why, placement.Proposal{VM: p.order.VM, Name: p.vm})
+		}
 	case model.CodeChanged:
+		if p.policies != nil {
+			return refuse(code, "The policies have changed in the meantime. Repeat the command.", p.command)
+		}
 		text, next = p.vm+" has changed in the meantime. Check its status and try again.", api.Command("status", p.vm)
 	case model.CodeNoAnswer:
 		if p.order.Kind == model.OrderReplaceHome { // it depends on the new host as well, and the engine says which one is silent

@@ -10,8 +10,8 @@ import (
 	"holdfast/xen/internal/node"
 )
 
-// planSet plans to change a setting of a VM.
-func (m *Manager) planSet(r request) (*plan, error) {
+// planLatencyTarget plans to change the one setting of a VM that is not a policy.
+func (m *Manager) planLatencyTarget(r request) (*plan, error) {
 	p, err := m.planForVM(model.OrderDocument, "set", r.GetSet().GetName())
 	if err != nil {
 		return nil, err

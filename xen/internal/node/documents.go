@@ -14,6 +14,7 @@ const (
 	DocumentMember    = 1
 	DocumentUntilBoot = 2
 	DocumentAlarms    = 3
+	DocumentInventory = 5
 
 	// Of a VM.
 	DocumentDefinition    = 1
@@ -28,6 +29,7 @@ const (
 	DocumentLeavers          = 3
 	DocumentStaleDisks       = 4
 	DocumentFailureDetection = 5
+	DocumentPolicies         = 6
 	DocumentImportBarrier    = 7
 )
 

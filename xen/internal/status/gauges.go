@@ -38,6 +38,7 @@ func (r *Reporter) writeMetrics(w io.Writer, s snapshot) {
 	g.flag(true, "holdfast_build_info", "version", r.cfg.Version)
 	g.flag(s.Majority, "holdfast_quorum")
 	g.count(len(s.ToDo), "holdfast_to_do")
+	g.count(len(s.BrokenRules), "holdfast_broken_rules")
 	for _, m := range s.Members {
 		g.member(m)
 	}
@@ -63,6 +64,10 @@ func (g gauges) member(m *v1.Member) {
 	g.flag(m.State != v1.Member_SILENT, "holdfast_member_heard", "member", m.Name)
 	g.flag(m.State == v1.Member_MAINTENANCE, "holdfast_member_maintenance", "member", m.Name)
 	g.flag(len(m.Clones) > 0, "holdfast_member_cloned", "member", m.Name)
+	if m.CapacityBytes != 0 {
+		g.set(float64(m.CapacityBytes), "holdfast_member_memory_capacity_bytes", "member", m.Name)
+		g.set(float64(m.CommittedBytes), "holdfast_member_memory_committed_bytes", "member", m.Name)
+	}
 	for _, l := range m.Links {
 		g.flag(l.Up, "holdfast_link_up", "member", m.Name, "link", l.Name)
 	}

@@ -63,7 +63,13 @@ func (r *Reporter) addProgress(ctx context.Context, byHost map[model.NodeID][]*v
 func mergeProgress(vms []*v1.VM, reported []cluster.Progress) {
 	for _, p := range reported {
 		for _, v := range vms {
-			if v.Name == p.Name && v.Revision == p.Revision && v.State == v1.VM_State(p.State) {
+			if v.Name != p.Name || v.Revision != p.Revision {
+				continue
+			}
+			if v.StartOrder != 0 && v1.VM_State(p.State) == v1.VM_STARTING { // that may take minutes, and the log does not show it
+				v.State = v1.VM_STARTING
+			}
+			if v.State == v1.VM_State(p.State) {
 				v.Note, v.CopiedPercent, v.ReadyInSeconds = p.Note, p.CopiedPercent, p.ReadyInSeconds
 				v.Cost = costFromWire(p.Cost)
 			}

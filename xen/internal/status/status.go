@@ -26,6 +26,7 @@ import (
 	"holdfast/xen/internal/inventory"
 	"holdfast/xen/internal/metrics"
 	"holdfast/xen/internal/node"
+	"holdfast/xen/internal/placement"
 	"holdfast/xen/internal/rpo"
 )
 
@@ -37,6 +38,7 @@ type Config struct {
 	Guests    *guest.Host
 	Cluster   *cluster.Cluster
 	Inventory *inventory.Inventory
+	Placement *placement.Controller
 	RPO       *rpo.Tracker
 
 	Pool    string // the pool's name
@@ -111,6 +113,7 @@ func (w *view) status() *v1.StatusResponse {
 	}
 	s.Summary, s.Redundant = w.summary(s.Vms)
 	s.ToDo = w.toDo(s)
+	w.addPolicies(s)
 	w.addRecoveryCopies(s)
 	// Each of these overrides the notes of those before it, and puts its urgent items first in the to-do list.
 	w.addStaleCopies(s)

@@ -1,0 +1,134 @@
+package operate
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/reports/textfile"
+	v1 "holdfast/xen/api/holdfast/v1"
+)
+
+func applyCommand(t Terminal) *cobra.Command {
+	o := ordering{asking: asking{Terminal: t}}
+	cmd := &cobra.Command{
+		Use: "apply FILE", Short: "Replace the policies with those of a file",
+		Long: `Makes the pool's policies equal to a TOML file: what the file does not state is removed. VMs get the levels of their groups.
+The command shows its plan first, and asks on a terminal. It is safe to repeat, also after an interruption.
+
+"holdfast policies" prints the present policies in the same form, and "holdfast set --help" lists the keys.`,
+		Example: "  holdfast apply policies.toml --dry-run\n  holdfast apply policies.toml",
+		Args:    names(1, "the name of one file"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			text, err := readPolicies(args[0])
+			if err != nil {
+				return err
+			}
+			return o.apply(cmd.Context(), &v1.Apply{File: text, FileName: strings.ToValidUTF8(args[0], "?")})
+		},
+	}
+	o.flags(cmd)
+	return cmd
+}
+
+// readPolicies returns the text of a file. The daemon parses it, but the API carries only UTF-8.
+func readPolicies(name string) (string, error) {
+	text, _, err := textfile.Read(name)
+	if err != nil {
+		return "", fmt.Errorf("%s cannot be read: %w", name, err)
+	}
+	line, column := 1, 1
+	for i, r := range text {
+		if r == utf8.RuneError && !strings.HasPrefix(text[i:], string(utf8.RuneError)) {
+			return "", &Exit{exitRefused, fmt.Sprintf("%s, line %d, column %d: this is not UTF-8; save the file as UTF-8", name, line, column)}
+		}
+		if column++; r == '\n' {
+			line, column = line+1, 1
+		}
+	}
+	return text, nil
+}
+
+// apply shows the plan of a file, and then has exactly that plan carried out.
+func (o *ordering) apply(ctx context.Context, file *v1.Apply) error {
+	r := &v1.DoRequest{Order: &v1.DoRequest_Apply{Apply: file}}
+	if o.json || o.dryRun {
+		return o.changePolicies(ctx, r)
+	}
+	preview := *o
+	preview.dryRun = true
+	limited, cancel := o.limited(ctx)
+	answer, err := preview.give(limited, r)
+	cancel()
+	if err != nil {
+		return err
+	}
+	if len(answer.PolicyPlan.GetChanges()) == 0 {
+		return o.end(answer)
+	}
+	o.printPlan(answer.PolicyPlan)
+	if o.Watched && file.FileName != textfile.Stdin {
+		fmt.Fprint(o.Out, strings.TrimSpace(answer.Warning+"\nApply these changes?")+" [y/N] ")
+		if !o.agrees(ctx) {
+			return &Exit{exitInterrupted, "nothing was changed"}
+		}
+	}
+	file.Revision = answer.PolicyPlan.Revision
+	return o.changePolicies(ctx, r)
+}
+
+// agrees reads the answer to a question. Ctrl-C means no.
+func (o *ordering) agrees(ctx context.Context) bool {
+	typed := make(chan string, 1)
+	go func() {
+		line, _ := bufio.NewReader(o.In).ReadString('\n') // no answer means no
+		typed <- strings.ToLower(strings.TrimSpace(line))
+	}()
+	select {
+	case word := <-typed:
+		return word == "y" || word == "yes"
+	case <-ctx.Done():
+		return false
+	}
+}
+
+func (a *asking) printPlan(plan *v1.PolicyPlan) {
+	for _, change := range plan.GetChanges() {
+		fmt.Fprintln(a.Out, change)
+	}
+}
+
+// changePolicies is like order, and waits until the VMs whose level changes are redundant again.
+func (o *ordering) changePolicies(ctx context.Context, r *v1.DoRequest) error {
+	ctx, cancel := o.limited(ctx)
+	defer cancel()
+	answer, err := o.give(ctx, r)
+	if err != nil {
+		return err
+	}
+	if o.dryRun && !o.json {
+		o.printPlan(answer.PolicyPlan)
+	}
+	var until goal
+	if vms := answer.PolicyPlan.GetLevelChanges(); len(vms) > 0 {
+		until = allCopied(vms, strings.TrimSpace(strings.TrimSuffix(answer.Text, answer.Warning)), o.step())
+	}
+	return o.finish(ctx, answer, until)
+}
+
+// allCopied is the goal that none of some VMs is still getting its second copy.
+func allCopied(vms []string, result string, step uint32) goal {
+	return func(s *v1.StatusResponse) (bool, string) {
+		for i, name := range vms {
+			if v := find(s, name); v.State == v1.VM_ONE_COPY || v.State == v1.VM_UPGRADING {
+				_, progress := redundant(name, v.Level, step)(s)
+				return false, fmt.Sprintf("%d of %d: %s", i+1, len(vms), progress)
+			}
+		}
+		return true, result
+	}
+}

@@ -1,0 +1,76 @@
+package policyfile
+
+import (
+	"cmp"
+	"strconv"
+	"time"
+
+	"holdfast/engine/model"
+)
+
+// HostPolicy is what holds for a host or the witness.
+type HostPolicy struct {
+	Site      string
+	MemoryMiB uint32 // in place of the measured capacity; 0: none
+	Repair    model.Repair
+}
+
+// Host returns what holds for a member.
+func (p *Policies) Host(name string) HostPolicy {
+	s := p.Hosts[name]
+	return HostPolicy{Site: s[keySite], MemoryMiB: mebibytes(s[keyMemory]), Repair: repairRule(s[keyRepair])}
+}
+
+// VMPolicy is what holds for a VM: its own settings, else those of its group, else the defaults.
+type VMPolicy struct {
+	Group    string
+	Level    model.Level // that its group demands, if HasLevel
+	HasLevel bool
+	Second   model.SiteRule
+	Balance  bool
+	Repair   model.Repair
+
+	// VMs of a higher StartOrder boot StartDelay after this one, and wait at most StartTimeout for it to boot. 0: it has no order.
+	StartOrder               int
+	StartDelay, StartTimeout time.Duration
+}
+
+const defaultStartDelay, defaultStartTimeout = 10 * time.Second, 2 * time.Minute
+
+// VM returns what holds for a VM.
+func (p *Policies) VM(name string) VMPolicy {
+	own := p.VMs[name]
+	get := func(key string) string { return cmp.Or(own[key], p.Groups[own[keyGroup]][key]) }
+	v := VMPolicy{
+		Group: own[keyGroup], Balance: get(keyBalance) == "on", Repair: repairRule(get(keyRepair)),
+		StartDelay: duration(get(keyStartDelay), defaultStartDelay), StartTimeout: duration(get(keyStartTimeout), defaultStartTimeout),
+	}
+	v.Level, v.HasLevel = model.ParseLevel(get(keyLevel))
+	v.StartOrder, _ = strconv.Atoi(cmp.Or(get(keyStartOrder), "0")) // a value of a later release means none
+	switch get(keySecond) {
+	case otherSite:
+		v.Second = model.SiteOther
+	case sameSite:
+		v.Second = model.SiteSame
+	}
+	return v
+}
+
+func duration(value string, otherwise time.Duration) time.Duration {
+	if value != "" {
+		if d, err := time.ParseDuration(value); err == nil {
+			return d
+		}
+	}
+	return otherwise
+}
+
+func repairRule(value string) model.Repair {
+	switch value {
+	case "always":
+		return model.Repair{Mode: model.RepairAlways}
+	case "never":
+		return model.Repair{Mode: model.RepairNever}
+	}
+	return model.Repair{MTBF: duration(value, 0)}
+}
