@@ -109,3 +109,25 @@ func TestChangesEnd(t *testing.T) {
 		require.LessOrEqual(t, e.voters.Len(), max(want, heard))
 	})
 }
+
+func TestVotersSpreadOverTheSitesOfSplitPairs(t *testing.T) {
+	e := electorate{
+		members: pool.Members{Hosts: model.Nodes(1, 2, 3, 4), Witness: 5}, self: 2, voters: model.Nodes(1, 2, 5), learners: model.Nodes(3, 4),
+		sites: [model.MaxNode + 1]model.Site{1: 7, 2: 7, 3: 9, 4: 9}, vms: []pool.Config{{Homes: model.Nodes(1, 2), Recovery: 3}},
+	}
+	requireNext := func(change control.Change, id model.NodeID) {
+		t.Helper()
+		gotChange, got := e.next()
+		require.Equal(t, change, gotChange)
+		require.Equal(t, id, got)
+	}
+	requireNext(0, model.NoNode)
+	e.vms, e.silent = append(e.vms, pool.Config{Homes: model.Nodes(1, 4)}), model.Nodes(5)
+	requireNext(0, model.NoNode)
+	e.silent = 0
+	requireNext(control.Vote, 4)
+	e.voters, e.learners = model.Nodes(1, 2, 4, 5), model.Nodes(3)
+	requireNext(control.Learn, 1)
+	e.voters, e.learners = model.Nodes(2, 4, 5), model.Nodes(1, 3)
+	requireNext(0, model.NoNode)
+}

@@ -119,7 +119,10 @@ func (n *Node) steer() {
 	}
 	e := electorate{
 		members: n.pool.Members(), want: n.cfg.Voters, self: n.cfg.ID,
-		voters: n.log.Voters(), learners: n.log.Learners(),
+		voters: n.log.Voters(), learners: n.log.Learners(), vms: n.pool.VMs(),
+	}
+	for _, h := range n.pool.Rules().Hosts {
+		e.sites[h.Node] = h.Site
 	}
 	e.badly = n.heardBadly()
 	for _, id := range n.others {
