@@ -139,7 +139,10 @@ func (m *Manager) answerPlace(q *v1.Place, level model.Level, hosts survey) erro
 		return err
 	}
 	spec := &toolstack.Spec{MemoryMiB: uint64(q.MemoryMib), VCPUs: uint64(max(q.Vcpus, 1))}
-	proposal := placement.Proposal{Capacities: hosts.capacities(m.heard()), VM: m.newVMID(), Name: q.Vm, MemoryMiB: inventory.MemoryMiB(spec)}
+	proposal := placement.Proposal{Capacities: hosts.capacities(m.heard()), VM: 1, Name: q.Vm, MemoryMiB: inventory.MemoryMiB(spec)}
+	for m.node.Pool().VM(proposal.VM).Gen != 0 { // any unused number will do
+		proposal.VM++
+	}
 	view := m.cfg.Placement.View(proposal)
 	primary, second, err := view.Place(policy.Request{VM: proposal.VM, Level: level, Among: m.heard()})
 	if err != nil {

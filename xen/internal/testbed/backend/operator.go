@@ -8,6 +8,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/faults"
 	"holdfast/scenarios"
+	"holdfast/sim"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon"
@@ -214,6 +215,11 @@ func (p *pool) refused(r request, by *member, why string) {
 	}
 	if r.about != nil && r.about.identity != nil {
 		n.Node = r.about.identity.ID
+	}
+	if r.vm != nil && n.VM == 0 {
+		n.VM, n.Node = r.vm.id, p.scriptMember(n.Node)
+		p.refusals = append(p.refusals, sim.Notice{At: p.Now(), Member: by.id, Notice: n})
+		return
 	}
 	p.observer.notice(by.id, n)
 }

@@ -39,6 +39,7 @@ type pool struct {
 	led        model.NodeID
 	onStage    func(model.VMID, sim.Stage, model.NodeID)
 	violations []sim.Violation
+	refusals   []sim.Notice // of VMs that have no number in the pool; in the script's numbers
 }
 
 func newPool(s *script.Script, opt scenarios.Options, folder string) *pool {
@@ -62,6 +63,9 @@ func (p *pool) Start(vms []sim.VM) error {
 	for i, d := range declared {
 		m := &member{pool: p, id: model.NodeID(i + 1), name: d.Name, witness: i >= len(p.script.Hosts), spare: d.Spare}
 		m.connect(byte(m.id))
+		if d.Memory != 0 {
+			p.lan.SetCapacity(d.Name, d.Memory)
+		}
 		if err := m.install(); err != nil {
 			return err
 		}

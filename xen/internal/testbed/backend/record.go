@@ -61,6 +61,7 @@ func (p *pool) notices() []sim.Notice {
 		n := &list[i]
 		n.VM, n.Node, n.Detail = p.scriptVM(n.VM), p.scriptMember(n.Node), p.scriptText(n.Detail)
 	}
+	list = append(list, p.refusals...)
 	for _, m := range p.members {
 		list = append(list, p.daemonNotices(m)...)
 	}

@@ -30,11 +30,8 @@ func (p *pool) found() error {
 			p.join(m)
 		}
 		p.waitUntil(p.formed)
-		for _, v := range p.vms {
-			if !v.Later {
-				p.goroutines.Go(func() { p.protect(v, true) })
-			}
-		}
+		p.applyPolicies()
+		p.protectAll()
 	})
 	return nil
 }
@@ -53,6 +50,9 @@ func (p *pool) founders() (list []*member) {
 		}
 	}
 	voters := enginepool.FirstVoters(all, p.script.Voters)
+	if p.choosesHosts() { // the hosts have to be numbered in the script's order
+		voters = model.Nodes(all.Hosts.First(), all.Witness)
+	}
 	for _, set := range []model.NodeSet{voters, all.All() &^ voters} {
 		for _, m := range p.members {
 			if set.Has(m.id) {
@@ -150,7 +150,17 @@ func (p *pool) tryJoin(m *member) (*membership.Identity, error) {
 // protect is "holdfast protect" on a VM's home. It takes in a running guest if that must not see a write cache, and has
 // others booted by the pool.
 func (p *pool) protect(v *vm, setup bool) {
-	home := p.memberNamed(v.Home)
+	name := v.Home
+	if name == "" {
+		name = p.place(v)
+	}
+	if name == "" {
+		if setup {
+			p.violate(scenarios.RuleSetup, "the pool has no place for %s", v.Name)
+		}
+		return
+	}
+	home := p.memberNamed(name)
 	var config string
 	var err error
 	if !p.await(p.ctx, func() {

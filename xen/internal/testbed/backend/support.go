@@ -14,7 +14,6 @@ import (
 var (
 	errSharedStorage = errors.New("the daemon has no shared storage")
 	errRecoveryCopy  = errors.New("the daemon has no recovery copies")
-	errPolicy        = errors.New("the daemon has no placement policies")
 	errHostShutdown  = errors.New("the daemon has no notice of a host's shutdown; its service unit orders maintenance instead")
 	errHungGuest     = errors.New("the daemon does not detect a hung guest")
 	errStage         = errors.New("the daemon has no such stage")
@@ -34,14 +33,6 @@ func (Daemons) Supports(s *script.Script) error {
 	for i := range s.VMs {
 		if v := &s.VMs[i]; supportsVM(v) != nil {
 			return fmt.Errorf("line %d: vm %s: %w", v.Note.Line, v.Name, supportsVM(v))
-		}
-	}
-	if len(s.Policies) > 0 {
-		return fmt.Errorf("line %d: policy: %w", s.Policies[0].Note.Line, errPolicy)
-	}
-	for _, h := range s.Hosts {
-		if h.Memory != 0 {
-			return fmt.Errorf("line %d: host %s: memory: %w", h.Note.Line, h.Name, errPolicy)
 		}
 	}
 	for i := range s.Actions {
@@ -65,8 +56,6 @@ func supportsVM(v *script.VM) error {
 		return errSharedStorage
 	case v.Recovery != "":
 		return errRecoveryCopy
-	case v.Home == "":
-		return errPolicy
 	}
 	return nil
 }

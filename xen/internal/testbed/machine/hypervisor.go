@@ -72,7 +72,7 @@ func (h host) Remembered() ([]hypervisor.Remembered, error) {
 }
 
 func (h host) Machine(context.Context) (hypervisor.Machine, error) {
-	return hypervisor.Machine{Release: hypervisor.Release{Xen: "4.17.5", DeviceModel: "7.2.9"}, Free: 16 << 30}, h.p.touch()
+	return query(h.p, h.p.m.describe)
 }
 
 func (h host) Prepare(context.Context, hypervisor.Definition) error { return h.p.touch() }

@@ -32,6 +32,7 @@ type LAN struct {
 	machines   []*Machine
 	vms        []*vm
 	violations []Violation
+	capacities map[string]int // in MiB, by the name of the machine
 }
 
 // vm is what all instances of a VM have in common.

@@ -116,7 +116,8 @@ func (m *Machine) Define(name string) (config string, err error) {
 	}
 	// The guest overwrites all of its sectors within seconds. In one more, damage stays until a scrub finds it.
 	image, err := m.Storage.CreateImage(name, int64(v.config.Sectors+1)*sectorSize)
-	return fmt.Sprintf("name = '%s'\ntype = 'pvh'\nmemory = 1\ndisk = [ '%s,raw,%s,rw' ]\n", name, image, diskName), err
+	memory := m.lan.sizeOf(v).MemoryMiB
+	return fmt.Sprintf("name = '%s'\ntype = 'pvh'\nmemory = %d\ndisk = [ '%s,raw,%s,rw' ]\n", name, memory, image, diskName), err
 }
 
 // StartGuest boots a guest outside the pool, as xl create does. Its disk requests wait until a daemon takes it in.
