@@ -200,3 +200,14 @@ func TestBrokenAndPlan(t *testing.T) {
 		})
 	}
 }
+
+func TestPlanMindsUnfitHostsAndPinnedVMs(t *testing.T) {
+	r := state(t, host(1, 0, 4096), host(2, 0, 4096), host(3, 0, 4096), host(4, 0, 4096), demand(1, 1024, 0), demand(2, 1024, 0))
+	v := View{Hosts: model.Nodes(1, 2, 3, 4), Rules: r, VMs: []Placed{at(1, 1, 2), at(2, 1, 2)}}
+	v.VMs[0].Unfit = model.Nodes(3)
+	require.Equal(t, Move{Kind: MoveSecond, VM: 1, From: 2, To: 4}, v.Plan(v.Hosts))
+	v.VMs[0].Pinned, v.VMs[1].Pinned = true, true
+	require.Zero(t, v.Plan(v.Hosts))
+	require.NoError(t, host(2, 0, 2000)(r))
+	require.Equal(t, Move{Kind: MoveSecond, VM: 1, From: 2, To: 4}, v.Plan(v.Hosts), "a pinned copy still moves for a rule")
+}

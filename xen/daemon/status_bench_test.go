@@ -1,0 +1,58 @@
+package daemon_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/stretchr/testify/require"
+
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/hypervisor"
+)
+
+// BenchmarkStatus asks one of 8 daemons for the status of 200 VMs, through its socket. Every tenth VM has level ft, so that all hosts
+// are asked in turn. The daemons share one process, and cpu-ms/op is what they and the client use together.
+func BenchmarkStatus(b *testing.B) {
+	const vms = 200
+	p := daemontest.Start(b)
+	hosts := []*daemontest.Member{p.A, p.B}
+	for _, name := range []string{"c", "d", "e", "f", "g"} {
+		hosts = append(hosts, p.Join(name))
+	}
+	for _, h := range hosts {
+		h.Host.Change(func(m *hypervisor.Machine) { m.Memory = 2 << 30 })
+		h.Await(func(s *v1.StatusResponse) bool { return len(s.Members) == 8 && len(s.ToDo) == 0 })
+	}
+	file := ""
+	for i := range vms {
+		level := "ha"
+		if i%10 == 0 {
+			level = "ft"
+		}
+		hosts[i%len(hosts)].Protect(fmt.Sprint("vm", i), level)
+		file += fmt.Sprintf("vm.vm%d.group = 'g%d'\n", i, i/4)
+		if i%4 == 0 {
+			file += fmt.Sprintf("group.g%d = {apart = 'hosts', start-order = %d}\n", i/4, 1+i%5)
+		}
+	}
+	client := daemontest.Client(p.A.Socket)
+	answer, err := client.Do(b.Context(), connect.NewRequest(&v1.DoRequest{Order: &v1.DoRequest_Apply{Apply: &v1.Apply{File: file}}}))
+	require.NoError(b, err)
+	require.Contains(b, []v1.DoResponse_State{v1.DoResponse_DONE, v1.DoResponse_ACCEPTED}, answer.Msg.State, answer.Msg.Text)
+	p.A.Await(func(s *v1.StatusResponse) bool { return len(s.Vms) == vms && s.Redundant })
+
+	var times []time.Duration
+	before := processorTime(b)
+	for b.Loop() {
+		began := time.Now()
+		_, err := client.Status(b.Context(), connect.NewRequest(&v1.StatusRequest{}))
+		require.NoError(b, err)
+		times = append(times, time.Since(began))
+	}
+	b.ReportMetric(1000*(processorTime(b)-before).Seconds()/float64(len(times)), "cpu-ms/op")
+	b.ReportMetric(1000*slices.Max(times).Seconds(), "max-ms")
+}
