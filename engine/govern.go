@@ -22,11 +22,15 @@ type limits struct {
 	pinned bool
 }
 
-func (g *governor) limit(ev *model.Event) {
+func (n *Node) limit(ev *model.Event) {
+	g := &n.governor
 	if g.limits == nil {
 		g.limits = map[model.VMID]limits{}
 	}
 	g.limits[ev.VM] = limits{ev.Hosts, ev.Flags.Has(model.FlagOn)}
+	if t := n.vm(ev.VM); t != nil {
+		t.Exclude(ev.Hosts)
+	}
 }
 
 // govern compares the pool with its policies, at the pace of heartbeats. The leader says what does not hold; what

@@ -36,9 +36,6 @@ func (h host) Leased() bool                       { return h.lease.Valid() }
 func (h host) Renewed(id model.NodeID) model.Time { return h.renewals[id] }
 
 func (h host) SecondHome(id model.VMID, among model.NodeSet) (model.NodeID, error) {
-	if t := h.vm(id); t == nil || among != model.Nodes(t.NamedHome()) { // an operator's choice was checked when it was made
-		among &^= h.governor.limits[id].unfit
-	}
 	return h.pool.Third(id, among)
 }
 

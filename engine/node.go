@@ -225,7 +225,7 @@ func (n *Node) handle(ev *model.Event) {
 	case model.EventHeartbeatInterval:
 		n.setInterval(ev.Count)
 	case model.EventPlacement:
-		n.governor.limit(ev)
+		n.limit(ev)
 	case model.EventOperator:
 		n.order(&ev.Order)
 	case model.EventStart:

@@ -49,6 +49,7 @@ func (r *roster) find(id model.VMID) (at int, ok bool) {
 
 func (n *Node) addVM(id model.VMID) *tenant {
 	t := &tenant{VM: vm.New(id, host{n}, n.settings)}
+	t.Exclude(n.governor.limits[id].unfit)
 	at, _ := n.find(id)
 	n.vms, n.due = slices.Insert(n.vms, at, t), slices.Insert(n.due, at, model.Never)
 	n.renumber()

@@ -20,6 +20,8 @@ type partner struct {
 	askedIn      model.Gen    // generation out of which the log was asked for that
 	askAt        model.Time   // when to look for another home again; policies allowed none
 	refusedIn    model.Gen    // generation in which that was said
+
+	excluded model.NodeSet // hosts that may take its place only as instead
 }
 
 // report is what the other home said it has.
@@ -34,7 +36,7 @@ func (p *partner) peer() Peer { return p.node.Peer(p.home) }
 
 // meet makes another host the partner, of which nothing is known yet.
 func (p *partner) meet(home model.NodeID) {
-	*p = partner{common: p.common, home: home, tellAt: p.tellAt, unable: p.unable}
+	*p = partner{common: p.common, home: home, tellAt: p.tellAt, unable: p.unable, excluded: p.excluded}
 }
 
 // says takes a report, and reports whether it is news.
@@ -114,7 +116,7 @@ func (p *partner) successor(able model.NodeSet) (model.NodeID, error) {
 		p.lookAgain(p.askAt)
 		return model.NoNode, nil
 	}
-	to, err := p.node.SecondHome(p.id, able)
+	to, err := p.node.SecondHome(p.id, able&^p.excluded.Without(p.instead))
 	if err != nil && able&p.node.Members().Staying()&^p.cfg.Hosts() == 0 {
 		return model.NoNode, nil // reconcile runs again when somebody is heard
 	}

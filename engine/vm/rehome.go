@@ -85,13 +85,8 @@ func (v *VM) successor() model.NodeID {
 	return model.NoNode
 }
 
-// NamedHome returns the host to which an operator wants the second copy moved, or NoNode.
-func (v *VM) NamedHome() model.NodeID {
-	if v.partner.governed {
-		return model.NoNode
-	}
-	return v.partner.instead
-}
+// Exclude names the hosts that are not to be chosen for the VM's second copy. An operator may still name one of them.
+func (v *VM) Exclude(hosts model.NodeSet) { v.partner.excluded = hosts }
 
 // fit returns the hosts on which the VM can go on as its level promises.
 func (v *VM) fit(hosts model.NodeSet) model.NodeSet {
