@@ -18,7 +18,7 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/hypervisor/memory"
+	inmemory "holdfast/xen/hypervisor/memory"
 )
 
 func savedAs(t *testing.T, name, text string) string {
@@ -124,7 +124,7 @@ func testHostThatLacksSomethingIsNotChosen(t *testing.T) {
 	c := p.Join("c")
 	p.Join("d")
 	p.A.Await(func(s *v1.StatusResponse) bool { return len(s.Members) == 5 && len(s.ToDo) == 0 })
-	c.Host.Fail(memory.Preparing, math.MaxInt)
+	c.Host.Fail(inmemory.Preparing, math.MaxInt)
 	p.A.Protect("db", "ha")
 	p.A.Protect("mail", "ha")
 	awaitRedundant(p.A, 2)
@@ -135,7 +135,7 @@ func testHostThatLacksSomethingIsNotChosen(t *testing.T) {
 	awaitRedundant(p.A, 2)
 	require.Equal(t, "d", p.A.Status().Vms[0].OtherCopy, "c has fewer copies, but could not boot db")
 
-	c.Host.Fail(memory.Preparing, 0)
+	c.Host.Fail(inmemory.Preparing, 0)
 	succeeds(t, p.A, "move-copy", "db", "--from", "d", "--to", "c")
 }
 
@@ -255,7 +255,7 @@ func testApplySurvivesItsDaemon(t *testing.T) {
 	p.B.Await(func(s *v1.StatusResponse) bool { return s.Majority && len(s.BrokenRules) == 3 })
 	require.Contains(t, p.B.Status().BrokenRules, "db has level restart, but its group clinic has level ha. Run: holdfast protect db ha")
 	require.Eventually(t, func() bool { // only the engine's own rules cause this event
-		return strings.Contains(succeeds(t, p.A, "events")+succeeds(t, p.B, "events"), "A placement rule for db is violated")
+		return strings.Contains(succeeds(t, p.A, "events")+succeeds(t, p.B, "events"), "A placement rule for db on a is violated")
 	}, time.Minute, time.Second)
 	require.Equal(t, "~ vm db: level = ha (was restart)\n~ vm web: level = ha (was restart)\nThe policies in "+file+" are applied.\n",
 		succeeds(t, p.A, "apply", file))
