@@ -1,0 +1,89 @@
+package disk
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"holdfast/engine/model"
+	"holdfast/xen/disk/device"
+	"holdfast/xen/disk/layout"
+	"holdfast/xen/disk/sums"
+)
+
+// Closed reads a copy that is not open, and verifies its checksums. It writes nothing and locks nothing, so its user has to stop
+// when the copy is opened.
+type Closed struct {
+	place  Place
+	stamps []stamp
+	data   device.Device
+	sums   *sums.Sums
+
+	extent     int64        // bytes
+	unreliable model.Bitmap // extents whose checksums do not count
+}
+
+// OpenClosed opens a closed copy for reading.
+func OpenClosed(p Place) (*Closed, error) {
+	done, err := p.stay()
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	head, state, err := p.readMarks()
+	if err != nil {
+		return nil, err
+	}
+	if state.Lost {
+		return nil, errors.New("the copy has lost data that it had stored")
+	}
+	c := &Closed{place: p, stamps: p.stamps(), extent: int64(head.ExtentSectors) * Sector, unreliable: state.Marked}
+	if state.Clean {
+		c.unreliable = state.Blind
+	}
+	p.Devices = device.ReadOnly
+	table, err := p.Devices.Open(filepath.Join(p.Folder, sumsFile), sums.Bytes(head.Size))
+	if err != nil {
+		return nil, err
+	}
+	disks, err := p.openDisks()
+	if err != nil {
+		return nil, errors.Join(err, table.Close())
+	}
+	c.data, c.sums = join(p.Parts, disks), sums.New(table)
+	if size := layout.Size(p.Parts); size != head.Size {
+		return nil, errors.Join(errors.New("the disks have grown since the VM last ran: start it once"), c.Close())
+	}
+	return c, nil
+}
+
+// ReadAt reads from the beginning of a block on. ErrWrong is wrapped if a whole block does not match its checksum.
+func (c *Closed) ReadAt(b []byte, at int64) (int, error) {
+	if _, err := c.data.ReadAt(b, at); err != nil {
+		return 0, fmt.Errorf("read the disk: %w", err)
+	}
+	known := make([]sums.Sum, len(b)/sums.Block)
+	if err := c.sums.Read(at/sums.Block, known); err != nil {
+		return 0, err
+	}
+	for i, sum := range known {
+		position := at + int64(i)*sums.Block
+		if sum != 0 && !c.unreliable.Has(uint32(position/c.extent)) && sums.Of(b[i*sums.Block:][:sums.Block]) != sum {
+			return 0, damage{{block: position / sums.Block}}
+		}
+	}
+	return len(b), nil
+}
+
+// Sparse is like Copy.Sparse.
+func (c *Closed) Sparse(at, n int64) bool { return isSparse(c.data, c.sums, at, n) }
+
+// Unchanged reports whether nobody has written to the disks since they were opened.
+func (c *Closed) Unchanged() bool {
+	c.place.syncDisks()
+	return slices.Equal(c.place.stamps(), c.stamps)
+}
+
+// Close closes the disks.
+func (c *Closed) Close() error { return errors.Join(c.data.Close(), c.sums.Close()) }
