@@ -83,6 +83,9 @@ func (v *VM) State() State {
 	return s
 }
 
+// AwaitCommit is guestnet.Output.AwaitCommit for a VM whose State has a Domain.
+func (v *VM) AwaitCommit() <-chan error { return v.running().output.AwaitCommit() }
+
 // SetUnfit tells the engine on which hosts the guest could not resume from a checkpoint.
 func (v *VM) SetUnfit(hosts model.NodeSet) {
 	if hosts != v.unfit {

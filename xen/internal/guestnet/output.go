@@ -37,6 +37,7 @@ type Output struct {
 	unmarkedSince time.Time
 	markedSince   []time.Time
 	waits         latencyWindow
+	waiters       []commitWaiter
 
 	commit   commitState
 	failedAt time.Time // when a plug last failed
@@ -62,6 +63,7 @@ func (p *Port) Attach(nics []NIC, holds bool, instance Instance) *Output {
 
 // Detach makes the port forget the guest, and leaves its plugs as they are.
 func (o *Output) Detach() {
+	o.endWaiters(errUncommitted)
 	o.port.output = nil
 	o.port.reroute(false)
 }
@@ -105,9 +107,11 @@ func (o *Output) Perform(kind model.EffectKind) {
 		o.command(kind, "hold its output", NIC.Hold)
 	case model.EffectPass:
 		o.holds, o.markedSince, o.unmarkedSince = false, nil, time.Time{} // else the next release counts the time until then
+		o.endWaiters(nil)
 		o.command(kind, "let its output pass", NIC.Pass)
 	case model.EffectDrop:
 		o.holds, o.reported, o.markedSince, o.unmarkedSince = true, false, nil, time.Time{}
+		o.endWaiters(errUncommitted)
 		o.command(kind, "drop its output", NIC.Drop)
 	case model.EffectMark:
 		o.Marking()
@@ -157,6 +161,7 @@ func (o *Output) failed(err error) {
 // runs here.
 func (o *Output) Interrupt() {
 	env := o.port.env
+	o.endWaiters(errUncommitted)
 	o.commit, o.holds = interrupting, true // Hold forgets the marks, so releases would no longer match their epochs
 	o.run(func() error { return Each(o.nics, NIC.Hold) }, func(err error) {
 		if o.port.output != o {
@@ -205,6 +210,7 @@ func (o *Output) releasing() {
 	if len(o.markedSince) == 0 {
 		return
 	}
+	o.releaseWaiters()
 	if since := o.markedSince[0]; !since.IsZero() {
 		wait := time.Since(since)
 		o.port.env.Metrics.Delayed(o.port.env.Name, wait)
@@ -237,6 +243,7 @@ func (o *Output) Listen() {
 
 // Poll reports the guest's last output once more, because a mark may have overtaken it. With checkpoints the next mark comes anyway.
 func (o *Output) Poll() {
+	o.requestCommit()
 	if c := o.port.env.Config(); o.repeat && c.Protection() != model.LevelFT {
 		o.repeat = false
 		o.port.env.Later(model.Event{Kind: model.EventOutput})
