@@ -192,9 +192,10 @@ func (v *Volume) sumExtent(e *model.Effect) {
 func (v *Volume) writeExtent(e *model.Effect) {
 	id, extent, unsure := e.ID, e.Count, e.Flags.Has(model.FlagUnsure)
 	data := v.payloads.fromPeer.Take(e.Session, uint64(e.Seq)).Bytes
+	size := int64(v.head.ExtentSectors) * disk.Sector
 	v.start(operation{
 		outsideEpoch: true,
-		do:           func(c *disk.Copy) error { return c.WriteExtent(extent, data, unsure) },
+		do:           v.preserving(int64(extent)*size, size, func(c *disk.Copy) error { return c.WriteExtent(extent, data, unsure) }),
 		done:         func(err error) { v.report(model.EventDisk, id, err) },
 	})
 }
@@ -208,7 +209,7 @@ func (v *Volume) write(id uint64, io model.IO, data sums.Data) {
 	v.start(operation{
 		outsideEpoch: true,
 		queue:        queue,
-		do: func(c *disk.Copy) error {
+		do: v.preserving(int64(io.Sector)*disk.Sector, int64(io.Count)*disk.Sector, func(c *disk.Copy) error {
 			if data.Discard {
 				return c.Discard(io.Sector, io.Count, io.FUA)
 			}
@@ -217,7 +218,7 @@ func (v *Volume) write(id uint64, io model.IO, data sums.Data) {
 			}
 			defer data.Lease.Release()
 			return c.WriteSummed(io.Sector, data, io.FUA)
-		},
+		}),
 		done: func(err error) {
 			if err == nil && v.guest.Domains().Running {
 				v.env.At(api.StageWriteLocalDone)

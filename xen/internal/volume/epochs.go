@@ -92,6 +92,7 @@ func (v *Volume) Seal(last model.Seq, durable bool, then func(error)) {
 
 // Apply writes the held writes up to last to the copy. wait returns when that is done, and must not be called in the loop.
 func (v *Volume) Apply(last model.Seq) (wait func() error) {
+	v.loseImage(errGuestLeft)
 	h := v.held
 	v.afterHolds(func() { h.writes.Apply(last) })
 	result := v.startDetached(func(c *disk.Copy) error { return h.writes.Settle(c, false) })

@@ -85,6 +85,7 @@ func (v *Volume) Withdraw() {
 	if f == nil {
 		return
 	}
+	v.loseLiveImage(errGuestLeft)
 	v.front, v.bypass, f.closed = nil, bypassState{}, true
 	v.stopListening(f.listeners)
 	for _, r := range f.requests.Clear() {

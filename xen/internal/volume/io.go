@@ -32,13 +32,20 @@ func (f *ioFence) set(wait func()) {
 	}()
 }
 
+// drain holds back all later operations until those in flight have ended.
+func (f *ioFence) drain() {
+	f.set(f.running.Wait)
+	f.running = &sync.WaitGroup{}
+}
+
 // endIO ends the operations in flight; the engine hears no more of them. A stalled disk may still carry them out much later, so nothing
 // else begins until the returned channel is closed.
 func (v *Volume) endIO() (drained <-chan struct{}) {
+	v.loseLiveImage(errCopyReopens)
+	v.loseImage(errStarted)
 	v.afterHolds(func() {})
 	f := &v.io
-	f.set(f.running.Wait)
-	f.running = &sync.WaitGroup{}
+	f.drain()
 	f.round++
 	return f.lifted
 }

@@ -61,6 +61,9 @@ func (v *Volume) Offline() OfflineState {
 	return state
 }
 
+// Closed reports whether the copy is closed and guarded, because its VM is or was off.
+func (v *Volume) Closed() bool { return v.offline.baseline != nil }
+
 // RequestCheck has a closed copy checked for changes, beginning with the next poll.
 func (v *Volume) RequestCheck() {
 	if v.offline.active() {
@@ -125,6 +128,7 @@ func (g *offlineGuard) advanceClosed(c *pool.Config) {
 		}
 	case started && decided:
 		g.applyChoice()
+	case g.advanceRestore(c):
 	case started && !pending && !g.changed():
 		g.check((*disk.Baseline).Check, g.checkedForOpen)
 	case g.checksDone < g.checksWanted:
@@ -238,6 +242,8 @@ func (g *offlineGuard) run(job func(context.Context, *opener) error, then func(e
 type KeptCopy struct {
 	Host model.NodeID `json:"host"`
 	Gen  model.Gen    `json:"generation"`
+	// Restore is the ID of the Stage that Host first writes to its copy, if the choice is made by a restore.
+	Restore string `json:"restore,omitempty"`
 }
 
 // KeptCopyKey returns the key of a VM's KeptCopy.
@@ -263,9 +269,12 @@ func (g *offlineGuard) choice(c *pool.Config) (pending, decided bool) {
 // applyChoice carries out the operator's choice. The engine knows from the in-sync set whether this copy is kept or overwritten. Either
 // way its checksums and write-intent log count no more, even if no check has found a change: the operator may know of one.
 func (g *offlineGuard) applyChoice() {
-	g.run(func(_ context.Context, o *opener) error {
-		o.place.Beside = true
-		return errors.Join(o.held.Close(), disk.DropJournal(o.place))
+	overwritten := !g.v.env.Config().InSync.Has(g.v.node.Self())
+	g.run(func(_ context.Context, o *opener) (err error) {
+		if o.place.Beside = true; overwritten {
+			err = disk.AbandonRestore(o.place)
+		}
+		return errors.Join(err, o.held.Close(), disk.DropJournal(o.place))
 	}, func(err error) {
 		g.v.env.Failed("drop the checkpoint journal of the changed copy", err)
 		g.end()

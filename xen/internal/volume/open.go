@@ -106,9 +106,9 @@ type opener struct {
 
 // open opens the copy, and replays onto it the checkpoint or the recovery point that was sealed last.
 func (o *opener) open(want marks.Head) (*disk.Copy, error) {
-	c, err := disk.Open(o.place, want)
+	c, err := o.openRestored(want)
 	if errors.Is(err, unix.EROFS) && o.remount() {
-		c, err = disk.Open(o.place, want)
+		c, err = o.openRestored(want)
 	}
 	if err != nil {
 		return nil, err

@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"errors"
 	"maps"
 	"time"
 
@@ -54,6 +55,8 @@ type Volume struct {
 	shipping shipping
 	meter    recovery.Meter
 	recovery recoveryCopy
+	image    *Image // of the newest backup, or nil
+	restore  restoreState
 
 	opener  *opener
 	held    *heldWrites
@@ -104,6 +107,7 @@ func (v *Volume) Poll() {
 	}
 	v.tidiedAt = time.Now()
 	v.pollShipping()
+	v.sweepStages()
 	v.payloads.tidy(v.node.Oldest(v.env.ID), v.node.Now())
 	if c := v.copy.open; c != nil {
 		v.opener.queue.AddOnce("durability counter", func() { v.env.Failed("save the copy's durability counter", c.Remember()) })
@@ -140,6 +144,7 @@ func (v *Volume) release(gen model.Gen) {
 	v.closeCopy(func(o *opener) {
 		o.close(o.settled((*disk.Copy).Close))
 		o.closeJournal()
+		o.env.Failed("complete the restore", errors.Join(o.finishRestore(), disk.RemoveStages(o.place, "")))
 		o.env.Failed("release the disks", release(o.place, gen))
 	})
 }
