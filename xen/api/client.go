@@ -10,6 +10,9 @@ import (
 	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
 )
 
+// baseURL names no host: the socket decides who answers.
+const baseURL = "http://pool"
+
 // Dial returns a client of the member that listens on a Unix socket. Nothing is sent before the first call.
 func Dial(socket string) holdfastv1connect.PoolClient {
 	return DialWith(func(ctx context.Context) (net.Conn, error) { return (&net.Dialer{}).DialContext(ctx, "unix", socket) })
@@ -22,5 +25,7 @@ func DialWith(dial func(context.Context) (net.Conn, error)) holdfastv1connect.Po
 		DisableCompression: true,
 	}
 	noGzip := connect.WithAcceptCompression("gzip", nil, nil) // on a local socket it only costs the daemon time
-	return holdfastv1connect.NewPoolClient(&http.Client{Transport: transport}, "http://pool", connect.WithProtoJSON(), noGzip)
+	c := client{http: &http.Client{Transport: transport}}
+	c.PoolClient = holdfastv1connect.NewPoolClient(c.http, baseURL, connect.WithProtoJSON(), noGzip)
+	return c
 }

@@ -49,6 +49,9 @@ func Serve(listener net.Listener, member Member, log *slog.Logger, who func(net.
 	s := &Server{member: member, log: log, who: who}
 	mux := http.NewServeMux()
 	mux.Handle(holdfastv1connect.NewPoolHandler(s, connect.WithReadMaxBytes(largest), connect.WithCodec(plain{})))
+	if transferer, can := member.(Transferer); can {
+		handleTransfers(mux, transferer)
+	}
 	s.http = http.Server{
 		Handler: mux, ConnContext: s.recognise, ReadHeaderTimeout: 10 * time.Second, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 	}

@@ -35,6 +35,7 @@ func Run(ctx context.Context, cfg Config) error {
 	go d.inventory.Run()
 	go d.placement.Run()
 	go d.status.Run()
+	go d.manager.ContinueRestores()
 	go d.rpo.Run()
 	if cfg.Started != nil {
 		cfg.Started(d)

@@ -51,6 +51,10 @@ func (m *Manager) inspect(ctx context.Context, r request) (planner, error) {
 	case *v1.DoRequest_KeepCopy:
 		m.checkCopies(ctx, r.GetKeepCopy().GetVm())
 		return m.planKeepCopy, nil
+	case *v1.DoRequest_Backup:
+		return onlyDryRun("/v1/download", m.planBackup), nil
+	case *v1.DoRequest_Restore:
+		return m.inspectRestore(r), nil
 	case *v1.DoRequest_DiscardCopy:
 		return m.planDiscardCopy, nil
 	case *v1.DoRequest_ForceStart:

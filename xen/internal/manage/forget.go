@@ -27,6 +27,9 @@ func (m *Manager) planForget(r request) (*plan, error) {
 	if hosts := m.cfg.Status.DivergedOn(c.VM); !hosts.Empty() { // it would end a split brain without a choice
 		return nil, refuse(model.CodeInvalid, m.cfg.Status.DescribeSplitBrain(&c, hosts), api.Command("status", p.vm))
 	}
+	if err := m.refuseWhileRestoring(&c); err != nil { // it would hand back half of an image
+		return nil, err
+	}
 	p.action, p.result = "remove "+p.vm+" from the pool", p.vm+" was removed from the pool. Its disks stay where they are."
 	p.prepare = func(ctx context.Context) error { return m.awaitShutdown(ctx, &c) }
 	if own := m.ownDisks(&c); own != nil && c.Off { // the engine refuses a VM that is not off

@@ -19,6 +19,8 @@ type plan struct {
 	order model.Order
 	// unconditional says that the request's Expect is only checked when it is planned, and that UntilBoot does not apply.
 	unconditional bool
+	// local says that there is nothing for the engine to do or to refuse: order only names the VM.
+	local bool
 
 	vm, member  string // what it is about: one of them, or neither
 	command     string // as it is typed on the command line
@@ -84,7 +86,7 @@ func (m *Manager) plan(r request, planner planner) (*plan, error) {
 	}
 	p.order.Within = max(p.order.Within, r.patience()) // a planner may know that its order takes longer
 	// What is already in the way is reported before anything is begun, and to callers who will not hear the engine's answer.
-	if r.DryRun || r.NoWait || p.begin != nil {
+	if !p.local && (r.DryRun || r.NoWait || p.begin != nil) {
 		if err := m.precheck(p); err != nil {
 			return nil, err
 		}

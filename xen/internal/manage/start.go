@@ -44,6 +44,9 @@ func (m *Manager) checkStart(c *pool.Config) error {
 		return refuseAs(codeUnmanagedDomain, fmt.Sprintf("A domain %s that Holdfast did not start is running on %s. Shut it down there first.",
 			vm, events.List(n.MemberNames(hosts))), "xl shutdown "+vm)
 	}
+	if err := m.refuseWhileRestoring(c); err != nil {
+		return err
+	}
 	if kept := (volume.KeptCopy{}); n.Read(volume.KeptCopyKey(c.VM), &kept) && kept.Gen == c.Gen {
 		return refuseAs(codeDiskChanged, "A keep-copy operation for "+vm+" has not been completed. Repeat it.",
 			api.Command("keep-copy", vm, "--on", n.MemberName(kept.Host)))

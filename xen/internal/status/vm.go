@@ -68,6 +68,7 @@ func (w *view) describeOff(v *v1.VM, c *pool.Config) {
 		v.Ending, v.Note = true, "is shutting down"
 	}
 	v.Note = cmp.Or(w.DescribeCheck(c), v.Note)
+	w.addRestore(v, c)
 }
 
 // DescribeCheck says how far the hosts of a VM that is off are with the disk checks that a start waits for. It returns "" if there

@@ -1,0 +1,18 @@
+package api
+
+import (
+	"io"
+
+	"holdfast/xen/internal/archive"
+)
+
+// The format of backups, for clients. docs/dev/format.md specifies it.
+type (
+	// Manifest describes a backup.
+	Manifest = archive.Manifest
+	// ArchiveReader reads and verifies a backup.
+	ArchiveReader = archive.Reader
+)
+
+// NewArchiveReader reads the manifest of a backup.
+func NewArchiveReader(from io.Reader) (*ArchiveReader, error) { return archive.NewReader(from) }
