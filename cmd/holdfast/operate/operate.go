@@ -55,6 +55,7 @@ func Commands(t Terminal) []*cobra.Command {
 	all = append(all, recoveryCommand(t), failOverCommand(t), failBackCommand(t))
 	all = append(all, importCommand(t))
 	all = append(all, policiesCommand(t), apartCommand(t), applyCommand(t), placeCommand(t))
+	all = append(all, backupCommand(t), restoreCommand(t))
 	for _, simple := range simpleOrders {
 		all = append(all, simple.command(t))
 	}

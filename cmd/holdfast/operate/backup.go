@@ -1,0 +1,119 @@
+package operate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"holdfast/xen/api"
+	v1 "holdfast/xen/api/holdfast/v1"
+)
+
+func backupCommand(t Terminal) *cobra.Command {
+	o := ordering{asking: asking{Terminal: t}}
+	spillLimit := ""
+	cmd := &cobra.Command{
+		Use: "backup VM FILE|-", Short: "Write an image of a VM's disks and its configuration",
+		Long: `Writes all disks of a VM as they are at one instant, as after a power failure. The VM keeps running and stays
+redundant. Run this command on the VM's host. FILE appears only when the backup is complete, and replaces an
+earlier backup. With -, the backup goes to standard output, and all messages go to standard error.`,
+		Example: "  holdfast backup db /mnt/backup/db.tar\n  holdfast backup db - | zstd | ssh vault 'cat > db.tar.zst'",
+		Args:    names(2, "a VM and a file"),
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			backup := &v1.Backup{Vm: args[0]}
+			if spillLimit != "" {
+				if backup.SpillLimitBytes, err = bytesOf(spillLimit); err != nil {
+					return err
+				}
+			}
+			return o.backUp(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Backup{Backup: backup}}, args[1])
+		},
+	}
+	o.asking.flags(cmd)
+	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "check whether the operation is possible, and change nothing")
+	cmd.Flags().StringVar(&spillLimit, "spill-limit", "",
+		"space for data that the guest overwrites during the backup, such as 10G (default: half of the free space)")
+	return cmd
+}
+
+func (o *ordering) backUp(ctx context.Context, r *v1.DoRequest, path string) (err error) {
+	if o.dryRun {
+		return o.order(ctx, r, nil)
+	}
+	var file *backupFile
+	to := o.Out
+	switch {
+	case path == "-" && o.Watched:
+		return errors.New("a backup is not written to a terminal: name a file, or use a pipe")
+	case path == "-":
+		o.Out = o.Err
+	default:
+		if file, err = createBackupFile(path); err != nil {
+			return &Exit{exitRefused, "cannot write the backup: " + err.Error()}
+		}
+		defer file.discard()
+		to = file
+	}
+	answer, err := o.download(ctx, r, to)
+	if err != nil {
+		return err
+	}
+	if answer.State == v1.DoResponse_DONE && file != nil {
+		if err := file.commit(); err != nil {
+			return &Exit{exitRefused, "cannot write the backup: " + err.Error()}
+		}
+	}
+	if answer.Code == "FAILED" && !o.json { // not a refusal, and its text says so
+		return &Exit{exitRefused, answer.Text}
+	}
+	return o.finish(ctx, answer, nil)
+}
+
+// download copies a backup from the daemon, and verifies it on the way.
+func (o *ordering) download(ctx context.Context, r *v1.DoRequest, to io.Writer) (*v1.DoResponse, error) {
+	client, err := o.transfers()
+	if err != nil {
+		return nil, err
+	}
+	progress, begun := o.meter(), make(chan struct{})
+	defer progress.end()
+	answer, err := interruptible(ctx, func() (*v1.DoResponse, error) {
+		return client.Download(ctx, r, func(from io.Reader) error {
+			close(begun)
+			backup, err := api.NewArchiveReader(io.TeeReader(from, output{to}))
+			if err != nil {
+				return err
+			}
+			return progress.extract("backing up "+r.GetBackup().Vm, backup, nil)
+		})
+	})
+	if err == nil {
+		return answer, nil
+	}
+	if ctx.Err() != nil {
+		return nil, &Exit{exitInterrupted, "interrupted; no backup was made"}
+	}
+	if exit, is := errors.AsType[*Exit](err); is {
+		return nil, exit
+	}
+	select {
+	case <-begun:
+		return nil, &Exit{exitNoAnswer, fmt.Sprintf("the daemon ended during the backup, so no backup was made (%v)", err)}
+	default:
+		return nil, o.failed(ctx, err)
+	}
+}
+
+// output tells the errors of a backup's destination from those of the daemon.
+type output struct{ io.Writer }
+
+func (o output) Write(b []byte) (int, error) {
+	n, err := o.Writer.Write(b)
+	if err != nil {
+		err = &Exit{exitRefused, "cannot write the backup: " + err.Error()}
+	}
+	return n, err
+}

@@ -1,0 +1,112 @@
+package operate
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+
+	"golang.org/x/sys/unix"
+
+	"holdfast/xen/api"
+)
+
+// backupFile is the file that a backup is written to. It gets its name only when it is complete and durable. Until then it has none,
+// so that not even a killed command leaves anything behind; on a file system that cannot do that, such as NFS, it has a hidden one.
+type backupFile struct {
+	*os.File
+	path      string
+	temporary string // empty for a pipe or a tape, which is written directly
+	named     bool   // the file has the temporary name
+
+	written, flushed int64
+}
+
+func createBackupFile(path string) (*backupFile, error) {
+	switch info, err := os.Stat(path); {
+	case errors.Is(err, fs.ErrNotExist):
+	case err != nil:
+		return nil, err
+	case info.Mode()&(fs.ModeNamedPipe|fs.ModeCharDevice) != 0:
+		f, err := os.OpenFile(path, os.O_WRONLY, 0)
+		return &backupFile{File: f}, err
+	case !info.Mode().IsRegular() || info.Size() > 0 && !isBackup(path): // it might be a guest's disk
+		return nil, fmt.Errorf("%s exists and is not a backup, so it is not replaced", path)
+	default:
+		if path, err = filepath.EvalSymlinks(path); err != nil {
+			return nil, err
+		}
+	}
+	folder := filepath.Dir(path)
+	b := &backupFile{path: path, temporary: filepath.Join(folder, ".holdfast-"+rand.Text()+".partial")}
+	var err error
+	if b.File, err = os.OpenFile(folder, os.O_WRONLY|unix.O_TMPFILE, 0o600); errors.Is(err, unix.EOPNOTSUPP) {
+		b.File, err = os.OpenFile(b.temporary, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+		b.named = true
+	}
+	return b, err
+}
+
+func isBackup(path string) bool {
+	f, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	_, err = api.NewArchiveReader(f)
+	return err == nil
+}
+
+// writeBehind is how much is handed to the disk at once. Left to the end, gigabytes would hold up the flushes of running guests.
+const writeBehind = 8 << 20
+
+func (b *backupFile) Write(data []byte) (int, error) {
+	n, err := b.File.Write(data)
+	if b.written += int64(n); b.temporary != "" && b.written-b.flushed >= writeBehind {
+		if raw, err := b.SyscallConn(); err == nil {
+			_ = raw.Control(func(fd uintptr) { // only a hint: commit meets any error
+				_ = unix.SyncFileRange(int(fd), b.flushed, b.written-b.flushed, unix.SYNC_FILE_RANGE_WRITE)
+			})
+		}
+		b.flushed = b.written
+	}
+	return n, err
+}
+
+// commit gives the file its name, in place of an earlier backup.
+func (b *backupFile) commit() error {
+	if b.temporary == "" {
+		return b.Close()
+	}
+	if err := b.Sync(); err != nil {
+		return err
+	}
+	if !b.named {
+		err := unix.Linkat(unix.AT_FDCWD, "/proc/self/fd/"+strconv.Itoa(int(b.Fd())), unix.AT_FDCWD, b.temporary, unix.AT_SYMLINK_FOLLOW)
+		if err != nil {
+			return fmt.Errorf("create %s: %w", b.path, err)
+		}
+		b.named = true
+	}
+	if err := b.Close(); err != nil {
+		return err
+	}
+	if err := os.Rename(b.temporary, b.path); err != nil {
+		return err
+	}
+	folder, err := os.Open(filepath.Dir(b.path))
+	if err != nil {
+		return err
+	}
+	return errors.Join(folder.Sync(), folder.Close())
+}
+
+// discard removes the file, unless it was committed.
+func (b *backupFile) discard() {
+	if _ = b.Close(); b.named {
+		_ = os.Remove(b.temporary)
+	}
+}

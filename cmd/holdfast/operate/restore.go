@@ -1,0 +1,249 @@
+package operate
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+
+	"holdfast/xen/api"
+	v1 "holdfast/xen/api/holdfast/v1"
+)
+
+// restoring is a restore command.
+type restoring struct {
+	ordering
+	name, path    string
+	confirmed     string
+	level, second string // of a VM that is created
+
+	backup *api.ArchiveReader
+	whole  io.Reader // the backup from its first byte on, for use instead of backup
+}
+
+func restoreCommand(t Terminal) *cobra.Command {
+	r := restoring{ordering: ordering{asking: asking{Terminal: t}}}
+	cmd := &cobra.Command{
+		Use: "restore VM FILE|-", Short: "Replace a VM's disks with a backup, or create a VM from one",
+		Long: `Replaces the disks of a VM that is off with a backup, starts the VM, and resyncs its other copy. Nothing is
+overwritten before the whole backup has been verified. Confirm by typing the VM's name, or with --confirm VM.
+If the pool has no such VM, it is created on this host with the configuration in the backup.
+With --dry-run, the whole backup is read and verified.`,
+		Example: "  holdfast stop db\n  holdfast restore db /mnt/backup/db.tar\n  zstd -dc db.tar.zst | holdfast restore db - --confirm db",
+		Args:    names(2, "a VM and a file"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			r.name, r.path = args[0], args[1]
+			return r.run(cmd.Context())
+		},
+	}
+	r.asking.flags(cmd)
+	cmd.Flags().BoolVar(&r.dryRun, "dry-run", false, "verify the backup, check whether the operation is possible, and change nothing")
+	cmd.Flags().BoolVar(&r.noWait, "no-wait", false, "return when the VM starts, without waiting for its second copy")
+	cmd.Flags().StringVar(&r.confirmed, "confirm", "", "the VM's name, to confirm without a prompt")
+	cmd.Flags().StringVar(&r.level, "level", "", "the protection level of a VM that is created (default: that in the backup)")
+	cmd.Flags().StringVar(&r.second, "second", "", "the host for the second copy of a VM that is created (default: the pool chooses)")
+	return cmd
+}
+
+func (r *restoring) run(ctx context.Context) error {
+	from := r.In
+	if r.path != "-" {
+		f, err := os.Open(r.path)
+		if err != nil {
+			return &Exit{exitRefused, "cannot read the backup: " + err.Error()}
+		}
+		defer f.Close()
+		from = f
+	}
+	if err := r.open(ctx, from); err != nil {
+		return err
+	}
+	if r.dryRun {
+		if err := r.extract(ctx, nil); err != nil {
+			return r.unreadable(ctx, err)
+		}
+		fmt.Fprintln(r.Err, "The backup is intact.")
+	}
+	status, err := r.status(ctx)
+	if err != nil {
+		return err
+	}
+	if i := slices.IndexFunc(status.Vms, func(v *v1.VM) bool { return v.Name == r.name }); i >= 0 {
+		return r.replace(ctx, status.Vms[i])
+	}
+	return r.create(ctx)
+}
+
+// open reads the backup's manifest.
+func (r *restoring) open(ctx context.Context, from io.Reader) (err error) {
+	head := &headRecorder{}
+	r.backup, err = interruptible(ctx, func() (*api.ArchiveReader, error) { return api.NewArchiveReader(io.TeeReader(from, head)) })
+	if err != nil {
+		return r.unreadable(ctx, err)
+	}
+	head.complete = true
+	r.whole = io.MultiReader(&head.bytes, from)
+	return nil
+}
+
+// headRecorder keeps what was read of a backup for its manifest, because a pipe cannot be read again.
+type headRecorder struct {
+	bytes    bytes.Buffer
+	complete bool
+}
+
+func (h *headRecorder) Write(b []byte) (int, error) {
+	if h.complete {
+		return len(b), nil
+	}
+	return h.bytes.Write(b)
+}
+
+// extract reads and verifies the rest of the backup.
+func (r *restoring) extract(ctx context.Context, write func(disk int, b []byte, offset int64) error) error {
+	progress := r.meter()
+	defer progress.end()
+	_, err := interruptible(ctx, func() (any, error) { return nil, progress.extract("reading the backup", r.backup, write) })
+	return err
+}
+
+func (r *restoring) unreadable(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return &Exit{exitInterrupted, "interrupted; nothing was changed"}
+	}
+	return &Exit{exitRefused, fmt.Sprintf("cannot restore from %s: %v; nothing was changed", r.path, err)}
+}
+
+// replace restores the disks of a VM that the pool has.
+func (r *restoring) replace(ctx context.Context, vm *v1.VM) error {
+	if r.level != "" || r.second != "" {
+		return fmt.Errorf("%s exists, and --level and --second apply only to a VM that is created", r.name)
+	}
+	manifest, err := json.Marshal(r.backup.Manifest)
+	if err != nil {
+		return err
+	}
+	restore := &v1.Restore{Vm: r.name, Manifest: string(manifest)}
+	request := &v1.DoRequest{Expect: vm.Revision, DryRun: true, Order: &v1.DoRequest_Restore{Restore: restore}}
+	possible, err := r.client().Do(ctx, connect.NewRequest(request))
+	if err != nil {
+		return r.failed(ctx, err)
+	}
+	if r.dryRun || possible.Msg.State != v1.DoResponse_POSSIBLE {
+		return r.finish(ctx, possible.Msg, nil)
+	}
+	if request.Confirm, err = r.confirmName(possible.Msg.Text); err != nil {
+		return err
+	}
+	request.DryRun, restore.Manifest = false, ""
+	answer, err := r.upload(ctx, request)
+	if err != nil {
+		return err
+	}
+	r.vm = r.name
+	return r.finish(ctx, answer, restoredAndRedundant(r.name, r.step()))
+}
+
+// confirmName has the operator confirm the command, after saying what it means.
+func (r *restoring) confirmName(meaning string) (string, error) {
+	if r.path == "-" && r.confirmed == "" {
+		return "", &Exit{exitUsage, "standard input has the backup, so confirm this command with --confirm " + r.name}
+	}
+	return r.confirm(r.name, r.confirmed, meaning)
+}
+
+// upload sends the backup, and waits until the daemon has written it to the disks.
+func (r *restoring) upload(ctx context.Context, request *v1.DoRequest) (*v1.DoResponse, error) {
+	client, err := r.transfers()
+	if err != nil {
+		return nil, err
+	}
+	source := &backupSource{from: r.whole, progress: r.meter(), ended: make(chan struct{})}
+	defer source.progress.end()
+	watching, stop := context.WithCancel(ctx)
+	defer stop()
+	go r.watchWriting(watching, source)
+	answer, err := interruptible(ctx, func() (*v1.DoResponse, error) { return client.Upload(ctx, request, source) })
+	if err == nil {
+		return answer, nil
+	}
+	if exit, is := errors.AsType[*Exit](err); is {
+		return nil, exit
+	}
+	select {
+	case <-source.ended:
+		return nil, r.interrupted(ctx, err, exitUnknown, "the restore continues if the backup had been verified; see \"holdfast status\"")
+	default:
+		return nil, r.interrupted(ctx, err, exitRefused, "nothing was changed")
+	}
+}
+
+// watchWriting shows how far the daemon is with writing the backup to the disks, after all of it was sent.
+func (r *restoring) watchWriting(ctx context.Context, source *backupSource) {
+	select {
+	case <-source.ended:
+	case <-ctx.Done():
+	}
+	client := r.client()
+	for {
+		select {
+		case <-time.After(time.Second):
+		case <-ctx.Done():
+			return
+		}
+		if status, err := client.Status(ctx, connect.NewRequest(&v1.StatusRequest{})); err == nil {
+			if v := find(status.Msg, r.name); v.RestoredPercent != nil {
+				source.progress.show("%s %s", v.Name, v.Note)
+			}
+		}
+	}
+}
+
+// backupSource is a backup on its way to the daemon.
+type backupSource struct {
+	from     io.Reader
+	progress *meter
+	sent     int64
+	ended    chan struct{} // closed when all of it was read
+}
+
+func (s *backupSource) Read(b []byte) (int, error) {
+	n, err := s.from.Read(b)
+	s.sent += int64(n)
+	s.progress.show("reading the backup: %d MiB", s.sent>>20)
+	if err != nil && err != io.EOF {
+		return n, &Exit{exitRefused, "cannot read the backup: " + err.Error() + "; nothing was changed"}
+	}
+	if err == io.EOF {
+		select {
+		case <-s.ended:
+		default:
+			close(s.ended)
+		}
+	}
+	return n, err
+}
+
+// restoredAndRedundant is the goal that a restored VM runs, and is as redundant as its level says.
+func restoredAndRedundant(vm string, step uint32) goal {
+	return func(s *v1.StatusResponse) (bool, string) {
+		v := find(s, vm)
+		until := redundant(vm, v.Level, step)
+		if v.Level == "none" {
+			until = running(vm)
+		}
+		done, text := until(s)
+		if done {
+			text = vm + " is restored. " + text
+		}
+		return done, text
+	}
+}

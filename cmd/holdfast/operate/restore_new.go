@@ -1,0 +1,33 @@
+package operate
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+
+	v1 "holdfast/xen/api/holdfast/v1"
+)
+
+// create makes a new VM of a backup, on this host.
+func (r *restoring) create(ctx context.Context) error {
+	m := r.backup.Manifest
+	// Under another name it may run beside the original, so it must not have that one's UUID and MAC addresses.
+	vm := &v1.Import{Vm: r.name, Level: cmp.Or(r.level, m.Level), Config: m.Config, Second: r.second, NewIdentity: r.name != m.VM}
+	for _, d := range m.Disks {
+		vm.Disks = append(vm.Disks, &v1.ImportDisk{Name: d.Name, Bytes: uint64(d.Size), SectorBytes: uint32(d.SectorSize)})
+	}
+	if !r.dryRun { // a mistyped name would boot a second instance of a server
+		meaning := fmt.Sprintf("The pool has no VM %s. It will be created from the backup of %s from %s, and started.",
+			r.name, m.VM, m.Time.Local().Format("2006-01-02 15:04:05 MST"))
+		if _, err := r.confirmName(meaning); err != nil {
+			return err
+		}
+	}
+	return r.createVM(ctx, vm, func(ctx context.Context, files []*os.File) error {
+		return r.extract(ctx, func(disk int, b []byte, offset int64) error {
+			_, err := files[disk].WriteAt(b, offset)
+			return err
+		})
+	})
+}

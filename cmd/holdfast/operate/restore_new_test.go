@@ -1,0 +1,36 @@
+package operate
+
+import (
+	"os"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"holdfast/xen/daemon/daemontest"
+)
+
+func TestBackupBecomesANewVM(t *testing.T) { daemontest.Virtual(t, testBackupBecomesANewVM) }
+
+func testBackupBecomesANewVM(t *testing.T) {
+	g, backup := backedUpGuest(t, daemontest.Start(t), "ha")
+	reads := func(name string) blocks {
+		c, err := daemontest.DialDisk(g.B.Disk(name))
+		require.NoError(t, err)
+		defer c.Close()
+		data := make([]byte, diskBlocks*blockBytes)
+		require.NoError(t, c.Read(0, data))
+		return countBlocks(data)
+	}
+	_, _, code := holdfast(t, g.B.Socket, "restore", "copy", backup)
+	require.Equal(t, exitUsage, code, "it needs a confirmation")
+	require.Contains(t, succeeds(t, g.B, "restore", "copy", backup, "--confirm", "copy", "--level", "restart"), "copy is redundant at level restart")
+	require.Equal(t, inBackup, reads("copy"))
+
+	succeeds(t, g.A, "forget", "db", "--confirm", "db")
+	require.Contains(t, succeeds(t, g.B, "restore", "db", backup, "--confirm", "db"), "db is redundant at level ha")
+	require.Equal(t, inBackup, reads("db"))
+
+	require.NoError(t, os.Truncate(backup, 1<<20))
+	require.Contains(t, isRefused(t, g.B, "restore", "third", backup, "--confirm", "third"), "truncated")
+	require.Len(t, g.B.Status().Vms, 2)
+}
