@@ -86,7 +86,11 @@ func (p Place) SetAsideRemoved() error {
 		if err := syncFolder(filepath.Dir(p.Folder)); err != nil {
 			return err
 		}
-		if err := os.Rename(from, filepath.Join(p.RemovedFolder(), d.KeptAs)); err != nil {
+		to := filepath.Join(p.RemovedFolder(), d.KeptAs)
+		if _, err := os.Lstat(to); err == nil {
+			return &fs.PathError{Op: "keep " + from + " as", Path: to, Err: fs.ErrExist}
+		}
+		if err := os.Rename(from, to); err != nil {
 			return err
 		}
 		if err := errors.Join(syncFolder(p.RemovedFolder()), syncFolder(p.Folder)); err != nil {
