@@ -87,6 +87,10 @@ func (m *Manager) inspect(ctx context.Context, r request) (planner, error) {
 		return m.inspectApply(ctx, r)
 	case *v1.DoRequest_Place:
 		return m.inspectPlace(ctx, r)
+	case *v1.DoRequest_ShowConfig:
+		return m.planShowConfig, nil
+	case *v1.DoRequest_Configure:
+		return m.inspectConfigure(ctx, r)
 	case *v1.DoRequest_Settings:
 		return m.planSettings, nil
 	case *v1.DoRequest_Clear:

@@ -56,12 +56,12 @@ func (m *Manager) planLevel(p *plan, r *v1.Protect, hosts survey) error {
 				api.Command("move-copy", p.vm, "--from", from, "--to", r.Second))
 		}
 	}
-	// A VM keeps the configuration that it was added with. A file that nobody named may be a leftover, so it does not block a
+	// Only the command config changes a VM's configuration. A file that nobody named may be a leftover, so it does not block a
 	// change of level.
 	definition, _ := m.node.Definition(c.VM)
 	if change := m.describeConfigChange(definition.Config, r); change != "" {
 		if !r.ConfigIsDefault || c.Level == p.order.Level {
-			return refuse(model.CodeInvalid, change, api.Command("stop", p.vm))
+			return refuse(model.CodeInvalid, change, api.Command("config", p.vm, "--from", "FILE"))
 		}
 		p.warning += " " + change
 	}
@@ -84,7 +84,6 @@ func (m *Manager) describeConfigChange(stored string, r *v1.Protect) string {
 	case len(changed) == 0:
 		return ""
 	}
-	return fmt.Sprintf("The pool keeps its configuration of %s, although the file differs in %s. "+
-		"To apply the file: %s, then %s, then %s --boot --from FILE.",
-		r.Vm, events.List(changed), api.Command("stop", r.Vm), api.Command("forget", r.Vm), api.Command("protect", r.Vm, r.Level))
+	return fmt.Sprintf("The pool keeps its configuration of %s, although the file differs in %s. To apply the file: %s --from FILE.",
+		r.Vm, events.List(changed), api.Command("config", r.Vm))
 }

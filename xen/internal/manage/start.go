@@ -34,7 +34,7 @@ func (m *Manager) planStart(r request) (*plan, error) {
 		refusal, err := inLoop(m.node, func() error { return m.checkStart(&c) })
 		return cmp.Or(err, refusal)
 	}
-	return p, nil
+	return p, m.startWithPending(p, &c)
 }
 
 // checkStart returns why a VM that is off must not be started now, or nil.

@@ -51,6 +51,7 @@ func (r *Reporter) writeMetrics(w io.Writer, s snapshot) {
 		g.flag(s.Redundant, "holdfast_pool_survives_host_loss")
 		for _, v := range s.Vms {
 			g.alarms(v)
+			g.flag(v.ConfigPending, "holdfast_vm_config_pending", "vm", v.Name)
 			if v.State != v1.VM_NOT_KNOWN || slices.Contains(s.unreachable, v.RunsOn) { // otherwise another member knows
 				g.availability(v)
 			}

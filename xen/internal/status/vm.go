@@ -25,6 +25,7 @@ func (w *view) describeVM(c *pool.Config) *v1.VM {
 			v.Disks = append(v.Disks, &v1.Disk{Name: d.Name, Bytes: uint64(d.Size)})
 		}
 	}
+	_, v.ConfigPending = n.PendingConfig(c.VM)
 	switch here := c.Primary == w.self; {
 	case c.Off:
 		w.describeOff(v, c)

@@ -28,7 +28,7 @@ func Reshape(present *hypervisor.Disks, before, after []string, added []hypervis
 	case len(before) != len(all):
 		return nil, fmt.Errorf("the configuration has %d disks, and the pool mirrors %d", len(before), len(all))
 	case len(after) == 0 || after[0] != before[0]:
-		return nil, fmt.Errorf("%s is the first disk, which cannot be removed and has to stay the first", before[0])
+		return nil, fmt.Errorf("the first disk, %s, cannot be removed and has to stay the first", before[0])
 	}
 	l, next := present.Layout(), &hypervisor.Disks{Disk: present.Disk, Extent: present.Extent, Removed: slices.Clone(present.Removed)}
 	order := []int{0} // the number that each disk has in l
