@@ -20,6 +20,8 @@ type Config struct {
 	Key    ed25519.PrivateKey
 	// Members are this one and those that it can reach before the pool's log describes them.
 	Members map[model.NodeID]link.Member
+	// Peers are further addresses at which other members may be.
+	Peers member.Peers
 	// State is the folder for what must survive a power cut.
 	State string
 	// Journal stores the pool's log; nil: the folder State does.

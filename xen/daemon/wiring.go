@@ -132,6 +132,7 @@ func (p *parts) openCluster(cfg *Config) (err error) {
 		Node: p.node, Events: p.events, Pool: cfg.Pool, Version: cfg.Version, State: cfg.State, Invitations: cfg.Invitations,
 		Clock: cfg.Clock, Key: cfg.Key, Boot: cfg.Boot, Silence: cfg.Silence, Poll: cfg.Poll, Network: cfg.Network, Cable: cfg.Cable,
 		Throttle: p.volumes.Throttle, Message: p.guests.Receive, Stream: stream, Recovery: p.guests.ServeRecovery,
+		Peers: cfg.Peers,
 	})
 	if err != nil {
 		return err

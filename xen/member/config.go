@@ -7,6 +7,7 @@
 package member
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -44,6 +45,8 @@ type Config struct {
 	Disks    Disks   `toml:"disks,omitempty"`
 
 	Checkpoints Checkpoints `toml:"checkpoints,omitempty"`
+	// Peers is a pointer so that a Config stays comparable; nil: there are none.
+	Peers *Peers `toml:"peers,omitempty"`
 }
 
 // Checkpoints are the settings for guests of level ft.
@@ -162,7 +165,7 @@ func (c *Config) validate() error {
 	if m := c.Checkpoints.MemoryMiB; m != 0 && (m < minCheckpointMiB || m > maxCheckpointMiB) {
 		return fmt.Errorf("checkpoints.memory-mib is %d: the valid range is %d to %d", m, minCheckpointMiB, maxCheckpointMiB)
 	}
-	return c.Network.validate()
+	return cmp.Or(c.Network.validate(), c.PeerAddresses().validate())
 }
 
 func (n *Network) validate() error {

@@ -91,6 +91,8 @@ type Member struct {
 	done      chan error
 	served    sync.WaitGroup // the socket for operators: its end takes the path away, also from the next life
 	process   *process       // nil: the daemon runs in the test's own
+
+	configFile string // see Install
 }
 
 // Start begins a pool on a, as "holdfast init" does, and lets b and w join with its tokens. It ends with the test.
@@ -327,7 +329,9 @@ func (m *Member) begin() (ready chan struct{}) {
 
 // config returns the daemon's configuration, but for what it drives.
 func (m *Member) config() daemon.Config {
+	peers := m.readConfigFile()
 	cfg := daemon.NewConfig(m.identity, m.addresses)
+	cfg.Peers = peers
 	cfg.Engine.Timing.SuspectAfter = 3 * time.Second // a busy machine must not take a slow member for a dead one
 	cfg.Engine.Mirror.Compare = 10 * time.Second     // a test does not take a week
 	if !m.ShortEpochs {

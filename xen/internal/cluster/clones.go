@@ -138,9 +138,11 @@ func (c *Cluster) IdentityToDo() (todo []string) {
 	case c.Moved() && !n.Decides():
 		listed, _ := n.Described(n.Self())
 		addresses := slices.DeleteFunc(listed.Addresses[:], func(a string) bool { return a == "" })
-		todo = append(todo, fmt.Sprintf("the addresses of %s have changed, and the pool still has the old ones: %s. It is updated as soon as %[1]s reaches members that are up to date "+
-			"and have kept their addresses. Check routes and firewalls, or put the old addresses back in %[3]s.", n.SelfName(), strings.Join(addresses, ", "), node.ConfigFile))
+		todo = append(todo, fmt.Sprintf("the addresses of %s have changed, and the pool still has the old ones: %s. It is updated as soon as %[1]s has quorum. "+
+			"Check routes and firewalls, or put the old addresses back in %[3]s. If other members have new addresses too, name them: holdfast address NAME=ADDRESS",
+			n.SelfName(), strings.Join(addresses, ", "), node.ConfigFile))
 	}
+	todo = append(todo, c.peersToDo()...)
 	for id := range n.Pool().Members().All().All() {
 		for _, address := range c.Clones(id) {
 			todo = append(todo, cloneAdvice(n.MemberName(id), address))

@@ -36,6 +36,8 @@ type Config struct {
 	State   string // the folder for what must survive a power cut
 	// Invitations are those that the founder made before the pool existed.
 	Invitations []member.Invitation
+	// Peers are further addresses at which other members may be.
+	Peers member.Peers
 	// Clock is the machine's wall clock.
 	Clock func() time.Time
 
@@ -72,13 +74,16 @@ type Cluster struct {
 	refusals  refusals
 	strangers map[string]sighting // by their description
 	clocks    [model.MaxNode + 1]clockReading
+
+	listed     [model.MaxNode + 1]link.Member // as the pool's log had them last
+	wrongPeers map[string]bool                // a stranger answers at this member's address in Config.Peers
 }
 
 // Open listens on this member's addresses, and begins to connect to the others.
 func Open(cfg Config) (*Cluster, error) {
 	n := cfg.Node
 	c := &Cluster{cfg: cfg, node: n, left: make(chan struct{}, 1), disk: n.NewWorker(), strangers: map[string]sighting{}}
-	c.refusals.clones = map[clone]time.Time{}
+	c.refusals.clones, c.wrongPeers = map[clone]time.Time{}, map[string]bool{}
 	var err error
 	if c.refusals.withdrawn, err = member.ReadClone(cfg.State); err != nil {
 		return nil, err
@@ -107,6 +112,9 @@ func Open(cfg Config) (*Cluster, error) {
 // Run keeps this member registered and compares clocks, until the node ends. It is not for the loop.
 func (c *Cluster) Run() {
 	go c.compareClocks()
+	for name, address := range c.cfg.Peers {
+		go c.probe(name, address)
+	}
 	c.register()
 }
 

@@ -75,6 +75,7 @@ func (c *Cluster) updateTrust() {
 		m, described := n.Described(id)
 		_, contact := n.Contacts()[id]
 		_, known := c.links.Known(id)
+		c.noteAddresses(id, m)
 		switch {
 		case id == self:
 		case contact && !t.joined: // a log that is still catching up is older than the contacts

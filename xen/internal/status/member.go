@@ -13,6 +13,12 @@ func (w *view) describeMember(id model.NodeID) *v1.Member {
 		Name: w.node.MemberName(id), Role: "host", State: v1.Member_WELL, Clones: w.cfg.Cluster.Clones(id),
 		MemoryBytes: machine.Memory, FreeBytes: machine.Free, Version: machine.Version,
 	}
+	m.Addresses = map[string]string{}
+	for l, address := range w.node.Member(id).Addresses {
+		if address != "" {
+			m.Addresses[model.Link(l).String()] = address
+		}
+	}
 	if id == w.members.Witness {
 		m.Role = "witness"
 	}
