@@ -29,18 +29,24 @@ func testEditedConfiguration(t *testing.T) {
 	text = append(text, "memory = 2\nvif = [ 'bridge=br1' ]\ndisk += [ '"+data+",raw,xvdb,rw' ]\n"...)
 	require.NoError(t, os.WriteFile(g.config, text, 0o600))
 	require.Contains(t, isRefused(t, g.A, "protect", "db", "ft", "--from", g.config), "differs in disk, memory and vif")
-	require.Contains(t, isRefused(t, g.A, "protect", "db", "ha", "--from", g.config),
-		"holdfast stop db, then holdfast forget db, then holdfast protect db ha --boot --from FILE")
+	require.Contains(t, isRefused(t, g.A, "protect", "db", "ha", "--from", g.config), "holdfast config db --from FILE")
 
+	require.Contains(t, isRefused(t, g.B, "config", "db", "--from", g.config), "on the host where the VM runs")
+	require.Contains(t, succeeds(t, g.A, "config", "db", "--from", g.config), "add disk xvdb; memory from 1 to 2 MiB; add NIC 0")
 	succeeds(t, g.A, "stop", "db")
-	succeeds(t, g.A, "forget", "db", "--confirm", "db")
-	succeeds(t, g.A, "protect", "db", "ha", "--boot", "--from", g.config, "--when-ready")
+	require.Contains(t, isRefused(t, g.B, "start", "db"), "only a can check")
+	succeeds(t, g.A, "start", "db")
+	succeeds(t, g.A, "protect", "db", "ha", "--from", g.config)
 	created, err := xlcfg.Parse(g.A.Host.Config("db"))
 	require.NoError(t, err)
 	require.EqualValues(t, 2, created.MaxMemoryMiB())
 	require.Len(t, created.NICs(), 1)
 	require.Len(t, created.Disks(), 2)
 	require.Equal(t, blocks{"B": diskBlocks}, g.reads(g.A))
+
+	g.A.PowerOff()
+	awaitGuestOn(g.B)
+	require.Equal(t, blocks{"D": diskBlocks}, g.readsDisk(g.B, "xvdb"), "the new disk has brought its data")
 }
 
 // TestWarningOutlastsTheWait: an order that waits for its goal prints another text than the daemon's answer, but keeps the warning.

@@ -28,6 +28,7 @@ type Terminal struct {
 	Colour   bool
 	Now      func() time.Time
 	Dial     func(socket string) holdfastv1connect.PoolClient // nil: api.Dial
+	Restart  func(context.Context) error                      // restarts this machine's daemon; nil: member.RestartDaemon
 }
 
 // The exit codes, as documented in docs/cli.md.
@@ -56,6 +57,7 @@ func Commands(t Terminal) []*cobra.Command {
 	all = append(all, importCommand(t))
 	all = append(all, policiesCommand(t), apartCommand(t), applyCommand(t), placeCommand(t))
 	all = append(all, backupCommand(t), restoreCommand(t))
+	all = append(all, configCommand(t), addressCommand(t))
 	for _, simple := range simpleOrders {
 		all = append(all, simple.command(t))
 	}

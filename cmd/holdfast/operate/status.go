@@ -178,6 +178,9 @@ func (a *asking) print(s *v1.StatusResponse, whole bool) {
 			disks = append(disks, []string{cmp.Or(d.Name, "-"), size(d.Bytes)})
 		}
 		a.table(disks)
+		if s.Vms[0].ConfigPending {
+			fmt.Fprintf(a.Out, "\nIts configuration has changes that take effect at its next start: holdfast config %s\n", s.Vms[0].Name)
+		}
 		a.printRecovery(s.Vms[0])
 		a.printCost(s.Vms[0])
 	}

@@ -1,0 +1,167 @@
+package operate
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	v1 "holdfast/xen/api/holdfast/v1"
+)
+
+const configHelp = `Shows the configuration of a protected VM and its pending changes, or changes it. A change takes effect at the next
+"holdfast start", so stop the VM and start it. A reboot of the guest, a migration and a failover keep the present
+configuration. Each command adds to the pending changes.
+
+  memory, maxmem    a size such as 4G, or a number of MiB
+  vcpus, maxvcpus   a number
+
+maxmem and maxvcpus follow if they were equal to their value, or would be below it. To change any other setting, save
+the output of "holdfast config VM --pending", edit it, and apply it with --from.
+
+The data of a removed disk is kept. Confirm the removal by typing the VM's name, or with --confirm VM.`
+
+func configCommand(t Terminal) *cobra.Command {
+	o, change := ordering{asking: asking{Terminal: t}}, &v1.Configure{}
+	var from, confirm string
+	var addDisks []string
+	var pending bool
+	cmd := &cobra.Command{
+		Use: "config VM [KEY=VALUE...]", Short: "Show or change the configuration of a VM", Long: configHelp,
+		Example: "  holdfast config db\n  holdfast config db memory=4G vcpus=2\n  holdfast config db --add-nic bridge=xenbr1 --add-disk xvdb=20G",
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				return fmt.Errorf("config takes a VM: holdfast %s", cmd.Use)
+			}
+			return nil
+		},
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if err := cmp.Or(parseSizes(change, args[1:]), parseNewDisks(change, addDisks)); err != nil {
+				return err
+			}
+			if from != "" {
+				if change.Config, err = o.configuration(cmd, args[0], from); err != nil || change.Config == "" {
+					return cmp.Or(err, fmt.Errorf("%s is empty", from))
+				}
+			}
+			switch {
+			case proto.Size(change) == 0:
+				return o.showConfig(cmd.Context(), args[0], pending)
+			case pending:
+				return errors.New("--pending only shows a configuration; use it without changes")
+			}
+			change.Vm = args[0]
+			return o.configure(cmd.Context(), change, confirm)
+		},
+	}
+	o.flags(cmd)
+	f := cmd.Flags()
+	f.BoolVar(&pending, "pending", false, "show the configuration that the VM gets at its next start")
+	f.BoolVar(&change.Discard, "discard", false, "drop the pending changes")
+	f.StringVar(&from, "from", "", "replace the configuration with this `FILE`, xl.cfg(5)")
+	f.StringArrayVar(&change.AddNics, "add-nic", nil, "add a NIC with these `OPTIONS`, such as bridge=xenbr1,vlan=30")
+	f.StringArrayVar(&change.RemoveNics, "remove-nic", nil, "remove the `NIC` with this number or MAC address")
+	f.StringArrayVar(&addDisks, "add-disk", nil, "add a `DISK`: a blank one as xvdb=20G, or a device with its data as xvdb=/dev/vg/data")
+	f.StringArrayVar(&change.RemoveDisks, "remove-disk", nil, "remove the disk with this `NAME`, and keep its data")
+	f.StringVar(&confirm, "confirm", "", "the VM's name, to confirm the removal of a disk without a prompt")
+	return cmd
+}
+
+func parseSizes(change *v1.Configure, args []string) error {
+	return assign(args,
+		setting{"memory", parseMiB(&change.MemoryMib)}, setting{"maxmem", parseMiB(&change.MaxmemMib)},
+		setting{"vcpus", parseVCPUs(&change.Vcpus)}, setting{"maxvcpus", parseVCPUs(&change.Maxvcpus)})
+}
+
+// parseMiB returns a parser for an amount of memory, in which a bare number means MiB as it does in xl.cfg(5).
+func parseMiB(field **uint64) func(string) error {
+	return func(value string) error {
+		if strings.Trim(value, "0123456789") == "" {
+			value += "M"
+		}
+		bytes, err := bytesOf(value)
+		if err != nil || bytes%(1<<20) != 0 {
+			return errors.New("use a size in whole MiB, such as 512M or 4G")
+		}
+		*field = new(bytes >> 20)
+		return nil
+	}
+}
+
+func parseVCPUs(field **uint32) func(string) error {
+	return func(value string) error {
+		n, err := strconv.ParseUint(value, 10, 32)
+		if err != nil || n == 0 {
+			return errors.New("use a positive number")
+		}
+		*field = new(uint32(n))
+		return nil
+	}
+}
+
+func parseNewDisks(change *v1.Configure, given []string) (err error) {
+	for _, arg := range given {
+		name, value, _ := strings.Cut(arg, "=")
+		d := &v1.NewDisk{Name: name}
+		if filepath.IsAbs(value) {
+			d.Device = value
+		} else if d.Bytes, err = bytesOf(value); err != nil {
+			return fmt.Errorf("%q is not valid for --add-disk; use a size as in xvdb=20G, or a full path as in xvdb=/dev/vg/data", arg)
+		}
+		change.AddDisks = append(change.AddDisks, d)
+	}
+	return nil
+}
+
+// showConfig prints nothing but the configuration on standard output, so that it can be saved and edited.
+func (o *ordering) showConfig(ctx context.Context, vm string, pending bool) error {
+	r, err := o.client().Do(ctx, connect.NewRequest(&v1.DoRequest{Order: &v1.DoRequest_ShowConfig{ShowConfig: &v1.AboutVM{Vm: vm}}}))
+	if err != nil {
+		return o.failed(ctx, err)
+	}
+	answer, config := r.Msg, r.Msg.Config
+	if o.json || config == nil {
+		return o.finish(ctx, answer, nil)
+	}
+	text := config.Current
+	if pending {
+		text = cmp.Or(config.Pending, text)
+	}
+	fmt.Fprintln(o.Out, strings.TrimRight(text, "\n"))
+	if config.Redacted {
+		fmt.Fprintln(o.Err, "\nComments and values that may be secret are shown to administrators only.")
+	}
+	if len(config.Changes) > 0 || answer.Warning != "" {
+		fmt.Fprintf(o.Err, "\n%s\n", answer.Text)
+	}
+	return nil
+}
+
+// configure sends a change, and asks for the VM's name if the daemon finds that the change removes a disk.
+func (o *ordering) configure(ctx context.Context, change *v1.Configure, confirm string) error {
+	ctx, cancel := o.limited(ctx)
+	defer cancel()
+	r := &v1.DoRequest{Order: &v1.DoRequest_Configure{Configure: change}}
+	answer, err := o.give(ctx, r)
+	if err == nil && answer.Code == "NOT_CONFIRMED" {
+		consequence, _, _ := strings.Cut(answer.Text, " Confirm with")
+		if r.Confirm, err = o.confirm(change.Vm, confirm, consequence); err != nil {
+			return err
+		}
+		if err := o.revision(ctx, r, change.Vm); err != nil {
+			return err
+		}
+		answer, err = o.give(ctx, r)
+	}
+	if err != nil {
+		return err
+	}
+	return o.finish(ctx, answer, nil)
+}
