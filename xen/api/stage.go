@@ -31,6 +31,7 @@ const (
 	StagePromoteProposed Stage = "promote-proposed"
 	StagePromoted        Stage = "promoted"
 	StageStarted         Stage = "started"
+	StageClaimed         Stage = "claimed"
 )
 
 // The stages of a recovery copy.
@@ -48,6 +49,7 @@ var stages = []Stage{
 	StageMemoryHalfway, StageResyncStarted, StageResyncHalfway, StageResyncCopied,
 	StageAttachProposed, StageAttached, StageProtected, StageExposeProposed, StageExposed, StagePromoteProposed, StagePromoted, StageStarted,
 	StagePointSent, StagePointSealed, StagePointApplied, StageFailOverProposed, StageOverflow,
+	StageClaimed,
 }
 
 // Stages returns all of them.

@@ -25,10 +25,14 @@ func Run(ctx context.Context, cfg Config) error {
 	if err := d.open(ctx, &cfg); err != nil {
 		return err
 	}
+	if err := d.shared.Recover(); err != nil {
+		return err
+	}
 	d.node.Start()
 	if err := d.guests.Recover(); err != nil {
 		return err
 	}
+	go d.shared.Run()
 	go d.guests.Run()
 	go d.manager.CleanUpImports()
 	go d.cluster.Run()

@@ -13,17 +13,18 @@ import (
 
 // parts lists the packages below xen/internal that each part of the daemon may import. docs/dev/daemon.md draws them.
 var parts = map[string]string{
-	"manage":     "status placement policyfile inventory cluster guest volume staging toolstack breakpoint metrics events node archive snapshot",
-	"status":     "rpo placement policyfile inventory cluster guest guestnet volume metrics events node",
+	"manage":     "shared status placement policyfile inventory cluster guest volume staging toolstack breakpoint metrics events node archive snapshot",
+	"status":     "shared rpo placement policyfile inventory cluster guest guestnet volume metrics events node",
 	"placement":  "policyfile inventory cluster guest events node",
 	"policyfile": "",
-	"inventory":  "cluster guest volume toolstack events node",
+	"inventory":  "shared cluster guest volume toolstack events node",
 	"rpo":        "cluster node",
 	"bridgemap":  "guestnet toolstack node",
 	"cluster":    "events node worker",
-	"guest":      "volume recovery checkpoint guestnet toolstack vmenv breakpoint metrics events node worker budget",
+	"guest":      "shared volume recovery checkpoint guestnet toolstack vmenv breakpoint metrics events node worker budget",
 	"volume":     "recovery toolstack vmenv events node worker budget snapshot",
 	"recovery":   "snapshot",
+	"shared":     "toolstack vmenv metrics events node worker",
 	"checkpoint": "vmenv events node worker budget",
 	"guestnet":   "vmenv events node worker",
 	"toolstack":  "events vlan",

@@ -24,6 +24,7 @@ import (
 	"holdfast/xen/internal/node"
 	"holdfast/xen/internal/placement"
 	"holdfast/xen/internal/rpo"
+	"holdfast/xen/internal/shared"
 	"holdfast/xen/internal/status"
 	"holdfast/xen/internal/toolstack"
 	"holdfast/xen/internal/volume"
@@ -39,6 +40,7 @@ type parts struct {
 	breakpoints breakpoint.Set
 	toolstack   toolstack.Toolstack
 	volumes     *volume.Store
+	shared      *shared.Host
 	guests      *guest.Host
 	cluster     *cluster.Cluster
 	inventory   *inventory.Inventory
@@ -80,7 +82,6 @@ func (p *parts) openNode(ctx context.Context, cfg *Config) error {
 	if cfg.Hooks.Step != nil {
 		p.node.BeforeEffects(func() { cfg.Hooks.Step(p.node.Node) })
 	}
-	p.node.Handle(p.unsupported, unsupportedEffects...)
 	return nil
 }
 
@@ -108,6 +109,9 @@ func (p *parts) openGuests(cfg *Config) {
 		},
 	})
 	p.node.AfterEffects(p.volumes.Confirm)
+	p.shared = shared.New(shared.Config{
+		Node: p.node, Events: p.events, Metrics: p.metrics, Hypervisor: cfg.Hypervisor, State: cfg.State, Boot: cfg.Boot,
+	})
 	memory := budget.New(cmp.Or(max(cfg.CheckpointMemory, 0), checkpoint.DefaultMemory()))
 	if cfg.Hypervisor != nil {
 		p.metrics.WatchBudget(memory.Usage)
@@ -116,7 +120,7 @@ func (p *parts) openGuests(cfg *Config) {
 	p.guests = guest.NewHost(guest.Config{
 		Node: p.node, Events: p.events, Metrics: p.metrics, Breakpoints: &p.breakpoints, Links: &p.links,
 		Hypervisor: cfg.Hypervisor, Toolstack: bridges.Toolstack(), Network: bridges.Network(guestnet.Of(cfg.Hypervisor)), Volumes: p.volumes,
-		Budget: memory, DirtyPoll: cfg.DirtyPoll, PacketMirroring: !cfg.Quiet, RecoveryTestTime: cfg.RecoveryTestTime,
+		Shared: p.shared, Budget: memory, DirtyPoll: cfg.DirtyPoll, PacketMirroring: !cfg.Quiet, RecoveryTestTime: cfg.RecoveryTestTime,
 		PeerGuestEnded: func(c *pool.Config) bool { return p.inventory.PeerGuestEnded(c) },
 		ShortOfMemory:  func() bool { return p.inventory.ShortOfMemory() },
 		Turn:           func(ctx context.Context, vm model.VMID) <-chan struct{} { return p.placement.Turn(ctx, vm) },
@@ -149,18 +153,18 @@ func (p *parts) openCluster(cfg *Config) (err error) {
 func (p *parts) openManagement(cfg *Config) {
 	p.inventory = inventory.New(inventory.Config{
 		Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Volumes: p.volumes,
-		Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor,
+		Shared: p.shared, Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor,
 	})
 	p.rpo = rpo.New(rpo.Config{Node: p.node, Cluster: p.cluster, State: cfg.State})
 	p.placement = placement.New(placement.Config{Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Inventory: p.inventory})
 	p.status = status.New(status.Config{
-		Node: p.node, Events: p.events, Metrics: p.metrics, Guests: p.guests, Cluster: p.cluster,
+		Node: p.node, Events: p.events, Metrics: p.metrics, Guests: p.guests, Cluster: p.cluster, Shared: p.shared,
 		Inventory: p.inventory, Placement: p.placement, RPO: p.rpo, Pool: cfg.Pool, Version: cfg.Version, Witness: cfg.Hypervisor == nil,
 	})
 	p.manager = manage.New(manage.Config{
 		Node: p.node, Events: p.events, Metrics: p.metrics, Breakpoints: &p.breakpoints, Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor,
 		Volumes: p.volumes, Guests: p.guests, Cluster: p.cluster, Inventory: p.inventory, Status: p.status, Boot: cfg.Boot,
-		Placement: p.placement,
+		Placement: p.placement, Shared: p.shared,
 	})
 }
 
@@ -177,6 +181,7 @@ func (p *parts) close(cfg *Config) {
 		}
 		p.guests.Close()
 		p.volumes.Close()
+		p.shared.Close()
 		p.events.Close()
 		failures = append(failures, p.node.Close())
 	}

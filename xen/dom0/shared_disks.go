@@ -69,7 +69,7 @@ func (*Dom0) IdentifyDisk(path string) (id hypervisor.DiskIdentity, err error) {
 		if err != nil {
 			return id, err
 		}
-		id = identifyFile(string(mounts), number(s.Dev), s.Ino)
+		id = identifyFile(path, string(mounts), number(s.Dev), s.Ino)
 	}
 	id.Size, err = device.SizeOf(path)
 	return id, err
@@ -123,7 +123,7 @@ func backingOf(folder string) string {
 var localFileSystems = []string{"btrfs", "ext2", "ext3", "ext4", "f2fs", "overlay", "ramfs", "rootfs", "tmpfs", "vfat", "xfs", "zfs"}
 
 // identifyFile returns the identity of a file from the text of mountinfo, which proc(5) describes, and the numbers of its device and inode.
-func identifyFile(mounts, device string, inode uint64) (id hypervisor.DiskIdentity) {
+func identifyFile(path, mounts, device string, inode uint64) (id hypervisor.DiskIdentity) {
 	for line := range strings.Lines(mounts) {
 		head, tail, _ := strings.Cut(line, " - ")
 		mount, system := strings.Fields(head), strings.Fields(tail)
@@ -131,7 +131,7 @@ func identifyFile(mounts, device string, inode uint64) (id hypervisor.DiskIdenti
 			continue
 		}
 		if id.Local = slices.Contains(localFileSystems, system[0]); strings.HasPrefix(system[0], "nfs") {
-			id.ID, id.Backing = "nfs", fmt.Sprintf("inode %d of %s", inode, system[1])
+			id.ID, id.Backing = "nfs "+path, fmt.Sprintf("inode %d of %s", inode, system[1])
 		}
 		break
 	}

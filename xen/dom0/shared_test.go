@@ -48,16 +48,16 @@ const someMounts = `22 1 259:2 / / rw,relatime shared:1 - ext4 /dev/root rw
 `
 
 func TestIdentifyFile(t *testing.T) {
-	assert.Equal(t, hypervisor.DiskIdentity{Local: true}, identifyFile(someMounts, "259:2", 7))
-	assert.Equal(t, hypervisor.DiskIdentity{ID: "nfs", Backing: "inode 7 of nas:/vms"}, identifyFile(someMounts, "0:51", 7))
-	assert.Zero(t, identifyFile(someMounts, "253:1", 7))
-	assert.Zero(t, identifyFile(someMounts, "8:0", 7))
+	assert.Equal(t, hypervisor.DiskIdentity{Local: true}, identifyFile("/srv/vms/db", someMounts, "259:2", 7))
+	assert.Equal(t, hypervisor.DiskIdentity{ID: "nfs /srv/vms/db", Backing: "inode 7 of nas:/vms"}, identifyFile("/srv/vms/db", someMounts, "0:51", 7))
+	assert.Zero(t, identifyFile("/srv/vms/db", someMounts, "253:1", 7))
+	assert.Zero(t, identifyFile("/srv/vms/db", someMounts, "8:0", 7))
 }
 
 func FuzzIdentifyFile(f *testing.F) {
 	f.Add(someMounts, "0:51")
 	f.Fuzz(func(t *testing.T, mounts, device string) {
-		id := identifyFile(mounts, device, 7)
+		id := identifyFile("/srv/vms/db", mounts, device, 7)
 		require.False(t, id.Local && id.Backing != "", "a local file counts as shared")
 	})
 }

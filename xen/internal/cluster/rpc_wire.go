@@ -27,6 +27,8 @@ type Request struct {
 	Home *HomeRequest `json:"home,omitempty"`
 	// Recovery asks a host about the recovery copies that it sends or keeps.
 	Recovery *RecoveryRequest `json:"recovery,omitempty"`
+	// Shared asks a member whether it is fit for a guest on shared storage.
+	Shared *SharedRequest `json:"shared,omitempty"`
 	// Time is that of the sender, if it is comparing clocks.
 	Time time.Time `json:"time,omitzero"`
 }
@@ -42,7 +44,8 @@ type Reply struct {
 	Corrupt    map[string]string   `json:"wrong,omitempty"`      // these sectors of its copy cannot be read
 	Unbootable map[string]string   `json:"unbootable,omitempty"` // the host could not restart it
 
-	Boots map[model.VMID]Boot `json:"boots,omitempty"`
+	Boots  map[model.VMID]Boot      `json:"boots,omitempty"`
+	Shared *hypervisor.SharedReport `json:"shared,omitempty"`
 
 	Grow     *string    `json:"grow,omitempty"` // why the host cannot; empty: it is ready
 	Progress []Progress `json:"progress,omitempty"`
@@ -80,6 +83,12 @@ type Boot struct {
 	Waiting bool `json:"waiting,omitempty"`
 	// Age is the time since it booted; nil: this daemon found it running, or resumed it.
 	Age *time.Duration `json:"age,omitempty"`
+}
+
+// SharedRequest has the name of a guest, and the paths of its disks.
+type SharedRequest struct {
+	Guest string   `json:"guest"`
+	Paths []string `json:"paths"`
 }
 
 // GrowRequest has the disks of a VM with their new sizes.

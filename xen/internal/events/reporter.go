@@ -67,6 +67,9 @@ func (r *reporter) report(notice *model.Notice) {
 	case notice.Kind == model.NoticeExposed && !n.Pool().VM(notice.VM).Former.Empty():
 		t = exposedAfterFailOver
 	}
+	if replacement, has := sharedTemplates[notice.Kind]; has && n.Pool().VM(notice.VM).Shared {
+		t = replacement
+	}
 	s := subject{node: cmp.Or(n.MemberName(notice.Node), n.SelfName()), self: n.SelfName(), link: notice.Link.String(), detail: Named(n, notice.Detail)}
 	if notice.VM != 0 {
 		s.vm, s.other = n.VMName(notice.VM), n.MemberName(n.Pool().VM(notice.VM).Homes.Other(notice.Node))

@@ -12,7 +12,11 @@ func (v *VM) performDestroy(e *model.Effect) {
 	v.noteForcedOff()
 	v.destroy(func() {
 		if id != 0 {
-			v.worker.Add(func() { v.env.Later(model.Event{Kind: model.EventDestroyed, ID: id}) })
+			v.worker.Add(func() {
+				if v.shared == nil || v.shared.Fence() {
+					v.env.Later(model.Event{Kind: model.EventDestroyed, ID: id})
+				}
+			})
 		}
 	})
 }

@@ -34,11 +34,21 @@ func (v *VM) create(ctx context.Context, d *domain, definition hypervisor.Defini
 			return err
 		}
 	}
+	if v.shared != nil {
+		if devices, err = v.shared.Prepare(); err != nil {
+			return err
+		}
+	}
 	created, err := v.cfg.Toolstack.Create(ctx, definition, devices, metadata)
 	if err != nil {
 		return err
 	}
 	d.Domain = created
+	if v.shared != nil {
+		if err := v.shared.Track(created); err != nil {
+			return err
+		}
+	}
 	v.bypassHostCache(d)
 	d.nics, err = v.port.Plug(created) // now, because it takes longer than all else that lets the domain run
 	return err
@@ -66,7 +76,7 @@ func (v *VM) remove(d *domain) {
 // saw them complete. A guest for which that fails still runs, and keeps all that it has flushed.
 func (v *VM) bypassHostCache(d *domain) {
 	bypasser, can := d.Domain.(hypervisor.CacheBypasser)
-	if !can || v.volume == nil || d.cacheBypassed {
+	if !can || v.volume == nil && v.shared == nil || d.cacheBypassed {
 		return
 	}
 	d.cacheBypassed = true

@@ -55,6 +55,10 @@ func (h *Host) handleEffects() {
 }
 
 func (v *VM) performDisk(e *model.Effect) {
+	if v.shared != nil {
+		v.shared.Perform(e)
+		return
+	}
 	if v.volume == nil {
 		volume.PerformWithoutDisk(v.env, e)
 		return

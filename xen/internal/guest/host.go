@@ -17,6 +17,7 @@ import (
 	"holdfast/xen/internal/guestnet"
 	"holdfast/xen/internal/metrics"
 	"holdfast/xen/internal/node"
+	"holdfast/xen/internal/shared"
 	"holdfast/xen/internal/toolstack"
 	"holdfast/xen/internal/vmenv"
 	"holdfast/xen/internal/volume"
@@ -35,6 +36,7 @@ type Config struct {
 	Toolstack  toolstack.Toolstack
 	Network    guestnet.Network
 	Volumes    *volume.Store
+	Shared     *shared.Host
 
 	Budget           *budget.Budget // of memory for checkpoints
 	DirtyPoll        time.Duration  // see checkpoint.Config
@@ -95,6 +97,7 @@ func (h *Host) add(id model.VMID, definition hypervisor.Definition) *VM {
 		worker: c.Node.NewWorker(), monitor: c.Node.NewWorker(), port: guestnet.NewPort(env, c.Network, definition, c.PacketMirroring),
 	}
 	v.volume = c.Volumes.New(env, definition, &v.memory, volumeUser{v})
+	v.shared = c.Shared.New(env, definition)
 	h.vms[id] = v
 	return v
 }

@@ -2,11 +2,11 @@ package guest
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"holdfast/engine/pool"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/shared"
 )
 
 // precreated is a paused domain that has never run. Each boot begins with one. The toolstack takes seconds to create it, so the second
@@ -26,19 +26,16 @@ type creation struct {
 	took    time.Duration
 }
 
-// errNoWatchdog is returned for a VM on shared storage: nothing would keep two hosts from writing there.
-var errNoWatchdog = errors.New("its disk is shared storage, for which this version of Holdfast has no watchdog: " +
-	"protect the guest with a disk on each host")
-
 func (v *VM) precreate() *precreated {
 	ctx, cancel := context.WithTimeout(v.env.Node.Context(), toolstackTimeout)
 	p, c, definition := &precreated{began: time.Now(), cancel: cancel, creation: &creation{}}, v.env.Config(), v.definition
 	if v.volume != nil {
 		v.volume.Offer(false)
 	}
+	mayBoot := !c.Shared || v.shared != nil && v.cfg.Shared.Fenced()
 	v.worker.Add(func() {
 		defer cancel()
-		if p.failure = errNoWatchdog; !c.Shared {
+		if p.failure = shared.ErrUnfenced; mayBoot {
 			p.failure = v.create(ctx, &p.domain, definition, hypervisor.Memory{VM: v.ID(), Role: hypervisor.Launching, Gen: c.Gen})
 		}
 		p.took = time.Since(p.began)

@@ -10,6 +10,7 @@ var (
 	noticeStages = map[model.NoticeKind]api.Stage{
 		model.NoticeExposed: api.StageExposed, model.NoticeResync: api.StageResyncStarted, model.NoticeCopied: api.StageResyncCopied,
 		model.NoticeAttached: api.StageAttached, model.NoticeProtected: api.StageProtected, model.NoticeOverflow: api.StageOverflow,
+		model.NoticeClaimed: api.StageClaimed,
 	}
 	proposalStages = map[string]api.Stage{
 		"promote": api.StagePromoteProposed, "detach": api.StageExposeProposed, "attach": api.StageAttachProposed,

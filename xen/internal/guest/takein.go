@@ -52,6 +52,11 @@ func (v *VM) plugOpen(d hypervisor.Domain) ([]guestnet.NIC, error) {
 	if err := d.Remember(hypervisor.Memory{VM: v.ID(), Role: hypervisor.Instance}); err != nil {
 		return nil, err
 	}
+	if v.shared != nil {
+		if err := v.shared.Track(d); err != nil {
+			return nil, err
+		}
+	}
 	nics, err := v.port.Plug(d)
 	return nics, errors.Join(err, guestnet.Each(nics, guestnet.NIC.Pass))
 }
@@ -77,6 +82,9 @@ func (h *Host) HandBack(id model.VMID, done func()) {
 	v.worker.Add(func() {
 		if v.port.Unplug(nics); v.volume != nil {
 			v.volume.Wait()
+		}
+		if v.shared != nil {
+			v.shared.Untrack()
 		}
 		v.env.Node.Post(func() {
 			delete(h.vms, id)

@@ -8,6 +8,7 @@ import (
 	"holdfast/xen/internal/budget"
 	"holdfast/xen/internal/checkpoint"
 	"holdfast/xen/internal/guestnet"
+	"holdfast/xen/internal/shared"
 	"holdfast/xen/internal/vmenv"
 	"holdfast/xen/internal/volume"
 	"holdfast/xen/internal/worker"
@@ -23,7 +24,8 @@ type VM struct {
 	monitor *worker.Queue  // for what must not wait behind a copy of the guest's memory
 	memory  budget.Account // for checkpoints
 	port    *guestnet.Port
-	volume  *volume.Volume // nil: it has no disks
+	volume  *volume.Volume // nil: it has no mirrored disks
+	shared  *shared.Disks  // nil: it is not on shared storage
 
 	definition hypervisor.Definition // see followDefinition
 	outdated   bool                  // the pool has another configuration, which waits for the end of the instance
@@ -70,6 +72,14 @@ func (v *VM) Definition() hypervisor.Definition { return v.definition }
 
 // Volume returns this host's copy of the VM's disks, or nil if it has none.
 func (v *VM) Volume() *volume.Volume { return v.volume }
+
+// SharedFailure returns why this host could not boot a VM on shared storage, or "".
+func (v *VM) SharedFailure() string {
+	if v.shared == nil {
+		return ""
+	}
+	return v.shared.Failure()
+}
 
 // State returns the VM's present state.
 func (v *VM) State() State {
@@ -122,7 +132,9 @@ func (v *VM) poll() {
 	ft := c.Gen == 0 || c.Level == model.LevelFT // other levels need neither a twin nor a log of dirty pages
 	switch i := v.running(); {
 	case i != nil:
-		i.output.Poll()
+		if i.output.Poll(); v.shared != nil {
+			v.shared.Poll()
+		}
 		if i.source.Poll(); !ft {
 			i.source.Disable()
 		}

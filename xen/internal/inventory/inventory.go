@@ -19,6 +19,7 @@ import (
 	"holdfast/xen/internal/events"
 	"holdfast/xen/internal/guest"
 	"holdfast/xen/internal/node"
+	"holdfast/xen/internal/shared"
 	"holdfast/xen/internal/toolstack"
 	"holdfast/xen/internal/volume"
 )
@@ -30,6 +31,7 @@ type Config struct {
 	Cluster    *cluster.Cluster
 	Guests     *guest.Host
 	Volumes    *volume.Store
+	Shared     *shared.Host
 	Toolstack  toolstack.Toolstack
 	Hypervisor hypervisor.Hypervisor // nil on a witness
 }
@@ -146,6 +148,9 @@ func (inv *Inventory) answer(ctx context.Context, q *cluster.Request, r *cluster
 		if err := inv.answerGrow(q.Grow); err != nil {
 			*r.Grow = err.Error()
 		}
+	}
+	if q.Shared != nil {
+		r.Shared = inv.cfg.Shared.Inspect(q.Shared.Guest, q.Shared.Paths)
 	}
 	if q.Home != nil {
 		r.Home = inv.answerHome(q.Home)

@@ -2,6 +2,7 @@ package inventory
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -17,6 +18,7 @@ import (
 type candidate struct {
 	definition hypervisor.Definition
 	host       model.NodeID // that runs it
+	storage    string       // why this host could not use its shared storage, or empty
 }
 
 // candidates returns them all. A VM that has a domain here needs no check.
@@ -27,7 +29,7 @@ func (inv *Inventory) candidates() (all []candidate) {
 			continue
 		}
 		if v := inv.cfg.Guests.Find(c.VM); v != nil && !v.State().Running && !v.State().Paused {
-			all = append(all, candidate{inv.withLocalBridges(c.VM, v.Definition()), c.Primary})
+			all = append(all, candidate{inv.withLocalBridges(c.VM, v.Definition()), c.Primary, v.SharedFailure()})
 		}
 	}
 	return all
@@ -72,6 +74,9 @@ func (inv *Inventory) checkCandidates(ctx context.Context, candidates []candidat
 		if err == nil {
 			needed[c.host] += spec.MemoryNeeded()
 			err = inv.prepare(ctx, c.definition)
+		}
+		if c.storage != "" {
+			err = errors.New(c.storage)
 		}
 		if err == nil && needed[c.host] > m.Free && !m.Balloons {
 			err = fmt.Errorf("%d MiB of memory are free, and the guests that would fail over need %d MiB", m.Free>>20, needed[c.host]>>20)

@@ -34,15 +34,15 @@ type candidate struct {
 	stale *staleDisks // nil unless forget handed one of its disks back out of date
 }
 
-// inspectCandidate parses the configuration in a protect command, and looks at the guest's domain and disks. It returns nil if the
-// command has no configuration. The hypervisor and block devices can stall, so it must not be called in the loop.
-func (m *Manager) inspectCandidate(r *v1.Protect, level model.Level) (*candidate, error) {
+// inspectGuest parses the configuration in a protect command, and looks at the guest's domain. It returns nil if the command has no
+// configuration. The hypervisor can stall, so it must not be called in the loop.
+func (m *Manager) inspectGuest(r *v1.Protect, level model.Level) *candidate {
 	if r.Config == "" {
-		return nil, nil
+		return nil
 	}
 	c, h := &candidate{}, m.cfg.Hypervisor
 	if c.spec, c.specErr = toolstack.ParseNew(m.cfg.Toolstack, r.Vm, r.Config); c.specErr != nil || h == nil {
-		return c, nil
+		return c
 	}
 	if c.domain, c.domainErr = h.Find(r.Vm); c.domain != nil {
 		var traits hypervisor.Traits
@@ -51,7 +51,13 @@ func (m *Manager) inspectCandidate(r *v1.Protect, level model.Level) (*candidate
 	}
 	c.levelErr = c.spec.Check(level)
 	c.autostart, c.autostartErr = h.Boots(r.Vm)
-	if len(c.spec.Disks) == 0 || m.cfg.Volumes.Folder() == "" {
+	return c
+}
+
+// inspectCandidate is inspectGuest, and also looks at the disks that are to be mirrored.
+func (m *Manager) inspectCandidate(r *v1.Protect, level model.Level) (*candidate, error) {
+	c := m.inspectGuest(r, level)
+	if c == nil || c.specErr != nil || m.cfg.Hypervisor == nil || len(c.spec.Disks) == 0 || m.cfg.Volumes.Folder() == "" {
 		return c, nil
 	}
 	var protected []hypervisor.Definition
@@ -109,7 +115,8 @@ func sizeOfUnused(d toolstack.Disk, self model.NodeID, others []hypervisor.Disk,
 		return 0, fmt.Errorf("another disk of the guest is also on %s", d.Target)
 	}
 	for _, vm := range protected {
-		if vm.Disks != nil && usesDevice(vm.Disks.All(), self, d.Target) {
+		same := func(other hypervisor.SharedDisk) bool { return device.Same(other.Path, d.Target) }
+		if vm.Disks != nil && usesDevice(vm.Disks.All(), self, d.Target) || vm.Shared != nil && slices.ContainsFunc(vm.Shared.Disks, same) {
 			return 0, fmt.Errorf("%s has its disk on %s", vm.Name, d.Target)
 		}
 	}

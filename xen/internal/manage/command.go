@@ -32,6 +32,8 @@ func (m *Manager) inspect(ctx context.Context, r request) (planner, error) {
 		return m.inspectProtect(ctx, r)
 	case *v1.DoRequest_ImportVm:
 		return m.inspectImport(ctx, r)
+	case *v1.DoRequest_ProtectShared:
+		return m.inspectProtectShared(ctx, r)
 	case *v1.DoRequest_Forget:
 		m.checkCopies(ctx, r.GetForget().GetVm())
 		return m.planForget, nil

@@ -41,6 +41,8 @@ func (m *Manager) outcomeWithout(c *pool.Config, dead model.NodeID) string {
 		return fmt.Sprintf("runs on %s, and loses its other copy", n.MemberName(c.Primary))
 	case !c.Homes.Has(n.Self()):
 		return fmt.Sprintf("stays off: %s has no copy of it", n.SelfName())
+	case c.Shared:
+		return fmt.Sprintf("restarts here: if it still runs on %s, its data on the shared storage is DESTROYED", n.MemberName(dead))
 	case c.InSync.Has(n.Self()) && !c.Exposed():
 		return fmt.Sprintf("fails over: the copy here is in sync, as far as %s knows", n.SelfName())
 	}

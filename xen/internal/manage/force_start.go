@@ -16,5 +16,10 @@ func (m *Manager) planForceStart(r request) (*plan, error) {
 	p.action = fmt.Sprintf("start %s on %s from the copy there", p.vm, on)
 	p.consequence = fmt.Sprintf("%s will start on %s from the copy there. All writes acknowledged since that copy was last in sync are LOST.", p.vm, on)
 	p.result = fmt.Sprintf("%s is starting on %s from the copy there.", p.vm, on)
+	if c := m.node.Pool().VM(p.order.VM); c.Shared {
+		p.action, p.result = fmt.Sprintf("start %s on %s without waiting", p.vm, on), fmt.Sprintf("%s is starting on %s.", p.vm, on)
+		p.consequence = fmt.Sprintf("%s will start on %s at once. If it still runs on %s, both write to the shared storage, and its data is DESTROYED.",
+			p.vm, on, m.node.MemberName(c.Homes.Other(p.order.Node)))
+	}
 	return p, confirm(r, p)
 }

@@ -45,6 +45,9 @@ func (m *Manager) inspectGrow(r request) (planner, error) {
 // planGrow plans to give a VM that runs on this host larger disks.
 func (m *Manager) planGrow(r request, g growth) (*plan, error) {
 	p, err := m.planForVM(model.OrderGrow, "grow", r.GetGrow().GetVm())
+	if err == nil {
+		err = m.refuseShared(p, " Enlarge the disk on the storage.")
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -22,6 +22,9 @@ func (m *Manager) planKeepCopy(r request) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := m.refuseShared(p, ""); err != nil {
+		return nil, err
+	}
 	c := m.node.Pool().VM(p.order.VM)
 	primary, _ := m.cfg.Inventory.Home(&c, c.Primary)
 	if err := confirm(r, p); err != nil {

@@ -38,6 +38,7 @@ import (
 	"holdfast/xen/internal/metrics"
 	"holdfast/xen/internal/node"
 	"holdfast/xen/internal/placement"
+	"holdfast/xen/internal/shared"
 	"holdfast/xen/internal/status"
 	"holdfast/xen/internal/toolstack"
 	"holdfast/xen/internal/volume"
@@ -53,6 +54,7 @@ type Config struct {
 	Toolstack   toolstack.Toolstack
 	Hypervisor  hypervisor.Hypervisor // nil on a witness
 	Volumes     *volume.Store
+	Shared      *shared.Host
 	Guests      *guest.Host
 	Cluster     *cluster.Cluster
 	Inventory   *inventory.Inventory

@@ -32,6 +32,8 @@ func (m *Manager) inspectProtect(ctx context.Context, r request) (planner, error
 			command: api.Command("protect", protect.Vm, protect.Level), action: fmt.Sprintf("protect %s at level %v", protect.Vm, level),
 		}
 		switch {
+		case m.node.Pool().VM(p.order.VM).Shared:
+			return nil, m.alreadyShared(p, p.order.VM, protect)
 		case p.order.VM != 0:
 			return p, m.planLevel(p, protect, hosts)
 		case candidate == nil:

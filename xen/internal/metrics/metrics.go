@@ -99,3 +99,16 @@ func (m *Set) WatchBudget(usage func() (limit, used, peak int64)) {
 		})
 	}
 }
+
+// Watchdog shows whether the watchdog runs. Only a home of a VM on shared storage has the series.
+func (m *Set) Watchdog(home, running bool) {
+	gauge := m.Name("holdfast_watchdog_running")
+	switch {
+	case running:
+		m.set.GetOrCreateGauge(gauge, nil).Set(1)
+	case home:
+		m.set.GetOrCreateGauge(gauge, nil).Set(0)
+	default:
+		m.set.UnregisterMetric(gauge)
+	}
+}

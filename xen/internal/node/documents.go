@@ -15,6 +15,7 @@ const (
 	DocumentUntilBoot = 2
 	DocumentAlarms    = 3
 	DocumentInventory = 5
+	DocumentBarrier   = 6
 
 	// Of a VM.
 	DocumentDefinition    = 1

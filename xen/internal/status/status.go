@@ -28,6 +28,7 @@ import (
 	"holdfast/xen/internal/node"
 	"holdfast/xen/internal/placement"
 	"holdfast/xen/internal/rpo"
+	"holdfast/xen/internal/shared"
 )
 
 // Config is what a Reporter reports on.
@@ -39,6 +40,7 @@ type Config struct {
 	Cluster   *cluster.Cluster
 	Inventory *inventory.Inventory
 	Placement *placement.Controller
+	Shared    *shared.Host
 	RPO       *rpo.Tracker
 
 	Pool    string // the pool's name
@@ -112,7 +114,7 @@ func (w *view) status() *v1.StatusResponse {
 		s.Members = append(s.Members, w.describeMember(id))
 	}
 	s.Summary, s.Redundant = w.summary(s.Vms)
-	s.ToDo = w.toDo(s)
+	s.ToDo = append(w.cfg.Shared.ToDo(), w.toDo(s)...)
 	w.addPolicies(s)
 	w.addRecoveryCopies(s)
 	// Each of these overrides the notes of those before it, and puts its urgent items first in the to-do list.

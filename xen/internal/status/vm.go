@@ -24,6 +24,10 @@ func (w *view) describeVM(c *pool.Config) *v1.VM {
 		for _, d := range definition.Disks.All() {
 			v.Disks = append(v.Disks, &v1.Disk{Name: d.Name, Bytes: uint64(d.Size)})
 		}
+	} else if definition.Shared != nil {
+		for _, d := range definition.Shared.Disks {
+			v.Disks = append(v.Disks, &v1.Disk{Name: d.Name, Bytes: uint64(d.Size)})
+		}
 	}
 	_, v.ConfigPending = n.PendingConfig(c.VM)
 	switch here := c.Primary == w.self; {
@@ -36,11 +40,13 @@ func (w *view) describeVM(c *pool.Config) *v1.VM {
 		if w.waitsForHost(c) {
 			w.onlyCopy[v.Name], v.Note = v.RunsOn, fmt.Sprintf("waiting for %s, which is unreachable", v.RunsOn)
 		}
+	case c.Shared:
+		w.describeShared(v, c)
 	case here && !n.Runs(c.VM):
 		v.State, v.Note = v1.VM_STARTING, "is starting on "+v.RunsOn
 	case c.Level == model.LevelNone:
 		v.State, v.Note = v1.VM_UNPROTECTED, "stops when its host fails"
-	case here && !c.Exposed() && !c.Shared && !w.heard.Has(other):
+	case here && !c.Exposed() && !w.heard.Has(other):
 		v.State = v1.VM_STANDS_STILL
 		v.Note = fmt.Sprintf("%s is unreachable, and continuing without it needs quorum", v.OtherCopy)
 	case c.Exposed() || c.InSync != c.Homes || !w.heard.Has(other):
