@@ -10,7 +10,7 @@ import (
 	"holdfast/xen/daemon/daemontest"
 )
 
-// An effect that is added to the engine needs a handler in the daemon, or an entry in unsupportedEffects.
+// An effect that is added to the engine needs a handler in the daemon.
 func TestEveryEffectHasAHandler(t *testing.T) { daemontest.Virtual(t, testEveryEffectHasAHandler) }
 
 func testEveryEffectHasAHandler(t *testing.T) {

@@ -44,7 +44,7 @@ func (o *ordering) order(ctx context.Context, r *v1.DoRequest, until goal) error
 	ctx, cancel := o.limited(ctx)
 	defer cancel()
 	o.vm = cmp.Or(o.vm, r.GetStart().GetVm(), r.GetProtect().GetVm(), r.GetGrow().GetVm(), r.GetKeepCopy().GetVm())
-	o.protects = r.GetProtect() != nil
+	o.protects = r.GetProtect() != nil || r.GetProtectShared() != nil
 	answer, err := o.give(ctx, r)
 	if err != nil {
 		return err

@@ -78,8 +78,8 @@ const configurations = "/etc/xen"
 
 func protectCommand(t Terminal) *cobra.Command {
 	o := ordering{asking: asking{Terminal: t}}
-	var from, second string
-	var boot, force bool
+	var from, second, confirm string
+	var boot, force, shared bool
 	cmd := &cobra.Command{
 		Use:   "protect VM restart|ha|ft|none",
 		Short: "Protect a VM that runs on this host, or change its level",
@@ -89,7 +89,11 @@ keeps running. The command waits until the second copy is complete.
   restart   if its host fails, the VM boots on the other host
   ha        like restart, but a failed disk or NIC does not interrupt the VM
   ft        if its host fails, the VM resumes from memory on the other host
-  none      the VM stops with its host`,
+  none      the VM stops with its host
+
+With --shared, the guest's disks are on storage that both hosts reach, and are not mirrored. Only
+level restart is possible. The host that runs such a VM RESETS ITSELF when it loses quorum or its
+daemon stops. Confirm that by typing the VM's name, or with --confirm VM.`,
 		Args: names(2, "a VM and a level"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if level := args[1]; !slices.Contains(levels, level) {
@@ -100,7 +104,9 @@ keeps running. The command waits until the second copy is complete.
 			if err != nil {
 				return err
 			}
-			p.Config = config
+			if p.Config = config; shared {
+				return o.protectShared(cmd.Context(), p, force, confirm)
+			}
 			var until goal
 			if p.Level != "none" {
 				until = redundant(p.Vm, p.Level, o.step())
@@ -112,7 +118,9 @@ keeps running. The command waits until the second copy is complete.
 	cmd.Flags().StringVar(&from, "from", "", "the guest's configuration, xl.cfg(5), if it is not "+configurations+"/VM.cfg")
 	cmd.Flags().StringVar(&second, "second", "", "the host for its second copy (default: the pool chooses)")
 	cmd.Flags().BoolVar(&boot, "boot", false, "start the guest here first; it must not run anywhere else")
-	cmd.Flags().BoolVar(&force, "force", false, "accept a disk that was out of date when forget released it")
+	cmd.Flags().BoolVar(&force, "force", false, "accept a disk that was out of date when forget released it, or a shared disk without an identifier")
+	cmd.Flags().BoolVar(&shared, "shared", false, "the guest's disks are on storage that both hosts reach")
+	cmd.Flags().StringVar(&confirm, "confirm", "", "with --shared: the VM's name, to confirm without a prompt")
 	return cmd
 }
 

@@ -1,0 +1,35 @@
+package operate
+
+import (
+	"context"
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+
+	v1 "holdfast/xen/api/holdfast/v1"
+)
+
+// protectShared protects a guest on shared storage. The operator first gets the pool's warning about the watchdog, and has to confirm it.
+func (o *ordering) protectShared(ctx context.Context, p *v1.Protect, force bool, confirm string) error {
+	r := &v1.DoRequest{Order: &v1.DoRequest_ProtectShared{ProtectShared: p}, Force: force, Confirm: confirm}
+	if confirm == "" && !o.dryRun {
+		preview := *o
+		preview.dryRun, preview.noWait = true, false
+		limited, cancel := o.limited(ctx)
+		defer cancel()
+		answer, err := preview.give(limited, proto.CloneOf(r))
+		switch {
+		case err != nil:
+			return err
+		case answer.State != v1.DoResponse_POSSIBLE:
+			return o.finish(ctx, answer, nil)
+		case !o.Watched || o.json:
+			fmt.Fprintln(o.Err, answer.Text)
+		}
+		if r.Confirm, err = o.confirm(p.Vm, "", answer.Text); err != nil {
+			return err
+		}
+	}
+	o.vm = p.Vm
+	return o.order(ctx, r, redundant(p.Vm, p.Level, o.step()))
+}
