@@ -17,7 +17,7 @@ import (
 func TestCertifyOnDaemons(t *testing.T) {
 	out, h := t.TempDir(), newHarness(nil)
 	synctest.Test(t, func(t *testing.T) {
-		args := []string{"certify", "--backend", "daemon", "--only", "ha-bank-power-loss,kind-clone-shared", "--out", out}
+		args := []string{"certify", "--backend", "daemon", "--only", "ha-bank-power-loss,shared-vm-hang", "--out", out}
 		require.Equal(t, exitPass, h.execute(t.Context(), args), "%s%s", &h.stdout, &h.stderr)
 	})
 	require.Contains(t, h.stdout.String(), "1 scenarios cannot run on the daemon backend")
@@ -31,7 +31,7 @@ func TestCertifyOnDaemons(t *testing.T) {
 	require.Equal(t, reports.Pass, c.Results.Scenarios[0].Outcome)
 	require.EqualValues(t, 1, c.Results.Scenarios[0].Measures.Restarts)
 	require.Len(t, c.Results.Skipped, 1)
-	require.Contains(t, c.Results.Skipped[0].Reason, "the daemon has no shared storage")
+	require.Contains(t, c.Results.Skipped[0].Reason, "the daemon does not detect a hung guest")
 
 	log, err := os.ReadFile(filepath.Join(out, "logs", "ha-bank-power-loss.log"))
 	require.NoError(t, err)

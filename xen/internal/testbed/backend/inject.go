@@ -160,6 +160,9 @@ func (m *member) hitClock(f *faults.Fault) (undo func()) {
 	case faults.ClockDrift:
 		m.clock.drift(f.DriftPPM)
 		return func() { m.clock.drift(0) }
+	case faults.WatchdogDrift:
+		m.machine.DriftWatchdog(f.DriftPPM)
+		return func() { m.machine.DriftWatchdog(0) }
 	case faults.ClockFreeze:
 		m.clock.stop(true)
 		return func() { m.clock.stop(false) }
@@ -170,6 +173,11 @@ func (m *member) hitClock(f *faults.Fault) (undo func()) {
 }
 
 func (p *pool) hitDisk(f *faults.Fault, m *member) error {
+	if f.Kind == faults.StorageCut {
+		m.cutStorage(f.Storage, true)
+		p.ends(f, func() { m.cutStorage(f.Storage, false) })
+		return nil
+	}
 	disks, name := m.machine.Storage, f.VM
 	if p.script.OnSystemDisk(f) {
 		name, m.badSystemDisk = storage.System, true
@@ -225,6 +233,8 @@ func (m *member) heal() {
 	m.freeze(false)
 	m.clock.stop(false)
 	m.clock.drift(0)
+	m.machine.DriftWatchdog(0)
+	m.cutStorage("", false)
 	m.machine.CutLAN(false)
 	m.machine.SetNIC(true)
 	m.machine.FailCreates(0)

@@ -88,6 +88,7 @@ func (m *member) install() error {
 	installed, err := m.pool.lan.NewMachine(m.name, folder)
 	if err == nil {
 		m.machine = installed
+		installed.OnWatchdog(func() { m.pool.after(0, m.watchdogExpired) })
 	}
 	return err
 }

@@ -50,7 +50,7 @@ func (p *pool) order(f *faults.Fault, m, peer *member) error {
 		r.about, r.Confirm, r.Order = m, f.VM, &v1.DoRequest_DiscardCopy{DiscardCopy: &v1.DiscardCopy{Vm: f.VM, On: m.name}}
 	case faults.SetLevel:
 		r.Order = &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: f.VM, Level: f.Level.String()}}
-	case faults.Migrate:
+	case faults.Migrate, faults.HandOver:
 		r.Order = &v1.DoRequest_Migrate{Migrate: &v1.Migrate{Vm: f.VM}}
 	case faults.ReplaceHome:
 		r.about, r.Order = m, &v1.DoRequest_MoveCopy{MoveCopy: &v1.MoveCopy{Vm: f.VM, From: m.name, To: peer.name}}

@@ -66,6 +66,7 @@ func (p *process) config() daemon.Config {
 	e.Pair.EpochIdle, e.Pair.Overlap = timing.EpochIdle, true
 	e.Pair.AckTimeout, e.Pair.Resend = timing.AckTimeout, min(e.Pair.Resend, timing.AckTimeout)
 	e.Mirror.IOTimeout, e.Mirror.Resend, e.Mirror.Compare = timing.IOTimeout, min(50*time.Millisecond, timing.IOTimeout/4), timing.Compare
+	e.Lease = timing.Lease
 	e.Mirror.Linger = 100 * time.Millisecond
 	if m.old {
 		e.Protocol = model.NewestProtocol() - 1

@@ -174,9 +174,12 @@ func (p *pool) protect(v *vm, setup bool) {
 		p.violate("crash", "%s cannot be defined on %s: %v", v.Name, home.name, err)
 		return
 	}
-	answer := p.give(request{at: home, vm: v, DoRequest: &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{
-		Vm: v.Name, Level: v.Level.String(), Config: config, Second: v.Second, Boot: !v.WriteThrough,
-	}}}})
+	protect := &v1.Protect{Vm: v.Name, Level: v.Level.String(), Config: config, Second: v.Second, Boot: !v.WriteThrough}
+	r := &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: protect}}
+	if v.Shared {
+		r.Confirm, r.Order = v.Name, &v1.DoRequest_ProtectShared{ProtectShared: protect}
+	}
+	answer := p.give(request{at: home, vm: v, DoRequest: r})
 	if setup && answer.GetState() != v1.DoResponse_DONE {
 		p.violate(scenarios.RuleSetup, "%s was not protected: %s", v.Name, answer.GetText())
 	}

@@ -12,17 +12,15 @@ import (
 
 // The reasons why a script cannot run. The developers' guide counts the library's scripts by them.
 var (
-	errSharedStorage = errors.New("the daemon has no shared storage")
-	errRecoveryCopy  = errors.New("the daemon has no recovery copies")
-	errHostShutdown  = errors.New("the daemon has no notice of a host's shutdown; its service unit orders maintenance instead")
-	errHungGuest     = errors.New("the daemon does not detect a hung guest")
-	errStage         = errors.New("the daemon has no such stage")
-	errDocument      = errors.New("the daemon writes its own documents, and takes none from operators")
+	errRecoveryCopy = errors.New("the daemon has no recovery copies")
+	errHostShutdown = errors.New("the daemon has no notice of a host's shutdown; its service unit orders maintenance instead")
+	errHungGuest    = errors.New("the daemon does not detect a hung guest")
+	errStage        = errors.New("the daemon has no such stage")
+	errDocument     = errors.New("the daemon writes its own documents, and takes none from operators")
 )
 
 // unsupportedFaults has every kind that Inject does not do.
 var unsupportedFaults = map[faults.Kind]error{
-	faults.StorageCut: errSharedStorage, faults.WatchdogDrift: errSharedStorage, faults.HandOver: errSharedStorage,
 	faults.FailOver: errRecoveryCopy, faults.FailBack: errRecoveryCopy, faults.TestFailOver: errRecoveryCopy,
 	faults.AddRecovery: errRecoveryCopy, faults.RemoveRecovery: errRecoveryCopy,
 	faults.ShutDown: errHostShutdown, faults.WriteDocument: errDocument,
@@ -40,6 +38,9 @@ func (Daemons) Supports(s *script.Script) error {
 		if err := unsupportedFaults[a.Fault.Kind]; err != nil {
 			return fmt.Errorf("line %d: %s: %w", a.Note.Line, a.Fault, err)
 		}
+		if err := supportsSharedFault(s, &a.Fault); err != nil {
+			return fmt.Errorf("line %d: %s: %w", a.Note.Line, a.Fault, err)
+		}
 		if f := &a.Fault; f.Kind == faults.HangVM && (f.For == 0 || f.For >= s.Value(script.SettingHangAfter)) {
 			return fmt.Errorf("line %d: %s: %w", a.Note.Line, a.Fault, errHungGuest)
 		}
@@ -52,8 +53,6 @@ func (Daemons) Supports(s *script.Script) error {
 
 func supportsVM(v *script.VM) error {
 	switch {
-	case v.Shared:
-		return errSharedStorage
 	case v.Recovery != "":
 		return errRecoveryCopy
 	}

@@ -38,8 +38,8 @@ func TestGuideAccountsForEveryScript(t *testing.T) {
 }
 
 func TestUnsupportedScriptIsRefused(t *testing.T) {
-	s, err := library.Get("kind/clone-shared")
+	s, err := library.Get("shared/vm-hang")
 	require.NoError(t, err)
 	_, err = Daemons{}.Run(t.Context(), s, scenarios.Options{})
-	require.ErrorIs(t, err, errSharedStorage)
+	require.ErrorIs(t, err, errHungGuest)
 }

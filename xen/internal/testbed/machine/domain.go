@@ -81,9 +81,14 @@ func (d *domain) run() error {
 
 func (d *domain) start() {
 	d.started = true
+	serve := d.serveDisk
+	if d.vm.shared != nil {
+		serve = d.serveSharedDisk
+		d.takeSharedDisk()
+	}
 	if d.vm.config.Service.OnDisk() {
 		d.disk.queue = append(d.disk.queue, d.scanRequest())
-		d.m.lan.disks.Go(d.serveDisk)
+		d.m.lan.disks.Go(serve)
 	}
 	if d.loaded {
 		d.vm.counts.Resumes++

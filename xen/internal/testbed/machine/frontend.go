@@ -133,7 +133,7 @@ func (d *domain) nextRequest() *request {
 	d.m.lan.mu.Lock()
 	defer d.m.lan.mu.Unlock()
 	f := &d.disk
-	if !d.await(func() bool { return len(f.queue) > 0 && f.device != nil && d.executes() }) {
+	if !d.await(func() bool { return len(f.queue) > 0 && (f.device != nil || d.vm.shared != nil) && d.executes() }) {
 		return nil
 	}
 	r := f.queue[0]

@@ -42,6 +42,7 @@ type vm struct {
 	port    *Machine // where the switch last saw its address; nil: nowhere
 	lives   uint64   // boots and resumes so far
 	counts  Counts
+	shared  *sharedDisk // nil: its disk is not on shared storage
 	clients []*client.Client
 	timers  []*time.Timer // by client
 }
@@ -91,6 +92,9 @@ func (l *LAN) AddVM(spec sim.VM) error {
 		VM: model.VMID(len(l.vms) + 1), Service: spec.Service, Clients: max(spec.Clients, 1), Keys: keys, Balance: sim.InitialBalance,
 		Sectors: max(diskSectors, guest.MinSectors(keys)), Pages: 64, Churn: 2, WriteThrough: spec.WriteThrough,
 	}}
+	if spec.Shared {
+		v.shared = &sharedDisk{data: make([]byte, v.diskSize()), stale: map[*Machine]bool{}}
+	}
 	if _, err := guest.NewMachine(v.config); err != nil {
 		return fmt.Errorf("VM %s: %w", spec.Name, err)
 	}

@@ -27,6 +27,9 @@ type Machine struct {
 	domains map[*vm]*domain
 	devices map[string]*blockDevice   // by the name of the VM
 	carried map[*vm]hypervisor.Tunnel // the guests on other hosts whose traffic it takes to the LAN
+
+	watchdog watchdog
+	path     storagePath
 }
 
 // NewMachine adds a machine that is powered on. Its disks are in a folder that exists.
@@ -41,6 +44,8 @@ func (l *LAN) NewMachine(name, folder string) (*Machine, error) {
 		Storage: disks, name: name, lan: l, changed: sync.NewCond(&l.mu),
 		domains: map[*vm]*domain{}, devices: map[string]*blockDevice{}, carried: map[*vm]hypervisor.Tunnel{},
 	}
+	m.path.cut = map[string]bool{}
+	m.resetPath()
 	l.machines = append(l.machines, m)
 	return m, nil
 }
@@ -78,6 +83,9 @@ func (m *Machine) powerOff(unsynced faults.Unsynced) error {
 	}
 	clear(m.devices)
 	clear(m.carried)
+	m.resetWatchdog()
+	m.resetPath()
+	m.changed.Broadcast()
 	return m.Storage.PowerOff(unsynced)
 }
 
@@ -114,8 +122,10 @@ func (m *Machine) Define(name string) (config string, err error) {
 	if err != nil {
 		return "", err
 	}
-	// The guest overwrites all of its sectors within seconds. In one more, damage stays until a scrub finds it.
-	image, err := m.Storage.CreateImage(name, int64(v.config.Sectors+1)*sectorSize)
+	image := sharedPath(name)
+	if v.shared == nil {
+		image, err = m.Storage.CreateImage(name, v.diskSize())
+	}
 	memory := m.lan.sizeOf(v).MemoryMiB
 	return fmt.Sprintf("name = '%s'\ntype = 'pvh'\nmemory = %d\ndisk = [ '%s,raw,%s,rw' ]\n", name, memory, image, diskName), err
 }
