@@ -180,6 +180,10 @@ func (p *pool) protect(v *vm, setup bool) {
 		r.Confirm, r.Order = v.Name, &v1.DoRequest_ProtectShared{ProtectShared: protect}
 	}
 	answer := p.give(request{at: home, vm: v, DoRequest: r})
+	for v.Shared && answer.GetCode() == "NO_ANSWER" && p.ctx.Err() == nil { // as with --when-ready: both homes have to be checked
+		sleep(p.ctx, time.Second)
+		answer = p.give(request{at: home, vm: v, DoRequest: r})
+	}
 	if setup && answer.GetState() != v1.DoResponse_DONE {
 		p.violate(scenarios.RuleSetup, "%s was not protected: %s", v.Name, answer.GetText())
 	}
