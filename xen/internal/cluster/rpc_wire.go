@@ -65,7 +65,7 @@ type RecoveryRequest struct {
 type RecoveryReport struct {
 	VM      model.VMID `json:"vm"`
 	History model.Gen  `json:"history"`
-	// Empty means that the copy has no recovery point yet.
+	// Empty means that the copy has no usable recovery point.
 	Empty bool `json:"empty,omitempty"`
 	// Age is the time since the oldest write that the copy may lack; nil: not known.
 	Age *time.Duration `json:"age,omitempty"`

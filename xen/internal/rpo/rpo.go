@@ -117,7 +117,7 @@ func (t *Tracker) reportSent(c *pool.Config) (r cluster.RecoveryReport, known bo
 		return r, known
 	}
 	if point.Exact {
-		r.Empty, r.Age, r.Exact = false, new(t.stalls.realAge(point.Age)), true
+		r.Empty, r.Age, r.Exact = fresh && last.Empty, new(t.stalls.realAge(point.Age)), true
 	}
 	if point.State == dr.Copying && !point.Exact && point.Point == 0 && !fresh {
 		r.Empty = true
@@ -138,7 +138,8 @@ func (t *Tracker) reportKept(c *pool.Config) (r cluster.RecoveryReport, known bo
 	if stored.History == c.History {
 		r.Age = new(max(0, time.Since(stored.Until)))
 	}
-	r.Empty = !usable && r.Age == nil // the copy may just not be open yet
+	opening := r.Age != nil && t.node.Uptime() < staleAfter // a daemon that has just started
+	r.Empty = !usable && !opening
 	if last, fresh := t.lastReport(c); fresh && last.from == c.Primary {
 		r.Sending, r.CopiedPercent = last.Sending, last.CopiedPercent
 		if last.Exact {

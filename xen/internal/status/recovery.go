@@ -46,7 +46,7 @@ func (r *Reporter) Recovery(c *pool.Config) *v1.Recovery {
 	if state.FailedOver {
 		state.Bridges = settings.Bridges[c.Primary]
 	}
-	if report.Age != nil {
+	if report.Age != nil && !report.Empty {
 		state.AgeMs, state.CompleteUntil = new(uint64(report.Age.Milliseconds())), timestamppb.New(time.Now().Add(-*report.Age))
 	}
 	if known {
