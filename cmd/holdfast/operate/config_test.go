@@ -184,6 +184,41 @@ func TestConfigAddsAndRemovesDisks(t *testing.T) {
 	})
 }
 
+// The place of a removed disk is no obstacle to backups and recovery copies. With a recovery copy, only the disks cannot change.
+func TestConfigWithBackupAndRecoveryCopy(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		g := newDiskGuest(t, daemontest.Start(t), "ha")
+		change := func(args ...string) {
+			t.Helper()
+			succeeds(t, g.A, append([]string{"config", "db", "--confirm", "db"}, args...)...)
+			succeeds(t, g.A, "stop", "db")
+			require.NotContains(t, succeeds(t, g.A, "start", "db"), "PREVIOUS")
+			awaitRedundantDB(g.A)
+		}
+		change("--add-disk", "xvdb=256K", "--add-disk", "xvdc=256K")
+		change("--remove-disk", "xvdb")
+		g.writesDisk(g.A, "xvdc", "C")
+		backup := filepath.Join(t.TempDir(), "db.tar")
+		succeeds(t, g.A, "backup", "db", backup)
+		g.writesDisk(g.A, "xvdc", "X")
+		succeeds(t, g.A, "stop", "db")
+		succeeds(t, g.A, "restore", "db", backup, "--confirm", "db")
+		awaitRedundantDB(g.A)
+
+		c := g.Join("c")
+		hearsAll(c)
+		succeeds(t, g.A, "recovery", "add", "db", "--on", "c", "--when-ready")
+		require.Contains(t, isRefused(t, g.A, "config", "db", "--add-disk", "xvdd=1M"), "while it has a recovery copy")
+		c.Host.Fail(inmemory.Preparing, 100)
+		require.Contains(t, isRefused(t, g.A, "config", "db", "--add-nic", "bridge=ward"), "c could not boot db")
+		c.Host.Fail(inmemory.Preparing, 0)
+		change("memory=2")
+		succeeds(t, g.A, "recovery", "test", "db", "--when-ready")
+		require.EqualValues(t, 2, createdMiB(t, c))
+		require.Equal(t, blocks{"C": 64}, g.readsDisk(g.A, "xvdc"))
+	})
+}
+
 // A daemon dies when the pool has decided the switch, and before it has done anything about it.
 func TestConfigSurvivesTheDeathOfADaemon(t *testing.T) {
 	t.Parallel()

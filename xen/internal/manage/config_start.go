@@ -3,12 +3,14 @@ package manage
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
 
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
+	"holdfast/xen/internal/volume"
 )
 
 // startWithPending adds a VM's pending configuration, if it has one, to the plan that switches it on.
@@ -107,6 +109,9 @@ func (m *Manager) switchOnWith(p *plan, change *reconfiguration) error {
 // may still run the guest, and would take it for one with the new configuration when it returns.
 func (m *Manager) checkEnded(change *reconfiguration) error {
 	c := &change.vm
+	if _, restoring := volume.PendingRestore(m.node, c); restoring { // its backup is laid out for the present disks
+		return errors.New("a backup is being restored")
+	}
 	needed := model.Nodes(c.Primary)
 	if change.changesDisks() {
 		needed = c.Homes
