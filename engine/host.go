@@ -36,6 +36,9 @@ func (h host) Leased() bool                       { return h.lease.Valid() }
 func (h host) Renewed(id model.NodeID) model.Time { return h.renewals[id] }
 
 func (h host) SecondHome(id model.VMID, among model.NodeSet) (model.NodeID, error) {
+	if !among.Has(h.cfg.ID) {
+		return h.pool.ThirdNamed(id, among)
+	}
 	return h.pool.Third(id, among)
 }
 

@@ -179,3 +179,18 @@ func (n *Node) maintained() {
 		n.out.Notify(model.NoticeEvacuated, 0, n.cfg.ID)
 	}
 }
+
+// tellRemote tells the log which hosts only keep recovery copies, or wait for a fail-back, so that they do not lead it. A member of
+// an earlier release would hold on to such a leader, and those who tried to replace it would delay their own proposals.
+func (n *Node) tellRemote() {
+	var homes, hosts model.NodeSet
+	vms := n.pool.VMs()
+	for i := range vms {
+		homes, hosts = homes|vms[i].Homes, hosts|vms[i].Hosts()
+	}
+	remote := hosts &^ homes
+	if !remote.Empty() && n.tooOld(model.Protocol8) != "" {
+		remote = 0
+	}
+	n.log.SetRemote(remote, homes)
+}

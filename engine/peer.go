@@ -92,6 +92,7 @@ func (n *Node) heartbeat() {
 	n.heartbeatAt = n.now.Add(n.beatEvery())
 	n.gossip++
 	position, hears, badly := n.log.Position(), n.hears(), n.heardBadly()
+	n.tellRemote()
 	n.tellLines(n.cfg.ID, hears, badly)
 	for i, id := range n.others {
 		p := &n.peers[id]
@@ -314,9 +315,15 @@ func (n *Node) tooOld(format uint8) string {
 		return "this member runs an older version; upgrade it first"
 	}
 	for _, id := range n.others {
-		if p := &n.peers[id]; !p.suspected && p.incarnation != 0 && p.protocol < format {
+		if p := &n.peers[id]; p.incarnation != 0 && p.protocol < format && (!p.suspected || n.mayReturn(p, format)) {
 			return fmt.Sprintf("member %d runs an older version that cannot read it; upgrade it first", id)
 		}
 	}
 	return ""
+}
+
+// mayReturn reports whether a silent member of an earlier release still keeps a format out of the log. It does for format 8, which
+// members also write unasked, so that a reboot does not shut it out. One that is gone for good must not block its own replacement.
+func (n *Node) mayReturn(p *peer, format uint8) bool {
+	return format >= model.Protocol8 && n.now < p.since.Add(n.cfg.Timing.VoterLostAfter)
 }

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"slices"
+	"time"
 
 	"holdfast/engine/model"
 	"holdfast/engine/policy"
@@ -26,6 +27,7 @@ type pendingOrder struct {
 	from  asker
 	until model.Time // when its time is over; Never for a fault
 	at    model.Time // when to look at it again
+	given model.Time // when this member took it
 	fixed bool       // it is for the generation that it names, and no other
 	late  bool       // that its time is over, and it may still be decided, was said
 }
@@ -57,7 +59,7 @@ func (o *pendingOrder) precedes(cmd *pool.Command) bool {
 
 // keepOrder has the log decide an order.
 func (n *Node) keepOrder(o pendingOrder) {
-	o.at = n.now
+	o.at, o.given = n.now, n.now
 	n.replace(&o.cmd)
 	n.orders = append(n.orders, o)
 	n.pushPending()
@@ -110,7 +112,7 @@ func (n *Node) push(o *pendingOrder, before []pendingOrder, busy bool) (in obsta
 	case busy:
 		return vm.Undecided, false
 	}
-	if in = n.inTheWay(&o.cmd, before); in == (obstacle{}) && o.over(n.now) {
+	if in = n.inTheWay(o, before); in == (obstacle{}) && o.over(n.now) {
 		return vm.Undecided, true
 	}
 	if in != (obstacle{}) {
@@ -120,8 +122,8 @@ func (n *Node) push(o *pendingOrder, before []pendingOrder, busy bool) (in obsta
 }
 
 // inTheWay returns why the log cannot be asked for an order now.
-func (n *Node) inTheWay(cmd *pool.Command, before []pendingOrder) obstacle {
-	switch {
+func (n *Node) inTheWay(order *pendingOrder, before []pendingOrder) obstacle {
+	switch cmd := &order.cmd; {
 	case !n.member():
 		return noMember
 	case !n.decidable():
@@ -137,8 +139,28 @@ func (n *Node) inTheWay(cmd *pool.Command, before []pendingOrder) obstacle {
 	case cmd.Kind.Recovery():
 		now := *cmd
 		now.Expect = n.pool.VM(cmd.VM).Gen
+		now.Relaxed = n.pool.NeedsRelaxed(cmd) && !n.awaitsProtection(order)
 		if _, err := n.pool.Check(now); isAny(err, pool.ErrUnknownVM, pool.ErrExposed) && !n.agreed(cmd) {
 			return vm.Because(err)
+		}
+	}
+	return obstacle{}
+}
+
+// exposedPatience is how long a change of a recovery copy waits for an exposed VM to be protected. That often takes only a
+// moment, and a new generation would make the last steps of it void.
+const exposedPatience = 2 * time.Second
+
+// awaitsProtection reports whether an order about a recovery copy is still in that time.
+func (n *Node) awaitsProtection(o *pendingOrder) bool {
+	return n.now < o.given.Add(min(exposedPatience, o.until.Sub(o.given)/2))
+}
+
+// relax makes a command one of format 8 if it needs that, and returns why it must not be one.
+func (n *Node) relax(cmd *pool.Command) obstacle {
+	if cmd.Relaxed = n.pool.NeedsRelaxed(cmd); cmd.Relaxed {
+		if reason := n.tooOld(model.Protocol8); reason != "" {
+			return obstacle{Code: model.CodeOldMember, Why: reason}
 		}
 	}
 	return obstacle{}
@@ -156,6 +178,12 @@ func (n *Node) ask(o *pendingOrder) (in obstacle, final bool) {
 		cmd.Expect = n.pool.VM(cmd.VM).Gen
 	}
 	cmd.KeepCopy = cmd.Kind == pool.KindLevel && n.pool.VM(cmd.VM).CanKeepCopy(cmd.Level) && n.allSpeak(model.Protocol7)
+	if in = n.relax(&cmd); in != (obstacle{}) {
+		if !n.agreed(&cmd) {
+			return in, true
+		}
+		cmd.Relaxed = false // the log refuses it either way, and it counts as done
+	}
 	n.lastOrder++
 	if cmd.Kind.Numbered() {
 		cmd.Expect = model.Gen(n.lastOrder)
@@ -213,7 +241,7 @@ func (n *Node) answered(cmd *pool.Command, refused error) {
 	}
 	o := n.orders[i]
 	withdrawn, so := *cmd != o.sent, refused == nil || n.agreed(&o.sent)
-	if !withdrawn && !so && o.goesOn(refused) {
+	if !withdrawn && !so && (o.goesOn(refused) || !o.fixed && !o.sent.Relaxed && n.pool.NeedsRelaxed(&o.sent)) {
 		n.orders[i].sent, n.orders[i].at = pool.Command{}, n.now
 		return
 	}

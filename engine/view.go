@@ -111,6 +111,9 @@ func (n *Node) judge(o *model.Order) obstacle {
 	case cmd.Kind.ForVM() && cmd.Kind != pool.KindCreate || cmd.Kind == pool.KindForget:
 		cmd.Expect = gen
 	}
+	if in = n.relax(&cmd); in != (obstacle{}) {
+		return in
+	}
 	_, err := n.pool.Check(cmd)
 	return vm.Because(err)
 }

@@ -24,7 +24,7 @@ func (m *member) place(vm model.VMID) *place {
 // an earlier generation is void.
 func (p *place) renew(gen model.Gen) {
 	p.wanted = gen
-	if p.made < gen {
+	if max(p.made, p.recovery.since) < gen {
 		p.blank(gen)
 	}
 }

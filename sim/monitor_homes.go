@@ -12,7 +12,11 @@ func (o *monitor) changedHomes(before, cfg *pool.Config) {
 	switch {
 	case dropped.Empty():
 	case cfg.Cause == pool.KindFailBack, cfg.Primary == before.Recovery && cfg.Cause == pool.KindStart:
-		if before.Hosts() != cfg.Hosts() {
+		kept := before.Hosts()
+		if !before.Former.Empty() { // a second home at the recovery site is given up
+			kept = kept.Without(before.Partner(before.Primary))
+		}
+		if kept != cfg.Hosts() {
 			o.breaks("R5", p, "generation %v keeps %v, of what was kept on %v before", cfg.Gen, cfg.Hosts(), before.Hosts())
 		}
 	case cfg.Cause != pool.KindRehome:

@@ -39,7 +39,7 @@ func (o *monitor) observe(m *member) {
 			p.learnt, p.learntAt = cfg.Gen, o.w.now
 		}
 		if before := v.newest(); cfg.Gen > before.Gen {
-			if cfg.Cause != pool.KindBump { // a bump goes on with what is still to be said
+			if !incidental(cfg.Cause) { // it goes on with what is still to be said
 				o.told(v, o.w.now)
 			}
 			if v.voids && cfg.Gen.Era() > before.Gen.Era() {
@@ -152,7 +152,7 @@ func (o *monitor) committed(v *watch, before, cfg *pool.Config) {
 	}
 	if single {
 		o.changedHomes(before, cfg)
-		o.points[cfg.VM].fresh = o.points[cfg.VM].fresh || cfg.Cause == pool.KindAddRecovery
+		o.points[cfg.VM].fresh = o.points[cfg.VM].fresh || cfg.Cause == pool.KindAddRecovery && cfg.History != before.History
 	}
 	if single && cfg.Primary != before.Primary && cfg.Cause == pool.KindPromote && before.Secondary != cfg.Primary {
 		o.breaks("R2", p, "generation %v promotes a host that was not the secondary of generation %v", cfg.Gen, before.Gen)
@@ -161,17 +161,22 @@ func (o *monitor) committed(v *watch, before, cfg *pool.Config) {
 		o.breaks("R2", p, "generation %v was made by a proposal of %v for another generation", cfg.Gen, cfg.Cause)
 	}
 	v.ordered = model.NoNode
-	owed := v.exposure != 0 && cfg.Cause == pool.KindBump
+	owed := v.exposure != 0 && incidental(cfg.Cause)
 	v.exposure = 0
 	if cfg.Exposed() && cfg.Level != model.LevelNone && (owed || !goesOn(before, cfg)) {
 		v.exposure, v.exposeBy, v.exposeAt = cfg.Gen, cfg.Primary, o.w.now
 	}
 }
 
+// incidental reports whether a command changes nothing about where the VM runs, or about its mirror.
+func incidental(k pool.Kind) bool {
+	return k == pool.KindBump || k == pool.KindAddRecovery || k == pool.KindRemoveRecovery
+}
+
 // goesOn reports whether an exposed configuration only continues what people were told of before.
 func goesOn(before, cfg *pool.Config) bool {
 	switch cfg.Cause {
-	case pool.KindCreate, pool.KindBump, pool.KindRehome:
+	case pool.KindCreate, pool.KindBump, pool.KindRehome, pool.KindAddRecovery, pool.KindRemoveRecovery:
 		return true
 	case pool.KindLevel:
 		return before.Exposed() && before.Level != model.LevelNone

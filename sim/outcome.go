@@ -28,7 +28,7 @@ func (w *World) Redundant(vm model.VMID) bool {
 	if !w.recoverable(vm, &cfg) || cfg.Off {
 		return false
 	}
-	if !cfg.Former.Empty() { // it runs on its recovery copy, and its former primary has one in turn
+	if cfg.Homes.Len() == 1 { // it runs on its recovery copy, and its former primary has one in turn
 		return w.Serving(vm) != model.NoNode
 	}
 	if cfg.Shared && !w.nodes[cfg.Secondary].running() {

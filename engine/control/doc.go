@@ -72,7 +72,7 @@
 //
 // When two members cannot hear each other, a third one that hears both passes their messages on, and the leader stays.
 // It does the same for a line that loses most messages. Members give up a leader that has such lines to a majority
-// (lines.go).
+// (lines.go). They also give up one at a recovery site, if they are a majority without it (remote.go).
 //
 // # Amnesia
 //

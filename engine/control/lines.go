@@ -21,15 +21,20 @@ type lines struct {
 	poor  model.NodeID                     // the leader that is given up because of its lines; NoNode: none is
 	since model.Time                       // since when another voter could do better; 0: none could
 	askAt model.Time                       // when to campaign for that reason
+
+	remote, local model.NodeSet // see SetRemote
 }
 
 // good reports whether a and b hear each other well.
 func (l *lines) good(a, b model.NodeID) bool { return l.well[a].Has(b) && l.well[b].Has(a) }
 
 // able reports whether a member has good lines to so many of the voters that it can lead.
-func (l *Log) able(id model.NodeID) bool {
+func (l *Log) able(id model.NodeID) bool { return l.ableWith(id, l.Voters()) }
+
+// ableWith is able if only some members count.
+func (l *Log) ableWith(id model.NodeID, some model.NodeSet) bool {
 	voters, n := l.Voters(), 0
-	for rest := voters; !rest.Empty(); rest = rest.Without(rest.First()) {
+	for rest := voters & some; !rest.Empty(); rest = rest.Without(rest.First()) {
 		if v := rest.First(); v == id || l.good(id, v) {
 			n++
 		}
@@ -48,15 +53,21 @@ func (l *Log) Lines(now model.Time, who model.NodeID, hears, badly model.NodeSet
 	return l.judgeLeader()
 }
 
-// judgeLeader gives up a leader that cannot get decisions through while another voter could. It waits until that has
+// judgeLeader gives up a leader that cannot get decisions through, or only slowly, while another voter could. It waits until that has
 // been so for as long as campaigns are apart.
 func (l *Log) judgeLeader() bool {
 	lead := l.role.lead
 	if lead == model.NoNode || l.role.leading {
 		return false
 	}
-	better := l.betterVoters()
-	if l.able(lead) || better.Empty() {
+	var better model.NodeSet
+	switch {
+	case !l.able(lead):
+		better = l.betterVoters()
+	case l.remote.Has(lead):
+		better = l.localLeaders()
+	}
+	if better.Empty() {
 		l.poor, l.since = model.NoNode, 0
 		return false
 	}
@@ -70,7 +81,7 @@ func (l *Log) judgeLeader() bool {
 		l.poor = lead
 		l.releaseHeld()
 		l.askAt = l.now.Add(2 * time.Duration((better & (1<<l.cfg.ID - 1)).Len()) * l.cfg.ResendEvery)
-		if l.cfg.Witness {
+		if l.defers() {
 			l.askAt = l.askAt.Add(l.pace())
 		}
 	}

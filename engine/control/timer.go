@@ -54,7 +54,7 @@ func (c *clock) jitter(d time.Duration) time.Duration {
 
 // pace is the rest between campaigns while there is no leader.
 func (l *Log) pace() time.Duration {
-	if l.cfg.Witness {
+	if l.defers() {
 		return l.cfg.ElectionTimeout / 2
 	}
 	return l.cfg.ElectionTimeout / 4
@@ -121,7 +121,7 @@ func (l *Log) Suspect(now model.Time, node model.NodeID) {
 	l.Overdue(now, node)
 }
 
-// Overdue says that node may be lost. If it leads, this member campaigns at once, unless others come before it; a witness a moment later.
+// Overdue says that node may be lost. If it leads, this member campaigns at once, unless others come before it; a witness or a remote member a moment later.
 func (l *Log) Overdue(now model.Time, node model.NodeID) {
 	l.now, l.suspected = now, l.suspected.With(node)
 	switch {
@@ -130,7 +130,7 @@ func (l *Log) Overdue(now model.Time, node model.NodeID) {
 	case node == l.role.lead && node != model.NoNode && !l.lost:
 		l.lost = true
 		l.releaseHeld()
-		if l.cfg.Witness {
+		if l.defers() {
 			l.campaignAt = min(l.campaignAt, now.Add(l.jitter(l.pace())))
 		} else if rank := l.rank(); l.mayCampaign() && rank == 0 {
 			l.campaign(now)
@@ -143,7 +143,11 @@ func (l *Log) Overdue(now model.Time, node model.NodeID) {
 // rank returns how many voters that are not suspected come before this member. Those who notice a loss
 // at the same time campaign one after the other: at once they would split the votes.
 func (l *Log) rank() int {
-	return ((l.Voters() &^ l.suspected) & (1<<l.cfg.ID - 1)).Len()
+	rivals := l.Voters() &^ l.suspected
+	if l.local.Has(l.cfg.ID) {
+		rivals &^= l.remote
+	}
+	return (rivals & (1<<l.cfg.ID - 1)).Len()
 }
 
 // Heard says that node is being heard. It is cheap enough for every heartbeat. A

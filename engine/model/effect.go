@@ -222,8 +222,8 @@ const (
 	// another history than the VM's own copies: put every extent into its write intent, durably.
 	//
 	// Gen is the generation since which this host has the recovery copy. The runner keeps it with the copy. No
-	// EffectErase of an earlier generation may touch the copy. A later EffectOpen may take it over as a copy of the
-	// VM's creation. If the copy was made for a later generation, do none of this: FlagError, as by EffectOpen.
+	// EffectErase of an earlier generation may touch the copy. A later EffectOpen takes it over, unless that is for
+	// a generation after Gen. If the copy was made for a later generation, do none of this: FlagError, as by EffectOpen.
 	// Performed when the operations before have ended. If it fails: FlagError.
 	EffectRecoveryOpen
 	// EffectRecoveryStore: append what arrived as (VM, Session, Seq) to the recovery journal.

@@ -19,7 +19,8 @@ const (
 	// then leave; a witness leaves at once.
 	OrderJoin
 	OrderLeave
-	// OrderReplaceHome moves the second copy of VM from Node to the host in Homes.
+	// OrderReplaceHome moves the second copy of VM from Node to the host in Homes. A VM that has failed over and has one
+	// home gets a second one that way; Node is then that home, or NoNode.
 	OrderReplaceHome
 	// OrderLevel gives VM the protection Level from now on.
 	OrderLevel
@@ -36,7 +37,8 @@ const (
 	// OrderHandOver lets the other home run VM, whose disk is shared storage.
 	OrderHandOver
 	// OrderAddRecovery gives VM a recovery copy on Node, with the recovery point target Target.
-	// OrderRemoveRecovery ends it.
+	// If Node has the copy, only the target changes. After a fail-over it may name another host, to which the VM is then to fail back.
+	// OrderRemoveRecovery ends it. After a fail-over, the VM then stays where it is.
 	OrderAddRecovery
 	OrderRemoveRecovery
 	// OrderFailOver starts VM from its recovery copy.

@@ -23,6 +23,8 @@ type Request struct {
 	Primary, Second model.NodeID
 	// Among are the hosts among which to choose.
 	Among model.NodeSet
+	// Named: an operator has chosen them, so the second home may be one that is far away.
+	Named bool
 }
 
 // Admit returns why a VM must not have these homes, or nil.
@@ -84,7 +86,11 @@ func (v *View) Place(q Request) (primary, second model.NodeID, err error) {
 		var against []string
 		for rest := candidates(q.Second, q.Among&v.Hosts).Without(p); !rest.Empty(); rest = rest.Without(rest.First()) {
 			s := rest.First()
-			if why := v.objection(&q, s, p); why != "" {
+			why := v.objection(&q, s, p)
+			if why == "" && q.Second == model.NoNode && !q.Named {
+				why = v.distant(q.VM, s, p)
+			}
+			if why != "" {
 				against = append(against, why)
 			} else if o := v.option(&q, p, s); best.primary == model.NoNode || o.better(&best) {
 				best = o
@@ -185,6 +191,9 @@ func (v *View) objection(q *Request, node, primary model.NodeID) string {
 	}
 	if primary == model.NoNode {
 		return ""
+	}
+	if why := v.sameSite(node, kept.Elsewhere); why != "" && !kept.Homes.Has(node) {
+		return why
 	}
 	return v.misplaced(v.Rules.Sites(q.VM), node, primary)
 }

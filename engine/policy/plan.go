@@ -132,7 +132,8 @@ func (v *View) balance(able model.NodeSet) (best Move) {
 		for rest := able & v.Hosts &^ p.Homes &^ p.Unfit; !rest.Empty(); rest = rest.Without(rest.First()) {
 			to := rest.First()
 			apart, ok := v.spread(&loads, from, to, memory)
-			if ok && apart > widest && v.Admit(p.VM, p.Level, p.Primary, to) == nil && v.fragile(p.VM, p.Primary, to) <= v.fragile(p.VM, p.Primary, from) {
+			if ok && apart > widest && v.distant(p.VM, to, p.Primary) == "" &&
+				v.Admit(p.VM, p.Level, p.Primary, to) == nil && v.fragile(p.VM, p.Primary, to) <= v.fragile(p.VM, p.Primary, from) {
 				best, widest = Move{Kind: MoveSecond, VM: p.VM, From: from, To: to}, apart
 			}
 		}

@@ -25,12 +25,12 @@ type Placed struct {
 	Stopped bool
 	// Waits: the copy that it lacks is out of service, or the host of that. It waits for a person, unless another host can take it.
 	Waits bool
-	// Fixed: no other host can become the second home. Either the homes share one disk, or there is a recovery copy,
-	// with which a VM keeps its homes.
+	// Fixed: Plan does not move the second copy. Either the homes share one disk, or there is a recovery copy.
 	Fixed bool
 	// Elsewhere are hosts at another place that keep room for the VM. Usually that is the one with its recovery copy.
-	// While the VM runs there and has only that home, it is the homes to which it returns.
-	Elsewhere model.NodeSet
+	// While the VM runs there, it is the homes to which it returns, and FailedOver is set.
+	Elsewhere  model.NodeSet
+	FailedOver bool
 	// Unfit are hosts that lack something which the VM needs. Plan moves no copy there.
 	Unfit model.NodeSet
 	// Pinned: its second copy moves to satisfy a rule, but not for balance.

@@ -56,7 +56,7 @@ func (s *State) Check(cmd Command) (Config, error) {
 		}
 	}
 	if cmd.Kind == KindAddRecovery {
-		if err := s.members.mayRecover(s.VM(cmd.VM).Homes, cmd.Node); err != nil {
+		if err := s.members.mayRecover(s.VM(cmd.VM), cmd); err != nil {
 			return Config{}, fmt.Errorf("%v of VM %d by member %d: %w", cmd.Kind, cmd.VM, cmd.By, err)
 		}
 	}

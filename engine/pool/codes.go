@@ -20,6 +20,7 @@ var codes = []struct {
 	{ErrNotInSync, model.CodeNotProtected}, {ErrExposed, model.CodeNotProtected}, {ErrOwnCopy, model.CodeNotProtected},
 	{ErrOff, model.CodeOff}, {ErrNotOff, model.CodeNotOff},
 	{ErrKeepsHomes, model.CodeRecoveryCopy}, {ErrRecovery, model.CodeRecoveryCopy}, {ErrMoved, model.CodeRecoveryCopy}, {ErrAway, model.CodeRecoveryCopy},
+	{ErrOneHome, model.CodeRecoveryCopy}, {ErrRecoveryHost, model.CodeRecoveryCopy}, {ErrFormerHome, model.CodeRecoveryCopy},
 	{ErrShared, model.CodeSharedStorage}, {ErrHolder, model.CodeSharedStorage},
 	{ErrLeaving, model.CodeUnavailable}, {ErrMaintenance, model.CodeUnavailable}, {ErrHomes, model.CodeUnavailable},
 	{ErrNotHome, model.CodeNotHere}, {ErrProposer, model.CodeNoMember},

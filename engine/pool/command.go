@@ -70,7 +70,8 @@ const (
 	// KindRenew changes nothing. Its place in the log proves to By what the VMs' configurations are there, so that
 	// By can renew its lease. Expect is the number of the renewal.
 	KindRenew
-	// KindAddRecovery: Node keeps a recovery copy, with the target TargetMS. KindRemoveRecovery ends it.
+	// KindAddRecovery: Node keeps a recovery copy, with the target TargetMS. If it has the copy already, only the target changes.
+	// KindRemoveRecovery ends it.
 	KindAddRecovery
 	KindRemoveRecovery
 	// KindFailOver: an operator starts the VM from the recovery copy on Node.
@@ -164,16 +165,17 @@ type Command struct {
 	Data        string
 	Disk        model.Space // of KindCreate, KindGrow and KindOn only
 	KeepCopy    bool        // of KindLevel only
+	Relaxed     bool        // of KindLeave, KindRehome, KindAddRecovery and KindRemoveRecovery only; see State.NeedsRelaxed
 }
 
 // Format returns the version of the format that first had such a command. For most commands that is the version of
 // their kind. Shared storage and a new era need the second version. A number of its own and a document need the third,
 // and a disk with a size of its own the fourth. One that grows needs the sixth, KeepCopy the seventh, and KindOn
-// with a document the eighth.
+// with a document or Relaxed the eighth.
 func (c Command) Format() uint8 {
 	least := model.Protocol1
 	switch {
-	case c.Kind == KindOn && c.Data != "":
+	case c.Kind == KindOn && c.Data != "", c.Relaxed:
 		least = model.Protocol8
 	case c.KeepCopy:
 		least = model.Protocol7
@@ -190,7 +192,7 @@ func (c Command) Format() uint8 {
 // Encode returns the command's only encoding. It begins with the version of the format that has such a command. Every
 // field follows as a base-128 varint, in the order of the struct. Some fields are special:
 //
-//   - Override, Shared and KeepCopy are one number (1, 2 and 4).
+//   - Override, Shared, KeepCopy and Relaxed are one number (1, 2, 4 and 8).
 //   - Only KindPolicy has the fields of Policy, only KindAddRecovery has TargetMS, and only KindRepair has Repair.
 //   - The third format has Order after that. For KindDocument, KindCreate and KindGrow it also has Number and Data,
 //     preceded by its length. KindOn has them in the eighth format.
@@ -200,7 +202,8 @@ func (c Command) Encode() []byte {
 	b := []byte{format}
 	for _, v := range [...]uint64{
 		uint64(c.Kind), uint64(c.VM), uint64(c.Expect), uint64(c.By), c.Incarnation, uint64(c.Node),
-		uint64(c.Level), uint64(c.Homes), uint64(c.BaseEpoch), uint64(c.Component), flag(c.Override) + 2*flag(c.Shared) + 4*flag(c.KeepCopy),
+		uint64(c.Level), uint64(c.Homes), uint64(c.BaseEpoch), uint64(c.Component),
+		flag(c.Override) + 2*flag(c.Shared) + 4*flag(c.KeepCopy) + 8*flag(c.Relaxed),
 	} {
 		b = protowire.AppendVarint(b, v)
 	}
@@ -243,12 +246,7 @@ func Decode(data []byte) (Command, error) {
 		Level: model.Level(d.below("level", uint64(model.LevelFT)+1)), Homes: d.nodes("homes"),
 		BaseEpoch: model.Epoch(d.number("base epoch")), Component: model.Component(d.below("component", uint64(model.NumComponents))),
 	}
-	limit := uint64(4)
-	if c.Kind == KindLevel && d.format >= model.Protocol7 {
-		limit = 8
-	}
-	marks := d.below("override and shared", limit)
-	c.Override, c.Shared, c.KeepCopy = marks&1 != 0, marks&2 != 0, marks&4 != 0
+	d.flags(&c)
 	if c.Kind == KindPolicy {
 		c.Policy = d.policy()
 	}
@@ -277,6 +275,22 @@ func Decode(data []byte) (Command, error) {
 		return Command{}, fmt.Errorf("%w: %w", ErrCommand, err)
 	}
 	return c, nil
+}
+
+// flags reads the number that holds a command's flags, of which some belong to certain kinds and formats.
+func (d *decoder) flags(c *Command) {
+	limit := uint64(4)
+	switch {
+	case c.Kind == KindLevel && d.format >= model.Protocol7:
+		limit = 8
+	case c.Kind.relaxes() && d.format >= model.Protocol8:
+		limit = 16
+	}
+	bits := d.below("override and shared", limit)
+	c.Override, c.Shared, c.KeepCopy, c.Relaxed = bits&1 != 0, bits&2 != 0, bits&4 != 0, bits&8 != 0
+	if c.KeepCopy && c.Kind != KindLevel {
+		d.fail("%v with a flag of %v", c.Kind, KindLevel)
+	}
 }
 
 func (c Command) String() string {

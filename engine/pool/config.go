@@ -30,7 +30,7 @@ type Config struct {
 	InSync model.NodeSet // the homes whose copy has every acknowledged write; never empty
 
 	// Since is for each of the homes, the lower one first, the generation in which it
-	// became one; 0: when the VM was created. A copy that was made for an earlier
+	// became one; 0: when the VM was created, or with a recovery copy. A copy that was made for an earlier
 	// generation is void, whatever became of the VM since: see HomeSince.
 	Since [2]model.Gen
 
@@ -47,9 +47,10 @@ type Config struct {
 	Recovery model.NodeID
 	History  model.Gen
 	TargetMS uint32
-	// Former are the homes to which a VM returns that was started from its recovery copy and
-	// has that one home only; else empty.
-	Former model.NodeSet
+	// Former are the homes to which a VM returns that was started from its recovery copy; else empty. One of them is Recovery.
+	// FormerSince is the other one's generation for Since. Such a VM has one home, until it is given a second one.
+	Former      model.NodeSet
+	FormerSince model.Gen
 
 	// Off: the VM is switched off and not to be started.
 	Off bool

@@ -7,7 +7,7 @@ import (
 	"holdfast/engine/planted"
 )
 
-// rehome puts another host in the place of the home that is of no use any more. Only
+// rehome puts another host in the place of the home that is of no use any more, or beside the only one. Only
 // the primary may ask for it, as for everything that ends an exposed configuration.
 func rehome(cur Config, cmd Command) (Config, error) {
 	if err := fromPrimary(cur, cmd); err != nil {
@@ -15,10 +15,12 @@ func rehome(cur Config, cmd Command) (Config, error) {
 	}
 	dropped, added := cur.Homes&^cmd.Homes, cmd.Homes&^cur.Homes
 	switch {
-	case cur.KeepsHomes():
+	case cur.KeepsHomes() && !cmd.Relaxed:
 		return cur, ErrKeepsHomes
-	case cmd.Homes&1 != 0 || cmd.Homes.Len() != 2 || dropped.Len() != 1 || added.Len() != 1:
+	case cmd.Homes&1 != 0 || cmd.Homes.Len() != 2 || added.Len() != 1:
 		return cur, fmt.Errorf("%w: %v in place of %v", ErrHomes, cmd.Homes, cur.Homes)
+	case added&cur.Hosts() != 0:
+		return cur, fmt.Errorf("%w: node %d keeps the recovery copy, or is a former home", ErrRecovery, added.First())
 	case dropped.Has(cur.Primary):
 		return cur, fmt.Errorf("%w: %v lack the primary %d", ErrNotHome, cmd.Homes, cur.Primary)
 	case dropped&cur.InSync != 0:

@@ -37,16 +37,17 @@ func (m Members) mayHost(nodes model.NodeSet) error {
 	return nil
 }
 
-// mayRecover returns why a VM with these homes cannot have a recovery copy on node, or nil. A host
-// that leaves gives up its copies, and such a VM keeps all of its.
-func (m Members) mayRecover(homes model.NodeSet, node model.NodeID) error {
+// mayRecover returns why a VM cannot have the recovery copy that cmd asks for, or nil.
+func (m Members) mayRecover(c Config, cmd Command) error {
 	switch {
-	case !m.Hosts.Has(node):
-		return fmt.Errorf("%w: node %d of %v", ErrMember, node, m.Hosts)
-	case homes&m.Leaving != 0:
-		return fmt.Errorf("%w: home %v", ErrLeaving, homes&m.Leaving)
+	case !m.Hosts.Has(cmd.Node):
+		return fmt.Errorf("%w: node %d of %v", ErrMember, cmd.Node, m.Hosts)
+	case c.Homes&m.Leaving != 0 && !cmd.Relaxed:
+		return fmt.Errorf("%w: home %v", ErrLeaving, c.Homes&m.Leaving)
+	case cmd.Node == c.Recovery:
+		return nil // it gets no new copy
 	}
-	return m.mayHost(model.Nodes(node))
+	return m.mayHost(model.Nodes(cmd.Node))
 }
 
 // CheckMembers returns the members that cmd makes of m in a pool with these VMs, or why it must be refused: one of the
@@ -149,12 +150,25 @@ func leave(m Members, vms []Config, cmd Command) (Members, error) {
 		if vms[i].InSync == model.Nodes(cmd.Node) {
 			return m, fmt.Errorf("%w of VM %d; wait until the VM is protected", ErrOnlyCopy, vms[i].VM)
 		}
-		if vms[i].KeepsHomes() && vms[i].Hosts().Has(cmd.Node) {
-			return m, fmt.Errorf("%w: VM %d on %v", ErrKeepsHomes, vms[i].VM, vms[i].Hosts())
+		if err := mayRelease(&vms[i], cmd); err != nil {
+			return m, fmt.Errorf("%w: VM %d", err, vms[i].VM)
 		}
 	}
 	m.Leaving = m.Leaving.With(cmd.Node)
 	return m, nil
+}
+
+// mayRelease returns why a VM's recovery copy keeps a host from leaving, or nil. Only homes are replaced without an operator.
+func mayRelease(c *Config, cmd Command) error {
+	switch {
+	case c.Former.Has(cmd.Node):
+		return ErrFormerHome
+	case c.Recovery == cmd.Node:
+		return ErrRecoveryHost
+	case c.KeepsHomes() && c.Homes.Has(cmd.Node) && !cmd.Relaxed:
+		return ErrKeepsHomes
+	}
+	return nil
 }
 
 func maintain(m Members, cmd Command) (Members, error) {

@@ -34,7 +34,7 @@ func (s *State) View() policy.View {
 			VM: c.VM, Level: c.Level, Homes: c.Homes, Primary: c.Primary, Whole: c.InSync == c.Homes && !c.Exposed() && !c.DiskOnly,
 			Stopped: (c.Off || s.Retired(Part{Component: model.ComponentVM, VM: c.VM})),
 			Waits:   s.waits(c),
-			Fixed:   c.Shared || c.KeepsHomes(), Elsewhere: c.Hosts() &^ c.Homes,
+			Fixed:   c.Shared || c.KeepsHomes(), Elsewhere: c.Hosts() &^ c.Homes, FailedOver: !c.Former.Empty(),
 		}
 	}
 	return v
@@ -60,11 +60,20 @@ func (s *State) Place(q policy.Request) (primary, second model.NodeID, err error
 // Third returns the host that should hold the second copy of the VM in place of its present one, chosen
 // among the candidates. Errors wrap policy.ErrNoPlace.
 func (s *State) Third(vm model.VMID, candidates model.NodeSet) (model.NodeID, error) {
+	return s.third(vm, candidates, false)
+}
+
+// ThirdNamed is Third for candidates that an operator has named. They may be far from the VM's primary.
+func (s *State) ThirdNamed(vm model.VMID, candidates model.NodeSet) (model.NodeID, error) {
+	return s.third(vm, candidates, true)
+}
+
+func (s *State) third(vm model.VMID, candidates model.NodeSet, named bool) (model.NodeID, error) {
 	c, v := s.VM(vm), s.View()
 	if planted.On(planted.RehomeUnruled) {
 		v.Rules = &policy.Rules{}
 	}
-	_, third, err := v.Place(policy.Request{VM: vm, Level: c.Level, Primary: c.Primary, Among: candidates &^ c.Hosts()})
+	_, third, err := v.Place(policy.Request{VM: vm, Level: c.Level, Primary: c.Primary, Among: candidates &^ c.Hosts(), Named: named})
 	return third, err
 }
 
@@ -81,7 +90,9 @@ func (s *State) admit(cmd Command, next *Config) error {
 	case KindLevel:
 		err = v.Raise(cmd.VM, next.Level)
 	case KindAddRecovery:
-		err = v.Cover(cmd.VM, cmd.Node)
+		if !s.VM(cmd.VM).Hosts().Has(cmd.Node) { // else the room is reserved already
+			err = v.Cover(cmd.VM, cmd.Node)
+		}
 	}
 	if err != nil {
 		return fmt.Errorf("%v of VM %d by member %d: %w: %w", cmd.Kind, cmd.VM, cmd.By, ErrPolicy, err)

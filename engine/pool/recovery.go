@@ -17,12 +17,18 @@ var (
 	ErrExposed = errors.New("the VM is not protected at present")
 	// ErrTarget: the recovery point target is 0.
 	ErrTarget = errors.New("the recovery point target must be positive")
-	// ErrKeepsHomes: a VM with a recovery copy, or that runs on one, keeps its homes.
+	// ErrKeepsHomes: a VM with a recovery copy, or that runs on one, keeps its homes, unless the command is Relaxed.
 	ErrKeepsHomes = errors.New("a VM with a recovery copy keeps its homes; remove the recovery copy first")
-	// ErrMoved: the VM has got another home since it was created, or its number was used before, so that it can have no recovery copy.
+	// ErrMoved: the VM has got another home since it was created, or its number was used before, and the command is not Relaxed.
 	ErrMoved = errors.New("a VM whose homes were changed, or whose number had another VM before, can have no recovery copy")
 	// ErrAway: the VM runs on its recovery copy.
 	ErrAway = errors.New("the VM runs on its recovery copy; return it to its homes first")
+	// ErrOneHome: the VM has failed over and has no second home yet.
+	ErrOneHome = errors.New("the VM has failed over and has only one home; fail back, or give it a second copy first")
+	// ErrRecoveryHost: the host keeps a recovery copy.
+	ErrRecoveryHost = errors.New("the host keeps a recovery copy; remove the recovery copy first")
+	// ErrFormerHome: a VM that has failed over is to return to the host.
+	ErrFormerHome = errors.New("a VM is to fail back to the host; fail back, or remove the recovery copy first")
 )
 
 // keeps reports whether a command leaves everything as it is that a launch depends on: then the proposer of the
@@ -32,7 +38,7 @@ func (k Kind) keeps() bool { return k == KindAddRecovery || k == KindRemoveRecov
 // Recovery reports whether the command is about a recovery copy. Only operators ask for these.
 func (k Kind) Recovery() bool { return k >= KindAddRecovery && k <= KindFailBack }
 
-// KeepsHomes reports whether the homes of c cannot be changed: it has a recovery copy, or runs on one.
+// KeepsHomes reports whether only a Relaxed command can change the homes of c: it has a recovery copy, or runs on one.
 func (c Config) KeepsHomes() bool { return c.Recovery != model.NoNode || !c.Former.Empty() }
 
 // Hosts returns the hosts that have anything of the VM to keep. Those are its homes, the former homes to which it
@@ -49,7 +55,7 @@ func recovery(cur Config, cmd Command) (Config, error) {
 	case KindAddRecovery:
 		return addRecovery(cur, cmd)
 	case KindRemoveRecovery:
-		return removeRecovery(cur)
+		return removeRecovery(cur, cmd)
 	case KindFailOver:
 		return failOver(cur, cmd)
 	default:
@@ -57,9 +63,13 @@ func recovery(cur Config, cmd Command) (Config, error) {
 	}
 }
 
+// addRecovery gives a VM a recovery copy, or changes the target of the one that it has. After a fail-over it can also move the
+// copy, which is the VM's way back: to the other former home, or to a host that becomes a former home in place of the present one.
 func addRecovery(cur Config, cmd Command) (Config, error) {
+	retargets := cmd.Node == cur.Recovery && cmd.TargetMS != cur.TargetMS
+	moves := cmd.Node != cur.Recovery && !cur.Former.Empty()
 	switch {
-	case cur.Recovery != model.NoNode:
+	case cur.Recovery != model.NoNode && !(cmd.Relaxed && (retargets || moves)):
 		return cur, fmt.Errorf("%w: it is on %d", ErrRecovery, cur.Recovery)
 	case !validNode(cmd.Node) || cur.Homes.Has(cmd.Node):
 		return cur, fmt.Errorf("%w: node %d, homes %v", ErrRecovery, cmd.Node, cur.Homes)
@@ -67,24 +77,42 @@ func addRecovery(cur Config, cmd Command) (Config, error) {
 		return cur, ErrTarget
 	case cur.Level == model.LevelNone:
 		return cur, fmt.Errorf("%w: %v", ErrLevel, cur.Level)
-	case cur.Since != [2]model.Gen{}:
+	case cur.Since != [2]model.Gen{} && !cmd.Relaxed:
 		return cur, fmt.Errorf("%w: since generations %v", ErrMoved, cur.Since)
-	case cur.Exposed():
+	case tooEarly(cur, cmd):
 		return cur, ErrExposed
 	}
-	cur.Recovery, cur.History, cur.TargetMS = cmd.Node, cur.Gen+1, cmd.TargetMS
+	if cur.TargetMS = cmd.TargetMS; retargets {
+		return cur, nil
+	}
+	if cur.Former.Has(cmd.Node) {
+		cur.FormerSince = cur.Gen + 1 // the other one has a recovery copy in some state, which is of no use as a home's copy
+	} else if moves {
+		cur.Former = cur.Former.Without(cur.Recovery).With(cmd.Node)
+	}
+	cur.Recovery, cur.History = cmd.Node, cur.Gen+1
 	return cur, nil
 }
 
-func removeRecovery(cur Config) (Config, error) {
+// removeRecovery ends the recovery copy. A VM that has failed over stays where it is for good.
+func removeRecovery(cur Config, cmd Command) (Config, error) {
 	switch {
 	case cur.Recovery == model.NoNode:
 		return cur, ErrRecovery
-	case cur.Exposed():
+	case cur.Homes.Len() < 2:
+		return cur, ErrOneHome
+	case tooEarly(cur, cmd):
 		return cur, ErrExposed
 	}
 	cur.Recovery, cur.History, cur.TargetMS = model.NoNode, 0, 0
+	cur.Former, cur.FormerSince = 0, 0
 	return cur, nil
+}
+
+// tooEarly reports whether a change of the recovery copy has to wait. Even a Relaxed one waits for the start that follows a
+// creation or KindOn: the homes can tell only by the configuration's cause that no guest's memory was lost.
+func tooEarly(cur Config, cmd Command) bool {
+	return cur.Exposed() && (!cmd.Relaxed || cur.Cause == KindCreate || cur.Cause == KindOn)
 }
 
 // bump is for members that may have a proposal out whose fate they do not know. Those are the primary, and the host
@@ -102,13 +130,8 @@ func failOver(cur Config, cmd Command) (Config, error) {
 	if cmd.Node != cur.Recovery || cmd.By != cmd.Node {
 		return cur, fmt.Errorf("%w: node %d, recovery copy on %d", ErrRecovery, cmd.Node, cur.Recovery)
 	}
-	cur.Recovery, cur.History, cur.Off = cur.Primary, cur.Gen+1, false
-	if cur.Former.Has(cmd.Node) {
-		cur.Homes, cur.Former = cur.Former, 0
-	} else {
-		cur.Homes, cur.Former = model.Nodes(cmd.Node), cur.Homes
-	}
-	return alone(cur, cmd.Node), nil
+	cur.Off = false
+	return changeSites(cur), nil
 }
 
 // failBack returns the VM to its former homes, to the one that has the recovery copy. The proposer, where the VM
@@ -120,9 +143,26 @@ func failBack(cur Config, cmd Command) (Config, error) {
 	if cmd.Node != cur.Recovery || !cur.Former.Has(cmd.Node) {
 		return cur, fmt.Errorf("%w: node %d, recovery copy on %d, former homes %v", ErrRecovery, cmd.Node, cur.Recovery, cur.Former)
 	}
-	cur.Recovery, cur.History = cur.Primary, cur.Gen+1
-	cur.Homes, cur.Former = cur.Former, 0
-	return alone(cur, cmd.Node), nil
+	return changeSites(cur), nil
+}
+
+// changeSites lets the recovery copy and the primary exchange their roles. A recovery copy always becomes a home's copy of
+// generation 0 (see model.EffectRecoveryOpen). A second home that the VM got after a fail-over is given up when it returns.
+func changeSites(cur Config) Config {
+	to, next := cur.Recovery, cur
+	next.Recovery, next.History, next.Since = cur.Primary, cur.Gen+1, [2]model.Gen{}
+	if !cur.Former.Has(to) {
+		next.Homes, next.Former = model.Nodes(to), cur.Homes
+		next.FormerSince = cur.HomeSince(cur.Partner(cur.Primary))
+		return alone(next, to)
+	}
+	next.Homes, next.Former, next.FormerSince = cur.Former, 0, 0
+	if next.Homes.First() == to {
+		next.Since[1] = cur.FormerSince
+	} else {
+		next.Since[0] = cur.FormerSince
+	}
+	return alone(next, to)
 }
 
 // validRecovery returns what is wrong with the recovery copy of c, or nothing.
@@ -137,13 +177,13 @@ func (c Config) validRecovery() string {
 		return fmt.Sprintf("recovery copy on %d, homes %v", c.Recovery, c.Homes)
 	case has && c.Level == model.LevelNone:
 		return fmt.Sprintf("recovery copy on %d at level %v", c.Recovery, c.Level)
-	case c.KeepsHomes() && c.Since != [2]model.Gen{}:
-		return fmt.Sprintf("recovery copy on %d, homes since generations %v", c.Recovery, c.Since)
+	case c.FormerSince > c.Gen || c.FormerSince != 0 && c.Former.Empty():
+		return fmt.Sprintf("former homes %v since generation %v", c.Former, c.FormerSince)
 	case !c.Former.Empty() && !has:
 		return fmt.Sprintf("former homes %v and no recovery copy", c.Former)
 	case c.History > c.Gen:
 		return fmt.Sprintf("the recovery copy begins in generation %v", c.History)
-	case !c.Former.Empty() && (c.Former.Len() != 2 || c.Former&1 != 0 || c.Former&c.Homes != 0 || c.Homes.Len() != 1):
+	case !c.Former.Empty() && (c.Former.Len() != 2 || c.Former&1 != 0 || c.Former&c.Homes != 0 || c.Homes.Len() > 2):
 		return fmt.Sprintf("homes %v, former homes %v", c.Homes, c.Former)
 	}
 	return ""
@@ -154,13 +194,16 @@ const sectionRecovery = 2
 
 // appendRecovery appends the section of the snapshot with the recovery copies, if there are any. It is a mark, the
 // number of VMs that have a recovery copy or run on one, and what belongs to each. That is its host, history,
-// target and former homes.
-func appendRecovery(b []byte, vms []Config) []byte {
+// target and former homes, and from format 8 on FormerSince.
+func appendRecovery(b []byte, vms []Config, format uint8) []byte {
 	covered := []uint64{sectionRecovery, 0}
 	for _, c := range vms {
 		if c.KeepsHomes() {
 			covered[1]++
 			covered = append(covered, uint64(c.VM), uint64(c.Recovery), uint64(c.History), uint64(c.TargetMS), uint64(c.Former))
+			if format >= model.Protocol8 {
+				covered = append(covered, uint64(c.FormerSince))
+			}
 		}
 	}
 	for i := 0; i < len(covered) && covered[1] > 0; i++ {
@@ -180,6 +223,10 @@ func (d *decoder) recovery(s *State) {
 		vm := model.VMID(d.below("VM", 1<<16))
 		recovery, history := d.node("recovery copy"), model.Gen(d.number("history"))
 		target, former := uint32(d.below("recovery point target", 1<<32)), d.nodes("former homes")
+		var formerSince model.Gen
+		if d.format >= model.Protocol8 {
+			formerSince = model.Gen(d.number("generation of the former home"))
+		}
 		i, found := s.find(vm)
 		if d.err != nil {
 			return
@@ -189,7 +236,7 @@ func (d *decoder) recovery(s *State) {
 			return
 		}
 		c := &s.vms[i]
-		c.Recovery, c.History, c.TargetMS, c.Former = recovery, history, target, former
+		c.Recovery, c.History, c.TargetMS, c.Former, c.FormerSince = recovery, history, target, former, formerSince
 		last = vm
 	}
 }

@@ -28,6 +28,7 @@ const shared = uint64(model.LevelFT) + 1
 //	version 3   … sections: appendOff, appendPast, appendDocuments
 //	version 4   … a section: appendSpaces
 //	version 7   … VMs of level ft with a secondary and base epoch 0, which is Config.DiskOnly
+//	version 8   … VMs with a recovery copy whose homes have changed or leave; one more number in appendRecovery
 //
 // A pool has a later version only when it uses what came with it, and a section only when it needs that.
 func (s *State) Snapshot() []byte {
@@ -64,13 +65,16 @@ func (s *State) Snapshot() []byte {
 	if !s.rules.Empty() {
 		b = appendRules(b, &s.rules)
 	}
-	b = appendOrders(appendRecovery(b, s.vms), s.orders)
+	b = appendOrders(appendRecovery(b, s.vms, s.Format()), s.orders)
 	return appendSpaces(appendDocuments(appendPast(appendOff(b, s.vms), s.past), s.documents), s.vms)
 }
 
 // Format returns the oldest version of the format that can hold the state. So members that are to be set back can read
 // it as long as possible.
 func (s *State) Format() uint8 {
+	if slices.ContainsFunc(s.vms, s.relaxed) {
+		return model.Protocol8
+	}
 	if slices.ContainsFunc(s.vms, func(c Config) bool { return c.DiskOnly }) {
 		return model.Protocol7
 	}
@@ -183,9 +187,6 @@ func (d *decoder) valid(s *State) {
 		}
 		if c.Hosts()&^s.members.Hosts != 0 {
 			d.fail("VM %d on %v, in a pool of hosts %v", c.VM, c.Hosts(), s.members.Hosts)
-		}
-		if c.KeepsHomes() && c.Hosts()&s.members.Leaving != 0 {
-			d.fail("VM %d keeps its homes, and %v leave", c.VM, c.Hosts()&s.members.Leaving)
 		}
 		held |= c.Hosts()
 	}

@@ -81,12 +81,17 @@ func (v *VM) failOver() {
 var Undecided = Obstacle{model.CodeNoMajority, "the pool did not decide it in time; try again"}
 
 // beginReturn ends the instance for a fail-back, once little is missing at the former homes; the last point is shipped without it.
-func (v *VM) beginReturn() {
-	if v.wish.is(model.OrderFailBack) && v.shipping.mayReturn() && !v.instance.stopped() && v.probe.confirms(v.cfg.Recovery) {
+// It reports whether that is under way, so that nothing is to be done for the redundancy.
+func (v *VM) beginReturn() bool {
+	if !v.wish.is(model.OrderFailBack) || !v.shipping.mayReturn() || v.instance.stopped() {
+		return false
+	}
+	if v.dismissPartner() && v.probe.confirms(v.cfg.Recovery) {
 		source := v.shipping.source
 		v.destroy()
 		v.shipping.finish(source)
 	}
+	return true
 }
 
 // returns does the next step of a fail-back, while no instance runs; false: there is none, or it was given up.

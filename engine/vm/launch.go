@@ -26,7 +26,7 @@ func (i *instance) entitle(next *pool.Config) {
 		if *r = (right{}); next.By == i.Self && next.Incarnation == i.node.Life() {
 			*r = right{won: next.Gen, in: next.Gen, cause: next.Cause}
 		}
-	case pool.KindBump, pool.KindOverride:
+	case pool.KindBump, pool.KindOverride, pool.KindAddRecovery, pool.KindRemoveRecovery:
 		moved := next.Gen == before+1 || next.Gen == before.In(next.Gen.Era())
 		if r.in == 0 || r.in != before || !moved {
 			r.in = 0

@@ -65,15 +65,18 @@ func (v *VM) Refuse(o *model.Order) Obstacle {
 func (v *VM) refuseHome(o *model.Order) Obstacle {
 	to := o.Homes.First()
 	_, err := v.node.SecondHome(o.VM, model.Nodes(to))
+	tooOld := v.node.TooOld(model.Protocol8)
 	switch {
 	case v.cfg.Shared:
 		return Obstacle{model.CodeSharedStorage, "its disk is shared storage, of which there are no copies"}
-	case v.cfg.KeepsHomes():
-		return Because(pool.ErrKeepsHomes)
+	case v.cfg.KeepsHomes() && tooOld != "":
+		return Obstacle{model.CodeOldMember, tooOld}
 	case v.cfg.Off:
 		return off
-	case v.partner.home != o.Node:
+	case v.partner.home != o.Node && (v.partner.home != model.NoNode || o.Node != v.Self):
 		return Obstacle{model.CodeNotHere, "the host is not the second home of the VM"}
+	case (v.cfg.Hosts() &^ v.cfg.Homes).Has(to):
+		return Obstacle{model.CodeRecoveryCopy, "the new home keeps the VM's recovery copy, or the VM is to fail back to it; choose another host"}
 	case !v.node.Members().Staying().Has(to) || v.cfg.Homes.Has(to):
 		return Obstacle{model.CodeUnavailable, "the new home must be a host of the pool that stays and has no copy yet"}
 	case err != nil:

@@ -10,9 +10,10 @@ import (
 
 // rehome gives the VM another second home in three cases: the present one was of no use for too long, leaves the pool,
 // or an operator does not want it. It reports whether this is under way. Nothing else is then done for the redundancy.
+// A VM that has failed over gets its second home the same way.
 func (v *VM) rehome() bool {
 	other, p := v.partner.home, &v.pairing
-	if v.keepsHomes() || v.cfg.Off {
+	if v.cfg.Off {
 		return false
 	}
 	if v.wish.is(model.OrderReplaceHome) && v.now() >= v.wish.until && v.partner.askedIn == v.cfg.Gen {
@@ -23,7 +24,8 @@ func (v *VM) rehome() bool {
 		return false // there is no second copy that could be of no use
 	}
 	to := v.successor()
-	if to == model.NoNode || v.node.TooOld(pool.KindRehome.Format()) != "" {
+	cmd := v.rehomeCommand(to)
+	if to == model.NoNode || v.node.TooOld(cmd.Format()) != "" {
 		return false
 	}
 	switch {
@@ -37,20 +39,13 @@ func (v *VM) rehome() bool {
 		p.abandon()
 	}
 	v.partner.asks()
-	v.proposal.make(pool.Command{Kind: pool.KindRehome, Homes: model.Nodes(v.Self, to)})
+	v.proposal.make(cmd)
 	return true
 }
 
-// keepsHomes reports whether the VM keeps its homes because of a recovery copy. What was wanted before it had one is over.
-func (v *VM) keepsHomes() bool {
-	if !v.cfg.KeepsHomes() {
-		return false
-	}
-	if v.wish.is(model.OrderReplaceHome) {
-		v.wish.denied(Because(pool.ErrKeepsHomes))
-	}
-	v.partner.stay()
-	return true
+// rehomeCommand returns the command that makes a host the VM's second home.
+func (v *VM) rehomeCommand(to model.NodeID) pool.Command {
+	return pool.Command{Kind: pool.KindRehome, Homes: model.Nodes(v.Self, to), Relaxed: v.cfg.KeepsHomes()}
 }
 
 // successor returns the host that should be the VM's second home in place of the present one. It returns NoNode if the

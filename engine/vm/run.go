@@ -31,9 +31,8 @@ func (v *VM) run() {
 		return
 	}
 	v.shipping.ship(v.instance.gen)
-	v.beginReturn()
 	switch {
-	case v.instance.state != running || !v.checkLocal() || v.rehome():
+	case v.beginReturn() || !v.checkLocal() || v.rehome():
 		return
 	case v.pairing.troubled():
 		v.losePartner()
@@ -43,6 +42,7 @@ func (v *VM) run() {
 	}
 	if v.instance.state == running {
 		v.replicate()
+		v.replaceFormerHome()
 	}
 }
 
@@ -74,7 +74,7 @@ func (v *VM) adopt() {
 	}
 	// In an exposed configuration nothing waits for the other home, also if this host had asked to take it in: that is void now.
 	// A Bump of this host's own settles what it had asked for; that of the host with the recovery copy is not about the session.
-	if v.cfg.Exposed() || v.cfg.Cause == pool.KindBump && v.cfg.By == v.Self {
+	if v.cfg.Exposed() && !v.resyncGoesOn() || v.cfg.Cause == pool.KindBump && v.cfg.By == v.Self {
 		v.pairing.disconnect()
 	}
 	if v.cfg.Exposed() {
@@ -85,6 +85,14 @@ func (v *VM) adopt() {
 		v.pairing.primary.Continue(gen)
 	}
 }
+
+// resyncGoesOn reports whether the new configuration changes only the recovery copy while a resync copies extents. Nothing waits
+// for the other home then, and a new session would copy everything again.
+func (v *VM) resyncGoesOn() bool {
+	return recoveryOnly(v.cfg.Cause) && v.disk.mirror.Remote() == mirror.Copying && v.pairing.primary.State() == pair.Passing
+}
+
+func recoveryOnly(k pool.Kind) bool { return k == pool.KindAddRecovery || k == pool.KindRemoveRecovery }
 
 // sayAttached says that a copy is in sync again, and what that is good for.
 func (v *VM) sayAttached(own bool) {

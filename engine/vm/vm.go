@@ -155,6 +155,7 @@ func (v *VM) Forgotten() {
 	if v.instance.state != absent {
 		v.endGuest()
 	}
+	v.recovery.endTest(Because(pool.ErrUnknownVM))
 	v.wish.denied(Because(pool.ErrUnknownVM))
 	v.notify(model.NoticeForgotten, v.Self).Gen = v.cfg.Gen
 }
@@ -329,6 +330,14 @@ func (v *VM) Follows() uint64 { return v.pairing.secondary.Session() }
 // Source returns what ships to the recovery copy from here, Target the recovery copy on this host, or nil.
 func (v *VM) Source() *dr.Source { return v.shipping.source }
 func (v *VM) Target() *dr.Target { return v.recovery.target }
+
+// Testing reports whether a snapshot of the recovery copy on this host is being tested.
+func (v *VM) Testing() bool { return v.recovery.testing != 0 }
+
+// Challenged reports whether the other home may have taken the VM over without this host knowing of it yet.
+func (v *VM) Challenged() bool {
+	return v.cfg.InSync.Has(v.partner.home) && (v.node.Dazed() || v.pairing.troubled())
+}
 
 // Ship takes what an effect of this step says about the guest's writes, Unchanged what a durable point of the recovery copy has.
 func (v *VM) Ship(e *model.Effect)  { v.shipping.effect(e) }

@@ -1,0 +1,36 @@
+package pool
+
+import (
+	"slices"
+
+	"holdfast/engine/model"
+)
+
+// Before format 8, a VM with a recovery copy kept its homes, and the copy came and went only while the VM had both. Members of
+// those releases still judge commands that way, and all members must come to the same result. So the earlier rules hold for
+// every command that such a member can read. Command.Relaxed asks for the present ones, and makes the command one of format 8.
+
+// NeedsRelaxed reports whether the earlier rules would refuse a command that the present ones may allow.
+func (s *State) NeedsRelaxed(cmd *Command) bool {
+	c := s.VM(cmd.VM)
+	switch cmd.Kind {
+	case KindLeave:
+		return slices.ContainsFunc(s.vms, func(c Config) bool { return c.KeepsHomes() && c.Homes.Has(cmd.Node) })
+	case KindRehome:
+		return c.KeepsHomes()
+	case KindAddRecovery:
+		return c.Gen != 0 && (c.KeepsHomes() || c.Exposed() || c.Since != [2]model.Gen{} || c.Homes&s.members.Leaving != 0)
+	case KindRemoveRecovery:
+		return c.KeepsHomes() && (c.Exposed() || !c.Former.Empty())
+	}
+	return false
+}
+
+// relaxes reports whether commands of this kind can be Relaxed.
+func (k Kind) relaxes() bool { return k == KindLeave || k == KindRehome || k.keeps() }
+
+// relaxed reports whether the earlier rules do not allow a configuration, so that a snapshot of it needs format 8.
+func (s *State) relaxed(c Config) bool {
+	moved := c.Since != [2]model.Gen{} || c.FormerSince != 0 || !c.Former.Empty() && c.Homes.Len() > 1
+	return c.KeepsHomes() && (moved || c.Hosts()&s.members.Leaving != 0)
+}
