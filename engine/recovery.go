@@ -45,7 +45,7 @@ func (n *Node) RecoveryPoint(id model.VMID) (p RecoveryPoint, ok bool) {
 		return p, false
 	}
 	s := t.Source()
-	return RecoveryPoint{Point: s.Point(), Age: s.Age(n.now), State: s.State(), Exact: s.Exact(), Backlog: s.Backlog()}, true
+	return RecoveryPoint{Point: s.Point(), Age: s.Age(n.now), State: s.State(), Exact: s.Exact() && !t.Challenged(), Backlog: s.Backlog()}, true
 }
 
 // RecoveryCopy returns the newest durable point of the recovery copy that this host keeps, and how long ago it was
@@ -57,6 +57,12 @@ func (n *Node) RecoveryCopy(id model.VMID) (point model.Epoch, age time.Duration
 	}
 	history, point := t.Target().Point()
 	return point, t.Target().Age(n.now), history == t.Config().History && point != 0
+}
+
+// RecoveryTesting reports whether this host is testing its recovery copy of a VM. A notice tells the outcome.
+func (n *Node) RecoveryTesting(id model.VMID) bool {
+	t := n.vm(id)
+	return t != nil && t.Testing()
 }
 
 // ship tells the VMs what the effects of this step say about the guests' writes, for their recovery copies and change records.

@@ -98,8 +98,8 @@ func TestCheckRecovery(t *testing.T) {
 		"without a target":       func(c *Config) { c.TargetMS = 0 },
 		"at home":                func(c *Config) { c.Recovery = 2 },
 		"from the future":        func(c *Config) { c.History = 6 },
-		"two homes and former":   func(c *Config) { c.Former = model.Nodes(4, 5) },
-		"with other homes":       func(c *Config) { c.Since = [2]model.Gen{0, 3} },
+		"a home that is former":  func(c *Config) { c.Former = model.Nodes(2, 3) },
+		"no former homes":        func(c *Config) { c.FormerSince = 3 },
 		"at level none":          func(c *Config) { c.Level, c.Secondary, c.BaseEpoch = model.LevelNone, 0, 0 },
 	} {
 		c := covered
@@ -108,7 +108,7 @@ func TestCheckRecovery(t *testing.T) {
 	}
 }
 
-// Hosts that keep something of a VM with a recovery copy stay, and such a VM gets its copy on a host that stays. What was
+// Unless a command is Relaxed, hosts that keep something of a VM with a recovery copy stay. Such a VM gets its copy on a host that stays. What was
 // decided about it can be stored, also when the copy is gone and only the record of its start is left.
 func TestRecoveryKeepsHosts(t *testing.T) {
 	s, index := New(Members{Hosts: model.Nodes(1, 2, 3, 4, 5)}), uint64(0)
@@ -142,16 +142,15 @@ func TestRecoveryKeepsHosts(t *testing.T) {
 	require.ErrorIs(t, add(3), ErrLeaving)
 	require.NoError(t, apply(Command{Kind: KindJoin, By: 1, Node: 2}))
 	require.NoError(t, add(3))
-	for _, node := range []model.NodeID{2, 3} {
-		require.ErrorIs(t, leaves(node), ErrKeepsHomes)
-	}
+	require.ErrorIs(t, leaves(2), ErrKeepsHomes)
+	require.ErrorIs(t, leaves(3), ErrRecoveryHost)
 	third, err := s.Third(1, model.Nodes(3, 4))
 	require.NoError(t, err)
 	require.Equal(t, model.NodeID(4), third, "the host with the recovery copy is no candidate")
 
 	require.NoError(t, apply(Command{Kind: KindFailOver, By: 3, Node: 3}))
 	for _, node := range []model.NodeID{1, 2} {
-		require.ErrorIs(t, leaves(node), ErrKeepsHomes)
+		require.ErrorIs(t, leaves(node), ErrFormerHome)
 	}
 	require.NoError(t, leaves(5))
 	require.Equal(t, model.Nodes(1, 2, 3, 4), s.Members().Hosts)

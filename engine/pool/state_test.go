@@ -49,6 +49,9 @@ func drawCommand(t *rapid.T, s *State) Command {
 	if cur := s.VM(c.VM); c.Kind == KindAttach && cur.Gen != 0 && rapid.Bool().Draw(t, "sensible") {
 		c.By, c.Node = cur.Primary, cur.Homes.Other(cur.Primary)
 	}
+	if c.Kind.relaxes() {
+		c.Relaxed = rapid.Bool().Draw(t, "relaxed")
+	}
 	if c.Kind == KindLevel {
 		c.KeepCopy = rapid.Bool().Draw(t, "keep copy")
 	}
@@ -109,11 +112,15 @@ func TestInvariants(t *testing.T) {
 			members, vms := s.Members(), slices.Clone(s.VMs())
 			decided := cmd.OrderNumber() != 0 && s.Decided(&cmd)
 			predicted, refusal := s.Check(cmd)
+			format := s.Format()
 			index += rapid.Uint64Range(1, 3).Draw(t, "gap")
 			result := s.Apply(index, cmd)
 			after := s.VM(cmd.VM)
 			require.Equal(t, result.OK, result.Refused == nil)
 			require.Equal(t, after, result.Config)
+			if max(format, cmd.Format()) < model.Protocol8 {
+				require.Less(t, s.Format(), model.Protocol8, "a member that can read the state and the command can hold the result")
+			}
 			switch {
 			case !result.OK:
 				s.applied = index
@@ -208,7 +215,7 @@ func rehomed(t *rapid.T, before, after Config, cmd Command) {
 	}
 	require.Equal(t, before.Primary, after.Primary)
 	require.Equal(t, before.InSync, after.InSync, "nothing that was the truth is given up, and nothing becomes it (R5)")
-	require.Equal(t, 1, (before.Homes &^ after.Homes).Len())
+	require.Equal(t, 1, (after.Homes &^ before.Hosts()).Len())
 	require.True(t, after.Exposed())
 	require.Equal(t, cmd.By, before.Primary)
 }
@@ -219,7 +226,7 @@ func membersHold(t *rapid.T, s *State, before Members, cmd Command, ok bool) {
 	m, held := s.Members(), model.NodeSet(0)
 	for _, c := range s.VMs() {
 		held |= c.Hosts()
-		require.True(t, !c.KeepsHomes() || m.Leaving&c.Hosts() == 0, "what keeps its homes is on hosts that stay")
+		require.Zero(t, m.Leaving&^before.Leaving&c.Hosts()&^c.Homes, "no host begins to leave with a recovery copy, or as a former home")
 	}
 	require.Zero(t, held&^m.Hosts)
 	require.Zero(t, m.Leaving&^held, "a host that leaves is let go when it holds nothing")

@@ -37,8 +37,8 @@ func (c *Contract) recovery(m *scenarios.Moment) (faults.Fault, string) {
 		if f.Level == faults.LevelNone && c.vm(f.VM).Recovery != "" {
 			return faults.Fault{}, "a VM of level none has no recovery copy"
 		}
-	case faults.ForceStart, faults.ReplaceHome, faults.LeaveHost:
-		return faults.Fault{}, "VMs with recovery copies keep their homes, and are started elsewhere by a fail-over"
+	case faults.ForceStart:
+		return faults.Fault{}, "VMs with recovery copies are started elsewhere by a fail-over"
 	case faults.DiskCorrupt:
 		return faults.Fault{}, "nobody reads a recovery copy before it is needed, and then there is no other one"
 	}

@@ -53,13 +53,14 @@ var sorts = []struct {
 	{weight: 6, absent: true, draw: (*drawer).wear},
 	{weight: 2, absent: true, draw: (*drawer).cycle, fits: (*drawer).cyclable},
 	{weight: 4, absent: true, draw: (*drawer).siteLoss, fits: func(d *drawer) bool { return d.shape == split }},
-	{weight: 4, absent: true, draw: (*drawer).renew, fits: changeable},
+	{weight: 4, absent: true, draw: (*drawer).renew, fits: larger},
 	{weight: 4, absent: true, draw: (*drawer).interrupt},
 	{weight: 5, absent: true, draw: (*drawer).overtake, fits: onShared},
 	{weight: 3, absent: true, draw: (*drawer).relent, fits: func(d *drawer) bool { return d.paired() != nil }},
 	{weight: 3, absent: true, draw: (*drawer).straggle, fits: func(d *drawer) bool { return d.logged() != nil }},
 	{weight: 8, absent: true, draw: (*drawer).disaster, fits: away},
 	{weight: 6, absent: true, draw: (*drawer).sever, fits: away},
+	{weight: 6, absent: true, draw: (*drawer).rebuild, fits: func(d *drawer) bool { return away(d) && len(d.script.Hosts) > 3 }},
 }
 
 // drawMoods switches some sorts of episodes off.

@@ -88,8 +88,8 @@ var table = []weighted{
 	{kind: faults.Resume, with: faults.Maintain},
 	{kind: faults.ClearFaults, weight: 1, draw: func(*drawer) []part { return one(fault{Kind: faults.ClearFaults}) }},
 	{kind: faults.JoinHost, weight: 3, draw: (*drawer).joinHost, fits: larger},
-	{kind: faults.LeaveHost, weight: 3, draw: (*drawer).leaveHost, fits: changeable},
-	{kind: faults.ReplaceHome, weight: 3, draw: (*drawer).replaceHome, fits: changeable},
+	{kind: faults.LeaveHost, weight: 3, draw: (*drawer).leaveHost, fits: larger},
+	{kind: faults.ReplaceHome, weight: 3, draw: (*drawer).replaceHome, fits: larger},
 	{kind: faults.OrderVM, weight: 6, draw: (*drawer).orderVM, fits: func(d *drawer) bool { return d.lateVM() != nil }},
 	{kind: faults.StorageCut, weight: 5, draw: (*drawer).storageCut, fits: onShared},
 	{kind: faults.WatchdogDrift, weight: 3, draw: (*drawer).watchdogDrift, fits: onShared},
@@ -116,9 +116,6 @@ const offCertified = "clients see nothing of a VM that is off, and a plan is jud
 
 // larger reports whether hosts can come and go in the pool.
 func larger(d *drawer) bool { return len(d.script.Hosts) > 2 }
-
-// changeable reports whether hosts can leave the pool, and VMs get other homes: not where recovery copies keep them.
-func changeable(d *drawer) bool { return larger(d) && d.shape != distant }
 
 // away reports whether there are recovery copies at another place.
 func away(d *drawer) bool { return d.shape == distant }

@@ -72,7 +72,7 @@ func (d *drawer) leaveHost() []part {
 
 func (d *drawer) replaceHome() []part {
 	vm := d.anyVM()
-	return one(fault{Kind: faults.ReplaceHome, VM: vm.Name, Member: faults.Secondary(vm.Name), Peer: d.spare()})
+	return one(fault{Kind: faults.ReplaceHome, VM: vm.Name, Member: d.second(vm), Peer: d.spare()})
 }
 
 // lateVM returns the VM that is not there from the beginning, or nil.

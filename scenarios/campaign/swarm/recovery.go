@@ -1,6 +1,7 @@
 package swarm
 
 import (
+	"slices"
 	"time"
 
 	"holdfast/faults"
@@ -67,7 +68,63 @@ func (d *drawer) failOver() []part {
 		back += d.magnitude(time.Millisecond, 2*time.Second)
 	}
 	parts = append(parts, part{fault: fault{Kind: faults.PowerOn, Member: second}, after: back})
+	if d.Chance(1, 3) { // they may have become its homes
+		for _, other := range d.bystanders(vm) {
+			parts = slices.Insert(parts, 0, part{fault: fault{Kind: faults.PowerOff, Member: other, Unsynced: loss}})
+			parts = append(parts, part{fault: fault{Kind: faults.PowerOn, Member: other}, after: back})
+		}
+	}
+	if d.Chance(1, 2) {
+		parts = append(parts, d.settleIn(vm, order)...)
+	}
 	return append(parts, d.comeBack(vm, back)...)
+}
+
+// bystanders returns the hosts that have nothing of a VM at first.
+func (d *drawer) bystanders(vm *script.VM) (list []faults.Role) {
+	for _, h := range d.script.Hosts {
+		if h.Name != vm.Home && h.Name != vm.Second && h.Name != vm.Recovery {
+			list = append(list, faults.Named(h.Name))
+		}
+	}
+	return list
+}
+
+// settleIn is what an operator does for a VM that has failed over. It gets a second copy, and may stay for good. Or its
+// recovery copy moves, so that it fails back to another host.
+func (d *drawer) settleIn(vm *script.VM, from time.Duration) []part {
+	when := from + d.magnitude(100*time.Millisecond, 6*time.Second)
+	others := d.bystanders(vm)
+	if len(others) == 0 {
+		return []part{{fault: fault{Kind: faults.AddRecovery, VM: vm.Name, Member: faults.Named(vm.Second), Amount: vm.Target}, after: when}}
+	}
+	to := others[d.Int(0, len(others)-1)]
+	parts := []part{{fault: fault{Kind: faults.JoinHost, Member: to}, after: from}}
+	if d.Chance(1, 3) {
+		return append(parts, part{fault: fault{Kind: faults.AddRecovery, VM: vm.Name, Member: to, Amount: vm.Target}, after: when})
+	}
+	parts = append(parts, part{fault: fault{Kind: faults.ReplaceHome, VM: vm.Name, Member: faults.Named(vm.Recovery), Peer: to}, after: when})
+	if d.Chance(1, 4) {
+		parts = append(parts, part{fault: fault{Kind: faults.RemoveRecovery, VM: vm.Name}, after: when + d.magnitude(time.Millisecond, 4*time.Second)})
+	}
+	return parts
+}
+
+// rebuild gives a VM a new second home while its recovery copy falls behind, and then loses the primary. So a home that never saw
+// the writes has to know what the copy lacks.
+func (d *drawer) rebuild(from time.Duration) {
+	vm := d.covered()
+	others := d.bystanders(vm)
+	to, last := others[d.Int(0, len(others)-1)], d.magnitude(time.Second, 10*time.Second)
+	move := d.magnitude(100*time.Millisecond, 3*time.Second)
+	d.place(at(from), []part{
+		{fault: fault{Kind: faults.JoinHost, Member: to}},
+		{fault: fault{Kind: faults.Cut, Member: faults.Primary(vm.Name), Peer: faults.Named(vm.Recovery), Link: faults.LinkAll, For: last}},
+		{fault: fault{Kind: faults.ReplaceHome, VM: vm.Name, Member: d.second(vm), Peer: to}, after: move},
+	})
+	protected := script.Trigger{Kind: script.TriggerWhen, At: from, VM: vm.Name, Nth: 1, Stage: script.StageProtected}
+	protected.Delay = d.magnitude(time.Millisecond, 2*time.Second)
+	d.place(protected, one(d.lossOf(vm)))
 }
 
 // comeBack is what follows when both places are there again. Mostly the VM returns, sometimes in spite of trouble, or

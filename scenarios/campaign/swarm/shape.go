@@ -38,8 +38,8 @@ func (d *drawer) pool() {
 	case distant:
 		d.rough = true // the memory of an ft VM stays where its homes are
 		hosts, witness = []int{3, 3, 4}[d.Int(0, 2)], d.Chance(1, 4)
-		if d.Chance(1, 4) {
-			spares = 1
+		if d.Chance(1, 2) {
+			spares = d.Int(1, 2)
 		}
 	case sharing:
 		if d.Chance(1, 3) {
