@@ -42,8 +42,8 @@ func changeWires(w *World, a, b model.NodeID, change func(*Wire)) {
 	}
 }
 
-// runUntil returns how much simulated time passes until something holds.
-func runUntil(t *testing.T, w *World, holds func() bool) time.Duration {
+// timeUntil returns how much simulated time passes until something holds.
+func timeUntil(t *testing.T, w *World, holds func() bool) time.Duration {
 	t.Helper()
 	began := w.now
 	for !holds() {
@@ -60,17 +60,30 @@ func TestRemoteHostDelaysNoDecision(t *testing.T) {
 		w := newRemoteWorld(t, seed, model.LevelFT)
 		require.NotEqual(t, remoteHost, w.nodes[firstHome].node.Leader())
 
-		w.Migrate(1)
-		moved := runUntil(t, w, func() bool { return w.nodes[secondHome].node.Runs(1) })
-		require.Less(t, moved, remoteDelay, "the order is given at the remote host")
-		runUntil(t, w, func() bool { return w.Redundant(1) })
+		w.order(firstHome, model.Order{Kind: model.OrderMigrate, VM: 1})
+		moved := timeUntil(t, w, func() bool { return w.nodes[secondHome].node.Runs(1) })
+		require.Less(t, moved, remoteDelay)
+		timeUntil(t, w, func() bool { return w.Redundant(1) })
 
 		w.PowerOff(secondHome, 0)
-		took := runUntil(t, w, func() bool { return w.nodes[firstHome].node.Runs(1) })
+		took := timeUntil(t, w, func() bool { return w.nodes[firstHome].node.Runs(1) })
 		t.Logf("seed %d: move %v, failover %v", seed, moved, took)
 		require.Less(t, took, w.opt.Timing.Engine.SuspectAfter+7*remoteDelay)
 		require.Equal(t, firstHome, w.nodes[firstHome].node.Leader())
 	}
+}
+
+// trueAge is the age of the oldest completed write that VM 1's recovery copy lacks. One that changed nothing does not count.
+func trueAge(w *World) time.Duration {
+	t := &w.monitor.points[1]
+	for _, c := range t.log {
+		for i, sector := range c.sectors {
+			if t.at[sector] != c.data[i] {
+				return w.now.Sub(c.at)
+			}
+		}
+	}
+	return 0
 }
 
 // An exact age is what operators are told they would lose, so it must never be less than the truth.
@@ -85,7 +98,7 @@ func TestExactAgeIsAnUpperBound(t *testing.T) {
 						continue
 					}
 					if p, ok := m.node.RecoveryPoint(1); ok && p.Exact {
-						truth, _ := w.RecoveryAge(1)
+						truth := trueAge(w)
 						// A node's time is that of its last step, and it steps at least with every heartbeat.
 						require.GreaterOrEqual(t, p.Age+w.opt.Timing.Engine.Heartbeat, truth, "%s at %v", m.name, w.now)
 						exact = true
@@ -124,11 +137,11 @@ func TestResyncOutlastsAChangeOfTheRecoveryCopy(t *testing.T) {
 	w.Run(w.now.Add(6 * time.Second))
 	before := resyncs()
 	changeWires(w, firstHome, secondHome, func(wire *Wire) { wire.Cut, wire.Delay = false, remoteDelay })
-	runUntil(t, w, func() bool { return resyncs() > before })
+	timeUntil(t, w, func() bool { return resyncs() > before })
 
 	w.order(firstHome, model.Order{Kind: model.OrderAddRecovery, VM: 1, Node: remoteHost, Target: time.Minute, Within: time.Second})
-	runUntil(t, w, func() bool { return w.Config(1).TargetMS == 60_000 })
+	timeUntil(t, w, func() bool { return w.Config(1).TargetMS == 60_000 })
 	require.True(t, w.Config(1).Exposed(), "the resync is still under way")
-	runUntil(t, w, func() bool { return !w.Config(1).Exposed() })
+	timeUntil(t, w, func() bool { return !w.Config(1).Exposed() })
 	require.Equal(t, before+1, resyncs())
 }

@@ -64,6 +64,8 @@
 // A source that begins takes intent and record together: every extent that the copy may lack. It begins with a
 // promotion, a boot, or a new life of the daemon.
 //
+// A new home has no record. Its resync writes every extent, which puts them all there, so D3 holds before it can become the truth.
+//
 // Both speak of one history. After an operator's override the copy may have points of another one, which was discarded. The
 // generation that is durable with the newest point tells its era; a source of another era replaces the copy as a whole.
 package dr

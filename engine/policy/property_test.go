@@ -73,7 +73,7 @@ func failOver(p *Placed) {
 }
 
 // What Place returns breaks nothing, and what it refuses could not be had: compared with trying every pair of homes and
-// asking what Broken says of the result.
+// asking what Broken says of the result. Hosts that are far apart count only if they were named.
 func TestPlacementIsSoundAndComplete(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		v := drawView(t, true)
@@ -87,6 +87,7 @@ func TestPlacementIsSoundAndComplete(t *testing.T) {
 		if rapid.Bool().Draw(t, "decided") {
 			q.Primary = vm.Primary
 		}
+		q.Named = rapid.Bool().Draw(t, "named")
 		_, _, err := v.Place(q)
 		possible := false
 		for p := model.NodeID(1); p <= drawnHosts; p++ {
@@ -98,7 +99,7 @@ func TestPlacementIsSoundAndComplete(t *testing.T) {
 				w.VMs = append(append([]Placed(nil), v.VMs...), Placed{VM: q.VM, Level: q.Level, Homes: model.Nodes(p, s), Primary: p, Whole: true})
 				lawful := len(w.Broken()) == 0
 				require.Equal(t, lawful, v.Admit(q.VM, q.Level, p, s) == nil)
-				possible = possible || lawful
+				possible = possible || lawful && (q.Named || v.distant(q.VM, s, p) == "")
 			}
 		}
 		require.Equal(t, possible, err == nil, "%v", err)

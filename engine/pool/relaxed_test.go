@@ -174,14 +174,13 @@ func TestRemoteHostIsNotChosen(t *testing.T) {
 
 // TestStoredFormat8 opens a command and a snapshot as they were first written.
 func TestStoredFormat8(t *testing.T) {
-	const command, snapshot = "COMMANDHEX", "SNAPSHOTHEX"
+	const command, snapshot = "081401090300040000000008f403000000", "087e00090101090228030528000503000107160103030000000001010008000201010107f4031204"
 	p := newRelaxedPool(t)
 	p.rehome(4)
 	p.must(addOn(3))
 	p.must(failOverTo3)
 	p.rehome(5)
 	cmd := Command{Kind: KindAddRecovery, VM: 1, Expect: 9, By: 3, Node: 4, TargetMS: 500, Relaxed: true}
-	t.Log("HEX", hex.EncodeToString(cmd.Encode()), hex.EncodeToString(p.Snapshot()))
 
 	data, err := hex.DecodeString(command)
 	require.NoError(t, err)
