@@ -73,17 +73,24 @@ func TestRemoteHostDelaysNoDecision(t *testing.T) {
 	}
 }
 
-// trueAge is the age of the oldest completed write that VM 1's recovery copy lacks. One that changed nothing does not count.
-func trueAge(w *World) time.Duration {
+// trueAge is the age of the oldest completed write that VM 1's recovery copy lacks. Writes that a promotion took back do not count.
+func trueAge(w *World) (age time.Duration) {
 	t := &w.monitor.points[1]
+	differs := map[uint64]bool{}
 	for _, c := range t.log {
+		if len(differs) == 0 {
+			age = w.now.Sub(c.at)
+		}
 		for i, sector := range c.sectors {
-			if t.at[sector] != c.data[i] {
-				return w.now.Sub(c.at)
+			if differs[sector] = true; t.at[sector] == c.data[i] {
+				delete(differs, sector)
 			}
 		}
+		if len(differs) == 0 {
+			age = 0
+		}
 	}
-	return 0
+	return age
 }
 
 // An exact age is what operators are told they would lose, so it must never be less than the truth.

@@ -43,7 +43,8 @@ type Node interface {
 	// Retired reports whether the log took a part out of service, OutOfService whether it did, or will as soon as it has agreed.
 	Retired(pool.Part) bool
 	OutOfService(pool.Part) bool
-	// SecondHome returns which of the hosts among should get the VM's second copy, or why none can.
+	// SecondHome returns which of the hosts among should get the VM's second copy, or why none can. among includes this host,
+	// unless an operator or a policy has named the new home.
 	SecondHome(vm model.VMID, among model.NodeSet) (model.NodeID, error)
 
 	// Propose asks the log for a command, if it can decide now.

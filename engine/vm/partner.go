@@ -116,7 +116,7 @@ func (p *partner) successor(able model.NodeSet) (model.NodeID, error) {
 		p.lookAgain(p.askAt)
 		return model.NoNode, nil
 	}
-	to, err := p.node.SecondHome(p.id, able&^p.excluded.Without(p.instead))
+	to, err := p.node.SecondHome(p.id, able&^p.excluded.Without(p.instead).Without(p.Self))
 	if err != nil && able&p.node.Members().Staying()&^p.cfg.Hosts() == 0 {
 		return model.NoNode, nil // reconcile runs again when somebody is heard
 	}
