@@ -134,7 +134,7 @@ const (
 
 // parseXML decodes a description, which may be in UTF-16.
 func parseXML(name string, content []byte, into any) error {
-	if bytes.Count(content, []byte("<"))+bytes.Count(content, []byte(`="`))+bytes.Count(content, []byte("='")) > maxXMLItems {
+	if bytes.Count(content, []byte("<"))+bytes.Count(content, []byte("=")) > maxXMLItems {
 		return fmt.Errorf("%.80q has more than %d tags and attributes. Export the VM without its snapshots", name, maxXMLItems)
 	}
 	decoder := xml.NewDecoder(textfile.NewReader(bytes.NewReader(content)))

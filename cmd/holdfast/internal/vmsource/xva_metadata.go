@@ -159,9 +159,10 @@ func describeMachine(vm *VM, record, metrics *rpcValue) {
 	}
 }
 
-// describeVBDs adds the disks. Each keeps its position, which the guest may have in its fstab, except that the first becomes xvda to boot.
+// describeVBDs adds the disks. They keep their positions, which the guest may have in its fstab. Those of an HVM guest are shifted
+// if necessary, because it boots from xvda.
 func describeVBDs(vm *VM, all xapiObjects, vbds []*rpcValue) (vdis []string, err error) {
-	position := -1
+	position, shift := -1, int64(0)
 	for _, vbd := range vbds {
 		if !strings.EqualFold(vbd.text("type"), "Disk") || vbd.is("empty") {
 			continue
@@ -174,10 +175,10 @@ func describeVBDs(vm *VM, all xapiObjects, vbds []*rpcValue) (vdis []string, err
 		case slices.Contains(vdis, id):
 			return nil, errors.New("the VM has the same disk attached twice")
 		}
-		position++
-		if wanted := vbd.number("userdevice"); wanted < maxXAPIDevices && (position > 0 || vm.Type != xlcfg.TypeHVM) {
-			position = max(position, int(wanted))
+		if position < 0 && vm.Type == xlcfg.TypeHVM {
+			shift = vbd.number("userdevice")
 		}
+		position = max(position+1, int(min(vbd.number("userdevice")-shift, maxXAPIDevices)))
 		vdis, vm.Disks = append(vdis, id), append(vm.Disks, Disk{diskName(position), vdi.number("virtual_size")})
 	}
 	return vdis, nil

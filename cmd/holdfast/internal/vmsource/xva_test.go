@@ -93,6 +93,16 @@ func TestXVADescriptions(t *testing.T) {
 	require.Equal(t, []string{"The VM's snapshots are not imported."}, withSnapshot.Warnings)
 }
 
+func TestXVADiskNames(t *testing.T) {
+	const userdevice = "userdevice</name><value>"
+	for policy, want := range map[string][]Disk{"BIOS order": {{"xvda", 512}, {"xvdab", 512}}, "": {{"xvdb", 512}, {"xvdac", 512}}} {
+		metadata := replace(exporttest.Metadata([]int{512, 512}, []string{"HVM_boot_policy", policy}), userdevice+"0", userdevice+"1", userdevice+"1", userdevice+"28")
+		s, err := Open(t.Context(), []string{Stdin}, "", bytes.NewReader(exporttest.Tar(t, metadata)))
+		require.NoError(t, err)
+		require.Equal(t, want, s.Disks)
+	}
+}
+
 func TestXVARefusals(t *testing.T) {
 	good := exporttest.XVA(exporttest.Disk("xx"))
 	metadata, first, last := good[:1], good[1:3], good[3:]
