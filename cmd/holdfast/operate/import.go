@@ -9,7 +9,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -207,32 +206,23 @@ func (f *importFlags) applyMACs(vm *vmsource.VM) (err error) {
 
 // showReading shows how much of a source was read, until the returned function is called.
 func (o *ordering) showReading(source *vmsource.Source) (stop func()) {
-	interval, format := 10*time.Second, "%s\n"
-	if o.Watched {
-		interval, format = time.Second/2, "\r\x1b[K%s"
-	}
-	var showing sync.WaitGroup
-	stopped := make(chan struct{})
-	showing.Go(func() {
-		for start, wait := time.Now(), min(interval, 2*time.Second); ; wait = interval {
+	meter, stopped := o.meter(), make(chan struct{})
+	go func() {
+		for {
 			select {
 			case <-stopped:
 				return
-			case <-time.After(wait):
+			case <-time.After(time.Second / 4):
 			}
-			read, total := source.Progress()
-			line := fmt.Sprintf("%s: read %s", source.Name, size(uint64(read)))
-			if total > 0 {
-				line += fmt.Sprintf(" of %s  %d %%", size(uint64(total)), read*100/total)
+			if read, total := source.Progress(); total > 0 {
+				meter.show("%s: read %s of %s  %d %%", source.Name, size(uint64(read)), size(uint64(total)), read*100/total)
+			} else {
+				meter.show("%s: read %s", source.Name, size(uint64(read)))
 			}
-			fmt.Fprintf(o.Err, format, fmt.Sprintf("%s  %s/s", line, size(uint64(float64(read)/time.Since(start).Seconds()))))
 		}
-	})
+	}()
 	return func() {
 		close(stopped)
-		showing.Wait()
-		if o.Watched {
-			fmt.Fprintf(o.Err, format, "")
-		}
+		meter.end()
 	}
 }
