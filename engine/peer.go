@@ -281,7 +281,8 @@ func (n *Node) remember(p *peer, m *model.Message) {
 func (p *peer) best() model.Link {
 	heard, latest, up := model.LinkManagement, model.Time(-1), model.Link(model.NumLinks)
 	for l := range p.links {
-		if p.present&(1<<l) == 0 {
+		// A link that has never brought a heartbeat, while another one has, is only presumed to be up. A host at another site has no A-links.
+		if w := &p.links[l]; p.present&(1<<l) == 0 || w.pace == 0 && p.behind(w) {
 			continue
 		}
 		if w := &p.links[l]; w.up && !w.garbled && !w.bad && !p.behind(w) {
