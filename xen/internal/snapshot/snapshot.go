@@ -82,6 +82,18 @@ func (s *Snapshot) Preserve(at, n int64) {
 	}
 }
 
+// Needs reports whether Preserve would have to save any of a range.
+func (s *Snapshot) Needs(at, n int64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for chunk := at / Chunk; s.err == nil && chunk*Chunk < min(at+n, s.cfg.Size); chunk++ {
+		if !s.saved.has(chunk) && !s.released.has(chunk) {
+			return true
+		}
+	}
+	return false
+}
+
 // save returns when a chunk is in the spill file, is not needed, or the snapshot has failed.
 func (s *Snapshot) save(chunk int64) {
 	s.mu.Lock()

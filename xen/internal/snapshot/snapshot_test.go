@@ -123,6 +123,8 @@ func TestZerosAndReleasedChunksTakeNoSpace(t *testing.T) {
 	disk.write(s, 7*Chunk, 4*Chunk, 1)
 	require.EqualValues(t, 2*Chunk, s.Spilled())
 	s.Release(1, size-1)
+	require.True(t, s.Needs(0, size))
+	require.False(t, s.Needs(Chunk, size))
 	disk.write(s, 0, size, 2)
 	require.EqualValues(t, Chunk, s.Spilled(), "only the first chunk is still needed")
 	_, err := s.ReadAt(make([]byte, 1), size-1)

@@ -129,7 +129,7 @@ func (v *Volume) imageDelay() time.Duration { return v.node.Settings().Mirror.IO
 
 // preserving returns an operation that saves the old data of a range for the image, if there is one, before it writes.
 func (v *Volume) preserving(at, n int64, write func(*disk.Copy) error) func(*disk.Copy) error {
-	if !v.HasImage() {
+	if v.image == nil || !v.image.view.Needs(at, n) {
 		return write
 	}
 	view := v.image.view
