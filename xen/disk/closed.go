@@ -35,6 +35,9 @@ func OpenClosed(p Place) (*Closed, error) {
 	if err != nil {
 		return nil, err
 	}
+	if head.Size != layout.Size(p.Parts) {
+		return nil, errGrowing
+	}
 	if state.Lost {
 		return nil, errors.New("the copy has lost data that it had stored")
 	}
@@ -52,9 +55,6 @@ func OpenClosed(p Place) (*Closed, error) {
 		return nil, errors.Join(err, table.Close())
 	}
 	c.data, c.sums = join(p.Parts, disks), sums.New(table)
-	if size := layout.Size(p.Parts); size != head.Size {
-		return nil, errors.Join(errors.New("the disks have grown since the VM last ran: start it once"), c.Close())
-	}
 	return c, nil
 }
 

@@ -33,6 +33,9 @@ const (
 	stageReserve = 128 << 20
 )
 
+// errGrowing is returned for a closed copy whose disks were made larger. That is complete only when it has been opened.
+var errGrowing = errors.New("the disks have grown since the VM last ran: start it once")
+
 // Stage is a backup on its way to a copy. It belongs to one goroutine.
 type Stage struct {
 	file     *os.File
@@ -42,8 +45,12 @@ type Stage struct {
 
 // NewStage creates a stage that reads as zeros. id must be new, and usable in a file name.
 func NewStage(p Place, id string) (*Stage, error) {
-	if err := p.mounted(); err != nil {
+	head, _, err := p.readMarks()
+	if err != nil {
 		return nil, err
+	}
+	if head.Size != layout.Size(p.Parts) { // completing that may zero the added part
+		return nil, errGrowing
 	}
 	f, err := os.OpenFile(p.stagePath(id), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
