@@ -2,6 +2,7 @@ package operate
 
 import (
 	"errors"
+	"maps"
 	"os"
 	"path/filepath"
 	"sync/atomic"
@@ -83,6 +84,23 @@ func testDamagedBackupChangesNothing(t *testing.T) {
 	g.hasNoTraceOfARestore()
 	succeeds(t, g.A, "start", "db")
 	g.serves(g.A, afterBackup)
+}
+
+// TestBackupOfSmallerDisks: the VM has grown since its backup.
+func TestBackupOfSmallerDisks(t *testing.T) { daemontest.Virtual(t, testBackupOfSmallerDisks) }
+
+func testBackupOfSmallerDisks(t *testing.T) {
+	g, backup := backedUpGuest(t, daemontest.Start(t), "ha")
+	require.NoError(t, os.Truncate(g.image, 2*diskBlocks*blockBytes))
+	succeeds(t, g.A, "grow", "db")
+	require.Contains(t, isRefused(t, g.A, "restore", "db", backup, "--confirm", "db"), "start it once")
+	succeeds(t, g.A, "start", "db")
+	g.writes(g.A, "C", 2*diskBlocks)
+	succeeds(t, g.A, "stop", "db")
+	require.Contains(t, succeeds(t, g.A, "restore", "db", backup, "--confirm", "db"), "the rest of it is zeroed")
+	for _, host := range []*daemontest.Member{g.A, g.B} {
+		require.Equal(t, blocks{"B": 128, "A": 128, "\x00": 2*diskBlocks - 256}, g.holds(g.copyOn(host)))
+	}
 }
 
 // halfWritable opens devices of which one takes no writes behind its first MiB while broken is set.
@@ -172,4 +190,26 @@ func TestBackupIsRestoredHalfway(t *testing.T) {
 			g.hasNoTraceOfARestore()
 		})
 	}
+}
+
+func TestBackupReachesTheRecoveryCopy(t *testing.T) {
+	daemontest.Virtual(t, testBackupReachesTheRecoveryCopy)
+}
+
+func testBackupReachesTheRecoveryCopy(t *testing.T) {
+	g, backup := backedUpGuest(t, daemontest.Start(t), "ha")
+	remote := g.Join("c")
+	awaitRemote := func(want blocks) {
+		require.Eventually(t, func() bool {
+			data, _ := os.ReadFile(g.copyOn(remote)) // it does not exist at first
+			return maps.Equal(want, countBlocks(data))
+		}, time.Minute, 200*time.Millisecond)
+	}
+	succeeds(t, g.A, "start", "db")
+	succeeds(t, g.A, "recovery", "add", "db", "--on", "c", "--rpo", "10s", "--when-ready")
+	awaitRemote(afterBackup)
+	succeeds(t, g.A, "stop", "db")
+	succeeds(t, g.B, "restore", "db", backup, "--confirm", "db")
+	g.serves(g.B, inBackup)
+	awaitRemote(inBackup)
 }
