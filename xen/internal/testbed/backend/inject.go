@@ -186,6 +186,9 @@ func (p *pool) hitDisk(f *faults.Fault, m *member) error {
 	}
 	switch f.Kind {
 	case faults.DiskCorrupt:
+		if v := p.vmNamed(name); v != nil && v.points != nil {
+			v.points.corrupted = true
+		}
 		return disks.Corrupt(name)
 	case faults.DiskLyingFlush:
 		disks.Lie(name, true)
@@ -218,6 +221,9 @@ func (p *pool) HealAll() {
 	}
 	for _, v := range p.vms {
 		p.hang(v, false)
+		if p.noteAge(v); v.points != nil {
+			v.recoveryAge = v.points.longest
+		}
 	}
 	for _, m := range p.members {
 		m.heal()

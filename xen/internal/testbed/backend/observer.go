@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"holdfast/engine"
+	"holdfast/engine/dr"
 	"holdfast/engine/model"
 	enginepool "holdfast/engine/pool"
 	"holdfast/sim"
@@ -21,17 +22,31 @@ type view struct {
 	members   model.NodeSet
 	troubled  bool   // something is out of service
 	unsettled string // see scenarios.Pool.MembersUnsettled
+
+	covered  []model.VMID // the VMs with a recovery copy
+	shipping []model.VMID // those among them that run here, and whose copy follows the guest
 }
 
 // update reads the engine, and reports whether that has applied more of the log.
 func (v *view) update(n *engine.Node, votersWanted int) bool {
 	state, voters := n.Pool(), n.Voters()
-	v.leader = n.Leader()
+	v.leader, v.shipping = n.Leader(), nil
+	for _, id := range v.covered {
+		if point, ok := n.RecoveryPoint(id); ok && point.State == dr.Shipping {
+			v.shipping = append(v.shipping, id)
+		}
+	}
 	if state.Applied() == v.applied && voters == v.voters {
 		return false
 	}
 	v.applied, v.voters, v.members, v.troubled = state.Applied(), voters, state.Members().All(), state.Troubled()
 	v.unsettled = sim.MembersUnsettled(state, voters, votersWanted, func(id model.VMID) string { return nameOf(state, id) })
+	v.covered = nil
+	for _, c := range state.VMs() {
+		if c.Recovery != model.NoNode {
+			v.covered = append(v.covered, c.VM)
+		}
+	}
 	return true
 }
 

@@ -87,6 +87,8 @@ func (p *pool) task(f *faults.Fault, m *member, v *vm) error {
 		return p.add(m)
 	case faults.OrderVM:
 		p.goroutines.Go(func() { p.protect(v, false) })
+	case faults.AddRecovery, faults.RemoveRecovery, faults.TestFailOver, faults.FailOver, faults.FailBack:
+		p.orderRecovery(f, m, v)
 	case faults.ClearFaults:
 		p.clearFaults()
 	case faults.MTBF:

@@ -13,6 +13,7 @@ import (
 	"holdfast/scenarios/script"
 	"holdfast/sim"
 	"holdfast/sim/client"
+	"holdfast/xen/internal/recovery"
 	"holdfast/xen/internal/testbed/machine"
 	"holdfast/xen/internal/testbed/memnet"
 )
@@ -76,6 +77,9 @@ func (p *pool) Start(vms []sim.VM) error {
 			return err
 		}
 		p.vms = append(p.vms, &vm{VM: spec, id: model.VMID(len(p.vms) + 1), wiped: map[*member]bool{}, open: map[*member]sim.Span{}})
+		if spec.Recovery != "" || spec.Covered {
+			p.vms[len(p.vms)-1].points = &points{sealing: map[*member]recovery.Point{}}
+		}
 	}
 	p.lan.SetCopyRate(p.script.Bandwidth)
 	p.lan.StartClients()
@@ -105,7 +109,9 @@ func (p *pool) Run(until model.Time) {
 func (p *pool) Begin(onStage func(model.VMID, sim.Stage, model.NodeID)) {
 	p.onStage = onStage
 	for _, v := range p.vms {
-		v.checkpoints = checkpoints{}
+		if v.checkpoints = (checkpoints{}); v.points != nil {
+			v.points.longest = 0
+		}
 	}
 }
 
@@ -163,7 +169,8 @@ func (p *pool) serving(id model.VMID) model.NodeID {
 func (p *pool) Redundant(id model.VMID) bool {
 	c := p.Config(id)
 	whole := !c.Exposed() && c.InSync == c.Homes && !c.DiskOnly || c.Level == model.LevelNone
-	return whole && !c.Off && p.serving(id) != model.NoNode
+	whole = whole || !c.Former.Empty() // it runs on its recovery copy, and its former primary has one in turn
+	return whole && p.recoverable(p.vms[id-1]) && !c.Off && p.serving(id) != model.NoNode
 }
 
 // MembersUnsettled implements scenarios.Pool.

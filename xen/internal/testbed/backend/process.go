@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"holdfast/engine"
+	"holdfast/engine/dr"
 	"holdfast/engine/model"
 	"holdfast/faults"
 	"holdfast/scenarios"
@@ -68,6 +69,8 @@ func (p *process) config() daemon.Config {
 	e.Mirror.IOTimeout, e.Mirror.Resend, e.Mirror.Compare = timing.IOTimeout, min(50*time.Millisecond, timing.IOTimeout/4), timing.Compare
 	e.Lease = timing.Lease
 	e.Mirror.Linger = 100 * time.Millisecond
+	// Scripts count on when the simulator's journal of 128 entries overflows. A guest here splits each write in two.
+	e.Recovery, cfg.RecoveryTestTime = dr.Config{Journal: 2 * 128, Window: 2 * 64, CopyDepth: 4}, recoveryTestTime
 	if m.old {
 		e.Protocol = model.NewestProtocol() - 1
 	}
@@ -157,6 +160,11 @@ func (p *process) onEffect(e *model.Effect) {
 				m.restart(faults.DefaultDaemonRestart)
 			}
 		})
+	}
+	if concernsPoints(e) && p.schedule() && !m.isClone {
+		if v, effect := m.pool.vmNamed(m.pool.observer.name(e.VM)), *e; v != nil && v.points != nil {
+			m.pool.await(p.ctx, func() { m.pool.observe(v, m, &effect) })
+		}
 	}
 	if p.schedule() && e.Kind == model.EffectNotify && !m.isClone {
 		m.pool.observer.notice(m.id, e.Notice)

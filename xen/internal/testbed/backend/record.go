@@ -43,6 +43,9 @@ func (p *pool) recordOf(v *vm) scenarios.VMRecord {
 		Changes: p.observer.allChanges(v.Name), Spans: v.spans, Boots: p.lan.Counts(v.Name).Boots,
 		Serving: p.serving(v.id), Redundant: p.Redundant(v.id), MemoryLosses: v.losses,
 	}
+	if v.points != nil {
+		r.Cuts, r.RecoveryAge = v.points.cuts, v.recoveryAge
+	}
 	for i := range r.Changes {
 		r.Changes[i].Config = p.scriptConfig(v.id, r.Changes[i].Config)
 	}
@@ -119,6 +122,7 @@ func (p *pool) scriptVM(id model.VMID) model.VMID {
 func (p *pool) scriptConfig(id model.VMID, c enginepool.Config) enginepool.Config {
 	c.VM, c.Primary, c.Secondary, c.By = id, p.scriptMember(c.Primary), p.scriptMember(c.Secondary), p.scriptMember(c.By)
 	c.Homes, c.InSync = p.scriptMembers(c.Homes), p.scriptMembers(c.InSync)
+	c.Recovery, c.Former = p.scriptMember(c.Recovery), p.scriptMembers(c.Former)
 	return c
 }
 

@@ -187,4 +187,5 @@ func (p *pool) protect(v *vm, setup bool) {
 	if setup && answer.GetState() != v1.DoResponse_DONE {
 		p.violate(scenarios.RuleSetup, "%s was not protected: %s", v.Name, answer.GetText())
 	}
+	p.cover(v)
 }

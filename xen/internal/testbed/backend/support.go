@@ -12,7 +12,6 @@ import (
 
 // The reasons why a script cannot run. The developers' guide counts the library's scripts by them.
 var (
-	errRecoveryCopy = errors.New("the daemon has no recovery copies")
 	errHostShutdown = errors.New("the daemon has no notice of a host's shutdown; its service unit orders maintenance instead")
 	errHungGuest    = errors.New("the daemon does not detect a hung guest")
 	errStage        = errors.New("the daemon has no such stage")
@@ -21,17 +20,13 @@ var (
 
 // unsupportedFaults has every kind that Inject does not do.
 var unsupportedFaults = map[faults.Kind]error{
-	faults.FailOver: errRecoveryCopy, faults.FailBack: errRecoveryCopy, faults.TestFailOver: errRecoveryCopy,
-	faults.AddRecovery: errRecoveryCopy, faults.RemoveRecovery: errRecoveryCopy,
 	faults.ShutDown: errHostShutdown, faults.WriteDocument: errDocument,
 }
 
 // Supports returns the first thing in a script that cannot be done with daemons, and why.
 func (Daemons) Supports(s *script.Script) error {
-	for i := range s.VMs {
-		if v := &s.VMs[i]; supportsVM(v) != nil {
-			return fmt.Errorf("line %d: vm %s: %w", v.Note.Line, v.Name, supportsVM(v))
-		}
+	if err := unsupportedScripts[s.Name]; err != nil {
+		return fmt.Errorf("scenario %s: %w", s.Name, err)
 	}
 	for i := range s.Actions {
 		a := &s.Actions[i]
@@ -47,14 +42,6 @@ func (Daemons) Supports(s *script.Script) error {
 		if a.Trigger.Kind == script.TriggerWhen && !slices.Contains(api.Stages(), api.Stage(a.Trigger.Stage.String())) {
 			return fmt.Errorf("line %d: stage %s: %w", a.Note.Line, a.Trigger.Stage, errStage)
 		}
-	}
-	return nil
-}
-
-func supportsVM(v *script.VM) error {
-	switch {
-	case v.Recovery != "":
-		return errRecoveryCopy
 	}
 	return nil
 }

@@ -19,6 +19,11 @@ type vm struct {
 	perished bool             // from every host that had to have it
 	losses   []sim.MemoryLoss
 
+	points           *points       // nil: it never has a recovery copy
+	recoveryAnswered chan struct{} // closed when the newest order to add or remove the copy has its answer; may be nil
+	recoveryRemoved  bool
+	recoveryAge      time.Duration // the highest, until the faults ended
+
 	open        map[*member]sim.Span
 	spans       []sim.Span
 	checkpoints checkpoints
@@ -53,6 +58,13 @@ func (p *pool) reached(v *vm, stage api.Stage, m *member) {
 		if d := p.Now().Sub(c.began); c.began != 0 {
 			*c = checkpoints{count: c.count + 1, sum: c.sum + d, longest: max(c.longest, d)}
 		}
+	}
+	switch {
+	case v.points == nil:
+	case stage == api.StagePointApplied:
+		p.applied(v, m)
+	case stage == api.StagePromoted && p.Config(v.id).Primary == m.id: // only now the copy has all of the checkpoint
+		p.launched(v, m)
 	}
 	if p.onStage != nil && stages[stage] != 0 {
 		p.onStage(v.id, stages[stage], m.id)

@@ -24,6 +24,7 @@ type domain struct {
 	disk   frontend
 	nic    nic
 
+	isolated   bool // it has no NIC, as in a recovery test: it is not the VM, and crashes if it finds anything wrong
 	loaded     bool // it is a twin that has been given a checkpoint
 	started    bool
 	bootDue    bool // its boot time is over
@@ -112,7 +113,9 @@ func (d *domain) advance() {
 	if d.bootDue {
 		d.bootDue = false
 		d.vm.lives++
-		d.vm.counts.Boots++
+		if !d.isolated {
+			d.vm.counts.Boots++
+		}
 		d.step(func() { d.guest.Boot(d.vm.lives, &d.out) })
 	}
 	if d.responds() {
@@ -150,6 +153,10 @@ func (d *domain) check() {
 }
 
 func (d *domain) report(rule, text string) {
+	if d.isolated {
+		d.end(hypervisor.Crashed)
+		return
+	}
 	d.m.lan.report(Violation{VM: d.vm.spec.Name, Rule: rule, Text: fmt.Sprintf("%s on %s: %s", d.vm.spec.Name, d.m.name, text)})
 }
 
@@ -159,14 +166,18 @@ func (d *domain) takeOutput() {
 		d.transmit(&d.out.Packets[i])
 	}
 	for i := range d.out.Requests {
-		d.disk.queue = append(d.disk.queue, newRequest(&d.out.Requests[i]))
+		r := newRequest(&d.out.Requests[i])
+		if spec := &d.vm.spec; spec.Recovery != "" || spec.Covered {
+			r.scramble()
+		}
+		d.disk.queue = append(d.disk.queue, r)
 	}
 	d.out.Reset()
 }
 
 // deliver gives the guest a packet.
 func (d *domain) deliver(p *guest.Packet) {
-	if d.live() && len(d.inbox) < inboxSize {
+	if d.live() && !d.isolated && len(d.inbox) < inboxSize {
 		d.inbox = append(d.inbox, *p)
 		d.advance()
 	}

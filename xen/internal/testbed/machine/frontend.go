@@ -1,17 +1,22 @@
 package machine
 
 import (
+	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"math"
+	"math/rand/v2"
 	"net"
+	"slices"
 	"syscall"
 	"time"
 
 	"holdfast/engine/model"
 	"holdfast/sim/disk"
 	"holdfast/sim/guest"
+	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/nbd/nbdtest"
 	"holdfast/xen/hypervisor"
 )
@@ -21,6 +26,8 @@ const (
 	// Each sector of the simulated machine takes one block of the real disk, padded with zeros, because real guests write whole blocks.
 	sectorSize  = 4096
 	diskSectors = 256
+	// BlockSize is the unit in which guests write.
+	BlockSize = sectorSize
 
 	// requestTime is how long a request takes from the guest to the daemon; retryTime is the pause after a failure.
 	requestTime = 50 * time.Microsecond
@@ -35,6 +42,7 @@ type frontend struct {
 	device *blockDevice // nil: it has none yet
 	queue  []*request
 	busy   bool       // a request is under way
+	sent   *request   // the newest one that was begun
 	done   []*request // that the guest has not seen yet
 	conn   net.Conn
 }
@@ -58,6 +66,16 @@ func newRequest(from *guest.DiskRequest) *request {
 		putWords(r.data[i*sectorSize:], from.Data[i][:])
 	}
 	return r
+}
+
+// scramble replaces the padding of each block that is not blank with noise that follows from its data. A recovery stream is compressed,
+// and scripts that slow its link down count on the size of a write.
+func (r *request) scramble() {
+	for block := range slices.Chunk(r.data, sectorSize) {
+		if data := binary.Size(disk.Sector{}); !device.IsBlank(block) {
+			_, _ = rand.NewChaCha8(sha256.Sum256(block[:data])).Read(block[data:]) // it never fails
+		}
+	}
 }
 
 func (d *domain) scanRequest() *request {
@@ -117,6 +135,21 @@ func (d *domain) serveDisk() {
 	}
 }
 
+// BeingWritten returns the data that a VM's guest on this host is writing to a range of its disk, or nil.
+func (m *Machine) BeingWritten(name string, at int64, size int) []byte {
+	m.lan.mu.Lock()
+	defer m.lan.mu.Unlock()
+	d := m.domain(name)
+	if d == nil || d.disk.sent == nil || d.disk.sent.io.Op != model.OpWrite {
+		return nil
+	}
+	r := d.disk.sent
+	if at -= int64(r.io.Sector) * sectorSize; at < 0 || int(at)+size > len(r.data) {
+		return nil
+	}
+	return r.data[at:][:size]
+}
+
 // await waits until a condition holds, and reports false if the guest ends first. The mutex is held.
 func (d *domain) await(holds func() bool) bool {
 	for d.ending == hypervisor.Alive {
@@ -137,7 +170,7 @@ func (d *domain) nextRequest() *request {
 		return nil
 	}
 	r := f.queue[0]
-	f.queue, f.busy = f.queue[1:], true
+	f.queue, f.busy, f.sent = f.queue[1:], true, r
 	return r
 }
 

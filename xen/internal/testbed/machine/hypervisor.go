@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"strings"
 	"time"
 
 	"holdfast/engine/model"
@@ -41,6 +42,7 @@ func (h host) Create(ctx context.Context, definition hypervisor.Definition, reme
 			return err
 		}
 		d.remembered, d.disk.device = &remember, m.devices[definition.Name]
+		d.isolated = strings.Contains(definition.Config, "vif = [  ]")
 		if m.halfCreates > 0 {
 			m.halfCreates--
 			return errToolstack

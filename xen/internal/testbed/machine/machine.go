@@ -153,7 +153,7 @@ func (m *Machine) Guest(name string) GuestState {
 	m.lan.mu.Lock()
 	defer m.lan.mu.Unlock()
 	d := m.domain(name)
-	if d == nil {
+	if d == nil || d.isolated {
 		return GuestState{}
 	}
 	return GuestState{Exists: true, Running: d.live(), Serving: d.live() && m.alive() && d.guest.Serving() && !d.guest.CPU().Hung}

@@ -42,6 +42,9 @@ func (n *nic) insertPlug() {
 
 // transmit takes a packet from the guest.
 func (d *domain) transmit(p *guest.Packet) {
+	if d.isolated {
+		return
+	}
 	n := &d.nic
 	if n.spoke = true; n.waiter != nil {
 		go n.waiter()

@@ -111,6 +111,19 @@ func (s *Storage) Has(vm string) bool {
 	return err == nil
 }
 
+// Content returns what the member's copy of a VM's disk holds, whether it is durable or not.
+func (s *Storage) Content(vm string) ([]byte, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f, err := s.dataOf(vm)
+	if err != nil {
+		return nil, err
+	}
+	data := make([]byte, f.info.Size())
+	_, err = f.cache.ReadAt(data, 0)
+	return data, err
+}
+
 // Corrupt silently flips a bit in the first sector of a copy, which every guest reads when it boots, in the last one, and in a few others.
 func (s *Storage) Corrupt(vm string) error {
 	s.mu.Lock()
