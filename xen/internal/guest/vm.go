@@ -171,6 +171,7 @@ func (v *VM) dropStandby() {
 
 // close follows the end of the loop, and with it of the contexts of all domains.
 func (v *VM) close() {
+	v.stopTest()
 	v.worker.Wait()
 	v.monitor.Wait()
 	v.port.Wait()

@@ -107,6 +107,9 @@ func (v *Volume) Poll() {
 	}
 	v.tidiedAt = time.Now()
 	v.pollShipping()
+	if v.env.Config().Recovery != v.node.Self() {
+		v.recovery.inbox.clear()
+	}
 	v.sweepStages()
 	v.payloads.tidy(v.node.Oldest(v.env.ID), v.node.Now())
 	if c := v.copy.open; c != nil {
