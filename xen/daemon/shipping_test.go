@@ -14,6 +14,7 @@ import (
 
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/hypervisor/memory"
 )
 
 // shippedVM is a guest db on a, with what its disks have to hold, and a remote host c.
@@ -138,12 +139,13 @@ func testGuestOutrunsItsRecoveryCopy(t *testing.T) {
 	order(t, v.A, addRecoveryOnC(64_000))
 	v.A.Await(recoveryIsCurrent)
 	began := time.Now()
-	for range 70 {
+	for range 64 {
 		v.write(v.A, "db", 0, 1<<20)
 	}
 	v.write(v.A, "db", 1<<20, 4096)
 	assert.Less(t, time.Since(began), 5*time.Second, "in virtual time; the link needs hours")
-	assert.LessOrEqual(t, v.A.Daemon.Shipped("db").Kept, int64(66<<20))
+	assert.LessOrEqual(t, v.A.Daemon.Shipped("db").Kept, int64(65<<20))
+	assert.Len(t, eventsOfKind(t, v.A, "overflow"), 1, "the last write is not kept")
 
 	order(t, v.A, addRecoveryOnC(0))
 	v.A.Await(recoveryIsCurrent)
@@ -164,10 +166,12 @@ func testRecoveryTestLeavesNothing(t *testing.T) {
 	begin := func() <-chan v1.DoResponse_State {
 		result := make(chan v1.DoResponse_State, 1)
 		go func() {
-			test := &v1.DoRequest{Order: &v1.DoRequest_TestRecovery{TestRecovery: &v1.AboutVM{Vm: "db"}}}
-			var state v1.DoResponse_State
-			if answer, err := daemontest.Client(v.C.Socket).Do(context.Background(), connect.NewRequest(test)); err == nil {
-				state = answer.Msg.State
+			test, state := &v1.DoRequest{Order: &v1.DoRequest_TestRecovery{TestRecovery: &v1.AboutVM{Vm: "db"}}}, v1.DoResponse_ACCEPTED
+			for state == v1.DoResponse_ACCEPTED {
+				state = v1.DoResponse_NOT_KNOWN
+				if answer, err := daemontest.Client(v.C.Socket).Do(context.Background(), connect.NewRequest(test)); err == nil {
+					state, test.OrderId = answer.Msg.State, answer.Msg.OrderId
+				}
 			}
 			result <- state
 		}()
@@ -185,6 +189,7 @@ func testRecoveryTestLeavesNothing(t *testing.T) {
 	assert.True(t, equals(t, filepath.Join(v.C.Copies("db"), "data"), v.disks["db"]), "the test guest's writes are gone")
 
 	result = begin()
+	v.C.Host.Fail(memory.Destroying, 1) // so the domain stays, as it does when the daemon is killed
 	v.C.Stop()
 	require.NotEqual(t, v1.DoResponse_DONE, <-result)
 	require.NotNil(t, v.C.Host.Guest("db"))

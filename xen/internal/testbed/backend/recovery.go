@@ -60,10 +60,11 @@ var (
 	errOldDaemon = errors.New("the script's old daemon speaks the first protocol, and the backend's speaks the previous one")
 	errSlowApply = errors.New("the script delays each write to the recovery copy, and the daemon applies a point's writes one at a time")
 	errResumes   = errors.New("the daemon boots a VM from its disk when its twin has failed to resume three times")
+	errNumbering = errors.New("the script expects a tie to go to the VM that it declares first, and daemons number VMs by their host")
 )
 
 // unsupportedScripts has those scripts, by name.
 var unsupportedScripts = map[string]error{
 	"dr-old-target": errOldDaemon, "dr-old-member-when-added": errOldDaemon,
-	"dr-target-disk-slow": errSlowApply, "found-override-in-promotion": errResumes,
+	"dr-target-disk-slow": errSlowApply, "found-override-in-promotion": errResumes, "dr-balance-spares": errNumbering,
 }
