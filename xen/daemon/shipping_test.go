@@ -167,10 +167,10 @@ func testRecoveryTestLeavesNothing(t *testing.T) {
 		result := make(chan v1.DoResponse_State, 1)
 		go func() {
 			test, state := &v1.DoRequest{Order: &v1.DoRequest_TestRecovery{TestRecovery: &v1.AboutVM{Vm: "db"}}}, v1.DoResponse_ACCEPTED
-			for state == v1.DoResponse_ACCEPTED {
+			for test.OrderId = time.Now().String(); state == v1.DoResponse_ACCEPTED; {
 				state = v1.DoResponse_NOT_KNOWN
 				if answer, err := daemontest.Client(v.C.Socket).Do(context.Background(), connect.NewRequest(test)); err == nil {
-					state, test.OrderId = answer.Msg.State, answer.Msg.OrderId
+					state = answer.Msg.State
 				}
 			}
 			result <- state
