@@ -72,7 +72,20 @@ func (d *drawer) leaveHost() []part {
 
 func (d *drawer) replaceHome() []part {
 	vm := d.anyVM()
-	return one(fault{Kind: faults.ReplaceHome, VM: vm.Name, Member: d.second(vm), Peer: d.spare()})
+	return one(d.moveCopy(vm, d.spare()))
+}
+
+// moveCopy is the order to move a VM's second copy to a host. One that can fail over may have no second home, so a host is
+// named that is likely to be it.
+func (d *drawer) moveCopy(vm *script.VM, to faults.Role) fault {
+	from := faults.Secondary(vm.Name)
+	if vm.Recovery != "" {
+		from = []faults.Role{faults.Named(vm.Second), faults.Named(vm.Home), d.anyHost()}[d.Weighted([]uint32{4, 1, 1})]
+	}
+	if from == to {
+		from = faults.Primary(vm.Name)
+	}
+	return fault{Kind: faults.ReplaceHome, VM: vm.Name, Member: from, Peer: to}
 }
 
 // lateVM returns the VM that is not there from the beginning, or nil.

@@ -120,7 +120,7 @@ func (d *drawer) rebuild(from time.Duration) {
 	d.place(at(from), []part{
 		{fault: fault{Kind: faults.JoinHost, Member: to}},
 		{fault: fault{Kind: faults.Cut, Member: faults.Primary(vm.Name), Peer: faults.Named(vm.Recovery), Link: faults.LinkAll, For: last}},
-		{fault: fault{Kind: faults.ReplaceHome, VM: vm.Name, Member: d.second(vm), Peer: to}, after: move},
+		{fault: d.moveCopy(vm, to), after: move},
 	})
 	protected := script.Trigger{Kind: script.TriggerWhen, At: from, VM: vm.Name, Nth: 1, Stage: script.StageProtected}
 	protected.Delay = d.magnitude(time.Millisecond, 2*time.Second)

@@ -41,14 +41,6 @@ func (d *drawer) home(vm *script.VM) faults.Role {
 	return []faults.Role{faults.Primary(vm.Name), faults.Secondary(vm.Name), faults.Named(vm.Home), faults.Named(vm.Second)}[d.Weighted([]uint32{4, 3, 2, 2})]
 }
 
-// second draws the second home of the VM. One that can fail over may have none, so a host is named that is likely to be it.
-func (d *drawer) second(vm *script.VM) faults.Role {
-	if vm.Recovery == "" {
-		return faults.Secondary(vm.Name)
-	}
-	return []faults.Role{faults.Named(vm.Second), faults.Named(vm.Home), d.anyHost()}[d.Weighted([]uint32{4, 1, 1})]
-}
-
 // host draws a host.
 func (d *drawer) host() faults.Role {
 	if d.Chance(1, 5) {

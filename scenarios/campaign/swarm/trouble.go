@@ -99,7 +99,7 @@ func (d *drawer) renew(from time.Duration) {
 	if vm.Shared || d.Chance(2, 3) {
 		d.place(at(from), one(fault{Kind: faults.LeaveHost, Member: old}))
 	} else {
-		d.place(at(from), one(fault{Kind: faults.ReplaceHome, VM: vm.Name, Member: d.second(vm), Peer: d.spare()}))
+		d.place(at(from), one(d.moveCopy(vm, d.spare())))
 	}
 	if d.Chance(2, 3) {
 		d.place(d.stage(from, vm, recovery), d.fault())
