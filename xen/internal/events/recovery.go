@@ -22,18 +22,21 @@ func (r *reporter) makesFirstCopy(vm model.VMID) bool {
 func (r *reporter) reportRecovery(old, c *pool.Config) {
 	n := r.node
 	vm := n.VMName(c.VM)
+	// A member may learn of several decisions at once, so c.Cause need not be the one that moved the VM.
+	moved := old.Recovery != model.NoNode && c.Recovery != model.NoNode && (old.Former.Empty() != c.Former.Empty() || c.Primary == old.Recovery)
+	back := c.Former.Empty() && c.Cause != pool.KindFailOver
 	switch {
 	case old.Gen == 0 || old.Recovery == c.Recovery:
-	case old.Recovery == model.NoNode:
-		host := n.MemberName(c.Recovery)
-		r.cfg.Log.Say(Normal, "recovery-added", vm, host, "%s is getting a recovery copy on %s.", vm, host)
 	case c.Recovery == model.NoNode:
 		host := n.MemberName(old.Recovery)
 		r.cfg.Log.Say(Normal, "recovery-removed", vm, host, "%s no longer has a recovery copy on %s.", vm, host)
+	case !moved:
+		host := n.MemberName(c.Recovery)
+		r.cfg.Log.Say(Normal, "recovery-added", vm, host, "%s is getting a recovery copy on %s.", vm, host)
 	// The host that carried out a fail-over or a fail-back has the engine's notice.
-	case c.Cause == pool.KindFailOver && c.Primary != n.Self():
+	case !back && c.Primary != n.Self():
 		r.report(&model.Notice{Kind: model.NoticeFailedOver, VM: c.VM, Node: c.Primary})
-	case c.Cause == pool.KindFailBack && old.Primary != n.Self():
+	case back && old.Primary != n.Self():
 		r.report(&model.Notice{Kind: model.NoticeFailedBack, VM: c.VM, Node: c.Primary})
 	}
 }

@@ -66,7 +66,7 @@ func (m *Manager) planRemoveRecovery(r request) (*plan, error) {
 }
 
 // testPatience is how long the outcome of a test is waited for. It includes the boot of a guest.
-const testPatience = 15 * time.Minute
+const testPatience = 5 * time.Minute
 
 // planTestRecovery plans to boot a snapshot of a VM's recovery copy.
 func (m *Manager) planTestRecovery(r request) (*plan, error) {
