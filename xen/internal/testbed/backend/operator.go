@@ -54,6 +54,10 @@ func (p *pool) order(f *faults.Fault, m, peer *member) error {
 		r.Order = &v1.DoRequest_Migrate{Migrate: &v1.Migrate{Vm: f.VM}}
 	case faults.ReplaceHome:
 		r.about, r.Order = m, &v1.DoRequest_MoveCopy{MoveCopy: &v1.MoveCopy{Vm: f.VM, From: m.name, To: peer.name}}
+		if hasCapacities(p.script) {
+			p.goroutines.Go(func() { p.giveAfterNewVMs(r) })
+			return nil
+		}
 	case faults.StopVM:
 		r.Order = &v1.DoRequest_Stop{Stop: aboutVM}
 	case faults.StartVM:

@@ -3,6 +3,7 @@ package backend
 import (
 	"errors"
 	"slices"
+	"time"
 
 	"holdfast/scenarios"
 	"holdfast/scenarios/script"
@@ -100,5 +101,14 @@ func (p *pool) protectAll() {
 		default:
 			p.goroutines.Go(func() { p.protect(v, true) })
 		}
+	}
+}
+
+// giveAfterNewVMs gives an order once no VM is being added. If both want the same memory at the same moment, the new VM gets it in the
+// simulator. Here the order of goroutines would decide.
+func (p *pool) giveAfterNewVMs(r request) {
+	sleep(p.ctx, time.Millisecond)
+	if p.waitUntil(func() bool { return !slices.ContainsFunc(p.vms, func(v *vm) bool { return v.adding.Load() }) }) {
+		p.give(r)
 	}
 }

@@ -150,6 +150,8 @@ func (p *pool) tryJoin(m *member) (*membership.Identity, error) {
 // protect is "holdfast protect" on a VM's home. It takes in a running guest if that must not see a write cache, and has
 // others booted by the pool.
 func (p *pool) protect(v *vm, setup bool) {
+	v.adding.Store(true)
+	defer v.adding.Store(false)
 	name := v.Home
 	if name == "" {
 		name = p.place(v)

@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"sync/atomic"
 	"time"
 
 	"holdfast/engine/model"
@@ -13,7 +14,8 @@ import (
 // vm is one VM of the script, with what the pool's goroutine has seen of it.
 type vm struct {
 	sim.VM
-	id model.VMID // in the script
+	id     model.VMID  // in the script
+	adding atomic.Bool // an operator is protecting it
 
 	wiped    map[*member]bool // a fault took what the host had of its memory
 	perished bool             // from every host that had to have it
