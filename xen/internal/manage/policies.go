@@ -151,6 +151,10 @@ func (m *Manager) planLevels(p *plan, after *policyfile.Policies, surveys map[mo
 	slices.SortStableFunc(changes, func(a, b levelChange) int { return int(a.level) - int(b.level) }) // what frees memory comes first
 	for _, change := range changes {
 		c := m.node.Pool().VM(change.id)
+		if c.Shared {
+			text := fmt.Sprintf("%s is on shared storage, so it cannot have the level %v of its group.", change.name, change.level)
+			return nil, refuse(model.CodeSharedStorage, text, "")
+		}
 		if c.Off {
 			p.warning += fmt.Sprintf(" %s is off, and keeps level %v until you start it and repeat the command.", change.name, c.Level)
 			continue
