@@ -88,11 +88,14 @@ func (n *Node) Described(id model.NodeID) (m link.Member, found bool) {
 	return m, found && m.Key != ""
 }
 
+func (n *Node) memberDocument(id model.NodeID) (MemberDocument, bool) {
+	return n.members.read(n, model.DocumentKey{Node: id, Number: DocumentMember})
+}
+
 // Member returns what is known of a member, from the pool's log or else from the contacts.
 func (n *Node) Member(id model.NodeID) link.Member {
-	var m link.Member
-	if n.Read(model.DocumentKey{Node: id, Number: DocumentMember}, &m) {
-		return m
+	if m, found := n.memberDocument(id); found {
+		return m.Member
 	}
 	if m, known := n.Leavers()[id]; known && n.LeftVoters().Has(id) {
 		return m
@@ -102,8 +105,7 @@ func (n *Node) Member(id model.NodeID) link.Member {
 
 // Release returns what a host runs guests with, as the pool's log has it.
 func (n *Node) Release(id model.NodeID) hypervisor.Release {
-	var m MemberDocument
-	n.Read(model.DocumentKey{Node: id, Number: DocumentMember}, &m)
+	m, _ := n.memberDocument(id)
 	return m.Release
 }
 

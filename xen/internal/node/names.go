@@ -8,8 +8,8 @@ import (
 
 // VMName returns a VM's name.
 func (n *Node) VMName(id model.VMID) string {
-	if definition, known := n.Definition(id); known || id == 0 {
-		return definition.Name
+	if vm, known := n.vmNames.read(n, model.DocumentKey{VM: id, Number: DocumentDefinition}); known || id == 0 {
+		return vm.Name
 	}
 	return "VM " + strconv.Itoa(int(id))
 }

@@ -52,6 +52,9 @@ type Node struct {
 	submitted uint64
 	waiting   map[uint64]func(*model.Notice) // by the order's ID
 	detection time.Duration                  // the pool's failure detection time, as the engine has it
+
+	vmNames documentCache[struct{ Name string }]
+	members documentCache[MemberDocument]
 }
 
 // Open restores the engine from the journal's records. The node ends with ctx. After an error the journal is still open.
