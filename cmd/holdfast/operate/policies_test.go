@@ -62,6 +62,8 @@ func testMemoryIsReservedForFailover(t *testing.T) {
 	require.Contains(t, isRefused(t, p.W, "place", "web", "ha", "--memory", "1012"), lacking)
 	require.Contains(t, succeeds(t, p.W, "place", "web", "ha", "--memory", "64"), "web fits best on a, with its second copy on b.")
 
+	succeeds(t, p.A, "set", "b", "memory=1050MiB")
+	require.Contains(t, isRefused(t, p.A, "config", "db", "memory=1090"), "host b: 1024 of 1050 MiB used or reserved, 79 more needed")
 	succeeds(t, p.A, "set", "b", "memory=2GiB")
 	succeeds(t, p.A, mail...)
 	require.Contains(t, succeeds(t, p.B, "set", "b", "memory=default"), "b lacks 548 MiB of memory")
