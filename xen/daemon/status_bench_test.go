@@ -27,26 +27,31 @@ func BenchmarkStatus(b *testing.B) {
 		h.Host.Change(func(m *hypervisor.Machine) { m.Memory = 2 << 30 })
 		h.Await(func(s *v1.StatusResponse) bool { return len(s.Members) == 8 && len(s.ToDo) == 0 })
 	}
+	do := func(m *daemontest.Member, r *v1.DoRequest) {
+		r.WithinSeconds = 45
+		answer, err := daemontest.Client(m.Socket).Do(b.Context(), connect.NewRequest(r))
+		require.NoError(b, err)
+		require.Equal(b, v1.DoResponse_DONE, answer.Msg.State, answer.Msg.Text)
+	}
 	file := ""
 	for i := range vms {
 		level := "ha"
 		if i%10 == 0 {
 			level = "ft"
 		}
-		hosts[i%len(hosts)].Protect(fmt.Sprint("vm", i), level)
+		name := fmt.Sprint("vm", i)
+		protect := &v1.Protect{Vm: name, Level: level, Boot: true, Config: "name = '" + name + "'\ntype = 'pvh'\nmemory = 1\n"}
+		do(hosts[i%len(hosts)], &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: protect}})
 		file += fmt.Sprintf("vm.vm%d.group = 'g%d'\n", i, i/4)
 		if i%4 == 0 {
 			file += fmt.Sprintf("group.g%d = {apart = 'hosts', start-order = %d}\n", i/4, 1+i%5)
 		}
 	}
-	client := daemontest.Client(p.A.Socket)
-	answer, err := client.Do(b.Context(), connect.NewRequest(&v1.DoRequest{Order: &v1.DoRequest_Apply{Apply: &v1.Apply{File: file}}}))
-	require.NoError(b, err)
-	require.Contains(b, []v1.DoResponse_State{v1.DoResponse_DONE, v1.DoResponse_ACCEPTED}, answer.Msg.State, answer.Msg.Text)
+	do(p.A, &v1.DoRequest{Order: &v1.DoRequest_Apply{Apply: &v1.Apply{File: file}}})
 	p.A.Await(func(s *v1.StatusResponse) bool { return len(s.Vms) == vms && s.Redundant })
 
 	var times []time.Duration
-	before := processorTime(b)
+	client, before := daemontest.Client(p.A.Socket), processorTime(b)
 	for b.Loop() {
 		began := time.Now()
 		_, err := client.Status(b.Context(), connect.NewRequest(&v1.StatusRequest{}))
