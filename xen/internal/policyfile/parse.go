@@ -100,6 +100,10 @@ func (p *parser) checkSyntax() error {
 		}
 		at.offset = min(at.offset+column-1, len(p.text))
 	}
+	// The library names only the first byte of such a character, which word processors and web pages put in.
+	if r, _ := utf8.DecodeRuneInString(p.text[at.offset:]); r >= utf8.RuneSelf && r != utf8.RuneError && strings.Contains(err.Error(), "character") {
+		return p.fail(at, "found %q (%U) outside quotes; use plain spaces and straight quotes", r, r)
+	}
 	return p.fail(at, "%s", strings.TrimPrefix(err.Error(), "toml: "))
 }
 

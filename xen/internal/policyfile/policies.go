@@ -109,6 +109,11 @@ func (p *Policies) Set(kind Kind, name, key, value string) error {
 	if err != nil {
 		return err
 	}
+	if key == keySite {
+		if err := p.checkSpelling(name, value); err != nil {
+			return err
+		}
+	}
 	table := p.table(kind)
 	if value == "" {
 		if delete((*table)[name], key); len((*table)[name]) == 0 {
@@ -123,6 +128,17 @@ func (p *Policies) Set(kind Kind, name, key, value string) error {
 		(*table)[name] = Settings{}
 	}
 	(*table)[name][key] = value
+	return nil
+}
+
+// checkSpelling refuses a site that differs from that of another host only in case. The pool would take one place for two, and put both
+// copies of a split pair there.
+func (p *Policies) checkSpelling(host, site string) error {
+	for _, other := range slices.Sorted(maps.Keys(p.Hosts)) {
+		if theirs := p.Hosts[other][keySite]; other != host && theirs != site && strings.EqualFold(theirs, site) {
+			return fmt.Errorf("%s has the site %s, which differs from %s only in case; spell both the same", other, theirs, site)
+		}
+	}
 	return nil
 }
 
