@@ -60,7 +60,7 @@ func TestMachinesSaysWhatAHostLacks(t *testing.T) {
 func TestCandidatesOfOneHostShareTheFreeMemory(t *testing.T) {
 	inv, _ := startAlone(t)
 	on := func(host model.NodeID, name string) candidate {
-		return candidate{hypervisor.Definition{Name: name, Config: "memory = 512"}, host}
+		return candidate{definition: hypervisor.Definition{Name: name, Config: "memory = 512"}, host: host}
 	}
 	candidates := []candidate{on(2, "db"), on(3, "web"), on(2, "mail")}
 	for range 2 {
