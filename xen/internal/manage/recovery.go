@@ -46,7 +46,7 @@ func (m *Manager) planRemoveRecovery(r request) (*plan, error) {
 	p.result = fmt.Sprintf("%s has no recovery copy any more.", p.vm)
 	if !c.Former.Empty() {
 		if c.Homes.Len() < 2 {
-			text := fmt.Sprintf("%s has failed over, and has only one host. To keep it at this site, give it a second one first.", p.vm)
+			text := fmt.Sprintf("%s has failed over, and has only one host. To keep it at this site, give it a second copy first.", p.vm)
 			return nil, refuse(model.CodeRecoveryCopy, text, api.Command("move-copy", p.vm, "--from", m.node.MemberName(c.Primary), "--to")+" HOST")
 		}
 		p.result += " It stays on its present hosts, and can no longer fail back."
