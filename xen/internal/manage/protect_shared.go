@@ -160,10 +160,9 @@ func (m *Manager) checkSharedHost(p *plan, reports sharedReports, id model.NodeI
 	return nil
 }
 
-// chooseSharedHost returns the named second host, or else the fit one with the most free memory.
+// chooseSharedHost returns the named second host, or else the fit one that the placement rules prefer.
 func (m *Manager) chooseSharedHost(p *plan, r request, spec *toolstack.Spec, hosts survey, reports sharedReports) (model.NodeID, error) {
-	members := m.node.Pool().Members()
-	others := members.Hosts.Without(m.node.Self())
+	others := m.node.Pool().Members().Hosts.Without(m.node.Self())
 	for id := range others.All() {
 		if report := reports[id]; report != nil && report.Runs {
 			return 0, refuseAs(codeUnmanagedDomain, fmt.Sprintf("A domain %s exists on %s. Shut it down there first.", p.vm, m.node.MemberName(id)),
@@ -177,25 +176,23 @@ func (m *Manager) chooseSharedHost(p *plan, r request, spec *toolstack.Spec, hos
 		}
 		others &= model.Nodes(id)
 	}
-	others = cmp.Or(others&members.Staying(), others)
 	var objection error
-	for !others.Empty() {
-		id := others.First()
-		for other := range others.All() {
-			if hosts[other].Free > hosts[id].Free {
-				id = other
-			}
-		}
+	for id := range others.All() {
 		err := m.checkSharedHost(p, reports, id)
 		if err == nil {
 			err = m.checkSameDisks(spec, reports, id, r.Force)
 		}
-		if err == nil {
-			return id, nil
+		if err != nil {
+			others, objection = others.Without(id), cmp.Or(objection, err)
 		}
-		others, objection = others.Without(id), cmp.Or(objection, err)
 	}
-	return 0, cmp.Or(objection, error(refuse(model.CodeInvalid, p.vm+" needs a second host besides "+m.node.SelfName()+".", "holdfast status")))
+	if others.Empty() {
+		return 0, cmp.Or(objection, error(refuse(model.CodeInvalid, p.vm+" needs a second host besides "+m.node.SelfName()+".", "holdfast status")))
+	}
+	trial := *p
+	trial.order.VM = m.newVMID()
+	second, err := m.placeNew(&trial, hosts, spec, others)
+	return cmp.Or(second, others.First()), err
 }
 
 // checkSameDisks refuses a second host that does not see the disks that this one does.
