@@ -134,6 +134,8 @@ func blankTarget(vm, name string) string { return "/dev/holdfast/" + url.PathEsc
 func (m *Manager) inspectDiskChanges(c *reconfiguration) (err error) {
 	vm, present := c.definition.Name, c.definition.Disks
 	switch {
+	case c.definition.Shared != nil && !slices.EqualFunc(c.before.Disks, c.after.Disks, sameSharedDisk):
+		return fmt.Errorf("%s is on shared storage, so its disks cannot change. Forget the VM, and protect it again", vm)
 	case present == nil && !sameTargets(c.before, c.after):
 		return fmt.Errorf("the pool mirrors no disk of %s, so it cannot change them. Forget the VM, and protect it again", vm)
 	case present == nil:

@@ -297,3 +297,8 @@ func (m *Manager) refuseShared(p *plan, instead string) error {
 	}
 	return refuse(model.CodeSharedStorage, p.vm+" is on shared storage, of which Holdfast keeps no copies."+instead, api.Command("status", p.vm))
 }
+
+// sameSharedDisk reports whether what was checked of a disk still holds in another configuration.
+func sameSharedDisk(a, b toolstack.Disk) bool {
+	return a.Name == b.Name && a.Target == b.Target && a.ReadOnly == b.ReadOnly && a.Format == b.Format
+}

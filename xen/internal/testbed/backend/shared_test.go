@@ -53,7 +53,7 @@ func withSharedPool(t *testing.T, test func(*testing.T, sharedPool)) {
 		defer time.Sleep(time.Minute) // see run
 		p := sharedPool{pool: newPool(s, scenarios.Options{Seed: *seed}, t.TempDir()), t: t}
 		defer p.close()
-		require.NoError(t, p.Start([]sim.VM{{Name: "db", Level: model.LevelRestart, Service: guest.ServiceLog, Shared: true, Home: "b", Later: true}}))
+		require.NoError(t, p.Start([]sim.VM{{Name: "db", Level: model.LevelRestart, Service: guest.Log, Shared: true, Home: "b", Later: true}}))
 		p.a, p.b = p.members[0], p.members[1]
 		p.until(p.formed)
 		p.wait(time.Second)
