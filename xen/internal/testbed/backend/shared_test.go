@@ -26,9 +26,8 @@ purpose "The test gives the orders."
 host a
 host b
 witness w
-vm db level restart service log storage shared on b later
+vm db level restart service log storage shared on b
 clients db count 1 rate 10/s keys 8
-at 1s order-vm db
 run 2s
 expect converged within 10s
 `
@@ -246,11 +245,12 @@ func TestDaemonDiesWhileItsGuestIsTakenIn(t *testing.T) {
 	for name, decided := range map[string]bool{"its proposal is lost": false, "its proposal is committed": true} {
 		t.Run(name, func(t *testing.T) {
 			withSharedPool(t, func(t *testing.T, p sharedPool) {
-				storage := p.b.process.system.Hypervisor().(hypervisor.SharedStorage)
+				watchdog := p.b.process.system.Hypervisor().(hypervisor.Watchdog)
+				p.b.control(func(c *controls) { c.delay = time.Millisecond }) // between the start of the timer and the proposal
 				p.goroutines.Go(func() { p.give(request{DoRequest: p.protectRequest(), at: p.b}) })
 				p.closelyUntil(func() bool {
-					writers, _ := storage.Writers()
-					return len(writers) > 0 && (!decided || p.Config(1).Gen != 0)
+					record, _ := watchdog.LoadTimers()
+					return strings.Contains(string(record), `"guard":1`) && (!decided || p.Config(1).Gen != 0)
 				})
 				p.b.restart(200 * time.Millisecond)
 				p.wait(2 * leaseTime)
