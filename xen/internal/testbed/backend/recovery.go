@@ -70,4 +70,5 @@ var unsupportedScripts = map[string]error{
 	"dr-added-in-promotion": errResumes, "found-override-in-promotion": errResumes,
 	"dr-balance-spares": errNumbering, "dr-homes-leave": errNumbering,
 	"dr-target-disk-slow": errSlowApply, "found-recovery-copy-called-off": errCalledOff,
+	"found-passed-on-then-started": errSlowRecovery,
 }

@@ -12,7 +12,7 @@ import (
 // The reasons why a script about shared storage cannot run.
 var (
 	errSharedDiskFault = errors.New("the daemon is not in the I/O path of a shared disk, and sees only the faults that hit its own probes")
-	errOutgrown        = errors.New("the script needs a release from before shared storage, and the backend's old daemon is newer")
+	errSlowRecovery    = errors.New("the script cuts slow links for just under the failure detection time, and TCP needs longer to recover")
 )
 
 // supportsSharedFault returns why a fault cannot hit the shared VMs of a script, or nil.
@@ -21,7 +21,7 @@ func supportsSharedFault(s *script.Script, f *faults.Fault) error {
 	switch {
 	case !slices.ContainsFunc(s.VMs, shared):
 	case f.Kind == faults.OldDaemon:
-		return errOutgrown
+		return errOldDaemon
 	case f.Kind.Class() == faults.ClassDisk && f.Kind != faults.StorageCut && f.VM != "":
 		return errSharedDiskFault
 	}
