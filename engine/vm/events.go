@@ -42,8 +42,7 @@ func (v *VM) happened(ev *model.Event) {
 			return
 		}
 		v.instance.found(ev.Gen)
-		v.storage.found()
-		v.storage.takenIn = ev.Gen == 0
+		v.storage.inherit(ev.Gen)
 	case model.EventStarted:
 		v.started(ev)
 	case model.EventDied:

@@ -90,6 +90,9 @@ func (s *storage) launch() { s.settled, s.away, s.lonely, s.launchedAt = false, 
 // found notes that an earlier life left an instance behind.
 func (s *storage) found() { s.settled = false }
 
+// inherit is found for an instance that the runner reports. With generation 0 it is a running guest that is being taken in.
+func (s *storage) inherit(gen model.Gen) { s.settled, s.takenIn = false, gen == 0 }
+
 // end forgets the requests of an instance that is gone.
 func (s *storage) end() { s.requests, s.state = nil, closed }
 
