@@ -69,7 +69,10 @@ func (s *Storage) Sockets() string { return s.root }
 
 // CreateImage creates the blank disk image with which a VM is defined, and returns its path. It becomes this member's copy.
 func (s *Storage) CreateImage(vm string, size int64) (string, error) {
-	return s.image(vm), createSparse(s.image(vm), size)
+	if err := createSparse(s.image(vm), size); !errors.Is(err, fs.ErrExist) {
+		return s.image(vm), err
+	}
+	return s.image(vm), nil // a VM that was forgotten has left its disk
 }
 
 func (s *Storage) image(vm string) string { return filepath.Join(s.root, imagesFolder, vm) }
