@@ -20,7 +20,7 @@
 //
 //	the twin takes no copy or checkpoint   it is destroyed and the engine forgets its checkpoint (R3); the guest is copied again
 //	a checkpoint does not fit              the twin stays; the primary is told to go on alone, and resyncs it
-//	the twin does not resume               it is destroyed after maxResumeFailures, and the VM boots from its disk
+//	the twin does not resume               it is destroyed after resumePatience, and the VM boots from its disk
 //	a plug fails, or the mirror is missed  output is held until the pool has confirmed the guest, without its other copy (R1, R2)
 //	that does not help                     the guest is destroyed, and the pool fails it over or boots it
 package guest

@@ -20,7 +20,9 @@ type twin struct {
 	standby  *checkpoint.Standby
 	listener *guestnet.Listener // nil until the domain exists
 	dropped  bool               // mirrored packets, when the last checkpoint arrived
-	failures int                // of attempts to resume it
+
+	failures     int // of attempts to resume it
+	firstFailure time.Time
 
 	domain *domain // it belongs to the worker
 }

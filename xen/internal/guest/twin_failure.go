@@ -21,8 +21,10 @@ const (
 	// maxTwinDelay bounds the wait before another twin is created. It doubles from a second on, because each attempt costs a domain and
 	// a copy of all memory.
 	maxTwinDelay = 30 * time.Second
-	// maxResumeFailures is how often a twin may fail to resume before it is given up.
+	// A twin that does not resume is given up after maxResumeFailures, but no sooner than resumePatience after the first one. It has the
+	// only copy of the guest's memory, which brief trouble with the toolstack must not cost.
 	maxResumeFailures = 3
+	resumePatience    = 10 * time.Second
 )
 
 // giveUpTwin destroys the twin, tells operators why, and delays the next one if that happens repeatedly.
@@ -56,9 +58,11 @@ func (v *VM) resumeFailed(t *twin, err error, corrupt bool) {
 		return
 	}
 	if v.twin = t; t != nil {
-		t.failures++
+		if t.failures++; t.failures == 1 {
+			t.firstFailure = time.Now()
+		}
 	}
-	if corrupt || t.failures >= maxResumeFailures {
+	if corrupt || t.failures >= maxResumeFailures && time.Since(t.firstFailure) >= resumePatience {
 		v.giveUpTwin("its twin does not resume", err)
 		v.env.Step(model.Event{Kind: model.EventStandbyFailed, Flags: model.FlagLost})
 	}
