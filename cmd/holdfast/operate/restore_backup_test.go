@@ -186,6 +186,7 @@ func TestBackupIsRestoredHalfway(t *testing.T) {
 			require.Equal(t, "is being restored on a", find(g.B.Status(), "db").Note)
 			require.Contains(t, isRefused(t, g.B, "start", "db"), "being restored")
 			require.Contains(t, isRefused(t, g.B, "forget", "db", "--confirm", "db"), "being restored")
+			require.Contains(t, isRefused(t, g.B, "force-start", "db", "--on", "b", "--confirm", "db"), "keep-copy db --on b")
 			then(g, backup, devices)
 			g.hasNoTraceOfARestore()
 		})
