@@ -5,6 +5,8 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"strings"
+	"unicode"
 
 	v1 "holdfast/xen/api/holdfast/v1"
 )
@@ -18,9 +20,10 @@ func (r *restoring) create(ctx context.Context) error {
 		vm.Disks = append(vm.Disks, &v1.ImportDisk{Name: d.Name, Bytes: uint64(d.Size), SectorBytes: uint32(d.SectorSize)})
 	}
 	if !r.dryRun { // a mistyped name would boot a second instance of a server
-		meaning := fmt.Sprintf("The pool has no VM %s. It will be created from the backup of %s from %s, and started.",
-			r.name, m.VM, m.Time.Local().Format("2006-01-02 15:04:05 MST"))
-		if _, err := r.confirmName(meaning); err != nil {
+		meaning := fmt.Sprintf("%s\n\nThe pool has no VM %s. It will be created from the backup of %s from %s, and started.\n"+
+			"xl runs as root whatever the configuration above names, so continue only if you trust the backup.",
+			strings.TrimSpace(m.Config), r.name, m.VM, m.Time.Local().Format("2006-01-02 15:04:05 MST"))
+		if _, err := r.confirmName(strings.Map(harmlessOnTerminal, meaning)); err != nil {
 			return err
 		}
 	}
@@ -30,4 +33,12 @@ func (r *restoring) create(ctx context.Context) error {
 			return err
 		})
 	})
+}
+
+// harmlessOnTerminal replaces a character with which a backup could hide a part of its configuration.
+func harmlessOnTerminal(r rune) rune {
+	if r == '\n' || r == '\t' || unicode.IsGraphic(r) {
+		return r
+	}
+	return unicode.ReplacementChar
 }

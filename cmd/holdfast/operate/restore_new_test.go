@@ -2,10 +2,12 @@ package operate
 
 import (
 	"os"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"holdfast/xen/api"
 	"holdfast/xen/daemon/daemontest"
 )
 
@@ -33,4 +35,13 @@ func testBackupBecomesANewVM(t *testing.T) {
 	require.NoError(t, os.Truncate(backup, 1<<20))
 	require.Contains(t, isRefused(t, g.B, "restore", "third", backup, "--confirm", "third"), "truncated")
 	require.Len(t, g.B.Status().Vms, 2)
+}
+
+func TestBackupsConfigurationIsShownBeforeItRuns(t *testing.T) {
+	var out strings.Builder
+	r := restoring{name: "copy", backup: &api.ArchiveReader{Manifest: api.Manifest{VM: "db", Config: "bootloader = '/opt/other' #\r\x1b[2K\n"}}}
+	r.Terminal = Terminal{In: strings.NewReader("no\n"), Out: &out, Watched: true}
+	require.ErrorContains(t, r.create(t.Context()), "nothing was changed")
+	require.Contains(t, out.String(), "bootloader = '/opt/other'")
+	require.NotRegexp(t, "[\r\x1b]", out.String())
 }
