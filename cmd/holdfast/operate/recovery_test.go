@@ -114,6 +114,24 @@ func testSiteLoss(t *testing.T, witnessLost bool) {
 	}
 }
 
+// TestRecoveryPointOfASilentSite: in the seconds before a lost host counts as silent, nobody promises writes that it never sent.
+func TestRecoveryPointOfASilentSite(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		s := newTwoSites(t)
+		succeeds(t, s.A, "recovery", "add", "db", "--on", "c")
+		awaitCompleteUntil(s.C, time.Now())
+		awaitRecovery(s.W, v1.Recovery_ON_TARGET)
+		s.A.PowerOff()
+		s.B.PowerOff()
+		for lostAt := time.Now(); time.Since(lostAt) < 10*time.Second; time.Sleep(100 * time.Millisecond) {
+			for _, m := range []*daemontest.Member{s.C, s.W} {
+				until := find(m.Status(), "db").Recovery.GetCompleteUntil().AsTime()
+				require.False(t, until.After(lostAt), "%s promises %v too much", m.Name(), until.Sub(lostAt))
+			}
+		}
+	})
+}
+
 // failOver starts db on c, which has no quorum, from a copy that is complete until a time.
 func (s twoSites) failOver(until time.Time) {
 	t := s.t
@@ -257,6 +275,39 @@ func testRecoveryRefusals(t *testing.T) {
 	hearsAll(s.A)
 	require.Contains(t, isRefused(t, s.A, add("--on", "c")...), "c runs an earlier release, which has no recovery copies.")
 	require.Nil(t, find(s.A.Status(), "db").Recovery)
+}
+
+// TestRecoveryAsOperator: only an administrator chooses a guest's networks, or gives up or starts its recovery copy.
+func TestRecoveryAsOperator(t *testing.T) { daemontest.Virtual(t, testRecoveryAsOperator) }
+
+func testRecoveryAsOperator(t *testing.T) {
+	s := newTwoSites(t)
+	succeeds(t, s.A, "recovery", "add", "db", "--on", "c", "--bridge", "xenbr0=br1")
+	asOperator := func(r *v1.DoRequest) *v1.DoResponse {
+		answer, err := s.A.Daemon.Operators().Do(t.Context(), api.Giver{Name: "ann", Role: api.Operator}, r)
+		require.NoError(t, err)
+		return answer
+	}
+	add := func(a *v1.AddRecovery) *v1.DoRequest {
+		return &v1.DoRequest{Order: &v1.DoRequest_AddRecovery{AddRecovery: a}}
+	}
+	for command, r := range map[string]*v1.DoRequest{
+		"recovery add db --bridge none": add(&v1.AddRecovery{Vm: "db", Bridges: &v1.BridgeMap{}}),
+		"xenbr0=br2":                    add(&v1.AddRecovery{Vm: "db", Bridges: &v1.BridgeMap{Names: map[string]string{"xenbr0": "br2"}}}),
+		"recovery remove db":            {Order: &v1.DoRequest_RemoveRecovery{RemoveRecovery: &v1.AboutVM{Vm: "db"}}},
+		"fail-over db":                  {Confirm: "db", Order: &v1.DoRequest_FailOver{FailOver: &v1.AboutVM{Vm: "db"}}},
+	} {
+		answer := asOperator(r)
+		require.Equal(t, v1.DoResponse_REFUSED, answer.State, command)
+		require.Contains(t, answer.Text, "requires an administrator", command)
+		require.Contains(t, answer.Next, command)
+	}
+
+	answer := asOperator(add(&v1.AddRecovery{Vm: "db", BandwidthBitsPerSecond: new(uint64(20e6))}))
+	require.Equal(t, v1.DoResponse_DONE, answer.State, answer.Text)
+	r := find(s.A.Status(), "db").Recovery
+	require.EqualValues(t, 20e6, r.GetBandwidthBitsPerSecond())
+	require.Equal(t, map[string]string{"xenbr0": "br1"}, r.GetBridges())
 }
 
 func TestParseBitRate(t *testing.T) {

@@ -87,6 +87,15 @@ func (t *Tracker) Report(c *pool.Config) (r cluster.RecoveryReport, known bool) 
 	return r, false
 }
 
+// CompleteUntil returns the time before which a copy has every write, given a result of Report that has an age. Another host's
+// measurement counts from when it was asked for: that host may have lost its power since, with writes that it never sent.
+func (t *Tracker) CompleteUntil(c *pool.Config, r cluster.RecoveryReport) time.Time {
+	if r.Exact && c.Primary != t.node.Self() {
+		return t.received[c.VM].at.Add(-*r.Age)
+	}
+	return time.Now().Add(-*r.Age)
+}
+
 // lastReport returns the last report on a VM's present copy. fresh is false if there is none, or its sender has since fallen silent.
 func (t *Tracker) lastReport(c *pool.Config) (last received, fresh bool) {
 	if last = t.received[c.VM]; last.History != c.History {
@@ -165,6 +174,9 @@ func (t *Tracker) answer(_ context.Context, q *cluster.Request, reply *cluster.R
 		for _, c := range t.node.Pool().VMs() {
 			if c.Recovery == self || c.Recovery != model.NoNode && c.Primary == self {
 				if r, known := t.Report(&c); known {
+					if r.Exact && r.Age != nil && c.Primary != self { // the asker takes it for a measurement of this moment
+						r.Age = new(time.Since(t.CompleteUntil(&c, r)))
+					}
 					reply.Recovery = append(reply.Recovery, r)
 				}
 			}

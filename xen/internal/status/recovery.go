@@ -47,7 +47,7 @@ func (r *Reporter) Recovery(c *pool.Config) *v1.Recovery {
 		state.Bridges = settings.Bridges[c.Primary]
 	}
 	if report.Age != nil && !report.Empty {
-		state.AgeMs, state.CompleteUntil = new(uint64(report.Age.Milliseconds())), timestamppb.New(time.Now().Add(-*report.Age))
+		state.AgeMs, state.CompleteUntil = new(uint64(report.Age.Milliseconds())), timestamppb.New(r.cfg.RPO.CompleteUntil(c, report))
 	}
 	if known {
 		state.State = r.recoveryState(c, report)
