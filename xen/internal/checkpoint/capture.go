@@ -21,8 +21,8 @@ const (
 )
 
 // capture suspends the guest and takes its state into c.pages and machine. The guest resumes, unless the capture is final and
-// succeeds. flags are those of the EffectCapture.
-func (c *copier) capture(epoch model.Epoch, flags model.Flags) (machine state.Machine, err error) {
+// succeeds. flags are those of the EffectCapture, and unpaired is what c.unpaired was then.
+func (c *copier) capture(epoch model.Epoch, flags model.Flags, unpaired uint64) (machine state.Machine, err error) {
 	switch {
 	case c.memory == nil || c.sender.Load() == nil:
 		return machine, errors.New("there was no first copy")
@@ -41,7 +41,9 @@ func (c *copier) capture(epoch model.Epoch, flags model.Flags) (machine state.Ma
 	if err = c.ctx.Err(); err == nil { // nobody would send the checkpoint of an instance that has ended
 		machine, err = c.stage(full)
 	}
-	said, unmarked := c.guest.EndEpoch(!full) // without its mark a checkpoint must not be acknowledged
+	// If the pair has ended, nobody announces this checkpoint, and the plugs may hold for a new pair that knows nothing of this mark.
+	mark := !full && c.unpaired.Load() == unpaired
+	said, unmarked := c.guest.EndEpoch(mark) // without its mark a checkpoint must not be acknowledged
 	if machine.Said = said; flags.Has(model.FlagOn) {
 		machine.Said = joinReplies(c.said, said)
 	}

@@ -39,7 +39,8 @@ type copier struct {
 type shared struct {
 	sender    atomic.Pointer[replica.Sender] // only the worker replaces it
 	route     route
-	requested atomic.Int32 // captures that wait for the worker
+	requested atomic.Int32  // captures that wait for the worker
+	unpaired  atomic.Uint64 // calls of Source.Unpair
 	capturing atomic.Bool
 	encoding  atomic.Uint64 // the checkpoint of which the engine may have heard, and that is not queued in full yet
 	cost      cost

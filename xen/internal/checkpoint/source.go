@@ -102,14 +102,14 @@ func (s *Source) Precopy(e *model.Effect) {
 // Capture performs an EffectCapture.
 func (s *Source) Capture(e *model.Effect) {
 	c, env := s.copier, s.cfg.Env
-	gen, epoch, flags := e.Gen, e.Epoch, e.Flags
+	gen, epoch, flags, unpaired := e.Gen, e.Epoch, e.Flags, c.unpaired.Load()
 	c.requested.Add(1)
 	s.cfg.Worker.Add(func() {
 		if c.requested.Add(-1); !c.awaitReported() {
 			return
 		}
 		c.capturing.Store(true)
-		machine, err := c.capture(epoch, flags)
+		machine, err := c.capture(epoch, flags, unpaired)
 		c.capturing.Store(flags.Has(model.FlagFinal) && err == nil)
 		env.Failed("take a checkpoint", err)
 		pages := c.pages.Len() + len(c.ahead.sent)
@@ -173,11 +173,12 @@ func (s *Source) Announce(l model.Link, m *model.Message) {
 	})
 }
 
-// Unpair ends the stream after what is queued, because nobody waits for it any more.
+// Unpair ends the stream after what is queued, because nobody waits for it any more. It must precede each Pass or Drop of the plugs.
 func (s *Source) Unpair() {
 	if s.used {
 		s.cfg.Worker.Add(s.copier.stopSending)
 	}
+	s.copier.unpaired.Add(1)
 }
 
 // Cancel ends the stream now.
