@@ -317,6 +317,13 @@ func TestConfigHidesSecretsFromOperators(t *testing.T) {
 		answer := asOperator(&v1.DoRequest{Order: &v1.DoRequest_ShowConfig{ShowConfig: &v1.AboutVM{Vm: "db"}}})
 		require.Contains(t, answer.Config.Pending, "vncpasswd = (hidden)")
 		require.NotContains(t, answer.String(), "secret")
+		protectFrom := func(old, replacement string) string {
+			protect := &v1.Protect{Vm: "db", Level: "restart", Config: strings.Replace(shown, old, replacement, 1)}
+			return asOperator(&v1.DoRequest{DryRun: true, Order: &v1.DoRequest_Protect{Protect: protect}}).Text
+		}
+		require.Equal(t, protectFrom("", ""), protectFrom("first-secret", "another"), "the answer does not depend on the password")
+		require.Contains(t, protectFrom("", ""), "configuration file was not read")
+		require.Contains(t, protectFrom("vncpasswd", "vcpus = 7\nvncpasswd"), "differs in vcpus.")
 		answer = asOperator(&v1.DoRequest{Order: &v1.DoRequest_Configure{Configure: &v1.Configure{Vm: "db", Vcpus: new(uint32(2))}}})
 		require.Contains(t, answer.Text, "requires an administrator")
 	})

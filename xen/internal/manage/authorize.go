@@ -62,7 +62,10 @@ func (m *Manager) doWithoutConfig(ctx context.Context, r request) (*v1.DoRespons
 		return denied(r.principal.Name+" may not add a VM: its configuration gives access to the hosts' disks and programs, "+
 			"so that requires an administrator.", next)
 	}
-	change := m.describeConfigChange(stored, protect)
+	// The answer must not depend on a stored secret, or it would confirm a guess.
+	masked := &v1.Protect{Vm: protect.Vm, Config: m.cfg.Toolstack.Mask(protect.Config)}
+	change := m.describeConfigChange(m.cfg.Toolstack.Mask(stored), masked)
+	hasSecrets := m.describeConfigChange(protect.Config, masked) != ""
 	if change != "" && !protect.ConfigIsDefault {
 		return denied(change+" That requires an administrator.", "")
 	}
@@ -71,7 +74,7 @@ func (m *Manager) doWithoutConfig(ctx context.Context, r request) (*v1.DoRespons
 	r.DoRequest = proto.CloneOf(r.DoRequest)
 	r.GetProtect().Config = ""
 	answer, err := m.do(ctx, r)
-	if err == nil && answer.State != v1.DoResponse_REFUSED && change != "" {
+	if err == nil && answer.State != v1.DoResponse_REFUSED && (change != "" || hasSecrets) {
 		const warning = " Its configuration file was not read: that requires an administrator."
 		answer = proto.CloneOf(answer) // the operation keeps the original
 		answer.Text, answer.Warning = answer.Text+warning, strings.TrimSpace(answer.Warning+warning)

@@ -41,6 +41,8 @@ type Toolstack interface {
 	Inherit(config, replaced string) (string, error)
 	// Redact returns the settings of a configuration, without its comments and without the values that may be secret.
 	Redact(config string) string
+	// Mask is like Redact, but its result is for Diff. A configuration that cannot be read is returned unchanged.
+	Mask(config string) string
 	// RenameBridges returns a definition in which the NICs on the bridges that are keys of names are on the corresponding values.
 	RenameBridges(d hypervisor.Definition, names map[string]string) hypervisor.Definition
 }

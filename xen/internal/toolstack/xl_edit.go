@@ -166,9 +166,23 @@ func matchNICs(nics, old []xlcfg.NIC) []xlcfg.NIC {
 var publicSettings = strings.Fields(`name uuid type builder memory maxmem vcpus maxvcpus cpus cpuid vif disk kernel ramdisk bootloader
 	firmware bios boot on_poweroff on_reboot on_crash on_watchdog tsc_mode viridian vnc vnclisten vga serial xen_platform_pci`)
 
+const hidden = "(hidden)"
+
 func (xl) Redact(config string) string {
-	const hidden = "(hidden)"
 	c, _ := xlcfg.Parse(config)
+	return redact(c, hidden)
+}
+
+func (xl) Mask(config string) string {
+	c, err := xlcfg.Parse(config)
+	if err != nil {
+		return config
+	}
+	return redact(c, xlcfg.Quote(hidden)) + "\n" // Diff would ignore an empty text
+}
+
+// redact returns a configuration with a placeholder for the value of each setting that is not public.
+func redact(c xlcfg.Config, placeholder string) string {
 	var text strings.Builder
 	for _, key := range slices.Sorted(maps.Keys(c)) {
 		values := c[key]
@@ -180,7 +194,7 @@ func (xl) Redact(config string) string {
 		_, notNumber := strconv.ParseUint(c.Text(key), 0, 64)
 		switch {
 		case !slices.Contains(publicSettings, key):
-			fmt.Fprintf(&text, "%s = %s\n", key, hidden)
+			fmt.Fprintf(&text, "%s = %s\n", key, placeholder)
 		case len(values) != 1 || key == "vif" || key == "disk":
 			text.WriteString(xlList(key, values))
 		case notNumber != nil:
