@@ -314,3 +314,38 @@ func testStartOrder(t *testing.T) {
 	require.WithinRange(t, bootOf("web"), bootOf("app").Add(3*time.Second), bootOf("app").Add(5*time.Second))
 	require.Contains(t, succeeds(t, p.B, "events", "app"), "app no longer waits for db, which has not booted within 20s.")
 }
+
+func TestStopWhileWaitingForTurn(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		p := daemontest.Start(t)
+		var boots atomic.Int32
+		for _, m := range []*daemontest.Member{p.A, p.B} {
+			m.Hooks.Stage = func(vm string, stage api.Stage) {
+				if vm == "web" && stage == api.StageStarted {
+					boots.Add(1)
+				}
+			}
+		}
+		p.A.Protect("db", "ha")
+		p.A.Protect("web", "ha")
+		awaitRedundant(p.A, 2)
+		succeeds(t, p.A, "apply", savedAs(t, "f", `
+			vm.db = {start-order = 1, start-delay = "1h"}
+			vm.web = {start-order = 2}`))
+		p.A.PowerOff()
+		p.B.PowerOff()
+		p.A.PowerOn()
+		p.B.PowerOn()
+		p.W.Await(func(s *v1.StatusResponse) bool { return strings.HasPrefix(find(s, "web").Note, "waits for db") })
+
+		succeeds(t, p.A, "stop", "web")
+		p.A.Await(func(s *v1.StatusResponse) bool { return find(s, "web").State == v1.VM_OFF })
+		time.Sleep(time.Minute) // virtual: the wait for its turn has ended by then
+		require.Zero(t, boots.Load())
+
+		succeeds(t, p.A, "set", "web", "start-order=none")
+		succeeds(t, p.A, "start", "web")
+		awaitRedundant(p.A, 2)
+		require.EqualValues(t, 1, boots.Load())
+	})
+}

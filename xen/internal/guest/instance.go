@@ -84,6 +84,7 @@ func (v *VM) boot(e *model.Effect) {
 		if turn != nil && p.failure == nil {
 			select {
 			case <-turn:
+				_ = v.env.Node.Do(i.endIfOff) // if the node has ended, so has i.ctx
 			case <-i.ctx.Done():
 			}
 		}
@@ -99,6 +100,13 @@ func (v *VM) boot(e *model.Effect) {
 		v.env.Failed("boot the guest", err)
 		v.env.Node.Post(func() { i.bootedAt = time.Now(); i.launched(err) })
 	})
+}
+
+// endIfOff gives up the boot of a VM that was switched off while it waited for its turn. The engine stops only guests that run.
+func (i *instance) endIfOff() {
+	if i.current() && i.vm.env.Config().Off {
+		i.ended(model.FlagOff)
+	}
 }
 
 // unpause records the domain as the VM's instance, and lets it run.

@@ -126,7 +126,7 @@ func (c *Controller) advance(boots map[model.NodeID]map[model.VMID]cluster.Boot)
 		w, name := c.waiters[id], c.node.VMName(id)
 		c.dropPredecessors(name, w, boots)
 		switch {
-		case len(w.earlier) == 0 || w.ctx.Err() != nil || !c.shouldRun(id): // the engine stops a VM only after its boot
+		case len(w.earlier) == 0 || w.ctx.Err() != nil || !c.shouldRun(id): // package guest gives up the boot of a VM that is off
 			close(w.turn)
 			delete(c.waiters, id)
 		case !w.reported:
