@@ -22,8 +22,11 @@ import (
 //	restore-ID.staged ── BeginRestore ──► restore.writing ── FinishRestore ──► restore.done ── EndRestore ──► none
 //	the disks are untouched               they are a mixture                   they are the backup, but the write
 //	                                                                           intent and checksums are the old ones
+//
+// The empty file restore-ID.begun says whose data the last two are.
 const (
 	stagedPrefix, stagedSuffix = "restore-", ".staged"
+	begunSuffix                = ".begun"
 	writingFile                = "restore.writing"
 	restoredFile               = "restore.done"
 
@@ -84,23 +87,38 @@ func (s *Stage) Sync() error { return errors.Join(s.file.Sync(), syncFolder(s.fo
 // Close leaves the file to BeginRestore or RemoveStages.
 func (s *Stage) Close() error { return s.file.Close() }
 
-// RemoveStages deletes all stages but the one with the ID keep.
+// RemoveStages deletes all stages, and their markers, but those with the ID keep.
 func RemoveStages(p Place, keep string) error {
 	files, err := os.ReadDir(p.Folder)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENOTDIR) {
 		return nil
 	}
 	for _, f := range files {
-		path := filepath.Join(p.Folder, f.Name())
-		if strings.HasPrefix(f.Name(), stagedPrefix) && strings.HasSuffix(f.Name(), stagedSuffix) && path != p.stagePath(keep) {
-			err = errors.Join(err, removeFile(path))
+		suffix := filepath.Ext(f.Name())
+		if strings.HasPrefix(f.Name(), stagedPrefix) && (suffix == stagedSuffix || suffix == begunSuffix) && f.Name() != stagedPrefix+keep+suffix {
+			err = errors.Join(err, removeFile(filepath.Join(p.Folder, f.Name())))
 		}
 	}
 	return err
 }
 
-// BeginRestore decides that a stage replaces the disks, in place of any earlier one. It does nothing if that was decided before.
+// BeginRestore decides that a stage replaces the disks, in place of any earlier one. It does nothing if that was decided before,
+// and fails if the stage was removed instead: what an earlier restore has left must not pass for it.
 func BeginRestore(p Place, id string) error {
+	begun := filepath.Join(p.Folder, stagedPrefix+id+begunSuffix)
+	_, err := os.Stat(p.stagePath(id))
+	if errors.Is(err, fs.ErrNotExist) {
+		if _, err = os.Stat(begun); errors.Is(err, fs.ErrNotExist) {
+			return errors.New("the staged backup is gone, so the restore has to be repeated")
+		}
+		return err
+	}
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(os.WriteFile(begun, nil, 0o600), syncFolder(p.Folder)); err != nil {
+		return err
+	}
 	return p.renameIfExists(p.stagePath(id), writingFile)
 }
 

@@ -123,6 +123,14 @@ func (h *halfWritable) Open(path string, size int64) (device.Device, error) {
 	return d, err
 }
 
+func (h *halfWritable) Create(path string, size int64) (device.Device, error) {
+	d, err := h.Opener.Create(path, size)
+	if err == nil && path == h.path {
+		d = halfWritableDevice{d, &h.broken}
+	}
+	return d, err
+}
+
 func (d halfWritableDevice) WriteAt(b []byte, at int64) (int, error) {
 	if d.broken.Load() && at >= 1<<20 {
 		return 0, errors.New("the disk is broken")
@@ -191,6 +199,28 @@ func TestBackupIsRestoredHalfway(t *testing.T) {
 			g.hasNoTraceOfARestore()
 		})
 	}
+}
+
+// TestRestoreOutlastsAChangeOfItsVM: the VM gets a new generation while its secondary writes the backup.
+func TestRestoreOutlastsAChangeOfItsVM(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		p := daemontest.Start(t)
+		devices := &halfWritable{Opener: device.System, path: filepath.Join(p.B.Copies("db"), "data")}
+		p.B.Devices = devices
+		restart(p.B)
+		g, backup := backedUpGuest(t, p, "ha")
+		remote := g.Join("c")
+		devices.broken.Store(true)
+		_, _, code := holdfast(t, g.B.Socket, "restore", "db", backup, "--confirm", "db")
+		require.Equal(t, exitUnknown, code)
+
+		answer, err := g.A.Daemon.Ask(t.Context(), model.Order{Kind: model.OrderAddRecovery, VM: g.number(), Node: remote.Number(), Target: time.Minute})
+		require.NoError(t, err)
+		require.Equal(t, model.NoticeDone, answer.Kind, answer.Detail)
+		devices.broken.Store(false)
+		g.serves(g.B, inBackup)
+		g.hasNoTraceOfARestore()
+	})
 }
 
 func TestBackupReachesTheRecoveryCopy(t *testing.T) {

@@ -186,10 +186,15 @@ func (m *Manager) completeRestore(ctx context.Context, vm model.VMID, id string)
 		var c pool.Config
 		var name string
 		var state volume.RestoreStatus
+		var renewal *model.Order
 		if err := m.node.Do(func() {
 			c, name = m.node.Pool().VM(vm), m.node.VMName(vm)
 			if kept, pending := volume.PendingRestore(m.node, &c); pending && kept.Restore == id && m.hasVolume(vm) {
 				state = m.cfg.Guests.Get(vm).Volume().Restore(id)
+				if c.Off && kept.Gen != c.Gen { // the document lasts for one more generation, and the start needs that one
+					kept.Gen = c.Gen
+					renewal = new(m.node.Write(volume.KeptCopyKey(vm), kept))
+				}
 			} else {
 				state.Err = errors.New("another operation on the VM came in between")
 			}
@@ -199,6 +204,10 @@ func (m *Manager) completeRestore(ctx context.Context, vm model.VMID, id string)
 		switch self := m.node.Self(); {
 		case state.Err != nil:
 			return state.Err
+		case renewal != nil:
+			if err := m.node.Commit(ctx, *renewal); err != nil {
+				return err
+			}
 		case !state.Written:
 			m.node.Sleep(hostPoll)
 		case c.Off && c.Primary != self: // the engine moves no VM that is off; both copies stay closed meanwhile
