@@ -109,6 +109,9 @@ func (p *partner) takes(yield bool) bool {
 // stay gives up that the second copy is to be moved.
 func (p *partner) stay() { p.instead, p.governed = model.NoNode, false }
 
+// exclude names the hosts that take its place only if an operator says so.
+func (p *partner) exclude(hosts model.NodeSet) { p.excluded = hosts }
+
 // successor returns the host that should hold the second copy in place of the present one, chosen among those able, or
 // why none can. It returns neither if there is nobody to choose from, or it is too early to look again.
 func (p *partner) successor(able model.NodeSet) (model.NodeID, error) {

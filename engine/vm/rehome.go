@@ -81,7 +81,7 @@ func (v *VM) successor() model.NodeID {
 }
 
 // Exclude names the hosts that are not to be chosen for the VM's second copy. An operator may still name one of them.
-func (v *VM) Exclude(hosts model.NodeSet) { v.partner.excluded = hosts }
+func (v *VM) Exclude(hosts model.NodeSet) { v.partner.exclude(hosts) }
 
 // fit returns the hosts on which the VM can go on as its level promises.
 func (v *VM) fit(hosts model.NodeSet) model.NodeSet {
