@@ -68,11 +68,9 @@ func (m *Manager) inspect(ctx context.Context, r request) (planner, error) {
 	case *v1.DoRequest_TestRecovery:
 		return m.planTestRecovery, nil
 	case *v1.DoRequest_FailOver:
-		m.cfg.Status.RefreshRecovery(ctx)
-		return m.planFailOver, nil
+		return m.planFailOver, m.refreshRecovery(ctx, r.GetFailOver().GetVm())
 	case *v1.DoRequest_FailBack:
-		m.cfg.Status.RefreshRecovery(ctx)
-		return m.planFailBack, nil
+		return m.planFailBack, m.refreshRecovery(ctx, r.GetFailBack().GetVm())
 	case *v1.DoRequest_Maintain:
 		return m.planMaintain, nil
 	case *v1.DoRequest_Resume:

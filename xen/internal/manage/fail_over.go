@@ -1,6 +1,7 @@
 package manage
 
 import (
+	"context"
 	"fmt"
 	"strings"
 
@@ -112,4 +113,13 @@ func (m *Manager) explainFailBack(p *plan, c *pool.Config, code model.Code, why 
 		return refuse(code, fmt.Sprintf("%s still lacks %d %% of %s.", to, 100-*percent, p.vm), retry)
 	}
 	return refuse(code, fmt.Sprintf("%s has not caught up with %s yet.", to, p.vm), retry)
+}
+
+// refreshRecovery asks the hosts how old the recovery copies are. That may wait for dead hosts, so a mistyped name skips it.
+func (m *Manager) refreshRecovery(ctx context.Context, vm string) error {
+	known, err := inLoop(m.node, func() bool { return m.node.FindVM(vm) != 0 })
+	if known {
+		m.cfg.Status.RefreshRecovery(ctx)
+	}
+	return err
 }

@@ -107,6 +107,9 @@ func (m *Manager) vmNames() (names []string) {
 
 // inspectApart is for the command that keeps VMs apart, or ends that.
 func (m *Manager) inspectApart(ctx context.Context, r *v1.Apart) (planner, error) {
+	if len(r.GetVms()) == 0 {
+		return failing(refuse(model.CodeInvalid, "The request names no VMs.", "holdfast apart --help")), nil
+	}
 	return m.inspectPolicies(ctx, func(policies *policyfile.Policies) (*plan, error) {
 		for _, name := range r.GetVms() {
 			if m.node.FindVM(name) == 0 && !slices.Contains(policies.Names(policyfile.VM), name) {
@@ -148,6 +151,9 @@ func (m *Manager) inspectApply(ctx context.Context, r request) (planner, error) 
 	words := plan{command: api.Command("apply", name), action: "apply the policies in " + name, result: "The policies in " + name + " are applied."}
 	if err := requireAdmin(r, &words); err != nil {
 		return failing(err), nil
+	}
+	if r.GetApply().GetFile() == "" && r.GetApply().GetFileName() == "" { // a forgotten field must not remove all policies
+		return failing(refuse(model.CodeInvalid, "The request has no file.", "holdfast apply --help")), nil
 	}
 	file, err := policyfile.Parse(r.GetApply().GetFile())
 	if err != nil {

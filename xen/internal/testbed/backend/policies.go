@@ -49,7 +49,7 @@ func (p *pool) applyPolicies() {
 	if policies.Empty() {
 		return
 	}
-	answer := p.give(request{DoRequest: &v1.DoRequest{Order: &v1.DoRequest_Apply{Apply: &v1.Apply{File: policies.Format()}}}})
+	answer := p.give(request{DoRequest: &v1.DoRequest{Order: &v1.DoRequest_Apply{Apply: &v1.Apply{File: policies.Format(), FileName: "the script"}}}})
 	if answer.GetState() != v1.DoResponse_DONE {
 		p.violate(scenarios.RuleSetup, "the policies were not applied: %s", answer.GetText())
 	}
