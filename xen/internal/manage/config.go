@@ -80,9 +80,12 @@ func (m *Manager) inspectConfigure(ctx context.Context, r request) (planner, err
 		return nil, err
 	}
 	var change *reconfiguration
-	next, invalid := m.editPending(s, asked)
-	if invalid == nil && s.vm.Gen != 0 {
-		change, invalid = m.inspectChange(ctx, s, next)
+	var invalid error
+	if s.vm.Gen != 0 { // else the planner refuses
+		var next node.PendingConfig
+		if next, invalid = m.editPending(s, asked); invalid == nil {
+			change, invalid = m.inspectChange(ctx, s, next)
+		}
 	}
 	return func(r request) (*plan, error) {
 		p, err := m.planForVM(model.OrderDocument, "config", asked.GetVm())
@@ -125,9 +128,6 @@ func (m *Manager) editPending(s storedConfigs, asked *v1.Configure) (next node.P
 
 // editOf returns the edits that a command asks for, and the blank disks among them.
 func editOf(asked *v1.Configure) (edit toolstack.Edit, blank []hypervisor.Disk, err error) {
-	if asked == nil {
-		return edit, nil, errors.New("the request names no VM")
-	}
 	edit = toolstack.Edit{
 		MemoryMiB: asked.GetMemoryMib(), MaxMemoryMiB: asked.GetMaxmemMib(), VCPUs: uint64(asked.GetVcpus()), MaxVCPUs: uint64(asked.GetMaxvcpus()),
 		RemoveNICs: asked.RemoveNics, AddNICs: asked.AddNics, RemoveDisks: asked.RemoveDisks,
