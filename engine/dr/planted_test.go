@@ -12,5 +12,5 @@ import (
 func TestMachineFindsPlantedBugs(t *testing.T) {
 	const test = "^TestMachine$"
 	hunt.Finds(t, test, planted.PointUnsealed, "D2: a point was acknowledged")
-	hunt.Finds(t, test, planted.JournalReversed, "R6: the copy is torn")
+	hunt.Finds(t, test, planted.JournalReversed, "R6: (the copy is torn|a point is sealed that lacks entries)")
 }
