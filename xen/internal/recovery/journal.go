@@ -90,10 +90,14 @@ func newJournal(p disk.Place, c *disk.Copy, s state) (*Journal, error) {
 }
 
 // Replay applies the sealed part of a copy's journal, if it has one, and drops the rest. It must follow each opening of any copy: after a
-// fail-back, the last point may still be in the journal. If the journal is damaged, the copy may be a mixture of two points. Replay then
-// records that the copy is lost, and returns an error; the next opening succeeds.
+// fail-back, the last point may still be in the journal. If a journal with records is damaged, the copy may be a mixture of two points.
+// Replay then records that the copy is lost, and returns an error; the next opening succeeds.
 func Replay(p disk.Place, c *disk.Copy) error {
 	s, err := readState(p)
+	if errors.Is(err, ErrDamaged) && !hasSegments(p.Folder) {
+		// Records are removed only once they are applied, so the data is whole. The VM may have run on it since a fail-over.
+		return discard(p, 0)
+	}
 	if err == nil && s.From < s.To {
 		err = replay(p, c, s)
 	}

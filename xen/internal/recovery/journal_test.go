@@ -266,6 +266,33 @@ func TestDamageVoidsThePoint(t *testing.T) {
 	}
 }
 
+// After a fail-over the VM runs on the copy, and the state file is only a leftover.
+func TestDamagedLeftoverKeepsTheCopy(t *testing.T) {
+	s := firstPoint(t)
+	require.NoError(t, errors.Join(s.write(0, noise(2, 4096)), s.seal(s.seq, 2)))
+	openAsOwn := func() {
+		s.powerOff()
+		var err error
+		s.copy, err = disk.Open(s.place, testHead)
+		require.NoError(t, err)
+		require.NoError(t, Replay(s.place, s.copy))
+	}
+	openAsOwn()
+	s.powerOff()
+	path := filepath.Join(s.place.Folder, stateFile)
+	b, err := os.ReadFile(path)
+	require.NoError(t, err)
+	b[40]++
+	require.NoError(t, os.WriteFile(path, b, 0o600))
+
+	openAsOwn()
+	assert.False(t, s.copy.Lost())
+	assert.Equal(t, s.source, s.content())
+	s.powerOff()
+	require.NoError(t, s.open(Options{}))
+	assert.Zero(t, s.journal.Point(), "nothing says any more which point it is")
+}
+
 func TestSnapshotStaysAtItsPoint(t *testing.T) {
 	s := firstPoint(t)
 	want, got := s.content(), make([]byte, testSize)

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -110,6 +111,14 @@ func (s *segments) remove(first, end int64) (err error) {
 	return err
 }
 
+func isSegment(f fs.DirEntry) bool { return strings.HasPrefix(f.Name(), segmentPrefix) }
+
+// hasSegments reports whether a folder may have any.
+func hasSegments(folder string) bool {
+	files, err := os.ReadDir(folder)
+	return err != nil || slices.ContainsFunc(files, isSegment)
+}
+
 // removeSegments removes all that a folder has.
 func removeSegments(folder string) error {
 	files, err := os.ReadDir(folder)
@@ -117,7 +126,7 @@ func removeSegments(folder string) error {
 		return nil
 	}
 	for _, f := range files {
-		if strings.HasPrefix(f.Name(), segmentPrefix) {
+		if isSegment(f) {
 			err = errors.Join(err, os.Remove(filepath.Join(folder, f.Name())))
 		}
 	}
