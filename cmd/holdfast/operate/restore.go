@@ -24,6 +24,7 @@ type restoring struct {
 	name, path    string
 	confirmed     string
 	level, second string // of a VM that is created
+	trustConfig   bool
 
 	backup *api.ArchiveReader
 	whole  io.Reader // the backup from its first byte on, for use instead of backup
@@ -50,6 +51,7 @@ With --dry-run, the whole backup is read and verified.`,
 	cmd.Flags().StringVar(&r.confirmed, "confirm", "", "the VM's name, to confirm without a prompt")
 	cmd.Flags().StringVar(&r.level, "level", "", "the protection level of a VM that is created (default: that in the backup)")
 	cmd.Flags().StringVar(&r.second, "second", "", "the host for the second copy of a VM that is created (default: the pool chooses)")
+	cmd.Flags().BoolVar(&r.trustConfig, "trust-config", false, "create the VM even if the backup's configuration names programs or files of the host")
 	return cmd
 }
 

@@ -41,6 +41,13 @@ func TestBackupsConfigurationIsShownBeforeItRuns(t *testing.T) {
 	var out strings.Builder
 	r := restoring{name: "copy", backup: &api.ArchiveReader{Manifest: api.Manifest{VM: "db", Config: "bootloader = '/opt/other' #\r\x1b[2K\n"}}}
 	r.Terminal = Terminal{In: strings.NewReader("no\n"), Out: &out, Watched: true}
+	r.confirmed = "copy"
+	err := r.create(t.Context())
+	require.ErrorContains(t, err, "as root: bootloader\n")
+	require.ErrorContains(t, err, "add --trust-config")
+	require.NotRegexp(t, "[\r\x1b]", err.Error())
+
+	r.confirmed, r.trustConfig = "", true
 	require.ErrorContains(t, r.create(t.Context()), "nothing was changed")
 	require.Contains(t, out.String(), "bootloader = '/opt/other'")
 	require.NotRegexp(t, "[\r\x1b]", out.String())

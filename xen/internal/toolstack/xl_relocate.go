@@ -50,6 +50,7 @@ func xlRelocatedDisks(c xlcfg.Config, targets []Disk) ([]string, error) {
 			continue
 		}
 		if n := len(have); n < len(targets) {
+			d.Script = "" // it provided the old target
 			specs[i] = d.On(targets[n].Target)
 		}
 		have = append(have, d.Device)

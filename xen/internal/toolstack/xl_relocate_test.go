@@ -32,6 +32,9 @@ disk = [ "/iso,raw,hdc,cdrom", "vdev=xvda,no-discard,target=/dev/vg/db" ]`
 	added := relocate("memory = 64", Relocation{Name: "db", Disks: to})
 	require.Equal(t, []Disk{{Name: "xvda", Target: "/new, disk", Format: "raw"}}, added.Disks)
 
+	scripted := relocate(`disk = [ "vdev=xvda,script=block-drbd,target=r0" ]`, Relocation{Name: "db", Disks: to})
+	require.Equal(t, added.Disks, scripted.Disks, "the new target is a plain file")
+
 	_, err := tools.Relocate(stored, Relocation{Name: "db", Disks: []Disk{{Name: "xvdb"}}})
 	require.ErrorContains(t, err, "has the disks xvda, and the data is for xvdb")
 	_, err = tools.Relocate(stored, Relocation{Name: "../db", Disks: to})
