@@ -53,7 +53,7 @@ func (r *Reporter) writeMetrics(w io.Writer, s snapshot) {
 			g.alarms(v)
 			g.flag(v.ConfigPending, "holdfast_vm_config_pending", "vm", v.Name)
 			if v.State != v1.VM_NOT_KNOWN || slices.Contains(s.unreachable, v.RunsOn) { // otherwise another member knows
-				g.availability(v)
+				g.availability(v, s.By)
 			}
 		}
 	}
@@ -84,7 +84,7 @@ func (g gauges) alarms(v *v1.VM) {
 }
 
 // availability reports whether a VM has what its level promises. Nothing is promised for one that is switched off.
-func (g gauges) availability(v *v1.VM) {
+func (g gauges) availability(v *v1.VM, self string) {
 	switch v.State {
 	case v1.VM_OFF:
 		return
@@ -92,9 +92,15 @@ func (g gauges) availability(v *v1.VM) {
 		g.flag(true, "holdfast_out_of_service", "component", v.Name, "host", v.RunsOn)
 	}
 	labels := []string{"vm", v.Name, "level", v.Level}
-	g.flag(hasBothDisks(v) || v.State == v1.VM_ONE_COPY || v.State == v1.VM_UNPROTECTED, "holdfast_vm_up", labels...)
+	mayWait := v.StartOrder != 0 && v.RunsOn != self // for its turn to boot, which only its host knows
+	report := func(holds bool, name string) {
+		if !holds || !mayWait {
+			g.flag(holds, name, labels...)
+		}
+	}
+	report(hasBothDisks(v) || v.State == v1.VM_ONE_COPY || v.State == v1.VM_UNPROTECTED, "holdfast_vm_up")
 	if v.Level != model.LevelNone.String() {
-		g.flag(v.State == v1.VM_REDUNDANT, "holdfast_vm_redundant", labels...)
+		report(v.State == v1.VM_REDUNDANT, "holdfast_vm_redundant")
 	}
 }
 
