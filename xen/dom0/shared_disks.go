@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -69,10 +70,20 @@ func (*Dom0) IdentifyDisk(path string) (id hypervisor.DiskIdentity, err error) {
 		if err != nil {
 			return id, err
 		}
-		id = identifyFile(path, string(mounts), number(s.Dev), s.Ino)
+		id = identifyFile(path, string(mounts), cmp.Or(mountID(path), number(s.Dev)), s.Ino)
 	}
 	id.Size, err = device.SizeOf(path)
 	return id, err
+}
+
+// mountID returns the ID of the mount that has a file, or "" before Linux 5.8. The file's device number may be that of no mount: btrfs
+// has one for each subvolume.
+func mountID(path string) string {
+	var s unix.Statx_t
+	if err := unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_MNT_ID, &s); err != nil || s.Mask&unix.STATX_MNT_ID == 0 {
+		return ""
+	}
+	return strconv.FormatUint(s.Mnt_id, 10)
 }
 
 // identifyDevice reads the identity of a block device from its folder in sysfs.
@@ -122,12 +133,13 @@ func backingOf(folder string) string {
 // localFileSystems can be mounted by only one host at a time.
 var localFileSystems = []string{"btrfs", "ext2", "ext3", "ext4", "f2fs", "overlay", "ramfs", "rootfs", "tmpfs", "vfat", "xfs", "zfs"}
 
-// identifyFile returns the identity of a file from the text of mountinfo, which proc(5) describes, and the numbers of its device and inode.
-func identifyFile(path, mounts, device string, inode uint64) (id hypervisor.DiskIdentity) {
+// identifyFile returns the identity of a file from the text of mountinfo, which proc(5) describes. where is the ID of its mount, or
+// the number of its device.
+func identifyFile(path, mounts, where string, inode uint64) (id hypervisor.DiskIdentity) {
 	for line := range strings.Lines(mounts) {
 		head, tail, _ := strings.Cut(line, " - ")
 		mount, system := strings.Fields(head), strings.Fields(tail)
-		if len(mount) < 3 || len(system) < 2 || mount[2] != device {
+		if len(mount) < 3 || len(system) < 2 || mount[0] != where && mount[2] != where {
 			continue
 		}
 		if id.Local = slices.Contains(localFileSystems, system[0]); strings.HasPrefix(system[0], "nfs") {

@@ -54,6 +54,21 @@ func TestIdentifyFile(t *testing.T) {
 	assert.Zero(t, identifyFile("/srv/vms/db", someMounts, "8:0", 7))
 }
 
+// A file on btrfs has a device number that mountinfo does not list.
+func TestFileIsFoundByItsMount(t *testing.T) {
+	const btrfs = "42 22 0:33 /@vms /var/vms rw - btrfs /dev/sda2 rw,subvol=/@vms\n"
+	assert.True(t, identifyFile("/var/vms/db", someMounts+btrfs, "42", 7).Local)
+
+	const path = "/proc/self/mountinfo"
+	mount := mountID(path)
+	if mount == "" {
+		t.Skip("the kernel does not tell a file's mount")
+	}
+	mounts, err := os.ReadFile(path)
+	require.NoError(t, err)
+	assert.Regexp(t, "(?m)^"+mount+" .* - proc ", string(mounts))
+}
+
 func FuzzIdentifyFile(f *testing.F) {
 	f.Add(someMounts, "0:51")
 	f.Fuzz(func(t *testing.T, mounts, device string) {
