@@ -50,7 +50,7 @@ type Guest struct {
 
 	contextBytes int
 	page         func(i int) []byte // often.Nth; a method value is allocated where it is made
-	housekeeper  housekeeper        // owns often from GoOn until it is stopped
+	housekeeper  housekeeper        // owns often while the guest runs
 
 	// What the last Changed learned of the balloon: it got a new target; it did so before it had reached the one before.
 	retargeted, turned bool
@@ -130,10 +130,14 @@ func (g *Guest) Close() error {
 
 // Stop makes the guest stand still. After an error it runs.
 func (g *Guest) Stop(ctx context.Context) error {
-	if err := g.prepare(); err != nil {
-		return err
+	err := g.prepare()
+	if err == nil {
+		err = g.halt.Stop(ctx)
 	}
-	return g.halt.Stop(ctx)
+	if err != nil {
+		g.housekeeper.resume(g.often) // GoOn will not follow
+	}
+	return err
 }
 
 // mostSpare bounds the room that lists get ahead of need: 3 MiB in all. The last list may have had every frame of the guest.

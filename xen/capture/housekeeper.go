@@ -24,12 +24,17 @@ type housekeeper struct {
 }
 
 // start tidies the cache in the background, and empties it unless stop comes within idleAfter.
-func (h *housekeeper) start(c cache) {
+func (h *housekeeper) start(c cache) { h.run(c, c.Tidy) }
+
+// resume is start for a cache that has not been used since it was last tidied.
+func (h *housekeeper) resume(c cache) { h.run(c, func() error { return nil }) }
+
+func (h *housekeeper) run(c cache, tidy func() error) {
 	h.err = h.stop()
 	cancel := make(chan struct{})
 	h.cancel = cancel
 	h.running.Go(func() {
-		h.err = errors.Join(h.err, c.Tidy())
+		h.err = errors.Join(h.err, tidy())
 		select {
 		case <-cancel:
 		case <-time.After(idleAfter):

@@ -60,3 +60,17 @@ func TestHousekeeperUnmapsWhenCheckpointsEnd(t *testing.T) {
 		require.Equal(t, &slowCache{tidied: 1, closed: 1}, c)
 	})
 }
+
+// Pages are sent ahead of a checkpoint that never comes.
+func TestResumedHousekeeperUnmaps(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var h housekeeper
+		c := &slowCache{}
+		h.start(c)
+		require.NoError(t, h.stop())
+		h.resume(c)
+		time.Sleep(2 * idleAfter)
+		require.NoError(t, h.stop())
+		require.Equal(t, &slowCache{tidied: 1, closed: 1}, c)
+	})
+}

@@ -16,6 +16,12 @@ func (g *Guest) All() ([]state.Frame, error) { return g.physmap.All(nil), nil }
 // Changed returns the frames that changed since the last Changed, or Take: in content, or by gaining or losing memory.
 // The slice is valid until the next call.
 func (g *Guest) Changed() ([]state.Frame, error) {
+	defer g.housekeeper.resume(g.often) // no checkpoint may follow
+	return g.readLog()
+}
+
+// readLog is Changed, and leaves the housekeeper stopped.
+func (g *Guest) readLog() ([]state.Frame, error) {
 	if err := errors.Join(g.housekeeper.stop(), g.fitBitmap()); err != nil {
 		return nil, err
 	}
@@ -94,7 +100,7 @@ func (g *Guest) Read(frames []state.Frame, pages *state.Pages) error {
 
 // takePages adds what has changed to pages. The guest is suspended, so every page must be there.
 func (g *Guest) takePages(pages *state.Pages, admit func([]state.Frame) error) error {
-	frames, err := g.Changed()
+	frames, err := g.readLog()
 	if err == nil {
 		err = admit(frames)
 	}
