@@ -2,7 +2,6 @@ package shared
 
 import (
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -50,6 +49,10 @@ type Host struct {
 	unleased bool
 	// inherited are those of them that an earlier daemon was taking in.
 	inherited []string
+	// beforeRound means that the timers were started for a guest that the pool has by now, and that the engine has begun no round since.
+	// If the other home claims the VM first, there will be none.
+	beforeRound bool
+	joins       int // counts the calls of Join
 
 	failure string // of the last operation on the watchdog
 	problem string // why this member is unfit for the pool's shared VMs
@@ -85,10 +88,10 @@ func (h *Host) perform(e *model.Effect) {
 	h.dropJoined()
 	switch {
 	case e.Kind == model.EffectWatchdogNext:
-		h.unleased = false
+		h.unleased, h.beforeRound = false, false
 		h.report(h.watchdog.next(time.Duration(e.Count) * time.Millisecond))
 	case e.Kind == model.EffectWatchdogKeep:
-		h.unleased = false
+		h.unleased, h.beforeRound = false, false
 		h.report(h.watchdog.keep())
 	case len(h.joining) > 0:
 		h.unleased = true
@@ -111,6 +114,7 @@ func (h *Host) Join(guest string) error {
 	if h.joining[guest] {
 		return fmt.Errorf("the outcome of an earlier attempt to protect %s is not known yet. Try again in a moment", guest)
 	}
+	h.joins++
 	var err error
 	if h.joining[guest] = true; !h.watchdog.running() {
 		h.unleased, err = true, h.watchdog.next(h.node.Settings().Lease.Timeout)
@@ -134,11 +138,35 @@ func (h *Host) Abandon(guest string) {
 
 // dropJoined leaves the guests that the pool has by now to the engine's lease.
 func (h *Host) dropJoined() {
-	maps.DeleteFunc(h.joining, func(guest string, _ bool) bool {
-		c := h.node.Pool().VM(h.node.FindVM(guest))
-		joined := c.Shared && c.Homes.Has(h.node.Self())
-		h.unleased = h.unleased && !joined
-		return joined
+	for guest := range h.joining {
+		if c := h.node.Pool().VM(h.node.FindVM(guest)); c.Shared && c.Homes.Has(h.node.Self()) {
+			h.joined(guest)
+		}
+	}
+}
+
+func (h *Host) joined(guest string) {
+	delete(h.joining, guest)
+	h.unleased, h.beforeRound = false, h.beforeRound || h.unleased
+}
+
+// stopUnused stops timers that the engine has not taken over, once no guest can write any more. It is not for the loop.
+func (h *Host) stopUnused() {
+	unused := func() bool { return h.beforeRound && len(h.joining) == 0 }
+	var due bool
+	var joins int
+	if h.node.Do(func() { due, joins = unused(), h.joins }) != nil || !due {
+		return
+	}
+	if guests, err := h.storage.Writers(); err != nil || len(guests) > 0 {
+		return
+	}
+	_ = h.node.Do(func() { // if the node has ended, Close decides
+		if unused() && h.joins == joins { // a new writer relies on the timers only after a round or Join
+			err := h.watchdog.stop()
+			h.beforeRound = err != nil
+			h.report(err)
+		}
 	})
 }
 
@@ -148,6 +176,9 @@ func (h *Host) Run() {
 		go h.resolveInherited()
 	}
 	for running := false; h.node.Sleep(node.PollInterval) && h.node.Do(func() { running = h.poll() }) == nil; {
+		if running {
+			h.stopUnused()
+		}
 		if err := h.marker.set(running); err != nil {
 			h.node.Log().Debug("cannot record the state of the watchdog", "error", err)
 		}
