@@ -248,7 +248,7 @@ func testRecoveryRefusals(t *testing.T) {
 	}{
 		{add(), exitRefused, "Name its host with --on."},
 		{add("--on", "b"), exitRefused, "A recovery copy needs a third host."},
-		{add("--on", "w"), exitRefused, `no host "w"`},
+		{add("--on", "w"), exitRefused, `no host "w". It has a, b and c.`},
 		{add("--on", "c", "--rpo", "10"), exitUsage, "such as 10s"},
 		{add("--on", "c", "--bandwidth", "20M"), exitUsage, "such as 20Mbit"},
 		{add("--on", "c", "--bandwidth", "20kbit"), exitRefused, "at least 64kbit"},

@@ -115,7 +115,7 @@ func (m *Manager) admitNew(p *plan, s survey, spec *toolstack.Spec, named string
 	if named != "" {
 		second := m.node.FindMember(named)
 		if second == model.NoNode {
-			return m.unknownMember("host "+named, named)
+			return m.unknownMember("host "+named, named, m.node.Pool().Members().Hosts)
 		}
 		others, p.order.Homes = model.Nodes(second), model.Nodes(self, second)
 	}

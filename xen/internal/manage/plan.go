@@ -134,7 +134,7 @@ func (m *Manager) planForCopy(kind model.OrderKind, command, vm, on string) (*pl
 func (m *Manager) planForMember(kind model.OrderKind, command, name string) (*plan, error) {
 	id := m.node.FindMember(name)
 	if id == model.NoNode {
-		return nil, m.unknownMember("member "+name, name)
+		return nil, m.unknownMember("member "+name, name, m.node.Pool().Members().All())
 	}
 	return &plan{order: model.Order{Kind: kind, Node: id}, member: name, command: api.Command(command, name)}, nil
 }
@@ -142,8 +142,8 @@ func (m *Manager) planForMember(kind model.OrderKind, command, name string) (*pl
 // findHost returns the host with a name.
 func (m *Manager) findHost(name string) (model.NodeID, error) {
 	id := m.node.FindMember(name)
-	if !m.node.Pool().Members().Hosts.Has(id) {
-		return model.NoNode, m.unknownMember(fmt.Sprintf("host %q", name), name)
+	if hosts := m.node.Pool().Members().Hosts; !hosts.Has(id) {
+		return model.NoNode, m.unknownMember(fmt.Sprintf("host %q", name), name, hosts)
 	}
 	return id, nil
 }
@@ -152,8 +152,9 @@ func (m *Manager) unknownVM(name, next string) error {
 	return refuse(model.CodeUnknownVM, fmt.Sprintf("The pool has no VM %s.%s", name, suggest(name, m.vmNames())), next)
 }
 
-func (m *Manager) unknownMember(what, name string) error {
-	names := m.node.MemberNames(m.node.Pool().Members().All())
+// unknownMember refuses a name, and suggests only the members that could take its place.
+func (m *Manager) unknownMember(what, name string, among model.NodeSet) error {
+	names := m.node.MemberNames(among)
 	return refuse(model.CodeUnknownMember, fmt.Sprintf("The pool has no %s.%s", what, suggest(name, names)), "holdfast status")
 }
 
