@@ -1,7 +1,6 @@
 package operate
 
 import (
-	"bufio"
 	"context"
 	"fmt"
 	"strings"
@@ -24,7 +23,7 @@ The command shows its plan first, and asks on a terminal. It is safe to repeat, 
 		Example: "  holdfast apply policies.toml --dry-run\n  holdfast apply policies.toml",
 		Args:    names(1, "the name of one file"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			text, err := readPolicies(args[0])
+			text, err := interruptible(cmd.Context(), func() (string, error) { return readPolicies(args[0]) })
 			if err != nil {
 				return err
 			}
@@ -83,17 +82,8 @@ func (o *ordering) apply(ctx context.Context, file *v1.Apply) error {
 
 // agrees reads the answer to a question. Ctrl-C means no.
 func (o *ordering) agrees(ctx context.Context) bool {
-	typed := make(chan string, 1)
-	go func() {
-		line, _ := bufio.NewReader(o.In).ReadString('\n') // no answer means no
-		typed <- strings.ToLower(strings.TrimSpace(line))
-	}()
-	select {
-	case word := <-typed:
-		return word == "y" || word == "yes"
-	case <-ctx.Done():
-		return false
-	}
+	word, _ := o.readLine(ctx) // no answer means no
+	return strings.EqualFold(word, "y") || strings.EqualFold(word, "yes")
 }
 
 func (a *asking) printPlan(plan *v1.PolicyPlan) {

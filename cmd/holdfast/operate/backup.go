@@ -40,7 +40,13 @@ earlier backup. With -, the backup goes to standard output, and all messages go 
 }
 
 func (o *ordering) backUp(ctx context.Context, r *v1.DoRequest, path string) (err error) {
+	if path == "" {
+		return errors.New("the name of the backup's file is empty")
+	}
 	if o.dryRun {
+		if err := checkDestination(path); err != nil {
+			return unwritable(err)
+		}
 		return o.order(ctx, r, nil)
 	}
 	var file *backupFile
@@ -51,8 +57,12 @@ func (o *ordering) backUp(ctx context.Context, r *v1.DoRequest, path string) (er
 	case path == "-":
 		o.Out = o.Err
 	default:
-		if file, err = createBackupFile(path); err != nil {
-			return &Exit{exitRefused, "cannot write the backup: " + err.Error()}
+		// Opening a named pipe waits for its reader.
+		file, err = interruptible(ctx, func() (*backupFile, error) { return createBackupFile(path) })
+		if err != nil && ctx.Err() != nil {
+			return errBackupInterrupted
+		} else if err != nil {
+			return unwritable(err)
 		}
 		defer file.discard()
 		to = file
@@ -63,13 +73,19 @@ func (o *ordering) backUp(ctx context.Context, r *v1.DoRequest, path string) (er
 	}
 	if answer.State == v1.DoResponse_DONE && file != nil {
 		if err := file.commit(); err != nil {
-			return &Exit{exitRefused, "cannot write the backup: " + err.Error()}
+			return unwritable(err)
 		}
 	}
 	if answer.Code == "FAILED" && !o.json { // not a refusal, and its text says so
 		return &Exit{exitRefused, answer.Text}
 	}
 	return o.finish(ctx, answer, nil)
+}
+
+var errBackupInterrupted = &Exit{exitInterrupted, "interrupted; no backup was made"}
+
+func unwritable(err error) error {
+	return &Exit{exitRefused, "cannot write the backup: " + err.Error()}
 }
 
 // download copies a backup from the daemon, and verifies it on the way.
@@ -94,7 +110,7 @@ func (o *ordering) download(ctx context.Context, r *v1.DoRequest, to io.Writer) 
 		return answer, nil
 	}
 	if ctx.Err() != nil {
-		return nil, &Exit{exitInterrupted, "interrupted; no backup was made"}
+		return nil, errBackupInterrupted
 	}
 	if exit, is := errors.AsType[*Exit](err); is {
 		return nil, exit
@@ -113,7 +129,7 @@ type output struct{ io.Writer }
 func (o output) Write(b []byte) (int, error) {
 	n, err := o.Writer.Write(b)
 	if err != nil {
-		err = &Exit{exitRefused, "cannot write the backup: " + err.Error()}
+		err = unwritable(err)
 	}
 	return n, err
 }

@@ -30,7 +30,7 @@ func createBackupFile(path string) (*backupFile, error) {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
 		return nil, err
-	case info.Mode()&(fs.ModeNamedPipe|fs.ModeCharDevice) != 0:
+	case isStream(info):
 		f, err := os.OpenFile(path, os.O_WRONLY, 0)
 		return &backupFile{File: f}, err
 	case !info.Mode().IsRegular() || info.Size() > 0 && !isBackup(path): // it might be a guest's disk
@@ -49,6 +49,21 @@ func createBackupFile(path string) (*backupFile, error) {
 	}
 	return b, err
 }
+
+// checkDestination returns why a backup could not be written to path, and changes nothing there. It opens no pipe or tape, because
+// closing it would end the pipe's reader, or rewind the tape.
+func checkDestination(path string) error {
+	if info, err := os.Stat(path); path == "-" || err == nil && isStream(info) {
+		return nil
+	}
+	file, err := createBackupFile(path)
+	if err == nil {
+		file.discard()
+	}
+	return err
+}
+
+func isStream(info fs.FileInfo) bool { return info.Mode()&(fs.ModeNamedPipe|fs.ModeCharDevice) != 0 }
 
 func isBackup(path string) bool {
 	f, err := os.Open(path)

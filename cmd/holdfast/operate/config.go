@@ -152,7 +152,7 @@ func (o *ordering) configure(ctx context.Context, change *v1.Configure, confirm 
 	answer, err := o.give(ctx, r)
 	if err == nil && answer.Code == "NOT_CONFIRMED" {
 		consequence, _, _ := strings.Cut(answer.Text, " Confirm with")
-		if r.Confirm, err = o.confirm(change.Vm, confirm, consequence); err != nil {
+		if r.Confirm, err = o.confirm(ctx, change.Vm, confirm, consequence); err != nil {
 			return err
 		}
 		if err := o.revision(ctx, r, change.Vm); err != nil {

@@ -104,7 +104,7 @@ func (o *ordering) risk(ctx context.Context, r *v1.DoRequest, name, confirm stri
 	if answer.Msg.State != v1.DoResponse_POSSIBLE {
 		return o.finish(ctx, answer.Msg, nil)
 	}
-	if r.Confirm, err = o.confirm(name, confirm, answer.Msg.Text); err != nil {
+	if r.Confirm, err = o.confirm(ctx, name, confirm, answer.Msg.Text); err != nil {
 		return err
 	}
 	return o.order(ctx, r, until)

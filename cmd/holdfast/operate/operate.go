@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net/url"
 	"syscall"
 	"time"
 
@@ -107,6 +108,9 @@ func (a *asking) failed(ctx context.Context, err error) error {
 		}
 		return &Exit{exitNoAnswer, "cannot reach the daemon at " + a.socket + ". This host's VMs wait for it, or fail over. To start it: systemctl start holdfastd. To see why it exited: journalctl -u holdfastd"}
 	case !errors.As(err, &answer):
+		if transfer, is := errors.AsType[*url.Error](err); is { // its URL means nothing to the operator
+			return &Exit{exitNoAnswer, "the daemon does not answer: " + transfer.Err.Error()}
+		}
 		return &Exit{exitNoAnswer, err.Error()}
 	}
 	switch answer.Code() {

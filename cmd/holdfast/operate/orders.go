@@ -2,6 +2,7 @@ package operate
 
 import (
 	"bufio"
+	"context"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -159,7 +160,7 @@ says where the newest data is. Confirm by typing the VM's name, or with --confir
 				return err
 			}
 			if r.Expect != "" && !o.dryRun {
-				if r.Confirm, err = o.confirm(name, confirm, name+" will no longer be protected. Its disks are kept."); err != nil {
+				if r.Confirm, err = o.confirm(cmd.Context(), name, confirm, name+" will no longer be protected. Its disks are kept."); err != nil {
 					return err
 				}
 			}
@@ -173,14 +174,13 @@ says where the newest data is. Confirm by typing the VM's name, or with --confir
 }
 
 // confirm makes certain that an order is meant: the name has to be typed, or given.
-func (o *ordering) confirm(name, given, meaning string) (string, error) {
+func (o *ordering) confirm(ctx context.Context, name, given, meaning string) (string, error) {
 	if given == "" && o.Watched && !o.json {
 		fmt.Fprintf(o.Out, "%s\nType %s to confirm: ", meaning, name)
-		line, err := bufio.NewReader(o.In).ReadString('\n')
-		if err != nil {
+		var err error
+		if given, err = o.readLine(ctx); err != nil {
 			return "", &Exit{exitInterrupted, "nothing was changed"}
 		}
-		given = strings.TrimSpace(line)
 	}
 	switch given {
 	case name:
@@ -189,4 +189,13 @@ func (o *ordering) confirm(name, given, meaning string) (string, error) {
 		return "", &Exit{exitUsage, "confirm this command with --confirm " + name}
 	}
 	return "", &Exit{exitUsage, given + " is not " + name + "; nothing was changed"}
+}
+
+// readLine returns the answer to a prompt. It fails at Ctrl-C and Ctrl-D, and then ends the prompt's line.
+func (o *ordering) readLine(ctx context.Context) (string, error) {
+	line, err := interruptible(ctx, func() (string, error) { return bufio.NewReader(o.In).ReadString('\n') })
+	if err != nil {
+		fmt.Fprintln(o.Out)
+	}
+	return strings.TrimSpace(line), err
 }

@@ -26,7 +26,7 @@ func (o *ordering) protectShared(ctx context.Context, p *v1.Protect, force bool,
 		case !o.Watched || o.json:
 			fmt.Fprintln(o.Err, answer.Text)
 		}
-		if r.Confirm, err = o.confirm(p.Vm, "", answer.Text); err != nil {
+		if r.Confirm, err = o.confirm(ctx, p.Vm, "", answer.Text); err != nil {
 			return err
 		}
 	}

@@ -142,7 +142,7 @@ func (r *restoring) replace(ctx context.Context, vm *v1.VM) error {
 	if r.dryRun || possible.Msg.State != v1.DoResponse_POSSIBLE {
 		return r.finish(ctx, possible.Msg, nil)
 	}
-	if request.Confirm, err = r.confirmName(possible.Msg.Text); err != nil {
+	if request.Confirm, err = r.confirmName(ctx, possible.Msg.Text); err != nil {
 		return err
 	}
 	request.DryRun, restore.Manifest = false, ""
@@ -155,11 +155,11 @@ func (r *restoring) replace(ctx context.Context, vm *v1.VM) error {
 }
 
 // confirmName has the operator confirm the command, after saying what it means.
-func (r *restoring) confirmName(meaning string) (string, error) {
+func (r *restoring) confirmName(ctx context.Context, meaning string) (string, error) {
 	if r.path == "-" && r.confirmed == "" {
 		return "", &Exit{exitUsage, "standard input has the backup, so confirm this command with --confirm " + r.name}
 	}
-	return r.confirm(r.name, r.confirmed, meaning)
+	return r.confirm(ctx, r.name, r.confirmed, meaning)
 }
 
 // upload sends the backup, and waits until the daemon has written it to the disks.

@@ -27,7 +27,7 @@ func (r *restoring) create(ctx context.Context) error {
 		meaning := fmt.Sprintf("%s\n\nThe pool has no VM %s. It will be created from the backup of %s from %s, and started.\n"+
 			"Continue only if you trust the backup.",
 			strings.TrimSpace(m.Config), r.name, m.VM, m.Time.Local().Format("2006-01-02 15:04:05 MST"))
-		if _, err := r.confirmName(strings.Map(harmlessOnTerminal, meaning)); err != nil {
+		if _, err := r.confirmName(ctx, strings.Map(harmlessOnTerminal, meaning)); err != nil {
 			return err
 		}
 	}
