@@ -2,6 +2,7 @@ package operate
 
 import (
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -112,6 +113,29 @@ func testSiteLoss(t *testing.T, witnessLost bool) {
 	if !witnessLost {
 		awaitEvent(t, s.W, "db has failed back to its own hosts and runs on a.")
 	}
+}
+
+// TestFailBackDryRun: a fail-back is called possible only once the old host is back, and has caught up.
+func TestFailBackDryRun(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		s := newTwoSites(t)
+		succeeds(t, s.A, "recovery", "add", "db", "--on", "c")
+		awaitRecovery(s.C, v1.Recovery_ON_TARGET)
+		s.B.PowerOff()
+		s.A.PowerOff()
+		awaitRecovery(s.C, v1.Recovery_CUT_OFF)
+		s.C.Await(func(s *v1.StatusResponse) bool { return !s.Majority })
+		succeeds(t, s.C, "declare-dead", "a", "--confirm", "a")
+		succeeds(t, s.C, "fail-over", "db", "--confirm", "db")
+		s.writes(s.C, "C", diskBlocks)
+		require.Contains(t, isRefused(t, s.C, "fail-back", "db", "--dry-run"), "db is to return to a, which is unreachable")
+		s.A.PowerOn()
+		require.Eventually(t, func() bool {
+			_, code := run(t.Context(), io.Discard, s.C.Socket, "fail-back", "db", "--dry-run")
+			return code == 0
+		}, time.Minute, 50*time.Millisecond)
+		require.Equal(t, v1.Recovery_ON_TARGET, find(s.C.Status(), "db").Recovery.State)
+	})
 }
 
 // TestRecoveryPointOfASilentSite: in the seconds before a lost host counts as silent, nobody promises writes that it never sent.

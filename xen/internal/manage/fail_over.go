@@ -94,7 +94,10 @@ func (m *Manager) planFailBack(r request) (*plan, error) {
 	p.action = fmt.Sprintf("return %s to %s, which reboots it", p.vm, to)
 	p.result = fmt.Sprintf("%s is starting on %s. No write was lost.", p.vm, to)
 	p.explain = func(code model.Code, why string) error { return m.explainFailBack(p, c, code, why) }
-	if state := m.cfg.Status.Recovery(c).State; r.DryRun && (state == v1.Recovery_FIRST_COPY || state == v1.Recovery_LATE) {
+	state := m.cfg.Status.Recovery(c).State
+	// The old host is still away, or so lately back that its first copy has not begun.
+	notSending := (state == v1.Recovery_CUT_OFF || state == v1.Recovery_NOT_KNOWN) && m.heard().Has(c.Primary)
+	if r.DryRun && (notSending || state == v1.Recovery_FIRST_COPY || state == v1.Recovery_LATE) {
 		return nil, m.explain(p, model.CodeOtherHomeNotReady, "")
 	}
 	return p, nil
