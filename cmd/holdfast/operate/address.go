@@ -81,7 +81,9 @@ func (r *renumbering) showAddresses(ctx context.Context) error {
 		return err
 	}
 	if r.json {
-		return r.printJSON(&v1.StatusResponse{Pool: s.Pool, By: s.By, AsOf: s.AsOf, Majority: s.Majority, Members: s.Members})
+		return r.printJSON(&v1.StatusResponse{
+			Pool: s.Pool, By: s.By, AsOf: s.AsOf, Majority: s.Majority, Redundant: s.Redundant, Summary: s.Summary, Members: s.Members,
+		})
 	}
 	rows := [][]string{{"MEMBER", "STATE", "MGMT", "A1", "A2"}}
 	for _, m := range s.Members {

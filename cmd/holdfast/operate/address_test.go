@@ -159,3 +159,9 @@ func TestAddressesOfAWholeSite(t *testing.T) {
 		awaitListed(p.A, "b", "127.0.0.51")
 	})
 }
+
+func TestAddressesAsJSONAgreeWithTheStatus(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		require.Regexp(t, `"redundant":\s+true`, succeeds(t, daemontest.Start(t).A, "address", "--json"))
+	})
+}

@@ -104,11 +104,14 @@ func (o *ordering) give(ctx context.Context, r *v1.DoRequest) (*v1.DoResponse, e
 	for {
 		answer, err := client.Do(ctx, connect.NewRequest(r))
 		if err != nil {
-			code := exitUnknown
+			code, stands := exitUnknown, "the operation continues if it was accepted; see \"holdfast events\""
 			if r.DryRun || absent(err) {
 				code = exitNoAnswer // nobody took it
 			}
-			return nil, o.interrupted(ctx, err, code, "the operation continues if it was accepted; see \"holdfast events\"")
+			if r.DryRun {
+				stands = "nothing was changed"
+			}
+			return nil, o.interrupted(ctx, err, code, stands)
 		}
 		a := answer.Msg
 		switch {
@@ -196,9 +199,15 @@ func (o *ordering) interrupted(ctx context.Context, err error, code int, stands 
 // reach waits for the goal of an order that was carried out, and shows the progress. It ends when the pool has given up the VM that the order is about.
 func (o *ordering) reach(ctx context.Context, until goal) (string, error) {
 	client, request, said, told := o.client(), &v1.WaitRequest{WithinSeconds: 1}, "", map[string]bool{}
+	endLine := func() { // an error must not continue the line of the progress
+		if o.Watched && said != "" {
+			fmt.Fprintln(o.Err)
+		}
+	}
 	for {
 		r, err := client.Wait(ctx, connect.NewRequest(request))
 		if err != nil {
+			endLine()
 			return "", o.interrupted(ctx, err, exitUnfinished, "the operation continues in the background; see \"holdfast status\"")
 		}
 		request.After = r.Msg.Status.Cursor
@@ -210,6 +219,7 @@ func (o *ordering) reach(ctx context.Context, until goal) (string, error) {
 			return text, nil
 		}
 		if v := find(r.Msg.Status, o.vm); v.State == v1.VM_OUT_OF_SERVICE || v.State == v1.VM_OFF && o.protects {
+			endLine()
 			return "", &Exit{exitUnfinished, v.Name + ": " + v.Note}
 		}
 		switch {

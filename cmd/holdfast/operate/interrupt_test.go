@@ -28,6 +28,19 @@ func TestCtrlCEndsAPrompt(t *testing.T) {
 	require.Equal(t, &Exit{exitInterrupted, "nothing was changed"}, err)
 }
 
+func TestCtrlCEndsTheLineOfTheProgress(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		ctx, ctrlC := context.WithCancel(t.Context())
+		defer ctrlC()
+		screen := &reader{want: "copying", enter: ctrlC}
+		var o ordering
+		o.Terminal, o.socket = Terminal{Err: screen, Watched: true, Dial: daemontest.Client}, daemontest.Start(t).A.Socket
+		_, err := o.reach(ctx, func(*v1.StatusResponse) (bool, string) { return false, "copying" })
+		require.ErrorContains(t, err, "interrupted")
+		require.Equal(t, "\r\x1b[Kcopying\n", screen.text.String())
+	})
+}
+
 func TestCtrlCEndsTheWaitForAPipesReader(t *testing.T) {
 	pipe := filepath.Join(t.TempDir(), "pipe")
 	require.NoError(t, unix.Mkfifo(pipe, 0o600))
@@ -42,7 +55,7 @@ func TestCtrlCEndsTheWaitForAPipesReader(t *testing.T) {
 	require.NoError(t, late.Close())
 }
 
-func TestTransferToADaemonThatHangsUp(t *testing.T) {
+func TestDaemonThatHangsUp(t *testing.T) {
 	var o ordering
 	o.Terminal = Terminal{Out: io.Discard, Err: io.Discard, Dial: func(string) holdfastv1connect.PoolClient {
 		return api.DialWith(func(context.Context) (net.Conn, error) {
@@ -53,6 +66,17 @@ func TestTransferToADaemonThatHangsUp(t *testing.T) {
 	err := o.backUp(t.Context(), &v1.DoRequest{Order: &v1.DoRequest_Backup{Backup: &v1.Backup{Vm: "db"}}}, "-")
 	require.ErrorContains(t, err, "the daemon does not answer")
 	require.NotContains(t, err.Error(), "http://")
+	_, err = o.give(t.Context(), &v1.DoRequest{})
+	require.ErrorContains(t, err, "the daemon does not answer")
+	require.NotContains(t, err.Error(), "http://")
+}
+
+func TestInterruptedDryRunChangesNothing(t *testing.T) {
+	ctx, ctrlC := context.WithCancel(t.Context())
+	ctrlC()
+	stderr, code := run(ctx, io.Discard, filepath.Join(t.TempDir(), "api.sock"), "start", "db", "--dry-run")
+	require.Equal(t, exitInterrupted, code)
+	require.Contains(t, stderr, "interrupted; nothing was changed")
 }
 
 func TestBackupDryRunChecksTheDestination(t *testing.T) {

@@ -95,6 +95,7 @@ func (a *asking) printJSON(message proto.Message) error {
 // failed makes one clear line of what kept a member from answering.
 func (a *asking) failed(ctx context.Context, err error) error {
 	var answer *connect.Error
+	var request *url.Error
 	switch {
 	case err == nil:
 		return nil
@@ -107,10 +108,9 @@ func (a *asking) failed(ctx context.Context, err error) error {
 			return &Exit{exitNoAnswer, err.Error()}
 		}
 		return &Exit{exitNoAnswer, "cannot reach the daemon at " + a.socket + ". This host's VMs wait for it, or fail over. To start it: systemctl start holdfastd. To see why it exited: journalctl -u holdfastd"}
+	case errors.As(err, &request): // its URL means nothing to the operator
+		return &Exit{exitNoAnswer, "the daemon does not answer: " + request.Err.Error()}
 	case !errors.As(err, &answer):
-		if transfer, is := errors.AsType[*url.Error](err); is { // its URL means nothing to the operator
-			return &Exit{exitNoAnswer, "the daemon does not answer: " + transfer.Err.Error()}
-		}
 		return &Exit{exitNoAnswer, err.Error()}
 	}
 	switch answer.Code() {
