@@ -13,6 +13,7 @@ import (
 
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/internal/node"
 )
 
 // uniqueWrites makes each write differ from the others, or the recovery copy would have most extents already.
@@ -24,38 +25,56 @@ func (u uniqueWrites) Write(at int64, data []byte) error {
 }
 
 // BenchmarkRecoveryCopy compares a guest's writes with and without a recovery copy, side by side. Its link has HOLDFAST_BENCH_MBIT, by
-// default 100. The recovery host shares this machine's processors and disk, which a real one does not. The copy catches up between
-// the rounds, so each begins with empty buffers and its work never slows the other guest down.
+// default 100. The recovery host shares this machine's processors and disk, which a real one does not, so the benchmark also prints the
+// processor time that each write takes on the primary and on the recovery host.
+//
+// The copy catches up between the rounds, so each begins with empty buffers and its work never slows the other guest down. It does so
+// without the limit: one round of large writes takes up to 20 s at 100 Mbit/s.
 func BenchmarkRecoveryCopy(b *testing.B) {
-	const rounds = 9
-	each := time.Duration(number("HOLDFAST_BENCH_MS", 500)) * time.Millisecond
+	const rounds = 5
+	each := time.Duration(number("HOLDFAST_BENCH_MS", 300)) * time.Millisecond
 	p := daemontest.StartServers(b)
-	p.JoinRemote("c")
+	remote := []int{p.JoinRemote("c").Pid()}
 	without, with := guestDisk(b, "without", "ha", 0, 0), protected(b, p, "with", "ha")
 	occupy(b, without)
 	occupy(b, with)
-	add := addRecoveryOnC(uint64(number("HOLDFAST_BENCH_MBIT", 100)) * 1e6)
-	answer, err := daemontest.Client(p.A.Socket).Do(context.Background(), connect.NewRequest(add))
-	require.NoError(b, err)
-	require.Equal(b, v1.DoResponse_DONE, answer.Msg.State, answer.Msg.Text)
+	limit := func(b *testing.B, mbit int64) {
+		answer, err := daemontest.Client(p.A.Socket).Do(context.Background(), connect.NewRequest(addRecoveryOnC(uint64(mbit)*1e6)))
+		require.NoError(b, err)
+		require.Equal(b, v1.DoResponse_DONE, answer.Msg.State, answer.Msg.Text)
+	}
+	measure := func(b *testing.B, pattern *pattern, w way) result {
+		r := pattern.measure(b, uniqueWrites{w}, w.servers[:1], each)
+		require.NoError(b, w.Flush())
+		return r
+	}
+	limit(b, 0)
 	p.A.Await(recoveryIsCurrent)
 	for _, pattern := range patterns {
 		if !pattern.write {
 			continue
 		}
 		b.Run(pattern.name, func(b *testing.B) {
+			var plain, shipped []result
+			var there []time.Duration
 			for b.Loop() {
-				var found [2][]result
 				for range rounds {
-					for i, w := range []way{without, with} {
-						found[i] = append(found[i], pattern.measure(b, uniqueWrites{w}, w.servers, each))
-						require.NoError(b, w.Flush())
-					}
+					limit(b, number("HOLDFAST_BENCH_MBIT", 100))
+					time.Sleep(node.PollInterval) // until the sender has the limit; the recovery host applies its last point meanwhile
+					plain = append(plain, measure(b, &pattern, without))
+					before, _ := used(b, remote)
+					r := measure(b, &pattern, with)
+					after, _ := used(b, remote)
+					shipped, there = append(shipped, r), append(there, time.Duration(float64(after-before)/(r.rate*each.Seconds())))
+					limit(b, 0)
 					p.A.Await(recoveryIsCurrent)
 				}
-				fmt.Printf("%s: %.0f/s without, %.0f/s with\n", pattern.name, middle(found[0], rate), middle(found[1], rate))
-				b.ReportMetric(middle(found[1], rate)/middle(found[0], rate), "with/without")
 			}
+			processor := func(r *result) float64 { return float64(r.processor) / float64(time.Microsecond) }
+			fmt.Printf("%s\n  without %6.0f/s  primary %6.1fµs\n  with    %6.0f/s  primary %6.1fµs  recovery host %v\n", pattern.name,
+				middle(plain, rate), middle(plain, processor), middle(shipped, rate), middle(shipped, processor), median(there).Round(100))
+			b.ReportMetric(ratio(shipped, plain, rate), "rate-with/without")
+			b.ReportMetric(ratio(shipped, plain, processor), "primary-with/without")
 			b.ReportMetric(0, "ns/op")
 		})
 	}
