@@ -26,6 +26,10 @@ const (
 	maxFrame    = maxPayload + 1<<10
 )
 
+// batchTime is how long entries and acknowledgements are collected before they are sent. Waking up and writing to a socket for each one
+// would cost the primary more than the data does, and the time is small beside the round trip to another site.
+const batchTime = 5 * time.Millisecond
+
 var errProtocol = errors.New("the other host does not follow the protocol of recovery streams")
 
 // connection is the sender's end of one.
@@ -67,7 +71,7 @@ func (c *connection) writeFrames() error {
 		e, held := c.sender.next()
 		if e == nil {
 			if err = w.Flush(); err == nil {
-				err = c.wait(c.sender.work)
+				err = c.waitForBatch()
 			}
 			continue
 		}
@@ -82,6 +86,14 @@ func (c *connection) writeFrames() error {
 		_, err = w.Write(frame)
 	}
 	return err
+}
+
+// waitForBatch returns when there may be more to send. An entry that follows a pause is not delayed.
+func (c *connection) waitForBatch() error {
+	if err := sleep(c.ctx, batchTime); err != nil {
+		return err
+	}
+	return c.wait(c.sender.work)
 }
 
 func (c *connection) wait(signaled <-chan struct{}) error {

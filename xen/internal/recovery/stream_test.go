@@ -118,6 +118,27 @@ func TestWhatEntriesCostOnTheWire(t *testing.T) {
 	})
 }
 
+func TestEntriesAreSentInBatches(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, data := newStream(t, nil), noise(1, sector)
+		send := func() (sent uint64) {
+			before := s.meter.Wire.Load()
+			s.add(model.MsgShipWrite, data)
+			synctest.Wait()
+			return s.meter.Wire.Load() - before
+		}
+		send()
+		time.Sleep(time.Second)
+		size := send()
+		require.NotZero(t, size, "an entry after a pause does not wait")
+		assert.Zero(t, send()+send(), "those that follow it do")
+		before := s.meter.Wire.Load()
+		time.Sleep(batchTime)
+		synctest.Wait()
+		assert.Equal(t, 2*size, s.meter.Wire.Load()-before)
+	})
+}
+
 func TestBandwidthLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, data, began := newStream(t, nil), noise(1, 100<<10), time.Now()

@@ -63,7 +63,8 @@ const pacerBurst = 20 * time.Millisecond
 // pacer keeps a stream within a bandwidth limit.
 type pacer struct{ next time.Time }
 
-// delay books so many bytes, and returns how long they have to wait. A limit of 0 is none.
+// delay books so many bytes, and returns how long they have to wait. A limit of 0 is none. It asks for no wait shorter than
+// batchTime: the bytes that follow make up for the excess, and need no wake-up of their own.
 func (p *pacer) delay(bytes int, bytesPerSecond uint64, now time.Time) time.Duration {
 	if bytesPerSecond == 0 {
 		return 0
@@ -72,6 +73,9 @@ func (p *pacer) delay(bytes int, bytesPerSecond uint64, now time.Time) time.Dura
 		p.next = earliest
 	}
 	wait := p.next.Sub(now)
+	if wait > 0 {
+		wait = max(wait, batchTime)
+	}
 	p.next = p.next.Add(time.Duration(uint64(bytes) * uint64(time.Second) / bytesPerSecond))
 	return wait
 }
