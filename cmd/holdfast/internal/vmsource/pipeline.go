@@ -7,12 +7,20 @@ import (
 	"sync/atomic"
 )
 
-// pipelineDepth is how many blocks are in flight. More would take processors from the guests in a small dom0.
-const pipelineDepth = 4
+const (
+	// pipelineJobs is how many jobs run at once. More would take processors from the guests in a small dom0.
+	pipelineJobs = 4
+
+	// The reader may be ahead by pipelineBytes, in at most pipelineSlots blocks. It hashes and the jobs write in bursts, so with less
+	// between them each would often wait for the other.
+	pipelineBytes = 4 << 20
+	pipelineSlots = 64
+)
 
 // pipeline verifies, inflates and writes blocks on other goroutines while the next ones are read. Its owner is one goroutine.
 type pipeline struct {
 	free    chan *slot
+	active  chan struct{} // has an element for each job that runs
 	running sync.WaitGroup
 	failure atomic.Pointer[error] // the first one
 }
@@ -23,9 +31,11 @@ type slot struct {
 	inflater io.ReadCloser
 }
 
-func newPipeline() *pipeline {
-	p := &pipeline{free: make(chan *slot, pipelineDepth)}
-	for range pipelineDepth {
+// newPipeline returns a pipeline for blocks of a size, which is above 0.
+func newPipeline(blockBytes int) *pipeline {
+	slots := max(pipelineJobs, min(pipelineBytes/blockBytes, pipelineSlots))
+	p := &pipeline{free: make(chan *slot, slots), active: make(chan struct{}, pipelineJobs)}
+	for range slots {
 		p.free <- &slot{}
 	}
 	return p
@@ -42,12 +52,14 @@ func (p *pipeline) read(r io.Reader, size int) (*slot, error) {
 	return s, err
 }
 
-// run starts a job, and frees its slot afterwards.
+// run queues a job, and frees its slot afterwards.
 func (p *pipeline) run(s *slot, job func() error) {
 	p.running.Go(func() {
+		p.active <- struct{}{}
 		if err := job(); err != nil {
 			p.failure.CompareAndSwap(nil, &err)
 		}
+		<-p.active
 		p.free <- s
 	})
 }

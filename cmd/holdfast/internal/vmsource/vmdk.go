@@ -97,7 +97,7 @@ func readStreamVMDK(r io.Reader, to io.WriterAt, size int64) error {
 	case h.GrainSize == 0, h.GrainSize > maxGrainSectors, h.Overhead < position, h.Overhead > maxDiskBytes/sector:
 		return errVMDK
 	}
-	s := &vmdkStream{vmdkHeader: h, r: r, to: to, pipeline: newPipeline()}
+	s := &vmdkStream{vmdkHeader: h, r: r, to: to, pipeline: newPipeline(int(h.GrainSize) * sector)}
 	if err := s.readOverhead(position); err != nil {
 		return err
 	}

@@ -49,7 +49,7 @@ func openXVA(vm *VM, first *member, next members) (diskReader, error) {
 		for i, id := range vdis {
 			disks[id] = &xvaDisk{Disk: described[i], to: to[i]}
 		}
-		p := newPipeline()
+		p := newPipeline(chunkBytes)
 		if err := p.finish(readChunks(p, next, disks)); err != nil {
 			return err
 		}
