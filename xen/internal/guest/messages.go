@@ -21,8 +21,6 @@ func (h *Host) Send(e *model.Effect) {
 	case v != nil && v.instance != nil && m.Kind == model.MsgCheckpoint:
 		v.instance.source.Announce(e.Link, m)
 	case v != nil && v.volume != nil && v.volume.Send(e.Link, m):
-	case v != nil && m.Kind == model.MsgShipAck:
-		v.shipAcks.Send(e.Link, m, h.sendMessage)
 	default:
 		volume.AnnounceDiscards(m)
 		h.cfg.Links.Send(e.Link, m, false)
@@ -34,8 +32,6 @@ func (h *Host) Send(e *model.Effect) {
 		}
 	}
 }
-
-func (h *Host) sendMessage(l model.Link, m *model.Message) { h.cfg.Links.Send(l, m, false) }
 
 // Receive gives the engine a message from a link, and the volume the data that came with it.
 func (h *Host) Receive(l model.Link, m *model.Message) {

@@ -8,7 +8,6 @@ import (
 	"holdfast/xen/internal/budget"
 	"holdfast/xen/internal/checkpoint"
 	"holdfast/xen/internal/guestnet"
-	"holdfast/xen/internal/recovery"
 	"holdfast/xen/internal/shared"
 	"holdfast/xen/internal/vmenv"
 	"holdfast/xen/internal/volume"
@@ -27,8 +26,6 @@ type VM struct {
 	port    *guestnet.Port
 	volume  *volume.Volume // nil: it has no mirrored disks
 	shared  *shared.Disks  // nil: it is not on shared storage
-
-	shipAcks recovery.Acks // if it has its recovery copy here
 
 	definition hypervisor.Definition // see followDefinition
 	outdated   bool                  // the pool has another configuration, which waits for the end of the instance

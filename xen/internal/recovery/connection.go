@@ -26,7 +26,7 @@ const (
 	maxFrame    = maxPayload + 1<<10
 )
 
-// batchTime is how long entries and acknowledgements are collected before they are sent. Waking up and writing to a socket for each one
+// batchTime is how long entries are collected before they are sent. Waking up and writing to a socket for each one
 // would cost the primary more than the data does, and the time is small beside the round trip to another site.
 const batchTime = 5 * time.Millisecond
 

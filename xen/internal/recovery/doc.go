@@ -10,7 +10,7 @@
 // and only sent if the recovery copy has something else there. So a first copy that is begun again, or the full copy before a
 // fail-back, sends only what differs.
 //
-// Entries, and the engine's acknowledgements of them (Acks), travel in batches of a few milliseconds.
+// Entries travel in batches of a few milliseconds.
 //
 // A Sender's methods never wait, and may be called from any goroutine. A Journal belongs to one goroutine at a time.
 package recovery
