@@ -20,8 +20,11 @@ const (
 )
 
 func (q *Request) timeout() time.Duration {
-	if q.Grow != nil {
+	switch {
+	case q.Grow != nil:
 		return growTimeout
+	case q.Method != nil && q.Method.Timeout > 0:
+		return min(q.Method.Timeout, maxMethodTimeout)
 	}
 	return CallTimeout
 }
@@ -36,7 +39,7 @@ func (c *Cluster) Call(ctx context.Context, to model.NodeID, q Request) (r Reply
 	ctx, cancel := context.WithTimeout(ctx, q.timeout())
 	defer cancel()
 	if to == c.node.Self() {
-		return c.reply(ctx, &q), nil
+		return c.reply(ctx, to, &q), nil
 	}
 	conn, err := c.links.Ask(ctx, to)
 	if err != nil {
@@ -105,10 +108,11 @@ func (c *Cluster) answer(from model.NodeID, conn net.Conn) error {
 	}
 	ctx, cancel := context.WithTimeout(c.node.Context(), q.timeout())
 	defer cancel()
-	return json.NewEncoder(conn).Encode(c.reply(ctx, &q))
+	return json.NewEncoder(conn).Encode(c.reply(ctx, from, &q))
 }
 
-func (c *Cluster) reply(ctx context.Context, q *Request) Reply {
+func (c *Cluster) reply(ctx context.Context, from model.NodeID, q *Request) Reply {
+	q.from = from
 	r := Reply{Time: c.cfg.Clock(), Version: c.cfg.Version}
 	for _, handler := range c.handlers {
 		handler(ctx, q, &r)

@@ -31,6 +31,10 @@ type Request struct {
 	Shared *SharedRequest `json:"shared,omitempty"`
 	// Time is that of the sender, if it is comparing clocks.
 	Time time.Time `json:"time,omitzero"`
+	// Method is set by Ask.
+	Method *MethodCall `json:"method,omitempty"`
+
+	from model.NodeID // the sender, as its connection proves
 }
 
 // Reply answers a Request. A field is empty if it was not asked for, or if the member's release does not know it.
@@ -53,6 +57,7 @@ type Reply struct {
 	Home     *HomeState `json:"home,omitempty"`
 
 	Recovery []RecoveryReport `json:"recovery,omitempty"`
+	Method   *MethodResult    `json:"method,omitempty"`
 }
 
 // RecoveryRequest has the reports on the recovery copies that the sender keeps, if any.
