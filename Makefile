@@ -77,7 +77,7 @@ package: ## build out/holdfast_VERSION_ARCH.deb for hosts and witnesses (ARCH=ar
 	@$(GO) run ./xen/package/copyright LICENSE bin/package/$(ARCH)/usr/sbin/holdfastd bin/package/$(ARCH)/usr/bin/holdfast > bin/package/$(ARCH)/copyright
 	@ROOT=bin/package/$(ARCH) ARCH=$(ARCH) VERSION=$(VERSION) $(GO) run $(NFPM) package --config xen/package/nfpm.yaml --packager deb --target out/holdfast_$(VERSION)_$(ARCH).deb
 
-api: ## write the Go code of the operators' API anew from its schema, xen/api/holdfast/v1/pool.proto
+api: ## write the Go code of the operators' API anew from its schema in xen/api/holdfast/v1
 	$(GO) run ./xen/api/generate
 
 certify: build ## run all fault scenarios; writes out/certify/index.html, junit.xml, certificate.json

@@ -24,8 +24,14 @@ func DialWith(dial func(context.Context) (net.Conn, error)) holdfastv1connect.Po
 		DialContext:        func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) },
 		DisableCompression: true,
 	}
-	noGzip := connect.WithAcceptCompression("gzip", nil, nil) // on a local socket it only costs the daemon time
 	c := client{http: &http.Client{Transport: transport}}
-	c.PoolClient = holdfastv1connect.NewPoolClient(c.http, baseURL, connect.WithProtoJSON(), noGzip)
+	c.PoolClient = ServiceClient(c, holdfastv1connect.NewPoolClient)
 	return c
+}
+
+// ServiceClient returns a client of another service of the same member. pool must come from this package, and newClient is the
+// service's generated constructor.
+func ServiceClient[T any](pool holdfastv1connect.PoolClient, newClient func(connect.HTTPClient, string, ...connect.ClientOption) T) T {
+	noGzip := connect.WithAcceptCompression("gzip", nil, nil) // on a local socket it only costs the daemon time
+	return newClient(pool.(client).http, baseURL, connect.WithProtoJSON(), noGzip)
 }

@@ -13,7 +13,6 @@ import (
 	"connectrpc.com/connect"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
 )
 
 // Server answers on one socket. Make it with Listen.
@@ -47,13 +46,8 @@ func listen(path string, member Member, log *slog.Logger, who func(net.Conn) (Gi
 // Serve is like Listen on any listener. who identifies the client of a connection, and so decides what it may do.
 func Serve(listener net.Listener, member Member, log *slog.Logger, who func(net.Conn) (Giver, error)) *Server {
 	s := &Server{member: member, log: log, who: who}
-	mux := http.NewServeMux()
-	mux.Handle(holdfastv1connect.NewPoolHandler(s, connect.WithReadMaxBytes(largest), connect.WithCodec(plain{})))
-	if transferer, can := member.(Transferer); can {
-		handleTransfers(mux, transferer)
-	}
 	s.http = http.Server{
-		Handler: mux, ConnContext: s.recognise, ReadHeaderTimeout: 10 * time.Second, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),
+		Handler: Handler(member), ConnContext: s.recognise, ReadHeaderTimeout: 10 * time.Second, ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 	}
 	go func() {
 		if err := s.http.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
@@ -69,32 +63,13 @@ const largest = 256 << 10
 // Close ends all connections.
 func (s *Server) Close() error { return s.http.Close() }
 
-type giverKey struct{}
-
 // recognise remembers with a connection who is at its other end.
 func (s *Server) recognise(ctx context.Context, conn net.Conn) context.Context {
 	giver, err := s.who(conn)
 	if err != nil {
 		s.log.Warn("cannot identify an API caller", "error", err)
 	}
-	return context.WithValue(ctx, giverKey{}, giver)
-}
-
-// allow returns who asks, or why he gets no answer.
-func allow(ctx context.Context, least Role) (Giver, error) {
-	giver, _ := ctx.Value(giverKey{}).(Giver)
-	if giver.Role >= least {
-		return giver, nil
-	}
-	name := giver.Name
-	if name == "" {
-		name = "somebody unknown"
-	}
-	if least == Admin {
-		return giver, connect.NewError(connect.CodePermissionDenied, fmt.Errorf("%s may not do that: it requires an administrator; use sudo", name))
-	}
-	return giver, connect.NewError(connect.CodePermissionDenied,
-		fmt.Errorf("%s may not do that; use sudo, or become a member of the group %s: usermod -aG %s %s", name, Group, Group, name))
+	return WithGiver(ctx, giver)
 }
 
 // answer wraps what a member says, or that it cannot.

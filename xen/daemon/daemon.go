@@ -48,7 +48,7 @@ func Run(ctx context.Context, cfg Config) error {
 }
 
 // Operators is how operators reach the daemon.
-func (d *Daemon) Operators() api.Member { return d.manager }
+func (d *Daemon) Operators() api.Member { return operators{d.manager, &d.parts} }
 
 // Ask gives the engine an order and waits for its final answer: NoticeDone, or NoticeRefused with its Code.
 func (d *Daemon) Ask(ctx context.Context, order model.Order) (model.Notice, error) {

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -20,8 +21,8 @@ import (
 )
 
 const (
-	folder = "xen/api"
-	schema = "holdfast/v1/pool.proto"
+	folder  = "xen/api"
+	schemas = "holdfast/v1/*.proto"
 )
 
 var plugins = []string{"google.golang.org/protobuf/cmd/protoc-gen-go", "connectrpc.com/connect/cmd/protoc-gen-connect-go"}
@@ -38,12 +39,20 @@ func run() error {
 		Resolver:       protocompile.WithStandardImports(&protocompile.SourceResolver{ImportPaths: []string{folder}}),
 		SourceInfoMode: protocompile.SourceInfoStandard, // comments go into the code
 	}
-	files, err := compiler.Compile(context.Background(), schema)
+	names, err := fs.Glob(os.DirFS(folder), schemas)
 	if err != nil {
 		return err
 	}
+	files, err := compiler.Compile(context.Background(), names...)
+	if err != nil {
+		return err
+	}
+	var descriptors []*descriptorpb.FileDescriptorProto
+	for _, file := range files {
+		descriptors = withImports(descriptors, file)
+	}
 	request, err := proto.Marshal(&pluginpb.CodeGeneratorRequest{
-		FileToGenerate: []string{schema}, Parameter: proto.String("paths=source_relative"), ProtoFile: withImports(nil, files[0]),
+		FileToGenerate: names, Parameter: proto.String("paths=source_relative"), ProtoFile: descriptors,
 	})
 	if err != nil {
 		return err

@@ -73,6 +73,11 @@ func (l *Log) Say(weight Weight, kind, vm, member, format string, args ...any) {
 	l.add(&v1.Event{Weight: weight, Kind: kind, Vm: vm, Member: member, Text: fmt.Sprintf(format, args...)})
 }
 
+// Action adds an event that records what a person or a program has asked for.
+func (l *Log) Action(author, vm, member, format string, args ...any) {
+	l.add(&v1.Event{Weight: Normal, Kind: KindOrder, Author: author, Vm: vm, Member: member, Text: fmt.Sprintf(format, args...)})
+}
+
 func (l *Log) add(event *v1.Event) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -116,7 +116,7 @@ func (m *Manager) followUp(op *operation) {
 // conclude records the outcome of an operation as an event, undoes its begin if it was refused, and answers.
 func (m *Manager) conclude(op *operation, answer *v1.DoResponse) {
 	p := op.plan
-	m.cfg.Events.Say(events.Normal, events.KindOrder, p.vm, p.member, "%s asked to %s. %s", op.principal, p.action, answer.Text)
+	m.cfg.Events.Action(op.principal, p.vm, p.member, "%s asked to %s. %s", op.principal, p.action, answer.Text)
 	if p.undo != nil && answer.State == v1.DoResponse_REFUSED {
 		p.undo(func() { op.finish(answer) })
 		return

@@ -266,7 +266,7 @@ func (x DoResponse_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DoResponse_State.Descriptor instead.
 func (DoResponse_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{43, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{47, 0}
 }
 
 type Event_Weight int32
@@ -321,7 +321,7 @@ func (x Event_Weight) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Weight.Descriptor instead.
 func (Event_Weight) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{44, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{48, 0}
 }
 
 type HaltRequest struct {
@@ -632,15 +632,19 @@ type StatusResponse struct {
 	// Whether this member has quorum. Without it, this status may be outdated.
 	Majority bool `protobuf:"varint,4,opt,name=majority,proto3" json:"majority,omitempty"`
 	// Whether any one host can fail now without interrupting a VM for longer than its level allows.
-	Redundant     bool          `protobuf:"varint,5,opt,name=redundant,proto3" json:"redundant,omitempty"`
-	Summary       string        `protobuf:"bytes,6,opt,name=summary,proto3" json:"summary,omitempty"`       // the same as a sentence
-	ToDo          []string      `protobuf:"bytes,7,rep,name=to_do,json=toDo,proto3" json:"to_do,omitempty"` // actions for the operator, most urgent first
-	Vms           []*VM         `protobuf:"bytes,8,rep,name=vms,proto3" json:"vms,omitempty"`
-	Members       []*Member     `protobuf:"bytes,9,rep,name=members,proto3" json:"members,omitempty"`
-	Cursor        string        `protobuf:"bytes,10,opt,name=cursor,proto3" json:"cursor,omitempty"`                              // of the newest event, for Wait and Events
-	Settings      *PoolSettings `protobuf:"bytes,11,opt,name=settings,proto3" json:"settings,omitempty"`                          // with every field set
-	Policies      *Policies     `protobuf:"bytes,35,opt,name=policies,proto3" json:"policies,omitempty"`                          // absent if none are set
-	BrokenRules   []string      `protobuf:"bytes,36,rep,name=broken_rules,json=brokenRules,proto3" json:"broken_rules,omitempty"` // the policies that do not hold now, as sentences; to_do has them too
+	Redundant   bool          `protobuf:"varint,5,opt,name=redundant,proto3" json:"redundant,omitempty"`
+	Summary     string        `protobuf:"bytes,6,opt,name=summary,proto3" json:"summary,omitempty"`       // the same as a sentence
+	ToDo        []string      `protobuf:"bytes,7,rep,name=to_do,json=toDo,proto3" json:"to_do,omitempty"` // actions for the operator, most urgent first
+	Vms         []*VM         `protobuf:"bytes,8,rep,name=vms,proto3" json:"vms,omitempty"`
+	Members     []*Member     `protobuf:"bytes,9,rep,name=members,proto3" json:"members,omitempty"`
+	Cursor      string        `protobuf:"bytes,10,opt,name=cursor,proto3" json:"cursor,omitempty"`                              // of the newest event, for Wait and Events
+	Settings    *PoolSettings `protobuf:"bytes,11,opt,name=settings,proto3" json:"settings,omitempty"`                          // with every field set
+	Policies    *Policies     `protobuf:"bytes,35,opt,name=policies,proto3" json:"policies,omitempty"`                          // absent if none are set
+	BrokenRules []string      `protobuf:"bytes,36,rep,name=broken_rules,json=brokenRules,proto3" json:"broken_rules,omitempty"` // the policies that do not hold now, as sentences; to_do has them too
+	// Recommendations that are not urgent, such as to set up notifications. Unlike to_do, they affect no metric.
+	Advice        []string `protobuf:"bytes,70,rep,name=advice,proto3" json:"advice,omitempty"`
+	Mutes         []*Muted `protobuf:"bytes,71,rep,name=mutes,proto3" json:"mutes,omitempty"`                          // those that are in effect
+	LastDrill     *Drill   `protobuf:"bytes,72,opt,name=last_drill,json=lastDrill,proto3" json:"last_drill,omitempty"` // absent if there has been none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -766,14 +770,38 @@ func (x *StatusResponse) GetBrokenRules() []string {
 	return nil
 }
 
+func (x *StatusResponse) GetAdvice() []string {
+	if x != nil {
+		return x.Advice
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetMutes() []*Muted {
+	if x != nil {
+		return x.Mutes
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetLastDrill() *Drill {
+	if x != nil {
+		return x.LastDrill
+	}
+	return nil
+}
+
 // PoolSettings are the same on all members. As an operation, it changes the fields that are set, and needs an administrator.
 type PoolSettings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// How long a member may be silent before it counts as failed, from 200 to 2000. In an operation, 0 means the default, 2000.
 	// Each machine multiplies it by patience in its configuration file.
 	FailureDetectionMs *uint32 `protobuf:"varint,1,opt,name=failure_detection_ms,json=failureDetectionMs,proto3,oneof" json:"failure_detection_ms,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The other settings by key, such as "mail.to". In a request, the value "default" removes a key. A status has every key, and
+	// "(set)" in place of a secret.
+	Values        map[string]string `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PoolSettings) Reset() {
@@ -811,6 +839,13 @@ func (x *PoolSettings) GetFailureDetectionMs() uint32 {
 		return *x.FailureDetectionMs
 	}
 	return 0
+}
+
+func (x *PoolSettings) GetValues() map[string]string {
+	if x != nil {
+		return x.Values
+	}
+	return nil
 }
 
 // VM is one protected VM.
@@ -1430,23 +1465,24 @@ func (x *Disk) GetBytes() uint64 {
 
 // Member is a host or the witness.
 type Member struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	Name           string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Role           string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"` // host or witness
-	State          Member_State           `protobuf:"varint,3,opt,name=state,proto3,enum=holdfast.v1.Member_State" json:"state,omitempty"`
-	Links          []*Link                `protobuf:"bytes,4,rep,name=links,proto3" json:"links,omitempty"`                                     // between it and the responding member
-	Protocol       uint32                 `protobuf:"varint,5,opt,name=protocol,proto3" json:"protocol,omitempty"`                              // newest version of the protocol that it speaks; 0: not known
-	OutOfService   []string               `protobuf:"bytes,6,rep,name=out_of_service,json=outOfService,proto3" json:"out_of_service,omitempty"` // its components that failed too often
-	MemoryBytes    uint64                 `protobuf:"varint,7,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`     // of a host, for guests and for dom0; 0: not known
-	FreeBytes      uint64                 `protobuf:"varint,8,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"`           // unallocated memory
-	Version        string                 `protobuf:"bytes,9,opt,name=version,proto3" json:"version,omitempty"`                                 // of its daemon
-	Clones         []string               `protobuf:"bytes,10,rep,name=clones,proto3" json:"clones,omitempty"`                                  // IP addresses of other machines that have its key, and are refused
-	Site           string                 `protobuf:"bytes,35,opt,name=site,proto3" json:"site,omitempty"`
-	CapacityBytes  uint64                 `protobuf:"varint,36,opt,name=capacity_bytes,json=capacityBytes,proto3" json:"capacity_bytes,omitempty"`                                             // the memory that the pool's VMs may take on a host; 0: not known, and not limited
-	CommittedBytes uint64                 `protobuf:"varint,37,opt,name=committed_bytes,json=committedBytes,proto3" json:"committed_bytes,omitempty"`                                          // how much of that they use, or have reserved for a failover
-	Addresses      map[string]string      `protobuf:"bytes,50,rep,name=addresses,proto3" json:"addresses,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // IP address and port by link, as the pool's log has them
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Name             string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Role             string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"` // host or witness
+	State            Member_State           `protobuf:"varint,3,opt,name=state,proto3,enum=holdfast.v1.Member_State" json:"state,omitempty"`
+	Links            []*Link                `protobuf:"bytes,4,rep,name=links,proto3" json:"links,omitempty"`                                     // between it and the responding member
+	Protocol         uint32                 `protobuf:"varint,5,opt,name=protocol,proto3" json:"protocol,omitempty"`                              // newest version of the protocol that it speaks; 0: not known
+	OutOfService     []string               `protobuf:"bytes,6,rep,name=out_of_service,json=outOfService,proto3" json:"out_of_service,omitempty"` // its components that failed too often
+	MemoryBytes      uint64                 `protobuf:"varint,7,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`     // of a host, for guests and for dom0; 0: not known
+	FreeBytes        uint64                 `protobuf:"varint,8,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"`           // unallocated memory
+	Version          string                 `protobuf:"bytes,9,opt,name=version,proto3" json:"version,omitempty"`                                 // of its daemon
+	Clones           []string               `protobuf:"bytes,10,rep,name=clones,proto3" json:"clones,omitempty"`                                  // IP addresses of other machines that have its key, and are refused
+	Site             string                 `protobuf:"bytes,35,opt,name=site,proto3" json:"site,omitempty"`
+	CapacityBytes    uint64                 `protobuf:"varint,36,opt,name=capacity_bytes,json=capacityBytes,proto3" json:"capacity_bytes,omitempty"`                                             // the memory that the pool's VMs may take on a host; 0: not known, and not limited
+	CommittedBytes   uint64                 `protobuf:"varint,37,opt,name=committed_bytes,json=committedBytes,proto3" json:"committed_bytes,omitempty"`                                          // how much of that they use, or have reserved for a failover
+	Addresses        map[string]string      `protobuf:"bytes,50,rep,name=addresses,proto3" json:"addresses,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // IP address and port by link, as the pool's log has them
+	InstalledVersion string                 `protobuf:"bytes,70,opt,name=installed_version,json=installedVersion,proto3" json:"installed_version,omitempty"`                                     // the version that its daemon would have after a restart, if that is another one
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Member) Reset() {
@@ -1577,6 +1613,13 @@ func (x *Member) GetAddresses() map[string]string {
 	return nil
 }
 
+func (x *Member) GetInstalledVersion() string {
+	if x != nil {
+		return x.InstalledVersion
+	}
+	return ""
+}
+
 // Link is one network to a member.
 type Link struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1684,6 +1727,10 @@ type DoRequest struct {
 	//	*DoRequest_ShowConfig
 	//	*DoRequest_Configure
 	//	*DoRequest_ProtectShared
+	//	*DoRequest_ProtectGuest
+	//	*DoRequest_Mute
+	//	*DoRequest_Drill
+	//	*DoRequest_RestartDaemon
 	Order         isDoRequest_Order `protobuf_oneof:"order"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2068,6 +2115,42 @@ func (x *DoRequest) GetProtectShared() *Protect {
 	return nil
 }
 
+func (x *DoRequest) GetProtectGuest() *ProtectGuest {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_ProtectGuest); ok {
+			return x.ProtectGuest
+		}
+	}
+	return nil
+}
+
+func (x *DoRequest) GetMute() *Mute {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_Mute); ok {
+			return x.Mute
+		}
+	}
+	return nil
+}
+
+func (x *DoRequest) GetDrill() *AboutMember {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_Drill); ok {
+			return x.Drill
+		}
+	}
+	return nil
+}
+
+func (x *DoRequest) GetRestartDaemon() *AboutMember {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_RestartDaemon); ok {
+			return x.RestartDaemon
+		}
+	}
+	return nil
+}
+
 type isDoRequest_Order interface {
 	isDoRequest_Order()
 }
@@ -2206,6 +2289,24 @@ type DoRequest_ProtectShared struct {
 	ProtectShared *Protect `protobuf:"bytes,50,opt,name=protect_shared,json=protectShared,proto3,oneof"`
 }
 
+type DoRequest_ProtectGuest struct {
+	ProtectGuest *ProtectGuest `protobuf:"bytes,70,opt,name=protect_guest,json=protectGuest,proto3,oneof"`
+}
+
+type DoRequest_Mute struct {
+	Mute *Mute `protobuf:"bytes,71,opt,name=mute,proto3,oneof"`
+}
+
+type DoRequest_Drill struct {
+	// Reset a host, as a power cut would, to rehearse its failure. It needs confirm; a dry run says what each VM would notice.
+	Drill *AboutMember `protobuf:"bytes,72,opt,name=drill,proto3,oneof"`
+}
+
+type DoRequest_RestartDaemon struct {
+	// Restart a member's daemon, so that it runs the installed version. Its guests keep running.
+	RestartDaemon *AboutMember `protobuf:"bytes,73,opt,name=restart_daemon,json=restartDaemon,proto3,oneof"`
+}
+
 func (*DoRequest_Protect) isDoRequest_Order() {}
 
 func (*DoRequest_Start) isDoRequest_Order() {}
@@ -2267,6 +2368,14 @@ func (*DoRequest_ShowConfig) isDoRequest_Order() {}
 func (*DoRequest_Configure) isDoRequest_Order() {}
 
 func (*DoRequest_ProtectShared) isDoRequest_Order() {}
+
+func (*DoRequest_ProtectGuest) isDoRequest_Order() {}
+
+func (*DoRequest_Mute) isDoRequest_Order() {}
+
+func (*DoRequest_Drill) isDoRequest_Order() {}
+
+func (*DoRequest_RestartDaemon) isDoRequest_Order() {}
 
 // Set changes the settings of a VM, member or group whose fields are set.
 type Set struct {
@@ -2469,6 +2578,120 @@ func (x *Apart) GetRemove() bool {
 	return false
 }
 
+// Mute suppresses notifications for some time.
+type Mute struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`        // of a VM or member; empty: the whole pool
+	Seconds       uint32                 `protobuf:"varint,2,opt,name=seconds,proto3" json:"seconds,omitempty"` // 0 ends it
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Mute) Reset() {
+	*x = Mute{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Mute) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Mute) ProtoMessage() {}
+
+func (x *Mute) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Mute.ProtoReflect.Descriptor instead.
+func (*Mute) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *Mute) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Mute) GetSeconds() uint32 {
+	if x != nil {
+		return x.Seconds
+	}
+	return 0
+}
+
+// Muted is a Mute that is in effect.
+type Muted struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Until         *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=until,proto3" json:"until,omitempty"`
+	Author        string                 `protobuf:"bytes,3,opt,name=author,proto3" json:"author,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Muted) Reset() {
+	*x = Muted{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Muted) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Muted) ProtoMessage() {}
+
+func (x *Muted) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Muted.ProtoReflect.Descriptor instead.
+func (*Muted) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *Muted) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Muted) GetUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Until
+	}
+	return nil
+}
+
+func (x *Muted) GetAuthor() string {
+	if x != nil {
+		return x.Author
+	}
+	return ""
+}
+
 // Apply replaces all policies with those of a file, and gives VMs the levels of their groups. It needs an administrator.
 type Apply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2481,7 +2704,7 @@ type Apply struct {
 
 func (x *Apply) Reset() {
 	*x = Apply{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2493,7 +2716,7 @@ func (x *Apply) String() string {
 func (*Apply) ProtoMessage() {}
 
 func (x *Apply) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2506,7 +2729,7 @@ func (x *Apply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Apply.ProtoReflect.Descriptor instead.
 func (*Apply) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{21}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Apply) GetFile() string {
@@ -2542,7 +2765,7 @@ type PolicyPlan struct {
 
 func (x *PolicyPlan) Reset() {
 	*x = PolicyPlan{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2554,7 +2777,7 @@ func (x *PolicyPlan) String() string {
 func (*PolicyPlan) ProtoMessage() {}
 
 func (x *PolicyPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2567,7 +2790,7 @@ func (x *PolicyPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyPlan.ProtoReflect.Descriptor instead.
 func (*PolicyPlan) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{22}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PolicyPlan) GetChanges() []string {
@@ -2604,7 +2827,7 @@ type Place struct {
 
 func (x *Place) Reset() {
 	*x = Place{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2616,7 +2839,7 @@ func (x *Place) String() string {
 func (*Place) ProtoMessage() {}
 
 func (x *Place) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2629,7 +2852,7 @@ func (x *Place) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Place.ProtoReflect.Descriptor instead.
 func (*Place) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{23}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Place) GetVm() string {
@@ -2671,7 +2894,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2683,7 +2906,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2696,7 +2919,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{24}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Placement) GetRunsOn() string {
@@ -2725,7 +2948,7 @@ type Migrate struct {
 
 func (x *Migrate) Reset() {
 	*x = Migrate{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2737,7 +2960,7 @@ func (x *Migrate) String() string {
 func (*Migrate) ProtoMessage() {}
 
 func (x *Migrate) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2750,7 +2973,7 @@ func (x *Migrate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Migrate.ProtoReflect.Descriptor instead.
 func (*Migrate) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{25}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Migrate) GetVm() string {
@@ -2780,7 +3003,7 @@ type Grow struct {
 
 func (x *Grow) Reset() {
 	*x = Grow{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2792,7 +3015,7 @@ func (x *Grow) String() string {
 func (*Grow) ProtoMessage() {}
 
 func (x *Grow) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2805,7 +3028,7 @@ func (x *Grow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grow.ProtoReflect.Descriptor instead.
 func (*Grow) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{26}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Grow) GetVm() string {
@@ -2829,6 +3052,59 @@ func (x *Grow) GetBytes() uint64 {
 	return 0
 }
 
+// Drill is the report of a rehearsed host failure.
+type Drill struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Host          string                 `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
+	Time          *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"` // of the reset
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Drill) Reset() {
+	*x = Drill{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Drill) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Drill) ProtoMessage() {}
+
+func (x *Drill) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Drill.ProtoReflect.Descriptor instead.
+func (*Drill) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *Drill) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
+func (x *Drill) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
 // Configure changes the configuration that a VM gets when it is next started, and needs an administrator. The changes add to
 // those that are pending, in the order of the fields. One that removes a disk needs DoRequest.confirm.
 type Configure struct {
@@ -2850,7 +3126,7 @@ type Configure struct {
 
 func (x *Configure) Reset() {
 	*x = Configure{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2862,7 +3138,7 @@ func (x *Configure) String() string {
 func (*Configure) ProtoMessage() {}
 
 func (x *Configure) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2875,7 +3151,7 @@ func (x *Configure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Configure.ProtoReflect.Descriptor instead.
 func (*Configure) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{27}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Configure) GetVm() string {
@@ -2967,7 +3243,7 @@ type NewDisk struct {
 
 func (x *NewDisk) Reset() {
 	*x = NewDisk{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2979,7 +3255,7 @@ func (x *NewDisk) String() string {
 func (*NewDisk) ProtoMessage() {}
 
 func (x *NewDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2992,7 +3268,7 @@ func (x *NewDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewDisk.ProtoReflect.Descriptor instead.
 func (*NewDisk) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{28}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *NewDisk) GetName() string {
@@ -3029,7 +3305,7 @@ type Configuration struct {
 
 func (x *Configuration) Reset() {
 	*x = Configuration{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3041,7 +3317,7 @@ func (x *Configuration) String() string {
 func (*Configuration) ProtoMessage() {}
 
 func (x *Configuration) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3054,7 +3330,7 @@ func (x *Configuration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Configuration.ProtoReflect.Descriptor instead.
 func (*Configuration) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{29}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Configuration) GetCurrent() string {
@@ -3097,7 +3373,7 @@ type MoveCopy struct {
 
 func (x *MoveCopy) Reset() {
 	*x = MoveCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3109,7 +3385,7 @@ func (x *MoveCopy) String() string {
 func (*MoveCopy) ProtoMessage() {}
 
 func (x *MoveCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3122,7 +3398,7 @@ func (x *MoveCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveCopy.ProtoReflect.Descriptor instead.
 func (*MoveCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{30}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *MoveCopy) GetVm() string {
@@ -3157,7 +3433,7 @@ type ForceStart struct {
 
 func (x *ForceStart) Reset() {
 	*x = ForceStart{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3169,7 +3445,7 @@ func (x *ForceStart) String() string {
 func (*ForceStart) ProtoMessage() {}
 
 func (x *ForceStart) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3182,7 +3458,7 @@ func (x *ForceStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceStart.ProtoReflect.Descriptor instead.
 func (*ForceStart) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{31}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ForceStart) GetVm() string {
@@ -3210,7 +3486,7 @@ type KeepCopy struct {
 
 func (x *KeepCopy) Reset() {
 	*x = KeepCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3222,7 +3498,7 @@ func (x *KeepCopy) String() string {
 func (*KeepCopy) ProtoMessage() {}
 
 func (x *KeepCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3235,7 +3511,7 @@ func (x *KeepCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepCopy.ProtoReflect.Descriptor instead.
 func (*KeepCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{32}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *KeepCopy) GetVm() string {
@@ -3264,7 +3540,7 @@ type Backup struct {
 
 func (x *Backup) Reset() {
 	*x = Backup{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3276,7 +3552,7 @@ func (x *Backup) String() string {
 func (*Backup) ProtoMessage() {}
 
 func (x *Backup) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3289,7 +3565,7 @@ func (x *Backup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backup.ProtoReflect.Descriptor instead.
 func (*Backup) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{33}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Backup) GetVm() string {
@@ -3318,7 +3594,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3330,7 +3606,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3343,7 +3619,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{34}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Restore) GetVm() string {
@@ -3371,7 +3647,7 @@ type DiscardCopy struct {
 
 func (x *DiscardCopy) Reset() {
 	*x = DiscardCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3383,7 +3659,7 @@ func (x *DiscardCopy) String() string {
 func (*DiscardCopy) ProtoMessage() {}
 
 func (x *DiscardCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3396,7 +3672,7 @@ func (x *DiscardCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscardCopy.ProtoReflect.Descriptor instead.
 func (*DiscardCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{35}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *DiscardCopy) GetVm() string {
@@ -3432,7 +3708,7 @@ type Protect struct {
 
 func (x *Protect) Reset() {
 	*x = Protect{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3444,7 +3720,7 @@ func (x *Protect) String() string {
 func (*Protect) ProtoMessage() {}
 
 func (x *Protect) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3457,7 +3733,7 @@ func (x *Protect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Protect.ProtoReflect.Descriptor instead.
 func (*Protect) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{36}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Protect) GetVm() string {
@@ -3502,6 +3778,75 @@ func (x *Protect) GetConfigIsDefault() bool {
 	return false
 }
 
+// ProtectGuest is like Protect for a guest of any host, with the configuration that this host has for it.
+type ProtectGuest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Vm            string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
+	On            string                 `protobuf:"bytes,2,opt,name=on,proto3" json:"on,omitempty"`       // the host
+	Level         string                 `protobuf:"bytes,3,opt,name=level,proto3" json:"level,omitempty"` // none, restart, ha or ft
+	Boot          bool                   `protobuf:"varint,4,opt,name=boot,proto3" json:"boot,omitempty"`  // as in Protect
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ProtectGuest) Reset() {
+	*x = ProtectGuest{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ProtectGuest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ProtectGuest) ProtoMessage() {}
+
+func (x *ProtectGuest) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ProtectGuest.ProtoReflect.Descriptor instead.
+func (*ProtectGuest) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *ProtectGuest) GetVm() string {
+	if x != nil {
+		return x.Vm
+	}
+	return ""
+}
+
+func (x *ProtectGuest) GetOn() string {
+	if x != nil {
+		return x.On
+	}
+	return ""
+}
+
+func (x *ProtectGuest) GetLevel() string {
+	if x != nil {
+		return x.Level
+	}
+	return ""
+}
+
+func (x *ProtectGuest) GetBoot() bool {
+	if x != nil {
+		return x.Boot
+	}
+	return false
+}
+
 // Import creates a protected VM with new disks on the responding host. It needs an administrator, and takes two operations:
 //
 //  1. Without folder, the host checks that the pool can take the VM, and creates an empty sparse file for each disk. The answer has
@@ -3524,7 +3869,7 @@ type Import struct {
 
 func (x *Import) Reset() {
 	*x = Import{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3536,7 +3881,7 @@ func (x *Import) String() string {
 func (*Import) ProtoMessage() {}
 
 func (x *Import) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3549,7 +3894,7 @@ func (x *Import) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Import.ProtoReflect.Descriptor instead.
 func (*Import) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{37}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Import) GetVm() string {
@@ -3620,7 +3965,7 @@ type ImportDisk struct {
 
 func (x *ImportDisk) Reset() {
 	*x = ImportDisk{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3632,7 +3977,7 @@ func (x *ImportDisk) String() string {
 func (*ImportDisk) ProtoMessage() {}
 
 func (x *ImportDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3645,7 +3990,7 @@ func (x *ImportDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportDisk.ProtoReflect.Descriptor instead.
 func (*ImportDisk) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{38}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ImportDisk) GetName() string {
@@ -3681,7 +4026,7 @@ type Staged struct {
 
 func (x *Staged) Reset() {
 	*x = Staged{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3693,7 +4038,7 @@ func (x *Staged) String() string {
 func (*Staged) ProtoMessage() {}
 
 func (x *Staged) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3706,7 +4051,7 @@ func (x *Staged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Staged.ProtoReflect.Descriptor instead.
 func (*Staged) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{39}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Staged) GetFolder() string {
@@ -3739,7 +4084,7 @@ type AboutVM struct {
 
 func (x *AboutVM) Reset() {
 	*x = AboutVM{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3751,7 +4096,7 @@ func (x *AboutVM) String() string {
 func (*AboutVM) ProtoMessage() {}
 
 func (x *AboutVM) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3764,7 +4109,7 @@ func (x *AboutVM) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutVM.ProtoReflect.Descriptor instead.
 func (*AboutVM) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{40}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *AboutVM) GetVm() string {
@@ -3783,7 +4128,7 @@ type AboutMember struct {
 
 func (x *AboutMember) Reset() {
 	*x = AboutMember{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3795,7 +4140,7 @@ func (x *AboutMember) String() string {
 func (*AboutMember) ProtoMessage() {}
 
 func (x *AboutMember) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3808,7 +4153,7 @@ func (x *AboutMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutMember.ProtoReflect.Descriptor instead.
 func (*AboutMember) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{41}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *AboutMember) GetMember() string {
@@ -3827,7 +4172,7 @@ type Clear struct {
 
 func (x *Clear) Reset() {
 	*x = Clear{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3839,7 +4184,7 @@ func (x *Clear) String() string {
 func (*Clear) ProtoMessage() {}
 
 func (x *Clear) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3852,7 +4197,7 @@ func (x *Clear) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clear.ProtoReflect.Descriptor instead.
 func (*Clear) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{42}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{46}
 }
 
 type DoResponse struct {
@@ -3867,13 +4212,14 @@ type DoResponse struct {
 	PolicyPlan    *PolicyPlan            `protobuf:"bytes,35,opt,name=policy_plan,json=policyPlan,proto3" json:"policy_plan,omitempty"`
 	Placement     *Placement             `protobuf:"bytes,36,opt,name=placement,proto3" json:"placement,omitempty"`
 	Config        *Configuration         `protobuf:"bytes,50,opt,name=config,proto3" json:"config,omitempty"` // the answer to show_config
+	Impact        string                 `protobuf:"bytes,70,opt,name=impact,proto3" json:"impact,omitempty"` // in the answer to a dry run: what guests and their clients would notice
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DoResponse) Reset() {
 	*x = DoResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3885,7 +4231,7 @@ func (x *DoResponse) String() string {
 func (*DoResponse) ProtoMessage() {}
 
 func (x *DoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3898,7 +4244,7 @@ func (x *DoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DoResponse.ProtoReflect.Descriptor instead.
 func (*DoResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{43}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *DoResponse) GetState() DoResponse_State {
@@ -3971,6 +4317,13 @@ func (x *DoResponse) GetConfig() *Configuration {
 	return nil
 }
 
+func (x *DoResponse) GetImpact() string {
+	if x != nil {
+		return x.Impact
+	}
+	return ""
+}
+
 // Event is one thing that happened.
 type Event struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3980,14 +4333,15 @@ type Event struct {
 	Kind          string                 `protobuf:"bytes,4,opt,name=kind,proto3" json:"kind,omitempty"` // one word for scripts, such as exposed
 	Vm            string                 `protobuf:"bytes,5,opt,name=vm,proto3" json:"vm,omitempty"`
 	Member        string                 `protobuf:"bytes,6,opt,name=member,proto3" json:"member,omitempty"`
-	Text          string                 `protobuf:"bytes,7,opt,name=text,proto3" json:"text,omitempty"` // what happened, and what to do
+	Text          string                 `protobuf:"bytes,7,opt,name=text,proto3" json:"text,omitempty"`     // what happened, and what to do
+	Author        string                 `protobuf:"bytes,8,opt,name=author,proto3" json:"author,omitempty"` // who asked for it, if it records an action
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3999,7 +4353,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4012,7 +4366,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{44}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Event) GetNumber() uint64 {
@@ -4064,6 +4418,13 @@ func (x *Event) GetText() string {
 	return ""
 }
 
+func (x *Event) GetAuthor() string {
+	if x != nil {
+		return x.Author
+	}
+	return ""
+}
+
 type EventsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	After         string                 `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"` // a cursor; empty: from the beginning
@@ -4076,7 +4437,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4088,7 +4449,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4101,7 +4462,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{45}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *EventsRequest) GetAfter() string {
@@ -4143,7 +4504,7 @@ type EventsResponse struct {
 
 func (x *EventsResponse) Reset() {
 	*x = EventsResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4155,7 +4516,7 @@ func (x *EventsResponse) String() string {
 func (*EventsResponse) ProtoMessage() {}
 
 func (x *EventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4168,7 +4529,7 @@ func (x *EventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
 func (*EventsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{46}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *EventsResponse) GetEvents() []*Event {
@@ -4203,7 +4564,7 @@ type WaitRequest struct {
 
 func (x *WaitRequest) Reset() {
 	*x = WaitRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4215,7 +4576,7 @@ func (x *WaitRequest) String() string {
 func (*WaitRequest) ProtoMessage() {}
 
 func (x *WaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4228,7 +4589,7 @@ func (x *WaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
 func (*WaitRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{47}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *WaitRequest) GetAfter() string {
@@ -4263,7 +4624,7 @@ type WaitResponse struct {
 
 func (x *WaitResponse) Reset() {
 	*x = WaitResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4275,7 +4636,7 @@ func (x *WaitResponse) String() string {
 func (*WaitResponse) ProtoMessage() {}
 
 func (x *WaitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4288,7 +4649,7 @@ func (x *WaitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitResponse.ProtoReflect.Descriptor instead.
 func (*WaitResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{48}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *WaitResponse) GetStatus() *StatusResponse {
@@ -4321,7 +4682,7 @@ type Policies_Settings struct {
 
 func (x *Policies_Settings) Reset() {
 	*x = Policies_Settings{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4333,7 +4694,7 @@ func (x *Policies_Settings) String() string {
 func (*Policies_Settings) ProtoMessage() {}
 
 func (x *Policies_Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4373,7 +4734,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"&\n" +
 	"\x0eInviteResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\"\x0f\n" +
-	"\rStatusRequest\"\xc5\x03\n" +
+	"\rStatusRequest\"\xba\x04\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x12/\n" +
@@ -4388,9 +4749,17 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	" \x01(\tR\x06cursor\x125\n" +
 	"\bsettings\x18\v \x01(\v2\x19.holdfast.v1.PoolSettingsR\bsettings\x121\n" +
 	"\bpolicies\x18# \x01(\v2\x15.holdfast.v1.PoliciesR\bpolicies\x12!\n" +
-	"\fbroken_rules\x18$ \x03(\tR\vbrokenRules\"^\n" +
+	"\fbroken_rules\x18$ \x03(\tR\vbrokenRules\x12\x16\n" +
+	"\x06advice\x18F \x03(\tR\x06advice\x12(\n" +
+	"\x05mutes\x18G \x03(\v2\x12.holdfast.v1.MutedR\x05mutes\x121\n" +
+	"\n" +
+	"last_drill\x18H \x01(\v2\x12.holdfast.v1.DrillR\tlastDrill\"\xd8\x01\n" +
 	"\fPoolSettings\x125\n" +
-	"\x14failure_detection_ms\x18\x01 \x01(\rH\x00R\x12failureDetectionMs\x88\x01\x01B\x17\n" +
+	"\x14failure_detection_ms\x18\x01 \x01(\rH\x00R\x12failureDetectionMs\x88\x01\x01\x12=\n" +
+	"\x06values\x18\x02 \x03(\v2%.holdfast.v1.PoolSettings.ValuesEntryR\x06values\x1a9\n" +
+	"\vValuesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x17\n" +
 	"\x15_failure_detection_ms\"\x8e\t\n" +
 	"\x02VM\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
@@ -4490,7 +4859,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x0fthrottled_share\x18\x06 \x01(\x01R\x0ethrottledShare\"0\n" +
 	"\x04Disk\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"\xf8\x04\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"\xa5\x05\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12/\n" +
@@ -4507,7 +4876,8 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x04site\x18# \x01(\tR\x04site\x12%\n" +
 	"\x0ecapacity_bytes\x18$ \x01(\x04R\rcapacityBytes\x12'\n" +
 	"\x0fcommitted_bytes\x18% \x01(\x04R\x0ecommittedBytes\x12@\n" +
-	"\taddresses\x182 \x03(\v2\".holdfast.v1.Member.AddressesEntryR\taddresses\x1a<\n" +
+	"\taddresses\x182 \x03(\v2\".holdfast.v1.Member.AddressesEntryR\taddresses\x12+\n" +
+	"\x11installed_version\x18F \x01(\tR\x10installedVersion\x1a<\n" +
 	"\x0eAddressesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"R\n" +
@@ -4520,7 +4890,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\aLEAVING\x10\x04\"*\n" +
 	"\x04Link\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02up\x18\x02 \x01(\bR\x02up\"\x8a\x0f\n" +
+	"\x02up\x18\x02 \x01(\bR\x02up\"\xea\x10\n" +
 	"\tDoRequest\x12\x19\n" +
 	"\border_id\x18\x01 \x01(\tR\aorderId\x12\x16\n" +
 	"\x06expect\x18\x02 \x01(\tR\x06expect\x12%\n" +
@@ -4565,7 +4935,11 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\vshow_config\x187 \x01(\v2\x14.holdfast.v1.AboutVMH\x00R\n" +
 	"showConfig\x126\n" +
 	"\tconfigure\x188 \x01(\v2\x16.holdfast.v1.ConfigureH\x00R\tconfigure\x12=\n" +
-	"\x0eprotect_shared\x182 \x01(\v2\x14.holdfast.v1.ProtectH\x00R\rprotectSharedB\a\n" +
+	"\x0eprotect_shared\x182 \x01(\v2\x14.holdfast.v1.ProtectH\x00R\rprotectShared\x12@\n" +
+	"\rprotect_guest\x18F \x01(\v2\x19.holdfast.v1.ProtectGuestH\x00R\fprotectGuest\x12'\n" +
+	"\x04mute\x18G \x01(\v2\x11.holdfast.v1.MuteH\x00R\x04mute\x120\n" +
+	"\x05drill\x18H \x01(\v2\x18.holdfast.v1.AboutMemberH\x00R\x05drill\x12A\n" +
+	"\x0erestart_daemon\x18I \x01(\v2\x18.holdfast.v1.AboutMemberH\x00R\rrestartDaemonB\a\n" +
 	"\x05orderB\x13\n" +
 	"\x11_shutdown_seconds\"\xd1\x01\n" +
 	"\x03Set\x12\x12\n" +
@@ -4600,7 +4974,14 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x05Apart\x12\x10\n" +
 	"\x03vms\x18\x01 \x03(\tR\x03vms\x12\x16\n" +
 	"\x06copies\x18\x02 \x01(\bR\x06copies\x12\x16\n" +
-	"\x06remove\x18\x03 \x01(\bR\x06remove\"T\n" +
+	"\x06remove\x18\x03 \x01(\bR\x06remove\"4\n" +
+	"\x04Mute\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\aseconds\x18\x02 \x01(\rR\aseconds\"e\n" +
+	"\x05Muted\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x120\n" +
+	"\x05until\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x16\n" +
+	"\x06author\x18\x03 \x01(\tR\x06author\"T\n" +
 	"\x05Apply\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\tR\x04file\x12\x1b\n" +
 	"\tfile_name\x18\x02 \x01(\tR\bfileName\x12\x1a\n" +
@@ -4626,7 +5007,10 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x04Grow\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x12\n" +
 	"\x04disk\x18\x02 \x01(\tR\x04disk\x12\x14\n" +
-	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"\x98\x03\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"K\n" +
+	"\x05Drill\x12\x12\n" +
+	"\x04host\x18\x01 \x01(\tR\x04host\x12.\n" +
+	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\x98\x03\n" +
 	"\tConfigure\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x18\n" +
 	"\adiscard\x18\x02 \x01(\bR\adiscard\x12\x16\n" +
@@ -4682,7 +5066,12 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x06config\x18\x03 \x01(\tR\x06config\x12\x16\n" +
 	"\x06second\x18\x04 \x01(\tR\x06second\x12\x12\n" +
 	"\x04boot\x18\x05 \x01(\bR\x04boot\x12*\n" +
-	"\x11config_is_default\x18\x06 \x01(\bR\x0fconfigIsDefault\"\xe0\x01\n" +
+	"\x11config_is_default\x18\x06 \x01(\bR\x0fconfigIsDefault\"X\n" +
+	"\fProtectGuest\x12\x0e\n" +
+	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x0e\n" +
+	"\x02on\x18\x02 \x01(\tR\x02on\x12\x14\n" +
+	"\x05level\x18\x03 \x01(\tR\x05level\x12\x12\n" +
+	"\x04boot\x18\x04 \x01(\bR\x04boot\"\xe0\x01\n" +
 	"\x06Import\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\tR\x05level\x12\x16\n" +
@@ -4705,7 +5094,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\"%\n" +
 	"\vAboutMember\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\"\a\n" +
-	"\x05Clear\"\xe5\x03\n" +
+	"\x05Clear\"\xfd\x03\n" +
 	"\n" +
 	"DoResponse\x123\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x1d.holdfast.v1.DoResponse.StateR\x05state\x12\x12\n" +
@@ -4718,14 +5107,15 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\vpolicy_plan\x18# \x01(\v2\x17.holdfast.v1.PolicyPlanR\n" +
 	"policyPlan\x124\n" +
 	"\tplacement\x18$ \x01(\v2\x16.holdfast.v1.PlacementR\tplacement\x122\n" +
-	"\x06config\x182 \x01(\v2\x1a.holdfast.v1.ConfigurationR\x06config\"`\n" +
+	"\x06config\x182 \x01(\v2\x1a.holdfast.v1.ConfigurationR\x06config\x12\x16\n" +
+	"\x06impact\x18F \x01(\tR\x06impact\"`\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\b\n" +
 	"\x04DONE\x10\x01\x12\v\n" +
 	"\aREFUSED\x10\x02\x12\f\n" +
 	"\bACCEPTED\x10\x03\x12\r\n" +
 	"\tNOT_KNOWN\x10\x04\x12\f\n" +
-	"\bPOSSIBLE\x10\x05\"\xa7\x02\n" +
+	"\bPOSSIBLE\x10\x05\"\xbf\x02\n" +
 	"\x05Event\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x121\n" +
@@ -4733,7 +5123,8 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x04kind\x18\x04 \x01(\tR\x04kind\x12\x0e\n" +
 	"\x02vm\x18\x05 \x01(\tR\x02vm\x12\x16\n" +
 	"\x06member\x18\x06 \x01(\tR\x06member\x12\x12\n" +
-	"\x04text\x18\a \x01(\tR\x04text\"S\n" +
+	"\x04text\x18\a \x01(\tR\x04text\x12\x16\n" +
+	"\x06author\x18\b \x01(\tR\x06author\"S\n" +
 	"\x06Weight\x12\x16\n" +
 	"\x12WEIGHT_UNSPECIFIED\x10\x00\x12\n" +
 	"\n" +
@@ -4781,7 +5172,7 @@ func file_holdfast_v1_pool_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 58)
+var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
 var file_holdfast_v1_pool_proto_goTypes = []any{
 	(VM_State)(0),                 // 0: holdfast.v1.VM.State
 	(Recovery_State)(0),           // 1: holdfast.v1.Recovery.State
@@ -4809,135 +5200,149 @@ var file_holdfast_v1_pool_proto_goTypes = []any{
 	(*Set)(nil),                   // 23: holdfast.v1.Set
 	(*Policies)(nil),              // 24: holdfast.v1.Policies
 	(*Apart)(nil),                 // 25: holdfast.v1.Apart
-	(*Apply)(nil),                 // 26: holdfast.v1.Apply
-	(*PolicyPlan)(nil),            // 27: holdfast.v1.PolicyPlan
-	(*Place)(nil),                 // 28: holdfast.v1.Place
-	(*Placement)(nil),             // 29: holdfast.v1.Placement
-	(*Migrate)(nil),               // 30: holdfast.v1.Migrate
-	(*Grow)(nil),                  // 31: holdfast.v1.Grow
-	(*Configure)(nil),             // 32: holdfast.v1.Configure
-	(*NewDisk)(nil),               // 33: holdfast.v1.NewDisk
-	(*Configuration)(nil),         // 34: holdfast.v1.Configuration
-	(*MoveCopy)(nil),              // 35: holdfast.v1.MoveCopy
-	(*ForceStart)(nil),            // 36: holdfast.v1.ForceStart
-	(*KeepCopy)(nil),              // 37: holdfast.v1.KeepCopy
-	(*Backup)(nil),                // 38: holdfast.v1.Backup
-	(*Restore)(nil),               // 39: holdfast.v1.Restore
-	(*DiscardCopy)(nil),           // 40: holdfast.v1.DiscardCopy
-	(*Protect)(nil),               // 41: holdfast.v1.Protect
-	(*Import)(nil),                // 42: holdfast.v1.Import
-	(*ImportDisk)(nil),            // 43: holdfast.v1.ImportDisk
-	(*Staged)(nil),                // 44: holdfast.v1.Staged
-	(*AboutVM)(nil),               // 45: holdfast.v1.AboutVM
-	(*AboutMember)(nil),           // 46: holdfast.v1.AboutMember
-	(*Clear)(nil),                 // 47: holdfast.v1.Clear
-	(*DoResponse)(nil),            // 48: holdfast.v1.DoResponse
-	(*Event)(nil),                 // 49: holdfast.v1.Event
-	(*EventsRequest)(nil),         // 50: holdfast.v1.EventsRequest
-	(*EventsResponse)(nil),        // 51: holdfast.v1.EventsResponse
-	(*WaitRequest)(nil),           // 52: holdfast.v1.WaitRequest
-	(*WaitResponse)(nil),          // 53: holdfast.v1.WaitResponse
-	nil,                           // 54: holdfast.v1.Recovery.BridgesEntry
-	nil,                           // 55: holdfast.v1.BridgeMap.NamesEntry
-	nil,                           // 56: holdfast.v1.Member.AddressesEntry
-	nil,                           // 57: holdfast.v1.Set.PolicyEntry
-	(*Policies_Settings)(nil),     // 58: holdfast.v1.Policies.Settings
-	nil,                           // 59: holdfast.v1.Policies.HostsEntry
-	nil,                           // 60: holdfast.v1.Policies.GroupsEntry
-	nil,                           // 61: holdfast.v1.Policies.VmsEntry
-	nil,                           // 62: holdfast.v1.Policies.Settings.ValuesEntry
-	(*timestamppb.Timestamp)(nil), // 63: google.protobuf.Timestamp
+	(*Mute)(nil),                  // 26: holdfast.v1.Mute
+	(*Muted)(nil),                 // 27: holdfast.v1.Muted
+	(*Apply)(nil),                 // 28: holdfast.v1.Apply
+	(*PolicyPlan)(nil),            // 29: holdfast.v1.PolicyPlan
+	(*Place)(nil),                 // 30: holdfast.v1.Place
+	(*Placement)(nil),             // 31: holdfast.v1.Placement
+	(*Migrate)(nil),               // 32: holdfast.v1.Migrate
+	(*Grow)(nil),                  // 33: holdfast.v1.Grow
+	(*Drill)(nil),                 // 34: holdfast.v1.Drill
+	(*Configure)(nil),             // 35: holdfast.v1.Configure
+	(*NewDisk)(nil),               // 36: holdfast.v1.NewDisk
+	(*Configuration)(nil),         // 37: holdfast.v1.Configuration
+	(*MoveCopy)(nil),              // 38: holdfast.v1.MoveCopy
+	(*ForceStart)(nil),            // 39: holdfast.v1.ForceStart
+	(*KeepCopy)(nil),              // 40: holdfast.v1.KeepCopy
+	(*Backup)(nil),                // 41: holdfast.v1.Backup
+	(*Restore)(nil),               // 42: holdfast.v1.Restore
+	(*DiscardCopy)(nil),           // 43: holdfast.v1.DiscardCopy
+	(*Protect)(nil),               // 44: holdfast.v1.Protect
+	(*ProtectGuest)(nil),          // 45: holdfast.v1.ProtectGuest
+	(*Import)(nil),                // 46: holdfast.v1.Import
+	(*ImportDisk)(nil),            // 47: holdfast.v1.ImportDisk
+	(*Staged)(nil),                // 48: holdfast.v1.Staged
+	(*AboutVM)(nil),               // 49: holdfast.v1.AboutVM
+	(*AboutMember)(nil),           // 50: holdfast.v1.AboutMember
+	(*Clear)(nil),                 // 51: holdfast.v1.Clear
+	(*DoResponse)(nil),            // 52: holdfast.v1.DoResponse
+	(*Event)(nil),                 // 53: holdfast.v1.Event
+	(*EventsRequest)(nil),         // 54: holdfast.v1.EventsRequest
+	(*EventsResponse)(nil),        // 55: holdfast.v1.EventsResponse
+	(*WaitRequest)(nil),           // 56: holdfast.v1.WaitRequest
+	(*WaitResponse)(nil),          // 57: holdfast.v1.WaitResponse
+	nil,                           // 58: holdfast.v1.PoolSettings.ValuesEntry
+	nil,                           // 59: holdfast.v1.Recovery.BridgesEntry
+	nil,                           // 60: holdfast.v1.BridgeMap.NamesEntry
+	nil,                           // 61: holdfast.v1.Member.AddressesEntry
+	nil,                           // 62: holdfast.v1.Set.PolicyEntry
+	(*Policies_Settings)(nil),     // 63: holdfast.v1.Policies.Settings
+	nil,                           // 64: holdfast.v1.Policies.HostsEntry
+	nil,                           // 65: holdfast.v1.Policies.GroupsEntry
+	nil,                           // 66: holdfast.v1.Policies.VmsEntry
+	nil,                           // 67: holdfast.v1.Policies.Settings.ValuesEntry
+	(*timestamppb.Timestamp)(nil), // 68: google.protobuf.Timestamp
 }
 var file_holdfast_v1_pool_proto_depIdxs = []int32{
-	63, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
+	68, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
 	14, // 1: holdfast.v1.StatusResponse.vms:type_name -> holdfast.v1.VM
 	20, // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
 	13, // 3: holdfast.v1.StatusResponse.settings:type_name -> holdfast.v1.PoolSettings
 	24, // 4: holdfast.v1.StatusResponse.policies:type_name -> holdfast.v1.Policies
-	0,  // 5: holdfast.v1.VM.state:type_name -> holdfast.v1.VM.State
-	19, // 6: holdfast.v1.VM.disks:type_name -> holdfast.v1.Disk
-	18, // 7: holdfast.v1.VM.cost:type_name -> holdfast.v1.Cost
-	15, // 8: holdfast.v1.VM.recovery:type_name -> holdfast.v1.Recovery
-	1,  // 9: holdfast.v1.Recovery.state:type_name -> holdfast.v1.Recovery.State
-	63, // 10: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
-	54, // 11: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
-	17, // 12: holdfast.v1.AddRecovery.bridges:type_name -> holdfast.v1.BridgeMap
-	55, // 13: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
-	2,  // 14: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
-	21, // 15: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
-	56, // 16: holdfast.v1.Member.addresses:type_name -> holdfast.v1.Member.AddressesEntry
-	41, // 17: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
-	45, // 18: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
-	45, // 19: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
-	45, // 20: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
-	30, // 21: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
-	46, // 22: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
-	46, // 23: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
-	47, // 24: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
-	46, // 25: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
-	35, // 26: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
-	46, // 27: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
-	36, // 28: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
-	42, // 29: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
-	31, // 30: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
-	37, // 31: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
-	38, // 32: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
-	39, // 33: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
-	40, // 34: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
-	23, // 35: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
-	13, // 36: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
-	25, // 37: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
-	26, // 38: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
-	28, // 39: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
-	16, // 40: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
-	45, // 41: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
-	45, // 42: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
-	45, // 43: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
-	45, // 44: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
-	45, // 45: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
-	32, // 46: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
-	41, // 47: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
-	57, // 48: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
-	59, // 49: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
-	60, // 50: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
-	61, // 51: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
-	25, // 52: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
-	33, // 53: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
-	43, // 54: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
-	3,  // 55: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
-	44, // 56: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
-	27, // 57: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
-	29, // 58: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
-	34, // 59: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
-	63, // 60: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
-	4,  // 61: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
-	63, // 62: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
-	49, // 63: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
-	12, // 64: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
-	49, // 65: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
-	62, // 66: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
-	58, // 67: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	58, // 68: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	58, // 69: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	11, // 70: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
-	22, // 71: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
-	50, // 72: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
-	52, // 73: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
-	9,  // 74: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
-	5,  // 75: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
-	7,  // 76: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
-	12, // 77: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
-	48, // 78: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
-	51, // 79: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
-	53, // 80: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
-	10, // 81: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
-	6,  // 82: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
-	8,  // 83: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
-	77, // [77:84] is the sub-list for method output_type
-	70, // [70:77] is the sub-list for method input_type
-	70, // [70:70] is the sub-list for extension type_name
-	70, // [70:70] is the sub-list for extension extendee
-	0,  // [0:70] is the sub-list for field type_name
+	27, // 5: holdfast.v1.StatusResponse.mutes:type_name -> holdfast.v1.Muted
+	34, // 6: holdfast.v1.StatusResponse.last_drill:type_name -> holdfast.v1.Drill
+	58, // 7: holdfast.v1.PoolSettings.values:type_name -> holdfast.v1.PoolSettings.ValuesEntry
+	0,  // 8: holdfast.v1.VM.state:type_name -> holdfast.v1.VM.State
+	19, // 9: holdfast.v1.VM.disks:type_name -> holdfast.v1.Disk
+	18, // 10: holdfast.v1.VM.cost:type_name -> holdfast.v1.Cost
+	15, // 11: holdfast.v1.VM.recovery:type_name -> holdfast.v1.Recovery
+	1,  // 12: holdfast.v1.Recovery.state:type_name -> holdfast.v1.Recovery.State
+	68, // 13: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
+	59, // 14: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
+	17, // 15: holdfast.v1.AddRecovery.bridges:type_name -> holdfast.v1.BridgeMap
+	60, // 16: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
+	2,  // 17: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
+	21, // 18: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
+	61, // 19: holdfast.v1.Member.addresses:type_name -> holdfast.v1.Member.AddressesEntry
+	44, // 20: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
+	49, // 21: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
+	49, // 22: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
+	49, // 23: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
+	32, // 24: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
+	50, // 25: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
+	50, // 26: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
+	51, // 27: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
+	50, // 28: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
+	38, // 29: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
+	50, // 30: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
+	39, // 31: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
+	46, // 32: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
+	33, // 33: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
+	40, // 34: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
+	41, // 35: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
+	42, // 36: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
+	43, // 37: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
+	23, // 38: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
+	13, // 39: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
+	25, // 40: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
+	28, // 41: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
+	30, // 42: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
+	16, // 43: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
+	49, // 44: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
+	49, // 45: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
+	49, // 46: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
+	49, // 47: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
+	49, // 48: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
+	35, // 49: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
+	44, // 50: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
+	45, // 51: holdfast.v1.DoRequest.protect_guest:type_name -> holdfast.v1.ProtectGuest
+	26, // 52: holdfast.v1.DoRequest.mute:type_name -> holdfast.v1.Mute
+	50, // 53: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
+	50, // 54: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
+	62, // 55: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
+	64, // 56: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
+	65, // 57: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
+	66, // 58: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
+	25, // 59: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
+	68, // 60: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
+	68, // 61: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
+	36, // 62: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
+	47, // 63: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
+	3,  // 64: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
+	48, // 65: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
+	29, // 66: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
+	31, // 67: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
+	37, // 68: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
+	68, // 69: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
+	4,  // 70: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
+	68, // 71: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
+	53, // 72: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
+	12, // 73: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
+	53, // 74: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
+	67, // 75: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
+	63, // 76: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	63, // 77: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	63, // 78: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	11, // 79: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
+	22, // 80: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
+	54, // 81: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
+	56, // 82: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
+	9,  // 83: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
+	5,  // 84: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
+	7,  // 85: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
+	12, // 86: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
+	52, // 87: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
+	55, // 88: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
+	57, // 89: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
+	10, // 90: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
+	6,  // 91: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
+	8,  // 92: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
+	86, // [86:93] is the sub-list for method output_type
+	79, // [79:86] is the sub-list for method input_type
+	79, // [79:79] is the sub-list for extension type_name
+	79, // [79:79] is the sub-list for extension extendee
+	0,  // [0:79] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_pool_proto_init() }
@@ -4981,16 +5386,20 @@ func file_holdfast_v1_pool_proto_init() {
 		(*DoRequest_ShowConfig)(nil),
 		(*DoRequest_Configure)(nil),
 		(*DoRequest_ProtectShared)(nil),
+		(*DoRequest_ProtectGuest)(nil),
+		(*DoRequest_Mute)(nil),
+		(*DoRequest_Drill)(nil),
+		(*DoRequest_RestartDaemon)(nil),
 	}
 	file_holdfast_v1_pool_proto_msgTypes[18].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[27].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[30].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_pool_proto_rawDesc), len(file_holdfast_v1_pool_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   58,
+			NumMessages:   63,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

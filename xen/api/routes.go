@@ -1,0 +1,105 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+
+	"connectrpc.com/connect"
+
+	rpc "holdfast/xen/api/holdfast/v1/holdfastv1connect"
+)
+
+// leastRole has the role that each route needs. A route that is missing here does not exist. A member may ask for more, as it does for
+// some orders of Do.
+var leastRole = map[string]Role{
+	rpc.PoolStatusProcedure: Viewer,
+	rpc.PoolEventsProcedure: Viewer,
+	rpc.PoolWaitProcedure:   Viewer,
+	rpc.PoolDoProcedure:     Operator,
+	rpc.PoolInviteProcedure: Admin,
+	rpc.PoolHaltProcedure:   Admin,
+	rpc.PoolGoOnProcedure:   Admin,
+	downloadPath:            Admin,
+	uploadPath:              Admin,
+}
+
+// Service returns the handler of one of the schema's services, and the path below which it is served.
+type Service func(...connect.HandlerOption) (path string, handler http.Handler)
+
+// NewService binds the implementation of a service to its generated constructor.
+func NewService[T any](newHandler func(T, ...connect.HandlerOption) (string, http.Handler), implementation T) Service {
+	return func(options ...connect.HandlerOption) (string, http.Handler) {
+		return newHandler(implementation, options...)
+	}
+}
+
+// ServiceProvider is a Member that has further services beside Pool.
+type ServiceProvider interface {
+	Services() []Service
+}
+
+// Handler serves all routes of a member. Each request's context must name its caller: see WithGiver.
+func Handler(member Member) http.Handler {
+	services := []Service{NewService[rpc.PoolHandler](rpc.NewPoolHandler, &Server{member: member})}
+	if provider, is := member.(ServiceProvider); is {
+		services = append(services, provider.Services()...)
+	}
+	mux := http.NewServeMux()
+	for _, service := range services {
+		mux.Handle(service(connect.WithReadMaxBytes(largest), connect.WithCodec(plain{})))
+	}
+	if transferer, can := member.(Transferer); can {
+		handleTransfers(mux, transferer)
+	}
+	return authorize(mux)
+}
+
+// authorize refuses a request before its body is read, unless the caller has the role that its route needs.
+func authorize(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		least, exists := leastRole[r.URL.Path]
+		if !exists {
+			http.NotFound(w, r)
+			return
+		}
+		if _, err := allow(r.Context(), least); err != nil {
+			_ = connect.NewErrorWriter().Write(w, r, err)
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+type giverKey struct{}
+
+// WithGiver returns a context that names the caller of a request.
+func WithGiver(ctx context.Context, giver Giver) context.Context {
+	return context.WithValue(ctx, giverKey{}, giver)
+}
+
+// GiverOf returns the caller of a request. Without WithGiver, that has the role Nobody.
+func GiverOf(ctx context.Context) Giver {
+	giver, _ := ctx.Value(giverKey{}).(Giver)
+	return giver
+}
+
+// allow returns the caller, and an error unless that has at least a role.
+func allow(ctx context.Context, least Role) (Giver, error) {
+	giver := GiverOf(ctx)
+	if giver.Role >= least {
+		return giver, nil
+	}
+	name := giver.Name
+	if name == "" {
+		name = "somebody unknown"
+	}
+	if least == Admin {
+		return giver, connect.NewError(connect.CodePermissionDenied, fmt.Errorf("%s may not do that: it requires an administrator; use sudo", name))
+	}
+	return giver, connect.NewError(connect.CodePermissionDenied,
+		fmt.Errorf("%s may not do that; use sudo, or become a member of the group %s: usermod -aG %s %s", name, Group, Group, name))
+}
+
+// Answer returns a service's response, or its error with the code that ErrUnknown and ErrRefused stand for.
+func Answer[T any](message *T, err error) (*connect.Response[T], error) { return answer(message, err) }

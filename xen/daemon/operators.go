@@ -1,0 +1,19 @@
+package daemon
+
+import (
+	"holdfast/xen/api"
+	"holdfast/xen/internal/manage"
+)
+
+// operators is the daemon as its API sees it: the manager is the service Pool, and other parts have services of their own.
+type operators struct {
+	*manage.Manager
+	parts *parts
+}
+
+// Services implements api.ServiceProvider.
+func (o operators) Services() []api.Service { return o.parts.services() }
+
+func (p *parts) services() []api.Service {
+	return []api.Service{}
+}
