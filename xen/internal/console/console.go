@@ -1,0 +1,125 @@
+// Package console serves the pages of the web console: plain HTML, CSS and ES modules, embedded in the program.
+//
+// The files are the same for everybody and contain nothing about the pool, so they need no log-in. The script gets all data from
+// the API, by POST to the origin that served it. The package has no state but a cache of compressed files, and never listens on a
+// socket itself. docs/dev/console.md describes how the script is organized.
+package console
+
+import (
+	"bytes"
+	"compress/gzip"
+	"crypto/sha256"
+	"embed"
+	"fmt"
+	"io/fs"
+	"net/http"
+	"path"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+)
+
+//go:embed web
+var web embed.FS
+
+// contentSecurityPolicy forbids inline script and style, and everything from another origin. With Trusted Types required and no
+// policy allowed, a browser also refuses to parse any string as HTML.
+const contentSecurityPolicy = "default-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; object-src 'none'; " +
+	"require-trusted-types-for 'script'; trusted-types 'none'"
+
+// contentTypes does not depend on the host's mime.types, which may lack these or have them wrong.
+var contentTypes = map[string]string{
+	".html": "text/html; charset=utf-8",
+	".css":  "text/css; charset=utf-8",
+	".js":   "text/javascript; charset=utf-8",
+	".svg":  "image/svg+xml",
+}
+
+type file struct {
+	contentType    string
+	hash           string
+	plain, gzipped []byte
+}
+
+// files has the embedded files by URL path. It is built at the first request, so that an unused console takes no memory.
+var files = sync.OnceValues(func() (map[string]file, error) {
+	all := map[string]file{}
+	var buffer bytes.Buffer
+	compressor := gzip.NewWriter(&buffer)
+	err := fs.WalkDir(web, "web", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() {
+			return err
+		}
+		plain, err := web.ReadFile(name)
+		if err != nil {
+			return err
+		}
+		buffer.Reset()
+		compressor.Reset(&buffer)
+		if _, err := compressor.Write(plain); err != nil {
+			return err
+		}
+		if err := compressor.Close(); err != nil {
+			return err
+		}
+		hash := sha256.Sum256(plain)
+		all[strings.TrimPrefix(name, "web")] = file{
+			contentType: contentTypes[path.Ext(name)],
+			hash:        fmt.Sprintf("%x", hash[:12]),
+			plain:       plain,
+			gzipped:     bytes.Clone(buffer.Bytes()),
+		}
+		return nil
+	})
+	all["/"] = all["/index.html"]
+	return all, err
+})
+
+// Handler serves the console's files for GET and HEAD. Mount it at "/", beside the API.
+func Handler() http.Handler { return http.HandlerFunc(serve) }
+
+func serve(w http.ResponseWriter, r *http.Request) {
+	header := w.Header()
+	header.Set("Content-Security-Policy", contentSecurityPolicy)
+	header.Set("X-Content-Type-Options", "nosniff")
+	header.Set("Referrer-Policy", "no-referrer")
+	all, err := files()
+	if err != nil {
+		http.Error(w, "cannot read the console's files: "+err.Error(), http.StatusInternalServerError)
+		return
+	}
+	found, exists := all[r.URL.Path]
+	if !exists {
+		http.NotFound(w, r)
+		return
+	}
+	if r.Method != http.MethodGet && r.Method != http.MethodHead {
+		header.Set("Allow", "GET, HEAD")
+		http.Error(w, "the console's files are read with GET", http.StatusMethodNotAllowed)
+		return
+	}
+	body, etag := found.plain, found.hash
+	if acceptsGzip(r) {
+		body, etag = found.gzipped, found.hash+"-gzip"
+		header.Set("Content-Encoding", "gzip")
+	}
+	header.Set("Content-Type", found.contentType)
+	header.Set("ETag", strconv.Quote(etag))
+	header.Add("Vary", "Accept-Encoding")
+	// Browsers revalidate each file, so that a page never mixes the modules of two releases.
+	header.Set("Cache-Control", "no-cache")
+	http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(body))
+}
+
+// acceptsGzip reports whether Accept-Encoding names gzip with a weight above 0 (RFC 9110, section 12.5.3).
+func acceptsGzip(r *http.Request) bool {
+	for coding := range strings.SplitSeq(r.Header.Get("Accept-Encoding"), ",") {
+		name, parameter, _ := strings.Cut(coding, ";")
+		if strings.EqualFold(strings.TrimSpace(name), "gzip") {
+			weight, err := strconv.ParseFloat(strings.TrimPrefix(strings.TrimSpace(parameter), "q="), 64)
+			return err != nil || weight > 0
+		}
+	}
+	return false
+}
