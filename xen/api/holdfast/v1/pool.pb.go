@@ -211,6 +211,113 @@ func (Member_State) EnumDescriptor() ([]byte, []int) {
 	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{15, 0}
 }
 
+type Drill_State int32
+
+const (
+	Drill_STATE_UNSPECIFIED Drill_State = 0
+	Drill_RUNNING           Drill_State = 1
+	Drill_PASSED            Drill_State = 2
+	Drill_FAILED            Drill_State = 3 // see problems
+	Drill_ABANDONED         Drill_State = 4 // the member that measured it stopped before the end
+)
+
+// Enum value maps for Drill_State.
+var (
+	Drill_State_name = map[int32]string{
+		0: "STATE_UNSPECIFIED",
+		1: "RUNNING",
+		2: "PASSED",
+		3: "FAILED",
+		4: "ABANDONED",
+	}
+	Drill_State_value = map[string]int32{
+		"STATE_UNSPECIFIED": 0,
+		"RUNNING":           1,
+		"PASSED":            2,
+		"FAILED":            3,
+		"ABANDONED":         4,
+	}
+)
+
+func (x Drill_State) Enum() *Drill_State {
+	p := new(Drill_State)
+	*p = x
+	return p
+}
+
+func (x Drill_State) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Drill_State) Descriptor() protoreflect.EnumDescriptor {
+	return file_holdfast_v1_pool_proto_enumTypes[3].Descriptor()
+}
+
+func (Drill_State) Type() protoreflect.EnumType {
+	return &file_holdfast_v1_pool_proto_enumTypes[3]
+}
+
+func (x Drill_State) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Drill_State.Descriptor instead.
+func (Drill_State) EnumDescriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{29, 0}
+}
+
+type Drill_Notification int32
+
+const (
+	Drill_NOTIFICATION_UNSPECIFIED Drill_Notification = 0
+	Drill_NOT_CONFIGURED           Drill_Notification = 1
+	Drill_SENT                     Drill_Notification = 2
+	Drill_NOT_SENT                 Drill_Notification = 3
+)
+
+// Enum value maps for Drill_Notification.
+var (
+	Drill_Notification_name = map[int32]string{
+		0: "NOTIFICATION_UNSPECIFIED",
+		1: "NOT_CONFIGURED",
+		2: "SENT",
+		3: "NOT_SENT",
+	}
+	Drill_Notification_value = map[string]int32{
+		"NOTIFICATION_UNSPECIFIED": 0,
+		"NOT_CONFIGURED":           1,
+		"SENT":                     2,
+		"NOT_SENT":                 3,
+	}
+)
+
+func (x Drill_Notification) Enum() *Drill_Notification {
+	p := new(Drill_Notification)
+	*p = x
+	return p
+}
+
+func (x Drill_Notification) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Drill_Notification) Descriptor() protoreflect.EnumDescriptor {
+	return file_holdfast_v1_pool_proto_enumTypes[4].Descriptor()
+}
+
+func (Drill_Notification) Type() protoreflect.EnumType {
+	return &file_holdfast_v1_pool_proto_enumTypes[4]
+}
+
+func (x Drill_Notification) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Drill_Notification.Descriptor instead.
+func (Drill_Notification) EnumDescriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{29, 1}
+}
+
 type DoResponse_State int32
 
 const (
@@ -253,11 +360,11 @@ func (x DoResponse_State) String() string {
 }
 
 func (DoResponse_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[3].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[5].Descriptor()
 }
 
 func (DoResponse_State) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[3]
+	return &file_holdfast_v1_pool_proto_enumTypes[5]
 }
 
 func (x DoResponse_State) Number() protoreflect.EnumNumber {
@@ -308,11 +415,11 @@ func (x Event_Weight) String() string {
 }
 
 func (Event_Weight) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[4].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[6].Descriptor()
 }
 
 func (Event_Weight) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[4]
+	return &file_holdfast_v1_pool_proto_enumTypes[6]
 }
 
 func (x Event_Weight) Number() protoreflect.EnumNumber {
@@ -1465,22 +1572,25 @@ func (x *Disk) GetBytes() uint64 {
 
 // Member is a host or the witness.
 type Member struct {
-	state            protoimpl.MessageState `protogen:"open.v1"`
-	Name             string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Role             string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"` // host or witness
-	State            Member_State           `protobuf:"varint,3,opt,name=state,proto3,enum=holdfast.v1.Member_State" json:"state,omitempty"`
-	Links            []*Link                `protobuf:"bytes,4,rep,name=links,proto3" json:"links,omitempty"`                                     // between it and the responding member
-	Protocol         uint32                 `protobuf:"varint,5,opt,name=protocol,proto3" json:"protocol,omitempty"`                              // newest version of the protocol that it speaks; 0: not known
-	OutOfService     []string               `protobuf:"bytes,6,rep,name=out_of_service,json=outOfService,proto3" json:"out_of_service,omitempty"` // its components that failed too often
-	MemoryBytes      uint64                 `protobuf:"varint,7,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`     // of a host, for guests and for dom0; 0: not known
-	FreeBytes        uint64                 `protobuf:"varint,8,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"`           // unallocated memory
-	Version          string                 `protobuf:"bytes,9,opt,name=version,proto3" json:"version,omitempty"`                                 // of its daemon
-	Clones           []string               `protobuf:"bytes,10,rep,name=clones,proto3" json:"clones,omitempty"`                                  // IP addresses of other machines that have its key, and are refused
-	Site             string                 `protobuf:"bytes,35,opt,name=site,proto3" json:"site,omitempty"`
-	CapacityBytes    uint64                 `protobuf:"varint,36,opt,name=capacity_bytes,json=capacityBytes,proto3" json:"capacity_bytes,omitempty"`                                             // the memory that the pool's VMs may take on a host; 0: not known, and not limited
-	CommittedBytes   uint64                 `protobuf:"varint,37,opt,name=committed_bytes,json=committedBytes,proto3" json:"committed_bytes,omitempty"`                                          // how much of that they use, or have reserved for a failover
-	Addresses        map[string]string      `protobuf:"bytes,50,rep,name=addresses,proto3" json:"addresses,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // IP address and port by link, as the pool's log has them
-	InstalledVersion string                 `protobuf:"bytes,70,opt,name=installed_version,json=installedVersion,proto3" json:"installed_version,omitempty"`                                     // the version that its daemon would have after a restart, if that is another one
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Name           string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Role           string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"` // host or witness
+	State          Member_State           `protobuf:"varint,3,opt,name=state,proto3,enum=holdfast.v1.Member_State" json:"state,omitempty"`
+	Links          []*Link                `protobuf:"bytes,4,rep,name=links,proto3" json:"links,omitempty"`                                     // between it and the responding member
+	Protocol       uint32                 `protobuf:"varint,5,opt,name=protocol,proto3" json:"protocol,omitempty"`                              // newest version of the protocol that it speaks; 0: not known
+	OutOfService   []string               `protobuf:"bytes,6,rep,name=out_of_service,json=outOfService,proto3" json:"out_of_service,omitempty"` // its components that failed too often
+	MemoryBytes    uint64                 `protobuf:"varint,7,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`     // of a host, for guests and for dom0; 0: not known
+	FreeBytes      uint64                 `protobuf:"varint,8,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"`           // unallocated memory
+	Version        string                 `protobuf:"bytes,9,opt,name=version,proto3" json:"version,omitempty"`                                 // of its daemon
+	Clones         []string               `protobuf:"bytes,10,rep,name=clones,proto3" json:"clones,omitempty"`                                  // IP addresses of other machines that have its key, and are refused
+	Site           string                 `protobuf:"bytes,35,opt,name=site,proto3" json:"site,omitempty"`
+	CapacityBytes  uint64                 `protobuf:"varint,36,opt,name=capacity_bytes,json=capacityBytes,proto3" json:"capacity_bytes,omitempty"`                                             // the memory that the pool's VMs may take on a host; 0: not known, and not limited
+	CommittedBytes uint64                 `protobuf:"varint,37,opt,name=committed_bytes,json=committedBytes,proto3" json:"committed_bytes,omitempty"`                                          // how much of that they use, or have reserved for a failover
+	Addresses      map[string]string      `protobuf:"bytes,50,rep,name=addresses,proto3" json:"addresses,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // IP address and port by link, as the pool's log has them
+	// The version that its daemon would have after a restart. It is empty if the member is silent or runs a release that cannot tell.
+	InstalledVersion string `protobuf:"bytes,70,opt,name=installed_version,json=installedVersion,proto3" json:"installed_version,omitempty"`
+	InstallProblem   string `protobuf:"bytes,71,opt,name=install_problem,json=installProblem,proto3" json:"install_problem,omitempty"` // why the installed daemon could not start, according to "holdfastd --check"
+	Boot             string `protobuf:"bytes,72,opt,name=boot,proto3" json:"boot,omitempty"`                                           // changes with each boot of its machine
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1616,6 +1726,20 @@ func (x *Member) GetAddresses() map[string]string {
 func (x *Member) GetInstalledVersion() string {
 	if x != nil {
 		return x.InstalledVersion
+	}
+	return ""
+}
+
+func (x *Member) GetInstallProblem() string {
+	if x != nil {
+		return x.InstallProblem
+	}
+	return ""
+}
+
+func (x *Member) GetBoot() string {
+	if x != nil {
+		return x.Boot
 	}
 	return ""
 }
@@ -2298,12 +2422,14 @@ type DoRequest_Mute struct {
 }
 
 type DoRequest_Drill struct {
-	// Reset a host, as a power cut would, to rehearse its failure. It needs confirm; a dry run says what each VM would notice.
+	// Reset a host, as a power cut would, to rehearse its failure. It needs confirm, and Member.boot in expect, so that a repeated
+	// request cannot reset it again. A dry run says what each VM would notice. StatusResponse.last_drill has progress and result.
 	Drill *AboutMember `protobuf:"bytes,72,opt,name=drill,proto3,oneof"`
 }
 
 type DoRequest_RestartDaemon struct {
-	// Restart a member's daemon, so that it runs the installed version. Its guests keep running.
+	// Restart a member's daemon, so that it runs the installed version. Its guests keep running. It is refused unless the pool is
+	// redundant and no other member is restarting. Nothing happens if the daemon already runs that version.
 	RestartDaemon *AboutMember `protobuf:"bytes,73,opt,name=restart_daemon,json=restartDaemon,proto3,oneof"`
 }
 
@@ -3052,11 +3178,22 @@ func (x *Grow) GetBytes() uint64 {
 	return 0
 }
 
-// Drill is the report of a rehearsed host failure.
+// Drill is the report of a rehearsed host failure. All durations begin with the order to reset, and are by the clock of one member.
 type Drill struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Host          string                 `protobuf:"bytes,1,opt,name=host,proto3" json:"host,omitempty"`
 	Time          *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"` // of the reset
+	State         Drill_State            `protobuf:"varint,3,opt,name=state,proto3,enum=holdfast.v1.Drill_State" json:"state,omitempty"`
+	Summary       string                 `protobuf:"bytes,4,opt,name=summary,proto3" json:"summary,omitempty"` // the result or the current step, as a sentence
+	Author        string                 `protobuf:"bytes,5,opt,name=author,proto3" json:"author,omitempty"`
+	By            string                 `protobuf:"bytes,6,opt,name=by,proto3" json:"by,omitempty"`                                    // the member that measures it
+	Vms           []*Drill_Interruption  `protobuf:"bytes,7,rep,name=vms,proto3" json:"vms,omitempty"`                                  // the longest first
+	OmittedVms    uint32                 `protobuf:"varint,8,opt,name=omitted_vms,json=omittedVms,proto3" json:"omitted_vms,omitempty"` // how many more there were
+	HostBackMs    *uint32                `protobuf:"varint,9,opt,name=host_back_ms,json=hostBackMs,proto3,oneof" json:"host_back_ms,omitempty"`
+	RedundantMs   *uint32                `protobuf:"varint,10,opt,name=redundant_ms,json=redundantMs,proto3,oneof" json:"redundant_ms,omitempty"`
+	Notification  Drill_Notification     `protobuf:"varint,11,opt,name=notification,proto3,enum=holdfast.v1.Drill_Notification" json:"notification,omitempty"`
+	Problems      []string               `protobuf:"bytes,12,rep,name=problems,proto3" json:"problems,omitempty"`
+	Boot          string                 `protobuf:"bytes,13,opt,name=boot,proto3" json:"boot,omitempty"` // the host's boot that it ended
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3103,6 +3240,83 @@ func (x *Drill) GetTime() *timestamppb.Timestamp {
 		return x.Time
 	}
 	return nil
+}
+
+func (x *Drill) GetState() Drill_State {
+	if x != nil {
+		return x.State
+	}
+	return Drill_STATE_UNSPECIFIED
+}
+
+func (x *Drill) GetSummary() string {
+	if x != nil {
+		return x.Summary
+	}
+	return ""
+}
+
+func (x *Drill) GetAuthor() string {
+	if x != nil {
+		return x.Author
+	}
+	return ""
+}
+
+func (x *Drill) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *Drill) GetVms() []*Drill_Interruption {
+	if x != nil {
+		return x.Vms
+	}
+	return nil
+}
+
+func (x *Drill) GetOmittedVms() uint32 {
+	if x != nil {
+		return x.OmittedVms
+	}
+	return 0
+}
+
+func (x *Drill) GetHostBackMs() uint32 {
+	if x != nil && x.HostBackMs != nil {
+		return *x.HostBackMs
+	}
+	return 0
+}
+
+func (x *Drill) GetRedundantMs() uint32 {
+	if x != nil && x.RedundantMs != nil {
+		return *x.RedundantMs
+	}
+	return 0
+}
+
+func (x *Drill) GetNotification() Drill_Notification {
+	if x != nil {
+		return x.Notification
+	}
+	return Drill_NOTIFICATION_UNSPECIFIED
+}
+
+func (x *Drill) GetProblems() []string {
+	if x != nil {
+		return x.Problems
+	}
+	return nil
+}
+
+func (x *Drill) GetBoot() string {
+	if x != nil {
+		return x.Boot
+	}
+	return ""
 }
 
 // Configure changes the configuration that a VM gets when it is next started, and needs an administrator. The changes add to
@@ -4717,6 +4931,84 @@ func (x *Policies_Settings) GetValues() map[string]string {
 	return nil
 }
 
+// Interruption is what the drill did to one VM.
+type Drill_Interruption struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Vm        string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
+	Level     string                 `protobuf:"bytes,2,opt,name=level,proto3" json:"level,omitempty"`
+	RanOnHost bool                   `protobuf:"varint,3,opt,name=ran_on_host,json=ranOnHost,proto3" json:"ran_on_host,omitempty"` // otherwise it only lost its second copy
+	Rebooted  bool                   `protobuf:"varint,4,opt,name=rebooted,proto3" json:"rebooted,omitempty"`
+	// Until its guest ran, and its writes and replies no longer waited for the host. Absent while that has not happened.
+	Ms            *uint32 `protobuf:"varint,5,opt,name=ms,proto3,oneof" json:"ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Drill_Interruption) Reset() {
+	*x = Drill_Interruption{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[63]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Drill_Interruption) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Drill_Interruption) ProtoMessage() {}
+
+func (x *Drill_Interruption) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[63]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Drill_Interruption.ProtoReflect.Descriptor instead.
+func (*Drill_Interruption) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{29, 0}
+}
+
+func (x *Drill_Interruption) GetVm() string {
+	if x != nil {
+		return x.Vm
+	}
+	return ""
+}
+
+func (x *Drill_Interruption) GetLevel() string {
+	if x != nil {
+		return x.Level
+	}
+	return ""
+}
+
+func (x *Drill_Interruption) GetRanOnHost() bool {
+	if x != nil {
+		return x.RanOnHost
+	}
+	return false
+}
+
+func (x *Drill_Interruption) GetRebooted() bool {
+	if x != nil {
+		return x.Rebooted
+	}
+	return false
+}
+
+func (x *Drill_Interruption) GetMs() uint32 {
+	if x != nil && x.Ms != nil {
+		return *x.Ms
+	}
+	return 0
+}
+
 var File_holdfast_v1_pool_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_pool_proto_rawDesc = "" +
@@ -4859,7 +5151,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x0fthrottled_share\x18\x06 \x01(\x01R\x0ethrottledShare\"0\n" +
 	"\x04Disk\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"\xa5\x05\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"\xe2\x05\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12/\n" +
@@ -4877,7 +5169,9 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x0ecapacity_bytes\x18$ \x01(\x04R\rcapacityBytes\x12'\n" +
 	"\x0fcommitted_bytes\x18% \x01(\x04R\x0ecommittedBytes\x12@\n" +
 	"\taddresses\x182 \x03(\v2\".holdfast.v1.Member.AddressesEntryR\taddresses\x12+\n" +
-	"\x11installed_version\x18F \x01(\tR\x10installedVersion\x1a<\n" +
+	"\x11installed_version\x18F \x01(\tR\x10installedVersion\x12'\n" +
+	"\x0finstall_problem\x18G \x01(\tR\x0einstallProblem\x12\x12\n" +
+	"\x04boot\x18H \x01(\tR\x04boot\x1a<\n" +
 	"\x0eAddressesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"R\n" +
@@ -5007,10 +5301,46 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x04Grow\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x12\n" +
 	"\x04disk\x18\x02 \x01(\tR\x04disk\x12\x14\n" +
-	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"K\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"\xb4\x06\n" +
 	"\x05Drill\x12\x12\n" +
 	"\x04host\x18\x01 \x01(\tR\x04host\x12.\n" +
-	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\"\x98\x03\n" +
+	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12.\n" +
+	"\x05state\x18\x03 \x01(\x0e2\x18.holdfast.v1.Drill.StateR\x05state\x12\x18\n" +
+	"\asummary\x18\x04 \x01(\tR\asummary\x12\x16\n" +
+	"\x06author\x18\x05 \x01(\tR\x06author\x12\x0e\n" +
+	"\x02by\x18\x06 \x01(\tR\x02by\x121\n" +
+	"\x03vms\x18\a \x03(\v2\x1f.holdfast.v1.Drill.InterruptionR\x03vms\x12\x1f\n" +
+	"\vomitted_vms\x18\b \x01(\rR\n" +
+	"omittedVms\x12%\n" +
+	"\fhost_back_ms\x18\t \x01(\rH\x00R\n" +
+	"hostBackMs\x88\x01\x01\x12&\n" +
+	"\fredundant_ms\x18\n" +
+	" \x01(\rH\x01R\vredundantMs\x88\x01\x01\x12C\n" +
+	"\fnotification\x18\v \x01(\x0e2\x1f.holdfast.v1.Drill.NotificationR\fnotification\x12\x1a\n" +
+	"\bproblems\x18\f \x03(\tR\bproblems\x12\x12\n" +
+	"\x04boot\x18\r \x01(\tR\x04boot\x1a\x8c\x01\n" +
+	"\fInterruption\x12\x0e\n" +
+	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x14\n" +
+	"\x05level\x18\x02 \x01(\tR\x05level\x12\x1e\n" +
+	"\vran_on_host\x18\x03 \x01(\bR\tranOnHost\x12\x1a\n" +
+	"\brebooted\x18\x04 \x01(\bR\brebooted\x12\x13\n" +
+	"\x02ms\x18\x05 \x01(\rH\x00R\x02ms\x88\x01\x01B\x05\n" +
+	"\x03_ms\"R\n" +
+	"\x05State\x12\x15\n" +
+	"\x11STATE_UNSPECIFIED\x10\x00\x12\v\n" +
+	"\aRUNNING\x10\x01\x12\n" +
+	"\n" +
+	"\x06PASSED\x10\x02\x12\n" +
+	"\n" +
+	"\x06FAILED\x10\x03\x12\r\n" +
+	"\tABANDONED\x10\x04\"X\n" +
+	"\fNotification\x12\x1c\n" +
+	"\x18NOTIFICATION_UNSPECIFIED\x10\x00\x12\x12\n" +
+	"\x0eNOT_CONFIGURED\x10\x01\x12\b\n" +
+	"\x04SENT\x10\x02\x12\f\n" +
+	"\bNOT_SENT\x10\x03B\x0f\n" +
+	"\r_host_back_msB\x0f\n" +
+	"\r_redundant_ms\"\x98\x03\n" +
 	"\tConfigure\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x18\n" +
 	"\adiscard\x18\x02 \x01(\bR\adiscard\x12\x16\n" +
@@ -5171,178 +5501,184 @@ func file_holdfast_v1_pool_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_pool_proto_rawDescData
 }
 
-var file_holdfast_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
+var file_holdfast_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
+var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
 var file_holdfast_v1_pool_proto_goTypes = []any{
 	(VM_State)(0),                 // 0: holdfast.v1.VM.State
 	(Recovery_State)(0),           // 1: holdfast.v1.Recovery.State
 	(Member_State)(0),             // 2: holdfast.v1.Member.State
-	(DoResponse_State)(0),         // 3: holdfast.v1.DoResponse.State
-	(Event_Weight)(0),             // 4: holdfast.v1.Event.Weight
-	(*HaltRequest)(nil),           // 5: holdfast.v1.HaltRequest
-	(*HaltResponse)(nil),          // 6: holdfast.v1.HaltResponse
-	(*GoOnRequest)(nil),           // 7: holdfast.v1.GoOnRequest
-	(*GoOnResponse)(nil),          // 8: holdfast.v1.GoOnResponse
-	(*InviteRequest)(nil),         // 9: holdfast.v1.InviteRequest
-	(*InviteResponse)(nil),        // 10: holdfast.v1.InviteResponse
-	(*StatusRequest)(nil),         // 11: holdfast.v1.StatusRequest
-	(*StatusResponse)(nil),        // 12: holdfast.v1.StatusResponse
-	(*PoolSettings)(nil),          // 13: holdfast.v1.PoolSettings
-	(*VM)(nil),                    // 14: holdfast.v1.VM
-	(*Recovery)(nil),              // 15: holdfast.v1.Recovery
-	(*AddRecovery)(nil),           // 16: holdfast.v1.AddRecovery
-	(*BridgeMap)(nil),             // 17: holdfast.v1.BridgeMap
-	(*Cost)(nil),                  // 18: holdfast.v1.Cost
-	(*Disk)(nil),                  // 19: holdfast.v1.Disk
-	(*Member)(nil),                // 20: holdfast.v1.Member
-	(*Link)(nil),                  // 21: holdfast.v1.Link
-	(*DoRequest)(nil),             // 22: holdfast.v1.DoRequest
-	(*Set)(nil),                   // 23: holdfast.v1.Set
-	(*Policies)(nil),              // 24: holdfast.v1.Policies
-	(*Apart)(nil),                 // 25: holdfast.v1.Apart
-	(*Mute)(nil),                  // 26: holdfast.v1.Mute
-	(*Muted)(nil),                 // 27: holdfast.v1.Muted
-	(*Apply)(nil),                 // 28: holdfast.v1.Apply
-	(*PolicyPlan)(nil),            // 29: holdfast.v1.PolicyPlan
-	(*Place)(nil),                 // 30: holdfast.v1.Place
-	(*Placement)(nil),             // 31: holdfast.v1.Placement
-	(*Migrate)(nil),               // 32: holdfast.v1.Migrate
-	(*Grow)(nil),                  // 33: holdfast.v1.Grow
-	(*Drill)(nil),                 // 34: holdfast.v1.Drill
-	(*Configure)(nil),             // 35: holdfast.v1.Configure
-	(*NewDisk)(nil),               // 36: holdfast.v1.NewDisk
-	(*Configuration)(nil),         // 37: holdfast.v1.Configuration
-	(*MoveCopy)(nil),              // 38: holdfast.v1.MoveCopy
-	(*ForceStart)(nil),            // 39: holdfast.v1.ForceStart
-	(*KeepCopy)(nil),              // 40: holdfast.v1.KeepCopy
-	(*Backup)(nil),                // 41: holdfast.v1.Backup
-	(*Restore)(nil),               // 42: holdfast.v1.Restore
-	(*DiscardCopy)(nil),           // 43: holdfast.v1.DiscardCopy
-	(*Protect)(nil),               // 44: holdfast.v1.Protect
-	(*ProtectGuest)(nil),          // 45: holdfast.v1.ProtectGuest
-	(*Import)(nil),                // 46: holdfast.v1.Import
-	(*ImportDisk)(nil),            // 47: holdfast.v1.ImportDisk
-	(*Staged)(nil),                // 48: holdfast.v1.Staged
-	(*AboutVM)(nil),               // 49: holdfast.v1.AboutVM
-	(*AboutMember)(nil),           // 50: holdfast.v1.AboutMember
-	(*Clear)(nil),                 // 51: holdfast.v1.Clear
-	(*DoResponse)(nil),            // 52: holdfast.v1.DoResponse
-	(*Event)(nil),                 // 53: holdfast.v1.Event
-	(*EventsRequest)(nil),         // 54: holdfast.v1.EventsRequest
-	(*EventsResponse)(nil),        // 55: holdfast.v1.EventsResponse
-	(*WaitRequest)(nil),           // 56: holdfast.v1.WaitRequest
-	(*WaitResponse)(nil),          // 57: holdfast.v1.WaitResponse
-	nil,                           // 58: holdfast.v1.PoolSettings.ValuesEntry
-	nil,                           // 59: holdfast.v1.Recovery.BridgesEntry
-	nil,                           // 60: holdfast.v1.BridgeMap.NamesEntry
-	nil,                           // 61: holdfast.v1.Member.AddressesEntry
-	nil,                           // 62: holdfast.v1.Set.PolicyEntry
-	(*Policies_Settings)(nil),     // 63: holdfast.v1.Policies.Settings
-	nil,                           // 64: holdfast.v1.Policies.HostsEntry
-	nil,                           // 65: holdfast.v1.Policies.GroupsEntry
-	nil,                           // 66: holdfast.v1.Policies.VmsEntry
-	nil,                           // 67: holdfast.v1.Policies.Settings.ValuesEntry
-	(*timestamppb.Timestamp)(nil), // 68: google.protobuf.Timestamp
+	(Drill_State)(0),              // 3: holdfast.v1.Drill.State
+	(Drill_Notification)(0),       // 4: holdfast.v1.Drill.Notification
+	(DoResponse_State)(0),         // 5: holdfast.v1.DoResponse.State
+	(Event_Weight)(0),             // 6: holdfast.v1.Event.Weight
+	(*HaltRequest)(nil),           // 7: holdfast.v1.HaltRequest
+	(*HaltResponse)(nil),          // 8: holdfast.v1.HaltResponse
+	(*GoOnRequest)(nil),           // 9: holdfast.v1.GoOnRequest
+	(*GoOnResponse)(nil),          // 10: holdfast.v1.GoOnResponse
+	(*InviteRequest)(nil),         // 11: holdfast.v1.InviteRequest
+	(*InviteResponse)(nil),        // 12: holdfast.v1.InviteResponse
+	(*StatusRequest)(nil),         // 13: holdfast.v1.StatusRequest
+	(*StatusResponse)(nil),        // 14: holdfast.v1.StatusResponse
+	(*PoolSettings)(nil),          // 15: holdfast.v1.PoolSettings
+	(*VM)(nil),                    // 16: holdfast.v1.VM
+	(*Recovery)(nil),              // 17: holdfast.v1.Recovery
+	(*AddRecovery)(nil),           // 18: holdfast.v1.AddRecovery
+	(*BridgeMap)(nil),             // 19: holdfast.v1.BridgeMap
+	(*Cost)(nil),                  // 20: holdfast.v1.Cost
+	(*Disk)(nil),                  // 21: holdfast.v1.Disk
+	(*Member)(nil),                // 22: holdfast.v1.Member
+	(*Link)(nil),                  // 23: holdfast.v1.Link
+	(*DoRequest)(nil),             // 24: holdfast.v1.DoRequest
+	(*Set)(nil),                   // 25: holdfast.v1.Set
+	(*Policies)(nil),              // 26: holdfast.v1.Policies
+	(*Apart)(nil),                 // 27: holdfast.v1.Apart
+	(*Mute)(nil),                  // 28: holdfast.v1.Mute
+	(*Muted)(nil),                 // 29: holdfast.v1.Muted
+	(*Apply)(nil),                 // 30: holdfast.v1.Apply
+	(*PolicyPlan)(nil),            // 31: holdfast.v1.PolicyPlan
+	(*Place)(nil),                 // 32: holdfast.v1.Place
+	(*Placement)(nil),             // 33: holdfast.v1.Placement
+	(*Migrate)(nil),               // 34: holdfast.v1.Migrate
+	(*Grow)(nil),                  // 35: holdfast.v1.Grow
+	(*Drill)(nil),                 // 36: holdfast.v1.Drill
+	(*Configure)(nil),             // 37: holdfast.v1.Configure
+	(*NewDisk)(nil),               // 38: holdfast.v1.NewDisk
+	(*Configuration)(nil),         // 39: holdfast.v1.Configuration
+	(*MoveCopy)(nil),              // 40: holdfast.v1.MoveCopy
+	(*ForceStart)(nil),            // 41: holdfast.v1.ForceStart
+	(*KeepCopy)(nil),              // 42: holdfast.v1.KeepCopy
+	(*Backup)(nil),                // 43: holdfast.v1.Backup
+	(*Restore)(nil),               // 44: holdfast.v1.Restore
+	(*DiscardCopy)(nil),           // 45: holdfast.v1.DiscardCopy
+	(*Protect)(nil),               // 46: holdfast.v1.Protect
+	(*ProtectGuest)(nil),          // 47: holdfast.v1.ProtectGuest
+	(*Import)(nil),                // 48: holdfast.v1.Import
+	(*ImportDisk)(nil),            // 49: holdfast.v1.ImportDisk
+	(*Staged)(nil),                // 50: holdfast.v1.Staged
+	(*AboutVM)(nil),               // 51: holdfast.v1.AboutVM
+	(*AboutMember)(nil),           // 52: holdfast.v1.AboutMember
+	(*Clear)(nil),                 // 53: holdfast.v1.Clear
+	(*DoResponse)(nil),            // 54: holdfast.v1.DoResponse
+	(*Event)(nil),                 // 55: holdfast.v1.Event
+	(*EventsRequest)(nil),         // 56: holdfast.v1.EventsRequest
+	(*EventsResponse)(nil),        // 57: holdfast.v1.EventsResponse
+	(*WaitRequest)(nil),           // 58: holdfast.v1.WaitRequest
+	(*WaitResponse)(nil),          // 59: holdfast.v1.WaitResponse
+	nil,                           // 60: holdfast.v1.PoolSettings.ValuesEntry
+	nil,                           // 61: holdfast.v1.Recovery.BridgesEntry
+	nil,                           // 62: holdfast.v1.BridgeMap.NamesEntry
+	nil,                           // 63: holdfast.v1.Member.AddressesEntry
+	nil,                           // 64: holdfast.v1.Set.PolicyEntry
+	(*Policies_Settings)(nil),     // 65: holdfast.v1.Policies.Settings
+	nil,                           // 66: holdfast.v1.Policies.HostsEntry
+	nil,                           // 67: holdfast.v1.Policies.GroupsEntry
+	nil,                           // 68: holdfast.v1.Policies.VmsEntry
+	nil,                           // 69: holdfast.v1.Policies.Settings.ValuesEntry
+	(*Drill_Interruption)(nil),    // 70: holdfast.v1.Drill.Interruption
+	(*timestamppb.Timestamp)(nil), // 71: google.protobuf.Timestamp
 }
 var file_holdfast_v1_pool_proto_depIdxs = []int32{
-	68, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
-	14, // 1: holdfast.v1.StatusResponse.vms:type_name -> holdfast.v1.VM
-	20, // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
-	13, // 3: holdfast.v1.StatusResponse.settings:type_name -> holdfast.v1.PoolSettings
-	24, // 4: holdfast.v1.StatusResponse.policies:type_name -> holdfast.v1.Policies
-	27, // 5: holdfast.v1.StatusResponse.mutes:type_name -> holdfast.v1.Muted
-	34, // 6: holdfast.v1.StatusResponse.last_drill:type_name -> holdfast.v1.Drill
-	58, // 7: holdfast.v1.PoolSettings.values:type_name -> holdfast.v1.PoolSettings.ValuesEntry
+	71, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
+	16, // 1: holdfast.v1.StatusResponse.vms:type_name -> holdfast.v1.VM
+	22, // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
+	15, // 3: holdfast.v1.StatusResponse.settings:type_name -> holdfast.v1.PoolSettings
+	26, // 4: holdfast.v1.StatusResponse.policies:type_name -> holdfast.v1.Policies
+	29, // 5: holdfast.v1.StatusResponse.mutes:type_name -> holdfast.v1.Muted
+	36, // 6: holdfast.v1.StatusResponse.last_drill:type_name -> holdfast.v1.Drill
+	60, // 7: holdfast.v1.PoolSettings.values:type_name -> holdfast.v1.PoolSettings.ValuesEntry
 	0,  // 8: holdfast.v1.VM.state:type_name -> holdfast.v1.VM.State
-	19, // 9: holdfast.v1.VM.disks:type_name -> holdfast.v1.Disk
-	18, // 10: holdfast.v1.VM.cost:type_name -> holdfast.v1.Cost
-	15, // 11: holdfast.v1.VM.recovery:type_name -> holdfast.v1.Recovery
+	21, // 9: holdfast.v1.VM.disks:type_name -> holdfast.v1.Disk
+	20, // 10: holdfast.v1.VM.cost:type_name -> holdfast.v1.Cost
+	17, // 11: holdfast.v1.VM.recovery:type_name -> holdfast.v1.Recovery
 	1,  // 12: holdfast.v1.Recovery.state:type_name -> holdfast.v1.Recovery.State
-	68, // 13: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
-	59, // 14: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
-	17, // 15: holdfast.v1.AddRecovery.bridges:type_name -> holdfast.v1.BridgeMap
-	60, // 16: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
+	71, // 13: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
+	61, // 14: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
+	19, // 15: holdfast.v1.AddRecovery.bridges:type_name -> holdfast.v1.BridgeMap
+	62, // 16: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
 	2,  // 17: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
-	21, // 18: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
-	61, // 19: holdfast.v1.Member.addresses:type_name -> holdfast.v1.Member.AddressesEntry
-	44, // 20: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
-	49, // 21: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
-	49, // 22: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
-	49, // 23: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
-	32, // 24: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
-	50, // 25: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
-	50, // 26: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
-	51, // 27: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
-	50, // 28: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
-	38, // 29: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
-	50, // 30: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
-	39, // 31: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
-	46, // 32: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
-	33, // 33: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
-	40, // 34: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
-	41, // 35: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
-	42, // 36: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
-	43, // 37: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
-	23, // 38: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
-	13, // 39: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
-	25, // 40: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
-	28, // 41: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
-	30, // 42: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
-	16, // 43: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
-	49, // 44: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
-	49, // 45: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
-	49, // 46: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
-	49, // 47: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
-	49, // 48: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
-	35, // 49: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
-	44, // 50: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
-	45, // 51: holdfast.v1.DoRequest.protect_guest:type_name -> holdfast.v1.ProtectGuest
-	26, // 52: holdfast.v1.DoRequest.mute:type_name -> holdfast.v1.Mute
-	50, // 53: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
-	50, // 54: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
-	62, // 55: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
-	64, // 56: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
-	65, // 57: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
-	66, // 58: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
-	25, // 59: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
-	68, // 60: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
-	68, // 61: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
-	36, // 62: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
-	47, // 63: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
-	3,  // 64: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
-	48, // 65: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
-	29, // 66: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
-	31, // 67: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
-	37, // 68: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
-	68, // 69: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
-	4,  // 70: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
-	68, // 71: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
-	53, // 72: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
-	12, // 73: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
-	53, // 74: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
-	67, // 75: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
-	63, // 76: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	63, // 77: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	63, // 78: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	11, // 79: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
-	22, // 80: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
-	54, // 81: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
-	56, // 82: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
-	9,  // 83: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
-	5,  // 84: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
-	7,  // 85: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
-	12, // 86: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
-	52, // 87: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
-	55, // 88: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
-	57, // 89: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
-	10, // 90: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
-	6,  // 91: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
-	8,  // 92: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
-	86, // [86:93] is the sub-list for method output_type
-	79, // [79:86] is the sub-list for method input_type
-	79, // [79:79] is the sub-list for extension type_name
-	79, // [79:79] is the sub-list for extension extendee
-	0,  // [0:79] is the sub-list for field type_name
+	23, // 18: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
+	63, // 19: holdfast.v1.Member.addresses:type_name -> holdfast.v1.Member.AddressesEntry
+	46, // 20: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
+	51, // 21: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
+	51, // 22: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
+	51, // 23: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
+	34, // 24: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
+	52, // 25: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
+	52, // 26: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
+	53, // 27: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
+	52, // 28: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
+	40, // 29: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
+	52, // 30: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
+	41, // 31: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
+	48, // 32: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
+	35, // 33: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
+	42, // 34: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
+	43, // 35: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
+	44, // 36: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
+	45, // 37: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
+	25, // 38: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
+	15, // 39: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
+	27, // 40: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
+	30, // 41: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
+	32, // 42: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
+	18, // 43: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
+	51, // 44: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
+	51, // 45: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
+	51, // 46: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
+	51, // 47: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
+	51, // 48: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
+	37, // 49: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
+	46, // 50: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
+	47, // 51: holdfast.v1.DoRequest.protect_guest:type_name -> holdfast.v1.ProtectGuest
+	28, // 52: holdfast.v1.DoRequest.mute:type_name -> holdfast.v1.Mute
+	52, // 53: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
+	52, // 54: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
+	64, // 55: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
+	66, // 56: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
+	67, // 57: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
+	68, // 58: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
+	27, // 59: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
+	71, // 60: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
+	71, // 61: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
+	3,  // 62: holdfast.v1.Drill.state:type_name -> holdfast.v1.Drill.State
+	70, // 63: holdfast.v1.Drill.vms:type_name -> holdfast.v1.Drill.Interruption
+	4,  // 64: holdfast.v1.Drill.notification:type_name -> holdfast.v1.Drill.Notification
+	38, // 65: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
+	49, // 66: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
+	5,  // 67: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
+	50, // 68: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
+	31, // 69: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
+	33, // 70: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
+	39, // 71: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
+	71, // 72: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
+	6,  // 73: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
+	71, // 74: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
+	55, // 75: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
+	14, // 76: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
+	55, // 77: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
+	69, // 78: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
+	65, // 79: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	65, // 80: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	65, // 81: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	13, // 82: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
+	24, // 83: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
+	56, // 84: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
+	58, // 85: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
+	11, // 86: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
+	7,  // 87: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
+	9,  // 88: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
+	14, // 89: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
+	54, // 90: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
+	57, // 91: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
+	59, // 92: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
+	12, // 93: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
+	8,  // 94: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
+	10, // 95: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
+	89, // [89:96] is the sub-list for method output_type
+	82, // [82:89] is the sub-list for method input_type
+	82, // [82:82] is the sub-list for extension type_name
+	82, // [82:82] is the sub-list for extension extendee
+	0,  // [0:82] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_pool_proto_init() }
@@ -5392,14 +5728,16 @@ func file_holdfast_v1_pool_proto_init() {
 		(*DoRequest_RestartDaemon)(nil),
 	}
 	file_holdfast_v1_pool_proto_msgTypes[18].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[29].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[30].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[63].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_pool_proto_rawDesc), len(file_holdfast_v1_pool_proto_rawDesc)),
-			NumEnums:      5,
-			NumMessages:   63,
+			NumEnums:      7,
+			NumMessages:   64,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
