@@ -22,6 +22,9 @@ var leastRole = map[string]Role{
 	rpc.PoolGoOnProcedure:   Admin,
 	downloadPath:            Admin,
 	uploadPath:              Admin,
+
+	rpc.AlertsStatusProcedure: Viewer,
+	rpc.AlertsTestProcedure:   Operator,
 }
 
 // Service returns the handler of one of the schema's services, and the path below which it is served.

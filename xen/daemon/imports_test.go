@@ -17,6 +17,7 @@ var parts = map[string]string{
 	"status":     "shared rpo placement policyfile inventory cluster guest guestnet volume metrics events node",
 	"placement":  "policyfile inventory cluster guest events node",
 	"policyfile": "",
+	"settings":   "node",
 	"inventory":  "shared cluster guest volume toolstack events node",
 	"rpo":        "cluster node",
 	"bridgemap":  "guestnet toolstack node",

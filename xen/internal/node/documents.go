@@ -32,6 +32,8 @@ const (
 	DocumentFailureDetection = 5
 	DocumentPolicies         = 6
 	DocumentImportBarrier    = 7
+	DocumentSettings         = 8
+	DocumentMutes            = 9
 )
 
 // MemberDocument says where a member is reached, and what it runs guests with.

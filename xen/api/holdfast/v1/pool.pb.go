@@ -907,6 +907,7 @@ type PoolSettings struct {
 	// The other settings by key, such as "mail.to". In a request, the value "default" removes a key. A status has every key, and
 	// "(set)" in place of a secret.
 	Values        map[string]string `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Customized    []string          `protobuf:"bytes,3,rep,name=customized,proto3" json:"customized,omitempty"` // in a status: the keys of values that have been set, as opposed to those with their default
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -951,6 +952,13 @@ func (x *PoolSettings) GetFailureDetectionMs() uint32 {
 func (x *PoolSettings) GetValues() map[string]string {
 	if x != nil {
 		return x.Values
+	}
+	return nil
+}
+
+func (x *PoolSettings) GetCustomized() []string {
+	if x != nil {
+		return x.Customized
 	}
 	return nil
 }
@@ -2708,7 +2716,8 @@ func (x *Apart) GetRemove() bool {
 type Mute struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`        // of a VM or member; empty: the whole pool
-	Seconds       uint32                 `protobuf:"varint,2,opt,name=seconds,proto3" json:"seconds,omitempty"` // 0 ends it
+	Seconds       uint32                 `protobuf:"varint,2,opt,name=seconds,proto3" json:"seconds,omitempty"` // up to 30 days; 0 ends it
+	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`    // optional; one line
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2757,12 +2766,20 @@ func (x *Mute) GetSeconds() uint32 {
 	return 0
 }
 
+func (x *Mute) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 // Muted is a Mute that is in effect.
 type Muted struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Until         *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=until,proto3" json:"until,omitempty"`
 	Author        string                 `protobuf:"bytes,3,opt,name=author,proto3" json:"author,omitempty"`
+	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2814,6 +2831,13 @@ func (x *Muted) GetUntil() *timestamppb.Timestamp {
 func (x *Muted) GetAuthor() string {
 	if x != nil {
 		return x.Author
+	}
+	return ""
+}
+
+func (x *Muted) GetReason() string {
+	if x != nil {
+		return x.Reason
 	}
 	return ""
 }
@@ -5045,10 +5069,13 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x06advice\x18F \x03(\tR\x06advice\x12(\n" +
 	"\x05mutes\x18G \x03(\v2\x12.holdfast.v1.MutedR\x05mutes\x121\n" +
 	"\n" +
-	"last_drill\x18H \x01(\v2\x12.holdfast.v1.DrillR\tlastDrill\"\xd8\x01\n" +
+	"last_drill\x18H \x01(\v2\x12.holdfast.v1.DrillR\tlastDrill\"\xf8\x01\n" +
 	"\fPoolSettings\x125\n" +
 	"\x14failure_detection_ms\x18\x01 \x01(\rH\x00R\x12failureDetectionMs\x88\x01\x01\x12=\n" +
-	"\x06values\x18\x02 \x03(\v2%.holdfast.v1.PoolSettings.ValuesEntryR\x06values\x1a9\n" +
+	"\x06values\x18\x02 \x03(\v2%.holdfast.v1.PoolSettings.ValuesEntryR\x06values\x12\x1e\n" +
+	"\n" +
+	"customized\x18\x03 \x03(\tR\n" +
+	"customized\x1a9\n" +
 	"\vValuesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x17\n" +
@@ -5268,14 +5295,16 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x05Apart\x12\x10\n" +
 	"\x03vms\x18\x01 \x03(\tR\x03vms\x12\x16\n" +
 	"\x06copies\x18\x02 \x01(\bR\x06copies\x12\x16\n" +
-	"\x06remove\x18\x03 \x01(\bR\x06remove\"4\n" +
+	"\x06remove\x18\x03 \x01(\bR\x06remove\"L\n" +
 	"\x04Mute\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
-	"\aseconds\x18\x02 \x01(\rR\aseconds\"e\n" +
+	"\aseconds\x18\x02 \x01(\rR\aseconds\x12\x16\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"}\n" +
 	"\x05Muted\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x120\n" +
 	"\x05until\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x16\n" +
-	"\x06author\x18\x03 \x01(\tR\x06author\"T\n" +
+	"\x06author\x18\x03 \x01(\tR\x06author\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"T\n" +
 	"\x05Apply\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\tR\x04file\x12\x1b\n" +
 	"\tfile_name\x18\x02 \x01(\tR\bfileName\x12\x1a\n" +
