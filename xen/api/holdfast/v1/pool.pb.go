@@ -4020,9 +4020,10 @@ func (x *Protect) GetConfigIsDefault() bool {
 type ProtectGuest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Vm            string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
-	On            string                 `protobuf:"bytes,2,opt,name=on,proto3" json:"on,omitempty"`       // the host
-	Level         string                 `protobuf:"bytes,3,opt,name=level,proto3" json:"level,omitempty"` // none, restart, ha or ft
-	Boot          bool                   `protobuf:"varint,4,opt,name=boot,proto3" json:"boot,omitempty"`  // as in Protect
+	On            string                 `protobuf:"bytes,2,opt,name=on,proto3" json:"on,omitempty"`         // the host; empty: the responding member
+	Level         string                 `protobuf:"bytes,3,opt,name=level,proto3" json:"level,omitempty"`   // none, restart, ha or ft
+	Boot          bool                   `protobuf:"varint,4,opt,name=boot,proto3" json:"boot,omitempty"`    // as in Protect
+	Second        string                 `protobuf:"bytes,5,opt,name=second,proto3" json:"second,omitempty"` // as in Protect
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4083,6 +4084,13 @@ func (x *ProtectGuest) GetBoot() bool {
 		return x.Boot
 	}
 	return false
+}
+
+func (x *ProtectGuest) GetSecond() string {
+	if x != nil {
+		return x.Second
+	}
+	return ""
 }
 
 // Import creates a protected VM with new disks on the responding host. It needs an administrator, and takes two operations:
@@ -5425,12 +5433,13 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x06config\x18\x03 \x01(\tR\x06config\x12\x16\n" +
 	"\x06second\x18\x04 \x01(\tR\x06second\x12\x12\n" +
 	"\x04boot\x18\x05 \x01(\bR\x04boot\x12*\n" +
-	"\x11config_is_default\x18\x06 \x01(\bR\x0fconfigIsDefault\"X\n" +
+	"\x11config_is_default\x18\x06 \x01(\bR\x0fconfigIsDefault\"p\n" +
 	"\fProtectGuest\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x0e\n" +
 	"\x02on\x18\x02 \x01(\tR\x02on\x12\x14\n" +
 	"\x05level\x18\x03 \x01(\tR\x05level\x12\x12\n" +
-	"\x04boot\x18\x04 \x01(\bR\x04boot\"\xe0\x01\n" +
+	"\x04boot\x18\x04 \x01(\bR\x04boot\x12\x16\n" +
+	"\x06second\x18\x05 \x01(\tR\x06second\"\xe0\x01\n" +
 	"\x06Import\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\tR\x05level\x12\x16\n" +
