@@ -23,6 +23,15 @@ var leastRole = map[string]Role{
 	downloadPath:            Admin,
 	uploadPath:              Admin,
 
+	rpc.AccessLogInProcedure:      Nobody,
+	rpc.AccessRedeemProcedure:     Nobody,
+	rpc.AccessLogOutProcedure:     Viewer,
+	rpc.AccessWhoAmIProcedure:     Viewer,
+	rpc.AccessCreateLinkProcedure: Viewer,
+	rpc.AccessInviteUserProcedure: Admin,
+	rpc.AccessListUsersProcedure:  Admin,
+	rpc.AccessRemoveUserProcedure: Admin,
+
 	rpc.AlertsStatusProcedure: Viewer,
 	rpc.AlertsTestProcedure:   Operator,
 }
