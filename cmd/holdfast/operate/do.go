@@ -43,8 +43,8 @@ type goal func(s *v1.StatusResponse) (done bool, text string)
 func (o *ordering) order(ctx context.Context, r *v1.DoRequest, until goal) error {
 	ctx, cancel := o.limited(ctx)
 	defer cancel()
-	o.vm = cmp.Or(o.vm, r.GetStart().GetVm(), r.GetProtect().GetVm(), r.GetGrow().GetVm(), r.GetKeepCopy().GetVm())
-	o.protects = r.GetProtect() != nil || r.GetProtectShared() != nil
+	o.vm = cmp.Or(o.vm, r.GetStart().GetVm(), r.GetProtect().GetVm(), r.GetProtectGuest().GetVm(), r.GetGrow().GetVm(), r.GetKeepCopy().GetVm())
+	o.protects = r.GetProtect() != nil || r.GetProtectShared() != nil || r.GetProtectGuest() != nil
 	answer, err := o.give(ctx, r)
 	if err != nil {
 		return err
@@ -161,6 +161,9 @@ func (o *ordering) end(a *v1.DoResponse) error {
 		to = o.Err
 	}
 	fmt.Fprintln(to, text)
+	if a.Impact != "" {
+		fmt.Fprintf(to, "Impact: %s\n", a.Impact)
+	}
 	if code != 0 && a.Next != "" {
 		fmt.Fprintf(to, "Next:  %s\n", a.Next)
 	}

@@ -3,8 +3,8 @@ package operate
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -12,6 +12,7 @@ import (
 
 	"holdfast/reports/textfile"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/xlcfg"
 )
 
 // simpleOrder is an order about one VM or member, by its name.
@@ -74,12 +75,9 @@ func clearCommand(t Terminal) *cobra.Command {
 
 var levels = []string{"restart", "ha", "ft", "none"}
 
-// configurations is where Xen's toolstack has those of its guests.
-const configurations = "/etc/xen"
-
 func protectCommand(t Terminal) *cobra.Command {
 	o := ordering{asking: asking{Terminal: t}}
-	var from, second, confirm string
+	var from, on, second, confirm string
 	var boot, force, shared bool
 	cmd := &cobra.Command{
 		Use:   "protect VM restart|ha|ft|none",
@@ -92,6 +90,9 @@ keeps running. The command waits until the second copy is complete.
   ft        if its host fails, the VM resumes from memory on the other host
   none      the VM stops with its host
 
+With --on HOST, the guest is on that host, which reads its own file /etc/xen/VM.cfg. That works on
+any member, and from another machine.
+
 With --shared, the guest's disks are on storage that both hosts reach, and are not mirrored. Only
 level restart is possible. The host that runs such a VM RESETS ITSELF when it loses quorum or its
 daemon stops. Confirm that by typing the VM's name, or with --confirm VM.`,
@@ -99,6 +100,17 @@ daemon stops. Confirm that by typing the VM's name, or with --confirm VM.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if level := args[1]; !slices.Contains(levels, level) {
 				return fmt.Errorf("there is no level %q; use restart, ha, ft or none", level)
+			}
+			var until goal
+			if args[1] != "none" {
+				until = redundant(args[0], args[1], o.step())
+			}
+			if cmd.Flags().Changed("on") {
+				if on == "" || from != "" || shared {
+					return errors.New("--on takes the name of a host, which uses its own configuration file; for --from or --shared, run the command on that host")
+				}
+				guest := &v1.ProtectGuest{Vm: args[0], Level: args[1], On: on, Second: second, Boot: boot}
+				return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_ProtectGuest{ProtectGuest: guest}, Force: force}, until)
 			}
 			p := &v1.Protect{Vm: args[0], Level: args[1], Second: second, Boot: boot, ConfigIsDefault: from == ""}
 			config, err := o.configuration(cmd, args[0], from)
@@ -108,15 +120,12 @@ daemon stops. Confirm that by typing the VM's name, or with --confirm VM.`,
 			if p.Config = config; shared {
 				return o.protectShared(cmd.Context(), p, force, confirm)
 			}
-			var until goal
-			if p.Level != "none" {
-				until = redundant(p.Vm, p.Level, o.step())
-			}
 			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: p}, Force: force}, until)
 		},
 	}
 	o.flags(cmd)
-	cmd.Flags().StringVar(&from, "from", "", "the guest's configuration, xl.cfg(5), if it is not "+configurations+"/VM.cfg")
+	cmd.Flags().StringVar(&from, "from", "", "the guest's configuration, xl.cfg(5), if it is not "+xlcfg.Folder+"/VM.cfg")
+	cmd.Flags().StringVar(&on, "on", "", "the guest's host, if it is not this machine")
 	cmd.Flags().StringVar(&second, "second", "", "the host for its second copy (default: the pool chooses)")
 	cmd.Flags().BoolVar(&boot, "boot", false, "start the guest here first; it must not run anywhere else")
 	cmd.Flags().BoolVar(&force, "force", false, "accept a disk that was out of date when forget released it, or a shared disk without an identifier")
@@ -129,10 +138,10 @@ daemon stops. Confirm that by typing the VM's name, or with --confirm VM.`,
 func (o *ordering) configuration(cmd *cobra.Command, vm, from string) (string, error) {
 	file := from
 	if file == "" {
-		if strings.ContainsRune(vm, filepath.Separator) {
+		var ok bool
+		if file, ok = xlcfg.File(xlcfg.Folder, vm); !ok {
 			return "", fmt.Errorf("%s is not a VM name; use --from to specify a file", vm)
 		}
-		file = filepath.Join(configurations, vm+".cfg")
 	}
 	text, _, err := textfile.Read(file)
 	if err != nil && from == "" {

@@ -30,6 +30,8 @@ func (m *Manager) inspect(ctx context.Context, r request) (planner, error) {
 	switch r.Order.(type) {
 	case *v1.DoRequest_Protect:
 		return m.inspectProtect(ctx, r)
+	case *v1.DoRequest_ProtectGuest:
+		return m.inspectProtectGuest(ctx, r)
 	case *v1.DoRequest_ImportVm:
 		return m.inspectImport(ctx, r)
 	case *v1.DoRequest_ProtectShared:
@@ -116,6 +118,9 @@ func (m *Manager) Do(ctx context.Context, principal api.Giver, command *v1.DoReq
 	r := request{command, principal}
 	if principal.Role < api.Admin && r.GetProtect().GetConfig() != "" {
 		return m.doWithoutConfig(ctx, r)
+	}
+	if principal.Role == api.Admin && r.GetProtectGuest() != nil { // anybody else is refused here
+		return m.doOnHost(ctx, r, r.GetProtectGuest().On)
 	}
 	return m.do(ctx, r)
 }

@@ -61,6 +61,8 @@ type Config struct {
 	Placement   *placement.Controller
 	Status      *status.Reporter
 
+	// GuestConfigs has the files of guests that ProtectGuest may add.
+	GuestConfigs toolstack.Folder
 	// Boot tells one boot of the machine from another.
 	Boot string
 }
@@ -71,6 +73,7 @@ type Manager struct {
 	node *node.Node
 
 	operations  []*operation // the most recent ones, the newest last
+	forwarded   []string     // the IDs of the most recent commands that were sent on to a host
 	vmIDsTried  int          // by newVMID
 	untilBootAt time.Time    // when an operation was last recorded as ending with the next boot
 
@@ -85,6 +88,8 @@ func New(cfg Config) *Manager {
 	m.imports.created = make(chan struct{}, 1)
 	cfg.Node.OnNotice(m.notice)
 	cfg.Cluster.OnRegister(m.afterBoot)
+	cluster.Handle(cfg.Cluster, methodDo, m.answerForwarded)
+	cluster.Handle(cfg.Cluster, methodHasDomain, m.answerHasDomain)
 	return m
 }
 

@@ -27,6 +27,7 @@ type plan struct {
 	action      string // "move db to b"
 	result      string // the answer when it is done
 	consequence string // the answer to a dry run, if data is at stake
+	impact      string // what guests and their clients will notice; empty: see Manager.impact
 	warning     string // sentences that follow both answers, each after a space
 
 	// These are for commands that change policies. setsLevelOf says which VMs are to get the level of their group; nil: none.
@@ -103,7 +104,9 @@ func (m *Manager) precheck(p *plan) error {
 }
 
 func (p *plan) dryRunAnswer() *v1.DoResponse {
-	return p.answer(v1.DoResponse_POSSIBLE, cmp.Or(p.consequence, "Possible now: "+p.action+". Nothing was changed."))
+	answer := p.answer(v1.DoResponse_POSSIBLE, cmp.Or(p.consequence, "Possible now: "+p.action+". Nothing was changed."))
+	answer.Impact = p.impact
+	return answer
 }
 
 func (p *plan) answer(state v1.DoResponse_State, text string) *v1.DoResponse {

@@ -11,7 +11,8 @@ import (
 )
 
 // inspectProtect is for the command that adds a guest to the pool, or changes the level of a VM that the pool has.
-func (m *Manager) inspectProtect(ctx context.Context, r request) (planner, error) {
+// flags are further words of the command as it is typed.
+func (m *Manager) inspectProtect(ctx context.Context, r request, flags ...string) (planner, error) {
 	protect := r.GetProtect()
 	level, known := model.ParseLevel(protect.GetLevel())
 	if !known {
@@ -29,7 +30,8 @@ func (m *Manager) inspectProtect(ctx context.Context, r request) (planner, error
 	return func(r request) (*plan, error) {
 		p := &plan{
 			order: model.Order{VM: m.node.FindVM(protect.Vm), Level: level}, vm: protect.Vm,
-			command: api.Command("protect", protect.Vm, protect.Level), action: fmt.Sprintf("protect %s at level %v", protect.Vm, level),
+			command: api.Command(append([]string{"protect", protect.Vm, protect.Level}, flags...)...),
+			action:  fmt.Sprintf("protect %s at level %v", protect.Vm, level),
 		}
 		switch {
 		case m.node.Pool().VM(p.order.VM).Shared:

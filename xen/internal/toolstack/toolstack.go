@@ -4,8 +4,8 @@
 // the implementation for Xen's xl. The methods of Spec decide whether a guest can be protected; the advice in their errors
 // uses xl's names for settings.
 //
-// The package has no state. Only Toolstack.Create, and Spec.Check for a running guest, make system calls: everything else may
-// be called in the node's loop.
+// The package has no state. Only Toolstack.Create, Folder, and Spec.Check for a running guest, make system calls: everything else
+// may be called in the node's loop.
 package toolstack
 
 import (

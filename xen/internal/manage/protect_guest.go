@@ -1,0 +1,89 @@
+package manage
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+
+	"google.golang.org/protobuf/proto"
+
+	"holdfast/engine/model"
+	"holdfast/xen/api"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/cluster"
+	"holdfast/xen/internal/events"
+)
+
+// inspectProtectGuest is inspectProtect with this host's own configuration file. Nothing but the guest's name comes from the caller.
+func (m *Manager) inspectProtectGuest(ctx context.Context, r request) (planner, error) {
+	guest := r.GetProtectGuest()
+	flags := []string{}
+	if guest.On != "" {
+		flags = append(flags, "--on", guest.On)
+	}
+	command := api.Command(slices.Concat([]string{"protect", guest.Vm, guest.Level}, flags)...)
+	if guest.Boot {
+		command += " --boot"
+	}
+	if err := requireAdmin(r, &plan{command: command}); err != nil { // before any file is read
+		return failing(err), nil
+	}
+
+	config, unreadable := m.cfg.GuestConfigs.Read(guest.Vm)
+	protect := request{proto.CloneOf(r.DoRequest), r.principal}
+	protect.Order = &v1.DoRequest_Protect{Protect: &v1.Protect{
+		Vm: guest.Vm, Level: guest.Level, Boot: guest.Boot, Second: guest.Second, Config: config, ConfigIsDefault: true,
+	}}
+	planProtect, err := m.inspectProtect(ctx, protect, flags...)
+	if err != nil {
+		return nil, err
+	}
+	var elsewhere model.NodeSet
+	if guest.Boot && unreadable == nil {
+		elsewhere = m.othersWithDomain(ctx, guest.Vm)
+	}
+	return func(request) (*plan, error) {
+		switch {
+		case m.node.FindVM(guest.Vm) != 0: // only its level changes, which needs no file
+		case unreadable != nil:
+			return nil, refuse(model.CodeUnknownVM, fmt.Sprintf("%q cannot be protected on %s: %v.", guest.Vm, m.node.SelfName(), unreadable), "")
+		case !elsewhere.Empty():
+			return nil, refuseAs(codeUnmanagedDomain, fmt.Sprintf("%s is running on %s, so it must not be started on %s as well.",
+				guest.Vm, events.List(m.node.MemberNames(elsewhere)), m.node.SelfName()),
+				api.Command("protect", guest.Vm, guest.Level, "--on", m.node.MemberName(elsewhere.First())))
+		}
+		return planProtect(protect)
+	}, nil
+}
+
+const methodHasDomain = "manage.has-domain"
+
+// othersWithDomain returns the other hosts that say they have a domain with a name. Hosts often have the same configuration files,
+// so a guest that looks stopped on one may be running on another. It must not be called in the loop.
+func (m *Manager) othersWithDomain(ctx context.Context, name string) (found model.NodeSet) {
+	hosts, _ := inLoop(m.node, func() model.NodeSet { return m.heard() & m.node.Pool().Members().Hosts }) // none if the daemon ends
+	var has [model.MaxNode + 1]bool
+	var calls sync.WaitGroup
+	for host := range hosts.Without(m.node.Self()).All() {
+		calls.Go(func() {
+			result, err := cluster.Ask[string, bool](ctx, m.cfg.Cluster, host, methodHasDomain, &name, 0)
+			has[host] = err == nil && *result
+		})
+	}
+	calls.Wait()
+	for host := range hosts.All() {
+		if has[host] {
+			found = found.With(host)
+		}
+	}
+	return found
+}
+
+func (m *Manager) answerHasDomain(_ context.Context, _ model.NodeID, name *string) (*bool, error) {
+	if m.cfg.Hypervisor == nil {
+		return new(false), nil
+	}
+	domain, err := m.cfg.Hypervisor.Find(*name)
+	return new(domain != nil), err
+}
