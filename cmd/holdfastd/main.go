@@ -21,6 +21,7 @@ import (
 	"holdfast/xen/journal"
 	"holdfast/xen/member"
 	"holdfast/xen/version"
+	"holdfast/xen/xlcfg"
 )
 
 // places are where the daemon finds everything.
@@ -139,6 +140,7 @@ func (p places) work(ctx context.Context, c member.Config, log *slog.Logger) err
 	cfg.Boot = strings.TrimSpace(string(boot))
 	if identity.Role == member.Host {
 		daemon.BoundGarbage()
+		cfg.GuestConfigs = xlcfg.Folder
 		if cfg.Hypervisor, err = dom0.Open(p.run); err != nil {
 			return err
 		}

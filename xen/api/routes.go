@@ -23,6 +23,9 @@ var leastRole = map[string]Role{
 	downloadPath:            Admin,
 	uploadPath:              Admin,
 
+	rpc.WatchPollProcedure:    Viewer,
+	rpc.WatchHistoryProcedure: Viewer,
+
 	rpc.AccessLogInProcedure:      Nobody,
 	rpc.AccessRedeemProcedure:     Nobody,
 	rpc.AccessLogOutProcedure:     Viewer,

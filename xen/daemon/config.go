@@ -42,6 +42,10 @@ type Config struct {
 	Quiet bool
 	// Hypervisor runs the guests; a witness has none. Run closes it.
 	Hypervisor hypervisor.Hypervisor
+	// GuestConfigs is the folder with the configuration files of this host's guests, each named NAME.cfg; empty: there is none.
+	GuestConfigs string
+	// Simulated says that the pool's hosts and guests are not real. The console shows that.
+	Simulated bool
 	// Invitations are those that the founder of the pool made before the pool existed.
 	Invitations []member.Invitation
 	// Silence is how long the other end of a connection may be silent before the connection is closed.

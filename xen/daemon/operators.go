@@ -2,6 +2,7 @@ package daemon
 
 import (
 	"holdfast/xen/api"
+	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
 	"holdfast/xen/internal/manage"
 )
 
@@ -15,5 +16,7 @@ type operators struct {
 func (o operators) Services() []api.Service { return o.parts.services() }
 
 func (p *parts) services() []api.Service {
-	return []api.Service{}
+	return []api.Service{
+		api.NewService[holdfastv1connect.WatchHandler](holdfastv1connect.NewWatchHandler, p.watch),
+	}
 }

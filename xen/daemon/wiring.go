@@ -18,6 +18,7 @@ import (
 	"holdfast/xen/internal/events"
 	"holdfast/xen/internal/guest"
 	"holdfast/xen/internal/guestnet"
+	"holdfast/xen/internal/history"
 	"holdfast/xen/internal/inventory"
 	"holdfast/xen/internal/manage"
 	"holdfast/xen/internal/metrics"
@@ -28,6 +29,7 @@ import (
 	"holdfast/xen/internal/status"
 	"holdfast/xen/internal/toolstack"
 	"holdfast/xen/internal/volume"
+	"holdfast/xen/internal/watch"
 	"holdfast/xen/journal"
 	"holdfast/xen/link"
 )
@@ -48,6 +50,8 @@ type parts struct {
 	rpo         *rpo.Tracker
 	status      *status.Reporter
 	manager     *manage.Manager
+	history     *history.Recorder
+	watch       *watch.Service
 
 	// links are the cluster's. Guests and volumes exist before it, because it calls them as soon as it listens.
 	links struct{ *link.Net }
@@ -164,7 +168,11 @@ func (p *parts) openManagement(cfg *Config) {
 	p.manager = manage.New(manage.Config{
 		Node: p.node, Events: p.events, Metrics: p.metrics, Breakpoints: &p.breakpoints, Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor,
 		Volumes: p.volumes, Guests: p.guests, Cluster: p.cluster, Inventory: p.inventory, Status: p.status, Boot: cfg.Boot,
-		Placement: p.placement, Shared: p.shared,
+		Placement: p.placement, Shared: p.shared, GuestConfigs: toolstack.Folder(cfg.GuestConfigs),
+	})
+	p.history = history.New(history.Config{Node: p.node, Cluster: p.cluster, Status: p.status})
+	p.watch = watch.New(watch.Config{
+		Node: p.node, Events: p.events, Cluster: p.cluster, Status: p.status, Guests: p.manager, History: p.history, Simulated: cfg.Simulated,
 	})
 }
 

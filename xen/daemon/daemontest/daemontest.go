@@ -345,6 +345,7 @@ func (m *Member) config() daemon.Config {
 		cfg.Network, cfg.ListenDisk = m.loopback, m.loopback.listenSocket
 	}
 	if m.identity.Role == member.Host {
+		cfg.GuestConfigs = m.configs()
 		cfg.Disks = daemon.Disks{Folder: filepath.Join(m.folder, "disks"), Sockets: m.folder, Devices: m.Devices, Way: m.Way}
 	}
 	return cfg

@@ -17,18 +17,26 @@ const progressTimeout = 500 * time.Millisecond
 
 // answerProgress adds the progress of this host's VMs to the reply to another member. It must not be called in the loop.
 func (r *Reporter) answerProgress(_ context.Context, request *cluster.Request, reply *cluster.Reply) {
+	if request.Progress {
+		reply.Progress = r.Progress()
+	}
+}
+
+// Progress returns what only this host knows about the VMs that it runs. It must not be called in the loop.
+func (r *Reporter) Progress() (progress []cluster.Progress) {
 	var s *v1.StatusResponse // the whole status, for the notes of alarms
-	if !request.Progress || r.node.Do(func() { s = r.view().status() }) != nil {
-		return
+	if r.node.Do(func() { s = r.view().status() }) != nil {
+		return nil
 	}
 	for _, v := range s.Vms {
 		if v.RunsOn == s.By {
-			reply.Progress = append(reply.Progress, cluster.Progress{
+			progress = append(progress, cluster.Progress{
 				Name: v.Name, Revision: v.Revision, State: int32(v.State),
 				Note: v.Note, CopiedPercent: v.CopiedPercent, ReadyInSeconds: v.ReadyInSeconds, Cost: costToWire(v.Cost),
 			})
 		}
 	}
+	return progress
 }
 
 // remoteVMs returns, by host, the VMs of a status about which another host may know more.

@@ -1,0 +1,66 @@
+package watch
+
+import (
+	"fmt"
+
+	"holdfast/engine/model"
+	v1 "holdfast/xen/api/holdfast/v1"
+)
+
+// guestList is a host's unmanaged guests, as members send them to each other.
+type guestList struct {
+	Guests []guest `json:"guests,omitempty"` // by name
+	Error  string  `json:"error,omitempty"`  // why some may be missing
+}
+
+// guest is v1.Guest.
+type guest struct {
+	Name        string   `json:"name"`
+	MemoryBytes uint64   `json:"memoryBytes,omitempty"`
+	VCPUs       uint32   `json:"vcpus,omitempty"`
+	Running     bool     `json:"running,omitempty"`
+	Levels      []string `json:"levels,omitempty"`
+	Obstacle    string   `json:"obstacle,omitempty"`
+}
+
+// guests returns the unmanaged guests of all hosts. It is for the loop.
+func (b *builder) guests(status *v1.StatusResponse) (all []*v1.HostGuests) {
+	managed, running := map[string]bool{}, map[string]bool{}
+	for _, v := range status.Vms {
+		managed[v.Name] = true // a report may be older than the status
+	}
+	for _, r := range b.reports {
+		for _, g := range r.Guests.Guests {
+			running[g.Name] = running[g.Name] || g.Running
+		}
+	}
+	for id := range b.node.Pool().Members().Hosts.All() {
+		host := &v1.HostGuests{Host: b.node.MemberName(id), Problem: b.guestProblem(id)}
+		for _, g := range b.reports[id].Guests.Guests {
+			// Hosts often have the same configuration files. A guest that runs on one of them is not stopped on the others.
+			if !managed[g.Name] && g.Running == running[g.Name] {
+				host.Guests = append(host.Guests, &v1.Guest{
+					Name: g.Name, MemoryBytes: g.MemoryBytes, Vcpus: g.VCPUs, Running: g.Running, Levels: g.Levels, Obstacle: g.Obstacle,
+				})
+			}
+		}
+		all = append(all, host)
+	}
+	return all
+}
+
+// guestProblem says why a host's list is missing or incomplete, or returns "".
+func (b *builder) guestProblem(id model.NodeID) string {
+	host := b.node.MemberName(id)
+	switch r, reported := b.reports[id]; {
+	case !b.heard.Has(id):
+		return fmt.Sprintf("%s is unreachable, so its unprotected guests are not known.", host)
+	case !reported:
+		return fmt.Sprintf("%s has not reported its unprotected guests.", host)
+	case r.earlierRelease:
+		return fmt.Sprintf("%s runs an earlier release, which does not report unprotected guests.", host)
+	case r.Guests.Error != "":
+		return fmt.Sprintf("The list of unprotected guests on %s may be incomplete: %s.", host, r.Guests.Error)
+	}
+	return ""
+}
