@@ -34,7 +34,12 @@ func main() {
 	flag.StringVar(&p.run, "run", member.RunFolder, "`folder` with the daemon's sockets")
 	check := flag.Bool("check", false, "check the configuration and exit")
 	verbose := flag.Bool("verbose", false, "log every checkpoint")
+	tellVersion := flag.Bool("version", false, "print the version and exit")
 	flag.Parse()
+	if *tellVersion {
+		fmt.Println(version.Number())
+		return
+	}
 	ctx, cancel := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer cancel()
 	level := slog.LevelInfo
@@ -138,11 +143,19 @@ func (p places) work(ctx context.Context, c member.Config, log *slog.Logger) err
 		return err
 	}
 	cfg.Boot = strings.TrimSpace(string(boot))
+	ctx, restart := context.WithCancel(ctx)
+	defer restart()
+	if cfg.Installed = installed(os.Args[1:]); underSystemd() {
+		cfg.Restart = restart
+	}
 	if identity.Role == member.Host {
 		daemon.BoundGarbage()
 		cfg.GuestConfigs = xlcfg.Folder
 		if cfg.Hypervisor, err = dom0.Open(p.run); err != nil {
 			return err
+		}
+		if inDom0() {
+			cfg.Reset = resetHost
 		}
 		if c.Disks.Folder != "" {
 			cfg.Disks = daemon.Disks{Folder: c.Disks.Folder, Sockets: p.run, Way: kernel.Way{}}

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"context"
 	"crypto/ed25519"
 	"log/slog"
 	"net"
@@ -34,6 +35,13 @@ type Config struct {
 	Pool string
 	// Version is that of the program, for the metrics.
 	Version string
+	// Installed returns the version that the daemon would have after a restart, and an error if that one could not start. nil: Version.
+	Installed func(context.Context) (version string, err error)
+	// Restart ends the daemon so that it is started again, and must not wait for that. nil: the operation restart_daemon is refused.
+	Restart func()
+	// Reset resets this host at once, as for a drill. If it returns, it must not have waited for the daemon's end. The next daemon
+	// needs another Boot. nil: drills of this host are refused.
+	Reset func() error
 	// Disks are how this host keeps the disks of VMs.
 	Disks Disks
 	// ListenDisk opens the socket at a path in Disks.Sockets on which a guest's disk is served; nil: a Unix socket.

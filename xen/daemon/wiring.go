@@ -7,14 +7,17 @@ import (
 	"fmt"
 	"net"
 	"path/filepath"
+	"time"
 
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
+	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/breakpoint"
 	"holdfast/xen/internal/bridgemap"
 	"holdfast/xen/internal/budget"
 	"holdfast/xen/internal/checkpoint"
 	"holdfast/xen/internal/cluster"
+	"holdfast/xen/internal/drill"
 	"holdfast/xen/internal/events"
 	"holdfast/xen/internal/guest"
 	"holdfast/xen/internal/guestnet"
@@ -28,6 +31,7 @@ import (
 	"holdfast/xen/internal/shared"
 	"holdfast/xen/internal/status"
 	"holdfast/xen/internal/toolstack"
+	"holdfast/xen/internal/upgrade"
 	"holdfast/xen/internal/volume"
 	"holdfast/xen/internal/watch"
 	"holdfast/xen/journal"
@@ -49,6 +53,8 @@ type parts struct {
 	placement   *placement.Controller
 	rpo         *rpo.Tracker
 	status      *status.Reporter
+	upgrade     *upgrade.Coordinator
+	drill       *drill.Runner
 	manager     *manage.Manager
 	history     *history.Recorder
 	watch       *watch.Service
@@ -164,8 +170,11 @@ func (p *parts) openManagement(cfg *Config) {
 	p.status = status.New(status.Config{
 		Node: p.node, Events: p.events, Metrics: p.metrics, Guests: p.guests, Cluster: p.cluster, Shared: p.shared,
 		Inventory: p.inventory, Placement: p.placement, RPO: p.rpo, Pool: cfg.Pool, Version: cfg.Version, Witness: cfg.Hypervisor == nil,
+		LastDrill: func() *v1.Drill { return p.drill.Last() },
 	})
+	p.openDisruptions(cfg)
 	p.manager = manage.New(manage.Config{
+		Upgrade: p.upgrade, Drill: p.drill,
 		Node: p.node, Events: p.events, Metrics: p.metrics, Breakpoints: &p.breakpoints, Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor,
 		Volumes: p.volumes, Guests: p.guests, Cluster: p.cluster, Inventory: p.inventory, Status: p.status, Boot: cfg.Boot,
 		Placement: p.placement, Shared: p.shared, GuestConfigs: toolstack.Folder(cfg.GuestConfigs),
@@ -173,6 +182,18 @@ func (p *parts) openManagement(cfg *Config) {
 	p.history = history.New(history.Config{Node: p.node, Cluster: p.cluster, Status: p.status})
 	p.watch = watch.New(watch.Config{
 		Node: p.node, Events: p.events, Cluster: p.cluster, Status: p.status, Guests: p.manager, History: p.history, Simulated: cfg.Simulated,
+	})
+}
+
+func (p *parts) openDisruptions(cfg *Config) {
+	p.upgrade = upgrade.New(upgrade.Config{
+		Node: p.node, Events: p.events, Cluster: p.cluster, Inventory: p.inventory, Status: p.status,
+		Version: cfg.Version, Boot: cfg.Boot, Installed: cfg.Installed, Restart: cfg.Restart,
+	})
+	p.drill = drill.New(drill.Config{
+		Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Upgrade: p.upgrade, Inventory: p.inventory,
+		Hypervisor: cfg.Hypervisor, Boot: cfg.Boot, Reset: cfg.Reset,
+		Delivered: func(ctx context.Context, since time.Time) []string { return nil },
 	})
 }
 

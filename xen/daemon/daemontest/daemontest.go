@@ -75,6 +75,11 @@ type Member struct {
 	CheckpointMemory int64
 	// Protocol is the newest version that it speaks, from the next Start on; 0: the newest that there is.
 	Protocol uint8
+	// Version, Installed, Restart and Reset are those of daemon.Config, from the next Start on.
+	Version   string
+	Installed func(context.Context) (string, error)
+	Restart   func()
+	Reset     func() error
 	// Hooks are those of daemon.Config, from the next Start on.
 	Hooks daemon.Hooks
 	// Monitor is what Prometheus and load balancers ask while the daemon runs.
@@ -313,6 +318,7 @@ func (m *Member) begin() (ready chan struct{}) {
 	ready = make(chan struct{})
 	cfg := m.config()
 	cfg.Boot, cfg.Quiet, cfg.Hooks = m.Boot, m.Quiet, m.Hooks
+	cfg.Version, cfg.Installed, cfg.Restart, cfg.Reset = m.Version, m.Installed, m.Restart, m.Reset
 	if m.Host != nil {
 		cfg.Hypervisor = m.Host
 	}

@@ -47,6 +47,7 @@ type Reply struct {
 	Broken     map[string]string   `json:"broken,omitempty"`     // its copy on the host cannot be used
 	Corrupt    map[string]string   `json:"wrong,omitempty"`      // these sectors of its copy cannot be read
 	Unbootable map[string]string   `json:"unbootable,omitempty"` // the host could not restart it
+	Daemon     *Daemon             `json:"daemon,omitempty"`
 
 	Boots  map[model.VMID]Boot      `json:"boots,omitempty"`
 	Shared *hypervisor.SharedReport `json:"shared,omitempty"`
@@ -58,6 +59,13 @@ type Reply struct {
 
 	Recovery []RecoveryReport `json:"recovery,omitempty"`
 	Method   *MethodResult    `json:"method,omitempty"`
+}
+
+// Daemon is what a restart of a member's daemon, or of its machine, would change.
+type Daemon struct {
+	Installed string `json:"installed,omitempty"` // the version after a restart
+	Problem   string `json:"problem,omitempty"`   // why that one would not start
+	Boot      string `json:"boot,omitempty"`
 }
 
 // RecoveryRequest has the reports on the recovery copies that the sender keeps, if any.

@@ -62,6 +62,7 @@ type Inventory struct {
 type Member struct {
 	hypervisor.Machine
 	Version string // of its daemon
+	Daemon  cluster.Daemon
 
 	broken, corrupt, unbootable map[string]string // as in cluster.Reply
 }
@@ -91,6 +92,11 @@ func (inv *Inventory) Run() {
 
 // Member returns what a member had when it last replied.
 func (inv *Inventory) Member(id model.NodeID) Member { return inv.members[id] }
+
+// SetDaemon records what a member has said about its daemon between two refreshes.
+func (inv *Inventory) SetDaemon(id model.NodeID, version string, d cluster.Daemon) {
+	inv.members[id].Version, inv.members[id].Daemon = version, d
+}
 
 const (
 	// maxAge is how long Refresh is content with what it has. Asking costs each host a command of the toolstack.
@@ -133,6 +139,9 @@ func (inv *Inventory) Machines(ctx context.Context, config string) map[model.Nod
 	found := map[model.NodeID]hypervisor.Machine{}
 	inv.cfg.Cluster.CallAll(ctx, heard, cluster.Request{Machine: true, Guest: config}, func(id model.NodeID, r *cluster.Reply) {
 		m := Member{Version: r.Version, broken: r.Broken, corrupt: r.Corrupt, unbootable: r.Unbootable}
+		if r.Daemon != nil {
+			m.Daemon = *r.Daemon
+		}
 		if r.Machine != nil {
 			m.Machine, found[id] = *r.Machine, *r.Machine
 		}

@@ -95,6 +95,10 @@ func (m *Manager) inspect(ctx context.Context, r request) (planner, error) {
 		return m.inspectConfigure(ctx, r)
 	case *v1.DoRequest_Settings:
 		return m.planSettings, nil
+	case *v1.DoRequest_RestartDaemon:
+		return m.inspectRestartDaemon(ctx, r)
+	case *v1.DoRequest_Drill:
+		return m.inspectDrill(ctx, r)
 	case *v1.DoRequest_Clear:
 		return planClear, nil
 	}

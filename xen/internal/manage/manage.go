@@ -32,6 +32,7 @@ import (
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/breakpoint"
 	"holdfast/xen/internal/cluster"
+	"holdfast/xen/internal/drill"
 	"holdfast/xen/internal/events"
 	"holdfast/xen/internal/guest"
 	"holdfast/xen/internal/inventory"
@@ -41,6 +42,7 @@ import (
 	"holdfast/xen/internal/shared"
 	"holdfast/xen/internal/status"
 	"holdfast/xen/internal/toolstack"
+	"holdfast/xen/internal/upgrade"
 	"holdfast/xen/internal/volume"
 	"holdfast/xen/member"
 )
@@ -60,6 +62,8 @@ type Config struct {
 	Inventory   *inventory.Inventory
 	Placement   *placement.Controller
 	Status      *status.Reporter
+	Upgrade     *upgrade.Coordinator
+	Drill       *drill.Runner
 
 	// GuestConfigs has the files of guests that ProtectGuest may add.
 	GuestConfigs toolstack.Folder

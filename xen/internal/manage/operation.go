@@ -85,6 +85,10 @@ func (m *Manager) prepare(op *operation) {
 
 func (m *Manager) submit(op *operation) {
 	p := op.plan
+	if p.local {
+		m.conclude(op, p.answer(v1.DoResponse_DONE, p.result))
+		return
+	}
 	m.node.Submit(p.order, func(n *model.Notice) { // in the middle of a step of the engine
 		switch {
 		case n.Code == model.CodeChanged && p.renew != nil && p.renew(&p.order):

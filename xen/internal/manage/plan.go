@@ -19,7 +19,7 @@ type plan struct {
 	order model.Order
 	// unconditional says that the request's Expect is only checked when it is planned, and that UntilBoot does not apply.
 	unconditional bool
-	// local says that there is nothing for the engine to do or to refuse: order only names the VM.
+	// local says that there is nothing for the engine to do or to refuse: order only names the VM or member.
 	local bool
 
 	vm, member  string // what it is about: one of them, or neither

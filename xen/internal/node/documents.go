@@ -34,6 +34,7 @@ const (
 	DocumentImportBarrier    = 7
 	DocumentSettings         = 8
 	DocumentMutes            = 9
+	DocumentLastDrill        = 12
 )
 
 // MemberDocument says where a member is reached, and what it runs guests with.

@@ -13,6 +13,9 @@ func (w *view) describeMember(id model.NodeID) *v1.Member {
 		Name: w.node.MemberName(id), Role: "host", State: v1.Member_WELL, Clones: w.cfg.Cluster.Clones(id),
 		MemoryBytes: machine.Memory, FreeBytes: machine.Free, Version: machine.Version,
 	}
+	if d := machine.Daemon; w.heard.Has(id) {
+		m.InstalledVersion, m.InstallProblem, m.Boot = d.Installed, d.Problem, d.Boot
+	}
 	m.Addresses = map[string]string{}
 	for l, address := range w.node.Member(id).Addresses {
 		if address != "" {

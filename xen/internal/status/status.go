@@ -43,6 +43,9 @@ type Config struct {
 	Shared    *shared.Host
 	RPO       *rpo.Tracker
 
+	// LastDrill is called in the loop; nil: there are no drills.
+	LastDrill func() *v1.Drill
+
 	Pool    string // the pool's name
 	Version string // of this program
 	// Witness says that this member has no hypervisor, and so raises no alarms of its own.
@@ -115,6 +118,9 @@ func (w *view) status() *v1.StatusResponse {
 	}
 	s.Summary, s.Redundant = w.summary(s.Vms)
 	s.ToDo = append(w.cfg.Shared.ToDo(), w.toDo(s)...)
+	if w.cfg.LastDrill != nil {
+		s.LastDrill = w.cfg.LastDrill()
+	}
 	w.addPolicies(s)
 	w.addRecoveryCopies(s)
 	// Each of these overrides the notes of those before it, and puts its urgent items first in the to-do list.
