@@ -30,6 +30,8 @@ type Terminal struct {
 	Now      func() time.Time
 	Dial     func(socket string) holdfastv1connect.PoolClient // nil: api.Dial
 	Restart  func(context.Context) error                      // restarts this machine's daemon; nil: member.RestartDaemon
+	// Installed returns the version of the daemon that this machine has installed, and why it could not start; nil: member.CheckDaemon.
+	Installed func(context.Context) (string, error)
 }
 
 // The exit codes, as documented in docs/cli.md.
@@ -59,6 +61,7 @@ func Commands(t Terminal) []*cobra.Command {
 	all = append(all, policiesCommand(t), apartCommand(t), applyCommand(t), placeCommand(t))
 	all = append(all, backupCommand(t), restoreCommand(t))
 	all = append(all, configCommand(t), addressCommand(t))
+	all = append(all, upgradeCommand(t), drillCommand(t))
 	for _, simple := range simpleOrders {
 		all = append(all, simple.command(t))
 	}

@@ -164,6 +164,7 @@ func (a *asking) print(s *v1.StatusResponse, whole bool) {
 		if ms := s.Settings.GetFailureDetectionMs(); ms != 0 {
 			fmt.Fprintf(a.Out, "  failure detection: %d ms\n", ms)
 		}
+		a.printLastDrill(s.LastDrill)
 	} else {
 		fmt.Fprintln(a.Out, sentence(s.Vms[0]))
 	}
@@ -187,7 +188,7 @@ func (a *asking) print(s *v1.StatusResponse, whole bool) {
 	members := [][]string{{"MEMBER", "ROLE", "STATE", "A1", "A2", "MGMT", "MEMORY FREE", "VERSION", "NOTE"}}
 	for _, m := range s.Members {
 		members = append(members, []string{
-			m.Name, m.Role, memberState(m), link(m, "a1"), link(m, "a2"), link(m, "mgmt"), memory(m), cmp.Or(m.Version, "-"), memberNote(m, s.By),
+			m.Name, m.Role, memberState(m), link(m, "a1"), link(m, "a2"), link(m, "mgmt"), memory(m), cmp.Or(versionOf(m), "-"), memberNote(m, s.By),
 		})
 	}
 	a.table(members)
@@ -309,6 +310,8 @@ func memberNote(m *v1.Member, by string) string {
 	switch {
 	case len(m.OutOfService) > 0:
 		return "out of service: " + strings.Join(m.OutOfService, ", ")
+	case m.InstallProblem != "":
+		return "the installed daemon would not start: " + m.InstallProblem
 	case m.Name == by:
 		return "this member"
 	}
