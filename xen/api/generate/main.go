@@ -1,5 +1,6 @@
 // Command generate writes the Go code of the operators' API anew: "make api" runs it. It compiles the schema and has the official
 // plugins, of the versions in go.mod, write the code, as protoc would; so nobody has to install protoc.
+// It also writes TypeScript declarations for the console.
 package main
 
 import (
@@ -48,8 +49,12 @@ func run() error {
 		return err
 	}
 	var descriptors []*descriptorpb.FileDescriptorProto
+	var schema []protoreflect.FileDescriptor
 	for _, file := range files {
-		descriptors = withImports(descriptors, file)
+		descriptors, schema = withImports(descriptors, file), append(schema, file)
+	}
+	if err := os.WriteFile(filepath.Join(folder, declarationsFile), []byte(declarations(schema)), 0o644); err != nil {
+		return err
 	}
 	request, err := proto.Marshal(&pluginpb.CodeGeneratorRequest{
 		FileToGenerate: names, Parameter: proto.String("paths=source_relative"), ProtoFile: descriptors,
