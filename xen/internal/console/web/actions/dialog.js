@@ -1,0 +1,216 @@
+// The one dialog through which every action goes.
+//
+//   edit ─► checking ─► ready ─► running ─► done, or unknown
+//    ▲          └─► refused ◄───────┘
+//    └── a field is changed                 denied: the user's role is too low
+
+import { CallError, messageOf } from "../core/api.js";
+import { h } from "../core/dom.js";
+import { isStale, live } from "../core/live.js";
+import { redraw } from "../core/redraw.js";
+import { denial } from "../core/session.js";
+import { vmState } from "../model/states.js";
+import { otherConsoles } from "../ui/consoles.js";
+import { icon } from "../ui/icons.js";
+import { badge, copyable, notice, progress, prose } from "../ui/parts.js";
+import { formFields } from "./fields.js";
+
+/** @typedef {import("../core/dom.js").Child} Child */
+/** @typedef {Record<string, string>} Values of the fields, by name */
+/** @typedef {"edit" | "checking" | "ready" | "running" | "done" | "refused" | "unknown" | "denied"} Phase */
+/**
+ * @typedef {object} Outcome
+ * @property {Phase} phase
+ * @property {string} [text]
+ * @property {string} [impact] what guests will notice
+ * @property {string} [warning]
+ * @property {string[]} [changes]
+ * @property {string} [command] to type, or a link to pass on
+ * @property {boolean} [elsewhere] another member has to be asked
+ * @property {(report: (text: string) => void) => Promise<Outcome>} [run] in the phase ready: carries out what was checked
+ */
+/**
+ * @typedef {object} Action
+ * @property {string} id
+ * @property {string} title
+ * @property {string} verb on the button that carries it out
+ * @property {string} [intro]
+ * @property {import("../core/session.js").Role} [role] the least; the default is operator
+ * @property {boolean} [disruptive]
+ * @property {string} [vm] whose state is shown while it runs
+ * @property {import("./fields.js").Field[]} [fields]
+ * @property {(values: Values) => Promise<Outcome>} check changes nothing
+ */
+
+/** @typedef {{key: number, action: Action, outcome: Outcome, opener: Element | null}} Open */
+
+/** @type {Open | undefined} */
+let open;
+let opened = 0;
+
+/** @param {Action} action */
+export function openDialog(action) {
+  const text = denial(action.role ?? "operator");
+  open = { key: ++opened, action, outcome: { phase: text ? "denied" : "edit", text }, opener: document.activeElement };
+  if (!text && !action.fields) check(open, {});
+  redraw();
+}
+
+/** An operation that is running goes on. */
+export function dismissDialog() {
+  if (!open) return;
+  document.querySelector("dialog")?.close();
+  if (open.opener instanceof HTMLElement) open.opener.focus({ preventScroll: true });
+  open = undefined;
+  redraw();
+}
+
+/**
+ * A button that opens an action's dialog. It also does so for a user who may not carry it out, to say why.
+ * @param {Action} action
+ * @param {string} label
+ * @param {{class?: string, icon?: import("../ui/icons.js").IconName}} [style]
+ */
+export function actionButton(action, label, style = {}) {
+  const why = denial(action.role ?? "operator");
+  const symbol = why ? "lock" : style.icon;
+  return h(
+    "button",
+    { key: action.id, class: style.class, "data-action": action.id, title: why || action.title, disabled: isStale(), onclick: () => openDialog(action) },
+    symbol && icon(symbol),
+    label,
+  );
+}
+
+/**
+ * Shows a waiting phase, and then the outcome of a step, unless the user has changed a field meanwhile.
+ * @param {Open} state
+ * @param {Outcome} waiting
+ * @param {() => Promise<Outcome>} step
+ */
+async function advance(state, waiting, step) {
+  state.outcome = waiting;
+  redraw();
+  /** @type {Outcome} */
+  let outcome;
+  try {
+    outcome = await step();
+  } catch (error) {
+    const unanswered = error instanceof CallError && ["unavailable", "unknown", "internal", "canceled", "deadline_exceeded"].includes(error.code);
+    outcome = { phase: unanswered && waiting.phase === "running" ? "unknown" : "refused", text: messageOf(error) };
+  }
+  if (state.outcome === waiting) state.outcome = outcome;
+  redraw();
+}
+
+/**
+ * @param {Open} state
+ * @param {Values} values
+ */
+function check(state, values) {
+  advance(state, { phase: "checking" }, () => state.action.check(values));
+}
+
+/** @param {Open} state */
+function confirm(state) {
+  const { run, phase } = state.outcome;
+  if (!run || phase !== "ready") return;
+  /** @type {Outcome} */
+  const waiting = { phase: "running" };
+  const report = (/** @type {string} */ text) => {
+    waiting.text = text;
+    redraw();
+  };
+  advance(state, waiting, () => run(report));
+}
+
+export function dialog() {
+  if (!open) return undefined;
+  const state = open;
+  const { action, outcome } = state;
+  const editable = ["edit", "checking", "ready", "refused"].includes(outcome.phase);
+  const onsubmit = (/** @type {SubmitEvent & {target: HTMLFormElement}} */ event) => {
+    event.preventDefault();
+    check(state, Object.fromEntries([...new FormData(event.target)].map(([name, value]) => [name, String(value)])));
+  };
+  const oninput = () => {
+    state.outcome = { phase: "edit" };
+    redraw();
+  };
+  const mounted = (/** @type {HTMLDialogElement} */ element) => element.showModal();
+  const onclose = () => open === state && dismissDialog();
+  return h(
+    "dialog",
+    { key: state.key, "data-phase": outcome.phase, "aria-labelledby": "dialog-title", mounted, onclose },
+    h(
+      "form",
+      { onsubmit, oninput, autocomplete: "off" },
+      h("h2", { id: "dialog-title" }, action.title),
+      action.intro && h("p.intro", null, action.intro),
+      editable && action.fields && formFields(action.fields),
+      // Each result takes the focus, so that a screen reader reads it, and a second Enter confirms nothing by accident.
+      outcome.phase !== "edit" &&
+        h("div.outcome", { key: outcome.phase, tabindex: -1, mounted: (/** @type {HTMLElement} */ element) => element.focus() }, result(outcome)),
+      ["running", "done"].includes(outcome.phase) && followedVM(action.vm),
+      isStale() && editable && notice("unknown", "This page is not current."),
+      h("footer", null, buttons(state)),
+    ),
+  );
+}
+
+/** @param {Outcome} outcome */
+function result({ phase, text = "", impact, warning, changes = [], command, elsewhere }) {
+  const explanation = text && h("p", null, prose(warning && text.endsWith(warning) ? text.slice(0, -warning.length) : text));
+  const title = (/** @type {string} */ words) => h("p.strong", null, words);
+  const waiting = (/** @type {Child} */ words) => h("div.waiting", null, h("span.spinner"), h("div", null, words));
+  /** @type {Record<Phase, Child>} */
+  const main = {
+    edit: null,
+    checking: waiting("Checking what would happen…"),
+    ready: [impact && h("div.impact", null, h("h3", null, "What guests will notice"), h("p", null, impact)), explanation],
+    running: waiting([title("In progress"), explanation, h("p.muted", null, "It continues if you close this dialog.")]),
+    done: notice("ok", title("Done"), explanation),
+    refused: notice("warn", title("Not possible. Nothing was changed."), explanation),
+    unknown: notice("unknown", title("The outcome is not known"), explanation, h("p", null, "Check the events before you try again.")),
+    denied: notice("idle", title("You may not do this"), explanation),
+  };
+  return [
+    main[phase],
+    changes.length > 0 && h("ul.changes", null, changes.map((change) => h("li", null, change))),
+    warning && notice("warn", prose(warning)),
+    command && copyable(command),
+    elsewhere && otherConsoles(),
+  ];
+}
+
+/** @param {string | undefined} name */
+function followedVM(name) {
+  const vm = live.pool?.status.vms.find((candidate) => candidate.name === name);
+  return (
+    vm &&
+    h(
+      "p.followed",
+      null,
+      h("span", null, h("strong", null, vm.name), ` on ${vm.runsOn}`),
+      badge(vmState(vm)),
+      vm.copiedPercent !== undefined && progress(`Resync of ${vm.name}`, vm.copiedPercent, vm.readyInSeconds),
+    )
+  );
+}
+
+/** @param {Open} state */
+function buttons(state) {
+  const { action, outcome } = state;
+  const { phase } = outcome;
+  const undecided = ["edit", "checking", "ready"].includes(phase);
+  const disabled = isStale() || phase === "checking";
+  const style = action.disruptive ? "danger" : "primary";
+  // The second click of a double click on "Check" lands on this button.
+  const onclick = (/** @type {MouseEvent} */ event) => event.detail > 1 || confirm(state);
+  return [
+    h("button", { type: "button", "data-action": "close", onclick: dismissDialog }, undecided ? "Cancel" : "Close"),
+    phase === "ready" && h("button", { type: "button", class: style, "data-action": "confirm", disabled, onclick }, action.verb),
+    ["edit", "checking", "refused"].includes(phase) &&
+      h("button", { class: phase !== "refused" && "primary", "data-action": "check", disabled }, phase === "refused" ? "Check again" : "Check"),
+  ];
+}

@@ -1,0 +1,52 @@
+// The actions on a host or the witness.
+
+import { dryRun } from "./operation.js";
+
+/** @typedef {(member: string) => import("./dialog.js").Action} MemberAction */
+
+/** @type {MemberAction} */
+export const maintain = (member) => ({
+  id: "maintain",
+  title: `Put ${member} into maintenance`,
+  intro: "Its VMs move to their other hosts. When they have, the machine may be switched off.",
+  verb: "Start maintenance",
+  disruptive: true,
+  check: () => dryRun({ maintain: { member } }),
+});
+
+/** @type {MemberAction} */
+export const resume = (member) => ({
+  id: "resume",
+  title: `End the maintenance of ${member}`,
+  verb: "Resume",
+  check: () => dryRun({ resume: { member } }),
+});
+
+/** @type {MemberAction} */
+export const leave = (member) => ({
+  id: "leave",
+  title: `Remove ${member} from the pool`,
+  intro: "Any copies on it move to other hosts first. To return, it needs a new invitation.",
+  verb: "Leave the pool",
+  disruptive: true,
+  check: () => dryRun({ leave: { member } }),
+});
+
+/** @type {MemberAction} */
+export const restartDaemon = (member) => ({
+  id: "restart-daemon",
+  title: `Restart the daemon on ${member}`,
+  intro: "It then runs the installed version.",
+  verb: "Restart daemon",
+  role: "admin",
+  check: () => dryRun({ restartDaemon: { member } }),
+});
+
+/** @returns {import("./dialog.js").Action} */
+export const clear = () => ({
+  id: "clear",
+  title: "Return components to service",
+  intro: "This applies to everything in the pool that failed too often. Repair it first.",
+  verb: "Return to service",
+  check: () => dryRun({ clear: {} }),
+});

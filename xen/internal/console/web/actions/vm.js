@@ -1,0 +1,129 @@
+// The actions on a VM.
+
+import { bytes } from "../model/format.js";
+import { levelMeaning } from "../model/states.js";
+import { dryRun } from "./operation.js";
+
+/** @typedef {import("./dialog.js").Action} Action */
+
+const GiB = 2 ** 30;
+
+/**
+ * @param {import("../model/guests.js").Guest} guest
+ * @param {string} level
+ * @returns {Action}
+ */
+export function changeLevel({ name, host, unmanaged }, level) {
+  const common = { id: "protect", intro: levelMeaning[level], vm: name };
+  if (!unmanaged) {
+    const check = () => dryRun({ protect: { vm: name, level } }, name);
+    return { ...common, title: `Change ${name} to level ${level}`, verb: "Change level", disruptive: level === "none", check };
+  }
+  return {
+    ...common,
+    title: `Protect ${name} at level ${level}`,
+    verb: unmanaged.running ? "Protect" : "Start and protect",
+    role: "admin",
+    check: () => dryRun({ protectGuest: { vm: name, on: host, level, boot: !unmanaged.running } }),
+  };
+}
+
+/**
+ * An action on a VM of the pool.
+ * @param {API.VM} vm
+ * @param {Omit<Action, "check">} description
+ * @param {(values: import("./dialog.js").Values) => import("./operation.js").Request} request
+ * @returns {Action}
+ */
+const about = (vm, description, request) => ({ ...description, vm: vm.name, check: async (values) => dryRun(request(values), vm.name) });
+
+/** @param {API.VM} vm */
+export const start = (vm) => about(vm, { id: "start", title: `Start ${vm.name}`, verb: "Start" }, () => ({ start: { vm: vm.name } }));
+
+/** @param {API.VM} vm */
+export const stop = (vm) =>
+  about(vm, { id: "stop", title: `Stop ${vm.name}`, verb: "Stop", disruptive: true }, () => ({ stop: { vm: vm.name } }));
+
+/** @param {API.VM} vm */
+export function migrate(vm) {
+  const description = { id: "migrate", title: `Migrate ${vm.name} to ${vm.otherCopy}`, verb: "Migrate", disruptive: vm.level !== "ft" };
+  return about(vm, description, () => ({ migrate: { vm: vm.name, to: vm.otherCopy } }));
+}
+
+/**
+ * @param {API.VM} vm
+ * @param {string[]} hosts that have no copy of it
+ */
+export function moveCopy(vm, hosts) {
+  const fields = [{ name: "to", label: `Move the copy from ${vm.otherCopy} to`, options: hosts }];
+  const description = { id: "move-copy", title: `Move the second copy of ${vm.name}`, verb: "Move copy", fields };
+  return about(vm, description, ({ to }) => ({ moveCopy: { vm: vm.name, from: vm.otherCopy, to } }));
+}
+
+/** @param {API.VM} vm */
+export function grow(vm) {
+  /** @type {import("./fields.js").Field[]} */
+  const fields = [
+    { name: "disk", label: "Disk", options: vm.disks.map((disk) => [disk.name, `${disk.name}, now ${bytes(disk.bytes)}`]) },
+    { name: "size", label: "New size in GiB", type: "number", hint: "A disk cannot shrink again.", attributes: { required: true, min: 0, step: "any" } },
+  ];
+  return about(vm, { id: "grow", title: `Grow a disk of ${vm.name}`, verb: "Grow", fields }, ({ disk, size }) => ({
+    grow: { vm: vm.name, disk, bytes: String(Math.ceil(Number(size) * 1024) * (GiB / 1024)) },
+  }));
+}
+
+/** @param {API.VM} vm */
+export function setLatencyTarget(vm) {
+  /** @type {import("./fields.js").Field} */
+  const field = {
+    name: "target",
+    label: "Latency target in ms",
+    type: "number",
+    value: vm.latencyTargetMs ? String(vm.latencyTargetMs) : "",
+    hint: "How long replies may be delayed at level ft. A longer time means fewer checkpoints.",
+    attributes: { min: 0, max: 1000, placeholder: "Automatic" },
+  };
+  return about(vm, { id: "latency-target", title: `Latency target of ${vm.name}`, verb: "Save", fields: [field] }, ({ target }) => ({
+    set: { name: vm.name, latencyTargetMs: Number(target) },
+  }));
+}
+
+/**
+ * Adds a recovery copy, or changes its target and bandwidth.
+ * @param {API.VM} vm
+ * @param {string[]} hosts that have no copy of it
+ */
+export function setRecovery(vm, hosts) {
+  const { recovery, name } = vm;
+  /** @type {import("./fields.js").Field[]} */
+  const fields = [
+    { name: "on", label: "Recovery host", options: recovery ? [vm.recoveryCopy] : hosts },
+    {
+      name: "target",
+      label: "Recovery point objective in seconds",
+      type: "number",
+      value: String((recovery?.targetMs ?? 10_000) / 1000),
+      hint: "How much work a fail-over may lose.",
+      attributes: { required: true, min: 0.001, max: 86_400, step: "any" },
+    },
+    {
+      name: "limit",
+      label: "Bandwidth limit in Mbit/s",
+      type: "number",
+      value: String(Number(recovery?.bandwidthBitsPerSecond ?? 0) / 1e6 || ""),
+      attributes: { min: 0, max: 1e6, step: "any", placeholder: "No limit" },
+    },
+  ];
+  const [title, verb] = recovery ? [`Recovery copy of ${name}`, "Save"] : [`Add a recovery copy of ${name}`, "Add copy"];
+  return about(vm, { id: "add-recovery", title, verb, fields }, ({ on, target, limit }) => ({
+    addRecovery: { vm: name, on, targetMs: Math.round(1000 * Number(target)), bandwidthBitsPerSecond: String(Math.round(1e6 * Number(limit))) },
+  }));
+}
+
+/** @param {API.VM} vm */
+export const testRecovery = (vm) =>
+  about(vm, { id: "test-recovery", title: `Test the recovery copy of ${vm.name}`, verb: "Run test" }, () => ({ testRecovery: { vm: vm.name } }));
+
+/** @param {API.VM} vm */
+export const failBack = (vm) =>
+  about(vm, { id: "fail-back", title: `Fail ${vm.name} back`, verb: "Fail back", disruptive: true }, () => ({ failBack: { vm: vm.name } }));

@@ -1,0 +1,78 @@
+// Calls the API of the member that served the page. The session is a cookie that script cannot read.
+
+/**
+ * A message in a request, where every field may be left out.
+ * @template T
+ * @typedef {T extends object ? {[K in keyof T]?: Draft<T[K]>} : T} Draft
+ */
+
+/** An error with a code of the Connect protocol. "unavailable" means that no answer came. */
+export class CallError extends Error {
+  /**
+   * @param {string} code
+   * @param {string} message
+   */
+  constructor(code, message) {
+    super(message);
+    this.code = code;
+  }
+}
+
+/** @type {(route: string) => void} */
+let sessionEnded = () => {};
+
+/** @param {(route: string) => void} listener is called when the member does not accept the session */
+export function onUnauthenticated(listener) {
+  sessionEnded = listener;
+}
+
+/**
+ * @template {keyof API.Calls} Route
+ * @param {Route} route
+ * @param {Draft<API.Calls[Route][0]>} request
+ * @param {number} [timeoutMs]
+ * @returns {Promise<API.Calls[Route][1]>}
+ */
+export function call(route, request, timeoutMs) {
+  return post(route, request, timeoutMs);
+}
+
+/**
+ * Is like call, for a route that is not in the schema.
+ * @param {string} route
+ * @param {unknown} request
+ * @param {number} timeoutMs the default outlasts the 50 seconds for which a member may keep a call open
+ * @returns {Promise<any>}
+ */
+export async function post(route, request, timeoutMs = 60_000) {
+  let response, text;
+  try {
+    response = await fetch(`/holdfast.v1.${route}`, {
+      method: "POST",
+      headers: { "Content-Type": "application/json" },
+      body: JSON.stringify(request),
+      signal: AbortSignal.timeout(timeoutMs),
+    });
+    text = await response.text();
+  } catch {
+    throw new CallError("unavailable", "The member does not answer.");
+  }
+  const body = parse(text);
+  if (response.ok && body) return body;
+  if (response.status === 401) sessionEnded(route);
+  throw new CallError(body?.code ?? "unknown", body?.message ?? `The member answered with HTTP status ${response.status}.`);
+}
+
+/** @param {string} text may be a proxy's error page */
+function parse(text) {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+}
+
+/** @param {unknown} error */
+export function messageOf(error) {
+  return error instanceof Error ? error.message : String(error);
+}

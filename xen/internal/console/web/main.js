@@ -1,0 +1,94 @@
+// Starts the console, and draws the page that the route names.
+
+import { dialog, dismissDialog } from "./actions/dialog.js";
+import { render } from "./core/dom.js";
+import { isStale, isTrusted, live } from "./core/live.js";
+import { onRedraw, redraw } from "./core/redraw.js";
+import { dropUnusedResources } from "./core/resource.js";
+import { route } from "./core/router.js";
+import { access, linkSecret, startSession } from "./core/session.js";
+import { verdict } from "./model/states.js";
+import { accessPage } from "./pages/access.js";
+import { doctorPage } from "./pages/doctor.js";
+import { eventsPage } from "./pages/events.js";
+import { connectingPage, loginPage } from "./pages/gate.js";
+import { guestsPage } from "./pages/guests.js";
+import { hostPage } from "./pages/host.js";
+import { notificationsPage } from "./pages/notifications.js";
+import { policiesPage } from "./pages/policies.js";
+import { poolPage } from "./pages/pool.js";
+import { vmPage } from "./pages/vm.js";
+import { notFound } from "./ui/parts.js";
+import { shell } from "./ui/shell.js";
+
+/** @type {Map<string, (pool: import("./core/live.js").Pool, name: string) => import("./ui/shell.js").Page>} */
+const pages = new Map(
+  Object.entries({
+    "": poolPage,
+    guests: guestsPage,
+    "vm/*": vmPage,
+    "host/*": hostPage,
+    events: eventsPage,
+    policies: policiesPage,
+    settings: notificationsPage,
+    "settings/access": accessPage,
+    "settings/doctor": doctorPage,
+  }),
+);
+
+/** @param {string} selector of an element of index.html */
+const element = (selector) => /** @type {HTMLElement} */ (document.querySelector(selector));
+
+/** @param {import("./core/live.js").Pool} pool */
+function currentPage(pool) {
+  const parts = route();
+  const page = pages.get(parts.join("/")) ?? (parts.length === 2 ? pages.get(`${parts[0]}/*`) : undefined);
+  return page?.(pool, parts[1] ?? "") ?? notFound("No such page", "The console has no page at this address.");
+}
+
+function draw() {
+  const { pool } = live;
+  // The state is set first, so that the page turns grey even if drawing it fails.
+  document.body.dataset.state = access.loggedOut ? "logged-out" : !pool ? "loading" : isStale() ? "stale" : "live";
+  document.body.dataset.trusted = String(isTrusted());
+  if (pool) {
+    const page = currentPage(pool);
+    const { state, tone } = isStale() ? { state: "Not current", tone: "unknown" } : verdict(pool.status);
+    setTab(tone, state, pool.status.pool, page.title);
+    render(element("#page"), shell(pool, page));
+  } else {
+    setTab("unknown", access.loggedOut ? "Log in" : "Connecting");
+    render(element("#page"), access.loggedOut ? loginPage() : connectingPage());
+    dismissDialog();
+  }
+  render(element("#overlay"), dialog());
+  dropUnusedResources();
+}
+
+/**
+ * @param {string} tone
+ * @param {...string} words
+ */
+function setTab(tone, ...words) {
+  const title = [...words, "Holdfast"].filter(Boolean).join(" · ");
+  const icon = element("link[rel=icon]");
+  if (document.title !== title) document.title = title;
+  if (icon.getAttribute("href") !== `/icons/${tone}.svg`) icon.setAttribute("href", `/icons/${tone}.svg`);
+}
+
+addEventListener("hashchange", () => {
+  if (linkSecret()) {
+    startSession();
+    return;
+  }
+  dismissDialog();
+  draw();
+  document.querySelector("main")?.focus({ preventScroll: true });
+  scrollTo(0, 0);
+});
+addEventListener("resize", redraw);
+addEventListener("pageshow", redraw);
+document.addEventListener("visibilitychange", redraw);
+setInterval(redraw, 1000); // notices that the computer has slept, and keeps durations and periodic resources current
+onRedraw(draw);
+startSession();

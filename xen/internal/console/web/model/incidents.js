@@ -1,0 +1,157 @@
+// Groups events into incidents. An incident begins with a warning, takes in the events about the same VMs and members, and ends
+// when everything that went wrong in it is over.
+
+import { count, duration, list } from "./format.js";
+
+/**
+ * @typedef {object} Incident
+ * @property {API.Event[]} events oldest first
+ * @property {number} start
+ * @property {number} end Infinity while it lasts
+ * @property {Set<string>} names of the VMs and members that it is about
+ */
+
+/** @typedef {(event: API.Event, status: API.StatusResponse) => boolean} Test */
+
+/** @type {(test: (vm: API.VM) => boolean) => Test} */
+const ofVM = (test) => (event, status) => status.vms.some((vm) => vm.name === event.vm && test(vm));
+
+/** @type {(test: (member: API.Member) => boolean) => Test} */
+const ofMember = (test) => (event, status) => status.members.some((member) => member.name === event.member && test(member));
+
+const lostCopy = {
+  endedBy: ["protected", "off", "forgotten"],
+  holds: ofVM((vm) => !["REDUNDANT", "OFF", "UNPROTECTED"].includes(vm.state)),
+};
+
+/**
+ * The kinds of warnings that describe a lasting condition: which events end it, and whether it holds in a status. The status
+ * decides if the end is missing, as when the member was off at that time. With anySubject, an event about anything ends it.
+ * @type {Record<string, {endedBy: string[], holds: Test, anySubject?: boolean}>}
+ */
+const conditions = {
+  suspected: { endedBy: ["heard", "left"], holds: ofMember((member) => member.state === "SILENT") },
+  "link-down": { endedBy: ["link-up", "heard", "left"], holds: ofMember((member) => member.links.some((link) => !link.up)) },
+  "no-quorum": { endedBy: ["heard"], anySubject: true, holds: (_, status) => !status.majority },
+  exposed: lostCopy,
+  degraded: lostCopy,
+  "disk-fault": lostCopy,
+  retired: { endedBy: ["cleared"], anySubject: true, holds: ofMember((member) => member.outOfService.length > 0) },
+  "recovery-late": {
+    endedBy: ["recovery-point", "recovery-removed"],
+    holds: ofVM((vm) => vm.recovery?.state === "LATE" || vm.recovery?.state === "CUT_OFF"),
+  },
+  "policy-broken": { endedBy: ["policy-kept"], holds: (_, status) => status.brokenRules.length > 0 },
+  "split-brain": { endedBy: ["split-brain-cleared"], holds: ofVM((vm) => vm.divergedOn.length > 0) },
+  "disk-changed": { endedBy: ["disk-changed-cleared"], holds: ofVM((vm) => vm.changedOn.length > 0) },
+  "unmanaged-domain": { endedBy: ["unmanaged-domain-cleared"], holds: ofVM((vm) => vm.unmanagedOn.length > 0) },
+};
+
+/** How soon after a warning other events count as its consequences, whatever they are about. */
+const consequenceMs = 30_000;
+
+/** @param {API.Event} event */
+export const timeOf = (event) => Date.parse(event.time ?? "");
+
+/** @param {API.Event} event */
+const isWarning = (event) => event.weight === "WARNING" || event.weight === "CRITICAL";
+
+/** @param {API.Event} event */
+const subjectOf = (event) => event.vm || event.member;
+
+/**
+ * Returns, for each warning, when its condition ended.
+ * @param {API.Event[]} events
+ * @param {API.StatusResponse} status
+ */
+function ends(events, status) {
+  /** @type {Map<API.Event, number>} */
+  const found = new Map();
+  /** @type {Map<string, number>} the time of the next event, by kind and by kind and subject */
+  const next = new Map();
+  for (const event of events.toReversed()) {
+    const condition = conditions[event.kind];
+    if (isWarning(event)) {
+      const suffix = condition?.anySubject ? "" : ` ${subjectOf(event)}`;
+      const end = Math.min(...(condition?.endedBy ?? []).map((kind) => next.get(kind + suffix) ?? Infinity));
+      found.set(event, end < Infinity || condition?.holds(event, status) ? end : timeOf(event));
+    }
+    next.set(event.kind, timeOf(event)).set(`${event.kind} ${subjectOf(event)}`, timeOf(event));
+  }
+  return found;
+}
+
+/**
+ * Returns the incidents, and the events that belong to none, in the order in which they began.
+ * @param {API.Event[]} events oldest first
+ * @param {API.StatusResponse} status
+ * @returns {(Incident | API.Event)[]}
+ */
+export function timeline(events, status) {
+  const endOf = ends(events, status);
+  /** @type {(Incident | API.Event)[]} */
+  const entries = [];
+  /** @type {Incident[]} */
+  let open = [];
+  for (const event of events) {
+    const time = timeOf(event);
+    open = open.filter(({ start, end }) => time <= Math.max(end, start + consequenceMs));
+    let incident = open.findLast((candidate) => belongs(event, candidate));
+    if (!incident && isWarning(event)) {
+      incident = { events: [], start: time, end: time, names: new Set() };
+      open.push(incident);
+      entries.push(incident);
+    }
+    if (!incident) {
+      entries.push(event);
+      continue;
+    }
+    incident.events.push(event);
+    incident.end = Math.max(incident.end, endOf.get(event) ?? time);
+    if (isWarning(event) || time <= incident.start + consequenceMs) incident.names.add(subjectOf(event));
+  }
+  return entries;
+}
+
+/**
+ * @param {API.Event} event
+ * @param {Incident} incident
+ */
+function belongs(event, { start, end, names, events }) {
+  const time = timeOf(event);
+  if (time > end && events.some((earlier) => conditions[earlier.kind]) && end > start) return false; // it is over
+  const isConsequence = time <= start + consequenceMs && !event.author;
+  return isConsequence || names.has(subjectOf(event));
+}
+
+/**
+ * Says what an incident was, and what it did to the VMs.
+ * @param {Incident} incident
+ * @param {number} now
+ */
+export function summarize({ events, start, end }, now) {
+  /** @type {(...kinds: string[]) => string[]} */
+  const subjects = (...kinds) => [...new Set(events.filter((event) => kinds.includes(event.kind)).map(subjectOf))];
+  /** @type {(names: string[], one: string, many: string) => string} */
+  const say = (names, one, many) =>
+    names.length === 0 ? "" : `${names.length > 4 ? count(names.length, "VM") : list(names)} ${names.length === 1 ? one : many}`;
+  const ongoing = end === Infinity;
+  const silent = subjects("suspected");
+  const oneCopy = say(subjects("exposed", "degraded"), "lost its second copy.", "lost their second copies.");
+  const firstSentence = events[0].text.replace(/\. .*/s, ".");
+  const title = silent.length > 0 ? `${list(silent)} became unreachable.` : events[0].kind === "exposed" ? oneCopy : firstSentence;
+  const effects = [
+    subjects("no-quorum").length > 0 && events[0].kind !== "no-quorum" && "This member lost quorum.",
+    say(subjects("promoted"), "resumed from memory.", "resumed from memory."),
+    say(subjects("started"), "was booted.", "were booted."),
+    title !== oneCopy && oneCopy,
+    !ongoing && say(subjects("protected"), "became redundant again.", "became redundant again."),
+  ];
+  return {
+    title: title.replace(/\.$/, ""),
+    effects: effects.filter(Boolean).join(" "),
+    ongoing,
+    critical: events.some((event) => event.weight === "CRITICAL"),
+    duration: end > start ? duration(Math.max(0, (ongoing ? now : end) - start)) : "",
+  };
+}

@@ -1,0 +1,44 @@
+// All guests of all hosts, including those that are not the pool's.
+
+import { h } from "../core/dom.js";
+import { count } from "../model/format.js";
+import { allGuests, filters, matches } from "../model/guests.js";
+import { levelMeaning, levels } from "../model/states.js";
+import { guestTable } from "../ui/guest_table.js";
+import { empty, facts, heading, notice, searchBox, segments } from "../ui/parts.js";
+
+const view = { search: "", filter: "all" };
+
+/** @param {import("../core/live.js").Pool} pool */
+export function guestsPage(pool) {
+  const all = allGuests(pool);
+  const found = all.filter((guest) => matches(guest, view.search));
+  const guests = found.filter(filters[view.filter].keeps);
+  /** @type {[string, import("../core/dom.js").Child][]} */
+  const choices = Object.entries(filters).map(([name, { label, keeps }]) => [name, [label, h("span.number", null, found.filter(keeps).length)]]);
+  const nothing =
+    all.length > 0
+      ? empty("No guest matches", "Change the search or the filter.")
+      : empty("No guests", "Create one on a host with ", h("code", null, "xl create"), " or ", h("code", null, "holdfast import"), ".");
+  return {
+    title: "Guests",
+    section: "guests",
+    content: [
+      heading("Guests", `${count(all.length, "guest")}. The level says what happens to one when its host fails.`),
+      pool.guests.map(({ host, problem }) => problem && notice("unknown", `Unprotected guests on ${host} may be missing here. ${problem}`)),
+      h(
+        "div.toolbar",
+        null,
+        searchBox("Search by name, host or group", view.search, (text) => (view.search = text)),
+        segments("Filter", choices, view.filter, (filter) => (view.filter = filter)),
+      ),
+      h("div.card.flush", null, guests.length > 0 ? guestTable(guests) : nothing),
+      h(
+        "details.glossary",
+        null,
+        h("summary", null, "What the levels mean"),
+        facts(...levels.map((level) => /** @type {[string, string]} */ ([level, levelMeaning[level]]))),
+      ),
+    ],
+  };
+}

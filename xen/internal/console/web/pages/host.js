@@ -1,0 +1,121 @@
+// One member: a host or the witness.
+
+import { actionButton } from "../actions/dialog.js";
+import { clear, leave, maintain, restartDaemon, resume } from "../actions/member.js";
+import { setPolicies } from "../actions/policies.js";
+import { mute } from "../actions/settings.js";
+import { h } from "../core/dom.js";
+import { bytes, list } from "../model/format.js";
+import { allGuests } from "../model/guests.js";
+import { linkState, memberState } from "../model/states.js";
+import { guestTable } from "../ui/guest_table.js";
+import { manualCommands } from "../ui/manual.js";
+import { memoryBar } from "../ui/memory.js";
+import { badge, card, empty, facts, heading, hostLink, notFound, notice } from "../ui/parts.js";
+import { recentEvents } from "../ui/recent_events.js";
+import { powerButton, powerProblem } from "../ui/simulator.js";
+
+/** @typedef {import("../core/live.js").Pool} Pool */
+
+const quiet = { class: "quiet" };
+
+/**
+ * @param {Pool} pool
+ * @param {string} name
+ */
+export function hostPage(pool, name) {
+  const { status } = pool;
+  const member = status.members.find((candidate) => candidate.name === name);
+  if (!member) return notFound("No such member", `The pool has no member with the name ${name}. It may have left.`);
+  const isHost = member.role === "host";
+  const silent = member.state === "SILENT";
+  return {
+    title: name,
+    section: `host/${name}`,
+    content: [
+      heading(
+        name,
+        [badge(memberState(member)), h("span", null, isHost ? "Host" : "Witness: it votes, and runs no guests")],
+        powerButton(name),
+        // The status does not say whether a host that is unreachable is also in maintenance.
+        isHost && (member.state === "MAINTENANCE" || silent) && actionButton(resume(name), "Resume", { class: silent ? "" : "primary" }),
+        isHost && member.state !== "MAINTENANCE" && actionButton(maintain(name), "Maintain"),
+        actionButton(mute(status, name), "Mute", { icon: "mute" }),
+        member.state !== "LEAVING" && actionButton(leave(name), "Leave"),
+      ),
+      powerProblem(),
+      problems(member),
+      h("div.halves", null, machine(member, status), links(member, pool)),
+      isHost && guests(pool, name),
+      recentEvents(name),
+      isHost &&
+        manualCommands(
+          silent
+            ? ["If you know that it is off, let its partner continue without quorum:", "declare-dead", name]
+            : ["Reset it, to rehearse its failure:", "drill", name],
+        ),
+    ],
+  };
+}
+
+/** @param {API.Member} member */
+function problems({ outOfService, clones, installProblem }) {
+  return [
+    outOfService.length > 0 &&
+      notice("warn", h("p", null, `Out of service after too many failures: ${list(outOfService)}.`), actionButton(clear(), "Return to service")),
+    clones.length > 0 && notice("bad", `Another machine has this member's key, and is refused: ${list(clones)}. Switch it off.`),
+    installProblem && notice("warn", `The installed daemon would not start: ${installProblem}`),
+  ];
+}
+
+/**
+ * @param {API.Member} member
+ * @param {API.StatusResponse} status
+ */
+function machine(member, status) {
+  const { name, version, installedVersion, memoryBytes, freeBytes, site } = member;
+  const pending = installedVersion !== "" && installedVersion !== version;
+  const committed = memoryBar(member);
+  return card(
+    "Machine",
+    null,
+    facts(
+      ["Version", version || "Not known"],
+      pending && ["Installed", [installedVersion, actionButton(restartDaemon(name), "Restart daemon", quiet)]],
+      Number(memoryBytes) > 0 && ["Memory", `${bytes(memoryBytes)}, ${bytes(freeBytes)} free`],
+      committed && ["Used or reserved", committed],
+      ["Site", [site || "Not set", actionButton(setPolicies(status, "hosts", name), "Policies", quiet)]],
+    ),
+  );
+}
+
+/**
+ * @param {API.Member} member
+ * @param {Pool} pool
+ */
+function links({ name, addresses }, pool) {
+  const own = pool.links.filter((link) => link.from === name || link.to === name);
+  const networks = [...new Set([...Object.keys(addresses), ...own.map((link) => link.name)])].sort();
+  /** @type {[string, import("../core/dom.js").Child][]} */
+  const rows = networks.map((network) => {
+    const peers = own
+      .filter((link) => link.name === network)
+      .map((link) => h("p.peer", null, h("span", null, "to ", hostLink(link.from === name ? link.to : link.from)), badge(linkState(link), true)));
+    return [network, [h("span.muted", null, addresses[network]), h("div", null, peers)]];
+  });
+  return card("Links", null, rows.length > 0 ? facts(...rows) : empty("No links"));
+}
+
+/**
+ * @param {Pool} pool
+ * @param {string} name
+ */
+function guests(pool, name) {
+  const here = allGuests(pool).filter(({ host, vm }) => [host, vm?.otherCopy, vm?.recoveryCopy].includes(name));
+  const running = here.filter(({ host }) => host === name).length;
+  return card(
+    "Guests",
+    here.length > 0 && h("span.muted", null, `${running} here, ${here.length - running} with a copy here`),
+    here.length > 0 ? guestTable(here) : empty("No guests or copies"),
+  );
+}

@@ -1,0 +1,111 @@
+// The first page: what to do, the picture of the pool, and today's events.
+
+import { actionButton } from "../actions/dialog.js";
+import { mute } from "../actions/settings.js";
+import { h } from "../core/dom.js";
+import { isTrusted, live } from "../core/live.js";
+import { href } from "../core/router.js";
+import { byName, count, date, moment } from "../model/format.js";
+import { allGuests } from "../model/guests.js";
+import { memberState, urgency } from "../model/states.js";
+import { eventList } from "../ui/event_list.js";
+import { sign } from "../ui/icons.js";
+import { memoryBar } from "../ui/memory.js";
+import { badge, card, empty, hostLink, none, prose, shown, table } from "../ui/parts.js";
+import { fitsPicture, picture } from "../ui/picture.js";
+import { simulatorCard } from "../ui/simulator.js";
+import { sized } from "../ui/sized.js";
+
+/** @typedef {import("../core/live.js").Pool} Pool */
+
+const shownItems = 4;
+const shownEvents = 6;
+
+/** @param {Pool} pool */
+export function poolPage(pool) {
+  const overview = card(
+    "Hosts and copies",
+    tally(pool),
+    sized("picture", (width) => (fitsPicture(pool, width) ? picture(pool, width) : memberTable(pool))),
+    pool.status.vms.length === 0 &&
+      empty("No VM is protected yet", "Choose a level for a guest on the page ", h("a", { href: href("guests") }, "Guests"), "."),
+  );
+  return {
+    title: "",
+    section: "pool",
+    content: [
+      h("h1.hidden", null, `Pool ${pool.status.pool}`),
+      h("div.columns.aside-first", null, h("div", null, overview, today()), h("div", null, simulatorCard(), toDo(pool.status))),
+    ],
+  };
+}
+
+/**
+ * How many guests are in each state.
+ * @param {Pool} pool
+ */
+function tally(pool) {
+  const states = allGuests(pool).map(({ state }) => shown(state));
+  const distinct = [...new Map(states.map((state) => [state.word, state])).values()];
+  return distinct
+    .sort((a, b) => urgency.indexOf(a.tone) - urgency.indexOf(b.tone) || byName(a.word, b.word))
+    .map(({ word, tone }) =>
+      h("span.tally", { key: word }, sign(tone), h("strong", null, states.filter((state) => state.word === word).length), ` ${word.toLowerCase()}`),
+    );
+}
+
+/** @param {Pool} pool */
+function memberTable({ status, links }) {
+  const rows = status.members.map((member) => {
+    const { name } = member;
+    const down = links.filter((link) => link.state === "DOWN" && (link.from === name || link.to === name)).length;
+    const running = status.vms.filter((vm) => vm.runsOn === name).length;
+    const copies = status.vms.filter((vm) => vm.otherCopy === name || vm.recoveryCopy === name).length;
+    return {
+      key: name,
+      attributes: { "data-member": name, "data-state": member.state },
+      cells: [
+        hostLink(name),
+        badge(memberState(member)),
+        member.role === "host" ? `${count(running, "VM")}, ${count(copies, "copy", "copies")}` : "Witness",
+        down > 0 ? badge({ word: `${down} down`, tone: "bad" }) : badge({ word: "Up", tone: "ok" }),
+        memoryBar(member) ?? none(),
+      ],
+    };
+  });
+  return table("Members", ["Member", "State", "Has", "Links", "Memory"], rows);
+}
+
+/** @param {API.StatusResponse} status */
+function toDo(status) {
+  const items = status.toDo.map((text) => h("li", { key: text }, sign("warn"), h("p", null, prose(text))));
+  const rest = items.slice(shownItems);
+  const drill = status.lastDrill?.state === "RUNNING" && status.lastDrill;
+  const notes = [
+    ...(drill ? [`A drill of ${drill.host} is running. ${drill.summary}`] : []),
+    ...status.mutes.map(({ name, until }) => `Notifications about ${name || "the pool"} are muted until ${moment(until)}.`),
+    ...status.advice,
+  ];
+  const silent = status.members.find((member) => member.state === "SILENT");
+  return card(
+    "To do",
+    items.length > 0 && actionButton(mute(status, silent?.name), "Mute", { class: "quiet", icon: "mute" }),
+    h(
+      "ul.items",
+      { id: "to-do" },
+      items.length === 0 && h("li", null, sign(isTrusted() ? "ok" : "unknown"), h("p", null, isTrusted() ? "Nothing needs you now." : "Not known.")),
+      items.slice(0, shownItems),
+    ),
+    rest.length > 0 && h("details", null, h("summary", null, `${rest.length} more`), h("ul.items", null, rest)),
+    notes.length > 0 && h("ul.notes", null, notes.map((text) => h("li", { key: text }, prose(text)))),
+  );
+}
+
+function today() {
+  const events = live.events.filter((event) => date(event.time) === date(live.asOf));
+  return card(
+    "Today",
+    h("a", { href: href("events") }, "All events"),
+    events.length > 0 ? eventList(events.slice(-shownEvents)) : empty("No events today"),
+  );
+}

@@ -1,0 +1,133 @@
+// One VM of the pool.
+
+import { actionButton } from "../actions/dialog.js";
+import { clear } from "../actions/member.js";
+import { setPolicies } from "../actions/policies.js";
+import { mute } from "../actions/settings.js";
+import * as actions from "../actions/vm.js";
+import { h } from "../core/dom.js";
+import { bytes, duration } from "../model/format.js";
+import { guestOf } from "../model/guests.js";
+import { levelMeaning, recoveryState, vmState } from "../model/states.js";
+import { dial } from "../ui/dial.js";
+import { manualCommands } from "../ui/manual.js";
+import { badge, card, facts, heading, hostLink, notFound, notice, progress, prose } from "../ui/parts.js";
+import { recentEvents } from "../ui/recent_events.js";
+import { vmCharts } from "../ui/vm_charts.js";
+
+const quiet = { class: "quiet" };
+
+/**
+ * @param {import("../core/live.js").Pool} pool
+ * @param {string} name
+ */
+export function vmPage({ status }, name) {
+  const vm = status.vms.find((candidate) => candidate.name === name);
+  if (!vm) return notFound("No such VM", `The pool has no VM with the name ${name}. It may not be protected yet, or was forgotten.`);
+  const state = vmState(vm);
+  const off = vm.state === "OFF";
+  const spareHosts = status.members
+    .filter((member) => member.role === "host" && ![vm.runsOn, vm.otherCopy, vm.recoveryCopy].includes(member.name))
+    .map((host) => host.name);
+  return {
+    title: name,
+    section: "guests",
+    content: [
+      heading(
+        name,
+        [badge(state), h("span", null, off ? "Starts on " : "On ", hostLink(vm.runsOn))],
+        vm.state === "OUT_OF_SERVICE" && actionButton(clear(), "Return to service", { class: "primary" }),
+        vm.recovery?.failedOver && actionButton(actions.failBack(vm), "Fail back"),
+        !off && vm.otherCopy && actionButton(actions.migrate(vm), `Migrate to ${vm.otherCopy}`),
+        off ? actionButton(actions.start(vm), "Start", { class: "primary" }) : actionButton(actions.stop(vm), "Stop"),
+        actionButton(mute(status, name), "Mute", { icon: "mute" }),
+      ),
+      vm.note && !vm.note.startsWith("switched off") && notice(state.tone === "ok" ? "warn" : state.tone, prose(vm.note)),
+      vm.configPending && notice("idle", "Its configuration has changes that take effect when it is next started."),
+      h(
+        "div.columns",
+        null,
+        h("div", null, card("Level", null, h("div.level-choice", null, dial(guestOf(vm)), h("p", null, levelMeaning[vm.level]))), vmCharts(vm), recentEvents(name)),
+        h("div", null, copies(vm, spareHosts), recovery(vm, spareHosts), settings(vm, status), commands(vm)),
+      ),
+    ],
+  };
+}
+
+/**
+ * @param {API.VM} vm
+ * @param {string[]} spareHosts
+ */
+function copies(vm, spareHosts) {
+  const { copiedPercent, comparedPercent, restoredPercent, cost } = vm;
+  return card(
+    "Copies",
+    vm.otherCopy && spareHosts.length > 0 && actionButton(actions.moveCopy(vm, spareHosts), "Move copy", quiet),
+    facts(
+      ["Primary", hostLink(vm.runsOn)],
+      [vm.sharedDisk ? "Standby" : "Second copy", [hostLink(vm.otherCopy), vm.state === "REDUNDANT" && badge({ word: "In sync", tone: "ok" })]],
+      copiedPercent !== undefined && ["Resync", progress("Resync", copiedPercent, vm.readyInSeconds)],
+      comparedPercent !== undefined && ["Scrub", progress("Scrub", comparedPercent)],
+      restoredPercent !== undefined && ["Restore", progress("Restore", restoredPercent)],
+      cost && ["Checkpoints", `${Math.round(cost.checkpointsPerSecond)}/s, ${bytes(cost.bytesPerSecond)}/s`],
+      cost && cost.throttledShare > 0 && ["Throttled", `${Math.ceil(100 * cost.throttledShare)} % of the time`],
+    ),
+  );
+}
+
+/**
+ * @param {API.VM} vm
+ * @param {string[]} spareHosts
+ */
+function recovery(vm, spareHosts) {
+  if (!vm.recovery) {
+    const possible = spareHosts.length > 0;
+    return card(
+      "Recovery copy",
+      possible && actionButton(actions.setRecovery(vm, spareHosts), "Add", { ...quiet, icon: "plus" }),
+      h("p.muted", null, `None. A copy at another site survives the loss of this one${possible ? "" : ", and needs a third host"}.`),
+    );
+  }
+  const { ageMs, targetMs, copiedPercent, bandwidthBitsPerSecond } = vm.recovery;
+  return card(
+    "Recovery copy",
+    [actionButton(actions.testRecovery(vm), "Test", quiet), actionButton(actions.setRecovery(vm, spareHosts), "Edit", quiet)],
+    facts(
+      ["Host", [hostLink(vm.recoveryCopy), badge(recoveryState(vm.recovery))]],
+      copiedPercent !== undefined && ["Copied", progress("Recovery copy", copiedPercent)],
+      ["Age", ageMs === undefined ? "Not known" : duration(Number(ageMs))],
+      ["Target", duration(targetMs)],
+      Number(bandwidthBitsPerSecond) > 0 && ["Limit", `${Number(bandwidthBitsPerSecond) / 1e6} Mbit/s`],
+    ),
+  );
+}
+
+/**
+ * @param {API.VM} vm
+ * @param {API.StatusResponse} status
+ */
+function settings(vm, status) {
+  const disks = vm.disks.map((disk) => h("p", null, disk.name, h("span.muted", null, ` ${bytes(disk.bytes)}`)));
+  return card(
+    "Settings",
+    null,
+    facts(
+      disks.length > 0 && ["Disks", [h("div", null, disks), !vm.sharedDisk && actionButton(actions.grow(vm), "Grow", quiet)]],
+      ["Latency target", [vm.latencyTargetMs ? duration(vm.latencyTargetMs) : "Automatic", actionButton(actions.setLatencyTarget(vm), "Edit", quiet)]],
+      ["Group", [vm.group || "None", actionButton(setPolicies(status, "vms", vm.name), "Policies", quiet)]],
+      vm.startOrder > 0 && ["Start order", vm.startOrder],
+    ),
+  );
+}
+
+/** @param {API.VM} vm */
+function commands({ name, recovery: copy, otherCopy, changedOn, divergedOn }) {
+  return manualCommands(
+    changedOn.length > 0 && ["Keep the changed copy, and overwrite the other:", "keep-copy", name, "--on", changedOn[0]],
+    divergedOn.length > 0 && ["Discard the diverged copy:", "discard-copy", name, "--on", divergedOn[0]],
+    copy && ["Start it from its recovery copy:", "fail-over", name],
+    copy && ["Remove its recovery copy:", "recovery", "remove", name],
+    otherCopy !== "" && ["Start it from its second copy, even if that is outdated:", "force-start", name, "--on", otherCopy],
+    ["Take it out of the pool, and keep its disks:", "forget", name],
+  );
+}

@@ -1,0 +1,198 @@
+// Small pieces that several pages use.
+
+import { h } from "../core/dom.js";
+import { isStale, live } from "../core/live.js";
+import { redraw } from "../core/redraw.js";
+import { href } from "../core/router.js";
+import { duration, sentence } from "../model/format.js";
+import { icon, sign } from "./icons.js";
+
+/** @typedef {import("../core/dom.js").Child} Child */
+/** @typedef {import("../model/states.js").State} State */
+
+/**
+ * Returns a state as it may be shown. A good one is in the past tense unless it is known to hold now.
+ * @param {State} state
+ * @param {boolean} firsthand the member sees it for itself, and needs no quorum to know it
+ * @returns {State}
+ */
+export function shown(state, firsthand = false) {
+  const known = !isStale() && (firsthand || live.pool?.status.majority);
+  return known || state.tone !== "ok" ? state : { word: `Was ${state.word.toLowerCase()}`, tone: "unknown" };
+}
+
+/**
+ * @param {State} state
+ * @param {boolean} [firsthand] see shown
+ */
+export function badge(state, firsthand) {
+  const { word, tone } = shown(state, firsthand);
+  return h("span.badge", { class: tone }, sign(tone), word);
+}
+
+/**
+ * @param {string} title
+ * @param {Child} tools beside the title
+ * @param {...Child} body
+ */
+export function card(title, tools, ...body) {
+  return h("section.card", { key: title }, h("header", null, h("h2", null, title), tools && h("div.tools", null, tools)), body);
+}
+
+/**
+ * @param {string} title
+ * @param {Child} details
+ * @param {...Child} tools
+ */
+export function heading(title, details, ...tools) {
+  return h("header.heading", null, h("div", null, h("h1", null, title), details && h("p", null, details)), h("div.tools", null, tools));
+}
+
+/** @param {...([string, Child] | false | undefined | "")} rows */
+export function facts(...rows) {
+  return h("dl.facts", null, rows.map((row) => row && h("div", { key: row[0] }, h("dt", null, row[0]), h("dd", null, row[1]))));
+}
+
+/**
+ * A table whose rows become cards on a narrow screen.
+ * @param {string} label
+ * @param {string[]} columns an empty name is that of a column of buttons
+ * @param {{key: string, cells: Child[], attributes?: import("../core/dom.js").Attributes}[]} rows
+ */
+export function table(label, columns, rows) {
+  const head = columns.map((name) => h("th", { scope: "col" }, name || h("span.hidden", null, "Actions")));
+  const body = rows.map(({ key, cells, attributes }) =>
+    h(
+      "tr",
+      { key, ...attributes },
+      cells.map((cell, i) =>
+        i === 0 ? h("th", { scope: "row" }, cell) : h("td", { "data-label": columns[i], class: !columns[i] && "buttons" }, cell),
+      ),
+    ),
+  );
+  return h("table", { "aria-label": label }, h("thead", null, h("tr", null, head)), h("tbody", null, body));
+}
+
+/**
+ * @param {string} title
+ * @param {...Child} explanation
+ */
+export function empty(title, ...explanation) {
+  return h("div.empty", null, h("p.strong", null, title), explanation.length > 0 && h("p", null, explanation));
+}
+
+/**
+ * @param {import("../model/states.js").Tone} tone
+ * @param {...Child} content
+ */
+export function notice(tone, ...content) {
+  return h("div.notice", { class: tone }, sign(tone), h("div", null, content));
+}
+
+/**
+ * Shows a resource, or that it is loading, or why it is missing.
+ * @template T
+ * @param {import("../core/resource.js").Resource<T>} resource
+ * @param {(data: T) => Child} show
+ */
+export function loaded({ data, error, reload }, show, waiting = "Loading…") {
+  if (error) return notice("warn", h("p", null, prose(error)), h("button", { onclick: reload }, "Try again"));
+  return data === undefined ? h("p.empty", { "aria-busy": "true" }, waiting) : show(data);
+}
+
+/**
+ * @param {string} title
+ * @param {string} explanation
+ * @returns {import("./shell.js").Page}
+ */
+export function notFound(title, explanation) {
+  return { title, section: "", content: [heading(title, explanation), h("p", null, h("a", { href: href() }, "Go to the pool"))] };
+}
+
+/** @param {string} name */
+export const vmLink = (name) => h("a", { href: href("vm", name) }, name);
+
+/** @param {string | undefined} name */
+export const hostLink = (name) => (name ? h("a", { href: href("host", name) }, name) : none());
+
+export const none = () => h("span.muted", null, "–");
+
+/**
+ * Shows a text of the API as a sentence, with a command at its end as code.
+ * @param {string} text
+ */
+export function prose(text) {
+  const { vms = [], members = [] } = live.pool?.status ?? {};
+  const whole = sentence(text, [...vms, ...members].map(({ name }) => name));
+  const [, before, command] = /^(.*?: )((?:sudo )?(?:holdfast|xl) (?:(?!\. |, ).)*[^.])$/.exec(whole) ?? [];
+  return command ? [before, h("code", null, command)] : whole;
+}
+
+let copied = "";
+
+/**
+ * A command or link, with a button that copies it.
+ * @param {string} text
+ */
+export function copyable(text) {
+  const copy = async () => {
+    await navigator.clipboard.writeText(text);
+    copied = text;
+    redraw();
+  };
+  const button = navigator.clipboard && h("button.quiet", { type: "button", onclick: copy }, copied === text ? "Copied" : "Copy");
+  return h("div.command", null, icon("terminal"), h("code", null, text), button);
+}
+
+/**
+ * @param {string} label
+ * @param {number} percent
+ * @param {number} [secondsLeft]
+ */
+export function progress(label, percent, secondsLeft) {
+  const left = secondsLeft ? `, ${duration(1000 * secondsLeft)} left` : "";
+  return h("span.progress", null, h("progress", { max: 100, value: percent, "aria-label": label }), `${percent} %${left}`);
+}
+
+/**
+ * A row of buttons of which one is pressed.
+ * @template {string} T
+ * @param {string} label
+ * @param {[T, Child][]} choices
+ * @param {T} chosen
+ * @param {(choice: T) => void} choose
+ */
+export function segments(label, choices, chosen, choose) {
+  const buttons = choices.map(([value, text]) => {
+    const onclick = () => {
+      choose(value);
+      redraw();
+    };
+    return h("button", { key: value, "aria-pressed": String(value === chosen), onclick }, text);
+  });
+  return h("div.segments", { role: "group", "aria-label": label }, buttons);
+}
+
+/**
+ * @param {string} label
+ * @param {string} value
+ * @param {(value: string) => void} change
+ */
+export function searchBox(label, value, change) {
+  const oninput = (/** @type {{target: HTMLInputElement}} */ { target }) => {
+    change(target.value);
+    redraw();
+  };
+  return h("div.search", null, icon("search"), h("input", { type: "search", value, placeholder: label, "aria-label": label, oninput }));
+}
+
+/**
+ * Saves a text as a file.
+ * @param {string} name
+ * @param {string} text
+ */
+export function download(name, text) {
+  const link = Object.assign(document.createElement("a"), { download: name, href: URL.createObjectURL(new Blob([text])) });
+  link.click();
+  setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
+}

@@ -1,0 +1,93 @@
+// The controls of a simulated pool, which only "make try" serves.
+
+import { messageOf, post } from "../core/api.js";
+import { h } from "../core/dom.js";
+import { isStale } from "../core/live.js";
+import { redraw } from "../core/redraw.js";
+import { every, resource } from "../core/resource.js";
+import { denial } from "../core/session.js";
+import { duration } from "../model/format.js";
+import { icon } from "./icons.js";
+import { card, notice, vmLink } from "./parts.js";
+
+/**
+ * @typedef {object} Simulation
+ * @property {{name: string, powered: boolean}[]} members
+ * @property {{vm: string, acknowledged: number, lost: number, longestPauseSeconds: number}[] | null} clients
+ */
+
+let problem = "";
+let switching = false;
+
+/** The simulator sets this cookie. A real pool has none of its routes. */
+const isSimulated = () => document.cookie.split("; ").includes("holdfast-simulated=1");
+
+/** @returns {import("../core/resource.js").Resource<Simulation>} */
+const simulation = () => resource("simulation", every(1), () => post("Simulator/State", {}, 5000));
+
+export function simulatedBanner() {
+  return (
+    isSimulated() &&
+    h("p.simulated", { id: "simulated" }, h("strong", null, "Simulated pool."), " The daemons are real. Hosts and guests exist only in memory.")
+  );
+}
+
+/** @param {string} member */
+export function powerButton(member) {
+  const state = isSimulated() ? simulation() : undefined;
+  const powered = state?.data?.members.find(({ name }) => name === member)?.powered;
+  if (!state || powered === undefined) return undefined;
+  const onclick = async () => {
+    if (switching) return;
+    [switching, problem] = [true, ""];
+    try {
+      state.data = await post("Simulator/SetPower", { member, on: !powered });
+    } catch (error) {
+      problem = messageOf(error);
+    }
+    switching = false;
+    redraw();
+  };
+  return h(
+    "button",
+    {
+      key: "power",
+      class: !powered && "primary",
+      "data-action": powered ? "cut-power" : "power-on",
+      "data-target": member,
+      "aria-label": `${powered ? "Cut power" : "Power on"}: ${member}`,
+      disabled: powered && isStale(),
+      onclick,
+    },
+    icon(powered && denial("operator") ? "lock" : "power"),
+    powered ? "Cut power" : "Power on",
+  );
+}
+
+export function powerProblem() {
+  return problem && notice("warn", problem);
+}
+
+export function simulatorCard() {
+  const data = isSimulated() ? simulation().data : undefined;
+  if (!data) return undefined;
+  const members = data.members.map(({ name, powered }) =>
+    h("li", { key: name }, h("span", null, h("strong", null, name), !powered && h("span.muted", null, " is off")), powerButton(name)),
+  );
+  const clients = (data.clients ?? []).map(({ vm, acknowledged, lost, longestPauseSeconds }) =>
+    h(
+      "tr",
+      { key: vm, "data-client": vm },
+      h("th", { scope: "row" }, vmLink(vm)),
+      [acknowledged.toLocaleString("en"), lost, duration(1000 * longestPauseSeconds)].map((figure) => h("td", null, figure)),
+    ),
+  );
+  const head = ["Client of", "Writes", "Lost", "Longest pause"].map((name) => h("th", { scope: "col" }, name));
+  return card(
+    "Try a failure",
+    null,
+    h("ul.switches", null, members),
+    powerProblem(),
+    clients.length > 0 && h("table.figures", { "aria-label": "What clients see" }, h("thead", null, h("tr", null, head)), h("tbody", null, clients)),
+  );
+}
