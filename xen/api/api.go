@@ -1,4 +1,4 @@
-// Package api is how operators and their programs talk with a member: the schema in holdfast/v1, its server on a Unix socket, and the client.
+// Package api is how operators and their programs talk with a member: the schema in holdfast/v1, its server on a Unix socket, and the clients.
 //
 //	holdfast, curl ──► socket ── who is it? ──► Member, which package daemon implements
 //
@@ -8,6 +8,7 @@ package api
 import (
 	"context"
 	"errors"
+	"slices"
 
 	v1 "holdfast/xen/api/holdfast/v1"
 )
@@ -30,10 +31,37 @@ const (
 	Admin
 )
 
+var roleNames = [...]string{Nobody: "nobody", Viewer: "viewer", Operator: "operator", Admin: "admin"}
+
+// Name returns the role as people type it.
+func (r Role) Name() string { return roleNames[min(r, Admin)] }
+
+// ParseRole returns the role that a user can have with a name, or Nobody and false.
+func ParseRole(name string) (Role, bool) {
+	role := Role(max(slices.Index(roleNames[:], name), 0))
+	return role, role != Nobody
+}
+
+// Via is the way on which a caller has reached a member.
+type Via uint8
+
+// The ways.
+const (
+	// ViaSocket is the member's Unix socket.
+	ViaSocket Via = iota
+	// ViaBearer is TLS with a bearer credential, as the command line has on another machine.
+	ViaBearer
+	// ViaBrowser is a session of the console.
+	ViaBrowser
+)
+
 // Giver is who gives an order.
 type Giver struct {
 	Name string // as the member's system knows him
 	Role Role
+	Via  Via
+	// Demoted says that a remote caller is only a viewer because the member has no quorum.
+	Demoted bool
 }
 
 // ErrUnknown is wrapped by a Member when what is asked about does not exist.

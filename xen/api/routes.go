@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -62,7 +63,7 @@ func Handler(member Member) http.Handler {
 	}
 	mux := http.NewServeMux()
 	for _, service := range services {
-		mux.Handle(service(connect.WithReadMaxBytes(largest), connect.WithCodec(plain{})))
+		mux.Handle(service(connect.WithReadMaxBytes(largest), connect.WithCodec(plain{}), connect.WithCompressMinBytes(1<<10)))
 	}
 	if transferer, can := member.(Transferer); can {
 		handleTransfers(mux, transferer)
@@ -78,7 +79,8 @@ func authorize(next http.Handler) http.Handler {
 			http.NotFound(w, r)
 			return
 		}
-		if _, err := allow(r.Context(), least); err != nil {
+		giver, err := allow(r.Context(), least)
+		if err = cmp.Or(checkBrowserRoute(giver, r.URL.Path), err); err != nil {
 			_ = connect.NewErrorWriter().Write(w, r, err)
 			return
 		}
@@ -105,16 +107,34 @@ func allow(ctx context.Context, least Role) (Giver, error) {
 	if giver.Role >= least {
 		return giver, nil
 	}
-	name := giver.Name
-	if name == "" {
-		name = "somebody unknown"
-	}
-	if least == Admin {
-		return giver, connect.NewError(connect.CodePermissionDenied, fmt.Errorf("%s may not do that: it requires an administrator; use sudo", name))
-	}
-	return giver, connect.NewError(connect.CodePermissionDenied,
-		fmt.Errorf("%s may not do that; use sudo, or become a member of the group %s: usermod -aG %s %s", name, Group, Group, name))
+	return giver, Deny(giver, least)
 }
+
+// Deny returns the error for a caller who lacks a role.
+func Deny(giver Giver, least Role) error {
+	name := cmp.Or(giver.Name, "somebody unknown")
+	var err error
+	switch {
+	case giver.Demoted:
+		err = fmt.Errorf("%s may not do that now: this member has no quorum, so it accepts commands only on its own machine", name)
+	case giver.Via != ViaSocket:
+		err = fmt.Errorf("%s may not do that: it requires the role %s, and %[1]s has the role %[3]s", name, least.Name(), giver.Role.Name())
+	case least == Admin:
+		err = fmt.Errorf("%s may not do that: it requires an administrator; use sudo", name)
+	default:
+		err = fmt.Errorf("%s may not do that; use sudo, or become a member of the group %s: usermod -aG %s %s", name, Group, Group, name)
+	}
+	return connect.NewError(connect.CodePermissionDenied, err)
+}
+
+// LeastRole returns the role that a route needs, and false if there is no route with that path.
+func LeastRole(path string) (Role, bool) {
+	role, exists := leastRole[path]
+	return role, exists
+}
+
+// IsTransfer reports whether a route carries disk data, so that its size and duration have no limit.
+func IsTransfer(path string) bool { return path == downloadPath || path == uploadPath }
 
 // Answer returns a service's response, or its error with the code that ErrUnknown and ErrRefused stand for.
 func Answer[T any](message *T, err error) (*connect.Response[T], error) { return answer(message, err) }

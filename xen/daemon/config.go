@@ -69,6 +69,8 @@ type Config struct {
 	DirtyPoll time.Duration
 	// RecoveryTestTime is how long the guest of a recovery test has to run to pass. 0: 30 s.
 	RecoveryTestTime time.Duration
+	// Remote overrides the address and the certificate of the console.
+	Remote Remote
 	// Clock is the machine's wall clock. No decision depends on it.
 	Clock func() time.Time
 	Log   *slog.Logger

@@ -23,6 +23,9 @@ var parts = map[string]string{
 	"policyfile": "",
 	"settings":   "node",
 	"inventory":  "shared cluster guest volume toolstack events node",
+	"console":    "",
+	"remote":     "access events",
+	"access":     "settings cluster events node",
 	"rpo":        "cluster node",
 	"bridgemap":  "guestnet toolstack node",
 	"cluster":    "events node worker",
@@ -53,7 +56,7 @@ var restricted = map[string]struct{ to, because string }{
 	"holdfast/xen/plug":            {"", "guests' traffic is controlled through guestnet.Network"},
 	"holdfast/xen/xlcfg":           {"toolstack", "the others must work with any toolstack"},
 	"holdfast/xen/disk/nbd":        {"volume", "it alone serves disks"},
-	"holdfast/xen/api/holdfast/v1": {"watch history drill manage status events", "the API's schema must be free to change without touching replication"},
+	"holdfast/xen/api/holdfast/v1": {"remote watch history drill manage status events", "the API's schema must be free to change without touching replication"},
 	"holdfast/sim":                 {"", "what both runners share belongs in engine/runner"},
 }
 

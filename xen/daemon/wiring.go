@@ -27,6 +27,7 @@ import (
 	"holdfast/xen/internal/metrics"
 	"holdfast/xen/internal/node"
 	"holdfast/xen/internal/placement"
+	"holdfast/xen/internal/remote"
 	"holdfast/xen/internal/rpo"
 	"holdfast/xen/internal/shared"
 	"holdfast/xen/internal/status"
@@ -56,6 +57,7 @@ type parts struct {
 	upgrade     *upgrade.Coordinator
 	drill       *drill.Runner
 	manager     *manage.Manager
+	remote      *remote.Server
 	history     *history.Recorder
 	watch       *watch.Service
 
@@ -73,6 +75,7 @@ func (p *parts) open(ctx context.Context, cfg *Config) error {
 		return err
 	}
 	p.openManagement(cfg)
+	p.openRemote(cfg)
 	return nil
 }
 
@@ -202,6 +205,9 @@ func (p *parts) close(cfg *Config) {
 	var failures []error
 	if p.node != nil {
 		p.node.Stop()
+		if p.remote != nil {
+			p.remote.Wait()
+		}
 		if p.cluster != nil {
 			failures = append(failures, p.cluster.Close())
 		}

@@ -44,9 +44,32 @@ type Config struct {
 	Metrics  Metrics `toml:"metrics"`
 	Disks    Disks   `toml:"disks,omitempty"`
 
+	API         API         `toml:"api,omitempty"`
 	Checkpoints Checkpoints `toml:"checkpoints,omitempty"`
 	// Peers is a pointer so that a Config stays comparable; nil: there are none.
 	Peers *Peers `toml:"peers,omitempty"`
+}
+
+// API overrides how this machine serves the console and remote commands, while the pool's setting remote.enabled is on.
+type API struct {
+	// Listen is an IP address and a port, or ListenOff. Empty means the management address and the pool's setting remote.port.
+	Listen string `toml:"listen,omitempty"`
+	// Certificate and Key are PEM files with what browsers get. Empty means a certificate from the pool's own CA.
+	Certificate string `toml:"certificate,omitempty"`
+	Key         string `toml:"key,omitempty"`
+}
+
+// ListenOff as API.Listen keeps a machine from serving remote callers.
+const ListenOff = "off"
+
+func (a *API) validate() error {
+	if _, err := netip.ParseAddrPort(a.Listen); a.Listen != "" && a.Listen != ListenOff && err != nil {
+		return fmt.Errorf("api.listen is %q: %q or an IP address and a port are needed, such as 10.0.0.11:9471", a.Listen, ListenOff)
+	}
+	if (a.Certificate != "" || a.Key != "") && (!filepath.IsAbs(a.Certificate) || !filepath.IsAbs(a.Key)) {
+		return errors.New("api.certificate and api.key belong together, and each needs an absolute path")
+	}
+	return nil
 }
 
 // Checkpoints are the settings for guests of level ft.
@@ -165,7 +188,7 @@ func (c *Config) validate() error {
 	if m := c.Checkpoints.MemoryMiB; m != 0 && (m < minCheckpointMiB || m > maxCheckpointMiB) {
 		return fmt.Errorf("checkpoints.memory-mib is %d: the valid range is %d to %d", m, minCheckpointMiB, maxCheckpointMiB)
 	}
-	return cmp.Or(c.Network.validate(), c.PeerAddresses().validate())
+	return cmp.Or(c.Network.validate(), c.PeerAddresses().validate(), c.API.validate())
 }
 
 func (n *Network) validate() error {

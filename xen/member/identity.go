@@ -154,6 +154,11 @@ func setAside(folder string, patterns ...string) error {
 	return nil
 }
 
+// ReplaceFile writes a whole file durably, or leaves what is there.
+func ReplaceFile(path string, content []byte, mode fs.FileMode) error {
+	return replaceFile(path, content, mode)
+}
+
 // replaceFile puts a whole file in a place, durably, or leaves what is there.
 func replaceFile(path string, content []byte, mode fs.FileMode) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {

@@ -80,6 +80,8 @@ type Member struct {
 	Installed func(context.Context) (string, error)
 	Restart   func()
 	Reset     func() error
+	// Remote is that of daemon.Config, from the next Start on.
+	Remote daemon.Remote
 	// Hooks are those of daemon.Config, from the next Start on.
 	Hooks daemon.Hooks
 	// Monitor is what Prometheus and load balancers ask while the daemon runs.
@@ -337,7 +339,7 @@ func (m *Member) begin() (ready chan struct{}) {
 func (m *Member) config() daemon.Config {
 	peers := m.readConfigFile()
 	cfg := daemon.NewConfig(m.identity, m.addresses)
-	cfg.Peers = peers
+	cfg.Peers, cfg.Remote = peers, m.Remote
 	cfg.Engine.Timing.SuspectAfter = 3 * time.Second // a busy machine must not take a slow member for a dead one
 	cfg.Engine.Mirror.Compare = 10 * time.Second     // a test does not take a week
 	if !m.ShortEpochs {

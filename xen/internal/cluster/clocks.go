@@ -23,6 +23,9 @@ type clockReading struct {
 
 func (r clockReading) skewed() bool { return r.ahead.Abs() > maxSkew }
 
+// ClockAhead returns how far a member's clock was last found to be ahead of this one's, or 0. It is for the loop.
+func (c *Cluster) ClockAhead(id model.NodeID) time.Duration { return c.clocks[id].ahead }
+
 // compareClocks asks each member for its time, soon after it is first heard and then periodically.
 func (c *Cluster) compareClocks() {
 	n := c.node

@@ -16,6 +16,7 @@ const (
 	DocumentAlarms    = 3
 	DocumentInventory = 5
 	DocumentBarrier   = 6
+	DocumentEndpoint  = 10
 
 	// Of a VM.
 	DocumentDefinition    = 1
@@ -34,6 +35,8 @@ const (
 	DocumentImportBarrier    = 7
 	DocumentSettings         = 8
 	DocumentMutes            = 9
+	DocumentUsers            = 10
+	DocumentAuthority        = 11
 	DocumentLastDrill        = 12
 )
 

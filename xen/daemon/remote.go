@@ -1,0 +1,43 @@
+package daemon
+
+import (
+	"context"
+	"net/http"
+
+	"holdfast/xen/api"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/access"
+	"holdfast/xen/internal/console"
+	"holdfast/xen/internal/remote"
+	"holdfast/xen/member"
+)
+
+// Remote overrides the address and the certificate with which this machine serves remote callers, while the pool's setting
+// remote.enabled is on.
+type Remote = member.API
+
+func (p *parts) openRemote(cfg *Config) {
+	c := remote.Config{
+		Access: access.New(access.Config{Node: p.node, Cluster: p.cluster, Events: p.events, Pool: cfg.Pool, State: cfg.State, Clock: cfg.Clock}),
+		Events: p.events, Log: cfg.Log, Pool: cfg.Pool, Machine: cfg.Remote,
+		Handlers: func() (routes, files http.Handler) { return api.Handler(operators{p.manager, p}), console.Handler() },
+	}
+	if cfg.Network != nil {
+		c.Listen = cfg.Network.Listen
+	}
+	p.remote = remote.New(c)
+}
+
+// LoopbackConsole returns the console and the API, with log-in, for a plain HTTP listener at a loopback address such as 127.0.0.1:8080.
+// The caller owns that listener. It replaces the daemon's TLS listener, and does not depend on remote.enabled.
+// The handler may be served at further loopback addresses. extra are further POST routes, by path, for all who are logged in; they get the
+// caller from api.GiverOf.
+func (d *Daemon) LoopbackConsole(address string, extra map[string]http.Handler) http.Handler {
+	return d.remote.Loopback(address, extra)
+}
+
+// ConsoleLink returns a link that logs a user in to this member's console, once. It adds the user if necessary.
+func (d *Daemon) ConsoleLink(ctx context.Context, user string, role api.Role) (string, error) {
+	link, err := d.remote.CreateLink(ctx, api.Giver{Name: user, Role: role}, &v1.CreateLinkRequest{})
+	return link.GetUrl(), err
+}

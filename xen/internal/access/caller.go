@@ -1,0 +1,143 @@
+package access
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"holdfast/xen/api"
+)
+
+// Caller is an authenticated remote caller.
+type Caller struct {
+	Name string
+	// Granted is the role that the caller has at a member with quorum.
+	Granted api.Role
+
+	credential digest  // of a bearer
+	session    *ticket // of a browser
+}
+
+// Expires returns the end of a browser's session, and otherwise the zero time.
+func (c *Caller) Expires() time.Time {
+	if c.session == nil {
+		return time.Time{}
+	}
+	return time.Unix(c.session.SessionEnd, 0)
+}
+
+// Giver returns the caller as the API sees it. A member without quorum may have missed a removal, so it lets nobody change anything.
+func (m *Manager) Giver(c *Caller) api.Giver {
+	g := api.Giver{Name: c.Name, Role: c.Granted, Via: api.ViaBearer}
+	if c.session != nil {
+		g.Via = api.ViaBrowser
+	}
+	if !m.State().Quorum && g.Role > api.Viewer {
+		g.Role, g.Demoted = api.Viewer, true
+	}
+	return g
+}
+
+// Bearer returns the caller who has a bearer credential.
+func (m *Manager) Bearer(credential string) (*Caller, error) {
+	return m.check(&Caller{credential: digestOf(credential)})
+}
+
+// Session returns the caller who has a session's cookie.
+func (m *Manager) Session(cookie string) (*Caller, error) {
+	t := m.State().verify(cookie, kindSession, m.cfg.Clock())
+	if t == nil {
+		return nil, errSession
+	}
+	return m.check(&Caller{session: t})
+}
+
+// SharedSession is like Session, and also adopts a session of another member. It is for members that take turns at one address.
+func (m *Manager) SharedSession(cookie string) (*Caller, error) {
+	s, now := m.State(), m.cfg.Clock()
+	if s.Authority == nil {
+		return nil, errSession
+	}
+	t := parseTicket(cookie, s.Authority.signingKey, kindSession)
+	if t == nil || t.expired(now) {
+		return nil, errSession
+	}
+	if !m.ledger.isOpen(t.Nonce) {
+		_ = m.ledger.admit(t, now) // check refuses it if it has ended, and accepts it if another request was faster
+	}
+	return m.check(&Caller{session: t})
+}
+
+// check returns a caller with the name and role that its credential or session has now.
+func (m *Manager) check(c *Caller) (*Caller, error) {
+	s := m.State()
+	if t := c.session; t != nil {
+		role := s.roleOf(t)
+		if role == api.Nobody || t.expired(m.cfg.Clock()) || !m.ledger.isOpen(t.Nonce) {
+			return nil, errSession
+		}
+		return &Caller{Name: t.User, Granted: role, session: t}, nil
+	}
+	u := s.users.find(func(u User) bool { return slices.ContainsFunc(u.Credentials, c.credential.equal) })
+	if u == nil || u.role() == api.Nobody {
+		return nil, errCredential
+	}
+	return &Caller{Name: u.Name, Granted: u.role(), credential: c.credential}, nil
+}
+
+// roleOf returns what a ticket grants now: no more than it was issued for, and no more than its user has.
+func (s *State) roleOf(t *ticket) api.Role {
+	if t.UserID == "" {
+		return api.Viewer
+	}
+	u := s.users.find(func(u User) bool { return u.ID == t.UserID })
+	if u == nil {
+		return api.Nobody
+	}
+	return min(t.Role, u.role())
+}
+
+// requests are those under way.
+type requests struct {
+	mu  sync.Mutex
+	all map[*request]struct{}
+}
+
+type request struct {
+	caller *Caller
+	cancel context.CancelCauseFunc
+}
+
+// Track returns a context that is canceled when the caller loses access, or gets a lower role. Call done at the end of the request.
+func (m *Manager) Track(ctx context.Context, c *Caller) (_ context.Context, done func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	r := &request{c, cancel}
+	m.active.mu.Lock()
+	defer m.active.mu.Unlock()
+	if m.active.all == nil {
+		m.active.all = map[*request]struct{}{}
+	}
+	m.active.all[r] = struct{}{}
+	m.cancelIfRevoked(r) // a removal may have come since the caller was checked
+	return ctx, func() {
+		m.active.mu.Lock()
+		defer m.active.mu.Unlock()
+		delete(m.active.all, r)
+		cancel(nil)
+	}
+}
+
+func (m *Manager) cancelRevoked() {
+	m.active.mu.Lock()
+	defer m.active.mu.Unlock()
+	for r := range m.active.all {
+		m.cancelIfRevoked(r)
+	}
+}
+
+func (m *Manager) cancelIfRevoked(r *request) {
+	if now, err := m.check(r.caller); err != nil || now.Granted < r.caller.Granted {
+		r.cancel(ErrRevoked)
+	}
+}

@@ -1,0 +1,150 @@
+package access
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"holdfast/xen/api"
+)
+
+const (
+	linkTime = 5 * time.Minute
+	// handOffTime is longer, because it starts before the failure that makes somebody use the link.
+	handOffTime = 15 * time.Minute
+	// linkFragment precedes the secret. Browsers send no fragment, so neither a proxy's log nor a chat's preview gets it.
+	linkFragment = "#login="
+)
+
+// Link lets a browser log in at this member, once.
+type Link struct {
+	Fragment string // to be appended to the console's URL
+	User     string
+	Role     api.Role
+	Expires  time.Time
+	// Temporary says that the user could not be added for lack of quorum, and is a viewer for one session.
+	Temporary bool
+}
+
+// CreateLink returns a link for a user, or for the caller if name is empty. It adds a user who does not exist, and never changes one.
+func (m *Manager) CreateLink(ctx context.Context, by api.Giver, name, roleName string) (Link, error) {
+	s, err := m.Refresh()
+	if err != nil {
+		return Link{}, err
+	}
+	if s.Authority == nil {
+		return Link{}, errNoAuthority
+	}
+	own := userName(by.Name)
+	name = cmp.Or(name, own)
+	if err := checkName(name); err != nil {
+		return Link{}, err
+	}
+	// A browser could otherwise renew its own session forever.
+	if by.Role < api.Admin && (name != own || by.Via == api.ViaBrowser) {
+		return Link{}, api.Deny(by, api.Admin)
+	}
+	role, err := linkRole(by, s.users.named(name), name == own, roleName)
+	if err != nil {
+		return Link{}, err
+	}
+	t := &ticket{Member: s.Self.ID, User: name, Role: role, Nonce: newID()}
+	if t.UserID, err = m.ensureUser(ctx, s, by, name, role); err != nil {
+		return Link{}, err
+	}
+	link := Link{User: name, Role: m.State().roleOf(t), Expires: m.cfg.Clock().Add(linkTime), Temporary: t.UserID == ""}
+	t.End = link.Expires.Unix()
+	link.Fragment = linkFragment + t.sign(s.Authority.signingKey, kindLink)
+	m.cfg.Events.Action(by.Name, "", "", "%s created a console link for %s as %s.", by.Name, name, link.Role.Name())
+	return link, nil
+}
+
+// linkRole returns the role for a link, which exceeds neither its creator's nor its user's. u is nil for a new user.
+func linkRole(by api.Giver, u *User, own bool, asked string) (api.Role, error) {
+	switch {
+	case asked == "" && u != nil:
+		return min(by.Role, u.role()), nil
+	case asked == "" && own:
+		return by.Role, nil
+	case asked == "":
+		return api.Nobody, fail(connect.CodeInvalidArgument, "a new user needs a role: viewer, operator or admin")
+	}
+	role, err := parseRole(asked)
+	switch {
+	case err != nil:
+		return role, err
+	case role > by.Role:
+		return role, api.Deny(by, role)
+	case u != nil && role > u.role():
+		return role, fail(connect.CodeFailedPrecondition, "%s has the role %s. To change that: %s", u.Name, u.Role,
+			api.Command("invite", "user", u.Name, "--role", asked))
+	}
+	return role, nil
+}
+
+// ensureUser returns a user's ID, and adds the user if necessary. Without quorum it returns "" for one that does not exist.
+func (m *Manager) ensureUser(ctx context.Context, s *State, by api.Giver, name string, role api.Role) (id string, err error) {
+	switch u := s.users.named(name); {
+	case u != nil:
+		return u.ID, nil
+	case by.Via != api.ViaSocket && name == by.Name: // removed a moment ago, and must not add itself again
+		return "", errCredential
+	case !s.Quorum:
+		return "", nil
+	}
+	err = m.changeUsers(ctx, func(d *users) (err error) {
+		u := d.named(name)
+		if u == nil {
+			if u, err = d.add(name, role, by.Name, m.cfg.Clock()); err != nil {
+				return err
+			}
+		}
+		id = u.ID
+		return nil
+	})
+	return id, err
+}
+
+// LogIn exchanges a link's secret for a session's cookie. from is the caller's address.
+func (m *Manager) LogIn(secret, from string) (cookie string, c *Caller, err error) {
+	s, err := m.Refresh()
+	if err != nil {
+		return "", nil, err
+	}
+	now := m.cfg.Clock()
+	t := s.verify(secret, kindLink, now)
+	if t == nil || s.roleOf(t) == api.Nobody {
+		return "", nil, errLink
+	}
+	if t.Session == "" {
+		t.Session, t.SessionEnd = t.Nonce, now.Add(s.Session).Unix()
+	}
+	if err := m.ledger.admit(t, now); err != nil {
+		return "", nil, err
+	}
+	t.End = t.SessionEnd
+	if c, err = m.check(&Caller{session: t}); err != nil {
+		return "", nil, err
+	}
+	m.cfg.Events.Action(c.Name, "", "", "%s logged in to the console of %s as %s, from %s.", c.Name, s.Self.Name, c.Granted.Name(), from)
+	return t.sign(s.Authority.signingKey, kindSession), c, nil
+}
+
+// HandOff returns the fragment of a link that continues a browser's session at another member, or "" if there can be none. The link is
+// signed, so it needs no word between the members, and works after this one has failed.
+func (m *Manager) HandOff(c *Caller, to Member) string {
+	s := m.State()
+	if c == nil || c.session == nil || c.session.UserID == "" || s.Authority == nil {
+		return ""
+	}
+	t := *c.session
+	t.Member, t.Nonce = to.ID, newID()
+	t.SessionEnd += int64(to.clockAhead / time.Second)
+	t.End = min(m.cfg.Clock().Add(to.clockAhead+handOffTime).Unix(), t.SessionEnd)
+	return linkFragment + t.sign(s.Authority.signingKey, kindLink)
+}
+
+// TemporaryViewers returns the names of those who have a session at this member without being users.
+func (m *Manager) TemporaryViewers() []string { return m.ledger.temporary(m.cfg.Clock()) }
