@@ -24,6 +24,8 @@ const (
 	// watchTime is how long the operator keeps looking after the faults end, once a second: members that return report what
 	// went wrong while they were away.
 	watchTime = 30 * time.Second
+	// maxLooks is how often the operator reads a VM's revision for one order.
+	maxLooks = 3
 )
 
 var administrator = api.Giver{Name: "script", Role: api.Admin}
@@ -193,8 +195,21 @@ func (p *pool) do(r request) (*v1.DoResponse, error) {
 	if err != nil {
 		return nil, err
 	}
-	operators := at.daemon.Operators()
-	if r.vm != nil && r.Confirm != "" { // it also needs the revision that the operator has seen
+	began := p.Now()
+	answer, err := p.send(at.daemon.Operators(), r)
+	if answer.GetState() == v1.DoResponse_REFUSED && !p.observer.refusedSince(at.member.id, began) {
+		p.await(p.ctx, func() { p.refused(r, at.member, answer.Text) })
+	}
+	return answer, err
+}
+
+// send gives an order. One that is confirmed also needs the revision that the operator has seen. If another order of the same
+// instant has changed that, the operator looks again, as the refusal advises: a script has no revisions.
+func (p *pool) send(operators api.Member, r request) (*v1.DoResponse, error) {
+	if r.vm == nil || r.Confirm == "" {
+		return operators.Do(p.ctx, administrator, r.DoRequest)
+	}
+	for look := 1; ; look++ {
 		status, err := operators.Status(p.ctx)
 		if err != nil {
 			return nil, err
@@ -204,13 +219,11 @@ func (p *pool) do(r request) (*v1.DoResponse, error) {
 				r.Expect = v.Revision
 			}
 		}
+		answer, err := operators.Do(p.ctx, administrator, r.DoRequest)
+		if answer.GetCode() != "CHANGED" || look == maxLooks {
+			return answer, err
+		}
 	}
-	began := p.Now()
-	answer, err := operators.Do(p.ctx, administrator, r.DoRequest)
-	if answer.GetState() == v1.DoResponse_REFUSED && !p.observer.refusedSince(at.member.id, began) {
-		p.await(p.ctx, func() { p.refused(r, at.member, answer.Text) })
-	}
-	return answer, err
 }
 
 // refused notes that a daemon refused an order without asking its engine.
