@@ -86,6 +86,10 @@ func (m *machine) enter(ctx context.Context, i *member.Identity) error {
 
 // findXen fails with the reason if this machine cannot be a host.
 func findXen() error {
+	if member.WitnessOnly() {
+		return errors.New("this machine has the package holdfast-witness, so it can only be a witness. " +
+			"Join it with a token from \"holdfast invite witness\", or install the package holdfast to make it a host")
+	}
 	xen, err := hypercall.Open()
 	if err != nil {
 		return err

@@ -170,7 +170,7 @@ func replaceFile(path string, content []byte, mode fs.FileMode) error {
 	}
 	defer os.Remove(f.Name()) // it is gone if all went well
 	_, err = f.Write(content)
-	if err = errors.Join(err, f.Chmod(mode), f.Sync(), f.Close()); err != nil {
+	if err = errors.Join(err, inheritOwner(f), f.Chmod(mode), f.Sync(), f.Close()); err != nil {
 		return err
 	}
 	if err := os.Rename(f.Name(), path); err != nil {
