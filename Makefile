@@ -42,7 +42,9 @@ XEN        ?= 4.17
 # A simulated pool is small and makes much garbage: collecting it at every doubling takes a fifth of the time.
 export GOGC ?= 400
 NFPM        = github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0
-# The package that make package builds: its version, and the processors that it is for.
+# The packages that make package builds: their names, formats and version, and the processors that they are for.
+PACKAGES   ?= holdfast holdfast-witness
+FORMATS    ?= deb rpm
 VERSION    ?= $(shell git log -1 --format=0.1.0~git%cd.%h --date=format:%Y%m%d%H%M%S 2>/dev/null || echo 0.1.0)
 ARCH       ?= amd64
 STATICCHECK = honnef.co/go/tools/cmd/staticcheck@v0.8.2
@@ -69,13 +71,14 @@ build: ## build bin/holdfast, static and without cgo, and bin/host, the files th
 	@install -D -m 644 xen/package/holdfastd.service $(HOST)/usr/lib/systemd/system/holdfastd.service
 	@CGO_ENABLED=0 GOOS=linux GOARCH=amd64 $(GO) build -trimpath -buildvcs=false -ldflags='-s -w -buildid=' -o bin/holdfast-lab-init ./xen/lab/init
 
-package: ## build out/holdfast_VERSION_ARCH.deb for hosts and witnesses (ARCH=arm64: for a witness)
+package: ## build the packages holdfast and holdfast-witness in out, as .deb and .rpm (ARCH=arm64: for a witness on ARM)
 	@mkdir -p out bin/package
 	CGO_ENABLED=0 GOOS=linux GOARCH=$(ARCH) $(GO) build -trimpath -ldflags='-s -w -X holdfast/xen/version.number=$(VERSION)' -o bin/package/$(ARCH)/usr/sbin/ ./cmd/holdfastd
 	CGO_ENABLED=0 GOOS=linux GOARCH=$(ARCH) $(GO) build -trimpath -ldflags='-s -w -X holdfast/xen/version.number=$(VERSION)' -tags nolab -o bin/package/$(ARCH)/usr/bin/ ./cmd/holdfast
-	@$(GO) run -tags nolab ./cmd/holdfast completion bash > bin/package/$(ARCH)/completion
+	@rm -rf bin/package/$(ARCH)/man
+	@CGO_ENABLED=0 $(GO) run -trimpath -ldflags='-X holdfast/xen/version.number=$(VERSION)' -tags nolab,packaging ./cmd/holdfast package-files bin/package/$(ARCH)
 	@$(GO) run ./xen/package/copyright LICENSE bin/package/$(ARCH)/usr/sbin/holdfastd bin/package/$(ARCH)/usr/bin/holdfast > bin/package/$(ARCH)/copyright
-	@ROOT=bin/package/$(ARCH) ARCH=$(ARCH) VERSION=$(VERSION) $(GO) run $(NFPM) package --config xen/package/nfpm.yaml --packager deb --target out/holdfast_$(VERSION)_$(ARCH).deb
+	@NFPM='$(GO) run $(NFPM)' ROOT=bin/package/$(ARCH) ARCH=$(ARCH) VERSION=$(VERSION) sh xen/package/pack.sh '$(PACKAGES)' '$(FORMATS)'
 
 api: ## write the Go code of the operators' API anew from its schema in xen/api/holdfast/v1
 	$(GO) run ./xen/api/generate

@@ -118,6 +118,7 @@ To enable shell completion, see "holdfast completion --help".`,
 	root.AddGroup(&cobra.Group{ID: groupProof, Title: "Verification commands:"})
 	addGroup(root, groupProof, a.certifyCommand(), a.campaignCommand(), a.replayCommand(), a.reduceCommand(), a.checkCommand(), a.scenariosCommand(), a.reportCommand(), a.labCommand())
 	root.AddCommand(a.versionCommand())
+	addPackagingCommand(root)
 	a.complete(root)
 	return root
 }

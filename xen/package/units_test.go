@@ -37,3 +37,23 @@ func TestUnits(t *testing.T) {
 		require.Empty(t, string(said), unit)
 	}
 }
+
+// TestWitnessUnit has systemd check the witness's unit, and rate what it leaves exposed. A unit without restrictions gets 9.6 of 10.
+func TestWitnessUnit(t *testing.T) {
+	if _, err := exec.LookPath("systemd-analyze"); err != nil {
+		t.Skip("no systemd-analyze here")
+	}
+	text, err := os.ReadFile("witness/holdfastd.service")
+	require.NoError(t, err)
+	require.Contains(t, string(text), "\nUser=holdfast-witness\nGroup=holdfast-witness\n")
+	c := newComputer(t, true)
+	c.stub("usr/sbin/holdfastd", "")
+	unit := filepath.Join(c.root, "usr/lib/systemd/system/holdfastd.service")
+	require.NoError(t, os.MkdirAll(filepath.Dir(unit), 0o755))
+	require.NoError(t, os.WriteFile(unit, text, 0o644))
+	said, err := exec.Command("systemd-analyze", "--root="+c.root, "--recursive-errors=no", "--man=no", "verify", unit).CombinedOutput()
+	require.NoError(t, err, "%s", said)
+	require.Empty(t, string(said))
+	said, err = exec.Command("systemd-analyze", "security", "--offline=yes", "--threshold=20", unit).CombinedOutput()
+	require.NoError(t, err, "%s", said)
+}

@@ -1,0 +1,121 @@
+#!/bin/sh
+# What both packages do when they are installed, upgraded and removed, as .deb and as .rpm. "make package" writes one copy
+# of this file for each hook, with the two names below filled in.
+#
+# A first installation starts nothing, an upgrade restarts nothing, and no hook touches the disks of VMs.
+set -e
+package=@PACKAGE@
+hook=@HOOK@
+
+state=/var/lib/holdfast
+config=/etc/holdfast/holdfast.toml
+# The daemon's user on a witness. It is not in the operators' group, and no operator is in its group.
+witness=holdfast-witness
+
+has_systemd() { [ -d /run/systemd/system ]; }
+
+# A host's daemon needs root, so under the witness's package the host would stay out of its pool.
+refuse_host() {
+	if [ "$package" = holdfast-witness ] && grep -qs '"role": *"host"' "$state/identity.json"; then
+		echo "This machine is a host of a pool, and holdfast-witness cannot run one. Install the package holdfast." >&2
+		exit 1
+	fi
+}
+
+add_accounts() {
+	# Its members may give orders without being root.
+	getent group holdfast >/dev/null || groupadd --system holdfast
+	if [ "$package" = holdfast-witness ]; then
+		getent group "$witness" >/dev/null || groupadd --system "$witness"
+		getent passwd "$witness" >/dev/null ||
+			useradd --system --gid "$witness" --home-dir "$state" --no-create-home --shell /usr/sbin/nologin --comment "Holdfast witness" "$witness"
+	fi
+}
+
+# The folder itself comes last: its owner says that the work is done, also to systemd, which would otherwise include the disks.
+give_state_to() {
+	find "$state" -mindepth 1 -maxdepth 1 ! -name disks -exec chown -hR "$1:$1" {} +
+	chown "$1:$1" "$state"
+}
+
+# A machine that changes from one package to the other keeps its identity, under another owner.
+prepare_state() {
+	if [ "$package" = holdfast-witness ]; then
+		# It must exist before "holdfast join", which gives the key to the folder's owner.
+		install -d -m 700 "$state"
+		[ "$(stat -c %U "$state")" = "$witness" ] || give_state_to "$witness"
+	elif [ -d "$state" ] && [ "$(stat -c %U "$state")" = "$witness" ]; then
+		give_state_to root
+	fi
+}
+
+prepare_config() {
+	# The package does not own this file: holdfast init writes it.
+	[ -e "$config" ] || install -D -m 644 /usr/share/holdfast/holdfast.toml "$config"
+	if [ "$package" = holdfast-witness ]; then
+		chmod a+rX "${config%/*}" "$config"
+	fi
+}
+
+configure() {
+	add_accounts
+	prepare_config
+	prepare_state
+	if has_systemd; then
+		systemctl daemon-reload
+		if [ -e "$state/enabled" ]; then
+			systemctl enable --now --no-block holdfastd.service
+			rm "$state/enabled"
+		fi
+	fi
+}
+
+# dpkg keeps the postrm of a removed package. One that is older than holdfast-witness does not know that the state is still in use.
+warn_of_purge() {
+	if [ "$package" = holdfast-witness ] && old=$(dpkg-query --control-show holdfast postrm 2>/dev/null); then
+		case "$old" in
+		*holdfast-witness*) ;;
+		*) echo "WARNING: purging the removed package holdfast would delete this witness's key." \
+			"To prevent that, install holdfast in this version, and then holdfast-witness again." >&2 ;;
+		esac
+	fi
+}
+
+remove() {
+	# Says why not, and what to do, if the second copy of a VM would be lost.
+	/usr/bin/holdfast removable
+	if has_systemd; then
+		# The state of a member stays until a purge. Installed again, it is one as before.
+		if systemctl --quiet is-enabled holdfastd.service; then
+			# Not touch, which would follow a link that the witness's user has put there.
+			install -DT -m 600 /dev/null "$state/enabled"
+		fi
+		systemctl disable --now holdfastd.service
+		[ "$package" = holdfast-witness ] || systemctl stop holdfast-shutdown.service
+	fi
+}
+
+purge() {
+	# The other package has taken this one's place, and uses its files.
+	[ ! -e /usr/sbin/holdfastd ] || return 0
+	# All but the disks of VMs: a guest's newest data may be on them.
+	if [ -d "$state" ]; then
+		find "$state" -mindepth 1 -maxdepth 1 ! -name disks -exec rm -rf {} +
+		rmdir --ignore-fail-on-non-empty "$state/disks" "$state" 2>/dev/null || true
+	fi
+	rm -f "$config"
+	rmdir --ignore-fail-on-non-empty "${config%/*}" 2>/dev/null || true
+}
+
+reload() { ! has_systemd || systemctl daemon-reload; }
+
+# dpkg names the action. rpm passes the number of versions that will be installed afterwards, and has no purge. It also installs
+# the new package before it erases the old one, so only posttrans comes after the daemon of a replaced package has stopped.
+case "$hook $1" in
+"preinst install" | "pre "*) refuse_host ;;
+"postinst configure") configure; warn_of_purge ;;
+"posttrans "*) configure ;;
+"prerm remove" | "preun 0") remove ;;
+"postrm purge") purge; reload ;;
+"postrm "* | "postun "*) reload ;;
+esac
