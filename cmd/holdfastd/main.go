@@ -139,6 +139,7 @@ func (p places) work(ctx context.Context, c member.Config, log *slog.Logger) err
 		cfg.Poll = time.Duration(*poll) * time.Microsecond
 	}
 	cfg.State, cfg.Run, cfg.Log, cfg.Version = p.state, p.run, log, version.Number()
+	cfg.ConfigFile, cfg.InspectMachine = p.config, true
 	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
 		return err

@@ -24,6 +24,9 @@ var leastRole = map[string]Role{
 	downloadPath:            Admin,
 	uploadPath:              Admin,
 
+	rpc.DiagnosticsDoctorProcedure:  Viewer,
+	rpc.DiagnosticsSupportProcedure: Admin,
+
 	rpc.WatchPollProcedure:    Viewer,
 	rpc.WatchHistoryProcedure: Viewer,
 

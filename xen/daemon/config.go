@@ -29,6 +29,11 @@ type Config struct {
 	Journal journal.Storage
 	// Run is a folder in memory, for what only has to outlive the daemon; empty: there is none.
 	Run string
+	// ConfigFile is the machine's holdfast.toml, for support bundles; empty: there is none.
+	ConfigFile string
+	// InspectMachine lets doctor and support bundles look at the machine that runs the daemon: /sys, /proc and its logs. Without it,
+	// the member counts as simulated.
+	InspectMachine bool
 	// Boot tells one boot of the machine from another.
 	Boot string
 	// Pool is the pool's name.

@@ -18,6 +18,7 @@ func (o operators) Services() []api.Service { return o.parts.services() }
 func (p *parts) services() []api.Service {
 	return []api.Service{
 		p.remote.Service(),
+		api.NewService[holdfastv1connect.DiagnosticsHandler](holdfastv1connect.NewDiagnosticsHandler, p.diagnostics),
 		api.NewService[holdfastv1connect.WatchHandler](holdfastv1connect.NewWatchHandler, p.watch),
 	}
 }

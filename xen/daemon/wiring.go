@@ -48,6 +48,7 @@ type parts struct {
 	toolstack   toolstack.Toolstack
 	volumes     *volume.Store
 	shared      *shared.Host
+	budget      *budget.Budget
 	guests      *guest.Host
 	cluster     *cluster.Cluster
 	inventory   *inventory.Inventory
@@ -58,6 +59,7 @@ type parts struct {
 	drill       *drill.Runner
 	manager     *manage.Manager
 	remote      *remote.Server
+	diagnostics diagnostics
 	history     *history.Recorder
 	watch       *watch.Service
 
@@ -76,6 +78,7 @@ func (p *parts) open(ctx context.Context, cfg *Config) error {
 	}
 	p.openManagement(cfg)
 	p.openRemote(cfg)
+	p.openDiagnostics(cfg)
 	return nil
 }
 
@@ -125,15 +128,15 @@ func (p *parts) openGuests(cfg *Config) {
 	p.shared = shared.New(shared.Config{
 		Node: p.node, Events: p.events, Metrics: p.metrics, Hypervisor: cfg.Hypervisor, State: cfg.State, Boot: cfg.Boot,
 	})
-	memory := budget.New(cmp.Or(max(cfg.CheckpointMemory, 0), checkpoint.DefaultMemory()))
+	p.budget = budget.New(cmp.Or(max(cfg.CheckpointMemory, 0), checkpoint.DefaultMemory()))
 	if cfg.Hypervisor != nil {
-		p.metrics.WatchBudget(memory.Usage)
+		p.metrics.WatchBudget(p.budget.Usage)
 	}
 	bridges := bridgemap.New(p.node, p.toolstack)
 	p.guests = guest.NewHost(guest.Config{
 		Node: p.node, Events: p.events, Metrics: p.metrics, Breakpoints: &p.breakpoints, Links: &p.links,
 		Hypervisor: cfg.Hypervisor, Toolstack: bridges.Toolstack(), Network: bridges.Network(guestnet.Of(cfg.Hypervisor)), Volumes: p.volumes,
-		Shared: p.shared, Budget: memory, DirtyPoll: cfg.DirtyPoll, PacketMirroring: !cfg.Quiet, RecoveryTestTime: cfg.RecoveryTestTime,
+		Shared: p.shared, Budget: p.budget, DirtyPoll: cfg.DirtyPoll, PacketMirroring: !cfg.Quiet, RecoveryTestTime: cfg.RecoveryTestTime,
 		PeerGuestEnded: func(c *pool.Config) bool { return p.inventory.PeerGuestEnded(c) },
 		ShortOfMemory:  func() bool { return p.inventory.ShortOfMemory() },
 		Turn:           func(ctx context.Context, vm model.VMID) <-chan struct{} { return p.placement.Turn(ctx, vm) },

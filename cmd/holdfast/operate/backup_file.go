@@ -14,7 +14,7 @@ import (
 	"holdfast/xen/api"
 )
 
-// backupFile is the file that a backup is written to. It gets its name only when it is complete and durable. Until then it has none,
+// backupFile is the file that a backup or a support bundle is written to. It gets its name only when it is complete and durable. Until then it has none,
 // so that not even a killed command leaves anything behind; on a file system that cannot do that, such as NFS, it has a hidden one.
 type backupFile struct {
 	*os.File
@@ -26,6 +26,11 @@ type backupFile struct {
 }
 
 func createBackupFile(path string) (*backupFile, error) {
+	return createOutputFile(path, "a backup", isBackup)
+}
+
+// createOutputFile replaces only an empty file, or one of the same kind.
+func createOutputFile(path, kind string, isOfKind func(path string) bool) (*backupFile, error) {
 	switch info, err := os.Stat(path); {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
@@ -33,8 +38,8 @@ func createBackupFile(path string) (*backupFile, error) {
 	case isStream(info):
 		f, err := os.OpenFile(path, os.O_WRONLY, 0)
 		return &backupFile{File: f}, err
-	case !info.Mode().IsRegular() || info.Size() > 0 && !isBackup(path): // it might be a guest's disk
-		return nil, fmt.Errorf("%s exists and is not a backup, so it is not replaced", path)
+	case !info.Mode().IsRegular() || info.Size() > 0 && !isOfKind(path): // it might be a guest's disk
+		return nil, fmt.Errorf("%s exists and is not %s, so it is not replaced", path, kind)
 	default:
 		if path, err = filepath.EvalSymlinks(path); err != nil {
 			return nil, err

@@ -62,6 +62,7 @@ func Commands(t Terminal) []*cobra.Command {
 	all = append(all, backupCommand(t), restoreCommand(t))
 	all = append(all, configCommand(t), addressCommand(t))
 	all = append(all, upgradeCommand(t), drillCommand(t))
+	all = append(all, doctorCommand(t), supportCommand(t))
 	for _, simple := range simpleOrders {
 		all = append(all, simple.command(t))
 	}

@@ -339,7 +339,7 @@ func (m *Member) begin() (ready chan struct{}) {
 func (m *Member) config() daemon.Config {
 	peers := m.readConfigFile()
 	cfg := daemon.NewConfig(m.identity, m.addresses)
-	cfg.Peers, cfg.Remote = peers, m.Remote
+	cfg.Peers, cfg.Remote, cfg.ConfigFile = peers, m.Remote, m.configFile
 	cfg.Engine.Timing.SuspectAfter = 3 * time.Second // a busy machine must not take a slow member for a dead one
 	cfg.Engine.Mirror.Compare = 10 * time.Second     // a test does not take a week
 	if !m.ShortEpochs {

@@ -44,6 +44,17 @@ func (r *Reporter) Monitor() http.Handler {
 	return mux
 }
 
+// Metrics returns what /metrics shows. It may be called from any goroutine.
+func (r *Reporter) Metrics() ([]byte, error) {
+	s, err := r.snapshot()
+	if err != nil {
+		return nil, err
+	}
+	var text bytes.Buffer
+	r.writeMetrics(&text, s)
+	return text.Bytes(), nil
+}
+
 // snapshot is a status for which no other member was asked.
 type snapshot struct {
 	*v1.StatusResponse

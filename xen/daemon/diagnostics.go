@@ -1,0 +1,31 @@
+package daemon
+
+import (
+	"context"
+
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/doctor"
+	"holdfast/xen/internal/support"
+)
+
+// diagnostics is the API's service Diagnostics.
+type diagnostics struct {
+	*doctor.Checker
+	*support.Collector
+}
+
+func (p *parts) openDiagnostics(cfg *Config) {
+	var system doctor.System
+	if cfg.InspectMachine {
+		system = doctor.Linux()
+	}
+	p.diagnostics.Checker = doctor.New(doctor.Config{
+		Node: p.node, Cluster: p.cluster, Inventory: p.inventory, Placement: p.placement, Budget: p.budget, Status: p.status.Status,
+		Alerts: func(context.Context) *v1.AlertStatusResponse { return nil },
+		System: system, Clock: cfg.Clock, State: cfg.State, Copies: cfg.Disks.Folder,
+	})
+	p.diagnostics.Collector = support.New(support.Config{
+		Node: p.node, Events: p.events, Cluster: p.cluster, Toolstack: p.toolstack, Status: p.status.Status, Metrics: p.status.Metrics,
+		Version: cfg.Version, ConfigFile: cfg.ConfigFile, Commands: cfg.InspectMachine,
+	})
+}

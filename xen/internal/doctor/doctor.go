@@ -1,0 +1,119 @@
+// Package doctor checks whether the pool's hosts and networks are fit to survive a failure, and says how to fix what is not.
+//
+//	/sys, /proc, pings ─► facts (each member) ─┐
+//	status, placement, notifications ──────────┴─► survey ─► rules ─► findings
+//
+// The rules are pure functions of a survey. A check that lacks its facts reports that, and never passes.
+//
+// The package keeps nothing between runs, changes nothing, and does nothing until it is called. Its methods are not for the loop.
+// The wiring calls [New] before it starts the node.
+package doctor
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+	"golang.org/x/sync/singleflight"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"holdfast/engine/model"
+	"holdfast/xen/api"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/budget"
+	"holdfast/xen/internal/cluster"
+	"holdfast/xen/internal/inventory"
+	"holdfast/xen/internal/node"
+	"holdfast/xen/internal/placement"
+)
+
+const (
+	factsMethod = "doctor.facts"
+	// probeTimeout bounds each step by which a member gathers its facts. The steps run at the same time.
+	probeTimeout = 3 * time.Second
+	// surveyTimeout is how long a run waits for the members.
+	surveyTimeout = 5 * time.Second
+)
+
+// Config is what a Checker needs.
+type Config struct {
+	Node      *node.Node
+	Cluster   *cluster.Cluster
+	Inventory *inventory.Inventory
+	Placement *placement.Controller
+	Budget    *budget.Budget // the memory for checkpoints
+	Status    func(context.Context) (*v1.StatusResponse, error)
+	// Alerts returns the state of every member's notification channels.
+	Alerts func(context.Context) *v1.AlertStatusResponse
+	// System is this machine. It is nil for a simulated member, which the machine that runs it says nothing about.
+	System System
+	Clock  func() time.Time
+
+	State  string // the state directory
+	Copies string // the directory for copies of disks; empty: there is none
+}
+
+// Checker runs the checks. It is safe for concurrent use.
+type Checker struct {
+	cfg     Config
+	node    *node.Node
+	flights singleflight.Group
+}
+
+// New returns a Checker, and registers it with the cluster.
+func New(cfg Config) *Checker {
+	c := &Checker{cfg: cfg, node: cfg.Node}
+	cluster.Handle(cfg.Cluster, factsMethod, func(ctx context.Context, _ model.NodeID, _ *struct{}) (*facts, error) {
+		return share(ctx, &c.flights, "facts", c.gather)
+	})
+	return c
+}
+
+// Doctor implements that call of the service Diagnostics.
+func (c *Checker) Doctor(ctx context.Context, _ *connect.Request[v1.DoctorRequest]) (*connect.Response[v1.DoctorResponse], error) {
+	return api.Answer(c.Check(ctx))
+}
+
+// Check runs all checks. Concurrent calls share one run, so the result must not be changed.
+func (c *Checker) Check(ctx context.Context) (*v1.DoctorResponse, error) {
+	return share(ctx, &c.flights, "check", func() (*v1.DoctorResponse, error) {
+		s, err := c.survey()
+		if err != nil {
+			return nil, err
+		}
+		r := judge(s)
+		r.Pool, r.By, r.AsOf = s.status.Pool, s.status.By, timestamppb.New(s.now)
+		return r, nil
+	})
+}
+
+// Findings runs all checks, and returns a line for each finding that needs attention. It is for the daily report.
+func (c *Checker) Findings(ctx context.Context) (lines []string) {
+	r, err := c.Check(ctx)
+	if err != nil {
+		return []string{"The checks could not be run: " + err.Error()}
+	}
+	for _, f := range r.Findings {
+		if needsAttention(f) {
+			line := strings.TrimSpace(f.Text + " " + f.Remedy)
+			if f.Command != "" {
+				line += " Command: " + f.Command
+			}
+			lines = append(lines, line)
+		}
+	}
+	return lines
+}
+
+// share returns the result of work, or of the work with the same key that is already running. A caller that gives up leaves it
+// running, so a disk that hangs holds one goroutine, however often it is asked.
+func share[T any](ctx context.Context, flights *singleflight.Group, key string, work func() (T, error)) (T, error) {
+	select {
+	case r := <-flights.DoChan(key, func() (any, error) { return work() }):
+		return r.Val.(T), r.Err
+	case <-ctx.Done():
+		var none T
+		return none, context.Cause(ctx)
+	}
+}
