@@ -1,7 +1,6 @@
 package operate
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -68,50 +67,6 @@ For a VM, a group or a host:
 	}
 	o.flags(cmd)
 	return cmd
-}
-
-func settingsCommand(t Terminal) *cobra.Command {
-	o := ordering{asking: asking{Terminal: t}}
-	cmd := &cobra.Command{
-		Use: "settings [KEY=VALUE...]", Short: "Show or change the settings of the pool",
-		Long: `Shows the settings of the pool, or changes them on all members. No daemon has to be restarted.
-
-  failure-detection   How long a member may be silent before it counts as failed, from 200ms to 2000ms, or default,
-                      which is 2000ms. A shorter time makes failovers faster, but a host that only stalls for that long
-                      loses its VMs too. Each machine multiplies the time by patience in its holdfast.toml.`,
-		Example: "  holdfast settings\n  holdfast settings failure-detection=500ms",
-		Args:    cobra.ArbitraryArgs,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 0 {
-				return o.showSettings(cmd.Context())
-			}
-			s := &v1.PoolSettings{}
-			if err := assign(args, setting{"failure-detection", parseMilliseconds(&s.FailureDetectionMs, "default")}); err != nil {
-				return err
-			}
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Settings{Settings: s}}, nil)
-		},
-	}
-	o.flags(cmd)
-	return cmd
-}
-
-func (a *asking) showSettings(ctx context.Context) error {
-	s, err := a.status(ctx)
-	switch {
-	case err != nil:
-		return err
-	case s.Settings == nil:
-		return &Exit{exitUsage, "the daemon is older than this program and has no pool settings; upgrade it"}
-	case a.json:
-		err = a.printJSON(s.Settings)
-	default:
-		_, err = fmt.Fprintf(a.Out, "failure-detection=%dms\n", s.Settings.GetFailureDetectionMs())
-	}
-	if err == nil && !s.Majority {
-		return &Exit{exitNoAnswer, s.By + " has no quorum, so these settings may be outdated"}
-	}
-	return err
 }
 
 // setting is a key that a command takes, and what reads its value.

@@ -160,6 +160,12 @@ func (a *asking) print(s *v1.StatusResponse, whole bool) {
 		for _, todo := range s.ToDo {
 			fmt.Fprintf(a.Out, "  to do: %s\n", todo)
 		}
+		for _, advice := range s.Advice {
+			fmt.Fprintf(a.Out, "  advice: %s\n", advice)
+		}
+		for _, m := range s.Mutes {
+			fmt.Fprintf(a.Out, "  muted: %s\n", describeMute(m))
+		}
 		fmt.Fprintf(a.Out, "  seen by %s at %s\n", s.By, clock(s))
 		if ms := s.Settings.GetFailureDetectionMs(); ms != 0 {
 			fmt.Fprintf(a.Out, "  failure detection: %d ms\n", ms)

@@ -99,6 +99,8 @@ func (m *Manager) inspect(ctx context.Context, r request) (planner, error) {
 		return m.inspectRestartDaemon(ctx, r)
 	case *v1.DoRequest_Drill:
 		return m.inspectDrill(ctx, r)
+	case *v1.DoRequest_Mute:
+		return m.planMute, nil
 	case *v1.DoRequest_Clear:
 		return planClear, nil
 	}

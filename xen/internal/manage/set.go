@@ -40,8 +40,8 @@ func (m *Manager) planLatencyTarget(r request) (*plan, error) {
 	return p, m.overwrite(r, p, guest.LatencyTargetKey(c.VM), guest.LatencyTarget{Milliseconds: ms})
 }
 
-// planSettings plans to change a setting of the pool.
-func (m *Manager) planSettings(r request) (*plan, error) {
+// planFailureDetection plans to change the one setting of the pool that has a document of its own.
+func (m *Manager) planFailureDetection(r request) (*plan, error) {
 	if r.GetSettings() == nil || r.GetSettings().FailureDetectionMs == nil {
 		return nil, refuse(model.CodeInvalid, noSetting, "holdfast settings --help")
 	}

@@ -54,9 +54,10 @@ type Config struct {
 
 // Reporter builds the status. Its methods must be called in the loop, unless they say otherwise.
 type Reporter struct {
-	cfg    Config
-	node   *node.Node
-	alarms alarmSet // those that have been announced
+	cfg      Config
+	node     *node.Node
+	alarms   alarmSet // those that have been announced
+	advisers []func() []string
 }
 
 // New returns a Reporter, and registers it with the cluster.
@@ -91,14 +92,15 @@ type view struct {
 	reached model.NodeSet // those, and the members that they hear
 	quorum  bool
 
-	onlyCopy map[string]string // the host of each VM that has a single usable copy; describeVM fills it in
+	onlyCopy  map[string]string // the host of each VM that has a single usable copy; describeVM fills it in
+	resyncing map[string]bool   // those of them whose resync nothing is known to hinder
 }
 
 func (r *Reporter) view() *view {
 	n := r.node
 	w := &view{
 		Reporter: r, self: n.Self(), pool: n.Pool(), members: n.Pool().Members(), others: n.Others(), quorum: n.Decides(),
-		onlyCopy: map[string]string{},
+		onlyCopy: map[string]string{}, resyncing: map[string]bool{},
 	}
 	w.heard, w.reached = n.Reach()
 	return w
@@ -108,7 +110,6 @@ func (r *Reporter) view() *view {
 func (w *view) status() *v1.StatusResponse {
 	s := &v1.StatusResponse{
 		Pool: w.cfg.Pool, By: w.node.SelfName(), AsOf: timestamppb.New(time.Now()), Majority: w.quorum, Cursor: w.cfg.Events.Cursor(),
-		Settings: &v1.PoolSettings{FailureDetectionMs: new(uint32(w.node.FailureDetection().Milliseconds()))},
 	}
 	for _, c := range w.pool.VMs() {
 		s.Vms = append(s.Vms, w.describeVM(&c))
@@ -121,6 +122,7 @@ func (w *view) status() *v1.StatusResponse {
 	if w.cfg.LastDrill != nil {
 		s.LastDrill = w.cfg.LastDrill()
 	}
+	w.addSettings(s)
 	w.addPolicies(s)
 	w.addRecoveryCopies(s)
 	// Each of these overrides the notes of those before it, and puts its urgent items first in the to-do list.

@@ -114,6 +114,7 @@ func (w *view) describeOneCopy(v *v1.VM, c *pool.Config) {
 		v.Note = suspendNote
 	default:
 		v.Note = cmp.Or(memoryCopyNote(g), "resync to "+name+" in progress, no action needed")
+		w.resyncing[v.Name] = !g.Overflowed
 		w.addResyncProgress(v, c.VM)
 	}
 }

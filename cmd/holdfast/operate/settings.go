@@ -1,0 +1,198 @@
+package operate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	v1 "holdfast/xen/api/holdfast/v1"
+)
+
+const settingsHelp = `Shows the settings of the pool, or changes them on all members. No daemon has to be restarted. The keys of one
+command change together or not at all. The value default removes a key. Secrets are shown as (set); give them with
+--from-file, so that they stay out of the shell's history.
+
+  failure-detection   How long a member may be silent before it counts as failed, from 200ms to 2000ms, or default,
+                      which is 2000ms. A shorter time makes failovers faster, but a host that only stalls for that long
+                      loses its VMs too. Each machine multiplies the time by patience in its holdfast.toml.
+                      It needs a command of its own.
+
+  mail.server         HOST or HOST:PORT. The default port is 587.
+  mail.to             The recipients, with commas between them.
+  mail.from           The sender. The default is mail.user if that is an address, or else the first recipient.
+  mail.user           The user name, if the server needs a log-in.
+  mail.password       Its password. Secret.
+  mail.security       starttls, tls or none. The default, auto, is tls on port 465, and otherwise starttls.
+  mail.ca             The certificate, in PEM, of the authority that signed the server's, if the system lacks it.
+  webhook.url         An incoming webhook of Slack or Mattermost. Secret.
+  heartbeat.url       Is called every minute while the pool has quorum. Secret.
+  alert.after         How long a warning must last before it is sent. The default is 60s.
+  alert.repeat        The time between reminders, or off. The default is 24h.
+  alert.quiet         How long maintenance or a resync may last before it is reported. The default is 4h.
+  report.at           When the daily report is sent, or off. The default is 07:00.
+  time-zone           For report.at and the times in messages, such as Europe/Berlin. The default, local, is the sender's.
+
+  remote.enabled      on: members serve the console and the API to other machines. The default is off.
+  remote.port         Their port. The default is 9471.
+  remote.session      How long a log-in to the console lasts. The default is 12h.`
+
+func settingsCommand(t Terminal) *cobra.Command {
+	o := ordering{asking: asking{Terminal: t}}
+	var files []string
+	var all bool
+	cmd := &cobra.Command{
+		Use: "settings [KEY=VALUE...]", Short: "Show or change the settings of the pool", Long: settingsHelp,
+		Example: "  holdfast settings --all\n  holdfast settings failure-detection=500ms\n" +
+			"  holdfast settings mail.server=smtp.example.org mail.to=it@example.org mail.user=plant --from-file mail.password=-",
+		Args: cobra.ArbitraryArgs,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args)+len(files) == 0 {
+				return o.showSettings(cmd.Context(), all)
+			}
+			s, err := o.parseSettings(args, files)
+			if err != nil {
+				return err
+			}
+			if len(s.Values) > 0 {
+				if err := o.checkKeys(cmd.Context(), s.Values); err != nil {
+					return err
+				}
+			}
+			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Settings{Settings: s}}, nil)
+		},
+	}
+	o.flags(cmd)
+	cmd.Flags().StringArrayVar(&files, "from-file", nil, "read a value from a file, as `KEY=FILE`; the file - is standard input")
+	cmd.Flags().BoolVar(&all, "all", false, "also show the settings that have their default")
+	return cmd
+}
+
+// parseSettings reads KEY=VALUE and KEY=FILE. Its errors repeat no value, which might be a secret.
+func (a *asking) parseSettings(args, files []string) (*v1.PoolSettings, error) {
+	s := &v1.PoolSettings{Values: map[string]string{}}
+	inputTaken := false
+	for i, arg := range slices.Concat(args, files) {
+		key, value, found := strings.Cut(arg, "=")
+		_, given := s.Values[key]
+		switch fromFile := i >= len(args); {
+		case !found && fromFile:
+			return nil, errors.New("--from-file takes KEY=FILE")
+		case !found:
+			return nil, fmt.Errorf("argument %d needs a value: KEY=VALUE. Put quotes around a value with spaces", i+1)
+		case given:
+			return nil, fmt.Errorf("%s is given twice", key)
+		case fromFile && value == "-" && inputTaken && a.terminalInput() == nil:
+			return nil, errors.New("only one value can come from standard input")
+		case fromFile:
+			inputTaken = inputTaken || value == "-"
+			var err error
+			if value, err = a.readValue(key, value); err != nil {
+				return nil, fmt.Errorf("cannot read the value of %s: %w", key, err)
+			}
+		}
+		if !utf8.ValidString(key + value) {
+			return nil, fmt.Errorf("the value of %q is not text in UTF-8", key)
+		}
+		s.Values[key] = value
+	}
+	const detection = "failure-detection"
+	if value, given := s.Values[detection]; given {
+		delete(s.Values, detection)
+		return s, assign([]string{detection + "=" + value}, setting{detection, parseMilliseconds(&s.FailureDetectionMs, "default")})
+	}
+	return s, nil
+}
+
+// terminalInput returns standard input if that is a terminal, and otherwise nil.
+func (a *asking) terminalInput() *os.File {
+	if f, is := a.In.(*os.File); is && term.IsTerminal(int(f.Fd())) {
+		return f
+	}
+	return nil
+}
+
+// maxValue is more than the pool stores of all settings together.
+const maxValue = 32 << 10
+
+// readValue returns the content of a file without its last line break. On a terminal, it asks for a line and does not echo it.
+func (a *asking) readValue(key, file string) (string, error) {
+	in := a.In
+	if file != "-" {
+		f, err := os.Open(file)
+		if pathError, is := errors.AsType[*os.PathError](err); is {
+			return "", pathError.Err // the secret itself may have been given in place of its file
+		}
+		defer f.Close()
+		in = f
+	} else if f := a.terminalInput(); f != nil {
+		fmt.Fprintf(a.Err, "%s: ", key)
+		line, err := term.ReadPassword(int(f.Fd()))
+		if fmt.Fprintln(a.Err); err != nil {
+			return "", err
+		}
+		in = strings.NewReader(string(line))
+	}
+	data, err := io.ReadAll(io.LimitReader(in, maxValue+1))
+	value := strings.TrimRight(string(data), "\r\n")
+	switch {
+	case err != nil:
+		return "", err
+	case len(data) > maxValue:
+		return "", fmt.Errorf("it has more than %d bytes", maxValue)
+	case value == "":
+		return "", fmt.Errorf("it is empty. To remove the setting: holdfast settings %s=default", key)
+	}
+	return value, nil
+}
+
+// checkKeys refuses keys that the daemon does not have. An earlier release would ignore them.
+func (a *asking) checkKeys(ctx context.Context, values map[string]string) error {
+	s, err := a.status(ctx)
+	if err != nil {
+		return err
+	}
+	known := s.Settings.GetValues()
+	if len(known) == 0 {
+		return &Exit{exitUsage, "the daemon is older than this program and has no setting but failure-detection; upgrade it"}
+	}
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		if _, is := known[key]; !is {
+			return fmt.Errorf("there is no setting %q; use failure-detection, %s", key, strings.Join(slices.Sorted(maps.Keys(known)), ", "))
+		}
+	}
+	return nil
+}
+
+func (a *asking) showSettings(ctx context.Context, all bool) error {
+	s, err := a.status(ctx)
+	if err != nil {
+		return err
+	}
+	if s.Settings == nil {
+		return &Exit{exitUsage, "the daemon is older than this program and has no pool settings; upgrade it"}
+	}
+	values := s.Settings.Values
+	maps.DeleteFunc(values, func(key, _ string) bool { return !all && !slices.Contains(s.Settings.Customized, key) })
+	if a.json {
+		err = a.printJSON(s.Settings)
+	} else {
+		text := fmt.Sprintf("failure-detection=%dms\n", s.Settings.GetFailureDetectionMs())
+		for _, key := range slices.Sorted(maps.Keys(values)) {
+			text += key + "=" + values[key] + "\n"
+		}
+		_, err = io.WriteString(a.Out, text)
+	}
+	if err == nil && !s.Majority {
+		return &Exit{exitNoAnswer, s.By + " has no quorum, so these settings may be outdated"}
+	}
+	return err
+}
