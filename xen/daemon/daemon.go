@@ -41,6 +41,7 @@ func Run(ctx context.Context, cfg Config) error {
 	go d.status.Run()
 	go d.manager.ContinueRestores()
 	go d.rpo.Run()
+	d.notifier.Start()
 	d.remote.Start(d.node.Context())
 	go d.upgrade.Run()
 	go d.history.Run()

@@ -1,6 +1,7 @@
 package daemon
 
 import (
+	"context"
 	"net"
 
 	"holdfast/engine"
@@ -21,4 +22,6 @@ type Hooks struct {
 	Stream func(net.Conn) net.Conn
 	// Clock turns the time since the daemon started into what the engine's clock shows, which must never go back.
 	Clock func(uptime model.Time) model.Time
+	// DialOut opens the connections for notifications, in place of the system's network.
+	DialOut func(ctx context.Context, network, address string) (net.Conn, error)
 }

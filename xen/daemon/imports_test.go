@@ -24,6 +24,7 @@ var parts = map[string]string{
 	"placement":  "policyfile inventory cluster guest events node",
 	"policyfile": "",
 	"settings":   "node",
+	"notify":     "notify/channel notify/incident status settings cluster metrics events node",
 	"inventory":  "shared cluster guest volume toolstack events node",
 	"console":    "",
 	"remote":     "access events",
@@ -58,7 +59,7 @@ var restricted = map[string]struct{ to, because string }{
 	"holdfast/xen/plug":            {"", "guests' traffic is controlled through guestnet.Network"},
 	"holdfast/xen/xlcfg":           {"toolstack", "the others must work with any toolstack"},
 	"holdfast/xen/disk/nbd":        {"volume", "it alone serves disks"},
-	"holdfast/xen/api/holdfast/v1": {"doctor support remote watch history drill manage status events", "the API's schema must be free to change without touching replication"},
+	"holdfast/xen/api/holdfast/v1": {"notify doctor support remote watch history drill manage status events", "the API's schema must be free to change without touching replication"},
 	"holdfast/sim":                 {"", "what both runners share belongs in engine/runner"},
 }
 

@@ -4,6 +4,7 @@ import (
 	"holdfast/xen/api"
 	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
 	"holdfast/xen/internal/manage"
+	"holdfast/xen/internal/notify"
 )
 
 // operators is the daemon as its API sees it: the manager is the service Pool, and other parts have services of their own.
@@ -18,6 +19,7 @@ func (o operators) Services() []api.Service { return o.parts.services() }
 func (p *parts) services() []api.Service {
 	return []api.Service{
 		p.remote.Service(),
+		api.NewService[holdfastv1connect.AlertsHandler](holdfastv1connect.NewAlertsHandler, notify.Service{Notifier: p.notifier}),
 		api.NewService[holdfastv1connect.DiagnosticsHandler](holdfastv1connect.NewDiagnosticsHandler, p.diagnostics),
 		api.NewService[holdfastv1connect.WatchHandler](holdfastv1connect.NewWatchHandler, p.watch),
 	}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"path/filepath"
-	"time"
 
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
@@ -26,6 +25,7 @@ import (
 	"holdfast/xen/internal/manage"
 	"holdfast/xen/internal/metrics"
 	"holdfast/xen/internal/node"
+	"holdfast/xen/internal/notify"
 	"holdfast/xen/internal/placement"
 	"holdfast/xen/internal/remote"
 	"holdfast/xen/internal/rpo"
@@ -55,6 +55,7 @@ type parts struct {
 	placement   *placement.Controller
 	rpo         *rpo.Tracker
 	status      *status.Reporter
+	notifier    *notify.Notifier
 	upgrade     *upgrade.Coordinator
 	drill       *drill.Runner
 	manager     *manage.Manager
@@ -178,6 +179,9 @@ func (p *parts) openManagement(cfg *Config) {
 		Inventory: p.inventory, Placement: p.placement, RPO: p.rpo, Pool: cfg.Pool, Version: cfg.Version, Witness: cfg.Hypervisor == nil,
 		LastDrill: func() *v1.Drill { return p.drill.Last() },
 	})
+	p.notifier = notify.New(notify.Config{
+		Node: p.node, Events: p.events, Metrics: p.metrics, Cluster: p.cluster, Status: p.status, State: cfg.State, Dial: cfg.Hooks.DialOut,
+	})
 	p.openDisruptions(cfg)
 	p.manager = manage.New(manage.Config{
 		Upgrade: p.upgrade, Drill: p.drill,
@@ -199,7 +203,7 @@ func (p *parts) openDisruptions(cfg *Config) {
 	p.drill = drill.New(drill.Config{
 		Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Upgrade: p.upgrade, Inventory: p.inventory,
 		Hypervisor: cfg.Hypervisor, Boot: cfg.Boot, Reset: cfg.Reset,
-		Delivered: func(ctx context.Context, since time.Time) []string { return nil },
+		Delivered: p.notifier.DeliveredSince,
 	})
 }
 
@@ -210,6 +214,9 @@ func (p *parts) close(cfg *Config) {
 		p.node.Stop()
 		if p.remote != nil {
 			p.remote.Wait()
+		}
+		if p.notifier != nil {
+			p.notifier.Close()
 		}
 		if p.cluster != nil {
 			failures = append(failures, p.cluster.Close())

@@ -1,0 +1,125 @@
+package channel
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"strings"
+
+	"github.com/wneessen/go-mail"
+
+	"holdfast/xen/internal/notify/incident"
+	"holdfast/xen/internal/settings"
+)
+
+func sendMail(ctx context.Context, dial Dialer, s settings.Mail, m incident.Message) error {
+	err := submit(ctx, dial, s, s.To, m)
+	if failed, is := errors.AsType[*mail.SendError](err); !is || failed.Reason != mail.ErrSMTPRcptTo || len(s.To) == 1 {
+		return mailError(ctx, s, err)
+	}
+	// One mailbox that no longer exists must not keep the mail from the others.
+	accepted := false
+	for _, to := range s.To {
+		accepted = submit(ctx, dial, s, []string{to}, m) == nil || accepted
+	}
+	if accepted {
+		return fmt.Errorf("%w: %v", ErrPartial, mailError(ctx, s, err))
+	}
+	return mailError(ctx, s, err)
+}
+
+// submit sends a mail over a connection of its own.
+func submit(ctx context.Context, dial Dialer, s settings.Mail, to []string, m incident.Message) error {
+	msg, err := compose(s.From, to, m)
+	if err != nil {
+		return err
+	}
+	conn, err := dial(ctx, "tcp", s.Address())
+	if err != nil {
+		return err
+	}
+	// The library neither heeds ctx once it is connected, nor closes the connection after every error.
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	client, err := mail.NewClient(s.Host, clientOptions(s, conn)...)
+	if err != nil {
+		return err
+	}
+	if err := client.DialAndSendWithContext(ctx, msg); !msg.IsDelivered() { // an error after that, as of QUIT, does not matter
+		return err
+	}
+	return nil
+}
+
+func clientOptions(s settings.Mail, conn net.Conn) []mail.Option {
+	config := &tls.Config{ServerName: s.Host, MinVersion: tls.VersionTLS12}
+	if s.CA != "" {
+		config.RootCAs = x509.NewCertPool()
+		config.RootCAs.AppendCertsFromPEM([]byte(s.CA))
+	}
+	options := []mail.Option{mail.WithPort(s.Port), mail.WithTimeout(Timeout), mail.WithTLSConfig(config), mail.WithoutNoop()}
+	switch s.Security {
+	case settings.ImplicitTLS:
+		conn, options = tls.Client(conn, config), append(options, mail.WithSSL())
+	case settings.Unencrypted:
+		options = append(options, mail.WithTLSPolicy(mail.NoTLS))
+	default:
+		options = append(options, mail.WithTLSPolicy(mail.TLSMandatory))
+	}
+	if s.User != "" && s.Password != "" {
+		// Servers often offer challenge-response mechanisms that their password store cannot serve.
+		options = append(options, mail.WithUsername(s.User), mail.WithPassword(s.Password.Reveal()),
+			mail.WithOpportunisticSMTPAuth(mail.SMTPAuthPlain, mail.SMTPAuthLogin))
+	}
+	return append(options, mail.WithDialContextFunc(func(context.Context, string, string) (net.Conn, error) { return conn, nil }))
+}
+
+func compose(from string, to []string, m incident.Message) (*mail.Msg, error) {
+	msg := mail.NewMsg(mail.WithNoDefaultUserAgent())
+	if err := errors.Join(msg.From(from), msg.To(to...)); err != nil {
+		return nil, err
+	}
+	// The ID is the same whichever member delivers, so that mail programs can drop a duplicate.
+	messageID := func(id incident.ID) string { return id.String() + "@holdfast.invalid" }
+	msg.SetMessageIDWithValue(messageID(m.ID))
+	if m.Thread != (incident.ID{}) {
+		msg.SetGenHeader(mail.HeaderInReplyTo, "<"+messageID(m.Thread)+">")
+		msg.SetGenHeader(mail.HeaderReferences, "<"+messageID(m.Thread)+">")
+	}
+	msg.SetGenHeader("Auto-Submitted", "auto-generated") // RFC 3834: no out-of-office replies
+	msg.SetDateWithValue(m.Time)
+	msg.Subject(strings.ReplaceAll(m.Subject, "=?", "= ?")) // a reader would decode a name that looks like an encoded word of RFC 2047
+	msg.SetBodyString(mail.TypeTextPlain, m.Body)
+	return msg, nil
+}
+
+// mailError quotes the server's answer, which the operator needs, but not the password that a server might repeat in it.
+func mailError(ctx context.Context, s settings.Mail, err error) error {
+	if err == nil {
+		return nil
+	}
+	if ctx.Err() != nil || errors.As(err, new(*net.DNSError)) || errors.As(err, new(*os.SyscallError)) {
+		return fmt.Errorf("%s: %w", s.Address(), networkError(ctx, err))
+	}
+	text := strings.TrimPrefix(strings.TrimPrefix(err.Error(), "dial failed: "), "send failed: ")
+	if password := s.Password.Reveal(); password != "" {
+		encode := func(text string) string { return base64.StdEncoding.EncodeToString([]byte(text)) }
+		for _, secret := range []string{encode("\x00" + s.User + "\x00" + password), encode(password), password} {
+			text = strings.ReplaceAll(text, secret, "(password)")
+		}
+	}
+	text, _, _ = strings.Cut(text, ", affected message ID")
+	text = incident.OneLine(s.Address()+": "+text, 300)
+	if errors.As(err, new(x509.UnknownAuthorityError)) {
+		text += "; set its authority's certificate: holdfast settings --from-file mail.ca=FILE"
+	}
+	if failed, is := errors.AsType[*mail.SendError](err); is && failed.Reason == mail.ErrSMTPDataClose && failed.ErrorCode()/100 == 5 {
+		return fmt.Errorf("%w: %s", ErrRejected, text)
+	}
+	return errors.New(text)
+}

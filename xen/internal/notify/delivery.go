@@ -1,0 +1,164 @@
+package notify
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"holdfast/xen/internal/events"
+	"holdfast/xen/internal/notify/channel"
+	"holdfast/xen/internal/notify/incident"
+)
+
+const heartbeatInterval = time.Minute
+
+// health is how a channel has worked for this member.
+type health struct {
+	LastSuccess  time.Time `json:"lastSuccess,omitzero"`
+	LastAlert    time.Time `json:"lastAlert,omitzero"` // the last delivery of a message about an incident
+	FailingSince time.Time `json:"failingSince,omitzero"`
+	Error        string    `json:"error,omitempty"`
+}
+
+// courier delivers over one channel, one message at a time.
+type courier struct {
+	health
+	busy bool
+
+	// The oldest message in the queue has had this number of failures since that time. For the heartbeat, since is its last call.
+	head     incident.ID
+	failures int
+	since    time.Time
+}
+
+func (n *Notifier) courier(name string) *courier {
+	if n.couriers[name] == nil {
+		n.couriers[name] = &courier{health: health{LastSuccess: n.state.LastSuccess[name]}}
+	}
+	return n.couriers[name]
+}
+
+// resetCouriers has the channels tried at once, because new settings may have fixed them.
+func (n *Notifier) resetCouriers() {
+	for _, c := range n.couriers {
+		if c.FailingSince, c.Error = (time.Time{}), ""; !c.since.IsZero() {
+			c.since = time.Now().Add(-maxBackoff)
+		}
+	}
+}
+
+// deliver begins the deliveries that are this member's turn.
+func (n *Notifier) deliver(now time.Time) {
+	if !n.informed() {
+		return
+	}
+	candidates := n.candidates()
+	for _, name := range n.view.channels {
+		c, waiting := n.courier(name), n.state.Ledger.Queues[name].Waiting
+		if len(waiting) == 0 || c.busy {
+			continue
+		}
+		m := waiting[0]
+		if m.ID != c.head || m.Failures != c.failures {
+			c.head, c.failures, c.since = m.ID, m.Failures, now
+		}
+		if myTurn(n.node.Self(), candidates, m.Failures, now.Sub(c.since)) {
+			n.send(name, m.Message, func(err error) { n.finish(name, m, err) })
+		}
+	}
+	if c := n.courier(channel.Heartbeat); n.callsHeartbeat() && !c.busy && now.Sub(c.since) >= heartbeatInterval {
+		c.since = now
+		n.send(channel.Heartbeat, incident.Message{}, func(error) {})
+	}
+}
+
+// callsHeartbeat reports whether this is the first member for which the heartbeat works. A pool without quorum falls silent.
+func (n *Notifier) callsHeartbeat() bool {
+	for _, c := range n.reached() {
+		if c.ID == n.node.Self() {
+			return n.view.quorum && n.view.settings.HeartbeatURL != ""
+		}
+		if !n.peers[c.ID].HeartbeatFails {
+			break
+		}
+	}
+	return false
+}
+
+func (n *Notifier) send(name string, m incident.Message, then func(error)) {
+	c, values := n.courier(name), n.view.settings
+	c.busy = true
+	n.background(func(ctx context.Context) func() {
+		err := channel.Send(ctx, n.cfg.Dial, values, name, m)
+		return func() {
+			if c.busy = false; ctx.Err() == nil || err == nil {
+				n.count(name, err)
+				then(err)
+			}
+		}
+	})
+}
+
+func accepted(err error) bool { return err == nil || errors.Is(err, channel.ErrPartial) }
+
+// finish records the outcome of an attempt in the ledger.
+func (n *Notifier) finish(name string, m incident.Queued, err error) {
+	self := n.view.names[n.node.Self()]
+	switch {
+	case accepted(err):
+		n.state.Ledger.Finish(name, m.ID)
+		weight := events.Detail
+		if !m.Routine {
+			weight, n.courier(name).LastAlert = events.Normal, time.Now()
+		}
+		n.cfg.Events.Say(weight, "notified", "", self, "Sent by %s: %s", name, m.Subject)
+	case errors.Is(err, channel.ErrRejected) && m.Failures+1 >= maxCouriers: // it would block the messages behind it
+		n.state.Ledger.Finish(name, m.ID)
+		n.cfg.Events.Say(events.Warning, "notification-dropped", "", self, "A message cannot be sent by %s, and was dropped: %s", name, m.Subject)
+	default:
+		n.state.Ledger.Fail(name, m.ID)
+	}
+}
+
+// count records the outcome of an attempt in the channel's health, the metrics and the events.
+func (n *Notifier) count(name string, err error) {
+	c, now, self := n.courier(name), time.Now(), n.view.names[n.node.Self()]
+	n.cfg.Metrics.Notification(name, accepted(err))
+	if accepted(err) {
+		c.LastSuccess = now
+		if name != channel.Heartbeat { // which would have the file written every minute
+			n.state.LastSuccess[name] = now
+		}
+	}
+	if err == nil {
+		c.FailingSince, c.Error = time.Time{}, ""
+		return
+	}
+	if c.Error = err.Error(); c.FailingSince.IsZero() {
+		c.FailingSince = now
+		n.node.Log().Warn("cannot send a notification", "channel", name, "error", err)
+		n.cfg.Events.Say(events.Warning, "notification-failed", "", self, "The %s from %s fails: %v. Check with: holdfast alert test", name, self, err)
+	}
+}
+
+// publish updates the metrics, and the advice in the status.
+func (n *Notifier) publish() {
+	var advice []string
+	configured := channel.Configured(n.view.settings)
+	for name := range n.couriers {
+		if !slices.Contains(configured, name) {
+			n.cfg.Metrics.ForgetChannel(name)
+		}
+	}
+	for _, name := range configured {
+		c, queued := n.courier(name), len(n.state.Ledger.Queues[name].Waiting)
+		n.cfg.Metrics.Channel(name, queued, !c.FailingSince.IsZero(), c.LastSuccess)
+		if !c.FailingSince.IsZero() {
+			advice = append(advice, fmt.Sprintf("the last %s from %s failed: %s. Check with: holdfast alert test",
+				name, n.view.names[n.node.Self()], c.Error))
+		}
+	}
+	n.advice.Store(&advice)
+}

@@ -1,0 +1,18 @@
+// Package incident decides what people are told, and words it. It has no goroutine, clock, file or socket, and does not know which
+// member sends.
+//
+//	status ──Assess──► problems ─┐
+//	events, failovers ──► notes ─┼─► Machine.Step ──► messages in the Ledger's outbox
+//	time, settings, mutes ───────┘
+//
+// A [Problem] is a state that lasts, such as a host that is unreachable. A [Note] is something that has happened, such as a failover.
+// All problems that overlap in time are one incident, with one thread of messages:
+//
+//	        a problem or note is due               no problem is left
+//	quiet ───────── alert ─────────► open ───────────── all-clear ─────────► quiet
+//	                                 │  ▲
+//	                                 └──┘ an update if something new is due; a reminder after alert.repeat
+//
+// The [Ledger] records what was said and what was delivered. Members merge their ledgers, so any of them can continue. The caller
+// owns all state.
+package incident
