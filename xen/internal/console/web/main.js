@@ -6,7 +6,7 @@ import { isStale, isTrusted, live } from "./core/live.js";
 import { onRedraw, redraw } from "./core/redraw.js";
 import { dropUnusedResources } from "./core/resource.js";
 import { route } from "./core/router.js";
-import { access, linkSecret, startSession } from "./core/session.js";
+import { access, linkSecret, refreshSessionIfDue, startSession } from "./core/session.js";
 import { verdict } from "./model/states.js";
 import { accessPage } from "./pages/access.js";
 import { doctorPage } from "./pages/doctor.js";
@@ -90,5 +90,6 @@ addEventListener("resize", redraw);
 addEventListener("pageshow", redraw);
 document.addEventListener("visibilitychange", redraw);
 setInterval(redraw, 1000); // notices that the computer has slept, and keeps durations and periodic resources current
+setInterval(refreshSessionIfDue, 1000);
 onRedraw(draw);
 startSession();

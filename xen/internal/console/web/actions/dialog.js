@@ -12,7 +12,7 @@ import { denial } from "../core/session.js";
 import { vmState } from "../model/states.js";
 import { otherConsoles } from "../ui/consoles.js";
 import { icon } from "../ui/icons.js";
-import { badge, copyable, notice, progress, prose } from "../ui/parts.js";
+import { badge, copyable, notice, progress, withCommand } from "../ui/parts.js";
 import { formFields } from "./fields.js";
 
 /** @typedef {import("../core/dom.js").Child} Child */
@@ -160,7 +160,7 @@ export function dialog() {
 
 /** @param {Outcome} outcome */
 function result({ phase, text = "", impact, warning, changes = [], command, elsewhere }) {
-  const explanation = text && h("p", null, prose(warning && text.endsWith(warning) ? text.slice(0, -warning.length) : text));
+  const explanation = text && h("p", null, withCommand(warning && text.endsWith(warning) ? text.slice(0, -warning.length) : text));
   const title = (/** @type {string} */ words) => h("p.strong", null, words);
   const waiting = (/** @type {Child} */ words) => h("div.waiting", null, h("span.spinner"), h("div", null, words));
   /** @type {Record<Phase, Child>} */
@@ -177,7 +177,7 @@ function result({ phase, text = "", impact, warning, changes = [], command, else
   return [
     main[phase],
     changes.length > 0 && h("ul.changes", null, changes.map((change) => h("li", null, change))),
-    warning && notice("warn", prose(warning)),
+    warning && notice("warn", withCommand(warning)),
     command && copyable(command),
     elsewhere && otherConsoles(),
   ];

@@ -1,6 +1,6 @@
 // The actions on a host or the witness.
 
-import { dryRun } from "./operation.js";
+import { dryRun, dryRunTwice } from "./operation.js";
 
 /** @typedef {(member: string) => import("./dialog.js").Action} MemberAction */
 
@@ -11,7 +11,7 @@ export const maintain = (member) => ({
   intro: "Its VMs move to their other hosts. When they have, the machine may be switched off.",
   verb: "Start maintenance",
   disruptive: true,
-  check: () => dryRun({ maintain: { member } }),
+  check: () => dryRunTwice({ maintain: { member } }),
 });
 
 /** @type {MemberAction} */
@@ -29,7 +29,7 @@ export const leave = (member) => ({
   intro: "Any copies on it move to other hosts first. To return, it needs a new invitation.",
   verb: "Leave the pool",
   disruptive: true,
-  check: () => dryRun({ leave: { member } }),
+  check: () => dryRunTwice({ leave: { member } }),
 });
 
 /** @type {MemberAction} */

@@ -22,6 +22,25 @@ export async function dryRun(request, vm) {
 }
 
 /**
+ * Is like dryRun, for an operation that affects many VMs. No revision guards it, so it is checked again on confirmation, and the
+ * user is asked once more if its impact has changed while the dialog was open.
+ * @param {Request} request
+ * @returns {Promise<Outcome>}
+ */
+export async function dryRunTwice(request) {
+  const first = await dryRun(request);
+  return {
+    ...first,
+    async run(report) {
+      const second = await dryRun(request);
+      if (second.phase !== "ready") return second;
+      if (second.impact === first.impact) return run(request, report);
+      return { ...second, warning: "The pool has changed since the check, so nothing was done yet. This is the impact now." };
+    },
+  };
+}
+
+/**
  * @param {Request} request
  * @param {(text: string) => void} report
  * @returns {Promise<Outcome>}

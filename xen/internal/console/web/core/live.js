@@ -8,13 +8,11 @@ import { redraw } from "./redraw.js";
 /** A member answers a poll within 2 seconds. */
 const staleAfterMs = 5000;
 const retryMs = 500;
-const keptEvents = 200;
 
 export const live = {
   /** @type {Pool | undefined} */
   pool: undefined,
-  /** @type {API.Event[]} the newest ones, oldest first */
-  events: [],
+  /** Changes with each event. Pages then load their events again, because a later one may hide earlier ones as its symptoms. */
   cursor: "",
   /** The member's time at its last answer. */
   asOf: "",
@@ -71,13 +69,12 @@ export async function startPolling() {
 /** Ends polling, and forgets all data. */
 export function stopPolling() {
   run++;
-  Object.assign(live, { pool: undefined, events: [], cursor: "", asOf: "", problem: "" });
+  Object.assign(live, { pool: undefined, cursor: "", asOf: "", problem: "" });
 }
 
 /** @param {API.PollResponse} answer */
-function accept({ snapshot, events, anew, cursor, asOf = "" }) {
+function accept({ snapshot, cursor, asOf = "" }) {
   if (snapshot?.status) live.pool = { ...snapshot, status: snapshot.status };
-  live.events = (anew ? events : [...live.events, ...events]).slice(-keptEvents);
   // A member whose daemon hangs may still answer, with the same time again and again.
   if (asOf !== live.asOf) {
     answered = now();

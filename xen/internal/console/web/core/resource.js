@@ -11,6 +11,7 @@ import { redraw } from "./redraw.js";
 
 /** The least time between two loads of one resource, however often its version changes. */
 const pauseMs = 500;
+const retryMs = 3000;
 
 /** @type {Map<string, Entry>} */
 const entries = new Map();
@@ -60,6 +61,7 @@ async function fill(entry, load) {
     entry.busy = false;
     redraw();
   }, pauseMs);
+  if (entry.error) setTimeout(() => entry.error && entry.reload(), retryMs);
 }
 
 /** Is called after each drawing. */

@@ -71,11 +71,12 @@ async function refresh() {
   redraw();
 }
 
-setInterval(() => {
+/** Is called once a second. It also retries a start that got no answer. */
+export function refreshSessionIfDue() {
   const { session } = access;
   const outdated = !session || session.role !== session.grantedRole || context() !== refreshed.context;
   if (!busy && !access.loggedOut && (outdated || Date.now() - refreshed.at > refreshMs)) refresh();
-}, 1000);
+}
 
 onUnauthenticated((route) => {
   if (access.session && route !== "Access/LogIn") end("Your session has expired, or was revoked.");

@@ -7,7 +7,7 @@ import { count, duration, list } from "./format.js";
  * @typedef {object} Incident
  * @property {API.Event[]} events oldest first
  * @property {number} start
- * @property {number} end Infinity while it lasts
+ * @property {number} [end] Infinity while it lasts; absent if it has none, or that is not known
  * @property {Set<string>} names of the VMs and members that it is about
  */
 
@@ -60,21 +60,22 @@ const isWarning = (event) => event.weight === "WARNING" || event.weight === "CRI
 const subjectOf = (event) => event.vm || event.member;
 
 /**
- * Returns, for each warning, when its condition ended.
+ * Returns when the condition of each warning ended: Infinity if it still holds. A warning has no entry if it describes no condition,
+ * or if the end is missing.
  * @param {API.Event[]} events
  * @param {API.StatusResponse} status
  */
 function ends(events, status) {
   /** @type {Map<API.Event, number>} */
   const found = new Map();
-  /** @type {Map<string, number>} the time of the next event, by kind and by kind and subject */
+  /** @type {Map<string, number>} the time of the next event, by kind, and by kind and subject */
   const next = new Map();
   for (const event of events.toReversed()) {
     const condition = conditions[event.kind];
-    if (isWarning(event)) {
-      const suffix = condition?.anySubject ? "" : ` ${subjectOf(event)}`;
-      const end = Math.min(...(condition?.endedBy ?? []).map((kind) => next.get(kind + suffix) ?? Infinity));
-      found.set(event, end < Infinity || condition?.holds(event, status) ? end : timeOf(event));
+    if (condition && isWarning(event)) {
+      const suffix = condition.anySubject ? "" : ` ${subjectOf(event)}`;
+      const end = Math.min(...condition.endedBy.map((kind) => next.get(kind + suffix) ?? Infinity));
+      if (end < Infinity || condition.holds(event, status)) found.set(event, end);
     }
     next.set(event.kind, timeOf(event)).set(`${event.kind} ${subjectOf(event)}`, timeOf(event));
   }
@@ -95,10 +96,11 @@ export function timeline(events, status) {
   let open = [];
   for (const event of events) {
     const time = timeOf(event);
-    open = open.filter(({ start, end }) => time <= Math.max(end, start + consequenceMs));
-    let incident = open.findLast((candidate) => belongs(event, candidate));
+    const isConsequence = (/** @type {Incident} */ { start }) => time <= start + consequenceMs && !event.author;
+    open = open.filter(({ start, end }) => time <= (end ?? start + consequenceMs));
+    let incident = open.findLast((candidate) => isConsequence(candidate) || candidate.names.has(subjectOf(event)));
     if (!incident && isWarning(event)) {
-      incident = { events: [], start: time, end: time, names: new Set() };
+      incident = { events: [], start: time, names: new Set() };
       open.push(incident);
       entries.push(incident);
     }
@@ -107,21 +109,11 @@ export function timeline(events, status) {
       continue;
     }
     incident.events.push(event);
-    incident.end = Math.max(incident.end, endOf.get(event) ?? time);
-    if (isWarning(event) || time <= incident.start + consequenceMs) incident.names.add(subjectOf(event));
+    if (subjectOf(event)) incident.names.add(subjectOf(event));
+    const end = endOf.get(event);
+    if (end !== undefined) incident.end = Math.max(incident.end ?? end, end);
   }
   return entries;
-}
-
-/**
- * @param {API.Event} event
- * @param {Incident} incident
- */
-function belongs(event, { start, end, names, events }) {
-  const time = timeOf(event);
-  if (time > end && events.some((earlier) => conditions[earlier.kind]) && end > start) return false; // it is over
-  const isConsequence = time <= start + consequenceMs && !event.author;
-  return isConsequence || names.has(subjectOf(event));
 }
 
 /**
@@ -132,26 +124,27 @@ function belongs(event, { start, end, names, events }) {
 export function summarize({ events, start, end }, now) {
   /** @type {(...kinds: string[]) => string[]} */
   const subjects = (...kinds) => [...new Set(events.filter((event) => kinds.includes(event.kind)).map(subjectOf))];
-  /** @type {(names: string[], one: string, many: string) => string} */
-  const say = (names, one, many) =>
-    names.length === 0 ? "" : `${names.length > 4 ? count(names.length, "VM") : list(names)} ${names.length === 1 ? one : many}`;
+  /** @type {(vms: string[], one: string, many?: string) => string} */
+  const say = (vms, one, many = one) =>
+    vms.length === 0 ? "" : `${vms.length > 4 ? count(vms.length, "VM") : list(vms)} ${vms.length === 1 ? one : many}`;
   const ongoing = end === Infinity;
-  const silent = subjects("suspected");
-  const oneCopy = say(subjects("exposed", "degraded"), "lost its second copy.", "lost their second copies.");
-  const firstSentence = events[0].text.replace(/\. .*/s, ".");
-  const title = silent.length > 0 ? `${list(silent)} became unreachable.` : events[0].kind === "exposed" ? oneCopy : firstSentence;
+  const [silent, exposed, repaired] = [subjects("suspected"), subjects("exposed", "degraded"), subjects("protected")];
+  const lostCopies = say(exposed, "was left with one copy", "were left with one copy");
+  const allRepaired = !ongoing && exposed.every((vm) => repaired.includes(vm));
+  const [first] = events;
+  let title = first.kind === "exposed" ? lostCopies : first.text.replace(/\.( .*)?$/s, "");
+  if (silent.length > 0) title = `${list(silent)} became unreachable`;
   const effects = [
-    subjects("no-quorum").length > 0 && events[0].kind !== "no-quorum" && "This member lost quorum.",
-    say(subjects("promoted"), "resumed from memory.", "resumed from memory."),
-    say(subjects("started"), "was booted.", "were booted."),
-    title !== oneCopy && oneCopy,
-    !ongoing && say(subjects("protected"), "became redundant again.", "became redundant again."),
+    first.kind !== "no-quorum" && subjects("no-quorum").length > 0 && "This member lost quorum",
+    say(subjects("promoted"), "resumed from memory"),
+    say(subjects("started"), "was booted", "were booted"),
+    lostCopies && title !== lostCopies && lostCopies + (allRepaired ? `, and ${exposed.length > 1 ? "are" : "is"} redundant again` : ""),
   ];
   return {
-    title: title.replace(/\.$/, ""),
-    effects: effects.filter(Boolean).join(" "),
+    title,
+    effects: effects.flatMap((effect) => (effect ? [`${effect}.`] : [])).join(" "),
     ongoing,
     critical: events.some((event) => event.weight === "CRITICAL"),
-    duration: end > start ? duration(Math.max(0, (ongoing ? now : end) - start)) : "",
+    duration: end === undefined ? "" : duration(Math.max(0, (ongoing ? now : end) - start)),
   };
 }

@@ -24,7 +24,7 @@ export function guestsPage(pool) {
     title: "Guests",
     section: "guests",
     content: [
-      heading("Guests", `${count(all.length, "guest")}. The level says what happens to one when its host fails.`),
+      heading("Guests", `${count(all.length, "guest")}. The level says how each survives a host failure.`),
       pool.guests.map(({ host, problem }) => problem && notice("unknown", `Unprotected guests on ${host} may be missing here. ${problem}`)),
       h(
         "div.toolbar",

@@ -103,7 +103,7 @@ function links({ name, addresses }, pool) {
       .map((link) => h("p.peer", null, h("span", null, "to ", hostLink(link.from === name ? link.to : link.from)), badge(linkState(link), true)));
     return [network, [h("span.muted", null, addresses[network]), h("div", null, peers)]];
   });
-  return card("Links", null, rows.length > 0 ? facts(...rows) : empty("No links"));
+  return card("Links", null, rows.length > 0 ? h("div.links", null, facts(...rows)) : empty("No links"));
 }
 
 /**
@@ -115,7 +115,7 @@ function guests(pool, name) {
   const running = here.filter(({ host }) => host === name).length;
   return card(
     "Guests",
-    here.length > 0 && h("span.muted", null, `${running} here, ${here.length - running} with a copy here`),
+    here.length > 0 && h("span.muted", null, `Primary of ${running}, copy of ${here.length - running}`),
     here.length > 0 ? guestTable(here) : empty("No guests or copies"),
   );
 }

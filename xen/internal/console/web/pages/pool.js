@@ -2,16 +2,18 @@
 
 import { actionButton } from "../actions/dialog.js";
 import { mute } from "../actions/settings.js";
+import { call } from "../core/api.js";
 import { h } from "../core/dom.js";
-import { isTrusted, live } from "../core/live.js";
+import { isTrusted, live, poolTime } from "../core/live.js";
+import { resource } from "../core/resource.js";
 import { href } from "../core/router.js";
-import { byName, count, date, moment } from "../model/format.js";
+import { byName, count, moment } from "../model/format.js";
 import { allGuests } from "../model/guests.js";
 import { memberState, urgency } from "../model/states.js";
 import { eventList } from "../ui/event_list.js";
 import { sign } from "../ui/icons.js";
 import { memoryBar } from "../ui/memory.js";
-import { badge, card, empty, hostLink, none, prose, shown, table } from "../ui/parts.js";
+import { badge, card, empty, hostLink, loaded, none, prose, shown, table } from "../ui/parts.js";
 import { fitsPicture, picture } from "../ui/picture.js";
 import { simulatorCard } from "../ui/simulator.js";
 import { sized } from "../ui/sized.js";
@@ -30,12 +32,14 @@ export function poolPage(pool) {
     pool.status.vms.length === 0 &&
       empty("No VM is protected yet", "Choose a level for a guest on the page ", h("a", { href: href("guests") }, "Guests"), "."),
   );
+  const simulator = simulatorCard();
+  const [wide, narrow] = simulator ? [[overview, today()], [simulator, toDo(pool.status)]] : [[overview], [toDo(pool.status), today()]];
   return {
     title: "",
     section: "pool",
     content: [
       h("h1.hidden", null, `Pool ${pool.status.pool}`),
-      h("div.columns.aside-first", null, h("div", null, overview, today()), h("div", null, simulatorCard(), toDo(pool.status))),
+      h("div.columns", null, h("div", null, wide), h("div", null, narrow)),
     ],
   };
 }
@@ -50,7 +54,7 @@ function tally(pool) {
   return distinct
     .sort((a, b) => urgency.indexOf(a.tone) - urgency.indexOf(b.tone) || byName(a.word, b.word))
     .map(({ word, tone }) =>
-      h("span.tally", { key: word }, sign(tone), h("strong", null, states.filter((state) => state.word === word).length), ` ${word.toLowerCase()}`),
+      h("span.tally", { key: word }, sign(tone), `${word} `, h("strong", null, states.filter((state) => state.word === word).length)),
     );
 }
 
@@ -102,10 +106,11 @@ function toDo(status) {
 }
 
 function today() {
-  const events = live.events.filter((event) => date(event.time) === date(live.asOf));
+  const since = new Date(new Date(poolTime()).setHours(0, 0, 0, 0)).toISOString();
+  const history = resource(`events since ${since}`, live.cursor, () => call("Pool/Events", { since }));
   return card(
     "Today",
     h("a", { href: href("events") }, "All events"),
-    events.length > 0 ? eventList(events.slice(-shownEvents)) : empty("No events today"),
+    loaded(history, ({ events }) => (events.length > 0 ? eventList(events.slice(-shownEvents)) : empty("No events today"))),
   );
 }

@@ -40,7 +40,6 @@ export function chart(data) {
       null,
       legend,
       target ? h("span", null, h("span.swatch.target"), "Target", h("strong", null, duration(target))) : null,
-      h("span.when", null, pointedAt === undefined ? "latest" : `at ${shortClock(pointedAt)}`),
     ),
     sized(`chart ${title}`, (width) => plot(data, width)),
   );
@@ -104,7 +103,10 @@ function plot(data, width) {
       h("path.line", { class: `series${i}`, d: runs(points, stepMs).map(line).join("") }),
     ]),
     target > 0 && h("path.line.target", { d: `M${left} ${y(target)}H${right}` }),
-    pointedAt !== undefined && h("path.cursor", { d: `M${x(pointedAt)} ${margin.top}V${bottom}` }),
+    pointedAt !== undefined && [
+      h("path.cursor", { d: `M${x(pointedAt)} ${margin.top}V${bottom}` }),
+      h("text.middle", { x: x(pointedAt), y: margin.top - 3 }, shortClock(pointedAt)),
+    ],
     values.length === 0 && h("text.middle.blank", { x: (left + right) / 2, y: bottom / 2 }, "Nothing was measured in this time"),
   );
 }

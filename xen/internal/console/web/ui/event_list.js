@@ -4,7 +4,7 @@ import { h } from "../core/dom.js";
 import { clock, date } from "../model/format.js";
 import { eventState } from "../model/states.js";
 import { sign } from "./icons.js";
-import { prose } from "./parts.js";
+import { withCommand } from "./parts.js";
 
 /**
  * @param {API.Event} event
@@ -18,7 +18,7 @@ export function eventLine(event, reference) {
     { key: event.number, "data-kind": event.kind },
     h("time", { datetime: event.time }, clock(event.time), otherDay),
     h("span.marker", null, state ? [sign(state.tone), h("span.hidden", null, `${state.word}: `)] : h("span.dot")),
-    h("p", null, event.author ? authored(event) : prose(event.text)),
+    h("p", null, event.author ? authored(event) : withCommand(event.text)),
   );
 }
 

@@ -36,7 +36,7 @@ export function badge(state, firsthand) {
  * @param {...Child} body
  */
 export function card(title, tools, ...body) {
-  return h("section.card", { key: title }, h("header", null, h("h2", null, title), tools && h("div.tools", null, tools)), body);
+  return h("section.card", { key: title, "data-card": title }, h("header", null, h("h2", null, title), tools && h("div.tools", null, tools)), body);
 }
 
 /**
@@ -118,14 +118,21 @@ export const hostLink = (name) => (name ? h("a", { href: href("host", name) }, n
 export const none = () => h("span.muted", null, "–");
 
 /**
- * Shows a text of the API as a sentence, with a command at its end as code.
- * @param {string} text
+ * Shows a text of the API as a sentence.
+ * @param {string} text may begin in lower case
  */
 export function prose(text) {
   const { vms = [], members = [] } = live.pool?.status ?? {};
-  const whole = sentence(text, [...vms, ...members].map(({ name }) => name));
-  const [, before, command] = /^(.*?: )((?:sudo )?(?:holdfast|xl) (?:(?!\. |, ).)*[^.])$/.exec(whole) ?? [];
-  return command ? [before, h("code", null, command)] : whole;
+  return withCommand(sentence(text, [...vms, ...members].map(({ name }) => name)));
+}
+
+/**
+ * Shows a command at the end of a text as code.
+ * @param {string} text
+ */
+export function withCommand(text) {
+  const [, before, command] = /^(.*?: )((?:sudo )?(?:holdfast|xl) (?:(?!\. |, ).)*[^.])$/.exec(text) ?? [];
+  return command ? [before, h("code", null, command)] : text;
 }
 
 let copied = "";

@@ -44,7 +44,7 @@ function layout(pool, width) {
   const witness = pool.status.members.find((member) => member.role === "witness");
   const rows = lanes(allGuests(pool), mostRows);
   const narrow = width < 480;
-  const gap = hosts.length < 2 ? 0 : Math.round(Math.min(220, (width * (narrow ? 0.24 : 0.29)) / (hosts.length - 1)));
+  const gap = hosts.length < 2 ? 0 : Math.round(Math.min(220, (width * (narrow ? 0.22 : hosts.length > 2 ? 0.25 : 0.29)) / (hosts.length - 1)));
   const column = Math.min(320, Math.floor((width - 2 - gap * (hosts.length - 1)) / hosts.length));
   const margin = Math.round((width - column * hosts.length - gap * (hosts.length - 1)) / 2);
   const index = (/** @type {string | undefined} */ name) => hosts.findIndex((host) => host.name === name);
@@ -225,7 +225,7 @@ function guestRow(lane, y, at) {
     { key: lane.key, class: tone, href: single && vm ? href("vm", first) : href("guests"), "data-vm": single && first, "data-state": vm?.state ?? "UNMANAGED" },
     h("title", null, description.filter(Boolean).join(", ")),
     vm && recovery && recoveryCopy(vm, recovery, single, y, at),
-    copy && stream(host, copy, progress || (tone === "ok" ? "in sync" : word.toLowerCase()), y, at, { progress: progress !== "" }),
+    copy && stream(host, copy, progress || (tone === "ok" ? "in sync" : word.toLowerCase()), y, at, { progress: progress !== "", cut: lost }),
     copy && pill("copy", copy, y, at, { name, note: lost ? "unreachable" : vm?.sharedDisk ? "standby" : "copy", percent: lane.percent }),
     pill(vm && state.word !== "Off" ? "running" : "other", host, y, at, { name, tone, note: state.word === "Off" ? "off" : single ? level : "" }),
   );
@@ -246,7 +246,7 @@ function recoveryCopy(vm, recovery, single, y, at) {
   return h(
     "g.recovery",
     { class: tone },
-    stream(nearest, vm.recoveryCopy, age, y, at, { progress: false }),
+    stream(nearest, vm.recoveryCopy, age, y, at, { cut: recovery.state === "CUT_OFF" }),
     pill("copy", vm.recoveryCopy, y, at, { name: "Recovery", note: single ? "" : "copies", percent: recovery.copiedPercent }),
   );
 }
@@ -258,9 +258,9 @@ function recoveryCopy(vm, recovery, single, y, at) {
  * @param {string} text
  * @param {number} y
  * @param {Layout} at
- * @param {{progress: boolean}} options
+ * @param {{progress?: boolean, cut: boolean}} options
  */
-function stream(from, to, text, y, at, { progress }) {
+function stream(from, to, text, y, at, { progress, cut }) {
   const direction = Math.sign(at.index(to) - at.index(from));
   const reach = direction * (at.column / 2 - at.padding);
   const [start, end] = [at.left(from) + at.column / 2 + reach, at.left(to) + at.column / 2 - reach - 2 * direction];
@@ -268,7 +268,7 @@ function stream(from, to, text, y, at, { progress }) {
     "g.stream",
     { class: progress && "flowing" },
     h("path.line", { d: `M${start} ${y}H${end}` }),
-    h("path", { d: `M${end - 5 * direction} ${y - 4}L${end} ${y}l${-5 * direction} 4` }),
+    !cut && h("path", { d: `M${end - 5 * direction} ${y - 4}L${end} ${y}l${-5 * direction} 4` }),
     6.2 * text.length + 10 <= at.gap && label(text, at.left(to) + at.column / 2 - (direction * (at.column + at.gap)) / 2, y),
   );
 }
@@ -283,7 +283,7 @@ function stream(from, to, text, y, at, { progress }) {
 function pill(kind, host, y, at, { name, note, tone, percent }) {
   const [x, width, height] = [at.left(host) + at.padding, at.column - 2 * at.padding, at.row - (at.row > 44 ? 4 : 8)];
   const indent = tone ? 28 : 10;
-  const noteWidth = note && width > 80 + 6.5 * note.length ? 6.5 * note.length + 8 : 0;
+  const noteWidth = note && width > 96 + 6.5 * note.length ? 6.5 * note.length + 8 : 0;
   return h(
     "g.pill",
     { class: kind },

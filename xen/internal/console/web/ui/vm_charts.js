@@ -7,6 +7,8 @@ import { list } from "../model/format.js";
 import { chart } from "./chart.js";
 import { card, empty, loaded, segments } from "./parts.js";
 
+const leastSteps = 30;
+
 /** @type {API.HistoryRequest_Range} */
 let range = "HOUR";
 
@@ -25,7 +27,9 @@ export function vmCharts(vm) {
  * @param {API.HistoryResponse} history
  */
 function charts(vm, { start = "", end = "", stepSeconds, points, missing }) {
-  const axis = { start: Date.parse(start), end: Date.parse(end), stepMs: 1000 * stepSeconds };
+  // A short history fills the chart.
+  const first = Math.min(Date.parse(points[0]?.time ?? start), Date.parse(end) - leastSteps * 1000 * stepSeconds);
+  const axis = { start: Math.max(Date.parse(start), first), end: Date.parse(end), stepMs: 1000 * stepSeconds };
   /** @type {(name: string, valueOf: (point: API.HistoryPoint) => number | undefined) => import("./chart.js").Chart["series"][0]} */
   const series = (name, valueOf) => ({
     name,

@@ -1,0 +1,63 @@
+import assert from "node:assert/strict";
+import test from "node:test";
+import { dryRun, dryRunTwice } from "../web/actions/operation.js";
+import { changeSettings } from "../web/actions/settings.js";
+import { live } from "../web/core/live.js";
+
+/** Answers calls in turn, and returns the list that collects their requests. */
+function member(t, ...answers) {
+  const requests = [];
+  t.mock.method(globalThis, "fetch", async (_, { body }) => {
+    requests.push(JSON.parse(body));
+    if (answers.length === 0) throw new TypeError("no connection");
+    return Response.json({ code: "", text: "", ...answers.shift() });
+  });
+  return requests;
+}
+
+test("an operation expects the revision of its dry run, and is asked for again under one ID", async (t) => {
+  const requests = member(t, { state: "POSSIBLE" }, { state: "ACCEPTED" }, { state: "DONE" });
+  live.pool = { status: { vms: [{ name: "db", revision: "7" }] } };
+  const checked = await dryRun({ stop: { vm: "db" } }, "db");
+  live.pool = { status: { vms: [{ name: "db", revision: "8" }] } };
+  assert.deepEqual(requests, [{ stop: { vm: "db" }, dryRun: true }]);
+  assert.equal((await checked.run(() => {})).phase, "done");
+  assert.equal(requests[1].expect, "7");
+  assert.ok(requests[1].orderId);
+  assert.deepEqual(requests[2], requests[1]);
+});
+
+test("an operation is not sent again after a lost answer", async (t) => {
+  const requests = member(t, { state: "POSSIBLE" });
+  await assert.rejects((await dryRun({ clear: {} })).run(() => {}), { code: "unavailable" });
+  assert.equal(requests.length, 2);
+});
+
+test("an operation that is pending without quorum has an unknown outcome", async (t) => {
+  member(t, { state: "POSSIBLE" }, { state: "ACCEPTED", code: "NO_MAJORITY" });
+  assert.equal((await (await dryRun({ clear: {} })).run(() => {})).phase, "unknown");
+});
+
+test("maintenance asks again if its impact has changed", async (t) => {
+  const requests = member(t, { state: "POSSIBLE", impact: "Nothing." }, { state: "POSSIBLE", impact: "db reboots." });
+  const again = await (await dryRunTwice({ maintain: { member: "a" } })).run(() => {});
+  assert.deepEqual([again.phase, again.impact], ["ready", "db reboots."]);
+  assert.ok(requests.every((request) => request.dryRun));
+});
+
+test("only changed settings are sent, and a secret stays unless it is replaced or removed", async (t) => {
+  const keys = [{ name: "mail.to" }, { name: "mail.user" }, { name: "mail.password", type: "password" }];
+  const action = changeSettings("Mail", keys, { "mail.to": "it@example.org", "mail.user": "plant", "mail.password": "(set)" });
+  const unchanged = { "mail.to": "it@example.org", "mail.user": "plant", "mail.password": "" };
+  const cases = [
+    [{ "mail.user": "" }, { "mail.user": "default" }],
+    [{ "mail.password": " new " }, { "mail.password": " new " }],
+    [{ "remove mail.password": "on" }, { "mail.password": "default" }],
+  ];
+  for (const [typed, sent] of cases) {
+    const requests = member(t, { state: "POSSIBLE" });
+    await action.check({ ...unchanged, ...typed });
+    assert.deepEqual(requests[0].settings.values, sent);
+  }
+  await assert.rejects(action.check(unchanged), /No field was changed/);
+});
