@@ -96,8 +96,11 @@ func (d *Domain) onDisk(do func(*nbdtest.Client) error) bool {
 	}
 }
 
-// resume goes on with a write that was on its way.
+// resume goes on with a boot or a write that was on its way.
 func (d *Domain) resume() {
+	if d.booting() {
+		go d.boot()
+	}
 	if d.disk != "" && d.pages[0][atWriting] != 0 {
 		go d.write(binary.LittleEndian.Uint64(d.pages[0][atCount:]), true, func() {})
 	}

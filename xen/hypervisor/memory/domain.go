@@ -30,6 +30,8 @@ type Domain struct {
 	watched atomic.Bool
 	// platform is the string that a twin was last configured with.
 	platform atomic.Value
+	// bootTime is that of Host.BootFromDisk.
+	bootTime time.Duration
 
 	mu      sync.Mutex
 	pages   [Pages][state.PageBytes]byte
@@ -40,10 +42,11 @@ type Domain struct {
 	stands  bool
 	gone    bool
 	ended   hypervisor.Ending // how it ended by itself; Alive: it did not
+	early   func(uint64)      // the last request that came while it booted
 }
 
 func newDomain(h *Host, name string) *Domain {
-	d := &Domain{host: h, name: name}
+	d := &Domain{host: h, name: name, bootTime: h.bootTime}
 	d.load = load{words: make([]uint64, h.morePages), changed: make([]bool, h.morePages)}
 	d.card = &Card{host: h, guest: name, passes: true}
 	if h.disks != nil {
@@ -87,6 +90,10 @@ func (d *Domain) handle(answer func(uint64)) {
 	}
 	if d.load.paused {
 		d.load.asked = append(d.load.asked, answer)
+		return
+	}
+	if d.booting() {
+		d.early = answer
 		return
 	}
 	if d.pages[0][atWriting] != 0 {

@@ -40,7 +40,8 @@ type Host struct {
 	failures map[Operation]int
 	loader   func(guest string) error // runs whenever a domain is made; nil: there is none
 
-	morePages int // that each new domain has
+	morePages int           // that each new domain has
+	bootTime  time.Duration // see BootFromDisk
 
 	configs sync.Map // by name
 	carried sync.Map // names of guests whose traffic it carries, by VM
@@ -103,7 +104,7 @@ func (h *Host) StartAs(name string, traits hypervisor.Traits) error {
 	if err != nil {
 		return err
 	}
-	d.traits = traits
+	d.traits, d.bootTime = traits, 0 // it has been running for a while
 	d.watched.Store(true)
 	d.run()
 	return nil
