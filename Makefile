@@ -1,4 +1,4 @@
-# Everything here but the lab needs Go and make, nothing else. "make help" lists the targets.
+# Everything here needs Go and make. The lab and some tests need more, which the targets named *-deps install. "make help" lists the targets.
 
 GO         ?= go
 OUT        ?= out/certify
@@ -33,6 +33,15 @@ RUNS       ?= 10
 HOST         = bin/host
 # The longest that make lab-ci may take.
 LAB_CI_TIME ?= 10m
+# More flags of make try, such as -vms 200.
+TRY        ?=
+# Where make test-deps puts what is not from Debian.
+TOOLS       = out/tools
+CONSOLE     = xen/internal/console
+NPM         = $(TOOLS)/npm/node_modules
+MAILPIT     = github.com/axllent/mailpit@v1.33.1
+# A shell command that ends a recipe which lacks the tool $(1): with success, unless HOLDFAST_REQUIRE_TOOLS is 1.
+LACKS       = { echo "make $@: SKIPPED: $(1) is not installed; run make test-deps"; [ "$$HOLDFAST_REQUIRE_TOOLS" != 1 ]; exit; }
 # What the lab needs beyond Go, by the names of Debian's packages.
 LAB_PACKAGES = qemu-system-x86 debian-archive-keyring dpkg e2fsprogs xz-utils
 # What stock machines need besides.
@@ -59,7 +68,7 @@ NO_RELEASED = the released commit $(RELEASED) is not in this checkout (a shallow
 HAVE_CC := $(shell command -v "$$($(GO) env CC)" >/dev/null 2>&1 && echo yes)
 
 .DEFAULT_GOAL := build
-.PHONY: help build package api certify campaign test plain race bench ft-bench idle-bench import-deps disk-deps disk-test disk-bench portable apidiff lint fmt fuzz planted lab-deps lab lab-test lab-ci lab-baseline demo stock-deps stock-demo clean
+.PHONY: help build try test-deps debian-test-deps browser-test browser-bench script-test script-lint package api certify campaign test plain race bench ft-bench idle-bench import-deps disk-deps disk-test disk-bench portable apidiff lint fmt fuzz planted lab-deps lab lab-test lab-ci lab-baseline demo stock-deps stock-demo clean
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  \1\t/' | expand -t 12
@@ -70,6 +79,10 @@ build: ## build bin/holdfast, static and without cgo, and bin/host, the files th
 	@CGO_ENABLED=0 GOOS=linux GOARCH=amd64 $(GO) build -trimpath -ldflags='-s -w' -tags nolab -o $(HOST)/usr/bin/ ./cmd/holdfast
 	@install -D -m 644 xen/package/holdfastd.service $(HOST)/usr/lib/systemd/system/holdfastd.service
 	@CGO_ENABLED=0 GOOS=linux GOARCH=amd64 $(GO) build -trimpath -buildvcs=false -ldflags='-s -w -buildid=' -o bin/holdfast-lab-init ./xen/lab/init
+
+try: ## run a simulated pool with its console, without Xen or root (TRY='-vms 200': a large one)
+	@CGO_ENABLED=0 $(GO) build -trimpath -tags nolab -o bin/try/ ./xen/internal/try/holdfast-try ./cmd/holdfast
+	@exec bin/try/holdfast-try -holdfast bin/try/holdfast $(TRY)
 
 package: ## build the packages holdfast and holdfast-witness in out, as .deb and .rpm (ARCH=arm64: for a witness on ARM)
 	@mkdir -p out bin/package
@@ -90,6 +103,7 @@ campaign: build ## run SEEDS random plans of faults (default 1000); writes out/c
 	bin/holdfast campaign --seeds $(SEEDS) $(CAMPAIGN)
 
 test: ## run all tests, those of packages with goroutines under the race detector, and plant the bugs that they must find
+	@$(MAKE) --no-print-directory -k test-deps SUDO='sudo -n' || echo "make test: some tools are missing, so the tests that need them are SKIPPED"
 ifeq ($(HAVE_CC),yes)
 	@$(MAKE) --no-print-directory -j2 race plain
 else
@@ -97,7 +111,48 @@ else
 	@$(MAKE) --no-print-directory planted
 	@echo "make test: no C compiler found, so the race detector was not run (make race needs one)"
 endif
+	@$(MAKE) --no-print-directory script-test browser-test
 	@$(HAVE_RELEASED) || echo "make test: the pool of mixed versions may have been SKIPPED: $(NO_RELEASED)"
+
+test-deps: debian-test-deps $(NPM) $(TOOLS)/bin/mailpit ## install what the tests of console and mail need: Chromium, Node, npm packages, Mailpit
+
+SUDO ?= sudo
+debian-test-deps:
+	@missing=""; \
+	command -v chromium >/dev/null || command -v chromium-browser >/dev/null || command -v google-chrome >/dev/null || missing="chromium fonts-dejavu-core"; \
+	command -v node >/dev/null || missing="$$missing nodejs"; \
+	command -v npm >/dev/null || missing="$$missing npm"; \
+	[ -n "$$missing" ] || exit 0; \
+	sudo=""; [ "$$(id -u)" = 0 ] || sudo='$(SUDO)'; \
+	echo "make test-deps: installing $$missing"; \
+	command -v apt-get >/dev/null && $$sudo apt-get -q update && \
+	  $$sudo env DEBIAN_FRONTEND=noninteractive apt-get -q -y install --no-install-recommends $$missing || \
+	  { echo "make test-deps: that needs apt-get, and root or sudo. Install these yourself: $$missing"; exit 1; }
+
+# The packages are installed outside the source tree, where no tool that walks it has to know them.
+$(NPM): $(CONSOLE)/package.json $(CONSOLE)/package-lock.json
+	@command -v npm >/dev/null || $(MAKE) --no-print-directory debian-test-deps
+	@mkdir -p $(@D) && cp $^ $(@D)
+	cd $(@D) && npm ci --ignore-scripts --no-audit --no-fund || { rm -rf $(CURDIR)/$@; exit 1; }
+	@touch $@
+
+$(TOOLS)/bin/mailpit:
+	@mkdir -p $(@D)
+	if command -v micromamba >/dev/null && micromamba create -q -y -p $(CURDIR)/$(TOOLS)/mailpit --override-channels -c conda-forge mailpit; \
+	then ln -sf ../mailpit/bin/mailpit $@; else CGO_ENABLED=0 GOBIN=$(CURDIR)/$(@D) $(GO) install $(MAILPIT); fi
+
+browser-test: ## test the console in Chromium, on a simulated pool (HOLDFAST_SCREENSHOTS=DIR saves every page)
+	$(GO) test $(LIGHT) -count=1 -timeout $(TEST_TIME) -tags browser -v ./xen/internal/try/browser
+
+browser-bench: ## measure the time from an action to the console's screen
+	$(GO) test $(LIGHT) -run '^$$' -bench . -benchtime 20x -tags browser ./xen/internal/try/browser
+
+script-test:
+	@command -v node >/dev/null || $(call LACKS,Node); node --test $(CONSOLE)/test/*.js
+
+script-lint:
+	@command -v npm >/dev/null || $(call LACKS,npm); \
+	$(MAKE) --no-print-directory -s $(NPM) && echo "tsc -p $(CONSOLE)" && $(NPM)/.bin/tsc -p $(CONSOLE)
 
 plain:
 	$(GO) test $(LIGHT) -timeout $(TEST_TIME) $(PLAIN)
@@ -144,11 +199,13 @@ apidiff: ## fail if the exported Go API has an incompatible change since the rel
 	if [ -n "$$changes" ]; then echo "make apidiff: incompatible changes since $(RELEASED):"; echo "$$changes"; exit 1; fi; \
 	echo "make apidiff: no incompatible change since $(RELEASED)"
 
-lint: portable apidiff ## check formatting, go vet, staticcheck and the Go API's compatibility
+lint: portable apidiff script-lint ## check formatting, go vet, staticcheck, the types of the console's script and the Go API's compatibility
 	@unformatted=$$(gofmt -l .); if [ -n "$$unformatted" ]; then echo "not formatted, run make fmt:"; echo "$$unformatted"; exit 1; fi
 	$(GO) vet ./...
 	$(GO) vet -tags planted ./...
+	$(GO) vet -tags browser ./xen/internal/try/...
 	$(GO) run $(STATICCHECK) ./...
+	$(GO) run $(STATICCHECK) -tags browser ./xen/internal/try/...
 
 fmt: build ## format Go code and scenario scripts
 	gofmt -w .
