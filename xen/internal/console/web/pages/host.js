@@ -35,7 +35,7 @@ export function hostPage(pool, name) {
     content: [
       heading(
         name,
-        [badge(memberState(member)), h("span", null, isHost ? "Host" : "Witness: it votes, and runs no guests")],
+        [badge(memberState(member), true), h("span", null, isHost ? "Host" : "Witness: it votes, and runs no guests")],
         powerButton(name),
         // The status does not say whether a host that is unreachable is also in maintenance.
         isHost && (member.state === "MAINTENANCE" || silent) && actionButton(resume(name), "Resume", { class: silent ? "" : "primary" }),

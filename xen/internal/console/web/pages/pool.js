@@ -9,7 +9,7 @@ import { resource } from "../core/resource.js";
 import { href } from "../core/router.js";
 import { byName, count, moment } from "../model/format.js";
 import { allGuests } from "../model/guests.js";
-import { memberState, urgency } from "../model/states.js";
+import { linkState, memberState, urgency } from "../model/states.js";
 import { eventList } from "../ui/event_list.js";
 import { sign } from "../ui/icons.js";
 import { memoryBar } from "../ui/memory.js";
@@ -62,7 +62,6 @@ function tally(pool) {
 function memberTable({ status, links }) {
   const rows = status.members.map((member) => {
     const { name } = member;
-    const down = links.filter((link) => link.state === "DOWN" && (link.from === name || link.to === name)).length;
     const running = status.vms.filter((vm) => vm.runsOn === name).length;
     const copies = status.vms.filter((vm) => vm.otherCopy === name || vm.recoveryCopy === name).length;
     return {
@@ -70,14 +69,22 @@ function memberTable({ status, links }) {
       attributes: { "data-member": name, "data-state": member.state },
       cells: [
         hostLink(name),
-        badge(memberState(member)),
+        badge(memberState(member), true),
         member.role === "host" ? `${count(running, "VM")}, ${count(copies, "copy", "copies")}` : "Witness",
-        down > 0 ? badge({ word: `${down} down`, tone: "bad" }) : badge({ word: "Up", tone: "ok" }),
+        linkSummary(links.filter((link) => link.from === name || link.to === name)),
         memoryBar(member) ?? none(),
       ],
     };
   });
   return table("Members", ["Member", "State", "Has", "Links", "Memory"], rows);
+}
+
+/** @param {API.MemberLink[]} links */
+function linkSummary(links) {
+  const down = links.filter((link) => link.state === "DOWN").length;
+  if (down > 0) return badge({ word: `${down} of ${links.length} down`, tone: "bad" });
+  const worst = links.find((link) => link.state !== "UP") ?? links[0];
+  return worst ? badge(linkState(worst), true) : none();
 }
 
 /** @param {API.StatusResponse} status */
@@ -97,12 +104,18 @@ function toDo(status) {
     h(
       "ul.items",
       { id: "to-do" },
-      items.length === 0 && h("li", null, sign(isTrusted() ? "ok" : "unknown"), h("p", null, isTrusted() ? "Nothing needs you now." : "Not known.")),
+      items.length === 0 && nothingToDo(status),
       items.slice(0, shownItems),
     ),
     rest.length > 0 && h("details", null, h("summary", null, `${rest.length} more`), h("ul.items", null, rest)),
     notes.length > 0 && h("ul.notes", null, notes.map((text) => h("li", { key: text }, prose(text)))),
   );
+}
+
+/** @param {API.StatusResponse} status */
+function nothingToDo({ redundant }) {
+  if (!isTrusted()) return h("li", null, sign("unknown"), h("p", null, "Not known."));
+  return h("li", null, sign(redundant ? "ok" : "idle"), h("p", null, "Nothing needs you now."));
 }
 
 function today() {

@@ -26,14 +26,21 @@ const witnessHeight = 48;
 const detourHeight = 24;
 
 /**
- * Reports whether the picture has room for a pool's hosts.
+ * Reports whether the picture has room for a pool's hosts, and for enough of their names to tell them apart.
  * @param {Pool} pool
  * @param {number} width
  */
-export function fitsPicture({ status }, width) {
-  const hosts = status.members.filter((member) => member.role === "host").length;
-  return hosts > 0 && hosts <= (width < 480 ? 3 : 4);
+export function fitsPicture(pool, width) {
+  const at = layout(pool, width);
+  const labels = new Set(at.hosts.map((host) => hostLabel(host, at)));
+  return labels.size > 0 && labels.size === at.hosts.length && labels.size <= (width < 480 ? 3 : 4);
 }
+
+/**
+ * @param {API.Member} host
+ * @param {Layout} at
+ */
+const hostLabel = (host, at) => fitted(host.name, at.column - 2 * at.padding - 27, 15);
 
 /**
  * @param {Pool} pool
@@ -155,7 +162,7 @@ function detour(link, number, at) {
  * @param {...import("../core/dom.js").Child} shapes
  */
 function memberBox(member, ...shapes) {
-  const { tone, word } = shown(memberState(member));
+  const { tone, word } = shown(memberState(member), true);
   return h(
     "a.member",
     { key: member.name, class: tone, href: href("host", member.name), "data-member": member.name, "data-state": member.state },
@@ -169,7 +176,7 @@ function memberBox(member, ...shapes) {
  * @param {Layout} at
  */
 function witnessBox(witness, at) {
-  const { tone, word } = shown(memberState(witness));
+  const { tone, word } = shown(memberState(witness), true);
   const width = 184;
   const x = (at.width - width) / 2;
   return memberBox(
@@ -186,7 +193,7 @@ function witnessBox(witness, at) {
  * @param {Layout} at
  */
 function hostColumn(host, at) {
-  const { tone, word } = shown(memberState(host));
+  const { tone, word } = shown(memberState(host), true);
   const x = at.left(host.name) + at.padding + 2;
   const inner = at.column - 2 * at.padding - 4;
   const [used, capacity] = [Number(host.committedBytes), Number(host.capacityBytes)];
@@ -195,7 +202,7 @@ function hostColumn(host, at) {
     host,
     h("rect.box", { x: at.left(host.name), y: at.top, width: at.column, height: at.bottom - at.top, rx: 12 }),
     sign(tone, { x, y: at.top + 14, width: 16, height: 16 }),
-    h("text.name", { x: x + 23, y: at.top + 27 }, fitted(host.name, inner - 23, 15)),
+    h("text.name", { x: x + 23, y: at.top + 27 }, hostLabel(host, at)),
     h("text.detail", { x, y: at.top + 50 }, fitted(tone === "ok" && host.site && inner > 200 ? `${word}, ${host.site}` : word, inner, 12)),
     inner > 185 && h("text.detail.end", { x: x + inner, y: at.top + 50 }, memory),
     capacity > 0 && h("rect.track", { x, y: at.top + 59, width: inner, height: 4, rx: 2 }),

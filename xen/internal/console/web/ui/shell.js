@@ -92,7 +92,7 @@ function sidebar(pool, section) {
  * @param {string} section
  */
 function memberEntry(member, section) {
-  const { tone, word } = shown(memberState(member));
+  const { tone, word } = shown(memberState(member), true);
   return h(
     "a",
     { key: member.name, href: href("host", member.name), "aria-current": section === `host/${member.name}` && "page" },

@@ -41,7 +41,7 @@ export function fitted(text, width, size) {
   ruler.font = `600 ${size}px ${getComputedStyle(document.body).fontFamily}`;
   const letters = [...text];
   let result = text;
-  for (let kept = Math.min(letters.length - 1, 60); kept > 1 && ruler.measureText(result).width > width; kept--) {
+  for (let kept = Math.min(letters.length - 1, 60); kept > 2 && ruler.measureText(result).width > width; kept--) {
     result = `${letters.slice(0, Math.ceil(kept / 2)).join("")}…${letters.slice(-Math.floor(kept / 2)).join("")}`;
   }
   return result;
