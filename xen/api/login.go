@@ -16,6 +16,9 @@ const ServerName = "holdfast.invalid"
 // QuorumHeader is "true" or "false" in answers to remote callers, so that a client can prefer a member with quorum.
 const QuorumHeader = "Holdfast-Quorum"
 
+// AddressHeader has the IP address and port that the responding member has published, in its answer to WhoAmI.
+const AddressHeader = "Holdfast-Address"
+
 const loginTokenPrefix = "hfu1-"
 
 // LoginToken is what "holdfast invite user" prints, and "holdfast login" redeems.

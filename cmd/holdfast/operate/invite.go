@@ -2,7 +2,9 @@ package operate
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"time"
 
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
@@ -12,9 +14,15 @@ import (
 
 func inviteCommand(t Terminal) *cobra.Command {
 	a := asking{Terminal: t}
+	role, valid := "", time.Hour
 	cmd := &cobra.Command{
-		Use:   "invite host|witness [NAME]",
-		Short: "Print a join command for another machine, valid for one hour",
+		Use:   "invite host|witness|user [NAME]",
+		Short: "Print a join command for another machine, or a login command for a user, valid for one hour",
+		Long: `For a host or witness, prints the "holdfast join" command that adds that machine to the pool.
+
+For a user, prints the "holdfast login" command with which that user can run the pool's commands on
+another machine. A user who exists already gets the new role, and stays logged in elsewhere.`,
+		Example: "  holdfast invite host c\n  holdfast invite user it --role admin",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) < 1 || len(args) > 2 {
 				return fmt.Errorf("invite needs a role, and optionally a name: holdfast %s", cmd.Use)
@@ -22,6 +30,12 @@ func inviteCommand(t Terminal) *cobra.Command {
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if args[0] == "user" {
+				return a.inviteUser(cmd.Context(), args[1:], role, valid)
+			}
+			if cmd.Flags().Changed("role") || cmd.Flags().Changed("for") {
+				return errors.New("--role and --for are only for users: holdfast invite user NAME --role ROLE")
+			}
 			request := &v1.InviteRequest{Role: args[0]}
 			if request.Role != "host" && request.Role != "witness" {
 				return fmt.Errorf("there is no role %q: holdfast %s", args[0], cmd.Use)
@@ -33,6 +47,8 @@ func inviteCommand(t Terminal) *cobra.Command {
 		},
 	}
 	a.flags(cmd)
+	cmd.Flags().StringVar(&role, "role", "", "the user's role: viewer, operator or admin")
+	cmd.Flags().DurationVar(&valid, "for", valid, "how long the user's token is valid, up to 168h")
 	return cmd
 }
 

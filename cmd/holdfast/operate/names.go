@@ -17,7 +17,11 @@ const typing = time.Second
 func Names() (vms, members []string) {
 	ctx, cancel := context.WithTimeout(context.Background(), typing)
 	defer cancel()
-	r, err := api.Dial(api.Socket).Status(ctx, connect.NewRequest(&v1.StatusRequest{}))
+	client, t := api.Dial(api.Socket), &Terminal{}
+	if l, _ := readLogin(t.loginFile()); l != nil {
+		client, _ = l.dial(t, "") // a log-in has members
+	}
+	r, err := client.Status(ctx, connect.NewRequest(&v1.StatusRequest{}))
 	if err != nil {
 		return nil, nil
 	}

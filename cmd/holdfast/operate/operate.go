@@ -1,5 +1,6 @@
-// Package operate has the commands of holdfast for whoever runs a pool: they ask the member on this machine, through package api, and print
-// its answers. What the answers say, the member decides; here it is decided how they look and which exit code tells them to scripts.
+// Package operate has the commands of holdfast for whoever runs a pool: they ask the member on this machine, or a pool that the user has
+// logged in to, through package api, and print its answers.
+// What the answers say, the member decides; here it is decided how they look and which exit code tells them to scripts.
 package operate
 
 import (
@@ -8,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net"
 	"net/url"
 	"syscall"
 	"time"
@@ -30,6 +32,10 @@ type Terminal struct {
 	Now      func() time.Time
 	Dial     func(socket string) holdfastv1connect.PoolClient // nil: api.Dial
 	Restart  func(context.Context) error                      // restarts this machine's daemon; nil: member.RestartDaemon
+	// LoginFile is where "holdfast login" stores its credential; empty: as that command's help says.
+	LoginFile string
+	// DialRemote connects to a member after such a log-in; nil: TCP.
+	DialRemote func(ctx context.Context, address string) (net.Conn, error)
 	// Installed returns the version of the daemon that this machine has installed, and why it could not start; nil: member.CheckDaemon.
 	Installed func(context.Context) (string, error)
 }
@@ -63,6 +69,7 @@ func Commands(t Terminal) []*cobra.Command {
 	all = append(all, configCommand(t), addressCommand(t))
 	all = append(all, upgradeCommand(t), drillCommand(t))
 	all = append(all, doctorCommand(t), supportCommand(t))
+	all = append(all, consoleCommand(t), accessCommand(t), loginCommand(t), logoutCommand(t))
 	for _, simple := range simpleOrders {
 		all = append(all, simple.command(t))
 	}
@@ -74,14 +81,21 @@ type asking struct {
 	Terminal
 	socket string
 	json   bool
+	via    string
+	remote holdfastv1connect.PoolClient // nil: the command goes to the socket
 }
 
 func (a *asking) flags(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&a.socket, "socket", api.Socket, "socket of the daemon on this machine")
 	cmd.Flags().BoolVar(&a.json, "json", false, "print only the API's response on standard output")
+	cmd.Flags().StringVar(&a.via, "via", "", "after login: the member to ask (default: the first with quorum)")
+	cmd.PreRunE = a.chooseTarget
 }
 
 func (a *asking) client() holdfastv1connect.PoolClient {
+	if a.remote != nil {
+		return a.remote
+	}
 	if a.Dial != nil {
 		return a.Dial(a.socket)
 	}
@@ -105,6 +119,8 @@ func (a *asking) failed(ctx context.Context, err error) error {
 		return nil
 	case ctx.Err() != nil:
 		return &Exit{exitInterrupted, "interrupted"}
+	case a.remote != nil && errors.As(err, &request):
+		return &Exit{exitNoAnswer, request.Err.Error()}
 	case errors.Is(err, fs.ErrPermission):
 		return &Exit{exitRefused, "this user may not open " + a.socket + "; use sudo"}
 	case absent(err):
@@ -118,7 +134,7 @@ func (a *asking) failed(ctx context.Context, err error) error {
 		return &Exit{exitNoAnswer, err.Error()}
 	}
 	switch answer.Code() {
-	case connect.CodePermissionDenied, connect.CodeFailedPrecondition:
+	case connect.CodePermissionDenied, connect.CodeUnauthenticated, connect.CodeFailedPrecondition:
 		return &Exit{exitRefused, answer.Message()}
 	case connect.CodeNotFound, connect.CodeInvalidArgument:
 		return &Exit{exitUsage, answer.Message()}
@@ -133,7 +149,7 @@ func (a *asking) failed(ctx context.Context, err error) error {
 
 // absent reports whether nobody listens, so that nothing was asked.
 func absent(err error) bool {
-	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED)
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, api.ErrUnreachable)
 }
 
 // names says how many arguments a command takes, in the words of its usage line.

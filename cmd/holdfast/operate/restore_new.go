@@ -14,6 +14,9 @@ import (
 
 // create makes a new VM of a backup, on this host.
 func (r *restoring) create(ctx context.Context) error {
+	if err := r.requireLocal("restore of a VM that the pool does not have"); err != nil {
+		return err
+	}
 	m := r.backup.Manifest
 	if err := r.checkConfig(ctx); err != nil {
 		return err

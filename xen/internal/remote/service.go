@@ -107,7 +107,9 @@ func (s service) LogOut(ctx context.Context, _ *connect.Request[v1.LogOutRequest
 
 func (s service) WhoAmI(ctx context.Context, _ *connect.Request[v1.WhoAmIRequest]) (*connect.Response[v1.Session], error) {
 	if c, err := remoteCall(ctx); err == nil {
-		return answer(s.session(api.GiverOf(ctx), c.caller), nil)
+		response := connect.NewResponse(s.session(api.GiverOf(ctx), c.caller))
+		response.Header().Set(api.AddressHeader, s.offer.Load().Address)
+		return response, nil
 	}
 	_, err := s.cfg.Access.Refresh()
 	return answer(s.session(api.GiverOf(ctx), nil), err)
