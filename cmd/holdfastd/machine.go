@@ -10,13 +10,12 @@ import (
 	"holdfast/xen/version"
 )
 
-// installed returns daemon.Config.Installed. It starts no process for as long as the program's file is the one that runs.
-func installed(args []string) func(context.Context) (string, error) {
-	path, pathErr := os.Executable()
+// installed returns daemon.Config.Installed. It starts no process for as long as the file at path is the one that runs.
+func installed(path string, args []string) func(context.Context) (string, error) {
 	running, statErr := os.Stat("/proc/self/exe")
 	return func(ctx context.Context) (string, error) {
 		now, err := os.Stat(path)
-		switch err = errors.Join(pathErr, statErr, err); {
+		switch err = errors.Join(statErr, err); {
 		case err != nil:
 			return "", err
 		case os.SameFile(running, now):

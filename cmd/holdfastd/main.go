@@ -145,9 +145,13 @@ func (p places) work(ctx context.Context, c member.Config, log *slog.Logger) err
 		return err
 	}
 	cfg.Boot = strings.TrimSpace(string(boot))
+	program, err := os.Executable()
+	if err != nil {
+		return err
+	}
 	ctx, restart := context.WithCancel(ctx)
 	defer restart()
-	if cfg.Installed = installed(os.Args[1:]); underSystemd() {
+	if cfg.Installed = installed(program, os.Args[1:]); underSystemd() {
 		cfg.Restart = restart
 	}
 	if identity.Role == member.Host {

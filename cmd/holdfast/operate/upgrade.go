@@ -202,7 +202,7 @@ func (u *upgrading) settle(ctx context.Context, restarting string) (*upgradePlan
 			return nil, err
 		}
 		obstacle := api.Shortfall(p.status)
-		if obstacle == "" && p.has(restarting) {
+		if obstacle == "" && p.has(restarting) || !p.status.Majority && p.status.By == restarting { // a new daemon has to find the others
 			obstacle = "The daemon of " + restarting + " is restarting."
 		}
 		switch {
