@@ -71,11 +71,18 @@ func Handler(member Member) http.Handler {
 	if transferer, can := member.(Transferer); can {
 		handleTransfers(mux, transferer)
 	}
-	return authorize(mux)
+	auditor, _ := member.(Auditor)
+	return authorize(mux, auditor)
+}
+
+// Auditor is a Member that records attempts to do more than a role allows.
+type Auditor interface {
+	// Denied is called when a known caller is refused a route that is not for viewers.
+	Denied(caller Giver, route string)
 }
 
 // authorize refuses a request before its body is read, unless the caller has the role that its route needs.
-func authorize(next http.Handler) http.Handler {
+func authorize(next http.Handler, auditor Auditor) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		least, exists := leastRole[r.URL.Path]
 		if !exists {
@@ -84,6 +91,9 @@ func authorize(next http.Handler) http.Handler {
 		}
 		giver, err := allow(r.Context(), least)
 		if err = cmp.Or(checkBrowserRoute(giver, r.URL.Path), err); err != nil {
+			if auditor != nil && least > Viewer && giver.Role < least && giver.Name != "" {
+				auditor.Denied(giver, r.URL.Path)
+			}
 			_ = connect.NewErrorWriter().Write(w, r, err)
 			return
 		}

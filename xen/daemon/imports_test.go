@@ -14,6 +14,7 @@ import (
 // parts lists the packages below xen/internal that each part of the daemon may import. docs/dev/daemon.md draws them.
 var parts = map[string]string{
 	"watch":      "history status cluster events node",
+	"audit":      "cluster events node",
 	"history":    "status cluster node",
 	"drill":      "upgrade settings inventory cluster guest events node",
 	"upgrade":    "settings status inventory cluster events node",
@@ -59,7 +60,7 @@ var restricted = map[string]struct{ to, because string }{
 	"holdfast/xen/plug":            {"", "guests' traffic is controlled through guestnet.Network"},
 	"holdfast/xen/xlcfg":           {"toolstack", "the others must work with any toolstack"},
 	"holdfast/xen/disk/nbd":        {"volume", "it alone serves disks"},
-	"holdfast/xen/api/holdfast/v1": {"notify doctor support remote watch history drill manage status events", "the API's schema must be free to change without touching replication"},
+	"holdfast/xen/api/holdfast/v1": {"notify doctor support remote watch history audit drill manage status events", "the API's schema must be free to change without touching replication"},
 	"holdfast/sim":                 {"", "what both runners share belongs in engine/runner"},
 }
 

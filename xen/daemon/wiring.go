@@ -11,6 +11,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/audit"
 	"holdfast/xen/internal/breakpoint"
 	"holdfast/xen/internal/bridgemap"
 	"holdfast/xen/internal/budget"
@@ -189,6 +190,7 @@ func (p *parts) openManagement(cfg *Config) {
 		Volumes: p.volumes, Guests: p.guests, Cluster: p.cluster, Inventory: p.inventory, Status: p.status, Boot: cfg.Boot,
 		Placement: p.placement, Shared: p.shared, GuestConfigs: toolstack.Folder(cfg.GuestConfigs),
 	})
+	audit.Start(audit.Config{Node: p.node, Events: p.events, Cluster: p.cluster})
 	p.history = history.New(history.Config{Node: p.node, Cluster: p.cluster, Status: p.status})
 	p.watch = watch.New(watch.Config{
 		Node: p.node, Events: p.events, Cluster: p.cluster, Status: p.status, Guests: p.manager, History: p.history, Simulated: cfg.Simulated,

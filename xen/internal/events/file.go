@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
 
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/worker"
@@ -59,10 +60,17 @@ func (f *file) readFrom(path string, take func(*v1.Event)) {
 		return
 	}
 	defer in.Close()
+	previous := &v1.Event{}
 	for lines := bufio.NewScanner(in); lines.Scan(); {
-		var event v1.Event
-		if protojson.Unmarshal(lines.Bytes(), &event) == nil {
-			take(&event)
+		event := &v1.Event{}
+		if (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(lines.Bytes(), event) != nil {
+			continue
+		}
+		if event.Time != nil || event.Author == "" {
+			previous = event
+			take(event)
+		} else if event.Number == previous.Number { // see storedLines
+			previous.Author = event.Author
 		}
 	}
 }
@@ -117,13 +125,26 @@ func (f *file) rewrite(all []*v1.Event) error {
 func writeEvents(out *os.File, events []*v1.Event) (err error) {
 	var lines []byte
 	for _, event := range events {
-		if lines, err = (protojson.MarshalOptions{}).MarshalAppend(lines, event); err != nil {
-			return err
+		for _, line := range storedLines(event) {
+			if lines, err = (protojson.MarshalOptions{}).MarshalAppend(lines, line); err != nil {
+				return err
+			}
+			lines = append(lines, '\n')
 		}
-		lines = append(lines, '\n')
 	}
 	_, err = out.Write(lines)
 	return err
+}
+
+// storedLines puts an event's author on a line of its own, after the event and with its number. Earlier releases skip a line with a
+// field that they do not know, so after a downgrade they miss only the author.
+func storedLines(event *v1.Event) []*v1.Event {
+	if event.Author == "" {
+		return []*v1.Event{event}
+	}
+	anonymous := proto.CloneOf(event)
+	anonymous.Author = ""
+	return []*v1.Event{anonymous, {Number: event.Number, Author: event.Author}}
 }
 
 func (f *file) release() {

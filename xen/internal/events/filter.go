@@ -18,14 +18,20 @@ func equal(a, b *v1.Event) bool {
 	return a.Kind == b.Kind && a.Vm == b.Vm && a.Member == b.Member && strings.TrimSuffix(a.Text, recurring) == strings.TrimSuffix(b.Text, recurring)
 }
 
+// isAction reports whether an event records a request. Earlier releases stored no author.
+func isAction(event *v1.Event) bool { return event.Kind == KindOrder || event.Author != "" }
+
 // duplicate reports whether an event equals the latest one on its subject, within RepeatAfter.
 func duplicate(list []*v1.Event, event *v1.Event) bool {
 	for _, old := range slices.Backward(list) {
-		if event.Kind == KindOrder || event.Time.AsTime().Sub(old.Time.AsTime()) >= RepeatAfter {
+		if isAction(old) { // it says nothing about its subject's state, and may have been copied late
+			continue
+		}
+		if isAction(event) || event.Time.AsTime().Sub(old.Time.AsTime()) >= RepeatAfter {
 			break
 		}
 		independent := old.Member != event.Member && min(old.Weight, event.Weight) >= Warning // a warning about one member does not end that about another
-		if sameSubject(old, event) && !independent && old.Weight > Detail && old.Kind != KindOrder {
+		if sameSubject(old, event) && !independent && old.Weight > Detail {
 			return equal(old, event)
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -46,14 +47,17 @@ const KindOrder = "order"
 
 // Log is a member's events. It is safe for concurrent use.
 type Log struct {
-	member string
-	file   file
+	member   string
+	file     file
+	onAction func() // nil: nobody wants to know
 
 	mu     sync.Mutex
 	list   []*v1.Event   // the oldest first; readers share it, so only appending changes it in place
 	first  uint64        // the lowest number for this incarnation
 	newer  chan struct{} // closed at the next event
 	closed bool
+
+	lastAction time.Time // see stampAction
 }
 
 // Open reads the events of earlier incarnations from a folder. spill is a file in memory for those that the disk did not take, or empty.
@@ -73,18 +77,35 @@ func (l *Log) Say(weight Weight, kind, vm, member, format string, args ...any) {
 	l.add(&v1.Event{Weight: weight, Kind: kind, Vm: vm, Member: member, Text: fmt.Sprintf(format, args...)})
 }
 
-// Action adds an event that records what a person or a program has asked for.
-func (l *Log) Action(author, vm, member, format string, args ...any) {
-	l.add(&v1.Event{Weight: Normal, Kind: KindOrder, Author: author, Vm: vm, Member: member, Text: fmt.Sprintf(format, args...)})
+func (l *Log) add(event *v1.Event) {
+	// Names come from outside, and the API cannot send a text that is not UTF-8.
+	for _, text := range []*string{&event.Author, &event.Vm, &event.Member, &event.Text} {
+		*text = strings.ToValidUTF8(*text, "\uFFFD")
+	}
+	if l.addNew(event) && event.Author != "" && l.onAction != nil {
+		l.onAction()
+	}
 }
 
-func (l *Log) add(event *v1.Event) {
+// addNew adds an event at the present time, and returns false if it has left it out.
+func (l *Log) addNew(event *v1.Event) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	event.Number, event.Time = max(l.last()+1, l.first), timestamppb.Now()
-	if l.closed || duplicate(l.list, event) { // after Close the file may belong to the next daemon
-		return
+	event.Time = timestamppb.Now()
+	switch {
+	case l.closed: // the file may belong to the next daemon
+		return false
+	case event.Kind == KindDenied && excessive(l.list, event), duplicate(l.list, event):
+		return false
+	case event.Author != "":
+		l.stampAction(event)
 	}
+	l.append(event)
+	return true
+}
+
+func (l *Log) append(event *v1.Event) {
+	event.Number = max(l.last()+1, l.first)
 	l.list = appendCollapsed(l.list, event)
 	if len(l.list) > 2*minKept {
 		l.list = slices.Clone(l.list[len(l.list)-minKept:])

@@ -1,6 +1,7 @@
 package manage
 
 import (
+	"cmp"
 	"context"
 	"strings"
 
@@ -16,7 +17,8 @@ import (
 
 func requireAdmin(r request, p *plan) error {
 	if r.principal.Role < api.Admin {
-		return refuse(model.CodeInvalid, r.principal.Name+" may not run this command: it requires an administrator.", asAdmin(r, p.command))
+		refusal := refuse(model.CodeInvalid, r.principal.Name+" may not run this command: it requires an administrator.", asAdmin(r, p.command))
+		return deniedError{refusal, p.vm, p.member}
 	}
 	return nil
 }
@@ -27,6 +29,40 @@ func asAdmin(r request, command string) string {
 		return ""
 	}
 	return "sudo " + command
+}
+
+// deniedError is the refusal of a command whose principal lacks the role for it.
+type deniedError struct {
+	answerError
+	vm, member string // what the command is about, if that is known
+}
+
+func (e deniedError) Unwrap() error { return e.answerError }
+
+// recordDenied adds the event for such a refusal. The event has nothing that the caller chose but the kind of command and the name
+// of a VM or member that exists: the rest may be secret. A dry run is only a question.
+func (m *Manager) recordDenied(r request, vm, member string) {
+	message := r.ProtoReflect()
+	order := message.WhichOneof(message.Descriptor().Oneofs().ByName("order"))
+	if r.DryRun || order == nil {
+		return
+	}
+	if m.node.FindVM(vm) == 0 {
+		vm = ""
+	}
+	if m.node.FindMember(member) == model.NoNode {
+		member = ""
+	}
+	what := "the operation " + order.JSONName()
+	if subject := cmp.Or(vm, member); subject != "" {
+		what += " on " + subject
+	}
+	m.cfg.Events.Denied(r.principal.Name, vm, member, what)
+}
+
+// Denied implements api.Auditor.
+func (m *Manager) Denied(caller api.Giver, route string) {
+	m.cfg.Events.Denied(caller.Name, "", "", "the call "+strings.TrimPrefix(route, "/holdfast.v1."))
 }
 
 // confirm refuses a command that loses data or protection unless an administrator certainly means it: the request has to repeat the
@@ -56,7 +92,7 @@ func (m *Manager) doWithoutConfig(ctx context.Context, r request) (*v1.DoRespons
 	denied := func(text, next string) (*v1.DoResponse, error) {
 		answer := refuse(model.CodeInvalid, text, next).answer
 		answer.OrderId = r.OrderId
-		return answer, nil
+		return answer, m.node.Do(func() { m.recordDenied(r, protect.Vm, "") })
 	}
 	stored, err := m.storedConfig(protect.Vm)
 	if err != nil {

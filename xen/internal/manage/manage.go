@@ -130,6 +130,9 @@ func (m *Manager) Invite(ctx context.Context, r *v1.InviteRequest) (*v1.InviteRe
 	case err != nil:
 		return nil, err
 	}
+	if author := api.GiverOf(ctx).Name; author != "" {
+		m.cfg.Events.Action(author, "", "", "%s invited a machine to join the pool as %s.", author, strings.TrimSpace(r.Role+" "+r.Name))
+	}
 	return &v1.InviteResponse{Token: token}, nil
 }
 

@@ -103,7 +103,9 @@ func (m *Manager) unchanged(r request, p *plan) error {
 	case !m.node.Decides():
 		return m.explain(p, model.CodeNoMajority, "")
 	case r.DryRun:
-		return answerError{p.answer(v1.DoResponse_POSSIBLE, "Nothing to change.")}
+		answer := p.answer(v1.DoResponse_POSSIBLE, "Nothing to change.")
+		answer.Impact = noImpact
+		return answerError{answer}
 	}
 	return answerError{p.answer(v1.DoResponse_DONE, "Nothing to change.")}
 }
