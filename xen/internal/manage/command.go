@@ -128,6 +128,9 @@ func (m *Manager) Do(ctx context.Context, principal api.Giver, command *v1.DoReq
 	if principal.Role == api.Admin && r.GetProtectGuest() != nil { // anybody else is refused here
 		return m.doOnHost(ctx, r, r.GetProtectGuest().On)
 	}
+	if r.GetGrow().GetDisk() != "" { // without one, it is about the devices that the operator has enlarged on this host
+		return m.doOnHostOf(ctx, r, r.GetGrow().Vm)
+	}
 	return m.do(ctx, r)
 }
 

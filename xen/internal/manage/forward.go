@@ -53,7 +53,7 @@ func (m *Manager) doOnHost(ctx context.Context, r request, name string) (*v1.DoR
 		case ctx.Err() != nil:
 			return nil, context.Cause(ctx)
 		case errors.Is(err, cluster.ErrUnsupported):
-			text := fmt.Sprintf("%s runs an earlier release. Upgrade it, or run the command on %[1]s, without --on.", name)
+			text := fmt.Sprintf("%s runs an earlier release, which takes this command only on its own command line.", name)
 			answer = refuse(model.CodeOldMember, text, "holdfast status").answer
 		default:
 			answer = noAnswerFrom(name, !r.DryRun)
@@ -61,6 +61,20 @@ func (m *Manager) doOnHost(ctx context.Context, r request, name string) (*v1.DoR
 	}
 	answer.OrderId = r.OrderId
 	return answer, nil
+}
+
+// doOnHostOf runs a command on the host of a VM. If there is none that responds, this member says why it cannot run it.
+func (m *Manager) doOnHostOf(ctx context.Context, r request, vm string) (*v1.DoResponse, error) {
+	name, err := inLoop(m.node, func() string {
+		if c := m.node.Pool().VM(m.node.FindVM(vm)); m.heard().Has(c.Primary) || slices.Contains(m.forwarded, r.OrderId) {
+			return m.node.MemberName(c.Primary)
+		}
+		return ""
+	})
+	if err != nil {
+		return nil, err
+	}
+	return m.doOnHost(ctx, r, name)
 }
 
 // route returns the host that is to run a command, or the answer if there is none.
@@ -113,7 +127,7 @@ func (m *Manager) answerForwarded(ctx context.Context, _ model.NodeID, f *forwar
 	if err := lenient.Unmarshal(f.Request, r.DoRequest); err != nil {
 		return nil, err
 	}
-	if r.GetProtectGuest() == nil {
+	if r.GetProtectGuest() == nil && r.GetGrow() == nil {
 		return nil, errors.New("that command cannot be forwarded")
 	}
 	answer, err := m.do(ctx, r)
