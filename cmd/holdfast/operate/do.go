@@ -161,7 +161,7 @@ func (o *ordering) end(a *v1.DoResponse) error {
 		to = o.Err
 	}
 	fmt.Fprintln(to, text)
-	if a.Impact != "" {
+	if !strings.Contains(text, a.Impact) {
 		fmt.Fprintf(to, "Impact: %s\n", a.Impact)
 	}
 	if code != 0 && a.Next != "" {
