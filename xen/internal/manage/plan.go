@@ -97,7 +97,10 @@ func (m *Manager) plan(r request, planner planner) (*plan, error) {
 
 // precheck refuses a plan whose order the engine could not carry out right now.
 func (m *Manager) precheck(p *plan) error {
-	if code, why := m.node.Judge(&p.order); code != model.CodeNone {
+	code, why := m.node.Judge(&p.order)
+	// Judge takes this member for the proposer, but a change of level is proposed by the VM's host. That objection comes last.
+	passedOn := p.order.Kind == model.OrderLevel && code == model.CodeNoMember && m.node.Pool().VM(p.order.VM).Primary != m.node.Self()
+	if code != model.CodeNone && !passedOn {
 		return m.explain(p, code, why)
 	}
 	return nil
