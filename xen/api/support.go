@@ -22,6 +22,9 @@ func IsSupportBundle(r io.Reader) bool { return bundle.Is(r) }
 // SupportFolder returns the name of the folder in a bundle that has a member's files.
 func SupportFolder(member string) string { return bundle.Folder(member) }
 
+// SupportJournal is the name of the file with a daemon's log.
+const SupportJournal = bundle.JournalFile
+
 // LocalSupportFiles returns what can be read on this machine without its daemon.
 func LocalSupportFiles(ctx context.Context, configFile, stateFolder string) []*v1.SupportFile {
 	return bundle.Collect(ctx, append([]bundle.Source{

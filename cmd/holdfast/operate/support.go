@@ -110,8 +110,11 @@ func (s *supporting) collect(ctx context.Context) (*v1.SupportResponse, error) {
 		return nil, s.failed(ctx, err)
 	}
 	if err != nil {
-		files := inFolder("local", api.LocalSupportFiles(ctx, s.config, s.state))
-		return &v1.SupportResponse{Files: append(files, s.missing(ctx, "member-*/", err))}, nil
+		return &v1.SupportResponse{Files: append(s.local(ctx), s.missing(ctx, "member-*/", err))}, nil
+	}
+	// A witness that runs without root cannot read its own log.
+	if slices.ContainsFunc(bundle.Files, func(f *v1.SupportFile) bool { return path.Base(f.Name) == api.SupportJournal && f.Error != "" }) {
+		bundle.Files = append(bundle.Files, s.local(ctx)...)
 	}
 	var findings *v1.SupportFile
 	var wait sync.WaitGroup
@@ -120,6 +123,10 @@ func (s *supporting) collect(ctx context.Context) (*v1.SupportResponse, error) {
 	wait.Wait()
 	bundle.Files = slices.Concat([]*v1.SupportFile{findings}, bundle.Files, others)
 	return bundle, nil
+}
+
+func (s *supporting) local(ctx context.Context) []*v1.SupportFile {
+	return inFolder("local", api.LocalSupportFiles(ctx, s.config, s.state))
 }
 
 // collectOthers asks for one member after the other, so that the daemon holds the files of only one.

@@ -45,9 +45,12 @@ func ReadEnd(path string) ([]byte, error) {
 	return end, err
 }
 
+// JournalFile is the name of the file with the daemon's log.
+const JournalFile = "journal.txt"
+
 // commands change nothing. "xl list --long" must not be among them: it prints the guests' passwords.
 var commands = []struct{ file, line string }{
-	{"journal.txt", "journalctl --no-pager --output=short-iso-precise --lines=10000 --unit=holdfastd --unit=holdfast-witness"},
+	{JournalFile, "journalctl --no-pager --output=short-iso-precise --lines=10000 --unit=holdfastd"},
 	{"uname.txt", "uname -a"},
 	{"xl-info.txt", "xl info"},
 	{"xl-list.txt", "xl list"},

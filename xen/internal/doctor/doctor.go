@@ -58,12 +58,13 @@ type Config struct {
 type Checker struct {
 	cfg     Config
 	node    *node.Node
+	ping    func(ctx context.Context, to model.NodeID, l model.Link, padding int) (time.Duration, error)
 	flights singleflight.Group
 }
 
 // New returns a Checker, and registers it with the cluster.
 func New(cfg Config) *Checker {
-	c := &Checker{cfg: cfg, node: cfg.Node}
+	c := &Checker{cfg: cfg, node: cfg.Node, ping: cfg.Cluster.Ping}
 	cluster.Handle(cfg.Cluster, factsMethod, func(ctx context.Context, _ model.NodeID, _ *struct{}) (*facts, error) {
 		return share(ctx, &c.flights, "facts", c.gather)
 	})

@@ -106,12 +106,12 @@ func (c *Checker) probe(ctx context.Context, t target) path {
 	}
 	large := make(chan error, 1)
 	go func() {
-		_, err := c.cfg.Cluster.Ping(ctx, t.peer, t.link, fullSize)
+		_, err := c.ping(ctx, t.peer, t.link, fullSize)
 		large <- err
 	}()
 	began := time.Now()
 	var err error
-	if p.RoundTrip, err = c.cfg.Cluster.Ping(ctx, t.peer, t.link, 0); err != nil {
+	if p.RoundTrip, err = c.ping(ctx, t.peer, t.link, 0); err != nil {
 		p.PingError = reason(err)
 	}
 	prompt := err == nil && time.Since(began) < probeTimeout/3

@@ -183,11 +183,28 @@ func readDrives(system System, device string) ([]drive, error) {
 	if err != nil {
 		return nil, errors.New("it is not on a block device of this machine")
 	}
-	return drivesBelow(system, filepath.Base(link), "")
+	names := []string{filepath.Base(link)}
+	for _, id := range entries(system, "sys/fs/btrfs") { // its mounts show only one of its devices
+		if all := entries(system, "sys/fs/btrfs/"+id+"/devices"); slices.Contains(all, names[0]) {
+			names = all
+		}
+	}
+	return drivesBelowAll(system, names, "")
+}
+
+func drivesBelowAll(system System, names []string, writeThrough string) (drives []drive, err error) {
+	for _, name := range names {
+		below, err := drivesBelow(system, name, writeThrough)
+		if err != nil {
+			return nil, err
+		}
+		drives = append(drives, below...)
+	}
+	return drives, nil
 }
 
 // drivesBelow takes the write-through device that was passed last on the way down, if there was one.
-func drivesBelow(system System, name, writeThrough string) (drives []drive, err error) {
+func drivesBelow(system System, name, writeThrough string) ([]drive, error) {
 	if attribute(system, blockClass+name+"/partition") != "" { // it uses the queue of its drive, in whose directory it is
 		link, err := system.ReadLink(blockClass + name)
 		if err != nil {
@@ -204,18 +221,10 @@ func drivesBelow(system System, name, writeThrough string) (drives []drive, err 
 	case mode != "write back":
 		writeThrough = name
 	}
-	lower := entries(system, blockClass+name+"/slaves")
-	if len(lower) == 0 {
-		return []drive{{Name: name, Volatile: hasVolatileCache(system, name, mode), WriteThrough: writeThrough}}, nil
+	if lower := entries(system, blockClass+name+"/slaves"); len(lower) > 0 {
+		return drivesBelowAll(system, lower, writeThrough)
 	}
-	for _, name := range lower {
-		below, err := drivesBelow(system, name, writeThrough)
-		if err != nil {
-			return nil, err
-		}
-		drives = append(drives, below...)
-	}
-	return drives, nil
+	return []drive{{Name: name, Volatile: hasVolatileCache(system, name, mode), WriteThrough: writeThrough}}, nil
 }
 
 // hasVolatileCache asks the driver where it can. queue/write_cache is only the kernel's view: a write to that file stops the flushes,

@@ -49,8 +49,7 @@ func judge(s *survey) *v1.DoctorResponse {
 			all = append(all, f)
 		}
 	}
-	rank := func(f *v1.Finding) v1.Finding_Severity { return -f.Severity }
-	slices.SortStableFunc(all, func(a, b *v1.Finding) int { return cmp.Compare(rank(a), rank(b)) })
+	slices.SortStableFunc(all, func(a, b *v1.Finding) int { return cmp.Compare(b.Severity, a.Severity) })
 	return &v1.DoctorResponse{Findings: all, NeedsAttention: slices.ContainsFunc(all, needsAttention), Summary: summarize(all)}
 }
 

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"holdfast/engine/model"
-	"holdfast/xen/internal/events"
 	"holdfast/xen/internal/node"
 )
 
@@ -69,7 +68,7 @@ func checkLinks(s *survey, r *report) string {
 	inspected := r.machines(s.members)
 	links, longest := 0, time.Duration(0)
 	for a, b := range s.pairs() {
-		if a.silence != "" || b.silence != "" {
+		if a.silence != "" || b.silence != "" { // the check of members says it all
 			continue
 		}
 		for _, link := range allLinks {
@@ -96,7 +95,7 @@ func checkLinks(s *survey, r *report) string {
 
 func reportMissing(r *report, a, b *member, link string) {
 	lacking := slices.DeleteFunc([]*member{a, b}, func(m *member) bool { return m.Addresses[link] != "" })
-	r.add(warning, about(a, b).of(link+" between"), "%s and %s have no replication link %s, so fewer faults can cut them off from each other.", a.Name, b.Name, link).
+	r.add(warning, about(a, b).of(link+" between"), "%s and %s have no replication link %s, so one faulty cable or switch is more likely to separate them.", a.Name, b.Name, link).
 		remedy("Connect them with a cable of their own, set network.%s in %s on %s, and restart the daemon there.", link, node.ConfigFile, about(lacking...).name).
 		command("systemctl restart holdfastd")
 }
@@ -182,7 +181,7 @@ func checkNICs(s *survey, r *report, m *member, p *path) {
 			f = r.add(warning, it, "%s is down, although %s still works.", name, p.Interface.Name).remedy("Check its cable.")
 		case n.Virtual:
 			r.add(advice, about(m), "%s replicates over virtual NICs, whose speed and cabling cannot be seen from there.", m.Name).
-				remedy("Make sure that %s are apart below them.", events.List([]string{linkA1, linkA2}))
+				remedy("Make sure that a1 and a2 use different cables below them.")
 			continue
 		case n.Mbit == 0:
 			f = r.add(notChecked, it, "%s does not report its speed.", name).remedy("Look at it on %s.", m.Name)

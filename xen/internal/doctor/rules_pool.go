@@ -66,6 +66,8 @@ func checkWitness(s *survey, r *report) string {
 	return "The witness " + w.Name + " answers."
 }
 
+const unknownVersion = "an unknown version"
+
 func checkVersions(s *survey, r *report) string {
 	var versions, running []string
 	for _, m := range s.members {
@@ -73,11 +75,14 @@ func checkVersions(s *survey, r *report) string {
 			r.skip(m)
 			continue
 		}
-		version := cmp.Or(m.Version, "an unknown version")
+		version := cmp.Or(m.Version, unknownVersion)
 		if running = append(running, m.Name+" runs "+version); !slices.Contains(versions, version) {
 			versions = append(versions, version)
 		}
-		if m.InstalledVersion != "" && m.InstalledVersion != m.Version {
+		if m.InstallProblem != "" {
+			r.add(warning, about(m), "The daemon that is installed on %s would not start: %s.", m.Name, strings.TrimSuffix(m.InstallProblem, ".")).
+				remedy("Fix that on %s before its daemon restarts.", m.Name).command("holdfastd --check")
+		} else if m.InstalledVersion != "" && m.InstalledVersion != m.Version {
 			r.add(advice, about(m), "%s has Holdfast %s installed, but still runs %s.", m.Name, m.InstalledVersion, version).
 				remedy("Restart the daemons in turn. Guests keep running.").command("holdfast upgrade")
 		}
@@ -87,11 +92,11 @@ func checkVersions(s *survey, r *report) string {
 			remedy("Install the same version on all of them, and then restart the daemons in turn.").command("holdfast upgrade")
 	}
 	passed := "All members run the same version of Holdfast"
-	if len(versions) == 1 && s.members[0].Version != "" {
+	if len(versions) == 1 && versions[0] != unknownVersion {
 		passed = "All members run Holdfast " + versions[0]
 	}
 	if xen := checkHypervisors(s, r); xen != "" {
-		return passed + ", and the hosts have matching versions of Xen (" + xen + ") and QEMU."
+		return passed + ". The hosts match in Xen (" + xen + ") and QEMU."
 	}
 	return passed + "."
 }

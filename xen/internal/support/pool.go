@@ -14,7 +14,7 @@ import (
 var (
 	poolDocuments = map[int]string{
 		node.DocumentLeavers: "leavers", node.DocumentStaleDisks: "staleDisks", node.DocumentFailureDetection: "failureDetection",
-		node.DocumentPolicies: "policies", node.DocumentMutes: "mutes",
+		node.DocumentPolicies: "policies", node.DocumentMutes: "mutes", node.DocumentLastDrill: "lastDrill",
 	}
 	memberDocuments = map[int]string{
 		node.DocumentMember: "member", node.DocumentUntilBoot: "untilBoot", node.DocumentAlarms: "alarms", node.DocumentInventory: "inventory",
