@@ -1,9 +1,6 @@
 package daemon
 
 import (
-	"context"
-
-	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/doctor"
 	"holdfast/xen/internal/support"
 )
@@ -21,8 +18,7 @@ func (p *parts) openDiagnostics(cfg *Config) {
 	}
 	p.diagnostics.Checker = doctor.New(doctor.Config{
 		Node: p.node, Cluster: p.cluster, Inventory: p.inventory, Placement: p.placement, Budget: p.budget, Status: p.status.Status,
-		Alerts: func(context.Context) *v1.AlertStatusResponse { return nil },
-		System: system, Clock: cfg.Clock, State: cfg.State, Copies: cfg.Disks.Folder,
+		Alerts: p.notifier.Report, System: system, Clock: cfg.Clock, State: cfg.State, Copies: cfg.Disks.Folder,
 	})
 	p.diagnostics.Collector = support.New(support.Config{
 		Node: p.node, Events: p.events, Cluster: p.cluster, Toolstack: p.toolstack, Status: p.status.Status, Metrics: p.status.Metrics,

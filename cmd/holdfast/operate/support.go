@@ -37,7 +37,8 @@ If the daemon is down, it has what can be read on this machine. It needs an admi
 FILE appears only when it is complete, and replaces an earlier bundle. With -, the bundle goes to standard
 output, and all messages go to standard error.
 
-Exit codes: 0 written, even if parts are missing, 1 refused or not written, 130 interrupted.`,
+Exit codes: 0 written, even if parts are missing, 1 refused or not written,
+4 no response from a remote pool, 130 interrupted.`,
 		Example: "  holdfast support /tmp/support.tar.gz\n  ssh a holdfast support - > support.tar.gz",
 		Args:    names(1, "a file"),
 		RunE:    func(cmd *cobra.Command, args []string) error { return s.run(cmd.Context(), args[0]) },
@@ -103,10 +104,13 @@ func isSupportBundle(name string) bool {
 // supportTimeout is more than a daemon allows another member for its files.
 const supportTimeout = 70 * time.Second
 
-// collect returns all files with their names in the bundle. It fails only if the caller may not have them.
+// collect returns all files with their names in the bundle. On a member, it fails only if the caller may not have them.
 func (s *supporting) collect(ctx context.Context) (*v1.SupportResponse, error) {
 	bundle, err := s.fetch(ctx, "")
 	if connect.CodeOf(err) == connect.CodePermissionDenied || connect.CodeOf(err) == connect.CodeUnauthenticated || errors.Is(err, os.ErrPermission) {
+		return nil, s.failed(ctx, err)
+	}
+	if err != nil && s.remote != nil {
 		return nil, s.failed(ctx, err)
 	}
 	if err != nil {
@@ -126,6 +130,9 @@ func (s *supporting) collect(ctx context.Context) (*v1.SupportResponse, error) {
 }
 
 func (s *supporting) local(ctx context.Context) []*v1.SupportFile {
+	if s.remote != nil { // this machine is not in the pool
+		return nil
+	}
 	return inFolder("local", api.LocalSupportFiles(ctx, s.config, s.state))
 }
 

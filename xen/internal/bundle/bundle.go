@@ -84,18 +84,29 @@ func (s Source) file(content []byte, err error) *v1.SupportFile {
 
 // Holdfast logs no secret, but the programs whose output it passes on may: xl quotes a guest's configuration in its errors.
 var secretPatterns = []struct {
+	hint        string // in lower case; the pattern is slow, and is only tried on lines that have this
 	pattern     *regexp.Regexp
 	replacement string
 }{
-	{regexp.MustCompile(`\b(hf[a-z]*\d-)[\w.=-]{16,}`), "${1}(hidden)"},                                           // a token
-	{regexp.MustCompile(`\b([a-z][a-z0-9+]*://)[^\s/@"]+@`), "${1}(hidden)@"},                                     // the user and password in a URL
-	{regexp.MustCompile(`\b(https?://[^\s/?"\\]+)[/?][^\s"\\]+`), "${1}/(hidden)"},                                // the path of a webhook
-	{regexp.MustCompile(`(?i)(passw(?:or)?d ?= ?)(?:\\".*?\\"|"[^"\n]*"|'[^'\n]*'|[^\s,"'\\]+)`), "${1}(hidden)"}, // as in xl.cfg(5)
+	// Invitations, and users' tokens and credentials.
+	{"hf", regexp.MustCompile(`\b(hf[a-z]?\d-)[\w.=-]{16,}`), "${1}(hidden)"},
+	// The user and password in any URL, and the path of a web server's.
+	{"://", regexp.MustCompile(`(://)[^\s/@"]+@`), "${1}(hidden)@"},
+	{"://", regexp.MustCompile(`\b(https?://[^\s/?"\\]+)[/?][^\s"\\]+`), "${1}/(hidden)"},
+	// A setting of xl.cfg(5), perhaps within a JSON string.
+	{"passw", regexp.MustCompile(`(?i)(passw(?:or)?d ?= ?)(?:\\".*?\\"|"[^"\n]*"|'[^'\n]*'|[^\s,"'\\]+)`), "${1}(hidden)"},
 }
 
 func scrub(text []byte) []byte {
-	for _, s := range secretPatterns {
-		text = s.pattern.ReplaceAll(text, []byte(s.replacement))
+	clean := make([]byte, 0, len(text))
+	for line := range bytes.Lines(text) {
+		lower := bytes.ToLower(line)
+		for _, s := range secretPatterns {
+			if bytes.Contains(lower, []byte(s.hint)) {
+				line = s.pattern.ReplaceAll(line, []byte(s.replacement))
+			}
+		}
+		clean = append(clean, line...)
 	}
-	return text
+	return clean
 }

@@ -45,7 +45,7 @@ type Config struct {
 	Budget    *budget.Budget // the memory for checkpoints
 	Status    func(context.Context) (*v1.StatusResponse, error)
 	// Alerts returns the state of every member's notification channels.
-	Alerts func(context.Context) *v1.AlertStatusResponse
+	Alerts func(context.Context) (*v1.AlertStatusResponse, error)
 	// System is this machine. It is nil for a simulated member, which the machine that runs it says nothing about.
 	System System
 	Clock  func() time.Time

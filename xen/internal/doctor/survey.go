@@ -93,7 +93,7 @@ func (c *Checker) survey() (*survey, error) {
 		calls.Go(func() { replies[id] = c.ask(ctx, id) })
 	}
 	calls.Go(func() { machines = c.cfg.Inventory.Machines(ctx, "") })
-	calls.Go(func() { s.alerts = c.cfg.Alerts(ctx) })
+	calls.Go(func() { s.alerts, _ = c.cfg.Alerts(ctx) }) // the rule reports the members that are missing from it
 	var err error
 	s.status, err = c.cfg.Status(ctx)
 	if calls.Wait(); err != nil {
