@@ -181,7 +181,8 @@ func (p *parts) openManagement(cfg *Config) {
 		LastDrill: func() *v1.Drill { return p.drill.Last() },
 	})
 	p.notifier = notify.New(notify.Config{
-		Node: p.node, Events: p.events, Metrics: p.metrics, Cluster: p.cluster, Status: p.status, State: cfg.State, Dial: cfg.Hooks.DialOut,
+		Checks: func(ctx context.Context) []string { return p.diagnostics.Findings(ctx) },
+		Node:   p.node, Events: p.events, Metrics: p.metrics, Cluster: p.cluster, Status: p.status, State: cfg.State, Dial: cfg.Hooks.DialOut,
 	})
 	p.openDisruptions(cfg)
 	p.manager = manage.New(manage.Config{
