@@ -3,7 +3,18 @@ import test from "node:test";
 import { bytes, command, duration, list, sentence } from "../web/model/format.js";
 
 test("durations are rounded without overflowing their unit", () => {
-  const cases = { 0: "0 ms", 0.25: "0.25 ms", 12.4: "12 ms", 999.7: "1 s", 3840: "3.8 s", 59_700: "1 min", 190_000: "3 min 10 s", 3_590_000: "1 h", 5_400_000: "1 h 30 min", 259_200_000: "3 days" };
+  const cases = {
+    0: "0 ms",
+    0.25: "0.25 ms",
+    12.4: "12 ms",
+    999.7: "1 s",
+    3840: "3.8 s",
+    59_700: "1 min",
+    190_000: "3 min 10 s",
+    3_590_000: "1 h",
+    5_400_000: "1 h 30 min",
+    259_200_000: "3 days",
+  };
   for (const [ms, text] of Object.entries(cases)) assert.equal(duration(Number(ms)), text);
 });
 
@@ -12,7 +23,10 @@ test("sizes are binary, and may be strings as in the API", () => {
 });
 
 test("long lists are cut", () => {
-  assert.deepEqual([[], ["a"], ["a", "b", "c"], [..."abcdef"]].map((names) => list(names)), ["", "a", "a, b and c", "a, b, c and 3 more"]);
+  assert.deepEqual(
+    [[], ["a"], ["a", "b", "c"], [..."abcdef"]].map((names) => list(names)),
+    ["", "a", "a, b and c", "a, b, c and 3 more"],
+  );
 });
 
 test("a name keeps its case at the start of a sentence", () => {

@@ -4,7 +4,17 @@ import { allGuests, filters, guestOf, matches, sorted } from "../web/model/guest
 import { lanes } from "../web/model/lanes.js";
 import { verdict, vmState } from "../web/model/states.js";
 
-const vm = (name, fields) => ({ name, level: "ha", runsOn: "a", otherCopy: "b", state: "REDUNDANT", divergedOn: [], unmanagedOn: [], changedOn: [], ...fields });
+const vm = (name, fields) => ({
+  name,
+  level: "ha",
+  runsOn: "a",
+  otherCopy: "b",
+  state: "REDUNDANT",
+  divergedOn: [],
+  unmanagedOn: [],
+  changedOn: [],
+  ...fields,
+});
 const names = (guests) => guests.map(({ name }) => name);
 
 test("only a member with quorum says yes", () => {
@@ -15,7 +25,13 @@ test("only a member with quorum says yes", () => {
 });
 
 test("a VM with an alarm, or a state of a later release, does not look healthy", () => {
-  for (const fields of [{ divergedOn: ["b"] }, { unmanagedOn: ["b"] }, { changedOn: ["b"] }, { needsMajority: true }, { state: "NEW" }]) {
+  for (const fields of [
+    { divergedOn: ["b"] },
+    { unmanagedOn: ["b"] },
+    { changedOn: ["b"] },
+    { needsMajority: true },
+    { state: "NEW" },
+  ]) {
     assert.ok(filters.attention.keeps(guestOf(vm("db", fields))), JSON.stringify(fields));
     assert.notEqual(vmState(vm("db", fields)).tone, "ok");
   }
@@ -40,5 +56,9 @@ test("200 VMs share a few rows, and those in trouble come first", () => {
   const vms = Array.from({ length: 198 }, (_, i) => vm(`vm${i}`, i % 2 ? { runsOn: "b", otherCopy: "a" } : {}));
   vms.push(vm("x", { state: "ONE_COPY", copiedPercent: 50 }), vm("y", { state: "ONE_COPY" }));
   const rows = lanes(vms.map(guestOf), 12).map(({ guests, percent }) => [guests.length, percent]);
-  assert.deepEqual(rows, [[2, 25], [99, undefined], [99, undefined]]);
+  assert.deepEqual(rows, [
+    [2, 25],
+    [99, undefined],
+    [99, undefined],
+  ]);
 });

@@ -2,7 +2,12 @@ import assert from "node:assert/strict";
 import test from "node:test";
 import { summarize, timeline } from "../web/model/incidents.js";
 
-const healthy = { majority: true, brokenRules: [], vms: [{ name: "db", state: "REDUNDANT" }], members: [{ name: "a", state: "WELL", links: [] }] };
+const healthy = {
+  majority: true,
+  brokenRules: [],
+  vms: [{ name: "db", state: "REDUNDANT" }],
+  members: [{ name: "a", state: "WELL", links: [] }],
+};
 
 /** Each line has the second, "!" for a warning or "-", the kind, and the VM and member as VM@MEMBER. */
 function events(...lines) {
@@ -10,7 +15,16 @@ function events(...lines) {
     const [second, mark, kind, subject, author = ""] = line.split(" ");
     const [vm, member] = subject.split("@");
     const time = new Date(1000 * Number(second)).toISOString();
-    return { number: String(number), time, weight: mark === "!" ? "WARNING" : "NORMAL", kind, vm, member, author, text: `${kind} happened. Do this.` };
+    return {
+      number: String(number),
+      time,
+      weight: mark === "!" ? "WARNING" : "NORMAL",
+      kind,
+      vm,
+      member,
+      author,
+      text: `${kind} happened. Do this.`,
+    };
   });
 }
 
@@ -19,8 +33,16 @@ const shape = (entries) => entries.map((entry) => entry.events?.map(({ kind }) =
 const hostLoss = ["100 ! suspected @a", "101 - promoted db@b", "101 ! exposed db@b", "102 - started mail@b"];
 
 test("the loss of a host is one incident, which lasts until its VMs are redundant", () => {
-  const entries = timeline(events("0 - joined @a", ...hostLoss, "900 - order web@ it", "1900 - heard @a", "2200 - protected db@b", "2201 - level db@b"), healthy);
-  assert.deepEqual(shape(entries), ["joined", ["suspected", "promoted", "exposed", "started", "heard", "protected"], "order", "level"]);
+  const entries = timeline(
+    events("0 - joined @a", ...hostLoss, "900 - order web@ it", "1900 - heard @a", "2200 - protected db@b", "2201 - level db@b"),
+    healthy,
+  );
+  assert.deepEqual(shape(entries), [
+    "joined",
+    ["suspected", "promoted", "exposed", "started", "heard", "protected"],
+    "order",
+    "level",
+  ]);
   assert.deepEqual(summarize(entries[1], 9e6), {
     title: "a became unreachable",
     effects: "db resumed from memory. mail was booted. db was left with one copy, and is redundant again.",
@@ -48,13 +70,24 @@ test("an incident whose end is missing does not swallow later ones, and claims n
 test("a host that fails twice has two incidents, and only the second is ongoing", () => {
   const status = { ...healthy, members: [{ name: "a", state: "SILENT", links: [] }] };
   const entries = timeline(events("0 ! suspected @a", "5 - heard @a", "10 ! suspected @a"), status);
-  assert.deepEqual(entries.map((entry) => summarize(entry, 20_000).ongoing), [false, true]);
+  assert.deepEqual(
+    entries.map((entry) => summarize(entry, 20_000).ongoing),
+    [false, true],
+  );
 });
 
 test("a link that stays down does not take in the loss of another host", () => {
   const status = { ...healthy, members: [{ name: "a", state: "WELL", links: [{ up: false }] }] };
   const entries = timeline(events("0 ! link-down @a", "5000 ! suspected @c", "5100 - heard @c"), status);
   assert.deepEqual(shape(entries), [["link-down"], ["suspected", "heard"]]);
+});
+
+test("a repair right after the host's return belongs to the incident", () => {
+  const entries = timeline(events("0 ! suspected @a", "1 - promoted db@b", "6 - heard @a", "9 - protected db@b"), healthy);
+  assert.deepEqual(
+    entries.map((entry) => summarize(entry, 0).duration),
+    ["9 s"],
+  );
 });
 
 test("many VMs are counted, not named", () => {

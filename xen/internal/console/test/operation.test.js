@@ -29,7 +29,10 @@ test("an operation expects the revision of its dry run, and is asked for again u
 
 test("an operation is not sent again after a lost answer", async (t) => {
   const requests = member(t, { state: "POSSIBLE" });
-  await assert.rejects((await dryRun({ clear: {} })).run(() => {}), { code: "unavailable" });
+  await assert.rejects(
+    (await dryRun({ clear: {} })).run(() => {}),
+    { code: "unavailable" },
+  );
   assert.equal(requests.length, 2);
 });
 

@@ -19,5 +19,8 @@ test("the time axis has round local times", () => {
 
 test("a step without a point breaks the line", () => {
   const points = [0, 10, 30, 50, 60].map((time) => ({ time, value: 1 }));
-  assert.deepEqual(runs(points, 10).map((run) => run.map(({ time }) => time)), [[0, 10], [30], [50, 60]]);
+  assert.deepEqual(
+    runs(points, 10).map((run) => run.map(({ time }) => time)),
+    [[0, 10], [30], [50, 60]],
+  );
 });

@@ -76,7 +76,14 @@ export function actionButton(action, label, style = {}) {
   const symbol = why ? "lock" : style.icon;
   return h(
     "button",
-    { key: action.id, class: style.class, "data-action": action.id, title: why || action.title, disabled: isStale(), onclick: () => openDialog(action) },
+    {
+      key: action.id,
+      class: style.class,
+      "data-action": action.id,
+      title: why || action.title,
+      disabled: isStale(),
+      onclick: () => openDialog(action),
+    },
     symbol && icon(symbol),
     label,
   );
@@ -96,7 +103,8 @@ async function advance(state, waiting, step) {
   try {
     outcome = await step();
   } catch (error) {
-    const unanswered = error instanceof CallError && ["unavailable", "unknown", "internal", "canceled", "deadline_exceeded"].includes(error.code);
+    const unanswered =
+      error instanceof CallError && ["unavailable", "unknown", "internal", "canceled", "deadline_exceeded"].includes(error.code);
     outcome = { phase: unanswered && waiting.phase === "running" ? "unknown" : "refused", text: messageOf(error) };
   }
   if (state.outcome === waiting) state.outcome = outcome;
@@ -150,7 +158,11 @@ export function dialog() {
       editable && action.fields && formFields(action.fields),
       // Each result takes the focus, so that a screen reader reads it, and a second Enter confirms nothing by accident.
       outcome.phase !== "edit" &&
-        h("div.outcome", { key: outcome.phase, tabindex: -1, mounted: (/** @type {HTMLElement} */ element) => element.focus() }, result(outcome)),
+        h(
+          "div.outcome",
+          { key: outcome.phase, tabindex: -1, mounted: (/** @type {HTMLElement} */ element) => element.focus() },
+          result(outcome),
+        ),
       ["running", "done"].includes(outcome.phase) && followedVM(action.vm),
       isStale() && editable && notice("unknown", "This page is not current."),
       h("footer", null, buttons(state)),
@@ -160,23 +172,37 @@ export function dialog() {
 
 /** @param {Outcome} outcome */
 function result({ phase, text = "", impact, warning, changes = [], command, elsewhere }) {
-  const explanation = text && h("p", null, withCommand(warning && text.endsWith(warning) ? text.slice(0, -warning.length) : text));
+  const explanation =
+    text && h("p", null, withCommand(warning && text.endsWith(warning) ? text.slice(0, -warning.length) : text));
   const title = (/** @type {string} */ words) => h("p.strong", null, words);
   const waiting = (/** @type {Child} */ words) => h("div.waiting", null, h("span.spinner"), h("div", null, words));
   /** @type {Record<Phase, Child>} */
   const main = {
     edit: null,
     checking: waiting("Checking what would happen…"),
-    ready: [impact && h("div.impact", null, h("h3", null, "What guests will notice"), h("p", null, impact)), explanation],
+    ready: [
+      impact && h("div.impact", null, h("h3", null, "What guests will notice"), h("p", null, impact)),
+      text !== impact && explanation,
+    ],
     running: waiting([title("In progress"), explanation, h("p.muted", null, "It continues if you close this dialog.")]),
     done: notice("ok", title("Done"), explanation),
     refused: notice("warn", title("Not possible. Nothing was changed."), explanation),
-    unknown: notice("unknown", title("The outcome is not known"), explanation, h("p", null, "Check the events before you try again.")),
+    unknown: notice(
+      "unknown",
+      title("The outcome is not known"),
+      explanation,
+      h("p", null, "Check the events before you try again."),
+    ),
     denied: notice("idle", title("You may not do this"), explanation),
   };
   return [
     main[phase],
-    changes.length > 0 && h("ul.changes", null, changes.map((change) => h("li", null, change))),
+    changes.length > 0 &&
+      h(
+        "ul.changes",
+        null,
+        changes.map((change) => h("li", null, change)),
+      ),
     warning && notice("warn", withCommand(warning)),
     command && copyable(command),
     elsewhere && otherConsoles(),
@@ -211,6 +237,10 @@ function buttons(state) {
     h("button", { type: "button", "data-action": "close", onclick: dismissDialog }, undecided ? "Cancel" : "Close"),
     phase === "ready" && h("button", { type: "button", class: style, "data-action": "confirm", disabled, onclick }, action.verb),
     ["edit", "checking", "refused"].includes(phase) &&
-      h("button", { class: phase !== "refused" && "primary", "data-action": "check", disabled }, phase === "refused" ? "Check again" : "Check"),
+      h(
+        "button",
+        { class: phase !== "refused" && "primary", "data-action": "check", disabled },
+        phase === "refused" ? "Check again" : "Check",
+      ),
   ];
 }

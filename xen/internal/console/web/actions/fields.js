@@ -38,7 +38,11 @@ export function formFields(fields) {
 function control({ options, type = "text", value }, attributes) {
   if (options) {
     const pairs = options.map((option) => (typeof option === "string" ? [option, option] : option));
-    return h("select", attributes, pairs.map(([choice, label]) => h("option", { value: choice, selected: choice === value }, label)));
+    return h(
+      "select",
+      attributes,
+      pairs.map(([choice, label]) => h("option", { value: choice, selected: choice === value }, label)),
+    );
   }
   if (type === "lines") return h("textarea", { rows: 4, spellcheck: "false", ...attributes }, value);
   // "new-password" keeps a browser from filling in the user's own.

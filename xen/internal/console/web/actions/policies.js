@@ -29,7 +29,11 @@ const placement = [
 const keys = {
   vms: [{ name: "group", label: "Group", hint: "It inherits the policies of its group." }, ...placement],
   groups: [choice("level", "Level of its VMs", ...levels), choice("apart", "Keep apart", "hosts", "copies"), ...placement],
-  hosts: [{ name: "site", label: "Site" }, { name: "memory", label: "Memory for VMs", hint: "Such as 60GiB. Empty: as measured." }, repair],
+  hosts: [
+    { name: "site", label: "Site" },
+    { name: "memory", label: "Memory for VMs", hint: "Such as 60GiB. Empty: as measured." },
+    repair,
+  ],
 };
 
 /**
@@ -51,7 +55,9 @@ export function policiesOf(status, kind, name) {
 export function setPolicies(status, kind, name) {
   const current = policiesOf(status, kind, name);
   const isWitness = status.members.some((member) => member.name === name && member.role === "witness");
-  const fields = keys[kind].filter((field) => !isWitness || field.name === "site").map((field) => ({ ...field, value: current[field.name] }));
+  const fields = keys[kind]
+    .filter((field) => !isWitness || field.name === "site")
+    .map((field) => ({ ...field, value: current[field.name] }));
   return {
     id: "set-policies",
     title: `Policies of ${name}`,
@@ -86,9 +92,23 @@ export const addApart = () => ({
   verb: "Add rule",
   fields: [
     { name: "vms", label: "VMs", hint: "Two or more names, with commas between them", attributes: { required: true } },
-    { name: "copies", label: "Keep their copies apart too", type: "checkbox", hint: "Then no failover does. Two VMs need four hosts." },
+    {
+      name: "copies",
+      label: "Keep their copies apart too",
+      type: "checkbox",
+      hint: "Then no failover does. Two VMs need four hosts.",
+    },
   ],
-  check: ({ vms, copies }) => dryRun({ apart: { vms: vms.split(",").map((name) => name.trim()).filter(Boolean), copies: Boolean(copies) } }),
+  check: ({ vms, copies }) =>
+    dryRun({
+      apart: {
+        vms: vms
+          .split(",")
+          .map((name) => name.trim())
+          .filter(Boolean),
+        copies: Boolean(copies),
+      },
+    }),
 });
 
 /**

@@ -51,7 +51,15 @@ export const changeFailureDetection = (current) => ({
   intro: "A shorter time makes failovers faster, and a busy host more likely to count as failed.",
   verb: "Save",
   role: "admin",
-  fields: [{ name: "ms", label: "Time in ms", type: "number", value: String(current), attributes: { required: true, min: 200, max: 2000 } }],
+  fields: [
+    {
+      name: "ms",
+      label: "Time in ms",
+      type: "number",
+      value: String(current),
+      attributes: { required: true, min: 200, max: 2000 },
+    },
+  ],
   check: ({ ms }) => dryRun({ settings: { failureDetectionMs: Number(ms) } }),
 });
 
@@ -66,8 +74,24 @@ export const mute = (status, name = "") => ({
   intro: "The console still shows everything, but nobody is told.",
   verb: "Mute",
   fields: [
-    { name: "name", label: "About", value: name, options: [["", "The whole pool"], ...[...status.members, ...status.vms].map((each) => each.name)] },
-    { name: "hours", label: "For", value: "2", options: [["0.5", "30 minutes"], ["2", "2 hours"], ["8", "8 hours"], ["24", "1 day"], ["168", "7 days"]] },
+    {
+      name: "name",
+      label: "About",
+      value: name,
+      options: [["", "The whole pool"], ...[...status.members, ...status.vms].map((each) => each.name)],
+    },
+    {
+      name: "hours",
+      label: "For",
+      value: "2",
+      options: [
+        ["0.5", "30 minutes"],
+        ["2", "2 hours"],
+        ["8", "8 hours"],
+        ["24", "1 day"],
+        ["168", "7 days"],
+      ],
+    },
     { name: "reason", label: "Reason (optional)" },
   ],
   check: (values) => dryRun({ mute: { name: values.name, seconds: 3600 * Number(values.hours), reason: values.reason } }),
@@ -95,7 +119,9 @@ export const testNotifications = () => ({
     async run() {
       const { results } = await call("Alerts/Test", {});
       const failed = results.filter(({ ok }) => !ok).length;
-      const changes = results.map(({ member, channel, ok, error }) => `${[member, channel].filter(Boolean).join(", ")}: ${ok ? "accepted" : error}`);
+      const changes = results.map(
+        ({ member, channel, ok, error }) => `${[member, channel].filter(Boolean).join(", ")}: ${ok ? "accepted" : error}`,
+      );
       return { phase: "done", changes, warning: failed > 0 ? `${failed} of ${results.length} messages were not sent.` : "" };
     },
   }),
@@ -128,7 +154,12 @@ export const createLink = (user) => ({
     text: `Whoever opens the link is logged in as ${name}, with the role ${role}. ${roleMeaning[role]}`,
     async run() {
       const { url, expires, warning } = await call("Access/CreateLink", { user: name.trim(), role });
-      return { phase: "done", text: `The link works once, until ${moment(expires)}. It is not shown again.`, command: url, warning };
+      return {
+        phase: "done",
+        text: `The link works once, until ${moment(expires)}. It is not shown again.`,
+        command: url,
+        warning,
+      };
     },
   }),
 });
@@ -148,7 +179,8 @@ export const removeUser = (user) => ({
     text: `All sessions, credentials and links of ${user} stop working at once.`,
     async run() {
       const { unreached } = await call("Access/RemoveUser", { user });
-      const warning = unreached.length > 0 ? `${list(unreached)} did not confirm it, so ${user} may still be a viewer there.` : "";
+      const warning =
+        unreached.length > 0 ? `${list(unreached)} did not confirm it, so ${user} may still be a viewer there.` : "";
       return { phase: "done", text: `The user ${user} was removed.`, warning };
     },
   }),

@@ -35,10 +35,15 @@ export function changeLevel({ name, host, unmanaged }, level) {
  * @param {(values: import("./dialog.js").Values) => import("./operation.js").Request} request
  * @returns {Action}
  */
-const about = (vm, description, request) => ({ ...description, vm: vm.name, check: async (values) => dryRun(request(values), vm.name) });
+const about = (vm, description, request) => ({
+  ...description,
+  vm: vm.name,
+  check: async (values) => dryRun(request(values), vm.name),
+});
 
 /** @param {API.VM} vm */
-export const start = (vm) => about(vm, { id: "start", title: `Start ${vm.name}`, verb: "Start" }, () => ({ start: { vm: vm.name } }));
+export const start = (vm) =>
+  about(vm, { id: "start", title: `Start ${vm.name}`, verb: "Start" }, () => ({ start: { vm: vm.name } }));
 
 /** @param {API.VM} vm */
 export const stop = (vm) =>
@@ -46,7 +51,12 @@ export const stop = (vm) =>
 
 /** @param {API.VM} vm */
 export function migrate(vm) {
-  const description = { id: "migrate", title: `Migrate ${vm.name} to ${vm.otherCopy}`, verb: "Migrate", disruptive: vm.level !== "ft" };
+  const description = {
+    id: "migrate",
+    title: `Migrate ${vm.name} to ${vm.otherCopy}`,
+    verb: "Migrate",
+    disruptive: vm.level !== "ft",
+  };
   return about(vm, description, () => ({ migrate: { vm: vm.name, to: vm.otherCopy } }));
 }
 
@@ -65,7 +75,13 @@ export function grow(vm) {
   /** @type {import("./fields.js").Field[]} */
   const fields = [
     { name: "disk", label: "Disk", options: vm.disks.map((disk) => [disk.name, `${disk.name}, now ${bytes(disk.bytes)}`]) },
-    { name: "size", label: "New size in GiB", type: "number", hint: "A disk cannot shrink again.", attributes: { required: true, min: 0, step: "any" } },
+    {
+      name: "size",
+      label: "New size in GiB",
+      type: "number",
+      hint: "A disk cannot shrink again.",
+      attributes: { required: true, min: 0, step: "any" },
+    },
   ];
   return about(vm, { id: "grow", title: `Grow a disk of ${vm.name}`, verb: "Grow", fields }, ({ disk, size }) => ({
     grow: { vm: vm.name, disk, bytes: String(Math.ceil(Number(size) * 1024) * (GiB / 1024)) },
@@ -83,9 +99,13 @@ export function setLatencyTarget(vm) {
     hint: "How long replies may be delayed at level ft. A longer time means fewer checkpoints.",
     attributes: { min: 0, max: 1000, placeholder: "Automatic" },
   };
-  return about(vm, { id: "latency-target", title: `Latency target of ${vm.name}`, verb: "Save", fields: [field] }, ({ target }) => ({
-    set: { name: vm.name, latencyTargetMs: Number(target) },
-  }));
+  return about(
+    vm,
+    { id: "latency-target", title: `Latency target of ${vm.name}`, verb: "Save", fields: [field] },
+    ({ target }) => ({
+      set: { name: vm.name, latencyTargetMs: Number(target) },
+    }),
+  );
 }
 
 /**
@@ -116,14 +136,23 @@ export function setRecovery(vm, hosts) {
   ];
   const [title, verb] = recovery ? [`Recovery copy of ${name}`, "Save"] : [`Add a recovery copy of ${name}`, "Add copy"];
   return about(vm, { id: "add-recovery", title, verb, fields }, ({ on, target, limit }) => ({
-    addRecovery: { vm: name, on, targetMs: Math.round(1000 * Number(target)), bandwidthBitsPerSecond: String(Math.round(1e6 * Number(limit))) },
+    addRecovery: {
+      vm: name,
+      on,
+      targetMs: Math.round(1000 * Number(target)),
+      bandwidthBitsPerSecond: String(Math.round(1e6 * Number(limit))),
+    },
   }));
 }
 
 /** @param {API.VM} vm */
 export const testRecovery = (vm) =>
-  about(vm, { id: "test-recovery", title: `Test the recovery copy of ${vm.name}`, verb: "Run test" }, () => ({ testRecovery: { vm: vm.name } }));
+  about(vm, { id: "test-recovery", title: `Test the recovery copy of ${vm.name}`, verb: "Run test" }, () => ({
+    testRecovery: { vm: vm.name },
+  }));
 
 /** @param {API.VM} vm */
 export const failBack = (vm) =>
-  about(vm, { id: "fail-back", title: `Fail ${vm.name} back`, verb: "Fail back", disruptive: true }, () => ({ failBack: { vm: vm.name } }));
+  about(vm, { id: "fail-back", title: `Fail ${vm.name} back`, verb: "Fail back", disruptive: true }, () => ({
+    failBack: { vm: vm.name },
+  }));

@@ -16,6 +16,7 @@ export const live = {
   cursor: "",
   /** The member's time at its last answer. */
   asOf: "",
+  simulated: false,
   /** Why the last poll failed; empty if it did not. */
   problem: "",
 };
@@ -73,7 +74,7 @@ export function stopPolling() {
 }
 
 /** @param {API.PollResponse} answer */
-function accept({ snapshot, cursor, asOf = "" }) {
+function accept({ snapshot, cursor, simulated, asOf = "" }) {
   if (snapshot?.status) live.pool = { ...snapshot, status: snapshot.status };
   // A member whose daemon hangs may still answer, with the same time again and again.
   if (asOf !== live.asOf) {
@@ -81,6 +82,6 @@ function accept({ snapshot, cursor, asOf = "" }) {
     clearTimeout(expiry);
     expiry = setTimeout(redraw, staleAfterMs + 20);
   }
-  Object.assign(live, { cursor, asOf, problem: "" });
+  Object.assign(live, { cursor, asOf, simulated, problem: "" });
   redraw();
 }

@@ -18,7 +18,8 @@ export function duration(ms) {
   const seconds = Math.round(ms / 1000);
   if (seconds < 60) return `${rounded(ms / 1000)} s`;
   /** @type {(large: number, largeUnit: string, small: number, smallUnit: string) => string} */
-  const pair = (large, largeUnit, small, smallUnit) => `${Math.floor(large)} ${largeUnit}${small ? ` ${small} ${smallUnit}` : ""}`;
+  const pair = (large, largeUnit, small, smallUnit) =>
+    `${Math.floor(large)} ${largeUnit}${small ? ` ${small} ${smallUnit}` : ""}`;
   const minutes = Math.round(seconds / 60);
   if (seconds < 600) return pair(seconds / 60, "min", seconds % 60, "s");
   if (minutes < 60) return `${minutes} min`;

@@ -38,7 +38,9 @@ export function allGuests(pool) {
 
 /** @param {Guest} guest */
 export function needsAttention({ state, vm }) {
-  return ["bad", "unknown", "warn"].includes(state.tone) || (vm?.recovery !== undefined && recoveryState(vm.recovery).tone === "warn");
+  return (
+    ["bad", "unknown", "warn"].includes(state.tone) || (vm?.recovery !== undefined && recoveryState(vm.recovery).tone === "warn")
+  );
 }
 
 /** @type {Record<string, {label: string, keeps: (guest: Guest) => boolean}>} */
@@ -56,7 +58,10 @@ export const filters = {
  */
 export function matches({ name, host, level, state, vm }, search) {
   const text = [name, host, level, state.word, vm?.otherCopy, vm?.recoveryCopy, vm?.group].join(" ").toLowerCase();
-  return search.toLowerCase().split(/\s+/).every((word) => text.includes(word));
+  return search
+    .toLowerCase()
+    .split(/\s+/)
+    .every((word) => text.includes(word));
 }
 
 /** @type {Record<string, (a: Guest, b: Guest) => number>} */

@@ -97,8 +97,15 @@ export function timeline(events, status) {
   for (const event of events) {
     const time = timeOf(event);
     const isConsequence = (/** @type {Incident} */ { start }) => time <= start + consequenceMs && !event.author;
-    open = open.filter(({ start, end }) => time <= (end ?? start + consequenceMs));
-    let incident = open.findLast((candidate) => isConsequence(candidate) || candidate.names.has(subjectOf(event)));
+    // A member leaves out the warning about a copy that was back within seconds, so its repair comes after the last known end.
+    const isRepair = event.kind === "protected";
+    /** @type {(incident: Incident, graceMs: number) => boolean} */
+    const lasts = ({ start, end }, graceMs) => time <= (end === undefined ? start + consequenceMs : end + graceMs);
+    open = open.filter((candidate) => lasts(candidate, consequenceMs));
+    let incident = open.findLast(
+      (candidate) =>
+        lasts(candidate, isRepair ? consequenceMs : 0) && (isConsequence(candidate) || candidate.names.has(subjectOf(event))),
+    );
     if (!incident && isWarning(event)) {
       incident = { events: [], start: time, names: new Set() };
       open.push(incident);
@@ -110,7 +117,7 @@ export function timeline(events, status) {
     }
     incident.events.push(event);
     if (subjectOf(event)) incident.names.add(subjectOf(event));
-    const end = endOf.get(event);
+    const end = isRepair && incident.end !== undefined ? time : endOf.get(event);
     if (end !== undefined) incident.end = Math.max(incident.end ?? end, end);
   }
   return entries;
@@ -138,7 +145,9 @@ export function summarize({ events, start, end }, now) {
     first.kind !== "no-quorum" && subjects("no-quorum").length > 0 && "This member lost quorum",
     say(subjects("promoted"), "resumed from memory"),
     say(subjects("started"), "was booted", "were booted"),
-    lostCopies && title !== lostCopies && lostCopies + (allRepaired ? `, and ${exposed.length > 1 ? "are" : "is"} redundant again` : ""),
+    lostCopies &&
+      title !== lostCopies &&
+      lostCopies + (allRepaired ? `, and ${exposed.length > 1 ? "are" : "is"} redundant again` : ""),
   ];
   return {
     title,

@@ -17,13 +17,20 @@ export function lanes(guests, most) {
   const alike = new Map();
   for (const guest of guests.toSorted((a, b) => byName(a.name, b.name))) {
     const { vm, host, state, name } = guest;
-    const likeness = [host, vm?.otherCopy, state.word, vm?.recoveryCopy, vm?.recovery && recoveryState(vm.recovery).word];
+    const likeness = [
+      host,
+      guest.level !== "none" && vm?.otherCopy,
+      state.word,
+      vm?.recoveryCopy,
+      vm?.recovery && recoveryState(vm.recovery).word,
+    ];
     const key = JSON.stringify(guests.length > most ? likeness : [name, vm ? "" : host]);
     alike.set(key, [...(alike.get(key) ?? []), guest]);
   }
   const found = [...alike].map(([key, members]) => ({ key, guests: members, percent: progress(members) }));
   // Single guests keep their rows when their state changes, so that a failover is easy to follow.
-  const rank = (/** @type {Lane} */ { guests: [first] }) => (guests.length > most && needsAttention(first) ? 0 : first.vm ? 1 : 2);
+  const rank = (/** @type {Lane} */ { guests: [first] }) =>
+    guests.length > most && needsAttention(first) ? 0 : first.vm ? 1 : 2;
   return found.sort((a, b) => rank(a) - rank(b));
 }
 

@@ -20,7 +20,8 @@ export function valueTicks(max) {
  * @param {number} most
  */
 export function timeTicks(start, end, most) {
-  const step = 60_000 * ([1, 2, 5, 10, 15, 30, 60, 120, 180, 360].find((minutes) => (end - start) / (60_000 * minutes) <= most) ?? 720);
+  const step =
+    60_000 * ([1, 2, 5, 10, 15, 30, 60, 120, 180, 360].find((minutes) => (end - start) / (60_000 * minutes) <= most) ?? 720);
   const offset = 60_000 * new Date(start).getTimezoneOffset();
   const ticks = [];
   for (let time = Math.ceil((start - offset) / step) * step + offset; time < end; time += step) ticks.push(time);

@@ -21,7 +21,11 @@ const remote = [
 /** @param {import("../core/live.js").Pool} pool */
 export function accessPage({ status }) {
   const { user, role = "", expires } = access.session ?? {};
-  const session = facts(["User", user], ["Role", h("div", null, role, h("p.sub", null, roleMeaning[role]))], expires && ["Ends", moment(expires)]);
+  const session = facts(
+    ["User", user],
+    ["Role", h("div", null, role, h("p.sub", null, roleMeaning[role]))],
+    expires && ["Ends", moment(expires)],
+  );
   return settingsPage(
     "Access",
     card("Users", actionButton(createLink(), "Add a user", { icon: "plus" }), users()),
@@ -34,7 +38,10 @@ function users() {
   if (why) return notice("idle", why);
   return loaded(
     resource("users", live.cursor, () => call("Access/ListUsers", {})),
-    (answer) => (answer.users.length > 0 ? table("Users", ["User", "Role", "Added", "Command line", ""], answer.users.map(row)) : empty("No users")),
+    (answer) =>
+      answer.users.length > 0
+        ? table("Users", ["User", "Role", "Added", "Command line", ""], answer.users.map(row))
+        : empty("No users"),
   );
 }
 
@@ -49,7 +56,10 @@ function row(user) {
       temporary ? `${role}, for one session` : role,
       added ? `${date(added)} by ${addedBy}` : none(),
       credentials > 0 ? count(credentials, "machine") : invitedUntil ? `Invited until ${moment(invitedUntil)}` : none(),
-      [actionButton(createLink(user), "New link", { class: "quiet" }), actionButton(removeUser(name), "Remove", { class: "quiet" })],
+      [
+        actionButton(createLink(user), "New link", { class: "quiet" }),
+        actionButton(removeUser(name), "Remove", { class: "quiet" }),
+      ],
     ],
   };
 }

@@ -33,7 +33,11 @@ const drillStates = {
 export function doctorPage({ status }) {
   // The checks load the network, so they run when the page is opened or on request, and not periodically.
   const report = resource("doctor", 0, () => call("Diagnostics/Doctor", {}));
-  const again = h("button", { "data-action": "doctor", disabled: isStale(), onclick: report.reload }, report.loading ? "Checking…" : "Check again");
+  const again = h(
+    "button",
+    { "data-action": "doctor", disabled: isStale(), onclick: report.reload },
+    report.loading ? "Checking…" : "Check again",
+  );
   return settingsPage("Doctor", card("Findings", again, loaded(report, findings, "Checking all members…")), drill(status));
 }
 
@@ -44,7 +48,13 @@ function findings({ summary, asOf, findings: all }) {
   return [
     h("p", null, summary, h("span.muted", null, ` Checked at ${moment(asOf)}.`)),
     h("ul.findings", null, all.filter((each) => !isFine(each)).map(finding)),
-    fine.length > 0 && h("details", null, h("summary", null, `${count(fine.length, "check")} found nothing to do`), h("ul.findings", null, fine.map(finding))),
+    fine.length > 0 &&
+      h(
+        "details",
+        null,
+        h("summary", null, `${count(fine.length, "check")} found nothing to do`),
+        h("ul.findings", null, fine.map(finding)),
+      ),
   ];
 }
 
@@ -54,21 +64,34 @@ function finding({ check, severity, subject, text, remedy, command: shell }) {
     "li",
     { "data-check": check },
     badge(severities[severity] ?? notChecked),
-    h("div", null, h("h3", null, check, subject && h("span.muted", null, ` ${subject}`)), h("p", null, text), remedy && h("p.muted", null, remedy), shell && copyable(shell)),
+    h(
+      "div",
+      null,
+      h("h3", null, check, subject && h("span.muted", null, ` ${subject}`)),
+      h("p", null, text),
+      remedy && h("p.muted", null, remedy),
+      shell && copyable(shell),
+    ),
   );
 }
 
 /** @param {API.StatusResponse} status */
 function drill({ lastDrill, members }) {
   if (!lastDrill) {
-    const host = members.findLast((member) => member.role === "host")?.name ?? "HOST";
-    const explanation = "There has been none. A drill resets a host for real, and measures what each VM notices. Start it on the command line:";
+    const host = members.find((member) => member.role === "host")?.name ?? "HOST";
+    const explanation =
+      "There has been none. A drill resets a host for real, and measures what each VM notices. Start it on the command line:";
     return card("Last drill", null, h("p", null, explanation), copyable(command("drill", host)));
   }
   const { host, time, author, state, summary, problems, vms, omittedVms } = lastDrill;
   const rows = vms.map(({ vm, level, ranOnHost, rebooted, ms }) => ({
     key: vm,
-    cells: [vmLink(vm), level, rebooted ? "Rebooted" : ranOnHost ? "Resumed" : "Lost its second copy", ms === undefined ? none() : duration(ms)],
+    cells: [
+      vmLink(vm),
+      level,
+      rebooted ? "Rebooted" : ranOnHost ? "Resumed" : "Lost its second copy",
+      ms === undefined ? none() : duration(ms),
+    ],
   }));
   return card(
     "Last drill",

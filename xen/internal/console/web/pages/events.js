@@ -47,10 +47,30 @@ export function eventsPage({ status }) {
         "div.toolbar",
         null,
         searchBox("Search by name, author or text", view.search, (text) => (view.search = text)),
-        segments("Show", [["all", "All"], ["incidents", "Incidents"], ["actions", "Actions"]], view.show, (show) => (view.show = show)),
-        segments("Range", [["1", "Day"], ["7", "Week"], ["", "All time"]], view.days, (days) => (view.days = days)),
+        segments(
+          "Show",
+          [
+            ["all", "All"],
+            ["incidents", "Incidents"],
+            ["actions", "Actions"],
+          ],
+          view.show,
+          (show) => (view.show = show),
+        ),
+        segments(
+          "Range",
+          [
+            ["1", "Day"],
+            ["7", "Week"],
+            ["", "All time"],
+          ],
+          view.days,
+          (days) => (view.days = days),
+        ),
       ),
-      loaded(history, () => (entries.length > 0 ? days(entries) : h("div.card", null, empty("No events", "Try a longer range, or another filter.")))),
+      loaded(history, () =>
+        entries.length > 0 ? days(entries) : h("div.card", null, empty("No events", "Try a longer range, or another filter.")),
+      ),
     ],
   };
 }
@@ -64,8 +84,16 @@ function select(entries) {
   /** @param {API.Event} event */
   const matches = ({ vm, member, author, kind, text }) =>
     // A short word is a name, such as that of the host a. Every text has that letter.
-    words.every((word) => [vm, member, author, kind].some((name) => name.toLowerCase() === word) || (word.length > 2 && text.toLowerCase().includes(word)));
-  if (view.show === "actions") return entries.flatMap(eventsOf).filter((event) => event.kind === "order" && matches(event)).sort((a, b) => timeOf(a) - timeOf(b));
+    words.every(
+      (word) =>
+        [vm, member, author, kind].some((name) => name.toLowerCase() === word) ||
+        (word.length > 2 && text.toLowerCase().includes(word)),
+    );
+  if (view.show === "actions")
+    return entries
+      .flatMap(eventsOf)
+      .filter((event) => event.kind === "order" && matches(event))
+      .sort((a, b) => timeOf(a) - timeOf(b));
   return entries.filter((entry) => (view.show === "all" || "events" in entry) && eventsOf(entry).some(matches));
 }
 
@@ -109,11 +137,21 @@ function incident(entry) {
         "summary.event",
         null,
         h("time", null, clock(entry.start)),
-        h("span.marker", null, sign(critical ? "bad" : "warn"), h("span.hidden", null, critical ? "Critical incident: " : "Incident: ")),
+        h(
+          "span.marker",
+          null,
+          sign(critical ? "bad" : "warn"),
+          h("span.hidden", null, critical ? "Critical incident: " : "Incident: "),
+        ),
         h("span.what", null, h("strong", null, title), effects && h("span", null, effects)),
         h("span.extent", null, state && h("span.chip", null, state), count(entry.events.length, "event"), icon("right")),
       ),
-      expanded.has(key) && h("ol.events", null, entry.events.map((event) => eventLine(event, entry.start))),
+      expanded.has(key) &&
+        h(
+          "ol.events",
+          null,
+          entry.events.map((event) => eventLine(event, entry.start)),
+        ),
     ),
   );
 }

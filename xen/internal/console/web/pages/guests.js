@@ -15,17 +15,29 @@ export function guestsPage(pool) {
   const found = all.filter((guest) => matches(guest, view.search));
   const guests = found.filter(filters[view.filter].keeps);
   /** @type {[string, import("../core/dom.js").Child][]} */
-  const choices = Object.entries(filters).map(([name, { label, keeps }]) => [name, [label, h("span.number", null, found.filter(keeps).length)]]);
+  const choices = Object.entries(filters).map(([name, { label, keeps }]) => [
+    name,
+    [label, h("span.number", null, found.filter(keeps).length)],
+  ]);
   const nothing =
     all.length > 0
       ? empty("No guest matches", "Change the search or the filter.")
-      : empty("No guests", "Create one on a host with ", h("code", null, "xl create"), " or ", h("code", null, "holdfast import"), ".");
+      : empty(
+          "No guests",
+          "Create one on a host with ",
+          h("code", null, "xl create"),
+          " or ",
+          h("code", null, "holdfast import"),
+          ".",
+        );
   return {
     title: "Guests",
     section: "guests",
     content: [
       heading("Guests", `${count(all.length, "guest")}. The level says how each survives a host failure.`),
-      pool.guests.map(({ host, problem }) => problem && notice("unknown", `Unprotected guests on ${host} may be missing here. ${problem}`)),
+      pool.guests.map(
+        ({ host, problem }) => problem && notice("unknown", `Unprotected guests on ${host} may be missing here. ${problem}`),
+      ),
       h(
         "div.toolbar",
         null,

@@ -38,7 +38,9 @@ export function hostPage(pool, name) {
         [badge(memberState(member), true), h("span", null, isHost ? "Host" : "Witness: it votes, and runs no guests")],
         powerButton(name),
         // The status does not say whether a host that is unreachable is also in maintenance.
-        isHost && (member.state === "MAINTENANCE" || silent) && actionButton(resume(name), "Resume", { class: silent ? "" : "primary" }),
+        isHost &&
+          (member.state === "MAINTENANCE" || silent) &&
+          actionButton(resume(name), "Resume", { class: silent ? "" : "primary" }),
         isHost && member.state !== "MAINTENANCE" && actionButton(maintain(name), "Maintain"),
         actionButton(mute(status, name), "Mute", { icon: "mute" }),
         member.state !== "LEAVING" && actionButton(leave(name), "Leave"),
@@ -62,7 +64,11 @@ export function hostPage(pool, name) {
 function problems({ outOfService, clones, installProblem }) {
   return [
     outOfService.length > 0 &&
-      notice("warn", h("p", null, `Out of service after too many failures: ${list(outOfService)}.`), actionButton(clear(), "Return to service")),
+      notice(
+        "warn",
+        h("p", null, `Out of service after too many failures: ${list(outOfService)}.`),
+        actionButton(clear(), "Return to service"),
+      ),
     clones.length > 0 && notice("bad", `Another machine has this member's key, and is refused: ${list(clones)}. Switch it off.`),
     installProblem && notice("warn", `The installed daemon would not start: ${installProblem}`),
   ];
@@ -100,7 +106,14 @@ function links({ name, addresses }, pool) {
   const rows = networks.map((network) => {
     const peers = own
       .filter((link) => link.name === network)
-      .map((link) => h("p.peer", null, h("span", null, "to ", hostLink(link.from === name ? link.to : link.from)), badge(linkState(link), true)));
+      .map((link) =>
+        h(
+          "p.peer",
+          null,
+          h("span", null, "to ", hostLink(link.from === name ? link.to : link.from)),
+          badge(linkState(link), true),
+        ),
+      );
     return [network, [h("span.muted", null, addresses[network]), h("div", null, peers)]];
   });
   return card("Links", null, rows.length > 0 ? h("div.links", null, facts(...rows)) : empty("No links"));

@@ -20,7 +20,12 @@ const mail = [
   { name: "mail.from", label: "Sender" },
   { name: "mail.user", label: "User" },
   { name: "mail.password", label: "Password", type: "password" },
-  { name: "mail.ca", label: "CA certificate", type: "lines", hint: "In PEM format, if the members do not trust the server's certificate" },
+  {
+    name: "mail.ca",
+    label: "CA certificate",
+    type: "lines",
+    hint: "In PEM format, if the members do not trust the server's certificate",
+  },
 ];
 
 /** @type {Field[]} */
@@ -52,7 +57,11 @@ export function notificationsPage({ status }) {
         "div",
         null,
         settingsCard("Timing", timing, status),
-        card("Failure detection", actionButton(changeFailureDetection(detection), "Edit", { class: "quiet" }), facts(["A member has failed after", duration(detection)])),
+        card(
+          "Failure detection",
+          actionButton(changeFailureDetection(detection), "Edit", { class: "quiet" }),
+          facts(["A member has failed after", duration(detection)]),
+        ),
         mutes(status),
       ),
     ),
@@ -68,9 +77,17 @@ function channels() {
       sender
         ? [
             incident && notice("warn", `Open since ${moment(incidentSince)}: ${incident}`),
-            table("Channels", ["Member", "Channel", "State", "Last delivery"], members.flatMap((member) => channelRows(member, sender))),
+            table(
+              "Channels",
+              ["Member", "Channel", "State", "Last delivery"],
+              members.flatMap((member) => channelRows(member, sender)),
+            ),
           ]
-        : notice("warn", h("p.strong", null, "Nobody is told when the pool needs attention."), h("p", null, "Set up mail or a webhook below.")),
+        : notice(
+            "warn",
+            h("p.strong", null, "Nobody is told when the pool needs attention."),
+            h("p", null, "Set up mail or a webhook below."),
+          ),
     ),
   );
 }
@@ -81,14 +98,22 @@ function channels() {
  */
 function channelRows({ name, channels: all, error }, sender) {
   const who = [hostLink(name), name === sender && h("span.chip", null, "sender")];
-  if (error) return [{ key: name, cells: [who, none(), [badge({ word: "Not known", tone: "unknown" }), h("p.sub", null, error)], none()] }];
+  if (error)
+    return [
+      { key: name, cells: [who, none(), [badge({ word: "Not known", tone: "unknown" }), h("p.sub", null, error)], none()] },
+    ];
   return all.map((channel) => {
     const { failingSince, lastSuccess, queued } = channel;
     const state = failingSince
       ? badge({ word: `Failing since ${moment(failingSince)}`, tone: "bad" })
       : badge(lastSuccess ? { word: "Working", tone: "ok" } : { word: "Not used yet", tone: "idle" });
-    const details = [channel.error, queued > 0 && `${count(queued, "message")} waiting`].map((text) => text && h("p.sub", null, text));
-    return { key: `${name} ${channel.name}`, cells: [who, channel.name, h("div", null, state, details), lastSuccess ? moment(lastSuccess) : none()] };
+    const details = [channel.error, queued > 0 && `${count(queued, "message")} waiting`].map(
+      (text) => text && h("p.sub", null, text),
+    );
+    return {
+      key: `${name} ${channel.name}`,
+      cells: [who, channel.name, h("div", null, state, details), lastSuccess ? moment(lastSuccess) : none()],
+    };
   });
 }
 
@@ -102,5 +127,9 @@ function mutes(status) {
       actionButton(unmute(name), "Unmute", { class: "quiet" }),
     ],
   ]);
-  return card("Mutes", actionButton(mute(status), "Mute", { class: "quiet", icon: "mute" }), rows.length > 0 ? facts(...rows) : empty("Nothing is muted"));
+  return card(
+    "Mutes",
+    actionButton(mute(status), "Mute", { class: "quiet", icon: "mute" }),
+    rows.length > 0 ? facts(...rows) : empty("Nothing is muted"),
+  );
 }

@@ -33,7 +33,12 @@ export function poolPage(pool) {
       empty("No VM is protected yet", "Choose a level for a guest on the page ", h("a", { href: href("guests") }, "Guests"), "."),
   );
   const simulator = simulatorCard();
-  const [wide, narrow] = simulator ? [[overview, today()], [simulator, toDo(pool.status)]] : [[overview], [toDo(pool.status), today()]];
+  const [wide, narrow] = simulator
+    ? [
+        [overview, today()],
+        [simulator, toDo(pool.status)],
+      ]
+    : [[overview], [toDo(pool.status), today()]];
   return {
     title: "",
     section: "pool",
@@ -54,7 +59,13 @@ function tally(pool) {
   return distinct
     .sort((a, b) => urgency.indexOf(a.tone) - urgency.indexOf(b.tone) || byName(a.word, b.word))
     .map(({ word, tone }) =>
-      h("span.tally", { key: word }, sign(tone), `${word} `, h("strong", null, states.filter((state) => state.word === word).length)),
+      h(
+        "span.tally",
+        { key: word },
+        sign(tone),
+        `${word} `,
+        h("strong", null, states.filter((state) => state.word === word).length),
+      ),
     );
 }
 
@@ -101,14 +112,14 @@ function toDo(status) {
   return card(
     "To do",
     items.length > 0 && actionButton(mute(status, silent?.name), "Mute", { class: "quiet", icon: "mute" }),
-    h(
-      "ul.items",
-      { id: "to-do" },
-      items.length === 0 && nothingToDo(status),
-      items.slice(0, shownItems),
-    ),
+    h("ul.items", { id: "to-do" }, items.length === 0 && nothingToDo(status), items.slice(0, shownItems)),
     rest.length > 0 && h("details", null, h("summary", null, `${rest.length} more`), h("ul.items", null, rest)),
-    notes.length > 0 && h("ul.notes", null, notes.map((text) => h("li", { key: text }, prose(text)))),
+    notes.length > 0 &&
+      h(
+        "ul.notes",
+        null,
+        notes.map((text) => h("li", { key: text }, prose(text))),
+      ),
   );
 }
 

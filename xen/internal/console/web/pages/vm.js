@@ -23,7 +23,8 @@ const quiet = { class: "quiet" };
  */
 export function vmPage({ status }, name) {
   const vm = status.vms.find((candidate) => candidate.name === name);
-  if (!vm) return notFound("No such VM", `The pool has no VM with the name ${name}. It may not be protected yet, or was forgotten.`);
+  if (!vm)
+    return notFound("No such VM", `The pool has no VM with the name ${name}. It may not be protected yet, or was forgotten.`);
   const state = vmState(vm);
   const off = vm.state === "OFF";
   const spareHosts = status.members
@@ -47,7 +48,13 @@ export function vmPage({ status }, name) {
       h(
         "div.columns",
         null,
-        h("div", null, card("Level", null, h("div.level-choice", null, dial(guestOf(vm)), h("p", null, levelMeaning[vm.level]))), vmCharts(vm), recentEvents(name)),
+        h(
+          "div",
+          null,
+          card("Level", null, h("div.level-choice", null, dial(guestOf(vm)), h("p", null, levelMeaning[vm.level]))),
+          vmCharts(vm),
+          recentEvents(name),
+        ),
         h("div", null, copies(vm, spareHosts), recovery(vm, spareHosts), settings(vm, status), commands(vm)),
       ),
     ],
@@ -65,7 +72,7 @@ function copies(vm, spareHosts) {
     vm.otherCopy && spareHosts.length > 0 && actionButton(actions.moveCopy(vm, spareHosts), "Move copy", quiet),
     facts(
       ["Primary", hostLink(vm.runsOn)],
-      [vm.sharedDisk ? "Standby" : "Second copy", [hostLink(vm.otherCopy), vm.state === "REDUNDANT" && badge({ word: "In sync", tone: "ok" })]],
+      [vm.sharedDisk ? "Standby" : "Second copy", [hostLink(vm.otherCopy), copyState(vm)]],
       copiedPercent !== undefined && ["Resync", progress("Resync", copiedPercent, vm.readyInSeconds)],
       comparedPercent !== undefined && ["Scrub", progress("Scrub", comparedPercent)],
       restoredPercent !== undefined && ["Restore", progress("Restore", restoredPercent)],
@@ -73,6 +80,12 @@ function copies(vm, spareHosts) {
       cost && cost.throttledShare > 0 && ["Throttled", `${Math.ceil(100 * cost.throttledShare)} % of the time`],
     ),
   );
+}
+
+/** @param {API.VM} vm */
+function copyState({ state, level, sharedDisk }) {
+  if (level === "none") return badge({ word: "Not kept in sync", tone: "idle" });
+  return state === "REDUNDANT" && badge({ word: sharedDisk ? "Ready" : "In sync", tone: "ok" });
 }
 
 /**
@@ -85,7 +98,11 @@ function recovery(vm, spareHosts) {
     return card(
       "Recovery copy",
       possible && actionButton(actions.setRecovery(vm, spareHosts), "Add", { ...quiet, icon: "plus" }),
-      h("p.muted", null, `None. A copy at another site survives the loss of this one${possible ? "" : ", and needs a third host"}.`),
+      h(
+        "p.muted",
+        null,
+        `None. A copy at another site survives the loss of this one${possible ? "" : ", and needs a third host"}.`,
+      ),
     );
   }
   const { ageMs, targetMs, copiedPercent, bandwidthBitsPerSecond } = vm.recovery;
@@ -113,7 +130,13 @@ function settings(vm, status) {
     null,
     facts(
       disks.length > 0 && ["Disks", [h("div", null, disks), !vm.sharedDisk && actionButton(actions.grow(vm), "Grow", quiet)]],
-      ["Latency target", [vm.latencyTargetMs ? duration(vm.latencyTargetMs) : "Automatic", actionButton(actions.setLatencyTarget(vm), "Edit", quiet)]],
+      [
+        "Latency target",
+        [
+          vm.latencyTargetMs ? duration(vm.latencyTargetMs) : "Automatic",
+          actionButton(actions.setLatencyTarget(vm), "Edit", quiet),
+        ],
+      ],
       ["Group", [vm.group || "None", actionButton(setPolicies(status, "vms", vm.name), "Policies", quiet)]],
       vm.startOrder > 0 && ["Start order", vm.startOrder],
     ),

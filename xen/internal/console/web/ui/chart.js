@@ -29,7 +29,13 @@ export function chart(data) {
   const { title, meaning, series, target, stepMs } = data;
   const legend = series.map(({ name, points }, i) => {
     const point = nearest(points, pointedAt ?? data.end, pointedAt === undefined ? 2.5 * stepMs : stepMs);
-    return h("span", null, h("span.swatch", { class: `series${i}` }), name, h("strong", null, point ? duration(point.value) : "–"));
+    return h(
+      "span",
+      null,
+      h("span.swatch", { class: `series${i}` }),
+      name,
+      h("strong", null, point ? duration(point.value) : "–"),
+    );
   });
   return h(
     "figure.chart",
@@ -67,7 +73,9 @@ function describe({ title, series, target, start, end, stepMs }) {
     const range = `from ${duration(Math.min(...values))} to ${duration(Math.max(...values))}, last ${duration(values[values.length - 1])}`;
     return `${name}: ${range}${gaps > 0 ? `, gaps: ${gaps}` : ""}.`;
   });
-  return [`${title} over the last ${duration(end - start)}.`, ...parts, target ? `Target: ${duration(target)}.` : ""].join(" ").trim();
+  return [`${title} over the last ${duration(end - start)}.`, ...parts, target ? `Target: ${duration(target)}.` : ""]
+    .join(" ")
+    .trim();
 }
 
 /**
@@ -79,8 +87,10 @@ function plot(data, width) {
   const values = series.flatMap(({ points }) => points.map(({ value }) => value));
   const ticks = valueTicks(Math.max(1.05 * target, ...values));
   const [left, right, bottom] = [margin.left, width - margin.right, height - margin.bottom];
-  const x = (/** @type {number} */ time) => left + Math.max(0, Math.round(((time - start) / (end - start)) * (right - left) * 10) / 10);
-  const y = (/** @type {number} */ value) => bottom - Math.round((value / ticks[ticks.length - 1]) * (bottom - margin.top) * 10) / 10;
+  const x = (/** @type {number} */ time) =>
+    left + Math.max(0, Math.round(((time - start) / (end - start)) * (right - left) * 10) / 10);
+  const y = (/** @type {number} */ value) =>
+    bottom - Math.round((value / ticks[ticks.length - 1]) * (bottom - margin.top) * 10) / 10;
   const line = (/** @type {Point[]} */ run) => `M${run.map((point) => `${x(point.time)} ${y(point.value)}`).join("L")}h0`;
   const area = (/** @type {Point[]} */ run) => `${line(run)}V${bottom}H${x(run[0].time)}z`;
   const point = (/** @type {PointerEvent & {currentTarget: Element}} */ event) => {
@@ -102,7 +112,7 @@ function plot(data, width) {
       i === 0 && h("path.area", { d: runs(points, stepMs).map(area).join("") }),
       h("path.line", { class: `series${i}`, d: runs(points, stepMs).map(line).join("") }),
     ]),
-    target > 0 && h("path.line.target", { d: `M${left} ${y(target)}H${right}` }),
+    target > 0 && values.length > 0 && h("path.line.target", { d: `M${left} ${y(target)}H${right}` }),
     pointedAt !== undefined && [
       h("path.cursor", { d: `M${x(pointedAt)} ${margin.top}V${bottom}` }),
       h("text.middle", { x: x(pointedAt), y: margin.top - 3 }, shortClock(pointedAt)),

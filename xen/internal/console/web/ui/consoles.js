@@ -8,5 +8,10 @@ export function otherConsoles() {
   const links = consoles.map(({ member, url, loginUrl }) =>
     h("a.button", { key: member, href: loginUrl.startsWith(url) ? loginUrl : url }, `Open the console on ${member}`),
   );
-  return h("p.consoles", null, links, h("span", null, links.length > 0 ? "or run " : "Run ", h("code", null, "holdfast status"), " on a member."));
+  return h(
+    "p.consoles",
+    null,
+    links,
+    h("span", null, links.length > 0 ? "or run " : "Run ", h("code", null, "holdfast status"), " on a member."),
+  );
 }

@@ -30,5 +30,9 @@ function authored({ author, text }) {
 
 /** @param {API.Event[]} events oldest first; they are shown newest first */
 export function eventList(events) {
-  return h("ol.events", null, events.toReversed().map((event) => eventLine(event, Date.now())));
+  return h(
+    "ol.events",
+    null,
+    events.toReversed().map((event) => eventLine(event, Date.now())),
+  );
 }

@@ -44,21 +44,25 @@ function header(column, label) {
 /** @param {Guest} guest */
 function row(guest) {
   const { name, host, level, state, vm, unmanaged } = guest;
-  const size = unmanaged && [unmanaged.vcpus && count(unmanaged.vcpus, "vCPU"), Number(unmanaged.memoryBytes) && bytes(unmanaged.memoryBytes)];
+  const size = unmanaged && [
+    unmanaged.vcpus && count(unmanaged.vcpus, "vCPU"),
+    Number(unmanaged.memoryBytes) && bytes(unmanaged.memoryBytes),
+  ];
   const subtitle = vm ? vm.group : ["Not in the pool", ...(size ?? [])].filter(Boolean).join(", ");
   return h(
     "tr",
     { key: JSON.stringify([name, vm ? "" : host]), "data-vm": name, "data-state": vm?.state ?? "UNMANAGED", "data-level": level },
     h("th", { scope: "row" }, vm ? vmLink(name) : name, subtitle && h("p.sub", null, subtitle)),
     h("td.state", null, badge(state), detail(guest)),
-    h("td.hosts", null, hostLink(host), vm?.otherCopy && h("span.muted", null, ` copy on ${vm.otherCopy}`)),
+    h("td.hosts", null, hostLink(host), level !== "none" && vm?.otherCopy && h("span.muted", null, ` copy on ${vm.otherCopy}`)),
     h("td.level", null, dial(guest)),
   );
 }
 
 /** @param {Guest} guest */
 function detail({ vm, unmanaged }) {
-  if (vm?.copiedPercent !== undefined) return h("p.sub", null, progress(`Resync of ${vm.name}`, vm.copiedPercent, vm.readyInSeconds));
+  if (vm?.copiedPercent !== undefined)
+    return h("p.sub", null, progress(`Resync of ${vm.name}`, vm.copiedPercent, vm.readyInSeconds));
   const recovery = vm?.recovery && recoveryState(vm.recovery);
   const note = vm?.state === "OFF" && vm.note.startsWith("switched off") ? "" : (vm?.note ?? unmanaged?.obstacle);
   const text = note || (recovery?.tone === "warn" && `Recovery copy: ${recovery.word.toLowerCase()}`);

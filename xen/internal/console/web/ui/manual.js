@@ -10,7 +10,11 @@ export function manualCommands(...entries) {
     "details.card.manual",
     null,
     h("summary", null, h("h2", null, "On the command line only")),
-    h("p.muted", null, "These can lose data or end protection. Run them as root on a host; they say what would happen, and ask first."),
+    h(
+      "p.muted",
+      null,
+      "These can lose data or end protection. Run them as root on a host; they say what would happen, and ask first.",
+    ),
     entries.map((entry) => entry && h("div", { key: entry[0] }, h("p", null, entry[0]), copyable(command(...entry.slice(1))))),
   );
 }

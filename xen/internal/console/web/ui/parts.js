@@ -36,7 +36,12 @@ export function badge(state, firsthand) {
  * @param {...Child} body
  */
 export function card(title, tools, ...body) {
-  return h("section.card", { key: title, "data-card": title }, h("header", null, h("h2", null, title), tools && h("div.tools", null, tools)), body);
+  return h(
+    "section.card",
+    { key: title, "data-card": title },
+    h("header", null, h("h2", null, title), tools && h("div.tools", null, tools)),
+    body,
+  );
 }
 
 /**
@@ -45,12 +50,21 @@ export function card(title, tools, ...body) {
  * @param {...Child} tools
  */
 export function heading(title, details, ...tools) {
-  return h("header.heading", null, h("div", null, h("h1", null, title), details && h("p", null, details)), h("div.tools", null, tools));
+  return h(
+    "header.heading",
+    null,
+    h("div", null, h("h1", null, title), details && h("p", null, details)),
+    h("div.tools", null, tools),
+  );
 }
 
 /** @param {...([string, Child] | false | undefined | "")} rows */
 export function facts(...rows) {
-  return h("dl.facts", null, rows.map((row) => row && h("div", { key: row[0] }, h("dt", null, row[0]), h("dd", null, row[1]))));
+  return h(
+    "dl.facts",
+    null,
+    rows.map((row) => row && h("div", { key: row[0] }, h("dt", null, row[0]), h("dd", null, row[1]))),
+  );
 }
 
 /**
@@ -123,7 +137,12 @@ export const none = () => h("span.muted", null, "–");
  */
 export function prose(text) {
   const { vms = [], members = [] } = live.pool?.status ?? {};
-  return withCommand(sentence(text, [...vms, ...members].map(({ name }) => name)));
+  return withCommand(
+    sentence(
+      text,
+      [...vms, ...members].map(({ name }) => name),
+    ),
+  );
 }
 
 /**
@@ -190,7 +209,12 @@ export function searchBox(label, value, change) {
     change(target.value);
     redraw();
   };
-  return h("div.search", null, icon("search"), h("input", { type: "search", value, placeholder: label, "aria-label": label, oninput }));
+  return h(
+    "div.search",
+    null,
+    icon("search"),
+    h("input", { type: "search", value, placeholder: label, "aria-label": label, oninput }),
+  );
 }
 
 /**

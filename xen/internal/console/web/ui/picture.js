@@ -51,7 +51,10 @@ function layout(pool, width) {
   const witness = pool.status.members.find((member) => member.role === "witness");
   const rows = lanes(allGuests(pool), mostRows);
   const narrow = width < 480;
-  const gap = hosts.length < 2 ? 0 : Math.round(Math.min(220, (width * (narrow ? 0.22 : hosts.length > 2 ? 0.25 : 0.29)) / (hosts.length - 1)));
+  const gap =
+    hosts.length < 2
+      ? 0
+      : Math.round(Math.min(220, (width * (narrow ? 0.22 : hosts.length > 2 ? 0.25 : 0.29)) / (hosts.length - 1)));
   const column = Math.min(320, Math.floor((width - 2 - gap * (hosts.length - 1)) / hosts.length));
   const margin = Math.round((width - column * hosts.length - gap * (hosts.length - 1)) / 2);
   const index = (/** @type {string | undefined} */ name) => hosts.findIndex((host) => host.name === name);
@@ -95,7 +98,12 @@ export function picture(pool, width) {
  */
 function label(text, x, y) {
   const width = 6.2 * text.length + 8;
-  return h("g.label", null, h("rect", { x: x - width / 2, y: y - 8, width, height: 16, rx: 8 }), h("text", { x, y: y + 4 }, text));
+  return h(
+    "g.label",
+    null,
+    h("rect", { x: x - width / 2, y: y - 8, width, height: 16, rx: 8 }),
+    h("text", { x, y: y + 4 }, text),
+  );
 }
 
 /**
@@ -128,7 +136,13 @@ function witnessLink(link, at) {
   const from = at.width / 2 + (at.index(host) - (at.hosts.length - 1) / 2) * 28;
   const to = at.left(host) + at.column / 2;
   const middle = (witnessHeight + at.top) / 2;
-  return wire(link, `M${from} ${witnessHeight}C${from} ${middle + 12} ${to} ${middle - 12} ${to} ${at.top}`, (from + to) / 2, middle, at.column);
+  return wire(
+    link,
+    `M${from} ${witnessHeight}C${from} ${middle + 12} ${to} ${middle - 12} ${to} ${at.top}`,
+    (from + to) / 2,
+    middle,
+    at.column,
+  );
 }
 
 /**
@@ -197,14 +211,18 @@ function hostColumn(host, at) {
   const x = at.left(host.name) + at.padding + 2;
   const inner = at.column - 2 * at.padding - 4;
   const [used, capacity] = [Number(host.committedBytes), Number(host.capacityBytes)];
-  const memory = capacity > 0 ? `${bytes(used)} of ${bytes(capacity)}` : "";
+  const memory = inner > 185 ? `${bytes(used)} of ${bytes(capacity)}` : `${Math.round((100 * used) / capacity)} % RAM`;
   return memberBox(
     host,
     h("rect.box", { x: at.left(host.name), y: at.top, width: at.column, height: at.bottom - at.top, rx: 12 }),
     sign(tone, { x, y: at.top + 14, width: 16, height: 16 }),
     h("text.name", { x: x + 23, y: at.top + 27 }, hostLabel(host, at)),
-    h("text.detail", { x, y: at.top + 50 }, fitted(tone === "ok" && host.site && inner > 200 ? `${word}, ${host.site}` : word, inner, 12)),
-    inner > 185 && h("text.detail.end", { x: x + inner, y: at.top + 50 }, memory),
+    h(
+      "text.detail",
+      { x, y: at.top + 50 },
+      fitted(tone === "ok" && host.site && inner > 200 ? `${word}, ${host.site}` : word, inner, 12),
+    ),
+    capacity > 0 && inner > (tone === "ok" ? 110 : 185) && h("text.detail.end", { x: x + inner, y: at.top + 50 }, memory),
     capacity > 0 && h("rect.track", { x, y: at.top + 59, width: inner, height: 4, rx: 2 }),
     capacity > 0 && h("rect.used", { x, y: at.top + 59, width: inner * Math.min(1, used / capacity), height: 4, rx: 2 }),
     at.rows.length === 0 && h("text.detail", { x, y: at.top + headHeight + 28 }, "No guests"),
@@ -222,19 +240,38 @@ function guestRow(lane, y, at) {
   const single = lane.guests.length === 1;
   const name = single ? first : count(lane.guests.length, vm ? "VM" : "guest");
   const { tone, word } = shown(state);
-  const copy = vm && at.index(vm.otherCopy) >= 0 && (level !== "none" || !single) ? vm.otherCopy : "";
+  const copy = vm && at.index(vm.otherCopy) >= 0 && level !== "none" ? vm.otherCopy : "";
   const recovery = vm?.recovery && at.index(vm.recoveryCopy) >= 0 ? vm.recovery : undefined;
   const lost = at.hosts[at.index(copy)]?.state === "SILENT";
   const progress = lane.percent === undefined ? "" : `${lane.percent} %`;
   const description = [`${name} on ${host}: ${word}`, single && `level ${level}`, copy && `copy on ${copy}`, progress];
   return h(
     "a.guest",
-    { key: lane.key, class: tone, href: single && vm ? href("vm", first) : href("guests"), "data-vm": single && first, "data-state": vm?.state ?? "UNMANAGED" },
+    {
+      key: lane.key,
+      class: tone,
+      href: single && vm ? href("vm", first) : href("guests"),
+      "data-vm": single && first,
+      "data-state": vm?.state ?? "UNMANAGED",
+    },
     h("title", null, description.filter(Boolean).join(", ")),
     vm && recovery && recoveryCopy(vm, recovery, single, y, at),
-    copy && stream(host, copy, progress || (tone === "ok" ? "in sync" : word.toLowerCase()), y, at, { progress: progress !== "", cut: lost }),
-    copy && pill("copy", copy, y, at, { name, note: lost ? "unreachable" : vm?.sharedDisk ? "standby" : "copy", percent: lane.percent }),
-    pill(vm && state.word !== "Off" ? "running" : "other", host, y, at, { name, tone, note: state.word === "Off" ? "off" : single ? level : "" }),
+    copy &&
+      stream(host, copy, progress || (tone === "ok" ? "in sync" : word.toLowerCase()), y, at, {
+        progress: progress !== "",
+        cut: lost,
+      }),
+    copy &&
+      pill("copy", copy, y, at, {
+        name,
+        note: lost ? "unreachable" : vm?.sharedDisk ? "standby" : "copy",
+        percent: lane.percent,
+      }),
+    pill(vm && state.word !== "Off" ? "running" : "other", host, y, at, {
+      name,
+      tone,
+      note: state.word === "Off" ? "off" : single ? level : "",
+    }),
   );
 }
 
@@ -247,9 +284,11 @@ function guestRow(lane, y, at) {
  */
 function recoveryCopy(vm, recovery, single, y, at) {
   const { tone, word } = shown(recoveryState(recovery));
-  const distance = (/** @type {string} */ host) => (at.index(host) < 0 ? Infinity : Math.abs(at.index(host) - at.index(vm.recoveryCopy)));
+  const distance = (/** @type {string} */ host) =>
+    at.index(host) < 0 ? Infinity : Math.abs(at.index(host) - at.index(vm.recoveryCopy));
   const nearest = distance(vm.otherCopy) < distance(vm.runsOn) ? vm.otherCopy : vm.runsOn;
-  const age = single && tone === "ok" && recovery.ageMs !== undefined ? `${duration(Number(recovery.ageMs))} old` : word.toLowerCase();
+  const ms = Number(recovery.ageMs);
+  const age = single && tone === "ok" && ms >= 0 ? `${ms < 1000 ? "< 1 s" : duration(ms)} old` : word.toLowerCase();
   return h(
     "g.recovery",
     { class: tone },
@@ -290,14 +329,17 @@ function stream(from, to, text, y, at, { progress, cut }) {
 function pill(kind, host, y, at, { name, note, tone, percent }) {
   const [x, width, height] = [at.left(host) + at.padding, at.column - 2 * at.padding, at.row - (at.row > 44 ? 4 : 8)];
   const indent = tone ? 28 : 10;
-  const noteWidth = note && width > 96 + 6.5 * note.length ? 6.5 * note.length + 8 : 0;
+  const room = width - indent - 6;
+  const rest = room - 6 * note.length - 10;
+  const hasNote = note !== "" && (rest > 80 || fitted(name, rest, 13) === name); // the name matters more
   return h(
     "g.pill",
     { class: kind },
     h("rect.body", { x, y: y - height / 2, width, height, rx: 7 }),
-    percent !== undefined && h("rect.filled", { x: x + 1, y: y - height / 2 + 1, width: ((width - 2) * percent) / 100, height: height - 2, rx: 6 }),
+    percent !== undefined &&
+      h("rect.filled", { x: x + 1, y: y - height / 2 + 1, width: ((width - 2) * percent) / 100, height: height - 2, rx: 6 }),
     tone && sign(tone, { x: x + 8, y: y - 7, width: 14, height: 14 }),
-    h("text.title", { x: x + indent, y: y + 4.5 }, fitted(name, width - indent - noteWidth - 6, 13)),
-    noteWidth > 0 && h("text.detail.end", { x: x + width - 10, y: y + 4 }, note),
+    h("text.title", { x: x + indent, y: y + 4.5 }, fitted(name, hasNote ? rest : room, 13)),
+    hasNote && h("text.detail.end", { x: x + width - 10, y: y + 4 }, note),
   );
 }

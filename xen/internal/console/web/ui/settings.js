@@ -14,7 +14,9 @@ const tabs = { Notifications: href("settings"), Access: href("settings", "access
  * @returns {import("./shell.js").Page}
  */
 export function settingsPage(title, ...content) {
-  const links = Object.entries(tabs).map(([name, target]) => h("a", { href: target, "aria-current": name === title && "page" }, name));
+  const links = Object.entries(tabs).map(([name, target]) =>
+    h("a", { href: target, "aria-current": name === title && "page" }, name),
+  );
   return {
     title,
     section: "settings",
@@ -31,6 +33,9 @@ export function settingsPage(title, ...content) {
 export function settingsCard(title, keys, status) {
   const values = status.settings?.values ?? {};
   /** @type {[string, import("../core/dom.js").Child][]} */
-  const rows = keys.map(({ name, label }) => [label, values[name] === hiddenValue ? "Set, not shown" : values[name] || h("span.muted", null, "Not set")]);
+  const rows = keys.map(({ name, label }) => [
+    label,
+    values[name] === hiddenValue ? "Set, not shown" : values[name] || h("span.muted", null, "Not set"),
+  ]);
   return card(title, actionButton(changeSettings(title, keys, values), "Edit", { class: "quiet" }), facts(...rows));
 }

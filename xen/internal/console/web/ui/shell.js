@@ -6,7 +6,7 @@ import { h } from "../core/dom.js";
 import { isStale, live } from "../core/live.js";
 import { href, route } from "../core/router.js";
 import { access } from "../core/session.js";
-import { clock, moment } from "../model/format.js";
+import { byName, clock, moment } from "../model/format.js";
 import { allGuests, needsAttention } from "../model/guests.js";
 import { memberState, verdict } from "../model/states.js";
 import { otherConsoles } from "./consoles.js";
@@ -40,7 +40,7 @@ export function shell(pool, page) {
       "main",
       { id: "main", tabindex: -1 },
       simulatedBanner(),
-      headline(pool.status, page.section === "pool"),
+      headline(pool, page.section === "pool"),
       h("div.content", { key: route().join("/") }, page.content),
     ),
   );
@@ -72,7 +72,7 @@ function sidebar(pool, section) {
       "nav.members",
       { "aria-label": "Members" },
       h("p", null, "Members"),
-      pool.status.members.map((member) => memberEntry(member, section)),
+      pool.status.members.toSorted((a, b) => byName(a.role, b.role)).map((member) => memberEntry(member, section)),
     ),
     h(
       "div.user",
@@ -103,15 +103,19 @@ function memberEntry(member, section) {
 }
 
 /**
- * @param {API.StatusResponse} status
+ * @param {Pool} pool
  * @param {boolean} large
  */
-function headline(status, large) {
+function headline(pool, large) {
+  const { status } = pool;
   const stale = isStale();
   const { answer, word, state, tone } = verdict(status);
   const text = stale
-    ? [`Not current since ${moment(live.asOf)}`, `${status.by} does not answer. This page shows what it said last, which may no longer be true.`]
-    : [`${word}, ${state.toLowerCase()}`, status.summary];
+    ? [
+        `Not current since ${moment(live.asOf)}`,
+        `${status.by} does not answer. This page shows what it said last, which may no longer be true.`,
+      ]
+    : [`${word}, ${state.toLowerCase()}`, status.summary + (status.redundant ? unmanagedNote(pool) : "")];
   return h(
     "section.headline",
     { class: `${stale ? "unknown" : tone} ${large ? "large" : "small"}`, "aria-label": "State of the pool" },
@@ -126,4 +130,16 @@ function headline(status, large) {
     !stale && h("p.freshness", null, h("span.pulse"), `Live from ${status.by}`, h("time", null, clock(live.asOf))),
     (stale || !status.majority) && otherConsoles(),
   );
+}
+
+/**
+ * The status knows only the pool's VMs, but a failure also stops the other guests.
+ * @param {Pool} pool
+ */
+function unmanagedNote({ guests }) {
+  const running = guests.flatMap((host) => host.guests).filter((guest) => guest.running).length;
+  if (running === 0) return "";
+  return running === 1
+    ? " 1 guest outside the pool would stop with its host."
+    : ` ${running} guests outside the pool would stop with their hosts.`;
 }

@@ -2,11 +2,11 @@
 
 import { messageOf, post } from "../core/api.js";
 import { h } from "../core/dom.js";
-import { isStale } from "../core/live.js";
+import { isStale, live } from "../core/live.js";
 import { redraw } from "../core/redraw.js";
 import { every, resource } from "../core/resource.js";
 import { denial } from "../core/session.js";
-import { duration } from "../model/format.js";
+import { duration, list } from "../model/format.js";
 import { icon } from "./icons.js";
 import { card, notice, vmLink } from "./parts.js";
 
@@ -19,29 +19,38 @@ import { card, notice, vmLink } from "./parts.js";
 let problem = "";
 let switching = false;
 
-/** The simulator sets this cookie. A real pool has none of its routes. */
-const isSimulated = () => document.cookie.split("; ").includes("holdfast-simulated=1");
+/** The last answer. It is kept while a power cut makes calls fail, so that the buttons stay. @type {Simulation | undefined} */
+let simulation;
 
-/** @returns {import("../core/resource.js").Resource<Simulation>} */
-const simulation = () => resource("simulation", every(1), () => post("Simulator/State", {}, 5000));
+/** The simulator sets this cookie. A real pool has none of its routes. */
+const hasSimulator = () => document.cookie.split("; ").includes("holdfast-simulated=1");
+
+function currentSimulation() {
+  if (hasSimulator()) resource("simulation", every(1), async () => (simulation = await post("Simulator/State", {}, 5000)));
+  return simulation;
+}
 
 export function simulatedBanner() {
   return (
-    isSimulated() &&
-    h("p.simulated", { id: "simulated" }, h("strong", null, "Simulated pool."), " The daemons are real. Hosts and guests exist only in memory.")
+    (live.simulated || hasSimulator()) &&
+    h(
+      "p.simulated",
+      { id: "simulated" },
+      h("strong", null, "Simulated pool."),
+      " The daemons are real. Hosts and guests exist only in memory.",
+    )
   );
 }
 
 /** @param {string} member */
 export function powerButton(member) {
-  const state = isSimulated() ? simulation() : undefined;
-  const powered = state?.data?.members.find(({ name }) => name === member)?.powered;
-  if (!state || powered === undefined) return undefined;
+  const powered = currentSimulation()?.members.find(({ name }) => name === member)?.powered;
+  if (powered === undefined) return undefined;
   const onclick = async () => {
     if (switching) return;
     [switching, problem] = [true, ""];
     try {
-      state.data = await post("Simulator/SetPower", { member, on: !powered });
+      simulation = await post("Simulator/SetPower", { member, on: !powered });
     } catch (error) {
       problem = messageOf(error);
     }
@@ -68,11 +77,24 @@ export function powerProblem() {
   return problem && notice("warn", problem);
 }
 
+/** @param {string} member */
+function duty(member) {
+  const { vms = [], members = [] } = live.pool?.status ?? {};
+  const running = vms.filter((vm) => vm.runsOn === member && vm.state !== "OFF").map((vm) => vm.name);
+  if (running.length > 0) return running.length > 2 ? ` runs ${running.length} VMs` : ` runs ${list(running)}`;
+  return members.some(({ name, role }) => name === member && role === "witness") ? " is the witness" : " runs no VM";
+}
+
 export function simulatorCard() {
-  const data = isSimulated() ? simulation().data : undefined;
+  const data = currentSimulation();
   if (!data) return undefined;
   const members = data.members.map(({ name, powered }) =>
-    h("li", { key: name }, h("span", null, h("strong", null, name), !powered && h("span.muted", null, " is off")), powerButton(name)),
+    h(
+      "li",
+      { key: name },
+      h("span", null, h("strong", null, name), h("span.muted", null, powered ? duty(name) : " is off")),
+      powerButton(name),
+    ),
   );
   const clients = (data.clients ?? []).map(({ vm, acknowledged, lost, longestPauseSeconds }) =>
     h(
@@ -88,6 +110,7 @@ export function simulatorCard() {
     null,
     h("ul.switches", null, members),
     powerProblem(),
-    clients.length > 0 && h("table.figures", { "aria-label": "What clients see" }, h("thead", null, h("tr", null, head)), h("tbody", null, clients)),
+    clients.length > 0 &&
+      h("table.figures", { "aria-label": "What clients see" }, h("thead", null, h("tr", null, head)), h("tbody", null, clients)),
   );
 }

@@ -17,7 +17,15 @@ export function vmCharts(vm) {
   const history = resource(`history ${range} ${vm.name}`, every(5), () => call("Watch/History", { vm: vm.name, range }));
   return card(
     "Performance",
-    segments("Range", [["HOUR", "Hour"], ["DAY", "Day"]], range, (choice) => (range = choice)),
+    segments(
+      "Range",
+      [
+        ["HOUR", "Hour"],
+        ["DAY", "Day"],
+      ],
+      range,
+      (choice) => (range = choice),
+    ),
     loaded(history, (data) => charts(vm, data)),
   );
 }
@@ -39,19 +47,38 @@ function charts(vm, { start = "", end = "", stepSeconds, points, missing }) {
     }),
   });
   const pause = series("Median", (point) => point.pauseMs?.mean);
-  const latency = [series("Median", (point) => point.addedLatencyP50Ms?.mean), series("99th percentile", (point) => point.addedLatencyP99Ms?.max)];
+  const latency = [
+    series("Median", (point) => point.addedLatencyP50Ms?.mean),
+    series("99th percentile", (point) => point.addedLatencyP99Ms?.max),
+  ];
   const age = series("Age", (point) => point.recoveryAgeMs?.max);
   const hasCost = vm.level === "ft" || pause.points.length > 0;
   const hasRecovery = vm.recovery !== undefined || age.points.length > 0;
   if (!hasCost && !hasRecovery) {
-    return empty("Nothing to chart", `At level ${vm.level}, no checkpoint pauses the guest or delays its replies. It has no recovery copy.`);
+    return empty(
+      "Nothing to chart",
+      `At level ${vm.level}, no checkpoint pauses the guest or delays its replies. It has no recovery copy.`,
+    );
   }
   return [
     hasCost && [
       chart({ ...axis, title: "Pause", meaning: "How long a checkpoint stops the guest", series: [pause] }),
-      chart({ ...axis, title: "Added latency", meaning: "How long replies wait for their checkpoint", series: latency, target: vm.latencyTargetMs }),
+      chart({
+        ...axis,
+        title: "Added latency",
+        meaning: "How long replies wait for their checkpoint",
+        series: latency,
+        target: vm.latencyTargetMs,
+      }),
     ],
-    hasRecovery && chart({ ...axis, title: "Recovery age", meaning: "The work that a fail-over would lose", series: [age], target: vm.recovery?.targetMs }),
+    hasRecovery &&
+      chart({
+        ...axis,
+        title: "Recovery age",
+        meaning: "The work that a fail-over would lose",
+        series: [age],
+        target: vm.recovery?.targetMs,
+      }),
     missing.length > 0 && h("p.muted", null, `The figures of ${list(missing)} are missing.`),
   ];
 }
