@@ -88,7 +88,13 @@ groups:
         for: 1d
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.pool }}: members run different versions of Holdfast. Install the newest on all, and restart holdfastd on one member at a time. Run holdfast status to see the versions."
+          summary: "{{ $labels.pool }}: members run different versions of Holdfast. Install the newest on all, then run holdfast upgrade."
+      - alert: HoldfastNotificationsFail
+        expr: max by (pool, channel) (holdfast_notification_failing) == 1 or min by (pool, channel) (holdfast_notifications_queued) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.pool }}: the {{ $labels.channel }} channel has been failing for an hour, so a failure may go unnoticed. Run holdfast alert test on a member."
       - alert: HoldfastToDo
         expr: max by (pool) (holdfast_to_do) > 0
         for: 1h

@@ -7,12 +7,15 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
 
+	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/internal/metrics"
 )
 
 // ask returns what a member answers to whoever watches it.
@@ -30,7 +33,7 @@ var (
 	groups = regexp.MustCompile(`(?:by|on) \(([^)]*)\)`)
 )
 
-// TestAlertsUseMetricsThatExist: each rule asks for metrics that a member has, by labels that they have.
+// TestAlertsUseMetricsThatExist: each rule, and each panel of the dashboard, asks for metrics that a member has, by labels that they have.
 func TestAlertsUseMetricsThatExist(t *testing.T) {
 	p := daemontest.Start(t)
 	code, text := ask(p.W, "/health")
@@ -56,11 +59,12 @@ func TestAlertsUseMetricsThatExist(t *testing.T) {
 		"holdfast_vm_recovery_point_age_seconds":    "pool,vm,host",
 		"holdfast_vm_recovery_point_target_seconds": "pool,vm,host",
 	}
-	for _, found := range sample.FindAllStringSubmatch(text+there, -1) {
+	for _, found := range sample.FindAllStringSubmatch(text+there+rareMetrics(), -1) {
 		for _, l := range label.FindAllStringSubmatch(found[2], -1) {
 			labels[found[1]] += "," + l[1]
 		}
 	}
+	checkDashboard(t, labels)
 	for name, rule := range rules(t) {
 		for _, m := range metric.FindAllString(rule.Expr, -1) {
 			require.Contains(t, labels, m, "%s asks for a metric that nobody has", name)
@@ -85,6 +89,20 @@ func TestAlertsUseMetricsThatExist(t *testing.T) {
 	_, text = ask(p.W, "/metrics")
 	require.Contains(t, text, `holdfast_quorum{pool="plant"} 0`)
 	require.NotContains(t, text, "holdfast_vm_up", "others may know better")
+}
+
+// rareMetrics returns the series that a member has only after a failover, under load, or with a notification channel.
+func rareMetrics() string {
+	set := metrics.New("plant")
+	set.Notice(model.NoticePromoted, "db", "b", "")
+	set.Notice(model.NoticeStarted, "db", "b", "")
+	set.Delayed("db", time.Millisecond)
+	set.Throttled("db", true, time.Second)
+	set.Notification("mail", true)
+	set.Channel("mail", 0, false, time.Now())
+	var text strings.Builder
+	set.Write(&text)
+	return text.String()
 }
 
 type rule struct {
