@@ -102,7 +102,7 @@ func TestABundleHasNoSecrets(t *testing.T) {
 		files := readBundle(t, path)
 		assert.Contains(t, files["doctor.json"], "heartbeat from")
 		for _, m := range []string{"member-a/", "member-b/", "member-w/"} {
-			assert.Equal(t, 2, strings.Count(files[m+"guests.cfg"], `vncpasswd = "(hidden)"`), "in the current and the pending configuration")
+			assert.Equal(t, 2, strings.Count(files[m+"guests.cfg"], "vncpasswd = (hidden)\n"), "in the current and the pending configuration")
 			assert.Regexp(t, `"mail.password": +"\(set\)"`, files[m+"status.json"])
 			assert.Contains(t, files[m+"holdfast.toml"], "management")
 		}
@@ -163,7 +163,7 @@ func TestABundleHasEveryReachableMembersFiles(t *testing.T) {
 		p := daemontest.Start(t)
 		p.A.ProtectDisk("db", "ha", 1<<20)
 		p.W.PowerOff()
-		p.A.Await(func(s *v1.StatusResponse) bool { return !s.Redundant })
+		p.A.Await(func(s *v1.StatusResponse) bool { return memberNamed(s, "w").State == v1.Member_SILENT })
 		out, messages, code := holdfast(t, p.A.Socket, "support", "--json", filepath.Join(t.TempDir(), "x"))
 		require.Zero(t, code)
 		assert.Contains(t, messages, "Missing member-w/: w is unreachable")
@@ -174,7 +174,6 @@ func TestABundleHasEveryReachableMembersFiles(t *testing.T) {
 		require.Zero(t, code)
 		assert.Contains(t, messages, "to standard output")
 		files := unpackBundle(t, bundle.Bytes())
-		t.Log(files["README"], files["member-b/pool.json"])
 		for name, want := range map[string]string{
 			"status.json": `"db"`, "events.jsonl": `"db"`, "goroutines.txt": "node.(*Node)", "metrics.txt": "holdfast_quorum", "versions.txt": "holdfastd",
 			"pool.json": `"size": 1048576`, "guests.cfg": "pvh",
