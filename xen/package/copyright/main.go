@@ -80,12 +80,16 @@ func folderOf(module string) (string, error) {
 // notices prints what a module wants to be said.
 func notices(name, folder string) error {
 	found := 0
-	for _, pattern := range []string{"LICENSE*", "LICENCE*", "COPYING*", "NOTICE*"} {
+	// A module that follows the REUSE specification has a folder LICENSES.
+	for _, pattern := range []string{"LICENSE*", "LICENSES/*", "LICENCE*", "COPYING*", "NOTICE*"} {
 		files, err := filepath.Glob(filepath.Join(folder, pattern))
 		if err != nil {
 			return err
 		}
 		for _, file := range files {
+			if info, err := os.Stat(file); err == nil && info.IsDir() {
+				continue
+			}
 			text, err := os.ReadFile(file)
 			if err != nil {
 				return err
