@@ -64,7 +64,7 @@ func (n *Notifier) deliver(now time.Time) {
 		if m.ID != c.head || m.Failures != c.failures {
 			c.head, c.failures, c.since = m.ID, m.Failures, now
 		}
-		if myTurn(n.node.Self(), candidates, m.Failures, now.Sub(c.since)) {
+		if myTurn(n.self, candidates, m.Failures, now.Sub(c.since)) {
 			n.send(name, m.Message, func(err error) { n.finish(name, m, err) })
 		}
 	}
@@ -77,7 +77,7 @@ func (n *Notifier) deliver(now time.Time) {
 // callsHeartbeat reports whether this is the first member for which the heartbeat works. A pool without quorum falls silent.
 func (n *Notifier) callsHeartbeat() bool {
 	for _, c := range n.reached() {
-		if c.ID == n.node.Self() {
+		if c.ID == n.self {
 			return n.view.quorum && n.view.settings.HeartbeatURL != ""
 		}
 		if !n.peers[c.ID].HeartbeatFails {
@@ -105,7 +105,7 @@ func accepted(err error) bool { return err == nil || errors.Is(err, channel.ErrP
 
 // finish records the outcome of an attempt in the ledger.
 func (n *Notifier) finish(name string, m incident.Queued, err error) {
-	self := n.view.names[n.node.Self()]
+	self := n.view.names[n.self]
 	switch {
 	case accepted(err):
 		n.state.Ledger.Finish(name, m.ID)
@@ -124,7 +124,7 @@ func (n *Notifier) finish(name string, m incident.Queued, err error) {
 
 // count records the outcome of an attempt in the channel's health, the metrics and the events.
 func (n *Notifier) count(name string, err error) {
-	c, now, self := n.courier(name), time.Now(), n.view.names[n.node.Self()]
+	c, now, self := n.courier(name), time.Now(), n.view.names[n.self]
 	n.cfg.Metrics.Notification(name, accepted(err))
 	if accepted(err) {
 		c.LastSuccess = now
@@ -157,7 +157,7 @@ func (n *Notifier) publish() {
 		n.cfg.Metrics.Channel(name, queued, !c.FailingSince.IsZero(), c.LastSuccess)
 		if !c.FailingSince.IsZero() {
 			advice = append(advice, fmt.Sprintf("the last %s from %s failed: %s. Check with: holdfast alert test",
-				name, n.view.names[n.node.Self()], c.Error))
+				name, n.view.names[n.self], c.Error))
 		}
 	}
 	n.advice.Store(&advice)

@@ -33,8 +33,7 @@ func rank(candidates []candidate) []candidate {
 
 // reached returns this member and those that have answered it, ranked. One that is silent or runs an earlier release has not.
 func (n *Notifier) reached() []candidate {
-	self := n.node.Self()
-	all := []candidate{{self, n.view.quorum, self == n.view.witness}}
+	all := []candidate{{n.self, n.view.quorum, n.self == n.view.witness}}
 	for id, p := range n.peers {
 		if p.Active {
 			all = append(all, candidate{id, p.Quorum, id == n.view.witness})
@@ -66,7 +65,7 @@ func (n *Notifier) informed() bool {
 }
 
 // sends reports whether this member is the one that writes messages.
-func (n *Notifier) sends() bool { return n.informed() && n.candidates()[0].ID == n.node.Self() }
+func (n *Notifier) sends() bool { return n.informed() && n.candidates()[0].ID == n.self }
 
 const (
 	// maxCouriers is how many members take turns with a message. More could get the mail account locked for a wrong password.

@@ -60,6 +60,7 @@ type Config struct {
 type Notifier struct {
 	cfg      Config
 	node     *node.Node
+	self     model.NodeID
 	observer *observer
 	calls    chan func()   // for the goroutine that owns the state
 	changed  chan struct{} // the settings have
@@ -80,7 +81,7 @@ type Notifier struct {
 // New returns a Notifier, and registers it with the node, the cluster and the status.
 func New(cfg Config) *Notifier {
 	n := &Notifier{
-		cfg: cfg, node: cfg.Node, calls: make(chan func()), changed: make(chan struct{}, 1), testing: make(chan struct{}, 1),
+		cfg: cfg, node: cfg.Node, self: cfg.Node.Self(), calls: make(chan func()), changed: make(chan struct{}, 1), testing: make(chan struct{}, 1),
 		file: newStateFile(cfg.State, cfg.Node.Log()), peers: map[model.NodeID]*peer{}, couriers: map[string]*courier{},
 	}
 	n.observer = newObserver(cfg)

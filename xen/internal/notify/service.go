@@ -96,7 +96,7 @@ func timestamp(t time.Time) *timestamppb.Timestamp {
 
 // Channels returns the state of this member's channels.
 func (n *Notifier) Channels(ctx context.Context) ([]*v1.AlertStatusResponse_Channel, error) {
-	states, err := n.answerChannels(ctx, n.node.Self(), nil)
+	states, err := n.answerChannels(ctx, n.self, nil)
 	return describeChannels(*states), err
 }
 

@@ -15,6 +15,8 @@ const (
 	criticalDelay = 10 * time.Second
 	// drillDelay lets the failovers of a drill come into its first message.
 	drillDelay = 5 * time.Second
+	// updateInterval is the least time between two critical messages about an incident. For warnings that is alert.after.
+	updateInterval = time.Minute
 	// clearDelay is how long all must be well before the all-clear.
 	clearDelay = 30 * time.Second
 )
@@ -86,7 +88,7 @@ func (m *Machine) Step(l *Ledger, in *Input, sends bool) {
 	switch first, quiet := &l.Open[0], in.Now.Sub(l.Open[0].LastSent).Abs(); {
 	case !s.troubled() && in.Now.Sub(m.troubled) >= in.atMost(clearDelay):
 		m.close(l, s)
-	case news && (quiet >= in.Settings.Alert.After || critical && !first.Critical):
+	case news && quiet >= in.Settings.Alert.After, critical && (!first.Critical || quiet >= in.atMost(updateInterval)):
 		m.followUp(l, s, s.alert(first, false))
 	case in.Settings.Alert.Repeat > 0 && quiet >= in.Settings.Alert.Repeat && len(s.reportable()) > 0:
 		m.followUp(l, s, s.alert(first, true))
