@@ -68,7 +68,7 @@ func TestCandidates(t *testing.T) {
 }
 
 // storedFormat1 must stay readable.
-const storedFormat1 = `{"format":1,"origin":"W","cursor":"w:7","lastSuccess":{"mail":"2027-01-04T02:15:00Z"},"ledger":{"clock":4,
+const storedFormat1 = `{"format":1,"cursor":"w:7","lastSuccess":{"mail":"2027-01-04T02:15:00Z"},"ledger":{"clock":4,
 "queues":{"mail":{"waiting":[{"id":{"number":3,"origin":"W"},"thread":{"number":1,"origin":"W"},"time":"2027-01-04T02:20:00Z",
 "subject":"s","body":"b","failures":2}],"done":{"W":1}}},
 "open":[{"id":{"number":1,"origin":"W"},"version":{"number":4,"origin":"W"},"since":"2027-01-04T02:14:00Z","lastSent":"2027-01-04T02:20:00Z",
@@ -82,10 +82,8 @@ func TestStateFile(t *testing.T) {
 	s := f.read()
 	require.JSONEq(t, storedFormat1, string(mustEncode(&s)))
 
-	for _, unusable := range []string{"", storedFormat1[:200], `{"format":2,"origin":"W"}`} {
+	for _, unusable := range []string{"", storedFormat1[:200], `{"format":2,"ledger":{"clock":1}}`} {
 		require.NoError(t, os.WriteFile(f.path, []byte(unusable), 0o600))
-		s := f.read()
-		require.NotContains(t, []string{"", "W"}, s.Origin, "numbers that begin anew need a new origin")
-		require.Equal(t, incident.Ledger{}, s.Ledger)
+		require.Equal(t, incident.Ledger{}, f.read().Ledger)
 	}
 }

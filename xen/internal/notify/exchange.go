@@ -26,7 +26,8 @@ const (
 type summary struct {
 	Active         bool               `json:"active"`
 	Quorum         bool               `json:"quorum,omitempty"`
-	Best           candidate          `json:"best"` // of those that it has reached
+	Revision       uint64             `json:"revision"` // of its settings
+	Best           candidate          `json:"best"`     // of those that it has reached
 	Problems       []incident.Problem `json:"problems,omitempty"`
 	ToDo           []string           `json:"toDo,omitempty"`
 	HeartbeatFails bool               `json:"heartbeatFails,omitempty"`
@@ -66,7 +67,8 @@ func (n *Notifier) forgetSilentPeers() {
 
 // outgoing returns what this member has to tell. It shares no memory that will change.
 func (n *Notifier) outgoing() *exchange {
-	x := &exchange{summary: summary{Active: n.view.active, Quorum: n.view.quorum, Best: n.reached()[0], Problems: n.view.problems}}
+	v := &n.view
+	x := &exchange{summary: summary{Active: v.active, Quorum: v.quorum, Revision: v.revision, Best: n.reached()[0], Problems: v.problems}}
 	if len(x.Problems) > 0 {
 		x.ToDo = n.view.status.ToDo
 	}
@@ -128,6 +130,6 @@ func (n *Notifier) learn(p *peer, x *exchange) {
 		p.summary = summary{}
 		return
 	}
-	p.summary = x.summary
+	p.summary, n.newest = x.summary, max(n.newest, x.Revision)
 	n.state.Ledger.Merge(&theirs)
 }

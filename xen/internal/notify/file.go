@@ -2,7 +2,6 @@ package notify
 
 import (
 	"bytes"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -25,8 +24,6 @@ const format = 1
 // state is what outlasts the daemon.
 type state struct {
 	Format int `json:"format"`
-	// Origin names this member's entries in the ledger.
-	Origin string `json:"origin"`
 	// Cursor is that of the last event that was looked at.
 	Cursor      string               `json:"cursor,omitempty"`
 	LastSuccess map[string]time.Time `json:"lastSuccess,omitempty"` // by channel
@@ -54,11 +51,11 @@ func (f *stateFile) read() state {
 	if err == nil && s.Format != format {
 		err = fmt.Errorf("it has format %d, and this release reads format %d", s.Format, format)
 	}
-	if err != nil || s.Origin == "" {
+	if err != nil {
 		if !errors.Is(err, fs.ErrNotExist) {
 			f.log.Warn("cannot read the record of notifications; some may be repeated", "file", f.path, "error", err)
 		}
-		s = state{Format: format, Origin: rand.Text()[:12]}
+		s = state{Format: format}
 	}
 	if s.LastSuccess == nil {
 		s.LastSuccess = map[string]time.Time{}

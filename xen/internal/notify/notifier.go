@@ -18,6 +18,7 @@ package notify
 
 import (
 	"context"
+	"crypto/rand"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -70,10 +71,12 @@ type Notifier struct {
 
 	file     *stateFile
 	state    state
+	origin   string // of its entries in the ledger
 	machine  *incident.Machine
 	view     view
-	settled  bool // it has had quorum, or enough time to get it
-	checking bool // Config.Checks is running
+	settled  bool   // it has had quorum, or enough time to get it
+	newest   uint64 // the highest revision of the settings that another member has had
+	checking bool   // Config.Checks is running
 	peers    map[model.NodeID]*peer
 	couriers map[string]*courier // by channel
 }
@@ -113,7 +116,9 @@ func (n *Notifier) Close() { n.running.Wait() }
 
 func (n *Notifier) run() {
 	n.state = n.file.read()
-	n.machine = incident.NewMachine(n.state.Origin)
+	// A new origin for each run: a file that is out of date must not make this member use an ID again.
+	n.origin = rand.Text()[:12]
+	n.machine = incident.NewMachine(n.origin)
 	timer := time.NewTimer(idleInterval)
 	defer timer.Stop()
 	for observe := true; ; {
@@ -181,7 +186,7 @@ func (n *Notifier) observe() error {
 	}
 	n.view.problems = incident.Assess(v.status)
 	for _, note := range slices.Concat(v.failovers, n.newEvents()) {
-		n.state.Ledger.AddNote(n.state.Origin, note)
+		n.state.Ledger.AddNote(n.origin, note)
 	}
 	return nil
 }
@@ -204,7 +209,9 @@ func (n *Notifier) newEvents() (notes []incident.Note) {
 func (n *Notifier) step() {
 	now, ledger := time.Now(), &n.state.Ledger
 	ledger.Expire(now)
-	if n.view.quorum && n.node.Uptime() >= startupTime && (!n.view.active || n.sends()) { // only then are its settings surely current
+	// A member whose settings are out of date must not drop what the others have queued for a new channel.
+	current := n.view.quorum && n.view.revision >= n.newest && n.node.Uptime() >= startupTime
+	if current && (!n.view.active || n.sends()) {
 		ledger.Retain(n.view.channels)
 	}
 	if n.view.active {

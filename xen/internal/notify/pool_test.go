@@ -129,6 +129,10 @@ func alerts(at *daemontest.Member) holdfastv1connect.AlertsClient {
 	return api.ServiceClient(daemontest.Client(at.Socket), holdfastv1connect.NewAlertsClient)
 }
 
+func stateFile(m *daemontest.Member) string {
+	return filepath.Join(filepath.Dir(m.Image("db")), notify.File)
+}
+
 func protect(at *daemontest.Member, vm, level string) {
 	at.Protect(vm, level)
 	at.Await(func(s *v1.StatusResponse) bool {
@@ -154,7 +158,7 @@ func TestTakeoverNeitherRepeatsNorLosesTheAllClear(t *testing.T) {
 		p.W.Stop()
 		p.W.Start()
 		p.after(25)
-		info, err := os.Stat(filepath.Join(filepath.Dir(p.W.Socket), notify.File))
+		info, err := os.Stat(stateFile(p.W))
 		require.NoError(t, err)
 		require.Equal(t, os.FileMode(0o600), info.Mode())
 
@@ -279,7 +283,7 @@ func TestNothingIsStoredWhileNoChannelIsConfigured(t *testing.T) {
 		p := daemontest.Start(t)
 		p.B.PowerOff()
 		time.Sleep(35 * time.Second)
-		require.NoFileExists(t, filepath.Join(filepath.Dir(p.W.Socket), notify.File))
+		require.NoFileExists(t, stateFile(p.W))
 		require.Contains(t, p.W.Status().Advice[0], "nobody is told")
 	})
 }

@@ -20,7 +20,7 @@ const (
 // ID names a message, an incident or a note. Number is a Lamport clock, so IDs sort by cause and effect whatever the clocks show.
 type ID struct {
 	Number uint64 `json:"number"`
-	Origin string `json:"origin"` // the ledger that it was added to
+	Origin string `json:"origin"` // the run of a daemon that added it
 }
 
 // String returns the ID as a word that may be part of a mail header.

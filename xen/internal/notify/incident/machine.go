@@ -111,11 +111,11 @@ func (m *Machine) observe(l *Ledger, in *Input) *situation {
 		s.told = append(s.told, i.Told...)
 	}
 	slices.Sort(s.told)
-	since := map[string]time.Time{}
+	since, maintained := map[string]time.Time{}, in.maintained()
 	for _, p := range in.Problems {
-		if _, twice := since[p.key()]; !twice && p.known() {
-			since[p.key()] = timeOr(m.since, p.key(), in.Now)
-			s.findings = append(s.findings, in.judge(p, since[p.key()]))
+		if key := p.key(); since[key].IsZero() && p.known() {
+			since[key] = timeOr(m.since, key, in.Now)
+			s.findings = append(s.findings, in.judge(p, since[key], slices.ContainsFunc(p.Members, maintained)))
 		}
 	}
 	lastSeen := map[string]time.Time{}
@@ -147,7 +147,7 @@ func timeOr[K comparable](times map[K]time.Time, key K, otherwise time.Time) tim
 }
 
 // judge decides how long a problem may last before it is reported.
-func (in *Input) judge(p Problem, since time.Time) finding {
+func (in *Input) judge(p Problem, since time.Time, inMaintenance bool) finding {
 	f := finding{Problem: p, told: p.key(), since: since}
 	delay := in.Settings.Alert.After
 	if p.critical() && p.Kind != Starting { // a start may wait for its turn
@@ -164,7 +164,7 @@ func (in *Input) judge(p Problem, since time.Time) finding {
 	default:
 		f.muted = in.has(settings.ByOperator, append([]string{p.VM}, p.Members...)...) || in.has(settings.Planned, p.Members...)
 		// A resync needs nobody. If a failure has made it necessary, that failure is reported.
-		if f.planned = p.Kind == Resync || in.inMaintenance(p.Members) && p.Kind != OutOfService; f.planned {
+		if f.planned = p.Kind == Resync || inMaintenance && p.Kind != OutOfService; f.planned {
 			delay = in.Settings.Alert.Quiet
 		}
 	}
@@ -172,8 +172,15 @@ func (in *Input) judge(p Problem, since time.Time) finding {
 	return f
 }
 
-func (in *Input) inMaintenance(members []string) bool {
-	return slices.ContainsFunc(in.Problems, func(p Problem) bool { return p.Kind == Maintenance && slices.Contains(members, p.Name) })
+// maintained returns a test for the hosts that are in maintenance.
+func (in *Input) maintained() func(host string) bool {
+	hosts := map[string]bool{}
+	for _, p := range in.Problems {
+		if p.Kind == Maintenance {
+			hosts[p.Name] = true
+		}
+	}
+	return func(host string) bool { return hosts[host] }
 }
 
 func (in *Input) mutesNote(n Note) bool {
@@ -197,6 +204,11 @@ func (s *situation) knowsLost(member string) bool {
 	return s.wasTold(key) && !s.has(settings.Drill, member) || s.wasTold("drill/"+key) && s.has(settings.Drill, member)
 }
 
+// followsFromLoss reports whether a VM's warning is only what the reported loss of a host implies.
+func (s *situation) followsFromLoss(f finding) bool {
+	return !f.critical() && f.VM != "" && slices.ContainsFunc(f.Members, s.knowsLost)
+}
+
 // troubled reports whether an incident has to stay open. A problem that is muted, or expected of maintenance, only counts if it was
 // reported. A resync does count: the all-clear promises two copies.
 func (s *situation) troubled() bool {
@@ -215,8 +227,7 @@ func (s *situation) reportable() []finding {
 // news reports whether something is due that people have not been told, and whether that is critical.
 func (m *Machine) news(s *situation) (news, critical bool) {
 	for _, f := range s.findings {
-		follows := !f.critical() && f.VM != "" && slices.ContainsFunc(f.Members, s.knowsLost)
-		if f.due && !s.wasTold(f.told) && !follows {
+		if f.due && !s.wasTold(f.told) && !s.followsFromLoss(f) {
 			news, critical = true, critical || f.critical()
 		}
 	}
@@ -268,7 +279,7 @@ func (m *Machine) record(l *Ledger, s *situation, text text) {
 // close sends the all-clear into the thread of each open incident.
 func (m *Machine) close(l *Ledger, s *situation) {
 	for _, i := range l.Open {
-		m.send(l, s, s.allClear(&i), i.ID)
+		m.send(l, s, s.allClear(&i, m.troubled), i.ID)
 	}
 	l.closeAll()
 }

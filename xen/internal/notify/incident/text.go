@@ -9,6 +9,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/events"
 	"holdfast/xen/internal/settings"
 )
@@ -86,12 +87,15 @@ func firstSentence(text string) string {
 }
 
 func (s *situation) meaning() []string {
-	lines := []string{s.Status.Summary}
-	if !s.Status.Majority && slices.ContainsFunc(s.findings, func(f finding) bool { return f.Kind == HostLost }) {
-		lines = slices.Insert(lines, 0, fmt.Sprintf("If the unreachable hosts are off, their VMs are down. If only %s is cut off, they still run.",
-			s.Status.By))
+	if s.Status.Majority || !slices.ContainsFunc(s.findings, func(f finding) bool { return f.Kind == HostLost }) {
+		return []string{s.Status.Summary}
 	}
-	return lines
+	doubt := fmt.Sprintf("If the unreachable hosts are off, their VMs are down and cannot fail over. If only %s is cut off, they still run.",
+		s.Status.By)
+	if slices.ContainsFunc(s.Status.Members, func(m *v1.Member) bool { return m.Name == s.Status.By && m.Role == "host" }) {
+		return []string{doubt, s.Status.Summary} // which says how its own VMs are
+	}
+	return []string{doubt}
 }
 
 func (s *situation) remedies(lasting bool) []string {
@@ -119,12 +123,12 @@ func (in *Input) toDo() (items []string) {
 	return items
 }
 
-func (s *situation) allClear(i *Incident) text {
+func (s *situation) allClear(i *Incident, ended time.Time) text {
 	var b body
 	b.paragraph(fmt.Sprintf("This is over: %s.", i.Title))
 	b.paragraph(s.Status.Summary)
 	b.section("What happened", s.happenings())
-	b.paragraph(fmt.Sprintf("It began at %s, and lasted about %s.", s.clock(i.Since), events.Duration(s.Now.Sub(i.Since))))
+	b.paragraph(fmt.Sprintf("It began at %s, and lasted about %s.", s.clock(i.Since), events.Duration(ended.Sub(i.Since))))
 	if i.Drill {
 		return s.finish("drill is over", i.Title, &b)
 	}

@@ -1,0 +1,76 @@
+package operate
+
+import (
+	"context"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"holdfast/xen/daemon/daemontest"
+)
+
+func TestNotificationCommands(t *testing.T) { daemontest.Virtual(t, testNotificationCommands) }
+
+func testNotificationCommands(t *testing.T) {
+	p := daemontest.Start(t)
+	for _, m := range []*daemontest.Member{p.A, p.B, p.W} {
+		m.Hooks.DialOut = func(context.Context, string, string) (net.Conn, error) {
+			return nil, os.NewSyscallError("connect", syscall.ECONNREFUSED)
+		}
+	}
+	restart(p.A, p.B, p.W)
+	require.Contains(t, succeeds(t, p.A, "status"), "advice: nobody is told")
+	require.Contains(t, isRefused(t, p.A, "alert", "test"), "no channel to test")
+
+	password := filepath.Join(t.TempDir(), "password")
+	require.NoError(t, os.WriteFile(password, []byte("s3cr3t\n"), 0o600))
+	mail := []string{"settings", "mail.server=127.0.0.1", "mail.to=it@example.org", "mail.user=plant", "--from-file", "mail.password=" + password}
+	require.Contains(t, isRefused(t, p.A, append(mail, "alert.after=soon")...), "not valid for alert.after")
+	require.Contains(t, isRefused(t, p.A, append(mail, "failure-detection=500ms")...), "a command of its own")
+	require.Equal(t, "failure-detection=2000ms\n", succeeds(t, p.A, "settings"))
+	require.Contains(t, succeeds(t, p.A, mail...), "holdfast alert test")
+	require.Equal(t, "failure-detection=2000ms\nmail.password=(set)\nmail.server=127.0.0.1\nmail.to=it@example.org\nmail.user=plant\n",
+		succeeds(t, p.A, "settings"))
+	for line := range strings.Lines(succeeds(t, p.A, "settings", "--all")) {
+		key, _, _ := strings.Cut(line, "=")
+		require.Contains(t, settingsHelp, "\n  "+key+" ")
+	}
+	require.NotContains(t, succeeds(t, p.A, "status"), "nobody is told")
+
+	out, _, code := holdfast(t, p.A.Socket, "alert", "test")
+	require.Equal(t, exitRefused, code)
+	require.Equal(t, 3, strings.Count(out, "FAILED: 127.0.0.1:587: cannot reach the server: connection refused"))
+	require.Contains(t, succeeds(t, p.A, "alert", "status"), "w sends the notifications.")
+
+	require.Equal(t, "Notifications about b are muted for 30 min.\n", succeeds(t, p.A, "alert", "mute", "b", "--for", "30m", "--reason", "new switch"))
+	require.Regexp(t, `muted: b until .*, by root: new switch`, succeeds(t, p.A, "status"))
+	require.Contains(t, isRefused(t, p.A, "alert", "mute", "c"), "no VM or member c")
+	require.Contains(t, isRefused(t, p.A, "alert", "mute", "--for", "721h"), "30 days")
+	succeeds(t, p.A, "alert", "unmute", "b")
+	require.NotContains(t, succeeds(t, p.A, "status"), "muted")
+}
+
+func TestSettingsFromStandardInput(t *testing.T) {
+	a := asking{Terminal: Terminal{In: strings.NewReader(" s3cr3t=\r\n")}}
+	s, err := a.parseSettings([]string{"mail.user=plant"}, []string{"mail.password=-"})
+	require.NoError(t, err)
+	require.Equal(t, map[string]string{"mail.user": "plant", "mail.password": " s3cr3t="}, s.Values)
+
+	for line, want := range map[string]string{
+		"settings mail.password s3cr3t":             "argument 1 needs a value",
+		"settings --from-file mail.password=s3cr3t": "no such file",
+		"settings --from-file mail.password=-":      "it is empty",
+		"settings mail.user=a mail.user=b":          "given twice",
+		"alert mute --for 0s":                       "holdfast alert unmute",
+	} {
+		_, stderr, code := holdfast(t, "unused", strings.Fields(line)...)
+		require.Equal(t, exitUsage, code, line)
+		require.Contains(t, stderr, want, line)
+		require.NotContains(t, stderr, "s3cr3t")
+	}
+}

@@ -1,0 +1,201 @@
+package notify_test
+
+import (
+	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/json"
+	"encoding/pem"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"holdfast/xen/internal/testbed/tools"
+)
+
+const (
+	mailUser     = "plant"
+	mailPassword = "correct-horse-7f3a"
+	// patience only bounds how long a test that fails takes.
+	patience = 2 * time.Minute
+)
+
+// mailpit is a real SMTP server, which requires TLS and a password.
+type mailpit struct {
+	t      *testing.T
+	smtp   string // its address
+	ca     string // its certificate, in PEM
+	client *http.Client
+}
+
+// startMailpit starts one. security is --smtp-require-starttls or --smtp-require-tls.
+func startMailpit(t *testing.T, security string, flags ...string) *mailpit {
+	program := tools.Program(t, "mailpit")
+	folder, err := os.MkdirTemp("", "mailpit") // not t.TempDir: its names are too long for a socket
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = os.RemoveAll(folder) })
+	write := func(name, content string) string {
+		path := filepath.Join(folder, name)
+		require.NoError(t, os.WriteFile(path, []byte(content), 0o600))
+		return path
+	}
+	certificate, key := selfSigned(t)
+	socket := filepath.Join(folder, "http")
+	m := &mailpit{t: t, smtp: freeAddress(t), ca: certificate, client: &http.Client{Transport: &http.Transport{
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "unix", socket)
+		},
+		DisableKeepAlives: true,
+	}}}
+	cmd := exec.Command(program, append(flags, security, "--disable-version-check", "--smtp-disable-rdns", "--quiet",
+		"--database", filepath.Join(folder, "db"), "--listen", "unix:"+socket+":600", "--smtp", m.smtp,
+		"--smtp-auth-file", write("passwords", mailUser+":"+mailPassword+"\n"),
+		"--smtp-tls-cert", write("certificate", certificate), "--smtp-tls-key", write("key", key))...)
+	cmd.Env, cmd.Stderr = []string{}, os.Stderr // it takes settings from the environment too
+	require.NoError(t, cmd.Start())
+	t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() })
+	for network, address := range map[string]string{"unix": socket, "tcp": m.smtp} {
+		eventually(t, "Mailpit listens", func() bool {
+			conn, err := net.Dial(network, address)
+			return err == nil && conn.Close() == nil
+		})
+	}
+	return m
+}
+
+func eventually(t *testing.T, what string, holds func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(patience); !holds(); time.Sleep(200 * time.Millisecond) {
+		require.True(t, time.Now().Before(deadline), "waited in vain until %s", what)
+	}
+}
+
+func freeAddress(t *testing.T) string {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer l.Close()
+	return l.Addr().String()
+}
+
+func selfSigned(t *testing.T) (certificate, key string) {
+	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	require.NoError(t, err)
+	template := &x509.Certificate{
+		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+	}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
+	require.NoError(t, err)
+	keyDER, err := x509.MarshalPKCS8PrivateKey(private)
+	require.NoError(t, err)
+	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})),
+		string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}))
+}
+
+// settings are those for sending to it through an address.
+func (m *mailpit) settings(address string) []string {
+	return []string{
+		"mail.server=" + address, "mail.to=it@example.org", "mail.user=" + mailUser, "mail.password=" + mailPassword, "mail.ca=" + m.ca,
+		"alert.after=2s", "report.at=off",
+	}
+}
+
+func (m *mailpit) get(path string, into any) {
+	m.t.Helper()
+	answer, err := m.client.Get("http://localhost/api/v1/" + path)
+	require.NoError(m.t, err)
+	defer answer.Body.Close()
+	require.Equal(m.t, http.StatusOK, answer.StatusCode)
+	require.NoError(m.t, json.NewDecoder(answer.Body).Decode(into))
+}
+
+type receivedMail struct {
+	ID, MessageID, Subject, Text, HTML string
+	To, Bcc                            []struct{ Address string }
+	Header                             http.Header
+}
+
+func (m *mailpit) inbox() []receivedMail {
+	var list struct{ Messages []receivedMail }
+	m.get("messages", &list)
+	slices.Reverse(list.Messages) // the oldest first
+	return list.Messages
+}
+
+// await returns the first mail whose subject contains a text.
+func (m *mailpit) await(subject string) (found receivedMail) {
+	m.t.Helper()
+	eventually(m.t, "a mail says "+subject, func() bool {
+		inbox := m.inbox()
+		i := slices.IndexFunc(inbox, func(r receivedMail) bool { return strings.Contains(r.Subject, subject) })
+		if i >= 0 {
+			m.get("message/"+inbox[i].ID, &found)
+			m.get("message/"+inbox[i].ID+"/headers", &found.Header)
+		}
+		return i >= 0
+	})
+	m.t.Logf("%s\n%s", found.Subject, found.Text)
+	return found
+}
+
+// relay is the way to a mail server that fails: it is down until listen, and then accepts connections and says nothing until repair.
+type relay struct {
+	address, target string
+
+	mu       sync.Mutex
+	held     []net.Conn
+	repaired bool
+}
+
+func (r *relay) listen(t *testing.T) {
+	l, err := net.Listen("tcp", r.address)
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = l.Close(); r.repair() })
+	go func() {
+		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+			r.mu.Lock()
+			if r.repaired {
+				go r.forward(conn)
+			} else {
+				r.held = append(r.held, conn)
+			}
+			r.mu.Unlock()
+		}
+	}()
+}
+
+func (r *relay) forward(client net.Conn) {
+	defer client.Close()
+	server, err := net.Dial("tcp", r.target)
+	if err != nil {
+		return
+	}
+	go func() { _, _ = io.Copy(server, client); _ = server.Close() }()
+	_, _ = io.Copy(client, server)
+}
+
+func (r *relay) holds() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.held) > 0
+}
+
+func (r *relay) repair() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.repaired = true
+	for _, conn := range r.held {
+		_ = conn.Close()
+	}
+}

@@ -1,0 +1,90 @@
+package settings
+
+import (
+	"encoding/json"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+func TestDefaults(t *testing.T) {
+	for _, k := range keys {
+		require.NoError(t, k.check(k.fallback), k.name)
+	}
+	v := Parse(map[string]string{"alert.after": "from a later release"})
+	require.Equal(t, Alert{time.Minute, 24 * time.Hour, 4 * time.Hour}, v.Alert)
+	require.Equal(t, Report{true, 7, 0}, v.Report)
+	require.Equal(t, Remote{false, 9471, 12 * time.Hour}, v.Remote)
+	require.False(t, v.Notifies())
+}
+
+func TestMailServer(t *testing.T) {
+	for _, c := range []struct{ server, security, want string }{
+		{"smtp.example.org", "auto", "smtp.example.org:587 starttls"},
+		{"smtp.example.org:465", "auto", "smtp.example.org:465 tls"},
+		{"smtp.example.org", "tls", "smtp.example.org:465 tls"},
+		{"192.0.2.1:25", "none", "192.0.2.1:25 none"},
+		{"2001:db8::1", "auto", "[2001:db8::1]:587 starttls"},
+	} {
+		m := Parse(map[string]string{"mail.server": c.server, "mail.security": c.security}).Mail
+		assert.Equal(t, c.want, m.Address()+" "+string(m.Security))
+	}
+}
+
+func TestInvalidValues(t *testing.T) {
+	for _, c := range []struct{ key, value, want string }{
+		{"mail.sever", "x", `no setting "mail.sever"`},
+		{"mail.server", "smtp.example.org:0", "a port from 1"},
+		{"mail.server", "a b", "HOST:PORT"},
+		{"mail.to", "it", "commas"},
+		{"mail.to", "it@example.org\r\nBcc: x@example.org", "one line"},
+		{"mail.from", "a@example.org, b@example.org", "one address"},
+		{"mail.ca", "/etc/ca.pem", "--from-file"},
+		{"webhook.url", "chat.example.org/hook", "https://"},
+		{"alert.after", "60", "from 1s to 1h"},
+		{"alert.repeat", "1s", "or off"},
+		{"report.at", "25:00", "07:00"},
+		{"time-zone", "Nowhere/Else", "Europe/Berlin"},
+		{"remote.enabled", "yes", "on or off"},
+	} {
+		_, err := apply(nil, map[string]string{c.key: c.value})
+		assert.ErrorContains(t, err, c.want)
+	}
+}
+
+// storedFormat1 must stay readable.
+const storedFormat1 = `{"format":1,"values":{"mail.password":"s3cr3t","mail.to":"it@example.org","of.a-later-release":"s3cr3t","report.at":"off"}}`
+
+func TestChangeKeepsWhatItDoesNotName(t *testing.T) {
+	var d document
+	require.NoError(t, json.Unmarshal([]byte(storedFormat1), &d))
+	set, err := apply(d.Values, map[string]string{"mail.password": Hidden, "report.at": Default, "mail.server": "smtp.example.org"})
+	require.NoError(t, err)
+	require.Equal(t, map[string]string{
+		"mail.password": "s3cr3t", "mail.to": "it@example.org", "of.a-later-release": "s3cr3t", "mail.server": "smtp.example.org",
+	}, set)
+
+	v := Parse(set)
+	require.Equal(t, "mail.user", v.Mail.Missing())
+	shown, customized := show(set)
+	require.Equal(t, []string{"mail.password", "mail.server", "mail.to"}, customized)
+	encoded, err := json.Marshal(v)
+	require.NoError(t, err)
+	require.NotContains(t, fmt.Sprintf("%v %+v %#v %s %v", shown, v, v, encoded, Describe(set)), "s3cr3t")
+}
+
+func FuzzApply(f *testing.F) {
+	f.Add(uint8(0), "[::1]:25")
+	f.Add(uint8(3), `"IT" <it@example.org>, b@example.org`)
+	f.Fuzz(func(t *testing.T, i uint8, value string) {
+		if set, err := apply(nil, map[string]string{keys[int(i)%len(keys)].name: value}); err == nil {
+			v := Parse(set)
+			require.NotNil(t, v.Zone)
+			require.Positive(t, v.Alert.After)
+			require.Positive(t, v.Mail.Port)
+		}
+	})
+}
