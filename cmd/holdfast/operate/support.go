@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path"
 	"slices"
@@ -59,7 +58,7 @@ func (s *supporting) run(ctx context.Context, name string) (err error) {
 		return &Exit{exitRefused, "cannot write the bundle: " + err.Error()}
 	}
 	var file *backupFile
-	var to io.Writer = s.Out
+	to := s.Out
 	switch {
 	case name == "":
 		return errors.New("the name of the bundle's file is empty")

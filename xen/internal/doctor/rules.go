@@ -78,7 +78,7 @@ func summarize(findings []*v1.Finding) string {
 // report collects the findings of one check.
 type report struct {
 	findings  []*v1.Finding
-	unknown   []string // members without facts; the check of members says why
+	unknown   []string // members without facts; another finding says why
 	simulated bool
 }
 

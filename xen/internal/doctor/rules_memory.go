@@ -51,8 +51,10 @@ func checkCapacity(s *survey, r *report) string {
 			case len(vms) == 0:
 			case heir.simulated() && heir.capacityMiB == 0:
 				r.simulated = true
-			case heir.silence != "" || heir.capacityMiB == 0:
+			case heir.silence != "":
 				r.skip(heir)
+			case heir.capacityMiB == 0:
+				r.add(notChecked, about(heir), "%s has not reported how much memory it has for VMs.", heir.Name)
 			case neededMiB > heir.capacityMiB:
 				r.add(critical, about(heir), "If %s fails, %s has to take over %s. It would then need %s for VMs, and has %s.",
 					lost.Name, heir.Name, some(vms), size(int64(neededMiB<<20)), size(int64(heir.capacityMiB<<20))).

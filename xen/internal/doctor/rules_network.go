@@ -236,7 +236,7 @@ func checkFullSize(r *report, it subject, e end) {
 		f := r.add(critical, it, "Link %s carries small packets but not full-size ones, so it looks healthy while data stalls on it.", it.name).
 			remedy("Raise the MTU of the switches on the way, or lower it on both members.")
 		if e.Interface.MTU > guestMTU {
-			f.command("ip link set %s mtu 1500", e.Interface.Name)
+			f.remedy("%s This does it on %s until the next boot.", f.Remedy, e.from.Name).command("ip link set %s mtu 1500", e.Interface.Name)
 		}
 	case e.FullSizeError != "":
 		r.add(notChecked, it, "Link %s could not be probed with full-size packets: %s.", it.name, e.FullSizeError)
