@@ -196,14 +196,19 @@ func (m *Member) Await(ctx context.Context, holds func(*v1.StatusResponse) bool)
 	}
 }
 
-// Do runs an operation on this member, and returns an error unless it is done.
+// Do runs an operation on this member, and returns an error unless it is done. It repeats one that the pool did not decide in time, as
+// happens on a busy machine.
 func (m *Member) Do(ctx context.Context, request *v1.DoRequest) error {
 	request.WithinSeconds = 60
-	r, err := m.client.Do(ctx, connect.NewRequest(request))
-	if err == nil && r.Msg.State != v1.DoResponse_DONE {
-		return errors.New(r.Msg.Text)
+	for {
+		r, err := m.client.Do(ctx, connect.NewRequest(request))
+		if err != nil || r.Msg.State == v1.DoResponse_DONE {
+			return err
+		}
+		if r.Msg.Code != "NO_MAJORITY" || sleep(ctx, 100*time.Millisecond) != nil {
+			return errors.New(r.Msg.Text)
+		}
 	}
-	return err
 }
 
 func sleep(ctx context.Context, d time.Duration) error {

@@ -49,6 +49,9 @@ func (r *process) serve(w http.ResponseWriter, request *http.Request) {
 	defer cancel()
 	defer context.AfterFunc(r.ctx, cancel)()
 	r.handler.ServeHTTP(w, request.WithContext(ctx))
+	if r.ctx.Err() != nil && !strings.HasPrefix(request.URL.Path, simulatorPath) { // the simulator still confirms the power cut
+		panic(http.ErrAbortHandler)
+	}
 }
 
 // serving returns the daemon behind the front address.
