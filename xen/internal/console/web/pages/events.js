@@ -1,10 +1,9 @@
 // The timeline: incidents and other events, newest first.
 
-import { call } from "../core/api.js";
 import { h } from "../core/dom.js";
-import { isTrusted, live, poolTime } from "../core/live.js";
+import { eventHistory } from "../core/events.js";
+import { isTrusted, poolTime } from "../core/live.js";
 import { redraw } from "../core/redraw.js";
-import { resource } from "../core/resource.js";
 import { clock, count, day } from "../model/format.js";
 import { summarize, timeline, timeOf } from "../model/incidents.js";
 import { eventLine } from "../ui/event_list.js";
@@ -28,10 +27,10 @@ export function showEventsAbout(name) {
 /** @param {import("../core/live.js").Pool} pool */
 export function eventsPage({ status }) {
   const since = view.days ? new Date(poolTime() - Number(view.days) * 86_400_000).toISOString() : undefined;
-  const history = resource(`events of ${view.days} days`, live.cursor, () => call("Pool/Events", { since }));
-  const entries = select(timeline(history.data?.events ?? [], status));
+  const history = eventHistory(`of ${view.days} days`, { since });
+  const entries = select(timeline(history.data ?? [], status));
   const save = () => {
-    const events = entries.flatMap(eventsOf).sort((a, b) => Number(a.number) - Number(b.number));
+    const events = entries.flatMap(eventsOf).sort((a, b) => timeOf(a) - timeOf(b));
     download(`${status.pool || "holdfast"}-events.json`, JSON.stringify({ events }, null, 2));
   };
   return {
@@ -92,7 +91,7 @@ function select(entries) {
   if (view.show === "actions")
     return entries
       .flatMap(eventsOf)
-      .filter((event) => event.kind === "order" && matches(event))
+      .filter((event) => (event.author !== "" || event.kind === "order") && matches(event))
       .sort((a, b) => timeOf(a) - timeOf(b));
   return entries.filter((entry) => (view.show === "all" || "events" in entry) && eventsOf(entry).some(matches));
 }

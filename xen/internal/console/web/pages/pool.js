@@ -2,10 +2,9 @@
 
 import { actionButton } from "../actions/dialog.js";
 import { mute } from "../actions/settings.js";
-import { call } from "../core/api.js";
 import { h } from "../core/dom.js";
-import { isTrusted, live, poolTime } from "../core/live.js";
-import { resource } from "../core/resource.js";
+import { eventHistory } from "../core/events.js";
+import { isTrusted, poolTime } from "../core/live.js";
 import { href } from "../core/router.js";
 import { byName, count, moment } from "../model/format.js";
 import { allGuests } from "../model/guests.js";
@@ -131,10 +130,10 @@ function nothingToDo({ redundant }) {
 
 function today() {
   const since = new Date(new Date(poolTime()).setHours(0, 0, 0, 0)).toISOString();
-  const history = resource(`events since ${since}`, live.cursor, () => call("Pool/Events", { since }));
+  const history = eventHistory(`since ${since}`, { since });
   return card(
     "Today",
     h("a", { href: href("events") }, "All events"),
-    loaded(history, ({ events }) => (events.length > 0 ? eventList(events.slice(-shownEvents)) : empty("No events today"))),
+    loaded(history, (events) => (events.length > 0 ? eventList(events.slice(-shownEvents)) : empty("No events today"))),
   );
 }

@@ -1,9 +1,7 @@
 // The card with the latest events about one VM or member.
 
-import { call } from "../core/api.js";
 import { h } from "../core/dom.js";
-import { live } from "../core/live.js";
-import { resource } from "../core/resource.js";
+import { eventHistory } from "../core/events.js";
 import { href } from "../core/router.js";
 import { showEventsAbout } from "../pages/events.js";
 import { eventList } from "./event_list.js";
@@ -13,10 +11,10 @@ const shownEvents = 8;
 
 /** @param {string} about */
 export function recentEvents(about) {
-  const history = resource(`events about ${about}`, live.cursor, () => call("Pool/Events", { about }));
+  const history = eventHistory(`about ${about}`, { about });
   return card(
     "Events",
     h("a", { href: href("events"), onclick: () => showEventsAbout(about) }, "All events"),
-    loaded(history, ({ events }) => (events.length > 0 ? eventList(events.slice(-shownEvents)) : empty("No events yet"))),
+    loaded(history, (events) => (events.length > 0 ? eventList(events.slice(-shownEvents)) : empty("No events yet"))),
   );
 }
