@@ -17,7 +17,9 @@ import { card, notice, vmLink } from "./parts.js";
  */
 
 let problem = "";
-let switching = false;
+
+/** The members whose power is being switched. @type {Set<string>} */
+const switching = new Set();
 
 /** The last answer. It is kept while a power cut makes calls fail, so that the buttons stay. @type {Simulation | undefined} */
 let simulation;
@@ -47,14 +49,15 @@ export function powerButton(member) {
   const powered = currentSimulation()?.members.find(({ name }) => name === member)?.powered;
   if (powered === undefined) return undefined;
   const onclick = async () => {
-    if (switching) return;
-    [switching, problem] = [true, ""];
+    if (switching.has(member)) return;
+    switching.add(member);
+    problem = "";
     try {
       simulation = await post("Simulator/SetPower", { member, on: !powered });
     } catch (error) {
       problem = messageOf(error);
     }
-    switching = false;
+    switching.delete(member);
     redraw();
   };
   return h(
