@@ -1,0 +1,260 @@
+package remote_test
+
+import (
+	"fmt"
+	"io/fs"
+	"maps"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
+
+	v1 "holdfast/xen/api/holdfast/v1"
+	rpc "holdfast/xen/api/holdfast/v1/holdfastv1connect"
+)
+
+// The tables below are the specification, and deliberately share nothing with the code. Each has one letter for each of these callers:
+//
+//	viewer, operator, admin with a bearer credential · the same in a browser · no log-in · revoked bearer, revoked browser
+//
+// y: admitted. n: refused with 403. r: refused by the order's planner, for lack of the role. -: refused with 401.
+// A request from a foreign origin must get 403 everywhere, even with an administrator's cookie or credential.
+const (
+	everybody    = "yyy yyy y yy"
+	viewers      = "yyy yyy - --"
+	operators    = "nyy nyy - --"
+	admins       = "nny nny - --"
+	adminsShell  = "nny nnn - --"
+	adminOrder   = "nry nry - --"
+	dangerous    = "nry nnn - --"
+	operatorOnly = "nyy nnn - --"
+)
+
+var routes = map[string]string{
+	"/holdfast.v1.Pool/Status": viewers,
+	"/holdfast.v1.Pool/Events": viewers,
+	"/holdfast.v1.Pool/Wait":   viewers,
+	"/holdfast.v1.Pool/Do":     operatorOnly, // without an order; see orders
+	"/holdfast.v1.Pool/Invite": adminsShell,
+	"/holdfast.v1.Pool/Halt":   adminsShell,
+	"/holdfast.v1.Pool/GoOn":   adminsShell,
+	"/v1/download":             adminsShell,
+	"/v1/upload":               adminsShell,
+
+	"/holdfast.v1.Access/LogIn":      everybody,
+	"/holdfast.v1.Access/Redeem":     everybody,
+	"/holdfast.v1.Access/LogOut":     viewers,
+	"/holdfast.v1.Access/WhoAmI":     viewers,
+	"/holdfast.v1.Access/CreateLink": "yyy nny - --",
+	"/holdfast.v1.Access/InviteUser": adminsShell,
+	"/holdfast.v1.Access/ListUsers":  admins,
+	"/holdfast.v1.Access/RemoveUser": admins,
+
+	"/holdfast.v1.Watch/Poll":          viewers,
+	"/holdfast.v1.Watch/History":       viewers,
+	"/holdfast.v1.Alerts/Status":       viewers,
+	"/holdfast.v1.Alerts/Test":         operators,
+	"/holdfast.v1.Diagnostics/Doctor":  viewers,
+	"/holdfast.v1.Diagnostics/Support": admins,
+}
+
+// orders are given as dry runs. db runs on a, and has a mirrored disk and a recovery copy. off is stopped.
+var orders = []struct{ field, body, want string }{
+	{"protect", `{"vm": "db", "level": "restart"}`, operators},
+	{"protect", `{"vm": "new", "level": "ha", "config": "name = 'new'"}`, dangerous},
+	{"protect", `{"vm": "db", "level": "ha"}, "force": true`, operatorOnly},
+	{"protect_guest", `{"vm": "db", "on": "a", "level": "restart"}`, operators},
+	{"protect_guest", `{"vm": "new", "on": "a", "level": "ha", "boot": true}`, adminOrder},
+	{"protect_shared", `{"vm": "new", "level": "restart", "config": "name = 'new'"}`, dangerous},
+	{"import_vm", `{"vm": "new", "level": "ha", "config": "name = 'new'"}`, dangerous},
+	{"start", `{"vm": "off"}`, operators},
+	{"stop", `{"vm": "db"}`, operators},
+	{"forget", `{"vm": "off"}`, dangerous},
+	{"migrate", `{"vm": "db"}`, operators},
+	{"move_copy", `{"vm": "db", "from": "b", "to": "c"}`, operators},
+	{"grow", `{"vm": "db", "disk": "xvda", "bytes": 8388608}`, operators},
+	{"maintain", `{"member": "b"}`, operators},
+	{"resume", `{"member": "b"}`, operators},
+	{"leave", `{"member": "b"}`, operators},
+	{"clear", `{}`, operators},
+	{"declare_dead", `{"member": "b"}`, dangerous},
+	{"force_start", `{"vm": "off", "on": "b"}`, dangerous},
+	{"keep_copy", `{"vm": "off", "on": "a"}`, dangerous},
+	{"discard_copy", `{"vm": "db", "on": "b"}`, dangerous},
+	{"backup", `{"vm": "db"}`, dangerous},
+	{"restore", `{"vm": "off"}`, dangerous},
+	{"set", `{"name": "db", "policy": {"group": "ward"}}`, operators},
+	{"set", `{"name": "a", "policy": {"site": "north"}}`, adminOrder},
+	{"settings", `{"values": {"remote.session": "1h"}}`, adminOrder},
+	{"apart", `{"vms": ["db", "off"]}`, operators},
+	{"apply", `{"file": ""}`, adminOrder},
+	{"place", `{"vm": "new", "level": "ha", "memoryMib": 64}`, operators},
+	{"add_recovery", `{"vm": "off", "on": "c"}`, operators},
+	{"add_recovery", `{"vm": "off", "on": "c", "bridges": {"names": {"xenbr0": "xenbr1"}}}`, dangerous},
+	{"remove_recovery", `{"vm": "db"}`, dangerous},
+	{"test_recovery", `{"vm": "db"}`, operators},
+	{"fail_over", `{"vm": "db"}`, dangerous},
+	{"fail_back", `{"vm": "db"}`, operators},
+	{"show_config", `{"vm": "db"}`, operators},
+	{"configure", `{"vm": "db", "vcpus": 2}`, dangerous},
+	{"mute", `{"name": "db", "seconds": 60}`, operators},
+	{"drill", `{"member": "b"}`, dangerous},
+	{"restart_daemon", `{"member": "b"}`, adminOrder},
+}
+
+func TestTablesAreComplete(t *testing.T) {
+	paths := []string{"/v1/download", "/v1/upload"}
+	protoregistry.GlobalFiles.RangeFilesByPackage("holdfast.v1", func(file protoreflect.FileDescriptor) bool {
+		for i := range file.Services().Len() {
+			service := file.Services().Get(i)
+			for j := range service.Methods().Len() {
+				paths = append(paths, fmt.Sprintf("/%s/%s", service.FullName(), service.Methods().Get(j).Name()))
+			}
+		}
+		return true
+	})
+	assert.ElementsMatch(t, paths, slices.Collect(maps.Keys(routes)), "decide who may call a new route")
+
+	tested := map[string]bool{}
+	for _, order := range orders {
+		tested[order.field] = true
+	}
+	fields := (&v1.DoRequest{}).ProtoReflect().Descriptor().Oneofs().ByName("order").Fields()
+	for i := range fields.Len() {
+		assert.True(t, tested[string(fields.Get(i).Name())], "decide who may give the order %s", fields.Get(i).Name())
+	}
+}
+
+// callers returns those of the tables' columns, and then those with a foreign origin.
+func (p *pool) callers() (columns, foreign []caller) {
+	roles := []string{"viewer", "operator", "admin"}
+	for _, role := range roles {
+		columns = append(columns, p.bearer(role, role))
+	}
+	for _, role := range roles {
+		columns = append(columns, p.browser(p.A, role, role))
+	}
+	columns = append(columns, p.anonymous(p.A), p.bearer("former", "admin"), p.browser(p.A, "former", "admin"))
+	p.remove("former")
+	p.invite("former", "admin") // the name alone must bring nothing back
+
+	shell, browser := columns[2], columns[5]
+	oldBrowser := browser.with("Origin", "https://example.org")
+	oldBrowser.header.Del("Sec-Fetch-Site")
+	return columns, []caller{
+		browser.with("Origin", "https://example.org").with("Sec-Fetch-Site", "cross-site"),
+		browser.with("Origin", "https://127.0.0.1:8443").with("Sec-Fetch-Site", "same-site"), // another port does get the cookie
+		oldBrowser,
+		shell.with("Origin", "https://example.org"),
+	}
+}
+
+// check sends a request as each caller, slowly enough for the rate limits.
+func check(t *testing.T, columns, foreign []caller, name, want, path string, body func() string) {
+	var got strings.Builder
+	for _, c := range slices.Concat(foreign, columns) {
+		time.Sleep(20 * time.Millisecond)
+		r := c.post(path, body())
+		assert.NotContains(t, r.body, "sudo", name)
+		assert.NotContains(t, []int{http.StatusTooManyRequests, http.StatusNotImplemented, http.StatusUnsupportedMediaType}, r.StatusCode, name)
+		assert.NotContains(t, r.body, "404 page not found", name)
+		assert.NotContains(t, r.body, "unmarshal", name)
+		switch {
+		case r.StatusCode == http.StatusUnauthorized:
+			got.WriteByte('-')
+		case r.StatusCode == http.StatusForbidden:
+			got.WriteByte('n')
+		case path == rpc.PoolDoProcedure && strings.Contains(r.body, "requires an administrator"):
+			got.WriteByte('r')
+		default:
+			got.WriteByte('y')
+		}
+	}
+	assert.Equal(t, strings.Repeat("n", len(foreign))+strings.ReplaceAll(want, " ", ""), got.String(), name)
+}
+
+func TestEveryRoute(t *testing.T) {
+	inPool(t, func(t *testing.T, p *pool) {
+		bodies := map[string]func() string{
+			rpc.AccessLogInProcedure: func() string {
+				_, secret, _ := strings.Cut(p.link(p.A, "guest", "viewer").Url, "#login=")
+				return secretBody(secret)
+			},
+			rpc.AccessRedeemProcedure: func() string { return secretBody(p.invite("guest", "viewer").Secret) },
+			rpc.PoolWaitProcedure:     func() string { return `{"withinSeconds": 1}` },
+		}
+		columns, foreign := p.callers()
+		paths := slices.DeleteFunc(slices.Sorted(maps.Keys(routes)), func(path string) bool { return path == rpc.AccessLogOutProcedure })
+		for _, path := range append(paths, rpc.AccessLogOutProcedure) {
+			body := bodies[path]
+			if body == nil {
+				body = func() string { return "{}" }
+			}
+			// The origin check passes every GET, so none may reach a route.
+			assert.Equal(t, http.StatusMethodNotAllowed, columns[5].send(http.MethodGet, path+"?encoding=json&message={}", "").StatusCode, path)
+			check(t, columns, foreign, path, routes[path], path, body)
+		}
+	})
+}
+
+func TestEveryOrder(t *testing.T) {
+	inPool(t, func(t *testing.T, p *pool) {
+		p.A.ProtectDisk("db", "ha", 4<<20)
+		p.A.ProtectDisk("off", "ha", 4<<20)
+		p.JoinRemote("c")
+		p.do(&v1.DoRequest{Order: &v1.DoRequest_AddRecovery{AddRecovery: &v1.AddRecovery{Vm: "db", On: "c"}}})
+		p.do(&v1.DoRequest{Order: &v1.DoRequest_Stop{Stop: &v1.AboutVM{Vm: "off"}}})
+		time.Sleep(5 * time.Second)
+		columns, foreign := p.callers()
+		for _, order := range orders {
+			body := fmt.Sprintf(`{"dryRun": true, %q: %s}`, order.field, order.body)
+			check(t, columns, foreign, body, order.want, rpc.PoolDoProcedure, func() string { return body })
+		}
+
+		const show = `{"showConfig": {"vm": "db"}}`
+		assert.Regexp(t, `"redacted": ?false`, columns[2].post(rpc.PoolDoProcedure, show).body)
+		assert.Regexp(t, `"redacted": ?true`, columns[5].post(rpc.PoolDoProcedure, show).body, "a browser gets no secrets of a guest")
+		assert.Equal(t, http.StatusForbidden, columns[5].post(rpc.AccessRemoveUserProcedure, `{"all": true}`).StatusCode)
+	})
+}
+
+// The console's files are the same for everybody, because the page that logs in is one of them.
+func TestEveryFile(t *testing.T) {
+	inPool(t, func(t *testing.T, p *pool) {
+		columns, foreign := p.callers()
+		served := 0
+		require.NoError(t, fs.WalkDir(os.DirFS("../console/web"), ".", func(name string, entry fs.DirEntry, err error) error {
+			if err != nil || entry.IsDir() {
+				return err
+			}
+			path := "/" + strings.TrimSuffix(name, "index.html")
+			first := p.anonymous(p.A).send(http.MethodGet, path, "")
+			if first.StatusCode == http.StatusOK {
+				served++
+			}
+			for _, c := range slices.Concat(columns, foreign) {
+				time.Sleep(10 * time.Millisecond)
+				r := c.send(http.MethodGet, path, "")
+				assert.True(t, r.StatusCode == first.StatusCode && r.body == first.body, "%s depends on the caller", path)
+				assert.Contains(t, r.Header.Get("Content-Security-Policy"), "default-src 'self'", path)
+				assert.NotContains(t, r.Header.Get("Content-Security-Policy"), "unsafe", path)
+				assert.Equal(t, "nosniff", r.Header.Get("X-Content-Type-Options"), path)
+				assert.Equal(t, "DENY", r.Header.Get("X-Frame-Options"), path)
+				assert.Empty(t, r.Header.Get("Access-Control-Allow-Origin"), path)
+			}
+			return nil
+		}))
+		assert.Positive(t, served)
+		for _, path := range []string{"/../identity.json", "/%2e%2e/identity.json", "/metrics", "/debug/pprof/", "//holdfast.v1.Pool/Status"} {
+			assert.Equal(t, http.StatusNotFound, columns[2].send(http.MethodGet, path, "").StatusCode, path)
+			assert.Equal(t, http.StatusNotFound, columns[2].post(path, "{}").StatusCode, path)
+		}
+	})
+}
