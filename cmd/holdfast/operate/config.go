@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -45,6 +46,9 @@ func configCommand(t Terminal) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if err := cmp.Or(parseSizes(change, args[1:]), parseNewDisks(change, addDisks)); err != nil {
 				return err
+			}
+			if o.remote != nil && slices.ContainsFunc(change.AddDisks, func(d *v1.NewDisk) bool { return d.Device != "" }) {
+				return o.requireLocal("--add-disk with a path")
 			}
 			if from != "" {
 				if change.Config, err = o.configuration(cmd, args[0], from); err != nil || change.Config == "" {

@@ -136,7 +136,7 @@ daemon stops. Confirm that by typing the VM's name, or with --confirm VM.`,
 
 // configuration reads how the guest is made. A VM that the pool has needs none.
 func (o *ordering) configuration(cmd *cobra.Command, vm, from string) (string, error) {
-	if o.remote != nil { // a file on this machine says nothing about the pool's guest
+	if o.remote != nil && from == "" { // a file on this machine says nothing about the pool's guest
 		return "", nil
 	}
 	file := from
