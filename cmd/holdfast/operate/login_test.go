@@ -33,7 +33,9 @@ func (w workstation) run(ctx context.Context, args ...string) (output string, co
 	root := &cobra.Command{Use: "holdfast", SilenceErrors: true, SilenceUsage: true}
 	root.AddCommand(Commands(Terminal{
 		In: strings.NewReader(""), Out: &out, Err: &out, Now: time.Now, Dial: daemontest.Client, LoginFile: w.file,
-		DialRemote: func(ctx context.Context, address string) (net.Conn, error) { return w.pool.Links.Dial(ctx, "127.0.0.1", address) },
+		DialRemote: func(ctx context.Context, address string) (net.Conn, error) {
+			return w.pool.Links.Dial(ctx, "127.0.0.1", address)
+		},
 	})...)
 	root.SetArgs(args)
 	if err := root.ExecuteContext(ctx); err != nil {

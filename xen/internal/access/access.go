@@ -99,10 +99,13 @@ func New(cfg Config) *Manager {
 }
 
 func (m *Manager) notice(n *model.Notice) {
-	if n.Kind != model.NoticeDocument || n.VM != 0 || n.Node != model.NoNode {
+	if n.Kind != model.NoticeDocument {
 		return
 	}
-	if n.Number == node.DocumentSettings || n.Number == node.DocumentUsers || n.Number == node.DocumentAuthority {
+	switch (model.DocumentKey{Node: n.Node, VM: n.VM, Number: n.Number}) {
+	case settings.Key, usersKey, authorityKey:
+		m.Wake()
+	case model.DocumentKey{Node: m.node.Self(), Number: node.DocumentMember}: // a new member gets the settings before it is one
 		m.Wake()
 	}
 }

@@ -138,8 +138,8 @@ func TestLedger(t *testing.T) {
 
 	for text, open := range map[string]bool{
 		`{"format":1,"entries":[{"nonce":"n","session":"n","user":"it","linkEnd":1,"sessionEnd":2}]}`: true,
-		`{"format":2,"entries":[{"nonce":"n"}]}`: false,
-		`{"format":1,"entries":[{"nonce":"n"}`:   false,
+		`{"format":2,"entries":[{"nonce":"n"}]}`:                                                      false,
+		`{"format":1,"entries":[{"nonce":"n"}`:                                                        false,
 	} {
 		require.NoError(t, os.WriteFile(filepath.Join(folder, ledgerFile), []byte(text), 0o600))
 		l.open(folder, log)

@@ -64,6 +64,12 @@ func (p *pool) trust() {
 	}
 }
 
+// keepConnections saves a handshake for each request, in tests that restart no daemon.
+func (p *pool) keepConnections() {
+	p.transport.DisableKeepAlives = false
+	p.t.Cleanup(p.transport.CloseIdleConnections)
+}
+
 func (p *pool) dial(ctx context.Context, address string) (net.Conn, error) {
 	return p.Links.Dial(ctx, "127.0.0.1", address)
 }

@@ -16,6 +16,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -150,6 +151,8 @@ func TestSizeAndTimeLimits(t *testing.T) {
 		_, err = gzip.NewReader(strings.NewReader(r.body))
 		assert.NoError(t, err, "large answers are compressed")
 
+		var slow sync.WaitGroup
+		defer slow.Wait()
 		for start, limit := range map[string]time.Duration{
 			"POST / HTTP/1.1\r\nHost: a\r\n": 10 * time.Second,
 			"POST " + rpc.AccessLogInProcedure + " HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\nContent-Length: 9\r\n\r\n{": 30 * time.Second,
@@ -159,8 +162,10 @@ func TestSizeAndTimeLimits(t *testing.T) {
 			conn, began := p.connect(p.A), time.Now()
 			_, err := io.WriteString(conn, start)
 			require.NoError(t, err)
-			<-whenClosed(conn)
-			assert.InDelta(t, limit.Seconds(), time.Since(began).Seconds(), 2, start)
+			slow.Go(func() {
+				<-whenClosed(conn)
+				assert.InDelta(t, limit.Seconds(), time.Since(began).Seconds(), 2, start)
+			})
 		}
 
 		began := time.Now()
@@ -172,8 +177,7 @@ func TestSizeAndTimeLimits(t *testing.T) {
 func TestRateLimits(t *testing.T) {
 	inPool(t, func(t *testing.T, p *pool) {
 		shell, other, link := p.bearer("it", "viewer"), p.bearer("night-shift", "viewer"), p.link(p.A, "it", "")
-		p.transport.DisableKeepAlives = false
-		defer p.transport.CloseIdleConnections()
+		p.keepConnections()
 		// admitted returns how many requests pass before the first is refused, beyond those that the time allows.
 		admitted := func(perSecond float64, send func() reply) float64 {
 			time.Sleep(5 * time.Second)

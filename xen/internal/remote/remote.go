@@ -105,11 +105,14 @@ func (s *Server) run(ctx context.Context) {
 
 // reconcile makes the listener and the published endpoint agree with the settings. It reports whether it has to be called again soon.
 func (s *Server) reconcile(ctx context.Context, state *access.State) (again bool) {
+	// A commit hangs when quorum is lost, and the next snapshot must not wait for it: callers keep their roles until then.
+	commit, cancel := context.WithTimeout(ctx, 2*checkInterval)
+	defer cancel()
 	o := &offer{}
 	loopback := s.loopback.Load()
 	wanted := loopback != nil || state.Enabled && s.cfg.Machine.Listen != member.ListenOff
 	if wanted {
-		if err := s.cfg.Access.MaintainAuthority(ctx); err != nil {
+		if err := s.cfg.Access.MaintainAuthority(commit); err != nil {
 			s.cfg.Log.Debug("cannot update the pool's certificate authority", "error", err)
 		}
 		state = s.cfg.Access.State()
@@ -127,7 +130,7 @@ func (s *Server) reconcile(ctx context.Context, state *access.State) (again bool
 	s.report(state, o.problem)
 	outdated := o.Endpoint != state.Self.Endpoint && (!wanted || state.Authority != nil)
 	if outdated && state.Quorum {
-		if err := s.cfg.Access.Publish(ctx, o.Endpoint); err != nil {
+		if err := s.cfg.Access.Publish(commit, o.Endpoint); err != nil {
 			s.cfg.Log.Debug("cannot publish the console's address", "error", err)
 		}
 	}

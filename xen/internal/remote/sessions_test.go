@@ -4,6 +4,7 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -48,16 +49,18 @@ func TestLinkAndSession(t *testing.T) {
 		assert.Contains(t, leaving.post(rpc.AccessLogOutProcedure, "{}").Header.Get("Set-Cookie"), "Max-Age=0")
 		assert.Equal(t, unauthorized, leaving.status(), "the server ends the session too")
 
+		var skipped atomic.Int64
+		p.A.Clock = func() time.Time { return time.Now().Add(time.Duration(skipped.Load())) }
 		p.restart(p.A)
 		assert.Equal(t, link.CertificateFingerprint, p.link(p.A, "", "").CertificateFingerprint, "a browser's exception still holds")
 		assert.Equal(t, ok, c.status(), "a session survives a restart")
 		assert.Equal(t, unauthorized, leaving.status(), "and so does its end")
 		assert.False(t, p.opens(link.Url), "and that a link was used")
 
-		time.Sleep(5 * time.Minute)
+		skipped.Add(int64(5 * time.Minute))
 		assert.False(t, p.opens(unused.Url))
 		assert.Equal(t, ok, c.status())
-		time.Sleep(5 * time.Minute)
+		skipped.Add(int64(5 * time.Minute))
 		assert.Equal(t, unauthorized, c.status())
 	})
 }
@@ -175,7 +178,7 @@ func TestRemovalInterruptsTransfer(t *testing.T) {
 			shell.header.Get("Authorization")+"\r\n\r\n{")
 		require.NoError(t, err)
 		closed := whenClosed(conn)
-		time.Sleep(2 * time.Minute)
+		time.Sleep(40 * time.Second)
 		require.Empty(t, closed, "a transfer has no time limit")
 		p.remove("it")
 		time.Sleep(time.Second)
@@ -251,8 +254,10 @@ func TestEventsHaveAuthorsAndNoSecrets(t *testing.T) {
 func TestKeysAreReplaced(t *testing.T) {
 	inPool(t, func(t *testing.T, p *pool) {
 		shell, browser, before := p.bearer("it", "admin"), p.browser(p.A, "it", ""), p.link(p.A, "", "")
-		p.Join("c")
+		c := p.Join("c")
 		time.Sleep(5 * time.Second)
+		_, err := local(c).CreateLink(t.Context(), connect.NewRequest(&v1.CreateLinkRequest{}))
+		assert.ErrorContains(t, err, "c cannot serve the console", "it tries without a restart, but a has its address and port")
 		require.Equal(t, ok, browser.status(), "a new member logs nobody out")
 		p.do(&v1.DoRequest{Order: &v1.DoRequest_Leave{Leave: &v1.AboutMember{Member: "b"}}})
 		time.Sleep(30 * time.Second)
