@@ -121,6 +121,8 @@ func (a *asking) failed(ctx context.Context, err error) error {
 		return &Exit{exitInterrupted, "interrupted"}
 	case a.remote != nil && errors.As(err, &request):
 		return &Exit{exitNoAnswer, request.Err.Error()}
+	case a.remote != nil && !connect.IsWireError(err) && errors.As(err, &answer) && answer.Code() == connect.CodeUnavailable:
+		return &Exit{exitNoAnswer, answer.Message()}
 	case errors.Is(err, fs.ErrPermission):
 		return &Exit{exitRefused, "this user may not open " + a.socket + "; use sudo"}
 	case absent(err):
