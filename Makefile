@@ -37,6 +37,7 @@ LAB_CI_TIME ?= 10m
 TRY        ?=
 # Where make test-deps puts what is not from Debian.
 TOOLS       = out/tools
+export PATH := $(PATH):$(CURDIR)/$(TOOLS)/bin
 CONSOLE     = xen/internal/console
 NPM         = $(TOOLS)/npm/node_modules
 MAILPIT     = github.com/axllent/mailpit@v1.33.1
@@ -114,7 +115,7 @@ endif
 	@$(MAKE) --no-print-directory script-test browser-test
 	@$(HAVE_RELEASED) || echo "make test: the pool of mixed versions may have been SKIPPED: $(NO_RELEASED)"
 
-test-deps: debian-test-deps $(NPM) $(TOOLS)/bin/mailpit ## install what the tests of console and mail need: Chromium, Node, npm packages, Mailpit
+test-deps: debian-test-deps $(NPM) $(TOOLS)/bin/mailpit $(TOOLS)/bin/promtool ## install what tests need: Chromium, Node, npm packages, Mailpit, mandoc, promtool
 
 SUDO ?= sudo
 debian-test-deps:
@@ -122,6 +123,7 @@ debian-test-deps:
 	command -v chromium >/dev/null || command -v chromium-browser >/dev/null || command -v google-chrome >/dev/null || missing="chromium fonts-dejavu-core"; \
 	command -v node >/dev/null || missing="$$missing nodejs"; \
 	command -v npm >/dev/null || missing="$$missing npm"; \
+	command -v mandoc >/dev/null || missing="$$missing mandoc"; \
 	[ -n "$$missing" ] || exit 0; \
 	sudo=""; [ "$$(id -u)" = 0 ] || sudo='$(SUDO)'; \
 	echo "make test-deps: installing $$missing"; \
@@ -140,6 +142,13 @@ $(TOOLS)/bin/mailpit:
 	@mkdir -p $(@D)
 	if command -v micromamba >/dev/null && micromamba create -q -y -p $(CURDIR)/$(TOOLS)/mailpit --override-channels -c conda-forge mailpit; \
 	then ln -sf ../mailpit/bin/mailpit $@; else CGO_ENABLED=0 GOBIN=$(CURDIR)/$(@D) $(GO) install $(MAILPIT); fi
+
+# Debian 12 has promtool only in the package of the server, whose installation would start that. So the package is only unpacked.
+$(TOOLS)/bin/promtool:
+	@mkdir -p $(@D); command -v promtool >/dev/null || ( cd $(@D) && trap 'rm -f prom*.deb' EXIT && \
+	  { apt-get -q download promtool 2>/dev/null || apt-get -q download prometheus; } && \
+	  dpkg-deb --fsys-tarfile prom*.deb | tar -x -m --strip-components=3 ./usr/bin/promtool ) || \
+	  echo "make test-deps: there is no promtool, so the test of the PromQL is SKIPPED"
 
 browser-test: ## test the console in Chromium, on a simulated pool (HOLDFAST_SCREENSHOTS=DIR saves every page)
 	$(GO) test $(LIGHT) -count=1 -timeout $(TEST_TIME) -tags browser -v ./xen/internal/try/browser
@@ -204,7 +213,9 @@ lint: portable apidiff script-lint ## check formatting, go vet, staticcheck, the
 	$(GO) vet ./...
 	$(GO) vet -tags planted ./...
 	$(GO) vet -tags browser ./xen/internal/try/...
+	$(GO) vet -tags nolab,packaging ./cmd/holdfast
 	$(GO) run $(STATICCHECK) ./...
+	$(GO) run $(STATICCHECK) -tags nolab,packaging ./cmd/holdfast
 	$(GO) run $(STATICCHECK) -tags browser ./xen/internal/try/...
 
 fmt: build ## format Go code and scenario scripts
