@@ -1,6 +1,6 @@
 // The one dialog through which every action goes.
 //
-//   edit ─► checking ─► ready ─► running ─► done, or unknown
+//   edit ─► checking ─► ready ─► running ─► done, failed or unknown
 //    ▲          └─► refused ◄───────┘
 //    └── a field is changed                 denied: the user's role is too low
 
@@ -17,7 +17,7 @@ import { formFields } from "./fields.js";
 
 /** @typedef {import("../core/dom.js").Child} Child */
 /** @typedef {Record<string, string>} Values of the fields, by name */
-/** @typedef {"edit" | "checking" | "ready" | "running" | "done" | "refused" | "unknown" | "denied"} Phase */
+/** @typedef {"edit" | "checking" | "ready" | "running" | "done" | "failed" | "refused" | "unknown" | "denied"} Phase */
 /**
  * @typedef {object} Outcome
  * @property {Phase} phase
@@ -186,6 +186,7 @@ function result({ phase, text = "", impact, warning, changes = [], command, else
     ],
     running: waiting([title("In progress"), explanation, h("p.muted", null, "It continues if you close this dialog.")]),
     done: notice("ok", title("Done"), explanation),
+    failed: notice("bad", title("Failed"), explanation),
     refused: notice("warn", title("Not possible. Nothing was changed."), explanation),
     unknown: notice(
       "unknown",

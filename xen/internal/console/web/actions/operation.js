@@ -60,7 +60,8 @@ async function run(request, report) {
  * @returns {Outcome}
  */
 function outcomeOf({ state, code, text, impact, warning, next, policyPlan }) {
-  const phase = phases[state] ?? "unknown";
+  // The API also reports a recovery test that did not pass as a refusal.
+  const phase = state === "REFUSED" && code === "FAILED" ? "failed" : (phases[state] ?? "unknown");
   return {
     ...{ phase, impact, warning },
     text: phase === "ready" ? text.replace(" Nothing was changed.", "") : text,

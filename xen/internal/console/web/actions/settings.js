@@ -122,7 +122,8 @@ export const testNotifications = () => ({
       const changes = results.map(
         ({ member, channel, ok, error }) => `${[member, channel].filter(Boolean).join(", ")}: ${ok ? "accepted" : error}`,
       );
-      return { phase: "done", changes, warning: failed > 0 ? `${failed} of ${results.length} messages were not sent.` : "" };
+      if (failed === 0) return { phase: "done", changes };
+      return { phase: "failed", changes, text: `${failed} of ${results.length} messages were not sent.` };
     },
   }),
 });

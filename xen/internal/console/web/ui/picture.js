@@ -14,7 +14,7 @@ import { lanes } from "../model/lanes.js";
 import { linkState, memberState, recoveryState } from "../model/states.js";
 import { sign } from "./icons.js";
 import { shown } from "./parts.js";
-import { fitted } from "./sized.js";
+import { fitted, textWidth } from "./sized.js";
 
 /** @typedef {import("../core/live.js").Pool} Pool */
 /** @typedef {import("../model/lanes.js").Lane} Lane */
@@ -33,7 +33,7 @@ const detourHeight = 24;
 export function fitsPicture(pool, width) {
   const at = layout(pool, width);
   const labels = new Set(at.hosts.map((host) => hostLabel(host, at)));
-  return labels.size > 0 && labels.size === at.hosts.length && labels.size <= (width < 480 ? 3 : 4);
+  return labels.size > 0 && labels.size === at.hosts.length && labels.size <= (width < 325 ? 2 : width < 480 ? 3 : 4);
 }
 
 /**
@@ -331,7 +331,7 @@ function pill(kind, host, y, at, { name, note, tone, percent }) {
   const indent = tone ? 28 : 10;
   const room = width - indent - 6;
   const rest = room - 6 * note.length - 10;
-  const hasNote = note !== "" && (rest > 80 || fitted(name, rest, 13) === name); // the name matters more
+  const hasNote = note !== "" && rest >= Math.min(80, textWidth(name, 13)); // the name matters more
   return h(
     "g.pill",
     { class: kind },

@@ -32,16 +32,24 @@ export function sized(key, content) {
 const ruler = /** @type {CanvasRenderingContext2D} */ (document.createElement("canvas").getContext("2d"));
 
 /**
+ * @param {string} text
+ * @param {number} size of the font, in pixels
+ */
+export function textWidth(text, size) {
+  ruler.font = `600 ${size}px ${getComputedStyle(document.body).fontFamily}`;
+  return ruler.measureText(text).width;
+}
+
+/**
  * Shortens a text in the middle until it fits. Names often differ only at their ends.
  * @param {string} text
  * @param {number} width
  * @param {number} size of the font, in pixels
  */
 export function fitted(text, width, size) {
-  ruler.font = `600 ${size}px ${getComputedStyle(document.body).fontFamily}`;
   const letters = [...text];
   let result = text;
-  for (let kept = Math.min(letters.length - 1, 60); kept > 2 && ruler.measureText(result).width > width; kept--) {
+  for (let kept = Math.min(letters.length - 1, 60); kept > 2 && textWidth(result, size) > width; kept--) {
     result = `${letters.slice(0, Math.ceil(kept / 2)).join("")}…${letters.slice(-Math.floor(kept / 2)).join("")}`;
   }
   return result;
