@@ -99,6 +99,7 @@ func TestDrillOfTheOwnHostOutlivesTheCommand(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		ms := startMachines(t)
 		ms.install("1.1", ms.W)
+		ms.notifyChat("60s")
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
 		errs, code := run(ctx, io.Discard, ms.B.Socket, "drill", "b", "--confirm", "b")
@@ -110,7 +111,19 @@ func TestDrillOfTheOwnHostOutlivesTheCommand(t *testing.T) {
 		require.Zero(t, code)
 		require.Regexp(t, `db +ft +\d\.\d s +kept running`, out)
 		require.Regexp(t, `mail +ha +\d\.\d s +was booted again`, out)
+		require.Contains(t, out, "notification: sent")
+		require.Regexp(t, "(?i)drill", ms.chat())
 		require.Equal(t, 1, ms.resetCount())
+
+		ms.mu.Lock()
+		ms.chatDown = true
+		ms.mu.Unlock()
+		time.Sleep(settleTime)
+		_, _, code = holdfast(t, ms.A.Socket, "drill", "b", "--confirm", "b", "--within", "1m")
+		require.Equal(t, exitUnfinished, code)
+		out, _, code = holdfast(t, ms.A.Socket, "drill")
+		require.Equal(t, exitRefused, code)
+		require.Contains(t, out, "failed. No notification went out.")
 	})
 }
 
@@ -167,6 +180,7 @@ func TestDrillsThatDoNotPass(t *testing.T) {
 		out, _, code = holdfast(t, ms.B.Socket, "drill")
 		require.Equal(t, exitUnknown, code)
 		require.Contains(t, out, "ABANDONED   The drill of a has no result: w stopped measuring it.")
+		require.Empty(t, ms.B.Status().Mutes)
 		require.Equal(t, 1, ms.resetCount())
 	})
 }

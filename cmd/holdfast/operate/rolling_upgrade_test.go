@@ -1,10 +1,13 @@
 package operate
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"errors"
 	"io"
+	"net"
+	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -24,19 +27,22 @@ import (
 // machines are a pool's package managers, service managers and reset lines.
 type machines struct {
 	*daemontest.Pool
-	t    *testing.T
-	work sync.WaitGroup
+	t        *testing.T
+	work     sync.WaitGroup
+	downtime time.Duration // of a daemon that restarts
 
 	mu        sync.Mutex
 	installed map[string]string
 	broken    map[string]error
 	restarted []string
 	resets    int
+	posts     []string // to the webhook
+	chatDown  bool
 }
 
 // startMachines returns a pool at version 1.0, in which a runs db at level ft, and b runs mail at level ha.
 func startMachines(t *testing.T) *machines {
-	ms := &machines{Pool: daemontest.Start(t), t: t, installed: map[string]string{}, broken: map[string]error{}}
+	ms := &machines{Pool: daemontest.Start(t), t: t, downtime: 300 * time.Millisecond, installed: map[string]string{}, broken: map[string]error{}}
 	t.Cleanup(ms.work.Wait)
 	for _, m := range ms.all() {
 		m.Stop()
@@ -49,6 +55,7 @@ func startMachines(t *testing.T) *machines {
 		}
 		m.Restart = func() { ms.work.Go(func() { ms.restart(m) }) }
 		m.Reset = func() error { ms.work.Go(func() { ms.reset(m) }); return nil }
+		m.Hooks.DialOut = ms.dialChat
 		m.Start()
 	}
 	ms.awaitRedundancy()
@@ -83,11 +90,43 @@ func (ms *machines) restart(m *daemontest.Member) {
 		}
 	}
 	m.Stop()
-	time.Sleep(300 * time.Millisecond)
+	time.Sleep(ms.downtime)
 	ms.mu.Lock()
 	m.Version, ms.restarted = ms.installed[m.Name()], append(ms.restarted, m.Name())
 	ms.mu.Unlock()
 	m.Start()
+}
+
+// dialChat connects to a webhook, which takes one message.
+func (ms *machines) dialChat(context.Context, string, string) (net.Conn, error) {
+	ms.mu.Lock()
+	defer ms.mu.Unlock()
+	if ms.chatDown {
+		return nil, errors.New("connection refused")
+	}
+	near, far := net.Pipe()
+	go func() {
+		defer far.Close()
+		if r, err := http.ReadRequest(bufio.NewReader(far)); err == nil {
+			body, _ := io.ReadAll(r.Body)
+			ms.mu.Lock()
+			ms.posts = append(ms.posts, string(body))
+			ms.mu.Unlock()
+			_, _ = io.WriteString(far, "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 0\r\n\r\n")
+		}
+	}()
+	return near, nil
+}
+
+func (ms *machines) notifyChat(after string) {
+	_, _, code := holdfast(ms.t, ms.A.Socket, "settings", "webhook.url=http://127.0.0.1/hook", "alert.after="+after, "report.at=off")
+	require.Zero(ms.t, code)
+}
+
+func (ms *machines) chat() string {
+	ms.mu.Lock()
+	defer ms.mu.Unlock()
+	return strings.Join(ms.posts, "\n")
 }
 
 func (ms *machines) restarts() []string {
@@ -138,6 +177,25 @@ func TestUpgradeRestartsInTurn(t *testing.T) {
 		require.Contains(t, out, "All members run version 1.1")
 		require.Equal(t, []string{"w", "a", "b"}, ms.restarts())
 		ms.requireUndisturbed(&count)
+	})
+}
+
+func TestUpgradeIsQuiet(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		ms := startMachines(t)
+		ms.notifyChat("10s")
+		ms.install("1.1", ms.W)
+		ms.downtime = 20 * time.Second
+		_, _, code := holdfast(t, ms.A.Socket, "upgrade", "w")
+		require.Equal(t, exitUnfinished, code, "the hosts lack the package")
+		require.NotEmpty(t, ms.A.Status().Mutes)
+		ms.A.Await(func(s *v1.StatusResponse) bool { return len(s.Mutes) == 0 })
+		require.Empty(t, ms.chat())
+
+		ms.work.Wait()
+		ms.W.Stop()
+		time.Sleep(ms.downtime)
+		require.NotEmpty(t, ms.chat(), "the same absence is reported if it is not planned")
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"math"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
@@ -12,6 +13,7 @@ import (
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/node"
+	"holdfast/xen/internal/settings"
 )
 
 var reportKey = model.DocumentKey{Number: node.DocumentLastDrill}
@@ -89,12 +91,18 @@ func (r *Runner) Last() *v1.Drill {
 	return report
 }
 
-// abandon returns the order that closes a drill which an earlier daemon of this member has left running, or a zero one. It is for
+// abandon returns the next order that closes a drill which an earlier daemon of this member has left running, or a zero one. It is for
 // the loop.
 func (r *Runner) abandon() model.Order {
 	report := r.stored()
 	if report.GetState() != v1.Drill_RUNNING || report.By != r.node.SelfName() || r.running.Load() {
 		return model.Order{}
+	}
+	label := func(m settings.Mute) bool { return m.Name == report.Host && m.Kind == settings.Drill }
+	if slices.ContainsFunc(settings.Mutes(r.node, time.Now()), label) { // it would have a real failure called a drill
+		if order, err := settings.MuteOrder(r.node, settings.Mute{Name: report.Host, Kind: settings.Drill}, time.Now()); err == nil {
+			return order
+		}
 	}
 	report = proto.CloneOf(report)
 	markAbandoned(report)
