@@ -143,6 +143,12 @@ func TestDrillRefusals(t *testing.T) {
 		require.NoError(t, err)
 		require.Contains(t, answer.Text, "requires an administrator")
 
+		holdfast(t, ms.A.Socket, "maintain", "b")
+		ms.awaitRedundancy()
+		refused("a", "b is in maintenance")
+		holdfast(t, ms.A.Socket, "resume", "b")
+		ms.awaitRedundancy()
+
 		require.NoError(t, ms.B.Host.Start("scratch"))
 		refused("b", "would kill scratch, which b runs outside the pool")
 		ms.A.Protect("build", "none")
@@ -157,6 +163,21 @@ func TestDrillRefusals(t *testing.T) {
 		refused("b", "b cannot reset itself")
 		require.Zero(t, ms.resetCount())
 		require.Nil(t, ms.A.Status().LastDrill)
+	})
+}
+
+func TestDrillOfAHostThatIsNeverRepaired(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		ms := startMachines(t)
+		holdfast(t, ms.A.Socket, "set", "b", "repair=never")
+		time.Sleep(10 * time.Second) // the engine's rules follow the policies in the background
+		_, errs, code := holdfast(t, ms.A.Socket, "drill", "b", "--confirm", "b", "--within", "40s")
+		require.Equal(t, exitUnfinished, code)
+		require.Contains(t, errs, "stays OUT OF SERVICE until you run: holdfast clear")
+		require.Contains(t, errs, "b is back, but out of service.")
+		ms.A.Clear()
+		_, _, code = holdfast(t, ms.A.Socket, "drill")
+		require.Zero(t, code)
 	})
 }
 

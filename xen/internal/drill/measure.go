@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"holdfast/engine/model"
+	"holdfast/engine/pool"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/cluster"
 	"holdfast/xen/internal/events"
@@ -142,6 +143,7 @@ func (m *measurement) noteServed(s sighting) {
 type recovery struct {
 	at             time.Time
 	sameBoot, back bool // the host answers, with its old boot or a new one
+	retired        bool // it is out of service
 	redundant      bool
 	notified       bool
 	stopped        []model.VMID // VMs of the plan that an operator has switched off since
@@ -157,6 +159,7 @@ func (m *measurement) followRecovery(ctx context.Context, to chan<- recovery) {
 		overdue := false
 		if m.node.Do(func() {
 			overdue = m.node.Overdue(m.plan.host)
+			r.retired = m.node.Pool().Retired(pool.Part{Component: model.ComponentHost, Node: m.plan.host})
 			for _, vm := range m.plan.vms {
 				if c := m.node.Pool().VM(vm.VM); c.Off || c.Gen == 0 {
 					r.stopped = append(r.stopped, vm.VM)
@@ -173,7 +176,7 @@ func (m *measurement) followRecovery(ctx context.Context, to chan<- recovery) {
 			if host := s.Member(m.plan.host); host.Err == nil {
 				r.sameBoot, r.back = host.Boot == m.plan.boot, host.Boot != m.plan.boot
 			}
-			r.redundant = r.back && s.Degraded() == nil
+			r.redundant = r.back && !r.retired && s.Degraded() == nil
 		}
 		r.at, r.notified = time.Now(), notified
 		select {
@@ -204,6 +207,8 @@ func (m *measurement) noteRecovery(r recovery) bool {
 		d.Summary = "Waiting for the end of the interruption of " + some(waiting) + "."
 	case d.HostBackMs == nil:
 		d.Summary = "All VMs are running. Waiting for " + d.Host + " to boot."
+	case d.RedundantMs == nil && r.retired:
+		d.Summary = d.Host + " is back, but out of service. To let it return, run: holdfast clear"
 	case d.RedundantMs == nil:
 		d.Summary = d.Host + " is back. Waiting for its resync."
 	case d.Notification == v1.Drill_NOT_SENT && r.at.Sub(m.began) < notificationLimit:

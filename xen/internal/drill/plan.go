@@ -27,6 +27,7 @@ type plan struct {
 	vms            []subject // those that are interrupted
 	effects        []string  // one line for each VM that has anything on the host
 	notifies       bool
+	retires        bool // the host's policy takes it out of service after one failure
 }
 
 // subject is a VM that a drill interrupts.
@@ -56,6 +57,9 @@ func (r *Runner) Preview(ctx context.Context, host model.NodeID) (string, error)
 		fmt.Fprintln(&text, "  No VM notices that.")
 	}
 	fmt.Fprintf(&text, "The pool is not redundant until %s has booted and is resynced.", p.name)
+	if p.retires {
+		fmt.Fprintf(&text, " %s has the policy repair=never, so it stays OUT OF SERVICE until you run: holdfast clear.", p.name)
+	}
 	if p.notifies {
 		text.WriteString(" Notifications go out, and say that this is a drill.")
 	}
@@ -73,9 +77,13 @@ func (r *Runner) plan(ctx context.Context, s *upgrade.Survey, host model.NodeID)
 	}
 	target := s.Member(host)
 	p := &plan{host: host, name: target.Name, boot: target.Boot}
-	var unprotected []string
-	if err := r.node.Do(func() { unprotected = p.addVMs(r) }); err != nil {
+	var unprotected, withdrawn []string
+	if err := r.node.Do(func() { withdrawn, unprotected = p.addHosts(r), p.addVMs(r) }); err != nil {
 		return nil, err
+	}
+	if len(withdrawn) > 0 {
+		return nil, upgrade.Refuse(model.CodeUnavailable, "holdfast status",
+			"%s is in maintenance, leaving or out of service, so the pool must not depend on it during a drill.", withdrawn[0])
 	}
 	if len(unprotected) > 0 {
 		return nil, upgrade.Refuse(model.CodeInvalid, api.Command("protect", unprotected[0], "ha"),
@@ -94,10 +102,27 @@ func (r *Runner) plan(ctx context.Context, s *upgrade.Survey, host model.NodeID)
 	return p, nil
 }
 
+// addHosts completes a plan from the pool's state, and returns the other hosts that somebody may switch off at any time. It is for
+// the loop.
+func (p *plan) addHosts(r *Runner) (withdrawn []string) {
+	n, members := r.node, r.node.Pool().Members()
+	p.by, p.hosts, p.notifies = n.SelfName(), members.Hosts, settings.Read(n).Notifies()
+	away := members.Maintenance | members.Leaving
+	for _, h := range n.Pool().Parts() {
+		switch {
+		case h.Component != model.ComponentHost:
+		case h.Node == p.host:
+			p.retires = h.Rule.Mode == model.RepairNever
+		case h.Retired:
+			away = away.With(h.Node)
+		}
+	}
+	return n.MemberNames((away & members.Hosts).Without(p.host))
+}
+
 // addVMs completes a plan from the pool's state, and returns the VMs that would not survive it. It is for the loop.
 func (p *plan) addVMs(r *Runner) (unprotected []string) {
 	n := r.node
-	p.by, p.hosts, p.notifies = n.SelfName(), n.Pool().Members().Hosts, settings.Read(n).Notifies()
 	for _, c := range n.Pool().VMs() {
 		name, effect, interrupted := n.VMName(c.VM), "", true
 		switch other := n.MemberName(c.Homes.Other(p.host)); {
