@@ -145,8 +145,8 @@ func TestNamesStayText(t *testing.T) {
 	check("#/settings/access", stored)
 }
 
+// This test runs alone, because the start of its pool keeps the processors busy.
 func TestLargePool(t *testing.T) {
-	t.Parallel()
 	b := logIn(t, startPool(t, try.MaxVMs))
 	for _, page := range pages[:2] {
 		b.visit(page.route)
