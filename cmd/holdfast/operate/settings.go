@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
+	"google.golang.org/protobuf/encoding/protojson"
 
 	v1 "holdfast/xen/api/holdfast/v1"
 )
@@ -30,7 +31,7 @@ command change together or not at all. The value default removes a key. Secrets 
   mail.to             The recipients, with commas between them.
   mail.from           The sender. The default is mail.user if that is an address, or else the first recipient.
   mail.user           The user name, if the server needs a log-in.
-  mail.password       Its password. Secret.
+  mail.password       Its password. Secret. Give it again when you change mail.server, mail.security or mail.ca.
   mail.security       starttls, tls or none. The default, auto, is tls on port 465, and otherwise starttls.
   mail.ca             The certificate, in PEM, of the authority that signed the server's, if the system lacks it.
   webhook.url         An incoming webhook of Slack or Mattermost. Secret.
@@ -183,7 +184,11 @@ func (a *asking) showSettings(ctx context.Context, all bool) error {
 	values := s.Settings.Values
 	maps.DeleteFunc(values, func(key, _ string) bool { return !all && !slices.Contains(s.Settings.Customized, key) })
 	if a.json {
-		err = a.printJSON(s.Settings)
+		// Unlike printJSON, this leaves empty fields out: a pool that uses no other setting prints what earlier releases did.
+		var text []byte
+		if text, err = (protojson.MarshalOptions{Multiline: true, Indent: "  "}).Marshal(s.Settings); err == nil {
+			_, err = fmt.Fprintf(a.Out, "%s\n", text)
+		}
 	} else {
 		text := fmt.Sprintf("failure-detection=%dms\n", s.Settings.GetFailureDetectionMs())
 		for _, key := range slices.Sorted(maps.Keys(values)) {

@@ -3,6 +3,7 @@ package manage
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -62,6 +63,9 @@ const maxReason = 200
 
 // planMute plans to suppress notifications, or to end that.
 func (m *Manager) planMute(r request) (*plan, error) {
+	if r.GetMute() == nil {
+		return nil, refuse(model.CodeInvalid, "The request does not say what to mute.", "holdfast alert mute --help")
+	}
 	name, reason, d := r.GetMute().GetName(), r.GetMute().GetReason(), time.Duration(r.GetMute().GetSeconds())*time.Second
 	p, subject := &plan{command: "holdfast alert mute"}, "the pool"
 	if name != "" {
@@ -72,6 +76,8 @@ func (m *Manager) planMute(r request) (*plan, error) {
 		return nil, refuse(model.CodeInvalid, "A mute can last 30 days (720h) at most.", p.command+" --for 720h")
 	case len(reason) > maxReason || strings.ContainsFunc(reason, unicode.IsControl):
 		return nil, refuse(model.CodeInvalid, fmt.Sprintf("The reason must be one line of at most %d bytes.", maxReason), "")
+	case d == 0 && !m.muted(name):
+		return nil, refuse(model.CodeInvalid, fmt.Sprintf("There is no mute of %.80q.", subject), "holdfast status")
 	case name == "":
 	case m.node.FindVM(name) != 0:
 		p.vm = name
@@ -79,7 +85,7 @@ func (m *Manager) planMute(r request) (*plan, error) {
 		p.member = name
 	case d > 0: // the mute of a VM that was forgotten can still be ended
 		names := append(m.vmNames(), m.node.MemberNames(m.node.Pool().Members().All())...)
-		return nil, refuse(model.CodeUnknownVM, fmt.Sprintf("The pool has no VM or member %s.%s", name, suggest(name, names)), "holdfast status")
+		return nil, refuse(model.CodeUnknownVM, fmt.Sprintf("The pool has no VM or member %.80q.%s", name, suggest(name, names)), "holdfast status")
 	}
 	p.action, p.result = "end the mute of "+subject, "Notifications about "+subject+" are no longer muted."
 	mute := settings.Mute{Name: name, Author: r.principal.Name, Reason: reason}
@@ -89,6 +95,12 @@ func (m *Manager) planMute(r request) (*plan, error) {
 		p.result = fmt.Sprintf("Notifications about %s are muted for %s.", subject, events.Duration(d))
 	}
 	return p, m.rewrite(r, p, func() (model.Order, error) { return settings.MuteOrder(m.node, mute, time.Now()) })
+}
+
+func (m *Manager) muted(name string) bool {
+	return slices.ContainsFunc(settings.Mutes(m.node, time.Now()), func(mute settings.Mute) bool {
+		return mute.Name == name && mute.Kind == settings.ByOperator
+	})
 }
 
 // rewrite has a plan change a part of a document. If another command changes the document first, change is applied to the result.

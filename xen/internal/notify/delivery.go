@@ -12,7 +12,11 @@ import (
 	"holdfast/xen/internal/notify/incident"
 )
 
-const heartbeatInterval = time.Minute
+const (
+	heartbeatInterval = time.Minute
+	// stuckTime is how long all members may fail to deliver a message before the other channel and the heartbeat tell of it.
+	stuckTime = 10 * time.Minute
+)
 
 // health is how a channel has worked for this member.
 type health struct {
@@ -31,6 +35,9 @@ type courier struct {
 	head     incident.ID
 	failures int
 	since    time.Time
+	// first is when that message was first seen, and announced says that it has been reported as stuck.
+	first     time.Time
+	announced bool
 }
 
 func (n *Notifier) courier(name string) *courier {
@@ -61,17 +68,43 @@ func (n *Notifier) deliver(now time.Time) {
 			continue
 		}
 		m := waiting[0]
+		if m.ID != c.head {
+			c.first, c.announced = now, false
+		}
 		if m.ID != c.head || m.Failures != c.failures {
 			c.head, c.failures, c.since = m.ID, m.Failures, now
 		}
 		if myTurn(n.self, candidates, m.Failures, now.Sub(c.since)) {
-			n.send(name, m.Message, func(err error) { n.finish(name, m, err) })
+			n.send(name, m, func(err error) { n.finish(name, m, err) })
 		}
 	}
-	if c := n.courier(channel.Heartbeat); n.callsHeartbeat() && !c.busy && now.Sub(c.since) >= heartbeatInterval {
+	if c := n.courier(channel.Heartbeat); !n.announceStuck(now) && n.callsHeartbeat() && !c.busy && now.Sub(c.since) >= heartbeatInterval {
 		c.since = now
-		n.send(channel.Heartbeat, incident.Message{}, func(error) {})
+		n.send(channel.Heartbeat, incident.Queued{}, func(error) {})
 	}
+}
+
+// stuck reports whether a channel's oldest message has reached nobody for stuckTime.
+func (n *Notifier) stuck(name string, now time.Time) bool {
+	c, waiting := n.courier(name), n.state.Ledger.Queues[name].Waiting
+	return len(waiting) > 0 && waiting[0].ID == c.head && len(waiting[0].Served) == 0 && now.Sub(c.first) >= stuckTime
+}
+
+// announceStuck tells of a channel that is stuck over one that is not. It reports whether all are stuck: then only the heartbeat's
+// silence can tell anybody.
+func (n *Notifier) announceStuck(now time.Time) (all bool) {
+	stuck := slices.DeleteFunc(slices.Clone(n.view.channels), func(name string) bool { return !n.stuck(name, now) })
+	if len(stuck) == len(n.view.channels) {
+		return len(stuck) > 0
+	}
+	for _, name := range stuck {
+		if c := n.courier(name); !c.announced && n.sends() {
+			c.announced = true
+			text := fmt.Sprintf("No member can send by %s. Messages are waiting; to see why: holdfast alert status", name)
+			n.state.Ledger.AddNote(n.origin, incident.Note{Key: "stuck/" + name, Time: now, Text: text})
+		}
+	}
+	return false
 }
 
 // callsHeartbeat reports whether this is the first member for which the heartbeat works. A pool without quorum falls silent.
@@ -87,11 +120,15 @@ func (n *Notifier) callsHeartbeat() bool {
 	return false
 }
 
-func (n *Notifier) send(name string, m incident.Message, then func(error)) {
+func (n *Notifier) send(name string, m incident.Queued, then func(error)) {
 	c, values := n.courier(name), n.view.settings
+	rest := slices.DeleteFunc(slices.Clone(values.Mail.To), func(to string) bool { return slices.Contains(m.Served, to) })
+	if len(rest) > 0 {
+		values.Mail.To = rest
+	}
 	c.busy = true
 	n.background(func(ctx context.Context) func() {
-		err := channel.Send(ctx, n.cfg.Dial, values, name, m)
+		err := channel.Send(ctx, n.cfg.Dial, values, name, m.Message)
 		return func() {
 			if c.busy = false; ctx.Err() == nil || err == nil {
 				n.count(name, err)
@@ -101,7 +138,11 @@ func (n *Notifier) send(name string, m incident.Message, then func(error)) {
 	})
 }
 
-func accepted(err error) bool { return err == nil || errors.Is(err, channel.ErrPartial) }
+// accepted reports whether a message has reached everybody that it ever will.
+func accepted(err error) bool {
+	partial, is := errors.AsType[*channel.PartialError](err)
+	return err == nil || is && !partial.Temporary
+}
 
 // finish records the outcome of an attempt in the ledger.
 func (n *Notifier) finish(name string, m incident.Queued, err error) {
@@ -117,8 +158,15 @@ func (n *Notifier) finish(name string, m incident.Queued, err error) {
 	case errors.Is(err, channel.ErrRejected) && m.Failures+1 >= maxCouriers: // it would block the messages behind it
 		n.state.Ledger.Finish(name, m.ID)
 		n.cfg.Events.Say(events.Warning, "notification-dropped", "", self, "A message cannot be sent by %s, and was dropped: %s", name, m.Subject)
+	case len(m.Served) > 0 && m.Failures+1 >= maxCouriers && len(n.state.Ledger.Queues[name].Waiting) > 1:
+		n.state.Ledger.Finish(name, m.ID) // one full mailbox must not keep newer messages from the other recipients
+		n.cfg.Events.Say(events.Warning, "notification-dropped", "", self, "A message has not reached all recipients: %s", m.Subject)
 	default:
-		n.state.Ledger.Fail(name, m.ID)
+		var served []string
+		if partial, is := errors.AsType[*channel.PartialError](err); is {
+			served = partial.Served
+		}
+		n.state.Ledger.Fail(name, m.ID, served...)
 	}
 }
 

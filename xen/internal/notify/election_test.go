@@ -67,6 +67,29 @@ func TestCandidates(t *testing.T) {
 	}
 }
 
+func TestStuckChannels(t *testing.T) {
+	now, id := time.Now(), incident.ID{Number: 1, Origin: "W"}
+	for _, c := range []struct {
+		waited map[string]time.Duration
+		all    bool
+		notes  int
+	}{
+		{map[string]time.Duration{}, false, 0},
+		{map[string]time.Duration{"mail": stuckTime - 1}, false, 0},
+		{map[string]time.Duration{"mail": stuckTime}, false, 1},
+		{map[string]time.Duration{"mail": stuckTime, "webhook": stuckTime}, true, 0},
+	} {
+		n := &Notifier{self: 1, settled: true, couriers: map[string]*courier{}, view: view{active: true, channels: []string{"mail", "webhook"}}}
+		n.state.Ledger.Queues = map[string]incident.Queue{}
+		for name, waited := range c.waited {
+			n.couriers[name] = &courier{head: id, first: now.Add(-waited)}
+			n.state.Ledger.Queues[name] = incident.Queue{Waiting: []incident.Queued{{Message: incident.Message{ID: id}}}}
+		}
+		require.Equal(t, c.all, n.announceStuck(now), c.waited)
+		require.Len(t, n.state.Ledger.Notes, c.notes, c.waited)
+	}
+}
+
 // storedFormat1 must stay readable.
 const storedFormat1 = `{"format":1,"cursor":"w:7","lastSuccess":{"mail":"2027-01-04T02:15:00Z"},"ledger":{"clock":4,
 "queues":{"mail":{"waiting":[{"id":{"number":3,"origin":"W"},"thread":{"number":1,"origin":"W"},"time":"2027-01-04T02:20:00Z",

@@ -124,7 +124,9 @@ func TestMailSecurity(t *testing.T) {
 	require.Empty(t, startTLS.inbox())
 
 	err := send(startTLS, "mail.to=gone@example.org,it@example.org")
-	require.ErrorIs(t, err, channel.ErrPartial)
+	var partial *channel.PartialError
+	require.ErrorAs(t, err, &partial)
+	require.False(t, partial.Temporary)
 	require.ErrorContains(t, err, "gone@example.org")
 	require.Len(t, startTLS.inbox(), 1)
 }

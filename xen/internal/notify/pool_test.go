@@ -94,7 +94,7 @@ func startPool(t *testing.T, settings ...string) *pool {
 		m.Start()
 		m.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
 	}
-	set(t, p.A, append([]string{"webhook.url=http://127.0.0.1/hook", "alert.after=20s", "report.at=off"}, settings...)...)
+	set(t, p.A, append([]string{"webhook.url=http://127.0.0.1/hook", "alert.after=8s", "report.at=off"}, settings...)...)
 	return p
 }
 
@@ -153,11 +153,11 @@ func TestTakeoverNeitherRepeatsNorLosesTheAllClear(t *testing.T) {
 		protect(p.A, "db", "ha")
 		protect(p.A, "mail", "restart")
 		p.A.PowerOff()
-		p.after(30, "w: [plant] WARNING: host a is unreachable")
+		p.after(16, "w: [plant] WARNING: host a is unreachable")
 
 		p.W.Stop()
 		p.W.Start()
-		p.after(25)
+		p.after(12)
 		info, err := os.Stat(stateFile(p.W))
 		require.NoError(t, err)
 		require.Equal(t, os.FileMode(0o600), info.Mode())
@@ -166,9 +166,9 @@ func TestTakeoverNeitherRepeatsNorLosesTheAllClear(t *testing.T) {
 		p.A.PowerOn()
 		p.A.Await(func(s *v1.StatusResponse) bool { return s.Majority })
 		p.W.Stop()
-		p.after(45, "a: [plant] RESOLVED: host a is unreachable")
+		p.after(24, "a: [plant] RESOLVED: host a is unreachable")
 		p.W.Start() // its own file still has the incident open
-		p.after(30)
+		p.after(12)
 	})
 }
 
@@ -179,15 +179,15 @@ func TestMembersTakeTurnsWithDelivery(t *testing.T) {
 		require.Equal(t, []string{"w"}, p.chat.take(&p.chat.beats))
 		p.chat.block("w")
 		p.B.PowerOff()
-		p.after(30, "a: [plant] WARNING: host b is unreachable")
+		p.after(16, "a: [plant] WARNING: host b is unreachable")
 		require.Contains(t, strings.Join(p.W.Status().Advice, "\n"), "the last webhook from w failed: cannot reach the server")
-		p.after(30)
+		p.after(46)
 		require.Equal(t, []string{"a"}, p.chat.take(&p.chat.beats))
 
 		// The queue outlasts the server's outage and a restart of all daemons, and then only one member delivers.
 		p.chat.block("a", "b", "w")
 		p.B.PowerOn()
-		p.after(35)
+		p.after(16)
 		for _, m := range []*daemontest.Member{p.A, p.B, p.W} {
 			m.Stop()
 		}
@@ -196,7 +196,7 @@ func TestMembersTakeTurnsWithDelivery(t *testing.T) {
 		}
 		p.after(10)
 		p.chat.block()
-		p.after(70, "w: [plant] RESOLVED: host b is unreachable")
+		p.after(45, "w: [plant] RESOLVED: host b is unreachable")
 	})
 }
 
@@ -209,28 +209,28 @@ func TestMemberWithoutQuorumWarnsAfterItsRestart(t *testing.T) {
 		p.B.Stop()
 		p.chat.take(&p.chat.beats)
 		p.B.Start()
-		p.after(30, "b: [plant] CRITICAL: b has no quorum, host a is unreachable")
+		p.after(14, "b: [plant] CRITICAL: b has no quorum, host a is unreachable")
 		require.Empty(t, p.chat.take(&p.chat.beats))
 		p.A.PowerOn()
 		p.W.PowerOn()
-		p.after(35, "w: [plant] RESOLVED: b has no quorum, host a is unreachable")
+		p.after(18, "w: [plant] RESOLVED: b has no quorum, host a is unreachable")
 	})
 }
 
 func TestShortFailoverIsReported(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
-		p := startPool(t, "alert.after=40s")
+		p := startPool(t, "alert.after=16s")
 		protect(p.A, "db", "ha")
 		p.A.PowerOff()
 		p.B.Await(func(s *v1.StatusResponse) bool { return s.Vms[0].RunsOn == "b" })
 		p.A.PowerOn()
-		p.after(80, "w: [plant] WARNING: host a failed, and its VMs failed over")
+		p.after(36, "w: [plant] WARNING: host a failed, and its VMs failed over")
 	})
 }
 
 func TestPlannedWorkIsQuiet(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
-		p := startPool(t, "alert.after=10s")
+		p := startPool(t)
 		protect(p.A, "db", "ha")
 		redundant := func(s *v1.StatusResponse) bool { return s.Redundant }
 		for _, r := range []*v1.DoRequest{
@@ -245,12 +245,12 @@ func TestPlannedWorkIsQuiet(t *testing.T) {
 		}
 		p.A.Await(func(s *v1.StatusResponse) bool { return s.Vms[0].RunsOn == "a" && s.Vms[0].State == v1.VM_REDUNDANT })
 		p.B.PowerOff()
-		p.after(25)
+		p.after(12)
 		p.B.PowerOn()
 		p.A.Await(redundant)
 		done(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Resume{Resume: &v1.AboutMember{Member: "b"}}})
 		done(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Stop{Stop: &v1.AboutVM{Vm: "db"}}})
-		p.after(20)
+		p.after(12)
 	})
 }
 
@@ -259,19 +259,19 @@ func TestDailyReportIsSentOnce(t *testing.T) {
 		p := startPool(t, "time-zone=UTC", "report.at="+time.Now().UTC().Add(time.Minute).Format("15:04"))
 		p.after(65, "w: [plant] daily report: all well, 0 of 0 VMs redundant")
 		p.W.Stop()
-		p.after(10)
+		p.after(8)
 	})
 }
 
 func TestEventOfOneHostIsReported(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
-		p := startPool(t, "alert.after=1h")
+		p := startPool(t)
 		protect(p.A, "db", "ha")
 		p.B.PowerOff()
 		p.W.PowerOff()
-		p.after(20, "a: [plant] CRITICAL: a has no quorum, host b is unreachable")
+		p.after(16, "a: [plant] CRITICAL: a has no quorum, host b is unreachable")
 		done(t, p.A, &v1.DoRequest{Confirm: "b", Order: &v1.DoRequest_DeclareDead{DeclareDead: &v1.AboutMember{Member: "b"}}})
-		time.Sleep(65 * time.Second)
+		time.Sleep(14 * time.Second)
 		posts := p.chat.take(&p.chat.posts)
 		require.Len(t, posts, 1)
 		require.Contains(t, posts[0], "CRITICAL, update: An operator overrode the safety rules on")

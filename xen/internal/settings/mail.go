@@ -102,6 +102,11 @@ func (m *Mail) complete() {
 	}
 }
 
+// sameServer reports whether both settings would give the password to the same server, in the same way.
+func (m Mail) sameServer(other Mail) bool {
+	return m.Address() == other.Address() && m.Security == other.Security && m.CA == other.CA
+}
+
 // check refuses keys that contradict each other.
 func (m Mail) check() error {
 	if m.Security == Unencrypted && m.Password != "" {

@@ -30,6 +30,7 @@ const (
 type Mute struct {
 	Name   string    `json:"name,omitempty"` // empty: the whole pool
 	Kind   MuteKind  `json:"kind,omitempty"`
+	From   time.Time `json:"from,omitzero"` // set by MuteOrder
 	Until  time.Time `json:"until"`
 	Author string    `json:"author,omitempty"`
 	Reason string    `json:"reason,omitempty"`
@@ -47,8 +48,15 @@ type mutesDocument struct {
 func Mutes(n *node.Node, now time.Time) []Mute {
 	var d mutesDocument
 	n.Read(MutesKey, &d)
-	// A clock that was far ahead, or is far behind, must not silence the pool for years.
-	return slices.DeleteFunc(d.Mutes, func(m Mute) bool { return !m.Until.After(now) || m.Until.Sub(now) > MaxMute+time.Hour })
+	return slices.DeleteFunc(d.Mutes, func(m Mute) bool { return !m.inEffect(now) })
+}
+
+// clockTolerance is how far a member's clock may be behind that of the one which stored a mute.
+const clockTolerance = 5 * time.Minute
+
+// inEffect also looks at the beginning, so that a clock which is behind does not bring an old mute back.
+func (m Mute) inEffect(now time.Time) bool {
+	return m.Until.After(now) && !m.From.After(now.Add(clockTolerance))
 }
 
 // MuteOrder returns the order that replaces the mute of the same name and kind. One whose Until is not after now only removes it.
@@ -59,7 +67,7 @@ func MuteOrder(n *node.Node, m Mute, now time.Time) (model.Order, error) {
 	}
 	mutes := slices.DeleteFunc(Mutes(n, now), func(old Mute) bool { return old.Name == m.Name && old.Kind == m.Kind })
 	if m.Until.After(now) {
-		m.Until = m.Until.UTC()
+		m.From, m.Until = now.UTC(), m.Until.UTC()
 		mutes = append(mutes, m)
 	}
 	order := n.Write(MutesKey, mutesDocument{format, mutes})

@@ -6,6 +6,7 @@
 package settings
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -179,7 +180,12 @@ func apply(before, changes map[string]string) (map[string]string, error) {
 			set[name] = text
 		}
 	}
-	return set, Parse(set).Mail.check()
+	was, now := Parse(before).Mail, Parse(set).Mail
+	if given := changes["mail.password"]; now.Password != "" && (given == "" || given == Hidden) && !now.sameServer(was) {
+		// Or else an administrator could have the stored password sent to a server that shows it.
+		return nil, errors.New("a change of mail.server, mail.security or mail.ca needs mail.password again, or mail.password=default")
+	}
+	return set, now.check()
 }
 
 // Describe returns changes as KEY=VALUE in the order of their keys, without secrets.

@@ -61,19 +61,46 @@ const storedFormat1 = `{"format":1,"values":{"mail.password":"s3cr3t","mail.to":
 func TestChangeKeepsWhatItDoesNotName(t *testing.T) {
 	var d document
 	require.NoError(t, json.Unmarshal([]byte(storedFormat1), &d))
-	set, err := apply(d.Values, map[string]string{"mail.password": Hidden, "report.at": Default, "mail.server": "smtp.example.org"})
+	set, err := apply(d.Values, map[string]string{"mail.password": Hidden, "report.at": Default, "mail.from": "plant@example.org"})
 	require.NoError(t, err)
 	require.Equal(t, map[string]string{
-		"mail.password": "s3cr3t", "mail.to": "it@example.org", "of.a-later-release": "s3cr3t", "mail.server": "smtp.example.org",
+		"mail.password": "s3cr3t", "mail.to": "it@example.org", "of.a-later-release": "s3cr3t", "mail.from": "plant@example.org",
 	}, set)
 
 	v := Parse(set)
-	require.Equal(t, "mail.user", v.Mail.Missing())
+	require.Equal(t, "mail.server", v.Mail.Missing())
 	shown, customized := show(set)
-	require.Equal(t, []string{"mail.password", "mail.server", "mail.to"}, customized)
+	require.Equal(t, []string{"mail.from", "mail.password", "mail.to"}, customized)
 	encoded, err := json.Marshal(v)
 	require.NoError(t, err)
 	require.NotContains(t, fmt.Sprintf("%v %+v %#v %s %v", shown, v, v, encoded, Describe(set)), "s3cr3t")
+}
+
+func TestStoredPasswordGoesToNoOtherServer(t *testing.T) {
+	stored := map[string]string{"mail.server": "smtp.example.org", "mail.password": "s3cr3t"}
+	for _, c := range []struct {
+		changes map[string]string
+		allowed bool
+	}{
+		{map[string]string{"mail.server": "other.example.org"}, false},
+		{map[string]string{"mail.server": "smtp.example.org:25", "mail.password": Hidden}, false},
+		{map[string]string{"mail.security": "tls"}, false},
+		{map[string]string{"mail.server": "smtp.example.org:587", "mail.password": Hidden}, true},
+		{map[string]string{"mail.server": "other.example.org", "mail.password": "s3cr3t"}, true},
+		{map[string]string{"mail.server": "other.example.org", "mail.password": Default}, true},
+	} {
+		_, err := apply(stored, c.changes)
+		assert.Equal(t, c.allowed, err == nil, "%v: %v", c.changes, err)
+	}
+	assert.False(t, Mail{CA: "one"}.sameServer(Mail{CA: "another"}))
+}
+
+func TestMuteAndWrongClocks(t *testing.T) {
+	from := time.Date(2027, 1, 4, 0, 0, 0, 0, time.UTC)
+	m := Mute{From: from, Until: from.Add(time.Hour)}
+	for offset, want := range map[time.Duration]bool{-24 * time.Hour: false, -time.Minute: true, 59 * time.Minute: true, time.Hour: false} {
+		assert.Equal(t, want, m.inEffect(from.Add(offset)), offset)
+	}
 }
 
 func FuzzApply(f *testing.F) {

@@ -7,11 +7,23 @@ type Observation struct {
 	*v1.StatusResponse
 	Unreachable []string        // the members that neither this one hears, nor any member that it hears
 	Maintenance []string        // the hosts in maintenance, reachable or not
+	NoNetwork   []string        // the hosts whose guest network is down
+	Unbootable  map[string]bool // the VMs that their other host could not boot
 	Resyncing   map[string]bool // the VMs with one copy whose resync nothing is known to hinder
 }
 
 // Observe returns the state of the pool as this member knows it now.
 func (r *Reporter) Observe() Observation {
 	w := r.view()
-	return Observation{w.status(), r.node.MemberNames(w.members.All() &^ w.reached), r.node.MemberNames(w.members.Maintenance), w.resyncing}
+	o := Observation{
+		StatusResponse: w.status(), Resyncing: w.resyncing, Unbootable: map[string]bool{},
+		Unreachable: r.node.MemberNames(w.members.All() &^ w.reached), Maintenance: r.node.MemberNames(w.members.Maintenance),
+		NoNetwork: r.node.MemberNames(w.guestNetworkDown()),
+	}
+	for _, v := range o.Vms {
+		if hasBothDisks(v) && r.cfg.Inventory.Unbootable(v.OtherCopy, v.Name) != "" {
+			o.Unbootable[v.Name] = true
+		}
+	}
+	return o
 }

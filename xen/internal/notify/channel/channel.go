@@ -30,8 +30,6 @@ const Timeout = 20 * time.Second
 var (
 	// ErrRejected is wrapped if the server has refused this message, and might take another.
 	ErrRejected = errors.New("the server rejects the message")
-	// ErrPartial is wrapped if a mail was accepted for some of its recipients. Sending it again would repeat it for those.
-	ErrPartial = errors.New("only some recipients were accepted")
 
 	errTimeout = errors.New("the server did not answer in time")
 )

@@ -108,6 +108,32 @@ func TestStartTLSIsRequired(t *testing.T) {
 	}
 }
 
+func TestOneRecipientIsRefused(t *testing.T) {
+	v := settings.Parse(map[string]string{"mail.server": "127.0.0.1", "mail.security": "none", "mail.to": "it@example.org,ward@example.org"})
+	for refusal, temporary := range map[string]bool{"550 no such user": false, "452 mailbox full": true} {
+		err := Send(t.Context(), served(func(conn net.Conn) {
+			fmt.Fprint(conn, "220 ready\r\n")
+			for lines, inData := bufio.NewScanner(conn), false; lines.Scan(); {
+				switch line := lines.Text(); {
+				case inData && line != ".":
+				case line == "DATA":
+					inData = true
+					fmt.Fprint(conn, "354 go on\r\n")
+				case strings.HasPrefix(line, "RCPT TO:<ward@"):
+					fmt.Fprint(conn, refusal+"\r\n")
+				default:
+					inData = false
+					fmt.Fprint(conn, "250 ok\r\n")
+				}
+			}
+		}), v, Mail, incident.Message{})
+		var partial *PartialError
+		require.ErrorAs(t, err, &partial)
+		require.Equal(t, v.Mail.To[:1], partial.Served)
+		require.Equal(t, temporary, partial.Temporary, refusal)
+	}
+}
+
 func TestErrorsHaveNoSecrets(t *testing.T) {
 	plain := base64.StdEncoding.EncodeToString([]byte("\x00plant\x00s3cr3t"))
 	err := mailError(t.Context(), values.Mail, fmt.Errorf("535 s3cr3t in\r\n%s is wrong", plain))

@@ -23,14 +23,33 @@ func sendMail(ctx context.Context, dial Dialer, s settings.Mail, m incident.Mess
 		return mailError(ctx, s, err)
 	}
 	// One mailbox that no longer exists must not keep the mail from the others.
-	accepted := false
+	partial := &PartialError{reason: mailError(ctx, s, err)}
 	for _, to := range s.To {
-		accepted = submit(ctx, dial, s, []string{to}, m) == nil || accepted
+		err := submit(ctx, dial, s, []string{to}, m)
+		if failed, is := errors.AsType[*mail.SendError](err); err == nil {
+			partial.Served = append(partial.Served, to)
+		} else if !is || failed.ErrorCode()/100 != 5 {
+			partial.Temporary = true
+		}
 	}
-	if accepted {
-		return fmt.Errorf("%w: %v", ErrPartial, mailError(ctx, s, err))
+	switch len(partial.Served) {
+	case 0:
+		return partial.reason
+	case len(s.To):
+		return nil
 	}
-	return mailError(ctx, s, err)
+	return partial
+}
+
+// PartialError says that a mail was accepted for only some of its recipients.
+type PartialError struct {
+	Served    []string // those, as the settings have them
+	Temporary bool     // the server may accept another one later
+	reason    error
+}
+
+func (e *PartialError) Error() string {
+	return "only some recipients were accepted: " + e.reason.Error()
 }
 
 // submit sends a mail over a connection of its own.

@@ -64,7 +64,8 @@ type Message struct {
 // Queued is a message that waits for one channel.
 type Queued struct {
 	Message
-	Failures int `json:"failures,omitempty"` // of all members together
+	Failures int      `json:"failures,omitempty"` // of all members together
+	Served   []string `json:"served,omitempty"`   // the recipients that have it already
 }
 
 // Queue is the outbox of one channel.
@@ -118,7 +119,9 @@ func (l *Ledger) Merge(other *Ledger) {
 		l.changeQueue(channel, func(q *Queue) {
 			q.Done = q.Done.merge(theirs.Done)
 			q.Waiting = union(q.Waiting, theirs.Waiting, q.Done, func(m Queued) ID { return m.ID },
-				func(a, b Queued) int { return cmp.Compare(a.Failures, b.Failures) })
+				func(a, b Queued) int {
+					return cmp.Or(cmp.Compare(a.Failures, b.Failures), slices.Compare(a.Served, b.Served))
+				})
 		})
 	}
 	l.Closed, l.Reported = l.Closed.merge(other.Closed), l.Reported.merge(other.Reported)
@@ -168,11 +171,12 @@ func (l *Ledger) Finish(channel string, id ID) {
 	})
 }
 
-// Fail counts an attempt that did not deliver a message.
-func (l *Ledger) Fail(channel string, id ID) {
+// Fail counts an attempt that did not deliver a message, or only to some more of its recipients.
+func (l *Ledger) Fail(channel string, id ID, served ...string) {
 	waiting := l.Queues[channel].Waiting
 	if i := slices.IndexFunc(waiting, func(m Queued) bool { return m.ID == id }); i >= 0 {
 		waiting[i].Failures++
+		waiting[i].Served = slices.Concat(waiting[i].Served, served)
 	}
 }
 

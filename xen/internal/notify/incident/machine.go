@@ -39,33 +39,25 @@ type Input struct {
 type Machine struct {
 	origin string
 
-	since    map[string]time.Time // when each present problem was first seen, by its key
+	spells   map[string]*spell    // by the problem's key
 	lastSeen map[string]time.Time // when each problem that was reported was last present
 	noted    map[ID]time.Time     // when each note was first seen
 	troubled time.Time            // when there last was a reason to keep an incident open
+	recurred time.Time            // when a problem that comes and goes was last due
+	wasOpen  bool                 // an incident was, at the previous step
+}
+
+// spell is the time for which a problem has been present, with gaps of less than relapseTime.
+type spell struct {
+	since, seen time.Time
+	lasted      time.Duration // without the gaps
+	interrupted bool          // it was absent at the previous step
+	recurring   bool          // it has come back
+	excused     bool          // by a mute or by maintenance, so it does not count once it has ended
 }
 
 // NewMachine returns a machine whose entries in the ledger have an origin that no other one uses.
-func NewMachine(origin string) *Machine { return &Machine{origin: origin} }
-
-// finding is a problem with what the settings and the time make of it.
-type finding struct {
-	Problem
-	told    string // its key in Incident.Told
-	since   time.Time
-	due     bool
-	muted   bool
-	planned bool
-	drill   bool
-}
-
-// situation is all that one step knows.
-type situation struct {
-	*Input
-	findings []finding
-	notes    []Note   // those to report, without duplicates
-	told     []string // of all open incidents
-}
+func NewMachine(origin string) *Machine { return &Machine{origin: origin, spells: map[string]*spell{}} }
 
 // Step advances the time. Only a member that sends changes the ledger. The others step too, so that they can take over without delay.
 func (m *Machine) Step(l *Ledger, in *Input, sends bool) {
@@ -86,7 +78,7 @@ func (m *Machine) Step(l *Ledger, in *Input, sends bool) {
 	m.forgetResolved(l, in.Now)
 	// The absolute value keeps a clock that was ahead from silencing the incident.
 	switch first, quiet := &l.Open[0], in.Now.Sub(l.Open[0].LastSent).Abs(); {
-	case !s.troubled() && in.Now.Sub(m.troubled) >= in.atMost(clearDelay):
+	case m.isOver(s):
 		m.close(l, s)
 	case news && quiet >= in.Settings.Alert.After, critical && (!first.Critical || quiet >= in.atMost(updateInterval)):
 		m.followUp(l, s, s.alert(first, false))
@@ -95,13 +87,10 @@ func (m *Machine) Step(l *Ledger, in *Input, sends bool) {
 	}
 }
 
-func (in *Input) atMost(d time.Duration) time.Duration { return min(d, in.Settings.Alert.After) }
-
-// has reports whether there is a mute of a kind for the pool, or for one of some names.
-func (in *Input) has(kind settings.MuteKind, names ...string) bool {
-	return slices.ContainsFunc(in.Mutes, func(m settings.Mute) bool {
-		return m.Kind == kind && (m.Name == "" || slices.Contains(names, m.Name))
-	})
+// isOver reports whether it is time for the all-clear. That must not be the message which brings bad news.
+func (m *Machine) isOver(s *situation) bool {
+	pending := slices.ContainsFunc(s.notes, func(n Note) bool { return !n.isFailover() || !s.knowsLost(n.Member) })
+	return !pending && !s.troubled() && s.Now.Sub(m.troubled) >= s.atMost(clearDelay) && s.Now.Sub(m.recurred) >= relapseTime
 }
 
 // observe updates the machine's timers.
@@ -111,13 +100,17 @@ func (m *Machine) observe(l *Ledger, in *Input) *situation {
 		s.told = append(s.told, i.Told...)
 	}
 	slices.Sort(s.told)
-	since, maintained := map[string]time.Time{}, in.maintained()
-	for _, p := range in.Problems {
-		if key := p.key(); since[key].IsZero() && p.known() {
-			since[key] = timeOr(m.since, key, in.Now)
-			s.findings = append(s.findings, in.judge(p, since[key], slices.ContainsFunc(p.Members, maintained)))
+	noted, keys := map[ID]time.Time{}, map[string]bool{}
+	for _, n := range l.Notes {
+		noted[n.ID] = timeOr(m.noted, n.ID, in.Now)
+		if !keys[n.Key] && !l.repeats(n) && !s.mutesNote(n) {
+			keys[n.Key], s.notes = true, append(s.notes, n)
 		}
 	}
+	if m.wasOpen && len(l.Open) == 0 {
+		clear(m.spells)
+	}
+	m.measure(s)
 	lastSeen := map[string]time.Time{}
 	for _, key := range s.told {
 		lastSeen[key] = timeOr(m.lastSeen, key, in.Now)
@@ -125,18 +118,42 @@ func (m *Machine) observe(l *Ledger, in *Input) *situation {
 	for _, f := range s.findings {
 		lastSeen[f.told] = in.Now
 	}
-	noted, keys := map[ID]time.Time{}, map[string]bool{}
-	for _, n := range l.Notes {
-		noted[n.ID] = timeOr(m.noted, n.ID, in.Now)
-		if !keys[n.Key] && !l.repeats(n) && !in.mutesNote(n) {
-			keys[n.Key], s.notes = true, append(s.notes, n)
-		}
-	}
-	m.since, m.lastSeen, m.noted = since, lastSeen, noted
+	m.lastSeen, m.noted, m.wasOpen = lastSeen, noted, len(l.Open) > 0
 	if s.troubled() || m.troubled.IsZero() {
 		m.troubled = in.Now
 	}
 	return s
+}
+
+// measure adds up how long each problem has been present, so that one which comes and goes is reported too.
+func (m *Machine) measure(s *situation) {
+	present, maintained := map[string]bool{}, s.maintained()
+	for _, p := range s.Problems {
+		key := p.key()
+		if present[key] || !p.known() {
+			continue
+		}
+		sp := m.spells[key]
+		switch present[key] = true; {
+		case sp == nil:
+			sp = &spell{since: s.Now}
+			m.spells[key] = sp
+		case sp.interrupted:
+			sp.recurring = true
+		default:
+			sp.lasted += s.Now.Sub(sp.seen)
+		}
+		f := s.judge(p, sp, slices.ContainsFunc(p.Members, maintained))
+		sp.seen, sp.interrupted, sp.excused = s.Now, false, f.muted || f.planned && p.Kind != Resync
+		if s.findings = append(s.findings, f); f.due && sp.recurring && p.Kind != Resync {
+			m.recurred = s.Now
+		}
+	}
+	for key, sp := range m.spells {
+		if sp.interrupted = !present[key]; sp.interrupted && (sp.excused || s.Now.Sub(sp.seen) >= relapseTime) {
+			delete(m.spells, key)
+		}
+	}
 }
 
 func timeOr[K comparable](times map[K]time.Time, key K, otherwise time.Time) time.Time {
@@ -144,84 +161,6 @@ func timeOr[K comparable](times map[K]time.Time, key K, otherwise time.Time) tim
 		return t
 	}
 	return otherwise
-}
-
-// judge decides how long a problem may last before it is reported.
-func (in *Input) judge(p Problem, since time.Time, inMaintenance bool) finding {
-	f := finding{Problem: p, told: p.key(), since: since}
-	delay := in.Settings.Alert.After
-	if p.critical() && p.Kind != Starting { // a start may wait for its turn
-		delay = in.atMost(criticalDelay)
-	}
-	switch {
-	case in.has(settings.Drill, p.Members...) && !p.critical() && p.Kind != Resync:
-		// Under another key, it is news again if it outlasts the drill.
-		f.drill, f.told, delay = true, "drill/"+f.told, in.atMost(drillDelay)
-	case p.critical() && p.VM != "": // work on a host is no reason for a VM to be down
-		f.muted = in.has(settings.ByOperator, p.VM)
-	case p.critical():
-		f.muted = in.has(settings.ByOperator, p.Members...)
-	default:
-		f.muted = in.has(settings.ByOperator, append([]string{p.VM}, p.Members...)...) || in.has(settings.Planned, p.Members...)
-		// A resync needs nobody. If a failure has made it necessary, that failure is reported.
-		if f.planned = p.Kind == Resync || inMaintenance && p.Kind != OutOfService; f.planned {
-			delay = in.Settings.Alert.Quiet
-		}
-	}
-	f.due = !f.muted && in.Now.Sub(since) >= delay
-	return f
-}
-
-// maintained returns a test for the hosts that are in maintenance.
-func (in *Input) maintained() func(host string) bool {
-	hosts := map[string]bool{}
-	for _, p := range in.Problems {
-		if p.Kind == Maintenance {
-			hosts[p.Name] = true
-		}
-	}
-	return func(host string) bool { return hosts[host] }
-}
-
-func (in *Input) mutesNote(n Note) bool {
-	switch {
-	case n.isFailover() && in.has(settings.Drill, n.Member):
-		return false
-	case n.Critical && n.VM != "":
-		return in.has(settings.ByOperator, n.VM)
-	}
-	return in.has(settings.ByOperator, n.VM, n.Member)
-}
-
-func (s *situation) wasTold(key string) bool {
-	_, found := slices.BinarySearch(s.told, key)
-	return found
-}
-
-// knowsLost reports whether people have been told that a member is unreachable.
-func (s *situation) knowsLost(member string) bool {
-	key := Problem{Kind: HostLost, Name: member}.key()
-	return s.wasTold(key) && !s.has(settings.Drill, member) || s.wasTold("drill/"+key) && s.has(settings.Drill, member)
-}
-
-// followsFromLoss reports whether a VM's warning is only what the reported loss of a host implies.
-func (s *situation) followsFromLoss(f finding) bool {
-	return !f.critical() && f.VM != "" && slices.ContainsFunc(f.Members, s.knowsLost)
-}
-
-// troubled reports whether an incident has to stay open. A problem that is muted, or expected of maintenance, only counts if it was
-// reported. A resync does count: the all-clear promises two copies.
-func (s *situation) troubled() bool {
-	return slices.ContainsFunc(s.findings, func(f finding) bool {
-		return s.wasTold(f.told) || !f.muted && (!f.planned || f.due || f.Kind == Resync)
-	})
-}
-
-// reportable returns the problems that a message names.
-func (s *situation) reportable() []finding {
-	return slices.DeleteFunc(slices.Clone(s.findings), func(f finding) bool {
-		return f.muted || !f.due && !s.wasTold(f.told) && (f.planned || f.critical())
-	})
 }
 
 // news reports whether something is due that people have not been told, and whether that is critical.

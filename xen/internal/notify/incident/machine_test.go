@@ -169,6 +169,37 @@ func TestMessages(t *testing.T) {
 		"a muted pool does":      {[]phase{{problems: lostAndDown, notes: corrupt, mutes: mute(settings.ByOperator, "")}}, ""},
 		"an upgrade is quiet":    {[]phase{{problems: lost, mutes: mute(settings.Planned, "b")}}, ""},
 		"a later release's kind": {[]phase{{problems: member("unknown", "b")}}, ""},
+		"an upgrade that ends in a failover": {
+			[]phase{{problems: lost, notes: failovers(2), mutes: mute(settings.Planned, "b")}}, `
+			1m0s WARNING: host b is unreachable`,
+		},
+		"bad news is not left to the all-clear": {
+			[]phase{{problems: link}, {at: 70 * s}, {at: 95 * s, notes: corrupt}}, `
+			1m0s WARNING: link a1 between a and b is down
+			1m45s > CRITICAL, update: The disk of db differs
+			1m46s > RESOLVED: link a1 between a and b is down`,
+		},
+		"a link that is never down for a whole minute": {
+			[]phase{
+				{problems: link}, {at: 41 * s}, {at: 100 * s, problems: link}, {at: 141 * s}, {at: 200 * s, problems: link}, {at: 241 * s},
+				{at: 839 * s},
+			}, `
+			2m0s WARNING: link a1 between a and b is down
+			14m0s > RESOLVED: link a1 between a and b is down`,
+		},
+		"a resync that is lost again and again": {
+			[]phase{{problems: vms(Resync, "b", 1)}, {at: 3*h + minute}, {at: 3*h + 2*minute, problems: vms(Resync, "b", 1)}, {at: 5 * h}}, `
+			4h2m0s WARNING: the resync of vm000 has not finished
+			5h0m0s > RESOLVED: the resync of vm000 has not finished`,
+		},
+		"time in maintenance does not count afterwards": {
+			[]phase{{problems: maintained}, {at: h}, {at: h + minute, problems: lost}, {at: h + 70*s}}, "",
+		},
+		"the watchdog's event after a drill": {
+			[]phase{{problems: lost, mutes: mute(settings.Drill, "b")}, {at: 90 * s, notes: []Note{{Key: "reset//b", Member: "b", Text: "Reset."}}}}, `
+			5s drill: host b is unreachable
+			1m59s > drill is over: host b is unreachable`,
+		},
 		"a drill": {
 			[]phase{{problems: lost, notes: failovers(2), mutes: mute(settings.Drill, "b")}, {at: 90 * s}}, `
 			5s drill: host b is unreachable

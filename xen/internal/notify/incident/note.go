@@ -3,6 +3,7 @@ package incident
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	v1 "holdfast/xen/api/holdfast/v1"
@@ -24,6 +25,8 @@ type Note struct {
 }
 
 func (n Note) isFailover() bool { return n.Text == "" }
+
+func (n Note) isReset() bool { return strings.HasPrefix(n.Key, "reset/") }
 
 // Failover returns the note that a VM has moved away from a host that failed. revision is the VM's afterwards.
 func Failover(at time.Time, vm, revision, from, to string, resumed bool) Note {

@@ -16,12 +16,15 @@ type Kind string
 const (
 	NoQuorum     Kind = "no-quorum"
 	Down         Kind = "down"
+	Disconnected Kind = "disconnected"
 	SplitBrain   Kind = "split-brain"
 	Unmanaged    Kind = "unmanaged"
 	Starting     Kind = "starting"
 	HostLost     Kind = "host-lost"
 	WitnessLost  Kind = "witness-lost"
 	OutOfService Kind = "out-of-service"
+	NetworkDown  Kind = "network-down"
+	Unbootable   Kind = "unbootable"
 	OneCopy      Kind = "one-copy"
 	DiskChanged  Kind = "disk-changed"
 	NotRedundant Kind = "not-redundant"
@@ -42,12 +45,15 @@ type wording struct {
 var kinds = []wording{
 	{NoQuorum, true, "%s has no quorum", "%s have no quorum"},
 	{Down, true, "%s is down", "%s are down"},
+	{Disconnected, true, "clients cannot reach %s", "clients cannot reach %s"},
 	{SplitBrain, true, "the copies of %s have diverged", "the copies of %s have diverged"},
 	{Unmanaged, true, "%s was started outside Holdfast", "%s were started outside Holdfast"},
 	{Starting, true, "%s has not started yet", "%s have not started yet"},
 	{HostLost, false, "host %s is unreachable", "hosts %s are unreachable"},
 	{WitnessLost, false, "witness %s is unreachable", "witnesses %s are unreachable"},
 	{OutOfService, false, "%s is out of service", "%s are out of service"},
+	{NetworkDown, false, "the guest network on %s is down", "the guest networks on %s are down"},
+	{Unbootable, false, "%s could not boot on its other host", "%s could not boot on their other hosts"},
 	{OneCopy, false, "%s has only one copy", "%s have only one copy"},
 	{DiskChanged, false, "the disk of %s was changed from dom0", "the disks of %s were changed from dom0"},
 	{NotRedundant, false, "%s is not redundant", "%s are not redundant"},
@@ -115,6 +121,9 @@ func memberProblems(o status.Observation) (problems []Problem) {
 		if slices.Contains(o.Maintenance, m.Name) {
 			add(Maintenance, m.Name)
 		}
+		if slices.Contains(o.NoNetwork, m.Name) {
+			add(NetworkDown, m.Name)
+		}
 		for _, component := range m.OutOfService {
 			add(OutOfService, fmt.Sprintf("the %s on %s", component, m.Name))
 		}
@@ -140,6 +149,12 @@ func vmProblems(o status.Observation, v *v1.VM) (problems []Problem) {
 	case v.State == v1.VM_ONE_COPY:
 		add(OneCopy, v.OtherCopy)
 	}
+	if disconnected(o, v) {
+		add(Disconnected)
+	}
+	if o.Unbootable[v.Name] {
+		add(Unbootable, v.OtherCopy)
+	}
 	if len(v.DivergedOn) > 0 {
 		add(SplitBrain)
 	}
@@ -154,6 +169,15 @@ func vmProblems(o status.Observation, v *v1.VM) (problems []Problem) {
 		add(RecoveryLate, v.RecoveryCopy)
 	}
 	return problems
+}
+
+// disconnected reports whether a VM's host has lost the guest network, and no other host can stand in.
+func disconnected(o status.Observation, v *v1.VM) bool {
+	if v.State == v1.VM_OFF || !slices.Contains(o.NoNetwork, v.RunsOn) {
+		return false
+	}
+	return v.State == v1.VM_UNPROTECTED || v.OtherCopy == "" ||
+		slices.Contains(o.NoNetwork, v.OtherCopy) || slices.Contains(o.Unreachable, v.OtherCopy)
 }
 
 func isLate(r *v1.Recovery) bool {

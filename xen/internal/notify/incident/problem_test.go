@@ -39,6 +39,16 @@ func TestAssess(t *testing.T) {
 			func(o *pool, db *v1.VM) { db.State, o.Resyncing = v1.VM_ONE_COPY, map[string]bool{"db": true} },
 			[]string{"the resync of db has not finished"},
 		},
+		"maintenance hides neither a dead NIC nor a VM that could not boot": {
+			func(o *pool, _ *v1.VM) {
+				o.Maintenance, o.NoNetwork, o.Unbootable = []string{"b"}, []string{"a"}, map[string]bool{"db": true}
+			},
+			[]string{"the guest network on a is down", "db could not boot on its other host", "b is still in maintenance"},
+		},
+		"no host of the VM has the guest network": {
+			func(o *pool, _ *v1.VM) { o.NoNetwork = []string{"a", "b"} },
+			[]string{"clients cannot reach db", "the guest networks on a and b are down"},
+		},
 		"alarms": {
 			func(_ *pool, db *v1.VM) { db.DivergedOn, db.UnmanagedOn = []string{"b"}, []string{"b"} },
 			[]string{"the copies of db have diverged", "db was started outside Holdfast"},

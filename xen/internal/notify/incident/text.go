@@ -86,8 +86,10 @@ func firstSentence(text string) string {
 	return strings.TrimSuffix(first, ".")
 }
 
+func (f finding) isHostLost() bool { return f.Kind == HostLost }
+
 func (s *situation) meaning() []string {
-	if s.Status.Majority || !slices.ContainsFunc(s.findings, func(f finding) bool { return f.Kind == HostLost }) {
+	if s.Status.Majority || !slices.ContainsFunc(s.findings, finding.isHostLost) {
 		return []string{s.Status.Summary}
 	}
 	doubt := fmt.Sprintf("If the unreachable hosts are off, their VMs are down and cannot fail over. If only %s is cut off, they still run.",
@@ -106,7 +108,7 @@ func (s *situation) remedies(lasting bool) []string {
 		return todo
 	case lasting:
 		return []string{"Look at the details: holdfast status"}
-	case slices.ContainsFunc(s.notes, Note.isFailover):
+	case slices.ContainsFunc(s.notes, Note.isFailover) && !slices.ContainsFunc(s.findings, finding.isHostLost):
 		return []string{"The host is back. Find out why it failed: holdfast events"}
 	}
 	return []string{"Look at the details: holdfast events"}
