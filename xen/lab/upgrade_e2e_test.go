@@ -255,6 +255,7 @@ func (p stockPool) upgradeFromRelease() {
 			_, said, code := p.try(machine, "holdfast upgrade")
 			require.Equal(p, 3, code)
 			require.Contains(p, said, "Next:  sudo holdfast upgrade "+next+"\n")
+			require.Regexp(p, `\n  `+next+` +\d`, said, "the plan has the version of a released member")
 			machine = next
 			p.must(machine, "holdfast upgrade "+machine)
 		}

@@ -63,7 +63,8 @@ type Member struct {
 	ID   model.NodeID
 	Name string
 	State
-	// Err is cluster.ErrUnsupported if the member is there but runs an earlier release. With any error, State is empty.
+	// Err is cluster.ErrUnsupported if the member is there but runs an earlier release. State then has only the version, and
+	// with any other error nothing.
 	Err error
 }
 
@@ -105,10 +106,20 @@ func (c *Coordinator) Survey(ctx context.Context) (*Survey, error) {
 
 func (c *Coordinator) ask(ctx context.Context, m *Member) {
 	state, err := cluster.Ask[struct{}, State](ctx, c.cfg.Cluster, m.ID, methodState, &struct{}{}, surveyTimeout)
-	if m.Err = err; err == nil {
+	switch m.Err = err; {
+	case err == nil:
 		m.State = *state
-		_ = c.node.Do(func() { c.cfg.Inventory.SetDaemon(m.ID, state.Version, state.Daemon) }) // or the daemon ends
+	case errors.Is(err, cluster.ErrUnsupported): // every release tells its version in any reply
+		reply, err := c.cfg.Cluster.Call(ctx, m.ID, cluster.Request{})
+		if err != nil {
+			m.Err = err
+			return
+		}
+		m.Version = reply.Version
+	default:
+		return
 	}
+	_ = c.node.Do(func() { c.cfg.Inventory.SetDaemon(m.ID, m.Version, m.Daemon) }) // or the daemon ends
 }
 
 // Member returns the entry of a member. One that has left the pool is unreachable.
