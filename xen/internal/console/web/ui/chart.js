@@ -105,7 +105,7 @@ function plot(data, width) {
       h("path.grid", { d: `M${left} ${Math.round(y(tick)) + 0.5}H${right}` }),
       values.length > 0 && h("text.end", { x: left - 8, y: y(tick) + 4 }, tick === 0 ? "0" : duration(tick)),
     ]),
-    timeTicks(start, end, (right - left) / 70).map(
+    timeTicks(start, end, (right - left) / 52).map(
       (time) => x(time) < right - 14 && h("text.middle", { x: x(time), y: height - 5 }, shortClock(time)),
     ),
     series.map(({ points }, i) => [
