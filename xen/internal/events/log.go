@@ -77,9 +77,15 @@ func (l *Log) Say(weight Weight, kind, vm, member, format string, args ...any) {
 	l.add(&v1.Event{Weight: weight, Kind: kind, Vm: vm, Member: member, Text: fmt.Sprintf(format, args...)})
 }
 
+// maxText bounds each text of an event, in bytes. An event may repeat what a caller has sent.
+const maxText = 4 << 10
+
 func (l *Log) add(event *v1.Event) {
 	// Names come from outside, and the API cannot send a text that is not UTF-8.
 	for _, text := range []*string{&event.Author, &event.Vm, &event.Member, &event.Text} {
+		if len(*text) > maxText {
+			*text = (*text)[:maxText] + "…"
+		}
 		*text = strings.ToValidUTF8(*text, "\uFFFD")
 	}
 	if l.addNew(event) && event.Author != "" && l.onAction != nil {
