@@ -59,7 +59,12 @@ const (
 type Giver struct {
 	Name string // as the member's system knows him
 	Role Role
-	Via  Via
+}
+
+// Caller is a Giver with the circumstances of its request.
+type Caller struct {
+	Giver
+	Via Via
 	// Demoted says that a remote caller is only a viewer because the member has no quorum.
 	Demoted bool
 }

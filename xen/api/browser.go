@@ -36,23 +36,11 @@ func browserMayGive(r *v1.DoRequest) bool {
 	return false
 }
 
-func checkBrowserRoute(giver Giver, path string) error {
-	if giver.Via == ViaBrowser && slices.Contains(notForBrowsers, path) {
+func checkBrowserRoute(caller Caller, path string) error {
+	if caller.Via == ViaBrowser && slices.Contains(notForBrowsers, path) {
 		return DenyBrowser()
 	}
 	return nil
-}
-
-// limitBrowser returns the giver with which an order is run, or an error.
-func limitBrowser(giver Giver, r *v1.DoRequest) (Giver, error) {
-	switch {
-	case giver.Via != ViaBrowser:
-	case !browserMayGive(r):
-		return giver, DenyBrowser()
-	case r.GetShowConfig() != nil:
-		giver.Role = Operator // an administrator would see the guest's secrets
-	}
-	return giver, nil
 }
 
 // DenyBrowser returns the error for something that no browser may do.

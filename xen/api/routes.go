@@ -90,7 +90,7 @@ func authorize(next http.Handler, auditor Auditor) http.Handler {
 			return
 		}
 		giver, err := allow(r.Context(), least)
-		if err = cmp.Or(checkBrowserRoute(giver, r.URL.Path), err); err != nil {
+		if err = cmp.Or(checkBrowserRoute(CallerOf(r.Context()), r.URL.Path), err); err != nil {
 			if auditor != nil && least > Viewer && giver.Role < least && giver.Name != "" {
 				auditor.Denied(giver, r.URL.Path)
 			}
@@ -101,37 +101,45 @@ func authorize(next http.Handler, auditor Auditor) http.Handler {
 	})
 }
 
-type giverKey struct{}
+type callerKey struct{}
 
-// WithGiver returns a context that names the caller of a request.
+// WithCaller returns a context that names the caller of a request.
+func WithCaller(ctx context.Context, caller Caller) context.Context {
+	return context.WithValue(ctx, callerKey{}, caller)
+}
+
+// CallerOf returns the caller of a request. Without WithCaller or WithGiver, that has the role Nobody.
+func CallerOf(ctx context.Context) Caller {
+	caller, _ := ctx.Value(callerKey{}).(Caller)
+	return caller
+}
+
+// WithGiver is WithCaller for somebody on the member's own machine.
 func WithGiver(ctx context.Context, giver Giver) context.Context {
-	return context.WithValue(ctx, giverKey{}, giver)
+	return WithCaller(ctx, Caller{Giver: giver})
 }
 
-// GiverOf returns the caller of a request. Without WithGiver, that has the role Nobody.
-func GiverOf(ctx context.Context) Giver {
-	giver, _ := ctx.Value(giverKey{}).(Giver)
-	return giver
-}
+// GiverOf returns the name and role of a request's caller.
+func GiverOf(ctx context.Context) Giver { return CallerOf(ctx).Giver }
 
 // allow returns the caller, and an error unless that has at least a role.
 func allow(ctx context.Context, least Role) (Giver, error) {
-	giver := GiverOf(ctx)
-	if giver.Role >= least {
-		return giver, nil
+	caller := CallerOf(ctx)
+	if caller.Role >= least {
+		return caller.Giver, nil
 	}
-	return giver, Deny(giver, least)
+	return caller.Giver, Deny(caller, least)
 }
 
 // Deny returns the error for a caller who lacks a role.
-func Deny(giver Giver, least Role) error {
-	name := cmp.Or(giver.Name, "somebody unknown")
+func Deny(caller Caller, least Role) error {
+	name := cmp.Or(caller.Name, "somebody unknown")
 	var err error
 	switch {
-	case giver.Demoted:
+	case caller.Demoted:
 		err = fmt.Errorf("%s may not do that now: this member has no quorum, so it accepts commands only on its own machine", name)
-	case giver.Via != ViaSocket:
-		err = fmt.Errorf("%s may not do that: it requires the role %s, and %[1]s has the role %[3]s", name, least.Name(), giver.Role.Name())
+	case caller.Via != ViaSocket:
+		err = fmt.Errorf("%s may not do that: it requires the role %s, and %[1]s has the role %[3]s", name, least.Name(), caller.Role.Name())
 	case least == Admin:
 		err = fmt.Errorf("%s may not do that: it requires an administrator; use sudo", name)
 	default:

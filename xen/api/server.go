@@ -96,11 +96,11 @@ func (s *Server) Status(ctx context.Context, _ *connect.Request[v1.StatusRequest
 // Do gives the member an order. Which of them want more than an operator the member says.
 func (s *Server) Do(ctx context.Context, r *connect.Request[v1.DoRequest]) (*connect.Response[v1.DoResponse], error) {
 	giver, err := allow(ctx, Operator)
-	if err == nil {
-		giver, err = limitBrowser(giver, r.Msg)
-	}
 	if err != nil {
 		return nil, err
+	}
+	if caller := CallerOf(ctx); caller.Via != ViaSocket {
+		return s.doRemote(ctx, caller, r.Msg)
 	}
 	return answer(s.member.Do(ctx, giver, r.Msg))
 }

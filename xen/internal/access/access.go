@@ -62,8 +62,12 @@ type State struct {
 
 	users         users
 	usersRevision uint64
+	heard         model.NodeSet
 	replicas      model.NodeSet // the members that receive the pool's log
 }
+
+// Ready reports whether the pool has an authority, whose signing key was made since remote access was switched on.
+func (s *State) Ready() bool { return s.Authority != nil && (s.Authority.enabled || !s.Enabled) }
 
 // Member is a member of the pool.
 type Member struct {
@@ -141,6 +145,7 @@ func (m *Manager) snapshot(old *State) *State {
 		Remote: settings.Read(n).Remote, Quorum: n.Decides(), Authority: readAuthority(n, old.Authority), replicas: members | n.Voters(),
 		users: old.users, usersRevision: uint64(n.Pool().Document(usersKey).Revision), Self: Member{ID: n.Self(), Name: n.SelfName()},
 	}
+	s.heard, _ = n.Reach()
 	if s.usersRevision != old.usersRevision {
 		s.users = readUsers(n)
 	}

@@ -123,17 +123,17 @@ func TestLedger(t *testing.T) {
 	var l ledger
 	l.open(folder, log)
 	for n := range maxSessions {
-		require.NoError(t, l.admit(link("it", n, today), today))
+		require.NoError(t, l.admit(link("it", n, today), today, nil))
 	}
-	assert.ErrorContains(t, l.admit(link("it", 100, today), today), "too often", "dropping an entry would let its link work again")
-	assert.NoError(t, l.admit(link("night-shift", 0, today), today))
+	assert.ErrorContains(t, l.admit(link("it", 100, today), today, nil), "too often", "dropping an entry would let its link work again")
+	assert.NoError(t, l.admit(link("night-shift", 0, today), today, nil))
 
 	later := today.Add(linkTime)
-	require.NoError(t, l.admit(link("it", 100, later), later))
+	require.NoError(t, l.admit(link("it", 100, later), later, nil))
 	assert.Equal(t, []bool{false, true, true}, []bool{l.isOpen("it0"), l.isOpen("it1"), l.isOpen("it100")})
 
 	later = today.Add(2 * time.Hour)
-	require.NoError(t, l.admit(link("it", 101, later), later))
+	require.NoError(t, l.admit(link("it", 101, later), later, nil))
 	assert.Len(t, *l.entries.Load(), 1)
 
 	for text, open := range map[string]bool{

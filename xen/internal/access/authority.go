@@ -19,6 +19,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/api"
 	"holdfast/xen/internal/node"
+	"holdfast/xen/internal/settings"
 )
 
 var authorityKey = model.DocumentKey{Number: node.DocumentAuthority}
@@ -33,6 +34,8 @@ type authorityDocument struct {
 	SigningKey  []byte `json:"signingKey"`  // of tickets
 	// Holders are the members that have received SigningKey. It is replaced when one of them has left.
 	Holders model.NodeSet `json:"holders"`
+	// Enabled follows the setting. Nobody tracks Holders while that is off, so SigningKey is replaced when it is switched on.
+	Enabled bool `json:"enabled"`
 }
 
 // Authority is the pool's certificate authority, and its key for tickets.
@@ -41,6 +44,7 @@ type Authority struct {
 
 	key        *ecdsa.PrivateKey
 	signingKey []byte
+	enabled    bool
 	holders    model.NodeSet
 	data       string // the document
 }
@@ -65,7 +69,7 @@ func readAuthority(n *node.Node, old *Authority) *Authority {
 }
 
 func (d *authorityDocument) parse() (a *Authority, err error) {
-	a = &Authority{signingKey: d.SigningKey, holders: d.Holders}
+	a = &Authority{signingKey: d.SigningKey, holders: d.Holders, enabled: d.Enabled}
 	if len(d.SigningKey) < signingKeyBytes {
 		return nil, errors.New("its signing key is too short")
 	}
@@ -88,10 +92,11 @@ func newSigningKey() []byte {
 var errUpToDate = errors.New("up to date")
 
 // MaintainAuthority creates the authority if there is none. It also replaces the signing key after a member has left, because that
-// machine could otherwise forge sessions. Without quorum it does nothing.
-func (m *Manager) MaintainAuthority(ctx context.Context) error {
+// machine could otherwise forge sessions. While remote access is not needed, it only records that the setting is off.
+func (m *Manager) MaintainAuthority(ctx context.Context, needed bool) error {
 	s := m.State()
-	if !s.Quorum || s.Authority != nil && s.Authority.holders == s.replicas {
+	switch a := s.Authority; {
+	case a == nil && !needed, a != nil && a.enabled == s.Enabled && (!needed || a.holders == s.replicas):
 		return nil
 	}
 	err := m.rewrite(ctx, func() (model.Order, error) {
@@ -100,14 +105,14 @@ func (m *Manager) MaintainAuthority(ctx context.Context) error {
 		if !n.Read(authorityKey, &d) {
 			return m.newAuthority()
 		}
-		replicas := n.Pool().Members().All() | n.Voters()
-		if d.Holders == replicas || d.Format > format {
+		replicas, enabled := n.Pool().Members().All()|n.Voters(), settings.Read(n).Remote.Enabled
+		if d.Holders == replicas && d.Enabled == enabled || d.Format > format {
 			return model.Order{}, errUpToDate
 		}
-		if d.Holders&^replicas != 0 {
+		if d.Holders&^replicas != 0 || enabled && !d.Enabled {
 			d.SigningKey = newSigningKey()
 		}
-		d.Holders = replicas
+		d.Holders, d.Enabled = replicas, enabled
 		return n.Write(authorityKey, d), nil
 	})
 	if errors.Is(err, errUpToDate) {
@@ -127,7 +132,7 @@ func (m *Manager) newAuthority() (model.Order, error) {
 		}
 	}
 	d, err := generateAuthority(m.cfg.Pool, addresses)
-	d.Holders = members | n.Voters()
+	d.Holders, d.Enabled = members|n.Voters(), settings.Read(n).Remote.Enabled
 	return n.Write(authorityKey, d), err
 }
 

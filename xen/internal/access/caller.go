@@ -27,9 +27,9 @@ func (c *Caller) Expires() time.Time {
 	return time.Unix(c.session.SessionEnd, 0)
 }
 
-// Giver returns the caller as the API sees it. A member without quorum may have missed a removal, so it lets nobody change anything.
-func (m *Manager) Giver(c *Caller) api.Giver {
-	g := api.Giver{Name: c.Name, Role: c.Granted, Via: api.ViaBearer}
+// Effective returns the caller as the API sees it. A member without quorum may have missed a removal, so it lets nobody change anything.
+func (m *Manager) Effective(c *Caller) api.Caller {
+	g := api.Caller{Giver: api.Giver{Name: c.Name, Role: c.Granted}, Via: api.ViaBearer}
 	if c.session != nil {
 		g.Via = api.ViaBrowser
 	}
@@ -64,7 +64,7 @@ func (m *Manager) SharedSession(cookie string) (*Caller, error) {
 		return nil, errSession
 	}
 	if !m.ledger.isOpen(t.Nonce) {
-		_ = m.ledger.admit(t, now) // check refuses it if it has ended, and accepts it if another request was faster
+		_ = m.ledger.admit(t, now, nil) // check refuses it if it has ended, and accepts it if another request was faster
 	}
 	return m.check(&Caller{session: t})
 }

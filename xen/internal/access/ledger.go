@@ -3,6 +3,7 @@ package access
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -13,6 +14,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"holdfast/engine/model"
 	"holdfast/xen/internal/iolock"
 	"holdfast/xen/member"
 )
@@ -28,6 +30,7 @@ const maxSessions = 100
 type ledger struct {
 	path    string
 	log     *slog.Logger
+	begun   time.Time // when it was opened, if there was no usable file
 	writing iolock.Mutex
 	entries atomic.Pointer[[]entry] // replaced, never modified
 }
@@ -38,6 +41,8 @@ type entry struct {
 	User      string `json:"user,omitempty"`
 	Temporary bool   `json:"temporary,omitempty"`
 	Ended     bool   `json:"ended,omitempty"`
+	// Untold are the members that have yet to confirm a log-out, whose entry has no Nonce.
+	Untold model.NodeSet `json:"untold,omitempty"`
 	// The entry is needed until both times have passed. They are Unix seconds.
 	LinkEnd    int64 `json:"linkEnd"`
 	SessionEnd int64 `json:"sessionEnd,omitempty"`
@@ -59,12 +64,12 @@ func (l *ledger) open(folder string, log *slog.Logger) {
 		log.Warn("cannot read the console's sessions, so everybody has to log in again", "error", err)
 	}
 	if err != nil || content.Format > format {
-		content.Entries = nil
+		content.Entries, l.begun = nil, time.Now()
 	}
 	l.entries.Store(&content.Entries)
 }
 
-// update changes a copy of the entries, and stores it. If the disk fails, the change still holds until the daemon ends.
+// update changes a copy of the entries, and stores it. If the disk fails, it returns an error, and the change holds until the daemon ends.
 func (l *ledger) update(now time.Time, change func([]entry) ([]entry, error)) error {
 	l.writing.Lock()
 	defer l.writing.Unlock()
@@ -80,12 +85,13 @@ func (l *ledger) update(now time.Time, change func([]entry) ([]entry, error)) er
 	}
 	if err != nil {
 		l.log.Warn("cannot store the console's sessions", "error", err)
+		return fmt.Errorf("cannot store the session: %w", err)
 	}
 	return nil
 }
 
-// admit records a link, unless it was used before or its session has ended.
-func (l *ledger) admit(link *ticket, now time.Time) error {
+// admit records a link, unless it was used before or its session has ended. allow has the last word, and may be nil.
+func (l *ledger) admit(link *ticket, now time.Time, allow func() error) error {
 	return l.update(now, func(entries []entry) ([]entry, error) {
 		count := 0
 		for _, e := range entries {
@@ -103,6 +109,11 @@ func (l *ledger) admit(link *ticket, now time.Time) error {
 			}
 			entries = slices.Delete(entries, oldest, oldest+1)
 		}
+		if allow != nil {
+			if err := allow(); err != nil {
+				return nil, err
+			}
+		}
 		return append(entries, entry{
 			Nonce: link.Nonce, Session: link.Session, User: link.User, Temporary: link.UserID == "", LinkEnd: link.End, SessionEnd: link.SessionEnd,
 		}), nil
@@ -113,13 +124,56 @@ func (l *ledger) isOpen(nonce string) bool {
 	return slices.ContainsFunc(*l.entries.Load(), func(e entry) bool { return e.Nonce == nonce && !e.Ended })
 }
 
-// endSession ends a session, and keeps the hand-off links that it has got from being redeemed.
-func (l *ledger) endSession(session string, now time.Time) {
+// mayHaveForgotten reports whether a link is so old that its use could be in a file that was lost.
+func (l *ledger) mayHaveForgotten(link *ticket, now time.Time) bool {
+	return !l.begun.IsZero() && now.Sub(time.Unix(link.Issued+1, 0)) > time.Since(l.begun)
+}
+
+// loggedOut names a session that has ended early. Its time is relative, because the members' clocks may differ.
+type loggedOut struct {
+	Session string `json:"session"`
+	Seconds int64  `json:"seconds"` // for which its cookies and links would still be valid
+}
+
+// endSessions ends sessions, keeps their hand-off links from being redeemed, and notes that some members have yet to be told.
+func (l *ledger) endSessions(sessions []loggedOut, untold model.NodeSet, now time.Time) {
 	_ = l.update(now, func(entries []entry) ([]entry, error) {
-		for i := range entries {
-			entries[i].Ended = entries[i].Ended || entries[i].Session == session
+		for _, s := range sessions {
+			known := false
+			for i, e := range entries {
+				if e.Session == s.Session {
+					entries[i].Ended, known = true, known || e.Nonce == ""
+				}
+			}
+			if !known {
+				entries = append(entries, entry{Session: s.Session, Ended: true, SessionEnd: now.Unix() + s.Seconds, Untold: untold})
+			}
 		}
-		return append(entries, entry{Session: session, Ended: true, LinkEnd: now.Add(2 * handOffTime).Unix()}), nil
+		return entries, nil
+	})
+}
+
+// maxLogOuts is how many are sent in one call.
+const maxLogOuts = 100
+
+// untold returns log-outs that a member has not confirmed.
+func (l *ledger) untold(id model.NodeID, now time.Time) (sessions []loggedOut) {
+	for _, e := range *l.entries.Load() {
+		if left := e.SessionEnd - now.Unix(); e.Untold.Has(id) && left > 0 && len(sessions) < maxLogOuts {
+			sessions = append(sessions, loggedOut{e.Session, left})
+		}
+	}
+	return sessions
+}
+
+func (l *ledger) told(id model.NodeID, sessions []loggedOut, now time.Time) {
+	_ = l.update(now, func(entries []entry) ([]entry, error) {
+		for i, e := range entries {
+			if slices.ContainsFunc(sessions, func(s loggedOut) bool { return s.Session == e.Session }) {
+				entries[i].Untold = e.Untold.Without(id)
+			}
+		}
+		return entries, nil
 	})
 }
 

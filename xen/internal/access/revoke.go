@@ -22,21 +22,22 @@ const (
 
 // revocation asks a member to enforce something now. The log alone would get there too, but nobody would know when.
 type revocation struct {
-	UsersRevision uint64 `json:"usersRevision,omitempty"` // the answer waits until the member has it
-	Session       string `json:"session,omitempty"`
-	Temporary     string `json:"temporary,omitempty"` // the name of a temporary viewer
-	AllSessions   bool   `json:"allSessions,omitempty"`
+	UsersRevision uint64      `json:"usersRevision,omitempty"` // the answer waits until the member has it
+	Sessions      []loggedOut `json:"sessions,omitempty"`
+	Temporary     string      `json:"temporary,omitempty"` // the name of a temporary viewer
+	AllSessions   bool        `json:"allSessions,omitempty"`
 }
 
 type revoked struct {
 	Temporary bool `json:"temporary,omitempty"` // that viewer had a session
 }
 
-func (m *Manager) serveRevoke(ctx context.Context, _ model.NodeID, r *revocation) (*revoked, error) {
+func (m *Manager) serveRevoke(ctx context.Context, from model.NodeID, r *revocation) (*revoked, error) {
 	result, now := &revoked{}, m.cfg.Clock()
 	switch {
-	case r.Session != "":
-		m.ledger.endSession(r.Session, now)
+	case len(r.Sessions) > 0: // every member passes them on, since the first may be down when another returns
+		m.ledger.endSessions(r.Sessions, m.State().replicas.Without(m.node.Self()), now)
+		m.ledger.told(from, r.Sessions, now)
 	case r.Temporary != "":
 		result.Temporary = m.ledger.endTemporary(r.Temporary, now)
 	case r.AllSessions:
@@ -78,11 +79,27 @@ func (m *Manager) revoke(ctx context.Context, r revocation) (result revoked, unr
 	return result, unreached
 }
 
-// LogOut ends a browser's session at all members that can be reached, or revokes a bearer credential.
+// RepeatLogOuts sends the members that are heard the log-outs that they have not confirmed.
+func (m *Manager) RepeatLogOuts(ctx context.Context) {
+	var calls sync.WaitGroup
+	for id := range m.State().heard.All() {
+		if sessions := m.ledger.untold(id, m.cfg.Clock()); len(sessions) > 0 {
+			calls.Go(func() {
+				_, err := cluster.Ask[revocation, revoked](ctx, m.cfg.Cluster, id, revokeMethod, &revocation{Sessions: sessions}, revokeTimeout)
+				if err == nil || errors.Is(err, cluster.ErrUnsupported) {
+					m.ledger.told(id, sessions, m.cfg.Clock())
+				}
+			})
+		}
+	}
+	calls.Wait()
+}
+
+// LogOut ends a browser's session at all members, or revokes a bearer credential.
 func (m *Manager) LogOut(ctx context.Context, c *Caller) error {
 	var r revocation
 	if c.session != nil {
-		r.Session = c.session.Session
+		r.Sessions = []loggedOut{{c.session.Session, c.session.SessionEnd - m.cfg.Clock().Unix() + 1}}
 	} else {
 		err := m.changeUsers(context.WithoutCancel(ctx), func(d *users) error {
 			if u := d.named(c.Name); u != nil {

@@ -29,12 +29,13 @@ type Link struct {
 }
 
 // CreateLink returns a link for a user, or for the caller if name is empty. It adds a user who does not exist, and never changes one.
-func (m *Manager) CreateLink(ctx context.Context, by api.Giver, name, roleName string) (Link, error) {
+// The link's session ends by notAfter, unless that is zero: a browser's session must not be able to outlast itself.
+func (m *Manager) CreateLink(ctx context.Context, by api.Caller, name, roleName string, notAfter time.Time) (Link, error) {
 	s, err := m.Refresh()
 	if err != nil {
 		return Link{}, err
 	}
-	if s.Authority == nil {
+	if !s.Ready() {
 		return Link{}, errNoAuthority
 	}
 	own := userName(by.Name)
@@ -42,7 +43,6 @@ func (m *Manager) CreateLink(ctx context.Context, by api.Giver, name, roleName s
 	if err := checkName(name); err != nil {
 		return Link{}, err
 	}
-	// A browser could otherwise renew its own session forever.
 	if by.Role < api.Admin && (name != own || by.Via == api.ViaBrowser) {
 		return Link{}, api.Deny(by, api.Admin)
 	}
@@ -55,14 +55,18 @@ func (m *Manager) CreateLink(ctx context.Context, by api.Giver, name, roleName s
 		return Link{}, err
 	}
 	link := Link{User: name, Role: m.State().roleOf(t), Expires: m.cfg.Clock().Add(linkTime), Temporary: t.UserID == ""}
-	t.End = link.Expires.Unix()
+	t.Issued, t.End = m.cfg.Clock().Unix(), link.Expires.Unix()
+	if !notAfter.IsZero() {
+		t.SessionEnd = notAfter.Unix()
+		t.End = min(t.End, t.SessionEnd)
+	}
 	link.Fragment = linkFragment + t.sign(s.Authority.signingKey, kindLink)
 	m.cfg.Events.Action(by.Name, "", "", "%s created a console link for %s as %s.", by.Name, name, link.Role.Name())
 	return link, nil
 }
 
 // linkRole returns the role for a link, which exceeds neither its creator's nor its user's. u is nil for a new user.
-func linkRole(by api.Giver, u *User, own bool, asked string) (api.Role, error) {
+func linkRole(by api.Caller, u *User, own bool, asked string) (api.Role, error) {
 	switch {
 	case asked == "" && u != nil:
 		return min(by.Role, u.role()), nil
@@ -85,7 +89,7 @@ func linkRole(by api.Giver, u *User, own bool, asked string) (api.Role, error) {
 }
 
 // ensureUser returns a user's ID, and adds the user if necessary. Without quorum it returns "" for one that does not exist.
-func (m *Manager) ensureUser(ctx context.Context, s *State, by api.Giver, name string, role api.Role) (id string, err error) {
+func (m *Manager) ensureUser(ctx context.Context, s *State, by api.Caller, name string, role api.Role) (id string, err error) {
 	switch u := s.users.named(name); {
 	case u != nil:
 		return u.ID, nil
@@ -107,21 +111,23 @@ func (m *Manager) ensureUser(ctx context.Context, s *State, by api.Giver, name s
 	return id, err
 }
 
-// LogIn exchanges a link's secret for a session's cookie. from is the caller's address.
-func (m *Manager) LogIn(secret, from string) (cookie string, c *Caller, err error) {
+// LogIn exchanges a link's secret for a session's cookie. from is the caller's address. allow may refuse a log-in that
+// would succeed, which leaves the link unspent.
+func (m *Manager) LogIn(secret, from string, allow func(api.Giver) error) (cookie string, c *Caller, err error) {
 	s, err := m.Refresh()
 	if err != nil {
 		return "", nil, err
 	}
 	now := m.cfg.Clock()
 	t := s.verify(secret, kindLink, now)
-	if t == nil || s.roleOf(t) == api.Nobody {
+	if t == nil || s.roleOf(t) == api.Nobody || m.ledger.mayHaveForgotten(t, now) {
 		return "", nil, errLink
 	}
 	if t.Session == "" {
-		t.Session, t.SessionEnd = t.Nonce, now.Add(s.Session).Unix()
+		end := now.Add(s.Session).Unix()
+		t.Session, t.SessionEnd = t.Nonce, min(end, cmp.Or(t.SessionEnd, end))
 	}
-	if err := m.ledger.admit(t, now); err != nil {
+	if err := m.ledger.admit(t, now, func() error { return allow(api.Giver{Name: t.User, Role: s.roleOf(t)}) }); err != nil {
 		return "", nil, err
 	}
 	t.End = t.SessionEnd
@@ -140,7 +146,7 @@ func (m *Manager) HandOff(c *Caller, to Member) string {
 		return ""
 	}
 	t := *c.session
-	t.Member, t.Nonce = to.ID, newID()
+	t.Member, t.Nonce, t.Issued = to.ID, newID(), m.cfg.Clock().Add(to.clockAhead).Unix()
 	t.SessionEnd += int64(to.clockAhead / time.Second)
 	t.End = min(m.cfg.Clock().Add(to.clockAhead+handOffTime).Unix(), t.SessionEnd)
 	return linkFragment + t.sign(s.Authority.signingKey, kindLink)

@@ -26,8 +26,10 @@ type ticket struct {
 	UserID string       `json:"i,omitempty"` // empty: a temporary viewer, who is not in the pool's log
 	Role   api.Role     `json:"r"`
 	Nonce  string       `json:"n"` // of the link, and of the cookie that it was exchanged for
+	Issued int64        `json:"t"`
 	End    int64        `json:"e"`
-	// Session is the same at all members to which a session was handed off. It and SessionEnd are empty in a link that starts one.
+	// Session is the same at all members to which a session was handed off. It is empty in a link that starts one, and
+	// SessionEnd is then at most an upper bound.
 	Session    string `json:"s,omitempty"`
 	SessionEnd int64  `json:"x,omitempty"`
 }

@@ -17,18 +17,10 @@ import (
 
 func requireAdmin(r request, p *plan) error {
 	if r.principal.Role < api.Admin {
-		refusal := refuse(model.CodeInvalid, r.principal.Name+" may not run this command: it requires an administrator.", asAdmin(r, p.command))
+		refusal := refuse(model.CodeInvalid, r.principal.Name+" may not run this command: it requires an administrator.", "sudo "+p.command)
 		return deniedError{refusal, p.vm, p.member}
 	}
 	return nil
-}
-
-// asAdmin returns what the principal can type to run a command as an administrator. A remote caller has no such way.
-func asAdmin(r request, command string) string {
-	if r.principal.Via != api.ViaSocket {
-		return ""
-	}
-	return "sudo " + command
 }
 
 // deniedError is the refusal of a command whose principal lacks the role for it.
@@ -99,12 +91,12 @@ func (m *Manager) doWithoutConfig(ctx context.Context, r request) (*v1.DoRespons
 		return nil, err
 	}
 	if stored == "" {
-		next := api.Command("protect", protect.Vm, protect.Level)
+		next := "sudo " + api.Command("protect", protect.Vm, protect.Level)
 		if protect.Boot {
 			next += " --boot"
 		}
 		return denied(r.principal.Name+" may not add a VM: its configuration gives access to the hosts' disks and programs, "+
-			"so that requires an administrator.", asAdmin(r, next))
+			"so that requires an administrator.", next)
 	}
 	// The answer must not depend on a stored secret, or it would confirm a guess.
 	masked := &v1.Protect{Vm: protect.Vm, Config: m.cfg.Toolstack.Mask(protect.Config)}

@@ -28,6 +28,7 @@ const (
 type forwarded struct {
 	Principal string          `json:"principal"`
 	Role      api.Role        `json:"role"`
+	Via       api.Via         `json:"via,omitempty"`
 	Request   json.RawMessage `json:"request"` // a v1.DoRequest
 }
 
@@ -101,7 +102,7 @@ func (m *Manager) forward(ctx context.Context, r request, host model.NodeID) (*v
 	if err != nil {
 		return nil, err
 	}
-	argument := &forwarded{Principal: r.principal.Name, Role: r.principal.Role, Request: command}
+	argument := &forwarded{Principal: r.principal.Name, Role: r.principal.Role, Via: api.CallerOf(ctx).Via, Request: command}
 	result, err := cluster.Ask[forwarded, json.RawMessage](ctx, m.cfg.Cluster, host, methodDo, argument, forwardTimeout)
 	if err != nil {
 		return nil, err
@@ -130,7 +131,7 @@ func (m *Manager) answerForwarded(ctx context.Context, _ model.NodeID, f *forwar
 	if r.GetProtectGuest() == nil && r.GetGrow() == nil {
 		return nil, errors.New("that command cannot be forwarded")
 	}
-	answer, err := m.do(ctx, r)
+	answer, err := m.do(api.WithCaller(ctx, api.Caller{Giver: r.principal, Via: f.Via}), r)
 	if err != nil {
 		return nil, err
 	}

@@ -13,6 +13,7 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/cluster"
 	"holdfast/xen/internal/events"
+	"holdfast/xen/internal/toolstack"
 )
 
 // inspectProtectGuest is inspectProtect with this host's own configuration file. Nothing but the guest's name comes from the caller.
@@ -39,6 +40,7 @@ func (m *Manager) inspectProtectGuest(ctx context.Context, r request) (planner, 
 	if err != nil {
 		return nil, err
 	}
+	confidential := api.CallerOf(ctx).Via == api.ViaBrowser && unreadable == nil && quotesConfig(toolstack.ParseNew(m.cfg.Toolstack, guest.Vm, config))
 	var elsewhere model.NodeSet
 	if guest.Boot && unreadable == nil {
 		elsewhere = m.othersWithDomain(ctx, guest.Vm)
@@ -46,6 +48,9 @@ func (m *Manager) inspectProtectGuest(ctx context.Context, r request) (planner, 
 	return func(request) (*plan, error) {
 		switch {
 		case m.node.FindVM(guest.Vm) != 0: // only its level changes, which needs no file
+			if confidential {
+				protect.GetProtect().Config = ""
+			}
 		case unreadable != nil:
 			return nil, refuse(model.CodeUnknownVM, fmt.Sprintf("%q cannot be protected on %s: %v.", guest.Vm, m.node.SelfName(), unreadable), "")
 		case !elsewhere.Empty():
@@ -53,7 +58,11 @@ func (m *Manager) inspectProtectGuest(ctx context.Context, r request) (planner, 
 				guest.Vm, events.List(m.node.MemberNames(elsewhere)), m.node.SelfName()),
 				api.Command("protect", guest.Vm, guest.Level, "--on", m.node.MemberName(elsewhere.First())))
 		}
-		return planProtect(protect)
+		p, err := planProtect(protect)
+		if err != nil && confidential && protect.GetProtect().Config != "" {
+			return nil, refuse(model.CodeInvalid, m.confidentialObstacle(guest.Vm, guest.Level), "")
+		}
+		return p, err
 	}, nil
 }
 

@@ -64,8 +64,7 @@ func (m *Manager) DescribeGuest(name string, running bool) *v1.Guest {
 
 // addLevels says at which levels a guest can be protected, and why not at the others.
 func (m *Manager) addLevels(g *v1.Guest, c *candidate) {
-	// These errors quote the configuration, which may hold passwords. The list of guests is for viewers too.
-	confidential := c.specErr != nil || slices.ContainsFunc(c.spec.Disks, func(d toolstack.Disk) bool { return d.Unavailable != nil })
+	confidential := quotesConfig(c.spec, c.specErr) // the list of guests is for viewers too
 	for _, level := range []model.Level{model.LevelNone, model.LevelRestart, model.LevelHA, model.LevelFT} {
 		if c.specErr == nil {
 			c.levelErr = c.spec.Check(level)
@@ -76,8 +75,7 @@ func (m *Manager) addLevels(g *v1.Guest, c *candidate) {
 				g.Levels = append(g.Levels, level.String())
 			case g.Obstacle != "":
 			case confidential:
-				g.Obstacle = "Its configuration cannot be used. An administrator gets the reason with: " +
-					api.Command("protect", g.Name, level.String(), "--on", m.node.SelfName(), "--boot", "--dry-run")
+				g.Obstacle = m.confidentialObstacle(g.Name, level.String())
 			default:
 				answer := m.answerOf(err)
 				if g.Obstacle = answer.Text; c.autostart != "" && answer.Next != "" {
@@ -86,6 +84,17 @@ func (m *Manager) addLevels(g *v1.Guest, c *candidate) {
 			}
 		})
 	}
+}
+
+// quotesConfig reports whether the refusal of a parsed configuration would quote it. It may hold passwords.
+func quotesConfig(spec *toolstack.Spec, err error) bool {
+	return err != nil || slices.ContainsFunc(spec.Disks, func(d toolstack.Disk) bool { return d.Unavailable != nil })
+}
+
+// confidentialObstacle stands in for such a refusal.
+func (m *Manager) confidentialObstacle(guest, level string) string {
+	return "Its configuration cannot be used. An administrator gets the reason with: " +
+		api.Command("protect", guest, level, "--on", m.node.SelfName(), "--boot", "--dry-run")
 }
 
 // addRunningSize gives a guest the memory and vCPUs of its domain, where its configuration has not said.

@@ -106,12 +106,12 @@ func (c *call) serveAnonymous(w http.ResponseWriter, r *http.Request, next http.
 	}
 	defer leave()
 	if readBody(w, r, maxAnonymousBodyBytes) {
-		next.ServeHTTP(w, r.WithContext(c.context(r.Context(), api.Giver{Via: api.ViaBrowser})))
+		next.ServeHTTP(w, r.WithContext(c.context(r.Context(), api.Caller{Via: api.ViaBrowser})))
 	}
 }
 
-func (c *call) context(ctx context.Context, giver api.Giver) context.Context {
-	return api.WithGiver(context.WithValue(ctx, callKey{}, c), giver)
+func (c *call) context(ctx context.Context, caller api.Caller) context.Context {
+	return api.WithCaller(context.WithValue(ctx, callKey{}, c), caller)
 }
 
 func (c *call) serveAuthenticated(w http.ResponseWriter, r *http.Request) {
@@ -134,8 +134,8 @@ func (c *call) serveAuthenticated(w http.ResponseWriter, r *http.Request) {
 	ctx, done := c.cfg.Access.Track(r.Context(), c.caller)
 	defer done()
 
-	giver := c.cfg.Access.Giver(c.caller)
-	if api.IsTransfer(r.URL.Path) && giver.Role == api.Admin && giver.Via == api.ViaBearer {
+	caller := c.cfg.Access.Effective(c.caller)
+	if api.IsTransfer(r.URL.Path) && caller.Role == api.Admin && caller.Via == api.ViaBearer {
 		defer startTransfer(ctx, w)()
 	} else {
 		if !api.IsTransfer(r.URL.Path) && !readBody(w, r, maxBodyBytes) {
@@ -152,7 +152,7 @@ func (c *call) serveAuthenticated(w http.ResponseWriter, r *http.Request) {
 	if extra := c.extra[r.URL.Path]; extra != nil {
 		routes = extra
 	}
-	routes.ServeHTTP(w, r.WithContext(c.context(ctx, giver)))
+	routes.ServeHTTP(w, r.WithContext(c.context(ctx, caller)))
 }
 
 func (c *call) authenticate(r *http.Request) (*access.Caller, error) {

@@ -31,6 +31,8 @@ type limits struct {
 
 	addressRate, userRate buckets
 	failedLogIns          buckets // by address
+	// logIns counts links too, by user. Each is an event, and a viewer must not be able to push the history out.
+	logIns buckets
 }
 
 func newLimits() *limits {
@@ -42,6 +44,7 @@ func newLimits() *limits {
 		addressRate:  buckets{rate: 100, burst: 400},
 		userRate:     buckets{rate: 50, burst: 200},
 		failedLogIns: buckets{rate: rate.Every(6 * time.Second), burst: 10},
+		logIns:       buckets{rate: rate.Every(5 * time.Minute), burst: 30},
 	}
 }
 

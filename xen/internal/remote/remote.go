@@ -111,16 +111,16 @@ func (s *Server) reconcile(ctx context.Context, state *access.State) (again bool
 	o := &offer{}
 	loopback := s.loopback.Load()
 	wanted := loopback != nil || state.Enabled && s.cfg.Machine.Listen != member.ListenOff
-	if wanted {
-		if err := s.cfg.Access.MaintainAuthority(commit); err != nil {
-			s.cfg.Log.Debug("cannot update the pool's certificate authority", "error", err)
-		}
-		state = s.cfg.Access.State()
+	unmaintained := s.cfg.Access.MaintainAuthority(commit, wanted)
+	if unmaintained != nil {
+		s.cfg.Log.Debug("cannot update the pool's certificate authority", "error", unmaintained)
 	}
+	state = s.cfg.Access.State()
+	wanted = wanted && (loopback != nil || state.Enabled)
 	switch {
 	case !wanted:
 		s.closeListener()
-	case state.Authority == nil:
+	case !state.Ready():
 	case loopback != nil:
 		o.Endpoint = *loopback
 	default:
@@ -128,13 +128,14 @@ func (s *Server) reconcile(ctx context.Context, state *access.State) (again bool
 	}
 	s.offer.Store(o)
 	s.report(state, o.problem)
-	outdated := o.Endpoint != state.Self.Endpoint && (!wanted || state.Authority != nil)
+	outdated := o.Endpoint != state.Self.Endpoint && (!wanted || state.Ready())
 	if outdated && state.Quorum {
 		if err := s.cfg.Access.Publish(commit, o.Endpoint); err != nil {
 			s.cfg.Log.Debug("cannot publish the console's address", "error", err)
 		}
 	}
-	return wanted || outdated
+	s.cfg.Access.RepeatLogOuts(commit)
+	return wanted || outdated || unmaintained != nil
 }
 
 // serve opens the listener if necessary, and completes the offer. With an error, the offer may still have an endpoint.

@@ -63,16 +63,24 @@ func attempt(ctx context.Context, logIn func(*call) error) error {
 	return err
 }
 
+// allowLogIn counts a log-in or a link. Administrators are exempt: they can cause any number of events anyway.
+func (s *Server) allowLogIn(user api.Giver) error {
+	if user.Role == api.Admin || s.limits.logIns.of(user.Name).Allow() {
+		return nil
+	}
+	return connect.NewError(connect.CodeResourceExhausted, fmt.Errorf("%s has had too many links and log-ins; try again in five minutes", user.Name))
+}
+
 func (s service) LogIn(ctx context.Context, r *connect.Request[v1.LogInRequest]) (response *connect.Response[v1.Session], err error) {
 	err = attempt(ctx, func(c *call) error {
-		value, caller, err := s.cfg.Access.LogIn(r.Msg.Secret, c.address)
+		value, caller, err := s.cfg.Access.LogIn(r.Msg.Secret, c.address, s.allowLogIn)
 		if err != nil {
 			return err
 		}
 		// Max-Age, because the browser's clock may differ. The ticket has the time that counts.
 		cookie := c.cookie()
 		cookie.Value, cookie.MaxAge = value, int(s.cfg.Access.State().Session/time.Second)
-		response = connect.NewResponse(s.session(s.cfg.Access.Giver(caller), caller))
+		response = connect.NewResponse(s.session(s.cfg.Access.Effective(caller).Giver, caller))
 		response.Header().Set("Set-Cookie", cookie.String())
 		return nil
 	})
@@ -97,7 +105,7 @@ func (s service) LogOut(ctx context.Context, _ *connect.Request[v1.LogOutRequest
 		err = s.cfg.Access.LogOut(ctx, c.caller)
 	}
 	response, err := answer(&v1.LogOutResponse{}, err)
-	if err == nil && api.GiverOf(ctx).Via == api.ViaBrowser {
+	if err == nil && api.CallerOf(ctx).Via == api.ViaBrowser {
 		cookie := c.cookie()
 		cookie.MaxAge = -1
 		response.Header().Set("Set-Cookie", cookie.String())
@@ -167,7 +175,7 @@ func (s *Server) awaitOffer(ctx context.Context) (*offer, *access.State, error) 
 			return nil, nil, refused("remote access is off. To switch it on for all members: holdfast console --enable")
 		case !loopback && s.cfg.Machine.Listen == member.ListenOff:
 			return nil, nil, refused("api.listen is %q in %s on %s. Run this command on another member", member.ListenOff, member.ConfigFile, name)
-		case o.URL != "" && state.Authority != nil:
+		case o.URL != "" && state.Ready():
 			return o, state, nil
 		case o.problem != nil:
 			return nil, nil, refused("%s cannot serve the console: %w", name, o.problem)
@@ -181,12 +189,19 @@ func (s *Server) awaitOffer(ctx context.Context) (*offer, *access.State, error) 
 }
 
 // CreateLink returns a link to this member's console.
-func (s *Server) CreateLink(ctx context.Context, by api.Giver, r *v1.CreateLinkRequest) (*v1.CreateLinkResponse, error) {
+func (s *Server) CreateLink(ctx context.Context, by api.Caller, r *v1.CreateLinkRequest) (*v1.CreateLinkResponse, error) {
 	o, state, err := s.awaitOffer(ctx)
 	if err != nil {
 		return nil, err
 	}
-	link, err := s.cfg.Access.CreateLink(ctx, by, r.User, r.Role)
+	var notAfter time.Time
+	if c, err := remoteCall(ctx); err == nil {
+		if err := s.allowLogIn(by.Giver); err != nil {
+			return nil, err
+		}
+		notAfter = c.caller.Expires()
+	}
+	link, err := s.cfg.Access.CreateLink(ctx, by, r.User, r.Role, notAfter)
 	if err != nil {
 		return nil, err
 	}
@@ -223,7 +238,7 @@ func fingerprint(der []byte) string {
 }
 
 func (s service) CreateLink(ctx context.Context, r *connect.Request[v1.CreateLinkRequest]) (*connect.Response[v1.CreateLinkResponse], error) {
-	return answer(s.Server.CreateLink(ctx, api.GiverOf(ctx), r.Msg))
+	return answer(s.Server.CreateLink(ctx, api.CallerOf(ctx), r.Msg))
 }
 
 func (s service) InviteUser(ctx context.Context, r *connect.Request[v1.InviteUserRequest]) (*connect.Response[v1.InviteUserResponse], error) {
@@ -268,7 +283,7 @@ func (s service) ListUsers(context.Context, *connect.Request[v1.ListUsersRequest
 }
 
 func (s service) RemoveUser(ctx context.Context, r *connect.Request[v1.RemoveUserRequest]) (*connect.Response[v1.RemoveUserResponse], error) {
-	by, response := api.GiverOf(ctx), &v1.RemoveUserResponse{}
+	by, response := api.CallerOf(ctx), &v1.RemoveUserResponse{}
 	var err error
 	switch {
 	case r.Msg.All == (r.Msg.User != ""):
