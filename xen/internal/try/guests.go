@@ -35,11 +35,12 @@ type Guest struct {
 	interval time.Duration // between the requests of its client; 0: it has none
 }
 
+// standardGuests have no unprotected one on a, because a drill refuses to reset a host with such a guest.
 var standardGuests = []Guest{
 	{Name: "db", MemoryMiB: 8192, host: "a", level: "ft", interval: 500 * time.Millisecond},
 	{Name: "files", MemoryMiB: 4096, host: "a", level: "ha", interval: time.Second, recovery: true},
 	{Name: "mail", MemoryMiB: 4096, host: "b", level: "restart", interval: 2 * time.Second},
-	{Name: "web", MemoryMiB: 2048, host: "a", interval: 2 * time.Second},
+	{Name: "web", MemoryMiB: 2048, host: "b", interval: 2 * time.Second},
 	{Name: "wiki", MemoryMiB: 1024, host: "b", interval: 2 * time.Second},
 }
 

@@ -44,6 +44,7 @@ func awaitWrites(t *testing.T, p *Pool) {
 
 func TestPowerCutLosesNoWrite(t *testing.T) {
 	ctx, p := start(t, Options{})
+	require.NoError(t, p.Member("a").StartUnmanaged(Guest{Name: "print", MemoryMiB: 512}))
 	awaitWrites(t, p)
 
 	require.NoError(t, p.SetPower("a", false))
@@ -64,7 +65,7 @@ func TestPowerCutLosesNoWrite(t *testing.T) {
 	for _, c := range p.State().Clients {
 		assert.Zero(t, c.Lost, c.VM)
 	}
-	assert.NotNil(t, p.Member("a").host.Guest("web"), "the unprotected guest boots with its host")
+	assert.NotNil(t, p.Member("a").host.Guest("print"), "the unprotected guest boots with its host")
 }
 
 func TestClientCountsLostWrites(t *testing.T) {
