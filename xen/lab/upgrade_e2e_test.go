@@ -237,6 +237,8 @@ func (p stockPool) upgradeTo(deb string, restart func()) {
 		require.False(p, p.Failed())
 		restart()
 	})
+	// This also refreshes the versions in the witness's status, which may be half a minute old.
+	require.Contains(p, p.must(lab.Witness, "holdfast upgrade --dry-run"), "No daemon has to be restarted.")
 	s := p.status(lab.Witness)
 	require.Empty(p, api.Shortfall(s))
 	for _, m := range s.Members {
@@ -297,7 +299,7 @@ func (p stockPool) diagnose() {
 	}
 	p.Log(listing)
 	for _, m := range stockMembers {
-		require.Contains(p, strings.Join(listing, " "), "/"+m+"/")
+		require.Contains(p, strings.Join(listing, " "), "/"+api.SupportFolder(m)+"/")
 	}
 }
 
@@ -314,10 +316,10 @@ func (p stockPool) dialFrom(machine string) func(context.Context, string, string
 	}
 }
 
-// browse logs in to the consoles of a host and of the witness, from the other host, and trusts only the pool's CA.
+// browse logs in to the consoles of a host and of the witness, each from the other, and trusts only the pool's CA.
 func (p stockPool) browse() {
-	p.must("a", "holdfast settings remote.enabled=on")
-	for _, m := range []string{"a", lab.Witness} {
+	p.must(lab.Witness, "holdfast settings remote.enabled=on --within 2m")
+	for m, from := range map[string]string{"b": lab.Witness, lab.Witness: "b"} {
 		link := &v1.CreateLinkResponse{}
 		p.read(m, "holdfast console", link)
 		address, secret, found := strings.Cut(link.Url, "/#login=")
@@ -327,7 +329,7 @@ func (p stockPool) browse() {
 		jar, err := cookiejar.New(nil)
 		require.NoError(p, err)
 		browser := &http.Client{Jar: jar, Timeout: 2 * time.Minute, Transport: &http.Transport{
-			DialContext: p.dialFrom("b"), TLSClientConfig: &tls.Config{RootCAs: authorities},
+			DialContext: p.dialFrom(from), TLSClientConfig: &tls.Config{RootCAs: authorities},
 		}}
 		defer browser.CloseIdleConnections()
 
