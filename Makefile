@@ -156,10 +156,10 @@ browser-test: ## test the console in Chromium, on a simulated pool (HOLDFAST_SCR
 browser-bench: ## measure the time from an action to the console's screen
 	$(GO) test $(LIGHT) -run '^$$' -bench . -benchtime 20x -tags browser ./xen/internal/try/browser
 
-script-test:
+script-test: ## test the console's script in Node.js
 	@command -v node >/dev/null || $(call LACKS,Node); node --test $(CONSOLE)/test/*.js
 
-script-lint:
+script-lint: ## check the types of the console's script
 	@command -v npm >/dev/null || $(call LACKS,npm); \
 	$(MAKE) --no-print-directory -s $(NPM) && echo "tsc -p $(CONSOLE)" && $(NPM)/.bin/tsc -p $(CONSOLE)
 
