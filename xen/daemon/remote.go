@@ -18,7 +18,9 @@ type Remote = member.API
 
 func (p *parts) openRemote(cfg *Config) {
 	c := remote.Config{
-		Access: access.New(access.Config{Node: p.node, Cluster: p.cluster, Events: p.events, Pool: cfg.Pool, State: cfg.State, Clock: cfg.Clock}),
+		Access: access.New(access.Config{
+			Node: p.node, Cluster: p.cluster, Events: p.events, Pool: cfg.Pool, State: cfg.State, Clock: cfg.Clock, Patience: cfg.patience(),
+		}),
 		Events: p.events, Log: cfg.Log, Pool: cfg.Pool, Machine: cfg.Remote,
 		Handlers: func() (routes, files http.Handler) { return api.Handler(operators{p.manager, p}), console.Handler() },
 	}

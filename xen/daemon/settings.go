@@ -46,6 +46,9 @@ func engineConfig(i *member.Identity) engine.Config {
 	return c
 }
 
+// patience returns the factor that BePatient has applied.
+func (c *Config) patience() int { return max(int(c.Silence/silence), 1) }
+
 // BePatient has the member wait that many times longer before it counts another one, or what that was sent, as lost.
 func (c *Config) BePatient(times int) {
 	factor := time.Duration(max(times, 1))

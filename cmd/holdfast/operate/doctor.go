@@ -2,6 +2,7 @@ package operate
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -36,13 +37,16 @@ func (a *asking) diagnostics() holdfastv1connect.DiagnosticsClient {
 	return api.ServiceClient(a.client(), holdfastv1connect.NewDiagnosticsClient)
 }
 
-// doctorTimeout is far more than a daemon takes unless it hangs.
-const doctorTimeout = 30 * time.Second
+// doctorTimeout is more than the daemon's own limit at the highest patience, so it only ends the wait for a frozen process.
+const doctorTimeout = 5 * time.Minute
 
 func (a *asking) askDoctor(ctx context.Context) (*v1.DoctorResponse, error) {
 	limited, cancel := context.WithTimeout(ctx, doctorTimeout)
 	defer cancel()
 	r, err := a.diagnostics().Doctor(limited, connect.NewRequest(&v1.DoctorRequest{}))
+	if err != nil && ctx.Err() == nil && errors.Is(limited.Err(), context.DeadlineExceeded) {
+		return nil, &Exit{exitNoAnswer, fmt.Sprintf("the daemon did not answer within %v", doctorTimeout)}
+	}
 	if err != nil {
 		return nil, a.failed(ctx, err)
 	}

@@ -37,6 +37,8 @@ type Config struct {
 	Pool    string
 	State   string // the member's folder
 	Clock   func() time.Time
+	// Patience multiplies the time limits; 0 means 1.
+	Patience int
 }
 
 // Manager is one member's access control.
@@ -125,6 +127,11 @@ func (m *Manager) Wake() {
 	}
 }
 
+// Patient returns a time limit multiplied by the member's patience.
+func (m *Manager) Patient(limit time.Duration) time.Duration {
+	return limit * time.Duration(max(m.cfg.Patience, 1))
+}
+
 // State returns the latest snapshot.
 func (m *Manager) State() *State { return m.state.Load() }
 
@@ -175,8 +182,9 @@ func (m *Manager) Publish(ctx context.Context, e Endpoint) error {
 
 // rewrite is node.Rewrite with a time limit, and with a snapshot that has the change.
 func (m *Manager) rewrite(ctx context.Context, change func() (model.Order, error)) error {
-	timeout := fmt.Errorf("the pool has not confirmed the change within %v. It may still take effect", commitTimeout)
-	ctx, cancel := context.WithTimeoutCause(ctx, commitTimeout, timeout)
+	limit := m.Patient(commitTimeout)
+	timeout := fmt.Errorf("the pool has not confirmed the change within %v. It may still take effect", limit)
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, timeout)
 	defer cancel()
 	err := m.node.Rewrite(ctx, func() (model.Order, error) {
 		if !m.node.Decides() {

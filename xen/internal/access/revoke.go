@@ -64,7 +64,7 @@ func (m *Manager) revoke(ctx context.Context, r revocation) (result revoked, unr
 	var calls sync.WaitGroup
 	for i, to := range members {
 		calls.Go(func() {
-			results[i], failures[i] = cluster.Ask[revocation, revoked](context.WithoutCancel(ctx), m.cfg.Cluster, to.ID, revokeMethod, &r, revokeTimeout)
+			results[i], failures[i] = cluster.Ask[revocation, revoked](context.WithoutCancel(ctx), m.cfg.Cluster, to.ID, revokeMethod, &r, m.Patient(revokeTimeout))
 		})
 	}
 	calls.Wait()

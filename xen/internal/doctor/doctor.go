@@ -11,6 +11,8 @@ package doctor
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"strings"
 	"time"
 
@@ -30,10 +32,13 @@ import (
 
 const (
 	factsMethod = "doctor.facts"
-	// probeTimeout bounds each step by which a member gathers its facts. The steps run at the same time.
+	// probeTimeout bounds each step by which a member gathers its facts. The steps run at the same time. Like surveyTimeout,
+	// it is multiplied by the patience of the member that asks.
 	probeTimeout = 3 * time.Second
 	// surveyTimeout is how long a run waits for the members.
 	surveyTimeout = 5 * time.Second
+	// loopTimeout is what a run may take beyond that, before the daemon counts as hung.
+	loopTimeout = 20 * time.Second
 )
 
 // Config is what a Checker needs.
@@ -49,6 +54,8 @@ type Config struct {
 	// System is this machine. It is nil for a simulated member, which the machine that runs it says nothing about.
 	System System
 	Clock  func() time.Time
+	// Patience multiplies the time limits; 0 means 1.
+	Patience int
 
 	State  string // the state directory
 	Copies string // the directory for copies of disks; empty: there is none
@@ -66,9 +73,20 @@ type Checker struct {
 func New(cfg Config) *Checker {
 	c := &Checker{cfg: cfg, node: cfg.Node, ping: cfg.Cluster.Ping}
 	cluster.Handle(cfg.Cluster, factsMethod, func(ctx context.Context, _ model.NodeID, _ *struct{}) (*facts, error) {
-		return share(ctx, &c.flights, "facts", c.gather)
+		deadline, _ := ctx.Deadline() // the caller's, whose patience may differ
+		within := time.Duration(float64(probeTimeout) * time.Until(deadline).Seconds() / surveyTimeout.Seconds())
+		f, err := share(ctx, &c.flights, "facts", func() (*facts, error) { return c.gather(within) })
+		if err != nil {
+			return nil, errors.New(reason(err)) // only its text reaches the caller
+		}
+		return f, nil
 	})
 	return c
+}
+
+// timeout is how long a run waits for the members.
+func (c *Checker) timeout() time.Duration {
+	return surveyTimeout * time.Duration(max(c.cfg.Patience, 1))
 }
 
 // Doctor implements that call of the service Diagnostics.
@@ -78,6 +96,9 @@ func (c *Checker) Doctor(ctx context.Context, _ *connect.Request[v1.DoctorReques
 
 // Check runs all checks. Concurrent calls share one run, so the result must not be changed.
 func (c *Checker) Check(ctx context.Context) (*v1.DoctorResponse, error) {
+	limit := c.timeout() + loopTimeout
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("the daemon did not finish the checks within %v; it is overloaded or hangs", limit))
+	defer cancel()
 	return share(ctx, &c.flights, "check", func() (*v1.DoctorResponse, error) {
 		s, err := c.survey()
 		if err != nil {
@@ -93,7 +114,7 @@ func (c *Checker) Check(ctx context.Context) (*v1.DoctorResponse, error) {
 func (c *Checker) Findings(ctx context.Context) (lines []string) {
 	r, err := c.Check(ctx)
 	if err != nil {
-		return []string{"The checks could not be run: " + err.Error()}
+		return []string{"The checks could not be run: " + reason(err) + "."}
 	}
 	for _, f := range r.Findings {
 		if needsAttention(f) {

@@ -3,11 +3,14 @@ package doctor
 import (
 	"context"
 	"errors"
+	"io"
+	"net"
 	"net/netip"
 	"sync"
 	"time"
 
 	"holdfast/engine/model"
+	"holdfast/xen/internal/cluster"
 	"holdfast/xen/internal/events"
 )
 
@@ -48,14 +51,14 @@ type target struct {
 	from, to netip.Addr
 }
 
-// gather collects this member's facts within probeTimeout.
-func (c *Checker) gather() (*facts, error) {
+// gather collects this member's facts. One that takes too long is left out, and the others are kept.
+func (c *Checker) gather(within time.Duration) (*facts, error) {
 	var targets []target
 	var places []place
 	if err := c.node.Do(func() { targets, places = c.targets(), c.places() }); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(c.node.Context(), probeTimeout)
+	ctx, cancel := context.WithTimeout(c.node.Context(), within)
 	defer cancel()
 	f := &facts{Simulated: c.cfg.System == nil, Paths: make([]path, len(targets))}
 	var probes sync.WaitGroup
@@ -68,7 +71,7 @@ func (c *Checker) gather() (*facts, error) {
 		var err error
 		f.Storage, err = share(ctx, &c.flights, "storage", func() (storage, error) { return readStorage(system, places), nil })
 		if err != nil {
-			f.Storage.Error = "its storage did not respond within " + probeTimeout.String()
+			f.Storage.Error = "its storage did not respond within " + within.Round(time.Second).String()
 		}
 	}
 	probes.Wait()
@@ -116,20 +119,28 @@ func (c *Checker) probe(ctx context.Context, t target) path {
 	}
 	prompt := err == nil && time.Since(began) < probeTimeout/3
 	if err := <-large; err != nil {
-		p.FullSizeError, p.Stalled = reason(err), prompt && timedOut(err)
+		// If this member is patient, the peer gives up on the incomplete request first, and closes the connection.
+		p.FullSizeError, p.Stalled = reason(err), prompt && (timedOut(err) || time.Since(began) >= cluster.CallTimeout)
 	}
 	return p
 }
 
 func timedOut(err error) bool {
 	var timeout interface{ Timeout() bool }
-	return errors.As(err, &timeout) && timeout.Timeout()
+	// A call that runs out of time closes its connection, so the first error in the chain need not be the timeout.
+	return errors.Is(err, context.DeadlineExceeded) || errors.As(err, &timeout) && timeout.Timeout()
 }
 
 // reason returns an error as a part of a sentence.
 func reason(err error) string {
-	if timedOut(err) {
+	_, network := errors.AsType[*net.OpError](err)
+	switch {
+	case timedOut(err):
 		return "there was no reply in time"
+	case errors.Is(err, context.Canceled):
+		return "the request was canceled"
+	case network || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF):
+		return "the connection failed"
 	}
 	return events.Reason(err)
 }

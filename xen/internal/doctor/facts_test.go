@@ -3,7 +3,10 @@ package doctor
 import (
 	"context"
 	"encoding/json"
+	"errors"
+	"io"
 	"io/fs"
+	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -18,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/engine/model"
+	v1 "holdfast/xen/api/holdfast/v1"
 )
 
 // fixture is a machine. Its block devices are the files below dev, whose content is their number.
@@ -215,4 +219,24 @@ func TestFactsSurviveTheWayBetweenMembers(t *testing.T) {
 	received := new(facts)
 	require.NoError(t, json.Unmarshal(text, received))
 	assert.Equal(t, sent, received)
+}
+
+func TestFailedCallsAreExplainedInPlainWords(t *testing.T) {
+	closed := &net.OpError{Op: "read", Net: "tcp", Err: net.ErrClosed}
+	assert.Equal(t, "there was no reply in time", reason(errors.Join(closed, context.DeadlineExceeded)))
+	assert.Equal(t, "the connection failed", reason(closed))
+	assert.Equal(t, "the connection failed", reason(io.EOF))
+}
+
+func TestPatienceExtendsTheLimits(t *testing.T) {
+	assert.Equal(t, 5*time.Second, new(Checker).timeout())
+	attempts := 0
+	c := &Checker{cfg: Config{Patience: 20, Status: func(context.Context) (*v1.StatusResponse, error) {
+		attempts++
+		return nil, errors.New("busy")
+	}}}
+	assert.Equal(t, 100*time.Second, c.timeout())
+	_, err := c.status(t.Context())
+	assert.Error(t, err)
+	assert.Equal(t, 20, attempts)
 }

@@ -54,11 +54,9 @@ func judge(s *survey) *v1.DoctorResponse {
 }
 
 func summarize(findings []*v1.Finding) string {
-	counts, incomplete := map[v1.Finding_Severity]int{}, map[string]bool{}
+	counts := map[v1.Finding_Severity]int{}
 	for _, f := range findings {
-		if counts[f.Severity]++; f.Severity == notChecked {
-			incomplete[f.Check] = true
-		}
+		counts[f.Severity]++
 	}
 	var parts []string
 	add := func(n int, noun string) {
@@ -68,7 +66,7 @@ func summarize(findings []*v1.Finding) string {
 	}
 	add(counts[critical], "critical problem")
 	add(counts[warning], "warning")
-	add(len(incomplete), "incomplete check")
+	add(counts[notChecked], "incomplete check")
 	if len(parts) == 0 {
 		return "Nothing needs attention."
 	}

@@ -20,6 +20,9 @@ func checkMembers(s *survey, r *report) string {
 	}
 	for _, m := range s.members {
 		switch {
+		case m.slow:
+			r.add(notChecked, about(m), "%s sends heartbeats, but did not answer %s in time. One of them may be overloaded.", m.Name, s.status.By).
+				remedy("Try again. If that fails too, read the log on %s.", m.Name).command("journalctl -u holdfastd")
 		case m.silence != "":
 			r.add(warning, about(m), "%s does not answer %s: %s.", m.Name, s.status.By, m.silence).
 				remedy("Check its power and its cables. If it is running, look at its daemon there.").command("systemctl status holdfastd")
@@ -27,7 +30,7 @@ func checkMembers(s *survey, r *report) string {
 			r.add(notChecked, about(m), "%s runs an earlier release, which cannot inspect its machine.", m.Name).
 				remedy("Install this release on %s, and then restart its daemon.", m.Name).command("holdfast upgrade")
 		case m.facts == nil:
-			r.add(notChecked, about(m), "%s could not inspect its machine: %s.", m.Name, m.failure).
+			r.add(notChecked, about(m), "%s did not report on its machine: %s.", m.Name, m.failure).
 				remedy("Try again. If that fails too, read the log on %s.", m.Name).command("journalctl -u holdfastd")
 		}
 		if m.State == v1.Member_MAINTENANCE {
@@ -50,7 +53,7 @@ func checkWitness(s *survey, r *report) string {
 		return ""
 	}
 	w := s.members[at]
-	if w.silence != "" && len(hosts) <= pool.MinHosts {
+	if w.silence != "" && !w.slow && len(hosts) <= pool.MinHosts {
 		r.add(critical, about(w), "Without the witness %s, the pool loses quorum if a host fails.", w.Name).remedy("Bring %s back, or replace it.", w.Name)
 	} else if w.silence != "" {
 		r.skip(w)
@@ -132,11 +135,13 @@ const (
 )
 
 func checkClocks(s *survey, r *report) string {
+	var uncertainty time.Duration
 	for _, m := range s.members {
 		if m.silence != "" {
 			r.skip(m)
 			continue
 		}
+		uncertainty = max(uncertainty, m.clockError)
 		severity, direction := advice, "ahead of"
 		certain := m.clockAhead.Abs() - m.clockError
 		if certain > clockWarningAbove {
@@ -153,6 +158,9 @@ func checkClocks(s *survey, r *report) string {
 	}
 	if len(r.findings) > 0 {
 		return ""
+	}
+	if uncertainty > clockAdviceAbove {
+		return fmt.Sprintf("The clocks agree as far as slow replies can show: give or take %v.", uncertainty.Round(time.Second))
 	}
 	return "The clocks agree."
 }

@@ -203,6 +203,8 @@ func TestRulesForThePool(t *testing.T) {
 		{"maintenance", func(p plant) { p.b.State = v1.Member_MAINTENANCE }, "WARNING members b", "holdfast resume b"},
 		{"silent witness", func(p plant) { p.w.silence, p.w.facts, p.alerts.Members[2].Error = "no reply", nil, "no reply" },
 			"CRITICAL witness w; WARNING members w; " + withoutFacts + "; NOT_CHECKED versions w; NOT_CHECKED clocks w; NOT_CHECKED notifications w", ""},
+		{"slow witness", func(p plant) { p.w.silence, p.w.slow, p.w.facts = "no reply", true, nil },
+			"NOT_CHECKED members w; NOT_CHECKED witness w; " + withoutFacts + "; NOT_CHECKED versions w; NOT_CHECKED clocks w", "journalctl -u holdfastd"},
 		{"earlier release", func(p plant) { p.w.released, p.w.facts, p.w.Version, p.w.InstalledVersion = true, nil, "1.1", "" },
 			"WARNING versions; NOT_CHECKED members w; " + withoutFacts, "holdfast upgrade"},
 		{"no witness", func(p plant) { p.members = p.members[:2] }, "CRITICAL witness", "holdfast invite witness"},
@@ -233,4 +235,16 @@ func TestEveryCheckIsDocumented(t *testing.T) {
 	for _, check := range checks {
 		assert.True(t, strings.Contains(string(page), "\n| `"+check.name+"` |"), check.name)
 	}
+}
+
+func TestTheSummaryCountsEveryFinding(t *testing.T) {
+	p := healthy()
+	p.a.facts.Storage.Error, p.b.facts.Storage.Error, p.notifies = "hung", "hung", false
+	assert.Equal(t, "1 warning and 4 incomplete checks.", judge(p.survey).Summary)
+}
+
+func TestSlowRepliesQualifyTheClockCheck(t *testing.T) {
+	p := healthy()
+	p.b.clockError = 30 * time.Second
+	assert.Contains(t, checkClocks(p.survey, &report{}), "give or take 30s")
 }

@@ -32,6 +32,8 @@ type member struct {
 	*v1.Member
 	// silence is why the member did not reply at all. If it is empty, Version and the clock are known.
 	silence string
+	// slow means that the reply only took too long, and that its heartbeats still arrive.
+	slow bool
 	// clockAhead is how far its clock is ahead of the responding member's, give or take clockError.
 	clockAhead, clockError time.Duration
 
@@ -76,10 +78,10 @@ func (s *survey) replicate(a, b *member) bool {
 	return false
 }
 
-// survey asks all members at the same time, so that it ends within surveyTimeout however many of them do not reply.
+// survey asks all members at the same time, so that it ends within its time limit however many of them do not reply.
 func (c *Checker) survey() (*survey, error) {
 	n := c.node
-	ctx, cancel := context.WithTimeout(n.Context(), surveyTimeout)
+	ctx, cancel := context.WithTimeout(n.Context(), c.timeout())
 	defer cancel()
 	var heard model.NodeSet
 	if err := n.Do(func() { heard, _ = n.Reach(); heard &= n.Pool().Members().All() }); err != nil {
@@ -92,31 +94,78 @@ func (c *Checker) survey() (*survey, error) {
 	for id := range heard.All() {
 		calls.Go(func() { replies[id] = c.ask(ctx, id) })
 	}
-	calls.Go(func() { machines = c.cfg.Inventory.Machines(ctx, "") })
+	calls.Go(func() { machines = c.machines(ctx, heard) })
 	calls.Go(func() { s.alerts, _ = c.cfg.Alerts(ctx) }) // the rule reports the members that are missing from it
 	var err error
-	s.status, err = c.cfg.Status(ctx)
+	s.status, err = c.status(ctx)
 	if calls.Wait(); err != nil {
 		return nil, err
 	}
 	return s, n.Do(func() { c.complete(s, replies[:], machines) })
 }
 
-// ask returns what a member says of itself. Every release tells its time and its version.
+// status tries again on a patient member, because the status has a time limit of its own that patience does not extend.
+func (c *Checker) status(ctx context.Context) (*v1.StatusResponse, error) {
+	for attempt := 1; ; attempt++ {
+		if status, err := c.cfg.Status(ctx); err == nil || attempt >= c.cfg.Patience || ctx.Err() != nil {
+			return status, err
+		}
+	}
+}
+
+// call is Cluster.Call within the survey's time limit. Only the Method of a request can carry a limit to the other member;
+// without a name, it calls nothing.
+func (c *Checker) call(ctx context.Context, id model.NodeID, q cluster.Request) (cluster.Reply, error) {
+	if c.timeout() > cluster.CallTimeout {
+		q.Method = &cluster.MethodCall{Timeout: c.timeout()}
+	}
+	return c.cfg.Cluster.Call(ctx, id, q)
+}
+
+// machines returns what the toolstacks say. A patient member asks again those that were too slow for the inventory.
+func (c *Checker) machines(ctx context.Context, heard model.NodeSet) map[model.NodeID]hypervisor.Machine {
+	found := c.cfg.Inventory.Machines(ctx, "")
+	if found == nil || c.timeout() <= cluster.CallTimeout {
+		return found
+	}
+	var replies [model.MaxNode + 1]cluster.Reply
+	var calls sync.WaitGroup
+	for id := range heard.All() {
+		if _, known := found[id]; !known {
+			calls.Go(func() { replies[id], _ = c.call(ctx, id, cluster.Request{Machine: true}) }) // the rules report what is missing
+		}
+	}
+	calls.Wait()
+	for id := range heard.All() {
+		if machine := replies[id].Machine; machine != nil {
+			found[id] = *machine
+		}
+	}
+	return found
+}
+
+// ask returns what a member says of itself. Every release tells its time and its version. The facts are asked for at the same time,
+// so that each request has the whole time limit.
 func (c *Checker) ask(ctx context.Context, id model.NodeID) *member {
 	m := &member{Member: &v1.Member{}}
+	var inspection sync.WaitGroup
+	defer inspection.Wait()
+	inspection.Go(func() {
+		var err error
+		m.facts, err = cluster.Ask[struct{}, facts](ctx, c.cfg.Cluster, id, factsMethod, &struct{}{}, c.timeout())
+		if m.released = errors.Is(err, cluster.ErrUnsupported); err != nil && !m.released {
+			m.failure = reason(err)
+		}
+	})
 	asked := c.cfg.Clock()
-	reply, err := c.cfg.Cluster.Call(ctx, id, cluster.Request{})
+	reply, err := c.call(ctx, id, cluster.Request{})
 	if err != nil {
-		m.silence = reason(err)
+		inspection.Wait()
+		m.silence, m.slow, m.facts = reason(err), timedOut(err), nil // the rules expect no facts of a silent member
 		return m
 	}
 	m.Version, m.clockError = reply.Version, c.cfg.Clock().Sub(asked).Abs()/2
 	m.clockAhead = reply.Time.Sub(asked.Add(m.clockError))
-	m.facts, err = cluster.Ask[struct{}, facts](ctx, c.cfg.Cluster, id, factsMethod, &struct{}{}, surveyTimeout)
-	if m.released = errors.Is(err, cluster.ErrUnsupported); err != nil && !m.released {
-		m.failure = reason(err)
-	}
 	return m
 }
 
@@ -128,11 +177,13 @@ func (c *Checker) complete(s *survey, replies []*member, machines map[model.Node
 		measured[id] = machine.CapacityMiB
 	}
 	view := c.cfg.Placement.View(placement.Proposal{Capacities: measured})
+	heard, _ := n.Reach()
 	for _, listed := range s.status.Members {
 		id := n.FindMember(listed.Name)
 		m := &member{Member: listed, silence: "it sends no heartbeats"}
 		if replies[id] != nil {
 			m = replies[id]
+			m.slow = m.slow && heard.Has(id)
 			listed.Version, m.Member = m.Version, listed
 		}
 		if machine, known := machines[id]; known {

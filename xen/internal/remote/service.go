@@ -162,7 +162,7 @@ const (
 
 // awaitOffer returns what the member serves, or why it serves nothing.
 func (s *Server) awaitOffer(ctx context.Context) (*offer, *access.State, error) {
-	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.Access.Patient(startTimeout))
 	defer cancel()
 	for {
 		state, err := s.cfg.Access.Refresh()
@@ -181,8 +181,11 @@ func (s *Server) awaitOffer(ctx context.Context) (*offer, *access.State, error) 
 			return nil, nil, refused("%s cannot serve the console: %w", name, o.problem)
 		}
 		select {
-		case <-time.After(startPoll):
+		case <-time.After(s.cfg.Access.Patient(startPoll)):
 		case <-ctx.Done():
+			if state.Quorum {
+				return nil, nil, fmt.Errorf("%s does not serve the console yet. It may be overloaded; try again", name)
+			}
 			return nil, nil, fmt.Errorf("%s does not serve the console yet. The pool needs quorum once, to create its certificate authority", name)
 		}
 	}

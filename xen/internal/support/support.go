@@ -28,8 +28,8 @@ import (
 
 const (
 	filesMethod = "support.files"
-	// transferTimeout is how long a member may take to send the files that it has read.
-	transferTimeout = 40 * time.Second
+	// fetchTimeout is how long a member may take to read and send its files. The command line waits a little longer.
+	fetchTimeout = 65 * time.Second
 )
 
 // Config is what a Collector needs.
@@ -45,6 +45,8 @@ type Config struct {
 	ConfigFile string // empty: the member has none
 	// Commands lets it run the machine's tools. They say nothing about a simulated member.
 	Commands bool
+	// Patience multiplies the time for reading, up to maxReadTime; 0 means 1.
+	Patience int
 }
 
 // Collector reads this member's files, and fetches those of the others. It is safe for concurrent use.
@@ -58,7 +60,7 @@ type Collector struct {
 func New(cfg Config) *Collector {
 	c := &Collector{cfg: cfg, node: cfg.Node, self: cfg.Node.SelfName()}
 	cluster.Handle(cfg.Cluster, filesMethod, func(ctx context.Context, _ model.NodeID, _ *struct{}) (*[]*v1.SupportFile, error) {
-		return new(bundle.Collect(ctx, c.sources())), nil
+		return new(collect(ctx, c.sources(), c.cfg.Patience)), nil
 	})
 	return c
 }
@@ -67,7 +69,7 @@ func New(cfg Config) *Collector {
 func (c *Collector) Support(ctx context.Context, r *connect.Request[v1.SupportRequest]) (*connect.Response[v1.SupportResponse], error) {
 	answer := &v1.SupportResponse{Member: r.Msg.Member}
 	if answer.Member == "" || answer.Member == c.self {
-		answer.Member, answer.Files = c.self, bundle.Collect(ctx, c.sources())
+		answer.Member, answer.Files = c.self, collect(ctx, c.sources(), c.cfg.Patience)
 	} else if files, err := c.fetch(ctx, answer.Member); err == nil {
 		answer.Files = files
 	} else {
@@ -90,10 +92,12 @@ func (c *Collector) fetch(ctx context.Context, name string) ([]*v1.SupportFile, 
 	case !heard.Has(id):
 		return nil, fmt.Errorf("%s is unreachable; run holdfast support there", name)
 	}
-	files, err := cluster.Ask[struct{}, []*v1.SupportFile](ctx, c.cfg.Cluster, id, filesMethod, &struct{}{}, bundle.Timeout+transferTimeout)
+	files, err := cluster.Ask[struct{}, []*v1.SupportFile](ctx, c.cfg.Cluster, id, filesMethod, &struct{}{}, fetchTimeout)
 	switch {
 	case errors.Is(err, cluster.ErrUnsupported):
 		return nil, fmt.Errorf("%s runs an earlier release; install this one, and run holdfast support there", name)
+	case errors.Is(err, context.DeadlineExceeded):
+		return nil, fmt.Errorf("%s did not send its files in time; run holdfast support there", name)
 	case err != nil:
 		return nil, fmt.Errorf("%s did not send its files: %s", name, events.Reason(err))
 	}
@@ -104,10 +108,10 @@ func (c *Collector) fetch(ctx context.Context, name string) ([]*v1.SupportFile, 
 func (c *Collector) sources() []bundle.Source {
 	sources := []bundle.Source{
 		bundle.Versions("holdfastd", c.cfg.Version),
-		{Name: "status.json", Description: "the status, as this member sees it", Read: c.status},
+		{Name: "status.json", Description: "the status, as this member sees it", Read: c.retried(c.status)},
 		{Name: "events.jsonl", Description: "its events, the minor ones too", Read: c.events},
 		{Name: "goroutines.txt", Description: "the stacks of its daemon", Read: goroutines},
-		{Name: "metrics.txt", Description: "its metrics", Read: func(context.Context) ([]byte, error) { return c.cfg.Metrics() }},
+		{Name: "metrics.txt", Description: "its metrics", Read: c.retried(func(context.Context) ([]byte, error) { return c.cfg.Metrics() })},
 		{Name: "pool.json", Description: "its copy of the pool's state, without secrets", Read: c.poolState},
 		{Name: "guests.cfg", Description: "the guests' configurations, masked", Read: c.guestConfigs},
 	}
