@@ -38,8 +38,26 @@ func (m *Manager) inspectGrow(r request) (planner, error) {
 	}
 	if definition.Disks != nil {
 		g.disks, g.err = m.cfg.Volumes.Grown(definition, r.GetGrow().Disk, int64(r.GetGrow().Bytes))
+		if g.err == nil {
+			g.err = m.checkOwnDevices(definition, g.disks)
+		}
 	}
 	return func(r request) (*plan, error) { return m.planGrow(r, g) }, nil
+}
+
+// checkOwnDevices returns an error if a device that the guest brought on this host is too small for its grown disk. The pool enlarges
+// only the files that it has created. It must not be called in the loop.
+func (m *Manager) checkOwnDevices(definition hypervisor.Definition, grown *hypervisor.Disks) error {
+	largest, err := m.cfg.Volumes.Grown(definition, "", 0)
+	if err != nil {
+		return err
+	}
+	for i, d := range grown.All() {
+		if path, available := d.Devices[m.node.Self()], largest.All()[i].Size; path != "" && available < d.Size {
+			return fmt.Errorf("the device %s is too small: it has %d bytes of %d. Enlarge that file or volume first", path, available, d.Size)
+		}
+	}
+	return nil
 }
 
 // planGrow plans to give a VM that runs on this host larger disks.
@@ -77,7 +95,7 @@ func (m *Manager) planGrow(r request, g growth) (*plan, error) {
 		name := m.node.MemberName(host)
 		p.alsoPrepare(func(ctx context.Context) error {
 			if err := m.cfg.Inventory.PrepareGrowth(ctx, host, c.VM, g.disks); err != nil {
-				return fmt.Errorf("%s cannot grow the disks of %s: %w", name, p.vm, err)
+				return fmt.Errorf("host %s cannot grow the disks of %s: %w", name, p.vm, err)
 			}
 			return nil
 		})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
@@ -126,7 +127,8 @@ func (m *Manager) followUp(op *operation) {
 // conclude records the outcome of an operation as an event, undoes its begin if it was refused, and answers.
 func (m *Manager) conclude(op *operation, answer *v1.DoResponse) {
 	p := op.plan
-	m.cfg.Events.Action(op.principal, p.vm, p.member, "%s asked to %s. %s", op.principal, p.action, answer.Text)
+	outcome := strings.Replace(answer.Text, p.confidential, "", 1)
+	m.cfg.Events.Action(op.principal, p.vm, p.member, "%s asked to %s. %s", op.principal, p.action, outcome)
 	if p.undo != nil && answer.State == v1.DoResponse_REFUSED {
 		p.undo(func() { op.finish(answer) })
 		return

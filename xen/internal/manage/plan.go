@@ -30,6 +30,9 @@ type plan struct {
 	impact      string // what guests and their clients will notice; empty: see Manager.impact
 	warning     string // sentences that follow both answers, each after a space
 
+	// confidential is a part of warning that may quote a guest's configuration. The caller gets it, but not the event, which viewers read.
+	confidential string
+
 	// These are for commands that change policies. setsLevelOf says which VMs are to get the level of their group; nil: none.
 	policies    *v1.PolicyPlan
 	setsLevelOf func(vm string) bool

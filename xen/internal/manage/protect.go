@@ -67,7 +67,8 @@ func (m *Manager) planLevel(p *plan, r *v1.Protect, hosts survey) error {
 		if !r.ConfigIsDefault || c.Level == p.order.Level {
 			return refuse(model.CodeInvalid, change, api.Command("config", p.vm, "--from", "FILE"))
 		}
-		p.warning += " " + change
+		p.confidential = " " + change
+		p.warning += p.confidential
 	}
 	if c.Level == p.order.Level {
 		return nil
