@@ -29,6 +29,8 @@ type builder struct {
 	reports map[model.NodeID]received
 	replies chan received // has room for a reply of each member
 
+	lastGuests map[model.NodeID][]guest // of each host's last report, even if that has expired
+
 	heard      model.NodeSet // as of the last snapshot
 	progressOf model.NodeSet // the hosts whose progress mattered to it
 	asking     model.NodeSet // the members with a call in flight
@@ -44,7 +46,9 @@ type received struct {
 }
 
 func newBuilder(s *Service) *builder {
-	return &builder{Service: s, reports: map[model.NodeID]received{}, replies: make(chan received, model.MaxNode+1)}
+	return &builder{
+		Service: s, reports: map[model.NodeID]received{}, replies: make(chan received, model.MaxNode+1), lastGuests: map[model.NodeID][]guest{},
+	}
 }
 
 func (b *builder) run() {
@@ -121,7 +125,7 @@ func (b *builder) collect() {
 func (b *builder) take(r received) {
 	b.asking = b.asking.Without(r.from)
 	if r.err == nil {
-		b.reports[r.from] = r
+		b.reports[r.from], b.lastGuests[r.from] = r, r.Guests.Guests
 	}
 }
 

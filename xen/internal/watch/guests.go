@@ -2,6 +2,7 @@ package watch
 
 import (
 	"fmt"
+	"maps"
 
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
@@ -23,22 +24,29 @@ type guest struct {
 	Obstacle    string   `json:"obstacle,omitempty"`
 }
 
-// guests returns the unmanaged guests of all hosts. It is for the loop.
+// guests returns the unmanaged guests of all hosts. Those of a host without a current report are the last known ones: they are not
+// running, have no levels, and have the host's problem as their obstacle. It is for the loop.
 func (b *builder) guests(status *v1.StatusResponse) (all []*v1.HostGuests) {
+	hosts := b.node.Pool().Members().Hosts
+	maps.DeleteFunc(b.lastGuests, func(id model.NodeID, _ []guest) bool { return !hosts.Has(id) })
 	managed, running := map[string]bool{}, map[string]bool{}
 	for _, v := range status.Vms {
 		managed[v.Name] = true // a report may be older than the status
 	}
-	for _, r := range b.reports {
-		for _, g := range r.Guests.Guests {
+	for _, guests := range b.lastGuests { // a host that is only cut off still runs its guests
+		for _, g := range guests {
 			running[g.Name] = running[g.Name] || g.Running
 		}
 	}
-	for id := range b.node.Pool().Members().Hosts.All() {
+	for id := range hosts.All() {
 		host := &v1.HostGuests{Host: b.node.MemberName(id), Problem: b.guestProblem(id)}
-		for _, g := range b.reports[id].Guests.Guests {
+		_, current := b.reports[id]
+		for _, g := range b.lastGuests[id] {
 			// Hosts often have the same configuration files. A guest that runs on one of them is not stopped on the others.
 			if !managed[g.Name] && g.Running == running[g.Name] {
+				if !current {
+					g.Running, g.Levels, g.Obstacle = false, nil, host.Problem
+				}
 				host.Guests = append(host.Guests, &v1.Guest{
 					Name: g.Name, MemoryBytes: g.MemoryBytes, Vcpus: g.VCPUs, Running: g.Running, Levels: g.Levels, Obstacle: g.Obstacle,
 				})

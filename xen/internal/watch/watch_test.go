@@ -248,6 +248,30 @@ func TestUnmanagedGuests(t *testing.T) {
 	})
 }
 
+func TestGuestsOfAnUnreachableHostStayListed(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		pool := daemontest.Start(t)
+		pool.A.WriteConfig("web", config("web", ""))
+		pool.B.WriteConfig("web", config("web", ""))
+		require.NoError(t, pool.B.Host.Start("web"))
+		p := open(t, pool.W)
+		p.shows(15*time.Second, func() bool { return p.guest(1, "web").GetRunning() })
+
+		pool.B.PowerOff()
+		p.shows(10*time.Second, func() bool { return strings.HasPrefix(p.Guests[1].Problem, "b is unreachable") })
+		web := p.guest(1, "web")
+		require.NotNil(t, web)
+		require.False(t, web.Running)
+		require.Empty(t, web.Levels)
+		require.Equal(t, p.Guests[1].Problem, web.Obstacle)
+		require.Nil(t, p.guest(0, "web"), "it may still run on b, so a does not offer to start it")
+
+		pool.B.PowerOn()
+		p.shows(time.Minute, func() bool { return p.Guests[1].Problem == "" })
+		require.NotEmpty(t, p.guest(1, "web").GetLevels())
+	})
+}
+
 func TestHistorySurvivesAFailover(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		pool := daemontest.Start(t)

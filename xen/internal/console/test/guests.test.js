@@ -47,6 +47,14 @@ test("guests are searched, filtered and sorted, unmanaged ones too", () => {
   assert.deepEqual(names(guests.filter((guest) => matches(guest, " clinic VM"))), ["vm10"]);
 });
 
+test("the last known guests of an unreachable host are neither running nor off", () => {
+  const word = (problem, obstacle) =>
+    allGuests({ status: { vms: [] }, guests: [{ host: "b", problem, guests: [{ name: "test", obstacle }] }] })[0].state.word;
+  assert.equal(word("b is unreachable.", "b is unreachable."), "Not known");
+  assert.equal(word("The list may be incomplete.", ""), "Off");
+  assert.equal(word("", ""), "Off");
+});
+
 test("in a small pool, a VM keeps its row through a failover", () => {
   const keys = (fields) => lanes([vm("db"), vm("mail", fields)].map(guestOf), 12).map(({ key }) => key);
   assert.deepEqual(keys({ runsOn: "b", otherCopy: "a", state: "ONE_COPY" }), keys({}));

@@ -1,7 +1,7 @@
 // One list of all guests: the pool's VMs, and those that Holdfast does not manage.
 
 import { byName } from "./format.js";
-import { levels, recoveryState, urgency, vmState } from "./states.js";
+import { levels, recoveryState, unknown, urgency, vmState } from "./states.js";
 
 /**
  * @typedef {object} Guest
@@ -26,10 +26,12 @@ export function guestOf(vm) {
  * @returns {Guest[]}
  */
 export function allGuests(pool) {
-  const others = pool.guests.flatMap(({ host, guests }) =>
+  const others = pool.guests.flatMap(({ host, guests, problem }) =>
     guests.map((unmanaged) => {
+      // The last known guests of a host that does not report have its problem as their obstacle.
+      const known = !problem || unmanaged.obstacle !== problem;
       /** @type {import("./states.js").State} */
-      const state = { word: unmanaged.running ? "Unprotected" : "Off", tone: "idle" };
+      const state = known ? { word: unmanaged.running ? "Unprotected" : "Off", tone: "idle" } : unknown;
       return { name: unmanaged.name, host, level: "none", state, unmanaged };
     }),
   );

@@ -4,7 +4,7 @@
 /** @typedef {{word: string, tone: Tone}} State */
 
 /** @type {State} */
-const unknown = { word: "Not known", tone: "unknown" };
+export const unknown = { word: "Not known", tone: "unknown" };
 
 /** The tones, most urgent first. @type {Tone[]} */
 export const urgency = ["bad", "unknown", "warn", "busy", "ok", "idle"];
