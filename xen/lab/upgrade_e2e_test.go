@@ -53,7 +53,9 @@ func TestUpgradeOnStockHosts(t *testing.T) {
 		{"protect", stockPool.protect}, {"from-release", stockPool.upgradeFromRelease}, {"by-order", stockPool.upgradeByOrder},
 		{"doctor", stockPool.diagnose}, {"console", stockPool.browse}, {"drill", stockPool.drill},
 	} {
-		t.Run(step.name, func(t *testing.T) { step.run(stockPool{t, client, lab.StockGuest("first"), cmp.Or(os.Getenv("HOLDFAST_LAB_LEVEL"), "ft")}) })
+		t.Run(step.name, func(t *testing.T) {
+			step.run(stockPool{t, client, lab.StockGuest("first"), cmp.Or(os.Getenv("HOLDFAST_LAB_LEVEL"), "ft")})
+		})
 		if t.Failed() {
 			return
 		}
