@@ -196,16 +196,16 @@ func (m *Member) Await(ctx context.Context, holds func(*v1.StatusResponse) bool)
 	}
 }
 
-// Do runs an operation on this member, and returns an error unless it is done. It repeats a refused one a few times, because
-// on a busy machine a member may answer too late.
+// Do runs an operation on this member, and returns an error unless it is done. It repeats any other a few times, because on
+// a busy machine a member may answer too late, or a change of leader may lose the proposal. So the operation must be idempotent.
 func (m *Member) Do(ctx context.Context, request *v1.DoRequest) error {
-	request.WithinSeconds = 60
+	request.WithinSeconds = 15
 	for attempt := 1; ; attempt++ {
 		r, err := m.client.Do(ctx, connect.NewRequest(request))
 		if err != nil || r.Msg.State == v1.DoResponse_DONE {
 			return err
 		}
-		if r.Msg.State != v1.DoResponse_REFUSED || attempt == 10 || sleep(ctx, 500*time.Millisecond) != nil {
+		if attempt == 10 || sleep(ctx, 500*time.Millisecond) != nil {
 			return errors.New(r.Msg.Text)
 		}
 	}
