@@ -75,6 +75,8 @@ func (s *Server) recognise(ctx context.Context, conn net.Conn) context.Context {
 // answer wraps what a member says, or that it cannot.
 func answer[T any](message *T, err error) (*connect.Response[T], error) {
 	switch {
+	case connect.CodeOf(err) == connect.CodeUnauthenticated: // the caller's access has ended during the request
+		return nil, err
 	case errors.Is(err, ErrUnknown):
 		return nil, connect.NewError(connect.CodeNotFound, err)
 	case errors.Is(err, ErrRefused):

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"connectrpc.com/connect"
+
 	"holdfast/xen/api"
 )
 
@@ -137,7 +139,10 @@ func (m *Manager) cancelRevoked() {
 }
 
 func (m *Manager) cancelIfRevoked(r *request) {
-	if now, err := m.check(r.caller); err != nil || now.Granted < r.caller.Granted {
+	switch now, err := m.check(r.caller); {
+	case err != nil:
+		r.cancel(connect.NewError(connect.CodeUnauthenticated, ErrRevoked))
+	case now.Granted < r.caller.Granted: // it may ask again
 		r.cancel(ErrRevoked)
 	}
 }

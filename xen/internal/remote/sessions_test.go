@@ -126,7 +126,7 @@ func TestWithoutQuorum(t *testing.T) {
 }
 
 // endsBy starts a request that would last, and checks that action ends it.
-func endsBy(t *testing.T, c caller, path string, body io.Reader, action func()) {
+func endsBy(t *testing.T, c caller, path string, body io.Reader, status int, action func()) {
 	t.Helper()
 	done := make(chan reply, 1)
 	go func() {
@@ -138,7 +138,8 @@ func endsBy(t *testing.T, c caller, path string, body io.Reader, action func()) 
 	action()
 	select {
 	case r := <-done:
-		assert.True(t, r.Response == nil || r.StatusCode != ok, "%s was answered: %s", path, r.body)
+		require.NotNil(t, r.Response, path)
+		assert.Equal(t, status, r.StatusCode, "%s was answered: %s", path, r.body)
 	case <-time.After(time.Second):
 		require.Fail(t, path+" goes on")
 	}
@@ -151,14 +152,14 @@ func TestRemovalActsAtOnce(t *testing.T) {
 			return strings.NewReader(`{"after": "` + m.Status().Cursor + `"}`)
 		}
 		shell, browser, link := p.bearer("it", "admin"), p.browser(p.W, "it", ""), p.link(p.B, "it", "")
-		endsBy(t, browser, rpc.PoolWaitProcedure, longPoll(p.W), func() { assert.Empty(t, p.remove("it")) })
+		endsBy(t, browser, rpc.PoolWaitProcedure, longPoll(p.W), unauthorized, func() { assert.Empty(t, p.remove("it")) })
 		for _, c := range []caller{shell, shell.at(p.B), shell.at(p.W), browser} {
 			assert.Equal(t, unauthorized, c.status())
 		}
 		assert.False(t, p.opens(link.Url))
 
 		shell = p.bearer("it", "admin").at(p.B)
-		endsBy(t, shell, rpc.PoolWaitProcedure, longPoll(p.B), func() { p.invite("it", "viewer") })
+		endsBy(t, shell, rpc.PoolWaitProcedure, longPoll(p.B), http.StatusServiceUnavailable, func() { p.invite("it", "viewer") })
 		assert.Equal(t, "viewer", shell.whoAmI().Role)
 
 		p.B.Stop()
