@@ -82,6 +82,7 @@ func TestDryRunSaysWhatGuestsNotice(t *testing.T) {
 			return len(s.Members) == 4 && find(s, "db").State == v1.VM_REDUNDANT && find(s, "mail").State == v1.VM_REDUNDANT
 		})
 		time.Sleep(5 * time.Second)
+		require.NoError(t, os.Truncate(p.A.Image("db"), 2<<20))
 		for args, want := range map[string]string{
 			"migrate db":                    "db pauses briefly and continues on b",
 			"migrate mail":                  "mail reboots on b, without a shutdown",
@@ -107,7 +108,6 @@ func TestDryRunSaysWhatGuestsNotice(t *testing.T) {
 		}
 
 		// The pool does what the dry run has said, and the witness forwards what only the VM's host can do.
-		require.NoError(t, os.Truncate(p.A.Image("db"), 2<<20))
 		require.NotContains(t, succeeds(t, p.W, "grow", "db", "xvda", "2M"), "Impact")
 		succeeds(t, p.W, "maintain", "a", "--no-wait")
 		time.Sleep(20 * time.Second)
