@@ -22,6 +22,9 @@ func staleGuest(t *testing.T) *diskGuest {
 	succeeds(t, g.B, "stop", "db")
 	g.A.PowerOn()
 	hearsAll(g.A)
+	g.A.Await(func(s *v1.StatusResponse) bool { // until a has caught up with the log, it shows a revision that forget refuses
+		return s.Majority && find(s, "db").Revision == find(g.B.Status(), "db").Revision
+	})
 	return g
 }
 
