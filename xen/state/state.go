@@ -142,4 +142,7 @@ type Machine struct {
 	Said [][][]byte
 	// Platform is what else the hypervisor keeps of it: CPU policy, parameters, the rate of its clock. Earlier versions send none.
 	Platform []byte
+	// Transparent is what a guest that did not suspend itself has set up with the hypervisor and its backends. Without it such a guest
+	// cannot resume, so it must not be sent to a receiver that would ignore it.
+	Transparent []byte
 }
