@@ -43,6 +43,8 @@ type Receiver struct {
 	Memory Memory
 	// Extended, Compress and Spread are those of the sender's Hello.
 	Extended, Compress, Spread bool
+	// Transparent answers Hello.Transparent, always the same. It is first called by Serve. nil: the sender has not asked.
+	Transparent func() Answer
 
 	// These belong to the connection that has the part which is due.
 	open   Checkpoint
@@ -143,7 +145,14 @@ const readAhead = 32 << 10
 
 // limitWord returns the limit as it is sent.
 func (r *Receiver) limitWord() uint64 {
-	return limitBit | bitIf(r.Compress, compressBit) | bitIf(r.Spread, spreadBit) | r.limit()
+	return limitBit | bitIf(r.Compress, compressBit) | bitIf(r.Spread, spreadBit) | r.answer().bits() | r.limit()
+}
+
+func (r *Receiver) answer() Answer {
+	if r.Transparent == nil {
+		return Unanswered
+	}
+	return r.Transparent()
 }
 
 // batch takes parts that are confirmed together: small ones that arrived at once, up to the end of a checkpoint.
@@ -285,6 +294,9 @@ func (r *Receiver) take(kind partKind, body []byte) error {
 		machine, err := decodeMachine(body)
 		if err != nil {
 			return err
+		}
+		if len(machine.Transparent) > 0 && r.answer() != Accepted {
+			return fmt.Errorf("%w: a transparent checkpoint, which the twin has not accepted", ErrPart)
 		}
 		r.open.Machine = machine
 	case partMessage:

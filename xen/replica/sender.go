@@ -61,7 +61,7 @@ var (
 type Hello struct {
 	VM      model.VMID
 	Session uint64
-	Copy    uint64 // tells two copies in one session apart: the later one has the higher number; below 1<<60
+	Copy    uint64 // tells two copies in one session apart: the later one has the higher number; below 1<<59
 	// Extended says that the sender wants to know the receiver's limit. It sends absent ranges and the platform only if it is told.
 	Extended bool
 	// Compress asks whether the receiver can decompress. It counts only with Extended.
@@ -70,6 +70,8 @@ type Hello struct {
 	Spread bool
 	// Second says that this is such a connection, for Receiver.ServeSecond. The Sender sets it.
 	Second bool
+	// Transparent asks whether the twin can resume from a transparent checkpoint. It counts only with Extended.
+	Transparent bool
 }
 
 const helloBytes = 18
@@ -79,6 +81,7 @@ func (h Hello) encode() []byte {
 	b = binary.LittleEndian.AppendUint64(b, h.Session)
 	if h.Extended {
 		h.Copy |= extendedBit | bitIf(h.Compress, compressBit) | bitIf(h.Spread, spreadBit) | bitIf(h.Second, secondBit)
+		h.Copy |= bitIf(h.Transparent, transparentBit)
 	}
 	return binary.LittleEndian.AppendUint64(b, h.Copy)
 }
@@ -87,8 +90,9 @@ func decodeHello(b []byte) Hello {
 	number := binary.LittleEndian.Uint64(b[10:])
 	h := Hello{VM: model.VMID(binary.LittleEndian.Uint16(b)), Session: binary.LittleEndian.Uint64(b[2:]), Copy: number}
 	if h.Extended = number&extendedBit != 0; h.Extended {
-		h.Copy = number &^ (extendedBit | compressBit | spreadBit | secondBit)
+		h.Copy = number &^ (extendedBit | compressBit | spreadBit | secondBit | transparentBit)
 		h.Compress, h.Spread, h.Second = number&compressBit != 0, number&spreadBit != 0, number&secondBit != 0
+		h.Transparent = number&transparentBit != 0
 	}
 	return h
 }
@@ -119,6 +123,7 @@ type Sender struct {
 	confirmed uint64             // parts
 	twin      uint64             // at the other end; 0: not known yet
 	limit     int                // pages of a checkpoint that the other end has room for; 0: it does not tell
+	answer    Answer             // of that twin, about transparent checkpoints
 	epoch     model.Epoch        // the one that parts belong to; 0: the first copy
 	abandon   context.CancelFunc // ends the present connection, or the attempt to make one; nil: there is none
 	corked    bool               // less than a batch waits for the next Message
@@ -193,7 +198,11 @@ func (s *Sender) Copy(pages *state.Pages) error {
 }
 
 // Checkpoint sends what a checkpoint consists of. It never waits: the engine bounds how many are unacknowledged.
+// A transparent checkpoint that the receiver has not accepted ends the Sender instead.
 func (s *Sender) Checkpoint(epoch model.Epoch, pages *state.Pages, machine *state.Machine) {
+	if s.refuses(machine) {
+		return
+	}
 	s.mu.Lock()
 	s.epoch = epoch
 	s.mu.Unlock()
@@ -202,7 +211,7 @@ func (s *Sender) Checkpoint(epoch model.Epoch, pages *state.Pages, machine *stat
 		plain := *machine
 		plain.Platform, machine = nil, &plain
 	}
-	s.add(appendMachine(newPart(partMachine, len(machine.Context)+len(machine.Devices)+len(machine.Platform)+32), machine))
+	s.add(appendMachine(newPart(partMachine, machineRoom(machine)), machine))
 }
 
 // Cork holds small parts back until the next Message or Flush, so that a small checkpoint leaves in one write with its message.
@@ -245,6 +254,9 @@ func (s *Sender) add(data []byte) {
 	binary.LittleEndian.PutUint32(data, uint32(len(data)-4))
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if s.failure != nil {
+		return // a message must not complete a checkpoint that was refused
+	}
 	s.kept = append(s.kept, part{s.epoch, data})
 	s.corked = s.corked && kindOf(data) != partMessage
 	s.changed.Broadcast()
@@ -289,6 +301,14 @@ func (s *Sender) Pause(d time.Duration) error {
 	}
 }
 
+// fail ends the Sender for good.
+func (s *Sender) fail(err error) {
+	s.mu.Lock()
+	s.failure = err
+	s.mu.Unlock()
+	s.cancel()
+}
+
 // why returns why the Sender has ended.
 func (s *Sender) why() error {
 	s.mu.Lock()
@@ -328,10 +348,7 @@ func (s *Sender) run() {
 	for s.ctx.Err() == nil {
 		switch err := s.connect(); {
 		case errors.Is(err, ErrForgotten):
-			s.mu.Lock()
-			s.failure = err
-			s.mu.Unlock()
-			s.cancel()
+			s.fail(err)
 		case errors.Is(err, errFirstLags):
 			s.second.Prefer()
 			continue

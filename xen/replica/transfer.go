@@ -23,7 +23,7 @@ type transfer struct {
 	first, second *flow  // second is nil while there is none
 	next          uint64 // the number of the first part that no flow has
 	leaving       int    // checkpoints whose message is written, while the second flow still writes
-	offers        uint64 // compressBit and spreadBit, as the receiver has set them
+	offers        uint64 // the bits with which the receiver has answered the hello
 	dialled       bool   // there is a second flow, or an attempt to make one
 	blockage      blockage
 }
@@ -63,7 +63,12 @@ func (s *Sender) connect() error {
 		return err
 	}
 	s.mu.Lock()
-	forgotten := received < s.confirmed || s.twin != 0 && s.twin != twin
+	// A twin never changes its answer, and what is queued may rely on it.
+	answer := answerIn(t.offers)
+	forgotten := received < s.confirmed || s.twin != 0 && (s.twin != twin || s.answer != answer)
+	if s.twin == 0 {
+		s.answer = answer
+	}
 	s.twin, t.first, t.next, f.after = twin, f, received, received
 	s.changed.Broadcast()
 	s.mu.Unlock()
@@ -144,7 +149,7 @@ func (t *transfer) read(f *flow) error {
 
 // readCount returns the next count of parts, and takes the limits and receipts that come before it.
 func (t *transfer) readCount(f *flow) (uint64, error) {
-	const offers = compressBit | spreadBit
+	const offers = compressBit | spreadBit | transparentBit | declinedBit
 	s := t.sender
 	for {
 		word, err := readWord(f.in)
