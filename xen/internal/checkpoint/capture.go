@@ -32,6 +32,7 @@ func (c *copier) capture(epoch model.Epoch, flags model.Flags, unpaired uint64) 
 	full, final := flags.Has(model.FlagFull), flags.Has(model.FlagFinal)
 	c.endAhead()
 	c.beginCheckpoint(full)
+	c.chooseMethod()
 	began := time.Now()
 	if err := c.suspend(); err != nil {
 		return machine, err

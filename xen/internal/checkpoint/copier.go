@@ -22,6 +22,7 @@ type copier struct {
 	guest Guest
 
 	memory      hypervisor.Source // nil: dirty pages are not logged
+	allowed     bool              // memory may stop the guest transparently
 	pages       state.Pages
 	buffers     sendBuffers
 	twin        uint64        // the twin that has the guest's memory, but for missing and what was dirtied since; 0: none
@@ -37,15 +38,16 @@ type copier struct {
 
 // shared is what the loop and the sender's goroutines use too.
 type shared struct {
-	sender    atomic.Pointer[replica.Sender] // only the worker replaces it
-	route     route
-	requested atomic.Int32  // captures that wait for the worker
-	unpaired  atomic.Uint64 // calls of Source.Unpair
-	capturing atomic.Bool
-	encoding  atomic.Uint64 // the checkpoint of which the engine may have heard, and that is not queued in full yet
-	cost      cost
-	progress  progress
-	throttle  throttle
+	sender      atomic.Pointer[replica.Sender] // only the worker replaces it
+	route       route
+	requested   atomic.Int32  // captures that wait for the worker
+	unpaired    atomic.Uint64 // calls of Source.Unpair
+	capturing   atomic.Bool
+	cooperative atomic.Bool   // the VM's method is not transparent
+	encoding    atomic.Uint64 // the checkpoint of which the engine may have heard, and that is not queued in full yet
+	cost        cost
+	progress    progress
+	throttle    throttle
 }
 
 // progressEvery is how often the engine hears that a copy makes progress. Its timeouts are seconds.
@@ -68,7 +70,10 @@ func (c *copier) connect(session uint64, to model.NodeID) {
 			c.Env.Later(model.Event{Kind: model.EventProgress, ID: session, Epoch: epoch})
 		}
 	}
-	hello := replica.Hello{VM: c.Env.ID, Session: session, Copy: uint64(c.Env.Node.Now()), Extended: true, Compress: true, Spread: true}
+	hello := replica.Hello{
+		VM: c.Env.ID, Session: session, Copy: uint64(c.Env.Node.Now()), Extended: true, Compress: true, Spread: true,
+		Transparent: true, // whatever the VM's method is, because that may change during the stream
+	}
 	first := func(ctx context.Context) (net.Conn, error) { return c.route.dialFirst(ctx, dial) }
 	sender := replica.NewSender(c.ctx, hello, first, confirmed, func() { c.Env.At(api.StageSent) })
 	sender.Spread(secondLink{&c.route, dial})
@@ -94,7 +99,7 @@ func (c *copier) close() {
 	c.cost.reset()
 	if c.memory != nil {
 		c.Env.Failed("stop logging dirty pages", c.memory.Close())
-		c.memory, c.twin = nil, 0
+		c.memory, c.twin, c.allowed = nil, 0, false
 	}
 }
 

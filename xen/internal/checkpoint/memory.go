@@ -176,7 +176,7 @@ func (c *copier) releaseBuffers() {
 // otherBytes returns the size of what a checkpoint has besides pages.
 func otherBytes(pages *state.Pages, m *state.Machine) int {
 	const rangeBytes = 16
-	n := len(pages.Absent)*rangeBytes + len(m.Context) + len(m.Devices) + len(m.Platform)
+	n := len(pages.Absent)*rangeBytes + len(m.Context) + len(m.Devices) + len(m.Platform) + len(m.Transparent)
 	for _, frames := range m.Said {
 		for _, frame := range frames {
 			n += len(frame)

@@ -23,10 +23,12 @@ func (c *copier) firstCopy(session uint64, to model.NodeID) (err error) {
 			return err
 		}
 	}
+	c.allowTransparent(!c.cooperative.Load()) // before the twin has answered, so that the guest is verified meanwhile
 	twin, err := c.sender.Load().Twin()
 	if err != nil {
 		return err
 	}
+	c.chooseMethod()
 	changed, err := c.changed()
 	if err != nil {
 		return err
@@ -77,7 +79,7 @@ const (
 func (c *copier) converge() error {
 	c.progress.begin(len(c.missing))
 	defer c.progress.begin(0)
-	for round, throttled := 1, false; ; round++ {
+	for round, throttled, waited := 1, false, false; ; round++ {
 		before := len(c.missing)
 		c.Env.Node.Log().Info("copying memory", "vm", c.Env.Name, "round", round, "pages", before, "throttled", throttled)
 		if err := c.reserveWindow(); err != nil {
@@ -96,12 +98,17 @@ func (c *copier) converge() error {
 		c.addMissing(changed)
 		rest, limit := len(c.missing), c.pageLimit(c.sender.Load())
 		stuck := rest*100 > before*stuckPercent
-		if rest <= limit/2 && (rest <= fewPages || stuck || throttled) {
-			c.limitEpoch(rest)
-			return nil
-		}
+		converged := rest <= limit/2 && (rest <= fewPages || stuck || throttled)
 		sent := c.progress.done.Load()
 		switch {
+		case converged && !waited && c.verifying():
+			throttled, waited = false, true
+			if err := c.awaitVerification(); err != nil {
+				return err
+			}
+		case converged:
+			c.limitEpoch(rest)
+			return nil
 		case throttled && stuck && rest <= 8*limit: // it dirties that much between two polls, so it waits for one short round
 			c.throttle.set(c.newRule(copyStall, func() int { return 0 }, nil))
 		case throttled || rest > c.dirtyLimit:

@@ -45,9 +45,11 @@ type Standby struct {
 
 // image is the twin's memory. It belongs to the VM's worker, and to the one connection that has passed the gate.
 type image struct {
-	created chan struct{} // closed when domain or failure is set
-	domain  hypervisor.Twin
-	failure error
+	created  chan struct{} // closed when domain or failure is set
+	domain   hypervisor.Twin
+	failure  error
+	declines bool           // see DeclineTransparent
+	answer   replica.Answer // about transparent checkpoints; it is set with domain
 
 	machine state.Machine // of the newest checkpoint in the domain
 	epoch   model.Epoch   // that one, or 0
@@ -60,10 +62,17 @@ func NewStandby(ctx context.Context, cfg Config, twin Twin) *Standby {
 	return &Standby{cfg: cfg, ctx: ctx, twin: twin, number: rand.Uint64() | 1, image: &image{created: make(chan struct{})}, gate: newGate()}
 }
 
+// DeclineTransparent keeps transparent checkpoints from the twin, even if its domain says that it could resume from them. It must precede
+// Created.
+func (s *Standby) DeclineTransparent() { s.image.declines = true }
+
 // Created gives the standby its domain's memory, or the reason why there is none. It is for the worker.
 func (s *Standby) Created(domain hypervisor.Twin, err error) {
 	if s.image.failure = err; err == nil {
-		s.image.domain = domain
+		s.image.domain, s.image.answer = domain, replica.Declined
+		if twin, can := domain.(hypervisor.TransparentTwin); can && !s.image.declines && twin.ResumesTransparent() {
+			s.image.answer = replica.Accepted
+		}
 	} else {
 		s.corrupt("its twin cannot be created", err)
 	}
@@ -118,10 +127,14 @@ func (s *Standby) newReceiver(id runner.StreamID, hello replica.Hello) *replica.
 			env.Node.Step(&model.Event{Kind: model.EventMessage, Message: *m})
 		})
 	}
-	return &replica.Receiver{
+	r := &replica.Receiver{
 		Twin: s.number, Memory: receiveMemory{s.cfg.Account}, Write: write, Whole: complete,
 		Extended: hello.Extended, Compress: hello.Compress, Spread: hello.Spread,
 	}
+	if hello.Transparent {
+		r.Transparent = func() replica.Answer { return s.image.answer }
+	}
+	return r
 }
 
 // closeReceiver returns the memory of all that has arrived, after the checkpoints that are being applied.

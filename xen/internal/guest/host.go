@@ -133,6 +133,8 @@ func (h *Host) notice(n *model.Notice) {
 		v.applyShutdownTime()
 	case n.Number == node.DocumentLatencyTarget:
 		v.applyLatencyTarget()
+	case n.Number == node.DocumentCheckpointMethod:
+		v.applyCheckpointMethod()
 	case n.Number == node.DocumentDefinition:
 		v.followDefinition()
 	}

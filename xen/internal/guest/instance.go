@@ -59,6 +59,7 @@ func (v *VM) newInstance(gen model.Gen) *instance {
 func (i *instance) begin(holds bool) {
 	i.phase, i.output = running, i.vm.port.Attach(i.nics, holds, i)
 	i.vm.applyLatencyTarget()
+	i.vm.applyCheckpointMethod()
 }
 
 // prepareDisks ends the operations under way on the VM's copy. What it returns is for the worker: it waits for them, and drops what
@@ -147,6 +148,7 @@ func (v *VM) adopt(e *model.Effect) {
 	}
 	i.output.Adopt(anew)
 	v.applyLatencyTarget() // a daemon that restarts finds the guest before it has read the pool's log
+	v.applyCheckpointMethod()
 	v.worker.Add(func() {
 		i.source.EndCapture()
 		v.env.Node.Post(i.output.Listen) // only now: nobody listens to a guest that is being captured

@@ -32,6 +32,9 @@ func (v *VM) createTwin() {
 	ctx, cancel := context.WithCancel(v.env.Node.Context())
 	t := &twin{vm: v, cancel: cancel, domain: &domain{}}
 	t.standby = checkpoint.NewStandby(ctx, v.checkpointConfig(), t)
+	if v.declinesTransparent() {
+		t.standby.DeclineTransparent()
+	}
 	v.twin = t
 	if v.volume != nil {
 		v.volume.Offer(false)

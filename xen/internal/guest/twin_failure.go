@@ -29,6 +29,7 @@ const (
 
 // giveUpTwin destroys the twin, tells operators why, and delays the next one if that happens repeatedly.
 func (v *VM) giveUpTwin(what string, err error) {
+	v.transparentFailure.note(err)
 	f := &v.twinFailure
 	f.why, f.at = what+": "+events.Reason(err), time.Now()
 	if f.times++; f.times > 1 {

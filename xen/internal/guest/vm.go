@@ -35,12 +35,13 @@ type VM struct {
 	precreated *precreated
 	test       *recoveryTest
 
-	twinFailure      twinFailure
-	unfit            model.NodeSet // as the engine was told
-	hadLatencyTarget bool          // the engine was told one
-	resyncing        bool          // a resync has begun, and is not half done
-	shutdownAt       time.Time     // when the guest was asked to shut down
-	forcedOff        bool          // and it was destroyed because it did not
+	twinFailure        twinFailure
+	transparentFailure transparentFailure
+	unfit              model.NodeSet // as the engine was told
+	hadLatencyTarget   bool          // the engine was told one
+	resyncing          bool          // a resync has begun, and is not half done
+	shutdownAt         time.Time     // when the guest was asked to shut down
+	forcedOff          bool          // and it was destroyed because it did not
 }
 
 // State is a VM's state on this host.

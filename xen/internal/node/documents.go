@@ -19,12 +19,13 @@ const (
 	DocumentEndpoint  = 10
 
 	// Of a VM.
-	DocumentDefinition    = 1
-	DocumentKeptCopy      = 2
-	DocumentShutdownTime  = 3
-	DocumentLatencyTarget = 4
-	DocumentRecovery      = 5
-	DocumentPendingConfig = 8
+	DocumentDefinition       = 1
+	DocumentKeptCopy         = 2
+	DocumentShutdownTime     = 3
+	DocumentLatencyTarget    = 4
+	DocumentRecovery         = 5
+	DocumentPendingConfig    = 8
+	DocumentCheckpointMethod = 9
 
 	// Of the pool.
 	DocumentInvitations      = 2
