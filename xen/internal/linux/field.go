@@ -21,6 +21,12 @@ var errTypeTooComplex = errors.New("the type is nested too deeply")
 //
 // A bit field is an error. So is a name that several types have, unless they agree in their size and in the field.
 func (k *Kernel) Field(structName, path string) (offset, size uint64, err error) {
+	return k.FieldWith(structName, "", path)
+}
+
+// FieldWith is like Field for a name that unrelated parts of the kernel use, such as irq_info. It considers only the types of that
+// name that have a certain member.
+func (k *Kernel) FieldWith(structName, member, path string) (offset, size uint64, err error) {
 	r := resolver{btf: k.types}
 	var first layout
 	var firstErr error
@@ -28,6 +34,11 @@ func (k *Kernel) Field(structName, path string) (offset, size uint64, err error)
 	for _, id := range r.named {
 		if !r.isName(r.byID(id).name(), structName) {
 			continue
+		}
+		if member != "" {
+			if _, has, err := r.findMember(place{id: id}, member, 0); err == nil && !has {
+				continue
+			}
 		}
 		l, err := r.locate(id, path)
 		if !found {
@@ -40,10 +51,12 @@ func (k *Kernel) Field(structName, path string) (offset, size uint64, err error)
 			break
 		}
 	}
-	if !found {
+	switch {
+	case !found && member != "":
+		return 0, 0, fmt.Errorf("its kernel has no struct %s with a member %s", structName, member)
+	case !found:
 		return 0, 0, fmt.Errorf("its kernel has no struct %s", structName)
-	}
-	if firstErr != nil {
+	case firstErr != nil:
 		return 0, 0, fmt.Errorf("its kernel has no usable %s: %w", strings.TrimSuffix(structName+"."+path, "."), firstErr)
 	}
 	return first.offset, first.size, nil

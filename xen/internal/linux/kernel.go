@@ -49,7 +49,9 @@ type Kernel struct {
 }
 
 // Open finds and verifies the tables of a guest's kernel. The guest may run meanwhile. The page table that CR3 names can then be
-// freed, so Open copies it first, and a caller should try again with fresh registers after an error.
+// freed, so Open copies it first, and a caller should try again with fresh registers after an error. Everything rests on that
+// copy: to rule out that a user of the guest refills the freed table in time, serve that frame from a copy made in the same pause
+// as the registers, and likewise the frame before it, which is the kernel's table under page table isolation.
 func Open(m Memory, r Registers) (*Kernel, error) {
 	img, err := findImage(m, r)
 	if err != nil {

@@ -18,7 +18,7 @@ const (
 	maxReleaseBytes = 64 // __NEW_UTS_LEN
 
 	searchStepBytes = 128 * pageBytes
-	// The bounds of the search. A distribution's kernel stays below a tenth of each.
+	// The bounds of the search, far above what a distribution's kernel needs.
 	maxSearchBytes = 256 << 20
 	maxPointers    = 1 << 15
 	maxVMCoreInfos = 16
