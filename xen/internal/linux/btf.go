@@ -44,10 +44,14 @@ var trailers = [...]struct{ once, each int }{
 }
 
 // btf is an index of the kernel's types. Each type is known to fit in types; the IDs and names in it are checked when used.
+//
+// The BTF of a module is split: its IDs and string offsets continue those of the kernel, its base.
 type btf struct {
-	types, strings []byte
-	starts         []uint32 // where the type with ID i+1 begins in types
-	named          []uint32 // the IDs of the structs, unions and typedefs that have a name
+	base                 *btf
+	firstID, firstString uint32
+	types, strings       []byte
+	starts               []uint32 // where the type with ID firstID+i begins in types
+	named                []uint32 // the IDs of the structs, unions and typedefs that have a name
 }
 
 // A btfType is the bytes from the start of a type on.
@@ -77,7 +81,7 @@ func (t btfType) partial() bool {
 	return t.kind() == kindInt && (uint64(t[btfTypeBytes]) != 8*t.size() || t[btfTypeBytes+2] != 0)
 }
 
-func parseBTF(raw []byte) (*btf, error) {
+func parseBTF(raw []byte, base *btf) (*btf, error) {
 	if len(raw) < btfHeaderBytes || le.Uint16(raw) != btfMagic || raw[2] != 1 {
 		return nil, errors.New("it has no header of version 1")
 	}
@@ -90,10 +94,13 @@ func parseBTF(raw []byte) (*btf, error) {
 		}
 		sections[i] = raw[start:end]
 	}
-	b := &btf{types: sections[0], strings: sections[1]}
+	b := &btf{base: base, firstID: 1, types: sections[0], strings: sections[1]}
+	if base != nil {
+		b.firstID, b.firstString = base.firstID+uint32(len(base.starts)), uint32(len(base.strings))
+	}
 	b.starts = make([]uint32, 0, len(b.types)/btfTypeBytes)
 	for at := 0; at < len(b.types); {
-		t, id := btfType(b.types[at:]), uint32(len(b.starts)+1)
+		t, id := btfType(b.types[at:]), b.firstID+uint32(len(b.starts))
 		if len(t) < btfTypeBytes {
 			return nil, fmt.Errorf("type %d is truncated", id)
 		}
@@ -115,14 +122,21 @@ func parseBTF(raw []byte) (*btf, error) {
 
 // byID returns a type, or nil for void and for an ID that does not exist.
 func (b *btf) byID(id uint32) btfType {
-	if id == 0 || uint64(id) > uint64(len(b.starts)) {
+	if id < b.firstID && b.base != nil {
+		return b.base.byID(id)
+	}
+	if id < b.firstID || id-b.firstID >= uint32(len(b.starts)) {
 		return nil
 	}
-	return b.types[b.starts[id-1]:]
+	return b.types[b.starts[id-b.firstID]:]
 }
 
 // isName reports whether the string at an offset is name.
 func (b *btf) isName(offset uint32, name string) bool {
+	if offset < b.firstString {
+		return b.base.isName(offset, name)
+	}
+	offset -= b.firstString
 	end := uint64(offset) + uint64(len(name))
 	return end < uint64(len(b.strings)) && b.strings[end] == 0 && string(b.strings[offset:end]) == name
 }

@@ -19,7 +19,8 @@ var errTypeTooComplex = errors.New("the type is nested too deeply")
 // Field returns the offset and size in bytes of a field of a struct, a union or a typedef. The path is written as in C, such as
 // "base[1].cycle_last", and looks through anonymous members but not through pointers. The empty path is the whole type.
 //
-// A bit field is an error. So is a name that several types have, unless they agree in their size and in the field.
+// A flexible array has the size 0 and no elements. A bit field is an error. So is a name that several types have, unless they
+// agree in their size and in the field.
 func (k *Kernel) Field(structName, path string) (offset, size uint64, err error) {
 	return k.FieldWith(structName, "", path)
 }
@@ -28,36 +29,24 @@ func (k *Kernel) Field(structName, path string) (offset, size uint64, err error)
 // name that have a certain member.
 func (k *Kernel) FieldWith(structName, member, path string) (offset, size uint64, err error) {
 	r := resolver{btf: k.types}
-	var first layout
-	var firstErr error
-	found := false
-	for _, id := range r.named {
-		if !r.isName(r.byID(id).name(), structName) {
-			continue
-		}
-		if member != "" {
-			if _, has, err := r.findMember(place{id: id}, member, 0); err == nil && !has {
-				continue
-			}
-		}
-		l, err := r.locate(id, path)
-		if !found {
-			first, firstErr, found = l, err, true
-		} else if l != first || (err == nil) != (firstErr == nil) {
-			return 0, 0, fmt.Errorf("its kernel has several different types named %s", structName)
-		}
-		if r.steps > maxTypeSteps {
-			firstErr = errTypeTooComplex
-			break
-		}
+	ids := r.candidates(k.types, structName, member)
+	if len(ids) == 0 && k.types.base != nil {
+		ids = r.candidates(k.types.base, structName, member)
 	}
 	switch {
-	case !found && member != "":
+	case len(ids) == 0 && member != "":
 		return 0, 0, fmt.Errorf("its kernel has no struct %s with a member %s", structName, member)
-	case !found:
+	case len(ids) == 0:
 		return 0, 0, fmt.Errorf("its kernel has no struct %s", structName)
-	case firstErr != nil:
-		return 0, 0, fmt.Errorf("its kernel has no usable %s: %w", strings.TrimSuffix(structName+"."+path, "."), firstErr)
+	}
+	first, err := r.locate(ids[0], path)
+	for _, id := range ids[1:] {
+		if other, otherErr := r.locate(id, path); other != first || (otherErr == nil) != (err == nil) {
+			return 0, 0, fmt.Errorf("its kernel has several different types named %s", structName)
+		}
+	}
+	if err != nil {
+		return 0, 0, fmt.Errorf("its kernel has no usable %s: %w", strings.TrimSuffix(structName+"."+path, "."), err)
 	}
 	return first.offset, first.size, nil
 }
@@ -74,6 +63,22 @@ type place struct {
 type resolver struct {
 	*btf
 	steps int
+}
+
+// candidates returns the types with a name that a table itself declares, except those that certainly lack a member.
+func (r *resolver) candidates(table *btf, name, member string) (ids []uint32) {
+	for _, id := range table.named {
+		if !r.isName(r.byID(id).name(), name) {
+			continue
+		}
+		if member != "" {
+			if _, has, err := r.findMember(place{id: id}, member, 0); err == nil && !has {
+				continue
+			}
+		}
+		ids = append(ids, id)
+	}
+	return ids
 }
 
 func (r *resolver) locate(id uint32, path string) (layout, error) {

@@ -22,6 +22,7 @@ func declareTypes(g *linuxtest.Guest) {
 		member("bases", 24, g.Array(base, 2)),
 		member("", 56, g.Union("", 8, member("", 0, g.Struct("", 8, member("high", 4, u32))))),
 		member("grid", 64, g.Array(g.Array(u32, 5), 2)),
+		member("flexible", 104, g.Array(base, 0)),
 		member("outside", 100, u64),
 		member("dangling", 0, 9999))
 	for range 2 {
@@ -48,6 +49,7 @@ var fieldCases = []struct {
 	{name: "keeper", path: "bases[1].last", offset: 48, size: 8},
 	{name: "keeper", path: "high", offset: 60, size: 4},
 	{name: "keeper", path: "grid[1][2]", offset: 92, size: 4},
+	{name: "keeper", path: "flexible", offset: 104},
 	{name: "same", path: "a", offset: 4, size: 4},
 	{name: "keep", err: "its kernel has no struct keep"},
 	{name: "keeper", path: "last", err: `its kernel has no usable keeper.last: there is no member "last"`},

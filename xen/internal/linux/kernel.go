@@ -134,7 +134,7 @@ func (k *Kernel) openTypes(img *image) error {
 	if err != nil {
 		return err
 	}
-	if k.types, err = parseBTF(raw); err != nil {
+	if k.types, err = parseBTF(raw, nil); err != nil {
 		return fmt.Errorf("its kernel's BTF is malformed: %w", err)
 	}
 	namespace, err := k.Symbol("init_uts_ns")
@@ -155,7 +155,7 @@ func (k *Kernel) openTypes(img *image) error {
 // Version returns the first two numbers of the release.
 func (k *Kernel) Version() (major, minor int) { return k.major, k.minor }
 
-// Space returns the kernel's address space in m, by init_top_pgt.
+// Space returns the kernel's address space in m, by init_top_pgt. It reads nothing, and the result does not keep k alive.
 func (k *Kernel) Space(m Memory) Space {
 	return Space{tables: m, data: m, root: k.root, levels: k.levels}
 }

@@ -241,20 +241,24 @@ func TestOpenAnnouncesItsReads(t *testing.T) {
 	require.Less(t, single, 25)
 }
 
-// FuzzOpen overwrites bytes in the pages that Open reads. Each five bytes of input are a page, an offset and two new bytes.
+// FuzzOpen overwrites bytes in the pages that Open and Module read. Each five bytes of input are a page, an offset and two new bytes.
 func FuzzOpen(f *testing.F) {
 	g := linuxtest.New(linuxtest.Options{Isolation: true})
 	declareSymbols(g)
 	declareTypes(g)
+	declareModules(g)
 	registers := g.Boot()
 	var pages [][]byte
 	seen := map[state.Frame]bool{}
-	_, err := linux.Open(&volatile{guest: g, before: func(frame state.Frame) error {
+	recorder := &volatile{guest: g, before: func(frame state.Frame) error {
 		if page, _ := g.Page(frame); !seen[frame] && len(bytes.Trim(page, "\x00")) > 0 {
 			seen[frame], pages = true, append(pages, page)
 		}
 		return nil
-	}}, registers)
+	}}
+	intact, err := linux.Open(recorder, registers)
+	require.NoError(f, err)
+	_, err = intact.Module(recorder, "driver")
 	require.NoError(f, err)
 	for i, page := range pages {
 		used := len(bytes.TrimRight(page, "\x00"))
@@ -277,6 +281,9 @@ func FuzzOpen(f *testing.F) {
 			require.Less(t, r.Start, r.End)
 			text, _ := k.Space(g).String(r.Start, 100)
 			require.LessOrEqual(t, len(text), 100)
+		}
+		if module, err := k.Module(g, "driver"); err == nil {
+			k = module
 		}
 		for _, c := range fieldCases {
 			if offset, size, err := k.Field(c.name, c.path); err == nil {

@@ -16,13 +16,14 @@ type Member struct {
 type btf struct {
 	types, strings []byte
 	last           Type
+	firstString    int
 }
 
 func (b *btf) name(name string) uint32 {
 	if name == "" {
 		return 0
 	}
-	offset := len(b.strings)
+	offset := b.firstString + len(b.strings)
 	b.strings = append(append(b.strings, name...), 0)
 	return uint32(offset)
 }

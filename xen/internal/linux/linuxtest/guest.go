@@ -58,6 +58,7 @@ type Guest struct {
 	text, rodata, data, tables, heap arena
 	perCPU                           arena
 	root, entry, vmcoreinfoPointer   uint64 // virtual addresses
+	modules                          []module
 	symbols                          []symbol
 	types                            btf
 }
@@ -171,6 +172,7 @@ func (g *Guest) PutUint32(virtual uint64, value uint32) { le.PutUint32(g.Bytes(v
 // Boot writes the tables and returns the registers of a vCPU. Call it once, after all declarations.
 func (g *Guest) Boot() linux.Registers {
 	g.Symbol("_etext", 'T', g.text.next)
+	g.loadModules()
 	if !g.options.NoBTF {
 		raw := g.types.encode()
 		start := g.constant(raw)
