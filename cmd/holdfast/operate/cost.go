@@ -6,6 +6,22 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 )
 
+// printCheckpointMethod prints the method in use, or else the one that is set.
+func (a *asking) printCheckpointMethod(v *v1.VM) {
+	switch c := v.Checkpoints; {
+	case c == nil && v.CheckpointMethod != "":
+		fmt.Fprintf(a.Out, "\ncheckpoint method: set to %s\n", v.CheckpointMethod)
+	case c == nil:
+	case c.Fallbacks > 0:
+		fmt.Fprintf(a.Out, "\ncheckpoint method: %s; %d in the last minute fell back to cooperative, most recently because %s\n",
+			c.Method, c.Fallbacks, c.Reason)
+	case c.Reason != "":
+		fmt.Fprintf(a.Out, "\ncheckpoint method: %s, because %s\n", c.Method, c.Reason)
+	default:
+		fmt.Fprintf(a.Out, "\ncheckpoint method: %s\n", c.Method)
+	}
+}
+
 // printCost prints what the protection of a VM costs, and its latency target.
 func (a *asking) printCost(v *v1.VM) {
 	target := "auto"

@@ -20,11 +20,14 @@ func setCommand(t Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "set NAME KEY=VALUE...", Short: "Change a setting of a VM, host or group",
 		Long: `Changes settings of a VM, host or group. Guests keep running. The value default removes a setting, and
-"holdfast policies" shows them all, except that "holdfast status VM" shows the latency target.
+"holdfast policies" shows them all, except that "holdfast status VM" shows the latency target and the checkpoint method.
 
 For a VM:
   latency-target   How long replies of a VM at level ft may be delayed, from 1ms to 1000ms. A longer time means fewer
                    checkpoints. The default, auto, is the lowest latency that the cost of a checkpoint allows.
+  checkpoint-method
+                   How the guest of a VM at level ft is stopped for a checkpoint. transparent: from outside, so that it
+                   does not notice, and cooperatively where that is not possible. cooperative: it always suspends itself.
   group            The group whose settings it inherits, or none. A group exists as soon as it has a VM.
 
 For a group:
@@ -55,7 +58,10 @@ For a VM, a group or a host:
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			s := &v1.Set{Name: args[0], Policy: map[string]string{}}
-			settings := []setting{{"latency-target", parseMilliseconds(&s.LatencyTargetMs, "auto")}}
+			settings := []setting{
+				{"latency-target", parseMilliseconds(&s.LatencyTargetMs, "auto")},
+				{"checkpoint-method", parseCheckpointMethod(&s.CheckpointMethod)},
+			}
 			for _, key := range policyKeys {
 				settings = append(settings, setting{key, func(value string) error { s.Policy[key] = value; return nil }})
 			}
@@ -98,6 +104,20 @@ func assign(args []string, settings ...setting) error {
 		}
 	}
 	return nil
+}
+
+func parseCheckpointMethod(field **string) func(string) error {
+	return func(value string) error {
+		switch value {
+		case "transparent", "cooperative":
+			*field = &value
+		case "default":
+			*field = new(string)
+		default:
+			return errors.New("use transparent, cooperative or default")
+		}
+		return nil
+	}
 }
 
 // parseMilliseconds returns a parser for a time, in which a bare number means milliseconds. The word reset stands for the API's 0.

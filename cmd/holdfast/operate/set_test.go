@@ -5,12 +5,14 @@ import (
 	"testing"
 	"time"
 
+	"connectrpc.com/connect"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
+	inmemory "holdfast/xen/hypervisor/memory"
 )
 
 func TestLatencyTarget(t *testing.T) { daemontest.Virtual(t, testLatencyTarget) }
@@ -41,6 +43,52 @@ func testLatencyTarget(t *testing.T) {
 	require.Zero(t, target())
 }
 
+func TestCheckpointMethod(t *testing.T) { daemontest.Virtual(t, testCheckpointMethod) }
+
+func testCheckpointMethod(t *testing.T) {
+	p := daemontest.Start(t)
+	p.A.Host.SetTransparency(inmemory.Transparency{Offered: true})
+	p.B.Host.SetTransparency(inmemory.Transparency{Offered: true})
+	p.A.Protect("db", "ha")
+	p.W.Await(func(s *v1.StatusResponse) bool { return len(s.Vms) == 1 && s.Redundant })
+	vm := func() *v1.VM { return p.W.Status().Vms[0] }
+
+	require.Contains(t, succeeds(t, p.W, "set", "db", "checkpoint-method=cooperative", "--dry-run"), "suspends itself for each checkpoint")
+	require.Empty(t, vm().CheckpointMethod)
+	require.Equal(t, "The checkpoint method of db is now cooperative. It has no effect until db is at level ft.\n",
+		succeeds(t, p.W, "set", "db", "checkpoint-method=cooperative"))
+	require.Contains(t, succeeds(t, p.W, "status", "db"), "checkpoint method: set to cooperative\n")
+	require.Contains(t, succeeds(t, p.W, "events", "db"), "root asked to set the checkpoint method of db to cooperative.")
+
+	succeeds(t, p.W, "protect", "db", "ft")
+	p.W.Await(func(s *v1.StatusResponse) bool { return s.Vms[0].Checkpoints != nil })
+	require.Contains(t, succeeds(t, p.W, "status", "db"), "checkpoint method: cooperative, because its setting checkpoint-method is cooperative\n")
+
+	isRefused(t, p.W, "set", "db", "checkpoint-method=transparent", "latency-target=2s")
+	require.Equal(t, "cooperative", vm().CheckpointMethod, "nothing is half applied")
+	succeeds(t, p.W, "set", "db", "checkpoint-method=transparent", "latency-target=5ms", "group=clinic")
+	require.Equal(t, []any{"transparent", uint32(5), "clinic"}, []any{vm().CheckpointMethod, vm().LatencyTargetMs, vm().Group})
+	p.W.Await(func(s *v1.StatusResponse) bool { return s.Vms[0].Checkpoints.GetMethod() == "transparent" })
+	require.Contains(t, succeeds(t, p.W, "status", "db"), "checkpoint method: transparent\n")
+
+	succeeds(t, p.W, "set", "db", "checkpoint-method=default", "latency-target=auto")
+	require.Empty(t, vm().CheckpointMethod)
+	require.Zero(t, vm().LatencyTargetMs)
+
+	unknown := &v1.DoRequest{Order: &v1.DoRequest_Set{Set: &v1.Set{Name: "db", CheckpointMethod: new("fast")}}}
+	answer, err := daemontest.Client(p.W.Socket).Do(t.Context(), connect.NewRequest(unknown))
+	require.NoError(t, err)
+	require.Contains(t, answer.Msg.Text, `must be transparent, cooperative or default, not "fast"`)
+}
+
+func TestPrintedFallbacks(t *testing.T) {
+	var out strings.Builder
+	a := asking{Terminal: Terminal{Out: &out}}
+	a.printCheckpointMethod(&v1.VM{Checkpoints: &v1.Checkpoints{Method: "transparent", Reason: "a disk request stalls", Fallbacks: 2}})
+	require.Equal(t, "\ncheckpoint method: transparent; 2 in the last minute fell back to cooperative, most recently because a disk request stalls\n",
+		out.String())
+}
+
 func TestPoolSettings(t *testing.T) { daemontest.Virtual(t, testPoolSettings) }
 
 func testPoolSettings(t *testing.T) {
@@ -66,6 +114,7 @@ func TestMalformedSettings(t *testing.T) {
 		"set db latency-target=1.5ms":              "whole milliseconds",
 		"set db latency-target=4294967297":         "not valid",
 		"set db latency-target=1 latency-target=2": "given twice",
+		"set db checkpoint-method=fast":            "use transparent, cooperative or default",
 		"settings failure-detection=fast":          "or default",
 	} {
 		_, stderr, code := holdfast(t, "unused", strings.Fields(line)...)

@@ -189,6 +189,7 @@ func (a *asking) print(s *v1.StatusResponse, whole bool) {
 			fmt.Fprintf(a.Out, "\nIts configuration has changes that take effect at its next start: holdfast config %s\n", s.Vms[0].Name)
 		}
 		a.printRecovery(s.Vms[0])
+		a.printCheckpointMethod(s.Vms[0])
 		a.printCost(s.Vms[0])
 	}
 	members := [][]string{{"MEMBER", "ROLE", "STATE", "A1", "A2", "MGMT", "MEMORY FREE", "VERSION", "NOTE"}}

@@ -30,19 +30,22 @@ type Domain struct {
 	watched atomic.Bool
 	// platform is the string that a twin was last configured with.
 	platform atomic.Value
+	// resumedFrom is the hypervisor.Method of the checkpoint that a twin has loaded.
+	resumedFrom atomic.Value
 	// bootTime is that of Host.BootFromDisk.
 	bootTime time.Duration
 
-	mu      sync.Mutex
-	pages   [Pages][state.PageBytes]byte
-	dirty   [Pages]bool
-	load    load
-	scratch [state.PageBytes]byte
-	on      bool // it runs, or stands for a checkpoint
-	stands  bool
-	gone    bool
-	ended   hypervisor.Ending // how it ended by itself; Alive: it did not
-	early   func(uint64)      // the last request that came while it booted
+	mu          sync.Mutex
+	pages       [Pages][state.PageBytes]byte
+	dirty       [Pages]bool
+	load        load
+	scratch     [state.PageBytes]byte
+	on          bool // it runs, or stands for a checkpoint
+	stands      bool
+	suspensions int // for cooperative checkpoints
+	gone        bool
+	ended       hypervisor.Ending // how it ended by itself; Alive: it did not
+	early       func(uint64)      // the last request that came while it booted
 }
 
 func newDomain(h *Host, name string) *Domain {
@@ -230,6 +233,9 @@ func (d *Domain) Source() (hypervisor.Source, error) {
 	if d.host.fail(Booting) != nil {
 		return nil, hypervisor.ErrBoots
 	}
+	if d.host.Transparency().Offered {
+		return &transparentSource{source: source{d}}, nil
+	}
 	return source{d}, nil
 }
 
@@ -318,6 +324,7 @@ func (d *Domain) stand() error {
 		return hypervisor.ErrStands
 	}
 	d.stands = true
+	d.suspensions++
 	return nil
 }
 
@@ -380,11 +387,14 @@ func (t twin) Load(machine *state.Machine) error {
 	if string(machine.Context) != t.d.name {
 		return fmt.Errorf("guest %s was given the state %q", t.d.name, machine.Context)
 	}
-	return nil
+	return t.loadTransparent(machine)
 }
 
 func (t twin) Configure(machine *state.Machine) error {
 	t.d.platform.Store(string(machine.Platform))
+	if err := t.checkTransparent(machine); err != nil {
+		return err
+	}
 	return t.d.host.fail(Configuring)
 }
 

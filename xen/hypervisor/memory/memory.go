@@ -43,6 +43,8 @@ type Host struct {
 	morePages int           // that each new domain has
 	bootTime  time.Duration // see BootFromDisk
 
+	transparency Transparency
+
 	configs sync.Map // by name
 	carried sync.Map // names of guests whose traffic it carries, by VM
 

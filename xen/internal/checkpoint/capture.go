@@ -20,7 +20,7 @@ const (
 	exitGrace = 5 * time.Second
 )
 
-// capture suspends the guest and takes its state into c.pages and machine. The guest resumes, unless the capture is final and
+// capture stops the guest and takes its state into c.pages and machine. The guest resumes, unless the capture is final and
 // succeeds. flags are those of the EffectCapture, and unpaired is what c.unpaired was then.
 func (c *copier) capture(epoch model.Epoch, flags model.Flags, unpaired uint64) (machine state.Machine, err error) {
 	switch {
@@ -32,7 +32,7 @@ func (c *copier) capture(epoch model.Epoch, flags model.Flags, unpaired uint64) 
 	full, final := flags.Has(model.FlagFull), flags.Has(model.FlagFinal)
 	c.endAhead()
 	c.beginCheckpoint(full)
-	c.chooseMethod()
+	obstacle := c.chooseMethod()
 	began := time.Now()
 	if err := c.suspend(); err != nil {
 		return machine, err
@@ -60,6 +60,7 @@ func (c *copier) capture(epoch model.Epoch, flags model.Flags, unpaired uint64) 
 	if c.pause = time.Since(began); err == nil {
 		c.cost.addCheckpoint(c.pause)
 	}
+	c.recordMethod(obstacle)
 	c.Env.Metrics.Checkpoint(c.Env.Name, suspended.Sub(began), copied.Sub(suspended), time.Since(copied))
 	c.Env.Node.Log().Debug("checkpoint", "vm", c.Env.Name, "epoch", epoch, "pages", c.pages.Len(),
 		"suspend", suspended.Sub(began), "copy", copied.Sub(suspended), "resume", time.Since(copied))

@@ -46,6 +46,7 @@ type shared struct {
 	cooperative atomic.Bool   // the VM's method is not transparent
 	encoding    atomic.Uint64 // the checkpoint of which the engine may have heard, and that is not queued in full yet
 	cost        cost
+	methods     methodRecord
 	progress    progress
 	throttle    throttle
 }
@@ -97,6 +98,7 @@ func (c *copier) close() {
 	c.stopSending()
 	c.buffers.close()
 	c.cost.reset()
+	c.methods.reset()
 	if c.memory != nil {
 		c.Env.Failed("stop logging dirty pages", c.memory.Close())
 		c.memory, c.twin, c.allowed = nil, 0, false

@@ -24,6 +24,7 @@ type costSecond struct {
 	began     time.Time
 	bytes     int64
 	throttled time.Duration
+	fallbacks int
 	pauses    map[time.Duration]int // how many checkpoints had each pause, rounded
 }
 
@@ -54,6 +55,12 @@ func (c *cost) addThrottled(d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.present().throttled += d
+}
+
+func (c *cost) addFallback() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.present().fallbacks++
 }
 
 func (c *cost) reset() {
@@ -98,6 +105,7 @@ func (c *cost) fill(s *Status) {
 	var throttled time.Duration
 	for _, second := range c.seconds {
 		bytes, throttled = bytes+second.bytes, throttled+second.throttled
+		s.Fallbacks += second.fallbacks
 	}
 	checkpoints, median := countAndMedian(c.pauses)
 	span := min(max(now.Sub(c.began), time.Second), costWindow).Seconds()

@@ -18,13 +18,17 @@ const (
 	verifyPoll    = 50 * time.Millisecond
 )
 
-// SetMethod applies the operator's choice, from the next checkpoint on. The empty method stands for DefaultMethod.
+// SetMethod applies the operator's choice, from the next checkpoint on.
 func (s *Source) SetMethod(method hypervisor.Method) {
-	if method == "" {
-		method = DefaultMethod
-	}
 	// A method of a later release counts as cooperative, which suits every guest.
-	s.copier.cooperative.Store(method != hypervisor.Transparent)
+	c, cooperative := s.copier, method != hypervisor.Transparent
+	if c.cooperative.Swap(cooperative) != cooperative && s.used {
+		s.cfg.Worker.Add(func() {
+			if c.memory != nil && c.sender.Load() != nil {
+				c.chooseMethod() // the verification need not wait for an idle guest's next checkpoint
+			}
+		})
+	}
 }
 
 // obstacle is what rules out transparent checkpoints, whatever the guest is like.

@@ -20,6 +20,10 @@ type Status struct {
 	Copying       bool
 	CopyPercent   uint32
 	CopyRemaining time.Duration
+	// Method is how the guest is stopped, but for single checkpoints; empty: it never was. MethodReason is a clause that says why that
+	// is cooperative, or else why the newest of the Fallbacks was.
+	Method       hypervisor.Method
+	MethodReason string
 
 	// The rest is what protection cost in the last minute, or since it began if that is less.
 
@@ -31,6 +35,8 @@ type Status struct {
 	BytesPerSecond float64
 	// ThrottledShare is the part of the time, from 0 to 1, for which the throttle paused the guest.
 	ThrottledShare float64
+	// Fallbacks counts the cooperative checkpoints of a guest whose Method is transparent.
+	Fallbacks int
 }
 
 // report is the loop's record of a Source's troubles.
@@ -40,6 +46,7 @@ type report struct {
 	pausedAt        time.Time     // when that last rose; zero: the guest does not count as throttled
 	overflowAt      time.Time
 	overflows       events.Repeats
+	method          methodEvents
 }
 
 // lately is how long a guest counts as throttled after its last pause, so that a bursty one does not flood the events.
@@ -54,12 +61,14 @@ func (s *Source) Status() Status {
 		Copying: copying, CopyPercent: percent, CopyRemaining: p.remaining(),
 	}
 	s.copier.cost.fill(&status)
+	s.fillMethod(&status)
 	return status
 }
 
-// Poll brings events and metrics up to date with the throttle, and the stream with the state of the links.
+// Poll brings events and metrics up to date with the throttle and the method, and the stream with the state of the links.
 func (s *Source) Poll() {
 	s.pollLinks()
+	s.reportMethod()
 	r, env := &s.report, s.cfg.Env
 	more := time.Duration(s.copier.throttle.paused.Load()) - r.paused
 	switch r.paused += more; {

@@ -120,6 +120,15 @@ type Progress struct {
 	CopiedPercent  *uint32 `json:"copiedPercent,omitempty"`
 	ReadyInSeconds *uint32 `json:"readyInSeconds,omitempty"`
 	Cost           *Cost   `json:"cost,omitempty"`
+
+	Checkpoints *Checkpoints `json:"checkpoints,omitempty"`
+}
+
+// Checkpoints says how a guest is stopped for its checkpoints. The fields are those of the operators' API.
+type Checkpoints struct {
+	Method    string `json:"method"`
+	Reason    string `json:"reason,omitempty"`
+	Fallbacks uint32 `json:"fallbacks,omitempty"`
 }
 
 // Cost is what protection at level ft cost a VM in the last minute. The fields are those of the operators' API.

@@ -1,11 +1,13 @@
 package guest
 
 import (
+	"cmp"
 	"errors"
 	"time"
 
 	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/checkpoint"
 	"holdfast/xen/internal/events"
 	"holdfast/xen/internal/node"
 )
@@ -13,6 +15,11 @@ import (
 // CheckpointMethod is a VM's document with the operator's choice of how its guest is stopped. A member of an earlier release ignores it.
 type CheckpointMethod struct {
 	Method hypervisor.Method `json:"method,omitempty"` // empty: checkpoint.DefaultMethod
+}
+
+// OrDefault returns the method that applies.
+func (c CheckpointMethod) OrDefault() hypervisor.Method {
+	return cmp.Or(c.Method, checkpoint.DefaultMethod)
 }
 
 // CheckpointMethodKey returns the key of that document.
@@ -25,7 +32,7 @@ func (v *VM) applyCheckpointMethod() {
 	if v.instance != nil {
 		var choice CheckpointMethod
 		v.env.Node.Read(CheckpointMethodKey(v.ID()), &choice)
-		v.instance.source.SetMethod(choice.Method)
+		v.instance.source.SetMethod(choice.OrDefault())
 	}
 }
 

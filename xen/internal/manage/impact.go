@@ -8,7 +8,9 @@ import (
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/events"
+	"holdfast/xen/internal/guest"
 )
 
 const noImpact = "Guests and their clients notice nothing."
@@ -166,12 +168,28 @@ func (m *Manager) leaveImpact(member model.NodeID) string {
 	return text
 }
 
+// settingsImpact returns a sentence, after a space, for each setting of a VM that a request changes.
+func settingsImpact(set *v1.Set) (text string) {
+	switch {
+	case !hasVMSetting(set):
+		return ""
+	case set.GetLatencyTargetMs() != 0:
+		text = fmt.Sprintf(" At level ft, its replies may wait up to %d ms.", set.GetLatencyTargetMs())
+	case set.LatencyTargetMs != nil:
+		text = " At level ft, its replies wait as briefly as its checkpoints allow."
+	}
+	switch choice := (guest.CheckpointMethod{Method: hypervisor.Method(set.GetCheckpointMethod())}); {
+	case set.CheckpointMethod == nil:
+		return text
+	case choice.OrDefault() == hypervisor.Transparent:
+		return text + " At level ft, its guest is stopped from outside for each checkpoint, where that is possible."
+	}
+	return text + " At level ft, its guest suspends itself for each checkpoint."
+}
+
 func policyImpact(r request, p *plan) string {
-	switch set := r.GetSet(); {
-	case p.policies == nil && set.GetLatencyTargetMs() != 0:
-		return fmt.Sprintf("%s keeps running. At level ft, its replies may wait up to %d ms.", p.vm, set.GetLatencyTargetMs())
-	case p.policies == nil:
-		return p.vm + " keeps running. At level ft, its replies wait as briefly as its checkpoints allow."
+	if p.policies == nil {
+		return p.vm + " keeps running." + settingsImpact(r.GetSet())
 	}
 	text := "No guest reboots. To follow a policy, the pool may pause a VM at level ft briefly to move it, or move a second copy, " +
 		"which leaves one copy for a while."

@@ -19,7 +19,7 @@ import (
 // inspectSet is for the command that changes settings of a VM, member or group.
 func (m *Manager) inspectSet(ctx context.Context, r request) (planner, error) {
 	if len(r.GetSet().GetPolicy()) == 0 {
-		return m.planLatencyTarget, nil
+		return m.planVMSettings, nil
 	}
 	return m.inspectPolicies(ctx, func(policies *policyfile.Policies) (*plan, error) { return m.editSet(r, policies) })
 }
@@ -55,21 +55,19 @@ func (m *Manager) editSet(r request, policies *policyfile.Policies) (*plan, erro
 	case policyfile.VM:
 		p.vm = name
 	}
-	return p, cmp.Or(err, m.alsoSetLatencyTarget(r, p))
+	return p, cmp.Or(err, m.addVMSettings(r, p))
 }
 
-// alsoSetLatencyTarget adds the one key of set that is not a policy.
-func (m *Manager) alsoSetLatencyTarget(r request, p *plan) error {
-	if r.GetSet().LatencyTargetMs == nil {
+// addVMSettings adds the keys of set that are not policies.
+func (m *Manager) addVMSettings(r request, p *plan) error {
+	if !hasVMSetting(r.GetSet()) {
 		return nil
 	}
-	target, err := m.planLatencyTarget(r)
-	if err != nil {
-		return err
+	settings, err := m.planVMSettings(r)
+	if err == nil {
+		m.chain(p, settings)
 	}
-	p.result, p.warning = p.result+" "+target.result, p.warning+target.warning
-	p.followUp = func(ctx context.Context) error { return m.node.Commit(ctx, target.order) }
-	return nil
+	return err
 }
 
 func (m *Manager) isWitness(name string) bool {

@@ -1,16 +1,87 @@
 package manage
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"time"
 
 	"holdfast/engine/model"
 	"holdfast/xen/api"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/guest"
 	"holdfast/xen/internal/node"
 )
 
-// planLatencyTarget plans to change the one setting of a VM that is not a policy.
+// hasVMSetting reports whether a request changes a setting of a VM that is not a policy. Each of those has a document of its own.
+func hasVMSetting(set *v1.Set) bool {
+	return set != nil && (set.LatencyTargetMs != nil || set.CheckpointMethod != nil)
+}
+
+// planVMSettings plans to change them. All are checked before the first one is written.
+func (m *Manager) planVMSettings(r request) (*plan, error) {
+	if r.GetSet() == nil || r.GetSet().CheckpointMethod == nil {
+		return m.planLatencyTarget(r)
+	}
+	method, err := m.planCheckpointMethod(r)
+	if err != nil || r.GetSet().LatencyTargetMs == nil {
+		return method, err
+	}
+	p, err := m.planLatencyTarget(r)
+	if err != nil {
+		return nil, err
+	}
+	p.command += " checkpoint-method=" + cmp.Or(r.GetSet().GetCheckpointMethod(), "default")
+	p.action += ", and " + method.action
+	m.chain(p, method)
+	return p, nil
+}
+
+// chain has a plan also write the documents of another one, after its own.
+func (m *Manager) chain(p, next *plan) {
+	if p.result += " " + next.result; p.warning != next.warning {
+		p.warning += next.warning
+	}
+	p.followUp = func(ctx context.Context) error {
+		err := m.node.Commit(ctx, next.order)
+		if err == nil && next.followUp != nil {
+			return next.followUp(ctx)
+		}
+		return err
+	}
+}
+
+// planCheckpointMethod needs no protocol version: a home of an earlier release makes checkpoints cooperative, and the status says so.
+func (m *Manager) planCheckpointMethod(r request) (*plan, error) {
+	p, err := m.planForVM(model.OrderDocument, "set", r.GetSet().GetName())
+	if err != nil {
+		return nil, err
+	}
+	c, method := m.node.Pool().VM(p.order.VM), hypervisor.Method(r.GetSet().GetCheckpointMethod())
+	choice, word := guest.CheckpointMethod{Method: method}, string(method)
+	switch method {
+	case hypervisor.Transparent, hypervisor.Cooperative:
+	case "":
+		word = fmt.Sprintf("the default, %s", choice.OrDefault())
+	default:
+		text := fmt.Sprintf("The checkpoint method must be transparent, cooperative or default, not %q.", method)
+		return nil, refuse(model.CodeInvalid, text, "holdfast set --help")
+	}
+	switch {
+	case c.Level != model.LevelFT && method != "":
+		p.warning = fmt.Sprintf(noEffectBelowFT, p.vm)
+	case c.Level == model.LevelFT && choice.OrDefault() == hypervisor.Transparent:
+		p.warning = fmt.Sprintf(" Where that is not possible, checkpoints stay cooperative: %s says which are in use.", api.Command("status", p.vm))
+	}
+	p.command = api.Command("set", p.vm, "checkpoint-method="+cmp.Or(string(method), "default"))
+	p.action = fmt.Sprintf("set the checkpoint method of %s to %s", p.vm, word)
+	p.result = fmt.Sprintf("The checkpoint method of %s is now %s.", p.vm, word)
+	return p, m.overwrite(r, p, guest.CheckpointMethodKey(c.VM), choice)
+}
+
+const noEffectBelowFT = " It has no effect until %s is at level ft."
+
 func (m *Manager) planLatencyTarget(r request) (*plan, error) {
 	p, err := m.planForVM(model.OrderDocument, "set", r.GetSet().GetName())
 	if err != nil {
@@ -31,7 +102,7 @@ func (m *Manager) planLatencyTarget(r request) (*plan, error) {
 			return nil, err
 		}
 		if c.Level != model.LevelFT {
-			p.warning = fmt.Sprintf(" It has no effect until %s is at level ft.", p.vm)
+			p.warning = fmt.Sprintf(noEffectBelowFT, p.vm)
 		}
 	}
 	p.command = api.Command("set", p.vm, "latency-target="+value)

@@ -49,6 +49,15 @@ func (m *Set) Checkpoint(vm string, suspend, copying, resume time.Duration) {
 	m.set.GetOrCreatePrometheusHistogramExt(m.Name("holdfast_vm_pause_seconds", "vm", vm), pauseSeconds).Update((copying + resume).Seconds())
 }
 
+// CheckpointMethod counts a checkpoint by its method. Both series exist from the first one on, so that a zero can be told from no data.
+func (m *Set) CheckpointMethod(vm string, transparent bool) {
+	for method, used := range map[string]bool{"transparent": transparent, "cooperative": !transparent} {
+		if counter := m.set.GetOrCreateCounter(m.Name("holdfast_vm_checkpoints_total", "vm", vm, "method", method)); used {
+			counter.Inc()
+		}
+	}
+}
+
 // Delayed records how long a guest's first output of an epoch was buffered.
 func (m *Set) Delayed(vm string, d time.Duration) {
 	m.set.GetOrCreatePrometheusHistogramExt(m.Name("holdfast_vm_output_delay_seconds", "vm", vm), delaySeconds).Update(d.Seconds())

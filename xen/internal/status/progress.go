@@ -33,6 +33,7 @@ func (r *Reporter) Progress() (progress []cluster.Progress) {
 			progress = append(progress, cluster.Progress{
 				Name: v.Name, Revision: v.Revision, State: int32(v.State),
 				Note: v.Note, CopiedPercent: v.CopiedPercent, ReadyInSeconds: v.ReadyInSeconds, Cost: costToWire(v.Cost),
+				Checkpoints: checkpointsToWire(v.Checkpoints),
 			})
 		}
 	}
@@ -79,7 +80,7 @@ func mergeProgress(vms []*v1.VM, reported []cluster.Progress) {
 			}
 			if v.State == v1.VM_State(p.State) {
 				v.Note, v.CopiedPercent, v.ReadyInSeconds = p.Note, p.CopiedPercent, p.ReadyInSeconds
-				v.Cost = costFromWire(p.Cost)
+				v.Cost, v.Checkpoints = costFromWire(p.Cost), checkpointsFromWire(p.Checkpoints)
 			}
 		}
 	}

@@ -57,6 +57,7 @@ func (w *view) describeVM(c *pool.Config) *v1.VM {
 		w.describeRedundant(v, c)
 	}
 	w.addCost(v, c)
+	w.addCheckpointMethod(v, c)
 	w.addStartOrder(v, c.VM)
 	return v
 }

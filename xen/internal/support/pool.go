@@ -21,7 +21,7 @@ var (
 	}
 	vmDocuments = map[int]string{
 		node.DocumentKeptCopy: "keptCopy", node.DocumentShutdownTime: "shutdownTime", node.DocumentLatencyTarget: "latencyTarget",
-		node.DocumentRecovery: "recovery",
+		node.DocumentRecovery: "recovery", node.DocumentCheckpointMethod: "checkpointMethod",
 	}
 )
 

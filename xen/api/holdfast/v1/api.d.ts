@@ -210,6 +210,8 @@ declare namespace API {
     divergedOn: string[];
     cost?: Cost;
     latencyTargetMs: number;
+    checkpointMethod: string;
+    checkpoints?: Checkpoints;
     group: string;
     startOrder: number;
     recovery?: Recovery;
@@ -244,6 +246,11 @@ declare namespace API {
     checkpointsPerSecond: number;
     bytesPerSecond: number;
     throttledShare: number;
+  }
+  interface Checkpoints {
+    method: string;
+    reason: string;
+    fallbacks: number;
   }
   interface Disk {
     name: string;
@@ -323,6 +330,7 @@ declare namespace API {
     name: string;
     policy: Record<string, string>;
     latencyTargetMs?: number;
+    checkpointMethod?: string;
   }
   interface Policies {
     hosts: Record<string, Policies_Settings>;

@@ -208,7 +208,7 @@ func (x Member_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Member_State.Descriptor instead.
 func (Member_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{15, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{16, 0}
 }
 
 type Drill_State int32
@@ -263,7 +263,7 @@ func (x Drill_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Drill_State.Descriptor instead.
 func (Drill_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{29, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{30, 0}
 }
 
 type Drill_Notification int32
@@ -315,7 +315,7 @@ func (x Drill_Notification) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Drill_Notification.Descriptor instead.
 func (Drill_Notification) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{29, 1}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{30, 1}
 }
 
 type DoResponse_State int32
@@ -373,7 +373,7 @@ func (x DoResponse_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DoResponse_State.Descriptor instead.
 func (DoResponse_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{47, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{48, 0}
 }
 
 type Event_Weight int32
@@ -428,7 +428,7 @@ func (x Event_Weight) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Weight.Descriptor instead.
 func (Event_Weight) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{48, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{49, 0}
 }
 
 type HaltRequest struct {
@@ -991,15 +991,17 @@ type VM struct {
 	ChangedOn []string `protobuf:"bytes,17,rep,name=changed_on,json=changedOn,proto3" json:"changed_on,omitempty"`
 	ForcedOff bool     `protobuf:"varint,18,opt,name=forced_off,json=forcedOff,proto3" json:"forced_off,omitempty"` // it is off, and its guest was destroyed because it did not shut down in time
 	// Hosts that keep a copy with writes of the other side of a split brain, until DiscardCopy or ForceStart.
-	DivergedOn      []string  `protobuf:"bytes,19,rep,name=diverged_on,json=divergedOn,proto3" json:"diverged_on,omitempty"`
-	Cost            *Cost     `protobuf:"bytes,20,opt,name=cost,proto3" json:"cost,omitempty"`                                                 // only while it is redundant at level ft, and its host reports it
-	LatencyTargetMs uint32    `protobuf:"varint,21,opt,name=latency_target_ms,json=latencyTargetMs,proto3" json:"latency_target_ms,omitempty"` // see Set; 0: automatic
-	Group           string    `protobuf:"bytes,35,opt,name=group,proto3" json:"group,omitempty"`
-	StartOrder      uint32    `protobuf:"varint,36,opt,name=start_order,json=startOrder,proto3" json:"start_order,omitempty"`          // its own, or that of its group; 0: none
-	Recovery        *Recovery `protobuf:"bytes,30,opt,name=recovery,proto3" json:"recovery,omitempty"`                                 // only if it has a recovery copy
-	ConfigPending   bool      `protobuf:"varint,50,opt,name=config_pending,json=configPending,proto3" json:"config_pending,omitempty"` // its configuration has changes that take effect when it is next started
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	DivergedOn       []string     `protobuf:"bytes,19,rep,name=diverged_on,json=divergedOn,proto3" json:"diverged_on,omitempty"`
+	Cost             *Cost        `protobuf:"bytes,20,opt,name=cost,proto3" json:"cost,omitempty"`                                                 // only while it is redundant at level ft, and its host reports it
+	LatencyTargetMs  uint32       `protobuf:"varint,21,opt,name=latency_target_ms,json=latencyTargetMs,proto3" json:"latency_target_ms,omitempty"` // see Set; 0: automatic
+	CheckpointMethod string       `protobuf:"bytes,22,opt,name=checkpoint_method,json=checkpointMethod,proto3" json:"checkpoint_method,omitempty"` // as it was set, see Set; empty: the default
+	Checkpoints      *Checkpoints `protobuf:"bytes,23,opt,name=checkpoints,proto3" json:"checkpoints,omitempty"`                                   // only while it is redundant at level ft, and its host reports it
+	Group            string       `protobuf:"bytes,35,opt,name=group,proto3" json:"group,omitempty"`
+	StartOrder       uint32       `protobuf:"varint,36,opt,name=start_order,json=startOrder,proto3" json:"start_order,omitempty"`          // its own, or that of its group; 0: none
+	Recovery         *Recovery    `protobuf:"bytes,30,opt,name=recovery,proto3" json:"recovery,omitempty"`                                 // only if it has a recovery copy
+	ConfigPending    bool         `protobuf:"varint,50,opt,name=config_pending,json=configPending,proto3" json:"config_pending,omitempty"` // its configuration has changes that take effect when it is next started
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *VM) Reset() {
@@ -1184,6 +1186,20 @@ func (x *VM) GetLatencyTargetMs() uint32 {
 		return x.LatencyTargetMs
 	}
 	return 0
+}
+
+func (x *VM) GetCheckpointMethod() string {
+	if x != nil {
+		return x.CheckpointMethod
+	}
+	return ""
+}
+
+func (x *VM) GetCheckpoints() *Checkpoints {
+	if x != nil {
+		return x.Checkpoints
+	}
+	return nil
 }
 
 func (x *VM) GetGroup() string {
@@ -1525,6 +1541,69 @@ func (x *Cost) GetThrottledShare() float64 {
 	return 0
 }
 
+// Checkpoints says how a guest is stopped for its checkpoints.
+type Checkpoints struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// transparent: from outside, so that it does not notice. cooperative: it suspends itself. Single checkpoints do not change this.
+	Method string `protobuf:"bytes,1,opt,name=method,proto3" json:"method,omitempty"`
+	// A clause for the operator that says why the method is cooperative, or else why the newest of the fallbacks was.
+	Reason        string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	Fallbacks     uint32 `protobuf:"varint,3,opt,name=fallbacks,proto3" json:"fallbacks,omitempty"` // how many checkpoints of the last minute were cooperative, although the method is transparent
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Checkpoints) Reset() {
+	*x = Checkpoints{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Checkpoints) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Checkpoints) ProtoMessage() {}
+
+func (x *Checkpoints) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Checkpoints.ProtoReflect.Descriptor instead.
+func (*Checkpoints) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *Checkpoints) GetMethod() string {
+	if x != nil {
+		return x.Method
+	}
+	return ""
+}
+
+func (x *Checkpoints) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *Checkpoints) GetFallbacks() uint32 {
+	if x != nil {
+		return x.Fallbacks
+	}
+	return 0
+}
+
 // Disk is one disk of a VM.
 type Disk struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1536,7 +1615,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[14]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1548,7 +1627,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[14]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1561,7 +1640,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{14}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Disk) GetName() string {
@@ -1605,7 +1684,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[15]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1617,7 +1696,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[15]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1630,7 +1709,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{15}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Member) GetName() string {
@@ -1763,7 +1842,7 @@ type Link struct {
 
 func (x *Link) Reset() {
 	*x = Link{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[16]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1775,7 +1854,7 @@ func (x *Link) String() string {
 func (*Link) ProtoMessage() {}
 
 func (x *Link) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[16]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1788,7 +1867,7 @@ func (x *Link) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Link.ProtoReflect.Descriptor instead.
 func (*Link) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{16}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Link) GetName() string {
@@ -1870,7 +1949,7 @@ type DoRequest struct {
 
 func (x *DoRequest) Reset() {
 	*x = DoRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1882,7 +1961,7 @@ func (x *DoRequest) String() string {
 func (*DoRequest) ProtoMessage() {}
 
 func (x *DoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1895,7 +1974,7 @@ func (x *DoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DoRequest.ProtoReflect.Descriptor instead.
 func (*DoRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{17}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DoRequest) GetOrderId() string {
@@ -2519,13 +2598,16 @@ type Set struct {
 	Policy map[string]string `protobuf:"bytes,35,rep,name=policy,proto3" json:"policy,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// How long replies may be delayed at level ft, up to 1000. A longer time means fewer checkpoints. 0: automatic.
 	LatencyTargetMs *uint32 `protobuf:"varint,2,opt,name=latency_target_ms,json=latencyTargetMs,proto3,oneof" json:"latency_target_ms,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// How the guest is stopped for a checkpoint: transparent, which falls back to cooperative where it has to, or always cooperative.
+	// Empty: the default.
+	CheckpointMethod *string `protobuf:"bytes,3,opt,name=checkpoint_method,json=checkpointMethod,proto3,oneof" json:"checkpoint_method,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Set) Reset() {
 	*x = Set{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2537,7 +2619,7 @@ func (x *Set) String() string {
 func (*Set) ProtoMessage() {}
 
 func (x *Set) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2550,7 +2632,7 @@ func (x *Set) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Set.ProtoReflect.Descriptor instead.
 func (*Set) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{18}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Set) GetName() string {
@@ -2574,6 +2656,13 @@ func (x *Set) GetLatencyTargetMs() uint32 {
 	return 0
 }
 
+func (x *Set) GetCheckpointMethod() string {
+	if x != nil && x.CheckpointMethod != nil {
+		return *x.CheckpointMethod
+	}
+	return ""
+}
+
 // Policies are what operators have set about members, groups and VMs. The maps are by name.
 type Policies struct {
 	state         protoimpl.MessageState        `protogen:"open.v1"`
@@ -2588,7 +2677,7 @@ type Policies struct {
 
 func (x *Policies) Reset() {
 	*x = Policies{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2600,7 +2689,7 @@ func (x *Policies) String() string {
 func (*Policies) ProtoMessage() {}
 
 func (x *Policies) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2613,7 +2702,7 @@ func (x *Policies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Policies.ProtoReflect.Descriptor instead.
 func (*Policies) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{19}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Policies) GetHosts() map[string]*Policies_Settings {
@@ -2663,7 +2752,7 @@ type Apart struct {
 
 func (x *Apart) Reset() {
 	*x = Apart{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2675,7 +2764,7 @@ func (x *Apart) String() string {
 func (*Apart) ProtoMessage() {}
 
 func (x *Apart) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2688,7 +2777,7 @@ func (x *Apart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Apart.ProtoReflect.Descriptor instead.
 func (*Apart) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{20}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Apart) GetVms() []string {
@@ -2724,7 +2813,7 @@ type Mute struct {
 
 func (x *Mute) Reset() {
 	*x = Mute{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2736,7 +2825,7 @@ func (x *Mute) String() string {
 func (*Mute) ProtoMessage() {}
 
 func (x *Mute) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2749,7 +2838,7 @@ func (x *Mute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mute.ProtoReflect.Descriptor instead.
 func (*Mute) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{21}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Mute) GetName() string {
@@ -2786,7 +2875,7 @@ type Muted struct {
 
 func (x *Muted) Reset() {
 	*x = Muted{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2798,7 +2887,7 @@ func (x *Muted) String() string {
 func (*Muted) ProtoMessage() {}
 
 func (x *Muted) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2811,7 +2900,7 @@ func (x *Muted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Muted.ProtoReflect.Descriptor instead.
 func (*Muted) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{22}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Muted) GetName() string {
@@ -2854,7 +2943,7 @@ type Apply struct {
 
 func (x *Apply) Reset() {
 	*x = Apply{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2866,7 +2955,7 @@ func (x *Apply) String() string {
 func (*Apply) ProtoMessage() {}
 
 func (x *Apply) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2879,7 +2968,7 @@ func (x *Apply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Apply.ProtoReflect.Descriptor instead.
 func (*Apply) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{23}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Apply) GetFile() string {
@@ -2915,7 +3004,7 @@ type PolicyPlan struct {
 
 func (x *PolicyPlan) Reset() {
 	*x = PolicyPlan{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2927,7 +3016,7 @@ func (x *PolicyPlan) String() string {
 func (*PolicyPlan) ProtoMessage() {}
 
 func (x *PolicyPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2940,7 +3029,7 @@ func (x *PolicyPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyPlan.ProtoReflect.Descriptor instead.
 func (*PolicyPlan) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{24}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PolicyPlan) GetChanges() []string {
@@ -2977,7 +3066,7 @@ type Place struct {
 
 func (x *Place) Reset() {
 	*x = Place{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2989,7 +3078,7 @@ func (x *Place) String() string {
 func (*Place) ProtoMessage() {}
 
 func (x *Place) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3002,7 +3091,7 @@ func (x *Place) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Place.ProtoReflect.Descriptor instead.
 func (*Place) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{25}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Place) GetVm() string {
@@ -3044,7 +3133,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3056,7 +3145,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3069,7 +3158,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{26}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Placement) GetRunsOn() string {
@@ -3098,7 +3187,7 @@ type Migrate struct {
 
 func (x *Migrate) Reset() {
 	*x = Migrate{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3110,7 +3199,7 @@ func (x *Migrate) String() string {
 func (*Migrate) ProtoMessage() {}
 
 func (x *Migrate) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3123,7 +3212,7 @@ func (x *Migrate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Migrate.ProtoReflect.Descriptor instead.
 func (*Migrate) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{27}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Migrate) GetVm() string {
@@ -3153,7 +3242,7 @@ type Grow struct {
 
 func (x *Grow) Reset() {
 	*x = Grow{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3165,7 +3254,7 @@ func (x *Grow) String() string {
 func (*Grow) ProtoMessage() {}
 
 func (x *Grow) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3178,7 +3267,7 @@ func (x *Grow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grow.ProtoReflect.Descriptor instead.
 func (*Grow) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{28}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Grow) GetVm() string {
@@ -3224,7 +3313,7 @@ type Drill struct {
 
 func (x *Drill) Reset() {
 	*x = Drill{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3236,7 +3325,7 @@ func (x *Drill) String() string {
 func (*Drill) ProtoMessage() {}
 
 func (x *Drill) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3249,7 +3338,7 @@ func (x *Drill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drill.ProtoReflect.Descriptor instead.
 func (*Drill) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{29}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Drill) GetHost() string {
@@ -3364,7 +3453,7 @@ type Configure struct {
 
 func (x *Configure) Reset() {
 	*x = Configure{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3376,7 +3465,7 @@ func (x *Configure) String() string {
 func (*Configure) ProtoMessage() {}
 
 func (x *Configure) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3389,7 +3478,7 @@ func (x *Configure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Configure.ProtoReflect.Descriptor instead.
 func (*Configure) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{30}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Configure) GetVm() string {
@@ -3481,7 +3570,7 @@ type NewDisk struct {
 
 func (x *NewDisk) Reset() {
 	*x = NewDisk{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3493,7 +3582,7 @@ func (x *NewDisk) String() string {
 func (*NewDisk) ProtoMessage() {}
 
 func (x *NewDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3506,7 +3595,7 @@ func (x *NewDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewDisk.ProtoReflect.Descriptor instead.
 func (*NewDisk) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{31}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *NewDisk) GetName() string {
@@ -3543,7 +3632,7 @@ type Configuration struct {
 
 func (x *Configuration) Reset() {
 	*x = Configuration{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3555,7 +3644,7 @@ func (x *Configuration) String() string {
 func (*Configuration) ProtoMessage() {}
 
 func (x *Configuration) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3568,7 +3657,7 @@ func (x *Configuration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Configuration.ProtoReflect.Descriptor instead.
 func (*Configuration) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{32}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Configuration) GetCurrent() string {
@@ -3611,7 +3700,7 @@ type MoveCopy struct {
 
 func (x *MoveCopy) Reset() {
 	*x = MoveCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3623,7 +3712,7 @@ func (x *MoveCopy) String() string {
 func (*MoveCopy) ProtoMessage() {}
 
 func (x *MoveCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3636,7 +3725,7 @@ func (x *MoveCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveCopy.ProtoReflect.Descriptor instead.
 func (*MoveCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{33}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *MoveCopy) GetVm() string {
@@ -3671,7 +3760,7 @@ type ForceStart struct {
 
 func (x *ForceStart) Reset() {
 	*x = ForceStart{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3683,7 +3772,7 @@ func (x *ForceStart) String() string {
 func (*ForceStart) ProtoMessage() {}
 
 func (x *ForceStart) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3696,7 +3785,7 @@ func (x *ForceStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceStart.ProtoReflect.Descriptor instead.
 func (*ForceStart) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{34}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ForceStart) GetVm() string {
@@ -3724,7 +3813,7 @@ type KeepCopy struct {
 
 func (x *KeepCopy) Reset() {
 	*x = KeepCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3736,7 +3825,7 @@ func (x *KeepCopy) String() string {
 func (*KeepCopy) ProtoMessage() {}
 
 func (x *KeepCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3749,7 +3838,7 @@ func (x *KeepCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepCopy.ProtoReflect.Descriptor instead.
 func (*KeepCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{35}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *KeepCopy) GetVm() string {
@@ -3778,7 +3867,7 @@ type Backup struct {
 
 func (x *Backup) Reset() {
 	*x = Backup{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3790,7 +3879,7 @@ func (x *Backup) String() string {
 func (*Backup) ProtoMessage() {}
 
 func (x *Backup) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3803,7 +3892,7 @@ func (x *Backup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backup.ProtoReflect.Descriptor instead.
 func (*Backup) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{36}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Backup) GetVm() string {
@@ -3832,7 +3921,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3844,7 +3933,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3857,7 +3946,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{37}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Restore) GetVm() string {
@@ -3885,7 +3974,7 @@ type DiscardCopy struct {
 
 func (x *DiscardCopy) Reset() {
 	*x = DiscardCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3897,7 +3986,7 @@ func (x *DiscardCopy) String() string {
 func (*DiscardCopy) ProtoMessage() {}
 
 func (x *DiscardCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3910,7 +3999,7 @@ func (x *DiscardCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscardCopy.ProtoReflect.Descriptor instead.
 func (*DiscardCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{38}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *DiscardCopy) GetVm() string {
@@ -3946,7 +4035,7 @@ type Protect struct {
 
 func (x *Protect) Reset() {
 	*x = Protect{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3958,7 +4047,7 @@ func (x *Protect) String() string {
 func (*Protect) ProtoMessage() {}
 
 func (x *Protect) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3971,7 +4060,7 @@ func (x *Protect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Protect.ProtoReflect.Descriptor instead.
 func (*Protect) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{39}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Protect) GetVm() string {
@@ -4030,7 +4119,7 @@ type ProtectGuest struct {
 
 func (x *ProtectGuest) Reset() {
 	*x = ProtectGuest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4042,7 +4131,7 @@ func (x *ProtectGuest) String() string {
 func (*ProtectGuest) ProtoMessage() {}
 
 func (x *ProtectGuest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4055,7 +4144,7 @@ func (x *ProtectGuest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProtectGuest.ProtoReflect.Descriptor instead.
 func (*ProtectGuest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{40}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ProtectGuest) GetVm() string {
@@ -4115,7 +4204,7 @@ type Import struct {
 
 func (x *Import) Reset() {
 	*x = Import{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4127,7 +4216,7 @@ func (x *Import) String() string {
 func (*Import) ProtoMessage() {}
 
 func (x *Import) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4140,7 +4229,7 @@ func (x *Import) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Import.ProtoReflect.Descriptor instead.
 func (*Import) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{41}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Import) GetVm() string {
@@ -4211,7 +4300,7 @@ type ImportDisk struct {
 
 func (x *ImportDisk) Reset() {
 	*x = ImportDisk{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4223,7 +4312,7 @@ func (x *ImportDisk) String() string {
 func (*ImportDisk) ProtoMessage() {}
 
 func (x *ImportDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4236,7 +4325,7 @@ func (x *ImportDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportDisk.ProtoReflect.Descriptor instead.
 func (*ImportDisk) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{42}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ImportDisk) GetName() string {
@@ -4272,7 +4361,7 @@ type Staged struct {
 
 func (x *Staged) Reset() {
 	*x = Staged{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4284,7 +4373,7 @@ func (x *Staged) String() string {
 func (*Staged) ProtoMessage() {}
 
 func (x *Staged) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4297,7 +4386,7 @@ func (x *Staged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Staged.ProtoReflect.Descriptor instead.
 func (*Staged) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{43}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Staged) GetFolder() string {
@@ -4330,7 +4419,7 @@ type AboutVM struct {
 
 func (x *AboutVM) Reset() {
 	*x = AboutVM{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4342,7 +4431,7 @@ func (x *AboutVM) String() string {
 func (*AboutVM) ProtoMessage() {}
 
 func (x *AboutVM) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4355,7 +4444,7 @@ func (x *AboutVM) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutVM.ProtoReflect.Descriptor instead.
 func (*AboutVM) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{44}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *AboutVM) GetVm() string {
@@ -4374,7 +4463,7 @@ type AboutMember struct {
 
 func (x *AboutMember) Reset() {
 	*x = AboutMember{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4386,7 +4475,7 @@ func (x *AboutMember) String() string {
 func (*AboutMember) ProtoMessage() {}
 
 func (x *AboutMember) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4399,7 +4488,7 @@ func (x *AboutMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutMember.ProtoReflect.Descriptor instead.
 func (*AboutMember) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{45}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *AboutMember) GetMember() string {
@@ -4418,7 +4507,7 @@ type Clear struct {
 
 func (x *Clear) Reset() {
 	*x = Clear{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4430,7 +4519,7 @@ func (x *Clear) String() string {
 func (*Clear) ProtoMessage() {}
 
 func (x *Clear) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4443,7 +4532,7 @@ func (x *Clear) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clear.ProtoReflect.Descriptor instead.
 func (*Clear) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{46}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{47}
 }
 
 type DoResponse struct {
@@ -4465,7 +4554,7 @@ type DoResponse struct {
 
 func (x *DoResponse) Reset() {
 	*x = DoResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4477,7 +4566,7 @@ func (x *DoResponse) String() string {
 func (*DoResponse) ProtoMessage() {}
 
 func (x *DoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4490,7 +4579,7 @@ func (x *DoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DoResponse.ProtoReflect.Descriptor instead.
 func (*DoResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{47}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *DoResponse) GetState() DoResponse_State {
@@ -4587,7 +4676,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4599,7 +4688,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4612,7 +4701,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{48}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Event) GetNumber() uint64 {
@@ -4683,7 +4772,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4695,7 +4784,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4708,7 +4797,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{49}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *EventsRequest) GetAfter() string {
@@ -4750,7 +4839,7 @@ type EventsResponse struct {
 
 func (x *EventsResponse) Reset() {
 	*x = EventsResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4762,7 +4851,7 @@ func (x *EventsResponse) String() string {
 func (*EventsResponse) ProtoMessage() {}
 
 func (x *EventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4775,7 +4864,7 @@ func (x *EventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
 func (*EventsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{50}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *EventsResponse) GetEvents() []*Event {
@@ -4810,7 +4899,7 @@ type WaitRequest struct {
 
 func (x *WaitRequest) Reset() {
 	*x = WaitRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4822,7 +4911,7 @@ func (x *WaitRequest) String() string {
 func (*WaitRequest) ProtoMessage() {}
 
 func (x *WaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4835,7 +4924,7 @@ func (x *WaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
 func (*WaitRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{51}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *WaitRequest) GetAfter() string {
@@ -4870,7 +4959,7 @@ type WaitResponse struct {
 
 func (x *WaitResponse) Reset() {
 	*x = WaitResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4882,7 +4971,7 @@ func (x *WaitResponse) String() string {
 func (*WaitResponse) ProtoMessage() {}
 
 func (x *WaitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4895,7 +4984,7 @@ func (x *WaitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitResponse.ProtoReflect.Descriptor instead.
 func (*WaitResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{52}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *WaitResponse) GetStatus() *StatusResponse {
@@ -4928,7 +5017,7 @@ type Policies_Settings struct {
 
 func (x *Policies_Settings) Reset() {
 	*x = Policies_Settings{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[58]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4940,7 +5029,7 @@ func (x *Policies_Settings) String() string {
 func (*Policies_Settings) ProtoMessage() {}
 
 func (x *Policies_Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[58]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4953,7 +5042,7 @@ func (x *Policies_Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Policies_Settings.ProtoReflect.Descriptor instead.
 func (*Policies_Settings) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{19, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{20, 0}
 }
 
 func (x *Policies_Settings) GetValues() map[string]string {
@@ -4978,7 +5067,7 @@ type Drill_Interruption struct {
 
 func (x *Drill_Interruption) Reset() {
 	*x = Drill_Interruption{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[63]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4990,7 +5079,7 @@ func (x *Drill_Interruption) String() string {
 func (*Drill_Interruption) ProtoMessage() {}
 
 func (x *Drill_Interruption) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[63]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5003,7 +5092,7 @@ func (x *Drill_Interruption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drill_Interruption.ProtoReflect.Descriptor instead.
 func (*Drill_Interruption) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{29, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{30, 0}
 }
 
 func (x *Drill_Interruption) GetVm() string {
@@ -5087,7 +5176,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\vValuesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x17\n" +
-	"\x15_failure_detection_ms\"\x8e\t\n" +
+	"\x15_failure_detection_ms\"\xf7\t\n" +
 	"\x02VM\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\tR\x05level\x12\x17\n" +
@@ -5116,7 +5205,9 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\vdiverged_on\x18\x13 \x03(\tR\n" +
 	"divergedOn\x12%\n" +
 	"\x04cost\x18\x14 \x01(\v2\x11.holdfast.v1.CostR\x04cost\x12*\n" +
-	"\x11latency_target_ms\x18\x15 \x01(\rR\x0flatencyTargetMs\x12\x14\n" +
+	"\x11latency_target_ms\x18\x15 \x01(\rR\x0flatencyTargetMs\x12+\n" +
+	"\x11checkpoint_method\x18\x16 \x01(\tR\x10checkpointMethod\x12:\n" +
+	"\vcheckpoints\x18\x17 \x01(\v2\x18.holdfast.v1.CheckpointsR\vcheckpoints\x12\x14\n" +
 	"\x05group\x18# \x01(\tR\x05group\x12\x1f\n" +
 	"\vstart_order\x18$ \x01(\rR\n" +
 	"startOrder\x121\n" +
@@ -5183,7 +5274,11 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x14added_latency_p99_ms\x18\x03 \x01(\x01R\x11addedLatencyP99Ms\x124\n" +
 	"\x16checkpoints_per_second\x18\x04 \x01(\x01R\x14checkpointsPerSecond\x12(\n" +
 	"\x10bytes_per_second\x18\x05 \x01(\x01R\x0ebytesPerSecond\x12'\n" +
-	"\x0fthrottled_share\x18\x06 \x01(\x01R\x0ethrottledShare\"0\n" +
+	"\x0fthrottled_share\x18\x06 \x01(\x01R\x0ethrottledShare\"[\n" +
+	"\vCheckpoints\x12\x16\n" +
+	"\x06method\x18\x01 \x01(\tR\x06method\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1c\n" +
+	"\tfallbacks\x18\x03 \x01(\rR\tfallbacks\"0\n" +
 	"\x04Disk\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"\xe2\x05\n" +
@@ -5270,15 +5365,17 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x05drill\x18H \x01(\v2\x18.holdfast.v1.AboutMemberH\x00R\x05drill\x12A\n" +
 	"\x0erestart_daemon\x18I \x01(\v2\x18.holdfast.v1.AboutMemberH\x00R\rrestartDaemonB\a\n" +
 	"\x05orderB\x13\n" +
-	"\x11_shutdown_seconds\"\xd1\x01\n" +
+	"\x11_shutdown_seconds\"\x99\x02\n" +
 	"\x03Set\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x124\n" +
 	"\x06policy\x18# \x03(\v2\x1c.holdfast.v1.Set.PolicyEntryR\x06policy\x12/\n" +
-	"\x11latency_target_ms\x18\x02 \x01(\rH\x00R\x0flatencyTargetMs\x88\x01\x01\x1a9\n" +
+	"\x11latency_target_ms\x18\x02 \x01(\rH\x00R\x0flatencyTargetMs\x88\x01\x01\x120\n" +
+	"\x11checkpoint_method\x18\x03 \x01(\tH\x01R\x10checkpointMethod\x88\x01\x01\x1a9\n" +
 	"\vPolicyEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x14\n" +
-	"\x12_latency_target_ms\"\x86\x05\n" +
+	"\x12_latency_target_msB\x14\n" +
+	"\x12_checkpoint_method\"\x86\x05\n" +
 	"\bPolicies\x126\n" +
 	"\x05hosts\x18\x01 \x03(\v2 .holdfast.v1.Policies.HostsEntryR\x05hosts\x129\n" +
 	"\x06groups\x18\x02 \x03(\v2!.holdfast.v1.Policies.GroupsEntryR\x06groups\x120\n" +
@@ -5540,7 +5637,7 @@ func file_holdfast_v1_pool_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 64)
+var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 65)
 var file_holdfast_v1_pool_proto_goTypes = []any{
 	(VM_State)(0),                 // 0: holdfast.v1.VM.State
 	(Recovery_State)(0),           // 1: holdfast.v1.Recovery.State
@@ -5563,160 +5660,162 @@ var file_holdfast_v1_pool_proto_goTypes = []any{
 	(*AddRecovery)(nil),           // 18: holdfast.v1.AddRecovery
 	(*BridgeMap)(nil),             // 19: holdfast.v1.BridgeMap
 	(*Cost)(nil),                  // 20: holdfast.v1.Cost
-	(*Disk)(nil),                  // 21: holdfast.v1.Disk
-	(*Member)(nil),                // 22: holdfast.v1.Member
-	(*Link)(nil),                  // 23: holdfast.v1.Link
-	(*DoRequest)(nil),             // 24: holdfast.v1.DoRequest
-	(*Set)(nil),                   // 25: holdfast.v1.Set
-	(*Policies)(nil),              // 26: holdfast.v1.Policies
-	(*Apart)(nil),                 // 27: holdfast.v1.Apart
-	(*Mute)(nil),                  // 28: holdfast.v1.Mute
-	(*Muted)(nil),                 // 29: holdfast.v1.Muted
-	(*Apply)(nil),                 // 30: holdfast.v1.Apply
-	(*PolicyPlan)(nil),            // 31: holdfast.v1.PolicyPlan
-	(*Place)(nil),                 // 32: holdfast.v1.Place
-	(*Placement)(nil),             // 33: holdfast.v1.Placement
-	(*Migrate)(nil),               // 34: holdfast.v1.Migrate
-	(*Grow)(nil),                  // 35: holdfast.v1.Grow
-	(*Drill)(nil),                 // 36: holdfast.v1.Drill
-	(*Configure)(nil),             // 37: holdfast.v1.Configure
-	(*NewDisk)(nil),               // 38: holdfast.v1.NewDisk
-	(*Configuration)(nil),         // 39: holdfast.v1.Configuration
-	(*MoveCopy)(nil),              // 40: holdfast.v1.MoveCopy
-	(*ForceStart)(nil),            // 41: holdfast.v1.ForceStart
-	(*KeepCopy)(nil),              // 42: holdfast.v1.KeepCopy
-	(*Backup)(nil),                // 43: holdfast.v1.Backup
-	(*Restore)(nil),               // 44: holdfast.v1.Restore
-	(*DiscardCopy)(nil),           // 45: holdfast.v1.DiscardCopy
-	(*Protect)(nil),               // 46: holdfast.v1.Protect
-	(*ProtectGuest)(nil),          // 47: holdfast.v1.ProtectGuest
-	(*Import)(nil),                // 48: holdfast.v1.Import
-	(*ImportDisk)(nil),            // 49: holdfast.v1.ImportDisk
-	(*Staged)(nil),                // 50: holdfast.v1.Staged
-	(*AboutVM)(nil),               // 51: holdfast.v1.AboutVM
-	(*AboutMember)(nil),           // 52: holdfast.v1.AboutMember
-	(*Clear)(nil),                 // 53: holdfast.v1.Clear
-	(*DoResponse)(nil),            // 54: holdfast.v1.DoResponse
-	(*Event)(nil),                 // 55: holdfast.v1.Event
-	(*EventsRequest)(nil),         // 56: holdfast.v1.EventsRequest
-	(*EventsResponse)(nil),        // 57: holdfast.v1.EventsResponse
-	(*WaitRequest)(nil),           // 58: holdfast.v1.WaitRequest
-	(*WaitResponse)(nil),          // 59: holdfast.v1.WaitResponse
-	nil,                           // 60: holdfast.v1.PoolSettings.ValuesEntry
-	nil,                           // 61: holdfast.v1.Recovery.BridgesEntry
-	nil,                           // 62: holdfast.v1.BridgeMap.NamesEntry
-	nil,                           // 63: holdfast.v1.Member.AddressesEntry
-	nil,                           // 64: holdfast.v1.Set.PolicyEntry
-	(*Policies_Settings)(nil),     // 65: holdfast.v1.Policies.Settings
-	nil,                           // 66: holdfast.v1.Policies.HostsEntry
-	nil,                           // 67: holdfast.v1.Policies.GroupsEntry
-	nil,                           // 68: holdfast.v1.Policies.VmsEntry
-	nil,                           // 69: holdfast.v1.Policies.Settings.ValuesEntry
-	(*Drill_Interruption)(nil),    // 70: holdfast.v1.Drill.Interruption
-	(*timestamppb.Timestamp)(nil), // 71: google.protobuf.Timestamp
+	(*Checkpoints)(nil),           // 21: holdfast.v1.Checkpoints
+	(*Disk)(nil),                  // 22: holdfast.v1.Disk
+	(*Member)(nil),                // 23: holdfast.v1.Member
+	(*Link)(nil),                  // 24: holdfast.v1.Link
+	(*DoRequest)(nil),             // 25: holdfast.v1.DoRequest
+	(*Set)(nil),                   // 26: holdfast.v1.Set
+	(*Policies)(nil),              // 27: holdfast.v1.Policies
+	(*Apart)(nil),                 // 28: holdfast.v1.Apart
+	(*Mute)(nil),                  // 29: holdfast.v1.Mute
+	(*Muted)(nil),                 // 30: holdfast.v1.Muted
+	(*Apply)(nil),                 // 31: holdfast.v1.Apply
+	(*PolicyPlan)(nil),            // 32: holdfast.v1.PolicyPlan
+	(*Place)(nil),                 // 33: holdfast.v1.Place
+	(*Placement)(nil),             // 34: holdfast.v1.Placement
+	(*Migrate)(nil),               // 35: holdfast.v1.Migrate
+	(*Grow)(nil),                  // 36: holdfast.v1.Grow
+	(*Drill)(nil),                 // 37: holdfast.v1.Drill
+	(*Configure)(nil),             // 38: holdfast.v1.Configure
+	(*NewDisk)(nil),               // 39: holdfast.v1.NewDisk
+	(*Configuration)(nil),         // 40: holdfast.v1.Configuration
+	(*MoveCopy)(nil),              // 41: holdfast.v1.MoveCopy
+	(*ForceStart)(nil),            // 42: holdfast.v1.ForceStart
+	(*KeepCopy)(nil),              // 43: holdfast.v1.KeepCopy
+	(*Backup)(nil),                // 44: holdfast.v1.Backup
+	(*Restore)(nil),               // 45: holdfast.v1.Restore
+	(*DiscardCopy)(nil),           // 46: holdfast.v1.DiscardCopy
+	(*Protect)(nil),               // 47: holdfast.v1.Protect
+	(*ProtectGuest)(nil),          // 48: holdfast.v1.ProtectGuest
+	(*Import)(nil),                // 49: holdfast.v1.Import
+	(*ImportDisk)(nil),            // 50: holdfast.v1.ImportDisk
+	(*Staged)(nil),                // 51: holdfast.v1.Staged
+	(*AboutVM)(nil),               // 52: holdfast.v1.AboutVM
+	(*AboutMember)(nil),           // 53: holdfast.v1.AboutMember
+	(*Clear)(nil),                 // 54: holdfast.v1.Clear
+	(*DoResponse)(nil),            // 55: holdfast.v1.DoResponse
+	(*Event)(nil),                 // 56: holdfast.v1.Event
+	(*EventsRequest)(nil),         // 57: holdfast.v1.EventsRequest
+	(*EventsResponse)(nil),        // 58: holdfast.v1.EventsResponse
+	(*WaitRequest)(nil),           // 59: holdfast.v1.WaitRequest
+	(*WaitResponse)(nil),          // 60: holdfast.v1.WaitResponse
+	nil,                           // 61: holdfast.v1.PoolSettings.ValuesEntry
+	nil,                           // 62: holdfast.v1.Recovery.BridgesEntry
+	nil,                           // 63: holdfast.v1.BridgeMap.NamesEntry
+	nil,                           // 64: holdfast.v1.Member.AddressesEntry
+	nil,                           // 65: holdfast.v1.Set.PolicyEntry
+	(*Policies_Settings)(nil),     // 66: holdfast.v1.Policies.Settings
+	nil,                           // 67: holdfast.v1.Policies.HostsEntry
+	nil,                           // 68: holdfast.v1.Policies.GroupsEntry
+	nil,                           // 69: holdfast.v1.Policies.VmsEntry
+	nil,                           // 70: holdfast.v1.Policies.Settings.ValuesEntry
+	(*Drill_Interruption)(nil),    // 71: holdfast.v1.Drill.Interruption
+	(*timestamppb.Timestamp)(nil), // 72: google.protobuf.Timestamp
 }
 var file_holdfast_v1_pool_proto_depIdxs = []int32{
-	71, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
+	72, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
 	16, // 1: holdfast.v1.StatusResponse.vms:type_name -> holdfast.v1.VM
-	22, // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
+	23, // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
 	15, // 3: holdfast.v1.StatusResponse.settings:type_name -> holdfast.v1.PoolSettings
-	26, // 4: holdfast.v1.StatusResponse.policies:type_name -> holdfast.v1.Policies
-	29, // 5: holdfast.v1.StatusResponse.mutes:type_name -> holdfast.v1.Muted
-	36, // 6: holdfast.v1.StatusResponse.last_drill:type_name -> holdfast.v1.Drill
-	60, // 7: holdfast.v1.PoolSettings.values:type_name -> holdfast.v1.PoolSettings.ValuesEntry
+	27, // 4: holdfast.v1.StatusResponse.policies:type_name -> holdfast.v1.Policies
+	30, // 5: holdfast.v1.StatusResponse.mutes:type_name -> holdfast.v1.Muted
+	37, // 6: holdfast.v1.StatusResponse.last_drill:type_name -> holdfast.v1.Drill
+	61, // 7: holdfast.v1.PoolSettings.values:type_name -> holdfast.v1.PoolSettings.ValuesEntry
 	0,  // 8: holdfast.v1.VM.state:type_name -> holdfast.v1.VM.State
-	21, // 9: holdfast.v1.VM.disks:type_name -> holdfast.v1.Disk
+	22, // 9: holdfast.v1.VM.disks:type_name -> holdfast.v1.Disk
 	20, // 10: holdfast.v1.VM.cost:type_name -> holdfast.v1.Cost
-	17, // 11: holdfast.v1.VM.recovery:type_name -> holdfast.v1.Recovery
-	1,  // 12: holdfast.v1.Recovery.state:type_name -> holdfast.v1.Recovery.State
-	71, // 13: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
-	61, // 14: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
-	19, // 15: holdfast.v1.AddRecovery.bridges:type_name -> holdfast.v1.BridgeMap
-	62, // 16: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
-	2,  // 17: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
-	23, // 18: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
-	63, // 19: holdfast.v1.Member.addresses:type_name -> holdfast.v1.Member.AddressesEntry
-	46, // 20: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
-	51, // 21: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
-	51, // 22: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
-	51, // 23: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
-	34, // 24: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
-	52, // 25: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
-	52, // 26: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
-	53, // 27: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
-	52, // 28: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
-	40, // 29: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
-	52, // 30: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
-	41, // 31: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
-	48, // 32: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
-	35, // 33: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
-	42, // 34: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
-	43, // 35: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
-	44, // 36: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
-	45, // 37: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
-	25, // 38: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
-	15, // 39: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
-	27, // 40: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
-	30, // 41: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
-	32, // 42: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
-	18, // 43: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
-	51, // 44: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
-	51, // 45: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
-	51, // 46: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
-	51, // 47: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
-	51, // 48: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
-	37, // 49: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
-	46, // 50: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
-	47, // 51: holdfast.v1.DoRequest.protect_guest:type_name -> holdfast.v1.ProtectGuest
-	28, // 52: holdfast.v1.DoRequest.mute:type_name -> holdfast.v1.Mute
-	52, // 53: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
-	52, // 54: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
-	64, // 55: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
-	66, // 56: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
-	67, // 57: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
-	68, // 58: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
-	27, // 59: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
-	71, // 60: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
-	71, // 61: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
-	3,  // 62: holdfast.v1.Drill.state:type_name -> holdfast.v1.Drill.State
-	70, // 63: holdfast.v1.Drill.vms:type_name -> holdfast.v1.Drill.Interruption
-	4,  // 64: holdfast.v1.Drill.notification:type_name -> holdfast.v1.Drill.Notification
-	38, // 65: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
-	49, // 66: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
-	5,  // 67: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
-	50, // 68: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
-	31, // 69: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
-	33, // 70: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
-	39, // 71: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
-	71, // 72: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
-	6,  // 73: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
-	71, // 74: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
-	55, // 75: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
-	14, // 76: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
-	55, // 77: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
-	69, // 78: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
-	65, // 79: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	65, // 80: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	65, // 81: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	13, // 82: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
-	24, // 83: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
-	56, // 84: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
-	58, // 85: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
-	11, // 86: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
-	7,  // 87: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
-	9,  // 88: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
-	14, // 89: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
-	54, // 90: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
-	57, // 91: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
-	59, // 92: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
-	12, // 93: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
-	8,  // 94: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
-	10, // 95: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
-	89, // [89:96] is the sub-list for method output_type
-	82, // [82:89] is the sub-list for method input_type
-	82, // [82:82] is the sub-list for extension type_name
-	82, // [82:82] is the sub-list for extension extendee
-	0,  // [0:82] is the sub-list for field type_name
+	21, // 11: holdfast.v1.VM.checkpoints:type_name -> holdfast.v1.Checkpoints
+	17, // 12: holdfast.v1.VM.recovery:type_name -> holdfast.v1.Recovery
+	1,  // 13: holdfast.v1.Recovery.state:type_name -> holdfast.v1.Recovery.State
+	72, // 14: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
+	62, // 15: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
+	19, // 16: holdfast.v1.AddRecovery.bridges:type_name -> holdfast.v1.BridgeMap
+	63, // 17: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
+	2,  // 18: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
+	24, // 19: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
+	64, // 20: holdfast.v1.Member.addresses:type_name -> holdfast.v1.Member.AddressesEntry
+	47, // 21: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
+	52, // 22: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
+	52, // 23: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
+	52, // 24: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
+	35, // 25: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
+	53, // 26: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
+	53, // 27: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
+	54, // 28: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
+	53, // 29: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
+	41, // 30: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
+	53, // 31: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
+	42, // 32: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
+	49, // 33: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
+	36, // 34: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
+	43, // 35: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
+	44, // 36: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
+	45, // 37: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
+	46, // 38: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
+	26, // 39: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
+	15, // 40: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
+	28, // 41: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
+	31, // 42: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
+	33, // 43: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
+	18, // 44: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
+	52, // 45: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
+	52, // 46: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
+	52, // 47: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
+	52, // 48: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
+	52, // 49: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
+	38, // 50: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
+	47, // 51: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
+	48, // 52: holdfast.v1.DoRequest.protect_guest:type_name -> holdfast.v1.ProtectGuest
+	29, // 53: holdfast.v1.DoRequest.mute:type_name -> holdfast.v1.Mute
+	53, // 54: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
+	53, // 55: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
+	65, // 56: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
+	67, // 57: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
+	68, // 58: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
+	69, // 59: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
+	28, // 60: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
+	72, // 61: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
+	72, // 62: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
+	3,  // 63: holdfast.v1.Drill.state:type_name -> holdfast.v1.Drill.State
+	71, // 64: holdfast.v1.Drill.vms:type_name -> holdfast.v1.Drill.Interruption
+	4,  // 65: holdfast.v1.Drill.notification:type_name -> holdfast.v1.Drill.Notification
+	39, // 66: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
+	50, // 67: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
+	5,  // 68: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
+	51, // 69: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
+	32, // 70: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
+	34, // 71: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
+	40, // 72: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
+	72, // 73: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
+	6,  // 74: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
+	72, // 75: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
+	56, // 76: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
+	14, // 77: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
+	56, // 78: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
+	70, // 79: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
+	66, // 80: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	66, // 81: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	66, // 82: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	13, // 83: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
+	25, // 84: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
+	57, // 85: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
+	59, // 86: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
+	11, // 87: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
+	7,  // 88: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
+	9,  // 89: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
+	14, // 90: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
+	55, // 91: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
+	58, // 92: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
+	60, // 93: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
+	12, // 94: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
+	8,  // 95: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
+	10, // 96: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
+	90, // [90:97] is the sub-list for method output_type
+	83, // [83:90] is the sub-list for method input_type
+	83, // [83:83] is the sub-list for extension type_name
+	83, // [83:83] is the sub-list for extension extendee
+	0,  // [0:83] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_pool_proto_init() }
@@ -5728,7 +5827,7 @@ func file_holdfast_v1_pool_proto_init() {
 	file_holdfast_v1_pool_proto_msgTypes[9].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[10].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[11].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[17].OneofWrappers = []any{
+	file_holdfast_v1_pool_proto_msgTypes[18].OneofWrappers = []any{
 		(*DoRequest_Protect)(nil),
 		(*DoRequest_Start)(nil),
 		(*DoRequest_Stop)(nil),
@@ -5765,17 +5864,17 @@ func file_holdfast_v1_pool_proto_init() {
 		(*DoRequest_Drill)(nil),
 		(*DoRequest_RestartDaemon)(nil),
 	}
-	file_holdfast_v1_pool_proto_msgTypes[18].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[29].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[19].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[30].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[63].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[31].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[64].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_pool_proto_rawDesc), len(file_holdfast_v1_pool_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   64,
+			NumMessages:   65,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -108,6 +108,24 @@ export function setLatencyTarget(vm) {
   );
 }
 
+/** @param {API.VM} vm */
+export function setCheckpointMethod(vm) {
+  /** @type {import("./fields.js").Field} */
+  const field = {
+    name: "method",
+    label: "Checkpoint method",
+    value: vm.checkpointMethod,
+    options: [
+      ["", "Default"],
+      ["transparent", "Transparent where possible"],
+      ["cooperative", "Always cooperative"],
+    ],
+    hint: "A transparent checkpoint stops the guest from outside. For a cooperative one it suspends itself, which takes longer.",
+  };
+  const description = { id: "checkpoint-method", title: `Checkpoint method of ${vm.name}`, verb: "Save", fields: [field] };
+  return about(vm, description, ({ method }) => ({ set: { name: vm.name, checkpointMethod: method } }));
+}
+
 /**
  * Adds a recovery copy, or changes its target and bandwidth.
  * @param {API.VM} vm

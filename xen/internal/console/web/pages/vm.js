@@ -137,9 +137,26 @@ function settings(vm, status) {
           actionButton(actions.setLatencyTarget(vm), "Edit", quiet),
         ],
       ],
+      ["Checkpoints", [checkpointMethod(vm), actionButton(actions.setCheckpointMethod(vm), "Edit", quiet)]],
       ["Group", [vm.group || "None", actionButton(setPolicies(status, "vms", vm.name), "Policies", quiet)]],
       vm.startOrder > 0 && ["Start order", vm.startOrder],
     ),
+  );
+}
+
+/**
+ * The method in use, or else the one that is set.
+ * @param {API.VM} vm
+ */
+function checkpointMethod({ checkpoints, checkpointMethod: setting }) {
+  if (!checkpoints) return setting ? `Set to ${setting}` : "Default";
+  const { method, reason, fallbacks } = checkpoints;
+  const lead = fallbacks > 0 ? `${fallbacks} in the last minute fell back to cooperative, most recently because` : "Because";
+  return h(
+    "div",
+    null,
+    h("p", null, method === "transparent" ? "Transparent" : "Cooperative"),
+    reason && h("p.muted", null, `${lead} ${reason}.`),
   );
 }
 
