@@ -59,6 +59,8 @@ type Info struct {
 	UUID     [16]byte
 	HVM      bool // PVH too
 	Emulated bool // a whole computer is emulated around it: HVM proper
+	// SharedInfo is the frame at which an HVM or PVH guest has mapped its shared info page.
+	SharedInfo uint64
 }
 
 // emulatedPIC tells that a domain has the interrupt controller of a PC: XEN_X86_EMU_PIC. PVH has none.
@@ -88,6 +90,7 @@ func (x *Xen) Info(d Domain) (Info, error) {
 			Dying: flags&1 != 0, HVM: flags&2 != 0, Shutdown: flags&4 != 0, Paused: flags&8 != 0, Reason: Reason(flags >> 16),
 			Pages: order.Uint64(b[8:]), MaxPages: order.Uint64(b[16:]), VCPUs: order.Uint32(b[64:]),
 		}
+		i.SharedInfo = order.Uint64(b[48:])
 		copy(i.UUID[:], b[76:92])
 		i.Emulated = order.Uint32(b[104:])&emulatedPIC != 0
 	})

@@ -74,3 +74,33 @@ func (x *Xen) SetMaxPages(d Domain, pages uint64) error {
 	}
 	return nil
 }
+
+// MapSharedInfo puts a domain's shared info page at one of its frames.
+func (x *Xen) MapSharedInfo(d Domain, at state.Frame) error {
+	return x.addToPhysmap(d, "map its shared info", spaceSharedInfo, 0, at)
+}
+
+// MapGrantFrame does the same for a page of its grant table, which grows as needed.
+func (x *Xen) MapGrantFrame(d Domain, index int, at state.Frame) error {
+	return x.addToPhysmap(d, "map its grant table", spaceGrantTable, index, at)
+}
+
+// XENMEM_add_to_physmap, and its XENMAPSPACE_* values.
+const (
+	memoryAdd       = 7
+	spaceSharedInfo = 0
+	spaceGrantTable = 1
+)
+
+func (x *Xen) addToPhysmap(d Domain, what string, space uint32, index int, at state.Frame) error {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	order.PutUint32(x.args, uint32(d))
+	order.PutUint32(x.args[4:], space)
+	order.PutUint64(x.args[8:], uint64(index))
+	order.PutUint64(x.args[16:], uint64(at))
+	if _, err := x.call(callMemory, memoryAdd, address(x.args)); err != nil {
+		return failed(what, d, err)
+	}
+	return nil
+}
