@@ -6,6 +6,9 @@
 //
 // How a guest is made to stand still depends on what it is, and stands behind Halt. The state is taken before the guest
 // goes on. So in the copy its own hypercall for the suspension returns "you are somewhere new".
+//
+// A Linux guest need not suspend itself if its kernel is verified: see package transparent. Each checkpoint that cannot be taken in that
+// way falls back to the Halt.
 package capture
 
 import (
@@ -18,6 +21,7 @@ import (
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/physmap"
 	"holdfast/xen/internal/platform"
+	"holdfast/xen/internal/transparent"
 	"holdfast/xen/state"
 	"holdfast/xen/xenstore"
 )
@@ -54,6 +58,11 @@ type Guest struct {
 
 	// What the last Changed learned of the balloon: it got a new target; it did so before it had reached the one before.
 	retargeted, turned bool
+
+	model     devices // nil: it has no device model
+	unnoticed unnoticed
+	method    hypervisor.Method // of the last Stop
+	reason    string
 }
 
 // mostKeptPVH bounds how many pages a PVH dom0 keeps mapped between checkpoints: 256 MiB.
@@ -77,6 +86,9 @@ func (g *Guest) begin(store *xenstore.Store) (err error) {
 	if g.halt, err = newHalt(g.xen, store, g.domain); err != nil {
 		return err
 	}
+	if err := g.beginTransparent(store); err != nil {
+		return err
+	}
 	if g.contextBytes, err = g.xen.ContextSize(g.domain); err != nil {
 		return err
 	}
@@ -91,6 +103,19 @@ func (g *Guest) begin(store *xenstore.Store) (err error) {
 	}
 	_, err = g.Changed()
 	return err
+}
+
+func (g *Guest) beginTransparent(store *xenstore.Store) error {
+	source, err := transparent.NewSource(g.xen, store, g.domain)
+	if err != nil {
+		return err
+	}
+	g.unnoticed = unnoticed{freezer: pauser{g.xen, g.domain}, source: source, context: g.readContext}
+	if hvm, is := g.halt.(*emulated); is {
+		g.model = hvm.model
+		g.unnoticed.freezer = &suspender{xen: g.xen, store: store, domain: g.domain, model: hvm.model}
+	}
+	return nil
 }
 
 // newHalt returns the way that fits a guest.
@@ -119,6 +144,9 @@ func (g *Guest) Close() error {
 	if g.halt != nil {
 		failures = append(failures, g.halt.Close(), g.xen.LogOff(g.domain))
 	}
+	if g.unnoticed.source != nil {
+		failures = append(failures, g.unnoticed.source.Close())
+	}
 	if g.platform != nil {
 		failures = append(failures, g.platform.Close())
 	}
@@ -132,7 +160,7 @@ func (g *Guest) Close() error {
 func (g *Guest) Stop(ctx context.Context) error {
 	err := g.prepare()
 	if err == nil {
-		err = g.halt.Stop(ctx)
+		err = g.stop(ctx)
 	}
 	if err != nil {
 		g.housekeeper.resume(g.often) // GoOn will not follow
@@ -175,23 +203,32 @@ func (g *Guest) TakeWithin(pages *state.Pages, admit func(changed []state.Frame)
 	if err != nil {
 		return state.Machine{}, err
 	}
-	g.fitContext()
-	n, err := g.xen.Context(g.domain, g.context)
-	if err != nil {
+	machine := state.Machine{Context: g.unnoticed.stopped, Platform: described}
+	if machine.Context != nil {
+		machine.Transparent = g.unnoticed.source.Encode()
+	}
+	if machine.Context == nil || g.model != nil { // a device model changes the interrupt controllers until it has stopped
+		if machine.Context, err = g.readContext(); err != nil {
+			return state.Machine{}, err
+		}
+	}
+	if machine.Devices, err = g.halt.Devices(); err != nil { // last: the device model saves its state meanwhile
 		return state.Machine{}, err
 	}
-	devices, err := g.halt.Devices() // last: the device model saves its state meanwhile
-	if err != nil {
-		return state.Machine{}, err
-	}
-	machine := state.Machine{Context: g.context[:n:n], Devices: devices, Platform: described}
 	g.context = nil
 	return machine, nil
 }
 
+// readContext returns the guest's HVM context, which is valid until the next call.
+func (g *Guest) readContext() ([]byte, error) {
+	g.fitContext()
+	n, err := g.xen.Context(g.domain, g.context)
+	return g.context[:n:n], err
+}
+
 // GoOn lets the guest run again. Mappings are then evicted in the background, so that sending the checkpoint does not wait for it.
 func (g *Guest) GoOn() error {
-	err := g.halt.GoOn()
+	err := g.goOn()
 	g.housekeeper.start(g.often)
 	return err
 }

@@ -80,6 +80,11 @@ func resume(x processors, store *xenstore.Store, d hypercall.Domain) error {
 	if err != nil {
 		return err
 	}
+	return release(x, store, d)
+}
+
+// release is resume, and leaves the guest's registers as they are.
+func release(x processors, store *xenstore.Store, d hypercall.Domain) error {
 	if err := x.Resume(d); err != nil {
 		return err
 	}

@@ -91,5 +91,5 @@ func GoOn(x *hypercall.Xen, store *xenstore.Store, d hypercall.Domain) error {
 	if err != nil {
 		return err
 	}
-	return resume(x, store, d)
+	return resumeAny(x, store, d)
 }

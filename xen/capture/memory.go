@@ -11,7 +11,10 @@ import (
 )
 
 // All returns the frames that make up the guest's memory. Read finds the holes between them.
-func (g *Guest) All() ([]state.Frame, error) { return g.physmap.All(nil), nil }
+func (g *Guest) All() ([]state.Frame, error) {
+	g.unnoticed.source.NewTwin() // no other twin needs all of them
+	return g.physmap.All(nil), nil
+}
 
 // Changed returns the frames that changed since the last Changed, or Take: in content, or by gaining or losing memory.
 // The slice is valid until the next call.
@@ -116,7 +119,12 @@ func (g *Guest) takePages(pages *state.Pages, admit func([]state.Frame) error) e
 			return errors.Join(g.often.Close(), fmt.Errorf("domain %d: frame %#x cannot be mapped", g.domain, f))
 		}
 	}
-	pages.AddAll(g.present, g.page)
+	first := pages.Len()
+	if pages.AddAll(g.present, g.page); g.unnoticed.stopped != nil {
+		if err := g.patchPages(pages, first); err != nil {
+			return err
+		}
+	}
 	if g.retargeted || g.physmap.Changing() {
 		return g.often.Close()
 	}

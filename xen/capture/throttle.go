@@ -5,6 +5,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"holdfast/xen/hypercall"
 	"holdfast/xen/hypervisor"
 )
 
@@ -17,8 +18,10 @@ func (g *Guest) Dirty() (int, error) { return g.xen.Dirty(g.domain) }
 func (g *Guest) Pause() error { return g.xen.Pause(g.domain) }
 
 // Unpause undoes one Pause.
-func (g *Guest) Unpause() error {
-	err := g.xen.Unpause(g.domain)
+func (g *Guest) Unpause() error { return unpause(g.xen, g.domain) }
+
+func unpause(x *hypercall.Xen, d hypercall.Domain) error {
+	err := x.Unpause(d)
 	if errors.Is(err, unix.EINVAL) { // somebody else has unpaused it
 		return nil
 	}

@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -18,6 +19,7 @@ import (
 	"holdfast/xen/detour"
 	"holdfast/xen/hypercall"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/transparent"
 	"holdfast/xen/overhear"
 	"holdfast/xen/toolstack"
 	"holdfast/xen/xenstore"
@@ -36,6 +38,7 @@ type Dom0 struct {
 
 	watchdog *hypercall.Xen // a handle of its own, so that a renewal waits for no other hypercall
 	records  bootRecords
+	backends *transparent.Follower
 }
 
 // Open finds Xen. folder is where configurations are put for the toolstack.
@@ -56,6 +59,9 @@ func Open(folder string) (*Dom0, error) {
 	if h.records, err = openBootRecords(folder); err == nil {
 		h.watchdog, err = hypercall.Open()
 	}
+	if err == nil {
+		h.backends, err = transparent.Follow(store, func(err error) { slog.Warn("a guest may miss a change of its backend", "error", err) })
+	}
 	if err != nil {
 		return nil, errors.Join(err, store.Close(), x.Close())
 	}
@@ -66,7 +72,7 @@ func Open(folder string) (*Dom0, error) {
 // Close lets go of everything.
 func (h *Dom0) Close() error {
 	h.links.Close()
-	return errors.Join(h.store.Close(), h.xen.Close(), h.watchdog.Close())
+	return errors.Join(h.backends.Close(), h.store.Close(), h.xen.Close(), h.watchdog.Close())
 }
 
 // Create has the toolstack make a domain.

@@ -1,6 +1,6 @@
 // Package twin keeps the second copy of a running guest. It is a paused domain that the toolstack made from the guest's
 // own configuration, with all its devices. Every checkpoint is written into its memory. A failover gives it the state
-// of the processors and of the device model, and lets it run; nothing is built then.
+// of the processors and of the device model, and lets it run. Only a guest that did not suspend itself needs more: see package transparent.
 package twin
 
 import (
@@ -9,8 +9,10 @@ import (
 
 	"holdfast/xen/devicemodel"
 	"holdfast/xen/hypercall"
+	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/physmap"
 	"holdfast/xen/internal/platform"
+	"holdfast/xen/internal/transparent"
 	"holdfast/xen/state"
 	"holdfast/xen/xenstore"
 )
@@ -27,6 +29,9 @@ type Twin struct {
 	loaded   bool               // it has its state, and runs
 
 	copied bool // the first copy is complete
+
+	transparent *transparent.Target
+	void        error // why a transparent checkpoint is only half restored
 }
 
 // mostKeptPVH bounds how many pages a PVH dom0 keeps mapped between checkpoints: 32 MiB. They are unmapped when the twin goes on.
@@ -43,6 +48,7 @@ func Open(d hypercall.Domain) (*Twin, error) {
 		return nil, errors.Join(err, x.Close())
 	}
 	t := &Twin{xen: x, store: store, domain: d, memory: x.Keep(d, x.MostKept(mostKeptPVH), true)}
+	t.transparent = transparent.NewTarget(x, store, d)
 	if err := t.begin(); err != nil {
 		return nil, errors.Join(err, t.Close())
 	}
@@ -74,6 +80,9 @@ func (t *Twin) Close() error {
 
 // Write changes the twin's memory. After an error the twin is void until everything is written again.
 func (t *Twin) Write(changes *state.Changes) error {
+	if t.void != nil {
+		return t.void
+	}
 	if t.loaded {
 		return fmt.Errorf("domain %d: its devices are already running, and cannot load another state", t.domain)
 	}
@@ -111,14 +120,22 @@ func (t *Twin) Write(changes *state.Changes) error {
 // It follows each checkpoint, so pages stay mapped from its first call on.
 func (t *Twin) Configure(machine *state.Machine) error {
 	t.copied = true
-	return t.platform.Configure(machine.Platform)
+	if err := t.platform.Configure(machine.Platform); err != nil || len(machine.Transparent) == 0 {
+		return err
+	}
+	return t.transparent.Check(machine)
 }
+
+var _ hypervisor.TransparentTwin = (*Twin)(nil)
+
+// ResumesTransparent implements hypervisor.TransparentTwin.
+func (t *Twin) ResumesTransparent() bool { return true }
 
 // Load gives the twin its platform, the state of its processors, and then that of its device model. In another order the interrupts would be lost that
 // the device model raises while it reads its state. Once that has worked it is not done again.
 func (t *Twin) Load(machine *state.Machine) error {
-	if t.loaded {
-		return nil
+	if t.loaded || t.void != nil {
+		return t.void
 	}
 	if err := t.physmap.Finish(); err != nil {
 		return err
@@ -126,10 +143,27 @@ func (t *Twin) Load(machine *state.Machine) error {
 	if err := t.platform.Load(machine.Platform); err != nil {
 		return err
 	}
+	if len(machine.Transparent) > 0 {
+		t.void = t.restore(machine)
+		t.loaded = t.void == nil
+		return t.void
+	}
 	if err := t.xen.SetContext(t.domain, machine.Context); err != nil || t.model == nil {
 		return err
 	}
 	err := t.model.Load(machine.Devices)
 	t.loaded = err == nil
 	return err
+}
+
+// restore is the rest of Load for a transparent checkpoint. It cannot be repeated.
+func (t *Twin) restore(machine *state.Machine) error {
+	context, err := t.transparent.Restore(machine)
+	if err == nil {
+		err = t.xen.SetContext(t.domain, context)
+	}
+	if err != nil || t.model == nil {
+		return err
+	}
+	return t.model.Load(machine.Devices)
 }

@@ -1,0 +1,78 @@
+package capture
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"holdfast/xen/hypercall"
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/xenstore"
+)
+
+// pauser is the freezer of a PVH guest.
+type pauser struct {
+	xen    *hypercall.Xen
+	domain hypercall.Domain
+}
+
+func (p pauser) freeze(context.Context) error { return p.xen.Pause(p.domain) }
+func (p pauser) thaw() error                  { return unpause(p.xen, p.domain) }
+func (p pauser) handOver() error              { return nil }
+
+// suspender is the freezer of an HVM guest. A pause would not wait for emulated I/O in flight, which the twin would then repeat.
+type suspender struct {
+	xen    processors
+	store  *xenstore.Store
+	domain hypercall.Domain
+	model  devices
+	// marked and unmarked say what is known about the outsideMark. An earlier daemon may have left it.
+	marked, unmarked bool
+}
+
+// outsideMark exists while a guest with Xen's drivers is suspended from outside, and between such checkpoints. It tells the next daemon
+// that the guest is not in its own hypercall, whose result it would otherwise write into RAX.
+func outsideMark(d hypercall.Domain) string {
+	return fmt.Sprintf("/local/domain/%d/holdfast/suspended-from-outside", d)
+}
+
+func (s *suspender) freeze(ctx context.Context) error {
+	if !s.marked {
+		s.unmarked = false
+		if err := s.store.Write(outsideMark(s.domain), "1"); err != nil {
+			return err
+		}
+		s.marked = true
+	}
+	if err := s.xen.Suspend(s.domain); err != nil {
+		return err
+	}
+	err := await(ctx, s.xen, s.domain, nil, oftenLooks, s.model.Alive)
+	if errors.Is(err, hypervisor.ErrStands) {
+		err = errors.Join(fmt.Errorf("a device does not answer: %w", err), s.thaw())
+	}
+	return err
+}
+
+func (s *suspender) thaw() error { return release(s.xen, s.store, s.domain) }
+
+func (s *suspender) handOver() error {
+	if s.unmarked {
+		return nil
+	}
+	err := s.store.Remove(outsideMark(s.domain))
+	s.marked, s.unmarked = false, err == nil
+	return err
+}
+
+// resumeAny lets a suspended guest go on, whoever has suspended it.
+func resumeAny(x processors, store *xenstore.Store, d hypercall.Domain) error {
+	switch _, err := store.Read(outsideMark(d)); {
+	case err == nil:
+		return release(x, store, d)
+	case errors.Is(err, xenstore.ErrMissing):
+		return resume(x, store, d)
+	default:
+		return err
+	}
+}
