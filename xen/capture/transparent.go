@@ -60,7 +60,7 @@ type unnoticed struct {
 
 // stop returns nil when the guest is stopped. Otherwise the guest runs, and the error is why it has to suspend itself.
 func (u *unnoticed) stop(ctx context.Context) error {
-	if err := u.source.Ready(); err != nil {
+	if err := u.source.Ready(); err != nil && !errors.Is(err, transparent.ErrBusy) {
 		return err
 	}
 	if time.Now().Before(u.retryAt) {
@@ -81,6 +81,9 @@ func (u *unnoticed) stop(ctx context.Context) error {
 }
 
 func (u *unnoticed) attempt(ctx context.Context) error {
+	if err := u.source.Ready(); err != nil {
+		return err
+	}
 	if err := u.freeze(ctx); err != nil {
 		return err
 	}

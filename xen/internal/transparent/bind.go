@@ -77,19 +77,21 @@ func (v *vcpu) call(what string, operation uint64, data []byte) call {
 
 // registrations are the calls that tell Xen where the guest keeps what the two share. All vCPUs but the first must be offline.
 func (s *setup) registrations() []call {
-	calls := []call{
-		// First, because it also makes Xen use the 64-bit layout for all of that.
-		{"set its callback", callHVM, []uint64{hvmSetParam}, order.AppendUint64(words(domainSelf, paramCallback), s.Callback)},
-		{"enable its runstate update flag", callVMAssist, []uint64{assistEnable, assistRunstateFlag}, nil},
+	var calls []call
+	for _, v := range s.VCPUs {
+		if s.Upcall { // before the callback, or Xen would assert the interrupt line that this names only for the toolstack's sake
+			calls = append(calls, call{"set its upcall vector", callHVM, []uint64{hvmSetUpcall}, words(v.ID, upcallVector)})
+		}
 	}
+	calls = append(calls,
+		// This also makes Xen use the 64-bit layout for all that follows.
+		call{"set its callback", callHVM, []uint64{hvmSetParam}, order.AppendUint64(words(domainSelf, paramCallback), s.Callback)},
+		call{"enable its runstate update flag", callVMAssist, []uint64{assistEnable, assistRunstateFlag}, nil})
 	for _, v := range s.VCPUs {
 		calls = append(calls,
 			v.call("register the vcpu_info", vcpuRegisterInfo, withFrame(frameOf(v.Info), uint32(v.Info%state.PageBytes), 0)),
 			v.call("register the runstate area", vcpuRegisterRunstate, order.AppendUint64(nil, v.RunstateArea)),
 			eventCall("register a control block for its events", eventInitControl, withFrame(v.Control, 0, v.ID, 0, 0)))
-		if s.Upcall {
-			calls = append(calls, call{"set its upcall vector", callHVM, []uint64{hvmSetUpcall}, words(v.ID, upcallVector)})
-		}
 	}
 	for _, f := range s.EventArray {
 		calls = append(calls, eventCall("register its event array", eventExpandArray, withFrame(f)))
@@ -133,7 +135,7 @@ func (s *setup) bindings(open []hypercall.Port) (calls []call) {
 		}
 		switch {
 		case isTimer(p):
-			calls = append(calls, portCall("set the priority of", eventSetPriority, p.Number, 0))
+			calls = append(calls, portCall("set the priority of", eventSetPriority, p.Number, timerPriority))
 		case p.VCPU != 0 && (p.Kind == hypercall.PortUnbound || p.Kind == hypercall.PortInterdomain):
 			calls = append(calls, portCall("set the vCPU of", eventBindVCPU, p.Number, p.VCPU))
 		}

@@ -23,6 +23,8 @@ const (
 
 	controlBytes = 72 // struct evtchn_fifo_control_block
 	virqTimer    = 0
+
+	timerPriority, defaultPriority = 0, 7
 )
 
 // isTimer reports whether a port is a vCPU's timer. Linux gives those the highest priority, and leaves the others at the default.
@@ -32,11 +34,12 @@ func isTimer(p hypercall.Port) bool { return p.Kind == hypercall.PortVIRQ && p.S
 type eventQueues struct {
 	frames     []state.Frame
 	arrayPages int
+	vcpus      []vcpu
 	copied     []byte
 }
 
 func newEventQueues(s *setup) *eventQueues {
-	q := &eventQueues{frames: slices.Clone(s.EventArray), arrayPages: len(s.EventArray)}
+	q := &eventQueues{frames: slices.Clone(s.EventArray), arrayPages: len(s.EventArray), vcpus: s.VCPUs}
 	for _, v := range s.VCPUs {
 		q.frames = append(q.frames, v.Control)
 	}
@@ -87,12 +90,23 @@ func (q *eventQueues) tails(ports, before []hypercall.Port) ([]uint32, error) {
 			continue
 		}
 		in := queue{ports[i].VCPU, isTimer(ports[i])}
-		if slices.Contains(queues, in) {
+		if slices.Contains(queues, in) || !q.ready(ports[i]) {
 			return nil, fmt.Errorf("%w: its event channel %d was changing", ErrBusy, port)
 		}
 		tails, queues = append(tails, port), append(queues, in)
 	}
 	return tails, nil
+}
+
+// ready reports whether the queue of a port is marked as having events. If one that has some is not, its vCPU is consuming it, or Xen is
+// about to mark it. The two cannot be told apart, and after the second nobody would ever look at the queue.
+func (q *eventQueues) ready(p hypercall.Port) bool {
+	priority := defaultPriority
+	if isTimer(p) {
+		priority = timerPriority
+	}
+	i := slices.IndexFunc(q.vcpus, func(v vcpu) bool { return v.ID == p.VCPU })
+	return i >= 0 && order.Uint32(q.page(q.arrayPages+i))>>priority&1 != 0
 }
 
 // liveWord returns a port's word in the domain itself.

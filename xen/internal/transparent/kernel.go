@@ -16,9 +16,10 @@ type kernel struct {
 	space   linux.Space
 	syscall uint64 // what MSR LSTAR holds while this kernel runs
 
-	locks     []lock        // must be free at a checkpoint
-	clockCode []linux.Range // no vCPU may be inside at a checkpoint
-	clock     clockSymbols
+	locks        []lock        // must be free at a checkpoint
+	watchHandler lock          // one of them
+	clockCode    []linux.Range // no vCPU may be inside at a checkpoint
+	clock        clockSymbols
 
 	cpuCount, cpuOffsets uint64
 	perCPU               struct{ id, info, ownInfo, control, runstate, oldRunstate, taskStack, irqStack uint64 }
@@ -115,6 +116,7 @@ func (k *kernel) resolveLocks(r *resolver) {
 	add(0, 4, "xs_state_users")
 	add(r.field("rw_semaphore", "count", 8), 8, "xs_watch_rwsem")
 	add(r.field("mutex", "owner", 8), 8, "xs_response_mutex", "xenwatch_mutex")
+	k.watchHandler = k.locks[len(k.locks)-1]
 }
 
 func (k *kernel) resolveCPUs(r *resolver) {

@@ -38,7 +38,13 @@ func (m *mappings) Page(f state.Frame) ([]byte, error) {
 // Prefetch maps up to hypercall.Batch frames with one hypercall. Page reports what went wrong.
 func (m *mappings) Prefetch(frames []state.Frame) { _ = m.add(frames) }
 
+// maxMappings is far more than any real guest needs, and far fewer than the 65,530 that Linux allows the whole daemon.
+const maxMappings = 4096
+
 func (m *mappings) add(frames []state.Frame) error {
+	if len(m.all) >= maxMappings {
+		return errors.New("its kernel's structures are spread over too many pages")
+	}
 	mapping, err := m.xen.Map(m.domain, frames, m.write)
 	if err != nil {
 		return err
@@ -54,7 +60,7 @@ func (m *mappings) add(frames []state.Frame) error {
 	return nil
 }
 
-func (m *mappings) mapped() int { return len(m.pages) }
+func (m *mappings) mapped() int { return len(m.all) }
 
 // close unmaps everything. The mappings can be used again.
 func (m *mappings) close() (err error) {

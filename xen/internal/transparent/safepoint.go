@@ -26,11 +26,11 @@ const (
 	stackBytes = 16 << 10
 )
 
-// checkLocks fails unless all locks that matter are free.
-func (k *kernel) checkLocks() error {
+// checkLocks fails unless all of the locks are free.
+func (k *kernel) checkLocks(locks []lock) error {
 	v := virtual{space: k.space}
 	var word [8]byte
-	for _, l := range k.locks {
+	for _, l := range locks {
 		if v.read(l.address, word[:l.size]); order.Uint64(word[:]) != 0 {
 			return fmt.Errorf("%w: its kernel held %s", ErrBusy, l.name)
 		}

@@ -75,13 +75,17 @@ func (s *Source) Close() error {
 	return errors.Join(s.memory.close(), s.reads.close())
 }
 
-// Ready returns why the guest's kernel is not verified, if it is not. It never waits.
+// Ready precedes each attempt, and never waits. It fails unless the guest's kernel is verified. It fails with ErrBusy while the guest handles
+// a xenstore watch. That may be an earlier request to suspend, and only who knows that may resume it.
 func (s *Source) Ready() error {
 	k, err := s.verifier.current()
 	if k != s.kernel {
 		s.kernel, s.known = k, nil
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return k.checkLocks([]lock{k.watchHandler})
 }
 
 // Verifying reports whether the first attempt to verify the kernel is under way.
@@ -110,7 +114,10 @@ func (s *Source) Inspect(context []byte) error {
 	if err != nil {
 		return err
 	}
-	if err := s.kernel.checkLocks(); err != nil {
+	if info.Dying || info.Shutdown && info.Reason != hypercall.Suspended {
+		return errors.New("it has shut down")
+	}
+	if err := s.kernel.checkLocks(s.kernel.locks); err != nil {
 		return err
 	}
 	if err := s.update(&c, &info); err != nil {

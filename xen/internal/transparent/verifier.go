@@ -71,8 +71,10 @@ func (v *verifier) reject(why error) {
 
 // prepareLoad takes a vCPU's registers and its top-level page tables, in one short pause: they belong to a process, which may end and
 // leave the frames to a guest user's data. What it returns reads the kernel's tables through a handle of its own, while the guest runs.
-func prepareLoad(x Xen, d hypercall.Domain, memory linux.Memory) func() (*kernel, error) {
-	registers, tables, err := readRoots(x, d, memory)
+func prepareLoad(x *hypercall.Xen, d hypercall.Domain, memory linux.Memory) func() (*kernel, error) {
+	roots := &mappings{xen: x, domain: d}
+	registers, tables, err := readRoots(x, d, roots)
+	err = errors.Join(err, roots.close())
 	return func() (*kernel, error) {
 		if err != nil {
 			return nil, err
