@@ -40,6 +40,7 @@ type Package struct {
 type apt struct {
 	dir    string // everything that apt writes
 	mirror string
+	suite  string // the release of Debian; empty for that of the hosts
 	say    func(format string, args ...any)
 }
 
@@ -53,7 +54,11 @@ func (a *apt) prepare() error {
 	if err := os.WriteFile(filepath.Join(a.dir, "state/status"), nil, 0o644); err != nil {
 		return err
 	}
-	return os.WriteFile(filepath.Join(a.dir, "etc/sources.list"), []byte(suites(a.mirror)), 0o644)
+	list := suites(a.mirror)
+	if a.suite != "" {
+		list = sources(a.mirror, a.suite)
+	}
+	return os.WriteFile(filepath.Join(a.dir, "etc/sources.list"), []byte(list), 0o644)
 }
 
 func (a *apt) options() []string {

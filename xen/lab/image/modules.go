@@ -3,6 +3,7 @@ package image
 import (
 	"debug/elf"
 	"fmt"
+	"os/exec"
 	"path"
 	"slices"
 	"strings"
@@ -22,11 +23,12 @@ func findModules(from files) (*modules, error) {
 	m := &modules{from: from, places: map[string]string{}}
 	for place := range from {
 		rest, ok := strings.CutPrefix(place, "usr/lib/modules/")
-		if !ok || !strings.HasSuffix(place, ".ko") {
+		file, isModule := strings.CutSuffix(strings.TrimSuffix(path.Base(place), ".xz"), ".ko")
+		if !ok || !isModule {
 			continue
 		}
 		m.release, _, _ = strings.Cut(rest, "/")
-		m.places[moduleName(strings.TrimSuffix(path.Base(place), ".ko"))] = place
+		m.places[moduleName(file)] = place
 	}
 	if len(m.places) == 0 {
 		return nil, fmt.Errorf("%w: the kernel's package has no modules", ErrPackage)
@@ -36,8 +38,26 @@ func findModules(from files) (*modules, error) {
 
 func moduleName(name string) string { return strings.ReplaceAll(name, "_", "-") }
 
+// decompress replaces a compressed module, as Debian 13 ships them, with the plain file. Only the few that are used are worth it.
+func (m *modules) decompress(name string) error {
+	place, compressed := strings.CutSuffix(m.places[name], ".xz")
+	if !compressed {
+		return nil
+	}
+	source := m.from[m.places[name]].source
+	if out, err := exec.Command("xz", "--decompress", source).CombinedOutput(); err != nil {
+		return fmt.Errorf("decompressing module %s: %w: %s", name, err, out)
+	}
+	delete(m.from, m.places[name])
+	m.places[name], m.from[place] = place, item{source: strings.TrimSuffix(source, ".xz")}
+	return nil
+}
+
 // info returns the values of a field of a module's .modinfo section.
 func (m *modules) info(name, field string) ([]string, error) {
+	if err := m.decompress(name); err != nil {
+		return nil, err
+	}
 	f, err := elf.Open(m.from[m.places[name]].source)
 	if err != nil {
 		return nil, fmt.Errorf("module %s: %w", name, err)

@@ -1,0 +1,117 @@
+package image
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+
+	"holdfast/xen/lab/image/cpio"
+)
+
+// kernelSuites are the releases of Debian whose kernels a guest can boot, by number.
+var kernelSuites = map[int]string{11: "bullseye", 12: "bookworm", 13: "trixie"}
+
+// kernelRecipe is a release's default kernel, with the drivers of a PVH guest that has an ext4 file system.
+var kernelRecipe = recipe{
+	Packages: []string{"linux-image-amd64"},
+	Links:    guest.Links,
+	Dirs:     guest.Dirs,
+	Loaded:   []string{"xen-netfront", "xen-blkfront"},
+	Later:    guest.Later,
+}
+
+// kernelPackage matches the packages that hold a kernel or its modules. Their other dependencies only serve to install them.
+var kernelPackage = regexp.MustCompile(`^linux-(image|binary|modules)-\d`)
+
+const modulesFile = "modules.cpio"
+
+// GuestKernel is an unmodified kernel of Debian, for a PVH guest.
+type GuestKernel struct {
+	// Version of its package.
+	Version string
+	dir     string
+}
+
+// BuildGuestKernel returns the kernel of Debian 11, 12 or 13, and makes it if the cache does not have it. Options.Program is not used.
+func BuildGuestKernel(ctx context.Context, o Options, debian int) (*GuestKernel, error) {
+	suite, known := kernelSuites[debian]
+	if !known {
+		return nil, fmt.Errorf("%w: the kernel of Debian %d; the lab has those of 11, 12 and 13", ErrPackage, debian)
+	}
+	held, err := o.take(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer held.Release()
+	b := newBuilder(o)
+	b.apt.suite, b.apt.dir = suite, filepath.Join(b.apt.dir, suite)
+	packages, err := b.packages(ctx, "lock-kernel-"+suite+".json", kernelRecipe)
+	if err != nil {
+		return nil, err
+	}
+	packages = slices.DeleteFunc(packages, func(p Package) bool { return !kernelPackage.MatchString(p.Name) })
+	if len(packages) == 0 {
+		return nil, fmt.Errorf("%w: no kernel in %s", ErrPackage, suite)
+	}
+	k := &GuestKernel{Version: packages[0].Version, dir: filepath.Join(o.Cache, "kernels", suite, digest(format, packages, kernelRecipe))}
+	if _, err := os.Stat(k.dir); !errors.Is(err, os.ErrNotExist) {
+		Touch(k.dir)
+		return k, err
+	}
+	err = b.whole(ctx, k.dir, "the kernel of "+suite, packages, func(all files, _, made string) error { return writeKernel(ctx, all, made) })
+	if err != nil {
+		return nil, err
+	}
+	return k, Prune(filepath.Dir(k.dir), 1)
+}
+
+// writeKernel makes a folder with the unpacked kernel, and an initial RAM file system that lacks only its first process.
+func writeKernel(ctx context.Context, all files, dir string) error {
+	packed, err := all.match("boot/vmlinuz-*")
+	if err != nil {
+		return fmt.Errorf("%w: the kernel: %w", ErrPackage, err)
+	}
+	if err := os.Mkdir(dir, 0o755); err != nil {
+		return err
+	}
+	if err := unpackKernel(ctx, all[packed[0]].source, filepath.Join(dir, kernelFile)); err != nil {
+		return err
+	}
+	modules, err := findModules(all)
+	if err != nil {
+		return err
+	}
+	tree := &cpio.Tree{}
+	if err := errors.Join(fill(ctx, tree, kernelRecipe, all), modules.install(tree, kernelRecipe)); err != nil {
+		return err
+	}
+	return appendArchive(filepath.Join(dir, modulesFile), tree)
+}
+
+// Install writes the files that a guest boots: the kernel, and an initial RAM file system whose first process is program.
+func (k *GuestKernel) Install(kernel, ramdisk, program string) error {
+	content, err := cpio.FromPath(program)
+	if err != nil {
+		return err
+	}
+	tree := &cpio.Tree{}
+	err = errors.Join(tree.File("init", 0o755, content),
+		copyFile(filepath.Join(k.dir, kernelFile), kernel), copyFile(filepath.Join(k.dir, modulesFile), ramdisk))
+	if err != nil {
+		return err
+	}
+	return appendArchive(ramdisk, tree)
+}
+
+// appendArchive adds an archive to a file. Linux unpacks all archives of an initial RAM file system in turn.
+func appendArchive(name string, tree *cpio.Tree) error {
+	out, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
+	if err != nil {
+		return err
+	}
+	return errors.Join(tree.Write(out), out.Close())
+}
