@@ -19,7 +19,8 @@ const deviceWait = 10 * time.Second
 
 // runGuest makes a guest that serves on the network. Its address is holdfast.ip on the kernel's command line; its
 // disk, if it has one, is holdfast.disk. It serves the registers, or holdfast.service with programs from the disk
-// holdfast.root. With holdfast.dirty it keeps rewriting so many MiB of its memory.
+// holdfast.root. With holdfast.dirty it keeps rewriting so many MiB of its memory. With holdfast.probe its disk has a file system,
+// and it also runs package probe.
 func runGuest() error {
 	if err := loadModules(bootModules); err != nil {
 		return err
@@ -37,6 +38,12 @@ func runGuest() error {
 	}
 	if disk != "" {
 		if err := waitFile(disk, deviceWait); err != nil {
+			return err
+		}
+	}
+	if option("holdfast.probe", "") != "" {
+		var err error
+		if disk, err = startProbe(disk); err != nil {
 			return err
 		}
 	}
@@ -58,6 +65,9 @@ func powerOff() error {
 		os.Stdout = console // the kernel gives its helpers none
 	}
 	fmt.Println("holdfast: the guest is asked to end")
+	if err := unmountData(); err != nil {
+		fmt.Println("holdfast:", err)
+	}
 	unix.Sync()
 	return unix.Reboot(unix.LINUX_REBOOT_CMD_POWER_OFF)
 }

@@ -1,0 +1,55 @@
+// Package probe runs in a guest of the lab, and tells a test whether the guest noticed a checkpoint or a failover.
+//
+// It watches the clocks on every CPU, keeps the kernel's log, verifies what it reads from its disk, and echoes bulk TCP traffic.
+// All state is in the guest's memory, so it fails over with the guest. The probe only records: the test judges.
+//
+// On Port, each line is a command, and is answered with a Report as one line of JSON:
+//
+//	report [N]   changes nothing; the report has the kernel's log from line N on, or no lines without N
+//	load [N]     also starts the disk load
+//	rest [N]     also stops it
+//
+// EchoPort returns every byte that it receives.
+package probe
+
+import "time"
+
+// The TCP ports of the probe.
+const (
+	Port     = 7001
+	EchoPort = 7002
+)
+
+// Report is what the guest knows about itself.
+type Report struct {
+	// Boot is the kernel's boot id, and Release its version.
+	Boot, Release string
+	// The clocks CLOCK_MONOTONIC, CLOCK_MONOTONIC_RAW and CLOCK_REALTIME.
+	Monotonic, Raw, Realtime time.Duration
+	// ClockSource is the kernel's present one.
+	ClockSource string
+	// Steal is the steal time of all CPUs in /proc/stat.
+	Steal time.Duration
+	// CPUs has the result of each CPU's clock watcher.
+	CPUs []Watch
+	// NICQueues and DiskQueues count the queues of eth0 and xvda.
+	NICQueues, DiskQueues int
+	// DiskReads and DiskWrites count the completed requests of the disk load.
+	DiskReads, DiskWrites int64
+	// Failures are I/O errors and wrong data. Each ends the part of the load that met it.
+	Failures []string
+	// LogLines counts the lines of the kernel's log since the boot. Log has those that were asked for.
+	LogLines int
+	Log      []string
+}
+
+// Watch is what one CPU saw of the monotonic clock since the boot.
+type Watch struct {
+	Readings int64
+	// StepsBack counts readings that were below an earlier one on any CPU.
+	StepsBack int64
+	// Standstills counts runs of standstillReadings equal readings.
+	Standstills int64
+	// The largest steps between two readings.
+	LargestBack, LargestForward time.Duration
+}
