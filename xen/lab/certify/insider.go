@@ -54,8 +54,25 @@ func (r *run) letMend(ctx context.Context) {
 
 // askStop asks the guest's first host for the parts of its checkpoints.
 func (r *run) askStop(ctx context.Context) {
-	if m, is := r.driver.(monitored); is && r.reachable(r.pool.Home) {
-		r.stopParts = m.Stop(ctx, r.pool, r.pool.Home)
+	m, is := r.driver.(monitored)
+	if !is || !r.reachable(r.pool.Home) {
+		return
+	}
+	if parts := m.Stop(ctx, r.pool, r.pool.Home); parts != nil {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.stopParts = parts
+	}
+}
+
+// askStopEarly also asks shortly before a script's first action, if that is a power loss: the host cannot tell afterwards.
+// The pauses that the lab samples itself are no substitute, because it misses those below its polling interval.
+func (r *run) askStopEarly() {
+	if r.pauses == nil || len(r.script.Actions) == 0 {
+		return
+	}
+	if a := &r.script.Actions[0]; a.Trigger.Kind != script.TriggerWhen && isPowerLoss(&a.Fault) {
+		r.later(a.Trigger.At*4/5, func(context.Context) { r.wait.Go(func() { r.askStop(r.background) }) })
 	}
 }
 

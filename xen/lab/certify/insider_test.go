@@ -153,3 +153,15 @@ func TestWaitingCommandIsInterrupted(t *testing.T) {
 	cancel()
 	require.NoError(t, <-ended)
 }
+
+// fakeMonitored has checkpoints, and metrics about them.
+type fakeMonitored struct{ fakeDriver }
+
+func (fakeMonitored) Checkpoints() bool                         { return true }
+func (fakeMonitored) Mends(context.Context, *Pool) bool         { return false }
+func (fakeMonitored) Stop(context.Context, *Pool, string) *Stop { return &Stop{CopyNS: 7} }
+
+func TestCheckpointPhasesOutliveThePrimary(t *testing.T) {
+	result := play(t, newFakeLab(t), fakeMonitored{fakeDriver{state: State{"nobody starts it again", true}}}, "at 1s power-off primary(db)\nrun 1100ms\n")
+	require.Equal(t, &Stop{CopyNS: 7}, result.Real.Stop)
+}

@@ -130,6 +130,7 @@ func Run(ctx context.Context, s *script.Script, d Driver, on Lab, opt Options) (
 		return nil, fmt.Errorf("scenario %s: %w", s.Name, err)
 	}
 	defer r.end()
+	r.askStopEarly()
 	if err := r.playRounds(ctx); err != nil {
 		return nil, err
 	}
