@@ -34,8 +34,8 @@ func TestTransparentCheckpoints(t *testing.T) {
 		c.staysQuiet(checkpoints)
 	}
 	for n := 1; n <= cuts; n++ {
-		// The host that returned has the lower uptime. Only a migration lets the guest fail over to the higher one.
-		if n%3 == 2 {
+		// The host that returned has the lower uptime. Only a migration, which costs a resync, leads to the higher one.
+		if n%5 == 2 {
 			c.migrate()
 		}
 		c.cut(n)
