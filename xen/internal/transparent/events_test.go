@@ -171,6 +171,18 @@ func TestEventInAnUnknownQueueDelaysTheCheckpoint(t *testing.T) {
 	}
 }
 
+// Each queue then has one tail and is ready, but has the other one's event.
+func TestEventsThatSwapTheirVCPUsDelayTheCheckpoint(t *testing.T) {
+	p := protect(t, boot(options{vcpus: 2, queues: 2}))
+	require.NoError(t, p.snapshot())
+	last := p.xen.ports[len(p.xen.ports)-2:]
+	p.xen.raise(last[0].Number)
+	p.xen.raise(last[1].Number)
+	require.NoError(t, p.snapshot())
+	last[0].VCPU, last[1].VCPU = last[1].VCPU, last[0].VCPU
+	require.ErrorIs(t, p.snapshot(), ErrBusy)
+}
+
 // interrupted is a Xen that raises an event while it lists the ports.
 type interrupted struct{ *domain }
 
