@@ -37,6 +37,9 @@ func outsideMark(d hypercall.Domain) string {
 }
 
 func (s *suspender) freeze(ctx context.Context) error {
+	if info, err := s.xen.Info(s.domain); err != nil || info.Shutdown {
+		return errors.Join(err, errors.New("it has stopped by itself"))
+	}
 	if !s.marked {
 		s.unmarked = false
 		if err := s.store.Write(outsideMark(s.domain), "1"); err != nil {
@@ -47,11 +50,14 @@ func (s *suspender) freeze(ctx context.Context) error {
 	if err := s.xen.Suspend(s.domain); err != nil {
 		return err
 	}
-	err := await(ctx, s.xen, s.domain, nil, oftenLooks, s.model.Alive)
-	if errors.Is(err, hypervisor.ErrStands) {
-		err = errors.Join(fmt.Errorf("a device does not answer: %w", err), s.thaw())
+	switch err := await(ctx, s.xen, s.domain, nil, oftenLooks, s.model.Alive); {
+	case err == nil:
+		return nil
+	case errors.Is(err, hypervisor.ErrStands):
+		return thawAfter(s, fmt.Errorf("a device does not answer: %w", err))
+	default: // it may have powered off, and must then stay so
+		return fmt.Errorf("%w: %w", errStuck, err)
 	}
-	return err
 }
 
 func (s *suspender) thaw() error { return release(s.xen, s.store, s.domain) }

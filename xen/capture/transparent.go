@@ -45,6 +45,9 @@ const (
 	fallbackTime = 10 * time.Second
 )
 
+// errStuck is wrapped when a guest may still be stopped from outside. It must not be taken for one that has suspended itself.
+var errStuck = errors.New("the guest cannot be resumed after an attempt to stop it")
+
 // unnoticed stops a guest at a moment from which it can resume elsewhere without its help.
 type unnoticed struct {
 	freezer
@@ -58,7 +61,7 @@ type unnoticed struct {
 	retryAt time.Time
 }
 
-// stop returns nil when the guest is stopped. Otherwise the guest runs, and the error is why it has to suspend itself.
+// stop returns nil when the guest is stopped. Otherwise the error is why it has to suspend itself, and it runs, unless that is errStuck.
 func (u *unnoticed) stop(ctx context.Context) error {
 	if err := u.source.Ready(); err != nil && !errors.Is(err, transparent.ErrBusy) {
 		return err
@@ -70,6 +73,9 @@ func (u *unnoticed) stop(ctx context.Context) error {
 	for attempts, run := 1, retryFirst; ; attempts, run = attempts+1, min(run+run/4, retryLast) {
 		if u.failure = u.attempt(ctx); u.failure == nil {
 			return nil
+		}
+		if errors.Is(u.failure, errStuck) {
+			return u.failure
 		}
 		passing := errors.Is(u.failure, transparent.ErrBusy) || errors.Is(u.failure, transparent.ErrDraining)
 		if !passing || ctx.Err() != nil || attempts >= leastAttempts && time.Since(began) >= attemptsTime {
@@ -95,10 +101,18 @@ func (u *unnoticed) attempt(ctx context.Context) error {
 		err = u.snapshot()
 	}
 	if err != nil {
-		return errors.Join(err, u.thaw())
+		return thawAfter(u.freezer, err)
 	}
 	u.stopped = context
 	return nil
+}
+
+// thawAfter lets the guest run after an attempt has failed, and returns that failure.
+func thawAfter(f freezer, failure error) error {
+	if err := f.thaw(); err != nil {
+		return fmt.Errorf("%w: %w", errStuck, err)
+	}
+	return failure
 }
 
 func (u *unnoticed) snapshot() error {
@@ -147,7 +161,9 @@ func (g *Guest) stop(ctx context.Context) error {
 			g.method = hypervisor.Transparent
 			return g.stopDevices()
 		}
-		g.reason = err.Error()
+		if g.reason = err.Error(); errors.Is(err, errStuck) {
+			return err
+		}
 	}
 	if err := u.handOver(); err != nil {
 		return err

@@ -99,7 +99,7 @@ func decodeSetup(b []byte) (*setup, error) {
 	if err := json.Unmarshal(b, &s); err != nil {
 		return nil, fmt.Errorf("%w: %w", errDamaged, err)
 	}
-	if len(s.VCPUs) == 0 || s.VCPUs[0].ID != 0 || len(s.EventArray) > mostEventPages {
+	if len(s.VCPUs) == 0 || len(s.VCPUs) > mostVCPUs || s.VCPUs[0].ID != 0 || len(s.EventArray) > mostEventPages {
 		return nil, errDamaged
 	}
 	last := uint32(0)
