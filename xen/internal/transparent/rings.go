@@ -95,8 +95,14 @@ func (r *ring) take(p *physical, grants grantTable) error {
 	order.PutUint32(r.copied[ringResponses:], responses)
 	requests := order.Uint32(r.copied[ringRequests:])
 	switch {
-	case requests == responses, r.kind == receiveRing && r.buffersIntact(responses, requests, grants):
+	case requests == responses:
 		return nil
+	case r.kind == receiveRing && r.buffersIntact(responses, requests, grants):
+		// The flags of a batch's first response, which come before its length, could pass for a grant reference.
+		first := ringHeaderBytes + int(responses%r.slots(receiveBytes))*receiveBytes
+		if shared64(p.page(r.frames[0]), first).Load() == order.Uint64(r.copied[first:]) {
+			return nil
+		}
 	case r.shadow != nil:
 		return r.shadow.rewrite(r, responses, requests)
 	}
