@@ -61,6 +61,7 @@ type Guest struct {
 
 	model     devices // nil: it has no device model
 	unnoticed unnoticed
+	hot       hotPages
 	method    hypervisor.Method // of the last Stop
 	reason    string
 }

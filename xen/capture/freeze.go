@@ -50,14 +50,17 @@ func (s *suspender) freeze(ctx context.Context) error {
 	if err := s.xen.Suspend(s.domain); err != nil {
 		return err
 	}
-	switch err := await(ctx, s.xen, s.domain, nil, oftenLooks, s.model.Alive); {
-	case err == nil:
+	err := await(ctx, s.xen, s.domain, nil, oftenLooks, s.model.Alive)
+	if err == nil {
 		return nil
-	case errors.Is(err, hypervisor.ErrStands):
-		return thawAfter(s, fmt.Errorf("a device does not answer: %w", err))
-	default: // it may have powered off, and must then stay so
-		return fmt.Errorf("%w: %w", errStuck, err)
 	}
+	if info, unknown := s.xen.Info(s.domain); unknown == nil && info.Shutdown && info.Reason != hypercall.Suspended {
+		return err // a guest that has ended must not run again
+	}
+	if errors.Is(err, hypervisor.ErrStands) {
+		err = fmt.Errorf("a device does not answer: %w", err)
+	}
+	return thawAfter(s, err)
 }
 
 func (s *suspender) thaw() error { return release(s.xen, s.store, s.domain) }

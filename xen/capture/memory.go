@@ -20,22 +20,22 @@ func (g *Guest) All() ([]state.Frame, error) {
 // The slice is valid until the next call.
 func (g *Guest) Changed() ([]state.Frame, error) {
 	defer g.housekeeper.resume(g.often) // no checkpoint may follow
-	return g.readLog()
+	return g.readLog(g.cleanLog, g.platform.NewTargets)
 }
 
 // readLog is Changed, and leaves the housekeeper stopped.
-func (g *Guest) readLog() ([]state.Frame, error) {
+func (g *Guest) readLog(read func() error, newTargets func() (int, error)) ([]state.Frame, error) {
 	if err := errors.Join(g.housekeeper.stop(), g.fitBitmap()); err != nil {
 		return nil, err
 	}
-	if err := g.xen.Clean(g.domain, g.changed); err != nil {
+	if err := read(); err != nil {
 		return nil, err
 	}
 	for _, f := range g.marked {
 		g.changed.Set(f)
 	}
 	g.marked = g.marked[:0]
-	targets, err := g.platform.NewTargets()
+	targets, err := newTargets()
 	if err != nil {
 		return nil, err
 	}
@@ -56,6 +56,17 @@ func (g *Guest) readLog() ([]state.Frame, error) {
 		err = g.often.Close()
 	}
 	return g.list, err
+}
+
+func (g *Guest) cleanLog() error { return g.xen.Clean(g.domain, g.changed) }
+
+// peekLog reads the log for a transparent checkpoint, and cleans it only if that pays. Xen logs writes to new memory only after a cleaning.
+func (g *Guest) peekLog() error {
+	pages, err := g.xen.Peek(g.domain, g.changed)
+	if err != nil || g.hot.keep(!g.retargeted && !g.turned && !g.physmap.Changing(), pages) {
+		return err
+	}
+	return g.cleanLog()
 }
 
 var _ hypervisor.DirtyMarker = (*Guest)(nil)
@@ -103,7 +114,13 @@ func (g *Guest) Read(frames []state.Frame, pages *state.Pages) error {
 
 // takePages adds what has changed to pages. The guest is suspended, so every page must be there.
 func (g *Guest) takePages(pages *state.Pages, admit func([]state.Frame) error) error {
-	frames, err := g.readLog()
+	read, newTargets := g.cleanLog, g.platform.NewTargets
+	if g.unnoticed.stopped != nil {
+		if read = g.peekLog; !g.unnoticed.source.UsedStore() {
+			newTargets = g.platform.NoticedTargets
+		}
+	}
+	frames, err := g.readLog(read, newTargets)
 	if err == nil {
 		err = admit(frames)
 	}

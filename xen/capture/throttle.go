@@ -15,7 +15,10 @@ var _ hypervisor.Throttler = (*Guest)(nil)
 func (g *Guest) Dirty() (int, error) { return g.xen.Dirty(g.domain) }
 
 // Pause stops the guest's processors. Unlike a scheduler cap, that works under every scheduler and leaves the administrator's settings alone.
-func (g *Guest) Pause() error { return g.xen.Pause(g.domain) }
+func (g *Guest) Pause() error {
+	g.hot.throttled.Store(true)
+	return g.xen.Pause(g.domain)
+}
 
 // Unpause undoes one Pause.
 func (g *Guest) Unpause() error { return unpause(g.xen, g.domain) }

@@ -21,6 +21,7 @@ type inspector interface {
 	Snapshot() error
 	Frames(frames []state.Frame) ([]state.Frame, error)
 	Patch(replace func(f state.Frame, page []byte))
+	UsedStore() bool
 	Encode() []byte
 	Close() error
 }

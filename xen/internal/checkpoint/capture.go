@@ -57,7 +57,10 @@ func (c *copier) capture(epoch model.Epoch, flags model.Flags, unpaired uint64) 
 		err = errors.Join(err, c.memory.GoOn())
 		c.Env.At(api.StageEpochStarted)
 	}
-	if c.pause = time.Since(began); err == nil {
+	if c.pause = time.Since(began); len(machine.Transparent) > 0 && len(machine.Devices) == 0 {
+		c.pause = copied.Sub(began) // GoOn is one hypercall. If it returns late, the guest has had this processor meanwhile
+	}
+	if err == nil {
 		c.cost.addCheckpoint(c.pause)
 	}
 	c.recordMethod(obstacle)

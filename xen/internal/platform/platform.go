@@ -118,6 +118,15 @@ func (s *Source) NewTargets() (n int, err error) {
 	return int(s.targets.Swap(0)), err
 }
 
+// NoticedTargets is NewTargets for a guest that has not used xenstore since the last call of either, and so has not heard of a target whose
+// event is still under way. It saves the round trip to xenstored.
+func (s *Source) NoticedTargets() (int, error) {
+	if s.targets.Load() == 0 {
+		return 0, nil
+	}
+	return s.NewTargets()
+}
+
 // Take returns the platform of the guest, which is suspended.
 func (s *Source) Take() (_ []byte, err error) {
 	if err := readParams(s.xen, s.domain, s.known.Params, mutable); err != nil {

@@ -2,6 +2,7 @@ package transparent
 
 import (
 	"errors"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -12,7 +13,7 @@ import (
 
 // A frontend remembers the xenstore path of its backend, which has the number of the guest's domain in it. The twin has another number, and
 // the new path may not fit where the kernel keeps the old one. So the guest gets a shorter path, below its own home, at which dom0 keeps a
-// copy of the backend's directory. Through that it learns that a disk has grown, or that a device is closing.
+// copy of the backend's state and size. Through that it learns that a disk has grown, or that a device is closing.
 const (
 	backends = "/local/domain/0/backend"
 	copies   = "holdfast"
@@ -21,41 +22,30 @@ const (
 // copyPath is relative to the guest's home.
 func (d *device) copyPath() string { return copies + "/" + d.Name }
 
-// copyBackend brings the copy up to date. The guest watches the state, so that is written last, and after any change.
+// copiedNodes are all that a connected frontend reads of its backend. It watches the state, so that is written last, and after any change.
+var copiedNodes = []string{"sectors", "state"}
+
+// copyBackend brings the copy up to date.
 func (d *device) copyBackend(store Store, domain hypercall.Domain) error {
-	from, to := d.backend(domain), home(domain)+"/"+d.copyPath()
-	now, err := store.Read(from + "/state") // first: the backend has written the other nodes before it
-	if errors.Is(err, xenstore.ErrMissing) {
-		return store.Remove(to)
-	}
-	if err != nil {
-		return err
-	}
-	had, missing := store.Read(to + "/state")
-	changed := had != now
-	names, err := store.List(from)
-	if err != nil {
-		return err
-	}
-	for _, name := range names {
-		value, err := store.Read(from + "/" + name)
-		if err != nil || name == "state" {
-			continue // it has just been removed
-		}
-		if missing == nil {
-			if had, err := store.Read(to + "/" + name); err == nil && had == value {
-				continue
-			}
-		}
-		if err := store.Write(to+"/"+name, value); err != nil {
+	from, to, changed := d.backend(domain)+"/", home(domain)+"/"+d.copyPath(), false
+	for _, node := range copiedNodes {
+		value, err := store.Read(from + node)
+		switch missing := errors.Is(err, xenstore.ErrMissing); {
+		case missing && node == "state":
+			return store.Remove(to)
+		case missing:
+			continue
+		case err != nil:
 			return err
 		}
-		changed = true
+		if had, err := store.Read(to + "/" + node); changed || err != nil || had != value {
+			if err := store.Write(to+"/"+node, value); err != nil {
+				return err
+			}
+			changed = true
+		}
 	}
-	if !changed {
-		return nil
-	}
-	return store.Write(to+"/state", now)
+	return nil
 }
 
 // Follower keeps the copies of backends up to date, for all guests on a host that have resumed from a transparent checkpoint.
@@ -89,8 +79,12 @@ func (f *Follower) Close() error {
 
 // notice must not wait for the store.
 func (f *Follower) notice(path string) {
+	parts := strings.Split(strings.TrimPrefix(path, backends), "/") // empty, kind, domain, device, node
+	if len(parts) > 4 && !slices.Contains(copiedNodes, parts[4]) {
+		return
+	}
 	domain := "" // all of them
-	if parts := strings.Split(strings.TrimPrefix(path, backends), "/"); len(parts) > 2 {
+	if len(parts) > 2 {
 		domain = parts[2]
 	}
 	f.mu.Lock()

@@ -2,11 +2,18 @@ package transparent
 
 import (
 	"errors"
+	"maps"
 	"testing"
 	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 )
+
+// readByFrontends drops the nodes of a backend that a connected frontend never reads.
+func readByFrontends(nodes map[string]string) map[string]string {
+	maps.DeleteFunc(nodes, func(name, _ string) bool { return name != "state" && name != "sectors" })
+	return nodes
+}
 
 func TestFollowerKeepsTheCopiesUpToDate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -25,13 +32,13 @@ func TestFollowerKeepsTheCopiesUpToDate(t *testing.T) {
 		f, err := Follow(x.store, func(err error) { failures <- err })
 		require.NoError(t, err)
 		synctest.Wait()
-		require.Equal(t, x.store.tree(backend), x.store.tree(copied), "what has changed while nobody followed")
+		require.Equal(t, readByFrontends(x.store.tree(backend)), x.store.tree(copied), "what has changed while nobody followed")
 
 		require.Equal(t, []string{copied + "/sectors", copied + "/state"}, set(backend+"/sectors", 200), "the guest watches only the state")
 		require.Empty(t, set(backend+"/sectors", 200))
 		require.Empty(t, set(other+"/state", 4), "a guest that knows its real backend")
 		require.Equal(t, []string{copied + "/state"}, set(backend+"/state", 5))
-		require.Equal(t, x.store.tree(backend), x.store.tree(copied))
+		require.Equal(t, readByFrontends(x.store.tree(backend)), x.store.tree(copied))
 
 		require.Empty(t, failures)
 		x.store.broken = errors.New("quota")
@@ -39,7 +46,7 @@ func TestFollowerKeepsTheCopiesUpToDate(t *testing.T) {
 		require.ErrorIs(t, <-failures, x.store.broken)
 		x.store.broken = nil
 		set(backend+"/state", 6)
-		require.Equal(t, x.store.tree(backend), x.store.tree(copied), "after an error")
+		require.Equal(t, readByFrontends(x.store.tree(backend)), x.store.tree(copied), "after an error")
 
 		require.NoError(t, x.store.Remove(backend))
 		synctest.Wait()

@@ -2,21 +2,25 @@ package transparent
 
 import (
 	"fmt"
+	"math"
 	"slices"
 
 	"holdfast/xen/hypercall"
 	"holdfast/xen/state"
 )
 
-// Hypercalls and their operations: xen.h, vcpu.h, event_channel.h and hvm/hvm_op.h.
+// Hypercalls and their operations: xen.h, sched.h, vcpu.h, event_channel.h and hvm/hvm_op.h.
 const (
 	callVMAssist = 21
 	callVCPU     = 24
+	callSched    = 29
 	callEvent    = 32
 	callHVM      = 34
 
 	assistEnable       = 0
 	assistRunstateFlag = 5
+
+	schedWatchdog = 6
 
 	vcpuGetRunstate      = 4
 	vcpuRegisterRunstate = 5
@@ -86,7 +90,9 @@ func (s *setup) registrations() []call {
 	calls = append(calls,
 		// This also makes Xen use the 64-bit layout for all that follows.
 		call{"set its callback", callHVM, []uint64{hvmSetParam}, order.AppendUint64(words(domainSelf, paramCallback), s.Callback)},
-		call{"enable its runstate update flag", callVMAssist, []uint64{assistEnable, assistRunstateFlag}, nil})
+		call{"enable its runstate update flag", callVMAssist, []uint64{assistEnable, assistRunstateFlag}, nil},
+		// Xen does not tell whether a guest has a watchdog. If it has, its next ping gives this one a timeout that it will live to see.
+		call{"allocate its watchdog", callSched, []uint64{schedWatchdog}, words(0, math.MaxInt32)})
 	for _, v := range s.VCPUs {
 		calls = append(calls,
 			v.call("register the vcpu_info", vcpuRegisterInfo, withFrame(frameOf(v.Info), uint32(v.Info%state.PageBytes), 0)),

@@ -73,7 +73,7 @@ func (k *kernel) describeClock(v *virtual) clock {
 			c.Instants = append(c.Instants, v.physical(base+s.cycleLast))
 		}
 	}
-	if source == s.xenSource && reading > v.uint64(s.newest) {
+	if newest := v.uint64(s.newest); source == s.xenSource && newest != 0 && reading > newest { // 0: it has only just resumed
 		v.fail("its kernel's clock variables are not as its tables say")
 	}
 	for _, sequence := range s.sequences {

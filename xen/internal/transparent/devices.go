@@ -3,12 +3,13 @@ package transparent
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"holdfast/xen/hypercall"
 	"holdfast/xen/xenstore"
@@ -137,10 +138,12 @@ func (d *device) checkBackend(store Store, domain hypercall.Domain) error {
 
 // connect writes the frontend's nodes as the guest once did. The backend then maps the rings, and continues behind their last response.
 func (d *device) connect(store Store, domain hypercall.Domain) error {
-	for _, node := range slices.Sorted(maps.Keys(d.Nodes)) {
-		if err := store.Write(d.frontend(domain)+"/"+node, d.Nodes[node]); err != nil {
-			return err
-		}
+	var writes errgroup.Group // all at once, so that xenstored takes them in one turn
+	for node, value := range d.Nodes {
+		writes.Go(func() error { return store.Write(d.frontend(domain)+"/"+node, value) })
+	}
+	if err := writes.Wait(); err != nil {
+		return err
 	}
 	return store.Write(d.frontend(domain)+"/state", connected)
 }

@@ -102,6 +102,7 @@ func FuzzTarget(f *testing.F) {
 	f.Add(c.setup, context, size-1)
 	f.Add(c.setup, context[:len(context)-8], size)
 	f.Add([]byte(`{"vcpus":[{}],"storePort":1,"consolePort":2}`), context, uint16(0))
+	f.Add(bytes.Replace(c.setup, []byte(`}],"eventArray"`), append(bytes.Repeat([]byte(`},{`), 50_000), `}],"eventArray"`...), 1), context, size)
 	random := rand.New(rand.NewChaCha8([32]byte{}))
 	for seeds := 0; seeds < 60; {
 		if at := random.IntN(len(c.setup)); '0' <= c.setup[at] && c.setup[at] <= '9' {

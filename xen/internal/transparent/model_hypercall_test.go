@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -90,6 +91,10 @@ func (x *domain) multicall(c cpu, list, count uint64) {
 			x.runstateFlag, errno = arg(0) == 0 && arg(1) == 5, 0
 		case 24:
 			errno = x.vcpuOp(arg(0), arg(1), x.virtual(c, arg(2)))
+		case 29: // sched_op: watchdog, with a new id
+			if data := x.virtual(c, arg(1)); arg(0) == 6 && order.Uint32(data) == 0 {
+				x.watchdogs, errno = append(x.watchdogs, time.Duration(order.Uint32(data[4:]))*time.Second), 0
+			}
 		case 32:
 			errno = x.eventOp(arg(0), x.virtual(c, arg(1)))
 		case 34:

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"holdfast/xen/hypercall"
 	"holdfast/xen/state"
@@ -25,12 +26,13 @@ const (
 
 // domain implements Xen and domainMemory.
 type domain struct {
-	id      hypercall.Domain
-	ram     []byte
-	special map[state.Frame][]byte
-	looked  map[state.Frame]bool // the frames that Page was asked for
-	store   *store
-	vendor  string
+	watchdogs []time.Duration
+	id        hypercall.Domain
+	ram       []byte
+	special   map[state.Frame][]byte
+	looked    map[state.Frame]bool // the frames that Page was asked for
+	store     *store
+	vendor    string
 
 	registered
 	ports    []port // by number

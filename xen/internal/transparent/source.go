@@ -24,7 +24,8 @@ type Source struct {
 	pages    uint64 // that the domain had when memory was last emptied
 
 	storeFrame, consoleFrame state.Frame
-	devices                  []string // that the twin has; nil: those of the next description
+	storeSeen                [4]uint32 // the position of its xenstore rings at the last UsedStore
+	devices                  []string  // that the twin has; nil: those of the next description
 
 	kernel  *kernel
 	known   *known // nil: the guest has to be described anew
@@ -284,6 +285,13 @@ func (s *Source) Patch(replace func(f state.Frame, page []byte)) {
 			replace(f, r.copied[i*state.PageBytes:][:state.PageBytes])
 		}
 	}
+}
+
+// UsedStore reports whether the guest has used xenstore between the last call and the last Inspect.
+func (s *Source) UsedStore() bool {
+	used := s.known.signature.store != s.storeSeen
+	s.storeSeen = s.known.signature.store
+	return used
 }
 
 // Encode returns state.Machine.Transparent.

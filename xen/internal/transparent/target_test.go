@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -46,6 +47,8 @@ func TestFailoverRebuildsTheSetup(t *testing.T) {
 					requireSameDevices(t, g, from, to)
 					requireSameMemory(t, g, from, to)
 					require.Equal(t, words(11, 11, 1<<32-2, 1<<32-2), to.page(consoleFrame)[3072:3088], "console indices")
+					require.Len(t, to.watchdogs, 1, "a guest that has a watchdog pings number 1")
+					require.Greater(t, to.watchdogs[0], 50*365*24*time.Hour, "and one that has none never does")
 					newConsumers(g).drain(t)
 				}
 			})
@@ -94,7 +97,7 @@ func requireSameDevices(t *testing.T, g *guest, from, to *domain) {
 
 		backend, path := to.store.tree(to.backend(name)), g.string(g.get(device+deviceOtherend))
 		require.Equal(t, "4", backend["state"])
-		require.Equal(t, backend, to.store.tree(fmt.Sprintf("/local/domain/%d/%s", to.id, path)), "what the driver takes for its backend")
+		require.Equal(t, readByFrontends(backend), to.store.tree(fmt.Sprintf("/local/domain/%d/%s", to.id, path)), "what the driver takes for its backend")
 		require.Equal(t, path+"/state", g.string(g.get(device+deviceWatch+watchNode)))
 	}
 	var watches []watch
