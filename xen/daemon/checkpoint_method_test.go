@@ -193,6 +193,30 @@ func TestTwinWithoutTransparentCheckpoints(t *testing.T) {
 	}
 }
 
+// A restore cannot be repeated, so the guest boots at once. That must not happen again with each failover to this host.
+func TestFailedRestoreIsNeitherRepeatedNorForgotten(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		p := daemontest.Start(t)
+		p.A.Host.SetTransparency(offered)
+		p.B.Host.SetTransparency(memory.Transparency{Offered: true, RestoresFail: true})
+		p.A.ProtectDisk("db", "ft", 1<<20)
+		awaitRedundant(p.A, "db")
+		awaitMethod(hypervisor.Transparent, "", p.A, p.B)
+		began := time.Now()
+		p.A.PowerOff()
+		answers(t, p, "db")
+		require.Less(t, time.Since(began), 10*time.Second, "the patience with other errors")
+		require.Empty(t, p.B.Host.Guest("db").ResumedFrom())
+
+		p.A.PowerOn()
+		awaitMethod(hypervisor.Transparent, "", p.B)
+		awaitRedundant(p.B, "db")
+		p.B.Await(oneRedundantVM)
+		order(t, p.B, &v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: &v1.Migrate{Vm: "db"}}})
+		awaitMethod(hypervisor.Cooperative, "its twin on b cannot resume from transparent checkpoints", p.A)
+	})
+}
+
 func TestEarlierSecondaryGetsCooperativeCheckpoints(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		p := daemontest.Start(t)

@@ -3,7 +3,7 @@ package hypervisor
 import "errors"
 
 // ErrNotTransparent is wrapped by Configurable.Configure when this twin cannot resume from the guest's transparent checkpoints, although it
-// could from cooperative ones.
+// could from cooperative ones. If Twin.Load wraps it, the twin is void.
 var ErrNotTransparent = errors.New("the twin cannot resume from a transparent checkpoint")
 
 // Method is how a guest is stopped for a checkpoint.

@@ -129,7 +129,7 @@ func (t *Twin) Configure(machine *state.Machine) error {
 var _ hypervisor.TransparentTwin = (*Twin)(nil)
 
 // ResumesTransparent implements hypervisor.TransparentTwin.
-func (t *Twin) ResumesTransparent() bool { return true }
+func (t *Twin) ResumesTransparent() bool { return transparent.BackendsAttach() }
 
 // Load gives the twin its platform, the state of its processors, and then that of its device model. In another order the interrupts would be lost that
 // the device model raises while it reads its state. Once that has worked it is not done again.

@@ -20,6 +20,8 @@ type Transparency struct {
 	Obstacle string
 	// TwinsFail says that its twins accept such checkpoints, and then fail on them.
 	TwinsFail bool
+	// RestoresFail says that they fail only when they are to resume from one.
+	RestoresFail bool
 }
 
 // SetTransparency replaces that.
@@ -124,6 +126,9 @@ func (t twin) loadTransparent(machine *state.Machine) error {
 	if hypervisor.Method(machine.Devices) == hypervisor.Transparent {
 		if method = hypervisor.Transparent; string(machine.Transparent) != t.d.name || !t.ResumesTransparent() {
 			return errors.New("the guest did not suspend itself, and its transparent state is missing or of no use here")
+		}
+		if t.d.host.Transparency().RestoresFail {
+			return fmt.Errorf("%w: %w", hypervisor.ErrNotTransparent, ErrTold)
 		}
 	}
 	t.d.resumedFrom.Store(method)

@@ -211,7 +211,10 @@ func (s *Standby) Load(epoch model.Epoch) (said [][][]byte, err error) {
 	case m.epoch != epoch:
 		return nil, fmt.Errorf("the twin has checkpoint %d, not %d", m.epoch, epoch)
 	default:
-		return m.machine.Said, m.domain.Load(&m.machine)
+		if err = m.domain.Load(&m.machine); errors.Is(err, hypervisor.ErrNotTransparent) {
+			m.corrupt = err // another attempt would only delay the boot
+		}
+		return m.machine.Said, err
 	}
 }
 

@@ -13,7 +13,7 @@ import (
 
 // A frontend remembers the xenstore path of its backend, which has the number of the guest's domain in it. The twin has another number, and
 // the new path may not fit where the kernel keeps the old one. So the guest gets a shorter path, below its own home, at which dom0 keeps a
-// copy of the backend's state and size. Through that it learns that a disk has grown, or that a device is closing.
+// copy of the backend's nodes. Through that it learns that a disk has grown, or that a device is closing.
 const (
 	backends = "/local/domain/0/backend"
 	copies   = "holdfast"
@@ -23,12 +23,16 @@ const (
 func (d *device) copyPath() string { return copies + "/" + d.Name }
 
 // copiedNodes are all that a connected frontend reads of its backend. It watches the state, so that is written last, and after any change.
-var copiedNodes = []string{"sectors", "state"}
+var copiedNodes = map[string][]string{
+	"vbd":  {"sectors", "state"},
+	"vif":  {"feature-sg", "feature-ipv6-csum-offload", "feature-gso-tcpv4", "feature-gso-tcpv6", "state"},
+	"vkbd": {"state"},
+}
 
 // copyBackend brings the copy up to date.
 func (d *device) copyBackend(store Store, domain hypercall.Domain) error {
 	from, to, changed := d.backend(domain)+"/", home(domain)+"/"+d.copyPath(), false
-	for _, node := range copiedNodes {
+	for _, node := range copiedNodes[d.kind()] {
 		value, err := store.Read(from + node)
 		switch missing := errors.Is(err, xenstore.ErrMissing); {
 		case missing && node == "state":
@@ -80,7 +84,7 @@ func (f *Follower) Close() error {
 // notice must not wait for the store.
 func (f *Follower) notice(path string) {
 	parts := strings.Split(strings.TrimPrefix(path, backends), "/") // empty, kind, domain, device, node
-	if len(parts) > 4 && !slices.Contains(copiedNodes, parts[4]) {
+	if len(parts) > 4 && !slices.Contains(copiedNodes[parts[1]], parts[4]) {
 		return
 	}
 	domain := "" // all of them

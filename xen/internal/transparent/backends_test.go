@@ -11,7 +11,7 @@ import (
 
 // readByFrontends drops the nodes of a backend that a connected frontend never reads.
 func readByFrontends(nodes map[string]string) map[string]string {
-	maps.DeleteFunc(nodes, func(name, _ string) bool { return name != "state" && name != "sectors" })
+	maps.DeleteFunc(nodes, func(name, _ string) bool { return name != "state" && name != "sectors" && name != "feature-sg" })
 	return nodes
 }
 

@@ -116,6 +116,9 @@ func (x *domain) addDevice(name string) {
 	} {
 		x.store.set(path, value)
 	}
+	if strings.HasPrefix(name, "vif/") {
+		x.store.set(back+"/feature-sg", 1)
+	}
 	state := front + "/state"
 	x.store.watches[&state] = func(string) {
 		if nodes := x.store.tree(front); nodes["state"] == "4" && x.store.tree(back)["state"] == "2" {

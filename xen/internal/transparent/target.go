@@ -77,7 +77,7 @@ func (t *Target) checkHost(s *setup) error {
 }
 
 // Restore rebuilds the setup of the newest checkpoint, whose pages and platform the twin has. It returns the HVM context with which the
-// guest must resume. Xen takes most of this only once, so after an error the twin is void.
+// guest must resume. Xen takes most of this only once, so after an error, which wraps hypervisor.ErrNotTransparent, the twin is void.
 func (t *Target) Restore(machine *state.Machine) (context []byte, err error) {
 	r := &restoration{Target: t, physical: physical{memory: t.memory}}
 	context = bytes.Clone(machine.Context)
@@ -88,7 +88,7 @@ func (t *Target) Restore(machine *state.Machine) (context []byte, err error) {
 		err = r.run()
 	}
 	if err = errors.Join(err, t.memory.close()); err != nil {
-		return nil, fmt.Errorf("domain %d: restore a transparent checkpoint: %w", t.domain, err)
+		return nil, fmt.Errorf("domain %d: %w: %w", t.domain, hypervisor.ErrNotTransparent, err)
 	}
 	return context, nil
 }
