@@ -241,7 +241,11 @@ func (p *probePool) stopAndCheckDisk(host string) {
 	require.Equal(p, "OFF", vm.State)
 	require.False(p, vm.ForcedOff, "the guest did not shut down")
 	for machine, disk := range map[string]string{"a": probeDisk, "b": copiesDir + "/db/data"} {
-		said := p.must(machine, "dd if="+disk+" of=/tmp/disk bs=1M iflag=direct 2>/dev/null; e2fsck -fn /tmp/disk")
+		p.must(machine, "dd if="+disk+" of=/tmp/disk bs=1M iflag=direct")
+		if machine != host { // this copy is that of the last checkpoint, which may precede the unmount
+			p.must(machine, "e2fsck -p /tmp/disk")
+		}
+		said := p.must(machine, "e2fsck -fn /tmp/disk")
 		require.NotContains(p, said, "journal recovery", "the guest did not unmount its disk")
 		require.NotContains(p, said, "? no", "e2fsck -n exits with 0 for some damage")
 		p.Logf("e2fsck on %s: %s", machine, said[strings.LastIndex(said, "\n")+1:])
