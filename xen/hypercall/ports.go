@@ -22,7 +22,7 @@ type Port struct {
 	Number uint32   `json:"number"`
 	Kind   PortKind `json:"kind"`
 	VCPU   uint32   `json:"vcpu,omitempty"`
-	// Source is the other domain of an unbound or interdomain channel, and the number of a VIRQ.
+	// Source is the other domain of an unbound or interdomain channel, and the number of a VIRQ or PIRQ.
 	Source uint32 `json:"source,omitempty"`
 }
 
@@ -74,7 +74,7 @@ func appendPort(list []Port, status []byte) []Port {
 		return list
 	case PortUnbound, PortInterdomain:
 		p.Source = uint32(order.Uint16(status[16:]))
-	case PortVIRQ:
+	case PortVIRQ, PortPIRQ:
 		p.Source = order.Uint32(status[16:])
 	}
 	return append(list, p)

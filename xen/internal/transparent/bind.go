@@ -27,6 +27,7 @@ const (
 	vcpuRegisterInfo     = 10
 
 	eventBindVIRQ    = 1
+	eventBindPIRQ    = 2
 	eventClose       = 3
 	eventSend        = 4
 	eventAllocate    = 6
@@ -99,6 +100,9 @@ func (s *setup) registrations() []call {
 			v.call("register the runstate area", vcpuRegisterRunstate, order.AppendUint64(nil, v.RunstateArea)),
 			eventCall("register a control block for its events", eventInitControl, withFrame(v.Control, 0, v.ID, 0, 0)))
 	}
+	for _, p := range s.PIRQs {
+		calls = append(calls, p.mapping())
+	}
 	for _, f := range s.EventArray {
 		calls = append(calls, eventCall("register its event array", eventExpandArray, withFrame(f)))
 	}
@@ -134,6 +138,8 @@ func (s *setup) bindings(open []hypercall.Port) (calls []call) {
 		case slices.ContainsFunc(open, func(q hypercall.Port) bool { return q.Number == p.Number }):
 		case p.Kind == hypercall.PortVIRQ:
 			calls = append(calls, eventCall("bind a VIRQ", eventBindVIRQ, words(p.Source, p.VCPU, 0)))
+		case p.Kind == hypercall.PortPIRQ:
+			calls = append(calls, eventCall("bind a PIRQ", eventBindPIRQ, words(p.Source, 0, 0)))
 		case p.Kind == hypercall.PortIPI:
 			calls = append(calls, eventCall("bind an IPI", eventBindIPI, words(p.VCPU, 0)))
 		default:
@@ -142,7 +148,7 @@ func (s *setup) bindings(open []hypercall.Port) (calls []call) {
 		switch {
 		case isTimer(p):
 			calls = append(calls, portCall("set the priority of", eventSetPriority, p.Number, timerPriority))
-		case p.VCPU != 0 && (p.Kind == hypercall.PortUnbound || p.Kind == hypercall.PortInterdomain):
+		case p.VCPU != 0 && p.Kind != hypercall.PortVIRQ && p.Kind != hypercall.PortIPI && p.Kind != hypercall.PortXen:
 			calls = append(calls, portCall("set the vCPU of", eventBindVCPU, p.Number, p.VCPU))
 		}
 	}

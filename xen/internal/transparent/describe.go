@@ -45,7 +45,7 @@ func (k *kernel) describe() (*description, error) {
 	}
 	k.describeVCPUs(v, d)
 	k.describeWatches(v, d)
-	d.Clock = k.describeClock(v)
+	d.PIRQs, d.Clock = k.irqs.pirqs(v), k.describeClock(v)
 	return d, v.err
 }
 
@@ -144,8 +144,8 @@ func (s *setup) checkPorts() error {
 		switch {
 		case int(p.Number) >= len(s.EventArray)*eventsPerPage:
 			return fmt.Errorf("its event channel %d has no word in its event array", p.Number)
-		case p.Kind == hypercall.PortPIRQ:
-			return fmt.Errorf("its event channel %d is bound to a physical or emulated interrupt", p.Number)
+		case p.Kind == hypercall.PortPIRQ && !s.hasPIRQ(p.Source):
+			return fmt.Errorf("its event channel %d is bound to an interrupt that is not an emulated line", p.Number)
 		case (p.Kind == hypercall.PortUnbound || p.Kind == hypercall.PortInterdomain) && p.Source != 0:
 			return fmt.Errorf("its event channel %d leads to domain %d", p.Number, p.Source)
 		}

@@ -32,6 +32,7 @@ type kernel struct {
 	watch          struct{ list, path, callback uint64 }
 	device         struct{ watch, name, backend, driverData uint64 }
 
+	irqs     *irqLayout
 	blkfront *blkfrontLayout // nil: the driver was not loaded, or has no BTF
 }
 
@@ -93,6 +94,7 @@ func loadKernel(from, later linux.Memory, registers linux.Registers) (*kernel, e
 	if r.err != nil {
 		return nil, r.err
 	}
+	k.irqs = resolveIRQs(tables)
 	if module, err := tables.Module(from, "xen_blkfront"); err == nil {
 		tables = module
 	}

@@ -49,7 +49,7 @@ type known struct {
 type signature struct {
 	store                  [4]uint32
 	grantPages, eventPages uint32
-	clockSource            uint64
+	clockSource, newestIRQ uint64
 	online                 int
 }
 
@@ -140,7 +140,7 @@ func (s *Source) Inspect(context []byte) error {
 func (s *Source) update(c *hvmContext, info *hypercall.Info) (err error) {
 	k, p, v := s.kernel, &physical{memory: s.memory}, &virtual{space: s.kernel.space}
 	position, idle := storePosition(p.page(s.storeFrame))
-	now := signature{position, v.uint32(k.grantPages), v.uint32(k.eventPages), v.uint64(k.clock.readBases[0] + k.clock.source), len(c.cpus)}
+	now := signature{position, v.uint32(k.grantPages), v.uint32(k.eventPages), v.uint64(k.clock.readBases[0] + k.clock.source), k.irqs.newest(v), len(c.cpus)}
 	if err := errors.Join(p.err, v.err); err != nil {
 		return err
 	}

@@ -48,7 +48,7 @@ func TestGuestsThatFallBack(t *testing.T) {
 		{"clock variables", func(g *guest) { g.PutUint64(g.readBases()[7]+readBaseCycleLast, 1) }},
 		{"clock variables", func(g *guest) { g.put("last_value", 1) }},
 		{"emulated interrupt line", func(g *guest) { g.xen.params[0] = 1<<56 | 5 }},
-		{"physical or emulated interrupt", func(g *guest) { g.xen.open(hypercall.PortPIRQ, 0, 0) }},
+		{"not an emulated line", func(g *guest) { g.xen.open(hypercall.PortPIRQ, 0, 0) }},
 		{"leads to domain 9", func(g *guest) { g.xen.open(hypercall.PortInterdomain, 0, 9) }},
 		{"pages of grants", func(g *guest) { g.put("nr_grant_frames", 1<<31) }},
 		{"partly set up", func(g *guest) { g.PutUint64(g.perCPU(1, "cpu_control_block"), 0) }},

@@ -21,6 +21,7 @@ type setup struct {
 	VCPUs       []vcpu           `json:"vcpus"`
 	EventArray  []state.Frame    `json:"eventArray"`
 	Ports       []hypercall.Port `json:"ports"`
+	PIRQs       []pirq           `json:"pirqs,omitempty"`
 	StorePort   uint32           `json:"storePort"`
 	ConsolePort uint32           `json:"consolePort"`
 	GrantTable  []state.Frame    `json:"grantTable"`
@@ -99,7 +100,7 @@ func decodeSetup(b []byte) (*setup, error) {
 	if err := json.Unmarshal(b, &s); err != nil {
 		return nil, fmt.Errorf("%w: %w", errDamaged, err)
 	}
-	if len(s.VCPUs) == 0 || len(s.VCPUs) > mostVCPUs || s.VCPUs[0].ID != 0 || len(s.EventArray) > mostEventPages {
+	if len(s.VCPUs) == 0 || len(s.VCPUs) > mostVCPUs || len(s.PIRQs) > mostIRQs || s.VCPUs[0].ID != 0 || len(s.EventArray) > mostEventPages {
 		return nil, errDamaged
 	}
 	last := uint32(0)

@@ -171,13 +171,14 @@ func (r *restoration) raise(queues *eventQueues, ports []uint32) error {
 	return r.stub.do(calls...)
 }
 
-// raiseLost raises what the other host would have: the timers, which the guest then sets again, and the ports of backends, whose last
-// notification may be missing. It also interrupts each vCPU. Linux takes all of that for spurious if it is.
+// raiseLost raises what the other host would have: the timers, which the guest then sets again, and the ports of backends and
+// emulated devices, whose last notification may be missing. It also interrupts each vCPU.
+// Linux takes all of that for spurious if it is.
 func (r *restoration) raiseLost(queues *eventQueues) error {
 	var unmasked []uint32
 	for _, port := range r.setup.Ports {
 		switch {
-		case !isTimer(port) && port.Kind != hypercall.PortInterdomain:
+		case !isTimer(port) && port.Kind != hypercall.PortInterdomain && port.Kind != hypercall.PortPIRQ:
 		case queues.word(port.Number)&eventMasked == 0:
 			unmasked = append(unmasked, port.Number)
 		default: // the guest sees it when it unmasks the port
