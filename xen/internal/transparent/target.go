@@ -172,8 +172,7 @@ func (r *restoration) raise(queues *eventQueues, ports []uint32) error {
 }
 
 // raiseLost raises what the other host would have: the timers, which the guest then sets again, and the ports of backends and
-// emulated devices, whose last notification may be missing. It also interrupts each vCPU.
-// Linux takes all of that for spurious if it is.
+// emulated devices, whose last notification may be missing. It also interrupts each vCPU. Linux ignores what is spurious.
 func (r *restoration) raiseLost(queues *eventQueues) error {
 	var unmasked []uint32
 	for _, port := range r.setup.Ports {
