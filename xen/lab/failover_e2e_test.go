@@ -77,7 +77,7 @@ func TestBootHVMFailsOver(t *testing.T) {
 	require.Equal(t, first, boot("a"), "and back")
 }
 
-// TestCheckpointsOfEachGuestType protects one guest of each type in turn, and logs what its checkpoints cost under a client's requests.
+// TestCheckpointsOfEachGuestType protects one guest of each type in turn, and logs what its cooperative checkpoints cost under a client's requests.
 // Then the HVM guests fail over.
 func TestCheckpointsOfEachGuestType(t *testing.T) {
 	l := newTwinPool(t, "--guests", "hvm")
@@ -90,6 +90,7 @@ func TestCheckpointsOfEachGuestType(t *testing.T) {
 		l.ok(append([]string{"guest", "a", g.name, "--guest-memory", "256", "--number", strconv.Itoa(number)}, g.flags...)...)
 		boots = append(boots, l.boot("a", number))
 		l.ok("exec", "a", "holdfast protect "+g.name+" ft")
+		l.ok("exec", "a", "holdfast set "+g.name+" checkpoint-method=cooperative")
 		l.await("a", "holdfast status")
 		l.await("b", "/init client "+(&lab.Guest{Number: number}).Address()+" 8")
 		l.await("a", "holdfast status "+g.name)
