@@ -74,13 +74,19 @@ func Send(ctx context.Context, dial Dialer, v settings.Values, name string, m in
 	return fmt.Errorf("there is no channel %s", name)
 }
 
+// timedOut also looks at the error, because the timer of a connection or of a TLS handshake may fire before that of ctx.
+func timedOut(ctx context.Context, err error) bool {
+	failure, is := errors.AsType[net.Error](err)
+	return ctx.Err() != nil || is && failure.Timeout()
+}
+
 // networkError says what went wrong without quoting the error, which has the URL or its host. Either may be the secret.
 func networkError(ctx context.Context, err error) error {
 	var syscallError *os.SyscallError
 	switch {
 	case errors.As(err, new(*net.DNSError)):
 		return errors.New("the server's name cannot be resolved")
-	case ctx.Err() != nil || errors.Is(err, os.ErrDeadlineExceeded):
+	case timedOut(ctx, err):
 		return errTimeout
 	case errors.As(err, new(*tls.CertificateVerificationError)):
 		return errors.New("the server's certificate is expired, not trusted, or for another name")

@@ -92,6 +92,14 @@ func TestServerThatHangs(t *testing.T) {
 	})
 }
 
+func TestTimeoutBeforeTheContextEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		hangs := served(func(net.Conn) {})
+		require.ErrorIs(t, postWebhook(t.Context(), hangs, values.WebhookURL, incident.Message{}), errTimeout)
+		require.ErrorIs(t, sendMail(t.Context(), hangs, values.Mail, incident.Message{}), errTimeout)
+	})
+}
+
 func TestStartTLSIsRequired(t *testing.T) {
 	commands := make(chan string, 10)
 	err := Send(t.Context(), served(func(conn net.Conn) {

@@ -122,8 +122,7 @@ func mailError(ctx context.Context, s settings.Mail, err error) error {
 	if err == nil {
 		return nil
 	}
-	timedOut := ctx.Err() != nil || errors.Is(err, os.ErrDeadlineExceeded) // the connection's deadline may pass before that of ctx
-	if timedOut || errors.As(err, new(*net.DNSError)) || errors.As(err, new(*os.SyscallError)) {
+	if timedOut(ctx, err) || errors.As(err, new(*net.DNSError)) || errors.As(err, new(*os.SyscallError)) {
 		return fmt.Errorf("%s: %w", s.Address(), networkError(ctx, err))
 	}
 	text := strings.TrimPrefix(strings.TrimPrefix(err.Error(), "dial failed: "), "send failed: ")
