@@ -387,6 +387,9 @@ func (t twin) Load(machine *state.Machine) error {
 	if string(machine.Context) != t.d.name {
 		return fmt.Errorf("guest %s was given the state %q", t.d.name, machine.Context)
 	}
+	if err := t.d.host.resume(); err != nil {
+		return err
+	}
 	return t.loadTransparent(machine)
 }
 

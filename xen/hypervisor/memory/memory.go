@@ -39,6 +39,7 @@ type Host struct {
 	// failures are how often operations are still to fail.
 	failures map[Operation]int
 	loader   func(guest string) error // runs whenever a domain is made; nil: there is none
+	resumer  func() error             // runs whenever a twin loads its state; nil: nothing does
 
 	morePages int           // that each new domain has
 	bootTime  time.Duration // see BootFromDisk
@@ -145,6 +146,23 @@ func (h *Host) Load(loader func(guest string) error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.loader = loader
+}
+
+// WhileResuming has f run whenever a twin loads its state, as a device model does.
+func (h *Host) WhileResuming(f func() error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.resumer = f
+}
+
+func (h *Host) resume() error {
+	h.mu.Lock()
+	f := h.resumer
+	h.mu.Unlock()
+	if f == nil {
+		return nil
+	}
+	return f()
 }
 
 // Create makes a domain, paused.

@@ -34,6 +34,7 @@ type instance struct {
 	source *checkpoint.Source
 
 	phase        phase
+	fromTwin     bool
 	output       *guestnet.Output // from running on
 	shuttingDown bool             // the guest was asked to power off
 	askedAt      time.Time        // when that was last

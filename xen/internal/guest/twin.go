@@ -132,7 +132,7 @@ func (v *VM) discard(*model.Effect) {
 func (v *VM) activate(e *model.Effect) {
 	v.dropPrecreated()
 	i, t, epoch := v.newInstance(e.Gen), v.twin, e.Epoch
-	if v.twin = nil; v.volume != nil {
+	if i.fromTwin, v.twin = true, nil; v.volume != nil {
 		v.volume.Discard()
 	}
 	disksReady := v.prepareDisks()

@@ -190,7 +190,7 @@ type volumeUser struct{ *VM }
 func (v volumeUser) Domains() volume.Domains {
 	d := volume.Domains{Running: v.instance != nil, Paused: v.paused()}
 	if i := v.instance; i != nil {
-		d.Creating = i.creating.Load()
+		d.Creating, d.Resuming = i.creating.Load(), i.fromTwin && i.phase == launching
 	}
 	if i := v.running(); i != nil {
 		d.Domain = i.Domain

@@ -106,18 +106,19 @@ func (f *frontend) receive(index int, q *nbd.Request) {
 	}
 }
 
-// add splits a request into pieces for the engine, unless it is answered without the engine.
+// add passes a request to the engine, unless it is a read that cannot wait for Serve.
 func (f *frontend) add(r *request) {
+	if f.closed || r.Op != nbd.Read || !f.readEarly(r) {
+		f.queue(r)
+	}
+}
+
+// queue splits a request into pieces for the engine.
+func (f *frontend) queue(r *request) {
 	v := f.v
 	if f.closed {
 		r.Reply(net.ErrClosed)
 		return
-	}
-	if r.Op == nbd.Read {
-		if domains := v.guest.Domains(); !domains.Running || domains.Creating {
-			v.readForToolstack(r, !domains.Running)
-			return
-		}
 	}
 	if r.Op == nbd.Trim && v.peerLacksDiscard() {
 		r.Reply(nil)
@@ -231,29 +232,4 @@ func (v *Volume) flushFailed() {
 	if v.guest.Domains().Running {
 		v.guest.Kill()
 	}
-}
-
-// readForToolstack reads the local copy for a boot loader or a device model while the domain is being created. For a standby domain the
-// data may be stale, and is zeros as long as there is no copy. Any other failure is an error: a guest must not boot from zeros.
-func (v *Volume) readForToolstack(r *request, standby bool) {
-	data, parts := make([]byte, r.Length), v.parts
-	result := v.startDetached(func(c *disk.Copy) error {
-		for done := 0; done < r.Length; {
-			at, contiguous := layout.Place(parts, r.disk, r.Offset+int64(done))
-			n := int(min(contiguous, int64(r.Length-done)))
-			if err := c.Read(uint64(at)/disk.Sector, data[done:done+n]); err != nil {
-				return err
-			}
-			done += n
-		}
-		return nil
-	})
-	go func() {
-		if err := <-result; err != nil && !(standby && errors.Is(err, errNotOpen)) {
-			v.env.Failed("read the disk while the domain is created", err)
-			r.Reply(errIO)
-			return
-		}
-		r.Reply(nil, data)
-	}()
 }

@@ -73,6 +73,22 @@ func TestBootLoaderSeesReadErrors(t *testing.T) {
 	require.NoError(t, client.Read(0, block(0)), "a standby domain may be created before its host has a copy")
 }
 
+// The guest's own reads may be among those of a twin that resumes, so one that fails waits for the engine.
+func TestFailedReadOfResumingTwinGoesToTheEngine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		v := openVolume(t)
+		client := v.connect(Domains{Running: true, Resuming: true})
+		require.NoError(t, client.Read(0, block(0)))
+
+		<-addJob(v.opener.queue, func() { v.opener.close((*disk.Copy).Abandon) })
+		read := async(func() error { return client.Read(0, block(0)) })
+		synctest.Wait()
+		require.Empty(t, read)
+		v.perform(model.Effect{Kind: model.EffectComplete, IO: model.IO{ID: 1, Op: model.OpRead}, Flags: model.FlagError})
+		require.ErrorIs(t, <-read, syscall.EIO)
+	})
+}
+
 // Linux takes a failed flush for done. So the guest gets no reply at all, and is destroyed.
 func TestFailedFlushKillsTheGuest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

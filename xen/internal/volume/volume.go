@@ -32,6 +32,7 @@ type Guest interface {
 type Domains struct {
 	Running  bool              // there is an instance, which may still be starting
 	Creating bool              // the toolstack is creating the instance's domain
+	Resuming bool              // the instance is a twin that loads its state
 	Paused   bool              // a paused domain has the disks in case of a failover
 	Domain   hypervisor.Domain // of an instance that has started; otherwise nil
 }
