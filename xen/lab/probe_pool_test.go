@@ -40,6 +40,7 @@ type probePool struct {
 	config lab.Config
 	guest  lab.Guest
 	debian int
+	hvm    bool // the guest is booted as an HVM guest, which unplugs its emulated NIC and disk
 }
 
 // envInt returns the number in an environment variable.
@@ -58,6 +59,11 @@ func newProbePool(t *testing.T, debian int) *probePool {
 	p := &probePool{T: t, lab: lab.NewClient(config), config: config, debian: debian, guest: lab.Guest{
 		Name: "db", Kind: lab.PVH, Memory: 128, VCPUs: envInt(t, "HOLDFAST_LAB_VCPUS", 1), Disk: probeDisk,
 	}}
+	kind := lab.Kind(cmp.Or(os.Getenv("HOLDFAST_LAB_TYPE"), string(lab.PVH)))
+	require.Contains(t, []lab.Kind{lab.PVH, lab.HVM}, kind, "HOLDFAST_LAB_TYPE")
+	if p.hvm = kind == lab.HVM; p.hvm {
+		p.guest.Memory = 192 // its kernel unpacks itself
+	}
 	require.NoError(t, p.guest.Validate())
 	_, err = p.lab.Status(t.Context())
 	running := err == nil
@@ -91,12 +97,16 @@ func (p *probePool) start() {
 	kernel, err := image.BuildGuestKernel(p.Context(), image.Options{Cache: p.config.Cache, Mirror: p.config.Mirror, Say: p.Logf}, p.debian)
 	require.NoError(p, err)
 	vmlinux, ramdisk := filepath.Join(p.TempDir(), "vmlinux"), filepath.Join(p.TempDir(), "guest.cpio")
-	require.NoError(p, kernel.Install(vmlinux, ramdisk, filepath.Join(programs, "holdfast-lab-init")))
+	require.NoError(p, kernel.Install(vmlinux, ramdisk, filepath.Join(programs, "holdfast-lab-init"), p.hvm))
 	tool := func(args ...string) bool {
 		out, err := exec.Command(filepath.Join(programs, "holdfast"), append([]string{"lab", "--lab", probeLab}, args...)...).CombinedOutput()
 		return assert.NoError(p, err, string(out))
 	}
-	require.True(p, tool("up", "--witness", "--daemon", daemon, "--host-cpus", strconv.Itoa(envInt(p.T, "HOLDFAST_LAB_HOST_CPUS", 1))))
+	up := []string{"up", "--witness", "--daemon", daemon, "--host-cpus", strconv.Itoa(envInt(p.T, "HOLDFAST_LAB_HOST_CPUS", 1))}
+	if p.hvm {
+		up = append(up, "--guests", "hvm")
+	}
+	require.True(p, tool(up...))
 	for _, m := range stockMembers {
 		p.must(m, "until grep -q waiting /var/log/daemon.log; do sleep 0.2; done; mkdir -p "+probeBoots)
 	}
@@ -131,12 +141,23 @@ func (p *probePool) form() {
 		p.put(host, agent.BootScript, script)
 		p.must(host, "mkdir -p "+copiesDir+"; sh -e "+agent.BootScript+"; sync")
 	}
-	p.put("a", p.guest.ConfigFile(), strings.NewReplacer("/boot", probeBoots, "holdfast.role=", "holdfast.probe=1 holdfast.role=").Replace(p.guest.Config()))
+	p.put("a", p.guest.ConfigFile(), p.guestConfig())
 	p.must("a", "mke2fs -q -t ext4 -b 4096 -E lazy_itable_init=0,lazy_journal_init=0,nodiscard "+probeDisk+"; xl create "+p.guest.ConfigFile())
 	joins := joinLine.FindAllString(p.must("a", "holdfast init lab --management 10.77.0.1 --a1 10.77.1.1 --a2 10.77.2.1"), -1)
 	require.Len(p, joins, 2)
 	p.must("b", joins[0]+" --management 10.77.0.2 --a1 10.77.1.2 --a2 10.77.2.2")
 	p.must(lab.Witness, joins[1]+" --management 10.77.0.10; sync")
+}
+
+// guestConfig adapts the configuration of the lab's PVH guest.
+func (p *probePool) guestConfig() string {
+	options := "holdfast.probe=1 " + os.Getenv("HOLDFAST_LAB_KERNEL_OPTIONS")
+	config := strings.NewReplacer("/boot", probeBoots, "holdfast.role=", options+" holdfast.role=").Replace(p.guest.Config())
+	if p.hvm {
+		config = strings.NewReplacer(`type = "pvh"`, `type = "hvm"`, "pci=off", "pci=noearly", "bridge=", "model=e1000,bridge=").Replace(config)
+		config += "vga = \"none\"\nnographic = 1\n"
+	}
+	return config
 }
 
 // try runs a script on a machine, and returns all that it printed. It also works after the test's context has ended.

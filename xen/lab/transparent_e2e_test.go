@@ -31,7 +31,7 @@ func TestTransparentCheckpoints(t *testing.T) {
 	c.awaitMethod()
 	c.start(c.seed)
 	if method == transparent && checkpoints > 0 {
-		c.staysQuiet(checkpoints)
+		c.staysQuiet(checkpoints, c.awaitProgress)
 	}
 	for n := 1; n <= cuts; n++ {
 		// The host that returned has the lower uptime. Only a migration, which costs a resync, leads to the higher one.
@@ -45,6 +45,16 @@ func TestTransparentCheckpoints(t *testing.T) {
 		assert.Positive(t, c.toHigher, "cuts that led to a host with a higher uptime")
 	}
 	c.end()
+}
+
+// TestTransparentAtLightLoad: a guest that only serves its clients logs nothing during many checkpoints.
+func TestTransparentAtLightLoad(t *testing.T) {
+	needLab(t)
+	c := newPowerCuts(t, envInt(t, "HOLDFAST_LAB_DEBIAN", 12), transparent)
+	c.awaitMethod()
+	c.start(c.seed)
+	c.rest(func() { c.staysQuiet(envInt(t, "HOLDFAST_LAB_CHECKPOINTS", 1000), func() reading { return c.ask("report") }) })
+	c.finish()
 }
 
 // TestTransparentFallsBack: the VMCOREINFO of Debian 11's kernel does not say where its symbols are. The guest is protected
@@ -62,12 +72,16 @@ func TestTransparentFallsBack(t *testing.T) {
 	c.end()
 }
 
-// TestProbeGuest boots the guest, and runs its load without protection. With HOLDFAST_LAB_KEEP, it prepares a lab for work by hand.
+// TestProbeGuest boots the guest, and runs its load without protection, which shows what its kernel logs for other reasons than checkpoints.
+// With HOLDFAST_LAB_KEEP, it prepares a lab for work by hand.
 func TestProbeGuest(t *testing.T) {
 	needLab(t)
 	l := newProbePool(t, envInt(t, "HOLDFAST_LAB_DEBIAN", 12)).connect()
 	l.start(1)
-	l.checkClocks(l.last, l.awaitProgress())
+	time.Sleep(time.Duration(envInt(t, "HOLDFAST_LAB_SECONDS", 0)) * time.Second)
+	r := l.awaitProgress()
+	t.Logf("in %v the guest's kernel logged %q", since(l.began), r.Log)
+	l.checkClocks(l.last, r)
 	l.finish()
 }
 
@@ -110,7 +124,7 @@ func (c *powerCuts) awaitMethod() (vm probeVM) {
 }
 
 // staysQuiet requires n transparent checkpoints in a row, during which the guest's kernel logs nothing.
-func (c *powerCuts) staysQuiet(n int) {
+func (c *powerCuts) staysQuiet(n int, report func() reading) {
 	began, first, fallbacks := time.Now(), c.checkpoints(transparent), c.checkpoints(cooperative)
 	taken := 0
 	for taken < n {
@@ -122,7 +136,7 @@ func (c *powerCuts) staysQuiet(n int) {
 		})
 	}
 	fallbacks = c.checkpoints(cooperative) - fallbacks
-	r := c.awaitProgress()
+	r := report()
 	c.Logf("%d transparent and %d cooperative checkpoints in %v; %d new kernel log lines", taken, fallbacks, since(began), len(r.Log))
 	assert.Zero(c, fallbacks, "cooperative checkpoints")
 	assert.Empty(c, r.Log, "new kernel log lines")
@@ -179,7 +193,7 @@ func (c *powerCuts) end() {
 }
 
 var (
-	// A slow emulator causes this line once in a boot, with or without checkpoints.
+	// Linux logs this line once in a boot, when its timer interrupt runs too slowly. So do the emulated dom0s, which have no checkpoints.
 	emulationLine = regexp.MustCompile(`^hrtimer: interrupt took`)
 	// Cooperative checkpoints log many lines, but none like these.
 	alarmingLine = regexp.MustCompile(`BUG|WARNING|Oops|Call Trace|stall|unstable|I/O error|EXT4-fs error`)

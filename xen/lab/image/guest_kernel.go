@@ -29,7 +29,7 @@ var kernelPackage = regexp.MustCompile(`^linux-(image|binary|modules)-\d`)
 
 const modulesFile = "modules.cpio"
 
-// GuestKernel is an unmodified kernel of Debian, for a PVH guest.
+// GuestKernel is an unmodified kernel of Debian, for a guest that boots it directly.
 type GuestKernel struct {
 	// Version of its package.
 	Version string
@@ -57,7 +57,7 @@ func BuildGuestKernel(ctx context.Context, o Options, debian int) (*GuestKernel,
 	if len(packages) == 0 {
 		return nil, fmt.Errorf("%w: no kernel in %s", ErrPackage, suite)
 	}
-	k := &GuestKernel{Version: packages[0].Version, dir: filepath.Join(o.Cache, "kernels", suite, digest(format, packages, kernelRecipe))}
+	k := &GuestKernel{Version: packages[0].Version, dir: filepath.Join(o.Cache, "kernels", suite, digest(format, packages, kernelRecipe, packedFile))}
 	if _, err := os.Stat(k.dir); !errors.Is(err, os.ErrNotExist) {
 		Touch(k.dir)
 		return k, err
@@ -69,7 +69,7 @@ func BuildGuestKernel(ctx context.Context, o Options, debian int) (*GuestKernel,
 	return k, Prune(filepath.Dir(k.dir), 1)
 }
 
-// writeKernel makes a folder with the unpacked kernel, and an initial RAM file system that lacks only its first process.
+// writeKernel makes a folder with the kernel, packed and unpacked, and an initial RAM file system that lacks only its first process.
 func writeKernel(ctx context.Context, all files, dir string) error {
 	packed, err := all.match("boot/vmlinuz-*")
 	if err != nil {
@@ -79,6 +79,9 @@ func writeKernel(ctx context.Context, all files, dir string) error {
 		return err
 	}
 	if err := unpackKernel(ctx, all[packed[0]].source, filepath.Join(dir, kernelFile)); err != nil {
+		return err
+	}
+	if err := copyFile(all[packed[0]].source, filepath.Join(dir, packedFile)); err != nil {
 		return err
 	}
 	modules, err := findModules(all)
@@ -93,14 +96,19 @@ func writeKernel(ctx context.Context, all files, dir string) error {
 }
 
 // Install writes the files that a guest boots: the kernel, and an initial RAM file system whose first process is program.
-func (k *GuestKernel) Install(kernel, ramdisk, program string) error {
+// An HVM guest needs the kernel packed.
+func (k *GuestKernel) Install(kernel, ramdisk, program string, packed bool) error {
+	name := kernelFile
+	if packed {
+		name = packedFile
+	}
 	content, err := cpio.FromPath(program)
 	if err != nil {
 		return err
 	}
 	tree := &cpio.Tree{}
 	err = errors.Join(tree.File("init", 0o755, content),
-		copyFile(filepath.Join(k.dir, kernelFile), kernel), copyFile(filepath.Join(k.dir, modulesFile), ramdisk))
+		copyFile(filepath.Join(k.dir, name), kernel), copyFile(filepath.Join(k.dir, modulesFile), ramdisk))
 	if err != nil {
 		return err
 	}
