@@ -53,7 +53,9 @@ func TestTransparentAtLightLoad(t *testing.T) {
 	c := newPowerCuts(t, envInt(t, "HOLDFAST_LAB_DEBIAN", 12), transparent)
 	c.awaitMethod()
 	c.start(c.seed)
-	c.rest(func() { c.staysQuiet(envInt(t, "HOLDFAST_LAB_CHECKPOINTS", 1000), func() reading { return c.ask("report") }) })
+	c.rest(func() {
+		c.staysQuiet(envInt(t, "HOLDFAST_LAB_CHECKPOINTS", 1000), func() reading { return c.ask("report") })
+	})
 	c.finish()
 }
 
