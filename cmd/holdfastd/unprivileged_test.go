@@ -64,12 +64,18 @@ func TestWitnessWithoutRoot(t *testing.T) {
 			t.Log(said)
 		}
 	}()
+	witness := api.Dial(m.folder + "/run/" + member.Socket)
+	// It takes the number of w, whose last heartbeats b may still count. Only the witness itself knows that it has caught up.
+	require.Eventually(t, func() bool {
+		s, err := witness.Status(t.Context(), connect.NewRequest(&v1.StatusRequest{}))
+		return err == nil && s.Msg.Redundant && len(s.Msg.Vms) == 1
+	}, time.Minute, 100*time.Millisecond, "the new witness has the pool's log")
 	p.B.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.ToDo) == 0 && hears(s, "w2") })
 
 	p.W.Stop()
 	p.A.Stop()
 	require.Eventually(t, func() bool {
-		s, err := api.Dial(m.folder+"/run/"+member.Socket).Status(t.Context(), connect.NewRequest(&v1.StatusRequest{}))
+		s, err := witness.Status(t.Context(), connect.NewRequest(&v1.StatusRequest{}))
 		return err == nil && s.Msg.Majority && len(s.Msg.Vms) == 1 && s.Msg.Vms[0].RunsOn == "b"
 	}, time.Minute, 100*time.Millisecond, "b has a quorum only with the new witness")
 }
