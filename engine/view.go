@@ -21,6 +21,10 @@ type Sight struct {
 	NIC bool
 	// Hears are the members that it hears itself, as it said last.
 	Hears model.NodeSet
+	// Far: it neither votes with this node nor shares a VM with it, so its silence is noticed Timing.Far times later.
+	Far bool
+	// Probation: it has just started, and takes no part in the control log until another member has confirmed its position.
+	Probation bool
 }
 
 // Others returns what this node sees of the other members, in their order.
@@ -29,6 +33,7 @@ func (n *Node) Others() []Sight {
 	for _, id := range n.others {
 		p := &n.peers[id]
 		s := Sight{ID: id, Heard: !p.suspected && p.incarnation != 0, Links: p.present, Protocol: p.protocol, NIC: p.nic, Hears: p.hears}
+		s.Far, s.Probation = !n.near.Has(id), p.probation
 		for l := range p.links {
 			if p.links[l].up && p.links[l].pace != 0 { // without a heartbeat it is only presumed
 				s.Up |= 1 << l
@@ -64,6 +69,17 @@ func (n *Node) Decides() bool { return n.outgrown == nil && n.informed() }
 func (n *Node) DecidesWithout(lost model.NodeID) bool {
 	voters := n.log.Voters()
 	return n.Decides() && 2*(voters&n.hears()).Without(lost).Len() > voters.Len()
+}
+
+// CanVote reports whether this member would take part in an election or a decision now, if it is a voter.
+func (n *Node) CanVote() bool { return n.outgrown == nil && !n.log.Probation() && !n.log.Amnesia() }
+
+// Pairing reports how a mirrored VM that runs on this host stands with its other home; see vm.VM.Pairing.
+func (n *Node) Pairing(id model.VMID) (blocked, unable bool) {
+	if t := n.vm(id); t != nil {
+		return t.Pairing()
+	}
+	return false, false
 }
 
 // Runs reports whether this host has the instance that runs the VM.

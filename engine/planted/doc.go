@@ -111,6 +111,8 @@ const (
 	DaemonWrongEpoch
 	// DaemonSkipsFlush reports a flush of a disk copy without doing it.
 	DaemonSkipsFlush
+	// DaemonFalseRedundant counts a copy that is out of sync when it says whether a host may fail.
+	DaemonFalseRedundant
 	numBugs
 )
 

@@ -72,9 +72,11 @@ var about = [numBugs]struct {
 	DaemonReleasesEarly: {"daemon-releases-early", []string{"R1"}, Epochs},
 	DaemonWrongEpoch:    {"daemon-wrong-epoch", []string{"R6"}, Epochs},
 	DaemonSkipsFlush:    {"daemon-skips-flush", []string{"R4"}, Mirror},
+
+	DaemonFalseRedundant: {"daemon-false-redundant", []string{"R12"}, Notices},
 }
 
-// Rules returns the rules that the bug breaks, "R1" to "R10", the first one most of all.
+// Rules returns the rules that the bug breaks, "R1" to "R13", the first one most of all.
 func (b Bug) Rules() []string { return about[b].rules }
 
 // Area returns the part of the protocol that the bug is planted in.

@@ -19,7 +19,7 @@ type Request struct {
 	Grow *GrowRequest `json:"grow,omitempty"`
 	// Runs asks a host whether it runs a VM's guest.
 	Runs model.VMID `json:"runs,omitempty"`
-	// Progress asks a host about the resyncs and memory copies of the VMs that it runs.
+	// Progress asks a member for the state of the VMs that it runs, and for its Readiness.
 	Progress bool `json:"progress,omitempty"`
 	// Boots asks a host which of its guests run, or wait for their turn in the start order.
 	Boots bool `json:"boots,omitempty"`
@@ -56,6 +56,8 @@ type Reply struct {
 	Progress []Progress `json:"progress,omitempty"`
 	Runs     bool       `json:"runs,omitempty"`
 	Home     *HomeState `json:"home,omitempty"`
+
+	Readiness *Readiness `json:"readiness,omitempty"`
 
 	Recovery []RecoveryReport `json:"recovery,omitempty"`
 	Method   *MethodResult    `json:"method,omitempty"`
@@ -122,6 +124,16 @@ type Progress struct {
 	Cost           *Cost   `json:"cost,omitempty"`
 
 	Checkpoints *Checkpoints `json:"checkpoints,omitempty"`
+}
+
+// Readiness is what a member could do if another one failed now.
+type Readiness struct {
+	// Voters are those of its own control log. CanVote is false while it has to catch up with that log.
+	Voters  model.NodeSet `json:"voters"`
+	CanVote bool          `json:"canVote"`
+	// Broken and Unbootable are as in Reply, but as of the host's last check.
+	Broken     map[string]string `json:"broken,omitempty"`
+	Unbootable map[string]string `json:"unbootable,omitempty"`
 }
 
 // Checkpoints says how a guest is stopped for its checkpoints. The fields are those of the operators' API.

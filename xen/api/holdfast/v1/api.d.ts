@@ -212,6 +212,7 @@ declare namespace API {
     latencyTargetMs: number;
     checkpointMethod: string;
     checkpoints?: Checkpoints;
+    offWithOneCopy: boolean;
     group: string;
     startOrder: number;
     recovery?: Recovery;
@@ -267,6 +268,7 @@ declare namespace API {
     freeBytes: string;
     version: string;
     clones: string[];
+    vote: Member_Vote;
     site: string;
     capacityBytes: string;
     committedBytes: string;
@@ -276,6 +278,7 @@ declare namespace API {
     boot: string;
   }
   type Member_State = "STATE_UNSPECIFIED" | "WELL" | "SILENT" | "MAINTENANCE" | "LEAVING";
+  type Member_Vote = "VOTE_UNSPECIFIED" | "VOTER" | "NON_VOTER" | "CATCHING_UP";
   interface Link {
     name: string;
     up: boolean;

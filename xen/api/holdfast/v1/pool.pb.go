@@ -29,14 +29,14 @@ type VM_State int32
 
 const (
 	VM_STATE_UNSPECIFIED VM_State = 0
-	VM_NOT_KNOWN         VM_State = 1 // its host is unreachable
+	VM_NOT_KNOWN         VM_State = 1 // its host is unreachable, or has not confirmed that it runs
 	VM_REDUNDANT         VM_State = 2 // either of its hosts may fail
 	VM_ONE_COPY          VM_State = 3 // it runs, and stops if its host fails
 	VM_UNPROTECTED       VM_State = 4 // it runs at level none
 	VM_STARTING          VM_State = 5 // it is being started
 	VM_OFF               VM_State = 6 // it was switched off
 	VM_OUT_OF_SERVICE    VM_State = 7 // it failed too often, and stays off until Clear
-	VM_STANDS_STILL      VM_State = 8 // its I/O is blocked: its other host is unreachable, and the pool has not yet let it continue alone
+	VM_STANDS_STILL      VM_State = 8 // its I/O is blocked: it has lost its other host, and the pool has not yet let it continue alone
 	VM_UPGRADING         VM_State = 9 // its level was raised to ft, and it has the protection of ha until its memory is copied
 )
 
@@ -211,6 +211,58 @@ func (Member_State) EnumDescriptor() ([]byte, []int) {
 	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{16, 0}
 }
 
+type Member_Vote int32
+
+const (
+	Member_VOTE_UNSPECIFIED Member_Vote = 0 // the responding member runs an earlier release
+	Member_VOTER            Member_Vote = 1 // it counts towards quorum while it is reachable
+	Member_NON_VOTER        Member_Vote = 2 // it follows the pool's log, and may take the place of a voter that is lost
+	Member_CATCHING_UP      Member_Vote = 3 // it is a voter, but cannot vote until it has caught up with the pool's log
+)
+
+// Enum value maps for Member_Vote.
+var (
+	Member_Vote_name = map[int32]string{
+		0: "VOTE_UNSPECIFIED",
+		1: "VOTER",
+		2: "NON_VOTER",
+		3: "CATCHING_UP",
+	}
+	Member_Vote_value = map[string]int32{
+		"VOTE_UNSPECIFIED": 0,
+		"VOTER":            1,
+		"NON_VOTER":        2,
+		"CATCHING_UP":      3,
+	}
+)
+
+func (x Member_Vote) Enum() *Member_Vote {
+	p := new(Member_Vote)
+	*p = x
+	return p
+}
+
+func (x Member_Vote) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Member_Vote) Descriptor() protoreflect.EnumDescriptor {
+	return file_holdfast_v1_pool_proto_enumTypes[3].Descriptor()
+}
+
+func (Member_Vote) Type() protoreflect.EnumType {
+	return &file_holdfast_v1_pool_proto_enumTypes[3]
+}
+
+func (x Member_Vote) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Member_Vote.Descriptor instead.
+func (Member_Vote) EnumDescriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{16, 1}
+}
+
 type Drill_State int32
 
 const (
@@ -250,11 +302,11 @@ func (x Drill_State) String() string {
 }
 
 func (Drill_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[3].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[4].Descriptor()
 }
 
 func (Drill_State) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[3]
+	return &file_holdfast_v1_pool_proto_enumTypes[4]
 }
 
 func (x Drill_State) Number() protoreflect.EnumNumber {
@@ -302,11 +354,11 @@ func (x Drill_Notification) String() string {
 }
 
 func (Drill_Notification) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[4].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[5].Descriptor()
 }
 
 func (Drill_Notification) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[4]
+	return &file_holdfast_v1_pool_proto_enumTypes[5]
 }
 
 func (x Drill_Notification) Number() protoreflect.EnumNumber {
@@ -360,11 +412,11 @@ func (x DoResponse_State) String() string {
 }
 
 func (DoResponse_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[5].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[6].Descriptor()
 }
 
 func (DoResponse_State) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[5]
+	return &file_holdfast_v1_pool_proto_enumTypes[6]
 }
 
 func (x DoResponse_State) Number() protoreflect.EnumNumber {
@@ -415,11 +467,11 @@ func (x Event_Weight) String() string {
 }
 
 func (Event_Weight) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[6].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[7].Descriptor()
 }
 
 func (Event_Weight) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[6]
+	return &file_holdfast_v1_pool_proto_enumTypes[7]
 }
 
 func (x Event_Weight) Number() protoreflect.EnumNumber {
@@ -996,12 +1048,14 @@ type VM struct {
 	LatencyTargetMs  uint32       `protobuf:"varint,21,opt,name=latency_target_ms,json=latencyTargetMs,proto3" json:"latency_target_ms,omitempty"` // see Set; 0: automatic
 	CheckpointMethod string       `protobuf:"bytes,22,opt,name=checkpoint_method,json=checkpointMethod,proto3" json:"checkpoint_method,omitempty"` // as it was set, see Set; empty: the default
 	Checkpoints      *Checkpoints `protobuf:"bytes,23,opt,name=checkpoints,proto3" json:"checkpoints,omitempty"`                                   // only while it is redundant at level ft, and its host reports it
-	Group            string       `protobuf:"bytes,35,opt,name=group,proto3" json:"group,omitempty"`
-	StartOrder       uint32       `protobuf:"varint,36,opt,name=start_order,json=startOrder,proto3" json:"start_order,omitempty"`          // its own, or that of its group; 0: none
-	Recovery         *Recovery    `protobuf:"bytes,30,opt,name=recovery,proto3" json:"recovery,omitempty"`                                 // only if it has a recovery copy
-	ConfigPending    bool         `protobuf:"varint,50,opt,name=config_pending,json=configPending,proto3" json:"config_pending,omitempty"` // its configuration has changes that take effect when it is next started
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// It is off, and fewer than two of its copies are reachable and in sync. A VM that runs has the state ONE_COPY instead.
+	OffWithOneCopy bool      `protobuf:"varint,24,opt,name=off_with_one_copy,json=offWithOneCopy,proto3" json:"off_with_one_copy,omitempty"`
+	Group          string    `protobuf:"bytes,35,opt,name=group,proto3" json:"group,omitempty"`
+	StartOrder     uint32    `protobuf:"varint,36,opt,name=start_order,json=startOrder,proto3" json:"start_order,omitempty"`          // its own, or that of its group; 0: none
+	Recovery       *Recovery `protobuf:"bytes,30,opt,name=recovery,proto3" json:"recovery,omitempty"`                                 // only if it has a recovery copy
+	ConfigPending  bool      `protobuf:"varint,50,opt,name=config_pending,json=configPending,proto3" json:"config_pending,omitempty"` // its configuration has changes that take effect when it is next started
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *VM) Reset() {
@@ -1200,6 +1254,13 @@ func (x *VM) GetCheckpoints() *Checkpoints {
 		return x.Checkpoints
 	}
 	return nil
+}
+
+func (x *VM) GetOffWithOneCopy() bool {
+	if x != nil {
+		return x.OffWithOneCopy
+	}
+	return false
 }
 
 func (x *VM) GetGroup() string {
@@ -1670,6 +1731,7 @@ type Member struct {
 	FreeBytes      uint64                 `protobuf:"varint,8,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"`           // unallocated memory
 	Version        string                 `protobuf:"bytes,9,opt,name=version,proto3" json:"version,omitempty"`                                 // of its daemon
 	Clones         []string               `protobuf:"bytes,10,rep,name=clones,proto3" json:"clones,omitempty"`                                  // IP addresses of other machines that have its key, and are refused
+	Vote           Member_Vote            `protobuf:"varint,11,opt,name=vote,proto3,enum=holdfast.v1.Member_Vote" json:"vote,omitempty"`
 	Site           string                 `protobuf:"bytes,35,opt,name=site,proto3" json:"site,omitempty"`
 	CapacityBytes  uint64                 `protobuf:"varint,36,opt,name=capacity_bytes,json=capacityBytes,proto3" json:"capacity_bytes,omitempty"`                                             // the memory that the pool's VMs may take on a host; 0: not known, and not limited
 	CommittedBytes uint64                 `protobuf:"varint,37,opt,name=committed_bytes,json=committedBytes,proto3" json:"committed_bytes,omitempty"`                                          // how much of that they use, or have reserved for a failover
@@ -1780,6 +1842,13 @@ func (x *Member) GetClones() []string {
 		return x.Clones
 	}
 	return nil
+}
+
+func (x *Member) GetVote() Member_Vote {
+	if x != nil {
+		return x.Vote
+	}
+	return Member_VOTE_UNSPECIFIED
 }
 
 func (x *Member) GetSite() string {
@@ -5176,7 +5245,8 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\vValuesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x17\n" +
-	"\x15_failure_detection_ms\"\xf7\t\n" +
+	"\x15_failure_detection_ms\"\xa2\n" +
+	"\n" +
 	"\x02VM\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\tR\x05level\x12\x17\n" +
@@ -5207,7 +5277,8 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x04cost\x18\x14 \x01(\v2\x11.holdfast.v1.CostR\x04cost\x12*\n" +
 	"\x11latency_target_ms\x18\x15 \x01(\rR\x0flatencyTargetMs\x12+\n" +
 	"\x11checkpoint_method\x18\x16 \x01(\tR\x10checkpointMethod\x12:\n" +
-	"\vcheckpoints\x18\x17 \x01(\v2\x18.holdfast.v1.CheckpointsR\vcheckpoints\x12\x14\n" +
+	"\vcheckpoints\x18\x17 \x01(\v2\x18.holdfast.v1.CheckpointsR\vcheckpoints\x12)\n" +
+	"\x11off_with_one_copy\x18\x18 \x01(\bR\x0eoffWithOneCopy\x12\x14\n" +
 	"\x05group\x18# \x01(\tR\x05group\x12\x1f\n" +
 	"\vstart_order\x18$ \x01(\rR\n" +
 	"startOrder\x121\n" +
@@ -5281,7 +5352,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\tfallbacks\x18\x03 \x01(\rR\tfallbacks\"0\n" +
 	"\x04Disk\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"\xe2\x05\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"\xd9\x06\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12/\n" +
@@ -5294,7 +5365,8 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"free_bytes\x18\b \x01(\x04R\tfreeBytes\x12\x18\n" +
 	"\aversion\x18\t \x01(\tR\aversion\x12\x16\n" +
 	"\x06clones\x18\n" +
-	" \x03(\tR\x06clones\x12\x12\n" +
+	" \x03(\tR\x06clones\x12,\n" +
+	"\x04vote\x18\v \x01(\x0e2\x18.holdfast.v1.Member.VoteR\x04vote\x12\x12\n" +
 	"\x04site\x18# \x01(\tR\x04site\x12%\n" +
 	"\x0ecapacity_bytes\x18$ \x01(\x04R\rcapacityBytes\x12'\n" +
 	"\x0fcommitted_bytes\x18% \x01(\x04R\x0ecommittedBytes\x12@\n" +
@@ -5311,7 +5383,12 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\n" +
 	"\x06SILENT\x10\x02\x12\x0f\n" +
 	"\vMAINTENANCE\x10\x03\x12\v\n" +
-	"\aLEAVING\x10\x04\"*\n" +
+	"\aLEAVING\x10\x04\"G\n" +
+	"\x04Vote\x12\x14\n" +
+	"\x10VOTE_UNSPECIFIED\x10\x00\x12\t\n" +
+	"\x05VOTER\x10\x01\x12\r\n" +
+	"\tNON_VOTER\x10\x02\x12\x0f\n" +
+	"\vCATCHING_UP\x10\x03\"*\n" +
 	"\x04Link\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02up\x18\x02 \x01(\bR\x02up\"\xea\x10\n" +
@@ -5636,186 +5713,188 @@ func file_holdfast_v1_pool_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_pool_proto_rawDescData
 }
 
-var file_holdfast_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
+var file_holdfast_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
 var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 65)
 var file_holdfast_v1_pool_proto_goTypes = []any{
 	(VM_State)(0),                 // 0: holdfast.v1.VM.State
 	(Recovery_State)(0),           // 1: holdfast.v1.Recovery.State
 	(Member_State)(0),             // 2: holdfast.v1.Member.State
-	(Drill_State)(0),              // 3: holdfast.v1.Drill.State
-	(Drill_Notification)(0),       // 4: holdfast.v1.Drill.Notification
-	(DoResponse_State)(0),         // 5: holdfast.v1.DoResponse.State
-	(Event_Weight)(0),             // 6: holdfast.v1.Event.Weight
-	(*HaltRequest)(nil),           // 7: holdfast.v1.HaltRequest
-	(*HaltResponse)(nil),          // 8: holdfast.v1.HaltResponse
-	(*GoOnRequest)(nil),           // 9: holdfast.v1.GoOnRequest
-	(*GoOnResponse)(nil),          // 10: holdfast.v1.GoOnResponse
-	(*InviteRequest)(nil),         // 11: holdfast.v1.InviteRequest
-	(*InviteResponse)(nil),        // 12: holdfast.v1.InviteResponse
-	(*StatusRequest)(nil),         // 13: holdfast.v1.StatusRequest
-	(*StatusResponse)(nil),        // 14: holdfast.v1.StatusResponse
-	(*PoolSettings)(nil),          // 15: holdfast.v1.PoolSettings
-	(*VM)(nil),                    // 16: holdfast.v1.VM
-	(*Recovery)(nil),              // 17: holdfast.v1.Recovery
-	(*AddRecovery)(nil),           // 18: holdfast.v1.AddRecovery
-	(*BridgeMap)(nil),             // 19: holdfast.v1.BridgeMap
-	(*Cost)(nil),                  // 20: holdfast.v1.Cost
-	(*Checkpoints)(nil),           // 21: holdfast.v1.Checkpoints
-	(*Disk)(nil),                  // 22: holdfast.v1.Disk
-	(*Member)(nil),                // 23: holdfast.v1.Member
-	(*Link)(nil),                  // 24: holdfast.v1.Link
-	(*DoRequest)(nil),             // 25: holdfast.v1.DoRequest
-	(*Set)(nil),                   // 26: holdfast.v1.Set
-	(*Policies)(nil),              // 27: holdfast.v1.Policies
-	(*Apart)(nil),                 // 28: holdfast.v1.Apart
-	(*Mute)(nil),                  // 29: holdfast.v1.Mute
-	(*Muted)(nil),                 // 30: holdfast.v1.Muted
-	(*Apply)(nil),                 // 31: holdfast.v1.Apply
-	(*PolicyPlan)(nil),            // 32: holdfast.v1.PolicyPlan
-	(*Place)(nil),                 // 33: holdfast.v1.Place
-	(*Placement)(nil),             // 34: holdfast.v1.Placement
-	(*Migrate)(nil),               // 35: holdfast.v1.Migrate
-	(*Grow)(nil),                  // 36: holdfast.v1.Grow
-	(*Drill)(nil),                 // 37: holdfast.v1.Drill
-	(*Configure)(nil),             // 38: holdfast.v1.Configure
-	(*NewDisk)(nil),               // 39: holdfast.v1.NewDisk
-	(*Configuration)(nil),         // 40: holdfast.v1.Configuration
-	(*MoveCopy)(nil),              // 41: holdfast.v1.MoveCopy
-	(*ForceStart)(nil),            // 42: holdfast.v1.ForceStart
-	(*KeepCopy)(nil),              // 43: holdfast.v1.KeepCopy
-	(*Backup)(nil),                // 44: holdfast.v1.Backup
-	(*Restore)(nil),               // 45: holdfast.v1.Restore
-	(*DiscardCopy)(nil),           // 46: holdfast.v1.DiscardCopy
-	(*Protect)(nil),               // 47: holdfast.v1.Protect
-	(*ProtectGuest)(nil),          // 48: holdfast.v1.ProtectGuest
-	(*Import)(nil),                // 49: holdfast.v1.Import
-	(*ImportDisk)(nil),            // 50: holdfast.v1.ImportDisk
-	(*Staged)(nil),                // 51: holdfast.v1.Staged
-	(*AboutVM)(nil),               // 52: holdfast.v1.AboutVM
-	(*AboutMember)(nil),           // 53: holdfast.v1.AboutMember
-	(*Clear)(nil),                 // 54: holdfast.v1.Clear
-	(*DoResponse)(nil),            // 55: holdfast.v1.DoResponse
-	(*Event)(nil),                 // 56: holdfast.v1.Event
-	(*EventsRequest)(nil),         // 57: holdfast.v1.EventsRequest
-	(*EventsResponse)(nil),        // 58: holdfast.v1.EventsResponse
-	(*WaitRequest)(nil),           // 59: holdfast.v1.WaitRequest
-	(*WaitResponse)(nil),          // 60: holdfast.v1.WaitResponse
-	nil,                           // 61: holdfast.v1.PoolSettings.ValuesEntry
-	nil,                           // 62: holdfast.v1.Recovery.BridgesEntry
-	nil,                           // 63: holdfast.v1.BridgeMap.NamesEntry
-	nil,                           // 64: holdfast.v1.Member.AddressesEntry
-	nil,                           // 65: holdfast.v1.Set.PolicyEntry
-	(*Policies_Settings)(nil),     // 66: holdfast.v1.Policies.Settings
-	nil,                           // 67: holdfast.v1.Policies.HostsEntry
-	nil,                           // 68: holdfast.v1.Policies.GroupsEntry
-	nil,                           // 69: holdfast.v1.Policies.VmsEntry
-	nil,                           // 70: holdfast.v1.Policies.Settings.ValuesEntry
-	(*Drill_Interruption)(nil),    // 71: holdfast.v1.Drill.Interruption
-	(*timestamppb.Timestamp)(nil), // 72: google.protobuf.Timestamp
+	(Member_Vote)(0),              // 3: holdfast.v1.Member.Vote
+	(Drill_State)(0),              // 4: holdfast.v1.Drill.State
+	(Drill_Notification)(0),       // 5: holdfast.v1.Drill.Notification
+	(DoResponse_State)(0),         // 6: holdfast.v1.DoResponse.State
+	(Event_Weight)(0),             // 7: holdfast.v1.Event.Weight
+	(*HaltRequest)(nil),           // 8: holdfast.v1.HaltRequest
+	(*HaltResponse)(nil),          // 9: holdfast.v1.HaltResponse
+	(*GoOnRequest)(nil),           // 10: holdfast.v1.GoOnRequest
+	(*GoOnResponse)(nil),          // 11: holdfast.v1.GoOnResponse
+	(*InviteRequest)(nil),         // 12: holdfast.v1.InviteRequest
+	(*InviteResponse)(nil),        // 13: holdfast.v1.InviteResponse
+	(*StatusRequest)(nil),         // 14: holdfast.v1.StatusRequest
+	(*StatusResponse)(nil),        // 15: holdfast.v1.StatusResponse
+	(*PoolSettings)(nil),          // 16: holdfast.v1.PoolSettings
+	(*VM)(nil),                    // 17: holdfast.v1.VM
+	(*Recovery)(nil),              // 18: holdfast.v1.Recovery
+	(*AddRecovery)(nil),           // 19: holdfast.v1.AddRecovery
+	(*BridgeMap)(nil),             // 20: holdfast.v1.BridgeMap
+	(*Cost)(nil),                  // 21: holdfast.v1.Cost
+	(*Checkpoints)(nil),           // 22: holdfast.v1.Checkpoints
+	(*Disk)(nil),                  // 23: holdfast.v1.Disk
+	(*Member)(nil),                // 24: holdfast.v1.Member
+	(*Link)(nil),                  // 25: holdfast.v1.Link
+	(*DoRequest)(nil),             // 26: holdfast.v1.DoRequest
+	(*Set)(nil),                   // 27: holdfast.v1.Set
+	(*Policies)(nil),              // 28: holdfast.v1.Policies
+	(*Apart)(nil),                 // 29: holdfast.v1.Apart
+	(*Mute)(nil),                  // 30: holdfast.v1.Mute
+	(*Muted)(nil),                 // 31: holdfast.v1.Muted
+	(*Apply)(nil),                 // 32: holdfast.v1.Apply
+	(*PolicyPlan)(nil),            // 33: holdfast.v1.PolicyPlan
+	(*Place)(nil),                 // 34: holdfast.v1.Place
+	(*Placement)(nil),             // 35: holdfast.v1.Placement
+	(*Migrate)(nil),               // 36: holdfast.v1.Migrate
+	(*Grow)(nil),                  // 37: holdfast.v1.Grow
+	(*Drill)(nil),                 // 38: holdfast.v1.Drill
+	(*Configure)(nil),             // 39: holdfast.v1.Configure
+	(*NewDisk)(nil),               // 40: holdfast.v1.NewDisk
+	(*Configuration)(nil),         // 41: holdfast.v1.Configuration
+	(*MoveCopy)(nil),              // 42: holdfast.v1.MoveCopy
+	(*ForceStart)(nil),            // 43: holdfast.v1.ForceStart
+	(*KeepCopy)(nil),              // 44: holdfast.v1.KeepCopy
+	(*Backup)(nil),                // 45: holdfast.v1.Backup
+	(*Restore)(nil),               // 46: holdfast.v1.Restore
+	(*DiscardCopy)(nil),           // 47: holdfast.v1.DiscardCopy
+	(*Protect)(nil),               // 48: holdfast.v1.Protect
+	(*ProtectGuest)(nil),          // 49: holdfast.v1.ProtectGuest
+	(*Import)(nil),                // 50: holdfast.v1.Import
+	(*ImportDisk)(nil),            // 51: holdfast.v1.ImportDisk
+	(*Staged)(nil),                // 52: holdfast.v1.Staged
+	(*AboutVM)(nil),               // 53: holdfast.v1.AboutVM
+	(*AboutMember)(nil),           // 54: holdfast.v1.AboutMember
+	(*Clear)(nil),                 // 55: holdfast.v1.Clear
+	(*DoResponse)(nil),            // 56: holdfast.v1.DoResponse
+	(*Event)(nil),                 // 57: holdfast.v1.Event
+	(*EventsRequest)(nil),         // 58: holdfast.v1.EventsRequest
+	(*EventsResponse)(nil),        // 59: holdfast.v1.EventsResponse
+	(*WaitRequest)(nil),           // 60: holdfast.v1.WaitRequest
+	(*WaitResponse)(nil),          // 61: holdfast.v1.WaitResponse
+	nil,                           // 62: holdfast.v1.PoolSettings.ValuesEntry
+	nil,                           // 63: holdfast.v1.Recovery.BridgesEntry
+	nil,                           // 64: holdfast.v1.BridgeMap.NamesEntry
+	nil,                           // 65: holdfast.v1.Member.AddressesEntry
+	nil,                           // 66: holdfast.v1.Set.PolicyEntry
+	(*Policies_Settings)(nil),     // 67: holdfast.v1.Policies.Settings
+	nil,                           // 68: holdfast.v1.Policies.HostsEntry
+	nil,                           // 69: holdfast.v1.Policies.GroupsEntry
+	nil,                           // 70: holdfast.v1.Policies.VmsEntry
+	nil,                           // 71: holdfast.v1.Policies.Settings.ValuesEntry
+	(*Drill_Interruption)(nil),    // 72: holdfast.v1.Drill.Interruption
+	(*timestamppb.Timestamp)(nil), // 73: google.protobuf.Timestamp
 }
 var file_holdfast_v1_pool_proto_depIdxs = []int32{
-	72, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
-	16, // 1: holdfast.v1.StatusResponse.vms:type_name -> holdfast.v1.VM
-	23, // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
-	15, // 3: holdfast.v1.StatusResponse.settings:type_name -> holdfast.v1.PoolSettings
-	27, // 4: holdfast.v1.StatusResponse.policies:type_name -> holdfast.v1.Policies
-	30, // 5: holdfast.v1.StatusResponse.mutes:type_name -> holdfast.v1.Muted
-	37, // 6: holdfast.v1.StatusResponse.last_drill:type_name -> holdfast.v1.Drill
-	61, // 7: holdfast.v1.PoolSettings.values:type_name -> holdfast.v1.PoolSettings.ValuesEntry
+	73, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
+	17, // 1: holdfast.v1.StatusResponse.vms:type_name -> holdfast.v1.VM
+	24, // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
+	16, // 3: holdfast.v1.StatusResponse.settings:type_name -> holdfast.v1.PoolSettings
+	28, // 4: holdfast.v1.StatusResponse.policies:type_name -> holdfast.v1.Policies
+	31, // 5: holdfast.v1.StatusResponse.mutes:type_name -> holdfast.v1.Muted
+	38, // 6: holdfast.v1.StatusResponse.last_drill:type_name -> holdfast.v1.Drill
+	62, // 7: holdfast.v1.PoolSettings.values:type_name -> holdfast.v1.PoolSettings.ValuesEntry
 	0,  // 8: holdfast.v1.VM.state:type_name -> holdfast.v1.VM.State
-	22, // 9: holdfast.v1.VM.disks:type_name -> holdfast.v1.Disk
-	20, // 10: holdfast.v1.VM.cost:type_name -> holdfast.v1.Cost
-	21, // 11: holdfast.v1.VM.checkpoints:type_name -> holdfast.v1.Checkpoints
-	17, // 12: holdfast.v1.VM.recovery:type_name -> holdfast.v1.Recovery
+	23, // 9: holdfast.v1.VM.disks:type_name -> holdfast.v1.Disk
+	21, // 10: holdfast.v1.VM.cost:type_name -> holdfast.v1.Cost
+	22, // 11: holdfast.v1.VM.checkpoints:type_name -> holdfast.v1.Checkpoints
+	18, // 12: holdfast.v1.VM.recovery:type_name -> holdfast.v1.Recovery
 	1,  // 13: holdfast.v1.Recovery.state:type_name -> holdfast.v1.Recovery.State
-	72, // 14: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
-	62, // 15: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
-	19, // 16: holdfast.v1.AddRecovery.bridges:type_name -> holdfast.v1.BridgeMap
-	63, // 17: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
+	73, // 14: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
+	63, // 15: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
+	20, // 16: holdfast.v1.AddRecovery.bridges:type_name -> holdfast.v1.BridgeMap
+	64, // 17: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
 	2,  // 18: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
-	24, // 19: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
-	64, // 20: holdfast.v1.Member.addresses:type_name -> holdfast.v1.Member.AddressesEntry
-	47, // 21: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
-	52, // 22: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
-	52, // 23: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
-	52, // 24: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
-	35, // 25: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
-	53, // 26: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
-	53, // 27: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
-	54, // 28: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
-	53, // 29: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
-	41, // 30: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
-	53, // 31: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
-	42, // 32: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
-	49, // 33: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
-	36, // 34: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
-	43, // 35: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
-	44, // 36: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
-	45, // 37: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
-	46, // 38: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
-	26, // 39: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
-	15, // 40: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
-	28, // 41: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
-	31, // 42: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
-	33, // 43: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
-	18, // 44: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
-	52, // 45: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
-	52, // 46: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
-	52, // 47: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
-	52, // 48: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
-	52, // 49: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
-	38, // 50: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
-	47, // 51: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
-	48, // 52: holdfast.v1.DoRequest.protect_guest:type_name -> holdfast.v1.ProtectGuest
-	29, // 53: holdfast.v1.DoRequest.mute:type_name -> holdfast.v1.Mute
-	53, // 54: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
-	53, // 55: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
-	65, // 56: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
-	67, // 57: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
-	68, // 58: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
-	69, // 59: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
-	28, // 60: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
-	72, // 61: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
-	72, // 62: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
-	3,  // 63: holdfast.v1.Drill.state:type_name -> holdfast.v1.Drill.State
-	71, // 64: holdfast.v1.Drill.vms:type_name -> holdfast.v1.Drill.Interruption
-	4,  // 65: holdfast.v1.Drill.notification:type_name -> holdfast.v1.Drill.Notification
-	39, // 66: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
-	50, // 67: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
-	5,  // 68: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
-	51, // 69: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
-	32, // 70: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
-	34, // 71: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
-	40, // 72: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
-	72, // 73: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
-	6,  // 74: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
-	72, // 75: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
-	56, // 76: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
-	14, // 77: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
-	56, // 78: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
-	70, // 79: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
-	66, // 80: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	66, // 81: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	66, // 82: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	13, // 83: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
-	25, // 84: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
-	57, // 85: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
-	59, // 86: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
-	11, // 87: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
-	7,  // 88: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
-	9,  // 89: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
-	14, // 90: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
-	55, // 91: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
-	58, // 92: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
-	60, // 93: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
-	12, // 94: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
-	8,  // 95: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
-	10, // 96: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
-	90, // [90:97] is the sub-list for method output_type
-	83, // [83:90] is the sub-list for method input_type
-	83, // [83:83] is the sub-list for extension type_name
-	83, // [83:83] is the sub-list for extension extendee
-	0,  // [0:83] is the sub-list for field type_name
+	25, // 19: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
+	3,  // 20: holdfast.v1.Member.vote:type_name -> holdfast.v1.Member.Vote
+	65, // 21: holdfast.v1.Member.addresses:type_name -> holdfast.v1.Member.AddressesEntry
+	48, // 22: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
+	53, // 23: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
+	53, // 24: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
+	53, // 25: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
+	36, // 26: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
+	54, // 27: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
+	54, // 28: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
+	55, // 29: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
+	54, // 30: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
+	42, // 31: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
+	54, // 32: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
+	43, // 33: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
+	50, // 34: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
+	37, // 35: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
+	44, // 36: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
+	45, // 37: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
+	46, // 38: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
+	47, // 39: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
+	27, // 40: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
+	16, // 41: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
+	29, // 42: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
+	32, // 43: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
+	34, // 44: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
+	19, // 45: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
+	53, // 46: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
+	53, // 47: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
+	53, // 48: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
+	53, // 49: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
+	53, // 50: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
+	39, // 51: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
+	48, // 52: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
+	49, // 53: holdfast.v1.DoRequest.protect_guest:type_name -> holdfast.v1.ProtectGuest
+	30, // 54: holdfast.v1.DoRequest.mute:type_name -> holdfast.v1.Mute
+	54, // 55: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
+	54, // 56: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
+	66, // 57: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
+	68, // 58: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
+	69, // 59: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
+	70, // 60: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
+	29, // 61: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
+	73, // 62: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
+	73, // 63: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
+	4,  // 64: holdfast.v1.Drill.state:type_name -> holdfast.v1.Drill.State
+	72, // 65: holdfast.v1.Drill.vms:type_name -> holdfast.v1.Drill.Interruption
+	5,  // 66: holdfast.v1.Drill.notification:type_name -> holdfast.v1.Drill.Notification
+	40, // 67: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
+	51, // 68: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
+	6,  // 69: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
+	52, // 70: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
+	33, // 71: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
+	35, // 72: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
+	41, // 73: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
+	73, // 74: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
+	7,  // 75: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
+	73, // 76: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
+	57, // 77: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
+	15, // 78: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
+	57, // 79: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
+	71, // 80: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
+	67, // 81: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	67, // 82: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	67, // 83: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	14, // 84: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
+	26, // 85: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
+	58, // 86: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
+	60, // 87: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
+	12, // 88: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
+	8,  // 89: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
+	10, // 90: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
+	15, // 91: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
+	56, // 92: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
+	59, // 93: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
+	61, // 94: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
+	13, // 95: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
+	9,  // 96: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
+	11, // 97: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
+	91, // [91:98] is the sub-list for method output_type
+	84, // [84:91] is the sub-list for method input_type
+	84, // [84:84] is the sub-list for extension type_name
+	84, // [84:84] is the sub-list for extension extendee
+	0,  // [0:84] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_pool_proto_init() }
@@ -5873,7 +5952,7 @@ func file_holdfast_v1_pool_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_pool_proto_rawDesc), len(file_holdfast_v1_pool_proto_rawDesc)),
-			NumEnums:      7,
+			NumEnums:      8,
 			NumMessages:   65,
 			NumExtensions: 0,
 			NumServices:   1,

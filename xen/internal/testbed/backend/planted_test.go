@@ -37,6 +37,9 @@ func TestPlantedBugs(t *testing.T) {
 	only := os.Getenv("HOLDFAST_BUGS")
 	table := "\n| bug in the daemon | breaks | script | which names | seeds |\n|---|---|---|---|---|\n"
 	for _, bug := range planted.InDaemon() {
+		if slices.Contains(bug.Rules(), "R12") { // scripts do not check what status says; campaigns on daemons do
+			continue
+		}
 		if only != "" && !slices.Contains(strings.Split(only, ","), bug.String()) {
 			continue
 		}
