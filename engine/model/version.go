@@ -31,6 +31,9 @@ const (
 	// copies and watchdogs, which earlier daemons ignore, and knows placement policies.
 	Protocol8 uint8 = 8
 
+	// Protocol9 adds resyncs of VMs that have no guest, after which a secondary at level ft has the disk only.
+	Protocol9 uint8 = 9
+
 	// ProtocolNewest is Protocol6.
 	//
 	// Deprecated: a constant keeps its value from release to release. Use NewestProtocol.
@@ -42,7 +45,7 @@ const (
 )
 
 // NewestProtocol returns the newest version that this engine speaks.
-func NewestProtocol() uint8 { return Protocol8 }
+func NewestProtocol() uint8 { return Protocol9 }
 
 // NewestLogFormat returns the newest version that added something to the log.
-func NewestLogFormat() uint8 { return Protocol8 }
+func NewestLogFormat() uint8 { return Protocol9 }

@@ -305,6 +305,7 @@ func attach(cur Config, cmd Command) (Config, error) {
 		return cur, err
 	}
 	secondary := cur.Homes.Other(cur.Primary)
+	memory := cur.Level == model.LevelFT && cmd.Node == secondary
 	switch {
 	case !cur.Homes.Has(cmd.Node):
 		return cur, fmt.Errorf("%w: node %d, homes %v", ErrNotHome, cmd.Node, cur.Homes)
@@ -314,10 +315,10 @@ func attach(cur Config, cmd Command) (Config, error) {
 		return cur, fmt.Errorf("%w: node %d", ErrInSync, cmd.Node)
 	case cur.Level == model.LevelNone:
 		return cur, fmt.Errorf("%w: %v has no second copy", ErrLevel, cur.Level)
-	case (cmd.BaseEpoch > 0) != (cur.Level == model.LevelFT && cmd.Node == secondary):
+	case (cmd.BaseEpoch > 0) != (memory && !cmd.KeepCopy):
 		return cur, fmt.Errorf("%w: %d at level %v", ErrBaseEpoch, cmd.BaseEpoch, cur.Level)
 	}
-	cur.InSync = cur.InSync.With(cmd.Node)
+	cur.InSync, cur.DiskOnly = cur.InSync.With(cmd.Node), cur.DiskOnly || memory && cmd.KeepCopy
 	if cur.InSync.Has(secondary) {
 		cur.Secondary, cur.BaseEpoch = secondary, cmd.BaseEpoch
 	}

@@ -31,6 +31,7 @@ const (
 	// KindDetach: the copy on Node is no longer in sync.
 	KindDetach
 	// KindAttach: the copy on Node is in sync. BaseEpoch for ft, also for a secondary that had the disk only.
+	// KeepCopy, in place of BaseEpoch: there is no guest, so the secondary gets the disk only (Config.DiskOnly).
 	KindAttach
 	// KindBump: only the generation changes, so that an earlier proposal whose fate is unknown cannot succeed any more.
 	// That is a proposal of the primary, or a fail-over by the host with the recovery copy.
@@ -164,17 +165,19 @@ type Command struct {
 	Number      uint16 // of the document, which KindDocument writes, and KindCreate, KindGrow and KindOn with Data
 	Data        string
 	Disk        model.Space // of KindCreate, KindGrow and KindOn only
-	KeepCopy    bool        // of KindLevel only
+	KeepCopy    bool        // of KindLevel and KindAttach only
 	Relaxed     bool        // of KindLeave, KindRehome, KindAddRecovery and KindRemoveRecovery only; see State.NeedsRelaxed
 }
 
 // Format returns the version of the format that first had such a command. For most commands that is the version of
 // their kind. Shared storage and a new era need the second version. A number of its own and a document need the third,
-// and a disk with a size of its own the fourth. One that grows needs the sixth, KeepCopy the seventh, and KindOn
-// with a document or Relaxed the eighth.
+// and a disk with a size of its own the fourth. One that grows needs the sixth, KeepCopy the seventh, KindOn
+// with a document or Relaxed the eighth, and KindAttach with KeepCopy the ninth.
 func (c Command) Format() uint8 {
 	least := model.Protocol1
 	switch {
+	case c.Kind == KindAttach && c.KeepCopy:
+		least = model.Protocol9
 	case c.Kind == KindOn && c.Data != "", c.Relaxed:
 		least = model.Protocol8
 	case c.KeepCopy:
@@ -281,14 +284,14 @@ func Decode(data []byte) (Command, error) {
 func (d *decoder) flags(c *Command) {
 	limit := uint64(4)
 	switch {
-	case c.Kind == KindLevel && d.format >= model.Protocol7:
+	case c.Kind == KindLevel && d.format >= model.Protocol7, c.Kind == KindAttach && d.format >= model.Protocol9:
 		limit = 8
 	case c.Kind.relaxes() && d.format >= model.Protocol8:
 		limit = 16
 	}
 	bits := d.below("override and shared", limit)
 	c.Override, c.Shared, c.KeepCopy, c.Relaxed = bits&1 != 0, bits&2 != 0, bits&4 != 0, bits&8 != 0
-	if c.KeepCopy && c.Kind != KindLevel {
+	if c.KeepCopy && c.Kind != KindLevel && c.Kind != KindAttach {
 		d.fail("%v with a flag of %v", c.Kind, KindLevel)
 	}
 }

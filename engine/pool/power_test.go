@@ -47,3 +47,21 @@ func TestOnIsStoredInTheOldestFormat(t *testing.T) {
 	plain.Number, plain.Data, plain.Disk = 1, "new", model.Space{Extents: 9, ExtentSectors: 128}
 	require.Equal(t, plain, decoded)
 }
+
+// Without a guest there is no checkpoint, so the copy of an ft VM joins with the protection of level ha.
+func TestCopyJoinsAStoppedVMWithoutMemory(t *testing.T) {
+	off := Config{VM: 1, Gen: 5, Level: model.LevelFT, Homes: model.Nodes(1, 2), Primary: 1, InSync: model.Nodes(1), Off: true}
+	cmd := Command{Kind: KindAttach, VM: 1, Expect: 5, By: 1, Node: 2}
+	_, err := Check(off, cmd)
+	require.ErrorIs(t, err, ErrBaseEpoch)
+
+	cmd.KeepCopy = true
+	require.Equal(t, model.Protocol9, cmd.Format())
+	decoded, err := Decode(cmd.Encode())
+	require.NoError(t, err)
+	next, err := Check(off, decoded)
+	require.NoError(t, err)
+	require.NoError(t, next.Validate())
+	require.Equal(t, next.Homes, next.InSync)
+	require.Equal(t, model.LevelHA, next.Protection())
+}
