@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"strconv"
 
 	"holdfast/xen/capture"
@@ -91,30 +90,21 @@ func (d *domain) Destroy(ctx context.Context) error {
 }
 
 func (d *domain) Cards() (cards []hypervisor.Card, err error) {
-	folder := fmt.Sprintf("/local/domain/%d/device/vif", d.number)
-	numbers, err := d.host.store.List(folder)
+	nics, err := readNICs(d.host.store, int(d.number))
 	if err != nil {
 		return nil, err
 	}
-	for _, number := range numbers {
-		text, err := d.host.store.Read(folder + "/" + number + "/mac")
-		if err != nil {
-			return cards, err
-		}
-		guest, err := net.ParseMAC(text)
-		if err != nil {
-			return cards, err
-		}
-		names, err := d.cardNames(number)
+	for _, nic := range nics {
+		names, err := d.cardNames(nic.number)
 		if err != nil {
 			return cards, err
 		}
 		for _, end := range names {
-			p, err := plug.Insert(end, guest)
+			p, err := plug.Insert(end, nic.mac)
 			if err != nil {
 				return cards, err
 			}
-			cards = append(cards, &card{Plug: p, end: end, number: number, guest: guest, links: d.host.links})
+			cards = append(cards, &card{Plug: p, end: end, number: nic.number, guest: nic.mac, links: d.host.links})
 		}
 	}
 	return cards, nil

@@ -3,6 +3,7 @@ package dom0
 import (
 	"errors"
 	"fmt"
+	"net"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -63,6 +64,26 @@ func (r *nodeReader) list(path string) []string {
 func (r *nodeReader) inDriverDomain(device string) bool {
 	backend := r.read(device + "/backend")
 	return backend != "" && !strings.HasPrefix(backend, "/local/domain/0/")
+}
+
+// recordedNIC is a NIC as libxl has created it.
+type recordedNIC struct {
+	number string
+	mac    net.HardwareAddr
+}
+
+// readNICs returns a domain's NICs from libxl's record. The frontends' folders belong to the guest, which could put any text into
+// its own configuration through them, or hide a NIC from the plug.
+func readNICs(store nodeStore, id int) (nics []recordedNIC, err error) {
+	r, folder := nodeReader{store: store}, fmt.Sprintf("/libxl/%d/device/vif", id)
+	for _, n := range r.list(folder) {
+		mac, invalid := net.ParseMAC(r.read(folder + "/" + n + "/mac"))
+		if invalid != nil {
+			r.note(fmt.Errorf("xenstore %s/%s has no valid MAC address", folder, n))
+		}
+		nics = append(nics, recordedNIC{n, mac})
+	}
+	return nics, r.err
 }
 
 // hardware reads what the domain has now.

@@ -65,3 +65,18 @@ func TestReadHardware(t *testing.T) {
 	require.NoError(t, err)
 	require.Contains(t, h.Manager, "XAPI", "libxl knows nothing of it")
 }
+
+func TestGuestCannotChangeOrHideItsNICs(t *testing.T) {
+	store := nodes{
+		"/libxl/7/device/vif/10/mac":       "00:16:3E:00:00:0A",
+		"/libxl/7/device/vif/2/mac":        "00:16:3e:00:00:02",
+		"/local/domain/7/device/vif/2/mac": "00:16:3e:00:00:07,vlan=99",
+	}
+	nics, err := readNICs(store, 7)
+	require.NoError(t, err)
+	require.Equal(t, []recordedNIC{{"2", []byte{0, 0x16, 0x3e, 0, 0, 2}}, {"10", []byte{0, 0x16, 0x3e, 0, 0, 10}}}, nics)
+
+	store["/libxl/7/device/vif/2/mac"] += ",vlan=99"
+	_, err = readNICs(store, 7)
+	require.EqualError(t, err, "xenstore /libxl/7/device/vif/2 has no valid MAC address")
+}

@@ -2,7 +2,6 @@ package dom0
 
 import (
 	"fmt"
-	"slices"
 	"strconv"
 
 	"holdfast/xen/hypervisor"
@@ -20,18 +19,12 @@ func (d *domain) Traits() (hypervisor.Traits, error) {
 		Paravirtual: !info.HVM, Memory: info.Pages * state.PageBytes,
 		UUID: fmt.Sprintf("%x-%x-%x-%x-%x", u[:4], u[4:6], u[6:8], u[8:10], u[10:]),
 	}
-	cards := fmt.Sprintf("/local/domain/%d/device/vif", d.number)
-	numbers, err := d.host.store.List(cards)
+	nics, err := readNICs(d.host.store, int(d.number))
 	if err != nil {
 		return t, err
 	}
-	slices.SortFunc(numbers, func(a, b string) int { return number(a) - number(b) })
-	for _, n := range numbers {
-		mac, err := d.host.store.Read(cards + "/" + n + "/mac")
-		if err != nil {
-			return t, err
-		}
-		t.MACs = append(t.MACs, mac)
+	for _, nic := range nics {
+		t.MACs = append(t.MACs, nic.mac.String())
 	}
 	t.Hardware, err = d.hardware()
 	return t, err
