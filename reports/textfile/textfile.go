@@ -10,6 +10,7 @@ import (
 	"bufio"
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -38,8 +39,17 @@ func Open(name string) (io.ReadCloser, error) {
 	}{NewReader(f), f}, nil
 }
 
-// Read returns the whole text of a file, or of standard input. Plain tells that the file holds exactly this text.
-func Read(name string) (text string, plain bool, err error) {
+// Read returns the whole text of a file, or of standard input, of up to 64 MiB. Plain tells that the file holds exactly this text.
+func Read(name string) (text string, plain bool, err error) { return read(name, 64<<20) }
+
+// ReadConfig is like Read for a configuration file, of up to 256 KiB. Those are read in dom0, where a disk image that was named by
+// mistake must not use up the memory.
+func ReadConfig(name string) (string, error) {
+	text, _, err := read(name, 256<<10)
+	return text, err
+}
+
+func read(name string, limit int) (text string, plain bool, err error) {
 	f := os.Stdin
 	if name != Stdin {
 		if f, err = os.Open(name); err != nil {
@@ -47,12 +57,15 @@ func Read(name string) (text string, plain bool, err error) {
 		}
 		defer func() { _ = f.Close() }() // only read from: nothing can get lost
 	}
-	saved, err := io.ReadAll(f)
+	saved, err := io.ReadAll(io.LimitReader(f, int64(limit)+1))
 	if err != nil {
 		return "", false, reason(err)
 	}
-	read, err := io.ReadAll(NewReader(bytes.NewReader(saved)))
-	return string(read), bytes.Equal(read, saved), err
+	if len(saved) > limit {
+		return "", false, fmt.Errorf("it is larger than %d KiB", limit>>10)
+	}
+	clean, err := io.ReadAll(NewReader(bytes.NewReader(saved)))
+	return string(clean), bytes.Equal(clean, saved), err
 }
 
 // reason leaves out the name and the system call, which say nothing to the person who gave the name.

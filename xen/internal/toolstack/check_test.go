@@ -46,7 +46,7 @@ func TestCheck(t *testing.T) {
 		{"another number of cards", "", model.LevelHA, &runs, "the number of NICs (vif) is 0"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			g, err := XL(nil).Parse(hypervisor.Definition{Name: "db", Config: "name = 'db'\n" + c.config})
+			g, err := XL(nil).Parse(hypervisor.Definition{Name: "db", Config: "name = 'db'\nmemory = 1024\n" + c.config})
 			require.NoError(t, err)
 			g.Running = c.running
 			if err = g.Check(c.level); c.want == "" {

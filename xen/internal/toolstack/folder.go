@@ -15,9 +15,6 @@ import (
 // files, so they are not for the loop.
 type Folder string
 
-// maxConfigBytes is more than the pool's log stores of a configuration.
-const maxConfigBytes = 256 << 10
-
 // Names returns the names of the guests that have a file.
 func (f Folder) Names() (names []string, err error) {
 	if f == "" {
@@ -52,12 +49,10 @@ func (f Folder) Read(name string) (string, error) {
 		return "", err
 	case !info.Mode().IsRegular(): // opening a FIFO would block
 		return "", fmt.Errorf("the configuration %s is not a regular file", path)
-	case info.Size() > maxConfigBytes:
-		return "", fmt.Errorf("the configuration %s is larger than %d KiB", path, maxConfigBytes>>10)
 	case info.Size() == 0:
 		return "", fmt.Errorf("the configuration %s is empty", path)
 	}
-	text, _, err := textfile.Read(path)
+	text, err := textfile.ReadConfig(path)
 	if err != nil {
 		return "", fmt.Errorf("the configuration %s cannot be read: %w", path, err)
 	}

@@ -3,6 +3,7 @@ package toolstack
 import (
 	"cmp"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 
@@ -26,6 +27,11 @@ func (s *Spec) HasExtraDevice() bool {
 func (s *Spec) checkRunning() error {
 	if s.Running == nil {
 		return nil
+	}
+	for i, mac := range s.Running.MACs {
+		if _, err := net.ParseMAC(mac); err != nil { // Complete would put it into the configuration
+			return fmt.Errorf("the hypervisor reports no valid MAC address for NIC %d of %s", i, s.Definition.Name)
+		}
 	}
 	var err error
 	if h := s.Running.Hardware; h != nil {
@@ -54,7 +60,7 @@ func (s *Spec) compareHardware(h *hypervisor.Hardware) error {
 		s.compareDrives(h.Disks),
 		s.compareIdentity(),
 		compare("the type", s.Type, h.Type),
-		compare("the memory in MiB (maxmem, or else memory)", s.MaxMemoryMiB, h.MaxMemoryMiB),
+		s.compareMemorySize(h.MaxMemoryMiB),
 		compare("vcpus", s.VCPUs, h.VCPUs),
 		compare("maxvcpus", cmp.Or(s.MaxVCPUs, h.MaxVCPUs), h.MaxVCPUs),
 		compare("PCI passthrough", s.PCI, h.Passthrough),
@@ -84,10 +90,17 @@ const firmwareMiB = 16
 // compareMemory is for a hypervisor that only knows how much memory the guest holds now. Less may be due to its balloon.
 func (s *Spec) compareMemory() error {
 	holds := s.Running.Memory >> 20
-	if s.MemoryMiB == 0 || holds <= s.MaxMemoryMiB+firmwareMiB {
+	if holds <= s.MaxMemoryMiB+firmwareMiB {
 		return nil
 	}
-	return compare("the memory in MiB", s.MaxMemoryMiB, holds)
+	return s.compareMemorySize(holds)
+}
+
+func (s *Spec) compareMemorySize(runningMiB uint64) error {
+	if s.MemoryMiB == 0 && s.MaxMemoryMiB != runningMiB {
+		return fmt.Errorf("the configuration has no line memory = …, so the guest would boot with %d MiB, and it is running with %d MiB", s.MaxMemoryMiB, runningMiB)
+	}
+	return compare("the memory in MiB (maxmem, or else memory)", s.MaxMemoryMiB, runningMiB)
 }
 
 func driveKind(cd, readOnly bool) string {

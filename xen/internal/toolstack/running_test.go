@@ -1,6 +1,7 @@
 package toolstack
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -89,6 +90,33 @@ func TestGuestHoldsMoreMemoryThanItsFileSays(t *testing.T) {
 	require.NoError(t, err)
 	g.Running = &hypervisor.Traits{Memory: 4096 << 20}
 	require.ErrorContains(t, g.Check(model.LevelFT), "db was not started with this configuration")
+}
+
+func TestFileWithoutMemoryIsRefusedForALargerGuest(t *testing.T) {
+	for _, running := range []*hypervisor.Traits{{Memory: 2048 << 20}, {Hardware: &hypervisor.Hardware{Type: "pvh", MaxMemoryMiB: 2048}}} {
+		g, err := ParseNew(XL(nil), "db", "name = 'db'; type = 'pvh'")
+		require.NoError(t, err)
+		g.Running = running
+		require.ErrorContains(t, g.Check(model.LevelNone), "no line memory = …, so the guest would boot with 32 MiB, and it is running with 2048 MiB")
+	}
+}
+
+func TestMACAddressCannotAddOptions(t *testing.T) {
+	g, err := ParseNew(XL(nil), "db", started)
+	require.NoError(t, err)
+	g.Running = startedTraits()
+	g.Running.MACs[0] += ",vlan=99"
+	require.EqualError(t, g.Check(model.LevelNone), "the hypervisor reports no valid MAC address for NIC 0 of db")
+}
+
+func TestConfigurationBeyondTheLimitsIsRefused(t *testing.T) {
+	long := started + strings.Repeat("#\n", model.MaxDocument/2)
+	_, err := ParseNew(XL(nil), "db", long)
+	require.ErrorIs(t, err, errTooLarge)
+	_, err = XL(nil).Diff(started, long)
+	require.ErrorIs(t, err, errTooLarge)
+	_, err = ParseNew(XL(nil), "db", started+strings.Repeat("vif += [ '' ]\n", maxNICs))
+	require.EqualError(t, err, "the guest has 65 NICs, and the limit is 64")
 }
 
 func TestCompleteTakesNICsFromTheRunningGuest(t *testing.T) {

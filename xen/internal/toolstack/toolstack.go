@@ -15,6 +15,7 @@ import (
 	"strings"
 	"unicode"
 
+	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
 )
 
@@ -54,8 +55,17 @@ type Device struct {
 	Direct bool
 }
 
+// maxNICs bounds the work of comparing a guest's NICs with each other, and with those of other guests.
+const maxNICs = 64
+
+// errTooLarge refuses a configuration that the pool's log could not store, before any time is spent on it.
+var errTooLarge = fmt.Errorf("the configuration is larger than the %d KiB that the pool stores; remove its comments", model.MaxDocument>>10)
+
 // ParseNew parses a configuration that the pool does not have yet. It refuses one that the toolstack could not start a guest with.
 func ParseNew(t Toolstack, name, config string) (*Spec, error) {
+	if len(config) > model.MaxDocument {
+		return nil, errTooLarge
+	}
 	s, err := t.Parse(hypervisor.Definition{Name: name, Config: config})
 	switch {
 	case err != nil:
@@ -66,6 +76,8 @@ func ParseNew(t Toolstack, name, config string) (*Spec, error) {
 		return nil, errors.New("the configuration lacks the line name = \"…\", which xl.cfg(5) requires")
 	case s.Name != name:
 		return nil, fmt.Errorf("the configuration is for a guest named %s, not %s", s.Name, name)
+	case len(s.NICs) > maxNICs:
+		return nil, fmt.Errorf("the guest has %d NICs, and the limit is %d", len(s.NICs), maxNICs)
 	}
 	return s, checkName(name)
 }

@@ -184,13 +184,13 @@ func (xl) Mask(config string) string {
 // redact returns a configuration with a placeholder for the value of each setting that is not public.
 func redact(c xlcfg.Config, placeholder string) string {
 	var text strings.Builder
+	for i, d := range c.Disks() {
+		if d.Target != "" && !filepath.IsAbs(d.Target) { // a URL may have a password
+			c["disk"][i] = d.On(hidden)
+		}
+	}
 	for _, key := range slices.Sorted(maps.Keys(c)) {
 		values := c[key]
-		for i, d := range c.Disks() {
-			if key == "disk" && d.Target != "" && !filepath.IsAbs(d.Target) { // a URL may have a password
-				values[i] = d.On(hidden)
-			}
-		}
 		_, notNumber := strconv.ParseUint(c.Text(key), 0, 64)
 		switch {
 		case !slices.Contains(publicSettings, key):

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/xlcfg"
 )
@@ -75,6 +76,9 @@ func (xl) Diff(storedText, givenText string) (changed []string, err error) {
 	stored, err := xlcfg.Parse(storedText)
 	if err != nil || storedText == "" || givenText == "" {
 		return nil, nil
+	}
+	if len(givenText) > model.MaxDocument {
+		return nil, errTooLarge
 	}
 	given, err := xlcfg.Parse(givenText)
 	if err != nil {
