@@ -3,8 +3,8 @@
 package metrics
 
 import (
-	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/VictoriaMetrics/metrics"
@@ -25,11 +25,18 @@ func New(pool string) *Set { return &Set{pool: pool, set: metrics.NewSet()} }
 
 // Name returns the full name of a series. labels are pairs of a label and its value, which follow the pool's.
 func (m *Set) Name(name string, labels ...string) string {
-	name += fmt.Sprintf("{pool=%q", m.pool)
+	name += "{pool=" + quote(m.pool)
 	for i := 0; i < len(labels); i += 2 {
-		name += fmt.Sprintf(",%s=%q", labels[i], labels[i+1])
+		name += "," + labels[i] + "=" + quote(labels[i+1])
 	}
 	return name + "}"
+}
+
+// labelEscapes are the only ones that Prometheus's text format has. With any other, the whole scrape can fail.
+var labelEscapes = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
+
+func quote(value string) string {
+	return `"` + labelEscapes.Replace(strings.ToValidUTF8(value, "\uFFFD")) + `"`
 }
 
 // pauseSeconds and delaySeconds are the upper bounds of the histograms' buckets.
