@@ -9,6 +9,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: No Holdfast member reports metrics. Check that the members are up and that metrics.listen is set. Run holdfast status on a member.
+      - alert: HoldfastPoolSilent
+        expr: max by (pool) (max_over_time(holdfast_quorum[7d])) unless on (pool) max by (pool) (holdfast_quorum)
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "No member of {{ $labels.pool }} reports metrics any more. Check the site's power and network, and run holdfast status on a member. For a pool that was retired, this alert ends after a week."
       - alert: HoldfastNoQuorum
         expr: max by (pool) (holdfast_quorum) == 0
         for: 1m

@@ -40,3 +40,14 @@ tests:
     promql_expr_test:
       - {expr: &firing 'sum by (channel) (ALERTS{alertname="HoldfastNotificationsFail",alertstate="firing"})', eval_time: 50m, exp_samples: []}
       - {expr: *firing, eval_time: 60m, exp_samples: [{labels: '{channel="mail"}', value: 1}, {labels: '{channel="webhook"}', value: 1}]}
+
+  - name: one of two pools loses a member, and the other loses all
+    interval: 10m
+    input_series:
+      - {series: 'holdfast_quorum{pool="plant",instance="w"}', values: 1+0x200}
+      - {series: 'holdfast_quorum{pool="plant",instance="a"}', values: 1 stale}
+      - {series: 'holdfast_quorum{pool="ward",instance="x"}', values: 1 0 stale}
+    promql_expr_test:
+      - {expr: &silent 'sum by (pool) (ALERTS{alertname="HoldfastPoolSilent",alertstate="firing"})', eval_time: 10m, exp_samples: []}
+      - {expr: *silent, eval_time: 30m, exp_samples: [{labels: '{pool="ward"}', value: 1}]}
+      - {expr: *silent, eval_time: 30h, exp_samples: [{labels: '{pool="ward"}', value: 1}]}
