@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -67,6 +68,9 @@ func (m *machine) prepare(role member.Role) error {
 			return err
 		}
 	}
+	if err := member.CheckName(m.name); err != nil {
+		return fmt.Errorf("%w. Choose one with --name", err)
+	}
 	if c.Network = m.network; role == member.Host && c.Disks.Folder == "" {
 		c.Disks.Folder = filepath.Join(m.state, "disks")
 	}
@@ -110,7 +114,7 @@ for the second host and one for the witness. Each is valid once, for an hour; ho
 			if len(args) != 1 {
 				return errors.New("init needs a name for the new pool: holdfast init POOL")
 			}
-			return nil
+			return member.CheckName(args[0])
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return a.beginPool(cmd.Context(), &m, args[0], alone)
@@ -211,6 +215,7 @@ func (a *app) joinPool(ctx context.Context, m *machine, args []string) error {
 			return err
 		}
 	}
+	m.name = cmp.Or(t.Name, m.name) // the pool takes the invitation's, whatever the host is called
 	if err := m.prepare(t.Role); err != nil {
 		return err
 	}

@@ -39,6 +39,8 @@ func testTokens(t *testing.T) {
 	require.NoError(t, err)
 	_, err = join(token, "b")
 	require.ErrorContains(t, err, "Choose another name with --name")
+	_, err = join(token, "../c")
+	require.ErrorContains(t, err, "is not a valid name")
 	c, err := join(token, "c")
 	require.NoError(t, err, "it can do what it was told")
 	_, err = join(token, "x")

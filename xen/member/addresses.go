@@ -79,7 +79,7 @@ func (c Config) WithAddressesOf(other Config) Config {
 // ChangeAddresses gives a configuration file the addresses and peers of a configuration, and keeps its comments and other settings.
 // Each of the two files that it writes is replaced atomically, the previous one first. It writes nothing if nothing changes.
 func ChangeAddresses(path string, to Config) (changed bool, err error) {
-	text, _, err := textfile.Read(path)
+	text, err := textfile.ReadConfig(path)
 	if err != nil {
 		return false, err
 	}

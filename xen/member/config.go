@@ -20,6 +20,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/reports/textfile"
+	"holdfast/xen/internal/tomlerror"
 )
 
 // ErrConfig is wrapped when a configuration file cannot be used. The text says where and why.
@@ -124,12 +125,12 @@ type Metrics struct {
 
 // ReadConfig reads a configuration file. A missing one is an empty configuration. Errors wrap ErrConfig.
 func ReadConfig(path string) (Config, error) {
-	text, _, err := textfile.Read(path)
+	text, err := textfile.ReadConfig(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		text, err = "", nil
 	}
 	if err != nil {
-		return Config{}, fmt.Errorf("%w: %w", ErrConfig, err)
+		return Config{}, fmt.Errorf("%w %s: %w", ErrConfig, path, err)
 	}
 	c, err := parseConfig(text)
 	if err != nil {
@@ -142,25 +143,21 @@ func parseConfig(text string) (Config, error) {
 	c := Config{Network: Network{Port: Port}}
 	decoder := toml.NewDecoder(strings.NewReader(text))
 	if err := decoder.DisallowUnknownFields().Decode(&c); err != nil {
-		return c, explain(err)
+		return c, explain(text, err)
 	}
 	return c, c.validate()
 }
 
 // explain names the place and the cause of what the library found.
-func explain(err error) error {
-	var unknown *toml.StrictMissingError
-	var wrong *toml.DecodeError
-	switch {
-	case errors.As(err, &unknown):
+func explain(text string, err error) error {
+	if unknown, is := errors.AsType[*toml.StrictMissingError](err); is {
 		first := unknown.Errors[0]
 		line, column := first.Position()
 		return fmt.Errorf("line %d, column %d: there is no setting %q", line, column, strings.Join(first.Key(), "."))
-	case errors.As(err, &wrong):
-		line, column := wrong.Position()
-		return fmt.Errorf("line %d, column %d: %s", line, column, strings.TrimPrefix(wrong.Error(), "toml: "))
 	}
-	return err
+	offset, reason := tomlerror.Explain(text, err)
+	line, column := tomlerror.Position(text, offset)
+	return fmt.Errorf("line %d, column %d: %s", line, column, reason)
 }
 
 // maxPatience keeps a lost host from going unnoticed for minutes.

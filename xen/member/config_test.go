@@ -4,6 +4,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -29,4 +30,28 @@ func TestConfigIsKept(t *testing.T) {
 	require.EqualError(t, err, "disks.poll-microseconds is -1: the valid range is 0 to 2000")
 	_, err = parseConfig("patience = 51\n")
 	require.EqualError(t, err, "patience is 51: the valid range is 1 to 50")
+}
+
+func TestConfigErrorsNameTheKeyAndTheMistake(t *testing.T) {
+	const space = `found '\u00a0' (U+00A0) outside quotes; use plain spaces and straight quotes`
+	for text, want := range map[string]string{
+		"[network]\nport = \"9470\"":       "line 2, column 8: network.port takes a whole number, without quotes",
+		"[disks]\npoll-microseconds = '1'": "line 2, column 21: disks.poll-microseconds takes a whole number, without quotes",
+		"[network]\noverhear = 'no'":       "line 2, column 12: network.overhear takes true or false, without quotes",
+		"[metrics]\nlisten = 9472":         "line 2, column 10: metrics.listen takes one value in quotes",
+		"[peers]\nb = 12":                  "line 2, column 5: peers.b takes one value in quotes",
+		"\u00a0patience = 2":               "line 1, column 1: " + space,
+		"patience\u00a0= 2":                "line 1, column 9: " + space,
+		"patience =\u00a02":                "line 1, column 11: " + space,
+		"patience = 2\u00a0":               "line 1, column 13: " + space,
+		"[disks]\nfolder = '/ä'\u00a0# hm": "line 2, column 14: " + space,
+	} {
+		_, err := parseConfig(text)
+		assert.EqualError(t, err, want, "%q", text)
+	}
+}
+
+func TestConfigIsReadOnlyUpToItsLimit(t *testing.T) {
+	_, err := ReadConfig("/dev/zero")
+	require.EqualError(t, err, "configuration /dev/zero: it is larger than 256 KiB")
 }

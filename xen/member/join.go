@@ -70,7 +70,7 @@ func JoinOver(ctx context.Context, network link.Network, t *Token, name string, 
 }
 
 // largestRequest is far more than a machine has to say. Nobody knows yet who it is.
-const largestRequest = 64 << 10
+const largestRequest = 4 << 10
 
 // Serve answers one machine that wants to join; admit decides.
 func Serve(conn net.Conn, key link.Fingerprint, admit func(link.Member, Request) (Welcome, error)) error {

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,6 +28,9 @@ func (e RefusedError) Error() string { return string(e) }
 
 // Invite returns a token with which one machine can join. It also removes expired invitations. It is not for the loop.
 func (c *Cluster) Invite(ctx context.Context, role member.Role, name string) (string, error) {
+	if err := member.CheckName(name); err != nil && name != "" {
+		return "", RefusedError(err.Error())
+	}
 	n := c.node
 	token := &member.Token{Pool: c.cfg.Pool, Role: role, Name: name}
 	err := n.Rewrite(ctx, func() (model.Order, error) {
@@ -63,10 +67,14 @@ func (c *Cluster) checkVacancy(name string, role member.Role) error {
 
 // checkName refuses a name that is in use.
 func (c *Cluster) checkName(name string) error {
-	if name == "" || c.node.FindMember(name) == model.NoNode {
-		return nil
+	switch {
+	case name == "":
+	case c.node.FindMember(name) != model.NoNode:
+		return RefusedError(fmt.Sprintf("the pool already has a member named %s. Choose another name with --name, or remove that member first: holdfast leave %[1]s", name))
+	case c.node.FindVM(name) != 0:
+		return RefusedError(fmt.Sprintf("the pool has a VM named %s, and commands could not tell the two apart. Choose another name", name))
 	}
-	return RefusedError(fmt.Sprintf("the pool already has a member named %s. Choose another name with --name, or remove that member first: holdfast leave %[1]s", name))
+	return nil
 }
 
 // join serves the connection of a machine that wants to become a member.
@@ -98,7 +106,7 @@ func (c *Cluster) redeem(m *link.Member, secret []byte) (role member.Role, err e
 			m.Name = all[i].Name
 		}
 		role = all[i].Role
-		return c.node.Write(invitationsKey, slices.Delete(all, i, i+1)), c.checkVacancy(m.Name, role)
+		return c.node.Write(invitationsKey, slices.Delete(all, i, i+1)), cmp.Or(member.CheckName(m.Name), c.checkVacancy(m.Name, role))
 	})
 	return role, err
 }
