@@ -46,7 +46,7 @@ func Nearest(word string, candidates []string) string {
 	}
 	best, bestDistance := "", limit+1
 	for _, c := range candidates {
-		if c == word {
+		if c == word || max(len(c)-len(word), len(word)-len(c)) > limit { // the distance is at least that, and takes quadratic time
 			continue
 		}
 		if d := distance(word, c); d < bestDistance && d < len(c) {

@@ -11,7 +11,7 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 )
 
-// maxOrderID bounds what a remote caller can make a member remember. The socket has never had a limit, so it keeps none.
+// maxOrderID bounds what a remote caller can make a member remember. On the socket, maxBytes allows more.
 const maxOrderID = 128
 
 // doRemote is Do for a caller on another machine.

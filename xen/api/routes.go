@@ -66,7 +66,8 @@ func Handler(member Member) http.Handler {
 	}
 	mux := http.NewServeMux()
 	for _, service := range services {
-		mux.Handle(service(connect.WithReadMaxBytes(largest), connect.WithCodec(plain{}), connect.WithCompressMinBytes(1<<10)))
+		mux.Handle(service(connect.WithReadMaxBytes(largest), connect.WithInterceptors(connect.UnaryInterceptorFunc(enforceLimits)),
+			connect.WithCodec(plain{}), connect.WithCompressMinBytes(1<<10)))
 	}
 	if transferer, can := member.(Transferer); can {
 		handleTransfers(mux, transferer)

@@ -57,9 +57,6 @@ func Serve(listener net.Listener, member Member, log *slog.Logger, who func(net.
 	return s
 }
 
-// largest is more than any order has: a VM's definition is the largest part.
-const largest = 256 << 10
-
 // Close ends all connections.
 func (s *Server) Close() error { return s.http.Close() }
 

@@ -51,6 +51,10 @@ func handleTransfers(mux *http.ServeMux, member Transferer) {
 			err := t.begin(r.Context())
 			var response *connect.Response[v1.DoResponse]
 			if err == nil {
+				if refusal := refuseBeyondLimits(&t.order); refusal != nil {
+					t.end(refusal)
+					return
+				}
 				response, err = answer(run(r.Context(), t))
 			}
 			switch {

@@ -23,7 +23,7 @@ var parts = map[string]string{
 	"support":    "bundle cluster toolstack events node",
 	"status":     "settings shared rpo placement policyfile inventory cluster guest guestnet volume metrics events node",
 	"placement":  "policyfile inventory cluster guest events node",
-	"policyfile": "",
+	"policyfile": "tomlerror",
 	"settings":   "node",
 	"notify":     "notify/channel notify/incident status settings cluster metrics events node",
 	"inventory":  "shared cluster guest volume toolstack events node",

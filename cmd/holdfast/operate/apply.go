@@ -36,7 +36,7 @@ The command shows its plan first, and asks on a terminal. It is safe to repeat, 
 
 // readPolicies returns the text of a file. The daemon parses it, but the API carries only UTF-8.
 func readPolicies(name string) (string, error) {
-	text, _, err := textfile.Read(name)
+	text, err := textfile.ReadConfig(name)
 	if err != nil {
 		return "", fmt.Errorf("%s cannot be read: %w", name, err)
 	}

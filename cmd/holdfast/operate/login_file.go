@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"holdfast/reports/textfile"
 	"holdfast/xen/api"
 	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
 	"holdfast/xen/member"
@@ -55,15 +56,15 @@ func (t *Terminal) loginFile() string {
 
 // readLogin returns nil if there is none.
 func readLogin(path string) (*login, error) {
-	text, err := os.ReadFile(path)
+	text, err := textfile.ReadConfig(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%s cannot be read: %w", path, err)
 	}
 	l := &login{}
-	switch err := json.Unmarshal(text, l); { // its error may quote the credential
+	switch err := json.Unmarshal([]byte(text), l); { // its error may quote the credential
 	case err == nil && l.Format > loginFormat:
 		return nil, fmt.Errorf("a later release has written %s: upgrade this program", path)
 	case err != nil || l.Credential == "" || len(l.Members) == 0:

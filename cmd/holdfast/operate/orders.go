@@ -146,12 +146,12 @@ func (o *ordering) configuration(cmd *cobra.Command, vm, from string) (string, e
 			return "", fmt.Errorf("%s is not a VM name; use --from to specify a file", vm)
 		}
 	}
-	text, _, err := textfile.Read(file)
+	text, err := textfile.ReadConfig(file)
 	if err != nil && from == "" {
 		return "", nil // perhaps the pool has the VM; else it says what is missing
 	}
 	if err != nil {
-		return "", fmt.Errorf("the configuration of %s cannot be read: %w", vm, err)
+		return "", fmt.Errorf("the configuration of %s cannot be read: %s: %w", vm, file, err)
 	}
 	return text, nil
 }

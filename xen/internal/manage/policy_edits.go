@@ -13,6 +13,7 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/events"
+	"holdfast/xen/internal/placement"
 	"holdfast/xen/internal/policyfile"
 )
 
@@ -103,14 +104,23 @@ func (m *Manager) vmNames() (names []string) {
 	return names
 }
 
+func setOf(names []string) map[string]bool {
+	set := make(map[string]bool, len(names))
+	for _, name := range names {
+		set[name] = true
+	}
+	return set
+}
+
 // inspectApart is for the command that keeps VMs apart, or ends that.
 func (m *Manager) inspectApart(ctx context.Context, r *v1.Apart) (planner, error) {
 	if len(r.GetVms()) == 0 {
 		return failing(refuse(model.CodeInvalid, "The request names no VMs.", "holdfast apart --help")), nil
 	}
 	return m.inspectPolicies(ctx, func(policies *policyfile.Policies) (*plan, error) {
+		known := setOf(append(m.vmNames(), policies.Names(policyfile.VM)...))
 		for _, name := range r.GetVms() {
-			if m.node.FindVM(name) == 0 && !slices.Contains(policies.Names(policyfile.VM), name) {
+			if !known[name] {
 				return nil, m.unknownVM(name, "holdfast status")
 			}
 		}
@@ -157,20 +167,44 @@ func (m *Manager) inspectApply(ctx context.Context, r request) (planner, error) 
 	if err != nil {
 		return failing(badFile(name, err)), nil
 	}
+	if err := placement.CheckSize(&file.Policies); err != nil { // the loop must not get more than the pool stores
+		return func(request) (*plan, error) { return nil, m.invalid(err) }, nil
+	}
 	return m.inspectPolicies(ctx, func(policies *policyfile.Policies) (*plan, error) {
 		p := words
 		*policies, p.setsLevelOf = *file.Clone(), func(string) bool { return true }
-		for _, kind := range policyfile.Kinds() {
-			for _, subject := range policies.Names(kind) {
-				at := file.Mentions[kind][subject]
-				if why := m.conflict(kind, subject, policies); why != "" {
-					return nil, badFile(name, &policyfile.Error{Position: at, Reason: why})
-				}
-				p.warning += m.warnIfUnknown(kind, subject, at)
-			}
+		var err error
+		if p.warning, err = m.checkNames(file); err != nil {
+			return nil, badFile(name, err)
 		}
 		return &p, nil
 	})
+}
+
+// maxUnknownNames is how many names that the pool does not have get a warning of their own. Each is compared with all that it has.
+const maxUnknownNames = 10
+
+// checkNames refuses a file that takes a name of the pool for something else, and warns of names that the pool does not have.
+func (m *Manager) checkNames(file *policyfile.File) (warning string, err error) {
+	vms, unknown := setOf(m.vmNames()), 0
+	for _, kind := range policyfile.Kinds() {
+		for _, name := range file.Names(kind) {
+			at, vm, member := file.Mentions[kind][name], vms[name], m.node.FindMember(name) != model.NoNode
+			if why := m.conflict(kind, name, vm, member, &file.Policies); why != "" {
+				return "", &policyfile.Error{Position: at, Reason: why}
+			}
+			if kind == policyfile.Group || vm || member {
+				continue
+			}
+			if unknown++; unknown <= maxUnknownNames {
+				warning += m.warnOfUnknown(kind, name, at)
+			}
+		}
+	}
+	if unknown > maxUnknownNames {
+		warning += fmt.Sprintf(" In all, %d names are not in the pool.", unknown)
+	}
+	return warning, nil
 }
 
 func badFile(name string, err error) error {
@@ -181,9 +215,8 @@ func badFile(name string, err error) error {
 	return refuse(model.CodeInvalid, text, "")
 }
 
-// conflict returns why a file cannot have policies for a name, or "".
-func (m *Manager) conflict(kind policyfile.Kind, name string, policies *policyfile.Policies) string {
-	vm, member := m.node.FindVM(name) != 0, m.node.FindMember(name) != model.NoNode
+// conflict returns why a file cannot have policies for a name, or "". vm and member say what the pool has of that name.
+func (m *Manager) conflict(kind policyfile.Kind, name string, vm, member bool, policies *policyfile.Policies) string {
 	switch host := policies.Host(name); {
 	case kind == policyfile.Group && (vm || member):
 		return name + " is a VM or member, so no group can have that name"
@@ -197,11 +230,8 @@ func (m *Manager) conflict(kind policyfile.Kind, name string, policies *policyfi
 	return ""
 }
 
-// warnIfUnknown returns a sentence, after a space, about a name that the pool does not have. It may be misspelt, or be added later.
-func (m *Manager) warnIfUnknown(kind policyfile.Kind, name string, at policyfile.Position) string {
-	if kind == policyfile.Group || m.inPool(name) {
-		return ""
-	}
+// warnOfUnknown returns a sentence, after a space, about a name that the pool does not have. It may be misspelt, or be added later.
+func (m *Manager) warnOfUnknown(kind policyfile.Kind, name string, at policyfile.Position) string {
 	names := m.vmNames()
 	if kind == policyfile.Host {
 		names = m.node.MemberNames(m.node.Pool().Members().All())

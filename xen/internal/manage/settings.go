@@ -58,9 +58,6 @@ func capitalize(text string) string {
 	return strings.ToUpper(text[:1]) + text[1:]
 }
 
-// maxReason is the length of a mute's reason, in bytes.
-const maxReason = 200
-
 // planMute plans to suppress notifications, or to end that.
 func (m *Manager) planMute(r request) (*plan, error) {
 	if r.GetMute() == nil {
@@ -74,8 +71,8 @@ func (m *Manager) planMute(r request) (*plan, error) {
 	switch {
 	case d > settings.MaxMute:
 		return nil, refuse(model.CodeInvalid, "A mute can last 30 days (720h) at most.", p.command+" --for 720h")
-	case len(reason) > maxReason || strings.ContainsFunc(reason, unicode.IsControl):
-		return nil, refuse(model.CodeInvalid, fmt.Sprintf("The reason must be one line of at most %d bytes.", maxReason), "")
+	case strings.ContainsFunc(reason, unicode.IsControl):
+		return nil, refuse(model.CodeInvalid, "The reason must be one line.", "")
 	case d == 0 && !m.muted(name):
 		return nil, refuse(model.CodeInvalid, fmt.Sprintf("There is no mute of %.80q.", subject), "holdfast status")
 	case name == "":

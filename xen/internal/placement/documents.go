@@ -55,14 +55,19 @@ func (c *Controller) tooNew() bool {
 // Store returns the order that replaces the policies, or why the log cannot hold them.
 func (c *Controller) Store(p *policyfile.Policies) (model.Order, error) {
 	order := c.node.Write(policiesKey, policiesDocument{format, *p})
-	switch {
-	case c.tooNew():
+	if c.tooNew() {
 		return order, fmt.Errorf("a later release has written the pool's policies: upgrade %s first", c.node.SelfName())
-	case len(order.Data) > model.MaxDocument:
-		return order, fmt.Errorf("the policies take %d bytes, and the pool stores at most %d: set on groups what many VMs have in common",
-			len(order.Data), model.MaxDocument)
 	}
-	return order, p.CheckSize()
+	return order, CheckSize(p)
+}
+
+// CheckSize returns why the log or the engine could not hold some policies, or nil. It may be called from any goroutine.
+func CheckSize(p *policyfile.Policies) error {
+	if size := len(node.Create(policiesKey, policiesDocument{format, *p}).Data); size > model.MaxDocument {
+		return fmt.Errorf("the policies take %d bytes, and the pool stores at most %d: set on groups what many VMs have in common",
+			size, model.MaxDocument)
+	}
+	return p.CheckSize()
 }
 
 // published returns what a host has published. Its Format is 0 if that is nothing.

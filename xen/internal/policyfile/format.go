@@ -10,9 +10,10 @@ import (
 // Format returns a file from which Parse reads the same policies.
 func (p *Policies) Format() string {
 	var file strings.Builder
+	members := p.members()
 	for _, kind := range Kinds() {
 		for _, name := range p.Names(kind) {
-			if body := p.formatTable(kind, name); body != "" {
+			if body := p.formatTable(kind, name, members); body != "" {
 				fmt.Fprintf(&file, "\n[%s.%s]\n%s", kind, formatKey(name), body)
 			}
 		}
@@ -26,9 +27,9 @@ func (p *Policies) Format() string {
 	return strings.TrimPrefix(file.String(), "\n")
 }
 
-func (p *Policies) formatTable(kind Kind, name string) (body string) {
+func (p *Policies) formatTable(kind Kind, name string, members map[string][]string) (body string) {
 	if kind == Group {
-		body = fmt.Sprintf("%s = %s\n", fieldVMs, formatList(p.Members(name)))
+		body = fmt.Sprintf("%s = %s\n", fieldVMs, formatList(members[name]))
 	}
 	for _, key := range keysOf(kind) {
 		switch value := p.Of(kind, name)[key]; {

@@ -1,18 +1,17 @@
 package policyfile
 
 import (
-	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"strconv"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/pelletier/go-toml/v2"
 	"github.com/pelletier/go-toml/v2/unstable"
 
 	"holdfast/reports/textfile"
+	"holdfast/xen/internal/tomlerror"
 )
 
 // The words of a file that are no keys.
@@ -70,9 +69,8 @@ type rule struct {
 }
 
 func (p *parser) position(offset int) Position {
-	before := p.text[:offset]
-	line := before[strings.LastIndexByte(before, '\n')+1:]
-	return Position{strings.Count(before, "\n") + 1, utf8.RuneCountInString(line) + 1}
+	line, column := tomlerror.Position(p.text, offset)
+	return Position{line, column}
 }
 
 func (p *parser) fail(at word, format string, args ...any) error {
@@ -88,23 +86,11 @@ func (p *parser) checkSyntax() error {
 		return p.fail(word{}, "the file is empty; to remove all policies, apply a file with only a comment")
 	}
 	var tree map[string]any
-	err := toml.Unmarshal([]byte(p.text), &tree)
-	if err == nil {
-		return nil
+	if err := toml.Unmarshal([]byte(p.text), &tree); err != nil {
+		offset, reason := tomlerror.Explain(p.text, err)
+		return p.fail(word{offset: offset}, "%s", reason)
 	}
-	var at word
-	if wrong, known := errors.AsType[*toml.DecodeError](err); known {
-		line, column := wrong.Position()
-		for range line - 1 {
-			at.offset += strings.IndexByte(p.text[at.offset:], '\n') + 1
-		}
-		at.offset = min(at.offset+column-1, len(p.text))
-	}
-	// The library names only the first byte of such a character, which word processors and web pages put in.
-	if r, _ := utf8.DecodeRuneInString(p.text[at.offset:]); r >= utf8.RuneSelf && r != utf8.RuneError && strings.Contains(err.Error(), "character") {
-		return p.fail(at, "found %q (%U) outside quotes; use plain spaces and straight quotes", r, r)
-	}
-	return p.fail(at, "%s", strings.TrimPrefix(err.Error(), "toml: "))
+	return nil
 }
 
 func (p *parser) walk() error {
@@ -158,6 +144,9 @@ func (p *parser) open(path []word, element bool) error {
 	return nil
 }
 
+// maxMentions end the reading of a file that the pool could not store anyway.
+var maxMentions = map[Kind]int{Host: maxSites, Group: 4096, VM: 4096}
+
 func (p *parser) mention(kind Kind, name word) error {
 	if name.text == "" {
 		return p.fail(name, "the name of a %s must not be empty", kind.noun())
@@ -165,9 +154,14 @@ func (p *parser) mention(kind Kind, name word) error {
 	if valid, _ := canonical(VM, keyGroup, name.text); kind == Group && valid != name.text {
 		return p.fail(name, "a group cannot be called %q; use letters, digits, dots, hyphens and underscores", name.text)
 	}
-	if _, seen := p.file.Mentions[kind][name.text]; !seen {
-		p.file.Mentions[kind][name.text] = p.position(name.offset)
+	mentions := p.file.Mentions[kind]
+	if _, seen := mentions[name.text]; seen {
+		return nil
 	}
+	if len(mentions) == maxMentions[kind] {
+		return p.fail(name, "the file names more than %d %ss, which is the limit", len(mentions), kind.noun())
+	}
+	mentions[name.text] = p.position(name.offset)
 	return nil
 }
 

@@ -92,15 +92,14 @@ func (p *Policies) Names(kind Kind) []string {
 	return slices.Compact(names)
 }
 
-// Members returns the sorted names of a group's VMs.
-func (p *Policies) Members(group string) (vms []string) {
-	for name, settings := range p.VMs {
-		if settings[keyGroup] == group {
-			vms = append(vms, name)
-		}
+// members returns the sorted names of each group's VMs.
+func (p *Policies) members() map[string][]string {
+	byGroup := map[string][]string{}
+	for _, name := range slices.Sorted(maps.Keys(p.VMs)) {
+		group := p.VMs[name][keyGroup]
+		byGroup[group] = append(byGroup[group], name)
 	}
-	slices.Sort(vms)
-	return vms
+	return byGroup
 }
 
 // Set sets one key, or removes it if the value is "default".
@@ -189,9 +188,10 @@ func (s Separation) String() string {
 
 // Separations returns all anti-affinity rules.
 func (p *Policies) Separations() (all []Separation) {
+	members := p.members()
 	for _, name := range slices.Sorted(maps.Keys(p.Groups)) {
 		if apart := p.Groups[name][keyApart]; apart == apartHosts || apart == apartCopies {
-			all = append(all, Separation{Apart{p.Members(name), apart == apartCopies}, name})
+			all = append(all, Separation{Apart{members[name], apart == apartCopies}, name})
 		}
 	}
 	for _, rule := range p.Apart {

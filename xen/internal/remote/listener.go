@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"holdfast/reports/textfile"
 	"holdfast/xen/api"
 )
 
@@ -151,10 +152,23 @@ func (o *ownCertificate) load() (*tls.Certificate, error) {
 		return o.loaded, o.err
 	}
 	o.read, o.err = time.Now(), nil
-	if pair, err := tls.LoadX509KeyPair(o.certificate, o.key); err != nil {
+	if pair, err := readKeyPair(o.certificate, o.key); err != nil {
 		o.err = fmt.Errorf("cannot use api.certificate %s: %w", o.certificate, err)
 	} else {
 		o.loaded = &pair
 	}
 	return o.loaded, o.err
+}
+
+// readKeyPair is tls.LoadX509KeyPair with a limit on the size of the files.
+func readKeyPair(certificateFile, keyFile string) (tls.Certificate, error) {
+	certificate, err := textfile.ReadConfig(certificateFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	key, err := textfile.ReadConfig(keyFile)
+	if err != nil {
+		return tls.Certificate{}, fmt.Errorf("api.key %s: %w", keyFile, err)
+	}
+	return tls.X509KeyPair([]byte(certificate), []byte(key))
 }

@@ -1,0 +1,136 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	v1 "holdfast/xen/api/holdfast/v1"
+)
+
+// Every request is checked against these limits before a Member gets it, because the loop that plans a command also sends the
+// heartbeats: a request that keeps it busy for two seconds causes a failover. docs/limits.md states them.
+const (
+	// largest is the size of a whole request. It has room for a file, with the escapes of JSON.
+	largest = 1 << 20
+	// maxEntries is the length of any list or map.
+	maxEntries = 256
+	// maxWord is the size of a name or keyword, and of the keys of a map.
+	maxWord = 255
+)
+
+// maxBytes has the limit of each field that holds text. For a list or map it applies to each value.
+var maxBytes = byField(map[int]string{
+	200: `Mute.reason`,
+
+	maxWord: `AboutVM.vm AddRecovery.vm Apart.vms Apply.revision Backup.vm BridgeMap.names Configure.vm Configure.remove_nics
+		Configure.remove_disks CreateLinkRequest.user CreateLinkRequest.role DiscardCopy.vm DoRequest.expect ForceStart.vm Grow.vm
+		Grow.disk HaltRequest.vm HaltRequest.stage HistoryRequest.vm Import.vm Import.level ImportDisk.name InviteRequest.role
+		InviteRequest.name InviteUserRequest.user InviteUserRequest.role KeepCopy.vm Migrate.vm MoveCopy.vm NewDisk.name Place.vm
+		Place.level PoolSettings.customized Protect.vm Protect.level ProtectGuest.vm ProtectGuest.level RemoveUserRequest.user
+		Restore.vm Set.policy Set.checkpoint_method`,
+
+	// Paths, secrets and other lines.
+	4 << 10: `Apply.file_name Configure.add_nics DoRequest.order_id Import.folder LogInRequest.secret NewDisk.device
+		PollRequest.revision RedeemRequest.secret`,
+
+	// Settings, and whatever may have the name of a member: earlier releases accepted any that the pool's log could store.
+	32 << 10: `PoolSettings.values
+		AboutMember.member AddRecovery.on DiscardCopy.on DoRequest.confirm EventsRequest.about EventsRequest.after ForceStart.on
+		Import.second KeepCopy.on Migrate.to MoveCopy.from MoveCopy.to Mute.name PollRequest.after Protect.second ProtectGuest.on
+		ProtectGuest.second Set.name SupportRequest.member WaitRequest.after`,
+
+	// Files. They are parsed outside the loop, which gets only what the pool's log could store.
+	256 << 10: `Apply.file Configure.config Import.config Protect.config Restore.manifest`,
+})
+
+func byField(fields map[int]string) map[protoreflect.FullName]int {
+	limits := map[protoreflect.FullName]int{}
+	for limit, names := range fields {
+		for name := range strings.FieldsSeq(names) {
+			limits[protoreflect.FullName("holdfast.v1."+name)] = limit
+		}
+	}
+	return limits
+}
+
+// checkLimits returns an error about a field of a message that is beyond its limit, or nil. It repeats no value, which may be secret.
+func checkLimits(m protoreflect.Message, path string) (err error) {
+	m.Range(func(field protoreflect.FieldDescriptor, value protoreflect.Value) bool {
+		err = checkField(field, value, path+field.JSONName())
+		return err == nil
+	})
+	return err
+}
+
+func checkField(field protoreflect.FieldDescriptor, value protoreflect.Value, path string) (err error) {
+	limit, listed := maxBytes[field.FullName()]
+	if !listed {
+		limit = maxWord
+	}
+	switch {
+	case field.IsList() && value.List().Len() > maxEntries, field.IsMap() && value.Map().Len() > maxEntries:
+		return fmt.Errorf("%s has more than %d entries", path, maxEntries)
+	case field.IsList():
+		for i := 0; i < value.List().Len() && err == nil; i++ {
+			err = checkValue(value.List().Get(i), limit, fmt.Sprintf("%s[%d]", path, i))
+		}
+	case field.IsMap():
+		value.Map().Range(func(key protoreflect.MapKey, value protoreflect.Value) bool {
+			if err = checkValue(key.Value(), maxWord, "a key of "+path); err == nil {
+				err = checkValue(value, limit, "a value of "+path)
+			}
+			return err == nil
+		})
+	default:
+		err = checkValue(value, limit, path)
+	}
+	return err
+}
+
+func checkValue(value protoreflect.Value, limit int, path string) error {
+	var size int
+	switch v := value.Interface().(type) {
+	case protoreflect.Message:
+		return checkLimits(v, path+".")
+	case string:
+		size = len(v)
+	case []byte:
+		size = len(v)
+	}
+	if size > limit {
+		return fmt.Errorf("%s is longer than %d bytes", path, limit)
+	}
+	return nil
+}
+
+// refuseBeyondLimits returns the answer to a command that is beyond a limit, or nil. It is a refusal and no error, so that the caller
+// knows that nothing was changed.
+func refuseBeyondLimits(command *v1.DoRequest) *v1.DoResponse {
+	err := checkLimits(command.ProtoReflect(), "")
+	if err == nil {
+		return nil
+	}
+	return &v1.DoResponse{State: v1.DoResponse_REFUSED, Code: "INVALID", Text: "The request is too large: " + err.Error() + ".", OrderId: command.OrderId}
+}
+
+// enforceLimits is the interceptor of all services.
+func enforceLimits(next connect.UnaryFunc) connect.UnaryFunc {
+	return func(ctx context.Context, r connect.AnyRequest) (connect.AnyResponse, error) {
+		switch message := r.Any().(type) {
+		case *v1.DoRequest:
+			if refusal := refuseBeyondLimits(message); refusal != nil {
+				return connect.NewResponse(refusal), nil
+			}
+		case proto.Message:
+			if err := checkLimits(message.ProtoReflect(), ""); err != nil {
+				return nil, connect.NewError(connect.CodeInvalidArgument, err)
+			}
+		}
+		return next(ctx, r)
+	}
+}
