@@ -25,12 +25,16 @@ type image struct {
 	format    string
 	fileBytes int64
 	diskBytes int64
+	vhdBytes  int64 // the size that the footer of a VHD states; 0 if its geometry counts
 }
 
 const (
 	qcow2Magic = "QFI\xfb"
 	vhdMagic   = "conectix"
 	vhdxMagic  = "vhdxfile"
+	// The files in which ESXi keeps what was written after a snapshot.
+	vmfsSparseMagic = "COWD"
+	seSparseMagic   = "\xbe\xba\xfe\xca"
 )
 
 // detectImage returns the image in a file, or nil if the file is something else. An empty format is found out.
@@ -57,7 +61,19 @@ func detectImage(f *os.File, format string) (*image, error) {
 			return nil, nil
 		}
 	}
+	if im.format == "vhd" {
+		im.vhdBytes = vhdSize(tail)
+	}
 	return im, im.checkSelfContained(head, tail)
+}
+
+// vhdSize returns the current size in a VHD's footer. It returns 0 for an image of Virtual PC, which alone showed its guests a disk of
+// the size of the geometry. That is rounded down, so with any other creator it would cut off the end of the disk.
+func vhdSize(footer []byte) int64 {
+	if string(footer[28:32]) == "vpc " {
+		return 0
+	}
+	return int64(binary.BigEndian.Uint64(footer[48:]))
 }
 
 // sectorAt returns zeros for what cannot be read, which is no format's header.
@@ -107,16 +123,41 @@ func (im *image) checkSelfContained(head, tail []byte) error {
 			return errors.New("it lacks the footer of a VHD, so it is truncated or of another format")
 		}
 		if be.Uint32(tail[60:]) == differencingVHD || bytes.HasPrefix(head, []byte(vhdMagic)) && be.Uint32(head[60:]) == differencingVHD {
-			return errBackingFile
+			return errParentDisk
 		}
 	case "vmdk":
 		if !bytes.HasPrefix(head, []byte(vmdkMagic)) {
-			return errExternalData
+			return im.explainVMDKPart()
 		}
 		_, _, err := readVMDKHeader(io.NewSectionReader(im.file, 0, im.fileBytes))
 		return err
 	}
 	return nil // qemu-img refuses a VHDX with a parent
+}
+
+// explainVMDKPart refuses a descriptor in a file of its own, or an extent. The -flat.vmdk file of a snapshot has the data from before it.
+func (im *image) explainVMDKPart() error {
+	start := make([]byte, min(im.fileBytes, maxDescriptorSectors*sector))
+	_, _ = im.file.ReadAt(start, 0) // it is refused either way
+	if vmdkParent.Match(start) || bytes.HasPrefix(start, []byte(vmfsSparseMagic)) || bytes.HasPrefix(start, []byte(seSparseMagic)) {
+		return errSnapshot
+	}
+	return errExternalData
+}
+
+// snapshotBeside returns the name of a snapshot that VMware has made of the disk in a file, such as db-000001.vmdk for db-flat.vmdk, or "".
+func snapshotBeside(path string) string {
+	disk, isVMDK := strings.CutSuffix(filepath.Base(path), ".vmdk")
+	if !isVMDK {
+		return ""
+	}
+	names, _ := fs.Glob(os.DirFS(filepath.Dir(path)), "*-[0-9][0-9][0-9][0-9][0-9][0-9].vmdk") // the pattern is valid
+	for _, name := range names {
+		if name[:len(name)-len("-000001.vmdk")] == strings.TrimSuffix(disk, "-flat") {
+			return name
+		}
+	}
+	return ""
 }
 
 // openImages describes a VM with an image for each disk.
@@ -133,6 +174,9 @@ func (s *Source) openImages(ctx context.Context, images []*image) error {
 		}
 		if err := im.inspect(ctx); err != nil {
 			return fmt.Errorf("%s: %w", im.file.Name(), err)
+		}
+		if snapshot := snapshotBeside(im.file.Name()); snapshot != "" {
+			s.warn("%s has the snapshot %.80q, and lacks all that was written since. Remove the VM's snapshots first.", im.file.Name(), snapshot)
 		}
 		s.Disks = append(s.Disks, Disk{diskName(i), im.diskBytes})
 		s.total.Add(im.fileBytes)

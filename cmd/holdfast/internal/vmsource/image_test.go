@@ -1,6 +1,9 @@
 package vmsource
 
 import (
+	"bytes"
+	"encoding/binary"
+	"hash/crc32"
 	"os"
 	"path/filepath"
 	"strings"
@@ -74,7 +77,92 @@ func TestImagesThatReferToOtherFiles(t *testing.T) {
 	vhd := read(t, folder, "child.vhd")
 	vhd[63], vhd[len(vhd)-sector+63] = 4, 4
 	_, err = load(t, nil, "", write(t, folder, "child.vhd", vhd))
-	require.ErrorContains(t, err, "backing file")
+	require.ErrorContains(t, err, "on the old hypervisor")
+	require.NotContains(t, err.Error(), "qemu-img convert", "it would drop the parent's data")
+}
+
+func TestSnapshotOfESXiIsNotTakenForItsBase(t *testing.T) {
+	folder := t.TempDir()
+	for name, content := range map[string]string{
+		"db-000001.vmdk":       "parentCID=0badcafe\ncreateType=\"vmfsSparse\"\nparentFileNameHint=\"db.vmdk\"\n",
+		"db-000001-delta.vmdk": "COWD",
+	} {
+		_, err := load(t, nil, "", write(t, folder, name, []byte(content)))
+		require.ErrorContains(t, err, "it is a snapshot")
+		require.NotContains(t, err.Error(), "-flat.vmdk")
+	}
+	for name, warnings := range map[string]int{"db-flat.vmdk": 1, "web-flat.vmdk": 0} {
+		qemuImg(t, folder, "create -f raw "+name+" 1M")
+		got, err := load(t, nil, "", filepath.Join(folder, name))
+		require.NoError(t, err)
+		require.Len(t, got.Warnings, warnings, name)
+	}
+}
+
+// editVHD changes the footer of a VHD, and its copy at the start of a dynamic one.
+func editVHD(vhd []byte, edit func(footer []byte)) []byte {
+	for _, footer := range [][]byte{vhd[:sector], vhd[len(vhd)-sector:]} {
+		if bytes.HasPrefix(footer, []byte(vhdMagic)) {
+			edit(footer)
+			clear(footer[64:68])
+			var sum uint32
+			for _, b := range footer {
+				sum += uint32(b)
+			}
+			binary.BigEndian.PutUint32(footer[64:], ^sum)
+		}
+	}
+	return vhd
+}
+
+func TestVHDKeepsWhatLiesBeyondItsGeometry(t *testing.T) {
+	const cylinders, heads, sectors = 60, 4, 17 // 16 sectors less than the disk
+	folder, disk := t.TempDir(), exporttest.Disk(".x")
+	write(t, folder, "disk.raw", disk)
+	for _, subformat := range []string{"dynamic", "fixed"} {
+		qemuImg(t, folder, "convert -f raw -O vpc -o force_size,subformat="+subformat+" disk.raw disk.vhd")
+		for creator, size := range map[string]int{"caml": len(disk), "vpc ": cylinders * heads * sectors * sector} {
+			vhd := editVHD(read(t, folder, "disk.vhd"), func(footer []byte) {
+				copy(footer[28:], creator)
+				copy(footer[56:], []byte{0, cylinders, heads, sectors})
+			})
+			got, err := load(t, nil, "", write(t, folder, "edited.vhd", vhd))
+			requireDisks(t, got, err, disk[:size])
+		}
+	}
+}
+
+func TestImageCannotMakeQEMUImgLoadGigabytes(t *testing.T) {
+	folder := t.TempDir()
+	qemuImg(t, folder, "create -f vpc disk.vhd 1M")
+	vhd := read(t, folder, "disk.vhd")
+	binary.BigEndian.PutUint32(vhd[sector+28:], 300<<20) // entries of four bytes in the block table
+	_, err := load(t, nil, "", write(t, folder, "disk.vhd", vhd))
+	require.ErrorContains(t, err, "allocate memory")
+}
+
+func TestVHDXThatWasNotClosedNamesTheRemedy(t *testing.T) {
+	folder := t.TempDir()
+	qemuImg(t, folder, "create -f vhdx -o block_size=1M disk.vhdx 1M")
+	vhdx, le := read(t, folder, "disk.vhdx"), binary.LittleEndian
+	seal := func(block []byte) {
+		le.PutUint32(block[4:], 0)
+		le.PutUint32(block[4:], crc32.Checksum(block, crc32.MakeTable(crc32.Castagnoli)))
+	}
+	const logGUID = "0123456789abcdef"
+	for _, at := range []int{64 << 10, 128 << 10} { // both headers
+		copy(vhdx[at+48:], logGUID)
+		seal(vhdx[at:][:4096])
+	}
+	entry := vhdx[le.Uint64(vhdx[64<<10+72:]):][:4096] // one without descriptors
+	clear(entry)
+	copy(entry, "loge")
+	le.PutUint32(entry[8:], 4096)
+	le.PutUint64(entry[16:], 1) // its sequence number
+	copy(entry[32:], logGUID)
+	seal(entry)
+	_, err := load(t, nil, "", write(t, folder, "disk.vhdx", vhdx))
+	require.ErrorContains(t, err, `"qemu-img check -r all" on a copy`)
 }
 
 func TestUnusableFiles(t *testing.T) {

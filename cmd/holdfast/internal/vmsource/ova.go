@@ -106,6 +106,9 @@ func (o *ova) readDisks(next members, to []io.WriterAt) error {
 	}
 }
 
+// maxVMDKOverhead is how much longer than twice its disk a VMDK may be.
+const maxVMDKOverhead = 64 << 20
+
 func (o *ova) readDisk(m *member, i int, to io.WriterAt) (err error) {
 	var r io.Reader = bufio.NewReaderSize(io.TeeReader(m, o.hash(m.name)), 256<<10)
 	if o.files[i].Compression == "gzip" {
@@ -113,10 +116,14 @@ func (o *ova) readDisk(m *member, i int, to io.WriterAt) (err error) {
 			return err
 		}
 	}
-	if err := readStreamVMDK(r, to, o.disks[i].Bytes); err != nil {
-		return err
+	// A few compressed or sparse bytes can stand for any amount of padding.
+	limited := &io.LimitedReader{R: r, N: 2*o.disks[i].Bytes + maxVMDKOverhead}
+	if err = readStreamVMDK(limited, to, o.disks[i].Bytes); err == nil {
+		_, err = io.Copy(io.Discard, limited) // the digest covers any padding
 	}
-	_, err = io.Copy(io.Discard, r) // the digest covers any padding
+	if limited.N == 0 {
+		return fmt.Errorf("it is more than twice as large as its disk of %d bytes. %s", o.disks[i].Bytes, unpackAdvice)
+	}
 	return err
 }
 

@@ -80,6 +80,29 @@ func TestOVA(t *testing.T) {
 	require.Contains(t, got.Warnings[0], "no manifest")
 }
 
+// withoutFirstGrain overwrites a grain of streamVMDK with zeros.
+func withoutFirstGrain(vmdk []byte) []byte {
+	vmdk = slices.Clone(vmdk)
+	clear(vmdk[2*sector:][:12+binary.LittleEndian.Uint32(vmdk[2*sector+8:])])
+	return vmdk
+}
+
+func TestOVAWithZerosBeforeTheTables(t *testing.T) {
+	disk := exporttest.Disk("x.")
+	ovf, vmdk := exporttest.Descriptor(len(disk)), streamVMDK(disk)
+	// It ends with a table, a directory and a footer, each behind its marker, and the end-of-stream marker.
+	grains, end := vmdk[:len(vmdk)-10*sector], vmdk[len(vmdk)-10*sector:]
+	noLengths := slices.Clone(end)
+	noLengths[0], noLengths[5*sector], noLengths[7*sector] = 0, 0, 0
+	for name, end := range map[string][]byte{"VMware's markers": end, "Xen Orchestra's markers": slices.Concat(noLengths[:7*sector], noLengths)} {
+		padded := slices.Concat(grains, make([]byte, 100*sector), end)
+		got, err := piped(t, exporttest.Tar(t, ovf, tarMember{Name: "disk.vmdk", Content: padded}))
+		requireDisks(t, got, err, disk, make([]byte, 1<<20))
+		_, err = piped(t, exporttest.Tar(t, ovf, tarMember{Name: "disk.vmdk", Content: padded[:len(padded)-3*sector]}))
+		require.ErrorContains(t, err, "truncated", name)
+	}
+}
+
 func TestOVAOfQEMUImg(t *testing.T) {
 	folder, disk := t.TempDir(), exporttest.Disk("x.x")
 	write(t, folder, "disk", disk)
@@ -139,15 +162,20 @@ func TestOVARefusals(t *testing.T) {
 		"not streamed":       {[]tarMember{ovf, flipped(10, 3)}, "not a stream-optimized VMDK"},
 		"missing disk":       {[]tarMember{ovf}, `"disk.vmdk" is missing`},
 		"disk twice":         {[]tarMember{ovf, vmdk, vmdk}, "twice"},
-		"larger disk":        {[]tarMember{exporttest.Descriptor(512), vmdk}, "the descriptor says 512"},
+		"larger disk":        {[]tarMember{exporttest.Descriptor(512), vmdk}, "the descriptor says 512. Unpack the archive"},
 		"parent in the VMDK": {[]tarMember{ovf, replace(vmdk, "parentCID=ffffffff", "parentCID=ffff1fff")}, "backing file"},
-		"parent in the OVF":  {[]tarMember{replace(ovf, "ovf:fileRef", `ovf:parentRef="blank" ovf:fileRef`)}, "backing file"},
-		"parent path":        {[]tarMember{replace(ovf, "disk.vmdk", "../disk.vmdk")}, "leaves the archive"},
-		"URL":                {[]tarMember{replace(ovf, "disk.vmdk", "file:///disk.vmdk")}, "leaves the archive"},
-		"chunks":             {[]tarMember{replace(ovf, "ovf:href", `ovf:chunkSize="1" ovf:href`)}, "split into chunks"},
-		"huge capacity":      {[]tarMember{replace(ovf, "2^20", "2^64")}, "is not valid"},
-		"TPM":                {[]tarMember{replace(ovf, "VmxNet3", "vmware.vtpm")}, "virtual TPM"},
-		"two VMs":            {[]tarMember{replace(ovf, "</Envelope>", "<VirtualSystem/></Envelope>")}, "has 2 VMs"},
+		"parent in the OVF":  {[]tarMember{replace(ovf, "ovf:fileRef", `ovf:parentRef="blank" ovf:fileRef`)}, "has a parent disk"},
+		"OVF 0.9":            {[]tarMember{replace(ovf, "VirtualSystem", "Content")}, "OVF 0.9"},
+		"VHD of XenCenter":   {[]tarMember{replace(ovf, ">17<", ">19<", "vmdk", "vhd")}, `"disk.vhd" is not a stream-optimized VMDK. Unpack the archive`},
+		"zeros for a grain":  {[]tarMember{ovf, {Name: vmdk.Name, Content: withoutFirstGrain(vmdk.Content)}}, "has 15 grains, and its tables list 16"},
+		"endless padding": {[]tarMember{replace(ovf, `ovf:href=`, `ovf:compression="gzip" ovf:href=`), {Name: vmdk.Name, Content: slices.Concat(
+			gzipped(vmdk.Content), bytes.Repeat(gzipped(make([]byte, 1<<20)), 66))}}, "twice as large as its disk"},
+		"parent path":   {[]tarMember{replace(ovf, "disk.vmdk", "../disk.vmdk")}, "leaves the archive"},
+		"URL":           {[]tarMember{replace(ovf, "disk.vmdk", "file:///disk.vmdk")}, "leaves the archive"},
+		"chunks":        {[]tarMember{replace(ovf, "ovf:href", `ovf:chunkSize="1" ovf:href`)}, "split into chunks"},
+		"huge capacity": {[]tarMember{replace(ovf, "2^20", "2^64")}, "is not valid"},
+		"TPM":           {[]tarMember{replace(ovf, "VmxNet3", "vmware.vtpm")}, "virtual TPM"},
+		"two VMs":       {[]tarMember{replace(ovf, "</Envelope>", "<VirtualSystem/></Envelope>")}, "has 2 VMs"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := piped(t, exporttest.Tar(t, c.members...))

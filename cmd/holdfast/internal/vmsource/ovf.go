@@ -20,6 +20,7 @@ type envelope struct {
 	Disks       []ovfDisk    `xml:"DiskSection>Disk"`
 	Systems     []ovfSystem  `xml:"VirtualSystem"`
 	Collections []ovfSystems `xml:"VirtualSystemCollection"`
+	Content     *struct{}    `xml:"Content"` // where OVF 0.9 has the VM
 	Options     []struct {
 		ID      string `xml:"id,attr"`
 		Default string `xml:"default,attr"`
@@ -55,9 +56,18 @@ type ovfSystem struct {
 		Description string `xml:"Description"`
 	} `xml:"OperatingSystemSection"`
 	Hardware []ovfHardware `xml:"VirtualHardwareSection"` // alternatives
+	Boot     []struct {
+		InstanceID string `xml:"instanceId,attr"`
+	} `xml:"BootOrderSection"`
+	Products []struct {
+		Class      string       `xml:"class,attr"`
+		Instance   string       `xml:"instance,attr"`
+		Properties []ovfSetting `xml:"Property"`
+	} `xml:"ProductSection"`
 	// VirtualBox has these only in a section of its own.
-	Firmware vboxDevice `xml:"Machine>Hardware>Firmware"`
-	TPM      vboxDevice `xml:"Machine>Hardware>TrustedPlatformModule"`
+	Firmware vboxDevice    `xml:"Machine>Hardware>Firmware"`
+	TPM      vboxDevice    `xml:"Machine>Hardware>TrustedPlatformModule"`
+	Adapters []vboxAdapter `xml:"Machine>Hardware>Network>Adapter"`
 }
 
 type vboxDevice struct {
@@ -77,42 +87,27 @@ type ovfSetting struct {
 	Value string `xml:"value,attr"`
 }
 
-// ovfItem is a device, or an amount of memory or processors.
-type ovfItem struct {
-	Bound         string `xml:"bound,attr"`
-	Configuration string `xml:"configuration,attr"`
-
-	InstanceID, ResourceSubType, Parent, Address, Connection, HostResource string
-	VirtualQuantity, AllocationUnits, AddressOnParent, ResourceType        string
-}
-
-// The values of ResourceType that matter, from CIM_ResourceAllocationSettingData.
-const (
-	resourceProcessor = "3"
-	resourceMemory    = "4"
-	resourceEthernet  = "10"
-	resourceDiskDrive = "17"
-	resourceDisk      = "31"
-)
-
-// maxOVFItems is more devices than any hypervisor gives one VM.
-const maxOVFItems = 2000
-
-func (c ovfSystems) all() []ovfSystem {
-	all := c.Systems
-	for _, inner := range c.Collections {
-		all = append(all, inner.all()...)
+// all returns the VMs in a collection and in those within it.
+func (c *ovfSystems) all(found []*ovfSystem) []*ovfSystem {
+	for i := range c.Systems {
+		found = append(found, &c.Systems[i])
 	}
-	return all
+	for i := range c.Collections {
+		found = c.Collections[i].all(found)
+	}
+	return found
 }
 
 // describe fills in a VM. It returns the file of each disk, which has no Href if the disk is blank.
 func (e *envelope) describe(vm *VM) ([]ovfFile, error) {
-	systems := ovfSystems{e.Systems, e.Collections}.all()
+	systems := (&ovfSystems{e.Systems, e.Collections}).all(nil)
+	if len(systems) == 0 && e.Content != nil {
+		return nil, errors.New("its descriptor has the form of OVF 0.9, and only OVF 1 and 2 are read. " + unpackAdvice)
+	}
 	if len(systems) != 1 || len(systems[0].Hardware) == 0 {
 		return nil, fmt.Errorf("it must describe one VM and its hardware in OVF 1 or 2, and has %d VMs. Export each VM separately", len(systems))
 	}
-	system, hardware := &systems[0], &systems[0].Hardware[0]
+	system, hardware := systems[0], &systems[0].Hardware[0]
 	if system.TPM.Type != "" && system.TPM.Type != "None" {
 		return nil, errTPM
 	}
@@ -124,16 +119,22 @@ func (e *envelope) describe(vm *VM) ([]ovfFile, error) {
 	if len(items) > maxOVFItems {
 		return nil, fmt.Errorf("the VM has more than %d devices", maxOVFItems)
 	}
-	drives, err := describeItems(vm, e.defaultItems(items))
-	if err != nil {
+	items = e.defaultItems(items)
+	if err := describeItems(vm, items); err != nil {
 		return nil, err
 	}
+	system.describeAdapters(vm)
+	drives := sortedDrives(items)
 	if len(drives) > maxDisks {
 		return nil, fmt.Errorf("the VM has %d disks, and the limit is %d", len(drives), maxDisks)
 	}
+	drives = system.bootDriveFirst(vm, drives)
+	if len(drives) < len(e.Disks) {
+		vm.warn("The export has %d disks, of which the VM uses %d. The others are not imported.", len(e.Disks), len(drives))
+	}
 	var files []ovfFile
 	for i, drive := range drives {
-		size, file, err := e.findDisk(path.Base(strings.TrimSpace(drive.HostResource)))
+		size, file, err := e.findDisk(system, path.Base(strings.TrimSpace(cmp.Or(drive.HostResource, drive.InstanceID))))
 		if err == nil && file.Href != "" && slices.ContainsFunc(files, func(f ovfFile) bool { return f.Href == file.Href }) {
 			err = errors.New("another disk has the same file")
 		}
@@ -145,67 +146,43 @@ func (e *envelope) describe(vm *VM) ([]ovfFile, error) {
 	return files, nil
 }
 
-// defaultItems drops the items that only give a range, and those of a deployment option, such as "large", other than the default.
-func (e *envelope) defaultItems(items []ovfItem) []ovfItem {
-	chosen := ""
-	for i, option := range e.Options {
-		if i == 0 || option.Default == "true" {
-			chosen = option.ID
+// resolve returns the default of the property that a text such as ${size} refers to, or else the text.
+func (s *ovfSystem) resolve(text string) string {
+	name, refers := strings.CutPrefix(strings.TrimSuffix(text, "}"), "${")
+	if !refers {
+		return text
+	}
+	for _, product := range s.Products {
+		key := strings.TrimSuffix(strings.TrimPrefix(name, product.Class+"."), "."+product.Instance)
+		if i := slices.IndexFunc(product.Properties, func(p ovfSetting) bool { return p.Key == key }); i >= 0 {
+			return product.Properties[i].Value
 		}
 	}
-	return slices.DeleteFunc(items, func(item ovfItem) bool {
-		return item.Bound == "min" || item.Bound == "max" || item.Configuration != "" && !slices.Contains(strings.Fields(item.Configuration), chosen)
-	})
-}
-
-// describeItems fills in processors, memory and NICs. It returns the disk drives, by controller and then by their address on it.
-func describeItems(vm *VM, items []ovfItem) (drives []ovfItem, err error) {
-	position := map[string]int{}
-	for i, item := range items {
-		position[item.InstanceID] = i
-		switch kind, subtype := strings.TrimSpace(item.ResourceType), strings.ToLower(item.ResourceSubType); {
-		case strings.Contains(subtype, "tpm"):
-			return nil, errTPM
-		case strings.Contains(subtype, "pcipassthrough"):
-			vm.warn("A passed-through device of the VM is not imported.")
-		case kind == resourceProcessor:
-			vm.VCPUs = uint64(quantity(item.VirtualQuantity, ""))
-		case kind == resourceMemory:
-			vm.MemoryMiB = uint64(quantity(item.VirtualQuantity, cmp.Or(item.AllocationUnits, "MB"))) >> 20
-		case kind == resourceEthernet:
-			vm.NICs = append(vm.NICs, NIC{MAC: strings.TrimSpace(item.Address), Network: strings.TrimSpace(item.Connection)})
-		case kind == resourceDiskDrive, kind == resourceDisk:
-			drives = append(drives, item)
-		}
-	}
-	slices.SortStableFunc(drives, func(a, b ovfItem) int {
-		return cmp.Or(position[a.Parent]-position[b.Parent], cmp.Compare(quantity(a.AddressOnParent, ""), quantity(b.AddressOnParent, "")))
-	})
-	return drives, nil
+	return text
 }
 
 // unpackAdvice is for an OVA whose disks cannot be streamed.
 const unpackAdvice = "Unpack the archive with tar, and import its disk images"
 
 // findDisk returns the size and the file of a disk.
-func (e *envelope) findDisk(id string) (size int64, file ovfFile, err error) {
+func (e *envelope) findDisk(system *ovfSystem, id string) (size int64, file ovfFile, err error) {
 	d := slices.IndexFunc(e.Disks, func(d ovfDisk) bool { return d.ID == id })
 	if d < 0 {
 		return 0, file, fmt.Errorf("the descriptor has no disk %.80q", id)
 	}
 	disk := e.Disks[d]
 	f := slices.IndexFunc(e.Files, func(f ovfFile) bool { return f.ID == disk.File })
-	switch size = quantity(disk.Capacity, disk.Units); {
+	switch size = quantity(system.resolve(disk.Capacity), disk.Units); {
 	case size == 0:
 		return 0, file, fmt.Errorf("its capacity %.40q, in units of %.40q, is not valid", disk.Capacity, disk.Units)
 	case disk.Parent != "":
-		return 0, file, errBackingFile
+		return 0, file, errParentDisk
 	case disk.File == "":
 		return size, file, nil
 	case f < 0:
 		return 0, file, fmt.Errorf("the descriptor has no file %.80q", disk.File)
 	case !strings.Contains(strings.ToLower(disk.Format), "vmdk") && !strings.HasSuffix(e.Files[f].Href, ".vmdk"):
-		return 0, file, fmt.Errorf("its format is %.120q, and not stream-optimized VMDK. %s", disk.Format, unpackAdvice)
+		return 0, file, fmt.Errorf("its file %.80q is not a stream-optimized VMDK. %s, beginning with that of xvda", e.Files[f].Href, unpackAdvice)
 	}
 	switch file = e.Files[f]; {
 	case file.ChunkSize != "":

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
 	"strings"
 	"syscall"
 )
@@ -17,13 +18,34 @@ import (
 // qemu-img gets open files, so that no name can be taken for an option or a protocol, and it reads the file that was checked.
 const inputPath, outputPath = "/dev/fd/3", "/dev/fd/4"
 
+// options returns how qemu-img is to open the image. Which size of a VHD it would choose depends on its release.
+func (im *image) options() string {
+	driver := im.format
+	switch {
+	case im.format == "vhd" && im.vhdBytes != 0:
+		driver = "vpc,force_size_calc=current_size"
+	case im.format == "vhd":
+		driver = "vpc,force_size_calc=chs"
+	}
+	return "driver=" + driver + ",file.filename=" + inputPath
+}
+
+// limitMemory is a script that runs its arguments with 1 GiB of memory. qemu-img loads tables of whatever size a header states.
+const limitMemory = `ulimit -d 1048576 2>/dev/null; exec "$@"`
+
 // run runs a command of qemu-img on the image, and has its standard output read. output is the second file, if the command has one.
 func (im *image) run(ctx context.Context, output *os.File, read func(io.Reader) error, command string, args ...string) error {
-	driver := im.format
-	if driver == "vhd" {
-		driver = "vpc"
+	program, err := exec.LookPath("qemu-img")
+	if err != nil {
+		return errors.New("a disk image needs the program qemu-img. Install the package qemu-utils")
 	}
-	cmd := exec.CommandContext(ctx, "qemu-img", append([]string{command, "-f", driver}, args...)...)
+	args = slices.Concat([]string{program, command}, args, []string{"--image-opts", im.options()})
+	if output != nil { // the stacks of its many threads would count, and the tables are known to fit by now
+		args = append(args, outputPath)
+	} else {
+		args = append([]string{"/bin/sh", "-c", limitMemory, "sh"}, args...)
+	}
+	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	var complaint strings.Builder
 	cmd.ExtraFiles, cmd.Stderr = []*os.File{im.file, output}, &truncated{&complaint}
 	// It ends through ctx, or with this thread if the program is killed. A Ctrl-C that reached it first would look like a failure.
@@ -34,9 +56,6 @@ func (im *image) run(ctx context.Context, output *os.File, read func(io.Reader) 
 	if err == nil {
 		err = cmd.Start()
 	}
-	if errors.Is(err, exec.ErrNotFound) {
-		return errors.New("a disk image needs the program qemu-img. Install the package qemu-utils")
-	}
 	if err != nil {
 		return err
 	}
@@ -44,7 +63,7 @@ func (im *image) run(ctx context.Context, output *os.File, read func(io.Reader) 
 	_, _ = io.Copy(io.Discard, stdout) // Wait tells how it ended
 	if err := cmd.Wait(); err != nil {
 		line, _, _ := strings.Cut(strings.TrimSpace(complaint.String()), "\n")
-		return fmt.Errorf("qemu-img %s failed (%w): %q", command, err, strings.ReplaceAll(line, inputPath, im.file.Name()))
+		return fmt.Errorf("qemu-img %s failed (%w): %q", command, err, strings.ReplaceAll(line, im.options(), im.file.Name()))
 	}
 	return readErr
 }
@@ -63,11 +82,16 @@ func (im *image) inspect(ctx context.Context) error {
 		Size    int64  `json:"virtual-size"`
 		Backing string `json:"backing-filename"`
 	}
-	if err := im.run(ctx, nil, func(r io.Reader) error { return json.NewDecoder(r).Decode(&info) }, "info", "--output=json", inputPath); err != nil {
-		return err
+	if err := im.run(ctx, nil, func(r io.Reader) error { return json.NewDecoder(r).Decode(&info) }, "info", "--output=json"); err != nil {
+		return im.explainOpen(err)
 	}
-	if info.Backing != "" {
+	switch {
+	case info.Backing != "":
 		return errBackingFile
+	case info.Size > maxDiskBytes:
+		return fmt.Errorf("its disk has %d bytes, and the limit is 1 PiB", info.Size)
+	case info.Size < im.vhdBytes/sector*sector:
+		return fmt.Errorf("it is damaged: its footer states %d bytes, and qemu-img finds %d", im.vhdBytes, info.Size)
 	}
 	if im.diskBytes = info.Size; im.format == "raw" {
 		return nil
@@ -75,12 +99,25 @@ func (im *image) inspect(ctx context.Context) error {
 	// convert reads what lies beyond the end of the file as zeros. check finds tables there, and map finds data.
 	if im.format != "vhd" {
 		const onlyLeaks = 3
-		err := im.run(ctx, nil, func(io.Reader) error { return nil }, "check", "-q", inputPath)
+		err := im.run(ctx, nil, func(io.Reader) error { return nil }, "check", "-q")
 		if exit, is := errors.AsType[*exec.ExitError](err); err != nil && (!is || exit.ExitCode() != onlyLeaks) {
 			return fmt.Errorf("it is truncated or damaged: %w", err)
 		}
 	}
-	return im.run(ctx, nil, im.checkMap, "map", "--output=json", inputPath)
+	return im.run(ctx, nil, im.checkMap, "map", "--output=json")
+}
+
+// explainOpen adds the remedy to qemu-img's reasons for not opening a VHDX.
+func (im *image) explainOpen(err error) error {
+	switch {
+	case im.format != "vhdx":
+	case strings.Contains(err.Error(), "log that needs to be replayed"):
+		return errors.New("it was not closed cleanly, and its log has writes that are not in the disk yet. " +
+			"Shut the VM down and export it again, or run \"qemu-img check -r all\" on a copy of the file and import that")
+	case strings.Contains(err.Error(), "Operation not supported"):
+		return fmt.Errorf("%w. Most likely %w", err, errParentDisk)
+	}
+	return err
 }
 
 // checkMap reads the output of qemu-img map, which can be long.
@@ -118,5 +155,5 @@ func (im *image) convert(ctx context.Context, to *os.File, progress func(float64
 			}
 		}
 	}
-	return im.run(ctx, to, follow, "convert", "-p", "-n", "--target-is-zero", "-O", "raw", inputPath, outputPath)
+	return im.run(ctx, to, follow, "convert", "-p", "-n", "--target-is-zero", "-O", "raw")
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net"
 	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 
 	"holdfast/xen/xlcfg"
@@ -20,6 +22,7 @@ type VM struct {
 	MemoryMiB  uint64
 	VCPUs      uint64
 	KernelArgs string // of a guest that is not of type hvm
+	RTCOffset  int64  // seconds that the clock of an HVM guest is ahead of UTC
 	NICs       []NIC
 	Disks      []Disk
 	OnlyDisks  bool // the source is disk images, so the rest is a guess
@@ -33,6 +36,8 @@ type NIC struct {
 	MAC     string
 	Network string // on the hypervisor that exported it
 	Bridge  string // in the pool; no export sets it
+	// Unplugged says that it was not connected when the VM was powered on.
+	Unplugged bool
 }
 
 // Disk is a disk.
@@ -47,6 +52,8 @@ const (
 	maxDiskBytes = 1 << 50
 	maxDisks     = 32
 	maxNameBytes = 64
+	// maxKernelArgs is more than a kernel for x86 accepts.
+	maxKernelArgs = 4096
 )
 
 var errTPM = errors.New("the VM has a virtual TPM, which Holdfast cannot replicate, and a disk that is encrypted with it would stay locked. " +
@@ -81,7 +88,9 @@ func ParseMAC(text string) (string, error) {
 }
 
 func (vm *VM) warn(format string, args ...any) {
-	vm.Warnings = append(vm.Warnings, fmt.Sprintf(format, args...))
+	if warning := fmt.Sprintf(format, args...); !slices.Contains(vm.Warnings, warning) {
+		vm.Warnings = append(vm.Warnings, warning)
+	}
 }
 
 // check refuses a description that no disk reader may be used with, and normalizes its addresses.
@@ -93,6 +102,9 @@ func (vm *VM) check() (err error) {
 		if d.Bytes <= 0 || d.Bytes > maxDiskBytes || d.Bytes%sector != 0 {
 			return fmt.Errorf("disk %s has %d bytes, and a disk must consist of whole sectors of %d bytes, up to 1 PiB", d.Name, d.Bytes, sector)
 		}
+	}
+	if len(vm.KernelArgs) > maxKernelArgs {
+		return fmt.Errorf("the kernel's command line has %d bytes, and the limit is %d", len(vm.KernelArgs), maxKernelArgs)
 	}
 	for i := range vm.NICs {
 		if nic := &vm.NICs[i]; nic.MAC != "" {
@@ -136,6 +148,9 @@ func (vm *VM) Config(extra []Setting) string {
 		}
 		if vm.Windows {
 			set("viridian", 1)
+		}
+		if vm.RTCOffset != 0 && !overridden["localtime"] { // xl would add the two
+			set("rtc_timeoffset", xlcfg.Quote(strconv.FormatInt(vm.RTCOffset, 10))) // it reads a minus sign only in a string
 		}
 	} else {
 		if !overridden["kernel"] {
@@ -185,6 +200,10 @@ func (vm *VM) BootWarnings(config string) (warnings []string) {
 	if vm.Windows {
 		warnings = append(warnings, "The VM runs Windows, and gets other disk and network devices than it had. Windows may then fail to boot, "+
 			"lose its static IP addresses, or ask for activation. Keep the original until you have checked the new VM.")
+	}
+	if vm.Windows && c.Text("rtc_timeoffset") == "" && c.Text("localtime") == "" {
+		warnings = append(warnings, "The VM's clock starts at UTC, and Windows takes that for local time. "+
+			"If it is in another time zone, add --set rtc_timeoffset=SECONDS.")
 	}
 	if c.HVM() && len(vm.Disks) > 0 {
 		if last := vm.Disks[len(vm.Disks)-1].Name; len(last) > len("xvda") || last >= diskName(emulatedDisks) {

@@ -2,6 +2,7 @@ package vmsource
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -16,7 +17,8 @@ import (
 //
 //	header │ descriptor │ marker, compressed grain │ … │ marker, grain table │ … │ marker, footer │ end-of-stream marker
 //
-// QEMU's variant has the tables before the grains, no footer, and not always an end-of-stream marker.
+// QEMU's variant has the tables before the grains, no footer, and not always an end-of-stream marker. Xen Orchestra's has zeros after
+// the last grain, which look like that marker. It then has the tables and their directory twice, behind markers that state no length.
 
 // vmdkHeader is the start of a sparse extent. Sizes and offsets are in sectors.
 type vmdkHeader struct {
@@ -34,8 +36,10 @@ const (
 	vmdkStreamFlags = 3 << 16 // grains are compressed, and have markers
 	directoryAtEnd  = math.MaxUint64
 
-	markerEnd    = 0
-	markerFooter = 3
+	markerEnd       = 0
+	markerTable     = 1
+	markerDirectory = 2
+	markerFooter    = 3
 
 	maxGrainSectors      = 2048
 	maxDescriptorSectors = 2048
@@ -45,6 +49,11 @@ const (
 var (
 	errBackingFile = errors.New("it has a backing file or parent disk, so it holds only part of the data. " +
 		"Merge the chain with qemu-img convert, or remove the VM's snapshots before you export it")
+	// errParentDisk is for the chains of which qemu-img would copy only the last link.
+	errParentDisk = errors.New("it has a parent disk, so it holds only part of the data. Remove the VM's snapshots or merge its disks " +
+		"on the old hypervisor, and export it again. Do not use qemu-img for that: it ignores the parent")
+	errSnapshot = errors.New("it is a snapshot, so it holds only part of the data. Remove the VM's snapshots on the old hypervisor, " +
+		"or run qemu-img convert on the descriptor of the newest one, with the whole chain beside it")
 	errExternalData = errors.New("its data is in other files, which Holdfast does not open. " +
 		"Import a -flat.vmdk file directly, or make a single file with qemu-img convert")
 	errVMDK = errors.New("its VMDK structure is damaged")
@@ -93,7 +102,7 @@ func readStreamVMDK(r io.Reader, to io.WriterAt, size int64) error {
 	case h.Flags&vmdkStreamFlags != vmdkStreamFlags:
 		return errors.New("it is not a stream-optimized VMDK. " + unpackAdvice)
 	case int64(h.Capacity)*sector > size:
-		return fmt.Errorf("it has %d bytes, and the descriptor says %d", h.Capacity*sector, size)
+		return fmt.Errorf("it has %d bytes, and the descriptor says %d. %s", h.Capacity*sector, size, unpackAdvice)
 	case h.GrainSize == 0, h.GrainSize > maxGrainSectors, h.Overhead < position, h.Overhead > maxDiskBytes/sector:
 		return errVMDK
 	}
@@ -111,54 +120,89 @@ type vmdkStream struct {
 	to       io.WriterAt
 	pipeline *pipeline
 
-	listed, found uint64 // the grains in tables at the front, and in the stream
+	listed, found uint64 // the grains in the tables, and in the stream
 	next          uint64 // the lowest sector that the next grain may have
+}
+
+// metadataSectors returns the length of all grain tables, and that of their directory.
+func (s *vmdkStream) metadataSectors() (tables, directory uint64) {
+	grains := (s.Capacity + s.GrainSize - 1) / s.GrainSize
+	count := (grains + tableEntries - 1) / tableEntries
+	return count * (4 * tableEntries / sector), (4*count + sector - 1) / sector
+}
+
+// readTables returns how many grains some sectors of grain tables list.
+func (s *vmdkStream) readTables(sectors uint64) (grains uint64, err error) {
+	buffer := make([]byte, sector)
+	for range sectors {
+		if _, err := io.ReadFull(s.r, buffer); err != nil {
+			return 0, err
+		}
+		for i := 0; i < sector; i += 4 {
+			if binary.LittleEndian.Uint32(buffer[i:]) > 1 { // 1 is a grain of zeros
+				grains++
+			}
+		}
+	}
+	return grains, nil
+}
+
+func (s *vmdkStream) skip(sectors uint64) error {
+	_, err := io.CopyN(io.Discard, s.r, int64(sectors)*sector)
+	return err
 }
 
 // readOverhead advances from a sector to the grains. If the tables are on the way it counts their entries, because such a file has no
 // footer to show that it is complete.
-func (s *vmdkStream) readOverhead(position uint64) error {
-	grains := (s.Capacity + s.GrainSize - 1) / s.GrainSize
-	tables := (grains + tableEntries - 1) / tableEntries
-	firstTable := s.Directory + (4*tables+sector-1)/sector
-	buffer := make([]byte, sector)
-	for ; position < s.Overhead; position++ {
-		if _, err := io.ReadFull(s.r, buffer); err != nil {
+func (s *vmdkStream) readOverhead(position uint64) (err error) {
+	if tables, directory := s.metadataSectors(); s.Directory < s.Overhead {
+		from := min(max(s.Directory+directory, position), s.Overhead)
+		to := min(max(s.Directory+directory+tables, from), s.Overhead)
+		if err := s.skip(from - position); err != nil {
 			return err
 		}
-		if s.Directory >= s.Overhead || position < firstTable || position >= firstTable+tables*(4*tableEntries/sector) {
-			continue
+		if s.listed, err = s.readTables(to - from); err != nil {
+			return err
 		}
-		for i := 0; i < sector; i += 4 {
-			if binary.LittleEndian.Uint32(buffer[i:]) > 1 { // 1 is a grain of zeros
-				s.listed++
-			}
-		}
+		position = to
 	}
-	return nil
+	return s.skip(s.Overhead - position)
 }
 
-// readGrains reads markers up to the end of the stream.
+// readGrains reads markers up to the end of the stream. Zeros before that are padding, unless the tables list grains that they replace.
 func (s *vmdkStream) readGrains() error {
-	footer := false
+	tables, directory := s.metadataSectors()
+	footer, listed := false, uint64(0) // listed: by the tables since the last directory
 	marker := make([]byte, sector)
 	for {
 		_, err := io.ReadFull(s.r, marker)
 		value, size, kind := binary.LittleEndian.Uint64(marker), binary.LittleEndian.Uint32(marker[8:]), binary.LittleEndian.Uint32(marker[12:])
+		complete := s.found >= s.listed && (footer || s.Directory != directoryAtEnd)
 		switch {
-		case err == io.EOF, err == nil && size == 0 && kind == markerEnd:
-			if s.found < s.listed || s.Directory == directoryAtEnd && !footer {
-				return fmt.Errorf("its last grains are missing: %w", io.ErrUnexpectedEOF)
-			}
+		case err == io.EOF && complete:
 			return nil
+		case err == io.EOF:
+			return fmt.Errorf("its last grains are missing: %w", io.ErrUnexpectedEOF)
 		case err != nil:
 		case size > 0:
 			err = s.readGrain(value, int(size), marker[12:])
+		case kind == markerEnd:
+			if complete {
+				return nil
+			}
 		case kind > markerFooter, value > maxDiskBytes/sector:
 			err = errVMDK
-		default: // metadata of value sectors
-			footer = kind == markerFooter
-			_, err = io.CopyN(io.Discard, s.r, int64(value)*sector)
+		case kind == markerTable:
+			var more uint64
+			more, err = s.readTables(cmp.Or(value, tables))
+			listed += more
+			s.listed = max(s.listed, listed)
+		case kind == markerDirectory:
+			listed, err = 0, s.skip(cmp.Or(value, directory))
+		case s.found < s.listed:
+			err = fmt.Errorf("%w: it has %d grains, and its tables list %d", errVMDK, s.found, s.listed)
+		default:
+			footer, err = true, s.skip(cmp.Or(value, 1))
 		}
 		if err != nil {
 			return err

@@ -149,6 +149,9 @@ func describeMachine(vm *VM, record, metrics *rpcValue) {
 		vm.Type = xlcfg.TypeHVM
 	}
 	vm.UEFI, vm.KernelArgs = record.text("HVM_boot_params", "firmware") == "uefi", record.text("PV_args")
+	if offset, err := strconv.ParseInt(record.text("platform", "timeoffset"), 10, 32); err == nil {
+		vm.RTCOffset = offset
+	}
 	system := record.text("reference_label") + record.text("other_config", "base_template_name") + metrics.text("os_version", "distro")
 	vm.Windows = strings.Contains(strings.ToLower(system), "windows")
 	if record.text("PV_kernel") != "" && vm.Type != xlcfg.TypeHVM { // an archive must not choose files in dom0

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/cmd/holdfast/internal/vmsource/exporttest"
+	"holdfast/xen/xlcfg"
 )
 
 type tarMember = exporttest.Member
@@ -82,6 +83,10 @@ func TestXVADescriptions(t *testing.T) {
 	}
 	windows := describe([]string{"HVM_boot_params", exporttest.Struct("firmware", "uefi"), "reference_label", "windows-server-2019-64bit"})
 	require.True(t, windows.UEFI && windows.Windows)
+
+	config := describe([]string{"platform", exporttest.Struct("timeoffset", "-18000")}).Config(nil)
+	require.Contains(t, config, `rtc_timeoffset = "-18000"`)
+	require.NoError(t, xlcfg.Check(config))
 
 	pv := describe([]string{"HVM_boot_policy", "", "PV_args", "quiet", "PV_kernel", "/etc/shadow", "name_label", "../../x", "uuid", `"`})
 	require.Equal(t, []string{"pv", "quiet", "x", ""}, []string{pv.Type, pv.KernelArgs, pv.Name, pv.UUID})
