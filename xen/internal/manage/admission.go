@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"holdfast/engine/model"
+	"holdfast/engine/policy"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/hypervisor"
@@ -108,9 +109,9 @@ func (m *Manager) admitHosts(p *plan, s survey, level model.Level, second model.
 }
 
 // admitNew finds the host for the second copy of a new VM. The placement rules choose among the hosts that could take it, unless
-// one is named.
-func (m *Manager) admitNew(p *plan, s survey, spec *toolstack.Spec, named string) error {
-	self, level := m.node.Self(), p.order.Level
+// one is named. imported says that the guest has no other way to run, so that a host which is down or far away may have to do.
+func (m *Manager) admitNew(p *plan, r request, s survey, spec *toolstack.Spec, imported bool) error {
+	self, level, named := m.node.Self(), p.order.Level, r.GetProtect().Second
 	others := m.node.Pool().Members().Hosts.Without(self)
 	if named != "" {
 		second := m.node.FindMember(named)
@@ -122,29 +123,48 @@ func (m *Manager) admitNew(p *plan, s survey, spec *toolstack.Spec, named string
 	if err := m.requireGroupLevel(p.vm, level); err != nil {
 		return err
 	}
-	if level == model.LevelNone {
-		_, err := m.placeNew(p, s, spec, others)
-		return err
-	}
 	able, objections := m.ableHosts(s, spec, level, others)
 	if objections != "" && able.Empty() {
 		return refuse(model.CodeInvalid, objections, "")
 	}
-	able = cmp.Or(able&^s.missing(able), able) // prefer those that were checked
-	second, err := m.placeNew(p, s, spec, able)
+	second, err := m.placeNew(p, s, spec, m.secondChoices(s, able, level, named != "", imported)...)
 	if refusal, is := errors.AsType[answerError](err); is {
 		refusal.answer.Text = strings.TrimSpace(refusal.answer.Text + " " + objections)
 		return refusal
 	}
-	if able != others { // otherwise the engine chooses, and chooses again if another VM takes the room first
+	// Otherwise the engine chooses, and chooses again if another VM takes the room first. It checks only given homes in advance.
+	if !able.Empty() && (able != others || imported || r.DryRun) {
 		able = model.Nodes(cmp.Or(second, able.First()))
 		p.order.Homes = able.With(self)
 	}
-	return m.requireSurvey(p, s, able.With(self))
+	if level == model.LevelNone {
+		return nil
+	}
+	return m.requireSurvey(p, s, cmp.Or(able&^s.missing(able), able).With(self))
+}
+
+// secondChoices returns the sets of hosts among which a new VM's second copy is placed, the preferred one first.
+func (m *Manager) secondChoices(s survey, able model.NodeSet, level model.Level, named, imported bool) []policy.Request {
+	if named || !m.node.Decides() { // the refusal for a lack of quorum says more than one about the hosts that are not heard
+		return []policy.Request{{Among: able, Named: named}}
+	}
+	up := able & m.heard()
+	up = cmp.Or(up&^s.missing(up), up) // prefer those that were checked
+	choices := []policy.Request{{Among: up}}
+	if imported {
+		choices = append(choices, policy.Request{Among: able})
+	}
+	if level == model.LevelNone && imported { // nothing is mirrored, so no write waits for a host that is far away
+		choices = append(choices, policy.Request{Among: up, Named: true}, policy.Request{Among: able, Named: true})
+	}
+	return choices
 }
 
 // ableHosts returns those of some hosts that could keep the second copy of a guest on this one, and a sentence about each of the others.
 func (m *Manager) ableHosts(s survey, spec *toolstack.Spec, level model.Level, hosts model.NodeSet) (model.NodeSet, string) {
+	if level == model.LevelNone {
+		return hosts, ""
+	}
 	var objections []string
 	for id := range hosts.All() {
 		second := m.surveyed(s, id)

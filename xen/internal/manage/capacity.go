@@ -72,24 +72,36 @@ func (m *Manager) admitByRules(p *plan, s survey, level model.Level, second mode
 	return nil
 }
 
-// placeNew returns the one of some hosts that the placement rules choose for the second copy of a new VM on this host, and has the plan
-// reserve the VM's memory. It returns NoNode if none of them takes new copies at all, which the engine explains better.
-func (m *Manager) placeNew(p *plan, s survey, spec *toolstack.Spec, among model.NodeSet) (model.NodeID, error) {
-	self := m.node.Self()
+// placeNew returns the host that the placement rules choose for the second copy of a new VM on this host, and has the plan reserve the
+// VM's memory. The first of the choices that has a place counts; each needs only Among and Named. It returns NoNode if none of their
+// hosts takes new copies at all, which the engine explains better.
+func (m *Manager) placeNew(p *plan, s survey, spec *toolstack.Spec, choices ...policy.Request) (second model.NodeID, err error) {
+	self, among := m.node.Self(), model.NodeSet(0)
+	for _, q := range choices {
+		among |= q.Among
+	}
 	proposal := placement.Proposal{Capacities: s.capacities(among.With(self)), VM: p.order.VM, Name: p.vm, MemoryMiB: inventory.MemoryMiB(spec)}
 	if spec.Running != nil && proposal.Capacities[self] != 0 { // it was measured as an unprotected guest
 		proposal.Capacities[self] += proposal.MemoryMiB
 	}
 	view := m.cfg.Placement.View(proposal)
 	m.reserve(p, proposal)
-	if among &= view.Hosts.Without(self); among.Empty() {
+	if !among.Empty() && (among & view.Hosts.Without(self)).Empty() {
 		return model.NoNode, nil
 	}
-	_, second, err := view.Place(policy.Request{VM: p.order.VM, Level: p.order.Level, Primary: self, Among: among})
-	if err != nil {
-		return model.NoNode, m.noPlace(err.Error(), proposal)
+	for _, q := range choices {
+		q.VM, q.Level, q.Primary = p.order.VM, p.order.Level, self
+		if _, second, err = view.Place(q); err == nil {
+			return second, nil
+		}
 	}
-	return second, nil
+	refusal := m.noPlace(err.Error(), proposal)
+	anywhere := policy.Request{VM: p.order.VM, Level: p.order.Level, Primary: self, Among: view.Hosts, Named: true}
+	if _, other, err := view.Place(anywhere); err == nil && p.order.Homes.Empty() && (among.Has(other) || !m.heard().Has(other)) {
+		refusal.answer.Text += fmt.Sprintf(" The pool chooses no host that is down or far away, but accepts one that you name: --second %s.",
+			m.node.MemberName(other))
+	}
+	return model.NoNode, refusal
 }
 
 // admitMemory refuses a new configuration for a VM of the pool if a host that has to keep memory for it would not have enough.

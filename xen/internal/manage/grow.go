@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"holdfast/engine/model"
+	"holdfast/xen/api"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/node"
 )
@@ -77,6 +78,9 @@ func (m *Manager) planGrow(r request, g growth) (*plan, error) {
 		return nil, refuse(model.CodeNotHere, fmt.Sprintf("%s is on %s. Run this command there.", p.vm, m.node.MemberName(c.Primary)), "")
 	case definition.Disks == nil || !m.hasVolume(c.VM):
 		return nil, refuse(model.CodeInvalid, "The pool mirrors no disk of "+p.vm+".", "")
+	case c.Recovery != model.NoNode || !c.Former.Empty():
+		text := fmt.Sprintf("The disks of %s cannot grow while it has a recovery copy. Remove that first, and add it again afterwards.", p.vm)
+		return nil, refuse(model.CodeRecoveryCopy, text, api.Command("recovery", "remove", p.vm))
 	case !unchanged():
 		return nil, m.explain(p, model.CodeChanged, "")
 	case g.err != nil:

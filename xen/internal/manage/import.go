@@ -32,6 +32,7 @@ type newVM struct {
 	folder    staging.Import
 	candidate *candidate
 	hosts     survey
+	elsewhere model.NodeSet // the other hosts on which a guest of its name runs
 }
 
 // inspectImport is for all commands of an import.
@@ -55,6 +56,7 @@ func (m *Manager) inspectImport(ctx context.Context, r request) (planner, error)
 		return nil, err
 	}
 	vm.describeDisks(m.node.Self())
+	vm.elsewhere = m.othersWithDomain(ctx, vm.Vm)
 	return func(r request) (*plan, error) {
 		r.DoRequest = proto.CloneOf(r.DoRequest)
 		r.Order = &v1.DoRequest_Protect{Protect: protect}
@@ -156,7 +158,7 @@ func (m *Manager) planImport(r request, vm *newVM) (*plan, error) {
 	if err := m.checkImport(vm); err != nil {
 		return nil, err
 	}
-	if err := m.planNewVM(p, r, vm.candidate, vm.hosts); err != nil {
+	if err := m.planNewVM(p, r, vm.candidate, vm.hosts, true); err != nil {
 		return nil, err
 	}
 	staged := &v1.Staged{Folder: string(vm.folder), Config: vm.candidate.spec.Definition.Config}
@@ -212,6 +214,8 @@ func (m *Manager) checkImport(vm *newVM) error {
 		return refuse(model.CodeExists, fmt.Sprintf("The name %s is already in use in the pool. Choose another one.", vm.Vm), "holdfast status")
 	case c.domain != nil:
 		return refuse(model.CodeExists, fmt.Sprintf("A guest named %s is already running on %s. Choose another name.", vm.Vm, self.name), "xl list")
+	case !vm.elsewhere.Empty():
+		return refuse(model.CodeExists, m.describeSecondInstance(vm.Vm, vm.elsewhere)+" Shut it down, or choose another name.", "")
 	case self.Lacks != "":
 		return inadmissible(fmt.Errorf("%s could not boot %s: %s", self.name, vm.Vm, self.Lacks))
 	case self.answered && !self.Balloons && self.Free < c.spec.MemoryNeeded():

@@ -27,6 +27,10 @@ func (m *Manager) inspectProtect(ctx context.Context, r request, flags ...string
 	if err != nil {
 		return nil, err
 	}
+	var elsewhere model.NodeSet
+	if protect.Boot && candidate != nil {
+		elsewhere = m.othersWithDomain(ctx, protect.Vm)
+	}
 	return func(r request) (*plan, error) {
 		p := &plan{
 			order: model.Order{VM: m.node.FindVM(protect.Vm), Level: level}, vm: protect.Vm,
@@ -40,8 +44,11 @@ func (m *Manager) inspectProtect(ctx context.Context, r request, flags ...string
 			return p, m.planLevel(p, protect, hosts)
 		case candidate == nil:
 			return nil, m.unknownVM(p.vm, p.command+" --from FILE")
+		case !elsewhere.Empty():
+			return nil, refuseAs(codeUnmanagedDomain, m.describeSecondInstance(p.vm, elsewhere),
+				api.Command("protect", p.vm, protect.Level, "--on", m.node.MemberName(elsewhere.First())))
 		}
-		return p, m.planNewVM(p, r, candidate, hosts)
+		return p, m.planNewVM(p, r, candidate, hosts, false)
 	}, nil
 }
 

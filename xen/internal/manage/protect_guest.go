@@ -41,10 +41,6 @@ func (m *Manager) inspectProtectGuest(ctx context.Context, r request) (planner, 
 		return nil, err
 	}
 	confidential := api.CallerOf(ctx).Via == api.ViaBrowser && unreadable == nil && quotesConfig(toolstack.ParseNew(m.cfg.Toolstack, guest.Vm, config))
-	var elsewhere model.NodeSet
-	if guest.Boot && unreadable == nil {
-		elsewhere = m.othersWithDomain(ctx, guest.Vm)
-	}
 	return func(request) (*plan, error) {
 		switch {
 		case m.node.FindVM(guest.Vm) != 0: // only its level changes, which needs no file
@@ -53,10 +49,6 @@ func (m *Manager) inspectProtectGuest(ctx context.Context, r request) (planner, 
 			}
 		case unreadable != nil:
 			return nil, refuse(model.CodeUnknownVM, fmt.Sprintf("%q cannot be protected on %s: %v.", guest.Vm, m.node.SelfName(), unreadable), "")
-		case !elsewhere.Empty():
-			return nil, refuseAs(codeUnmanagedDomain, fmt.Sprintf("%s is running on %s, so it must not be started on %s as well.",
-				guest.Vm, events.List(m.node.MemberNames(elsewhere)), m.node.SelfName()),
-				api.Command("protect", guest.Vm, guest.Level, "--on", m.node.MemberName(elsewhere.First())))
 		}
 		p, err := planProtect(protect)
 		if err != nil && confidential && protect.GetProtect().Config != "" {
@@ -87,6 +79,10 @@ func (m *Manager) othersWithDomain(ctx context.Context, name string) (found mode
 		}
 	}
 	return found
+}
+
+func (m *Manager) describeSecondInstance(vm string, elsewhere model.NodeSet) string {
+	return fmt.Sprintf("%s is running on %s, so it must not be started on %s as well.", vm, events.List(m.node.MemberNames(elsewhere)), m.node.SelfName())
 }
 
 func (m *Manager) answerHasDomain(_ context.Context, _ model.NodeID, name *string) (*bool, error) {

@@ -16,7 +16,7 @@ import (
 
 // planNewVM completes the plan that adds a guest to the pool. One that is running is taken in before the pool decides, and handed
 // back if the pool refuses.
-func (m *Manager) planNewVM(p *plan, r request, c *candidate, hosts survey) error {
+func (m *Manager) planNewVM(p *plan, r request, c *candidate, hosts survey, imported bool) error {
 	if err := m.checkCandidate(p, c, r.GetProtect().Boot); err != nil {
 		return err
 	}
@@ -26,7 +26,7 @@ func (m *Manager) planNewVM(p *plan, r request, c *candidate, hosts survey) erro
 	if err := setDefinition(&p.order, definition); err != nil {
 		return m.invalid(err)
 	}
-	if err := m.admitNew(p, hosts, c.spec, r.GetProtect().Second); err != nil {
+	if err := m.admitNew(p, r, hosts, c.spec, imported); err != nil {
 		return err
 	}
 	if s := c.stale; s != nil && !r.Force {

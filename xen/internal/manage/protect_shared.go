@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/engine/model"
+	"holdfast/engine/policy"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/hypervisor"
@@ -119,7 +120,7 @@ func (m *Manager) planSharedVM(p *plan, r request, c *candidate, hosts survey, r
 		return m.invalid(err)
 	}
 	protect.Second = m.node.MemberName(second)
-	if err := m.planNewVM(p, request{&v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: protect}}, r.principal}, c, hosts); err != nil {
+	if err := m.planNewVM(p, request{&v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: protect}}, r.principal}, c, hosts, false); err != nil {
 		return err
 	}
 	p.result, p.consequence = p.vm+" was added to the pool on shared storage.", m.describeFencing(p.vm, second)
@@ -191,7 +192,7 @@ func (m *Manager) chooseSharedHost(p *plan, r request, spec *toolstack.Spec, hos
 	}
 	trial := *p
 	trial.order.VM = m.newVMID()
-	second, err := m.placeNew(&trial, hosts, spec, others)
+	second, err := m.placeNew(&trial, hosts, spec, policy.Request{Among: others})
 	return cmp.Or(second, others.First()), err
 }
 

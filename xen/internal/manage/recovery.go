@@ -44,12 +44,15 @@ func (m *Manager) planRemoveRecovery(r request) (*plan, error) {
 	}
 	p.action = fmt.Sprintf("remove the recovery copy of %s on %s", p.vm, on)
 	p.result = fmt.Sprintf("%s has no recovery copy any more.", p.vm)
+	p.consequence = fmt.Sprintf("The recovery copy of %s on %s will be removed. A new one needs a full copy of the disks, "+
+		"and until then %[1]s does not survive the loss of its site.", p.vm, on)
 	if !c.Former.Empty() {
 		if c.Homes.Len() < 2 {
 			text := fmt.Sprintf("%s has failed over, and has only one host. To keep it at this site, give it a second copy first.", p.vm)
 			return nil, refuse(model.CodeRecoveryCopy, text, api.Command("move-copy", p.vm, "--from", m.node.MemberName(c.Primary), "--to")+" HOST")
 		}
 		p.result += " It stays on its present hosts, and can no longer fail back."
+		p.consequence += " It will stay on its present hosts, and can no longer fail back."
 	}
 	if key := node.RecoverySettingsKey(c.VM); m.node.Pool().Document(key).Revision != 0 {
 		p.followUp = func(ctx context.Context) error {

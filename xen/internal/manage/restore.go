@@ -69,6 +69,12 @@ func (m *Manager) planRestore(r request, manifest *archive.Manifest, stage *volu
 
 // checkRestore returns why this host cannot restore a VM now, or nil. staged says that the VM's stage is the caller's own.
 func (m *Manager) checkRestore(p *plan, c *pool.Config, staged bool) error {
+	if _, reached := m.node.Reach(); (c.InSync & reached).Empty() && m.node.Decides() {
+		text := fmt.Sprintf("%s is on %s, which cannot be reached. Restore the backup under another name. "+
+			"To keep the name, first remove %[1]s from the pool with %[3]q and %[4]q.", p.vm, events.List(m.node.MemberNames(c.InSync)),
+			api.Command("stop", p.vm, "--no-wait"), api.Command("forget", p.vm, "--force"))
+		return refuseAs(codeOtherHost, text, "")
+	}
 	disks, err := m.mirroredDisks(p, c, inSyncHome(c, m.node.Self()))
 	if err != nil {
 		return err
