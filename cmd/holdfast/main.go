@@ -30,6 +30,7 @@ import (
 	"github.com/jonboulle/clockwork"
 	"github.com/spf13/cobra"
 
+	"holdfast/cmd/holdfast/internal/terminal"
 	"holdfast/faults/lex"
 	"holdfast/scenarios"
 )
@@ -77,7 +78,7 @@ func (a *app) execute(ctx context.Context, args []string) int {
 		fmt.Fprintln(a.err, "holdfast: interrupted")
 		return exitInterrupted
 	}
-	fmt.Fprintf(a.err, "holdfast: %v\n", err)
+	fmt.Fprintf(a.err, "holdfast: %s\n", terminal.Escape(err.Error()))
 	var internal *internalError
 	if errors.As(err, &internal) {
 		return exitCrash

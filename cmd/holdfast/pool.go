@@ -28,5 +28,5 @@ func asPoolExit(err error) (code int, text string, ok bool) {
 	if !errors.As(err, &ended) {
 		return 0, "", false
 	}
-	return ended.Code, ended.Text, true
+	return ended.Code, ended.Error(), true
 }

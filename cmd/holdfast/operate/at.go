@@ -10,6 +10,7 @@ import (
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
+	"holdfast/cmd/holdfast/internal/terminal"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 )
@@ -78,7 +79,7 @@ func (a *asking) at(ctx context.Context, request *v1.HaltRequest, command []stri
 		return a.failed(ctx, err)
 	}
 	c := exec.CommandContext(ctx, program, command[1:]...)
-	c.Stdin, c.Stdout, c.Stderr = a.In, a.Out, a.Err
+	c.Stdin, c.Stdout, c.Stderr = a.In, terminal.Raw(a.Out), terminal.Raw(a.Err)
 	err = c.Run()
 	if e := a.goOn(ctx); e != nil && err == nil {
 		return e

@@ -8,18 +8,19 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"holdfast/cmd/holdfast/internal/terminal"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 )
 
 func backupCommand(t Terminal) *cobra.Command {
 	o := ordering{asking: asking{Terminal: t}}
-	spillLimit := ""
+	spillLimit, force := "", false
 	cmd := &cobra.Command{
 		Use: "backup VM FILE|-", Short: "Write an image of a VM's disks and its configuration",
 		Long: `Writes all disks of a VM as they are at one instant, as after a power failure. The VM keeps running and stays
 redundant. Run this command on the VM's host. FILE appears only when the backup is complete, and replaces an
-earlier backup. With -, the backup goes to standard output, and all messages go to standard error.`,
+earlier backup of the same VM. With -, the backup goes to standard output, and all messages to standard error.`,
 		Example: "  holdfast backup db /mnt/backup/db.tar\n  holdfast backup db - | zstd | ssh vault 'cat > db.tar.zst'",
 		Args:    names(2, "a VM and a file"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
@@ -29,11 +30,12 @@ earlier backup. With -, the backup goes to standard output, and all messages go 
 					return err
 				}
 			}
-			return o.backUp(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Backup{Backup: backup}}, args[1])
+			return o.backUp(cmd.Context(), &v1.DoRequest{Force: force, Order: &v1.DoRequest_Backup{Backup: backup}}, args[1])
 		},
 	}
 	o.asking.flags(cmd)
 	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "check whether the operation is possible, and change nothing")
+	cmd.Flags().BoolVar(&force, "force", false, "replace FILE even if it is a backup of another VM")
 	cmd.Flags().StringVar(&spillLimit, "spill-limit", "",
 		"space for data that the guest overwrites during the backup, such as 10G (default: half of the free space)")
 	return cmd
@@ -43,14 +45,15 @@ func (o *ordering) backUp(ctx context.Context, r *v1.DoRequest, path string) (er
 	if path == "" {
 		return errors.New("the name of the backup's file is empty")
 	}
+	replaceable := func(path string) error { return checkBackupOf(path, r.GetBackup().Vm, r.Force) }
 	if o.dryRun {
-		if err := checkDestination(path); err != nil {
+		if err := checkDestination(path, replaceable); err != nil {
 			return unwritable(err)
 		}
 		return o.order(ctx, r, nil)
 	}
 	var file *backupFile
-	to := o.Out
+	to := terminal.Raw(o.Out)
 	switch {
 	case path == "-" && o.Watched:
 		return errors.New("a backup is not written to a terminal: name a file, or use a pipe")
@@ -58,7 +61,7 @@ func (o *ordering) backUp(ctx context.Context, r *v1.DoRequest, path string) (er
 		o.Out = o.Err
 	default:
 		// Opening a named pipe waits for its reader.
-		file, err = interruptible(ctx, func() (*backupFile, error) { return createBackupFile(path) })
+		file, err = interruptible(ctx, func() (*backupFile, error) { return createOutputFile(path, replaceable) })
 		if err != nil && ctx.Err() != nil {
 			return errBackupInterrupted
 		} else if err != nil {

@@ -18,19 +18,16 @@ import (
 // so that not even a killed command leaves anything behind; on a file system that cannot do that, such as NFS, it has a hidden one.
 type backupFile struct {
 	*os.File
-	path      string
-	temporary string // empty for a pipe or a tape, which is written directly
-	named     bool   // the file has the temporary name
+	path        string
+	replaceable func(path string) error
+	temporary   string // empty for a pipe or a tape, which is written directly
+	named       bool   // the file has the temporary name
 
 	written, flushed int64
 }
 
-func createBackupFile(path string) (*backupFile, error) {
-	return createOutputFile(path, "a backup", isBackup)
-}
-
-// createOutputFile replaces only an empty file, or one of the same kind.
-func createOutputFile(path, kind string, isOfKind func(path string) bool) (*backupFile, error) {
+// createOutputFile replaces only an empty file, or one to which replaceable has no objection.
+func createOutputFile(path string, replaceable func(path string) error) (*backupFile, error) {
 	switch info, err := os.Stat(path); {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
@@ -38,15 +35,16 @@ func createOutputFile(path, kind string, isOfKind func(path string) bool) (*back
 	case isStream(info):
 		f, err := os.OpenFile(path, os.O_WRONLY, 0)
 		return &backupFile{File: f}, err
-	case !info.Mode().IsRegular() || info.Size() > 0 && !isOfKind(path): // it might be a guest's disk
-		return nil, fmt.Errorf("%s exists and is not %s, so it is not replaced", path, kind)
 	default:
 		if path, err = filepath.EvalSymlinks(path); err != nil {
 			return nil, err
 		}
 	}
 	folder := filepath.Dir(path)
-	b := &backupFile{path: path, temporary: filepath.Join(folder, ".holdfast-"+rand.Text()+".partial")}
+	b := &backupFile{path: path, replaceable: replaceable, temporary: filepath.Join(folder, ".holdfast-"+rand.Text()+".partial")}
+	if err := b.checkReplaceable(); err != nil {
+		return nil, err
+	}
 	var err error
 	if b.File, err = os.OpenFile(folder, os.O_WRONLY|unix.O_TMPFILE, 0o600); errors.Is(err, unix.EOPNOTSUPP) {
 		b.File, err = os.OpenFile(b.temporary, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
@@ -55,13 +53,32 @@ func createOutputFile(path, kind string, isOfKind func(path string) bool) (*back
 	return b, err
 }
 
+// checkReplaceable refuses what is at the file's path, unless that may be lost. It might be a guest's disk.
+func (b *backupFile) checkReplaceable() error {
+	switch info, err := os.Stat(b.path); {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err != nil:
+		return err
+	case !info.Mode().IsRegular():
+		return errNotReplaced(b.path, "a regular file")
+	case info.Size() == 0:
+		return nil
+	}
+	return b.replaceable(b.path)
+}
+
+func errNotReplaced(path, kind string) error {
+	return fmt.Errorf("%s exists and is not %s, so it is not replaced", path, kind)
+}
+
 // checkDestination returns why a backup could not be written to path, and changes nothing there. It opens no pipe or tape, because
 // closing it would end the pipe's reader, or rewind the tape.
-func checkDestination(path string) error {
+func checkDestination(path string, replaceable func(path string) error) error {
 	if info, err := os.Stat(path); path == "-" || err == nil && isStream(info) {
 		return nil
 	}
-	file, err := createBackupFile(path)
+	file, err := createOutputFile(path, replaceable)
 	if err == nil {
 		file.discard()
 	}
@@ -70,14 +87,20 @@ func checkDestination(path string) error {
 
 func isStream(info fs.FileInfo) bool { return info.Mode()&(fs.ModeNamedPipe|fs.ModeCharDevice) != 0 }
 
-func isBackup(path string) bool {
+// checkBackupOf refuses a file that is not a backup of a VM, or with anyVM of some VM.
+func checkBackupOf(path, vm string, anyVM bool) error {
 	f, err := os.Open(path)
 	if err != nil {
-		return false
+		return err
 	}
 	defer f.Close()
-	_, err = api.NewArchiveReader(f)
-	return err == nil
+	switch backup, err := api.NewArchiveReader(f); {
+	case err != nil:
+		return errNotReplaced(path, "a backup")
+	case backup.Manifest.VM != vm && !anyVM:
+		return fmt.Errorf("%s is a backup of %.80q, so it is not replaced. Choose another file, or add --force", path, backup.Manifest.VM)
+	}
+	return nil
 }
 
 // writeBehind is how much is handed to the disk at once. Left to the end, gigabytes would hold up the flushes of running guests.
@@ -112,6 +135,9 @@ func (b *backupFile) commit() error {
 		b.named = true
 	}
 	if err := b.Close(); err != nil {
+		return err
+	}
+	if err := b.checkReplaceable(); err != nil { // another command may have written it meanwhile
 		return err
 	}
 	if err := os.Rename(b.temporary, b.path); err != nil {

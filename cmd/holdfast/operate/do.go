@@ -13,6 +13,7 @@ import (
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
+	"holdfast/cmd/holdfast/internal/terminal"
 	v1 "holdfast/xen/api/holdfast/v1"
 )
 
@@ -217,7 +218,7 @@ func (o *ordering) reach(ctx context.Context, until goal) (string, error) {
 		done, text := until(r.Msg.Status)
 		if done {
 			if o.Watched && said != "" {
-				fmt.Fprint(o.Err, "\r\x1b[K")
+				terminal.ReplaceLine(o.Err, "")
 			}
 			return text, nil
 		}
@@ -228,7 +229,7 @@ func (o *ordering) reach(ctx context.Context, until goal) (string, error) {
 		switch {
 		case text == said:
 		case o.Watched:
-			fmt.Fprint(o.Err, "\r\x1b[K"+text)
+			terminal.ReplaceLine(o.Err, text)
 		default:
 			fmt.Fprintln(o.Err, text)
 		}

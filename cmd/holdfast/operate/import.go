@@ -23,7 +23,8 @@ type importFlags struct {
 	name, level, second, format string
 	memory, guestType, firmware string
 	vcpus                       uint16
-	bridges, macs, settings     []string
+	macs, settings              []string
+	bridges                     bridgeList
 }
 
 func importCommand(t Terminal) *cobra.Command {
@@ -53,7 +54,7 @@ FILE is an XVA or OVA, which may be compressed with gzip or zstd, or - to read o
 	flags.StringVar(&f.name, "name", "", "the VM's name (default: as exported)")
 	flags.StringVar(&f.level, "level", "ha", "restart, ha, ft or none")
 	flags.StringVar(&f.second, "second", "", "the host for its second copy (default: the pool chooses)")
-	flags.StringSliceVar(&f.bridges, "bridge", nil, "the bridge for all NICs, or a list with one for each (default: the host's default bridge)")
+	flags.StringSliceVar((*[]string)(&f.bridges), "bridge", nil, "the bridge for all NICs, or a list with one for each (default: the host's default bridge)")
 	flags.StringSliceVar(&f.macs, "mac", nil, "a list with a MAC address for each NIC, or \"new\"; the VM then also gets a new UUID")
 	flags.StringVar(&f.memory, "memory", "", "its memory, such as 4G (default: as exported, or 1G)")
 	flags.Uint16Var(&f.vcpus, "vcpus", 0, "its processors (default: as exported, or 1)")
@@ -104,9 +105,8 @@ func (o *ordering) printWarnings(warnings []string) {
 }
 
 var (
-	bridgeName = regexp.MustCompile(`^[\w.:-]+$`)
-	xlSetting  = regexp.MustCompile(`(?s)^\s*([a-z][\w.]*)\s*=\s*(.*)$`)
-	xlLiteral  = regexp.MustCompile(`^(["'\[]|\d+$)`)
+	xlSetting = regexp.MustCompile(`(?s)^\s*([a-z][\w.]*)\s*=\s*(.*)$`)
+	xlLiteral = regexp.MustCompile(`^(["'\[]|\d+$)`)
 )
 
 // check refuses flags that are wrong for any VM, and returns the settings of --set.
@@ -118,13 +118,8 @@ func (f *importFlags) check() (settings []vmsource.Setting, err error) {
 		return fmt.Errorf("there is no %s %q; use %s", flag, value, strings.Join(values, ", "))
 	}
 	if err := cmp.Or(oneOf("level", f.level, levels...), oneOf("type", f.guestType, xlcfg.TypeHVM, xlcfg.TypePVH, xlcfg.TypePV),
-		oneOf("firmware", f.firmware, "bios", "uefi"), oneOf("format", f.format, vmsource.ImageFormats...)); err != nil {
+		oneOf("firmware", f.firmware, "bios", "uefi"), oneOf("format", f.format, vmsource.ImageFormats...), f.bridges.check()); err != nil {
 		return nil, err
-	}
-	for _, bridge := range f.bridges {
-		if !bridgeName.MatchString(bridge) {
-			return nil, fmt.Errorf("%q is not the name of a bridge", bridge)
-		}
 	}
 	for _, text := range f.settings {
 		match := xlSetting.FindStringSubmatch(text)
@@ -164,7 +159,27 @@ func (f *importFlags) apply(vm *vmsource.VM) error {
 	if vm.OnlyDisks || len(vm.NICs) == 0 { // the flags say how many it has
 		vm.NICs = make([]vmsource.NIC, max(len(vm.NICs), len(f.bridges), len(f.macs)))
 	}
-	return cmp.Or(f.applyBridges(vm.NICs), f.applyMACs(vm))
+	if err := f.applyMACs(vm); err != nil {
+		return err
+	}
+	f.leaveOutUnplugged(vm)
+	return f.applyBridges(vm.NICs)
+}
+
+// leaveOutUnplugged removes the NICs that were not connected, unless --bridge names a bridge for every NIC. The VM boots at once, and
+// may have been kept off that network for a reason.
+func (f *importFlags) leaveOutUnplugged(vm *vmsource.VM) {
+	keep := len(f.bridges) == len(vm.NICs)
+	for i, nic := range vm.NICs {
+		outcome := "is left out. To connect it, name a bridge for each NIC with --bridge"
+		if keep {
+			outcome = "is now on " + f.bridges[i]
+		}
+		if nic.Unplugged {
+			vm.Warnings = append(vm.Warnings, fmt.Sprintf("NIC %d was not connected to its network %.40q, and %s.", i, nic.Network, outcome))
+		}
+	}
+	vm.NICs = slices.DeleteFunc(vm.NICs, func(nic vmsource.NIC) bool { return nic.Unplugged && !keep })
 }
 
 func (f *importFlags) applyBridges(nics []vmsource.NIC) error {
@@ -177,13 +192,11 @@ func (f *importFlags) applyBridges(nics []vmsource.NIC) error {
 		return fmt.Errorf("the VM's NICs were on different networks, %.40q; name a bridge for each, as in --bridge xenbr0,xenbr1", networks)
 	case len(f.bridges) == 0:
 		return nil
-	case len(f.bridges) != 1 && len(f.bridges) != len(nics):
-		return fmt.Errorf("--bridge names %d bridges, and the number of NICs is %d", len(f.bridges), len(nics))
 	}
 	for i := range nics {
-		nics[i].Bridge = f.bridges[min(i, len(f.bridges)-1)]
+		nics[i].Bridge = f.bridges.of(i)
 	}
-	return nil
+	return f.bridges.fits(len(nics))
 }
 
 func (f *importFlags) applyMACs(vm *vmsource.VM) (err error) {

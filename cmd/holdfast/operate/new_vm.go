@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -45,12 +47,45 @@ func (o *ordering) createVM(ctx context.Context, vm *v1.Import, fill func(ctx co
 	if err != nil {
 		return err
 	}
-	until := redundant(vm.Vm, vm.Level, o.step())
-	if vm.Level == "none" {
-		until = running(vm.Vm)
-	}
-	return o.finish(ctx, answer, until)
+	return o.finish(ctx, answer, func(s *v1.StatusResponse) (bool, string) { return asRedundantAsPossible(s, vm.Vm, vm.Level, o.step()) })
 }
+
+// asRedundantAsPossible is the goal that a VM runs, and has the second copy of its level unless the host for that is down.
+func asRedundantAsPossible(s *v1.StatusResponse, vm, level string, step uint32) (bool, string) {
+	runs, text := running(vm)(s)
+	second := find(s, vm).OtherCopy
+	switch {
+	case level == "none":
+		return runs, text
+	case runs && slices.ContainsFunc(s.Members, func(m *v1.Member) bool { return m.Name == second && m.State == v1.Member_SILENT }):
+		return true, fmt.Sprintf("%s It has only one copy until %s is back.", text, second)
+	}
+	return redundant(vm, level, step)(s)
+}
+
+// bridgeList is the flag --bridge of a VM that is created: one bridge for all NICs, or one for each.
+type bridgeList []string
+
+var bridgeName = regexp.MustCompile(`^[\w.:-]+$`)
+
+func (l bridgeList) check() error {
+	for _, bridge := range l {
+		if !bridgeName.MatchString(bridge) {
+			return fmt.Errorf("%q is not the name of a bridge; --bridge takes one for all NICs, or a list such as br0,br1", bridge)
+		}
+	}
+	return nil
+}
+
+func (l bridgeList) fits(nics int) error {
+	if len(l) > 1 && len(l) != nics {
+		return fmt.Errorf("--bridge names %d bridges, and the number of NICs is %d", len(l), nics)
+	}
+	return nil
+}
+
+// of returns the bridge of a NIC. The list must not be empty.
+func (l bridgeList) of(nic int) string { return l[min(nic, len(l)-1)] }
 
 // fillAndSubmit writes the staged disks, and asks the pool to add the VM. Its lock on their folder tells the daemon that it is alive.
 func (o *ordering) fillAndSubmit(ctx context.Context, vm *v1.Import, paths []string, fill func(context.Context, []*os.File) error) (*v1.DoResponse, error) {

@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
+	"holdfast/cmd/holdfast/internal/terminal"
 	"holdfast/xen/api"
 	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
 	"holdfast/xen/member"
@@ -40,6 +41,12 @@ type Terminal struct {
 	Installed func(context.Context) (string, error)
 }
 
+// escaping returns the terminal with streams that no text can take control of.
+func (t Terminal) escaping() Terminal {
+	t.Out, t.Err = terminal.Escaping(t.Out, t.Colour), terminal.Escaping(t.Err, false)
+	return t
+}
+
 // The exit codes, as documented in docs/cli.md.
 const (
 	exitRefused     = 1 // or not redundant
@@ -56,10 +63,11 @@ type Exit struct {
 	Text string
 }
 
-func (e *Exit) Error() string { return e.Text }
+func (e *Exit) Error() string { return terminal.Escape(e.Text) }
 
 // Commands returns the commands.
 func Commands(t Terminal) []*cobra.Command {
+	t = t.escaping()
 	all := []*cobra.Command{statusCommand(t), eventsCommand(t), inviteCommand(t), protectCommand(t), growCommand(t), migrateCommand(t), forgetCommand(t), clearCommand(t), removableCommand(t), atCommand(t), moveCopyCommand(t), declareDeadCommand(t), forceStartCommand(t), maintainCommand(t), stopCommand(t), keepCopyCommand(t), discardCopyCommand(t)}
 	all = append(all, setCommand(t), settingsCommand(t), alertCommand(t))
 	all = append(all, recoveryCommand(t), failOverCommand(t), failBackCommand(t))

@@ -1,6 +1,7 @@
 package operate
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"regexp"
@@ -171,14 +172,39 @@ The VM and its recovery copy are not affected.`,
 
 func recoveryRemoveCommand(t Terminal) *cobra.Command {
 	o := ordering{asking: asking{Terminal: t}}
+	confirm := ""
 	cmd := &cobra.Command{
 		Use: "remove VM", Short: "Remove a VM's recovery copy",
-		Long: "Ends the replication of a VM to its recovery host, and gives up the copy there. The VM keeps running.",
+		Long: `Ends the replication of a VM to its recovery host, and gives up the copy there. The VM keeps running.
+On a terminal, confirm by typing the VM's name, or with --confirm VM. Without one, the command does not ask.`,
 		Args: names(1, "the name of one VM"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_RemoveRecovery{RemoveRecovery: &v1.AboutVM{Vm: args[0]}}}, nil)
+			return o.removeRecovery(cmd.Context(), args[0], confirm)
 		},
 	}
 	o.flags(cmd)
+	cmd.Flags().StringVar(&confirm, "confirm", "", "the VM's name, to confirm without a prompt")
 	return cmd
+}
+
+// removeRecovery asks only a person. Scripts have always removed a copy without a confirmation, and the pool keeps one that is the last.
+func (o *ordering) removeRecovery(ctx context.Context, vm, confirm string) error {
+	r := &v1.DoRequest{Order: &v1.DoRequest_RemoveRecovery{RemoveRecovery: &v1.AboutVM{Vm: vm}}}
+	if !o.dryRun && (confirm != "" || o.Watched && !o.json) {
+		preview := *o
+		preview.dryRun = true
+		limited, cancel := o.limited(ctx)
+		defer cancel()
+		answer, err := preview.give(limited, r)
+		if err != nil {
+			return err
+		}
+		if answer.State != v1.DoResponse_POSSIBLE {
+			return o.finish(ctx, answer, nil)
+		}
+		if _, err := o.confirm(ctx, vm, confirm, answer.Text); err != nil {
+			return err
+		}
+	}
+	return o.order(ctx, r, nil)
 }

@@ -14,6 +14,7 @@ import (
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
+	"holdfast/cmd/holdfast/internal/vmsource"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 )
@@ -23,8 +24,10 @@ type restoring struct {
 	ordering
 	name, path    string
 	confirmed     string
-	level, second string // of a VM that is created
+	level, second string     // of a VM that is created
+	bridges       bridgeList // likewise
 	trustConfig   bool
+	backupOf      string // the VM whose backup it has to be; empty: this one, unless it is created
 
 	backup *api.ArchiveReader
 	whole  io.Reader // the backup from its first byte on, for use instead of backup
@@ -37,8 +40,9 @@ func restoreCommand(t Terminal) *cobra.Command {
 		Long: `Replaces the disks of a VM that is off with a backup, starts the VM, and resyncs its other copy. Nothing is
 overwritten before the whole backup has been verified. Confirm by typing the VM's name, or with --confirm VM.
 If the pool has no such VM, it is created on this host with the configuration in the backup.
+The backup of another VM replaces a VM's disks only with --backup-of. It may be compressed with gzip or zstd.
 With --dry-run, the whole backup is read and verified.`,
-		Example: "  holdfast stop db\n  holdfast restore db /mnt/backup/db.tar\n  zstd -dc db.tar.zst | holdfast restore db - --confirm db",
+		Example: "  holdfast stop db\n  holdfast restore db /mnt/backup/db.tar\n  ssh vault cat db.tar.zst | holdfast restore db - --confirm db",
 		Args:    names(2, "a VM and a file"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r.name, r.path = args[0], args[1]
@@ -51,11 +55,17 @@ With --dry-run, the whole backup is read and verified.`,
 	cmd.Flags().StringVar(&r.confirmed, "confirm", "", "the VM's name, to confirm without a prompt")
 	cmd.Flags().StringVar(&r.level, "level", "", "the protection level of a VM that is created (default: that in the backup)")
 	cmd.Flags().StringVar(&r.second, "second", "", "the host for the second copy of a VM that is created (default: the pool chooses)")
+	cmd.Flags().StringSliceVar((*[]string)(&r.bridges), "bridge", nil,
+		"the bridge for all NICs of a VM that is created, or a list with one for each (default: those in the backup)")
+	cmd.Flags().StringVar(&r.backupOf, "backup-of", "", "the `VM` that the backup was made of, if that is another one")
 	cmd.Flags().BoolVar(&r.trustConfig, "trust-config", false, "create the VM even if the backup's configuration names programs or files of the host")
 	return cmd
 }
 
 func (r *restoring) run(ctx context.Context) error {
+	if err := r.bridges.check(); err != nil {
+		return err
+	}
 	from := r.In
 	if r.path != "-" {
 		f, err := os.Open(r.path)
@@ -67,6 +77,9 @@ func (r *restoring) run(ctx context.Context) error {
 	}
 	if err := r.open(ctx, from); err != nil {
 		return err
+	}
+	if of := r.backup.Manifest.VM; r.backupOf != "" && r.backupOf != of {
+		return &Exit{exitRefused, fmt.Sprintf("this is a backup of %.80q, and not of %s; nothing was changed", of, r.backupOf)}
 	}
 	if r.dryRun {
 		if err := r.extract(ctx, nil); err != nil {
@@ -87,7 +100,12 @@ func (r *restoring) run(ctx context.Context) error {
 // open reads the backup's manifest.
 func (r *restoring) open(ctx context.Context, from io.Reader) (err error) {
 	head := &headRecorder{}
-	r.backup, err = interruptible(ctx, func() (*api.ArchiveReader, error) { return api.NewArchiveReader(io.TeeReader(from, head)) })
+	r.backup, err = interruptible(ctx, func() (_ *api.ArchiveReader, err error) {
+		if from, err = vmsource.Decompress(from); err != nil {
+			return nil, err
+		}
+		return api.NewArchiveReader(io.TeeReader(from, head))
+	})
 	if err != nil {
 		return r.unreadable(ctx, err)
 	}
@@ -102,9 +120,15 @@ type headRecorder struct {
 	complete bool
 }
 
+// maxHead is more than a manifest and its header can have. The extended headers of tar could go on for ever.
+const maxHead = 2 << 20
+
 func (h *headRecorder) Write(b []byte) (int, error) {
 	if h.complete {
 		return len(b), nil
+	}
+	if h.bytes.Len()+len(b) > maxHead {
+		return 0, errors.New("this is not a Holdfast backup: it does not begin with a manifest")
 	}
 	return h.bytes.Write(b)
 }
@@ -126,8 +150,12 @@ func (r *restoring) unreadable(ctx context.Context, err error) error {
 
 // replace restores the disks of a VM that the pool has.
 func (r *restoring) replace(ctx context.Context, vm *v1.VM) error {
-	if r.level != "" || r.second != "" {
-		return fmt.Errorf("%s exists, and --level and --second apply only to a VM that is created", r.name)
+	if r.level != "" || r.second != "" || len(r.bridges) > 0 {
+		return fmt.Errorf("%s exists, and --level, --second and --bridge apply only to a VM that is created under another name", r.name)
+	}
+	if of := r.backup.Manifest.VM; of != r.name && r.backupOf == "" {
+		return &Exit{exitRefused, fmt.Sprintf("this is a backup of %.80q, and not of %s; nothing was changed. "+
+			"To replace the disks of %[2]s with it anyway, add --backup-of %.80[1]q", of, r.name)}
 	}
 	manifest, err := json.Marshal(r.backup.Manifest)
 	if err != nil {
@@ -234,15 +262,10 @@ func (s *backupSource) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// restoredAndRedundant is the goal that a restored VM runs, and is as redundant as its level says.
+// restoredAndRedundant is the goal that a restored VM runs, and is as redundant as it can be.
 func restoredAndRedundant(vm string, step uint32) goal {
 	return func(s *v1.StatusResponse) (bool, string) {
-		v := find(s, vm)
-		until := redundant(vm, v.Level, step)
-		if v.Level == "none" {
-			until = running(vm)
-		}
-		done, text := until(s)
+		done, text := asRedundantAsPossible(s, vm, find(s, vm).Level, step)
 		if done {
 			text = vm + " is restored. " + text
 		}

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"os"
 	"strings"
-	"unicode"
 
+	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/xlcfg"
 )
@@ -18,19 +18,20 @@ func (r *restoring) create(ctx context.Context) error {
 		return err
 	}
 	m := r.backup.Manifest
-	if err := r.checkConfig(ctx); err != nil {
+	config, err := r.config(ctx)
+	if err != nil {
 		return err
 	}
 	// Under another name it may run beside the original, so it must not have that one's UUID and MAC addresses.
-	vm := &v1.Import{Vm: r.name, Level: cmp.Or(r.level, m.Level), Config: m.Config, Second: r.second, NewIdentity: r.name != m.VM}
+	vm := &v1.Import{Vm: r.name, Level: cmp.Or(r.level, m.Level), Config: config, Second: r.second, NewIdentity: r.name != m.VM}
 	for _, d := range m.Disks {
 		vm.Disks = append(vm.Disks, &v1.ImportDisk{Name: d.Name, Bytes: uint64(d.Size), SectorBytes: uint32(d.SectorSize)})
 	}
 	if !r.dryRun { // a mistyped name would boot a second instance of a server
-		meaning := fmt.Sprintf("%s\n\nThe pool has no VM %s. It will be created from the backup of %s from %s, and started.\n"+
+		meaning := fmt.Sprintf("%s\n\nThe pool has no VM %s. It will be created from the backup of %.80q from %s, and started.\n"+
 			"Continue only if you trust the backup.",
-			strings.TrimSpace(m.Config), r.name, m.VM, m.Time.Local().Format("2006-01-02 15:04:05 MST"))
-		if _, err := r.confirmName(ctx, strings.Map(harmlessOnTerminal, meaning)); err != nil {
+			strings.TrimSpace(config), r.name, m.VM, m.Time.Local().Format("2006-01-02 15:04:05 MST"))
+		if _, err := r.confirmName(ctx, meaning); err != nil {
 			return err
 		}
 	}
@@ -42,26 +43,24 @@ func (r *restoring) create(ctx context.Context) error {
 	})
 }
 
-// checkConfig refuses a backup whose configuration reaches into dom0, unless the operator trusts it. A script passes --confirm unread.
-func (r *restoring) checkConfig(ctx context.Context) error {
+// config returns the backup's configuration, with the bridges that the operator has chosen. It refuses one that reaches into dom0,
+// unless the operator trusts it: a script passes --confirm unread.
+func (r *restoring) config(ctx context.Context) (string, error) {
 	text := r.backup.Manifest.Config
+	if len(text) > model.MaxDocument {
+		return "", r.unreadable(ctx, fmt.Errorf("its configuration has %d bytes, and the limit is %d", len(text), model.MaxDocument))
+	}
 	c, err := xlcfg.Parse(text)
 	if err != nil {
-		return r.unreadable(ctx, err)
+		return "", r.unreadable(ctx, err)
 	}
-	settings := c.HostAccess()
-	if len(settings) == 0 || r.trustConfig {
-		return nil
+	if settings := c.HostAccess(); len(settings) > 0 && !r.trustConfig {
+		return "", &Exit{exitRefused, fmt.Sprintf(
+			"the backup's configuration has settings with which xl may run programs or open files of this host as root: %s\n\n%s\n\n"+
+				"Nothing was changed. If you trust this configuration, add --trust-config.", strings.Join(settings, ", "), strings.TrimSpace(text))}
 	}
-	return &Exit{exitRefused, strings.Map(harmlessOnTerminal, fmt.Sprintf(
-		"the backup's configuration has settings with which xl may run programs or open files of this host as root: %s\n\n%s\n\n"+
-			"Nothing was changed. If you trust this configuration, add --trust-config.", strings.Join(settings, ", "), strings.TrimSpace(text)))}
-}
-
-// harmlessOnTerminal replaces a character with which a backup could hide a part of its configuration.
-func harmlessOnTerminal(r rune) rune {
-	if r == '\n' || r == '\t' || unicode.IsGraphic(r) {
-		return r
+	if len(r.bridges) > 0 {
+		text = xlcfg.EditList(text, "vif", func(i int, nic string) (string, bool) { return xlcfg.SetOption(nic, "bridge", r.bridges.of(i)), true })
 	}
-	return unicode.ReplacementChar
+	return text, r.bridges.fits(len(c.NICs()))
 }

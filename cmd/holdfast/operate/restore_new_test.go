@@ -40,7 +40,7 @@ func testBackupBecomesANewVM(t *testing.T) {
 func TestBackupsConfigurationIsShownBeforeItRuns(t *testing.T) {
 	var out strings.Builder
 	r := restoring{name: "copy", backup: &api.ArchiveReader{Manifest: api.Manifest{VM: "db", Config: "bootloader = '/opt/other' #\r\x1b[2K\n"}}}
-	r.Terminal = Terminal{In: strings.NewReader("no\n"), Out: &out, Watched: true}
+	r.Terminal = Terminal{In: strings.NewReader("no\n"), Out: &out, Watched: true}.escaping()
 	r.confirmed = "copy"
 	err := r.create(t.Context())
 	require.ErrorContains(t, err, "as root: bootloader\n")

@@ -11,6 +11,7 @@ import (
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
+	"holdfast/cmd/holdfast/internal/terminal"
 	"holdfast/faults/lex"
 	v1 "holdfast/xen/api/holdfast/v1"
 )
@@ -74,7 +75,8 @@ func (a *asking) watch(ctx context.Context, name string) error {
 		without := strings.Replace(text.String(), clock(r.Msg.Status), "", 1)
 		switch {
 		case a.Watched && !a.json:
-			fmt.Fprint(a.Out, "\x1b[H\x1b[2J", text.String())
+			terminal.ClearScreen(a.Out)
+			fmt.Fprint(a.Out, text.String())
 		case without != shown:
 			fmt.Fprintln(a.Out, text.String())
 		}

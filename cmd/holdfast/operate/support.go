@@ -13,6 +13,7 @@ import (
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
+	"holdfast/cmd/holdfast/internal/terminal"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/member"
@@ -58,7 +59,7 @@ func (s *supporting) run(ctx context.Context, name string) (err error) {
 		return &Exit{exitRefused, "cannot write the bundle: " + err.Error()}
 	}
 	var file *backupFile
-	to := s.Out
+	to := terminal.Raw(s.Out)
 	switch {
 	case name == "":
 		return errors.New("the name of the bundle's file is empty")
@@ -67,7 +68,7 @@ func (s *supporting) run(ctx context.Context, name string) (err error) {
 	case name == "-":
 		s.Out, name = s.Err, "standard output"
 	default:
-		file, err = interruptible(ctx, func() (*backupFile, error) { return createOutputFile(name, "a support bundle", isSupportBundle) })
+		file, err = interruptible(ctx, func() (*backupFile, error) { return createOutputFile(name, checkSupportBundle) })
 		if err != nil {
 			return failed(err)
 		}
@@ -91,13 +92,16 @@ func (s *supporting) run(ctx context.Context, name string) (err error) {
 	return s.report(name, bundle)
 }
 
-func isSupportBundle(name string) bool {
+func checkSupportBundle(name string) error {
 	f, err := os.Open(name)
 	if err != nil {
-		return false
+		return err
 	}
 	defer f.Close()
-	return api.IsSupportBundle(f)
+	if !api.IsSupportBundle(f) {
+		return errNotReplaced(name, "a support bundle")
+	}
+	return nil
 }
 
 // supportTimeout is more than a daemon allows another member for its files.

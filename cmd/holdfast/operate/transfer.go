@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"holdfast/cmd/holdfast/internal/terminal"
 	"holdfast/xen/api"
 )
 
@@ -57,16 +58,16 @@ func (a *asking) meter() *meter { return &meter{to: a.Err, watched: a.Watched, l
 func (m *meter) show(format string, args ...any) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	interval, line := 5*time.Second, "%s\n"
+	interval, line := 5*time.Second, func(to io.Writer, text string) { fmt.Fprintln(to, text) }
 	if m.watched {
-		interval, line = 200*time.Millisecond, "\r\x1b[K%s"
+		interval, line = 200*time.Millisecond, terminal.ReplaceLine
 	}
 	if m.ended || time.Since(m.last) < interval {
 		return
 	}
 	if text := fmt.Sprintf(format, args...); text != m.text {
 		m.last, m.text = time.Now(), text
-		fmt.Fprintf(m.to, line, text)
+		line(m.to, text)
 	}
 }
 
@@ -75,7 +76,7 @@ func (m *meter) end() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.watched && m.text != "" && !m.ended {
-		fmt.Fprint(m.to, "\r\x1b[K")
+		terminal.ReplaceLine(m.to, "")
 	}
 	m.ended = true
 }

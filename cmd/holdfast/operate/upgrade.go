@@ -12,6 +12,7 @@ import (
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
+	"holdfast/cmd/holdfast/internal/terminal"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/member"
@@ -279,7 +280,7 @@ func (l *statusLine) show(text string) {
 	switch {
 	case text == l.shown:
 	case l.Watched:
-		fmt.Fprint(l.Err, "\r\x1b[K"+text)
+		terminal.ReplaceLine(l.Err, text)
 	default:
 		fmt.Fprintln(l.Err, text)
 	}
@@ -294,7 +295,7 @@ func (l *statusLine) say(text string) {
 
 func (l *statusLine) clear() {
 	if l.Watched && l.shown != "" {
-		fmt.Fprint(l.Err, "\r\x1b[K")
+		terminal.ReplaceLine(l.Err, "")
 	}
 	l.shown = ""
 }

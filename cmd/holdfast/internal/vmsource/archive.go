@@ -39,7 +39,7 @@ var (
 
 // openArchive reads the first member of an XVA or OVA, which describes the VM.
 func (s *Source) openArchive(r io.Reader) (diskReader, error) {
-	r, err := decompress(metered{r, s})
+	r, err := Decompress(metered{r, s})
 	if err != nil {
 		return nil, err
 	}
@@ -63,8 +63,8 @@ func (s *Source) openArchive(r io.Reader) (diskReader, error) {
 // maxZstdWindow bounds the decoder's memory. The zstd program uses at most 8 MiB, unless it gets --long or --ultra.
 const maxZstdWindow = 32 << 20
 
-// decompress undoes gzip or zstd, if the stream begins with one of them.
-func decompress(r io.Reader) (io.Reader, error) {
+// Decompress undoes gzip or zstd, if the stream begins with one of them.
+func Decompress(r io.Reader) (io.Reader, error) {
 	buffered := bufio.NewReaderSize(r, 64<<10)
 	magic, _ := buffered.Peek(4) // the next read has the error again
 	switch {

@@ -1,0 +1,34 @@
+package operate
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"holdfast/xen/daemon/daemontest"
+)
+
+func TestRecoveryCopyIsRemovedOnlyAfterAsking(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		s := newTwoSites(t)
+		succeeds(t, s.A, "recovery", "add", "db", "--on", "c")
+		require.NoError(t, os.Truncate(s.image, 2*diskBlocks*blockBytes))
+		require.Contains(t, agrees(t, s.A, exitRefused, "grow", "db"), "and add it again afterwards.\nNext:  holdfast recovery remove db")
+
+		remove := func(typed string) error {
+			var screen strings.Builder
+			cmd := recoveryRemoveCommand(Terminal{In: strings.NewReader(typed), Out: &screen, Err: &screen, Watched: true, Dial: daemontest.Client})
+			cmd.SilenceErrors, cmd.SilenceUsage = true, true
+			cmd.SetArgs([]string{"db", "--socket", s.A.Socket})
+			err := cmd.ExecuteContext(t.Context())
+			require.Regexp(t, "The recovery copy of db on c will be removed.*\nType db to confirm", screen.String())
+			return err
+		}
+		require.ErrorContains(t, remove("no\n"), "nothing was changed")
+		require.NotNil(t, find(s.A.Status(), "db").Recovery)
+		require.NoError(t, remove("db\n"))
+		require.Nil(t, find(s.A.Status(), "db").Recovery)
+	})
+}
