@@ -282,6 +282,7 @@ type AlertStatusResponse_Channel struct {
 	LastSuccess   *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=last_success,json=lastSuccess,proto3" json:"last_success,omitempty"`    // absent if there has been none
 	FailingSince  *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=failing_since,json=failingSince,proto3" json:"failing_since,omitempty"` // absent unless the last attempt failed
 	Error         string                 `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`                                   // of that attempt
+	Dropped       bool                   `protobuf:"varint,6,opt,name=dropped,proto3" json:"dropped,omitempty"`                              // the server has rejected a message, which was given up, and no member has delivered one since
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -349,6 +350,13 @@ func (x *AlertStatusResponse_Channel) GetError() string {
 		return x.Error
 	}
 	return ""
+}
+
+func (x *AlertStatusResponse_Channel) GetDropped() bool {
+	if x != nil {
+		return x.Dropped
+	}
+	return false
 }
 
 type AlertStatusResponse_Member struct {
@@ -424,18 +432,19 @@ const file_holdfast_v1_alerts_proto_rawDesc = "" +
 	"\achannel\x18\x02 \x01(\tR\achannel\x12\x0e\n" +
 	"\x02ok\x18\x03 \x01(\bR\x02ok\x12\x14\n" +
 	"\x05error\x18\x04 \x01(\tR\x05error\"\x14\n" +
-	"\x12AlertStatusRequest\"\x97\x04\n" +
+	"\x12AlertStatusRequest\"\xb1\x04\n" +
 	"\x13AlertStatusResponse\x12A\n" +
 	"\amembers\x18\x01 \x03(\v2'.holdfast.v1.AlertStatusResponse.MemberR\amembers\x12\x16\n" +
 	"\x06sender\x18\x02 \x01(\tR\x06sender\x12\x1a\n" +
 	"\bincident\x18\x03 \x01(\tR\bincident\x12A\n" +
-	"\x0eincident_since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\rincidentSince\x1a\xcb\x01\n" +
+	"\x0eincident_since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\rincidentSince\x1a\xe5\x01\n" +
 	"\aChannel\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06queued\x18\x02 \x01(\rR\x06queued\x12=\n" +
 	"\flast_success\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\vlastSuccess\x12?\n" +
 	"\rfailing_since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\ffailingSince\x12\x14\n" +
-	"\x05error\x18\x05 \x01(\tR\x05error\x1ax\n" +
+	"\x05error\x18\x05 \x01(\tR\x05error\x12\x18\n" +
+	"\adropped\x18\x06 \x01(\bR\adropped\x1ax\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12D\n" +
 	"\bchannels\x18\x02 \x03(\v2(.holdfast.v1.AlertStatusResponse.ChannelR\bchannels\x12\x14\n" +

@@ -104,6 +104,7 @@ declare namespace API {
     lastSuccess?: string;
     failingSince?: string;
     error: string;
+    dropped: boolean;
   }
   interface AlertStatusResponse_Member {
     name: string;
