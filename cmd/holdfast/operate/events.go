@@ -108,7 +108,7 @@ func (a *asking) tell(events []*v1.Event, day string) string {
 			fmt.Fprintln(a.Out, at.Format("Monday, 2 January 2006"))
 		}
 		mark := map[v1.Event_Weight]string{v1.Event_WARNING: "!", v1.Event_CRITICAL: "!!"}[e.Weight]
-		text := strings.Map(harmlessOnTerminal, strings.ReplaceAll(e.Text, "\n", " ")) // a name in it must not forge or erase a line
+		text := strings.ReplaceAll(e.Text, "\n", " ") // a name in it must not forge a line
 		fmt.Fprintf(a.Out, "%s %-2s %s\n", at.Format("15:04:05"), mark, text)
 	}
 	return day
