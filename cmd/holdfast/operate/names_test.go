@@ -27,7 +27,7 @@ func TestNewMembersAndVMsNeedNamesOfTheirOwn(t *testing.T) {
 func TestEventsPrintNoControlCharacters(t *testing.T) {
 	var out strings.Builder
 	now := time.Date(2026, 12, 18, 9, 0, 0, 0, time.UTC)
-	a := asking{Terminal: Terminal{Out: &out, Now: func() time.Time { return now }}}
+	a := asking{Terminal: Terminal{Out: &out, Now: func() time.Time { return now }}.escaping()}
 	a.tell([]*v1.Event{{Time: timestamppb.New(now), Text: "c\n09:00:01 \x1b[2K\r\u009bä joined."}}, now.Format(time.DateOnly))
-	require.Equal(t, "09:00:00    c 09:00:01 \uFFFD[2K\uFFFD\uFFFDä joined.\n", out.String())
+	require.Equal(t, `09:00:00    c 09:00:01 \u001b[2K\u000d\u009bä joined.`+"\n", out.String())
 }
