@@ -21,7 +21,8 @@ var parts = map[string]string{
 	"manage":     "settings drill upgrade shared status placement policyfile inventory cluster guest volume staging toolstack breakpoint metrics events node archive snapshot",
 	"doctor":     "placement inventory settings cluster toolstack events node budget",
 	"support":    "bundle cluster toolstack events node",
-	"status":     "settings shared rpo placement policyfile inventory cluster guest guestnet volume metrics events node",
+	"status":     "redundancy settings shared rpo placement policyfile inventory cluster guest guestnet volume metrics events node",
+	"redundancy": "events",
 	"placement":  "policyfile inventory cluster guest events node",
 	"policyfile": "tomlerror",
 	"settings":   "node",
@@ -60,7 +61,7 @@ var restricted = map[string]struct{ to, because string }{
 	"holdfast/xen/plug":            {"", "guests' traffic is controlled through guestnet.Network"},
 	"holdfast/xen/xlcfg":           {"toolstack", "the others must work with any toolstack"},
 	"holdfast/xen/disk/nbd":        {"volume", "it alone serves disks"},
-	"holdfast/xen/api/holdfast/v1": {"notify doctor support remote watch history audit drill manage status events", "the API's schema must be free to change without touching replication"},
+	"holdfast/xen/api/holdfast/v1": {"notify doctor support remote watch history audit drill manage status redundancy events", "the API's schema must be free to change without touching replication"},
 	"holdfast/sim":                 {"", "what both runners share belongs in engine/runner"},
 }
 

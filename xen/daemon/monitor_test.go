@@ -23,7 +23,7 @@ func testLostWithItsOnlyCopy(t *testing.T) {
 	p.A.PowerOff()
 	p.B.Start()
 	p.W.Await(func(s *v1.StatusResponse) bool {
-		return s.Summary == "No member can reach a, and db cannot run anywhere else until a is back."
+		return s.Summary == "db is down: no member can reach a, and no other host has a usable copy."
 	})
 	answer := httptest.NewRecorder()
 	p.W.Monitor.ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/metrics", nil))

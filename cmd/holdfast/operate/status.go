@@ -194,10 +194,11 @@ func (a *asking) print(s *v1.StatusResponse, whole bool) {
 		a.printCheckpointMethod(s.Vms[0])
 		a.printCost(s.Vms[0])
 	}
-	members := [][]string{{"MEMBER", "ROLE", "STATE", "A1", "A2", "MGMT", "MEMORY FREE", "VERSION", "NOTE"}}
+	members := [][]string{{"MEMBER", "ROLE", "STATE", "VOTES", "A1", "A2", "MGMT", "MEMORY FREE", "VERSION", "NOTE"}}
 	for _, m := range s.Members {
 		members = append(members, []string{
-			m.Name, m.Role, memberState(m), link(m, "a1"), link(m, "a2"), link(m, "mgmt"), memory(m), cmp.Or(versionOf(m), "-"), memberNote(m, s.By),
+			m.Name, m.Role, memberState(m), votes[m.Vote], link(m, "a1"), link(m, "a2"), link(m, "mgmt"),
+			memory(m), cmp.Or(versionOf(m), "-"), memberNote(m, s.By),
 		})
 	}
 	a.table(members)
@@ -275,12 +276,20 @@ func stateOf(v *v1.VM) string {
 	if len(v.UnmanagedOn) > 0 {
 		return "CONFLICT"
 	}
+	if v.OffWithOneCopy {
+		return "off, ONE COPY"
+	}
 	word := strings.ReplaceAll(v.State.String(), "_", " ")
 	switch v.State {
 	case v1.VM_REDUNDANT, v1.VM_OFF, v1.VM_STARTING, v1.VM_UNPROTECTED:
 		return strings.ToLower(word)
 	}
 	return word
+}
+
+// votes fills the column VOTES. A daemon of an earlier release does not say.
+var votes = map[v1.Member_Vote]string{
+	v1.Member_VOTE_UNSPECIFIED: "-", v1.Member_VOTER: "yes", v1.Member_NON_VOTER: "no", v1.Member_CATCHING_UP: "NOT YET",
 }
 
 func memberState(m *v1.Member) string {

@@ -167,8 +167,23 @@ func (n *Notifier) background(work func(context.Context) (then func())) {
 	})
 }
 
+// gather keeps the evidence for the status recent. While all is well that takes fewer calls: each member reports its own problems.
+func (n *Notifier) gather() {
+	const wait, whileRedundant = 500 * time.Millisecond, 5 * time.Second
+	ctx, cancel := context.WithTimeout(n.node.Context(), wait)
+	defer cancel()
+	var maxAge time.Duration
+	if n.view.status.GetRedundant() {
+		maxAge = whileRedundant
+	}
+	n.cfg.Status.Gather(ctx, maxAge)
+}
+
 // observe takes a new view of the pool, and adds what has happened to the ledger.
 func (n *Notifier) observe() error {
+	if len(n.view.channels) > 0 {
+		n.gather()
+	}
 	var v view
 	if err := n.node.Do(func() { v = n.observer.view() }); err != nil {
 		return err

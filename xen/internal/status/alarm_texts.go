@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -65,23 +66,36 @@ func (r *Reporter) describeStaleCopy(c *pool.Config, hosts model.NodeSet) string
 	return text
 }
 
-// addStaleCopies adds the VMs that do not start because their only in-sync copy may be out of date.
+// onlyCopyStale reports whether a VM does not start because its only in-sync copy may be out of date.
+func (r *Reporter) onlyCopyStale(c *pool.Config) bool {
+	host := r.alarms.hosts(copyStale, c.VM).First()
+	return host != model.NoNode && c.InSync == model.Nodes(host)
+}
+
+// addStaleCopies adds those VMs.
 func (w *view) addStaleCopies(s *v1.StatusResponse) {
 	var todo []string
 	for i, c := range w.pool.VMs() {
-		host := w.alarms.hosts(copyStale, c.VM).First()
-		if host == model.NoNode || c.InSync != model.Nodes(host) {
+		if !w.onlyCopyStale(&c) {
 			continue
 		}
 		todo = append(todo, asItem(w.describeStaleCopy(&c, c.InSync)))
-		if v := s.Vms[i]; !c.Off {
-			v.State, v.Note = v1.VM_STARTING, fmt.Sprintf("needs your decision: its only copy, on %s, may be out of date", w.node.MemberName(host))
+		if !c.Off {
+			s.Vms[i].Note = fmt.Sprintf("needs your decision: its only copy, on %s, may be out of date", w.node.MemberName(c.InSync.First()))
 		}
 	}
-	if len(todo) > 0 && s.Majority {
-		s.Summary, s.Redundant = w.summary(s.Vms)
-	}
 	s.ToDo = append(todo, s.ToDo...)
+}
+
+// hazard says, after a VM's name, what was done to it that no failover would preserve. It returns "" if nothing was.
+func (r *Reporter) hazard(c *pool.Config) string {
+	if hosts := r.UnmanagedOn(c.VM); !hosts.Empty() {
+		return "was started outside Holdfast on " + events.List(r.node.MemberNames(hosts))
+	}
+	if r.alarms.hosts(unmanagedDevice, c.VM).Has(c.Primary) {
+		return "has a device that was attached outside Holdfast"
+	}
+	return ""
 }
 
 // addOutsideChanges adds what was done to VMs without Holdfast: disks written from dom0, devices attached and domains created with xl.
@@ -89,24 +103,19 @@ func (w *view) addOutsideChanges(s *v1.StatusResponse) {
 	var urgent, later []string
 	for i, c := range w.pool.VMs() {
 		v := s.Vms[i]
-		unprotected := func(note, advice string) {
-			v.Note, urgent = note, append(urgent, asItem(advice))
-			if s.Redundant {
-				s.Redundant, s.Summary = false, fmt.Sprintf("%s %s.", v.Name, note)
-			}
-		}
 		if hosts := w.alarms.hosts(diskChanged, c.VM); !hosts.Empty() {
 			v.ChangedOn = w.node.MemberNames(hosts)
 			v.Note = fmt.Sprintf("its disk on %s was changed from dom0: holdfast keep-copy", events.List(v.ChangedOn))
 			later = append(later, asItem(w.DescribeChangedDisk(&c, hosts)))
 		}
 		if hosts := w.alarms.hosts(unmanagedDevice, c.VM); hosts.Has(c.Primary) {
-			unprotected("has a device that was attached outside Holdfast", w.describeUnmanagedDevice(&c, hosts))
+			urgent = append(urgent, asItem(w.describeUnmanagedDevice(&c, hosts)))
 		}
 		if hosts := w.UnmanagedOn(c.VM); !hosts.Empty() {
 			v.UnmanagedOn = w.node.MemberNames(hosts)
-			unprotected("was started outside Holdfast on "+events.List(v.UnmanagedOn), w.describeUnmanagedDomain(&c, hosts))
+			urgent = append(urgent, asItem(w.describeUnmanagedDomain(&c, hosts)))
 		}
+		v.Note = cmp.Or(w.facts.VMs[i].Hazard, v.Note)
 	}
 	s.ToDo = slices.Concat(urgent, s.ToDo, later)
 }

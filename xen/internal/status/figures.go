@@ -17,10 +17,10 @@ type Figures struct {
 // and by its own host while that one is unreachable.
 func (r *Reporter) Figures() (all []Figures) {
 	w := r.view()
-	for _, c := range w.pool.VMs() {
+	for i, c := range w.pool.VMs() {
 		f := Figures{VM: c}
 		if c.Primary == w.self && c.Level == model.LevelFT {
-			f.Cost = w.describeVM(&c).Cost
+			f.Cost = w.describeVM(i).Cost
 		}
 		if c.Recovery != model.NoNode && (c.Primary == w.self || c.Recovery == w.self && !w.heard.Has(c.Primary)) {
 			f.Recovery = r.Recovery(&c)

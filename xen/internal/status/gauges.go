@@ -10,6 +10,7 @@ import (
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/metrics"
+	"holdfast/xen/internal/redundancy"
 )
 
 // gauges are the metrics that follow from one status. They are made anew for each scrape, so no series outlives its VM or member.
@@ -53,7 +54,7 @@ func (r *Reporter) writeMetrics(w io.Writer, s snapshot) {
 			g.alarms(v)
 			g.flag(v.ConfigPending, "holdfast_vm_config_pending", "vm", v.Name)
 			if v.State != v1.VM_NOT_KNOWN || slices.Contains(s.unreachable, v.RunsOn) { // otherwise another member knows
-				g.availability(v, s.By)
+				g.availability(v)
 			}
 		}
 	}
@@ -84,7 +85,7 @@ func (g gauges) alarms(v *v1.VM) {
 }
 
 // availability reports whether a VM has what its level promises. Nothing is promised for one that is switched off.
-func (g gauges) availability(v *v1.VM, self string) {
+func (g gauges) availability(v *v1.VM) {
 	switch v.State {
 	case v1.VM_OFF:
 		return
@@ -92,15 +93,9 @@ func (g gauges) availability(v *v1.VM, self string) {
 		g.flag(true, "holdfast_out_of_service", "component", v.Name, "host", v.RunsOn)
 	}
 	labels := []string{"vm", v.Name, "level", v.Level}
-	mayWait := v.StartOrder != 0 && v.RunsOn != self // for its turn to boot, which only its host knows
-	report := func(holds bool, name string) {
-		if !holds || !mayWait {
-			g.flag(holds, name, labels...)
-		}
-	}
-	report(hasBothDisks(v) || v.State == v1.VM_ONE_COPY || v.State == v1.VM_UNPROTECTED, "holdfast_vm_up")
+	g.flag(redundancy.HasBothDisks(v.State) || v.State == v1.VM_ONE_COPY || v.State == v1.VM_UNPROTECTED, "holdfast_vm_up", labels...)
 	if v.Level != model.LevelNone.String() {
-		report(v.State == v1.VM_REDUNDANT, "holdfast_vm_redundant")
+		g.flag(v.State == v1.VM_REDUNDANT, "holdfast_vm_redundant", labels...)
 	}
 }
 

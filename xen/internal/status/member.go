@@ -35,7 +35,7 @@ func (w *view) describeMember(id model.NodeID) *v1.Member {
 		m.Protocol = uint32(o.Protocol)
 		for l := range model.Link(model.NumLinks) {
 			if o.Links&(1<<l) != 0 && w.node.Linked(id, l) {
-				m.Links = append(m.Links, &v1.Link{Name: l.String(), Up: o.Up&(1<<l) != 0})
+				m.Links = append(m.Links, &v1.Link{Name: l.String(), Up: o.Up&(1<<l) != 0 && (!o.Far || w.heard.Has(id))})
 			}
 		}
 	}
@@ -46,6 +46,14 @@ func (w *view) describeMember(id model.NodeID) *v1.Member {
 		m.State = v1.Member_MAINTENANCE
 	case w.members.Leaving.Has(id):
 		m.State = v1.Member_LEAVING
+	}
+	switch {
+	case !w.facts.Voters.Has(id):
+		m.Vote = v1.Member_NON_VOTER
+	case w.facts.CatchingUp.Has(id):
+		m.Vote = v1.Member_CATCHING_UP
+	default:
+		m.Vote = v1.Member_VOTER
 	}
 	for _, health := range w.pool.Parts() {
 		if health.Retired && health.Node == id {

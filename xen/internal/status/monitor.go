@@ -19,22 +19,22 @@ import (
 //	/health    200 while this member works and has quorum, 503 otherwise; the body is the summary
 func (r *Reporter) Monitor() http.Handler {
 	mux := http.NewServeMux()
-	handle := func(pattern string, respond func(http.ResponseWriter, snapshot)) {
+	handle := func(pattern string, wait time.Duration, respond func(http.ResponseWriter, snapshot)) {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, _ *http.Request) {
-			if s, err := r.snapshot(); err != nil {
+			if s, err := r.snapshot(wait); err != nil {
 				http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			} else {
 				respond(w, s)
 			}
 		})
 	}
-	handle("GET /metrics", func(w http.ResponseWriter, s snapshot) {
+	handle("GET /metrics", reportTimeout, func(w http.ResponseWriter, s snapshot) {
 		var text bytes.Buffer
 		r.writeMetrics(&text, s)
 		w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
 		_, _ = w.Write(text.Bytes()) // the client has gone
 	})
-	handle("GET /health", func(w http.ResponseWriter, s snapshot) {
+	handle("GET /health", healthWait, func(w http.ResponseWriter, s snapshot) {
 		if !s.Majority {
 			http.Error(w, s.Summary, http.StatusServiceUnavailable)
 			return
@@ -46,7 +46,7 @@ func (r *Reporter) Monitor() http.Handler {
 
 // Metrics returns what /metrics shows. It may be called from any goroutine.
 func (r *Reporter) Metrics() ([]byte, error) {
-	s, err := r.snapshot()
+	s, err := r.snapshot(reportTimeout)
 	if err != nil {
 		return nil, err
 	}
@@ -55,22 +55,31 @@ func (r *Reporter) Metrics() ([]byte, error) {
 	return text.Bytes(), nil
 }
 
-// snapshot is a status for which no other member was asked.
+// snapshot is a status for which other members were asked only for their reports.
 type snapshot struct {
 	*v1.StatusResponse
 	unreachable []string // the members that neither this one hears, nor any member that it hears
 }
 
-// snapshotTimeout is after what time a loop that does not respond counts as hung.
-const snapshotTimeout = 5 * time.Second
+const (
+	// snapshotTimeout is after what time a loop that does not respond counts as hung.
+	snapshotTimeout = 5 * time.Second
+	// healthWait is how long /health waits for reports. Its code does not depend on them, and load balancers are impatient.
+	healthWait = 250 * time.Millisecond
+	// scrapeInterval bounds how often requests, which need no authentication, make this member ask the others.
+	scrapeInterval = time.Second
+)
 
 var errHung = errors.New("the daemon did not respond within 5 s")
 
 // snapshot fails instead of waiting for a hung loop: that is what a health check is there to find.
-func (r *Reporter) snapshot() (snapshot, error) {
+func (r *Reporter) snapshot(wait time.Duration) (snapshot, error) {
 	var s snapshot
 	done := make(chan error, 1)
 	go func() {
+		ctx, cancel := context.WithTimeout(context.Background(), wait)
+		defer cancel()
+		r.Gather(ctx, scrapeInterval)
 		done <- r.node.Do(func() {
 			w := r.view()
 			s = snapshot{w.status(), r.node.MemberNames(w.members.All() &^ w.reached)}

@@ -1,8 +1,11 @@
 package status
 
-import v1 "holdfast/xen/api/holdfast/v1"
+import (
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/redundancy"
+)
 
-// Observation is a status for which no other member was asked, with the facts that a status has only as text.
+// Observation is a cached status, with the facts that a status has only as text.
 type Observation struct {
 	*v1.StatusResponse
 	Unreachable []string        // the members that neither this one hears, nor any member that it hears
@@ -12,7 +15,7 @@ type Observation struct {
 	Resyncing   map[string]bool // the VMs with one copy whose resync nothing is known to hinder
 }
 
-// Observe returns the state of the pool as this member knows it now.
+// Observe returns the state of the pool as this member knows it now. The caller keeps the evidence recent with Gather.
 func (r *Reporter) Observe() Observation {
 	w := r.view()
 	o := Observation{
@@ -20,8 +23,8 @@ func (r *Reporter) Observe() Observation {
 		Unreachable: r.node.MemberNames(w.members.All() &^ w.reached), Maintenance: r.node.MemberNames(w.members.Maintenance),
 		NoNetwork: r.node.MemberNames(w.guestNetworkDown()),
 	}
-	for _, v := range o.Vms {
-		if hasBothDisks(v) && r.cfg.Inventory.Unbootable(v.OtherCopy, v.Name) != "" {
+	for i, v := range o.Vms {
+		if redundancy.HasBothDisks(v.State) && w.facts.VMs[i].Unbootable {
 			o.Unbootable[v.Name] = true
 		}
 	}

@@ -1,11 +1,11 @@
 // Package status tells operators and monitoring systems how the pool is: the state of each VM and member, whether a host may fail
 // now, the alarms, and what a person has to do.
 //
-//	engine, guests, cluster, inventory ──► view ──► v1.StatusResponse ──► package manage, /metrics, /health
+//	engine, guests, inventory, the members' reports ──► redundancy.Judge ──► view ──► v1.StatusResponse ──► manage, /metrics, /health
 //
-// A status is built anew for each request, in one call of the node's loop, so it describes a single moment. The only state of the
-// package is the set of alarms that have been announced, and the loop owns it. The package changes no VM, and writes nothing but
-// this host's alarms to the control log.
+// A status is built anew for each request, in one call of the node's loop, so it describes a single moment. Package redundancy
+// judges; this one gathers the evidence, and adds the details. Its only state is the members' last reports and the alarms that have
+// been announced, and the loop owns that. The package changes no VM, and writes nothing but this host's alarms to the control log.
 //
 // The wiring calls New before it starts the node, and runs Reporter.Run in a goroutine.
 package status
@@ -27,6 +27,7 @@ import (
 	"holdfast/xen/internal/metrics"
 	"holdfast/xen/internal/node"
 	"holdfast/xen/internal/placement"
+	"holdfast/xen/internal/redundancy"
 	"holdfast/xen/internal/rpo"
 	"holdfast/xen/internal/shared"
 )
@@ -58,12 +59,15 @@ type Reporter struct {
 	node     *node.Node
 	alarms   alarmSet // those that have been announced
 	advisers []func() []string
+
+	reports [model.MaxNode + 1]report
+	rounds  uint64 // of Gather
 }
 
 // New returns a Reporter, and registers it with the cluster.
 func New(cfg Config) *Reporter {
 	r := &Reporter{cfg: cfg, node: cfg.Node}
-	cfg.Cluster.OnRequest(r.answerProgress)
+	cfg.Cluster.OnRequest(r.answerReport)
 	return r
 }
 
@@ -72,13 +76,19 @@ func (r *Reporter) Status(ctx context.Context) (*v1.StatusResponse, error) {
 	r.cfg.Inventory.Refresh(ctx)
 	r.cfg.Inventory.RefreshStopping(ctx)
 	r.RefreshRecovery(ctx)
+	r.Gather(ctx, 0)
 	var s *v1.StatusResponse
-	var remote map[model.NodeID][]*v1.VM
-	if err := r.node.Do(func() { s = r.view().status(); remote = r.remoteVMs(s) }); err != nil {
-		return nil, err
-	}
-	r.addProgress(ctx, remote)
-	return s, nil
+	err := r.node.Do(func() { s = r.Cached() })
+	return s, err
+}
+
+// Cached is Status without asking anybody. It is for callers that cannot wait, and call Gather and Refresh in the background.
+func (r *Reporter) Cached() *v1.StatusResponse { return r.view().status() }
+
+// Refresh asks other members for the details that Cached uses besides their reports. It must not be called in the loop.
+func (r *Reporter) Refresh(ctx context.Context) {
+	r.cfg.Inventory.Refresh(ctx)
+	r.RefreshRecovery(ctx)
 }
 
 // view is the pool at one moment, as this member knows it. It lives within one call of the loop.
@@ -88,21 +98,24 @@ type view struct {
 	pool    *pool.State
 	members pool.Members
 	others  []engine.Sight
+
+	facts   *redundancy.Evidence
+	verdict redundancy.Verdict
+	quorum  bool
 	heard   model.NodeSet // including this member
 	reached model.NodeSet // those, and the members that they hear
-	quorum  bool
 
-	onlyCopy  map[string]string // the host of each VM that has a single usable copy; describeVM fills it in
-	resyncing map[string]bool   // those of them whose resync nothing is known to hinder
+	resyncing map[string]bool // the VMs with one copy whose resync nothing is known to hinder; describeVM fills it in
 }
 
 func (r *Reporter) view() *view {
 	n := r.node
 	w := &view{
-		Reporter: r, self: n.Self(), pool: n.Pool(), members: n.Pool().Members(), others: n.Others(), quorum: n.Decides(),
-		onlyCopy: map[string]string{}, resyncing: map[string]bool{},
+		Reporter: r, self: n.Self(), pool: n.Pool(), members: n.Pool().Members(), others: n.Others(), resyncing: map[string]bool{},
 	}
-	w.heard, w.reached = n.Reach()
+	w.facts = w.evidence()
+	w.verdict, w.heard, w.reached = redundancy.Judge(w.facts), w.facts.Heard, w.facts.Reached()
+	w.quorum = w.verdict.Quorum
 	return w
 }
 
@@ -110,14 +123,11 @@ func (r *Reporter) view() *view {
 func (w *view) status() *v1.StatusResponse {
 	s := &v1.StatusResponse{
 		Pool: w.cfg.Pool, By: w.node.SelfName(), AsOf: timestamppb.New(time.Now()), Majority: w.quorum, Cursor: w.cfg.Events.Cursor(),
-	}
-	for _, c := range w.pool.VMs() {
-		s.Vms = append(s.Vms, w.describeVM(&c))
+		Summary: w.verdict.Summary, Redundant: w.verdict.Redundant, VmsDown: uint32(w.verdict.Down), Vms: w.describeVMs(),
 	}
 	for id := range w.members.All().All() {
 		s.Members = append(s.Members, w.describeMember(id))
 	}
-	s.Summary, s.Redundant = w.summary(s.Vms)
 	s.ToDo = append(w.cfg.Shared.ToDo(), w.toDo(s)...)
 	if w.cfg.LastDrill != nil {
 		s.LastDrill = w.cfg.LastDrill()
@@ -125,9 +135,13 @@ func (w *view) status() *v1.StatusResponse {
 	w.addSettings(s)
 	w.addPolicies(s)
 	w.addRecoveryCopies(s)
-	// Each of these overrides the notes of those before it, and puts its urgent items first in the to-do list.
+	w.addAlarms(s)
+	return s
+}
+
+// addAlarms adds the alarms. Each kind overrides the notes of those before it, and puts its urgent items first in the to-do list.
+func (w *view) addAlarms(s *v1.StatusResponse) {
 	w.addStaleCopies(s)
 	w.addOutsideChanges(s)
 	w.addSplitBrains(s)
-	return s
 }

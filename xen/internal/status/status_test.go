@@ -58,30 +58,13 @@ func TestGaugesOfAVM(t *testing.T) {
 	}
 }
 
-// The log shows a VM that waits for its turn as running.
-func TestOnlyItsHostCountsAVMWithAStartOrderAsUp(t *testing.T) {
-	scrape := func(by string, state v1.VM_State) string {
-		var text strings.Builder
-		s := &v1.StatusResponse{By: by, Majority: true, Vms: []*v1.VM{{Name: "db", Level: "ha", RunsOn: "b", State: state, StartOrder: 2}}}
-		(&Reporter{cfg: Config{Metrics: metrics.New("plant")}}).writeMetrics(&text, snapshot{StatusResponse: s})
-		return text.String()
-	}
-	const up = `holdfast_vm_up{pool="plant",vm="db",level="ha"} `
-	require.NotContains(t, scrape("a", v1.VM_ONE_COPY), up)
-	require.Contains(t, scrape("a", v1.VM_OUT_OF_SERVICE), up+"0")
-	require.Contains(t, scrape("b", v1.VM_ONE_COPY), up+"1")
-}
-
 func TestProgressOfAnotherRevisionIsIgnored(t *testing.T) {
 	v := &v1.VM{Name: "db", Revision: "7", State: v1.VM_ONE_COPY}
 	oneCopy, half := int32(v1.VM_ONE_COPY), new(uint32(50))
-	mergeProgress([]*v1.VM{v}, []cluster.Progress{
-		{Name: "db", Revision: "6", State: oneCopy, CopiedPercent: half},
-		{Name: "db", Revision: "7", State: int32(v1.VM_STARTING), CopiedPercent: half},
-		{Name: "web", Revision: "7", State: oneCopy, CopiedPercent: half},
-	})
+	mergeProgress(v, cluster.Progress{Revision: "6", State: oneCopy, CopiedPercent: half})
+	mergeProgress(v, cluster.Progress{Revision: "7", State: int32(v1.VM_STARTING), CopiedPercent: half})
 	require.Nil(t, v.CopiedPercent)
-	mergeProgress([]*v1.VM{v}, []cluster.Progress{{Name: "db", Revision: "7", State: oneCopy, CopiedPercent: half}})
+	mergeProgress(v, cluster.Progress{Revision: "7", State: oneCopy, CopiedPercent: half})
 	require.Equal(t, half, v.CopiedPercent)
 }
 

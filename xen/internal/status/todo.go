@@ -19,6 +19,9 @@ func (w *view) toDo(s *v1.StatusResponse) []string {
 	for _, m := range s.Members {
 		todo = append(todo, w.memberToDo(m)...)
 	}
+	for id := range w.members.Leaving.All() {
+		todo = append(todo, w.LeaveObstacles(id)...)
+	}
 	for _, name := range w.node.MemberNames(w.node.LeftVoters() & w.heard) {
 		todo = append(todo, name+" has left the pool, but still votes until another member can take over. Keep it running until then.")
 	}
@@ -65,6 +68,10 @@ func (w *view) memberToDo(m *v1.Member) (todo []string) {
 			"the sectors are readable again once they are rewritten.", corrupt[vm], m.Name, vm))
 	}
 	for _, component := range m.OutOfService {
+		if component == "host" {
+			todo = append(todo, "host "+m.Name+" is out of service after a failure, and its copies are not resynced. Repair it, then run: holdfast clear")
+			continue
+		}
 		todo = append(todo, fmt.Sprintf("the %s on %s failed too often and is out of service. Repair it, then run: holdfast clear", component, m.Name))
 	}
 	return todo

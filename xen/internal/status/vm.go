@@ -13,12 +13,22 @@ import (
 	"holdfast/xen/internal/guest"
 )
 
-// describeVM returns the state of one VM, without its alarms.
-func (w *view) describeVM(c *pool.Config) *v1.VM {
+// describeVMs returns the state of all VMs, without their alarms.
+func (w *view) describeVMs() (vms []*v1.VM) {
+	for i := range w.facts.VMs {
+		vms = append(vms, w.describeVM(i))
+	}
+	return vms
+}
+
+// describeVM explains the verdict on the pool's i-th VM.
+func (w *view) describeVM(i int) *v1.VM {
+	c, verdict := &w.facts.VMs[i].Config, w.verdict.VMs[i]
 	n, other := w.node, c.Homes.Other(c.Primary)
 	v := &v1.VM{
 		Name: n.VMName(c.VM), Level: c.Level.String(), RunsOn: n.MemberName(c.Primary), OtherCopy: n.MemberName(other),
 		Revision: c.Gen.String(), RecoveryCopy: n.MemberName(c.Recovery), SharedDisk: c.Shared,
+		State: verdict.State, NeedsMajority: verdict.NeedsQuorum, OffWithOneCopy: verdict.OffWithOneCopy,
 	}
 	if definition, _ := n.Definition(c.VM); definition.Disks != nil {
 		for _, d := range definition.Disks.All() {
@@ -30,48 +40,60 @@ func (w *view) describeVM(c *pool.Config) *v1.VM {
 		}
 	}
 	_, v.ConfigPending = n.PendingConfig(c.VM)
-	switch here := c.Primary == w.self; {
-	case c.Off:
+	switch v.State {
+	case v1.VM_OFF:
 		w.describeOff(v, c)
-	case w.pool.Retired(pool.Part{Component: model.ComponentVM, VM: c.VM}):
-		v.State, v.Note = v1.VM_OUT_OF_SERVICE, "failed too often: repair it, then run holdfast clear"
-	case !w.heard.Has(c.Primary):
-		v.State, v.Note = v1.VM_NOT_KNOWN, fmt.Sprintf("%s cannot reach %s", n.SelfName(), v.RunsOn)
-		if w.waitsForHost(c) {
-			w.onlyCopy[v.Name], v.Note = v.RunsOn, fmt.Sprintf("waiting for %s, which is unreachable", v.RunsOn)
+	case v1.VM_OUT_OF_SERVICE:
+		v.Note = "failed too often: repair it, then run holdfast clear"
+	case v1.VM_NOT_KNOWN:
+		v.Note = w.notKnownNote(c, verdict.OnlyCopy)
+	case v1.VM_STARTING:
+		v.Note = "is starting on " + v.RunsOn
+		if c.Cause == pool.KindClaim {
+			v.Note = fmt.Sprintf("starts on %s once it is certain to have stopped on %s", v.RunsOn, v.OtherCopy)
 		}
-	case c.Shared:
-		w.describeShared(v, c)
-	case here && !n.Runs(c.VM):
-		v.State, v.Note = v1.VM_STARTING, "is starting on "+v.RunsOn
-	case c.Level == model.LevelNone:
-		v.State, v.Note = v1.VM_UNPROTECTED, "stops when its host fails"
-	case here && !c.Exposed() && !w.heard.Has(other):
-		v.State = v1.VM_STANDS_STILL
-		v.Note = fmt.Sprintf("%s is unreachable, and continuing without it needs quorum", v.OtherCopy)
-	case c.Exposed() || c.InSync != c.Homes || !w.heard.Has(other):
+	case v1.VM_UNPROTECTED:
+		v.Note = "stops when its host fails"
+	case v1.VM_STANDS_STILL:
+		v.Note = v.OtherCopy + " is unreachable, and continuing without it needs quorum"
+		if w.heard.Has(other) {
+			v.Note = "it has lost its copy on " + v.OtherCopy + ", and continuing without it needs quorum"
+		}
+	case v1.VM_ONE_COPY:
 		w.describeOneCopy(v, c)
-	case c.DiskOnly:
+	case v1.VM_UPGRADING:
 		w.describeUpgrading(v, c)
-	default:
+	case v1.VM_REDUNDANT:
 		w.describeRedundant(v, c)
 	}
 	w.addCost(v, c)
 	w.addCheckpointMethod(v, c)
 	w.addStartOrder(v, c.VM)
+	if c.Primary != w.self && w.facts.Answered.Has(c.Primary) {
+		mergeProgress(v, w.reports[c.Primary].vms[v.Name])
+	}
 	return v
 }
 
-// waitsForHost reports whether a VM can run nowhere until its host is heard again.
-func (w *view) waitsForHost(c *pool.Config) bool {
-	others := c.InSync.Without(c.Primary) & w.heard
-	return w.quorum && !w.reached.Has(c.Primary) && !c.Shared && (c.Level == model.LevelNone || others.Empty())
+func (w *view) notKnownNote(c *pool.Config, onlyCopy model.NodeID) string {
+	switch host := w.node.MemberName(c.Primary); {
+	case onlyCopy != model.NoNode:
+		return fmt.Sprintf("waiting for %s, which is unreachable", host)
+	case !w.heard.Has(c.Primary):
+		return fmt.Sprintf("%s cannot reach %s", w.node.SelfName(), host)
+	default:
+		return host + " has not confirmed that it runs"
+	}
 }
 
 // describeOff describes a VM that is switched off, or is shutting down.
 func (w *view) describeOff(v *v1.VM, c *pool.Config) {
 	primary, _ := w.cfg.Inventory.Home(c, c.Primary)
-	v.State, v.Note, v.ForcedOff = v1.VM_OFF, "switched off: "+api.Command("start", v.Name), primary.Forced
+	if v.OffWithOneCopy {
+		w.describeOneCopy(v, c)
+		v.Note += "; "
+	}
+	v.Note, v.ForcedOff = v.Note+"switched off: "+api.Command("start", v.Name), primary.Forced
 	if c.Primary == w.self && w.node.Runs(c.VM) || !w.cfg.Inventory.Unsettled(c).Empty() {
 		v.Ending, v.Note = true, "is shutting down"
 	}
@@ -98,21 +120,28 @@ func (r *Reporter) DescribeCheck(c *pool.Config) string {
 func (w *view) describeOneCopy(v *v1.VM, c *pool.Config) {
 	other := c.Homes.Other(c.Primary)
 	behind := other
-	v.State, w.onlyCopy[v.Name] = v1.VM_ONE_COPY, v.RunsOn
 	if c.InSync == model.Nodes(other) { // its I/O is redirected to the other host's copy
-		w.onlyCopy[v.Name], behind = v.OtherCopy, c.Primary
+		behind = c.Primary
 	}
 	switch g, name := w.guestState(c.VM), w.node.MemberName(behind); {
 	case other == model.NoNode:
 		v.Note = "failed over to its recovery host"
+	case c.Shared:
+		v.Note = v.OtherCopy + " is unreachable, so no host could take over"
+	case !w.heard.Has(c.Primary):
+		v.Note = v.RunsOn + " is unreachable"
 	case !w.heard.Has(other):
 		v.Note = v.OtherCopy + " is unreachable; resync starts when it returns"
+	case !c.InSync.Has(other) && w.pool.Retired(pool.Part{Component: model.ComponentHost, Node: other}):
+		v.Note = v.OtherCopy + " is out of service; resync starts after holdfast clear"
 	case w.pool.Retired(pool.Part{Component: model.ComponentDisk, Node: behind, VM: c.VM}):
 		v.Note = fmt.Sprintf("the disk on %s failed too often: repair it, then run holdfast clear", name)
 	case w.cfg.Inventory.Broken(behind)[v.Name] != "":
 		v.Note = fmt.Sprintf("the copy on %s cannot be used", name)
 	case c.Level == model.LevelFT && g.SuspendTimedOut:
 		v.Note = suspendNote
+	case c.InSync == c.Homes && !c.Exposed():
+		v.Note = v.OtherCopy + " is not ready to take it over"
 	default:
 		v.Note = cmp.Or(memoryCopyNote(g), "resync to "+name+" in progress, no action needed")
 		w.resyncing[v.Name] = !g.Overflowed
@@ -122,7 +151,6 @@ func (w *view) describeOneCopy(v *v1.VM, c *pool.Config) {
 
 // describeUpgrading describes a VM whose level was raised to ft, and whose memory is not on its other host yet.
 func (w *view) describeUpgrading(v *v1.VM, c *pool.Config) {
-	v.State, v.NeedsMajority = v1.VM_UPGRADING, w.quorumNeedsHomes(c)
 	v.Note = fmt.Sprintf("protected as at level ha until %s has its memory", v.OtherCopy)
 	g := w.guestState(c.VM)
 	if g.SuspendTimedOut {
@@ -136,7 +164,6 @@ func (w *view) describeUpgrading(v *v1.VM, c *pool.Config) {
 
 // describeRedundant describes a VM with two complete copies: how far their scrub is, and whose disk returned corrupt data.
 func (w *view) describeRedundant(v *v1.VM, c *pool.Config) {
-	v.State, v.NeedsMajority = v1.VM_REDUNDANT, w.quorumNeedsHomes(c)
 	if w.guestState(c.VM).Throttled {
 		v.Note = "throttled: it changes its memory faster than checkpoints can carry it"
 	}
@@ -153,11 +180,6 @@ func (w *view) describeRedundant(v *v1.VM, c *pool.Config) {
 	case corruptThere > 0:
 		v.Note = fmt.Sprintf("the disk on %s returned corrupt data: see holdfast events", v.OtherCopy)
 	}
-}
-
-// quorumNeedsHomes reports whether the pool loses its quorum with either host of a VM.
-func (w *view) quorumNeedsHomes(c *pool.Config) bool {
-	return !w.node.DecidesWithout(c.Primary) || !w.node.DecidesWithout(c.Homes.Other(c.Primary))
 }
 
 const suspendNote = "it does not suspend for checkpoints: see holdfast events"
@@ -198,6 +220,3 @@ func (r *Reporter) addResyncProgress(v *v1.VM, id model.VMID) {
 		v.ReadyInSeconds = &seconds
 	}
 }
-
-// hasBothDisks reports whether a VM runs, and could at least be booted on its other host.
-func hasBothDisks(v *v1.VM) bool { return v.State == v1.VM_REDUNDANT || v.State == v1.VM_UPGRADING }

@@ -11,7 +11,6 @@ import (
 
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/internal/cluster"
 )
 
 const (
@@ -32,7 +31,6 @@ type builder struct {
 	lastGuests map[model.NodeID][]guest // of each host's last report, even if that has expired
 
 	heard      model.NodeSet // as of the last snapshot
-	progressOf model.NodeSet // the hosts whose progress mattered to it
 	asking     model.NodeSet // the members with a call in flight
 	refreshing atomic.Bool   // status.Reporter.Refresh is running
 }
@@ -57,7 +55,6 @@ func (b *builder) run() {
 	if b.node.Do(func() { b.heard, _ = b.node.Reach() }) != nil {
 		return
 	}
-	b.progressOf = b.heard.Without(b.node.Self())
 	rounds := time.NewTicker(roundInterval)
 	defer rounds.Stop()
 	b.round(ctx)
@@ -80,21 +77,21 @@ func (b *builder) round(ctx context.Context) {
 	asked := b.heard &^ b.asking
 	b.asking |= asked
 	for id := range asked.All() {
-		progress := b.progressOf.Has(id)
 		go func() {
-			r, err := b.askReport(ctx, id, progress)
+			r, err := b.askReport(ctx, id)
 			b.replies <- received{r, id, time.Now(), err}
 		}()
 	}
-	timeout := time.NewTimer(roundWait)
-	defer timeout.Stop()
+	wait, cancel := context.WithTimeout(ctx, roundWait)
+	defer cancel()
+	b.cfg.Status.Gather(wait, 0)
 	for asked&b.asking != 0 || refreshed != nil {
 		select {
 		case r := <-b.replies:
 			b.take(r)
 		case <-refreshed:
 			refreshed = nil
-		case <-timeout.C:
+		case <-wait.Done():
 			return
 		}
 	}
@@ -141,14 +138,12 @@ func (b *builder) build() error {
 		}
 		at = time.Now()
 		b.heard, _ = b.node.Reach()
-		progress := map[model.NodeID][]cluster.Progress{}
 		for id, r := range b.reports {
-			if progress[id] = r.Progress; !b.heard.Has(id) || at.Sub(r.at) > maxReportAge {
+			if !b.heard.Has(id) || at.Sub(r.at) > maxReportAge {
 				delete(b.reports, id)
-				delete(progress, id)
 			}
 		}
-		snapshot.Status, b.progressOf = b.cfg.Status.Cached(progress)
+		snapshot.Status = b.cfg.Status.Cached()
 		snapshot.Links, snapshot.Guests = b.links(), b.guests(snapshot.Status)
 	}); err != nil {
 		return err

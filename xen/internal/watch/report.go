@@ -19,7 +19,7 @@ const (
 
 // reportRequest is the argument of methodReport.
 type reportRequest struct {
-	Progress bool `json:"progress,omitempty"` // it costs the host a status
+	Progress bool `json:"progress,omitempty"` // only an earlier release asks for it here
 }
 
 // report is what only one member knows.
@@ -28,32 +28,30 @@ type report struct {
 	Progress []cluster.Progress          `json:"progress,omitempty"`
 	Guests   guestList                   `json:"guests,omitzero"`
 
-	earlierRelease bool // it has only Progress
+	earlierRelease bool // it has none of these
 }
 
 // askReport returns the report of a member, which may be this one.
-func (s *Service) askReport(ctx context.Context, id model.NodeID, progress bool) (report, error) {
+func (s *Service) askReport(ctx context.Context, id model.NodeID) (report, error) {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
-	r, err := cluster.Ask[reportRequest, report](ctx, s.cfg.Cluster, id, methodReport, &reportRequest{progress}, reportTimeout)
+	r, err := cluster.Ask[reportRequest, report](ctx, s.cfg.Cluster, id, methodReport, &reportRequest{}, reportTimeout)
 	switch {
 	case err == nil:
 		return *r, nil
-	case !errors.Is(err, cluster.ErrUnsupported):
-		return report{}, err
-	case !progress:
+	case errors.Is(err, cluster.ErrUnsupported):
 		return report{earlierRelease: true}, nil
 	}
-	reply, err := s.cfg.Cluster.Call(ctx, id, cluster.Request{Progress: true})
-	return report{Progress: reply.Progress, earlierRelease: true}, err
+	return report{}, err
 }
 
 func (s *Service) answerReport(ctx context.Context, _ model.NodeID, q *reportRequest) (*report, error) {
 	r := &report{Guests: s.scanner.guests(ctx)}
-	if q.Progress {
-		r.Progress = s.cfg.Status.Progress()
-	}
-	if err := s.node.Do(func() { r.Links = s.ownLinks() }); err != nil {
+	if err := s.node.Do(func() {
+		if r.Links = s.ownLinks(); q.Progress {
+			r.Progress = s.cfg.Status.Progress()
+		}
+	}); err != nil {
 		return nil, err
 	}
 	return r, nil

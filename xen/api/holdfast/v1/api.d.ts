@@ -177,6 +177,7 @@ declare namespace API {
     members: Member[];
     cursor: string;
     settings?: PoolSettings;
+    vmsDown: number;
     policies?: Policies;
     brokenRules: string[];
     advice: string[];

@@ -791,15 +791,17 @@ type StatusResponse struct {
 	// Whether this member has quorum. Without it, this status may be outdated.
 	Majority bool `protobuf:"varint,4,opt,name=majority,proto3" json:"majority,omitempty"`
 	// Whether any one host can fail now without interrupting a VM for longer than its level allows.
-	Redundant   bool          `protobuf:"varint,5,opt,name=redundant,proto3" json:"redundant,omitempty"`
-	Summary     string        `protobuf:"bytes,6,opt,name=summary,proto3" json:"summary,omitempty"`       // the same as a sentence
-	ToDo        []string      `protobuf:"bytes,7,rep,name=to_do,json=toDo,proto3" json:"to_do,omitempty"` // actions for the operator, most urgent first
-	Vms         []*VM         `protobuf:"bytes,8,rep,name=vms,proto3" json:"vms,omitempty"`
-	Members     []*Member     `protobuf:"bytes,9,rep,name=members,proto3" json:"members,omitempty"`
-	Cursor      string        `protobuf:"bytes,10,opt,name=cursor,proto3" json:"cursor,omitempty"`                              // of the newest event, for Wait and Events
-	Settings    *PoolSettings `protobuf:"bytes,11,opt,name=settings,proto3" json:"settings,omitempty"`                          // with every field set
-	Policies    *Policies     `protobuf:"bytes,35,opt,name=policies,proto3" json:"policies,omitempty"`                          // absent if none are set
-	BrokenRules []string      `protobuf:"bytes,36,rep,name=broken_rules,json=brokenRules,proto3" json:"broken_rules,omitempty"` // the policies that do not hold now, as sentences; to_do has them too
+	Redundant bool          `protobuf:"varint,5,opt,name=redundant,proto3" json:"redundant,omitempty"`
+	Summary   string        `protobuf:"bytes,6,opt,name=summary,proto3" json:"summary,omitempty"`       // the same as a sentence
+	ToDo      []string      `protobuf:"bytes,7,rep,name=to_do,json=toDo,proto3" json:"to_do,omitempty"` // actions for the operator, most urgent first
+	Vms       []*VM         `protobuf:"bytes,8,rep,name=vms,proto3" json:"vms,omitempty"`
+	Members   []*Member     `protobuf:"bytes,9,rep,name=members,proto3" json:"members,omitempty"`
+	Cursor    string        `protobuf:"bytes,10,opt,name=cursor,proto3" json:"cursor,omitempty"`     // of the newest event, for Wait and Events
+	Settings  *PoolSettings `protobuf:"bytes,11,opt,name=settings,proto3" json:"settings,omitempty"` // with every field set
+	// How many VMs should run and cannot: they are out of service, or no member reaches the only host that could run them.
+	VmsDown     uint32    `protobuf:"varint,12,opt,name=vms_down,json=vmsDown,proto3" json:"vms_down,omitempty"`
+	Policies    *Policies `protobuf:"bytes,35,opt,name=policies,proto3" json:"policies,omitempty"`                          // absent if none are set
+	BrokenRules []string  `protobuf:"bytes,36,rep,name=broken_rules,json=brokenRules,proto3" json:"broken_rules,omitempty"` // the policies that do not hold now, as sentences; to_do has them too
 	// Recommendations that are not urgent, such as to set up notifications. Unlike to_do, they affect no metric.
 	Advice        []string `protobuf:"bytes,70,rep,name=advice,proto3" json:"advice,omitempty"`
 	Mutes         []*Muted `protobuf:"bytes,71,rep,name=mutes,proto3" json:"mutes,omitempty"`                          // those that are in effect
@@ -913,6 +915,13 @@ func (x *StatusResponse) GetSettings() *PoolSettings {
 		return x.Settings
 	}
 	return nil
+}
+
+func (x *StatusResponse) GetVmsDown() uint32 {
+	if x != nil {
+		return x.VmsDown
+	}
+	return 0
 }
 
 func (x *StatusResponse) GetPolicies() *Policies {
@@ -5216,7 +5225,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"&\n" +
 	"\x0eInviteResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\"\x0f\n" +
-	"\rStatusRequest\"\xba\x04\n" +
+	"\rStatusRequest\"\xd5\x04\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x12/\n" +
@@ -5229,7 +5238,8 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\amembers\x18\t \x03(\v2\x13.holdfast.v1.MemberR\amembers\x12\x16\n" +
 	"\x06cursor\x18\n" +
 	" \x01(\tR\x06cursor\x125\n" +
-	"\bsettings\x18\v \x01(\v2\x19.holdfast.v1.PoolSettingsR\bsettings\x121\n" +
+	"\bsettings\x18\v \x01(\v2\x19.holdfast.v1.PoolSettingsR\bsettings\x12\x19\n" +
+	"\bvms_down\x18\f \x01(\rR\avmsDown\x121\n" +
 	"\bpolicies\x18# \x01(\v2\x15.holdfast.v1.PoliciesR\bpolicies\x12!\n" +
 	"\fbroken_rules\x18$ \x03(\tR\vbrokenRules\x12\x16\n" +
 	"\x06advice\x18F \x03(\tR\x06advice\x12(\n" +
