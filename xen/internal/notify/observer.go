@@ -85,12 +85,18 @@ func (o *observer) findFailovers() {
 	}
 	before, current := o.vms, o.hadQuorum && n.Uptime() >= catchUpTime
 	o.applied, o.vms = n.Pool().Applied(), map[model.VMID]pool.Config{}
-	heard, _ := n.Reach()
+	// The heartbeats of a far member always look overdue. If it has failed, the VM's new host notices that.
+	var alive model.NodeSet
+	for _, other := range n.Others() {
+		if other.Heard && (other.Far || !n.Overdue(other.ID)) {
+			alive = alive.With(other.ID)
+		}
+	}
 	for _, c := range n.Pool().VMs() {
 		old := before[c.VM]
 		o.vms[c.VM] = c
 		moved := old.Gen != 0 && !old.Off && old.Primary != c.Primary && old.Homes.Has(c.Primary)
-		if !moved || old.Primary == n.Self() || !current && c.Primary != n.Self() || heard.Has(old.Primary) && !n.Overdue(old.Primary) {
+		if !moved || old.Primary == n.Self() || !current && c.Primary != n.Self() || alive.Has(old.Primary) {
 			continue
 		}
 		resumed := old.Level == model.LevelFT && old.Secondary == c.Primary && c.Cause != pool.KindStart

@@ -287,3 +287,19 @@ func TestNothingIsStoredWhileNoChannelIsConfigured(t *testing.T) {
 		require.Contains(t, p.W.Status().Advice[0], "nobody is told")
 	})
 }
+
+// The witness gets only rare heartbeats from a host that does not vote.
+func TestMigrationFromANonVoterIsNoFailover(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		p := startPool(t)
+		c := p.Join("c")
+		c.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Members) == 4 })
+		protect(c, "db", "ha")
+		for range 4 { // its heartbeats look overdue only for a part of the time
+			time.Sleep(2500 * time.Millisecond)
+			done(t, c, &v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: &v1.Migrate{Vm: "db"}}})
+			c.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
+		}
+		p.after(12)
+	})
+}
