@@ -95,6 +95,12 @@ func (n *Node) Judge(o *model.Order) (model.Code, string) {
 	return in.Code, in.Why
 }
 
+// Moot reports whether what an order asks for is so already. Such an order counts as done, whatever Judge has against it.
+func (n *Node) Moot(o *model.Order) bool {
+	cmd := n.command(o)
+	return n.Decides() && n.agreed(&cmd)
+}
+
 func (n *Node) judge(o *model.Order) obstacle {
 	switch { // these two are for when nobody can decide
 	case o.Kind == model.OrderDeclareDead && n.hearsOf(o.Node):

@@ -85,9 +85,9 @@ func TestDryRunSaysWhatGuestsNotice(t *testing.T) {
 		require.NoError(t, os.Truncate(p.A.Image("db"), 2<<20))
 		for args, want := range map[string]string{
 			"migrate db":                    "db pauses briefly and continues on b",
-			"migrate mail":                  "mail reboots on b, without a shutdown",
-			"maintain a":                    "host: mail. Pause briefly, and continue on their other host: db. Cannot move now, and keep running: test.",
-			"maintain b":                    "No VM runs on b.",
+			"migrate mail":                  "mail is stopped without a shutdown and booted on b",
+			"maintain a":                    "cut: mail. These pause briefly, and continue on their other host: db. These have no second copy, and keep running there: test.",
+			"maintain b":                    "No VM of the pool runs on b.",
 			"leave b":                       "only one while that copy is moved",
 			"leave w":                       "Without a witness",
 			"protect db ha":                 "one copy during a short resync",

@@ -37,7 +37,7 @@ func TestDeadWitnessIsReplaced(t *testing.T) { daemontest.Virtual(t, testDeadWit
 func testDeadWitnessIsReplaced(t *testing.T) {
 	p := daemontest.Start(t)
 	p.W.PowerOff()
-	p.A.Await(func(s *v1.StatusResponse) bool { return !s.Redundant })
+	p.A.Await(func(s *v1.StatusResponse) bool { return memberOf(s, "w").State == v1.Member_SILENT })
 	out, _, code := holdfast(t, p.B.Socket, "leave", "w")
 	require.Zero(t, code)
 	require.Contains(t, out, "w has left the pool.")

@@ -204,7 +204,7 @@ func (m *measurement) noteRecovery(r recovery) bool {
 	}
 	switch {
 	case len(waiting) > 0:
-		d.Summary = "Waiting for the end of the interruption of " + some(waiting) + "."
+		d.Summary = "Waiting for the end of the interruption of " + events.Some(waiting) + "."
 	case d.HostBackMs == nil:
 		d.Summary = "All VMs are running. Waiting for " + d.Host + " to boot."
 	case d.RedundantMs == nil && r.retired:
@@ -256,13 +256,13 @@ func duration(ms uint32) time.Duration {
 func (m *measurement) problems() (problems []string) {
 	d := m.report
 	if down := m.names(func(vm *v1.Drill_Interruption) bool { return vm.Ms == nil }); len(down) > 0 {
-		problems = append(problems, some(down)+" did not return to service.")
+		problems = append(problems, events.Some(down)+" did not return to service.")
 	}
 	unexpected := func(vm *v1.Drill_Interruption) bool {
 		return vm.Rebooted && (vm.Level == model.LevelFT.String() || !vm.RanOnHost)
 	}
 	if rebooted := m.names(unexpected); len(rebooted) > 0 {
-		problems = append(problems, some(rebooted)+" should have kept running, but had to be booted.")
+		problems = append(problems, events.Some(rebooted)+" should have kept running, but had to be booted.")
 	}
 	if d.HostBackMs == nil {
 		problems = append(problems, d.Host+" did not come back within an hour. Check its console.")

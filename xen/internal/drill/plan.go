@@ -87,7 +87,7 @@ func (r *Runner) plan(ctx context.Context, s *upgrade.Survey, host model.NodeID)
 	}
 	if len(unprotected) > 0 {
 		return nil, upgrade.Refuse(model.CodeInvalid, api.Command("protect", unprotected[0], "ha"),
-			"The reset would kill %s, which %s runs at level none. Protect or stop such VMs first.", some(unprotected), p.name)
+			"The reset would kill %s, which %s runs at level none. Protect or stop such VMs first.", events.Some(unprotected), p.name)
 	}
 	found, err := cluster.Ask[struct{}, inspection](ctx, r.cfg.Cluster, host, methodInspect, &struct{}{}, inspectTimeout)
 	switch {
@@ -97,7 +97,7 @@ func (r *Runner) plan(ctx context.Context, s *upgrade.Survey, host model.NodeID)
 		return nil, upgrade.Refuse(model.CodeInvalid, "", "%s cannot reset itself: its daemon does not run in the dom0 of a Xen host.", p.name)
 	case len(found.Unmanaged) > 0:
 		return nil, upgrade.Refuse(model.CodeInvalid, api.Command("protect", found.Unmanaged[0], "ha"),
-			"The reset would kill %s, which %s runs outside the pool. Protect such guests, or shut them down first.", some(found.Unmanaged), p.name)
+			"The reset would kill %s, which %s runs outside the pool. Protect such guests, or shut them down first.", events.Some(found.Unmanaged), p.name)
 	}
 	return p, nil
 }
@@ -154,15 +154,6 @@ func (p *plan) addVMs(r *Runner) (unprotected []string) {
 	return unprotected
 }
 
-// some lists a few names, and counts the others.
-func some(names []string) string {
-	const most = 5
-	if len(names) > most {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
-	}
-	return events.List(names)
-}
-
 // inspectTimeout allows for a toolstack that is busy with another command.
 const inspectTimeout = 15 * time.Second
 
@@ -170,6 +161,15 @@ const inspectTimeout = 15 * time.Second
 type inspection struct {
 	CanReset  bool     `json:"canReset"`
 	Unmanaged []string `json:"unmanaged,omitempty"`
+}
+
+// UnmanagedOn returns the guests that a host runs outside the pool. It is not for the loop.
+func (r *Runner) UnmanagedOn(ctx context.Context, host model.NodeID) ([]string, error) {
+	found, err := cluster.Ask[struct{}, inspection](ctx, r.cfg.Cluster, host, methodInspect, &struct{}{}, inspectTimeout)
+	if err != nil {
+		return nil, err
+	}
+	return found.Unmanaged, nil
 }
 
 func (r *Runner) inspectSelf(context.Context, model.NodeID, *struct{}) (*inspection, error) {

@@ -51,7 +51,7 @@ func (m *Manager) inspect(ctx context.Context, r request) (planner, error) {
 	case *v1.DoRequest_MoveCopy:
 		return m.inspectMoveCopy(ctx, r)
 	case *v1.DoRequest_Grow:
-		return m.inspectGrow(r)
+		return m.inspectGrow(ctx, r)
 	case *v1.DoRequest_KeepCopy:
 		m.checkCopies(ctx, r.GetKeepCopy().GetVm())
 		return m.planKeepCopy, nil
@@ -74,11 +74,11 @@ func (m *Manager) inspect(ctx context.Context, r request) (planner, error) {
 	case *v1.DoRequest_FailBack:
 		return m.planFailBack, m.refreshRecovery(ctx, r.GetFailBack().GetVm())
 	case *v1.DoRequest_Maintain:
-		return m.planMaintain, nil
+		return m.inspectEvacuation(ctx, r.GetMaintain().GetMember(), m.planMaintain)
 	case *v1.DoRequest_Resume:
 		return m.planResume, nil
 	case *v1.DoRequest_Leave:
-		return m.planLeave, nil
+		return m.inspectEvacuation(ctx, r.GetLeave().GetMember(), m.planLeave)
 	case *v1.DoRequest_DeclareDead:
 		return m.planDeclareDead, nil
 	case *v1.DoRequest_Set:

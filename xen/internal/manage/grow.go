@@ -1,12 +1,15 @@
 package manage
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 
 	"holdfast/engine/model"
 	"holdfast/xen/api"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/cluster"
 	"holdfast/xen/internal/node"
 )
 
@@ -25,14 +28,15 @@ type growth struct {
 }
 
 // inspectGrow finds out the sizes that the disks are to have, for which it may open their devices.
-func (m *Manager) inspectGrow(r request) (planner, error) {
+func (m *Manager) inspectGrow(ctx context.Context, r request) (planner, error) {
 	var g growth
 	var definition hypervisor.Definition
+	var homes model.NodeSet
 	if err := m.node.Do(func() {
 		g.vm = m.node.FindVM(r.GetGrow().GetVm())
 		if m.node.Pool().VM(g.vm).Primary == m.node.Self() && m.hasVolume(g.vm) {
 			definition, _ = m.node.Definition(g.vm)
-			g.revision = m.definitionRevision(g.vm)
+			g.revision, homes = m.definitionRevision(g.vm), m.node.Pool().VM(g.vm).InSync&m.heard()
 		}
 	}); err != nil {
 		return nil, err
@@ -40,7 +44,7 @@ func (m *Manager) inspectGrow(r request) (planner, error) {
 	if definition.Disks != nil {
 		g.disks, g.err = m.cfg.Volumes.Grown(definition, r.GetGrow().Disk, int64(r.GetGrow().Bytes))
 		if g.err == nil {
-			g.err = m.checkOwnDevices(definition, g.disks)
+			g.err = cmp.Or(m.checkOwnDevices(definition, g.disks), m.checkOtherDevices(ctx, homes.Other(m.node.Self()), g))
 		}
 	}
 	return func(r request) (*plan, error) { return m.planGrow(r, g) }, nil
@@ -59,6 +63,33 @@ func (m *Manager) checkOwnDevices(definition hypervisor.Definition, grown *hyper
 		}
 	}
 	return nil
+}
+
+const methodCheckGrowth = "manage.check-growth"
+
+// checkOtherDevices has a VM's other home do checkOwnDevices. If that cannot be asked, the growth itself finds out. It must not be
+// called in the loop.
+func (m *Manager) checkOtherDevices(ctx context.Context, host model.NodeID, g growth) error {
+	if host == model.NoNode {
+		return nil
+	}
+	_, err := cluster.Ask[cluster.GrowRequest, struct{}](ctx, m.cfg.Cluster, host, methodCheckGrowth, &cluster.GrowRequest{VM: g.vm, Disks: g.disks}, 0)
+	if objection, is := errors.AsType[cluster.MethodError](err); is {
+		return fmt.Errorf("on host %d, %w", host, objection)
+	}
+	return nil
+}
+
+// answerCheckGrowth is the other side of checkOtherDevices.
+func (m *Manager) answerCheckGrowth(_ context.Context, _ model.NodeID, q *cluster.GrowRequest) (*struct{}, error) {
+	definition, err := inLoop(m.node, func() hypervisor.Definition {
+		definition, _ := m.node.Definition(q.VM)
+		return definition
+	})
+	if err != nil || definition.Disks == nil || q.Disks == nil || len(q.Disks.All()) != len(definition.Disks.All()) {
+		return &struct{}{}, err // its log is behind, or ahead
+	}
+	return &struct{}{}, m.checkOwnDevices(definition, q.Disks)
 }
 
 // planGrow plans to give a VM that runs on this host larger disks.

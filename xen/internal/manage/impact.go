@@ -2,7 +2,6 @@ package manage
 
 import (
 	"fmt"
-	"strings"
 	"time"
 
 	"holdfast/engine/model"
@@ -119,53 +118,10 @@ func (m *Manager) migrateImpact(vm string, c *pool.Config, to model.NodeID) stri
 	case c.Level == model.LevelFT:
 		return fmt.Sprintf("%s pauses briefly and continues on %s, and its clients keep their connections. It then has one copy for a while.", vm, host)
 	case c.Shared:
-		return fmt.Sprintf("%s reboots on %s, and its clients lose their connections.", vm, host)
+		return fmt.Sprintf("%s is stopped without a shutdown and booted on %s. Its clients lose their connections.", vm, host)
 	}
-	return fmt.Sprintf("%s reboots on %s, without a shutdown, and its clients lose their connections. At level ft it would only pause.", vm, host)
-}
-
-// evacuationImpact says what happens to the VMs that run on a host when it is to be emptied.
-func (m *Manager) evacuationImpact(host model.NodeID) string {
-	var pause, reboot, stay []string
-	members := m.node.Pool().Members()
-	usable := m.heard() &^ (members.Maintenance | members.Leaving)
-	for _, c := range m.node.Pool().VMs() {
-		switch name, other := m.node.VMName(c.VM), c.Homes.Other(c.Primary); {
-		case c.Primary != host || c.Off:
-		case c.Level == model.LevelNone || !usable.Has(other):
-			stay = append(stay, name)
-		case c.Level == model.LevelFT:
-			pause = append(pause, name)
-		default:
-			reboot = append(reboot, name)
-		}
-	}
-	var sentences []string
-	for _, group := range []struct {
-		what string
-		vms  []string
-	}{{"Reboot on their other host", reboot}, {"Pause briefly, and continue on their other host", pause}, {"Cannot move now, and keep running", stay}} {
-		if len(group.vms) > 0 {
-			sentences = append(sentences, group.what+": "+events.List(group.vms)+".")
-		}
-	}
-	if sentences == nil {
-		return fmt.Sprintf("No VM runs on %s. %s", m.node.MemberName(host), noImpact)
-	}
-	return strings.Join(sentences, " ")
-}
-
-func (m *Manager) leaveImpact(member model.NodeID) string {
-	if member == m.node.Pool().Members().Witness {
-		return noImpact + " Without a witness, a pool of two hosts loses its quorum when one of them fails."
-	}
-	text := m.evacuationImpact(member)
-	for _, c := range m.node.Pool().VMs() {
-		if c.Homes.Has(member) && !c.Shared {
-			return text + " Each VM with a copy there has only one while that copy is moved."
-		}
-	}
-	return text
+	return fmt.Sprintf("%s is stopped without a shutdown and booted on %s, as after a power cut. Its clients lose their connections. "+
+		"At level ft it would only pause.", vm, host)
 }
 
 // settingsImpact returns a sentence, after a space, for each setting of a VM that a request changes.

@@ -7,8 +7,8 @@
 //	(caller)    (loop)   (loop)    (goroutine) (loop)     (goroutine)
 //
 // Inspect gathers what takes time to find out: from other hosts, the hypervisor or devices. Plan authorizes the command, decides
-// from that and from the pool's state, and changes nothing; a dry run ends there. Submit hands the engine the plan's model.Order.
-// The type plan describes the rest.
+// from that and from the pool's state, and changes nothing; a dry run then asks the host that would carry it out, and ends. Submit hands the
+// engine the plan's model.Order. The type plan describes the rest.
 //
 // To add a command, add its message to the API schema, write a file with its planner, and name that in Manager.inspect. A field
 // that holds a path, a device or a guest's configuration needs an administrator: see authorize.go.
@@ -93,6 +93,8 @@ func New(cfg Config) *Manager {
 	cfg.Node.OnNotice(m.notice)
 	cfg.Cluster.OnRegister(m.afterBoot)
 	cluster.Handle(cfg.Cluster, methodDo, m.answerForwarded)
+	cluster.Handle(cfg.Cluster, methodJudge, m.answerJudge)
+	cluster.Handle(cfg.Cluster, methodCheckGrowth, m.answerCheckGrowth)
 	cluster.Handle(cfg.Cluster, methodHasDomain, m.answerHasDomain)
 	return m
 }

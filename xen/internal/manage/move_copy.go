@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"holdfast/engine/model"
+	"holdfast/engine/pool"
 	v1 "holdfast/xen/api/holdfast/v1"
 )
 
@@ -32,7 +33,23 @@ func (m *Manager) planMoveCopy(r *v1.MoveCopy, hosts survey) (*plan, error) {
 	p.action = fmt.Sprintf("move the second copy of %s from %s to %s", p.vm, r.From, r.To)
 	p.result = fmt.Sprintf("The second copy of %s is now on %s.", p.vm, r.To)
 	if c := m.node.Pool().VM(p.order.VM); !c.Homes.Has(to) {
+		p.warning += m.linkWarning(&c, to)
 		return p, m.admit(p, hosts, c.Level, to)
 	}
 	return p, nil
+}
+
+// linkWarning returns a sentence, after a space, if a VM would be mirrored to a host over the management network.
+func (m *Manager) linkWarning(c *pool.Config, to model.NodeID) string {
+	primary, second := m.node.Member(c.Primary), m.node.Member(to)
+	linked := func(l model.Link) bool { return primary.Addresses[l] != "" && second.Addresses[l] != "" }
+	if c.Level == model.LevelNone || linked(model.LinkA1) || linked(model.LinkA2) {
+		return ""
+	}
+	what := "write"
+	if c.Level == model.LevelFT {
+		what = "reply"
+	}
+	return fmt.Sprintf(" %s and %s have no replication link, so every %s of %s will wait for a round trip over the management network.",
+		m.node.MemberName(c.Primary), m.node.MemberName(to), what, m.node.VMName(c.VM))
 }

@@ -41,10 +41,8 @@ func (m *Manager) start(r request, planner planner) *operation {
 		}
 		op.finish(m.answerOf(err))
 	case r.DryRun:
-		if op.plan.impact == "" {
-			op.plan.impact = m.impact(r, op.plan)
-		}
-		op.finish(op.plan.dryRunAnswer())
+		m.dryRun(r, op)
+		return op
 	default:
 		m.operations = append(m.operations, op)
 		m.operations = slices.Delete(m.operations, 0, max(0, len(m.operations)-maxOperations))

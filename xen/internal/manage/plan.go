@@ -91,7 +91,11 @@ func (m *Manager) plan(r request, planner planner) (*plan, error) {
 	p.order.Within = max(p.order.Within, r.patience()) // a planner may know that its order takes longer
 	// What is already in the way is reported before anything is begun, and to callers who will not hear the engine's answer.
 	if !p.local && (r.DryRun || r.NoWait || p.begin != nil) {
-		if err := m.precheck(p); err != nil {
+		err := m.precheck(p)
+		if asksEngine := !r.NoWait && !r.UntilBoot && p.begin == nil; err != nil && asksEngine && m.node.Moot(&p.order) {
+			p.local, p.impact, err = true, "That is so already. "+noImpact, nil // the command would succeed, so its dry run does
+		}
+		if err != nil {
 			return nil, err
 		}
 	}

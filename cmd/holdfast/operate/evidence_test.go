@@ -1,0 +1,200 @@
+package operate
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/daemon/daemontest"
+)
+
+func memberOf(s *v1.StatusResponse, name string) *v1.Member {
+	for _, m := range s.Members {
+		if m.Name == name {
+			return m
+		}
+	}
+	return &v1.Member{}
+}
+
+func scrape(m *daemontest.Member) string {
+	response := httptest.NewRecorder()
+	m.Monitor.ServeHTTP(response, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+	return response.Body.String()
+}
+
+func TestVMThatDoesNotRunIsUpOnNoMember(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		g := stoppedGuest(t, "ha")
+		cannotCreateDomains(g.A)
+		cannotCreateDomains(g.B)
+		out, _, code := holdfast(t, g.W.Socket, "start", "db", "--within", "5s")
+		require.NotZero(t, code)
+		require.NotContains(t, out, "runs on")
+		for _, m := range []*daemontest.Member{g.A, g.B, g.W} {
+			require.False(t, m.Status().Redundant, m.Name())
+			require.Contains(t, scrape(m), `holdfast_vm_up{pool="plant",vm="db",level="ha"} 0`, m.Name())
+		}
+	})
+}
+
+func TestStoppedVMWithAStaleCopyIsNotRedundant(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		g := newDiskGuest(t, daemontest.Start(t), "ha")
+		succeeds(t, g.A, "set", "b", "repair=never") // so that b is not resynced when it returns
+		g.B.PowerOff()
+		g.writes(g.A, "B", 128)
+		succeeds(t, g.A, "stop", "db")
+		g.B.PowerOn()
+		hearsAll(g.B)
+		time.Sleep(5 * time.Second)
+		for _, m := range []*daemontest.Member{g.A, g.B, g.W} {
+			out, _, code := holdfast(t, m.Socket, "status")
+			require.Equal(t, exitRefused, code)
+			require.Contains(t, out, "db is off and has only one usable copy, on a.")
+			require.Contains(t, out, "b is out of service; resync starts after holdfast clear")
+			require.NotContains(t, out, "no action needed")
+			require.True(t, find(m.Status(), "db").OffWithOneCopy)
+		}
+	})
+}
+
+// joinNonVoter adds the host c, which does not vote because a, b and w do.
+func joinNonVoter(p *daemontest.Pool) *daemontest.Member {
+	c := p.Join("c")
+	for _, m := range []*daemontest.Member{c, p.W} {
+		m.Await(func(s *v1.StatusResponse) bool { return s.Redundant && memberOf(s, "c").State == v1.Member_WELL })
+	}
+	return c
+}
+
+func TestFailureOfAFarMemberShowsAtOnce(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		p := daemontest.Start(t)
+		c := joinNonVoter(p)
+		time.Sleep(2 * time.Second)
+		require.Equal(t, v1.Member_NON_VOTER, memberOf(p.W.Status(), "c").Vote)
+		require.Equal(t, v1.Member_VOTER, memberOf(p.W.Status(), "b").Vote)
+		c.PowerOff()
+		s := p.W.Status()
+		require.Equal(t, v1.Member_SILENT, memberOf(s, "c").State)
+		require.Contains(t, s.ToDo, "c is unreachable. Check its power and its cables.")
+	})
+}
+
+func TestReturnOfANonVoterLeavesVMsBlocked(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		g := newDiskGuest(t, daemontest.Start(t), "ha")
+		c := joinNonVoter(g.Pool)
+		succeeds(t, g.A, "move-copy", "db", "--from", "b", "--to", "c")
+		g.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant && find(s, "db").OtherCopy == "c" })
+		for _, m := range []*daemontest.Member{g.B, g.W, c} {
+			m.PowerOff()
+		}
+		const blocked = "db is blocked until b or w is back"
+		time.Sleep(5 * time.Second)
+		require.Contains(t, g.A.Status().Summary, blocked)
+		c.PowerOn()
+		time.Sleep(5 * time.Second)
+		for _, m := range []*daemontest.Member{g.A, c} {
+			require.Contains(t, m.Status().Summary, blocked, m.Name())
+			require.Equal(t, v1.VM_STANDS_STILL, find(m.Status(), "db").State, m.Name())
+		}
+	})
+}
+
+// A voter whose disk went back may not vote until it has caught up, which the others cannot see in its heartbeats.
+func TestVoterWithAmnesiaDoesNotCount(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		p := daemontest.Start(t)
+		p.W.Stop()
+		state, image := filepath.Dir(p.W.Image("none")), t.TempDir()
+		require.NoError(t, os.CopyFS(image, os.DirFS(state)))
+		restart(p.W)
+		p.A.Protect("db", "ha")
+		p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 })
+		time.Sleep(time.Second)
+		p.W.Stop()
+		require.NoError(t, os.RemoveAll(state))
+		require.NoError(t, os.CopyFS(state, os.DirFS(image)))
+		p.DelayLinks(100 * time.Millisecond)
+		p.W.Start()
+		seen := false
+		p.A.Await(func(s *v1.StatusResponse) bool {
+			if memberOf(s, "w").Vote == v1.Member_CATCHING_UP {
+				seen = true
+				require.False(t, s.Redundant)
+			}
+			return s.Redundant
+		})
+		require.True(t, seen)
+	})
+}
+
+func TestDryRunAsksTheHostOfTheVM(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		g := newDiskGuest(t, daemontest.Start(t), "ha")
+		for _, moot := range [][]string{{"resume", "b"}, {"start", "db"}, {"protect", "db", "ha"}} {
+			succeeds(t, g.W, moot...)
+			succeeds(t, g.W, append(moot, "--dry-run")...)
+		}
+		g.B.PowerOff()
+		g.W.Await(func(s *v1.StatusResponse) bool { return memberOf(s, "b").State == v1.Member_SILENT })
+		want := isRefused(t, g.W, "migrate", "db")
+		for _, m := range []*daemontest.Member{g.A, g.W} {
+			require.Equal(t, want, isRefused(t, m, "migrate", "db", "--dry-run"), m.Name())
+		}
+	})
+}
+
+func TestDryRunOfGrowChecksTheDeviceOnTheOtherHost(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		g := newDiskGuest(t, daemontest.Start(t), "ha")
+		succeeds(t, g.A, "migrate", "db")
+		g.B.Await(stateOfVM("db", v1.VM_REDUNDANT, "b"))
+		why := isRefused(t, g.W, "grow", "db", "xvda", "64M", "--dry-run")
+		require.Contains(t, why, g.image+" is too small")
+		require.Contains(t, why, "Enlarge that file or volume first")
+		require.Equal(t, why, isRefused(t, g.W, "grow", "db", "xvda", "64M"))
+	})
+}
+
+func TestPreviewOfMaintenanceNamesWhatStaysAndWhatRebootsLater(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		g := newDiskGuest(t, daemontest.Start(t), "ha")
+		require.NoError(t, g.A.Host.Start("web"))
+		g.B.PowerOff()
+		g.W.Await(stateOfVM("db", v1.VM_ONE_COPY, "a"))
+		out := succeeds(t, g.W, "maintain", "a", "--dry-run")
+		require.Contains(t, out, "stop if a is switched off: web.")
+		require.Contains(t, out, "as soon as they can, they are stopped without a shutdown and booted on their other host: db.")
+	})
+}
+
+func TestLeaveSaysWhyItIsStuckAndCanBeCancelled(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		s := newTwoSites(t)
+		require.Contains(t, succeeds(t, s.W, "move-copy", "db", "--from", "b", "--to", "c", "--dry-run"), "a and c have no replication link")
+		require.Contains(t, isRefused(t, s.W, "resume", "b", "--no-wait"), "b is neither in maintenance nor leaving")
+		succeeds(t, s.A, "recovery", "add", "db", "--on", "c")
+		awaitRecovery(s.W, v1.Recovery_ON_TARGET)
+
+		const why = "b cannot leave until another host can take its copy of db"
+		require.Contains(t, succeeds(t, s.W, "leave", "b", "--dry-run"), why)
+		succeeds(t, s.W, "leave", "b", "--no-wait")
+		s.A.Await(func(s *v1.StatusResponse) bool { return memberOf(s, "b").State == v1.Member_LEAVING })
+		out, _, _ := holdfast(t, s.A.Socket, "status")
+		require.Contains(t, out, "to do: "+why)
+
+		require.Equal(t, "b stays in the pool.\n", succeeds(t, s.A, "resume", "b"))
+		s.A.Await(func(s *v1.StatusResponse) bool {
+			return s.Redundant && memberOf(s, "b").State == v1.Member_WELL && len(s.ToDo) == 0
+		})
+	})
+}
