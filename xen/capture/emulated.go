@@ -16,6 +16,8 @@ import (
 type emulated struct {
 	*cooperative // for the time in which the guest has drivers for Xen: firmware and boot loader never do
 	model        devices
+	// outside says that the last Stop did not ask the guest. It is then in no hypercall, even if it has loaded its drivers meanwhile.
+	outside bool
 }
 
 // devices is what a device model does: devicemodel.Model.
@@ -36,11 +38,12 @@ func newEmulated(willing *cooperative) (Halt, error) {
 	if err := model.Begin(); err != nil {
 		return nil, errors.Join(err, model.Close())
 	}
-	return &emulated{willing, model}, nil
+	return &emulated{cooperative: willing, model: model}, nil
 }
 
 func (e *emulated) Stop(ctx context.Context) error {
 	drivers, err := e.xen.HasDrivers(e.domain)
+	e.outside = !drivers
 	switch {
 	case err != nil:
 	case drivers:
@@ -64,7 +67,7 @@ func (e *emulated) suspend(ctx context.Context) error {
 	}
 	err := await(ctx, e.xen, e.domain, nil, oftenLooks, e.model.Alive)
 	if errors.Is(err, hypervisor.ErrStands) {
-		err = errors.Join(fmt.Errorf("a device does not answer: %w", err), e.cooperative.GoOn())
+		err = errors.Join(fmt.Errorf("a device does not answer: %w", err), release(e.xen, e.store, e.domain))
 	}
 	return err
 }
@@ -74,6 +77,9 @@ func (e *emulated) Devices() ([]byte, error) { return e.model.Save() }
 func (e *emulated) GoOn() error {
 	if err := e.model.GoOn(); err != nil {
 		return err // a guest whose devices stand still must not run
+	}
+	if e.outside {
+		return release(e.xen, e.store, e.domain)
 	}
 	return e.cooperative.GoOn()
 }

@@ -55,9 +55,35 @@ func TestDevicesThatStopTooLateGoOn(t *testing.T) {
 	here, there := net.Pipe()
 	go (&asked{}).serve(there)
 	c := &computer{}
-	e := &emulated{newCooperative(c, xenstore.Use(here), 7), c}
+	e := &emulated{cooperative: newCooperative(c, xenstore.Use(here), 7), model: c}
 	require.ErrorIs(t, e.Stop(t.Context()), errSlow)
 	require.Equal(t, []string{"devices", "processors"}, c.went)
 	require.False(t, c.stands || c.still)
+	require.NoError(t, e.store.Close())
+}
+
+// booting is a computer whose guest loads its drivers just before it is suspended from outside.
+type booting struct {
+	computer
+	results int
+}
+
+func (b *booting) HasDrivers(hypercall.Domain) (bool, error) { return b.stands, nil }
+func (b *booting) Stop() error                               { return nil }
+
+func (b *booting) SetResult(hypercall.Domain, uint64) error {
+	b.results++
+	return nil
+}
+
+func TestGuestThatLoadsItsDriversDuringASuspendKeepsItsRegisters(t *testing.T) {
+	here, there := net.Pipe()
+	go (&asked{}).serve(there)
+	b := &booting{}
+	e := &emulated{cooperative: newCooperative(b, xenstore.Use(here), 7), model: b}
+	require.NoError(t, e.Stop(t.Context()))
+	require.NoError(t, e.GoOn())
+	require.False(t, b.stands)
+	require.Zero(t, b.results, "RAX was overwritten outside a hypercall")
 	require.NoError(t, e.store.Close())
 }

@@ -19,6 +19,8 @@ const (
 	domctlTrigger    = 28
 	domctlGetContext = 33
 	domctlSetContext = 34
+	domctlSetXSAVE   = 62
+	domctlGetXSAVE   = 63
 
 	domctlHead  = 16
 	domctlBytes = 144
@@ -32,11 +34,7 @@ func (x *Xen) domctl(command uint32, d Domain, fill, read func([]byte)) error {
 }
 
 func (x *Xen) domctlLocked(command uint32, d Domain, fill, read func([]byte)) error {
-	clear(x.args[:domctlBytes])
-	order.PutUint32(x.args, command)
-	order.PutUint32(x.args[4:], x.version)
-	order.PutUint16(x.args[8:], uint16(d))
-	body := x.args[domctlHead:domctlBytes]
+	body := x.newDomctl(x.args, command, d)
 	if fill != nil {
 		fill(body)
 	}
@@ -45,6 +43,15 @@ func (x *Xen) domctlLocked(command uint32, d Domain, fill, read func([]byte)) er
 		read(body)
 	}
 	return err
+}
+
+// newDomctl writes the head of a command at the start of room, and returns the command's own structure, zeroed.
+func (x *Xen) newDomctl(room []byte, command uint32, d Domain) []byte {
+	clear(room[:domctlBytes])
+	order.PutUint32(room, command)
+	order.PutUint32(room[4:], x.version)
+	order.PutUint16(room[8:], uint16(d))
+	return room[domctlHead:domctlBytes]
 }
 
 // Info is what the hypervisor says of a domain.
@@ -171,25 +178,6 @@ const triggerPower = 3
 func (x *Xen) PressPower(d Domain) error {
 	if err := x.domctl(domctlTrigger, d, func(b []byte) { order.PutUint32(b, triggerPower) }, nil); err != nil {
 		return failed("press its power button", d, err)
-	}
-	return nil
-}
-
-// registerRAX is where rax lies in struct vcpu_guest_context.
-const registerRAX = 600
-
-// SetResult makes the hypercall in which the first processor of a stopped domain waits return value.
-func (x *Xen) SetResult(d Domain, value uint64) error {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	buffer := func(b []byte) { order.PutUint64(b[8:], address(x.data)) }
-	err := x.domctlLocked(domctlGetVCPU, d, buffer, nil)
-	if err == nil {
-		order.PutUint64(x.data[registerRAX:], value)
-		err = x.domctlLocked(domctlSetVCPU, d, buffer, nil)
-	}
-	if err != nil {
-		return failed("set the result of its hypercall", d, err)
 	}
 	return nil
 }

@@ -55,6 +55,8 @@ type Xen struct {
 	memory  []byte // that the hypervisor reads and writes
 	args    []byte // parts of memory
 	data    []byte
+	// enter makes a hypercall, given its number and arguments. It is privcmd, except in tests.
+	enter func(request [6]uint64) (int, error)
 }
 
 const (
@@ -74,6 +76,7 @@ func Open() (*Xen, error) {
 		return nil, errors.Join(fmt.Errorf("hypercall: memory for the hypervisor: %w", err), unix.Close(fd))
 	}
 	x := &Xen{fd: fd, memory: memory, args: memory[:argsBytes], data: memory[argsBytes:]}
+	x.enter = x.privcmd
 	for _, version := range versions {
 		x.version = version
 		if _, err = x.Info(0); err == nil {
@@ -123,6 +126,10 @@ func (x *Xen) call(number uint64, args ...uint64) (int, error) {
 	var request [6]uint64
 	request[0] = number
 	copy(request[1:], args)
+	return x.enter(request)
+}
+
+func (x *Xen) privcmd(request [6]uint64) (int, error) {
 	return x.ioctl(ioctlHypercall, unsafe.Pointer(&request))
 }
 
