@@ -89,6 +89,7 @@ func buildFlags(cmd *cobra.Command, o *labOptions) {
 	cmd.Flags().IntVar(&o.config.Memory, "memory", o.config.Memory, "memory of each host in MiB, dom0's included")
 	cmd.Flags().IntVar(&o.config.Dom0Memory, "dom0-memory", 1024, "memory of each host's dom0 in MiB")
 	cmd.Flags().IntVar(&o.config.Processors, "host-cpus", 1, "processors of each host")
+	cmd.Flags().BoolVar(&o.config.AVX, "avx", false, "give the hosts AVX; the first use compiles QEMU, and needs make lab-avx-deps")
 	cmd.Flags().IntVar(&o.config.Disk, "disk", o.config.Disk, "size of each of a host's two disks in MiB")
 }
 

@@ -7,11 +7,15 @@ import (
 	"holdfast/xen/lab/machine"
 )
 
-// emulator returns the path of the emulator that hosts run in: the installed one, or one from the cache if Xen's guests do not start in that.
+// emulator returns the path of the emulator that hosts run in: the installed one, or one from the cache if Xen's guests do not start in that
+// or if the hosts have AVX.
 func (c *Config) emulator(ctx context.Context, say func(string, ...any)) (string, error) {
 	installed, err := new(machine.Config).Program()
 	if err != nil {
 		return "", err
+	}
+	if c.AVX {
+		return image.BuildAVXEmulator(ctx, c.images(say))
 	}
 	version, err := machine.Version(ctx, installed)
 	if err != nil || machine.RunsGuests(version) {

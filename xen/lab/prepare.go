@@ -213,7 +213,7 @@ func (c *Config) machine(p *Prepared, host, disks string) machine.Config {
 	}
 	m := machine.Config{
 		Name: host, Dir: c.Run, QEMU: p.Emulator, Xen: p.Image.Xen(), Kernel: p.Image.Kernel(), Initrd: p.Image.Dom0(),
-		Memory: c.Memory, Dom0Memory: c.dom0Memory(), Processors: c.Processors, State: p.State,
+		Memory: c.Memory, Dom0Memory: c.dom0Memory(), Processors: c.Processors, AVX: c.AVX, State: p.State,
 	}
 	if c.Stock != nil {
 		m.Root = agent.StateDisk
@@ -242,7 +242,7 @@ func (c *Config) makeState(ctx context.Context, p *Prepared, into, name string, 
 	if err := os.Mkdir(disks, 0o755); err != nil {
 		return err
 	}
-	alone := Config{Run: run, Memory: c.Memory, Dom0Memory: c.Dom0Memory, Processors: c.Processors, Stock: c.Stock}
+	alone := Config{Run: run, Memory: c.Memory, Dom0Memory: c.Dom0Memory, Processors: c.Processors, AVX: c.AVX, Stock: c.Stock}
 	m := alone.machine(&Prepared{Emulator: p.Emulator, Image: p.Image, State: p.State}, name, disks)
 	if err := errors.Join(makeDisks(m, c.Disk), makeImages(imagesPath(disks), p.Services)); err != nil {
 		return err

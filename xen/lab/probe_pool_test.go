@@ -40,7 +40,8 @@ type probePool struct {
 	config lab.Config
 	guest  lab.Guest
 	debian int
-	hvm    bool // the guest is booted as an HVM guest, which unplugs its emulated NIC and disk
+	flags  []string // more flags of "lab up"
+	hvm    bool     // the guest is booted as an HVM guest, which unplugs its emulated NIC and disk
 }
 
 // envInt returns the number in an environment variable.
@@ -53,10 +54,10 @@ func envInt(t *testing.T, name string, otherwise int) int {
 func keepLab() bool { return os.Getenv("HOLDFAST_LAB_KEEP") != "" }
 
 // newProbePool starts the lab, with a guest that boots the kernel of a release of Debian. It uses a lab that an earlier test kept.
-func newProbePool(t *testing.T, debian int) *probePool {
+func newProbePool(t *testing.T, debian int, flags ...string) *probePool {
 	config, err := lab.Default(probeLab)
 	require.NoError(t, err)
-	p := &probePool{T: t, lab: lab.NewClient(config), config: config, debian: debian, guest: lab.Guest{
+	p := &probePool{T: t, lab: lab.NewClient(config), config: config, debian: debian, flags: flags, guest: lab.Guest{
 		Name: "db", Kind: lab.PVH, Memory: 128, VCPUs: envInt(t, "HOLDFAST_LAB_VCPUS", 1), Disk: probeDisk,
 	}}
 	kind := lab.Kind(cmp.Or(os.Getenv("HOLDFAST_LAB_TYPE"), string(lab.PVH)))
@@ -106,7 +107,7 @@ func (p *probePool) start() {
 	if p.hvm {
 		up = append(up, "--guests", "hvm")
 	}
-	require.True(p, tool(up...))
+	require.True(p, tool(append(up, p.flags...)...))
 	for _, m := range stockMembers {
 		p.must(m, "until grep -q waiting /var/log/daemon.log; do sleep 0.2; done; mkdir -p "+probeBoots)
 	}

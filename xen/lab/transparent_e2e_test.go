@@ -98,10 +98,10 @@ type powerCuts struct {
 	toLower, toHigher int
 }
 
-func newPowerCuts(t *testing.T, debian int, method string) *powerCuts {
+func newPowerCuts(t *testing.T, debian int, method string, flags ...string) *powerCuts {
 	seed := uint64(envInt(t, "HOLDFAST_LAB_SEED", int(rand.Int32())))
 	t.Logf("HOLDFAST_LAB_SEED=%d", seed)
-	l := newProbePool(t, debian).connect()
+	l := newProbePool(t, debian, flags...).connect()
 	return &powerCuts{probeLoad: l, method: method, primary: l.protect(), seed: seed, random: rand.New(rand.NewPCG(seed, 0))}
 }
 

@@ -41,6 +41,7 @@ type apt struct {
 	dir    string // everything that apt writes
 	mirror string
 	suite  string // the release of Debian; empty for that of the hosts
+	source bool   // the index is that of source packages
 	say    func(format string, args ...any)
 }
 
@@ -57,6 +58,9 @@ func (a *apt) prepare() error {
 	list := suites(a.mirror)
 	if a.suite != "" {
 		list = sources(a.mirror, a.suite)
+	}
+	if a.source {
+		list = strings.ReplaceAll(list, "deb [", "deb-src [")
 	}
 	return os.WriteFile(filepath.Join(a.dir, "etc/sources.list"), []byte(list), 0o644)
 }

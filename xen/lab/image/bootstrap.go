@@ -45,7 +45,7 @@ func (o *Options) archive(s system) string {
 // toolLines is how many of the last lines of a failed tool's output its error shows.
 const toolLines = 8
 
-// runTool runs a program that only stock images need. At the end of ctx it is interrupted, so that it can clean up.
+// runTool runs a program that only stock images or the emulator with AVX need. At the end of ctx it is interrupted, so that it can clean up.
 func runTool(ctx context.Context, name string, args ...string) error {
 	program, err := exec.LookPath(name)
 	if err != nil {

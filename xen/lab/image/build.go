@@ -149,7 +149,7 @@ const keepImages = 2
 
 // removeHalfBuilt removes what builds that were interrupted left behind. Its caller holds the lock.
 func removeHalfBuilt(cache string) error {
-	for _, pattern := range []string{"images/building-*", "services/building-*", "emulators/building-*", "kernels/*/building-*", "packages/fetching-*", "packages/*/fetching-*"} {
+	for _, pattern := range []string{"images/building-*", "services/building-*", "emulators/building-*", "emulators-avx/building-*", "kernels/*/building-*", "packages/fetching-*", "packages/*/fetching-*"} {
 		left, err := filepath.Glob(filepath.Join(cache, pattern))
 		for _, dir := range left {
 			err = errors.Join(err, os.RemoveAll(dir))

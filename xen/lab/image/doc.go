@@ -9,6 +9,7 @@
 //	        lock.json   the packages that were resolved, with their digests
 //	        images/KEY/ xen, vmlinux, dom0.cpio, guest.cpio, witness.cpio, manifest.json
 //	        services/KEY.img  what a guest needs besides for one service: a file system, see service.go
+//	        emulators-avx/KEY/  a QEMU that is compiled from Debian's source package, see avx.go
 //
 // KEY is a digest of everything that goes in: packages, recipe, and the program that runs inside. An image is made in a
 // folder of another name and renamed when it is complete. So a folder named by its key is always whole. Whoever builds

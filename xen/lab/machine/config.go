@@ -17,6 +17,9 @@ const cpu = "qemu64,+svm,+npt,-rdtscp,+ssse3,+sse4.1,+sse4.2,+popcnt,+aes"
 // asHardware is what a machine with several processors has beside that. It is there to be like hardware, where TLS chooses AES-GCM.
 const asHardware = ",+pclmulqdq"
 
+// withAVX is added for Config.AVX. With AVX2, TLS would use code that is slow to emulate.
+const withAVX = ",+xsave,+xsaveopt,+avx"
+
 // xenOptions fit the hypervisor to an emulator, which forgets all that it knows of addresses at each change between domains.
 const xenOptions = "console=com1 com1=115200,8n1" +
 	" loglvl=warning guest_loglvl=warning" + // at info every context save prints to the serial line, for milliseconds
@@ -67,7 +70,9 @@ type Config struct {
 	Memory, Dom0Memory int
 	// Processors of the machine, all of which dom0 may use; 0: one.
 	Processors int
-	Disks      []Disk
+	// AVX gives them that extension. QEMU must then be that of image.BuildAVXEmulator.
+	AVX   bool
+	Disks []Disk
 	// Network is true when a switch listens at the NICs' sockets; otherwise the cards are there and lead nowhere.
 	Network bool
 	// State to continue; nil for a cold start.
@@ -127,6 +132,9 @@ func (c *Config) hardware() []string {
 	model := cpu
 	if c.processors() > 1 {
 		model += asHardware
+	}
+	if c.AVX {
+		model += withAVX
 	}
 	args := []string{
 		"-nodefaults", "-no-user-config", "-display", "none",

@@ -8,6 +8,8 @@
 //	report [N]   changes nothing; the report has the kernel's log from line N on, or no lines without N
 //	load [N]     also starts the disk load
 //	rest [N]     also stops it
+//	hold [N]     also starts a thread that keeps a pattern in an AVX register, and takes most of a CPU
+//	release [N]  also ends that thread
 //
 // EchoPort returns every byte that it receives.
 package probe
@@ -36,6 +38,8 @@ type Report struct {
 	NICQueues, DiskQueues int
 	// DiskReads and DiskWrites count the completed requests of the disk load.
 	DiskReads, DiskWrites int64
+	// AVXChecks counts how often the held AVX register was compared with its pattern, and AVXChanges how often it differed.
+	AVXChecks, AVXChanges int64
 	// Failures are I/O errors and wrong data. Each ends the part of the load that met it.
 	Failures []string
 	// LogLines counts the lines of the kernel's log since the boot. Log has those that were asked for.

@@ -29,6 +29,7 @@ const (
 type server struct {
 	watchers      []*watcher
 	reads, writes atomic.Int64
+	avx           avxHolder
 
 	changed *sync.Cond // its lock guards loaded
 	loaded  bool
@@ -137,9 +138,15 @@ func (s *server) answer(conn io.ReadWriter) {
 			s.loaded = command == "load"
 			s.changed.L.Unlock()
 			s.changed.Broadcast()
+		case "hold":
+			if err := s.avx.start(); err != nil {
+				s.fail(err)
+			}
+		case "release":
+			s.avx.stop()
 		case "report":
 		default:
-			fmt.Fprintf(conn, "unknown command %q; the commands are report, load and rest\n", command)
+			fmt.Fprintf(conn, "unknown command %q; the commands are report, load, rest, hold and release\n", command)
 			return
 		}
 		r := s.report()
@@ -161,6 +168,7 @@ func (s *server) report() Report {
 		ClockSource: readText("/sys/devices/system/clocksource/clocksource0/current_clocksource"),
 		NICQueues:   count("/sys/class/net/eth0/queues/tx-*"), DiskQueues: count("/sys/block/xvda/mq/*"),
 		DiskReads: s.reads.Load(), DiskWrites: s.writes.Load(),
+		AVXChecks: s.avx.checks.Load(), AVXChanges: s.avx.changes.Load(),
 	}
 	var err error
 	if r.Steal, err = stealTime(readText("/proc/stat")); err != nil {
