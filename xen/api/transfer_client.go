@@ -61,7 +61,7 @@ func (c client) Upload(ctx context.Context, order *v1.DoRequest, from io.Reader)
 }
 
 func (c client) post(ctx context.Context, path string, order *v1.DoRequest, data io.Reader) (*http.Response, error) {
-	line, err := plain{}.Marshal(order)
+	line, err := protojson.Marshal(order) // without the fields that are not set, which an older daemon may not know
 	if err != nil {
 		return nil, err
 	}
@@ -89,7 +89,7 @@ func readAnswer(response *http.Response) (*v1.DoResponse, error) {
 	if json.Unmarshal(text, &failure) != nil { // an earlier release has no such route
 		return nil, connect.NewError(connect.CodeUnimplemented, fmt.Errorf("the daemon answers %s", response.Status))
 	}
-	return nil, connect.NewWireError(failure.Code, errors.New(failure.Message))
+	return nil, unsupportedField(connect.NewWireError(failure.Code, errors.New(failure.Message)))
 }
 
 func decodeAnswer(text []byte, answer *v1.DoResponse) error {
