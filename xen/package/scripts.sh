@@ -14,6 +14,13 @@ witness=holdfast-witness
 
 has_systemd() { [ -d /run/systemd/system ]; }
 
+# Applies an action of find to the daemon's own files, as docs/dev/format.md lists them. Anything else in the state folder may hold
+# a guest's data: disks.folder and a guest's images can have any name.
+state_files() {
+	find "$state/" -mindepth 1 -maxdepth 1 \( ! -type d -o -empty \) -regextype posix-extended -regex \
+		'.*/((earlier-)?(identity\.json|log|events|recovery-times|notifications\.json|sessions\.json|remote-certificate\.pem|life|lock|promises-[^/]*|baseline-[^/]*|copies-mounted|clone|watchdog|enabled))?(\.new(-[^/]*)?)?' "$@"
+}
+
 # A host's daemon needs root, so under the witness's package the host would stay out of its pool.
 refuse_host() {
 	if [ "$package" = holdfast-witness ] && grep -qs '"role": *"host"' "$state/identity.json"; then
@@ -34,7 +41,7 @@ add_accounts() {
 
 # The folder itself comes last: its owner says that the work is done, also to systemd, which would otherwise include the disks.
 give_state_to() {
-	find "$state" -mindepth 1 -maxdepth 1 ! -name disks -exec chown -hR "$1:$1" {} +
+	state_files -exec chown -hR "$1:$1" {} +
 	chown "$1:$1" "$state"
 }
 
@@ -98,10 +105,10 @@ remove() {
 purge() {
 	# The other package has taken this one's place, and uses its files.
 	[ ! -e /usr/sbin/holdfastd ] || return 0
-	# All but the disks of VMs: a guest's newest data may be on them.
 	if [ -d "$state" ]; then
-		find "$state" -mindepth 1 -maxdepth 1 ! -name disks -exec rm -rf {} +
-		rmdir --ignore-fail-on-non-empty "$state/disks" "$state" 2>/dev/null || true
+		state_files -delete
+		rmdir "$state/disks" 2>/dev/null || true
+		rmdir "$state" 2>/dev/null || [ -z "$(ls -A "$state")" ] || echo "Keeping $state: what is left there may be disks of VMs."
 	fi
 	rm -f "$config"
 	rmdir --ignore-fail-on-non-empty "${config%/*}" 2>/dev/null || true

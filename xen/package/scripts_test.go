@@ -215,3 +215,32 @@ func TestPurge(t *testing.T) {
 		require.Len(t, left, 1)
 	}
 }
+
+// TestHooksTouchOnlyStateFiles: disks may be anywhere in the state folder. The files to delete are those of the manual.
+func TestHooksTouchOnlyStateFiles(t *testing.T) {
+	manual, err := os.ReadFile("../../docs/dev/format.md")
+	require.NoError(t, err)
+	_, section, _ := strings.Cut(string(manual), "## State directory")
+	section, _, _ = strings.Cut(section, "\n## ")
+	files := []string{".new-123", "log.new-123", "events.new"}
+	for _, row := range regexp.MustCompile("(?m)^\\| `(.*?)` \\|").FindAllStringSubmatch(section, -1) {
+		files = append(files, strings.Split(strings.NewReplacer("NAME", "db", "…", "log", "`, `disks", "").Replace(row[1]), "`, `")...)
+	}
+	require.Contains(t, files, "identity.json")
+	disks := []string{"vm-copies/.imported/mail-1/xvda.raw", "db.img", "log.img", "promises-crm/data"}
+
+	c := newComputer(t, true)
+	c.pkg = "holdfast-witness"
+	state := filepath.Join(c.root, "var/lib/holdfast")
+	for _, file := range append(files, disks...) {
+		c.write("var/lib/holdfast/"+file, "data")
+	}
+	require.NotRegexp(t, `vm-copies|\.img|crm`, c.run("postinst", "configure"), "the witness's user gets disks")
+	require.Contains(t, c.run("postrm", "purge"), "Keeping /var/lib/holdfast")
+	for _, file := range files {
+		require.NoFileExists(t, filepath.Join(state, file), "add it to state_files in scripts.sh")
+	}
+	for _, disk := range disks {
+		require.FileExists(t, filepath.Join(state, disk))
+	}
+}
