@@ -34,12 +34,19 @@ func main() {
 	if *verbose {
 		options.Log = slog.New(slog.NewTextHandler(os.Stderr, nil))
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
+	ctx, stop := untilStopped()
 	defer stop()
 	if err := run(ctx, options, *tool, os.Stdin, os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "holdfast-try:", err)
 		os.Exit(1)
 	}
+}
+
+// untilStopped returns a context that ends when the user stops the program.
+func untilStopped() (context.Context, context.CancelFunc) {
+	// Any client that hangs up causes SIGPIPE. So does a closed standard output, which would end the program without removing its files.
+	signal.Ignore(syscall.SIGPIPE)
+	return signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 }
 
 func run(ctx context.Context, options try.Options, tool string, in io.Reader, out io.Writer) error {

@@ -5,8 +5,10 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -73,4 +75,19 @@ func TestVisit(t *testing.T) {
 	next("Removing")
 	require.NoError(t, <-ended)
 	assert.NoDirExists(t, folder)
+}
+
+func TestBrokenConnectionDoesNotStopThePool(t *testing.T) {
+	ctx, stop := untilStopped()
+	defer stop()
+	client, server, err := os.Pipe()
+	require.NoError(t, err)
+	defer server.Close()
+	require.NoError(t, client.Close())
+	_, err = server.WriteString("an event")
+	require.ErrorIs(t, err, syscall.EPIPE)
+
+	require.NoError(t, syscall.Kill(os.Getpid(), syscall.SIGTERM))
+	<-ctx.Done()
+	require.ErrorContains(t, context.Cause(ctx), syscall.SIGTERM.String(), "the first signal is the cause")
 }
