@@ -32,6 +32,7 @@ type pool struct {
 	t       *testing.T
 	folder  string
 	a, b, w *process
+	c       *process // a host at another site, without A-links; nil in most pools
 }
 
 // process is a member of a pool.
@@ -53,16 +54,21 @@ func newPool(t *testing.T, a, b, w string) *pool {
 	return p
 }
 
-func (p *pool) members() []*process { return []*process{p.a, p.b, p.w} }
+func (p *pool) members() []*process {
+	if p.c != nil {
+		return []*process{p.a, p.b, p.w, p.c}
+	}
+	return []*process{p.a, p.b, p.w}
+}
 
 func (p *pool) newProcess(name, program string) *process {
 	t := p.t
 	sockets, err := os.MkdirTemp("", "compat") // the names of t.TempDir are too long for a socket
 	require.NoError(t, err)
 	m := &process{setup: setup{Name: name, Sockets: sockets}, t: t, program: program, state: filepath.Join(p.folder, name)}
-	require.NoError(t, os.Mkdir(m.state, 0o700))
+	require.NoError(t, os.MkdirAll(m.state, 0o700))
 	for link := range model.Link(model.NumLinks) {
-		if name != "w" || link == model.LinkManagement {
+		if name == "a" || name == "b" || link == model.LinkManagement {
 			m.Addresses[link] = freeAddress(t)
 		}
 	}
@@ -90,11 +96,11 @@ func freeAddress(t *testing.T) string {
 	return ""
 }
 
-// found has a found the pool, and b and w join it.
+// found has a found the pool, and the others join it.
 func (p *pool) found() {
 	p.a.start()
-	for i, m := range []*process{p.b, p.w} {
-		request := &v1.InviteRequest{Role: []string{"host", "witness"}[i], Name: m.Name}
+	for i, m := range p.members()[1:] {
+		request := &v1.InviteRequest{Role: []string{"host", "witness", "host"}[i], Name: m.Name}
 		p.a.await("a quorum", func(s *v1.StatusResponse) bool {
 			invitation, err := api.Dial(p.a.socket()).Invite(p.t.Context(), connect.NewRequest(request))
 			if err == nil {
@@ -111,7 +117,9 @@ func (p *pool) found() {
 func (p *pool) awaitRedundant(vms int) {
 	p.t.Helper()
 	for _, m := range p.members() {
-		m.await("redundancy", func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Members) == 3 && len(s.Vms) == vms })
+		m.await("redundancy", func(s *v1.StatusResponse) bool {
+			return s.Redundant && len(s.Members) == len(p.members()) && len(s.Vms) == vms
+		})
 	}
 }
 
@@ -167,17 +175,18 @@ func (m *process) await(what string, holds func(*v1.StatusResponse) bool) {
 	}
 }
 
-// awaitRunning waits until all VMs run on this host, in a state.
+// awaitRunning waits until all VMs that are not off run on this host, in a state.
 func (m *process) awaitRunning(state v1.VM_State) {
 	m.t.Helper()
 	m.await("its VMs to be "+state.String(), func(s *v1.StatusResponse) bool {
-		return len(s.Vms) > 0 && !slices.ContainsFunc(s.Vms, func(v *v1.VM) bool { return v.RunsOn != m.Name || v.State != state })
+		return len(s.Vms) > 0 && !slices.ContainsFunc(s.Vms, func(v *v1.VM) bool {
+			return v.State != v1.VM_OFF && (v.RunsOn != m.Name || v.State != state)
+		})
 	})
 }
 
-// protect boots a guest on this host, with blank disks xvda, xvdb and so on.
-func (m *process) protect(name, level string, disks int) {
-	m.t.Helper()
+// configure returns the configuration of a guest on this host, with blank disks xvda, xvdb and so on.
+func (m *process) configure(name string, disks int) string {
 	var specs []string
 	for i := range disks {
 		device := "xvd" + string(rune('a'+i))
@@ -185,8 +194,13 @@ func (m *process) protect(name, level string, disks int) {
 		require.NoError(m.t, os.WriteFile(filepath.Join(m.state, image), make([]byte, diskBytes), 0o600))
 		specs = append(specs, fmt.Sprintf("'%s/%s,raw,%s,rw'", workDir, image, device))
 	}
-	config := fmt.Sprintf("name = '%s'\ntype = 'pvh'\nmemory = 1\ndisk = [ %s ]\n", name, strings.Join(specs, ", "))
-	protect := &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: name, Level: level, Config: config, Boot: true}}}
+	return fmt.Sprintf("name = '%s'\ntype = 'pvh'\nmemory = 1\ndisk = [ %s ]\n", name, strings.Join(specs, ", "))
+}
+
+// protect boots such a guest on a, with its second copy on b.
+func (m *process) protect(name, level string, disks int) {
+	m.t.Helper()
+	protect := &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: name, Level: level, Config: m.configure(name, disks), Second: "b", Boot: true}}}
 	answer, err := api.Dial(m.socket()).Do(m.t.Context(), connect.NewRequest(protect))
 	require.NoError(m.t, err)
 	require.Equal(m.t, v1.DoResponse_DONE, answer.Msg.State, answer.Msg.Text)

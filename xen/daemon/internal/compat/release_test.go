@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -33,9 +34,19 @@ func todaysProgram(t *testing.T) string {
 	return program
 }
 
-// releasedProgram returns the program of a released member. It is built once, and kept in the user's cache.
-func releasedProgram(t *testing.T) string {
-	commit := releasedCommit(t)
+// firstRelease lacks most of today's API. Members that run it are upgraded with today's command line.
+const firstRelease = "819dd6c"
+
+// releasedProgram returns the program of a member of the latest release.
+func releasedProgram(t *testing.T) string { return programOf(t, releasedCommit(t)) }
+
+// building keeps parallel tests from building the same program.
+var building sync.Mutex
+
+// programOf returns the program of a member of a release. It is built once, and kept in the user's cache.
+func programOf(t *testing.T, commit string) string {
+	building.Lock()
+	defer building.Unlock()
 	source, err := os.ReadFile("member_test.go")
 	require.NoError(t, err)
 	cache, err := os.UserCacheDir()

@@ -5,11 +5,14 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"flag"
+	"io/fs"
 	"net"
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"connectrpc.com/connect"
 	"github.com/stretchr/testify/require"
@@ -25,12 +28,22 @@ var store = flag.Bool("store", false, "have the released commit store a pool in 
 // A stored pool is the state folders of its members, and this file with their addresses.
 const addressFile = "addresses.json"
 
+// timesFile has the exact modification times, which a ZIP file lacks. A stopped VM's disk with another time counts as changed from dom0.
+const timesFile = "times.json"
+
 // The disks of a stored pool have had so many writes. Those beyond the first diskBlocks are on a only.
 const storedWrites = diskBlocks + 5
 
 var storedDisks = []string{"db.disk", "db.disk-xvdb", "mail.disk"}
 
 // TestStorePool has the release store a pool that ended badly: b was lost, the guests on a wrote on, and then all were lost.
+// Besides db and mail, the archives after that of firstRelease have:
+//
+//   - a recovery copy of db on c
+//   - web, which was stopped with equal copies, and has a change of its configuration pending
+//   - logs, which was stopped while its copy on b was stale
+//   - old, which was forgotten
+//   - settings and policies
 func TestStorePool(t *testing.T) {
 	file := filepath.Join("testdata", releasedCommit(t)+".zip")
 	if !*store {
@@ -39,24 +52,39 @@ func TestStorePool(t *testing.T) {
 	}
 	released := releasedProgram(t)
 	p := newPool(t, released, released, released)
+	p.c = p.newProcess("c", released)
 	p.found()
 	p.a.protect("db", "ha", 2)
 	p.a.protect("mail", "ft", 1)
-	p.awaitRedundant(2)
-	for _, disk := range storedDisks {
+	for _, vm := range []string{"web", "logs", "old"} {
+		p.a.protect(vm, "ha", 1)
+	}
+	p.awaitRedundant(5)
+	for _, disk := range append([]string{"web.disk", "logs.disk", "old.disk"}, storedDisks...) {
 		p.a.write(disk, 0, diskBlocks)
+	}
+	for _, command := range []string{
+		"recovery add db --on c --rpo 30s", "stop web", "config web memory=2M", "stop old", "forget old --confirm old --when-ready",
+		"settings time-zone=Europe/Berlin", "set mail latency-target=40ms", "set db group=clinic", "set c site=south",
+	} {
+		p.a.succeeds(command)
 	}
 	p.b.kill()
 	p.a.awaitRunning(v1.VM_ONE_COPY)
-	for _, disk := range storedDisks {
+	for _, disk := range append([]string{"logs.disk"}, storedDisks...) {
 		p.a.write(disk, diskBlocks, storedWrites)
 	}
-	p.a.kill()
-	p.w.kill()
+	p.a.succeeds("stop logs")
+	var all [][model.NumLinks]string
+	for _, m := range p.members() {
+		m.kill()
+		all = append(all, m.Addresses)
+	}
 
-	addresses, err := json.Marshal([][model.NumLinks]string{p.a.Addresses, p.b.Addresses, p.w.Addresses})
+	addresses, err := json.Marshal(all)
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(filepath.Join(p.folder, addressFile), addresses, 0o600))
+	storeTimes(t, p.folder)
 	var packed bytes.Buffer
 	archive := zip.NewWriter(&packed)
 	require.NoError(t, archive.AddFS(os.DirFS(p.folder)))
@@ -75,9 +103,14 @@ func TestStoredPoolsOpen(t *testing.T) {
 		t.Run(filepath.Base(file), func(t *testing.T) {
 			t.Parallel()
 			p := openStored(t, file)
-			p.awaitRedundant(2)
+			vms := map[string][]string{"db": {"ha", "xvda", "xvdb"}, "mail": {"ft", "xvda"}}
+			if p.c != nil {
+				vms["web"], vms["logs"] = []string{"ha", "xvda"}, []string{"ha", "xvda"}
+				p.requireLaterFeatures()
+			}
+			p.awaitRedundant(len(vms))
 			p.a.awaitRunning(v1.VM_REDUNDANT)
-			requireStoredRecords(t, p.a)
+			requireStoredRecords(t, p.a, vms)
 			for _, disk := range storedDisks {
 				p.a.verify(disk, storedWrites, diskBlocks)
 			}
@@ -89,12 +122,49 @@ func TestStoredPoolsOpen(t *testing.T) {
 			for _, disk := range storedDisks[1:] {
 				p.b.verify(disk, storedWrites, diskBlocks)
 			}
+			if p.c != nil {
+				p.b.verify("logs.disk", storedWrites, diskBlocks)
+				p.b.succeeds("start web --when-ready")
+				p.b.verify("web.disk", diskBlocks, diskBlocks)
+			}
 		})
 	}
 }
 
-// requireStoredRecords checks the VMs' definitions and the event history.
-func requireStoredRecords(t *testing.T, m *process) {
+// requireLaterFeatures checks what the archive of firstRelease lacks, and starts logs.
+func (p *pool) requireLaterFeatures() {
+	t := p.t
+	var vms map[string]*v1.VM
+	p.a.await("the recovery copy to catch up", func(s *v1.StatusResponse) bool {
+		vms = map[string]*v1.VM{}
+		for _, v := range s.Vms {
+			vms[v.Name] = v
+		}
+		recovery := vms["db"].GetRecovery()
+		require.NotEqual(t, v1.Recovery_FIRST_COPY, recovery.GetState(), "the recovery copy is made anew")
+		return recovery.GetState() == v1.Recovery_ON_TARGET
+	})
+	require.Equal(t, "c", vms["db"].RecoveryCopy)
+	require.EqualValues(t, 30_000, vms["db"].Recovery.TargetMs)
+	require.Equal(t, "clinic", vms["db"].Group)
+	require.EqualValues(t, 40, vms["mail"].LatencyTargetMs)
+	require.Equal(t, v1.VM_OFF, vms["web"].State)
+	require.Contains(t, p.a.succeeds("config web"), "memory from 1 to 2 MiB")
+	require.Equal(t, v1.VM_OFF, vms["logs"].State)
+	require.Contains(t, p.a.succeeds("settings"), "Europe/Berlin")
+	require.Contains(t, p.a.succeeds("policies"), "south")
+
+	p.a.succeeds("start logs --when-ready")
+	p.a.verify("logs.disk", storedWrites, diskBlocks)
+	for _, name := range []string{"a/old-xvda.img", "b/disks/old.released/data"} {
+		forgotten, err := os.ReadFile(filepath.Join(p.folder, name))
+		require.NoError(t, err)
+		require.True(t, bytes.HasPrefix(forgotten, block("old.disk", 0)), "%s, of a forgotten VM, has changed", name)
+	}
+}
+
+// requireStoredRecords checks the event history, and the VMs' levels and disks.
+func requireStoredRecords(t *testing.T, m *process, want map[string][]string) {
 	status, err := api.Dial(m.socket()).Status(t.Context(), connect.NewRequest(&v1.StatusRequest{}))
 	require.NoError(t, err)
 	vms := map[string][]string{}
@@ -105,11 +175,11 @@ func requireStoredRecords(t *testing.T, m *process) {
 			require.EqualValues(t, diskBytes, disk.Bytes)
 		}
 	}
-	require.Equal(t, map[string][]string{"db": {"ha", "xvda", "xvdb"}, "mail": {"ft", "xvda"}}, vms)
+	require.Equal(t, want, vms)
 
 	history, err := api.Dial(m.socket()).Events(t.Context(), connect.NewRequest(&v1.EventsRequest{All: true}))
 	require.NoError(t, err)
-	operations := map[string]bool{} // this test has given none
+	operations := map[string]bool{} // this test has given none for these two
 	for _, e := range history.Msg.Events {
 		operations[e.Vm] = operations[e.Vm] || e.Kind == "order"
 	}
@@ -123,10 +193,14 @@ func openStored(t *testing.T, file string) *pool {
 	packed, err := os.ReadFile(file)
 	require.NoError(t, err)
 	unzip(t, packed, p.folder)
+	restoreTimes(t, p.folder)
 	text, err := os.ReadFile(filepath.Join(p.folder, addressFile))
 	require.NoError(t, err)
 	var stored [][model.NumLinks]string
 	require.NoError(t, json.Unmarshal(text, &stored))
+	if len(stored) > len(p.members()) {
+		p.c = p.newProcess("c", today)
+	}
 
 	// The members keep their addresses, but another run of this test may be listening there.
 	free := map[string]string{}
@@ -140,6 +214,33 @@ func openStored(t *testing.T, file string) *pool {
 		m.start()
 	}
 	return p
+}
+
+func storeTimes(t *testing.T, folder string) {
+	times := map[string]time.Time{}
+	require.NoError(t, fs.WalkDir(os.DirFS(folder), ".", func(name string, entry fs.DirEntry, err error) error {
+		require.NoError(t, err)
+		info, err := entry.Info()
+		require.NoError(t, err)
+		times[name] = info.ModTime()
+		return nil
+	}))
+	text, err := json.Marshal(times)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(filepath.Join(folder, timesFile), text, 0o600))
+}
+
+func restoreTimes(t *testing.T, folder string) {
+	text, err := os.ReadFile(filepath.Join(folder, timesFile))
+	if errors.Is(err, fs.ErrNotExist) { // the archive of firstRelease has no stopped VM
+		return
+	}
+	require.NoError(t, err)
+	var times map[string]time.Time
+	require.NoError(t, json.Unmarshal(text, &times))
+	for name, modified := range times {
+		require.NoError(t, os.Chtimes(filepath.Join(folder, name), modified, modified))
+	}
 }
 
 func init() {

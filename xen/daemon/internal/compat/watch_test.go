@@ -16,10 +16,10 @@ import (
 	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
 )
 
-// The witness is upgraded first, and serves the console for released hosts. Then it is downgraded again.
+// The witness is upgraded first, and serves the console for hosts whose release has none. Then it is downgraded again.
 func TestWatchReleasedHosts(t *testing.T) {
 	t.Parallel()
-	released := releasedProgram(t)
+	released := programOf(t, firstRelease)
 	p := newPool(t, released, released, todaysProgram(t))
 	p.found()
 	p.a.protect("db", "ha", 1)

@@ -1,0 +1,93 @@
+package compat
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/stretchr/testify/require"
+
+	"holdfast/cmd/holdfast/operate"
+	v1 "holdfast/xen/api/holdfast/v1"
+)
+
+// holdfast runs today's command line against this member, and returns all that it printed.
+func (m *process) holdfast(command string) (string, error) {
+	ctx, cancel := context.WithTimeout(m.t.Context(), timeout)
+	defer cancel()
+	var output bytes.Buffer
+	root := &cobra.Command{SilenceUsage: true, SilenceErrors: true}
+	root.AddCommand(operate.Commands(operate.Terminal{In: strings.NewReader(""), Out: &output, Err: &output, Now: time.Now})...)
+	root.SetArgs(append(strings.Fields(command), "--socket", m.socket()))
+	err := root.ExecuteContext(ctx)
+	return output.String(), err
+}
+
+func (m *process) succeeds(command string) string {
+	m.t.Helper()
+	output, err := m.holdfast(command)
+	require.NoError(m.t, err, "holdfast %s\n%s", command, output)
+	return output
+}
+
+// newCommandLinePool has db on a, protected by today's command line, in a pool of one release. It tries what every release can do.
+func newCommandLinePool(t *testing.T, program string) *pool {
+	p := newPool(t, program, program, program)
+	p.found()
+	config := filepath.Join(t.TempDir(), "db.cfg")
+	require.NoError(t, os.WriteFile(config, []byte(p.a.configure("db", 1)), 0o600))
+	p.a.succeeds("protect db ha --boot --when-ready --from " + config)
+	p.a.write("db.disk", 0, diskBlocks)
+	p.a.succeeds("protect db ft --when-ready")
+	p.awaitRedundant(1)
+	require.Contains(t, p.w.succeeds("status"), "REDUNDANT")
+	require.Contains(t, p.a.succeeds("events db"), "db")
+	for _, command := range []string{
+		"status db --json", "migrate db --when-ready", "maintain b --when-ready", "resume b", "clear", "protect db ha --when-ready",
+	} {
+		p.a.succeeds(command)
+	}
+	p.a.awaitRunning(v1.VM_REDUNDANT)
+	p.a.verify("db.disk", diskBlocks, diskBlocks)
+	return p
+}
+
+// TestCommandLineWithReleasedDaemons: the new package is installed, and the daemons have not been restarted yet.
+func TestCommandLineWithReleasedDaemons(t *testing.T) {
+	t.Parallel()
+	p := newCommandLinePool(t, releasedProgram(t))
+	backup := filepath.Join(t.TempDir(), "db.tar")
+	for _, command := range []string{
+		"set db latency-target=40ms", "settings time-zone=UTC", "policies", "config db", "alert mute db", "backup db " + backup,
+	} {
+		p.a.succeeds(command)
+	}
+	p.a.write("db.disk", diskBlocks, 2*diskBlocks)
+	p.a.succeeds("stop db --timeout 30s")
+	p.a.succeeds("restore db " + backup + " --confirm db")
+	p.a.verify("db.disk", diskBlocks, diskBlocks)
+	p.a.succeeds("stop db")
+	p.a.succeeds("forget db --force --confirm db --when-ready")
+}
+
+// TestCommandLineSaysThatADaemonIsOlder: it does so for an unknown procedure, operation or option, and nothing is changed.
+func TestCommandLineSaysThatADaemonIsOlder(t *testing.T) {
+	t.Parallel()
+	p := newCommandLinePool(t, programOf(t, firstRelease))
+	for _, command := range []string{"alert status", "set db latency-target=40ms", "stop db --timeout 0s", "backup db " + filepath.Join(t.TempDir(), "db.tar")} {
+		output, err := p.a.holdfast(command)
+		exit, is := errors.AsType[*operate.Exit](err)
+		require.True(t, is, "holdfast %s: %v\n%s", command, err, output)
+		require.Contains(t, exit.Text, "the daemon is older", command)
+		require.Equal(t, 2, exit.Code, command)
+	}
+	p.a.verify("db.disk", diskBlocks, diskBlocks)
+	p.a.succeeds("stop db")
+	p.a.succeeds("forget db --force --confirm db --when-ready")
+}
