@@ -82,7 +82,8 @@ func accessRemoveCommand(t Terminal) *cobra.Command {
 		Use:   "remove NAME|--all",
 		Short: "End all access of a user, at once",
 		Long: `Removes a user with all sessions, credentials and links, and cancels the user's open requests.
-Operations that the pool has already accepted continue.
+The links and unused tokens that the user has made for others end too. Users that this one has added
+remain, and are listed. Operations that the pool has already accepted continue.
 
 The exit code is 3 if a member has not confirmed the removal. It applies there as soon as that
 member is back in touch with the pool. Until then the user can at most view its status.
@@ -114,13 +115,31 @@ func (a *asking) removeUser(ctx context.Context, request *v1.RemoveUserRequest) 
 	case request.All:
 		_, err = fmt.Fprintln(a.Out, "Removed all users. The pool has a new CA: remove the old one from browsers that have imported it.")
 	default:
-		_, err = fmt.Fprintf(a.Out, "Removed %s.\n", request.User)
+		_, err = fmt.Fprintf(a.Out, "Removed %s.%s\n", request.User, a.addedBy(ctx, request.User))
 	}
 	if unreached := answer.Msg.Unreached; err == nil && len(unreached) > 0 {
 		return &Exit{exitUnfinished, "could not reach " + strings.Join(unreached, ", ") +
 			". A member that is cut off from the pool still grants read-only access, until it is back in touch"}
 	}
 	return err
+}
+
+// addedBy returns a sentence, after a space, about the users that another one has added, or "".
+func (a *asking) addedBy(ctx context.Context, name string) string {
+	list, err := a.access().ListUsers(ctx, connect.NewRequest(&v1.ListUsersRequest{}))
+	if err != nil { // as for a caller who has removed itself
+		return " Users that " + name + " has added keep their access. To see them: holdfast access list"
+	}
+	var added []string
+	for _, u := range list.Msg.Users {
+		if u.AddedBy == name {
+			added = append(added, u.Name+" ("+u.Role+")")
+		}
+	}
+	if added == nil {
+		return ""
+	}
+	return " These users were added by " + name + ", and keep their access: " + strings.Join(added, ", ") + "."
 }
 
 func (a *asking) inviteUser(ctx context.Context, names []string, role string, valid time.Duration) error {

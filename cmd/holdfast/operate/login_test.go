@@ -106,7 +106,9 @@ func TestCommandsFromAnotherMachine(t *testing.T) {
 
 		assert.Regexp(t, `night-shift +operator +\S+ by root +1 logged in`, admin.expect(0, "w serves https://127.0.0.1:9482/", "access", "list"))
 		admin.expect(exitUsage, "there is no user", "access", "remove", "nobody")
-		admin.expect(0, "Removed night-shift.", "access", "remove", "night-shift")
+		admin.expect(0, "Removed night-shift.\n", "access", "remove", "night-shift")
+		succeeds(t, p.A, "console") // makes root a user
+		assert.Regexp(t, `^Removed root. These users were added by root, and keep their access: .*\(admin\)`, succeeds(t, p.A, "access", "remove", "root"))
 		operator.expect(exitRefused, "revoked", "status")
 		operator.expect(0, "Logged out", "logout")
 

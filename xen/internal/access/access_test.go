@@ -95,7 +95,7 @@ func TestUsersFitIntoTheirDocument(t *testing.T) {
 	for i := range maxUsers {
 		u, err := d.add(fmt.Sprintf("%0*d", maxName, i), api.Operator, strings.Repeat("<", 200), today)
 		require.NoError(t, err)
-		u.Invitation, u.InvitedUntil = digestOf(""), today
+		u.Invitation, u.InvitedUntil, u.InvitedBy = digestOf(""), today, u.AddedBy
 		for range maxCredentials {
 			u.Credentials = append(u.Credentials, digestOf(""))
 		}

@@ -17,6 +17,7 @@ type Caller struct {
 	// Granted is the role that the caller has at a member with quorum.
 	Granted api.Role
 
+	id         string  // of the user
 	credential digest  // of a bearer
 	session    *ticket // of a browser
 }
@@ -27,6 +28,14 @@ func (c *Caller) Expires() time.Time {
 		return time.Time{}
 	}
 	return time.Unix(c.session.SessionEnd, 0)
+}
+
+// makers returns those of a link that the caller creates.
+func (c *Caller) makers() []maker {
+	if c.session == nil {
+		return []maker{{UserID: c.id}}
+	}
+	return append(slices.Clip(c.session.Makers), maker{c.id, c.session.Session})
 }
 
 // Effective returns the caller as the API sees it. A member without quorum may have missed a removal, so it lets nobody change anything.
@@ -76,28 +85,35 @@ func (m *Manager) check(c *Caller) (*Caller, error) {
 	s := m.State()
 	if t := c.session; t != nil {
 		role := s.roleOf(t)
-		if role == api.Nobody || t.expired(m.cfg.Clock()) || !m.ledger.isOpen(t.Nonce) {
+		if role == api.Nobody || t.expired(m.cfg.Clock()) || !m.ledger.isOpen(t.Nonce) || m.ledger.makerHasLeft(t) {
 			return nil, errSession
 		}
-		return &Caller{Name: t.User, Granted: role, session: t}, nil
+		return &Caller{Name: t.User, Granted: role, id: t.UserID, session: t}, nil
 	}
 	u := s.users.find(func(u User) bool { return slices.ContainsFunc(u.Credentials, c.credential.equal) })
 	if u == nil || u.role() == api.Nobody {
 		return nil, errCredential
 	}
-	return &Caller{Name: u.Name, Granted: u.role(), credential: c.credential}, nil
+	return &Caller{Name: u.Name, Granted: u.role(), id: u.ID, credential: c.credential}, nil
 }
 
-// roleOf returns what a ticket grants now: no more than it was issued for, and no more than its user has.
+// roleOf returns what a ticket grants now: no more than it was issued for, and no more than its user and each of its makers have.
 func (s *State) roleOf(t *ticket) api.Role {
-	if t.UserID == "" {
-		return api.Viewer
+	role := api.Viewer
+	if t.UserID != "" {
+		role = min(t.Role, s.roleOfUser(t.UserID))
 	}
-	u := s.users.find(func(u User) bool { return u.ID == t.UserID })
-	if u == nil {
-		return api.Nobody
+	for _, by := range t.Makers {
+		role = min(role, s.roleOfUser(by.UserID))
 	}
-	return min(t.Role, u.role())
+	return role
+}
+
+func (s *State) roleOfUser(id string) api.Role {
+	if u := s.users.find(func(u User) bool { return u.ID == id }); u != nil {
+		return u.role()
+	}
+	return api.Nobody
 }
 
 // requests are those under way.

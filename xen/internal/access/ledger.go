@@ -124,6 +124,13 @@ func (l *ledger) isOpen(nonce string) bool {
 	return slices.ContainsFunc(*l.entries.Load(), func(e entry) bool { return e.Nonce == nonce && !e.Ended })
 }
 
+// makerHasLeft reports whether a session that a ticket depends on has been logged out.
+func (l *ledger) makerHasLeft(t *ticket) bool {
+	return slices.ContainsFunc(t.Makers, func(by maker) bool {
+		return by.Session != "" && slices.ContainsFunc(*l.entries.Load(), func(e entry) bool { return e.Ended && e.Session == by.Session })
+	})
+}
+
 // mayHaveForgotten reports whether a link is so old that its use could be in a file that was lost.
 func (l *ledger) mayHaveForgotten(link *ticket, now time.Time) bool {
 	return !l.begun.IsZero() && now.Sub(time.Unix(link.Issued+1, 0)) > time.Since(l.begun)

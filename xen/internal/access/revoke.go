@@ -125,11 +125,7 @@ func (m *Manager) Remove(ctx context.Context, by, name string) (unreached []stri
 	}
 	r, known := revocation{Temporary: name}, s.users.named(name) != nil
 	if known {
-		err := m.changeUsers(context.WithoutCancel(ctx), func(d *users) error {
-			d.List = slices.DeleteFunc(d.List, func(u User) bool { return u.Name == name })
-			return nil
-		})
-		if err != nil {
+		if err := m.changeUsers(context.WithoutCancel(ctx), func(d *users) error { d.remove(name); return nil }); err != nil {
 			return nil, err
 		}
 		r.UsersRevision = m.State().usersRevision

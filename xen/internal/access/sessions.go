@@ -29,8 +29,9 @@ type Link struct {
 }
 
 // CreateLink returns a link for a user, or for the caller if name is empty. It adds a user who does not exist, and never changes one.
-// The link's session ends by notAfter, unless that is zero: a browser's session must not be able to outlast itself.
-func (m *Manager) CreateLink(ctx context.Context, by api.Caller, name, roleName string, notAfter time.Time) (Link, error) {
+// remote is nil on the member's own machine. Otherwise the link and its session end with that caller's access, or a stolen session
+// could outlast its own end.
+func (m *Manager) CreateLink(ctx context.Context, by api.Caller, name, roleName string, remote *Caller) (Link, error) {
 	s, err := m.Refresh()
 	if err != nil {
 		return Link{}, err
@@ -51,13 +52,18 @@ func (m *Manager) CreateLink(ctx context.Context, by api.Caller, name, roleName 
 		return Link{}, err
 	}
 	t := &ticket{Member: s.Self.ID, User: name, Role: role, Nonce: newID()}
+	if remote != nil {
+		if t.Makers = remote.makers(); len(t.Makers) > maxMakers {
+			return Link{}, fail(connect.CodeFailedPrecondition, "this session comes from a chain of %d links. Log in with a new one from: holdfast console", maxMakers)
+		}
+	}
 	if t.UserID, err = m.ensureUser(ctx, s, by, name, role); err != nil {
 		return Link{}, err
 	}
 	link := Link{User: name, Role: m.State().roleOf(t), Expires: m.cfg.Clock().Add(linkTime), Temporary: t.UserID == ""}
 	t.Issued, t.End = m.cfg.Clock().Unix(), link.Expires.Unix()
-	if !notAfter.IsZero() {
-		t.SessionEnd = notAfter.Unix()
+	if remote != nil && remote.session != nil {
+		t.SessionEnd = remote.session.SessionEnd
 		t.End = min(t.End, t.SessionEnd)
 	}
 	link.Fragment = linkFragment + t.sign(s.Authority.signingKey, kindLink)
@@ -120,7 +126,7 @@ func (m *Manager) LogIn(secret, from string, allow func(api.Giver) error) (cooki
 	}
 	now := m.cfg.Clock()
 	t := s.verify(secret, kindLink, now)
-	if t == nil || s.roleOf(t) == api.Nobody || m.ledger.mayHaveForgotten(t, now) {
+	if t == nil || s.roleOf(t) == api.Nobody || m.ledger.mayHaveForgotten(t, now) || m.ledger.makerHasLeft(t) {
 		return "", nil, errLink
 	}
 	if t.Session == "" {

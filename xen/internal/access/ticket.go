@@ -32,7 +32,18 @@ type ticket struct {
 	// SessionEnd is then at most an upper bound.
 	Session    string `json:"s,omitempty"`
 	SessionEnd int64  `json:"x,omitempty"`
+	// Makers are the remote callers through whose links it came about, the first one first. It is valid only while all of them are.
+	Makers []maker `json:"k,omitempty"`
 }
+
+// maker is a remote caller who has created a link.
+type maker struct {
+	UserID  string `json:"i"`
+	Session string `json:"s,omitempty"` // of a browser
+}
+
+// maxMakers keeps a cookie within the size that browsers store.
+const maxMakers = 16
 
 func (t *ticket) expired(now time.Time) bool { return now.Unix() >= t.End }
 

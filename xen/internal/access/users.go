@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -48,7 +49,10 @@ type User struct {
 	Credentials  []digest  `json:"credentials,omitempty"`
 	Invitation   digest    `json:"invitation,omitempty"`
 	InvitedUntil time.Time `json:"until,omitzero"`
+	InvitedBy    string    `json:"inviter,omitempty"` // empty if an earlier release has written the invitation
 }
+
+func (u *User) endInvitation() { u.Invitation, u.InvitedUntil, u.InvitedBy = nil, time.Time{}, "" }
 
 // role returns Nobody for a role that only a later release knows.
 func (u *User) role() api.Role {
@@ -90,6 +94,16 @@ func (d *users) add(name string, role api.Role, by string, now time.Time) (*User
 	}
 	d.List = append(d.List, User{Name: name, ID: newID(), Role: role.Name(), AddedBy: userName(by), Added: now.UTC().Truncate(time.Second)})
 	return &d.List[len(d.List)-1], nil
+}
+
+// remove removes a user, and the open invitations that the user has made.
+func (d *users) remove(name string) {
+	d.List = slices.DeleteFunc(d.List, func(u User) bool { return u.Name == name })
+	for i, u := range d.List {
+		if cmp.Or(u.InvitedBy, u.AddedBy) == name {
+			d.List[i].endInvitation()
+		}
+	}
 }
 
 func newID() string { return rand.Text()[:16] }
@@ -158,7 +172,7 @@ func (m *Manager) Invite(ctx context.Context, by, name, roleName string, valid t
 				return err
 			}
 		}
-		u.Role, u.Invitation, u.InvitedUntil = role.Name(), digestOf(secret), until
+		u.Role, u.Invitation, u.InvitedUntil, u.InvitedBy = role.Name(), digestOf(secret), until, userName(by)
 		return nil
 	})
 	if err != nil {
@@ -184,7 +198,7 @@ func (m *Manager) Redeem(ctx context.Context, secret, from string) (credential s
 		if u == nil {
 			return errInvitation
 		}
-		u.Invitation, u.InvitedUntil = nil, time.Time{}
+		u.endInvitation()
 		u.Credentials = append(u.Credentials[max(0, len(u.Credentials)+1-maxCredentials):], digestOf(credential))
 		user = *u
 		return nil

@@ -197,14 +197,14 @@ func (s *Server) CreateLink(ctx context.Context, by api.Caller, r *v1.CreateLink
 	if err != nil {
 		return nil, err
 	}
-	var notAfter time.Time
+	var remote *access.Caller
 	if c, err := remoteCall(ctx); err == nil {
 		if err := s.allowLogIn(by.Giver); err != nil {
 			return nil, err
 		}
-		notAfter = c.caller.Expires()
+		remote = c.caller
 	}
-	link, err := s.cfg.Access.CreateLink(ctx, by, r.User, r.Role, notAfter)
+	link, err := s.cfg.Access.CreateLink(ctx, by, r.User, r.Role, remote)
 	if err != nil {
 		return nil, err
 	}

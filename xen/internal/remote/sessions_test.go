@@ -11,6 +11,8 @@ import (
 	"connectrpc.com/connect"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
 
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
@@ -88,6 +90,45 @@ func TestHandOff(t *testing.T) {
 		assert.Equal(t, []string{"w", "it", "operator"}, []string{session.Member, session.User, session.Role})
 		assert.WithinDuration(t, end.Add(30*time.Hour), session.Expires.AsTime(), 2*time.Second, "it is not extended")
 		assert.False(t, p.opens(link))
+	})
+}
+
+func TestLinksAndTokensEndWithTheirMaker(t *testing.T) {
+	inPool(t, func(t *testing.T, p *pool) {
+		call := func(by caller, procedure, user string, response proto.Message) {
+			r := by.post(procedure, `{"user": "`+user+`", "role": "admin"}`)
+			require.Equal(t, ok, r.StatusCode, r.body)
+			require.NoError(t, protojson.Unmarshal([]byte(r.body), response))
+		}
+		link := func(by caller, user string) string {
+			var response v1.CreateLinkResponse
+			call(by, rpc.AccessCreateLinkProcedure, user, &response)
+			return response.Url
+		}
+		endsWith := func(maker caller, end func()) {
+			unused := link(maker, "second")
+			second, _ := p.open(link(maker, "second"))
+			third, _ := p.open(link(second, "third"))
+			atB, _ := p.open(third.handOff(p.B))
+			independent := p.browser(p.A, "second", "")
+			require.Equal(t, []int{ok, ok, ok}, []int{second.status(), third.status(), atB.status()})
+			end()
+			assert.False(t, p.opens(unused))
+			assert.Equal(t, []int{unauthorized, unauthorized, unauthorized}, []int{second.status(), third.status(), atB.status()})
+			assert.Equal(t, ok, independent.status())
+		}
+		browser := p.browser(p.A, "it", "admin")
+		endsWith(browser, func() { browser.post(rpc.AccessLogOutProcedure, "{}") })
+		endsWith(p.browser(p.A, "it", ""), func() { p.remove("it") })
+
+		shell, byRoot := p.bearer("it", "admin"), p.invite("fourth", "viewer")
+		var invitation v1.InviteUserResponse
+		call(shell, rpc.AccessInviteUserProcedure, "root", &invitation) // a user that somebody else has added
+		token, err := api.ParseLoginToken(invitation.Token)
+		require.NoError(t, err)
+		endsWith(shell, func() { p.remove("it") })
+		assert.Equal(t, unauthorized, p.anonymous(p.A).post(rpc.AccessRedeemProcedure, secretBody(token.Secret)).StatusCode)
+		assert.Equal(t, ok, p.anonymous(p.A).post(rpc.AccessRedeemProcedure, secretBody(byRoot.Secret)).StatusCode)
 	})
 }
 
