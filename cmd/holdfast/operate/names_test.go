@@ -21,6 +21,10 @@ func TestNewMembersAndVMsNeedNamesOfTheirOwn(t *testing.T) {
 		}
 		require.Contains(t, isRefused(t, p.A, "invite", "host", "db"), "the pool has a VM named db")
 		succeeds(t, p.A, "invite", "host", "Zürich-2.example.org")
+
+		require.NoError(t, p.A.Host.Start("b"))
+		config := p.A.WriteConfig("b", "name = 'b'; memory = 1")
+		require.Contains(t, isRefused(t, p.A, "protect", "b", "restart", "--from", config), "The pool has a member named b")
 	})
 }
 

@@ -43,7 +43,7 @@ func (m *Manager) survey(ctx context.Context, vm, config string) (survey, error)
 		return nil, err
 	}
 	s := survey{}
-	if config = cmp.Or(stored, config); config == "" { // there is no such VM, and the planner says so
+	if config = cmp.Or(stored, config); config == "" || len(config) > model.MaxDocument { // there can be no such VM, and the planner says so
 		return s, nil
 	}
 	for range surveyAttempts {

@@ -50,6 +50,9 @@ func (m *Manager) checkCandidate(p *plan, c *candidate, boot bool) error {
 		return m.invalid(c.specErr)
 	case m.cfg.Hypervisor == nil:
 		return refuse(model.CodeNotHere, self+" is the witness and runs no VMs. Run this command on the host of "+p.vm+".", "")
+	case m.node.FindMember(p.vm) != model.NoNode:
+		return refuse(model.CodeExists, "The pool has a member named "+p.vm+", and commands could not tell the two apart. "+
+			"Rename the guest in its configuration and with xl rename.", "")
 	case slices.ContainsFunc(m.cfg.Guests.All(), func(v *guest.VM) bool { return v.Definition().Name == p.vm }):
 		return refuse(model.CodeBusy, p.vm+" is being added to the pool or removed from it.", "holdfast status")
 	case c.domainErr != nil:

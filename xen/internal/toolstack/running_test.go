@@ -113,6 +113,8 @@ func TestConfigurationBeyondTheLimitsIsRefused(t *testing.T) {
 	long := started + strings.Repeat("#\n", model.MaxDocument/2)
 	_, err := ParseNew(XL(nil), "db", long)
 	require.ErrorIs(t, err, errTooLarge)
+	_, err = XL(nil).Inherit(long, started)
+	require.ErrorIs(t, err, errTooLarge)
 	_, err = XL(nil).Diff(started, long)
 	require.ErrorIs(t, err, errTooLarge)
 	_, err = ParseNew(XL(nil), "db", started+strings.Repeat("vif += [ '' ]\n", maxNICs))

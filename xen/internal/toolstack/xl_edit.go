@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"holdfast/engine/model"
 	"holdfast/xen/xlcfg"
 )
 
@@ -118,6 +119,9 @@ func (t *xlText) removeDisk(name string) error {
 }
 
 func (xl) Inherit(config, replaced string) (string, error) {
+	if len(config) > model.MaxDocument {
+		return "", errTooLarge
+	}
 	c, err := xlcfg.Parse(config)
 	if err = cmp.Or(xlcfg.Check(config), err); err != nil {
 		return "", err
