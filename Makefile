@@ -45,6 +45,8 @@ MAILPIT     = github.com/axllent/mailpit@v1.33.1
 LACKS       = { echo "make $@: SKIPPED: $(1) is not installed; run make test-deps"; [ "$$HOLDFAST_REQUIRE_TOOLS" != 1 ]; exit; }
 # What the lab needs beyond Go, by the names of Debian's packages.
 LAB_PACKAGES = qemu-system-x86 debian-archive-keyring dpkg e2fsprogs xz-utils
+# What compiling the emulator with AVX needs besides.
+AVX_PACKAGES = gcc libc6-dev dpkg-dev meson ninja-build pkg-config libglib2.0-dev libpixman-1-dev zlib1g-dev
 # What stock machines need besides.
 STOCK_PACKAGES = mmdebstrap fakeroot uidmap zstd
 # The version of Xen in make stock-demo: 4.17 (Debian 12) or 4.20 (Debian 13).
@@ -69,7 +71,7 @@ NO_RELEASED = the released commit $(RELEASED) is not in this checkout (a shallow
 HAVE_CC := $(shell command -v "$$($(GO) env CC)" >/dev/null 2>&1 && echo yes)
 
 .DEFAULT_GOAL := build
-.PHONY: help build try test-deps debian-test-deps browser-test browser-bench script-test script-lint package api certify campaign test plain race bench ft-bench idle-bench import-deps disk-deps disk-test disk-bench portable apidiff lint fmt fuzz planted lab-deps lab lab-test lab-ci lab-baseline demo stock-deps stock-demo clean
+.PHONY: help build try test-deps debian-test-deps browser-test browser-bench script-test script-lint package api certify campaign test plain race bench ft-bench idle-bench import-deps disk-deps disk-test disk-bench portable apidiff lint fmt fuzz planted lab-deps lab-avx-deps lab lab-test lab-ci lab-baseline demo stock-deps stock-demo clean
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  \1\t/' | expand -t 12
@@ -244,6 +246,9 @@ lab-deps: ## install what the lab needs: QEMU and tools (Debian or a derivative;
 	if [ -n "$$sudo" ] && ! command -v sudo >/dev/null; then echo "make lab-deps: missing:$$missing. Run as root: make lab-deps, or: apt-get install --no-install-recommends$$missing"; exit 1; fi; \
 	echo "make lab-deps: installing$$missing"; \
 	$$sudo apt-get -q update && $$sudo env DEBIAN_FRONTEND=noninteractive apt-get -q -y install --no-install-recommends $$missing
+
+lab-avx-deps: ## install what "holdfast lab up --avx" needs to compile its emulator (Debian or a relative, as root)
+	@$(MAKE) --no-print-directory lab-deps LAB_PACKAGES='$(LAB_PACKAGES) $(AVX_PACKAGES)'
 
 lab: build ## start two real Xen hosts in emulated machines, with a guest, and check them; "bin/holdfast lab down" ends it
 	bin/holdfast lab up --guest
