@@ -55,6 +55,9 @@ type Campaign struct {
 	SimulateNS int64             `json:"wall_simulate_ns"`
 }
 
+// PlanExtension is that of a file with a plan of a campaign on daemons. Unlike a scenario script, it runs without a seed.
+const PlanExtension = ".plan"
+
 // CampaignPlan says which seeds a campaign runs and how. Two campaigns with the same plan and tool come to the
 // same results.
 type CampaignPlan struct {
@@ -64,7 +67,8 @@ type CampaignPlan struct {
 	Shards    int    `json:"shards"` // 1: not shared
 	RunNS     int64  `json:"run_ns"` // simulated length of the part with faults
 	Unbounded bool   `json:"unbounded"`
-	Commit    string `json:"commit,omitempty"` // from which First was derived
+	Commit    string `json:"commit,omitempty"`  // from which First was derived
+	Backend   string `json:"backend,omitempty"` // empty: the simulator
 }
 
 // Differs says, by the flags, in what p is another plan than q; empty if in nothing.
@@ -76,6 +80,7 @@ func (p CampaignPlan) Differs(q CampaignPlan) string {
 		}
 	}
 	shard := func(p CampaignPlan) string { return fmt.Sprintf("%d/%d", p.Shard, p.Shards) }
+	add("backend", cmp.Or(p.Backend, "sim"), cmp.Or(q.Backend, "sim"))
 	add("first", p.First, q.First)
 	add("commit", cmp.Or(p.Commit, "not given"), cmp.Or(q.Commit, "not given"))
 	add("seeds", p.Seeds, q.Seeds)

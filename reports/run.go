@@ -137,5 +137,8 @@ func (s Scenario) command(word string) string {
 	if strings.ContainsAny(what, " \t'\"\\$&|;<>()*?[]`!#~") {
 		what = "'" + strings.ReplaceAll(what, "'", `'\''`) + "'"
 	}
+	if strings.HasSuffix(s.Path, PlanExtension) {
+		return "holdfast " + word + " " + what
+	}
 	return "holdfast " + word + " " + what + " --seed " + strconv.FormatUint(s.Seed, 10)
 }

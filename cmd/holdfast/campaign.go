@@ -26,6 +26,7 @@ import (
 
 // campaignFlags are the flags of campaign.
 type campaignFlags struct {
+	backend   string
 	out       string
 	seeds     int
 	first     uint64
@@ -46,13 +47,17 @@ func (a *app) campaignCommand() *cobra.Command {
 		Short: "Run random fault plans and write a report",
 		Long: `Generates a pool, a workload and a fault plan from each seed, runs them on the simulator,
 and checks safety, convergence and what clients saw. The output folder gets campaign.json,
-index.html, and the script of each failed seed in failures/.`,
-		Example: "  holdfast campaign --seeds 1000\n  holdfast campaign --seeds 100000 --time 8h --resume\n  holdfast campaign --commit $(git rev-parse HEAD) --shard 0/4 --out out/shard-0",
+index.html, and the script of each failed seed in failures/.
+
+With --backend daemon, the plans run on real daemons in virtual time, and mix faults with operators'
+commands. They check that no flushed write is lost, and that REDUNDANT is true.`,
+		Example: "  holdfast campaign --seeds 1000\n  holdfast campaign --seeds 100000 --time 8h --resume\n  holdfast campaign --commit $(git rev-parse HEAD) --shard 0/4 --out out/shard-0\n  holdfast campaign --backend daemon --seeds 200",
 		Args:    knownCommand,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return a.campaign(cmd, f) },
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&f.out, "out", "out/campaign", "folder for the report")
+	flags.StringVar(&f.backend, "backend", simBackend, "what to run on: sim or daemon")
+	flags.StringVar(&f.out, "out", "out/campaign", "folder for the report; out/campaign-daemon with --backend daemon unless it is given")
 	flags.IntVar(&f.seeds, "seeds", 1000, "number of seeds, of all shards together")
 	flags.Uint64Var(&f.first, "first", 1, "first seed")
 	flags.StringVar(&f.commit, "commit", "", "derive the first seed from this commit `HASH`: new commits get new plans")
@@ -64,14 +69,24 @@ index.html, and the script of each failed seed in failures/.`,
 	flags.BoolVar(&f.resume, "resume", false, "resume the campaign in the output folder")
 	flags.BoolVar(&f.json, "json", false, "print the result on standard output, progress on standard error")
 	cmd.MarkFlagsMutuallyExclusive("first", "commit")
-	cmd.AddCommand(a.campaignShowCommand())
+	cmd.AddCommand(append(planCommands(), a.campaignShowCommand())...)
 	return cmd
 }
+
+// isPlan reports whether a file is a plan of a campaign on daemons, and not a scenario script.
+func isPlan(file string) bool { return filepath.Ext(file) == reports.PlanExtension }
 
 // plan checks the flags and says which seeds run.
 func (f *campaignFlags) plan() (reports.CampaignPlan, error) {
 	p := reports.CampaignPlan{First: f.first, Seeds: f.seeds, Shards: 1, RunNS: int64(f.run), Unbounded: f.unbounded, Commit: f.commit}
+	if f.backend == daemonBackend {
+		p.Backend, p.RunNS = daemonBackend, 0
+	}
 	switch {
+	case f.backend != simBackend && f.backend != daemonBackend:
+		return p, fmt.Errorf("--backend %q: campaigns run on sim or daemon", f.backend)
+	case f.backend == daemonBackend && (f.unbounded || f.run != swarm.DefaultRun):
+		return p, errors.New("--unbounded and --run are for the simulator, not for --backend daemon")
 	case f.seeds < 1:
 		return p, fmt.Errorf("--seeds %d: a campaign has at least one seed", f.seeds)
 	case f.jobs < 1:
@@ -123,6 +138,15 @@ func (a *app) campaign(cmd *cobra.Command, f campaignFlags) error {
 	if err != nil {
 		return err
 	}
+	var backend campaign.Backend
+	if f.backend == daemonBackend {
+		if backend, err = daemonCampaign(); err != nil {
+			return err
+		}
+		if !cmd.Flags().Changed("out") {
+			f.out += "-daemon"
+		}
+	}
 	c := campaign.Empty(plan)
 	if f.resume {
 		if c, err = resumed(f.out, plan); err != nil {
@@ -145,7 +169,7 @@ func (a *app) campaign(cmd *cobra.Command, f campaignFlags) error {
 	}
 	p := newCampaignProgress(lines, a.clock, c)
 	err = campaign.Run(cmd.Context(), c, campaign.Options{
-		Jobs: f.jobs, Budget: f.budget, Folder: f.out, Now: a.clock.Now,
+		Backend: backend, Jobs: f.jobs, Budget: f.budget, Folder: f.out, Now: a.clock.Now,
 		Failed:   func(file string, s *script.Script) error { return writeScript(folder, file, s) },
 		Progress: p.show, Save: folder.WriteCampaign,
 	})
@@ -213,9 +237,13 @@ func readCampaign(folder string) (*reports.Campaign, error) {
 
 // clearFailures removes the scripts of an earlier campaign: they would look like failures of this one.
 func clearFailures(folder *render.Folder) error {
-	old, err := filepath.Glob(folder.Path(filepath.Join("failures", "*.hfs")))
-	for _, path := range old {
-		err = errors.Join(err, os.Remove(path))
+	var err error
+	for _, pattern := range []string{"*.hfs", "seed-*.plan", "seed-*.log"} {
+		old, failure := filepath.Glob(folder.Path(filepath.Join("failures", pattern)))
+		err = errors.Join(err, failure)
+		for _, path := range old {
+			err = errors.Join(err, os.Remove(path))
+		}
 	}
 	if err != nil {
 		return &internalError{err}
@@ -233,6 +261,7 @@ func writeScript(folder *render.Folder, file string, s *script.Script) error {
 }
 
 func (a *app) campaignShowCommand() *cobra.Command {
+	var backend string
 	var unbounded bool
 	var run time.Duration
 	cmd := &cobra.Command{
@@ -246,15 +275,22 @@ stage is never reached, and those that exceed what the protocol is designed to s
 			if err != nil {
 				return fmt.Errorf("seed %q is not a number from 0 to %d", args[0], uint64(math.MaxUint64))
 			}
-			f := campaignFlags{seeds: 1, jobs: 1, run: run, unbounded: unbounded}
+			f := campaignFlags{backend: backend, seeds: 1, jobs: 1, run: run, unbounded: unbounded}
 			plan, err := f.plan()
 			if err != nil {
 				return err
 			}
-			_, err = fmt.Fprint(a.out, script.Format(campaign.Draw(seed, &plan)))
+			var text string
+			if backend == simBackend {
+				text = script.Format(campaign.Draw(seed, &plan))
+			} else if text, err = drawPlan(seed); err != nil {
+				return err
+			}
+			_, err = fmt.Fprint(a.out, text)
 			return err
 		},
 	}
+	cmd.Flags().StringVar(&backend, "backend", simBackend, "generate the plan for this backend: sim or daemon")
 	cmd.Flags().BoolVar(&unbounded, "unbounded", false, "generate the script for an unbounded campaign")
 	cmd.Flags().DurationVar(&run, "run", swarm.DefaultRun, "simulated length of the fault phase")
 	return cmd

@@ -80,7 +80,9 @@ func (a *app) printCampaign(c *reports.Campaign, folder *render.Folder) {
 	w := a.out
 	for _, f := range c.Failures {
 		fmt.Fprintf(w, "%s seed %d  %s: %s\n  %s\n  %s\n", w.paint(f.Outcome, fmt.Sprintf("%-12s", f.Outcome)), f.Seed, f.Rule, f.Text, f.Replay, f.Reduce)
-		if !f.Repeats {
+		if !f.Repeats && c.Plan.Backend != "" {
+			fmt.Fprintln(w, "  (a second run did not fail in the same way: the log beside the plan is that of the first)")
+		} else if !f.Repeats {
 			fmt.Fprintf(w, "  (its script alone does not fail in the same way: holdfast campaign show %d prints the original plan)\n", f.Seed)
 		}
 	}
@@ -93,11 +95,45 @@ func (a *app) printCampaign(c *reports.Campaign, folder *render.Folder) {
 				strings.Join(k.Wants, ", "), cmp.Or(strings.Join(k.Found, ", "), "nothing"))
 		}
 	}
-	fmt.Fprintf(w, "\n%s: %d of %d seeds passed in %s (%s simulated, %s of proofs)\n", w.paint(c.Outcome, strings.ToUpper(string(c.Outcome))),
-		c.Passed(), c.Done, reports.FormatNS(c.WallNS), reports.FormatNS(c.SimulatedNS), reports.FormatNS(c.CheckNS))
+	proofs := ""
+	if c.Plan.Backend == "" {
+		proofs = ", " + reports.FormatNS(c.CheckNS) + " of proofs"
+	}
+	fmt.Fprintf(w, "\n%s: %d of %d seeds passed in %s (%s simulated%s)\n", w.paint(c.Outcome, strings.ToUpper(string(c.Outcome))),
+		c.Passed(), c.Done, reports.FormatNS(c.WallNS), reports.FormatNS(c.SimulatedNS), proofs)
 	if c.Ended != "" {
 		fmt.Fprintf(w, "%d of %d seeds ran: %s\n", c.Done, c.Plan.Share(), c.Ended)
 	}
+	if c.Plan.Backend == "" {
+		printSimulated(w, c)
+	} else {
+		printOperated(w, c)
+	}
+	fmt.Fprintf(w, "report: %s\n", folder.Path(render.PageFile))
+}
+
+// printOperated sums up a campaign on daemons.
+func printOperated(w stream, c *reports.Campaign) {
+	var commands, probes int64
+	var never []string
+	for _, k := range c.Kinds {
+		switch {
+		case k.Happened == 0:
+			never = append(never, k.Kind)
+		case k.Kind == "probe":
+			probes = k.Happened
+		case strings.HasPrefix(k.Kind, "holdfast "):
+			commands += k.Happened
+		}
+	}
+	fmt.Fprintf(w, "%d faults, %d commands that succeeded, %d probes of REDUNDANT, %d writes\n", c.Faults, commands, probes, c.Operations)
+	fmt.Fprintf(w, "%d of %d canaries failed as they must\n", alive(c.Canaries), len(c.Canaries))
+	if len(never) > 0 {
+		fmt.Fprintf(w, "  never succeeded: %s\n", strings.Join(never, ", "))
+	}
+}
+
+func printSimulated(w stream, c *reports.Campaign) {
 	fmt.Fprintf(w, "%d faults, %d of %d histories linearizable, %d operations, %d promotions, %d boots\n",
 		c.Faults, c.Proven, c.Histories, c.Operations, c.Promotions, c.Restarts)
 	printRecovery(w, int64(c.RTO.Count), c.RTO.Percentile(50), c.RTO.Percentile(99), c.RTO.Max)
@@ -106,7 +142,6 @@ func (a *app) printCampaign(c *reports.Campaign, folder *render.Folder) {
 	for _, m := range missed {
 		fmt.Fprintf(w, "  never reached: %s (%s)\n", m.Name, m.Text)
 	}
-	fmt.Fprintf(w, "report: %s\n", folder.Path(render.PageFile))
 }
 
 func alive(list []reports.Canary) (n int) {

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"os"
 	"os/exec"
@@ -11,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/scenarios"
+	"holdfast/scenarios/campaign"
 )
 
 // This build is for hosts: the lab brings network stacks and clients of databases, which are three quarters of the program.
@@ -42,12 +44,19 @@ func (*certifyFlags) checkLab() error { return handOver() }
 
 func (*app) openLab(*certifyFlags, stream) (scenarios.Backend, error) { return nil, errNoLab }
 
-// openDaemons hands over as well: the daemon is not in this program.
-func openDaemons(*certifyFlags) (scenarios.Backend, error) {
+// handOverDaemons hands over as well: the daemon is not in this program.
+func handOverDaemons() error {
 	if err := handOver(); !errors.Is(err, errNoLab) {
-		return nil, err
+		return err
 	}
-	return nil, errors.New("--backend daemon needs Linux and the program " + labProgram + ", which is not installed here")
+	return errors.New("--backend daemon needs Linux and the program " + labProgram + ", which is not installed here")
 }
+
+func openDaemons(*certifyFlags) (scenarios.Backend, error)         { return nil, handOverDaemons() }
+func daemonCampaign() (campaign.Backend, error)                    { return nil, handOverDaemons() }
+func drawPlan(uint64) (string, error)                              { return "", handOverDaemons() }
+func planCommands() []*cobra.Command                               { return nil }
+func (*app) replayPlan(context.Context, string, bool, bool) error  { return handOverDaemons() }
+func (*app) reducePlan(context.Context, string, reduceFlags) error { return handOverDaemons() }
 
 func asRemoteExit(error) (int, bool) { return 0, false }

@@ -45,10 +45,17 @@ func (a *app) reduceCommand() *cobra.Command {
 		Long: `Removes what a failing script does not need: first whole actions, then options, hosts, VMs, load
 and time. It then tries scripts with fewer actions, at other times and on other targets.
 The result fails with the same rule, and its first line says with which seed.
-It is printed, or written to the file given with --out.`,
+It is printed, or written to the file given with --out.
+Of a file named *.plan, from a campaign with --backend daemon, it removes steps.`,
 		Example: "  holdfast reduce out/campaign/failures/seed-42.hfs --seed 42 --out small.hfs",
 		Args:    exactly(1, "one scenario: a file or a name of the library"),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := f.check(); err != nil {
+				return err
+			}
+			if isPlan(args[0]) {
+				return a.reducePlan(cmd.Context(), args[0], f)
+			}
 			s, err := a.find(cmd.Context(), args[0])
 			if err != nil {
 				return err
@@ -67,8 +74,8 @@ It is printed, or written to the file given with --out.`,
 	return cmd
 }
 
-// reduce checks everything that can be wrong before it runs anything.
-func (a *app) reduce(cmd *cobra.Command, s source, f reduceFlags) error {
+// check finds everything that can be wrong before anything runs.
+func (f *reduceFlags) check() error {
 	switch {
 	case f.jobs < 1:
 		return fmt.Errorf("--jobs %d: at least one candidate must run at a time", f.jobs)
@@ -78,10 +85,12 @@ func (a *app) reduce(cmd *cobra.Command, s source, f reduceFlags) error {
 		return fmt.Errorf("--time %s: give a time above zero", f.budget)
 	}
 	if f.out != "" {
-		if err := render.Writable(f.out); err != nil {
-			return err
-		}
+		return render.Writable(f.out)
 	}
+	return nil
+}
+
+func (a *app) reduce(cmd *cobra.Command, s source, f reduceFlags) error {
 	began := a.clock.Now()
 	bounds, err := reduce.Kept(cmd.Context(), s.Script, f.seed)
 	if err != nil {
@@ -100,33 +109,33 @@ func (a *app) reduce(cmd *cobra.Command, s source, f reduceFlags) error {
 		}
 		return err
 	}
-	return a.printReduced(result, s, f, a.clock.Since(began))
+	small := *result.Script
+	small.NameNote.Above = []string{fmt.Sprintf("reduced from %s: fails with %s and seed %d", s.Script.Name, result.Rule, result.Seed)}
+	return a.printReduced(f, reduced{
+		Script: script.Format(&small), Seed: result.Seed, Rule: result.Rule, Before: result.Before, After: len(small.Actions), Runs: result.Runs,
+		Finished: result.Finished, WallNS: a.clock.Since(began).Nanoseconds(),
+	})
 }
 
-func (a *app) printReduced(r *reduce.Result, s source, f reduceFlags, wall time.Duration) error {
-	small := *r.Script
-	small.NameNote.Above = []string{fmt.Sprintf("reduced from %s: fails with %s and seed %d", s.Script.Name, r.Rule, r.Seed)}
-	text := script.Format(&small)
+func (a *app) printReduced(f reduceFlags, r reduced) error {
 	where := "FILE"
 	if f.out != "" {
 		where = f.out
-		if err := render.WriteFile(f.out, []byte(text)); err != nil {
+		if err := render.WriteFile(f.out, []byte(r.Script)); err != nil {
 			return &internalError{err}
 		}
 	}
 	if f.json {
-		return printJSON(a.out, reduced{
-			Script: text, Seed: r.Seed, Rule: r.Rule, Before: r.Before, After: len(r.Script.Actions), Runs: r.Runs, Finished: r.Finished, WallNS: wall.Nanoseconds(),
-		})
+		return printJSON(a.out, r)
 	}
 	if f.out == "" {
-		fmt.Fprint(a.out, text)
+		fmt.Fprint(a.out, r.Script)
 	}
 	ended := ""
 	if !r.Finished {
 		ended = "; the time limit was reached, and a longer --time may reduce it further"
 	}
-	fmt.Fprintf(a.err, "%d of %d actions are left after %d runs in %s%s\nreplay: %s\n", len(r.Script.Actions), r.Before, r.Runs,
-		reports.FormatNS(wall.Nanoseconds()), ended, reports.Scenario{Path: where, Seed: r.Seed}.Replay())
+	fmt.Fprintf(a.err, "%d of %d actions are left after %d runs in %s%s\nreplay: %s\n", r.After, r.Before, r.Runs,
+		reports.FormatNS(r.WallNS), ended, reports.Scenario{Path: where, Seed: r.Seed}.Replay())
 	return nil
 }

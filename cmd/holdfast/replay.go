@@ -16,10 +16,13 @@ func (a *app) replayCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "replay FILE|NAME",
 		Short:   "Run one scenario again and show what happened",
-		Long:    "Runs one scenario, from a file or by its name in the library. The same scenario and seed give the same trace hash.",
+		Long:    "Runs one scenario, from a file or by its name in the library. The same scenario and seed give the same trace hash.\nA file named *.plan, from a campaign with --backend daemon, runs on real daemons and needs no seed.",
 		Example: "  holdfast replay ft-power-loss-captured --seed 7 --trace\n  holdfast replay my.hfs",
 		Args:    exactly(1, "one scenario: a file or a name of the library"),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if isPlan(args[0]) {
+				return a.replayPlan(cmd.Context(), args[0], trace, asJSON)
+			}
 			s, err := a.find(cmd.Context(), args[0])
 			if err != nil {
 				return err

@@ -54,7 +54,7 @@ func CampaignPage(w io.Writer, c *reports.Campaign) error {
 			newBars("Redundancy back", "from the last fault to full redundancy, each seed", &c.Convergence),
 		},
 	}
-	if busy := c.SimulateNS + c.CheckNS; busy > 0 {
+	if busy := c.SimulateNS + c.CheckNS; busy > 0 && c.Plan.Backend == "" {
 		p.Slow = fmt.Sprintf("%d%% simulating, %d%% proving histories", 100*c.SimulateNS/busy, 100*c.CheckNS/busy)
 	}
 	var out bytes.Buffer

@@ -9,8 +9,19 @@ import (
 	"holdfast/scenarios/script"
 )
 
+// Backend draws and runs the plans of a campaign in place of the simulator.
+type Backend interface {
+	// Canaries runs plans that must fail.
+	Canaries(ctx context.Context) ([]reports.Canary, error)
+	// Try runs one seed, perhaps beside others. count is called in the order of the seeds: it adds the result to the campaign, and
+	// saves a failure in the output folder.
+	Try(ctx context.Context, seed uint64) (count func(c *reports.Campaign, folder string) (reports.Outcome, error), err error)
+}
+
 // Options say how a campaign runs, beyond its plan.
 type Options struct {
+	// Backend runs the seeds; nil: the simulator.
+	Backend Backend
 	// Jobs is the number of seeds that run side by side, 1 or more.
 	Jobs int
 	// Budget ends the campaign early after so much real time; 0: never.
@@ -39,7 +50,11 @@ func Run(ctx context.Context, c *reports.Campaign, o Options) error {
 	defer clock()
 	c.Jobs, c.Ended = o.Jobs, ""
 	var err error
-	if c.Canaries, err = sing(ctx); err != nil {
+	canaries := sing
+	if o.Backend != nil {
+		canaries = o.Backend.Canaries
+	}
+	if c.Canaries, err = canaries(ctx); err != nil {
 		return err
 	}
 	for _, k := range c.Canaries {
@@ -51,12 +66,9 @@ func Run(ctx context.Context, c *reports.Campaign, o Options) error {
 	}
 	saved := began
 	err = inOrder(ctx, c, o, began, func(t *trial) error {
-		if t.failure != nil && len(c.Failures) < reports.MaxFailures && o.Failed != nil {
-			if err := o.Failed(ScriptFile(t.seed, c.Plan.Unbounded), t.happen); err != nil {
-				return err
-			}
+		if err := o.count(c, t); err != nil {
+			return err
 		}
-		add(c, t, o.Folder)
 		if o.Progress != nil {
 			o.Progress(c, t.seed, t.outcome)
 		}
@@ -72,6 +84,29 @@ func Run(ctx context.Context, c *reports.Campaign, o Options) error {
 	}
 	c.Conclude()
 	return err
+}
+
+func (o *Options) try(ctx context.Context, seed uint64, plan *reports.CampaignPlan) *trial {
+	if o.Backend == nil {
+		return try(ctx, seed, plan, o.Now)
+	}
+	t := &trial{seed: seed}
+	t.count, t.err = o.Backend.Try(ctx, seed)
+	return t
+}
+
+func (o *Options) count(c *reports.Campaign, t *trial) (err error) {
+	if t.count != nil {
+		t.outcome, err = t.count(c, o.Folder)
+		return err
+	}
+	if t.failure != nil && len(c.Failures) < reports.MaxFailures && o.Failed != nil {
+		if err := o.Failed(ScriptFile(t.seed, c.Plan.Unbounded), t.happen); err != nil {
+			return err
+		}
+	}
+	add(c, t, o.Folder)
+	return nil
 }
 
 // inOrder runs the seeds that are left on the jobs and hands the trials over in the order of the seeds. Seeds that
@@ -91,7 +126,7 @@ func inOrder(ctx context.Context, c *reports.Campaign, o Options, began time.Tim
 		go func() {
 			defer func() { finished <- struct{}{} }()
 			for i := range work {
-				slots[i%len(slots)] <- try(ctx, plan.Seed(i), &plan, o.Now)
+				slots[i%len(slots)] <- o.try(ctx, plan.Seed(i), &plan)
 			}
 		}()
 	}

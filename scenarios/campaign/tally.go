@@ -16,6 +16,9 @@ import (
 // Empty returns the campaign of a plan before its first seed.
 func Empty(plan reports.CampaignPlan) *reports.Campaign {
 	c := &reports.Campaign{Plan: plan, Outcomes: map[reports.Outcome]int{}}
+	if plan.Backend != "" {
+		return c
+	}
 	for _, k := range faults.Kinds() {
 		c.Kinds = append(c.Kinds, reports.KindCount{Kind: k.String()})
 	}

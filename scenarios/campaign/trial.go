@@ -39,6 +39,8 @@ type trial struct {
 	unfired   []int // actions whose stage was not reached
 
 	wall, checked time.Duration
+
+	count func(*reports.Campaign, string) (reports.Outcome, error) // in place of all that, if a Backend ran the seed
 }
 
 // try runs one seed.

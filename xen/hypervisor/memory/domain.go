@@ -78,8 +78,8 @@ func (d *Domain) end() {
 	d.card.close()
 }
 
-// serve counts one request and says the count.
-func (d *Domain) serve(answer func(uint64)) {
+// Serve counts one request, and says the count through the card. answer is called when that leaves the host, and must not block.
+func (d *Domain) Serve(answer func(uint64)) {
 	d.card.overheard(answer)
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -77,7 +77,7 @@ func (n *Network) Count(ctx context.Context, guest string) (uint64, error) {
 		n.mu.Unlock()
 		for _, h := range hosts {
 			if d := h.running(guest); d != nil && d.card.connected() {
-				d.serve(answer)
+				d.Serve(answer)
 			}
 		}
 		select {
@@ -377,7 +377,7 @@ func (c *Card) Repeat(_ context.Context, said [][]byte) (questions int, err erro
 	}
 	all := append(q.before, q.since...)
 	for _, question := range all {
-		d.serve(question)
+		d.Serve(question)
 	}
 	n.repeated.Add(int64(len(all)))
 	return len(all), nil

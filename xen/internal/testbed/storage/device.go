@@ -124,6 +124,44 @@ func (s *Storage) Content(vm string) ([]byte, error) {
 	return data, err
 }
 
+// Durable returns what a file would hold after a power cut that loses all unflushed writes.
+func (s *Storage) Durable(path string) ([]byte, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f, err := s.file(path)
+	if err != nil {
+		return nil, err
+	}
+	data := make([]byte, f.info.Size())
+	_, err = f.cache.ReadAt(data, 0)
+	for at, sector := range f.undo {
+		copy(data[min(at, int64(len(data))):], sector)
+	}
+	return data, err
+}
+
+// Overwrite writes to a file and flushes it, as dd does from dom0. It creates or extends the file, and refuses one that a daemon has open.
+func (s *Storage) Overwrite(path string, data []byte, at int64) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := createSparse(path, 0); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	f, err := s.file(path)
+	if err != nil {
+		return err
+	}
+	if f.holder != nil && !f.holder.m.isRevoked() {
+		return device.ErrInUse
+	}
+	clear(f.undo)
+	if _, err := f.cache.WriteAt(data, at); err != nil {
+		return err
+	}
+	// In virtual time the last write may have been within the same tick of the kernel's clock.
+	return os.Chtimes(path, time.Time{}, f.info.ModTime().Add(time.Second))
+}
+
 // Corrupt silently flips a bit in the first sector of a copy, which every guest reads when it boots, in the last one, and in a few others.
 func (s *Storage) Corrupt(vm string) error {
 	s.mu.Lock()

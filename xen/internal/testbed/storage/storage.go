@@ -41,6 +41,7 @@ type Storage struct {
 	changed  *sync.Cond // the health of a disk, or the state of a Mount
 	random   *rand.Rand
 	health   map[string]*disk.Health // by VM, or System
+	others   disk.Health             // of copies that health does not list yet
 	files    []*file
 	log      logFolder
 	savedLog logFolder // nil: Save was not called
@@ -85,6 +86,19 @@ func (s *Storage) Change(vm string, change func(*disk.Health)) {
 	s.changed.Broadcast()
 }
 
+// ChangeAll sets the health of all disks but the system disk, including those that are created later.
+func (s *Storage) ChangeAll(health disk.Health) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.others = health
+	for vm, h := range s.health {
+		if vm != System {
+			*h = health
+		}
+	}
+	s.changed.Broadcast()
+}
+
 // Lie makes a copy report flushes without doing them, or ends that.
 func (s *Storage) Lie(vm string, on bool) {
 	s.Change(vm, func(h *disk.Health) { h.IgnoreFlush = on })
@@ -96,6 +110,9 @@ func (s *Storage) Heal(vm string) { s.Change(vm, func(h *disk.Health) { *h = dis
 func (s *Storage) healthOf(vm string) *disk.Health {
 	if s.health[vm] == nil {
 		s.health[vm] = &disk.Health{}
+		if vm != System {
+			*s.health[vm] = s.others
+		}
 	}
 	return s.health[vm]
 }

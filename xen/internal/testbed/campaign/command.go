@@ -1,0 +1,214 @@
+package campaign
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"net"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"holdfast/xen/api"
+	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
+)
+
+// CommandLine runs the program holdfast with some arguments, and returns its exit code.
+type CommandLine func(ctx context.Context, on Shell, args []string) int
+
+// Shell is what a command has of its machine.
+type Shell struct {
+	Output    io.Writer
+	Dial      func(socket string) holdfastv1connect.PoolClient
+	Restart   func(context.Context) error
+	Installed func(context.Context) (string, error)
+}
+
+const (
+	// patience is after what time the operator presses Ctrl-C. A member refuses an order that has been pending for 10 s.
+	patience = 13 * time.Second
+	// spreadTime is how long the other members may take to hear of a command's effect.
+	spreadTime = time.Second
+)
+
+// command is a run of holdfast.
+type command struct {
+	at        *machine
+	args      []string
+	interrupt context.CancelFunc
+
+	mu     sync.Mutex
+	output bytes.Buffer
+	exit   int
+}
+
+func (c *command) Write(b []byte) (int, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.output.Write(b)
+}
+
+func (c *command) text() string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return strings.TrimSpace(c.output.String())
+}
+
+func (c *command) lastLine() string {
+	text := c.text()
+	return text[strings.LastIndex(text, "\n")+1:]
+}
+
+// refused reports whether the command says that it has had no effect.
+func (c *command) refused() bool {
+	const exitUsage = 2
+	return c.exit == exitUsage || c.exit != 0 && strings.Contains(strings.ToLower(c.text()), "nothing was changed")
+}
+
+// flag returns the value of a flag, or "".
+func (c *command) flag(name string) string {
+	if i := slices.Index(c.args, name); i >= 0 && i+1 < len(c.args) {
+		return c.args[i+1]
+	}
+	return ""
+}
+
+// command does a step that is a command.
+func (w *world) command(s Step) error {
+	at, err := w.resolve(strings.TrimSuffix(s[0], "$"))
+	if err != nil {
+		return err
+	}
+	if at.off {
+		return errOff
+	}
+	c, background := &command{at: at}, s[len(s)-1] == "&"
+	for _, word := range s[1:] {
+		if word, err = w.expand(at, word); err != nil {
+			return err
+		}
+		c.args = append(c.args, word)
+	}
+	if background {
+		c.args = c.args[:len(c.args)-1]
+	}
+	ended, err := w.account(c)
+	if err != nil {
+		return err
+	}
+	run := w.begin(c, patience)
+	finish := func() {
+		run()
+		if ended(); c.exit == 0 {
+			w.result.Done[s.Kind()]++
+		}
+	}
+	if background {
+		w.start(finish)
+	} else {
+		finish()
+	}
+	return nil
+}
+
+// expand replaces a machine with its member's name, "b.former" with the name that b had before it was reinstalled, "@vol" with the path
+// of a volume, and the name of a file with its path.
+func (w *world) expand(at *machine, word string) (string, error) {
+	if before, volume, is := strings.Cut(word, "@"); is {
+		return before + at.volume(volume), nil
+	}
+	switch suffix := strings.TrimPrefix(filepath.Ext(word), "."); {
+	case suffix == "cfg":
+		return filepath.Join(at.storage.State(), filepath.Base(word)), nil
+	case suffix == "tar" || suffix == "xva":
+		return filepath.Join(w.folder, filepath.Base(word)), nil
+	case suffix == "toml":
+		return w.policyFile(word)
+	case suffix == "former":
+		m, err := w.resolve(strings.TrimSuffix(word, ".former"))
+		if err != nil || m.former == "" {
+			return "", errors.New(word + " was never reinstalled")
+		}
+		return m.former, nil
+	case slices.Contains(vmRoles, suffix) || slices.ContainsFunc(w.machines, func(m *machine) bool { return m.label == word }):
+		m, err := w.resolve(word)
+		if err != nil {
+			return "", err
+		}
+		return m.name(), nil
+	}
+	return word, nil
+}
+
+// begin registers a command, and returns the function that runs it.
+func (w *world) begin(c *command, limit time.Duration) (run func()) {
+	m := c.at
+	ctx, cancel := context.WithCancel(w.ctx)
+	c.interrupt, w.commands[c] = cancel, struct{}{}
+	args := append(slices.Clone(c.args), "--socket", m.apiSocket())
+	if args[0] == "address" {
+		args = append(args, "--config", m.configFile(), "--state", m.storage.State())
+	}
+	shell := Shell{Output: c, Installed: w.installed, Restart: m.restartDaemon, Dial: func(socket string) holdfastv1connect.PoolClient {
+		return api.DialWith(func(dialing context.Context) (net.Conn, error) {
+			conn, err := m.dial(dialing, socket)
+			if err == nil {
+				context.AfterFunc(ctx, func() { _ = conn.Close() }) // the program's end closes its connections
+			}
+			return conn, err
+		})
+	}}
+	w.say("%s$ holdfast %s", m.label, strings.Join(c.args, " "))
+	return func() {
+		ctrlC := time.AfterFunc(limit, cancel)
+		w.unlocked(func() { c.exit = w.holdfast(ctx, shell, args) })
+		ctrlC.Stop()
+		cancel()
+		w.say("%s exits with %d: %s", c.args[0], c.exit, c.text())
+		if w.unsettle(spreadTime); c.exit != 0 && !c.refused() || slices.Contains(c.args, "--no-wait") {
+			w.unsettle(patience) // its order may still be pending
+		}
+		delete(w.commands, c)
+		w.changed.Broadcast()
+	}
+}
+
+// holdfastAnywhere runs a command that the checks or another step need.
+func (w *world) holdfastAnywhere(limit time.Duration, args ...string) *command {
+	at, err := w.resolve("any")
+	c := &command{at: at, args: args}
+	if err != nil {
+		c.exit = 1
+		c.output.WriteString(err.Error())
+		return c
+	}
+	w.begin(c, limit)()
+	return c
+}
+
+// restartDaemon is "systemctl restart holdfastd". It takes the mutex.
+func (m *machine) restartDaemon(ctx context.Context) error {
+	m.w.locked(func() {
+		if m.process != nil {
+			m.restart(m.process)
+		}
+	})
+	sleep(ctx, 2*restartTime)
+	return ctx.Err()
+}
+
+func (w *world) finishCommands() {
+	for len(w.commands) > 0 {
+		w.changed.Wait()
+	}
+}
+
+func (w *world) interruptCommands() {
+	for c := range w.commands {
+		c.interrupt()
+	}
+	w.finishCommands()
+}

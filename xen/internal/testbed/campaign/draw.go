@@ -1,0 +1,164 @@
+package campaign
+
+import (
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+)
+
+// episodesPerPlan is a compromise: longer plans reach stranger states, but most of them end in a pool that only refuses.
+const episodesPerPlan = 6
+
+var pools = []string{
+	"a b w:witness", "a b w:witness", "a b c", "a b c w:witness", "a b c:remote w:witness", "a b c:remote w:witness", "a b d c:remote w:witness",
+}
+
+// author writes a plan. It does not know what the steps before have achieved, so many commands are refused, as those of people are.
+type author struct {
+	*rand.Rand
+	plan    Plan
+	hosts   []string // at the main site
+	members []string
+	vms     []string
+	vm      string // that the episode is about
+	volumes int
+	disks   int
+	risk    float64 // the chance that a command is disrupted
+}
+
+// Draw returns the plan of a seed.
+func Draw(seed uint64) *Plan {
+	a := &author{Rand: rand.New(rand.NewPCG(seed, 0x6f70))}
+	a.plan.Members = strings.Fields(pick(a, pools...))
+	for _, m := range a.plan.Members {
+		name, kind, _ := strings.Cut(m, ":")
+		if a.members = append(a.members, name); kind == "" {
+			a.hosts = append(a.hosts, name)
+		}
+	}
+	a.add("latency %s %s", pick(a, "100us", "1ms", "5ms"), pick(a, "0s", "2ms", "10ms"))
+	for _, a.vm = range []string{"db", "web", "mail"}[:pick(a, 1, 1, 2, 2, 2, 3)] {
+		a.vms = append(a.vms, a.vm)
+		a.protectNew(pick(a, a.hosts...), a.newVolume())
+	}
+	a.risk = pick(a, 0.15, 0.35, 0.6)
+	// Each plan has only some kinds of episodes, so that those meet each other more often.
+	kinds := slices.DeleteFunc(slices.Clone(episodes), func(func(*author)) bool { return a.chance(0.5) })
+	kinds = append(kinds, pick(a, episodes...))
+	for range episodesPerPlan {
+		a.episode(pick(a, kinds...))
+	}
+	a.add("heal")
+	for _, vm := range a.vms { // so that a guest reads what is left
+		a.add("any$ start %s &", vm)
+	}
+	return &a.plan
+}
+
+func pick[T any](a *author, choices ...T) T { return choices[a.IntN(len(choices))] }
+
+func (a *author) chance(p float64) bool { return a.Float64() < p }
+
+// add appends steps, one for each line. VM stands for the episode's.
+func (a *author) add(format string, args ...any) {
+	for line := range strings.Lines(strings.ReplaceAll(fmt.Sprintf(format, args...), "VM", a.vm)) {
+		a.plan.Steps = append(a.plan.Steps, strings.Fields(line))
+	}
+}
+
+// wait adds a pause between two limits, in which each order of magnitude is equally likely.
+func (a *author) wait(least, most time.Duration) {
+	a.add("wait %v", time.Duration(float64(least)*math.Pow(float64(most)/float64(least), a.Float64())).Round(time.Millisecond))
+}
+
+// episode adds some steps that belong together, perhaps with a fault before and a probe after them.
+func (a *author) episode(write func(*author)) {
+	a.vm = pick(a, a.vms...)
+	if a.chance(0.25) {
+		a.fault(a.host())
+		a.wait(100*time.Millisecond, 6*time.Second)
+	}
+	write(a)
+	if a.chance(0.15) {
+		a.add("probe %s", a.host())
+	}
+	if a.chance(0.8) {
+		a.add("heal")
+	}
+	if a.chance(0.35) {
+		a.add("probe %s", a.host())
+	} else {
+		a.wait(200*time.Millisecond, 5*time.Second)
+	}
+}
+
+// host returns a machine, most often one that matters to the VM.
+func (a *author) host() string {
+	return pick(a, "VM.primary", "VM.primary", "VM.second", "VM.second", pick(a, a.members...))
+}
+
+func (a *author) level() string { return pick(a, "ha", "ha", "ft", "ft", "ft", "restart", "none") }
+
+func (a *author) newVolume() string {
+	a.volumes++
+	return fmt.Sprint("vol", a.volumes)
+}
+
+func (a *author) powerOff(host string) {
+	a.add("power-off %s %s", host, pick(a, "lose", "keep", "tear"))
+}
+
+func (a *author) fault(host string) {
+	switch kind := pick(a, "power-off", "power-off", "power-off", "kill", "kill", "kill-and-hold", "cut", "isolate", "disk-errors", "disk-full",
+		"no-domains", "no-kernel", "slow-links"); kind {
+	case "power-off":
+		a.powerOff(host)
+	case "cut":
+		a.add("cut %s %s", host, a.host())
+	case "slow-links":
+		a.add(kind)
+	default:
+		a.add("%s %s", kind, host)
+	}
+}
+
+// run adds a command on a host. Some are interrupted, or meet a fault while they run.
+func (a *author) run(at, format string, args ...any) {
+	line := at + "$ " + fmt.Sprintf(format, args...)
+	if !a.chance(a.risk) {
+		a.add("%s", line)
+		return
+	}
+	if at == "any" {
+		at = pick(a, a.members...)
+		line = at + strings.TrimPrefix(line, "any")
+	}
+	a.add("%s &", line)
+	a.wait(time.Millisecond, 500*time.Millisecond)
+	switch a.IntN(5) {
+	case 0:
+		a.add("interrupt")
+		return
+	case 1:
+		a.add("kill %s", at)
+	default:
+		a.fault(a.host())
+	}
+	if a.chance(0.7) {
+		a.wait(100*time.Millisecond, 5*time.Second)
+		a.add("heal")
+	}
+	a.add("finish")
+}
+
+func (a *author) protectNew(host, volume string) {
+	a.add("define VM %s %s", host, volume)
+	if a.chance(0.5) {
+		a.run("VM.origin", "protect VM %s --from VM.cfg --boot", a.level())
+	} else {
+		a.run("any", "protect VM %s --on VM.origin --boot", a.level())
+	}
+}

@@ -1,0 +1,324 @@
+package campaign
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+)
+
+// episodes are what operators do. TestPlansHaveEveryCommand demands that they use every command that changes a pool.
+var episodes = []func(*author){
+	outage, outage, stopAndStart, stopAndStart, migrate, changeLevel, maintain, moveCopy, grow, changeDisks, editFromDom0, editFromDom0,
+	backUpAndRestore, forget, newVM, importVM, reinstall, reinstall, replaceMember, forceStart, overrideQuorum, recoveryCopy, loseSite, loseSite,
+	policies, settings, drill, upgrade,
+}
+
+// outage has one or two faults, which may last until the pool replaces the host.
+func outage(a *author) {
+	for range 1 + a.IntN(2) {
+		if a.chance(0.2) {
+			a.add("reboot VM")
+		} else {
+			a.fault(a.host())
+		}
+		a.wait(time.Second, 8*time.Second)
+	}
+	if a.chance(0.2) {
+		a.add("wait 25s")
+	}
+	if a.chance(0.3) {
+		a.add("heal")
+		a.run("any", "clear")
+	}
+}
+
+func stopAndStart(a *author) {
+	a.run("any", "stop VM%s", pick(a, "", "", "", " --timeout 0s"))
+	if a.chance(0.5) {
+		a.fault(a.host())
+		a.wait(time.Second, 6*time.Second)
+	}
+	if a.chance(0.6) {
+		a.run("any", "start VM")
+	}
+}
+
+func migrate(a *author)     { a.run("any", "migrate VM") }
+func changeLevel(a *author) { a.run("any", "protect VM %s", a.level()) }
+
+func maintain(a *author) {
+	host := pick(a, a.hosts...)
+	if a.chance(0.5) {
+		a.run(host, "maintain --until-boot")
+		a.add("power-off %s keep\nwait 3s\npower-on %[1]s", host)
+		return
+	}
+	a.run("any", "maintain %s", host)
+	a.wait(100*time.Millisecond, 3*time.Second)
+	a.run("any", "resume %s", host)
+}
+
+// moveCopy may take the copy off the VM's own volume, which is then given to another VM.
+func moveCopy(a *author) {
+	if a.chance(0.5) {
+		a.run("any", "migrate VM")
+		a.add("wait 2s")
+	}
+	a.run("any", "move-copy VM --from VM.second --to VM.spare")
+	if i := slices.Index([]string{"db", "web", "mail"}, a.vm); i >= 0 && a.chance(0.6) {
+		a.add("wait 3s")
+		former := a.vm
+		a.addVM()
+		a.protectNew(former+".origin", fmt.Sprint("vol", i+1))
+		if a.chance(0.6) {
+			a.run("any", "stop VM")
+			a.vm = former
+			a.powerOff("VM.second")
+			a.add("wait 25s")
+		}
+	}
+}
+
+func grow(a *author) {
+	if a.chance(0.7) {
+		a.add("extend VM blank")
+	}
+	a.run("VM.primary", "grow VM%s", pick(a, "", " xvda 352K", " xvda 448K"))
+}
+
+func changeDisks(a *author) {
+	disk := fmt.Sprintf("xvd%c", 'b'+a.disks)
+	a.disks++
+	if a.chance(0.5) {
+		a.add("add-volume VM VM.origin VM-%s", disk)
+		a.run("VM.origin", "config VM --add-disk %s=@VM-%[1]s", disk)
+	} else {
+		a.run("any", "config VM --add-disk %s=128K", disk)
+	}
+	a.run("any", "stop VM")
+	a.run("any", "start VM")
+	if a.chance(0.5) {
+		a.wait(time.Second, 4*time.Second)
+		a.run("any", "config VM --remove-disk %s --confirm VM", disk)
+		a.run("any", "stop VM")
+		a.run("any", "start VM")
+	}
+}
+
+func editFromDom0(a *author) {
+	a.run("any", "stop VM")
+	commands := []func(){func() {
+		a.run("any", "keep-copy VM --on %s --confirm VM", pick(a, "VM.origin", "VM.origin", "VM.primary", "VM.second"))
+	}}
+	if a.chance(0.5) {
+		a.add("edit VM %s", pick(a, "VM.primary", "VM.second"))
+	} else {
+		a.add("extend VM filled")
+		commands = append(commands, func() { a.run("VM.primary", "grow VM%s", pick(a, "", "", " xvda 352K")) })
+	}
+	a.wait(time.Millisecond, 4*time.Second)
+	if a.chance(0.3) {
+		commands = append(commands, func() { a.run("any", "start VM") })
+	}
+	for _, i := range a.Perm(len(commands)) {
+		commands[i]()
+	}
+}
+
+func backUpAndRestore(a *author) {
+	if a.chance(0.8) {
+		a.run("VM.primary", "backup VM VM.tar")
+		a.wait(time.Second, 4*time.Second)
+	}
+	a.run("any", "stop VM")
+	at := pick(a, "VM.primary", "VM.second")
+	if a.chance(0.3) {
+		a.run("any", "forget VM --confirm VM")
+		at = pick(a, a.hosts...)
+	}
+	a.run(at, "restore VM VM.tar --confirm VM")
+}
+
+// forget removes a VM, and gives its name to a new one, perhaps on the same volume.
+func forget(a *author) {
+	a.run("any", "stop VM")
+	a.run("any", "forget VM --confirm VM%s", pick(a, "", " --force"))
+	a.wait(time.Millisecond, 3*time.Second)
+	if a.chance(0.5) {
+		a.protectNew("VM.origin", fmt.Sprint("vol", 1+a.IntN(a.volumes)))
+	} else {
+		a.protectNew(pick(a, a.hosts...), a.newVolume())
+	}
+}
+
+// addVM makes the episode one about a new VM. Some names begin with that of another.
+func (a *author) addVM() {
+	a.vm = pick(a, "app", "db.new", "db-1")
+	if !slices.Contains(a.vms, a.vm) {
+		a.vms = append(a.vms, a.vm)
+	}
+}
+
+// newVM may lose the VM's host during the first copy.
+func newVM(a *author) {
+	a.addVM()
+	if a.chance(0.6) {
+		a.protectNew(pick(a, a.hosts...), a.newVolume())
+		return
+	}
+	a.add("slow-links\ndefine VM %s %s\nVM.origin$ protect VM ha --from VM.cfg --boot &", pick(a, a.hosts...), a.newVolume())
+	a.wait(500*time.Millisecond, 3*time.Second)
+	a.powerOff("VM.origin")
+	a.add("wait 4s")
+	a.run("any", "force-start VM --on VM.second --confirm VM")
+}
+
+func importVM(a *author) {
+	a.addVM()
+	a.add("export VM")
+	a.run(pick(a, a.hosts...), "import VM.xva --name VM --level %s --mac new", a.level())
+}
+
+// reinstall may hit a host that has the only current copy.
+func reinstall(a *author) {
+	host := pick(a, a.hosts...)
+	if a.chance(0.6) {
+		a.powerOff(pick(a, slices.DeleteFunc(slices.Clone(a.hosts), func(other string) bool { return other == host })...))
+		a.add("wait 5s")
+	}
+	a.add("reinstall %s %s\nheal\nwait 3s", host, pick(a, "keep", "keep", "wipe"))
+	if a.chance(0.3) {
+		a.run("any", "leave %s.former", host)
+	}
+	a.add("join %s\nwait 3s", host)
+	if a.chance(0.3) {
+		a.run("any", "force-start VM --on %s --confirm VM", pick(a, a.hosts...))
+	}
+	a.run("any", "leave %s.former", host)
+}
+
+func replaceMember(a *author) {
+	member := pick(a, a.members...)
+	a.run("any", "leave %s", member)
+	a.wait(100*time.Millisecond, 5*time.Second)
+	a.add("reinstall %s %s\njoin %[1]s", member, pick(a, "keep", "wipe"))
+}
+
+// forceStart starts a VM from a copy that has missed writes.
+func forceStart(a *author) {
+	a.add("%s VM.second\nwait 5s", pick(a, "isolate", "kill-and-hold"))
+	if a.chance(0.7) {
+		a.add("heal")
+		a.powerOff("VM.primary")
+	} else {
+		a.add("heal\nisolate VM.primary")
+	}
+	a.add("wait 4s")
+	a.run("VM.second", "force-start VM --on VM.second --confirm VM")
+	a.wait(time.Second, 4*time.Second)
+}
+
+// overrideQuorum lets one host continue alone.
+func overrideQuorum(a *author) {
+	host := pick(a, a.hosts...)
+	a.add("lose-site %s\nwait 4s", host)
+	dead := pick(a, slices.DeleteFunc(slices.Clone(a.hosts), func(other string) bool { return other == host })...)
+	a.run(host, "declare-dead %s --confirm %[1]s", dead)
+	a.wait(2*time.Second, 6*time.Second)
+	a.endOverride(host)
+}
+
+// endOverride may let the lost members return behind the back of the one that has continued, which is a split brain.
+func (a *author) endOverride(host string) {
+	if a.chance(0.6) {
+		a.add("heal\nwait 5s")
+		return
+	}
+	a.add("isolate %s", host)
+	for _, m := range a.members {
+		a.add("power-on %s", m)
+	}
+	a.add("wait 15s\nheal\nwait 6s")
+	if on := pick(a, host, "VM.second", "VM.recovery"); a.chance(0.5) {
+		a.run("any", "discard-copy VM --on %s --confirm VM", on)
+	} else {
+		a.run("any", "stop VM")
+		a.run("any", "force-start VM --on %s --confirm VM", on)
+	}
+}
+
+// recoveryHost returns the host at the other site, or one that has no copy.
+func (a *author) recoveryHost() string {
+	if i := slices.IndexFunc(a.plan.Members, func(m string) bool { return strings.HasSuffix(m, ":remote") }); i >= 0 {
+		return a.members[i]
+	}
+	return "VM.spare"
+}
+
+func recoveryCopy(a *author) {
+	a.run("any", "recovery add VM --on %s", a.recoveryHost())
+	a.wait(100*time.Millisecond, 3*time.Second)
+	a.run("any", "recovery %s", pick(a, "test VM", "remove VM", "add VM --rpo 5s"))
+}
+
+// loseSite follows docs/recovery.md. The recovery host may have missed what happened just before.
+func loseSite(a *author) {
+	host := a.recoveryHost()
+	if host == "VM.spare" {
+		outage(a)
+		return
+	}
+	a.add("any$ recovery add VM --on %s\nwait 2s", host)
+	if a.chance(0.5) {
+		a.add("kill-and-hold %s", host)
+		vm := a.vm
+		a.vm = pick(a, a.vms...)
+		pick(a, migrate, grow, func(a *author) { a.powerOff("VM.primary") })(a)
+		a.vm = vm
+		a.add("wait 6s")
+	}
+	a.add("lose-site %s\nstart-daemon %[1]s\nwait 4s", host)
+	a.run(host, "declare-dead %s --confirm %[1]s", pick(a, a.hosts...))
+	a.run(host, "fail-over VM --confirm VM")
+	a.wait(100*time.Millisecond, 4*time.Second)
+	a.endOverride(host)
+	if a.chance(0.7) {
+		a.run("any", "fail-back VM --when-ready")
+	}
+}
+
+func policies(a *author) {
+	switch a.IntN(3) {
+	case 0:
+		a.run("any", "apply %s.toml", a.level())
+	case 1:
+		a.run("any", "apart VM %s%s", pick(a, a.vms...), pick(a, "", " --copies"))
+	default:
+		a.run("any", "set %s", pick(a, "VM latency-target=20ms", "VM balance=on", "VM start-order=1 start-delay=2s", "VM second=other-site",
+			"VM repair=never", "a site=north", "b site=south", "b memory=2MiB"))
+	}
+}
+
+func settings(a *author) {
+	switch a.IntN(4) {
+	case 0:
+		a.run("any", "settings failure-detection=%s", pick(a, "1000ms", "default"))
+	case 1:
+		a.run("any", "alert mute VM")
+		a.run("any", "alert unmute VM")
+	case 2:
+		a.run("any", "settings remote.enabled=on")
+		a.run("any", "invite user it --role admin")
+		a.run("any", "access remove it")
+	default:
+		a.run(pick(a, a.members...), "address --port %d", 9100+a.IntN(100))
+	}
+}
+
+func drill(a *author) { a.run("any", "drill %s --confirm %[1]s", pick(a, a.hosts...)) }
+
+func upgrade(a *author) {
+	a.add("new-package")
+	a.run("any", "upgrade%s", pick(a, "", " "+pick(a, a.members...)))
+}

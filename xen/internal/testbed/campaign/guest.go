@@ -1,0 +1,249 @@
+package campaign
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"path/filepath"
+	"time"
+
+	"holdfast/xen/disk/nbd/nbdtest"
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/hypervisor/memory"
+	"holdfast/xen/xlcfg"
+)
+
+const (
+	// writeInterval is the mean time between a guest's writes.
+	writeInterval = time.Second
+	// retryInterval is the longest time after which it repeats a disk request or a reply.
+	retryInterval = 500 * time.Millisecond
+)
+
+// guest is the program in one domain. It reads its disks when it starts. Then it writes a block, flushes, and tells a client, again and
+// again. A write counts as acknowledged when that reply leaves the host, which at level ft takes a checkpoint.
+type guest struct {
+	m      *machine
+	vm     *vm
+	domain *memory.Domain
+	disks  []*guestDisk
+	test   bool // it boots from a snapshot for "recovery test", without a NIC
+	twin   bool
+
+	ctx           context.Context
+	end           context.CancelFunc
+	shutdown      context.Context // ends when it is asked to shut down, or ends
+	askToShutDown context.CancelFunc
+	random        *rand.Rand
+
+	started    time.Time // zero: it never ran
+	data       *dataset  // nil until it has read its disks
+	firstReply time.Time // zero: none has left the host
+	abandoned  bool      // a prompt has said that its writes are lost
+	poweredOff time.Time // when it shut down cleanly
+}
+
+type guestDisk struct {
+	name, socket string
+	client       *nbdtest.Client // nil: not connected
+	slots        []*write        // what it has read or written; nil: zeros
+}
+
+func (m *machine) newGuest(definition hypervisor.Definition, d *memory.Domain) error {
+	config, err := xlcfg.Parse(definition.Config)
+	if err != nil {
+		return err
+	}
+	g := &guest{m: m, vm: m.w.vm(definition.Name), domain: d, test: len(config["vif"]) == 0}
+	g.ctx, g.end = context.WithCancel(m.w.ctx)
+	g.shutdown, g.askToShutDown = context.WithCancel(g.ctx)
+	for i, disk := range config.Disks() {
+		socket := filepath.Join(m.folder, definition.Name+".disk")
+		if i > 0 {
+			socket += "-" + disk.Device
+		}
+		g.disks = append(g.disks, &guestDisk{name: disk.Device, socket: socket})
+	}
+	if old := m.guests[definition.Name]; old != nil {
+		old.end()
+	}
+	m.guests[definition.Name] = g
+	return nil
+}
+
+func (g *guest) String() string { return g.vm.name + " on " + g.m.label }
+
+// start is called whenever the domain is unpaused.
+func (g *guest) start() {
+	w := g.m.w
+	if !g.started.IsZero() || g.test {
+		return
+	}
+	g.started, g.vm.guests = time.Now(), append(g.vm.guests, g)
+	g.random = rand.New(rand.NewPCG(uint64(len(g.vm.guests)), 0))
+	if g.twin {
+		w.say("%s resumes", g)
+		w.result.Resumes++
+	} else {
+		w.say("%s boots", g)
+		w.result.Boots++
+		g.vm.boots++
+	}
+	w.start(g.run)
+}
+
+func (g *guest) run() {
+	w := g.m.w
+	for _, d := range g.disks {
+		if !g.readNewSlots(d) {
+			return
+		}
+	}
+	w.recognize(g)
+	for g.shutdown.Err() == nil {
+		began := time.Now()
+		if !g.write() || !g.reply() {
+			break
+		}
+		w.acknowledge(g, began)
+		pause := writeInterval/2 + time.Duration(g.random.Int64N(int64(writeInterval)))
+		w.unlocked(func() { sleep(g.shutdown, pause) })
+	}
+	if g.write() && g.awaitRunning() {
+		w.say("%s has shut down", g)
+		g.poweredOff = time.Now()
+		g.end()
+		_ = g.domain.PowerOff() // it cannot fail
+	}
+}
+
+// write overwrites a block, and flushes all disks. Like the other methods it returns false if the guest ends first.
+func (g *guest) write() bool {
+	w, d := g.m.w, g.disks[g.random.IntN(len(g.disks))]
+	slot, block := g.random.IntN(len(d.slots)), make([]byte, blockSize)
+	if !g.request(d, func(c *nbdtest.Client) error { return c.Read(int64(slot)*slotSize, block) }) {
+		return false
+	}
+	if found := w.decode(block); found != d.slots[slot] {
+		w.violate(RuleStale, "%s reads %v in slot %d of %s, where it had %v", g, found, slot, d.name, d.slots[slot])
+		return false
+	}
+	next := w.newWrite(g.String(), d.name, slot, d.slots[slot])
+	if !g.request(d, func(c *nbdtest.Client) error { return c.Write(int64(slot)*slotSize, next.block()) }) {
+		return false
+	}
+	d.slots[slot] = next
+	for _, d := range g.disks {
+		if !g.readNewSlots(d) || !g.request(d, (*nbdtest.Client).Flush) {
+			return false
+		}
+	}
+	return true
+}
+
+// readNewSlots reads the part of a disk that the guest does not know: all of it at first, and then what it has grown by.
+func (g *guest) readNewSlots(d *guestDisk) bool {
+	var data []byte
+	read := g.request(d, func(c *nbdtest.Client) error {
+		known := int64(len(d.slots)) * slotSize
+		if data = make([]byte, max(0, c.Size/slotSize*slotSize-known)); len(data) == 0 {
+			return nil
+		}
+		return c.Read(known, data)
+	})
+	for ; read && len(data) > 0; data = data[slotSize:] {
+		found := g.m.w.decode(data)
+		if found != nil && found.slot != len(d.slots) {
+			g.m.w.violate(RuleStale, "%s reads %v in slot %d of %s", g, found, len(d.slots), d.name)
+		}
+		d.slots = append(d.slots, found)
+	}
+	return read
+}
+
+// request repeats a request until it succeeds. It connects anew after a failure, as the kernel's NBD client does.
+func (g *guest) request(d *guestDisk, do func(*nbdtest.Client) error) bool {
+	for pause := 10 * time.Millisecond; g.awaitRunning(); pause = min(2*pause, retryInterval) {
+		var err error
+		g.m.w.unlocked(func() {
+			if err = g.connect(d); err == nil {
+				err = do(d.client)
+			}
+			if err != nil {
+				if d.client != nil {
+					_ = d.client.Close() // it may be broken already
+				}
+				d.client = nil
+				sleep(g.ctx, pause)
+			}
+		})
+		if err == nil {
+			return g.ctx.Err() == nil
+		}
+	}
+	return false
+}
+
+func (g *guest) connect(d *guestDisk) error {
+	if d.client != nil {
+		return nil
+	}
+	conn, err := g.m.dial(g.ctx, d.socket)
+	if err != nil {
+		return fmt.Errorf("connect %s: %w", d.name, err)
+	}
+	context.AfterFunc(g.ctx, func() { _ = conn.Close() })
+	d.client, err = nbdtest.New(conn)
+	return err
+}
+
+// awaitRunning waits while the domain is suspended.
+func (g *guest) awaitRunning() bool {
+	for pause := time.Millisecond; g.ctx.Err() == nil; pause = min(2*pause, retryInterval) {
+		if state, _ := g.domain.State(); state == hypervisor.Alive {
+			return true
+		}
+		g.m.w.unlocked(func() { sleep(g.ctx, pause) })
+	}
+	return false
+}
+
+// reply sends a packet until one leaves the host. It gives up when the guest is asked to shut down, because its output may be held for
+// good by then.
+func (g *guest) reply() bool {
+	left := make(chan struct{}, 1)
+	for g.shutdown.Err() == nil && g.awaitRunning() {
+		g.domain.Serve(func(uint64) {
+			select {
+			case left <- struct{}{}:
+			default:
+			}
+		})
+		sent := false
+		g.m.w.unlocked(func() {
+			select {
+			case <-left:
+				sent = true
+			case <-time.After(retryInterval):
+			case <-g.shutdown.Done():
+			}
+		})
+		if sent || len(left) > 0 {
+			return true
+		}
+	}
+	return len(left) > 0
+}
+
+// view returns what the guest knows to be on its disks.
+func (g *guest) view() writes {
+	view := writes{}
+	for _, d := range g.disks {
+		for _, x := range d.slots {
+			if x != nil {
+				view[x] = true
+			}
+		}
+	}
+	return view
+}

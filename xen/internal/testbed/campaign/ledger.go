@@ -1,0 +1,278 @@
+package campaign
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+)
+
+// A disk consists of slots. Only the first block of each is ever written, so that a few writes cover several extents.
+const (
+	blockSize = 4 << 10
+	slotSize  = 32 << 10
+	// diskSlots is the size of a new disk: four extents.
+	diskSlots = 8
+)
+
+// magic and the write's number begin a block. The rest is zeros, so a power cut cannot tear it.
+var magic = []byte("\xf7holdfast-write\xf7")
+
+// write is the unique content of a block.
+type write struct {
+	number   int
+	by, disk string
+	slot     int
+	at       time.Duration
+	replaces *write // what the writer found there; nil: zeros
+	// destroyed says that a fault or an administrator has destroyed the last disk that had it.
+	destroyed bool
+}
+
+func (x *write) String() string {
+	if x == nil {
+		return "zeros"
+	}
+	return fmt.Sprintf("write %d (%s, slot %d of %s, at %.3fs)", x.number, x.by, x.slot, x.disk, x.at.Seconds())
+}
+
+func (x *write) block() []byte {
+	block := make([]byte, blockSize)
+	binary.BigEndian.PutUint32(block[copy(block, magic):], uint32(x.number))
+	return block
+}
+
+// writes is a set.
+type writes map[*write]bool
+
+// history returns the writes and all that they have replaced. A disk with them has lost none of those.
+func (s writes) history() writes {
+	all := writes{}
+	for x := range s {
+		for ; x != nil && !all[x]; x = x.replaces {
+			all[x] = true
+		}
+	}
+	return all
+}
+
+// without returns the writes that another set lacks, oldest first.
+func (s writes) without(other writes) []*write {
+	rest := slices.DeleteFunc(slices.Collect(maps.Keys(s)), func(x *write) bool { return other[x] })
+	slices.SortFunc(rest, func(a, b *write) int { return a.number - b.number })
+	return rest
+}
+
+func (s writes) keepOnly(keep func(*write) bool) {
+	maps.DeleteFunc(s, func(x *write, _ bool) bool { return !keep(x) })
+}
+
+func describe(lost []*write) string {
+	if len(lost) == 1 {
+		return lost[0].String()
+	}
+	return fmt.Sprintf("%v and %d more", lost[0], len(lost)-1)
+}
+
+// dataset is the data of a VM from its creation or restore on. A name that is used again gets another one.
+type dataset struct {
+	// first is what the VM brought. Every whole copy has that, so only a restore may lose it.
+	first writes
+	// kept must exist on some disk. required must also be on the disks of any guest that answers clients.
+	kept, required writes
+	// host has the VM's own volume; nil: all its copies are files that Holdfast has created.
+	host      *machine
+	volume    string
+	removable map[string]bool // disks that an operator has asked to remove
+	speaker   *guest          // the last that began to answer clients
+	prompts   []*prompt       // of commands that are running
+}
+
+// vm is what the test knows about a name.
+type vm struct {
+	name    string
+	current *dataset
+	offers  []*offer
+	origin  *machine // has the volume with which it was last defined
+	guests  []*guest
+	boots   int
+	// answered is when the newest write began that a client has heard of.
+	answered time.Time
+}
+
+// offer is data with which a VM may be created or restored. Whether a command that was interrupted has done so shows when a guest boots.
+type offer struct {
+	*dataset
+	content writes
+	exact   bool // the VM's present data may descend from it
+}
+
+// ledger is what the test knows about all data.
+type ledger struct {
+	all      []*write
+	datasets []*dataset
+	vms      map[string]*vm
+	backups  map[string]writes // by path
+	// overridden says that quorum was overridden. Until the end a VM may then run on either side of a split brain, as documented, but the
+	// writes of both sides must be kept.
+	overridden bool
+}
+
+func newLedger() ledger { return ledger{vms: map[string]*vm{}, backups: map[string]writes{}} }
+
+func (l *ledger) vm(name string) *vm {
+	if l.vms[name] == nil {
+		l.vms[name] = &vm{name: name, current: l.newDataset()}
+	}
+	return l.vms[name]
+}
+
+func (l *ledger) newDataset() *dataset {
+	d := &dataset{first: writes{}, kept: writes{}, required: writes{}, removable: map[string]bool{}}
+	l.datasets = append(l.datasets, d)
+	return d
+}
+
+func (w *world) newWrite(by, disk string, slot int, replaces *write) *write {
+	w.all = append(w.all, &write{number: len(w.all), by: by, disk: disk, slot: slot, at: time.Since(w.began), replaces: replaces})
+	return w.all[len(w.all)-1]
+}
+
+// decode returns the write with which data begin, or nil.
+func (l *ledger) decode(data []byte) *write {
+	if number, is := bytes.CutPrefix(data, magic); is && len(number) >= 4 && int(binary.BigEndian.Uint32(number)) < len(l.all) {
+		return l.all[binary.BigEndian.Uint32(number)]
+	}
+	return nil
+}
+
+// scan adds the writes that are anywhere in some data.
+func (l *ledger) scan(data []byte, found writes) {
+	for i := bytes.Index(data, magic); i >= 0; i = bytes.Index(data, magic) {
+		if x := l.decode(data[i:]); x != nil {
+			found[x] = true
+		}
+		data = data[i+len(magic):]
+	}
+}
+
+// running returns the guest that was started last, if it has not ended.
+func (v *vm) running() *guest {
+	if n := len(v.guests); n > 0 && v.guests[n-1].ctx.Err() == nil {
+		return v.guests[n-1]
+	}
+	return nil
+}
+
+func (l *ledger) offer(v *vm, content writes, exact bool) *offer {
+	o := &offer{l.newDataset(), content, exact}
+	if !exact { // a VM that is restored has other copies, which are whole without it
+		o.first = content
+	}
+	v.offers = append(v.offers, o)
+	return o
+}
+
+// accept makes an offer the VM's data, unless that has happened.
+func (v *vm) accept(o *offer) {
+	if i := slices.Index(v.offers, o); i >= 0 {
+		v.current, v.offers = o.dataset, slices.Delete(v.offers, i, i+1)
+		maps.Copy(o.kept, o.content)
+		maps.Copy(o.required, o.content)
+	}
+}
+
+// recognize finds out which data a guest has started with.
+func (w *world) recognize(g *guest) {
+	v, view := g.vm, g.view()
+	for _, o := range slices.Backward(v.offers) {
+		if o.exact && maps.Equal(o.content, view) || !o.exact && len(o.content.without(view.history())) == 0 {
+			v.accept(o)
+			break
+		}
+	}
+	g.data = v.current
+	for name := range g.data.removable {
+		if !slices.ContainsFunc(g.disks, func(d *guestDisk) bool { return d.name == name }) {
+			g.data.required.keepOnly(func(x *write) bool { return x.disk != name })
+		}
+	}
+}
+
+// acknowledge is called when a client hears of a write that a guest began at some time. Only now does it matter what the guest has read:
+// one that never gets to answer harms nobody.
+func (w *world) acknowledge(g *guest, began time.Time) {
+	w.result.Writes++
+	d := g.data
+	if began.After(g.vm.answered) {
+		g.vm.answered = began
+	}
+	if g.abandoned || slices.ContainsFunc(d.prompts, func(p *prompt) bool { return p.abandons(g) }) {
+		return
+	}
+	if g.firstReply.IsZero() {
+		g.firstReply = time.Now()
+		if d.speaker == nil || !g.started.Before(d.speaker.started) {
+			d.speaker = g
+		}
+	}
+	switch history := g.view().history(); {
+	case len(d.first.without(history)) > 0:
+		w.violate(RuleStale, "%s runs on a disk that was never whole: it lacks %s", g, describe(d.first.without(history)))
+	case len(d.first)+len(d.required) == 0 && len(g.vm.guests) == 1:
+		w.violate(RuleStale, "%s runs on other data than it was given", g)
+	case w.overridden:
+	case d.speaker != g && began.After(d.speaker.firstReply):
+		w.violate(RuleInstances, "%s answers clients, and so does %s", g, d.speaker)
+	case d.speaker == g && len(d.required.without(history)) > 0:
+		w.violate(RuleStale, "%s answers clients, and its disks lack %s", g, describe(d.required.without(history)))
+	}
+	d.promise(g)
+}
+
+// promise notes that all that a guest has flushed must survive.
+func (d *dataset) promise(g *guest) {
+	for x := range g.view() {
+		d.kept[x], d.required[x], x.destroyed = true, true, false
+	}
+}
+
+// prompt is an operator's consent to a loss.
+type prompt struct {
+	data *dataset
+	// abandons reports whether a guest is on the side that loses.
+	abandons func(*guest) bool
+	// What was promised before, for a command that is refused.
+	first, kept, required writes
+}
+
+// consent releases the pool from its promises about a dataset, except for the writes that must remain.
+func (d *dataset) consent(remain func(*write) bool, abandons func(*guest) bool) *prompt {
+	p := &prompt{data: d, abandons: abandons, first: d.first, kept: maps.Clone(d.kept), required: maps.Clone(d.required)}
+	d.kept.keepOnly(remain)
+	d.required.keepOnly(remain)
+	d.prompts = append(d.prompts, p)
+	return p
+}
+
+// close ends a prompt with its command. One that was refused has changed nothing.
+func (p *prompt) close(v *vm, refused bool) {
+	d := p.data
+	alone := len(d.prompts) == 1
+	d.prompts = slices.DeleteFunc(d.prompts, func(other *prompt) bool { return other == p })
+	for _, other := range d.prompts { // they must not bring back what this one has released
+		other.first, other.kept, other.required = d.first, nil, nil
+	}
+	switch {
+	case !refused:
+		for _, g := range v.guests {
+			g.abandoned = g.abandoned || p.abandons(g)
+		}
+	case alone:
+		d.first = p.first
+		maps.Copy(d.kept, p.kept)
+		maps.Copy(d.required, p.required)
+	}
+}

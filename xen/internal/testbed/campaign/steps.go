@@ -1,0 +1,215 @@
+package campaign
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"holdfast/engine/model"
+	"holdfast/engine/pool"
+	"holdfast/faults"
+	"holdfast/sim"
+	"holdfast/sim/disk"
+)
+
+// verb is a kind of step other than a command.
+type verb struct {
+	arguments string // HOST, VM, VOLUME, TIME, or words with | between them
+	fault     bool
+	// do is called with the mutex held, and its HOSTs resolved. An error says why the step was skipped.
+	do func(w *world, a arguments) error
+}
+
+type arguments struct {
+	words []string
+	hosts []*machine
+}
+
+func (a arguments) time(i int) time.Duration {
+	d, _ := time.ParseDuration(a.words[i]) // Parse has checked it
+	return d
+}
+
+// onHost is a verb that does something to one host, and cannot be skipped.
+func onHost(fault bool, do func(*machine)) verb {
+	return verb{"HOST", fault, func(_ *world, a arguments) error { do(a.hosts[0]); return nil }}
+}
+
+func onWorld(forms string, do func(*world, arguments)) verb {
+	return verb{forms, false, func(w *world, a arguments) error { do(w, a); return nil }}
+}
+
+var unsynced = map[string]faults.Unsynced{"lose": faults.UnsyncedLost, "keep": faults.UnsyncedKept, "tear": faults.UnsyncedTorn}
+
+// verbs are described in docs/dev/campaigns.md.
+var verbs = map[string]verb{
+	"wait":      onWorld("TIME", func(w *world, a arguments) { w.sleep(a.time(0)) }),
+	"finish":    onWorld("", func(w *world, _ arguments) { w.finishCommands() }),
+	"interrupt": onWorld("", func(w *world, _ arguments) { w.interruptCommands() }),
+	"heal":      onWorld("", func(w *world, _ arguments) { w.heal() }),
+	"latency":   onWorld("TIME TIME", func(w *world, a arguments) { w.setLatency(a.time(0), a.time(1)) }),
+	"probe":     {"HOST", false, func(w *world, a arguments) error { return w.probe(a.hosts[0]) }},
+
+	"power-off": {"HOST lose|keep|tear", true, func(_ *world, a arguments) error { a.hosts[0].powerOff(unsynced[a.words[1]]); return nil }},
+	"power-on":  onHost(false, (*machine).powerOn),
+	"lose-site": {"HOST", true, func(w *world, a arguments) error { w.loseSite(a.hosts[0]); return nil }},
+	"kill":      onHost(true, (*machine).kill),
+	"kill-and-hold": onHost(true, func(m *machine) {
+		m.held = true
+		m.kill()
+	}),
+	"start-daemon": onHost(false, func(m *machine) {
+		m.held = false
+		m.w.changed.Broadcast()
+	}),
+	"cut":         {"HOST HOST", true, func(w *world, a arguments) error { w.cut(a.hosts[0], a.hosts[1:]); return nil }},
+	"isolate":     {"HOST", true, func(w *world, a arguments) error { w.cut(a.hosts[0], w.machines); return nil }},
+	"slow-links":  {"", true, func(w *world, _ arguments) error { w.changeLinks(w.machines, w.machines, slowLink); return nil }},
+	"disk-errors": onHost(true, func(m *machine) { m.breakDisks(disk.Health{FailReads: -1, FailWrites: -1}) }),
+	"disk-full":   onHost(true, func(m *machine) { m.breakDisks(disk.Health{Full: true}) }),
+	"no-domains":  onHost(true, func(m *machine) { m.noDomains, m.latent = true, true }),
+	"no-kernel":   onHost(true, func(m *machine) { m.noDomains, m.noKernel = true, true }),
+	"reboot":      {"VM", true, func(w *world, a arguments) error { return w.rebootGuest(a.words[0]) }},
+
+	"define":      {"VM HOST VOLUME", false, func(w *world, a arguments) error { return w.define(a.words[0], a.hosts[0], a.words[2]) }},
+	"add-volume":  {"VM HOST VOLUME", false, func(w *world, a arguments) error { return w.addVolume(a.words[0], a.hosts[0], a.words[2]) }},
+	"export":      {"VM", false, func(w *world, a arguments) error { return w.export(a.words[0]) }},
+	"edit":        {"VM HOST", false, func(w *world, a arguments) error { return w.edit(a.words[0], a.hosts[0]) }},
+	"extend":      {"VM blank|filled", false, func(w *world, a arguments) error { return w.extend(a.words[0], a.words[1] == "filled") }},
+	"reinstall":   {"HOST keep|wipe", true, func(w *world, a arguments) error { return w.reinstall(a.hosts[0], a.words[1] == "keep") }},
+	"join":        {"HOST", false, func(w *world, a arguments) error { return w.join(a.hosts[0]) }},
+	"new-package": onWorld("", func(w *world, _ arguments) { w.packages++ }),
+
+	// The checks do not know of these two, so a run with them has to fail.
+	"canary-ignore-flushes": onHost(false, func(m *machine) { m.changeDisks(disk.Health{IgnoreFlush: true}) }),
+	"canary-no-domains":     onHost(false, func(m *machine) { m.noDomains = true }),
+}
+
+// do does a step, or returns why it is skipped.
+func (w *world) do(s Step) error {
+	if s.isCommand() {
+		return w.command(s)
+	}
+	v, a, shown := verbs[s[0]], arguments{words: s[1:]}, slices.Clone(s)
+	for i, form := range strings.Fields(v.arguments) {
+		if form == "HOST" {
+			m, err := w.resolve(s[i+1])
+			if err != nil {
+				return err
+			}
+			a.hosts, shown[i+1] = append(a.hosts, m), m.label
+		}
+	}
+	w.say("%s", shown)
+	err := v.do(w, a)
+	if v.fault && err == nil {
+		w.result.Faults++
+		w.unsettle(detectionTime)
+	}
+	return err
+}
+
+// resolve returns the machine that a word stands for now.
+func (w *world) resolve(word string) (*machine, error) {
+	is := func(m *machine) bool { return m.label == word }
+	if i := strings.LastIndex(word, "."); i > 0 {
+		is = w.hasRole(word[:i], word[i+1:])
+	} else if word == "any" {
+		is = func(m *machine) bool { return m.serving() && w.belongs(m) }
+	}
+	for i := range w.machines {
+		if m := w.machines[(i+w.turn)%len(w.machines)]; is(m) {
+			w.turn++ // so that "any" is not always the same
+			return m, nil
+		}
+	}
+	return nil, fmt.Errorf("no machine is %s", word)
+}
+
+func (w *world) hasRole(name, role string) func(*machine) bool {
+	c, listed := w.configs[name]
+	return func(m *machine) bool {
+		switch id := m.number(); {
+		case role == "origin":
+			return w.vm(name).origin == m
+		case !listed || id == model.NoNode:
+			return false
+		case role == "primary":
+			return id == c.Primary
+		case role == "second":
+			return id != c.Primary && c.Homes.Has(id)
+		case role == "recovery":
+			return id == c.Recovery
+		default:
+			return !m.witness && w.belongs(m) && !holders(&c).Has(id)
+		}
+	}
+}
+
+// holders returns the hosts whose copy of a VM the pool may use.
+func holders(c *pool.Config) model.NodeSet {
+	return c.Homes | c.Former | model.Nodes(c.Primary) | model.Nodes(c.Recovery)
+}
+
+// loseSite cuts the power of all machines but one.
+func (w *world) loseSite(survivor *machine) {
+	for _, m := range w.machines {
+		if m != survivor {
+			m.powerOff(faults.UnsyncedTorn)
+		}
+	}
+}
+
+func (w *world) cut(m *machine, others []*machine) {
+	w.partitioned = true
+	w.changeLinks([]*machine{m}, others, func(wire *sim.Wire) { wire.Cut = true })
+}
+
+// slowLink makes a first copy take about two seconds.
+func slowLink(wire *sim.Wire) { wire.Bandwidth = 128 }
+
+// changeLinks changes both directions of all links between two sets of machines.
+func (w *world) changeLinks(these, those []*machine, change func(*sim.Wire)) {
+	for _, a := range these {
+		for _, b := range those {
+			for _, link := range links {
+				w.network.Change(a.address(link), b.address(link), change)
+				w.network.Change(b.address(link), a.address(link), change)
+			}
+		}
+	}
+}
+
+func (w *world) setLatency(link, disks time.Duration) {
+	w.linkLatency, w.diskLatency = link, disks
+	w.changeLinks(w.machines, w.machines, func(wire *sim.Wire) { wire.Delay = link })
+	for _, m := range w.machines {
+		m.changeDisks(m.health)
+	}
+}
+
+// heal ends all faults.
+func (w *world) heal() {
+	w.partitioned = false
+	w.changeLinks(w.machines, w.machines, func(wire *sim.Wire) { *wire = sim.Wire{Delay: w.linkLatency} })
+	for _, m := range w.machines {
+		if m.latent {
+			w.unsettle(detectionTime) // a request that the fault has failed may still have its effect
+		}
+		m.held, m.latent, m.noDomains, m.noKernel = false, false, false, false
+		m.changeDisks(disk.Health{})
+		m.powerOn()
+	}
+}
+
+func (w *world) rebootGuest(name string) error {
+	g := w.vm(name).running()
+	if g == nil {
+		return errors.New("no guest runs")
+	}
+	g.end()
+	g.domain.Reboot()
+	return nil
+}

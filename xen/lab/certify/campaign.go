@@ -1,0 +1,10 @@
+package certify
+
+import "holdfast/xen/internal/testbed/campaign"
+
+type (
+	// PlanRunner runs random plans of faults and operators' commands on real daemons, in virtual time.
+	PlanRunner = campaign.Runner
+	// PlanShell is what a command in such a plan has of its machine.
+	PlanShell = campaign.Shell
+)
