@@ -273,3 +273,49 @@ func TestVisitorIsNotStranded(t *testing.T) {
 	b.click(`[data-action=power-on][data-target=w]`)
 	b.see(live + " " + mayFail)
 }
+
+func TestMaintenanceIsDoneOnlyWhenTheHostIsEmpty(t *testing.T) {
+	t.Parallel()
+	p := startPool(t, 0)
+	b := logIn(t, p)
+	b.seeText("#voters", "a, b and w")
+	require.NoError(t, p.SetPower("a", false))
+	b.see(`[data-vm=db][data-state=ONE_COPY]`)
+	b.screenshot("pool-voters")
+
+	b.visit("#/host/b")
+	b.click(`[data-action=maintain]`)
+	b.seeText(dialog("ready"), "as soon as they can, they are stopped without a shutdown")
+	b.screenshot("maintain-preview")
+	for b.count(dialog("running")) == 0 { // it asks again while the failovers change the impact
+		b.click(dialog("ready") + ` [data-action=confirm]`)
+		b.until(`document.querySelector(%s)?.textContent.includes("Do not switch b off") || !!document.querySelector(%s)`, dialog("running"), dialog("ready"))
+	}
+	b.screenshot("maintain-waiting")
+
+	require.NoError(t, p.SetPower("a", true))
+	b.seeText(dialog("done"), "No VM of the pool runs on b any more.")
+	b.seeText(dialog("done"), "Guests outside the pool do not move")
+	b.screenshot("maintain-done")
+}
+
+func TestLeaveAsksForTheNameAndCanBeCancelled(t *testing.T) {
+	t.Parallel()
+	b := logIn(t, startPool(t, 0))
+	b.visit("#/host/b")
+	b.click(`[data-action=leave]`)
+	b.seeText(dialog("ready"), "b cannot leave until")
+	b.see(`[data-action=confirm]:disabled`)
+	b.click(`input[name=confirm]`)
+	b.press("b")
+	b.screenshot("leave-preview")
+	b.click(`[data-action=confirm]:enabled`)
+	b.seeText(dialog("running"), "b cannot leave until")
+	b.screenshot("leave-waiting")
+
+	b.click(`[data-action=close]`)
+	b.click(`[data-action=stay]`)
+	b.click(dialog("ready") + ` [data-action=confirm]`)
+	b.seeText(dialog("done"), "b stays in the pool.")
+	b.see(`[data-action=leave]`)
+}

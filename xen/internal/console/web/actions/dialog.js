@@ -39,10 +39,20 @@ import { formFields } from "./fields.js";
  * @property {boolean} [disruptive]
  * @property {string} [vm] whose state is shown while it runs
  * @property {import("./fields.js").Field[]} [fields]
+ * @property {(values: Values) => import("../model/goals.js").Goal} [goal] if the effect comes later than the answer
+ * @property {string} [confirm] a name that has to be typed before it is carried out
  * @property {(values: Values) => Promise<Outcome>} check changes nothing
  */
 
-/** @typedef {{key: number, action: Action, outcome: Outcome, opener: Element | null}} Open */
+/**
+ * @typedef {object} Open
+ * @property {number} key
+ * @property {Action} action
+ * @property {Outcome} outcome
+ * @property {Element | null} opener
+ * @property {import("../model/goals.js").Goal} [goal] of the values that were checked, until it is reached
+ * @property {string} [typed] to confirm
+ */
 
 /** @type {Open | undefined} */
 let open;
@@ -116,13 +126,15 @@ async function advance(state, waiting, step) {
  * @param {Values} values
  */
 function check(state, values) {
+  state.goal = state.action.goal?.(values);
+  state.typed = "";
   advance(state, { phase: "checking" }, () => state.action.check(values));
 }
 
 /** @param {Open} state */
 function confirm(state) {
   const { run, phase } = state.outcome;
-  if (!run || phase !== "ready") return;
+  if (!run || phase !== "ready" || !isConfirmed(state)) return;
   /** @type {Outcome} */
   const waiting = { phase: "running" };
   const report = (/** @type {string} */ text) => {
@@ -132,10 +144,43 @@ function confirm(state) {
   advance(state, waiting, () => run(report));
 }
 
+/** @param {Open} state */
+const isConfirmed = ({ action, typed }) => !action.confirm || typed === action.confirm;
+
+/**
+ * Returns what to show. An operation that the pool has decided is in progress until the status shows its effect.
+ * @param {Open} state
+ * @returns {Outcome}
+ */
+function currentOutcome(state) {
+  const { outcome, goal } = state;
+  if (outcome.phase !== "done" || !goal) return outcome;
+  if (isStale() || !live.pool) return { phase: "running", text: "This page is not current, so the effect is not known yet." };
+  const progress = goal(live.pool.status);
+  const current = { ...progress, warning: progress.warning || outcome.warning };
+  if (progress.phase !== "running") Object.assign(state, { outcome: current, goal: undefined });
+  return current;
+}
+
+/**
+ * The field for the name. It is no input of the check, so typing into it does not repeat that.
+ * @param {Open} state
+ */
+function confirmation(state) {
+  const oninput = (/** @type {InputEvent & {target: HTMLInputElement}} */ event) => {
+    event.stopPropagation();
+    state.typed = event.target.value.trim();
+    redraw();
+  };
+  const onkeydown = (/** @type {KeyboardEvent} */ event) => event.key === "Enter" && event.preventDefault();
+  return formFields([{ name: "confirm", label: `Type ${state.action.confirm} to confirm`, attributes: { oninput, onkeydown } }]);
+}
+
 export function dialog() {
   if (!open) return undefined;
   const state = open;
-  const { action, outcome } = state;
+  const { action } = state;
+  const outcome = currentOutcome(state);
   const editable = ["edit", "checking", "ready", "refused"].includes(outcome.phase);
   const onsubmit = (/** @type {SubmitEvent & {target: HTMLFormElement}} */ event) => {
     event.preventDefault();
@@ -163,9 +208,10 @@ export function dialog() {
           { key: outcome.phase, tabindex: -1, mounted: (/** @type {HTMLElement} */ element) => element.focus() },
           result(outcome),
         ),
+      outcome.phase === "ready" && action.confirm && confirmation(state),
       ["running", "done"].includes(outcome.phase) && followedVM(action.vm),
       isStale() && editable && notice("unknown", "This page is not current."),
-      h("footer", null, buttons(state)),
+      h("footer", null, buttons(state, outcome)),
     ),
   );
 }
@@ -225,12 +271,14 @@ function followedVM(name) {
   );
 }
 
-/** @param {Open} state */
-function buttons(state) {
-  const { action, outcome } = state;
-  const { phase } = outcome;
+/**
+ * @param {Open} state
+ * @param {Outcome} outcome
+ */
+function buttons(state, { phase }) {
+  const { action } = state;
   const undecided = ["edit", "checking", "ready"].includes(phase);
-  const disabled = isStale() || phase === "checking";
+  const disabled = isStale() || phase === "checking" || (phase === "ready" && !isConfirmed(state));
   const style = action.disruptive ? "danger" : "primary";
   // The second click of a double click on "Check" lands on this button.
   const onclick = (/** @type {MouseEvent} */ event) => event.detail > 1 || confirm(state);

@@ -1,5 +1,6 @@
 // The actions on a host or the witness.
 
+import { evacuated, gone, upgraded } from "../model/goals.js";
 import { dryRun, dryRunTwice } from "./operation.js";
 
 /** @typedef {(member: string) => import("./dialog.js").Action} MemberAction */
@@ -8,9 +9,10 @@ import { dryRun, dryRunTwice } from "./operation.js";
 export const maintain = (member) => ({
   id: "maintain",
   title: `Put ${member} into maintenance`,
-  intro: "Its VMs move to their other hosts. When they have, the machine may be switched off.",
+  intro: "Its VMs move to their other hosts. Keep the machine running until this dialog says Done.",
   verb: "Start maintenance",
   disruptive: true,
+  goal: () => evacuated(member),
   check: () => dryRunTwice({ maintain: { member } }),
 });
 
@@ -29,16 +31,32 @@ export const leave = (member) => ({
   intro: "Any copies on it move to other hosts first. To return, it needs a new invitation.",
   verb: "Leave the pool",
   disruptive: true,
+  confirm: member,
+  goal: () => gone(member),
   check: () => dryRunTwice({ leave: { member } }),
 });
 
 /** @type {MemberAction} */
-export const restartDaemon = (member) => ({
+export const stay = (member) => ({
+  id: "stay",
+  title: `Keep ${member} in the pool`,
+  intro: "Copies that have already moved stay where they are.",
+  verb: "Stay in the pool",
+  check: () => dryRun({ resume: { member } }),
+});
+
+/**
+ * @param {string} member
+ * @param {string} version that is installed
+ * @returns {import("./dialog.js").Action}
+ */
+export const restartDaemon = (member, version) => ({
   id: "restart-daemon",
   title: `Restart the daemon on ${member}`,
   intro: "It then runs the installed version.",
   verb: "Restart daemon",
   role: "admin",
+  goal: () => upgraded(member, version),
   check: () => dryRun({ restartDaemon: { member } }),
 });
 

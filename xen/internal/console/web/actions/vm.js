@@ -1,6 +1,7 @@
 // The actions on a VM.
 
 import { bytes } from "../model/format.js";
+import { copiedTo, failedBack, protectedAt, recoverable, runsOn, started, stopped } from "../model/goals.js";
 import { levelMeaning } from "../model/states.js";
 import { dryRun } from "./operation.js";
 
@@ -14,7 +15,7 @@ const GiB = 2 ** 30;
  * @returns {Action}
  */
 export function changeLevel({ name, host, unmanaged }, level) {
-  const common = { id: "protect", intro: levelMeaning[level], vm: name };
+  const common = { id: "protect", intro: levelMeaning[level], vm: name, goal: () => protectedAt(name, level) };
   if (!unmanaged) {
     const check = () => dryRun({ protect: { vm: name, level } }, name);
     return { ...common, title: `Change ${name} to level ${level}`, verb: "Change level", disruptive: level === "none", check };
@@ -43,11 +44,15 @@ const about = (vm, description, request) => ({
 
 /** @param {API.VM} vm */
 export const start = (vm) =>
-  about(vm, { id: "start", title: `Start ${vm.name}`, verb: "Start" }, () => ({ start: { vm: vm.name } }));
+  about(vm, { id: "start", title: `Start ${vm.name}`, verb: "Start", goal: () => started(vm.name) }, () => ({
+    start: { vm: vm.name },
+  }));
 
 /** @param {API.VM} vm */
 export const stop = (vm) =>
-  about(vm, { id: "stop", title: `Stop ${vm.name}`, verb: "Stop", disruptive: true }, () => ({ stop: { vm: vm.name } }));
+  about(vm, { id: "stop", title: `Stop ${vm.name}`, verb: "Stop", disruptive: true, goal: () => stopped(vm.name) }, () => ({
+    stop: { vm: vm.name },
+  }));
 
 /** @param {API.VM} vm */
 export function migrate(vm) {
@@ -56,6 +61,7 @@ export function migrate(vm) {
     title: `Migrate ${vm.name} to ${vm.otherCopy}`,
     verb: "Migrate",
     disruptive: vm.level !== "ft",
+    goal: () => runsOn(vm.name, vm.otherCopy),
   };
   return about(vm, description, () => ({ migrate: { vm: vm.name, to: vm.otherCopy } }));
 }
@@ -66,7 +72,8 @@ export function migrate(vm) {
  */
 export function moveCopy(vm, hosts) {
   const fields = [{ name: "to", label: `Move the copy from ${vm.otherCopy} to`, options: hosts }];
-  const description = { id: "move-copy", title: `Move the second copy of ${vm.name}`, verb: "Move copy", fields };
+  const goal = (/** @type {import("./dialog.js").Values} */ { to }) => copiedTo(vm.name, to);
+  const description = { id: "move-copy", title: `Move the second copy of ${vm.name}`, verb: "Move copy", fields, goal };
   return about(vm, description, ({ to }) => ({ moveCopy: { vm: vm.name, from: vm.otherCopy, to } }));
 }
 
@@ -153,7 +160,7 @@ export function setRecovery(vm, hosts) {
     },
   ];
   const [title, verb] = recovery ? [`Recovery copy of ${name}`, "Save"] : [`Add a recovery copy of ${name}`, "Add copy"];
-  return about(vm, { id: "add-recovery", title, verb, fields }, ({ on, target, limit }) => ({
+  return about(vm, { id: "add-recovery", title, verb, fields, goal: () => recoverable(name) }, ({ on, target, limit }) => ({
     addRecovery: {
       vm: name,
       on,
@@ -170,7 +177,9 @@ export const testRecovery = (vm) =>
   }));
 
 /** @param {API.VM} vm */
-export const failBack = (vm) =>
-  about(vm, { id: "fail-back", title: `Fail ${vm.name} back`, verb: "Fail back", disruptive: true }, () => ({
+export function failBack(vm) {
+  const goal = () => failedBack(vm.name);
+  return about(vm, { id: "fail-back", title: `Fail ${vm.name} back`, verb: "Fail back", disruptive: true, goal }, () => ({
     failBack: { vm: vm.name },
   }));
+}

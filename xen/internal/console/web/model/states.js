@@ -40,6 +40,7 @@ export function vmState(vm) {
   if (vm.unmanagedOn.length > 0) return { word: "Started outside", tone: "bad" };
   if (vm.changedOn.length > 0) return { word: "Disk changed", tone: "warn" };
   if (vm.ending) return { word: "Shutting down", tone: "busy" };
+  if (vm.offWithOneCopy) return { word: "Off, one copy", tone: "warn" };
   if (vm.state === "REDUNDANT" && vm.needsMajority) return { word: "Quorum at risk", tone: "warn" };
   return vmStates[vm.state] ?? unknown;
 }
@@ -58,6 +59,7 @@ const memberStates = {
  */
 export function memberState(member) {
   if (member.state === "WELL" && member.outOfService.length + member.clones.length > 0) return { word: "Degraded", tone: "warn" };
+  if (member.state === "WELL" && member.vote === "CATCHING_UP") return { word: "Catching up", tone: "busy" };
   return memberStates[member.state] ?? unknown;
 }
 
@@ -96,6 +98,9 @@ export function eventState({ weight }) {
 export function verdict(status) {
   if (!status.majority) return { answer: "unknown", word: "Not known", state: "No quorum", tone: "bad" };
   if (status.redundant) return { answer: "yes", word: "Yes", state: "Redundant", tone: "ok" };
+  if (status.vmsDown > 0) {
+    return { answer: "no", word: "No", state: status.vmsDown === 1 ? "1 VM is down" : `${status.vmsDown} VMs are down`, tone: "bad" };
+  }
   const outage = status.vms.some((vm) => ["bad", "unknown"].includes(vmState(vm).tone));
   return { answer: "no", word: "No", state: "Not redundant", tone: outage ? "bad" : "warn" };
 }

@@ -1,11 +1,12 @@
 // One member: a host or the witness.
 
 import { actionButton } from "../actions/dialog.js";
-import { clear, leave, maintain, restartDaemon, resume } from "../actions/member.js";
+import { clear, leave, maintain, restartDaemon, resume, stay } from "../actions/member.js";
 import { setPolicies } from "../actions/policies.js";
 import { mute } from "../actions/settings.js";
 import { h } from "../core/dom.js";
 import { bytes, list } from "../model/format.js";
+import { evacuated } from "../model/goals.js";
 import { allGuests } from "../model/guests.js";
 import { linkState, memberState } from "../model/states.js";
 import { guestTable } from "../ui/guest_table.js";
@@ -19,6 +20,13 @@ import { powerButton, powerProblem } from "../ui/simulator.js";
 
 const quiet = { class: "quiet" };
 
+/** @type {Partial<Record<API.Member_Vote, string>>} */
+const votes = {
+  VOTER: "Votes",
+  NON_VOTER: "Does not vote. It may take the place of a voter that is lost.",
+  CATCHING_UP: "Cannot vote until it has caught up with the pool's log",
+};
+
 /**
  * @param {Pool} pool
  * @param {string} name
@@ -29,13 +37,14 @@ export function hostPage(pool, name) {
   if (!member) return notFound("No such member", `The pool has no member with the name ${name}. It may have left.`);
   const isHost = member.role === "host";
   const silent = member.state === "SILENT";
+  const evacuation = member.state === "MAINTENANCE" ? evacuated(name)(status) : undefined;
   return {
     title: name,
     section: `host/${name}`,
     content: [
       heading(
         name,
-        [badge(memberState(member), true), h("span", null, isHost ? "Host" : "Witness: it votes, and runs no guests")],
+        [badge(memberState(member), true), h("span", null, isHost ? "Host" : "Witness: it runs no guests")],
         powerButton(name),
         // The status does not say whether a host that is unreachable is also in maintenance.
         isHost &&
@@ -43,10 +52,11 @@ export function hostPage(pool, name) {
           actionButton(resume(name), "Resume", { class: silent ? "" : "primary" }),
         isHost && member.state !== "MAINTENANCE" && actionButton(maintain(name), "Maintain"),
         actionButton(mute(status, name), "Mute", { icon: "mute" }),
-        member.state !== "LEAVING" && actionButton(leave(name), "Leave"),
+        member.state === "LEAVING" ? actionButton(stay(name), "Cancel leave") : actionButton(leave(name), "Leave"),
       ),
       powerProblem(),
       problems(member),
+      evacuation?.phase === "running" && notice("warn", evacuation.text),
       h("div.halves", null, machine(member, status), links(member, pool)),
       isHost && guests(pool, name),
       recentEvents(name),
@@ -86,8 +96,9 @@ function machine(member, status) {
     "Machine",
     null,
     facts(
+      member.vote in votes && ["Quorum", votes[member.vote]],
       ["Version", version || "Not known"],
-      pending && ["Installed", [installedVersion, actionButton(restartDaemon(name), "Restart daemon", quiet)]],
+      pending && ["Installed", [installedVersion, actionButton(restartDaemon(name, installedVersion), "Restart daemon", quiet)]],
       Number(memoryBytes) > 0 && ["Memory", `${bytes(memoryBytes)}, ${bytes(freeBytes)} free`],
       committed && ["Used or reserved", committed],
       ["Site", [site || "Not set", actionButton(setPolicies(status, "hosts", name), "Policies", quiet)]],

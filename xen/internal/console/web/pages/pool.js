@@ -6,7 +6,7 @@ import { h } from "../core/dom.js";
 import { eventHistory } from "../core/events.js";
 import { isTrusted, poolTime } from "../core/live.js";
 import { href } from "../core/router.js";
-import { byName, count, moment } from "../model/format.js";
+import { byName, count, list, moment } from "../model/format.js";
 import { allGuests } from "../model/guests.js";
 import { linkState, memberState, urgency } from "../model/states.js";
 import { eventList } from "../ui/event_list.js";
@@ -28,6 +28,7 @@ export function poolPage(pool) {
     "Hosts and copies",
     tally(pool),
     sized("picture", (width) => (fitsPicture(pool, width) ? picture(pool, width) : memberTable(pool))),
+    voters(pool.status),
     pool.status.vms.length === 0 &&
       empty("No VM is protected yet", "Choose a level for a guest on the page ", h("a", { href: href("guests") }, "Guests"), "."),
   );
@@ -46,6 +47,14 @@ export function poolPage(pool) {
       h("div.columns", null, h("div", null, wide), h("div", null, narrow)),
     ],
   };
+}
+
+/** @param {API.StatusResponse} status */
+function voters({ members }) {
+  const names = members
+    .filter(({ vote }) => vote === "VOTER" || vote === "CATCHING_UP")
+    .map(({ name, vote }) => (vote === "VOTER" ? name : `${name} (catching up)`));
+  return names.length > 0 && h("p.muted", { id: "voters" }, `Quorum needs a majority of the voters: ${list(names)}.`);
 }
 
 /**

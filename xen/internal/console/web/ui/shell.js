@@ -115,7 +115,7 @@ function headline(pool, large) {
         `Not current since ${moment(live.asOf)}`,
         `${status.by} does not answer. This page shows what it said last, which may no longer be true.`,
       ]
-    : [`${word}, ${state.toLowerCase()}`, status.summary + (status.redundant ? unmanagedNote(pool) : "")];
+    : [`${word}, ${state[0].toLowerCase() + state.slice(1)}`, status.summary + (status.redundant ? unmanagedNote(pool) : "")];
   return h(
     "section.headline",
     { class: `${stale ? "unknown" : tone} ${large ? "large" : "small"}`, "aria-label": "State of the pool" },
