@@ -306,6 +306,11 @@ func running(vm string) goal {
 // gone is the goal that a member does not belong to the pool any more.
 func gone(name string) goal {
 	return func(s *v1.StatusResponse) (bool, string) {
+		for _, todo := range s.ToDo {
+			if strings.HasPrefix(todo, name+" cannot leave") {
+				return false, todo
+			}
+		}
 		for _, m := range s.Members {
 			if m.Name == name {
 				return false, name + " is still handing its copies of VMs over to other hosts"

@@ -187,7 +187,9 @@ func TestLeaveSaysWhyItIsStuckAndCanBeCancelled(t *testing.T) {
 
 		const why = "b cannot leave until another host can take its copy of db"
 		require.Contains(t, succeeds(t, s.W, "leave", "b", "--dry-run"), why)
-		succeeds(t, s.W, "leave", "b", "--no-wait")
+		_, progress, code := holdfast(t, s.W.Socket, "leave", "b", "--within", "3s")
+		require.Equal(t, exitUnfinished, code)
+		require.Contains(t, progress, why)
 		s.A.Await(func(s *v1.StatusResponse) bool { return memberOf(s, "b").State == v1.Member_LEAVING })
 		out, _, _ := holdfast(t, s.A.Socket, "status")
 		require.Contains(t, out, "to do: "+why)

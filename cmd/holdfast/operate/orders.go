@@ -29,14 +29,16 @@ var simpleOrders = []simpleOrder{
 		until: running,
 	},
 	{
-		use: "resume HOST", short: "End a host's maintenance", long: "Ends the maintenance of a host: VMs may run there again. \"holdfast migrate\" moves one back.",
+		use: "resume HOST", short: "End a host's maintenance, or cancel its leave",
+		long: "Ends the maintenance of a host, or keeps a host that is leaving in the pool. VMs may run there again. \"holdfast migrate\" moves one back.",
 		fill: func(r *v1.DoRequest, name string) {
 			r.Order = &v1.DoRequest_Resume{Resume: &v1.AboutMember{Member: name}}
 		},
 	},
 	{
 		use: "leave MEMBER", short: "Remove a host or the witness from the pool",
-		long: "Moves a host's copies to other hosts, and then removes it from the pool. A witness is removed immediately.",
+		long: "Moves a host's copies to other hosts, and then removes it from the pool. A witness is removed immediately.\n" +
+			"VMs that run on the host move as with maintain. To cancel: holdfast resume HOST",
 		fill: func(r *v1.DoRequest, name string) {
 			r.Order = &v1.DoRequest_Leave{Leave: &v1.AboutMember{Member: name}}
 		},

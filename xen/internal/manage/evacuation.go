@@ -65,8 +65,10 @@ func (m *Manager) planLeave(r request) (*plan, error) {
 		return nil, err
 	}
 	p.action, p.result = "remove "+p.member+" from the pool", p.member+" leaves the pool as soon as no other member needs it."
-	for _, obstacle := range m.cfg.Status.LeaveObstacles(p.order.Node) {
-		p.warning += " " + obstacle
+	if r.DryRun || r.NoWait { // a caller that waits follows them in the status, and would repeat a warning when it is no longer true
+		for _, obstacle := range m.cfg.Status.LeaveObstacles(p.order.Node) {
+			p.warning += " " + obstacle
+		}
 	}
 	return p, nil
 }

@@ -2,6 +2,7 @@ package status
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"holdfast/engine/model"
@@ -29,14 +30,16 @@ func (r *Reporter) LeaveObstacles(host model.NodeID) (obstacles []string) {
 		request := policy.Request{VM: c.VM, Level: c.Level, Primary: c.Homes.Other(host), Among: members.Staying() & heard &^ c.Hosts()}
 		if _, _, err := view.Place(request); err != nil {
 			if homeless = append(homeless, n.VMName(c.VM)); why == "" {
-				why = strings.TrimPrefix(err.Error(), policy.ErrNoPlace.Error()+": ")
+				why = "For " + n.VMName(c.VM) + ", " + strings.TrimPrefix(err.Error(), policy.ErrNoPlace.Error()+": ")
 			}
 		}
 	}
 	name := n.MemberName(host)
+	slices.Sort(homeless)
+	slices.Sort(off)
 	if len(homeless) > 0 {
-		obstacles = append(obstacles, fmt.Sprintf("%s cannot leave until another host can take its copy of %s: %s. "+
-			"Add a host, or choose one with holdfast move-copy. To cancel: %s",
+		obstacles = append(obstacles, fmt.Sprintf("%s cannot leave until another host can take its copy of %s. %s. "+
+			"Add a host, choose one with holdfast move-copy, or cancel with %s.",
 			name, events.Some(homeless), r.cfg.Placement.Named(why, placement.Proposal{}), api.Command("resume", name)))
 	}
 	if len(off) > 0 {
