@@ -12,6 +12,7 @@ import (
 
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
+	inmemory "holdfast/xen/hypervisor/memory"
 )
 
 func memberOf(s *v1.StatusResponse, name string) *v1.Member {
@@ -62,6 +63,18 @@ func TestStoppedVMWithAStaleCopyIsNotRedundant(t *testing.T) {
 			require.NotContains(t, out, "no action needed")
 			require.True(t, find(m.Status(), "db").OffWithOneCopy)
 		}
+	})
+}
+
+func TestVMThatItsOtherHostCouldNotBootIsNotRedundant(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		p := daemontest.Start(t)
+		p.A.Protect("db", "ha")
+		p.B.Host.Fail(inmemory.Preparing, 1<<20)
+		p.W.Await(func(s *v1.StatusResponse) bool { return find(s, "db").Risk != "" })
+		out, _, code := holdfast(t, p.W.Socket, "status", "db")
+		require.Equal(t, exitRefused, code)
+		require.Contains(t, out, "If a fails now, db stops: b could not boot it.")
 	})
 }
 

@@ -120,7 +120,7 @@ func only(s *v1.StatusResponse, name string, code int) (int, error) {
 	for _, v := range s.Vms {
 		if all = append(all, v.Name); v.Name == name {
 			s.Vms, s.Members, s.ToDo, s.Policies = []*v1.VM{v}, nil, nil, nil
-			if v.State == v1.VM_REDUNDANT && !v.NeedsMajority && len(v.UnmanagedOn) == 0 {
+			if v.State == v1.VM_REDUNDANT && !v.NeedsMajority && v.Risk == "" && len(v.UnmanagedOn) == 0 {
 				code = 0
 			} else if code == 0 {
 				code = exitRefused
@@ -209,6 +209,9 @@ func (a *asking) print(s *v1.StatusResponse, whole bool) {
 func sentence(v *v1.VM) string {
 	if len(v.UnmanagedOn) > 0 {
 		return fmt.Sprintf("%s %s.", v.Name, v.Note)
+	}
+	if v.Risk != "" && !v.NeedsMajority {
+		return v.Risk
 	}
 	switch v.State {
 	case v1.VM_REDUNDANT:

@@ -80,6 +80,8 @@ type VMVerdict struct {
 	OffWithOneCopy bool
 	// NeedsQuorum says that it has both copies, but that no failover could be decided if one of its hosts failed.
 	NeedsQuorum bool
+	// Risk says in a sentence what else would keep a failover from preserving it.
+	Risk string
 }
 
 // HasBothDisks reports whether a VM in a state runs, and could at least be booted on its other host.
@@ -95,6 +97,7 @@ func Judge(e *Evidence) Verdict {
 	}
 	for i := range e.VMs {
 		j.verdicts[i] = j.judgeVM(&e.VMs[i])
+		j.verdicts[i].Risk = j.risk(&e.VMs[i], j.verdicts[i].State)
 	}
 	summary, redundant := j.summary()
 	return Verdict{Quorum: j.Quorum, Redundant: redundant, Summary: summary, Down: len(j.where(isDown)), VMs: j.verdicts}

@@ -49,6 +49,8 @@ func (v *VM) dropSecondCopy() { v.InSync, v.Secondary = model.Nodes(v.Primary), 
 
 func TestJudge(t *testing.T) {
 	const fine, quorumAtRisk = "Any one host may fail.", "If a or b fails now, the pool loses quorum, and no VM can fail over."
+	const inSummary = "the summary"
+	risky := VMVerdict{State: v1.VM_REDUNDANT, Risk: inSummary}
 	redundant, atRisk := VMVerdict{State: v1.VM_REDUNDANT}, VMVerdict{State: v1.VM_REDUNDANT, NeedsQuorum: true}
 	for _, test := range []struct {
 		name      string
@@ -84,12 +86,12 @@ func TestJudge(t *testing.T) {
 		{"its only host is lost", func(e *Evidence, db *VM) { e.Self = b; db.dropSecondCopy(); e.lose(a) }, false,
 			VMVerdict{State: v1.VM_NOT_KNOWN, OnlyCopy: a}, "db is down: no member can reach a, and no other host has a usable copy."},
 		{"its second home does not answer", func(e *Evidence, _ *VM) { e.Voters, e.Answered = model.Nodes(a, c, w), e.Answered.Without(b) }, false,
-			redundant, "a cannot tell whether db could fail over: b does not answer."},
-		{"its second home could not boot it", func(_ *Evidence, db *VM) { db.Unbootable = true }, false, redundant,
+			risky, "a cannot tell whether db could fail over: b does not answer."},
+		{"its second home could not boot it", func(_ *Evidence, db *VM) { db.Unbootable = true }, false, risky,
 			"If a fails now, db stops: b could not boot it."},
-		{"its second home has no guest network", func(e *Evidence, _ *VM) { e.NoNetwork = model.Nodes(b) }, false, redundant,
+		{"its second home has no guest network", func(e *Evidence, _ *VM) { e.NoNetwork = model.Nodes(b) }, false, risky,
 			"If a fails now, clients cannot reach db: the guest network on b is down."},
-		{"it has a hazard", func(_ *Evidence, db *VM) { db.Hazard = "has a device" }, false, redundant, "db has a device."},
+		{"it has a hazard", func(_ *Evidence, db *VM) { db.Hazard = "has a device" }, false, risky, "db has a device."},
 		{"its memory is being copied", func(_ *Evidence, db *VM) { db.Level, db.DiskOnly = model.LevelFT, true }, false, VMVerdict{State: v1.VM_UPGRADING},
 			"Any one host may fail, but db would be booted on the other host, as at level ha: the memory is still being copied."},
 
@@ -124,6 +126,9 @@ func TestJudge(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			e := healthy()
 			test.change(e, &e.VMs[0])
+			if test.db.Risk == inSummary {
+				test.db.Risk = test.summary
+			}
 			want := Verdict{Quorum: !strings.Contains(test.summary, "has no quorum"), Redundant: test.redundant, Summary: test.summary, VMs: []VMVerdict{test.db}}
 			if strings.HasPrefix(test.summary, "db is down") {
 				want.Down = 1

@@ -107,21 +107,9 @@ func (j *judge) quorumRisk() string {
 
 // failoverRisk names a VM that has both copies, and would still lose more in a failover than its level allows.
 func (j *judge) failoverRisk() string {
-	for i := range j.VMs {
-		v := &j.VMs[i]
-		if v.Hazard != "" {
-			return v.Name + " " + v.Hazard + "."
-		}
-		if !HasBothDisks(j.verdicts[i].State) {
-			continue
-		}
-		switch other, down := v.other(), (v.Homes & j.NoNetwork).First(); {
-		case !j.Answered.Has(other):
-			return fmt.Sprintf("%s cannot tell whether %s could fail over: %s does not answer.", j.Names[j.Self], v.Name, j.Names[other])
-		case v.Unbootable:
-			return fmt.Sprintf("If %s fails now, %s stops: %s could not boot it.", j.Names[v.Primary], v.Name, j.Names[other])
-		case down != model.NoNode:
-			return fmt.Sprintf("If %s fails now, clients cannot reach %s: the guest network on %s is down.", j.Names[v.Homes.Other(down)], v.Name, j.Names[down])
+	for _, verdict := range j.verdicts {
+		if verdict.Risk != "" {
+			return verdict.Risk
 		}
 	}
 	if upgrading := j.inState(v1.VM_UPGRADING); len(upgrading) > 0 {

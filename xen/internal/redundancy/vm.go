@@ -1,6 +1,8 @@
 package redundancy
 
 import (
+	"fmt"
+
 	"holdfast/engine/model"
 	"holdfast/engine/planted"
 	"holdfast/engine/pool"
@@ -52,6 +54,21 @@ func (j *judge) state(v *VM) v1.VM_State {
 		return v1.VM_UPGRADING
 	}
 	return v1.VM_REDUNDANT
+}
+
+func (j *judge) risk(v *VM, state v1.VM_State) string {
+	switch other, down := v.other(), (v.Homes & j.NoNetwork).First(); {
+	case v.Hazard != "":
+		return v.Name + " " + v.Hazard + "."
+	case !HasBothDisks(state):
+	case !j.Answered.Has(other):
+		return fmt.Sprintf("%s cannot tell whether %s could fail over: %s does not answer.", j.Names[j.Self], v.Name, j.Names[other])
+	case v.Unbootable:
+		return fmt.Sprintf("If %s fails now, %s stops: %s could not boot it.", j.Names[v.Primary], v.Name, j.Names[other])
+	case down != model.NoNode:
+		return fmt.Sprintf("If %s fails now, clients cannot reach %s: the guest network on %s is down.", j.Names[v.Homes.Other(down)], v.Name, j.Names[down])
+	}
+	return ""
 }
 
 // runs reports whether a host that reports a state has the VM's guest.

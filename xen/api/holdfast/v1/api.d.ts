@@ -215,6 +215,7 @@ declare namespace API {
     checkpointMethod: string;
     checkpoints?: Checkpoints;
     offWithOneCopy: boolean;
+    risk: string;
     group: string;
     startOrder: number;
     recovery?: Recovery;

@@ -1058,13 +1058,15 @@ type VM struct {
 	CheckpointMethod string       `protobuf:"bytes,22,opt,name=checkpoint_method,json=checkpointMethod,proto3" json:"checkpoint_method,omitempty"` // as it was set, see Set; empty: the default
 	Checkpoints      *Checkpoints `protobuf:"bytes,23,opt,name=checkpoints,proto3" json:"checkpoints,omitempty"`                                   // only while it is redundant at level ft, and its host reports it
 	// It is off, and fewer than two of its copies are reachable and in sync. A VM that runs has the state ONE_COPY instead.
-	OffWithOneCopy bool      `protobuf:"varint,24,opt,name=off_with_one_copy,json=offWithOneCopy,proto3" json:"off_with_one_copy,omitempty"`
-	Group          string    `protobuf:"bytes,35,opt,name=group,proto3" json:"group,omitempty"`
-	StartOrder     uint32    `protobuf:"varint,36,opt,name=start_order,json=startOrder,proto3" json:"start_order,omitempty"`          // its own, or that of its group; 0: none
-	Recovery       *Recovery `protobuf:"bytes,30,opt,name=recovery,proto3" json:"recovery,omitempty"`                                 // only if it has a recovery copy
-	ConfigPending  bool      `protobuf:"varint,50,opt,name=config_pending,json=configPending,proto3" json:"config_pending,omitempty"` // its configuration has changes that take effect when it is next started
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	OffWithOneCopy bool `protobuf:"varint,24,opt,name=off_with_one_copy,json=offWithOneCopy,proto3" json:"off_with_one_copy,omitempty"`
+	// A sentence that says why the loss of a host would cost it more than its level allows, although it has both copies.
+	Risk          string    `protobuf:"bytes,25,opt,name=risk,proto3" json:"risk,omitempty"`
+	Group         string    `protobuf:"bytes,35,opt,name=group,proto3" json:"group,omitempty"`
+	StartOrder    uint32    `protobuf:"varint,36,opt,name=start_order,json=startOrder,proto3" json:"start_order,omitempty"`          // its own, or that of its group; 0: none
+	Recovery      *Recovery `protobuf:"bytes,30,opt,name=recovery,proto3" json:"recovery,omitempty"`                                 // only if it has a recovery copy
+	ConfigPending bool      `protobuf:"varint,50,opt,name=config_pending,json=configPending,proto3" json:"config_pending,omitempty"` // its configuration has changes that take effect when it is next started
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *VM) Reset() {
@@ -1270,6 +1272,13 @@ func (x *VM) GetOffWithOneCopy() bool {
 		return x.OffWithOneCopy
 	}
 	return false
+}
+
+func (x *VM) GetRisk() string {
+	if x != nil {
+		return x.Risk
+	}
+	return ""
 }
 
 func (x *VM) GetGroup() string {
@@ -5255,7 +5264,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\vValuesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x17\n" +
-	"\x15_failure_detection_ms\"\xa2\n" +
+	"\x15_failure_detection_ms\"\xb6\n" +
 	"\n" +
 	"\x02VM\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
@@ -5288,7 +5297,8 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x11latency_target_ms\x18\x15 \x01(\rR\x0flatencyTargetMs\x12+\n" +
 	"\x11checkpoint_method\x18\x16 \x01(\tR\x10checkpointMethod\x12:\n" +
 	"\vcheckpoints\x18\x17 \x01(\v2\x18.holdfast.v1.CheckpointsR\vcheckpoints\x12)\n" +
-	"\x11off_with_one_copy\x18\x18 \x01(\bR\x0eoffWithOneCopy\x12\x14\n" +
+	"\x11off_with_one_copy\x18\x18 \x01(\bR\x0eoffWithOneCopy\x12\x12\n" +
+	"\x04risk\x18\x19 \x01(\tR\x04risk\x12\x14\n" +
 	"\x05group\x18# \x01(\tR\x05group\x12\x1f\n" +
 	"\vstart_order\x18$ \x01(\rR\n" +
 	"startOrder\x121\n" +

@@ -66,7 +66,7 @@ func countVMs(s *v1.StatusResponse) string {
 		if v.State != v1.VM_OFF {
 			on++
 		}
-		if v.State == v1.VM_REDUNDANT && !v.NeedsMajority {
+		if v.State == v1.VM_REDUNDANT && !v.NeedsMajority && v.Risk == "" {
 			redundant++
 		}
 	}

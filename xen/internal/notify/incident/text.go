@@ -9,7 +9,6 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/events"
 	"holdfast/xen/internal/settings"
 )
@@ -54,7 +53,7 @@ func (s *situation) alert(i *Incident, reminder bool) text {
 	}
 	b.section("What is wrong", sentences(problems))
 	b.section("What happened", s.happenings())
-	b.section("What it means", s.meaning())
+	b.section("What it means", []string{s.Status.Summary})
 	b.section("What to do", s.remedies(len(problems) > 0))
 	b.paragraph("This began at " + s.clock(since) + ".")
 	return s.finish(label, s.title(fresh), &b)
@@ -87,18 +86,6 @@ func firstSentence(text string) string {
 }
 
 func (f finding) isHostLost() bool { return f.Kind == HostLost }
-
-func (s *situation) meaning() []string {
-	if s.Status.Majority || !slices.ContainsFunc(s.findings, finding.isHostLost) {
-		return []string{s.Status.Summary}
-	}
-	doubt := fmt.Sprintf("If the unreachable hosts are off, their VMs are down and cannot fail over. If only %s is cut off, they still run.",
-		s.Status.By)
-	if slices.ContainsFunc(s.Status.Members, func(m *v1.Member) bool { return m.Name == s.Status.By && m.Role == "host" }) {
-		return []string{doubt, s.Status.Summary} // which says how its own VMs are
-	}
-	return []string{doubt}
-}
 
 func (s *situation) remedies(lasting bool) []string {
 	switch todo := s.toDo(); {

@@ -42,6 +42,7 @@ export function vmState(vm) {
   if (vm.ending) return { word: "Shutting down", tone: "busy" };
   if (vm.offWithOneCopy) return { word: "Off, one copy", tone: "warn" };
   if (vm.state === "REDUNDANT" && vm.needsMajority) return { word: "Quorum at risk", tone: "warn" };
+  if (vm.state === "REDUNDANT" && vm.risk) return { word: "Failover at risk", tone: "warn" };
   return vmStates[vm.state] ?? unknown;
 }
 
