@@ -46,7 +46,7 @@ LACKS       = { echo "make $@: SKIPPED: $(1) is not installed; run make test-dep
 # What the lab needs beyond Go, by the names of Debian's packages.
 LAB_PACKAGES = qemu-system-x86 debian-archive-keyring dpkg e2fsprogs xz-utils
 # What compiling the emulator with AVX needs besides.
-AVX_PACKAGES = gcc libc6-dev dpkg-dev meson ninja-build pkg-config libglib2.0-dev libpixman-1-dev zlib1g-dev
+AVX_PACKAGES = gcc libc6-dev dpkg-dev meson ninja-build pkg-config libglib2.0-dev libpixman-1-dev libfdt-dev zlib1g-dev
 # What stock machines need besides.
 STOCK_PACKAGES = mmdebstrap fakeroot uidmap zstd
 # The version of Xen in make stock-demo: 4.17 (Debian 12) or 4.20 (Debian 13).
