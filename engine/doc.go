@@ -42,6 +42,7 @@
 //
 //	VM                                      compares and decides
 //	├──► instance                           the guest here: to be launched, running, hanging, off
+//	├──► idle                               resyncs while there is no guest
 //	├──► disk                               this host's copy of the disk, and its end of the mirror
 //	├──► pairing ──► disk, partner          the session of both homes: checkpoints, barriers, output commit
 //	├──► partner                            the other home: what it said, and what it is worth

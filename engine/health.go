@@ -123,6 +123,9 @@ func (n *Node) serviced(cmd *pool.Command) {
 	}
 	n.touchAll()
 	for _, t := range n.vms {
+		if cmd.Kind == pool.KindClear {
+			t.ClearFailures()
+		}
 		if !t.HasInstance() {
 			t.TellSoon() // whoever waited for this home's word need not wait for the next one
 		}

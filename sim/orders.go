@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"time"
 
 	"holdfast/engine/model"
@@ -99,7 +100,7 @@ func (w *World) ClearFaults() { w.clearFaults(30) }
 
 func (w *World) clearFaults(looks int) {
 	for _, m := range w.nodes[1:] {
-		if m.running() && m.node.Pool().Troubled() {
+		if m.running() && (m.node.Pool().Troubled() || slices.ContainsFunc(w.vms[1:], func(v *load) bool { return m.node.Unbootable(v.id) })) {
 			w.toPool(model.Order{Kind: model.OrderClear, Within: persistent})
 			break
 		}

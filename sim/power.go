@@ -1,10 +1,13 @@
 package sim
 
 import (
+	"slices"
 	"strconv"
 	"time"
 
 	"holdfast/engine/model"
+	"holdfast/engine/pool"
+	"holdfast/sim/disk"
 )
 
 // offTime is how long a guest takes to power itself off.
@@ -55,18 +58,39 @@ func (w *World) StartVM(vm model.VMID) {
 }
 
 // StartAll has all VMs switched on that are off. The operator looks every second for half a minute, because an order to switch one off may
-// still be on its way.
+// still be on its way. A VM is switched on only when its copies are current, so a run converges only if stopped VMs resync (R9).
 func (w *World) StartAll() { w.startAll(30) }
 
 func (w *World) startAll(looks int) {
 	for _, v := range w.vms[1:] {
-		if w.Config(v.id).Off {
+		if cfg := w.Config(v.id); cfg.Off && !w.awaitsResync(&cfg) {
 			w.StartVM(v.id)
 		}
 	}
 	if looks > 1 {
 		w.At(w.now.Add(time.Second), func() { w.startAll(looks - 1) })
 	}
+}
+
+// awaitsResync reports whether a copy of a VM that is off is behind, although the pool could resync it.
+func (w *World) awaitsResync(cfg *pool.Config) bool {
+	if cfg.Shared || cfg.Level == model.LevelNone || slices.ContainsFunc(w.nodes[1:], func(m *member) bool { return m.first }) {
+		return false
+	}
+	for id := range cfg.Hosts().All() {
+		m := w.nodes[id]
+		if p := m.place(cfg.VM); !m.running() || m.node.Diverged(cfg.VM).Has(id) || cfg.InSync.Has(id) && (p.lost || p.restored) {
+			return false // it takes a guest or an operator
+		}
+	}
+	if cfg.InSync != cfg.Homes || cfg.BaseEpoch != 0 {
+		return true
+	}
+	if cfg.Recovery == model.NoNode {
+		return false
+	}
+	_, equal := disk.EqualRange(w.nodes[cfg.Primary].place(cfg.VM).disk, w.nodes[cfg.Recovery].place(cfg.VM).disk, 0, diskSectors)
+	return !equal
 }
 
 // ForgetVM is the order to end the protection of a VM that is off.

@@ -118,6 +118,7 @@ func (s *Source) Ack(now model.Time, m *model.Message, out *model.Effects) {
 		}
 		out.Add(model.EffectShipDrop, s.vm).ID = e.id
 		s.received = e.seq
+		s.throughput.add(now, s.sectors(e))
 		s.queue.dropOldest()
 		s.rto = max(s.cfg.Resend, 2*s.rtt)
 	}

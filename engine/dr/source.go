@@ -27,6 +27,8 @@ type Source struct {
 	sent     model.Seq
 	received model.Seq
 
+	throughput throughput
+
 	lacking  model.Bitmap // extents that have to be read
 	lacks    int
 	reading  int
@@ -85,6 +87,9 @@ func NewSource(now model.Time, vm model.VMID, cfg Config, target model.NodeID, g
 
 // State returns where the source stands.
 func (s *Source) State() State { return s.state }
+
+// Connected reports whether the target follows the stream.
+func (s *Source) Connected() bool { return s.running() }
 
 // Target returns the host with the copy that the source was made for.
 func (s *Source) Target() model.NodeID { return s.target }

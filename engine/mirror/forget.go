@@ -55,3 +55,14 @@ func (p *Primary) forget(o *op, failed bool, out *model.Effects) {
 	m := out.Send(model.MsgStable, p.partner, p.vm)
 	m.Gen, m.Session, m.Seq, m.Data = p.gen, p.session, p.lastSeq, data
 }
+
+// Marked reports whether any extent has write intent.
+func (p *Primary) Marked() bool { return p.marked.Len() > 0 }
+
+// ForgetAll drops every mark of the local copy. It is for a mirror without a guest, once the log has attached the copy that was Synced:
+// both are equal and durable then. The replica forgets its own marks when it is attached.
+func (p *Primary) ForgetAll(out *model.Effects) {
+	if p.Marked() {
+		out.Add(model.EffectForget, p.vm).Data = p.marked.Bytes()
+	}
+}

@@ -102,7 +102,7 @@ func (v *VM) returns() bool {
 	}
 	if v.now() >= s.returnBy || s.last.State() != dr.Shipping {
 		s.stay()
-		v.wish.denied(Obstacle{model.CodeNoAnswer, "the last recovery point was not confirmed in time; the VM is started here again"})
+		v.wish.denied(Obstacle{model.CodeFailed, "the guest was stopped, but its last recovery point was not confirmed in time; the VM is started here again"})
 		return false
 	}
 	if s.last.Current() || planted.On(planted.FailBackEarly) {

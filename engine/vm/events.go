@@ -148,7 +148,7 @@ func (v *VM) told(m *model.Message) {
 
 // fromSecondary takes what the partner answers to this primary.
 func (v *VM) fromSecondary(m *model.Message) {
-	if v.disk.mirror == nil || v.instance.state != running {
+	if v.disk.mirror == nil || v.instance.state != running && !v.idle.active {
 		return
 	}
 	switch m.Kind {

@@ -39,6 +39,7 @@ type instance struct {
 	failedIn model.Gen  // generation in which a boot here failed: nothing has run since the decision for it
 	losesIn  model.Gen  // generation out of which this home asks to boot without the memory that was promised
 	retryAt  model.Time // when to try to launch again
+	failures bootFailures
 
 	goneIn    model.Gen // generation in which this home had no instance left
 	goneSince model.Time
@@ -51,7 +52,7 @@ type instance struct {
 	offBy   model.Time // when a guest that was asked to power itself off is ended; 0: it was not asked
 	reboots bool       // its guest rebooted itself, and the log has not agreed yet that it boots
 	wentOff bool       // its guest powered itself off, and the log has not agreed yet
-	saidOff model.Gen  // generation in which it was said that it is off
+	saidOff bool       // it was said that the VM is off
 }
 
 // found notes an instance of which only the log can say whether it is still the VM's: an earlier life left it behind, or it has to be served anew.
@@ -158,10 +159,10 @@ func (i *instance) died(how model.Flags) {
 	}
 }
 
-// sayOff says, once in a generation, that the VM is off.
+// sayOff says, once after each stop, that the VM is off.
 func (i *instance) sayOff() {
-	if i.cfg.Off && i.saidOff != i.cfg.Gen {
-		i.saidOff = i.cfg.Gen
+	if i.cfg.Off && !i.saidOff {
+		i.saidOff = true
 		i.notify(model.NoticeOff, i.Self).Gen = i.cfg.Gen
 	}
 }

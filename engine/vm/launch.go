@@ -21,6 +21,7 @@ func (i *instance) entitle(next *pool.Config) {
 	if next.Off || next.Cause == pool.KindStart || next.Cause == pool.KindPromote || next.Primary != i.cfg.Primary {
 		i.wentOff, i.reboots = false, false // the log has agreed, or the VM runs again
 	}
+	i.saidOff = i.saidOff && next.Off && next.Cause != pool.KindOff
 	switch next.Cause {
 	case pool.KindStart, pool.KindPromote:
 		if *r = (right{}); next.By == i.Self && next.Incarnation == i.node.Life() {
@@ -43,7 +44,12 @@ func (v *VM) bringUp() {
 	i := &v.instance
 	switch {
 	case v.staysOff():
+		if v.cfg.Off {
+			v.resyncWhileOff()
+		}
+	case !i.mayLaunch() && v.passesOn():
 	case !i.mayLaunch():
+		v.endIdle()
 		v.seekStart()
 	case v.now() < i.retryAt:
 		v.lookAgain(i.retryAt)
@@ -150,6 +156,7 @@ func (i *instance) couldNot(kept bool) {
 	}
 	if i.right.cause == pool.KindStart {
 		i.failedIn = i.gen
+		i.failures.add(i.now())
 	}
 	if !planted.On(planted.RemnantKept) {
 		i.destroy() // what is left behind would be in the way
@@ -160,4 +167,4 @@ func (i *instance) couldNot(kept bool) {
 func (i *instance) retryLater() { i.retryAt = i.now().Add(i.Timing.RepairEvery) }
 
 // runs notes that the instance was created, which uses the right to it.
-func (i *instance) runs() { i.state, i.right.in = running, 0 }
+func (i *instance) runs() { i.state, i.right.in, i.failures = running, 0, bootFailures{} }

@@ -47,6 +47,9 @@ func (p *pairing) serve(last model.Epoch) {
 	p.primary.SetLatencyTarget(p.now(), p.latencyTarget)
 }
 
+// serveIdle makes the primary's side of a mirror without a guest. It has no output, and takes no checkpoints.
+func (p *pairing) serveIdle() { p.session, p.primary = 0, pair.NewPrimary(p.id, p.Pair, false, 0) }
+
 func (p *pairing) setLatencyTarget(target time.Duration) {
 	if p.latencyTarget = target; p.primary != nil {
 		p.primary.SetLatencyTarget(p.now(), target)

@@ -64,6 +64,11 @@ func (p *partner) cannotRun() bool {
 	return known && flags.Has(model.FlagCannotRun)
 }
 
+// unbootable reports whether the other home has said in its present life that it fails to boot the VM.
+func (p *partner) unbootable() bool {
+	return p.report.life == p.peer().Life && p.report.flags.Has(model.FlagError)
+}
+
 // tell tells the other home what this one has.
 func (p *partner) tell(flags model.Flags, epoch model.Epoch) {
 	m := p.out().Send(model.MsgReport, p.home, p.id)

@@ -53,7 +53,7 @@ func (p *probe) expire() {
 
 // answerProbe tells another host that this one can take the VM, if it can. The first answer waits for the write check.
 func (v *VM) answerProbe(m *model.Message) {
-	if v.cfg.Homes.Has(v.Self) && !v.partner.unable && v.check.passes(m.ID, m.From) || v.recovery.target != nil {
+	if v.cfg.Homes.Has(v.Self) && !v.partner.unable && !v.Unbootable() && v.check.passes(m.ID, m.From) || v.recovery.target != nil {
 		v.out().Send(model.MsgProbeAck, m.From, v.id).ID = m.ID
 	}
 }

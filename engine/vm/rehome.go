@@ -116,7 +116,7 @@ func (v *VM) Govern(move policy.Move, due bool) (changed bool) {
 // yields reports whether this host should give the VM to the other home, and can. It can if the other home has all of
 // the VM and says that it is able to run it. The VM must also be in service, so that the other home may start it.
 func (v *VM) yields() bool {
-	return !v.partner.cannotRun() && !v.instance.stopped() && v.elsewhere() && v.complete() && !v.partner.peer().Silent
+	return !v.partner.cannotRun() && !v.partner.unbootable() && !v.instance.stopped() && v.elsewhere() && v.complete() && !v.partner.peer().Silent
 }
 
 // elsewhere reports whether the VM should run on the other home. An operator's wish always counts. The other reasons

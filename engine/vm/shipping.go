@@ -267,7 +267,7 @@ const returnPatience = 2
 
 // mayReturn reports whether so little is missing at the former homes that the instance can be ended for a fail-back.
 func (s *shipping) mayReturn() bool {
-	return s.last == nil && s.source != nil && s.source.State() == dr.Shipping && !s.late && s.disk.readable()
+	return s.last == nil && s.source != nil && s.source.NearlyCurrent(s.now()) && !s.late && s.disk.readable()
 }
 
 // finish ships the last point of the instance, which is being ended.

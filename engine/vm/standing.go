@@ -174,6 +174,7 @@ func (v *VM) setAside() bool {
 	case !v.behind || v.cfg.Shared || v.HasInstance():
 		return false
 	}
+	v.endIdle()
 	if v.disk.state != closed {
 		v.disk.close()
 		v.pairing.discard()

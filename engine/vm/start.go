@@ -167,6 +167,7 @@ func (v *VM) died(ev *model.Event) {
 
 // lose notes that the instance on this host is gone, and everything that served it.
 func (v *VM) lose() {
+	v.guestEnds()
 	v.instance.end()
 	v.pairing.end()
 	v.disk.end()

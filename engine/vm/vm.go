@@ -19,6 +19,7 @@ type VM struct {
 	check    writeCheck
 	instance instance
 	route    route
+	idle     idle
 
 	disk     disk
 	pairing  pairing
@@ -50,6 +51,7 @@ func New(id model.VMID, node Node, set *Settings) *VM {
 	v.check = writeCheck{disk: &v.disk}
 	v.instance = instance{common: c, silentSince: model.Never}
 	v.route = route{common: c, partner: &v.partner}
+	v.idle = idle{common: c}
 	v.disk = disk{common: c}
 	v.pairing = pairing{common: c, disk: &v.disk, partner: &v.partner, secondary: pair.NewSecondary(id)}
 	v.shipping = shipping{common: c, disk: &v.disk, pairing: &v.pairing}
@@ -66,6 +68,7 @@ func (v *VM) Config() *pool.Config { return &v.cfg }
 
 // Take makes next, which follows from the known configuration, the known one.
 func (v *VM) Take(next *pool.Config) {
+	v.idleChanges(next)
 	if v.disk.outdated(next) {
 		v.disk.close()
 		v.pairing.discard()
@@ -77,6 +80,7 @@ func (v *VM) Take(next *pool.Config) {
 		v.reopen()
 	}
 	v.instance.entitle(next)
+	v.instance.failures.follow(next, v.Self)
 	v.upgradeChanges(next)
 	if next.Shared {
 		v.storage.follow(next)
@@ -96,6 +100,7 @@ func (v *VM) Take(next *pool.Config) {
 // as one of an earlier life: what its guest waits for is told of again.
 func (v *VM) reopen() {
 	if v.instance.state == absent {
+		v.endIdle()
 		v.disk.close()
 		v.pairing.discard()
 		return
@@ -136,8 +141,13 @@ func (v *VM) Overrule() {
 	if v.instance.state != absent && v.cfg.Gen != 0 && !v.cfg.InSync.Has(v.Self) {
 		v.fence()
 	}
+	v.endIdle()
 	v.cfg = pool.Config{}
+	v.idle.overrule()
 	v.recovery.overrule()
+	if v.shipping.last != nil {
+		v.wish.denied(OutcomeUnknown) // its guest was stopped
+	}
 	v.wish.denied(Obstacle{model.CodeChanged, "an operator's override began another history; the VM stays where that has it, and the command must be repeated"})
 	v.shipping.overrule()
 	v.storage.overrule()
@@ -246,7 +256,7 @@ func (v *VM) Wake() (changed bool) {
 		v.lookAt, changed = model.Never, true
 	}
 	changed = changed || now >= v.proposal.againAt || v.shipping.overdue()
-	v.shipping.wake(v.instance.gen)
+	v.shipping.wake(v.servedGen())
 	if v.disk.mirror != nil {
 		v.disk.mirror.Wake(now, out)
 	}
@@ -257,6 +267,14 @@ func (v *VM) Wake() (changed bool) {
 		v.tell()
 	}
 	return changed || v.changed()
+}
+
+// servedGen returns the generation in which the mirror works.
+func (v *VM) servedGen() model.Gen {
+	if v.idle.active {
+		return v.cfg.Gen
+	}
+	return v.instance.gen
 }
 
 // tell tells the other home what this one has, and the guest network where the VM is.
@@ -274,6 +292,18 @@ func (v *VM) tell() {
 	if v.hasMemory() {
 		flags |= model.FlagCheckpoint
 		epoch = v.pairing.secondary.Newest()
+	}
+	if v.idle.active && v.disk.mirror != nil && v.partnerCanResync() {
+		flags |= model.FlagFull
+	}
+	if v.disk.lacks {
+		flags |= model.FlagUnsure
+	}
+	if v.Unbootable() {
+		flags |= model.FlagError
+		if !v.isPrimary() {
+			flags |= model.FlagCannotRun // from the primary it would ask the other home to start the VM
+		}
 	}
 	v.partner.tell(flags|v.divergence(), epoch)
 	if v.instance.state == running {
@@ -341,7 +371,7 @@ func (v *VM) Challenged() bool {
 
 // Ship takes what an effect of this step says about the guest's writes, Unchanged what a durable point of the recovery copy has.
 func (v *VM) Ship(e *model.Effect)  { v.shipping.effect(e) }
-func (v *VM) Unchanged(data []byte) { v.shipping.unchanged(data, v.instance.gen) }
+func (v *VM) Unchanged(data []byte) { v.shipping.unchanged(data, v.servedGen()) }
 
 // Hurry has the next Reconcile repeat the VM's proposal, and reports whether there is one.
 func (v *VM) Hurry() bool { return v.proposal.hurry() }
