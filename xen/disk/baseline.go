@@ -19,6 +19,9 @@ import (
 // ErrObsolete is returned for a baseline whose copy has been opened since, or is gone. It says nothing about the disks.
 var ErrObsolete = errors.New("the baseline is not that of the present copy")
 
+// ErrStillOpen is returned if the disks of a copy that is open for a resync may have been written to. The check needs it closed.
+var ErrStillOpen = errors.New("the disks may have been changed from dom0")
+
 // Baseline records the state of a closed copy, to detect writes that bypass Holdfast, such as a backup that is restored from dom0. Those are in neither
 // the write intent nor the checksums, so the mirror would take them for damage and repair a part of them from the other copy.
 //
@@ -41,7 +44,8 @@ type Baseline struct {
 
 	mu      iolock.Mutex // held during a check
 	stored  storedBaseline
-	current bool // a check in this process has found it to be that of the present copy, and has compared what it had to
+	current bool   // a check in this process has found it to be that of the present copy, and has compared what it had to
+	reading *Place // where the copy is open, or nil; see BeginReading
 }
 
 // storedBaseline is the file of a baseline, in JSON. See docs/dev/disk-format.md.
@@ -57,6 +61,8 @@ type storedBaseline struct {
 	// Unverified says that the disks may have been changed before the baseline was taken.
 	Unverified bool `json:"unverified,omitempty"`
 	Changed    bool `json:"changed,omitempty"`
+	// Read says that the copy was opened for a resync from it since the last check, so Records is out of date.
+	Read bool `json:"read,omitempty"`
 }
 
 func newBaseline(path string, s storedBaseline) *Baseline {
@@ -133,6 +139,9 @@ func (b *Baseline) Check(ctx context.Context, p Place) error {
 }
 
 func (b *Baseline) check(ctx context.Context, p Place) error {
+	if b.reading != nil {
+		return b.checkStamps()
+	}
 	done, err := p.stay()
 	if err != nil {
 		return err
@@ -144,7 +153,7 @@ func (b *Baseline) check(ctx context.Context, p Place) error {
 		return ErrObsolete // Open finds out what was lost
 	case err != nil:
 		return err
-	case head.Pool != b.Pool || head.VM != b.VM || head.Made != b.Made || state.Promises != b.stored.Records:
+	case head.Pool != b.Pool || head.VM != b.VM || head.Made != b.Made || state.Promises != b.stored.Records && !b.stored.Read:
 		return ErrObsolete
 	case b.stored.Changed:
 		b.current = true
@@ -161,7 +170,7 @@ func (b *Baseline) check(ctx context.Context, p Place) error {
 		}
 		changed = changed || weigh(p.stamps(), now) == written
 	}
-	b.current = true
+	b.current, b.stored.Records = true, state.Promises
 	b.store(now, changed)
 	return nil
 }
@@ -172,10 +181,10 @@ func (b *Baseline) covered(p Place) Place { return p.oldest(len(b.stored.Stamps)
 // store records the outcome of a check.
 func (b *Baseline) store(stamps []stamp, changed bool) {
 	s := &b.stored
-	if !changed && !s.Unverified && slices.Equal(stamps, s.Stamps) {
+	if !changed && !s.Unverified && s.Read == (b.reading != nil) && slices.Equal(stamps, s.Stamps) {
 		return
 	}
-	s.Stamps, s.Unverified, s.Changed = stamps, false, changed
+	s.Stamps, s.Unverified, s.Changed, s.Read = stamps, false, changed, b.reading != nil
 	b.changed.Store(changed)
 	_ = writeDurably(b.path, s) // with a full system disk the old file stays, and the next daemon checks again
 }
@@ -191,6 +200,39 @@ func (b *Baseline) Allow(ctx context.Context, p Place, write func() error) error
 		b.store(b.covered(p).stamps(), false)
 	}
 	return err
+}
+
+// BeginReading keeps the baseline valid while the copy is open as the source of a resync. It has to follow a check that found no change,
+// and the opening, which may grow the disks. Until EndReading, checks compare only the stamps.
+func (b *Baseline) BeginReading(p Place) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	p = b.covered(p)
+	p.Disks = slices.Clone(p.Disks)
+	b.reading, b.current = &p, false
+	p.syncDisks()
+	b.store(p.stamps(), false)
+}
+
+// EndReading takes that the copy is closed again.
+func (b *Baseline) EndReading() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.reading = nil
+}
+
+// CheckStamps is Poll between BeginReading and EndReading, and does nothing at other times.
+func (b *Baseline) CheckStamps() error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.checkStamps()
+}
+
+func (b *Baseline) checkStamps() error {
+	if b.reading != nil && !slices.Equal(b.reading.stamps(), b.stored.Stamps) {
+		return ErrStillOpen
+	}
+	return nil
 }
 
 // Remove deletes the baseline's file.

@@ -10,7 +10,7 @@ import (
 	"holdfast/xen/daemon/daemontest"
 )
 
-// staleGuest returns a guest that is off, and wrote last while the host with its own disk was down.
+// staleGuest returns a guest that is off, and wrote last while the host with its own disk was down. The resync has begun, and is slow.
 func staleGuest(t *testing.T) *diskGuest {
 	g := newDiskGuest(t, daemontest.Start(t), "ha")
 	g.A.PowerOff()
@@ -20,6 +20,7 @@ func staleGuest(t *testing.T) *diskGuest {
 	})
 	g.writes(g.B, "B", diskBlocks)
 	succeeds(t, g.B, "stop", "db")
+	g.LimitLinks(100)
 	g.A.PowerOn()
 	hearsAll(g.A)
 	g.A.Await(func(s *v1.StatusResponse) bool { // until a has caught up with the log, it shows a revision that forget refuses
@@ -39,6 +40,7 @@ func testForgetRefusesAStaleDisk(t *testing.T) {
 	require.Equal(t, exitUnfinished, code, "a script that goes on does not wait without end")
 	require.Contains(t, errs, "holdfast start db")
 
+	g.LimitLinks(0)
 	succeeds(t, g.A, "start", "db")
 	g.serves(g.B, blocks{"B": diskBlocks})
 	succeeds(t, g.A, "stop", "db")
@@ -54,6 +56,7 @@ func testForgetByForce(t *testing.T) {
 	g := staleGuest(t)
 	released := g.B.Copies("db") + ".released"
 	require.Contains(t, succeeds(t, g.W, "forget", "db", "--confirm", "db", "--force"), "is OUT OF DATE. The newest data is on b, in "+released+".")
+	g.LimitLinks(0)
 	restart(g.A, g.B)
 	require.Equal(t, blocks{"B": diskBlocks}, g.holds(filepath.Join(released, "data")))
 

@@ -88,6 +88,16 @@ func left(s *v1.StatusResponse, host string) (vms []*v1.VM) {
 	return vms
 }
 
+// arriving returns the VMs that are starting on their other host. They come back to this one if they do not boot there.
+func arriving(s *v1.StatusResponse, host string) (vms []*v1.VM) {
+	for _, v := range s.Vms {
+		if v.OtherCopy == host && v.State == v1.VM_STARTING {
+			vms = append(vms, v)
+		}
+	}
+	return vms
+}
+
 // listed returns the names of VMs for people.
 func listed(vms []*v1.VM) string {
 	all := make([]string, len(vms))
@@ -102,6 +112,9 @@ func empty(host string) goal {
 	return func(s *v1.StatusResponse) (bool, string) {
 		if vms := left(s, host); len(vms) > 0 {
 			return false, fmt.Sprintf("%s still runs: %s", host, listed(vms))
+		}
+		if vms := arriving(s, host); len(vms) > 0 {
+			return false, "still starting: " + listed(vms)
 		}
 		return true, fmt.Sprintf("No VM runs on %s any more, so it is ready for maintenance. Afterwards: holdfast resume %s", host, host)
 	}
@@ -121,6 +134,8 @@ func moved(host string) goal {
 		switch {
 		case len(movable) > 0:
 			return false, fmt.Sprintf("%s still runs: %s", host, listed(movable))
+		case len(arriving(s, host)) > 0:
+			return false, "still starting: " + listed(arriving(s, host))
 		case len(stuck) > 0:
 			return true, fmt.Sprintf("Cannot be moved to another host now: %s", listed(stuck))
 		}

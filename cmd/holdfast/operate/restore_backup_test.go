@@ -93,7 +93,6 @@ func testBackupOfSmallerDisks(t *testing.T) {
 	g, backup := backedUpGuest(t, daemontest.Start(t), "ha")
 	require.NoError(t, os.Truncate(g.image, 2*diskBlocks*blockBytes))
 	succeeds(t, g.A, "grow", "db")
-	require.Contains(t, isRefused(t, g.A, "restore", "db", backup, "--confirm", "db"), "start it once")
 	succeeds(t, g.A, "start", "db")
 	g.writes(g.A, "C", 2*diskBlocks)
 	succeeds(t, g.A, "stop", "db")

@@ -166,6 +166,9 @@ type HomeState struct {
 	// Guest means that the VM's guest exists there, and Forced that it was destroyed because it did not shut down in time.
 	Guest  bool `json:"guest,omitempty"`
 	Forced bool `json:"forced,omitempty"`
+	// Running means that the guest has been booted or resumed there. BootFailure is why the host has given up booting it.
+	Running     bool   `json:"running,omitempty"`
+	BootFailure string `json:"bootFailure,omitempty"`
 	// Settled means that the VM is off, and that the host has released its guest and disks.
 	Settled bool `json:"settled,omitempty"`
 	// Checking means that a check is under way, and has passed Checked bytes. Changed is its result.

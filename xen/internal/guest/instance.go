@@ -12,6 +12,7 @@ import (
 	"holdfast/xen/api"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/checkpoint"
+	"holdfast/xen/internal/events"
 	"holdfast/xen/internal/guestnet"
 )
 
@@ -126,7 +127,7 @@ func (i *instance) launched(err error) {
 		return
 	}
 	if err != nil {
-		i.phase = failed
+		i.phase, v.bootError = failed, events.Reason(err)
 		v.env.Step(model.Event{Kind: model.EventStarted, Gen: i.gen, Flags: model.FlagError})
 		return
 	}

@@ -42,6 +42,9 @@ func (h *Host) Receive(l model.Link, m *model.Message) {
 		if recovery.IsEntry(m.Kind) && !v.volume.ReceiveEntry(m) {
 			return // the engine of the sender repeats it
 		}
+		if m.Kind == model.MsgResync && !v.volume.AcceptsResync() {
+			return // this too
+		}
 		v.volume.Receive(m)
 		v.stageOfMessage(m)
 	}

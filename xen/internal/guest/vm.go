@@ -41,6 +41,7 @@ type VM struct {
 	hadLatencyTarget   bool          // the engine was told one
 	resyncing          bool          // a resync has begun, and is not half done
 	shutdownAt         time.Time     // when the guest was asked to shut down
+	bootError          string        // why the last boot has failed
 	forcedOff          bool          // and it was destroyed because it did not
 }
 
@@ -80,6 +81,14 @@ func (v *VM) SharedFailure() string {
 		return ""
 	}
 	return v.shared.Failure()
+}
+
+// BootFailure returns why the engine has given up booting the VM on this host, or "".
+func (v *VM) BootFailure() string {
+	if !v.env.Node.Unbootable(v.ID()) {
+		return ""
+	}
+	return v.bootError
 }
 
 // State returns the VM's present state.

@@ -55,6 +55,7 @@ func (inv *Inventory) AskHomes(ctx context.Context, c *pool.Config, hosts model.
 		if r.Home == nil { // an earlier release
 			r.Home = &cluster.HomeState{Gen: c.Gen, Guest: r.Runs, Settled: c.Off && !r.Runs}
 		}
+		r.Home.Running = r.Runs
 		states[host] = *r.Home
 	})
 	return states
@@ -116,7 +117,7 @@ func (inv *Inventory) answerHome(q *cluster.HomeRequest) *cluster.HomeState {
 			name = v.Definition().Name
 		}
 		s := v.State()
-		state.Guest, state.Forced = s.HasGuest(), s.ForcedOff
+		state.Guest, state.Forced, state.BootFailure = s.HasGuest(), s.ForcedOff, v.BootFailure()
 		state.Settled = state.Settled && !state.Guest
 	}) != nil {
 		return nil

@@ -48,6 +48,11 @@ func (m *Manager) planMaintain(r request) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
+	if !r.UntilBoot { // a host that shuts down stops its guests in any case
+		if err := m.refuseEvacuation(p.order.Node); err != nil {
+			return nil, err
+		}
+	}
 	p.action = "put " + p.member + " into maintenance"
 	p.result = p.member + " is in maintenance. Its VMs are migrated away where possible; do not switch it off before they are."
 	p.explain = func(code model.Code, _ string) error {

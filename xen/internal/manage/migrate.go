@@ -1,6 +1,7 @@
 package manage
 
 import (
+	"context"
 	"fmt"
 
 	"holdfast/engine/model"
@@ -27,6 +28,10 @@ func (m *Manager) planMigrate(r request) (*plan, error) {
 		}
 		p.command = api.Command("migrate", p.vm, "--to", named)
 	}
+	if err := m.refuseUnbootable(&c, to); err != nil {
+		return nil, err
+	}
+	p.followUp = func(ctx context.Context) error { return m.awaitGuest(ctx, c.VM, to) }
 	if c.Shared {
 		p.order.Kind = model.OrderHandOver
 	}

@@ -113,10 +113,7 @@ func (m *Manager) followUp(op *operation) {
 	m.outside(p.followUp, func(err error) {
 		answer := p.answer(v1.DoResponse_DONE, p.result)
 		if err != nil {
-			answer = &v1.DoResponse{
-				State: v1.DoResponse_NOT_KNOWN, Code: codeName(model.CodeFailed), Next: p.command,
-				Text: "The operation was started, but not completed. " + events.Sentence(m.node, err.Error()),
-			}
+			answer = incomplete(p, events.Sentence(m.node, err.Error()))
 		}
 		m.conclude(op, answer)
 	})

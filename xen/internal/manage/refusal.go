@@ -40,6 +40,14 @@ func refuseAs(code, text, next string) answerError {
 	return answerError{&v1.DoResponse{State: v1.DoResponse_REFUSED, Code: code, Text: text, Next: next}}
 }
 
+// incomplete returns the answer for an operation that has had an effect, but not the one that was asked for.
+func incomplete(p *plan, why string) *v1.DoResponse {
+	return &v1.DoResponse{
+		State: v1.DoResponse_NOT_KNOWN, Code: codeName(model.CodeFailed), Next: p.command,
+		Text: "The operation was started, but not completed. " + why,
+	}
+}
+
 // invalid refuses a command because of an error in what it asks for.
 func (m *Manager) invalid(err error) error {
 	return refuse(model.CodeInvalid, events.Sentence(m.node, err.Error()), "")
@@ -82,6 +90,10 @@ func (m *Manager) explain(p *plan, code model.Code, why string) error {
 			State: v1.DoResponse_NOT_KNOWN, Code: codeName(code), Next: "holdfast events",
 			Text: "The outcome is unknown: the operation may have been carried out. Check before you repeat it.",
 		}}
+	case model.CodeFailed:
+		if p.order.Kind == model.OrderFailBack || p.order.Kind == model.OrderMigrate { // the guest was stopped for it
+			return answerError{incomplete(p, text)}
+		}
 	case model.CodeNoMember:
 		text = n.SelfName() + " has not joined a pool yet, or has left it."
 	case model.CodeExists:

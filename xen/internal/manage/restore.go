@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"time"
 
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
@@ -17,7 +16,7 @@ import (
 	"holdfast/xen/internal/volume"
 )
 
-// Package volume has the steps of a restore. This file admits one, receives the backup, and starts the VM at the end.
+// Package volume has the steps of a restore. This file admits one and receives the backup. It ends like a keep-copy.
 
 // inspectRestore reads the manifest that a dry run may bring.
 func (m *Manager) inspectRestore(r request) planner {
@@ -63,7 +62,7 @@ func (m *Manager) planRestore(r request, manifest *archive.Manifest, stage *volu
 	p.consequence = fmt.Sprintf("All copies of the disks of %s will be replaced with %s, and %[1]s will be started. "+
 		"Its present data will be LOST.", p.vm, backup)
 	p.result = fmt.Sprintf("%s is restored, and starts on %s. Its other copy is overwritten by a resync.", p.vm, m.node.SelfName())
-	p.followUp = func(ctx context.Context) error { return m.completeRestore(ctx, c.VM, kept.Restore) }
+	p.followUp = func(ctx context.Context) error { return m.completeChoice(ctx, c.VM, kept) }
 	return p, nil
 }
 
@@ -183,82 +182,6 @@ func (m *Manager) restore(ctx context.Context, r request, from io.Reader) (*v1.D
 	case <-m.node.Context().Done():
 		return nil, context.Cause(m.node.Context())
 	}
-}
-
-// completeRestore waits until a decided restore is written to this host's copy, and starts the VM from that. It must not be called
-// in the loop.
-func (m *Manager) completeRestore(ctx context.Context, vm model.VMID, id string) error {
-	for {
-		var c pool.Config
-		var name string
-		var state volume.RestoreStatus
-		var renewal *model.Order
-		if err := m.node.Do(func() {
-			c, name = m.node.Pool().VM(vm), m.node.VMName(vm)
-			if kept, pending := volume.PendingRestore(m.node, &c); pending && kept.Restore == id && m.hasVolume(vm) {
-				state = m.cfg.Guests.Get(vm).Volume().Restore(id)
-				if c.Off && kept.Gen != c.Gen { // the document lasts for one more generation, and the start needs that one
-					kept.Gen = c.Gen
-					renewal = new(m.node.Write(volume.KeptCopyKey(vm), kept))
-				}
-			} else {
-				state.Err = errors.New("another operation on the VM came in between")
-			}
-		}); err != nil {
-			return err
-		}
-		switch self := m.node.Self(); {
-		case state.Err != nil:
-			return state.Err
-		case renewal != nil:
-			if err := m.node.Commit(ctx, *renewal); err != nil {
-				return err
-			}
-		case !state.Written:
-			m.node.Sleep(hostPoll)
-		case c.Off && c.Primary != self: // the engine moves no VM that is off; both copies stay closed meanwhile
-			if err := m.node.Commit(ctx, model.Order{Kind: model.OrderStart, VM: vm, Expect: c.Gen}); err != nil {
-				return err
-			}
-		default:
-			if err := m.node.Commit(ctx, model.Order{Kind: model.OrderForceStart, VM: vm, Node: self, Expect: c.Gen}); err != nil {
-				return err
-			}
-			m.cfg.Metrics.Restore(name, true)
-			m.cfg.Events.Say(events.Normal, "restored", name, "", "The disks of %s were restored from a backup.", name)
-			return nil
-		}
-	}
-}
-
-// ContinueRestores completes the restores that no operation is working on, such as those of an earlier daemon. It returns when the
-// node ends, and is not for the loop.
-func (m *Manager) ContinueRestores() {
-	for m.cfg.Hypervisor != nil && m.node.Sleep(time.Second) {
-		written, _ := inLoop(m.node, m.abandonedRestores) // or the daemon ends
-		for vm, id := range written {
-			if err := m.completeRestore(m.node.Context(), vm, id); err != nil {
-				m.node.Log().Warn("cannot start a restored VM yet", "vm", vm, "error", err)
-			}
-		}
-	}
-}
-
-// abandonedRestores returns the restores after which the VM only has to be started, and for which no operation does that.
-func (m *Manager) abandonedRestores() map[model.VMID]string {
-	written := map[model.VMID]string{}
-	for _, v := range m.cfg.Guests.All() {
-		if v.Volume() == nil || !v.Volume().Closed() || !m.node.Decides() {
-			continue
-		}
-		c := m.node.Pool().VM(v.ID())
-		kept, pending := volume.PendingRestore(m.node, &c)
-		if pending && v.Volume().Restore(kept.Restore).Written &&
-			!slices.ContainsFunc(m.operations, func(op *operation) bool { return op.plan != nil && op.plan.order.VM == c.VM }) {
-			written[c.VM] = kept.Restore
-		}
-	}
-	return written
 }
 
 // refuseWhileRestoring returns a refusal if a VM's disks are being restored, and otherwise nil.

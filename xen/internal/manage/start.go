@@ -47,9 +47,9 @@ func (m *Manager) checkStart(c *pool.Config) error {
 	if err := m.refuseWhileRestoring(c); err != nil {
 		return err
 	}
-	if kept := (volume.KeptCopy{}); n.Read(volume.KeptCopyKey(c.VM), &kept) && kept.Gen == c.Gen {
-		return refuseAs(codeDiskChanged, "A keep-copy operation for "+vm+" has not been completed. Repeat it.",
-			api.Command("keep-copy", vm, "--on", n.MemberName(kept.Host)))
+	if kept, pending := volume.PendingChoice(n, c); pending {
+		return refuseAs(codeDiskChanged, fmt.Sprintf("%s starts from the copy that keep-copy has chosen as soon as %s is able to.",
+			vm, n.MemberName(kept.Host)), api.Command("status", vm))
 	}
 	if hosts := m.cfg.Status.ChangedOn(c); !hosts.Empty() {
 		return refuseAs(codeDiskChanged, m.cfg.Status.DescribeChangedDisk(c, hosts), api.Command("keep-copy", vm, "--on")+" HOST")

@@ -26,6 +26,7 @@ const (
 	DocumentRecovery         = 5
 	DocumentPendingConfig    = 8
 	DocumentCheckpointMethod = 9
+	DocumentBootFailures     = 10
 
 	// Of the pool.
 	DocumentInvitations      = 2

@@ -31,6 +31,7 @@ const (
 	diskChanged     alarmKind = "disk-changed"     // a copy was written from dom0 while the VM was off
 	copyDiverged    alarmKind = "split-brain"      // the host keeps the copy of the history that lost
 	copyStale       alarmKind = "stale-copy"       // the only in-sync copy may have lost writes
+	bootFailed      alarmKind = "boot-failed"      // the host has repeatedly failed to boot the guest
 )
 
 // alarmKinds are those that this release knows; a later one may publish others.
@@ -43,6 +44,7 @@ var alarmKinds = map[alarmKind]struct {
 	unmanagedDevice: {events.Critical, (*Reporter).describeUnmanagedDevice, "The device that was attached to %s on %s outside Holdfast is gone."},
 	diskChanged:     {events.Warning, (*Reporter).DescribeChangedDisk, "The changed disk of %s on %s no longer needs a decision."},
 	copyDiverged:    {events.Critical, (*Reporter).DescribeSplitBrain, "The diverged copy of %s on %s no longer needs a decision."},
+	bootFailed:      {events.Critical, (*Reporter).DescribeBootFailure, "The failed boots of %s on %s are no longer held against that host."},
 	copyStale:       {events.Critical, (*Reporter).describeStaleCopy, "The stale copy of %s on %s no longer needs a decision."},
 }
 
@@ -82,6 +84,7 @@ func (r *Reporter) Run() {
 	for {
 		if !r.cfg.Witness {
 			r.cfg.Inventory.Scan()
+			r.publishBootFailures()
 			r.publishAlarms()
 		}
 		if !r.node.Post(r.announceAlarms) || !r.node.Sleep(alarmInterval) {
@@ -126,6 +129,7 @@ func (r *Reporter) alarmsOf(host model.NodeID) hostAlarms {
 		raise(unmanagedDomain, r.cfg.Inventory.Unmanaged(c.VM))
 		raise(unmanagedDevice, r.cfg.Inventory.Hotplugged(c.VM))
 		raise(copyDiverged, n.Diverged(c.VM).Has(host))
+		raise(bootFailed, r.bootFailureHere(c.VM) != "")
 		raise(copyStale, n.OnlyCopyStale(c.VM))
 		raise(diskChanged, c.Homes.Has(host) && r.changedHere(c.VM))
 	}

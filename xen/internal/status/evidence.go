@@ -41,7 +41,7 @@ func (w *view) evidence() *redundancy.Evidence {
 			Config: c, Name: n.VMName(c.VM), Retired: w.pool.Retired(pool.Part{Component: model.ComponentVM, VM: c.VM}),
 			Undecided: w.onlyCopyStale(&c), Changed: w.alarms.hosts(diskChanged, c.VM), Hazard: w.hazard(&c),
 		}
-		v.Unbootable = w.cfg.Inventory.Unbootable(e.Names[c.Homes.Other(c.Primary)], v.Name) != ""
+		v.Unbootable = w.cfg.Inventory.Unbootable(e.Names[c.Homes.Other(c.Primary)], v.Name) != "" || !w.BootFailedOn(&c).Without(c.Primary).Empty()
 		if c.Primary == w.self {
 			v.Reported = w.localState(c.VM)
 		} else if e.Answered.Has(c.Primary) {

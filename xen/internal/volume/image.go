@@ -56,9 +56,14 @@ func (v *Volume) TakeImage(ctx context.Context, spillLimit int64, atInstant func
 	var open *disk.Copy
 	var baseline *disk.Baseline
 	var g geometry
-	if err := v.node.Do(func() { open, baseline, g = v.copy.open, v.offline.baseline, v.geometry }); err != nil {
+	if err := v.node.Do(func() {
+		v.offline.backups++
+		v.offline.endReading()
+		open, baseline, g = v.copy.open, v.offline.baseline, v.geometry
+	}); err != nil {
 		return nil, err
 	}
+	defer v.node.Post(func() { v.offline.backups-- })
 	image := &Image{v: v, parts: g.parts}
 	cfg := snapshot.Config{Size: g.head.Size, Folder: v.store.Folder(), Limit: spillLimit, Reserve: spillReserve, Timeout: v.imageDelay() / 2}
 	var err error

@@ -21,7 +21,7 @@ import (
 //	 └──────────── keep-copy: every extent is resynced ──────────────┘
 //
 // While the copy is closed or changed, the engine's request to open it gets no answer. So nothing reads, repairs or overwrites it,
-// whoever starts the VM.
+// whoever starts the VM. The exception is a resync, for which a closed copy is opened after a check: see openForResync.
 type offlineGuard struct {
 	v           *Volume
 	baseline    *disk.Baseline // nil while the copy is in use
@@ -32,6 +32,10 @@ type offlineGuard struct {
 	watched  bool      // the guest has used the copy since the daemon started
 	closedIn model.Gen // the generation in which the copy was closed last
 	closedAt time.Time
+
+	source, target bool      // the copy is open for a resync, as which end of it
+	retryAt        time.Time // when to check it for one again
+	backups        int       // how many are about to read it
 
 	checksWanted, checksDone uint64 // how many checks RequestCheck has asked for, and how many of them are answered
 }
@@ -58,6 +62,7 @@ func (v *Volume) Offline() OfflineState {
 	} else if g.closedIn == v.env.Config().Gen { // a stalled disk must not keep stop from returning
 		state.Closed = g.job == nil || time.Since(g.closedAt) > v.node.Settings().Mirror.IOTimeout
 	}
+	state.Closed = state.Closed && !g.finishesStop()
 	return state
 }
 
@@ -85,7 +90,8 @@ func (v *Volume) requestOpen(e *model.Effect) {
 	if v.guest.Domains().Running { // a release without baselines has started the guest
 		g.drop()
 	}
-	if !g.active() {
+	if c := v.env.Config(); !g.active() && !g.awaitsBaseline(&c) {
+		g.pendingOpen = nil
 		v.open(e)
 		return
 	}
@@ -112,6 +118,9 @@ func (g *offlineGuard) advance() {
 		g.advanceClosed(&c)
 	case g.job == nil:
 		g.watched = g.watched || v.guest.Domains().Running || v.node.Follows(v.env.ID) != 0
+		if g.target && !v.node.Resyncs(c.VM) {
+			g.target, g.closedIn = false, 0
+		}
 		if g.closedIn != c.Gen && v.node.Decides() && v.guest.Ended() {
 			g.takeBaseline(c.Gen)
 		}
@@ -119,8 +128,12 @@ func (g *offlineGuard) advance() {
 }
 
 func (g *offlineGuard) advanceClosed(c *pool.Config) {
-	started := !c.Off && c.Gen > g.baseline.Gen && g.pendingOpen != nil
 	pending, decided := g.choice(c)
+	if pending || g.pendingOpen != nil || !g.wantedForResync(c) {
+		g.endReading()
+	}
+	started := !c.Off && c.Gen > g.baseline.Gen && g.pendingOpen != nil
+	resyncs := g.pendingOpen != nil && g.wantedForResync(c) && !time.Now().Before(g.retryAt)
 	switch {
 	case g.job != nil:
 		if started && decided {
@@ -128,12 +141,21 @@ func (g *offlineGuard) advanceClosed(c *pool.Config) {
 		}
 	case started && decided:
 		g.applyChoice()
+	case resyncs && decided && !c.InSync.Has(g.v.node.Self()):
+		g.beginOverwriting()
+		g.applyChoice()
 	case g.advanceRestore(c):
+	case resyncs && !pending && !g.changed():
+		g.check((*disk.Baseline).Check, g.openForResync)
 	case started && !pending && !g.changed():
 		g.check((*disk.Baseline).Check, g.checkedForOpen)
 	case g.checksDone < g.checksWanted:
 		wanted := g.checksWanted
-		g.check((*disk.Baseline).Check, func(error) { g.checksDone = wanted })
+		g.check((*disk.Baseline).Check, func(err error) {
+			if !errors.Is(err, disk.ErrStillOpen) {
+				g.checksDone = wanted
+			}
+		})
 	case time.Since(g.polledAt) >= baselinePollInterval:
 		g.polledAt = time.Now()
 		g.check((*disk.Baseline).Poll, func(error) {}) // a missing disk matters only when the VM starts
@@ -144,7 +166,7 @@ func (g *offlineGuard) advanceClosed(c *pool.Config) {
 func (g *offlineGuard) takeBaseline(gen model.Gen) {
 	v := g.v
 	geometry, paused, watched := v.geometry, v.guest.Domains().Paused, g.watched
-	g.closedIn, g.closedAt = gen, time.Now()
+	g.closedIn, g.closedAt, g.target = gen, time.Now(), false
 	v.closeCopy(func(o *opener) {
 		o.close(o.settled(flushAndSave))
 		o.detachLeftovers(geometry.disks, paused)
@@ -166,6 +188,9 @@ func (g *offlineGuard) takeBaseline(gen model.Gen) {
 func (g *offlineGuard) check(how func(*disk.Baseline, context.Context, disk.Place) error, then func(error)) {
 	b := g.baseline
 	g.run(func(ctx context.Context, o *opener) error { return how(b, ctx, o.place) }, func(err error) {
+		if errors.Is(err, disk.ErrStillOpen) {
+			g.endReading()
+		}
 		if errors.Is(err, disk.ErrObsolete) {
 			g.v.opener.queue.Add(func() { g.v.opener.removeBaseline(b) })
 			g.closedIn, g.watched = 0, false
@@ -244,6 +269,8 @@ type KeptCopy struct {
 	Gen  model.Gen    `json:"generation"`
 	// Restore is the ID of the Stage that Host first writes to its copy, if the choice is made by a restore.
 	Restore string `json:"restore,omitempty"`
+	// Start says that the VM had no guest, and is to be started from that copy.
+	Start bool `json:"start,omitempty"`
 }
 
 // KeptCopyKey returns the key of a VM's KeptCopy.

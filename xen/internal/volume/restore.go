@@ -46,13 +46,19 @@ type RestoreStatus struct {
 	Err     error // why the last attempt has failed
 }
 
-// PendingRestore returns the document of a restore that is decided and after which the VM has not been started yet.
-func PendingRestore(n *node.Node, c *pool.Config) (kept KeptCopy, pending bool) {
-	waits := c.Off && c.Cause != pool.KindOff || c.Cause == pool.KindOn // its disks or its recovery copy have changed, or it is being moved
-	if !c.Off && !waits || !n.Read(KeptCopyKey(c.VM), &kept) || kept.Restore == "" {
+// PendingChoice returns the document of a keep-copy or a restore that is decided, and after which the VM has not been started yet.
+func PendingChoice(n *node.Node, c *pool.Config) (kept KeptCopy, pending bool) {
+	waits := c.Off && c.Cause != pool.KindOff || c.Cause == pool.KindOn // its copies have changed, or it is being moved
+	if !n.Read(KeptCopyKey(c.VM), &kept) || !c.Off && !waits && !kept.Start {
 		return kept, false
 	}
-	return kept, c.InSync.Has(kept.Host) && (c.Gen == kept.Gen || waits && c.Gen == kept.Gen+1)
+	return kept, (kept.Restore == "" || c.InSync.Has(kept.Host)) && (c.Gen == kept.Gen || waits && c.Gen == kept.Gen+1)
+}
+
+// PendingRestore is PendingChoice for restores only.
+func PendingRestore(n *node.Node, c *pool.Config) (kept KeptCopy, pending bool) {
+	kept, pending = PendingChoice(n, c)
+	return kept, pending && kept.Restore != ""
 }
 
 // Restore returns the status of the restore with an ID.
@@ -166,7 +172,10 @@ func (v *Volume) Staging() bool { return v.restore.staging }
 // NewStage returns an empty stage. It is not for the loop.
 func (v *Volume) NewStage() (*Stage, error) {
 	s, busy := &Stage{ID: rand.Text(), v: v}, false
-	if err := v.node.Do(func() { busy, v.restore.staging, s.parts = v.restore.staging, true, v.parts }); err != nil {
+	if err := v.node.Do(func() {
+		busy, v.restore.staging, s.parts = v.restore.staging, true, v.parts
+		v.offline.endReading()
+	}); err != nil {
 		return nil, err
 	}
 	if busy {

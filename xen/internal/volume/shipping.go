@@ -91,7 +91,7 @@ func (s *shipping) end() {
 func (v *Volume) pollShipping() {
 	switch c := v.env.Config(); {
 	case v.shipping.sender == nil:
-	case c.Primary != v.node.Self() || c.Recovery == model.NoNode || c.Off && !v.guest.Domains().Running:
+	case c.Primary != v.node.Self() || c.Recovery == model.NoNode || c.Off && !v.guest.Domains().Running && !v.offline.source:
 		v.shipping.end()
 	default:
 		v.applyBandwidthLimit()

@@ -1,0 +1,58 @@
+package operate
+
+import (
+	"errors"
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"holdfast/xen/daemon/daemontest"
+)
+
+// The guest has just written more than the link carries in a minute.
+func TestFailBackWaitsForItsBacklog(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		s := newTwoSites(t)
+		s.loseSite()
+		s.regainSite()
+		succeeds(t, s.C, "recovery", "add", "db", "--bandwidth", "128kbit", "--when-ready")
+		time.Sleep(3 * time.Second)
+		data, c := make([]byte, diskBlocks*blockBytes), s.dial(s.C)
+		_, _ = rand.NewChaCha8([32]byte{}).Read(data)
+		require.NoError(t, errors.Join(c.Write(0, data), c.Close()))
+
+		before := s.C.Host.Guest("db")
+		isRefused(t, s.C, "fail-back", "db", "--within", "10s")
+		require.Same(t, before, s.C.Host.Guest("db"))
+
+		succeeds(t, s.C, "recovery", "add", "db", "--bandwidth", "100mbit")
+		succeeds(t, s.C, "fail-back", "db", "--when-ready")
+	})
+}
+
+// The former primary fails after it has answered the probe, so the guest is stopped in vain.
+func TestFailBackThatStoppedTheGuestIsNoRefusal(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		s := newTwoSites(t)
+		s.loseSite()
+		s.regainSite()
+		s.DelayLinks(50 * time.Millisecond)
+		c, lost := s.dial(s.C), make(chan struct{})
+		go func() {
+			defer close(lost)
+			for block := make([]byte, blockBytes); c.Write(0, block) == nil && s.C.Host.Guest("db") != nil; {
+				time.Sleep(10 * time.Millisecond)
+			}
+			_ = c.Close() // its disk is gone
+			s.A.Stop()
+		}()
+		out, errs, code := holdfast(t, s.C.Socket, "fail-back", "db", "--within", "2m")
+		<-lost
+		require.Equal(t, exitUnknown, code)
+		require.Contains(t, out+errs, "The guest was stopped")
+		require.NotContains(t, out+errs, "nothing was changed")
+		awaitGuestOn(s.C)
+	})
+}

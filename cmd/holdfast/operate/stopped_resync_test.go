@@ -1,0 +1,200 @@
+package operate
+
+import (
+	"maps"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/daemon/daemontest"
+	inmemory "holdfast/xen/hypervisor/memory"
+)
+
+// awaitCopy waits until a host's copy of db has the wanted content.
+func (g *diskGuest) awaitCopy(on *daemontest.Member, want blocks) {
+	g.t.Helper()
+	on.Await(func(*v1.StatusResponse) bool { return maps.Equal(want, g.holds(g.copyOn(on))) })
+}
+
+// stoppedWithoutB returns a guest that wrote and was stopped while b was down.
+func stoppedWithoutB(t *testing.T, level string) *diskGuest {
+	g := newDiskGuest(t, daemontest.Start(t), level)
+	g.B.PowerOff()
+	g.writes(g.A, "B", 128)
+	succeeds(t, g.A, "stop", "db")
+	return g
+}
+
+// slowlyResyncing returns such a guest while b is getting its writes, which takes some seconds.
+func slowlyResyncing(t *testing.T) *diskGuest {
+	g := stoppedWithoutB(t, "ha")
+	g.LimitLinks(200)
+	g.B.PowerOn()
+	for end := time.Now().Add(time.Minute); g.holds(g.copyOn(g.B))["B"] == 0; time.Sleep(50 * time.Millisecond) {
+		require.True(t, time.Now().Before(end), "the resync does not begin")
+	}
+	require.Less(t, g.holds(g.copyOn(g.B))["B"], 128)
+	return g
+}
+
+// At level ft the last writes of a guest belong to an epoch that no checkpoint ends.
+func TestWritesOfACleanShutdownReachTheSecondary(t *testing.T) {
+	t.Parallel()
+	for name, shutDown := range map[string]func(*diskGuest){
+		"stop": func(g *diskGuest) {
+			g.A.Host.Fail(inmemory.Ending, 1) // it takes its time
+			succeeds(g.t, g.A, "stop", "db", "--no-wait")
+			time.Sleep(time.Second)
+			g.writes(g.A, "B", 128)
+			require.NoError(g.t, g.A.Host.Guest("db").PowerOff())
+		},
+		"by itself": func(g *diskGuest) {
+			g.writes(g.A, "B", 128)
+			require.NoError(g.t, g.A.Host.Guest("db").PowerOff())
+		},
+		"without a daemon": func(g *diskGuest) {
+			g.A.Host.Fail(inmemory.Ending, 1)
+			succeeds(g.t, g.A, "stop", "db", "--no-wait")
+			time.Sleep(time.Second)
+			g.writes(g.A, "B", 128)
+			g.A.Stop()
+			require.NoError(g.t, g.A.Host.Guest("db").PowerOff())
+			g.A.Start()
+		},
+	} {
+		daemontest.RunVirtual(t, name, func(t *testing.T) {
+			g := newDiskGuest(t, daemontest.Start(t), "ft")
+			shutDown(g)
+			time.Sleep(5 * time.Second)
+			g.A.PowerOff()
+			succeeds(t, g.B, "start", "db", "--within", "60s")
+			awaitGuestOn(g.B)
+			g.A.PowerOn()
+			g.serves(g.B, lastWritten)
+		})
+	}
+}
+
+func TestStopReturnsWhenBothCopiesAreEqual(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		g := stoppedGuest(t, "ft")
+		require.Equal(t, lastWritten, g.holds(g.copyOn(g.B)))
+		g.A.PowerOff()
+		succeeds(t, g.B, "start", "db", "--within", "60s")
+		awaitGuestOn(g.B)
+		require.NotContains(t, succeeds(t, g.B, "events"), "out of sync")
+	})
+}
+
+func TestStoppedVMResyncs(t *testing.T) {
+	t.Parallel()
+	for _, level := range []string{"ha", "ft"} {
+		daemontest.RunVirtual(t, level, func(t *testing.T) {
+			g := stoppedWithoutB(t, level)
+			g.B.PowerOn()
+			g.awaitCopy(g.B, lastWritten)
+			time.Sleep(3 * time.Second)
+			succeeds(t, g.W, "status")
+
+			// Both copies are guarded again, and neither counts as changed by the resync.
+			restart(g.A, g.B)
+			succeeds(t, g.W, "start", "db", "--dry-run")
+			for _, m := range []*daemontest.Member{g.A, g.B} {
+				g.fill(g.copyOn(m), "R", diskBlocks)
+			}
+			require.Contains(t, isRefused(t, g.W, "start", "db"), "on a and b was changed from dom0")
+		})
+	}
+}
+
+func TestResyncOfAStoppedVMKeepsChangesFromDom0(t *testing.T) {
+	t.Parallel()
+	for _, changed := range []string{"a", "b"} {
+		daemontest.RunVirtual(t, "on "+changed, func(t *testing.T) {
+			g := stoppedWithoutB(t, "ha")
+			on, want := map[string]*daemontest.Member{"a": g.A, "b": g.B}[changed], g.holds(g.copyOn(g.B))
+			if g.fill(g.copyOn(on), "R", diskBlocks); on == g.B {
+				want = restored
+			}
+			g.B.PowerOn()
+			time.Sleep(5 * time.Second)
+			require.Equal(t, want, g.holds(g.copyOn(g.B)))
+			succeeds(t, g.W, "keep-copy", "db", "--on", changed, "--confirm", "db")
+			g.serves(on, restored)
+		})
+	}
+}
+
+func TestCommandsDuringTheResyncOfAStoppedVM(t *testing.T) {
+	t.Parallel()
+	for name, happen := range map[string]func(*diskGuest) (want blocks){
+		"start": func(g *diskGuest) blocks {
+			succeeds(g.t, g.A, "start", "db")
+			return lastWritten
+		},
+		"a change from dom0": func(g *diskGuest) blocks {
+			g.fill(g.image, "R", diskBlocks)
+			require.Contains(g.t, isRefused(g.t, g.W, "start", "db"), "on a was changed from dom0")
+			succeeds(g.t, g.W, "keep-copy", "db", "--on", "a", "--confirm", "db")
+			return restored
+		},
+		"backup and restore": func(g *diskGuest) blocks {
+			backup := filepath.Join(g.t.TempDir(), "db.backup")
+			succeeds(g.t, g.A, "backup", "db", backup)
+			succeeds(g.t, g.A, "restore", "db", backup, "--confirm", "db")
+			return lastWritten
+		},
+		"the daemons restart": func(g *diskGuest) blocks {
+			restart(g.A, g.B)
+			g.awaitCopy(g.B, lastWritten)
+			succeeds(g.t, g.A, "start", "db")
+			return lastWritten
+		},
+	} {
+		daemontest.RunVirtual(t, name, func(t *testing.T) {
+			g := slowlyResyncing(t)
+			want := happen(g)
+			g.LimitLinks(0)
+			g.serves(g.A, want)
+		})
+	}
+}
+
+func TestStoppedVMThatGrowsResyncs(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		g := stoppedGuest(t, "ha")
+		require.NoError(t, os.Truncate(g.image, 2*diskBlocks*blockBytes))
+		succeeds(t, g.A, "grow", "db")
+		time.Sleep(5 * time.Second)
+		succeeds(t, g.W, "status")
+		succeeds(t, g.W, "start", "db", "--dry-run")
+		g.A.PowerOff()
+		succeeds(t, g.B, "start", "db", "--within", "60s")
+		awaitGuestOn(g.B)
+		require.Equal(t, lastWritten, g.reads(g.B))
+	})
+}
+
+func TestRecoveryCopyOfAStoppedVMCatchesUp(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		s := newTwoSites(t)
+		succeeds(t, s.A, "recovery", "add", "db", "--on", "c")
+		awaitRecovery(s.C, v1.Recovery_ON_TARGET)
+		s.C.PowerOff()
+		s.writes(s.A, "B", 128)
+		succeeds(t, s.A, "stop", "db")
+		s.C.PowerOn()
+		s.awaitCopy(s.C, lastWritten)
+
+		time.Sleep(2 * time.Second)
+		revision := find(s.A.Status(), "db").Revision
+		time.Sleep(5 * time.Second)
+		require.Equal(t, revision, find(s.A.Status(), "db").Revision, "the resyncs have come to an end")
+		succeeds(t, s.A, "start", "db")
+		s.serves(s.A, lastWritten)
+	})
+}
