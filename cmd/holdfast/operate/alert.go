@@ -76,7 +76,8 @@ func alertStatusCommand(t Terminal) *cobra.Command {
 	a := asking{Terminal: t}
 	cmd := &cobra.Command{
 		Use: "status", Short: "Show who sends, and what waits for delivery",
-		Long: "Shows the open incident, and the channels of each member. The exit code is 1 if there is no channel, or a message is waiting.",
+		Long: `Shows the open incident, and the channels of each member. The exit code is 1 if there is no channel, if a message is
+waiting, or if one was dropped and none has been delivered since.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.showAlerts(cmd.Context()) },
 	}
@@ -100,7 +101,10 @@ func (a *asking) showAlerts(ctx context.Context) error {
 			if c.FailingSince != nil {
 				note = fmt.Sprintf("failing since %s: %s", dateAndTime(c.FailingSince), c.Error)
 			}
-			if c.Queued > 0 {
+			if c.Dropped {
+				note = "a message was dropped; " + note
+			}
+			if c.Queued > 0 || c.Dropped {
 				code = exitRefused
 			}
 			rows = append(rows, []string{m.Name, c.Name, strconv.Itoa(int(c.Queued)), dateAndTime(c.LastSuccess), note})

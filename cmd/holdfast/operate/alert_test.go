@@ -1,16 +1,26 @@
 package operate
 
 import (
+	"bytes"
 	"context"
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/pem"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"holdfast/xen/api"
+	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
 	"holdfast/xen/daemon/daemontest"
 )
 
@@ -74,4 +84,35 @@ func TestSettingsFromStandardInput(t *testing.T) {
 		require.Contains(t, stderr, want, line)
 		require.NotContains(t, stderr, "s3cr3t")
 	}
+}
+
+func TestAuthorityInDERIsConverted(t *testing.T) {
+	public, private, err := ed25519.GenerateKey(nil)
+	require.NoError(t, err)
+	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{}, &x509.Certificate{}, public, private)
+	require.NoError(t, err)
+	read := func(file []byte) (string, error) {
+		a := asking{Terminal: Terminal{In: bytes.NewReader(file)}}
+		return a.readValue("mail.ca", "-")
+	}
+	value, err := read(der)
+	require.NoError(t, err)
+	block, _ := pem.Decode([]byte(value))
+	require.Equal(t, der, block.Bytes)
+	_, err = read(der[:len(der)-1])
+	require.ErrorContains(t, err, "not a certificate in PEM or DER")
+}
+
+func TestAlertStatusFailsAfterADroppedMessage(t *testing.T) {
+	daemon := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		_, _ = w.Write([]byte(`{"sender": "w", "members": [{"name": "w", "channels": [{"name": "mail", "dropped": true}]}]}`))
+	}))
+	defer daemon.Close()
+	var out strings.Builder
+	a := asking{Terminal: Terminal{Out: &out, Now: time.Now, Dial: func(string) holdfastv1connect.PoolClient {
+		return api.DialWith(func(context.Context) (net.Conn, error) { return net.Dial("tcp", daemon.Listener.Addr().String()) })
+	}}}
+	require.Equal(t, &Exit{Code: exitRefused}, a.showAlerts(t.Context()))
+	require.Contains(t, out.String(), "a message was dropped")
 }

@@ -2,6 +2,8 @@ package operate
 
 import (
 	"context"
+	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
@@ -33,7 +35,7 @@ command change together or not at all. The value default removes a key. Secrets 
   mail.user           The user name, if the server needs a log-in.
   mail.password       Its password. Secret. Give it again when you change mail.server, mail.security or mail.ca.
   mail.security       starttls, tls or none. The default, auto, is tls on port 465, and otherwise starttls.
-  mail.ca             The certificate, in PEM, of the authority that signed the server's, if the system lacks it.
+  mail.ca             The certificate, in PEM or DER, of the authority that signed the server's, if the system lacks it.
   webhook.url         An incoming webhook of Slack or Mattermost. Secret.
   heartbeat.url       Is called every minute while the pool has quorum. Secret.
   alert.after         How long a warning must last before it is sent. The default is 60s.
@@ -143,16 +145,32 @@ func (a *asking) readValue(key, file string) (string, error) {
 		in = strings.NewReader(string(line))
 	}
 	data, err := io.ReadAll(io.LimitReader(in, maxValue+1))
-	value := strings.TrimRight(string(data), "\r\n")
 	switch {
 	case err != nil:
 		return "", err
 	case len(data) > maxValue:
 		return "", fmt.Errorf("it has more than %d bytes", maxValue)
-	case value == "":
+	case key == "mail.ca":
+		if data, err = asPEM(data); err != nil {
+			return "", err
+		}
+	}
+	value := strings.TrimRight(string(data), "\r\n")
+	if value == "" {
 		return "", fmt.Errorf("it is empty. To remove the setting: holdfast settings %s=default", key)
 	}
 	return value, nil
+}
+
+// asPEM converts a certificate in DER, as Windows exports it. Text is left for the daemon to check.
+func asPEM(data []byte) ([]byte, error) {
+	if _, err := x509.ParseCertificate(data); err == nil {
+		return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: data}), nil
+	}
+	if !utf8.Valid(data) {
+		return nil, errors.New("it is not a certificate in PEM or DER. Export it as Base-64 encoded X.509")
+	}
+	return data, nil
 }
 
 // checkKeys refuses keys that the daemon does not have. An earlier release would ignore them.

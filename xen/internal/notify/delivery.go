@@ -74,7 +74,7 @@ func (n *Notifier) deliver(now time.Time) {
 		if m.ID != c.head || m.Failures != c.failures {
 			c.head, c.failures, c.since = m.ID, m.Failures, now
 		}
-		if myTurn(n.self, candidates, m.Failures, now.Sub(c.since)) {
+		if myTurn(n.self, candidates, m.Failures, now.Sub(c.since)-m.Pause) {
 			n.send(name, m, func(err error) { n.finish(name, m, err) })
 		}
 	}
@@ -84,10 +84,24 @@ func (n *Notifier) deliver(now time.Time) {
 	}
 }
 
-// stuck reports whether a channel's oldest message has reached nobody for stuckTime.
+// dropped reports whether any member has given up a message on a channel, and none has delivered one since.
+func (n *Notifier) dropped(name string) bool {
+	return !n.state.Ledger.Queues[name].Dropped.Time.IsZero()
+}
+
+// health returns how a channel works. A dropped message is a failure for every member, whichever has tried it.
+func (n *Notifier) health(name string) health {
+	h := n.courier(name).health
+	if h.FailingSince.IsZero() && n.dropped(name) {
+		h.FailingSince, h.Error = n.state.Ledger.Queues[name].Dropped.Time, "the server has rejected a message"
+	}
+	return h
+}
+
+// stuck reports whether a channel has dropped a message, or its oldest one has reached nobody for stuckTime.
 func (n *Notifier) stuck(name string, now time.Time) bool {
 	c, waiting := n.courier(name), n.state.Ledger.Queues[name].Waiting
-	return len(waiting) > 0 && waiting[0].ID == c.head && len(waiting[0].Served) == 0 && now.Sub(c.first) >= stuckTime
+	return n.dropped(name) || len(waiting) > 0 && waiting[0].ID == c.head && len(waiting[0].Served) == 0 && now.Sub(c.first) >= stuckTime
 }
 
 // announceStuck tells of a channel that is stuck over one that is not. It reports whether all are stuck: then only the heartbeat's
@@ -100,7 +114,7 @@ func (n *Notifier) announceStuck(now time.Time) (all bool) {
 	for _, name := range stuck {
 		if c := n.courier(name); !c.announced && n.sends() {
 			c.announced = true
-			text := fmt.Sprintf("No member can send by %s. Messages are waiting; to see why: holdfast alert status", name)
+			text := fmt.Sprintf("No member can send by %s. To see why: holdfast alert status", name)
 			n.state.Ledger.AddNote(n.origin, incident.Note{Key: "stuck/" + name, Time: now, Text: text})
 		}
 	}
@@ -157,6 +171,7 @@ func (n *Notifier) finish(name string, m incident.Queued, err error) {
 		n.cfg.Events.Say(weight, "notified", "", self, "Sent by %s: %s", name, m.Subject)
 	case errors.Is(err, channel.ErrRejected) && m.Failures+1 >= maxCouriers: // it would block the messages behind it
 		n.state.Ledger.Finish(name, m.ID)
+		n.state.Ledger.SetDropped(n.origin, name, time.Now())
 		n.cfg.Events.Say(events.Warning, "notification-dropped", "", self, "A message cannot be sent by %s, and was dropped: %s", name, m.Subject)
 	case len(m.Served) > 0 && m.Failures+1 >= maxCouriers && len(n.state.Ledger.Queues[name].Waiting) > 1:
 		n.state.Ledger.Finish(name, m.ID) // one full mailbox must not keep newer messages from the other recipients
@@ -166,7 +181,7 @@ func (n *Notifier) finish(name string, m incident.Queued, err error) {
 		if partial, is := errors.AsType[*channel.PartialError](err); is {
 			served = partial.Served
 		}
-		n.state.Ledger.Fail(name, m.ID, served...)
+		n.state.Ledger.Fail(name, m.ID, channel.RetryAfter(err), served...)
 	}
 }
 
@@ -176,6 +191,7 @@ func (n *Notifier) count(name string, err error) {
 	n.cfg.Metrics.Notification(name, accepted(err))
 	if accepted(err) {
 		c.LastSuccess = now
+		n.state.Ledger.SetDropped(n.origin, name, time.Time{})
 		if name != channel.Heartbeat { // which would have the file written every minute
 			n.state.LastSuccess[name] = now
 		}
@@ -201,7 +217,7 @@ func (n *Notifier) publish() {
 		}
 	}
 	for _, name := range configured {
-		c, queued := n.courier(name), len(n.state.Ledger.Queues[name].Waiting)
+		c, queued := n.health(name), len(n.state.Ledger.Queues[name].Waiting)
 		n.cfg.Metrics.Channel(name, queued, !c.FailingSince.IsZero(), c.LastSuccess)
 		if !c.FailingSince.IsZero() {
 			advice = append(advice, fmt.Sprintf("the last %s from %s failed: %s. Check with: holdfast alert test",

@@ -63,8 +63,9 @@ func askAll[Argument, Result any](ctx context.Context, n *Notifier, method strin
 
 // channelState is one channel of one member.
 type channelState struct {
-	Name   string `json:"name"`
-	Queued int    `json:"queued,omitempty"`
+	Name    string `json:"name"`
+	Queued  int    `json:"queued,omitempty"`
+	Dropped bool   `json:"dropped,omitempty"`
 	health
 }
 
@@ -72,7 +73,7 @@ func (n *Notifier) answerChannels(ctx context.Context, _ model.NodeID, _ *struct
 	var states []channelState
 	err := n.do(ctx, func() {
 		for _, name := range channel.Configured(n.view.settings) {
-			states = append(states, channelState{name, len(n.state.Ledger.Queues[name].Waiting), n.courier(name).health})
+			states = append(states, channelState{name, len(n.state.Ledger.Queues[name].Waiting), n.dropped(name), n.health(name)})
 		}
 	})
 	return &states, err
@@ -82,6 +83,7 @@ func describeChannels(states []channelState) (channels []*v1.AlertStatusResponse
 	for _, c := range states {
 		channels = append(channels, &v1.AlertStatusResponse_Channel{
 			Name: c.Name, Queued: uint32(c.Queued), LastSuccess: timestamp(c.LastSuccess), FailingSince: timestamp(c.FailingSince), Error: c.Error,
+			Dropped: c.Dropped,
 		})
 	}
 	return channels

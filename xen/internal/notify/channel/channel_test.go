@@ -3,8 +3,15 @@ package channel
 import (
 	"bufio"
 	"context"
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
 	"encoding/base64"
 	"encoding/json"
+	"encoding/pem"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -65,6 +72,66 @@ func TestWebhook(t *testing.T) {
 	require.False(t, redirected.Load())
 	require.EqualError(t, post(http.StatusNotFound), "the server answers 404 Not Found")
 	require.ErrorIs(t, post(http.StatusRequestEntityTooLarge), ErrRejected)
+	require.ErrorIs(t, post(http.StatusBadRequest), ErrRejected)
+	require.ErrorContains(t, post(http.StatusBadRequest), "Discord needs /slack")
+}
+
+func TestParseRetryAfter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		date := func(in time.Duration) string { return time.Now().Add(in).UTC().Format(http.TimeFormat) }
+		for value, want := range map[string]time.Duration{
+			"60": time.Minute, "86400": maxRetryAfter, "": 0, "-1": 0, "soon": 0, date(time.Minute): time.Minute, date(-time.Minute): 0,
+		} {
+			assert.Equal(t, want, parseRetryAfter(value), value)
+		}
+	})
+}
+
+func TestGreetingIsAFullNameOrAnAddress(t *testing.T) {
+	v4, v6 := &net.TCPAddr{IP: net.ParseIP("10.0.0.11")}, &net.TCPAddr{IP: net.ParseIP("fe80::b"), Zone: "eth0"}
+	assert.Equal(t, "a.example.org", greeting("a.example.org", v4))
+	for _, host := range []string{"a", "", "a_1.example.org", "10.0.0.11"} {
+		assert.Equal(t, "[10.0.0.11]", greeting(host, v4), host)
+	}
+	assert.Equal(t, "[IPv6:fe80::b]", greeting("a", v6))
+}
+
+// loginByOAuth is a mail server with TLS whose certificate has some names, and that offers only XOAUTH2.
+func loginByOAuth(t *testing.T, names ...string) (_ Dialer, ca string) {
+	public, private, err := ed25519.GenerateKey(nil)
+	require.NoError(t, err)
+	template := &x509.Certificate{Subject: pkix.Name{CommonName: "mail.test"}, DNSNames: names, NotAfter: time.Now().Add(time.Hour)}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, public, private)
+	require.NoError(t, err)
+	listener, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: private}}})
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = listener.Close() })
+	go func() {
+		if conn, err := listener.Accept(); err == nil {
+			defer conn.Close()
+			fmt.Fprint(conn, "220 ready\r\n")
+			for lines := bufio.NewScanner(conn); lines.Scan(); {
+				fmt.Fprint(conn, "250-hello\r\n250 AUTH XOAUTH2\r\n")
+			}
+		}
+	}()
+	dial := func(context.Context, string, string) (net.Conn, error) {
+		return net.Dial("tcp", listener.Addr().String())
+	}
+	return dial, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
+}
+
+func TestMailErrorsSayWhatToDo(t *testing.T) {
+	send := func(server string, names ...string) error {
+		v := values
+		var dial Dialer
+		dial, v.Mail.CA = loginByOAuth(t, names...)
+		v.Mail.Host, v.Mail.Security = server, settings.ImplicitTLS
+		return Send(t.Context(), dial, v, Mail, incident.Message{})
+	}
+	assert.ErrorContains(t, send("mail.test"), "only as Common Name, which is not accepted; have it issued again")
+	assert.ErrorContains(t, send("127.0.0.1", "mail.test"), "set mail.server to a name that it has: mail.test")
+	assert.ErrorContains(t, send("mail.test", "mail.test"), "OAuth (XOAUTH2) is not supported")
 }
 
 // served returns a dialer whose connections are served in memory.
@@ -111,8 +178,9 @@ func TestStartTLSIsRequired(t *testing.T) {
 		}
 	}), values, Mail, incident.Message{})
 	require.ErrorContains(t, err, "does not support STARTTLS")
+	require.ErrorContains(t, err, "mail.security=none")
 	for command := range commands {
-		require.True(t, strings.HasPrefix(command, "EHLO "), command)
+		require.Regexp(t, `^EHLO \S+\.\S+$`, command)
 	}
 }
 
@@ -139,6 +207,29 @@ func TestOneRecipientIsRefused(t *testing.T) {
 		require.ErrorAs(t, err, &partial)
 		require.Equal(t, v.Mail.To[:1], partial.Served)
 		require.Equal(t, temporary, partial.Temporary, refusal)
+	}
+}
+
+func TestOnlyAPermanentRefusalOfTheContentIsARejection(t *testing.T) {
+	v := settings.Parse(map[string]string{"mail.server": "127.0.0.1", "mail.security": "none", "mail.to": "it@example.org"})
+	for refusal, rejected := range map[string]bool{"554 spam": true, "451 try again later": false} {
+		err := Send(t.Context(), served(func(conn net.Conn) {
+			fmt.Fprint(conn, "220 ready\r\n")
+			for lines, inData := bufio.NewScanner(conn), false; lines.Scan(); {
+				switch line := lines.Text(); {
+				case line == "DATA":
+					inData = true
+					fmt.Fprint(conn, "354 go on\r\n")
+				case !inData:
+					fmt.Fprint(conn, "250 ok\r\n")
+				case line == ".":
+					inData = false
+					fmt.Fprint(conn, refusal+"\r\n")
+				}
+			}
+		}), v, Mail, incident.Message{})
+		require.ErrorContains(t, err, refusal[:3])
+		require.Equal(t, rejected, errors.Is(err, ErrRejected), refusal)
 	}
 }
 

@@ -4,10 +4,13 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"regexp"
+	"strconv"
 	"strings"
+	"time"
 
 	"holdfast/xen/internal/notify/incident"
 	"holdfast/xen/internal/settings"
@@ -79,9 +82,40 @@ func request(ctx context.Context, dial Dialer, method string, url settings.Secre
 		return nil
 	case code/100 == 3:
 		return fmt.Errorf("the server answers with a redirect (%d), which is not followed; set the URL that it leads to", code)
+	case code == http.StatusBadRequest && body != nil:
+		return fmt.Errorf("%w: %d %s; it must accept Slack's format, for which Discord needs /slack at the end of the URL", ErrRejected, code, text)
 	case code == http.StatusRequestEntityTooLarge:
 		return fmt.Errorf("%w: %d %s", ErrRejected, code, text)
 	default:
-		return fmt.Errorf("the server answers %d %s", code, text)
+		return answerError{code, parseRetryAfter(answer.Header.Get("Retry-After"))}
 	}
+}
+
+// answerError is an answer after which the same request may succeed later.
+type answerError struct {
+	code       int
+	retryAfter time.Duration
+}
+
+func (e answerError) Error() string {
+	return fmt.Sprintf("the server answers %d %s", e.code, http.StatusText(e.code))
+}
+
+// maxRetryAfter keeps one wrong answer from holding back alerts for days.
+const maxRetryAfter = 10 * time.Minute
+
+// RetryAfter returns for how long the server that caused an error of Send wants no further request, or 0.
+func RetryAfter(err error) time.Duration {
+	answer, _ := errors.AsType[answerError](err)
+	return answer.retryAfter
+}
+
+// parseRetryAfter reads seconds or a date (RFC 9110, 10.2.3).
+func parseRetryAfter(value string) (wait time.Duration) {
+	if seconds, err := strconv.ParseUint(value, 10, 32); err == nil {
+		wait = time.Duration(seconds) * time.Second
+	} else if date, err := http.ParseTime(value); err == nil {
+		wait = time.Until(date)
+	}
+	return min(max(wait, 0), maxRetryAfter)
 }

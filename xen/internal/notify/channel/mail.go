@@ -8,7 +8,10 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
+	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/wneessen/go-mail"
@@ -81,7 +84,10 @@ func clientOptions(s settings.Mail, conn net.Conn) []mail.Option {
 		config.RootCAs = x509.NewCertPool()
 		config.RootCAs.AppendCertsFromPEM([]byte(s.CA))
 	}
-	options := []mail.Option{mail.WithPort(s.Port), mail.WithTimeout(Timeout), mail.WithTLSConfig(config), mail.WithoutNoop()}
+	host, _ := os.Hostname() // without one, the address serves
+	options := []mail.Option{
+		mail.WithPort(s.Port), mail.WithTimeout(Timeout), mail.WithTLSConfig(config), mail.WithoutNoop(), mail.WithHELO(greeting(host, conn.LocalAddr())),
+	}
 	switch s.Security {
 	case settings.ImplicitTLS:
 		conn, options = tls.Client(conn, config), append(options, mail.WithSSL())
@@ -96,6 +102,24 @@ func clientOptions(s settings.Mail, conn net.Conn) []mail.Option {
 			mail.WithOpportunisticSMTPAuth(mail.SMTPAuthPlain, mail.SMTPAuthLogin))
 	}
 	return append(options, mail.WithDialContextFunc(func(context.Context, string, string) (net.Conn, error) { return conn, nil }))
+}
+
+var fullDomainName = regexp.MustCompile(`^([A-Za-z0-9]([A-Za-z0-9-]*[A-Za-z0-9])?\.)+[A-Za-z]([A-Za-z0-9-]*[A-Za-z0-9])?$`)
+
+// greeting returns what follows EHLO: the host's name if that is a full domain name, or else its address (RFC 5321, 4.1.4). Many servers
+// refuse a short name. It asks no DNS server, which may be the VM that has failed.
+func greeting(host string, local net.Addr) string {
+	if fullDomainName.MatchString(host) {
+		return host
+	}
+	switch at, err := netip.ParseAddrPort(local.String()); {
+	case err != nil:
+		return "[127.0.0.1]"
+	case at.Addr().Is4():
+		return "[" + at.Addr().String() + "]"
+	default:
+		return "[IPv6:" + at.Addr().WithZone("").String() + "]"
+	}
 }
 
 func compose(from string, to []string, m incident.Message) (*mail.Msg, error) {
@@ -133,12 +157,33 @@ func mailError(ctx context.Context, s settings.Mail, err error) error {
 		}
 	}
 	text, _, _ = strings.Cut(text, ", affected message ID")
-	text = incident.OneLine(s.Address()+": "+text, 300)
-	if errors.As(err, new(x509.UnknownAuthorityError)) {
-		text += "; set its authority's certificate: holdfast settings --from-file mail.ca=FILE"
-	}
+	text = incident.OneLine(s.Address()+": "+explain(err, text), 400)
 	if failed, is := errors.AsType[*mail.SendError](err); is && failed.Reason == mail.ErrSMTPDataClose && failed.ErrorCode()/100 == 5 {
 		return fmt.Errorf("%w: %s", ErrRejected, text)
 	}
 	return errors.New(text)
+}
+
+// explain returns what to say about an error with some text. For a mistake in the set-up, that includes the remedy.
+func explain(err error, text string) string {
+	if wrong, is := errors.AsType[x509.HostnameError](err); is {
+		names := slices.Clone(wrong.Certificate.DNSNames)
+		for _, address := range wrong.Certificate.IPAddresses {
+			names = append(names, address.String())
+		}
+		if len(names) == 0 {
+			return "the server's certificate has its name only as Common Name, which is not accepted; have it issued again with that name in subjectAltName"
+		}
+		return fmt.Sprintf("the server's certificate is not for %s; add that to its subjectAltName, or set mail.server to a name that it has: %s",
+			wrong.Host, strings.Join(names, ", "))
+	}
+	switch {
+	case errors.As(err, new(x509.UnknownAuthorityError)):
+		return incident.OneLine(text, 300) + "; set its authority's certificate: holdfast settings --from-file mail.ca=FILE"
+	case errors.Is(err, mail.ErrNoSupportedAuthDiscovered):
+		return "the server offers no log-in with a password, and OAuth (XOAUTH2) is not supported; use a relay, or an account that may log in with a password"
+	case strings.Contains(text, "does not support STARTTLS"): // the library has no value for this error
+		return "the server does not support STARTTLS, so nothing was sent; set mail.security=tls with its port for TLS, or mail.security=none to send unencrypted"
+	}
+	return text
 }

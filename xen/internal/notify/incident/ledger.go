@@ -66,12 +66,19 @@ type Queued struct {
 	Message
 	Failures int      `json:"failures,omitempty"` // of all members together
 	Served   []string `json:"served,omitempty"`   // the recipients that have it already
+	// Pause is how long the server asked to be left alone after the last failure. It is no time of day, because clocks differ.
+	Pause time.Duration `json:"pause,omitempty"`
 }
 
 // Queue is the outbox of one channel.
 type Queue struct {
 	Waiting []Queued `json:"waiting,omitempty"` // the oldest first
 	Done    marks    `json:"done,omitempty"`
+
+	Dropped struct {
+		Version ID        `json:"version"`
+		Time    time.Time `json:"time,omitzero"` // zero once a later message has been delivered
+	} `json:"dropped,omitzero"` // the last message that was given up
 }
 
 // Incident is one that people have been told of, and that has had no all-clear.
@@ -118,9 +125,12 @@ func (l *Ledger) Merge(other *Ledger) {
 	for channel, theirs := range other.Queues {
 		l.changeQueue(channel, func(q *Queue) {
 			q.Done = q.Done.merge(theirs.Done)
+			if theirs.Dropped.Version.compare(q.Dropped.Version) > 0 {
+				q.Dropped = theirs.Dropped
+			}
 			q.Waiting = union(q.Waiting, theirs.Waiting, q.Done, func(m Queued) ID { return m.ID },
 				func(a, b Queued) int {
-					return cmp.Or(cmp.Compare(a.Failures, b.Failures), slices.Compare(a.Served, b.Served))
+					return cmp.Or(cmp.Compare(a.Failures, b.Failures), slices.Compare(a.Served, b.Served), cmp.Compare(a.Pause, b.Pause))
 				})
 		})
 	}
@@ -171,11 +181,19 @@ func (l *Ledger) Finish(channel string, id ID) {
 	})
 }
 
+// SetDropped records when a channel has given up a message, or with the zero time that it has delivered one since.
+func (l *Ledger) SetDropped(origin, channel string, at time.Time) {
+	if !at.Equal(l.Queues[channel].Dropped.Time) {
+		l.changeQueue(channel, func(q *Queue) { q.Dropped.Version, q.Dropped.Time = l.next(origin), at })
+	}
+}
+
 // Fail counts an attempt that did not deliver a message, or only to some more of its recipients.
-func (l *Ledger) Fail(channel string, id ID, served ...string) {
+func (l *Ledger) Fail(channel string, id ID, pause time.Duration, served ...string) {
 	waiting := l.Queues[channel].Waiting
 	if i := slices.IndexFunc(waiting, func(m Queued) bool { return m.ID == id }); i >= 0 {
 		waiting[i].Failures++
+		waiting[i].Pause = pause
 		waiting[i].Served = slices.Concat(waiting[i].Served, served)
 	}
 }

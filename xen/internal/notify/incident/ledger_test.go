@@ -25,8 +25,9 @@ func TestLedgersConverge(t *testing.T) {
 			case action == 1 && len(waiting) > 0:
 				delivered[waiting[0].ID] = true
 				l.Finish("mail", waiting[0].ID)
+				l.SetDropped(fmt.Sprint(i), "mail", rapid.SampledFrom([]time.Time{{}, now}).Draw(t, "dropped"))
 			case action == 2 && len(waiting) > 0:
-				l.Fail("mail", waiting[0].ID)
+				l.Fail("mail", waiting[0].ID, time.Duration(i))
 			default:
 				in := input(vms(Down, "b", rapid.IntRange(0, 2).Draw(t, "problems")), nil)
 				now = now.Add(time.Minute)
