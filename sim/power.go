@@ -79,8 +79,8 @@ func (w *World) awaitsResync(cfg *pool.Config) bool {
 	}
 	for id := range cfg.Hosts().All() {
 		m := w.nodes[id]
-		if p := m.place(cfg.VM); !m.running() || m.node.Diverged(cfg.VM).Has(id) || cfg.InSync.Has(id) && (p.lost || p.restored) {
-			return false // it takes a guest or an operator
+		if p := m.place(cfg.VM); !m.running() || p.inst.present || m.node.Diverged(cfg.VM).Has(id) || cfg.InSync.Has(id) && (p.lost || p.restored) {
+			return false // the guest has yet to end, or it takes an operator
 		}
 	}
 	if cfg.InSync != cfg.Homes || cfg.BaseEpoch != 0 {
