@@ -4,6 +4,7 @@ import v1 "holdfast/xen/api/holdfast/v1"
 
 // Shortfall says why a status is not that of a fully redundant pool, or returns "". That asks for more than StatusResponse.Redundant:
 // every member must be reachable, and every VM must have the protection of its level. Planned disruptions wait for it.
+// They do not wait for a VM that is off: they cannot harm it, and a host of an earlier release would never resync it.
 func Shortfall(s *v1.StatusResponse) string {
 	if !s.Majority {
 		return s.Summary
@@ -13,7 +14,7 @@ func Shortfall(s *v1.StatusResponse) string {
 			return s.By + " cannot reach " + m.Name + "."
 		}
 	}
-	if !s.Redundant {
+	if !s.Redundant && !s.RunningVmsRedundant {
 		return s.Summary
 	}
 	for _, v := range s.Vms {

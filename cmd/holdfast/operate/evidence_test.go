@@ -5,11 +5,13 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 	inmemory "holdfast/xen/hypervisor/memory"
@@ -62,7 +64,27 @@ func TestStoppedVMWithAStaleCopyIsNotRedundant(t *testing.T) {
 			require.Contains(t, out, "b is out of service; resync starts after holdfast clear")
 			require.NotContains(t, out, "no action needed")
 			require.True(t, find(m.Status(), "db").OffWithOneCopy)
+			require.Empty(t, api.Shortfall(m.Status()), "it does not hold up an upgrade")
 		}
+	})
+}
+
+func TestLateRecoveryCopyOfAStoppedVMIsAToDo(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		s := newTwoSites(t)
+		succeeds(t, s.A, "recovery", "add", "db", "--on", "c")
+		awaitRecovery(s.A, v1.Recovery_ON_TARGET)
+		s.C.PowerOff()
+		s.writes(s.A, "B", 128)
+		succeeds(t, s.A, "stop", "db")
+		const todo = "db is off, and its recovery copy on c may lack its last writes. Check the link to c, and its disk."
+		for _, m := range []*daemontest.Member{s.A, s.W} {
+			m.Await(func(s *v1.StatusResponse) bool { return slices.Contains(s.ToDo, todo) })
+		}
+		s.C.PowerOn()
+		s.W.Await(func(s *v1.StatusResponse) bool { return len(s.ToDo) == 0 })
+		time.Sleep(15 * time.Second) // longer than its target
+		require.Empty(t, s.W.Status().ToDo)
 	})
 }
 

@@ -124,6 +124,9 @@ type Progress struct {
 	Cost           *Cost   `json:"cost,omitempty"`
 
 	Checkpoints *Checkpoints `json:"checkpoints,omitempty"`
+
+	// RecoveryBehind says that it is off, and that its recovery copy is not known to have its last writes.
+	RecoveryBehind bool `json:"recoveryBehind,omitempty"`
 }
 
 // Readiness is what a member could do if another one failed now.

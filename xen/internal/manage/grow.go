@@ -74,10 +74,14 @@ func (m *Manager) checkOtherDevices(ctx context.Context, host model.NodeID, g gr
 		return nil
 	}
 	_, err := cluster.Ask[cluster.GrowRequest, struct{}](ctx, m.cfg.Cluster, host, methodCheckGrowth, &cluster.GrowRequest{VM: g.vm, Disks: g.disks}, 0)
-	if objection, is := errors.AsType[cluster.MethodError](err); is {
-		return fmt.Errorf("on host %d, %w", host, objection)
+	objection, is := errors.AsType[cluster.MethodError](err)
+	if !is {
+		return nil
 	}
-	return nil
+	refusal, err := inLoop(m.node, func() error {
+		return fmt.Errorf("host %s cannot grow the disks of %s: %w", m.node.MemberName(host), m.node.VMName(g.vm), objection)
+	})
+	return cmp.Or(err, refusal)
 }
 
 // answerCheckGrowth is the other side of checkOtherDevices.

@@ -26,7 +26,7 @@ func TestDryRunOfGrowChecksTheGuestsOwnDevice(t *testing.T) {
 		require.NoError(t, os.Truncate(a.Image("db"), 2<<20))
 		require.Equal(t, v1.DoResponse_POSSIBLE, grow(2<<20, true).State)
 
-		// From the other host, the device is only checked when the copies are prepared.
+		// The host that runs the VM has the other one check its device.
 		answer = do(t, a, &v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: &v1.Migrate{Vm: "db"}}})
 		require.Equal(t, v1.DoResponse_DONE, answer.State, answer.Text)
 		pool.B.Await(func(s *v1.StatusResponse) bool { return redundant(s) && s.Vms[0].RunsOn == "b" })

@@ -10,6 +10,8 @@
 package redundancy
 
 import (
+	"slices"
+
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	v1 "holdfast/xen/api/holdfast/v1"
@@ -65,6 +67,8 @@ type Verdict struct {
 	Redundant bool
 	// Summary says so, or names the most serious reason why not.
 	Summary string
+	// RunningRedundant is Redundant regardless of the VMs that are off.
+	RunningRedundant bool
 	// Down is how many VMs should run, and cannot until a host returns or somebody repairs them.
 	Down int
 	// VMs are in the order of the evidence.
@@ -99,8 +103,15 @@ func Judge(e *Evidence) Verdict {
 		j.verdicts[i] = j.judgeVM(&e.VMs[i])
 		j.verdicts[i].Risk = j.risk(&e.VMs[i], j.verdicts[i].State)
 	}
-	summary, redundant := j.summary()
-	return Verdict{Quorum: j.Quorum, Redundant: redundant, Summary: summary, Down: len(j.where(isDown)), VMs: j.verdicts}
+	verdict := Verdict{Quorum: j.Quorum, Down: len(j.where(isDown)), VMs: j.verdicts}
+	verdict.Summary, verdict.Redundant = j.summary()
+	verdict.RunningRedundant = verdict.Redundant
+	if isOff := func(v VM) bool { return v.Off && v.Hazard == "" }; !verdict.Redundant && slices.ContainsFunc(e.VMs, isOff) {
+		running := *e
+		running.VMs = slices.DeleteFunc(slices.Clone(e.VMs), isOff)
+		verdict.RunningRedundant = Judge(&running).Redundant
+	}
+	return verdict
 }
 
 // judge holds the intermediate results of Judge.

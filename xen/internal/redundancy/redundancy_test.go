@@ -103,6 +103,8 @@ func TestJudge(t *testing.T) {
 			VMVerdict{State: v1.VM_OFF, OffWithOneCopy: true, OnlyCopy: b}, "db is off and has only one usable copy, on b."},
 		{"off, and its only copy is unreachable", func(e *Evidence, db *VM) { e.Self, db.Off = b, true; db.dropSecondCopy(); e.lose(a) }, false,
 			VMVerdict{State: v1.VM_OFF, OffWithOneCopy: true}, "db is off and has no usable copy now."},
+		{"off, and its second home could not boot it", func(_ *Evidence, db *VM) { db.Off, db.Unbootable = true, true }, false,
+			VMVerdict{State: v1.VM_OFF, Risk: inSummary}, "If a fails now, db cannot be started: b could not boot it."},
 		{"off at level none", func(_ *Evidence, db *VM) { db.Off, db.Level = true, model.LevelNone; db.dropSecondCopy() }, true,
 			VMVerdict{State: v1.VM_OFF}, "Any one host may fail, but no VM is protected yet."},
 
@@ -130,6 +132,7 @@ func TestJudge(t *testing.T) {
 				test.db.Risk = test.summary
 			}
 			want := Verdict{Quorum: !strings.Contains(test.summary, "has no quorum"), Redundant: test.redundant, Summary: test.summary, VMs: []VMVerdict{test.db}}
+			want.RunningRedundant = test.redundant || e.VMs[0].Off && e.Heard.Has(a)
 			if strings.HasPrefix(test.summary, "db is down") {
 				want.Down = 1
 			}

@@ -60,6 +60,8 @@ func (j *judge) risk(v *VM, state v1.VM_State) string {
 	switch other, down := v.other(), (v.Homes & j.NoNetwork).First(); {
 	case v.Hazard != "":
 		return v.Name + " " + v.Hazard + "."
+	case v.Off && v.Unbootable && v.Level != model.LevelNone:
+		return fmt.Sprintf("If %s fails now, %s cannot be started: %s could not boot it.", j.Names[v.Primary], v.Name, j.Names[other])
 	case !HasBothDisks(state):
 	case !j.Answered.Has(other):
 		return fmt.Sprintf("%s cannot tell whether %s could fail over: %s does not answer.", j.Names[j.Self], v.Name, j.Names[other])

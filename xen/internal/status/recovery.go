@@ -113,6 +113,8 @@ func (w *view) recoveryToDo(c *pool.Config, v *v1.VM) string {
 		return fmt.Sprintf("%s runs on its recovery host %s, and %s has caught up. To return it, with one reboot: %s",
 			v.Name, v.RunsOn, v.RecoveryCopy, api.Command("fail-back", v.Name))
 	case r.FailedOver:
+	case r.State != v1.Recovery_FIRST_COPY && late && w.recoveryBehind(c):
+		return fmt.Sprintf("%s is off, and its recovery copy on %s may lack its last writes. Check the link to %[2]s, and its disk.", v.Name, v.RecoveryCopy)
 	case r.State == v1.Recovery_LATE && r.BandwidthBitsPerSecond != 0:
 		return fmt.Sprintf("%s Check the link to %s, its disk, and the limit of %s.",
 			describeLateness(v), v.RecoveryCopy, api.BitRate(r.BandwidthBitsPerSecond))
@@ -120,6 +122,18 @@ func (w *view) recoveryToDo(c *pool.Config, v *v1.VM) string {
 		return fmt.Sprintf("%s Check the link to %s, and its disk.", describeLateness(v), v.RecoveryCopy)
 	}
 	return ""
+}
+
+// recoveryBehind reports whether a VM is off, and its host has not seen the recovery copy get its last writes. The copy's age does
+// not tell, because that keeps growing while nothing is sent.
+func (w *view) recoveryBehind(c *pool.Config) bool {
+	switch {
+	case !c.Off || c.Recovery == model.NoNode:
+		return false
+	case c.Primary == w.self:
+		return !w.node.RecoveryCurrent(c.VM)
+	}
+	return w.facts.Answered.Has(c.Primary) && w.reports[c.Primary].vms[w.node.VMName(c.VM)].RecoveryBehind
 }
 
 // describeLateness leaves the age out, so that the item stays the same while the copy is late.

@@ -151,12 +151,12 @@ func (r *Reporter) Progress() (progress []cluster.Progress) {
 	w := r.view()
 	s := &v1.StatusResponse{Vms: w.describeVMs()}
 	w.addAlarms(s) // for their notes
-	for _, v := range s.Vms {
+	for i, v := range s.Vms {
 		if v.RunsOn == r.node.SelfName() {
 			progress = append(progress, cluster.Progress{
 				Name: v.Name, Revision: v.Revision, State: int32(v.State),
 				Note: v.Note, CopiedPercent: v.CopiedPercent, ReadyInSeconds: v.ReadyInSeconds, Cost: costToWire(v.Cost),
-				Checkpoints: checkpointsToWire(v.Checkpoints),
+				Checkpoints: checkpointsToWire(v.Checkpoints), RecoveryBehind: w.recoveryBehind(&w.facts.VMs[i].Config),
 			})
 		}
 	}

@@ -124,6 +124,7 @@ func (w *view) status() *v1.StatusResponse {
 	s := &v1.StatusResponse{
 		Pool: w.cfg.Pool, By: w.node.SelfName(), AsOf: timestamppb.New(time.Now()), Majority: w.quorum, Cursor: w.cfg.Events.Cursor(),
 		Summary: w.verdict.Summary, Redundant: w.verdict.Redundant, VmsDown: uint32(w.verdict.Down), Vms: w.describeVMs(),
+		RunningVmsRedundant: w.verdict.RunningRedundant,
 	}
 	for id := range w.members.All().All() {
 		s.Members = append(s.Members, w.describeMember(id))

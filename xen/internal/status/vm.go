@@ -140,6 +140,8 @@ func (w *view) describeOneCopy(v *v1.VM, c *pool.Config) {
 		v.Note = fmt.Sprintf("the copy on %s cannot be used", name)
 	case c.Level == model.LevelFT && g.SuspendTimedOut:
 		v.Note = suspendNote
+	case c.Off && c.Primary != w.self && w.facts.Answered.Has(c.Primary) && w.reports[c.Primary].readiness == nil:
+		v.Note = v.RunsOn + " runs an earlier release, which resyncs it only while it runs"
 	case c.InSync == c.Homes && !c.Exposed():
 		v.Note = v.OtherCopy + " is not ready to take it over"
 	default:

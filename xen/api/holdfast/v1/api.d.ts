@@ -178,6 +178,7 @@ declare namespace API {
     cursor: string;
     settings?: PoolSettings;
     vmsDown: number;
+    runningVmsRedundant: boolean;
     policies?: Policies;
     brokenRules: string[];
     advice: string[];

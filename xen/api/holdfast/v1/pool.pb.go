@@ -799,9 +799,11 @@ type StatusResponse struct {
 	Cursor    string        `protobuf:"bytes,10,opt,name=cursor,proto3" json:"cursor,omitempty"`     // of the newest event, for Wait and Events
 	Settings  *PoolSettings `protobuf:"bytes,11,opt,name=settings,proto3" json:"settings,omitempty"` // with every field set
 	// How many VMs should run and cannot: they are out of service, or no member reaches the only host that could run them.
-	VmsDown     uint32    `protobuf:"varint,12,opt,name=vms_down,json=vmsDown,proto3" json:"vms_down,omitempty"`
-	Policies    *Policies `protobuf:"bytes,35,opt,name=policies,proto3" json:"policies,omitempty"`                          // absent if none are set
-	BrokenRules []string  `protobuf:"bytes,36,rep,name=broken_rules,json=brokenRules,proto3" json:"broken_rules,omitempty"` // the policies that do not hold now, as sentences; to_do has them too
+	VmsDown uint32 `protobuf:"varint,12,opt,name=vms_down,json=vmsDown,proto3" json:"vms_down,omitempty"`
+	// Like redundant, but regardless of the VMs that are switched off.
+	RunningVmsRedundant bool      `protobuf:"varint,13,opt,name=running_vms_redundant,json=runningVmsRedundant,proto3" json:"running_vms_redundant,omitempty"`
+	Policies            *Policies `protobuf:"bytes,35,opt,name=policies,proto3" json:"policies,omitempty"`                          // absent if none are set
+	BrokenRules         []string  `protobuf:"bytes,36,rep,name=broken_rules,json=brokenRules,proto3" json:"broken_rules,omitempty"` // the policies that do not hold now, as sentences; to_do has them too
 	// Recommendations that are not urgent, such as to set up notifications. Unlike to_do, they affect no metric.
 	Advice        []string `protobuf:"bytes,70,rep,name=advice,proto3" json:"advice,omitempty"`
 	Mutes         []*Muted `protobuf:"bytes,71,rep,name=mutes,proto3" json:"mutes,omitempty"`                          // those that are in effect
@@ -922,6 +924,13 @@ func (x *StatusResponse) GetVmsDown() uint32 {
 		return x.VmsDown
 	}
 	return 0
+}
+
+func (x *StatusResponse) GetRunningVmsRedundant() bool {
+	if x != nil {
+		return x.RunningVmsRedundant
+	}
+	return false
 }
 
 func (x *StatusResponse) GetPolicies() *Policies {
@@ -5234,7 +5243,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"&\n" +
 	"\x0eInviteResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\"\x0f\n" +
-	"\rStatusRequest\"\xd5\x04\n" +
+	"\rStatusRequest\"\x89\x05\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x12/\n" +
@@ -5248,7 +5257,8 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x06cursor\x18\n" +
 	" \x01(\tR\x06cursor\x125\n" +
 	"\bsettings\x18\v \x01(\v2\x19.holdfast.v1.PoolSettingsR\bsettings\x12\x19\n" +
-	"\bvms_down\x18\f \x01(\rR\avmsDown\x121\n" +
+	"\bvms_down\x18\f \x01(\rR\avmsDown\x122\n" +
+	"\x15running_vms_redundant\x18\r \x01(\bR\x13runningVmsRedundant\x121\n" +
 	"\bpolicies\x18# \x01(\v2\x15.holdfast.v1.PoliciesR\bpolicies\x12!\n" +
 	"\fbroken_rules\x18$ \x03(\tR\vbrokenRules\x12\x16\n" +
 	"\x06advice\x18F \x03(\tR\x06advice\x12(\n" +
