@@ -57,6 +57,11 @@ func (o *monitor) sent(m *member, msg *model.Message, att *attachment) {
 		if att != nil {
 			o.endsEpoch(m.vms[msg.VM], msg, att.at)
 		}
+	case model.MsgShipOpen:
+		// Without a guest the VM's disk is what the primary's copy holds, with whatever an unfinished write has left.
+		if p := m.vms[msg.VM]; !p.inst.present && o.vms[msg.VM].newest().Primary == m.id {
+			o.points[msg.VM].launched(o.w, p)
+		}
 	case model.MsgAck:
 		o.acknowledged(m.vms[msg.VM], msg)
 	case model.MsgWrite:

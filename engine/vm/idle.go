@@ -36,6 +36,9 @@ func (i *idle) leftBehind() { i.unshipped = true }
 // follow takes the next configuration.
 func (i *idle) follow(next *pool.Config) {
 	i.attempts = trouble{}
+	if next.Cause == pool.KindAttach && i.recovered.gen == next.Gen-1 {
+		i.recovered.gen = next.Gen
+	}
 	i.unshipped = i.unshipped && next.Primary == i.Self && next.InSync == next.Homes
 }
 
