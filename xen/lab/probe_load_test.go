@@ -69,7 +69,7 @@ func (p *probePool) connect() *probeLoad {
 func (l *probeLoad) ask(command string) reading {
 	l.Helper()
 	r := reading{asked: time.Now()}
-	require.NoError(l, l.conn.SetDeadline(r.asked.Add(probeLimit)))
+	require.NoError(l, l.conn.SetDeadline(r.asked.Add(l.limit)))
 	_, err := fmt.Fprintln(l.conn, command, l.last.LogLines)
 	require.NoError(l, err)
 	require.NoError(l, l.reports.Decode(&r.Report), "the guest does not answer on its old connection")
@@ -83,7 +83,7 @@ func (l *probeLoad) start(seed uint64) {
 	l.began = time.Now()
 	dial := func(ctx context.Context) (net.Conn, error) { return l.lab.Dial(ctx, l.guest.Address()) }
 	l.clients, err = workload.Start(l.Context(), workload.Registers{}, dial, workload.Load{
-		Object: l.guest.Name, Clients: 4, Keys: 8, Rate: 8, Seed: seed, Timeout: probeLimit, Connect: probeLimit, First: probeLimit,
+		Object: l.guest.Name, Clients: 4, Keys: 8, Rate: 8, Seed: seed, Timeout: l.limit, Connect: l.limit, First: l.limit,
 	})
 	require.NoError(l, err)
 	for range 2 {
@@ -131,7 +131,7 @@ func (l *probeLoad) awaitProgress() (r reading) {
 // finish stops the clients, and checks their history.
 func (l *probeLoad) finish() {
 	l.clients.Stop()
-	ctx, cancel := context.WithTimeout(l.Context(), probeLimit)
+	ctx, cancel := context.WithTimeout(l.Context(), l.limit)
 	defer cancel()
 	require.NoError(l, l.clients.LastReads(ctx))
 	history, stats := l.clients.Finish(l.began), l.clients.Stats()

@@ -29,19 +29,20 @@ const (
 	probeDisk  = "/dev/mapper/guest"
 	probeBoots = agent.StatePlace + "/guest" // the guest's kernel on the hosts
 	copiesDir  = agent.StatePlace + "/disks"
-	// probeLimit is how long any one thing may take before it counts as stuck.
-	probeLimit = 4 * time.Minute
 )
 
 // probePool is a pool of a, b and w with one guest, db, that runs package probe.
 type probePool struct {
 	*testing.T
-	lab    *lab.Client
-	config lab.Config
-	guest  lab.Guest
-	debian int
-	flags  []string // more flags of "lab up"
-	hvm    bool     // the guest is booted as an HVM guest, which unplugs its emulated NIC and disk
+	lab      *lab.Client
+	config   lab.Config
+	guest    lab.Guest
+	debian   int
+	flags    []string // more flags of "lab up"
+	patience int      // of the members
+	// limit is how long any one thing may take before it counts as stuck. It grows with patience.
+	limit time.Duration
+	hvm   bool // the guest is booted as an HVM guest, which unplugs its emulated NIC and disk
 }
 
 // envInt returns the number in an environment variable.
@@ -60,6 +61,8 @@ func newProbePool(t *testing.T, debian int, flags ...string) *probePool {
 	p := &probePool{T: t, lab: lab.NewClient(config), config: config, debian: debian, flags: flags, guest: lab.Guest{
 		Name: "db", Kind: lab.PVH, Memory: 128, VCPUs: envInt(t, "HOLDFAST_LAB_VCPUS", 1), Disk: probeDisk,
 	}}
+	p.patience = envInt(t, "HOLDFAST_LAB_PATIENCE", 3)
+	p.limit = time.Duration(max(p.patience, 3)) * 80 * time.Second
 	kind := lab.Kind(cmp.Or(os.Getenv("HOLDFAST_LAB_TYPE"), string(lab.PVH)))
 	require.Contains(t, []lab.Kind{lab.PVH, lab.HVM}, kind, "HOLDFAST_LAB_TYPE")
 	if p.hvm = kind == lab.HVM; p.hvm {
@@ -132,7 +135,7 @@ func (p *probePool) form() {
 	}
 	volume := fmt.Sprintf("modprobe dm-mod\ndmsetup create guest --table '0 %d linear /dev/lab/data 0'\ndmsetup mknodes\n", 16<<20/512)
 	for _, m := range stockMembers {
-		settings := fmt.Sprintf("patience = %d\n[metrics]\nlisten = \"127.0.0.1:9472\"\n", envInt(p.T, "HOLDFAST_LAB_PATIENCE", 3))
+		settings := fmt.Sprintf("patience = %d\n[metrics]\nlisten = \"127.0.0.1:9472\"\n", p.patience)
 		if m != lab.Witness {
 			settings += fmt.Sprintf("[disks]\nfolder = %q\ntimeout-seconds = 120\n", copiesDir)
 		}
@@ -163,7 +166,7 @@ func (p *probePool) guestConfig() string {
 
 // try runs a script on a machine, and returns all that it printed. It also works after the test's context has ended.
 func (p *probePool) try(machine, script string) (string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), probeLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), p.limit)
 	defer cancel()
 	var out bytes.Buffer
 	code, err := p.lab.Agent(ctx, machine).Exec(ctx, agent.Command{Args: []string{"sh", "-ec", "exec 2>&1; " + script}, Out: &out})
@@ -188,7 +191,7 @@ func (p *probePool) put(machine, path, text string) {
 func (p *probePool) await(what string, done func() bool) {
 	p.Helper()
 	for began := time.Now(); !done(); time.Sleep(time.Second) {
-		require.Less(p, time.Since(began), probeLimit, "waiting until %s", what)
+		require.Less(p, time.Since(began), p.limit, "waiting until %s", what)
 	}
 }
 
