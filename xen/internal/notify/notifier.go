@@ -31,6 +31,7 @@ import (
 	"holdfast/xen/internal/node"
 	"holdfast/xen/internal/notify/channel"
 	"holdfast/xen/internal/notify/incident"
+	"holdfast/xen/internal/settings"
 	"holdfast/xen/internal/status"
 )
 
@@ -170,6 +171,10 @@ func (n *Notifier) background(work func(context.Context) (then func())) {
 // gather keeps the evidence for the status recent. While all is well that takes fewer calls: each member reports its own problems.
 func (n *Notifier) gather() {
 	const wait, whileRedundant = 500 * time.Millisecond, 5 * time.Second
+	var notifies bool
+	if n.node.Do(func() { notifies = settings.Read(n.node).Notifies() }) != nil || !notifies {
+		return
+	}
 	ctx, cancel := context.WithTimeout(n.node.Context(), wait)
 	defer cancel()
 	var maxAge time.Duration
@@ -181,9 +186,7 @@ func (n *Notifier) gather() {
 
 // observe takes a new view of the pool, and adds what has happened to the ledger.
 func (n *Notifier) observe() error {
-	if len(n.view.channels) > 0 {
-		n.gather()
-	}
+	n.gather()
 	var v view
 	if err := n.node.Do(func() { v = n.observer.view() }); err != nil {
 		return err

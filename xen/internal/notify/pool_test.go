@@ -294,12 +294,27 @@ func TestMigrationFromANonVoterIsNoFailover(t *testing.T) {
 		p := startPool(t)
 		c := p.Join("c")
 		c.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Members) == 4 })
+		done(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Settings{Settings: &v1.PoolSettings{FailureDetectionMs: new(uint32(2000))}}})
 		protect(c, "db", "ha")
-		for range 4 { // its heartbeats look overdue only for a part of the time
-			time.Sleep(2500 * time.Millisecond)
+		for i := range time.Duration(6) { // its heartbeats look overdue only for a part of the time
+			time.Sleep(2500*time.Millisecond + i*400*time.Millisecond)
 			done(t, c, &v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: &v1.Migrate{Vm: "db"}}})
 			c.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
 		}
 		p.after(12)
+	})
+}
+
+// A status is not redundant as soon as a host stops answering, which is before its heartbeats are missed.
+func TestLossOfAHostNamesTheIncident(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		p := startPool(t, "alert.after=2s")
+		protect(p.A, "db", "ha")
+		p.after(5)
+		p.A.PowerOff()
+		time.Sleep(12 * time.Second)
+		posts := p.chat.take(&p.chat.posts)
+		require.NotEmpty(t, posts)
+		require.NotContains(t, strings.Join(posts, "\n"), "the pool is not redundant")
 	})
 }

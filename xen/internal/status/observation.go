@@ -1,6 +1,8 @@
 package status
 
 import (
+	"time"
+
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/redundancy"
 )
@@ -13,6 +15,8 @@ type Observation struct {
 	NoNetwork   []string        // the hosts whose guest network is down
 	Unbootable  map[string]bool // the VMs that their other host could not boot
 	Resyncing   map[string]bool // the VMs with one copy whose resync nothing is known to hinder
+	// Failing says that a member has only just stopped answering, so that its heartbeats do not tell yet whether it is lost.
+	Failing bool
 }
 
 // Observe returns the state of the pool as this member knows it now. The caller keeps the evidence recent with Gather.
@@ -22,6 +26,10 @@ func (r *Reporter) Observe() Observation {
 		StatusResponse: w.status(), Resyncing: w.resyncing, Unbootable: map[string]bool{},
 		Unreachable: r.node.MemberNames(w.members.All() &^ w.reached), Maintenance: r.node.MemberNames(w.members.Maintenance),
 		NoNetwork: r.node.MemberNames(w.guestNetworkDown()),
+	}
+	for id := range (w.heard &^ w.facts.Answered).All() {
+		since := r.reports[id].muteSince
+		o.Failing = o.Failing || since.IsZero() || time.Since(since) < 2*r.node.Timeout(id)
 	}
 	for i, v := range o.Vms {
 		if redundancy.HasBothDisks(v.State) && w.facts.VMs[i].Unbootable {

@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -28,6 +29,8 @@ type report struct {
 	asked    time.Time
 	applied  uint64 // this member's position in the pool's log at that time
 	answered bool
+	// muteSince is when the first of the requests was made that it has not answered since.
+	muteSince time.Time
 
 	readiness *cluster.Readiness // nil from an earlier release
 	vms       map[string]cluster.Progress
@@ -98,6 +101,9 @@ func (r *Reporter) collect(id model.NodeID, far bool, vms map[model.VMID]string,
 	_ = n.Do(func() { // or the daemon ends
 		if next.round < r.reports[id].round {
 			return
+		}
+		if !next.answered {
+			next.muteSince = cmp.Or(r.reports[id].muteSince, next.asked)
 		}
 		if r.reports[id] = next; next.readiness != nil {
 			r.cfg.Inventory.NoteReadiness(id, next.readiness)

@@ -92,8 +92,9 @@ func Assess(o status.Observation) []Problem {
 	for _, v := range o.Vms {
 		problems = append(problems, vmProblems(o, v)...)
 	}
-	// A pool of fewer than three members is never redundant. That is no incident, and would keep every other one open.
-	if !o.Redundant && len(problems) == 0 && len(o.Members) >= 3 && !slices.ContainsFunc(o.Members, isLeaving) {
+	// A pool of fewer than three members is never redundant. That is no incident, and would keep every other one open. The loss of
+	// a member is reported as such in a moment.
+	if !o.Redundant && !o.Failing && len(problems) == 0 && len(o.Members) >= 3 && !slices.ContainsFunc(o.Members, isLeaving) {
 		problems = append(problems, Problem{Kind: NotRedundant, Name: "the pool"})
 	}
 	return problems
