@@ -226,6 +226,8 @@ func (n *Node) handle(ev *model.Event) {
 		n.setInterval(ev.Count)
 	case model.EventPlacement:
 		n.limit(ev)
+	case model.EventKept:
+		n.keepCopy(ev)
 	case model.EventOperator:
 		n.order(&ev.Order)
 	case model.EventStart:

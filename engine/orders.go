@@ -26,7 +26,7 @@ func (n *Node) carryOut(o *model.Order, from asker, until model.Time) {
 		n.deny(&from, vm.Because(pool.ErrStale))
 		return
 	}
-	pending := pendingOrder{cmd: n.command(o), from: from, until: until, fixed: o.Expect != 0}
+	pending := pendingOrder{cmd: n.command(o), from: from, until: until, fixed: o.Expect != 0, regrows: o.Regrow && !n.Runs(o.VM)}
 	cmd := &pending.cmd
 	if pending.fixed {
 		cmd.Expect = o.Expect
@@ -74,6 +74,9 @@ func (n *Node) command(o *model.Order) pool.Command {
 		cmd.Kind = pool.KindOverride
 	case model.OrderForceStart:
 		cmd.Kind, cmd.Override = pool.KindStart, true
+		if cmd.Relaxed = n.pool.NeedsRelaxed(&cmd); cmd.Relaxed {
+			cmd.By, cmd.Homes = o.Node, n.homesWith(o.VM, o.Node)
+		}
 	case model.OrderJoin, model.OrderLeave:
 		joins := o.Kind == model.OrderJoin
 		switch {

@@ -29,7 +29,9 @@ type pendingOrder struct {
 	at    model.Time // when to look at it again
 	given model.Time // when this member took it
 	fixed bool       // it is for the generation that it names, and no other
-	late  bool       // that its time is over, and it may still be decided, was said
+	// regrows: it is an OrderGrow with Regrow for a VM without a guest.
+	regrows bool
+	late    bool // that its time is over, and it may still be decided, was said
 }
 
 // orderBook is what a node keeps about orders.
@@ -130,7 +132,7 @@ func (n *Node) inTheWay(order *pendingOrder, before []pendingOrder) obstacle {
 		return noMajority
 	case slices.ContainsFunc(before, func(o pendingOrder) bool { return o.precedes(cmd) }):
 		return inTurn
-	case cmd.Kind == pool.KindLevel || cmd.Kind == pool.KindGrow && !n.pool.VM(cmd.VM).Off:
+	case cmd.Kind == pool.KindLevel || cmd.Kind == pool.KindGrow && !n.pool.VM(cmd.VM).Off && !order.regrows:
 		now := *cmd
 		now.Expect = n.pool.VM(cmd.VM).Gen
 		if _, err := n.pool.Check(now); err == nil && !n.vm(cmd.VM).CanBeAlone() {

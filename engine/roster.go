@@ -190,6 +190,6 @@ func (n *Node) sweep() {
 	}
 	n.dropped = false
 	n.keepIf(func(t *tenant) bool {
-		return t.Config().Gen == 0 || t.Config().Hosts().Has(n.cfg.ID) || t.HasInstance() || t.Standing().Trust == vm.Diverged
+		return t.Config().Gen == 0 || t.Config().Hosts().Has(n.cfg.ID) || t.HasInstance() || t.Diverged().Has(n.cfg.ID)
 	})
 }

@@ -110,6 +110,7 @@ func (n *Node) discardCopy(id model.VMID, from asker) {
 	}
 	t := n.vm(id)
 	t.Discard()
+	n.eraseDiscarded(t)
 	n.touch(t)
 	n.writeNote()
 	t.decided = unnumbered

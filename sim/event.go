@@ -34,6 +34,8 @@ const (
 	evPartDue                        // it should have been there by now
 	evQuiet                          // the guest of vm on node stands still, to be captured
 	evCaptured                       // it runs again, and the engine hears of its checkpoint, which has id pages
+	evRecorded                       // the record id of the copy of vm on node is durable
+	evKept                           // the copy of vm on node is kept
 )
 
 // Classes of events within one instant: what the world does to the pool goes first.

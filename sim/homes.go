@@ -21,11 +21,15 @@ func (m *member) place(vm model.VMID) *place {
 }
 
 // renew prepares the copy for being opened by a home of the generation gen: one that was made for
-// an earlier generation is void.
+// an earlier generation is void, and keeps only its data and its record.
 func (p *place) renew(gen model.Gen) {
 	p.wanted = gen
 	if max(p.made, p.recovery.since) < gen {
+		data, record, diverged := p.disk, p.record, p.diverged
+		p.replaySealed()
+		p.diverged = false
 		p.blank(gen)
+		p.disk, p.record, p.diverged = data, record, diverged
 	}
 }
 
@@ -39,7 +43,11 @@ func (m *member) erase(e *model.Effect) {
 	if p.made < e.Gen && p.recovery.since <= e.Gen {
 		p.endOpenings()
 		p.endOperations()
-		p.blank(e.Gen)
+		if p.obsolete(e.Proof) {
+			p.blank(e.Gen)
+		} else {
+			p.keepCopy()
+		}
 	}
 }
 
@@ -55,7 +63,7 @@ func (p *place) blank(gen model.Gen) {
 	p.dropLanding()
 	p.dropJournal()
 	p.recovery.blank(p.w)
-	p.disk = disk.New(diskSectors + 1)
+	p.disk, p.record = disk.New(diskSectors+1), nil
 	p.promises, p.lost, p.liar, p.restored = promises{}, false, false, false
 	p.lied.Reset()
 	p.marked.Fill(diskExtents)

@@ -13,6 +13,7 @@ type savedCopy struct {
 	disk     disk.Disk
 	marked   model.Bitmap
 	made     model.Gen
+	record   *model.CopyRecord
 	journal  []heldWrite
 	promises uint64
 	lost     bool
@@ -26,7 +27,7 @@ func (m *member) saveCopies() {
 		if p == nil || p.vm.shared != nil {
 			continue
 		}
-		s := &savedCopy{marked: p.marked.Clone(), made: p.made, journal: shareWrites(p.journal), promises: p.promises.known, lost: p.lost}
+		s := &savedCopy{marked: p.marked.Clone(), made: p.made, record: p.record, journal: shareWrites(p.journal), promises: p.promises.known, lost: p.lost}
 		s.disk.CopyFrom(p.disk)
 		s.disk.Flush()
 		s.recovery.copyFrom(&p.recovery)
@@ -75,6 +76,7 @@ func (p *place) restore(s *savedCopy) {
 	p.lied.Reset()
 	p.disk.CopyFrom(&s.disk)
 	p.marked, p.made, p.journal, p.lost = s.marked.Clone(), s.made, shareWrites(s.journal), s.lost
+	p.record = s.record
 	p.promises = promises{newest: s.promises, known: s.promises}
 	p.recovery.copyFrom(&s.recovery)
 	p.restored = len(p.w.monitor.vms[p.vm.id].starts) > 0

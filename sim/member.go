@@ -20,11 +20,12 @@ const (
 
 // member is one host or witness: the machine and the daemon on it.
 type member struct {
-	w     *World
-	id    model.NodeID
-	name  string
-	host  bool
-	spare bool // not in the pool yet
+	w        *World
+	id       model.NodeID
+	name     string
+	host     bool
+	spare    bool // not in the pool yet
+	overrode bool // it was told to decide alone
 
 	powered   bool
 	frozen    bool
@@ -325,6 +326,7 @@ func (m *member) performOne(e *model.Effect) bool {
 		m.send(e)
 	case model.EffectNotify:
 		w.notice(m, &e.Notice)
+		w.acceptLoss(m, &e.Notice)
 	case model.EffectErase:
 		m.erase(e)
 	case model.EffectWatchdogNext, model.EffectWatchdogKeep, model.EffectWatchdogOff:

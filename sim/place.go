@@ -19,9 +19,10 @@ type place struct {
 	disk    *disk.Disk
 	health  disk.Health
 	marked  model.Bitmap
-	made    model.Gen   // the generation in which the host became a home, when the copy was made
-	wanted  model.Gen   // the one for which the daemon opens it
-	journal []heldWrite // sealed durably, not yet on the disk
+	made    model.Gen         // the generation in which the host became a home, when the copy was made
+	record  *model.CopyRecord // nil: the copy was never opened
+	wanted  model.Gen         // the one for which the daemon opens it
+	journal []heldWrite       // sealed durably, not yet on the disk
 
 	promises promises
 	lied     model.Bitmap // recorded in marked while the disk lied about flushes
@@ -256,6 +257,8 @@ func (p *place) device(e *event) {
 		if e.life == p.m.life {
 			p.m.tell(&model.Event{Kind: model.EventDestroyed, VM: p.vm.id, ID: e.id})
 		}
+	case evRecorded, evKept:
+		p.sayOfRecord(e)
 	case evBoot:
 		if e.life == p.inst.life && p.m.powered && !p.laboursOn(e) {
 			p.boot()
@@ -362,6 +365,8 @@ func (p *place) perform(e *model.Effect) {
 	case model.EffectDiscard:
 		p.dropReplica()
 		p.dropJournal()
+	case model.EffectRecord:
+		p.storeRecord(e)
 	case model.EffectTrust:
 		p.lost, p.restored = false, false
 	default:

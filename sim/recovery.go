@@ -123,6 +123,7 @@ func (p *place) performRecovery(e *model.Effect) {
 		r.opening.id, r.opensFor = e.ID, e.Gen
 		p.submitRecovery(opRecoveryOpen, e)
 	case model.EffectRecoveryStore:
+		p.checkPermit(e)
 		p.storeEntry(e)
 	case model.EffectRecoverySeal:
 		p.submitRecovery(opRecoverySeal, e)
@@ -233,7 +234,7 @@ func (p *place) replaySealed() {
 // recoveryOpened recovers the copy, and returns what the engine is told of it.
 func (p *place) recoveryOpened(id uint64) model.Event {
 	r := &p.recovery
-	ev := model.Event{Kind: model.EventRecoveryOpened, VM: p.vm.id, ID: id}
+	ev := model.Event{Kind: model.EventRecoveryOpened, VM: p.vm.id, ID: id, Copy: p.readRecord()}
 	if !p.recoverRecovery(r.opensFor) {
 		ev.Flags = model.FlagError
 	}

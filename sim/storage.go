@@ -73,6 +73,7 @@ func (p *place) performDisk(e *model.Effect) {
 	case model.EffectExtentSum:
 		p.submit(opExtentSum, readTime, e, p.w.grab())
 	case model.EffectExtentWrite:
+		p.checkPermit(e)
 		p.w.monitor.overwrites(p)
 		p.recovery.changed.Set(e.Count)
 		p.submit(opExtentWrite, flushTime, e, p.copies.Take(e.Session, uint64(e.Seq)))
@@ -282,7 +283,7 @@ func (p *place) intentDone(id uint64, att *attachment) {
 
 // opened recovers the copy, and returns what the engine is told of it: what was sealed durably goes to the disk.
 func (p *place) opened(id uint64) model.Event {
-	ev := model.Event{Kind: model.EventOpened, VM: p.vm.id, ID: id, Count: diskExtents}
+	ev := model.Event{Kind: model.EventOpened, VM: p.vm.id, ID: id, Count: diskExtents, Copy: p.readRecord()}
 	p.inspect()
 	if p.lost {
 		ev.Flags = model.FlagLost

@@ -249,7 +249,8 @@ func (w *World) dispatch(e *event) {
 		w.nodes[e.node].device(e)
 	case evPart:
 		w.partArrives(e)
-	case evPartDone, evPartDue, evQuiet, evResume, evCaptured, evDestroyed, evBoot, evOff, evProbe, evLaunched, evDisk, evSealed, evApplied:
+	case evPartDone, evPartDue, evQuiet, evResume, evCaptured, evDestroyed, evBoot, evOff, evProbe, evLaunched, evDisk, evSealed, evApplied,
+		evRecorded, evKept:
 		w.nodes[e.node].vms[e.vm].device(e)
 	case evToClient:
 		w.toClient(e)

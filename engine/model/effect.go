@@ -144,7 +144,7 @@ const (
 	// an EffectSeal of this life made durable stays as it is.
 	//
 	// Gen is the generation in which this host became a home of VM, 0 for its creation. The runner keeps it with the
-	// copy. A copy that was made for an earlier generation is void: a new one with all extents marked takes its place.
+	// copy. A copy that was made for an earlier generation is void: all its extents are marked. Its data and its record stay.
 	// A copy for a later generation says that this node does not know the newest configuration yet: FlagError.
 	//
 	// FlagLost: the copy may differ from the other one anywhere, whatever its own records say. Before the answer, record
@@ -189,7 +189,9 @@ const (
 
 	// EffectErase: this host had nothing of VM to keep in Gen. Forget the copy that was made for an earlier generation,
 	// and a recovery copy, with all that belongs to it. Stop to carry VM's traffic.
-	// Performed when no later effect can find them.
+	// A runner that keeps records deletes the copy only if mirror.Gate accepts Proof, or else the record of a copy in sync, which
+	// the runner fetches itself. If not, it keeps the copy → EventKept.
+	// Performed when no later effect can find them, or the copy is kept.
 	// If it fails: leave the rest; each life of the engine asks for it again.
 	EffectErase
 
@@ -258,6 +260,12 @@ const (
 	// every runner makes the same of the same data.
 	// Performed when it has begun. If it fails, or the copy finds that the data are wrong: FlagError.
 	EffectExtentSum
+	// EffectRecord: store Copy as the record of this host's open copy of VM → EventRecorded with ID. Only a runner that has given a
+	// record in EventOpened gets it. For such a runner, EffectExtentWrite and EffectRecoveryStore have a Proof, and fail unless
+	// mirror.Gate accepts it.
+	// Performed when the record is durable, or the disk has not answered for the I/O timeout.
+	// If it fails: FlagError, and those two effects fail until a record is stored.
+	EffectRecord
 )
 
 var effectNames = [...]string{
@@ -275,7 +283,7 @@ var effectNames = [...]string{
 	EffectShipKeep: "ship-keep", EffectShipDrop: "ship-drop", EffectShipRead: "ship-read", EffectChanged: "changed",
 	EffectRecoveryOpen: "recovery-open", EffectRecoveryStore: "recovery-store", EffectRecoverySeal: "recovery-seal",
 	EffectRecoveryApply: "recovery-apply", EffectRecoveryDrop: "recovery-drop",
-	EffectTestStart: "test-start", EffectTestStop: "test-stop", EffectExtentSum: "extent-sum",
+	EffectTestStart: "test-start", EffectTestStop: "test-stop", EffectExtentSum: "extent-sum", EffectRecord: "record",
 }
 
 func (k EffectKind) String() string { return name(effectNames[:], int(k)) }
@@ -325,6 +333,8 @@ type Effect struct {
 	Record  Record
 	Notice  Notice
 	Data    []byte
+	Copy    *CopyRecord
+	Proof   *Proof
 
 	First, Last uint32 // extents
 }

@@ -66,6 +66,7 @@ const (
 	// FlagLost: the copy lacks something that it had called durable. For example, its cache lied about a flush, or
 	// somebody put an old disk back. Then all extents are set in Data. The runner says so with every opening until
 	// EffectTrust.
+	// Copy is the copy's record, also with FlagError if that could be read; nil: the runner keeps none. EventRecoveryOpened has it too.
 	EventOpened
 	// EventRequest: the guest of VM asks IO of its disk. Not before the instance was started, or
 	// adopted, in this life. FlagFull: the runner has no memory for an EffectShipKeep of this write.
@@ -128,6 +129,11 @@ const (
 	// EventPlacement: Hosts lack something that VM needs, so the policies do not choose them for its second copy. FlagOn: they do not
 	// move that copy for balance either. It is for any VM of the pool, also one without a copy here. The newest one counts.
 	EventPlacement
+	// EventRecorded: the EffectRecord with ID is done; FlagError: it failed.
+	EventRecorded
+	// EventKept: the runner keeps a copy of VM in spite of an EffectErase, because nothing proves that it is obsolete. The engine
+	// treats it as diverged. FlagOff: a proof was found after all, and the copy is gone.
+	EventKept
 )
 
 var eventNames = [...]string{
@@ -140,7 +146,7 @@ var eventNames = [...]string{
 	EventUnfit: "unfit", EventStandbyFailed: "standby-failed", EventInterrupted: "interrupted",
 	EventClosed: "closed", EventShutdownTime: "shutdown-time",
 	EventHeartbeatInterval: "heartbeat-interval", EventLatencyTarget: "latency-target", EventDirty: "dirty",
-	EventPlacement: "placement",
+	EventPlacement: "placement", EventRecorded: "recorded", EventKept: "kept",
 }
 
 func (k EventKind) String() string { return name(eventNames[:], int(k)) }
@@ -163,6 +169,7 @@ type Event struct {
 	Hosts   NodeSet
 	Data    []byte
 	Changed []byte
+	Copy    *CopyRecord
 
 	Duration time.Duration
 }

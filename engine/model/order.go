@@ -93,6 +93,8 @@ type Order struct {
 	Shared bool
 	// Disk, with OrderCreate and OrderGrow: the size of the VM's disk.
 	Disk Space
+	// Regrow, with OrderGrow: a copy has that size already, because an override has made its growth void. No guest has to run then.
+	Regrow bool
 	// Witness, with OrderJoin: the member only votes.
 	Witness bool
 	// Target is the recovery point target: 1 ms to 24 h, in whole milliseconds.

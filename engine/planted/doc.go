@@ -113,6 +113,8 @@ const (
 	DaemonSkipsFlush
 	// DaemonFalseRedundant counts a copy that is out of sync when it says whether a host may fail.
 	DaemonFalseRedundant
+	// DaemonNoGate overwrites and deletes copies at the control log's word, whatever their records say.
+	DaemonNoGate
 	numBugs
 )
 

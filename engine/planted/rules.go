@@ -74,6 +74,7 @@ var about = [numBugs]struct {
 	DaemonSkipsFlush:    {"daemon-skips-flush", []string{"R4"}, Mirror},
 
 	DaemonFalseRedundant: {"daemon-false-redundant", []string{"R12"}, Notices},
+	DaemonNoGate:         {"daemon-no-gate", []string{"R11"}, Resync},
 }
 
 // Rules returns the rules that the bug breaks, "R1" to "R13", the first one most of all.

@@ -49,7 +49,7 @@ func (s *State) Check(cmd Command) (Config, error) {
 		}
 		return Config{}, err
 	}
-	if cmd.Kind == KindCreate || cmd.Kind == KindRehome {
+	if cmd.Kind == KindCreate || cmd.Kind == KindRehome || cmd.Kind == KindStart && cmd.Relaxed {
 		added := cmd.Homes &^ s.VM(cmd.VM).Homes
 		if err := s.members.mayHost(added); err != nil {
 			return Config{}, fmt.Errorf("%v of VM %d by member %d: %w", cmd.Kind, cmd.VM, cmd.By, err)
@@ -247,6 +247,8 @@ func create(cur Config, cmd Command) (Config, error) {
 // VM. A resync brings it back.
 func start(cur Config, cmd Command) (Config, error) {
 	switch {
+	case cmd.Relaxed:
+		return startElsewhere(cur, cmd)
 	case !cur.Homes.Has(cmd.Node):
 		return cur, fmt.Errorf("%w: node %d, homes %v", ErrNotHome, cmd.Node, cur.Homes)
 	case !cur.InSync.Has(cmd.Node) && !cmd.Override && !planted.On(planted.StartStale):

@@ -166,17 +166,17 @@ type Command struct {
 	Data        string
 	Disk        model.Space // of KindCreate, KindGrow and KindOn only
 	KeepCopy    bool        // of KindLevel and KindAttach only
-	Relaxed     bool        // of KindLeave, KindRehome, KindAddRecovery and KindRemoveRecovery only; see State.NeedsRelaxed
+	Relaxed     bool        // of KindStart, KindLeave, KindRehome, KindAddRecovery and KindRemoveRecovery only; see State.NeedsRelaxed
 }
 
 // Format returns the version of the format that first had such a command. For most commands that is the version of
 // their kind. Shared storage and a new era need the second version. A number of its own and a document need the third,
 // and a disk with a size of its own the fourth. One that grows needs the sixth, KeepCopy the seventh, KindOn
-// with a document or Relaxed the eighth, and KindAttach with KeepCopy the ninth.
+// with a document or Relaxed the eighth, and KindAttach with KeepCopy or a Relaxed KindStart the ninth.
 func (c Command) Format() uint8 {
 	least := model.Protocol1
 	switch {
-	case c.Kind == KindAttach && c.KeepCopy:
+	case c.Kind == KindAttach && c.KeepCopy, c.Kind == KindStart && c.Relaxed:
 		least = model.Protocol9
 	case c.Kind == KindOn && c.Data != "", c.Relaxed:
 		least = model.Protocol8
@@ -286,7 +286,7 @@ func (d *decoder) flags(c *Command) {
 	switch {
 	case c.Kind == KindLevel && d.format >= model.Protocol7, c.Kind == KindAttach && d.format >= model.Protocol9:
 		limit = 8
-	case c.Kind.relaxes() && d.format >= model.Protocol8:
+	case c.Kind.relaxes() && d.format >= model.Protocol8, c.Kind == KindStart && d.format >= model.Protocol9:
 		limit = 16
 	}
 	bits := d.below("override and shared", limit)

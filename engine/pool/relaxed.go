@@ -14,6 +14,8 @@ import (
 func (s *State) NeedsRelaxed(cmd *Command) bool {
 	c := s.VM(cmd.VM)
 	switch cmd.Kind {
+	case KindStart: // this one is of format 9
+		return cmd.Override && c.Gen != 0 && !c.Shared && !c.Homes.Has(cmd.Node)
 	case KindLeave:
 		return slices.ContainsFunc(s.vms, func(c Config) bool { return c.KeepsHomes() && c.Homes.Has(cmd.Node) })
 	case KindRehome:

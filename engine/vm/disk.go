@@ -22,6 +22,7 @@ type disk struct {
 	broken    bool         // its failure was said
 	lacks     bool         // it lacks what it had called durable, so it is not the truth whatever the log says
 	saidLacks bool
+	record    record
 
 	mirror  *mirror.Primary // while the VM runs here
 	replica *mirror.Replica // while it runs on the other home, and the copy is open
@@ -85,6 +86,7 @@ func (d *disk) opened(ev *model.Event) bool {
 	if ev.ID != d.opening || d.state != opening {
 		return false
 	}
+	d.record.read(ev)
 	d.lacks = ev.Flags.Has(model.FlagLost) && !planted.On(planted.StartLost)
 	d.sayLacks(ev.Flags.Has(model.FlagError))
 	marks, ok := model.ParseBitmap(ev.Data, d.space().Extents)
@@ -97,9 +99,7 @@ func (d *disk) opened(ev *model.Event) bool {
 		d.trust() // it was chosen, and the other copy gets all of it
 	}
 	d.standing.Trust = Trusted // the runner remembers the rest
-	if d.mirror != nil {
-		d.mirror.LocalOpened(d.now(), marks, d.out())
-	}
+	d.record.update()
 	return true
 }
 
@@ -127,6 +127,12 @@ func (d *disk) sayLacks(unfit bool) {
 	default:
 		notice.Detail = "it lacks writes that it had reported durable, and is fully resynced"
 	}
+}
+
+// distrust takes that the copy's record contradicts the log.
+func (d *disk) distrust(why string) {
+	d.lacks, d.saidLacks = true, true
+	d.notify(model.NoticeDiskLost, d.Self).Detail = why
 }
 
 // truth reports whether this host's copy has every acknowledged write (R5).
@@ -197,7 +203,7 @@ func (d *disk) serve(partner model.NodeID, gen model.Gen) (marks model.Bitmap) {
 	if d.replica != nil {
 		marks = d.replica.Marked()
 	}
-	d.replica, d.marks = nil, nil
+	d.replica, d.marks, d.record.wrote = nil, nil, false
 	d.mirror = mirror.NewPrimary(d.id, d.space(), d.Self, partner, gen, d.cfg.InSync, marks, d.node.Token())
 	return marks
 }
@@ -211,7 +217,15 @@ func (d *disk) keep() {
 }
 
 // request takes what the guest asks.
-func (d *disk) request(io *model.IO) { d.mirror.Request(d.now(), io, d.out()) }
+func (d *disk) request(io *model.IO) {
+	if io.Op == model.OpWrite {
+		d.record.guestWrites(d.mirror, d.state == open)
+	}
+	d.mirror.Request(d.now(), io, d.out())
+}
+
+// goOnAlone comes before the guest, or its clients, hear of writes that the other copy may lack.
+func (d *disk) goOnAlone() { d.record.goOnAlone(d.state == open) }
 
 // done takes the outcome of an operation on the copy.
 func (d *disk) done(ev *model.Event) {

@@ -57,6 +57,8 @@ func (v *VM) happened(ev *model.Event) {
 		v.standbyFailed(ev.Flags.Has(model.FlagLost))
 	case model.EventInterrupted:
 		v.interrupted()
+	case model.EventRecorded:
+		v.recorded(ev)
 	case model.EventClosed:
 		v.reopen()
 	case model.EventShutdownTime:
@@ -127,7 +129,11 @@ func (v *VM) Receive(m *model.Message) (changed bool) {
 // told takes what other hosts say of the VM besides what passes between the two homes for each write and checkpoint.
 func (v *VM) told(m *model.Message) {
 	switch m.Kind {
-	case model.MsgShipOpen, model.MsgShipWrite, model.MsgShipExtent, model.MsgShipPoint:
+	case model.MsgShipOpen:
+		if v.admitsStream(m) {
+			v.recovery.shipped(m)
+		}
+	case model.MsgShipWrite, model.MsgShipExtent, model.MsgShipPoint:
 		v.recovery.shipped(m)
 	case model.MsgShipState, model.MsgShipAck:
 		v.shipping.answered(m)
@@ -136,6 +142,7 @@ func (v *VM) told(m *model.Message) {
 	case model.MsgReport:
 		if m.From == v.partner.home && v.partner.says(m) { // else it is of a home that was replaced
 			v.announceAgain()
+			v.takeShared(m)
 		}
 	case model.MsgProbe:
 		v.answerProbe(m)
@@ -172,7 +179,9 @@ func (v *VM) fromPrimary(m *model.Message) {
 		return
 	}
 	if m.Kind == model.MsgResync {
-		v.pairing.follow(m)
+		if v.admitsResync(m) {
+			v.pairing.follow(m)
+		}
 		return
 	}
 	r := v.disk.replica
@@ -185,8 +194,12 @@ func (v *VM) fromPrimary(m *model.Message) {
 	case model.MsgBarrier:
 		v.pairing.secondary.Barrier(m, v.out())
 	case model.MsgWrite:
+		v.resyncWrites(m.Session)
 		v.disk.asked(m)
 		v.pairing.poll()
+	case model.MsgCopy:
+		v.resyncWrites(m.Session)
+		v.disk.asked(m)
 	default:
 		v.disk.asked(m)
 	}
@@ -208,6 +221,7 @@ type facts struct {
 
 	storageFailed bool
 	writable      bool
+	trust         Trust
 
 	// What a round itself changed, so that there is more to do in the next one.
 	instance state
@@ -242,7 +256,7 @@ func (v *VM) facts() (f facts) {
 	}
 	s := v.pairing.secondary
 	f.held, f.final, f.landed = s.Newest() != 0, s.HandedOver(), s.Landed()
-	f.writable = v.check.passed
+	f.writable, f.trust = v.check.passed, v.standing.Trust
 	if r := v.disk.replica; r != nil {
 		f.replicaFailed, f.session = r.Failed(), r.Session()
 	}

@@ -53,7 +53,7 @@ func (v *VM) bringUp() {
 		v.seekStart()
 	case v.now() < i.retryAt:
 		v.lookAgain(i.retryAt)
-	case !i.barred() && v.ensureDisk():
+	case !i.barred() && v.ensureDisk() && !v.disk.record.partial():
 		v.launch()
 	}
 }

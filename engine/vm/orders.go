@@ -129,6 +129,12 @@ func (v *VM) RefuseStart() Obstacle {
 	if v.instance.state != absent {
 		return Obstacle{model.CodeRunning, "the VM runs on this host"}
 	}
+	if (v.disk.state == open || v.recovery.target != nil) && v.disk.record.partial() {
+		return Obstacle{model.CodeInvalid, "the copy on this host is incomplete, so it is no state that the disks ever had"}
+	}
+	if !v.cfg.Homes.Has(v.Self) && !v.cfg.Off && v.node.Peer(v.cfg.Primary).Answers() {
+		return primaryAlive
+	}
 	if flags, known := v.partner.reported(); !v.isPrimary() && known && flags.Has(model.FlagInstance) && !flags.Has(model.FlagOff) {
 		if v.instance.stopped() {
 			return v.instance.whyStopped()

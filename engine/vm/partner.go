@@ -29,6 +29,9 @@ type report struct {
 	life  uint64
 	gen   model.Gen
 	flags model.Flags
+
+	record  string // of its copy, encoded
+	session uint64 // in which that was shared or taken
 }
 
 // peer returns what is heard of the other home.
@@ -42,7 +45,7 @@ func (p *partner) meet(home model.NodeID) {
 // says takes a report, and reports whether it is news.
 func (p *partner) says(m *model.Message) bool {
 	before := p.report
-	p.report = report{life: m.Incarnation, gen: m.Gen, flags: m.Flags}
+	p.report = report{life: m.Incarnation, gen: m.Gen, flags: m.Flags, record: string(m.Data), session: m.Session}
 	return p.report != before
 }
 
@@ -69,13 +72,14 @@ func (p *partner) unbootable() bool {
 	return p.report.life == p.peer().Life && p.report.flags.Has(model.FlagError)
 }
 
-// tell tells the other home what this one has.
-func (p *partner) tell(flags model.Flags, epoch model.Epoch) {
+// tell tells the other home what this one has, and returns the message.
+func (p *partner) tell(flags model.Flags, epoch model.Epoch) *model.Message {
 	m := p.out().Send(model.MsgReport, p.home, p.id)
 	m.Gen, m.Flags, m.Epoch = p.cfg.Gen, flags, epoch
 	if p.unable {
 		m.Flags |= model.FlagCannotRun
 	}
+	return m
 }
 
 // useless reports whether the other home has been without a copy in sync and without a session for RehomeAfter.

@@ -18,6 +18,8 @@ type recovery struct {
 	broken    bool       // that it failed was said
 	askedIn   model.Gen  // generation out of which it was proposed last to start the VM from this copy
 
+	sealed model.Epoch // a point that is durable, and waits for the copy's record to say so; 0: none
+
 	testing   uint64 // the number of the test under way; 0: none
 	testPoint model.Epoch
 }
@@ -120,8 +122,8 @@ func (r *recovery) event(ev *model.Event) {
 	failed := ev.Flags.Has(model.FlagError)
 	switch {
 	case ev.Kind == model.EventRecoveryOpened && r.opening != 0 && ev.ID == r.opening:
-		r.opening = 0
-		if failed {
+		r.opening, r.sealed = 0, 0
+		if r.disk.record.read(ev); failed {
 			r.fail()
 			return
 		}
@@ -134,15 +136,28 @@ func (r *recovery) event(ev *model.Event) {
 		if r.standing.Trust != Trusted {
 			r.target.Doubt()
 		}
+		if record := &r.disk.record; record.partial() && r.hasPoint() { // the daemon ended between the point and its record
+			record.take(nil)
+		}
 	case ev.Kind == model.EventRecoverySealed && r.target != nil:
-		r.target.Sealed(ev.Epoch, failed, r.out())
-		if !r.target.Doubted() {
-			r.standing.Trust = Trusted
+		r.sealed = ev.Epoch
+		if failed || !r.disk.record.takeStream() {
+			r.recorded(failed)
 		}
 	case ev.Kind == model.EventRecoveryApplied && r.target != nil:
 		r.target.Applied(ev.Epoch, failed, r.out())
 	case ev.Kind == model.EventTested && r.testing != 0 && ev.ID == r.testing:
 		r.tested(failed)
+	}
+}
+
+// recorded lets the source hear of a sealed point, now that the copy's record is true for it.
+func (r *recovery) recorded(failed bool) {
+	if point := r.sealed; point != 0 && r.target != nil {
+		r.sealed = 0
+		if r.target.Sealed(point, failed, r.out()); !r.target.Doubted() {
+			r.standing.Trust = Trusted
+		}
 	}
 }
 
@@ -160,6 +175,11 @@ func (r *recovery) shipped(m *model.Message) {
 	case model.MsgShipPoint:
 		r.target.Announce(r.now(), m, r.out())
 	default:
+		if record := &r.disk.record; record.streams && !r.cfg.Former.Has(r.Self) {
+			if _, point := r.target.Point(); point == 0 && r.sealed == 0 { // the first copy goes past the journal
+				record.beginWriting()
+			}
+		}
 		r.target.Entry(m, r.out())
 	}
 }

@@ -143,12 +143,16 @@ func (v *VM) resync() {
 		}
 		v.lookAgain(p.openAt)
 	case synced && copyIsLocal:
-		v.proposal.make(pool.Command{Kind: pool.KindAttach, Node: v.Self})
+		if v.localRecorded() {
+			v.proposal.make(pool.Command{Kind: pool.KindAttach, Node: v.Self})
+		}
 	case synced:
-		v.proposal.make(pool.Command{Kind: pool.KindAttach, Node: v.partner.home, KeepCopy: ft})
+		if v.partnerRecorded() {
+			v.proposal.make(pool.Command{Kind: pool.KindAttach, Node: v.partner.home, KeepCopy: ft})
+		}
 	case m.Local() == mirror.Absent:
 		if m.Connected() && v.ensureDisk() {
-			m.LocalOpened(v.now(), v.disk.marks, v.out())
+			v.resyncLocal()
 		}
 	}
 }

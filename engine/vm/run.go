@@ -121,7 +121,7 @@ func (v *VM) checkLocal() bool {
 	case m.Local() == mirror.Absent:
 		v.ensureDisk()
 		if v.disk.marks != nil && m.Connected() {
-			m.LocalOpened(v.now(), v.disk.marks, out)
+			v.resyncLocal()
 		}
 	case !m.LocalFailed():
 		v.cannotRun(false)
@@ -173,7 +173,9 @@ func (v *VM) replicate() {
 	copyIsLocal, synced := m.Synced()
 	switch {
 	case synced && copyIsLocal:
-		v.attach(v.Self, 0)
+		if v.localRecorded() {
+			v.attach(v.Self, 0)
+		}
 	case synced && !v.cfg.InSync.Has(v.partner.home):
 		v.join()
 	case m.Local() != mirror.InSync && m.Connected() && p.primary.Session() != p.session:
@@ -211,14 +213,14 @@ func (v *VM) openSession() {
 
 // join replicates to a copy whose disk is complete until its proof is complete too, and proposes it.
 func (v *VM) join() {
-	p := v.pairing.primary
+	p, recorded := v.pairing.primary, v.partnerRecorded()
 	if p.State() == pair.Passing {
 		if v.cfg.Off && v.cfg.Level == model.LevelFT {
 			return // the guest is shutting down: its memory is not worth a copy
 		}
 		v.pairing.begin(v.instance.gen)
 	}
-	if base, ready := p.Base(); ready {
+	if base, ready := p.Base(); ready && recorded {
 		if v.cfg.Level != model.LevelFT {
 			base = 0
 		}

@@ -240,7 +240,7 @@ func (v *VM) divergence() (flags model.Flags) {
 
 // Diverged returns the hosts of which this one knows that they keep a diverged copy of the VM.
 func (v *VM) Diverged() (hosts model.NodeSet) {
-	if v.standing.Trust == Diverged {
+	if v.standing.Trust == Diverged || v.kept {
 		hosts = hosts.With(v.Self)
 	}
 	if v.partner.report.flags.Has(model.FlagLost) {
@@ -251,7 +251,7 @@ func (v *VM) Diverged() (hosts model.NodeSet) {
 
 // Discard gives up the diverged copy here, at an operator's order.
 func (v *VM) Discard() {
-	v.standing.Trust = Unrelated
+	v.standing.Trust, v.kept = Unrelated, false
 	v.notify(model.NoticeDiscarded, v.Self).Gen = v.cfg.Gen
 	v.partner.tellSoon()
 }

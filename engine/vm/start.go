@@ -31,6 +31,9 @@ func (v *VM) seekStart() {
 		v.cannotRun(!v.disk.truth() || v.disk.unfit(v.partner.unable))
 		return
 	}
+	if v.awaitsRecord() {
+		return
+	}
 	if v.now() < i.retryAt {
 		v.lookAgain(i.retryAt)
 		return
@@ -96,6 +99,8 @@ func (v *VM) takeOver() {
 	v.disk.trust() // a loss of its content would have been a loss of the instance
 	v.instance.own()
 	v.serve(max(v.pairing.secondary.Newest(), v.pairing.epoch))
+	v.disk.record.wrote = true // perhaps
+	v.disk.goOnAlone()
 	if v.cfg.Exposed() || planted.On(planted.RejoinUnchecked) {
 		v.sayExposed()
 		v.pairing.primary.Pass(v.out())

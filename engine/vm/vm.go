@@ -34,6 +34,7 @@ type VM struct {
 	behind       bool       // the node's log went back, and has not caught up
 	divergedAt   model.Time // since when this life keeps a diverged copy; 0: it does not
 	saidDiverged bool
+	kept         bool // the runner keeps a copy although this host is to have none
 
 	seen       facts // what the newest round of reconcile found
 	replicates bool  // it found nothing in the way of checkpoints
@@ -52,7 +53,7 @@ func New(id model.VMID, node Node, set *Settings) *VM {
 	v.instance = instance{common: c, silentSince: model.Never}
 	v.route = route{common: c, partner: &v.partner}
 	v.idle = idle{common: c}
-	v.disk = disk{common: c}
+	v.disk = disk{common: c, record: record{common: c}}
 	v.pairing = pairing{common: c, disk: &v.disk, partner: &v.partner, secondary: pair.NewSecondary(id)}
 	v.shipping = shipping{common: c, disk: &v.disk, pairing: &v.pairing}
 	v.recovery = recovery{common: c, disk: &v.disk, wish: &v.wish}
@@ -88,7 +89,11 @@ func (v *VM) Take(next *pool.Config) {
 	if v.cfg.Gen != 0 && v.cfg.Secondary != v.Self && next.Secondary == v.Self && next.Primary == v.cfg.Primary {
 		v.attachedAt = v.now()
 	}
-	v.cfg = *next
+	v.disk.record.follow(next, v.instance.forced)
+	v.kept = v.kept && !next.Hosts().Has(v.Self)                                       // the gate decides anew
+	if v.cfg = *next; next.Cause != pool.KindStart && next.Cause != pool.KindPromote { // the guest's writes go on counting
+		v.disk.goOnAlone()
+	}
 	if home := next.Partner(v.Self); home != v.partner.home {
 		v.endWishForPartner(home)
 		v.partner.meet(home)
@@ -185,6 +190,7 @@ func (v *VM) Reconcile() (keeps bool) {
 		v.drop()
 		return false
 	}
+	v.reviewRecord()
 	v.endWish()
 	if v.isPrimary() {
 		v.sayStays()
@@ -305,7 +311,7 @@ func (v *VM) tell() {
 			flags |= model.FlagCannotRun // from the primary it would ask the other home to start the VM
 		}
 	}
-	v.partner.tell(flags|v.divergence(), epoch)
+	v.reportRecord(v.partner.tell(flags|v.divergence(), epoch))
 	if v.instance.state == running {
 		v.route.ask(v.instance.gen)
 	}

@@ -1,0 +1,36 @@
+package engine
+
+import "holdfast/engine/model"
+
+// keepCopy takes an EventKept. It is not stored: the runner of each life finds the copy again.
+func (n *Node) keepCopy(ev *model.Event) {
+	cfg, t := n.pool.VM(ev.VM), n.vm(ev.VM)
+	if cfg.Gen == 0 || cfg.Hosts().Has(n.cfg.ID) {
+		return
+	}
+	if t == nil {
+		t = n.addVM(ev.VM)
+		t.Take(&cfg)
+	}
+	t.Keep(!ev.Flags.Has(model.FlagOff))
+	n.touch(t)
+}
+
+// eraseDiscarded has the runner delete a copy that an operator has given up, unless a resync is to overwrite it.
+func (n *Node) eraseDiscarded(t *tenant) {
+	if cfg := t.Config(); !cfg.Hosts().Has(n.cfg.ID) {
+		n.erased[cfg.VM] = true
+		e := n.out.Add(model.EffectErase, cfg.VM)
+		e.Gen, e.Proof = cfg.Gen, &model.Proof{Confirmed: true}
+	}
+}
+
+// homesWith returns the homes of a VM that is started from the copy on a host which is none of them. Of the present ones, one that
+// answers stays.
+func (n *Node) homesWith(id model.VMID, with model.NodeID) model.NodeSet {
+	cfg := n.pool.VM(id)
+	if other := cfg.Partner(cfg.Primary); !(host{n}).Able().Has(cfg.Primary) && (host{n}).Able().Has(other) {
+		return model.Nodes(with, other)
+	}
+	return model.Nodes(with, cfg.Primary)
+}

@@ -1,0 +1,89 @@
+package mirror
+
+import (
+	"errors"
+	"slices"
+
+	"holdfast/engine/model"
+	"holdfast/engine/planted"
+)
+
+// Permit is the gate's permission to destroy data. Only Gate makes one that is granted.
+type Permit struct{ granted bool }
+
+// Check returns ErrUnproven unless the permit was granted.
+func (p Permit) Check() error {
+	if !p.granted {
+		return ErrUnproven
+	}
+	return nil
+}
+
+// Why Gate refuses.
+var (
+	// ErrUnproven: the copy may have data that exists nowhere else, so it is kept until an operator decides.
+	ErrUnproven = errors.New("nothing proves that the data exists elsewhere")
+	// ErrPartialSource: the copy that is to take its place is incomplete. That can change without an operator.
+	ErrPartialSource = errors.New("the other copy is incomplete")
+)
+
+// Gate decides every overwrite, zeroing and deletion of a copy or of a guest's own device (R11). It does not ask the control log,
+// which may have been overridden or restored, but compares the records that the copies carry.
+//
+// A copy begins a new branch of its history before it acknowledges the first write that the other copy lacks, and a copy that has
+// been resynced takes the source's history. So a source whose history has the copy's newest branch has all that the copy has:
+//
+//	source  c ─ b ─ a        source  c ─ a
+//	copy        b ─ a        copy    b ─ a
+//	        obsolete         kept: both went on alone
+func Gate(p *model.Proof) (Permit, error) {
+	if err := judge(p); err != nil && !off() {
+		return Permit{}, err
+	}
+	return Permit{granted: true}, nil
+}
+
+func judge(p *model.Proof) error {
+	switch {
+	case p == nil:
+		return ErrUnproven
+	case p.Confirmed, p.InSync, p.Added && !p.Offline:
+		return nil
+	case p.Added, p.Copy == nil:
+		return ErrUnproven
+	case p.Copy.Partial && len(p.Copy.History) == 0: // nothing was ever acknowledged on it
+		return nil
+	case p.Source != nil && p.Source.Partial:
+		return ErrPartialSource
+	case !supersedes(p.Source, p.Copy, p.Host):
+		return ErrUnproven
+	}
+	return nil
+}
+
+// supersedes reports whether a source has all that was acknowledged on a host's copy, or all of it that an operator wanted.
+func supersedes(source, target *model.CopyRecord, host model.NodeID) bool {
+	if source == nil {
+		source = &model.CopyRecord{}
+	}
+	newest := target.Newest()
+	switch {
+	case source.Origin != 0 && target.Origin != 0 && source.Origin != target.Origin:
+		return false
+	case slices.Contains(source.History, newest):
+		return true
+	case target.Foreign: // what follows compares generations, which mean something only within one pool
+		return false
+	case len(source.History) == 0 || len(target.History) == 0 || newest.Gen < source.Since:
+		return true // a release without records took part, so the log's word has to do
+	}
+	return newest.Gen < source.Chosen && source.Over.Has(host)
+}
+
+// Outdated reports whether another copy has gone on from a host's own one, which so lacks acknowledged writes.
+func Outdated(own, other *model.CopyRecord, otherHost model.NodeID) bool {
+	return !other.Partial && slices.Index(other.History, own.Newest()) > 0 && !supersedes(own, other, otherHost) && !off()
+}
+
+// off reports whether a planted bug needs the gate open. It would catch some of them, which the checkers have to find.
+func off() bool { return planted.On(planted.DaemonNoGate) || planted.On(planted.RivalOverwritten) }

@@ -1,0 +1,94 @@
+package mirror
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"pgregory.net/rapid"
+
+	"holdfast/engine/model"
+)
+
+// history returns the record of a copy with branches that began in the given generations.
+func history(gens ...model.Gen) *model.CopyRecord {
+	r := &model.CopyRecord{Origin: 1}
+	for _, gen := range gens {
+		r.History = append(r.History, model.Branch{Gen: gen, ID: uint64(gen)})
+	}
+	return r
+}
+
+func with(r *model.CopyRecord, change func(*model.CopyRecord)) *model.CopyRecord {
+	change(r)
+	return r
+}
+
+func TestGate(t *testing.T) {
+	partial := func(r *model.CopyRecord) { r.Partial = true }
+	foreign := func(r *model.CopyRecord) { r.Foreign = true }
+	chosen := func(r *model.CopyRecord) { r.Chosen, r.Over = 6, model.Nodes(2) }
+	for name, c := range map[string]struct {
+		proof *model.Proof
+		want  error
+	}{
+		"no proof":                        {nil, ErrUnproven},
+		"an empty proof":                  {&model.Proof{}, ErrUnproven},
+		"equal copies":                    {&model.Proof{Copy: history(1), Source: history(1)}, nil},
+		"the source went on":              {&model.Proof{Copy: history(1), Source: history(5, 3, 1)}, nil},
+		"the copy went on":                {&model.Proof{Copy: history(3, 1), Source: history(1)}, ErrUnproven},
+		"both went on":                    {&model.Proof{Copy: history(3, 1), Source: history(5, 1)}, ErrUnproven},
+		"an operator discards it":         {&model.Proof{Copy: history(3, 1), Source: history(5, 1), Confirmed: true}, nil},
+		"a new copy":                      {&model.Proof{Copy: with(history(), partial), Source: history(1)}, nil},
+		"an interrupted resync":           {&model.Proof{Copy: with(history(3, 1), partial), Source: history(5, 1)}, ErrUnproven},
+		"an incomplete source":            {&model.Proof{Copy: history(1), Source: with(history(1), partial)}, ErrPartialSource},
+		"another VM":                      {&model.Proof{Copy: &model.CopyRecord{Origin: 2}, Source: history(1)}, ErrUnproven},
+		"the source was chosen over it":   {&model.Proof{Host: 2, Copy: history(3, 1), Source: with(history(6, 1), chosen)}, nil},
+		"it was chosen over another host": {&model.Proof{Host: 3, Copy: history(3, 1), Source: with(history(6, 1), chosen)}, ErrUnproven},
+		"it went on after the choice":     {&model.Proof{Host: 2, Copy: history(7, 1), Source: with(history(6, 1), chosen)}, ErrUnproven},
+		"a reinstalled host's, obsolete":  {&model.Proof{Copy: with(history(1), foreign), Source: history(3, 1)}, nil},
+		"a reinstalled host's, newer":     {&model.Proof{Host: 2, Copy: with(history(3, 1), foreign), Source: with(history(6, 1), chosen)}, ErrUnproven},
+		"a reinstalled host's, no record": {&model.Proof{Copy: with(history(), foreign), Source: history(1)}, ErrUnproven},
+		"a copy from before records":      {&model.Proof{Copy: history(), Source: history(1)}, nil},
+		"a source without records":        {&model.Proof{Copy: history(3, 1)}, nil},
+		"the source's records are newer":  {&model.Proof{Copy: history(3), Source: history().Branched(model.Branch{Gen: 4, ID: 4})}, nil},
+		"a repair":                        {&model.Proof{InSync: true}, nil},
+		"space added while it ran":        {&model.Proof{Added: true}, nil},
+		"space added while it was off":    {&model.Proof{Added: true, Offline: true}, ErrUnproven},
+	} {
+		permit, err := Gate(c.proof)
+		assert.Equal(t, c.want, err, name)
+		assert.Equal(t, c.want == nil, permit.Check() == nil, name)
+	}
+	assert.ErrorIs(t, Permit{}.Check(), ErrUnproven)
+}
+
+// Whichever copies write alone and are resynced, as under a log that says anything at all, no write is lost.
+func TestGateAgreesWithTheWrites(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		type disk struct {
+			record *model.CopyRecord
+			writes uint64 // one bit each
+		}
+		copies := []*disk{{record: history(1)}, {record: history(1)}, {record: history(1)}}
+		pick := rapid.SampledFrom(copies)
+		for step := range model.MaxHistory - 1 {
+			source, target := pick.Draw(t, "source"), pick.Draw(t, "target")
+			if source == target {
+				if !source.record.Private {
+					source.record = source.record.Branched(model.Branch{Gen: model.Gen(step + 2), ID: uint64(step)})
+				}
+				source.writes |= 1 << step
+				continue
+			}
+			_, err := Gate(&model.Proof{Copy: target.record, Source: source.record})
+			require.Equal(t, target.writes&^source.writes == 0, err == nil)
+			require.Equal(t, err == nil && target.writes != source.writes, Outdated(target.record, source.record, 1))
+			if err == nil {
+				shared := *source.record
+				shared.Private = false
+				source.record, target.record, target.writes = &shared, &shared, source.writes
+			}
+		}
+	})
+}

@@ -1,0 +1,111 @@
+package model
+
+import (
+	"encoding/binary"
+	"slices"
+)
+
+// Branch names a stretch of a disk's history: the writes from the moment at which one copy went on alone, up to the next such
+// moment. It is what DRBD calls a data generation.
+type Branch struct {
+	// Gen is the generation in which it began.
+	Gen Gen `json:"generation"`
+	// ID is never used again.
+	ID uint64 `json:"id"`
+}
+
+// MaxHistory is how many branches a copy remembers. A copy that was left behind before all of them cannot be proved obsolete.
+const MaxHistory = 48
+
+// CopyRecord says what a disk copy holds (R11). It is stored with the copy's data, so it stays true when the control log is
+// overridden, restored or lost. A record is never changed once it is part of an event or an effect.
+type CopyRecord struct {
+	// Origin is the identity of the VM's disks. The runner draws it when it first protects them, and every resync passes it on.
+	// It is 0 for disks that a release without records protected.
+	Origin uint64 `json:"origin,omitempty"`
+	// Foreign says that another member made the copy, perhaps of another pool, and that this pool has not used it since.
+	Foreign bool `json:"foreign,omitempty"`
+	// Partial says that the copy is no state that the disks ever had: its first copy or a resync is incomplete.
+	Partial bool `json:"partial,omitempty"`
+	// History are the branches, the newest first. The copy has every acknowledged write of all but that one, which may go on.
+	// It is empty for a new copy, and for one that a release without records has written to since.
+	History []Branch `json:"history,omitempty"`
+	// Private says that no other copy was given the newest branch, so writing alone needs no new one.
+	Private bool `json:"private,omitempty"`
+	// Since is the generation before which History is not known, because a release without records took part.
+	Since Gen `json:"since,omitempty"`
+	// Chosen is the generation in which an operator chose this history, and gave up what the copies on the hosts Over had besides.
+	Chosen Gen     `json:"chosen,omitempty"`
+	Over   NodeSet `json:"over,omitempty"`
+}
+
+// Newest returns the newest branch, or the zero Branch.
+func (r *CopyRecord) Newest() Branch {
+	if len(r.History) == 0 {
+		return Branch{}
+	}
+	return r.History[0]
+}
+
+// Branched returns the record of the copy when it goes on alone in a new branch.
+func (r CopyRecord) Branched(b Branch) *CopyRecord {
+	if len(r.History) == 0 {
+		r.Since = b.Gen
+	}
+	r.History, r.Private = slices.Concat([]Branch{b}, r.History[:min(len(r.History), MaxHistory-1)]), true
+	return &r
+}
+
+// Encode returns what other members are told of the record. It is a list of base-128 varints: Origin, Partial, Since, Chosen,
+// Over, the number of branches, and each one's Gen and ID. Later versions may append more.
+func (r *CopyRecord) Encode() []byte {
+	var b []byte
+	partial := uint64(0)
+	if r.Partial {
+		partial = 1
+	}
+	for _, v := range [...]uint64{r.Origin, partial, uint64(r.Since), uint64(r.Chosen), uint64(r.Over), uint64(len(r.History))} {
+		b = binary.AppendUvarint(b, v)
+	}
+	for _, branch := range r.History {
+		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(branch.Gen)), branch.ID)
+	}
+	return b
+}
+
+// ParseCopyRecord reads what Encode wrote. It returns nil for anything else.
+func ParseCopyRecord(b []byte) *CopyRecord {
+	ok := true
+	next := func() uint64 {
+		v, size := binary.Uvarint(b)
+		if ok = ok && size > 0; ok {
+			b = b[size:]
+		}
+		return v
+	}
+	r := &CopyRecord{Origin: next(), Partial: next() != 0, Since: Gen(next()), Chosen: Gen(next()), Over: NodeSet(next())}
+	branches := next()
+	for range min(branches, MaxHistory) {
+		r.History = append(r.History, Branch{Gen: Gen(next()), ID: next()})
+	}
+	if !ok || branches > MaxHistory {
+		return nil
+	}
+	return r
+}
+
+// Proof is the evidence on which data of a copy is to be overwritten, zeroed or deleted. mirror.Gate judges it.
+type Proof struct {
+	// Host has the copy, and Copy is its record from before anything was destroyed.
+	Host NodeID
+	Copy *CopyRecord
+	// Source is the record of the copy that takes its place; nil: that one's host runs a release without records.
+	Source *CopyRecord
+	// Confirmed says that an operator has accepted the loss of this very copy.
+	Confirmed bool
+	// InSync says that the copy is in sync, so that a damaged extent gets the contents that it should have.
+	InSync bool
+	// Added says that it is about the space that growth adds to a device. Offline says that the device may have had that space
+	// while the VM was off, which is when people may write to it from dom0.
+	Added, Offline bool
+}

@@ -1,0 +1,162 @@
+package vm
+
+import (
+	"holdfast/engine/mirror"
+	"holdfast/engine/model"
+	"holdfast/engine/pool"
+)
+
+// record keeps the record of this host's copy true (R11); mirror.Gate says what it proves.
+//
+//	source   writes alone ─► a new branch, private ─► the target is complete ─► shared ─► MsgReport ─► Attach, when the target has answered
+//	target   MsgResync passes the gate ─► first write: partial ─────────────────► takes the source's record, whole ─► MsgReport
+//
+// If the runner keeps no records, own stays nil, and nothing here has an effect.
+type record struct {
+	*common
+	own *model.CopyRecord // the newest that the runner has, or was given
+
+	storing uint64     // the EffectRecord that is not answered; 0: none
+	retryAt model.Time // when to repeat one that failed; 0: none did
+
+	wrote  bool      // a guest here has written since the newest branch began
+	owes   bool      // the copy went on alone while it was closed
+	chosen model.Gen // in which an operator chose the copy, until that is recorded
+
+	proof   *model.Proof // on which the present session, or stream, overwrites the copy
+	streams bool         // a stream was admitted, and has made no point yet
+	joined  uint64       // the session in which the record was shared, or taken
+}
+
+// read takes the record that an opening has found.
+func (r *record) read(ev *model.Event) {
+	if ev.Copy == nil {
+		return
+	}
+	r.own, r.storing, r.retryAt, r.streams = ev.Copy, 0, 0, false
+	if r.standing.Trust == Unrelated && !r.alone() && !ev.Flags.Has(model.FlagError) {
+		r.store(model.CopyRecord{Partial: r.own.Partial}) // an operator has discarded its history
+	}
+}
+
+func (r *record) store(next model.CopyRecord) {
+	r.own, r.storing = &next, r.node.Token()
+	e := r.out().Add(model.EffectRecord, r.id)
+	e.ID, e.Copy = r.storing, r.own
+}
+
+// stored takes the answer to an EffectRecord, and reports whether it is the one that counts.
+func (r *record) stored(ev *model.Event) bool {
+	if ev.ID != r.storing {
+		return false
+	}
+	failedBefore := r.retryAt != 0
+	if r.storing, r.retryAt = 0, 0; ev.Flags.Has(model.FlagError) {
+		r.retryAt = r.now().Add(r.Timing.RepairEvery)
+		if !failedBefore && r.alone() {
+			r.notify(model.NoticeDiskFault, r.Self).Detail = "the last copy in sync cannot write its record; until it can, no resync is completed"
+		}
+	}
+	return true
+}
+
+// durable reports whether the runner has stored all that there is to record.
+func (r *record) durable() bool { return r.storing == 0 && r.retryAt == 0 && r.chosen == 0 && !r.owes }
+
+func (r *record) partial() bool { return r.own != nil && r.own.Partial }
+
+func (r *record) alone() bool { return r.cfg.InSync == model.Nodes(r.Self) }
+
+// follow notes an operator's choice of this copy. next is about to follow the known configuration; forced is the generation that
+// a forced start from here was to make.
+func (r *record) follow(next *pool.Config, forced model.Gen) {
+	starts := next.Cause == pool.KindStart
+	switch {
+	case next.InSync != model.Nodes(r.Self):
+		r.chosen, r.owes = 0, false
+	case next.Cause == pool.KindFailBack, r.cfg.Recovery == r.Self,
+		starts && (next.Gen == forced || next.Gen == next.HomeSince(r.Self)),
+		starts && next.Gen == r.cfg.Gen+1 && !r.cfg.InSync.Has(r.Self):
+		r.chosen = next.Gen
+	}
+}
+
+// guestWrites comes before a mirror here takes a write.
+func (r *record) guestWrites(m *mirror.Primary, isOpen bool) {
+	if r.wrote = true; r.own != nil && !r.own.Private && m.Remote() < mirror.Joined {
+		r.goOnAlone(isOpen)
+	}
+}
+
+// goOnAlone comes before writes are acknowledged, or output is released, that the other copy may lack.
+func (r *record) goOnAlone(isOpen bool) {
+	if r.own == nil || !r.wrote || !r.alone() || r.own.Private {
+		return
+	}
+	if r.owes = !isOpen; isOpen {
+		r.store(r.branched())
+	}
+}
+
+func (r *record) branched() model.CopyRecord {
+	r.wrote, r.owes = false, false
+	return *r.own.Branched(model.Branch{Gen: r.cfg.Gen, ID: r.node.Session()})
+}
+
+// servesAlone reports whether a guest on the other home runs on this copy alone, and the record does not say so yet. That home
+// takes the record without asking, so each generation gets a branch.
+func (r *record) servesAlone() bool {
+	return r.alone() && !r.isPrimary() && r.own.Newest().Gen < r.cfg.Gen && !r.own.Partial
+}
+
+// update records what is due while the copy is open.
+func (r *record) update() {
+	switch own := r.own; {
+	case own == nil:
+		r.chosen = 0
+	case own.Partial && r.cfg.InSync.Has(r.Self) && len(own.History) == 0 && own.Since != 0 && r.chosen == 0:
+		r.store(model.CopyRecord{Since: own.Since}) // a source without records has completed the resync
+	case r.chosen > own.Chosen && !own.Partial:
+		next := r.branched()
+		next.Chosen, next.Over, next.Foreign, r.chosen = r.chosen, r.cfg.Hosts(), false, 0
+		r.store(next)
+	case r.owes:
+		r.store(r.branched())
+	case r.servesAlone():
+		next := r.branched()
+		next.Private = false
+		r.store(next)
+	case r.retryAt != 0 && r.storing == 0 && r.now() >= r.retryAt:
+		r.store(*own)
+	case !own.Partial:
+		r.chosen = 0 // the log was replayed
+	}
+	r.lookAgain(r.retryAt)
+}
+
+// take makes the record that of a copy which has just become equal to a source; nil: that one keeps no records.
+func (r *record) take(source *model.CopyRecord) {
+	if source == nil {
+		source = &model.CopyRecord{Since: r.cfg.Gen}
+	}
+	r.store(*source)
+}
+
+// takeStream takes the record of a recovery copy's source with the first point of its stream. It reports whether that has to be stored.
+func (r *record) takeStream() bool {
+	if !r.streams {
+		return false
+	}
+	r.streams = false
+	r.take(r.proof.Source)
+	return true
+}
+
+// beginWriting comes before a resync first writes to the copy.
+func (r *record) beginWriting() {
+	if r.own != nil && !r.own.Partial {
+		next := *r.own
+		next.Partial = true
+		r.store(next)
+	}
+}
