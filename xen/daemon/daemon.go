@@ -37,6 +37,7 @@ func Run(ctx context.Context, cfg Config) error {
 	go d.manager.CleanUpImports()
 	go d.cluster.Run()
 	go d.inventory.Run()
+	go d.copies.Run()
 	go d.placement.Run()
 	go d.status.Run()
 	go d.manager.ContinueRestores()

@@ -3,6 +3,7 @@ package daemon
 import (
 	"cmp"
 	"context"
+	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"net"
@@ -17,6 +18,7 @@ import (
 	"holdfast/xen/internal/budget"
 	"holdfast/xen/internal/checkpoint"
 	"holdfast/xen/internal/cluster"
+	"holdfast/xen/internal/copies"
 	"holdfast/xen/internal/drill"
 	"holdfast/xen/internal/events"
 	"holdfast/xen/internal/guest"
@@ -53,6 +55,7 @@ type parts struct {
 	guests      *guest.Host
 	cluster     *cluster.Cluster
 	inventory   *inventory.Inventory
+	copies      *copies.Keeper
 	placement   *placement.Controller
 	rpo         *rpo.Tracker
 	status      *status.Reporter
@@ -120,6 +123,7 @@ func (p *parts) openGuests(cfg *Config) {
 	p.toolstack = toolstack.XL(cfg.Hypervisor)
 	p.volumes = volume.NewStore(volume.Config{
 		Node: p.node, Events: p.events, Toolstack: p.toolstack, Links: &p.links, Pool: cfg.Pool, State: cfg.State,
+		Member: string(link.FingerprintOf(cfg.Key.Public().(ed25519.PublicKey))),
 		Folder: cfg.Disks.Folder, Sockets: cfg.Disks.Sockets, Devices: cfg.Disks.Devices, Listen: cfg.ListenDisk,
 		Attacher: volume.FromWay(cfg.Disks.Way), Silence: cfg.Silence,
 		DialRecovery: func(ctx context.Context, to model.NodeID, l model.Link) (net.Conn, error) {
@@ -173,6 +177,7 @@ func (p *parts) openManagement(cfg *Config) {
 		Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Volumes: p.volumes,
 		Shared: p.shared, Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor,
 	})
+	p.copies = copies.New(copies.Config{Node: p.node, Cluster: p.cluster, Guests: p.guests})
 	p.rpo = rpo.New(rpo.Config{Node: p.node, Cluster: p.cluster, State: cfg.State})
 	p.placement = placement.New(placement.Config{Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Inventory: p.inventory})
 	p.status = status.New(status.Config{
@@ -186,7 +191,7 @@ func (p *parts) openManagement(cfg *Config) {
 	})
 	p.openDisruptions(cfg)
 	p.manager = manage.New(manage.Config{
-		Upgrade: p.upgrade, Drill: p.drill,
+		Upgrade: p.upgrade, Drill: p.drill, Copies: p.copies,
 		Node: p.node, Events: p.events, Metrics: p.metrics, Breakpoints: &p.breakpoints, Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor,
 		Volumes: p.volumes, Guests: p.guests, Cluster: p.cluster, Inventory: p.inventory, Status: p.status, Boot: cfg.Boot,
 		Placement: p.placement, Shared: p.shared, GuestConfigs: toolstack.Folder(cfg.GuestConfigs),

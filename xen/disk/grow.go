@@ -48,7 +48,7 @@ func (p Place) prepare(want marks.Head) error {
 	if err := guard(func() error { return p.extend(want) }); err != nil {
 		return err
 	}
-	if err := p.blank(found.Sizes(), guard); err != nil {
+	if err := p.blank(found.Sizes(), guard); err != nil || p.KeepAdded { // the new log would say that there are zeros
 		return err
 	}
 	return guard(func() error {
@@ -122,11 +122,27 @@ func (p Place) blank(old []int64, guard func(step func() error) error) error {
 		if d.Path == "" || d.Size == old[i] {
 			continue
 		}
-		if err := device.Blank(d.Path, old[i], d.Size, guard); err != nil {
+		from := old[i]
+		if p.KeepAdded {
+			from = d.Size // it still has to be large enough
+		}
+		if err := device.Blank(d.Path, from, d.Size, guard); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// markAdded adds the extents to a set in which devices have become larger than the old sizes of their disks.
+func (p Place) markAdded(set model.Bitmap, old []int64, extent int64) {
+	p = p.oldest(len(old))
+	for _, part := range p.Parts {
+		if from := max(part.From, old[part.Disk]); p.Disks[part.Disk].Path != "" && from < part.From+part.Size {
+			for x := (part.At + from - part.From) / extent; x*extent < part.At+part.Size; x++ {
+				set.Set(uint32(x))
+			}
+		}
+	}
 }
 
 // grow makes a copy larger that was made for smaller disks. If there is something else, who opens it says so.
@@ -148,6 +164,9 @@ func (p Place) grow(want *marks.Head) error {
 	brought, err := p.addDisks(found, want)
 	if err != nil {
 		return err
+	}
+	if p.KeepAdded {
+		p.markAdded(brought, found.Sizes(), int64(want.ExtentSectors)*Sector)
 	}
 	if err := p.forgetEnd(found.Size); err != nil {
 		return err

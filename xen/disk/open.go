@@ -37,6 +37,8 @@ type Place struct {
 	// Failed says that the disks refused something since they were opened last: one that takes no writes does not open. It
 	// must not be said while somebody else writes to them.
 	Failed bool
+	// KeepAdded says that growth must not zero the space that it adds to a disk with a Path. That space then counts as different from the other copy.
+	KeepAdded bool
 	// Supersedes is the latest generation whose copy may be taken over although the wanted one is of an earlier generation, as a recovery
 	// copy is. Its data stays, and all of it counts as different from the other one.
 	Supersedes model.Gen

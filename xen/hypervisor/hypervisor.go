@@ -65,6 +65,8 @@ type Disk struct {
 	Size int64  `json:"size"` // bytes
 	// Devices are the devices or files on which hosts have a copy that they did not make.
 	Devices map[model.NodeID]string `json:"devices,omitempty"`
+	// FormerDevices are those that had a copy until it left their host. The pool never writes to them again.
+	FormerDevices map[model.NodeID]string `json:"formerDevices,omitempty"`
 	// Properties are what the guest was told about it.
 	Properties DiskProperties `json:"properties,omitzero"`
 }

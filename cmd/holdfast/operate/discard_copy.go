@@ -12,9 +12,9 @@ func discardCopyCommand(t Terminal) *cobra.Command {
 	o := ordering{asking: asking{Terminal: t}}
 	confirm, on := "", ""
 	cmd := &cobra.Command{
-		Use: "discard-copy VM --on HOST", Short: "Discard the copy that was kept after a split brain",
-		Long: `If a VM ran on both sides of a split brain, each copy has writes that the other lacks. The pool continues from one
-and keeps the other unchanged; status shows its host. This command overwrites the kept copy, so its writes are lost.
+		Use: "discard-copy VM --on HOST", Short: "Discard a copy that was kept because it may have writes of its own",
+		Long: `After a split brain, a quorum override or a host's reinstallation, a copy may have writes that the pool's copy lacks.
+The pool keeps it unchanged; status shows its host. This command overwrites or deletes it, so these writes are lost.
 To use that copy instead, stop the VM and run force-start. Confirm by typing the VM's name, or with --confirm VM.`,
 		Args: names(1, "the name of one VM"),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -35,8 +35,9 @@ func forceStartCommand(t Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "force-start VM --on HOST", Short: "Start a VM from an outdated copy, and lose the later writes",
 		Long: `A VM never starts automatically from an outdated copy. If the host with the newest copy is permanently lost, this
-command starts the VM from the remaining copy. The writes that this copy lacks are lost. Confirm by typing the
-VM's name, or with --confirm VM.`,
+command starts the VM from the remaining copy. The writes that this copy lacks are lost. Any whole copy will do,
+also a recovery copy or a kept one, but none whose first copy or resync is incomplete. Confirm by typing the VM's
+name, or with --confirm VM.`,
 		Args: names(1, "the name of one VM"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if on == "" {

@@ -13,7 +13,7 @@ var handlers = map[model.EffectKind]func(*VM, *model.Effect){
 	model.EffectAdopt:    (*VM).adopt,
 	model.EffectShutdown: (*VM).shutDown,
 	model.EffectDestroy:  (*VM).performDestroy,
-	model.EffectErase:    func(v *VM, e *model.Effect) { v.erase(e.Gen) },
+	model.EffectErase:    func(v *VM, e *model.Effect) { v.erase(e) },
 
 	model.EffectPrecopy: whileRunning(func(i *instance, e *model.Effect) { i.source.Precopy(e) }),
 	model.EffectCapture: whileRunning((*instance).capture),

@@ -156,10 +156,10 @@ func (v *VM) poll() {
 }
 
 // erase performs an EffectErase.
-func (v *VM) erase(gen model.Gen) {
+func (v *VM) erase(e *model.Effect) {
 	v.dropStandby()
 	if v.volume != nil {
-		v.volume.Erase(gen)
+		v.volume.Erase(e.Gen, e.Proof)
 	}
 }
 

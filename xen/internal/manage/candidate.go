@@ -72,10 +72,11 @@ func (m *Manager) inspectCandidate(r *v1.Protect, level model.Level) (*candidate
 	return c, nil
 }
 
-// protectedHere returns the definitions of the VMs that have a copy on this host.
+// protectedHere returns the definitions of the VMs that may have data on devices of this host. A host that is no home can have a
+// recovery copy there, or a copy that is not deleted yet.
 func (m *Manager) protectedHere() (all []hypervisor.Definition) {
 	for _, c := range m.node.Pool().VMs() {
-		if definition, known := m.node.Definition(c.VM); known && c.Homes.Has(m.node.Self()) {
+		if definition, known := m.node.Definition(c.VM); known && (definition.Disks != nil || c.Homes.Has(m.node.Self())) {
 			all = append(all, definition)
 		}
 	}

@@ -53,8 +53,7 @@ func (m *Manager) inspect(ctx context.Context, r request) (planner, error) {
 	case *v1.DoRequest_Grow:
 		return m.inspectGrow(ctx, r)
 	case *v1.DoRequest_KeepCopy:
-		m.checkCopies(ctx, r.GetKeepCopy().GetVm())
-		return m.planKeepCopy, nil
+		return m.inspectKeepCopy(ctx, r), nil
 	case *v1.DoRequest_Backup:
 		return onlyDryRun("/v1/download", m.planBackup), nil
 	case *v1.DoRequest_Restore:
@@ -62,7 +61,7 @@ func (m *Manager) inspect(ctx context.Context, r request) (planner, error) {
 	case *v1.DoRequest_DiscardCopy:
 		return m.planDiscardCopy, nil
 	case *v1.DoRequest_ForceStart:
-		return m.planForceStart, nil
+		return m.inspectForceStart(ctx, r), nil
 	case *v1.DoRequest_AddRecovery:
 		return m.inspectAddRecovery(ctx, r)
 	case *v1.DoRequest_RemoveRecovery:

@@ -25,6 +25,7 @@ func (m *Manager) planDeclareDead(r request) (*plan, error) {
 			fmt.Fprintf(&text, "  %s   %s\n", m.node.VMName(c.VM), m.outcomeWithout(&c, dead))
 		}
 	}
+	text.WriteString("If a host that returns has newer writes than the pool's copy, it keeps them until you choose.\n")
 	fmt.Fprintf(&text, "Switch %s off, or unplug it, before %s continues alone.", p.member, m.node.SelfName())
 	p.consequence = text.String()
 	return p, confirm(r, p)

@@ -32,8 +32,8 @@ func (m *Manager) planForget(r request) (*plan, error) {
 	}
 	p.action, p.result = "remove "+p.vm+" from the pool", p.vm+" was removed from the pool. Its disks stay where they are."
 	p.prepare = func(ctx context.Context) error { return m.awaitShutdown(ctx, &c) }
-	if own := m.ownDisks(&c); own != nil && c.Off { // the engine refuses a VM that is not off
-		return p, m.planHandBack(p, &c, own, r.Force)
+	if own, former := m.ownDisks(&c); own != nil && c.Off { // the engine refuses a VM that is not off
+		return p, m.planHandBack(p, &c, own, r.Force || former)
 	}
 	return p, nil
 }
@@ -64,19 +64,27 @@ func (m *Manager) planHandBack(p *plan, c *pool.Config, own *staleDisks, force b
 }
 
 // ownDisks returns the devices that a guest brought, or nil if there are none. Newest is empty if they have its newest data.
-func (m *Manager) ownDisks(c *pool.Config) *staleDisks {
+// former says that the copy has left them.
+func (m *Manager) ownDisks(c *pool.Config) (own *staleDisks, former bool) {
 	definition, _ := m.node.Definition(c.VM)
 	if definition.Disks == nil {
-		return nil
+		return nil, false
 	}
-	own := &staleDisks{VM: definition.Name}
+	own = &staleDisks{VM: definition.Name}
 	for _, d := range definition.Disks.All() {
 		for host, path := range d.Devices { // only the host that added the guest has any
 			own.Host, own.Devices = host, append(own.Devices, path)
 		}
 	}
+	if former = own.Devices == nil; former {
+		for _, d := range definition.Disks.All() {
+			for host, path := range d.FormerDevices {
+				own.Host, own.Devices = host, append(own.Devices, path)
+			}
+		}
+	}
 	if own.Devices == nil {
-		return nil
+		return nil, false
 	}
 	changed := m.cfg.Status.ChangedOn(c)
 	newest := cmp.Or(changed, c.InSync) // what was written from dom0 came after all that the guest wrote
@@ -84,13 +92,13 @@ func (m *Manager) ownDisks(c *pool.Config) *staleDisks {
 		newest = c.InSync // an edit does not bring it up to date
 	}
 	switch {
-	case newest.Has(own.Host):
+	case newest.Has(own.Host) && !former:
 	case newest.Has(c.Primary):
 		own.Newest = m.releasedCopy(c, c.Primary)
 	default:
 		own.Newest = m.releasedCopy(c, newest.First())
 	}
-	return own
+	return own, former
 }
 
 // releasedCopy says where the copy that a host made of a VM's disks will be after forget.

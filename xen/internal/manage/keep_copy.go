@@ -16,10 +16,16 @@ import (
 	"holdfast/xen/internal/volume"
 )
 
+func (m *Manager) inspectKeepCopy(ctx context.Context, r request) planner {
+	answer := m.askCopy(ctx, r.GetKeepCopy().GetVm(), r.GetKeepCopy().GetOn())
+	m.checkCopies(ctx, r.GetKeepCopy().GetVm())
+	return func(r request) (*plan, error) { return m.planKeepCopy(r, answer) }
+}
+
 // planKeepCopy plans to make one host's copy the valid one after a change from dom0. The order writes the choice to the control
 // log, where a host that is down finds it later. A VM that is not running is then started from that copy, which takes the other one
 // out of the in-sync set. Its host does that by itself if the operation is interrupted.
-func (m *Manager) planKeepCopy(r request) (*plan, error) {
+func (m *Manager) planKeepCopy(r request, answer copyAnswer) (*plan, error) {
 	on := r.GetKeepCopy().GetOn()
 	p, host, err := m.planForCopy(model.OrderDocument, "keep-copy", r.GetKeepCopy().GetVm(), on)
 	if err != nil {
@@ -34,6 +40,9 @@ func (m *Manager) planKeepCopy(r request) (*plan, error) {
 		return nil, err
 	}
 	if err := m.checkKeptCopy(p, &c, host, primary.Guest); err != nil {
+		return nil, err
+	}
+	if err := m.refuseIncomplete(&c, host, answer); err != nil {
 		return nil, err
 	}
 	if err := m.requireProtocol(model.Protocol7, c.Homes, "treats a change from dom0 as corruption"); err != nil {

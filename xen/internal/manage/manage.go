@@ -32,6 +32,7 @@ import (
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/breakpoint"
 	"holdfast/xen/internal/cluster"
+	"holdfast/xen/internal/copies"
 	"holdfast/xen/internal/drill"
 	"holdfast/xen/internal/events"
 	"holdfast/xen/internal/guest"
@@ -58,6 +59,7 @@ type Config struct {
 	Volumes     *volume.Store
 	Shared      *shared.Host
 	Guests      *guest.Host
+	Copies      *copies.Keeper
 	Cluster     *cluster.Cluster
 	Inventory   *inventory.Inventory
 	Placement   *placement.Controller

@@ -101,7 +101,8 @@ func (m *Manager) explainRecoveryHost(p *plan, c *pool.Config, code model.Code) 
 	case code == model.CodeNoAnswer:
 		return refuse(code, fmt.Sprintf("%s has the recovery copy of %s, and does not respond.", on, p.vm), "holdfast status")
 	case code == model.CodeRecoveryCopy && m.cfg.Status.Recovery(c).State == v1.Recovery_FIRST_COPY:
-		return refuse(code, fmt.Sprintf("The first copy of %s to %s is not complete.", p.vm, on), api.Command("status", p.vm))
+		return refuse(code, fmt.Sprintf("The first copy of %s to %s is not complete. "+
+			"If %[1]s has run on %[2]s before, the copy from then may still be whole, and force-start takes that.", p.vm, on), api.Command("status", p.vm))
 	}
 	return nil
 }

@@ -44,7 +44,7 @@ type Journal struct {
 type Options struct {
 	// Since is the generation since which the host has it.
 	Since model.Gen
-	// Blank says that the copy has just been created.
+	// Blank says that the copy holds no state of the disks, as when it has just been created.
 	Blank bool
 	// Preserve says that its data must stay whole until the first point is sealed, because the VM once ran on it.
 	Preserve bool
@@ -151,6 +151,9 @@ func (j *Journal) do(operation func() error) error {
 	}
 	return j.err
 }
+
+// Fail stands for an entry that was refused: no later point can be sealed.
+func (j *Journal) Fail(why error) error { return j.do(func() error { return why }) }
 
 // Store appends a write. Entries must come in the order of their sequence numbers.
 func (j *Journal) Store(e Entry) error { return j.do(func() error { return j.append(&e) }) }

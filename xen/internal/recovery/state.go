@@ -106,14 +106,17 @@ func syncFolder(path string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// Since returns the generation since which the copy at a place is, or was, a recovery copy. It is 0 for any other copy, and if the
-// record of that is damaged. The journal must not be open.
+// Since returns the generation since which the copy at a place is, or was, a recovery copy. It is 0 for any other copy. The error
+// wraps ErrDamaged if that cannot be told. The journal must not be open.
 func Since(p disk.Place) (model.Gen, error) {
 	s, err := readState(p)
-	if errors.Is(err, ErrDamaged) {
-		return 0, nil
-	}
 	return s.Since, err
+}
+
+// HasPoint reports whether a point was ever sealed on the copy at a place. The journal must not be open.
+func HasPoint(p disk.Place) bool {
+	s, _ := readState(p)
+	return s.Number != 0
 }
 
 // Remove removes the journal at a place, and leaves the copy.

@@ -47,18 +47,17 @@ func (r *Reporter) DescribeChangedDisk(c *pool.Config, hosts model.NodeSet) stri
 // DescribeSplitBrain says which copies differ, and how to choose between them.
 func (r *Reporter) DescribeSplitBrain(c *pool.Config, hosts model.NodeSet) string {
 	vm, host, primary := r.node.VMName(c.VM), r.node.MemberName(hosts.First()), r.node.MemberName(c.Primary)
-	text := fmt.Sprintf("Split brain: the copy of %s on %s has writes that the one on %s lacks, and is kept unchanged. To discard these writes: %s",
-		vm, host, primary, api.Command("discard-copy", vm, "--on", host))
-	if c.Homes.Has(hosts.First()) {
-		text += fmt.Sprintf(". To keep them and discard those on %s: %s, then %s",
-			primary, api.Command("stop", vm), api.Command("force-start", vm, "--on", host))
+	text := fmt.Sprintf("Split brain: the copy of %s on %s has writes that the one on %s lacks, and is kept unchanged.", vm, host, primary)
+	if !c.Hosts().Has(hosts.First()) {
+		text = fmt.Sprintf("The leftover copy of %s on %s may have writes that the one on %s lacks, and is kept unchanged.", vm, host, primary)
 	}
-	return text
+	return fmt.Sprintf("%s To discard these writes: %s. To keep them and discard those on %s: %s, then %s", text,
+		api.Command("discard-copy", vm, "--on", host), primary, api.Command("stop", vm), api.Command("force-start", vm, "--on", host))
 }
 
 func (r *Reporter) describeStaleCopy(c *pool.Config, hosts model.NodeSet) string {
 	vm, host := r.node.VMName(c.VM), r.node.MemberName(hosts.First())
-	text := fmt.Sprintf("The only in-sync copy of %s, on %s, may be out of date: its host was restored from an image, or its disk lost writes. "+
+	text := fmt.Sprintf("The only in-sync copy of %s, on %s, may be out of date: its host was restored from an image, its disk lost data, or an override hid newer writes. "+
 		"To start from it anyway: %s", vm, host, api.Command("force-start", vm, "--on", host))
 	if other := r.node.MemberName(c.Homes.Other(hosts.First())); other != "" {
 		text += fmt.Sprintf(". If the copy on %s is newer: %s", other, api.Command("force-start", vm, "--on", other))
@@ -127,6 +126,9 @@ func (w *view) addSplitBrains(s *v1.StatusResponse) {
 		if v, hosts := s.Vms[i], w.DivergedOn(c.VM); !hosts.Empty() {
 			v.DivergedOn, v.CopiedPercent = w.node.MemberNames(hosts), nil
 			v.Note = fmt.Sprintf("split brain: the copy on %s is kept until you choose", events.List(v.DivergedOn))
+			if hosts&c.Hosts() == 0 {
+				v.Note = fmt.Sprintf("a leftover copy on %s is kept until you choose", events.List(v.DivergedOn))
+			}
 			todo = append(todo, asItem(w.DescribeSplitBrain(&c, hosts)))
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"unicode"
 
@@ -85,11 +86,17 @@ func ParseNew(t Toolstack, name, config string) (*Spec, error) {
 // maxNameBytes limits a guest's name: the sockets of its disks are named after it, and the path of a socket has 107 bytes.
 const maxNameBytes = 80
 
+// keptFolder matches the names under which the disks of another VM may lie beside the copies.
+var keptFolder = regexp.MustCompile(`\.(removed|released(-\d+)?)$`)
+
 // checkName refuses a name that is unsafe in a path or on a command line.
 func checkName(name string) error {
 	unsafe := func(r rune) bool { return r == '/' || unicode.IsControl(r) }
 	if len(name) > maxNameBytes || strings.HasPrefix(name, ".") || strings.HasPrefix(name, "-") || strings.ContainsFunc(name, unsafe) {
 		return fmt.Errorf("%q is not valid as a file name, and Holdfast names files after the guest. Rename the guest in its configuration and with xl rename", name)
+	}
+	if keptFolder.MatchString(name) {
+		return fmt.Errorf("%q ends like the folders in which Holdfast leaves disks. Rename the guest in its configuration and with xl rename", name)
 	}
 	return nil
 }

@@ -17,6 +17,7 @@ import (
 var handlers = map[model.EffectKind]func(*Volume, *model.Effect){
 	model.EffectOpen:        (*Volume).requestOpen,
 	model.EffectTrust:       (*Volume).trust,
+	model.EffectRecord:      (*Volume).storeRecord,
 	model.EffectIntent:      (*Volume).markIntent,
 	model.EffectForget:      (*Volume).clearIntent,
 	model.EffectChanged:     (*Volume).clearChanges,
@@ -192,10 +193,10 @@ func (v *Volume) sumExtent(e *model.Effect) {
 func (v *Volume) writeExtent(e *model.Effect) {
 	id, extent, unsure := e.ID, e.Count, e.Flags.Has(model.FlagUnsure)
 	data := v.payloads.fromPeer.Take(e.Session, uint64(e.Seq)).Bytes
-	size := int64(v.head.ExtentSectors) * disk.Sector
+	size, permit := int64(v.head.ExtentSectors)*disk.Sector, v.overwritePermit(e)
 	v.start(operation{
 		outsideEpoch: true,
-		do:           v.preserving(int64(extent)*size, size, func(c *disk.Copy) error { return c.WriteExtent(extent, data, unsure) }),
+		do:           v.preserving(int64(extent)*size, size, func(c *disk.Copy) error { return overwriteExtent(permit, c, extent, data, unsure) }),
 		done:         func(err error) { v.report(model.EventDisk, id, err) },
 	})
 }

@@ -85,8 +85,15 @@ func (v *Volume) PrepareGrowth(larger *hypervisor.Disks) error {
 		return err
 	}
 	var baseline *disk.Baseline
-	if err := v.node.Do(func() { baseline = v.offline.baseline }); err != nil {
+	var r role
+	if err := v.node.Do(func() { baseline, r = v.offline.baseline, v.role() }); err != nil {
 		return err
+	}
+	permit := addedSpacePermit(r.Off || baseline != nil || v.opener.record.get().Spare)
+	if allowZeroing(&place, permit); permit.Check() != nil && r.Primary != r.self {
+		if err := refuseAddedData(place, r.head.Sizes()); err != nil {
+			return err
+		}
 	}
 	prepare := func() error { return disk.Prepare(place, g.head) }
 	if baseline == nil {
@@ -98,6 +105,10 @@ func (v *Volume) PrepareGrowth(larger *hypervisor.Disks) error {
 // Redefine takes over the disks of a changed definition. The copy grows when it is opened next.
 func (v *Volume) Redefine(disks *hypervisor.Disks) {
 	next := v.layOut(disks)
+	if !slices.Equal(next.onDevices(), v.onDevices()) { // this host has given its devices up
+		v.replaceDisks(next)
+		return
+	}
 	o, place := v.opener, v.store.placeFor(next)
 	o.queue.Add(func() {
 		o.place.Parts = place.Parts

@@ -8,7 +8,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk"
-	"holdfast/xen/disk/marks"
+	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/events"
 	"holdfast/xen/internal/recovery"
 	"holdfast/xen/internal/vmenv"
@@ -22,12 +22,15 @@ type copyState struct {
 	ioFailed bool       // an operation has failed since the copy was opened
 	err      error      // why it could not be opened the last time
 	errSince time.Time
+	record   *model.CopyRecord      // what the opening has found, until the engine is told
+	openings uint64                 // how many were asked for
+	larger   *hypervisor.Definition // see Needs.Growth
 }
 
 // open ends the I/O in flight and opens the copy, also if it is open.
 func (v *Volume) open(e *model.Effect) {
 	id, stale, ioFailed := e.ID, e.Flags.Has(model.FlagLost), v.copy.ioFailed
-	g, definition, domains := v.geometry, v.definition, v.guest.Domains()
+	g, definition, domains := v.beginOpening(), v.definition, v.guest.Domains()
 	g.head.Made = e.Gen
 	v.closeCopy(func(o *opener) {
 		o.close((*disk.Copy).Close)
@@ -36,30 +39,44 @@ func (v *Volume) open(e *model.Effect) {
 		}
 		// Failed tests the disk with a write. Nobody else writes to it: I/O begins, and can fail, only once the mirror is interposed.
 		o.place.Failed, o.place.Stale = ioFailed, stale
-		c, err := o.open(g.head)
+		c, record, err := o.open(&g)
+		var larger *hypervisor.Definition
+		if errors.Is(err, disk.ErrOther) {
+			larger = o.largerDefinition(&g)
+		}
 		if err == nil {
 			// Before the engine hears that the copy is open: the guest's first write already depends on them.
 			if found := o.recoverProperties(definition, g.disks, domains.Domain); found != nil {
 				v.node.Post(func() { v.adoptProperties(found) })
 			}
 		}
-		v.node.Post(func() { v.opened(id, c, err) })
+		v.node.Post(func() {
+			v.copy.record, v.copy.larger = record, larger
+			v.opened(id, c, err)
+		})
 	})
 	v.copy.request = id
+}
+
+// beginOpening notes that the copy is wanted again, and returns what the opener has to know.
+func (v *Volume) beginOpening() role {
+	v.copy.openings++
+	v.leftover = leftoverState{}
+	return v.role()
 }
 
 // opened gives the engine the result of an EffectOpen. If the copy is not wanted any more, the job that closes it is already queued.
 func (v *Volume) opened(id uint64, c *disk.Copy, err error) {
 	v.noteOpenResult(err)
 	s := &v.copy
-	ev := model.Event{Kind: model.EventOpened, VM: v.env.ID, ID: id, Flags: errorFlags(err)}
-	switch {
+	ev := model.Event{Kind: model.EventOpened, VM: v.env.ID, ID: id, Flags: errorFlags(err), Copy: s.record}
+	switch s.record = nil; {
 	case err != nil:
 	case id != s.request:
 		ev.Flags |= model.FlagError
 	default:
 		state := c.Marks().State()
-		s.open, s.ioFailed = c, false
+		s.open, s.ioFailed, v.record.err = c, false, nil
 		ev.Count, ev.Data, ev.Changed = v.head.Extents, state.Marked.Bytes(), state.Changed.Bytes()
 		if c.Lost() {
 			ev.Flags |= model.FlagLost
@@ -98,6 +115,9 @@ type opener struct {
 	env   *vmenv.Env
 	held  *disk.Held
 
+	baselinePath string
+	record       openRecord
+
 	place    disk.Place
 	copy     *disk.Copy        // the open one, even if the loop does not know of it yet, or any more
 	journal  *recovery.Journal // of that copy, if it is open as a recovery copy
@@ -105,21 +125,22 @@ type opener struct {
 }
 
 // open opens the copy, and replays onto it the checkpoint or the recovery point that was sealed last.
-func (o *opener) open(want marks.Head) (*disk.Copy, error) {
-	c, err := o.openRestored(want)
+// It returns the copy's record also with an error, if that could be read.
+func (o *opener) open(r *role) (*disk.Copy, *model.CopyRecord, error) {
+	c, record, err := o.openRecorded(r)
 	if errors.Is(err, unix.EROFS) && o.remount() {
-		c, err = o.openRestored(want)
+		c, record, err = o.openRecorded(r)
 	}
-	if err != nil {
-		return nil, err
+	if o.place.Supersedes = 0; err != nil {
+		return nil, record, err
 	}
 	o.place.Beside = false // the write-intent log has it now
 	if err := errors.Join(o.held.Replay(c), o.held.Settle(c, false), recovery.Replay(o.place, c)); err != nil {
-		return nil, errors.Join(err, c.Abandon())
+		return nil, record, errors.Join(err, c.Abandon())
 	}
 	o.env.Failed("move the files of removed disks aside", o.place.SetAsideRemoved())
 	o.copy = c
-	return c, nil
+	return c, record, nil
 }
 
 // remount checks and remounts the file system of the copies after the kernel has made it read-only. It reports whether that is writable.

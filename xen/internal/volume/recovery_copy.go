@@ -6,7 +6,6 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/api"
 	"holdfast/xen/disk"
-	"holdfast/xen/disk/marks"
 	"holdfast/xen/internal/recovery"
 	"holdfast/xen/internal/worker"
 )
@@ -26,7 +25,7 @@ type recoveryCopy struct {
 
 // openRecovery performs an EffectRecoveryOpen.
 func (v *Volume) openRecovery(e *model.Effect) {
-	id, g, ioFailed := e.ID, v.geometry, v.copy.ioFailed
+	id, g, ioFailed := e.ID, v.beginOpening(), v.copy.ioFailed
 	opt := recovery.Options{Since: e.Gen, Preserve: v.env.Config().Former.Has(v.node.Self())}
 	unguarded := v.offline.baseline != nil // it may have been changed from dom0 while the VM was off
 	v.offline.drop()
@@ -34,23 +33,22 @@ func (v *Volume) openRecovery(e *model.Effect) {
 		o.close((*disk.Copy).Close)
 		o.detachLeftovers(g.disks, false)
 		o.place.Failed, o.place.Stale, o.place.Beside = ioFailed, false, o.place.Beside || unguarded
-		err := o.openRecovery(g.head, opt)
+		record, err := o.openRecovery(&g, opt)
 		c, j := o.copy, o.journal
-		v.node.Post(func() { v.recoveryOpened(id, c, j, err) })
+		v.node.Post(func() { v.recoveryOpened(id, c, j, record, err) })
 	})
 	v.copy.request, v.recovery.opening = id, id
 	v.recovery.inbox.clear()
 }
 
 // openRecovery opens the copy and its journal.
-func (o *opener) openRecovery(want marks.Head, opt recovery.Options) error {
-	found, err := o.place.Found()
-	opt.Blank = found == nil && err == nil || errors.Is(err, marks.ErrNone)
+func (o *opener) openRecovery(r *role, opt recovery.Options) (*model.CopyRecord, error) {
 	o.place.Supersedes = opt.Since
-	c, err := o.open(want)
-	if o.place.Supersedes = 0; err != nil {
-		return err
+	c, record, err := o.open(r)
+	if err != nil {
+		return record, err
 	}
+	opt.Blank = record.Partial
 	// A former home may have a checkpoint journal, which must never be replayed over a recovery point.
 	if err = o.held.Settle(c, true); err == nil {
 		o.journal, err = recovery.Open(o.place, c, opt)
@@ -58,14 +56,14 @@ func (o *opener) openRecovery(want marks.Head, opt recovery.Options) error {
 	if err != nil {
 		o.close((*disk.Copy).Abandon)
 	}
-	return err
+	return record, err
 }
 
-func (v *Volume) recoveryOpened(id uint64, c *disk.Copy, j *recovery.Journal, err error) {
+func (v *Volume) recoveryOpened(id uint64, c *disk.Copy, j *recovery.Journal, record *model.CopyRecord, err error) {
 	v.noteOpenResult(err)
-	ev := model.Event{Kind: model.EventRecoveryOpened, VM: v.env.ID, ID: id, Flags: model.FlagError}
+	ev := model.Event{Kind: model.EventRecoveryOpened, VM: v.env.ID, ID: id, Flags: model.FlagError, Copy: record}
 	if err == nil && id == v.copy.request {
-		v.copy.open, v.copy.ioFailed = c, false
+		v.copy.open, v.copy.ioFailed, v.record.err = c, false, nil
 		v.recovery.copy, v.recovery.journal = c, j
 		point := j.Point()
 		ev.Flags, ev.Gen, ev.Epoch, ev.Maker = 0, point.History, point.Number, point.Maker
@@ -94,14 +92,9 @@ func (v *Volume) onJournal(job func(*recovery.Journal) error, done func(error)) 
 func (v *Volume) storeEntry(e *model.Effect) {
 	inbox, whole, extent := &v.recovery.inbox, e.Flags.Has(model.FlagFull), e.Count
 	entry := recovery.Entry{Seq: e.Seq, Sector: e.IO.Sector, Count: e.IO.Count, Payload: inbox.take(e.Session, e.Seq)}
-	cost := max(len(entry.Payload), minBacklogCost)
+	cost, permit := max(len(entry.Payload), minBacklogCost), v.overwritePermit(e)
 	inbox.backlog.add(cost)
-	v.onJournal(func(j *recovery.Journal) error {
-		if whole {
-			return j.StoreExtent(entry.Seq, extent, entry.Payload)
-		}
-		return j.Store(entry)
-	}, func(err error) {
+	v.onJournal(func(j *recovery.Journal) error { return storeInJournal(permit, j, entry, whole, extent) }, func(err error) {
 		if inbox.backlog.add(-cost); err != nil {
 			v.node.Soon(func() { v.journalFailed(err) })
 		}
@@ -150,26 +143,21 @@ func (v *Volume) journalFailed(err error) {
 	v.copy.ioFailed = true
 }
 
-// erase removes the copy at a place, unless it is that of generation gen or a later one. disks are the guest's.
-func (o *opener) erase(disks []guestDisk, gen model.Gen) error {
-	since, err := recovery.Since(o.place)
-	if err != nil || since > gen {
+// release is disk.Release for a copy that may be a recovery copy, whose header does not tell it from that of a later VM with its number.
+func release(place disk.Place, gen model.Gen) error {
+	record, err := readRecord(place)
+	if err != nil || record != nil && gen != 0 && record.Past >= gen {
 		return err
 	}
-	if since != 0 {
-		o.detachLeftovers(disks, false) // of a recovery test
-	}
-	return disk.Erase(o.place, gen)
-}
-
-// release is disk.Release for a copy that may be a recovery copy.
-func release(place disk.Place, gen model.Gen) error {
 	since, err := recovery.Since(place)
+	if errors.Is(err, recovery.ErrDamaged) && record != nil {
+		err = nil
+	}
 	if err != nil || since > gen {
 		return err
 	}
 	if head, err := place.Found(); err != nil || head == nil || head.Made > gen {
 		return err
 	}
-	return errors.Join(recovery.Remove(place), disk.Release(place, gen))
+	return errors.Join(recovery.Remove(place), removeRecord(place), disk.Release(place, gen))
 }

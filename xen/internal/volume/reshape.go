@@ -86,6 +86,11 @@ func (v *Volume) Reconfigure(definition hypervisor.Definition) {
 		v.Redefine(definition.Disks)
 		return
 	}
+	v.replaceDisks(next)
+}
+
+// replaceDisks closes the copy, which is to be opened on other files or devices.
+func (v *Volume) replaceDisks(next geometry) {
 	inUse, place := v.copy.request != 0, v.store.placeFor(next)
 	v.geometry = next
 	v.closeCopy(func(o *opener) {

@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"holdfast/engine/mirror"
+	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/layout"
@@ -87,7 +89,8 @@ func (g *offlineGuard) advanceRestore(c *pool.Config) bool {
 	}
 	v.loseImage(errors.New("the VM is being restored"))
 	percent := r.percent
-	g.run(func(ctx context.Context, o *opener) error { return o.restore(ctx, kept.Restore, percent) }, func(err error) {
+	permit, _ := mirror.Gate(&model.Proof{Confirmed: kept.Host == v.node.Self()})
+	g.run(func(ctx context.Context, o *opener) error { return o.restore(ctx, permit, kept.Restore, percent) }, func(err error) {
 		if err != nil && r.err == nil && !errors.Is(err, context.Canceled) {
 			v.env.Say(events.Critical, "restore-failed", "The restore of %s cannot continue on %s: %s. It is retried, and %[1]s stays off.",
 				v.env.Name, v.node.SelfName(), events.Reason(err))
@@ -97,11 +100,11 @@ func (g *offlineGuard) advanceRestore(c *pool.Config) bool {
 	return true
 }
 
-func (o *opener) restore(ctx context.Context, id string, percent *atomic.Uint32) error {
-	if err := errors.Join(o.held.Close(), disk.BeginRestore(o.place, id)); err != nil {
+func (o *opener) restore(ctx context.Context, permit mirror.Permit, id string, percent *atomic.Uint32) error {
+	if err := errors.Join(o.held.Close(), beginRestore(permit, o.place, id)); err != nil {
 		return err
 	}
-	restored, err := disk.FinishRestore(ctx, o.place, func(done, total int64) { percent.Store(uint32(100 * done / total)) })
+	restored, err := continueRestore(ctx, o.place, func(done, total int64) { percent.Store(uint32(100 * done / total)) })
 	if err == nil && !restored {
 		return errors.New("the staged backup is gone, so the restore has to be repeated")
 	}
@@ -116,7 +119,7 @@ func (o *opener) openRestored(want marks.Head) (*disk.Copy, error) {
 	if err := o.held.Close(); err != nil {
 		return nil, err
 	}
-	if _, err := disk.FinishRestore(o.cfg.Node.Context(), o.place, nil); err != nil {
+	if _, err := continueRestore(o.cfg.Node.Context(), o.place, nil); err != nil {
 		return nil, err
 	}
 	o.place.Beside = true
@@ -135,7 +138,7 @@ func (o *opener) finishRestore() error {
 	if !disk.Restoring(o.place) {
 		return nil
 	}
-	if _, err := disk.FinishRestore(o.cfg.Node.Context(), o.place, nil); err != nil {
+	if _, err := continueRestore(o.cfg.Node.Context(), o.place, nil); err != nil {
 		return err
 	}
 	return disk.EndRestore(o.place)

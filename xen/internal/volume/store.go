@@ -27,6 +27,8 @@ type Config struct {
 	Toolstack toolstack.Toolstack
 	// Pool is the pool's name. Every copy records it.
 	Pool string
+	// Member is the fingerprint of this member's key, which tells its copies from those of any other member or pool.
+	Member string
 	// State is a folder on the system disk, for what must not share the fate of the copies.
 	State string
 	// Folder has the copies that this host makes, and the metadata of those on devices. Empty: the host keeps no disks.
@@ -85,7 +87,7 @@ func (s *Store) Place(vm string) disk.Place { return s.placeOf(url.PathEscape(vm
 
 func (s *Store) placeOf(folder string) disk.Place {
 	return disk.Place{
-		Folder: filepath.Join(s.cfg.Folder, folder), Devices: s.cfg.Devices,
+		Folder: filepath.Join(s.cfg.Folder, folder), Devices: s.cfg.Devices, KeepAdded: true,
 		Promises: filepath.Join(s.cfg.State, "promises-"+folder), Mounted: filepath.Join(s.cfg.State, "copies-mounted"),
 	}
 }

@@ -58,11 +58,15 @@ type Volume struct {
 	recovery recoveryCopy
 	image    *Image // of the newest backup, or nil
 	restore  restoreState
+	record   recordState
+	leftover leftoverState
 
 	opener  *opener
 	held    *heldWrites
 	writer  *worker.Queue // for writes that need not be durable yet: in parallel they would contend in the kernel
 	monitor *worker.Queue // looks for a bypassed mirror
+
+	recorder *worker.Queue // writes the record of the open copy
 
 	resizePending bool          // the guest may not know the present sizes
 	noDiscards    model.NodeSet // the peers that run a release without discard
@@ -78,11 +82,13 @@ func (s *Store) New(env *vmenv.Env, definition hypervisor.Definition, account *b
 	n := s.cfg.Node
 	v := &Volume{
 		store: s, node: n, env: env, guest: guest, definition: definition,
-		io: newIOFence(), payloads: newPayloads(), writer: n.NewWorker(), monitor: n.NewWorker(), tidiedAt: time.Now(),
+		io: newIOFence(), payloads: newPayloads(), writer: n.NewWorker(), monitor: n.NewWorker(), recorder: n.NewWorker(), tidiedAt: time.Now(),
 	}
 	v.geometry, v.recovery.queue = v.layOut(definition.Disks), n.NewWorker()
 	v.held = newHeldWrites(n.NewWorker(), s.Place(definition.Name), account)
-	v.opener = &opener{queue: n.NewWorker(), cfg: &s.cfg, env: env, held: &v.held.writes, place: s.placeFor(v.geometry)}
+	v.opener = &opener{
+		queue: n.NewWorker(), cfg: &s.cfg, env: env, held: &v.held.writes, baselinePath: s.baselinePath(env.Name), place: s.placeFor(v.geometry),
+	}
 	if earlier := s.releasing[env.Name]; earlier != nil { // a forgotten VM had the name, and so the folder
 		v.opener.queue.Add(earlier.Wait)
 	}
@@ -150,26 +156,5 @@ func (v *Volume) release(gen model.Gen) {
 		o.closeJournal()
 		o.env.Failed("complete the restore", errors.Join(o.finishRestore(), disk.RemoveStages(o.place, "")))
 		o.env.Failed("release the disks", release(o.place, gen))
-	})
-}
-
-// Erase removes the copy if it was made before generation gen. One that was changed from dom0 is set aside instead, because those
-// changes exist nowhere else.
-func (v *Volume) Erase(gen model.Gen) {
-	if b := v.offline.baseline; b != nil && b.Made < gen {
-		if v.offline.drop(); b.Changed() {
-			v.release(b.Made)
-			v.saySetAside()
-			return
-		}
-	}
-	disks := v.disks
-	v.recovery.inbox.clear()
-	v.closeCopy(func(o *opener) {
-		if c := o.takeCopy(); c != nil {
-			_ = c.Abandon() // nothing of it is needed any more
-		}
-		o.closeJournal()
-		o.env.Failed("remove the copy", o.erase(disks, gen))
 	})
 }

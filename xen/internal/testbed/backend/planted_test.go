@@ -37,7 +37,7 @@ func TestPlantedBugs(t *testing.T) {
 	only := os.Getenv("HOLDFAST_BUGS")
 	table := "\n| bug in the daemon | breaks | script | which names | seeds |\n|---|---|---|---|---|\n"
 	for _, bug := range planted.InDaemon() {
-		if slices.Contains(bug.Rules(), "R12") { // scripts do not check what status says; campaigns on daemons do
+		if slices.Contains(bug.Rules(), "R11") || slices.Contains(bug.Rules(), "R12") { // campaigns on daemons check these
 			continue
 		}
 		if only != "" && !slices.Contains(strings.Split(only, ","), bug.String()) {
