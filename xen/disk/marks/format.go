@@ -160,6 +160,7 @@ const (
 	fieldLost
 	fieldClean
 	fieldBlind
+	fieldRecorded
 )
 
 const (
@@ -286,6 +287,7 @@ func (s *State) encode() []byte {
 	b = number(b, fieldPromises, s.Promises)
 	b = number(b, fieldLost, protowire.EncodeBool(s.Lost))
 	b = number(b, fieldClean, protowire.EncodeBool(s.Clean))
+	b = number(b, fieldRecorded, 1)
 	if s.Clean {
 		b = put(b, fieldBlind, s.Blind)
 	}
@@ -293,7 +295,7 @@ func (s *State) encode() []byte {
 }
 
 func (s *State) decode(b []byte, extents int) bool {
-	*s = State{Marked: model.NewBitmap(extents), Changed: model.NewBitmap(extents)}
+	*s = State{Marked: model.NewBitmap(extents), Changed: model.NewBitmap(extents), Unrecorded: true}
 	for len(b) > 0 {
 		field, kind, n := protowire.ConsumeTag(b)
 		if n < 0 {
@@ -314,6 +316,8 @@ func (s *State) decode(b []byte, extents int) bool {
 				s.Lost = v != 0
 			case fieldClean:
 				s.Clean = v != 0
+			case fieldRecorded:
+				s.Unrecorded = v == 0
 			}
 		case protowire.BytesType:
 			body, n := protowire.ConsumeBytes(b)

@@ -31,6 +31,8 @@ type State struct {
 	// which that is not so.
 	Clean bool
 	Blind model.Bitmap
+	// Unrecorded says that the log was found as a release left it that does not keep the copy's record.
+	Unrecorded bool
 }
 
 // Marks is the open log of one copy. Its methods may be called from several goroutines.

@@ -93,34 +93,39 @@ func (o *opener) inspect(r *role) (f finding, err error) {
 
 // recordOf returns the record of the copy that was found. One that a release without records made gets it here.
 func (o *opener) recordOf(f *finding, r *role, hasFile bool) storedRecord {
-	if f.stored != nil {
+	state, readable := o.marksState()
+	if f.stored != nil && !state.Unrecorded { // after a downgrade it is out of date
 		record := *f.stored
 		record.Foreign = record.Foreign || record.Member != o.cfg.Member
 		return record
 	}
 	record := storedRecord{VM: r.head.VM, OnDevices: r.onDevices()}
+	if f.stored != nil {
+		record.Serial = f.stored.Serial
+	}
 	if record.Foreign = !f.known && !r.inSync(); record.Foreign && !hasFile {
 		record.OnDevices = []string{r.disks[0].file}
 	}
 	// Until its first copy is complete, all extents of a copy are marked. Since lets the engine correct the guess if the log has more to say.
-	if hasFile && !record.Foreign && !r.inSync() && !r.Former.Has(r.self) && !recovery.HasPoint(o.place) && o.allMarked() {
+	allMarked := readable && f.head != nil && state.Marked.Len() == int(f.head.Extents)
+	if allMarked && hasFile && !record.Foreign && !r.inSync() && !r.Former.Has(r.self) && !recovery.HasPoint(o.place) {
 		record.Partial, record.Since = true, 1
 	}
 	return record
 }
 
-func (o *opener) allMarked() bool {
+func (o *opener) marksState() (state marks.State, readable bool) {
 	d, err := devicesOf(o.place).Open(filepath.Join(o.place.Folder, "marks"), 0)
 	if err != nil {
-		return false
+		return state, false
 	}
 	m, err := marks.Open(d)
 	if err != nil {
 		_ = d.Close() // nothing was written
-		return false
+		return state, false
 	}
 	defer m.Close()
-	return m.State().Marked.Len() == int(m.Head().Extents)
+	return m.State(), true
 }
 
 // belongsElsewhere reports whether a record is about other data than this host's copy of the VM.

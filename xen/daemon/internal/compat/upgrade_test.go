@@ -1,0 +1,40 @@
+package compat
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"holdfast/engine/model"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/disk/marks"
+)
+
+// A released daemon does not update a copy's record. One that was left while the copy was partial must not count after the next upgrade.
+func TestRecordFromBeforeADowngradeIsIgnored(t *testing.T) {
+	t.Parallel()
+	released, today := releasedProgram(t), todaysProgram(t)
+	p := newPool(t, today, released, today)
+	p.found()
+	p.a.protect("db", "ha", 1)
+	p.awaitRedundant(1)
+	p.a.write("db.disk", 0, diskBlocks)
+	p.a.kill()
+	p.b.awaitRunning(v1.VM_ONE_COPY)
+	p.b.kill()
+
+	folder := filepath.Join(p.b.state, "disks", "db")
+	stale := struct {
+		Serial int        `json:"serial"`
+		VM     model.VMID `json:"number"`
+		model.CopyRecord
+	}{7, 1, model.CopyRecord{Partial: true, History: []model.Branch{{Gen: 99, ID: 1}}}}
+	require.NoError(t, os.WriteFile(filepath.Join(folder, "record"), append(make([]byte, marks.HeadBytes), marks.EncodeHead("holdfast record 1\n", stale)...), 0o600))
+	p.b.program = today
+	p.b.start()
+	p.a.start()
+	p.awaitRedundant(1)
+	p.b.verify("db.disk", diskBlocks, diskBlocks)
+}
