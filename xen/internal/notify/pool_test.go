@@ -304,17 +304,3 @@ func TestMigrationFromANonVoterIsNoFailover(t *testing.T) {
 		p.after(12)
 	})
 }
-
-// A status is not redundant as soon as a host stops answering, which is before its heartbeats are missed.
-func TestLossOfAHostNamesTheIncident(t *testing.T) {
-	daemontest.Virtual(t, func(t *testing.T) {
-		p := startPool(t, "alert.after=2s")
-		protect(p.A, "db", "ha")
-		p.after(5)
-		p.A.PowerOff()
-		time.Sleep(12 * time.Second)
-		posts := p.chat.take(&p.chat.posts)
-		require.NotEmpty(t, posts)
-		require.NotContains(t, strings.Join(posts, "\n"), "the pool is not redundant")
-	})
-}

@@ -66,3 +66,11 @@ func TestAssess(t *testing.T) {
 		assert.Equal(t, c.want, clauses(Assess(o)), name)
 	}
 }
+
+// A status is not redundant as soon as a member stops answering, which is before its heartbeats are missed.
+func TestMemberThatIsFailingOpensNoIncidentYet(t *testing.T) {
+	o := status.Observation{StatusResponse: &v1.StatusResponse{Majority: true, Members: []*v1.Member{{Name: "a"}, {Name: "b"}, {Name: "w"}}}}
+	assert.Equal(t, []Problem{{Kind: NotRedundant, Name: "the pool"}}, Assess(o))
+	o.Failing = true
+	assert.Empty(t, Assess(o))
+}
