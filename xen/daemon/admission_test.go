@@ -41,6 +41,17 @@ func testAdmissionSkipsNoHostSilently(t *testing.T) {
 	require.Contains(t, answer.Text, "b is unreachable, so it was not checked")
 }
 
+func TestNewVMGetsASecondHostThatWasChecked(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		p := daemontest.Start(t)
+		p.Join("c")
+		p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Members) == 4 })
+		p.B.Host.Fail(memory.Describing, math.MaxInt)
+		p.A.Protect("db", "ha")
+		require.Equal(t, "c", p.A.Status().Vms[0].OtherCopy, "b may lack the VM's bridge, or the space for its disks")
+	})
+}
+
 // TestAdmissionAsksAgain: one answer that is missing refuses no order.
 func TestAdmissionAsksAgain(t *testing.T) { daemontest.Virtual(t, testAdmissionAsksAgain) }
 

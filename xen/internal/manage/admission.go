@@ -132,6 +132,7 @@ func (m *Manager) admitNew(p *plan, r request, s survey, spec *toolstack.Spec, i
 		refusal.answer.Text = strings.TrimSpace(refusal.answer.Text + " " + objections)
 		return refusal
 	}
+	able = cmp.Or(able&^s.missing(able), able) // the engine must not choose a host that was not checked
 	// Otherwise the engine chooses, and chooses again if another VM takes the room first. It checks only given homes in advance.
 	if !able.Empty() && (able != others || imported || r.DryRun) {
 		able = model.Nodes(cmp.Or(second, able.First()))
@@ -140,7 +141,7 @@ func (m *Manager) admitNew(p *plan, r request, s survey, spec *toolstack.Spec, i
 	if level == model.LevelNone {
 		return nil
 	}
-	return m.requireSurvey(p, s, cmp.Or(able&^s.missing(able), able).With(self))
+	return m.requireSurvey(p, s, able.With(self))
 }
 
 // secondChoices returns the sets of hosts among which a new VM's second copy is placed, the preferred one first.
