@@ -31,7 +31,8 @@ type courier struct {
 	health
 	busy bool
 
-	// The oldest message in the queue has had this number of failures since that time. For the heartbeat, since is its last call.
+	// The oldest message in the queue has had this number of failures since that time, which a server's Retry-After postpones. For the
+	// heartbeat, since is its last call.
 	head     incident.ID
 	failures int
 	since    time.Time
@@ -72,9 +73,9 @@ func (n *Notifier) deliver(now time.Time) {
 			c.first, c.announced = now, false
 		}
 		if m.ID != c.head || m.Failures != c.failures {
-			c.head, c.failures, c.since = m.ID, m.Failures, now
+			c.head, c.failures, c.since = m.ID, m.Failures, now.Add(m.Pause)
 		}
-		if myTurn(n.self, candidates, m.Failures, now.Sub(c.since)-m.Pause) {
+		if myTurn(n.self, candidates, m.Failures, now.Sub(c.since)) {
 			n.send(name, m, func(err error) { n.finish(name, m, err) })
 		}
 	}

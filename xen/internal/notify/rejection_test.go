@@ -57,16 +57,22 @@ func (s *refuser) answerFor(d time.Duration, answer string) (posts, beats int) {
 	return s.posts, s.beats
 }
 
+// startWithRefuser starts a pool whose webhook and heartbeat go to a refuser.
+func startWithRefuser(t *testing.T) (*daemontest.Pool, *refuser) {
+	p, server := daemontest.Start(t), &refuser{}
+	for _, m := range []*daemontest.Member{p.A, p.B, p.W} {
+		m.Stop()
+		m.Hooks.DialOut = server.dial
+		m.Start()
+		m.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
+	}
+	set(t, p.A, "webhook.url=http://127.0.0.1/hook", "heartbeat.url=http://127.0.0.1/beat", "alert.after=2s", "report.at=off")
+	return p, server
+}
+
 func TestServerThatDefersAndThenRejectsAnAlert(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
-		p, server := daemontest.Start(t), &refuser{}
-		for _, m := range []*daemontest.Member{p.A, p.B, p.W} {
-			m.Stop()
-			m.Hooks.DialOut = server.dial
-			m.Start()
-			m.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
-		}
-		set(t, p.A, "webhook.url=http://127.0.0.1/hook", "heartbeat.url=http://127.0.0.1/beat", "alert.after=2s", "report.at=off")
+		p, server := startWithRefuser(t)
 		channel := func() *v1.AlertStatusResponse_Channel { return alertStatus(t, p.A).Members[0].Channels[0] }
 
 		p.B.PowerOff()
@@ -88,5 +94,17 @@ func TestServerThatDefersAndThenRejectsAnAlert(t *testing.T) {
 		require.Positive(t, beats)
 		require.False(t, channel().Dropped)
 		require.Nil(t, channel().FailingSince)
+	})
+}
+
+func TestNewWebhookDoesNotWaitForTheOldOne(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		p, server := startWithRefuser(t)
+		p.B.PowerOff()
+		posts, _ := server.answerFor(15*time.Second, "503 Service Unavailable\r\nRetry-After: 600")
+		require.Equal(t, 1, posts)
+		set(t, p.A, "webhook.url=http://127.0.0.1/other")
+		server.answerFor(5*time.Second, "200 OK")
+		require.Zero(t, alertStatus(t, p.A).Members[0].Channels[0].Queued)
 	})
 }
