@@ -142,6 +142,9 @@ func (im *image) explainVMDKPart() error {
 	if vmdkParent.Match(start) || bytes.HasPrefix(start, []byte(vmfsSparseMagic)) || bytes.HasPrefix(start, []byte(seSparseMagic)) {
 		return errSnapshot
 	}
+	if snapshot := snapshotBeside(im.file.Name()); snapshot != "" {
+		return fmt.Errorf("it lacks all that was written since its snapshot %.80q. %s", snapshot, snapshotAdvice)
+	}
 	return errExternalData
 }
 

@@ -91,6 +91,9 @@ func TestSnapshotOfESXiIsNotTakenForItsBase(t *testing.T) {
 		require.ErrorContains(t, err, "it is a snapshot")
 		require.NotContains(t, err.Error(), "-flat.vmdk")
 	}
+	_, err := load(t, nil, "", write(t, folder, "db.vmdk", []byte("# Disk DescriptorFile\nparentCID=ffffffff\ncreateType=\"vmfs\"\n")))
+	require.ErrorContains(t, err, `since its snapshot "db-000001.vmdk"`)
+	require.NotContains(t, err.Error(), "-flat.vmdk")
 	for name, warnings := range map[string]int{"db-flat.vmdk": 1, "web-flat.vmdk": 0} {
 		qemuImg(t, folder, "create -f raw "+name+" 1M")
 		got, err := load(t, nil, "", filepath.Join(folder, name))

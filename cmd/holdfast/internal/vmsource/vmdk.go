@@ -46,14 +46,16 @@ const (
 	tableEntries         = 512
 )
 
+const snapshotAdvice = "Remove the VM's snapshots on the old hypervisor, " +
+	"or run qemu-img convert on the descriptor of the newest one, with the whole chain beside it"
+
 var (
 	errBackingFile = errors.New("it has a backing file or parent disk, so it holds only part of the data. " +
 		"Merge the chain with qemu-img convert, or remove the VM's snapshots before you export it")
 	// errParentDisk is for the chains of which qemu-img would copy only the last link.
 	errParentDisk = errors.New("it has a parent disk, so it holds only part of the data. Remove the VM's snapshots or merge its disks " +
 		"on the old hypervisor, and export it again. Do not use qemu-img for that: it ignores the parent")
-	errSnapshot = errors.New("it is a snapshot, so it holds only part of the data. Remove the VM's snapshots on the old hypervisor, " +
-		"or run qemu-img convert on the descriptor of the newest one, with the whole chain beside it")
+	errSnapshot     = errors.New("it is a snapshot, so it holds only part of the data. " + snapshotAdvice)
 	errExternalData = errors.New("its data is in other files, which Holdfast does not open. " +
 		"Import a -flat.vmdk file directly, or make a single file with qemu-img convert")
 	errVMDK = errors.New("its VMDK structure is damaged")
