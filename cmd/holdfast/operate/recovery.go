@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"regexp"
 	"strconv"
 	"strings"
@@ -190,7 +191,9 @@ On a terminal, confirm by typing the VM's name, or with --confirm VM. Without on
 // removeRecovery asks only a person. Scripts have always removed a copy without a confirmation, and the pool keeps one that is the last.
 func (o *ordering) removeRecovery(ctx context.Context, vm, confirm string) error {
 	r := &v1.DoRequest{Order: &v1.DoRequest_RemoveRecovery{RemoveRecovery: &v1.AboutVM{Vm: vm}}}
-	if !o.dryRun && (confirm != "" || o.Watched && !o.json) {
+	_, isFile := o.In.(*os.File)
+	redirected := isFile && o.terminalInput() == nil // a prompt would take a script's input for the answer
+	if !o.dryRun && (confirm != "" || o.Watched && !o.json && !redirected) {
 		preview := *o
 		preview.dryRun = true
 		limited, cancel := o.limited(ctx)

@@ -1,6 +1,7 @@
 package operate
 
 import (
+	"io"
 	"os"
 	"strings"
 	"testing"
@@ -29,6 +30,16 @@ func TestRecoveryCopyIsRemovedOnlyAfterAsking(t *testing.T) {
 		require.ErrorContains(t, remove("no\n"), "nothing was changed")
 		require.NotNil(t, find(s.A.Status(), "db").Recovery)
 		require.NoError(t, remove("db\n"))
+		require.Nil(t, find(s.A.Status(), "db").Recovery)
+
+		// A script that is run from a terminal, and reads the names of its VMs from standard input.
+		succeeds(t, s.A, "recovery", "add", "db", "--on", "c")
+		list, err := os.Open(s.A.WriteConfig("list", "mail\n"))
+		require.NoError(t, err)
+		defer list.Close()
+		cmd := recoveryRemoveCommand(Terminal{In: list, Out: io.Discard, Err: io.Discard, Watched: true, Dial: daemontest.Client})
+		cmd.SetArgs([]string{"db", "--socket", s.A.Socket})
+		require.NoError(t, cmd.ExecuteContext(t.Context()))
 		require.Nil(t, find(s.A.Status(), "db").Recovery)
 	})
 }
