@@ -222,7 +222,7 @@ func TestHooksTouchOnlyStateFiles(t *testing.T) {
 	require.NoError(t, err)
 	_, section, _ := strings.Cut(string(manual), "## State directory")
 	section, _, _ = strings.Cut(section, "\n## ")
-	files := []string{".new-123", "log.new-123", "events.new"}
+	files := []string{".new-123", "log.new-123", "events.new", ".new-promises-db", ".new-baseline-db"}
 	for _, row := range regexp.MustCompile("(?m)^\\| `(.*?)` \\|").FindAllStringSubmatch(section, -1) {
 		files = append(files, strings.Split(strings.NewReplacer("NAME", "db", "…", "log", "`, `disks", "").Replace(row[1]), "`, `")...)
 	}
