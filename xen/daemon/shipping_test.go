@@ -154,20 +154,19 @@ func testGuestOutrunsItsRecoveryCopy(t *testing.T) {
 	assert.True(t, equals(t, filepath.Join(v.C.Copies("db"), "data"), v.disks["db"]))
 }
 
-func TestStoppedVMKeepsNothingForItsRecoveryCopy(t *testing.T) {
+func TestStoppedVMKeepsNothingOnceItsRecoveryCopyIsCurrent(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		v := newShippedVM(t, 2<<20)
 		order(t, v.A, addRecoveryOnC(64_000))
 		v.A.Await(recoveryIsCurrent)
 		v.write(v.A, "db", 0, 2<<20)
 		order(t, v.A, &v1.DoRequest{Order: &v1.DoRequest_Stop{Stop: &v1.AboutVM{Vm: "db"}}})
-		time.Sleep(10 * time.Second) // virtual; the link needs minutes
-		assert.Zero(t, v.A.Daemon.Shipped("db").Kept)
+		time.Sleep(5 * time.Second) // virtual; the link needs minutes
+		assert.NotZero(t, v.A.Daemon.Shipped("db").Kept)
 
-		order(t, v.A, &v1.DoRequest{Order: &v1.DoRequest_Start{Start: &v1.AboutVM{Vm: "db"}}})
 		order(t, v.A, addRecoveryOnC(0))
-		v.A.Await(recoveryIsCurrent)
-		time.Sleep(time.Second) // the point is acknowledged before it is applied
+		time.Sleep(10 * time.Second)
+		assert.Zero(t, v.A.Daemon.Shipped("db").Kept)
 		assert.True(t, equals(t, filepath.Join(v.C.Copies("db"), "data"), v.disks["db"]))
 	})
 }
