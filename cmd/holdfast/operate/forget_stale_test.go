@@ -82,13 +82,15 @@ func testForgetAfterARestoreOnTheOtherHost(t *testing.T) {
 	require.Contains(t, isRefused(t, g.A, "forget", "db", "--confirm", "db"), "the newest data is on b")
 }
 
-// TestForgetAtLevelFT: the secondary's disk ends with the last checkpoint, so forget says where the writes after that are.
+// TestForgetAtLevelFT: the original device is on the secondary, and has the writes after the last checkpoint too.
 func TestForgetAtLevelFT(t *testing.T) { daemontest.Virtual(t, testForgetAtLevelFT) }
 
 func testForgetAtLevelFT(t *testing.T) {
 	g := newDiskGuest(t, daemontest.Start(t), "ft")
 	succeeds(t, g.A, "migrate", "db")
 	g.serves(g.B, blocks{"A": diskBlocks})
+	g.writes(g.B, "B", 128)
 	succeeds(t, g.B, "stop", "db")
-	require.Contains(t, succeeds(t, g.A, "forget", "db", "--confirm", "db"), "may lack the last writes of the shutdown. These are on b, in "+g.B.Copies("db")+".released")
+	require.NotContains(t, succeeds(t, g.A, "forget", "db", "--confirm", "db"), "may lack")
+	require.Equal(t, lastWritten, g.holds(g.image))
 }

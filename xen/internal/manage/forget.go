@@ -44,14 +44,21 @@ func (m *Manager) planHandBack(p *plan, c *pool.Config, own *staleDisks, force b
 	switch {
 	case stale && c.Homes.Has(own.Host) && !force: // on a host without a copy, nothing could bring it up to date
 		return refuseAs(codeStaleDisk, fmt.Sprintf("The disk of %s on %s (%s) is out of date: the newest data is on %s. "+
-			"Start %[1]s, wait until it is redundant, and stop it again. To hand back the old disk anyway, add --force.",
-			p.vm, host, devices, m.node.MemberName(c.Homes.Other(own.Host))), api.Command("start", p.vm))
+			"Wait until it has been resynced. To hand back the old disk anyway, add --force.",
+			p.vm, host, devices, m.node.MemberName(c.Homes.Other(own.Host))), api.Command("status", p.vm))
 	case stale:
 		p.consequence = fmt.Sprintf("The disk of %s on %s (%s) is OUT OF DATE. The newest data is %s.", p.vm, host, devices, own.Newest)
 		p.result += " " + p.consequence
-	case c.Level == model.LevelFT && c.Primary != own.Host:
+	case c.BaseEpoch != 0 && c.Primary != own.Host: // no resync has followed the shutdown
 		p.result += fmt.Sprintf(" The disk on %s has all acknowledged writes, but may lack the last writes of the shutdown. These are %s.",
 			host, m.releasedCopy(c, c.Primary))
+	}
+	if !stale { // a resync may begin meanwhile, and must not be cut short
+		p.renew = func(order *model.Order) bool {
+			now, before := m.node.Pool().VM(c.VM), order.Expect
+			order.Expect = now.Gen
+			return now.Gen != before && now.InSync.Has(own.Host) == c.InSync.Has(own.Host)
+		}
 	}
 	if stale || slices.ContainsFunc(m.staleDisks(), own.overlaps) {
 		p.alsoPrepare(func(ctx context.Context) error {
