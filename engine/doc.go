@@ -100,4 +100,5 @@
 //	control/drain.go    what is decided, because a majority has it
 //	pool/apply.go       whether the change is legal, and what it makes of the VM's configuration
 //	vm/launch.go        whether this life of the host may launch the VM, and from what: the memory that is held here, or the disk
+//	vm/boot_failures.go when the attempts to boot began
 package engine

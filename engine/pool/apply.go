@@ -243,8 +243,8 @@ func create(cur Config, cmd Command) (Config, error) {
 	}, nil
 }
 
-// start drops the other copy with every boot, because nobody here knows whether it missed writes while no host ran the
-// VM. A resync brings it back.
+// start drops the other copy with every boot, because the two may differ in writes that were never acknowledged. A resync brings it
+// back. With KeepCopy that is left to the primary, which does it when it has created the guest.
 func start(cur Config, cmd Command) (Config, error) {
 	switch {
 	case cmd.Relaxed:
@@ -254,11 +254,20 @@ func start(cur Config, cmd Command) (Config, error) {
 	case !cur.InSync.Has(cmd.Node) && !cmd.Override && !planted.On(planted.StartStale):
 		return cur, fmt.Errorf("%w: node %d, in sync %v", ErrNotInSync, cmd.Node, cur.InSync)
 	}
+	if cmd.KeepCopy && cur.CanStartWithCopy() {
+		cur.Primary, cur.Secondary = cmd.Node, cur.Homes.Other(cmd.Node)
+		return cur, nil
+	}
 	if !cur.InSync.Has(cmd.Node) && cur.Recovery != model.NoNode {
 		cur.History = cur.Gen + 1 // the recovery copy may have what this copy lacks
 	}
 	cur.Off = false // an operator starts it at his word
 	return alone(cur, cmd.Node), nil
+}
+
+// CanStartWithCopy reports whether both copies have every write that a guest was told of, so that either may be booted from.
+func (c Config) CanStartWithCopy() bool {
+	return c.InSync == c.Homes && !c.Exposed() && c.Protection() != model.LevelFT && !c.Off
 }
 
 func promote(cur Config, cmd Command) (Config, error) {

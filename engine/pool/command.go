@@ -24,7 +24,7 @@ const (
 	// KindCreate: Level, Homes, Node (the first primary, with the only copy), Shared, Disk.
 	KindCreate Kind = iota + 1
 	// KindStart: boot from disk on Node; the other copy drops out. Override: although
-	// Node may lack acknowledged writes.
+	// Node may lack acknowledged writes. KeepCopy: the other copy stays, if Config.CanStartWithCopy.
 	KindStart
 	// KindPromote: Node, the secondary of an ft VM and the proposer, continues it alone.
 	KindPromote
@@ -165,18 +165,18 @@ type Command struct {
 	Number      uint16 // of the document, which KindDocument writes, and KindCreate, KindGrow and KindOn with Data
 	Data        string
 	Disk        model.Space // of KindCreate, KindGrow and KindOn only
-	KeepCopy    bool        // of KindLevel and KindAttach only
+	KeepCopy    bool        // of KindStart, KindLevel and KindAttach only
 	Relaxed     bool        // of KindStart, KindLeave, KindRehome, KindAddRecovery and KindRemoveRecovery only; see State.NeedsRelaxed
 }
 
 // Format returns the version of the format that first had such a command. For most commands that is the version of
 // their kind. Shared storage and a new era need the second version. A number of its own and a document need the third,
 // and a disk with a size of its own the fourth. One that grows needs the sixth, KeepCopy the seventh, KindOn
-// with a document or Relaxed the eighth, and KindAttach with KeepCopy or a Relaxed KindStart the ninth.
+// with a document or Relaxed the eighth, and KeepCopy with another kind than KindLevel or a Relaxed KindStart the ninth.
 func (c Command) Format() uint8 {
 	least := model.Protocol1
 	switch {
-	case c.Kind == KindAttach && c.KeepCopy, c.Kind == KindStart && c.Relaxed:
+	case c.KeepCopy && c.Kind != KindLevel, c.Kind == KindStart && c.Relaxed:
 		least = model.Protocol9
 	case c.Kind == KindOn && c.Data != "", c.Relaxed:
 		least = model.Protocol8
@@ -291,7 +291,7 @@ func (d *decoder) flags(c *Command) {
 	}
 	bits := d.below("override and shared", limit)
 	c.Override, c.Shared, c.KeepCopy, c.Relaxed = bits&1 != 0, bits&2 != 0, bits&4 != 0, bits&8 != 0
-	if c.KeepCopy && c.Kind != KindLevel && c.Kind != KindAttach {
+	if c.KeepCopy && c.Kind != KindLevel && c.Kind != KindAttach && c.Kind != KindStart {
 		d.fail("%v with a flag of %v", c.Kind, KindLevel)
 	}
 }

@@ -65,3 +65,26 @@ func TestCopyJoinsAStoppedVMWithoutMemory(t *testing.T) {
 	require.Equal(t, next.Homes, next.InSync)
 	require.Equal(t, model.LevelHA, next.Protection())
 }
+
+func TestStartKeepsOnlyACopyThatHasEveryWrite(t *testing.T) {
+	both := model.Nodes(1, 2)
+	for name, c := range map[string]struct {
+		cur  Config
+		want model.NodeSet
+	}{
+		"ha":                  {Config{Level: model.LevelHA, Secondary: 2, InSync: both}, both},
+		"ft, resynced":        {Config{Level: model.LevelFT, Secondary: 2, InSync: both, DiskOnly: true}, both},
+		"ft, at a checkpoint": {Config{Level: model.LevelFT, Secondary: 2, InSync: both, BaseEpoch: 7}, model.Nodes(2)},
+		"ft, switched on":     {Config{Level: model.LevelFT, InSync: both}, model.Nodes(2)},
+		"out of sync":         {Config{Level: model.LevelHA, Secondary: 2, InSync: model.Nodes(2)}, model.Nodes(2)},
+	} {
+		c.cur.VM, c.cur.Gen, c.cur.Homes, c.cur.Primary = 1, 5, both, 1
+		cmd, err := Decode(Command{Kind: KindStart, VM: 1, Expect: 5, By: 2, Node: 2, KeepCopy: true}.Encode())
+		require.NoError(t, err, name)
+		require.Equal(t, model.Protocol9, cmd.Format(), name)
+		next, err := Check(c.cur, cmd)
+		require.NoError(t, err, name)
+		require.NoError(t, next.Validate(), name)
+		require.Equal(t, c.want, next.InSync, name)
+	}
+}

@@ -1,6 +1,8 @@
 package vm
 
 import (
+	"time"
+
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 )
@@ -11,18 +13,25 @@ const bootAttempts = 3
 // bootFailures counts the boots that have failed since this host became the primary.
 type bootFailures struct {
 	count       int
-	first, last model.Time
+	first, last model.Time // when the first one began, and the last one ended
 
 	// unbootable stays set until the VM runs here or an operator clears it. Only a boot would show that the host is repaired, and to
 	// try that would stop the guest on the other one.
 	unbootable bool
 }
 
-func (b *bootFailures) add(now model.Time) {
+// attempt notes that an instance is being created.
+func (b *bootFailures) attempt(now model.Time) {
 	if b.count == 0 {
 		b.first = now
 	}
-	b.count, b.last = b.count+1, now
+}
+
+// add counts a failure. After patience no more attempts are needed: a toolstack that hangs takes minutes for each.
+func (b *bootFailures) add(now model.Time, patience time.Duration) {
+	if b.count, b.last = b.count+1, now; now.Sub(b.first) >= patience {
+		b.count = max(b.count, bootAttempts)
+	}
 	b.unbootable = b.unbootable || b.count >= bootAttempts
 }
 
@@ -42,7 +51,7 @@ func (v *VM) Unbootable() bool { return v.instance.failures.unbootable }
 func (v *VM) ClearFailures() { v.instance.failures.clear() }
 
 // passesOn does the next step of giving a VM that does not boot here to the other home, and reports whether that is under way.
-// Its copy is resynced first, so it starts the VM by the ordinary rules, with every write (R5).
+// Its copy is resynced first unless it was kept, so it starts the VM by the ordinary rules, with every write (R5).
 //
 // A resync may take hours, and this host may be repaired meanwhile. So it boots again whenever the outage has doubled.
 func (v *VM) passesOn() bool {

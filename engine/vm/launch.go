@@ -93,6 +93,7 @@ func (v *VM) launch() {
 // begin notes that an instance is being created under the present configuration.
 func (i *instance) begin() {
 	i.launched, i.born, i.gen, i.state = i.cfg.Gen, i.cfg.Gen, i.cfg.Gen, starting
+	i.failures.attempt(i.now())
 }
 
 // boot has the VM started from its disk.
@@ -141,8 +142,10 @@ func (v *VM) started(ev *model.Event) {
 	}
 	notice := v.notify(kind, v.Self)
 	notice.Gen, notice.Epoch = i.gen, v.pairing.primary.Acked()
-	v.sayExposed()
-	v.pairing.primary.Pass(v.out())
+	if v.cfg.Exposed() { // else its output and its writes wait until the other copy is detached
+		v.sayExposed()
+		v.pairing.primary.Pass(v.out())
+	}
 	v.route.update(i.gen)
 	v.tell()
 }
@@ -156,7 +159,7 @@ func (i *instance) couldNot(kept bool) {
 	}
 	if i.right.cause == pool.KindStart {
 		i.failedIn = i.gen
-		i.failures.add(i.now())
+		i.failures.add(i.now(), i.Timing.ColdStartAfter)
 	}
 	if !planted.On(planted.RemnantKept) {
 		i.destroy() // what is left behind would be in the way

@@ -30,7 +30,9 @@ func (v *VM) run() {
 		v.bootAnew()
 		return
 	}
-	v.shipping.ship(v.instance.gen)
+	if !v.hasKeptCopy() { // that may lack an unfinished write of the last guest, and have no record of it
+		v.shipping.ship(v.instance.gen)
+	}
 	switch {
 	case v.beginReturn() || !v.checkLocal() || v.rehome():
 		return
@@ -49,6 +51,7 @@ func (v *VM) run() {
 // adopt takes over a newer configuration under which the VM goes on running here.
 func (v *VM) adopt() {
 	now, out, m := v.now(), v.out(), v.disk.mirror
+	kept := v.instance.gen == v.instance.born && m.Remote() == mirror.InSync // until this boot, so it has not failed
 	v.instance.follow()
 	gen := v.instance.gen
 	wasLocal, wasRemote := m.Local(), m.Remote()
@@ -69,7 +72,7 @@ func (v *VM) adopt() {
 		v.sayAttached(!hadLocal && hasLocal)
 	case v.cfg.Cause == pool.KindLevel:
 		v.notify(model.NoticeLevel, v.Self).Detail = v.cfg.Level.String()
-	case v.cfg.Cause == pool.KindDetach || hadRemote && !hasRemote:
+	case !kept && (v.cfg.Cause == pool.KindDetach || hadRemote && !hasRemote):
 		v.notify(model.NoticeDegraded, v.partner.home).Gen = gen
 	}
 	// In an exposed configuration nothing waits for the other home, also if this host had asked to take it in: that is void now.

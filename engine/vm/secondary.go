@@ -91,7 +91,7 @@ func (v *VM) acceptsHandOver() bool {
 // takeUp asks the log for the VM. From then on this host acknowledges nothing more of the present generation (R3).
 func (v *VM) takeUp(kind pool.Kind) {
 	v.pairing.secondary.Renounce(v.cfg.Gen)
-	v.proposal.make(pool.Command{Kind: kind, Node: v.Self, Override: planted.On(planted.StartStale)})
+	v.proposal.make(pool.Command{Kind: kind, Node: v.Self, KeepCopy: kind == pool.KindStart && v.keepsCopy(), Override: planted.On(planted.StartStale)})
 }
 
 // silentFor reports whether the primary has been silent for so long. One that has just attached this host was alive then, although a

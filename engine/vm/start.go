@@ -53,8 +53,18 @@ func (v *VM) seekStart() {
 	if v.cfg.Protection() == model.LevelFT && v.cfg.Cause != pool.KindCreate && v.cfg.Cause != pool.KindOn && i.failedIn != v.cfg.Gen && !i.reboots {
 		i.loses()
 	}
-	v.proposal.make(pool.Command{Kind: pool.KindStart, Node: v.Self})
+	v.proposal.make(pool.Command{Kind: pool.KindStart, Node: v.Self, KeepCopy: v.keepsCopy()})
 }
+
+// keepsCopy reports whether the other copy should stay in sync while the guest is created here. Its host can then still start the VM
+// if this one fails. The guest needs another decision before it can work, so the pool must have a quorum without that host.
+func (v *VM) keepsCopy() bool {
+	current := v.cfg.CanStartWithCopy() && !v.idle.unshipped
+	return current && v.partner.peer().Answers() && v.node.Able().Len() > 2 && v.node.TooOld(model.Protocol9) == ""
+}
+
+// hasKeptCopy reports whether the instance was started so, and the other copy is still in the in-sync set.
+func (v *VM) hasKeptCopy() bool { return v.pairing.session == 0 && v.pairing.troubled() }
 
 // confirm asks the log whether an instance that an earlier life left behind is still the VM's. It becomes the only
 // copy, or somebody else was faster.

@@ -40,7 +40,7 @@ func Run(ctx context.Context, cfg Config) error {
 	go d.copies.Run()
 	go d.placement.Run()
 	go d.status.Run()
-	go d.manager.ContinueRestores()
+	go d.manager.ContinueChoices()
 	go d.rpo.Run()
 	d.notifier.Start()
 	d.remote.Start(d.node.Context())

@@ -148,9 +148,9 @@ func (m *Manager) nextChoiceStep(vm model.VMID, want volume.KeptCopy) choiceStep
 	return step
 }
 
-// ContinueRestores completes the keep-copy operations and restores that have chosen this host's copy, and were interrupted. It returns
+// ContinueChoices completes the keep-copy operations and restores that have chosen this host's copy, and were interrupted. It returns
 // when the node ends, and is not for the loop.
-func (m *Manager) ContinueRestores() {
+func (m *Manager) ContinueChoices() {
 	for m.cfg.Hypervisor != nil && m.node.Sleep(time.Second) {
 		abandoned, _ := inLoop(m.node, m.abandonedChoices) // or the daemon ends
 		for vm, kept := range abandoned {
