@@ -45,9 +45,9 @@ var templates = map[model.NoticeKind]template{
 	model.NoticeLinkDown:  {Warning, "Link {link} between {self} and {node} is down. One more failure may disconnect them. Check the cable."},
 	model.NoticeLinkUp:    {Normal, "Link {link} between {self} and {node} is up again."},
 
-	model.NoticeExposed:    {Warning, "{vm} has only one copy, on {node}, and stops if {node} fails. Resync starts automatically when the other host is available."},
+	model.NoticeExposed:    {Warning, "{vm} has only one copy, on {node}, and stops if {node} fails. Resync starts automatically when the other host is available and in service."},
 	model.NoticeProtected:  {Normal, "{vm} is redundant: {node} and {other} are in sync."},
-	model.NoticeDegraded:   {Warning, "The copy of {vm} on {node} is out of sync. Resync starts automatically when {node} is able to."},
+	model.NoticeDegraded:   {Warning, "The copy of {vm} on {node} is out of sync. Resync starts automatically when {node} is available and in service."},
 	model.NoticePromoted:   {Normal, "{vm} resumed on {node} from its last checkpoint."},
 	model.NoticeStarted:    {Normal, "{vm} was booted on {node}."},
 	model.NoticeStateLost:  {Critical, "{vm} has to reboot despite its level, because its memory state was lost. What it wrote to disk is intact."},
