@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -90,10 +91,12 @@ func left(s *v1.StatusResponse, host string) (vms []*v1.VM) {
 	return vms
 }
 
-// arriving returns the VMs that are starting on their other host. They come back to this one if they do not boot there.
+// arriving returns the VMs that are starting on their other host, or that it has yet to confirm. They come back to this one if they
+// do not boot there. That cannot happen at level none, nor while that host is unreachable.
 func arriving(s *v1.StatusResponse, host string) (vms []*v1.VM) {
 	for _, v := range s.Vms {
-		if v.OtherCopy == host && v.State == v1.VM_STARTING {
+		reachable := slices.ContainsFunc(s.Members, func(m *v1.Member) bool { return m.Name == v.RunsOn && m.State != v1.Member_SILENT })
+		if v.OtherCopy == host && v.Level != "none" && (v.State == v1.VM_STARTING || v.State == v1.VM_NOT_KNOWN && reachable) {
 			vms = append(vms, v)
 		}
 	}
@@ -117,6 +120,9 @@ func empty(host string) goal {
 		}
 		if vms := arriving(s, host); len(vms) > 0 {
 			return false, "still starting: " + listed(vms)
+		}
+		if i := slices.IndexFunc(s.Vms, func(v *v1.VM) bool { return v.RunsOn == host && v.Ending }); i >= 0 {
+			return false, s.Vms[i].Name + " is still shutting down"
 		}
 		return true, fmt.Sprintf("No VM runs on %s any more, so it is ready for maintenance. Afterwards: holdfast resume %s", host, host)
 	}

@@ -9,7 +9,10 @@ const status = (changes, state = "MAINTENANCE", more = {}) => ({
   majority: true,
   toDo: [],
   vms: [{ ...db, ...changes }],
-  members: [{ name: "b", state, version: "1" }],
+  members: [
+    { name: "a", state: "WELL", version: "1" },
+    { name: "b", state, version: "1" },
+  ],
   ...more,
 });
 
@@ -22,6 +25,9 @@ test("maintenance is done only when the host's VMs run elsewhere", () => {
   assert.equal(goal(status(moved, "WELL")).phase, "running", "a status from before the operation");
   assert.equal(goal(status(moved, "MAINTENANCE", { majority: false })).phase, "running");
   assert.equal(goal(status(moved)).phase, "done");
+  assert.equal(goal(status({ ...moved, state: "STARTING", level: "none" })).phase, "done", "it would not come back");
+  assert.equal(goal(status({ ...moved, state: "NOT_KNOWN" })).phase, "running");
+  assert.equal(goal(status({ ...moved, state: "NOT_KNOWN", runsOn: "c" })).phase, "done", "it is lost with another host");
 });
 
 test("a host has left only when it is no member, and says what holds it", () => {

@@ -97,7 +97,10 @@ export const evacuated =
   (host) =>
   ({ vms, members, majority }) => {
     const here = vms.filter((vm) => vm.runsOn === host && (vm.ending || !["OFF", "OUT_OF_SERVICE"].includes(vm.state)));
-    const starting = vms.filter((vm) => vm.otherCopy === host && ["STARTING", "NOT_KNOWN"].includes(vm.state));
+    // These come back if they do not boot on their other host.
+    const reachable = members.filter(({ state }) => state !== "SILENT").map(({ name }) => name);
+    const movable = vms.filter((vm) => vm.otherCopy === host && vm.level !== "none" && reachable.includes(vm.runsOn));
+    const starting = movable.filter((vm) => ["STARTING", "NOT_KNOWN"].includes(vm.state));
     const wait = (/** @type {string} */ why) => /** @type {Progress} */ ({ phase: "running", text: `${why} Do not switch ${host} off.` });
     if (here.length > 0) return wait(`${count(here.length, "VM")} still on ${host}${here.length > 5 ? "" : `: ${some(here)}`}.`);
     if (starting.length > 0) return wait(`Not running on the other host yet: ${some(starting)}.`);
