@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 	inmemory "holdfast/xen/hypervisor/memory"
@@ -107,6 +108,24 @@ func TestStoppedVMResyncs(t *testing.T) {
 				g.fill(g.copyOn(m), "R", diskBlocks)
 			}
 			require.Contains(t, isRefused(t, g.W, "start", "db"), "on a and b was changed from dom0")
+		})
+	}
+}
+
+func TestStatusNamesTheReleaseThatKeepsAStoppedVMFromResyncing(t *testing.T) {
+	t.Parallel()
+	for _, old := range []string{"b", "w"} {
+		daemontest.RunVirtual(t, old, func(t *testing.T) {
+			p := daemontest.Start(t)
+			m := map[string]*daemontest.Member{"b": p.B, "w": p.W}[old]
+			m.Protocol = model.Protocol8
+			restart(m)
+			g := newDiskGuest(t, p, "ft")
+			succeeds(t, g.A, "stop", "db")
+			time.Sleep(5 * time.Second)
+			s := g.A.Status()
+			require.False(t, s.Redundant)
+			require.Contains(t, find(s, "db").Note, old+" runs an earlier release")
 		})
 	}
 }

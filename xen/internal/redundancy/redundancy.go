@@ -48,10 +48,12 @@ type VM struct {
 	Reported v1.VM_State
 	// Retired says that it failed too often, and Undecided that it does not start until an operator has chosen a copy.
 	Retired, Undecided bool
-	// Unbootable says that its other host has found that it could not boot it.
-	Unbootable bool
+	// Unbootable are its hosts that have found that they could not boot it.
+	Unbootable model.NodeSet
 	// Changed are the hosts whose copy was written from dom0.
 	Changed model.NodeSet
+	// Ended says that it is off, and that its host has reported the guest gone.
+	Ended bool
 	// Hazard completes a sentence that begins with its name, if something was done to it that no failover would preserve.
 	Hazard string
 }

@@ -60,12 +60,13 @@ func (j *judge) risk(v *VM, state v1.VM_State) string {
 	switch other, down := v.other(), (v.Homes & j.NoNetwork).First(); {
 	case v.Hazard != "":
 		return v.Name + " " + v.Hazard + "."
-	case v.Off && v.Unbootable && v.Level != model.LevelNone:
-		return fmt.Sprintf("If %s fails now, %s cannot be started: %s could not boot it.", j.Names[v.Primary], v.Name, j.Names[other])
+	case v.Off && !v.Unbootable.Empty() && v.Level != model.LevelNone:
+		host := v.Unbootable.First()
+		return fmt.Sprintf("If %s fails now, %s cannot be started: %s could not boot it.", j.Names[v.Homes.Other(host)], v.Name, j.Names[host])
 	case !HasBothDisks(state):
 	case !j.Answered.Has(other):
 		return fmt.Sprintf("%s cannot tell whether %s could fail over: %s does not answer.", j.Names[j.Self], v.Name, j.Names[other])
-	case v.Unbootable:
+	case v.Unbootable.Has(other):
 		return fmt.Sprintf("If %s fails now, %s stops: %s could not boot it.", j.Names[v.Primary], v.Name, j.Names[other])
 	case down != model.NoNode:
 		return fmt.Sprintf("If %s fails now, clients cannot reach %s: the guest network on %s is down.", j.Names[v.Homes.Other(down)], v.Name, j.Names[down])
@@ -81,7 +82,10 @@ func runs(state v1.VM_State) bool {
 // judgeOff judges a VM that is switched off. Its level promises that it can be started, with every write, after a host is lost.
 func (j *judge) judgeOff(v *VM) VMVerdict {
 	usable := v.InSync & j.Heard &^ v.Changed
-	if v.Level == model.LevelNone || v.Shared || usable.Len() > 1 || planted.On(planted.DaemonFalseRedundant) {
+	if v.Ended && v.BaseEpoch != 0 { // the secondary stands at a checkpoint, without the last writes of the shutdown
+		usable = usable.Without(v.Secondary)
+	}
+	if v.Level == model.LevelNone || usable.Len() > 1 || planted.On(planted.DaemonFalseRedundant) {
 		return VMVerdict{State: v1.VM_OFF}
 	}
 	return VMVerdict{State: v1.VM_OFF, OffWithOneCopy: true, OnlyCopy: usable.First()}

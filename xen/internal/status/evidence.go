@@ -40,8 +40,11 @@ func (w *view) evidence() *redundancy.Evidence {
 		v := redundancy.VM{
 			Config: c, Name: n.VMName(c.VM), Retired: w.pool.Retired(pool.Part{Component: model.ComponentVM, VM: c.VM}),
 			Undecided: w.onlyCopyStale(&c), Changed: w.alarms.hosts(diskChanged, c.VM), Hazard: w.hazard(&c),
+			Unbootable: w.BootFailedOn(&c), Ended: c.Off && w.cfg.Inventory.PeerGuestEnded(&c),
 		}
-		v.Unbootable = w.cfg.Inventory.Unbootable(e.Names[c.Homes.Other(c.Primary)], v.Name) != "" || !w.BootFailedOn(&c).Without(c.Primary).Empty()
+		if other := c.Homes.Other(c.Primary); w.cfg.Inventory.Unbootable(e.Names[other], v.Name) != "" {
+			v.Unbootable = v.Unbootable.With(other)
+		}
 		if c.Primary == w.self {
 			v.Reported = w.localState(c.VM)
 		} else if e.Answered.Has(c.Primary) {

@@ -32,7 +32,7 @@ func (r *Reporter) Observe() Observation {
 		o.Failing = o.Failing || since.IsZero() || time.Since(since) < 2*r.node.Timeout(id)
 	}
 	for i, v := range o.Vms {
-		if redundancy.HasBothDisks(v.State) && w.facts.VMs[i].Unbootable {
+		if vm := &w.facts.VMs[i]; redundancy.HasBothDisks(v.State) && !vm.Unbootable.Without(vm.Primary).Empty() {
 			o.Unbootable[v.Name] = true
 		}
 	}

@@ -155,7 +155,14 @@ func (r *Reporter) answerReport(_ context.Context, request *cluster.Request, rep
 // Progress returns what only this host knows about the VMs that it runs.
 func (r *Reporter) Progress() (progress []cluster.Progress) {
 	w := r.view()
-	s := &v1.StatusResponse{Vms: w.describeVMs()}
+	s := &v1.StatusResponse{}
+	for i := range w.facts.VMs {
+		v := &v1.VM{}
+		if w.facts.VMs[i].Primary == w.self { // every member asks, and a description decodes documents in the loop
+			v = w.describeVM(i)
+		}
+		s.Vms = append(s.Vms, v)
+	}
 	w.addAlarms(s) // for their notes
 	for i, v := range s.Vms {
 		if v.RunsOn == r.node.SelfName() {

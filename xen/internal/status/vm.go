@@ -126,10 +126,10 @@ func (w *view) describeOneCopy(v *v1.VM, c *pool.Config) {
 	switch g, name := w.guestState(c.VM), w.node.MemberName(behind); {
 	case other == model.NoNode:
 		v.Note = "failed over to its recovery host"
-	case c.Shared:
-		v.Note = v.OtherCopy + " is unreachable, so no host could take over"
 	case !w.heard.Has(c.Primary):
 		v.Note = v.RunsOn + " is unreachable"
+	case c.Shared:
+		v.Note = v.OtherCopy + " is unreachable, so no host could take over"
 	case !w.heard.Has(other):
 		v.Note = v.OtherCopy + " is unreachable; resync starts when it returns"
 	case !c.InSync.Has(other) && w.pool.Retired(pool.Part{Component: model.ComponentHost, Node: other}):
@@ -140,8 +140,8 @@ func (w *view) describeOneCopy(v *v1.VM, c *pool.Config) {
 		v.Note = fmt.Sprintf("the copy on %s cannot be used", name)
 	case c.Level == model.LevelFT && g.SuspendTimedOut:
 		v.Note = suspendNote
-	case c.Off && c.Primary != w.self && w.facts.Answered.Has(c.Primary) && w.reports[c.Primary].readiness == nil:
-		v.Note = v.RunsOn + " runs an earlier release, which resyncs it only while it runs"
+	case c.Off && w.tooOldToResync(c) != model.NoNode:
+		v.Note = w.node.MemberName(w.tooOldToResync(c)) + " runs an earlier release, so it is resynced only while it runs"
 	case c.InSync == c.Homes && !c.Exposed():
 		v.Note = v.OtherCopy + " is not ready to take it over"
 	default:
@@ -149,6 +149,16 @@ func (w *view) describeOneCopy(v *v1.VM, c *pool.Config) {
 		w.resyncing[v.Name] = !g.Overflowed
 		w.addResyncProgress(v, c.VM)
 	}
+}
+
+// tooOldToResync returns a member whose release keeps a VM from being resynced while it is off, or NoNode.
+func (w *view) tooOldToResync(c *pool.Config) model.NodeID {
+	for _, o := range w.others {
+		if o.Heard && o.Protocol != 0 && o.Protocol < model.Protocol9 && (c.Homes.Has(o.ID) || c.Level == model.LevelFT) {
+			return o.ID
+		}
+	}
+	return model.NoNode
 }
 
 // describeUpgrading describes a VM whose level was raised to ft, and whose memory is not on its other host yet.
