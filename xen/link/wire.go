@@ -19,6 +19,7 @@ import (
 type wire struct {
 	net.Conn
 	reader *bufio.Reader // nil: nobody has read yet
+	filled bool          // one read has filled the first buffer
 	source io.Reader     // what fills it; nil: the connection, whose reader sleeps until something comes
 	closed atomic.Pointer[func()]
 
@@ -30,6 +31,8 @@ type wire struct {
 const (
 	// together is how many bytes one call of the kernel is to carry.
 	together = 128 << 10
+	// firstBuffer is enough for a connection that carries one question, or only heartbeats.
+	firstBuffer = 4 << 10
 	// whole is up to what size a message leaves in one call all the same. The other end can do nothing with a part, and each would wake it.
 	whole = 2 << 20
 )
@@ -48,10 +51,15 @@ func (w *wire) Close() error {
 }
 
 func (w *wire) Read(b []byte) (int, error) {
-	if w.reader == nil {
+	switch {
+	case w.reader == nil:
+		w.reader = bufio.NewReaderSize(filler{w}, firstBuffer)
+	case w.filled && w.reader.Size() < together && w.reader.Buffered() == 0:
 		w.reader = bufio.NewReaderSize(filler{w}, together)
 	}
-	return w.reader.Read(b)
+	n, err := w.reader.Read(b)
+	w.filled = w.filled || n+w.reader.Buffered() >= firstBuffer
+	return n, err
 }
 
 // filler fills a wire's reader from the source that it has by now.
