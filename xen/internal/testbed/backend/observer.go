@@ -63,10 +63,12 @@ func nameOf(state *enginepool.State, id model.VMID) string {
 type observer struct {
 	now func() model.Time
 
-	mu      sync.Mutex
-	names   map[model.VMID]string
-	changes map[string][]sim.Change
-	notices []sim.Notice // Member is the script's number
+	mu            sync.Mutex
+	applied       uint64        // the most that a member has
+	members, left model.NodeSet // at that point of the log
+	names         map[model.VMID]string
+	changes       map[string][]sim.Change
+	notices       []sim.Notice // Member is the script's number
 }
 
 func newObserver(now func() model.Time) *observer {
@@ -77,6 +79,10 @@ func newObserver(now func() model.Time) *observer {
 func (o *observer) learn(state *enginepool.State) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	if state.Applied() > o.applied {
+		now := state.Members().All()
+		o.applied, o.members, o.left = state.Applied(), now, (o.left|o.members)&^now
+	}
 	for _, c := range state.VMs() {
 		if o.names[c.VM] == "" {
 			o.names[c.VM] = nameOf(state, c.VM)
@@ -87,6 +93,13 @@ func (o *observer) learn(state *enginepool.State) {
 			o.changes[name] = append(o.changes[name], sim.Change{At: o.now(), Config: c})
 		}
 	}
+}
+
+// hasLeft reports whether the pool has removed a member. That is known even while nobody leads its log.
+func (o *observer) hasLeft(id model.NodeID) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.left.Has(id)
 }
 
 // newest returns a VM's newest configuration; the zero one if it has none.

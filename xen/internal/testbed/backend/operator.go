@@ -98,18 +98,29 @@ func (p *pool) task(f *faults.Fault, m *member, v *vm) error {
 	case faults.ClearFaults:
 		p.clearFaults()
 	case faults.MTBF:
-		o := scenarios.RuleOf(f)
-		if o.Within = persistent * time.Second; f.Part != faults.PartVM {
-			o.Node = m.identity.ID
-		}
-		if f.Part >= faults.PartDisk {
-			o.VM = p.observer.newest(v.Name).VM
-		}
-		p.ask(o, m)
+		p.setMTBF(f, m, v)
 	default:
 		p.unknown(f)
 	}
 	return nil
+}
+
+// setMTBF sets a component's threshold. A machine that has not joined has no components in the pool, so that order is refused.
+func (p *pool) setMTBF(f *faults.Fault, m *member, v *vm) {
+	o := scenarios.RuleOf(f)
+	if o.Within = persistent * time.Second; f.Part != faults.PartVM {
+		if m.identity == nil {
+			p.refusals = append(p.refusals, sim.Notice{At: p.Now(), Member: m.id, Notice: model.Notice{
+				Kind: model.NoticeRefused, Node: m.id, Detail: m.name + " is not a member",
+			}})
+			return
+		}
+		o.Node = m.identity.ID
+	}
+	if f.Part >= faults.PartDisk {
+		o.VM = p.observer.newest(v.Name).VM
+	}
+	p.ask(o, m)
 }
 
 // ask gives the engine an order that the operators' API does not have, in the background.

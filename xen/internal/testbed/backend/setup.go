@@ -65,7 +65,7 @@ func (p *pool) founders() (list []*member) {
 
 // add has a spare machine join. One that has left the pool is installed again first, because the pool has revoked its key.
 func (p *pool) add(m *member) error {
-	if _, known := p.leader(); !m.spare && (m.identity == nil || known.members.Has(m.identity.ID)) {
+	if !m.spare && (m.identity == nil || !p.observer.hasLeft(m.identity.ID)) {
 		m.powerOn()
 		return nil
 	}
