@@ -113,8 +113,10 @@ func (h *Head) encode() []byte { return EncodeHead(format, h) }
 // ReadHead reads what a copy is.
 func ReadHead(d io.ReaderAt) (h Head, err error) {
 	b := make([]byte, HeadBytes)
-	if n, err := d.ReadAt(b, 0); err != nil && !errors.Is(err, io.EOF) || n < len(b) {
-		return h, errors.Join(fmt.Errorf("%w: it has %d bytes", ErrNone, n), err)
+	if n, err := d.ReadAt(b, 0); err != nil && !errors.Is(err, io.EOF) { // not ErrNone, which lets a new log replace this one
+		return h, fmt.Errorf("read the copy's write-intent log: %w", err)
+	} else if n < len(b) {
+		return h, fmt.Errorf("%w: it has %d bytes", ErrNone, n)
 	}
 	if err := DecodeHead(b, format, &h); err != nil {
 		return h, err

@@ -3,11 +3,13 @@ package volume
 import (
 	"context"
 	"errors"
+	"io/fs"
 	"time"
 
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	"holdfast/xen/disk"
+	"holdfast/xen/disk/marks"
 	"holdfast/xen/internal/events"
 	"holdfast/xen/internal/node"
 )
@@ -32,6 +34,8 @@ type offlineGuard struct {
 	watched  bool      // the guest has used the copy since the daemon started
 	closedIn model.Gen // the generation in which the copy was closed last
 	closedAt time.Time
+	// unreadable says that the copy has no baseline because of a disk error. That is repeated, or the copy would stay unguarded.
+	unreadable bool
 
 	source, target bool      // the copy is open for a resync, as which end of it
 	retryAt        time.Time // when to check it for one again
@@ -121,7 +125,8 @@ func (g *offlineGuard) advance() {
 		if g.target && !v.node.Resyncs(c.VM) {
 			g.target, g.closedIn = false, 0
 		}
-		if g.closedIn != c.Gen && v.node.Decides() && v.guest.Ended() {
+		retries := g.unreadable && c.Off && !g.target && time.Since(g.polledAt) >= baselinePollInterval
+		if (g.closedIn != c.Gen || retries) && v.node.Decides() && v.guest.Ended() {
 			g.takeBaseline(c.Gen)
 		}
 	}
@@ -176,12 +181,22 @@ func (g *offlineGuard) takeBaseline(gen model.Gen) {
 		b, err = disk.TakeBaseline(o.place, geometry.head, v.store.baselinePath(v.env.Name), gen, watched)
 		return err
 	}, func(err error) {
-		v.env.Failed("take the baseline of the copy", err)
+		if !g.unreadable {
+			v.env.Failed("take the baseline of the copy", err)
+		}
+		if g.unreadable = b == nil && !lacksCopy(err); g.unreadable {
+			g.watched, g.polledAt = false, time.Now()
+		}
 		if g.baseline = b; b == nil {
 			g.end()
 		}
 	})
 	v.node.Step(&model.Event{Kind: model.EventClosed, VM: v.env.ID})
+}
+
+// lacksCopy reports whether an error says that there is no copy to guard, as opposed to one that cannot be read now.
+func lacksCopy(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, marks.ErrNone) || errors.Is(err, marks.ErrDamaged) || errors.Is(err, disk.ErrOther)
 }
 
 // check compares the copy with its baseline. An obsolete baseline is dropped before then is called.
