@@ -10,7 +10,7 @@ FUZZTIME   ?= 10s
 ROUNDS     ?= 0
 # Planted bugs, with commas between them, that the table of make planted is about; none: all.
 BUGS       ?=
-PLANTED     = ./scenarios ./scenarios/campaign/reduce ./engine/dr ./engine/lease ./engine/mirror ./engine/pair ./xen/internal/testbed/backend
+PLANTED     = ./scenarios ./scenarios/campaign/reduce ./engine/dr ./engine/lease ./engine/mirror ./engine/pair ./xen/internal/testbed/backend ./xen/internal/testbed/campaign
 # Test programs that nobody debugs are linked without what a debugger needs.
 LIGHT       = -ldflags=-w
 # The longest that the tests of one package may take. Go's default of 10 minutes is too close for pools of daemons on a busy machine.
@@ -18,7 +18,7 @@ TEST_TIME  ?= 30m
 # The scenario library on real daemons is in both lists: all of it as it is, and a sample under the race detector.
 # What make test runs as it is, and what it runs under the race detector: the lab and the command, which need most of the libraries
 # and so are built only once, and packages among the others that start goroutines. The table of planted bugs would take too long.
-PLAIN       = ./xen/internal/testbed/backend ./engine/... ./faults/... ./reports/... ./scenarios/... ./sim/...
+PLAIN       = ./xen/internal/testbed/backend ./xen/internal/testbed/campaign ./engine/... ./faults/... ./reports/... ./scenarios/... ./sim/...
 # The longest go first, so that no processor waits for them at the end.
 RACE       ?= $(addprefix ./,$(patsubst %/,%,$(sort $(dir $(shell grep -rlE '^[[:space:]]+go [a-z]|\.Go.func|AfterFunc.' --include='*.go' --exclude=planted_test.go reports scenarios sim))))) ./cmd/... ./xen/...
 # Misfortunes in make disk-test.
@@ -71,7 +71,7 @@ NO_RELEASED = the released commit $(RELEASED) is not in this checkout (a shallow
 HAVE_CC := $(shell command -v "$$($(GO) env CC)" >/dev/null 2>&1 && echo yes)
 
 .DEFAULT_GOAL := build
-.PHONY: help build try test-deps debian-test-deps browser-test browser-bench script-test script-lint package api certify campaign test plain race bench ft-bench idle-bench import-deps disk-deps disk-test disk-bench portable apidiff lint fmt fuzz planted lab-deps lab-avx-deps lab lab-test lab-ci lab-baseline demo stock-deps stock-demo clean
+.PHONY: help build try test-deps debian-test-deps browser-test browser-bench script-test script-lint package api certify campaign campaign-daemon test plain race bench ft-bench idle-bench import-deps disk-deps disk-test disk-bench portable apidiff lint fmt fuzz planted lab-deps lab-avx-deps lab lab-test lab-ci lab-baseline demo stock-deps stock-demo clean
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  \1\t/' | expand -t 12
@@ -104,6 +104,9 @@ certify: build ## run all fault scenarios; writes out/certify/index.html, junit.
 
 campaign: build ## run SEEDS random plans of faults (default 1000); writes out/campaign/index.html and campaign.json
 	bin/holdfast campaign --seeds $(SEEDS) $(CAMPAIGN)
+
+campaign-daemon: build ## run SEEDS random plans of faults and operators' commands on real daemons; writes out/campaign-daemon/index.html
+	bin/holdfast campaign --backend daemon --seeds $(SEEDS) $(CAMPAIGN)
 
 test: ## run all tests, those of packages with goroutines under the race detector, and plant the bugs that they must find
 	@$(MAKE) --no-print-directory -k test-deps SUDO='sudo -n' || echo "make test: some tools are missing, so the tests that need them are SKIPPED"
@@ -233,10 +236,10 @@ fuzz: ## fuzz every parser for FUZZTIME each (default 10s)
 	done
 
 planted: ## plant each of the protocol bugs: every one must be found; prints what found it (ROUNDS=3: random plans as well)
-	@mkdir -p out && rm -f out/planted.md out/planted-daemon.md
+	@mkdir -p out && rm -f out/planted.md out/planted-daemon.md out/planted-campaign.md
 	HOLDFAST_ROUNDS=$(ROUNDS) HOLDFAST_BUGS=$(BUGS) HOLDFAST_TABLE=$(CURDIR)/out/planted.md HOLDFAST_DAEMON_TABLE=$(CURDIR)/out/planted-daemon.md \
-	  $(GO) test $(LIGHT) -vet=off -count=1 -timeout 12h -tags planted -run Planted $(PLANTED); \
-	  status=$$?; cat out/planted.md out/planted-daemon.md 2>/dev/null; exit $$status
+	  HOLDFAST_CAMPAIGN_TABLE=$(CURDIR)/out/planted-campaign.md $(GO) test $(LIGHT) -vet=off -count=1 -timeout 12h -tags planted -run Planted $(PLANTED); \
+	  status=$$?; cat out/planted.md out/planted-daemon.md out/planted-campaign.md 2>/dev/null; exit $$status
 
 lab-deps: ## install what the lab needs: QEMU and tools (Debian or a derivative; as root or with sudo)
 	@command -v apt-get >/dev/null || { echo "make lab-deps: no apt-get here. The lab needs Debian's archive tools (apt-get, dpkg-deb), xz and QEMU 7.2 or newer (qemu-system-x86_64)."; exit 1; }

@@ -105,6 +105,7 @@ func (w *world) accountRestore(c *command, v *vm) (func(), error) {
 	if len(c.args) < 3 || w.backups[c.args[2]] == nil {
 		return nil, errors.New("there is no such backup")
 	}
+	w.checkDisks()
 	_, listed := w.configs[v.name]
 	o, began := w.offer(v, w.backups[c.args[2]], listed), time.Now()
 	var p *prompt
@@ -129,7 +130,7 @@ func (w *world) accountChoice(c *command, v *vm, chosen *machine) func() {
 	if chosen == nil {
 		return func() {}
 	}
-	w.quiesce()
+	w.checkDisks()
 	first := w.copyOf(v, chosen)
 	has := w.onDisks([]*machine{chosen}, func(m *machine, path string) ([]byte, error) {
 		if path != first && filepath.Dir(path) != filepath.Join(m.storage.Copies(), v.name) {
@@ -144,6 +145,7 @@ func (w *world) accountChoice(c *command, v *vm, chosen *machine) func() {
 
 // accountDiscard gives up one side of a split brain. The guest on the other side renews the promises about its own.
 func (w *world) accountDiscard(c *command, v *vm) func() {
+	w.checkDisks()
 	d, discarded := v.current, w.named(c.flag("--on"))
 	p := d.consent(func(x *write) bool { return d.first[x] }, func(g *guest) bool { return g.m == discarded })
 	return func() { p.close(v, c.refused()) }

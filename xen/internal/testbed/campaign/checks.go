@@ -19,11 +19,11 @@ const (
 	// detectionTime is how long after a fault a member may still say REDUNDANT: twice the time after which it suspects a silent host.
 	detectionTime = 4 * time.Second
 	// claimTime is how long a probe waits for a member to say REDUNDANT.
-	claimTime = 8 * time.Second
+	claimTime = 6 * time.Second
 	// recoveryTime is how long a VM may take to answer again after a probe.
 	recoveryTime = time.Minute
 	// A pool has convergeTime to become redundant after the faults. If it names no to-do then, it has stuckTime more.
-	convergeTime, stuckTime = 15 * time.Second, 3 * time.Minute
+	convergeTime, stuckTime = 12 * time.Second, 3 * time.Minute
 )
 
 // quiesce returns when all other goroutines wait, so that no file changes until the mutex is released.
@@ -70,7 +70,8 @@ func durableData(m *machine, path string) ([]byte, error) {
 	return m.storage.Durable(path)
 }
 
-// checkDisks demands that every flushed write, or one that replaced it, is on some disk.
+// checkDisks demands that every flushed write, or one that replaced it, is on some disk. What is lost stays lost, so it is enough to look
+// before the pool is released from a promise, and at the end. It also runs when faults end, so that a failure is near its cause.
 func (w *world) checkDisks() {
 	w.quiesce()
 	wanted := writes{}
@@ -103,7 +104,7 @@ func (w *world) destroy(do func() error) error {
 
 // status returns what a machine's daemon says, or nil.
 func (w *world) status(m *machine) (s *v1.StatusResponse) {
-	if !m.serving() {
+	if m == nil || !m.serving() {
 		return nil
 	}
 	p := m.process
@@ -113,14 +114,11 @@ func (w *world) status(m *machine) (s *v1.StatusResponse) {
 	return s
 }
 
-// claim returns the status of a member that says REDUNDANT, or nil. Each call begins with another member.
+// claim asks the next member, and returns its status if that says REDUNDANT. Asking all would cost a handshake for each pair of them.
 func (w *world) claim() *v1.StatusResponse {
-	w.turn++
-	for i := range w.machines {
-		if w.settle(); w.ctx.Err() != nil {
-			return nil
-		}
-		if s := w.status(w.machines[(i+w.turn)%len(w.machines)]); s.GetRedundant() && !time.Now().Before(w.settledAt) {
+	w.settle()
+	if m := w.next((*machine).serving); m != nil {
+		if s := w.status(m); s.GetRedundant() && !time.Now().Before(w.settledAt) {
 			return s
 		}
 	}
@@ -129,13 +127,14 @@ func (w *world) claim() *v1.StatusResponse {
 
 // probe waits until some member says REDUNDANT, cuts the power of a host at once, and demands that every VM keeps its level's promise.
 func (w *world) probe(victim *machine) error {
-	if slices.ContainsFunc(w.machines, func(m *machine) bool { return m.latent }) {
-		return errors.New("a host has a fault that nobody can know of until the component is used")
-	}
 	w.settle()
 	var claim *v1.StatusResponse
 	if !w.poll(claimTime, func() bool { claim = w.claim(); return claim != nil }) {
 		return errors.New("no member says REDUNDANT")
+	}
+	if slices.ContainsFunc(w.machines, func(m *machine) bool { return m.latent }) {
+		w.demandAnswers(claim)
+		return errors.New("a host has a fault that nobody can know of until the component is used")
 	}
 	if victim.off {
 		return errOff
@@ -149,13 +148,35 @@ func (w *world) probe(victim *machine) error {
 	w.result.Faults++
 	for _, kept := range promises {
 		if err := kept(); err != nil {
-			w.showStatus()
+			w.showStatus(w.machines...)
 			w.violate(RuleRedundant, "%s said REDUNDANT, but after %s lost power, %v", claim.By, victim.label, err)
 			break
 		}
 	}
 	victim.powerOn()
 	w.unsettle(detectionTime)
+	return nil
+}
+
+// demandAnswers is what is left of a probe if no host may fail: a member must not keep saying REDUNDANT while a VM is down.
+func (w *world) demandAnswers(claim *v1.StatusResponse) {
+	since := time.Now()
+	if w.poll(recoveryTime, func() bool { return w.silent(claim, since) == nil }) {
+		return
+	}
+	if s := w.status(w.named(claim.By)); s.GetRedundant() && w.silent(s, since) != nil {
+		w.showStatus(w.machines...)
+		w.violate(RuleRedundant, "%s says REDUNDANT, but %s has not answered for %v", s.By, w.silent(s, since).Name, recoveryTime)
+	}
+}
+
+// silent returns a VM that is switched on and has not answered since some time, or nil. Level none promises nothing.
+func (w *world) silent(s *v1.StatusResponse, since time.Time) *v1.VM {
+	for _, v := range s.Vms {
+		if v.State != v1.VM_OFF && v.Level != "none" && !w.vm(v.Name).answered.After(since) {
+			return v
+		}
+	}
 	return nil
 }
 
@@ -167,6 +188,9 @@ func (w *world) promiseOf(claimed *v1.VM, victim *machine) func() error {
 		return func() error { return nil }
 	}
 	return func() error {
+		if off && claimed.ConfigPending { // the level promises the VM as it was, and a new disk may be on the lost host
+			w.holdfastAnywhere(recoveryTime, "config", v.name, "--discard", "--when-ready")
+		}
 		if off {
 			if r := w.holdfastAnywhere(recoveryTime, "start", v.name, "--when-ready"); r.exit != 0 {
 				return fmt.Errorf("%s cannot be started: %s", v.name, r.lastLine())
@@ -189,34 +213,37 @@ func (w *world) converge() {
 	w.heal()
 	healed, todo := time.Now(), false
 	converged := func() bool {
-		all := true
-		todo = false
-		for _, m := range w.machines {
+		w.turn++
+		for i := range w.machines {
+			m := w.machines[(i+w.turn)%len(w.machines)]
 			if !w.belongs(m) {
 				continue
 			}
 			s := w.status(m)
-			todo = todo || len(s.GetToDo()) > 0
-			all = all && s.GetRedundant() && !slices.ContainsFunc(s.Vms, func(v *v1.VM) bool {
+			if todo = len(s.GetToDo()) > 0; !s.GetRedundant() || slices.ContainsFunc(s.Vms, func(v *v1.VM) bool {
 				return v.State != v1.VM_OFF && !w.vm(v.Name).answered.After(healed)
-			})
+			}) {
+				return false
+			}
 		}
-		return all
+		return true
 	}
-	w.sleep(2 * writeInterval)
+	w.sleep(3 * writeInterval)
 	if w.poll(convergeTime, converged) {
 		return
 	}
-	ended := todo || w.poll(stuckTime, func() bool { return converged() || todo })
-	if w.showStatus(); !ended {
-		w.violate(RuleStuck, "%v after the faults ended, the pool is not redundant or a VM does not answer, and no member names a to-do",
+	if !todo && !w.poll(stuckTime, func() bool { return converged() || todo }) {
+		w.showStatus(w.machines...)
+		w.violate(RuleStuck, "%v after the faults ended, the pool is not redundant or a VM does not answer, and status names no to-do",
 			convergeTime+stuckTime)
+	} else if m, err := w.resolve("any"); err == nil {
+		w.showStatus(m)
 	}
 }
 
-// showStatus puts what each member says into the trace.
-func (w *world) showStatus() {
-	for _, m := range w.machines {
+// showStatus puts what some members say into the trace.
+func (w *world) showStatus(machines ...*machine) {
+	for _, m := range machines {
 		if s := w.status(m); s != nil {
 			w.say("status of %s: %s", m.label, s.Summary)
 			for _, v := range s.Vms {

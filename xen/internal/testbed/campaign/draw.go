@@ -10,7 +10,7 @@ import (
 )
 
 // episodesPerPlan is a compromise: longer plans reach stranger states, but most of them end in a pool that only refuses.
-const episodesPerPlan = 6
+const episodesPerPlan = 5
 
 var pools = []string{
 	"a b w:witness", "a b w:witness", "a b c", "a b c w:witness", "a b c:remote w:witness", "a b c:remote w:witness", "a b d c:remote w:witness",
@@ -21,7 +21,9 @@ type author struct {
 	*rand.Rand
 	plan    Plan
 	hosts   []string // at the main site
+	remote  string   // the host at the other site; empty: there is none
 	members []string
+	stopped map[string]bool // VMs that the last command has stopped
 	vms     []string
 	vm      string // that the episode is about
 	volumes int
@@ -31,12 +33,14 @@ type author struct {
 
 // Draw returns the plan of a seed.
 func Draw(seed uint64) *Plan {
-	a := &author{Rand: rand.New(rand.NewPCG(seed, 0x6f70))}
+	a := &author{Rand: rand.New(rand.NewPCG(seed, 0x6f70)), stopped: map[string]bool{}}
 	a.plan.Members = strings.Fields(pick(a, pools...))
 	for _, m := range a.plan.Members {
 		name, kind, _ := strings.Cut(m, ":")
 		if a.members = append(a.members, name); kind == "" {
 			a.hosts = append(a.hosts, name)
+		} else if kind == "remote" {
+			a.remote = name
 		}
 	}
 	a.add("latency %s %s", pick(a, "100us", "1ms", "5ms"), pick(a, "0s", "2ms", "10ms"))
@@ -48,6 +52,12 @@ func Draw(seed uint64) *Plan {
 	// Each plan has only some kinds of episodes, so that those meet each other more often.
 	kinds := slices.DeleteFunc(slices.Clone(episodes), func(func(*author)) bool { return a.chance(0.5) })
 	kinds = append(kinds, pick(a, episodes...))
+	if a.remote != "" { // the larger pools cost more, so their plans make use of them
+		kinds = append(kinds, loseSite, loseSite, loseSite, recoveryCopy)
+	}
+	if len(a.hosts) > 2 {
+		kinds = append(kinds, moveCopy, moveCopy)
+	}
 	for range episodesPerPlan {
 		a.episode(pick(a, kinds...))
 	}
@@ -77,18 +87,21 @@ func (a *author) wait(least, most time.Duration) {
 // episode adds some steps that belong together, perhaps with a fault before and a probe after them.
 func (a *author) episode(write func(*author)) {
 	a.vm = pick(a, a.vms...)
+	if a.stopped[a.vm] && a.chance(0.7) {
+		a.run("any", "start VM")
+	}
 	if a.chance(0.25) {
 		a.fault(a.host())
 		a.wait(100*time.Millisecond, 6*time.Second)
 	}
 	write(a)
-	if a.chance(0.15) {
+	if a.chance(0.1) {
 		a.add("probe %s", a.host())
 	}
 	if a.chance(0.8) {
 		a.add("heal")
 	}
-	if a.chance(0.35) {
+	if a.chance(0.3) {
 		a.add("probe %s", a.host())
 	} else {
 		a.wait(200*time.Millisecond, 5*time.Second)
@@ -100,7 +113,9 @@ func (a *author) host() string {
 	return pick(a, "VM.primary", "VM.primary", "VM.second", "VM.second", pick(a, a.members...))
 }
 
-func (a *author) level() string { return pick(a, "ha", "ha", "ft", "ft", "ft", "restart", "none") }
+func (a *author) level() string {
+	return pick(a, "ha", "ha", "ha", "ha", "ft", "ft", "ft", "ft", "restart", "none")
+}
 
 func (a *author) newVolume() string {
 	a.volumes++
@@ -128,6 +143,7 @@ func (a *author) fault(host string) {
 // run adds a command on a host. Some are interrupted, or meet a fault while they run.
 func (a *author) run(at, format string, args ...any) {
 	line := at + "$ " + fmt.Sprintf(format, args...)
+	a.stopped[a.vm] = strings.HasPrefix(format, "stop")
 	if !a.chance(a.risk) {
 		a.add("%s", line)
 		return
@@ -156,9 +172,13 @@ func (a *author) run(at, format string, args ...any) {
 
 func (a *author) protectNew(host, volume string) {
 	a.add("define VM %s %s", host, volume)
+	second := ""
+	if i := slices.Index(a.hosts, host); i >= 0 && (a.remote != "" || a.chance(0.5)) { // the pool does not know which host is far away
+		second = " --second " + a.hosts[(i+1)%len(a.hosts)]
+	}
 	if a.chance(0.5) {
-		a.run("VM.origin", "protect VM %s --from VM.cfg --boot", a.level())
+		a.run("VM.origin", "protect VM %s --from VM.cfg --boot%s", a.level(), second)
 	} else {
-		a.run("any", "protect VM %s --on VM.origin --boot", a.level())
+		a.run("any", "protect VM %s --on VM.origin --boot%s", a.level(), second)
 	}
 }

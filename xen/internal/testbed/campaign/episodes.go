@@ -1,9 +1,9 @@
 package campaign
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -61,7 +61,7 @@ func maintain(a *author) {
 
 // moveCopy may take the copy off the VM's own volume, which is then given to another VM.
 func moveCopy(a *author) {
-	if a.chance(0.5) {
+	if a.chance(0.7) {
 		a.run("any", "migrate VM")
 		a.add("wait 2s")
 	}
@@ -81,10 +81,10 @@ func moveCopy(a *author) {
 }
 
 func grow(a *author) {
-	if a.chance(0.7) {
+	if a.chance(0.9) {
 		a.add("extend VM blank")
 	}
-	a.run("VM.primary", "grow VM%s", pick(a, "", " xvda 352K", " xvda 448K"))
+	a.run("VM.primary", "grow VM%s", pick(a, "", " xvda 352K", " xvda 352K", " xvda 448K"))
 }
 
 func changeDisks(a *author) {
@@ -193,9 +193,12 @@ func reinstall(a *author) {
 	}
 	a.add("join %s\nwait 3s", host)
 	if a.chance(0.3) {
-		a.run("any", "force-start VM --on %s --confirm VM", pick(a, a.hosts...))
+		a.run("any", "force-start VM --on %s --confirm VM", pick(a, host, pick(a, a.hosts...)))
 	}
 	a.run("any", "leave %s.former", host)
+	if a.chance(0.3) {
+		chooseCopy(a)
+	}
 }
 
 func replaceMember(a *author) {
@@ -233,6 +236,9 @@ func overrideQuorum(a *author) {
 func (a *author) endOverride(host string) {
 	if a.chance(0.6) {
 		a.add("heal\nwait 5s")
+		if a.chance(0.3) {
+			chooseCopy(a)
+		}
 		return
 	}
 	a.add("isolate %s", host)
@@ -240,40 +246,37 @@ func (a *author) endOverride(host string) {
 		a.add("power-on %s", m)
 	}
 	a.add("wait 15s\nheal\nwait 6s")
-	if on := pick(a, host, "VM.second", "VM.recovery"); a.chance(0.5) {
-		a.run("any", "discard-copy VM --on %s --confirm VM", on)
-	} else {
-		a.run("any", "stop VM")
-		a.run("any", "force-start VM --on %s --confirm VM", on)
-	}
+	chooseCopy(a)
 }
 
-// recoveryHost returns the host at the other site, or one that has no copy.
-func (a *author) recoveryHost() string {
-	if i := slices.IndexFunc(a.plan.Members, func(m string) bool { return strings.HasSuffix(m, ":remote") }); i >= 0 {
-		return a.members[i]
+// chooseCopy decides about a copy that was kept because it may have writes that the VM lacks.
+func chooseCopy(a *author) {
+	if a.chance(0.5) {
+		a.run("any", "discard-copy VM --on VM.kept --confirm VM")
+		return
 	}
-	return "VM.spare"
+	a.run("any", "stop VM")
+	a.run("any", "force-start VM --on %s --confirm VM", pick(a, "VM.kept", "VM.kept", "VM.recovery", pick(a, a.hosts...)))
 }
 
 func recoveryCopy(a *author) {
-	a.run("any", "recovery add VM --on %s", a.recoveryHost())
+	a.run("any", "recovery add VM --on %s", cmp.Or(a.remote, "VM.spare"))
 	a.wait(100*time.Millisecond, 3*time.Second)
 	a.run("any", "recovery %s", pick(a, "test VM", "remove VM", "add VM --rpo 5s"))
 }
 
 // loseSite follows docs/recovery.md. The recovery host may have missed what happened just before.
 func loseSite(a *author) {
-	host := a.recoveryHost()
-	if host == "VM.spare" {
-		outage(a)
+	host := a.remote
+	if host == "" {
+		overrideQuorum(a)
 		return
 	}
 	a.add("any$ recovery add VM --on %s\nwait 2s", host)
 	if a.chance(0.5) {
 		a.add("kill-and-hold %s", host)
 		vm := a.vm
-		a.vm = pick(a, a.vms...)
+		a.vm = a.vms[(slices.Index(a.vms, vm)+1)%len(a.vms)]
 		pick(a, migrate, grow, func(a *author) { a.powerOff("VM.primary") })(a)
 		a.vm = vm
 		a.add("wait 6s")
@@ -316,9 +319,12 @@ func settings(a *author) {
 	}
 }
 
-func drill(a *author) { a.run("any", "drill %s --confirm %[1]s", pick(a, a.hosts...)) }
+func drill(a *author) {
+	a.add("wait 5s") // it is refused just after a daemon has started
+	a.run("any", "drill %s --confirm %[1]s%s", pick(a, a.hosts...), pick(a, "", " --no-wait"))
+}
 
 func upgrade(a *author) {
 	a.add("new-package")
-	a.run("any", "upgrade%s", pick(a, "", " "+pick(a, a.members...)))
+	a.run("any", "upgrade%s", pick(a, "", " a", " b"))
 }

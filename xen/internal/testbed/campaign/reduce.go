@@ -1,6 +1,7 @@
 package campaign
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -28,7 +29,7 @@ type Reduction struct {
 // Reduce returns the smallest plan that it has seen fail. If ctx ends, that comes with the context's error.
 func (r *Reduction) Reduce(ctx context.Context, p *Plan) (*Plan, error) {
 	if failing, err := r.firstFailing(ctx, slices.Repeat([]*Plan{p}, 1+r.Tries)); failing == nil {
-		return nil, errors.Join(ErrPasses, err)
+		return nil, cmp.Or(err, ErrPasses)
 	}
 	r.Rule = r.Failure.Rule
 	// Later steps go first: they often depend on earlier ones, and those after the failure never ran.

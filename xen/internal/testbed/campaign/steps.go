@@ -12,6 +12,7 @@ import (
 	"holdfast/faults"
 	"holdfast/sim"
 	"holdfast/sim/disk"
+	v1 "holdfast/xen/api/holdfast/v1"
 )
 
 // verb is a kind of step other than a command.
@@ -119,16 +120,27 @@ func (w *world) resolve(word string) (*machine, error) {
 	} else if word == "any" {
 		is = func(m *machine) bool { return m.serving() && w.belongs(m) }
 	}
-	for i := range w.machines {
-		if m := w.machines[(i+w.turn)%len(w.machines)]; is(m) {
-			w.turn++ // so that "any" is not always the same
-			return m, nil
-		}
+	if m := w.next(is); m != nil {
+		return m, nil
 	}
 	return nil, fmt.Errorf("no machine is %s", word)
 }
 
+// next returns a machine that meets a condition, or nil. Those that do take turns.
+func (w *world) next(is func(*machine) bool) *machine {
+	w.turn++
+	for i := range w.machines {
+		if m := w.machines[(i+w.turn)%len(w.machines)]; is(m) {
+			return m
+		}
+	}
+	return nil
+}
+
 func (w *world) hasRole(name, role string) func(*machine) bool {
+	if role == "kept" {
+		return w.keepsDivergedCopy(name)
+	}
 	c, listed := w.configs[name]
 	return func(m *machine) bool {
 		switch id := m.number(); {
@@ -145,6 +157,15 @@ func (w *world) hasRole(name, role string) func(*machine) bool {
 		default:
 			return !m.witness && w.belongs(m) && !holders(&c).Has(id)
 		}
+	}
+}
+
+// keepsDivergedCopy asks a member where a copy of a VM waits for an operator's choice.
+func (w *world) keepsDivergedCopy(name string) func(*machine) bool {
+	at, _ := w.resolve("any") // without one, no copy is known
+	vms := w.status(at).GetVms()
+	return func(m *machine) bool {
+		return slices.ContainsFunc(vms, func(v *v1.VM) bool { return v.Name == name && slices.Contains(v.DivergedOn, m.name()) })
 	}
 }
 
@@ -192,6 +213,7 @@ func (w *world) setLatency(link, disks time.Duration) {
 
 // heal ends all faults.
 func (w *world) heal() {
+	w.checkDisks()
 	w.partitioned = false
 	w.changeLinks(w.machines, w.machines, func(wire *sim.Wire) { *wire = sim.Wire{Delay: w.linkLatency} })
 	for _, m := range w.machines {

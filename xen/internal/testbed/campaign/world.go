@@ -180,7 +180,7 @@ func (w *world) run(steps []Step) {
 		} else if !s.isCommand() {
 			w.result.Done[s.Kind()]++
 		}
-		if w.checkDisks(); w.ctx.Err() != nil {
+		if w.ctx.Err() != nil {
 			return
 		}
 	}
@@ -264,7 +264,7 @@ func sleep(ctx context.Context, d time.Duration) bool {
 
 // poll reports whether a condition holds within some time. It asks less often the longer it waits.
 func (w *world) poll(limit time.Duration, holds func() bool) bool {
-	for began := time.Now(); w.ctx.Err() == nil; w.sleep(100*time.Millisecond + time.Since(began)/4) {
+	for began := time.Now(); w.ctx.Err() == nil; w.sleep(100*time.Millisecond + time.Since(began)) {
 		if holds() {
 			return true
 		}

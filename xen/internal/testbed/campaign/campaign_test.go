@@ -1,0 +1,176 @@
+package campaign_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"holdfast/xen/internal/testbed/campaign"
+)
+
+// passes runs a plan in this process, and demands that it passes.
+func passes(t *testing.T, p *campaign.Plan, again string) campaign.Result {
+	t.Parallel()
+	var trace bytes.Buffer
+	result, err := campaign.Run(t, p, holdfast, &trace)
+	require.NoError(t, err)
+	if result.Rule != "" {
+		t.Fatalf("%s\n%s: %s\n%s", &trace, result.Rule, result.Text, again)
+	}
+	return result
+}
+
+func TestSample(t *testing.T) {
+	seeds := uint64(8)
+	if testing.Short() {
+		seeds = 1
+	}
+	for seed := uint64(1); seed <= seeds; seed++ {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			result := passes(t, campaign.Draw(seed), fmt.Sprintf("holdfast campaign show %d --backend daemon > failed.plan\n"+
+				"holdfast replay failed.plan\nholdfast reduce failed.plan", seed))
+			assert.NotZero(t, result.Writes)
+		})
+	}
+}
+
+// TestRegressions runs the reduced plans of failures that were fixed. So that none passes by doing nothing, each kind of step in it has to
+// succeed at least once, unless a comment such as "# refused: holdfast start" says that it never may.
+func TestRegressions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("they are for the run without the race detector")
+	}
+	files, err := filepath.Glob("testdata/*.plan")
+	require.NoError(t, err)
+	require.NotEmpty(t, files)
+	for _, file := range files {
+		t.Run(strings.TrimSuffix(filepath.Base(file), ".plan"), func(t *testing.T) {
+			text, err := os.ReadFile(file)
+			require.NoError(t, err)
+			p, err := campaign.Parse(file, string(text))
+			require.NoError(t, err)
+			path := "xen/internal/testbed/campaign/" + file
+			result := passes(t, p, "holdfast replay "+path+"\nholdfast reduce "+path)
+			for _, s := range p.Steps {
+				refused := strings.Contains(string(text), "# refused: "+s.Kind()+"\n")
+				assert.Equal(t, refused, result.Done[s.Kind()] == 0, "whether %q was refused or skipped", s)
+			}
+		})
+	}
+}
+
+// unplanned are the commands that change nothing in a pool, and why.
+var unplanned = map[string]string{
+	"status events doctor support policies place removable": "they only read",
+	"alert-status alert-test access-list":                   "they only read, or send a message",
+	"console login logout":                                  "they open or close one user's session",
+	"at":                                                    "it holds a daemon at a stage, for fault injection",
+}
+
+func TestPlansHaveEveryCommand(t *testing.T) {
+	planned := map[string]bool{}
+	for seed := range uint64(200) {
+		for _, s := range campaign.Draw(seed).Steps {
+			planned[s.Kind()] = true
+		}
+	}
+	exempt := map[string]bool{}
+	for names := range unplanned {
+		for name := range strings.FieldsSeq(names) {
+			exempt["holdfast "+strings.ReplaceAll(name, "-", " ")] = true
+		}
+	}
+	var visit func(*cobra.Command)
+	visit = func(c *cobra.Command) {
+		for _, sub := range c.Commands() {
+			visit(sub)
+		}
+		if path := c.CommandPath(); !c.HasSubCommands() {
+			assert.True(t, planned[path] != exempt[path], "%s must be either in episodes.go, or among those that change nothing", path)
+		}
+	}
+	visit(commands(campaign.Shell{}))
+}
+
+// A misspelt flag would only look like a refusal.
+func TestDrawnPlansAreValid(t *testing.T) {
+	checked := map[string]bool{}
+	for seed := range uint64(200) {
+		p := campaign.Draw(seed)
+		require.Equal(t, p, campaign.Draw(seed))
+		parsed, err := campaign.Parse("drawn", p.String())
+		require.NoError(t, err)
+		require.Equal(t, p, parsed)
+		for _, s := range p.Steps {
+			args := slices.DeleteFunc(slices.Clone(s[1:]), func(word string) bool { return word == "&" })
+			if line := strings.Join(args, " "); strings.HasSuffix(s[0], "$") && !checked[line] {
+				checked[line] = true
+				c, rest, err := commands(campaign.Shell{}).Find(args)
+				require.NoError(t, err, line)
+				require.NoError(t, c.ParseFlags(rest), line)
+				require.NoError(t, c.ValidateArgs(c.Flags().Args()), line)
+			}
+		}
+	}
+}
+
+func TestParseSaysWhatIsWrong(t *testing.T) {
+	for text, want := range map[string]string{
+		"# nothing":                 "x: the plan is empty",
+		"wait 1s":                   "x:1: a plan begins with",
+		"pool w:witness a":          "x:1: a plan begins with",
+		"pool a a":                  `x:1: "a" is not a new member`,
+		"pool a\n\nwiat 1s":         `x:3: there is no step "wiat"`,
+		"pool a\nwait":              `x:2: write "wait TIME"`,
+		"pool a\nwait -1s":          `x:2: "-1s" is not a time`,
+		"pool a\nkill b":            `x:2: "b" is no host`,
+		"pool a\ndb.first$ status":  `x:2: "db.first" is no host`,
+		"pool a\na$ &":              "x:2: the command is missing",
+		"pool a\npower-off a soft":  `x:2: "soft" is not one of lose|keep|tear`,
+		"pool a\ndefine db a ../up": `x:2: "../up" is not a name`,
+	} {
+		_, err := campaign.Parse("x", text)
+		assert.ErrorContains(t, err, want)
+	}
+}
+
+func FuzzParse(f *testing.F) {
+	f.Add(campaign.Draw(1).String())
+	f.Fuzz(func(t *testing.T, text string) {
+		if p, err := campaign.Parse("fuzz", text); err == nil {
+			again, err := campaign.Parse("fuzz", p.String())
+			require.NoError(t, err)
+			require.Equal(t, p, again)
+		}
+	})
+}
+
+func TestReduceKeepsOnlyWhatTheFailureNeeds(t *testing.T) {
+	const needed = 3
+	p := campaign.Draw(3)
+	for i := range needed {
+		p.Steps = slices.Insert(p.Steps, 5*i+2, campaign.Step{"needed"})
+	}
+	count := func(p *campaign.Plan) int { return strings.Count(p.String(), "needed") }
+	for _, jobs := range []int{1, 3} {
+		r := campaign.Reduction{Jobs: jobs, Run: func(_ context.Context, p *campaign.Plan) (campaign.Result, error) {
+			return campaign.Result{Rule: []string{"", "", campaign.RuleStuck, campaign.RuleLost}[count(p)]}, nil
+		}}
+		small, err := r.Reduce(t.Context(), p)
+		require.NoError(t, err)
+		assert.Len(t, small.Steps, needed)
+		assert.Equal(t, needed, count(small))
+
+		_, err = r.Reduce(t.Context(), campaign.Draw(3))
+		assert.ErrorIs(t, err, campaign.ErrPasses)
+	}
+}

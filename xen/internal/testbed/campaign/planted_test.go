@@ -1,0 +1,73 @@
+//go:build planted
+
+package campaign_test
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"holdfast/engine/planted"
+	"holdfast/xen/internal/testbed/campaign"
+)
+
+// bugVariable tells a worker which bug to plant.
+const bugVariable = "HOLDFAST_PLANTED_BUG"
+
+func init() {
+	beforeWork = func() {
+		for _, bug := range planted.InDaemon() {
+			if bug.String() == os.Getenv(bugVariable) {
+				planted.Plant(bug)
+			}
+		}
+	}
+}
+
+// violates has the rule that a campaign reports for each rule of the design that only campaigns check.
+var violates = map[string]string{"R11": campaign.RuleLost, "R12": campaign.RuleRedundant}
+
+// plantedSeeds bounds the search for a bug.
+const plantedSeeds = 200
+
+// TestPlantedBugs demands that random plans find each bug that destroys data or makes status untrue, in a plan that passes without the
+// bug. HOLDFAST_BUGS, names with commas, leaves all other bugs out. HOLDFAST_CAMPAIGN_TABLE names a file for the table of what found them.
+func TestPlantedBugs(t *testing.T) {
+	only := os.Getenv("HOLDFAST_BUGS")
+	table := "\n| bug in the daemon | breaks | random plans report | seeds |\n|---|---|---|---|\n"
+	for _, bug := range planted.InDaemon() {
+		rule := violates[bug.Rules()[0]]
+		if rule == "" || only != "" && !slices.Contains(strings.Split(only, ","), bug.String()) {
+			continue
+		}
+		t.Run(bug.String(), func(t *testing.T) {
+			table += fmt.Sprintf("| %s | %s | %s | %d |\n", bug, strings.Join(bug.Rules(), ", "), rule, hunt(t, bug, rule))
+		})
+	}
+	t.Log(table)
+	if path := os.Getenv("HOLDFAST_CAMPAIGN_TABLE"); path != "" {
+		require.NoError(t, os.WriteFile(path, []byte(table), 0o644))
+	}
+}
+
+// hunt returns the first seed that finds a bug.
+func hunt(t *testing.T, bug planted.Bug, rule string) uint64 {
+	run := func(seed uint64, bug string) campaign.Result {
+		t.Setenv(bugVariable, bug)
+		result, _, err := runner.Run(t.Context(), campaign.Draw(seed))
+		require.NoError(t, err)
+		return result
+	}
+	for seed := uint64(1); seed <= plantedSeeds; seed++ {
+		if result := run(seed, bug.String()); result.Rule == rule && run(seed, "").Rule == "" {
+			t.Log(result.Text)
+			return seed
+		}
+	}
+	t.Fatalf("%d plans do not find %v", plantedSeeds, bug)
+	return 0
+}
