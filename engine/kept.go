@@ -34,3 +34,17 @@ func (n *Node) homesWith(id model.VMID, with model.NodeID) model.NodeSet {
 	}
 	return model.Nodes(with, cfg.Primary)
 }
+
+// attest has the VMs add their evidence to what leads to a copy being overwritten (R11). It follows ship, which adds effects.
+func (n *Node) attest() {
+	for i := range n.out.List {
+		e := &n.out.List[i]
+		switch sent := e.Message.Kind; {
+		case sent == model.MsgResync, sent == model.MsgShipOpen, sent == model.MsgShipPoint,
+			e.Kind == model.EffectExtentWrite, e.Kind == model.EffectRecoveryStore:
+			if t := n.vm(e.VM); t != nil {
+				t.Attest(e)
+			}
+		}
+	}
+}

@@ -173,6 +173,7 @@ func (n *Node) Step(now model.Time, ev *model.Event) []model.Effect {
 		n.ownDue = min(n.heartbeatAt, n.detectAt, n.log.NextWake(), n.ordersAt(), n.leaseAt())
 	}
 	n.ship()
+	n.attest()
 	n.route()
 	n.wake()
 	return n.out.List

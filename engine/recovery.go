@@ -65,17 +65,10 @@ func (n *Node) RecoveryTesting(id model.VMID) bool {
 	return t != nil && t.Testing()
 }
 
-// ship tells the VMs what the effects of this step say about the guests' writes, for their recovery copies and change records. It
-// also has them attest what leads to a copy being overwritten.
+// ship tells the VMs what the effects of this step say about the guests' writes, for their recovery copies and change records.
 func (n *Node) ship() {
 	for i, end := 0, len(n.out.List); i < end; i++ {
 		e := &n.out.List[i]
-		opens := e.Kind == model.EffectSend && (e.Message.Kind == model.MsgResync || e.Message.Kind == model.MsgShipOpen)
-		if opens || e.Kind == model.EffectExtentWrite || e.Kind == model.EffectRecoveryStore {
-			if t := n.vm(e.VM); t != nil {
-				t.Attest(e)
-			}
-		}
 		switch e.Kind {
 		case model.EffectComplete, model.EffectForget, model.EffectExtentWrite, model.EffectChanged,
 			model.EffectCapture, model.EffectRelease, model.EffectHold, model.EffectPass:

@@ -51,7 +51,7 @@ func judge(p *model.Proof) error {
 		return nil
 	case p.Added, p.Copy == nil:
 		return ErrUnproven
-	case p.Copy.Partial && len(p.Copy.History) == 0: // nothing was ever acknowledged on it
+	case p.Copy.Partial && len(p.Copy.History) == 0 && !p.Copy.Foreign: // nothing was ever acknowledged on it
 		return nil
 	case p.Source != nil && p.Source.Partial:
 		return ErrPartialSource

@@ -49,6 +49,7 @@ func TestGate(t *testing.T) {
 		"a reinstalled host's, obsolete":  {&model.Proof{Copy: with(history(1), foreign), Source: history(3, 1)}, nil},
 		"a reinstalled host's, newer":     {&model.Proof{Host: 2, Copy: with(history(3, 1), foreign), Source: with(history(6, 1), chosen)}, ErrUnproven},
 		"a reinstalled host's, no record": {&model.Proof{Copy: with(history(), foreign), Source: history(1)}, ErrUnproven},
+		"the same, with a disk missing":   {&model.Proof{Copy: with(with(history(), foreign), partial), Source: history(1)}, ErrUnproven},
 		"a copy from before records":      {&model.Proof{Copy: history(), Source: history(1)}, nil},
 		"a source without records":        {&model.Proof{Copy: history(3, 1)}, nil},
 		"the source's records are newer":  {&model.Proof{Copy: history(3), Source: history().Branched(model.Branch{Gen: 4, ID: 4})}, nil},

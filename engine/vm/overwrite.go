@@ -16,7 +16,7 @@ func (v *VM) keepsRecords(with model.NodeID) bool {
 	return v.disk.record.own != nil && v.node.Peer(with).Protocol >= model.Protocol9
 }
 
-// Attest adds the record to a message that opens a resync or a stream, and the proof to an effect that overwrites the copy.
+// Attest adds the record to a message that opens a resync or a stream or announces a point, and the proof to an effect that overwrites the copy.
 func (v *VM) Attest(e *model.Effect) {
 	r := &v.disk.record
 	switch m := &e.Message; {
@@ -25,7 +25,7 @@ func (v *VM) Attest(e *model.Effect) {
 		e.Proof = &model.Proof{InSync: v.cfg.InSync.Has(v.Self)}
 	case e.Kind != model.EffectSend:
 		e.Proof = r.proof
-	case v.keepsRecords(m.To):
+	case v.keepsRecords(m.To) && (m.Kind != model.MsgShipPoint || r.dueAt(m.Epoch)):
 		own := *r.own
 		own.Partial = own.Partial && v.cfg.InSync.Has(v.Self) // else the data comes from the other home
 		m.Data = own.Encode()
@@ -81,7 +81,7 @@ func (v *VM) admitsStream(m *model.Message) bool {
 	if !v.admits(model.ParseCopyRecord(m.Data), m.Gen) {
 		return false
 	}
-	v.disk.record.streams = true
+	v.disk.record.beginStream(m.Session)
 	return true
 }
 
@@ -119,8 +119,11 @@ func (v *VM) partnerRecorded() bool {
 	if r.own == nil {
 		return true
 	}
-	if r.own.Private {
+	if r.own.Private || len(r.own.History) == 0 {
 		shared := *r.own
+		if len(shared.History) == 0 { // from before records: without a branch in common, neither copy could ever be told from the other
+			shared = r.branched()
+		}
 		shared.Private = false
 		r.store(shared)
 	}

@@ -1,6 +1,8 @@
 package vm
 
 import (
+	"slices"
+
 	"holdfast/engine/mirror"
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
@@ -19,13 +21,20 @@ type record struct {
 	storing uint64     // the EffectRecord that is not answered; 0: none
 	retryAt model.Time // when to repeat one that failed; 0: none did
 
-	wrote  bool      // a guest here has written since the newest branch began
-	owes   bool      // the copy went on alone while it was closed
-	chosen model.Gen // in which an operator chose the copy, until that is recorded
+	wrote  bool          // a guest here has written since the newest branch began
+	owes   bool          // the copy went on alone while it was closed
+	over   model.NodeSet // the hosts whose copies gave way to it
+	chosen model.Gen     // in which an operator chose the copy, until that is recorded
 
-	proof   *model.Proof // on which the present session, or stream, overwrites the copy
-	streams bool         // a stream was admitted, and has made no point yet
-	joined  uint64       // the session in which the record was shared, or taken
+	proof  *model.Proof // on which the present session, or stream, overwrites the copy
+	joined uint64       // the session in which the record was shared, or taken
+
+	// A recovery copy takes its source's record with a point.
+	shipped   model.Branch      // at the source: the newest branch that went with one
+	shippedAt model.Epoch       // and with which
+	stream    uint64            // at the copy: the stream that was admitted; 0: none
+	streamed  *model.CopyRecord // its source's newest record
+	due       bool              // which the copy has yet to take
 }
 
 // read takes the record that an opening has found.
@@ -33,7 +42,7 @@ func (r *record) read(ev *model.Event) {
 	if ev.Copy == nil {
 		return
 	}
-	r.own, r.storing, r.retryAt, r.streams = ev.Copy, 0, 0, false
+	r.own, r.storing, r.retryAt, r.stream, r.due = ev.Copy, 0, 0, 0, false
 	if r.standing.Trust == Unrelated && !r.alone() && !ev.Flags.Has(model.FlagError) {
 		r.store(model.CopyRecord{Partial: r.own.Partial}) // an operator has discarded its history
 	}
@@ -77,7 +86,9 @@ func (r *record) follow(next *pool.Config, forced model.Gen) {
 	case next.Cause == pool.KindFailBack, r.cfg.Recovery == r.Self,
 		starts && (next.Gen == forced || next.Gen == next.HomeSince(r.Self)),
 		starts && next.Gen == r.cfg.Gen+1 && !r.cfg.InSync.Has(r.Self):
-		r.chosen = next.Gen
+		if r.chosen, r.over = next.Gen, next.Hosts(); next.Cause == pool.KindFailBack { // it loses nothing, also of a home that is given up
+			r.over |= r.cfg.Hosts()
+		}
 	}
 }
 
@@ -118,7 +129,7 @@ func (r *record) update() {
 		r.store(model.CopyRecord{Since: own.Since}) // a source without records has completed the resync
 	case r.chosen > own.Chosen && !own.Partial:
 		next := r.branched()
-		next.Chosen, next.Over, next.Foreign, r.chosen = r.chosen, r.cfg.Hosts(), false, 0
+		next.Chosen, next.Over, next.Foreign, r.chosen = r.chosen, r.over, false, 0
 		r.store(next)
 	case r.owes:
 		r.store(r.branched())
@@ -142,13 +153,39 @@ func (r *record) take(source *model.CopyRecord) {
 	r.store(*source)
 }
 
-// takeStream takes the record of a recovery copy's source with the first point of its stream. It reports whether that has to be stored.
-func (r *record) takeStream() bool {
-	if !r.streams {
+// dueAt reports whether the announcement of a point has to carry the record. One that was announced before may be sealed without it.
+func (r *record) dueAt(point model.Epoch) bool {
+	if newest := r.own.Newest(); newest != r.shipped {
+		r.shipped, r.shippedAt = newest, point
+	}
+	return point <= r.shippedAt+1
+}
+
+// beginStream notes the stream that the gate has just admitted.
+func (r *record) beginStream(stream uint64) {
+	if stream != r.stream {
+		r.stream, r.streamed, r.due = stream, r.proof.Source, true
+	}
+}
+
+// pointAnnounced takes a newer record of the stream's source from a MsgShipPoint.
+func (r *record) pointAnnounced(m *model.Message) {
+	source := model.ParseCopyRecord(m.Data)
+	if source == nil || m.Session != r.stream || r.streamed == nil {
+		return
+	}
+	if len(r.streamed.History) == 0 && len(source.History) > 0 || slices.Index(source.History, r.streamed.Newest()) > 0 {
+		r.streamed, r.due = source, true
+	}
+}
+
+// pointSealed has a recovery copy take its source's record if that is due, and reports whether it is.
+func (r *record) pointSealed() bool {
+	if !r.due {
 		return false
 	}
-	r.streams = false
-	r.take(r.proof.Source)
+	r.due = false
+	r.take(r.streamed)
 	return true
 }
 

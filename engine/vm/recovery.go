@@ -141,7 +141,7 @@ func (r *recovery) event(ev *model.Event) {
 		}
 	case ev.Kind == model.EventRecoverySealed && r.target != nil:
 		r.sealed = ev.Epoch
-		if failed || !r.disk.record.takeStream() {
+		if failed || !r.disk.record.pointSealed() {
 			r.recorded(failed)
 		}
 	case ev.Kind == model.EventRecoveryApplied && r.target != nil:
@@ -173,9 +173,10 @@ func (r *recovery) shipped(m *model.Message) {
 			r.target.Open(m, r.out())
 		}
 	case model.MsgShipPoint:
+		r.disk.record.pointAnnounced(m)
 		r.target.Announce(r.now(), m, r.out())
 	default:
-		if record := &r.disk.record; record.streams && !r.cfg.Former.Has(r.Self) {
+		if record := &r.disk.record; record.stream != 0 && !r.cfg.Former.Has(r.Self) {
 			if _, point := r.target.Point(); point == 0 && r.sealed == 0 { // the first copy goes past the journal
 				record.beginWriting()
 			}

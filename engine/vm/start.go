@@ -109,7 +109,7 @@ func (v *VM) takeOver() {
 	v.disk.trust() // a loss of its content would have been a loss of the instance
 	v.instance.own()
 	v.serve(max(v.pairing.secondary.Newest(), v.pairing.epoch))
-	v.disk.record.wrote = true // perhaps
+	v.disk.record.wrote = v.cfg.Level == model.LevelFT // there, writes were completed that no checkpoint has taken
 	v.disk.goOnAlone()
 	if v.cfg.Exposed() || planted.On(planted.RejoinUnchecked) {
 		v.sayExposed()

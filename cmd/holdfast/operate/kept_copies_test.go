@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -19,6 +20,21 @@ import (
 func TestOverrideLeavesOtherVMsTheirNewerData(t *testing.T) {
 	for name, happen := range map[string]func(twoSites) (runsOn *daemontest.Member){
 		"web fails over": func(s twoSites) *daemontest.Member {
+			s.A.PowerOff()
+			return s.B
+		},
+		"web was off during the upgrade, and fails over": func(s twoSites) *daemontest.Member {
+			s.C.Start()
+			succeeds(s.t, s.A, "stop", "web")
+			for _, m := range []*daemontest.Member{s.A, s.B} {
+				m.Stop()
+				require.NoError(s.t, os.Remove(filepath.Join(m.Copies("web"), "record")))
+				m.Start()
+				time.Sleep(10 * time.Second)
+			}
+			succeeds(s.t, s.A, "start", "web")
+			time.Sleep(10 * time.Second)
+			s.C.Stop()
 			s.A.PowerOff()
 			return s.B
 		},
@@ -180,5 +196,49 @@ func TestVMsDoNotShareFiles(t *testing.T) {
 		for _, name := range []string{"db.released", "db.released-2", "db.removed"} {
 			require.Contains(t, isRefused(t, p.A, "protect", name, "ha", "--from", configWithDisk(t, name, p.A.Image(name)), "--boot"), "folders")
 		}
+	})
+}
+
+// The VM had a second home at the recovery site, with branches of its history that no recovery point needed.
+func TestFailBackLeavesNoLeftover(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		s := newTwoSites(t)
+		d := s.JoinRemote("d")
+		hearsAll(d)
+		s.loseSite()
+		s.regainSite()
+		succeeds(t, s.C, "move-copy", "db", "--from", "c", "--to", "d", "--when-ready")
+		awaitRedundantDB(s.C)
+		s.writes(s.C, "B", 1)
+		time.Sleep(time.Second)
+		d.Stop()
+		time.Sleep(5 * time.Second)
+		d.Start()
+		awaitRedundantDB(s.C)
+		succeeds(t, s.C, "fail-back", "db", "--when-ready")
+		time.Sleep(10 * time.Second)
+		require.Empty(t, find(s.A.Status(), "db").DivergedOn)
+		require.NoDirExists(t, d.Copies("db"))
+	})
+}
+
+// The recovery copy has writes that a made alone, so its record must have their branch.
+func TestRecoveryCopyFollowsTheHistory(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		s := newTwoSites(t)
+		succeeds(t, s.A, "recovery", "add", "db", "--on", "c")
+		s.B.Stop()
+		s.writes(s.A, "B", 1)
+		awaitCompleteUntil(s.C, time.Now().Add(time.Second))
+		branches := func(m *daemontest.Member) (most int) {
+			text, err := os.ReadFile(filepath.Join(m.Copies("db"), "record"))
+			require.NoError(t, err)
+			for slot := range slices.Chunk(text, len(text)/2) {
+				most = max(most, bytes.Count(slot, []byte("generation")))
+			}
+			return most
+		}
+		require.Equal(t, 2, branches(s.A))
+		require.Equal(t, 2, branches(s.C))
 	})
 }

@@ -66,6 +66,23 @@ func TestGrowKeepsWhatDom0Wrote(t *testing.T) {
 			require.Equal(t, blocks{"R": 2 * diskBlocks}, g.holds(g.copyOn(g.B)))
 		})
 	}
+	daemontest.RunVirtual(t, "the device was away meanwhile", func(t *testing.T) {
+		g := stoppedGuest(t, "ha")
+		g.fill(g.image, "R", 2*diskBlocks)
+		succeeds(t, g.A, keep...)
+		awaitRedundantDB(g.A)
+		g.A.PowerOff()
+		awaitGuestOn(g.B)
+		require.NoError(t, os.Rename(g.image, g.image+".away"))
+		g.A.PowerOn()
+		time.Sleep(5 * time.Second)
+		require.NoError(t, os.Rename(g.image+".away", g.image))
+		awaitRedundantDB(g.B)
+		succeeds(t, g.A, "migrate", "db", "--when-ready")
+		awaitRedundantDB(g.A)
+		succeeds(t, g.A, grow...)
+		require.Equal(t, blocks{"R": 2 * diskBlocks}, g.holds(g.image))
+	})
 	daemontest.RunVirtual(t, "on the secondary", func(t *testing.T) {
 		g := stoppedGuest(t, "ha")
 		g.fill(g.image, "R", 2*diskBlocks)

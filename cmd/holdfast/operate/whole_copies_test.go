@@ -2,6 +2,7 @@ package operate
 
 import (
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -123,4 +124,52 @@ func TestWholeCopyCanBeStarted(t *testing.T) {
 		succeeds(t, s.C, "stop", "db")
 		starts(s, s.A, lastWritten)
 	})
+}
+
+// The first opening on b fails when the blank file exists already, as after a power cut.
+func TestInterruptedCreationLeavesNoWholeCopy(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		p := daemontest.Start(t)
+		g := &diskGuest{Pool: p, t: t, image: p.A.Image("db")}
+		g.fill(g.image, "A", diskBlocks)
+		require.NoError(t, os.MkdirAll(p.B.Copies("db/sums"), 0o700))
+		succeeds(t, p.A, "protect", "db", "ha", "--from", configWithDisk(t, "db", g.image), "--boot", "--no-wait")
+		time.Sleep(5 * time.Second)
+		require.FileExists(t, g.copyOn(p.B))
+		require.Contains(t, isRefused(t, p.W, "force-start", "db", "--on", "b", "--dry-run"), "is incomplete")
+		require.NoError(t, os.Remove(p.B.Copies("db/sums")))
+		awaitRedundantDB(p.A)
+		require.Equal(t, blocks{"A": diskBlocks}, g.holds(g.copyOn(p.B)))
+	})
+}
+
+// The only copy in sync has lost one of its disks. Nothing is started or changed until that is back, or the other copy is chosen.
+func TestCopyWithoutOneOfItsDisksIsNotStarted(t *testing.T) {
+	for name, putBack := range map[string]bool{"it is put back": true, "the other copy is chosen": false} {
+		daemontest.RunVirtual(t, name, func(t *testing.T) {
+			p := daemontest.Start(t)
+			p.A.ProtectDisk("db", "ha", diskBlocks*blockBytes, diskBlocks*blockBytes)
+			g, file := &diskGuest{Pool: p, t: t}, p.B.Copies("db/data-xvdb")
+			awaitRedundantDB(p.A)
+			g.writesDisk(p.A, "xvdb", "D")
+			want := g.holds(file)
+			p.A.PowerOff()
+			awaitGuestOn(p.B)
+			p.B.PowerOff()
+			require.NoError(t, os.Rename(file, file+".away"))
+			p.A.PowerOn()
+			p.B.PowerOn()
+			time.Sleep(20 * time.Second)
+			require.Nil(t, p.B.Host.Guest("db"))
+			require.Contains(t, strings.Join(p.B.Status().ToDo, "\n"), "data-xvdb is missing")
+			if putBack {
+				require.NoError(t, os.Rename(file+".away", file))
+			} else {
+				succeeds(t, p.W, "force-start", "db", "--on", "a", "--confirm", "db")
+			}
+			awaitRedundantDB(p.A)
+			require.Equal(t, want, g.holds(file))
+			require.Equal(t, want, g.holds(p.A.Image("db/xvdb")))
+		})
+	}
 }

@@ -23,19 +23,16 @@ type recordReply struct {
 }
 
 // Record returns the record of a host's copy of a VM, or nil if it has no copy. The error is cluster.ErrUnsupported if the host
-// keeps no records, or the VM has no mirrored disks.
+// runs a release without records.
 func (k *Keeper) Record(ctx context.Context, host model.NodeID, vm model.VMID) (*model.CopyRecord, error) {
 	reply, err := cluster.Ask[model.VMID, recordReply](ctx, k.cfg.Cluster, host, methodRecord, &vm, 0)
-	if errors.Is(err, cluster.MethodError(errNoDisks.Error())) {
-		err = cluster.ErrUnsupported
-	}
 	if err != nil {
 		return nil, err
 	}
 	return reply.Record, nil
 }
 
-var errNoDisks = errors.New("the pool mirrors no disk of the VM")
+var errNoDisks = errors.New("it mirrors no disk of the VM")
 
 func (k *Keeper) volumeOf(vm model.VMID) (disks *volume.Volume, err error) {
 	err = k.node.Do(func() {

@@ -37,11 +37,11 @@ func presentSizes(p disk.Place, sizes []int64, visit func(d disk.Disk, present i
 	}
 }
 
-// hasSpare reports whether a device is larger than its disk in a copy with the given sizes.
+// hasSpare reports whether a device may be larger than its disk in a copy with the given sizes.
 func hasSpare(p disk.Place, sizes []int64) (spare bool) {
 	presentSizes(p, sizes, func(d disk.Disk, present int64) {
 		size, err := device.SizeOf(d.Path)
-		spare = spare || err == nil && size > present
+		spare = spare || err != nil || size > present
 	})
 	return spare
 }
@@ -87,7 +87,7 @@ func refuseAddedData(p disk.Place, sizes []int64) error {
 
 // beforeGrowth decides about the added space of a copy that is about to be opened, and updates the record that is to be stored.
 func (o *opener) beforeGrowth(f *finding, r *role) error {
-	if f.head == nil {
+	if f.record == nil || f.head == nil {
 		return nil
 	}
 	record, sizes := f.record, f.head.Sizes()

@@ -10,6 +10,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	"holdfast/xen/disk"
+	"holdfast/xen/disk/layout"
 	"holdfast/xen/disk/marks"
 	"holdfast/xen/internal/events"
 	"holdfast/xen/internal/node"
@@ -54,6 +55,8 @@ type finding struct {
 	record *storedRecord
 	// other says that the folder has something else, and foreign that another member made that.
 	other, foreign bool
+	// missing are the files of disks that the copy has lost.
+	missing []string
 	// known says that this member has had the copy open, by a file on its system disk.
 	known bool
 }
@@ -74,7 +77,7 @@ func (o *opener) inspect(r *role) (f finding, err error) {
 		return f, err
 	}
 	f.known = exists(o.place.Promises)
-	hasFile := exists(filepath.Join(o.place.Folder, r.disks[0].file))
+	hasFile := slices.ContainsFunc(r.disks, func(d guestDisk) bool { return exists(filepath.Join(o.place.Folder, d.file)) })
 	if f.head == nil && !damaged && !(unfinished && f.stored != nil) && !(f.known && hasFile) {
 		return f, nil
 	}
@@ -82,13 +85,34 @@ func (o *opener) inspect(r *role) (f finding, err error) {
 	if f.other, f.foreign = f.belongsElsewhere(&record, r), record.Foreign; f.other {
 		return f, nil
 	}
-	if r.disks[0].Own == "" && !hasFile {
-		record.CopyRecord = model.CopyRecord{Partial: true} // its data is gone
+	switch f.missing = o.missingFiles(r, f.head); len(f.missing) {
+	case 0:
+	case len(r.disks):
+		record.CopyRecord = model.CopyRecord{Partial: true}
+	default:
+		record.Partial, record.Since = true, 0 // with Since, the log's word would make it whole
 	}
 	record.Partial = record.Partial && !disk.Restoring(o.place) // the opening completes that
 	record.Member, record.Past, record.OnDevices = o.cfg.Member, max(record.Past, r.past), r.onDevices()
 	f.record = &record
 	return f, nil
+}
+
+// missingFiles returns the files that a copy with the given header should have, and has not.
+func (o *opener) missingFiles(r *role, head *marks.Head) (missing []string) {
+	had := 1
+	if head != nil {
+		had = len(head.Sizes())
+	}
+	for age, i := range layout.ByAge(r.parts) {
+		if age >= had || i >= len(r.disks) || r.disks[i].Own != "" || r.creates() {
+			continue
+		}
+		if path := filepath.Join(o.place.Folder, r.disks[i].file); !exists(path) {
+			missing = append(missing, path)
+		}
+	}
+	return missing
 }
 
 // recordOf returns the record of the copy that was found. One that a release without records made gets it here.
@@ -108,7 +132,7 @@ func (o *opener) recordOf(f *finding, r *role, hasFile bool) storedRecord {
 	}
 	// Until its first copy is complete, all extents of a copy are marked. Since lets the engine correct the guess if the log has more to say.
 	allMarked := readable && f.head != nil && state.Marked.Len() == int(f.head.Extents)
-	if allMarked && hasFile && !record.Foreign && !r.inSync() && !r.Former.Has(r.self) && !recovery.HasPoint(o.place) {
+	if allMarked && r.disks[0].Own == "" && !record.Foreign && !r.inSync() && !r.Former.Has(r.self) && !recovery.HasPoint(o.place) {
 		record.Partial, record.Since = true, 1
 	}
 	return record

@@ -136,6 +136,9 @@ func (o *opener) open(r *role) (*disk.Copy, *model.CopyRecord, error) {
 	}
 	o.place.Beside = false // the write-intent log has it now
 	if err := errors.Join(o.held.Replay(c), o.held.Settle(c, false), recovery.Replay(o.place, c)); err != nil {
+		if errors.Is(err, recovery.ErrDamaged) {
+			err = errors.Join(err, o.markMixed())
+		}
 		return nil, record, errors.Join(err, c.Abandon())
 	}
 	o.env.Failed("move the files of removed disks aside", o.place.SetAsideRemoved())

@@ -2,7 +2,11 @@ package volume
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"math"
+	"os"
+	"path/filepath"
 	"reflect"
 	"sync"
 	"time"
@@ -62,26 +66,43 @@ func (o *opener) openRecorded(r *role) (*disk.Copy, *model.CopyRecord, error) {
 	if record.Foreign { // its write intent and its generations are not those of this member
 		o.place.Beside, o.place.Supersedes = true, math.MaxUint64
 	}
-	if f.record != nil {
-		if err := o.beforeGrowth(&f, r); err != nil {
-			return nil, &record.CopyRecord, err
-		}
-		o.store(record, f.stored)
+	if err := o.prepare(&f, record, r); err != nil {
+		return nil, &record.CopyRecord, err
 	}
 	c, err := o.openRestored(r.head)
-	if err == nil && f.record == nil {
-		o.store(record, nil) // the folder exists only now
+	if err == nil && f.record == nil && !exists(filepath.Join(o.place.Folder, recordFile)) { // it has moved aside with released disks
+		o.env.Failed("store the record of the copy", record.write(o.place))
 	}
 	o.record.set(o.place, record)
 	return c, &record.CopyRecord, err
 }
 
-// store writes a record that differs from the one that was read. A full file system must keep no guest from its disk: the next
-// opening comes to the same record.
-func (o *opener) store(record, read *storedRecord) {
-	if !reflect.DeepEqual(record, read) {
-		o.env.Failed("store the record of the copy", record.write(o.place))
+// prepare stores the record before the opening creates any file, so that no blank one is ever taken for data.
+func (o *opener) prepare(f *finding, record *storedRecord, r *role) error {
+	if len(f.missing) > 0 && len(f.missing) < len(r.disks) && r.inSync() {
+		return fmt.Errorf("%s is missing. Put it back, or start the VM from another copy with holdfast force-start", f.missing[0])
 	}
+	o.place.Stale = o.place.Stale || len(f.missing) > 0
+	if err := errors.Join(os.MkdirAll(o.place.Folder, 0o700), o.beforeGrowth(f, r)); err != nil {
+		return err
+	}
+	if reflect.DeepEqual(record, f.stored) {
+		return nil
+	}
+	err := record.write(o.place)
+	if f.record == nil || len(f.missing) > 0 {
+		return err
+	}
+	// A full file system must keep no guest from its disk. The next opening comes to the same record.
+	o.env.Failed("store the record of the copy", err)
+	return nil
+}
+
+// markMixed records that the open copy may be a mixture of two recovery points.
+func (o *opener) markMixed() error {
+	record := o.record.get().CopyRecord
+	record.Partial, record.Since = true, 0
+	return o.record.update(&record)
 }
 
 // recordState is what the loop knows of the writes of the record.

@@ -48,7 +48,7 @@ func (o *opener) openRecovery(r *role, opt recovery.Options) (*model.CopyRecord,
 	if err != nil {
 		return record, err
 	}
-	opt.Blank = record.Partial
+	opt.Blank = record.Partial && !recovery.HasPoint(o.place)
 	// A former home may have a checkpoint journal, which must never be replayed over a recovery point.
 	if err = o.held.Settle(c, true); err == nil {
 		o.journal, err = recovery.Open(o.place, c, opt)
