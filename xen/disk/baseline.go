@@ -40,7 +40,8 @@ type Baseline struct {
 
 	path    string
 	changed atomic.Bool
-	checked atomic.Int64 // see Progress
+	checked atomic.Int64          // see Progress
+	failure atomic.Pointer[error] // see Failure
 
 	mu      iolock.Mutex // held during a check
 	stored  storedBaseline
@@ -121,10 +122,19 @@ func (b *Baseline) Changed() bool { return b.changed.Load() }
 // Progress returns how many bytes of the copy a running comparison of checksums has passed, or 0. It does not wait.
 func (b *Baseline) Progress() int64 { return b.checked.Load() }
 
+// Failure returns why the last Poll could not look at the disks, or nil. It does not wait.
+func (b *Baseline) Failure() error {
+	if err := b.failure.Load(); err != nil && !errors.Is(*err, ErrStillOpen) && !errors.Is(*err, context.Canceled) {
+		return *err
+	}
+	return nil
+}
+
 // Poll looks for a change. It reads the disks only if their stamps have changed inconclusively, so it can be called often.
-func (b *Baseline) Poll(ctx context.Context, p Place) error {
+func (b *Baseline) Poll(ctx context.Context, p Place) (err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	defer func() { b.failure.Store(new(err)) }()
 	if b.current && (b.stored.Changed || slices.Equal(b.covered(p).stamps(), b.stored.Stamps)) {
 		return nil
 	}

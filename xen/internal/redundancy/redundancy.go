@@ -50,8 +50,8 @@ type VM struct {
 	Retired, Undecided bool
 	// Unbootable are its hosts that have found that they could not boot it.
 	Unbootable model.NodeSet
-	// Changed are the hosts whose copy was written from dom0.
-	Changed model.NodeSet
+	// Changed are the hosts whose copy was written from dom0, and Broken those that cannot use theirs.
+	Changed, Broken model.NodeSet
 	// Ended says that it is off, and that its host has reported the guest gone.
 	Ended bool
 	// Hazard completes a sentence that begins with its name, if something was done to it that no failover would preserve.

@@ -81,7 +81,7 @@ func runs(state v1.VM_State) bool {
 
 // judgeOff judges a VM that is switched off. Its level promises that it can be started, with every write, after a host is lost.
 func (j *judge) judgeOff(v *VM) VMVerdict {
-	usable := v.InSync & j.Heard &^ v.Changed
+	usable := v.InSync & j.Heard &^ (v.Changed | v.Broken)
 	if v.Ended && v.BaseEpoch != 0 { // the secondary stands at a checkpoint, without the last writes of the shutdown
 		usable = usable.Without(v.Secondary)
 	}

@@ -15,7 +15,7 @@ func (w *view) evidence() *redundancy.Evidence {
 		Heard: model.Nodes(w.self), Answered: model.Nodes(w.self), NoNetwork: w.guestNetworkDown(),
 	}
 	for id := range (w.members.All() | e.Voters).With(w.self).All() {
-		e.Names[id] = n.MemberName(id)
+		e.Names[id], w.broken[id] = n.MemberName(id), w.cfg.Inventory.Broken(id)
 	}
 	if !n.CanVote() {
 		e.CatchingUp = model.Nodes(w.self)
@@ -44,6 +44,11 @@ func (w *view) evidence() *redundancy.Evidence {
 		}
 		if other := c.Homes.Other(c.Primary); w.cfg.Inventory.Unbootable(e.Names[other], v.Name) != "" {
 			v.Unbootable = v.Unbootable.With(other)
+		}
+		for host := range c.Homes.All() {
+			if w.broken[host][v.Name] != "" {
+				v.Broken = v.Broken.With(host)
+			}
 		}
 		if c.Primary == w.self {
 			v.Reported = w.localState(c.VM)

@@ -105,7 +105,8 @@ type view struct {
 	heard   model.NodeSet // including this member
 	reached model.NodeSet // those, and the members that they hear
 
-	resyncing map[string]bool // the VMs with one copy whose resync nothing is known to hinder; describeVM fills it in
+	broken    [model.MaxNode + 1]map[string]string // by host and VM, why a copy cannot be used
+	resyncing map[string]bool                      // the VMs with one copy whose resync nothing is known to hinder; describeVM fills it in
 }
 
 func (r *Reporter) view() *view {

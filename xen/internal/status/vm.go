@@ -120,7 +120,7 @@ func (r *Reporter) DescribeCheck(c *pool.Config) string {
 func (w *view) describeOneCopy(v *v1.VM, c *pool.Config) {
 	other := c.Homes.Other(c.Primary)
 	behind := other
-	if c.InSync == model.Nodes(other) { // its I/O is redirected to the other host's copy
+	if c.InSync == model.Nodes(other) || c.Off && w.broken[c.Primary][v.Name] != "" { // it depends on the other host's copy
 		behind = c.Primary
 	}
 	switch g, name := w.guestState(c.VM), w.node.MemberName(behind); {
@@ -136,7 +136,7 @@ func (w *view) describeOneCopy(v *v1.VM, c *pool.Config) {
 		v.Note = v.OtherCopy + " is out of service; resync starts after holdfast clear"
 	case w.pool.Retired(pool.Part{Component: model.ComponentDisk, Node: behind, VM: c.VM}):
 		v.Note = fmt.Sprintf("the disk on %s failed too often: repair it, then run holdfast clear", name)
-	case w.cfg.Inventory.Broken(behind)[v.Name] != "":
+	case w.broken[behind][v.Name] != "":
 		v.Note = fmt.Sprintf("the copy on %s cannot be used", name)
 	case c.Level == model.LevelFT && g.SuspendTimedOut:
 		v.Note = suspendNote
