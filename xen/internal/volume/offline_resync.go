@@ -17,10 +17,12 @@ import (
 // stopPatience is how long a stop waits for the resync that follows it. Most take a moment, and an operator may want the disks next.
 const stopPatience = 10 * time.Second
 
-// AcceptsResync reports whether the copy may follow a new session. While the VM is off, it is overwritten only after a check.
+// AcceptsResync reports whether the copy may follow a new session. While the VM is off, that waits for the guard's check, which
+// would also end the session.
 func (v *Volume) AcceptsResync() bool {
 	c, g := v.env.Config(), &v.offline
-	return !c.Off || c.InSync.Has(v.node.Self()) || !g.active() && g.closedIn == c.Gen
+	servesGuest := c.InSync.Has(v.node.Self()) && !v.node.Resyncs(c.VM) // one that is still shutting down on the other host
+	return !c.Off || servesGuest || g.source || !g.active() && g.closedIn == c.Gen
 }
 
 // awaitsBaseline reports whether the guest has ended here, and the guard has yet to close the copy.
