@@ -118,7 +118,7 @@ func init() {
 			"Only the clock of the host's hardware watchdog runs too fast or too slow."},
 
 		Override: {"override", ClassOperator, true, list(paramMember, paramDead), nil,
-			"The first host decides alone, because the second is dead. It waits until a host that has just died is suspected, and is refused if anybody still hears the second."},
+			"The first host decides alone, because the second is dead. It waits until a host that has just died is suspected, and is refused if anybody still hears the second. A copy that the pool keeps for writes from before it is discarded, unless its host was told to decide alone too."},
 		ForceStart: {"force-start", ClassOperator, true, list(paramVM, paramOn), nil,
 			"The VM starts from that host's copy, even an old one."},
 		JoinHost: {"join-host", ClassOperator, true, list(paramMember), nil,

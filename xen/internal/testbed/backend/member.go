@@ -35,6 +35,7 @@ type member struct {
 	off      bool
 	frozen   bool
 	boots    int
+	overrode bool // it was told to decide alone
 	old      bool // its daemon speaks the previous protocol
 	// badSystemDisk is set for good by a fault of that disk, after which the daemon may end by itself.
 	badSystemDisk bool

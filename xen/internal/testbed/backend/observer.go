@@ -133,6 +133,17 @@ func (o *observer) refusedSince(by model.NodeID, since model.Time) bool {
 	})
 }
 
+// hadRival reports whether a VM was started in a history that an override had made void before.
+func (o *observer) hadRival(vm model.VMID) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	overridden := false
+	return slices.ContainsFunc(o.notices, func(n sim.Notice) bool {
+		overridden = overridden || n.Kind == model.NoticeOverride && n.VM == 0
+		return overridden && n.VM == vm && n.Kind == model.NoticeStarted && n.Gen.Era() == 0
+	})
+}
+
 func (o *observer) allNotices() []sim.Notice {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -45,6 +45,7 @@ func (p *pool) order(f *faults.Fault, m, peer *member) error {
 	aboutVM := &v1.AboutVM{Vm: f.VM}
 	switch f.Kind {
 	case faults.Override:
+		m.overrode = true
 		r.at, r.about, r.Confirm, r.Order = m, peer, peer.name, &v1.DoRequest_DeclareDead{DeclareDead: &v1.AboutMember{Member: peer.name}}
 	case faults.ForceStart:
 		r.at, r.Confirm, r.Order = m, f.VM, &v1.DoRequest_ForceStart{ForceStart: &v1.ForceStart{Vm: f.VM, On: m.name}}
@@ -81,6 +82,16 @@ func (p *pool) order(f *faults.Fault, m, peer *member) error {
 	}
 	p.goroutines.Go(func() { p.give(r) })
 	return nil
+}
+
+// acceptLoss discards a copy that the pool keeps for writes from before an override, which accepts their loss in a script. What
+// was written in a rival history, or after an override of the host's own, needs another word.
+func (p *pool) acceptLoss(m *member, n model.Notice) {
+	if name := p.observer.name(n.VM); n.Gen.Era() != 0 && !m.overrode && !p.observer.hadRival(n.VM) {
+		discard := &v1.DoRequest_DiscardCopy{DiscardCopy: &v1.DiscardCopy{Vm: name, On: m.name}}
+		v := p.vmNamed(name)
+		p.goroutines.Go(func() { p.give(request{DoRequest: &v1.DoRequest{Confirm: name, Order: discard}, at: m, vm: v}) })
+	}
 }
 
 // task does what takes other steps than one order of the API.

@@ -168,6 +168,9 @@ func (p *process) onEffect(e *model.Effect) {
 	}
 	if p.schedule() && e.Kind == model.EffectNotify && !m.isClone {
 		m.pool.observer.notice(m.id, e.Notice)
+		if notice := e.Notice; notice.Kind == model.NoticeDiverged {
+			m.pool.await(p.ctx, func() { m.pool.acceptLoss(m, notice) })
+		}
 		if e.Notice.Kind == model.NoticeStateLost {
 			id := e.Notice.VM
 			m.pool.await(p.ctx, func() { m.pool.lostMemory(id) })

@@ -182,7 +182,7 @@ func (p *pool) protect(v *vm, setup bool) {
 		r.Confirm, r.Order = v.Name, &v1.DoRequest_ProtectShared{ProtectShared: protect}
 	}
 	answer := p.give(request{at: home, vm: v, DoRequest: r})
-	for v.Shared && answer.GetCode() == "NO_ANSWER" && p.ctx.Err() == nil { // as with --when-ready: both homes have to be checked
+	for (setup || v.Shared) && answer.GetCode() == "NO_ANSWER" && p.ctx.Err() == nil { // as with --when-ready: both homes are checked
 		sleep(p.ctx, time.Second)
 		answer = p.give(request{at: home, vm: v, DoRequest: r})
 	}
