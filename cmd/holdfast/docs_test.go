@@ -158,7 +158,11 @@ func checkCommand(t *testing.T, path string, words []string) {
 	}
 }
 
-var advice = regexp.MustCompile(`\bholdfast ([a-z][a-z-]*)`)
+var (
+	advice = regexp.MustCompile(`\bholdfast ([a-z][a-z-]*)`)
+	// formatLine is the Go literal of a stored file's first line, which is no advice.
+	formatLine = regexp.MustCompile(`^"holdfast [a-z]+ \d+\\n"$`)
+)
 
 // TestAdviceNamesWhatExists: each command that a member, this program or an alert tells people to run is there.
 func TestAdviceNamesWhatExists(t *testing.T) {
@@ -186,7 +190,7 @@ func TestAdviceNamesWhatExists(t *testing.T) {
 			parsed, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
 			require.NoError(t, err)
 			ast.Inspect(parsed, func(n ast.Node) bool {
-				if literal, is := n.(*ast.BasicLit); is && literal.Kind == token.STRING {
+				if literal, is := n.(*ast.BasicLit); is && literal.Kind == token.STRING && !formatLine.MatchString(literal.Value) {
 					look(path, literal.Value)
 				}
 				return true
