@@ -190,6 +190,7 @@ func (w *world) promiseOf(claimed *v1.VM, victim *machine) func() error {
 	return func() error {
 		if off && claimed.ConfigPending { // the level promises the VM as it was, and a new disk may be on the lost host
 			w.holdfastAnywhere(recoveryTime, "config", v.name, "--discard", "--when-ready")
+			w.sleep(spreadTime)
 		}
 		if off {
 			if r := w.holdfastAnywhere(recoveryTime, "start", v.name, "--when-ready"); r.exit != 0 {
