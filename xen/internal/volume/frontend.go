@@ -40,6 +40,7 @@ type frontend struct {
 	closed    bool
 
 	requests    runner.Requests[*request]
+	beyond      []*request // wait for space that an override has taken back, until the pool has repeated the growth
 	predictor   flushPredictor
 	flushed     []bool        // by disk: the guest has sent a flush
 	discardDebt time.Duration // the pause that discards owe to their rate limit
@@ -91,6 +92,7 @@ func (v *Volume) Withdraw() {
 	for _, r := range f.requests.Clear() {
 		r.Payload.Reply(net.ErrClosed)
 	}
+	f.retryBeyond()
 	v.EpochKnown() // the frontend is closed, so this only disconnects those at the gate
 }
 
@@ -124,6 +126,10 @@ func (f *frontend) queue(r *request) {
 		r.Reply(nil)
 		return
 	}
+	if _, n := layout.Place(v.parts, r.disk, r.Offset+int64(r.Length)-1); r.Length > 0 && n == 0 {
+		f.beyond = append(f.beyond, r)
+		return
+	}
 	t := f.transfer(r)
 	if t.Op == model.OpWrite {
 		v.payloads.guestWrites.Trim(v.node.Oldest(v.env.ID)) // or a busy guest's finished writes would fill the cache
@@ -133,6 +139,15 @@ func (f *frontend) queue(r *request) {
 		r.read = make([][]byte, pieces)
 	}
 	f.submit()
+}
+
+// retryBeyond queues the requests again that lay beyond the end of a disk.
+func (f *frontend) retryBeyond() {
+	waiting := f.beyond
+	f.beyond = nil
+	for _, r := range waiting {
+		f.queue(r)
+	}
 }
 
 var ioOps = [...]model.IOOp{nbd.Read: model.OpRead, nbd.Write: model.OpWrite, nbd.Flush: model.OpFlush, nbd.Trim: model.OpWrite}

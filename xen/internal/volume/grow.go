@@ -140,6 +140,7 @@ func (v *Volume) resize() {
 	for i, export := range v.front.exports {
 		export.Grow(disks[i].Size)
 	}
+	v.node.Soon(v.front.retryBeyond) // not inside an effect
 	if attacher == nil {
 		return
 	}
