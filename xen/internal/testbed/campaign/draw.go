@@ -134,7 +134,7 @@ func (a *author) fault(host string) {
 	case "cut":
 		a.add("cut %s %s", host, a.host())
 	case "slow-links":
-		a.add(kind)
+		a.add("slow-links")
 	default:
 		a.add("%s %s", kind, host)
 	}
