@@ -127,6 +127,33 @@ func TestStoppedVMWhoseDeviceIsGoneIsNotRedundant(t *testing.T) {
 	})
 }
 
+func TestStoppedVMWhoseCopyIsDeleted(t *testing.T) {
+	t.Parallel()
+	for _, level := range []string{"ha", "ft"} {
+		daemontest.RunVirtual(t, "the second copy is made again at level "+level, func(t *testing.T) {
+			g := stoppedGuest(t, level)
+			require.NoError(t, os.RemoveAll(g.B.Copies("db")))
+			time.Sleep(10 * time.Second)
+			succeeds(t, g.W, "status")
+			require.Equal(t, lastWritten, g.holds(g.copyOn(g.B)))
+		})
+	}
+	daemontest.RunVirtual(t, "that of its own host does not count until it is back", func(t *testing.T) {
+		g := newDiskGuest(t, daemontest.Start(t), "ft")
+		succeeds(t, g.A, "migrate", "db")
+		awaitRedundantDB(g.B)
+		succeeds(t, g.W, "stop", "db")
+		folder := g.B.Copies("db")
+		require.NoError(t, os.Rename(folder, folder+".away"))
+		time.Sleep(3 * time.Second)
+		require.Equal(t, "db is off and has only one usable copy, on a.", g.W.Status().Summary)
+
+		require.NoError(t, os.Rename(folder+".away", folder))
+		time.Sleep(3 * time.Second)
+		succeeds(t, g.W, "status")
+	})
+}
+
 func TestStatusNamesTheReleaseThatKeepsAStoppedVMFromResyncing(t *testing.T) {
 	t.Parallel()
 	for _, old := range []string{"b", "w"} {

@@ -26,10 +26,8 @@ func (v *Volume) Failure() string {
 		return events.Reason(err) + fmt.Sprintf(". The kernel remounts a file system read-only after a disk error. Check the disk, "+
 			"then have the file system checked: holdfast maintain %[1]s, reboot it, holdfast resume %[1]s", v.node.SelfName())
 	}
-	if b := v.offline.baseline; b != nil {
-		if err := b.Failure(); err != nil {
-			return events.Reason(err)
-		}
+	if err := v.offline.failure(new(v.env.Config())); err != nil {
+		return events.Reason(err)
 	}
 	if err := v.recovery.err; err != nil && v.env.Config().Recovery == v.node.Self() {
 		return events.Reason(err)

@@ -34,8 +34,8 @@ type offlineGuard struct {
 	watched  bool      // the guest has used the copy since the daemon started
 	closedIn model.Gen // the generation in which the copy was closed last
 	closedAt time.Time
-	// unreadable says that the copy has no baseline because of a disk error. That is repeated, or the copy would stay unguarded.
-	unreadable bool
+	// noBaseline is why the last attempt to take one has failed, or nil. See failure.
+	noBaseline error
 
 	source, target bool      // the copy is open for a resync, as which end of it
 	retryAt        time.Time // when to check it for one again
@@ -125,7 +125,7 @@ func (g *offlineGuard) advance() {
 		if g.target && !v.node.Resyncs(c.VM) {
 			g.target, g.closedIn = false, 0
 		}
-		retries := g.unreadable && c.Off && !g.target && time.Since(g.polledAt) >= baselinePollInterval
+		retries := g.failure(&c) != nil && v.copy.open == nil && time.Since(g.polledAt) >= baselinePollInterval
 		if (g.closedIn != c.Gen || retries) && v.node.Decides() && v.guest.Ended() {
 			g.takeBaseline(c.Gen)
 		}
@@ -177,15 +177,21 @@ func (g *offlineGuard) takeBaseline(gen model.Gen) {
 		o.detachLeftovers(geometry.disks, paused)
 	})
 	var b *disk.Baseline
+	counted := g.countsAsOneOfTwo(new(v.env.Config()))
 	g.run(func(_ context.Context, o *opener) (err error) {
+		// A baseline would keep the engine from opening a copy that was made anew, and so from finding out that it is blank.
+		if record, _ := readRecord(o.place); counted && record != nil && record.Partial && !disk.Restoring(o.place) {
+			return errCopyGone
+		}
 		b, err = disk.TakeBaseline(o.place, geometry.head, v.store.baselinePath(v.env.Name), gen, watched)
 		return err
 	}, func(err error) {
-		if !g.unreadable {
+		if g.noBaseline == nil {
 			v.env.Failed("take the baseline of the copy", err)
 		}
-		if g.unreadable = b == nil && !lacksCopy(err); g.unreadable {
-			g.watched, g.polledAt = false, time.Now()
+		if g.noBaseline = nil; b == nil {
+			g.noBaseline, g.polledAt = err, time.Now()
+			g.watched = g.watched && lacksCopy(err)
 		}
 		if g.baseline = b; b == nil {
 			g.end()
@@ -194,9 +200,33 @@ func (g *offlineGuard) takeBaseline(gen model.Gen) {
 	v.node.Step(&model.Event{Kind: model.EventClosed, VM: v.env.ID})
 }
 
+// errCopyGone is the failure of a closed copy that counts as in sync, although there is none.
+var errCopyGone = errors.New("its files are missing or damaged; put them back, or start the VM")
+
+// failure returns why the copy of a VM that is off cannot be used, or nil. One without a baseline is tried again for as long, or it
+// would stay unguarded. That there is no copy is a failure only if both are in sync: a new VM has none until it is first opened.
+func (g *offlineGuard) failure(c *pool.Config) error {
+	switch {
+	case g.baseline != nil:
+		return g.baseline.Failure()
+	case g.noBaseline == nil || !c.Off || g.target || g.closedIn != c.Gen:
+	case !lacksCopy(g.noBaseline):
+		return g.noBaseline
+	case g.countsAsOneOfTwo(c):
+		return errCopyGone
+	}
+	return nil
+}
+
+// countsAsOneOfTwo reports whether the VM is off, and the log has this copy and another one in sync.
+func (g *offlineGuard) countsAsOneOfTwo(c *pool.Config) bool {
+	return c.Off && c.InSync.Len() > 1 && c.InSync.Has(g.v.node.Self())
+}
+
 // lacksCopy reports whether an error says that there is no copy to guard, as opposed to one that cannot be read now.
 func lacksCopy(err error) bool {
-	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, marks.ErrNone) || errors.Is(err, marks.ErrDamaged) || errors.Is(err, disk.ErrOther)
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, marks.ErrNone) || errors.Is(err, marks.ErrDamaged) || errors.Is(err, disk.ErrOther) ||
+		errors.Is(err, errCopyGone)
 }
 
 // check compares the copy with its baseline. An obsolete baseline is dropped before then is called.
