@@ -85,5 +85,22 @@ func Outdated(own, other *model.CopyRecord, otherHost model.NodeID) bool {
 	return !other.Partial && slices.Index(other.History, own.Newest()) > 0 && !supersedes(own, other, otherHost) && !off()
 }
 
+// MarksSuffice reports whether the write intent of two copies covers all that differs between them in a generation. It need not if the
+// source went on alone under a log that was overridden since: that log may have given it another partner, and it forgot what that one got.
+func MarksSuffice(source, target *model.CopyRecord, gen model.Gen) bool {
+	if source == nil {
+		return true
+	}
+	for _, branch := range source.History {
+		if branch == target.Newest() {
+			break
+		}
+		if branch.Gen.Era() < gen.Era() {
+			return false
+		}
+	}
+	return true
+}
+
 // off reports whether a planted bug needs the gate open. It would catch some of them, which the checkers have to find.
 func off() bool { return planted.On(planted.DaemonNoGate) || planted.On(planted.RivalOverwritten) }

@@ -64,6 +64,15 @@ func TestGate(t *testing.T) {
 	assert.ErrorIs(t, Permit{}.Check(), ErrUnproven)
 }
 
+func TestMarksSuffice(t *testing.T) {
+	overridden := model.Gen(4).In(1)
+	assert.True(t, MarksSuffice(history(3, 1), history(1), 4), "there was no override")
+	assert.True(t, MarksSuffice(history(overridden, 1), history(1), overridden), "the source went on alone after it")
+	assert.True(t, MarksSuffice(history(3, 1), history(3, 1), overridden), "the copies were resynced before it")
+	assert.False(t, MarksSuffice(history(3, 1), history(1), overridden), "the source went on alone before it")
+	assert.False(t, MarksSuffice(history(overridden, 3, 1), history(1), overridden), "and after it")
+}
+
 // Whichever copies write alone and are resynced, as under a log that says anything at all, no write is lost.
 func TestGateAgreesWithTheWrites(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {

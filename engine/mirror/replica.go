@@ -39,6 +39,7 @@ type Replica struct {
 
 	before model.Bitmap // marks from before this session
 	marked model.Bitmap // marks of this session
+	whole  bool         // any extent may differ, whatever the marks say
 
 	slots    [window]slot
 	received model.Seq // every write up to here came
@@ -124,14 +125,21 @@ func (r *Replica) Open(primary model.NodeID, session uint64, out *model.Effects)
 		r.before.Union(r.marked)
 		r.marked.Reset()
 		*r = Replica{vm: r.vm, cfg: r.cfg, primary: primary, session: session, failed: r.failed,
-			copied: make([]uint64, r.cfg.Extents), before: r.before, marked: r.marked, token: r.token, next: r.next}
+			copied: make([]uint64, r.cfg.Extents), before: r.before, marked: r.marked, whole: r.whole, token: r.token, next: r.next}
+	}
+	differs := r.Marked()
+	if r.whole {
+		differs.Fill(r.cfg.Extents)
 	}
 	m := out.Send(model.MsgIntent, primary, r.vm)
-	m.Session, m.Data = session, r.Marked().Bytes()
+	m.Session, m.Data = session, differs.Bytes()
 	if r.failed {
 		m.Flags |= model.FlagError
 	}
 }
+
+// ResyncAll makes Open ask for every extent, until the copy is attached.
+func (r *Replica) ResyncAll() { r.whole = true }
 
 // Close ends the session.
 func (r *Replica) Close() { r.session = 0 }
@@ -142,6 +150,7 @@ func (r *Replica) Attached(out *model.Effects) {
 	settled := r.before.Clone()
 	settled.Subtract(r.marked)
 	r.before.Reset()
+	r.whole = false
 	for i := range r.slots {
 		if s := &r.slots[i]; s.phase == slotIntent {
 			first, last := s.io.Extents(r.cfg.ExtentSectors)

@@ -217,6 +217,14 @@ func (p *Primary) LocalOpened(now model.Time, marked model.Bitmap, out *model.Ef
 	p.unite(now, p.marked.Clone(), out)
 }
 
+// ResyncAll marks every extent, so that LocalOpened has all of them copied.
+func (p *Primary) ResyncAll() {
+	all := model.NewBitmap(p.cfg.Extents)
+	all.Fill(p.cfg.Extents)
+	p.stampAll(all)
+	p.marked.Union(all)
+}
+
 func (p *Primary) startCopying(now model.Time, out *model.Effects) {
 	r := &p.resync
 	r.dirty.take(p.marked)

@@ -60,6 +60,9 @@ func (v *VM) admitsResync(m *model.Message) bool {
 	if !v.admits(source, m.Gen) {
 		return false
 	}
+	if !mirror.MarksSuffice(source, r.own, v.cfg.Gen) {
+		d.replica.ResyncAll()
+	}
 	if source == nil && (len(r.own.History) > 0 || r.own.Since == 0) { // from now on the history is not known
 		r.store(model.CopyRecord{Partial: r.own.Partial, Since: v.cfg.Gen})
 	}
@@ -91,6 +94,9 @@ func (v *VM) resyncLocal() {
 		source, known := v.partnerRecord()
 		if !known || !v.admits(source, v.cfg.Gen+1) {
 			return
+		}
+		if !mirror.MarksSuffice(source, d.record.own, v.cfg.Gen) {
+			d.mirror.ResyncAll()
 		}
 		d.record.joined = 0
 		d.record.beginWriting()

@@ -120,6 +120,14 @@ func (r *record) servesAlone() bool {
 	return r.alone() && !r.isPrimary() && r.own.Newest().Gen < r.cfg.Gen && !r.own.Partial
 }
 
+// hasNewPartner reports whether the newest branch is shared with a home that has been replaced. The writes that the new home gets must
+// not count as part of it.
+func (r *record) hasNewPartner() bool {
+	partner := r.cfg.Partner(r.Self)
+	shared := len(r.own.History) > 0 && !r.own.Private && !r.own.Partial
+	return shared && r.alone() && partner != model.NoNode && r.own.Newest().Gen < r.cfg.HomeSince(partner)
+}
+
 // update records what is due while the copy is open.
 func (r *record) update() {
 	switch own := r.own; {
@@ -137,6 +145,8 @@ func (r *record) update() {
 		next := r.branched()
 		next.Private = false
 		r.store(next)
+	case r.hasNewPartner():
+		r.store(r.branched())
 	case r.retryAt != 0 && r.storing == 0 && r.now() >= r.retryAt:
 		r.store(*own)
 	case !own.Partial:

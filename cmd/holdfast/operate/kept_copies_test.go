@@ -78,6 +78,44 @@ func TestOverrideLeavesOtherVMsTheirNewerData(t *testing.T) {
 	}
 }
 
+// The override brings back b as the second home. But a has had d in its place, and has cleared its write intent for what d got.
+func TestOverrideThatBringsAFormerHomeBackResyncsAllOfIt(t *testing.T) {
+	for name, alone := range map[string]int{"a wrote alone": 1, "a never wrote alone": 0} {
+		daemontest.RunVirtual(t, name, func(t *testing.T) {
+			s := newTwoSites(t)
+			d := s.Join("d")
+			hearsAll(d)
+			time.Sleep(3 * time.Second)
+			s.C.Stop()
+			s.B.PowerOff()
+			time.Sleep(5 * time.Second)
+			if alone > 0 {
+				s.writes(s.A, "B", alone)
+			}
+			succeeds(t, s.A, "move-copy", "db", "--from", "b", "--to", "d", "--when-ready")
+			awaitRedundantDB(s.A)
+			s.writes(s.A, "C", diskBlocks)
+			succeeds(t, s.A, "stop", "db")
+			time.Sleep(15 * time.Second)
+			for _, m := range []*daemontest.Member{s.A, d, s.W} {
+				m.PowerOff()
+			}
+
+			s.C.Start()
+			time.Sleep(10 * time.Second)
+			succeeds(t, s.C, "declare-dead", "a", "--confirm", "a")
+			for _, m := range []*daemontest.Member{s.B, s.A, d, s.W} {
+				m.PowerOn()
+			}
+			time.Sleep(10 * time.Second)
+			awaitRedundantDB(s.A)
+			for _, m := range []*daemontest.Member{s.A, s.B} {
+				require.Equal(t, blocks{"C": diskBlocks}, s.holds(s.copyOn(m)), m.Name)
+			}
+		})
+	}
+}
+
 // reinstalledWithTheOnlyCopy returns a new member with the disks.folder of b, whose system disk died when it had the only current copy.
 func reinstalledWithTheOnlyCopy(t *testing.T, dropRecord bool) (*diskGuest, *daemontest.Member) {
 	g := newDiskGuest(t, daemontest.Start(t), "ha")
