@@ -78,42 +78,59 @@ func TestOverrideLeavesOtherVMsTheirNewerData(t *testing.T) {
 	}
 }
 
-// The override brings back b as the second home. But a has had d in its place, and has cleared its write intent for what d got.
-func TestOverrideThatBringsAFormerHomeBackResyncsAllOfIt(t *testing.T) {
-	for name, alone := range map[string]int{"a wrote alone": 1, "a never wrote alone": 0} {
-		daemontest.RunVirtual(t, name, func(t *testing.T) {
-			s := newTwoSites(t)
-			d := s.Join("d")
-			hearsAll(d)
-			time.Sleep(3 * time.Second)
-			s.C.Stop()
-			s.B.PowerOff()
-			time.Sleep(5 * time.Second)
-			if alone > 0 {
-				s.writes(s.A, "B", alone)
-			}
-			succeeds(t, s.A, "move-copy", "db", "--from", "b", "--to", "d", "--when-ready")
-			awaitRedundantDB(s.A)
-			s.writes(s.A, "C", diskBlocks)
-			succeeds(t, s.A, "stop", "db")
-			time.Sleep(15 * time.Second)
-			for _, m := range []*daemontest.Member{s.A, d, s.W} {
-				m.PowerOff()
-			}
-
-			s.C.Start()
-			time.Sleep(10 * time.Second)
-			succeeds(t, s.C, "declare-dead", "a", "--confirm", "a")
-			for _, m := range []*daemontest.Member{s.B, s.A, d, s.W} {
-				m.PowerOn()
-			}
-			time.Sleep(10 * time.Second)
-			awaitRedundantDB(s.A)
-			for _, m := range []*daemontest.Member{s.A, s.B} {
-				require.Equal(t, blocks{"C": diskBlocks}, s.holds(s.copyOn(m)), m.Name)
-			}
-		})
+// overrideForgetsThatBWasReplaced has d take the place of b, and then the log of c win, which knows nothing of that. The guest writes to
+// some blocks before the replacement and to some after it. Only c is left running.
+func overrideForgetsThatBWasReplaced(t *testing.T, before, after int) (s twoSites, d *daemontest.Member) {
+	s = newTwoSites(t)
+	d = s.Join("d")
+	hearsAll(d)
+	time.Sleep(3 * time.Second)
+	s.C.Stop()
+	s.B.PowerOff()
+	time.Sleep(5 * time.Second)
+	if before > 0 {
+		s.writes(s.A, "B", before)
 	}
+	succeeds(t, s.A, "move-copy", "db", "--from", "b", "--to", "d", "--when-ready")
+	awaitRedundantDB(s.A)
+	if after > 0 {
+		s.writes(s.A, "B", after)
+	}
+	for _, m := range []*daemontest.Member{s.A, d, s.W} {
+		m.PowerOff()
+	}
+	s.C.Start()
+	time.Sleep(10 * time.Second)
+	succeeds(t, s.C, "declare-dead", "a", "--confirm", "a")
+	return s, d
+}
+
+// The write intent of a was cleared when d was attached, so it does not say what b lacks.
+func TestFormerHomeThatAnOverrideBringsBackIsFullyResynced(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		s, d := overrideForgetsThatBWasReplaced(t, diskBlocks, 0)
+		for _, m := range []*daemontest.Member{s.A, d, s.W, s.B} { // b last, or it might hear that it was replaced
+			m.PowerOn()
+			time.Sleep(5 * time.Second)
+		}
+		awaitRedundantDB(s.A)
+		require.Equal(t, blocks{"B": diskBlocks}, s.holds(s.copyOn(s.B)))
+	})
+}
+
+// a never wrote alone, and still has writes that b lacks.
+func TestWritesWithAnotherPartnerAreKeptAfterAnOverride(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		s, _ := overrideForgetsThatBWasReplaced(t, 0, diskBlocks)
+		s.B.PowerOn()
+		s.W.PowerOn()
+		awaitGuestOn(s.B)
+		s.writes(s.B, "C", 1)
+		s.A.PowerOn()
+		time.Sleep(10 * time.Second)
+		require.Equal(t, blocks{"B": diskBlocks}, s.holds(s.copyOn(s.A)))
+		require.Equal(t, []string{"a"}, find(s.B.Status(), "db").DivergedOn)
+	})
 }
 
 // reinstalledWithTheOnlyCopy returns a new member with the disks.folder of b, whose system disk died when it had the only current copy.
