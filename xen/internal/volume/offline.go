@@ -125,7 +125,9 @@ func (g *offlineGuard) advance() {
 		if g.target && !v.node.Resyncs(c.VM) {
 			g.target, g.closedIn = false, 0
 		}
-		retries := g.failure(&c) != nil && v.copy.open == nil && time.Since(g.polledAt) >= baselinePollInterval
+		// A copy that was gone is left to the engine once that opens it, because it has to be resynced.
+		remade := lacksCopy(g.noBaseline) && v.copy.request != 0 && v.copy.err == nil
+		retries := g.failure(&c) != nil && !remade && time.Since(g.polledAt) >= baselinePollInterval
 		if (g.closedIn != c.Gen || retries) && v.node.Decides() && v.guest.Ended() {
 			g.takeBaseline(c.Gen)
 		}
@@ -181,7 +183,9 @@ func (g *offlineGuard) takeBaseline(gen model.Gen) {
 	g.run(func(_ context.Context, o *opener) (err error) {
 		// A baseline would keep the engine from opening a copy that was made anew, and so from finding out that it is blank.
 		if record, _ := readRecord(o.place); counted && record != nil && record.Partial && !disk.Restoring(o.place) {
-			return errCopyGone
+			if state, _ := o.marksState(); !state.Unrecorded { // after a downgrade the record is out of date
+				return errCopyGone
+			}
 		}
 		b, err = disk.TakeBaseline(o.place, geometry.head, v.store.baselinePath(v.env.Name), gen, watched)
 		return err
