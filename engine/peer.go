@@ -263,10 +263,10 @@ func (n *Node) remember(p *peer, m *model.Message) {
 		n.log.PeerAmnesia(n.now, p.id)
 	}
 	n.log.Observe(p.id, m.Position)
-	n.heardAt(p.id, m.Position)
 	switch {
 	case m.Subject == n.cfg.ID:
 		if m.ID == n.incarnation {
+			n.heardAt(p.id, m.Position)
 			before := n.log.Probation() || n.log.Amnesia()
 			n.log.Confirm(n.now, m.SubjectPosition)
 			n.logBusy = n.logBusy || before || n.log.Amnesia()

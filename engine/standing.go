@@ -59,7 +59,8 @@ func (n *Node) unheard() model.NodeSet {
 	return n.pool.Members().Hosts.Without(n.cfg.ID) &^ n.heardIn
 }
 
-// heardAt takes the position in the log of which a member's heartbeat tells.
+// heardAt takes the position in the log of which a member's heartbeat tells. That must name this life: any other may have waited
+// in a queue since before an override.
 func (n *Node) heardAt(id model.NodeID, pos model.Position) {
 	if n.unheard().Has(id) && n.log.SameEra(pos) {
 		n.heardIn = n.heardIn.With(id)
