@@ -100,6 +100,22 @@ func TestVMThatItsOtherHostCouldNotBootIsNotRedundant(t *testing.T) {
 	})
 }
 
+func TestStoppedVMThatAHomeCouldNotBootIsNotRedundant(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		g := stoppedGuest(t, "ha")
+		for m, risk := range map[*daemontest.Member]string{
+			g.A: "If b fails now, db cannot be started: a could not boot it.",
+			g.B: "If a fails now, db cannot be started: b could not boot it.",
+		} {
+			m.Host.Fail(inmemory.Preparing, 1<<20)
+			g.W.Await(func(s *v1.StatusResponse) bool { return s.Summary == risk })
+			require.Contains(t, g.W.Status().ToDo, m.Name()+" could not boot db: the host was told to fail. Fix that on "+m.Name()+".")
+			m.Host.Fail(inmemory.Preparing, 0)
+			g.W.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
+		}
+	})
+}
+
 // joinNonVoter adds the host c, which does not vote because a, b and w do.
 func joinNonVoter(p *daemontest.Pool) *daemontest.Member {
 	c := p.Join("c")

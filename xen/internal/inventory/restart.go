@@ -13,23 +13,24 @@ import (
 	"holdfast/xen/internal/events"
 )
 
-// candidate is a VM that this host has to restart if another host fails. Nothing of it runs here until then, so only a check shows
+// candidate is a VM that this host has to restart, or start, if another host fails. Nothing of it runs here until then, so only a check shows
 // whether the host could.
 type candidate struct {
 	definition hypervisor.Definition
-	host       model.NodeID // that runs it
+	host       model.NodeID // its other home
 	storage    string       // why this host could not use its shared storage, or empty
+	off        bool         // no memory is kept free for it
 }
 
 // candidates returns them all. A VM that has a domain here needs no check.
 func (inv *Inventory) candidates() (all []candidate) {
 	self := inv.node.Self()
 	for _, c := range inv.node.Pool().VMs() {
-		if c.Off || c.Primary == self || !c.Homes.Has(self) || c.Level == model.LevelNone {
+		if !c.Off && c.Primary == self || !c.Homes.Has(self) || c.Level == model.LevelNone {
 			continue
 		}
 		if v := inv.cfg.Guests.Find(c.VM); v != nil && !v.State().Running && !v.State().Paused {
-			all = append(all, candidate{inv.withLocalBridges(c.VM, v.Definition()), c.Primary, v.SharedFailure()})
+			all = append(all, candidate{inv.withLocalBridges(c.VM, v.Definition()), c.Partner(self), v.SharedFailure(), c.Off})
 		}
 	}
 	return all
@@ -72,13 +73,15 @@ func (inv *Inventory) checkCandidates(ctx context.Context, candidates []candidat
 	for _, c := range candidates {
 		spec, err := inv.cfg.Toolstack.Parse(c.definition)
 		if err == nil {
-			needed[c.host] += spec.MemoryNeeded()
 			err = inv.prepare(ctx, c.definition)
+			if !c.off {
+				needed[c.host] += spec.MemoryNeeded()
+			}
 		}
 		if c.storage != "" {
 			err = errors.New(c.storage)
 		}
-		if err == nil && needed[c.host] > m.Free && !m.Balloons {
+		if err == nil && !c.off && needed[c.host] > m.Free && !m.Balloons {
 			err = fmt.Errorf("%d MiB of memory are free, and the guests that would fail over need %d MiB", m.Free>>20, needed[c.host]>>20)
 		}
 		if err != nil {

@@ -42,10 +42,10 @@ func (w *view) evidence() *redundancy.Evidence {
 			Undecided: w.onlyCopyStale(&c), Changed: w.alarms.hosts(diskChanged, c.VM), Hazard: w.hazard(&c),
 			Unbootable: w.BootFailedOn(&c), Ended: c.Off && w.cfg.Inventory.PeerGuestEnded(&c),
 		}
-		if other := c.Homes.Other(c.Primary); w.cfg.Inventory.Unbootable(e.Names[other], v.Name) != "" {
-			v.Unbootable = v.Unbootable.With(other)
-		}
 		for host := range c.Homes.All() {
+			if (c.Off || host != c.Primary) && w.cfg.Inventory.Unbootable(e.Names[host], v.Name) != "" {
+				v.Unbootable = v.Unbootable.With(host)
+			}
 			if w.broken[host][v.Name] != "" {
 				v.Broken = v.Broken.With(host)
 			}

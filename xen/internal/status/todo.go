@@ -30,8 +30,14 @@ func (w *view) toDo(s *v1.StatusResponse) []string {
 			"Traffic of VMs at levels ha and ft is redirected through the other host. Check the cable.", name))
 	}
 	for _, v := range s.Vms {
-		if why := w.cfg.Inventory.Unbootable(v.OtherCopy, v.Name); why != "" {
-			todo = append(todo, fmt.Sprintf("%s could not boot %s: %s. Fix that on %[1]s.", v.OtherCopy, v.Name, why))
+		hosts := []string{v.OtherCopy}
+		if v.State == v1.VM_OFF {
+			hosts = append(hosts, v.RunsOn)
+		}
+		for _, host := range hosts {
+			if why := w.cfg.Inventory.Unbootable(host, v.Name); why != "" {
+				todo = append(todo, fmt.Sprintf("%s could not boot %s: %s. Fix that on %[1]s.", host, v.Name, why))
+			}
 		}
 		if v.State == v1.VM_OUT_OF_SERVICE {
 			todo = append(todo, v.Name+" failed too often and is out of service. Repair it, then run: holdfast clear")
