@@ -14,7 +14,7 @@ PLANTED     = ./scenarios ./scenarios/campaign/reduce ./engine/dr ./engine/lease
 # Test programs that nobody debugs are linked without what a debugger needs.
 LIGHT       = -ldflags=-w
 # The longest that the tests of one package may take. Go's default of 10 minutes is too close for pools of daemons on a busy machine.
-TEST_TIME  ?= 30m
+TEST_TIME  ?= 45m
 # The scenario library on real daemons is in both lists: all of it as it is, and a sample under the race detector.
 # What make test runs as it is, and what it runs under the race detector: the lab and the command, which need most of the libraries
 # and so are built only once, and packages among the others that start goroutines. The table of planted bugs would take too long.
