@@ -145,7 +145,7 @@ func (m *Machine) measure(s *situation) {
 		}
 		f := s.judge(p, sp, slices.ContainsFunc(p.Members, maintained))
 		sp.seen, sp.interrupted, sp.excused = s.Now, false, f.muted || f.planned && p.Kind != Resync
-		if s.findings = append(s.findings, f); f.due && sp.recurring && p.Kind != Resync {
+		if s.findings = append(s.findings, f); f.due && sp.recurring && p.Kind != Resync && !s.followsFromLoss(f) {
 			m.recurred = s.Now
 		}
 	}

@@ -107,6 +107,11 @@ func TestMessages(t *testing.T) {
 			1m0s WARNING: host b failed, and its VMs failed over
 			1m59s > RESOLVED: host b failed, and its VMs failed over`,
 		},
+		"the moment between a resync and its attach does not delay the all-clear": {
+			[]phase{{problems: lost}, {at: 70 * s, problems: vms(Resync, "b", 3)}, {at: 90 * s, problems: vms(OneCopy, "b", 3)}, {at: 91 * s}}, `
+			1m0s WARNING: host b is unreachable
+			2m0s > RESOLVED: host b is unreachable`,
+		},
 		"a late failover is no news": {
 			[]phase{{problems: lost}, {at: 2 * minute, problems: lost, notes: failovers(1)}}, `
 			1m0s WARNING: host b is unreachable`,
