@@ -22,8 +22,6 @@ import (
 	"holdfast/xen/internal/settings"
 )
 
-// The tests in this file run in real time, with real sockets on the loopback network.
-
 func awaitFailover(to *daemontest.Member) {
 	to.Await(func(s *v1.StatusResponse) bool {
 		return s.Vms[0].RunsOn == to.Name() && s.Vms[0].State == v1.VM_ONE_COPY
@@ -43,66 +41,68 @@ func alertStatus(t *testing.T, at *daemontest.Member) *v1.AlertStatusResponse {
 }
 
 func TestEachLossProducesItsMail(t *testing.T) {
-	t.Parallel()
 	server := startMailpit(t, "--smtp-require-starttls")
-	p := daemontest.Start(t)
-	protect(p.A, "db", "ha")
-	set(t, p.B, server.settings(server.smtp)...)
-	for _, r := range testAlerts(t, p.B) {
-		require.True(t, r.Ok, r.Error)
-		server.await("[plant] test: message from " + r.Member)
-	}
-	require.Len(t, server.inbox(), 3)
+	server.virtual(func(t *testing.T) {
+		p := daemontest.Start(t)
+		protect(p.A, "db", "ha")
+		set(t, p.B, server.settings()...)
+		for _, r := range testAlerts(t, p.B) {
+			require.True(t, r.Ok, r.Error)
+			server.await("[plant] test: message from " + r.Member)
+		}
+		require.Len(t, server.inbox(), 3)
 
-	p.A.PowerOff()
-	alert := server.await(": host a is unreachable")
-	require.Contains(t, alert.Text, "a is unreachable. Check its power and its cables.")
-	require.Contains(t, alert.Text, "as seen by w")
-	awaitFailover(p.B)
-	p.A.PowerOn()
-	allClear := server.await("[plant] RESOLVED")
-	require.Equal(t, "<"+alert.MessageID+">", allClear.Header.Get("In-Reply-To"))
+		p.A.PowerOff()
+		alert := server.await("[plant] WARNING: host a is unreachable")
+		require.Contains(t, alert.Text, "a is unreachable. Check its power and its cables.")
+		require.Contains(t, alert.Text, "as seen by w")
+		awaitFailover(p.B)
+		p.A.PowerOn()
+		allClear := server.await("[plant] RESOLVED")
+		require.Equal(t, "<"+alert.MessageID+">", allClear.Header.Get("In-Reply-To"))
 
-	p.W.PowerOff()
-	require.Contains(t, server.await("WARNING: witness w is unreachable").Text, "as seen by a")
-	p.W.PowerOn()
-	server.await("RESOLVED: witness w is unreachable")
+		p.W.PowerOff()
+		require.Contains(t, server.await("WARNING: witness w is unreachable").Text, "as seen by a")
+		p.W.PowerOn()
+		server.await("RESOLVED: witness w is unreachable")
 
-	p.A.PowerOff()
-	p.B.PowerOff()
-	require.Contains(t, server.await("w has no quorum").Text, "hosts a and b are unreachable")
+		p.A.PowerOff()
+		p.B.PowerOff()
+		require.Contains(t, server.await("w has no quorum").Text, "hosts a and b are unreachable")
+	})
 }
 
 func TestFailingMailServerDelaysNoFailover(t *testing.T) {
-	t.Parallel()
 	server := startMailpit(t, "--smtp-require-starttls")
-	way := &relay{address: freeAddress(t), target: server.smtp}
-	p := daemontest.Start(t)
-	protect(p.A, "db", "ha")
-	set(t, p.B, server.settings(way.address)...)
-	queued := func() uint32 { return alertStatus(t, p.W).Members[2].Channels[0].Queued }
+	server.virtual(func(t *testing.T) {
+		way := &outage{}
+		p := startWithDialers(t, func(string) channel.Dialer { return way.dial })
+		protect(p.A, "db", "ha")
+		set(t, p.B, server.settings()...)
+		queued := func() uint32 { return alertStatus(t, p.W).Members[2].Channels[0].Queued }
 
-	p.A.PowerOff()
-	awaitFailover(p.B)
-	eventually(t, "a delivery has failed", func() bool {
-		return strings.Contains(alertStatus(t, p.W).Members[2].Channels[0].Error, "connection refused")
+		p.A.PowerOff()
+		awaitFailover(p.B)
+		eventually(t, "a delivery has failed", func() bool {
+			return strings.Contains(alertStatus(t, p.W).Members[2].Channels[0].Error, "connection refused")
+		})
+		way.hang()
+		p.A.PowerOn()
+		p.B.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
+		eventually(t, "the incident is over", func() bool { return alertStatus(t, p.W).Incident == "" })
+		eventually(t, "a delivery hangs", way.holds)
+
+		p.B.PowerOff()
+		awaitFailover(p.A)
+		require.Empty(t, server.inbox())
+		require.GreaterOrEqual(t, queued(), uint32(2))
+
+		way.repair()
+		server.await("[plant] RESOLVED")
+		server.await(": host a is unreachable")
+		server.await(": host b is unreachable")
+		eventually(t, "the queue is empty", func() bool { return queued() == 0 })
 	})
-	way.listen(t)
-	p.A.PowerOn()
-	p.B.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
-	eventually(t, "the incident is over", func() bool { return alertStatus(t, p.W).Incident == "" })
-	eventually(t, "a delivery hangs", way.holds)
-
-	p.B.PowerOff()
-	awaitFailover(p.A)
-	require.Empty(t, server.inbox())
-	require.GreaterOrEqual(t, queued(), uint32(2))
-
-	way.repair()
-	server.await("[plant] RESOLVED")
-	server.await(": host a is unreachable")
-	server.await(": host b is unreachable")
-	eventually(t, "the queue is empty", func() bool { return queued() == 0 })
 }
 
 func mailSettings(words ...string) settings.Values {
@@ -114,7 +114,7 @@ func TestMailSecurity(t *testing.T) {
 	startTLS := startMailpit(t, "--smtp-require-starttls", "--smtp-allowed-recipients", "^it@")
 	implicit := startMailpit(t, "--smtp-require-tls")
 	send := func(server *mailpit, words ...string) error {
-		v := mailSettings(append(server.settings(server.smtp), words...)...)
+		v := mailSettings(append(server.settings(), words...)...)
 		return channel.Send(t.Context(), nil, v, channel.Mail, incident.Message{ID: incident.ID{Origin: rand.Text()}, Time: time.Now(), Subject: "s", Body: "b"})
 	}
 	require.NoError(t, send(implicit, "mail.security=tls"))
@@ -137,7 +137,7 @@ func TestNamesStayTextInMail(t *testing.T) {
 	const host = "<b>\"x\"\r\nBcc: x@example.org\r\n\r\n.\r\n=?utf-8?q?=0A?= ä"
 	const shown = `<b>"x"  Bcc: x@example.org    .  =?utf-8?q?=0A?= ä`
 	in := &incident.Input{
-		Now: time.Now(), Settings: mailSettings(server.settings(server.smtp)...), Channels: []string{channel.Mail},
+		Now: time.Now(), Settings: mailSettings(server.settings()...), Channels: []string{channel.Mail},
 		Status:   &v1.StatusResponse{Pool: "p\nX-Added: 1", By: host, Summary: host, Majority: true},
 		Problems: []incident.Problem{{Kind: incident.HostLost, Name: host}}, ToDo: []string{host},
 	}

@@ -8,7 +8,6 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"encoding/pem"
-	"io"
 	"net"
 	"net/http"
 	"os"
@@ -17,11 +16,13 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/internal/testbed/tools"
 )
 
@@ -93,7 +94,9 @@ func selfSigned(t *testing.T) (certificate, key string) {
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	require.NoError(t, err)
 	template := &x509.Certificate{
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+		NotBefore:   time.Unix(0, 0), // virtual time begins in 2000
+		NotAfter:    time.Now().Add(24 * time.Hour),
+		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, private.Public(), private)
 	require.NoError(t, err)
@@ -103,11 +106,19 @@ func selfSigned(t *testing.T) (certificate, key string) {
 		string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}))
 }
 
-// settings are those for sending to it through an address.
-func (m *mailpit) settings(address string) []string {
+// virtual runs a test in virtual time, which stands still while a goroutine waits for the server's socket.
+func (m *mailpit) virtual(test func(*testing.T)) {
+	daemontest.Virtual(m.t, func(t *testing.T) {
+		m.t = t
+		test(t)
+	})
+}
+
+// settings are those for sending to it.
+func (m *mailpit) settings() []string {
 	return []string{
-		"mail.server=" + address, "mail.to=it@example.org", "mail.user=" + mailUser, "mail.password=" + mailPassword, "mail.ca=" + m.ca,
-		"alert.after=2s", "report.at=off",
+		"mail.server=" + m.smtp, "mail.to=it@example.org", "mail.user=" + mailUser, "mail.password=" + mailPassword, "mail.ca=" + m.ca,
+		"alert.after=8s", "report.at=off",
 	}
 }
 
@@ -149,53 +160,44 @@ func (m *mailpit) await(subject string) (found receivedMail) {
 	return found
 }
 
-// relay is the way to a mail server that fails: it is down until listen, and then accepts connections and says nothing until repair.
-type relay struct {
-	address, target string
-
-	mu       sync.Mutex
-	held     []net.Conn
-	repaired bool
+// outage is the way to a mail server that refuses connections until hang, and then accepts them and says nothing until repair.
+type outage struct {
+	mu              sync.Mutex
+	hangs, repaired bool
+	held            []net.Conn
 }
 
-func (r *relay) listen(t *testing.T) {
-	l, err := net.Listen("tcp", r.address)
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = l.Close(); r.repair() })
-	go func() {
-		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
-			r.mu.Lock()
-			if r.repaired {
-				go r.forward(conn)
-			} else {
-				r.held = append(r.held, conn)
-			}
-			r.mu.Unlock()
-		}
-	}()
-}
-
-func (r *relay) forward(client net.Conn) {
-	defer client.Close()
-	server, err := net.Dial("tcp", r.target)
-	if err != nil {
-		return
+func (o *outage) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	switch {
+	case o.repaired:
+		return new(net.Dialer).DialContext(ctx, network, address)
+	case o.hangs:
+		client, server := net.Pipe()
+		o.held = append(o.held, server)
+		return client, nil
 	}
-	go func() { _, _ = io.Copy(server, client); _ = server.Close() }()
-	_, _ = io.Copy(client, server)
+	return nil, os.NewSyscallError("connect", syscall.ECONNREFUSED)
 }
 
-func (r *relay) holds() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return len(r.held) > 0
+func (o *outage) hang() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.hangs = true
 }
 
-func (r *relay) repair() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.repaired = true
-	for _, conn := range r.held {
+func (o *outage) holds() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return len(o.held) > 0
+}
+
+func (o *outage) repair() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.repaired = true
+	for _, conn := range o.held {
 		_ = conn.Close()
 	}
 }

@@ -24,6 +24,7 @@ import (
 	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
 	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/internal/notify"
+	"holdfast/xen/internal/notify/channel"
 )
 
 // chat is a webhook's server, and the network to it, for pools in virtual time.
@@ -47,7 +48,7 @@ func (c *chat) take(list *[]string) (taken []string) {
 	return taken
 }
 
-func (c *chat) dialer(member string) func(context.Context, string, string) (net.Conn, error) {
+func (c *chat) dialer(member string) channel.Dialer {
 	return func(context.Context, string, string) (net.Conn, error) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -86,14 +87,21 @@ type pool struct {
 	chat *chat
 }
 
-func startPool(t *testing.T, settings ...string) *pool {
-	p := &pool{daemontest.Start(t), t, &chat{}}
+// startWithDialers starts a pool whose members reach the servers for notifications through their dialers.
+func startWithDialers(t *testing.T, dialer func(member string) channel.Dialer) *daemontest.Pool {
+	p := daemontest.Start(t)
 	for _, m := range []*daemontest.Member{p.A, p.B, p.W} {
 		m.Stop()
-		m.Hooks.DialOut = p.chat.dialer(m.Name())
+		m.Hooks.DialOut = dialer(m.Name())
 		m.Start()
 		m.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
 	}
+	return p
+}
+
+func startPool(t *testing.T, settings ...string) *pool {
+	c := &chat{}
+	p := &pool{startWithDialers(t, c.dialer), t, c}
 	set(t, p.A, append([]string{"webhook.url=http://127.0.0.1/hook", "alert.after=8s", "report.at=off"}, settings...)...)
 	return p
 }
@@ -302,5 +310,17 @@ func TestMigrationFromANonVoterIsNoFailover(t *testing.T) {
 			c.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
 		}
 		p.after(12)
+	})
+}
+
+// A member whose question is answered late has only a report from before the command, which does not confirm that the VM runs.
+func TestLateReportIsNoIncident(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		p := startPool(t, "alert.after=2s")
+		p.DelayLinks(300 * time.Millisecond)
+		for _, vm := range []string{"db", "mail", "web"} {
+			protect(p.A, vm, "none")
+			p.after(5)
+		}
 	})
 }

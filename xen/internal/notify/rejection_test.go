@@ -15,6 +15,7 @@ import (
 
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/internal/notify/channel"
 )
 
 // refuser is a webhook's server that gives each post the same answer. It accepts every heartbeat.
@@ -59,13 +60,8 @@ func (s *refuser) answerFor(d time.Duration, answer string) (posts, beats int) {
 
 // startWithRefuser starts a pool whose webhook and heartbeat go to a refuser.
 func startWithRefuser(t *testing.T) (*daemontest.Pool, *refuser) {
-	p, server := daemontest.Start(t), &refuser{}
-	for _, m := range []*daemontest.Member{p.A, p.B, p.W} {
-		m.Stop()
-		m.Hooks.DialOut = server.dial
-		m.Start()
-		m.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
-	}
+	server := &refuser{}
+	p := startWithDialers(t, func(string) channel.Dialer { return server.dial })
 	set(t, p.A, "webhook.url=http://127.0.0.1/hook", "heartbeat.url=http://127.0.0.1/beat", "alert.after=2s", "report.at=off")
 	return p, server
 }

@@ -1,6 +1,7 @@
 package incident
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -24,6 +25,10 @@ const (
 // relapseTime is how long a problem must have been gone before its return is news, so that a loose cable makes one message.
 const relapseTime = 10 * time.Minute
 
+// settleTime is how long the pool must be not redundant without a known cause before that time counts. Evidence lags for a moment
+// after any decision, and a member that sees this keeps saying so until its next observation.
+const settleTime = 5 * time.Second
+
 // Input is what a step depends on.
 type Input struct {
 	Now      time.Time
@@ -45,6 +50,8 @@ type Machine struct {
 	troubled time.Time            // when there last was a reason to keep an incident open
 	recurred time.Time            // when a problem that comes and goes was last due
 	wasOpen  bool                 // an incident was, at the previous step
+
+	unexplained time.Time // since when NotRedundant has been present without a gap, or zero
 }
 
 // spell is the time for which a problem has been present, with gaps of less than relapseTime.
@@ -128,9 +135,15 @@ func (m *Machine) observe(l *Ledger, in *Input) *situation {
 // measure adds up how long each problem has been present, so that one which comes and goes is reported too.
 func (m *Machine) measure(s *situation) {
 	present, maintained := map[string]bool{}, s.maintained()
+	if slices.ContainsFunc(s.Problems, func(p Problem) bool { return p.Kind == NotRedundant }) {
+		m.unexplained = cmp.Or(m.unexplained, s.Now)
+		s.settling = s.Now.Sub(m.unexplained) < settleTime
+	} else {
+		m.unexplained = time.Time{}
+	}
 	for _, p := range s.Problems {
 		key := p.key()
-		if present[key] || !p.known() {
+		if present[key] || !p.known() || p.Kind == NotRedundant && s.settling {
 			continue
 		}
 		sp := m.spells[key]

@@ -80,8 +80,13 @@ func TestMessages(t *testing.T) {
 		lostAndDown = slices.Concat(lost, vms(Down, "b", 1))
 		maintained  = slices.Concat(lost, member(Maintenance, "b"))
 		link        = []Problem{{Kind: LinkDown, Name: "a1 between a and b", Members: []string{"a", "b"}}}
+		unexplained = []Problem{{Kind: NotRedundant, Name: "the pool"}}
 		corrupt     = []Note{{Key: "differs/db/a", Critical: true, VM: "db", Member: "a", Text: "The disk of db differs. Check it."}}
 	)
+	var moments []phase
+	for at := range time.Duration(30) {
+		moments = append(moments, phase{at: at * minute, problems: unexplained}, phase{at: at*minute + 4*s})
+	}
 	mute := func(kind settings.MuteKind, name string) []settings.Mute {
 		return []settings.Mute{{Name: name, Kind: kind}}
 	}
@@ -111,6 +116,12 @@ func TestMessages(t *testing.T) {
 			[]phase{{problems: lost}, {at: 70 * s, problems: vms(Resync, "b", 3)}, {at: 90 * s, problems: vms(OneCopy, "b", 3)}, {at: 91 * s}}, `
 			1m0s WARNING: host b is unreachable
 			2m0s > RESOLVED: host b is unreachable`,
+		},
+		"moments without evidence are not added up": {moments, ""},
+		"nor do they delay the all-clear": {
+			[]phase{{problems: unexplained}, {at: 70 * s}, {at: 80 * s, problems: unexplained}, {at: 84 * s}}, `
+			1m5s WARNING: the pool is not redundant
+			1m53s > RESOLVED: the pool is not redundant`,
 		},
 		"a late failover is no news": {
 			[]phase{{problems: lost}, {at: 2 * minute, problems: lost, notes: failovers(1)}}, `

@@ -24,6 +24,7 @@ type situation struct {
 	findings []finding
 	notes    []Note   // those to report, without duplicates
 	told     []string // of all open incidents
+	settling bool     // the pool is not redundant, but for less than settleTime
 }
 
 func (in *Input) atMost(d time.Duration) time.Duration { return min(d, in.Settings.Alert.After) }
@@ -106,7 +107,7 @@ func (s *situation) followsFromLoss(f finding) bool {
 // troubled reports whether an incident has to stay open. A problem that is muted, or expected of maintenance, only counts if it was
 // reported. A resync does count: the all-clear promises two copies.
 func (s *situation) troubled() bool {
-	return slices.ContainsFunc(s.findings, func(f finding) bool {
+	return s.settling || slices.ContainsFunc(s.findings, func(f finding) bool {
 		return s.wasTold(f.told) || !f.muted && (!f.planned || f.due || f.Kind == Resync)
 	})
 }
