@@ -47,12 +47,16 @@ func commandInPlan(ctx context.Context, on certify.PlanShell, args []string) int
 	return exitUsage
 }
 
-func (a *app) replayPlan(ctx context.Context, file string, trace, asJSON bool) error {
+func readPlan(file string) (*certify.Plan, error) {
 	text, _, err := textfile.Read(file)
 	if err != nil {
-		return fmt.Errorf("the plan cannot be read: %w", err)
+		return nil, fmt.Errorf("the plan cannot be read: %w", err)
 	}
-	p, err := plans.Parse(file, text)
+	return plans.Parse(file, text)
+}
+
+func (a *app) replayPlan(ctx context.Context, file string, trace, asJSON bool) error {
+	p, err := readPlan(file)
 	if err != nil {
 		return err
 	}
@@ -82,11 +86,7 @@ func (a *app) replayPlan(ctx context.Context, file string, trace, asJSON bool) e
 }
 
 func (a *app) reducePlan(ctx context.Context, file string, f reduceFlags) error {
-	text, _, err := textfile.Read(file)
-	if err != nil {
-		return fmt.Errorf("the plan cannot be read: %w", err)
-	}
-	p, err := plans.Parse(file, text)
+	p, err := readPlan(file)
 	if err != nil {
 		return err
 	}

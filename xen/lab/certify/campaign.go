@@ -7,4 +7,6 @@ type (
 	PlanRunner = campaign.Runner
 	// PlanShell is what a command in such a plan has of its machine.
 	PlanShell = campaign.Shell
+	// Plan is a pool, and what happens to it.
+	Plan = campaign.Plan
 )
