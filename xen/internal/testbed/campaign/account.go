@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -85,7 +86,7 @@ func (w *world) accountStop(c *command, v *vm) func() {
 // accountBackup demands that a backup has all that was acknowledged before it began.
 func (w *world) accountBackup(c *command, v *vm) func() {
 	d, path := v.current, c.args[len(c.args)-1]
-	before := maps.Clone(d.required)
+	before, split := maps.Clone(d.required), w.maySplit(d)
 	return func() {
 		data, err := os.ReadFile(path)
 		if err != nil {
@@ -94,7 +95,7 @@ func (w *world) accountBackup(c *command, v *vm) func() {
 		w.backups[path] = writes{}
 		w.scan(data, w.backups[path])
 		before.keepOnly(func(x *write) bool { return d.required[x] && !d.removable[x.disk] })
-		if lost := before.without(w.backups[path].history()); c.exit == 0 && len(lost) > 0 && d == v.current && !w.overridden {
+		if lost := before.without(w.backups[path].history()); c.exit == 0 && len(lost) > 0 && d == v.current && !split && !w.maySplit(d) {
 			w.violate(RuleStale, "the backup of %s lacks %s", v.name, describe(lost))
 		}
 	}
@@ -131,23 +132,21 @@ func (w *world) accountChoice(c *command, v *vm, chosen *machine) func() {
 		return func() {}
 	}
 	w.checkDisks()
-	first := w.copyOf(v, chosen)
-	has := w.onDisks([]*machine{chosen}, func(m *machine, path string) ([]byte, error) {
-		if path != first && filepath.Dir(path) != filepath.Join(m.storage.Copies(), v.name) {
-			return nil, nil
-		}
-		return durableData(m, path)
-	})
-	d := v.current
+	d, has := v.current, w.inCopy(v, chosen, durableData)
 	p := d.consent(func(x *write) bool { return has[x] || d.first[x] }, func(g *guest) bool { return g.m != chosen })
 	return func() { p.close(v, c.refused()) }
 }
 
-// accountDiscard gives up one side of a split brain. The guest on the other side renews the promises about its own.
+// accountDiscard gives up the writes that one host's copy has, and the copy that the VM runs from lacks.
 func (w *world) accountDiscard(c *command, v *vm) func() {
 	w.checkDisks()
 	d, discarded := v.current, w.named(c.flag("--on"))
-	p := d.consent(func(x *write) bool { return d.first[x] }, func(g *guest) bool { return g.m == discarded })
+	primary, _ := w.resolve(v.name + ".primary") // without one, no copy is known to remain
+	goes, stays := w.inCopy(v, discarded, allFiles), writes{}
+	if primary != discarded {
+		stays = w.inCopy(v, primary, durableData)
+	}
+	p := d.consent(func(x *write) bool { return !goes[x] || stays[x] || d.first[x] }, func(g *guest) bool { return g.m == discarded })
 	return func() { p.close(v, c.refused()) }
 }
 
@@ -156,9 +155,27 @@ func (w *world) accountOverride(c *command, dead *machine) (func(), error) {
 	if dead == nil || !dead.off || w.partitioned || slices.ContainsFunc(w.machines, func(m *machine) bool { return !m.off && m.held }) {
 		return nil, errors.New("a member that is silent is not off")
 	}
-	before := w.overridden
-	w.overridden = true
-	return func() { w.overridden = before || !c.refused() }, nil
+	w.overrides++
+	return func() {
+		if c.refused() {
+			w.overrides--
+		}
+	}, nil
+}
+
+// inCopy returns the history of the writes in a host's copy of all disks of a VM.
+func (w *world) inCopy(v *vm, m *machine, read func(m *machine, path string) ([]byte, error)) writes {
+	if m == nil {
+		return nil
+	}
+	first := w.copyOf(v, m)
+	return w.onDisks([]*machine{m}, func(m *machine, path string) ([]byte, error) {
+		added := strings.HasPrefix(path, m.volume(v.name+"-xvd"))
+		if path != first && !added && filepath.Dir(path) != filepath.Join(m.storage.Copies(), v.name) {
+			return nil, nil
+		}
+		return read(m, path)
+	})
 }
 
 // copyOf returns the file in which a host has a VM's first disk, or "".

@@ -43,7 +43,7 @@ func (w *world) fillVolume(v *vm, m *machine, path, disk string) (writes, error)
 	if _, err := os.Stat(path); err == nil {
 		w.settle()
 		c, listed := w.configs[m.volumes[path]]
-		if w.overridden || listed && holders(&c).Has(m.number()) {
+		if w.overrides > 0 || listed && holders(&c).Has(m.number()) {
 			return nil, errors.New("the volume is in use")
 		}
 	}
@@ -51,11 +51,8 @@ func (w *world) fillVolume(v *vm, m *machine, path, disk string) (writes, error)
 		return nil, err
 	}
 	image, content := w.newImage("the image of "+v.name, disk)
-	if err := w.destroy(func() error { return m.storage.Overwrite(path, image, 0) }); err != nil {
+	if err := w.destroy(m, path, func() error { return m.storage.Overwrite(path, image, 0) }); err != nil {
 		return nil, err
-	}
-	for x := range content {
-		x.destroyed = false
 	}
 	m.volumes[path] = v.name
 	return content, nil
@@ -162,12 +159,13 @@ func (w *world) reinstall(m *machine, keep bool) error {
 	for m.process != nil {
 		w.changed.Wait()
 	}
-	err := w.destroy(func() error {
+	target := m.folder
+	if keep {
+		target = m.storage.State()
+	}
+	err := w.destroy(m, target, func() error {
 		m.powerOff(unsynced["tear"]) // a drill may have ended meanwhile
-		if keep {
-			return os.RemoveAll(m.storage.State())
-		}
-		return errors.Join(os.RemoveAll(m.folder), os.Mkdir(m.folder, 0o700))
+		return errors.Join(os.RemoveAll(target), os.MkdirAll(m.folder, 0o700))
 	})
 	if err = errors.Join(err, m.install()); err != nil {
 		w.violate(RuleCrash, "reinstall %s: %v", m.label, err)

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/spf13/cobra"
@@ -34,11 +35,19 @@ func TestSample(t *testing.T) {
 	if testing.Short() {
 		seeds = 1
 	}
+	var drawn, probes atomic.Int64
+	t.Cleanup(func() {
+		if drawn.Load() >= 5 { // a few may all meet a pool that is not redundant
+			assert.Greater(t, 3*probes.Load(), drawn.Load(), "most probes were skipped")
+		}
+	})
 	for seed := uint64(1); seed <= seeds; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			result := passes(t, campaign.Draw(seed), fmt.Sprintf("holdfast campaign show %d --backend daemon > failed.plan\n"+
 				"holdfast replay failed.plan\nholdfast reduce failed.plan", seed))
 			assert.NotZero(t, result.Writes)
+			drawn.Add(int64(strings.Count(campaign.Draw(seed).String(), "\nprobe ")))
+			probes.Add(int64(result.Done["probe"]))
 		})
 	}
 }
@@ -66,6 +75,31 @@ func TestRegressions(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The disk of b loses writes, which the checks do not know. An override that is long over must not excuse that.
+func TestRollbackAfterAnOverrideIsFound(t *testing.T) {
+	t.Parallel()
+	p, err := campaign.Parse("rollback", `pool a b w:witness
+		define db a vol1
+		a$ protect db ha --from db.cfg --boot
+		lose-site a
+		wait 4s
+		a$ declare-dead b --confirm b
+		heal
+		wait 10s
+		canary-ignore-flushes b
+		wait 4s
+		power-off a keep
+		power-off b lose
+		power-on b
+		wait 30s`)
+	require.NoError(t, err)
+	var trace bytes.Buffer
+	result, err := campaign.Run(t, p, holdfast, &trace)
+	require.NoError(t, err)
+	require.Equal(t, 1, result.Done["holdfast declare-dead"], "%s", &trace)
+	require.Equal(t, campaign.RuleStale, result.Rule, "%s", &trace)
 }
 
 // unplanned are the commands that change nothing in a pool, and why.

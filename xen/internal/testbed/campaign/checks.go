@@ -22,7 +22,7 @@ const (
 	claimTime = 6 * time.Second
 	// recoveryTime is how long a VM may take to answer again after a probe.
 	recoveryTime = time.Minute
-	// A pool has convergeTime to become redundant after the faults. If it names no to-do then, it has stuckTime more.
+	// A pool has convergeTime to become redundant after the faults. If no to-do says why it is not, it has stuckTime more.
 	convergeTime, stuckTime = 12 * time.Second, 3 * time.Minute
 )
 
@@ -90,13 +90,19 @@ func (w *world) checkDisks() {
 	}
 }
 
-// destroy destroys data, and releases the pool from keeping what is then durable nowhere.
-func (w *world) destroy(do func() error) error {
+// destroy destroys a machine's file or folder, and releases the pool from keeping what was there and is then durable nowhere.
+func (w *world) destroy(m *machine, target string, do func() error) error {
 	w.checkDisks()
+	had := w.onDisks([]*machine{m}, func(m *machine, path string) ([]byte, error) {
+		if !strings.HasPrefix(path+"/", target+"/") {
+			return nil, nil
+		}
+		return allFiles(m, path)
+	})
 	err := do()
 	w.quiesce()
 	left := w.onDisks(w.machines, durableData)
-	for _, x := range w.all {
+	for x := range had {
 		x.destroyed = x.destroyed || !left[x]
 	}
 	return err
@@ -136,7 +142,10 @@ func (w *world) probe(victim *machine) error {
 		w.demandAnswers(claim)
 		return errors.New("a host has a fault that nobody can know of until the component is used")
 	}
-	if victim.off {
+	if victim.off { // the claim is about the others, too
+		victim = w.next(func(m *machine) bool { return !m.off })
+	}
+	if victim == nil {
 		return errOff
 	}
 	w.say("%s says REDUNDANT, and %s loses power", claim.By, victim.label)
@@ -146,6 +155,7 @@ func (w *world) probe(victim *machine) error {
 	}
 	victim.powerOff(unsynced["lose"])
 	w.result.Faults++
+	w.sleep(detectionTime) // the survivors may stop a VM only once they have noticed
 	for _, kept := range promises {
 		if err := kept(); err != nil {
 			w.showStatus(w.machines...)
@@ -183,7 +193,7 @@ func (w *world) silent(s *v1.StatusResponse, since time.Time) *v1.VM {
 // promiseOf returns a check that a VM has survived the failure of a host, which is about to happen.
 func (w *world) promiseOf(claimed *v1.VM, victim *machine) func() error {
 	v := w.vm(claimed.Name)
-	g, boots, failed, off := v.running(), v.boots, time.Now(), claimed.State == v1.VM_OFF
+	g, boots, noticed, off := v.running(), v.boots, time.Now().Add(detectionTime), claimed.State == v1.VM_OFF
 	if claimed.Level == "none" && (g == nil || g.m == victim || off) {
 		return func() error { return nil }
 	}
@@ -198,7 +208,7 @@ func (w *world) promiseOf(claimed *v1.VM, victim *machine) func() error {
 			}
 		}
 		switch {
-		case !w.poll(recoveryTime, func() bool { return v.answered.After(failed) }):
+		case !w.poll(recoveryTime, func() bool { return v.answered.After(noticed) }):
 			return fmt.Errorf("%s (level %s) does not answer for %v", v.name, claimed.Level, recoveryTime)
 		case !off && g != nil && v.boots != boots && (claimed.Level == "ft" || g.m != victim):
 			return fmt.Errorf("%s (level %s) was rebooted", g, claimed.Level)
@@ -207,39 +217,80 @@ func (w *world) promiseOf(claimed *v1.VM, victim *machine) func() error {
 	}
 }
 
-// converge ends all faults, and demands that the pool becomes redundant with all its guests answering, or names a to-do.
+// converge ends all faults, and demands that the pool becomes redundant with all its guests answering, or that status says what to do.
 func (w *world) converge() {
 	w.finishCommands()
 	w.say("all faults end")
 	w.heal()
-	healed, todo := time.Now(), false
-	converged := func() bool {
+	var (
+		healed     = time.Now()
+		last       *v1.StatusResponse
+		rule, text string
+	)
+	// explained asks the members until one does not say REDUNDANT.
+	explained := func() bool {
 		w.turn++
 		for i := range w.machines {
-			m := w.machines[(i+w.turn)%len(w.machines)]
-			if !w.belongs(m) {
-				continue
-			}
-			s := w.status(m)
-			if todo = len(s.GetToDo()) > 0; !s.GetRedundant() || slices.ContainsFunc(s.Vms, func(v *v1.VM) bool {
-				return v.State != v1.VM_OFF && !w.vm(v.Name).answered.After(healed)
-			}) {
-				return false
+			if m := w.machines[(i+w.turn)%len(w.machines)]; w.belongs(m) {
+				last = w.status(m)
+				if rule, text = w.unexplained(last, healed); rule != "" || !last.Redundant {
+					break
+				}
 			}
 		}
-		return true
+		return rule == ""
 	}
 	w.sleep(3 * writeInterval)
-	if w.poll(convergeTime, converged) {
+	if !w.poll(convergeTime, func() bool { return explained() && last.GetRedundant() }) && rule != "" && !w.poll(stuckTime, explained) {
+		w.showStatus(w.machines...)
+		w.violate(rule, "%v after the faults ended, %s", convergeTime+stuckTime, text)
 		return
 	}
-	if !todo && !w.poll(stuckTime, func() bool { return converged() || todo }) {
-		w.showStatus(w.machines...)
-		w.violate(RuleStuck, "%v after the faults ended, the pool is not redundant or a VM does not answer, and status names no to-do",
-			convergeTime+stuckTime)
-	} else if m, err := w.resolve("any"); err == nil {
-		w.showStatus(m)
+	if !last.GetRedundant() {
+		w.showStatus(w.named(last.GetBy()))
+		return
 	}
+	// A plan must not pass because its probes were skipped, or because a VM could not be started.
+	if w.result.Done["probe"] == 0 || slices.ContainsFunc(last.Vms, func(v *v1.VM) bool { return v.State == v1.VM_OFF }) {
+		if err := w.probe(w.next(func(m *machine) bool { return !m.witness })); err != nil {
+			w.say("skipped the last probe: %v", err)
+		}
+	}
+}
+
+// needsHost reports whether a to-do is about a member that has to be repaired or replaced, which may help any VM.
+func (w *world) needsHost(todo string) bool {
+	if name, _, is := strings.Cut(todo, " is "); is && strings.Contains(todo, "unreachable") {
+		m := w.named(name)
+		return m == nil || !w.belongs(m) // it was reinstalled
+	}
+	return strings.Contains(todo, "holdfast clear") || strings.Contains(todo, "holdfast invite")
+}
+
+// unexplained returns what is wrong in a pool without faults that a member's status does not account for, and the rule that this violates.
+func (w *world) unexplained(s *v1.StatusResponse, healed time.Time) (rule, text string) {
+	if s == nil {
+		return RuleStuck, "a member does not answer"
+	}
+	todo := strings.Join(s.ToDo, "\n")
+	for _, v := range s.Vms {
+		known := w.vm(v.Name)
+		named := slices.ContainsFunc(strings.Fields(todo), func(word string) bool { return strings.Trim(word, ".,:;") == v.Name })
+		down := v.State != v1.VM_OFF && (!known.answered.After(healed) || time.Since(known.answered) > detectionTime)
+		switch lacks := known.rolledBack(); {
+		case down && s.Redundant && v.Level != "none":
+			return RuleRedundant, fmt.Sprintf("%s says REDUNDANT, but %s does not answer", s.By, v.Name)
+		case named:
+		case len(lacks) > 0:
+			return RuleStale, fmt.Sprintf("%s runs without %s, and no to-do of %s names it", v.Name, describe(lacks), s.By)
+		case (down || v.State == v1.VM_ONE_COPY || v.OffWithOneCopy) && !slices.ContainsFunc(s.ToDo, w.needsHost):
+			return RuleStuck, fmt.Sprintf("%s does not answer or has one copy, and no to-do of %s names it", v.Name, s.By)
+		}
+	}
+	if !s.Redundant && todo == "" {
+		return RuleStuck, s.By + " does not say REDUNDANT, and names no to-do"
+	}
+	return "", ""
 }
 
 // showStatus puts what some members say into the trace.

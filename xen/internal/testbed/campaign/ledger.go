@@ -29,6 +29,8 @@ type write struct {
 	replaces *write // what the writer found there; nil: zeros
 	// destroyed says that a fault or an administrator has destroyed the last disk that had it.
 	destroyed bool
+	// setAside says that its VM has continued without it after an override.
+	setAside bool
 }
 
 func (x *write) String() string {
@@ -88,6 +90,7 @@ type dataset struct {
 	removable map[string]bool // disks that an operator has asked to remove
 	speaker   *guest          // the last that began to answer clients
 	prompts   []*prompt       // of commands that are running
+	overrides int             // ledger.overrides when a guest last answered in a calm pool
 }
 
 // vm is what the test knows about a name.
@@ -115,12 +118,15 @@ type ledger struct {
 	datasets []*dataset
 	vms      map[string]*vm
 	backups  map[string]writes // by path
-	// overridden says that quorum was overridden. Until the end a VM may then run on either side of a split brain, as documented, but the
-	// writes of both sides must be kept.
-	overridden bool
+	// overrides counts how often quorum was overridden.
+	overrides int
 }
 
 func newLedger() ledger { return ledger{vms: map[string]*vm{}, backups: map[string]writes{}} }
+
+// maySplit reports whether a VM may run on either side of a split brain, as documented for an override. That ends when the pool is calm
+// again and has chosen a side. The writes of both sides must be kept.
+func (l *ledger) maySplit(d *dataset) bool { return d.overrides != l.overrides }
 
 func (l *ledger) vm(name string) *vm {
 	if l.vms[name] == nil {
@@ -209,6 +215,13 @@ func (w *world) acknowledge(g *guest, began time.Time) {
 	if began.After(g.vm.answered) {
 		g.vm.answered = began
 	}
+	if w.calm(began) {
+		g.abandoned = false // a command whose outcome was unknown has had no effect, or else this is a second instance
+		if w.maySplit(d) {
+			d.overrides = w.overrides
+			d.continueFrom(g)
+		}
+	}
 	if g.abandoned || slices.ContainsFunc(d.prompts, func(p *prompt) bool { return p.abandons(g) }) {
 		return
 	}
@@ -223,13 +236,33 @@ func (w *world) acknowledge(g *guest, began time.Time) {
 		w.violate(RuleStale, "%s runs on a disk that was never whole: it lacks %s", g, describe(d.first.without(history)))
 	case len(d.first)+len(d.required) == 0 && len(g.vm.guests) == 1:
 		w.violate(RuleStale, "%s runs on other data than it was given", g)
-	case w.overridden:
+	case w.maySplit(d):
 	case d.speaker != g && began.After(d.speaker.firstReply):
 		w.violate(RuleInstances, "%s answers clients, and so does %s", g, d.speaker)
 	case d.speaker == g && len(d.required.without(history)) > 0:
 		w.violate(RuleStale, "%s answers clients, and its disks lack %s", g, describe(d.required.without(history)))
 	}
 	d.promise(g)
+}
+
+// continueFrom makes a guest the VM's only instance, and sets aside the writes that it lacks.
+func (d *dataset) continueFrom(g *guest) {
+	d.speaker = g
+	for _, x := range d.required.without(g.view().history()) {
+		x.setAside = true
+		delete(d.required, x)
+	}
+}
+
+// rolledBack returns the writes that a VM runs without since an override, although no prompt has named their loss.
+func (v *vm) rolledBack() []*write {
+	d := v.current
+	if d.speaker == nil || d.speaker.ctx.Err() != nil {
+		return nil
+	}
+	return slices.DeleteFunc(d.kept.without(d.speaker.view().history()), func(x *write) bool {
+		return !x.setAside || x.destroyed || d.removable[x.disk]
+	})
 }
 
 // promise notes that all that a guest has flushed must survive.

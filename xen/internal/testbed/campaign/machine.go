@@ -223,7 +223,7 @@ func (m *machine) serve(p *process, d *daemon.Daemon) {
 	root := func(net.Conn) (api.Giver, error) { return api.Giver{Name: "root", Role: api.Admin}, nil }
 	server := api.Serve(listener, d.Operators(), m.w.log.With("at", m.label), root)
 	context.AfterFunc(p.ctx, func() { _ = server.Close() })
-	m.w.locked(func() { p.daemon = d })
+	m.w.locked(func() { p.daemon, m.w.joinedAt = d, time.Now() })
 }
 
 // listen and dial stand for a Unix socket. They take the mutex.

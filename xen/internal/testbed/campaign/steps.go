@@ -214,7 +214,9 @@ func (w *world) setLatency(link, disks time.Duration) {
 // heal ends all faults.
 func (w *world) heal() {
 	w.checkDisks()
-	w.partitioned = false
+	if w.partitioned {
+		w.partitioned, w.joinedAt = false, time.Now()
+	}
 	w.changeLinks(w.machines, w.machines, func(wire *sim.Wire) { *wire = sim.Wire{Delay: w.linkLatency} })
 	for _, m := range w.machines {
 		if m.latent {

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net/netip"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -30,7 +31,7 @@ const (
 	RuleStale     = "stale"         // a guest or a backup lacks a flushed write
 	RuleInstances = "two-instances" // a guest answers clients after its successor has
 	RuleRedundant = "redundant"     // a member said REDUNDANT, and a VM did not survive a host's failure
-	RuleStuck     = "stuck"         // the pool is not redundant after the faults, and names no to-do
+	RuleStuck     = "stuck"         // the pool is not redundant after the faults, and no to-do says why
 	RuleCrash     = "crash"         // a daemon ended by itself, or the run did
 )
 
@@ -118,7 +119,9 @@ type world struct {
 	partitioned              bool
 	// settledAt is from when on the members must have noticed all faults, and no order can still take effect.
 	settledAt time.Time
-	commands  map[*command]struct{} // that are running
+	// joinedAt is when a daemon last started, or a partition ended.
+	joinedAt time.Time
+	commands map[*command]struct{} // that are running
 
 	// What the member that last led the pool's log has applied. It tells steps their hosts, and judges nothing.
 	configs map[string]pool.Config
@@ -235,6 +238,12 @@ func (w *world) settle() {
 	}
 }
 
+// calm reports whether, since some time, every member must have known of all that the pool has decided.
+func (w *world) calm(since time.Time) bool {
+	return !w.partitioned && len(w.commands) == 0 && since.After(w.settledAt) && since.Sub(w.joinedAt) > detectionTime &&
+		!slices.ContainsFunc(w.machines, func(m *machine) bool { return m.identity != nil && !m.serving() })
+}
+
 func (w *world) unlocked(do func()) {
 	w.mu.Unlock()
 	defer w.mu.Lock()
@@ -264,7 +273,7 @@ func sleep(ctx context.Context, d time.Duration) bool {
 
 // poll reports whether a condition holds within some time. It asks less often the longer it waits.
 func (w *world) poll(limit time.Duration, holds func() bool) bool {
-	for began := time.Now(); w.ctx.Err() == nil; w.sleep(100*time.Millisecond + time.Since(began)) {
+	for began := time.Now(); w.ctx.Err() == nil; w.sleep(min(100*time.Millisecond+time.Since(began), limit-time.Since(began))) {
 		if holds() {
 			return true
 		}

@@ -1,0 +1,47 @@
+package campaign
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+
+	"holdfast/engine/model"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/member"
+)
+
+func TestOnlyAFittingToDoExcusesAVM(t *testing.T) {
+	const (
+		other = "the copy of db.new on b cannot be used: no space."
+		own   = "split brain: the copy of db on b has writes that the one on a lacks."
+	)
+	for name, c := range map[string]struct {
+		state                       v1.VM_State
+		redundant, down, rolledBack bool
+		todo, rule                  string
+	}{
+		"all is well":                 {state: v1.VM_REDUNDANT, redundant: true},
+		"one copy, named":             {state: v1.VM_ONE_COPY, todo: own},
+		"one copy, another VM named":  {state: v1.VM_ONE_COPY, todo: other, rule: RuleStuck},
+		"down, its host is gone":      {state: v1.VM_NOT_KNOWN, down: true, todo: "c is unreachable. Check its power and its cables."},
+		"down, its host is there":     {state: v1.VM_NOT_KNOWN, down: true, todo: "b is unreachable. Check its power and its cables.", rule: RuleStuck},
+		"down, and said to be fine":   {state: v1.VM_REDUNDANT, redundant: true, down: true, todo: own, rule: RuleRedundant},
+		"rolled back, named":          {state: v1.VM_ONE_COPY, rolledBack: true, todo: own},
+		"rolled back, without a word": {state: v1.VM_REDUNDANT, redundant: true, rolledBack: true, todo: other, rule: RuleStale},
+	} {
+		w := &world{ledger: newLedger(), members: model.Nodes(2), machines: []*machine{{identity: &member.Identity{ID: 2, Name: "b"}}}}
+		db := w.vm("db")
+		if !c.down {
+			db.answered = time.Now()
+		}
+		if c.rolledBack {
+			x := w.newWrite("db on b", "xvda", 0, nil)
+			db.current.kept[x], db.current.required[x] = true, true
+			db.current.continueFrom(&guest{ctx: t.Context()})
+		}
+		s := &v1.StatusResponse{Redundant: c.redundant, ToDo: []string{c.todo}, Vms: []*v1.VM{{Name: "db", Level: "ha", State: c.state}}}
+		rule, text := w.unexplained(s, time.Time{})
+		assert.Equal(t, c.rule, rule, "%s: %s", name, text)
+	}
+}
