@@ -46,6 +46,7 @@ type Baseline struct {
 	mu      iolock.Mutex // held during a check
 	stored  storedBaseline
 	current bool   // a check in this process has found it to be that of the present copy, and has compared what it had to
+	marks   stamp  // of the copy's log at that check
 	reading *Place // where the copy is open, or nil; see BeginReading
 }
 
@@ -130,12 +131,12 @@ func (b *Baseline) Failure() error {
 	return nil
 }
 
-// Poll looks for a change. It reads the disks only if their stamps have changed inconclusively, so it can be called often.
+// Poll looks for a change. It reads the disks only if their stamps, or that of the copy's log, have changed, so it can be called often.
 func (b *Baseline) Poll(ctx context.Context, p Place) (err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	defer func() { b.failure.Store(new(err)) }()
-	if b.current && (b.stored.Changed || slices.Equal(b.covered(p).stamps(), b.stored.Stamps)) {
+	if b.current && (b.stored.Changed || slices.Equal(b.covered(p).stamps(), b.stored.Stamps) && p.marksStamp() == b.marks) {
 		return nil
 	}
 	return b.check(ctx, p)
@@ -157,6 +158,7 @@ func (b *Baseline) check(ctx context.Context, p Place) error {
 		return err
 	}
 	defer done()
+	log := p.marksStamp()
 	head, state, err := p.readMarks()
 	switch {
 	case errors.Is(err, fs.ErrNotExist) || errors.Is(err, marks.ErrNone) || errors.Is(err, marks.ErrDamaged):
@@ -180,7 +182,7 @@ func (b *Baseline) check(ctx context.Context, p Place) error {
 		}
 		changed = changed || weigh(p.stamps(), now) == written
 	}
-	b.current, b.stored.Records = true, state.Promises
+	b.current, b.marks, b.stored.Records = true, log, state.Promises
 	b.store(now, changed)
 	return nil
 }
@@ -262,6 +264,8 @@ func removeFile(path string) error {
 	}
 	return nil
 }
+
+func (p Place) marksStamp() stamp { return stampOf(filepath.Join(p.Folder, marksFile)) }
 
 // readMarks returns what the log of a closed copy says, and writes nothing.
 func (p Place) readMarks() (marks.Head, marks.State, error) {

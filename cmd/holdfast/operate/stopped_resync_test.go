@@ -4,6 +4,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -151,6 +152,33 @@ func TestStoppedVMWhoseCopyIsDeleted(t *testing.T) {
 		require.NoError(t, os.Rename(folder+".away", folder))
 		time.Sleep(3 * time.Second)
 		succeeds(t, g.W, "status")
+	})
+	daemontest.RunVirtual(t, "a device does not count without its metadata", func(t *testing.T) {
+		g := stoppedGuest(t, "ha")
+		succeeds(t, g.W, "start", "db", "--dry-run") // after this check only the stamps are polled
+		require.NoError(t, os.RemoveAll(g.A.Copies("db")))
+		g.W.Await(func(s *v1.StatusResponse) bool { return s.Summary == "db is off and has only one usable copy, on b." })
+		succeeds(t, g.W, "start", "db", "--when-ready")
+		awaitRedundantDB(g.W)
+		require.Equal(t, lastWritten, g.holds(g.image))
+		require.Equal(t, lastWritten, g.holds(g.copyOn(g.B)))
+	})
+	daemontest.RunVirtual(t, "the loss of the only copy in sync is named", func(t *testing.T) {
+		g := newDiskGuest(t, daemontest.Start(t), "ha")
+		g.A.PowerOff()
+		awaitGuestOn(g.B)
+		succeeds(t, g.B, "stop", "db")
+		require.NoError(t, os.RemoveAll(g.B.Copies("db")))
+		named := func(s *v1.StatusResponse) bool {
+			return s.Summary == "db is off and has no usable copy now." && strings.Contains(strings.Join(s.ToDo, "\n"), "on b cannot be used: its files are missing")
+		}
+		g.W.Await(named)
+
+		g.A.PowerOn() // the attempt to resync it makes a blank copy on b
+		time.Sleep(5 * time.Second)
+		restart(g.B)
+		g.W.Await(named)
+		require.Equal(t, blocks{"A": diskBlocks}, g.holds(g.image))
 	})
 }
 

@@ -179,8 +179,10 @@ func (g *offlineGuard) takeBaseline(gen model.Gen) {
 		o.detachLeftovers(geometry.disks, paused)
 	})
 	var b *disk.Baseline
-	counted := g.countsAsOneOfTwo(new(v.env.Config()))
+	c, self := v.env.Config(), v.node.Self()
 	g.run(func(_ context.Context, o *opener) (err error) {
+		// A new VM is in sync on its host alone, and has no copy until that is first opened.
+		counted := c.Off && c.InSync.Has(self) && (c.InSync.Len() > 1 || exists(o.place.Promises))
 		// A baseline would keep the engine from opening a copy that was made anew, and so from finding out that it is blank.
 		if record, _ := readRecord(o.place); counted && record != nil && record.Partial && !disk.Restoring(o.place) {
 			if state, _ := o.marksState(); !state.Unrecorded { // after a downgrade the record is out of date
@@ -188,6 +190,9 @@ func (g *offlineGuard) takeBaseline(gen model.Gen) {
 			}
 		}
 		b, err = disk.TakeBaseline(o.place, geometry.head, v.store.baselinePath(v.env.Name), gen, watched)
+		if counted && b == nil && lacksCopy(err) {
+			return errCopyGone
+		}
 		return err
 	}, func(err error) {
 		if g.noBaseline == nil {
@@ -208,23 +213,16 @@ func (g *offlineGuard) takeBaseline(gen model.Gen) {
 var errCopyGone = errors.New("its files are missing or damaged; put them back, or start the VM")
 
 // failure returns why the copy of a VM that is off cannot be used, or nil. One without a baseline is tried again for as long, or it
-// would stay unguarded. That there is no copy is a failure only if both are in sync: a new VM has none until it is first opened.
+// would stay unguarded.
 func (g *offlineGuard) failure(c *pool.Config) error {
 	switch {
 	case g.baseline != nil:
 		return g.baseline.Failure()
 	case g.noBaseline == nil || !c.Off || g.target || g.closedIn != c.Gen:
-	case !lacksCopy(g.noBaseline):
+	case !lacksCopy(g.noBaseline) || errors.Is(g.noBaseline, errCopyGone):
 		return g.noBaseline
-	case g.countsAsOneOfTwo(c):
-		return errCopyGone
 	}
 	return nil
-}
-
-// countsAsOneOfTwo reports whether the VM is off, and the log has this copy and another one in sync.
-func (g *offlineGuard) countsAsOneOfTwo(c *pool.Config) bool {
-	return c.Off && c.InSync.Len() > 1 && c.InSync.Has(g.v.node.Self())
 }
 
 // lacksCopy reports whether an error says that there is no copy to guard, as opposed to one that cannot be read now.
