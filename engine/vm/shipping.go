@@ -17,6 +17,7 @@ type shipping struct {
 
 	source  *dr.Source   // while the VM runs here and has a recovery copy
 	openAt  model.Time   // no stream is opened before
+	life    uint64       // of the copy's host, when it was last heard
 	lacking model.Bitmap // what the copy may lack when the source begins
 	changed model.Bitmap // the local copy's change record; nil: not read yet
 	late    bool         // the point is older than its target, and that was said
@@ -196,7 +197,14 @@ func (s *shipping) ship(gen model.Gen) {
 	}
 	o.SetGen(gen)
 	o.Blind(s.now(), !s.disk.readable(), s.out())
-	if o.State() == dr.Closed && s.node.Peer(o.Target()).Answers() {
+	peer := s.node.Peer(o.Target())
+	if peer.Answers() && peer.Life != s.life {
+		// A restart ends the stream, and may have cost the copy. Until the guest writes again, nothing else would show that.
+		if s.life = peer.Life; o.Connected() {
+			o.Close(s.out())
+		}
+	}
+	if o.State() == dr.Closed && peer.Answers() {
 		if s.now() < s.openAt {
 			s.lookAgain(s.openAt)
 		} else {

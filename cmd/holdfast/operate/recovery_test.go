@@ -216,6 +216,20 @@ func TestAfterSiteLoss(t *testing.T) {
 }
 
 // TestLifeOfARecoveryCopy: its first copy outlives the command and both daemons; it is changed, tested, late, and removed.
+func TestLostRecoveryCopyIsSentAgainWithoutAWrite(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		s := newTwoSites(t)
+		succeeds(t, s.A, "recovery", "add", "db", "--on", "c")
+		awaitRecovery(s.C, v1.Recovery_ON_TARGET)
+		s.C.Stop()
+		require.NoError(t, os.Remove(s.copyOn(s.C)))
+		s.C.Start()
+		time.Sleep(10 * time.Second) // until then c goes by the age that it has stored
+		awaitRecovery(s.C, v1.Recovery_ON_TARGET)
+		require.Equal(t, s.holds(s.image), s.holds(s.copyOn(s.C)))
+	})
+}
+
 func TestLifeOfARecoveryCopy(t *testing.T) { daemontest.Virtual(t, testLifeOfARecoveryCopy) }
 
 func testLifeOfARecoveryCopy(t *testing.T) {
