@@ -102,6 +102,21 @@ func testBackupOfSmallerDisks(t *testing.T) {
 	}
 }
 
+// With an earlier release on its other host, a stopped VM is not resynced, so nothing opens its copy to complete the growth.
+func TestRestoreIsRefusedUntilAGrowthIsComplete(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		p := daemontest.Start(t)
+		p.B.Protocol = model.Protocol8
+		restart(p.B)
+		g, backup := backedUpGuest(t, p, "ha")
+		require.NoError(t, os.Truncate(g.image, 2*diskBlocks*blockBytes))
+		succeeds(t, g.A, "grow", "db")
+		before := g.holds(g.image)
+		require.Contains(t, isRefused(t, g.A, "restore", "db", backup, "--confirm", "db"), "start it once")
+		require.Equal(t, before, g.holds(g.image))
+	})
+}
+
 // halfWritable opens devices of which one takes no writes behind its first MiB while broken is set.
 type halfWritable struct {
 	device.Opener

@@ -10,6 +10,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
+	"holdfast/xen/api"
 	"holdfast/xen/internal/volume"
 )
 
@@ -21,7 +22,8 @@ func (m *Manager) startWithPending(p *plan, c *pool.Config) error {
 	}
 	for _, d := range pending.Added {
 		if owner, path := ownerOf(d); owner == c.Primary && owner != m.node.Self() && m.heard().Has(owner) {
-			text := fmt.Sprintf("%s is about to get the device %s, which only %s can check. Run this command there.", p.vm, path, m.node.MemberName(owner))
+			text := fmt.Sprintf("%s is about to get the device %s, which only %s can check. Run this command there.%s",
+				p.vm, path, m.node.MemberName(owner), discardAdvice(p.vm))
 			return refuse(model.CodeInvalid, text, "")
 		}
 	}
@@ -35,6 +37,10 @@ func (m *Manager) startWithPending(p *plan, c *pool.Config) error {
 	}
 	p.alsoPrepare(func(ctx context.Context) error { return m.applyPending(ctx, p) })
 	return nil
+}
+
+func discardAdvice(vm string) string {
+	return " To drop the pending changes instead, run " + api.Command("config", vm, "--discard") + "."
 }
 
 // awaitSettled waits until the homes of a VM that is off have released its guest and its disks. It does not wait for a host that does
@@ -78,7 +84,7 @@ func (m *Manager) applyPending(ctx context.Context, p *plan) error {
 			obstacle = m.switchOnWith(p, change)
 		}
 		if obstacle != nil {
-			p.warning += " It has its PREVIOUS configuration, and the changes stay pending: " + strings.TrimSuffix(obstacle.Error(), ".") + "."
+			p.warning += " It has its PREVIOUS configuration, and the changes stay pending: " + strings.TrimSuffix(obstacle.Error(), ".") + "." + discardAdvice(p.vm)
 		}
 		return nil
 	})
