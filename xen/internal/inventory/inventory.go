@@ -46,6 +46,8 @@ type Inventory struct {
 	unbootable map[string]string // this host's; see checkCandidates
 	homes      map[homeKey]cluster.HomeState
 
+	shortOfMemory bool
+
 	capacity   capacity
 	needs      map[model.VMID]need
 	balloons   bool // this host's toolstack does
@@ -173,7 +175,11 @@ func (inv *Inventory) answer(ctx context.Context, q *cluster.Request, r *cluster
 func (inv *Inventory) answerMachine(ctx context.Context, config string, r *cluster.Reply) {
 	n := inv.node
 	held, exact := uint64(0), false
-	if n.Do(func() { held, exact = inv.heldMiB() }) != nil {
+	if n.Do(func() {
+		held, exact = inv.heldMiB()
+		// The asker replaces what it knows with the reply, also if the toolstack fails.
+		r.Broken, r.Corrupt, r.Unbootable = inv.Broken(n.Self()), inv.Corrupt(n.Self()), inv.unbootable
+	}) != nil {
 		return
 	}
 	m, err := inv.cfg.Hypervisor.Machine(ctx)

@@ -73,6 +73,28 @@ func TestCandidatesOfOneHostShareTheFreeMemory(t *testing.T) {
 	require.Empty(t, inv.checkCandidates(t.Context(), candidates, &hypervisor.Machine{Balloons: true}))
 }
 
+// A host that is short of memory creates no domain ahead of a failover, which then takes longer.
+func TestUnbootableStoppedVMDelaysNoFailover(t *testing.T) {
+	inv, h := startAlone(t)
+	for _, off := range []bool{false, true} {
+		h.Fail(memory.Preparing, 1)
+		db := candidate{definition: hypervisor.Definition{Name: "db", Config: "memory = 512"}, off: off}
+		require.Len(t, inv.checkCandidates(t.Context(), []candidate{db}, &hypervisor.Machine{Balloons: true}), 1)
+		require.Equal(t, !off, inv.ShortOfMemory())
+	}
+}
+
+func TestFailingToolstackHidesNoFinding(t *testing.T) {
+	inv, h := startAlone(t)
+	db := candidate{definition: hypervisor.Definition{Name: "db", Config: "memory = 512"}}
+	inv.checkCandidates(t.Context(), []candidate{db}, &hypervisor.Machine{})
+	h.Fail(memory.Describing, 1)
+	var r cluster.Reply
+	inv.answerMachine(t.Context(), "", &r)
+	require.Nil(t, r.Machine)
+	require.Contains(t, r.Unbootable, "db")
+}
+
 func TestHomeStateCountsOnlyInItsGeneration(t *testing.T) {
 	inv, _ := startAlone(t)
 	c := pool.Config{VM: 7, Gen: 5, Off: true, Primary: 1, Homes: model.Nodes(1, 2)}

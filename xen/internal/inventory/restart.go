@@ -17,7 +17,7 @@ import (
 // whether the host could.
 type candidate struct {
 	definition hypervisor.Definition
-	host       model.NodeID // its other home
+	host       model.NodeID // its other home, if it has one
 	storage    string       // why this host could not use its shared storage, or empty
 	off        bool         // no memory is kept free for it
 }
@@ -50,8 +50,10 @@ func (inv *Inventory) watchCandidates() {
 			inv.Refresh(n.Context()) // so that the metrics show a repair even if nobody asks for the status
 		}
 		if inv.cfg.Hypervisor != nil && (unsettled || time.Since(inspected) > inspectInterval || !slices.Equal(now, checked)) {
-			inv.answerMachine(n.Context(), "", &cluster.Reply{})
-			checked, inspected = now, time.Now()
+			var r cluster.Reply
+			if inv.answerMachine(n.Context(), "", &r); r.Machine != nil { // else the toolstack has failed, and nothing was checked
+				checked, inspected = now, time.Now()
+			}
 		}
 		n.Sleep(cluster.CheckInterval)
 	}
@@ -91,8 +93,13 @@ func (inv *Inventory) checkCandidates(ctx context.Context, candidates []candidat
 	n := inv.node
 	_ = n.Do(func() { // or the daemon ends
 		self := n.SelfName()
+		inv.shortOfMemory = slices.ContainsFunc(candidates, func(c candidate) bool { return !c.off && found[c.definition.Name] != "" })
 		for _, c := range candidates {
-			if vm := c.definition.Name; found[vm] != "" && inv.unbootable[vm] == "" {
+			switch vm := c.definition.Name; {
+			case found[vm] == "" || inv.unbootable[vm] != "":
+			case c.off:
+				inv.cfg.Events.Say(events.Warning, "unbootable", vm, self, "%s could not boot %s: %s.", self, vm, found[vm])
+			default:
 				inv.cfg.Events.Say(events.Warning, "unbootable", vm, self, "%s could not boot %s if %s failed: %s.", self, vm, n.MemberName(c.host), found[vm])
 			}
 		}
@@ -101,10 +108,10 @@ func (inv *Inventory) checkCandidates(ctx context.Context, candidates []candidat
 	return found
 }
 
-// ShortOfMemory reports whether this host could not restart one of the VMs that it is the second home of. Memory is the usual reason.
-func (inv *Inventory) ShortOfMemory() bool { return len(inv.unbootable) > 0 }
+// ShortOfMemory reports whether this host could not restart one of the running VMs that it is the second home of. Memory is the usual reason.
+func (inv *Inventory) ShortOfMemory() bool { return inv.shortOfMemory }
 
-// anyUnbootable reports whether any host has such a VM, according to its last reply.
+// anyUnbootable reports whether any host could not boot one of its candidates, according to its last reply.
 func (inv *Inventory) anyUnbootable() bool {
 	return len(inv.unbootable) > 0 || slices.ContainsFunc(inv.members[:], func(m Member) bool { return len(m.unbootable) > 0 })
 }

@@ -107,6 +107,13 @@ func TestJudge(t *testing.T) {
 			VMVerdict{State: v1.VM_OFF, Risk: inSummary}, "If a fails now, db cannot be started: b could not boot it."},
 		{"off, and its own host could not boot it", func(_ *Evidence, db *VM) { db.Off, db.Unbootable = true, model.Nodes(a) }, false,
 			VMVerdict{State: v1.VM_OFF, Risk: inSummary}, "If b fails now, db cannot be started: a could not boot it."},
+		{"off, and neither home could boot it", func(_ *Evidence, db *VM) { db.Off, db.Unbootable = true, db.Homes }, false,
+			VMVerdict{State: v1.VM_OFF, Risk: inSummary}, "db cannot be started: a and b could not boot it."},
+		{"off, and a home that does not vote does not answer",
+			func(e *Evidence, db *VM) {
+				db.Off, e.Voters, e.Answered = true, model.Nodes(a, c, w), e.Answered.Without(b)
+			}, false,
+			VMVerdict{State: v1.VM_OFF, Risk: inSummary}, "a cannot tell whether db could be started on b, which does not answer."},
 		{"shutting down at level ft", func(_ *Evidence, db *VM) { db.Off, db.Level, db.BaseEpoch = true, model.LevelFT, 1 }, true,
 			VMVerdict{State: v1.VM_OFF}, "Any one host may fail: all protected VMs are switched off."},
 		{"off, and its secondary stands at a checkpoint",

@@ -7,6 +7,7 @@ import (
 	"holdfast/engine/planted"
 	"holdfast/engine/pool"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/events"
 )
 
 func (j *judge) judgeVM(v *VM) VMVerdict {
@@ -60,9 +61,8 @@ func (j *judge) risk(v *VM, state v1.VM_State) string {
 	switch other, down := v.other(), (v.Homes & j.NoNetwork).First(); {
 	case v.Hazard != "":
 		return v.Name + " " + v.Hazard + "."
-	case v.Off && !v.Unbootable.Empty() && v.Level != model.LevelNone:
-		host := v.Unbootable.First()
-		return fmt.Sprintf("If %s fails now, %s cannot be started: %s could not boot it.", j.Names[v.Homes.Other(host)], v.Name, j.Names[host])
+	case v.Off && v.Level != model.LevelNone:
+		return j.riskWhileOff(v)
 	case !HasBothDisks(state):
 	case !j.Answered.Has(other):
 		return fmt.Sprintf("%s cannot tell whether %s could fail over: %s does not answer.", j.Names[j.Self], v.Name, j.Names[other])
@@ -70,6 +70,19 @@ func (j *judge) risk(v *VM, state v1.VM_State) string {
 		return fmt.Sprintf("If %s fails now, %s stops: %s could not boot it.", j.Names[v.Primary], v.Name, j.Names[other])
 	case down != model.NoNode:
 		return fmt.Sprintf("If %s fails now, clients cannot reach %s: the guest network on %s is down.", j.Names[v.Homes.Other(down)], v.Name, j.Names[down])
+	}
+	return ""
+}
+
+// riskWhileOff says why a VM that is off might not start after the loss of a host, although its copies are in order.
+func (j *judge) riskWhileOff(v *VM) string {
+	switch unable, mute := v.Unbootable.First(), (v.Homes & j.Heard &^ j.Answered).First(); {
+	case unable != model.NoNode && v.Unbootable == v.Homes:
+		return fmt.Sprintf("%s cannot be started: %s could not boot it.", v.Name, events.List(j.names(v.Homes)))
+	case unable != model.NoNode:
+		return fmt.Sprintf("If %s fails now, %s cannot be started: %s could not boot it.", j.Names[v.Homes.Other(unable)], v.Name, j.Names[unable])
+	case mute != model.NoNode:
+		return fmt.Sprintf("%s cannot tell whether %s could be started on %s, which does not answer.", j.Names[j.Self], v.Name, j.Names[mute])
 	}
 	return ""
 }
