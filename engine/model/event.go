@@ -134,6 +134,9 @@ const (
 	// EventKept: the runner keeps a copy of VM in spite of an EffectErase, because nothing proves that it is obsolete. The engine
 	// treats it as diverged. FlagOff: a proof was found after all, and the copy is gone.
 	EventKept
+	// EventUnbootable: an earlier life had given up booting VM on this host. It comes at the start, after any EventInstance, so that an
+	// OrderClear which was decided meanwhile still undoes it.
+	EventUnbootable
 )
 
 var eventNames = [...]string{
@@ -146,7 +149,7 @@ var eventNames = [...]string{
 	EventUnfit: "unfit", EventStandbyFailed: "standby-failed", EventInterrupted: "interrupted",
 	EventClosed: "closed", EventShutdownTime: "shutdown-time",
 	EventHeartbeatInterval: "heartbeat-interval", EventLatencyTarget: "latency-target", EventDirty: "dirty",
-	EventPlacement: "placement", EventRecorded: "recorded", EventKept: "kept",
+	EventPlacement: "placement", EventRecorded: "recorded", EventKept: "kept", EventUnbootable: "unbootable",
 }
 
 func (k EventKind) String() string { return name(eventNames[:], int(k)) }

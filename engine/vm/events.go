@@ -65,6 +65,8 @@ func (v *VM) happened(ev *model.Event) {
 		v.instance.allow(time.Duration(ev.Count) * time.Second)
 	case model.EventLatencyTarget:
 		v.pairing.setLatencyTarget(ev.Duration)
+	case model.EventUnbootable:
+		v.instance.failures.unbootable = v.instance.state == absent
 	case model.EventUnfit:
 		v.unfit = ev.Hosts
 	case model.EventOpened:

@@ -44,6 +44,30 @@ func TestMigrationToAHostThatCannotBootGoesBack(t *testing.T) {
 	})
 }
 
+func TestBootFailureOutlastsTheDaemon(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		g := newDiskGuest(t, daemontest.Start(t), "ha")
+		cannotCreateDomains(g.B)
+		require.False(t, tries(t, g.A, "maintain", "a", "--within", "10s"))
+		awaitGuestOn(g.A)
+		awaitBootFailure(t, g, "b")
+		guest := g.A.Host.Guest("db")
+
+		g.B.PowerOff()
+		g.B.PowerOn()
+		time.Sleep(10 * time.Second)
+		awaitBootFailure(t, g, "b")
+		require.Same(t, guest, g.A.Host.Guest("db"), "the maintenance has not tried b again")
+
+		g.B.Stop()
+		g.B.Host.Load(nil)
+		succeeds(t, g.W, "clear")
+		g.B.Start()
+		awaitEvent(t, g.W, "no longer held against")
+		awaitGuestOn(g.B)
+	})
+}
+
 func TestMaintenanceDoesNotKeepMovingAVMThatCannotBoot(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		g := newDiskGuest(t, daemontest.Start(t), "ha")
@@ -91,5 +115,18 @@ func TestMoveToAHostThatIsKnownNotToBootIsRefused(t *testing.T) {
 		g.A.Await(func(s *v1.StatusResponse) bool { return !s.Redundant })
 		require.Contains(t, isRefused(t, g.A, "migrate", "db"), "b could not boot db")
 		require.Contains(t, isRefused(t, g.A, "maintain", "a"), "b could not boot db")
+	})
+}
+
+func TestBootCheckIsRepeatedAfterTheToolstackHasFailed(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		g := newDiskGuest(t, daemontest.Start(t), "ha")
+		time.Sleep(10 * time.Second) // until a has measured its capacity, which would repeat the check too
+		g.A.Host.Fail(inmemory.Preparing, 1<<20)
+		g.A.Host.Fail(inmemory.Describing, 1<<20)
+		succeeds(t, g.A, "stop", "db")
+		time.Sleep(10 * time.Second)
+		g.A.Host.Fail(inmemory.Describing, 0)
+		awaitEvent(t, g.A, "a could not boot db: the host was told to fail.")
 	})
 }

@@ -129,7 +129,7 @@ func (r *Reporter) alarmsOf(host model.NodeID) hostAlarms {
 		raise(unmanagedDomain, r.cfg.Inventory.Unmanaged(c.VM))
 		raise(unmanagedDevice, r.cfg.Inventory.Hotplugged(c.VM))
 		raise(copyDiverged, n.Diverged(c.VM).Has(host))
-		raise(bootFailed, r.bootFailureHere(c.VM) != "")
+		raise(bootFailed, n.Unbootable(c.VM))
 		raise(copyStale, n.OnlyCopyStale(c.VM))
 		raise(diskChanged, c.Homes.Has(host) && r.changedHere(c.VM))
 	}

@@ -32,6 +32,15 @@ func (r *Reporter) bootFailureHere(id model.VMID) string {
 	return strings.ToValidUTF8(why[:min(len(why), maxBootError)], "")
 }
 
+// restoreBootFailures gives the engine the alarms that the previous daemon has published. A restart repairs nothing.
+func (r *Reporter) restoreBootFailures() {
+	var stored hostAlarms
+	r.node.Read(alarmsKey(r.node.Self()), &stored)
+	for _, id := range stored[bootFailed] {
+		r.node.Step(&model.Event{Kind: model.EventUnbootable, VM: id})
+	}
+}
+
 // publishBootFailures writes this host's errors to the control log, before its alarms get there. It must not be called in the loop.
 func (r *Reporter) publishBootFailures() {
 	n := r.node
