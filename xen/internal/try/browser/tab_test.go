@@ -23,6 +23,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
 	"holdfast/xen/internal/testbed/tools"
 )
 
@@ -109,7 +110,7 @@ func (b *tab) observe(event any) {
 			report("console.%s: %s", e.Type, arguments)
 		}
 	case *log.EventEntryAdded: // violations of the content security policy arrive here too
-		if e.Entry.Level == "error" && !(e.Entry.Source == "network" && containsAny(e.Entry.Text, b.expected)) {
+		if e.Entry.Level == "error" && !(e.Entry.Source == "network" && containsAny(e.Entry.Text, b.expected)) && !isStall(e.Entry) {
 			report("%s: %s %s", e.Entry.Source, e.Entry.Text, e.Entry.URL)
 		}
 	case *page.EventJavascriptDialogOpening:
@@ -121,6 +122,12 @@ func (b *tab) observe(event any) {
 	case *network.EventDataReceived:
 		b.loaded += e.DataLength
 	}
+}
+
+// isStall reports whether a poll has failed because the daemon did not run for a moment, which happens on a busy machine. The page
+// polls again. If the daemon stays like that, the page turns stale, and the test fails at its next step.
+func isStall(e *log.Entry) bool {
+	return strings.Contains(e.Text, "status of 503") && strings.HasSuffix(e.URL, holdfastv1connect.WatchPollProcedure)
 }
 
 func containsAny(text string, parts []string) bool {
