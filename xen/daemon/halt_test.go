@@ -70,7 +70,9 @@ func TestPowerLossAtEachStage(t *testing.T) {
 }
 
 // Who asks for what does not exist is told what there is, and a wish ends with the one who had it.
-func TestHaltsThatNeverCome(t *testing.T) {
+func TestHaltsThatNeverCome(t *testing.T) { daemontest.Virtual(t, testHaltsThatNeverCome) }
+
+func testHaltsThatNeverCome(t *testing.T) {
 	p := daemontest.Start(t)
 	p.A.Protect("db", "ft")
 	client := daemontest.Client(p.A.Socket)

@@ -35,6 +35,10 @@ var (
 
 // TestAlertsUseMetricsThatExist: each rule, and each panel of the dashboard, asks for metrics that a member has, by labels that they have.
 func TestAlertsUseMetricsThatExist(t *testing.T) {
+	daemontest.Virtual(t, testAlertsUseMetricsThatExist)
+}
+
+func testAlertsUseMetricsThatExist(t *testing.T) {
 	p := daemontest.Start(t)
 	code, text := ask(p.W, "/health")
 	require.Equal(t, http.StatusOK, code)

@@ -142,8 +142,9 @@ func testNightOfAPool(t *testing.T) {
 }
 
 // TestBadInput: one clear line with the next step, and the exit code that says what kind of trouble it is.
-func TestBadInput(t *testing.T) {
-	t.Parallel()
+func TestBadInput(t *testing.T) { daemontest.Virtual(t, testBadInput) }
+
+func testBadInput(t *testing.T) {
 	p := daemontest.Start(t)
 	require.NoError(t, p.A.Host.Start("db"))
 	folder := t.TempDir()
@@ -178,14 +179,12 @@ func TestBadInput(t *testing.T) {
 		{"work on the witness", p.A.Socket, []string{"maintain", "w"}, exitRefused, []string{"w is the witness and runs no VMs"}},
 		{"no daemon", filepath.Join(folder, "none.sock"), []string{"status"}, exitNoAnswer, []string{"cannot reach the daemon", "systemctl start holdfastd"}},
 	} {
-		t.Run(c.name, func(t *testing.T) {
-			out, errs, code := holdfast(t, c.socket, c.args...)
-			require.Equal(t, c.code, code)
-			require.Empty(t, out)
-			for _, part := range c.want {
-				require.Contains(t, errs, part)
-			}
-		})
+		out, errs, code := holdfast(t, c.socket, c.args...)
+		require.Equal(t, c.code, code, c.name)
+		require.Empty(t, out, c.name)
+		for _, part := range c.want {
+			require.Contains(t, errs, part, c.name)
+		}
 	}
 
 	_, _, code = holdfast(t, p.A.Socket, "migrate", "db", "--dry-run")

@@ -15,8 +15,9 @@ import (
 )
 
 // TestRefusedGuests: what cannot be protected is refused with one line before anything is changed, and can be when that is mended.
-func TestRefusedGuests(t *testing.T) {
-	t.Parallel()
+func TestRefusedGuests(t *testing.T) { daemontest.Virtual(t, testRefusedGuests) }
+
+func testRefusedGuests(t *testing.T) {
 	p := daemontest.Start(t)
 	folder := t.TempDir()
 	file := func(name, text string) string {
@@ -50,18 +51,18 @@ func TestRefusedGuests(t *testing.T) {
 		{"another Xen", plain, change(p.B, func(m *hypervisor.Machine) { m.Xen = "4.19.1" }), []string{"a has Xen 4.17.5 and b has 4.19.1"}},
 		{"dom0's memory changes", plain, change(p.B, func(m *hypervisor.Machine) { m.Balloons = true }), []string{"b balloons dom0", "dom0_mem="}},
 	} {
-		t.Run(c.name, func(t *testing.T) {
-			if c.before != nil {
-				defer c.before()()
-			}
-			_, errs, code := holdfast(t, p.A.Socket, "protect", "db", "ft", "--from", c.config)
-			require.Equal(t, exitRefused, code)
-			for _, part := range append(c.want, "Refused, nothing was changed: ") {
-				require.Contains(t, errs, part)
-			}
-			out, _, _ := holdfast(t, p.A.Socket, "status")
-			require.Contains(t, out, "no VM is protected yet")
-		})
+		after := func() {}
+		if c.before != nil {
+			after = c.before()
+		}
+		_, errs, code := holdfast(t, p.A.Socket, "protect", "db", "ft", "--from", c.config)
+		require.Equal(t, exitRefused, code, c.name)
+		for _, part := range append(c.want, "Refused, nothing was changed: ") {
+			require.Contains(t, errs, part, c.name)
+		}
+		out, _, _ := holdfast(t, p.A.Socket, "status")
+		require.Contains(t, out, "no VM is protected yet", c.name)
+		after()
 	}
 	_, _, code := holdfast(t, p.A.Socket, "protect", "db", "ft", "--from", plain)
 	require.Zero(t, code)

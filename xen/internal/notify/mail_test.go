@@ -167,6 +167,11 @@ func TestSecretsAppearNowhere(t *testing.T) {
 	closed := freeAddress(t)
 	p := daemontest.Start(t)
 
+	status := func(m *daemontest.Member) *v1.StatusResponse { // Member.Status gives up after a second
+		answer, err := daemontest.Client(m.Socket).Status(t.Context(), connect.NewRequest(&v1.StatusRequest{}))
+		require.NoError(t, err)
+		return answer.Msg
+	}
 	var seen []any
 	valid := []string{
 		"mail.server=" + closed, "mail.to=it@example.org", "mail.user=plant", "mail.password=" + secret,
@@ -178,7 +183,7 @@ func TestSecretsAppearNowhere(t *testing.T) {
 	} {
 		answer := do(t, p.A, change(append(slices.Clone(valid), wrong)...))
 		require.Equal(t, v1.DoResponse_REFUSED, answer.State, wrong)
-		require.Empty(t, p.A.Status().Settings.Customized, "a refused command changes no key")
+		require.Empty(t, status(p.A).Settings.Customized, "a refused command changes no key")
 		seen = append(seen, answer)
 	}
 	dryRun := change(valid...)
@@ -195,7 +200,7 @@ func TestSecretsAppearNowhere(t *testing.T) {
 		metrics := httptest.NewRecorder()
 		m.Monitor.ServeHTTP(metrics, httptest.NewRequest(http.MethodGet, "/metrics", nil))
 		require.Contains(t, metrics.Body.String(), `holdfast_notifications_total{pool="plant",channel="mail",result="failure"} 1`)
-		seen = append(seen, results, events.Msg, m.Status(), alertStatus(t, m), metrics.Body)
+		seen = append(seen, results, events.Msg, status(m), alertStatus(t, m), metrics.Body)
 	}
 	for _, path := range []string{log, stateFile(p.A)} {
 		content, err := os.ReadFile(path)

@@ -45,7 +45,7 @@ func TestVisit(t *testing.T) {
 	holdfast := func(line string) (string, error) {
 		var output bytes.Buffer
 		root := &cobra.Command{SilenceUsage: true, SilenceErrors: true}
-		root.AddCommand(operate.Commands(operate.Terminal{In: strings.NewReader(""), Out: &output, Err: io.Discard, Now: time.Now})...)
+		root.AddCommand(operate.Commands(operate.Terminal{In: strings.NewReader(""), Out: &output, Err: &output, Now: time.Now})...)
 		root.SetArgs(strings.Fields(line)[1:])
 		err := root.ExecuteContext(ctx)
 		return output.String(), err
@@ -58,16 +58,23 @@ func TestVisit(t *testing.T) {
 	require.NoError(t, err)
 	assert.NotEqual(t, link, next("http://127.0.0.1:"))
 
-	require.EventuallyWithT(t, func(t *assert.CollectT) { // a daemon refuses a drill in its first seconds
-		output, err := holdfast(drill + " --dry-run")
+	// A daemon refuses a drill in its first seconds, and while a busy member has not confirmed that the pool is redundant.
+	whenReady := func(line string) string {
+		output, err := holdfast(line)
+		for ; err != nil && strings.HasPrefix(output, "Refused"); output, err = holdfast(line) {
+			t.Log(output)
+			time.Sleep(500 * time.Millisecond)
+		}
+		require.NoError(t, err, output)
+		return output
+	}
+	whenReady(drill + " --dry-run")
+	assert.Regexp(t, `(?m)^db +ft`, whenReady(drill+" --confirm a"))
+	require.EventuallyWithT(t, func(t *assert.CollectT) {
+		output, err := holdfast(status)
 		assert.NoError(t, err, output)
+		assert.Regexp(t, `^simulation +REDUNDANT`, output)
 	}, time.Minute, 500*time.Millisecond)
-	output, err := holdfast(drill + " --confirm a")
-	require.NoError(t, err, output)
-	assert.Regexp(t, `(?m)^db +ft`, output)
-	output, err = holdfast(status)
-	require.NoError(t, err, output)
-	assert.Regexp(t, `^simulation +REDUNDANT`, output)
 
 	folder := filepath.Dir(status[strings.Index(status, "/"):])
 	assert.DirExists(t, folder)
