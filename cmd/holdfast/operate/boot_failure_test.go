@@ -118,15 +118,18 @@ func TestMoveToAHostThatIsKnownNotToBootIsRefused(t *testing.T) {
 	})
 }
 
-func TestBootCheckIsRepeatedAfterTheToolstackHasFailed(t *testing.T) {
+func TestHostWhoseToolstackFailsDoesNotCount(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
-		g := newDiskGuest(t, daemontest.Start(t), "ha")
-		time.Sleep(10 * time.Second) // until a has measured its capacity, which would repeat the check too
-		g.A.Host.Fail(inmemory.Preparing, 1<<20)
-		g.A.Host.Fail(inmemory.Describing, 1<<20)
-		succeeds(t, g.A, "stop", "db")
-		time.Sleep(10 * time.Second)
-		g.A.Host.Fail(inmemory.Describing, 0)
-		awaitEvent(t, g.A, "a could not boot db: the host was told to fail.")
+		g := stoppedGuest(t, "ha")
+		g.B.Host.Fail(inmemory.Describing, 1<<20)
+		restart(g.B)
+		awaitEvent(t, g.B, "b could not boot db: its toolstack fails")
+		g.W.Await(func(s *v1.StatusResponse) bool {
+			return s.Summary == "If a fails now, db cannot be started: b could not boot it."
+		})
+
+		g.B.Host.Fail(inmemory.Describing, 0)
+		time.Sleep(6 * time.Second) // one check
+		succeeds(t, g.W, "status")
 	})
 }

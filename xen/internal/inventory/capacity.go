@@ -81,6 +81,7 @@ func (inv *Inventory) heldMiB() (held uint64, exact bool) {
 // now. Otherwise it returns the last one.
 func (inv *Inventory) measureCapacity(m *hypervisor.Machine, heldBefore uint64, exactBefore bool) uint32 {
 	if m.Memory == 0 { // the hypervisor does not say what it has
+		inv.capacity.unsettled = false
 		return 0
 	}
 	held, exact := inv.heldMiB()

@@ -175,16 +175,15 @@ func (inv *Inventory) answer(ctx context.Context, q *cluster.Request, r *cluster
 func (inv *Inventory) answerMachine(ctx context.Context, config string, r *cluster.Reply) {
 	n := inv.node
 	held, exact := uint64(0), false
-	if n.Do(func() {
-		held, exact = inv.heldMiB()
-		// The asker replaces what it knows with the reply, also if the toolstack fails.
-		r.Broken, r.Corrupt, r.Unbootable = inv.Broken(n.Self()), inv.Corrupt(n.Self()), inv.unbootable
-	}) != nil {
+	if n.Do(func() { held, exact = inv.heldMiB() }) != nil {
 		return
 	}
 	m, err := inv.cfg.Hypervisor.Machine(ctx)
 	if err != nil {
 		n.Log().Warn("cannot read this host's resources from the toolstack", "error", err)
+		if ctx.Err() == nil { // else only the asker has run out of time
+			inv.answerWithoutToolstack(ctx, err, r)
+		}
 		return
 	}
 	if room, err := device.Room(inv.cfg.Volumes.Folder()); err == nil {
@@ -210,4 +209,20 @@ func (inv *Inventory) answerMachine(ctx context.Context, config string, r *clust
 	}) == nil {
 		r.Unbootable = inv.checkCandidates(ctx, candidates, &m)
 	}
+}
+
+// answerWithoutToolstack is answerMachine on a host whose toolstack fails, and which therefore could boot nothing.
+func (inv *Inventory) answerWithoutToolstack(ctx context.Context, failure error, r *cluster.Reply) {
+	n := inv.node
+	var candidates []candidate
+	if n.Do(func() {
+		r.Broken, r.Corrupt, candidates = inv.Broken(n.Self()), inv.Corrupt(n.Self()), inv.candidates()
+	}) != nil {
+		return
+	}
+	for i := range candidates {
+		candidates[i].obstacle = "its toolstack fails: " + events.Reason(failure)
+	}
+	r.Unbootable = inv.checkCandidates(ctx, candidates, &hypervisor.Machine{})
+	n.Post(func() { inv.capacity.unsettled = true }) // so that it is asked again soon
 }

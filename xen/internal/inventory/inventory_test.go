@@ -84,17 +84,6 @@ func TestUnbootableStoppedVMDelaysNoFailover(t *testing.T) {
 	}
 }
 
-func TestFailingToolstackHidesNoFinding(t *testing.T) {
-	inv, h := startAlone(t)
-	db := candidate{definition: hypervisor.Definition{Name: "db", Config: "memory = 512"}}
-	inv.checkCandidates(t.Context(), []candidate{db}, &hypervisor.Machine{})
-	h.Fail(memory.Describing, 1)
-	var r cluster.Reply
-	inv.answerMachine(t.Context(), "", &r)
-	require.Nil(t, r.Machine)
-	require.Contains(t, r.Unbootable, "db")
-}
-
 func TestHomeStateCountsOnlyInItsGeneration(t *testing.T) {
 	inv, _ := startAlone(t)
 	c := pool.Config{VM: 7, Gen: 5, Off: true, Primary: 1, Homes: model.Nodes(1, 2)}

@@ -18,7 +18,7 @@ import (
 type candidate struct {
 	definition hypervisor.Definition
 	host       model.NodeID // its other home, if it has one
-	storage    string       // why this host could not use its shared storage, or empty
+	obstacle   string       // why this host could not use its shared storage or the toolstack, or empty
 	off        bool         // no memory is kept free for it
 }
 
@@ -29,7 +29,7 @@ func (inv *Inventory) candidates() (all []candidate) {
 		if !c.Off && c.Primary == self || !c.Homes.Has(self) || c.Level == model.LevelNone {
 			continue
 		}
-		if v := inv.cfg.Guests.Find(c.VM); v != nil && !v.State().Running && !v.State().Paused {
+		if v := inv.cfg.Guests.Get(c.VM); v != nil && !v.State().Running && !v.State().Paused {
 			all = append(all, candidate{inv.withLocalBridges(c.VM, v.Definition()), c.Partner(self), v.SharedFailure(), c.Off})
 		}
 	}
@@ -50,10 +50,8 @@ func (inv *Inventory) watchCandidates() {
 			inv.Refresh(n.Context()) // so that the metrics show a repair even if nobody asks for the status
 		}
 		if inv.cfg.Hypervisor != nil && (unsettled || time.Since(inspected) > inspectInterval || !slices.Equal(now, checked)) {
-			var r cluster.Reply
-			if inv.answerMachine(n.Context(), "", &r); r.Machine != nil { // else the toolstack has failed, and nothing was checked
-				checked, inspected = now, time.Now()
-			}
+			inv.answerMachine(n.Context(), "", &cluster.Reply{})
+			checked, inspected = now, time.Now()
 		}
 		n.Sleep(cluster.CheckInterval)
 	}
@@ -80,8 +78,8 @@ func (inv *Inventory) checkCandidates(ctx context.Context, candidates []candidat
 				needed[c.host] += spec.MemoryNeeded()
 			}
 		}
-		if c.storage != "" {
-			err = errors.New(c.storage)
+		if c.obstacle != "" {
+			err = errors.New(c.obstacle)
 		}
 		if err == nil && !c.off && needed[c.host] > m.Free && !m.Balloons {
 			err = fmt.Errorf("%d MiB of memory are free, and the guests that would fail over need %d MiB", m.Free>>20, needed[c.host]>>20)
