@@ -111,9 +111,9 @@ func (n *Node) heartbeat() {
 				heard |= 1 << l
 			}
 		}
-		subject, about := n.others[(i+n.gossip)%len(n.others)], uint64(0)
-		if p.probation || subject == id {
-			subject, about = id, p.incarnation
+		subject := n.others[(i+n.gossip)%len(n.others)]
+		if p.probation {
+			subject = id
 		}
 		for l := model.LinkA1; l < model.NumLinks; l++ {
 			if p.present&(1<<l) == 0 {
@@ -121,7 +121,7 @@ func (n *Node) heartbeat() {
 			}
 			m := n.out.Send(model.MsgHeartbeat, id, 0)
 			n.out.List[len(n.out.List)-1].Link = l
-			m.Links, m.Hears, m.Flags, m.Position, m.ID = heard, hears, n.flags(), position, about
+			m.Links, m.Hears, m.Flags, m.Position, m.ID = heard, hears, n.flags(), position, p.incarnation
 			m.Subject, m.SubjectPosition, m.Count = subject, n.log.Known(subject), uint32(pace)
 			m.Seq, m.Epoch, m.Session = model.Seq(n.gossip), model.Epoch(p.badLinks()|p.lateLinks()), uint64(badly)
 			m.Gen = model.Gen(n.rate.interval / time.Microsecond)
@@ -263,10 +263,12 @@ func (n *Node) remember(p *peer, m *model.Message) {
 		n.log.PeerAmnesia(n.now, p.id)
 	}
 	n.log.Observe(p.id, m.Position)
+	if m.ID == n.incarnation {
+		n.heardAt(p.id, m.Position)
+	}
 	switch {
 	case m.Subject == n.cfg.ID:
 		if m.ID == n.incarnation {
-			n.heardAt(p.id, m.Position)
 			before := n.log.Probation() || n.log.Amnesia()
 			n.log.Confirm(n.now, m.SubjectPosition)
 			n.logBusy = n.logBusy || before || n.log.Amnesia()

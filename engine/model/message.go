@@ -16,7 +16,8 @@ const (
 	//   - Flags.
 	//   - Position: the sender's durable control log position.
 	//   - Subject and SubjectPosition: what the sender knows of another member's position. If the receiver asked, it is
-	//     the receiver's own, and ID is the life of the receiver that it is about.
+	//     the receiver's own.
+	//   - ID: the receiver's newest life that the sender knows. Before Protocol9 it is 0 unless the receiver is the Subject.
 	MsgHeartbeat MessageKind = iota + 1
 	// MsgControl carries a control log message in Data. Of one that the sender only passes on, Subject is the
 	// author and ID the number of the author's life (from Protocol2 on).
