@@ -67,6 +67,44 @@ func TestPartnerIsSuspectedAtOnce(t *testing.T) {
 	}
 }
 
+// The hosts of a new VM were far from each other, and announce their new pace without waiting for the next heartbeat.
+func TestNewPartnerIsSuspectedAtOnce(t *testing.T) {
+	r := newPool(t, 16, 1<<17-2, 0, nil)
+	r.run(time.Second + time.Millisecond)
+	const id, partner = 3, 4
+	sight := func() engine.Sight { return r.members[id].node.Others()[partner-2] }
+	require.True(t, sight().Far)
+	r.step(id, &model.Event{Kind: model.EventOperator, Order: model.Order{
+		Kind: model.OrderCreate, VM: 1, Level: model.LevelHA, Node: id, Homes: model.Nodes(id, partner),
+	}})
+	for r.members[partner].node.Pool().VM(1).Gen == 0 {
+		r.run(linkDelay)
+	}
+	r.run(linkDelay)
+	r.kill(partner, true)
+	r.run(2 * engine.DefaultTiming().SuspectAfter)
+	require.False(t, sight().Heard)
+}
+
+// A far host sends few heartbeats, and in a pool of this size none of them has host 3 as its subject.
+func TestHeartbeatOfAFarHostCountsAsContact(t *testing.T) {
+	r := newPool(t, 16, 1<<17-2, 0, nil)
+	r.run(time.Second)
+	r.kill(16, true)
+	r.kill(3, true)
+	r.start(3)
+	r.run(time.Second)
+	r.step(3, &model.Event{Kind: model.EventOperator, Order: model.Order{
+		Kind: model.OrderCreate, VM: 1, Level: model.LevelHA, Node: 3, Homes: model.Nodes(3, 4),
+	}})
+	r.run(time.Second)
+	r.step(3, &model.Event{Kind: model.EventRequest, VM: 1, IO: model.IO{ID: 1, Op: model.OpWrite, Count: 1}})
+	require.Equal(t, model.Nodes(16), r.members[3].node.Unheard())
+	r.start(16)
+	r.run(2 * time.Second)
+	require.Empty(t, r.members[3].node.Unheard())
+}
+
 // TestWritesLeaveACutLinkBeforeItIsDown: patience with a silent host costs a guest nothing when only a cable fails. A member's new life changes nothing in that.
 func TestWritesLeaveACutLinkBeforeItIsDown(t *testing.T) {
 	const patience = 5 * time.Second

@@ -25,7 +25,11 @@ func (n *Node) meet() {
 		all |= n.cfg.Contacts
 	}
 	n.introduce(all.Without(n.cfg.ID))
-	n.near = n.nearOf(n.cfg.ID)
+	near := n.nearOf(n.cfg.ID)
+	if near&^n.near != 0 {
+		n.heartbeatAt = n.now // until they hear of the new pace, they allow this node the long silence of a far member
+	}
+	n.near = near
 }
 
 // astray reports whether this node may not know who the members are. That is so if it is none of them, or hears nobody

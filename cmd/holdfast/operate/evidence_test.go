@@ -145,7 +145,6 @@ func TestReturnOfANonVoterLeavesVMsBlocked(t *testing.T) {
 		c := joinNonVoter(g.Pool)
 		succeeds(t, g.A, "move-copy", "db", "--from", "b", "--to", "c")
 		g.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant && find(s, "db").OtherCopy == "c" })
-		time.Sleep(time.Second) // until its next heartbeat, c has the longer timeout of a far member
 		for _, m := range []*daemontest.Member{g.B, g.W, c} {
 			m.PowerOff()
 		}
