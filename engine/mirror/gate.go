@@ -87,19 +87,20 @@ func Outdated(own, other *model.CopyRecord, otherHost model.NodeID) bool {
 
 // MarksSuffice reports whether the write intent of two copies covers all that differs between them in a generation. It need not if the
 // source went on alone under a log that was overridden since: that log may have given it another partner, and it forgot what that one got.
+// A record that is nil or does not reach back to the target's newest branch cannot rule that out.
 func MarksSuffice(source, target *model.CopyRecord, gen model.Gen) bool {
-	if source == nil {
-		return true
+	if source == nil || target == nil {
+		return gen.Era() == 0
 	}
 	for _, branch := range source.History {
 		if branch == target.Newest() {
-			break
+			return true
 		}
 		if branch.Gen.Era() < gen.Era() {
 			return false
 		}
 	}
-	return true
+	return gen.Era() == 0
 }
 
 // off reports whether a planted bug needs the gate open. It would catch some of them, which the checkers have to find.

@@ -71,6 +71,12 @@ func TestMarksSuffice(t *testing.T) {
 	assert.True(t, MarksSuffice(history(3, 1), history(3, 1), overridden), "the copies were resynced before it")
 	assert.False(t, MarksSuffice(history(3, 1), history(1), overridden), "the source went on alone before it")
 	assert.False(t, MarksSuffice(history(overridden, 3, 1), history(1), overridden), "and after it")
+
+	assert.True(t, MarksSuffice(nil, history(1), 4), "an earlier release, and no override")
+	assert.True(t, MarksSuffice(history(3), history(), 4), "both were upgraded, and no override")
+	assert.False(t, MarksSuffice(nil, history(1), overridden), "the source keeps no record")
+	assert.False(t, MarksSuffice(history(overridden, 1), nil, overridden), "the target keeps none")
+	assert.False(t, MarksSuffice(history(overridden), history(), overridden), "both were upgraded after it")
 }
 
 // Whichever copies write alone and are resynced, as under a log that says anything at all, no write is lost.

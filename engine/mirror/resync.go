@@ -217,7 +217,7 @@ func (p *Primary) LocalOpened(now model.Time, marked model.Bitmap, out *model.Ef
 	p.unite(now, p.marked.Clone(), out)
 }
 
-// ResyncAll marks every extent, so that LocalOpened has all of them copied.
+// ResyncAll marks every extent, so that the next resync copies all of them.
 func (p *Primary) ResyncAll() {
 	all := model.NewBitmap(p.cfg.Extents)
 	all.Fill(p.cfg.Extents)

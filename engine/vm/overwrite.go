@@ -53,10 +53,16 @@ func (v *VM) admits(source *model.CopyRecord, gen model.Gen) bool {
 // admitsResync reports whether the copy may follow the session that a MsgResync opens.
 func (v *VM) admitsResync(m *model.Message) bool {
 	d, r := &v.disk, &v.disk.record
-	if r.own == nil || d.replica == nil || m.Gen != v.cfg.Gen || v.cfg.InSync.Has(v.Self) || m.Session == d.replica.Session() {
+	if r.own == nil || d.replica == nil || m.Gen != v.cfg.Gen || v.cfg.InSync == v.cfg.Homes || m.Session == d.replica.Session() {
 		return true // nothing new is overwritten
 	}
 	source := model.ParseCopyRecord(m.Data)
+	if v.cfg.InSync.Has(v.Self) { // the primary's copy is the target, and without a record it does not ask this itself
+		if source == nil && !mirror.MarksSuffice(r.own, nil, v.cfg.Gen) {
+			d.replica.ResyncAll()
+		}
+		return true
+	}
 	if !v.admits(source, m.Gen) {
 		return false
 	}

@@ -78,6 +78,10 @@ func (p *pairing) overrule() {
 // open asks the partner to be, or to become, this VM's second home.
 func (p *pairing) open() {
 	p.session, p.life = p.node.Session(), p.partner.peer().Life
+	oldTarget := p.partner.peer().Protocol < model.Protocol9 && !p.cfg.InSync.Has(p.partner.home) // a newer one asks this itself
+	if oldTarget && !mirror.MarksSuffice(p.disk.record.own, nil, p.cfg.Gen) {
+		p.disk.mirror.ResyncAll()
+	}
 	p.disk.mirror.Open(p.now(), p.session, p.life, p.out())
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 )
@@ -80,8 +81,8 @@ func TestOverrideLeavesOtherVMsTheirNewerData(t *testing.T) {
 
 // overrideForgetsThatBWasReplaced has d take the place of b, and then the log of c win, which knows nothing of that. The guest writes to
 // some blocks before the replacement and to some after it. Only c is left running.
-func overrideForgetsThatBWasReplaced(t *testing.T, before, after int) (s twoSites, d *daemontest.Member) {
-	s = newTwoSites(t)
+func overrideForgetsThatBWasReplaced(s twoSites, before, after int) (d *daemontest.Member) {
+	t := s.t
 	d = s.Join("d")
 	hearsAll(d)
 	time.Sleep(3 * time.Second)
@@ -102,26 +103,32 @@ func overrideForgetsThatBWasReplaced(t *testing.T, before, after int) (s twoSite
 	s.C.Start()
 	time.Sleep(10 * time.Second)
 	succeeds(t, s.C, "declare-dead", "a", "--confirm", "a")
-	return s, d
+	return d
 }
 
 // The write intent of a was cleared when d was attached, so it does not say what b lacks.
 func TestFormerHomeThatAnOverrideBringsBackIsFullyResynced(t *testing.T) {
-	daemontest.Virtual(t, func(t *testing.T) {
-		s, d := overrideForgetsThatBWasReplaced(t, diskBlocks, 0)
-		for _, m := range []*daemontest.Member{s.A, d, s.W, s.B} { // b last, or it might hear that it was replaced
-			m.PowerOn()
-			time.Sleep(5 * time.Second)
-		}
-		awaitRedundantDB(s.A)
-		require.Equal(t, blocks{"B": diskBlocks}, s.holds(s.copyOn(s.B)))
-	})
+	t.Parallel()
+	for name, protocol := range map[string]uint8{"with records": model.Protocol9, "b runs a release without records": model.Protocol8} {
+		daemontest.RunVirtual(t, name, func(t *testing.T) {
+			s := newTwoSites(t)
+			d := overrideForgetsThatBWasReplaced(s, diskBlocks, 0)
+			s.B.Protocol = protocol
+			for _, m := range []*daemontest.Member{s.A, d, s.W, s.B} { // b last, or it might hear that it was replaced
+				m.PowerOn()
+				time.Sleep(5 * time.Second)
+			}
+			awaitRedundantDB(s.A)
+			require.Equal(t, blocks{"B": diskBlocks}, s.holds(s.copyOn(s.B)))
+		})
+	}
 }
 
 // a never wrote alone, and still has writes that b lacks.
 func TestWritesWithAnotherPartnerAreKeptAfterAnOverride(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
-		s, _ := overrideForgetsThatBWasReplaced(t, 0, diskBlocks)
+		s := newTwoSites(t)
+		overrideForgetsThatBWasReplaced(s, 0, diskBlocks)
 		s.B.PowerOn()
 		s.W.PowerOn()
 		awaitGuestOn(s.B)
