@@ -114,12 +114,32 @@ func TestConfigTakesEffectAtTheNextStart(t *testing.T) {
 	})
 }
 
-// A host that does not answer may still run the old guest, so the VM starts as it was.
-func TestConfigWaitsForASilentPrimary(t *testing.T) {
+func TestConfigAppliesIfThePrimaryIsLostAfterTheStop(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		g := newDiskGuest(t, daemontest.Start(t), "ha")
 		succeeds(t, g.A, "config", "db", "memory=2")
 		succeeds(t, g.A, "stop", "db")
+		g.B.Await(func(s *v1.StatusResponse) bool { return find(s, "db").State == v1.VM_OFF })
+		g.A.PowerOff()
+		g.B.Await(func(s *v1.StatusResponse) bool { return s.Majority && memberNamed(s, "a").State == v1.Member_SILENT })
+		require.NotContains(t, succeeds(t, g.B, "start", "db"), "PREVIOUS")
+		require.EqualValues(t, 2, createdMiB(t, g.B))
+
+		g.A.PowerOn()
+		awaitRedundantDB(g.B)
+		succeeds(t, g.B, "migrate", "db", "--when-ready")
+		require.EqualValues(t, 2, createdMiB(t, g.A))
+	})
+}
+
+// A host that has not confirmed the stop may still run the old guest, so the VM starts as it was.
+func TestConfigWaitsForASilentPrimary(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		g := newDiskGuest(t, daemontest.Start(t), "ha")
+		succeeds(t, g.A, "config", "db", "memory=2")
+		g.A.Host.Fail(inmemory.Ending, 1) // it takes its time
+		succeeds(t, g.A, "stop", "db", "--no-wait")
+		g.B.Await(func(s *v1.StatusResponse) bool { return find(s, "db").State == v1.VM_OFF })
 		g.A.PowerOff()
 		g.B.Await(func(s *v1.StatusResponse) bool { return s.Majority && memberNamed(s, "a").State == v1.Member_SILENT })
 		require.Contains(t, succeeds(t, g.B, "start", "db"), "PREVIOUS configuration, and the changes stay pending: a has not confirmed")

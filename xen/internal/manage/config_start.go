@@ -97,6 +97,11 @@ func (m *Manager) switchOnWith(p *plan, change *reconfiguration) error {
 	if err := cmp.Or(m.checkEnded(change), m.admitChange(&trial, change), setDefinition(&trial.order, change.after.Definition)); err != nil {
 		return err
 	}
+	if c := &change.vm; !change.reachable.Has(c.Primary) { // the other home will boot it
+		if err := checkPrimary(change, m.hostForChange(change, c.Homes.Other(c.Primary))); err != nil {
+			return err
+		}
+	}
 	if trial.order.Expect = change.vm.Gen; trial.order.Disk == change.vm.Disk {
 		trial.order.Disk = model.Space{}
 	}
@@ -123,7 +128,11 @@ func (m *Manager) checkEnded(change *reconfiguration) error {
 		needed = c.Homes
 	}
 	for id := range needed.All() {
-		if home, answered := change.homes[id]; !answered || home.Gen != c.Gen || !home.Settled {
+		home, answered := change.homes[id]
+		if !answered && !change.changesDisks() { // a guest that has ended stays so in this generation, but a resync reopens the disks
+			home, answered = m.cfg.Inventory.Home(c, id)
+		}
+		if !answered || home.Gen != c.Gen || !home.Settled {
 			return fmt.Errorf("%s has not confirmed that it is done with the guest and its disks", m.node.MemberName(id))
 		}
 	}
