@@ -231,6 +231,21 @@ func TestCommandsDuringTheResyncOfAStoppedVM(t *testing.T) {
 			succeeds(g.t, g.W, "keep-copy", "db", "--on", "a", "--confirm", "db")
 			return restored
 		},
+		"a change of the target from dom0": func(g *diskGuest) blocks {
+			g.fill(g.copyOn(g.B), "R", diskBlocks)
+			g.LimitLinks(0)
+			time.Sleep(5 * time.Second) // long enough for the resync to complete
+			restart(g.B)
+			require.Contains(g.t, isRefused(g.t, g.W, "start", "db"), "on b was changed from dom0")
+			succeeds(g.t, g.W, "keep-copy", "db", "--on", "a", "--confirm", "db")
+			return lastWritten
+		},
+		"a change of the target, and start at once": func(g *diskGuest) blocks {
+			g.fill(g.copyOn(g.B), "R", diskBlocks)
+			require.Contains(g.t, isRefused(g.t, g.W, "start", "db"), "on b was changed from dom0")
+			succeeds(g.t, g.W, "keep-copy", "db", "--on", "a", "--confirm", "db")
+			return lastWritten
+		},
 		"backup and restore": func(g *diskGuest) blocks {
 			backup := filepath.Join(g.t.TempDir(), "db.backup")
 			succeeds(g.t, g.A, "backup", "db", backup)

@@ -97,7 +97,7 @@ func (v *Volume) PrepareGrowth(larger *hypervisor.Disks) error {
 	}
 	prepare := func() error { return disk.Prepare(place, g.head) }
 	if baseline == nil {
-		return prepare()
+		return v.opener.writers.Allow(prepare)
 	}
 	return baseline.Allow(v.node.Context(), place, prepare) // or it would count as a change from dom0
 }

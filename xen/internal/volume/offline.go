@@ -75,7 +75,7 @@ func (v *Volume) Closed() bool { return v.offline.baseline != nil }
 
 // RequestCheck has a closed copy checked for changes, beginning with the next poll.
 func (v *Volume) RequestCheck() {
-	if v.offline.active() {
+	if v.PollOffline(); v.offline.active() {
 		v.offline.checksWanted++
 	}
 }
@@ -128,7 +128,11 @@ func (g *offlineGuard) advance() {
 		// A copy that was gone is left to the engine once that opens it, because it has to be resynced.
 		remade := lacksCopy(g.noBaseline) && v.copy.request != 0 && v.copy.err == nil
 		retries := g.failure(&c) != nil && !remade && time.Since(g.polledAt) >= baselinePollInterval
-		if (g.closedIn != c.Gen || retries) && v.node.Decides() && v.guest.Ended() {
+		if !c.Off {
+			v.opener.writers.Reset() // nothing guards the copy of a running VM
+		}
+		overwritten := v.copy.open != nil && v.opener.writers.Seen()
+		if (g.closedIn != c.Gen || retries || overwritten) && v.node.Decides() && v.guest.Ended() {
 			g.takeBaseline(c.Gen)
 		}
 	}
@@ -192,6 +196,10 @@ func (g *offlineGuard) takeBaseline(gen model.Gen) {
 		b, err = disk.TakeBaseline(o.place, geometry.head, v.store.baselinePath(v.env.Name), gen, watched)
 		if counted && b == nil && lacksCopy(err) {
 			return errCopyGone
+		}
+		if b != nil && o.writers.Seen() {
+			b.SetChanged()
+			o.writers.Reset()
 		}
 		return err
 	}, func(err error) {

@@ -32,6 +32,7 @@ func (v *Volume) open(e *model.Effect) {
 	id, stale, ioFailed := e.ID, e.Flags.Has(model.FlagLost), v.copy.ioFailed
 	g, definition, domains := v.beginOpening(), v.definition, v.guest.Domains()
 	g.head.Made = e.Gen
+	stoppedTarget := g.Off && !g.inSync()
 	v.closeCopy(func(o *opener) {
 		o.close((*disk.Copy).Close)
 		if !domains.Running {
@@ -43,6 +44,9 @@ func (v *Volume) open(e *model.Effect) {
 		var larger *hypervisor.Definition
 		if errors.Is(err, disk.ErrOther) {
 			larger = o.largerDefinition(&g)
+		}
+		if err == nil && stoppedTarget {
+			o.env.Failed("watch the copy for writes from dom0", o.writers.Start(o.place))
 		}
 		if err == nil {
 			// Before the engine hears that the copy is open: the guest's first write already depends on them.
@@ -117,6 +121,7 @@ type opener struct {
 
 	baselinePath string
 	record       openRecord
+	writers      disk.WriterWatch // of the target of a resync while the VM is off
 
 	place    disk.Place
 	copy     *disk.Copy        // the open one, even if the loop does not know of it yet, or any more
@@ -168,6 +173,7 @@ func (o *opener) remount() bool {
 // takeCopy returns the open copy, or nil. The caller has to close it.
 func (o *opener) takeCopy() *disk.Copy {
 	c := o.copy
+	o.writers.Stop()
 	if o.journal != nil {
 		o.env.Failed("close the recovery journal", o.journal.Close())
 	}
