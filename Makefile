@@ -21,6 +21,8 @@ TEST_TIME  ?= 45m
 PLAIN       = ./xen/internal/testbed/backend ./xen/internal/testbed/campaign ./engine/... ./faults/... ./reports/... ./scenarios/... ./sim/...
 # The longest go first, so that no processor waits for them at the end.
 RACE       ?= $(addprefix ./,$(patsubst %/,%,$(sort $(dir $(shell grep -rlE '^[[:space:]]+go [a-z]|\.Go.func|AfterFunc.' --include='*.go' --exclude=planted_test.go reports scenarios sim))))) ./cmd/... ./xen/...
+# The arithmetic of TLS handshakes shares no memory, and instrumenting it almost doubles the time of a pool under the race detector.
+RACE_FLAGS  = -race $(foreach p,edwards25519/... mlkem,-gcflags=crypto/internal/fips140/$(p)=-race=false)
 # Misfortunes in make disk-test.
 DISK_ROUNDS ?= 30
 # The size of each of the five disks in make disk-bench.
@@ -173,7 +175,7 @@ plain:
 	@$(MAKE) --no-print-directory planted
 
 race: ## run the tests of packages with goroutines under the race detector (needs a C compiler)
-	CGO_ENABLED=1 $(GO) test $(LIGHT) -timeout $(TEST_TIME) -race -short -p 3 -parallel 4 $(RACE) # tests with pools of daemons wait most of their time
+	CGO_ENABLED=1 $(GO) test $(LIGHT) -timeout $(TEST_TIME) $(RACE_FLAGS) -short -p 3 -parallel 4 $(RACE) # tests with pools of daemons wait most of their time
 
 bench: ## run all benchmarks
 	$(GO) test -run '^$$' -bench . -benchmem ./...
