@@ -171,7 +171,8 @@ func (w *world) inCopy(v *vm, m *machine, read func(m *machine, path string) ([]
 	first := w.copyOf(v, m)
 	return w.onDisks([]*machine{m}, func(m *machine, path string) ([]byte, error) {
 		added := strings.HasPrefix(path, m.volume(v.name+"-xvd"))
-		if path != first && !added && filepath.Dir(path) != filepath.Join(m.storage.Copies(), v.name) {
+		imported := strings.HasPrefix(filepath.Base(filepath.Dir(path)), v.name+"-")
+		if path != first && !added && !imported && filepath.Dir(path) != filepath.Join(m.storage.Copies(), v.name) {
 			return nil, nil
 		}
 		return read(m, path)
