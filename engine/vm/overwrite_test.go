@@ -1,0 +1,36 @@
+package vm
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+
+	"holdfast/engine/model"
+)
+
+// A release without records never asks for a full resync, so the newer host has to, in each of its roles.
+func TestResyncWithAnEarlierReleaseIsFullAfterAnOverride(t *testing.T) {
+	home := func(self, other, source model.NodeID, gen model.Gen) *VM {
+		v := homes(self, other)
+		v.cfg.Gen, v.cfg.InSync = gen, model.Nodes(source)
+		v.n().peers[other] = Peer{Protocol: model.Protocol8}
+		v.disk.marks, v.disk.record.own = model.NewBitmap(settings.Mirror.Extents), &model.CopyRecord{Since: 1}
+		return v
+	}
+	for gen, full := range map[model.Gen]bool{3: false, model.Gen(3).In(1): true} {
+		v := home(1, 2, 1, gen)
+		v.disk.serve(2, gen)
+		v.pairing.open()
+		assert.Equal(t, full, v.disk.mirror.Marked(), "the primary is the source in generation %v", gen)
+
+		for _, source := range []model.NodeID{1, 2} {
+			v := home(2, 1, source, gen)
+			v.disk.keep()
+			assert.True(t, v.admitsResync(&model.Message{Kind: model.MsgResync, From: 1, Gen: gen, Session: 1}))
+			var out model.Effects
+			v.disk.replica.Open(1, 1, &out)
+			intent, _ := model.ParseBitmap(out.List[0].Message.Data, settings.Mirror.Extents)
+			assert.Equal(t, full, intent.Len() == settings.Mirror.Extents, "the secondary, with source %d in generation %v", source, gen)
+		}
+	}
+}
