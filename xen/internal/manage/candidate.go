@@ -31,7 +31,8 @@ type candidate struct {
 	disks    *hypervisor.Disks // nil if it has none, or this host keeps none
 	disksErr error
 
-	stale *staleDisks // nil unless forget handed one of its disks back out of date
+	stale     *staleDisks  // nil unless forget handed one of its disks back out of date
+	staleSeen []staleDisks // the list in which that was looked up
 }
 
 // inspectGuest parses the configuration in a protect command, and looks at the guest's domain. It returns nil if the command has no
@@ -61,12 +62,11 @@ func (m *Manager) inspectCandidate(r *v1.Protect, level model.Level) (*candidate
 		return c, nil
 	}
 	var protected []hypervisor.Definition
-	var stale []staleDisks
-	if err := m.node.Do(func() { protected, stale = m.protectedHere(), m.staleDisks() }); err != nil {
+	if err := m.node.Do(func() { protected, c.staleSeen = m.protectedHere(), m.staleDisks() }); err != nil {
 		return nil, err
 	}
 	if c.disks, c.disksErr = inspectDisks(c.spec, m.node.Self(), protected); c.disksErr == nil {
-		c.stale = findStale(stale, m.node.Self(), c.disks)
+		c.stale = findStale(c.staleSeen, m.node.Self(), c.disks)
 		c.disksErr = m.cfg.Volumes.Describe(r.Vm, c.spec, c.domain, c.disks)
 	}
 	return c, nil

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math"
+	"reflect"
 	"slices"
 
 	"holdfast/engine/model"
@@ -28,6 +29,9 @@ func (m *Manager) planNewVM(p *plan, r request, c *candidate, hosts survey, impo
 	}
 	if err := m.admitNew(p, r, hosts, c.spec, imported); err != nil {
 		return err
+	}
+	if c.disks != nil && !imported && !reflect.DeepEqual(c.staleSeen, m.staleDisks()) {
+		return refuse(model.CodeChanged, "A VM was forgotten while the disks of "+p.vm+" were checked. Repeat the command.", p.command)
 	}
 	if s := c.stale; s != nil && !r.Force {
 		return refuseAs(codeStaleDisk, fmt.Sprintf("%s was out of date when %s was forgotten. The newest data was left %s. "+
