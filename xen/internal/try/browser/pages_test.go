@@ -89,6 +89,7 @@ func TestEveryPage(t *testing.T) {
 func TestChecksFindPlantedFaults(t *testing.T) {
 	t.Parallel()
 	b := logIn(t, startPool(t, 0))
+	b.violations(nil) // without axe-core this skips the test, which must happen before the page has faults
 	evaluate[bool](b, `{
 		const wide = document.createElement("button"), style = document.createElement("style");
 		wide.style.cssText = "position: absolute; top: 0; left: 0; width: 3000px; max-width: none";
