@@ -120,13 +120,6 @@ func ReadBaseline(path string) (*Baseline, error) {
 // Changed reports whether a check has found a change. That stays so until the baseline is removed. It does not wait.
 func (b *Baseline) Changed() bool { return b.changed.Load() }
 
-// SetChanged records a change that was noticed before the baseline was taken.
-func (b *Baseline) SetChanged() {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.store(b.stored.Stamps, true)
-}
-
 // Progress returns how many bytes of the copy a running comparison of checksums has passed, or 0. It does not wait.
 func (b *Baseline) Progress() int64 { return b.checked.Load() }
 

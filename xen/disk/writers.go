@@ -11,6 +11,7 @@ import (
 
 // WriterWatch notices that another program has had the disks of an open copy open for writing. Stamps cannot tell that while Holdfast
 // writes too. The kernel reports it when the program closes a disk, so one that goes on writing is left to the next Baseline.
+// It need not have written: "parted -l" opens every device so. Only the checksums can tell.
 //
 // The zero value watches nothing. Its methods may be called from several goroutines, and Seen does not wait.
 type WriterWatch struct {

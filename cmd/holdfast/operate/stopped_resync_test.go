@@ -246,6 +246,13 @@ func TestCommandsDuringTheResyncOfAStoppedVM(t *testing.T) {
 			succeeds(g.t, g.W, "keep-copy", "db", "--on", "a", "--confirm", "db")
 			return lastWritten
 		},
+		"a program opens the target for writing, and writes nothing": func(g *diskGuest) blocks {
+			g.fill(g.copyOn(g.B), "R", 0)
+			g.LimitLinks(0)
+			g.awaitCopy(g.B, lastWritten)
+			succeeds(g.t, g.W, "start", "db", "--when-ready")
+			return lastWritten
+		},
 		"backup and restore": func(g *diskGuest) blocks {
 			backup := filepath.Join(g.t.TempDir(), "db.backup")
 			succeeds(g.t, g.A, "backup", "db", backup)

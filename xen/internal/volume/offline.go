@@ -131,8 +131,8 @@ func (g *offlineGuard) advance() {
 		if !c.Off {
 			v.opener.writers.Reset() // nothing guards the copy of a running VM
 		}
-		overwritten := v.copy.open != nil && v.opener.writers.Seen()
-		if (g.closedIn != c.Gen || retries || overwritten) && v.node.Decides() && v.guest.Ended() {
+		touched := v.copy.open != nil && v.opener.writers.Seen()
+		if (g.closedIn != c.Gen || retries || touched) && v.node.Decides() && v.guest.Ended() {
 			g.takeBaseline(c.Gen)
 		}
 	}
@@ -193,12 +193,11 @@ func (g *offlineGuard) takeBaseline(gen model.Gen) {
 				return errCopyGone
 			}
 		}
-		b, err = disk.TakeBaseline(o.place, geometry.head, v.store.baselinePath(v.env.Name), gen, watched)
+		b, err = disk.TakeBaseline(o.place, geometry.head, v.store.baselinePath(v.env.Name), gen, watched && !o.writers.Seen())
 		if counted && b == nil && lacksCopy(err) {
 			return errCopyGone
 		}
-		if b != nil && o.writers.Seen() {
-			b.SetChanged()
+		if b != nil {
 			o.writers.Reset()
 		}
 		return err

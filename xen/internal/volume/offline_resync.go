@@ -12,7 +12,7 @@ import (
 // The engine also resyncs a VM that is off. The guard opens the copy for that when a check has found no change from dom0:
 //
 //	source   is only read, and keeps its baseline. It is closed again as soon as anything else needs it, or its stamps change
-//	target   is overwritten, so it has no baseline until the resync is over. It is closed as changed if another program writes to it
+//	target   is overwritten, so it has no baseline until the resync is over. It is closed and checked if another program opens it for writing
 
 // stopPatience is how long a stop waits for the resync that follows it. Most take a moment, and an operator may want the disks next.
 const stopPatience = 10 * time.Second
