@@ -223,6 +223,13 @@ func (t *Target) Applied(point model.Epoch, failed bool, out *model.Effects) {
 	t.seal(out)
 }
 
+// Closed tells that the copy was closed under the target. The source hears of it at once, because it may have nothing to send for long.
+func (t *Target) Closed(out *model.Effects) {
+	if t.failed = true; t.source != model.NoNode {
+		t.fail(out)
+	}
+}
+
 func (t *Target) fail(out *model.Effects) {
 	t.failed = true
 	t.answer(model.MsgShipAck, out)

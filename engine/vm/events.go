@@ -61,6 +61,9 @@ func (v *VM) happened(ev *model.Event) {
 		v.recorded(ev)
 	case model.EventClosed:
 		v.reopen()
+		if t := v.recovery.target; t != nil {
+			t.Closed(v.out())
+		}
 	case model.EventShutdownTime:
 		v.instance.allow(time.Duration(ev.Count) * time.Second)
 	case model.EventLatencyTarget:

@@ -215,7 +215,6 @@ func TestAfterSiteLoss(t *testing.T) {
 	})
 }
 
-// TestLifeOfARecoveryCopy: its first copy outlives the command and both daemons; it is changed, tested, late, and removed.
 func TestLostRecoveryCopyIsSentAgainWithoutAWrite(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		s := newTwoSites(t)
@@ -230,6 +229,20 @@ func TestLostRecoveryCopyIsSentAgainWithoutAWrite(t *testing.T) {
 	})
 }
 
+func TestRecoveryCopyThatIsDeletedWhileOpenIsSentAgain(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		s := newTwoSites(t)
+		succeeds(t, s.A, "recovery", "add", "db", "--on", "c")
+		awaitRecovery(s.C, v1.Recovery_ON_TARGET)
+		require.NoError(t, os.Remove(s.copyOn(s.C)))
+		awaitEvent(t, s.C, "A disk of db on c has failed.")
+		time.Sleep(5 * time.Second) // it is opened again after a pause
+		awaitRecovery(s.C, v1.Recovery_ON_TARGET)
+		require.Equal(t, s.holds(s.image), s.holds(s.copyOn(s.C)))
+	})
+}
+
+// TestLifeOfARecoveryCopy: its first copy outlives the command and both daemons; it is changed, tested, late, and removed.
 func TestLifeOfARecoveryCopy(t *testing.T) { daemontest.Virtual(t, testLifeOfARecoveryCopy) }
 
 func testLifeOfARecoveryCopy(t *testing.T) {

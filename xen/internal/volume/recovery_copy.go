@@ -2,6 +2,7 @@ package volume
 
 import (
 	"errors"
+	"fmt"
 
 	"holdfast/engine/model"
 	"holdfast/xen/api"
@@ -69,6 +70,28 @@ func (v *Volume) recoveryOpened(id uint64, c *disk.Copy, j *recovery.Journal, re
 		ev.Flags, ev.Gen, ev.Epoch, ev.Maker = 0, point.History, point.Number, point.Maker
 	}
 	v.node.Step(&ev)
+}
+
+// checkRecoveryFiles closes a recovery copy that has lost a file, so that it is made anew. Writes to a deleted file succeed, but a
+// fail-over would not find them.
+func (v *Volume) checkRecoveryFiles() {
+	c, r, o := v.copy.open, v.role(), v.opener
+	if c == nil || c != v.recovery.copy {
+		return
+	}
+	o.queue.AddOnce("recovery files", func() {
+		missing := o.missingFiles(&r, &r.head)
+		if len(missing) == 0 {
+			return
+		}
+		v.node.Post(func() {
+			if v.copy.open == c && v.env.Config().Recovery == v.node.Self() {
+				v.env.Failed("keep the recovery copy", fmt.Errorf("%s is missing", missing[0]))
+				v.closeCopy(func(o *opener) { o.close((*disk.Copy).Close) })
+				v.node.Step(&model.Event{Kind: model.EventClosed, VM: v.env.ID})
+			}
+		})
+	})
 }
 
 // onJournal runs a job after all earlier ones, and before the copy is closed. done gets the result outside the loop, and must not block.

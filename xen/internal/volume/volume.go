@@ -116,6 +116,8 @@ func (v *Volume) Poll() {
 	v.pollShipping()
 	if v.env.Config().Recovery != v.node.Self() {
 		v.recovery.inbox.clear()
+	} else {
+		v.checkRecoveryFiles()
 	}
 	v.sweepStages()
 	v.payloads.tidy(v.node.Oldest(v.env.ID), v.node.Now())
