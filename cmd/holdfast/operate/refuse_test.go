@@ -109,3 +109,16 @@ func testStatusTellsOfTheNeighbourhood(t *testing.T) {
 	require.Zero(t, code)
 	require.Contains(t, out, "is not b: it belongs to another pool or was reinstalled.")
 }
+
+func TestMemberThatIsCatchingUpDeniesNoName(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		p := daemontest.Start(t)
+		p.A.Protect("web", "restart")
+		p.DelayLinks(300 * time.Millisecond)
+		c := p.Join("c")
+		require.Contains(t, isRefused(t, c, "stop", "web"), "c has not caught up with the pool's log")
+		p.DelayLinks(0)
+		c.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 1 })
+		require.Contains(t, isRefused(t, c, "stop", "mail"), "The pool has no VM mail.")
+	})
+}

@@ -55,10 +55,20 @@ func (m *Manager) invalid(err error) error {
 
 // answerOf returns the answer for an error of a planner or a step. Any but an answerError is a failure.
 func (m *Manager) answerOf(err error) *v1.DoResponse {
-	if e, ok := errors.AsType[answerError](err); ok {
-		return e.answer
+	e, ok := errors.AsType[answerError](err)
+	if !ok {
+		return refuse(model.CodeFailed, events.Sentence(m.node, err.Error()), "").answer
 	}
-	return refuse(model.CodeFailed, events.Sentence(m.node, err.Error()), "").answer
+	if code := e.answer.Code; (code == codeName(model.CodeUnknownVM) || code == codeName(model.CodeUnknownMember)) && m.catchingUp() {
+		text := m.node.SelfName() + " has not caught up with the pool's log, so it may not know that name yet. Try again, or ask another member."
+		return refuse(model.CodeUnavailable, text, "holdfast status").answer
+	}
+	return e.answer
+}
+
+// catchingUp reports whether this member may lack much of the pool's log. One that has just joined does not find itself in it.
+func (m *Manager) catchingUp() bool {
+	return !m.node.CanVote() || !m.node.Pool().Members().All().Has(m.node.Self())
 }
 
 // numberedVM matches a VM as the engine names it.
