@@ -8,6 +8,7 @@ import (
 
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/hypervisor"
 	inmemory "holdfast/xen/hypervisor/memory"
 )
 
@@ -131,5 +132,17 @@ func TestHostWhoseToolstackFailsDoesNotCount(t *testing.T) {
 		g.B.Host.Fail(inmemory.Describing, 0)
 		time.Sleep(6 * time.Second) // one check
 		succeeds(t, g.W, "status")
+	})
+}
+
+func TestHostThatIsTooSmallForAStoppedVMDoesNotCount(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		g := stoppedGuest(t, "ha")
+		g.B.Host.Change(func(m *hypervisor.Machine) { m.Memory, m.Free, m.Balloons = 1<<30, 1<<20, false })
+		restart(g.B)
+		awaitEvent(t, g.B, "b could not boot db: it has 1 MiB of memory for the pool's VMs")
+		g.W.Await(func(s *v1.StatusResponse) bool {
+			return s.Summary == "If a fails now, db cannot be started: b could not boot it."
+		})
 	})
 }

@@ -137,6 +137,8 @@ type Readiness struct {
 	// Broken and Unbootable are as in Reply, but as of the host's last check.
 	Broken     map[string]string `json:"broken,omitempty"`
 	Unbootable map[string]string `json:"unbootable,omitempty"`
+	// Unchecked says that its daemon has not completed the first of those checks.
+	Unchecked bool `json:"unchecked,omitempty"`
 }
 
 // Checkpoints says how a guest is stopped for its checkpoints. The fields are those of the operators' API.

@@ -84,6 +84,16 @@ func TestUnbootableStoppedVMDelaysNoFailover(t *testing.T) {
 	}
 }
 
+func TestHostSaysThatItHasNotCheckedYet(t *testing.T) {
+	inv, _ := startAlone(t)
+	for _, unchecked := range []bool{true, false} {
+		var r *cluster.Readiness
+		require.NoError(t, inv.node.Do(func() { r = inv.Readiness() }))
+		require.Equal(t, unchecked, r.Unchecked)
+		inv.answerMachine(t.Context(), "", &cluster.Reply{})
+	}
+}
+
 func TestHomeStateCountsOnlyInItsGeneration(t *testing.T) {
 	inv, _ := startAlone(t)
 	c := pool.Config{VM: 7, Gen: 5, Off: true, Primary: 1, Homes: model.Nodes(1, 2)}

@@ -1,6 +1,7 @@
 package inventory
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"holdfast/engine/model"
+	"holdfast/engine/pool"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/cluster"
 	"holdfast/xen/internal/events"
@@ -18,7 +20,7 @@ import (
 type candidate struct {
 	definition hypervisor.Definition
 	host       model.NodeID // its other home, if it has one
-	obstacle   string       // why this host could not use its shared storage or the toolstack, or empty
+	obstacle   string       // why this host could not boot it, if that is known without a check
 	off        bool         // no memory is kept free for it
 }
 
@@ -30,10 +32,18 @@ func (inv *Inventory) candidates() (all []candidate) {
 			continue
 		}
 		if v := inv.cfg.Guests.Get(c.VM); v != nil && !v.State().Running && !v.State().Paused {
-			all = append(all, candidate{inv.withLocalBridges(c.VM, v.Definition()), c.Partner(self), v.SharedFailure(), c.Off})
+			all = append(all, candidate{inv.withLocalBridges(c.VM, v.Definition()), c.Partner(self), cmp.Or(v.SharedFailure(), inv.tooLarge(&c)), c.Off})
 		}
 	}
 	return all
+}
+
+// tooLarge says that a VM that is off would not fit this host even if all others were stopped, or returns "".
+func (inv *Inventory) tooLarge(c *pool.Config) string {
+	if needed, capacity := inv.MemoryOf(c.VM), inv.Capacity(); c.Off && !inv.balloons && capacity != 0 && needed > capacity {
+		return fmt.Sprintf("it has %d MiB of memory for the pool's VMs, and the guest needs %d MiB", capacity, needed)
+	}
+	return ""
 }
 
 // inspectInterval is how often a host inspects itself, in case its software or its networks were changed.

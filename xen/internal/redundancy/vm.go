@@ -68,6 +68,8 @@ func (j *judge) risk(v *VM, state v1.VM_State) string {
 		return fmt.Sprintf("%s cannot tell whether %s could fail over: %s does not answer.", j.Names[j.Self], v.Name, j.Names[other])
 	case v.Unbootable.Has(other):
 		return fmt.Sprintf("If %s fails now, %s stops: %s could not boot it.", j.Names[v.Primary], v.Name, j.Names[other])
+	case j.Unchecked.Has(other):
+		return j.describeUnchecked(v, other)
 	case down != model.NoNode:
 		return fmt.Sprintf("If %s fails now, clients cannot reach %s: the guest network on %s is down.", j.Names[v.Homes.Other(down)], v.Name, j.Names[down])
 	}
@@ -83,8 +85,14 @@ func (j *judge) riskWhileOff(v *VM) string {
 		return fmt.Sprintf("If %s fails now, %s cannot be started: %s could not boot it.", j.Names[v.Homes.Other(unable)], v.Name, j.Names[unable])
 	case mute != model.NoNode:
 		return fmt.Sprintf("%s cannot tell whether %s could be started on %s, which does not answer.", j.Names[j.Self], v.Name, j.Names[mute])
+	case !(v.Homes & j.Unchecked).Empty():
+		return j.describeUnchecked(v, (v.Homes & j.Unchecked).First())
 	}
 	return ""
+}
+
+func (j *judge) describeUnchecked(v *VM, host model.NodeID) string {
+	return fmt.Sprintf("%s has not yet checked whether it could boot %s.", j.Names[host], v.Name)
 }
 
 // runs reports whether a host that reports a state has the VM's guest.

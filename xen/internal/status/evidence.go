@@ -20,6 +20,9 @@ func (w *view) evidence() *redundancy.Evidence {
 	if !n.CanVote() {
 		e.CatchingUp = model.Nodes(w.self)
 	}
+	if w.cfg.Inventory.Unchecked() {
+		e.Unchecked = model.Nodes(w.self)
+	}
 	for _, o := range w.others {
 		r := &w.reports[o.ID]
 		// The heartbeats of a far member are too rare to show soon that it has failed.
@@ -29,6 +32,9 @@ func (w *view) evidence() *redundancy.Evidence {
 		e.Heard, e.Hears[o.ID] = e.Heard.With(o.ID), o.Hears
 		if r.recent() && r.answered {
 			e.Answered = e.Answered.With(o.ID)
+		}
+		if r.readiness != nil && r.readiness.Unchecked {
+			e.Unchecked = e.Unchecked.With(o.ID)
 		}
 		// An earlier release does not say whether it can vote, except in its heartbeats just after a start.
 		if o.Probation || e.Answered.Has(o.ID) && r.readiness != nil && (!r.readiness.CanVote || !r.readiness.Voters.Has(o.ID)) {
