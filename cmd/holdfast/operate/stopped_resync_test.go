@@ -34,6 +34,9 @@ func stoppedWithoutB(t *testing.T, level string) *diskGuest {
 // slowlyResyncing returns such a guest while b is getting its writes, which takes some seconds.
 func slowlyResyncing(t *testing.T) *diskGuest {
 	g := stoppedWithoutB(t, "ha")
+	g.DelayLinks(0) // from its restart on, a's socket is off the slow wire, so that a backup does not last as long as the resync
+	g.A.Stop()
+	g.A.Start()
 	g.LimitLinks(200)
 	g.B.PowerOn()
 	for end := time.Now().Add(time.Minute); g.holds(g.copyOn(g.B))["B"] == 0; time.Sleep(50 * time.Millisecond) {
@@ -256,6 +259,7 @@ func TestCommandsDuringTheResyncOfAStoppedVM(t *testing.T) {
 		"backup and restore": func(g *diskGuest) blocks {
 			backup := filepath.Join(g.t.TempDir(), "db.backup")
 			succeeds(g.t, g.A, "backup", "db", backup)
+			require.Less(g.t, g.holds(g.copyOn(g.B))["B"], 128, "the resync is still running")
 			succeeds(g.t, g.A, "restore", "db", backup, "--confirm", "db")
 			return lastWritten
 		},
