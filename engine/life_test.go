@@ -79,3 +79,18 @@ func TestVersionIsHeardAtOnce(t *testing.T) {
 		require.Equal(t, c.known, n.peers[2].protocol)
 	}
 }
+
+// TestUnknownVersionOfADeadMemberBlocksNothing: a member whose last message was relayed has never said which version it runs.
+func TestUnknownVersionOfADeadMemberBlocksNothing(t *testing.T) {
+	n := testNode(t, 1)
+	p := &n.peers[2]
+	require.True(t, n.inLife(p, 5))
+	require.NotEmpty(t, n.tooOld(model.Protocol8), "it may be old, and is about to be heard")
+	p.suspected = true
+	require.Empty(t, n.tooOld(model.Protocol8))
+
+	n.receive(&model.Event{Kind: model.EventMessage, Message: model.Message{
+		Kind: model.MsgHeartbeat, From: 2, To: 1, Incarnation: 5, Seq: 1, Version: model.Protocol7}})
+	p.suspected = true
+	require.NotEmpty(t, n.tooOld(model.Protocol8), "it is old, and may only be rebooting")
+}

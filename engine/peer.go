@@ -317,6 +317,9 @@ func (n *Node) tooOld(format uint8) string {
 	if n.cfg.Protocol < format {
 		return "this member runs an older version; upgrade it first"
 	}
+	if n.pool.Format() >= format { // whoever cannot read it is shut out already
+		return ""
+	}
 	for _, id := range n.others {
 		if p := &n.peers[id]; p.incarnation != 0 && p.protocol < format && (!p.suspected || n.mayReturn(p, format)) {
 			return fmt.Sprintf("member %d runs an older version that cannot read it; upgrade it first", id)
@@ -327,6 +330,7 @@ func (n *Node) tooOld(format uint8) string {
 
 // mayReturn reports whether a silent member of an earlier release still keeps a format out of the log. It does for format 8, which
 // members also write unasked, so that a reboot does not shut it out. One that is gone for good must not block its own replacement.
+// One that is known only from a relayed message has not said which version it runs, and counts only while others hear it.
 func (n *Node) mayReturn(p *peer, format uint8) bool {
-	return format >= model.Protocol8 && n.now < p.since.Add(n.cfg.Timing.VoterLostAfter)
+	return format >= model.Protocol8 && n.now < p.since.Add(n.cfg.Timing.VoterLostAfter) && (p.beat != 0 || n.vouched(p.id))
 }
