@@ -9,7 +9,7 @@ import (
 )
 
 // A host that has heard nobody since it started cannot know what became of the pool while it was away. Others may have
-// been told to go on without it, and have acknowledged writes that its copies lack.
+// been told to go on without it, and have acknowledged writes that its copies lack. Nor can one that was cut off before it had caught up.
 //
 // An operator who declares them dead says the truth, and may not know that either. So the host refuses the order as
 // long as it would start a VM from such a copy. Who wants that orders a forced start of each of these VMs, which waits.
@@ -25,13 +25,17 @@ func (n *Node) mayBeOld(t *tenant) bool {
 // oldCopy returns why this host must not be told to decide alone: VMs would be started from copies that may be old, and nobody has
 // ordered that.
 func (n *Node) oldCopy() obstacle {
+	why := "this host has reached no other member since it started"
 	if !n.log.Probation() {
-		return obstacle{}
+		if !slices.ContainsFunc(n.others, func(id model.NodeID) bool { return n.log.Known(id).Index > n.log.Position().Index }) {
+			return obstacle{}
+		}
+		why = "another member had entries of the pool's log that this host lacks"
 	}
 	for _, t := range n.vms {
 		if n.mayBeOld(t) && n.forcedStart(t.ID()) < 0 {
-			return obstacle{Code: model.CodeOldCopy, Why: fmt.Sprintf("this host has reached no other member since it started; its copy of VM %d may be older than what the others acknowledged since "+
-				"generation %v, the newest that it knows; bring another member back, or, if what is missing may be lost, force the start of the VM from this copy and declare the other one dead while that waits", t.ID(), t.Config().Gen)}
+			return obstacle{Code: model.CodeOldCopy, Why: fmt.Sprintf("%s; its copy of VM %d may be older than what the others acknowledged since "+
+				"generation %v, the newest that it knows; bring another member back, or, if what is missing may be lost, force the start of the VM from this copy and declare the other one dead while that waits", why, t.ID(), t.Config().Gen)}
 		}
 	}
 	return obstacle{}
