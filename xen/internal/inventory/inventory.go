@@ -46,6 +46,10 @@ type Inventory struct {
 	unbootable map[string]string // this host's; see checkCandidates
 	homes      map[homeKey]cluster.HomeState
 
+	checked  map[string]bool // the candidates of the last check, by name; nil before the first
+	checkDue chan struct{}
+	applied  uint64 // the pool's position when checkDue was last signalled
+
 	shortOfMemory bool
 
 	capacity   capacity
@@ -73,10 +77,11 @@ type Member struct {
 func New(cfg Config) *Inventory {
 	inv := &Inventory{
 		cfg: cfg, node: cfg.Node, homes: map[homeKey]cluster.HomeState{},
-		needs: map[model.VMID]need{}, fitnessDue: make(chan struct{}, 1), changed: func() {},
+		needs: map[model.VMID]need{}, fitnessDue: make(chan struct{}, 1), checkDue: make(chan struct{}, 1), changed: func() {},
 	}
 	cfg.Cluster.OnRequest(inv.answer)
 	cfg.Node.OnNotice(inv.notice)
+	cfg.Node.AfterEffects(inv.notePool)
 	cfg.Node.Soon(inv.updateUnfit)
 	return inv
 }

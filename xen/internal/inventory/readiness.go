@@ -13,9 +13,6 @@ func (inv *Inventory) Readiness() *cluster.Readiness {
 	}
 }
 
-// Unchecked reports whether this host has yet to find out, since its daemon started, which VMs it could boot.
-func (inv *Inventory) Unchecked() bool { return inv.cfg.Hypervisor != nil && inv.unbootable == nil }
-
 // NoteReadiness records what another member has reported between two refreshes.
 func (inv *Inventory) NoteReadiness(id model.NodeID, r *cluster.Readiness) {
 	inv.members[id].broken, inv.members[id].unbootable = r.Broken, r.Unbootable

@@ -55,7 +55,9 @@ func (inv *Inventory) watchCandidates() {
 	var checked, now []candidate
 	var inspected time.Time
 	unbootable, unsettled := false, false
-	for n.Do(func() { now, unbootable, unsettled = inv.candidates(), inv.anyUnbootable(), inv.capacity.unsettled }) == nil {
+	for n.Do(func() {
+		now, unbootable, unsettled = inv.candidates(), inv.anyUnbootable(), inv.capacity.unsettled || inv.Unchecked()
+	}) == nil {
 		if unbootable {
 			inv.Refresh(n.Context()) // so that the metrics show a repair even if nobody asks for the status
 		}
@@ -63,8 +65,29 @@ func (inv *Inventory) watchCandidates() {
 			inv.answerMachine(n.Context(), "", &cluster.Reply{})
 			checked, inspected = now, time.Now()
 		}
-		n.Sleep(cluster.CheckInterval)
+		select {
+		case <-inv.checkDue:
+		case <-time.After(cluster.CheckInterval):
+		case <-n.Context().Done():
+		}
 	}
+}
+
+// notePool has the candidates looked at as soon as the pool has changed.
+func (inv *Inventory) notePool() {
+	if applied := inv.node.Pool().Applied(); applied != inv.applied {
+		inv.applied = applied
+		select {
+		case inv.checkDue <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// Unchecked reports whether this host has yet to find out if it could restart a running VM, or has checked nothing since its daemon started.
+func (inv *Inventory) Unchecked() bool {
+	isNew := func(c candidate) bool { return !c.off && !inv.checked[c.definition.Name] }
+	return inv.cfg.Hypervisor != nil && (inv.checked == nil || slices.ContainsFunc(inv.candidates(), isNew))
 }
 
 // prepare gets this host ready to boot a guest, which also shortens a failover, or returns why it could not boot it.
@@ -102,7 +125,9 @@ func (inv *Inventory) checkCandidates(ctx context.Context, candidates []candidat
 	_ = n.Do(func() { // or the daemon ends
 		self := n.SelfName()
 		inv.shortOfMemory = slices.ContainsFunc(candidates, func(c candidate) bool { return !c.off && found[c.definition.Name] != "" })
+		inv.checked = map[string]bool{}
 		for _, c := range candidates {
+			inv.checked[c.definition.Name] = true
 			switch vm := c.definition.Name; {
 			case found[vm] == "" || inv.unbootable[vm] != "":
 			case c.off:
