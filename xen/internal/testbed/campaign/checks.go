@@ -138,7 +138,7 @@ func (w *world) probe(victim *machine) error {
 	if !w.poll(claimTime, func() bool { claim = w.claim(); return claim != nil }) {
 		return errors.New("no member says REDUNDANT")
 	}
-	if slices.ContainsFunc(w.machines, func(m *machine) bool { return m.latent }) {
+	if slices.ContainsFunc(w.machines, func(m *machine) bool { return m.latent || m.noKernel && m.process == m.hadKernel }) {
 		w.demandAnswers(claim)
 		return errors.New("a host has a fault that nobody can know of until the component is used")
 	}
@@ -277,7 +277,7 @@ func (w *world) unexplained(s *v1.StatusResponse, healed time.Time) (rule, text 
 		known := w.vm(v.Name)
 		named := slices.ContainsFunc(strings.Fields(todo), func(word string) bool { return strings.Trim(word, ".,:;") == v.Name })
 		down := v.State != v1.VM_OFF && (!known.answered.After(healed) || time.Since(known.answered) > detectionTime)
-		switch lacks := known.rolledBack(); {
+		switch lacks := w.inPool(known.rolledBack()); {
 		case down && s.Redundant && v.Level != "none":
 			return RuleRedundant, fmt.Sprintf("%s says REDUNDANT, but %s does not answer", s.By, v.Name)
 		case named:
@@ -291,6 +291,15 @@ func (w *world) unexplained(s *v1.StatusResponse, healed time.Time) (rule, text 
 		return RuleStuck, s.By + " does not say REDUNDANT, and names no to-do"
 	}
 	return "", ""
+}
+
+// inPool returns those writes that a member has. Of the disks of a machine that was reinstalled, the pool can know nothing.
+func (w *world) inPool(some []*write) []*write {
+	if len(some) == 0 {
+		return nil
+	}
+	has := w.onDisks(slices.DeleteFunc(slices.Clone(w.machines), func(m *machine) bool { return !w.belongs(m) }), allFiles)
+	return slices.DeleteFunc(some, func(x *write) bool { return !has[x] })
 }
 
 // showStatus puts what some members say into the trace.

@@ -49,6 +49,8 @@ type machine struct {
 	held                bool // its daemon is not started again
 	noDomains, noKernel bool
 	latent              bool // it has a fault that shows only when the component is used
+	// hadKernel is the daemon that ran when the kernel was removed. It finds that out only at its next periodic check.
+	hadKernel *process
 }
 
 // process is one run of a daemon.

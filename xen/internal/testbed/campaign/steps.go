@@ -71,7 +71,7 @@ var verbs = map[string]verb{
 	"disk-errors": onHost(true, func(m *machine) { m.breakDisks(disk.Health{FailReads: -1, FailWrites: -1}) }),
 	"disk-full":   onHost(true, func(m *machine) { m.breakDisks(disk.Health{Full: true}) }),
 	"no-domains":  onHost(true, func(m *machine) { m.noDomains, m.latent = true, true }),
-	"no-kernel":   onHost(true, func(m *machine) { m.noDomains, m.noKernel = true, true }),
+	"no-kernel":   onHost(true, func(m *machine) { m.noDomains, m.noKernel, m.hadKernel = true, true, m.process }),
 	"reboot":      {"VM", true, func(w *world, a arguments) error { return w.rebootGuest(a.words[0]) }},
 
 	"define":      {"VM HOST VOLUME", false, func(w *world, a arguments) error { return w.define(a.words[0], a.hosts[0], a.words[2]) }},
