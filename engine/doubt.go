@@ -22,12 +22,17 @@ func (n *Node) mayBeOld(t *tenant) bool {
 	return cfg.InSync.Has(n.cfg.ID) && cfg.InSync.Len() > 1 && !cfg.Shared && !t.HasInstance()
 }
 
+// lacksEntries reports whether another member is known to have had a longer log than this one.
+func (n *Node) lacksEntries() bool {
+	return slices.ContainsFunc(n.others, func(id model.NodeID) bool { return n.log.Known(id).Index > n.log.Position().Index })
+}
+
 // oldCopy returns why this host must not be told to decide alone: VMs would be started from copies that may be old, and nobody has
 // ordered that.
 func (n *Node) oldCopy() obstacle {
 	why := "this host has reached no other member since it started"
 	if !n.log.Probation() {
-		if !slices.ContainsFunc(n.others, func(id model.NodeID) bool { return n.log.Known(id).Index > n.log.Position().Index }) {
+		if !n.lacksEntries() {
 			return obstacle{}
 		}
 		why = "another member had entries of the pool's log that this host lacks"

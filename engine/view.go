@@ -107,7 +107,7 @@ func (n *Node) judge(o *model.Order) obstacle {
 		return stillHeard
 	case o.Kind == model.OrderDeclareDead:
 		return n.oldCopy()
-	case o.Kind == model.OrderForceStart && o.Node == n.cfg.ID && n.log.Probation():
+	case o.Kind == model.OrderForceStart && o.Node == n.cfg.ID && (n.log.Probation() || !n.Decides() && n.lacksEntries()):
 		return n.refuseStart(o.VM)
 	}
 	if !n.Decides() {
