@@ -94,6 +94,20 @@ func TestHostSaysThatItHasNotCheckedYet(t *testing.T) {
 	}
 }
 
+func TestFailingToolstackIsNotAskedAtEveryLogEntry(t *testing.T) {
+	const entries = 20
+	inv, h := startAlone(t)
+	h.Fail(memory.Describing, entries)
+	began := time.Now()
+	go inv.watchCandidates()
+	for range entries {
+		inv.checkDue <- struct{}{}
+	}
+	asked := entries - h.Failing(memory.Describing)
+	require.Positive(t, asked)
+	require.LessOrEqual(t, asked, 1+int(time.Since(began)/cluster.CheckInterval))
+}
+
 func TestHomeStateCountsOnlyInItsGeneration(t *testing.T) {
 	inv, _ := startAlone(t)
 	c := pool.Config{VM: 7, Gen: 5, Off: true, Primary: 1, Homes: model.Nodes(1, 2)}

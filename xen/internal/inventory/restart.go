@@ -54,14 +54,16 @@ func (inv *Inventory) watchCandidates() {
 	n := inv.node
 	var checked, now []candidate
 	var inspected time.Time
-	unbootable, unsettled := false, false
+	unbootable, due := false, false
 	for n.Do(func() {
-		now, unbootable, unsettled = inv.candidates(), inv.anyUnbootable(), inv.capacity.unsettled || inv.Unchecked()
+		// Every log entry ends the wait below, and the capacity stays unsettled for as long as the toolstack fails.
+		due = inv.Unchecked() || inv.capacity.unsettled && time.Since(inspected) >= cluster.CheckInterval
+		now, unbootable = inv.candidates(), inv.anyUnbootable()
 	}) == nil {
 		if unbootable {
 			inv.Refresh(n.Context()) // so that the metrics show a repair even if nobody asks for the status
 		}
-		if inv.cfg.Hypervisor != nil && (unsettled || time.Since(inspected) > inspectInterval || !slices.Equal(now, checked)) {
+		if inv.cfg.Hypervisor != nil && (due || time.Since(inspected) > inspectInterval || !slices.Equal(now, checked)) {
 			inv.answerMachine(n.Context(), "", &cluster.Reply{})
 			checked, inspected = now, time.Now()
 		}
