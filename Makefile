@@ -40,7 +40,7 @@ TRY        ?=
 # Where make test-deps puts what is not from Debian.
 TOOLS       = out/tools
 export PATH := $(PATH):$(CURDIR)/$(TOOLS)/bin
-CONSOLE     = xen/internal/console
+CONSOLE     = xen/internal/web/console
 NPM         = $(TOOLS)/npm/node_modules
 MAILPIT     = github.com/axllent/mailpit@v1.33.1
 # A shell command that ends a recipe which lacks the tool $(1): with success, unless HOLDFAST_REQUIRE_TOOLS is 1.
@@ -86,7 +86,7 @@ build: ## build bin/holdfast, static and without cgo, and bin/host, the files th
 	@CGO_ENABLED=0 GOOS=linux GOARCH=amd64 $(GO) build -trimpath -buildvcs=false -ldflags='-s -w -buildid=' -o bin/holdfast-lab-init ./xen/lab/init
 
 try: ## run a simulated pool with its console, without Xen or root (TRY='-vms 200': a large one)
-	@CGO_ENABLED=0 $(GO) build -trimpath -tags nolab -o bin/try/ ./xen/internal/try/holdfast-try ./cmd/holdfast
+	@CGO_ENABLED=0 $(GO) build -trimpath -tags nolab -o bin/try/ ./xen/internal/testbed/try/holdfast-try ./cmd/holdfast
 	@exec bin/try/holdfast-try -holdfast bin/try/holdfast $(TRY)
 
 package: ## build the packages holdfast and holdfast-witness in out, as .deb and .rpm (ARCH=arm64: for a witness on ARM)
@@ -158,10 +158,10 @@ $(TOOLS)/bin/promtool:
 	  echo "make test-deps: there is no promtool, so the test of the PromQL is SKIPPED"
 
 browser-test: ## test the console in Chromium, on a simulated pool (HOLDFAST_SCREENSHOTS=DIR saves every page)
-	$(GO) test $(LIGHT) -count=1 -timeout $(TEST_TIME) -tags browser -v ./xen/internal/try/browser
+	$(GO) test $(LIGHT) -count=1 -timeout $(TEST_TIME) -tags browser -v ./xen/internal/testbed/try/browser
 
 browser-bench: ## measure the time from an action to the console's screen
-	$(GO) test $(LIGHT) -run '^$$' -bench . -benchtime 20x -tags browser ./xen/internal/try/browser
+	$(GO) test $(LIGHT) -run '^$$' -bench . -benchtime 20x -tags browser ./xen/internal/testbed/try/browser
 
 script-test: ## test the console's script in Node.js
 	@command -v node >/dev/null || $(call LACKS,Node); node --test $(CONSOLE)/test/*.js
@@ -219,11 +219,11 @@ lint: portable apidiff script-lint ## check formatting, go vet, staticcheck, the
 	@unformatted=$$(gofmt -l .); if [ -n "$$unformatted" ]; then echo "not formatted, run make fmt:"; echo "$$unformatted"; exit 1; fi
 	$(GO) vet ./...
 	$(GO) vet -tags planted ./...
-	$(GO) vet -tags browser ./xen/internal/try/...
+	$(GO) vet -tags browser ./xen/internal/testbed/try/...
 	$(GO) vet -tags nolab,packaging ./cmd/holdfast
 	$(GO) run $(STATICCHECK) ./...
 	$(GO) run $(STATICCHECK) -tags packaging ./cmd/holdfast
-	$(GO) run $(STATICCHECK) -tags browser ./xen/internal/try/...
+	$(GO) run $(STATICCHECK) -tags browser ./xen/internal/testbed/try/...
 
 fmt: build ## format Go code and scenario scripts
 	gofmt -w .

@@ -174,7 +174,7 @@ func TestAdviceNamesWhatExists(t *testing.T) {
 			assert.True(t, err == nil && cmd != root, "%s: %s", path, found[0])
 		}
 	}
-	for _, folder := range []string{"operate", "../../xen/daemon", "../../xen/internal/*", "../../xen/member", "../../xen/api", "../../xen/package"} {
+	for _, folder := range []string{"operate", "../../xen/daemon", "../../xen/internal/*/*", "../../xen/member", "../../xen/api", "../../xen/package"} {
 		paths, err := filepath.Glob(folder + "/*")
 		require.NoError(t, err)
 		require.NotEmpty(t, paths, folder)

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/internal/bundle"
+	"holdfast/xen/internal/base/bundle"
 	"holdfast/xen/version"
 )
 

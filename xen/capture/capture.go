@@ -19,9 +19,9 @@ import (
 
 	"holdfast/xen/hypercall"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/internal/physmap"
-	"holdfast/xen/internal/platform"
-	"holdfast/xen/internal/transparent"
+	"holdfast/xen/internal/gueststate/physmap"
+	"holdfast/xen/internal/gueststate/platform"
+	"holdfast/xen/internal/gueststate/transparent"
 	"holdfast/xen/state"
 	"holdfast/xen/xenstore"
 )

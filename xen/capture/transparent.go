@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/internal/transparent"
+	"holdfast/xen/internal/gueststate/transparent"
 	"holdfast/xen/state"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/internal/transparent"
+	"holdfast/xen/internal/gueststate/transparent"
 	"holdfast/xen/state"
 )
 

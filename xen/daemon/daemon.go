@@ -10,8 +10,8 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/api"
-	"holdfast/xen/internal/events"
-	"holdfast/xen/internal/status"
+	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/observe/status"
 )
 
 // Daemon is one running member of a pool.

@@ -1,8 +1,8 @@
 package daemon
 
 import (
-	"holdfast/xen/internal/doctor"
-	"holdfast/xen/internal/support"
+	"holdfast/xen/internal/observe/doctor"
+	"holdfast/xen/internal/observe/support"
 )
 
 // diagnostics is the API's service Diagnostics.

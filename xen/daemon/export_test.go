@@ -6,8 +6,8 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/internal/cluster"
-	"holdfast/xen/internal/node"
+	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/pool/cluster"
 	"holdfast/xen/link"
 	"holdfast/xen/member"
 )

@@ -3,8 +3,8 @@ package daemon
 import (
 	"holdfast/xen/api"
 	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
-	"holdfast/xen/internal/manage"
-	"holdfast/xen/internal/notify"
+	"holdfast/xen/internal/observe/notify"
+	"holdfast/xen/internal/ops/manage"
 )
 
 // operators is the daemon as its API sees it: the manager is the service Pool, and other parts have services of their own.

@@ -6,9 +6,9 @@ import (
 
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/internal/access"
-	"holdfast/xen/internal/console"
-	"holdfast/xen/internal/remote"
+	"holdfast/xen/internal/web/access"
+	"holdfast/xen/internal/web/console"
+	"holdfast/xen/internal/web/remote"
 	"holdfast/xen/member"
 )
 

@@ -8,9 +8,9 @@ import (
 	"holdfast/engine/dr"
 	"holdfast/engine/mirror"
 	"holdfast/engine/model"
-	"holdfast/xen/internal/checkpoint"
-	"holdfast/xen/internal/node"
-	"holdfast/xen/internal/shared"
+	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/vm/checkpoint"
+	"holdfast/xen/internal/vm/sharedstorage"
 	"holdfast/xen/link"
 	"holdfast/xen/member"
 )
@@ -30,7 +30,7 @@ func engineConfig(i *member.Identity) engine.Config {
 	pair.Overlap = true
 	c := engine.Config{
 		ID: i.ID, Hosts: model.Nodes(i.Founder), Witness: i.Role == member.Witness && i.ID != i.Founder,
-		Seed: uint64(i.ID), Timing: timing, Pair: pair, Lease: shared.Lease(),
+		Seed: uint64(i.ID), Timing: timing, Pair: pair, Lease: sharedstorage.Lease(),
 		// One blank extent stands for the disk of a VM that has none.
 		Mirror: mirror.Config{
 			Extents: 1, ExtentSectors: 1, ActiveExtents: 1024, Linger: 30 * time.Second,

@@ -13,7 +13,7 @@ import (
 
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
-	"holdfast/xen/internal/node"
+	"holdfast/xen/internal/core/node"
 )
 
 // uniqueWrites makes each write differ from the others, or the recovery copy would have most extents already.

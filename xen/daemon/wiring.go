@@ -12,32 +12,32 @@ import (
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/internal/audit"
-	"holdfast/xen/internal/breakpoint"
-	"holdfast/xen/internal/bridgemap"
-	"holdfast/xen/internal/budget"
-	"holdfast/xen/internal/checkpoint"
-	"holdfast/xen/internal/cluster"
-	"holdfast/xen/internal/copies"
-	"holdfast/xen/internal/drill"
-	"holdfast/xen/internal/events"
-	"holdfast/xen/internal/guest"
-	"holdfast/xen/internal/guestnet"
-	"holdfast/xen/internal/history"
-	"holdfast/xen/internal/inventory"
-	"holdfast/xen/internal/manage"
-	"holdfast/xen/internal/metrics"
-	"holdfast/xen/internal/node"
-	"holdfast/xen/internal/notify"
-	"holdfast/xen/internal/placement"
-	"holdfast/xen/internal/remote"
-	"holdfast/xen/internal/rpo"
-	"holdfast/xen/internal/shared"
-	"holdfast/xen/internal/status"
-	"holdfast/xen/internal/toolstack"
-	"holdfast/xen/internal/upgrade"
-	"holdfast/xen/internal/volume"
-	"holdfast/xen/internal/watch"
+	"holdfast/xen/internal/base/budget"
+	"holdfast/xen/internal/core/breakpoint"
+	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/core/metrics"
+	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/observe/audit"
+	"holdfast/xen/internal/observe/history"
+	"holdfast/xen/internal/observe/notify"
+	"holdfast/xen/internal/observe/status"
+	"holdfast/xen/internal/observe/watch"
+	"holdfast/xen/internal/ops/drill"
+	"holdfast/xen/internal/ops/manage"
+	"holdfast/xen/internal/ops/upgrade"
+	"holdfast/xen/internal/pool/cluster"
+	"holdfast/xen/internal/pool/copies"
+	"holdfast/xen/internal/pool/inventory"
+	"holdfast/xen/internal/pool/placement"
+	"holdfast/xen/internal/pool/rpo"
+	"holdfast/xen/internal/vm/bridgemap"
+	"holdfast/xen/internal/vm/checkpoint"
+	"holdfast/xen/internal/vm/guest"
+	"holdfast/xen/internal/vm/guestconfig"
+	"holdfast/xen/internal/vm/guestnet"
+	"holdfast/xen/internal/vm/sharedstorage"
+	"holdfast/xen/internal/vm/volume"
+	"holdfast/xen/internal/web/remote"
 	"holdfast/xen/journal"
 	"holdfast/xen/link"
 )
@@ -48,9 +48,9 @@ type parts struct {
 	events      *events.Log
 	metrics     *metrics.Set
 	breakpoints breakpoint.Set
-	toolstack   toolstack.Toolstack
+	toolstack   guestconfig.Toolstack
 	volumes     *volume.Store
-	shared      *shared.Host
+	shared      *sharedstorage.Host
 	budget      *budget.Budget
 	guests      *guest.Host
 	cluster     *cluster.Cluster
@@ -120,7 +120,7 @@ func (p *parts) openEvents(cfg *Config) {
 
 // openGuests chooses the toolstack, the disk attachment and the guest network.
 func (p *parts) openGuests(cfg *Config) {
-	p.toolstack = toolstack.XL(cfg.Hypervisor)
+	p.toolstack = guestconfig.XL(cfg.Hypervisor)
 	p.volumes = volume.NewStore(volume.Config{
 		Node: p.node, Events: p.events, Toolstack: p.toolstack, Links: &p.links, Pool: cfg.Pool, State: cfg.State,
 		Member: string(link.FingerprintOf(cfg.Key.Public().(ed25519.PublicKey))),
@@ -131,7 +131,7 @@ func (p *parts) openGuests(cfg *Config) {
 		},
 	})
 	p.node.AfterEffects(p.volumes.Confirm)
-	p.shared = shared.New(shared.Config{
+	p.shared = sharedstorage.New(sharedstorage.Config{
 		Node: p.node, Events: p.events, Metrics: p.metrics, Hypervisor: cfg.Hypervisor, State: cfg.State, Boot: cfg.Boot,
 	})
 	p.budget = budget.New(cmp.Or(max(cfg.CheckpointMemory, 0), checkpoint.DefaultMemory()))
@@ -194,7 +194,7 @@ func (p *parts) openManagement(cfg *Config) {
 		Upgrade: p.upgrade, Drill: p.drill, Copies: p.copies,
 		Node: p.node, Events: p.events, Metrics: p.metrics, Breakpoints: &p.breakpoints, Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor,
 		Volumes: p.volumes, Guests: p.guests, Cluster: p.cluster, Inventory: p.inventory, Status: p.status, Boot: cfg.Boot,
-		Placement: p.placement, Shared: p.shared, GuestConfigs: toolstack.Folder(cfg.GuestConfigs),
+		Placement: p.placement, Shared: p.shared, GuestConfigs: guestconfig.Folder(cfg.GuestConfigs),
 	})
 	audit.Start(audit.Config{Node: p.node, Events: p.events, Cluster: p.cluster})
 	p.history = history.New(history.Config{Node: p.node, Cluster: p.cluster, Status: p.status})

@@ -13,7 +13,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk/marks"
-	"holdfast/xen/internal/iolock"
+	"holdfast/xen/internal/base/iolock"
 )
 
 // ErrObsolete is returned for a baseline whose copy has been opened since, or is gone. It says nothing about the disks.

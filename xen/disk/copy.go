@@ -22,7 +22,7 @@ import (
 	"holdfast/xen/disk/layout"
 	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
-	"holdfast/xen/internal/iolock"
+	"holdfast/xen/internal/base/iolock"
 )
 
 // Sector is the unit in which guests and the engine count.

@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"holdfast/engine/model"
-	"holdfast/xen/internal/iolock"
+	"holdfast/xen/internal/base/iolock"
 )
 
 // Held are writes of a guest whose memory this host keeps too: they wait until the checkpoint to which they belong is acknowledged (R6). They outlive the

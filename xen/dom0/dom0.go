@@ -19,7 +19,7 @@ import (
 	"holdfast/xen/detour"
 	"holdfast/xen/hypercall"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/internal/transparent"
+	"holdfast/xen/internal/gueststate/transparent"
 	"holdfast/xen/overhear"
 	"holdfast/xen/toolstack"
 	"holdfast/xen/xenstore"

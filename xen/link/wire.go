@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"holdfast/xen/internal/iolock"
+	"holdfast/xen/internal/base/iolock"
 )
 
 // wire is a connection below its encryption. That reads and writes small parts, and each would cost a call of the kernel and wake the other end. The wire

@@ -15,7 +15,7 @@ import (
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
-	"holdfast/xen/internal/metrics"
+	"holdfast/xen/internal/core/metrics"
 )
 
 // ask returns what a member answers to whoever watches it.

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/engine/model"
-	"holdfast/xen/internal/budget"
+	"holdfast/xen/internal/base/budget"
 	"holdfast/xen/state"
 )
 

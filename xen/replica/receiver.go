@@ -12,7 +12,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/buffer"
-	"holdfast/xen/internal/iolock"
+	"holdfast/xen/internal/base/iolock"
 	"holdfast/xen/link"
 	"holdfast/xen/state"
 )

@@ -18,7 +18,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/sim"
-	"holdfast/xen/internal/budget"
+	"holdfast/xen/internal/base/budget"
 	"holdfast/xen/internal/testbed/memnet"
 	"holdfast/xen/state"
 )

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 
 	"holdfast/xen/disk/device"
-	"holdfast/xen/internal/iolock"
+	"holdfast/xen/internal/base/iolock"
 )
 
 // Block is the number of bytes that share a sum. The last block of a disk may be shorter.

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"syscall"
 
-	"holdfast/xen/internal/iolock"
+	"holdfast/xen/internal/base/iolock"
 )
 
 var be = binary.BigEndian

@@ -11,7 +11,7 @@ import (
 	enginepool "holdfast/engine/pool"
 	"holdfast/sim"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/internal/node"
+	"holdfast/xen/internal/core/node"
 )
 
 // view is what one daemon knows of the pool, in the pool's numbers.

@@ -9,8 +9,8 @@ import (
 	enginepool "holdfast/engine/pool"
 	"holdfast/sim"
 	"holdfast/xen/disk"
-	"holdfast/xen/internal/recovery"
 	"holdfast/xen/internal/testbed/machine"
+	"holdfast/xen/internal/vm/recovery"
 )
 
 // points is the test bed's own record of a VM's disk over time, as in the simulator: a log of the writes that were completed for its

@@ -8,7 +8,7 @@ import (
 	"holdfast/scenarios"
 	"holdfast/scenarios/script"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/internal/policyfile"
+	"holdfast/xen/internal/pool/policyfile"
 )
 
 // policiesOf returns the file that an operator would write for a script. The hosts' memory is not in it: the daemons measure that.

@@ -13,9 +13,9 @@ import (
 	"holdfast/scenarios/script"
 	"holdfast/sim"
 	"holdfast/sim/client"
-	"holdfast/xen/internal/recovery"
 	"holdfast/xen/internal/testbed/machine"
 	"holdfast/xen/internal/testbed/memnet"
+	"holdfast/xen/internal/vm/recovery"
 )
 
 // pool is a scenarios.Pool of daemons. Its methods take and return the script's numbers of members and VMs.

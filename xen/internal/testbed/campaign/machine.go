@@ -19,7 +19,7 @@ import (
 	"holdfast/xen/api"
 	"holdfast/xen/daemon"
 	"holdfast/xen/hypervisor/memory"
-	"holdfast/xen/internal/node"
+	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/testbed/memnet"
 	"holdfast/xen/internal/testbed/storage"
 	"holdfast/xen/member"

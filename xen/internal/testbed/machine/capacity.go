@@ -2,7 +2,7 @@ package machine
 
 import (
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/internal/toolstack"
+	"holdfast/xen/internal/vm/guestconfig"
 )
 
 // dom0MiB is what a host with a capacity has besides that.
@@ -31,8 +31,8 @@ func (l *LAN) MemoryMiB(name string) (uint64, error) {
 }
 
 // sizeOf returns the largest guest whose domain, with the hypervisor's overhead, takes no more than the VM's memory.
-func (l *LAN) sizeOf(v *vm) *toolstack.Spec {
-	spec := &toolstack.Spec{MemoryMiB: 1, VCPUs: 1}
+func (l *LAN) sizeOf(v *vm) *guestconfig.Spec {
+	spec := &guestconfig.Spec{MemoryMiB: 1, VCPUs: 1}
 	if len(l.capacities) > 0 {
 		spec.MemoryMiB = uint64(max(v.spec.Memory, 1))
 	}

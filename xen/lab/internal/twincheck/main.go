@@ -20,7 +20,7 @@ import (
 
 	"holdfast/xen/capture"
 	"holdfast/xen/hypercall"
-	"holdfast/xen/internal/platform"
+	"holdfast/xen/internal/gueststate/platform"
 	"holdfast/xen/state"
 	"holdfast/xen/twin"
 	"holdfast/xen/xenstore"

@@ -1,0 +1,79 @@
+package events
+
+import (
+	"cmp"
+
+	"holdfast/engine/model"
+	"holdfast/xen/internal/core/node"
+)
+
+// ReporterConfig is what Report needs.
+type ReporterConfig struct {
+	Node *node.Node
+	Log  *Log
+	// Running reports whether this host has an instance of a VM. It is called in the loop.
+	Running func(model.VMID) bool
+	// Count is called in the loop with each notice that is reported, for the metrics.
+	Count func(kind model.NoticeKind, vm, member, detail string)
+}
+
+// reporter turns the engine's notices, and the decisions in the pool's log, into events. It belongs to the loop.
+type reporter struct {
+	cfg     ReporterConfig
+	node    *node.Node
+	seen    snapshot
+	startup startup
+	unnamed model.NodeSet // members that joined, and are reported as soon as the pool's log has their names
+}
+
+// Report has the notices and decisions of a node reported as events. The node must not have started yet.
+func Report(cfg ReporterConfig) {
+	r := &reporter{cfg: cfg, node: cfg.Node}
+	cfg.Node.OnNotice(r.notice)
+	cfg.Node.AfterEffects(func() {
+		r.startup.update(cfg.Node, cfg.Running)
+		r.reportDecisions()
+	})
+}
+
+func (r *reporter) notice(n *model.Notice) {
+	switch {
+	case n.Kind == model.NoticeDocument && n.Number == node.DocumentMember && r.unnamed.Has(n.Node):
+		r.unnamed = r.unnamed.Without(n.Node)
+		r.report(&model.Notice{Kind: model.NoticeJoined, Node: n.Node})
+	case !r.startup.restates(n):
+		r.report(n)
+	}
+}
+
+// report adds the event for a notice, if it has one.
+func (r *reporter) report(notice *model.Notice) {
+	n := r.node
+	t, reported := templates[notice.Kind]
+	link := notice.Kind == model.NoticeLinkDown || notice.Kind == model.NoticeLinkUp
+	if !reported || link && !n.Linked(notice.Node, notice.Link) { // the engine assumes that a new member is on all networks
+		return
+	}
+	switch members := n.Pool().Members(); {
+	case notice.Kind == model.NoticeJoined && n.Member(notice.Node).Name == "":
+		r.unnamed = r.unnamed.With(notice.Node)
+		return
+	case notice.Kind == model.NoticeSuspected && notice.Node == members.Witness:
+		t = witnessSuspected
+	case notice.Kind == model.NoticeSuspected && members.Maintenance.Has(notice.Node):
+		t = maintainedSuspected
+	case notice.Kind == model.NoticeRecoveryLate && r.makesFirstCopy(notice.VM):
+		t = firstCopy
+	case notice.Kind == model.NoticeExposed && !n.Pool().VM(notice.VM).Former.Empty():
+		t = exposedAfterFailOver
+	}
+	if replacement, has := sharedTemplates[notice.Kind]; has && n.Pool().VM(notice.VM).Shared {
+		t = replacement
+	}
+	s := subject{node: cmp.Or(n.MemberName(notice.Node), n.SelfName()), self: n.SelfName(), link: notice.Link.String(), detail: Named(n, notice.Detail)}
+	if notice.VM != 0 {
+		s.vm, s.other = n.VMName(notice.VM), n.MemberName(n.Pool().VM(notice.VM).Homes.Other(notice.Node))
+	}
+	r.cfg.Count(notice.Kind, s.vm, s.node, s.detail)
+	r.cfg.Log.Say(t.weight, notice.Kind.String(), s.vm, s.node, "%s", t.format(s))
+}

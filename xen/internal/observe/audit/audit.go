@@ -1,0 +1,131 @@
+// Package audit copies the events that record who did what to all members, so that any of them can tell, and a lost host takes
+// none with it.
+//
+// A member sends its actions to each of the others when it records one, when it starts, and when that member joins or returns. It
+// sends all that it has not sent yet, also those that it got from others, and the receiver drops the ones that it has. That is best
+// effort: no action waits for it, and a member that was away gets only the newest 200.
+//
+// The node's loop owns the state. A goroutine runs for each member that lacks something, and none otherwise.
+//
+// The wiring calls Start before it starts the node.
+package audit
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"time"
+
+	"google.golang.org/protobuf/encoding/protojson"
+
+	"holdfast/engine/model"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/pool/cluster"
+)
+
+const (
+	// methodActions takes a v1.EventsResponse.
+	methodActions = "audit.actions"
+	// maxBatch is how many actions are sent at once. Older ones are skipped.
+	maxBatch = 200
+	// retryInterval is the pause after a member could not be reached, and upgradeInterval after it turned out to run an earlier release.
+	retryInterval   = 2 * time.Second
+	upgradeInterval = time.Minute
+)
+
+// Config is what Start needs.
+type Config struct {
+	Node    *node.Node
+	Events  *events.Log
+	Cluster *cluster.Cluster
+}
+
+type forwarder struct {
+	cfg  Config
+	node *node.Node
+
+	sent    [model.MaxNode + 1]uint64 // the number of the newest action that each member has confirmed
+	sending model.NodeSet
+}
+
+// Start has actions copied to and from the other members, until the node ends.
+func Start(cfg Config) {
+	f := &forwarder{cfg: cfg, node: cfg.Node}
+	cluster.Handle(cfg.Cluster, methodActions, f.receive)
+	cfg.Events.OnAction(func() { cfg.Node.Soon(f.sendToAll) })
+	cfg.Node.OnNotice(func(n *model.Notice) {
+		if n.Kind == model.NoticeJoined || n.Kind == model.NoticeHeard {
+			f.sent[n.Node] = 0 // it may be a new machine, or have lost its last events with its power
+			f.sendTo(n.Node)
+		}
+	})
+	cfg.Node.Soon(f.sendToAll)
+}
+
+func (f *forwarder) sendToAll() {
+	for id := range f.node.Pool().Members().All().All() {
+		f.sendTo(id)
+	}
+}
+
+func (f *forwarder) sendTo(id model.NodeID) {
+	if id != f.node.Self() && !f.sending.Has(id) && len(f.due(id)) > 0 {
+		f.sending = f.sending.With(id)
+		go f.deliver(id)
+	}
+}
+
+// due returns the actions that a member may lack.
+func (f *forwarder) due(id model.NodeID) []*v1.Event {
+	if !f.node.Pool().Members().All().Has(id) {
+		return nil
+	}
+	return f.cfg.Events.Actions(f.sent[id], maxBatch)
+}
+
+// deliver returns when a member has all actions, or has left the pool. It is not for the loop.
+func (f *forwarder) deliver(id model.NodeID) {
+	for {
+		var actions []*v1.Event
+		var heard model.NodeSet
+		if f.node.Do(func() {
+			heard, _ = f.node.Reach()
+			if actions = f.due(id); len(actions) == 0 {
+				f.sending = f.sending.Without(id)
+			}
+		}) != nil || len(actions) == 0 {
+			return
+		}
+		if !heard.Has(id) {
+			f.node.Sleep(retryInterval)
+			continue
+		}
+		switch err := f.send(id, actions); {
+		case err == nil:
+			f.node.Post(func() { f.sent[id] = actions[len(actions)-1].Number })
+		case errors.Is(err, cluster.ErrUnsupported):
+			f.node.Sleep(upgradeInterval)
+		default:
+			f.node.Sleep(retryInterval)
+		}
+	}
+}
+
+func (f *forwarder) send(to model.NodeID, actions []*v1.Event) error {
+	batch, err := protojson.Marshal(&v1.EventsResponse{Events: actions})
+	if err == nil {
+		_, err = cluster.Ask[json.RawMessage, struct{}](f.node.Context(), f.cfg.Cluster, to, methodActions, (*json.RawMessage)(&batch), 0)
+	}
+	return err
+}
+
+func (f *forwarder) receive(_ context.Context, _ model.NodeID, data *json.RawMessage) (*struct{}, error) {
+	var batch v1.EventsResponse
+	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(*data, &batch); err != nil {
+		return nil, err
+	}
+	f.cfg.Events.Adopt(batch.Events)
+	return &struct{}{}, nil
+}

@@ -1,0 +1,138 @@
+// Package history keeps each VM's checkpoint pause, added latency and recovery age for the last hour and the last day, for charts.
+//
+// Every 10 s a host samples the VMs that it runs, and sends the samples to their other hosts, so that a VM's history outlives the
+// host that it fails over from. A query merges what all hosts have. A step that nobody measured stays a gap.
+//
+// The history is in memory only, in 28 KiB for each VM that has figures. A mutex guards it. Nothing in the daemon acts on it.
+//
+// The wiring calls New before it starts the node, and runs Recorder.Run in a goroutine.
+package history
+
+import (
+	"context"
+	"maps"
+	"sync"
+	"time"
+
+	"holdfast/engine/model"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/observe/status"
+	"holdfast/xen/internal/pool/cluster"
+)
+
+// Config is what a Recorder needs.
+type Config struct {
+	Node    *node.Node
+	Cluster *cluster.Cluster
+	Status  *status.Reporter
+}
+
+// Recorder keeps this member's part of the history. Its methods are not for the loop.
+type Recorder struct {
+	cfg  Config
+	node *node.Node
+
+	mu     sync.Mutex
+	series map[vmKey]*series
+}
+
+// vmKey identifies a VM. After forget, another VM may get its name, and later its number.
+type vmKey struct {
+	ID   model.VMID `json:"id"`
+	Name string     `json:"name"`
+}
+
+const methodRecord = "history.record"
+
+// batch is the argument of methodRecord.
+type batch struct {
+	Now     time.Time `json:"now"` // by the sender's clock
+	Samples []sample  `json:"samples"`
+}
+
+type sample struct {
+	VM    vmKey `json:"vm"`
+	Point point `json:"point"`
+}
+
+// New returns a Recorder, and registers it with the cluster.
+func New(cfg Config) *Recorder {
+	r := &Recorder{cfg: cfg, node: cfg.Node, series: map[vmKey]*series{}}
+	cluster.Handle(cfg.Cluster, methodRecord, r.answerRecord)
+	cluster.Handle(cfg.Cluster, methodRead, r.answerRead)
+	return r
+}
+
+// Run takes samples until the daemon ends.
+func (r *Recorder) Run() {
+	for r.node.Sleep(untilSample(time.Now())) {
+		var byHost map[model.NodeID][]sample
+		if r.node.Do(func() { byHost = r.takeSamples(); r.prune() }) != nil {
+			return
+		}
+		for host, samples := range byHost {
+			// A host that misses a batch has a gap, which the others fill in a query.
+			go func() {
+				_, _ = cluster.Ask[batch, struct{}](r.node.Context(), r.cfg.Cluster, host, methodRecord, &batch{time.Now(), samples}, 0)
+			}()
+		}
+	}
+}
+
+// untilSample returns the time until the middle of a step. There, a sample that is a little late still falls into its own step.
+func untilSample(now time.Time) time.Duration {
+	return hour.startOf(hour.stepAt(now.Add(hour.step / 2))).Add(hour.step / 2).Sub(now)
+}
+
+// takeSamples returns the present figures by the hosts that are to keep them, including this one. It is for the loop.
+func (r *Recorder) takeSamples() map[model.NodeID][]sample {
+	byHost := map[model.NodeID][]sample{}
+	heard, _ := r.node.Reach()
+	for _, f := range r.cfg.Status.Figures() {
+		if p := newPoint(&f, time.Now()); !p.empty() {
+			for host := range (f.VM.Hosts() & heard).All() {
+				byHost[host] = append(byHost[host], sample{vmKey{f.VM.VM, r.node.VMName(f.VM.VM)}, p})
+			}
+		}
+	}
+	return byHost
+}
+
+func newPoint(f *status.Figures, now time.Time) point {
+	p := point{Step: hour.stepAt(now)}
+	costs := []float64{pause: f.Cost.GetPauseMs(), latencyP50: f.Cost.GetAddedLatencyP50Ms(), latencyP99: f.Cost.GetAddedLatencyP99Ms()}
+	for figure, ms := range costs {
+		if ms > 0 { // else there was nothing to measure
+			p.add(figure, float32(ms))
+		}
+	}
+	if c := f.Recovery; c != nil && c.AgeMs != nil && c.State != v1.Recovery_PAUSED {
+		p.add(recoveryAge, float32(c.GetAgeMs()))
+		p.TargetMs = c.TargetMs
+	}
+	return p
+}
+
+// prune frees the history of VMs that the pool no longer has, or that have had no figures for a day. It is for the loop.
+func (r *Recorder) prune() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	maps.DeleteFunc(r.series, func(vm vmKey, s *series) bool {
+		return r.node.Pool().VM(vm.ID).Gen == 0 || r.node.VMName(vm.ID) != vm.Name || time.Since(s.updated) > 24*time.Hour
+	})
+}
+
+func (r *Recorder) answerRecord(_ context.Context, _ model.NodeID, b *batch) (*struct{}, error) {
+	shift := hour.shift(b.Now)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, s := range b.Samples {
+		if r.series[s.VM] == nil {
+			r.series[s.VM] = newSeries()
+		}
+		s.Point.Step += shift
+		r.series[s.VM].record(&s.Point)
+	}
+	return &struct{}{}, nil
+}

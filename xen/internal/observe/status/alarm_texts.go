@@ -1,0 +1,139 @@
+package status
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"holdfast/engine/model"
+	"holdfast/engine/pool"
+	"holdfast/xen/api"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/core/events"
+)
+
+// Each describe function says what some hosts have found out about a VM, and what to do. The same text serves as event, to-do item
+// and refusal.
+
+func (r *Reporter) describeUnmanagedDomain(c *pool.Config, hosts model.NodeSet) string {
+	return fmt.Sprintf("A domain %s that Holdfast did not start is running on %s. "+
+		"Its writes are not mirrored, and it may use the addresses of the protected guest. Shut it down there: xl shutdown %[1]s",
+		r.node.VMName(c.VM), events.List(r.node.MemberNames(hosts)))
+}
+
+func (r *Reporter) describeUnmanagedDevice(c *pool.Config, hosts model.NodeSet) string {
+	return fmt.Sprintf("A disk, NIC or PCI device was attached to %s on %s outside Holdfast. It is not protected, and a failover would lose it. "+
+		"Detach it there with xl; xl block-list, network-list and pci-list show the devices.",
+		r.node.VMName(c.VM), events.List(r.node.MemberNames(hosts)))
+}
+
+// DescribeChangedDisk says that the copies on some hosts were changed from dom0, and how to choose one.
+func (r *Reporter) DescribeChangedDisk(c *pool.Config, hosts model.NodeSet) string {
+	vm := r.node.VMName(c.VM)
+	keep := func(host model.NodeID) string { return api.Command("keep-copy", vm, "--on", r.node.MemberName(host)) }
+	host, other := hosts.First(), c.Homes.Other(hosts.First())
+	text := fmt.Sprintf("The disk of %s on %s was changed from dom0 while %[1]s was off, and is not used until you choose.",
+		vm, events.List(r.node.MemberNames(hosts)))
+	switch {
+	case hosts.Has(other):
+		return fmt.Sprintf("%s Keep one copy and overwrite the other: %q or %q.", text, keep(host), keep(other))
+	case !c.InSync.Has(other):
+		return fmt.Sprintf("%s No other copy is in sync. To keep the change: %q.", text, keep(host))
+	}
+	return fmt.Sprintf("%s To keep the change: %q. To discard it: %q.", text, keep(host), keep(other))
+}
+
+// DescribeSplitBrain says which copies differ, and how to choose between them.
+func (r *Reporter) DescribeSplitBrain(c *pool.Config, hosts model.NodeSet) string {
+	vm, host, primary := r.node.VMName(c.VM), r.node.MemberName(hosts.First()), r.node.MemberName(c.Primary)
+	text := fmt.Sprintf("Split brain: the copy of %s on %s has writes that the one on %s lacks, and is kept unchanged.", vm, host, primary)
+	if !c.Hosts().Has(hosts.First()) {
+		text = fmt.Sprintf("The leftover copy of %s on %s may have writes that the one on %s lacks, and is kept unchanged.", vm, host, primary)
+	}
+	return fmt.Sprintf("%s To discard these writes: %s. To keep them and discard those on %s: %s, then %s", text,
+		api.Command("discard-copy", vm, "--on", host), primary, api.Command("stop", vm), api.Command("force-start", vm, "--on", host))
+}
+
+func (r *Reporter) describeStaleCopy(c *pool.Config, hosts model.NodeSet) string {
+	vm, host := r.node.VMName(c.VM), r.node.MemberName(hosts.First())
+	text := fmt.Sprintf("The only in-sync copy of %s, on %s, may be out of date: its host was restored from an image, its disk lost data, or an override hid newer writes. "+
+		"To start from it anyway: %s", vm, host, api.Command("force-start", vm, "--on", host))
+	if other := r.node.MemberName(c.Homes.Other(hosts.First())); other != "" {
+		text += fmt.Sprintf(". If the copy on %s is newer: %s", other, api.Command("force-start", vm, "--on", other))
+	}
+	return text
+}
+
+// onlyCopyStale reports whether a VM does not start because its only in-sync copy may be out of date.
+func (r *Reporter) onlyCopyStale(c *pool.Config) bool {
+	host := r.alarms.hosts(copyStale, c.VM).First()
+	return host != model.NoNode && c.InSync == model.Nodes(host)
+}
+
+// addStaleCopies adds those VMs.
+func (w *view) addStaleCopies(s *v1.StatusResponse) {
+	var todo []string
+	for i, c := range w.pool.VMs() {
+		if !w.onlyCopyStale(&c) {
+			continue
+		}
+		todo = append(todo, asItem(w.describeStaleCopy(&c, c.InSync)))
+		if !c.Off {
+			s.Vms[i].Note = fmt.Sprintf("needs your decision: its only copy, on %s, may be out of date", w.node.MemberName(c.InSync.First()))
+		}
+	}
+	s.ToDo = append(todo, s.ToDo...)
+}
+
+// hazard says, after a VM's name, what was done to it that no failover would preserve. It returns "" if nothing was.
+func (r *Reporter) hazard(c *pool.Config) string {
+	if hosts := r.UnmanagedOn(c.VM); !hosts.Empty() {
+		return "was started outside Holdfast on " + events.List(r.node.MemberNames(hosts))
+	}
+	if r.alarms.hosts(unmanagedDevice, c.VM).Has(c.Primary) {
+		return "has a device that was attached outside Holdfast"
+	}
+	return ""
+}
+
+// addOutsideChanges adds what was done to VMs without Holdfast: disks written from dom0, devices attached and domains created with xl.
+func (w *view) addOutsideChanges(s *v1.StatusResponse) {
+	var urgent, later []string
+	for i, c := range w.pool.VMs() {
+		v := s.Vms[i]
+		if hosts := w.alarms.hosts(diskChanged, c.VM); !hosts.Empty() {
+			v.ChangedOn = w.node.MemberNames(hosts)
+			v.Note = fmt.Sprintf("its disk on %s was changed from dom0: holdfast keep-copy", events.List(v.ChangedOn))
+			later = append(later, asItem(w.DescribeChangedDisk(&c, hosts)))
+		}
+		if hosts := w.alarms.hosts(unmanagedDevice, c.VM); hosts.Has(c.Primary) {
+			urgent = append(urgent, asItem(w.describeUnmanagedDevice(&c, hosts)))
+		}
+		if hosts := w.UnmanagedOn(c.VM); !hosts.Empty() {
+			v.UnmanagedOn = w.node.MemberNames(hosts)
+			urgent = append(urgent, asItem(w.describeUnmanagedDomain(&c, hosts)))
+		}
+		v.Note = cmp.Or(w.facts.VMs[i].Hazard, v.Note)
+	}
+	s.ToDo = slices.Concat(urgent, s.ToDo, later)
+}
+
+// addSplitBrains adds the diverged copies, which every member shows until an operator has chosen.
+func (w *view) addSplitBrains(s *v1.StatusResponse) {
+	var todo []string
+	for i, c := range w.pool.VMs() {
+		if v, hosts := s.Vms[i], w.DivergedOn(c.VM); !hosts.Empty() {
+			v.DivergedOn, v.CopiedPercent = w.node.MemberNames(hosts), nil
+			v.Note = fmt.Sprintf("split brain: the copy on %s is kept until you choose", events.List(v.DivergedOn))
+			if hosts&c.Hosts() == 0 {
+				v.Note = fmt.Sprintf("a leftover copy on %s is kept until you choose", events.List(v.DivergedOn))
+			}
+			todo = append(todo, asItem(w.DescribeSplitBrain(&c, hosts)))
+		}
+	}
+	s.ToDo = append(todo, s.ToDo...)
+}
+
+// asItem makes a sentence an item of the to-do list, which begins in lower case.
+func asItem(text string) string { return strings.ToLower(text[:1]) + text[1:] }

@@ -1,0 +1,80 @@
+package status
+
+import (
+	"holdfast/engine/model"
+	"holdfast/engine/pool"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/observe/redundancy"
+)
+
+// evidence returns all that this member knows about the pool's redundancy, without asking anybody.
+func (w *view) evidence() *redundancy.Evidence {
+	n := w.node
+	e := &redundancy.Evidence{
+		Self: w.self, Decides: n.Decides(), Exclusion: w.cfg.Cluster.Exclusion(), Members: w.members, Voters: n.Voters(),
+		Heard: model.Nodes(w.self), Answered: model.Nodes(w.self), NoNetwork: w.guestNetworkDown(),
+	}
+	for id := range (w.members.All() | e.Voters).With(w.self).All() {
+		e.Names[id], w.broken[id] = n.MemberName(id), w.cfg.Inventory.Broken(id)
+	}
+	if !n.CanVote() {
+		e.CatchingUp = model.Nodes(w.self)
+	}
+	if w.cfg.Inventory.Unchecked() {
+		e.Unchecked = model.Nodes(w.self)
+	}
+	for _, o := range w.others {
+		r := &w.reports[o.ID]
+		// The heartbeats of a far member are too rare to show soon that it has failed.
+		if !o.Heard || o.Far && r.recent() && !r.answered {
+			continue
+		}
+		e.Heard, e.Hears[o.ID] = e.Heard.With(o.ID), o.Hears
+		if r.recent() && r.answered {
+			e.Answered = e.Answered.With(o.ID)
+		}
+		if r.readiness != nil && r.readiness.Unchecked {
+			e.Unchecked = e.Unchecked.With(o.ID)
+		}
+		// An earlier release does not say whether it can vote, except in its heartbeats just after a start.
+		if o.Probation || e.Answered.Has(o.ID) && r.readiness != nil && (!r.readiness.CanVote || !r.readiness.Voters.Has(o.ID)) {
+			e.CatchingUp = e.CatchingUp.With(o.ID)
+		}
+	}
+	e.Hears[w.self] = e.Heard
+	for _, c := range w.pool.VMs() {
+		v := redundancy.VM{
+			Config: c, Name: n.VMName(c.VM), Retired: w.pool.Retired(pool.Part{Component: model.ComponentVM, VM: c.VM}),
+			Undecided: w.onlyCopyStale(&c), Changed: w.alarms.hosts(diskChanged, c.VM), Hazard: w.hazard(&c),
+			Unbootable: w.BootFailedOn(&c), Ended: c.Off && w.cfg.Inventory.PeerGuestEnded(&c),
+		}
+		for host := range c.Homes.All() {
+			if (c.Off || host != c.Primary) && w.cfg.Inventory.Unbootable(e.Names[host], v.Name) != "" {
+				v.Unbootable = v.Unbootable.With(host)
+			}
+			if w.broken[host][v.Name] != "" {
+				v.Broken = v.Broken.With(host)
+			}
+		}
+		if c.Primary == w.self {
+			v.Reported = w.localState(c.VM)
+		} else if e.Answered.Has(c.Primary) {
+			v.Reported = v1.VM_State(w.reports[c.Primary].vms[v.Name].State)
+		}
+		e.VMs = append(e.VMs, v)
+	}
+	return e
+}
+
+// localState returns the best state that a VM can have, going by what this host, its primary, sees of it.
+func (r *Reporter) localState(id model.VMID) v1.VM_State {
+	switch blocked, unable := r.node.Pairing(id); {
+	case !r.node.Runs(id):
+		return v1.VM_STARTING
+	case blocked:
+		return v1.VM_STANDS_STILL
+	case unable:
+		return v1.VM_ONE_COPY
+	}
+	return v1.VM_REDUNDANT
+}

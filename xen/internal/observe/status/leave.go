@@ -1,0 +1,49 @@
+package status
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"holdfast/engine/model"
+	"holdfast/engine/policy"
+	"holdfast/xen/api"
+	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/pool/placement"
+)
+
+// LeaveObstacles says why a host could not hand all its copies to other hosts now, and what to do. The pool keeps trying.
+func (r *Reporter) LeaveObstacles(host model.NodeID) (obstacles []string) {
+	n := r.node
+	heard, _ := n.Reach()
+	members, view := n.Pool().Members(), n.Pool().View()
+	var off, homeless []string
+	var why string
+	for _, c := range n.Pool().VMs() {
+		if !c.Homes.Has(host) {
+			continue
+		}
+		if c.Off {
+			off = append(off, n.VMName(c.VM))
+			continue
+		}
+		request := policy.Request{VM: c.VM, Level: c.Level, Primary: c.Homes.Other(host), Among: members.Staying() & heard &^ c.Hosts()}
+		if _, _, err := view.Place(request); err != nil {
+			if homeless = append(homeless, n.VMName(c.VM)); why == "" {
+				why = "For " + n.VMName(c.VM) + ", " + strings.TrimPrefix(err.Error(), policy.ErrNoPlace.Error()+": ")
+			}
+		}
+	}
+	name := n.MemberName(host)
+	slices.Sort(homeless)
+	slices.Sort(off)
+	if len(homeless) > 0 {
+		obstacles = append(obstacles, fmt.Sprintf("%s cannot leave until another host can take its copy of %s. %s. "+
+			"Add a host, choose one with holdfast move-copy, or cancel with %s.",
+			name, events.Some(homeless), r.cfg.Placement.Named(why, placement.Proposal{}), api.Command("resume", name)))
+	}
+	if len(off) > 0 {
+		obstacles = append(obstacles, fmt.Sprintf("%s cannot leave while it has a copy of a VM that is off. Start or forget %s.", name, events.Some(off)))
+	}
+	return obstacles
+}

@@ -1,0 +1,40 @@
+package status
+
+import (
+	"time"
+
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/observe/redundancy"
+)
+
+// Observation is a cached status, with the facts that a status has only as text.
+type Observation struct {
+	*v1.StatusResponse
+	Unreachable []string        // the members that neither this one hears, nor any member that it hears
+	Maintenance []string        // the hosts in maintenance, reachable or not
+	NoNetwork   []string        // the hosts whose guest network is down
+	Unbootable  map[string]bool // the VMs that their other host could not boot
+	Resyncing   map[string]bool // the VMs with one copy whose resync nothing is known to hinder
+	// Failing says that a member has only just stopped answering, so that its heartbeats do not tell yet whether it is lost.
+	Failing bool
+}
+
+// Observe returns the state of the pool as this member knows it now. The caller keeps the evidence recent with Gather.
+func (r *Reporter) Observe() Observation {
+	w := r.view()
+	o := Observation{
+		StatusResponse: w.status(), Resyncing: w.resyncing, Unbootable: map[string]bool{},
+		Unreachable: r.node.MemberNames(w.members.All() &^ w.reached), Maintenance: r.node.MemberNames(w.members.Maintenance),
+		NoNetwork: r.node.MemberNames(w.guestNetworkDown()),
+	}
+	for id := range (w.heard &^ w.facts.Answered).All() {
+		since := r.reports[id].muteSince
+		o.Failing = o.Failing || since.IsZero() || time.Since(since) < 2*r.node.Timeout(id)
+	}
+	for i, v := range o.Vms {
+		if vm := &w.facts.VMs[i]; redundancy.HasBothDisks(v.State) && !vm.Unbootable.Without(vm.Primary).Empty() {
+			o.Unbootable[v.Name] = true
+		}
+	}
+	return o
+}

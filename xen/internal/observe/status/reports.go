@@ -1,0 +1,186 @@
+package status
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"time"
+
+	"holdfast/engine/model"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/pool/cluster"
+)
+
+// Only a member itself knows whether it can vote, and only a VM's host whether the guest runs. So a status begins with asking them.
+// Nothing is asked while nobody looks.
+
+const (
+	// reportTimeout is how long a member may take to report.
+	reportTimeout = 2 * time.Second
+	// maxReportAge is how long a report counts as evidence if no newer one is asked for.
+	maxReportAge = 10 * time.Second
+	// silenceCheck is how often a wait for a report looks whether the member's heartbeats have stopped.
+	silenceCheck = 100 * time.Millisecond
+)
+
+// report is the outcome of asking a member.
+type report struct {
+	round    uint64 // of Gather
+	asked    time.Time
+	applied  uint64 // this member's position in the pool's log at that time
+	answered bool
+	// muteSince is when the first of the requests was made that it has not answered since.
+	muteSince time.Time
+
+	readiness *cluster.Readiness // nil from an earlier release
+	vms       map[string]cluster.Progress
+}
+
+func (r *report) recent() bool { return r.round != 0 && time.Since(r.asked) <= maxReportAge }
+
+// Gather asks the other members for their reports, and waits for them. It does not ask a member whose report is younger than maxAge,
+// unless the pool has decided something since. Reports that arrive after ctx has ended are there for the next status. Gather must
+// not be called in the loop.
+func (r *Reporter) Gather(ctx context.Context, maxAge time.Duration) {
+	n := r.node
+	var calls sync.WaitGroup
+	if n.Do(func() {
+		r.rounds++
+		next := report{round: r.rounds, asked: time.Now(), applied: n.Pool().Applied()}
+		for _, o := range n.Others() {
+			last := &r.reports[o.ID]
+			switch {
+			case !o.Heard:
+				*last = report{}
+			case !last.answered || last.applied != next.applied || time.Since(last.asked) >= maxAge:
+				vms := r.vmsOn(o.ID)
+				calls.Go(func() { r.collect(o.ID, o.Far, vms, next) })
+			}
+		}
+	}) != nil {
+		return
+	}
+	done := make(chan struct{})
+	go func() {
+		calls.Wait()
+		close(done)
+	}()
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
+}
+
+// vmsOn returns the names of the VMs that a host is to run.
+func (r *Reporter) vmsOn(host model.NodeID) map[model.VMID]string {
+	vms := map[model.VMID]string{}
+	for _, c := range r.node.Pool().VMs() {
+		if c.Primary == host && !c.Off {
+			vms[c.VM] = r.node.VMName(c.VM)
+		}
+	}
+	return vms
+}
+
+// collect asks one member, and stores the outcome. A failure replaces the last report too. It must not be called in the loop.
+func (r *Reporter) collect(id model.NodeID, far bool, vms map[model.VMID]string, next report) {
+	n := r.node
+	ctx, cancel := context.WithTimeout(n.Context(), reportTimeout)
+	defer cancel()
+	if !far { // the heartbeats of a far member are always overdue
+		go r.cancelWhenOverdue(ctx, cancel, id)
+	}
+	reply, err := r.cfg.Cluster.Call(ctx, id, cluster.Request{Progress: true})
+	if err == nil && reply.Readiness == nil && len(reply.Progress) == 0 {
+		reply.Progress = r.askWhichRun(ctx, id, vms)
+	}
+	next.answered, next.readiness, next.vms = err == nil, reply.Readiness, map[string]cluster.Progress{}
+	for _, p := range reply.Progress {
+		next.vms[p.Name] = p
+	}
+	_ = n.Do(func() { // or the daemon ends
+		if next.round < r.reports[id].round {
+			return
+		}
+		if !next.answered {
+			next.muteSince = cmp.Or(r.reports[id].muteSince, next.asked)
+		}
+		if r.reports[id] = next; next.readiness != nil {
+			r.cfg.Inventory.NoteReadiness(id, next.readiness)
+		}
+	})
+}
+
+// cancelWhenOverdue keeps a member that has just failed from holding a status up.
+func (r *Reporter) cancelWhenOverdue(ctx context.Context, cancel context.CancelFunc, id model.NodeID) {
+	defer cancel()
+	for overdue := false; !overdue; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(silenceCheck):
+		}
+		if r.node.Do(func() { overdue = r.node.Overdue(id) }) != nil {
+			return
+		}
+	}
+}
+
+// askWhichRun stands in for the report of a release that can only tell, VM by VM, whether it runs the guest.
+func (r *Reporter) askWhichRun(ctx context.Context, host model.NodeID, vms map[model.VMID]string) (progress []cluster.Progress) {
+	for id, name := range vms {
+		reply, err := r.cfg.Cluster.Call(ctx, host, cluster.Request{Runs: id})
+		if err != nil {
+			break
+		}
+		state := v1.VM_STARTING
+		if reply.Runs {
+			state = v1.VM_REDUNDANT // it has no objection
+		}
+		progress = append(progress, cluster.Progress{Name: name, State: int32(state)})
+	}
+	return progress
+}
+
+// answerReport adds this member's report to a reply. It must not be called in the loop.
+func (r *Reporter) answerReport(_ context.Context, request *cluster.Request, reply *cluster.Reply) {
+	if !request.Progress {
+		return
+	}
+	_ = r.node.Do(func() { // if the daemon ends, so does the connection
+		reply.Progress, reply.Readiness = r.Progress(), r.cfg.Inventory.Readiness()
+	})
+}
+
+// Progress returns what only this host knows about the VMs that it runs.
+func (r *Reporter) Progress() (progress []cluster.Progress) {
+	w := r.view()
+	s := &v1.StatusResponse{}
+	for i := range w.facts.VMs {
+		v := &v1.VM{}
+		if w.facts.VMs[i].Primary == w.self { // every member asks, and a description decodes documents in the loop
+			v = w.describeVM(i)
+		}
+		s.Vms = append(s.Vms, v)
+	}
+	w.addAlarms(s) // for their notes
+	for i, v := range s.Vms {
+		if v.RunsOn == r.node.SelfName() {
+			progress = append(progress, cluster.Progress{
+				Name: v.Name, Revision: v.Revision, State: int32(v.State),
+				Note: v.Note, CopiedPercent: v.CopiedPercent, ReadyInSeconds: v.ReadyInSeconds, Cost: costToWire(v.Cost),
+				Checkpoints: checkpointsToWire(v.Checkpoints), RecoveryBehind: w.recoveryBehind(&w.facts.VMs[i].Config),
+			})
+		}
+	}
+	return progress
+}
+
+// mergeProgress takes over the details that a VM's host has reported, if it sees the VM in the same revision and state.
+func mergeProgress(v *v1.VM, p cluster.Progress) {
+	if v.Revision != p.Revision || v.State != v1.VM_State(p.State) || v.State == v1.VM_OFF && p.CopiedPercent == nil {
+		return
+	}
+	v.Note, v.CopiedPercent, v.ReadyInSeconds = p.Note, p.CopiedPercent, p.ReadyInSeconds
+	v.Cost, v.Checkpoints = costFromWire(p.Cost), checkpointsFromWire(p.Checkpoints)
+}

@@ -1,0 +1,151 @@
+// Package status tells operators and monitoring systems how the pool is: the state of each VM and member, whether a host may fail
+// now, the alarms, and what a person has to do.
+//
+//	engine, guests, inventory, the members' reports ──► redundancy.Judge ──► view ──► v1.StatusResponse ──► manage, /metrics, /health
+//
+// A status is built anew for each request, in one call of the node's loop, so it describes a single moment. Package redundancy
+// judges; this one gathers the evidence, and adds the details. Its only state is the members' last reports and the alarms that have
+// been announced, and the loop owns that. The package changes no VM, and writes nothing but this host's alarms to the control log.
+//
+// The wiring calls New before it starts the node, and runs Reporter.Run in a goroutine.
+package status
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"holdfast/engine"
+	"holdfast/engine/model"
+	"holdfast/engine/pool"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/core/metrics"
+	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/observe/redundancy"
+	"holdfast/xen/internal/pool/cluster"
+	"holdfast/xen/internal/pool/inventory"
+	"holdfast/xen/internal/pool/placement"
+	"holdfast/xen/internal/pool/rpo"
+	"holdfast/xen/internal/vm/guest"
+	"holdfast/xen/internal/vm/sharedstorage"
+)
+
+// Config is what a Reporter reports on.
+type Config struct {
+	Node      *node.Node
+	Events    *events.Log
+	Metrics   *metrics.Set
+	Guests    *guest.Host
+	Cluster   *cluster.Cluster
+	Inventory *inventory.Inventory
+	Placement *placement.Controller
+	Shared    *sharedstorage.Host
+	RPO       *rpo.Tracker
+
+	// LastDrill is called in the loop; nil: there are no drills.
+	LastDrill func() *v1.Drill
+
+	Pool    string // the pool's name
+	Version string // of this program
+	// Witness says that this member has no hypervisor, and so raises no alarms of its own.
+	Witness bool
+}
+
+// Reporter builds the status. Its methods must be called in the loop, unless they say otherwise.
+type Reporter struct {
+	cfg      Config
+	node     *node.Node
+	alarms   alarmSet // those that have been announced
+	advisers []func() []string
+
+	reports [model.MaxNode + 1]report
+	rounds  uint64 // of Gather
+}
+
+// New returns a Reporter, and registers it with the cluster.
+func New(cfg Config) *Reporter {
+	r := &Reporter{cfg: cfg, node: cfg.Node}
+	cfg.Cluster.OnRequest(r.answerReport)
+	cfg.Node.Soon(r.restoreBootFailures)
+	return r
+}
+
+// Status returns the state of the pool, after asking the other members for what only they know. It must not be called in the loop.
+func (r *Reporter) Status(ctx context.Context) (*v1.StatusResponse, error) {
+	r.cfg.Inventory.Refresh(ctx)
+	r.cfg.Inventory.RefreshStopping(ctx)
+	r.RefreshRecovery(ctx)
+	r.Gather(ctx, 0)
+	var s *v1.StatusResponse
+	err := r.node.Do(func() { s = r.Cached() })
+	return s, err
+}
+
+// Cached is Status without asking anybody. It is for callers that cannot wait, and call Gather and Refresh in the background.
+func (r *Reporter) Cached() *v1.StatusResponse { return r.view().status() }
+
+// Refresh asks other members for the details that Cached uses besides their reports. It must not be called in the loop.
+func (r *Reporter) Refresh(ctx context.Context) {
+	r.cfg.Inventory.Refresh(ctx)
+	r.RefreshRecovery(ctx)
+}
+
+// view is the pool at one moment, as this member knows it. It lives within one call of the loop.
+type view struct {
+	*Reporter
+	self    model.NodeID
+	pool    *pool.State
+	members pool.Members
+	others  []engine.Sight
+
+	facts   *redundancy.Evidence
+	verdict redundancy.Verdict
+	quorum  bool
+	heard   model.NodeSet // including this member
+	reached model.NodeSet // those, and the members that they hear
+
+	broken    [model.MaxNode + 1]map[string]string // by host and VM, why a copy cannot be used
+	resyncing map[string]bool                      // the VMs with one copy whose resync nothing is known to hinder; describeVM fills it in
+}
+
+func (r *Reporter) view() *view {
+	n := r.node
+	w := &view{
+		Reporter: r, self: n.Self(), pool: n.Pool(), members: n.Pool().Members(), others: n.Others(), resyncing: map[string]bool{},
+	}
+	w.facts = w.evidence()
+	w.verdict, w.heard, w.reached = redundancy.Judge(w.facts), w.facts.Heard, w.facts.Reached()
+	w.quorum = w.verdict.Quorum
+	return w
+}
+
+// status returns the state of the pool as far as this member knows it without asking.
+func (w *view) status() *v1.StatusResponse {
+	s := &v1.StatusResponse{
+		Pool: w.cfg.Pool, By: w.node.SelfName(), AsOf: timestamppb.New(time.Now()), Majority: w.quorum, Cursor: w.cfg.Events.Cursor(),
+		Summary: w.verdict.Summary, Redundant: w.verdict.Redundant, VmsDown: uint32(w.verdict.Down), Vms: w.describeVMs(),
+		RunningVmsRedundant: w.verdict.RunningRedundant,
+	}
+	for id := range w.members.All().All() {
+		s.Members = append(s.Members, w.describeMember(id))
+	}
+	s.ToDo = append(w.cfg.Shared.ToDo(), w.toDo(s)...)
+	if w.cfg.LastDrill != nil {
+		s.LastDrill = w.cfg.LastDrill()
+	}
+	w.addSettings(s)
+	w.addPolicies(s)
+	w.addRecoveryCopies(s)
+	w.addAlarms(s)
+	return s
+}
+
+// addAlarms adds the alarms. Each kind overrides the notes of those before it, and puts its urgent items first in the to-do list.
+func (w *view) addAlarms(s *v1.StatusResponse) {
+	w.addBootFailures(s)
+	w.addStaleCopies(s)
+	w.addOutsideChanges(s)
+	w.addSplitBrains(s)
+}

@@ -1,0 +1,76 @@
+package status
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/core/metrics"
+	"holdfast/xen/internal/core/node/nodetest"
+	"holdfast/xen/internal/pool/cluster"
+)
+
+func TestMonitorReportsAHungLoop(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &Reporter{node: nodetest.Open(t)} // whose loop never runs
+		for _, path := range []string{"/health", "/metrics"} {
+			response := httptest.NewRecorder()
+			r.Monitor().ServeHTTP(response, httptest.NewRequest(http.MethodGet, path, nil))
+			require.Equal(t, http.StatusServiceUnavailable, response.Code)
+			require.Contains(t, response.Body.String(), errHung.Error())
+		}
+	})
+}
+
+// A member exports no gauge about a VM that other members know better, or that is off: alerts would fire for nothing.
+func TestGaugesOfAVM(t *testing.T) {
+	const up, redundant = `holdfast_vm_up{pool="plant",vm="db",level="ft"} `, `holdfast_vm_redundant{pool="plant",vm="db",level="ft"} `
+	for name, c := range map[string]struct {
+		state       v1.VM_State
+		quorum      bool
+		unreachable []string
+		want        []string
+	}{
+		"redundant":                  {v1.VM_REDUNDANT, true, nil, []string{redundant + "1", up + "1"}},
+		"upgrading":                  {v1.VM_UPGRADING, true, nil, []string{redundant + "0", up + "1"}},
+		"blocked":                    {v1.VM_STANDS_STILL, true, nil, []string{redundant + "0", up + "0"}},
+		"no member hears its host":   {v1.VM_NOT_KNOWN, true, []string{"b"}, []string{redundant + "0", up + "0"}},
+		"another one hears its host": {v1.VM_NOT_KNOWN, true, nil, nil},
+		"off":                        {v1.VM_OFF, true, nil, nil},
+		"no quorum":                  {v1.VM_REDUNDANT, false, nil, nil},
+	} {
+		var text strings.Builder
+		s := &v1.StatusResponse{Majority: c.quorum, Vms: []*v1.VM{{Name: "db", Level: "ft", RunsOn: "b", State: c.state}}}
+		(&Reporter{cfg: Config{Metrics: metrics.New("plant")}}).writeMetrics(&text, snapshot{s, c.unreachable})
+		var found []string
+		for line := range strings.SplitSeq(text.String(), "\n") {
+			if strings.HasPrefix(line, up) || strings.HasPrefix(line, redundant) {
+				found = append(found, line)
+			}
+		}
+		require.ElementsMatch(t, c.want, found, name)
+	}
+}
+
+func TestProgressOfAnotherRevisionIsIgnored(t *testing.T) {
+	v := &v1.VM{Name: "db", Revision: "7", State: v1.VM_ONE_COPY}
+	oneCopy, half := int32(v1.VM_ONE_COPY), new(uint32(50))
+	mergeProgress(v, cluster.Progress{Revision: "6", State: oneCopy, CopiedPercent: half})
+	mergeProgress(v, cluster.Progress{Revision: "7", State: int32(v1.VM_STARTING), CopiedPercent: half})
+	require.Nil(t, v.CopiedPercent)
+	mergeProgress(v, cluster.Progress{Revision: "7", State: oneCopy, CopiedPercent: half})
+	require.Equal(t, half, v.CopiedPercent)
+}
+
+// Other releases read and write this document.
+func TestStoredAlarms(t *testing.T) {
+	text, err := json.Marshal(hostAlarms{unmanagedDomain: {1, 2}, unmanagedDevice: {3}, diskChanged: {4}, copyDiverged: {5}, copyStale: {6}})
+	require.NoError(t, err)
+	require.JSONEq(t, `{"unmanaged-domain":[1,2],"unmanaged-device":[3],"disk-changed":[4],"split-brain":[5],"stale-copy":[6]}`, string(text))
+}

@@ -1,0 +1,225 @@
+package manage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"time"
+
+	"holdfast/engine/model"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/disk"
+	"holdfast/xen/internal/base/archive"
+	"holdfast/xen/internal/base/snapshot"
+	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/vm/guest"
+	"holdfast/xen/internal/vm/volume"
+)
+
+const (
+	// commitTimeout is how long a backup waits for the checkpoint that covers its instant.
+	commitTimeout = time.Minute
+	// backupPiece is how much of a disk is read at once, and backupPieces how many pieces are between the disk and the socket.
+	backupPiece  = 1 << 20
+	backupPieces = 4
+)
+
+// planBackup checks that this host can back up a VM now. The plan has no order: a backup changes nothing in the pool.
+func (m *Manager) planBackup(r request) (*plan, error) {
+	p, err := m.planForVM(0, "backup", r.GetBackup().GetVm())
+	if err != nil {
+		return nil, err
+	}
+	p.command += " FILE"
+	if err := requireAdmin(r, p); err != nil {
+		return nil, err
+	}
+	c, self := m.node.Pool().VM(p.order.VM), m.node.Self()
+	host := c.Primary
+	if c.Off && c.Level == model.LevelFT { // the secondary may lack the last writes of the shutdown
+		host = inSyncHome(&c, c.Primary)
+	} else if c.Off {
+		host = inSyncHome(&c, self)
+	}
+	disks, err := m.mirroredDisks(p, &c, host)
+	if err != nil {
+		return nil, err
+	}
+	switch _, restoring := volume.PendingRestore(m.node, &c); {
+	case restoring:
+		return nil, refuse(model.CodeBusy, p.vm+" is being restored.", "")
+	case disks.HasImage():
+		return nil, refuse(model.CodeBusy, "Another backup of "+p.vm+" is in progress.", "")
+	case !c.InSync.Has(self):
+		return nil, refuse(model.CodeOtherHomeNotReady, fmt.Sprintf("%s runs from its copy on %s, because the one on %s is out of sync.",
+			p.vm, m.node.MemberName(c.InSync.First()), m.node.SelfName()), "holdfast status")
+	case c.Off && !m.node.Decides(): // it may have run elsewhere since
+		return nil, m.explain(p, model.CodeNoMajority, "")
+	case c.Off && !disks.Closed():
+		return nil, refuse(model.CodeBusy, p.vm+" is still shutting down.", "")
+	case c.Off && disks.Offline().Changed:
+		return nil, refuseAs(codeDiskChanged, m.cfg.Status.DescribeChangedDisk(&c, model.Nodes(self)), "")
+	case !c.Off && (!m.node.Runs(c.VM) || m.cfg.Guests.Get(c.VM).State().Domain == nil):
+		return nil, refuse(model.CodeNotHere, p.vm+" is neither running nor switched off.", "holdfast status")
+	}
+	p.action, p.local = "back up "+p.vm, true
+	return p, nil
+}
+
+// backUp writes a backup of a VM, and records the outcome.
+func (m *Manager) backUp(ctx context.Context, r request, to io.Writer) (*v1.DoResponse, error) {
+	p, err := m.planInLoop(r, m.planBackup)
+	if err != nil {
+		return nil, err
+	}
+	counted, began := &countingWriter{to: to}, time.Now()
+	instant, err := m.writeBackup(ctx, r, p, counted)
+	if errors.As(err, new(answerError)) {
+		return nil, err
+	}
+	m.cfg.Metrics.Backup(p.vm, err == nil, instant)
+	if err != nil {
+		text := fmt.Sprintf("The backup of %s failed: %s.", p.vm, explainBackupFailure(ctx, err, counted.err))
+		m.cfg.Events.ActionAs(events.Warning, "backup-failed", r.principal.Name, p.vm, "", "%s asked to %s. %s", r.principal.Name, p.action, text)
+		return nil, refuse(model.CodeFailed, text, "")
+	}
+	answer := p.answer(v1.DoResponse_DONE, fmt.Sprintf("Backed up %s as of %s: %d MiB in %s.",
+		p.vm, instant.Format("2006-01-02 15:04:05 MST"), (counted.n+1<<20-1)>>20, time.Since(began).Round(100*time.Millisecond)))
+	answer.OrderId = r.OrderId
+	m.cfg.Events.ActionAs(events.Normal, "backup", r.principal.Name, p.vm, "", "%s asked to %s. %s", r.principal.Name, p.action, answer.Text)
+	return answer, nil
+}
+
+func explainBackupFailure(ctx context.Context, err, sendErr error) string {
+	switch reason := events.Reason(err); {
+	case ctx.Err() != nil || sendErr != nil:
+		return "it was interrupted"
+	case errors.Is(err, snapshot.ErrFull):
+		return "the guest overwrote more data than could be kept until it was read (" + reason + "). " +
+			"Write the backup to a faster place, or make more space"
+	case errors.Is(err, snapshot.ErrSlow):
+		return "it would have held up the guest's writes for too long. Repeat it when the disk is less busy"
+	case errors.Is(err, disk.ErrWrong):
+		return reason + ". Holdfast repairs that from the other copy while the VM runs; see holdfast events"
+	default:
+		return reason
+	}
+}
+
+// writeBackup takes an image of a VM's disks, and writes it once no failover can take it back.
+func (m *Manager) writeBackup(ctx context.Context, r request, p *plan, to io.Writer) (instant time.Time, err error) {
+	vm, err := inLoop(m.node, func() *guest.VM { return m.cfg.Guests.Find(p.order.VM) })
+	if err != nil || vm == nil {
+		return instant, errors.Join(err, errors.New("the VM is gone"))
+	}
+	var manifest archive.Manifest
+	var committed <-chan error
+	image, err := vm.Volume().TakeImage(ctx, int64(min(r.GetBackup().SpillLimitBytes, math.MaxInt64)), func() error {
+		if _, err := m.planBackup(r); err != nil {
+			return err
+		}
+		c := m.node.Pool().VM(p.order.VM)
+		definition, _ := m.node.Definition(c.VM)
+		manifest = archive.Manifest{
+			VM: p.vm, Level: c.Level.String(), Config: definition.Config, Time: time.Now(), Running: !c.Off, Disks: m.archiveDisks(definition),
+		}
+		if manifest.Running {
+			committed = vm.AwaitCommit()
+		}
+		return nil
+	})
+	if err != nil {
+		return instant, err
+	}
+	defer image.Close()
+	if manifest.Running {
+		select {
+		case err = <-committed:
+		case <-image.Failed():
+			err = image.Err()
+		case <-time.After(commitTimeout):
+			err = errors.New("its other host does not confirm the VM's state")
+		case <-ctx.Done():
+			err = ctx.Err()
+		}
+	}
+	if err == nil {
+		err = writeImage(ctx, image, manifest, to)
+	}
+	return manifest.Time, err
+}
+
+// piece is data on its way from an image to an archive.
+type piece struct {
+	disk   int
+	offset int64
+	data   []byte
+}
+
+// writeImage writes an image as an archive. It reads the next pieces while it sends one.
+func writeImage(ctx context.Context, image *volume.Image, manifest archive.Manifest, to io.Writer) error {
+	w, err := archive.NewWriter(to, manifest)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	free, full := make(chan []byte, backupPieces), make(chan piece, backupPieces)
+	for range backupPieces {
+		free <- make([]byte, backupPiece)
+	}
+	var readErr error
+	go func() {
+		defer close(full)
+		readErr = readImage(ctx, image, manifest.Disks, free, full)
+	}()
+	for p := range full {
+		if err := w.WriteAt(p.disk, p.data, p.offset); err != nil {
+			return err
+		}
+		free <- p.data[:cap(p.data)]
+	}
+	if readErr != nil {
+		return readErr
+	}
+	return w.Close()
+}
+
+// readImage fills buffers with the data of all disks. It returns nil only if all of that shows one instant.
+func readImage(ctx context.Context, image *volume.Image, disks []archive.Disk, free chan []byte, full chan<- piece) error {
+	for i, d := range disks {
+		for offset := int64(0); offset < d.Size; {
+			var b []byte
+			select {
+			case b = <-free:
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+			n, sparse, err := image.Next(i, offset, b)
+			if err != nil {
+				return err
+			}
+			if sparse {
+				free <- b
+			} else {
+				full <- piece{i, offset, b[:n]}
+			}
+			offset += int64(n)
+		}
+	}
+	return image.Err()
+}
+
+type countingWriter struct {
+	to  io.Writer
+	n   int64
+	err error
+}
+
+func (c *countingWriter) Write(b []byte) (n int, err error) {
+	n, c.err = c.to.Write(b)
+	c.n += int64(n)
+	return n, c.err
+}

@@ -1,0 +1,134 @@
+package manage
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"holdfast/engine/model"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/disk"
+	"holdfast/xen/disk/device"
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/vm/guestconfig"
+	"holdfast/xen/internal/vm/volume"
+)
+
+// candidate is what this host found out about a guest that an operator wants to protect. The errors are kept for the planner,
+// because none of them matters if the pool turns out to have the VM already.
+type candidate struct {
+	spec    *guestconfig.Spec
+	specErr error
+
+	domain    hypervisor.Domain // nil if the guest does not run here
+	domainErr error
+
+	levelErr error // why the guest cannot have the level
+
+	autostart    string // the file that makes the host start the guest at boot, if any
+	autostartErr error
+
+	disks    *hypervisor.Disks // nil if it has none, or this host keeps none
+	disksErr error
+
+	stale     *staleDisks  // nil unless forget handed one of its disks back out of date
+	staleSeen []staleDisks // the list in which that was looked up
+}
+
+// inspectGuest parses the configuration in a protect command, and looks at the guest's domain. It returns nil if the command has no
+// configuration. The hypervisor can stall, so it must not be called in the loop.
+func (m *Manager) inspectGuest(r *v1.Protect, level model.Level) *candidate {
+	if r.Config == "" {
+		return nil
+	}
+	c, h := &candidate{}, m.cfg.Hypervisor
+	if c.spec, c.specErr = guestconfig.ParseNew(m.cfg.Toolstack, r.Vm, r.Config); c.specErr != nil || h == nil {
+		return c
+	}
+	if c.domain, c.domainErr = h.Find(r.Vm); c.domain != nil {
+		var traits hypervisor.Traits
+		traits, c.domainErr = c.domain.Traits()
+		c.spec.Running = &traits
+	}
+	c.levelErr = c.spec.Check(level)
+	c.autostart, c.autostartErr = h.Boots(r.Vm)
+	return c
+}
+
+// inspectCandidate is inspectGuest, and also looks at the disks that are to be mirrored.
+func (m *Manager) inspectCandidate(r *v1.Protect, level model.Level) (*candidate, error) {
+	c := m.inspectGuest(r, level)
+	if c == nil || c.specErr != nil || m.cfg.Hypervisor == nil || len(c.spec.Disks) == 0 || m.cfg.Volumes.Folder() == "" {
+		return c, nil
+	}
+	var protected []hypervisor.Definition
+	if err := m.node.Do(func() { protected, c.staleSeen = m.protectedHere(), m.staleDisks() }); err != nil {
+		return nil, err
+	}
+	if c.disks, c.disksErr = inspectDisks(c.spec, m.node.Self(), protected); c.disksErr == nil {
+		c.stale = findStale(c.staleSeen, m.node.Self(), c.disks)
+		c.disksErr = m.cfg.Volumes.Describe(r.Vm, c.spec, c.domain, c.disks)
+	}
+	return c, nil
+}
+
+// protectedHere returns the definitions of the VMs that may have data on devices of this host. A host that is no home can have a
+// recovery copy there, or a copy that is not deleted yet.
+func (m *Manager) protectedHere() (all []hypervisor.Definition) {
+	for _, c := range m.node.Pool().VMs() {
+		if definition, known := m.node.Definition(c.VM); known && (definition.Disks != nil || c.Homes.Has(m.node.Self())) {
+			all = append(all, definition)
+		}
+	}
+	return all
+}
+
+// maxDisks is how many disks of one guest the pool mirrors.
+const maxDisks = 32
+
+// inspectDisks opens the disks of a guest that has at least one, and returns them as its definition is to have them. protected are
+// the VMs whose devices on this host are taken.
+func inspectDisks(spec *guestconfig.Spec, self model.NodeID, protected []hypervisor.Definition) (*hypervisor.Disks, error) {
+	var all []hypervisor.Disk
+	var total int64
+	for _, d := range spec.Disks {
+		size, err := sizeOfUnused(d, self, all, protected)
+		if err != nil {
+			return nil, fmt.Errorf("disk %s of %s: %w", d.Name, spec.Definition.Name, err)
+		}
+		total += size
+		all = append(all, hypervisor.Disk{Name: d.Name, Size: size, Devices: map[model.NodeID]string{self: d.Target}})
+	}
+	if len(all) > maxDisks {
+		return nil, fmt.Errorf("the guest %s has %d disks, and Holdfast mirrors at most %d", spec.Definition.Name, len(all), maxDisks)
+	}
+	return &hypervisor.Disks{Disk: all[0], More: all[1:], Extent: volume.ExtentSize(total)}, nil
+}
+
+// sizeOfUnused returns the size of a disk, or why the pool cannot mirror it beside the guest's other disks and those of protected VMs.
+func sizeOfUnused(d guestconfig.Disk, self model.NodeID, others []hypervisor.Disk, protected []hypervisor.Definition) (int64, error) {
+	switch err := d.Check(); {
+	case err != nil:
+		return 0, err
+	case slices.ContainsFunc(others, func(other hypervisor.Disk) bool { return other.Name == d.Name }):
+		return 0, errors.New("another disk of the guest has the same name")
+	case usesDevice(others, self, d.Target):
+		return 0, fmt.Errorf("another disk of the guest is also on %s", d.Target)
+	}
+	for _, vm := range protected {
+		same := func(other hypervisor.SharedDisk) bool { return device.Same(other.Path, d.Target) }
+		if vm.Disks != nil && usesDevice(vm.Disks.All(), self, d.Target) || vm.Shared != nil && slices.ContainsFunc(vm.Shared.Disks, same) {
+			return 0, fmt.Errorf("%s has its disk on %s", vm.Name, d.Target)
+		}
+	}
+	size, err := device.SizeOf(d.Target)
+	if err == nil && (size == 0 || size%disk.Sector != 0) {
+		err = fmt.Errorf("%s has %d bytes, and a disk must consist of whole sectors of %d bytes", d.Target, size, disk.Sector)
+	}
+	return size, err
+}
+
+// usesDevice reports whether one of some disks is on a device of this host, by whatever name. It must not be called in the loop.
+func usesDevice(disks []hypervisor.Disk, self model.NodeID, path string) bool {
+	return slices.ContainsFunc(disks, func(d hypervisor.Disk) bool { return device.Same(d.Devices[self], path) })
+}

@@ -1,0 +1,244 @@
+package manage
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"holdfast/engine/model"
+	"holdfast/xen/api"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/vm/guestconfig"
+)
+
+// A VM's configuration changes in two steps:
+//
+//	config   checks the change, and stores it as a node.PendingConfig. No host acts on that.
+//	start    waits until the guest has ended, checks the change again, and has one entry of the log switch the VM on and replace
+//	         its definition. If a check fails, the VM starts as it was and the change stays pending.
+//
+// So the guest, its twin and whatever a failover boots always have the same configuration.
+
+// codeNotConfirmed tells a client to ask for the name: it cannot know by itself whether a file removes a disk.
+const codeNotConfirmed = "NOT_CONFIRMED"
+
+// planShowConfig answers at once, because it has no order for the engine.
+func (m *Manager) planShowConfig(r request) (*plan, error) {
+	p, err := m.planForVM(0, "config", r.GetShowConfig().GetVm())
+	if err != nil {
+		return nil, err
+	}
+	s, t := m.storedConfigs(p.order.VM), m.cfg.Toolstack
+	shown := &v1.Configuration{Current: s.definition.Config, Pending: s.pending.Config, Changes: m.pendingChanges(s)}
+	if shown.Redacted = r.principal.Role < api.Admin; shown.Redacted {
+		shown.Current, shown.Pending = t.Redact(shown.Current), t.Redact(shown.Pending)
+	}
+	if !m.node.Decides() {
+		p.warning = " " + m.node.SelfName() + " has no quorum, so this may be outdated."
+	}
+	answer := p.answer(v1.DoResponse_DONE, p.vm+" has no pending changes.")
+	if len(shown.Changes) > 0 {
+		answer = p.answer(v1.DoResponse_DONE, describePending(p.vm, "gets", s.vm.Off, shown.Changes))
+	}
+	answer.Config = shown
+	return nil, answerError{answer}
+}
+
+func (m *Manager) pendingChanges(s storedConfigs) []string {
+	before, err := m.cfg.Toolstack.Parse(s.definition)
+	after, afterErr := m.cfg.Toolstack.Parse(hypervisor.Definition{Config: s.pending.Config})
+	if !s.hasPending || err != nil || afterErr != nil {
+		return nil
+	}
+	return guestconfig.Changes(m.cfg.Toolstack, before, after)
+}
+
+func describePending(vm, gets string, off bool, changes []string) string {
+	text := fmt.Sprintf("%s %s these changes at its next start: %s.", vm, gets, strings.Join(changes, "; "))
+	if off {
+		return text + " To start it: " + api.Command("start", vm)
+	}
+	return text + fmt.Sprintf(" That means %s, then %s. A reboot of the guest, a migration and a failover keep the present configuration.",
+		api.Command("stop", vm), api.Command("start", vm))
+}
+
+// inspectConfigure works out the configuration that a command asks for, and asks the hosts about it.
+func (m *Manager) inspectConfigure(ctx context.Context, r request) (planner, error) {
+	asked := r.GetConfigure()
+	if err := requireAdmin(r, &plan{command: configureCommand(asked)}); err != nil { // before any device is opened
+		return failing(err), nil
+	}
+	s, err := inLoop(m.node, func() storedConfigs { return m.storedConfigs(m.node.FindVM(asked.GetVm())) })
+	if err != nil {
+		return nil, err
+	}
+	var change *reconfiguration
+	var invalid error
+	if s.vm.Gen != 0 { // else the planner refuses
+		var next node.PendingConfig
+		if next, invalid = m.editPending(s, asked); invalid == nil {
+			change, invalid = m.inspectChange(ctx, s, next)
+		}
+	}
+	return func(r request) (*plan, error) {
+		p, err := m.planForVM(model.OrderDocument, "config", asked.GetVm())
+		if err != nil {
+			return nil, err
+		}
+		switch p.command = configureCommand(asked); {
+		case !m.stillStored(s, p.order.VM):
+			return nil, m.explain(p, model.CodeChanged, "")
+		case invalid != nil:
+			return nil, m.invalid(invalid)
+		case len(change.changes) == 0:
+			return p, m.planNoChange(r, p, s)
+		}
+		return p, m.planConfigure(r, p, change)
+	}, nil
+}
+
+// editPending returns a VM's pending configuration with the changes of a command. Its added disks are only the blank ones, and
+// those that were found earlier.
+func (m *Manager) editPending(s storedConfigs, asked *v1.Configure) (next node.PendingConfig, err error) {
+	edit, blank, err := editOf(asked)
+	if err != nil {
+		return next, err
+	}
+	if next = s.pending; !s.hasPending || asked.Discard {
+		next = node.PendingConfig{
+			Base: node.ConfigSum(s.definition.Config), Config: s.definition.Config, Suffix: time.Now().UTC().Format("-20060102-150405"),
+		}
+	}
+	next.Added = slices.Concat(blank, next.Added)
+	if asked.Config != "" {
+		if next.Config, err = m.cfg.Toolstack.Inherit(asked.Config, next.Config); err != nil {
+			return next, err
+		}
+	}
+	next.Config, err = m.cfg.Toolstack.Edit(next.Config, edit)
+	return next, err
+}
+
+// editOf returns the edits that a command asks for, and the blank disks among them.
+func editOf(asked *v1.Configure) (edit guestconfig.Edit, blank []hypervisor.Disk, err error) {
+	edit = guestconfig.Edit{
+		MemoryMiB: asked.GetMemoryMib(), MaxMemoryMiB: asked.GetMaxmemMib(), VCPUs: uint64(asked.GetVcpus()), MaxVCPUs: uint64(asked.GetMaxvcpus()),
+		RemoveNICs: asked.RemoveNics, AddNICs: asked.AddNics, RemoveDisks: asked.RemoveDisks,
+	}
+	if isZero(asked.MemoryMib) || isZero(asked.MaxmemMib) || isZero(asked.Vcpus) || isZero(asked.Maxvcpus) {
+		return edit, nil, errors.New("memory and vCPUs cannot be 0")
+	}
+	if max(edit.MemoryMiB, edit.MaxMemoryMiB) > math.MaxUint32 {
+		return edit, nil, errors.New("no guest can have that much memory")
+	}
+	for _, d := range asked.AddDisks {
+		if (d.GetBytes() == 0) == (d.GetDevice() == "") || d.Bytes%512 != 0 || d.Bytes > math.MaxInt64 {
+			return edit, nil, fmt.Errorf("the new disk %s needs either a size in whole sectors of 512 bytes, or a device", d.GetName())
+		}
+		edit.AddDisks = append(edit.AddDisks, guestconfig.Disk{Name: d.Name, Target: cmp.Or(d.Device, blankTarget(asked.Vm, d.Name))})
+		if d.Device == "" {
+			blank = append(blank, hypervisor.Disk{Name: d.Name, Size: int64(d.Bytes)})
+		}
+	}
+	return edit, blank, nil
+}
+
+func isZero[T uint32 | uint64](given *T) bool { return given != nil && *given == 0 }
+
+// planNoChange completes the plan of a command that leaves a VM with the configuration that it has.
+func (m *Manager) planNoChange(r request, p *plan, s storedConfigs) error {
+	p.action, p.result = "discard the pending changes of "+p.vm, "The pending changes of "+p.vm+" were discarded."
+	if !s.hasPending {
+		p.action, p.result = "keep the configuration of "+p.vm, p.vm+" already has this configuration, and no pending changes."
+	}
+	err := m.storePending(r, p, s, nil)
+	p.order.Data = ""
+	return err
+}
+
+// planConfigure completes the plan that stores a pending configuration.
+func (m *Manager) planConfigure(r request, p *plan, change *reconfiguration) error {
+	if err := m.admitChange(p, change); err != nil {
+		return err
+	}
+	kept := m.describeRemoved(change, "will be", false)
+	p.action = "change the configuration of " + p.vm
+	p.result = describePending(p.vm, "gets", change.vm.Off, change.changes)
+	p.consequence = describePending(p.vm, "would get", change.vm.Off, change.changes)
+	if kept != "" {
+		p.result, p.consequence = kept+" "+p.result, kept+" "+p.consequence
+	}
+	if m.removesAnother(change) {
+		if !r.DryRun && r.Confirm != p.vm {
+			text := fmt.Sprintf("This removes a disk from %s. %s Confirm with --confirm %[1]s.", p.vm, kept)
+			return refuseAs(codeNotConfirmed, text, p.command+" --confirm "+p.vm)
+		}
+		if err := confirm(r, p); err != nil {
+			return err
+		}
+	}
+	return m.storePending(r, p, change.storedConfigs, change.next)
+}
+
+// removesAnother reports whether a change removes a disk whose removal was not pending before.
+func (m *Manager) removesAnother(change *reconfiguration) bool {
+	earlier, err := m.cfg.Toolstack.Parse(hypervisor.Definition{Config: change.pending.Config})
+	return slices.ContainsFunc(change.removed, func(d hypervisor.Disk) bool {
+		return !change.hasPending || err != nil || slices.Contains(earlier.DiskNames(), d.Name)
+	})
+}
+
+// storePending has a plan write the document with the pending configuration.
+func (m *Manager) storePending(r request, p *plan, s storedConfigs, document any) error {
+	err := m.overwrite(r, p, node.PendingConfigKey(s.vm.VM), document)
+	p.renew = nil // the edit was made on top of what was pending, so it must not replace a concurrent one
+	p.followUp = func(context.Context) error {
+		now, err := m.storedConfig(p.vm)
+		if err == nil && now != s.definition.Config {
+			err = fmt.Errorf("meanwhile %s was started with the changes that were pending before. Check its configuration, and repeat the command", p.vm)
+		}
+		return err
+	}
+	return err
+}
+
+// configureCommand returns a request as it is typed.
+func configureCommand(asked *v1.Configure) string {
+	words := []string{"config", asked.GetVm()}
+	for _, setting := range []struct {
+		format string
+		value  uint64
+	}{
+		{"memory=%dM", asked.GetMemoryMib()}, {"maxmem=%dM", asked.GetMaxmemMib()},
+		{"vcpus=%d", uint64(asked.GetVcpus())}, {"maxvcpus=%d", uint64(asked.GetMaxvcpus())},
+	} {
+		if setting.value != 0 {
+			words = append(words, fmt.Sprintf(setting.format, setting.value))
+		}
+	}
+	flag := func(name string, values ...string) {
+		for _, value := range values {
+			words = append(words, name, value)
+		}
+	}
+	if asked.GetDiscard() {
+		words = append(words, "--discard")
+	}
+	if asked.GetConfig() != "" {
+		flag("--from", "FILE")
+	}
+	flag("--remove-nic", asked.GetRemoveNics()...)
+	flag("--add-nic", asked.GetAddNics()...)
+	flag("--remove-disk", asked.GetRemoveDisks()...)
+	for _, d := range asked.GetAddDisks() {
+		flag("--add-disk", d.GetName()+"="+cmp.Or(d.GetDevice(), fmt.Sprintf("%dK", d.GetBytes()>>10)))
+	}
+	return api.Command(words...)
+}

@@ -1,0 +1,148 @@
+package manage
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"holdfast/engine/model"
+	"holdfast/engine/pool"
+	"holdfast/xen/api"
+	"holdfast/xen/internal/vm/volume"
+)
+
+// startWithPending adds a VM's pending configuration, if it has one, to the plan that switches it on.
+func (m *Manager) startWithPending(p *plan, c *pool.Config) error {
+	pending, found := m.node.PendingConfig(c.VM)
+	if !found {
+		return nil
+	}
+	for _, d := range pending.Added {
+		if owner, path := ownerOf(d); owner == c.Primary && owner != m.node.Self() && m.heard().Has(owner) {
+			text := fmt.Sprintf("%s is about to get the device %s, which only %s can check. Run this command there.%s",
+				p.vm, path, m.node.MemberName(owner), discardAdvice(p.vm))
+			return refuse(model.CodeInvalid, text, "")
+		}
+	}
+	p.action += " with its pending changes"
+	checkCopies := p.prepare
+	p.prepare = func(ctx context.Context) error {
+		if err := m.awaitSettled(ctx, c.VM); err != nil {
+			return err
+		}
+		return checkCopies(ctx)
+	}
+	p.alsoPrepare(func(ctx context.Context) error { return m.applyPending(ctx, p) })
+	return nil
+}
+
+func discardAdvice(vm string) string {
+	return " To drop the pending changes instead, run " + api.Command("config", vm, "--discard") + "."
+}
+
+// awaitSettled waits until the homes of a VM that is off have released its guest and its disks. It does not wait for a host that does
+// not answer, nor for a disk that has stalled. It must not be called in the loop.
+func (m *Manager) awaitSettled(ctx context.Context, id model.VMID) error {
+	for ended := time.Now(); time.Since(ended) < checkStall && ctx.Err() == nil; m.node.Sleep(hostPoll) {
+		var c pool.Config
+		var homes model.NodeSet
+		if err := m.node.Do(func() { c = m.node.Pool().VM(id); homes = c.Homes & m.heard() }); err != nil || !c.Off {
+			return err
+		}
+		states, settled := m.cfg.Inventory.AskHomes(ctx, &c, homes, false), true
+		m.cfg.Inventory.NoteHomes(id, states)
+		for _, home := range states {
+			settled = settled && home.Settled && home.Gen == c.Gen
+		}
+		if settled {
+			break
+		}
+		if states[c.Primary].Guest { // the time that stop allows bounds this
+			ended = time.Now()
+			m.node.Sleep(shutdownPoll)
+		}
+	}
+	return ctx.Err()
+}
+
+// applyPending has a plan's order replace the VM's definition. If that is not possible, the plan starts the VM as it was and says why:
+// a VM that runs matters more than its new configuration. It must not be called in the loop.
+func (m *Manager) applyPending(ctx context.Context, p *plan) error {
+	s, err := inLoop(m.node, func() storedConfigs { return m.storedConfigs(p.order.VM) })
+	if err != nil || !s.hasPending || !s.vm.Off {
+		return err
+	}
+	change, obstacle := m.inspectChange(ctx, s, s.pending)
+	refusal, err := inLoop(m.node, func() error {
+		if gen := m.node.Pool().VM(s.vm.VM).Gen; !m.stillStored(s, s.vm.VM) || gen != s.vm.Gen || cmp.Or(p.order.Expect, gen) != gen {
+			return m.explain(p, model.CodeChanged, "")
+		}
+		if obstacle == nil && len(change.changes) > 0 {
+			obstacle = m.switchOnWith(p, change)
+		}
+		if obstacle != nil {
+			p.warning += " It has its PREVIOUS configuration, and the changes stay pending: " + strings.TrimSuffix(obstacle.Error(), ".") + "." + discardAdvice(p.vm)
+		}
+		return nil
+	})
+	return cmp.Or(err, refusal)
+}
+
+// switchOnWith puts the next definition into a plan's order, or returns why the VM cannot have it now and leaves the plan alone.
+func (m *Manager) switchOnWith(p *plan, change *reconfiguration) error {
+	trial := *p
+	if err := cmp.Or(m.checkEnded(change), m.admitChange(&trial, change), setDefinition(&trial.order, change.after.Definition)); err != nil {
+		return err
+	}
+	if c := &change.vm; !change.reachable.Has(c.Primary) { // the other home will boot it
+		if err := checkPrimary(change, m.hostForChange(change, c.Homes.Other(c.Primary))); err != nil {
+			return err
+		}
+	}
+	if trial.order.Expect = change.vm.Gen; trial.order.Disk == change.vm.Disk {
+		trial.order.Disk = model.Space{}
+	}
+	if err := m.precheck(&trial); err != nil {
+		return err
+	}
+	trial.result += fmt.Sprintf(" It has these changes: %s.", strings.Join(change.changes, "; "))
+	if kept := m.describeRemoved(change, "is", true); kept != "" {
+		trial.warning += " " + kept
+	}
+	p.order, p.result, p.warning = trial.order, trial.result, trial.warning
+	return nil
+}
+
+// checkEnded returns an error unless it is certain that nothing uses the present configuration any more. A primary that is cut off
+// may still run the guest, and would take it for one with the new configuration when it returns.
+func (m *Manager) checkEnded(change *reconfiguration) error {
+	c := &change.vm
+	if _, restoring := volume.PendingRestore(m.node, c); restoring { // its backup is laid out for the present disks
+		return errors.New("a backup is being restored")
+	}
+	needed := model.Nodes(c.Primary)
+	if change.changesDisks() {
+		needed = c.Homes
+	}
+	for id := range needed.All() {
+		home, answered := change.homes[id]
+		if !answered && !change.changesDisks() { // a guest that has ended stays so in this generation, but a resync reopens the disks
+			home, answered = m.cfg.Inventory.Home(c, id)
+		}
+		if !answered || home.Gen != c.Gen || !home.Settled {
+			return fmt.Errorf("%s has not confirmed that it is done with the guest and its disks", m.node.MemberName(id))
+		}
+	}
+	for _, d := range change.next.Added {
+		if owner, path := ownerOf(d); owner != model.NoNode && (owner != c.Primary || owner != m.node.Self()) {
+			return fmt.Errorf("%s is on %s, so the VM has to be stopped and started there", path, m.node.MemberName(owner))
+		}
+	}
+	if len(change.next.Added) > 0 && !c.InSync.Has(c.Primary) {
+		return fmt.Errorf("the copy on %s is not in sync", m.node.MemberName(c.Primary))
+	}
+	return nil
+}

@@ -1,0 +1,94 @@
+package manage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"holdfast/engine/model"
+	"holdfast/engine/pool"
+	"holdfast/xen/api"
+	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/pool/cluster"
+)
+
+// copyAnswer is what a host has said about its copy of a VM.
+type copyAnswer struct {
+	record *model.CopyRecord // nil: it has none
+	err    error             // why it has not said
+}
+
+// askCopy asks a host what its copy holds. Unknown names are left to the planner. It must not be called in the loop.
+func (m *Manager) askCopy(ctx context.Context, vm, on string) (a copyAnswer) {
+	var id model.VMID
+	var host model.NodeID
+	var heard bool
+	if a.err = m.node.Do(func() {
+		id, host = m.node.FindVM(vm), m.node.FindMember(on)
+		heard = m.heard().Has(host)
+	}); a.err != nil {
+		return a
+	}
+	if id == 0 || !heard {
+		return copyAnswer{err: errors.New("it does not respond")}
+	}
+	a.record, a.err = m.cfg.Copies.Record(ctx, host, id)
+	return a
+}
+
+// refuseIncomplete refuses to start a VM from a copy that is no state of its disks. The host checks that again, so a home
+// that has not said is not refused here.
+func (m *Manager) refuseIncomplete(c *pool.Config, host model.NodeID, a copyAnswer) error {
+	vm, on := m.node.VMName(c.VM), m.node.MemberName(host)
+	switch {
+	case c.Shared || a.err != nil && c.Homes.Has(host):
+	case errors.Is(a.err, cluster.ErrUnsupported), a.err == nil && a.record == nil && !c.InSync.Has(host):
+		return refuse(model.CodeNotHere, fmt.Sprintf("%s has no copy of %s that it could start.", on, vm), api.Command("status", vm))
+	case a.err != nil:
+		return refuse(model.CodeNoAnswer, fmt.Sprintf("%s cannot tell what its copy of %s holds: %s.", on, vm, events.Reason(a.err)), "holdfast status")
+	case a.record != nil && a.record.Partial:
+		return refuse(model.CodeInvalid, fmt.Sprintf("The copy of %s on %s is incomplete: it was still being copied or resynced, so it is no "+
+			"state that the disks ever had. Start %[1]s from another copy, or restore a backup.", vm, on), api.Command("status", vm))
+	}
+	return nil
+}
+
+func (m *Manager) inspectForceStart(ctx context.Context, r request) planner {
+	answer := m.askCopy(ctx, r.GetForceStart().GetVm(), r.GetForceStart().GetOn())
+	return func(r request) (*plan, error) { return m.planForceStart(r, answer) }
+}
+
+// planForceStart plans to start a VM from a copy that may lack acknowledged writes.
+func (m *Manager) planForceStart(r request, answer copyAnswer) (*plan, error) {
+	on := r.GetForceStart().GetOn()
+	p, host, err := m.planForCopy(model.OrderForceStart, "force-start", r.GetForceStart().GetVm(), on)
+	if err != nil {
+		return nil, err
+	}
+	c := m.node.Pool().VM(p.order.VM)
+	// The other copy stays closed during a restore, so the VM would not start. A stale one may be all that is left, and is not refused.
+	if err := m.refuseWhileRestoring(&c); err != nil && c.InSync.Has(host) {
+		return nil, err
+	}
+	if err := m.refuseIncomplete(&c, host, answer); err != nil {
+		return nil, err
+	}
+	p.action = fmt.Sprintf("start %s on %s from the copy there", p.vm, on)
+	p.consequence = fmt.Sprintf("%s will start on %s from the copy there. All writes acknowledged since that copy was last in sync are LOST.", p.vm, on)
+	p.result = fmt.Sprintf("%s is starting on %s from the copy there.", p.vm, on)
+	switch others := c.Hosts().Without(host); {
+	case c.Shared:
+		p.action, p.result = fmt.Sprintf("start %s on %s without waiting", p.vm, on), fmt.Sprintf("%s is starting on %s.", p.vm, on)
+		p.consequence = fmt.Sprintf("%s will start on %s at once. If it still runs on %s, both write to the shared storage, and its data is DESTROYED.",
+			p.vm, on, m.node.MemberName(c.Homes.Other(p.order.Node)))
+	case !c.Homes.Has(host) && !c.Off && m.heard().Has(c.Primary):
+		return nil, refuse(model.CodeRunning, fmt.Sprintf("%s belongs to %s, which responds. Stop it first.", p.vm, m.node.MemberName(c.Primary)),
+			api.Command("stop", p.vm))
+	case !c.Homes.Has(host):
+		p.prepare = func(ctx context.Context) error { return m.awaitShutdown(ctx, &c) }
+		fallthrough
+	default:
+		p.consequence += fmt.Sprintf(" That copy replaces what is on %s.", events.List(m.node.MemberNames(others)))
+	}
+	return p, confirm(r, p)
+}

@@ -1,0 +1,134 @@
+package manage
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"holdfast/engine/model"
+	"holdfast/engine/pool"
+	"holdfast/xen/api"
+	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/pool/cluster"
+)
+
+// planForget plans to remove a VM from the pool, and to hand its disks back.
+func (m *Manager) planForget(r request) (*plan, error) {
+	p, err := m.planForVM(model.OrderForget, "forget", r.GetForget().GetVm())
+	if err != nil {
+		return nil, err
+	}
+	if err := confirm(r, p); err != nil {
+		return nil, err
+	}
+	c := m.node.Pool().VM(p.order.VM)
+	if hosts := m.cfg.Status.DivergedOn(c.VM); !hosts.Empty() { // it would end a split brain without a choice
+		return nil, refuse(model.CodeInvalid, m.cfg.Status.DescribeSplitBrain(&c, hosts), api.Command("status", p.vm))
+	}
+	if err := m.refuseWhileRestoring(&c); err != nil { // it would hand back half of an image
+		return nil, err
+	}
+	p.action, p.result = "remove "+p.vm+" from the pool", p.vm+" was removed from the pool. Its disks stay where they are."
+	p.prepare = func(ctx context.Context) error { return m.awaitShutdown(ctx, &c) }
+	if own, former := m.ownDisks(&c); own != nil && c.Off { // the engine refuses a VM that is not off
+		return p, m.planHandBack(p, &c, own, r.Force || former)
+	}
+	return p, nil
+}
+
+// planHandBack adds to a plan what has to be said and recorded about the devices that a guest brought.
+func (m *Manager) planHandBack(p *plan, c *pool.Config, own *staleDisks, force bool) error {
+	host, devices, stale := m.node.MemberName(own.Host), events.List(own.Devices), own.Newest != ""
+	switch {
+	case stale && c.Homes.Has(own.Host) && !force: // on a host without a copy, nothing could bring it up to date
+		return refuseAs(codeStaleDisk, fmt.Sprintf("The disk of %s on %s (%s) is out of date: the newest data is on %s. "+
+			"Wait until it has been resynced. To hand back the old disk anyway, add --force.",
+			p.vm, host, devices, m.node.MemberName(c.Homes.Other(own.Host))), api.Command("status", p.vm))
+	case stale:
+		p.consequence = fmt.Sprintf("The disk of %s on %s (%s) is OUT OF DATE. The newest data is %s.", p.vm, host, devices, own.Newest)
+		p.result += " " + p.consequence
+	case c.BaseEpoch != 0 && c.Primary != own.Host: // no resync has followed the shutdown
+		p.result += fmt.Sprintf(" The disk on %s has all acknowledged writes, but may lack the last writes of the shutdown. These are %s.",
+			host, m.releasedCopy(c, c.Primary))
+	}
+	if !stale { // a resync may begin meanwhile, and must not be cut short
+		p.renew = func(order *model.Order) bool {
+			now, before := m.node.Pool().VM(c.VM), order.Expect
+			order.Expect = now.Gen
+			return now.Gen != before && now.InSync.Has(own.Host) == c.InSync.Has(own.Host)
+		}
+	}
+	if stale || slices.ContainsFunc(m.staleDisks(), own.overlaps) {
+		p.alsoPrepare(func(ctx context.Context) error {
+			return m.node.Rewrite(ctx, func() (model.Order, error) {
+				return m.node.Write(staleDisksKey, updateStale(m.staleDisks(), own, stale)), nil
+			})
+		})
+	}
+	return nil
+}
+
+// ownDisks returns the devices that a guest brought, or nil if there are none. Newest is empty if they have its newest data.
+// former says that the copy has left them.
+func (m *Manager) ownDisks(c *pool.Config) (own *staleDisks, former bool) {
+	definition, _ := m.node.Definition(c.VM)
+	if definition.Disks == nil {
+		return nil, false
+	}
+	own = &staleDisks{VM: definition.Name}
+	for _, d := range definition.Disks.All() {
+		for host, path := range d.Devices { // only the host that added the guest has any
+			own.Host, own.Devices = host, append(own.Devices, path)
+		}
+	}
+	if former = own.Devices == nil; former {
+		for _, d := range definition.Disks.All() {
+			for host, path := range d.FormerDevices {
+				own.Host, own.Devices = host, append(own.Devices, path)
+			}
+		}
+	}
+	if own.Devices == nil {
+		return nil, false
+	}
+	changed := m.cfg.Status.ChangedOn(c)
+	newest := cmp.Or(changed, c.InSync) // what was written from dom0 came after all that the guest wrote
+	if changed.Has(own.Host) && !c.InSync.Has(own.Host) {
+		newest = c.InSync // an edit does not bring it up to date
+	}
+	switch {
+	case newest.Has(own.Host) && !former:
+	case newest.Has(c.Primary):
+		own.Newest = m.releasedCopy(c, c.Primary)
+	default:
+		own.Newest = m.releasedCopy(c, newest.First())
+	}
+	return own, former
+}
+
+// releasedCopy says where the copy that a host made of a VM's disks will be after forget.
+func (m *Manager) releasedCopy(c *pool.Config, host model.NodeID) string {
+	home, _ := m.cfg.Inventory.Home(c, host)
+	folder := cmp.Or(home.Released, "the folder "+m.node.VMName(c.VM)+".released beside its other copies")
+	return fmt.Sprintf("on %s, in %s", m.node.MemberName(host), folder)
+}
+
+// shutdownPoll is how often a host is asked whether a guest still runs.
+const shutdownPoll = 500 * time.Millisecond
+
+// awaitShutdown waits until the guest of a VM that was switched off has ended: until then it needs its disks. It does not wait for
+// a host that does not answer, nor for a VM that is on again, which the engine refuses to forget. It must not be called in the
+// loop.
+func (m *Manager) awaitShutdown(ctx context.Context, c *pool.Config) error {
+	for {
+		if off, err := inLoop(m.node, func() bool { return m.node.Pool().VM(c.VM).Off }); !off {
+			return err
+		}
+		if reply, err := m.cfg.Cluster.Call(ctx, c.Primary, cluster.Request{Runs: c.VM}); err != nil || !reply.Runs {
+			return ctx.Err()
+		}
+		m.node.Sleep(shutdownPoll)
+	}
+}

@@ -1,0 +1,140 @@
+package manage
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/encoding/protojson"
+
+	"holdfast/engine/model"
+	"holdfast/xen/api"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/pool/cluster"
+)
+
+// A command that needs the files or devices of one host is forwarded there as a whole. That host authorizes it, remembers its
+// operation and records its event, so it makes no difference through which member the command is sent again.
+
+const (
+	methodDo = "manage.do"
+	// forwardTimeout covers the host's inspection, which asks others, and its wait for the outcome.
+	forwardTimeout = 2*cluster.CallTimeout + maxWait
+)
+
+// forwarded is the argument of methodDo. Members trust each other to name the principal.
+type forwarded struct {
+	Principal string          `json:"principal"`
+	Role      api.Role        `json:"role"`
+	Via       api.Via         `json:"via,omitempty"`
+	Request   json.RawMessage `json:"request"` // a v1.DoRequest
+}
+
+// lenient reads the messages of a later release.
+var lenient = protojson.UnmarshalOptions{DiscardUnknown: true}
+
+// doOnHost runs a command on a host. An empty name means this member.
+func (m *Manager) doOnHost(ctx context.Context, r request, name string) (*v1.DoResponse, error) {
+	var host model.NodeID
+	var answer *v1.DoResponse
+	if err := m.node.Do(func() { host, answer = m.route(r, name) }); err != nil {
+		return nil, err
+	}
+	if answer == nil && host == m.node.Self() {
+		return m.do(ctx, r)
+	}
+	if answer == nil {
+		ctx, cancel := m.whileRunning(ctx)
+		defer cancel()
+		var err error
+		switch answer, err = m.forward(ctx, r, host); {
+		case err == nil:
+		case ctx.Err() != nil:
+			return nil, context.Cause(ctx)
+		case errors.Is(err, cluster.ErrUnsupported):
+			text := fmt.Sprintf("%s runs an earlier release, which takes this command only on its own command line.", name)
+			answer = refuse(model.CodeOldMember, text, "holdfast status").answer
+		default:
+			answer = noAnswerFrom(name, !r.DryRun)
+		}
+	}
+	answer.OrderId = r.OrderId
+	return answer, nil
+}
+
+// doOnHostOf runs a command on the host of a VM. If there is none that responds, this member says why it cannot run it.
+func (m *Manager) doOnHostOf(ctx context.Context, r request, vm string) (*v1.DoResponse, error) {
+	name, err := inLoop(m.node, func() string {
+		if c := m.node.Pool().VM(m.node.FindVM(vm)); m.heard().Has(c.Primary) || slices.Contains(m.forwarded, r.OrderId) {
+			return m.node.MemberName(c.Primary)
+		}
+		return ""
+	})
+	if err != nil {
+		return nil, err
+	}
+	return m.doOnHost(ctx, r, name)
+}
+
+// route returns the host that is to run a command, or the answer if there is none.
+func (m *Manager) route(r request, name string) (model.NodeID, *v1.DoResponse) {
+	if name == "" {
+		return m.node.Self(), nil
+	}
+	host, err := m.findHost(name)
+	sentBefore := slices.Contains(m.forwarded, r.OrderId)
+	switch {
+	case err != nil:
+		return host, m.answerOf(err)
+	case !m.heard().Has(host):
+		return host, noAnswerFrom(name, sentBefore)
+	case !sentBefore && !r.DryRun && r.OrderId != "":
+		m.forwarded = append(m.forwarded, r.OrderId)
+		m.forwarded = slices.Delete(m.forwarded, 0, max(0, len(m.forwarded)-maxOperations))
+	}
+	return host, nil
+}
+
+func (m *Manager) forward(ctx context.Context, r request, host model.NodeID) (*v1.DoResponse, error) {
+	command, err := protojson.Marshal(r.DoRequest)
+	if err != nil {
+		return nil, err
+	}
+	argument := &forwarded{Principal: r.principal.Name, Role: r.principal.Role, Via: api.CallerOf(ctx).Via, Request: command}
+	result, err := cluster.Ask[forwarded, json.RawMessage](ctx, m.cfg.Cluster, host, methodDo, argument, forwardTimeout)
+	if err != nil {
+		return nil, err
+	}
+	answer := &v1.DoResponse{}
+	return answer, lenient.Unmarshal(*result, answer)
+}
+
+// noAnswerFrom is the answer if a host gives none. Once it may have got the command, that cannot be a refusal.
+func noAnswerFrom(host string, sent bool) *v1.DoResponse {
+	if !sent {
+		return refuse(model.CodeNoAnswer, host+" has to carry out the operation, and does not respond.", "holdfast status").answer
+	}
+	return &v1.DoResponse{
+		State: v1.DoResponse_NOT_KNOWN, Code: codeName(model.CodeOutcomeUnknown), Next: "holdfast events",
+		Text: host + " did not answer, so the outcome is unknown: the operation may have been carried out. Check before you repeat it.",
+	}
+}
+
+// answerForwarded is the other side of forward.
+func (m *Manager) answerForwarded(ctx context.Context, _ model.NodeID, f *forwarded) (*json.RawMessage, error) {
+	r := request{&v1.DoRequest{}, api.Giver{Name: f.Principal, Role: f.Role}}
+	if err := lenient.Unmarshal(f.Request, r.DoRequest); err != nil {
+		return nil, err
+	}
+	if r.GetProtectGuest() == nil && r.GetGrow() == nil {
+		return nil, errors.New("that command cannot be forwarded")
+	}
+	answer, err := m.do(api.WithCaller(ctx, api.Caller{Giver: r.principal, Via: f.Via}), r)
+	if err != nil {
+		return nil, err
+	}
+	result, err := protojson.Marshal(answer)
+	return (*json.RawMessage)(&result), err
+}

@@ -1,0 +1,252 @@
+package manage
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"holdfast/engine/model"
+	"holdfast/xen/api"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/disk"
+	"holdfast/xen/disk/device"
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/base/staging"
+	"holdfast/xen/internal/vm/guestconfig"
+	"holdfast/xen/internal/vm/volume"
+)
+
+// An import is two commands, and the caller writes the disks in between. So the daemon parses no foreign format, and can restart meanwhile:
+//
+//	admit, and create empty files ─► the caller fills them ─► admit again, and protect the guest like one that brought its disks
+
+// newVM is what the inspection of an import found.
+type newVM struct {
+	*v1.Import
+	level     model.Level
+	folder    staging.Import
+	candidate *candidate
+	hosts     survey
+	elsewhere model.NodeSet // the other hosts on which a guest of its name runs
+}
+
+// inspectImport is for all commands of an import.
+func (m *Manager) inspectImport(ctx context.Context, r request) (planner, error) {
+	vm := &newVM{Import: r.GetImportVm()}
+	if err := m.locateImport(r, vm); err != nil {
+		return failing(err), nil
+	}
+	if vm.Cancel {
+		return failing(m.cancelImport(ctx, vm.folder, r.DryRun)), nil
+	}
+	config, err := m.importedConfig(vm)
+	if err != nil {
+		return func(request) (*plan, error) { return nil, m.invalid(err) }, nil
+	}
+	if vm.hosts, err = m.survey(ctx, vm.Vm, config); err != nil {
+		return nil, err
+	}
+	protect := &v1.Protect{Vm: vm.Vm, Level: vm.Level, Config: config, Second: vm.Second, Boot: true}
+	if vm.candidate, err = m.inspectCandidate(protect, vm.level); err != nil {
+		return nil, err
+	}
+	vm.describeDisks(m.node.Self())
+	vm.elsewhere = m.othersWithDomain(ctx, vm.Vm)
+	return func(r request) (*plan, error) {
+		r.DoRequest = proto.CloneOf(r.DoRequest)
+		r.Order = &v1.DoRequest_Protect{Protect: protect}
+		return m.planImport(r, vm)
+	}, nil
+}
+
+// locateImport authorizes an import, and finds its folder. It must not be called in the loop.
+func (m *Manager) locateImport(r request, vm *newVM) error {
+	if err := requireAdmin(r, &plan{command: "holdfast import FILE"}); err != nil {
+		return err
+	}
+	switch {
+	case m.cfg.Hypervisor == nil:
+		return refuse(model.CodeInvalid, "This member is the witness and runs no VMs. Run this command on a host.", "")
+	case m.cfg.Volumes.Folder() == "":
+		return refuse(model.CodeInvalid, "This host keeps no disks. Set disks.folder in its holdfast.toml.", "")
+	case vm.Folder == "" && !vm.Cancel:
+		vm.folder = m.stagingArea().New(vm.Vm)
+		return nil
+	}
+	var found bool
+	if vm.folder, found = m.stagingArea().Find(vm.Folder, vm.Vm); !found || !vm.Cancel && !vm.folder.Unfinished() {
+		return refuse(model.CodeInvalid, fmt.Sprintf("There is no unfinished import of %s in %q.", vm.Vm, vm.Folder), "holdfast events")
+	}
+	return nil
+}
+
+// maxImportedBytes limits the size of a disk, so that no sum of sizes overflows.
+const maxImportedBytes = 1 << 50
+
+// importedConfig checks the level and the disks of an import, and returns the configuration that uses its files.
+func (m *Manager) importedConfig(vm *newVM) (string, error) {
+	var known bool
+	if vm.level, known = model.ParseLevel(vm.Level); !known {
+		return "", fmt.Errorf("there is no level %q. Levels are none, restart, ha and ft", vm.Level)
+	}
+	if len(vm.Disks) == 0 || len(vm.Disks) > maxDisks {
+		return "", fmt.Errorf("the guest has %d disks, and an import needs from 1 to %d", len(vm.Disks), maxDisks)
+	}
+	to := guestconfig.Relocation{Name: vm.Vm, NewIdentity: vm.NewIdentity}
+	for _, d := range vm.Disks {
+		target := guestconfig.Disk{Name: d.Name, Target: vm.folder.File(d.Name), Format: "raw"}
+		err := target.Check()
+		switch sector := uint64(cmp.Or(d.SectorBytes, disk.Sector)); {
+		case err != nil:
+		case slices.ContainsFunc(to.Disks, func(other guestconfig.Disk) bool { return other.Name == d.Name }):
+			err = errors.New("another disk of the guest has the same name")
+		case sector != disk.Sector && sector != 4096:
+			err = fmt.Errorf("it has sectors of %d bytes, and the pool supports 512 and 4096", sector)
+		case d.Bytes == 0 || d.Bytes > maxImportedBytes || d.Bytes%sector != 0:
+			err = fmt.Errorf("it has %d bytes, and a disk must consist of whole sectors of %d bytes, up to 1 PiB", d.Bytes, sector)
+		}
+		if err != nil {
+			return "", fmt.Errorf("disk %q: %w", d.Name, err)
+		}
+		to.Disks = append(to.Disks, target)
+	}
+	return m.cfg.Toolstack.Relocate(vm.Config, to)
+}
+
+// describeDisks completes the candidate's disks from the command. Before the files exist, that is all there is to know about them.
+func (vm *newVM) describeDisks(self model.NodeID) {
+	c := vm.candidate
+	if c.specErr != nil || vm.Folder != "" && c.disksErr != nil {
+		return
+	}
+	var all []hypervisor.Disk
+	if vm.Folder != "" {
+		all = c.disks.All()
+	}
+	for i, d := range vm.Disks {
+		if vm.Folder == "" {
+			all = append(all, hypervisor.Disk{Name: d.Name, Size: int64(d.Bytes), Devices: map[model.NodeID]string{self: vm.folder.File(d.Name)}})
+		}
+		if all[i].Size != int64(d.Bytes) {
+			c.disksErr = fmt.Errorf("the file of disk %s has %d bytes instead of %d", d.Name, all[i].Size, d.Bytes)
+			return
+		}
+		all[i].Properties.SectorSize = int(cmp.Or(d.SectorBytes, disk.Sector))
+	}
+	c.disks, c.disksErr = &hypervisor.Disks{Disk: all[0], More: all[1:], Extent: volume.ExtentSize(vm.size())}, nil
+}
+
+// size returns the bytes of all disks.
+func (vm *newVM) size() (total int64) {
+	for _, d := range vm.Disks {
+		total += int64(d.Bytes)
+	}
+	return total
+}
+
+// planImport plans both commands of an import. r is the protect command that the import amounts to.
+func (m *Manager) planImport(r request, vm *newVM) (*plan, error) {
+	p := &plan{
+		order: model.Order{Level: vm.level}, vm: vm.Vm, command: api.Command("import", "FILE", "--name", vm.Vm),
+		action: fmt.Sprintf("protect the imported VM %s at level %v", vm.Vm, vm.level),
+	}
+	if err := m.checkImport(vm); err != nil {
+		return nil, err
+	}
+	if err := m.planNewVM(p, r, vm.candidate, vm.hosts, true); err != nil {
+		return nil, err
+	}
+	staged := &v1.Staged{Folder: string(vm.folder), Config: vm.candidate.spec.Definition.Config}
+	for _, d := range vm.Disks {
+		staged.Files = append(staged.Files, vm.folder.File(d.Name))
+	}
+	if vm.Folder == "" {
+		return p, m.planStaging(p, vm, staged, r.DryRun)
+	}
+	p.alsoPrepare(func(context.Context) error {
+		if err := staging.Sync(staged.Files...); err != nil {
+			return err
+		}
+		return m.imports.locked(vm.folder.Submit)
+	})
+	p.followUp = func(context.Context) error { return m.imports.locked(func() error { return m.keepImport(vm.folder) }) }
+	return p, nil
+}
+
+// planStaging turns the plan that would add a VM into one that only creates its files. It never gets to submit its order.
+func (m *Manager) planStaging(p *plan, vm *newVM, staged *v1.Staged, dryRun bool) error {
+	if err := m.precheck(p); err != nil {
+		return err
+	}
+	p.action = fmt.Sprintf("import %s at level %v", vm.Vm, vm.level)
+	if dryRun {
+		answer := p.dryRunAnswer()
+		answer.Staged = staged
+		return answerError{answer}
+	}
+	sizes := map[string]int64{}
+	for _, d := range vm.Disks {
+		sizes[d.Name] = int64(d.Bytes)
+	}
+	p.prepare = func(context.Context) error { // what the order itself needs is left to the second command
+		if err := m.createImport(vm.folder, sizes); err != nil {
+			return err
+		}
+		answer := p.answer(v1.DoResponse_DONE, "Its disks are being written to "+staged.Folder+".")
+		answer.Staged = staged
+		return answerError{answer}
+	}
+	return nil
+}
+
+// checkImport refuses what protect does not have to check, because its guest already exists on this host.
+func (m *Manager) checkImport(vm *newVM) error {
+	c, self := vm.candidate, m.surveyed(vm.hosts, m.node.Self())
+	switch {
+	case c.specErr != nil:
+		return m.invalid(c.specErr)
+	case m.node.FindVM(vm.Vm) != 0 || m.node.FindMember(vm.Vm) != model.NoNode:
+		return refuse(model.CodeExists, fmt.Sprintf("The name %s is already in use in the pool. Choose another one.", vm.Vm), "holdfast status")
+	case c.domain != nil:
+		return refuse(model.CodeExists, fmt.Sprintf("A guest named %s is already running on %s. Choose another name.", vm.Vm, self.name), "xl list")
+	case !vm.elsewhere.Empty():
+		return refuse(model.CodeExists, m.describeSecondInstance(vm.Vm, vm.elsewhere)+" Shut it down, or choose another name.", "")
+	case self.Lacks != "":
+		return inadmissible(fmt.Errorf("%s could not boot %s: %s", self.name, vm.Vm, self.Lacks))
+	case self.answered && !self.Balloons && self.Free < c.spec.MemoryNeeded():
+		return inadmissible(fmt.Errorf("%s has %d MiB of free memory, and %s needs %d MiB", self.name, self.Free>>20, vm.Vm, c.spec.MemoryNeeded()>>20))
+	case vm.Folder == "" && self.DiskRoom != nil && !device.Fits(vm.size(), *self.DiskRoom): // the guest may fill all holes later
+		return inadmissible(fmt.Errorf("%s has %d MiB free for disks, and %s needs %d MiB plus a reserve. Free some space there, "+
+			"or import it on another host", self.name, *self.DiskRoom>>20, vm.Vm, vm.size()>>20))
+	}
+	return m.checkIdentity(c.spec)
+}
+
+// checkIdentity refuses a guest that has the UUID or a MAC address of a VM of the pool.
+func (m *Manager) checkIdentity(spec *guestconfig.Spec) error {
+	for _, c := range m.node.Pool().VMs() {
+		definition, _ := m.node.Definition(c.VM)
+		other, err := m.cfg.Toolstack.Parse(definition)
+		if err != nil {
+			continue
+		}
+		taken := ""
+		if spec.UUID != "" && strings.EqualFold(spec.UUID, other.UUID) {
+			taken = "UUID " + spec.UUID
+		}
+		for _, nic := range spec.NICs {
+			if nic.MAC != "" && slices.ContainsFunc(other.NICs, func(n guestconfig.NIC) bool { return n.MAC == nic.MAC }) {
+				taken = "MAC address " + nic.MAC
+			}
+		}
+		if taken != "" {
+			return refuse(model.CodeExists, fmt.Sprintf("The %s is already in use by %s.", taken, definition.Name), "")
+		}
+	}
+	return nil
+}

@@ -1,0 +1,163 @@
+package manage
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"holdfast/engine/model"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/base/iolock"
+	"holdfast/xen/internal/base/staging"
+	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/core/node"
+)
+
+// imports coordinates the goroutines that work on staged disks. The loop does not use it.
+type imports struct {
+	mu      iolock.Mutex  // held while the state of an import is decided or changed
+	created chan struct{} // wakes CleanUpImports; it has room for one
+}
+
+func (i *imports) locked(f func() error) error {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	return f()
+}
+
+const (
+	// importGrace is how long the caller of an import has to lock its folder.
+	importGrace = 10 * time.Second
+	// importRescan is how often an idle daemon looks for imports. Their file system may not have been mounted when it started.
+	importRescan = 10 * time.Minute
+)
+
+func (m *Manager) stagingArea() staging.Area { return staging.In(m.cfg.Volumes.Folder()) }
+
+// createImport creates the files of an import, unless another one of the same VM is being written.
+func (m *Manager) createImport(i staging.Import, sizes map[string]int64) error {
+	return m.imports.locked(func() error {
+		if err := m.cfg.Volumes.Place(i.VM()).CheckMounted(); err != nil {
+			return err
+		}
+		others, err := m.stagingArea().Unfinished()
+		if err != nil {
+			return err
+		}
+		if slices.ContainsFunc(others, func(other staging.Import) bool { return other.VM() == i.VM() && other.Locked() }) {
+			return refuse(model.CodeBusy, "Another import of "+i.VM()+" is in progress on this host.", "")
+		}
+		select {
+		case m.imports.created <- struct{}{}:
+		default:
+		}
+		return i.Create(sizes)
+	})
+}
+
+// keepImport ends an import whose VM the pool has. The caller holds imports.mu.
+func (m *Manager) keepImport(i staging.Import) error {
+	if i.Submitted() {
+		m.cfg.Metrics.ImportEnded("done")
+	}
+	return i.Keep()
+}
+
+// cancelImport returns the answer to the command that gives an import up.
+func (m *Manager) cancelImport(ctx context.Context, i staging.Import, dryRun bool) error {
+	if dryRun {
+		return answerError{(&plan{action: "cancel the import of " + i.VM()}).dryRunAnswer()}
+	}
+	if err := m.imports.locked(func() error { return m.settleImport(ctx, i, true) }); err != nil {
+		return err
+	}
+	if i.Unfinished() {
+		return refuse(model.CodeBusy, "The import of "+i.VM()+" is still in progress.", "holdfast events")
+	}
+	return answerError{&v1.DoResponse{State: v1.DoResponse_DONE, Text: "The import of " + i.VM() + " has ended."}}
+}
+
+// CleanUpImports settles the imports that their callers, or an earlier daemon, left unfinished. It returns when the node ends, and is
+// not for the loop.
+func (m *Manager) CleanUpImports() {
+	if m.cfg.Volumes.Folder() == "" {
+		return
+	}
+	ctx := m.node.Context()
+	var earlier []staging.Import // these have had their time to be locked
+	for {
+		_ = m.imports.locked(func() error {
+			all, err := m.stagingArea().Unfinished()
+			if err != nil {
+				m.node.Log().Warn("cannot list the unfinished imports", "error", err)
+			}
+			for _, i := range all {
+				if err := m.settleImport(ctx, i, slices.Contains(earlier, i)); err != nil {
+					m.node.Log().Warn("cannot settle an unfinished import yet", "folder", i, "error", err)
+				}
+			}
+			earlier = all
+			return nil
+		})
+		if len(earlier) == 0 {
+			select {
+			case <-m.imports.created:
+			case <-time.After(importRescan):
+			case <-ctx.Done():
+				return
+			}
+		} else if !m.node.Sleep(importGrace) {
+			return
+		}
+	}
+}
+
+// settleImport keeps an import if the pool has its VM. Otherwise, with mayRemove, it removes one that nobody works on. The caller holds
+// imports.mu, so no order for the import is submitted meanwhile.
+func (m *Manager) settleImport(ctx context.Context, i staging.Import, mayRemove bool) error {
+	if !i.Unfinished() {
+		return nil
+	}
+	abandoned := mayRemove && !i.Locked()
+	used, pending, err := m.importUsed(i)
+	if err == nil && abandoned && !used && !pending && i.Submitted() {
+		// An earlier daemon's order may still be in the log, undecided or not yet applied here. One that is committed after it settles that.
+		barrier := model.DocumentKey{Number: node.DocumentImportBarrier}
+		if err := m.node.Rewrite(ctx, func() (model.Order, error) { return m.node.Write(barrier, struct{}{}), nil }); err != nil {
+			return fmt.Errorf("find out whether the pool has added %s: %w", i.VM(), err)
+		}
+		used, pending, err = m.importUsed(i)
+	}
+	switch {
+	case err != nil:
+		return err
+	case used:
+		return m.keepImport(i)
+	case pending || !abandoned:
+		return nil
+	}
+	if err := i.Remove(); err != nil {
+		return err
+	}
+	m.cfg.Metrics.ImportEnded("abandoned")
+	m.cfg.Events.Say(events.Normal, "import-abandoned", i.VM(), "", "The import of %s was not completed. Its files were removed.", i.VM())
+	return nil
+}
+
+// importUsed reports whether a VM of the pool has its disks in an import's folder, and whether an operation is about to add such a VM.
+func (m *Manager) importUsed(i staging.Import) (used, pending bool, err error) {
+	var definition hypervisor.Definition
+	if err := m.node.Do(func() {
+		definition, _ = m.node.Definition(m.node.FindVM(i.VM()))
+		pending = slices.ContainsFunc(m.operations, func(op *operation) bool {
+			return op.plan != nil && op.plan.order.Kind == model.OrderCreate && op.plan.vm == i.VM()
+		})
+	}); err != nil || definition.Disks == nil {
+		return false, pending, err
+	}
+	return slices.ContainsFunc(definition.Disks.All(), func(d hypervisor.Disk) bool {
+		return d.Devices[m.node.Self()] == i.File(d.Name)
+	}), pending, nil
+}

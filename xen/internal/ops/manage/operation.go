@@ -1,0 +1,162 @@
+package manage
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"holdfast/engine/model"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/core/node"
+)
+
+// operation is a command that is being carried out, or has been. The loop owns it; callers wait on its channels, and read answer
+// after done.
+type operation struct {
+	id        string // chosen by the caller; may be empty
+	principal string
+	plan      *plan
+
+	begun  chan struct{} // closed when the plan's begin is over, or the command was answered before it
+	done   chan struct{} // closed when there is an answer
+	answer *v1.DoResponse
+}
+
+// maxOperations is how many operations are kept for callers who send a command again.
+const maxOperations = 1000
+
+// start plans a request and starts its operation. For a request that was seen before it returns the earlier operation.
+func (m *Manager) start(r request, planner planner) *operation {
+	if i := slices.IndexFunc(m.operations, func(op *operation) bool { return op.id == r.OrderId }); i >= 0 && r.OrderId != "" {
+		return m.operations[i]
+	}
+	op := &operation{id: r.OrderId, principal: r.principal.Name, begun: make(chan struct{}), done: make(chan struct{})}
+	var err error
+	switch op.plan, err = m.plan(r, planner); {
+	case err != nil:
+		if denied, is := errors.AsType[deniedError](err); is {
+			m.recordDenied(r, denied.vm, denied.member)
+		}
+		op.finish(m.answerOf(err))
+	case r.DryRun:
+		m.dryRun(r, op)
+		return op
+	default:
+		m.operations = append(m.operations, op)
+		m.operations = slices.Delete(m.operations, 0, max(0, len(m.operations)-maxOperations))
+		m.begin(op)
+		return op
+	}
+	close(op.begun)
+	return op
+}
+
+func (m *Manager) begin(op *operation) {
+	next := func(err error) {
+		defer close(op.begun)
+		if err != nil {
+			m.operations = slices.DeleteFunc(m.operations, func(other *operation) bool { return other == op }) // it may be tried again
+			op.finish(m.answerOf(err))
+			return
+		}
+		m.prepare(op)
+	}
+	if op.plan.begin == nil {
+		next(nil)
+	} else {
+		op.plan.begin(next)
+	}
+}
+
+func (m *Manager) prepare(op *operation) {
+	p := op.plan
+	if p.prepare == nil {
+		m.submit(op)
+		return
+	}
+	m.outside(p.prepare, func(err error) {
+		if err == nil && p.renew != nil && !p.renew(&p.order) {
+			err = m.explain(p, model.CodeChanged, "")
+		}
+		if err != nil {
+			m.conclude(op, m.answerOf(err))
+			return
+		}
+		m.submit(op)
+	})
+}
+
+func (m *Manager) submit(op *operation) {
+	p := op.plan
+	if p.local {
+		m.conclude(op, p.answer(v1.DoResponse_DONE, p.result))
+		return
+	}
+	m.node.Submit(p.order, func(n *model.Notice) { // in the middle of a step of the engine
+		switch {
+		case n.Code == model.CodeChanged && p.renew != nil && p.renew(&p.order):
+			m.node.Soon(func() { m.submit(op) })
+		case n.Kind == model.NoticeDone && p.followUp != nil:
+			m.followUp(op)
+		case n.Kind == model.NoticeRefused && !m.migratedMeanwhile(p, n.Code):
+			m.conclude(op, m.answerOf(m.explain(p, n.Code, n.Detail)))
+		default:
+			m.conclude(op, p.answer(v1.DoResponse_DONE, p.result))
+		}
+	})
+}
+
+func (m *Manager) followUp(op *operation) {
+	p := op.plan
+	m.outside(p.followUp, func(err error) {
+		answer := p.answer(v1.DoResponse_DONE, p.result)
+		if err != nil {
+			answer = incomplete(p, events.Sentence(m.node, err.Error()))
+		}
+		m.conclude(op, answer)
+	})
+}
+
+// conclude records the outcome of an operation as an event, undoes its begin if it was refused, and answers.
+func (m *Manager) conclude(op *operation, answer *v1.DoResponse) {
+	p := op.plan
+	outcome := strings.Replace(answer.Text, p.confidential, "", 1)
+	m.cfg.Events.Action(op.principal, p.vm, p.member, "%s asked to %s. %s", op.principal, p.action, outcome)
+	if p.undo != nil && answer.State == v1.DoResponse_REFUSED {
+		p.undo(func() { op.finish(answer) })
+		return
+	}
+	op.finish(answer)
+}
+
+// outside runs a step in a goroutine of its own, and then hands its result to the loop. The step outlives the caller's request.
+func (m *Manager) outside(step func(context.Context) error, then func(error)) {
+	go func() {
+		err := step(m.node.Context())
+		m.node.Post(func() { then(err) })
+	}()
+}
+
+func (op *operation) finish(answer *v1.DoResponse) {
+	answer.OrderId, op.answer, op.plan = op.id, answer, nil
+	close(op.done)
+}
+
+// awaitBegin answers a caller who does not wait for the outcome. It must not be called in the loop.
+func (op *operation) awaitBegin(ctx context.Context) (*v1.DoResponse, error) {
+	select {
+	case <-op.begun:
+	case <-ctx.Done():
+	}
+	select {
+	case <-op.done:
+		return op.answer, nil
+	default:
+	}
+	if err := context.Cause(ctx); errors.Is(err, node.ErrStopping) {
+		return nil, err
+	}
+	return accepted(op.id, "Accepted."), nil
+}

@@ -1,0 +1,195 @@
+package manage
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"holdfast/engine/model"
+	"holdfast/faults/lex"
+	"holdfast/xen/api"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/core/events"
+)
+
+// plan is what a command means: one order for the engine, the optional steps around it, and the words for the operator.
+type plan struct {
+	order model.Order
+	// unconditional says that the request's Expect is only checked when it is planned, and that UntilBoot does not apply.
+	unconditional bool
+	// local says that there is nothing for the engine to do or to refuse: order only names the VM or member.
+	local bool
+
+	vm, member  string // what it is about: one of them, or neither
+	command     string // as it is typed on the command line
+	action      string // "move db to b"
+	result      string // the answer when it is done
+	consequence string // the answer to a dry run, if data is at stake
+	impact      string // what guests and their clients will notice; empty: see Manager.impact
+	warning     string // sentences that follow both answers, each after a space
+
+	// confidential is a part of warning that may quote a guest's configuration. The caller gets it, but not the event, which viewers read.
+	confidential string
+
+	// These are for commands that change policies. setsLevelOf says which VMs are to get the level of their group; nil: none.
+	policies    *v1.PolicyPlan
+	setsLevelOf func(vm string) bool
+
+	// begin comes first, and a caller that does not wait for the answer still waits for it. undo reverts it if the order is
+	// refused, and must not step the engine. Both return at once, and call done in the loop.
+	begin func(done func(error))
+	undo  func(done func())
+	// prepare comes before the order is submitted. It runs outside the loop, and may take long.
+	prepare func(context.Context) error
+	// renew points the order at the VM's current generation: after prepare, and whenever the engine finds it stale. It returns
+	// false if the order no longer applies.
+	renew func(*model.Order) bool
+	// followUp comes after the order is done and before the answer. It runs outside the loop.
+	followUp func(context.Context) error
+	// explain words a refusal of the engine for this command. If it returns nil, Manager.explain does.
+	explain func(code model.Code, why string) error
+}
+
+// alsoPrepare adds a step to the end of prepare.
+func (p *plan) alsoPrepare(step func(context.Context) error) {
+	earlier := p.prepare
+	p.prepare = func(ctx context.Context) error {
+		if earlier != nil {
+			if err := earlier(ctx); err != nil {
+				return err
+			}
+		}
+		return step(ctx)
+	}
+}
+
+// plan plans a request, and applies the options that all commands have.
+func (m *Manager) plan(r request, planner planner) (*plan, error) {
+	if why := m.cfg.Cluster.Exclusion(); why != "" {
+		return nil, refuse(model.CodeNoMember, why, "holdfast status")
+	}
+	p, err := planner(r)
+	if err != nil {
+		return nil, err
+	}
+	if r.UntilBoot && !p.unconditional {
+		if err := m.revertAfterBoot(p); err != nil {
+			return nil, err
+		}
+	}
+	if r.Expect != "" && p.vm != "" {
+		gen := m.node.Pool().VM(cmp.Or(p.order.VM, m.node.FindVM(p.vm))).Gen
+		if r.Expect != gen.String() {
+			return nil, m.explain(p, model.CodeChanged, "")
+		}
+		if !p.unconditional {
+			p.order.Expect, p.renew = gen, nil
+		}
+	}
+	p.order.Within = max(p.order.Within, r.patience()) // a planner may know that its order takes longer
+	// What is already in the way is reported before anything is begun, and to callers who will not hear the engine's answer.
+	if !p.local && (r.DryRun || r.NoWait || p.begin != nil) {
+		err := m.precheck(p)
+		if asksEngine := !r.NoWait && !r.UntilBoot && p.begin == nil; err != nil && asksEngine && m.node.Moot(&p.order) {
+			p.local, p.impact, err = true, "That is so already. "+noImpact, nil // the command would succeed, so its dry run does
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return p, nil
+}
+
+// precheck refuses a plan whose order the engine could not carry out right now.
+func (m *Manager) precheck(p *plan) error {
+	code, why := m.node.Judge(&p.order)
+	// Judge takes this member for the proposer, but a change of level is proposed by the VM's host. That objection comes last.
+	passedOn := p.order.Kind == model.OrderLevel && code == model.CodeNoMember && m.node.Pool().VM(p.order.VM).Primary != m.node.Self()
+	if code != model.CodeNone && !passedOn {
+		return m.explain(p, code, why)
+	}
+	return nil
+}
+
+func (p *plan) dryRunAnswer() *v1.DoResponse {
+	answer := p.answer(v1.DoResponse_POSSIBLE, cmp.Or(p.consequence, "Possible now: "+p.action+". Nothing was changed."))
+	answer.Impact = p.impact
+	return answer
+}
+
+func (p *plan) answer(state v1.DoResponse_State, text string) *v1.DoResponse {
+	return &v1.DoResponse{State: state, Text: text + p.warning, Warning: strings.TrimSpace(p.warning), PolicyPlan: p.policies}
+}
+
+// planForVM starts the plan of a command about a VM of the pool.
+func (m *Manager) planForVM(kind model.OrderKind, command, name string) (*plan, error) {
+	id := m.node.FindVM(name)
+	if id == 0 {
+		return nil, m.unknownVM(name, "holdfast status")
+	}
+	return &plan{order: model.Order{Kind: kind, VM: id}, vm: name, command: api.Command(command, name)}, nil
+}
+
+// planForCopy starts the plan of a command about the copy of a VM on a host.
+func (m *Manager) planForCopy(kind model.OrderKind, command, vm, on string) (*plan, model.NodeID, error) {
+	p, err := m.planForVM(kind, command, vm)
+	if err != nil {
+		return nil, model.NoNode, err
+	}
+	p.command = api.Command(command, vm, "--on", on)
+	p.order.Node, err = m.findHost(on)
+	return p, p.order.Node, err
+}
+
+// planForMember starts the plan of a command about a member.
+func (m *Manager) planForMember(kind model.OrderKind, command, name string) (*plan, error) {
+	id := m.node.FindMember(name)
+	if id == model.NoNode {
+		return nil, m.unknownMember("member "+name, name, m.node.Pool().Members().All())
+	}
+	return &plan{order: model.Order{Kind: kind, Node: id}, member: name, command: api.Command(command, name)}, nil
+}
+
+// findHost returns the host with a name.
+func (m *Manager) findHost(name string) (model.NodeID, error) {
+	id := m.node.FindMember(name)
+	if hosts := m.node.Pool().Members().Hosts; !hosts.Has(id) {
+		return model.NoNode, m.unknownMember(fmt.Sprintf("host %q", name), name, hosts)
+	}
+	return id, nil
+}
+
+func (m *Manager) unknownVM(name, next string) error {
+	return refuse(model.CodeUnknownVM, fmt.Sprintf("The pool has no VM %s.%s", name, suggest(name, m.vmNames())), next)
+}
+
+// unknownMember refuses a name, and suggests only the members that could take its place.
+func (m *Manager) unknownMember(what, name string, among model.NodeSet) error {
+	names := m.node.MemberNames(among)
+	return refuse(model.CodeUnknownMember, fmt.Sprintf("The pool has no %s.%s", what, suggest(name, names)), "holdfast status")
+}
+
+// suggest returns a sentence, after a space, with the name that was probably meant, or else with all of them.
+func suggest(name string, names []string) string {
+	if nearest := lex.Nearest(name, names); nearest != "" {
+		return " Did you mean " + nearest + "?"
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return " It has " + events.List(slices.Sorted(slices.Values(names))) + "."
+}
+
+// requireProtocol refuses a command that one of some hosts would get wrong, because it speaks a protocol before version.
+// shortcoming says in what way.
+func (m *Manager) requireProtocol(version uint8, hosts model.NodeSet, shortcoming string) error {
+	for _, other := range m.node.Others() {
+		if hosts.Has(other.ID) && other.Heard && other.Protocol < version {
+			text := m.node.MemberName(other.ID) + " runs an earlier release, which " + shortcoming + ". Upgrade it first."
+			return refuse(model.CodeOldMember, text, "holdfast status")
+		}
+	}
+	return nil
+}

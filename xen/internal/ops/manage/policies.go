@@ -1,0 +1,201 @@
+package manage
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"holdfast/engine/model"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/pool/placement"
+	"holdfast/xen/internal/pool/policyfile"
+)
+
+// The commands set, apart and apply differ only in how they edit the policies. Each stores the result in one write, waits until the
+// engine's rules follow it, and then gives VMs the levels of their groups. The last step is the only one that an interruption can leave
+// undone. The status then shows that, and the same command completes it.
+
+// policyEdit changes a copy of the policies, and starts the plan with its words. It runs in the loop, more than once.
+type policyEdit func(*policyfile.Policies) (*plan, error)
+
+// levelChange is a VM that does not have the level of its group.
+type levelChange struct {
+	id    model.VMID
+	name  string
+	level model.Level
+}
+
+// levelChanges returns those that a command has to make.
+func (m *Manager) levelChanges(p *plan, after *policyfile.Policies) (changes []levelChange) {
+	for _, c := range m.node.Pool().VMs() {
+		name := m.node.VMName(c.VM)
+		if want := after.VM(name); want.HasLevel && want.Level != c.Level && p.setsLevelOf != nil && p.setsLevelOf(name) {
+			changes = append(changes, levelChange{c.VM, name, want.Level})
+		}
+	}
+	return changes
+}
+
+// inspectPolicies asks the hosts about each VM whose level is to change.
+func (m *Manager) inspectPolicies(ctx context.Context, edit policyEdit) (planner, error) {
+	changes, err := inLoop(m.node, func() []levelChange {
+		after := m.cfg.Placement.Policies().Clone()
+		if p, err := edit(after); err == nil { // else the planner refuses
+			return m.levelChanges(p, after)
+		}
+		return nil
+	})
+	surveys := map[model.VMID]survey{}
+	for i := 0; i < len(changes) && err == nil; i++ {
+		surveys[changes[i].id], err = m.survey(ctx, changes[i].name, "")
+	}
+	return func(r request) (*plan, error) { return m.planPolicies(r, edit, surveys) }, err
+}
+
+func (m *Manager) planPolicies(r request, edit policyEdit, surveys map[model.VMID]survey) (*plan, error) {
+	if r.UntilBoot {
+		return nil, refuse(model.CodeInvalid, "A policy cannot be limited to the next boot.", "")
+	}
+	before := m.cfg.Placement.Policies()
+	after := before.Clone()
+	p, err := edit(after)
+	if err != nil {
+		return nil, err
+	}
+	p.policies = &v1.PolicyPlan{Changes: policyfile.Diff(before, after)}
+	levels, err := m.planLevels(p, after, surveys)
+	if err != nil {
+		return nil, err
+	}
+	changes := strings.Join(p.policies.Changes, "\n")
+	p.policies.Revision = fmt.Sprintf("%.8x", sha256.Sum256([]byte(changes)))
+	if seen := r.GetApply().GetRevision(); seen != "" && seen != p.policies.Revision {
+		return nil, refuse(model.CodeChanged, "The plan has changed since it was shown.", p.command)
+	}
+	if changes == "" && p.followUp == nil {
+		return nil, m.unchanged(r, p)
+	}
+	if err := m.storePolicies(p, after, edit, r.GetApply() == nil); err != nil {
+		return nil, err
+	}
+	m.warnOfBrokenRules(p, after)
+	first := p.followUp
+	p.followUp = func(ctx context.Context) error {
+		if err := m.cfg.Placement.Sync(ctx, placement.Proposal{}); err != nil {
+			return fmt.Errorf("the policies are stored, and take effect as soon as the pool can decide: %w", err)
+		}
+		if first != nil {
+			if err := first(ctx); err != nil {
+				return err
+			}
+		}
+		return m.changeLevels(ctx, r, levels)
+	}
+	return p, nil
+}
+
+// unchanged answers a command that asks for what is so already. Only a member with quorum knows that.
+func (m *Manager) unchanged(r request, p *plan) error {
+	switch {
+	case !m.node.Decides():
+		return m.explain(p, model.CodeNoMajority, "")
+	case r.DryRun:
+		answer := p.answer(v1.DoResponse_POSSIBLE, "Nothing to change.")
+		answer.Impact = noImpact
+		return answerError{answer}
+	}
+	return answerError{p.answer(v1.DoResponse_DONE, "Nothing to change.")}
+}
+
+// storePolicies has a plan write the policies. With merge, the edit is repeated if another command has changed them meanwhile.
+func (m *Manager) storePolicies(p *plan, after *policyfile.Policies, edit policyEdit, merge bool) (err error) {
+	if !after.Empty() {
+		if err := m.requireProtocol(model.Protocol8, m.node.Pool().Members().All(), "ignores policies"); err != nil {
+			return err
+		}
+	}
+	if p.order, err = m.cfg.Placement.Store(after); err != nil {
+		return m.invalid(err)
+	}
+	p.unconditional = true
+	p.renew = func(order *model.Order) bool {
+		now := m.cfg.Placement.Policies().Clone()
+		if _, err := edit(now); err != nil || !merge {
+			return false
+		}
+		renewed, err := m.cfg.Placement.Store(now)
+		if err != nil || renewed.Revision == order.Revision {
+			return false
+		}
+		order.Revision, order.Data = renewed.Revision, renewed.Data
+		return true
+	}
+	return nil
+}
+
+// warnOfBrokenRules names the rules that do not hold yet. That is no reason to refuse them: the pool moves VMs to satisfy its rules.
+func (m *Manager) warnOfBrokenRules(p *plan, after *policyfile.Policies) {
+	before := m.cfg.Placement.Broken(placement.Proposal{})
+	for _, sentence := range m.cfg.Placement.Broken(placement.Proposal{Policies: after}) {
+		if !slices.Contains(before, sentence) {
+			p.warning += " Note: " + sentence
+		}
+	}
+}
+
+// planLevels admits the changes of level together, adds them to the plan, and returns those that can be made now.
+func (m *Manager) planLevels(p *plan, after *policyfile.Policies, surveys map[model.VMID]survey) (levels []levelChange, err error) {
+	view := m.cfg.Placement.View(placement.Proposal{Policies: after})
+	changes := m.levelChanges(p, after)
+	slices.SortStableFunc(changes, func(a, b levelChange) int { return int(a.level) - int(b.level) }) // what frees memory comes first
+	for _, change := range changes {
+		c := m.node.Pool().VM(change.id)
+		if c.Shared {
+			text := fmt.Sprintf("%s is on shared storage, so it cannot have the level %v of its group.", change.name, change.level)
+			return nil, refuse(model.CodeSharedStorage, text, "")
+		}
+		if c.Off {
+			p.warning += fmt.Sprintf(" %s is off, and keeps level %v until you start it and repeat the command.", change.name, c.Level)
+			continue
+		}
+		step := &plan{order: model.Order{Kind: model.OrderLevel, VM: c.VM, Level: change.level}, vm: change.name, command: p.command}
+		if err := view.Raise(c.VM, change.level); err != nil {
+			return nil, m.noPlace(strings.Replace(err.Error(), ": ", " "+change.name+": ", 1), placement.Proposal{})
+		}
+		if err := m.admitHosts(step, surveys[c.VM], change.level, c.Homes.Other(c.Primary)); err != nil {
+			return nil, err
+		}
+		for i := range view.VMs {
+			if view.VMs[i].VM == c.VM {
+				view.VMs[i].Level = change.level
+			}
+		}
+		p.warning, levels = p.warning+step.warning, append(levels, change)
+		p.policies.Changes = append(p.policies.Changes, fmt.Sprintf("~ vm %s: level = %v (was %v)", change.name, change.level, c.Level))
+		p.policies.LevelChanges = append(p.policies.LevelChanges, change.name)
+	}
+	return levels, nil
+}
+
+// changeLevels makes each change as a command of its own, with its own event. One that fails does not keep back the others. It must not
+// be called in the loop.
+func (m *Manager) changeLevels(ctx context.Context, r request, levels []levelChange) error {
+	var failures []string
+	for _, change := range levels {
+		protect := &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: change.name, Level: change.level.String()}}
+		answer, err := m.do(ctx, request{&v1.DoRequest{Order: protect, WithinSeconds: r.WithinSeconds}, r.principal})
+		if err != nil {
+			return err
+		}
+		if answer.State != v1.DoResponse_DONE {
+			failures = append(failures, fmt.Sprintf("%s does not have level %v yet: %s", change.name, change.level, answer.Text))
+		}
+	}
+	if len(failures) > 0 {
+		return errors.New("the policies are stored. " + strings.Join(failures, " "))
+	}
+	return nil
+}

@@ -1,0 +1,200 @@
+package manage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"holdfast/engine/model"
+	"holdfast/engine/pool"
+	"holdfast/xen/api"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/base/archive"
+	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/vm/volume"
+)
+
+// Package volume has the steps of a restore. This file admits one and receives the backup. It ends like a keep-copy.
+
+// inspectRestore reads the manifest that a dry run may bring.
+func (m *Manager) inspectRestore(r request) planner {
+	var manifest *archive.Manifest
+	if text := r.GetRestore().GetManifest(); text != "" {
+		parsed, err := archive.ParseManifest([]byte(text))
+		if err != nil {
+			return func(request) (*plan, error) { return nil, m.invalid(err) }
+		}
+		manifest = &parsed
+	}
+	return onlyDryRun("/v1/upload", func(r request) (*plan, error) { return m.planRestore(r, manifest, nil) })
+}
+
+// planRestore plans to replace a VM's disks with a backup. stage is nil until the backup has been received.
+func (m *Manager) planRestore(r request, manifest *archive.Manifest, stage *volume.Stage) (*plan, error) {
+	p, err := m.planForVM(model.OrderDocument, "restore", r.GetRestore().GetVm())
+	if err != nil {
+		return nil, err
+	}
+	p.command += " FILE"
+	if err := confirm(r, p); err != nil {
+		return nil, err
+	}
+	c := m.node.Pool().VM(p.order.VM)
+	if err := m.checkRestore(p, &c, stage != nil); err != nil {
+		return nil, err
+	}
+	backup := "the backup"
+	if manifest != nil {
+		backup = fmt.Sprintf("the backup of %s from %s", manifest.VM, manifest.Time.Local().Format("2006-01-02 15:04:05 MST"))
+		if err := m.checkBackupFits(p, c.VM, manifest); err != nil {
+			return nil, err
+		}
+	}
+	kept := volume.KeptCopy{Host: m.node.Self(), Gen: c.Gen}
+	if stage != nil {
+		kept.Restore = stage.ID
+	}
+	p.order = m.node.Write(volume.KeptCopyKey(c.VM), kept)
+	p.unconditional = true // the document names the generation that it applies to
+	p.action = fmt.Sprintf("restore %s from %s", p.vm, backup)
+	p.consequence = fmt.Sprintf("All copies of the disks of %s will be replaced with %s, and %[1]s will be started. "+
+		"Its present data will be LOST.", p.vm, backup)
+	p.result = fmt.Sprintf("%s is restored, and starts on %s. Its other copy is overwritten by a resync.", p.vm, m.node.SelfName())
+	p.followUp = func(ctx context.Context) error { return m.completeChoice(ctx, c.VM, kept) }
+	return p, nil
+}
+
+// checkRestore returns why this host cannot restore a VM now, or nil. staged says that the VM's stage is the caller's own.
+func (m *Manager) checkRestore(p *plan, c *pool.Config, staged bool) error {
+	if _, reached := m.node.Reach(); (c.InSync & reached).Empty() && m.node.Decides() {
+		text := fmt.Sprintf("%s is on %s, which cannot be reached. Restore the backup under another name. "+
+			"To keep the name, first remove %[1]s from the pool with %[3]q and %[4]q.", p.vm, events.List(m.node.MemberNames(c.InSync)),
+			api.Command("stop", p.vm, "--no-wait"), api.Command("forget", p.vm, "--force"))
+		return refuseAs(codeOtherHost, text, "")
+	}
+	disks, err := m.mirroredDisks(p, c, inSyncHome(c, m.node.Self()))
+	if err != nil {
+		return err
+	}
+	kept, restoring := volume.PendingRestore(m.node, c)
+	switch unmanaged := m.cfg.Status.UnmanagedOn(c.VM) & m.heard(); {
+	case !c.Off:
+		return m.explain(p, model.CodeNotOff, "")
+	case !disks.Closed():
+		return refuse(model.CodeBusy, p.vm+" is still shutting down, or its copy on "+m.node.SelfName()+" cannot be used.", "holdfast status")
+	case !unmanaged.Empty():
+		return m.checkStart(c)
+	case disks.Staging() && !staged,
+		restoring && kept.Host == m.node.Self() && disks.Restore(kept.Restore).Err == nil,
+		restoring && kept.Host != m.node.Self() && m.heard().Has(kept.Host): // one that is stuck may be replaced
+		return refuse(model.CodeBusy, "Another restore of "+p.vm+" is in progress.", api.Command("status", p.vm))
+	}
+	return m.requireProtocol(model.Protocol7, c.Homes, "treats a restore as corruption")
+}
+
+// checkBackupFits returns why the disks of a backup cannot replace those of a VM, or adds warnings to the plan.
+func (m *Manager) checkBackupFits(p *plan, id model.VMID, manifest *archive.Manifest) error {
+	definition, _ := m.node.Definition(id)
+	disks := m.archiveDisks(definition)
+	if want, got := diskNames(disks), diskNames(manifest.Disks); !slices.Equal(want, got) {
+		return refuse(model.CodeInvalid, fmt.Sprintf("The backup has the disks %s, and %s has %s. Restore it under a new name.",
+			events.List(got), p.vm, events.List(want)), "")
+	}
+	for i, index := range diskIndexes(manifest.Disks, disks) {
+		switch old, d := manifest.Disks[i], disks[index]; {
+		case old.Size > d.Size:
+			return refuse(model.CodeInvalid, fmt.Sprintf("Disk %s has %d bytes in the backup, and only %d in %s. Grow it, or restore "+
+				"under a new name.", d.Name, old.Size, d.Size, p.vm), "")
+		case old.SectorSize != d.SectorSize && old.SectorSize != 0 && d.SectorSize != 0:
+			return refuse(model.CodeInvalid, fmt.Sprintf("Disk %s has sectors of %d bytes in the backup, and of %d in %s. Restore it "+
+				"under a new name.", d.Name, old.SectorSize, d.SectorSize, p.vm), "")
+		case old.Size < d.Size:
+			p.warning += fmt.Sprintf(" Disk %s is larger than in the backup, and the rest of it is zeroed.", d.Name)
+		}
+	}
+	if manifest.Config != definition.Config {
+		p.warning += fmt.Sprintf(" %s keeps its configuration, which differs from the one in the backup.", p.vm)
+	}
+	return nil
+}
+
+func diskNames(disks []archive.Disk) (names []string) {
+	for _, d := range disks {
+		names = append(names, d.Name)
+	}
+	return slices.Sorted(slices.Values(names))
+}
+
+// diskIndexes returns where each of some disks is among others of the same names.
+func diskIndexes(disks, among []archive.Disk) (indexes []int) {
+	for _, d := range disks {
+		indexes = append(indexes, slices.IndexFunc(among, func(other archive.Disk) bool { return other.Name == d.Name }))
+	}
+	return indexes
+}
+
+// restore receives a backup, and only when all of it is verified and durable has the pool decide the restore. From then on that
+// continues without the caller.
+func (m *Manager) restore(ctx context.Context, r request, from io.Reader) (*v1.DoResponse, error) {
+	backup, err := archive.NewReader(from)
+	if err != nil {
+		return nil, err
+	}
+	var disks *volume.Volume
+	var indexes []int
+	p, err := m.planInLoop(r, func(r request) (*plan, error) {
+		p, err := m.planRestore(r, &backup.Manifest, nil)
+		if err == nil {
+			definition, _ := m.node.Definition(p.order.VM)
+			disks, indexes = m.cfg.Guests.Get(p.order.VM).Volume(), diskIndexes(backup.Manifest.Disks, m.archiveDisks(definition))
+		}
+		return p, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	stage, err := disks.NewStage()
+	if err != nil {
+		return nil, err
+	}
+	defer stage.Close()
+	err = backup.Extract(func(disk int, b []byte, offset int64) error { return stage.WriteAt(indexes[disk], b, offset) })
+	if err == nil {
+		err = errors.Join(stage.Sync(), ctx.Err())
+	}
+	if err != nil {
+		m.cfg.Metrics.Restore(p.vm, false)
+		m.cfg.Events.ActionAs(events.Warning, "restore-failed", r.principal.Name, p.vm, "", "%s asked to %s. Nothing was changed: %s.",
+			r.principal.Name, p.action, events.Reason(err))
+		return nil, err
+	}
+	op, err := inLoop(m.node, func() *operation {
+		return m.start(r, func(r request) (*plan, error) { return m.planRestore(r, &backup.Manifest, stage) })
+	})
+	if err != nil {
+		return nil, err
+	}
+	select { // also without the caller: the stage is needed until the pool has decided
+	case <-op.done:
+		return op.answer, nil
+	case <-m.node.Context().Done():
+		return nil, context.Cause(m.node.Context())
+	}
+}
+
+// refuseWhileRestoring returns a refusal if a VM's disks are being restored, and otherwise nil.
+func (m *Manager) refuseWhileRestoring(c *pool.Config) error {
+	kept, restoring := volume.PendingRestore(m.node, c)
+	if !restoring {
+		return nil
+	}
+	vm, host := m.node.VMName(c.VM), m.node.MemberName(kept.Host)
+	text := fmt.Sprintf("%s is being restored on %s, and starts when that is complete.", vm, host)
+	if other := c.InSync.Without(kept.Host); !other.Empty() {
+		text += fmt.Sprintf(" If %s is lost, go back to the data before the restore with %q.", host,
+			api.Command("keep-copy", vm, "--on", m.node.MemberName(other.First())))
+	}
+	return refuse(model.CodeBusy, text, api.Command("status", vm))
+}

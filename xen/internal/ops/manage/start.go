@@ -1,0 +1,58 @@
+package manage
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"holdfast/engine/model"
+	"holdfast/engine/pool"
+	"holdfast/xen/api"
+	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/vm/volume"
+)
+
+// planStart plans to switch a VM on, after its hosts have checked their copies for changes from dom0.
+func (m *Manager) planStart(r request) (*plan, error) {
+	p, err := m.planForVM(model.OrderStart, "start", r.GetStart().GetVm())
+	if err != nil {
+		return nil, err
+	}
+	p.action, p.result = "switch "+p.vm+" on", p.vm+" is switched on and starting."
+	c := m.node.Pool().VM(p.order.VM)
+	if !c.Off {
+		return p, nil // the engine says so
+	}
+	if r.DryRun || r.NoWait { // inspect has had the copies checked
+		if err := m.checkStart(&c); err != nil {
+			return nil, err
+		}
+	}
+	homes := c.Homes & m.heard() // one that is down checks its copy when it returns
+	p.prepare = func(ctx context.Context) error {
+		m.awaitChecks(ctx, &c, homes)
+		refusal, err := inLoop(m.node, func() error { return m.checkStart(&c) })
+		return cmp.Or(err, refusal)
+	}
+	return p, m.startWithPending(p, &c)
+}
+
+// checkStart returns why a VM that is off must not be started now, or nil.
+func (m *Manager) checkStart(c *pool.Config) error {
+	n, vm := m.node, m.node.VMName(c.VM)
+	if hosts := m.cfg.Status.UnmanagedOn(c.VM) & m.heard(); !hosts.Empty() {
+		return refuseAs(codeUnmanagedDomain, fmt.Sprintf("A domain %s that Holdfast did not start is running on %s. Shut it down there first.",
+			vm, events.List(n.MemberNames(hosts))), "xl shutdown "+vm)
+	}
+	if err := m.refuseWhileRestoring(c); err != nil {
+		return err
+	}
+	if kept, pending := volume.PendingChoice(n, c); pending {
+		return refuseAs(codeDiskChanged, fmt.Sprintf("%s starts from the copy that keep-copy has chosen as soon as %s is able to.",
+			vm, n.MemberName(kept.Host)), api.Command("status", vm))
+	}
+	if hosts := m.cfg.Status.ChangedOn(c); !hosts.Empty() {
+		return refuseAs(codeDiskChanged, m.cfg.Status.DescribeChangedDisk(c, hosts), api.Command("keep-copy", vm, "--on")+" HOST")
+	}
+	return nil
+}

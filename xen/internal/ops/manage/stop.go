@@ -1,0 +1,40 @@
+package manage
+
+import (
+	"context"
+
+	"holdfast/engine/model"
+	"holdfast/xen/internal/vm/guest"
+)
+
+// planStop plans to switch a VM off. The time that its guest is allowed goes into the control log before the order does, so that
+// its host has it even after a restart of the daemon. If the guest is already shutting down, a command with a time replaces the
+// time that is left.
+func (m *Manager) planStop(r request) (*plan, error) {
+	p, err := m.planForVM(model.OrderStop, "stop", r.GetStop().GetVm())
+	if err != nil {
+		return nil, err
+	}
+	p.action, p.result = "switch "+p.vm+" off", p.vm+" is shutting down, and stays off until it is started again."
+	n, c, key := m.node, m.node.Pool().VM(p.order.VM), guest.ShutdownTimeKey(p.order.VM)
+	var stored guest.ShutdownTime
+	if n.Read(key, &stored); stored.Seconds == nil && r.ShutdownSeconds == nil {
+		return p, nil
+	}
+	writeTime := func() model.Order {
+		return n.Write(key, guest.ShutdownTime{Seconds: r.ShutdownSeconds, Gen: n.Pool().VM(c.VM).Gen})
+	}
+	if r.ShutdownSeconds != nil {
+		if err := m.requireProtocol(model.Protocol7, model.Nodes(c.Primary), "allows every guest a minute to shut down"); err != nil {
+			return nil, err
+		}
+		if m.cfg.Inventory.Unsettled(&c).Has(c.Primary) && !r.UntilBoot {
+			p.order = writeTime()
+			return p, nil
+		}
+	}
+	p.prepare = func(ctx context.Context) error {
+		return n.Rewrite(ctx, func() (model.Order, error) { return writeTime(), nil })
+	}
+	return p, m.precheck(p)
+}

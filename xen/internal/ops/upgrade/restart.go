@@ -1,0 +1,102 @@
+package upgrade
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"holdfast/engine/model"
+	"holdfast/xen/api"
+	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/pool/cluster"
+	"holdfast/xen/internal/pool/settings"
+)
+
+const methodRestart = "upgrade.restart"
+
+// AnswerTime is how long a disruption is put off, so that whoever asked for it gets the answer first.
+const AnswerTime = time.Second
+
+type restartRequest struct {
+	Author string `json:"author"`
+}
+
+// Restart has a member restart its daemon, and says what it is going to do. With dryRun it only checks.
+func (c *Coordinator) Restart(ctx context.Context, id model.NodeID, author string, dryRun bool) (string, error) {
+	s, err := c.Survey(ctx)
+	if err != nil {
+		return "", err
+	}
+	m := s.Member(id)
+	switch err := s.checkRestart(m); {
+	case errors.Is(err, errCurrent):
+		return describeCurrent(m), nil
+	case err != nil:
+		return "", err
+	case dryRun:
+		return fmt.Sprintf("Possible now: restart the daemon of %s, from version %s to %s. Nothing was changed.", m.Name, m.Version, m.Installed), nil
+	}
+	return Delegate(ctx, c.cfg.Cluster, m, methodRestart, &restartRequest{author})
+}
+
+// errCurrent keeps a repeated request from restarting a daemon twice.
+var errCurrent = errors.New("it runs the installed version")
+
+func describeCurrent(m Member) string {
+	return m.Name + " already runs the version that it has installed."
+}
+
+func (s *Survey) checkRestart(m Member) error {
+	switch {
+	case errors.Is(m.Err, cluster.ErrUnsupported):
+		return Refuse(model.CodeOldMember, "sudo "+api.Command("upgrade", m.Name),
+			"%s runs an earlier release, which other members cannot restart. Run the command on %[1]s.", m.Name)
+	case m.Err != nil:
+	case m.Problem != "":
+		return Refuse(model.CodeFailed, "", "The daemon that is installed on %s would not start: %s.", m.Name, m.Problem)
+	case m.Installed == m.Version:
+		return errCurrent
+	case !m.CanRestart:
+		return Refuse(model.CodeFailed, "", "systemd does not run the daemon of %s, so you have to restart it yourself.", m.Name)
+	}
+	if s.detection < node.DefaultFailureDetection {
+		return Refuse(model.CodeInvalid, "holdfast settings failure-detection=default",
+			"With a failure detection of %v, a restart would count as a failure. Return to the default for the upgrade.", s.detection)
+	}
+	if refusal := s.Obstacle(); refusal != nil {
+		return refusal
+	}
+	return nil
+}
+
+// restartSelf checks again, because only the member that is about to restart can keep others from doing so too.
+func (c *Coordinator) restartSelf(ctx context.Context, _ model.NodeID, r *restartRequest) (*Verdict, error) {
+	var self Member
+	if err := c.node.Do(func() { self.Name = c.node.SelfName() }); err != nil {
+		return nil, err
+	}
+	release, err := c.Reserve(ctx, "The daemon of "+self.Name+" is restarting.", func(s *Survey) error {
+		self = s.Member(s.self)
+		return s.checkRestart(self)
+	})
+	if errors.Is(err, errCurrent) {
+		return VerdictOf(describeCurrent(self), nil)
+	} else if err != nil {
+		return VerdictOf("", err)
+	}
+	mute := settings.Mute{Name: self.Name, Kind: settings.Planned, Until: time.Now().Add(muteTime), Author: r.Author, Reason: muteReason}
+	if err := settings.SetMute(ctx, c.node, mute); err != nil {
+		release()
+		return nil, fmt.Errorf("mark the restart as planned: %w", err)
+	}
+	text := fmt.Sprintf("The daemon of %s restarts, from version %s to %s.", self.Name, self.Version, self.Installed)
+	c.cfg.Events.Say(events.Normal, "restart", "", self.Name, "%s", text)
+	go func() {
+		if c.node.Sleep(AnswerTime) {
+			c.cfg.Restart()
+		}
+	}()
+	return VerdictOf(text, nil)
+}

@@ -1,0 +1,83 @@
+package cluster
+
+import (
+	"fmt"
+	"time"
+
+	"holdfast/engine/model"
+	"holdfast/xen/internal/core/events"
+)
+
+const (
+	// maxSkew is the difference between two clocks above which operators are warned. Only the times of events and tokens depend on them.
+	maxSkew = time.Minute
+	// clockInterval is how often clocks that agree are compared again.
+	clockInterval = 10 * time.Minute
+)
+
+// clockReading is how far a member's clock was ahead of this one's, and when that was measured.
+type clockReading struct {
+	at    time.Time
+	ahead time.Duration
+}
+
+func (r clockReading) skewed() bool { return r.ahead.Abs() > maxSkew }
+
+// ClockAhead returns how far a member's clock was last found to be ahead of this one's, or 0. It is for the loop.
+func (c *Cluster) ClockAhead(id model.NodeID) time.Duration { return c.clocks[id].ahead }
+
+// compareClocks asks each member for its time, soon after it is first heard and then periodically.
+func (c *Cluster) compareClocks() {
+	n := c.node
+	var due model.NodeSet
+	for n.Do(func() { due = c.clocksDue() }) == nil {
+		for id := range due.All() {
+			asked := c.cfg.Clock()
+			if r, err := c.Call(n.Context(), id, Request{Time: asked}); err == nil {
+				middle := asked.Add(c.cfg.Clock().Sub(asked) / 2)
+				n.Post(func() { c.noteClock(id, r.Time.Sub(middle)) })
+			}
+		}
+		n.Sleep(CheckInterval)
+	}
+}
+
+// clocksDue returns the members whose clocks are to be compared now.
+func (c *Cluster) clocksDue() (due model.NodeSet) {
+	heard, _ := c.node.Reach()
+	for id := range heard.Without(c.node.Self()).All() {
+		if r := c.clocks[id]; time.Since(r.at) > clockInterval || r.skewed() {
+			due = due.With(id)
+		}
+	}
+	return due
+}
+
+// recheckClock has a member's clock compared again soon. It may have been right until its machine rebooted.
+func (c *Cluster) recheckClock(id model.NodeID) {
+	if !c.clocks[id].skewed() {
+		c.clocks[id] = clockReading{}
+	}
+}
+
+func (c *Cluster) noteClock(id model.NodeID, ahead time.Duration) {
+	before := c.clocks[id]
+	c.clocks[id] = clockReading{time.Now(), ahead}
+	if c.clocks[id].skewed() && !before.skewed() {
+		c.cfg.Events.Say(events.Warning, "clock", "", c.node.MemberName(id), "%s.", capitalize(c.describeSkew(id)))
+	}
+}
+
+func (c *Cluster) describeSkew(id model.NodeID) string {
+	return fmt.Sprintf("the clocks of %s and %s differ by %v, so the times of events are misleading. Correct the wrong one with timedatectl",
+		c.node.SelfName(), c.node.MemberName(id), c.clocks[id].ahead.Abs().Round(time.Second))
+}
+
+func (c *Cluster) clocksToDo() (todo []string) {
+	for id, r := range c.clocks {
+		if r.skewed() {
+			todo = append(todo, c.describeSkew(model.NodeID(id)))
+		}
+	}
+	return todo
+}

@@ -1,0 +1,131 @@
+// Package copies settles the questions about this host's disk copies that need the rest of the pool (R11). It fetches the record
+// on which a leftover copy may be deleted, takes devices out of a VM's definition when the copy has left them, and repeats a growth
+// that an override has made void. It also tells other members what a copy here holds.
+//
+// It keeps no state: package volume says what each copy needs, and every step can be repeated.
+package copies
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"holdfast/engine/model"
+	"holdfast/engine/pool"
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/pool/cluster"
+	"holdfast/xen/internal/vm/guest"
+	"holdfast/xen/internal/vm/volume"
+)
+
+// Config is what a Keeper needs.
+type Config struct {
+	Node    *node.Node
+	Cluster *cluster.Cluster
+	Guests  *guest.Host
+}
+
+// Keeper looks after the copies on one host. None of its methods is for the loop.
+type Keeper struct {
+	cfg  Config
+	node *node.Node
+}
+
+// New returns a Keeper. It must be called before the node starts, and Run follows.
+func New(cfg Config) *Keeper {
+	k := &Keeper{cfg: cfg, node: cfg.Node}
+	cluster.Handle(cfg.Cluster, methodRecord, k.answerRecord)
+	cluster.Handle(cfg.Cluster, methodRegrow, k.answerRegrow)
+	return k
+}
+
+// interval is how often the copies are asked what they need.
+const interval = time.Second
+
+// task is one copy with its needs.
+type task struct {
+	volume.Needs
+	volume *volume.Volume
+	vm     pool.Config
+	heard  model.NodeSet
+}
+
+// Run works until the daemon ends.
+func (k *Keeper) Run() {
+	for k.node.Sleep(interval) {
+		var tasks []task
+		if k.node.Do(func() { tasks = k.tasks() }) != nil {
+			return
+		}
+		for _, t := range tasks {
+			if err := k.settle(&t); err != nil {
+				k.node.Log().Debug("a copy still waits for the pool", "vm", t.vm.VM, "reason", err)
+			}
+		}
+	}
+}
+
+func (k *Keeper) tasks() (tasks []task) {
+	for _, v := range k.cfg.Guests.All() {
+		disks := v.Volume()
+		if disks == nil || disks.Needs() == (volume.Needs{}) || !k.node.Decides() { // without quorum the log may be behind
+			continue
+		}
+		if c := k.node.Pool().VM(v.ID()); c.Gen != 0 {
+			heard, _ := k.node.Reach()
+			tasks = append(tasks, task{disks.Needs(), disks, c, heard})
+		}
+	}
+	return tasks
+}
+
+func (k *Keeper) settle(t *task) error {
+	ctx, cancel := context.WithTimeout(k.node.Context(), cluster.CallTimeout)
+	defer cancel()
+	switch {
+	case t.Source:
+		return k.eraseLeftover(ctx, t)
+	case t.DropDevices:
+		return k.dropDevices(ctx, t)
+	}
+	_, err := cluster.Ask[regrowth, struct{}](ctx, k.cfg.Cluster, t.vm.Primary, methodRegrow, &regrowth{t.vm.VM, t.vm.Gen, *t.Growth}, 0)
+	return err
+}
+
+// eraseLeftover shows a leftover the record of a copy that is in sync. While no host with such a copy is there, the leftover
+// may be all that remains of the VM.
+func (k *Keeper) eraseLeftover(ctx context.Context, t *task) (err error) {
+	for host := range (t.vm.InSync & t.heard).Without(k.node.Self()).All() {
+		var source *model.CopyRecord
+		if source, err = k.Record(ctx, host, t.vm.VM); source != nil && !source.Partial || errors.Is(err, cluster.ErrUnsupported) {
+			return k.node.Do(func() { t.volume.EraseFor(source) })
+		}
+	}
+	if err != nil {
+		return err
+	}
+	return k.node.Do(t.volume.Keep)
+}
+
+// dropDevices makes this host's devices former ones, so that its next copy is made in files.
+func (k *Keeper) dropDevices(ctx context.Context, t *task) error {
+	self := k.node.Self()
+	drop := func(d *hypervisor.Disk) {
+		if path, has := d.Devices[self]; has {
+			d.FormerDevices = map[model.NodeID]string{self: path}
+			delete(d.Devices, self)
+		}
+	}
+	return k.node.Rewrite(ctx, func() (model.Order, error) {
+		definition, known := k.node.Definition(t.vm.VM)
+		if !known || definition.Disks == nil || !t.volume.Needs().DropDevices || k.node.Pool().Past(t.vm.VM) >= t.vm.Gen {
+			return model.Order{}, errors.New("the VM has changed")
+		}
+		drop(&definition.Disks.Disk)
+		for i := range definition.Disks.More {
+			drop(&definition.Disks.More[i])
+		}
+		return k.node.Write(model.DocumentKey{VM: t.vm.VM, Number: node.DocumentDefinition}, definition), nil
+	})
+}

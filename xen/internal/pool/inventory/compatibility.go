@@ -1,0 +1,70 @@
+package inventory
+
+import (
+	"holdfast/engine/model"
+	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/vm/guestconfig"
+)
+
+// host returns a host's software and processor, as the pool's log has them.
+func (inv *Inventory) host(id model.NodeID) guestconfig.Host {
+	return guestconfig.Host{Name: inv.node.MemberName(id), Release: inv.node.Release(id)}
+}
+
+// spec returns a VM's configuration, or nil if that is unknown or unreadable.
+func (inv *Inventory) spec(id model.VMID) *guestconfig.Spec {
+	definition, known := inv.node.Definition(id)
+	if spec, err := inv.cfg.Toolstack.Parse(definition); known && err == nil {
+		return spec
+	}
+	return nil
+}
+
+func (inv *Inventory) notice(n *model.Notice) {
+	releaseChanged := n.Kind == model.NoticeDocument && n.Node != model.NoNode && n.Number == node.DocumentMember
+	if releaseChanged || n.Kind == model.NoticeDocument && n.VM != 0 && n.Number == node.DocumentDefinition {
+		inv.recheckFitness()
+	}
+	if releaseChanged || n.Kind == model.NoticeExposed { // an exposed VM is new here, or may get another home
+		inv.node.Soon(inv.updateUnfit)
+	}
+}
+
+// updateUnfit tells the engine on which hosts the ft guests of this one could not resume, so that the pool does not place a second copy there.
+func (inv *Inventory) updateUnfit() {
+	n := inv.node
+	for _, v := range inv.cfg.Guests.All() {
+		if !v.State().Running || n.Pool().VM(v.ID()).Level != model.LevelFT {
+			continue
+		}
+		var unfit model.NodeSet
+		spec := inv.spec(v.ID())
+		for other := range n.Pool().Members().Hosts.Without(n.Self()).All() {
+			if spec != nil && spec.CheckResume(inv.host(n.Self()), inv.host(other)) != nil {
+				unfit = unfit.With(other)
+			}
+		}
+		v.SetUnfit(unfit)
+	}
+}
+
+// ToDo names the hosts whose versions rule out level ft between them, and the ft VMs whose hosts have come to differ in their processors.
+func (inv *Inventory) ToDo() (todo []string) {
+	hosts := inv.node.Pool().Members().Hosts
+	for other := range hosts.Without(hosts.First()).All() {
+		if why := guestconfig.VersionConflict(inv.host(hosts.First()), inv.host(other), true); why != "" {
+			todo = append(todo, why+". Level ft is not possible between them. Install the same version on both")
+		}
+	}
+	for _, c := range inv.node.Pool().VMs() {
+		if c.Level != model.LevelFT {
+			continue
+		}
+		if spec := inv.spec(c.VM); spec != nil {
+			if err := spec.CheckProcessors(inv.host(c.Primary), inv.host(c.Homes.Other(c.Primary))); err != nil {
+				todo = append(todo, err.Error())
+			}
+		}
+	}
+	return todo
+}

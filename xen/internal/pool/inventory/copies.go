@@ -1,0 +1,75 @@
+package inventory
+
+import (
+	"context"
+	"errors"
+
+	"holdfast/engine/model"
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/pool/cluster"
+	"holdfast/xen/internal/vm/volume"
+)
+
+// Broken returns why the copies of VMs on a host cannot be used, by the VM's name. For another host that is its last reply.
+func (inv *Inventory) Broken(host model.NodeID) map[string]string {
+	if host != inv.node.Self() {
+		return inv.members[host].broken
+	}
+	found := map[string]string{}
+	for _, v := range inv.cfg.Guests.All() {
+		why := v.State().TwinFailure
+		if disks := v.Volume(); disks != nil && disks.Failure() != "" {
+			why = disks.Failure()
+		}
+		if why != "" {
+			found[v.Definition().Name] = why
+		}
+	}
+	return found
+}
+
+// Corrupt is like Broken for the sectors that cannot be read because their data are corrupt.
+func (inv *Inventory) Corrupt(host model.NodeID) map[string]string {
+	if host != inv.node.Self() {
+		return inv.members[host].corrupt
+	}
+	found := map[string]string{}
+	for _, v := range inv.cfg.Guests.All() {
+		if disks := v.Volume(); disks != nil {
+			if sectors := disks.Corrupt(); sectors != "" {
+				found[v.Definition().Name] = sectors
+			}
+		}
+	}
+	return found
+}
+
+// PrepareGrowth has a home of a VM prepare its copy for larger disks. It is not for the loop.
+func (inv *Inventory) PrepareGrowth(ctx context.Context, home model.NodeID, vm model.VMID, disks *hypervisor.Disks) error {
+	r, err := inv.cfg.Cluster.Call(ctx, home, cluster.Request{Grow: &cluster.GrowRequest{VM: vm, Disks: disks}})
+	switch {
+	case err != nil:
+		return err
+	case r.Grow == nil:
+		return errors.New("it runs an earlier release, which cannot grow disks")
+	case *r.Grow != "":
+		return errors.New(*r.Grow)
+	}
+	return nil
+}
+
+// answerGrow is the other side of PrepareGrowth.
+func (inv *Inventory) answerGrow(q *cluster.GrowRequest) error {
+	var disks *volume.Volume
+	if err := inv.node.Do(func() {
+		if v := inv.cfg.Guests.Get(q.VM); v != nil {
+			disks = v.Volume()
+		}
+	}); err != nil {
+		return err
+	}
+	if disks == nil || q.Disks == nil {
+		return errors.New("it has no copy of the disks")
+	}
+	return disks.PrepareGrowth(q.Disks)
+}

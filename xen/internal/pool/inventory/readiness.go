@@ -1,0 +1,19 @@
+package inventory
+
+import (
+	"holdfast/engine/model"
+	"holdfast/xen/internal/pool/cluster"
+)
+
+// Readiness returns what this member could do if another one failed now. It checks nothing anew.
+func (inv *Inventory) Readiness() *cluster.Readiness {
+	n := inv.node
+	return &cluster.Readiness{
+		Voters: n.Voters(), CanVote: n.CanVote(), Broken: inv.Broken(n.Self()), Unbootable: inv.unbootable, Unchecked: inv.Unchecked(),
+	}
+}
+
+// NoteReadiness records what another member has reported between two refreshes.
+func (inv *Inventory) NoteReadiness(id model.NodeID, r *cluster.Readiness) {
+	inv.members[id].broken, inv.members[id].unbootable = r.Broken, r.Unbootable
+}

@@ -1,0 +1,97 @@
+// Package placement turns the operators' policies and the hosts' inventory into the rules of engine/policy, and keeps the start order.
+//
+//	policies (a document of the pool) ──┐
+//	capacity (a document of each host) ─┼─► desired rules ─► the statements that the log lacks ─► engine/policy
+//	memory (each VM's definition) ──────┘
+//
+// The documents are the truth, and the engine's rules only follow from them. A command therefore changes the policies in one atomic
+// write. If its daemon dies after that, the leader makes the remaining statements. Nothing is written while nothing changes.
+//
+// The package chooses no host and refuses no failover: the engine places and moves copies, and package manage admits commands.
+// The node's loop owns all state. Methods are for the loop, unless their comment says otherwise.
+//
+// The wiring calls [New] before it starts the node, runs Run in a goroutine, and gives Turn to package guest.
+package placement
+
+import (
+	"time"
+
+	"holdfast/engine/model"
+	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/pool/cluster"
+	"holdfast/xen/internal/pool/inventory"
+	"holdfast/xen/internal/vm/guest"
+)
+
+// Config is what a Controller needs.
+type Config struct {
+	Node      *node.Node
+	Events    *events.Log
+	Cluster   *cluster.Cluster
+	Guests    *guest.Host
+	Inventory *inventory.Inventory
+}
+
+// Controller is one member's part in the pool's policies.
+type Controller struct {
+	cfg  Config
+	node *node.Node
+	wake chan struct{}
+
+	decoded decodedPolicies
+	limits  map[model.VMID]limits // as the engine was told
+
+	waiters map[model.VMID]*waiter
+	polling bool // a goroutine asks the hosts for the waiters
+}
+
+// New returns a Controller, and registers it with the node, the cluster and the inventory.
+func New(cfg Config) *Controller {
+	c := &Controller{
+		cfg: cfg, node: cfg.Node, wake: make(chan struct{}, 1), limits: map[model.VMID]limits{}, waiters: map[model.VMID]*waiter{},
+	}
+	cfg.Inventory.OnChange(c.wakeUp)
+	cfg.Cluster.OnRequest(c.answerBoots)
+	cfg.Node.OnNotice(func(n *model.Notice) {
+		if n.Kind == model.NoticeDocument || n.Kind == model.NoticeJoined {
+			c.wakeUp()
+		}
+	})
+	return c
+}
+
+func (c *Controller) wakeUp() {
+	select {
+	case c.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Run keeps the log and the engine up to date until the node ends. It is not for the loop.
+func (c *Controller) Run() {
+	n := c.node
+	for {
+		if err := c.commitAll(n.Context(), c.nextOrder); err != nil {
+			n.Log().Debug("the placement rules are not up to date yet", "reason", err)
+		}
+		select {
+		case <-c.wake:
+		case <-time.After(cluster.CheckInterval): // no notice tells of a new leader
+		case <-n.Context().Done():
+			return
+		}
+	}
+}
+
+// nextOrder returns what this member has to write on its own, or a zero order.
+func (c *Controller) nextOrder() model.Order {
+	c.updateLimits()
+	if !c.node.Decides() {
+		return model.Order{}
+	}
+	if order := c.publish(); order.Kind != 0 || c.node.Leader() != c.node.Self() {
+		return order
+	}
+	return c.nextStatement(Proposal{})
+}

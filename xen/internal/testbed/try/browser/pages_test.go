@@ -1,0 +1,163 @@
+//go:build browser
+
+package browser
+
+import (
+	"fmt"
+	"net/url"
+	"testing"
+
+	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"holdfast/xen/api"
+	"holdfast/xen/internal/testbed/tools"
+	"holdfast/xen/internal/testbed/try"
+)
+
+// pages has each route of the console, and a text that shows when its data have arrived.
+var pages = []struct{ name, route, text string }{
+	{"pool", "#/", "db"},
+	{"guests", "#/guests", "wiki"},
+	{"vm-ft", "#/vm/db", "db"},
+	{"vm-recovery", "#/vm/files", "files"},
+	{"host", "#/host/a", "db"},
+	{"events", "#/events", "db"},
+	{"policies", "#/policies", "remote"},
+	{"notifications", "#/settings", "Mail"},
+	{"access", "#/settings/access", "visitor"},
+	{"doctor", "#/settings/doctor", "Checked at"},
+}
+
+const seriousViolations = `axe.run(document, {resultTypes: ["violations"], preload: false, ...%s}).then(result => result.violations
+	.filter(v => v.impact == "serious" || v.impact == "critical")
+	.flatMap(v => v.nodes.slice(0, 3).map(node => v.id + ": " + node.target + ": " + node.failureSummary)))`
+
+const sidewaysScroll = `Math.max(0, ...[document.documentElement, ...document.querySelectorAll("dialog[open]")]
+	.map(e => e.scrollWidth - e.clientWidth))`
+
+// violations returns what axe-core finds serious or critical.
+func (b *tab) violations(options map[string]any) []string {
+	b.t.Helper()
+	if !evaluate[bool](b, `"axe" in window`) { // the page's policy forbids a script element
+		b.do(chromedp.Evaluate[chromedp.Void](string(tools.NodeFile(b.t, "axe-core/axe.min.js"))))
+	}
+	return evaluate[[]string](b, seriousViolations, options)
+}
+
+// axeOptions has the options for each colour scheme. The dark one changes nothing but colours, and axe-core is slow.
+var axeOptions = map[string]map[string]any{"light": nil, "dark": {"runOnly": []string{"color-contrast", "link-in-text-block"}}}
+
+// checkPage checks the page on a desktop and on a phone, light and dark. state is the selector of its body.
+func (b *tab) checkPage(name, state string) {
+	b.t.Helper()
+	for _, width := range []int64{400, 1280} {
+		for _, scheme := range []string{"dark", "light"} {
+			variant := fmt.Sprintf("%s-%d-%s", name, width, scheme)
+			b.emulate(width, scheme)
+			b.see(state) // on a busy machine, axe-core can block the page until it is stale
+			b.settle()
+			b.screenshot(variant)
+			assert.Zero(b.t, evaluate[int](b, sidewaysScroll), "%s scrolls sideways", variant)
+			assert.Empty(b.t, b.violations(axeOptions[scheme]), variant)
+		}
+	}
+}
+
+func TestEveryPage(t *testing.T) {
+	t.Parallel()
+	b := logIn(t, startPool(t, 0))
+	for _, page := range pages {
+		b.visit(page.route)
+		b.seeText("main", page.text)
+		b.checkPage(page.name, live)
+	}
+
+	b.visit("#/guests")
+	b.click(dial("web", "ha"))
+	b.see(dialog("ready"))
+	b.checkPage("dialog", live)
+	b.press(kb.Escape)
+
+	b.logOut()
+	b.checkPage("logged-out", loggedOut)
+}
+
+// The checks would be worthless if they could not fail.
+func TestChecksFindPlantedFaults(t *testing.T) {
+	t.Parallel()
+	b := logIn(t, startPool(t, 0))
+	b.violations(nil) // without axe-core this skips the test, which must happen before the page has faults
+	evaluate[bool](b, `{
+		const wide = document.createElement("button"), style = document.createElement("style");
+		wide.style.cssText = "position: absolute; top: 0; left: 0; width: 3000px; max-width: none";
+		style.textContent = "p {}";
+		document.body.append(wide, style);
+		console.error("planted");
+		true
+	}`)
+	assert.NotZero(t, evaluate[int](b, sidewaysScroll))
+	assert.Contains(t, fmt.Sprint(b.violations(nil)), "button-name")
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	assert.Contains(t, fmt.Sprint(b.problems), "planted")
+	assert.Contains(t, fmt.Sprint(b.problems), "Content Security Policy")
+	b.problems = nil
+}
+
+func TestNamesStayText(t *testing.T) {
+	t.Parallel()
+	const (
+		domain = "<img src=x onerror=alert(1)>\"'\r\n<b id=planted>&amp;"
+		vm     = `<b id=planted>"x" &lt; #?%`
+		user   = "<b id=planted>\r\nit"
+	)
+	p := startPool(t, 0)
+	for _, name := range []string{domain, vm} {
+		require.NoError(t, p.Member("b").StartUnmanaged(try.Guest{Name: name, MemoryMiB: 512}))
+	}
+	link, err := p.Member("w").Link(t.Context(), user, api.Admin)
+	require.NoError(t, err)
+	b := open(t, link)
+	check := func(route string, texts ...string) {
+		t.Helper()
+		b.visit(route)
+		for _, text := range texts {
+			b.seeText("body", text)
+		}
+		assert.Zero(t, b.count(`#planted, img[src=x]`), route)
+	}
+
+	check("#/guests", domain, vm)
+	b.click(dial(vm, "ha"))
+	b.seeText(dialog("ready"), vm)
+	check("#/guests")
+	b.click(`[data-action=confirm]`)
+	b.see(row(vm) + `[data-state=REDUNDANT]`)
+	b.press(kb.Escape)
+
+	check("#/", vm)
+	check("#/host/b", domain, vm)
+	check("#/vm/"+url.PathEscape(vm), vm)
+	const stored = "_b_id_planted___it" // a user's name cannot have such characters
+	check("#/events", vm, stored)
+	check("#/settings/access", stored)
+}
+
+// This test runs alone, because the start of its pool keeps the processors busy.
+func TestLargePool(t *testing.T) {
+	b := logIn(t, startPool(t, try.MaxVMs))
+	for _, page := range pages[:2] {
+		b.visit(page.route)
+		b.see(mayFail)
+		for _, width := range []int64{400, 1280} {
+			b.emulate(width, "light")
+			b.settle()
+			assert.Zero(t, evaluate[int](b, sidewaysScroll), "%s scrolls sideways at %d px", page.name, width)
+			b.screenshot(fmt.Sprintf("large-%s-%d", page.name, width))
+		}
+	}
+	b.see(row("app-001") + `[data-state=REDUNDANT]`)
+}

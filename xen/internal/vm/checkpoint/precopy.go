@@ -1,0 +1,165 @@
+package checkpoint
+
+import (
+	"errors"
+	"slices"
+	"time"
+
+	"holdfast/engine/model"
+	"holdfast/xen/api"
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/core/node"
+	"holdfast/xen/state"
+)
+
+// firstCopy sends all of the guest's memory, or only the difference to a twin that has had a copy before.
+func (c *copier) firstCopy(session uint64, to model.NodeID) (err error) {
+	c.stopSending()
+	c.buffers.open(c.Account)
+	c.connect(session, to) // first, so that the other home creates the twin meanwhile
+	if c.memory == nil {
+		if c.memory, err = c.awaitDrivers(session); err != nil {
+			c.memory = nil
+			return err
+		}
+	}
+	c.allowTransparent(!c.cooperative.Load()) // before the twin has answered, so that the guest is verified meanwhile
+	twin, err := c.sender.Load().Twin()
+	if err != nil {
+		return err
+	}
+	c.chooseMethod()
+	changed, err := c.changed()
+	if err != nil {
+		return err
+	}
+	if twin == c.twin {
+		c.addMissing(changed)
+		return c.converge()
+	}
+	all, err := c.memory.All()
+	if err != nil {
+		return err
+	}
+	c.twin, c.missing = twin, append(c.missing[:0], all...)
+	return c.converge()
+}
+
+// bootTime is how long a guest may take to load its drivers before operators are told that it has none.
+const bootTime = time.Minute
+
+// awaitDrivers waits until the guest's state can be taken. Failing instead would make both hosts start over every second, disks
+// included, just when the booting guest needs the processor.
+func (c *copier) awaitDrivers(session uint64) (hypervisor.Source, error) {
+	for began := time.Now(); ; {
+		memory, err := c.guest.OpenSource()
+		if !errors.Is(err, hypervisor.ErrBoots) || time.Since(began) > bootTime {
+			return memory, err
+		}
+		c.Env.Later(model.Event{Kind: model.EventProgress, ID: session})
+		if err := c.sender.Load().Pause(node.PollInterval); err != nil {
+			return nil, err
+		}
+	}
+}
+
+const (
+	// fewPages are copied with the first checkpoint rather than in another round.
+	fewPages = 2048
+	// stuckPercent of a round's pages left over show that the guest dirties its memory as fast as it is sent.
+	stuckPercent = 80
+	// copyStall is how long a guest stays paused for a first copy that makes no progress.
+	copyStall = 2 * time.Second
+	// sentPerDirty is how many pages are sent for each one that a throttled guest may dirty. The rest then costs a third more to send.
+	sentPerDirty = 4
+)
+
+// converge sends the missing pages while the guest runs, then those dirtied meanwhile, until the rest fits well into a checkpoint and
+// is small or stops shrinking. Once a round cannot halve a rest that does not fit, it ends early and the guest is throttled.
+func (c *copier) converge() error {
+	c.progress.begin(len(c.missing))
+	defer c.progress.begin(0)
+	for round, throttled, waited := 1, false, false; ; round++ {
+		before := len(c.missing)
+		c.Env.Node.Log().Info("copying memory", "vm", c.Env.Name, "round", round, "pages", before, "throttled", throttled)
+		if err := c.reserveWindow(); err != nil {
+			return err
+		}
+		if c.dirtyLimit = 0; !throttled {
+			c.dirtyLimit = max(before, c.pageLimit(c.sender.Load())) / 2
+		}
+		if err := c.copyRound(); err != nil {
+			return err
+		}
+		changed, err := c.changed()
+		if err != nil {
+			return err
+		}
+		c.addMissing(changed)
+		rest, limit := len(c.missing), c.pageLimit(c.sender.Load())
+		stuck := rest*100 > before*stuckPercent
+		converged := rest <= limit/2 && (rest <= fewPages || stuck || throttled)
+		sent := c.progress.done.Load()
+		switch {
+		case converged && !waited && c.verifying():
+			throttled, waited = false, true
+			if err := c.awaitVerification(); err != nil {
+				return err
+			}
+		case converged:
+			c.limitEpoch(rest)
+			return nil
+		case throttled && stuck && rest <= 8*limit: // it dirties that much between two polls, so it waits for one short round
+			c.throttle.set(c.newRule(copyStall, func() int { return 0 }, nil))
+		case throttled || rest > c.dirtyLimit:
+			throttled = true
+			c.throttle.set(c.newRule(copyStall, func() int { return int(c.progress.done.Load()-sent) / sentPerDirty }, nil))
+		}
+	}
+}
+
+// copyRound sends the missing pages, unless the guest outruns it, and returns when the twin has them. Pages that are not confirmed
+// stay in the list.
+func (c *copier) copyRound() error {
+	type batch struct {
+		frames int
+		parts  uint64 // it has arrived when so many are confirmed
+	}
+	var inFlight []batch
+	sender, unsent := c.sender.Load(), c.missing
+	for some := range slices.Chunk(c.missing, state.PartPages) {
+		c.pages.Reset()
+		if err := c.memory.Read(some, &c.pages); err != nil {
+			return err
+		}
+		if err := sender.Copy(&c.pages); err != nil {
+			return err
+		}
+		if unsent = unsent[len(some):]; c.progress.add(len(some)) {
+			c.Env.At(api.StageMemoryHalfway)
+		}
+		queued, confirmed := sender.Parts()
+		inFlight = append(inFlight, batch{len(some), queued})
+		for ; len(inFlight) > 0 && inFlight[0].parts <= confirmed; inFlight = inFlight[1:] {
+			c.missing = c.missing[inFlight[0].frames:]
+		}
+		if c.outrun() {
+			break
+		}
+	}
+	if err := sender.Flush(); err != nil {
+		return err
+	}
+	c.missing = unsent
+	return nil
+}
+
+// outrun reports whether the guest has dirtied too many pages for the present round to go on.
+func (c *copier) outrun() bool {
+	guest, can := c.memory.(hypervisor.Throttler)
+	if !can || c.dirtyLimit == 0 {
+		return false
+	}
+	dirty, err := guest.Dirty()
+	return err == nil && dirty > c.dirtyLimit
+}

@@ -1,0 +1,112 @@
+package checkpoint
+
+import (
+	"errors"
+	"time"
+
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/vm/vmenv"
+	"holdfast/xen/replica"
+)
+
+// Status is what operators are told about a guest's checkpoints.
+type Status struct {
+	// SuspendTimedOut says that the guest did not suspend for its newest checkpoint.
+	SuspendTimedOut bool
+	// Throttled and Overflowed say that the guest was paused lately, and that a checkpoint did not fit on this host lately.
+	Throttled, Overflowed bool
+	// Copying says that a first copy is under way. CopyRemaining is 0 while there is no estimate.
+	Copying       bool
+	CopyPercent   uint32
+	CopyRemaining time.Duration
+	// Method is how the guest is stopped, but for single checkpoints; empty: it never was. MethodReason is a clause that says why that
+	// is cooperative, or else why the newest of the Fallbacks was.
+	Method       hypervisor.Method
+	MethodReason string
+
+	// The rest is what protection cost in the last minute, or since it began if that is less.
+
+	// Pause is the median time for which a checkpoint stopped the guest; 0: there was none.
+	Pause time.Duration
+	// CheckpointsPerSecond counts the checkpoints that were taken.
+	CheckpointsPerSecond float64
+	// BytesPerSecond is what the memory stream sent, after delta encoding and compression.
+	BytesPerSecond float64
+	// ThrottledShare is the part of the time, from 0 to 1, for which the throttle paused the guest.
+	ThrottledShare float64
+	// Fallbacks counts the cooperative checkpoints of a guest whose Method is transparent.
+	Fallbacks int
+}
+
+// report is the loop's record of a Source's troubles.
+type report struct {
+	suspendTimedOut bool
+	paused          time.Duration // the part of the throttle's total that the metrics have
+	pausedAt        time.Time     // when that last rose; zero: the guest does not count as throttled
+	overflowAt      time.Time
+	overflows       events.Repeats
+	method          methodEvents
+}
+
+// lately is how long a guest counts as throttled after its last pause, so that a bursty one does not flood the events.
+const lately = 30 * time.Second
+
+// Status returns the source's present state.
+func (s *Source) Status() Status {
+	r, p := &s.report, &s.copier.progress
+	percent, copying := p.percent()
+	status := Status{
+		SuspendTimedOut: r.suspendTimedOut, Throttled: !r.pausedAt.IsZero(), Overflowed: time.Since(r.overflowAt) < lately,
+		Copying: copying, CopyPercent: percent, CopyRemaining: p.remaining(),
+	}
+	s.copier.cost.fill(&status)
+	s.fillMethod(&status)
+	return status
+}
+
+// Poll brings events and metrics up to date with the throttle and the method, and the stream with the state of the links.
+func (s *Source) Poll() {
+	s.pollLinks()
+	s.reportMethod()
+	r, env := &s.report, s.cfg.Env
+	more := time.Duration(s.copier.throttle.paused.Load()) - r.paused
+	switch r.paused += more; {
+	case more > 0:
+		if r.pausedAt.IsZero() {
+			env.Say(events.Warning, "throttled", "%s is throttled: it changes its memory faster than checkpoints can carry it. "+
+				"A faster link between the hosts, or more memory for checkpoints on both, lets it run faster.", env.Name)
+		}
+		r.pausedAt = time.Now()
+		s.copier.cost.addThrottled(more)
+	case !r.pausedAt.IsZero() && time.Since(r.pausedAt) > lately:
+		r.pausedAt = time.Time{}
+		env.Say(events.Detail, "unthrottled", "%s is no longer throttled.", env.Name)
+	}
+	env.Metrics.Throttled(env.Name, !r.pausedAt.IsZero(), more)
+}
+
+// reportSuspend tells operators of a guest that does not suspend. Only they can find out why, and it has no second copy until it does.
+func (s *Source) reportSuspend(err error) {
+	s.report.suspendTimedOut = errors.Is(err, hypervisor.ErrStands) && s.copier.ctx.Err() == nil // else it is being destroyed
+	if env := s.cfg.Env; s.report.suspendTimedOut {
+		env.Say(events.Warning, "restless", "%s did not suspend for a checkpoint in time, so it is not redundant. "+
+			"It may be booting, or one of its processes may be waiting for a file server or a disk. "+
+			"Holdfast retries at growing intervals, and the guest may stall during each attempt.", env.Name)
+	}
+}
+
+func (s *Source) reportOverflow(err error) {
+	if errors.Is(err, replica.ErrTooLarge) {
+		s.report.overflowAt = time.Now()
+		ReportOverflow(s.cfg.Env, s.report.overflows.Due(""))
+	}
+}
+
+// ReportOverflow counts a checkpoint that did not fit on this host, and tells operators if say is set.
+func ReportOverflow(env *vmenv.Env, say bool) {
+	if env.Metrics.Overflowed(env.Name); say {
+		env.Say(events.Warning, "checkpoint-too-large", "A checkpoint of %s did not fit into the memory for checkpoints on %s, "+
+			"so it is not redundant until its memory is resynced. If that happens again: %s.", env.Name, env.Node.SelfName(), MemoryAdvice)
+	}
+}

@@ -1,0 +1,210 @@
+package checkpoint
+
+import (
+	"context"
+	"errors"
+	"net"
+	"time"
+
+	"holdfast/engine/model"
+	"holdfast/xen/api"
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/base/budget"
+	"holdfast/xen/internal/base/worker"
+	"holdfast/xen/internal/vm/vmenv"
+	"holdfast/xen/replica"
+)
+
+// Config is what the Source and the Standby of one VM need.
+type Config struct {
+	Env     *vmenv.Env
+	Worker  *worker.Queue // the VM's
+	Account *budget.Account
+	Links   Links
+	// DirtyPoll is how often a guest's dirty pages are counted; 0: DefaultDirtyPoll.
+	DirtyPoll time.Duration
+}
+
+// Links reach the other members: see link.Net.
+type Links interface {
+	Dial(ctx context.Context, to model.NodeID, l model.Link) (net.Conn, error)
+	Send(l model.Link, m *model.Message, flush bool)
+}
+
+// Guest is the running instance whose state a Source takes.
+type Guest interface {
+	// These are called on the VM's worker.
+
+	// OpenSource begins to log the guest's dirty pages.
+	OpenSource() (hypervisor.Source, error)
+	// EndEpoch is called while the guest is suspended. If mark is set, it marks the guest's output. It returns state.Machine.Said.
+	EndEpoch(mark bool) (said [][][]byte, err error)
+	// Marks returns how many unreleased marks its output can have.
+	Marks() int
+	// BeginEpoch is called just before the guest resumes.
+	BeginEpoch()
+
+	// These are called in the loop.
+
+	// Captured follows each EventCaptured.
+	Captured()
+	// Died says that the guest can never resume.
+	Died()
+}
+
+// Source sends the state of one instance to the other home.
+type Source struct {
+	cfg     Config
+	copier  *copier
+	used    bool // a first copy was begun, so the guest's dirty pages may be logged
+	report  report
+	partner partner
+}
+
+// NewSource returns the source of an instance, which ends with ctx. It costs nothing until the first Precopy.
+func NewSource(ctx context.Context, cfg Config, guest Guest) *Source {
+	return &Source{cfg: cfg, copier: &copier{Config: cfg, ctx: ctx, guest: guest, shared: &shared{}}}
+}
+
+// Precopy performs an EffectPrecopy.
+func (s *Source) Precopy(e *model.Effect) {
+	c, env := s.copier, s.cfg.Env
+	if !e.Flags.Has(model.FlagOn) {
+		if sender := c.sender.Load(); sender != nil && sender.Session() == e.Session {
+			go sender.Close() // it may be connecting
+		}
+		s.cfg.Worker.Add(c.stopSending) // no EffectPass follows if the pair goes on with barriers
+		return
+	}
+	s.used = true
+	session, to := e.Session, e.Node
+	s.partner = partner{to, e.Link}
+	s.checkLinks()
+	c.route.choose(env.Node.StreamWay(to, e.Link))
+	s.cfg.Worker.Add(func() {
+		if c.ctx.Err() != nil {
+			return
+		}
+		err := c.firstCopy(session, to)
+		if err != nil {
+			c.stopSending()
+			env.Node.Post(func() { s.reportOverflow(err) })
+		}
+		if errors.Is(err, replica.ErrClosed) && !errors.Is(err, replica.ErrForgotten) {
+			return // the engine ended it
+		}
+		env.Failed("copy the guest's memory", err)
+		env.Later(model.Event{Kind: model.EventPrecopied, ID: session, Flags: errorFlag(err)})
+		s.checkBroken(err)
+	})
+}
+
+// Capture performs an EffectCapture.
+func (s *Source) Capture(e *model.Effect) {
+	c, env := s.copier, s.cfg.Env
+	gen, epoch, flags, unpaired := e.Gen, e.Epoch, e.Flags, c.unpaired.Load()
+	c.requested.Add(1)
+	s.cfg.Worker.Add(func() {
+		if c.requested.Add(-1); !c.awaitReported() {
+			return
+		}
+		c.capturing.Store(true)
+		machine, err := c.capture(epoch, flags, unpaired)
+		c.capturing.Store(flags.Has(model.FlagFinal) && err == nil)
+		env.Failed("take a checkpoint", err)
+		pages := c.pages.Len() + len(c.ahead.sent)
+		ev := model.Event{Kind: model.EventCaptured, Gen: gen, Epoch: epoch, Count: uint32(pages), Flags: errorFlag(err)}
+		if err == nil {
+			ev.Duration = c.pause
+			env.At(api.StageCaptured)
+			if !flags.Has(model.FlagFinal) && c.nextEpoch(epoch+1, pages, &machine) {
+				ev.Flags |= model.FlagOn
+			}
+			c.encoding.Store(uint64(epoch))
+		}
+		// The guest's disk requests wait for the event, so it goes first. The MsgCheckpoint that it causes queues behind this job.
+		reported := make(chan struct{})
+		c.reported = reported
+		env.Node.Post(func() {
+			defer close(reported)
+			s.reportSuspend(err)
+			s.reportOverflow(err)
+			env.Step(ev)
+			c.guest.Captured()
+		})
+		if err == nil {
+			c.send(epoch, &machine)
+		}
+		s.checkBroken(err)
+	})
+}
+
+func (s *Source) checkBroken(err error) {
+	if errors.Is(err, hypervisor.ErrBroken) {
+		s.cfg.Env.Node.Post(s.copier.guest.Died)
+	}
+}
+
+func errorFlag(err error) model.Flags {
+	if err != nil {
+		return model.FlagError
+	}
+	return 0
+}
+
+// Announce sends the engine's MsgCheckpoint: the first time behind the checkpoint's data, and after that over a link.
+func (s *Source) Announce(l model.Link, m *model.Message) {
+	c, message := s.copier, *m
+	s.partner.messages = l
+	way := s.cfg.Env.Node.StreamWay(m.To, l)
+	encoding := c.encoding.Load() == uint64(m.Epoch)
+	s.cfg.Worker.Add(func() {
+		switch sender := c.sender.Load(); {
+		case sender == nil:
+		case c.unannounced == message.Epoch:
+			c.unannounced = 0
+			sender.Message(&message)
+		case encoding: // a repeat, but the message has only just left: the connection is not to blame
+		default: // nothing got through for a while, or the acknowledgement was lost
+			c.route.choose(way)
+			sender.Again()
+			c.Links.Send(l, &message, false)
+		}
+	})
+}
+
+// Unpair ends the stream after what is queued, because nobody waits for it any more. It must precede each Pass or Drop of the plugs.
+func (s *Source) Unpair() {
+	if s.used {
+		s.cfg.Worker.Add(s.copier.stopSending)
+	}
+	s.copier.unpaired.Add(1)
+}
+
+// Cancel ends the stream now.
+func (s *Source) Cancel() {
+	if sender := s.copier.sender.Load(); sender != nil {
+		go sender.Close()
+	}
+	s.cfg.Worker.Add(s.copier.stopSending)
+}
+
+// Disable stops logging dirty pages, which only level ft needs.
+func (s *Source) Disable() {
+	if s.used {
+		s.used = false
+		s.cfg.Worker.Add(s.Close)
+	}
+}
+
+// Capturing reports whether the guest is suspended for a checkpoint, or about to be. It may be called from any goroutine.
+func (s *Source) Capturing() bool { return s.copier.capturing.Load() }
+
+// EndCapture gives up a final capture, for which the guest stayed suspended. It is for the worker.
+func (s *Source) EndCapture() { s.copier.capturing.Store(false) }
+
+// Unthrottled calls run, which unpauses the domain by other means than the throttle. It is for the worker.
+func (s *Source) Unthrottled(run func() error) error { return s.copier.throttle.bypass(run) }
+
+// Close releases everything. It is for the worker.
+func (s *Source) Close() { s.copier.close() }

@@ -1,0 +1,119 @@
+package checkpoint
+
+import (
+	"context"
+	"net"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	"holdfast/engine/model"
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/base/budget"
+	"holdfast/xen/internal/base/worker"
+	"holdfast/xen/internal/core/breakpoint"
+	"holdfast/xen/internal/core/metrics"
+	"holdfast/xen/internal/core/node/nodetest"
+	"holdfast/xen/internal/vm/vmenv"
+	"holdfast/xen/replica"
+	"holdfast/xen/state"
+)
+
+// recordedGuest records what a Source does to its output and disks. It suspends once for each element of suspends.
+type recordedGuest struct {
+	Guest
+	hypervisor.Source
+	suspends chan struct{}
+
+	mu    sync.Mutex
+	calls []string
+}
+
+func (g *recordedGuest) record(call string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.calls = append(g.calls, call)
+}
+
+// takeCalls returns the calls since the last time, once nothing moves any more.
+func (g *recordedGuest) takeCalls() (calls []string) {
+	synctest.Wait()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	calls, g.calls = g.calls, nil
+	return calls
+}
+
+func (g *recordedGuest) EndEpoch(mark bool) ([][][]byte, error) {
+	if mark {
+		g.record("mark")
+	}
+	return nil, nil
+}
+
+func (g *recordedGuest) Stop(ctx context.Context) error {
+	select {
+	case <-g.suspends:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (g *recordedGuest) Marks() int                               { return 2 }
+func (g *recordedGuest) BeginEpoch()                              { g.record("hold disk requests") }
+func (g *recordedGuest) Captured()                                { g.record("admit disk requests") }
+func (g *recordedGuest) GoOn() error                              { return nil }
+func (g *recordedGuest) Read([]state.Frame, *state.Pages) error   { return nil }
+func (g *recordedGuest) Take(*state.Pages) (state.Machine, error) { return state.Machine{}, nil }
+
+// The metrics library starts a goroutine for the first summary and never ends it, so that must happen outside a synctest bubble.
+func init() { metrics.New("pool").Checkpoint("db", 0, 0, 0) }
+
+// pairedSource returns a Source as it is after its first copy. The node's loop does not run yet.
+func pairedSource(t *testing.T) (*Source, *recordedGuest) {
+	env := &vmenv.Env{ID: 1, Name: "db", Node: nodetest.Open(t), Metrics: metrics.New("pool"), Breakpoints: &breakpoint.Set{}}
+	account, guest := budget.New(64<<20).Account(), &recordedGuest{suspends: make(chan struct{}, 2)}
+	s := NewSource(t.Context(), Config{Env: env, Worker: &worker.Queue{}, Account: &account}, guest)
+	unreachable := func(ctx context.Context) (net.Conn, error) {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	s.used, s.copier.memory = true, guest
+	s.copier.buffers.open(&account)
+	s.copier.sender.Store(replica.NewSender(t.Context(), replica.Hello{}, unreachable, func(model.Epoch) {}, func() {}))
+	return s, guest
+}
+
+// The engine may ask for a capture in the very step that hears of the last one. If the disk requests were admitted after that capture
+// had resumed the guest, writes of the new epoch would go into its checkpoint (R6).
+func TestCaptureWaitsUntilTheLastOneIsReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, guest := pairedSource(t)
+		guest.suspends <- struct{}{}
+		guest.suspends <- struct{}{}
+		s.Capture(&model.Effect{Epoch: 1})
+		s.Announce(model.LinkA1, &model.Message{Kind: model.MsgCheckpoint, Epoch: 1})
+		s.Capture(&model.Effect{Epoch: 2, Flags: model.FlagOn})
+		require.Equal(t, []string{"mark", "hold disk requests"}, guest.takeCalls())
+
+		nodetest.Run(t, s.cfg.Env.Node)
+		require.Equal(t, []string{"admit disk requests", "mark", "hold disk requests", "admit disk requests"}, guest.takeCalls())
+	})
+}
+
+// A guest may take seconds to suspend. If its pair has ended by then, the plugs may hold for a new one, which counts only its own
+// marks: with one more, each release would be for the epoch before.
+func TestCaptureOfAnEndedPairSetsNoMark(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, guest := pairedSource(t)
+		s.Capture(&model.Effect{Epoch: 1})
+		require.Empty(t, guest.takeCalls())
+		s.Unpair()
+		guest.suspends <- struct{}{}
+		require.Equal(t, []string{"hold disk requests"}, guest.takeCalls())
+		require.Nil(t, s.copier.sender.Load(), "a checkpoint without a mark must never be announced")
+	})
+}

@@ -1,0 +1,47 @@
+package guest
+
+import (
+	"holdfast/engine/model"
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/core/events"
+)
+
+// followDefinition takes over the VM's definition from the pool's log. Disks may grow at any time. Everything else changes only in the
+// entry that switches the VM on, when its primary has no guest any more.
+func (v *VM) followDefinition() {
+	n := v.env.Node
+	definition, known := n.Definition(v.ID())
+	switch {
+	case !known || v.since <= n.Pool().Past(v.ID()): // the VM was forgotten, and another one may have its number
+	case sameMachine(definition, v.definition):
+		if v.outdated = false; v.volume != nil && definition.Disks != nil {
+			v.dropPrecreated()
+			v.volume.Redefine(definition.Disks)
+		}
+	case v.instance != nil: // this host was cut off with a guest that the pool went on without, and which is about to be fenced
+		v.outdated = true
+	default:
+		v.reconfigure(definition)
+	}
+}
+
+// sameMachine reports whether two definitions differ in no more than the sizes and properties of disks.
+func sameMachine(a, b hypervisor.Definition) bool {
+	return a.Config == b.Config && (a.Disks == nil || b.Disks == nil || len(a.Disks.Removed) == len(b.Disks.Removed))
+}
+
+// reconfigure changes the definition of a VM without an instance, and destroys the paused domains that were made from the old one.
+func (v *VM) reconfigure(definition hypervisor.Definition) {
+	// The log can reach this host later than the first checkpoint of the new guest. The engine must not count on that any more.
+	if t := v.twin; t != nil && t.standby.HasCheckpoint() {
+		v.env.Later(model.Event{Kind: model.EventStandbyFailed, Flags: model.FlagLost})
+	}
+	v.dropPrecreated()
+	v.dropTwin()
+	v.definition.Config, v.definition.Disks, v.outdated = definition.Config, definition.Disks, false
+	v.port.Redefine(definition)
+	if v.volume != nil && definition.Disks != nil {
+		v.volume.Reconfigure(definition)
+	}
+	v.env.Say(events.Normal, "reconfigured", "%s has its new configuration.", v.env.Name)
+}

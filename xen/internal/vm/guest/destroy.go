@@ -1,0 +1,132 @@
+package guest
+
+import (
+	"holdfast/engine/model"
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/core/events"
+)
+
+// performDestroy performs an EffectDestroy.
+func (v *VM) performDestroy(e *model.Effect) {
+	id := e.ID
+	v.noteForcedOff()
+	v.destroy(func() {
+		if id != 0 {
+			v.worker.Add(func() {
+				if v.shared == nil || v.shared.Fence() {
+					v.env.Later(model.Event{Kind: model.EventDestroyed, ID: id})
+				}
+			})
+		}
+	})
+}
+
+// destroy ends the instance, which must not be ending already. then is called when no output can leave any more, and the worker has the
+// job of removing the domain. The VM's effects wait until then.
+func (v *VM) destroy(then func()) {
+	i := v.instance
+	remove := func() {
+		v.instance = nil
+		if v.volume != nil && !v.paused() { // a twin that did not resume keeps its disks
+			v.volume.Withdraw()
+			v.volume.Detach()
+		}
+		if i != nil {
+			recorded := i.phase == ending
+			v.worker.Add(func() {
+				if !recorded {
+					i.recordLeaving()
+				}
+				i.closeMemory()
+				v.remove(&i.domain)
+			})
+		}
+		if v.outdated {
+			v.followDefinition()
+		}
+		then()
+	}
+	if i != nil {
+		i.cancel()
+	}
+	if i == nil || i.phase != running {
+		remove()
+		return
+	}
+	i.phase = ending
+	i.output.Shut(i.recordLeaving, remove)
+}
+
+// recordLeaving lets the next daemon know that the domain is being destroyed, because its disks and NICs go first. A guest that has
+// ended by itself stays as it is, so that the next daemon finds out how.
+func (i *instance) recordLeaving() {
+	if i.Domain == nil {
+		return
+	}
+	ended, err := hasEnded(i.Domain)
+	if !ended && err == nil {
+		err = i.Remember(hypervisor.Memory{VM: i.vm.ID(), Role: hypervisor.Leaving, Gen: i.gen})
+	}
+	i.vm.env.Failed("record that the guest is being destroyed", err)
+}
+
+// current reports whether it is the VM's instance, and nobody has begun to destroy it.
+func (i *instance) current() bool { return i.vm.instance == i && i.phase != ending }
+
+// Died destroys a guest that cannot go on, and tells the engine.
+func (i *instance) Died() { i.ended(0) }
+
+func (i *instance) ended(how model.Flags) {
+	if v := i.vm; i.current() {
+		v.destroy(func() { v.env.Later(model.Event{Kind: model.EventDied, Gen: i.gen, Flags: how}) })
+	}
+}
+
+// Abort destroys a guest whose output or disks cannot be controlled. The engine hears of it only when the domain is gone: until then
+// the guest may still send, so no other one may run (R2).
+func (i *instance) Abort(why error) {
+	v := i.vm
+	if !i.current() {
+		return
+	}
+	v.env.Failed("destroying the guest", why)
+	v.env.Say(events.Warning, "aborted", "%s was destroyed because this host cannot protect it (%s). The pool fails it over or restarts it.",
+		v.env.Name, events.Reason(why))
+	v.destroy(func() { v.worker.Add(func() { v.env.Later(model.Event{Kind: model.EventDied, Gen: i.gen}) }) })
+}
+
+// checkDomain finds out whether the guest has ended by itself. The hypervisor says when one may have. It is polled as well, because a
+// guest can end or suspend while the daemon is still working on it.
+func (v *VM) checkDomain() {
+	i := v.running()
+	if i == nil {
+		return
+	}
+	v.monitor.AddOnce("state", func() {
+		state, err := i.State()
+		v.env.Node.Post(func() {
+			switch {
+			case !i.current():
+			case err != nil || state == hypervisor.Alive:
+				i.remindShutdown()
+			case state == hypervisor.Suspended:
+				if !i.Capturing() { // an earlier daemon had asked for that, or a capture that was given up
+					v.worker.AddOnce("resume", func() { i.runIf(hypervisor.Suspended) })
+				}
+			case state == hypervisor.PoweredOff:
+				i.ended(model.FlagOff)
+			case state == hypervisor.Rebooted:
+				i.ended(model.FlagOn)
+			default:
+				i.Died()
+			}
+		})
+	})
+}
+
+// runIf lets the guest run if its domain is in a state and no capture wants it there. It is for the worker.
+func (i *instance) runIf(state hypervisor.Ending) {
+	if now, err := i.State(); err == nil && now == state && !i.Capturing() && i.ctx.Err() == nil {
+		i.vm.env.Failed("resume the guest", i.Run())
+	}
+}

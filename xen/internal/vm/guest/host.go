@@ -1,0 +1,185 @@
+package guest
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"holdfast/engine/model"
+	"holdfast/engine/pool"
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/base/budget"
+	"holdfast/xen/internal/core/breakpoint"
+	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/core/metrics"
+	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/vm/checkpoint"
+	"holdfast/xen/internal/vm/guestconfig"
+	"holdfast/xen/internal/vm/guestnet"
+	"holdfast/xen/internal/vm/sharedstorage"
+	"holdfast/xen/internal/vm/vmenv"
+	"holdfast/xen/internal/vm/volume"
+)
+
+// Config is what a Host needs.
+type Config struct {
+	Node        *node.Node
+	Events      *events.Log
+	Metrics     *metrics.Set
+	Breakpoints *breakpoint.Set
+	Links       checkpoint.Links
+
+	// Hypervisor is nil on a witness, which then has no VMs.
+	Hypervisor hypervisor.Hypervisor
+	Toolstack  guestconfig.Toolstack
+	Network    guestnet.Network
+	Volumes    *volume.Store
+	Shared     *sharedstorage.Host
+
+	Budget           *budget.Budget // of memory for checkpoints
+	DirtyPoll        time.Duration  // see checkpoint.Config
+	PacketMirroring  bool
+	RecoveryTestTime time.Duration // 0: DefaultRecoveryTestTime
+
+	// PeerGuestEnded reports whether a VM's primary, which is another host, has said that its guest is gone.
+	PeerGuestEnded func(*pool.Config) bool
+	// ShortOfMemory reports whether this host could not boot all the VMs for which it stands by.
+	ShortOfMemory func() bool
+	// Turn returns a channel that is closed when the start order lets a VM boot, or nil. ctx ends if the boot is given up.
+	Turn func(ctx context.Context, vm model.VMID) <-chan struct{}
+}
+
+// Host has the VMs on this host. Its methods are for the loop, unless they say otherwise.
+type Host struct {
+	cfg    Config
+	vms    map[model.VMID]*VM
+	uplink guestnet.Uplink
+}
+
+// NewHost returns one without VMs, and registers it for the node's effects and notices. Recover and Run follow.
+func NewHost(cfg Config) *Host {
+	h := &Host{cfg: cfg, vms: map[model.VMID]*VM{}, uplink: guestnet.Uplink{Node: cfg.Node, Network: cfg.Network}}
+	h.handleEffects()
+	cfg.Node.OnNotice(h.notice)
+	return h
+}
+
+// Find returns a VM, or nil if this host has nothing of it.
+func (h *Host) Find(id model.VMID) *VM { return h.vms[id] }
+
+// Get is Find, but adds a VM that the pool describes. It returns nil on a witness.
+func (h *Host) Get(id model.VMID) *VM {
+	v := h.vms[id]
+	if v != nil || h.cfg.Hypervisor == nil {
+		return v
+	}
+	if definition, known := h.cfg.Node.Definition(id); known {
+		v = h.add(id, definition)
+	}
+	return v
+}
+
+// All returns the VMs in the order of their numbers.
+func (h *Host) All() []*VM {
+	return slices.SortedFunc(maps.Values(h.vms), func(a, b *VM) int { return cmp.Compare(a.ID(), b.ID()) })
+}
+
+// Uplink returns the state of this host's connection to its guests' networks.
+func (h *Host) Uplink() *guestnet.Uplink { return &h.uplink }
+
+func (h *Host) add(id model.VMID, definition hypervisor.Definition) *VM {
+	c, state := &h.cfg, h.cfg.Node.Pool()
+	env := &vmenv.Env{ID: id, Name: definition.Name, Node: c.Node, Events: c.Events, Metrics: c.Metrics, Breakpoints: c.Breakpoints}
+	v := &VM{
+		cfg: c, env: env, definition: definition, since: max(state.VM(id).Gen, state.Past(id)+1), memory: c.Budget.Account(),
+		worker: c.Node.NewWorker(), monitor: c.Node.NewWorker(), port: guestnet.NewPort(env, c.Network, definition, c.PacketMirroring),
+	}
+	v.volume = c.Volumes.New(env, definition, &v.memory, volumeUser{v})
+	v.shared = c.Shared.New(env, definition)
+	h.vms[id] = v
+	return v
+}
+
+// forget removes what this host has of a VM that the pool forgot in a generation, and releases its disks. No document describes the VM
+// any more, so if the daemon was away at the time, it has to search for the copy.
+func (h *Host) forget(id model.VMID, gen model.Gen) {
+	v := h.vms[id]
+	if v != nil && v.since <= gen {
+		v.release(gen)
+		delete(h.vms, id)
+		return
+	}
+	if v == nil && h.cfg.Hypervisor != nil { // else another VM has the number by now
+		resume := h.cfg.Node.Defer(id) // which must not get its tunnel before this one is gone
+		go func() {
+			if err := h.cfg.Network.Drop(id); err != nil {
+				h.cfg.Node.Log().Error("cannot stop carrying the traffic of a forgotten VM", "vm", id, "error", err)
+			}
+			h.cfg.Node.Soon(resume)
+		}()
+	}
+	h.cfg.Volumes.ReleaseOrphan(id, gen)
+}
+
+func (h *Host) notice(n *model.Notice) {
+	v := h.vms[n.VM]
+	switch {
+	case v == nil:
+	case n.Kind != model.NoticeDocument:
+		v.stageOfNotice(n)
+	case n.Number == node.DocumentShutdownTime:
+		v.applyShutdownTime()
+	case n.Number == node.DocumentLatencyTarget:
+		v.applyLatencyTarget()
+	case n.Number == node.DocumentCheckpointMethod:
+		v.applyCheckpointMethod()
+	case n.Number == node.DocumentDefinition:
+		v.followDefinition()
+	}
+}
+
+// Run polls the VMs and their networks until the node ends. It is not for the loop.
+func (h *Host) Run() {
+	n := h.cfg.Node
+	if h.cfg.Hypervisor == nil {
+		return
+	}
+	go func() {
+		for n.Sleep(node.PollInterval) {
+			var guests []hypervisor.Definition
+			if n.Do(func() { guests = h.definitions() }) == nil {
+				n.Post(h.uplink.Check(guests))
+			}
+		}
+	}()
+	for n.Sleep(node.PollInterval) && n.Do(h.poll) == nil {
+	}
+}
+
+func (h *Host) definitions() (all []hypervisor.Definition) {
+	for _, v := range h.vms {
+		all = append(all, v.definition)
+	}
+	return all
+}
+
+func (h *Host) poll() {
+	n := h.cfg.Node
+	for _, c := range n.Pool().VMs() {
+		if c.Off && c.Homes.Has(n.Self()) {
+			h.Get(c.VM) // its copy has to be guarded, although the engine wants nothing of it
+		}
+	}
+	for _, v := range h.All() {
+		v.poll()
+	}
+}
+
+// Close ends the work on all VMs, after the loop has ended. Guests keep running, and their output waits for the next daemon.
+func (h *Host) Close() {
+	for _, v := range h.vms {
+		v.close()
+	}
+}

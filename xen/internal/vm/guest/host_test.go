@@ -1,0 +1,37 @@
+package guest
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/hypervisor/memory"
+	"holdfast/xen/internal/base/budget"
+	"holdfast/xen/internal/core/node/nodetest"
+	"holdfast/xen/internal/vm/guestnet"
+	"holdfast/xen/internal/vm/volume"
+)
+
+// A host that was away when a VM was forgotten, and never hears more of it than that, stops carrying its traffic. What it carries for
+// another VM, which has the number by now, goes on.
+func TestForgottenGuestIsCarriedNoLonger(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, machine := nodetest.Open(t), (&memory.Network{}).NewHost()
+		h := NewHost(Config{
+			Node: n, Hypervisor: machine, Network: guestnet.Of(machine), Budget: budget.New(1 << 20),
+			Volumes: volume.NewStore(volume.Config{Node: n, State: t.TempDir()}),
+		})
+		db := hypervisor.Definition{Name: "db"}
+		require.NoError(t, machine.Carry(db, hypervisor.Tunnel{VM: 7}))
+		h.add(7, db).since = 3
+		h.forget(7, 2)
+		synctest.Wait()
+		require.True(t, machine.Carries("db"))
+		delete(h.vms, 7)
+		h.forget(7, 2)
+		synctest.Wait()
+		require.False(t, machine.Carries("db"))
+	})
+}

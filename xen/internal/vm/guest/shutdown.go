@@ -1,0 +1,68 @@
+package guest
+
+import (
+	"time"
+
+	"holdfast/engine/model"
+	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/core/node"
+)
+
+// ShutdownTime is a VM's document with the time that the newest stop allows its guest. It is in the pool's log before the stop is, so
+// the guest's host has it even after a restart of its daemon.
+type ShutdownTime struct {
+	Seconds *uint32   `json:"seconds,omitempty"` // nil: the engine's default
+	Gen     model.Gen `json:"generation"`        // the VM's, when the stop was requested
+}
+
+// ShutdownTimeKey returns the key of that document.
+func ShutdownTimeKey(id model.VMID) model.DocumentKey {
+	return model.DocumentKey{VM: id, Number: node.DocumentShutdownTime}
+}
+
+// shutDown performs an EffectShutdown.
+func (v *VM) shutDown(*model.Effect) {
+	if v.instance == nil {
+		return
+	}
+	v.shutdownAt, v.forcedOff, v.instance.shuttingDown = time.Now(), false, true
+	v.instance.remindShutdown()
+	v.applyShutdownTime()
+}
+
+// remindEvery is how often a guest is asked to shut down. One that is booting forgets it, or has nobody yet who would act on it.
+const remindEvery = 5 * time.Second
+
+// remindShutdown asks a guest that is to shut down to power off, unless it was asked lately. Its time is running, so this does not
+// wait for the worker, which may be copying its memory.
+func (i *instance) remindShutdown() {
+	if v := i.vm; i.shuttingDown && i.phase == running && time.Since(i.askedAt) >= remindEvery {
+		i.askedAt = time.Now()
+		v.monitor.Add(func() { v.env.Failed("ask the guest to power off", i.PowerOff()) })
+	}
+}
+
+// applyShutdownTime tells the engine how long a guest that is shutting down may take from now on.
+func (v *VM) applyShutdownTime() {
+	var allowed ShutdownTime
+	n := v.env.Node
+	if v.instance == nil || !v.instance.shuttingDown || !n.Read(ShutdownTimeKey(v.ID()), &allowed) || allowed.Seconds == nil {
+		return
+	}
+	// A member of an earlier release leaves the document as it is, so after a stop and a start it may belong to the previous stop. In
+	// that doubt the guest gets the longer time.
+	doubt := v.env.Config().Gen > allowed.Gen+2
+	if !doubt || time.Duration(*allowed.Seconds)*time.Second > n.Settings().Timing.ShutdownAfter {
+		v.env.Later(model.Event{Kind: model.EventShutdownTime, Count: *allowed.Seconds})
+	}
+}
+
+// noteForcedOff precedes an EffectDestroy. A guest that was asked to shut down, and is still there, loses its power.
+func (v *VM) noteForcedOff() {
+	if v.instance == nil || !v.instance.shuttingDown {
+		return
+	}
+	v.forcedOff = true
+	v.env.Say(events.Warning, "forced-off", "%s had not shut down after %v and was destroyed, as in a power cut. Check its file systems. "+
+		"To allow more time, use stop --timeout.", v.env.Name, time.Since(v.shutdownAt).Round(time.Second))
+}

@@ -1,0 +1,107 @@
+package guestconfig
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"holdfast/engine/model"
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/xlcfg"
+)
+
+const (
+	uuid = "6e1a6e0c-9f9c-4a7b-8f2e-3b1c5d7e9f01"
+	mac  = "00:16:3e:00:00:01"
+)
+
+func TestCheck(t *testing.T) {
+	runs := hypervisor.Traits{UUID: uuid, MACs: []string{mac}, Memory: 1024 << 20}
+	pv, small := runs, runs
+	pv.Paravirtual, small.Memory = true, 512<<20
+	const card = "vif = [ 'bridge=xenbr0' ]\n"
+	for _, c := range []struct {
+		name, config string
+		level        model.Level
+		running      *hypervisor.Traits
+		want         string // empty: it can be protected
+	}{
+		{"as it should be", "memory = 1024\n" + card, model.LevelFT, &runs, ""},
+		{"all said", "memory = 1024\nmaxmem = 1024\nuuid = '" + uuid + "'\nvif = ['mac=00:16:3E:00:00:01']\npci = []\n", model.LevelFT, &runs, ""},
+		{"PV", card, model.LevelFT, &pv, "is a PV guest"},
+		{"PV at ha", card, model.LevelHA, &pv, ""},
+		{"PV, not running", "", model.LevelFT, nil, "is a PV guest"},
+		{"old way to say HVM", "builder = 'hvm'\n", model.LevelFT, nil, ""},
+		{"balloon", "memory = 1024\nmaxmem = 2048\n" + card, model.LevelFT, &runs, "memory = 1024, maxmem = 2048"},
+		{"balloon at restart", "memory = 1024\nmaxmem = 2048\n" + card, model.LevelRestart, &runs, ""},
+		{"ballooned", "memory = 1024\n" + card, model.LevelFT, &small, ""},
+		{"PCI device", "pci = [ '01:00.0' ]\n" + card, model.LevelRestart, &runs, "(pci)"},
+		{"PCI device at none", "pci = [ '01:00.0' ]\n" + card, model.LevelNone, &runs, ""},
+		{"USB device", "usbdev = [ 'hostbus=1,hostaddr=2' ]\n" + card, model.LevelFT, &runs, "(usbdev)"},
+		{"old way to say USB device", "usbdevice = [ 'tablet', 'host:1.2' ]\n" + card, model.LevelFT, &runs, "(usbdevice)"},
+		{"reserved memory", "rdm = 'strategy=host,policy=relaxed'\n" + card, model.LevelFT, &runs, "(rdm)"},
+		{"another uuid", "uuid = '6e1a6e0c-0000-4a7b-8f2e-3b1c5d7e9f01'\n" + card, model.LevelHA, &runs, "uuid is 6e1a6e0c-0000"},
+		{"another MAC address", "vif = [ 'mac=00:16:3e:00:00:02' ]\n", model.LevelHA, &runs, "NIC 0 is 00:16:3e:00:00:02"},
+		{"another number of cards", "", model.LevelHA, &runs, "the number of NICs (vif) is 0"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			g, err := XL(nil).Parse(hypervisor.Definition{Name: "db", Config: "name = 'db'\nmemory = 1024\n" + c.config})
+			require.NoError(t, err)
+			g.Running = c.running
+			if err = g.Check(c.level); c.want == "" {
+				require.NoError(t, err)
+			} else {
+				require.ErrorContains(t, err, c.want)
+			}
+		})
+	}
+}
+
+func TestCheckName(t *testing.T) {
+	for _, name := range []string{"db", "my db", "größer", "a.b-c_d", strings.Repeat("x", maxNameBytes)} {
+		require.NoError(t, checkName(name))
+	}
+	for _, name := range []string{"a/b", ".", "..", ".hidden", "-h", "a\nb", strings.Repeat("x", maxNameBytes+1)} {
+		require.Error(t, checkName(name), name)
+	}
+}
+
+// TestComplete: a copy is the same machine, whatever the file left to chance.
+func TestComplete(t *testing.T) {
+	config := "name = 'db'\nvif = [ 'bridge=xenbr0', 'mac=00:16:3e:00:00:07,bridge=b', '' ]"
+	g, err := XL(nil).Parse(hypervisor.Definition{Name: "db", Config: config})
+	require.NoError(t, err)
+	g.Running = &hypervisor.Traits{UUID: uuid, MACs: []string{mac, "00:16:3e:00:00:07", "00:16:3e:00:00:09"}}
+	whole := XL(nil).Complete(g)
+	c, err := xlcfg.Parse(whole.Config)
+	require.NoError(t, err)
+	require.Equal(t, uuid, c.Text("uuid"))
+	require.Equal(t, []string{"mac=" + mac + ",bridge=xenbr0", "mac=00:16:3e:00:00:07,bridge=b", "mac=00:16:3e:00:00:09"}, c["vif"])
+
+	g, err = XL(nil).Parse(whole)
+	require.NoError(t, err)
+	require.Equal(t, whole, XL(nil).Complete(g), "nothing is added twice")
+
+	g, err = XL(nil).Parse(hypervisor.Definition{Name: "db", Config: config}) // it is to be booted
+	require.NoError(t, err)
+	c, err = xlcfg.Parse(XL(nil).Complete(g).Config)
+	require.NoError(t, err)
+	require.Len(t, c.Text("uuid"), len(uuid))
+	for _, card := range c["vif"] {
+		address, said := xlcfg.Option(card, "mac")
+		require.True(t, said)
+		require.Len(t, address, len(mac))
+	}
+}
+
+func TestParseNewChecksTheName(t *testing.T) {
+	for config, want := range map[string]string{
+		"memory = 512": "name = ",
+		"name = 'web'": "web",
+		"name = 'db":   "line 1",
+	} {
+		_, err := ParseNew(XL(nil), "db", config)
+		require.ErrorContains(t, err, want)
+	}
+}

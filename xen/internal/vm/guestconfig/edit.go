@@ -1,0 +1,128 @@
+package guestconfig
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// Edit is a set of changes to a configuration. A zero field changes nothing.
+type Edit struct {
+	// A maximum that is not given follows its value if it was equal to that, or would be below it.
+	MemoryMiB, MaxMemoryMiB uint64
+	VCPUs, MaxVCPUs         uint64
+
+	RemoveNICs  []string // by number or MAC address
+	AddNICs     []string // in the toolstack's syntax
+	RemoveDisks []string // by name
+	AddDisks    []Disk   // only Name and Target count
+}
+
+// The limits of Xen on x86.
+const (
+	maxVCPUs     = 128
+	maxPVVCPUs   = 8192
+	maxMemoryMiB = 16 << 20
+)
+
+// CheckSize returns why Xen could not create a domain with the guest's memory and vCPUs, or nil.
+func (s *Spec) CheckSize() error {
+	most := uint64(maxVCPUs)
+	if s.Type == TypePV {
+		most = maxPVVCPUs
+	}
+	switch {
+	case s.MaxMemoryMiB > maxMemoryMiB || s.MemoryMiB > maxMemoryMiB:
+		return fmt.Errorf("a guest can have at most %d TiB of memory", maxMemoryMiB>>20)
+	case s.MemoryMiB > s.MaxMemoryMiB:
+		return fmt.Errorf("memory (%d MiB) cannot be larger than maxmem (%d MiB)", s.MemoryMiB, s.MaxMemoryMiB)
+	case max(s.VCPUs, s.MaxVCPUs) > most:
+		return fmt.Errorf("a guest of type %s can have at most %d vCPUs", s.Type, most)
+	case s.MaxVCPUs != 0 && s.VCPUs > s.MaxVCPUs:
+		return fmt.Errorf("vcpus (%d) cannot be larger than maxvcpus (%d)", s.VCPUs, s.MaxVCPUs)
+	}
+	return nil
+}
+
+// DiskNames returns the names of the mirrored disks, in their order.
+func (s *Spec) DiskNames() (names []string) {
+	for _, d := range s.Disks {
+		names = append(names, d.Name)
+	}
+	return names
+}
+
+var driveName = regexp.MustCompile(`^(?:xvd|hd|sd)([a-z]{1,3}[0-9]{0,2})$`)
+
+// CheckNewDisk returns why a disk that was added to the configuration cannot have its name, or nil. A guest with Xen's drivers sees
+// hdb as xvdb, so these two are the same.
+func (s *Spec) CheckNewDisk(name string) error {
+	letters := func(name string) string { return driveName.ReplaceAllString(name, "$1") }
+	if !driveName.MatchString(name) {
+		return fmt.Errorf("%q is not the name of a disk. Use one such as xvdb", name)
+	}
+	same := slices.DeleteFunc(slices.Concat(s.Disks, s.CDDrives), func(d Disk) bool { return letters(d.Name) != letters(name) })
+	if len(same) > 1 {
+		return fmt.Errorf("%s already has a drive %s. Choose another name", s.Definition.Name, same[0].Name)
+	}
+	return nil
+}
+
+// Changes describes for people how one configuration of a guest differs from another. It names only the values of memory, vCPUs, NICs
+// and disks, because others may be secret.
+func Changes(t Toolstack, before, after *Spec) (changes []string) {
+	keys, _ := t.Diff(before.Definition.Config, after.Definition.Config) // both were parsed
+	for _, key := range keys {
+		var details []string
+		switch key {
+		case "memory":
+			details = changedNumber(key, before.MemoryMiB, after.MemoryMiB, " MiB")
+		case "maxmem":
+			details = changedNumber(key, before.MaxMemoryMiB, after.MaxMemoryMiB, " MiB")
+		case "vcpus":
+			details = changedNumber(key, before.VCPUs, after.VCPUs, "")
+		case "maxvcpus":
+			details = changedNumber(key, before.MaxVCPUs, after.MaxVCPUs, "")
+		case "vif":
+			details = addedAndRemoved(before.describeNICs(), after.describeNICs(), "NIC ")
+		case "disk":
+			details = addedAndRemoved(before.DiskNames(), after.DiskNames(), "disk ")
+		}
+		if details == nil {
+			details = []string{"change " + key}
+		}
+		changes = append(changes, details...)
+	}
+	return changes
+}
+
+func changedNumber(key string, before, after uint64, unit string) []string {
+	if before == after {
+		return nil
+	}
+	return []string{fmt.Sprintf("%s from %d to %d%s", key, before, after, unit)}
+}
+
+func addedAndRemoved(before, after []string, what string) (changes []string) {
+	for _, one := range before {
+		if !slices.Contains(after, one) {
+			changes = append(changes, "remove "+what+one)
+		}
+	}
+	for _, one := range after {
+		if !slices.Contains(before, one) {
+			changes = append(changes, "add "+what+one)
+		}
+	}
+	return changes
+}
+
+func (s *Spec) describeNICs() (all []string) {
+	for _, nic := range s.NICs {
+		on := cmp.Or(nic.Bridge, "the default bridge")
+		all = append(all, fmt.Sprintf("%d (%s on %s)", nic.ID, nic.MAC, strings.TrimSuffix(on+" in VLAN "+nic.VLAN, " in VLAN ")))
+	}
+	return all
+}

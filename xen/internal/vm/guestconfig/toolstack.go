@@ -1,0 +1,102 @@
+// Package guestconfig is the daemon's only contact with the format of a guest's configuration.
+//
+// A [Toolstack] turns a configuration into a [Spec], which the other packages read, and creates domains from it. [XL] is
+// the implementation for Xen's xl. The methods of Spec decide whether a guest can be protected; the advice in their errors
+// uses xl's names for settings.
+//
+// The package has no state. Only Toolstack.Create, Folder, and Spec.Check for a running guest, make system calls: everything else
+// may be called in the node's loop.
+package guestconfig
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+	"unicode"
+
+	"holdfast/engine/model"
+	"holdfast/xen/hypervisor"
+)
+
+// Toolstack reads guest configurations and creates domains from them. It is safe for concurrent use.
+type Toolstack interface {
+	// Parse reads a definition. It tolerates the mistakes that a pool may have stored; see Spec.Invalid.
+	Parse(hypervisor.Definition) (*Spec, error)
+	// Create creates a paused domain whose mirrored disks are on the given devices, in the order of Spec.Disks.
+	// With nil devices the configuration is used unchanged.
+	Create(context.Context, hypervisor.Definition, []Device, hypervisor.Memory) (hypervisor.Domain, error)
+	// Complete returns the definition of a Spec from Parse, with everything pinned that the toolstack would choose anew for each
+	// domain: a twin must be the same machine. The values are those of the running guest, if there is one.
+	Complete(*Spec) hypervisor.Definition
+	// Relocate returns the configuration of the same guest on new disks. It fails for a name that is unsafe in a path.
+	Relocate(config string, to Relocation) (string, error)
+	// Isolate returns a definition whose guest has no NICs.
+	Isolate(hypervisor.Definition) hypervisor.Definition
+	// Diff returns the names of the settings in which a given configuration differs from a stored one, apart from what Complete
+	// added. It fails if the given one cannot be read, and returns nothing if there is nothing to compare.
+	Diff(stored, given string) ([]string, error)
+	// Edit returns a configuration with some changes, and all else as it was. A new NIC gets a MAC address.
+	Edit(config string, e Edit) (string, error)
+	// Inherit returns a configuration that is to replace another one, with the UUID, MAC addresses and VLANs of that where it has none.
+	Inherit(config, replaced string) (string, error)
+	// Redact returns the settings of a configuration, without its comments and without the values that may be secret.
+	Redact(config string) string
+	// Mask is like Redact, but its result is for Diff. A configuration that cannot be read is returned unchanged.
+	Mask(config string) string
+	// RenameBridges returns a definition in which the NICs on the bridges that are keys of names are on the corresponding values.
+	RenameBridges(d hypervisor.Definition, names map[string]string) hypervisor.Definition
+}
+
+// Device is where a mirrored disk is served.
+type Device struct {
+	Path string
+	// Direct means that Path is no block device, but a target that only the guest's device model can open.
+	Direct bool
+}
+
+// maxNICs bounds the work of comparing a guest's NICs with each other, and with those of other guests.
+const maxNICs = 64
+
+// errTooLarge refuses a configuration that the pool's log could not store, before any time is spent on it.
+var errTooLarge = fmt.Errorf("the configuration is larger than the %d KiB that the pool stores; remove its comments", model.MaxDocument>>10)
+
+// ParseNew parses a configuration that the pool does not have yet. It refuses one that the toolstack could not start a guest with.
+func ParseNew(t Toolstack, name, config string) (*Spec, error) {
+	if len(config) > model.MaxDocument {
+		return nil, errTooLarge
+	}
+	s, err := t.Parse(hypervisor.Definition{Name: name, Config: config})
+	switch {
+	case err != nil:
+		return nil, err
+	case s.Invalid != nil:
+		return nil, s.Invalid
+	case s.Name == "":
+		return nil, errors.New("the configuration lacks the line name = \"…\", which xl.cfg(5) requires")
+	case s.Name != name:
+		return nil, fmt.Errorf("the configuration is for a guest named %s, not %s", s.Name, name)
+	case len(s.NICs) > maxNICs:
+		return nil, fmt.Errorf("the guest has %d NICs, and the limit is %d", len(s.NICs), maxNICs)
+	}
+	return s, checkName(name)
+}
+
+// maxNameBytes limits a guest's name: the sockets of its disks are named after it, and the path of a socket has 107 bytes.
+const maxNameBytes = 80
+
+// keptFolder matches the names under which the disks of another VM may lie beside the copies.
+var keptFolder = regexp.MustCompile(`\.(removed|released(-\d+)?)$`)
+
+// checkName refuses a name that is unsafe in a path or on a command line.
+func checkName(name string) error {
+	unsafe := func(r rune) bool { return r == '/' || unicode.IsControl(r) }
+	if len(name) > maxNameBytes || strings.HasPrefix(name, ".") || strings.HasPrefix(name, "-") || strings.ContainsFunc(name, unsafe) {
+		return fmt.Errorf("%q is not valid as a file name, and Holdfast names files after the guest. Rename the guest in its configuration and with xl rename", name)
+	}
+	if keptFolder.MatchString(name) {
+		return fmt.Errorf("%q ends like the folders in which Holdfast leaves disks. Rename the guest in its configuration and with xl rename", name)
+	}
+	return nil
+}

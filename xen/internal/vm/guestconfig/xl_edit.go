@@ -1,0 +1,211 @@
+package guestconfig
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"holdfast/engine/model"
+	"holdfast/xen/xlcfg"
+)
+
+func (xl) Edit(config string, e Edit) (string, error) {
+	text := xlText(config)
+	c, err := xlcfg.Parse(config)
+	if err != nil {
+		return "", err
+	}
+	if len(c["vnuma"]) > 0 && cmp.Or(e.MemoryMiB, e.MaxMemoryMiB, e.VCPUs, e.MaxVCPUs) != 0 {
+		return "", errors.New("the guest has vNUMA nodes, which have to change with its memory and vCPUs. Edit its configuration, and use --from")
+	}
+	text.setWithMaximum("memory", e.MemoryMiB, "maxmem", e.MaxMemoryMiB)
+	text.setWithMaximum("vcpus", e.VCPUs, "maxvcpus", e.MaxVCPUs)
+	for _, which := range e.RemoveNICs {
+		err = cmp.Or(err, text.removeNIC(which))
+	}
+	for _, spec := range e.AddNICs {
+		err = cmp.Or(err, text.addNIC(spec))
+	}
+	for _, name := range e.RemoveDisks {
+		err = cmp.Or(err, text.removeDisk(name))
+	}
+	for _, d := range e.AddDisks {
+		if !driveName.MatchString(d.Name) {
+			return "", fmt.Errorf("%q is not the name of a disk. Use one such as xvdb", d.Name)
+		}
+		text = xlText(xlcfg.AppendToList(string(text), "disk", xlcfg.Disk{Device: d.Name}.On(d.Target)))
+	}
+	return string(text), err
+}
+
+// xlText is a configuration that xlcfg.Parse accepts, and that is being edited.
+type xlText string
+
+func (t *xlText) parsed() xlcfg.Config {
+	c, _ := xlcfg.Parse(string(*t))
+	return c
+}
+
+func (t *xlText) setWithMaximum(key string, value uint64, maxKey string, maximum uint64) {
+	c := t.parsed()
+	if old := c.Number(maxKey, 0); maximum == 0 && old != 0 && (old == c.Number(key, 0) || old < value) {
+		maximum = value
+	}
+	if value != 0 {
+		*t = xlText(xlcfg.SetNumber(string(*t), key, value))
+	}
+	if maximum != 0 {
+		*t = xlText(xlcfg.SetNumber(string(*t), maxKey, maximum))
+	}
+}
+
+// removeNIC gives the NICs after the removed one a devid, because guests name their interfaces after it.
+func (t *xlText) removeNIC(which string) error {
+	nics := t.parsed().NICs()
+	at := slices.IndexFunc(nics, func(nic xlcfg.NIC) bool {
+		return strconv.Itoa(nic.ID) == which || nic.MAC != "" && strings.EqualFold(nic.MAC, which)
+	})
+	if at < 0 {
+		return fmt.Errorf("the guest has no NIC %q. Specify its number, counted from 0, or its MAC address", which)
+	}
+	*t = xlText(xlcfg.EditList(string(*t), "vif", func(i int, spec string) (string, bool) {
+		if _, pinned := xlcfg.Option(spec, "devid"); i > at && !pinned {
+			spec = xlcfg.SetOption(spec, "devid", strconv.Itoa(nics[i].ID))
+		}
+		return spec, i != at
+	}))
+	return nil
+}
+
+// nicOptions are those of xl-network-configuration(5). xl skips any other, so a misspelt bridge= would mean the default bridge.
+var nicOptions = strings.Fields("mac bridge gatewaydev type model vifname script ip backend rate devid mtu vlan trusted untrusted")
+
+func (t *xlText) addNIC(spec string) error {
+	for option := range strings.SplitSeq(spec, ",") {
+		if key, _, _ := strings.Cut(strings.TrimLeft(option, " "), "="); !slices.Contains(nicOptions, key) {
+			return fmt.Errorf("a NIC has no option %q. Write it as in xl.cfg(5), such as bridge=xenbr1,vlan=30", key)
+		}
+	}
+	mac, given := xlcfg.Option(spec, "mac")
+	if !given {
+		spec = xlcfg.SetOption(spec, "mac", newMAC())
+	} else if parsed, err := net.ParseMAC(mac); err != nil || len(parsed) != 6 || parsed[0]&1 != 0 || slices.Max(parsed) == 0 {
+		return fmt.Errorf("%q is not the MAC address of a NIC", mac)
+	}
+	nics, id := t.parsed().NICs(), 0
+	for _, nic := range nics {
+		id = max(id, nic.ID+1)
+	}
+	if _, pinned := xlcfg.Option(spec, "devid"); !pinned && id != len(nics) {
+		spec = xlcfg.SetOption(spec, "devid", strconv.Itoa(id))
+	}
+	*t = xlText(xlcfg.AppendToList(string(*t), "vif", spec))
+	return nil
+}
+
+func (t *xlText) removeDisk(name string) error {
+	at := slices.IndexFunc(t.parsed().Disks(), func(d xlcfg.Disk) bool { return d.Device == name })
+	if at < 0 {
+		return fmt.Errorf("the guest has no disk %q", name)
+	}
+	*t = xlText(xlcfg.EditList(string(*t), "disk", func(i int, spec string) (string, bool) { return spec, i != at }))
+	return nil
+}
+
+func (xl) Inherit(config, replaced string) (string, error) {
+	if len(config) > model.MaxDocument {
+		return "", errTooLarge
+	}
+	c, err := xlcfg.Parse(config)
+	if err = cmp.Or(xlcfg.Check(config), err); err != nil {
+		return "", err
+	}
+	old, err := xlcfg.Parse(replaced)
+	if err != nil {
+		return "", err
+	}
+	if c.Text("uuid") == "" && old.Text("uuid") != "" {
+		config = xlcfg.SetText(config, "uuid", old.Text("uuid"))
+	}
+	nics := c.NICs()
+	predecessors := matchNICs(nics, old.NICs())
+	return xlcfg.EditList(config, "vif", func(i int, spec string) (string, bool) {
+		nic, before := nics[i], predecessors[i]
+		if nic.MAC == "" {
+			spec = xlcfg.SetOption(spec, "mac", cmp.Or(before.MAC, newMAC()))
+		}
+		if nic.VLAN == "" && before.VLAN != "" && before.Bridge == nic.Bridge {
+			spec = xlcfg.SetOption(spec, "vlan", before.VLAN)
+		}
+		return spec, true
+	}), nil
+}
+
+// matchNICs returns the old NIC that each new one stands for, or a zero one.
+func matchNICs(nics, old []xlcfg.NIC) []xlcfg.NIC {
+	found, matched := make([]xlcfg.NIC, len(nics)), make([]bool, len(nics))
+	for _, same := range []func(a, b xlcfg.NIC) bool{ // the strongest evidence first
+		func(a, b xlcfg.NIC) bool { return a.MAC != "" && a.MAC == b.MAC },
+		func(a, b xlcfg.NIC) bool { return a.MAC == "" && a.Bridge == b.Bridge && a.VLAN == b.VLAN },
+		func(a, b xlcfg.NIC) bool { return a.MAC == "" && a.Bridge == b.Bridge },
+		func(a, b xlcfg.NIC) bool { return a.MAC == "" && a.ID == b.ID },
+	} {
+		for i, nic := range nics {
+			if at := slices.IndexFunc(old, func(b xlcfg.NIC) bool { return same(nic, b) }); at >= 0 && !matched[i] {
+				found[i], matched[i] = old[at], true
+				old = slices.Delete(old, at, at+1)
+			}
+		}
+	}
+	return found
+}
+
+// publicSettings cannot hold a secret. Any other one may, as vncpasswd, vfb, the kernel's command line and QEMU's arguments do.
+var publicSettings = strings.Fields(`name uuid type builder memory maxmem vcpus maxvcpus cpus cpuid vif disk kernel ramdisk bootloader
+	firmware bios boot on_poweroff on_reboot on_crash on_watchdog tsc_mode viridian vnc vnclisten vga serial xen_platform_pci`)
+
+const hidden = "(hidden)"
+
+func (xl) Redact(config string) string {
+	c, _ := xlcfg.Parse(config)
+	return redact(c, hidden)
+}
+
+func (xl) Mask(config string) string {
+	c, err := xlcfg.Parse(config)
+	if err != nil {
+		return config
+	}
+	return redact(c, xlcfg.Quote(hidden)) + "\n" // Diff would ignore an empty text
+}
+
+// redact returns a configuration with a placeholder for the value of each setting that is not public.
+func redact(c xlcfg.Config, placeholder string) string {
+	var text strings.Builder
+	for i, d := range c.Disks() {
+		if d.Target != "" && !filepath.IsAbs(d.Target) { // a URL may have a password
+			c["disk"][i] = d.On(hidden)
+		}
+	}
+	for _, key := range slices.Sorted(maps.Keys(c)) {
+		values := c[key]
+		_, notNumber := strconv.ParseUint(c.Text(key), 0, 64)
+		switch {
+		case !slices.Contains(publicSettings, key):
+			fmt.Fprintf(&text, "%s = %s\n", key, placeholder)
+		case len(values) != 1 || key == "vif" || key == "disk":
+			text.WriteString(xlList(key, values))
+		case notNumber != nil:
+			fmt.Fprintf(&text, "%s = %s\n", key, xlcfg.Quote(values[0]))
+		default:
+			fmt.Fprintf(&text, "%s = %s\n", key, values[0])
+		}
+	}
+	return text.String()
+}

@@ -1,0 +1,63 @@
+package volume
+
+import (
+	"context"
+
+	"holdfast/engine/mirror"
+	"holdfast/engine/model"
+	"holdfast/xen/disk"
+	"holdfast/xen/internal/vm/recovery"
+)
+
+// This file has the daemon's only calls that overwrite, zero or delete a copy or a guest's own device, other than for the guest.
+// Each needs a permit of mirror.Gate (R11). TestOnlyPermitsDestroy keeps it so.
+
+// overwritePermit returns the permit for an effect that overwrites the open copy.
+func (v *Volume) overwritePermit(e *model.Effect) (permit mirror.Permit) {
+	if v.record.pending == 0 && v.record.err == nil { // else the record may not say yet that the copy is partial
+		permit, _ = mirror.Gate(e.Proof)
+	}
+	return permit
+}
+
+func overwriteExtent(permit mirror.Permit, c *disk.Copy, extent uint32, data []byte, unsure bool) error {
+	if err := permit.Check(); err != nil {
+		return err
+	}
+	return c.WriteExtent(extent, data, unsure)
+}
+
+// storeInJournal stores an entry for a recovery copy. whole says that it is the given extent.
+func storeInJournal(permit mirror.Permit, j *recovery.Journal, entry recovery.Entry, whole bool, extent uint32) error {
+	switch err := permit.Check(); {
+	case err != nil:
+		return j.Fail(err)
+	case whole:
+		return j.StoreExtent(entry.Seq, extent, entry.Payload)
+	}
+	return j.Store(entry)
+}
+
+func eraseCopy(permit mirror.Permit, p disk.Place, gen model.Gen) error {
+	if err := permit.Check(); err != nil {
+		return err
+	}
+	return disk.Erase(p, gen)
+}
+
+// beginRestore commits the copy to a staged backup. Whoever opens the copy afterwards completes that, with continueRestore.
+func beginRestore(permit mirror.Permit, p disk.Place, id string) error {
+	if err := permit.Check(); err != nil {
+		return err
+	}
+	return disk.BeginRestore(p, id)
+}
+
+// continueRestore writes nothing unless beginRestore came first.
+func continueRestore(ctx context.Context, p disk.Place, progress func(done, total int64)) (restored bool, err error) {
+	return disk.FinishRestore(ctx, p, progress)
+}
+
+// allowZeroing lets a growth at the place zero the space that it adds to the guest's own devices, if the permit was granted.
+// placeOf returns places that keep it.
+func allowZeroing(p *disk.Place, permit mirror.Permit) { p.KeepAdded = permit.Check() != nil }

@@ -1,0 +1,236 @@
+package volume
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"holdfast/engine/model"
+	"holdfast/engine/planted"
+	"holdfast/xen/api"
+	"holdfast/xen/disk"
+	"holdfast/xen/disk/sums"
+	"holdfast/xen/internal/vm/vmenv"
+)
+
+// handlers perform the disk effects. An effect is only valid during the call, so a handler copies what it needs later.
+var handlers = map[model.EffectKind]func(*Volume, *model.Effect){
+	model.EffectOpen:        (*Volume).requestOpen,
+	model.EffectTrust:       (*Volume).trust,
+	model.EffectRecord:      (*Volume).storeRecord,
+	model.EffectIntent:      (*Volume).markIntent,
+	model.EffectForget:      (*Volume).clearIntent,
+	model.EffectChanged:     (*Volume).clearChanges,
+	model.EffectDisk:        (*Volume).localIO,
+	model.EffectDiskCopy:    (*Volume).writeForPeer,
+	model.EffectDiskHold:    (*Volume).hold,
+	model.EffectDiskRead:    (*Volume).readForPeer,
+	model.EffectExtentRead:  (*Volume).readForResync,
+	model.EffectExtentSum:   (*Volume).sumExtent,
+	model.EffectExtentWrite: (*Volume).writeExtent,
+	model.EffectComplete:    (*Volume).complete,
+
+	model.EffectShipKeep:      (*Volume).shipKeep,
+	model.EffectShipDrop:      (*Volume).shipDrop,
+	model.EffectShipRead:      (*Volume).shipRead,
+	model.EffectRecoveryOpen:  (*Volume).openRecovery,
+	model.EffectRecoveryStore: (*Volume).storeEntry,
+	model.EffectRecoverySeal:  (*Volume).sealPoint,
+	model.EffectRecoveryApply: (*Volume).applyPoint,
+	model.EffectRecoveryDrop:  (*Volume).dropUnsealed,
+}
+
+// Effects returns the kinds of effects that Perform and PerformWithoutDisk handle.
+func Effects() []model.EffectKind { return slices.Sorted(maps.Keys(handlers)) }
+
+// Perform performs an effect of one of the kinds that Effects returns.
+func (v *Volume) Perform(e *model.Effect) { handlers[e.Kind](v, e) }
+
+// PerformWithoutDisk answers for a VM that has no disk. Its copy is empty, and always equal to the other one.
+func PerformWithoutDisk(env *vmenv.Env, e *model.Effect) {
+	ev := model.Event{VM: env.ID, ID: e.ID}
+	switch e.Kind {
+	case model.EffectOpen:
+		extents := env.Node.Settings().Mirror.Extents
+		none := model.NewBitmap(extents).Bytes()
+		ev.Kind, ev.Count, ev.Data, ev.Changed = model.EventOpened, uint32(extents), none, none
+	case model.EffectIntent:
+		ev.Kind = model.EventIntent
+	case model.EffectRecoveryOpen: // there is nothing to recover
+		ev.Kind, ev.Flags = model.EventRecoveryOpened, model.FlagError
+	case model.EffectDisk, model.EffectDiskCopy, model.EffectDiskRead, model.EffectExtentRead, model.EffectExtentWrite, model.EffectExtentSum:
+		ev.Kind = model.EventDisk
+	default:
+		return // it has no answer
+	}
+	env.Node.Later(ev)
+}
+
+func (v *Volume) trust(*model.Effect) {
+	if c := v.copy.open; c != nil {
+		c.Trust()
+	}
+}
+
+// markIntent adds extents to the write-intent log, and answers when that is durable.
+func (v *Volume) markIntent(e *model.Effect) {
+	c, id, round := v.copy.open, e.ID, v.io.round
+	refuse := func(err error) { v.node.Later(v.completion(model.EventIntent, id, err)) }
+	done := func(err error) {
+		if err == nil {
+			v.env.At(api.StageIntentMarked)
+		}
+		v.report(model.EventIntent, id, err)
+	}
+	durable := func(err error) { v.post(round, done, err) }
+	if c == nil {
+		refuse(errNotOpen)
+	} else if e.Data == nil {
+		c.Marks().Intend(e.First, e.Last, durable)
+	} else if extents, ok := e.Marks(int(v.head.Extents)); ok {
+		c.Marks().IntendAll(extents, durable)
+	} else {
+		refuse(fmt.Errorf("the write intent is not a set of %d extents", v.head.Extents))
+	}
+}
+
+func (v *Volume) clearIntent(e *model.Effect) {
+	if extents, ok := model.ParseBitmap(e.Data, int(v.head.Extents)); ok && v.copy.open != nil {
+		v.copy.open.Forget(extents)
+	}
+}
+
+func (v *Volume) clearChanges(e *model.Effect) {
+	if extents, ok := model.ParseBitmap(e.Data, int(v.head.Extents)); ok && v.copy.open != nil {
+		v.copy.open.Marks().Unchange(extents)
+	}
+}
+
+// localIO does a piece of a guest's request, a repair, a flush or a write check on this copy.
+func (v *Volume) localIO(e *model.Effect) {
+	id := e.ID
+	switch {
+	case e.IO.Op == model.OpRead:
+		v.read(id, e.IO, id)
+	case e.IO.Op == model.OpFlush && e.Flags.Has(model.FlagFinal):
+		v.start(operation{do: (*disk.Copy).CheckWritable, done: func(err error) { v.report(model.EventDisk, id, err) }})
+	case e.IO.Op == model.OpFlush && planted.On(planted.DaemonSkipsFlush):
+		v.start(operation{do: func(*disk.Copy) error { return nil }, done: func(err error) { v.report(model.EventDisk, id, err) }})
+	case e.IO.Op != model.OpWrite:
+		v.start(operation{do: v.offline.flush(), done: func(err error) { v.report(model.EventDisk, id, err) }})
+	case e.Flags.Has(model.FlagRemote): // a repair with what the peer has read
+		v.write(id, e.IO, v.payloads.fromPeer.Take(e.Session, id))
+	default:
+		v.write(id, e.IO, v.guestWrite(id, e.IO).Held())
+	}
+}
+
+func (v *Volume) writeForPeer(e *model.Effect) {
+	v.write(e.ID, e.IO, v.payloads.peerWrites.Take(e.Session, uint64(e.Seq)))
+}
+
+func (v *Volume) readForPeer(e *model.Effect) {
+	if e.Flags.Has(model.FlagFull) { // the peer copies a whole extent
+		v.readExtent(e.ID, uint32(e.IO.Sector/uint64(v.head.ExtentSectors)), &v.payloads.reads, uint64(e.Seq))
+	} else {
+		v.read(e.ID, e.IO, uint64(e.Seq))
+	}
+}
+
+func (v *Volume) readForResync(e *model.Effect) {
+	v.readExtent(e.ID, e.Count, &v.payloads.extents, e.ID)
+}
+
+// read reads sectors, and keeps them among the reads under key.
+func (v *Volume) read(id uint64, io model.IO, key uint64) {
+	// Earlier releases also ask for whole extents this way, and the last extent ends with the disk.
+	size := min(int64(io.Count)*disk.Sector, v.head.Size-int64(io.Sector)*disk.Sector)
+	v.readInto(id, &v.payloads.reads, key, func(c *disk.Copy) ([]byte, error) {
+		data := make([]byte, size)
+		return data, c.Read(io.Sector, data)
+	})
+}
+
+func (v *Volume) readExtent(id uint64, extent uint32, into *payloadCache, key uint64) {
+	v.readInto(id, into, key, func(c *disk.Copy) ([]byte, error) { return c.ReadExtent(extent) })
+}
+
+func (v *Volume) readInto(id uint64, into *payloadCache, key uint64, read func(*disk.Copy) ([]byte, error)) {
+	var data []byte
+	v.start(operation{
+		do: func(c *disk.Copy) (err error) {
+			data, err = read(c)
+			return err
+		},
+		done: func(err error) {
+			if err == nil {
+				v.keep(into, 0, key, sums.Data{Bytes: data})
+			}
+			v.report(model.EventDisk, id, err)
+		},
+	})
+}
+
+func (v *Volume) sumExtent(e *model.Effect) {
+	id, extent := e.ID, e.Count
+	var sum uint64
+	var sure bool
+	v.start(operation{
+		do: func(c *disk.Copy) (err error) {
+			sum, sure, err = c.SumExtent(extent)
+			return err
+		},
+		done: func(err error) {
+			ev := v.completion(model.EventDisk, id, err)
+			if ev.Sum = sum; !sure {
+				ev.Flags |= model.FlagUnsure
+			}
+			v.node.Step(&ev)
+		},
+	})
+}
+
+func (v *Volume) writeExtent(e *model.Effect) {
+	id, extent, unsure := e.ID, e.Count, e.Flags.Has(model.FlagUnsure)
+	data := v.payloads.fromPeer.Take(e.Session, uint64(e.Seq)).Bytes
+	size, permit := int64(v.head.ExtentSectors)*disk.Sector, v.overwritePermit(e)
+	v.start(operation{
+		outsideEpoch: true,
+		do:           v.preserving(int64(extent)*size, size, func(c *disk.Copy) error { return overwriteExtent(permit, c, extent, data, unsure) }),
+		done:         func(err error) { v.report(model.EventDisk, id, err) },
+	})
+}
+
+// write writes or discards sectors. It releases the lease of the data only then: a stalled disk may take it long after the engine gave up.
+func (v *Volume) write(id uint64, io model.IO, data sums.Data) {
+	queue := v.writer
+	if io.FUA || data.Discard {
+		queue = nil // these take long, but no longer in parallel
+	}
+	v.start(operation{
+		outsideEpoch: true,
+		queue:        queue,
+		do: v.preserving(int64(io.Sector)*disk.Sector, int64(io.Count)*disk.Sector, func(c *disk.Copy) error {
+			if data.Discard {
+				return c.Discard(io.Sector, io.Count, io.FUA)
+			}
+			if data.Bytes == nil {
+				return errEvicted
+			}
+			defer data.Lease.Release()
+			return c.WriteSummed(io.Sector, data, io.FUA)
+		}),
+		done: func(err error) {
+			if err == nil && v.guest.Domains().Running {
+				v.env.At(api.StageWriteLocalDone)
+			}
+			v.report(model.EventDisk, id, err)
+		},
+	})
+}
+
+func (v *Volume) complete(e *model.Effect) {
+	if v.front != nil {
+		v.front.complete(e)
+	}
+}

@@ -1,0 +1,68 @@
+package volume
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"holdfast/engine/runner"
+	"holdfast/xen/disk"
+	"holdfast/xen/disk/sums"
+	"holdfast/xen/internal/core/events"
+)
+
+// failureGrace is for how long a copy may fail to open before operators are told. A disk that comes back by itself is no work for them.
+const failureGrace = 5 * time.Second
+
+// Failure returns why the copy cannot be used, for operators, or "".
+func (v *Volume) Failure() string {
+	if err := v.copy.err; err != nil && time.Since(v.copy.errSince) > failureGrace {
+		if !errors.Is(err, unix.EROFS) {
+			return events.Reason(err)
+		}
+		// The opener could not remount it: it stays read-only, or too much else is on it.
+		return events.Reason(err) + fmt.Sprintf(". The kernel remounts a file system read-only after a disk error. Check the disk, "+
+			"then have the file system checked: holdfast maintain %[1]s, reboot it, holdfast resume %[1]s", v.node.SelfName())
+	}
+	if err := v.offline.failure(new(v.env.Config())); err != nil {
+		return events.Reason(err)
+	}
+	if err := v.recovery.err; err != nil && v.env.Config().Recovery == v.node.Self() {
+		return events.Reason(err)
+	}
+	var notHeld error
+	v.held.withGaps(func(gaps *runner.EpochGaps) { notHeld = gaps.Cause() })
+	if notHeld != nil && !v.env.Config().InSync.Has(v.node.Self()) {
+		return events.Reason(notHeld)
+	}
+	return ""
+}
+
+// Corrupt names the sectors of the copy that are known to be corrupt, as the guest counts them: the first run, and the size of the rest.
+// It returns "" if there are none.
+func (v *Volume) Corrupt() string {
+	if v.copy.open == nil {
+		return ""
+	}
+	blocks := v.copy.open.Wrong()
+	if len(blocks) == 0 {
+		return ""
+	}
+	run := int64(1)
+	for run < int64(len(blocks)) && blocks[run] == blocks[0]+run {
+		run++
+	}
+	text, at := "", blocks[0]*sums.Block
+	for _, p := range v.parts {
+		if p.At <= at && at < p.At+p.Size && p.Disk < len(v.disks) {
+			from, size := p.From+at-p.At, min(run*sums.Block, p.At+p.Size-at)
+			text = fmt.Sprintf("sectors %d to %d of %s", from/disk.Sector, (from+size)/disk.Sector-1, v.disks[p.Disk].Name)
+		}
+	}
+	if rest := int64(len(blocks)) - run; rest > 0 {
+		text += fmt.Sprintf(", and %d KiB elsewhere,", rest*sums.Block>>10)
+	}
+	return text
+}

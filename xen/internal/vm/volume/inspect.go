@@ -1,0 +1,208 @@
+package volume
+
+import (
+	"errors"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"holdfast/engine/model"
+	"holdfast/engine/pool"
+	"holdfast/xen/disk"
+	"holdfast/xen/disk/layout"
+	"holdfast/xen/disk/marks"
+	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/vm/recovery"
+)
+
+// role is what the control log says about this host's copy. The loop gives it to the opener.
+type role struct {
+	geometry
+	pool.Config
+	self       model.NodeID
+	past       model.Gen
+	definition string // the document
+}
+
+func (v *Volume) role() role {
+	state, id := v.node.Pool(), v.env.ID
+	definition := state.Document(model.DocumentKey{VM: id, Number: node.DocumentDefinition}).Data
+	return role{geometry: v.geometry, Config: state.VM(id), self: v.node.Self(), past: state.Past(id), definition: definition}
+}
+
+// creates reports whether this host brings the disks of a VM that has never run in the pool.
+func (r *role) creates() bool { return r.Gen == 0 || r.Cause == pool.KindCreate && r.Primary == r.self }
+
+func (r *role) inSync() bool { return r.InSync.Has(r.self) }
+
+// onDevices returns the files in whose place this host has the guest's own devices.
+func (g *geometry) onDevices() (files []string) {
+	for _, d := range g.disks {
+		if d.Own != "" {
+			files = append(files, d.file)
+		}
+	}
+	return files
+}
+
+// finding is what is in the folder of a copy.
+type finding struct {
+	head   *marks.Head   // nil: there is none, or it is damaged
+	stored *storedRecord // as it was read; nil: there is none
+	// record is that of this VM's copy, as it is to be stored; nil: there is no such copy.
+	record *storedRecord
+	// other says that the folder has something else, and foreign that another member made that.
+	other, foreign bool
+	// missing are the files of disks that the copy has lost.
+	missing []string
+	// known says that this member has had the copy open, by a file on its system disk.
+	known bool
+}
+
+// inspect finds out what is in the folder of the closed copy. It writes nothing.
+func (o *opener) inspect(r *role) (f finding, err error) {
+	if err := o.place.CheckMounted(); err != nil {
+		return f, err
+	}
+	head, err := o.place.Found()
+	damaged, unfinished := errors.Is(err, marks.ErrDamaged), errors.Is(err, marks.ErrNone)
+	if err == nil {
+		f.head = head
+	} else if !damaged && !unfinished {
+		return f, err
+	}
+	if f.stored, err = readRecord(o.place); err != nil {
+		return f, err
+	}
+	f.known = exists(o.place.Promises)
+	hasFile := slices.ContainsFunc(r.disks, func(d guestDisk) bool { return exists(filepath.Join(o.place.Folder, d.file)) })
+	if f.head == nil && !damaged && !(unfinished && f.stored != nil) && !(f.known && hasFile) {
+		return f, nil
+	}
+	record := o.recordOf(&f, r, hasFile)
+	if f.other, f.foreign = f.belongsElsewhere(&record, r), record.Foreign; f.other {
+		return f, nil
+	}
+	switch f.missing = o.missingFiles(r, f.head); len(f.missing) {
+	case 0:
+	case len(r.disks):
+		record.CopyRecord = model.CopyRecord{Partial: true}
+	default:
+		record.Partial, record.Since = true, 0 // with Since, the log's word would make it whole
+	}
+	record.Partial = record.Partial && !disk.Restoring(o.place) // the opening completes that
+	record.Member, record.Past, record.OnDevices = o.cfg.Member, max(record.Past, r.past), r.onDevices()
+	f.record = &record
+	return f, nil
+}
+
+// missingFiles returns the files that a copy with the given header should have, and has not.
+func (o *opener) missingFiles(r *role, head *marks.Head) (missing []string) {
+	had := 1
+	if head != nil {
+		had = len(head.Sizes())
+	}
+	for age, i := range layout.ByAge(r.parts) {
+		if age >= had || i >= len(r.disks) || r.disks[i].Own != "" || r.creates() {
+			continue
+		}
+		if path := filepath.Join(o.place.Folder, r.disks[i].file); !exists(path) {
+			missing = append(missing, path)
+		}
+	}
+	return missing
+}
+
+// recordOf returns the record of the copy that was found. One that a release without records made gets it here.
+func (o *opener) recordOf(f *finding, r *role, hasFile bool) storedRecord {
+	state, readable := o.marksState()
+	if f.stored != nil && !state.Unrecorded { // after a downgrade it is out of date
+		record := *f.stored
+		record.Foreign = record.Foreign || record.Member != o.cfg.Member
+		return record
+	}
+	record := storedRecord{VM: r.head.VM, OnDevices: r.onDevices()}
+	if f.stored != nil {
+		record.Serial = f.stored.Serial
+	}
+	if record.Foreign = !f.known && !r.inSync(); record.Foreign && !hasFile {
+		record.OnDevices = []string{r.disks[0].file}
+	}
+	// Until its first copy is complete, all extents of a copy are marked. Since lets the engine correct the guess if the log has more to say.
+	allMarked := readable && f.head != nil && state.Marked.Len() == int(f.head.Extents)
+	if allMarked && r.disks[0].Own == "" && !record.Foreign && !r.inSync() && !r.Former.Has(r.self) && !recovery.HasPoint(o.place) {
+		record.Partial, record.Since = true, 1
+	}
+	return record
+}
+
+func (o *opener) marksState() (state marks.State, readable bool) {
+	d, err := devicesOf(o.place).Open(filepath.Join(o.place.Folder, "marks"), 0)
+	if err != nil {
+		return state, false
+	}
+	m, err := marks.Open(d)
+	if err != nil {
+		_ = d.Close() // nothing was written
+		return state, false
+	}
+	defer m.Close()
+	return m.State(), true
+}
+
+// belongsElsewhere reports whether a record is about other data than this host's copy of the VM.
+func (f *finding) belongsElsewhere(record *storedRecord, r *role) bool {
+	moved := slices.ContainsFunc(r.disks, func(d guestDisk) bool { return d.Own == "" && slices.Contains(record.OnDevices, d.file) }) ||
+		r.disks[0].Own != "" && !slices.Contains(record.OnDevices, r.disks[0].file)
+	switch h := f.head; {
+	case moved, record.VM != r.head.VM, h != nil && (h.Pool != r.head.Pool || h.Name != r.head.Name || h.VM != r.head.VM):
+		return true
+	case r.creates(): // of an earlier pool, or of a history that an override made void
+		return record.Foreign || record.Newest().Gen > r.Gen
+	}
+	return record.Foreign && (len(record.OnDevices) > 0 || f.head != nil && !slices.Equal(f.head.Sizes(), r.head.Sizes()))
+}
+
+// errNotOurDevice is returned for a device that had the VM's disk earlier, on this machine or on one with its member number.
+var errNotOurDevice = errors.New("the guest's former device on this host has no copy of the VM any more, and is not overwritten")
+
+// newRecord returns the record of a copy that is about to be made.
+func (o *opener) newRecord(f *finding, r *role) (*storedRecord, error) {
+	record := &storedRecord{Member: o.cfg.Member, VM: r.head.VM, Past: r.past, OnDevices: r.onDevices()}
+	if f.stored != nil {
+		record.Serial = f.stored.Serial
+	}
+	switch own := r.disks[0].Own != ""; {
+	case r.creates() || own && r.InSync == model.Nodes(r.self) && !f.known: // it may have been stopped before it ran
+		record.Origin = rand.Uint64() | 1
+		record.History = []model.Branch{{Gen: r.Gen, ID: record.Origin}}
+	case len(record.OnDevices) > 0 && !f.known:
+		return nil, errNotOurDevice
+	default: // on a device only the metadata is lost
+		record.Partial = !own
+	}
+	return record, nil
+}
+
+// setAside moves what is in the copy's folder out of the way. It is its owner's from then on.
+func (o *opener) setAside() error {
+	to := o.place.Released()
+	if err := os.Rename(o.place.Folder, to); err != nil {
+		return err
+	}
+	o.cfg.Node.Post(func() {
+		o.env.Say(events.Warning, "copy-set-aside", "%s had disks named %s that belong to another VM or pool, or to an earlier installation. "+
+			"Nothing was deleted: see %s, and any device that they were on.", o.cfg.Node.SelfName(), o.env.Name, to)
+	})
+	if err := os.Remove(o.place.Promises); !os.IsNotExist(err) {
+		return err
+	}
+	return nil
+}
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}

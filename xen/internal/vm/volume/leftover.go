@@ -1,0 +1,144 @@
+package volume
+
+import (
+	"errors"
+	"math"
+
+	"holdfast/engine/mirror"
+	"holdfast/engine/model"
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/vm/recovery"
+)
+
+// A copy on a host that is to keep nothing of its VM is a leftover. It is deleted only on proof:
+//
+//	EffectErase ─► the gate accepts it as it is ──────────────────────────────────► deleted
+//	                 └─► Needs.Source ─► EraseFor ─► the gate accepts the source ─► deleted
+//	                                                   └─► EventKept ─► discard-copy ─► EffectErase, confirmed
+
+// leftoverState belongs to the loop. Each opening of the copy resets it.
+type leftoverState struct {
+	erasing bool // the engine wants the copy gone
+	busy    bool // the opener is at it
+	waits   bool // for the record of a source
+	kept    bool // the engine was told
+	gone    bool
+	failed  bool // the attempt is to be repeated
+}
+
+// Needs is what a volume cannot settle without the rest of the pool.
+type Needs struct {
+	// Source asks for EraseFor or Keep.
+	Source bool
+	// DropDevices says that the definition names devices on this host that have no copy of the VM any more.
+	DropDevices bool
+	// Growth is the definition for which the copy has grown, if the pool has gone back to smaller disks.
+	Growth *hypervisor.Definition
+}
+
+// Needs returns what the volume waits for.
+func (v *Volume) Needs() Needs {
+	l := &v.leftover
+	return Needs{
+		Source:      (l.waits || l.failed) && !l.busy,
+		DropDevices: (l.gone || errors.Is(v.copy.err, errNotOurDevice)) && len(v.onDevices()) > 0,
+		Growth:      v.copy.larger,
+	}
+}
+
+// Erase removes the copy if it was made before generation gen, and the gate allows it. proof may be nil. A copy that was changed
+// from dom0 is set aside instead, because those changes exist nowhere else.
+func (v *Volume) Erase(gen model.Gen, proof *model.Proof) {
+	if b := v.offline.baseline; b != nil && b.Made < gen {
+		if v.offline.drop(); b.Changed() {
+			v.release(b.Made)
+			v.saySetAside()
+			v.leftover = leftoverState{gone: true}
+			return
+		}
+	}
+	v.recovery.inbox.clear()
+	v.leftover = leftoverState{erasing: true}
+	// A partial source stands for one that is not known yet.
+	v.erase(gen, model.Proof{Confirmed: proof != nil && proof.Confirmed, Source: &model.CopyRecord{Partial: true}})
+}
+
+// EraseFor tries again with the record of a copy that is in sync; nil: its host runs a release without records.
+func (v *Volume) EraseFor(source *model.CopyRecord) {
+	if c := v.env.Config(); v.Needs().Source && !c.Hosts().Has(v.node.Self()) {
+		v.erase(c.Gen, model.Proof{Source: source})
+	}
+}
+
+// Keep tells the engine of the leftover, so that operators hear of it and can start the VM from it.
+func (v *Volume) Keep() {
+	if l := &v.leftover; l.waits && !l.kept {
+		l.kept = true
+		v.env.Later(model.Event{Kind: model.EventKept})
+	}
+}
+
+func (v *Volume) erase(gen model.Gen, proof model.Proof) {
+	r, opening := v.role(), v.copy.openings
+	v.leftover.busy = true
+	v.closeCopy(func(o *opener) {
+		o.close(o.settled(flushAndSave)) // it may have to be kept
+		o.closeJournal()
+		gone, err := o.erase(&r, gen, proof)
+		v.node.Post(func() {
+			if v.copy.openings == opening {
+				v.erased(gone, err)
+			}
+		})
+	})
+}
+
+func (v *Volume) erased(gone bool, err error) {
+	l := &v.leftover
+	unproven := errors.Is(err, mirror.ErrUnproven)
+	waits := unproven || errors.Is(err, mirror.ErrPartialSource)
+	if !waits && !l.failed {
+		v.env.Failed("remove the copy", err)
+	}
+	l.busy, l.gone, l.waits, l.failed = false, gone, waits, err != nil && !waits
+	switch {
+	case unproven:
+		v.Keep()
+		l.waits = false // only an operator can help
+	case gone && l.kept:
+		v.env.Later(model.Event{Kind: model.EventKept, Flags: model.FlagOff})
+	}
+}
+
+// erase removes the copy, unless it is that of generation gen or a later one. It reports whether none is left.
+func (o *opener) erase(r *role, gen model.Gen, proof model.Proof) (gone bool, err error) {
+	f, err := o.inspect(r)
+	switch {
+	case err != nil:
+		return false, err
+	case f.other && f.foreign:
+		err = o.setAside()
+		return err == nil, err
+	case f.record == nil:
+		return true, nil
+	}
+	since, err := recovery.Since(o.place)
+	switch {
+	case f.record.Foreign:
+		gen = math.MaxUint64 // its generations may be those of another pool
+	case err != nil && !errors.Is(err, recovery.ErrDamaged):
+		return false, err
+	case since > gen || f.head != nil && f.head.Made >= gen || f.record.Past >= gen:
+		return false, nil // this host does not know the newest configuration yet
+	}
+	proof.Host, proof.Copy = r.self, &f.record.CopyRecord
+	permit, err := mirror.Gate(&proof)
+	if err != nil {
+		return false, err
+	}
+	if since != 0 {
+		o.detachLeftovers(r.disks, false) // of a recovery test
+	}
+	err = eraseCopy(permit, o.place, gen)
+	return err == nil, err
+}

@@ -1,0 +1,199 @@
+package volume
+
+import (
+	"errors"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"holdfast/engine/model"
+	"holdfast/xen/disk"
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/base/worker"
+	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/vm/recovery"
+	"holdfast/xen/internal/vm/vmenv"
+)
+
+// copyState is what the loop knows of the copy.
+type copyState struct {
+	open     *disk.Copy // nil: closed, or being opened
+	request  uint64     // the ID of the EffectOpen that is wanted; 0: none is
+	ioFailed bool       // an operation has failed since the copy was opened
+	err      error      // why it could not be opened the last time
+	errSince time.Time
+	record   *model.CopyRecord      // what the opening has found, until the engine is told
+	openings uint64                 // how many were asked for
+	larger   *hypervisor.Definition // see Needs.Growth
+}
+
+// open ends the I/O in flight and opens the copy, also if it is open.
+func (v *Volume) open(e *model.Effect) {
+	id, stale, ioFailed := e.ID, e.Flags.Has(model.FlagLost), v.copy.ioFailed
+	g, definition, domains := v.beginOpening(), v.definition, v.guest.Domains()
+	g.head.Made = e.Gen
+	stoppedTarget := g.Off && !g.inSync()
+	v.closeCopy(func(o *opener) {
+		o.close((*disk.Copy).Close)
+		if !domains.Running {
+			o.detachLeftovers(g.disks, domains.Paused)
+		}
+		// Failed tests the disk with a write. Nobody else writes to it: I/O begins, and can fail, only once the mirror is interposed.
+		o.place.Failed, o.place.Stale = ioFailed, stale
+		c, record, err := o.open(&g)
+		var larger *hypervisor.Definition
+		if errors.Is(err, disk.ErrOther) {
+			larger = o.largerDefinition(&g)
+		}
+		if err == nil && stoppedTarget {
+			o.env.Failed("watch the copy for writes from dom0", o.writers.Start(o.place))
+		}
+		if err == nil {
+			// Before the engine hears that the copy is open: the guest's first write already depends on them.
+			if found := o.recoverProperties(definition, g.disks, domains.Domain); found != nil {
+				v.node.Post(func() { v.adoptProperties(found) })
+			}
+		}
+		v.node.Post(func() {
+			v.copy.record, v.copy.larger = record, larger
+			v.opened(id, c, err)
+		})
+	})
+	v.copy.request = id
+}
+
+// beginOpening notes that the copy is wanted again, and returns what the opener has to know.
+func (v *Volume) beginOpening() role {
+	v.copy.openings++
+	v.leftover = leftoverState{}
+	return v.role()
+}
+
+// opened gives the engine the result of an EffectOpen. If the copy is not wanted any more, the job that closes it is already queued.
+func (v *Volume) opened(id uint64, c *disk.Copy, err error) {
+	v.noteOpenResult(err)
+	s := &v.copy
+	ev := model.Event{Kind: model.EventOpened, VM: v.env.ID, ID: id, Flags: errorFlags(err), Copy: s.record}
+	switch s.record = nil; {
+	case err != nil:
+	case id != s.request:
+		ev.Flags |= model.FlagError
+	default:
+		state := c.Marks().State()
+		s.open, s.ioFailed, v.record.err = c, false, nil
+		ev.Count, ev.Data, ev.Changed = v.head.Extents, state.Marked.Bytes(), state.Changed.Bytes()
+		if c.Lost() {
+			ev.Flags |= model.FlagLost
+		}
+	}
+	v.node.Step(&ev)
+}
+
+// noteOpenResult records why the copy could not be opened, or that it could.
+func (v *Volume) noteOpenResult(err error) {
+	s := &v.copy
+	if s.err == nil {
+		s.errSince = time.Now()
+	}
+	if err != nil && (s.err == nil || s.err.Error() != err.Error()) { // the engine retries every second
+		v.env.Failed("open the copy", err)
+	}
+	s.err = err
+}
+
+// closeCopy takes the copy out of use at once. job runs on the opener when no I/O can reach the copy any more, and has to close it.
+func (v *Volume) closeCopy(job func(*opener)) {
+	drained, orphansReleased, o := v.endIO(), v.store.orphansReleased, v.opener
+	v.copy.open, v.copy.request = nil, 0
+	o.queue.Add(func() {
+		<-drained
+		<-orphansReleased
+		job(o)
+	})
+}
+
+// opener opens and closes the copy, and attaches the disks. Only jobs on its queue may call its methods or use its second group of fields.
+type opener struct {
+	queue *worker.Queue
+	cfg   *Config
+	env   *vmenv.Env
+	held  *disk.Held
+
+	baselinePath string
+	record       openRecord
+	writers      disk.WriterWatch // of the target of a resync while the VM is off
+
+	place    disk.Place
+	copy     *disk.Copy        // the open one, even if the loop does not know of it yet, or any more
+	journal  *recovery.Journal // of that copy, if it is open as a recovery copy
+	attached attachment
+}
+
+// open opens the copy, and replays onto it the checkpoint or the recovery point that was sealed last.
+// It returns the copy's record also with an error, if that could be read.
+func (o *opener) open(r *role) (*disk.Copy, *model.CopyRecord, error) {
+	c, record, err := o.openRecorded(r)
+	if errors.Is(err, unix.EROFS) && o.remount() {
+		c, record, err = o.openRecorded(r)
+	}
+	if o.place.Supersedes = 0; err != nil {
+		return nil, record, err
+	}
+	o.place.Beside = false // the write-intent log has it now
+	if err := errors.Join(o.held.Replay(c), o.held.Settle(c, false), recovery.Replay(o.place, c)); err != nil {
+		if errors.Is(err, recovery.ErrDamaged) {
+			err = errors.Join(err, o.markMixed())
+		}
+		return nil, record, errors.Join(err, c.Abandon())
+	}
+	o.env.Failed("move the files of removed disks aside", o.place.SetAsideRemoved())
+	o.copy = c
+	return c, record, nil
+}
+
+// remount checks and remounts the file system of the copies after the kernel has made it read-only. It reports whether that is writable.
+func (o *opener) remount() bool {
+	o.env.Failed("close the checkpoint journal", o.held.LetGo())
+	n := o.cfg.Node
+	remounted, err := o.place.Revive()
+	if err != nil {
+		n.Log().Debug("the file system of the copies stays read-only", "reason", err)
+		return false
+	}
+	if remounted {
+		n.Post(func() {
+			host := n.SelfName()
+			o.cfg.Events.Say(events.Warning, "revived", "", host,
+				"A disk error made the file system with the disk copies on %s read-only. Holdfast has checked and remounted it. Check the disk.", host)
+		})
+	}
+	return true
+}
+
+// takeCopy returns the open copy, or nil. The caller has to close it.
+func (o *opener) takeCopy() *disk.Copy {
+	c := o.copy
+	o.writers.Stop()
+	if o.journal != nil {
+		o.env.Failed("close the recovery journal", o.journal.Close())
+	}
+	o.copy, o.journal = nil, nil
+	return c
+}
+
+// close closes the copy in the given way, if it is open.
+func (o *opener) close(how func(*disk.Copy) error) {
+	if c := o.takeCopy(); c != nil {
+		o.env.Failed("close the copy", how(c))
+	}
+}
+
+// flushAndSave closes a copy and saves its durability counter.
+func flushAndSave(c *disk.Copy) error { return errors.Join(c.Close(), c.Remember()) }
+
+// settled returns a way to close the copy that first writes the applied checkpoints to it, so that it needs no journal.
+func (o *opener) settled(how func(*disk.Copy) error) func(*disk.Copy) error {
+	return func(c *disk.Copy) error { return errors.Join(o.held.Settle(c, true), how(c)) }
+}
+
+func (o *opener) closeJournal() { o.env.Failed("close the checkpoint journal", o.held.Close()) }

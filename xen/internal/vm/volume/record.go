@@ -1,0 +1,163 @@
+package volume
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"os"
+	"path/filepath"
+	"reflect"
+	"sync"
+	"time"
+
+	"holdfast/engine/model"
+	"holdfast/xen/disk"
+	"holdfast/xen/internal/base/iolock"
+)
+
+// openRecord is the record of the open copy. The opener replaces it, and the recorder updates it.
+type openRecord struct {
+	mu     iolock.Mutex
+	place  disk.Place
+	stored storedRecord
+}
+
+func (r *openRecord) get() storedRecord {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.stored
+}
+
+func (r *openRecord) set(place disk.Place, stored *storedRecord) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.place, r.stored = place, *stored
+}
+
+func (r *openRecord) update(record *model.CopyRecord) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	next := r.stored
+	next.CopyRecord = *record
+	err := next.write(r.place)
+	if err == nil {
+		r.stored = next
+	}
+	return err
+}
+
+// openRecorded opens the copy after its record has been read, or made. It returns the record also with an error, if there is one.
+func (o *opener) openRecorded(r *role) (*disk.Copy, *model.CopyRecord, error) {
+	f, err := o.inspect(r)
+	if err == nil && f.other {
+		if r.inSync() && !r.creates() { // the wrong file system may be mounted
+			return nil, nil, disk.ErrOther
+		}
+		f, err = finding{}, o.setAside()
+	}
+	record := f.record
+	if err == nil && record == nil {
+		record, err = o.newRecord(&f, r)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	if record.Foreign { // its write intent and its generations are not those of this member
+		o.place.Beside, o.place.Supersedes = true, math.MaxUint64
+	}
+	if err := o.prepare(&f, record, r); err != nil {
+		return nil, &record.CopyRecord, err
+	}
+	c, err := o.openRestored(r.head)
+	if err == nil && f.record == nil && !exists(filepath.Join(o.place.Folder, recordFile)) { // it has moved aside with released disks
+		o.env.Failed("store the record of the copy", record.write(o.place))
+	}
+	o.record.set(o.place, record)
+	return c, &record.CopyRecord, err
+}
+
+// prepare stores the record before the opening creates any file, so that no blank one is ever taken for data.
+func (o *opener) prepare(f *finding, record *storedRecord, r *role) error {
+	if len(f.missing) > 0 && len(f.missing) < len(r.disks) && r.inSync() {
+		return fmt.Errorf("%s is missing. Put it back, or start the VM from another copy with holdfast force-start", f.missing[0])
+	}
+	o.place.Stale = o.place.Stale || len(f.missing) > 0
+	if err := errors.Join(os.MkdirAll(o.place.Folder, 0o700), o.beforeGrowth(f, r)); err != nil {
+		return err
+	}
+	if reflect.DeepEqual(record, f.stored) {
+		return nil
+	}
+	err := record.write(o.place)
+	if f.record == nil || len(f.missing) > 0 {
+		return err
+	}
+	// A full file system must keep no guest from its disk. The next opening comes to the same record.
+	o.env.Failed("store the record of the copy", err)
+	return nil
+}
+
+// markMixed records that the open copy may be a mixture of two recovery points.
+func (o *opener) markMixed() error {
+	record := o.record.get().CopyRecord
+	record.Partial, record.Since = true, 0
+	return o.record.update(&record)
+}
+
+// recordState is what the loop knows of the writes of the record.
+type recordState struct {
+	pending int
+	err     error
+}
+
+// storeRecord performs an EffectRecord.
+func (v *Volume) storeRecord(e *model.Effect) {
+	id, record, fence := e.ID, e.Copy, v.io
+	if v.copy.open == nil {
+		v.env.Later(model.Event{Kind: model.EventRecorded, ID: id, Flags: model.FlagError})
+		return
+	}
+	resume := sync.OnceFunc(v.node.Defer(v.env.ID))
+	stalled := time.AfterFunc(v.node.Settings().Mirror.IOTimeout, func() { v.node.Post(resume) })
+	v.record.pending++
+	fence.running.Add(1) // the copy is not closed meanwhile
+	v.recorder.Add(func() {
+		err := v.opener.record.update(record)
+		fence.running.Done()
+		stalled.Stop()
+		v.node.Post(func() {
+			v.env.Failed("store the record of the copy", err)
+			v.record.pending--
+			v.record.err = err
+			resume()
+			v.env.Step(model.Event{Kind: model.EventRecorded, ID: id, Flags: errorFlags(err)})
+		})
+	})
+}
+
+// Record returns the record of this host's copy, or nil if it has none. It must not be called in the loop.
+func (v *Volume) Record(ctx context.Context) (record *model.CopyRecord, err error) {
+	var r role
+	if err := v.node.Do(func() { r = v.role() }); err != nil {
+		return nil, err
+	}
+	var f finding
+	var failure error
+	o := v.opener
+	select {
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	case <-addJob(o.queue, func() {
+		if o.copy != nil {
+			f.record = new(o.record.get())
+		} else {
+			f, failure = o.inspect(&r)
+		}
+	}):
+	}
+	if f.record == nil {
+		return nil, failure
+	}
+	return &f.record.CopyRecord, nil
+}

@@ -1,0 +1,152 @@
+package volume
+
+import (
+	"context"
+	"net"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"holdfast/engine/model"
+	"holdfast/xen/buffer"
+	"holdfast/xen/disk"
+	"holdfast/xen/disk/device"
+	"holdfast/xen/disk/nbd"
+	"holdfast/xen/internal/base/worker"
+	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/vm/guestconfig"
+)
+
+// Config is what a Store needs of its host.
+type Config struct {
+	Node      *node.Node
+	Events    *events.Log
+	Toolstack guestconfig.Toolstack
+	// Pool is the pool's name. Every copy records it.
+	Pool string
+	// Member is the fingerprint of this member's key, which tells its copies from those of any other member or pool.
+	Member string
+	// State is a folder on the system disk, for what must not share the fate of the copies.
+	State string
+	// Folder has the copies that this host makes, and the metadata of those on devices. Empty: the host keeps no disks.
+	Folder string
+	// Sockets is the folder with the NBD sockets: NAME.disk for a VM's first disk, and NAME.disk-xvdb for another one.
+	Sockets string
+	// Devices opens the files and devices of copies; nil: the kernel's.
+	Devices device.Opener
+	// Attacher connects guests to the sockets; nil: guests find them by themselves.
+	Attacher Attacher
+	// Listen opens an NBD socket; nil: a Unix socket.
+	Listen func(path string) (net.Listener, error)
+	// Links is not used before the first step.
+	Links Links
+	// DialRecovery connects to the host with a recovery copy, and Silence is how long that may not answer before it is dialed again.
+	DialRecovery func(ctx context.Context, to model.NodeID, l model.Link) (net.Conn, error)
+	Silence      time.Duration
+}
+
+// Links sends messages with disk data to other members. *link.Net implements it.
+type Links interface {
+	SendData(l model.Link, m *model.Message, lease *buffer.Lease, _ bool)
+}
+
+// Store is what the volumes of one host share.
+type Store struct {
+	cfg       Config
+	sockets   *worker.Queue // opens and closes all listeners, so that two frontends never have one socket
+	orphans   *worker.Queue
+	backlog   backlog
+	baselines map[string]loadedBaseline // by path, until a volume takes its own
+
+	written         []*nbd.Request           // the writes that the present step has completed
+	orphansReleased <-chan struct{}          // closed when the newest ReleaseOrphan is done
+	releasing       map[string]*worker.Queue // the openers of released volumes, by VM name
+}
+
+// NewStore reads the baselines that an earlier daemon left, so it must not be called in the loop.
+func NewStore(cfg Config) *Store {
+	if cfg.Listen == nil {
+		cfg.Listen = listenUnix
+	}
+	s := &Store{
+		cfg: cfg, sockets: cfg.Node.NewWorker(), orphans: cfg.Node.NewWorker(),
+		orphansReleased: closedChannel(), releasing: map[string]*worker.Queue{},
+	}
+	s.loadBaselines()
+	return s
+}
+
+// Folder returns Config.Folder. Any goroutine may call it.
+func (s *Store) Folder() string { return s.cfg.Folder }
+
+// Place returns where the copy of a VM is, without its disks. Any goroutine may call it.
+func (s *Store) Place(vm string) disk.Place { return s.placeOf(url.PathEscape(vm)) }
+
+func (s *Store) placeOf(folder string) disk.Place {
+	return disk.Place{
+		Folder: filepath.Join(s.cfg.Folder, folder), Devices: s.cfg.Devices, KeepAdded: true,
+		Promises: filepath.Join(s.cfg.State, "promises-"+folder), Mounted: filepath.Join(s.cfg.State, "copies-mounted"),
+	}
+}
+
+// Prepare gets the host ready to attach disks, or returns why it could not. It must not be called in the loop.
+func (s *Store) Prepare() error {
+	if s.cfg.Attacher == nil {
+		return nil
+	}
+	return s.cfg.Attacher.Prepare()
+}
+
+// WaitListening returns when the sockets of all disks that were offered are open. It must not be called in the loop.
+func (s *Store) WaitListening() { s.sockets.Wait() }
+
+// Confirm answers the writes that the present step has completed. Answered together, they wake each client once.
+func (s *Store) Confirm() {
+	nbd.Confirm(s.written)
+	s.written = slices.Delete(s.written, 0, len(s.written))
+}
+
+// ReleaseOrphan is Volume.Release for a VM that has no Volume, because it was forgotten while the daemon was down. Its name is not
+// known any more, so all copies are searched. No copy is opened or erased until that is done: a new VM may have the name by now.
+func (s *Store) ReleaseOrphan(id model.VMID, gen model.Gen) {
+	s.orphansReleased = addJob(s.orphans, func() {
+		folders, _ := os.ReadDir(s.cfg.Folder) // it does not exist before the first copy
+		for _, f := range folders {
+			place := s.placeOf(f.Name())
+			head, err := place.Found()
+			if err == nil && head != nil && head.VM == id && head.Pool == s.cfg.Pool {
+				err = release(place, gen)
+			}
+			if err != nil {
+				s.cfg.Node.Log().Error("release the disks of a forgotten VM", "vm", id, "folder", place.Folder, "error", err)
+			}
+		}
+	})
+}
+
+// Close waits for the disks that are still being released. The loop must have ended.
+func (s *Store) Close() {
+	for _, opener := range s.releasing {
+		opener.Wait()
+	}
+	s.orphans.Wait()
+}
+
+// addJob adds a job to a queue, and returns a channel that is closed when it is done.
+func addJob(q *worker.Queue, job func()) <-chan struct{} {
+	done := make(chan struct{})
+	q.Add(func() {
+		defer close(done)
+		job()
+	})
+	return done
+}
+
+func closedChannel() <-chan struct{} {
+	c := make(chan struct{})
+	close(c)
+	return c
+}
