@@ -5,10 +5,10 @@ import (
 	"holdfast/engine/pool"
 )
 
-// sayDocument tells the runner that the command has written or removed a document.
+// sayDocument tells the runner that the command has written or removed documents.
 func (n *Node) sayDocument(cmd *pool.Command) {
-	if cmd.Kind == pool.KindDocument || cmd.Data != "" {
-		n.sayChanged(cmd.DocumentKey())
+	for _, write := range cmd.Writes() {
+		n.sayChanged(write.DocumentKey())
 	}
 }
 

@@ -113,6 +113,8 @@ func (n *Node) command(o *model.Order) pool.Command {
 		cmd.Kind, cmd.Disk, cmd.Number, cmd.Data = pool.KindGrow, o.Disk, o.Number, o.Data
 	case model.OrderDocument:
 		cmd.Kind, cmd.Number, cmd.Data, cmd.Expect = pool.KindDocument, o.Number, o.Data, model.Gen(o.Revision)
+	case model.OrderDocuments:
+		cmd.Kind, cmd.Data = pool.KindDocuments, o.Data
 	}
 	return cmd
 }

@@ -404,8 +404,9 @@ func (n *Node) agreed(cmd *pool.Command) bool {
 	case pool.KindOff, pool.KindOn:
 		written := cmd.Data == "" || n.pool.Document(cmd.DocumentKey()).Data == cmd.Data
 		return cfg.Gen != 0 && cfg.Off == (cmd.Kind == pool.KindOff) && written
-	case pool.KindDocument:
-		return n.pool.Document(cmd.DocumentKey()).Data == cmd.Data
+	case pool.KindDocument, pool.KindDocuments:
+		writes := cmd.Writes()
+		return len(writes) > 0 && !slices.ContainsFunc(writes, func(w pool.Command) bool { return n.pool.Document(w.DocumentKey()).Data != w.Data })
 	}
 	return false
 }

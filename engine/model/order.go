@@ -64,6 +64,8 @@ const (
 	OrderGrow
 	// OrderDiscardCopy gives up Node's copy of VM, which was kept because it has diverged. It is overwritten by a full resync.
 	OrderDiscardCopy
+	// OrderDocuments writes several documents in one step, all or none. pool.Together makes it from orders of kind OrderDocument.
+	OrderDocuments
 )
 
 // Order is an operator's request to the pool, given to any member. Each order that a member takes gets one final answer there while the

@@ -37,6 +37,9 @@ func (s *State) Check(cmd Command) (Config, error) {
 	if cmd.Kind == KindPolicy {
 		return Config{}, s.checkPolicy(cmd)
 	}
+	if cmd.Kind == KindDocuments {
+		return Config{}, s.checkTogether(&cmd)
+	}
 	if cmd.Kind == KindDocument || cmd.Kind == KindForget || cmd.Data != "" {
 		if err := s.checkRecords(cmd); err != nil || !cmd.Kind.ForVM() {
 			return Config{}, err
@@ -80,8 +83,10 @@ func (s *State) perform(cmd Command) error {
 	switch cmd.Kind {
 	case KindRenew:
 		return nil
-	case KindDocument:
-		s.write(cmd)
+	case KindDocument, KindDocuments:
+		for _, write := range cmd.Writes() {
+			s.write(write)
+		}
 		return nil
 	case KindOverride:
 		s.override(cmd)

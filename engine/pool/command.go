@@ -95,6 +95,8 @@ const (
 	// KindGrow: Disk, the larger size of the VM's disk; Number and Data as KindCreate has them. The primary goes on
 	// with the only copy, until the other one is complete in the new size.
 	KindGrow
+	// KindDocuments: Data has several writes of documents, each as KindDocument makes it. If one is refused, all are. See Together.
+	KindDocuments
 
 	numKinds
 )
@@ -109,6 +111,8 @@ func (k Kind) ForVM() bool {
 // protocol cannot read such a command.
 func (k Kind) Format() uint8 {
 	switch {
+	case k >= KindDocuments:
+		return model.Protocol9
 	case k >= KindGrow:
 		return model.Protocol6
 	case k >= KindDocument:
@@ -121,7 +125,7 @@ func (k Kind) Format() uint8 {
 
 // documents reports whether commands of this kind have the fields of a document in a format.
 func (k Kind) documents(format uint8) bool {
-	return k == KindDocument || k == KindCreate || k == KindGrow || k == KindOn && format >= model.Protocol8
+	return k == KindDocument || k == KindDocuments || k == KindCreate || k == KindGrow || k == KindOn && format >= model.Protocol8
 }
 
 var kindNames = [...]string{
@@ -134,7 +138,7 @@ var kindNames = [...]string{
 	KindClaim:  "claim", KindRelease: "release", KindRenew: "renew",
 	KindAddRecovery: "add-recovery", KindRemoveRecovery: "remove-recovery", KindFailOver: "fail-over", KindFailBack: "fail-back",
 	KindRepair: "repair", KindDocument: "document", KindOff: "off", KindOn: "on", KindForget: "forget", KindWitness: "witness",
-	KindGrow: "grow",
+	KindGrow: "grow", KindDocuments: "documents",
 }
 
 func (k Kind) String() string {
@@ -197,7 +201,7 @@ func (c Command) Format() uint8 {
 //
 //   - Override, Shared, KeepCopy and Relaxed are one number (1, 2, 4 and 8).
 //   - Only KindPolicy has the fields of Policy, only KindAddRecovery has TargetMS, and only KindRepair has Repair.
-//   - The third format has Order after that. For KindDocument, KindCreate and KindGrow it also has Number and Data,
+//   - The third format has Order after that. For KindDocument, KindDocuments, KindCreate and KindGrow it also has Number and Data,
 //     preceded by its length. KindOn has them in the eighth format.
 //   - The fourth format has Disk at the end.
 func (c Command) Encode() []byte {
@@ -262,7 +266,7 @@ func Decode(data []byte) (Command, error) {
 	if d.format >= model.Protocol3 {
 		c.Order = d.number("number of the order")
 		if c.Kind.documents(d.format) {
-			c.Number, c.Data = uint16(d.below("number of the document", 1<<16)), d.text("document", model.MaxDocument)
+			c.Number, c.Data = uint16(d.below("number of the document", 1<<16)), d.text("document", c.Kind.maxData())
 		}
 	}
 	if d.format >= model.Protocol4 {

@@ -60,14 +60,81 @@ func (s *State) checkDocument(cmd *Command) error {
 	case cmd.Kind == KindDocument && before.Revision != uint64(cmd.Expect):
 		return fmt.Errorf("%w: its revision is %d, not %d", ErrRevision, before.Revision, cmd.Expect)
 	}
-	size := len(cmd.Data) + documentRoom - len(before.Data)
+	return s.checkRoom(len(cmd.Data)-len(before.Data), 1)
+}
+
+// checkRoom returns an error unless a number of documents can grow by some bytes in all.
+func (s *State) checkRoom(growth, documents int) error {
+	size := growth + documents*documentRoom
 	for i := range s.documents {
 		size += len(s.documents[i].Data) + documentRoom
 	}
-	if size > MaxDocuments && len(cmd.Data) > len(before.Data) {
+	if size > MaxDocuments && growth > 0 {
 		return fmt.Errorf("%w: %d bytes of %d", ErrNoRoom, size, MaxDocuments)
 	}
 	return nil
+}
+
+// maxData bounds a command's Data. KindDocuments has room for one document of the largest size and some small ones.
+func (k Kind) maxData() int {
+	if k == KindDocuments {
+		return model.MaxDocument + 1<<10
+	}
+	return model.MaxDocument
+}
+
+// Together returns the order that carries out several of kind OrderDocument in one entry of the log, all or none. It needs
+// model.Protocol9. Its Data is that version, and then each write's member, VM, number, replaced revision, length and bytes.
+func Together(writes ...model.Order) model.Order {
+	b := []byte{model.Protocol9}
+	for i := range writes {
+		w := &writes[i]
+		for _, v := range [...]uint64{uint64(w.Node), uint64(w.VM), uint64(w.Number), w.Revision} {
+			b = protowire.AppendVarint(b, v)
+		}
+		b = protowire.AppendString(b, w.Data)
+	}
+	return model.Order{Kind: model.OrderDocuments, Data: string(b)}
+}
+
+// Writes returns one command for each document that c writes or removes. Malformed Data of KindDocuments writes none.
+func (c *Command) Writes() (writes []Command) {
+	if c.Kind != KindDocuments {
+		if c.Kind == KindDocument || c.Data != "" {
+			return []Command{*c}
+		}
+		return nil
+	}
+	d := newDecoder([]byte(c.Data))
+	for d.err == nil && d.at < len(d.data) {
+		w := d.document()
+		writes = append(writes, Command{
+			Kind: KindDocument, By: c.By, Node: w.Node, VM: w.VM, Number: w.Number, Expect: model.Gen(w.Revision), Data: w.Data,
+		})
+	}
+	if d.err != nil {
+		return nil
+	}
+	return writes
+}
+
+// checkTogether returns why one of the writes of a KindDocuments is refused, or nil.
+func (s *State) checkTogether(cmd *Command) error {
+	writes, growth := cmd.Writes(), 0
+	if len(writes) == 0 {
+		return ErrDocument
+	}
+	for i, w := range writes {
+		key := w.DocumentKey()
+		if slices.ContainsFunc(writes[:i], func(other Command) bool { return other.DocumentKey() == key }) {
+			return ErrDocument
+		}
+		if err := s.checkRecords(w); err != nil {
+			return err
+		}
+		growth += len(w.Data) - len(s.Document(key).Data)
+	}
+	return s.checkRoom(growth, len(writes))
 }
 
 // write writes the command's document, or removes it.
@@ -106,6 +173,12 @@ func appendDocuments(b []byte, documents []model.Document) []byte {
 	return b
 }
 
+func (d *decoder) document() model.Document {
+	return model.Document{DocumentKey: model.DocumentKey{
+		Node: d.node("member"), VM: model.VMID(d.below("VM", 1<<16)), Number: uint16(d.below("number of the document", 1<<16)),
+	}, Revision: d.number("revision"), Data: d.text("document", model.MaxDocument)}
+}
+
 // documents reads what appendDocuments wrote.
 func (d *decoder) documents(s *State) {
 	d.at++ // the mark
@@ -114,9 +187,7 @@ func (d *decoder) documents(s *State) {
 		d.fail("an empty list of documents")
 	}
 	for ; n > 0 && d.err == nil; n-- {
-		doc := model.Document{DocumentKey: model.DocumentKey{
-			Node: d.node("member"), VM: model.VMID(d.below("VM", 1<<16)), Number: uint16(d.below("number of the document", 1<<16)),
-		}, Revision: d.number("revision"), Data: d.text("document", model.MaxDocument)}
+		doc := d.document()
 		key := doc.DocumentKey
 		ordered := len(s.documents) == 0 || compareKeys(s.documents[len(s.documents)-1].DocumentKey, key) < 0
 		whose := key.Node == model.NoNode || key.VM == 0 && s.members.All().Has(key.Node)

@@ -178,3 +178,32 @@ func TestFormatsBefore(t *testing.T) {
 	}
 	require.NotZero(t, index)
 }
+
+func TestDocumentsTogetherAreWrittenAllOrNone(t *testing.T) {
+	s, index := New(three), uint64(0)
+	apply := func(data string) error {
+		cmd, err := Decode(Command{Kind: KindDocuments, By: 1, Data: data}.Encode())
+		require.NoError(t, err)
+		require.Equal(t, model.Protocol9, cmd.Format())
+		index++
+		return s.Apply(index, cmd).Refused
+	}
+	large := strings.Repeat("x", model.MaxDocument)
+	require.NoError(t, apply(Together(model.Order{Number: 6, Data: large}, model.Order{VM: 7, Number: 4, Data: "first"}).Data))
+	before := []model.Document{
+		{DocumentKey: model.DocumentKey{Number: 6}, Revision: 1, Data: large},
+		{DocumentKey: model.DocumentKey{VM: 7, Number: 4}, Revision: 1, Data: "first"},
+	}
+	require.Equal(t, before, s.Documents())
+
+	good := model.Order{Number: 6, Revision: 1, Data: "second"}
+	require.ErrorIs(t, apply(Together(good, model.Order{VM: 7, Number: 4, Data: "stale"}).Data), ErrRevision)
+	require.ErrorIs(t, apply(Together(good, model.Order{Node: 9, Data: "of nobody"}).Data), ErrMember)
+	require.ErrorIs(t, apply(Together(good, good).Data), ErrDocument)
+	require.ErrorIs(t, apply(Together(good).Data+"\x00"), ErrDocument)
+	require.ErrorIs(t, apply(""), ErrDocument)
+	require.Equal(t, before, s.Documents())
+
+	require.NoError(t, apply(Together(good, model.Order{VM: 7, Number: 4, Revision: 1}).Data))
+	require.Equal(t, []model.Document{{DocumentKey: model.DocumentKey{Number: 6}, Revision: index, Data: "second"}}, s.Documents())
+}
