@@ -3,6 +3,7 @@ package engine_test
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -175,6 +176,18 @@ func (r *runner) step(id model.NodeID, ev *model.Event) {
 func (r *runner) later(id model.NodeID, d time.Duration, ev model.Event) {
 	r.count++
 	r.queue = append(r.queue, due{at: r.now.Add(d), number: r.count, to: id, life: r.members[id].life, ev: ev})
+}
+
+// until lets time pass until an effect of the kind.
+func (r *runner) until(kind model.EffectKind) {
+	r.all, r.trace = true, nil
+	for range 100_000 {
+		if slices.ContainsFunc(r.trace, func(line string) bool { return strings.Contains(line, " vm=1 "+kind.String()) }) {
+			return
+		}
+		r.run(10 * time.Microsecond)
+	}
+	require.FailNow(r.t, "it did not happen", "%v", kind)
 }
 
 // run lets time pass.
