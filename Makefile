@@ -15,9 +15,14 @@ PLANTED     = ./scenarios ./scenarios/campaign/reduce ./engine/dr ./engine/lease
 LIGHT       = -ldflags=-w
 # The longest that the tests of one package may take. Go's default of 10 minutes is too close for pools of daemons on a busy machine.
 TEST_TIME  ?= 45m
-# The scenario library on real daemons is in both lists: all of it as it is, and a sample under the race detector.
-# What make test runs as it is, and what it runs under the race detector: the lab and the command, which need most of the libraries
-# and so are built only once, and packages among the others that start goroutines. The table of planted bugs would take too long.
+# make test runs one in SAMPLE scripts of the scenario library on real daemons. The number of commits decides which.
+SAMPLE     ?= 16
+# Tests that make test leaves to make test-all, besides those that -short skips.
+SLOW       ?= TestCampaignOnDaemons TestFailedPlanIsReplayedAndReduced
+# Programs without which some tests are skipped.
+TEST_TOOLS  = mailpit mandoc promtool qemu-img
+# make test-all runs PLAIN in full, and RACE with -short under the race detector: the command, the daemon, the lab, and the other
+# packages that start goroutines. The scenario library on real daemons is in both lists.
 PLAIN       = ./xen/internal/testbed/backend ./xen/internal/testbed/campaign ./engine/... ./faults/... ./reports/... ./scenarios/... ./sim/...
 # The longest go first, so that no processor waits for them at the end.
 RACE       ?= $(addprefix ./,$(patsubst %/,%,$(sort $(dir $(shell grep -rlE '^[[:space:]]+go [a-z]|\.Go.func|AfterFunc.' --include='*.go' --exclude=planted_test.go reports scenarios sim))))) ./cmd/... ./xen/...
@@ -73,7 +78,7 @@ NO_RELEASED = the released commit $(RELEASED) is not in this checkout (a shallow
 HAVE_CC := $(shell command -v "$$($(GO) env CC)" >/dev/null 2>&1 && echo yes)
 
 .DEFAULT_GOAL := build
-.PHONY: help build try test-deps debian-test-deps browser-test browser-bench script-test script-lint package api certify campaign campaign-daemon test plain race bench ft-bench idle-bench import-deps disk-deps disk-test disk-bench portable apidiff lint fmt fuzz planted lab-deps lab-avx-deps lab lab-test lab-ci lab-baseline demo stock-deps stock-demo clean
+.PHONY: help build try test-deps debian-test-deps browser-test browser-bench script-test script-lint package api reference certify campaign campaign-daemon test test-all plain race bench ft-bench idle-bench import-deps disk-deps disk-test disk-bench portable apidiff lint fmt fuzz planted lab-deps lab-avx-deps lab lab-test lab-ci lab-baseline demo stock-deps stock-demo clean
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  \1\t/' | expand -t 12
@@ -101,6 +106,10 @@ package: ## build the packages holdfast and holdfast-witness in out, as .deb and
 api: ## write the Go code of the operators' API anew from its schema in xen/api/holdfast/v1
 	$(GO) run ./xen/api/generate
 
+reference: ## regenerate the pages of docs/reference that come from tables in the code
+	HOLDFAST_UPDATE=1 $(GO) test $(LIGHT) -vet=off -count=1 -run '^TestReference$$' \
+	  $(addprefix ./,$(sort $(dir $(shell grep -rl '^func TestReference[^A-Za-z]' --include='*_test.go' cmd xen))))
+
 certify: build ## run all fault scenarios; writes out/certify/index.html, junit.xml, certificate.json
 	bin/holdfast certify --out $(OUT)
 
@@ -110,17 +119,23 @@ campaign: build ## run SEEDS random plans of faults (default 1000); writes out/c
 campaign-daemon: build ## run SEEDS random plans of faults and operators' commands on real daemons; writes out/campaign-daemon/index.html
 	bin/holdfast campaign --backend daemon --seeds $(SEEDS) $(CAMPAIGN)
 
-test: ## run all tests, those of packages with goroutines under the race detector, and plant the bugs that they must find
-	@$(MAKE) --no-print-directory -k test-deps SUDO='sudo -n' || echo "make test: some tools are missing, so the tests that need them are SKIPPED"
+test: ## test every package, with a sample of the long sweeps; needs only Go
+	HOLDFAST_SAMPLE=$$(git rev-list --count HEAD 2>/dev/null || echo 0)/$(SAMPLE) \
+	  $(GO) test $(LIGHT) -vet=off -short -p 4 -timeout $(TEST_TIME) -skip '$(if $(SLOW),^($(subst $() ,|,$(strip $(SLOW))))$$)' ./...
+	@for tool in $(TEST_TOOLS); do command -v $$tool >/dev/null || echo "make test: $$tool is not installed, so the tests that need it were SKIPPED"; done
+	@echo "make test: passed; make test-all adds the race detector, planted bugs, the console's script, mixed versions and the full sweeps"
+
+test-all: ## run all tests in full, with the race detector, planted bugs, a browser and mixed versions; installs what they need
+	@$(MAKE) --no-print-directory -k test-deps SUDO='sudo -n' || echo "make test-all: some tools are missing, so the tests that need them are SKIPPED"
 ifeq ($(HAVE_CC),yes)
 	@$(MAKE) --no-print-directory -j2 race plain
 else
 	$(GO) test -timeout $(TEST_TIME) ./...
 	@$(MAKE) --no-print-directory planted
-	@echo "make test: no C compiler found, so the race detector was not run (make race needs one)"
+	@echo "make test-all: no C compiler found, so the race detector was not run (make race needs one)"
 endif
 	@$(MAKE) --no-print-directory script-test browser-test
-	@$(HAVE_RELEASED) || echo "make test: the pool of mixed versions may have been SKIPPED: $(NO_RELEASED)"
+	@$(HAVE_RELEASED) || echo "make test-all: the pool of mixed versions may have been SKIPPED: $(NO_RELEASED)"
 
 test-deps: debian-test-deps $(NPM) $(TOOLS)/bin/mailpit $(TOOLS)/bin/promtool ## install what tests need: Chromium, Node, npm packages, Mailpit, mandoc, promtool
 
@@ -175,7 +190,7 @@ plain:
 	@$(MAKE) --no-print-directory planted
 
 race: ## run the tests of packages with goroutines under the race detector (needs a C compiler)
-	CGO_ENABLED=1 $(GO) test $(LIGHT) -timeout $(TEST_TIME) $(RACE_FLAGS) -short -p 3 -parallel 4 $(RACE) # tests with pools of daemons wait most of their time
+	CGO_ENABLED=1 $(GO) test $(LIGHT) -timeout $(TEST_TIME) $(RACE_FLAGS) -short -p 3 -parallel 4 $(RACE)
 
 bench: ## run all benchmarks
 	$(GO) test -run '^$$' -bench . -benchmem ./...

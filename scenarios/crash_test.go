@@ -162,7 +162,7 @@ func crashScript(t *testing.T, path, member string, n uint64) *script.Script {
 	return s
 }
 
-// boundaryStride is for make test, which has no time for all boundaries: neighbours seldom differ.
+// boundaryStride is for make test-all, which has no time for all boundaries: neighbours seldom differ.
 var boundaryStride = flag.Int("stride", 4, "TestCrashAtEveryEffect leaves out all effect boundaries but each so-manyth; 1 leaves out none")
 
 // TestCrashAtEveryEffect crashes the daemon of each member at the effect boundaries of each main path at which that makes a difference.

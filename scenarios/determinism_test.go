@@ -67,7 +67,7 @@ func TestSameSeedInAnotherProcess(t *testing.T) {
 	require.Equal(t, cases, i)
 }
 
-// TestRecordedTraces compares with hashes that were recorded by another build. make test
+// TestRecordedTraces compares with hashes that were recorded by another build. make test-all
 // runs it with and without the race detector, so that both are compared with each other.
 func TestRecordedTraces(t *testing.T) {
 	const cases = 24

@@ -18,8 +18,12 @@ func modes() []Options { return []Options{{}, {Unbounded: true}} }
 
 // TestScriptsAreValid: what is drawn parses back to itself, is canonical, and says the same twice.
 func TestScriptsAreValid(t *testing.T) {
+	plans := uint64(seeds)
+	if testing.Short() {
+		plans /= 10
+	}
 	for _, o := range modes() {
-		for seed := range uint64(seeds) {
+		for seed := range plans {
 			s := Draw(seed, o)
 			require.NoError(t, script.Validate(s), "seed %d\n%s", seed, script.Format(s))
 			text := script.Format(s)

@@ -45,6 +45,9 @@ var building sync.Mutex
 
 // programOf returns the program of a member of a release. It is built once, and kept in the user's cache.
 func programOf(t *testing.T, commit string) string {
+	if os.Getenv("HOLDFAST_SAMPLE") != "" { // -short cannot decide this: the run under the race detector has it too
+		t.Skip("it needs a build of an earlier release; make test-all runs it")
+	}
 	building.Lock()
 	defer building.Unlock()
 	source, err := os.ReadFile("member_test.go")

@@ -3,6 +3,8 @@ package backend
 import (
 	"bytes"
 	"flag"
+	"fmt"
+	"os"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -21,7 +23,7 @@ var (
 	showLog = flag.Bool("log", false, "print the daemons' logs of scripts that pass, too")
 )
 
-// sample is what -short runs, as under the race detector.
+// sample is what -short always runs.
 var sample = []string{
 	"ft/bank-power-loss", "ha/bank-power-loss", "ft/daemon-crash-between-effects", "ft/freeze-long", "kind/disk-hang-restart", "operator/migrate-ft",
 }
@@ -39,13 +41,29 @@ func run(t *testing.T, s *script.Script) (result *reports.Scenario, log string) 
 	return result, trace.String()
 }
 
-func TestLibrary(t *testing.T) {
-	names := library.List()
-	if testing.Short() {
-		require.Subset(t, names, sample)
-		names = slices.Clone(sample)
+// chosen returns the whole library, or with -short the sample. HOLDFAST_SAMPLE=I/N adds every Nth script to that, from number I on.
+func chosen(t *testing.T) []string {
+	all := library.List()
+	if !testing.Short() {
+		return all
 	}
-	for _, name := range names {
+	require.Subset(t, all, sample)
+	names := slices.Clone(sample)
+	if share := os.Getenv("HOLDFAST_SAMPLE"); share != "" {
+		var first, step uint
+		_, err := fmt.Sscanf(share, "%d/%d", &first, &step)
+		require.True(t, err == nil && step > 0, "HOLDFAST_SAMPLE is %q, and must be like 3/16", share)
+		for i := first % step; i < uint(len(all)); i += step {
+			if !slices.Contains(sample, all[i]) {
+				names = append(names, all[i])
+			}
+		}
+	}
+	return names
+}
+
+func TestLibrary(t *testing.T) {
+	for _, name := range chosen(t) {
 		s, err := library.Get(name)
 		require.NoError(t, err)
 		t.Run(s.Name, func(t *testing.T) {
