@@ -108,7 +108,7 @@ api: ## write the Go code of the operators' API anew from its schema in xen/api/
 
 reference: ## regenerate the pages of docs/reference that come from tables in the code
 	HOLDFAST_UPDATE=1 $(GO) test $(LIGHT) -vet=off -count=1 -run '^TestReference$$' \
-	  $(addprefix ./,$(sort $(dir $(shell grep -rl '^func TestReference[^A-Za-z]' --include='*_test.go' cmd xen))))
+	  $(addprefix ./,$(sort $(dir $(shell grep -rl '^func TestReference[^A-Za-z]' --include='*_test.go' cmd scenarios xen))))
 
 certify: build ## run all fault scenarios; writes out/certify/index.html, junit.xml, certificate.json
 	bin/holdfast certify --out $(OUT)

@@ -49,10 +49,10 @@ output folder: index.html for people, junit.xml for build servers, certificate.j
 archives. No report is written when the run is interrupted.
 
 With --backend daemon they run on real daemons in this process, in real time, with guests, disks and
-network in memory (docs/dev/daemon-backend.md). Scenarios that need what the daemon does not have are
+network in memory (docs/dev/testing.md). Scenarios that need what the daemon does not have are
 skipped with the reason. The daemons' logs are kept below logs/.
 
-With --backend lab they run on real Xen hosts in emulated machines (docs/dev/lab.md), protected by a
+With --backend lab they run on real Xen hosts in emulated machines (docs/dev/testing.md), protected by a
 driver: Holdfast, or another tool for comparison. Scenarios that the driver cannot run are
 skipped with the reason. Client histories are saved in histories/, and machine logs in logs/.
 Repeat an interrupted command to resume it, provided that the programs are unchanged.`,

@@ -32,7 +32,7 @@ func (a *app) labCommand() *cobra.Command {
 		Use:   "lab",
 		Short: "Run real Xen hosts in emulated machines on this computer",
 		Long: `Runs real Xen hosts in emulated machines (QEMU, in software) on an ordinary Linux
-computer, without root. See docs/dev/lab.md.`,
+computer, without root. See docs/dev/testing.md.`,
 		Args: knownCommand,
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 		PersistentPreRunE: func(*cobra.Command, []string) error {
@@ -219,8 +219,7 @@ func (a *app) labFault(o *labOptions) *cobra.Command {
 		Use:   "fault FAULT",
 		Short: "Inject a network, disk or power fault, in scenario syntax",
 		Long: `Injects a fault into the lab's network, a host's disk or its power, written as in a scenario
-script (docs/dev/scenarios.md), with the hosts' names. What each fault does is in docs/dev/lab.md
-and docs/dev/lab-network.md.`,
+script (docs/reference/scenarios.md), with the hosts' names.`,
 		Example: "  holdfast lab fault 'cut a1 a <-> b for 10s'\n  holdfast lab fault 'disk-slow a db by 50ms for 1m'\n  holdfast lab fault 'power-off b lose-unsynced'\n  holdfast lab fault 'isolate b'\n  holdfast lab fault heal-all",
 		Args:    someArguments("a fault, written as in a script"),
 		RunE: func(cmd *cobra.Command, args []string) error {

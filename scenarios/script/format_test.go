@@ -1,10 +1,8 @@
 package script
 
 import (
-	"flag"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -166,7 +164,7 @@ func TestEventsAreTheEnginesNotices(t *testing.T) {
 	}
 }
 
-var update = flag.Bool("update", false, "rewrite the tables of docs/dev/scenarios.md and docs/dev/settings.md")
+const referencePage = "../../docs/reference/scenarios.md"
 
 // tables returns the tables of the reference that the code knows: what precedes each one, and its rows.
 func tables() map[string][]string {
@@ -192,52 +190,38 @@ func tables() map[string][]string {
 	return all
 }
 
-func TestReferenceIsComplete(t *testing.T) {
-	pages := map[string]string{"scenarios.md": "", "settings.md": ""}
-	path := func(name string) string { return filepath.Join("..", "..", "docs", "dev", name) }
-	for name := range pages {
-		b, err := os.ReadFile(path(name))
-		require.NoError(t, err)
-		pages[name] = string(b)
-	}
+func TestReference(t *testing.T) {
+	b, err := os.ReadFile(referencePage)
+	require.NoError(t, err)
+	page := string(b)
 	for head, rows := range tables() {
-		name := "scenarios.md"
-		if strings.HasPrefix(head, "| setting |") {
-			name = "settings.md"
-		}
-		before, rest, found := strings.Cut(pages[name], head)
-		require.True(t, found, "%s has no table that begins with %q", name, head)
-		there, after, _ := strings.Cut(rest, "\n\n")
-		want := strings.Join(rows, "")
-		if *update {
-			pages[name] = before + head + want + "\n" + after
-			continue
-		}
-		assert.Equal(t, want, there+"\n", "go test ./scenarios/script -run Reference -update mends it")
+		before, rest, found := strings.Cut(page, head)
+		require.True(t, found, "the page has no table that begins with %q", head)
+		_, after, _ := strings.Cut(rest, "\n\n")
+		page = before + head + strings.Join(rows, "") + "\n" + after
 	}
-	reference := pages["scenarios.md"]
+	if os.Getenv("HOLDFAST_UPDATE") == "1" {
+		require.NoError(t, os.WriteFile(referencePage, []byte(page), 0o644))
+	} else {
+		assert.Equal(t, page, string(b), "the tables are out of date; run: make reference")
+	}
 	for _, w := range expectWords {
-		assert.Contains(t, reference, "`"+w.text)
+		assert.Contains(t, page, "`"+w.text)
 	}
 	for _, s := range statements {
-		assert.Contains(t, reference, "\n### `"+s.word)
-	}
-	if *update {
-		for name, text := range pages {
-			require.NoError(t, os.WriteFile(path(name), []byte(text), 0o644))
-		}
+		assert.Contains(t, page, "\n### `"+s.word)
 	}
 }
 
 // Every example in the reference is a script that is accepted as it stands.
 func TestReferenceExamplesParse(t *testing.T) {
-	b, err := os.ReadFile(filepath.Join("..", "..", "docs", "dev", "scenarios.md"))
+	b, err := os.ReadFile(referencePage)
 	require.NoError(t, err)
 	blocks := strings.Split(string(b), "```hfs\n")[1:]
 	require.NotEmpty(t, blocks)
 	for _, block := range blocks {
 		text, _, _ := strings.Cut(block, "```")
-		_, err := Parse("docs/dev/scenarios.md", text)
+		_, err := Parse(referencePage, text)
 		assert.NoError(t, err)
 	}
 }

@@ -20,7 +20,7 @@ const (
 )
 
 // TestTransparentCheckpoints: a guest under load logs nothing during many checkpoints, and then survives power cuts at random moments.
-// docs/dev/lab.md lists the variables that choose its kernel, its vCPUs and the number of cuts.
+// The package comment lists the variables that choose its kernel, its vCPUs and the number of cuts.
 func TestTransparentCheckpoints(t *testing.T) {
 	needLab(t)
 	method := cmp.Or(os.Getenv("HOLDFAST_LAB_METHOD"), transparent)

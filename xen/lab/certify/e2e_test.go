@@ -166,7 +166,7 @@ func TestDriversOnHosts(t *testing.T) {
 }
 
 // waitsForEver reports whether nobody runs the guest because of a mistake of Xen's. A stream that ends between the two
-// records with which a checkpoint ends leaves its receiver waiting for the second one (docs/performance.md).
+// records with which a checkpoint ends leaves its receiver waiting for the second one.
 func waitsForEver(r *Result) bool {
 	return slices.ContainsFunc(r.Scenario.Notices, func(n reports.Mark) bool {
 		for _, sign := range []string{"nobody runs the guest; host b: domain vm--incoming is in state", "xl migrate-receive -r runs", "stream: the connection ended"} {
