@@ -12,6 +12,7 @@ import (
 	"holdfast/xen/disk/layout"
 	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
+	"holdfast/xen/internal/base/atomicfile"
 )
 
 // An added disk enlarges the copy, as growth does. A removed disk keeps its place in the copy's space, which then reads as zeros.
@@ -83,7 +84,7 @@ func (p Place) SetAsideRemoved() error {
 		if err := os.MkdirAll(p.RemovedFolder(), 0o700); err != nil {
 			return err
 		}
-		if err := syncFolder(filepath.Dir(p.Folder)); err != nil {
+		if err := atomicfile.SyncFolder(filepath.Dir(p.Folder)); err != nil {
 			return err
 		}
 		to := filepath.Join(p.RemovedFolder(), d.KeptAs)
@@ -93,7 +94,7 @@ func (p Place) SetAsideRemoved() error {
 		if err := os.Rename(from, to); err != nil {
 			return err
 		}
-		if err := errors.Join(syncFolder(p.RemovedFolder()), syncFolder(p.Folder)); err != nil {
+		if err := errors.Join(atomicfile.SyncFolder(p.RemovedFolder()), atomicfile.SyncFolder(p.Folder)); err != nil {
 			return err
 		}
 	}

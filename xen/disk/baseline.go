@@ -13,6 +13,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk/marks"
+	"holdfast/xen/internal/base/atomicfile"
 	"holdfast/xen/internal/base/iolock"
 )
 
@@ -255,7 +256,7 @@ func DropJournal(p Place) error {
 	if err := removeFile(filepath.Join(p.Folder, journalFile)); err != nil {
 		return err
 	}
-	return syncFolder(p.Folder)
+	return atomicfile.SyncFolder(p.Folder)
 }
 
 func removeFile(path string) error {

@@ -12,6 +12,7 @@ import (
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
+	"holdfast/xen/internal/base/atomicfile"
 )
 
 // grownFile is the log of a copy that is about to become larger. What is new is blank on every copy, so that nothing of
@@ -234,5 +235,5 @@ func (p Place) succeed(want *marks.Head, differing model.Bitmap) error {
 	if err != nil {
 		return err
 	}
-	return syncFolder(p.Folder)
+	return atomicfile.SyncFolder(p.Folder)
 }

@@ -13,6 +13,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk/sums"
+	"holdfast/xen/internal/base/atomicfile"
 )
 
 // holes are the blocks of a copy that are known to be wrong, or that the device cannot read. Each one counts as unreadable until somebody writes there, also
@@ -66,7 +67,7 @@ var (
 func (h *holes) load(p Place, made model.Gen, void bool) error {
 	h.path, h.made, h.of = filepath.Join(p.Folder, holesFile), made, map[int64]hole{}
 	if void && os.Remove(h.path) == nil {
-		return syncFolder(p.Folder)
+		return atomicfile.SyncFolder(p.Folder)
 	}
 	text, err := os.ReadFile(h.path)
 	if errors.Is(err, os.ErrNotExist) {

@@ -7,12 +7,12 @@ import (
 	"hash/crc32"
 	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/marks"
+	"holdfast/xen/internal/base/atomicfile"
 )
 
 // journal is the file beside a copy with the writes of one epoch that were promised to be durable before they are on the copy. Writing them again does no
@@ -131,17 +131,7 @@ func (j *journal) makeRoom(p Place, size int64) error {
 		return err
 	}
 	j.d = d
-	return syncFolder(p.Folder)
-}
-
-// syncFolder makes durable which files a folder has.
-func syncFolder(path string) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	return f.Sync()
+	return atomicfile.SyncFolder(p.Folder)
 }
 
 // retire makes the copy durable, and what the journal has void.

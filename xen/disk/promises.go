@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"holdfast/engine/model"
+	"holdfast/xen/internal/base/atomicfile"
 )
 
 // kept is how often a copy promised that something is durable, as remembered on another device. A copy that shows less lied about that, or somebody
@@ -94,7 +95,7 @@ func (c *Copy) storeWithdrawal() error {
 	if c.Remember() == nil {
 		return nil
 	}
-	return errors.Join(removePromises(c.promises.path), syncFolder(filepath.Dir(c.promises.path)))
+	return errors.Join(removePromises(c.promises.path), atomicfile.SyncFolder(filepath.Dir(c.promises.path)))
 }
 
 // writeDurably replaces a file by what describes something, in JSON.
@@ -103,19 +104,7 @@ func writeDurably(path string, what any) error {
 	if err != nil {
 		return err
 	}
-	// The temporary name differs at its beginning, because the end of the path is a VM's name, which may be anything.
-	f, err := os.OpenFile(filepath.Join(filepath.Dir(path), ".new-"+filepath.Base(path)), os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(text)
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(f.Name(), path); err != nil {
-		return err
-	}
-	return syncFolder(filepath.Dir(path))
+	return atomicfile.Write(path, text)
 }
 
 func removePromises(path string) error {

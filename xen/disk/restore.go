@@ -14,6 +14,7 @@ import (
 
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/layout"
+	"holdfast/xen/internal/base/atomicfile"
 )
 
 // A backup reaches a closed copy through a sparse file in its folder, laid out like the copy. The name of that file is the state of
@@ -82,7 +83,7 @@ func (s *Stage) WriteAt(b []byte, at int64) (int, error) {
 }
 
 // Sync makes the stage durable.
-func (s *Stage) Sync() error { return errors.Join(s.file.Sync(), syncFolder(s.folder)) }
+func (s *Stage) Sync() error { return errors.Join(s.file.Sync(), atomicfile.SyncFolder(s.folder)) }
 
 // Close leaves the file to BeginRestore or RemoveStages.
 func (s *Stage) Close() error { return s.file.Close() }
@@ -116,7 +117,7 @@ func BeginRestore(p Place, id string) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(os.WriteFile(begun, nil, 0o600), syncFolder(p.Folder)); err != nil {
+	if err := errors.Join(os.WriteFile(begun, nil, 0o600), atomicfile.SyncFolder(p.Folder)); err != nil {
 		return err
 	}
 	return p.renameIfExists(p.stagePath(id), writingFile)
@@ -128,7 +129,7 @@ func (p Place) renameIfExists(path, name string) error {
 	} else if err != nil {
 		return err
 	}
-	return syncFolder(p.Folder)
+	return atomicfile.SyncFolder(p.Folder)
 }
 
 // Restoring reports whether a restore may have begun and not ended.
@@ -177,7 +178,7 @@ func EndRestore(p Place) error {
 	if err := removeFile(filepath.Join(p.Folder, restoredFile)); err != nil {
 		return err
 	}
-	return syncFolder(p.Folder)
+	return atomicfile.SyncFolder(p.Folder)
 }
 
 func (p Place) writeBackup(ctx context.Context, path string, progress func(done, total int64)) (err error) {

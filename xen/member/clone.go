@@ -23,7 +23,7 @@ func MarkClone(folder string, r link.Refusal) error {
 	if err != nil {
 		return err
 	}
-	return replaceFile(ClonePath(folder), append(text, '\n'), 0o600)
+	return ReplaceFile(ClonePath(folder), append(text, '\n'), 0o600)
 }
 
 // ReadClone returns what MarkClone has recorded, or nil.

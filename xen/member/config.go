@@ -229,5 +229,5 @@ func (c *Config) Write(path string) error {
 	if err != nil {
 		return err
 	}
-	return replaceFile(path, append([]byte(text), body...), 0o644)
+	return ReplaceFile(path, append([]byte(text), body...), 0o644)
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"holdfast/engine/model"
+	"holdfast/xen/internal/base/atomicfile"
 	"holdfast/xen/journal"
 	"holdfast/xen/link"
 )
@@ -137,7 +138,7 @@ func (i *Identity) Write(folder string) error {
 	if err := setAside(folder, journal.File, cloneFile, "promises-*"); err != nil {
 		return err
 	}
-	return replaceFile(path, text.Bytes(), 0o600)
+	return ReplaceFile(path, text.Bytes(), 0o600)
 }
 
 // setAside gives files other names, under which nobody looks for them.
@@ -156,11 +157,6 @@ func setAside(folder string, patterns ...string) error {
 
 // ReplaceFile writes a whole file durably, or leaves what is there.
 func ReplaceFile(path string, content []byte, mode fs.FileMode) error {
-	return replaceFile(path, content, mode)
-}
-
-// replaceFile puts a whole file in a place, durably, or leaves what is there.
-func replaceFile(path string, content []byte, mode fs.FileMode) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
@@ -168,17 +164,11 @@ func replaceFile(path string, content []byte, mode fs.FileMode) error {
 	if err != nil {
 		return err
 	}
-	defer os.Remove(f.Name()) // it is gone if all went well
-	_, err = f.Write(content)
-	if err = errors.Join(err, inheritOwner(f), f.Chmod(mode), f.Sync(), f.Close()); err != nil {
+	if err := errors.Join(inheritOwner(f), f.Chmod(mode)); err != nil {
+		return errors.Join(err, f.Close(), os.Remove(f.Name()))
+	}
+	if err := atomicfile.ReplaceWith(f, path, content); err != nil {
 		return err
 	}
-	if err := os.Rename(f.Name(), path); err != nil {
-		return err
-	}
-	folder, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	return errors.Join(folder.Sync(), folder.Close())
+	return atomicfile.SyncFolder(filepath.Dir(path))
 }

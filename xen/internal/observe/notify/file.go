@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"holdfast/xen/internal/base/atomicfile"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/observe/notify/incident"
 )
@@ -70,29 +71,9 @@ func (f *stateFile) write(s *state) {
 	if bytes.Equal(data, f.written) {
 		return
 	}
-	if err := replaceFile(f.path, data); err == nil {
+	if err := atomicfile.Write(f.path, data); err == nil {
 		f.written = data
 	} else if f.failures.Due(err.Error()) {
 		f.log.Warn("cannot store the record of notifications", "error", err)
 	}
-}
-
-// replaceFile leaves either the old content or the new one, also after a power cut.
-func replaceFile(path string, data []byte) error {
-	file, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = file.Write(data)
-	if err := errors.Join(err, file.Sync(), file.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(file.Name(), path); err != nil {
-		return err
-	}
-	folder, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	return errors.Join(folder.Sync(), folder.Close())
 }

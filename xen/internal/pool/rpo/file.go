@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"holdfast/engine/model"
+	"holdfast/xen/internal/base/atomicfile"
 	"holdfast/xen/internal/base/iolock"
 )
 
@@ -77,7 +78,10 @@ func (f *file) write(copies map[model.VMID]completion, log *slog.Logger) {
 	if f.closed || maps.Equal(copies, f.written) {
 		return
 	}
-	err := f.replace(copies)
+	text, err := json.Marshal(content{fileVersion, copies})
+	if err == nil {
+		err = atomicfile.Replace(f.path, append(text, '\n'))
+	}
 	switch {
 	case err == nil:
 		f.written = copies
@@ -85,17 +89,6 @@ func (f *file) write(copies map[model.VMID]completion, log *slog.Logger) {
 		log.Warn("cannot store the age of the recovery copies; after a restart they will seem older than they are", "error", err)
 	}
 	f.failing = err != nil
-}
-
-func (f *file) replace(copies map[model.VMID]completion) error {
-	out, err := os.OpenFile(f.path+".new", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	if err := errors.Join(json.NewEncoder(out).Encode(content{fileVersion, copies}), out.Sync(), out.Close()); err != nil {
-		return err
-	}
-	return os.Rename(out.Name(), f.path)
 }
 
 func (f *file) close() {

@@ -12,6 +12,7 @@ import (
 
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/device"
+	"holdfast/xen/internal/base/atomicfile"
 )
 
 const (
@@ -55,7 +56,7 @@ func (s *segments) use(index int64, create bool) error {
 		return err
 	}
 	if s.file, s.index = file, index; create {
-		return syncFolder(s.place.Folder)
+		return atomicfile.SyncFolder(s.place.Folder)
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/marks"
+	"holdfast/xen/internal/base/atomicfile"
 )
 
 const (
@@ -85,7 +86,7 @@ func createState(p disk.Place) (device.Device, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(syncFolder(p.Folder), syncFolder(filepath.Dir(p.Folder))); err != nil { // with them the names of the copy's files
+	if err := errors.Join(atomicfile.SyncFolder(p.Folder), atomicfile.SyncFolder(filepath.Dir(p.Folder))); err != nil { // with them the names of the copy's files
 		return nil, errors.Join(err, d.Close())
 	}
 	return d, nil
@@ -96,14 +97,6 @@ func (s state) write(d device.Device) error {
 		return err
 	}
 	return d.Sync()
-}
-
-func syncFolder(path string) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
 }
 
 // Since returns the generation since which the copy at a place is, or was, a recovery copy. It is 0 for any other copy. The error
