@@ -2,8 +2,8 @@ package main
 
 import "holdfast/reports"
 
-// The exit codes, as documented in docs/cli.md. Where several apply, safety comes before crash, crash before
-// liveness, liveness before inconclusive.
+// The exit codes, as documented in docs/reference/commands.md. Where several apply, safety comes before crash,
+// crash before liveness, liveness before inconclusive.
 const (
 	exitPass         = 0
 	exitSafety       = 1

@@ -15,7 +15,7 @@
 //
 // The program holds no knowledge about the protocol. Package scenarios runs, package reports/check judges,
 // package reports/render writes; what is here reads flags, shows progress and chooses the exit code.
-// docs/cli.md is the reference for users.
+// docs/reference/commands.md is the reference for users.
 package main
 
 import (
@@ -112,29 +112,11 @@ To enable shell completion, see "holdfast completion --help".`,
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return fmt.Errorf("%w; %q lists the flags", err, cmd.CommandPath()+" --help")
 	})
-	if pool := a.poolCommands(); len(pool) > 0 {
-		root.AddGroup(&cobra.Group{ID: groupPool, Title: "Pool commands:"})
-		addGroup(root, groupPool, pool...)
-	}
-	root.AddGroup(&cobra.Group{ID: groupProof, Title: "Verification commands:"})
-	addGroup(root, groupProof, a.certifyCommand(), a.campaignCommand(), a.replayCommand(), a.reduceCommand(), a.checkCommand(), a.scenariosCommand(), a.reportCommand(), a.labCommand())
-	root.AddCommand(a.versionCommand())
+	addByJob(root, append(a.poolCommands(), a.certifyCommand(), a.campaignCommand(), a.replayCommand(), a.reduceCommand(),
+		a.checkCommand(), a.scenariosCommand(), a.reportCommand(), a.labCommand(), a.versionCommand()))
 	addPackagingCommand(root)
 	a.complete(root)
 	return root
-}
-
-// The groups in which the help lists the commands.
-const (
-	groupPool  = "pool"
-	groupProof = "proof"
-)
-
-func addGroup(root *cobra.Command, group string, commands ...*cobra.Command) {
-	for _, cmd := range commands {
-		cmd.GroupID = group
-	}
-	root.AddCommand(commands...)
 }
 
 // knownCommand refuses the arguments of a command that has only subcommands, and names the nearest of those.

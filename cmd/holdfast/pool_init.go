@@ -171,7 +171,7 @@ func (a *app) beginPool(ctx context.Context, m *machine, pool string, alone bool
 		fmt.Fprintf(a.out, "\n%s:\n  holdfast join %s\n", who, t)
 	}
 	fmt.Fprint(a.out, "\nWhen they have joined, check the links, disks and memory:\n  holdfast doctor\n")
-	fmt.Fprint(a.out, "\nNobody is told of failures yet. To set up mail:\n  holdfast settings mail.server=HOST mail.to=ADDRESS\n")
+	fmt.Fprint(a.out, "\nNo alerts configured. To set up mail:\n  holdfast settings mail.server=HOST mail.to=ADDRESS\n")
 	return nil
 }
 

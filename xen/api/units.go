@@ -2,6 +2,7 @@ package api
 
 import (
 	"fmt"
+	"math"
 	"strconv"
 	"time"
 )
@@ -24,6 +25,17 @@ func BitRate(bits uint64) string {
 		}
 	}
 	return strconv.FormatFloat(value, 'g', 10, 64) + unit
+}
+
+// Size returns a number of bytes in binary units, with at most one decimal: "512 MiB", "1.5 GiB". The console formats sizes alike.
+func Size[N int64 | uint64](bytes N) string {
+	value, unit := float64(bytes), "B"
+	for _, larger := range []string{"KiB", "MiB", "GiB", "TiB", "PiB"} {
+		if value >= 1024 {
+			value, unit = value/1024, larger
+		}
+	}
+	return strconv.FormatFloat(math.Round(value*10)/10, 'f', -1, 64) + " " + unit
 }
 
 // Time returns an instant for a sentence, in local time. It has the date and the zone, because sites may be far apart.

@@ -12,6 +12,12 @@ func TestAgeRoundsUp(t *testing.T) {
 	}
 }
 
+func TestSizeUsesBinaryUnits(t *testing.T) {
+	for bytes, want := range map[uint64]string{0: "0 B", 1536: "1.5 KiB", 512 << 20: "512 MiB", 12<<30 + 1<<28: "12.3 GiB", 64 << 30: "64 GiB", 5000 << 30: "4.9 TiB"} {
+		require.Equal(t, want, Size(bytes))
+	}
+}
+
 func TestBitRate(t *testing.T) {
 	for bits, want := range map[uint64]string{500: "500bit", 64e3: "64kbit", 20e6: "20Mbit", 1_100_000_000: "1.1Gbit"} {
 		require.Equal(t, want, BitRate(bits))

@@ -36,7 +36,7 @@ func testUnfitDisks(t *testing.T) {
 		"'" + file("empty", 0) + ",raw,xvda,rw'":                              "empty has 0 bytes",
 		"'" + folder + "/gone,raw,xvda,rw'":                                   "no such file",
 		"'" + good + ",raw,xvda,rw', '" + link + ",raw,xvdb,rw'":              "db has its disk on " + link,
-		"'" + good + ",raw,xvda,rw', '" + good + ",raw,xvdb,rw'":              "another disk of the guest is also on",
+		"'" + good + ",raw,xvda,rw', '" + good + ",raw,xvdb,rw'":              "another disk of the VM is also on",
 		"'" + good + ",raw,xvda,rw', '" + file("b", 512) + ",raw,xvda,rw'":    "the same name",
 		"'" + good + ",qcow2,xvda,rw'":                                        "qemu-img convert",
 		"'" + good + ",raw'":                                                  "vdev=xvda",

@@ -39,7 +39,7 @@ func testNoMemoryForAllWards(t *testing.T) {
 	for _, m := range []*daemontest.Member{p.B, p.W} {
 		m.Await(func(s *v1.StatusResponse) bool {
 			return !s.Redundant && s.Summary == "If a fails now, mail stops: b could not boot it." &&
-				slices.Contains(s.ToDo, "b could not boot mail: 10 MiB of memory are free, and the guests that would fail over need 12 MiB. Fix that on b.")
+				slices.Contains(s.ToDo, "b could not boot mail: 10 MiB of memory are free, and the VMs that would fail over need 12 MiB. Fix that on b.")
 		})
 	}
 	p.B.Host.Change(func(m *hypervisor.Machine) { m.Free = 1 << 30 })

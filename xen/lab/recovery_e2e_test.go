@@ -39,10 +39,10 @@ func TestBootSiteLoss(t *testing.T) {
 	cut.Wait()
 	commits := load.stop()
 
-	s.await("c", "holdfast status | grep 'holdfast declare-dead a, then holdfast fail-over db'")
+	s.await("c", "holdfast status | grep 'holdfast declare-dead a, then holdfast recovery start db'")
 	until := s.completeUntil()
 	s.ok("exec", "c", "holdfast declare-dead a --confirm a")
-	s.ok("exec", "c", "holdfast fail-over db --confirm db --when-ready")
+	s.ok("exec", "c", "holdfast recovery start db --confirm db --when-ready")
 	promised, found := 0, s.examine("1")
 	for promised < len(commits) && commits[promised].Before(until) {
 		promised++

@@ -117,7 +117,7 @@ func (r *renumbering) run(ctx context.Context, args []string) (*v1.DoResponse, e
 		return refusal, nil
 	}
 	if r.dryRun {
-		return &v1.DoResponse{State: v1.DoResponse_POSSIBLE, Text: "Possible now: give " + r.name + " " + describeAddresses(want) + ". Nothing was changed."}, nil
+		return &v1.DoResponse{State: v1.DoResponse_POSSIBLE, Text: "Would give " + r.name + " " + describeAddresses(want) + ". Nothing was changed."}, nil
 	}
 	changed, err := member.ChangeAddresses(r.config, want)
 	if err != nil {

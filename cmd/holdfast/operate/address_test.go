@@ -86,7 +86,7 @@ func TestAddressOfOneMember(t *testing.T) {
 		a.address(0, "--management", "127.0.0.41")
 		a.address(0, "--a1", "127.0.0.42", "--a2", "127.0.0.43")
 		w.address(0, "--management", "127.0.0.61")
-		require.Regexp(t, `a +well +127.0.0.41:9470 +127.0.0.42:9470 +127.0.0.43:9470`, w.address(0))
+		require.Regexp(t, `a +online +127.0.0.41:9470 +127.0.0.42:9470 +127.0.0.43:9470`, w.address(0))
 		awaitEvent(t, p.B, "The addresses of a have changed: mgmt from 127.0.0.11:9470 to 127.0.0.41:9470.")
 		require.Contains(t, w.address(0, "--undo"), "w now has the addresses 127.0.0.31.")
 		p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.ToDo) == 0 })

@@ -112,7 +112,7 @@ func (a *asking) showAlerts(ctx context.Context) error {
 	}
 	head := s.Sender + " sends the notifications. No incident is open."
 	if s.Sender == "" {
-		head, code = "Nobody is told of failures yet: holdfast settings mail.server=HOST mail.to=ADDRESS", exitRefused
+		head, code = "No alerts configured. To set up mail: holdfast settings mail.server=HOST mail.to=ADDRESS", exitRefused
 	} else if s.Incident != "" {
 		head = fmt.Sprintf("%s sends the notifications. Open since %s: %s", s.Sender, dateAndTime(s.IncidentSince), s.Incident)
 	}

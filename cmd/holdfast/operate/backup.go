@@ -37,7 +37,7 @@ earlier backup of the same VM. With -, the backup goes to standard output, and a
 	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "check whether the operation is possible, and change nothing")
 	cmd.Flags().BoolVar(&force, "force", false, "replace FILE even if it is a backup of another VM")
 	cmd.Flags().StringVar(&spillLimit, "spill-limit", "",
-		"space for data that the guest overwrites during the backup, such as 10G (default: half of the free space)")
+		"space for data that the VM overwrites during the backup, such as 10G (default: half of the free space)")
 	return cmd
 }
 

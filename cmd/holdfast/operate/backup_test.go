@@ -206,7 +206,7 @@ func testBackupOfAStoppedVM(t *testing.T) {
 	g, path := newDiskGuest(t, daemontest.Start(t), "ha"), filepath.Join(t.TempDir(), "db.tar")
 	require.Contains(t, isRefused(t, g.W, "backup", "db", path), "db is on a. Run this command there.")
 	require.Contains(t, isRefused(t, g.A, "backup", "db", g.image), "is not a backup")
-	require.Contains(t, succeeds(t, g.A, "backup", "db", path, "--dry-run"), "Possible now")
+	require.Contains(t, succeeds(t, g.A, "backup", "db", path, "--dry-run"), "Would back up db")
 	require.NoFileExists(t, path)
 
 	g.writes(g.A, "B", 128)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -61,6 +62,11 @@ func configCommand(t Terminal) *cobra.Command {
 			case pending:
 				return errors.New("--pending only shows a configuration; use it without changes")
 			}
+			for _, arg := range args[1:] {
+				if found := fewMiB.FindStringSubmatch(arg); found != nil {
+					fmt.Fprintf(o.Err, "Warning: %s means %s MiB. For %[2]s GiB, use %[1]sG.\n", arg, found[1])
+				}
+			}
 			change.Vm = args[0]
 			return o.configure(cmd.Context(), change, confirm)
 		},
@@ -77,6 +83,9 @@ func configCommand(t Terminal) *cobra.Command {
 	f.StringVar(&confirm, "confirm", "", "the VM's name, to confirm the removal of a disk without a prompt")
 	return cmd
 }
+
+// fewMiB matches memory without a unit that was probably meant in GiB. It is not refused, because scripts may rely on the default unit.
+var fewMiB = regexp.MustCompile(`^(?:memory|maxmem)=(\d\d?)$`)
 
 func parseSizes(change *v1.Configure, args []string) error {
 	return assign(args,

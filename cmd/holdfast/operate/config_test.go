@@ -65,7 +65,9 @@ func (g *diskGuest) writesDisk(on *daemontest.Member, name, letter string) {
 func TestConfigTakesEffectAtTheNextStart(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		g := newDiskGuest(t, daemontest.Start(t), "ft")
-		require.Contains(t, succeeds(t, g.W, "config", "db", "memory=2", "--dry-run"), "would get")
+		preview, warning, _ := holdfast(t, g.W.Socket, "config", "db", "memory=2", "--dry-run")
+		require.Contains(t, preview, "would get")
+		require.Contains(t, warning, "memory=2 means 2 MiB. For 2 GiB, use memory=2G.")
 		require.False(t, find(g.W.Status(), "db").ConfigPending)
 		succeeds(t, g.W, "config", "db", "memory=2M")
 		out := succeeds(t, g.W, "config", "db", "vcpus=2", "--add-nic", "bridge=ward")
@@ -298,7 +300,7 @@ func TestConfigRefusals(t *testing.T) {
 			"already has a disk of that name":   "--add-disk xvda=1M",
 			"already has a drive xvda":          "--add-disk hda=1M",
 			"can have 256 GiB in all":           "--add-disk xvdb=1T",
-			"another disk of the guest is also": "--add-disk xvdb=" + g.image,
+			"another disk of the VM is also":    "--add-disk xvdb=" + g.image,
 			"The first disk, xvda,":             "--remove-disk xvda --confirm db",
 		} {
 			assert.Contains(t, isRefused(t, g.A, append([]string{"config", "db"}, strings.Fields(args)...)...), want)

@@ -3,6 +3,7 @@ package operate
 import (
 	"fmt"
 
+	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 )
 
@@ -47,14 +48,7 @@ func (a *asking) printCost(v *v1.VM) {
 		{"added latency", fmt.Sprintf("%s (target: %s)", latency, target)},
 		{"pause", pause},
 		{"checkpoints", fmt.Sprintf("%.1f a second", c.CheckpointsPerSecond)},
-		{"bandwidth", bandwidth(c.BytesPerSecond)},
+		{"bandwidth", api.Size(uint64(c.BytesPerSecond)) + "/s"},
 		{"throttled", fmt.Sprintf("%.1f %% of the time", 100*c.ThrottledShare)},
 	})
-}
-
-func bandwidth(bytesPerSecond float64) string {
-	if bytesPerSecond < 1<<20 {
-		return fmt.Sprintf("%.1f KB/s", bytesPerSecond/(1<<10))
-	}
-	return size(uint64(bytesPerSecond)) + "/s"
 }

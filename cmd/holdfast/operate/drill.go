@@ -13,11 +13,11 @@ import (
 )
 
 const drillHelp = `Resets a host for real, without a shutdown, and reports how the pool coped. The command first says what each VM will
-notice, and refuses unless the pool is fully redundant and every guest on the host is protected. Confirm by typing
+notice, and refuses unless the pool is fully redundant and every VM on the host is protected. Confirm by typing
 the host's name, or with --confirm HOST. Without HOST, it shows the running or the last drill.
 
 Another member measures the drill, so Ctrl-C does not stop it. A VM's interruption lasts from the reset until its guest
-runs, and its writes and replies no longer wait for the lost host. A guest that is booted needs its own boot time on top.
+runs, and its writes and replies no longer wait for the lost host. A VM that is booted needs its own boot time on top.
 
 Exit codes: 0 passed, 1 refused or failed, 3 still running, 4 no quorum or no response, 5 no result, 130 interrupted.`
 
@@ -141,7 +141,7 @@ func (a *asking) printDrill(d *v1.Drill) error {
 }
 
 var drillNotifications = map[v1.Drill_Notification]string{
-	v1.Drill_NOT_CONFIGURED: "none is set up, so nobody would hear of a real failure",
+	v1.Drill_NOT_CONFIGURED: "none is set up, so a real failure would send no alert",
 	v1.Drill_SENT:           "sent",
 	v1.Drill_NOT_SENT:       "NOT SENT",
 }

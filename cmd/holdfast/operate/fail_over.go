@@ -9,11 +9,18 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 )
 
+// failOverCommand is the former name of "recovery start", which scripts may still use.
 func failOverCommand(t Terminal) *cobra.Command {
+	cmd := recoveryStartCommand(t)
+	cmd.Use, cmd.Hidden = "fail-over VM", true
+	return cmd
+}
+
+func recoveryStartCommand(t Terminal) *cobra.Command {
 	o := ordering{asking: asking{Terminal: t}}
 	confirm := ""
 	cmd := &cobra.Command{
-		Use: "fail-over VM", Short: "Start a VM from its recovery copy, when its site is lost",
+		Use: "start VM", Short: "Start a VM from its recovery copy, when its site is lost",
 		Long: `Boots a VM on its recovery host. The writes that the recovery copy lacks are lost, so the command first shows how old
 the copy is. Confirm by typing the VM's name, or with --confirm VM.
 
@@ -41,8 +48,8 @@ If the pool has lost its quorum with the site, the command says how to continue 
 func failBackCommand(t Terminal) *cobra.Command {
 	o := ordering{asking: asking{Terminal: t}}
 	cmd := &cobra.Command{
-		Use: "fail-back VM", Short: "Return a VM to its own hosts after a fail-over",
-		Long: `Stops the guest on the recovery host, sends its last writes to its own site, and boots it there. No write that has
+		Use: "fail-back VM", Short: "Return a VM to its own hosts after \"recovery start\"",
+		Long: `Stops the VM on the recovery host, sends its last writes to its own site, and boots it there. No write that has
 reached its disks is lost. The guest is not shut down: to it, this is a power failure.
 
 The VM's own host must have caught up first. With --when-ready, the command waits for that.`,

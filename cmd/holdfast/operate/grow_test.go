@@ -22,15 +22,18 @@ func testGrow(t *testing.T) {
 	require.Zero(t, code)
 	require.Contains(t, out, "db is redundant at level ha")
 	out, _, _ = holdfast(t, p.B.Socket, "status", "db")
-	require.Contains(t, out, "xvda   1.0 MB")
-	require.Contains(t, out, "xvdb   3.0 MB")
+	require.Contains(t, out, "xvda   1 MiB")
+	require.Contains(t, out, "xvdb   3 MiB")
 	_, _, code = holdfast(t, p.A.Socket, "grow", "db")
 	require.Zero(t, code)
 	out, _, _ = holdfast(t, p.B.Socket, "status", "db")
-	require.Contains(t, out, "xvda   9.0 MB")
+	require.Contains(t, out, "xvda   9 MiB")
 	_, said, code := holdfast(t, p.A.Socket, "grow", "db")
 	require.Equal(t, exitRefused, code)
 	require.Contains(t, said, "Refused, nothing was changed: No disk of db has grown")
+	for _, size := range []string{"256G", "5000G"} {
+		require.Contains(t, isRefused(t, p.A, "grow", "db", "xvda", size), "can have 256 GiB in all")
+	}
 }
 
 func TestSizes(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"holdfast/cmd/holdfast/internal/vmsource"
+	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/xlcfg"
 )
@@ -228,9 +229,9 @@ func (o *ordering) showReading(source *vmsource.Source) (stop func()) {
 			case <-time.After(time.Second / 4):
 			}
 			if read, total := source.Progress(); total > 0 {
-				meter.show("%s: read %s of %s  %d %%", source.Name, size(uint64(read)), size(uint64(total)), read*100/total)
+				meter.show("%s: read %s of %s  %d %%", source.Name, api.Size(uint64(read)), api.Size(uint64(total)), read*100/total)
 			} else {
-				meter.show("%s: read %s", source.Name, size(uint64(read)))
+				meter.show("%s: read %s", source.Name, api.Size(uint64(read)))
 			}
 		}
 	}()

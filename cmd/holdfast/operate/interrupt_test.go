@@ -92,7 +92,7 @@ func TestBackupDryRunChecksTheDestination(t *testing.T) {
 		pipe := filepath.Join(t.TempDir(), "pipe")
 		require.NoError(t, unix.Mkfifo(pipe, 0o600))
 		for _, to := range []string{filepath.Join(folder, "db.tar"), pipe, "-"} {
-			require.Contains(t, succeeds(t, p.A, "backup", "db", to, "--dry-run"), "Possible now")
+			require.Contains(t, succeeds(t, p.A, "backup", "db", to, "--dry-run"), "Would back up db")
 		}
 		left, err := os.ReadDir(folder)
 		require.NoError(t, err)

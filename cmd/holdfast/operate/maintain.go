@@ -18,7 +18,7 @@ func maintainCommand(t Terminal) *cobra.Command {
 		Use: "maintain HOST", Short: "Move all VMs off a host for maintenance",
 		Long: `Migrates all VMs off a host, and waits until none runs there. The host keeps its disk copies. A VM at level ft
 pauses briefly. At the other levels it is stopped without a shutdown, as by a power cut, and booted on its other host.
-Guests outside the pool do not move.
+VMs outside the pool do not move.
 To end the maintenance, run: holdfast resume HOST
 
 With --until-boot, the command applies to this host, and maintenance ends at its next boot. VMs that cannot move

@@ -86,7 +86,7 @@ func TestNewVMAtTheRecoverySite(t *testing.T) {
 		s.A.PowerOff()
 		s.B.PowerOff()
 		s.C.Await(func(s *v1.StatusResponse) bool {
-			return strings.Contains(strings.Join(s.ToDo, ""), "holdfast fail-over db")
+			return strings.Contains(strings.Join(s.ToDo, ""), "holdfast recovery start db")
 		})
 		succeeds(t, s.C, "declare-dead", "a", "--confirm", "a")
 		restore(0, "rescued", "--level", "none")

@@ -47,7 +47,7 @@ func (t Terminal) escaping() Terminal {
 	return t
 }
 
-// The exit codes, as documented in docs/cli.md.
+// The exit codes, as documented in docs/reference/commands.md.
 const (
 	exitRefused     = 1 // or not redundant
 	exitUsage       = 2

@@ -84,7 +84,7 @@ func protectCommand(t Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "protect VM restart|ha|ft|none",
 		Short: "Protect a VM that runs on this host, or change its level",
-		Long: `Adds a guest that runs on this host to the pool, or changes the level of a protected VM. The VM
+		Long: `Adds a VM that runs on this host to the pool, or changes the level of a protected VM. The VM
 keeps running. The command waits until the second copy is complete.
 
   restart   if its host fails, the VM boots on the other host
@@ -92,10 +92,10 @@ keeps running. The command waits until the second copy is complete.
   ft        if its host fails, the VM resumes from memory on the other host
   none      the VM stops with its host
 
-With --on HOST, the guest is on that host, which reads its own file /etc/xen/VM.cfg. That works on
+With --on HOST, the VM is on that host, which reads its own file /etc/xen/VM.cfg. That works on
 any member, and from another machine.
 
-With --shared, the guest's disks are on storage that both hosts reach, and are not mirrored. Only
+With --shared, the VM's disks are on storage that both hosts reach, and are not mirrored. Only
 level restart is possible. The host that runs such a VM RESETS ITSELF when it loses quorum or its
 daemon stops. Confirm that by typing the VM's name, or with --confirm VM.`,
 		Args: names(2, "a VM and a level"),
@@ -126,12 +126,12 @@ daemon stops. Confirm that by typing the VM's name, or with --confirm VM.`,
 		},
 	}
 	o.flags(cmd)
-	cmd.Flags().StringVar(&from, "from", "", "the guest's configuration, xl.cfg(5), if it is not "+xlcfg.Folder+"/VM.cfg")
-	cmd.Flags().StringVar(&on, "on", "", "the guest's host, if it is not this machine")
+	cmd.Flags().StringVar(&from, "from", "", "the VM's configuration, xl.cfg(5), if it is not "+xlcfg.Folder+"/VM.cfg")
+	cmd.Flags().StringVar(&on, "on", "", "the VM's host, if it is not this machine")
 	cmd.Flags().StringVar(&second, "second", "", "the host for its second copy (default: the pool chooses)")
-	cmd.Flags().BoolVar(&boot, "boot", false, "start the guest here first; it must not run anywhere else")
+	cmd.Flags().BoolVar(&boot, "boot", false, "start the VM here first; it must not run anywhere else")
 	cmd.Flags().BoolVar(&force, "force", false, "accept a disk that was out of date when forget released it, or a shared disk without an identifier")
-	cmd.Flags().BoolVar(&shared, "shared", false, "the guest's disks are on storage that both hosts reach")
+	cmd.Flags().BoolVar(&shared, "shared", false, "the VM's disks are on storage that both hosts reach")
 	cmd.Flags().StringVar(&confirm, "confirm", "", "with --shared: the VM's name, to confirm without a prompt")
 	return cmd
 }
@@ -163,7 +163,7 @@ func forgetCommand(t Terminal) *cobra.Command {
 	confirm, force := "", false
 	cmd := &cobra.Command{
 		Use: "forget VM", Short: "Stop protecting a VM, and keep its disks",
-		Long: `Removes a stopped VM from the pool, and keeps its disks. Refuses if the guest's original disk is out of date, and
+		Long: `Removes a stopped VM from the pool, and keeps its disks. Refuses if the VM's original disk is out of date, and
 says where the newest data is. Confirm by typing the VM's name, or with --confirm VM.`,
 		Args: names(1, "the name of one VM"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -183,7 +183,7 @@ says where the newest data is. Confirm by typing the VM's name, or with --confir
 	}
 	o.flags(cmd)
 	cmd.Flags().StringVar(&confirm, "confirm", "", "the VM's name, to confirm without a prompt")
-	cmd.Flags().BoolVar(&force, "force", false, "release the guest's original disk even if it is out of date")
+	cmd.Flags().BoolVar(&force, "force", false, "release the VM's original disk even if it is out of date")
 	return cmd
 }
 

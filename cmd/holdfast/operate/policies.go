@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 )
 
@@ -61,7 +62,7 @@ func (a *asking) printSites(members []*v1.Member) {
 	for _, m := range members {
 		committed := "-"
 		if m.CapacityBytes != 0 {
-			committed = size(m.CommittedBytes) + " of " + size(m.CapacityBytes)
+			committed = api.Size(m.CommittedBytes) + " of " + api.Size(m.CapacityBytes)
 		}
 		if m.Site != "" || m.CapacityBytes != 0 {
 			rows = append(rows, []string{m.Name, cmp.Or(m.Site, "-"), committed})
@@ -101,7 +102,7 @@ func placeCommand(t Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "place VM restart|ha|ft|none", Short: "Show on which hosts a new VM fits best",
 		Long: `Shows the hosts that the policies choose for a VM that is not in the pool yet, or why there are none. Nothing is changed.
-Create the guest on the first host, and protect it there.`,
+Create the VM on the first host, and protect it there.`,
 		Example: "  holdfast place web ha --memory 4096",
 		Args:    names(2, "a VM and a level"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -109,13 +110,13 @@ Create the guest on the first host, and protect it there.`,
 			case !slices.Contains(levels, place.Level):
 				return fmt.Errorf("there is no level %q; use restart, ha, ft or none", place.Level)
 			case place.MemoryMib == 0:
-				return fmt.Errorf("place needs the guest's memory in MiB: %s", strings.TrimSpace(cmd.Example))
+				return fmt.Errorf("place needs the VM's memory in MiB: %s", strings.TrimSpace(cmd.Example))
 			}
 			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Place{Place: place}}, nil)
 		},
 	}
 	o.flags(cmd)
-	cmd.Flags().Uint32Var(&place.MemoryMib, "memory", 0, "the guest's memory in `MiB`, as in its configuration")
+	cmd.Flags().Uint32Var(&place.MemoryMib, "memory", 0, "the VM's memory in `MiB`, as in its configuration")
 	cmd.Flags().Uint32Var(&place.Vcpus, "vcpus", 1, "the number of its virtual processors")
 	return cmd
 }

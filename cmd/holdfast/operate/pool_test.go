@@ -167,9 +167,9 @@ func testBadInput(t *testing.T) {
 		{"events of nothing", p.A.Socket, []string{"events", "dbb"}, exitUsage, []string{"nothing is known of dbb"}},
 		{"unknown level", p.A.Socket, []string{"protect", "db", "fft"}, exitUsage, []string{`no level "fft"`, "restart, ha, ft"}},
 		{"no level", p.A.Socket, []string{"protect", "db"}, exitUsage, []string{"a VM and a level"}},
-		{"guest of another host", p.B.Socket, []string{"protect", "mail", "ft", "--from", other}, exitRefused, []string{"No guest mail is running on b"}},
+		{"guest of another host", p.B.Socket, []string{"protect", "mail", "ft", "--from", other}, exitRefused, []string{"No VM mail is running on b"}},
 		{"on the witness", p.W.Socket, []string{"protect", "mail", "ft", "--from", other}, exitRefused, []string{"w is the witness"}},
-		{"configuration of another guest", p.A.Socket, []string{"protect", "mail", "ft", "--from", config}, exitRefused, []string{"for a guest named db, not mail"}},
+		{"configuration of another guest", p.A.Socket, []string{"protect", "mail", "ft", "--from", config}, exitRefused, []string{"for a VM named db, not mail"}},
 		{"no configuration", p.A.Socket, []string{"protect", "mail", "ft"}, exitRefused, []string{"no VM mail", "--from FILE"}},
 		{"forget what runs", p.A.Socket, []string{"forget", "db", "--confirm", "db"}, exitRefused, []string{"db is not switched off", "holdfast stop db"}},
 		{"forget without the name", p.A.Socket, []string{"forget", "db"}, exitUsage, []string{"--confirm db"}},
@@ -203,7 +203,7 @@ func testBadInput(t *testing.T) {
 	require.Contains(t, errs, "a has no quorum")
 	out, _, code = holdfast(t, p.A.Socket, "status")
 	require.Equal(t, exitNoAnswer, code)
-	require.Contains(t, out, "NO MAJORITY")
+	require.Contains(t, out, "NO QUORUM")
 	require.Contains(t, out, "db is blocked until b or w is back")
 }
 

@@ -99,9 +99,9 @@ func TestDryRunSaysWhatGuestsNotice(t *testing.T) {
 			"grow db xvda 2M":               "sees the larger disk",
 			"recovery add db --on c":        "never waits for its recovery copy",
 			"set db latency-target=20ms":    "may wait up to 20 ms",
-			"apart db mail":                 "No guest reboots.",
+			"apart db mail":                 "No VM reboots.",
 			"settings failure-detection=1s": "notice nothing",
-			"clear":                         "Running guests notice nothing",
+			"clear":                         "Running VMs notice nothing",
 		} {
 			_, impact, _ := strings.Cut(succeeds(t, p.W, append(strings.Fields(args), "--dry-run")...), "\nImpact: ")
 			require.Contains(t, impact, want, args)

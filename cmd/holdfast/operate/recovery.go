@@ -18,22 +18,22 @@ import (
 
 func recoveryCommand(t Terminal) *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "recovery", Short: "Keep a copy of a VM at another site",
+		Use: "recovery", Short: "Keep a copy of a VM at another site, and start the VM from it",
 		Long: `A recovery copy is an asynchronous copy of a VM's disks on a third host, at any distance. It is always consistent,
-and lacks only the last moments. If the VM's site is lost, "holdfast fail-over" starts the VM from it.`,
+and lacks only the last moments. If the VM's site is lost, "holdfast recovery start" starts the VM from it.`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return nil
 			}
-			hint := "use add, test or remove"
-			if near := lex.Nearest(args[0], []string{"add", "test", "remove"}); near != "" {
+			hint := "use add, test, start or remove"
+			if near := lex.Nearest(args[0], []string{"add", "test", "start", "remove"}); near != "" {
 				hint = "did you mean " + near + "?"
 			}
 			return fmt.Errorf("recovery has no command %q; %s", args[0], hint)
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(recoveryAddCommand(t), recoveryTestCommand(t), recoveryRemoveCommand(t))
+	cmd.AddCommand(recoveryAddCommand(t), recoveryTestCommand(t), recoveryStartCommand(t), recoveryRemoveCommand(t))
 	return cmd
 }
 
@@ -67,7 +67,7 @@ For a VM that has a recovery copy, it changes the settings that are given, and k
 	cmd.Flags().StringVar(&f.on, "on", "", "the host for the copy")
 	cmd.Flags().StringVar(&f.rpo, "rpo", "", "the recovery point objective: the age above which the copy counts as late (default 10s)")
 	cmd.Flags().StringVar(&f.bandwidth, "bandwidth", "", "the most that is sent per second, such as 20Mbit, or none (default none)")
-	cmd.Flags().StringSliceVar(&f.bridges, "bridge", nil, "a bridge of the guest and its name on that host, such as xenbr0=br1; repeat it for each, or use none")
+	cmd.Flags().StringSliceVar(&f.bridges, "bridge", nil, "a bridge of the VM and its name on that host, such as xenbr0=br1; repeat it for each, or use none")
 	return cmd
 }
 
@@ -124,7 +124,7 @@ func parseBridgeMap(pairs []string) (*v1.BridgeMap, error) {
 		from, to, _ := strings.Cut(pair, "=")
 		switch {
 		case from == "" || to == "":
-			return nil, fmt.Errorf("%q is not valid for --bridge; use the guest's bridge and its name on the other host, such as xenbr0=br1", pair)
+			return nil, fmt.Errorf("%q is not valid for --bridge; use the VM's bridge and its name on the other host, such as xenbr0=br1", pair)
 		case bridges.Names[from] != "":
 			return nil, fmt.Errorf("the bridge %s is given twice", from)
 		}
@@ -156,7 +156,7 @@ func recoveryTestCommand(t Terminal) *cobra.Command {
 	o := ordering{asking: asking{Terminal: t}}
 	cmd := &cobra.Command{
 		Use: "test VM", Short: "Boot a VM from a snapshot of its recovery copy, without a network",
-		Long: `Boots the guest on the recovery host, from a snapshot of the copy and without its NICs. The test passes if the guest
+		Long: `Boots the VM on the recovery host, from a snapshot of the copy and without its NICs. The test passes if the VM
 keeps running for 30 seconds without a disk error. It is then destroyed, and what it wrote is discarded.
 The VM and its recovery copy are not affected.`,
 		Args: names(1, "the name of one VM"),

@@ -27,7 +27,7 @@ func withRecoveryNote(note string, v *v1.VM) string {
 func recoveryNote(v *v1.VM) string {
 	r, what := v.Recovery, "recovery copy on "+v.RecoveryCopy
 	if r.FailedOver {
-		what = "copy for the fail-back on " + v.RecoveryCopy
+		what = "copy for the failback on " + v.RecoveryCopy
 	}
 	progress := ""
 	if r.CopiedPercent != nil {

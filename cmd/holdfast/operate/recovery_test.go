@@ -70,7 +70,7 @@ func testSiteLoss(t *testing.T, witnessLost bool) {
 		require.Contains(t, metricsOf(m), `holdfast_vm_recovery_point_age_seconds{pool="plant",vm="db",host="c"} 0`)
 		require.Contains(t, metricsOf(m), `holdfast_vm_recovery_point_target_seconds{pool="plant",vm="db",host="c"} 5`+"\n")
 	}
-	require.Contains(t, isRefused(t, s.W, "fail-over", "db", "--confirm", "db"), "a, the host of db, still responds")
+	require.Contains(t, isRefused(t, s.W, "recovery", "start", "db", "--confirm", "db"), "a, the host of db, still responds")
 
 	s.writes(s.A, "B", 100)
 	written := time.Now()
@@ -126,7 +126,7 @@ func TestFailBackDryRun(t *testing.T) {
 		awaitRecovery(s.C, v1.Recovery_CUT_OFF)
 		s.C.Await(func(s *v1.StatusResponse) bool { return !s.Majority })
 		succeeds(t, s.C, "declare-dead", "a", "--confirm", "a")
-		succeeds(t, s.C, "fail-over", "db", "--confirm", "db")
+		succeeds(t, s.C, "recovery", "start", "db", "--confirm", "db")
 		s.writes(s.C, "C", diskBlocks)
 		require.Contains(t, isRefused(t, s.C, "fail-back", "db", "--dry-run"), "db is to return to a, which is unreachable")
 		s.A.PowerOn()
@@ -160,23 +160,23 @@ func TestRecoveryPointOfASilentSite(t *testing.T) {
 func (s twoSites) failOver(until time.Time) {
 	t := s.t
 	point := "The recovery copy on c is complete until " + api.Time(until)
-	const commands = "on c, run holdfast declare-dead a, then holdfast fail-over db"
+	const commands = "on c, run holdfast declare-dead a, then holdfast recovery start db"
 	out, _, _ := holdfast(t, s.C.Socket, "status")
 	require.Contains(t, out, point)
 	require.Contains(t, out, commands)
-	_, errs, code := holdfast(t, s.C.Socket, "fail-over", "db", "--confirm", "db")
+	_, errs, code := holdfast(t, s.C.Socket, "recovery", "start", "db", "--confirm", "db")
 	require.Equal(t, exitNoAnswer, code)
 	require.Contains(t, errs, point)
 	require.Contains(t, errs, commands)
 
 	require.Contains(t, succeeds(t, s.C, "declare-dead", "a", "--dry-run"), "db   can then be started from its recovery copy")
 	succeeds(t, s.C, "declare-dead", "a", "--confirm", "a")
-	require.Contains(t, succeeds(t, s.C, "fail-over", "db", "--dry-run"), point)
-	_, errs, code = holdfast(t, s.C.Socket, "fail-over", "db")
+	require.Contains(t, succeeds(t, s.C, "recovery", "start", "db", "--dry-run"), point)
+	_, errs, code = holdfast(t, s.C.Socket, "recovery", "start", "db")
 	require.Equal(t, exitUsage, code)
 	require.Contains(t, errs, "--confirm db")
 	require.Contains(t, isRefused(t, s.C, "recovery", "remove", "db"), "the only copy of db that can be reached")
-	out = succeeds(t, s.C, "fail-over", "db", "--confirm", "db")
+	out = succeeds(t, s.C, "recovery", "start", "db", "--confirm", "db")
 	require.Contains(t, out, "db runs on c, from its recovery copy. It has all writes until "+api.Time(until))
 }
 
@@ -189,10 +189,10 @@ func TestAfterSiteLoss(t *testing.T) {
 		s.B.PowerOff()
 		s.A.PowerOff()
 		s.C.Await(func(s *v1.StatusResponse) bool {
-			return strings.Contains(strings.Join(s.ToDo, ""), "holdfast fail-over db")
+			return strings.Contains(strings.Join(s.ToDo, ""), "holdfast recovery start db")
 		})
 		succeeds(t, s.C, "declare-dead", "a", "--confirm", "a")
-		succeeds(t, s.C, "fail-over", "db", "--confirm", "db")
+		succeeds(t, s.C, "recovery", "start", "db", "--confirm", "db")
 		s.writes(s.C, "C", diskBlocks)
 		s.B.PowerOn()
 		s.C.Await(func(s *v1.StatusResponse) bool { return s.Members[1].State == v1.Member_WELL })
@@ -308,7 +308,7 @@ func testRecoveryRefusals(t *testing.T) {
 		{add("--on", "c", "--bridge", "xenbr0=br 1"), exitRefused, "is not the name of a bridge"},
 		{[]string{"recovery", "test", "db"}, exitRefused, "db has no recovery copy."},
 		{[]string{"recovery", "remove", "db"}, exitRefused, "db has no recovery copy."},
-		{[]string{"fail-over", "db", "--confirm", "db"}, exitRefused, "db has no recovery copy."},
+		{[]string{"recovery", "start", "db", "--confirm", "db"}, exitRefused, "db has no recovery copy."},
 		{[]string{"fail-back", "dbb"}, exitRefused, "Did you mean db?"},
 	} {
 		_, errs, code := holdfast(t, s.A.Socket, c.args...)

@@ -248,7 +248,7 @@ type backupSource struct {
 func (s *backupSource) Read(b []byte) (int, error) {
 	n, err := s.from.Read(b)
 	s.sent += int64(n)
-	s.progress.show("reading the backup: %d MiB", s.sent>>20)
+	s.progress.show("reading the backup: %s", api.Size(s.sent))
 	if err != nil && err != io.EOF {
 		return n, &Exit{exitRefused, "cannot read the backup: " + err.Error() + "; nothing was changed"}
 	}

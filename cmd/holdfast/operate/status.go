@@ -13,6 +13,7 @@ import (
 
 	"holdfast/cmd/holdfast/internal/terminal"
 	"holdfast/faults/lex"
+	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 )
 
@@ -152,7 +153,7 @@ func (a *asking) print(s *v1.StatusResponse, whole bool) {
 	if whole || len(s.Members) > 0 {
 		word := map[bool]string{true: "REDUNDANT", false: "NOT REDUNDANT"}[s.Redundant]
 		if !s.Majority {
-			word = "NO MAJORITY"
+			word = "NO QUORUM"
 		}
 		head := a.paint(word, s.Redundant) + "   " + s.Summary
 		if s.Pool != "" {
@@ -184,7 +185,7 @@ func (a *asking) print(s *v1.StatusResponse, whole bool) {
 	if !whole && len(s.Vms) == 1 {
 		disks := [][]string{{"DISK", "SIZE"}}
 		for _, d := range s.Vms[0].Disks {
-			disks = append(disks, []string{cmp.Or(d.Name, "-"), size(d.Bytes)})
+			disks = append(disks, []string{cmp.Or(d.Name, "-"), api.Size(d.Bytes)})
 		}
 		a.table(disks)
 		if s.Vms[0].ConfigPending {
@@ -286,6 +287,8 @@ func stateOf(v *v1.VM) string {
 	switch v.State {
 	case v1.VM_REDUNDANT, v1.VM_OFF, v1.VM_STARTING, v1.VM_UNPROTECTED:
 		return strings.ToLower(word)
+	case v1.VM_STANDS_STILL:
+		return "BLOCKED"
 	}
 	return word
 }
@@ -295,9 +298,13 @@ var votes = map[v1.Member_Vote]string{
 	v1.Member_VOTE_UNSPECIFIED: "-", v1.Member_VOTER: "yes", v1.Member_NON_VOTER: "no", v1.Member_CATCHING_UP: "NOT YET",
 }
 
+// memberState uses the console's words. The API's names of the states are frozen.
 func memberState(m *v1.Member) string {
-	if m.State == v1.Member_SILENT {
-		return m.State.String()
+	switch m.State {
+	case v1.Member_WELL:
+		return "online"
+	case v1.Member_SILENT:
+		return "UNREACHABLE"
 	}
 	return strings.ToLower(m.State.String())
 }
@@ -311,20 +318,12 @@ func link(m *v1.Member, name string) string {
 	return "-"
 }
 
-// size prints how large a disk is, as people made it.
-func size(bytes uint64) string {
-	if bytes >= 1<<30 {
-		return fmt.Sprintf("%.1f GB", float64(bytes)/(1<<30))
-	}
-	return fmt.Sprintf("%.1f MB", float64(bytes)/(1<<20))
-}
-
 // memory prints what a host has for guests.
 func memory(m *v1.Member) string {
 	if m.MemoryBytes == 0 {
 		return "-"
 	}
-	return fmt.Sprintf("%.1f of %.1f GB", float64(m.FreeBytes)/(1<<30), float64(m.MemoryBytes)/(1<<30))
+	return api.Size(m.FreeBytes) + " of " + api.Size(m.MemoryBytes)
 }
 
 func memberNote(m *v1.Member, by string) string {

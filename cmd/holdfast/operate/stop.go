@@ -52,7 +52,7 @@ func stopped(vm string) goal {
 		}
 		for _, m := range s.Members {
 			if m.Name == v.RunsOn && m.State == v1.Member_SILENT {
-				return true, fmt.Sprintf("%s is switched off, but %s does not answer. If the guest still runs there, it is shut down when %[2]s is back.", vm, m.Name)
+				return true, fmt.Sprintf("%s is switched off, but %s does not answer. If the VM still runs there, it is shut down when %[2]s is back.", vm, m.Name)
 			}
 		}
 		return true, vm + " is switched off and stays off until it is started again."

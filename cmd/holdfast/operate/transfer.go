@@ -87,7 +87,7 @@ func (m *meter) extract(action string, backup *api.ArchiveReader, write func(dis
 	return backup.Extract(func(disk int, b []byte, offset int64) error {
 		d := backup.Manifest.Disks[disk]
 		read += int64(len(b))
-		m.show("%s: %s %d %%, %d MiB of data so far", action, d.Name, 100*(offset+int64(len(b)))/d.Size, read>>20)
+		m.show("%s: %s %d %%, %s of data so far", action, d.Name, 100*(offset+int64(len(b)))/d.Size, api.Size(read))
 		if write == nil {
 			return nil
 		}

@@ -19,7 +19,7 @@ import (
 )
 
 const upgradeHelp = `Installing a package does not restart the daemon. This command restarts the members whose installed version is not the
-one that runs: one at a time, the witness first, and only while the pool is fully redundant. Guests keep running.
+one that runs: one at a time, the witness first, and only while the pool is fully redundant. VMs keep running.
 With MEMBER, it restarts only that one.
 
 The command keeps no state, so you can interrupt it and run it again. A member of a release that does not have this

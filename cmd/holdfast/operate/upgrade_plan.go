@@ -115,7 +115,7 @@ func (p *upgradePlan) describe() string {
 	if len(p.pending) == 0 {
 		text.WriteString("No daemon has to be restarted.\n")
 	} else {
-		text.WriteString("These daemons are restarted in turn, while guests keep running:\n")
+		text.WriteString("These daemons are restarted in turn, while VMs keep running:\n")
 	}
 	table := tabwriter.NewWriter(&text, 0, 0, 3, ' ', 0)
 	for _, s := range p.pending {

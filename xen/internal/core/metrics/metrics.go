@@ -23,11 +23,15 @@ func init() { metrics.ExposeMetadata(true) }
 // New returns the metrics of a member of a pool.
 func New(pool string) *Set { return &Set{pool: pool, set: metrics.NewSet()} }
 
-// Name returns the full name of a series. labels are pairs of a label and its value, which follow the pool's.
-func (m *Set) Name(name string, labels ...string) string {
+// Name returns the full name of a series. values are those of the labels that the metric has in definitions, in their order.
+func (m *Set) Name(name string, values ...string) string {
+	labels, defined := labelsOf[name]
+	if !defined || len(values) != len(labels) {
+		panic("metrics: " + name + " does not match its definition")
+	}
 	name += "{pool=" + quote(m.pool)
-	for i := 0; i < len(labels); i += 2 {
-		name += "," + labels[i] + "=" + quote(labels[i+1])
+	for i, label := range labels {
+		name += "," + label + "=" + quote(values[i])
 	}
 	return name + "}"
 }
@@ -51,15 +55,15 @@ var quantiles = []float64{.5, .99}
 // Checkpoint records how long a guest took to suspend, to be copied, and to resume.
 func (m *Set) Checkpoint(vm string, suspend, copying, resume time.Duration) {
 	for part, d := range map[string]time.Duration{"quiet": suspend, "copy": copying, "resume": resume} {
-		m.set.GetOrCreateSummaryExt(m.Name("holdfast_vm_checkpoint_seconds", "vm", vm, "part", part), 5*time.Minute, quantiles).Update(d.Seconds())
+		m.set.GetOrCreateSummaryExt(m.Name("holdfast_vm_checkpoint_seconds", vm, part), 5*time.Minute, quantiles).Update(d.Seconds())
 	}
-	m.set.GetOrCreatePrometheusHistogramExt(m.Name("holdfast_vm_pause_seconds", "vm", vm), pauseSeconds).Update((copying + resume).Seconds())
+	m.set.GetOrCreatePrometheusHistogramExt(m.Name("holdfast_vm_pause_seconds", vm), pauseSeconds).Update((copying + resume).Seconds())
 }
 
 // CheckpointMethod counts a checkpoint by its method. Both series exist from the first one on, so that a zero can be told from no data.
 func (m *Set) CheckpointMethod(vm string, transparent bool) {
 	for method, used := range map[string]bool{"transparent": transparent, "cooperative": !transparent} {
-		if counter := m.set.GetOrCreateCounter(m.Name("holdfast_vm_checkpoints_total", "vm", vm, "method", method)); used {
+		if counter := m.set.GetOrCreateCounter(m.Name("holdfast_vm_checkpoints_total", vm, method)); used {
 			counter.Inc()
 		}
 	}
@@ -67,20 +71,20 @@ func (m *Set) CheckpointMethod(vm string, transparent bool) {
 
 // Delayed records how long a guest's first output of an epoch was buffered.
 func (m *Set) Delayed(vm string, d time.Duration) {
-	m.set.GetOrCreatePrometheusHistogramExt(m.Name("holdfast_vm_output_delay_seconds", "vm", vm), delaySeconds).Update(d.Seconds())
+	m.set.GetOrCreatePrometheusHistogramExt(m.Name("holdfast_vm_output_delay_seconds", vm), delaySeconds).Update(d.Seconds())
 }
 
 // Notice counts a notice that was reported as an event.
 func (m *Set) Notice(kind model.NoticeKind, vm, host, detail string) {
 	switch kind {
 	case model.NoticePromoted:
-		m.set.GetOrCreateCounter(m.Name("holdfast_vm_failovers_total", "vm", vm)).Inc()
+		m.set.GetOrCreateCounter(m.Name("holdfast_vm_failovers_total", vm)).Inc()
 	case model.NoticeStarted, model.NoticeHung:
-		m.set.GetOrCreateCounter(m.Name("holdfast_vm_boots_total", "vm", vm)).Inc()
+		m.set.GetOrCreateCounter(m.Name("holdfast_vm_boots_total", vm)).Inc()
 	case model.NoticeDamaged, model.NoticeDiffers, model.NoticeUnmended:
-		m.set.GetOrCreateCounter(m.Name("holdfast_vm_wrong_data_total", "vm", vm, "host", host)).Inc()
+		m.set.GetOrCreateCounter(m.Name("holdfast_vm_wrong_data_total", vm, host)).Inc()
 	case model.NoticeFaultCounted:
-		m.set.GetOrCreateCounter(m.Name("holdfast_faults_total", "component", detail)).Inc()
+		m.set.GetOrCreateCounter(m.Name("holdfast_faults_total", detail)).Inc()
 	}
 }
 
@@ -92,18 +96,18 @@ func (m *Set) Write(w io.Writer) {
 
 // Throttled counts a guest's pauses. A VM that was never throttled here has no series.
 func (m *Set) Throttled(vm string, now bool, paused time.Duration) {
-	gauge := m.Name("holdfast_vm_throttled", "vm", vm)
+	gauge := m.Name("holdfast_vm_throttled", vm)
 	if !now {
 		m.set.UnregisterMetric(gauge)
 		return
 	}
 	m.set.GetOrCreateGauge(gauge, nil).Set(1)
-	m.set.GetOrCreateFloatCounter(m.Name("holdfast_vm_throttled_seconds_total", "vm", vm)).Add(paused.Seconds())
+	m.set.GetOrCreateFloatCounter(m.Name("holdfast_vm_throttled_seconds_total", vm)).Add(paused.Seconds())
 }
 
 // Overflowed counts a checkpoint that did not fit on this host.
 func (m *Set) Overflowed(vm string) {
-	m.set.GetOrCreateCounter(m.Name("holdfast_vm_checkpoint_overflows_total", "vm", vm)).Inc()
+	m.set.GetOrCreateCounter(m.Name("holdfast_vm_checkpoint_overflows_total", vm)).Inc()
 }
 
 // WatchBudget has the metrics show the host's checkpoint memory.

@@ -8,7 +8,7 @@ func (m *Set) Notification(channel string, delivered bool) {
 	if delivered {
 		result = "success"
 	}
-	m.set.GetOrCreateCounter(m.Name("holdfast_notifications_total", "channel", channel, "result", result)).Inc()
+	m.set.GetOrCreateCounter(m.Name("holdfast_notifications_total", channel, result)).Inc()
 }
 
 const (
@@ -20,7 +20,7 @@ const (
 // Channel shows the state of a notification channel. lastSuccess has no series while it is zero.
 func (m *Set) Channel(channel string, queued int, failing bool, lastSuccess time.Time) {
 	set := func(name string, value float64) {
-		m.set.GetOrCreateGauge(m.Name(name, "channel", channel), nil).Set(value)
+		m.set.GetOrCreateGauge(m.Name(name, channel), nil).Set(value)
 	}
 	set(channelQueued, float64(queued))
 	if failing {
@@ -36,6 +36,6 @@ func (m *Set) Channel(channel string, queued int, failing bool, lastSuccess time
 // ForgetChannel removes the gauges of a channel that is no longer configured.
 func (m *Set) ForgetChannel(channel string) {
 	for _, name := range []string{channelQueued, channelFailing, channelLastSuccess} {
-		m.set.UnregisterMetric(m.Name(name, "channel", channel))
+		m.set.UnregisterMetric(m.Name(name, channel))
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"holdfast/engine/pool"
+	"holdfast/xen/api"
 	"holdfast/xen/internal/core/node"
 )
 
@@ -16,7 +17,7 @@ func checkDom0Memory(s *survey, r *report) (passed string) {
 			r.add(notChecked, about(m), "The toolstack on %s did not say whether it balloons dom0.", m.Name).
 				remedy("See on %s whether it works.", m.Name).command("xl info")
 		case m.machine.Balloons:
-			r.add(warning, about(m), "xl on %s takes memory from dom0 for guests. Its commands then block each other, which delays failovers.", m.Name).
+			r.add(warning, about(m), "xl on %s takes memory from dom0 for VMs. Its commands then block each other, which delays failovers.", m.Name).
 				remedy("Give Xen an option such as dom0_mem=4096M,max:4096M and reboot. Also turn autoballoon off on %s.", m.Name).
 				command(`echo 'autoballoon="off"' >> /etc/xen/xl.conf`)
 		}
@@ -28,8 +29,8 @@ func checkDom0Memory(s *survey, r *report) (passed string) {
 			if s.hasFT(m) {
 				severity = warning
 			}
-			r.add(severity, about(m), "Checkpoints on %s may take another %s, but dom0 has only %s of %s available, so a busy guest at level ft could exhaust it.",
-				m.Name, size(memory.Budget-memory.BudgetUsed), size(memory.Available), size(memory.Total)).
+			r.add(severity, about(m), "Checkpoints on %s may take another %s, but dom0 has only %s of %s available, so a busy VM at level ft could exhaust it.",
+				m.Name, api.Size(memory.Budget-memory.BudgetUsed), api.Size(memory.Available), api.Size(memory.Total)).
 				remedy("Raise dom0_mem on Xen's command line, or lower checkpoints.memory-mib in %s.", node.ConfigFile)
 		}
 	}
@@ -57,8 +58,8 @@ func checkCapacity(s *survey, r *report) string {
 				r.add(notChecked, about(heir), "%s has not reported how much memory it has for VMs.", heir.Name)
 			case neededMiB > heir.capacityMiB:
 				r.add(critical, about(heir), "If %s fails, %s has to take over %s. It would then need %s for VMs, and has %s.",
-					lost.Name, heir.Name, some(vms), size(int64(neededMiB<<20)), size(int64(heir.capacityMiB<<20))).
-					remedy("Add memory to %s, stop guests there that the pool does not manage, or move copies to another host.", heir.Name).command("xl list")
+					lost.Name, heir.Name, some(vms), api.Size(int64(neededMiB<<20)), api.Size(int64(heir.capacityMiB<<20))).
+					remedy("Add memory to %s, stop VMs there that the pool does not manage, or move copies to another host.", heir.Name).command("xl list")
 			case !known || heir.capacityMiB-neededMiB < spareMiB:
 				spareMiB, known = heir.capacityMiB-neededMiB, true
 			}
@@ -68,7 +69,7 @@ func checkCapacity(s *survey, r *report) string {
 	if !known {
 		return ""
 	}
-	return fmt.Sprintf("Any one host can fail, with at least %s of memory to spare.", size(int64(spareMiB<<20)))
+	return fmt.Sprintf("Any one host can fail, with at least %s of memory to spare.", api.Size(int64(spareMiB<<20)))
 }
 
 // failover returns the VMs that one host takes over from another, and the memory that all its VMs need then.

@@ -125,7 +125,7 @@ func checkLink(r *report, a, b *member, link string, replicates bool) (roundTrip
 			severity = warning
 		}
 		r.add(severity, it, "Link %s has a round trip of %s. Every mirrored write and every reply at level ft waits that long.", it.name, milliseconds(roundTrip)).
-			remedy("Use a direct cable. For a distant site, a recovery copy does not delay the guest.")
+			remedy("Use a direct cable. For a distant site, a recovery copy does not delay the VM.")
 	}
 	return roundTrip
 }
@@ -191,7 +191,7 @@ func checkNICs(s *survey, r *report, m *member, p *path) {
 			f = r.add(warning, it, "%s runs at %d Mbit/s, which slows every write and resync.", name, n.Mbit).
 				remedy("Check the cable and autonegotiation: a link needs at least %d Mbit/s.", leastMbit)
 		case n.Mbit < leastMbitForFT && s.hasFT(m):
-			f = r.add(advice, it, "%s runs at %d Mbit/s, so a busy guest at level ft may be throttled.", name, n.Mbit).remedy("Use 10 Gbit/s or more.")
+			f = r.add(advice, it, "%s runs at %d Mbit/s, so a busy VM at level ft may be throttled.", name, n.Mbit).remedy("Use 10 Gbit/s or more.")
 		default:
 			continue
 		}
@@ -256,12 +256,12 @@ func checkLinkMTU(r *report, it subject, small, large end) {
 	case i.Error != "":
 		r.add(notChecked, it, "The MTU of %s could not be read on %s: %s.", it.name, small.from.Name, i.Error)
 	case i.MTU != large.Interface.MTU:
-		r.add(warning, it, "Link %s has an MTU of %d on %s and %d on %s, so large tunnelled packets of guests can be lost.",
+		r.add(warning, it, "Link %s has an MTU of %d on %s and %d on %s, so large tunnelled packets of VMs can be lost.",
 			small.Link, i.MTU, small.from.Name, large.Interface.MTU, large.from.Name).
 			remedy("Set the same MTU at both ends, also in the network configuration. This does it on %s until the next boot.", small.from.Name).
 			command("ip link set %s mtu %s", i.Name, fmt.Sprint(large.Interface.MTU))
 	case i.MTU < needed:
-		r.add(advice, it, "Link %s has an MTU of %d. A guest's full-size packet needs %d in the VXLAN tunnel, so it is fragmented, which is slower.",
+		r.add(advice, it, "Link %s has an MTU of %d. A VM's full-size packet needs %d in the VXLAN tunnel, so it is fragmented, which is slower.",
 			it.name, i.MTU, needed).
 			remedy("Raise the MTU at both ends, and on any switch between them. This does it on %s until the next boot.", small.from.Name).
 			command("ip link set %s mtu 9000", i.Name)

@@ -87,7 +87,7 @@ func checkVersions(s *survey, r *report) string {
 				remedy("Fix that on %s before its daemon restarts.", m.Name).command("holdfastd --check")
 		} else if m.InstalledVersion != "" && m.InstalledVersion != m.Version {
 			r.add(advice, about(m), "%s has Holdfast %s installed, but still runs %s.", m.Name, m.InstalledVersion, version).
-				remedy("Restart the daemons in turn. Guests keep running.").command("holdfast upgrade")
+				remedy("Restart the daemons in turn. VMs keep running.").command("holdfast upgrade")
 		}
 	}
 	if len(versions) > 1 {
@@ -117,7 +117,7 @@ func checkHypervisors(s *survey, r *report) string {
 		default:
 			a, b := guestconfig.Host{Name: first.Name, Release: first.machine.Release}, guestconfig.Host{Name: m.Name, Release: m.machine.Release}
 			if why := guestconfig.VersionConflict(a, b, true); why != "" {
-				r.add(warning, about(first, m), "%s, so a guest at level ft that uses it cannot resume on the other host.", why).
+				r.add(warning, about(first, m), "%s, so a VM at level ft that uses it cannot resume on the other host.", why).
 					remedy("Install the same major and minor version on both.")
 			}
 		}
@@ -172,7 +172,7 @@ func checkNotifications(s *survey, r *report) string {
 	}
 	if !s.notifies {
 		if s.mailMissing == "" {
-			r.add(warning, about(), "No mail or webhook is configured, so Holdfast tells nobody of a failure.").
+			r.add(warning, about(), "No mail or webhook is configured, so a failure sends no alert.").
 				remedy("Set up mail or a webhook, and test it with holdfast alert test.").
 				command("holdfast settings mail.server=HOST:PORT mail.from=ADDRESS mail.to=ADDRESS")
 		}

@@ -3,6 +3,8 @@ package doctor
 import (
 	"fmt"
 	"slices"
+
+	"holdfast/xen/api"
 )
 
 // checkWriteCaches looks for flushes that do not reach a volatile cache. Such a cache is no problem in itself: Holdfast flushes it
@@ -63,14 +65,14 @@ func checkFreeSpace(s *survey, r *report) string {
 			}
 		}
 		if m.isHost() && m.facts.Storage.Error == "" && !slices.ContainsFunc(m.facts.Storage.Stores, func(st store) bool { return st.Use == useCopies }) {
-			r.add(advice, about(m), "%s has no directory for copies, so it protects guests without their disks.", m.Name).
+			r.add(advice, about(m), "%s has no directory for copies, so it protects VMs without their disks.", m.Name).
 				remedy("Unless all disks are on shared storage, set disks.folder in its configuration file.")
 		}
 	}
 	if least < 0 {
 		return ""
 	}
-	return fmt.Sprintf("The directories for state and copies have at least %s free.", size(least))
+	return fmt.Sprintf("The directories for state and copies have at least %s free.", api.Size(least))
 }
 
 func checkSpace(r *report, m *member, st store) {
@@ -85,15 +87,15 @@ func checkSpace(r *report, m *member, st store) {
 		r.add(notChecked, it, "The free space in %s is not known: %s.", it.name, st.SpaceError)
 		return
 	case st.Free < criticalFreeBytes:
-		f = r.add(critical, it, "%s has only %s free. %s", it.name, size(st.Free), consequence)
+		f = r.add(critical, it, "%s has only %s free. %s", it.name, api.Size(st.Free), consequence)
 	case st.Free < warningFreeBytes:
-		f = r.add(warning, it, "%s has only %s free. %s", it.name, size(st.Free), consequence)
+		f = r.add(warning, it, "%s has only %s free. %s", it.name, api.Size(st.Free), consequence)
 	case st.Holes > st.Free:
 		severity := advice // thin provisioning is a choice, until space is nearly out
 		if st.Free < st.Total/10 {
 			severity = warning
 		}
-		f = r.add(severity, it, "%s has %s free, but its sparse copies can grow by %s. %s", it.name, size(st.Free), size(st.Holes), consequence)
+		f = r.add(severity, it, "%s has %s free, but its sparse copies can grow by %s. %s", it.name, api.Size(st.Free), api.Size(st.Holes), consequence)
 	default:
 		return
 	}

@@ -265,7 +265,7 @@ func TestPlannedWorkIsQuiet(t *testing.T) {
 func TestDailyReportIsSentOnce(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		p := startPool(t, "time-zone=UTC", "report.at="+time.Now().UTC().Add(time.Minute).Format("15:04"))
-		p.after(65, "w: [plant] daily report: all well, 0 of 0 VMs redundant")
+		p.after(65, "w: [plant] daily report: all OK, 0 of 0 VMs redundant")
 		p.W.Stop()
 		p.after(8)
 	})
@@ -292,7 +292,7 @@ func TestNothingIsStoredWhileNoChannelIsConfigured(t *testing.T) {
 		p.B.PowerOff()
 		time.Sleep(35 * time.Second)
 		require.NoFileExists(t, stateFile(p.W))
-		require.Contains(t, p.W.Status().Advice[0], "nobody is told")
+		require.Contains(t, p.W.Status().Advice[0], "no alerts configured")
 	})
 }
 

@@ -18,7 +18,7 @@ import (
 
 func (r *Reporter) describeUnmanagedDomain(c *pool.Config, hosts model.NodeSet) string {
 	return fmt.Sprintf("A domain %s that Holdfast did not start is running on %s. "+
-		"Its writes are not mirrored, and it may use the addresses of the protected guest. Shut it down there: xl shutdown %[1]s",
+		"Its writes are not mirrored, and it may use the addresses of the protected VM. Shut it down there: xl shutdown %[1]s",
 		r.node.VMName(c.VM), events.List(r.node.MemberNames(hosts)))
 }
 

@@ -36,7 +36,7 @@ func (g gauges) flag(on bool, name string, labels ...string) {
 // writeMetrics writes all metrics in Prometheus's text format. It may be called from any goroutine.
 func (r *Reporter) writeMetrics(w io.Writer, s snapshot) {
 	g := gauges{prometheus.NewSet(), r.cfg.Metrics}
-	g.flag(true, "holdfast_build_info", "version", r.cfg.Version)
+	g.flag(true, "holdfast_build_info", r.cfg.Version)
 	g.flag(s.Majority, "holdfast_quorum")
 	g.count(len(s.ToDo), "holdfast_to_do")
 	g.count(len(s.BrokenRules), "holdfast_broken_rules")
@@ -52,7 +52,7 @@ func (r *Reporter) writeMetrics(w io.Writer, s snapshot) {
 		g.flag(s.Redundant, "holdfast_pool_survives_host_loss")
 		for _, v := range s.Vms {
 			g.alarms(v)
-			g.flag(v.ConfigPending, "holdfast_vm_config_pending", "vm", v.Name)
+			g.flag(v.ConfigPending, "holdfast_vm_config_pending", v.Name)
 			if v.State != v1.VM_NOT_KNOWN || slices.Contains(s.unreachable, v.RunsOn) { // otherwise another member knows
 				g.availability(v)
 			}
@@ -63,25 +63,25 @@ func (r *Reporter) writeMetrics(w io.Writer, s snapshot) {
 }
 
 func (g gauges) member(m *v1.Member) {
-	g.flag(m.State != v1.Member_SILENT, "holdfast_member_heard", "member", m.Name)
-	g.flag(m.State == v1.Member_MAINTENANCE, "holdfast_member_maintenance", "member", m.Name)
-	g.flag(len(m.Clones) > 0, "holdfast_member_cloned", "member", m.Name)
+	g.flag(m.State != v1.Member_SILENT, "holdfast_member_heard", m.Name)
+	g.flag(m.State == v1.Member_MAINTENANCE, "holdfast_member_maintenance", m.Name)
+	g.flag(len(m.Clones) > 0, "holdfast_member_cloned", m.Name)
 	if m.CapacityBytes != 0 {
-		g.set(float64(m.CapacityBytes), "holdfast_member_memory_capacity_bytes", "member", m.Name)
-		g.set(float64(m.CommittedBytes), "holdfast_member_memory_committed_bytes", "member", m.Name)
+		g.set(float64(m.CapacityBytes), "holdfast_member_memory_capacity_bytes", m.Name)
+		g.set(float64(m.CommittedBytes), "holdfast_member_memory_committed_bytes", m.Name)
 	}
 	for _, l := range m.Links {
-		g.flag(l.Up, "holdfast_link_up", "member", m.Name, "link", l.Name)
+		g.flag(l.Up, "holdfast_link_up", m.Name, l.Name)
 	}
 	for _, component := range m.OutOfService {
-		g.flag(true, "holdfast_out_of_service", "component", component, "host", m.Name)
+		g.flag(true, "holdfast_out_of_service", component, m.Name)
 	}
 }
 
 func (g gauges) alarms(v *v1.VM) {
-	g.count(len(v.UnmanagedOn), "holdfast_vm_unmanaged_domains", "vm", v.Name)
-	g.count(len(v.ChangedOn), "holdfast_vm_changed_copies", "vm", v.Name)
-	g.count(len(v.DivergedOn), "holdfast_vm_diverged_copies", "vm", v.Name)
+	g.count(len(v.UnmanagedOn), "holdfast_vm_unmanaged_domains", v.Name)
+	g.count(len(v.ChangedOn), "holdfast_vm_changed_copies", v.Name)
+	g.count(len(v.DivergedOn), "holdfast_vm_diverged_copies", v.Name)
 }
 
 // availability reports whether a VM has what its level promises. Nothing is promised for one that is switched off.
@@ -90,9 +90,9 @@ func (g gauges) availability(v *v1.VM) {
 	case v1.VM_OFF:
 		return
 	case v1.VM_OUT_OF_SERVICE:
-		g.flag(true, "holdfast_out_of_service", "component", v.Name, "host", v.RunsOn)
+		g.flag(true, "holdfast_out_of_service", v.Name, v.RunsOn)
 	}
-	labels := []string{"vm", v.Name, "level", v.Level}
+	labels := []string{v.Name, v.Level}
 	g.flag(redundancy.HasBothDisks(v.State) || v.State == v1.VM_ONE_COPY || v.State == v1.VM_UNPROTECTED, "holdfast_vm_up", labels...)
 	if v.Level != model.LevelNone.String() {
 		g.flag(v.State == v1.VM_REDUNDANT, "holdfast_vm_redundant", labels...)
@@ -110,7 +110,7 @@ func (g gauges) recovery(v *v1.VM) {
 	if r.AgeMs != nil {
 		age = float64(r.GetAgeMs()) / 1000
 	}
-	labels := []string{"vm", v.Name, "host", v.RecoveryCopy}
+	labels := []string{v.Name, v.RecoveryCopy}
 	g.set(age, "holdfast_vm_recovery_point_age_seconds", labels...)
 	g.set(float64(r.TargetMs)/1000, "holdfast_vm_recovery_point_target_seconds", labels...)
 }

@@ -97,7 +97,7 @@ func (r *Reporter) DescribeRecoveryPoint(c *pool.Config, state *v1.Recovery) str
 // FailOverCommands returns what has to be typed to start a VM from its recovery copy.
 func (r *Reporter) FailOverCommands(c *pool.Config) string {
 	n := r.node
-	failOver := api.Command("fail-over", n.VMName(c.VM))
+	failOver := api.Command("recovery", "start", n.VMName(c.VM))
 	if n.Decides() {
 		return failOver
 	}

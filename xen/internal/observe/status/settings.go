@@ -25,7 +25,7 @@ func (w *view) addSettings(s *v1.StatusResponse) {
 	case values.Mail.Missing() != "":
 		s.Advice = append(s.Advice, "the mail settings are incomplete: holdfast settings "+values.Mail.Missing()+"=VALUE")
 	case !values.Notifies():
-		s.Advice = append(s.Advice, "nobody is told of failures yet: holdfast settings mail.server=HOST mail.to=ADDRESS")
+		s.Advice = append(s.Advice, "no alerts configured. To set up mail: holdfast settings mail.server=HOST mail.to=ADDRESS")
 	}
 	for _, adviser := range w.advisers {
 		s.Advice = append(s.Advice, adviser()...)

@@ -62,13 +62,13 @@ func (b *builder) guestProblem(id model.NodeID) string {
 	host := b.node.MemberName(id)
 	switch r, reported := b.reports[id]; {
 	case !b.heard.Has(id):
-		return fmt.Sprintf("%s is unreachable, so its unprotected guests are not known.", host)
+		return fmt.Sprintf("%s is unreachable, so its unprotected VMs are not known.", host)
 	case !reported:
-		return fmt.Sprintf("%s has not reported its unprotected guests.", host)
+		return fmt.Sprintf("%s has not reported its unprotected VMs.", host)
 	case r.earlierRelease:
-		return fmt.Sprintf("%s runs an earlier release, which does not report unprotected guests.", host)
+		return fmt.Sprintf("%s runs an earlier release, which does not report unprotected VMs.", host)
 	case r.Guests.Error != "":
-		return fmt.Sprintf("The list of unprotected guests on %s may be incomplete: %s.", host, r.Guests.Error)
+		return fmt.Sprintf("The list of unprotected VMs on %s may be incomplete: %s.", host, r.Guests.Error)
 	}
 	return ""
 }

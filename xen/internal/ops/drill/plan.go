@@ -97,7 +97,7 @@ func (r *Runner) plan(ctx context.Context, s *upgrade.Survey, host model.NodeID)
 		return nil, upgrade.Refuse(model.CodeInvalid, "", "%s cannot reset itself: its daemon does not run in the dom0 of a Xen host.", p.name)
 	case len(found.Unmanaged) > 0:
 		return nil, upgrade.Refuse(model.CodeInvalid, api.Command("protect", found.Unmanaged[0], "ha"),
-			"The reset would kill %s, which %s runs outside the pool. Protect such guests, or shut them down first.", events.Some(found.Unmanaged), p.name)
+			"The reset would kill %s, which %s runs outside the pool. Protect such VMs, or shut them down first.", events.Some(found.Unmanaged), p.name)
 	}
 	return p, nil
 }

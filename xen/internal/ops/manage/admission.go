@@ -200,7 +200,7 @@ func checkHosts(spec *guestconfig.Spec, level model.Level, primary, second host)
 	vm, both := spec.Definition.Name, []host{primary, second}
 	for _, h := range both {
 		if h.Balloons {
-			return fmt.Errorf("%s balloons dom0 to make room for guests, so toolstack commands wait for each other. "+
+			return fmt.Errorf("%s balloons dom0 to make room for VMs, so toolstack commands wait for each other. "+
 				"Set autoballoon=\"off\" in /etc/xen/xl.conf there, and dom0_mem= on Xen's command line", h.name)
 		}
 	}
@@ -236,7 +236,7 @@ func checkSectorSize(spec *guestconfig.Spec, h host) error {
 func checkTwin(spec *guestconfig.Spec, primary, second host) error {
 	err := spec.CheckResume(guestconfig.Host{Name: primary.name, Release: primary.Release}, guestconfig.Host{Name: second.name, Release: second.Release})
 	if err == nil && second.answered && second.Free < spec.MemoryNeeded() {
-		err = fmt.Errorf("%s has %d MiB of free memory, and the copy of %s needs %d MiB. Stop a guest there, reduce its memory, or choose another host",
+		err = fmt.Errorf("%s has %d MiB of free memory, and the copy of %s needs %d MiB. Stop a VM there, reduce its memory, or choose another host",
 			second.name, second.Free>>20, spec.Definition.Name, spec.MemoryNeeded()>>20)
 	}
 	return err

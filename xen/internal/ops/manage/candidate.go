@@ -100,7 +100,7 @@ func inspectDisks(spec *guestconfig.Spec, self model.NodeID, protected []hypervi
 		all = append(all, hypervisor.Disk{Name: d.Name, Size: size, Devices: map[model.NodeID]string{self: d.Target}})
 	}
 	if len(all) > maxDisks {
-		return nil, fmt.Errorf("the guest %s has %d disks, and Holdfast mirrors at most %d", spec.Definition.Name, len(all), maxDisks)
+		return nil, fmt.Errorf("the VM %s has %d disks, and Holdfast mirrors at most %d", spec.Definition.Name, len(all), maxDisks)
 	}
 	return &hypervisor.Disks{Disk: all[0], More: all[1:], Extent: volume.ExtentSize(total)}, nil
 }
@@ -111,9 +111,9 @@ func sizeOfUnused(d guestconfig.Disk, self model.NodeID, others []hypervisor.Dis
 	case err != nil:
 		return 0, err
 	case slices.ContainsFunc(others, func(other hypervisor.Disk) bool { return other.Name == d.Name }):
-		return 0, errors.New("another disk of the guest has the same name")
+		return 0, errors.New("another disk of the VM has the same name")
 	case usesDevice(others, self, d.Target):
-		return 0, fmt.Errorf("another disk of the guest is also on %s", d.Target)
+		return 0, fmt.Errorf("another disk of the VM is also on %s", d.Target)
 	}
 	for _, vm := range protected {
 		same := func(other hypervisor.SharedDisk) bool { return device.Same(other.Path, d.Target) }

@@ -170,7 +170,7 @@ func sameTargets(a, b *guestconfig.Spec) bool {
 // is known from the command or from an earlier one.
 func (m *Manager) inspectDisk(c *reconfiguration, d guestconfig.Disk, i int, known []hypervisor.Disk) error {
 	if slices.Contains(c.after.DiskNames()[:i], d.Name) {
-		return errors.New("the guest already has a disk of that name")
+		return errors.New("the VM already has a disk of that name")
 	}
 	if err := d.Check(); err != nil {
 		return err
@@ -218,7 +218,7 @@ func (m *Manager) inspectDevice(c *reconfiguration, d guestconfig.Disk) (added h
 	}
 	for _, other := range present {
 		if owner, _ := ownerOf(other); owner != model.NoNode && owner != self { // forget hands all of them back on one host
-			return added, errors.New("the guest's own devices are on another host. Migrate the VM and add a device there, or add a blank disk")
+			return added, errors.New("the VM's own devices are on another host. Migrate the VM and add a device there, or add a blank disk")
 		}
 	}
 	size, err := sizeOfUnused(d, self, slices.Concat(present, c.next.Added), c.protected)

@@ -133,7 +133,7 @@ func (m *Manager) checkEnded(change *reconfiguration) error {
 			home, answered = m.cfg.Inventory.Home(c, id)
 		}
 		if !answered || home.Gen != c.Gen || !home.Settled {
-			return fmt.Errorf("%s has not confirmed that it is done with the guest and its disks", m.node.MemberName(id))
+			return fmt.Errorf("%s has not confirmed that it is done with the VM and its disks", m.node.MemberName(id))
 		}
 	}
 	for _, d := range change.next.Added {

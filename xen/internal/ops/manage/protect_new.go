@@ -56,18 +56,18 @@ func (m *Manager) checkCandidate(p *plan, c *candidate, boot bool) error {
 		return refuse(model.CodeNotHere, self+" is the witness and runs no VMs. Run this command on the host of "+p.vm+".", "")
 	case m.node.FindMember(p.vm) != model.NoNode:
 		return refuse(model.CodeExists, "The pool has a member named "+p.vm+", and commands could not tell the two apart. "+
-			"Rename the guest in its configuration and with xl rename.", "")
+			"Rename the VM in its configuration and with xl rename.", "")
 	case slices.ContainsFunc(m.cfg.Guests.All(), func(v *guest.VM) bool { return v.Definition().Name == p.vm }):
 		return refuse(model.CodeBusy, p.vm+" is being added to the pool or removed from it.", "holdfast status")
 	case c.domainErr != nil:
 		return refuse(model.CodeFailed, "The hypervisor does not respond: "+c.domainErr.Error(), "")
 	case c.domain == nil && !boot:
-		return refuse(model.CodeNotHere, fmt.Sprintf("No guest %s is running on %s. Run this command on the guest's host. "+
+		return refuse(model.CodeNotHere, fmt.Sprintf("No VM %s is running on %s. Run this command on the VM's host. "+
 			"If it is not running anywhere, add --boot to start it here.", p.vm, self), p.command+" --boot")
 	case c.levelErr != nil:
 		return inadmissible(c.levelErr)
 	case c.autostartErr != nil:
-		return refuse(model.CodeFailed, "The guests that this host starts at boot cannot be listed: "+c.autostartErr.Error(), "")
+		return refuse(model.CodeFailed, "The VMs that this host starts at boot cannot be listed: "+c.autostartErr.Error(), "")
 	case c.autostart != "":
 		return refuse(model.CodeInvalid, fmt.Sprintf("%s starts automatically when %s boots, even while it is running on its other host. "+
 			"Turn that off: from now on the pool starts it.", p.vm, self), "rm "+c.autostart)

@@ -36,7 +36,7 @@ func (c *Coordinator) Restart(ctx context.Context, id model.NodeID, author strin
 	case err != nil:
 		return "", err
 	case dryRun:
-		return fmt.Sprintf("Possible now: restart the daemon of %s, from version %s to %s. Nothing was changed.", m.Name, m.Version, m.Installed), nil
+		return fmt.Sprintf("Would restart the daemon of %s, from version %s to %s. Nothing was changed.", m.Name, m.Version, m.Installed), nil
 	}
 	return Delegate(ctx, c.cfg.Cluster, m, methodRestart, &restartRequest{author})
 }

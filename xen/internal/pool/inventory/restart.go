@@ -41,7 +41,7 @@ func (inv *Inventory) candidates() (all []candidate) {
 // tooLarge says that a VM that is off would not fit this host even if all others were stopped, or returns "".
 func (inv *Inventory) tooLarge(c *pool.Config) string {
 	if needed, capacity := inv.MemoryOf(c.VM), inv.Capacity(); c.Off && !inv.balloons && capacity != 0 && needed > capacity {
-		return fmt.Sprintf("it has %d MiB of memory for the pool's VMs, and the guest needs %d MiB", capacity, needed)
+		return fmt.Sprintf("it has %d MiB of memory for the pool's VMs, and the VM needs %d MiB", capacity, needed)
 	}
 	return ""
 }
@@ -117,7 +117,7 @@ func (inv *Inventory) checkCandidates(ctx context.Context, candidates []candidat
 			err = errors.New(c.obstacle)
 		}
 		if err == nil && !c.off && needed[c.host] > m.Free && !m.Balloons {
-			err = fmt.Errorf("%d MiB of memory are free, and the guests that would fail over need %d MiB", m.Free>>20, needed[c.host]>>20)
+			err = fmt.Errorf("%d MiB of memory are free, and the VMs that would fail over need %d MiB", m.Free>>20, needed[c.host]>>20)
 		}
 		if err != nil {
 			found[c.definition.Name] = events.Reason(err)

@@ -14,7 +14,7 @@ import (
 func (s *Spec) Check(level model.Level) error {
 	name := s.Definition.Name
 	if manager := s.hardware().Manager; manager != "" {
-		return fmt.Errorf("%s is managed by %s, which would start and stop it without the pool's knowledge. Holdfast supports only xl guests: shut it down, remove it from %[2]s, and start it with xl create",
+		return fmt.Errorf("%s is managed by %s, which would start and stop it without the pool's knowledge. Holdfast supports only xl VMs: shut it down, remove it from %[2]s, and start it with xl create",
 			name, manager)
 	}
 	if level == model.LevelNone {
@@ -50,7 +50,7 @@ func (s *Spec) checkDevices() error {
 	}
 	for _, d := range s.hardware().Disks {
 		if d.DriverDomain && !d.CD {
-			return fmt.Errorf("%s gets its disk %s from a driver domain, and Holdfast mirrors only disks that dom0 serves. Remove its backend and restart the guest", name, d.Name)
+			return fmt.Errorf("%s gets its disk %s from a driver domain, and Holdfast mirrors only disks that dom0 serves. Remove its backend and restart the VM", name, d.Name)
 		}
 	}
 	return nil

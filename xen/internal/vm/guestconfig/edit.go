@@ -35,11 +35,11 @@ func (s *Spec) CheckSize() error {
 	}
 	switch {
 	case s.MaxMemoryMiB > maxMemoryMiB || s.MemoryMiB > maxMemoryMiB:
-		return fmt.Errorf("a guest can have at most %d TiB of memory", maxMemoryMiB>>20)
+		return fmt.Errorf("a VM can have at most %d TiB of memory", maxMemoryMiB>>20)
 	case s.MemoryMiB > s.MaxMemoryMiB:
 		return fmt.Errorf("memory (%d MiB) cannot be larger than maxmem (%d MiB)", s.MemoryMiB, s.MaxMemoryMiB)
 	case max(s.VCPUs, s.MaxVCPUs) > most:
-		return fmt.Errorf("a guest of type %s can have at most %d vCPUs", s.Type, most)
+		return fmt.Errorf("a VM of type %s can have at most %d vCPUs", s.Type, most)
 	case s.MaxVCPUs != 0 && s.VCPUs > s.MaxVCPUs:
 		return fmt.Errorf("vcpus (%d) cannot be larger than maxvcpus (%d)", s.VCPUs, s.MaxVCPUs)
 	}

@@ -51,7 +51,7 @@ func compare[T comparable](what string, configured, running T) error {
 		return nil
 	}
 	text := func(v T) string { return cmp.Or(fmt.Sprint(v), "none") }
-	return fmt.Errorf("%s is %s in the configuration, and %s in the running guest", what, text(configured), text(running))
+	return fmt.Errorf("%s is %s in the configuration, and %s in the running VM", what, text(configured), text(running))
 }
 
 // compareHardware returns the first difference, or nil.
@@ -98,7 +98,7 @@ func (s *Spec) compareMemory() error {
 
 func (s *Spec) compareMemorySize(runningMiB uint64) error {
 	if s.MemoryMiB == 0 && s.MaxMemoryMiB != runningMiB {
-		return fmt.Errorf("the configuration has no line memory = …, so the guest would boot with %d MiB, and it is running with %d MiB", s.MaxMemoryMiB, runningMiB)
+		return fmt.Errorf("the configuration has no line memory = …, so the VM would boot with %d MiB, and it is running with %d MiB", s.MaxMemoryMiB, runningMiB)
 	}
 	return compare("the memory in MiB (maxmem, or else memory)", s.MaxMemoryMiB, runningMiB)
 }

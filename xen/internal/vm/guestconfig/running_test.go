@@ -33,7 +33,7 @@ func TestCheckRunningGuest(t *testing.T) {
 		want       string // empty: it can be protected at level ft
 	}{
 		{name: "as started"},
-		{name: "less memory", edit: "memory = 512", want: "memory) is 512 in the configuration, and 1024 in the running guest"},
+		{name: "less memory", edit: "memory = 512", want: "memory) is 512 in the configuration, and 1024 in the running VM"},
 		{name: "more memory", edit: "memory = 2048", want: "is 2048 in the configuration"},
 		{name: "another type", edit: "type = 'pvh'", want: "the type is pvh"},
 		{name: "fewer vCPUs", edit: "vcpus = 1", want: "vcpus is 1"},
@@ -97,7 +97,7 @@ func TestFileWithoutMemoryIsRefusedForALargerGuest(t *testing.T) {
 		g, err := ParseNew(XL(nil), "db", "name = 'db'; type = 'pvh'")
 		require.NoError(t, err)
 		g.Running = running
-		require.ErrorContains(t, g.Check(model.LevelNone), "no line memory = …, so the guest would boot with 32 MiB, and it is running with 2048 MiB")
+		require.ErrorContains(t, g.Check(model.LevelNone), "no line memory = …, so the VM would boot with 32 MiB, and it is running with 2048 MiB")
 	}
 }
 
@@ -118,7 +118,7 @@ func TestConfigurationBeyondTheLimitsIsRefused(t *testing.T) {
 	_, err = XL(nil).Diff(started, long)
 	require.ErrorIs(t, err, errTooLarge)
 	_, err = ParseNew(XL(nil), "db", started+strings.Repeat("vif += [ '' ]\n", maxNICs))
-	require.EqualError(t, err, "the guest has 65 NICs, and the limit is 64")
+	require.EqualError(t, err, "the VM has 65 NICs, and the limit is 64")
 }
 
 func TestCompleteTakesNICsFromTheRunningGuest(t *testing.T) {

@@ -76,9 +76,9 @@ func ParseNew(t Toolstack, name, config string) (*Spec, error) {
 	case s.Name == "":
 		return nil, errors.New("the configuration lacks the line name = \"…\", which xl.cfg(5) requires")
 	case s.Name != name:
-		return nil, fmt.Errorf("the configuration is for a guest named %s, not %s", s.Name, name)
+		return nil, fmt.Errorf("the configuration is for a VM named %s, not %s", s.Name, name)
 	case len(s.NICs) > maxNICs:
-		return nil, fmt.Errorf("the guest has %d NICs, and the limit is %d", len(s.NICs), maxNICs)
+		return nil, fmt.Errorf("the VM has %d NICs, and the limit is %d", len(s.NICs), maxNICs)
 	}
 	return s, checkName(name)
 }
@@ -93,10 +93,10 @@ var keptFolder = regexp.MustCompile(`\.(removed|released(-\d+)?)$`)
 func checkName(name string) error {
 	unsafe := func(r rune) bool { return r == '/' || unicode.IsControl(r) }
 	if len(name) > maxNameBytes || strings.HasPrefix(name, ".") || strings.HasPrefix(name, "-") || strings.ContainsFunc(name, unsafe) {
-		return fmt.Errorf("%q is not valid as a file name, and Holdfast names files after the guest. Rename the guest in its configuration and with xl rename", name)
+		return fmt.Errorf("%q is not valid as a file name, and Holdfast names files after the VM. Rename the VM in its configuration and with xl rename", name)
 	}
 	if keptFolder.MatchString(name) {
-		return fmt.Errorf("%q ends like the folders in which Holdfast leaves disks. Rename the guest in its configuration and with xl rename", name)
+		return fmt.Errorf("%q ends like the folders in which Holdfast leaves disks. Rename the VM in its configuration and with xl rename", name)
 	}
 	return nil
 }

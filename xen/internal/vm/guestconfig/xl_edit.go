@@ -22,7 +22,7 @@ func (xl) Edit(config string, e Edit) (string, error) {
 		return "", err
 	}
 	if len(c["vnuma"]) > 0 && cmp.Or(e.MemoryMiB, e.MaxMemoryMiB, e.VCPUs, e.MaxVCPUs) != 0 {
-		return "", errors.New("the guest has vNUMA nodes, which have to change with its memory and vCPUs. Edit its configuration, and use --from")
+		return "", errors.New("the VM has vNUMA nodes, which have to change with its memory and vCPUs. Edit its configuration, and use --from")
 	}
 	text.setWithMaximum("memory", e.MemoryMiB, "maxmem", e.MaxMemoryMiB)
 	text.setWithMaximum("vcpus", e.VCPUs, "maxvcpus", e.MaxVCPUs)
@@ -72,7 +72,7 @@ func (t *xlText) removeNIC(which string) error {
 		return strconv.Itoa(nic.ID) == which || nic.MAC != "" && strings.EqualFold(nic.MAC, which)
 	})
 	if at < 0 {
-		return fmt.Errorf("the guest has no NIC %q. Specify its number, counted from 0, or its MAC address", which)
+		return fmt.Errorf("the VM has no NIC %q. Specify its number, counted from 0, or its MAC address", which)
 	}
 	*t = xlText(xlcfg.EditList(string(*t), "vif", func(i int, spec string) (string, bool) {
 		if _, pinned := xlcfg.Option(spec, "devid"); i > at && !pinned {
@@ -112,7 +112,7 @@ func (t *xlText) addNIC(spec string) error {
 func (t *xlText) removeDisk(name string) error {
 	at := slices.IndexFunc(t.parsed().Disks(), func(d xlcfg.Disk) bool { return d.Device == name })
 	if at < 0 {
-		return fmt.Errorf("the guest has no disk %q", name)
+		return fmt.Errorf("the VM has no disk %q", name)
 	}
 	*t = xlText(xlcfg.EditList(string(*t), "disk", func(i int, spec string) (string, bool) { return spec, i != at }))
 	return nil

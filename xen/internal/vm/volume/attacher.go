@@ -66,7 +66,7 @@ func (c *Config) interposer() Interposer {
 	return noInterposer{}
 }
 
-var errNoInterposer = errors.New("this host cannot mirror the disks of a running guest. Shut the guest down, and protect it with --boot")
+var errNoInterposer = errors.New("this host cannot mirror the disks of a running VM. Shut the VM down, and protect it with --boot")
 
 type noInterposer struct{}
 

@@ -38,7 +38,9 @@ func (s *Store) Grown(definition hypervisor.Definition, name string, bytes int64
 			}
 			size = max(size, available/sector*sector)
 		}
-		if l, err = l.Grow(i, size); err != nil {
+		if l, err = l.Grow(i, size); err != nil && size > one.Size {
+			return nil, tooLarge(present)
+		} else if err != nil {
 			return nil, err
 		}
 	}
@@ -50,7 +52,10 @@ func (s *Store) Grown(definition hypervisor.Definition, name string, bytes int64
 	for i := range present.All() {
 		nthDisk(&grown, i).Size = l.Sizes[i]
 	}
-	return &grown, nil
+	if name != "" {
+		err = checkShape(&grown)
+	}
+	return &grown, err
 }
 
 // ownDeviceSize returns the size of the device that the guest brought. An interposed one counts with its backing device.

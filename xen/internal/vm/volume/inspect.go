@@ -166,7 +166,7 @@ func (f *finding) belongsElsewhere(record *storedRecord, r *role) bool {
 }
 
 // errNotOurDevice is returned for a device that had the VM's disk earlier, on this machine or on one with its member number.
-var errNotOurDevice = errors.New("the guest's former device on this host has no copy of the VM any more, and is not overwritten")
+var errNotOurDevice = errors.New("the VM's former device on this host has no copy of the VM any more, and is not overwritten")
 
 // newRecord returns the record of a copy that is about to be made.
 func (o *opener) newRecord(f *finding, r *role) (*storedRecord, error) {

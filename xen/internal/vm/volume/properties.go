@@ -31,7 +31,7 @@ func (s *Store) Describe(vm string, spec *guestconfig.Spec, domain hypervisor.Do
 	for i, config := range spec.Disks {
 		if domain != nil && config.QEMU && !spec.OnlyEmulated {
 			return fmt.Errorf("disk %s of %s has backendtype=qdisk, so its writes may complete in dom0's page cache, where the mirror "+
-				"does not see them. Shut the guest down, and protect it with --boot", config.Name, vm)
+				"does not see them. Shut the VM down, and protect it with --boot", config.Name, vm)
 		}
 		if nthDisk(disks, i).Properties, err = s.cfg.describe(config.Target, config, told[config.Name]); err != nil {
 			return fmt.Errorf("disk %s of %s: %w", config.Name, vm, err)

@@ -289,7 +289,7 @@ func TestDailyReport(t *testing.T) {
 	}
 	require.Equal(t, []time.Duration{31 * time.Hour, 55 * time.Hour}, sent)
 	report := l.Queues["mail"].Waiting[0]
-	require.Equal(t, "[plant] daily report: all well, 1 of 1 VMs redundant, 1 switched off", report.Subject)
+	require.Equal(t, "[plant] daily report: all OK, 1 of 1 VMs redundant, 1 switched off", report.Subject)
 	require.Contains(t, report.Body, "no drill yet")
 	require.Contains(t, report.Body, "Checks:\n- a finding")
 

@@ -126,7 +126,11 @@ func memberProblems(o status.Observation) (problems []Problem) {
 			add(NetworkDown, m.Name)
 		}
 		for _, component := range m.OutOfService {
-			add(OutOfService, fmt.Sprintf("the %s on %s", component, m.Name))
+			if component == "host" {
+				add(OutOfService, "host "+m.Name)
+			} else {
+				add(OutOfService, fmt.Sprintf("the %s on %s", component, m.Name))
+			}
 		}
 	}
 	return problems

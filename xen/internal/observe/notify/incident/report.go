@@ -28,7 +28,7 @@ func (m *Machine) ReportDue(l *Ledger, in *Input) bool {
 // SendReport queues the daily report. checks are the findings of the pool's checks, a line each. No mute suppresses it.
 func (m *Machine) SendReport(l *Ledger, in *Input, checks []string) {
 	s := in.Status
-	verdict := "all well"
+	verdict := "all OK"
 	switch {
 	case !s.Majority:
 		verdict = "NO QUORUM"

@@ -295,7 +295,7 @@ func TestMaintenanceIsDoneOnlyWhenTheHostIsEmpty(t *testing.T) {
 
 	require.NoError(t, p.SetPower("a", true))
 	b.seeText(dialog("done"), "No VM of the pool runs on b any more.")
-	b.seeText(dialog("done"), "Guests outside the pool do not move")
+	b.seeText(dialog("done"), "VMs outside the pool do not move")
 	b.screenshot("maintain-done")
 }
 

@@ -227,7 +227,7 @@ function result({ phase, text = "", impact, warning, changes = [], command, else
     edit: null,
     checking: waiting("Checking what would happen…"),
     ready: [
-      impact && h("div.impact", null, h("h3", null, "What guests will notice"), h("p", null, impact)),
+      impact && h("div.impact", null, h("h3", null, "Effect on VMs"), h("p", null, impact)),
       text !== impact && explanation,
     ],
     running: waiting([title("In progress"), explanation, h("p.muted", null, "It continues if you close this dialog.")]),

@@ -71,7 +71,7 @@ export const changeFailureDetection = (current) => ({
 export const mute = (status, name = "") => ({
   id: "mute",
   title: "Mute notifications",
-  intro: "The console still shows everything, but nobody is told.",
+  intro: "The console still shows everything, but no alerts are sent.",
   verb: "Mute",
   fields: [
     {
@@ -115,7 +115,7 @@ export const testNotifications = () => ({
   verb: "Send",
   check: async () => ({
     phase: "ready",
-    text: "Every member sends one message over every channel. That takes up to 30 seconds. Guests notice nothing.",
+    text: "Every member sends one message over every channel. That takes up to 30 seconds. VMs notice nothing.",
     async run() {
       const { results } = await call("Alerts/Test", {});
       const failed = results.filter(({ ok }) => !ok).length;

@@ -148,7 +148,7 @@ export function setRecovery(vm, hosts) {
       label: "Recovery point objective in seconds",
       type: "number",
       value: String((recovery?.targetMs ?? 10_000) / 1000),
-      hint: "How much work a fail-over may lose.",
+      hint: "How much work may be lost if the VM starts from this copy.",
       attributes: { required: true, min: 0.001, max: 86_400, step: "any" },
     },
     {

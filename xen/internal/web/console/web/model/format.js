@@ -9,7 +9,7 @@ export function bytes(count) {
   let value = Number(count);
   let unit = 0;
   for (; value >= 1024 && unit < units.length - 1; unit++) value /= 1024;
-  return `${rounded(value)} ${units[unit]}`;
+  return `${Math.round(value * 10) / 10} ${units[unit]}`;
 }
 
 /** @param {number} ms */

@@ -11,6 +11,12 @@ export const urgency = ["bad", "unknown", "warn", "busy", "ok", "idle"];
 
 export const levels = ["none", "restart", "ha", "ft"];
 
+/**
+ * Names a level on a button, where "restart" would read as a command.
+ * @param {string} level
+ */
+export const levelLabel = (level) => (level === "restart" ? "auto-restart" : level);
+
 /** What a failure of its host means for a VM. @type {Record<string, string>} */
 export const levelMeaning = {
   none: "If its host fails, it is down until that host returns.",

@@ -3,7 +3,7 @@
 import { h } from "../core/dom.js";
 import { count } from "../model/format.js";
 import { allGuests, filters, matches } from "../model/guests.js";
-import { levelMeaning, levels } from "../model/states.js";
+import { levelLabel, levelMeaning, levels } from "../model/states.js";
 import { guestTable } from "../ui/guest_table.js";
 import { empty, facts, heading, notice, searchBox, segments } from "../ui/parts.js";
 
@@ -21,9 +21,9 @@ export function guestsPage(pool) {
   ]);
   const nothing =
     all.length > 0
-      ? empty("No guest matches", "Change the search or the filter.")
+      ? empty("No VM matches", "Change the search or the filter.")
       : empty(
-          "No guests",
+          "No VMs",
           "Create one on a host with ",
           h("code", null, "xl create"),
           " or ",
@@ -31,12 +31,12 @@ export function guestsPage(pool) {
           ".",
         );
   return {
-    title: "Guests",
+    title: "VMs",
     section: "guests",
     content: [
-      heading("Guests", `${count(all.length, "guest")}. The level says how each survives a host failure.`),
+      heading("VMs", `${count(all.length, "VM")}. The level says how each survives a host failure.`),
       pool.guests.map(
-        ({ host, problem }) => problem && notice("unknown", `Unprotected guests on ${host} may be missing here. ${problem}`),
+        ({ host, problem }) => problem && notice("unknown", `Unprotected VMs on ${host} may be missing here. ${problem}`),
       ),
       h(
         "div.toolbar",
@@ -49,7 +49,7 @@ export function guestsPage(pool) {
         "details.glossary",
         null,
         h("summary", null, "What the levels mean"),
-        facts(...levels.map((level) => /** @type {[string, string]} */ ([level, levelMeaning[level]]))),
+        facts(...levels.map((level) => /** @type {[string, string]} */ ([levelLabel(level), levelMeaning[level]]))),
       ),
     ],
   };

@@ -44,7 +44,7 @@ export function hostPage(pool, name) {
     content: [
       heading(
         name,
-        [badge(memberState(member), true), h("span", null, isHost ? "Host" : "Witness: it runs no guests")],
+        [badge(memberState(member), true), h("span", null, isHost ? "Host" : "Witness: it runs no VMs")],
         powerButton(name),
         // The status does not say whether a host that is unreachable is also in maintenance.
         isHost &&
@@ -138,8 +138,8 @@ function guests(pool, name) {
   const here = allGuests(pool).filter(({ host, vm }) => [host, vm?.otherCopy, vm?.recoveryCopy].includes(name));
   const running = here.filter(({ host }) => host === name).length;
   return card(
-    "Guests",
+    "VMs",
     here.length > 0 && h("span.muted", null, `Primary of ${running}, copy of ${here.length - running}`),
-    here.length > 0 ? guestTable(here) : empty("No guests or copies"),
+    here.length > 0 ? guestTable(here) : empty("No VMs or copies"),
   );
 }

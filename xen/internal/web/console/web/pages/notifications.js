@@ -31,7 +31,7 @@ const mail = [
 /** @type {Field[]} */
 const webhooks = [
   { name: "webhook.url", label: "Webhook URL", hint: "An incoming webhook of Slack or Mattermost" },
-  { name: "heartbeat.url", label: "Heartbeat URL", hint: "For a service elsewhere that notices when the pool falls silent" },
+  { name: "heartbeat.url", label: "Heartbeat URL", hint: "For a service elsewhere that notices when the pool stops responding" },
 ];
 
 /** @type {Field[]} */
@@ -85,7 +85,7 @@ function channels() {
           ]
         : notice(
             "warn",
-            h("p.strong", null, "Nobody is told when the pool needs attention."),
+            h("p.strong", null, "No alerts configured."),
             h("p", null, "Set up mail or a webhook below."),
           ),
     ),

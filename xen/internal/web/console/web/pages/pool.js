@@ -1,12 +1,14 @@
 // The first page: what to do, the picture of the pool, and today's events.
 
 import { actionButton } from "../actions/dialog.js";
+import { clear } from "../actions/member.js";
 import { mute } from "../actions/settings.js";
+import { failBack } from "../actions/vm.js";
 import { h } from "../core/dom.js";
 import { eventHistory } from "../core/events.js";
 import { isTrusted, poolTime } from "../core/live.js";
 import { href } from "../core/router.js";
-import { byName, count, list, moment } from "../model/format.js";
+import { byName, command, count, list, moment } from "../model/format.js";
 import { allGuests } from "../model/guests.js";
 import { linkState, memberState, urgency } from "../model/states.js";
 import { eventList } from "../ui/event_list.js";
@@ -30,7 +32,7 @@ export function poolPage(pool) {
     sized("picture", (width) => (fitsPicture(pool, width) ? picture(pool, width) : memberTable(pool))),
     voters(pool.status),
     pool.status.vms.length === 0 &&
-      empty("No VM is protected yet", "Choose a level for a guest on the page ", h("a", { href: href("guests") }, "Guests"), "."),
+      empty("No VM is protected yet", "Choose a level for a VM on the page ", h("a", { href: href("guests") }, "VMs"), "."),
   );
   const simulator = simulatorCard();
   const [wide, narrow] = simulator
@@ -108,7 +110,7 @@ function linkSummary(links) {
 
 /** @param {API.StatusResponse} status */
 function toDo(status) {
-  const items = status.toDo.map((text) => h("li", { key: text }, sign("warn"), h("p", null, prose(text))));
+  const items = status.toDo.map((text) => h("li", { key: text }, sign("warn"), h("p", null, withRemedy(status, text))));
   const rest = items.slice(shownItems);
   const drill = status.lastDrill?.state === "RUNNING" && status.lastDrill;
   const notes = [
@@ -126,9 +128,25 @@ function toDo(status) {
       h(
         "ul.notes",
         null,
-        notes.map((text) => h("li", { key: text }, prose(text))),
+        notes.map((text) => h("li", { key: text }, withRemedy(status, text))),
       ),
   );
+}
+
+/**
+ * Replaces the command at the end of a text with the console's button or form for it, if there is one.
+ * @param {API.StatusResponse} status
+ * @param {string} text
+ */
+function withRemedy({ vms }, text) {
+  const at = text.lastIndexOf(": holdfast ");
+  const typed = at < 0 ? "" : text.slice(at + 2);
+  const vm = vms.find(({ name }) => typed === command("fail-back", name));
+  const remedy =
+    (typed === "holdfast clear" && actionButton(clear(), "Return to service")) ||
+    (vm && actionButton(failBack(vm), "Fail back")) ||
+    (typed.startsWith("holdfast settings mail.") && h("a", { href: href("settings") }, "open Settings"));
+  return remedy ? [prose(`${text.slice(0, at).replace(/ run$/, "")}: `), remedy] : prose(text);
 }
 
 /** @param {API.StatusResponse} status */

@@ -165,7 +165,7 @@ function commands({ name, recovery: copy, otherCopy, changedOn, divergedOn }) {
   return manualCommands(
     changedOn.length > 0 && ["Keep the changed copy, and overwrite the other:", "keep-copy", name, "--on", changedOn[0]],
     divergedOn.length > 0 && ["Discard the diverged copy:", "discard-copy", name, "--on", divergedOn[0]],
-    copy && ["Start it from its recovery copy:", "fail-over", name],
+    copy && ["Start it from its recovery copy:", "recovery", "start", name],
     copy && ["Remove its recovery copy:", "recovery", "remove", name],
     otherCopy !== "" && ["Start it from its second copy, even if that is outdated:", "force-start", name, "--on", otherCopy],
     ["Take it out of the pool, and keep its disks:", "forget", name],

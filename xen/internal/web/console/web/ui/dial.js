@@ -5,7 +5,7 @@ import { openDialog } from "../actions/dialog.js";
 import { changeLevel } from "../actions/vm.js";
 import { h } from "../core/dom.js";
 import { isStale } from "../core/live.js";
-import { levelMeaning, levels } from "../model/states.js";
+import { levelLabel, levelMeaning, levels } from "../model/states.js";
 
 /** @param {import("../model/guests.js").Guest} guest */
 export function dial(guest) {
@@ -24,7 +24,7 @@ export function dial(guest) {
         disabled: isStale(),
         onclick: () => checked || openDialog(changeLevel(guest, level)),
       },
-      level,
+      levelLabel(level),
     );
   });
   return h("div.dial", { role: "radiogroup", "aria-label": `Level of ${guest.name}`, onkeydown: moveFocus }, positions);

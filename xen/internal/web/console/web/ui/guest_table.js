@@ -15,10 +15,10 @@ const order = { column: "name", descending: false };
 
 /** @param {Guest[]} guests */
 export function guestTable(guests) {
-  const head = [header("name", "Guest"), header("state", "State"), header("host", "Runs on"), header("level", "Level")];
+  const head = [header("name", "VM"), header("state", "State"), header("host", "Runs on"), header("level", "Level")];
   return h(
     "table.guests",
-    { "aria-label": "Guests" },
+    { "aria-label": "VMs" },
     h("thead", null, h("tr", null, head)),
     h("tbody", null, sorted(guests, order.column, order.descending).map(row)),
   );

@@ -225,7 +225,7 @@ function hostColumn(host, at) {
     capacity > 0 && inner > (tone === "ok" ? 110 : 185) && h("text.detail.end", { x: x + inner, y: at.top + 50 }, memory),
     capacity > 0 && h("rect.track", { x, y: at.top + 59, width: inner, height: 4, rx: 2 }),
     capacity > 0 && h("rect.used", { x, y: at.top + 59, width: inner * Math.min(1, used / capacity), height: 4, rx: 2 }),
-    at.rows.length === 0 && h("text.detail", { x, y: at.top + headHeight + 28 }, "No guests"),
+    at.rows.length === 0 && h("text.detail", { x, y: at.top + headHeight + 28 }, "No VMs"),
   );
 }
 
@@ -238,7 +238,7 @@ function guestRow(lane, y, at) {
   const [{ vm, host, state, name: first, level }] = lane.guests;
   if (at.index(host) < 0) return undefined;
   const single = lane.guests.length === 1;
-  const name = single ? first : count(lane.guests.length, vm ? "VM" : "guest");
+  const name = single ? first : count(lane.guests.length, "VM");
   const { tone, word } = shown(state);
   const copy = vm && at.index(vm.otherCopy) >= 0 && level !== "none" ? vm.otherCopy : "";
   const recovery = vm?.recovery && at.index(vm.recoveryCopy) >= 0 ? vm.recovery : undefined;

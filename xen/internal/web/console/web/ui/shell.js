@@ -63,7 +63,7 @@ function sidebar(pool, section) {
       "nav.sections",
       { "aria-label": "Pages" },
       entry("pool", "Pool"),
-      entry("guests", "Guests", attention > 0 && h("span.count", null, attention, h("span.hidden", null, " need attention"))),
+      entry("guests", "VMs", attention > 0 && h("span.count", null, attention, h("span.hidden", null, " need attention"))),
       entry("events", "Events"),
       entry("policies", "Policies"),
       entry("settings", "Settings"),
@@ -140,6 +140,6 @@ function unmanagedNote({ guests }) {
   const running = guests.flatMap((host) => host.guests).filter((guest) => guest.running).length;
   if (running === 0) return "";
   return running === 1
-    ? " 1 guest outside the pool would stop with its host."
-    : ` ${running} guests outside the pool would stop with their hosts.`;
+    ? " 1 VM outside the pool would stop with its host."
+    : ` ${running} VMs outside the pool would stop with their hosts.`;
 }

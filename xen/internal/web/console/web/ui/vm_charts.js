@@ -57,12 +57,12 @@ function charts(vm, { start = "", end = "", stepSeconds, points, missing }) {
   if (!hasCost && !hasRecovery) {
     return empty(
       "Nothing to chart",
-      `At level ${vm.level}, no checkpoint pauses the guest or delays its replies. It has no recovery copy.`,
+      `At level ${vm.level}, no checkpoint pauses the VM or delays its replies. It has no recovery copy.`,
     );
   }
   return [
     hasCost && [
-      chart({ ...axis, title: "Pause", meaning: "How long a checkpoint stops the guest", series: [pause] }),
+      chart({ ...axis, title: "Pause", meaning: "How long a checkpoint pauses the VM", series: [pause] }),
       chart({
         ...axis,
         title: "Added latency",
@@ -75,7 +75,7 @@ function charts(vm, { start = "", end = "", stepSeconds, points, missing }) {
       chart({
         ...axis,
         title: "Recovery age",
-        meaning: "The work that a fail-over would lose",
+        meaning: "The work that starting from the copy would lose",
         series: [age],
         target: vm.recovery?.targetMs,
       }),

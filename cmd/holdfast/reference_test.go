@@ -1,0 +1,159 @@
+//go:build linux && !nolab
+
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	"github.com/stretchr/testify/require"
+)
+
+func TestHelpListsEveryCommandUnderItsJob(t *testing.T) {
+	var want, got []string
+	for _, job := range jobs {
+		want = append(want, strings.Fields(job.commands)...)
+	}
+	root := newHarness(nil).root()
+	for _, cmd := range available(root) {
+		got = append(got, cmd.Name())
+	}
+	require.Equal(t, append(want, "version"), got)
+	require.Regexp(t, `(?s)Monitor the pool:\n  status .*Manage VMs:\n  start `, root.UsageString())
+}
+
+// referenceIntro takes the common flags, and then the exit codes. Apostrophes in pairs stand for backquotes.
+const referenceIntro = `
+Pool commands talk to the daemon on the same machine, for which you must be root or in the group ''holdfast''. After ''login'' they also work
+on another machine. Commands that change the pool wait until the operation is complete; Ctrl-C ends the waiting, not the operation.
+
+Results go to standard output and errors to standard error. The file name ''-'' means standard input or output. ''NO_COLOR'' or ''TERM=dumb''
+disables colour. For shell completion, see ''holdfast completion --help''.
+
+## Common flags
+
+%s
+## Exit codes
+
+| Code | Pool commands | Verification commands |
+|---|---|---|
+| %d | Done. For ''status'': redundant | Pass |
+| %d | Refused, and nothing was changed. For ''status'': not redundant | Safety violation |
+| %d | Usage error | Usage error or bad input |
+| %d | Accepted, but not finished in time | Liveness violation |
+| %d | No quorum, or no response from the daemon | Crash |
+| %d | The outcome is unknown; check ''events'' | Inconclusive |
+| %d | Interrupted | Interrupted |
+`
+
+// TestReference does what reference.Check does, which only packages below xen can import.
+func TestReference(t *testing.T) {
+	t.Setenv("XDG_CACHE_HOME", "/$XDG_CACHE_HOME") // some defaults depend on these
+	t.Setenv("XDG_RUNTIME_DIR", "/$XDG_RUNTIME_DIR")
+	t.Setenv("HOLDFAST_MIRROR", "")
+	root := newHarness(nil).root()
+	start, _, err := root.Find([]string{"start"})
+	require.NoError(t, err)
+	common := start.Flags() // it has none of its own
+
+	var page, sections strings.Builder
+	page.WriteString("<!-- Generated from the code by \"make reference\". Do not edit. -->\n\n# Commands\n\n| Job | Commands |\n|---|---|\n")
+	for _, group := range append(root.Groups(), &cobra.Group{}) {
+		title := cmp.Or(group.ID, "Other commands")
+		fmt.Fprintf(&sections, "\n## %s\n", title)
+		var links []string
+		for _, cmd := range available(root) {
+			if cmd.GroupID == group.ID {
+				links = append(links, fmt.Sprintf("[%s](#holdfast-%[1]s)", cmd.Name()))
+				describeCommand(&sections, cmd, common)
+			}
+		}
+		fmt.Fprintf(&page, "| %s | %s |\n", title, strings.Join(links, ", "))
+	}
+	fmt.Fprintf(&page, strings.ReplaceAll(referenceIntro, "''", "`"), describeFlags(common, &pflag.FlagSet{}),
+		exitPass, exitSafety, exitUsage, exitLiveness, exitCrash, exitInconclusive, exitInterrupted)
+	page.WriteString(sections.String())
+
+	const path = "../../docs/reference/commands.md"
+	if os.Getenv("HOLDFAST_UPDATE") == "1" {
+		require.NoError(t, os.WriteFile(path, []byte(page.String()), 0o644))
+	}
+	stored, err := os.ReadFile(path)
+	require.NoError(t, err)
+	require.Equal(t, page.String(), string(stored), "docs/reference/commands.md is out of date; run: make reference")
+}
+
+func available(parent *cobra.Command) []*cobra.Command {
+	return slices.DeleteFunc(slices.Clone(parent.Commands()), func(cmd *cobra.Command) bool { return !cmd.IsAvailableCommand() })
+}
+
+var (
+	// preformatted matches a paragraph of help whose layout matters.
+	preformatted = regexp.MustCompile(`(?m)^[ \t]|\S {2,}\S`)
+	asMarkdown   = strings.NewReplacer("*", `\*`, "<", `\<`, "|", `\|`, "\n", " ")
+)
+
+// describeCommand writes the section of a command, and those of its subcommands.
+func describeCommand(page *strings.Builder, cmd *cobra.Command, common *pflag.FlagSet) {
+	fmt.Fprintf(page, "\n### %s\n", cmd.CommandPath())
+	if !cmd.HasAvailableSubCommands() {
+		fmt.Fprintf(page, "\n    %s\n", cmd.UseLine())
+	}
+	for paragraph := range strings.SplitSeq(strings.Trim(cmp.Or(cmd.Long, cmd.Short+"."), "\n"), "\n\n") {
+		if preformatted.MatchString(paragraph) {
+			fmt.Fprintf(page, "\n```text\n%s\n```\n", paragraph)
+		} else {
+			fmt.Fprintf(page, "\n%s\n", asMarkdown.Replace(paragraph))
+		}
+	}
+	if flags := describeFlags(cmd.NonInheritedFlags(), common); flags != "" {
+		page.WriteString("\n" + flags)
+	}
+	if cmd.Example != "" {
+		fmt.Fprintf(page, "\n```text\n%s\n```\n", cmd.Example)
+	}
+	for _, sub := range available(cmd) {
+		describeCommand(page, sub, common)
+	}
+}
+
+// describeFlags returns a table of the flags, in which the common ones are only named.
+func describeFlags(flags, common *pflag.FlagSet) string {
+	var rows string
+	var shared []string
+	flags.VisitAll(func(f *pflag.Flag) {
+		if f.Hidden {
+			return
+		}
+		if c := common.Lookup(f.Name); c != nil && c.Usage == f.Usage {
+			shared = append(shared, "`--"+f.Name+"`")
+			return
+		}
+		value, usage := pflag.UnquoteUsage(f)
+		term := strings.TrimSpace("--" + f.Name + " " + value)
+		if f.Shorthand != "" {
+			term = "-" + f.Shorthand + ", " + term
+		}
+		switch {
+		case f.Name == "jobs":
+			usage += " (default: one for each processor)"
+		case !slices.Contains([]string{"", "0", "0s", "false", "[]"}, f.DefValue):
+			usage += " (default `" + strings.ReplaceAll(f.DefValue, "/$", "$") + "`)"
+		}
+		rows += fmt.Sprintf("| `%s` | %s |\n", asMarkdown.Replace(term), asMarkdown.Replace(usage))
+	})
+	if len(shared) > 0 {
+		rows += "| " + strings.Join(shared, ", ") + " | see [common flags](#common-flags) |\n"
+	}
+	if rows == "" {
+		return ""
+	}
+	return "| Flag | Meaning |\n|---|---|\n" + rows
+}
