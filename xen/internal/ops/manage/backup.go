@@ -33,9 +33,6 @@ func (m *Manager) planBackup(r request) (*plan, error) {
 		return nil, err
 	}
 	p.command += " FILE"
-	if err := requireAdmin(r, p); err != nil {
-		return nil, err
-	}
 	c, self := m.node.Pool().VM(p.order.VM), m.node.Self()
 	host := c.Primary
 	if c.Off && c.Level == model.LevelFT { // the secondary may lack the last writes of the shutdown

@@ -3,7 +3,10 @@ package manage
 import (
 	"cmp"
 	"context"
+	"strings"
 	"time"
+
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"holdfast/engine/model"
 	"holdfast/xen/api"
@@ -16,6 +19,21 @@ type request struct {
 	principal api.Giver
 }
 
+// field returns the field of DoRequest.order that is set, or nil.
+func (r request) field() protoreflect.FieldDescriptor {
+	message := r.ProtoReflect()
+	return message.WhichOneof(message.Descriptor().Oneofs().ByName("order"))
+}
+
+// argument returns a string field of the request's command, or "" if that has none of the name.
+func (r request) argument(name string) string {
+	arguments := r.ProtoReflect().Get(r.field()).Message()
+	if field := arguments.Descriptor().Fields().ByName(protoreflect.Name(name)); field != nil {
+		return arguments.Get(field).String()
+	}
+	return ""
+}
+
 // patience returns how long the command may wait for what it needs.
 func (r request) patience() time.Duration {
 	order := model.Order{Within: min(time.Duration(r.WithinSeconds)*time.Second, time.Hour)}
@@ -25,86 +43,78 @@ func (r request) patience() time.Duration {
 // A planner turns a request into a plan. It runs in the loop, and changes nothing. Its error is the answer: see answerError.
 type planner func(request) (*plan, error)
 
-// inspect gathers what a command's planner cannot find out in the loop, and returns the planner. It must not be called in the loop.
-func (m *Manager) inspect(ctx context.Context, r request) (planner, error) {
-	switch r.Order.(type) {
-	case *v1.DoRequest_Protect:
-		return m.inspectProtect(ctx, r)
-	case *v1.DoRequest_ProtectGuest:
-		return m.inspectProtectGuest(ctx, r)
-	case *v1.DoRequest_ImportVm:
-		return m.inspectImport(ctx, r)
-	case *v1.DoRequest_ProtectShared:
-		return m.inspectProtectShared(ctx, r)
-	case *v1.DoRequest_Forget:
-		m.checkCopies(ctx, r.GetForget().GetVm())
-		return m.planForget, nil
-	case *v1.DoRequest_Start:
-		if r.DryRun || r.NoWait { // a start that may wait checks the copies itself, without a time limit
-			m.checkCopies(ctx, r.GetStart().GetVm())
-		}
-		return m.planStart, nil
-	case *v1.DoRequest_Stop:
-		return m.planStop, nil
-	case *v1.DoRequest_Migrate:
-		return m.planMigrate, nil
-	case *v1.DoRequest_MoveCopy:
-		return m.inspectMoveCopy(ctx, r)
-	case *v1.DoRequest_Grow:
-		return m.inspectGrow(ctx, r)
-	case *v1.DoRequest_KeepCopy:
-		return m.inspectKeepCopy(ctx, r), nil
-	case *v1.DoRequest_Backup:
-		return onlyDryRun("/v1/download", m.planBackup), nil
-	case *v1.DoRequest_Restore:
-		return m.inspectRestore(r), nil
-	case *v1.DoRequest_DiscardCopy:
-		return m.planDiscardCopy, nil
-	case *v1.DoRequest_ForceStart:
-		return m.inspectForceStart(ctx, r), nil
-	case *v1.DoRequest_AddRecovery:
-		return m.inspectAddRecovery(ctx, r)
-	case *v1.DoRequest_RemoveRecovery:
-		return m.planRemoveRecovery, nil
-	case *v1.DoRequest_TestRecovery:
-		return m.planTestRecovery, nil
-	case *v1.DoRequest_FailOver:
-		return m.planFailOver, m.refreshRecovery(ctx, r.GetFailOver().GetVm())
-	case *v1.DoRequest_FailBack:
-		return m.planFailBack, m.refreshRecovery(ctx, r.GetFailBack().GetVm())
-	case *v1.DoRequest_Maintain:
-		return m.inspectEvacuation(ctx, r.GetMaintain().GetMember(), m.planMaintain)
-	case *v1.DoRequest_Resume:
-		return m.planResume, nil
-	case *v1.DoRequest_Leave:
-		return m.inspectEvacuation(ctx, r.GetLeave().GetMember(), m.planLeave)
-	case *v1.DoRequest_DeclareDead:
-		return m.planDeclareDead, nil
-	case *v1.DoRequest_Set:
-		return m.inspectSet(ctx, r)
-	case *v1.DoRequest_Apart:
-		return m.inspectApart(ctx, r.GetApart())
-	case *v1.DoRequest_Apply:
-		return m.inspectApply(ctx, r)
-	case *v1.DoRequest_Place:
-		return m.inspectPlace(ctx, r)
-	case *v1.DoRequest_ShowConfig:
-		return m.planShowConfig, nil
-	case *v1.DoRequest_Configure:
-		return m.inspectConfigure(ctx, r)
-	case *v1.DoRequest_Settings:
-		return m.planSettings, nil
-	case *v1.DoRequest_RestartDaemon:
-		return m.inspectRestartDaemon(ctx, r)
-	case *v1.DoRequest_Drill:
-		return m.inspectDrill(ctx, r)
-	case *v1.DoRequest_Mute:
-		return m.planMute, nil
-	case *v1.DoRequest_Clear:
-		return planClear, nil
-	}
+// An inspector gathers what a command's planner cannot find out in the loop, and returns the planner. It runs outside the loop.
+type inspector func(context.Context, request) (planner, error)
+
+// command is a row of the table of commands. Its functions run in the loop, unless they say otherwise.
+type command struct {
+	// role is the least that the caller needs. A request for which adminIf is true needs an administrator.
+	role    api.Role
+	adminIf func(request) bool
+
+	// These are for a caller who lacks the role. line is the command as it is typed, which the refusal suggests with sudo.
+	// obstacle returns a refusal that an administrator would get too, and that is then given instead. reduced replaces the refusal
+	// by the part of the command that the caller may run, outside the loop.
+	line     func(request) string
+	obstacle func(request) error
+	reduced  func(context.Context, request) (*v1.DoResponse, error)
+
+	// browser says whether the console may send a request; nil: never. It runs outside the loop.
+	browser func(request) bool
+	// forward returns the name of the host that has to run the command, or "" for this member; nil: any member can.
+	forward func(request) string
+
+	// A command has either a planner, or an inspector that returns one.
+	plan    planner
+	inspect inspector
+
+	// confirm refuses a plan that the caller has not confirmed; nil: there is no need to.
+	confirm func(request, *plan) error
+	// impact tells a dry run what guests and their clients would notice; nil: the plan or its consequence says that.
+	impact func(request, *plan) string
+}
+
+// unknownCommand is the row for a request without a command that this release knows.
+var unknownCommand = command{role: api.Operator, plan: func(request) (*plan, error) {
 	const text = "This daemon does not know that command. It may be older than the program that sent it."
-	return failing(refuse(model.CodeInvalid, text, "holdfast version")), nil
+	return nil, refuse(model.CodeInvalid, text, "holdfast version")
+}}
+
+func (m *Manager) commandOf(r request) command {
+	if field := r.field(); field != nil {
+		return m.commands[string(field.Name())]
+	}
+	return unknownCommand
+}
+
+func always(request) bool { return true }
+
+func not(is func(request) bool) func(request) bool { return func(r request) bool { return !is(r) } }
+
+// says returns an impact that is always the same text. {vm} stands for the name of the VM.
+func says(text string) func(request, *plan) string {
+	return func(_ request, p *plan) string { return strings.ReplaceAll(text, "{vm}", p.vm) }
+}
+
+// typed returns a command line in which a word such as {vm} stands for that argument of the request.
+func typed(line string) func(request) string {
+	return func(r request) string {
+		words := strings.Fields(line)
+		for i, word := range words {
+			if strings.HasPrefix(word, "{") {
+				words[i] = r.argument(strings.Trim(word, "{}"))
+			}
+		}
+		return api.Command(words...)
+	}
+}
+
+// refusalOf returns a planner's refusal as an obstacle. The planner must have nothing to hide from an operator.
+func refusalOf(planner planner) func(request) error {
+	return func(r request) error {
+		_, err := planner(r)
+		return err
+	}
 }
 
 // failing returns a planner for a command that its inspection has refused. The refusal waits for the planner's turn, because a
@@ -121,22 +131,43 @@ const (
 // Do runs a command, and waits a while for its answer. A command with an OrderId that is known is not run again.
 func (m *Manager) Do(ctx context.Context, principal api.Giver, command *v1.DoRequest) (*v1.DoResponse, error) {
 	r := request{command, principal}
-	if principal.Role < api.Admin && r.GetProtect().GetConfig() != "" {
-		return m.doWithoutConfig(ctx, r)
+	if mayGive := m.commandOf(r).browser; fromBrowser(ctx) && (r.Force || mayGive == nil || !mayGive(r)) {
+		return nil, api.DenyBrowser()
 	}
-	if principal.Role == api.Admin && r.GetProtectGuest() != nil { // anybody else is refused here
-		return m.doOnHost(ctx, r, r.GetProtectGuest().On)
-	}
-	if r.GetGrow().GetDisk() != "" { // without one, it is about the devices that the operator has enlarged on this host
-		return m.doOnHostOf(ctx, r, r.GetGrow().Vm)
-	}
-	return m.do(ctx, r)
+	return m.dispatch(ctx, r, true)
 }
 
+func fromBrowser(ctx context.Context) bool { return api.CallerOf(ctx).Via == api.ViaBrowser }
+
+// do runs a command on this member.
 func (m *Manager) do(ctx context.Context, r request) (*v1.DoResponse, error) {
-	planner, err := m.inspect(ctx, r)
-	if err != nil {
+	return m.dispatch(ctx, r, false)
+}
+
+// dispatch checks the caller's role before anything is read, opened or asked on its behalf, and runs the command.
+func (m *Manager) dispatch(ctx context.Context, r request, mayForward bool) (*v1.DoResponse, error) {
+	c := m.commandOf(r)
+	allowed, err := m.allows(c, r)
+	switch {
+	case err != nil:
 		return nil, err
+	case !allowed && c.reduced != nil:
+		return c.reduced(ctx, r)
+	case !allowed:
+		return m.execute(ctx, r, command{plan: m.deny})
+	case mayForward && c.forward != nil:
+		return m.doOnHost(ctx, r, c)
+	}
+	return m.execute(ctx, r, c)
+}
+
+// execute inspects and plans a command that is authorized, and waits a while for its operation.
+func (m *Manager) execute(ctx context.Context, r request, c command) (_ *v1.DoResponse, err error) {
+	planner := c.plan
+	if c.inspect != nil {
+		if planner, err = c.inspect(ctx, r); err != nil {
+			return nil, err
+		}
 	}
 	op, err := inLoop(m.node, func() *operation { return m.start(r, planner) })
 	if err != nil {

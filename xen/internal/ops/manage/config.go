@@ -29,15 +29,21 @@ import (
 // codeNotConfirmed tells a client to ask for the name: it cannot know by itself whether a file removes a disk.
 const codeNotConfirmed = "NOT_CONFIRMED"
 
+// inspectShowConfig hides a guest's secrets from all but an administrator at a shell.
+func (m *Manager) inspectShowConfig(ctx context.Context, r request) (planner, error) {
+	redact := r.principal.Role < api.Admin || fromBrowser(ctx)
+	return func(r request) (*plan, error) { return m.planShowConfig(r, redact) }, nil
+}
+
 // planShowConfig answers at once, because it has no order for the engine.
-func (m *Manager) planShowConfig(r request) (*plan, error) {
+func (m *Manager) planShowConfig(r request, redact bool) (*plan, error) {
 	p, err := m.planForVM(0, "config", r.GetShowConfig().GetVm())
 	if err != nil {
 		return nil, err
 	}
 	s, t := m.storedConfigs(p.order.VM), m.cfg.Toolstack
 	shown := &v1.Configuration{Current: s.definition.Config, Pending: s.pending.Config, Changes: m.pendingChanges(s)}
-	if shown.Redacted = r.principal.Role < api.Admin; shown.Redacted {
+	if shown.Redacted = redact; redact {
 		shown.Current, shown.Pending = t.Redact(shown.Current), t.Redact(shown.Pending)
 	}
 	if !m.node.Decides() {
@@ -72,9 +78,6 @@ func describePending(vm, gets string, off bool, changes []string) string {
 // inspectConfigure works out the configuration that a command asks for, and asks the hosts about it.
 func (m *Manager) inspectConfigure(ctx context.Context, r request) (planner, error) {
 	asked := r.GetConfigure()
-	if err := requireAdmin(r, &plan{command: configureCommand(asked)}); err != nil { // before any device is opened
-		return failing(err), nil
-	}
 	s, err := inLoop(m.node, func() storedConfigs { return m.storedConfigs(m.node.FindVM(asked.GetVm())) })
 	if err != nil {
 		return nil, err
@@ -92,7 +95,7 @@ func (m *Manager) inspectConfigure(ctx context.Context, r request) (planner, err
 		if err != nil {
 			return nil, err
 		}
-		switch p.command = configureCommand(asked); {
+		switch p.command = configureLine(r); {
 		case !m.stillStored(s, p.order.VM):
 			return nil, m.explain(p, model.CodeChanged, "")
 		case invalid != nil:
@@ -176,15 +179,23 @@ func (m *Manager) planConfigure(r request, p *plan, change *reconfiguration) err
 		p.result, p.consequence = kept+" "+p.result, kept+" "+p.consequence
 	}
 	if m.removesAnother(change) {
-		if !r.DryRun && r.Confirm != p.vm {
-			text := fmt.Sprintf("This removes a disk from %s. %s Confirm with --confirm %[1]s.", p.vm, kept)
-			return refuseAs(codeNotConfirmed, text, p.command+" --confirm "+p.vm)
-		}
-		if err := confirm(r, p); err != nil {
-			return err
-		}
+		p.removedDisks = kept
 	}
 	return m.storePending(r, p, change.storedConfigs, change.next)
+}
+
+const configureImpact = noImpact + " The changes take effect when {vm} is next stopped and started."
+
+// confirmDiskRemoval asks for confirmation only if a change removes a disk.
+func confirmDiskRemoval(r request, p *plan) error {
+	switch {
+	case p.removedDisks == "":
+		return nil
+	case !r.DryRun && r.Confirm != p.vm:
+		text := fmt.Sprintf("This removes a disk from %s. %s Confirm with --confirm %[1]s.", p.vm, p.removedDisks)
+		return refuseAs(codeNotConfirmed, text, p.command+" --confirm "+p.vm)
+	}
+	return confirm(r, p)
 }
 
 // removesAnother reports whether a change removes a disk whose removal was not pending before.
@@ -209,8 +220,9 @@ func (m *Manager) storePending(r request, p *plan, s storedConfigs, document any
 	return err
 }
 
-// configureCommand returns a request as it is typed.
-func configureCommand(asked *v1.Configure) string {
+// configureLine returns a request as it is typed.
+func configureLine(r request) string {
+	asked := r.GetConfigure()
 	words := []string{"config", asked.GetVm()}
 	for _, setting := range []struct {
 		format string

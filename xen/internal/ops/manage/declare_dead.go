@@ -28,7 +28,7 @@ func (m *Manager) planDeclareDead(r request) (*plan, error) {
 	text.WriteString("If a host that returns has newer writes than the pool's copy, it keeps them until you choose.\n")
 	fmt.Fprintf(&text, "Switch %s off, or unplug it, before %s continues alone.", p.member, m.node.SelfName())
 	p.consequence = text.String()
-	return p, confirm(r, p)
+	return p, nil
 }
 
 // outcomeWithout says what becomes of a VM when one of its hosts is declared dead, as far as this member knows.

@@ -30,5 +30,5 @@ func (m *Manager) planDiscardCopy(r request) (*plan, error) {
 	p.consequence = fmt.Sprintf("The copy of %s on %s will be %s. The writes that only it has are LOST, although they were acknowledged to clients.",
 		p.vm, on, fate)
 	p.result = fmt.Sprintf("The diverged copy of %s on %s is %s.", p.vm, on, fate)
-	return p, confirm(r, p)
+	return p, nil
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"holdfast/engine/model"
-	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/ops/drill"
 	"holdfast/xen/internal/ops/upgrade"
@@ -26,9 +25,6 @@ func (m *Manager) inspectRestartDaemon(ctx context.Context, r request) (planner,
 		}
 		p.action, p.consequence = "restart the daemon of "+name, preview
 		p.impact = "Guests keep running. The writes and replies of those with a copy on " + name + " wait for a moment."
-		if err := requireAdmin(r, p); err != nil {
-			return nil, err
-		}
 		return p, obstacle
 	}, nil
 }
@@ -47,23 +43,25 @@ func (m *Manager) inspectDrill(ctx context.Context, r request) (planner, error) 
 			return nil, err
 		}
 		p.action, p.consequence, p.impact = "reset "+name+" for a drill", preview, preview
-		if err := confirm(r, p); err != nil {
-			return nil, err
-		}
-		if !r.DryRun && r.Expect == "" {
-			return nil, refuse(model.CodeInvalid, "The request must name the boot of "+name+" that is to end, in the field expect.", p.command)
-		}
 		return p, obstacle
 	}, nil
+}
+
+// confirmDrill also wants the boot that is to end, so that a repeated request cannot reset a host again.
+func confirmDrill(r request, p *plan) error {
+	if err := confirm(r, p); err != nil || r.DryRun || r.Expect != "" {
+		return err
+	}
+	return refuse(model.CodeInvalid, "The request must name the boot of "+p.member+" that is to end, in the field expect.", p.command)
 }
 
 // disruption does something to a member, or says what that would be. It must not be called in the loop.
 type disruption func(context.Context, model.NodeID) (string, error)
 
-// preview returns the answer to an administrator's dry run. For any other request the planner knows all that it needs.
+// preview returns the answer to a dry run. For any other request the planner knows all that it needs.
 func (m *Manager) preview(ctx context.Context, r request, name string, check disruption) (string, error) {
 	id, err := inLoop(m.node, func() model.NodeID { return m.node.FindMember(name) })
-	if err != nil || id == model.NoNode || !r.DryRun || r.principal.Role < api.Admin {
+	if err != nil || id == model.NoNode || !r.DryRun {
 		return "", err
 	}
 	text, err := check(ctx, id)

@@ -35,8 +35,8 @@ func (m *Manager) executor(p *plan) model.NodeID {
 // dryRun answers an operation that this member has nothing against.
 func (m *Manager) dryRun(r request, op *operation) {
 	p := op.plan
-	if p.impact == "" {
-		p.impact = m.impact(r, p)
+	if impact := m.commandOf(r).impact; p.impact == "" && impact != nil {
+		p.impact = impact(r, p)
 	}
 	finish := func(err error) {
 		defer close(op.begun)

@@ -18,6 +18,14 @@ import (
 // listGuestsWait is how long they wait for the host's list of guests. A host with a hung toolstack is one that needs maintenance.
 const listGuestsWait = 3 * time.Second
 
+func (m *Manager) inspectMaintain(ctx context.Context, r request) (planner, error) {
+	return m.inspectEvacuation(ctx, r.GetMaintain().GetMember(), m.planMaintain)
+}
+
+func (m *Manager) inspectLeave(ctx context.Context, r request) (planner, error) {
+	return m.inspectEvacuation(ctx, r.GetLeave().GetMember(), m.planLeave)
+}
+
 // inspectEvacuation adds a warning to a plan if the host has guests that the pool will not move. It must not be called in the loop.
 func (m *Manager) inspectEvacuation(ctx context.Context, name string, planner planner) (planner, error) {
 	host, err := inLoop(m.node, func() model.NodeSet {
@@ -78,6 +86,8 @@ func (m *Manager) planLeave(r request) (*plan, error) {
 	return p, nil
 }
 
+const resumeImpact = noImpact + " VMs stay where they are, unless a policy moves one at level ft, which pauses it briefly."
+
 // planResume plans to end a host's maintenance or, if it is leaving, to cancel that.
 func (m *Manager) planResume(r request) (*plan, error) {
 	p, err := m.planForMember(model.OrderResume, "resume", r.GetResume().GetMember())
@@ -114,10 +124,10 @@ func (m *Manager) undoLateJoin(ctx context.Context, host model.NodeID) error {
 }
 
 // evacuationImpact says what happens to the VMs that run on a host when it is to be emptied.
-func (m *Manager) evacuationImpact(host model.NodeID) string {
+func (m *Manager) evacuationImpact(_ request, p *plan) string {
 	const crash = "are stopped without a shutdown and booted on their other host"
 	var reboot, pause, rebootLater, pauseLater, stay []string
-	members := m.node.Pool().Members()
+	host, members := p.order.Node, m.node.Pool().Members()
 	usable := m.heard() &^ (members.Maintenance | members.Leaving)
 	for _, c := range m.node.Pool().VMs() {
 		name, other := m.node.VMName(c.VM), c.Homes.Other(c.Primary)
@@ -156,11 +166,12 @@ func (m *Manager) evacuationImpact(host model.NodeID) string {
 	return strings.Join(sentences, " ")
 }
 
-func (m *Manager) leaveImpact(member model.NodeID) string {
+func (m *Manager) leaveImpact(r request, p *plan) string {
+	member := p.order.Node
 	if member == m.node.Pool().Members().Witness {
 		return noImpact + " Without a witness, a pool of two hosts loses its quorum when one of them fails."
 	}
-	text := m.evacuationImpact(member)
+	text := m.evacuationImpact(r, p)
 	for _, c := range m.node.Pool().VMs() {
 		if c.Homes.Has(member) && !c.Shared {
 			return text + " Each VM with a copy there has only one while that copy is moved."

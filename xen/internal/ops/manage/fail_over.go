@@ -12,6 +12,10 @@ import (
 	"holdfast/xen/internal/core/events"
 )
 
+func (m *Manager) inspectFailOver(ctx context.Context, r request) (planner, error) {
+	return m.planFailOver, m.refreshRecovery(ctx, r.GetFailOver().GetVm())
+}
+
 // planFailOver plans to start a VM from its recovery copy.
 func (m *Manager) planFailOver(r request) (*plan, error) {
 	p, c, err := m.planForRecovery(model.OrderFailOver, r.GetFailOver().GetVm(), "fail-over")
@@ -29,9 +33,6 @@ func (m *Manager) planFailOver(r request) (*plan, error) {
 		"Only you can know whether %s is off. If it is still running, whatever its clients do from now on is LOST too.",
 		point, p.vm, on, m.failOverDoubts(c), primary)
 	p.explain = func(code model.Code, _ string) error { return m.explainFailOver(p, c, code, point) }
-	if err := confirm(r, p); err != nil {
-		return nil, err
-	}
 	// A dry run of the engine's order checks this only on the host of the copy.
 	if r.DryRun && state.State == v1.Recovery_FIRST_COPY {
 		return nil, m.explain(p, model.CodeRecoveryCopy, "")
@@ -79,6 +80,15 @@ func (m *Manager) explainFailOver(p *plan, c *pool.Config, code model.Code, poin
 			silent, point, m.cfg.Status.FailOverCommands(c)), api.Command("declare-dead", primary))
 	}
 	return m.explainRecoveryHost(p, c, code)
+}
+
+func (m *Manager) inspectFailBack(ctx context.Context, r request) (planner, error) {
+	return m.planFailBack, m.refreshRecovery(ctx, r.GetFailBack().GetVm())
+}
+
+func (m *Manager) failBackImpact(_ request, p *plan) string {
+	return fmt.Sprintf("%s is stopped without a shutdown, and boots on %s with all that it has written to its disks. Its clients lose "+
+		"their connections.", p.vm, m.node.MemberName(m.node.Pool().VM(p.order.VM).Recovery))
 }
 
 // planFailBack plans to return a VM to the hosts that it had before a fail-over.

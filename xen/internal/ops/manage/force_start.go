@@ -53,9 +53,9 @@ func (m *Manager) refuseIncomplete(c *pool.Config, host model.NodeID, a copyAnsw
 	return nil
 }
 
-func (m *Manager) inspectForceStart(ctx context.Context, r request) planner {
+func (m *Manager) inspectForceStart(ctx context.Context, r request) (planner, error) {
 	answer := m.askCopy(ctx, r.GetForceStart().GetVm(), r.GetForceStart().GetOn())
-	return func(r request) (*plan, error) { return m.planForceStart(r, answer) }
+	return func(r request) (*plan, error) { return m.planForceStart(r, answer) }, nil
 }
 
 // planForceStart plans to start a VM from a copy that may lack acknowledged writes.
@@ -90,5 +90,5 @@ func (m *Manager) planForceStart(r request, answer copyAnswer) (*plan, error) {
 	default:
 		p.consequence += fmt.Sprintf(" That copy replaces what is on %s.", events.List(m.node.MemberNames(others)))
 	}
-	return p, confirm(r, p)
+	return p, nil
 }

@@ -14,13 +14,15 @@ import (
 	"holdfast/xen/internal/pool/cluster"
 )
 
+func (m *Manager) inspectForget(ctx context.Context, r request) (planner, error) {
+	m.checkCopies(ctx, r.GetForget().GetVm())
+	return m.planForget, nil
+}
+
 // planForget plans to remove a VM from the pool, and to hand its disks back.
 func (m *Manager) planForget(r request) (*plan, error) {
 	p, err := m.planForVM(model.OrderForget, "forget", r.GetForget().GetVm())
 	if err != nil {
-		return nil, err
-	}
-	if err := confirm(r, p); err != nil {
 		return nil, err
 	}
 	c := m.node.Pool().VM(p.order.VM)

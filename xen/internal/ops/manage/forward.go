@@ -35,15 +35,16 @@ type forwarded struct {
 // lenient reads the messages of a later release.
 var lenient = protojson.UnmarshalOptions{DiscardUnknown: true}
 
-// doOnHost runs a command on a host. An empty name means this member.
-func (m *Manager) doOnHost(ctx context.Context, r request, name string) (*v1.DoResponse, error) {
+// doOnHost runs a command on the host that its row names.
+func (m *Manager) doOnHost(ctx context.Context, r request, c command) (*v1.DoResponse, error) {
+	var name string
 	var host model.NodeID
 	var answer *v1.DoResponse
-	if err := m.node.Do(func() { host, answer = m.route(r, name) }); err != nil {
+	if err := m.node.Do(func() { name = c.forward(r); host, answer = m.route(r, name) }); err != nil {
 		return nil, err
 	}
 	if answer == nil && host == m.node.Self() {
-		return m.do(ctx, r)
+		return m.execute(ctx, r, c)
 	}
 	if answer == nil {
 		ctx, cancel := m.whileRunning(ctx)
@@ -64,27 +65,13 @@ func (m *Manager) doOnHost(ctx context.Context, r request, name string) (*v1.DoR
 	return answer, nil
 }
 
-// doOnHostOf runs a command on the host of a VM. If there is none that responds, this member says why it cannot run it.
-func (m *Manager) doOnHostOf(ctx context.Context, r request, vm string) (*v1.DoResponse, error) {
-	name, err := inLoop(m.node, func() string {
-		if c := m.node.Pool().VM(m.node.FindVM(vm)); m.heard().Has(c.Primary) || slices.Contains(m.forwarded, r.OrderId) {
-			return m.node.MemberName(c.Primary)
-		}
-		return ""
-	})
-	if err != nil {
-		return nil, err
-	}
-	return m.doOnHost(ctx, r, name)
-}
-
 // route returns the host that is to run a command, or the answer if there is none.
 func (m *Manager) route(r request, name string) (model.NodeID, *v1.DoResponse) {
 	if name == "" {
 		return m.node.Self(), nil
 	}
 	host, err := m.findHost(name)
-	sentBefore := slices.Contains(m.forwarded, r.OrderId)
+	sentBefore := m.wasForwarded(r)
 	switch {
 	case err != nil:
 		return host, m.answerOf(err)
@@ -96,6 +83,8 @@ func (m *Manager) route(r request, name string) (model.NodeID, *v1.DoResponse) {
 	}
 	return host, nil
 }
+
+func (m *Manager) wasForwarded(r request) bool { return slices.Contains(m.forwarded, r.OrderId) }
 
 func (m *Manager) forward(ctx context.Context, r request, host model.NodeID) (*v1.DoResponse, error) {
 	command, err := protojson.Marshal(r.DoRequest)
@@ -128,7 +117,7 @@ func (m *Manager) answerForwarded(ctx context.Context, _ model.NodeID, f *forwar
 	if err := lenient.Unmarshal(f.Request, r.DoRequest); err != nil {
 		return nil, err
 	}
-	if r.GetProtectGuest() == nil && r.GetGrow() == nil {
+	if m.commandOf(r).forward == nil {
 		return nil, errors.New("that command cannot be forwarded")
 	}
 	answer, err := m.do(api.WithCaller(ctx, api.Caller{Giver: r.principal, Via: f.Via}), r)

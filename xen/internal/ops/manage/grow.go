@@ -27,6 +27,18 @@ type growth struct {
 	err      error // why there are no disks
 }
 
+const growImpact = "{vm} keeps running, and sees the larger disk. Its partitions and file systems are not enlarged."
+
+// hostOfGrowth returns the host of the VM. If that does not respond, this member says why it cannot run the command. One without a
+// disk is about the devices that the operator has enlarged on this host.
+func (m *Manager) hostOfGrowth(r request) string {
+	c := m.node.Pool().VM(m.node.FindVM(r.GetGrow().GetVm()))
+	if r.GetGrow().GetDisk() != "" && (m.heard().Has(c.Primary) || m.wasForwarded(r)) {
+		return m.node.MemberName(c.Primary)
+	}
+	return ""
+}
+
 // inspectGrow finds out the sizes that the disks are to have, for which it may open their devices.
 func (m *Manager) inspectGrow(ctx context.Context, r request) (planner, error) {
 	var g growth

@@ -38,7 +38,7 @@ type newVM struct {
 // inspectImport is for all commands of an import.
 func (m *Manager) inspectImport(ctx context.Context, r request) (planner, error) {
 	vm := &newVM{Import: r.GetImportVm()}
-	if err := m.locateImport(r, vm); err != nil {
+	if err := m.locateImport(vm); err != nil {
 		return failing(err), nil
 	}
 	if vm.Cancel {
@@ -64,11 +64,8 @@ func (m *Manager) inspectImport(ctx context.Context, r request) (planner, error)
 	}, nil
 }
 
-// locateImport authorizes an import, and finds its folder. It must not be called in the loop.
-func (m *Manager) locateImport(r request, vm *newVM) error {
-	if err := requireAdmin(r, &plan{command: "holdfast import FILE"}); err != nil {
-		return err
-	}
+// locateImport finds the folder of an import. It must not be called in the loop.
+func (m *Manager) locateImport(vm *newVM) error {
 	switch {
 	case m.cfg.Hypervisor == nil:
 		return refuse(model.CodeInvalid, "This member is the witness and runs no VMs. Run this command on a host.", "")

@@ -16,10 +16,10 @@ import (
 	"holdfast/xen/internal/vm/volume"
 )
 
-func (m *Manager) inspectKeepCopy(ctx context.Context, r request) planner {
+func (m *Manager) inspectKeepCopy(ctx context.Context, r request) (planner, error) {
 	answer := m.askCopy(ctx, r.GetKeepCopy().GetVm(), r.GetKeepCopy().GetOn())
 	m.checkCopies(ctx, r.GetKeepCopy().GetVm())
-	return func(r request) (*plan, error) { return m.planKeepCopy(r, answer) }
+	return func(r request) (*plan, error) { return m.planKeepCopy(r, answer) }, nil
 }
 
 // planKeepCopy plans to make one host's copy the valid one after a change from dom0. The order writes the choice to the control
@@ -36,9 +36,6 @@ func (m *Manager) planKeepCopy(r request, answer copyAnswer) (*plan, error) {
 	}
 	c := m.node.Pool().VM(p.order.VM)
 	primary, _ := m.cfg.Inventory.Home(&c, c.Primary)
-	if err := confirm(r, p); err != nil {
-		return nil, err
-	}
 	if err := m.checkKeptCopy(p, &c, host, primary.Guest); err != nil {
 		return nil, err
 	}

@@ -78,6 +78,7 @@ type Manager struct {
 	cfg  Config
 	node *node.Node
 
+	commands    map[string]command
 	operations  []*operation // the most recent ones, the newest last
 	forwarded   []string     // the IDs of the most recent commands that were sent on to a host
 	vmIDsTried  int          // by newVMID
@@ -91,6 +92,7 @@ var _ api.Member = (*Manager)(nil)
 // New returns a Manager, and registers it with the node and the cluster.
 func New(cfg Config) *Manager {
 	m := &Manager{cfg: cfg, node: cfg.Node}
+	m.commands = m.table()
 	m.imports.created = make(chan struct{}, 1)
 	cfg.Node.OnNotice(m.notice)
 	cfg.Cluster.OnRegister(m.afterBoot)

@@ -48,3 +48,15 @@ func (m *Manager) migratedMeanwhile(p *plan, code model.Code) bool {
 	c, migration := m.node.Pool().VM(p.order.VM), p.order.Kind == model.OrderMigrate || p.order.Kind == model.OrderHandOver
 	return migration && code == model.CodeNotHere && c.Primary == p.order.Node && !c.Off
 }
+
+func (m *Manager) migrateImpact(_ request, p *plan) string {
+	vm, c, host := p.vm, m.node.Pool().VM(p.order.VM), m.node.MemberName(p.order.Node)
+	switch {
+	case c.Level == model.LevelFT:
+		return fmt.Sprintf("%s pauses briefly and continues on %s, and its clients keep their connections. It then has one copy for a while.", vm, host)
+	case c.Shared:
+		return fmt.Sprintf("%s is stopped without a shutdown and booted on %s. Its clients lose their connections.", vm, host)
+	}
+	return fmt.Sprintf("%s is stopped without a shutdown and booted on %s, as after a power cut. Its clients lose their connections. "+
+		"At level ft it would only pause.", vm, host)
+}

@@ -9,6 +9,8 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 )
 
+const moveCopyImpact = "{vm} keeps running, and has one copy until the new one is complete."
+
 func (m *Manager) inspectMoveCopy(ctx context.Context, r request) (planner, error) {
 	hosts, err := m.survey(ctx, r.GetMoveCopy().GetVm(), "")
 	return func(r request) (*plan, error) { return m.planMoveCopy(r.GetMoveCopy(), hosts) }, err

@@ -36,9 +36,6 @@ func (m *Manager) start(r request, planner planner) *operation {
 	var err error
 	switch op.plan, err = m.plan(r, planner); {
 	case err != nil:
-		if denied, is := errors.AsType[deniedError](err); is {
-			m.recordDenied(r, denied.vm, denied.member)
-		}
 		op.finish(m.answerOf(err))
 	case r.DryRun:
 		m.dryRun(r, op)

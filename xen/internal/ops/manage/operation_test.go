@@ -109,7 +109,7 @@ func TestLifeOfAnOperation(t *testing.T) {
 	}
 }
 
-// A command that is added to the schema without a planner fails here. Each one is sent empty, which is bad input for all but clear.
+// Each command is sent empty, which is bad input for all but clear.
 func TestEveryCommandHasAPlanner(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := startAlone(t)
@@ -131,20 +131,17 @@ func TestEveryCommandHasAPlanner(t *testing.T) {
 
 func TestConfirm(t *testing.T) {
 	aboutVM, aboutMember := &plan{vm: "db", command: "holdfast forget db"}, &plan{member: "b", command: "holdfast declare-dead b"}
-	operator := api.Giver{Name: "operator", Role: api.Operator}
 	for name, c := range map[string]struct {
 		r    request
 		p    *plan
 		next string // empty: it is confirmed
 	}{
-		"an operator":           {request{&v1.DoRequest{Confirm: "db", Expect: "7"}, operator}, aboutVM, "sudo holdfast forget db"},
-		"an operator's dry run": {request{&v1.DoRequest{DryRun: true}, operator}, aboutVM, "sudo holdfast forget db"},
-		"a dry run":             {request{&v1.DoRequest{DryRun: true}, admin}, aboutVM, ""},
-		"another name":          {request{&v1.DoRequest{Confirm: "web", Expect: "7"}, admin}, aboutVM, "holdfast forget db --confirm db"},
-		"no revision":           {request{&v1.DoRequest{Confirm: "db"}, admin}, aboutVM, "holdfast forget db --confirm db"},
-		"name and revision":     {request{&v1.DoRequest{Confirm: "db", Expect: "7"}, admin}, aboutVM, ""},
-		"a member, unnamed":     {request{&v1.DoRequest{}, admin}, aboutMember, "holdfast declare-dead b --confirm b"},
-		"a member, named":       {request{&v1.DoRequest{Confirm: "b"}, admin}, aboutMember, ""},
+		"a dry run":         {request{&v1.DoRequest{DryRun: true}, admin}, aboutVM, ""},
+		"another name":      {request{&v1.DoRequest{Confirm: "web", Expect: "7"}, admin}, aboutVM, "holdfast forget db --confirm db"},
+		"no revision":       {request{&v1.DoRequest{Confirm: "db"}, admin}, aboutVM, "holdfast forget db --confirm db"},
+		"name and revision": {request{&v1.DoRequest{Confirm: "db", Expect: "7"}, admin}, aboutVM, ""},
+		"a member, unnamed": {request{&v1.DoRequest{}, admin}, aboutMember, "holdfast declare-dead b --confirm b"},
+		"a member, named":   {request{&v1.DoRequest{Confirm: "b"}, admin}, aboutMember, ""},
 	} {
 		refusal, refused := errors.AsType[answerError](confirm(c.r, c.p))
 		require.Equal(t, c.next != "", refused, name)

@@ -27,11 +27,13 @@ type plan struct {
 	action      string // "move db to b"
 	result      string // the answer when it is done
 	consequence string // the answer to a dry run, if data is at stake
-	impact      string // what guests and their clients will notice; empty: see Manager.impact
+	impact      string // what guests and their clients will notice; empty: see command.impact
 	warning     string // sentences that follow both answers, each after a space
 
 	// confidential is a part of warning that may quote a guest's configuration. The caller gets it, but not the event, which viewers read.
 	confidential string
+	// removedDisks says where the data stays of disks whose removal has to be confirmed.
+	removedDisks string
 
 	// These are for commands that change policies. setsLevelOf says which VMs are to get the level of their group; nil: none.
 	policies    *v1.PolicyPlan
@@ -71,6 +73,9 @@ func (m *Manager) plan(r request, planner planner) (*plan, error) {
 		return nil, refuse(model.CodeNoMember, why, "holdfast status")
 	}
 	p, err := planner(r)
+	if confirm := m.commandOf(r).confirm; err == nil && confirm != nil {
+		err = confirm(r, p)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -192,4 +197,12 @@ func (m *Manager) requireProtocol(version uint8, hosts model.NodeSet, shortcomin
 		}
 	}
 	return nil
+}
+
+// storedConfig returns the configuration of a VM of the pool, or "". It must not be called in the loop.
+func (m *Manager) storedConfig(vm string) (string, error) {
+	return inLoop(m.node, func() string {
+		definition, _ := m.node.Definition(m.node.FindVM(vm))
+		return definition.Config
+	})
 }

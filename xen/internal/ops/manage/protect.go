@@ -3,16 +3,24 @@ package manage
 import (
 	"context"
 	"fmt"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
 
 	"holdfast/engine/model"
+	"holdfast/engine/pool"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/core/events"
 )
 
 // inspectProtect is for the command that adds a guest to the pool, or changes the level of a VM that the pool has.
-// flags are further words of the command as it is typed.
-func (m *Manager) inspectProtect(ctx context.Context, r request, flags ...string) (planner, error) {
+func (m *Manager) inspectProtect(ctx context.Context, r request) (planner, error) {
+	return m.inspectProtectWith(ctx, r)
+}
+
+// inspectProtectWith takes further words of the command as it is typed.
+func (m *Manager) inspectProtectWith(ctx context.Context, r request, flags ...string) (planner, error) {
 	protect := r.GetProtect()
 	level, known := model.ParseLevel(protect.GetLevel())
 	if !known {
@@ -98,4 +106,87 @@ func (m *Manager) describeConfigChange(stored string, r *v1.Protect) string {
 	}
 	return fmt.Sprintf("The pool keeps its configuration of %s, although the file differs in %s. To apply the file: %s --from FILE.",
 		r.Vm, events.List(changed), api.Command("config", r.Vm))
+}
+
+func hasConfig(r request) bool { return r.GetProtect().GetConfig() != "" }
+
+// doWithoutConfig runs a protect command whose principal is no administrator, without ever inspecting its configuration. A
+// configuration names disks, kernels, scripts and device models that the toolstack opens or runs as root, so whoever can supply one
+// is root on every host.
+func (m *Manager) doWithoutConfig(ctx context.Context, r request) (*v1.DoResponse, error) {
+	protect := r.GetProtect()
+	denied := func(text, next string) (*v1.DoResponse, error) {
+		answer := refuse(model.CodeInvalid, text, next).answer
+		answer.OrderId = r.OrderId
+		return answer, m.node.Do(func() { m.recordDenied(r) })
+	}
+	stored, err := m.storedConfig(protect.Vm)
+	if err != nil {
+		return nil, err
+	}
+	if stored == "" {
+		next := "sudo " + api.Command("protect", protect.Vm, protect.Level)
+		if protect.Boot {
+			next += " --boot"
+		}
+		return denied(r.principal.Name+" may not add a VM: its configuration gives access to the hosts' disks and programs, "+
+			"so that requires an administrator.", next)
+	}
+	// The answer must not depend on a stored secret, or it would confirm a guess.
+	masked := &v1.Protect{Vm: protect.Vm, Config: m.cfg.Toolstack.Mask(protect.Config)}
+	change := m.describeConfigChange(m.cfg.Toolstack.Mask(stored), masked)
+	hasSecrets := m.describeConfigChange(protect.Config, masked) != ""
+	if change != "" && !protect.ConfigIsDefault {
+		return denied(change+" That requires an administrator.", "")
+	}
+
+	// The command line sends the file in /etc/xen without being asked to, and an operator may change the level.
+	r.DoRequest = proto.CloneOf(r.DoRequest)
+	r.GetProtect().Config = ""
+	answer, err := m.do(ctx, r)
+	if err == nil && answer.State != v1.DoResponse_REFUSED && (change != "" || hasSecrets) {
+		const warning = " Its configuration file was not read: that requires an administrator."
+		answer = proto.CloneOf(answer) // the operation keeps the original
+		answer.Text, answer.Warning = answer.Text+warning, strings.TrimSpace(answer.Warning+warning)
+	}
+	return answer, err
+}
+
+func (m *Manager) protectImpact(r request, p *plan) string {
+	if c := m.node.Pool().VM(p.order.VM); p.order.Kind == model.OrderLevel {
+		return levelImpact(p.vm, &c, p.order.Level)
+	}
+	text := fmt.Sprintf("%s boots on %s.", p.vm, m.node.SelfName())
+	if p.begin != nil { // it is taken in
+		text = p.vm + " keeps running, and its clients keep their connections."
+	}
+	switch {
+	case r.GetProtectShared() != nil:
+	case p.order.Level == model.LevelFT:
+		text += " It has one copy until it has been copied to its other host; from then on, " + checkpointImpact
+	case p.order.Level != model.LevelNone:
+		text += " It has one copy until its disks have been copied to its other host."
+	}
+	return text
+}
+
+const checkpointImpact = "checkpoints pause it briefly and delay its replies."
+
+func levelImpact(vm string, c *pool.Config, to model.Level) string {
+	running := vm + " keeps running"
+	switch {
+	case c.Level == to || c.Off:
+		return noImpact
+	case to == model.LevelNone:
+		return running + ", but from now on it stops if its host fails."
+	case to == model.LevelFT && c.Level == model.LevelNone:
+		return running + ". It has one copy until it has been copied to its other host; from then on, " + checkpointImpact
+	case to == model.LevelFT:
+		return running + ". Once its memory has been copied, " + checkpointImpact
+	case c.Level == model.LevelFT:
+		return running + ", and has one copy during a short resync. From now on it reboots if its host fails."
+	case c.Level == model.LevelNone:
+		return running + ". It has one copy until its disks have been copied to its other host."
+	}
+	return running + ", and its clients notice nothing."
 }

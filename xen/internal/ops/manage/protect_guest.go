@@ -3,7 +3,6 @@ package manage
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync"
 
 	"google.golang.org/protobuf/proto"
@@ -19,28 +18,16 @@ import (
 // inspectProtectGuest is inspectProtect with this host's own configuration file. Nothing but the guest's name comes from the caller.
 func (m *Manager) inspectProtectGuest(ctx context.Context, r request) (planner, error) {
 	guest := r.GetProtectGuest()
-	flags := []string{}
-	if guest.On != "" {
-		flags = append(flags, "--on", guest.On)
-	}
-	command := api.Command(slices.Concat([]string{"protect", guest.Vm, guest.Level}, flags)...)
-	if guest.Boot {
-		command += " --boot"
-	}
-	if err := requireAdmin(r, &plan{command: command}); err != nil { // before any file is read
-		return failing(err), nil
-	}
-
 	config, unreadable := m.cfg.GuestConfigs.Read(guest.Vm)
 	protect := request{proto.CloneOf(r.DoRequest), r.principal}
 	protect.Order = &v1.DoRequest_Protect{Protect: &v1.Protect{
 		Vm: guest.Vm, Level: guest.Level, Boot: guest.Boot, Second: guest.Second, Config: config, ConfigIsDefault: true,
 	}}
-	planProtect, err := m.inspectProtect(ctx, protect, flags...)
+	planProtect, err := m.inspectProtectWith(ctx, protect, onFlag(guest)...)
 	if err != nil {
 		return nil, err
 	}
-	confidential := api.CallerOf(ctx).Via == api.ViaBrowser && unreadable == nil && quotesConfig(guestconfig.ParseNew(m.cfg.Toolstack, guest.Vm, config))
+	confidential := fromBrowser(ctx) && unreadable == nil && quotesConfig(guestconfig.ParseNew(m.cfg.Toolstack, guest.Vm, config))
 	return func(request) (*plan, error) {
 		switch {
 		case m.node.FindVM(guest.Vm) != 0: // only its level changes, which needs no file
@@ -56,6 +43,24 @@ func (m *Manager) inspectProtectGuest(ctx context.Context, r request) (planner, 
 		}
 		return p, err
 	}, nil
+}
+
+func hostOfGuest(r request) string { return r.GetProtectGuest().GetOn() }
+
+func onFlag(guest *v1.ProtectGuest) []string {
+	if guest.GetOn() == "" {
+		return nil
+	}
+	return []string{"--on", guest.On}
+}
+
+func protectGuestLine(r request) string {
+	guest := r.GetProtectGuest()
+	words := append([]string{"protect", guest.GetVm(), guest.GetLevel()}, onFlag(guest)...)
+	if guest.GetBoot() {
+		words = append(words, "--boot")
+	}
+	return api.Command(words...)
 }
 
 const methodHasDomain = "manage.has-domain"

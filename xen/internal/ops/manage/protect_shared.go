@@ -29,7 +29,7 @@ func (m *Manager) inspectProtectShared(ctx context.Context, r request) (planner,
 		order: model.Order{Level: model.LevelRestart, Shared: true}, vm: protect.GetVm(),
 		command: api.Command("protect", protect.GetVm(), "restart", "--shared"), action: "protect " + protect.GetVm() + " on shared storage",
 	}
-	if err := cmp.Or(requireAdmin(r, p), checkSharedLevel(protect)); err != nil { // before its configuration is even read
+	if err := checkSharedLevel(protect); err != nil {
 		return failing(err), nil
 	}
 	hosts, err := m.survey(ctx, p.vm, protect.Config)
@@ -124,11 +124,15 @@ func (m *Manager) planSharedVM(p *plan, r request, c *candidate, hosts survey, r
 		return err
 	}
 	p.result, p.consequence = p.vm+" was added to the pool on shared storage.", m.describeFencing(p.vm, second)
-	if !r.DryRun && r.Confirm != p.vm {
-		return refuse(model.CodeInvalid, p.consequence+"\nConfirm with --confirm "+p.vm+".", p.command+" --confirm "+p.vm)
-	}
 	if c.domain != nil {
 		m.fenceTakeIn(p)
+	}
+	return nil
+}
+
+func confirmFencing(r request, p *plan) error {
+	if !r.DryRun && r.Confirm != p.vm {
+		return refuse(model.CodeInvalid, p.consequence+"\nConfirm with --confirm "+p.vm+".", p.command+" --confirm "+p.vm)
 	}
 	return nil
 }

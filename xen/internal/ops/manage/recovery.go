@@ -33,9 +33,6 @@ func (m *Manager) planRemoveRecovery(r request) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := requireAdmin(r, p); err != nil {
-		return nil, err
-	}
 	on := m.node.MemberName(c.Recovery)
 	// Whoever is unsure whether a lost site will return must not delete what may be the last copy.
 	if _, reached := m.node.Reach(); (c.InSync & reached).Empty() {

@@ -34,7 +34,7 @@ var bridgeName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,14}$`)
 // inspectAddRecovery asks the recovery host what it lacks for the guest, with the bridges that the guest will have there.
 func (m *Manager) inspectAddRecovery(ctx context.Context, r request) (planner, error) {
 	add := r.GetAddRecovery()
-	if err := checkAddRecovery(r, add); err != nil {
+	if err := checkAddRecovery(add); err != nil {
 		return failing(err), nil
 	}
 	var host model.NodeID
@@ -60,7 +60,7 @@ func (m *Manager) inspectAddRecovery(ctx context.Context, r request) (planner, e
 }
 
 // checkAddRecovery refuses values that are wrong in any pool.
-func checkAddRecovery(r request, add *v1.AddRecovery) error {
+func checkAddRecovery(add *v1.AddRecovery) error {
 	invalid := func(format string, args ...any) error {
 		return refuse(model.CodeInvalid, fmt.Sprintf(format, args...), "holdfast recovery add --help")
 	}
@@ -73,19 +73,22 @@ func checkAddRecovery(r request, add *v1.AddRecovery) error {
 	if bits := add.GetBandwidthBitsPerSecond(); bits != 0 && bits < minRecoveryBandwidth {
 		return invalid("The bandwidth must be at least %s, not %s.", api.BitRate(minRecoveryBandwidth), api.BitRate(bits))
 	}
-	if add.Bridges == nil {
-		return nil
-	}
-	for _, name := range slices.Sorted(maps.Values(add.Bridges.Names)) {
+	for _, name := range slices.Sorted(maps.Values(add.Bridges.GetNames())) {
 		if !bridgeName.MatchString(name) {
 			return invalid("%q is not the name of a bridge: that has up to 15 letters, digits, dots, hyphens and underscores.", name)
 		}
 	}
-	return requireAdmin(r, &plan{command: addRecoveryCommand(add)}) // the map decides which networks the guest is on
+	return nil
 }
 
-// addRecoveryCommand returns a request as it is typed.
-func addRecoveryCommand(add *v1.AddRecovery) string {
+// mapsBridges reports whether a request decides which networks the guest is on.
+func mapsBridges(r request) bool { return r.GetAddRecovery().GetBridges() != nil }
+
+const addRecoveryImpact = "The clients of {vm} notice nothing: it never waits for its recovery copy. A first copy reads all of its disks."
+
+// addRecoveryLine returns a request as it is typed.
+func addRecoveryLine(r request) string {
+	add := r.GetAddRecovery()
 	words := []string{"recovery", "add", add.Vm}
 	if add.On != "" {
 		words = append(words, "--on", add.On)
@@ -118,7 +121,7 @@ func (m *Manager) planAddRecovery(r request, hosts survey) (*plan, error) {
 		return nil, err
 	}
 	c := m.node.Pool().VM(p.order.VM)
-	p.command = addRecoveryCommand(add)
+	p.command = addRecoveryLine(r)
 	if p.order.Node, err = m.recoveryHost(p, &c, add); err != nil {
 		return nil, err
 	}

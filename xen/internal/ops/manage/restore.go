@@ -19,16 +19,16 @@ import (
 // Package volume has the steps of a restore. This file admits one and receives the backup. It ends like a keep-copy.
 
 // inspectRestore reads the manifest that a dry run may bring.
-func (m *Manager) inspectRestore(r request) planner {
+func (m *Manager) inspectRestore(_ context.Context, r request) (planner, error) {
 	var manifest *archive.Manifest
 	if text := r.GetRestore().GetManifest(); text != "" {
 		parsed, err := archive.ParseManifest([]byte(text))
 		if err != nil {
-			return func(request) (*plan, error) { return nil, m.invalid(err) }
+			return func(request) (*plan, error) { return nil, m.invalid(err) }, nil
 		}
 		manifest = &parsed
 	}
-	return onlyDryRun("/v1/upload", func(r request) (*plan, error) { return m.planRestore(r, manifest, nil) })
+	return onlyDryRun("/v1/upload", func(r request) (*plan, error) { return m.planRestore(r, manifest, nil) }), nil
 }
 
 // planRestore plans to replace a VM's disks with a backup. stage is nil until the backup has been received.
@@ -38,9 +38,6 @@ func (m *Manager) planRestore(r request, manifest *archive.Manifest, stage *volu
 		return nil, err
 	}
 	p.command += " FILE"
-	if err := confirm(r, p); err != nil {
-		return nil, err
-	}
 	c := m.node.Pool().VM(p.order.VM)
 	if err := m.checkRestore(p, &c, stage != nil); err != nil {
 		return nil, err

@@ -12,6 +12,13 @@ import (
 	"holdfast/xen/internal/vm/volume"
 )
 
+func (m *Manager) inspectStart(ctx context.Context, r request) (planner, error) {
+	if r.DryRun || r.NoWait { // a start that may wait checks the copies itself, without a time limit
+		m.checkCopies(ctx, r.GetStart().GetVm())
+	}
+	return m.planStart, nil
+}
+
 // planStart plans to switch a VM on, after its hosts have checked their copies for changes from dom0.
 func (m *Manager) planStart(r request) (*plan, error) {
 	p, err := m.planForVM(model.OrderStart, "start", r.GetStart().GetVm())
@@ -55,4 +62,11 @@ func (m *Manager) checkStart(c *pool.Config) error {
 		return refuseAs(codeDiskChanged, m.cfg.Status.DescribeChangedDisk(c, hosts), api.Command("keep-copy", vm, "--on")+" HOST")
 	}
 	return nil
+}
+
+func (m *Manager) startImpact(_ request, p *plan) string {
+	if c := m.node.Pool().VM(p.order.VM); c.Level == model.LevelNone || c.Shared {
+		return p.vm + " boots."
+	}
+	return p.vm + " boots, and has one copy until its other host is in sync."
 }

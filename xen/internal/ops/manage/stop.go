@@ -2,6 +2,8 @@ package manage
 
 import (
 	"context"
+	"fmt"
+	"time"
 
 	"holdfast/engine/model"
 	"holdfast/xen/internal/vm/guest"
@@ -37,4 +39,16 @@ func (m *Manager) planStop(r request) (*plan, error) {
 		return n.Rewrite(ctx, func() (model.Order, error) { return writeTime(), nil })
 	}
 	return p, m.precheck(p)
+}
+
+func stopImpact(r request, p *plan) string {
+	vm, seconds, limit := p.vm, r.ShutdownSeconds, "a minute"
+	switch {
+	case seconds == nil:
+	case *seconds == 0:
+		return vm + " is destroyed without a shutdown. Its clients lose it until it is started again."
+	default:
+		limit = (time.Duration(*seconds) * time.Second).String()
+	}
+	return fmt.Sprintf("%s shuts down, and is destroyed if that takes more than %s. Its clients lose it until it is started again.", vm, limit)
 }

@@ -37,7 +37,7 @@ func (m *Manager) transfer(ctx context.Context, r request, fits bool, run func(c
 	if !fits {
 		return refuse(model.CodeInvalid, "This route does not take that operation.", "").answer, nil
 	}
-	if r.DryRun {
+	if allowed, _ := m.allows(m.commandOf(r), r); r.DryRun || !allowed { // do answers both
 		return m.do(ctx, r)
 	}
 	ctx, cancel := m.whileRunning(ctx)
