@@ -139,7 +139,7 @@ func editOf(asked *v1.Configure) (edit guestconfig.Edit, blank []hypervisor.Disk
 		return edit, nil, errors.New("memory and vCPUs cannot be 0")
 	}
 	if max(edit.MemoryMiB, edit.MaxMemoryMiB) > math.MaxUint32 {
-		return edit, nil, errors.New("no guest can have that much memory")
+		return edit, nil, errors.New("no VM can have that much memory")
 	}
 	for _, d := range asked.AddDisks {
 		if (d.GetBytes() == 0) == (d.GetDevice() == "") || d.Bytes%512 != 0 || d.Bytes > math.MaxInt64 {

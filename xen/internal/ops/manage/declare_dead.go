@@ -37,7 +37,7 @@ func (m *Manager) outcomeWithout(c *pool.Config, dead model.NodeID) string {
 	case c.Primary == n.Self():
 		return "continues to run here"
 	case c.Recovery == n.Self() && (c.Homes & m.heard()).Empty():
-		return "can then be started from its recovery copy: " + api.Command("fail-over", n.VMName(c.VM))
+		return "can then be started from its recovery copy: " + api.Command("recovery", "start", n.VMName(c.VM))
 	case c.Primary != dead:
 		return fmt.Sprintf("runs on %s, and loses its other copy", n.MemberName(c.Primary))
 	case !c.Homes.Has(n.Self()):

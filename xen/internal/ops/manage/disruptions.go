@@ -24,7 +24,7 @@ func (m *Manager) inspectRestartDaemon(ctx context.Context, r request) (planner,
 			return nil, err
 		}
 		p.action, p.consequence = "restart the daemon of "+name, preview
-		p.impact = "Guests keep running. The writes and replies of those with a copy on " + name + " wait for a moment."
+		p.impact = "VMs keep running. The writes and replies of those with a copy on " + name + " wait for a moment."
 		return p, obstacle
 	}, nil
 }

@@ -38,9 +38,9 @@ func (m *Manager) inspectEvacuation(ctx context.Context, name string, planner pl
 	defer cancel()
 	var warning string
 	if guests, err := m.cfg.Drill.UnmanagedOn(ctx, host.First()); err != nil {
-		warning = fmt.Sprintf(" It is not known whether %s runs guests outside the pool: check with xl list.", name)
+		warning = fmt.Sprintf(" It is not known whether %s runs VMs outside the pool: check with xl list.", name)
 	} else if len(guests) > 0 {
-		warning = fmt.Sprintf(" Guests outside the pool do not move, and stop if %s is switched off: %s.", name, events.Some(guests))
+		warning = fmt.Sprintf(" VMs outside the pool do not move, and stop if %s is switched off: %s.", name, events.Some(guests))
 	}
 	return func(r request) (*plan, error) {
 		p, err := planner(r)

@@ -18,7 +18,7 @@ func (m *Manager) inspectFailOver(ctx context.Context, r request) (planner, erro
 
 // planFailOver plans to start a VM from its recovery copy.
 func (m *Manager) planFailOver(r request) (*plan, error) {
-	p, c, err := m.planForRecovery(model.OrderFailOver, r.GetFailOver().GetVm(), "fail-over")
+	p, c, err := m.planForRecovery(model.OrderFailOver, r.GetFailOver().GetVm(), "recovery", "start")
 	if err != nil {
 		return nil, err
 	}
@@ -72,7 +72,7 @@ func (m *Manager) explainFailOver(p *plan, c *pool.Config, code model.Code, poin
 	n, primary := m.node, m.node.MemberName(c.Primary)
 	switch {
 	case code == model.CodeRunning || code == model.CodeNoMajority && m.heard().Has(c.Primary):
-		return refuse(model.CodeRunning, fmt.Sprintf("%s, the host of %s, still responds. A fail-over is for a lost site. "+
+		return refuse(model.CodeRunning, fmt.Sprintf("%s, the host of %s, still responds. The recovery copy is for a lost site. "+
 			"To move %[2]s anyway, switch its hosts off first.", primary, p.vm), api.Command("status", p.vm))
 	case code == model.CodeNoMajority && m.heard().Has(c.Recovery):
 		silent := events.List(n.MemberNames(n.Pool().Members().All() &^ m.heard()))

@@ -9,7 +9,7 @@ import (
 	"holdfast/xen/internal/vm/guest"
 )
 
-const noImpact = "Guests and their clients notice nothing."
+const noImpact = "VMs and their clients notice nothing."
 
 // settingsImpact returns a sentence, after a space, for each setting of a VM that a request changes.
 func settingsImpact(set *v1.Set) (text string) {
@@ -34,7 +34,7 @@ func policyImpact(r request, p *plan) string {
 	if p.policies == nil {
 		return p.vm + " keeps running." + settingsImpact(r.GetSet())
 	}
-	text := "No guest reboots. To follow a policy, the pool may pause a VM at level ft briefly to move it, or move a second copy, " +
+	text := "No VM reboots. To follow a policy, the pool may pause a VM at level ft briefly to move it, or move a second copy, " +
 		"which leaves one copy for a while."
 	if changed := p.policies.LevelChanges; len(changed) > 0 {
 		text += " Get another level, and may have one copy meanwhile: " + events.List(changed) + "."

@@ -92,7 +92,7 @@ func (m *Manager) importedConfig(vm *newVM) (string, error) {
 		return "", fmt.Errorf("there is no level %q. Levels are none, restart, ha and ft", vm.Level)
 	}
 	if len(vm.Disks) == 0 || len(vm.Disks) > maxDisks {
-		return "", fmt.Errorf("the guest has %d disks, and an import needs from 1 to %d", len(vm.Disks), maxDisks)
+		return "", fmt.Errorf("the VM has %d disks, and an import needs from 1 to %d", len(vm.Disks), maxDisks)
 	}
 	to := guestconfig.Relocation{Name: vm.Vm, NewIdentity: vm.NewIdentity}
 	for _, d := range vm.Disks {
@@ -101,7 +101,7 @@ func (m *Manager) importedConfig(vm *newVM) (string, error) {
 		switch sector := uint64(cmp.Or(d.SectorBytes, disk.Sector)); {
 		case err != nil:
 		case slices.ContainsFunc(to.Disks, func(other guestconfig.Disk) bool { return other.Name == d.Name }):
-			err = errors.New("another disk of the guest has the same name")
+			err = errors.New("another disk of the VM has the same name")
 		case sector != disk.Sector && sector != 4096:
 			err = fmt.Errorf("it has sectors of %d bytes, and the pool supports 512 and 4096", sector)
 		case d.Bytes == 0 || d.Bytes > maxImportedBytes || d.Bytes%sector != 0:
@@ -210,7 +210,7 @@ func (m *Manager) checkImport(vm *newVM) error {
 	case m.node.FindVM(vm.Vm) != 0 || m.node.FindMember(vm.Vm) != model.NoNode:
 		return refuse(model.CodeExists, fmt.Sprintf("The name %s is already in use in the pool. Choose another one.", vm.Vm), "holdfast status")
 	case c.domain != nil:
-		return refuse(model.CodeExists, fmt.Sprintf("A guest named %s is already running on %s. Choose another name.", vm.Vm, self.name), "xl list")
+		return refuse(model.CodeExists, fmt.Sprintf("A VM named %s is already running on %s. Choose another name.", vm.Vm, self.name), "xl list")
 	case !vm.elsewhere.Empty():
 		return refuse(model.CodeExists, m.describeSecondInstance(vm.Vm, vm.elsewhere)+" Shut it down, or choose another name.", "")
 	case self.Lacks != "":

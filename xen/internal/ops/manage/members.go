@@ -2,7 +2,7 @@ package manage
 
 import "holdfast/engine/model"
 
-const clearImpact = "Running guests notice nothing but a resync of disks that were out of service. VMs that were out of service boot."
+const clearImpact = "Running VMs notice nothing but a resync of disks that were out of service. VMs that were out of service boot."
 
 func planClear(request) (*plan, error) {
 	return &plan{

@@ -119,7 +119,7 @@ func (m *Manager) precheck(p *plan) error {
 }
 
 func (p *plan) dryRunAnswer() *v1.DoResponse {
-	answer := p.answer(v1.DoResponse_POSSIBLE, cmp.Or(p.consequence, "Possible now: "+p.action+". Nothing was changed."))
+	answer := p.answer(v1.DoResponse_POSSIBLE, cmp.Or(p.consequence, "Would "+p.action+". Nothing was changed."))
 	answer.Impact = p.impact
 	return answer
 }

@@ -140,7 +140,7 @@ func confirmFencing(r request, p *plan) error {
 // checkSharedDisks refuses a guest whose disks are not plain devices or files.
 func checkSharedDisks(spec *guestconfig.Spec) error {
 	if len(spec.Disks) == 0 {
-		return fmt.Errorf("the guest %s has no disk, so protect it without --shared", spec.Definition.Name)
+		return fmt.Errorf("the VM %s has no disk, so protect it without --shared", spec.Definition.Name)
 	}
 	for _, d := range spec.Disks {
 		if err := d.Check(); err != nil {
@@ -219,7 +219,7 @@ func compareDisks(here, there hypervisor.DiskIdentity, readOnly, force bool) err
 		return fmt.Errorf("it has %d bytes on one, and %d on the other", here.Size, there.Size)
 	case readOnly:
 	case here.Local || there.Local:
-		return errors.New("it is a file on a local file system. Protect the guest without --shared")
+		return errors.New("it is a file on a local file system. Protect the VM without --shared")
 	case here.ID != there.ID:
 		return fmt.Errorf("it is %q on one, and %q on the other", here.ID, there.ID)
 	case here.Backing != there.Backing:
@@ -264,7 +264,7 @@ func (m *Manager) userOf(disk hypervisor.SharedDisk, hosts model.NodeSet) string
 // describeFencing returns the warning that an administrator has to confirm.
 func (m *Manager) describeFencing(vm string, second model.NodeID) string {
 	n, lease := m.node, m.node.Settings().Lease
-	text := fmt.Sprintf("From now on, %s may RESET THEMSELVES, with all their guests. The host of %s is reset when it has had no quorum, "+
+	text := fmt.Sprintf("From now on, %s may RESET THEMSELVES, with all their VMs. The host of %s is reset when it has had no quorum, "+
 		"or no running holdfastd, for up to %v. That keeps two hosts from writing to its disks.",
 		events.List([]string{n.SelfName(), n.MemberName(second)}), vm, lease.Timeout)
 	if !n.DecidesWithout(second) {

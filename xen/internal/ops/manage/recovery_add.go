@@ -219,7 +219,7 @@ func (m *Manager) admitRecovery(p *plan, c *pool.Config, bridges *v1.BridgeMap, 
 		return inadmissible(err)
 	}
 	if h.answered && !h.Balloons && h.Free < spec.MemoryNeeded() { // an operator may plan to stop other guests in a disaster
-		p.warning += fmt.Sprintf(" %s has %d MiB of free memory, and a fail-over or test of %s needs %d MiB.",
+		p.warning += fmt.Sprintf(" %s has %d MiB of free memory, and starting or testing %s there needs %d MiB.",
 			h.name, h.Free>>20, p.vm, spec.MemoryNeeded()>>20)
 	}
 	return m.requireSurvey(p, hosts, model.Nodes(h.id))

@@ -27,7 +27,7 @@ func (m *Manager) planStop(r request) (*plan, error) {
 		return n.Write(key, guest.ShutdownTime{Seconds: r.ShutdownSeconds, Gen: n.Pool().VM(c.VM).Gen})
 	}
 	if r.ShutdownSeconds != nil {
-		if err := m.requireProtocol(model.Protocol7, model.Nodes(c.Primary), "allows every guest a minute to shut down"); err != nil {
+		if err := m.requireProtocol(model.Protocol7, model.Nodes(c.Primary), "allows every VM a minute to shut down"); err != nil {
 			return nil, err
 		}
 		if m.cfg.Inventory.Unsettled(&c).Has(c.Primary) && !r.UntilBoot {

@@ -51,7 +51,7 @@ func (m *Manager) table() map[string]command {
 		},
 		"remove_recovery": {role: api.Admin, line: typed("recovery remove {vm}"), plan: m.planRemoveRecovery, impact: says(noImpact)},
 		"test_recovery":   {role: api.Operator, browser: always, plan: m.planTestRecovery, impact: says(noImpact)},
-		"fail_over":       {role: api.Admin, line: typed("fail-over {vm}"), confirm: confirm, inspect: m.inspectFailOver},
+		"fail_over":       {role: api.Admin, line: typed("recovery start {vm}"), confirm: confirm, inspect: m.inspectFailOver},
 		"fail_back":       {role: api.Operator, browser: always, inspect: m.inspectFailBack, impact: m.failBackImpact},
 
 		// Members.
