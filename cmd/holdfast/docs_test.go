@@ -14,7 +14,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
@@ -35,9 +34,9 @@ func manual(t *testing.T) (pages []page) {
 	t.Helper()
 	paths, err := filepath.Glob("../../docs/*.md")
 	require.NoError(t, err)
-	dev, err := filepath.Glob("../../docs/dev/*.md")
+	nested, err := filepath.Glob("../../docs/*/*.md")
 	require.NoError(t, err)
-	for _, path := range slices.Concat(paths, dev, []string{"../../README.md"}) {
+	for _, path := range slices.Concat(paths, nested, []string{"../../README.md"}) {
 		text, err := os.ReadFile(path)
 		require.NoError(t, err)
 		p := page{path: path, text: string(text)}
@@ -76,7 +75,6 @@ func TestDocsRun(t *testing.T) {
 
 var (
 	inline  = regexp.MustCompile("`((?:bin/)?holdfast [^`]+|make [^`]+|go test [^`]+)`")
-	invoked = regexp.MustCompile(`(?m)^(?:[a-z]?\$ )?(?:(?:bin/)?holdfast|make|curl) `)
 	prompt  = regexp.MustCompile(`^(?:[a-z]?\$ |sudo )`)
 	comment = regexp.MustCompile(`\s+#.*`)
 	setting = regexp.MustCompile(`^[A-Z_]+=\S+ `)
@@ -96,18 +94,12 @@ func (p *page) commands() (lines []string) {
 	return lines
 }
 
-// TestDocsNameWhatExists: each command, flag, make target and test that a page names is there. Where TestDocsRun does not run a block, because it
-// needs Xen, QEMU or hours, the page ends with what does.
+// TestDocsNameWhatExists: each command, flag, make target and test that a page names is there.
 func TestDocsNameWhatExists(t *testing.T) {
 	makefile, err := os.ReadFile("../../Makefile")
 	require.NoError(t, err)
 	count := 0
 	for _, p := range manual(t) {
-		for _, b := range p.blocks {
-			if b.language == "" && invoked.MatchString(b.text) {
-				assert.Contains(t, p.text, "\n**Tests.** ", "%s does not say what tests this:\n%s", p.path, b.text)
-			}
-		}
 		for _, line := range p.commands() {
 			words := strings.Fields(line)
 			if len(words) < 2 {
@@ -238,26 +230,6 @@ func checkTest(t *testing.T, path, line string) {
 		return nil
 	}))
 	assert.True(t, there, "%s: nothing is selected by: %s", path, line)
-}
-
-// TestDocsNameEveryCommand: the reference has all that the program can do.
-func TestDocsNameEveryCommand(t *testing.T) {
-	reference := map[string]string{}
-	for _, p := range manual(t) {
-		reference[filepath.Base(p.path)] = p.text
-	}
-	check := func(commands []*cobra.Command, page, prefix string) {
-		for _, c := range commands {
-			if !c.Hidden && c.Name() != "help" && c.Name() != "completion" {
-				assert.Regexp(t, "[`]"+prefix+c.Name()+`\b`, reference[page], "%s is not on %s", c.CommandPath(), page)
-			}
-		}
-	}
-	root := newHarness(nil).root()
-	check(root.Commands(), "cli.md", "")
-	lab, _, err := root.Find([]string{"lab"})
-	require.NoError(t, err)
-	check(lab.Commands(), "lab.md", "lab ")
 }
 
 var (

@@ -8,7 +8,7 @@ import (
 )
 
 // keysFile is the one place where the keys of holdfast.toml are described.
-const keysFile = "docs/configuration.md"
+const keysFile = "docs/reference/configuration.md"
 
 var (
 	keyRow = regexp.MustCompile("(?m)^\\| (`.*?) \\| (.*?) \\| (.*) \\|$")

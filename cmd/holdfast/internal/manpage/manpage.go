@@ -1,5 +1,5 @@
 // Package manpage makes the manual pages of the packages: one for each command from its help, holdfast.toml(5) from the
-// table of keys in docs/configuration.md, and holdfastd(8) from its Markdown source. It has no state, and is never linked
+// table of keys in docs/reference/configuration.md, and holdfastd(8) from its Markdown source. It has no state, and is never linked
 // into the programs that are installed.
 package manpage
 
