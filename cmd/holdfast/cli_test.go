@@ -11,7 +11,7 @@ import (
 	"holdfast/reports/render"
 )
 
-// TestCommandLinesKeepWorking runs the command lines that docs/cli.md has promised since its first release, and their exit codes. Scripts of
+// TestCommandLinesKeepWorking runs the command lines that docs/reference/commands.md has promised since its first release, and their exit codes. Scripts of
 // users have them: a line here may be added, and none changed.
 func TestCommandLinesKeepWorking(t *testing.T) {
 	folder := t.TempDir()

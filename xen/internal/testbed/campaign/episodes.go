@@ -265,7 +265,7 @@ func recoveryCopy(a *author) {
 	a.run("any", "recovery %s", pick(a, "test VM", "remove VM", "add VM --rpo 5s"))
 }
 
-// loseSite follows docs/recovery.md. The recovery host may have missed what happened just before.
+// loseSite follows docs/backup.md. The recovery host may have missed what happened just before.
 func loseSite(a *author) {
 	host := a.remote
 	if host == "" {

@@ -1,4 +1,4 @@
-// Remote access: who may use the pool from another machine. docs/remote-access.md is the manual.
+// Remote access: who may use the pool from another machine. docs/security.md is the manual.
 //
 // A browser logs in like this. The console's files need no log-in, and have no data.
 //

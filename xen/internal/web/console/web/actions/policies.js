@@ -1,4 +1,4 @@
-// The actions that change policies. docs/policies.md explains the keys.
+// The actions that change policies. docs/reference/settings.md explains the keys.
 
 import { list } from "../model/format.js";
 import { levels } from "../model/states.js";
