@@ -14,6 +14,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
+
+	"holdfast/xen/api"
+	"holdfast/xen/daemon/daemontest"
 )
 
 func TestHelpListsEveryCommandUnderItsJob(t *testing.T) {
@@ -33,6 +36,7 @@ func TestHelpListsEveryCommandUnderItsJob(t *testing.T) {
 const referenceIntro = `
 Pool commands talk to the daemon on the same machine, for which you must be root or in the group ''holdfast''. After ''login'' they also work
 on another machine. Commands that change the pool wait until the operation is complete; Ctrl-C ends the waiting, not the operation.
+A role is given for each command that sends an operation to the pool. Showing a configuration or the last drill may need less.
 
 Results go to standard output and errors to standard error. The file name ''-'' means standard input or output. ''NO_COLOR'' or ''TERM=dumb''
 disables colour. For shell completion, see ''holdfast completion --help''.
@@ -58,6 +62,10 @@ func TestReference(t *testing.T) {
 	t.Setenv("XDG_CACHE_HOME", "/$XDG_CACHE_HOME") // some defaults depend on these
 	t.Setenv("XDG_RUNTIME_DIR", "/$XDG_RUNTIME_DIR")
 	t.Setenv("HOLDFAST_MIRROR", "")
+	for command, request := range requests {
+		role, _, _ := daemontest.Requires(request)
+		require.NotEqual(t, api.Nobody, role, command)
+	}
 	root := newHarness(nil).root()
 	start, _, err := root.Find([]string{"start"})
 	require.NoError(t, err)
@@ -113,6 +121,7 @@ func describeCommand(page *strings.Builder, cmd *cobra.Command, common *pflag.Fl
 			fmt.Fprintf(page, "\n%s\n", asMarkdown.Replace(paragraph))
 		}
 	}
+	page.WriteString(describeRole(cmd))
 	if flags := describeFlags(cmd.NonInheritedFlags(), common); flags != "" {
 		page.WriteString("\n" + flags)
 	}
@@ -122,6 +131,29 @@ func describeCommand(page *strings.Builder, cmd *cobra.Command, common *pflag.Fl
 	for _, sub := range available(cmd) {
 		describeCommand(page, sub, common)
 	}
+}
+
+// requests has the API's name of each command that is not called the same there.
+var requests = map[string]string{
+	"config": "configure", "import": "import_vm", "upgrade": "restart_daemon", "alert mute": "mute", "alert unmute": "mute",
+	"recovery add": "add_recovery", "recovery test": "test_recovery", "recovery start": "fail_over", "recovery remove": "remove_recovery",
+}
+
+// describeRole returns a paragraph on what a command that changes the pool asks of its caller.
+func describeRole(cmd *cobra.Command) string {
+	name := strings.TrimPrefix(cmd.CommandPath(), "holdfast ")
+	role, sometimesAdmin, confirmed := daemontest.Requires(cmp.Or(requests[name], strings.ReplaceAll(name, "-", "_")))
+	if role == api.Nobody {
+		return ""
+	}
+	text := fmt.Sprintf("\nRole: `%v`", role)
+	if sometimesAdmin {
+		text += ", for some uses `admin`"
+	}
+	if confirmed {
+		text += ". The pool may ask for confirmation; scripts pass `--confirm NAME`"
+	}
+	return text + ".\n"
 }
 
 // describeFlags returns a table of the flags, in which the common ones are only named.

@@ -87,7 +87,7 @@ func testImport(t *testing.T) {
 		{p.A, xva, "--mac new --second x", exitRefused, "no host x"},
 		{p.A, xva, "--mac new --level ft --type pv", exitRefused, "is a PV guest"},
 		{p.W, xva, "", exitRefused, "is the witness"},
-		{p.A, saveXVA(t, exporttest.Metadata([]int{1 << 49}, nil)), "--mac new", exitRefused, "MiB free for disks"},
+		{p.A, saveXVA(t, exporttest.Metadata([]int{1 << 49}, nil)), "--mac new", exitRefused, "iB free for disks"},
 		{p.A, saveXVA(t, damaged...), "--mac new", exitRefused, "Refused, nothing was changed: "},
 		{p.A, xva, "--mac new,new", exitUsage, "the number of NICs is 1"},
 		{p.A, xva, "--bridge a,script=x", exitUsage, "not the name of a bridge"},

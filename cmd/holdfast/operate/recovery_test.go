@@ -346,7 +346,7 @@ func testRecoveryAsOperator(t *testing.T) {
 		"recovery add db --bridge none": add(&v1.AddRecovery{Vm: "db", Bridges: &v1.BridgeMap{}}),
 		"xenbr0=br2":                    add(&v1.AddRecovery{Vm: "db", Bridges: &v1.BridgeMap{Names: map[string]string{"xenbr0": "br2"}}}),
 		"recovery remove db":            {Order: &v1.DoRequest_RemoveRecovery{RemoveRecovery: &v1.AboutVM{Vm: "db"}}},
-		"fail-over db":                  {Confirm: "db", Order: &v1.DoRequest_FailOver{FailOver: &v1.AboutVM{Vm: "db"}}},
+		"recovery start db":             {Confirm: "db", Order: &v1.DoRequest_FailOver{FailOver: &v1.AboutVM{Vm: "db"}}},
 	} {
 		answer := asOperator(r)
 		require.Equal(t, v1.DoResponse_REFUSED, answer.State, command)

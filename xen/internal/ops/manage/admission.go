@@ -11,6 +11,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/engine/policy"
+	"holdfast/xen/api"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/hypervisor"
@@ -251,7 +252,7 @@ func checkDiskSpace(spec *guestconfig.Spec, h host) error {
 	if device.Fits(needed, *h.DiskRoom) {
 		return nil
 	}
-	return fmt.Errorf("%s has %d MiB free for disks, and the copy of %s needs %d MiB plus a reserve. "+
+	return fmt.Errorf("%s has %s free for disks, and the copy of %s needs %s plus a reserve. "+
 		"Free some space there, set a folder on a larger disk in holdfast.toml, or choose another host",
-		h.name, *h.DiskRoom>>20, spec.Definition.Name, needed>>20)
+		h.name, api.Size(*h.DiskRoom), spec.Definition.Name, api.Size(needed))
 }

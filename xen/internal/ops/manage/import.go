@@ -218,8 +218,8 @@ func (m *Manager) checkImport(vm *newVM) error {
 	case self.answered && !self.Balloons && self.Free < c.spec.MemoryNeeded():
 		return inadmissible(fmt.Errorf("%s has %d MiB of free memory, and %s needs %d MiB", self.name, self.Free>>20, vm.Vm, c.spec.MemoryNeeded()>>20))
 	case vm.Folder == "" && self.DiskRoom != nil && !device.Fits(vm.size(), *self.DiskRoom): // the guest may fill all holes later
-		return inadmissible(fmt.Errorf("%s has %d MiB free for disks, and %s needs %d MiB plus a reserve. Free some space there, "+
-			"or import it on another host", self.name, *self.DiskRoom>>20, vm.Vm, vm.size()>>20))
+		return inadmissible(fmt.Errorf("%s has %s free for disks, and %s needs %s plus a reserve. Free some space there, "+
+			"or import it on another host", self.name, api.Size(*self.DiskRoom), vm.Vm, api.Size(vm.size())))
 	}
 	return m.checkIdentity(c.spec)
 }
