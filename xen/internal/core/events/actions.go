@@ -24,17 +24,17 @@ func (l *Log) OnAction(f func()) { l.onAction = f }
 
 // Action adds an event that records what a person or a program has asked for.
 func (l *Log) Action(author, vm, member, format string, args ...any) {
-	l.ActionAs(Normal, KindOrder, author, vm, member, format, args...)
+	l.ActionAs(order, author, vm, member, fmt.Sprintf(format, args...))
 }
 
-// ActionAs is Action for an event of another weight or kind.
-func (l *Log) ActionAs(weight Weight, kind, author, vm, member, format string, args ...any) {
-	l.add(&v1.Event{Weight: weight, Kind: kind, Author: author, Vm: vm, Member: member, Text: fmt.Sprintf(format, args...)})
+// ActionAs is Say for an event with an author.
+func (l *Log) ActionAs(kind *Kind, author, vm, member string, args ...any) {
+	l.add(kind.event(author, vm, member, nil, args...))
 }
 
 // Denied adds an event that says that a caller lacked the role for something, such as "the operation forget".
 func (l *Log) Denied(author, vm, member, what string) {
-	l.ActionAs(Normal, KindDenied, author, vm, member, "%s was refused %s, for lack of permission.", author, what)
+	l.ActionAs(denied, author, vm, member, what)
 }
 
 // excessive reports whether a refusal repeats a recent one, or is one too many of its author.

@@ -19,7 +19,7 @@ func TestAuthorHasALineOfItsOwn(t *testing.T) {
 	folder := t.TempDir()
 	e := openEvents(t, folder)
 	e.Action("night-shift", "db", "", "asked")
-	e.Say(Normal, "x", "db", "", "happened \xff")
+	e.Say(plain(Normal), "db", "", "happened \xff")
 	e.Close()
 
 	stored, err := os.ReadFile(filepath.Join(folder, File))
@@ -37,15 +37,15 @@ func TestAdoptDropsWhatItHas(t *testing.T) {
 		from, folder := openEvents(t, t.TempDir()), t.TempDir()
 		from.Action("it", "", "", "clear")
 		from.Action("it", "", "", "clear") // at the same instant
-		from.Say(Normal, "x", "", "", "no action")
+		from.Say(plain(Normal), "", "", "no action")
 		sent := func() []*v1.Event { return proto.CloneOf(&v1.EventsResponse{Events: from.Actions(0, 10)}).Events }
 		time.Sleep(time.Hour)
 		for range 2 {
 			to := openEvents(t, folder)
-			to.Say(Warning, "x", "", "", "down")
+			to.Say(plain(Warning), "", "", "down")
 			to.Adopt(sent())
 			to.Adopt(sent())
-			to.Say(Warning, "x", "", "", "down") // an old action in between does not make it news
+			to.Say(plain(Warning), "", "", "down") // an old action in between does not make it news
 			require.Equal(t, []string{"down", "clear", "clear"}, texts(to.list))
 			require.Equal(t, sent()[0].Time.AsTime(), to.list[1].Time.AsTime())
 			to.Close()

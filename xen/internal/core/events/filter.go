@@ -5,6 +5,8 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	v1 "holdfast/xen/api/holdfast/v1"
 )
 
@@ -38,12 +40,6 @@ func duplicate(list []*v1.Event, event *v1.Event) bool {
 	return false
 }
 
-// flapping are the kinds of events that a busy machine, or a loose cable, causes again and again.
-var flapping = map[string]bool{
-	"suspected": true, "heard": true, "link-down": true, "link-up": true, "exposed": true, "degraded": true, "protected": true,
-	"proposed": true, "refused": true, "resync": true, "copied": true, "attached": true, "fault-counted": true, "redirected": true, "direct": true,
-}
-
 // recurring ends the text of an event that stands for several.
 const recurring = " This keeps recurring; journalctl -u holdfastd lists each occurrence."
 
@@ -59,10 +55,10 @@ func appendCollapsed(list []*v1.Event, event *v1.Event) []*v1.Event {
 
 // superseded returns the index of the event that a new one replaces, or -1: the second of three equal ones with at most RepeatAfter between them.
 func superseded(list []*v1.Event, event *v1.Event) int {
-	later, second := event, -1
+	later, second, flaps := event, -1, kindOf(event).flaps
 	for i, old := range slices.Backward(list) {
 		switch {
-		case !flapping[event.Kind] || later.Time.AsTime().Sub(old.Time.AsTime()) > RepeatAfter:
+		case !flaps || later.Time.AsTime().Sub(old.Time.AsTime()) > RepeatAfter:
 			return -1
 		case !equal(old, event):
 		case second >= 0:
@@ -81,34 +77,37 @@ func Filter(list []*v1.Event, since time.Time, about string, all bool) (found []
 	for i, event := range list {
 		shown := all || event.Weight > Detail && !symptom(list, i)
 		if shown && !event.Time.AsTime().Before(since) && (about == "" || event.Vm == about || event.Member == about) {
-			found = append(found, event)
+			found = append(found, presented(event))
 		}
 	}
 	return found
 }
 
+// presented returns an event as operators see it. Good news keeps the mark of a series only in the log, where superseded needs it.
+func presented(event *v1.Event) *v1.Event {
+	if text, cut := strings.CutSuffix(event.Text, recurring); cut && event.Weight == Normal {
+		event = proto.CloneOf(event)
+		event.Text = text
+	}
+	return event
+}
+
 // symptomWindow is how close in time a symptom is to its cause.
 const symptomWindow = 15 * time.Second
-
-// causes says, for a kind of event, which other kind hides it, unless an event of the kind unless lies between the two. A host that is off
-// has no links either, and that a VM had only one copy is of no interest once it has two again.
-var causes = map[string]struct{ kind, unless string }{
-	"link-down": {"suspected", "heard"}, "link-up": {"heard", "link-down"}, "degraded": {"exposed", "protected"}, "exposed": {kind: "protected"},
-}
 
 // symptom reports whether an event of a list is hidden by another one.
 func symptom(list []*v1.Event, i int) bool {
 	event := list[i]
-	cause, at := causes[event.Kind], event.Time.AsTime()
+	kind, at := kindOf(event), event.Time.AsTime()
 	for _, step := range []int{-1, 1} {
-		for j := i + step; cause.kind != "" && j >= 0 && j < len(list) && list[j].Time.AsTime().Sub(at).Abs() < symptomWindow; j += step {
+		for j := i + step; kind.cause != "" && j >= 0 && j < len(list) && list[j].Time.AsTime().Sub(at).Abs() < symptomWindow; j += step {
 			if !sameSubject(list[j], event) {
 				continue
 			}
-			if list[j].Kind == cause.unless {
+			if list[j].Kind == kind.veto {
 				break
 			}
-			if list[j].Kind == cause.kind && (cause.kind != "protected" || step > 0) {
+			if list[j].Kind == kind.cause && (kind.cause != "protected" || step > 0) {
 				return true
 			}
 		}

@@ -1,5 +1,8 @@
 // Package events keeps what a member reports to its operators.
 //
+// The catalogue (catalogue.go) declares each event and each problem once: its code, severity and text, and what clears it. Status,
+// notifications, the console and the reference take those from it. An event is something that happened; a [Problem] is a state that lasts.
+//
 // A [Log] holds the events in memory, behind a mutex that is never held across I/O; a worker writes them to a file. A reporter (see [Report]), which
 // belongs to the node's loop, turns the engine's notices and the pool's decisions into events. Nothing in the daemon acts on events, and
 // losing them harms no guest.
@@ -8,7 +11,6 @@
 package events
 
 import (
-	"fmt"
 	"log/slog"
 	"path/filepath"
 	"slices"
@@ -73,8 +75,9 @@ func Open(member, folder, spill string, log *slog.Logger) *Log {
 }
 
 // Say adds an event about a VM or a member, unless it only repeats the latest one on that subject. It never waits for the disk.
-func (l *Log) Say(weight Weight, kind, vm, member, format string, args ...any) {
-	l.add(&v1.Event{Weight: weight, Kind: kind, Vm: vm, Member: member, Text: fmt.Sprintf(format, args...)})
+// The args fill the fields of the kind's text other than {vm} and {member}, in the order of their first use.
+func (l *Log) Say(kind *Kind, vm, member string, args ...any) {
+	l.ActionAs(kind, "", vm, member, args...)
 }
 
 // maxText bounds each text of an event, in bytes. An event may repeat what a caller has sent.

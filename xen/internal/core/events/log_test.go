@@ -144,6 +144,7 @@ func TestFlappingEventsAreCollapsed(t *testing.T) {
 	}
 	want := []string{"The disk of db on a lacks what it had called written.", "b is silent.", "b is back.", "b is silent." + recurring, "b is back." + recurring}
 	require.Equal(t, want, texts(e.list))
+	require.Equal(t, []string{"b is silent." + recurring, "b is back."}, texts(Filter(e.list, time.Time{}, "b", true)[2:]), "good news has no mark")
 	require.Equal(t, uint64(8*minKept+1), e.last())
 	_, _, reset, newer := e.After(e.Cursor())
 	require.False(t, reset)
@@ -216,9 +217,9 @@ func TestSlowDiskGetsEventsAtOnce(t *testing.T) {
 func TestClosedLogLeavesTheFileAlone(t *testing.T) {
 	folder := t.TempDir()
 	e := openEvents(t, folder)
-	e.Say(Normal, "x", "", "", "one")
+	e.Say(plain(Normal), "", "", "one")
 	e.Close()
-	e.Say(Normal, "x", "", "", "late")
+	e.Say(plain(Normal), "", "", "late")
 	e.file.writer.Wait()
 	require.Equal(t, []string{"one"}, texts(openEvents(t, folder).list))
 }

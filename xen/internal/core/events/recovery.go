@@ -6,12 +6,6 @@ import (
 	"holdfast/engine/pool"
 )
 
-// firstCopy replaces NoticeRecoveryLate while a new copy is being made: it cannot be within its target yet.
-var firstCopy = template{Normal, "The first copy of {vm} to its recovery host {node} is in progress. Until it is complete, {vm} cannot be started there."}
-
-// exposedAfterFailOver replaces NoticeExposed for a VM that has no second host to resync to.
-var exposedAfterFailOver = template{Warning, "{vm} has no second host at its recovery site, and stops if {node} fails."}
-
 // makesFirstCopy reports whether this host is sending a VM's disks to a recovery copy that has no point yet.
 func (r *reporter) makesFirstCopy(vm model.VMID) bool {
 	point, running := r.node.RecoveryPoint(vm)
@@ -28,11 +22,9 @@ func (r *reporter) reportRecovery(old, c *pool.Config) {
 	switch {
 	case old.Gen == 0 || old.Recovery == c.Recovery:
 	case c.Recovery == model.NoNode:
-		host := n.MemberName(old.Recovery)
-		r.cfg.Log.Say(Normal, "recovery-removed", vm, host, "%s no longer has a recovery copy on %s.", vm, host)
+		r.cfg.Log.Say(recoveryRemoved, vm, n.MemberName(old.Recovery))
 	case !moved:
-		host := n.MemberName(c.Recovery)
-		r.cfg.Log.Say(Normal, "recovery-added", vm, host, "%s is getting a recovery copy on %s.", vm, host)
+		r.cfg.Log.Say(recoveryAdded, vm, n.MemberName(c.Recovery))
 	// The host that carried out a fail-over or a fail-back has the engine's notice.
 	case !back && c.Primary != n.Self():
 		r.report(&model.Notice{Kind: model.NoticeFailedOver, VM: c.VM, Node: c.Primary})

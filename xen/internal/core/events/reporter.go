@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"holdfast/engine/model"
+	"holdfast/xen/api"
 	"holdfast/xen/internal/core/node"
 )
 
@@ -49,9 +50,9 @@ func (r *reporter) notice(n *model.Notice) {
 // report adds the event for a notice, if it has one.
 func (r *reporter) report(notice *model.Notice) {
 	n := r.node
-	t, reported := templates[notice.Kind]
+	k := noticeKind(notice.Kind.String())
 	link := notice.Kind == model.NoticeLinkDown || notice.Kind == model.NoticeLinkUp
-	if !reported || link && !n.Linked(notice.Node, notice.Link) { // the engine assumes that a new member is on all networks
+	if k == nil || link && !n.Linked(notice.Node, notice.Link) { // the engine assumes that a new member is on all networks
 		return
 	}
 	switch members := n.Pool().Members(); {
@@ -59,21 +60,35 @@ func (r *reporter) report(notice *model.Notice) {
 		r.unnamed = r.unnamed.With(notice.Node)
 		return
 	case notice.Kind == model.NoticeSuspected && notice.Node == members.Witness:
-		t = witnessSuspected
+		k = witnessSuspected
 	case notice.Kind == model.NoticeSuspected && members.Maintenance.Has(notice.Node):
-		t = maintainedSuspected
+		k = maintainedSuspected
 	case notice.Kind == model.NoticeRecoveryLate && r.makesFirstCopy(notice.VM):
-		t = firstCopy
+		k = firstCopy
 	case notice.Kind == model.NoticeExposed && !n.Pool().VM(notice.VM).Former.Empty():
-		t = exposedAfterFailOver
+		k = exposedAfterFailOver
 	}
-	if replacement, has := sharedTemplates[notice.Kind]; has && n.Pool().VM(notice.VM).Shared {
-		t = replacement
+	if replacement, has := sharedNotices[notice.Kind]; has && n.Pool().VM(notice.VM).Shared {
+		k = replacement
 	}
-	s := subject{node: cmp.Or(n.MemberName(notice.Node), n.SelfName()), self: n.SelfName(), link: notice.Link.String(), detail: Named(n, notice.Detail)}
+	s := subject{member: cmp.Or(n.MemberName(notice.Node), n.SelfName()), self: n.SelfName(), link: notice.Link.String(), detail: Named(n, notice.Detail)}
 	if notice.VM != 0 {
 		s.vm, s.other = n.VMName(notice.VM), n.MemberName(n.Pool().VM(notice.VM).Homes.Other(notice.Node))
 	}
-	r.cfg.Count(notice.Kind, s.vm, s.node, s.detail)
-	r.cfg.Log.Say(t.weight, notice.Kind.String(), s.vm, s.node, "%s", t.format(s))
+	r.cfg.Count(notice.Kind, s.vm, s.member, s.detail)
+	r.cfg.Log.add(k.event("", s.vm, s.member, s.fields()))
+}
+
+// subject is what a notice is about. other is the VM's other host, and self this member.
+type subject struct{ vm, member, other, self, link, detail string }
+
+// fields returns what the text of a notice may use besides {vm} and {member}.
+func (s subject) fields() map[string]string {
+	about := s.member
+	if s.vm != "" {
+		about = s.vm + " on " + s.member
+	}
+	return map[string]string{
+		"{other}": s.other, "{self}": s.self, "{about}": about, "{link}": s.link, "{detail}": s.detail, "{start}": api.Command("start", s.vm),
+	}
 }

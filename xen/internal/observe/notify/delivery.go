@@ -165,18 +165,18 @@ func (n *Notifier) finish(name string, m incident.Queued, err error) {
 	switch {
 	case accepted(err):
 		n.state.Ledger.Finish(name, m.ID)
-		weight := events.Detail
+		kind := events.NotifiedRoutine
 		if !m.Routine {
-			weight, n.courier(name).LastAlert = events.Normal, time.Now()
+			kind, n.courier(name).LastAlert = events.Notified, time.Now()
 		}
-		n.cfg.Events.Say(weight, "notified", "", self, "Sent by %s: %s", name, m.Subject)
+		n.cfg.Events.Say(kind, "", self, name, m.Subject)
 	case errors.Is(err, channel.ErrRejected) && m.Failures+1 >= maxCouriers: // it would block the messages behind it
 		n.state.Ledger.Finish(name, m.ID)
 		n.state.Ledger.SetDropped(n.origin, name, time.Now())
-		n.cfg.Events.Say(events.Warning, "notification-dropped", "", self, "A message cannot be sent by %s, and was dropped: %s", name, m.Subject)
+		n.cfg.Events.Say(events.NotificationDropped, "", self, name, m.Subject)
 	case len(m.Served) > 0 && m.Failures+1 >= maxCouriers && len(n.state.Ledger.Queues[name].Waiting) > 1:
 		n.state.Ledger.Finish(name, m.ID) // one full mailbox must not keep newer messages from the other recipients
-		n.cfg.Events.Say(events.Warning, "notification-dropped", "", self, "A message has not reached all recipients: %s", m.Subject)
+		n.cfg.Events.Say(events.NotificationPartial, "", self, m.Subject)
 	default:
 		var served []string
 		if partial, is := errors.AsType[*channel.PartialError](err); is {
@@ -204,7 +204,7 @@ func (n *Notifier) count(name string, err error) {
 	if c.Error = err.Error(); c.FailingSince.IsZero() {
 		c.FailingSince = now
 		n.node.Log().Warn("cannot send a notification", "channel", name, "error", err)
-		n.cfg.Events.Say(events.Warning, "notification-failed", "", self, "The %s from %s fails: %v. Check with: holdfast alert test", name, self, err)
+		n.cfg.Events.Say(events.NotificationFailed, "", self, name, err)
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/observe/notify/channel"
 	"holdfast/xen/internal/observe/notify/incident"
 	"holdfast/xen/internal/pool/settings"
@@ -139,7 +140,7 @@ func TestNamesStayTextInMail(t *testing.T) {
 	in := &incident.Input{
 		Now: time.Now(), Settings: mailSettings(server.settings()...), Channels: []string{channel.Mail},
 		Status:   &v1.StatusResponse{Pool: "p\nX-Added: 1", By: host, Summary: host, Majority: true},
-		Problems: []incident.Problem{{Kind: incident.HostLost, Name: host}}, ToDo: []string{host},
+		Problems: []incident.Problem{{Kind: events.ProblemHostLost, Name: host}}, ToDo: []string{host},
 	}
 	var ledger incident.Ledger
 	machine := incident.NewMachine("A")

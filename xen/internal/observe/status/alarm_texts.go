@@ -67,7 +67,7 @@ func (r *Reporter) describeStaleCopy(c *pool.Config, hosts model.NodeSet) string
 
 // onlyCopyStale reports whether a VM does not start because its only in-sync copy may be out of date.
 func (r *Reporter) onlyCopyStale(c *pool.Config) bool {
-	host := r.alarms.hosts(copyStale, c.VM).First()
+	host := r.alarms.hosts(events.StaleCopy, c.VM).First()
 	return host != model.NoNode && c.InSync == model.Nodes(host)
 }
 
@@ -91,7 +91,7 @@ func (r *Reporter) hazard(c *pool.Config) string {
 	if hosts := r.UnmanagedOn(c.VM); !hosts.Empty() {
 		return "was started outside Holdfast on " + events.List(r.node.MemberNames(hosts))
 	}
-	if r.alarms.hosts(unmanagedDevice, c.VM).Has(c.Primary) {
+	if r.alarms.hosts(events.UnmanagedDevice, c.VM).Has(c.Primary) {
 		return "has a device that was attached outside Holdfast"
 	}
 	return ""
@@ -102,12 +102,12 @@ func (w *view) addOutsideChanges(s *v1.StatusResponse) {
 	var urgent, later []string
 	for i, c := range w.pool.VMs() {
 		v := s.Vms[i]
-		if hosts := w.alarms.hosts(diskChanged, c.VM); !hosts.Empty() {
+		if hosts := w.alarms.hosts(events.DiskChanged, c.VM); !hosts.Empty() {
 			v.ChangedOn = w.node.MemberNames(hosts)
 			v.Note = fmt.Sprintf("its disk on %s was changed from dom0: holdfast keep-copy", events.List(v.ChangedOn))
 			later = append(later, asItem(w.DescribeChangedDisk(&c, hosts)))
 		}
-		if hosts := w.alarms.hosts(unmanagedDevice, c.VM); hosts.Has(c.Primary) {
+		if hosts := w.alarms.hosts(events.UnmanagedDevice, c.VM); hosts.Has(c.Primary) {
 			urgent = append(urgent, asItem(w.describeUnmanagedDevice(&c, hosts)))
 		}
 		if hosts := w.UnmanagedOn(c.VM); !hosts.Empty() {

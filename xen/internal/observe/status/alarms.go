@@ -9,7 +9,6 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
-	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/node"
 )
@@ -17,39 +16,23 @@ import (
 // An alarm is something that one host finds out about a VM, and that needs a person. The host writes its alarms to the control log,
 // so every member reports them in events, status and metrics, even while that host is down.
 type alarm struct {
-	kind alarmKind
+	kind *events.Kind
 	vm   model.VMID
 	host model.NodeID
 }
 
-// alarmKind is stored in the control log, and is also the kind of the event that raises the alarm.
-type alarmKind string
-
-const (
-	unmanagedDomain alarmKind = "unmanaged-domain" // somebody has used xl create with the name of a protected VM
-	unmanagedDevice alarmKind = "unmanaged-device" // somebody has hot-plugged a device with xl
-	diskChanged     alarmKind = "disk-changed"     // a copy was written from dom0 while the VM was off
-	copyDiverged    alarmKind = "split-brain"      // the host keeps the copy of the history that lost
-	copyStale       alarmKind = "stale-copy"       // the only in-sync copy may have lost writes
-	bootFailed      alarmKind = "boot-failed"      // the host has repeatedly failed to boot the guest
-)
-
-// alarmKinds are those that this release knows; a later one may publish others.
-var alarmKinds = map[alarmKind]struct {
-	weight   v1.Event_Weight
-	describe func(*Reporter, *pool.Config, model.NodeSet) string
-	cleared  string // a format for the names of the VM and the host
-}{
-	unmanagedDomain: {events.Critical, (*Reporter).describeUnmanagedDomain, "The domain %s on %s that Holdfast did not start is gone."},
-	unmanagedDevice: {events.Critical, (*Reporter).describeUnmanagedDevice, "The device that was attached to %s on %s outside Holdfast is gone."},
-	diskChanged:     {events.Warning, (*Reporter).DescribeChangedDisk, "The changed disk of %s on %s no longer needs a decision."},
-	copyDiverged:    {events.Critical, (*Reporter).DescribeSplitBrain, "The diverged copy of %s on %s no longer needs a decision."},
-	bootFailed:      {events.Critical, (*Reporter).DescribeBootFailure, "The failed boots of %s on %s are no longer held against that host."},
-	copyStale:       {events.Critical, (*Reporter).describeStaleCopy, "The stale copy of %s on %s no longer needs a decision."},
+// alarmKinds are those that this release knows, each with what composes its text. A later release may publish others.
+var alarmKinds = map[*events.Kind]func(*Reporter, *pool.Config, model.NodeSet) string{
+	events.UnmanagedDomain: (*Reporter).describeUnmanagedDomain,
+	events.UnmanagedDevice: (*Reporter).describeUnmanagedDevice,
+	events.DiskChanged:     (*Reporter).DescribeChangedDisk,
+	events.SplitBrain:      (*Reporter).DescribeSplitBrain,
+	events.BootFailed:      (*Reporter).DescribeBootFailure,
+	events.StaleCopy:       (*Reporter).describeStaleCopy,
 }
 
-// hostAlarms is the document in which a member publishes its alarms. The VMs of each kind are sorted.
-type hostAlarms map[alarmKind][]model.VMID
+// hostAlarms is the document in which a member publishes its alarms, by the codes of their events. The VMs of each are sorted.
+type hostAlarms map[string][]model.VMID
 
 func alarmsKey(host model.NodeID) model.DocumentKey {
 	return model.DocumentKey{Node: host, Number: node.DocumentAlarms}
@@ -59,7 +42,7 @@ func alarmsKey(host model.NodeID) model.DocumentKey {
 type alarmSet map[alarm]bool
 
 // hosts returns the hosts that have an alarm about a VM.
-func (s alarmSet) hosts(kind alarmKind, vm model.VMID) (hosts model.NodeSet) {
+func (s alarmSet) hosts(kind *events.Kind, vm model.VMID) (hosts model.NodeSet) {
 	for a := range s {
 		if a.kind == kind && a.vm == vm {
 			hosts = hosts.With(a.host)
@@ -71,7 +54,7 @@ func (s alarmSet) hosts(kind alarmKind, vm model.VMID) (hosts model.NodeSet) {
 // without returns the alarms that another set lacks, in a fixed order.
 func (s alarmSet) without(other alarmSet) []alarm {
 	sorted := slices.SortedFunc(maps.Keys(s), func(x, y alarm) int {
-		return cmp.Or(cmp.Compare(x.vm, y.vm), cmp.Compare(x.host, y.host), cmp.Compare(x.kind, y.kind))
+		return cmp.Or(cmp.Compare(x.vm, y.vm), cmp.Compare(x.host, y.host), cmp.Compare(x.kind.Code(), y.kind.Code()))
 	})
 	return slices.DeleteFunc(sorted, func(a alarm) bool { return other[a] })
 }
@@ -121,17 +104,17 @@ func (r *Reporter) alarmsOf(host model.NodeID) hostAlarms {
 		return found
 	}
 	for _, c := range n.Pool().VMs() {
-		raise := func(kind alarmKind, raised bool) {
+		raise := func(kind *events.Kind, raised bool) {
 			if raised {
-				found[kind] = append(found[kind], c.VM)
+				found[kind.Code()] = append(found[kind.Code()], c.VM)
 			}
 		}
-		raise(unmanagedDomain, r.cfg.Inventory.Unmanaged(c.VM))
-		raise(unmanagedDevice, r.cfg.Inventory.Hotplugged(c.VM))
-		raise(copyDiverged, n.Diverged(c.VM).Has(host))
-		raise(bootFailed, n.Unbootable(c.VM))
-		raise(copyStale, n.OnlyCopyStale(c.VM))
-		raise(diskChanged, c.Homes.Has(host) && r.changedHere(c.VM))
+		raise(events.UnmanagedDomain, r.cfg.Inventory.Unmanaged(c.VM))
+		raise(events.UnmanagedDevice, r.cfg.Inventory.Hotplugged(c.VM))
+		raise(events.SplitBrain, n.Diverged(c.VM).Has(host))
+		raise(events.BootFailed, n.Unbootable(c.VM))
+		raise(events.StaleCopy, n.OnlyCopyStale(c.VM))
+		raise(events.DiskChanged, c.Homes.Has(host) && r.changedHere(c.VM))
 	}
 	return found
 }
@@ -147,9 +130,10 @@ func (r *Reporter) announceAlarms() {
 	n, state := r.node, r.node.Pool()
 	before, now := r.alarms, alarmSet{}
 	for host := range state.Members().Hosts.All() {
-		for kind, vms := range r.alarmsOf(host) {
-			for _, vm := range vms {
-				if _, known := alarmKinds[kind]; known && state.VM(vm).Gen != 0 {
+		published := r.alarmsOf(host)
+		for kind := range alarmKinds {
+			for _, vm := range published[kind.Code()] {
+				if state.VM(vm).Gen != 0 {
 					now[alarm{kind, vm, host}] = true
 				}
 			}
@@ -157,25 +141,24 @@ func (r *Reporter) announceAlarms() {
 	}
 	r.alarms = now
 	for _, a := range now.without(before) {
-		c, kind := state.VM(a.vm), alarmKinds[a.kind]
-		r.cfg.Events.Say(kind.weight, string(a.kind), n.VMName(a.vm), n.MemberName(a.host), "%s", kind.describe(r, &c, now.hosts(a.kind, a.vm)))
+		c := state.VM(a.vm)
+		r.cfg.Events.Say(a.kind, n.VMName(a.vm), n.MemberName(a.host), alarmKinds[a.kind](r, &c, now.hosts(a.kind, a.vm)))
 	}
 	for _, a := range before.without(now) {
 		if state.VM(a.vm).Gen != 0 { // or it was forgotten
-			vm, host := n.VMName(a.vm), n.MemberName(a.host)
-			r.cfg.Events.Say(events.Normal, string(a.kind)+"-cleared", vm, host, alarmKinds[a.kind].cleared, vm, host)
+			r.cfg.Events.Say(a.kind.Cleared(), n.VMName(a.vm), n.MemberName(a.host))
 		}
 	}
 }
 
 // UnmanagedOn returns the hosts that have reported a domain with a VM's name which Holdfast did not start.
 func (r *Reporter) UnmanagedOn(id model.VMID) model.NodeSet {
-	return r.alarms.hosts(unmanagedDomain, id)
+	return r.alarms.hosts(events.UnmanagedDomain, id)
 }
 
 // DivergedOn returns the hosts that keep a diverged copy of a VM after a split brain.
 func (r *Reporter) DivergedOn(id model.VMID) model.NodeSet {
-	return r.alarms.hosts(copyDiverged, id) | r.node.Diverged(id)&model.Nodes(r.node.Self())
+	return r.alarms.hosts(events.SplitBrain, id) | r.node.Diverged(id)&model.Nodes(r.node.Self())
 }
 
 // ChangedOn returns the hosts whose copy of a VM is known to be changed from dom0: from their latest answers, or else from their
@@ -184,7 +167,7 @@ func (r *Reporter) ChangedOn(c *pool.Config) (hosts model.NodeSet) {
 	heard, _ := r.node.Reach()
 	for host := range c.Homes.All() {
 		home, answered := r.cfg.Inventory.Home(c, host)
-		if home.Changed || (!answered || !heard.Has(host)) && slices.Contains(r.alarmsOf(host)[diskChanged], c.VM) {
+		if home.Changed || (!answered || !heard.Has(host)) && slices.Contains(r.alarmsOf(host)[events.DiskChanged.Code()], c.VM) {
 			hosts = hosts.With(host)
 		}
 	}

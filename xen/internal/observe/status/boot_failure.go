@@ -9,10 +9,11 @@ import (
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/node"
 )
 
-// bootFailures is a VM's document with the errors that the alarm bootFailed quotes, by host.
+// bootFailures is a VM's document with the errors that the alarm boot-failed quotes, by host.
 type bootFailures map[model.NodeID]string
 
 // maxBootError bounds a quoted error. A toolstack may print pages.
@@ -36,7 +37,7 @@ func (r *Reporter) bootFailureHere(id model.VMID) string {
 func (r *Reporter) restoreBootFailures() {
 	var stored hostAlarms
 	r.node.Read(alarmsKey(r.node.Self()), &stored)
-	for _, id := range stored[bootFailed] {
+	for _, id := range stored[events.BootFailed.Code()] {
 		r.node.Step(&model.Event{Kind: model.EventUnbootable, VM: id})
 	}
 }
@@ -71,7 +72,7 @@ func (r *Reporter) publishBootFailures() {
 
 // BootFailedOn returns the homes of a VM that have repeatedly failed to boot it.
 func (r *Reporter) BootFailedOn(c *pool.Config) model.NodeSet {
-	return r.alarms.hosts(bootFailed, c.VM) & c.Homes
+	return r.alarms.hosts(events.BootFailed, c.VM) & c.Homes
 }
 
 // DescribeBootFailure says why some hosts have failed to boot a VM, and what to do.

@@ -4,6 +4,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/observe/redundancy"
 )
 
@@ -45,7 +46,7 @@ func (w *view) evidence() *redundancy.Evidence {
 	for _, c := range w.pool.VMs() {
 		v := redundancy.VM{
 			Config: c, Name: n.VMName(c.VM), Retired: w.pool.Retired(pool.Part{Component: model.ComponentVM, VM: c.VM}),
-			Undecided: w.onlyCopyStale(&c), Changed: w.alarms.hosts(diskChanged, c.VM), Hazard: w.hazard(&c),
+			Undecided: w.onlyCopyStale(&c), Changed: w.alarms.hosts(events.DiskChanged, c.VM), Hazard: w.hazard(&c),
 			Unbootable: w.BootFailedOn(&c), Ended: c.Off && w.cfg.Inventory.PeerGuestEnded(&c),
 		}
 		for host := range c.Homes.All() {

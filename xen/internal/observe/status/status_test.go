@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/metrics"
 	"holdfast/xen/internal/core/node/nodetest"
 	"holdfast/xen/internal/pool/cluster"
@@ -70,7 +71,7 @@ func TestProgressOfAnotherRevisionIsIgnored(t *testing.T) {
 
 // Other releases read and write this document.
 func TestStoredAlarms(t *testing.T) {
-	text, err := json.Marshal(hostAlarms{unmanagedDomain: {1, 2}, unmanagedDevice: {3}, diskChanged: {4}, copyDiverged: {5}, copyStale: {6}})
+	text, err := json.Marshal(hostAlarms{events.UnmanagedDomain.Code(): {1, 2}, events.UnmanagedDevice.Code(): {3}, events.DiskChanged.Code(): {4}, events.SplitBrain.Code(): {5}, events.StaleCopy.Code(): {6}})
 	require.NoError(t, err)
 	require.JSONEq(t, `{"unmanaged-domain":[1,2],"unmanaged-device":[3],"disk-changed":[4],"split-brain":[5],"stale-copy":[6]}`, string(text))
 }

@@ -64,7 +64,7 @@ func (m *measurement) announce(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("record the drill: %w", err)
 	}
-	m.cfg.Events.Say(events.Normal, "drill", "", m.plan.name, "Drill by %s: %s is reset on purpose.", m.report.Author, m.plan.name)
+	m.cfg.Events.Say(events.DrillStarted, "", m.plan.name, m.report.Author)
 	return nil
 }
 
@@ -85,8 +85,8 @@ func (m *measurement) run() {
 		return
 	}
 	m.conclude(err)
-	weight := map[bool]events.Weight{true: events.Normal, false: events.Warning}[m.report.State == v1.Drill_PASSED]
-	m.cfg.Events.Say(weight, "drill", "", m.plan.name, "%s", m.report.Summary)
+	kind := map[bool]*events.Kind{true: events.DrillPassed, false: events.DrillFailed}[m.report.State == v1.Drill_PASSED]
+	m.cfg.Events.Say(kind, "", m.plan.name, m.report.Summary)
 	for ctx := m.node.Context(); m.label(ctx, time.Time{}) != nil || m.store(ctx) != nil; { // the pool may have no quorum
 		if !m.node.Sleep(cluster.CheckInterval) {
 			return

@@ -79,13 +79,13 @@ func (m *Manager) backUp(ctx context.Context, r request, to io.Writer) (*v1.DoRe
 	m.cfg.Metrics.Backup(p.vm, err == nil, instant)
 	if err != nil {
 		text := fmt.Sprintf("The backup of %s failed: %s.", p.vm, explainBackupFailure(ctx, err, counted.err))
-		m.cfg.Events.ActionAs(events.Warning, "backup-failed", r.principal.Name, p.vm, "", "%s asked to %s. %s", r.principal.Name, p.action, text)
+		m.cfg.Events.ActionAs(events.BackupFailed, r.principal.Name, p.vm, "", p.action, text)
 		return nil, refuse(model.CodeFailed, text, "")
 	}
 	answer := p.answer(v1.DoResponse_DONE, fmt.Sprintf("Backed up %s as of %s: %d MiB in %s.",
 		p.vm, instant.Format("2006-01-02 15:04:05 MST"), (counted.n+1<<20-1)>>20, time.Since(began).Round(100*time.Millisecond)))
 	answer.OrderId = r.OrderId
-	m.cfg.Events.ActionAs(events.Normal, "backup", r.principal.Name, p.vm, "", "%s asked to %s. %s", r.principal.Name, p.action, answer.Text)
+	m.cfg.Events.ActionAs(events.Backup, r.principal.Name, p.vm, "", p.action, answer.Text)
 	return answer, nil
 }
 

@@ -142,7 +142,7 @@ func (m *Manager) settleImport(ctx context.Context, i staging.Import, mayRemove 
 		return err
 	}
 	m.cfg.Metrics.ImportEnded("abandoned")
-	m.cfg.Events.Say(events.Normal, "import-abandoned", i.VM(), "", "The import of %s was not completed. Its files were removed.", i.VM())
+	m.cfg.Events.Say(events.ImportAbandoned, i.VM(), "")
 	return nil
 }
 

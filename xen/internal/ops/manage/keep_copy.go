@@ -96,7 +96,7 @@ func (m *Manager) completeChoice(ctx context.Context, vm model.VMID, kept volume
 		case err == nil && step.order.Kind == model.OrderForceStart:
 			if kept.Restore != "" {
 				m.cfg.Metrics.Restore(step.name, true)
-				m.cfg.Events.Say(events.Normal, "restored", step.name, "", "The disks of %s were restored from a backup.", step.name)
+				m.cfg.Events.Say(events.Restored, step.name, "")
 			}
 			return nil
 		case err == nil:

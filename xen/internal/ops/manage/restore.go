@@ -163,8 +163,7 @@ func (m *Manager) restore(ctx context.Context, r request, from io.Reader) (*v1.D
 	}
 	if err != nil {
 		m.cfg.Metrics.Restore(p.vm, false)
-		m.cfg.Events.ActionAs(events.Warning, "restore-failed", r.principal.Name, p.vm, "", "%s asked to %s. Nothing was changed: %s.",
-			r.principal.Name, p.action, events.Reason(err))
+		m.cfg.Events.ActionAs(events.RestoreFailed, r.principal.Name, p.vm, "", p.action, events.Reason(err))
 		return nil, err
 	}
 	op, err := inLoop(m.node, func() *operation {

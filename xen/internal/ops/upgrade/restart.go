@@ -92,7 +92,7 @@ func (c *Coordinator) restartSelf(ctx context.Context, _ model.NodeID, r *restar
 		return nil, fmt.Errorf("mark the restart as planned: %w", err)
 	}
 	text := fmt.Sprintf("The daemon of %s restarts, from version %s to %s.", self.Name, self.Version, self.Installed)
-	c.cfg.Events.Say(events.Normal, "restart", "", self.Name, "%s", text)
+	c.cfg.Events.Say(events.DaemonRestart, "", self.Name, text)
 	go func() {
 		if c.node.Sleep(AnswerTime) {
 			c.cfg.Restart()

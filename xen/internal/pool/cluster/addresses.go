@@ -85,7 +85,7 @@ func (c *Cluster) noteAddresses(id model.NodeID, m link.Member) {
 			changes = append(changes, fmt.Sprintf("%v from %s to %s", model.Link(l), orNone(old), orNone(address)))
 		}
 	}
-	c.cfg.Events.Say(events.Normal, "address-changed", "", m.Name, "The addresses of %s have changed: %s.", m.Name, strings.Join(changes, ", "))
+	c.cfg.Events.Say(events.AddressChanged, "", m.Name, strings.Join(changes, ", "))
 }
 
 func orNone(address string) string {

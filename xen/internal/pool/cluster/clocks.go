@@ -64,7 +64,7 @@ func (c *Cluster) noteClock(id model.NodeID, ahead time.Duration) {
 	before := c.clocks[id]
 	c.clocks[id] = clockReading{time.Now(), ahead}
 	if c.clocks[id].skewed() && !before.skewed() {
-		c.cfg.Events.Say(events.Warning, "clock", "", c.node.MemberName(id), "%s.", capitalize(c.describeSkew(id)))
+		c.cfg.Events.Say(events.ClockSkew, "", c.node.MemberName(id), capitalize(c.describeSkew(id))+".")
 	}
 }
 

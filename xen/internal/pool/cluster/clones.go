@@ -46,7 +46,7 @@ func (c *Cluster) sawClone(of model.NodeID, r link.Refusal) {
 	name, second := c.node.MemberName(of), clone{of, r.Refused}
 	if _, known := seen[second]; !known {
 		c.node.Log().Warn("a second machine has a member's key", "member", name, "address", r.Refused)
-		c.cfg.Events.Say(events.Warning, "clone", "", name, "%s", events.Sentence(c.node, cloneAdvice(name, r.Refused)))
+		c.cfg.Events.Say(events.Clone, "", name, events.Sentence(c.node, cloneAdvice(name, r.Refused)))
 	}
 	seen[second] = time.Now()
 }
@@ -73,7 +73,7 @@ func (c *Cluster) wasRefused(by model.NodeID, refusal link.Refusal) {
 	if isNew {
 		text := c.describeRefusal(refusal)
 		n.Log().Error(text, "refused by", n.MemberName(by))
-		c.cfg.Events.Say(events.Critical, "excluded", "", n.SelfName(), "%s", text)
+		c.cfg.Events.Say(events.Excluded, "", n.SelfName(), text)
 	}
 }
 

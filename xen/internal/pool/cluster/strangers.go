@@ -51,7 +51,7 @@ func (c *Cluster) sawStranger(l model.Link, of model.NodeID, address string, rea
 	c.strangers[text] = s
 	if s.confirmed() && !before.confirmed() {
 		n.Log().Warn("a peer has an unexpected key", "address", address, "network", l, "reason", reason)
-		c.cfg.Events.Say(events.Warning, "stranger", "", n.MemberName(of), "%s.", capitalize(text))
+		c.cfg.Events.Say(events.Stranger, "", n.MemberName(of), capitalize(text)+".")
 	}
 }
 

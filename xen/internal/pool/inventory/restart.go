@@ -133,9 +133,9 @@ func (inv *Inventory) checkCandidates(ctx context.Context, candidates []candidat
 			switch vm := c.definition.Name; {
 			case found[vm] == "" || inv.unbootable[vm] != "":
 			case c.off:
-				inv.cfg.Events.Say(events.Warning, "unbootable", vm, self, "%s could not boot %s: %s.", self, vm, found[vm])
+				inv.cfg.Events.Say(events.UnbootableOff, vm, self, found[vm])
 			default:
-				inv.cfg.Events.Say(events.Warning, "unbootable", vm, self, "%s could not boot %s if %s failed: %s.", self, vm, n.MemberName(c.host), found[vm])
+				inv.cfg.Events.Say(events.Unbootable, vm, self, n.MemberName(c.host), found[vm])
 			}
 		}
 		inv.unbootable = found

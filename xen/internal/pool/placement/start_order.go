@@ -131,8 +131,7 @@ func (c *Controller) advance(boots map[model.NodeID]map[model.VMID]cluster.Boot)
 			delete(c.waiters, id)
 		case !w.reported:
 			w.reported = true
-			c.cfg.Events.Say(events.Normal, "start-waits", name, c.node.SelfName(), "%s waits for %s, as the start order demands.",
-				name, events.List(c.WaitsFor(id)))
+			c.cfg.Events.Say(events.StartWaits, name, c.node.SelfName(), events.List(c.WaitsFor(id)))
 		}
 	}
 	c.polling = len(c.waiters) > 0
@@ -153,8 +152,7 @@ func (c *Controller) dropPredecessors(name string, w *waiter, boots map[model.No
 		case now.Before(p.until) && now.Before(w.limit):
 			continue
 		case !p.booted:
-			c.cfg.Events.Say(events.Warning, "start-timeout", name, c.node.SelfName(),
-				"%s no longer waits for %s, which has not booted within %v. Check %[2]s, and whether %[1]s works without it.", name, other, p.timeout)
+			c.cfg.Events.Say(events.StartTimeout, name, c.node.SelfName(), other, p.timeout)
 		}
 		delete(w.earlier, id)
 	}

@@ -15,14 +15,20 @@ const notice = "<!-- Generated from the code by \"make reference\". Do not edit.
 // Check fails unless the page with a name, such as "events.md", has the text. With HOLDFAST_UPDATE=1 it writes the page.
 func Check(t *testing.T, name, text string) {
 	t.Helper()
-	path := filepath.Join(root(t), "docs", "reference", name)
+	CheckFile(t, "docs/reference/"+name, notice+text)
+}
+
+// CheckFile is Check for any generated file. name is its path in the module.
+func CheckFile(t *testing.T, name, text string) {
+	t.Helper()
+	path := filepath.Join(root(t), name)
 	if os.Getenv("HOLDFAST_UPDATE") == "1" {
 		require.NoError(t, os.MkdirAll(filepath.Dir(path), 0o755))
-		require.NoError(t, os.WriteFile(path, []byte(notice+text), 0o644))
+		require.NoError(t, os.WriteFile(path, []byte(text), 0o644))
 	}
 	page, err := os.ReadFile(path)
 	require.NoError(t, err, "run: make reference")
-	require.Equal(t, notice+text, string(page), "docs/reference/%s is out of date; run: make reference", name)
+	require.Equal(t, text, string(page), "%s is out of date; run: make reference", name)
 }
 
 // root returns the module's folder.

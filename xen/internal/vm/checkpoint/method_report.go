@@ -126,14 +126,13 @@ func (s *Source) reportMethod() {
 	case !used.lasting || used.obstacle == byHypervisor:
 	case !cooperative && told.cooperative:
 		told.cooperative = false
-		env.Say(events.Normal, "checkpoints-transparent", "The checkpoints of %s are now transparent.", env.Name)
+		env.Say(events.Transparent)
 	case cooperative && (!told.cooperative || told.obstacle != used.obstacle) && told.repeats.Due(strconv.Itoa(int(used.obstacle))):
 		told.cooperative, told.obstacle = true, used.obstacle
-		severity := events.Normal
+		kind := events.Cooperative
 		if used.obstacle == byChoice {
-			severity = events.Detail
+			kind = events.CooperativeByChoice
 		}
-		env.Say(severity, "checkpoints-cooperative", "The checkpoints of %s are cooperative, because %s. "+
-			"It is just as protected, but its guest suspends itself for each one, which takes longer.", env.Name, s.whyCooperative(used))
+		env.Say(kind, s.whyCooperative(used))
 	}
 }

@@ -74,14 +74,13 @@ func (s *Source) Poll() {
 	switch r.paused += more; {
 	case more > 0:
 		if r.pausedAt.IsZero() {
-			env.Say(events.Warning, "throttled", "%s is throttled: it changes its memory faster than checkpoints can carry it. "+
-				"A faster link between the hosts, or more memory for checkpoints on both, lets it run faster.", env.Name)
+			env.Say(events.Throttled)
 		}
 		r.pausedAt = time.Now()
 		s.copier.cost.addThrottled(more)
 	case !r.pausedAt.IsZero() && time.Since(r.pausedAt) > lately:
 		r.pausedAt = time.Time{}
-		env.Say(events.Detail, "unthrottled", "%s is no longer throttled.", env.Name)
+		env.Say(events.Unthrottled)
 	}
 	env.Metrics.Throttled(env.Name, !r.pausedAt.IsZero(), more)
 }
@@ -90,9 +89,7 @@ func (s *Source) Poll() {
 func (s *Source) reportSuspend(err error) {
 	s.report.suspendTimedOut = errors.Is(err, hypervisor.ErrStands) && s.copier.ctx.Err() == nil // else it is being destroyed
 	if env := s.cfg.Env; s.report.suspendTimedOut {
-		env.Say(events.Warning, "restless", "%s did not suspend for a checkpoint in time, so it is not redundant. "+
-			"It may be booting, or one of its processes may be waiting for a file server or a disk. "+
-			"Holdfast retries at growing intervals, and the guest may stall during each attempt.", env.Name)
+		env.Say(events.SuspendTimeout)
 	}
 }
 
@@ -106,7 +103,6 @@ func (s *Source) reportOverflow(err error) {
 // ReportOverflow counts a checkpoint that did not fit on this host, and tells operators if say is set.
 func ReportOverflow(env *vmenv.Env, say bool) {
 	if env.Metrics.Overflowed(env.Name); say {
-		env.Say(events.Warning, "checkpoint-too-large", "A checkpoint of %s did not fit into the memory for checkpoints on %s, "+
-			"so it is not redundant until its memory is resynced. If that happens again: %s.", env.Name, env.Node.SelfName(), MemoryAdvice)
+		env.Say(events.CheckpointTooLarge, MemoryAdvice)
 	}
 }

@@ -61,8 +61,7 @@ func (v *VM) declinesTransparent() bool {
 		return false
 	}
 	if f.reports.Due(f.why) {
-		v.env.Say(events.Warning, "transparent-declined", "%s takes only cooperative checkpoints of %s, because a transparent one failed: %s.",
-			v.env.Node.SelfName(), v.env.Name, f.why)
+		v.env.Say(events.TransparentDeclined, f.why)
 	}
 	return true
 }

@@ -43,5 +43,5 @@ func (v *VM) reconfigure(definition hypervisor.Definition) {
 	if v.volume != nil && definition.Disks != nil {
 		v.volume.Reconfigure(definition)
 	}
-	v.env.Say(events.Normal, "reconfigured", "%s has its new configuration.", v.env.Name)
+	v.env.Say(events.Reconfigured)
 }

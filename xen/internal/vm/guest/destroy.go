@@ -90,8 +90,7 @@ func (i *instance) Abort(why error) {
 		return
 	}
 	v.env.Failed("destroying the guest", why)
-	v.env.Say(events.Warning, "aborted", "%s was destroyed because this host cannot protect it (%s). The pool fails it over or restarts it.",
-		v.env.Name, events.Reason(why))
+	v.env.Say(events.Aborted, events.Reason(why))
 	v.destroy(func() { v.worker.Add(func() { v.env.Later(model.Event{Kind: model.EventDied, Gen: i.gen}) }) })
 }
 

@@ -82,8 +82,7 @@ func (v *VM) bypassHostCache(d *domain) {
 	d.cacheBypassed = true
 	if err := bypasser.BypassHostCache(); err != nil && !errors.Is(err, hypervisor.ErrGone) {
 		v.env.Node.Post(func() {
-			v.env.Say(events.Warning, "host-cache", "The emulated disks of %s use the page cache of %s (%v). "+
-				"If that host fails, writes that the guest has not flushed can be lost.", v.env.Name, v.env.Node.SelfName(), err)
+			v.env.Say(events.HostCache, err)
 		})
 	}
 }

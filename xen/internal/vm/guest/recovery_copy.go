@@ -127,10 +127,9 @@ func (v *VM) tested(id uint64, err error) {
 	ev, disks := model.Event{Kind: model.EventTested, ID: id}, v.test.disks
 	if err != nil {
 		ev.Flags = model.FlagError
-		v.env.Say(events.Warning, "recovery-test", "%s does not run from its recovery copy: %s.", v.env.Name, events.Reason(err))
+		v.env.Say(events.RecoveryTestFailed, events.Reason(err))
 	} else {
-		v.env.Say(events.Normal, "recovery-test", "%s ran for %v on a snapshot of its recovery copy, without a network. It read %d KiB and wrote %d KiB.",
-			v.env.Name, v.testTime(), disks.Read.Load()>>10, disks.Written.Load()>>10)
+		v.env.Say(events.RecoveryTestRan, v.testTime(), disks.Read.Load()>>10, disks.Written.Load()>>10)
 	}
 	v.env.Step(ev)
 }

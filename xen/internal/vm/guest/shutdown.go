@@ -63,6 +63,5 @@ func (v *VM) noteForcedOff() {
 		return
 	}
 	v.forcedOff = true
-	v.env.Say(events.Warning, "forced-off", "%s had not shut down after %v and was destroyed, as in a power cut. Check its file systems. "+
-		"To allow more time, use stop --timeout.", v.env.Name, time.Since(v.shutdownAt).Round(time.Second))
+	v.env.Say(events.ForcedOff, time.Since(v.shutdownAt).Round(time.Second))
 }

@@ -136,7 +136,7 @@ func (v *VM) activate(e *model.Effect) {
 		v.volume.Discard()
 	}
 	disksReady := v.prepareDisks()
-	v.env.Say(events.Detail, "decided", "The pool has decided that %s resumes on %s.", v.env.Name, v.env.Node.SelfName())
+	v.env.Say(events.Decided)
 	v.worker.Add(func() {
 		said, corrupt, err := [][][]byte(nil), true, errors.New("there is no twin")
 		if t != nil {

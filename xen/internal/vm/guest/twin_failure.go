@@ -36,7 +36,7 @@ func (v *VM) giveUpTwin(what string, err error) {
 		f.retryAt = time.Now().Add(min(time.Second<<min(f.times-2, 8), maxTwinDelay))
 	}
 	if f.reports.Due(what) {
-		v.env.Say(events.Warning, "twin-failed", "%s cannot resume from a checkpoint on %s: %s.", v.env.Name, v.env.Node.SelfName(), f.why)
+		v.env.Say(events.TwinFailed, f.why)
 	}
 	v.dropTwin()
 }

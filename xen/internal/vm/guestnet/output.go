@@ -152,8 +152,7 @@ func (o *Output) failed(err error) {
 	o.failedAt = time.Now()
 	env := o.port.env
 	env.Failed("a plug has failed", err)
-	env.Say(events.Warning, "plug-failed", "The network buffer of %s failed (%s). It keeps running, and its other copy is resynced.",
-		env.Name, events.Reason(err))
+	env.Say(events.PlugFailed, events.Reason(err))
 	o.Interrupt()
 }
 

@@ -178,8 +178,7 @@ func (d *Disks) Fence() bool {
 		if !told && time.Since(began) >= fencePatience {
 			told = true
 			n.Post(func() {
-				d.env.Say(events.Critical, "storage-hung", "%s cannot start on any host, because its old instance on %s may still write (%s). "+
-					"Restore the connection to the storage, or switch %[2]s off.", d.env.Name, n.SelfName(), events.Reason(err))
+				d.env.Say(events.StorageHung, events.Reason(err))
 			})
 		}
 		if !n.Sleep(fencePoll) {

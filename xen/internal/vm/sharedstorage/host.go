@@ -213,7 +213,7 @@ func (h *Host) noteProblem(err error) {
 		problem = fmt.Sprintf("%s is unfit for VMs on shared storage: %v.", h.node.SelfName(), err)
 	}
 	if problem != "" && problem != h.problem {
-		h.cfg.Events.Say(events.Critical, "watchdog-unusable", "", h.node.SelfName(), "%s", problem)
+		h.cfg.Events.Say(events.WatchdogUnusable, "", h.node.SelfName(), problem)
 	}
 	h.problem = problem
 }

@@ -6,7 +6,6 @@ import (
 	"os"
 	"path/filepath"
 
-	"holdfast/engine/model"
 	"holdfast/xen/internal/base/iolock"
 	"holdfast/xen/internal/core/events"
 )
@@ -30,9 +29,7 @@ func (h *Host) openMarker() {
 	}
 	h.report(m.set(false))
 	h.node.Soon(func() {
-		self := h.node.SelfName()
-		h.cfg.Events.Say(events.Warning, model.NoticeReset.String(), "", self, "%s went down while its watchdog was running. "+
-			"Unless it lost power or crashed, the watchdog reset it, because it had no quorum or its daemon did not run.", self)
+		h.cfg.Events.Say(events.WatchdogWasRunning, "", h.node.SelfName())
 	})
 }
 

@@ -43,8 +43,8 @@ func (e *Env) Later(ev model.Event) {
 }
 
 // Say reports an event about the VM on this host to operators. It is for the loop.
-func (e *Env) Say(weight events.Weight, kind, format string, args ...any) {
-	e.Events.Say(weight, kind, e.Name, e.Node.SelfName(), format, args...)
+func (e *Env) Say(kind *events.Kind, args ...any) {
+	e.Events.Say(kind, e.Name, e.Node.SelfName(), args...)
 }
 
 // Failed logs err, unless it is nil or only says that the domain is gone or the work was canceled.

@@ -242,8 +242,7 @@ func (f *frontend) reply(r *request, failed bool) {
 // An I/O error would not do: Linux's blkfront takes a failed flush for done, and sends no other until it reboots.
 func (v *Volume) flushFailed() {
 	v.Withdraw() // a later flush could succeed, although the data of this one is lost
-	v.env.Say(events.Warning, "flush-failed", "A flush failed on the only disk copy of %s, so the guest is powered off. "+
-		"It restarts when a copy works again, with all data that it had flushed before. Check the disk.", v.env.Name)
+	v.env.Say(events.FlushFailed)
 	if v.guest.Domains().Running {
 		v.guest.Kill()
 	}

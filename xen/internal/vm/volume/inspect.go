@@ -193,8 +193,7 @@ func (o *opener) setAside() error {
 		return err
 	}
 	o.cfg.Node.Post(func() {
-		o.env.Say(events.Warning, "copy-set-aside", "%s had disks named %s that belong to another VM or pool, or to an earlier installation. "+
-			"Nothing was deleted: see %s, and any device that they were on.", o.cfg.Node.SelfName(), o.env.Name, to)
+		o.env.Say(events.CopySetAside, to)
 	})
 	if err := os.Remove(o.place.Promises); !os.IsNotExist(err) {
 		return err

@@ -110,8 +110,7 @@ func (v *Volume) watchForBypass() {
 }
 
 func (v *Volume) sayBypassed(d Disk) {
-	v.env.Say(events.Warning, "strayed", "%s was reconfigured while %s was using it, and writes have bypassed the mirror. "+
-		"The other copy is fully resynced. This cannot happen any more once %[2]s has been restarted.", d.Own, v.env.Name)
+	v.env.Say(events.MirrorBypassed, d.Own)
 }
 
 // remirror starts over with a running guest that writes past its mirror.

@@ -104,9 +104,7 @@ func (v *Volume) requestOpen(e *model.Effect) {
 }
 
 func (v *Volume) saySetAside() {
-	v.env.Say(events.Warning, "disk-change-set-aside",
-		"%s no longer holds a copy of %s. The disks there were modified from dom0, so they were not deleted: see %s.released on %[1]s.",
-		v.node.SelfName(), v.env.Name, v.store.Place(v.env.Name).Folder)
+	v.env.Say(events.ChangeSetAside, v.store.Place(v.env.Name).Folder)
 }
 
 func (g *offlineGuard) active() bool  { return g.baseline != nil || g.job != nil }

@@ -162,9 +162,7 @@ func (o *opener) remount() bool {
 	}
 	if remounted {
 		n.Post(func() {
-			host := n.SelfName()
-			o.cfg.Events.Say(events.Warning, "revived", "", host,
-				"A disk error made the file system with the disk copies on %s read-only. Holdfast has checked and remounted it. Check the disk.", host)
+			o.cfg.Events.Say(events.Remounted, "", n.SelfName())
 		})
 	}
 	return true

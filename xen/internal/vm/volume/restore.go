@@ -92,8 +92,7 @@ func (g *offlineGuard) advanceRestore(c *pool.Config) bool {
 	permit, _ := mirror.Gate(&model.Proof{Confirmed: kept.Host == v.node.Self()})
 	g.run(func(ctx context.Context, o *opener) error { return o.restore(ctx, permit, kept.Restore, percent) }, func(err error) {
 		if err != nil && r.err == nil && !errors.Is(err, context.Canceled) {
-			v.env.Say(events.Critical, "restore-failed", "The restore of %s cannot continue on %s: %s. It is retried, and %[1]s stays off.",
-				v.env.Name, v.node.SelfName(), events.Reason(err))
+			v.env.Say(events.RestoreStuck, events.Reason(err))
 		}
 		r.written, r.err, r.failedAt = err == nil, err, time.Now()
 	})

@@ -182,7 +182,7 @@ func (s *Server) report(state *access.State, problem error) {
 		text = problem.Error()
 	}
 	if text != "" && text != s.reported {
-		s.cfg.Events.Say(events.Warning, "remote-access", "", state.Self.Name, "Remote access to %s is impaired: %s.", state.Self.Name, text)
+		s.cfg.Events.Say(events.RemoteAccess, "", state.Self.Name, text)
 	}
 	s.reported = text
 }

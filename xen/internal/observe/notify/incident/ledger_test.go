@@ -8,6 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
+
+	"holdfast/xen/internal/core/events"
 )
 
 // Three members write, deliver and exchange in any order. In the end they agree, and each message is either delivered or waiting.
@@ -29,7 +31,7 @@ func TestLedgersConverge(t *testing.T) {
 			case action == 2 && len(waiting) > 0:
 				l.Fail("mail", waiting[0].ID, time.Duration(i))
 			default:
-				in := input(vms(Down, "b", rapid.IntRange(0, 2).Draw(t, "problems")), nil)
+				in := input(vms(events.ProblemDown, "b", rapid.IntRange(0, 2).Draw(t, "problems")), nil)
 				now = now.Add(time.Minute)
 				in.Now = now
 				machines[i].Step(l, in, true)

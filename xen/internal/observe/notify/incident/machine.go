@@ -7,6 +7,7 @@ import (
 	"time"
 
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/pool/settings"
 )
 
@@ -51,7 +52,7 @@ type Machine struct {
 	recurred time.Time            // when a problem that comes and goes was last due
 	wasOpen  bool                 // an incident was, at the previous step
 
-	unexplained time.Time // since when NotRedundant has been present without a gap, or zero
+	unexplained time.Time // since when ProblemNotRedundant has been present without a gap, or zero
 }
 
 // spell is the time for which a problem has been present, with gaps of less than relapseTime.
@@ -135,7 +136,7 @@ func (m *Machine) observe(l *Ledger, in *Input) *situation {
 // measure adds up how long each problem has been present, so that one which comes and goes is reported too.
 func (m *Machine) measure(s *situation) {
 	present, maintained := map[string]bool{}, s.maintained()
-	if slices.ContainsFunc(s.Problems, func(p Problem) bool { return p.Kind == NotRedundant }) {
+	if slices.ContainsFunc(s.Problems, func(p Problem) bool { return p.Kind == events.ProblemNotRedundant }) {
 		m.unexplained = cmp.Or(m.unexplained, s.Now)
 		s.settling = s.Now.Sub(m.unexplained) < settleTime
 	} else {
@@ -143,7 +144,7 @@ func (m *Machine) measure(s *situation) {
 	}
 	for _, p := range s.Problems {
 		key := p.key()
-		if present[key] || !p.known() || p.Kind == NotRedundant && s.settling {
+		if present[key] || !p.known() || p.Kind == events.ProblemNotRedundant && s.settling {
 			continue
 		}
 		sp := m.spells[key]
@@ -157,8 +158,8 @@ func (m *Machine) measure(s *situation) {
 			sp.lasted += s.Now.Sub(sp.seen)
 		}
 		f := s.judge(p, sp, slices.ContainsFunc(p.Members, maintained))
-		sp.seen, sp.interrupted, sp.excused = s.Now, false, f.muted || f.planned && p.Kind != Resync
-		if s.findings = append(s.findings, f); f.due && sp.recurring && p.Kind != Resync && !s.followsFromLoss(f) {
+		sp.seen, sp.interrupted, sp.excused = s.Now, false, f.muted || f.planned && p.Kind != events.ProblemResync
+		if s.findings = append(s.findings, f); f.due && sp.recurring && p.Kind != events.ProblemResync && !s.followsFromLoss(f) {
 			m.recurred = s.Now
 		}
 	}

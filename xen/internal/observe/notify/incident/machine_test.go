@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/pool/settings"
 )
 
@@ -53,11 +54,11 @@ func play(phases []phase) []Queued {
 	return l.Queues["mail"].Waiting
 }
 
-func member(kind Kind, name string) []Problem {
+func member(kind events.Problem, name string) []Problem {
 	return []Problem{{Kind: kind, Name: name, Members: []string{name}}}
 }
 
-func vms(kind Kind, host string, count int) (problems []Problem) {
+func vms(kind events.Problem, host string, count int) (problems []Problem) {
 	for i := range count {
 		name := fmt.Sprintf("vm%03d", i)
 		problems = append(problems, Problem{Kind: kind, Name: name, VM: name, Members: []string{host}})
@@ -75,12 +76,12 @@ func failovers(count int) (notes []Note) {
 func TestMessages(t *testing.T) {
 	const s, minute, h = time.Second, time.Minute, time.Hour
 	var (
-		lost        = slices.Concat(member(HostLost, "b"), vms(OneCopy, "b", 3))
-		lostLarge   = slices.Concat(member(HostLost, "b"), vms(OneCopy, "b", 200))
-		lostAndDown = slices.Concat(lost, vms(Down, "b", 1))
-		maintained  = slices.Concat(lost, member(Maintenance, "b"))
-		link        = []Problem{{Kind: LinkDown, Name: "a1 between a and b", Members: []string{"a", "b"}}}
-		unexplained = []Problem{{Kind: NotRedundant, Name: "the pool"}}
+		lost        = slices.Concat(member(events.ProblemHostLost, "b"), vms(events.ProblemOneCopy, "b", 3))
+		lostLarge   = slices.Concat(member(events.ProblemHostLost, "b"), vms(events.ProblemOneCopy, "b", 200))
+		lostAndDown = slices.Concat(lost, vms(events.ProblemDown, "b", 1))
+		maintained  = slices.Concat(lost, member(events.ProblemMaintenance, "b"))
+		link        = []Problem{{Kind: events.ProblemLinkDown, Name: "a1 between a and b", Members: []string{"a", "b"}}}
+		unexplained = []Problem{{Kind: events.ProblemNotRedundant, Name: "the pool"}}
 		corrupt     = []Note{{Key: "differs/db/a", Critical: true, VM: "db", Member: "a", Text: "The disk of db differs. Check it."}}
 	)
 	var moments []phase
@@ -96,8 +97,8 @@ func TestMessages(t *testing.T) {
 	}{
 		"a lost host with 200 VMs is one incident": {
 			[]phase{
-				{problems: slices.Concat(member(HostLost, "b"), vms(Down, "b", 200))}, {at: 2 * s, problems: lostLarge, notes: failovers(200)},
-				{at: 30 * minute, problems: vms(Resync, "b", 200)}, {at: 50 * minute},
+				{problems: slices.Concat(member(events.ProblemHostLost, "b"), vms(events.ProblemDown, "b", 200))}, {at: 2 * s, problems: lostLarge, notes: failovers(200)},
+				{at: 30 * minute, problems: vms(events.ProblemResync, "b", 200)}, {at: 50 * minute},
 			}, `
 			1m0s WARNING: host b is unreachable
 			50m0s > RESOLVED: host b is unreachable`,
@@ -108,12 +109,12 @@ func TestMessages(t *testing.T) {
 			1m0s WARNING: host b failed, and its VMs failed over`,
 		},
 		"its resync gets an all-clear": {
-			[]phase{{problems: lost, notes: failovers(3)}, {at: 20 * s, problems: vms(Resync, "b", 3)}, {at: 90 * s}}, `
+			[]phase{{problems: lost, notes: failovers(3)}, {at: 20 * s, problems: vms(events.ProblemResync, "b", 3)}, {at: 90 * s}}, `
 			1m0s WARNING: host b failed, and its VMs failed over
 			1m59s > RESOLVED: host b failed, and its VMs failed over`,
 		},
 		"the moment between a resync and its attach does not delay the all-clear": {
-			[]phase{{problems: lost}, {at: 70 * s, problems: vms(Resync, "b", 3)}, {at: 90 * s, problems: vms(OneCopy, "b", 3)}, {at: 91 * s}}, `
+			[]phase{{problems: lost}, {at: 70 * s, problems: vms(events.ProblemResync, "b", 3)}, {at: 90 * s, problems: vms(events.ProblemOneCopy, "b", 3)}, {at: 91 * s}}, `
 			1m0s WARNING: host b is unreachable
 			2m0s > RESOLVED: host b is unreachable`,
 		},
@@ -148,7 +149,7 @@ func TestMessages(t *testing.T) {
 			1h1m0s > WARNING, update: host b is unreachable`,
 		},
 		"no quorum": {
-			[]phase{{problems: slices.Concat(member(NoQuorum, "w"), member(HostLost, "a"), member(HostLost, "b"))}}, `
+			[]phase{{problems: slices.Concat(member(events.ProblemNoQuorum, "w"), member(events.ProblemHostLost, "a"), member(events.ProblemHostLost, "b"))}}, `
 			10s CRITICAL: w has no quorum, hosts a and b are unreachable`,
 		},
 		"a critical event, once an hour": {
@@ -162,11 +163,11 @@ func TestMessages(t *testing.T) {
 			5h0m0s > RESOLVED: host b is unreachable`,
 		},
 		"so is a resync": {
-			[]phase{{problems: vms(Resync, "b", 9)}, {at: 4 * h, problems: vms(Resync, "b", 9)}}, `
+			[]phase{{problems: vms(events.ProblemResync, "b", 9)}, {at: 4 * h, problems: vms(events.ProblemResync, "b", 9)}}, `
 			4h0m0s WARNING: the resyncs of vm000, vm001, vm002 and 6 more have not finished`,
 		},
 		"maintenance hides no other failure": {
-			[]phase{{problems: slices.Concat(maintained, member(WitnessLost, "w"))}, {at: 90 * s, problems: maintained}}, `
+			[]phase{{problems: slices.Concat(maintained, member(events.ProblemWitnessLost, "w"))}, {at: 90 * s, problems: maintained}}, `
 			1m0s WARNING: witness w is unreachable
 			1m59s > RESOLVED: witness w is unreachable`,
 		},
@@ -204,7 +205,7 @@ func TestMessages(t *testing.T) {
 			14m0s > RESOLVED: link a1 between a and b is down`,
 		},
 		"a resync that is lost again and again": {
-			[]phase{{problems: vms(Resync, "b", 1)}, {at: 3*h + minute}, {at: 3*h + 2*minute, problems: vms(Resync, "b", 1)}, {at: 5 * h}}, `
+			[]phase{{problems: vms(events.ProblemResync, "b", 1)}, {at: 3*h + minute}, {at: 3*h + 2*minute, problems: vms(events.ProblemResync, "b", 1)}, {at: 5 * h}}, `
 			4h2m0s WARNING: the resync of vm000 has not finished
 			5h0m0s > RESOLVED: the resync of vm000 has not finished`,
 		},
@@ -246,7 +247,7 @@ func TestMessages(t *testing.T) {
 
 func TestWording(t *testing.T) {
 	var l Ledger
-	m, in := NewMachine("W"), input(slices.Concat(member(HostLost, "b"), vms(OneCopy, "b", 200)), nil)
+	m, in := NewMachine("W"), input(slices.Concat(member(events.ProblemHostLost, "b"), vms(events.ProblemOneCopy, "b", 200)), nil)
 	in.ToDo = []string{"link a1 between a and c is down.", "b is unreachable.", "link a1 between c and a is down."}
 	for _, n := range failovers(200) {
 		n.Time = midnight

@@ -2,11 +2,11 @@ package incident
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/core/events"
 )
 
 // Note is something that has happened, and is reported even if it is over.
@@ -33,16 +33,9 @@ func Failover(at time.Time, vm, revision, from, to string, resumed bool) Note {
 	return Note{Key: fmt.Sprintf("failover/%s/%s", vm, revision), Time: at, VM: vm, Member: from, To: to, Resumed: resumed}
 }
 
-var (
-	// notedWarnings are the kinds of events, below critical, that may leave no trace in the status.
-	notedWarnings = []string{"hung", "disk-fault", "damaged", "reset", "amnesia", "test-failed"}
-	// assessed are the kinds of critical events that Assess reports, for as long as they last.
-	assessed = []string{"no-quorum", "split-brain", "unmanaged-domain"}
-)
-
 // NoteOf returns the note for an event, if people are told of it.
 func NoteOf(e *v1.Event) (Note, bool) {
 	critical := e.Weight == v1.Event_CRITICAL
 	n := Note{Key: e.Kind + "/" + e.Vm + "/" + e.Member, Time: e.Time.AsTime(), Critical: critical, VM: e.Vm, Member: e.Member, Text: e.Text}
-	return n, critical && !slices.Contains(assessed, e.Kind) || slices.Contains(notedWarnings, e.Kind)
+	return n, events.Alerts(e)
 }

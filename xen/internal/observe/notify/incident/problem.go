@@ -9,85 +9,27 @@ import (
 	"holdfast/xen/internal/observe/status"
 )
 
-// Kind is a kind of problem. It is part of the keys in the ledger.
-type Kind string
-
-// The kinds of problems.
-const (
-	NoQuorum     Kind = "no-quorum"
-	Down         Kind = "down"
-	Disconnected Kind = "disconnected"
-	SplitBrain   Kind = "split-brain"
-	Unmanaged    Kind = "unmanaged"
-	Starting     Kind = "starting"
-	HostLost     Kind = "host-lost"
-	WitnessLost  Kind = "witness-lost"
-	OutOfService Kind = "out-of-service"
-	NetworkDown  Kind = "network-down"
-	Unbootable   Kind = "unbootable"
-	OneCopy      Kind = "one-copy"
-	DiskChanged  Kind = "disk-changed"
-	NotRedundant Kind = "not-redundant"
-	LinkDown     Kind = "link-down"
-	RecoveryLate Kind = "recovery-late"
-	Maintenance  Kind = "maintenance"
-	Resync       Kind = "resync"
-)
-
-// wording is how problems of a kind are reported. one and many are formats for the names of those that have the problem.
-type wording struct {
-	kind      Kind
-	critical  bool
-	one, many string
-}
-
-// kinds has the most serious first.
-var kinds = []wording{
-	{NoQuorum, true, "%s has no quorum", "%s have no quorum"},
-	{Down, true, "%s is down", "%s are down"},
-	{Disconnected, true, "clients cannot reach %s", "clients cannot reach %s"},
-	{SplitBrain, true, "the copies of %s have diverged", "the copies of %s have diverged"},
-	{Unmanaged, true, "%s was started outside Holdfast", "%s were started outside Holdfast"},
-	{Starting, true, "%s has not started yet", "%s have not started yet"},
-	{HostLost, false, "host %s is unreachable", "hosts %s are unreachable"},
-	{WitnessLost, false, "witness %s is unreachable", "witnesses %s are unreachable"},
-	{OutOfService, false, "%s is out of service", "%s are out of service"},
-	{NetworkDown, false, "the guest network on %s is down", "the guest networks on %s are down"},
-	{Unbootable, false, "%s could not boot on its other host", "%s could not boot on their other hosts"},
-	{OneCopy, false, "%s has only one copy", "%s have only one copy"},
-	{DiskChanged, false, "the disk of %s was changed from dom0", "the disks of %s were changed from dom0"},
-	{NotRedundant, false, "%s is not redundant", "%s are not redundant"},
-	{LinkDown, false, "link %s is down", "links %s are down"},
-	{RecoveryLate, false, "the recovery copy of %s is late", "the recovery copies of %s are late"},
-	{Maintenance, false, "%s is still in maintenance", "%s are still in maintenance"},
-	{Resync, false, "the resync of %s has not finished", "the resyncs of %s have not finished"},
-}
-
 // Problem is something that is wrong now.
 type Problem struct {
-	Kind Kind   `json:"kind"`
-	Name string `json:"name"` // of what has the problem, as a sentence has it
-	VM   string `json:"vm,omitempty"`
+	Kind events.Problem `json:"kind"`
+	Name string         `json:"name"` // of what has the problem, as a sentence has it
+	VM   string         `json:"vm,omitempty"`
 	// Members are those that it is about, or whose loss has caused it.
 	Members []string `json:"members,omitempty"`
 }
 
 func (p Problem) key() string { return string(p.Kind) + "/" + p.Name }
 
-func (p Problem) critical() bool {
-	return slices.ContainsFunc(kinds, func(w wording) bool { return w.kind == p.Kind && w.critical })
-}
+func (p Problem) critical() bool { return p.Kind.Weight() == events.Critical }
 
 // known reports whether this release can word a problem. A later one may report others.
-func (p Problem) known() bool {
-	return slices.ContainsFunc(kinds, func(w wording) bool { return w.kind == p.Kind })
-}
+func (p Problem) known() bool { return p.Kind.Weight() != 0 }
 
 // Assess returns the problems that one member sees.
 func Assess(o status.Observation) []Problem {
 	problems := memberProblems(o)
 	if !o.Majority { // what it knows of the VMs may be outdated
-		return append(problems, Problem{Kind: NoQuorum, Name: o.By, Members: []string{o.By}})
+		return append(problems, Problem{Kind: events.ProblemNoQuorum, Name: o.By, Members: []string{o.By}})
 	}
 	for _, v := range o.Vms {
 		problems = append(problems, vmProblems(o, v)...)
@@ -95,7 +37,7 @@ func Assess(o status.Observation) []Problem {
 	// A pool of fewer than three members is never redundant. That is no incident, and would keep every other one open. The loss of
 	// a member is reported as such in a moment.
 	if !o.Redundant && !o.Failing && len(problems) == 0 && len(o.Members) >= 3 && !slices.ContainsFunc(o.Members, isLeaving) {
-		problems = append(problems, Problem{Kind: NotRedundant, Name: "the pool"})
+		problems = append(problems, Problem{Kind: events.ProblemNotRedundant, Name: "the pool"})
 	}
 	return problems
 }
@@ -104,32 +46,32 @@ func isLeaving(m *v1.Member) bool { return m.State == v1.Member_LEAVING }
 
 func memberProblems(o status.Observation) (problems []Problem) {
 	for _, m := range o.Members {
-		add := func(kind Kind, name string) {
+		add := func(kind events.Problem, name string) {
 			problems = append(problems, Problem{Kind: kind, Name: name, Members: []string{m.Name}})
 		}
 		switch lost := slices.Contains(o.Unreachable, m.Name); {
 		case lost && m.Role == "witness":
-			add(WitnessLost, m.Name)
+			add(events.ProblemWitnessLost, m.Name)
 		case lost:
-			add(HostLost, m.Name)
+			add(events.ProblemHostLost, m.Name)
 		default:
 			for _, l := range m.Links {
 				if ends := []string{min(o.By, m.Name), max(o.By, m.Name)}; !l.Up {
-					problems = append(problems, Problem{Kind: LinkDown, Name: l.Name + " between " + events.List(ends), Members: ends})
+					problems = append(problems, Problem{Kind: events.ProblemLinkDown, Name: l.Name + " between " + events.List(ends), Members: ends})
 				}
 			}
 		}
 		if slices.Contains(o.Maintenance, m.Name) {
-			add(Maintenance, m.Name)
+			add(events.ProblemMaintenance, m.Name)
 		}
 		if slices.Contains(o.NoNetwork, m.Name) {
-			add(NetworkDown, m.Name)
+			add(events.ProblemNetworkDown, m.Name)
 		}
 		for _, component := range m.OutOfService {
 			if component == "host" {
-				add(OutOfService, "host "+m.Name)
+				add(events.ProblemOutOfService, "host "+m.Name)
 			} else {
-				add(OutOfService, fmt.Sprintf("the %s on %s", component, m.Name))
+				add(events.ProblemOutOfService, fmt.Sprintf("the %s on %s", component, m.Name))
 			}
 		}
 	}
@@ -137,41 +79,41 @@ func memberProblems(o status.Observation) (problems []Problem) {
 }
 
 func vmProblems(o status.Observation, v *v1.VM) (problems []Problem) {
-	add := func(kind Kind, members ...string) {
+	add := func(kind events.Problem, members ...string) {
 		problems = append(problems, Problem{Kind: kind, Name: v.Name, VM: v.Name, Members: members})
 	}
 	switch {
 	case v.State == v1.VM_OUT_OF_SERVICE:
-		add(Down)
+		add(events.ProblemDown)
 	case v.State == v1.VM_STANDS_STILL:
-		add(Down, v.OtherCopy)
+		add(events.ProblemDown, v.OtherCopy)
 	case v.State == v1.VM_NOT_KNOWN && slices.Contains(o.Unreachable, v.RunsOn): // or else a member that hears its host reports on it
-		add(Down, v.RunsOn)
+		add(events.ProblemDown, v.RunsOn)
 	case v.State == v1.VM_STARTING:
-		add(Starting)
+		add(events.ProblemStarting)
 	case v.State == v1.VM_UPGRADING || v.State == v1.VM_ONE_COPY && o.Resyncing[v.Name]:
-		add(Resync, v.OtherCopy)
+		add(events.ProblemResync, v.OtherCopy)
 	case v.State == v1.VM_ONE_COPY:
-		add(OneCopy, v.OtherCopy)
+		add(events.ProblemOneCopy, v.OtherCopy)
 	}
 	if disconnected(o, v) {
-		add(Disconnected)
+		add(events.ProblemDisconnected)
 	}
 	if o.Unbootable[v.Name] {
-		add(Unbootable, v.OtherCopy)
+		add(events.ProblemUnbootable, v.OtherCopy)
 	}
 	if len(v.DivergedOn) > 0 {
-		add(SplitBrain)
+		add(events.ProblemSplitBrain)
 	}
 	if len(v.UnmanagedOn) > 0 {
-		add(Unmanaged)
+		add(events.ProblemUnmanaged)
 	}
 	if len(v.ChangedOn) > 0 {
-		add(DiskChanged, v.ChangedOn...)
+		add(events.ProblemDiskChanged, v.ChangedOn...)
 	}
 	// Only the two ends of the stream know the copy's age without asking.
 	if r := v.Recovery; r != nil && (o.By == v.RunsOn || o.By == v.RecoveryCopy) && isLate(r) {
-		add(RecoveryLate, v.RecoveryCopy)
+		add(events.ProblemRecoveryLate, v.RecoveryCopy)
 	}
 	return problems
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/observe/status"
 )
 
@@ -70,7 +71,7 @@ func TestAssess(t *testing.T) {
 // A status is not redundant as soon as a member stops answering, which is before its heartbeats are missed.
 func TestMemberThatIsFailingOpensNoIncidentYet(t *testing.T) {
 	o := status.Observation{StatusResponse: &v1.StatusResponse{Majority: true, Members: []*v1.Member{{Name: "a"}, {Name: "b"}, {Name: "w"}}}}
-	assert.Equal(t, []Problem{{Kind: NotRedundant, Name: "the pool"}}, Assess(o))
+	assert.Equal(t, []Problem{{Kind: events.ProblemNotRedundant, Name: "the pool"}}, Assess(o))
 	o.Failing = true
 	assert.Empty(t, Assess(o))
 }

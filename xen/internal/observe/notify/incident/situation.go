@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/pool/settings"
 )
 
@@ -40,11 +41,11 @@ func (in *Input) has(kind settings.MuteKind, names ...string) bool {
 func (s *situation) judge(p Problem, sp *spell, inMaintenance bool) finding {
 	f := finding{Problem: p, told: p.key(), since: sp.since}
 	delay := s.Settings.Alert.After
-	if p.critical() && p.Kind != Starting { // a start may wait for its turn
+	if p.critical() && p.Kind != events.ProblemStarting { // a start may wait for its turn
 		delay = s.atMost(criticalDelay)
 	}
 	switch {
-	case s.has(settings.Drill, p.Members...) && !p.critical() && p.Kind != Resync:
+	case s.has(settings.Drill, p.Members...) && !p.critical() && p.Kind != events.ProblemResync:
 		// Under another key, it is news again if it outlasts the drill.
 		f.drill, f.told, delay = true, "drill/"+f.told, s.atMost(drillDelay)
 	case p.critical() && p.VM != "": // work on a host is no reason for a VM to be down
@@ -57,7 +58,7 @@ func (s *situation) judge(p Problem, sp *spell, inMaintenance bool) finding {
 		expected := s.has(settings.Planned, p.Members...) && !failed && !slices.ContainsFunc(p.Members, s.knowsLost)
 		f.muted = expected || s.has(settings.ByOperator, append([]string{p.VM}, p.Members...)...)
 		// A resync needs nobody. If a failure has made it necessary, that failure is reported.
-		if f.planned = p.Kind == Resync || p.Kind == Maintenance || inMaintenance && !failed && p.Kind != OutOfService; f.planned {
+		if f.planned = p.Kind == events.ProblemResync || p.Kind == events.ProblemMaintenance || inMaintenance && !failed && p.Kind != events.ProblemOutOfService; f.planned {
 			delay = s.Settings.Alert.Quiet
 		}
 	}
@@ -69,7 +70,7 @@ func (s *situation) judge(p Problem, sp *spell, inMaintenance bool) finding {
 func (in *Input) maintained() func(host string) bool {
 	hosts := map[string]bool{}
 	for _, p := range in.Problems {
-		if p.Kind == Maintenance {
+		if p.Kind == events.ProblemMaintenance {
 			hosts[p.Name] = true
 		}
 	}
@@ -80,7 +81,7 @@ func (s *situation) mutesNote(n Note) bool {
 	switch {
 	case n.isFailover() && s.has(settings.Drill, n.Member):
 		return false
-	case n.isReset() && (s.has(settings.Drill, n.Member) || s.wasTold("drill/"+Problem{Kind: HostLost, Name: n.Member}.key())):
+	case n.isReset() && (s.has(settings.Drill, n.Member) || s.wasTold("drill/"+Problem{Kind: events.ProblemHostLost, Name: n.Member}.key())):
 		return true // a host with a watchdog takes the drill's reset for the watchdog's
 	case n.Critical && n.VM != "":
 		return s.has(settings.ByOperator, n.VM)
@@ -95,7 +96,7 @@ func (s *situation) wasTold(key string) bool {
 
 // knowsLost reports whether people have been told that a member is unreachable.
 func (s *situation) knowsLost(member string) bool {
-	key := Problem{Kind: HostLost, Name: member}.key()
+	key := Problem{Kind: events.ProblemHostLost, Name: member}.key()
 	return s.wasTold(key) && !s.has(settings.Drill, member) || s.wasTold("drill/"+key) && s.has(settings.Drill, member)
 }
 
@@ -108,7 +109,7 @@ func (s *situation) followsFromLoss(f finding) bool {
 // reported. A resync does count: the all-clear promises two copies.
 func (s *situation) troubled() bool {
 	return s.settling || slices.ContainsFunc(s.findings, func(f finding) bool {
-		return s.wasTold(f.told) || !f.muted && (!f.planned || f.due || f.Kind == Resync)
+		return s.wasTold(f.told) || !f.muted && (!f.planned || f.due || f.Kind == events.ProblemResync)
 	})
 }
 

@@ -64,7 +64,7 @@ func (s *situation) title(problems []Problem) string {
 	lines := clauses(problems)
 	worst := slices.IndexFunc(s.notes, func(n Note) bool { return n.Critical })
 	switch {
-	case slices.ContainsFunc(problems, func(p Problem) bool { return p.Kind == NoQuorum }) && len(lines) > 1:
+	case slices.ContainsFunc(problems, func(p Problem) bool { return p.Kind == events.ProblemNoQuorum }) && len(lines) > 1:
 		return lines[0] + ", " + lines[1] // who is missing
 	case slices.ContainsFunc(problems, Problem.critical):
 		return lines[0]
@@ -85,7 +85,7 @@ func firstSentence(text string) string {
 	return strings.TrimSuffix(first, ".")
 }
 
-func (f finding) isHostLost() bool { return f.Kind == HostLost }
+func (f finding) isHostLost() bool { return f.Kind == events.ProblemHostLost }
 
 func (s *situation) remedies(lasting bool) []string {
 	switch todo := s.toDo(); {
@@ -148,15 +148,15 @@ func (s *situation) began() time.Time {
 
 // clauses has one for each kind of problem, the most serious first.
 func clauses(problems []Problem) (lines []string) {
-	for _, w := range kinds {
+	for _, w := range events.Problems {
 		var names []string
 		for _, p := range problems {
-			if p.Kind == w.kind {
+			if p.Kind == w.Code {
 				names = append(names, p.Name)
 			}
 		}
 		if len(names) > 0 {
-			lines = append(lines, say(names, w.one, w.many))
+			lines = append(lines, say(names, w.One, w.Many))
 		}
 	}
 	return lines

@@ -5,6 +5,7 @@ import { summarize, timeline } from "../web/model/incidents.js";
 const healthy = {
   majority: true,
   brokenRules: [],
+  toDo: [],
   vms: [{ name: "db", state: "REDUNDANT" }],
   members: [{ name: "a", state: "WELL", links: [] }],
 };
@@ -94,4 +95,14 @@ test("many VMs are counted, not named", () => {
   const exposed = Array.from({ length: 200 }, (_, i) => `1 ! exposed vm${i}@b`);
   const [incident] = timeline(events("0 ! suspected @a", ...exposed), healthy);
   assert.equal(summarize(incident, 0).effects, "200 VMs were left with one copy.");
+});
+
+test("an alarm without a field in the status lasts while it is on the to-do list, and until it is cleared", () => {
+  for (const kind of ["unmanaged-device", "stale-copy", "boot-failed"]) {
+    const raised = `0 ! ${kind} db@a`;
+    const endOf = (status, ...lines) => timeline(events(...lines), status)[0].end;
+    assert.equal(endOf({ ...healthy, toDo: [`${kind} happened. Do this.`] }, raised), Infinity);
+    assert.equal(endOf(healthy, raised, `600 - ${kind}-cleared db@a`), 600_000);
+    assert.equal(endOf(healthy, raised), undefined);
+  }
 });

@@ -1,6 +1,7 @@
 // Groups events into incidents. An incident begins with a warning, takes in the events about the same VMs and members, and ends
 // when everything that went wrong in it is over.
 
+import { conditions } from "./catalogue.js";
 import { count, duration, list } from "./format.js";
 
 /**
@@ -19,33 +20,32 @@ const ofVM = (test) => (event, status) => status.vms.some((vm) => vm.name === ev
 /** @type {(test: (member: API.Member) => boolean) => Test} */
 const ofMember = (test) => (event, status) => status.members.some((member) => member.name === event.member && test(member));
 
-const lostCopy = {
-  endedBy: ["protected", "off", "forgotten"],
-  holds: ofVM((vm) => !["REDUNDANT", "OFF", "UNPROTECTED"].includes(vm.state)),
+const lacksCopy = ofVM((vm) => !["REDUNDANT", "OFF", "UNPROTECTED"].includes(vm.state));
+
+/**
+ * Where the status shows that a condition holds. That decides if its end is missing, as when the member was off at that time.
+ * @type {Partial<Record<keyof typeof conditions, Test>>}
+ */
+const shownBy = {
+  suspected: ofMember((member) => member.state === "SILENT"),
+  "link-down": ofMember((member) => member.links.some((link) => !link.up)),
+  "no-quorum": (_, status) => !status.majority,
+  exposed: lacksCopy,
+  degraded: lacksCopy,
+  "disk-fault": lacksCopy,
+  retired: ofMember((member) => member.outOfService.length > 0),
+  "recovery-late": ofVM((vm) => vm.recovery?.state === "LATE" || vm.recovery?.state === "CUT_OFF"),
+  "policy-broken": (_, status) => status.brokenRules.length > 0,
+  "split-brain": ofVM((vm) => vm.divergedOn.length > 0),
+  "disk-changed": ofVM((vm) => vm.changedOn.length > 0),
+  "unmanaged-domain": ofVM((vm) => vm.unmanagedOn.length > 0),
 };
 
 /**
- * The kinds of warnings that describe a lasting condition: which events end it, and whether it holds in a status. The status
- * decides if the end is missing, as when the member was off at that time. With anySubject, an event about anything ends it.
- * @type {Record<string, {endedBy: string[], holds: Test, anySubject?: boolean}>}
+ * Stands in for the others. An alarm's text is on the to-do list for as long as it lasts.
+ * @type {Test}
  */
-const conditions = {
-  suspected: { endedBy: ["heard", "left"], holds: ofMember((member) => member.state === "SILENT") },
-  "link-down": { endedBy: ["link-up", "heard", "left"], holds: ofMember((member) => member.links.some((link) => !link.up)) },
-  "no-quorum": { endedBy: ["heard"], anySubject: true, holds: (_, status) => !status.majority },
-  exposed: lostCopy,
-  degraded: lostCopy,
-  "disk-fault": lostCopy,
-  retired: { endedBy: ["cleared"], anySubject: true, holds: ofMember((member) => member.outOfService.length > 0) },
-  "recovery-late": {
-    endedBy: ["recovery-point", "recovery-removed"],
-    holds: ofVM((vm) => vm.recovery?.state === "LATE" || vm.recovery?.state === "CUT_OFF"),
-  },
-  "policy-broken": { endedBy: ["policy-kept"], holds: (_, status) => status.brokenRules.length > 0 },
-  "split-brain": { endedBy: ["split-brain-cleared"], holds: ofVM((vm) => vm.divergedOn.length > 0) },
-  "disk-changed": { endedBy: ["disk-changed-cleared"], holds: ofVM((vm) => vm.changedOn.length > 0) },
-  "unmanaged-domain": { endedBy: ["unmanaged-domain-cleared"], holds: ofVM((vm) => vm.unmanagedOn.length > 0) },
-};
+const isToDo = (event, status) => status.toDo.some((item) => item.toLowerCase() === event.text.toLowerCase());
 
 /** How soon after a warning other events count as its consequences, whatever they are about. */
 const consequenceMs = 30_000;
@@ -71,11 +71,12 @@ function ends(events, status) {
   /** @type {Map<string, number>} the time of the next event, by kind, and by kind and subject */
   const next = new Map();
   for (const event of events.toReversed()) {
-    const condition = conditions[event.kind];
+    const code = /** @type {keyof typeof conditions} */ (event.kind);
+    const condition = conditions[code];
     if (condition && isWarning(event)) {
       const suffix = condition.anySubject ? "" : ` ${subjectOf(event)}`;
-      const end = Math.min(...condition.endedBy.map((kind) => next.get(kind + suffix) ?? Infinity));
-      if (end < Infinity || condition.holds(event, status)) found.set(event, end);
+      const end = Math.min(...condition.clearedBy.map((kind) => next.get(kind + suffix) ?? Infinity));
+      if (end < Infinity || (shownBy[code] ?? isToDo)(event, status)) found.set(event, end);
     }
     next.set(event.kind, timeOf(event)).set(`${event.kind} ${subjectOf(event)}`, timeOf(event));
   }

@@ -1,0 +1,229 @@
+package events
+
+import "holdfast/engine/model"
+
+// The catalogue has a row for every event. A text says what happened, what it means and what to do. Codes are a promise to scripts;
+// texts may change. A variant is another text or severity for a code, and shares the rules of its row: what clears it, and how it is
+// filtered and sent.
+//
+// After a change, "make reference" rewrites docs/reference/events.md and the console's model/catalogue.js.
+
+// notices are the rows for the engine's notices. The answer to an order is reported by whoever submitted it.
+var notices = []*Kind{
+	notice(model.NoticeSuspected, Warning, "{member} is unreachable on all links. Its VMs fail over if another host has a copy.").
+		clearedBy("heard", "left").reportedAs(ProblemHostLost).flapping(),
+	notice(model.NoticeHeard, Normal, "{member} is reachable again.").flapping(),
+	notice(model.NoticeLinkDown, Warning, "Link {link} between {self} and {member} is down. One more failure may disconnect them. Check the cable.").
+		clearedBy("link-up", "heard", "left").reportedAs(ProblemLinkDown).flapping().hiddenBy("suspected", "heard"),
+	notice(model.NoticeLinkUp, Normal, "Link {link} between {self} and {member} is up again.").
+		flapping().hiddenBy("heard", "link-down"),
+
+	notice(model.NoticeExposed, Warning, "{vm} has only one copy, on {member}, and stops if {member} fails. Resync starts automatically when the other host is available and in service.").
+		clearedBy("protected", "off", "forgotten").reportedAs(ProblemOneCopy).flapping().hiddenBy("protected", ""),
+	notice(model.NoticeProtected, Normal, "{vm} is redundant: {member} and {other} are in sync.").flapping(),
+	notice(model.NoticeDegraded, Warning, "The copy of {vm} on {member} is out of sync. Resync starts automatically when {member} is available and in service.").
+		clearedBy("protected", "off", "forgotten").reportedAs(ProblemOneCopy).flapping().hiddenBy("exposed", "protected"),
+	notice(model.NoticePromoted, Normal, "{vm} resumed on {member} from its last checkpoint."),
+	notice(model.NoticeStarted, Normal, "{vm} was booted on {member}."),
+	notice(model.NoticeStateLost, Critical, "{vm} has to reboot despite its level, because its memory state was lost. What it wrote to disk is intact."),
+	notice(model.NoticeHung, Warning, "{vm} was unresponsive for too long and is being restarted on {member}.").alerting(),
+	notice(model.NoticeRebooted, Normal, "{vm} rebooted itself and is booting on {member}."),
+	notice(model.NoticeFenced, Detail, "The old instance of {vm} on {member} was destroyed, because {vm} now runs elsewhere."),
+	notice(model.NoticeLevel, Normal, "{vm} now has level {detail}."),
+	notice(model.NoticeOff, Normal, "{vm} is off. To start it: {start}"),
+	notice(model.NoticeUnwritable, Critical, "{member} cannot write to its system disk, and stays out of the pool until it can: {detail}. Check that disk, or free some space on it."),
+	notice(model.NoticeForgotten, Normal, "{vm} is no longer protected. Its disks were not deleted."),
+	notice(model.NoticeRehomed, Normal, "The second copy of {vm} is now on {member}."),
+	notice(model.NoticeMoving, Normal, "{vm} is moving to {member} to satisfy the placement rules: {detail}"),
+
+	notice(model.NoticeFaultCounted, Detail, "A fault was counted: {detail} of {about}.").flapping(),
+	notice(model.NoticeRetired, Warning, "{about} ({detail}) failed too often and is out of service. Repair it, then run: holdfast clear").
+		clearedByAny("cleared").reportedAs(ProblemOutOfService),
+	notice(model.NoticeCleared, Normal, "All components that had failed too often are back in service."),
+	notice(model.NoticeDiskFault, Warning, "A disk of {vm} on {member} has failed. {vm} continues on the other copy, if there is one. Check the disk.").
+		clearedBy("protected", "off", "forgotten").reportedAs(ProblemOneCopy).alerting(),
+	notice(model.NoticeDiskLost, Critical, "The disk of {vm} on {member} cannot be trusted: {detail}."),
+	notice(model.NoticeDamaged, Warning, "A scrub found corrupt or unreadable blocks on the disk of {vm} on {member}. They are being repaired from the other host. If this happens again, replace the disk.").
+		clearedBy("mended").alerting(),
+	notice(model.NoticeDiffers, Critical, "A scrub found that the disk of {vm} on {member} differs from the other copy, although it reported no error. It is being repaired from the other host. Check the disk and the memory of {member}."),
+	notice(model.NoticeMended, Detail, "The corrupt blocks on the disk of {vm} on {member} were repaired: {detail}."),
+	notice(model.NoticeUnmended, Critical, "Both copies of {vm}'s disk are corrupt in the same place: {detail}. What the VM cannot read there is lost. Replace the disks, and restore the data from a backup."),
+	notice(model.NoticeResync, Detail, "Resync of the copy of {vm} on {member} has started.").flapping(),
+	notice(model.NoticeCopied, Detail, "Resync of the copy of {vm} on {member} has copied all data.").flapping(),
+	notice(model.NoticeAttached, Detail, "The copy of {vm} on {member} is in sync.").flapping(),
+	notice(model.NoticeRedirected, Warning, "{vm} uses the disk or network of {member}, because that of its own host has failed. Check its own host.").
+		clearedBy("direct").flapping(),
+	notice(model.NoticeDirect, Normal, "{vm} uses its own host's disk and network again.").flapping(),
+
+	notice(model.NoticeMaintenance, Normal, "{member} is in maintenance. Its VMs are migrated away where possible."),
+	notice(model.NoticeEvacuated, Normal, "No VMs run on {member} now, so it is safe to work on it. Afterwards run: holdfast resume {member}"),
+	notice(model.NoticeResumed, Normal, "{member} is back in service."),
+	notice(model.NoticeJoined, Normal, "{member} has joined the pool."),
+	notice(model.NoticeLeaving, Normal, "{member} is handing over its copies and leaving the pool."),
+	notice(model.NoticeLeft, Normal, "{member} has left the pool."),
+	notice(model.NoticeVoter, Detail, "{member} is now a voting member."),
+	notice(model.NoticeLearner, Detail, "{member} is no longer a voting member."),
+	notice(model.NoticeProposed, Detail, "{self} proposes a change for {about}: {detail}").flapping(),
+
+	notice(model.NoticeRefused, Detail, "A change for {about} is not possible now and will be retried: {detail}").flapping(),
+
+	notice(model.NoticeNoQuorum, Critical, "{self} has no quorum, so no VM can fail over or start. Restore another member or the links to it; see holdfast status.").
+		clearedByAny("heard").reportedAs(ProblemNoQuorum),
+	notice(model.NoticeAmnesia, Warning, "The disk of {member} lost part of the pool's log. {member} does not vote until it has caught up. Check that disk.").alerting(),
+	notice(model.NoticeClone, Critical, "A second machine has the key of {member} and is refused: {detail}. Switch it off."),
+	notice(model.NoticeOutgrown, Critical, "The Holdfast release on {member} is too old for the pool, so it runs nothing: {detail}. Upgrade it."),
+	notice(model.NoticeOverride, Critical, "An operator overrode the safety rules on {member}: {detail}"),
+
+	notice(model.NoticeDiverged, Detail, "The copy of {vm} on {member} has diverged and is being kept."), // its alarm says what to do
+	notice(model.NoticeDiscarded, Warning, "An operator discarded the diverged copy of {vm} on {member}."),
+
+	notice(model.NoticePolicyBroken, Warning, "A placement rule for {about} is violated: {detail}").
+		clearedBy("policy-kept"),
+	notice(model.NoticePolicyKept, Normal, "The placement rule for {about} is satisfied again: {detail}"),
+
+	notice(model.NoticeClaimed, Normal, "{vm} is now assigned to {member}, and starts there once it is certain to have stopped elsewhere."),
+	notice(model.NoticeReleased, Normal, "{vm} has stopped on its old host."),
+	notice(model.NoticeUnrenewed, Critical, "{member} cannot renew its lease, and its watchdog will reset it. This keeps VMs on shared storage from running twice."),
+	notice(model.NoticeReset, Warning, "The watchdog reset {member} because it could not reach the pool.").alerting(),
+
+	notice(model.NoticeRecoveryPoint, Normal, "The recovery copy of {vm} on {member} meets its recovery point objective."),
+	notice(model.NoticeRecoveryLate, Warning, "The recovery copy of {vm} on {member} is older than its target, so starting {vm} from it would lose more than planned. Check the link to {member}, its disk, and the bandwidth limit.").
+		clearedBy("recovery-point", "recovery-removed").reportedAs(ProblemRecoveryLate),
+	notice(model.NoticeOverflow, Detail, "{vm} writes faster than the link to its recovery copy on {member} can carry."),
+	notice(model.NoticeFailedOver, Critical, "An operator started {vm} on {member} from its recovery copy. The writes that this copy lacked are lost."),
+	notice(model.NoticeFailedBack, Normal, "{vm} has failed back to its own hosts and runs on {member}."),
+	notice(model.NoticeTested, Normal, "The recovery copy of {vm} on {member} passed its test."),
+	notice(model.NoticeTestFailed, Warning, "The recovery copy of {vm} on {member} failed its test, so {vm} may not start from it. The events on {member} say why.").alerting(),
+}
+
+// Variants that replace a notice's row in special cases.
+var (
+	witnessSuspected     = variant("suspected", Warning, "The witness {member} is unreachable on all links. If a host fails now, its VMs may not fail over until the witness is back.")
+	maintainedSuspected  = variant("suspected", Normal, "{member} is in maintenance, and is off or shutting down.")
+	firstCopy            = variant("recovery-late", Normal, "The first copy of {vm} to its recovery host {member} is in progress. Until it is complete, {vm} cannot be started there.")
+	exposedAfterFailOver = variant("exposed", Warning, "{vm} has no second host at its recovery site, and stops if {member} fails.")
+
+	// A VM on shared storage has no copies.
+	sharedNotices = map[model.NoticeKind]*Kind{
+		model.NoticeExposed:   variant("exposed", Warning, "{vm} stops if {member} fails, because {other} is unreachable."),
+		model.NoticeProtected: variant("protected", Normal, "{vm} is redundant: {other} can take over from {member}."),
+		model.NoticeDiskFault: variant("disk-fault", Warning, "{member} cannot run {vm}: its shared storage does not respond there, or the watchdog is unusable. {vm} runs on {other} if that host can."),
+	}
+)
+
+// Alarms are what one host finds out about a VM, and need an operator. Package status raises and clears them.
+var (
+	UnmanagedDomain = alarm("unmanaged-domain", Critical, "A domain with the name of a protected VM was started outside Holdfast.",
+		"The domain {vm} on {member} that Holdfast did not start is gone.").reportedAs(ProblemUnmanaged)
+	UnmanagedDevice = alarm("unmanaged-device", Critical, "A disk, NIC or PCI device was attached to a VM outside Holdfast.",
+		"The device that was attached to {vm} on {member} outside Holdfast is gone.")
+	DiskChanged = alarm("disk-changed", Warning, "A copy of a VM's disk was changed from dom0 while the VM was off.",
+		"The changed disk of {vm} on {member} no longer needs a decision.").reportedAs(ProblemDiskChanged)
+	SplitBrain = alarm("split-brain", Critical, "A host keeps a copy with writes that the VM's current copy lacks.",
+		"The diverged copy of {vm} on {member} no longer needs a decision.").reportedAs(ProblemSplitBrain)
+	StaleCopy = alarm("stale-copy", Critical, "The only in-sync copy of a VM may have lost writes.",
+		"The stale copy of {vm} on {member} no longer needs a decision.")
+	BootFailed = alarm("boot-failed", Critical, "A host has repeatedly failed to boot a VM.",
+		"The failed boots of {vm} on {member} are no longer held against that host.")
+)
+
+// Events about running VMs.
+var (
+	Reconfigured  = define("reconfigured", Normal, "{vm} has its new configuration.")
+	Decided       = define("decided", Detail, "The pool has decided that {vm} resumes on {member}.")
+	Aborted       = define("aborted", Warning, "{vm} was destroyed because this host cannot protect it ({reason}). The pool fails it over or restarts it.")
+	ForcedOff     = define("forced-off", Warning, "{vm} had not shut down after {duration} and was destroyed, as in a power cut. Check its file systems. To allow more time, use stop --timeout.")
+	StartWaits    = define("start-waits", Normal, "{vm} waits for {others}, as the start order demands.")
+	StartTimeout  = define("start-timeout", Warning, "{vm} no longer waits for {other}, which has not booted within {duration}. Check {other}, and whether {vm} works without it.")
+	Unbootable    = define("unbootable", Warning, "{member} could not boot {vm} if {other} failed: {reason}.").reportedAs(ProblemUnbootable)
+	UnbootableOff = variant("unbootable", Warning, "{member} could not boot {vm}: {reason}.")
+)
+
+// Events about checkpoints.
+var (
+	Transparent         = define("checkpoints-transparent", Normal, "The checkpoints of {vm} are now transparent.")
+	Cooperative         = define("checkpoints-cooperative", Normal, "The checkpoints of {vm} are cooperative, because {reason}. It is just as protected, but its guest suspends itself for each one, which takes longer.")
+	CooperativeByChoice = Cooperative.withWeight(Detail)
+	TransparentDeclined = define("transparent-declined", Warning, "{member} takes only cooperative checkpoints of {vm}, because a transparent one failed: {reason}.")
+	Throttled           = define("throttled", Warning, "{vm} is throttled: it changes its memory faster than checkpoints can carry it. A faster link between the hosts, or more memory for checkpoints on both, lets it run faster.").
+				clearedBy("unthrottled")
+	Unthrottled        = define("unthrottled", Detail, "{vm} is no longer throttled.")
+	SuspendTimeout     = define("restless", Warning, "{vm} did not suspend for a checkpoint in time, so it is not redundant. It may be booting, or one of its processes may be waiting for a file server or a disk. Holdfast retries at growing intervals, and the VM may stall during each attempt.")
+	CheckpointTooLarge = define("checkpoint-too-large", Warning, "A checkpoint of {vm} did not fit into the memory for checkpoints on {member}, so it is not redundant until its memory is resynced. If that happens again: {advice}.")
+	TwinFailed         = define("twin-failed", Warning, "{vm} cannot resume from a checkpoint on {member}: {reason}.")
+	PlugFailed         = define("plug-failed", Warning, "The network buffer of {vm} failed ({reason}). It keeps running, and its other copy is resynced.")
+)
+
+// Events about disks and shared storage.
+var (
+	HostCache          = define("host-cache", Warning, "The emulated disks of {vm} use the page cache of {member} ({reason}). If that host fails, writes that the guest has not flushed can be lost.")
+	FlushFailed        = define("flush-failed", Warning, "A flush failed on the only disk copy of {vm}, so the VM is powered off. It restarts when a copy works again, with all data that it had flushed before. Check the disk.")
+	MirrorBypassed     = define("strayed", Warning, "{device} was reconfigured while {vm} was using it, and writes have bypassed the mirror. The other copy is fully resynced. This cannot happen any more once {vm} has been restarted.")
+	CopySetAside       = define("copy-set-aside", Warning, "{member} had disks named {vm} that belong to another VM or pool, or to an earlier installation. Nothing was deleted: see {folder}, and any device that they were on.")
+	ChangeSetAside     = define("disk-change-set-aside", Warning, "{member} no longer holds a copy of {vm}. The disks there were modified from dom0, so they were not deleted: see {folder}.released on {member}.")
+	Remounted          = define("revived", Warning, "A disk error made the file system with the disk copies on {member} read-only. Holdfast has checked and remounted it. Check the disk.")
+	ImportAbandoned    = define("import-abandoned", Normal, "The import of {vm} was not completed. Its files were removed.")
+	StorageHung        = define("storage-hung", Critical, "{vm} cannot start on any host, because its old instance on {member} may still write ({reason}). Restore the connection to the storage, or switch {member} off.")
+	WatchdogUnusable   = composed("watchdog-unusable", Critical, "A host is unfit for VMs on shared storage, because its watchdog does not work.")
+	WatchdogWasRunning = variant("reset", Warning, "{member} went down while its watchdog was running. Unless it lost power or crashed, the watchdog reset it, because it had no quorum or its daemon did not run.")
+)
+
+// Events about backups and recovery copies.
+var (
+	Backup             = define("backup", Normal, "{author} asked to {action}. {result}").means("A backup was made.")
+	BackupFailed       = define("backup-failed", Warning, "{author} asked to {action}. {result}").means("A backup has failed.")
+	Restored           = define("restored", Normal, "The disks of {vm} were restored from a backup.")
+	RestoreFailed      = define("restore-failed", Warning, "{author} asked to {action}. Nothing was changed: {reason}.")
+	RestoreStuck       = variant("restore-failed", Critical, "The restore of {vm} cannot continue on {member}: {reason}. It is retried, and {vm} stays off.")
+	recoveryAdded      = define("recovery-added", Normal, "{vm} is getting a recovery copy on {member}.")
+	recoveryRemoved    = define("recovery-removed", Normal, "{vm} no longer has a recovery copy on {member}.")
+	RecoveryTestRan    = define("recovery-test", Normal, "{vm} ran for {duration} on a snapshot of its recovery copy, without a network. It read {read} KiB and wrote {written} KiB.")
+	RecoveryTestFailed = variant("recovery-test", Warning, "{vm} does not run from its recovery copy: {reason}.")
+)
+
+// Events about members.
+var (
+	AddressChanged = define("address-changed", Normal, "The addresses of {member} have changed: {changes}.")
+	ClockSkew      = composed("clock", Warning, "A member's clock differs from that of this member.")
+	Clone          = variant("clone", Warning, "{text}").means("A second machine with the key of another member was refused.")
+	Excluded       = composed("excluded", Critical, "The other members refuse this member.")
+	Stranger       = composed("stranger", Warning, "The machine at a member's address has an unexpected key.")
+	DaemonRestart  = composed("restart", Normal, "A member's daemon restarts for an upgrade.")
+	RemoteAccess   = define("remote-access", Warning, "Remote access to {member} is impaired: {reason}.")
+	DrillStarted   = define("drill", Normal, "Drill by {operator}: {member} is reset on purpose.")
+	DrillPassed    = variant("drill", Normal, "{text}").means("A drill has passed.")
+	DrillFailed    = variant("drill", Warning, "{text}").means("A drill has ended without passing.")
+)
+
+// Events about notifications and operators.
+var (
+	Notified            = define("notified", Normal, "Sent by {channel}: {subject}")
+	NotifiedRoutine     = Notified.withWeight(Detail)
+	NotificationFailed  = define("notification-failed", Warning, "The {channel} from {member} fails: {reason}. Check with: holdfast alert test")
+	NotificationDropped = define("notification-dropped", Warning, "A message cannot be sent by {channel}, and was dropped: {subject}")
+	NotificationPartial = variant("notification-dropped", Warning, "A message has not reached all recipients: {subject}")
+	order               = composed(KindOrder, Normal, "A user or a program has changed something, or asked to. The event names its author.")
+	denied              = define(KindDenied, Normal, "{author} was refused {action}, for lack of permission.")
+)
+
+// The problems, the most serious first. Package incident finds them in the status.
+var (
+	ProblemNoQuorum     = problem("no-quorum", Critical, "%s has no quorum", "%s have no quorum", "the member reaches a majority of the voting members")
+	ProblemDown         = problem("down", Critical, "%s is down", "%s are down", "the VM runs again, or is switched off")
+	ProblemDisconnected = problem("disconnected", Critical, "clients cannot reach %s", "clients cannot reach %s", "one of the VM's hosts has the guest network again")
+	ProblemSplitBrain   = problem("split-brain", Critical, "the copies of %s have diverged", "the copies of %s have diverged", "an operator has chosen a copy")
+	ProblemUnmanaged    = problem("unmanaged", Critical, "%s was started outside Holdfast", "%s were started outside Holdfast", "that domain is shut down")
+	ProblemStarting     = problem("starting", Critical, "%s has not started yet", "%s have not started yet", "the VM runs, or is switched off")
+	ProblemHostLost     = problem("host-lost", Warning, "host %s is unreachable", "hosts %s are unreachable", "the host is reachable, or has left the pool")
+	ProblemWitnessLost  = problem("witness-lost", Warning, "witness %s is unreachable", "witnesses %s are unreachable", "the witness is reachable, or has left the pool")
+	ProblemOutOfService = problem("out-of-service", Warning, "%s is out of service", "%s are out of service", "an operator has run `holdfast clear`")
+	ProblemNetworkDown  = problem("network-down", Warning, "the guest network on %s is down", "the guest networks on %s are down", "the host has the guest network again")
+	ProblemUnbootable   = problem("unbootable", Warning, "%s could not boot on its other host", "%s could not boot on their other hosts", "that host has what the VM needs")
+	ProblemOneCopy      = problem("one-copy", Warning, "%s has only one copy", "%s have only one copy", "a resync starts, or the VM is switched off")
+	ProblemDiskChanged  = problem("disk-changed", Warning, "the disk of %s was changed from dom0", "the disks of %s were changed from dom0", "an operator has run `holdfast keep-copy`")
+	ProblemNotRedundant = problem("not-redundant", Warning, "%s is not redundant", "%s are not redundant", "the pool is redundant, or another problem explains why it is not")
+	ProblemLinkDown     = problem("link-down", Warning, "link %s is down", "links %s are down", "the link is up")
+	ProblemRecoveryLate = problem("recovery-late", Warning, "the recovery copy of %s is late", "the recovery copies of %s are late", "the copy is within its target")
+	ProblemMaintenance  = problem("maintenance", Warning, "%s is still in maintenance", "%s are still in maintenance", "an operator has run `holdfast resume`")
+	ProblemResync       = problem("resync", Warning, "the resync of %s has not finished", "the resyncs of %s have not finished", "both copies are in sync")
+)
