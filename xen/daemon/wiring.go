@@ -101,7 +101,7 @@ func (p *parts) openNode(ctx context.Context, cfg *Config) error {
 	p.node.Observe(cfg.Hooks.Effect)
 	p.breakpoints.Observe = cfg.Hooks.Stage
 	if cfg.Hooks.Step != nil {
-		p.node.BeforeEffects(func() { cfg.Hooks.Step(p.node.Node) })
+		p.node.BeforeEffects(func() { cfg.Hooks.Step(p.node.Engine()) })
 	}
 	return nil
 }

@@ -10,4 +10,7 @@
 // If later effects of the same VM must not overtake that work, the handler calls Defer.
 //
 // Methods are for the loop, unless their comment says otherwise. Between Open and Run, the caller of Open counts as the loop.
+// In tests, a query or a step outside the loop panics, and so does a call that waits inside it.
+//
+// Parts that only report on the pool get the node as an Observed, and read a Snapshot.
 package node

@@ -2,8 +2,11 @@ package node
 
 import (
 	"encoding/json"
+	"log/slog"
 
+	"holdfast/engine"
 	"holdfast/engine/model"
+	"holdfast/engine/pool"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/link"
 )
@@ -55,14 +58,35 @@ type Leavers map[model.NodeID]link.Member
 // LeaversKey is the key of that document.
 var LeaversKey = model.DocumentKey{Number: DocumentLeavers}
 
+// Documents are the pool's, as a Node or a Snapshot has them.
+type Documents interface {
+	Document(model.DocumentKey) model.Document
+	Read(key model.DocumentKey, v any) bool
+}
+
+// reader has the queries that a Node and a Snapshot answer in the same way. source is the one that embeds it.
+type reader struct {
+	source interface {
+		Document(model.DocumentKey) model.Document
+		Members() pool.Members
+		VMs() []pool.Config
+		Voters() model.NodeSet
+		Others() []engine.Sight
+	}
+	self     model.NodeID
+	contacts map[model.NodeID]link.Member
+	log      *slog.Logger
+	caches   *caches
+}
+
 // Read decodes a document into v. It returns false if there is none, or it cannot be decoded.
-func (n *Node) Read(key model.DocumentKey, v any) bool {
-	document := n.Pool().Document(key)
+func (r *reader) Read(key model.DocumentKey, v any) bool {
+	document := r.source.Document(key)
 	if document.Revision == 0 {
 		return false
 	}
 	if err := json.Unmarshal([]byte(document.Data), v); err != nil {
-		n.Log().Error("cannot decode a document of the pool", "key", key, "error", err)
+		r.log.Error("cannot decode a document of the pool", "key", key, "error", err)
 		return false
 	}
 	return true
@@ -85,43 +109,43 @@ func Create(key model.DocumentKey, v any) model.Order {
 }
 
 // Definition returns how a VM's domain is created.
-func (n *Node) Definition(id model.VMID) (definition hypervisor.Definition, known bool) {
-	known = n.Read(model.DocumentKey{VM: id, Number: DocumentDefinition}, &definition)
+func (r *reader) Definition(id model.VMID) (definition hypervisor.Definition, known bool) {
+	known = r.Read(model.DocumentKey{VM: id, Number: DocumentDefinition}, &definition)
 	return definition, known
 }
 
 // Described returns a member as its own document has it.
-func (n *Node) Described(id model.NodeID) (m link.Member, found bool) {
-	found = n.Read(model.DocumentKey{Node: id, Number: DocumentMember}, &m)
+func (r *reader) Described(id model.NodeID) (m link.Member, found bool) {
+	found = r.Read(model.DocumentKey{Node: id, Number: DocumentMember}, &m)
 	return m, found && m.Key != ""
 }
 
-func (n *Node) memberDocument(id model.NodeID) (MemberDocument, bool) {
-	return n.members.read(n, model.DocumentKey{Node: id, Number: DocumentMember})
+func (r *reader) memberDocument(id model.NodeID) (MemberDocument, bool) {
+	return r.caches.members.read(r, model.DocumentKey{Node: id, Number: DocumentMember})
 }
 
 // Member returns what is known of a member, from the pool's log or else from the contacts.
-func (n *Node) Member(id model.NodeID) link.Member {
-	if m, found := n.memberDocument(id); found {
+func (r *reader) Member(id model.NodeID) link.Member {
+	if m, found := r.memberDocument(id); found {
 		return m.Member
 	}
-	if m, known := n.Leavers()[id]; known && n.LeftVoters().Has(id) {
+	if m, known := r.Leavers()[id]; known && r.LeftVoters().Has(id) {
 		return m
 	}
-	return n.cfg.Contacts[id]
+	return r.contacts[id]
 }
 
 // Release returns what a host runs guests with, as the pool's log has it.
-func (n *Node) Release(id model.NodeID) hypervisor.Release {
-	m, _ := n.memberDocument(id)
+func (r *reader) Release(id model.NodeID) hypervisor.Release {
+	m, _ := r.memberDocument(id)
 	return m.Release
 }
 
 // Leavers returns those that the pool's log has.
-func (n *Node) Leavers() (written Leavers) {
-	n.Read(LeaversKey, &written)
+func (r *reader) Leavers() (written Leavers) {
+	r.Read(LeaversKey, &written)
 	return written
 }
 
 // LeftVoters returns the members that have left and still vote.
-func (n *Node) LeftVoters() model.NodeSet { return n.Voters() &^ n.Pool().Members().All() }
+func (r *reader) LeftVoters() model.NodeSet { return r.source.Voters() &^ r.source.Members().All() }

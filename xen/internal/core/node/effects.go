@@ -28,6 +28,7 @@ type deferral struct {
 
 // Handle registers the handler for kinds of effects. A handler must not call Step, and must not keep the pointer.
 func (n *Node) Handle(handler func(*model.Effect), kinds ...model.EffectKind) {
+	n.owner.assertInLoop()
 	for _, kind := range kinds {
 		if n.Handles(kind) {
 			panic(fmt.Sprintf("node: two handlers for effect %v", kind))
@@ -40,7 +41,10 @@ func (n *Node) Handle(handler func(*model.Effect), kinds ...model.EffectKind) {
 func (n *Node) Handles(kind model.EffectKind) bool { return n.handlers[kind] != nil }
 
 // OnNotice registers a listener for all notices but the answers to orders. It is called like a handler.
-func (n *Node) OnNotice(listener func(*model.Notice)) { n.listeners = append(n.listeners, listener) }
+func (n *Node) OnNotice(listener func(*model.Notice)) {
+	n.owner.assertInLoop()
+	n.listeners = append(n.listeners, listener)
+}
 
 // BeforeEffects has f called after each step of the engine, before its effects are performed.
 func (n *Node) BeforeEffects(f func()) { n.before = append(n.before, f) }
@@ -53,7 +57,7 @@ func (n *Node) Observe(f func(*model.Effect)) { n.observer = f }
 
 // Step gives the engine an event and performs the effects that need not wait.
 func (n *Node) Step(ev *model.Event) {
-	n.effects.Add(n.Node.Step(n.Now(), ev))
+	n.effects.Add(n.Engine().Step(n.Now(), ev))
 	for _, f := range n.before {
 		f()
 	}
@@ -99,6 +103,7 @@ func (n *Node) performed() {
 // an effect being performed before the next one of the same VM, so a handler that leaves that to a worker needs this.
 // resume must be called once, in the loop, and not from a handler.
 func (n *Node) Defer(vm model.VMID) (resume func()) {
+	n.owner.assertInLoop()
 	d := n.deferred[vm]
 	if d == nil {
 		if d = (&deferral{}); n.deferred == nil {
@@ -108,6 +113,7 @@ func (n *Node) Defer(vm model.VMID) (resume func()) {
 	}
 	d.jobs++
 	return func() {
+		n.owner.assertInLoop()
 		for d.jobs--; d.jobs == 0 && len(d.effects) > 0; d.effects = d.effects[1:] {
 			n.perform(&d.effects[0]) // it may defer the rest again
 		}
@@ -124,6 +130,7 @@ func (n *Node) Defer(vm model.VMID) (resume func()) {
 // AfterDeferred calls f as soon as no effect of a VM is held back any more, so that what the engine decides from then on is not
 // confused with what it decided before. It is for use between Defer and resume. f may call Step.
 func (n *Node) AfterDeferred(vm model.VMID, f func()) {
+	n.owner.assertInLoop()
 	d := n.deferred[vm]
 	d.then = append(d.then, f)
 }

@@ -12,6 +12,7 @@ import (
 // bare returns a node without an engine, which can only dispatch.
 func bare(t *testing.T) *Node {
 	n := &Node{}
+	n.owner.acquire()
 	n.ctx, n.fail = context.WithCancelCause(t.Context())
 	return n
 }

@@ -75,7 +75,10 @@ func (b *inbox) run(ctx context.Context) {
 }
 
 // Post has the loop call f. It waits while the inbox is full, so it is not for the loop. It returns false if the node has ended.
-func (n *Node) Post(f func()) bool { return n.ctx.Err() == nil && n.inbox.put(f, true) }
+func (n *Node) Post(f func()) bool {
+	n.owner.assertNotInLoop()
+	return n.ctx.Err() == nil && n.inbox.put(f, true)
+}
 
 // Do is Post, and waits until f has returned. Its error is ErrStopping.
 func (n *Node) Do(f func()) error {

@@ -37,13 +37,15 @@ type Config struct {
 
 // Node is the engine with its loop. The engine's queries, such as Pool, are available in the loop.
 type Node struct {
-	*engine.Node
+	reader
 
-	cfg   Config
-	ctx   context.Context
-	fail  context.CancelCauseFunc
-	began time.Time
-	inbox *inbox
+	engine *engine.Node
+	owner  owner
+	cfg    Config
+	ctx    context.Context
+	fail   context.CancelCauseFunc
+	began  time.Time
+	inbox  *inbox
 
 	effects runner.Queue
 	dispatcher
@@ -52,9 +54,6 @@ type Node struct {
 	submitted uint64
 	waiting   map[uint64]func(*model.Notice) // by the order's ID
 	detection time.Duration                  // the pool's failure detection time, as the engine has it
-
-	vmNames documentCache[struct{ Name string }]
-	members documentCache[MemberDocument]
 }
 
 // Open restores the engine from the journal's records. The node ends with ctx. After an error the journal is still open.
@@ -64,7 +63,9 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 		return nil, err
 	}
 	cfg.Records = nil
-	n := &Node{Node: e, cfg: cfg, began: time.Now(), inbox: newInbox(), waiting: map[uint64]func(*model.Notice){}}
+	n := &Node{engine: e, cfg: cfg, began: time.Now(), inbox: newInbox(), waiting: map[uint64]func(*model.Notice){}}
+	n.reader = reader{source: n, self: cfg.Engine.ID, contacts: cfg.Contacts, log: cfg.Log, caches: &caches{}}
+	n.owner.acquire()
 	n.detection = DefaultFailureDetection
 	n.ctx, n.fail = context.WithCancelCause(ctx)
 	context.AfterFunc(n.ctx, n.inbox.close)
@@ -87,6 +88,9 @@ func (n *Node) Start() {
 
 // Run is the loop. It returns why the node has ended.
 func (n *Node) Run() error {
+	n.owner.acquire()
+	n.owner.running.Store(true)
+	defer n.owner.running.Store(false)
 	n.store.busy.Go(n.probeStore)
 	n.inbox.run(n.ctx)
 	return context.Cause(n.ctx)
@@ -149,6 +153,7 @@ func (n *Node) NewWorker() *worker.Queue {
 
 // Sleep waits outside the loop. It returns false if the node ends first.
 func (n *Node) Sleep(d time.Duration) bool {
+	n.owner.assertNotInLoop()
 	select {
 	case <-time.After(d):
 		return true

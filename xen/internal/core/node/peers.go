@@ -3,9 +3,9 @@ package node
 import "holdfast/engine/model"
 
 // Reach returns the members that this one hears, itself included, and those that it or any of them hears.
-func (n *Node) Reach() (heard, reached model.NodeSet) {
-	heard = model.Nodes(n.Self())
-	for _, o := range n.Others() {
+func (r *reader) Reach() (heard, reached model.NodeSet) {
+	heard = model.Nodes(r.self)
+	for _, o := range r.source.Others() {
 		if o.Heard {
 			heard, reached = heard.With(o.ID), reached|o.Hears
 		}
@@ -19,6 +19,6 @@ func (n *Node) Overdue(id model.NodeID) bool {
 }
 
 // Linked reports whether this member and another one both have an address on a link.
-func (n *Node) Linked(id model.NodeID, l model.Link) bool {
-	return n.Member(id).Addresses[l] != "" && n.Member(n.Self()).Addresses[l] != ""
+func (r *reader) Linked(id model.NodeID, l model.Link) bool {
+	return r.Member(id).Addresses[l] != "" && r.Member(r.self).Addresses[l] != ""
 }

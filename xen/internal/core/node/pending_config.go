@@ -29,11 +29,11 @@ func PendingConfigKey(vm model.VMID) model.DocumentKey {
 func ConfigSum(config string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(config))) }
 
 // PendingConfig returns a VM's, unless it has none or that is void.
-func (n *Node) PendingConfig(vm model.VMID) (pending PendingConfig, found bool) {
-	if !n.Read(PendingConfigKey(vm), &pending) {
+func (r *reader) PendingConfig(vm model.VMID) (pending PendingConfig, found bool) {
+	if !r.Read(PendingConfigKey(vm), &pending) {
 		return PendingConfig{}, false
 	}
-	if definition, known := n.Definition(vm); !known || ConfigSum(definition.Config) != pending.Base {
+	if definition, known := r.Definition(vm); !known || ConfigSum(definition.Config) != pending.Base {
 		return PendingConfig{}, false
 	}
 	return pending, true

@@ -85,9 +85,10 @@ func (v *Volume) start(op operation) {
 	}
 }
 
-// post calls done in the loop, unless its round of I/O has been ended. It is not for the loop.
+// post calls done in the loop, unless its round of I/O has been ended. It does not wait, because a closed write-intent log
+// answers in the loop itself.
 func (v *Volume) post(round uint64, done func(error), err error) {
-	v.node.Post(func() {
+	v.node.Soon(func() {
 		if v.io.round == round {
 			done(err)
 		}
