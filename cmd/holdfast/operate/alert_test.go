@@ -34,14 +34,14 @@ func testNotificationCommands(t *testing.T) {
 		}
 	}
 	restart(p.A, p.B, p.W)
-	require.Contains(t, succeeds(t, p.A, "status"), "advice: nobody is told")
+	require.Contains(t, succeeds(t, p.A, "status"), "advice: no alerts configured")
 	require.Contains(t, isRefused(t, p.A, "alert", "test"), "no channel to test")
 
 	password := filepath.Join(t.TempDir(), "password")
 	require.NoError(t, os.WriteFile(password, []byte("s3cr3t\n"), 0o600))
 	mail := []string{"settings", "mail.server=127.0.0.1", "mail.to=it@example.org", "mail.user=plant", "--from-file", "mail.password=" + password}
 	require.Contains(t, isRefused(t, p.A, append(mail, "alert.after=soon")...), "not valid for alert.after")
-	require.Contains(t, isRefused(t, p.A, append(mail, "failure-detection=500ms")...), "a command of its own")
+	require.Contains(t, isRefused(t, p.A, append(mail, "failure-detection=50ms")...), "from 200 to 2000 ms")
 	require.Equal(t, "failure-detection=2000ms\n", succeeds(t, p.A, "settings"))
 	require.Contains(t, succeeds(t, p.A, mail...), "holdfast alert test")
 	require.Equal(t, "failure-detection=2000ms\nmail.password=(set)\nmail.server=127.0.0.1\nmail.to=it@example.org\nmail.user=plant\n",
@@ -50,7 +50,7 @@ func testNotificationCommands(t *testing.T) {
 		key, _, _ := strings.Cut(line, "=")
 		require.Contains(t, settingsHelp, "\n  "+key+" ")
 	}
-	require.NotContains(t, succeeds(t, p.A, "status"), "nobody is told")
+	require.NotContains(t, succeeds(t, p.A, "status"), "no alerts configured")
 
 	out, _, code := holdfast(t, p.A.Socket, "alert", "test")
 	require.Equal(t, exitRefused, code)

@@ -89,8 +89,8 @@ var fewMiB = regexp.MustCompile(`^(?:memory|maxmem)=(\d\d?)$`)
 
 func parseSizes(change *v1.Configure, args []string) error {
 	return assign(args,
-		setting{"memory", parseMiB(&change.MemoryMib)}, setting{"maxmem", parseMiB(&change.MaxmemMib)},
-		setting{"vcpus", parseVCPUs(&change.Vcpus)}, setting{"maxvcpus", parseVCPUs(&change.Maxvcpus)})
+		assignment{"memory", parseMiB(&change.MemoryMib)}, assignment{"maxmem", parseMiB(&change.MaxmemMib)},
+		assignment{"vcpus", parseVCPUs(&change.Vcpus)}, assignment{"maxvcpus", parseVCPUs(&change.Maxvcpus)})
 }
 
 // parseMiB returns a parser for an amount of memory, in which a bare number means MiB as it does in xl.cfg(5).

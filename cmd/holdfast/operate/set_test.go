@@ -1,7 +1,10 @@
 package operate
 
 import (
+	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -103,6 +106,86 @@ func testPoolSettings(t *testing.T) {
 	require.Contains(t, succeeds(t, p.B, "settings", "failure-detection=default"), "now 2000 ms")
 }
 
+func TestSetPointsToProtectAndConfig(t *testing.T) {
+	daemontest.Virtual(t, testSetPointsToProtectAndConfig)
+}
+
+func testSetPointsToProtectAndConfig(t *testing.T) {
+	p := daemontest.Start(t)
+	p.A.Protect("db", "restart")
+	require.Contains(t, isRefused(t, p.A, "set", "db", "level=ha"), "holdfast protect db ha")
+	require.Contains(t, isRefused(t, p.A, "set", "db", "memory=4G"), "holdfast config db memory=4G")
+}
+
+func TestInterruptedCommandsSetAllKeysOrNone(t *testing.T) {
+	for name, c := range map[string]struct {
+		line    string
+		applied func(*v1.StatusResponse) []bool
+	}{
+		"set": {"set db group=clinic latency-target=5ms checkpoint-method=cooperative", func(s *v1.StatusResponse) []bool {
+			return []bool{s.Vms[0].Group == "clinic", s.Vms[0].LatencyTargetMs == 5, s.Vms[0].CheckpointMethod == "cooperative"}
+		}},
+		"settings": {"settings alert.after=5m failure-detection=1s", func(s *v1.StatusResponse) []bool {
+			return []bool{s.Settings.Values["alert.after"] == "5m", s.Settings.GetFailureDetectionMs() == 1000}
+		}},
+	} {
+		daemontest.RunVirtual(t, name, func(t *testing.T) {
+			p := daemontest.Start(t)
+			var armed atomic.Bool
+			stored, resume := make(chan struct{}), make(chan struct{})
+			p.A.Hooks.Effect = func(e *model.Effect) {
+				if e.Kind == model.EffectNotify && e.Notice.Kind == model.NoticeDocument && e.Notice.Node == model.NoNode && armed.Swap(false) {
+					close(stored)
+					<-resume
+				}
+			}
+			restart(p.A)
+			p.A.Protect("db", "ha")
+			awaitRedundant(p.A, 1)
+
+			// The pool loses its quorum as soon as a has the first key, and a restarts before it is back.
+			armed.Store(true)
+			var command sync.WaitGroup
+			command.Go(func() { holdfast(t, p.A.Socket, strings.Fields(c.line)...) })
+			<-stored
+			p.B.Stop()
+			p.W.Stop()
+			close(resume)
+			require.NotContains(t, c.applied(p.A.Status()), false)
+			p.A.Stop()
+			command.Wait()
+			for _, m := range []*daemontest.Member{p.A, p.B, p.W} {
+				m.Start()
+			}
+			p.B.Await(func(s *v1.StatusResponse) bool { return s.Majority && !slices.Contains(c.applied(s), false) })
+		})
+	}
+}
+
+func TestSeveralKeysWithAnEarlierRelease(t *testing.T) {
+	daemontest.Virtual(t, testSeveralKeysWithAnEarlierRelease)
+}
+
+func testSeveralKeysWithAnEarlierRelease(t *testing.T) {
+	p := daemontest.Start(t)
+	p.W.Protocol = model.Protocol8
+	restart(p.W)
+	p.A.Protect("db", "ha")
+	p.A.Await(func(s *v1.StatusResponse) bool { return s.Members[2].Protocol == uint32(model.Protocol8) })
+
+	set := []string{"set", "db", "group=clinic", "latency-target=5ms", "checkpoint-method=cooperative"}
+	require.Contains(t, succeeds(t, p.A, append(set, "--dry-run")...), "w may run an earlier release, so the keys are stored one after the other")
+	succeeds(t, p.A, set...)
+	p.W.Await(func(s *v1.StatusResponse) bool {
+		return len(s.Vms) == 1 && s.Vms[0].Group == "clinic" && s.Vms[0].LatencyTargetMs == 5 && s.Vms[0].CheckpointMethod == "cooperative"
+	})
+	succeeds(t, p.W, "set", "db", "group=none", "latency-target=auto")
+
+	require.Contains(t, isRefused(t, p.A, "settings", "alert.after=5m", "failure-detection=1s"), "a command of its own")
+	require.Equal(t, "failure-detection=2000ms\n", succeeds(t, p.A, "settings"))
+	succeeds(t, p.A, "settings", "alert.after=5m", "failure-detection=default")
+}
+
 func TestMalformedSettings(t *testing.T) {
 	for line, want := range map[string]string{
 		"set db":                                   "takes a VM and a setting",
@@ -156,7 +239,7 @@ COST            LAST MINUTE
 added latency   2.5 ms median, 9.0 ms p99 (target: auto)
 pause           0.8 ms median
 checkpoints     120.0 a second
-bandwidth       3.0 MB/s
+bandwidth       3 MiB/s
 throttled       25.0 % of the time
 `, out.String())
 }

@@ -17,36 +17,13 @@ import (
 	"golang.org/x/term"
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"holdfast/internal/setting"
 	v1 "holdfast/xen/api/holdfast/v1"
 )
 
-const settingsHelp = `Shows the settings of the pool, or changes them on all members. No daemon has to be restarted. The keys of one
-command change together or not at all. The value default removes a key. Secrets are shown as (set); give them with
---from-file, so that they stay out of the shell's history.
-
-  failure-detection   How long a member may be silent before it counts as failed, from 200ms to 2000ms, or default,
-                      which is 2000ms. A shorter time makes failovers faster, but a host that only stalls for that long
-                      loses its VMs too. Each machine multiplies the time by patience in its holdfast.toml.
-                      It needs a command of its own.
-
-  mail.server         HOST or HOST:PORT. The default port is 587.
-  mail.to             The recipients, with commas between them.
-  mail.from           The sender. The default is mail.user if that is an address, or else the first recipient.
-  mail.user           The user name, if the server needs a log-in.
-  mail.password       Its password. Secret. Give it again when you change mail.server, mail.security or mail.ca.
-  mail.security       starttls, tls or none. The default, auto, is tls on port 465, and otherwise starttls.
-  mail.ca             The certificate, in PEM or DER, of the authority that signed the server's, if the system lacks it.
-  webhook.url         An incoming webhook of Slack or Mattermost. Secret.
-  heartbeat.url       Is called every minute while the pool has quorum. Secret.
-  alert.after         How long a warning must last before it is sent. The default is 60s.
-  alert.repeat        The time between reminders, or off. The default is 24h.
-  alert.quiet         How long maintenance or a resync may last before it is reported. The default is 4h.
-  report.at           When the daily report is sent, or off. The default is 07:00.
-  time-zone           For report.at and the times in messages, such as Europe/Berlin. The default, local, is the sender's.
-
-  remote.enabled      on: members serve the console and the API to other machines. The default is off.
-  remote.port         Their port. The default is 9471.
-  remote.session      How long a log-in to the console lasts. The default is 12h.`
+var settingsHelp = `Shows the settings of the pool, or changes them on all members. No daemon has to be restarted. The keys of one
+command change together or not at all. The value default removes a key. The password and the URLs are secrets
+and shown as (set); give them with --from-file, so that they stay out of the shell's history.` + setting.Help(setting.Pool)
 
 func settingsCommand(t Terminal) *cobra.Command {
 	o := ordering{asking: asking{Terminal: t}}
@@ -107,10 +84,13 @@ func (a *asking) parseSettings(args, files []string) (*v1.PoolSettings, error) {
 		}
 		s.Values[key] = value
 	}
-	const detection = "failure-detection"
-	if value, given := s.Values[detection]; given {
-		delete(s.Values, detection)
-		return s, assign([]string{detection + "=" + value}, setting{detection, parseMilliseconds(&s.FailureDetectionMs, "default")})
+	for _, key := range setting.In(setting.Pool) {
+		if value, given := s.Values[key.Name]; given && key.Field != "" {
+			delete(s.Values, key.Name)
+			if err := key.SetField(s, value); err != nil {
+				return nil, fmt.Errorf("%q is not valid for %s; %w", value, key.Name, err)
+			}
+		}
 	}
 	return s, nil
 }

@@ -65,6 +65,10 @@ func (m *Manager) planPolicies(r request, edit policyEdit, surveys map[model.VMI
 	if err != nil {
 		return nil, err
 	}
+	fields, err := m.addVMFields(p, r.GetSet())
+	if err != nil {
+		return nil, err
+	}
 	p.policies = &v1.PolicyPlan{Changes: policyfile.Diff(before, after)}
 	levels, err := m.planLevels(p, after, surveys)
 	if err != nil {
@@ -75,22 +79,26 @@ func (m *Manager) planPolicies(r request, edit policyEdit, surveys map[model.VMI
 	if seen := r.GetApply().GetRevision(); seen != "" && seen != p.policies.Revision {
 		return nil, refuse(model.CodeChanged, "The plan has changed since it was shown.", p.command)
 	}
-	if changes == "" && p.followUp == nil {
+	if changes == "" && len(fields) == 0 {
 		return nil, m.unchanged(r, p)
 	}
-	if err := m.storePolicies(p, after, edit, r.GetApply() == nil); err != nil {
+	store, err := m.storePolicies(after, edit, r.GetApply() == nil)
+	if err != nil {
+		return nil, err
+	}
+	if err := m.rewrite(r, p, append([]write{store}, fields...)...); err != nil {
 		return nil, err
 	}
 	m.warnOfBrokenRules(p, after)
 	first := p.followUp
 	p.followUp = func(ctx context.Context) error {
-		if err := m.cfg.Placement.Sync(ctx, placement.Proposal{}); err != nil {
-			return fmt.Errorf("the policies are stored, and take effect as soon as the pool can decide: %w", err)
-		}
 		if first != nil {
 			if err := first(ctx); err != nil {
 				return err
 			}
+		}
+		if err := m.cfg.Placement.Sync(ctx, placement.Proposal{}); err != nil {
+			return fmt.Errorf("the policies are stored, and take effect as soon as the pool can decide: %w", err)
 		}
 		return m.changeLevels(ctx, r, levels)
 	}
@@ -110,30 +118,27 @@ func (m *Manager) unchanged(r request, p *plan) error {
 	return answerError{p.answer(v1.DoResponse_DONE, "Nothing to change.")}
 }
 
-// storePolicies has a plan write the policies. With merge, the edit is repeated if another command has changed them meanwhile.
-func (m *Manager) storePolicies(p *plan, after *policyfile.Policies, edit policyEdit, merge bool) (err error) {
+// storePolicies returns the write of the policies. With merge, the edit is repeated if another command has changed them meanwhile.
+func (m *Manager) storePolicies(after *policyfile.Policies, edit policyEdit, merge bool) (write, error) {
 	if !after.Empty() {
 		if err := m.requireProtocol(model.Protocol8, m.node.Pool().Members().All(), "ignores policies"); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	if p.order, err = m.cfg.Placement.Store(after); err != nil {
-		return m.invalid(err)
+	planned, err := m.cfg.Placement.Store(after)
+	if err != nil {
+		return nil, m.invalid(err)
 	}
-	p.unconditional = true
-	p.renew = func(order *model.Order) bool {
+	return func() (model.Order, error) {
+		if !merge {
+			return planned, nil
+		}
 		now := m.cfg.Placement.Policies().Clone()
-		if _, err := edit(now); err != nil || !merge {
-			return false
+		if _, err := edit(now); err != nil {
+			return model.Order{}, err
 		}
-		renewed, err := m.cfg.Placement.Store(now)
-		if err != nil || renewed.Revision == order.Revision {
-			return false
-		}
-		order.Revision, order.Data = renewed.Revision, renewed.Data
-		return true
-	}
-	return nil
+		return m.cfg.Placement.Store(now)
+	}, nil
 }
 
 // warnOfBrokenRules names the rules that do not hold yet. That is no reason to refuse them: the pool moves VMs to satisfy its rules.

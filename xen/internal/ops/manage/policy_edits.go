@@ -10,6 +10,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/faults/lex"
+	"holdfast/internal/setting"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/core/events"
@@ -37,7 +38,7 @@ func (m *Manager) editSet(r request, policies *policyfile.Policies) (*plan, erro
 			return nil, refuse(model.CodeInvalid, name+" is the witness, which has only a site.", "")
 		}
 		if err := policies.Set(kind, name, key, values[key]); err != nil {
-			return nil, refuse(model.CodeInvalid, "Cannot set "+name+": "+err.Error()+".", "holdfast set --help")
+			return nil, wrongKey(kind, name, key, values[key], err)
 		}
 	}
 	if group := policies.VM(name).Group; values["group"] != "" && group != "" && m.inPool(group) {
@@ -52,23 +53,24 @@ func (m *Manager) editSet(r request, policies *policyfile.Policies) (*plan, erro
 	}
 	switch kind {
 	case policyfile.Host:
-		p.member, err = name, requireAdmin(r, p)
+		p.member = name
 	case policyfile.VM:
 		p.vm = name
 	}
-	return p, cmp.Or(err, m.addVMSettings(r, p))
+	return p, nil
 }
 
-// addVMSettings adds the keys of set that are not policies.
-func (m *Manager) addVMSettings(r request, p *plan) error {
-	if !hasVMSetting(r.GetSet()) {
-		return nil
+// wrongKey refuses a key or a value. Two keys of groups and hosts are also things that a VM has, which other commands change.
+func wrongKey(kind policyfile.Kind, name, key, value string, err error) error {
+	text, next := "Cannot set "+name+": "+err.Error()+".", "holdfast set --help"
+	switch {
+	case kind != policyfile.VM || value == setting.Reset:
+	case key == "level":
+		text, next = text+" To change the level of a VM, use protect.", api.Command("protect", name, value)
+	case key == "memory":
+		text, next = text+" To change the memory of a VM, use config.", api.Command("config", name, "memory="+value)
 	}
-	settings, err := m.planVMSettings(r)
-	if err == nil {
-		m.chain(p, settings)
-	}
-	return err
+	return refuse(model.CodeInvalid, text, next)
 }
 
 func (m *Manager) isWitness(name string) bool {
@@ -157,9 +159,6 @@ func remainingSeparations(policies *policyfile.Policies, vms []string) (sentence
 func (m *Manager) inspectApply(ctx context.Context, r request) (planner, error) {
 	name := cmp.Or(r.GetApply().GetFileName(), "FILE")
 	words := plan{command: api.Command("apply", name), action: "apply the policies in " + name, result: "The policies in " + name + " are applied."}
-	if err := requireAdmin(r, &words); err != nil {
-		return failing(err), nil
-	}
 	if r.GetApply().GetFile() == "" && r.GetApply().GetFileName() == "" { // a forgotten field must not remove all policies
 		return failing(refuse(model.CodeInvalid, "The request has no file.", "holdfast apply --help")), nil
 	}

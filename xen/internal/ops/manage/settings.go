@@ -17,37 +17,49 @@ import (
 
 // planSettings plans to change settings of the pool. Its texts contain no secret.
 func (m *Manager) planSettings(r request) (*plan, error) {
-	changes := r.GetSettings().GetValues()
-	if len(changes) == 0 {
-		return m.planFailureDetection(r)
+	const help = "holdfast settings --help"
+	asked, p := r.GetSettings(), &plan{command: "holdfast settings"}
+	changes := asked.GetValues()
+	detection := cmp.Or(time.Duration(asked.GetFailureDetectionMs())*time.Millisecond, node.DefaultFailureDetection)
+	if len(changes) > 0 && detection == m.node.FailureDetection() {
+		asked = nil // a form sends back what it was shown, which must also work beside an earlier release
 	}
-	words := settings.Describe(changes)
-	p := &plan{command: "holdfast settings KEY=VALUE", action: "change the settings " + strings.Join(words, ", ")}
-	if err := requireAdmin(r, p); err != nil {
+	writes, err := m.addFields(p, asked, 0, m.node.Pool().Members().All(), help)
+	if err == nil && len(changes) > 0 {
+		var w write
+		w, err = m.addValues(p, changes)
+		writes = append(writes, w)
+	}
+	switch old := m.cannotWriteTogether(); {
+	case err != nil:
 		return nil, err
+	case len(writes) == 0:
+		return nil, refuse(model.CodeInvalid, noSetting, help)
+	case len(writes) > 1 && old != "": // earlier releases refuse this too
+		text := "The failure detection time cannot change together with other settings while " + old +
+			" may run an earlier release. Give it in a command of its own."
+		return nil, refuse(model.CodeInvalid, text, help)
 	}
-	if ms := r.GetSettings().FailureDetectionMs; ms != nil {
-		// One entry of the log writes one document, and earlier releases read the failure detection time from another.
-		if cmp.Or(time.Duration(*ms)*time.Millisecond, node.DefaultFailureDetection) != m.node.FailureDetection() {
-			const text = "The failure detection time cannot change together with other settings. Give it in a command of its own."
-			return nil, refuse(model.CodeInvalid, text, "holdfast settings --help")
-		}
-	}
+	return p, m.rewrite(r, p, writes...)
+}
+
+// addValues checks changes to the document of the pool's settings, adds them to the words of a plan, and returns their write.
+func (m *Manager) addValues(p *plan, changes map[string]string) (write, error) {
 	before := settings.Read(m.node)
 	_, after, err := settings.Change(m.node, changes)
 	if err != nil {
 		return nil, refuse(model.CodeInvalid, capitalize(err.Error())+".", "holdfast settings --help")
 	}
-	p.result = "The settings are changed."
+	p.addWords("KEY=VALUE", "change the settings "+strings.Join(settings.Describe(changes), ", "), "The settings are changed.")
 	if missing := after.Mail.Missing(); missing != "" {
 		p.warning = " Mail also needs " + missing + "."
 	} else if after.Notifies() && !before.Notifies() {
 		p.result += " To check that messages arrive: holdfast alert test"
 	}
-	return p, m.rewrite(r, p, func() (model.Order, error) {
+	return func() (model.Order, error) {
 		order, _, err := settings.Change(m.node, changes)
 		return order, err
-	})
+	}, nil
 }
 
 // capitalize begins a sentence, unless its first word is the key of a setting.
@@ -98,24 +110,4 @@ func (m *Manager) muted(name string) bool {
 	return slices.ContainsFunc(settings.Mutes(m.node, time.Now()), func(mute settings.Mute) bool {
 		return mute.Name == name && mute.Kind == settings.ByOperator
 	})
-}
-
-// rewrite has a plan change a part of a document. If another command changes the document first, change is applied to the result.
-func (m *Manager) rewrite(r request, p *plan, change func() (model.Order, error)) (err error) {
-	if r.UntilBoot {
-		return refuse(model.CodeInvalid, "A setting cannot be limited to the next boot.", "")
-	}
-	if p.order, err = change(); err != nil {
-		return refuse(model.CodeInvalid, capitalize(err.Error())+".", "")
-	}
-	p.unconditional = true
-	p.renew = func(order *model.Order) bool {
-		next, err := change()
-		if err != nil || next.Revision == order.Revision {
-			return false
-		}
-		order.Revision, order.Data = next.Revision, next.Data
-		return true
-	}
-	return nil
 }

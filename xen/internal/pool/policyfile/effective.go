@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"holdfast/engine/model"
+	"holdfast/internal/setting"
 )
 
 // HostPolicy is what holds for a host or the witness.
@@ -18,7 +19,7 @@ type HostPolicy struct {
 // Host returns what holds for a member.
 func (p *Policies) Host(name string) HostPolicy {
 	s := p.Hosts[name]
-	return HostPolicy{Site: s[keySite], MemoryMiB: mebibytes(s[keyMemory]), Repair: repairRule(s[keyRepair])}
+	return HostPolicy{Site: s[keySite], MemoryMiB: setting.Mebibytes(s[keyMemory]), Repair: repairRule(s[keyRepair])}
 }
 
 // VMPolicy is what holds for a VM: its own settings, else those of its group, else the defaults.
@@ -35,15 +36,15 @@ type VMPolicy struct {
 	StartDelay, StartTimeout time.Duration
 }
 
-const defaultStartDelay, defaultStartTimeout = 10 * time.Second, 2 * time.Minute
-
 // VM returns what holds for a VM.
 func (p *Policies) VM(name string) VMPolicy {
 	own := p.VMs[name]
-	get := func(key string) string { return cmp.Or(own[key], p.Groups[own[keyGroup]][key]) }
+	fallback := func(key string) string { return setting.Find(^setting.Pool, key).Default }
+	get := func(key string) string { return cmp.Or(own[key], p.Groups[own[keyGroup]][key], fallback(key)) }
+	wait := func(key string) time.Duration { return duration(get(key), duration(fallback(key), 0)) }
 	v := VMPolicy{
 		Group: own[keyGroup], Balance: get(keyBalance) == "on", Repair: repairRule(get(keyRepair)),
-		StartDelay: duration(get(keyStartDelay), defaultStartDelay), StartTimeout: duration(get(keyStartTimeout), defaultStartTimeout),
+		StartDelay: wait(keyStartDelay), StartTimeout: wait(keyStartTimeout),
 	}
 	v.Level, v.HasLevel = model.ParseLevel(get(keyLevel))
 	v.StartOrder, _ = strconv.Atoi(cmp.Or(get(keyStartOrder), "0")) // a value of a later release means none
@@ -67,6 +68,8 @@ func duration(value string, otherwise time.Duration) time.Duration {
 
 func repairRule(value string) model.Repair {
 	switch value {
+	case "auto":
+		return model.Repair{}
 	case "always":
 		return model.Repair{Mode: model.RepairAlways}
 	case "never":

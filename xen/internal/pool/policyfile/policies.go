@@ -1,4 +1,4 @@
-// Package policyfile is what operators set about hosts, groups and VMs: the keys and their values, the TOML file that states them all,
+// Package policyfile is what operators set about hosts, groups and VMs: the values of their settings, the TOML file that states them all,
 // and the difference between two such states. Everything is by name, so a policy can precede its VM and outlive a replaced host.
 //
 // The package has no state, and knows nothing of the pool. Package placement stores [Policies] in the log and acts on them.

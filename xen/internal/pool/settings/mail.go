@@ -2,14 +2,10 @@ package settings
 
 import (
 	"cmp"
-	"crypto/x509"
 	"errors"
 	"net"
 	"net/mail"
-	"net/netip"
-	"regexp"
 	"strconv"
-	"strings"
 )
 
 // The ports for mail submission, from RFC 8314.
@@ -18,68 +14,8 @@ const (
 	implicitTLSPort = 465
 )
 
-var hostName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]*$`)
-
-func (m *Mail) parseServer(text string) error {
-	m.Host, m.Port = "", 0
-	if text == "" {
-		return nil
-	}
-	host, port, err := net.SplitHostPort(text)
-	if err != nil {
-		host = strings.TrimSuffix(strings.TrimPrefix(text, "["), "]")
-	} else if err := parsePort(&m.Port, port); err != nil {
-		return err
-	}
-	if _, err := netip.ParseAddr(host); err != nil && !hostName.MatchString(host) {
-		return errors.New("use HOST or HOST:PORT, such as smtp.example.org:587")
-	}
-	m.Host = host
-	return nil
-}
-
 // Address returns the server's host and port.
 func (m Mail) Address() string { return net.JoinHostPort(m.Host, strconv.Itoa(m.Port)) }
-
-func (m *Mail) parseSecurity(text string) error {
-	switch s := Security(text); s {
-	case Auto, StartTLS, ImplicitTLS, Unencrypted:
-		m.Security = s
-		return nil
-	}
-	return errors.New("use auto, starttls, tls or none")
-}
-
-func (m *Mail) parseFrom(text string) error {
-	if _, err := mail.ParseAddress(text); err != nil && text != "" {
-		return errors.New("use one address, such as holdfast@example.org")
-	}
-	m.From = text
-	return nil
-}
-
-func (m *Mail) parseTo(text string) error {
-	m.To = nil
-	if text == "" {
-		return nil
-	}
-	list, err := mail.ParseAddressList(text)
-	if err != nil || len(list) == 0 {
-		return errors.New("use addresses with commas between them, such as it@example.org,night-shift@example.org")
-	}
-	for _, a := range list {
-		m.To = append(m.To, a.String())
-	}
-	return nil
-}
-
-func (m *Mail) parseCA(text string) error {
-	if text != "" && (strings.Contains(text, "PRIVATE KEY") || !x509.NewCertPool().AppendCertsFromPEM([]byte(text))) {
-		return errors.New("use certificates in PEM format, without a private key: holdfast settings --from-file mail.ca=FILE")
-	}
-	m.CA = text
-	return nil
-}
 
 // complete fills in the defaults that depend on other keys.
 func (m *Mail) complete() {

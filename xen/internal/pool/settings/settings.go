@@ -1,7 +1,7 @@
-// Package settings defines the settings that are the same on all members, and the mutes of notifications. Both are documents in the
+// Package settings stores the settings that are the same on all members, and the mutes of notifications. Both are documents in the
 // pool's log, so a member without quorum still has its own copy.
 //
-// The package parses and checks values and returns the orders that store them. It has no state of its own and acts on no setting.
+// Package setting declares them. This one checks changes, and returns the orders that store them. It has no state and acts on no setting.
 // Functions that take a node must be called in its loop, unless they say otherwise.
 package settings
 
@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"holdfast/engine/model"
+	"holdfast/internal/setting"
 	"holdfast/xen/internal/core/node"
 )
 
@@ -114,18 +115,6 @@ func stored(n *node.Node) (d document) {
 	return d
 }
 
-// Parse returns the settings for the keys that are set. A value that this release does not understand counts as not set.
-func Parse(set map[string]string) Values {
-	var v Values
-	for _, k := range keys {
-		if text, is := set[k.name]; !is || k.parse(&v, text) != nil {
-			_ = k.parse(&v, k.fallback) // a test checks that the defaults are valid
-		}
-	}
-	v.Mail.complete()
-	return v
-}
-
 // Show returns every key with its value for display, and the sorted keys that are set. Secrets are replaced by Hidden.
 func Show(n *node.Node) (values map[string]string, customized []string) {
 	return show(stored(n).Values)
@@ -133,10 +122,11 @@ func Show(n *node.Node) (values map[string]string, customized []string) {
 
 func show(set map[string]string) (values map[string]string, customized []string) {
 	values = map[string]string{}
-	for _, k := range keys {
-		values[k.name] = k.fallback
-		if text, is := set[k.name]; is {
-			values[k.name], customized = k.display(text), append(customized, k.name)
+	for _, s := range setting.In(setting.Pool) {
+		if text, is := set[s.Name]; is {
+			values[s.Name], customized = display(s, text), append(customized, s.Name)
+		} else if s.Field == "" {
+			values[s.Name] = s.Default
 		}
 	}
 	slices.Sort(customized)
@@ -165,19 +155,18 @@ func apply(before, changes map[string]string) (map[string]string, error) {
 	set := map[string]string{}
 	maps.Copy(set, before)
 	for _, name := range slices.Sorted(maps.Keys(changes)) {
-		k, err := find(name)
+		s, err := find(name)
 		if err != nil {
 			return nil, err
 		}
 		switch text := changes[name]; {
 		case text == Default || text == "":
 			delete(set, name)
-		case text == Hidden && k.hidden: // a form sends back what it was shown
+		case text == Hidden && s.Hidden: // a form sends back what it was shown
 		default:
-			if err := k.check(text); err != nil {
+			if set[name], err = check(s, text); err != nil {
 				return nil, err
 			}
-			set[name] = text
 		}
 	}
 	was, now := Parse(before).Mail, Parse(set).Mail
@@ -191,12 +180,12 @@ func apply(before, changes map[string]string) (map[string]string, error) {
 // Describe returns changes as KEY=VALUE in the order of their keys, without secrets.
 func Describe(changes map[string]string) (words []string) {
 	for _, name := range slices.Sorted(maps.Keys(changes)) {
-		switch k, err := find(name); {
+		switch s, err := find(name); {
 		case err != nil: // a mistyped key may have a secret value
 		case changes[name] == Default || changes[name] == "":
 			words = append(words, name+"="+Default)
 		default:
-			words = append(words, name+"="+k.display(changes[name]))
+			words = append(words, name+"="+display(s, changes[name]))
 		}
 	}
 	return words

@@ -8,12 +8,11 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"holdfast/internal/setting"
 )
 
 func TestDefaults(t *testing.T) {
-	for _, k := range keys {
-		require.NoError(t, k.check(k.fallback), k.name)
-	}
 	v := Parse(map[string]string{"alert.after": "from a later release"})
 	require.Equal(t, Alert{time.Minute, 24 * time.Hour, 4 * time.Hour}, v.Alert)
 	require.Equal(t, Report{true, 7, 0}, v.Report)
@@ -104,10 +103,11 @@ func TestMuteAndWrongClocks(t *testing.T) {
 }
 
 func FuzzApply(f *testing.F) {
-	f.Add(uint8(0), "[::1]:25")
-	f.Add(uint8(3), `"IT" <it@example.org>, b@example.org`)
+	keys := setting.In(setting.Pool)
+	f.Add(uint8(1), "[::1]:25")
+	f.Add(uint8(2), `"IT" <it@example.org>, b@example.org`)
 	f.Fuzz(func(t *testing.T, i uint8, value string) {
-		if set, err := apply(nil, map[string]string{keys[int(i)%len(keys)].name: value}); err == nil {
+		if set, err := apply(nil, map[string]string{keys[int(i)%len(keys)].Name: value}); err == nil {
 			v := Parse(set)
 			require.NotNil(t, v.Zone)
 			require.Positive(t, v.Alert.After)

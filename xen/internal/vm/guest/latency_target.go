@@ -12,9 +12,6 @@ type LatencyTarget struct {
 	Milliseconds uint32 `json:"milliseconds,omitempty"` // 0: automatic
 }
 
-// MaxLatencyTarget is the highest target that has an effect: the epochs of a guest that sends are never longer.
-const MaxLatencyTarget = time.Second
-
 // LatencyTargetKey returns the key of that document.
 func LatencyTargetKey(id model.VMID) model.DocumentKey {
 	return model.DocumentKey{VM: id, Number: node.DocumentLatencyTarget}

@@ -1,0 +1,65 @@
+package setting
+
+// Table has every setting, in the order of the help and of a policy file.
+var Table = []Setting{
+	{Name: "failure-detection", Scope: Pool, Type: milliseconds(200, 2000, ""), Default: "2000ms", Field: "failure_detection_ms",
+		Help: "How long a member may be silent before it counts as failed: a shorter time makes failovers faster, but a host that only " +
+			"stalls for that long loses its VMs too. Each machine multiplies it by patience in its holdfast.toml."},
+
+	{Name: "mail.server", Scope: Pool, Type: server,
+		Help: "The SMTP server, on port 587 if none is given, or on 465 with mail.security=tls."},
+	{Name: "mail.to", Scope: Pool, Type: addresses, Help: "The recipients."},
+	{Name: "mail.from", Scope: Pool, Type: address,
+		Help: "The sender, in place of mail.user if that is an address, or else of the first recipient."},
+	{Name: "mail.user", Scope: Pool, Type: text, Help: "The user name, if the server needs a log-in."},
+	{Name: "mail.password", Scope: Pool, Type: text, Hidden: true,
+		Help: "The user's password, which must be given again with a change of mail.server, mail.security or mail.ca."},
+	{Name: "mail.security", Scope: Pool, Type: oneOf("auto", "starttls", "tls", "none"), Default: "auto",
+		Help: "How the connection is encrypted: auto is tls on port 465 and otherwise starttls, and none allows no password."},
+	{Name: "mail.ca", Scope: Pool, Type: certificates, Hidden: true,
+		Help: "The authority that signed the server's certificate, if the system lacks it. A file may also be in DER."},
+	{Name: "webhook.url", Scope: Pool, Type: webURL, Hidden: true, Help: "An incoming webhook of Slack or Mattermost."},
+	{Name: "heartbeat.url", Scope: Pool, Type: webURL, Hidden: true, Help: "Is called every minute while the pool has quorum."},
+	{Name: "alert.after", Scope: Pool, Type: duration("1s", "1h"), Default: "60s", Help: "How long a warning must last before it is sent."},
+	{Name: "alert.repeat", Scope: Pool, Type: duration("5m", "168h").orOff(), Default: "24h", Help: "The time between reminders."},
+	{Name: "alert.quiet", Scope: Pool, Type: duration("1m", "720h"), Default: "4h",
+		Help: "How long maintenance or a resync may last before it is reported."},
+	{Name: "report.at", Scope: Pool, Type: timeOfDay.orOff(), Default: "07:00", Help: "When the daily report is sent."},
+	{Name: "time-zone", Scope: Pool, Type: zone, Default: "local",
+		Help: "The zone of report.at and of the times in messages, where local is that of the member that sends."},
+
+	{Name: "remote.enabled", Scope: Pool, Type: onOff, Default: "off",
+		Help: "Whether members serve the console and the API to other machines."},
+	{Name: "remote.port", Scope: Pool, Type: port, Default: "9471", Help: "The port of the console and the API."},
+	{Name: "remote.session", Scope: Pool, Type: duration("1m", "720h"), Default: "12h", Help: "How long a log-in to the console lasts."},
+
+	// A higher target would have no effect: the epochs of a guest that sends are never longer.
+	{Name: "latency-target", Scope: VM, Type: milliseconds(1, 1000, "auto"), Default: "auto", Field: "latency_target_ms",
+		Help: "How long replies may be delayed at level ft: a longer time means fewer checkpoints, and auto is the lowest latency that " +
+			"the cost of a checkpoint allows."},
+	{Name: "checkpoint-method", Scope: VM, Type: oneOf("transparent", "cooperative", Reset), Default: "transparent", Field: "checkpoint_method",
+		Help: "How the guest is stopped for a checkpoint at level ft: transparent does it from outside where that is possible, and with " +
+			"cooperative the guest always suspends itself."},
+	{Name: "group", Scope: VM, Type: name, Help: "The group whose settings it inherits, which exists as soon as it has a VM."},
+
+	{Name: "level", Scope: Group, Type: oneOf("none", "restart", "ha", "ft"),
+		Help: "The level of its VMs. One that is off keeps its level until you start it and repeat the command."},
+	{Name: "apart", Scope: Group, Type: oneOf("hosts", "copies"),
+		Help: "With hosts its VMs run on different hosts, and with copies no host has a copy of two of them either."},
+
+	{Name: "second", Scope: Group | VM, Type: oneOf("other-site", "same-site", "any"), Default: "any", Help: "Where the second copy must be."},
+	{Name: "balance", Scope: Group | VM, Type: onOff, Default: "off",
+		Help: "Whether the pool may move the second copy when two hosts' loads differ by more than a quarter of their memory, which " +
+			"leaves one copy during the move."},
+	{Name: "start-order", Scope: Group | VM, Type: startOrder, Help: "A VM boots after those with a lower number."},
+	{Name: "start-delay", Scope: Group | VM, Type: wait, Default: "10s", Help: "How long later VMs wait after this one has booted."},
+	{Name: "start-timeout", Scope: Group | VM, Type: wait, Default: "2m", Help: "How long later VMs wait for this one to boot."},
+
+	{Name: "site", Scope: Member, Type: name, Help: "The name of its site. The witness has this setting too, and no other."},
+	{Name: "memory", Scope: Member, Type: size, Default: "auto",
+		Help: "How much memory the pool's VMs may take there, in place of what is measured. G, GB and GiB all mean 1024 MiB."},
+
+	{Name: "repair", Scope: Member | Group | VM, Type: repair, Default: "auto",
+		Help: "Whether it returns to service after a failure: auto means unless it fails too often, and a time is auto with that mean " +
+			"time between failures."},
+}

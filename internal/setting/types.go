@@ -1,0 +1,215 @@
+package setting
+
+import (
+	"crypto/x509"
+	"fmt"
+	"net"
+	"net/mail"
+	"net/netip"
+	"net/url"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"holdfast/engine/model"
+)
+
+// Type is a set of valid values.
+type Type struct {
+	// Range describes them, in words that can follow "use".
+	Range string
+
+	parse     func(value string) (stored string, valid bool)
+	multiline bool
+	zero      string // the word for a numeric field's 0, if it has one besides Reset
+}
+
+// verbatim is a type whose values are stored as they are given.
+func verbatim(words string, valid func(string) bool) Type {
+	return Type{Range: words, parse: func(s string) (string, bool) { return s, valid(s) }}
+}
+
+func (t Type) orOff() Type {
+	return Type{Range: t.Range + ", or off", parse: func(s string) (string, bool) {
+		if s == "off" {
+			return s, true
+		}
+		return t.parse(s)
+	}}
+}
+
+func oneOf(words ...string) Type {
+	last := len(words) - 1
+	return Type{Range: strings.Join(words[:last], ", ") + " or " + words[last], parse: func(s string) (string, bool) {
+		if s = strings.ToLower(s); s == Reset {
+			return "", slices.Contains(words, s)
+		}
+		return s, slices.Contains(words, s)
+	}}
+}
+
+func duration(least, most string) Type {
+	low, _ := time.ParseDuration(least)
+	high, _ := time.ParseDuration(most)
+	return verbatim("a time from "+least+" to "+most, func(s string) bool {
+		d, err := time.ParseDuration(s)
+		return err == nil && low <= d && d <= high
+	})
+}
+
+// milliseconds is the type of a time with a Field. The word zero, if there is one, means the same as no value.
+func milliseconds(least, most uint32, zero string) Type {
+	t := Type{Range: fmt.Sprintf("from %d to %d ms", least, most), zero: zero, parse: func(s string) (string, bool) {
+		if s == zero && zero != "" {
+			return "", true
+		}
+		ms := Milliseconds(s)
+		return fmt.Sprintf("%dms", ms), least <= ms && ms <= most
+	}}
+	if zero != "" {
+		t.Range += ", or " + zero
+	}
+	return t
+}
+
+var (
+	text  = verbatim("one line of text", func(string) bool { return true })
+	onOff = Type{Range: "on or off", parse: func(s string) (string, bool) {
+		s = map[string]string{"on": "on", "true": "on", "off": "off", "false": "off"}[strings.ToLower(s)]
+		return s, s != ""
+	}}
+
+	port   = verbatim("a port from 1 to 65535", func(s string) bool { return parsePort(s) != 0 })
+	server = verbatim("HOST or HOST:PORT with a port from 1 to 65535, such as smtp.example.org:587", func(s string) bool {
+		host, _ := HostPort(s)
+		return host != ""
+	})
+	webURL = verbatim("a URL that starts with https:// or http://", func(s string) bool {
+		u, err := url.Parse(s)
+		return err == nil && (u.Scheme == "http" || u.Scheme == "https") && u.Hostname() != ""
+	})
+	address = verbatim("one address, such as holdfast@example.org", func(s string) bool {
+		_, err := mail.ParseAddress(s)
+		return err == nil
+	})
+	addresses = verbatim("addresses with commas between them, such as it@example.org,night-shift@example.org", func(s string) bool {
+		list, err := mail.ParseAddressList(s)
+		return err == nil && len(list) > 0
+	})
+	certificates = Type{
+		Range: "certificates in PEM format, without a private key: holdfast settings --from-file mail.ca=FILE", multiline: true,
+		parse: func(s string) (string, bool) {
+			return s, !strings.Contains(s, "PRIVATE KEY") && x509.NewCertPool().AppendCertsFromPEM([]byte(s))
+		},
+	}
+
+	timeOfDay = verbatim("a time of day such as 07:00", func(s string) bool {
+		_, err := time.Parse("15:04", s)
+		return err == nil
+	})
+	zone = verbatim("a name from /usr/share/zoneinfo such as Europe/Berlin, or local", func(s string) bool {
+		_, err := time.LoadLocation(s)
+		return err == nil || s == "local"
+	})
+	wait = Type{Range: "whole seconds up to an hour, such as 30s or 5m", parse: func(s string) (string, bool) {
+		return seconds(s, 0, time.Hour)
+	}}
+	repair = Type{Range: "auto, always, never or a mean time between failures from 1s to 8760h", parse: func(s string) (string, bool) {
+		if word, valid := oneOf("auto", "always", "never").parse(s); valid {
+			return word, true
+		}
+		return seconds(s, time.Second, model.MaxMTBF)
+	}}
+
+	name = Type{Range: "a name of up to 63 letters, digits, dots, hyphens and underscores, or none", parse: func(s string) (string, bool) {
+		if s == "none" {
+			return "", true
+		}
+		return s, namePattern.MatchString(s)
+	}}
+	startOrder = Type{Range: "a number from 1 to 1000, or none", parse: func(s string) (string, bool) {
+		if n, err := strconv.Atoi(s); err == nil {
+			return strconv.Itoa(n), 1 <= n && n <= 1000
+		}
+		return "", s == "none"
+	}}
+	size = Type{Range: "a size with its unit, such as 60GiB, or auto", parse: func(s string) (string, bool) {
+		switch mib := Mebibytes(s); {
+		case mib == 0:
+			return "", s == "auto"
+		case mib%1024 == 0:
+			return fmt.Sprintf("%dGiB", mib/1024), true
+		default:
+			return fmt.Sprintf("%dMiB", mib), true
+		}
+	}}
+)
+
+var (
+	namePattern = regexp.MustCompile(`^[\pL\pN][\pL\pM\pN._-]{0,62}$`)
+	hostPattern = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]*$`)
+	// Sizes have units of 1024, however they are spelled, as in xl's configurations and in the status.
+	sizePattern = regexp.MustCompile(`^(?i)([0-9]+(?:\.[0-9]+)?) ?([MGT])(?:i?B)?$`)
+)
+
+// seconds parses a time in whole seconds, and stores it in the largest unit that needs no fraction.
+func seconds(s string, least, most time.Duration) (string, bool) {
+	switch d, err := time.ParseDuration(s); {
+	case err != nil || d < least || d > most || d%time.Second != 0:
+		return "", false
+	case d != 0 && d%time.Hour == 0:
+		return fmt.Sprintf("%dh", d/time.Hour), true
+	case d != 0 && d%time.Minute == 0:
+		return fmt.Sprintf("%dm", d/time.Minute), true
+	default:
+		return fmt.Sprintf("%ds", d/time.Second), true
+	}
+}
+
+// Milliseconds returns a positive time in whole milliseconds, which is also the unit of a bare number, or 0 for anything else.
+func Milliseconds(s string) uint32 {
+	if strings.Trim(s, "0123456789") == "" {
+		s += "ms"
+	}
+	d, err := time.ParseDuration(s)
+	if ms := uint32(d.Milliseconds()); err == nil && time.Duration(ms)*time.Millisecond == d {
+		return ms
+	}
+	return 0
+}
+
+// Mebibytes returns a size in MiB, or 0 for anything but a valid size.
+func Mebibytes(s string) uint32 {
+	parts := sizePattern.FindStringSubmatch(s)
+	if parts == nil {
+		return 0
+	}
+	n, err := strconv.ParseFloat(parts[1], 64)
+	if n *= float64(int(1) << (10 * strings.Index("MGT", strings.ToUpper(parts[2])))); err != nil || n > model.MaxMemory {
+		return 0
+	}
+	return uint32(n)
+}
+
+// HostPort splits HOST or HOST:PORT. The port is 0 if there is none, and the host is empty if s is not valid.
+func HostPort(s string) (host string, port int) {
+	host, digits, err := net.SplitHostPort(s)
+	if err != nil {
+		host = strings.TrimSuffix(strings.TrimPrefix(s, "["), "]")
+	} else if port = parsePort(digits); port == 0 {
+		return "", 0
+	}
+	if _, err := netip.ParseAddr(host); err != nil && !hostPattern.MatchString(host) {
+		return "", 0
+	}
+	return host, port
+}
+
+func parsePort(s string) int {
+	if port, err := strconv.ParseUint(s, 10, 16); err == nil {
+		return int(port)
+	}
+	return 0
+}
