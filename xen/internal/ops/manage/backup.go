@@ -82,8 +82,8 @@ func (m *Manager) backUp(ctx context.Context, r request, to io.Writer) (*v1.DoRe
 		m.cfg.Events.ActionAs(events.BackupFailed, r.principal.Name, p.vm, "", p.action, text)
 		return nil, refuse(model.CodeFailed, text, "")
 	}
-	answer := p.answer(v1.DoResponse_DONE, fmt.Sprintf("Backed up %s as of %s: %d MiB in %s.",
-		p.vm, instant.Format("2006-01-02 15:04:05 MST"), (counted.n+1<<20-1)>>20, time.Since(began).Round(100*time.Millisecond)))
+	answer := p.answer(v1.DoResponse_DONE, fmt.Sprintf("Backed up %s as of %s: %s in %s.",
+		p.vm, instant.Format("2006-01-02 15:04:05 MST"), api.Size(counted.n), time.Since(began).Round(100*time.Millisecond)))
 	answer.OrderId = r.OrderId
 	m.cfg.Events.ActionAs(events.Backup, r.principal.Name, p.vm, "", p.action, answer.Text)
 	return answer, nil
@@ -94,10 +94,10 @@ func explainBackupFailure(ctx context.Context, err, sendErr error) string {
 	case ctx.Err() != nil || sendErr != nil:
 		return "it was interrupted"
 	case errors.Is(err, snapshot.ErrFull):
-		return "the guest overwrote more data than could be kept until it was read (" + reason + "). " +
+		return "the VM overwrote more data than could be kept until it was read (" + reason + "). " +
 			"Write the backup to a faster place, or make more space"
 	case errors.Is(err, snapshot.ErrSlow):
-		return "it would have held up the guest's writes for too long. Repeat it when the disk is less busy"
+		return "it would have held up the VM's writes for too long. Repeat it when the disk is less busy"
 	case errors.Is(err, disk.ErrWrong):
 		return reason + ". Holdfast repairs that from the other copy while the VM runs; see holdfast events"
 	default:
