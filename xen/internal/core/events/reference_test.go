@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"holdfast/xen/internal/testbed/reference"
+	"holdfast/internal/reference"
 )
 
 const eventsIntroduction = `# Events and problems

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/engine/model"
-	"holdfast/xen/internal/testbed/reference"
+	"holdfast/internal/reference"
 )
 
 func TestReference(t *testing.T) {
