@@ -19,7 +19,8 @@ import (
 	"holdfast/xen/internal/vm/guestconfig"
 )
 
-// Admission refuses to give a host a copy of a VM that it could not keep or run.
+// admission refuses to give a host a copy of a VM that it could not keep or run.
+type admission struct{ *core }
 
 // survey is what the hosts have reported about their capacity, and about what they lack for one guest. Hosts that did not answer
 // are missing.
@@ -38,7 +39,7 @@ func (s survey) missing(hosts model.NodeSet) model.NodeSet {
 const surveyAttempts = 3
 
 // survey asks the hosts about a VM. config counts only if the pool has none for it. It must not be called in the loop.
-func (m *Manager) survey(ctx context.Context, vm, config string) (survey, error) {
+func (m *admission) survey(ctx context.Context, vm, config string) (survey, error) {
 	stored, err := m.storedConfig(vm)
 	if err != nil {
 		return nil, err
@@ -62,7 +63,7 @@ func (m *Manager) survey(ctx context.Context, vm, config string) (survey, error)
 
 // requireSurvey deals with the hosts that a plan needs and that could not be checked. One that is heard should have answered, so
 // the command is refused for now. One that is down does not hold it up, and the answer says so.
-func (m *Manager) requireSurvey(p *plan, s survey, needed model.NodeSet) error {
+func (m *admission) requireSurvey(p *plan, s survey, needed model.NodeSet) error {
 	missing := s.missing(needed & m.node.Pool().Members().Hosts)
 	if heard := missing & m.heard(); !heard.Empty() {
 		return refuse(model.CodeNoAnswer, fmt.Sprintf("%s did not report its memory, disk space and networks, "+
@@ -76,7 +77,7 @@ func (m *Manager) requireSurvey(p *plan, s survey, needed model.NodeSet) error {
 }
 
 // admit refuses to have a host keep the second copy of a VM of the pool at a level, if it cannot.
-func (m *Manager) admit(p *plan, s survey, level model.Level, second model.NodeID) error {
+func (m *admission) admit(p *plan, s survey, level model.Level, second model.NodeID) error {
 	if err := m.admitByRules(p, s, level, second); err != nil {
 		return err
 	}
@@ -84,7 +85,7 @@ func (m *Manager) admit(p *plan, s survey, level model.Level, second model.NodeI
 }
 
 // admitHosts is the part of admit that is about what the hosts have now.
-func (m *Manager) admitHosts(p *plan, s survey, level model.Level, second model.NodeID) error {
+func (m *admission) admitHosts(p *plan, s survey, level model.Level, second model.NodeID) error {
 	definition, known := m.node.Definition(p.order.VM)
 	if !known {
 		return nil
@@ -111,7 +112,7 @@ func (m *Manager) admitHosts(p *plan, s survey, level model.Level, second model.
 
 // admitNew finds the host for the second copy of a new VM. The placement rules choose among the hosts that could take it, unless
 // one is named. imported says that the guest has no other way to run, so that a host which is down or far away may have to do.
-func (m *Manager) admitNew(p *plan, r request, s survey, spec *guestconfig.Spec, imported bool) error {
+func (m *admission) admitNew(p *plan, r request, s survey, spec *guestconfig.Spec, imported bool) error {
 	self, level, named := m.node.Self(), p.order.Level, r.GetProtect().Second
 	others := m.node.Pool().Members().Hosts.Without(self)
 	if named != "" {
@@ -146,7 +147,7 @@ func (m *Manager) admitNew(p *plan, r request, s survey, spec *guestconfig.Spec,
 }
 
 // secondChoices returns the sets of hosts among which a new VM's second copy is placed, the preferred one first.
-func (m *Manager) secondChoices(s survey, able model.NodeSet, level model.Level, named, imported bool) []policy.Request {
+func (m *admission) secondChoices(s survey, able model.NodeSet, level model.Level, named, imported bool) []policy.Request {
 	if named || !m.node.Decides() { // the refusal for a lack of quorum says more than one about the hosts that are not heard
 		return []policy.Request{{Among: able, Named: named}}
 	}
@@ -163,7 +164,7 @@ func (m *Manager) secondChoices(s survey, able model.NodeSet, level model.Level,
 }
 
 // ableHosts returns those of some hosts that could keep the second copy of a guest on this one, and a sentence about each of the others.
-func (m *Manager) ableHosts(s survey, spec *guestconfig.Spec, level model.Level, hosts model.NodeSet) (model.NodeSet, string) {
+func (m *admission) ableHosts(s survey, spec *guestconfig.Spec, level model.Level, hosts model.NodeSet) (model.NodeSet, string) {
 	if level == model.LevelNone {
 		return hosts, ""
 	}
@@ -188,7 +189,7 @@ type host struct {
 	answered bool
 }
 
-func (m *Manager) surveyed(s survey, id model.NodeID) host {
+func (m *admission) surveyed(s survey, id model.NodeID) host {
 	machine, answered := s[id]
 	return host{machine, id, m.node.MemberName(id), answered}
 }

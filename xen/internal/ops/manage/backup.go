@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"holdfast/engine/model"
+	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/disk"
 	"holdfast/xen/internal/base/archive"
@@ -27,7 +28,7 @@ const (
 )
 
 // planBackup checks that this host can back up a VM now. The plan has no order: a backup changes nothing in the pool.
-func (m *Manager) planBackup(r request) (*plan, error) {
+func (m *backupCommands) planBackup(r request) (*plan, error) {
 	p, err := m.planForVM(0, "backup", r.GetBackup().GetVm())
 	if err != nil {
 		return nil, err
@@ -66,7 +67,7 @@ func (m *Manager) planBackup(r request) (*plan, error) {
 }
 
 // backUp writes a backup of a VM, and records the outcome.
-func (m *Manager) backUp(ctx context.Context, r request, to io.Writer) (*v1.DoResponse, error) {
+func (m *backupCommands) backUp(ctx context.Context, r request, to io.Writer) (*v1.DoResponse, error) {
 	p, err := m.planInLoop(r, m.planBackup)
 	if err != nil {
 		return nil, err
@@ -106,7 +107,7 @@ func explainBackupFailure(ctx context.Context, err, sendErr error) string {
 }
 
 // writeBackup takes an image of a VM's disks, and writes it once no failover can take it back.
-func (m *Manager) writeBackup(ctx context.Context, r request, p *plan, to io.Writer) (instant time.Time, err error) {
+func (m *backupCommands) writeBackup(ctx context.Context, r request, p *plan, to io.Writer) (instant time.Time, err error) {
 	vm, err := inLoop(m.node, func() *guest.VM { return m.cfg.Guests.Find(p.order.VM) })
 	if err != nil || vm == nil {
 		return instant, errors.Join(err, errors.New("the VM is gone"))

@@ -13,7 +13,7 @@ import (
 )
 
 // refuseUnbootable returns a refusal if a host is known to be unable to boot a VM that runs, and otherwise nil.
-func (m *Manager) refuseUnbootable(c *pool.Config, host model.NodeID) error {
+func (m *moveCommands) refuseUnbootable(c *pool.Config, host model.NodeID) error {
 	vm, name := m.node.VMName(c.VM), m.node.MemberName(host)
 	switch why := m.cfg.Inventory.Unbootable(name, vm); {
 	case c.Off || host == model.NoNode:
@@ -26,7 +26,7 @@ func (m *Manager) refuseUnbootable(c *pool.Config, host model.NodeID) error {
 }
 
 // refuseEvacuation returns a refusal if one of a host's VMs would not boot on its other host, and otherwise nil.
-func (m *Manager) refuseEvacuation(host model.NodeID) (err error) {
+func (m *moveCommands) refuseEvacuation(host model.NodeID) (err error) {
 	for _, c := range m.node.Pool().VMs() {
 		if c.Primary == host && c.Level != model.LevelNone {
 			err = cmp.Or(err, m.refuseUnbootable(&c, c.Partner(host)))
@@ -36,7 +36,7 @@ func (m *Manager) refuseEvacuation(host model.NodeID) (err error) {
 }
 
 // awaitGuest waits until the guest of a VM that was moved to a host runs there. It must not be called in the loop.
-func (m *Manager) awaitGuest(ctx context.Context, id model.VMID, host model.NodeID) error {
+func (m *moveCommands) awaitGuest(ctx context.Context, id model.VMID, host model.NodeID) error {
 	for deadline := time.Now().Add(cluster.CallTimeout); ; {
 		var c pool.Config
 		var vm, name string

@@ -37,7 +37,7 @@ type candidate struct {
 
 // inspectGuest parses the configuration in a protect command, and looks at the guest's domain. It returns nil if the command has no
 // configuration. The hypervisor can stall, so it must not be called in the loop.
-func (m *Manager) inspectGuest(r *v1.Protect, level model.Level) *candidate {
+func (m *protectCommands) inspectGuest(r *v1.Protect, level model.Level) *candidate {
 	if r.Config == "" {
 		return nil
 	}
@@ -56,7 +56,7 @@ func (m *Manager) inspectGuest(r *v1.Protect, level model.Level) *candidate {
 }
 
 // inspectCandidate is inspectGuest, and also looks at the disks that are to be mirrored.
-func (m *Manager) inspectCandidate(r *v1.Protect, level model.Level) (*candidate, error) {
+func (m *protectCommands) inspectCandidate(r *v1.Protect, level model.Level) (*candidate, error) {
 	c := m.inspectGuest(r, level)
 	if c == nil || c.specErr != nil || m.cfg.Hypervisor == nil || len(c.spec.Disks) == 0 || m.cfg.Volumes.Folder() == "" {
 		return c, nil
@@ -70,17 +70,6 @@ func (m *Manager) inspectCandidate(r *v1.Protect, level model.Level) (*candidate
 		c.disksErr = m.cfg.Volumes.Describe(r.Vm, c.spec, c.domain, c.disks)
 	}
 	return c, nil
-}
-
-// protectedHere returns the definitions of the VMs that may have data on devices of this host. A host that is no home can have a
-// recovery copy there, or a copy that is not deleted yet.
-func (m *Manager) protectedHere() (all []hypervisor.Definition) {
-	for _, c := range m.node.Pool().VMs() {
-		if definition, known := m.node.Definition(c.VM); known && (definition.Disks != nil || c.Homes.Has(m.node.Self())) {
-			all = append(all, definition)
-		}
-	}
-	return all
 }
 
 // maxDisks is how many disks of one guest the pool mirrors.

@@ -29,20 +29,8 @@ func (s survey) capacities(hosts model.NodeSet) map[model.NodeID]uint32 {
 	return found
 }
 
-// noPlace refuses a command with a reason of engine/policy.
-func (m *Manager) noPlace(why string, proposal placement.Proposal) answerError {
-	if _, hosts, found := strings.Cut(why, policy.ErrNoPlace.Error()); found {
-		why = "There is " + policy.ErrNoPlace.Error() + hosts
-	}
-	text := m.cfg.Placement.Named(why, proposal) + "."
-	if strings.Contains(text, " MiB ") {
-		text += " A protected VM keeps its memory reserved on both of its hosts, even while it is off."
-	}
-	return refuse(model.CodePolicy, text, "holdfast policies")
-}
-
 // reserve has a plan bring the log's rules up to date before its order is submitted.
-func (m *Manager) reserve(p *plan, proposal placement.Proposal) {
+func (m *admission) reserve(p *plan, proposal placement.Proposal) {
 	if !m.cfg.Placement.Active() {
 		return
 	}
@@ -56,7 +44,7 @@ func (m *Manager) reserve(p *plan, proposal placement.Proposal) {
 }
 
 // admitByRules refuses a level, or a new second home, that the placement rules do not allow for a VM of the pool.
-func (m *Manager) admitByRules(p *plan, s survey, level model.Level, second model.NodeID) error {
+func (m *admission) admitByRules(p *plan, s survey, level model.Level, second model.NodeID) error {
 	c, proposal := m.node.Pool().VM(p.order.VM), placement.Proposal{Capacities: s.capacities(model.Nodes(second))}
 	view := m.cfg.Placement.View(proposal)
 	err := view.Raise(c.VM, level)
@@ -75,7 +63,7 @@ func (m *Manager) admitByRules(p *plan, s survey, level model.Level, second mode
 // placeNew returns the host that the placement rules choose for the second copy of a new VM on this host, and has the plan reserve the
 // VM's memory. The first of the choices that has a place counts; each needs only Among and Named. It returns NoNode if none of their
 // hosts takes new copies at all, which the engine explains better.
-func (m *Manager) placeNew(p *plan, s survey, spec *guestconfig.Spec, choices ...policy.Request) (second model.NodeID, err error) {
+func (m *admission) placeNew(p *plan, s survey, spec *guestconfig.Spec, choices ...policy.Request) (second model.NodeID, err error) {
 	self, among := m.node.Self(), model.NodeSet(0)
 	for _, q := range choices {
 		among |= q.Among
@@ -105,7 +93,7 @@ func (m *Manager) placeNew(p *plan, s survey, spec *guestconfig.Spec, choices ..
 }
 
 // admitMemory refuses a new configuration for a VM of the pool if a host that has to keep memory for it would not have enough.
-func (m *Manager) admitMemory(id model.VMID, spec *guestconfig.Spec) error {
+func (m *admission) admitMemory(id model.VMID, spec *guestconfig.Spec) error {
 	proposal := placement.Proposal{VM: id, Name: m.node.VMName(id), MemoryMiB: inventory.MemoryMiB(spec)}
 	before, after := m.cfg.Placement.View(placement.Proposal{}), m.cfg.Placement.View(proposal)
 	var reasons []string
@@ -122,7 +110,7 @@ func (m *Manager) admitMemory(id model.VMID, spec *guestconfig.Spec) error {
 }
 
 // requireGroupLevel refuses another level than that of the VM's group.
-func (m *Manager) requireGroupLevel(vm string, level model.Level) error {
+func (m *admission) requireGroupLevel(vm string, level model.Level) error {
 	want := m.cfg.Placement.Policies().VM(vm)
 	if !want.HasLevel || want.Level == level {
 		return nil
@@ -132,7 +120,7 @@ func (m *Manager) requireGroupLevel(vm string, level model.Level) error {
 }
 
 // inspectPlace is for the question on which hosts a new VM should be.
-func (m *Manager) inspectPlace(ctx context.Context, r request) (planner, error) {
+func (m *admission) inspectPlace(ctx context.Context, r request) (planner, error) {
 	q := r.GetPlace()
 	level, known := model.ParseLevel(q.GetLevel())
 	if !known || q.GetVm() == "" || q.GetMemoryMib() == 0 {
@@ -143,7 +131,7 @@ func (m *Manager) inspectPlace(ctx context.Context, r request) (planner, error) 
 	return func(request) (*plan, error) { return nil, m.answerPlace(q, level, hosts) }, nil
 }
 
-func (m *Manager) answerPlace(q *v1.Place, level model.Level, hosts survey) error {
+func (m *admission) answerPlace(q *v1.Place, level model.Level, hosts survey) error {
 	if m.node.FindVM(q.Vm) != 0 {
 		return refuse(model.CodeExists, q.Vm+" is in the pool already.", api.Command("status", q.Vm))
 	}

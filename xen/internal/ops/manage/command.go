@@ -80,7 +80,7 @@ var unknownCommand = command{role: api.Operator, plan: func(request) (*plan, err
 	return nil, refuse(model.CodeInvalid, text, "holdfast version")
 }}
 
-func (m *Manager) commandOf(r request) command {
+func (m *runner) commandOf(r request) command {
 	if field := r.field(); field != nil {
 		return m.commands[string(field.Name())]
 	}
@@ -90,6 +90,8 @@ func (m *Manager) commandOf(r request) command {
 func always(request) bool { return true }
 
 func not(is func(request) bool) func(request) bool { return func(r request) bool { return !is(r) } }
+
+const noImpact = "Guests and their clients notice nothing."
 
 // says returns an impact that is always the same text. {vm} stands for the name of the VM.
 func says(text string) func(request, *plan) string {
@@ -128,24 +130,15 @@ const (
 	answerDelay = 5 * time.Second
 )
 
-// Do runs a command, and waits a while for its answer. A command with an OrderId that is known is not run again.
-func (m *Manager) Do(ctx context.Context, principal api.Giver, command *v1.DoRequest) (*v1.DoResponse, error) {
-	r := request{command, principal}
-	if mayGive := m.commandOf(r).browser; fromBrowser(ctx) && (r.Force || mayGive == nil || !mayGive(r)) {
-		return nil, api.DenyBrowser()
-	}
-	return m.dispatch(ctx, r, true)
-}
-
 func fromBrowser(ctx context.Context) bool { return api.CallerOf(ctx).Via == api.ViaBrowser }
 
 // do runs a command on this member.
-func (m *Manager) do(ctx context.Context, r request) (*v1.DoResponse, error) {
+func (m *runner) do(ctx context.Context, r request) (*v1.DoResponse, error) {
 	return m.dispatch(ctx, r, false)
 }
 
 // dispatch checks the caller's role before anything is read, opened or asked on its behalf, and runs the command.
-func (m *Manager) dispatch(ctx context.Context, r request, mayForward bool) (*v1.DoResponse, error) {
+func (m *runner) dispatch(ctx context.Context, r request, mayForward bool) (*v1.DoResponse, error) {
 	c := m.commandOf(r)
 	allowed, err := m.allows(c, r)
 	switch {
@@ -162,7 +155,7 @@ func (m *Manager) dispatch(ctx context.Context, r request, mayForward bool) (*v1
 }
 
 // execute inspects and plans a command that is authorized, and waits a while for its operation.
-func (m *Manager) execute(ctx context.Context, r request, c command) (_ *v1.DoResponse, err error) {
+func (m *runner) execute(ctx context.Context, r request, c command) (_ *v1.DoResponse, err error) {
 	planner := c.plan
 	if c.inspect != nil {
 		if planner, err = c.inspect(ctx, r); err != nil {
@@ -189,7 +182,7 @@ func (m *Manager) execute(ctx context.Context, r request, c command) (_ *v1.DoRe
 }
 
 // pending is the answer while an operation has none yet.
-func (m *Manager) pending(r request) *v1.DoResponse {
+func (m *runner) pending(r request) *v1.DoResponse {
 	n := m.node
 	c := n.Pool().VM(n.FindVM(r.GetStart().GetVm()))
 	answer := accepted(r.OrderId, cmp.Or(m.cfg.Status.DescribeCheck(&c), "Accepted, and still in progress."))

@@ -18,6 +18,12 @@ import (
 	"holdfast/xen/internal/vm/guestconfig"
 )
 
+// configCommands show and change the configuration of a VM.
+type configCommands struct {
+	*core
+	admission *admission
+}
+
 // A VM's configuration changes in two steps:
 //
 //	config   checks the change, and stores it as a node.PendingConfig. No host acts on that.
@@ -30,13 +36,13 @@ import (
 const codeNotConfirmed = "NOT_CONFIRMED"
 
 // inspectShowConfig hides a guest's secrets from all but an administrator at a shell.
-func (m *Manager) inspectShowConfig(ctx context.Context, r request) (planner, error) {
+func (m *configCommands) inspectShowConfig(ctx context.Context, r request) (planner, error) {
 	redact := r.principal.Role < api.Admin || fromBrowser(ctx)
 	return func(r request) (*plan, error) { return m.planShowConfig(r, redact) }, nil
 }
 
 // planShowConfig answers at once, because it has no order for the engine.
-func (m *Manager) planShowConfig(r request, redact bool) (*plan, error) {
+func (m *configCommands) planShowConfig(r request, redact bool) (*plan, error) {
 	p, err := m.planForVM(0, "config", r.GetShowConfig().GetVm())
 	if err != nil {
 		return nil, err
@@ -57,7 +63,7 @@ func (m *Manager) planShowConfig(r request, redact bool) (*plan, error) {
 	return nil, answerError{answer}
 }
 
-func (m *Manager) pendingChanges(s storedConfigs) []string {
+func (m *configCommands) pendingChanges(s storedConfigs) []string {
 	before, err := m.cfg.Toolstack.Parse(s.definition)
 	after, afterErr := m.cfg.Toolstack.Parse(hypervisor.Definition{Config: s.pending.Config})
 	if !s.hasPending || err != nil || afterErr != nil {
@@ -76,7 +82,7 @@ func describePending(vm, gets string, off bool, changes []string) string {
 }
 
 // inspectConfigure works out the configuration that a command asks for, and asks the hosts about it.
-func (m *Manager) inspectConfigure(ctx context.Context, r request) (planner, error) {
+func (m *configCommands) inspectConfigure(ctx context.Context, r request) (planner, error) {
 	asked := r.GetConfigure()
 	s, err := inLoop(m.node, func() storedConfigs { return m.storedConfigs(m.node.FindVM(asked.GetVm())) })
 	if err != nil {
@@ -109,7 +115,7 @@ func (m *Manager) inspectConfigure(ctx context.Context, r request) (planner, err
 
 // editPending returns a VM's pending configuration with the changes of a command. Its added disks are only the blank ones, and
 // those that were found earlier.
-func (m *Manager) editPending(s storedConfigs, asked *v1.Configure) (next node.PendingConfig, err error) {
+func (m *configCommands) editPending(s storedConfigs, asked *v1.Configure) (next node.PendingConfig, err error) {
 	edit, blank, err := editOf(asked)
 	if err != nil {
 		return next, err
@@ -156,7 +162,7 @@ func editOf(asked *v1.Configure) (edit guestconfig.Edit, blank []hypervisor.Disk
 func isZero[T uint32 | uint64](given *T) bool { return given != nil && *given == 0 }
 
 // planNoChange completes the plan of a command that leaves a VM with the configuration that it has.
-func (m *Manager) planNoChange(r request, p *plan, s storedConfigs) error {
+func (m *configCommands) planNoChange(r request, p *plan, s storedConfigs) error {
 	p.action, p.result = "discard the pending changes of "+p.vm, "The pending changes of "+p.vm+" were discarded."
 	if !s.hasPending {
 		p.action, p.result = "keep the configuration of "+p.vm, p.vm+" already has this configuration, and no pending changes."
@@ -167,7 +173,7 @@ func (m *Manager) planNoChange(r request, p *plan, s storedConfigs) error {
 }
 
 // planConfigure completes the plan that stores a pending configuration.
-func (m *Manager) planConfigure(r request, p *plan, change *reconfiguration) error {
+func (m *configCommands) planConfigure(r request, p *plan, change *reconfiguration) error {
 	if err := m.admitChange(p, change); err != nil {
 		return err
 	}
@@ -199,7 +205,7 @@ func confirmDiskRemoval(r request, p *plan) error {
 }
 
 // removesAnother reports whether a change removes a disk whose removal was not pending before.
-func (m *Manager) removesAnother(change *reconfiguration) bool {
+func (m *configCommands) removesAnother(change *reconfiguration) bool {
 	earlier, err := m.cfg.Toolstack.Parse(hypervisor.Definition{Config: change.pending.Config})
 	return slices.ContainsFunc(change.removed, func(d hypervisor.Disk) bool {
 		return !change.hasPending || err != nil || slices.Contains(earlier.DiskNames(), d.Name)
@@ -207,7 +213,7 @@ func (m *Manager) removesAnother(change *reconfiguration) bool {
 }
 
 // storePending has a plan write the document with the pending configuration.
-func (m *Manager) storePending(r request, p *plan, s storedConfigs, document any) error {
+func (m *configCommands) storePending(r request, p *plan, s storedConfigs, document any) error {
 	err := m.overwrite(r, p, node.PendingConfigKey(s.vm.VM), document)
 	p.renew = nil // the edit was made on top of what was pending, so it must not replace a concurrent one
 	p.followUp = func(context.Context) error {

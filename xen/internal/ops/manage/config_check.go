@@ -14,7 +14,7 @@ import (
 )
 
 // admitChange refuses a configuration that the VM's hosts could not run at its level, as protect would.
-func (m *Manager) admitChange(p *plan, change *reconfiguration) error {
+func (m *configCommands) admitChange(p *plan, change *reconfiguration) error {
 	c := m.node.Pool().VM(change.vm.VM)
 	if err := m.requireProtocol(model.Protocol8, m.node.Pool().Members().All(), "cannot change the configuration of a VM"); err != nil {
 		return err
@@ -32,17 +32,17 @@ func (m *Manager) admitChange(p *plan, change *reconfiguration) error {
 		err = cmp.Or(checkDiskSpace(more, primary), checkDiskSpace(more, second))
 	}
 	if err == nil && c.Recovery != model.NoNode {
-		err = checkRecoveryHost(after, m.surveyed(change.hosts, c.Recovery))
+		err = checkRecoveryHost(after, m.admission.surveyed(change.hosts, c.Recovery))
 	}
 	if err != nil {
 		return inadmissible(err)
 	}
-	return cmp.Or(m.admitMemory(c.VM, after), m.requireSurvey(p, change.hosts, c.Hosts()))
+	return cmp.Or(m.admission.admitMemory(c.VM, after), m.admission.requireSurvey(p, change.hosts, c.Hosts()))
 }
 
 // hostForChange returns a home as the survey found it, but with the memory free that the VM's present domain there gives back.
-func (m *Manager) hostForChange(change *reconfiguration, id model.NodeID) host {
-	h, c := m.surveyed(change.hosts, id), &change.vm
+func (m *configCommands) hostForChange(change *reconfiguration, id model.NodeID) host {
+	h, c := m.admission.surveyed(change.hosts, id), &change.vm
 	if change.homes[id].Guest || c.Level == model.LevelFT && c.Secondary == id {
 		h.Free += change.before.MemoryNeeded()
 	}
@@ -72,7 +72,7 @@ func checkDocumentSizes(change *reconfiguration) error {
 
 // describeRemoved says where the data of the disks that a change removes is kept, or returns "". tense is "is" or "will be".
 // With ended, it also says which of the copies lack something.
-func (m *Manager) describeRemoved(change *reconfiguration, tense string, ended bool) string {
+func (m *configCommands) describeRemoved(change *reconfiguration, tense string, ended bool) string {
 	c := &change.vm
 	var sentences []string
 	for _, d := range change.removed {

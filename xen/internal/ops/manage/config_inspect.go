@@ -31,7 +31,7 @@ type storedConfigs struct {
 	reachable model.NodeSet
 }
 
-func (m *Manager) storedConfigs(id model.VMID) storedConfigs {
+func (m *configCommands) storedConfigs(id model.VMID) storedConfigs {
 	n := m.node
 	s := storedConfigs{
 		vm: n.Pool().VM(id), revisions: m.configRevisions(id),
@@ -42,12 +42,12 @@ func (m *Manager) storedConfigs(id model.VMID) storedConfigs {
 	return s
 }
 
-func (m *Manager) configRevisions(id model.VMID) [2]uint64 {
+func (m *configCommands) configRevisions(id model.VMID) [2]uint64 {
 	return [2]uint64{m.definitionRevision(id), m.node.Pool().Document(node.PendingConfigKey(id)).Revision}
 }
 
 // stillStored reports whether what was read earlier still describes a VM.
-func (m *Manager) stillStored(s storedConfigs, id model.VMID) bool {
+func (m *configCommands) stillStored(s storedConfigs, id model.VMID) bool {
 	now := m.node.Pool().VM(id)
 	return s.vm.VM == id && s.revisions == m.configRevisions(id) && s.vm.Hosts() == now.Hosts()
 }
@@ -72,7 +72,7 @@ func (c *reconfiguration) changesDisks() bool {
 
 // inspectChange returns the definition that a VM would get, or why it cannot have that on any host. It may open devices, and it
 // asks the VM's hosts, so it must not be called in the loop.
-func (m *Manager) inspectChange(ctx context.Context, s storedConfigs, next node.PendingConfig) (c *reconfiguration, err error) {
+func (m *configCommands) inspectChange(ctx context.Context, s storedConfigs, next node.PendingConfig) (c *reconfiguration, err error) {
 	c, t := &reconfiguration{storedConfigs: s, next: next}, m.cfg.Toolstack
 	if c.before, err = t.Parse(s.definition); err != nil {
 		return nil, err
@@ -99,12 +99,12 @@ func (m *Manager) inspectChange(ctx context.Context, s storedConfigs, next node.
 }
 
 // surveyChange asks each host of a VM about the next configuration, with the names that the bridges have there.
-func (m *Manager) surveyChange(ctx context.Context, c *reconfiguration) (survey, error) {
+func (m *configCommands) surveyChange(ctx context.Context, c *reconfiguration) (survey, error) {
 	hosts, byConfig := survey{}, map[string]survey{}
 	for id := range c.vm.Hosts().All() {
 		config := m.cfg.Toolstack.RenameBridges(c.after.Definition, c.bridges[id]).Config
 		if byConfig[config] == nil {
-			answers, err := m.survey(ctx, "", config) // without a VM's name it is about this very configuration
+			answers, err := m.admission.survey(ctx, "", config) // without a VM's name it is about this very configuration
 			if err != nil {
 				return nil, err
 			}
@@ -131,7 +131,7 @@ func checkNICsDiffer(spec *guestconfig.Spec) error {
 func blankTarget(vm, name string) string { return "/dev/holdfast/" + url.PathEscape(vm) + "/" + name }
 
 // inspectDiskChanges completes the next definition with its disks.
-func (m *Manager) inspectDiskChanges(c *reconfiguration) (err error) {
+func (m *configCommands) inspectDiskChanges(c *reconfiguration) (err error) {
 	vm, present := c.definition.Name, c.definition.Disks
 	switch {
 	case c.definition.Shared != nil && !slices.EqualFunc(c.before.Disks, c.after.Disks, sameSharedDisk):
@@ -168,7 +168,7 @@ func sameTargets(a, b *guestconfig.Spec) bool {
 
 // inspectDisk checks the ith disk of the next configuration, and adds a new one to c.next.Added. known are the new disks whose size
 // is known from the command or from an earlier one.
-func (m *Manager) inspectDisk(c *reconfiguration, d guestconfig.Disk, i int, known []hypervisor.Disk) error {
+func (m *configCommands) inspectDisk(c *reconfiguration, d guestconfig.Disk, i int, known []hypervisor.Disk) error {
 	if slices.Contains(c.after.DiskNames()[:i], d.Name) {
 		return errors.New("the VM already has a disk of that name")
 	}
@@ -211,7 +211,7 @@ func ownerOf(d hypervisor.Disk) (model.NodeID, string) {
 }
 
 // inspectDevice returns a new disk that has its data on a device of this host.
-func (m *Manager) inspectDevice(c *reconfiguration, d guestconfig.Disk) (added hypervisor.Disk, err error) {
+func (m *configCommands) inspectDevice(c *reconfiguration, d guestconfig.Disk) (added hypervisor.Disk, err error) {
 	self, present := m.node.Self(), c.definition.Disks.All()
 	if c.vm.Primary != self {
 		return added, errors.New("a device can only be added on the host where the VM runs. Run this command there, or add a blank disk")

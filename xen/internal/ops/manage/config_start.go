@@ -15,7 +15,7 @@ import (
 )
 
 // startWithPending adds a VM's pending configuration, if it has one, to the plan that switches it on.
-func (m *Manager) startWithPending(p *plan, c *pool.Config) error {
+func (m *configCommands) startWithPending(p *plan, c *pool.Config) error {
 	pending, found := m.node.PendingConfig(c.VM)
 	if !found {
 		return nil
@@ -45,7 +45,7 @@ func discardAdvice(vm string) string {
 
 // awaitSettled waits until the homes of a VM that is off have released its guest and its disks. It does not wait for a host that does
 // not answer, nor for a disk that has stalled. It must not be called in the loop.
-func (m *Manager) awaitSettled(ctx context.Context, id model.VMID) error {
+func (m *configCommands) awaitSettled(ctx context.Context, id model.VMID) error {
 	for ended := time.Now(); time.Since(ended) < checkStall && ctx.Err() == nil; m.node.Sleep(hostPoll) {
 		var c pool.Config
 		var homes model.NodeSet
@@ -70,7 +70,7 @@ func (m *Manager) awaitSettled(ctx context.Context, id model.VMID) error {
 
 // applyPending has a plan's order replace the VM's definition. If that is not possible, the plan starts the VM as it was and says why:
 // a VM that runs matters more than its new configuration. It must not be called in the loop.
-func (m *Manager) applyPending(ctx context.Context, p *plan) error {
+func (m *configCommands) applyPending(ctx context.Context, p *plan) error {
 	s, err := inLoop(m.node, func() storedConfigs { return m.storedConfigs(p.order.VM) })
 	if err != nil || !s.hasPending || !s.vm.Off {
 		return err
@@ -92,7 +92,7 @@ func (m *Manager) applyPending(ctx context.Context, p *plan) error {
 }
 
 // switchOnWith puts the next definition into a plan's order, or returns why the VM cannot have it now and leaves the plan alone.
-func (m *Manager) switchOnWith(p *plan, change *reconfiguration) error {
+func (m *configCommands) switchOnWith(p *plan, change *reconfiguration) error {
 	trial := *p
 	if err := cmp.Or(m.checkEnded(change), m.admitChange(&trial, change), setDefinition(&trial.order, change.after.Definition)); err != nil {
 		return err
@@ -118,7 +118,7 @@ func (m *Manager) switchOnWith(p *plan, change *reconfiguration) error {
 
 // checkEnded returns an error unless it is certain that nothing uses the present configuration any more. A primary that is cut off
 // may still run the guest, and would take it for one with the new configuration when it returns.
-func (m *Manager) checkEnded(change *reconfiguration) error {
+func (m *configCommands) checkEnded(change *reconfiguration) error {
 	c := &change.vm
 	if _, restoring := volume.PendingRestore(m.node, c); restoring { // its backup is laid out for the present disks
 		return errors.New("a backup is being restored")

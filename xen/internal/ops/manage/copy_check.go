@@ -21,7 +21,7 @@ const (
 )
 
 // checkCopies has the hosts of a VM check their copies, and waits a few seconds for the results.
-func (m *Manager) checkCopies(ctx context.Context, vm string) {
+func (m *core) checkCopies(ctx context.Context, vm string) {
 	var c pool.Config
 	var homes model.NodeSet
 	if m.node.Do(func() { c = m.node.Pool().VM(m.node.FindVM(vm)); homes = c.Homes & m.heard() }) != nil || homes.Empty() {
@@ -33,7 +33,7 @@ func (m *Manager) checkCopies(ctx context.Context, vm string) {
 }
 
 // awaitChecks has hosts check their copies of a VM, and waits until all are done, one has found a change, or the checks have stalled.
-func (m *Manager) awaitChecks(ctx context.Context, c *pool.Config, hosts model.NodeSet) {
+func (m *core) awaitChecks(ctx context.Context, c *pool.Config, hosts model.NodeSet) {
 	var checked int64
 	for first, progressed, pause := true, time.Now(), hostPoll; ; first, pause = false, min(2*pause, time.Second) {
 		homes := m.cfg.Inventory.AskHomes(ctx, c, hosts, first)
@@ -56,5 +56,23 @@ func (m *Manager) awaitChecks(ctx context.Context, c *pool.Config, hosts model.N
 		case <-ctx.Done():
 			return
 		}
+	}
+}
+
+// shutdownPoll is how often a host is asked whether a guest still runs.
+const shutdownPoll = 500 * time.Millisecond
+
+// awaitShutdown waits until the guest of a VM that was switched off has ended: until then it needs its disks. It does not wait for
+// a host that does not answer, nor for a VM that is on again, which the engine refuses to forget. It must not be called in the
+// loop.
+func (m *core) awaitShutdown(ctx context.Context, c *pool.Config) error {
+	for {
+		if off, err := inLoop(m.node, func() bool { return m.node.Pool().VM(c.VM).Off }); !off {
+			return err
+		}
+		if reply, err := m.cfg.Cluster.Call(ctx, c.Primary, cluster.Request{Runs: c.VM}); err != nil || !reply.Runs {
+			return ctx.Err()
+		}
+		m.node.Sleep(shutdownPoll)
 	}
 }

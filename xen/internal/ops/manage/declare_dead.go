@@ -9,8 +9,14 @@ import (
 	"holdfast/xen/api"
 )
 
+// lastResortCommands let a person decide what the pool cannot know, at the risk of losing data.
+type lastResortCommands struct {
+	*core
+	runner *runner
+}
+
 // planDeclareDead plans to let this member decide without quorum, because a person knows that another one is switched off.
-func (m *Manager) planDeclareDead(r request) (*plan, error) {
+func (m *lastResortCommands) planDeclareDead(r request) (*plan, error) {
 	p, err := m.planForMember(model.OrderDeclareDead, "declare-dead", r.GetDeclareDead().GetMember())
 	if err != nil {
 		return nil, err
@@ -32,7 +38,7 @@ func (m *Manager) planDeclareDead(r request) (*plan, error) {
 }
 
 // outcomeWithout says what becomes of a VM when one of its hosts is declared dead, as far as this member knows.
-func (m *Manager) outcomeWithout(c *pool.Config, dead model.NodeID) string {
+func (m *lastResortCommands) outcomeWithout(c *pool.Config, dead model.NodeID) string {
 	switch n := m.node; {
 	case c.Primary == n.Self():
 		return "continues to run here"

@@ -9,7 +9,7 @@ import (
 
 // planDiscardCopy plans to give up the diverged copy that a host has kept after a split brain. Only that host knows for certain
 // that it has one.
-func (m *Manager) planDiscardCopy(r request) (*plan, error) {
+func (m *lastResortCommands) planDiscardCopy(r request) (*plan, error) {
 	on := r.GetDiscardCopy().GetOn()
 	p, host, err := m.planForCopy(model.OrderDiscardCopy, "discard-copy", r.GetDiscardCopy().GetVm(), on)
 	if err != nil {

@@ -10,9 +10,10 @@ import (
 	"holdfast/xen/internal/ops/upgrade"
 )
 
-// These commands disrupt a member on purpose. Packages upgrade and drill carry them out, without the engine.
+// disruptionCommands disrupt a member on purpose. Packages upgrade and drill carry them out, without the engine.
+type disruptionCommands struct{ *core }
 
-func (m *Manager) inspectRestartDaemon(ctx context.Context, r request) (planner, error) {
+func (m *disruptionCommands) inspectRestartDaemon(ctx context.Context, r request) (planner, error) {
 	name := r.GetRestartDaemon().GetMember()
 	restart := func(ctx context.Context, id model.NodeID) (string, error) {
 		return m.cfg.Upgrade.Restart(ctx, id, r.principal.Name, r.DryRun)
@@ -29,7 +30,7 @@ func (m *Manager) inspectRestartDaemon(ctx context.Context, r request) (planner,
 	}, nil
 }
 
-func (m *Manager) inspectDrill(ctx context.Context, r request) (planner, error) {
+func (m *disruptionCommands) inspectDrill(ctx context.Context, r request) (planner, error) {
 	name := r.GetDrill().GetMember()
 	preview, obstacle := m.preview(ctx, r, name, m.cfg.Drill.Preview)
 	return func(r request) (*plan, error) {
@@ -59,7 +60,7 @@ func confirmDrill(r request, p *plan) error {
 type disruption func(context.Context, model.NodeID) (string, error)
 
 // preview returns the answer to a dry run. For any other request the planner knows all that it needs.
-func (m *Manager) preview(ctx context.Context, r request, name string, check disruption) (string, error) {
+func (m *disruptionCommands) preview(ctx context.Context, r request, name string, check disruption) (string, error) {
 	id, err := inLoop(m.node, func() model.NodeID { return m.node.FindMember(name) })
 	if err != nil || id == model.NoNode || !r.DryRun {
 		return "", err
@@ -68,7 +69,7 @@ func (m *Manager) preview(ctx context.Context, r request, name string, check dis
 	return text, answerRefusal(err)
 }
 
-func (m *Manager) planDisruption(command, name string, do disruption) (*plan, error) {
+func (m *disruptionCommands) planDisruption(command, name string, do disruption) (*plan, error) {
 	p, err := m.planForMember(0, command, name)
 	if err != nil {
 		return nil, err

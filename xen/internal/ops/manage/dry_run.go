@@ -20,7 +20,7 @@ type judgement struct {
 }
 
 // executor returns the member that would carry out a plan's order.
-func (m *Manager) executor(p *plan) model.NodeID {
+func (m *runner) executor(p *plan) model.NodeID {
 	switch c := m.node.Pool().VM(p.order.VM); p.order.Kind {
 	case model.OrderLevel, model.OrderMigrate, model.OrderHandOver, model.OrderReplaceHome, model.OrderFailBack:
 		return c.Primary
@@ -33,7 +33,7 @@ func (m *Manager) executor(p *plan) model.NodeID {
 }
 
 // dryRun answers an operation that this member has nothing against.
-func (m *Manager) dryRun(r request, op *operation) {
+func (m *runner) dryRun(r request, op *operation) {
 	p := op.plan
 	if impact := m.commandOf(r).impact; p.impact == "" && impact != nil {
 		p.impact = impact(r, p)
@@ -71,7 +71,7 @@ func (m *Manager) dryRun(r request, op *operation) {
 }
 
 // answerJudge is the other side of dryRun.
-func (m *Manager) answerJudge(_ context.Context, _ model.NodeID, order *model.Order) (*judgement, error) {
+func (m *runner) answerJudge(_ context.Context, _ model.NodeID, order *model.Order) (*judgement, error) {
 	return inLoop(m.node, func() *judgement {
 		if m.node.Moot(order) {
 			return &judgement{}

@@ -13,21 +13,21 @@ import (
 	"holdfast/xen/internal/core/node"
 )
 
-// These commands empty a host, or take that back.
+// The commands maintain and leave empty a host, and resume takes that back.
 
 // listGuestsWait is how long they wait for the host's list of guests. A host with a hung toolstack is one that needs maintenance.
 const listGuestsWait = 3 * time.Second
 
-func (m *Manager) inspectMaintain(ctx context.Context, r request) (planner, error) {
+func (m *moveCommands) inspectMaintain(ctx context.Context, r request) (planner, error) {
 	return m.inspectEvacuation(ctx, r.GetMaintain().GetMember(), m.planMaintain)
 }
 
-func (m *Manager) inspectLeave(ctx context.Context, r request) (planner, error) {
+func (m *moveCommands) inspectLeave(ctx context.Context, r request) (planner, error) {
 	return m.inspectEvacuation(ctx, r.GetLeave().GetMember(), m.planLeave)
 }
 
 // inspectEvacuation adds a warning to a plan if the host has guests that the pool will not move. It must not be called in the loop.
-func (m *Manager) inspectEvacuation(ctx context.Context, name string, planner planner) (planner, error) {
+func (m *moveCommands) inspectEvacuation(ctx context.Context, name string, planner planner) (planner, error) {
 	host, err := inLoop(m.node, func() model.NodeSet {
 		return model.Nodes(m.node.FindMember(name)) & m.node.Pool().Members().Hosts & m.heard()
 	})
@@ -51,7 +51,7 @@ func (m *Manager) inspectEvacuation(ctx context.Context, name string, planner pl
 	}, nil
 }
 
-func (m *Manager) planMaintain(r request) (*plan, error) {
+func (m *moveCommands) planMaintain(r request) (*plan, error) {
 	p, err := m.planForMember(model.OrderMaintain, "maintain", r.GetMaintain().GetMember())
 	if err != nil {
 		return nil, err
@@ -72,7 +72,7 @@ func (m *Manager) planMaintain(r request) (*plan, error) {
 	return p, nil
 }
 
-func (m *Manager) planLeave(r request) (*plan, error) {
+func (m *moveCommands) planLeave(r request) (*plan, error) {
 	p, err := m.planForMember(model.OrderLeave, "leave", r.GetLeave().GetMember())
 	if err != nil {
 		return nil, err
@@ -89,7 +89,7 @@ func (m *Manager) planLeave(r request) (*plan, error) {
 const resumeImpact = noImpact + " VMs stay where they are, unless a policy moves one at level ft, which pauses it briefly."
 
 // planResume plans to end a host's maintenance or, if it is leaving, to cancel that.
-func (m *Manager) planResume(r request) (*plan, error) {
+func (m *moveCommands) planResume(r request) (*plan, error) {
 	p, err := m.planForMember(model.OrderResume, "resume", r.GetResume().GetMember())
 	if err != nil {
 		return nil, err
@@ -113,7 +113,7 @@ func (m *Manager) planResume(r request) (*plan, error) {
 }
 
 // undoLateJoin removes a host again that had left just before its leave was cancelled. The pool has dropped its name and key by then.
-func (m *Manager) undoLateJoin(ctx context.Context, host model.NodeID) error {
+func (m *moveCommands) undoLateJoin(ctx context.Context, host model.NodeID) error {
 	known, err := inLoop(m.node, func() bool {
 		return m.node.Pool().Document(model.DocumentKey{Node: host, Number: node.DocumentMember}).Data != ""
 	})
@@ -124,7 +124,7 @@ func (m *Manager) undoLateJoin(ctx context.Context, host model.NodeID) error {
 }
 
 // evacuationImpact says what happens to the VMs that run on a host when it is to be emptied.
-func (m *Manager) evacuationImpact(_ request, p *plan) string {
+func (m *moveCommands) evacuationImpact(_ request, p *plan) string {
 	const crash = "are stopped without a shutdown and booted on their other host"
 	var reboot, pause, rebootLater, pauseLater, stay []string
 	host, members := p.order.Node, m.node.Pool().Members()
@@ -166,7 +166,7 @@ func (m *Manager) evacuationImpact(_ request, p *plan) string {
 	return strings.Join(sentences, " ")
 }
 
-func (m *Manager) leaveImpact(r request, p *plan) string {
+func (m *moveCommands) leaveImpact(r request, p *plan) string {
 	member := p.order.Node
 	if member == m.node.Pool().Members().Witness {
 		return noImpact + " Without a witness, a pool of two hosts loses its quorum when one of them fails."

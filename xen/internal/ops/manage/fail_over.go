@@ -12,12 +12,12 @@ import (
 	"holdfast/xen/internal/core/events"
 )
 
-func (m *Manager) inspectFailOver(ctx context.Context, r request) (planner, error) {
+func (m *recoveryCommands) inspectFailOver(ctx context.Context, r request) (planner, error) {
 	return m.planFailOver, m.refreshRecovery(ctx, r.GetFailOver().GetVm())
 }
 
 // planFailOver plans to start a VM from its recovery copy.
-func (m *Manager) planFailOver(r request) (*plan, error) {
+func (m *recoveryCommands) planFailOver(r request) (*plan, error) {
 	p, c, err := m.planForRecovery(model.OrderFailOver, r.GetFailOver().GetVm(), "recovery", "start")
 	if err != nil {
 		return nil, err
@@ -44,7 +44,7 @@ func (m *Manager) planFailOver(r request) (*plan, error) {
 }
 
 // hears returns the members that another one last said it hears, or none if it is silent itself.
-func (m *Manager) hears(id model.NodeID) model.NodeSet {
+func (m *recoveryCommands) hears(id model.NodeID) model.NodeSet {
 	for _, other := range m.node.Others() {
 		if other.ID == id && other.Heard {
 			return other.Hears
@@ -54,7 +54,7 @@ func (m *Manager) hears(id model.NodeID) model.NodeSet {
 }
 
 // failOverDoubts returns a line for each sign that a VM's site is not lost.
-func (m *Manager) failOverDoubts(c *pool.Config) string {
+func (m *recoveryCommands) failOverDoubts(c *pool.Config) string {
 	var lines strings.Builder
 	n := m.node
 	_, reached := n.Reach()
@@ -68,7 +68,7 @@ func (m *Manager) failOverDoubts(c *pool.Config) string {
 	return lines.String()
 }
 
-func (m *Manager) explainFailOver(p *plan, c *pool.Config, code model.Code, point string) error {
+func (m *recoveryCommands) explainFailOver(p *plan, c *pool.Config, code model.Code, point string) error {
 	n, primary := m.node, m.node.MemberName(c.Primary)
 	switch {
 	case code == model.CodeRunning || code == model.CodeNoMajority && m.heard().Has(c.Primary):
@@ -82,17 +82,17 @@ func (m *Manager) explainFailOver(p *plan, c *pool.Config, code model.Code, poin
 	return m.explainRecoveryHost(p, c, code)
 }
 
-func (m *Manager) inspectFailBack(ctx context.Context, r request) (planner, error) {
+func (m *recoveryCommands) inspectFailBack(ctx context.Context, r request) (planner, error) {
 	return m.planFailBack, m.refreshRecovery(ctx, r.GetFailBack().GetVm())
 }
 
-func (m *Manager) failBackImpact(_ request, p *plan) string {
+func (m *recoveryCommands) failBackImpact(_ request, p *plan) string {
 	return fmt.Sprintf("%s is stopped without a shutdown, and boots on %s with all that it has written to its disks. Its clients lose "+
 		"their connections.", p.vm, m.node.MemberName(m.node.Pool().VM(p.order.VM).Recovery))
 }
 
 // planFailBack plans to return a VM to the hosts that it had before a fail-over.
-func (m *Manager) planFailBack(r request) (*plan, error) {
+func (m *recoveryCommands) planFailBack(r request) (*plan, error) {
 	p, c, err := m.planForRecovery(model.OrderFailBack, r.GetFailBack().GetVm(), "fail-back")
 	if err != nil {
 		return nil, err
@@ -113,7 +113,7 @@ func (m *Manager) planFailBack(r request) (*plan, error) {
 	return p, nil
 }
 
-func (m *Manager) explainFailBack(p *plan, c *pool.Config, code model.Code, why string) error {
+func (m *recoveryCommands) explainFailBack(p *plan, c *pool.Config, code model.Code, why string) error {
 	to, retry := m.node.MemberName(c.Recovery), p.command+" --when-ready"
 	switch percent := m.cfg.Status.Recovery(c).CopiedPercent; {
 	case code == model.CodeNoAnswer && m.heard().Has(c.Primary):
@@ -129,7 +129,7 @@ func (m *Manager) explainFailBack(p *plan, c *pool.Config, code model.Code, why 
 }
 
 // refreshRecovery asks the hosts how old the recovery copies are. That may wait for dead hosts, so a mistyped name skips it.
-func (m *Manager) refreshRecovery(ctx context.Context, vm string) error {
+func (m *recoveryCommands) refreshRecovery(ctx context.Context, vm string) error {
 	known, err := inLoop(m.node, func() bool { return m.node.FindVM(vm) != 0 })
 	if known {
 		m.cfg.Status.RefreshRecovery(ctx)

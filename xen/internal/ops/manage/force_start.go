@@ -19,7 +19,7 @@ type copyAnswer struct {
 }
 
 // askCopy asks a host what its copy holds. Unknown names are left to the planner. It must not be called in the loop.
-func (m *Manager) askCopy(ctx context.Context, vm, on string) (a copyAnswer) {
+func (m *lastResortCommands) askCopy(ctx context.Context, vm, on string) (a copyAnswer) {
 	var id model.VMID
 	var host model.NodeID
 	var heard bool
@@ -38,7 +38,7 @@ func (m *Manager) askCopy(ctx context.Context, vm, on string) (a copyAnswer) {
 
 // refuseIncomplete refuses to start a VM from a copy that is no state of its disks. The host checks that again, so a home
 // that has not said is not refused here.
-func (m *Manager) refuseIncomplete(c *pool.Config, host model.NodeID, a copyAnswer) error {
+func (m *lastResortCommands) refuseIncomplete(c *pool.Config, host model.NodeID, a copyAnswer) error {
 	vm, on := m.node.VMName(c.VM), m.node.MemberName(host)
 	switch {
 	case c.Shared || a.err != nil && c.Homes.Has(host):
@@ -53,13 +53,13 @@ func (m *Manager) refuseIncomplete(c *pool.Config, host model.NodeID, a copyAnsw
 	return nil
 }
 
-func (m *Manager) inspectForceStart(ctx context.Context, r request) (planner, error) {
+func (m *lastResortCommands) inspectForceStart(ctx context.Context, r request) (planner, error) {
 	answer := m.askCopy(ctx, r.GetForceStart().GetVm(), r.GetForceStart().GetOn())
 	return func(r request) (*plan, error) { return m.planForceStart(r, answer) }, nil
 }
 
 // planForceStart plans to start a VM from a copy that may lack acknowledged writes.
-func (m *Manager) planForceStart(r request, answer copyAnswer) (*plan, error) {
+func (m *lastResortCommands) planForceStart(r request, answer copyAnswer) (*plan, error) {
 	on := r.GetForceStart().GetOn()
 	p, host, err := m.planForCopy(model.OrderForceStart, "force-start", r.GetForceStart().GetVm(), on)
 	if err != nil {

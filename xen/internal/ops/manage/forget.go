@@ -5,22 +5,23 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	"holdfast/xen/api"
 	"holdfast/xen/internal/core/events"
-	"holdfast/xen/internal/pool/cluster"
 )
 
-func (m *Manager) inspectForget(ctx context.Context, r request) (planner, error) {
+// forgetCommand removes a VM from the pool.
+type forgetCommand struct{ *core }
+
+func (m *forgetCommand) inspectForget(ctx context.Context, r request) (planner, error) {
 	m.checkCopies(ctx, r.GetForget().GetVm())
 	return m.planForget, nil
 }
 
 // planForget plans to remove a VM from the pool, and to hand its disks back.
-func (m *Manager) planForget(r request) (*plan, error) {
+func (m *forgetCommand) planForget(r request) (*plan, error) {
 	p, err := m.planForVM(model.OrderForget, "forget", r.GetForget().GetVm())
 	if err != nil {
 		return nil, err
@@ -41,7 +42,7 @@ func (m *Manager) planForget(r request) (*plan, error) {
 }
 
 // planHandBack adds to a plan what has to be said and recorded about the devices that a guest brought.
-func (m *Manager) planHandBack(p *plan, c *pool.Config, own *staleDisks, force bool) error {
+func (m *forgetCommand) planHandBack(p *plan, c *pool.Config, own *staleDisks, force bool) error {
 	host, devices, stale := m.node.MemberName(own.Host), events.List(own.Devices), own.Newest != ""
 	switch {
 	case stale && c.Homes.Has(own.Host) && !force: // on a host without a copy, nothing could bring it up to date
@@ -74,7 +75,7 @@ func (m *Manager) planHandBack(p *plan, c *pool.Config, own *staleDisks, force b
 
 // ownDisks returns the devices that a guest brought, or nil if there are none. Newest is empty if they have its newest data.
 // former says that the copy has left them.
-func (m *Manager) ownDisks(c *pool.Config) (own *staleDisks, former bool) {
+func (m *forgetCommand) ownDisks(c *pool.Config) (own *staleDisks, former bool) {
 	definition, _ := m.node.Definition(c.VM)
 	if definition.Disks == nil {
 		return nil, false
@@ -111,26 +112,8 @@ func (m *Manager) ownDisks(c *pool.Config) (own *staleDisks, former bool) {
 }
 
 // releasedCopy says where the copy that a host made of a VM's disks will be after forget.
-func (m *Manager) releasedCopy(c *pool.Config, host model.NodeID) string {
+func (m *forgetCommand) releasedCopy(c *pool.Config, host model.NodeID) string {
 	home, _ := m.cfg.Inventory.Home(c, host)
 	folder := cmp.Or(home.Released, "the folder "+m.node.VMName(c.VM)+".released beside its other copies")
 	return fmt.Sprintf("on %s, in %s", m.node.MemberName(host), folder)
-}
-
-// shutdownPoll is how often a host is asked whether a guest still runs.
-const shutdownPoll = 500 * time.Millisecond
-
-// awaitShutdown waits until the guest of a VM that was switched off has ended: until then it needs its disks. It does not wait for
-// a host that does not answer, nor for a VM that is on again, which the engine refuses to forget. It must not be called in the
-// loop.
-func (m *Manager) awaitShutdown(ctx context.Context, c *pool.Config) error {
-	for {
-		if off, err := inLoop(m.node, func() bool { return m.node.Pool().VM(c.VM).Off }); !off {
-			return err
-		}
-		if reply, err := m.cfg.Cluster.Call(ctx, c.Primary, cluster.Request{Runs: c.VM}); err != nil || !reply.Runs {
-			return ctx.Err()
-		}
-		m.node.Sleep(shutdownPoll)
-	}
 }

@@ -36,7 +36,7 @@ type forwarded struct {
 var lenient = protojson.UnmarshalOptions{DiscardUnknown: true}
 
 // doOnHost runs a command on the host that its row names.
-func (m *Manager) doOnHost(ctx context.Context, r request, c command) (*v1.DoResponse, error) {
+func (m *runner) doOnHost(ctx context.Context, r request, c command) (*v1.DoResponse, error) {
 	var name string
 	var host model.NodeID
 	var answer *v1.DoResponse
@@ -66,7 +66,7 @@ func (m *Manager) doOnHost(ctx context.Context, r request, c command) (*v1.DoRes
 }
 
 // route returns the host that is to run a command, or the answer if there is none.
-func (m *Manager) route(r request, name string) (model.NodeID, *v1.DoResponse) {
+func (m *runner) route(r request, name string) (model.NodeID, *v1.DoResponse) {
 	if name == "" {
 		return m.node.Self(), nil
 	}
@@ -84,9 +84,9 @@ func (m *Manager) route(r request, name string) (model.NodeID, *v1.DoResponse) {
 	return host, nil
 }
 
-func (m *Manager) wasForwarded(r request) bool { return slices.Contains(m.forwarded, r.OrderId) }
+func (m *runner) wasForwarded(r request) bool { return slices.Contains(m.forwarded, r.OrderId) }
 
-func (m *Manager) forward(ctx context.Context, r request, host model.NodeID) (*v1.DoResponse, error) {
+func (m *runner) forward(ctx context.Context, r request, host model.NodeID) (*v1.DoResponse, error) {
 	command, err := protojson.Marshal(r.DoRequest)
 	if err != nil {
 		return nil, err
@@ -112,7 +112,7 @@ func noAnswerFrom(host string, sent bool) *v1.DoResponse {
 }
 
 // answerForwarded is the other side of forward.
-func (m *Manager) answerForwarded(ctx context.Context, _ model.NodeID, f *forwarded) (*json.RawMessage, error) {
+func (m *runner) answerForwarded(ctx context.Context, _ model.NodeID, f *forwarded) (*json.RawMessage, error) {
 	r := request{&v1.DoRequest{}, api.Giver{Name: f.Principal, Role: f.Role}}
 	if err := lenient.Unmarshal(f.Request, r.DoRequest); err != nil {
 		return nil, err

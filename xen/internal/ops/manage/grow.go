@@ -9,9 +9,14 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/api"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/pool/cluster"
 )
+
+// growCommand enlarges the disks of a VM.
+type growCommand struct {
+	*core
+	runner *runner
+}
 
 // How a VM's disks grow while the guest uses them:
 //
@@ -31,16 +36,16 @@ const growImpact = "{vm} keeps running, and sees the larger disk. Its partitions
 
 // hostOfGrowth returns the host of the VM. If that does not respond, this member says why it cannot run the command. One without a
 // disk is about the devices that the operator has enlarged on this host.
-func (m *Manager) hostOfGrowth(r request) string {
+func (m *growCommand) hostOfGrowth(r request) string {
 	c := m.node.Pool().VM(m.node.FindVM(r.GetGrow().GetVm()))
-	if r.GetGrow().GetDisk() != "" && (m.heard().Has(c.Primary) || m.wasForwarded(r)) {
+	if r.GetGrow().GetDisk() != "" && (m.heard().Has(c.Primary) || m.runner.wasForwarded(r)) {
 		return m.node.MemberName(c.Primary)
 	}
 	return ""
 }
 
 // inspectGrow finds out the sizes that the disks are to have, for which it may open their devices.
-func (m *Manager) inspectGrow(ctx context.Context, r request) (planner, error) {
+func (m *growCommand) inspectGrow(ctx context.Context, r request) (planner, error) {
 	var g growth
 	var definition hypervisor.Definition
 	var homes model.NodeSet
@@ -64,7 +69,7 @@ func (m *Manager) inspectGrow(ctx context.Context, r request) (planner, error) {
 
 // checkOwnDevices returns an error if a device that the guest brought on this host is too small for its grown disk. The pool enlarges
 // only the files that it has created. It must not be called in the loop.
-func (m *Manager) checkOwnDevices(definition hypervisor.Definition, grown *hypervisor.Disks) error {
+func (m *growCommand) checkOwnDevices(definition hypervisor.Definition, grown *hypervisor.Disks) error {
 	largest, err := m.cfg.Volumes.Grown(definition, "", 0)
 	if err != nil {
 		return err
@@ -81,7 +86,7 @@ const methodCheckGrowth = "manage.check-growth"
 
 // checkOtherDevices has a VM's other home do checkOwnDevices. If that cannot be asked, the growth itself finds out. It must not be
 // called in the loop.
-func (m *Manager) checkOtherDevices(ctx context.Context, host model.NodeID, g growth) error {
+func (m *growCommand) checkOtherDevices(ctx context.Context, host model.NodeID, g growth) error {
 	if host == model.NoNode {
 		return nil
 	}
@@ -97,7 +102,7 @@ func (m *Manager) checkOtherDevices(ctx context.Context, host model.NodeID, g gr
 }
 
 // answerCheckGrowth is the other side of checkOtherDevices.
-func (m *Manager) answerCheckGrowth(_ context.Context, _ model.NodeID, q *cluster.GrowRequest) (*struct{}, error) {
+func (m *growCommand) answerCheckGrowth(_ context.Context, _ model.NodeID, q *cluster.GrowRequest) (*struct{}, error) {
 	definition, err := inLoop(m.node, func() hypervisor.Definition {
 		definition, _ := m.node.Definition(q.VM)
 		return definition
@@ -109,7 +114,7 @@ func (m *Manager) answerCheckGrowth(_ context.Context, _ model.NodeID, q *cluste
 }
 
 // planGrow plans to give a VM that runs on this host larger disks.
-func (m *Manager) planGrow(r request, g growth) (*plan, error) {
+func (m *growCommand) planGrow(r request, g growth) (*plan, error) {
 	p, err := m.planForVM(model.OrderGrow, "grow", r.GetGrow().GetVm())
 	if err == nil {
 		err = m.refuseShared(p, " Enlarge the disk on the storage.")
@@ -157,13 +162,4 @@ func (m *Manager) planGrow(r request, g growth) (*plan, error) {
 		return order.Expect != before && unchanged()
 	}
 	return p, nil
-}
-
-func (m *Manager) hasVolume(id model.VMID) bool {
-	v := m.cfg.Guests.Get(id)
-	return v != nil && v.Volume() != nil
-}
-
-func (m *Manager) definitionRevision(id model.VMID) uint64 {
-	return m.node.Pool().Document(model.DocumentKey{VM: id, Number: node.DocumentDefinition}).Revision
 }

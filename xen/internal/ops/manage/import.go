@@ -16,10 +16,23 @@ import (
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/base/iolock"
 	"holdfast/xen/internal/base/staging"
 	"holdfast/xen/internal/vm/guestconfig"
 	"holdfast/xen/internal/vm/volume"
 )
+
+// importCommands add a VM whose disks the caller writes.
+type importCommands struct {
+	*core
+	runner    *runner
+	admission *admission
+	protect   *protectCommands
+
+	// These coordinate the goroutines that work on staged disks. The loop does not use them.
+	mu      iolock.Mutex  // held while the state of an import is decided or changed
+	created chan struct{} // wakes cleanUpImports; it has room for one
+}
 
 // An import is two commands, and the caller writes the disks in between. So the daemon parses no foreign format, and can restart meanwhile:
 //
@@ -36,7 +49,7 @@ type newVM struct {
 }
 
 // inspectImport is for all commands of an import.
-func (m *Manager) inspectImport(ctx context.Context, r request) (planner, error) {
+func (m *importCommands) inspectImport(ctx context.Context, r request) (planner, error) {
 	vm := &newVM{Import: r.GetImportVm()}
 	if err := m.locateImport(vm); err != nil {
 		return failing(err), nil
@@ -48,15 +61,15 @@ func (m *Manager) inspectImport(ctx context.Context, r request) (planner, error)
 	if err != nil {
 		return func(request) (*plan, error) { return nil, m.invalid(err) }, nil
 	}
-	if vm.hosts, err = m.survey(ctx, vm.Vm, config); err != nil {
+	if vm.hosts, err = m.admission.survey(ctx, vm.Vm, config); err != nil {
 		return nil, err
 	}
 	protect := &v1.Protect{Vm: vm.Vm, Level: vm.Level, Config: config, Second: vm.Second, Boot: true}
-	if vm.candidate, err = m.inspectCandidate(protect, vm.level); err != nil {
+	if vm.candidate, err = m.protect.inspectCandidate(protect, vm.level); err != nil {
 		return nil, err
 	}
 	vm.describeDisks(m.node.Self())
-	vm.elsewhere = m.othersWithDomain(ctx, vm.Vm)
+	vm.elsewhere = m.protect.othersWithDomain(ctx, vm.Vm)
 	return func(r request) (*plan, error) {
 		r.DoRequest = proto.CloneOf(r.DoRequest)
 		r.Order = &v1.DoRequest_Protect{Protect: protect}
@@ -65,7 +78,7 @@ func (m *Manager) inspectImport(ctx context.Context, r request) (planner, error)
 }
 
 // locateImport finds the folder of an import. It must not be called in the loop.
-func (m *Manager) locateImport(vm *newVM) error {
+func (m *importCommands) locateImport(vm *newVM) error {
 	switch {
 	case m.cfg.Hypervisor == nil:
 		return refuse(model.CodeInvalid, "This member is the witness and runs no VMs. Run this command on a host.", "")
@@ -86,7 +99,7 @@ func (m *Manager) locateImport(vm *newVM) error {
 const maxImportedBytes = 1 << 50
 
 // importedConfig checks the level and the disks of an import, and returns the configuration that uses its files.
-func (m *Manager) importedConfig(vm *newVM) (string, error) {
+func (m *importCommands) importedConfig(vm *newVM) (string, error) {
 	var known bool
 	if vm.level, known = model.ParseLevel(vm.Level); !known {
 		return "", fmt.Errorf("there is no level %q. Levels are none, restart, ha and ft", vm.Level)
@@ -147,7 +160,7 @@ func (vm *newVM) size() (total int64) {
 }
 
 // planImport plans both commands of an import. r is the protect command that the import amounts to.
-func (m *Manager) planImport(r request, vm *newVM) (*plan, error) {
+func (m *importCommands) planImport(r request, vm *newVM) (*plan, error) {
 	p := &plan{
 		order: model.Order{Level: vm.level}, vm: vm.Vm, command: api.Command("import", "FILE", "--name", vm.Vm),
 		action: fmt.Sprintf("protect the imported VM %s at level %v", vm.Vm, vm.level),
@@ -155,7 +168,7 @@ func (m *Manager) planImport(r request, vm *newVM) (*plan, error) {
 	if err := m.checkImport(vm); err != nil {
 		return nil, err
 	}
-	if err := m.planNewVM(p, r, vm.candidate, vm.hosts, true); err != nil {
+	if err := m.protect.planNewVM(p, r, vm.candidate, vm.hosts, true); err != nil {
 		return nil, err
 	}
 	staged := &v1.Staged{Folder: string(vm.folder), Config: vm.candidate.spec.Definition.Config}
@@ -169,14 +182,14 @@ func (m *Manager) planImport(r request, vm *newVM) (*plan, error) {
 		if err := staging.Sync(staged.Files...); err != nil {
 			return err
 		}
-		return m.imports.locked(vm.folder.Submit)
+		return m.locked(vm.folder.Submit)
 	})
-	p.followUp = func(context.Context) error { return m.imports.locked(func() error { return m.keepImport(vm.folder) }) }
+	p.followUp = func(context.Context) error { return m.locked(func() error { return m.keepImport(vm.folder) }) }
 	return p, nil
 }
 
 // planStaging turns the plan that would add a VM into one that only creates its files. It never gets to submit its order.
-func (m *Manager) planStaging(p *plan, vm *newVM, staged *v1.Staged, dryRun bool) error {
+func (m *importCommands) planStaging(p *plan, vm *newVM, staged *v1.Staged, dryRun bool) error {
 	if err := m.precheck(p); err != nil {
 		return err
 	}
@@ -202,8 +215,8 @@ func (m *Manager) planStaging(p *plan, vm *newVM, staged *v1.Staged, dryRun bool
 }
 
 // checkImport refuses what protect does not have to check, because its guest already exists on this host.
-func (m *Manager) checkImport(vm *newVM) error {
-	c, self := vm.candidate, m.surveyed(vm.hosts, m.node.Self())
+func (m *importCommands) checkImport(vm *newVM) error {
+	c, self := vm.candidate, m.admission.surveyed(vm.hosts, m.node.Self())
 	switch {
 	case c.specErr != nil:
 		return m.invalid(c.specErr)
@@ -212,7 +225,7 @@ func (m *Manager) checkImport(vm *newVM) error {
 	case c.domain != nil:
 		return refuse(model.CodeExists, fmt.Sprintf("A VM named %s is already running on %s. Choose another name.", vm.Vm, self.name), "xl list")
 	case !vm.elsewhere.Empty():
-		return refuse(model.CodeExists, m.describeSecondInstance(vm.Vm, vm.elsewhere)+" Shut it down, or choose another name.", "")
+		return refuse(model.CodeExists, m.protect.describeSecondInstance(vm.Vm, vm.elsewhere)+" Shut it down, or choose another name.", "")
 	case self.Lacks != "":
 		return inadmissible(fmt.Errorf("%s could not boot %s: %s", self.name, vm.Vm, self.Lacks))
 	case self.answered && !self.Balloons && self.Free < c.spec.MemoryNeeded():
@@ -225,7 +238,7 @@ func (m *Manager) checkImport(vm *newVM) error {
 }
 
 // checkIdentity refuses a guest that has the UUID or a MAC address of a VM of the pool.
-func (m *Manager) checkIdentity(spec *guestconfig.Spec) error {
+func (m *importCommands) checkIdentity(spec *guestconfig.Spec) error {
 	for _, c := range m.node.Pool().VMs() {
 		definition, _ := m.node.Definition(c.VM)
 		other, err := m.cfg.Toolstack.Parse(definition)

@@ -9,21 +9,14 @@ import (
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/internal/base/iolock"
 	"holdfast/xen/internal/base/staging"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/node"
 )
 
-// imports coordinates the goroutines that work on staged disks. The loop does not use it.
-type imports struct {
-	mu      iolock.Mutex  // held while the state of an import is decided or changed
-	created chan struct{} // wakes CleanUpImports; it has room for one
-}
-
-func (i *imports) locked(f func() error) error {
-	i.mu.Lock()
-	defer i.mu.Unlock()
+func (m *importCommands) locked(f func() error) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	return f()
 }
 
@@ -34,11 +27,11 @@ const (
 	importRescan = 10 * time.Minute
 )
 
-func (m *Manager) stagingArea() staging.Area { return staging.In(m.cfg.Volumes.Folder()) }
+func (m *importCommands) stagingArea() staging.Area { return staging.In(m.cfg.Volumes.Folder()) }
 
 // createImport creates the files of an import, unless another one of the same VM is being written.
-func (m *Manager) createImport(i staging.Import, sizes map[string]int64) error {
-	return m.imports.locked(func() error {
+func (m *importCommands) createImport(i staging.Import, sizes map[string]int64) error {
+	return m.locked(func() error {
 		if err := m.cfg.Volumes.Place(i.VM()).CheckMounted(); err != nil {
 			return err
 		}
@@ -50,15 +43,15 @@ func (m *Manager) createImport(i staging.Import, sizes map[string]int64) error {
 			return refuse(model.CodeBusy, "Another import of "+i.VM()+" is in progress on this host.", "")
 		}
 		select {
-		case m.imports.created <- struct{}{}:
+		case m.created <- struct{}{}:
 		default:
 		}
 		return i.Create(sizes)
 	})
 }
 
-// keepImport ends an import whose VM the pool has. The caller holds imports.mu.
-func (m *Manager) keepImport(i staging.Import) error {
+// keepImport ends an import whose VM the pool has. The caller holds m.mu.
+func (m *importCommands) keepImport(i staging.Import) error {
 	if i.Submitted() {
 		m.cfg.Metrics.ImportEnded("done")
 	}
@@ -66,11 +59,11 @@ func (m *Manager) keepImport(i staging.Import) error {
 }
 
 // cancelImport returns the answer to the command that gives an import up.
-func (m *Manager) cancelImport(ctx context.Context, i staging.Import, dryRun bool) error {
+func (m *importCommands) cancelImport(ctx context.Context, i staging.Import, dryRun bool) error {
 	if dryRun {
 		return answerError{(&plan{action: "cancel the import of " + i.VM()}).dryRunAnswer()}
 	}
-	if err := m.imports.locked(func() error { return m.settleImport(ctx, i, true) }); err != nil {
+	if err := m.locked(func() error { return m.settleImport(ctx, i, true) }); err != nil {
 		return err
 	}
 	if i.Unfinished() {
@@ -79,16 +72,14 @@ func (m *Manager) cancelImport(ctx context.Context, i staging.Import, dryRun boo
 	return answerError{&v1.DoResponse{State: v1.DoResponse_DONE, Text: "The import of " + i.VM() + " has ended."}}
 }
 
-// CleanUpImports settles the imports that their callers, or an earlier daemon, left unfinished. It returns when the node ends, and is
-// not for the loop.
-func (m *Manager) CleanUpImports() {
+func (m *importCommands) cleanUpImports() {
 	if m.cfg.Volumes.Folder() == "" {
 		return
 	}
 	ctx := m.node.Context()
 	var earlier []staging.Import // these have had their time to be locked
 	for {
-		_ = m.imports.locked(func() error {
+		_ = m.locked(func() error {
 			all, err := m.stagingArea().Unfinished()
 			if err != nil {
 				m.node.Log().Warn("cannot list the unfinished imports", "error", err)
@@ -103,7 +94,7 @@ func (m *Manager) CleanUpImports() {
 		})
 		if len(earlier) == 0 {
 			select {
-			case <-m.imports.created:
+			case <-m.created:
 			case <-time.After(importRescan):
 			case <-ctx.Done():
 				return
@@ -115,8 +106,8 @@ func (m *Manager) CleanUpImports() {
 }
 
 // settleImport keeps an import if the pool has its VM. Otherwise, with mayRemove, it removes one that nobody works on. The caller holds
-// imports.mu, so no order for the import is submitted meanwhile.
-func (m *Manager) settleImport(ctx context.Context, i staging.Import, mayRemove bool) error {
+// m.mu, so no order for the import is submitted meanwhile.
+func (m *importCommands) settleImport(ctx context.Context, i staging.Import, mayRemove bool) error {
 	if !i.Unfinished() {
 		return nil
 	}
@@ -147,13 +138,11 @@ func (m *Manager) settleImport(ctx context.Context, i staging.Import, mayRemove 
 }
 
 // importUsed reports whether a VM of the pool has its disks in an import's folder, and whether an operation is about to add such a VM.
-func (m *Manager) importUsed(i staging.Import) (used, pending bool, err error) {
+func (m *importCommands) importUsed(i staging.Import) (used, pending bool, err error) {
 	var definition hypervisor.Definition
 	if err := m.node.Do(func() {
 		definition, _ = m.node.Definition(m.node.FindVM(i.VM()))
-		pending = slices.ContainsFunc(m.operations, func(op *operation) bool {
-			return op.plan != nil && op.plan.order.Kind == model.OrderCreate && op.plan.vm == i.VM()
-		})
+		pending = m.runner.inProgress(func(p *plan) bool { return p.order.Kind == model.OrderCreate && p.vm == i.VM() })
 	}); err != nil || definition.Disks == nil {
 		return false, pending, err
 	}

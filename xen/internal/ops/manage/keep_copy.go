@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"holdfast/engine/model"
@@ -16,7 +15,7 @@ import (
 	"holdfast/xen/internal/vm/volume"
 )
 
-func (m *Manager) inspectKeepCopy(ctx context.Context, r request) (planner, error) {
+func (m *lastResortCommands) inspectKeepCopy(ctx context.Context, r request) (planner, error) {
 	answer := m.askCopy(ctx, r.GetKeepCopy().GetVm(), r.GetKeepCopy().GetOn())
 	m.checkCopies(ctx, r.GetKeepCopy().GetVm())
 	return func(r request) (*plan, error) { return m.planKeepCopy(r, answer) }, nil
@@ -25,7 +24,7 @@ func (m *Manager) inspectKeepCopy(ctx context.Context, r request) (planner, erro
 // planKeepCopy plans to make one host's copy the valid one after a change from dom0. The order writes the choice to the control
 // log, where a host that is down finds it later. A VM that is not running is then started from that copy, which takes the other one
 // out of the in-sync set. Its host does that by itself if the operation is interrupted.
-func (m *Manager) planKeepCopy(r request, answer copyAnswer) (*plan, error) {
+func (m *lastResortCommands) planKeepCopy(r request, answer copyAnswer) (*plan, error) {
 	on := r.GetKeepCopy().GetOn()
 	p, host, err := m.planForCopy(model.OrderDocument, "keep-copy", r.GetKeepCopy().GetVm(), on)
 	if err != nil {
@@ -60,7 +59,7 @@ func (m *Manager) planKeepCopy(r request, answer copyAnswer) (*plan, error) {
 }
 
 // checkKeptCopy returns why the copy on a host cannot be chosen, or nil. running says that the VM has a guest.
-func (m *Manager) checkKeptCopy(p *plan, c *pool.Config, host model.NodeID, running bool) error {
+func (m *lastResortCommands) checkKeptCopy(p *plan, c *pool.Config, host model.NodeID, running bool) error {
 	on, changed := m.node.MemberName(host), m.cfg.Status.ChangedOn(c)
 	switch _, answered := m.cfg.Inventory.Home(c, host); {
 	case !c.Homes.Has(host):
@@ -83,7 +82,7 @@ func (m *Manager) checkKeptCopy(p *plan, c *pool.Config, host model.NodeID, runn
 
 // completeChoice starts a VM from the copy that a keep-copy or a restore has chosen. Each step follows from the control log, and is for
 // one generation, so several members may be at it. It must not be called in the loop.
-func (m *Manager) completeChoice(ctx context.Context, vm model.VMID, kept volume.KeptCopy) error {
+func (m *lastResortCommands) completeChoice(ctx context.Context, vm model.VMID, kept volume.KeptCopy) error {
 	for deadline := time.Now().Add(cluster.CallTimeout); ; {
 		step, err := inLoop(m.node, func() choiceStep { return m.nextChoiceStep(vm, kept) })
 		if err = cmp.Or(err, step.err); err != nil || step.done {
@@ -118,7 +117,7 @@ type choiceStep struct {
 	err   error
 }
 
-func (m *Manager) nextChoiceStep(vm model.VMID, want volume.KeptCopy) choiceStep {
+func (m *lastResortCommands) nextChoiceStep(vm model.VMID, want volume.KeptCopy) choiceStep {
 	c, step := m.node.Pool().VM(vm), choiceStep{name: m.node.VMName(vm)}
 	kept, pending := volume.PendingChoice(m.node, &c)
 	same := kept.Host == want.Host && kept.Restore == want.Restore
@@ -145,9 +144,7 @@ func (m *Manager) nextChoiceStep(vm model.VMID, want volume.KeptCopy) choiceStep
 	return step
 }
 
-// ContinueChoices completes the keep-copy operations and restores that have chosen this host's copy, and were interrupted. It returns
-// when the node ends, and is not for the loop.
-func (m *Manager) ContinueChoices() {
+func (m *lastResortCommands) continueChoices() {
 	for m.cfg.Hypervisor != nil && m.node.Sleep(time.Second) {
 		abandoned, _ := inLoop(m.node, m.abandonedChoices) // or the daemon ends
 		for vm, kept := range abandoned {
@@ -159,7 +156,7 @@ func (m *Manager) ContinueChoices() {
 }
 
 // abandonedChoices returns the choices after which the VM only has to be started here, and for which no operation of this member does that.
-func (m *Manager) abandonedChoices() map[model.VMID]volume.KeptCopy {
+func (m *lastResortCommands) abandonedChoices() map[model.VMID]volume.KeptCopy {
 	abandoned := map[model.VMID]volume.KeptCopy{}
 	for _, v := range m.cfg.Guests.All() {
 		if v.Volume() == nil || v.State().HasGuest() || !m.node.Decides() {
@@ -168,7 +165,7 @@ func (m *Manager) abandonedChoices() map[model.VMID]volume.KeptCopy {
 		c := m.node.Pool().VM(v.ID())
 		kept, pending := volume.PendingChoice(m.node, &c)
 		if pending && kept.Host == m.node.Self() && (kept.Restore == "" || v.Volume().Restore(kept.Restore).Written) &&
-			!slices.ContainsFunc(m.operations, func(op *operation) bool { return op.plan != nil && op.plan.order.VM == c.VM }) {
+			!m.runner.inProgress(func(p *plan) bool { return p.order.VM == c.VM }) {
 			abandoned[c.VM] = kept
 		}
 	}

@@ -6,16 +6,18 @@
 //	inspect ──► plan ──► begin ──► prepare ──► submit ──► follow up ──► answer
 //	(caller)    (loop)   (loop)    (goroutine) (loop)     (goroutine)
 //
-// Inspect gathers what takes time to find out: from other hosts, the hypervisor or devices. Plan authorizes the command, decides
-// from that and from the pool's state, and changes nothing; a dry run then asks the host that would carry it out, and ends. Submit hands the
+// Before them, the runner checks the caller's role, and forwards a command that another host has to run. Inspect gathers what takes
+// time to find out: from other hosts, the hypervisor or devices. Plan decides from that and from the pool's state, and changes
+// nothing. The runner then checks the confirmation; a dry run asks the host that would carry the plan out, and ends. Submit hands the
 // engine the plan's model.Order. The type plan describes the rest.
 //
-// To add a command, add its message to the API schema, write a file with its planner, and name that in Manager.inspect. A field
-// that holds a path, a device or a guest's configuration needs an administrator: see authorize.go.
+// table.go has one row for each command. Related commands are the methods of one type, such as recoveryCommands, over the shared
+// core. To add a command, add its message to the API schema, write its planner, and add its row.
 //
-// The node's loop owns all state of the package, and nothing that runs there touches a file, a device, the hypervisor or the network.
+// The node's loop owns all state of the package but that of imports, and nothing that runs there touches a file, a device, the
+// hypervisor or the network.
 //
-// The wiring calls New before it starts the node, and runs CleanUpImports in a goroutine.
+// The wiring calls New before it starts the node, and runs CleanUpImports and ContinueChoices in goroutines.
 package manage
 
 import (
@@ -24,7 +26,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"holdfast/engine/model"
 	"holdfast/xen/api"
@@ -75,47 +76,61 @@ type Config struct {
 
 // Manager answers operators. The methods of api.Member may be called from any goroutine but the loop.
 type Manager struct {
-	cfg  Config
-	node *node.Node
+	*core
+	reverter  *reverter
+	runner    *runner
+	admission *admission
 
-	commands    map[string]command
-	operations  []*operation // the most recent ones, the newest last
-	forwarded   []string     // the IDs of the most recent commands that were sent on to a host
-	vmIDsTried  int          // by newVMID
-	untilBootAt time.Time    // when an operation was last recorded as ending with the next boot
-
-	imports imports
+	// The families of commands.
+	protect     *protectCommands
+	imports     *importCommands
+	forget      *forgetCommand
+	config      *configCommands
+	power       *powerCommands
+	moves       *moveCommands
+	grow        *growCommand
+	lastResort  *lastResortCommands
+	backups     *backupCommands
+	recovery    *recoveryCommands
+	disruptions *disruptionCommands
+	settings    *settingCommands
 }
 
 var _ api.Member = (*Manager)(nil)
 
 // New returns a Manager, and registers it with the node and the cluster.
 func New(cfg Config) *Manager {
-	m := &Manager{cfg: cfg, node: cfg.Node}
-	m.commands = m.table()
-	m.imports.created = make(chan struct{}, 1)
-	cfg.Node.OnNotice(m.notice)
-	cfg.Cluster.OnRegister(m.afterBoot)
-	cluster.Handle(cfg.Cluster, methodDo, m.answerForwarded)
-	cluster.Handle(cfg.Cluster, methodJudge, m.answerJudge)
-	cluster.Handle(cfg.Cluster, methodCheckGrowth, m.answerCheckGrowth)
-	cluster.Handle(cfg.Cluster, methodHasDomain, m.answerHasDomain)
+	m := assemble(cfg)
+	cfg.Node.OnNotice(m.reverter.notice)
+	cfg.Cluster.OnRegister(m.reverter.afterBoot)
+	cluster.Handle(cfg.Cluster, methodDo, m.runner.answerForwarded)
+	cluster.Handle(cfg.Cluster, methodJudge, m.runner.answerJudge)
+	cluster.Handle(cfg.Cluster, methodCheckGrowth, m.grow.answerCheckGrowth)
+	cluster.Handle(cfg.Cluster, methodHasDomain, m.protect.answerHasDomain)
 	return m
 }
 
-// inLoop returns the result of a function that runs in the loop.
-func inLoop[T any](n *node.Node, f func() T) (T, error) {
-	var result, zero T
-	if err := n.Do(func() { result = f() }); err != nil {
-		return zero, err
-	}
-	return result, nil
-}
-
-// heard returns the members that this one hears, including itself.
-func (m *Manager) heard() model.NodeSet {
-	heard, _ := m.node.Reach()
-	return heard
+// assemble connects the parts of a Manager. Each gets only the others that it calls.
+func assemble(cfg Config) *Manager {
+	c := &core{cfg: cfg, node: cfg.Node}
+	m := &Manager{core: c}
+	m.reverter = &reverter{core: c}
+	m.runner = &runner{core: c, reverter: m.reverter}
+	m.admission = &admission{core: c}
+	m.protect = &protectCommands{core: c, runner: m.runner, admission: m.admission}
+	m.imports = &importCommands{core: c, runner: m.runner, admission: m.admission, protect: m.protect, created: make(chan struct{}, 1)}
+	m.forget = &forgetCommand{core: c}
+	m.config = &configCommands{core: c, admission: m.admission}
+	m.power = &powerCommands{core: c, config: m.config}
+	m.moves = &moveCommands{core: c, admission: m.admission}
+	m.grow = &growCommand{core: c, runner: m.runner}
+	m.lastResort = &lastResortCommands{core: c, runner: m.runner}
+	m.backups = &backupCommands{core: c, runner: m.runner, power: m.power, lastResort: m.lastResort}
+	m.recovery = &recoveryCommands{core: c, admission: m.admission}
+	m.disruptions = &disruptionCommands{core: c}
+	m.settings = &settingCommands{core: c, runner: m.runner, admission: m.admission}
+	m.runner.commands = m.table()
+	return m
 }
 
 // Status returns the state of the pool.
@@ -168,9 +183,36 @@ func (m *Manager) GoOn(context.Context) (*v1.GoOnResponse, error) {
 	return &v1.GoOnResponse{}, nil
 }
 
-// whileRunning returns a context that also ends with the daemon, and then has the cause node.ErrStopping.
-func (m *Manager) whileRunning(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	stop := context.AfterFunc(m.node.Context(), func() { cancel(node.ErrStopping) })
-	return ctx, func() { stop(); cancel(nil) }
+// Do runs a command, and waits a while for its answer. A command with an OrderId that is known is not run again.
+func (m *Manager) Do(ctx context.Context, principal api.Giver, command *v1.DoRequest) (*v1.DoResponse, error) {
+	r := request{command, principal}
+	if mayGive := m.runner.commandOf(r).browser; fromBrowser(ctx) && (r.Force || mayGive == nil || !mayGive(r)) {
+		return nil, api.DenyBrowser()
+	}
+	return m.runner.dispatch(ctx, r, true)
 }
+
+// Denied implements api.Auditor.
+func (m *Manager) Denied(caller api.Giver, route string) {
+	m.cfg.Events.Denied(caller.Name, "", "", "the call "+strings.TrimPrefix(route, "/holdfast.v1."))
+}
+
+// UnmanagedGuests returns the guests of this host that are not the pool's, and for each whether it has a domain. One without has a
+// configuration file. With an error, the list is incomplete. It must not be called in the loop.
+func (m *Manager) UnmanagedGuests() (running map[string]bool, err error) {
+	return m.protect.unmanagedGuests()
+}
+
+// DescribeGuest puts an unmanaged guest through those checks of the command protect that need no other host. It returns nil if the
+// guest exists only as the name of a file that is for another guest. It must not be called in the loop.
+func (m *Manager) DescribeGuest(name string, running bool) *v1.Guest {
+	return m.protect.describeGuest(name, running)
+}
+
+// CleanUpImports settles the imports that their callers, or an earlier daemon, left unfinished. It returns when the node ends, and is
+// not for the loop.
+func (m *Manager) CleanUpImports() { m.imports.cleanUpImports() }
+
+// ContinueChoices completes the keep-copy operations and restores that have chosen this host's copy, and were interrupted. It returns
+// when the node ends, and is not for the loop.
+func (m *Manager) ContinueChoices() { m.lastResort.continueChoices() }

@@ -9,8 +9,14 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 )
 
+// moveCommands move VMs and their copies, one at a time or all those of a host.
+type moveCommands struct {
+	*core
+	admission *admission
+}
+
 // planMigrate plans to have a VM run on its other host.
-func (m *Manager) planMigrate(r request) (*plan, error) {
+func (m *moveCommands) planMigrate(r request) (*plan, error) {
 	p, err := m.planForVM(model.OrderMigrate, "migrate", r.GetMigrate().GetVm())
 	if err != nil {
 		return nil, err
@@ -43,13 +49,7 @@ func (m *Manager) planMigrate(r request) (*plan, error) {
 	return p, nil
 }
 
-// migratedMeanwhile reports whether the engine refused a migration only because another one has moved the VM to the same host.
-func (m *Manager) migratedMeanwhile(p *plan, code model.Code) bool {
-	c, migration := m.node.Pool().VM(p.order.VM), p.order.Kind == model.OrderMigrate || p.order.Kind == model.OrderHandOver
-	return migration && code == model.CodeNotHere && c.Primary == p.order.Node && !c.Off
-}
-
-func (m *Manager) migrateImpact(_ request, p *plan) string {
+func (m *moveCommands) migrateImpact(_ request, p *plan) string {
 	vm, c, host := p.vm, m.node.Pool().VM(p.order.VM), m.node.MemberName(p.order.Node)
 	switch {
 	case c.Level == model.LevelFT:

@@ -11,13 +11,13 @@ import (
 
 const moveCopyImpact = "{vm} keeps running, and has one copy until the new one is complete."
 
-func (m *Manager) inspectMoveCopy(ctx context.Context, r request) (planner, error) {
-	hosts, err := m.survey(ctx, r.GetMoveCopy().GetVm(), "")
+func (m *moveCommands) inspectMoveCopy(ctx context.Context, r request) (planner, error) {
+	hosts, err := m.admission.survey(ctx, r.GetMoveCopy().GetVm(), "")
 	return func(r request) (*plan, error) { return m.planMoveCopy(r.GetMoveCopy(), hosts) }, err
 }
 
 // planMoveCopy plans to have another host keep a VM's second copy.
-func (m *Manager) planMoveCopy(r *v1.MoveCopy, hosts survey) (*plan, error) {
+func (m *moveCommands) planMoveCopy(r *v1.MoveCopy, hosts survey) (*plan, error) {
 	p, err := m.planForVM(model.OrderReplaceHome, "move-copy", r.GetVm())
 	if err != nil {
 		return nil, err
@@ -36,13 +36,13 @@ func (m *Manager) planMoveCopy(r *v1.MoveCopy, hosts survey) (*plan, error) {
 	p.result = fmt.Sprintf("The second copy of %s is now on %s.", p.vm, r.To)
 	if c := m.node.Pool().VM(p.order.VM); !c.Homes.Has(to) {
 		p.warning += m.linkWarning(&c, to)
-		return p, m.admit(p, hosts, c.Level, to)
+		return p, m.admission.admit(p, hosts, c.Level, to)
 	}
 	return p, nil
 }
 
 // linkWarning returns a sentence, after a space, if a VM would be mirrored to a host over the management network.
-func (m *Manager) linkWarning(c *pool.Config, to model.NodeID) string {
+func (m *moveCommands) linkWarning(c *pool.Config, to model.NodeID) string {
 	primary, second := m.node.Member(c.Primary), m.node.Member(to)
 	linked := func(l model.Link) bool { return primary.Addresses[l] != "" && second.Addresses[l] != "" }
 	if c.Level == model.LevelNone || linked(model.LinkA1) || linked(model.LinkA2) {

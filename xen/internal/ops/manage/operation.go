@@ -1,6 +1,7 @@
 package manage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -11,6 +12,16 @@ import (
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/node"
 )
+
+// runner authorizes commands, forwards them, and takes their operations through the steps of their plans.
+type runner struct {
+	*core
+	reverter *reverter
+
+	commands   map[string]command
+	operations []*operation // the most recent ones, the newest last
+	forwarded  []string     // the IDs of the most recent commands that were sent on to a host
+}
 
 // operation is a command that is being carried out, or has been. The loop owns it; callers wait on its channels, and read answer
 // after done.
@@ -28,7 +39,7 @@ type operation struct {
 const maxOperations = 1000
 
 // start plans a request and starts its operation. For a request that was seen before it returns the earlier operation.
-func (m *Manager) start(r request, planner planner) *operation {
+func (m *runner) start(r request, planner planner) *operation {
 	if i := slices.IndexFunc(m.operations, func(op *operation) bool { return op.id == r.OrderId }); i >= 0 && r.OrderId != "" {
 		return m.operations[i]
 	}
@@ -50,7 +61,12 @@ func (m *Manager) start(r request, planner planner) *operation {
 	return op
 }
 
-func (m *Manager) begin(op *operation) {
+// inProgress reports whether an operation that has no answer yet has a plan that matches.
+func (m *runner) inProgress(matches func(*plan) bool) bool {
+	return slices.ContainsFunc(m.operations, func(op *operation) bool { return op.plan != nil && matches(op.plan) })
+}
+
+func (m *runner) begin(op *operation) {
 	next := func(err error) {
 		defer close(op.begun)
 		if err != nil {
@@ -67,7 +83,7 @@ func (m *Manager) begin(op *operation) {
 	}
 }
 
-func (m *Manager) prepare(op *operation) {
+func (m *runner) prepare(op *operation) {
 	p := op.plan
 	if p.prepare == nil {
 		m.submit(op)
@@ -85,7 +101,7 @@ func (m *Manager) prepare(op *operation) {
 	})
 }
 
-func (m *Manager) submit(op *operation) {
+func (m *runner) submit(op *operation) {
 	p := op.plan
 	if p.local {
 		m.conclude(op, p.answer(v1.DoResponse_DONE, p.result))
@@ -105,7 +121,7 @@ func (m *Manager) submit(op *operation) {
 	})
 }
 
-func (m *Manager) followUp(op *operation) {
+func (m *runner) followUp(op *operation) {
 	p := op.plan
 	m.outside(p.followUp, func(err error) {
 		answer := p.answer(v1.DoResponse_DONE, p.result)
@@ -117,7 +133,7 @@ func (m *Manager) followUp(op *operation) {
 }
 
 // conclude records the outcome of an operation as an event, undoes its begin if it was refused, and answers.
-func (m *Manager) conclude(op *operation, answer *v1.DoResponse) {
+func (m *runner) conclude(op *operation, answer *v1.DoResponse) {
 	p := op.plan
 	outcome := strings.Replace(answer.Text, p.confidential, "", 1)
 	m.cfg.Events.Action(op.principal, p.vm, p.member, "%s asked to %s. %s", op.principal, p.action, outcome)
@@ -129,7 +145,7 @@ func (m *Manager) conclude(op *operation, answer *v1.DoResponse) {
 }
 
 // outside runs a step in a goroutine of its own, and then hands its result to the loop. The step outlives the caller's request.
-func (m *Manager) outside(step func(context.Context) error, then func(error)) {
+func (m *runner) outside(step func(context.Context) error, then func(error)) {
 	go func() {
 		err := step(m.node.Context())
 		m.node.Post(func() { then(err) })
@@ -156,4 +172,50 @@ func (op *operation) awaitBegin(ctx context.Context) (*v1.DoResponse, error) {
 		return nil, err
 	}
 	return accepted(op.id, "Accepted."), nil
+}
+
+// plan plans a request, and applies the options that all commands have.
+func (m *runner) plan(r request, planner planner) (*plan, error) {
+	if why := m.cfg.Cluster.Exclusion(); why != "" {
+		return nil, refuse(model.CodeNoMember, why, "holdfast status")
+	}
+	p, err := planner(r)
+	if confirm := m.commandOf(r).confirm; err == nil && confirm != nil {
+		err = confirm(r, p)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if r.UntilBoot && !p.unconditional {
+		if err := m.reverter.revertAfterBoot(p); err != nil {
+			return nil, err
+		}
+	}
+	if r.Expect != "" && p.vm != "" {
+		gen := m.node.Pool().VM(cmp.Or(p.order.VM, m.node.FindVM(p.vm))).Gen
+		if r.Expect != gen.String() {
+			return nil, m.explain(p, model.CodeChanged, "")
+		}
+		if !p.unconditional {
+			p.order.Expect, p.renew = gen, nil
+		}
+	}
+	p.order.Within = max(p.order.Within, r.patience()) // a planner may know that its order takes longer
+	// What is already in the way is reported before anything is begun, and to callers who will not hear the engine's answer.
+	if !p.local && (r.DryRun || r.NoWait || p.begin != nil) {
+		err := m.precheck(p)
+		if asksEngine := !r.NoWait && !r.UntilBoot && p.begin == nil; err != nil && asksEngine && m.node.Moot(&p.order) {
+			p.local, p.impact, err = true, "That is so already. "+noImpact, nil // the command would succeed, so its dry run does
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return p, nil
+}
+
+// migratedMeanwhile reports whether the engine refused a migration only because another one has moved the VM to the same host.
+func (m *runner) migratedMeanwhile(p *plan, code model.Code) bool {
+	c, migration := m.node.Pool().VM(p.order.VM), p.order.Kind == model.OrderMigrate || p.order.Kind == model.OrderHandOver
+	return migration && code == model.CodeNotHere && c.Primary == p.order.Node && !c.Off
 }

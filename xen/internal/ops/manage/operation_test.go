@@ -69,7 +69,7 @@ func (s *steps) planner(request) (*plan, error) {
 }
 
 func (s *steps) run(t *testing.T, r *v1.DoRequest) *v1.DoResponse {
-	op, err := inLoop(s.m.node, func() *operation { return s.m.start(request{r, admin}, s.planner) })
+	op, err := inLoop(s.m.node, func() *operation { return s.m.runner.start(request{r, admin}, s.planner) })
 	require.NoError(t, err)
 	<-op.begun
 	<-op.done

@@ -50,7 +50,7 @@ type plan struct {
 	renew func(*model.Order) bool
 	// followUp comes after the order is done and before the answer. It runs outside the loop.
 	followUp func(context.Context) error
-	// explain words a refusal of the engine for this command. If it returns nil, Manager.explain does.
+	// explain words a refusal of the engine for this command. If it returns nil, core.explain does.
 	explain func(code model.Code, why string) error
 }
 
@@ -67,48 +67,8 @@ func (p *plan) alsoPrepare(step func(context.Context) error) {
 	}
 }
 
-// plan plans a request, and applies the options that all commands have.
-func (m *Manager) plan(r request, planner planner) (*plan, error) {
-	if why := m.cfg.Cluster.Exclusion(); why != "" {
-		return nil, refuse(model.CodeNoMember, why, "holdfast status")
-	}
-	p, err := planner(r)
-	if confirm := m.commandOf(r).confirm; err == nil && confirm != nil {
-		err = confirm(r, p)
-	}
-	if err != nil {
-		return nil, err
-	}
-	if r.UntilBoot && !p.unconditional {
-		if err := m.revertAfterBoot(p); err != nil {
-			return nil, err
-		}
-	}
-	if r.Expect != "" && p.vm != "" {
-		gen := m.node.Pool().VM(cmp.Or(p.order.VM, m.node.FindVM(p.vm))).Gen
-		if r.Expect != gen.String() {
-			return nil, m.explain(p, model.CodeChanged, "")
-		}
-		if !p.unconditional {
-			p.order.Expect, p.renew = gen, nil
-		}
-	}
-	p.order.Within = max(p.order.Within, r.patience()) // a planner may know that its order takes longer
-	// What is already in the way is reported before anything is begun, and to callers who will not hear the engine's answer.
-	if !p.local && (r.DryRun || r.NoWait || p.begin != nil) {
-		err := m.precheck(p)
-		if asksEngine := !r.NoWait && !r.UntilBoot && p.begin == nil; err != nil && asksEngine && m.node.Moot(&p.order) {
-			p.local, p.impact, err = true, "That is so already. "+noImpact, nil // the command would succeed, so its dry run does
-		}
-		if err != nil {
-			return nil, err
-		}
-	}
-	return p, nil
-}
-
 // precheck refuses a plan whose order the engine could not carry out right now.
-func (m *Manager) precheck(p *plan) error {
+func (m *core) precheck(p *plan) error {
 	code, why := m.node.Judge(&p.order)
 	// Judge takes this member for the proposer, but a change of level is proposed by the VM's host. That objection comes last.
 	passedOn := p.order.Kind == model.OrderLevel && code == model.CodeNoMember && m.node.Pool().VM(p.order.VM).Primary != m.node.Self()
@@ -129,7 +89,7 @@ func (p *plan) answer(state v1.DoResponse_State, text string) *v1.DoResponse {
 }
 
 // planForVM starts the plan of a command about a VM of the pool.
-func (m *Manager) planForVM(kind model.OrderKind, command, name string) (*plan, error) {
+func (m *core) planForVM(kind model.OrderKind, command, name string) (*plan, error) {
 	id := m.node.FindVM(name)
 	if id == 0 {
 		return nil, m.unknownVM(name, "holdfast status")
@@ -138,7 +98,7 @@ func (m *Manager) planForVM(kind model.OrderKind, command, name string) (*plan, 
 }
 
 // planForCopy starts the plan of a command about the copy of a VM on a host.
-func (m *Manager) planForCopy(kind model.OrderKind, command, vm, on string) (*plan, model.NodeID, error) {
+func (m *core) planForCopy(kind model.OrderKind, command, vm, on string) (*plan, model.NodeID, error) {
 	p, err := m.planForVM(kind, command, vm)
 	if err != nil {
 		return nil, model.NoNode, err
@@ -149,7 +109,7 @@ func (m *Manager) planForCopy(kind model.OrderKind, command, vm, on string) (*pl
 }
 
 // planForMember starts the plan of a command about a member.
-func (m *Manager) planForMember(kind model.OrderKind, command, name string) (*plan, error) {
+func (m *core) planForMember(kind model.OrderKind, command, name string) (*plan, error) {
 	id := m.node.FindMember(name)
 	if id == model.NoNode {
 		return nil, m.unknownMember("member "+name, name, m.node.Pool().Members().All())
@@ -158,7 +118,7 @@ func (m *Manager) planForMember(kind model.OrderKind, command, name string) (*pl
 }
 
 // findHost returns the host with a name.
-func (m *Manager) findHost(name string) (model.NodeID, error) {
+func (m *core) findHost(name string) (model.NodeID, error) {
 	id := m.node.FindMember(name)
 	if hosts := m.node.Pool().Members().Hosts; !hosts.Has(id) {
 		return model.NoNode, m.unknownMember(fmt.Sprintf("host %q", name), name, hosts)
@@ -166,12 +126,12 @@ func (m *Manager) findHost(name string) (model.NodeID, error) {
 	return id, nil
 }
 
-func (m *Manager) unknownVM(name, next string) error {
+func (m *core) unknownVM(name, next string) error {
 	return refuse(model.CodeUnknownVM, fmt.Sprintf("The pool has no VM %s.%s", name, suggest(name, m.vmNames())), next)
 }
 
 // unknownMember refuses a name, and suggests only the members that could take its place.
-func (m *Manager) unknownMember(what, name string, among model.NodeSet) error {
+func (m *core) unknownMember(what, name string, among model.NodeSet) error {
 	names := m.node.MemberNames(among)
 	return refuse(model.CodeUnknownMember, fmt.Sprintf("The pool has no %s.%s", what, suggest(name, names)), "holdfast status")
 }
@@ -189,7 +149,7 @@ func suggest(name string, names []string) string {
 
 // requireProtocol refuses a command that one of some hosts would get wrong, because it speaks a protocol before version.
 // shortcoming says in what way.
-func (m *Manager) requireProtocol(version uint8, hosts model.NodeSet, shortcoming string) error {
+func (m *core) requireProtocol(version uint8, hosts model.NodeSet, shortcoming string) error {
 	for _, other := range m.node.Others() {
 		if hosts.Has(other.ID) && other.Heard && other.Protocol < version {
 			text := m.node.MemberName(other.ID) + " runs an earlier release, which " + shortcoming + ". Upgrade it first."
@@ -197,12 +157,4 @@ func (m *Manager) requireProtocol(version uint8, hosts model.NodeSet, shortcomin
 		}
 	}
 	return nil
-}
-
-// storedConfig returns the configuration of a VM of the pool, or "". It must not be called in the loop.
-func (m *Manager) storedConfig(vm string) (string, error) {
-	return inLoop(m.node, func() string {
-		definition, _ := m.node.Definition(m.node.FindVM(vm))
-		return definition.Config
-	})
 }

@@ -10,6 +10,7 @@ import (
 
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/pool/placement"
 	"holdfast/xen/internal/pool/policyfile"
 )
@@ -29,7 +30,7 @@ type levelChange struct {
 }
 
 // levelChanges returns those that a command has to make.
-func (m *Manager) levelChanges(p *plan, after *policyfile.Policies) (changes []levelChange) {
+func (m *settingCommands) levelChanges(p *plan, after *policyfile.Policies) (changes []levelChange) {
 	for _, c := range m.node.Pool().VMs() {
 		name := m.node.VMName(c.VM)
 		if want := after.VM(name); want.HasLevel && want.Level != c.Level && p.setsLevelOf != nil && p.setsLevelOf(name) {
@@ -40,7 +41,7 @@ func (m *Manager) levelChanges(p *plan, after *policyfile.Policies) (changes []l
 }
 
 // inspectPolicies asks the hosts about each VM whose level is to change.
-func (m *Manager) inspectPolicies(ctx context.Context, edit policyEdit) (planner, error) {
+func (m *settingCommands) inspectPolicies(ctx context.Context, edit policyEdit) (planner, error) {
 	changes, err := inLoop(m.node, func() []levelChange {
 		after := m.cfg.Placement.Policies().Clone()
 		if p, err := edit(after); err == nil { // else the planner refuses
@@ -50,12 +51,12 @@ func (m *Manager) inspectPolicies(ctx context.Context, edit policyEdit) (planner
 	})
 	surveys := map[model.VMID]survey{}
 	for i := 0; i < len(changes) && err == nil; i++ {
-		surveys[changes[i].id], err = m.survey(ctx, changes[i].name, "")
+		surveys[changes[i].id], err = m.admission.survey(ctx, changes[i].name, "")
 	}
 	return func(r request) (*plan, error) { return m.planPolicies(r, edit, surveys) }, err
 }
 
-func (m *Manager) planPolicies(r request, edit policyEdit, surveys map[model.VMID]survey) (*plan, error) {
+func (m *settingCommands) planPolicies(r request, edit policyEdit, surveys map[model.VMID]survey) (*plan, error) {
 	if r.UntilBoot {
 		return nil, refuse(model.CodeInvalid, "A policy cannot be limited to the next boot.", "")
 	}
@@ -106,7 +107,7 @@ func (m *Manager) planPolicies(r request, edit policyEdit, surveys map[model.VMI
 }
 
 // unchanged answers a command that asks for what is so already. Only a member with quorum knows that.
-func (m *Manager) unchanged(r request, p *plan) error {
+func (m *settingCommands) unchanged(r request, p *plan) error {
 	switch {
 	case !m.node.Decides():
 		return m.explain(p, model.CodeNoMajority, "")
@@ -119,7 +120,7 @@ func (m *Manager) unchanged(r request, p *plan) error {
 }
 
 // storePolicies returns the write of the policies. With merge, the edit is repeated if another command has changed them meanwhile.
-func (m *Manager) storePolicies(after *policyfile.Policies, edit policyEdit, merge bool) (write, error) {
+func (m *settingCommands) storePolicies(after *policyfile.Policies, edit policyEdit, merge bool) (write, error) {
 	if !after.Empty() {
 		if err := m.requireProtocol(model.Protocol8, m.node.Pool().Members().All(), "ignores policies"); err != nil {
 			return nil, err
@@ -142,7 +143,7 @@ func (m *Manager) storePolicies(after *policyfile.Policies, edit policyEdit, mer
 }
 
 // warnOfBrokenRules names the rules that do not hold yet. That is no reason to refuse them: the pool moves VMs to satisfy its rules.
-func (m *Manager) warnOfBrokenRules(p *plan, after *policyfile.Policies) {
+func (m *settingCommands) warnOfBrokenRules(p *plan, after *policyfile.Policies) {
 	before := m.cfg.Placement.Broken(placement.Proposal{})
 	for _, sentence := range m.cfg.Placement.Broken(placement.Proposal{Policies: after}) {
 		if !slices.Contains(before, sentence) {
@@ -152,7 +153,7 @@ func (m *Manager) warnOfBrokenRules(p *plan, after *policyfile.Policies) {
 }
 
 // planLevels admits the changes of level together, adds them to the plan, and returns those that can be made now.
-func (m *Manager) planLevels(p *plan, after *policyfile.Policies, surveys map[model.VMID]survey) (levels []levelChange, err error) {
+func (m *settingCommands) planLevels(p *plan, after *policyfile.Policies, surveys map[model.VMID]survey) (levels []levelChange, err error) {
 	view := m.cfg.Placement.View(placement.Proposal{Policies: after})
 	changes := m.levelChanges(p, after)
 	slices.SortStableFunc(changes, func(a, b levelChange) int { return int(a.level) - int(b.level) }) // what frees memory comes first
@@ -170,7 +171,7 @@ func (m *Manager) planLevels(p *plan, after *policyfile.Policies, surveys map[mo
 		if err := view.Raise(c.VM, change.level); err != nil {
 			return nil, m.noPlace(strings.Replace(err.Error(), ": ", " "+change.name+": ", 1), placement.Proposal{})
 		}
-		if err := m.admitHosts(step, surveys[c.VM], change.level, c.Homes.Other(c.Primary)); err != nil {
+		if err := m.admission.admitHosts(step, surveys[c.VM], change.level, c.Homes.Other(c.Primary)); err != nil {
 			return nil, err
 		}
 		for i := range view.VMs {
@@ -187,11 +188,11 @@ func (m *Manager) planLevels(p *plan, after *policyfile.Policies, surveys map[mo
 
 // changeLevels makes each change as a command of its own, with its own event. One that fails does not keep back the others. It must not
 // be called in the loop.
-func (m *Manager) changeLevels(ctx context.Context, r request, levels []levelChange) error {
+func (m *settingCommands) changeLevels(ctx context.Context, r request, levels []levelChange) error {
 	var failures []string
 	for _, change := range levels {
 		protect := &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: change.name, Level: change.level.String()}}
-		answer, err := m.do(ctx, request{&v1.DoRequest{Order: protect, WithinSeconds: r.WithinSeconds}, r.principal})
+		answer, err := m.runner.do(ctx, request{&v1.DoRequest{Order: protect, WithinSeconds: r.WithinSeconds}, r.principal})
 		if err != nil {
 			return err
 		}
@@ -203,4 +204,16 @@ func (m *Manager) changeLevels(ctx context.Context, r request, levels []levelCha
 		return errors.New("the policies are stored. " + strings.Join(failures, " "))
 	}
 	return nil
+}
+
+func policyImpact(r request, p *plan) string {
+	if p.policies == nil {
+		return p.vm + " keeps running." + settingsImpact(r.GetSet())
+	}
+	text := "No VM reboots. To follow a policy, the pool may pause a VM at level ft briefly to move it, or move a second copy, " +
+		"which leaves one copy for a while."
+	if changed := p.policies.LevelChanges; len(changed) > 0 {
+		text += " Get another level, and may have one copy meanwhile: " + events.List(changed) + "."
+	}
+	return text
 }

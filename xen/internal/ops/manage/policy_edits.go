@@ -12,21 +12,20 @@ import (
 	"holdfast/faults/lex"
 	"holdfast/internal/setting"
 	"holdfast/xen/api"
-	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/pool/placement"
 	"holdfast/xen/internal/pool/policyfile"
 )
 
 // inspectSet is for the command that changes settings of a VM, member or group.
-func (m *Manager) inspectSet(ctx context.Context, r request) (planner, error) {
+func (m *settingCommands) inspectSet(ctx context.Context, r request) (planner, error) {
 	if len(r.GetSet().GetPolicy()) == 0 {
 		return m.planVMSettings, nil
 	}
 	return m.inspectPolicies(ctx, func(policies *policyfile.Policies) (*plan, error) { return m.editSet(r, policies) })
 }
 
-func (m *Manager) editSet(r request, policies *policyfile.Policies) (*plan, error) {
+func (m *settingCommands) editSet(r request, policies *policyfile.Policies) (*plan, error) {
 	name, values := r.GetSet().GetName(), r.GetSet().GetPolicy()
 	kind, err := m.kindOf(name, policies)
 	if err != nil {
@@ -73,17 +72,17 @@ func wrongKey(kind policyfile.Kind, name, key, value string, err error) error {
 	return refuse(model.CodeInvalid, text, next)
 }
 
-func (m *Manager) isWitness(name string) bool {
+func (m *settingCommands) isWitness(name string) bool {
 	witness := m.node.Pool().Members().Witness
 	return witness != model.NoNode && m.node.MemberName(witness) == name
 }
 
-func (m *Manager) inPool(name string) bool {
+func (m *settingCommands) inPool(name string) bool {
 	return m.node.FindVM(name) != 0 || m.node.FindMember(name) != model.NoNode
 }
 
 // kindOf says what a name stands for. The policies may know a VM or host that is not in the pool.
-func (m *Manager) kindOf(name string, policies *policyfile.Policies) (policyfile.Kind, error) {
+func (m *settingCommands) kindOf(name string, policies *policyfile.Policies) (policyfile.Kind, error) {
 	switch {
 	case m.node.FindVM(name) != 0:
 		return policyfile.VM, nil
@@ -99,13 +98,6 @@ func (m *Manager) kindOf(name string, policies *policyfile.Policies) (policyfile
 	return "", refuse(model.CodeUnknownVM, fmt.Sprintf("The pool has no VM, member or group %s.%s", name, suggest(name, names)), "holdfast policies")
 }
 
-func (m *Manager) vmNames() (names []string) {
-	for _, c := range m.node.Pool().VMs() {
-		names = append(names, m.node.VMName(c.VM))
-	}
-	return names
-}
-
 func setOf(names []string) map[string]bool {
 	set := make(map[string]bool, len(names))
 	for _, name := range names {
@@ -115,7 +107,8 @@ func setOf(names []string) map[string]bool {
 }
 
 // inspectApart is for the command that keeps VMs apart, or ends that.
-func (m *Manager) inspectApart(ctx context.Context, r *v1.Apart) (planner, error) {
+func (m *settingCommands) inspectApart(ctx context.Context, asked request) (planner, error) {
+	r := asked.GetApart()
 	if len(r.GetVms()) == 0 {
 		return failing(refuse(model.CodeInvalid, "The request names no VMs.", "holdfast apart --help")), nil
 	}
@@ -156,7 +149,7 @@ func remainingSeparations(policies *policyfile.Policies, vms []string) (sentence
 }
 
 // inspectApply is for the command that replaces all policies with those of a file.
-func (m *Manager) inspectApply(ctx context.Context, r request) (planner, error) {
+func (m *settingCommands) inspectApply(ctx context.Context, r request) (planner, error) {
 	name := cmp.Or(r.GetApply().GetFileName(), "FILE")
 	words := plan{command: api.Command("apply", name), action: "apply the policies in " + name, result: "The policies in " + name + " are applied."}
 	if r.GetApply().GetFile() == "" && r.GetApply().GetFileName() == "" { // a forgotten field must not remove all policies
@@ -184,7 +177,7 @@ func (m *Manager) inspectApply(ctx context.Context, r request) (planner, error) 
 const maxUnknownNames = 10
 
 // checkNames refuses a file that takes a name of the pool for something else, and warns of names that the pool does not have.
-func (m *Manager) checkNames(file *policyfile.File) (warning string, err error) {
+func (m *settingCommands) checkNames(file *policyfile.File) (warning string, err error) {
 	vms, unknown := setOf(m.vmNames()), 0
 	for _, kind := range policyfile.Kinds() {
 		for _, name := range file.Names(kind) {
@@ -215,7 +208,7 @@ func badFile(name string, err error) error {
 }
 
 // conflict returns why a file cannot have policies for a name, or "". vm and member say what the pool has of that name.
-func (m *Manager) conflict(kind policyfile.Kind, name string, vm, member bool, policies *policyfile.Policies) string {
+func (m *settingCommands) conflict(kind policyfile.Kind, name string, vm, member bool, policies *policyfile.Policies) string {
 	switch host := policies.Host(name); {
 	case kind == policyfile.Group && (vm || member):
 		return name + " is a VM or member, so no group can have that name"
@@ -230,7 +223,7 @@ func (m *Manager) conflict(kind policyfile.Kind, name string, vm, member bool, p
 }
 
 // warnOfUnknown returns a sentence, after a space, about a name that the pool does not have. It may be misspelt, or be added later.
-func (m *Manager) warnOfUnknown(kind policyfile.Kind, name string, at policyfile.Position) string {
+func (m *settingCommands) warnOfUnknown(kind policyfile.Kind, name string, at policyfile.Position) string {
 	names := m.vmNames()
 	if kind == policyfile.Host {
 		names = m.node.MemberNames(m.node.Pool().Members().All())
@@ -240,4 +233,27 @@ func (m *Manager) warnOfUnknown(kind policyfile.Kind, name string, at policyfile
 		text += " Did you mean " + nearest + "?"
 	}
 	return text
+}
+
+// maySetHost reports whether a set command is about anything but a VM or group. An unknown name may be that of a joining member.
+func (m *settingCommands) maySetHost(r request) bool {
+	kind, err := m.kindOf(r.GetSet().GetName(), m.cfg.Placement.Policies())
+	return err != nil || kind == policyfile.Host
+}
+
+func (m *settingCommands) refuseUnknownName(r request) error {
+	_, err := m.kindOf(r.GetSet().GetName(), m.cfg.Placement.Policies())
+	return err
+}
+
+func setLine(r request) string {
+	words, values := []string{"set", r.GetSet().GetName()}, r.GetSet().GetPolicy()
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		words = append(words, key+"="+values[key])
+	}
+	return api.Command(words...)
+}
+
+func applyLine(r request) string {
+	return api.Command("apply", cmp.Or(r.GetApply().GetFileName(), "FILE"))
 }

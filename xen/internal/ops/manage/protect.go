@@ -14,20 +14,29 @@ import (
 	"holdfast/xen/internal/core/events"
 )
 
+// protectCommands add guests to the pool, and change the levels of its VMs.
+type protectCommands struct {
+	*core
+	runner    *runner
+	admission *admission
+
+	vmIDsTried int // by newVMID
+}
+
 // inspectProtect is for the command that adds a guest to the pool, or changes the level of a VM that the pool has.
-func (m *Manager) inspectProtect(ctx context.Context, r request) (planner, error) {
+func (m *protectCommands) inspectProtect(ctx context.Context, r request) (planner, error) {
 	return m.inspectProtectWith(ctx, r)
 }
 
 // inspectProtectWith takes further words of the command as it is typed.
-func (m *Manager) inspectProtectWith(ctx context.Context, r request, flags ...string) (planner, error) {
+func (m *protectCommands) inspectProtectWith(ctx context.Context, r request, flags ...string) (planner, error) {
 	protect := r.GetProtect()
 	level, known := model.ParseLevel(protect.GetLevel())
 	if !known {
 		text := fmt.Sprintf("There is no level %q. Levels are none, restart, ha and ft.", protect.GetLevel())
 		return failing(refuse(model.CodeInvalid, text, "holdfast protect --help")), nil
 	}
-	hosts, err := m.survey(ctx, protect.Vm, protect.Config)
+	hosts, err := m.admission.survey(ctx, protect.Vm, protect.Config)
 	if err != nil {
 		return nil, err
 	}
@@ -61,7 +70,7 @@ func (m *Manager) inspectProtectWith(ctx context.Context, r request, flags ...st
 }
 
 // planLevel completes the plan for a VM that the pool has.
-func (m *Manager) planLevel(p *plan, r *v1.Protect, hosts survey) error {
+func (m *protectCommands) planLevel(p *plan, r *v1.Protect, hosts survey) error {
 	c := m.node.Pool().VM(p.order.VM)
 	second := c.Homes.Other(c.Primary)
 	p.order.Kind, p.result = model.OrderLevel, fmt.Sprintf("%s has level %v.", p.vm, p.order.Level)
@@ -88,15 +97,15 @@ func (m *Manager) planLevel(p *plan, r *v1.Protect, hosts survey) error {
 	if c.Level == p.order.Level {
 		return nil
 	}
-	if err := m.requireGroupLevel(p.vm, p.order.Level); err != nil {
+	if err := m.admission.requireGroupLevel(p.vm, p.order.Level); err != nil {
 		return err
 	}
-	return m.admit(p, hosts, p.order.Level, second)
+	return m.admission.admit(p, hosts, p.order.Level, second)
 }
 
 // describeConfigChange says how the configuration in a command differs from the stored one, and how to apply it. It returns "" if
 // they mean the same, and may be called from any goroutine.
-func (m *Manager) describeConfigChange(stored string, r *v1.Protect) string {
+func (m *protectCommands) describeConfigChange(stored string, r *v1.Protect) string {
 	changed, err := m.cfg.Toolstack.Diff(stored, r.Config)
 	switch {
 	case err != nil:
@@ -113,12 +122,12 @@ func hasConfig(r request) bool { return r.GetProtect().GetConfig() != "" }
 // doWithoutConfig runs a protect command whose principal is no administrator, without ever inspecting its configuration. A
 // configuration names disks, kernels, scripts and device models that the toolstack opens or runs as root, so whoever can supply one
 // is root on every host.
-func (m *Manager) doWithoutConfig(ctx context.Context, r request) (*v1.DoResponse, error) {
+func (m *protectCommands) doWithoutConfig(ctx context.Context, r request) (*v1.DoResponse, error) {
 	protect := r.GetProtect()
 	denied := func(text, next string) (*v1.DoResponse, error) {
 		answer := refuse(model.CodeInvalid, text, next).answer
 		answer.OrderId = r.OrderId
-		return answer, m.node.Do(func() { m.recordDenied(r) })
+		return answer, m.node.Do(func() { m.runner.recordDenied(r) })
 	}
 	stored, err := m.storedConfig(protect.Vm)
 	if err != nil {
@@ -143,7 +152,7 @@ func (m *Manager) doWithoutConfig(ctx context.Context, r request) (*v1.DoRespons
 	// The command line sends the file in /etc/xen without being asked to, and an operator may change the level.
 	r.DoRequest = proto.CloneOf(r.DoRequest)
 	r.GetProtect().Config = ""
-	answer, err := m.do(ctx, r)
+	answer, err := m.runner.do(ctx, r)
 	if err == nil && answer.State != v1.DoResponse_REFUSED && (change != "" || hasSecrets) {
 		const warning = " Its configuration file was not read: that requires an administrator."
 		answer = proto.CloneOf(answer) // the operation keeps the original
@@ -152,7 +161,7 @@ func (m *Manager) doWithoutConfig(ctx context.Context, r request) (*v1.DoRespons
 	return answer, err
 }
 
-func (m *Manager) protectImpact(r request, p *plan) string {
+func (m *protectCommands) protectImpact(r request, p *plan) string {
 	if c := m.node.Pool().VM(p.order.VM); p.order.Kind == model.OrderLevel {
 		return levelImpact(p.vm, &c, p.order.Level)
 	}

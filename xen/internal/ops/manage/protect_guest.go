@@ -16,7 +16,7 @@ import (
 )
 
 // inspectProtectGuest is inspectProtect with this host's own configuration file. Nothing but the guest's name comes from the caller.
-func (m *Manager) inspectProtectGuest(ctx context.Context, r request) (planner, error) {
+func (m *protectCommands) inspectProtectGuest(ctx context.Context, r request) (planner, error) {
 	guest := r.GetProtectGuest()
 	config, unreadable := m.cfg.GuestConfigs.Read(guest.Vm)
 	protect := request{proto.CloneOf(r.DoRequest), r.principal}
@@ -67,7 +67,7 @@ const methodHasDomain = "manage.has-domain"
 
 // othersWithDomain returns the other hosts that say they have a domain with a name. Hosts often have the same configuration files,
 // so a guest that looks stopped on one may be running on another. It must not be called in the loop.
-func (m *Manager) othersWithDomain(ctx context.Context, name string) (found model.NodeSet) {
+func (m *protectCommands) othersWithDomain(ctx context.Context, name string) (found model.NodeSet) {
 	hosts, _ := inLoop(m.node, func() model.NodeSet { return m.heard() & m.node.Pool().Members().Hosts }) // none if the daemon ends
 	var has [model.MaxNode + 1]bool
 	var calls sync.WaitGroup
@@ -86,11 +86,11 @@ func (m *Manager) othersWithDomain(ctx context.Context, name string) (found mode
 	return found
 }
 
-func (m *Manager) describeSecondInstance(vm string, elsewhere model.NodeSet) string {
+func (m *protectCommands) describeSecondInstance(vm string, elsewhere model.NodeSet) string {
 	return fmt.Sprintf("%s is running on %s, so it must not be started on %s as well.", vm, events.List(m.node.MemberNames(elsewhere)), m.node.SelfName())
 }
 
-func (m *Manager) answerHasDomain(_ context.Context, _ model.NodeID, name *string) (*bool, error) {
+func (m *protectCommands) answerHasDomain(_ context.Context, _ model.NodeID, name *string) (*bool, error) {
 	if m.cfg.Hypervisor == nil {
 		return new(false), nil
 	}

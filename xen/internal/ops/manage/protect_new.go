@@ -17,7 +17,7 @@ import (
 
 // planNewVM completes the plan that adds a guest to the pool. One that is running is taken in before the pool decides, and handed
 // back if the pool refuses.
-func (m *Manager) planNewVM(p *plan, r request, c *candidate, hosts survey, imported bool) error {
+func (m *protectCommands) planNewVM(p *plan, r request, c *candidate, hosts survey, imported bool) error {
 	if err := m.checkCandidate(p, c, r.GetProtect().Boot); err != nil {
 		return err
 	}
@@ -27,7 +27,7 @@ func (m *Manager) planNewVM(p *plan, r request, c *candidate, hosts survey, impo
 	if err := setDefinition(&p.order, definition); err != nil {
 		return m.invalid(err)
 	}
-	if err := m.admitNew(p, r, hosts, c.spec, imported); err != nil {
+	if err := m.admission.admitNew(p, r, hosts, c.spec, imported); err != nil {
 		return err
 	}
 	if c.disks != nil && !imported && !reflect.DeepEqual(c.staleSeen, m.staleDisks()) {
@@ -47,7 +47,7 @@ func (m *Manager) planNewVM(p *plan, r request, c *candidate, hosts survey, impo
 
 // checkCandidate refuses a guest that the pool cannot have at the plan's level. Without boot it has to run on this host: one that runs
 // unprotected on another must not be started a second time.
-func (m *Manager) checkCandidate(p *plan, c *candidate, boot bool) error {
+func (m *protectCommands) checkCandidate(p *plan, c *candidate, boot bool) error {
 	self := m.node.SelfName()
 	switch {
 	case c.specErr != nil:
@@ -89,7 +89,7 @@ func setDefinition(order *model.Order, definition hypervisor.Definition) error {
 
 // newVMID returns an ID that no VM has, or 0. Other members may choose one at the same moment, so each has IDs of its own, and
 // takes the next one every time.
-func (m *Manager) newVMID() model.VMID {
+func (m *protectCommands) newVMID() model.VMID {
 	const members = int(model.MaxNode) + 1
 	const perMember = (math.MaxUint16 + 1) / members
 	for range perMember {

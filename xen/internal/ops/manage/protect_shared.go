@@ -23,7 +23,7 @@ import (
 type sharedReports map[model.NodeID]*hypervisor.SharedReport
 
 // inspectProtectShared is for the command that adds a guest whose disks both of its hosts reach.
-func (m *Manager) inspectProtectShared(ctx context.Context, r request) (planner, error) {
+func (m *protectCommands) inspectProtectShared(ctx context.Context, r request) (planner, error) {
 	protect := r.GetProtectShared()
 	p := &plan{
 		order: model.Order{Level: model.LevelRestart, Shared: true}, vm: protect.GetVm(),
@@ -32,7 +32,7 @@ func (m *Manager) inspectProtectShared(ctx context.Context, r request) (planner,
 	if err := checkSharedLevel(protect); err != nil {
 		return failing(err), nil
 	}
-	hosts, err := m.survey(ctx, p.vm, protect.Config)
+	hosts, err := m.admission.survey(ctx, p.vm, protect.Config)
 	if err != nil {
 		return nil, err
 	}
@@ -66,7 +66,7 @@ func checkSharedLevel(r *v1.Protect) error {
 }
 
 // alreadyShared returns the answer to a protect command for a VM that the pool has on shared storage.
-func (m *Manager) alreadyShared(p *plan, id model.VMID, r *v1.Protect) error {
+func (m *protectCommands) alreadyShared(p *plan, id model.VMID, r *v1.Protect) error {
 	if err := checkSharedLevel(r); err != nil {
 		return err
 	}
@@ -81,7 +81,7 @@ func (m *Manager) alreadyShared(p *plan, id model.VMID, r *v1.Protect) error {
 }
 
 // askAboutSharedDisks must not be called in the loop.
-func (m *Manager) askAboutSharedDisks(ctx context.Context, spec *guestconfig.Spec) (sharedReports, error) {
+func (m *protectCommands) askAboutSharedDisks(ctx context.Context, spec *guestconfig.Spec) (sharedReports, error) {
 	members, err := inLoop(m.node, func() model.NodeSet { return m.node.Pool().Members().All() & m.heard() })
 	q, reports := &cluster.SharedRequest{Guest: spec.Definition.Name}, sharedReports{}
 	for _, d := range spec.Disks {
@@ -96,7 +96,7 @@ func (m *Manager) askAboutSharedDisks(ctx context.Context, spec *guestconfig.Spe
 }
 
 // planSharedVM completes the plan that adds a guest on shared storage to the pool.
-func (m *Manager) planSharedVM(p *plan, r request, c *candidate, hosts survey, reports sharedReports) error {
+func (m *protectCommands) planSharedVM(p *plan, r request, c *candidate, hosts survey, reports sharedReports) error {
 	protect, self := proto.CloneOf(r.GetProtectShared()), m.node.Self()
 	if err := m.checkCandidate(p, c, protect.Boot); err != nil {
 		return err
@@ -151,7 +151,7 @@ func checkSharedDisks(spec *guestconfig.Spec) error {
 }
 
 // checkSharedHost refuses a host that is not known to have a watchdog and to reach the disks.
-func (m *Manager) checkSharedHost(p *plan, reports sharedReports, id model.NodeID) error {
+func (m *protectCommands) checkSharedHost(p *plan, reports sharedReports, id model.NodeID) error {
 	if err := m.requireProtocol(model.Protocol8, model.Nodes(id), "has no watchdog"); err != nil {
 		return err
 	}
@@ -166,7 +166,7 @@ func (m *Manager) checkSharedHost(p *plan, reports sharedReports, id model.NodeI
 }
 
 // chooseSharedHost returns the named second host, or else the fit one that the placement rules prefer.
-func (m *Manager) chooseSharedHost(p *plan, r request, spec *guestconfig.Spec, hosts survey, reports sharedReports) (model.NodeID, error) {
+func (m *protectCommands) chooseSharedHost(p *plan, r request, spec *guestconfig.Spec, hosts survey, reports sharedReports) (model.NodeID, error) {
 	others := m.node.Pool().Members().Hosts.Without(m.node.Self())
 	for id := range others.All() {
 		if report := reports[id]; report != nil && report.Runs {
@@ -196,12 +196,12 @@ func (m *Manager) chooseSharedHost(p *plan, r request, spec *guestconfig.Spec, h
 	}
 	trial := *p
 	trial.order.VM = m.newVMID()
-	second, err := m.placeNew(&trial, hosts, spec, policy.Request{Among: others})
+	second, err := m.admission.placeNew(&trial, hosts, spec, policy.Request{Among: others})
 	return cmp.Or(second, others.First()), err
 }
 
 // checkSameDisks refuses a second host that does not see the disks that this one does.
-func (m *Manager) checkSameDisks(spec *guestconfig.Spec, reports sharedReports, second model.NodeID, force bool) error {
+func (m *protectCommands) checkSameDisks(spec *guestconfig.Spec, reports sharedReports, second model.NodeID, force bool) error {
 	for i, d := range spec.Disks {
 		if err := compareDisks(reports[m.node.Self()].Disks[i], reports[second].Disks[i], d.ReadOnly, force); err != nil {
 			return refuse(model.CodeSharedStorage, fmt.Sprintf("%s is not known to be the same disk on %s and %s: %v.",
@@ -231,7 +231,9 @@ func compareDisks(here, there hypervisor.DiskIdentity, readOnly, force bool) err
 }
 
 // describeSharedDisks returns a guest's disks for its definition. It fails if one of them belongs to another VM.
-func (m *Manager) describeSharedDisks(spec *guestconfig.Spec, here *hypervisor.SharedReport, second model.NodeID) (*hypervisor.SharedDisks, error) {
+func (m *protectCommands) describeSharedDisks(
+	spec *guestconfig.Spec, here *hypervisor.SharedReport, second model.NodeID,
+) (*hypervisor.SharedDisks, error) {
 	all := &hypervisor.SharedDisks{}
 	for i, d := range spec.Disks {
 		disk := hypervisor.SharedDisk{Name: d.Name, Path: d.Target, Size: here.Disks[i].Size, ReadOnly: d.ReadOnly, ID: here.Disks[i].ID}
@@ -244,7 +246,7 @@ func (m *Manager) describeSharedDisks(spec *guestconfig.Spec, here *hypervisor.S
 }
 
 // userOf returns the name of a VM of the pool that uses a disk on one of some hosts, or "".
-func (m *Manager) userOf(disk hypervisor.SharedDisk, hosts model.NodeSet) string {
+func (m *protectCommands) userOf(disk hypervisor.SharedDisk, hosts model.NodeSet) string {
 	for _, c := range m.node.Pool().VMs() {
 		definition, _ := m.node.Definition(c.VM)
 		shared := func(other hypervisor.SharedDisk) bool {
@@ -262,7 +264,7 @@ func (m *Manager) userOf(disk hypervisor.SharedDisk, hosts model.NodeSet) string
 }
 
 // describeFencing returns the warning that an administrator has to confirm.
-func (m *Manager) describeFencing(vm string, second model.NodeID) string {
+func (m *protectCommands) describeFencing(vm string, second model.NodeID) string {
 	n, lease := m.node, m.node.Settings().Lease
 	text := fmt.Sprintf("From now on, %s may RESET THEMSELVES, with all their VMs. The host of %s is reset when it has had no quorum, "+
 		"or no running holdfastd, for up to %v. That keeps two hosts from writing to its disks.",
@@ -274,7 +276,7 @@ func (m *Manager) describeFencing(vm string, second model.NodeID) string {
 }
 
 // fenceTakeIn has the watchdog started for a running guest before the pool decides, and stopped again if the pool refuses.
-func (m *Manager) fenceTakeIn(p *plan) {
+func (m *protectCommands) fenceTakeIn(p *plan) {
 	takeIn, handBack := p.begin, p.undo
 	p.begin = func(done func(error)) {
 		takeIn(func(err error) {
@@ -293,14 +295,6 @@ func (m *Manager) fenceTakeIn(p *plan) {
 			done()
 		})
 	}
-}
-
-// refuseShared refuses a command that is about the copies of a VM's disks, if the VM has none.
-func (m *Manager) refuseShared(p *plan, instead string) error {
-	if !m.node.Pool().VM(p.order.VM).Shared {
-		return nil
-	}
-	return refuse(model.CodeSharedStorage, p.vm+" is on shared storage, of which Holdfast keeps no copies."+instead, api.Command("status", p.vm))
 }
 
 // sameSharedDisk reports whether what was checked of a disk still holds in another configuration.

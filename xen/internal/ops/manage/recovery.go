@@ -13,8 +13,14 @@ import (
 	"holdfast/xen/internal/core/node"
 )
 
+// recoveryCommands manage recovery copies, and start VMs from them.
+type recoveryCommands struct {
+	*core
+	admission *admission
+}
+
 // planForRecovery starts the plan of a command about a VM that has a recovery copy. words are those of the command.
-func (m *Manager) planForRecovery(kind model.OrderKind, vm string, words ...string) (*plan, *pool.Config, error) {
+func (m *recoveryCommands) planForRecovery(kind model.OrderKind, vm string, words ...string) (*plan, *pool.Config, error) {
 	p, err := m.planForVM(kind, "", vm)
 	if err != nil {
 		return nil, nil, err
@@ -28,7 +34,7 @@ func (m *Manager) planForRecovery(kind model.OrderKind, vm string, words ...stri
 }
 
 // planRemoveRecovery plans to delete a VM's recovery copy.
-func (m *Manager) planRemoveRecovery(r request) (*plan, error) {
+func (m *recoveryCommands) planRemoveRecovery(r request) (*plan, error) {
 	p, c, err := m.planForRecovery(model.OrderRemoveRecovery, r.GetRemoveRecovery().GetVm(), "recovery", "remove")
 	if err != nil {
 		return nil, err
@@ -69,7 +75,7 @@ func (m *Manager) planRemoveRecovery(r request) (*plan, error) {
 const testPatience = 5 * time.Minute
 
 // planTestRecovery plans to boot a snapshot of a VM's recovery copy.
-func (m *Manager) planTestRecovery(r request) (*plan, error) {
+func (m *recoveryCommands) planTestRecovery(r request) (*plan, error) {
 	p, c, err := m.planForRecovery(model.OrderTestFailOver, r.GetTestRecovery().GetVm(), "recovery", "test")
 	if err != nil {
 		return nil, err
@@ -92,7 +98,7 @@ func (m *Manager) planTestRecovery(r request) (*plan, error) {
 }
 
 // explainRecoveryHost words the refusals of an order that the host of the recovery copy carries out, or returns nil.
-func (m *Manager) explainRecoveryHost(p *plan, c *pool.Config, code model.Code) error {
+func (m *recoveryCommands) explainRecoveryHost(p *plan, c *pool.Config, code model.Code) error {
 	on := m.node.MemberName(c.Recovery)
 	switch {
 	case code == model.CodeNoAnswer:

@@ -32,7 +32,7 @@ const (
 var bridgeName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,14}$`)
 
 // inspectAddRecovery asks the recovery host what it lacks for the guest, with the bridges that the guest will have there.
-func (m *Manager) inspectAddRecovery(ctx context.Context, r request) (planner, error) {
+func (m *recoveryCommands) inspectAddRecovery(ctx context.Context, r request) (planner, error) {
 	add := r.GetAddRecovery()
 	if err := checkAddRecovery(add); err != nil {
 		return failing(err), nil
@@ -114,7 +114,7 @@ func addRecoveryLine(r request) string {
 }
 
 // planAddRecovery plans to give a VM a recovery copy, or to change the settings of the one that it has.
-func (m *Manager) planAddRecovery(r request, hosts survey) (*plan, error) {
+func (m *recoveryCommands) planAddRecovery(r request, hosts survey) (*plan, error) {
 	add := r.GetAddRecovery()
 	p, err := m.planForVM(model.OrderAddRecovery, "recovery", add.Vm)
 	if err != nil {
@@ -147,7 +147,7 @@ func (m *Manager) planAddRecovery(r request, hosts survey) (*plan, error) {
 }
 
 // recoveryHost returns the host that a request means, or why that cannot have the VM's recovery copy.
-func (m *Manager) recoveryHost(p *plan, c *pool.Config, add *v1.AddRecovery) (host model.NodeID, err error) {
+func (m *recoveryCommands) recoveryHost(p *plan, c *pool.Config, add *v1.AddRecovery) (host model.NodeID, err error) {
 	if host = c.Recovery; add.On != "" {
 		if host, err = m.findHost(add.On); err != nil {
 			return host, err
@@ -173,7 +173,7 @@ func (m *Manager) recoveryHost(p *plan, c *pool.Config, add *v1.AddRecovery) (ho
 }
 
 // recoverySettings returns the VM's settings with those of a request. A new copy inherits nothing from an earlier one.
-func (m *Manager) recoverySettings(c *pool.Config, host model.NodeID, add *v1.AddRecovery) node.RecoverySettings {
+func (m *recoveryCommands) recoverySettings(c *pool.Config, host model.NodeID, add *v1.AddRecovery) node.RecoverySettings {
 	s := m.node.RecoverySettings(c.VM)
 	if c.Recovery == model.NoNode {
 		s = withoutRecoveryCopy(s, c)
@@ -199,8 +199,8 @@ func withoutRecoveryCopy(s node.RecoverySettings, c *pool.Config) node.RecoveryS
 }
 
 // admitRecovery refuses a recovery host that could not keep the copy or boot the guest.
-func (m *Manager) admitRecovery(p *plan, c *pool.Config, bridges *v1.BridgeMap, hosts survey) error {
-	h, first := m.surveyed(hosts, p.order.Node), p.order.Node != c.Recovery
+func (m *recoveryCommands) admitRecovery(p *plan, c *pool.Config, bridges *v1.BridgeMap, hosts survey) error {
+	h, first := m.admission.surveyed(hosts, p.order.Node), p.order.Node != c.Recovery
 	if err := m.requireProtocol(model.Protocol8, c.Hosts().With(h.id), "has no recovery copies"); err != nil {
 		return err
 	}
@@ -222,7 +222,7 @@ func (m *Manager) admitRecovery(p *plan, c *pool.Config, bridges *v1.BridgeMap, 
 		p.warning += fmt.Sprintf(" %s has %d MiB of free memory, and starting or testing %s there needs %d MiB.",
 			h.name, h.Free>>20, p.vm, spec.MemoryNeeded()>>20)
 	}
-	return m.requireSurvey(p, hosts, model.Nodes(h.id))
+	return m.admission.requireSurvey(p, hosts, model.Nodes(h.id))
 }
 
 func checkHasDisks(definition hypervisor.Definition) error {

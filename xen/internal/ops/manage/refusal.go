@@ -8,10 +8,12 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/engine/policy"
+	"holdfast/engine/pool"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/pool/placement"
+	"holdfast/xen/internal/vm/volume"
 )
 
 // Codes of the refusals that the daemon decides on, and not the engine.
@@ -49,12 +51,12 @@ func incomplete(p *plan, why string) *v1.DoResponse {
 }
 
 // invalid refuses a command because of an error in what it asks for.
-func (m *Manager) invalid(err error) error {
+func (m *core) invalid(err error) error {
 	return refuse(model.CodeInvalid, events.Sentence(m.node, err.Error()), "")
 }
 
 // answerOf returns the answer for an error of a planner or a step. Any but an answerError is a failure.
-func (m *Manager) answerOf(err error) *v1.DoResponse {
+func (m *core) answerOf(err error) *v1.DoResponse {
 	e, ok := errors.AsType[answerError](err)
 	if !ok {
 		return refuse(model.CodeFailed, events.Sentence(m.node, err.Error()), "").answer
@@ -67,7 +69,7 @@ func (m *Manager) answerOf(err error) *v1.DoResponse {
 }
 
 // catchingUp reports whether this member may lack much of the pool's log. One that has just joined does not find itself in it.
-func (m *Manager) catchingUp() bool {
+func (m *core) catchingUp() bool {
 	return !m.node.CanVote() || !m.node.Pool().Members().All().Has(m.node.Self())
 }
 
@@ -75,7 +77,7 @@ func (m *Manager) catchingUp() bool {
 var numberedVM = regexp.MustCompile(`\bVM \d+\b`)
 
 // explain says why the engine refuses a plan's order, and which command helps. why is the engine's own reason.
-func (m *Manager) explain(p *plan, code model.Code, why string) error {
+func (m *core) explain(p *plan, code model.Code, why string) error {
 	if p.explain != nil {
 		if err := p.explain(code, why); err != nil {
 			return err
@@ -145,7 +147,7 @@ func (m *Manager) explain(p *plan, code model.Code, why string) error {
 }
 
 // describeOtherCopy says why the copy on a VM's other host is not ready.
-func (m *Manager) describeOtherCopy(p *plan, host string) string {
+func (m *core) describeOtherCopy(p *plan, host string) string {
 	if host == "" {
 		return p.vm + " has only one copy."
 	}
@@ -153,4 +155,39 @@ func (m *Manager) describeOtherCopy(p *plan, host string) string {
 		return fmt.Sprintf("%s still lacks %d %% of %s.", host, 100-percent, p.vm)
 	}
 	return fmt.Sprintf("%s has no in-sync copy of %s yet, or does not respond.", host, p.vm)
+}
+
+// noPlace refuses a command with a reason of engine/policy.
+func (m *core) noPlace(why string, proposal placement.Proposal) answerError {
+	if _, hosts, found := strings.Cut(why, policy.ErrNoPlace.Error()); found {
+		why = "There is " + policy.ErrNoPlace.Error() + hosts
+	}
+	text := m.cfg.Placement.Named(why, proposal) + "."
+	if strings.Contains(text, " MiB ") {
+		text += " A protected VM keeps its memory reserved on both of its hosts, even while it is off."
+	}
+	return refuse(model.CodePolicy, text, "holdfast policies")
+}
+
+// refuseShared refuses a command that is about the copies of a VM's disks, if the VM has none.
+func (m *core) refuseShared(p *plan, instead string) error {
+	if !m.node.Pool().VM(p.order.VM).Shared {
+		return nil
+	}
+	return refuse(model.CodeSharedStorage, p.vm+" is on shared storage, of which Holdfast keeps no copies."+instead, api.Command("status", p.vm))
+}
+
+// refuseWhileRestoring returns a refusal if a VM's disks are being restored, and otherwise nil.
+func (m *core) refuseWhileRestoring(c *pool.Config) error {
+	kept, restoring := volume.PendingRestore(m.node, c)
+	if !restoring {
+		return nil
+	}
+	vm, host := m.node.VMName(c.VM), m.node.MemberName(kept.Host)
+	text := fmt.Sprintf("%s is being restored on %s, and starts when that is complete.", vm, host)
+	if other := c.InSync.Without(kept.Host); !other.Empty() {
+		text += fmt.Sprintf(" If %s is lost, go back to the data before the restore with %q.", host,
+			api.Command("keep-copy", vm, "--on", m.node.MemberName(other.First())))
+	}
+	return refuse(model.CodeBusy, text, api.Command("status", vm))
 }

@@ -19,7 +19,7 @@ import (
 // Package volume has the steps of a restore. This file admits one and receives the backup. It ends like a keep-copy.
 
 // inspectRestore reads the manifest that a dry run may bring.
-func (m *Manager) inspectRestore(_ context.Context, r request) (planner, error) {
+func (m *backupCommands) inspectRestore(_ context.Context, r request) (planner, error) {
 	var manifest *archive.Manifest
 	if text := r.GetRestore().GetManifest(); text != "" {
 		parsed, err := archive.ParseManifest([]byte(text))
@@ -32,7 +32,7 @@ func (m *Manager) inspectRestore(_ context.Context, r request) (planner, error) 
 }
 
 // planRestore plans to replace a VM's disks with a backup. stage is nil until the backup has been received.
-func (m *Manager) planRestore(r request, manifest *archive.Manifest, stage *volume.Stage) (*plan, error) {
+func (m *backupCommands) planRestore(r request, manifest *archive.Manifest, stage *volume.Stage) (*plan, error) {
 	p, err := m.planForVM(model.OrderDocument, "restore", r.GetRestore().GetVm())
 	if err != nil {
 		return nil, err
@@ -59,12 +59,12 @@ func (m *Manager) planRestore(r request, manifest *archive.Manifest, stage *volu
 	p.consequence = fmt.Sprintf("All copies of the disks of %s will be replaced with %s, and %[1]s will be started. "+
 		"Its present data will be LOST.", p.vm, backup)
 	p.result = fmt.Sprintf("%s is restored, and starts on %s. Its other copy is overwritten by a resync.", p.vm, m.node.SelfName())
-	p.followUp = func(ctx context.Context) error { return m.completeChoice(ctx, c.VM, kept) }
+	p.followUp = func(ctx context.Context) error { return m.lastResort.completeChoice(ctx, c.VM, kept) }
 	return p, nil
 }
 
 // checkRestore returns why this host cannot restore a VM now, or nil. staged says that the VM's stage is the caller's own.
-func (m *Manager) checkRestore(p *plan, c *pool.Config, staged bool) error {
+func (m *backupCommands) checkRestore(p *plan, c *pool.Config, staged bool) error {
 	if _, reached := m.node.Reach(); (c.InSync & reached).Empty() && m.node.Decides() {
 		text := fmt.Sprintf("%s is on %s, which cannot be reached. Restore the backup under another name. "+
 			"To keep the name, first remove %[1]s from the pool with %[3]q and %[4]q.", p.vm, events.List(m.node.MemberNames(c.InSync)),
@@ -82,7 +82,7 @@ func (m *Manager) checkRestore(p *plan, c *pool.Config, staged bool) error {
 	case !disks.Closed():
 		return refuse(model.CodeBusy, p.vm+" is still shutting down, or its copy on "+m.node.SelfName()+" cannot be used.", "holdfast status")
 	case !unmanaged.Empty():
-		return m.checkStart(c)
+		return m.power.checkStart(c)
 	case disks.Staging() && !staged,
 		restoring && kept.Host == m.node.Self() && disks.Restore(kept.Restore).Err == nil,
 		restoring && kept.Host != m.node.Self() && m.heard().Has(kept.Host): // one that is stuck may be replaced
@@ -92,7 +92,7 @@ func (m *Manager) checkRestore(p *plan, c *pool.Config, staged bool) error {
 }
 
 // checkBackupFits returns why the disks of a backup cannot replace those of a VM, or adds warnings to the plan.
-func (m *Manager) checkBackupFits(p *plan, id model.VMID, manifest *archive.Manifest) error {
+func (m *backupCommands) checkBackupFits(p *plan, id model.VMID, manifest *archive.Manifest) error {
 	definition, _ := m.node.Definition(id)
 	disks := m.archiveDisks(definition)
 	if want, got := diskNames(disks), diskNames(manifest.Disks); !slices.Equal(want, got) {
@@ -134,7 +134,7 @@ func diskIndexes(disks, among []archive.Disk) (indexes []int) {
 
 // restore receives a backup, and only when all of it is verified and durable has the pool decide the restore. From then on that
 // continues without the caller.
-func (m *Manager) restore(ctx context.Context, r request, from io.Reader) (*v1.DoResponse, error) {
+func (m *backupCommands) restore(ctx context.Context, r request, from io.Reader) (*v1.DoResponse, error) {
 	backup, err := archive.NewReader(from)
 	if err != nil {
 		return nil, err
@@ -167,7 +167,7 @@ func (m *Manager) restore(ctx context.Context, r request, from io.Reader) (*v1.D
 		return nil, err
 	}
 	op, err := inLoop(m.node, func() *operation {
-		return m.start(r, func(r request) (*plan, error) { return m.planRestore(r, &backup.Manifest, stage) })
+		return m.runner.start(r, func(r request) (*plan, error) { return m.planRestore(r, &backup.Manifest, stage) })
 	})
 	if err != nil {
 		return nil, err
@@ -178,19 +178,4 @@ func (m *Manager) restore(ctx context.Context, r request, from io.Reader) (*v1.D
 	case <-m.node.Context().Done():
 		return nil, context.Cause(m.node.Context())
 	}
-}
-
-// refuseWhileRestoring returns a refusal if a VM's disks are being restored, and otherwise nil.
-func (m *Manager) refuseWhileRestoring(c *pool.Config) error {
-	kept, restoring := volume.PendingRestore(m.node, c)
-	if !restoring {
-		return nil
-	}
-	vm, host := m.node.VMName(c.VM), m.node.MemberName(kept.Host)
-	text := fmt.Sprintf("%s is being restored on %s, and starts when that is complete.", vm, host)
-	if other := c.InSync.Without(kept.Host); !other.Empty() {
-		text += fmt.Sprintf(" If %s is lost, go back to the data before the restore with %q.", host,
-			api.Command("keep-copy", vm, "--on", m.node.MemberName(other.First())))
-	}
-	return refuse(model.CodeBusy, text, api.Command("status", vm))
 }

@@ -2,8 +2,6 @@ package manage
 
 import (
 	"cmp"
-	"context"
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -11,7 +9,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/engine/model"
-	"holdfast/engine/pool"
 	"holdfast/internal/setting"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
@@ -19,6 +16,13 @@ import (
 	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/vm/guest"
 )
+
+// settingCommands change settings and policies.
+type settingCommands struct {
+	*core
+	runner    *runner
+	admission *admission
+}
 
 // ownDocument says how a setting with a setting.Field is stored, and how answers speak of it.
 type ownDocument struct {
@@ -65,7 +69,7 @@ func fieldsOf(request proto.Message) (given []*setting.Setting) {
 func hasVMSetting(set *v1.Set) bool { return len(fieldsOf(set)) > 0 }
 
 // planVMSettings is for a set without policies.
-func (m *Manager) planVMSettings(r request) (*plan, error) {
+func (m *settingCommands) planVMSettings(r request) (*plan, error) {
 	p, err := m.planForVM(model.OrderDocument, "set", r.GetSet().GetName())
 	if err != nil {
 		return nil, err
@@ -84,7 +88,7 @@ func (m *Manager) planVMSettings(r request) (*plan, error) {
 const noSetting = "The request has no setting that this daemon knows."
 
 // addVMFields is addFields for set.
-func (m *Manager) addVMFields(p *plan, set *v1.Set) ([]write, error) {
+func (m *settingCommands) addVMFields(p *plan, set *v1.Set) ([]write, error) {
 	if !hasVMSetting(set) {
 		return nil, nil
 	}
@@ -104,7 +108,7 @@ func (m *Manager) addVMFields(p *plan, set *v1.Set) ([]write, error) {
 
 // addFields checks the settings in a request's own fields, adds them to the words of a plan, and returns their writes. They belong to a
 // VM, or to the pool if that is 0, and some members act on them.
-func (m *Manager) addFields(p *plan, request proto.Message, vm model.VMID, members model.NodeSet, help string) (writes []write, err error) {
+func (m *settingCommands) addFields(p *plan, request proto.Message, vm model.VMID, members model.NodeSet, help string) (writes []write, err error) {
 	for _, s := range fieldsOf(request) {
 		d, given := ownDocuments[s.Name], s.FromField(request)
 		value, err := s.Parse(given)
@@ -143,85 +147,21 @@ func spoken(value, alternative string) string {
 	return alternative
 }
 
-// write returns the order that changes one document, as the pool has it now. It runs in the loop, and again whenever another command
-// has changed the document first.
-type write func() (model.Order, error)
-
-// replace returns the write of a whole document of the pool or of a plan's VM. Of two commands at the same time, the later one wins.
-func (m *Manager) replace(p *plan, key model.DocumentKey, document any) write {
-	return func() (model.Order, error) {
-		if key.VM != 0 && m.node.FindVM(p.vm) != key.VM {
-			return model.Order{}, errors.New("the pool no longer has the VM " + p.vm)
-		}
-		return m.node.Write(key, document), nil
+// settingsImpact returns a sentence, after a space, for each setting of a VM that a request changes.
+func settingsImpact(set *v1.Set) (text string) {
+	switch {
+	case !hasVMSetting(set):
+		return ""
+	case set.GetLatencyTargetMs() != 0:
+		text = fmt.Sprintf(" At level ft, its replies may wait up to %d ms.", set.GetLatencyTargetMs())
+	case set.LatencyTargetMs != nil:
+		text = " At level ft, its replies wait as briefly as its checkpoints allow."
 	}
-}
-
-// overwrite has a plan replace one document.
-func (m *Manager) overwrite(r request, p *plan, key model.DocumentKey, document any) error {
-	return m.rewrite(r, p, m.replace(p, key, document))
-}
-
-// rewrite has a plan make some writes in one entry of the log, so that all of them happen or none. An earlier release cannot read such an
-// entry: while the pool may have one, they are made one after the other, as that release does.
-func (m *Manager) rewrite(r request, p *plan, writes ...write) (err error) {
-	if r.UntilBoot {
-		return refuse(model.CodeInvalid, "A setting cannot be limited to the next boot.", "")
+	switch choice := (guest.CheckpointMethod{Method: hypervisor.Method(set.GetCheckpointMethod())}); {
+	case set.CheckpointMethod == nil:
+		return text
+	case choice.OrDefault() == hypervisor.Transparent:
+		return text + " At level ft, its guest is stopped from outside for each checkpoint, where that is possible."
 	}
-	if old := m.cannotWriteTogether(); old != "" && len(writes) > 1 {
-		if r.DryRun {
-			p.warning += " " + old + " may run an earlier release, so the keys are stored one after the other."
-		}
-		writes, p.followUp = writes[:1], m.writeInTurn(writes[1:], old)
-	}
-	if p.order, err = together(writes); err != nil {
-		return refuse(model.CodeInvalid, capitalize(err.Error())+".", "")
-	}
-	p.unconditional = true
-	p.renew = func(order *model.Order) bool {
-		next, err := together(writes)
-		if err != nil || next.Revision == order.Revision && next.Data == order.Data {
-			return false
-		}
-		order.Revision, order.Data = next.Revision, next.Data
-		return true
-	}
-	return nil
-}
-
-func together(writes []write) (model.Order, error) {
-	if len(writes) == 1 {
-		return writes[0]()
-	}
-	var orders []model.Order
-	for _, w := range writes {
-		order, err := w()
-		if err != nil {
-			return model.Order{}, err
-		}
-		orders = append(orders, order)
-	}
-	return pool.Together(orders...), nil
-}
-
-// cannotWriteTogether names a member that is not known to read an entry with several documents, or returns "". One that is unreachable
-// counts too, since the entry would stop it when it returns.
-func (m *Manager) cannotWriteTogether() string {
-	for _, other := range m.node.Others() {
-		if other.Protocol < model.Protocol9 {
-			return m.node.MemberName(other.ID)
-		}
-	}
-	return ""
-}
-
-func (m *Manager) writeInTurn(writes []write, old string) func(context.Context) error {
-	return func(ctx context.Context) error {
-		for _, w := range writes {
-			if err := m.node.Rewrite(ctx, w); err != nil {
-				return fmt.Errorf("only some of the keys are stored, because %s may run an earlier release: %w", old, err)
-			}
-		}
-		return nil
-	}
+	return text + " At level ft, its guest suspends itself for each checkpoint."
 }

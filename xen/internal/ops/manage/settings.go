@@ -16,7 +16,7 @@ import (
 )
 
 // planSettings plans to change settings of the pool. Its texts contain no secret.
-func (m *Manager) planSettings(r request) (*plan, error) {
+func (m *settingCommands) planSettings(r request) (*plan, error) {
 	const help = "holdfast settings --help"
 	asked, p := r.GetSettings(), &plan{command: "holdfast settings"}
 	changes := asked.GetValues()
@@ -44,7 +44,7 @@ func (m *Manager) planSettings(r request) (*plan, error) {
 }
 
 // addValues checks changes to the document of the pool's settings, adds them to the words of a plan, and returns their write.
-func (m *Manager) addValues(p *plan, changes map[string]string) (write, error) {
+func (m *settingCommands) addValues(p *plan, changes map[string]string) (write, error) {
 	before := settings.Read(m.node)
 	_, after, err := settings.Change(m.node, changes)
 	if err != nil {
@@ -71,7 +71,7 @@ func capitalize(text string) string {
 }
 
 // planMute plans to suppress notifications, or to end that.
-func (m *Manager) planMute(r request) (*plan, error) {
+func (m *settingCommands) planMute(r request) (*plan, error) {
 	if r.GetMute() == nil {
 		return nil, refuse(model.CodeInvalid, "The request does not say what to mute.", "holdfast alert mute --help")
 	}
@@ -106,7 +106,7 @@ func (m *Manager) planMute(r request) (*plan, error) {
 	return p, m.rewrite(r, p, func() (model.Order, error) { return settings.MuteOrder(m.node, mute, time.Now()) })
 }
 
-func (m *Manager) muted(name string) bool {
+func (m *settingCommands) muted(name string) bool {
 	return slices.ContainsFunc(settings.Mutes(m.node, time.Now()), func(mute settings.Mute) bool {
 		return mute.Name == name && mute.Kind == settings.ByOperator
 	})

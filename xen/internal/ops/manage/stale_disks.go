@@ -24,7 +24,7 @@ var staleDisksKey = model.DocumentKey{Number: node.DocumentStaleDisks}
 // maxStaleDisksBytes is how much the names in the list may take, so that its JSON stays within model.MaxDocument.
 const maxStaleDisksBytes = model.MaxDocument / 4
 
-func (m *Manager) staleDisks() (all []staleDisks) {
+func (m *core) staleDisks() (all []staleDisks) {
 	m.node.Read(staleDisksKey, &all)
 	return all
 }

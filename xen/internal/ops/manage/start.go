@@ -12,7 +12,13 @@ import (
 	"holdfast/xen/internal/vm/volume"
 )
 
-func (m *Manager) inspectStart(ctx context.Context, r request) (planner, error) {
+// powerCommands switch VMs on and off.
+type powerCommands struct {
+	*core
+	config *configCommands
+}
+
+func (m *powerCommands) inspectStart(ctx context.Context, r request) (planner, error) {
 	if r.DryRun || r.NoWait { // a start that may wait checks the copies itself, without a time limit
 		m.checkCopies(ctx, r.GetStart().GetVm())
 	}
@@ -20,7 +26,7 @@ func (m *Manager) inspectStart(ctx context.Context, r request) (planner, error) 
 }
 
 // planStart plans to switch a VM on, after its hosts have checked their copies for changes from dom0.
-func (m *Manager) planStart(r request) (*plan, error) {
+func (m *powerCommands) planStart(r request) (*plan, error) {
 	p, err := m.planForVM(model.OrderStart, "start", r.GetStart().GetVm())
 	if err != nil {
 		return nil, err
@@ -41,11 +47,11 @@ func (m *Manager) planStart(r request) (*plan, error) {
 		refusal, err := inLoop(m.node, func() error { return m.checkStart(&c) })
 		return cmp.Or(err, refusal)
 	}
-	return p, m.startWithPending(p, &c)
+	return p, m.config.startWithPending(p, &c)
 }
 
 // checkStart returns why a VM that is off must not be started now, or nil.
-func (m *Manager) checkStart(c *pool.Config) error {
+func (m *powerCommands) checkStart(c *pool.Config) error {
 	n, vm := m.node, m.node.VMName(c.VM)
 	if hosts := m.cfg.Status.UnmanagedOn(c.VM) & m.heard(); !hosts.Empty() {
 		return refuseAs(codeUnmanagedDomain, fmt.Sprintf("A domain %s that Holdfast did not start is running on %s. Shut it down there first.",
@@ -64,7 +70,7 @@ func (m *Manager) checkStart(c *pool.Config) error {
 	return nil
 }
 
-func (m *Manager) startImpact(_ request, p *plan) string {
+func (m *powerCommands) startImpact(_ request, p *plan) string {
 	if c := m.node.Pool().VM(p.order.VM); c.Level == model.LevelNone || c.Shared {
 		return p.vm + " boots."
 	}

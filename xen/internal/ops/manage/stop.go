@@ -12,7 +12,7 @@ import (
 // planStop plans to switch a VM off. The time that its guest is allowed goes into the control log before the order does, so that
 // its host has it even after a restart of the daemon. If the guest is already shutting down, a command with a time replaces the
 // time that is left.
-func (m *Manager) planStop(r request) (*plan, error) {
+func (m *powerCommands) planStop(r request) (*plan, error) {
 	p, err := m.planForVM(model.OrderStop, "stop", r.GetStop().GetVm())
 	if err != nil {
 		return nil, err

@@ -12,74 +12,74 @@ func (m *Manager) table() map[string]command {
 	return map[string]command{
 		// Adding and removing VMs.
 		"protect": {
-			role: api.Operator, adminIf: hasConfig, reduced: m.doWithoutConfig, browser: not(hasConfig),
-			inspect: m.inspectProtect, impact: m.protectImpact,
+			role: api.Operator, adminIf: hasConfig, reduced: m.protect.doWithoutConfig, browser: not(hasConfig),
+			inspect: m.protect.inspectProtect, impact: m.protect.protectImpact,
 		},
 		"protect_guest": {
 			role: api.Admin, line: protectGuestLine, browser: always, forward: hostOfGuest,
-			inspect: m.inspectProtectGuest, impact: m.protectImpact,
+			inspect: m.protect.inspectProtectGuest, impact: m.protect.protectImpact,
 		},
 		"protect_shared": {
 			role: api.Admin, line: typed("protect {vm} restart --shared"), confirm: confirmFencing,
-			inspect: m.inspectProtectShared, impact: m.protectImpact,
+			inspect: m.protect.inspectProtectShared, impact: m.protect.protectImpact,
 		},
-		"import_vm": {role: api.Admin, line: typed("import FILE"), inspect: m.inspectImport},
-		"forget":    {role: api.Admin, line: typed("forget {vm}"), confirm: confirm, inspect: m.inspectForget, impact: says(noImpact)},
+		"import_vm": {role: api.Admin, line: typed("import FILE"), inspect: m.imports.inspectImport},
+		"forget":    {role: api.Admin, line: typed("forget {vm}"), confirm: confirm, inspect: m.forget.inspectForget, impact: says(noImpact)},
 
 		// Running VMs.
-		"start":     {role: api.Operator, browser: always, inspect: m.inspectStart, impact: m.startImpact},
-		"stop":      {role: api.Operator, browser: always, plan: m.planStop, impact: stopImpact},
-		"migrate":   {role: api.Operator, browser: always, plan: m.planMigrate, impact: m.migrateImpact},
-		"move_copy": {role: api.Operator, browser: always, inspect: m.inspectMoveCopy, impact: says(moveCopyImpact)},
+		"start":     {role: api.Operator, browser: always, inspect: m.power.inspectStart, impact: m.power.startImpact},
+		"stop":      {role: api.Operator, browser: always, plan: m.power.planStop, impact: stopImpact},
+		"migrate":   {role: api.Operator, browser: always, plan: m.moves.planMigrate, impact: m.moves.migrateImpact},
+		"move_copy": {role: api.Operator, browser: always, inspect: m.moves.inspectMoveCopy, impact: says(moveCopyImpact)},
 
 		// Changing VMs.
-		"show_config": {role: api.Operator, browser: always, inspect: m.inspectShowConfig},
+		"show_config": {role: api.Operator, browser: always, inspect: m.config.inspectShowConfig},
 		"configure": {
 			role: api.Admin, line: configureLine, confirm: confirmDiskRemoval,
-			inspect: m.inspectConfigure, impact: says(configureImpact),
+			inspect: m.config.inspectConfigure, impact: says(configureImpact),
 		},
-		"grow": {role: api.Operator, browser: always, forward: m.hostOfGrowth, inspect: m.inspectGrow, impact: says(growImpact)},
+		"grow": {role: api.Operator, browser: always, forward: m.grow.hostOfGrowth, inspect: m.grow.inspectGrow, impact: says(growImpact)},
 
 		// Backups.
-		"backup":  {role: api.Admin, line: typed("backup {vm} FILE"), plan: onlyDryRun("/v1/download", m.planBackup)},
-		"restore": {role: api.Admin, line: typed("restore {vm} FILE"), confirm: confirm, inspect: m.inspectRestore},
+		"backup":  {role: api.Admin, line: typed("backup {vm} FILE"), plan: onlyDryRun("/v1/download", m.backups.planBackup)},
+		"restore": {role: api.Admin, line: typed("restore {vm} FILE"), confirm: confirm, inspect: m.backups.inspectRestore},
 
 		// Recovery copies.
 		"add_recovery": {
 			role: api.Operator, adminIf: mapsBridges, line: addRecoveryLine, browser: not(mapsBridges),
-			inspect: m.inspectAddRecovery, impact: says(addRecoveryImpact),
+			inspect: m.recovery.inspectAddRecovery, impact: says(addRecoveryImpact),
 		},
-		"remove_recovery": {role: api.Admin, line: typed("recovery remove {vm}"), plan: m.planRemoveRecovery, impact: says(noImpact)},
-		"test_recovery":   {role: api.Operator, browser: always, plan: m.planTestRecovery, impact: says(noImpact)},
-		"fail_over":       {role: api.Admin, line: typed("recovery start {vm}"), confirm: confirm, inspect: m.inspectFailOver},
-		"fail_back":       {role: api.Operator, browser: always, inspect: m.inspectFailBack, impact: m.failBackImpact},
+		"remove_recovery": {role: api.Admin, line: typed("recovery remove {vm}"), plan: m.recovery.planRemoveRecovery, impact: says(noImpact)},
+		"test_recovery":   {role: api.Operator, browser: always, plan: m.recovery.planTestRecovery, impact: says(noImpact)},
+		"fail_over":       {role: api.Admin, line: typed("recovery start {vm}"), confirm: confirm, inspect: m.recovery.inspectFailOver},
+		"fail_back":       {role: api.Operator, browser: always, inspect: m.recovery.inspectFailBack, impact: m.recovery.failBackImpact},
 
 		// Members.
-		"maintain":       {role: api.Operator, browser: always, inspect: m.inspectMaintain, impact: m.evacuationImpact},
-		"leave":          {role: api.Operator, browser: always, inspect: m.inspectLeave, impact: m.leaveImpact},
-		"resume":         {role: api.Operator, browser: always, plan: m.planResume, impact: says(resumeImpact)},
+		"maintain":       {role: api.Operator, browser: always, inspect: m.moves.inspectMaintain, impact: m.moves.evacuationImpact},
+		"leave":          {role: api.Operator, browser: always, inspect: m.moves.inspectLeave, impact: m.moves.leaveImpact},
+		"resume":         {role: api.Operator, browser: always, plan: m.moves.planResume, impact: says(resumeImpact)},
 		"clear":          {role: api.Operator, browser: always, plan: planClear, impact: says(clearImpact)},
-		"restart_daemon": {role: api.Admin, line: typed("upgrade {member}"), browser: always, inspect: m.inspectRestartDaemon},
-		"drill":          {role: api.Admin, line: typed("drill {member}"), confirm: confirmDrill, inspect: m.inspectDrill},
+		"restart_daemon": {role: api.Admin, line: typed("upgrade {member}"), browser: always, inspect: m.disruptions.inspectRestartDaemon},
+		"drill":          {role: api.Admin, line: typed("drill {member}"), confirm: confirmDrill, inspect: m.disruptions.inspectDrill},
 
 		// Policies and settings.
 		"set": {
-			role: api.Operator, adminIf: m.maySetHost, line: setLine, obstacle: m.refuseUnknownName, browser: always,
-			inspect: m.inspectSet, impact: policyImpact,
+			role: api.Operator, adminIf: m.settings.maySetHost, line: setLine, obstacle: m.settings.refuseUnknownName, browser: always,
+			inspect: m.settings.inspectSet, impact: policyImpact,
 		},
-		"apart":    {role: api.Operator, browser: always, inspect: m.inspectApartRequest, impact: policyImpact},
-		"apply":    {role: api.Admin, line: applyLine, browser: always, inspect: m.inspectApply, impact: policyImpact},
-		"place":    {role: api.Operator, browser: always, inspect: m.inspectPlace},
-		"settings": {role: api.Admin, line: typed("settings KEY=VALUE"), browser: always, plan: m.planSettings, impact: says(noImpact)},
-		"mute":     {role: api.Operator, browser: always, plan: m.planMute, impact: says(noImpact)},
+		"apart":    {role: api.Operator, browser: always, inspect: m.settings.inspectApart, impact: policyImpact},
+		"apply":    {role: api.Admin, line: applyLine, browser: always, inspect: m.settings.inspectApply, impact: policyImpact},
+		"place":    {role: api.Operator, browser: always, inspect: m.admission.inspectPlace},
+		"settings": {role: api.Admin, line: typed("settings KEY=VALUE"), browser: always, plan: m.settings.planSettings, impact: says(noImpact)},
+		"mute":     {role: api.Operator, browser: always, plan: m.settings.planMute, impact: says(noImpact)},
 
 		// Last resorts.
-		"declare_dead": {role: api.Admin, line: typed("declare-dead {member}"), confirm: confirm, plan: m.planDeclareDead},
-		"force_start":  {role: api.Admin, line: typed("force-start {vm} --on {on}"), confirm: confirm, inspect: m.inspectForceStart},
-		"keep_copy":    {role: api.Admin, line: typed("keep-copy {vm} --on {on}"), confirm: confirm, inspect: m.inspectKeepCopy},
-		"discard_copy": {
-			role: api.Admin, line: typed("discard-copy {vm} --on {on}"), obstacle: refusalOf(m.planDiscardCopy), confirm: confirm,
-			plan: m.planDiscardCopy,
+		"declare_dead": {role: api.Admin, line: typed("declare-dead {member}"), confirm: confirm, plan: m.lastResort.planDeclareDead},
+		"force_start":  {role: api.Admin, line: typed("force-start {vm} --on {on}"), confirm: confirm, inspect: m.lastResort.inspectForceStart},
+		"keep_copy":    {role: api.Admin, line: typed("keep-copy {vm} --on {on}"), confirm: confirm, inspect: m.lastResort.inspectKeepCopy},
+		"discard_copy": { // sudo is suggested only if there is a copy to discard
+			role: api.Admin, line: typed("discard-copy {vm} --on {on}"), obstacle: refusalOf(m.lastResort.planDiscardCopy), confirm: confirm,
+			plan: m.lastResort.planDiscardCopy,
 		},
 	}
 }
@@ -87,6 +87,6 @@ func (m *Manager) table() map[string]command {
 // Requires says what a command asks of its caller, for the reference. name is that of its field in DoRequest.order. sometimesAdmin
 // says that some of its requests need more than role. An unknown command has the role api.Nobody.
 func Requires(name string) (role api.Role, sometimesAdmin, confirmed bool) {
-	c := new(Manager).table()[name]
+	c := assemble(Config{}).runner.commands[name]
 	return c.role, c.adminIf != nil, c.confirm != nil
 }

@@ -19,7 +19,7 @@ func TestEveryCommandHasARow(t *testing.T) {
 	for i := range fields.Len() {
 		names = append(names, string(fields.Get(i).Name()))
 	}
-	table := new(Manager).table()
+	table := assemble(Config{}).runner.commands
 	require.ElementsMatch(t, names, slices.Collect(maps.Keys(table)))
 	for name, c := range table {
 		require.GreaterOrEqual(t, c.role, api.Operator, "%s needs a role", name)

@@ -16,6 +16,14 @@ import (
 	"holdfast/xen/internal/vm/volume"
 )
 
+// backupCommands back up and restore the disks of a VM.
+type backupCommands struct {
+	*core
+	runner     *runner
+	power      *powerCommands
+	lastResort *lastResortCommands
+}
+
 // Backup and restore carry disk data, so they last as long as the caller's request, and run on its goroutine.
 
 var _ api.Transferer = (*Manager)(nil)
@@ -23,22 +31,28 @@ var _ api.Transferer = (*Manager)(nil)
 // Download implements api.Transferer.
 func (m *Manager) Download(ctx context.Context, principal api.Giver, command *v1.DoRequest, to io.Writer) (*v1.DoResponse, error) {
 	r := request{command, principal}
-	return m.transfer(ctx, r, r.GetBackup() != nil, func(ctx context.Context) (*v1.DoResponse, error) { return m.backUp(ctx, r, to) })
+	return m.backups.transfer(ctx, r, r.GetBackup() != nil, func(ctx context.Context) (*v1.DoResponse, error) {
+		return m.backups.backUp(ctx, r, to)
+	})
 }
 
 // Upload implements api.Transferer.
 func (m *Manager) Upload(ctx context.Context, principal api.Giver, command *v1.DoRequest, from io.Reader) (*v1.DoResponse, error) {
 	r := request{command, principal}
-	return m.transfer(ctx, r, r.GetRestore() != nil, func(ctx context.Context) (*v1.DoResponse, error) { return m.restore(ctx, r, from) })
+	return m.backups.transfer(ctx, r, r.GetRestore() != nil, func(ctx context.Context) (*v1.DoResponse, error) {
+		return m.backups.restore(ctx, r, from)
+	})
 }
 
 // transfer runs a command, and turns its error into the answer unless the daemon is ending. fits says that it came by its route.
-func (m *Manager) transfer(ctx context.Context, r request, fits bool, run func(context.Context) (*v1.DoResponse, error)) (*v1.DoResponse, error) {
+func (m *backupCommands) transfer(
+	ctx context.Context, r request, fits bool, run func(context.Context) (*v1.DoResponse, error),
+) (*v1.DoResponse, error) {
 	if !fits {
 		return refuse(model.CodeInvalid, "This route does not take that operation.", "").answer, nil
 	}
-	if allowed, _ := m.allows(m.commandOf(r), r); r.DryRun || !allowed { // do answers both
-		return m.do(ctx, r)
+	if allowed, _ := m.runner.allows(m.runner.commandOf(r), r); r.DryRun || !allowed { // do answers both
+		return m.runner.do(ctx, r)
 	}
 	ctx, cancel := m.whileRunning(ctx)
 	defer cancel()
@@ -67,8 +81,8 @@ func onlyDryRun(route string, planner planner) planner {
 }
 
 // planInLoop runs a planner for a caller outside the loop.
-func (m *Manager) planInLoop(r request, planner planner) (p *plan, err error) {
-	if stopped := m.node.Do(func() { p, err = m.plan(r, planner) }); stopped != nil {
+func (m *backupCommands) planInLoop(r request, planner planner) (p *plan, err error) {
+	if stopped := m.node.Do(func() { p, err = m.runner.plan(r, planner) }); stopped != nil {
 		return nil, stopped
 	}
 	return p, err
@@ -76,7 +90,7 @@ func (m *Manager) planInLoop(r request, planner planner) (p *plan, err error) {
 
 // mirroredDisks returns why a VM has no disks that can be backed up or restored on this host, or else its volume. host is where the
 // command has to be run.
-func (m *Manager) mirroredDisks(p *plan, c *pool.Config, host model.NodeID) (*volume.Volume, error) {
+func (m *backupCommands) mirroredDisks(p *plan, c *pool.Config, host model.NodeID) (*volume.Volume, error) {
 	definition, _ := m.node.Definition(c.VM)
 	switch diverged := m.cfg.Status.DivergedOn(c.VM); {
 	case definition.Disks == nil || c.Shared:
@@ -101,7 +115,7 @@ func inSyncHome(c *pool.Config, preferred model.NodeID) model.NodeID {
 }
 
 // archiveDisks describes a VM's disks as a backup does.
-func (m *Manager) archiveDisks(definition hypervisor.Definition) (disks []archive.Disk) {
+func (m *backupCommands) archiveDisks(definition hypervisor.Definition) (disks []archive.Disk) {
 	for _, d := range definition.Disks.All() {
 		disks = append(disks, archive.Disk{Name: d.Name, Size: d.Size, SectorSize: d.Properties.SectorSize})
 	}

@@ -12,9 +12,7 @@ import (
 	"holdfast/xen/internal/vm/guestconfig"
 )
 
-// UnmanagedGuests returns the guests of this host that are not the pool's, and for each whether it has a domain. One without has a
-// configuration file. With an error, the list is incomplete. It must not be called in the loop.
-func (m *Manager) UnmanagedGuests() (running map[string]bool, err error) {
+func (m *protectCommands) unmanagedGuests() (running map[string]bool, err error) {
 	if m.cfg.Hypervisor == nil {
 		return nil, nil
 	}
@@ -40,9 +38,7 @@ func (m *Manager) UnmanagedGuests() (running map[string]bool, err error) {
 	}))
 }
 
-// DescribeGuest puts an unmanaged guest through those checks of the command protect that need no other host. It returns nil if the
-// guest exists only as the name of a file that is for another guest. It must not be called in the loop.
-func (m *Manager) DescribeGuest(name string, running bool) *v1.Guest {
+func (m *protectCommands) describeGuest(name string, running bool) *v1.Guest {
 	g := &v1.Guest{Name: name, Running: running}
 	config, err := m.cfg.GuestConfigs.Read(name)
 	if spec, invalid := m.cfg.Toolstack.Parse(hypervisor.Definition{Name: name, Config: config}); err == nil && invalid == nil {
@@ -63,7 +59,7 @@ func (m *Manager) DescribeGuest(name string, running bool) *v1.Guest {
 }
 
 // addLevels says at which levels a guest can be protected, and why not at the others.
-func (m *Manager) addLevels(g *v1.Guest, c *candidate) {
+func (m *protectCommands) addLevels(g *v1.Guest, c *candidate) {
 	confidential := quotesConfig(c.spec, c.specErr) // the list of guests is for viewers too
 	for _, level := range []model.Level{model.LevelNone, model.LevelRestart, model.LevelHA, model.LevelFT} {
 		if c.specErr == nil {
@@ -92,13 +88,13 @@ func quotesConfig(spec *guestconfig.Spec, err error) bool {
 }
 
 // confidentialObstacle stands in for such a refusal.
-func (m *Manager) confidentialObstacle(guest, level string) string {
+func (m *protectCommands) confidentialObstacle(guest, level string) string {
 	return "Its configuration cannot be used. An administrator gets the reason with: " +
 		api.Command("protect", guest, level, "--on", m.node.SelfName(), "--boot", "--dry-run")
 }
 
 // addRunningSize gives a guest the memory and vCPUs of its domain, where its configuration has not said.
-func (m *Manager) addRunningSize(g *v1.Guest) {
+func (m *protectCommands) addRunningSize(g *v1.Guest) {
 	if g.MemoryBytes != 0 && g.Vcpus != 0 {
 		return
 	}

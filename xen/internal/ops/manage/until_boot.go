@@ -10,6 +10,13 @@ import (
 	"holdfast/xen/internal/core/node"
 )
 
+// reverter reverts the operations that are limited to the next boot.
+type reverter struct {
+	*core
+
+	untilBootAt time.Time // when one was last recorded
+}
+
 // A host that is about to reboot gives up its guests until it has booted:
 //
 //	maintain ─► its guests move ─► stop, for those that cannot ─► the machine boots ─► resume, start
@@ -23,17 +30,17 @@ type untilBoot struct {
 	Start  []model.VMID // these VMs are switched on
 }
 
-func (m *Manager) untilBootKey() model.DocumentKey {
+func (m *reverter) untilBootKey() model.DocumentKey {
 	return model.DocumentKey{Node: m.node.Self(), Number: node.DocumentUntilBoot}
 }
 
-func (m *Manager) untilBoot() (u untilBoot) {
+func (m *reverter) untilBoot() (u untilBoot) {
 	m.node.Read(m.untilBootKey(), &u)
 	return u
 }
 
 // revertAfterBoot has a plan's order be reverted when this machine has booted.
-func (m *Manager) revertAfterBoot(p *plan) error {
+func (m *reverter) revertAfterBoot(p *plan) error {
 	order := p.order
 	maintain := order.Kind == model.OrderMaintain && order.Node == m.node.Self()
 	if !maintain && order.Kind != model.OrderStop {
@@ -52,7 +59,7 @@ func (m *Manager) revertAfterBoot(p *plan) error {
 }
 
 // changeUntilBoot rewrites the document. It must not be called in the loop, and calls change there.
-func (m *Manager) changeUntilBoot(ctx context.Context, change func(*untilBoot)) error {
+func (m *reverter) changeUntilBoot(ctx context.Context, change func(*untilBoot)) error {
 	err := m.node.Rewrite(ctx, func() (model.Order, error) {
 		u := m.untilBoot()
 		change(&u)
@@ -69,7 +76,7 @@ const decidedWithin = time.Minute
 
 // afterBoot returns the next order that reverts something because the machine has booted, or a zero one. Before the boot, its
 // orders drop from the document what an operator has reverted already.
-func (m *Manager) afterBoot() model.Order {
+func (m *reverter) afterBoot() model.Order {
 	u, self, state := m.untilBoot(), m.node.Self(), m.node.Pool()
 	if u.Boot == "" {
 		return model.Order{}
@@ -93,7 +100,7 @@ func (m *Manager) afterBoot() model.Order {
 
 // notice tells the other members when this machine is evacuated and about to reboot, so that they
 // need not wait until it falls silent.
-func (m *Manager) notice(n *model.Notice) {
+func (m *reverter) notice(n *model.Notice) {
 	switch n.Kind {
 	case model.NoticeEvacuated:
 		if u := m.untilBoot(); u.Resume && u.Boot == m.cfg.Boot {

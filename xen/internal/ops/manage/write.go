@@ -1,0 +1,93 @@
+package manage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"holdfast/engine/model"
+	"holdfast/engine/pool"
+)
+
+// write returns the order that changes one document, as the pool has it now. It runs in the loop, and again whenever another command
+// has changed the document first.
+type write func() (model.Order, error)
+
+// replace returns the write of a whole document of the pool or of a plan's VM. Of two commands at the same time, the later one wins.
+func (m *core) replace(p *plan, key model.DocumentKey, document any) write {
+	return func() (model.Order, error) {
+		if key.VM != 0 && m.node.FindVM(p.vm) != key.VM {
+			return model.Order{}, errors.New("the pool no longer has the VM " + p.vm)
+		}
+		return m.node.Write(key, document), nil
+	}
+}
+
+// overwrite has a plan replace one document.
+func (m *core) overwrite(r request, p *plan, key model.DocumentKey, document any) error {
+	return m.rewrite(r, p, m.replace(p, key, document))
+}
+
+// rewrite has a plan make some writes in one entry of the log, so that all of them happen or none. An earlier release cannot read such an
+// entry: while the pool may have one, they are made one after the other, as that release does.
+func (m *core) rewrite(r request, p *plan, writes ...write) (err error) {
+	if r.UntilBoot {
+		return refuse(model.CodeInvalid, "A setting cannot be limited to the next boot.", "")
+	}
+	if old := m.cannotWriteTogether(); old != "" && len(writes) > 1 {
+		if r.DryRun {
+			p.warning += " " + old + " may run an earlier release, so the keys are stored one after the other."
+		}
+		writes, p.followUp = writes[:1], m.writeInTurn(writes[1:], old)
+	}
+	if p.order, err = together(writes); err != nil {
+		return refuse(model.CodeInvalid, capitalize(err.Error())+".", "")
+	}
+	p.unconditional = true
+	p.renew = func(order *model.Order) bool {
+		next, err := together(writes)
+		if err != nil || next.Revision == order.Revision && next.Data == order.Data {
+			return false
+		}
+		order.Revision, order.Data = next.Revision, next.Data
+		return true
+	}
+	return nil
+}
+
+func together(writes []write) (model.Order, error) {
+	if len(writes) == 1 {
+		return writes[0]()
+	}
+	var orders []model.Order
+	for _, w := range writes {
+		order, err := w()
+		if err != nil {
+			return model.Order{}, err
+		}
+		orders = append(orders, order)
+	}
+	return pool.Together(orders...), nil
+}
+
+// cannotWriteTogether names a member that is not known to read an entry with several documents, or returns "". One that is unreachable
+// counts too, since the entry would stop it when it returns.
+func (m *core) cannotWriteTogether() string {
+	for _, other := range m.node.Others() {
+		if other.Protocol < model.Protocol9 {
+			return m.node.MemberName(other.ID)
+		}
+	}
+	return ""
+}
+
+func (m *core) writeInTurn(writes []write, old string) func(context.Context) error {
+	return func(ctx context.Context) error {
+		for _, w := range writes {
+			if err := m.node.Rewrite(ctx, w); err != nil {
+				return fmt.Errorf("only some of the keys are stored, because %s may run an earlier release: %w", old, err)
+			}
+		}
+		return nil
+	}
+}
