@@ -91,7 +91,7 @@ func always(request) bool { return true }
 
 func not(is func(request) bool) func(request) bool { return func(r request) bool { return !is(r) } }
 
-const noImpact = "Guests and their clients notice nothing."
+const noImpact = "VMs and their clients notice nothing."
 
 // says returns an impact that is always the same text. {vm} stands for the name of the VM.
 func says(text string) func(request, *plan) string {
