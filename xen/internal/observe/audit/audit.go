@@ -5,7 +5,7 @@
 // sends all that it has not sent yet, also those that it got from others, and the receiver drops the ones that it has. That is best
 // effort: no action waits for it, and a member that was away gets only the newest 200.
 //
-// The node's loop owns the state. A goroutine runs for each member that lacks something, and none otherwise.
+// A mutex guards the state. A goroutine runs for each member that lacks something, and none otherwise.
 //
 // The wiring calls Start before it starts the node.
 package audit
@@ -14,6 +14,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"sync"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
@@ -37,15 +38,16 @@ const (
 
 // Config is what Start needs.
 type Config struct {
-	Node    *node.Node
+	Node    node.Observed
 	Events  *events.Log
 	Cluster *cluster.Cluster
 }
 
 type forwarder struct {
 	cfg  Config
-	node *node.Node
+	node node.Observed
 
+	mu      sync.Mutex
 	sent    [model.MaxNode + 1]uint64 // the number of the newest action that each member has confirmed
 	sending model.NodeSet
 }
@@ -54,57 +56,71 @@ type forwarder struct {
 func Start(cfg Config) {
 	f := &forwarder{cfg: cfg, node: cfg.Node}
 	cluster.Handle(cfg.Cluster, methodActions, f.receive)
-	cfg.Events.OnAction(func() { cfg.Node.Soon(f.sendToAll) })
+	cfg.Events.OnAction(func() { go f.sendToAll() })
 	cfg.Node.OnNotice(func(n *model.Notice) {
 		if n.Kind == model.NoticeJoined || n.Kind == model.NoticeHeard {
+			f.mu.Lock()
+			defer f.mu.Unlock()
 			f.sent[n.Node] = 0 // it may be a new machine, or have lost its last events with its power
 			f.sendTo(n.Node)
 		}
 	})
-	cfg.Node.Soon(f.sendToAll)
+	go f.sendToAll()
 }
 
 func (f *forwarder) sendToAll() {
-	for id := range f.node.Pool().Members().All().All() {
+	s, err := f.node.Snapshot()
+	if err != nil {
+		return
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for id := range s.Members().All().All() {
 		f.sendTo(id)
 	}
 }
 
+// sendTo needs the mutex.
 func (f *forwarder) sendTo(id model.NodeID) {
-	if id != f.node.Self() && !f.sending.Has(id) && len(f.due(id)) > 0 {
+	if id != f.node.Self() && !f.sending.Has(id) && len(f.cfg.Events.Actions(f.sent[id], maxBatch)) > 0 {
 		f.sending = f.sending.With(id)
 		go f.deliver(id)
 	}
 }
 
-// due returns the actions that a member may lack.
-func (f *forwarder) due(id model.NodeID) []*v1.Event {
-	if !f.node.Pool().Members().All().Has(id) {
-		return nil
+// due returns the actions that a member may lack. If there are none, the delivery has ended.
+func (f *forwarder) due(s *node.Snapshot, id model.NodeID) (actions []*v1.Event) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if s.Members().All().Has(id) {
+		actions = f.cfg.Events.Actions(f.sent[id], maxBatch)
 	}
-	return f.cfg.Events.Actions(f.sent[id], maxBatch)
+	if len(actions) == 0 {
+		f.sending = f.sending.Without(id)
+	}
+	return actions
 }
 
 // deliver returns when a member has all actions, or has left the pool. It is not for the loop.
 func (f *forwarder) deliver(id model.NodeID) {
 	for {
-		var actions []*v1.Event
-		var heard model.NodeSet
-		if f.node.Do(func() {
-			heard, _ = f.node.Reach()
-			if actions = f.due(id); len(actions) == 0 {
-				f.sending = f.sending.Without(id)
-			}
-		}) != nil || len(actions) == 0 {
+		s, err := f.node.Snapshot()
+		if err != nil {
 			return
 		}
-		if !heard.Has(id) {
+		actions := f.due(s, id)
+		if len(actions) == 0 {
+			return
+		}
+		if heard, _ := s.Reach(); !heard.Has(id) {
 			f.node.Sleep(retryInterval)
 			continue
 		}
 		switch err := f.send(id, actions); {
 		case err == nil:
-			f.node.Post(func() { f.sent[id] = actions[len(actions)-1].Number })
+			f.mu.Lock()
+			f.sent[id] = actions[len(actions)-1].Number
+			f.mu.Unlock()
 		case errors.Is(err, cluster.ErrUnsupported):
 			f.node.Sleep(upgradeInterval)
 		default:

@@ -43,7 +43,7 @@ const (
 
 // Config is what a Checker needs.
 type Config struct {
-	Node      *node.Node
+	Node      node.Observed
 	Cluster   *cluster.Cluster
 	Inventory *inventory.Inventory
 	Placement *placement.Controller
@@ -64,7 +64,7 @@ type Config struct {
 // Checker runs the checks. It is safe for concurrent use.
 type Checker struct {
 	cfg     Config
-	node    *node.Node
+	node    node.Observed
 	ping    func(ctx context.Context, to model.NodeID, l model.Link, padding int) (time.Duration, error)
 	flights singleflight.Group
 }

@@ -11,6 +11,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/pool/cluster"
 )
 
@@ -53,11 +54,11 @@ type target struct {
 
 // gather collects this member's facts. One that takes too long is left out, and the others are kept.
 func (c *Checker) gather(within time.Duration) (*facts, error) {
-	var targets []target
-	var places []place
-	if err := c.node.Do(func() { targets, places = c.targets(), c.places() }); err != nil {
+	n, err := c.node.Snapshot()
+	if err != nil {
 		return nil, err
 	}
+	targets, places := targetsOf(n), c.places(n)
 	ctx, cancel := context.WithTimeout(c.node.Context(), within)
 	defer cancel()
 	f := &facts{Simulated: c.cfg.System == nil, Paths: make([]path, len(targets))}
@@ -68,7 +69,6 @@ func (c *Checker) gather(within time.Duration) (*facts, error) {
 	if system := c.cfg.System; system != nil {
 		f.Memory = readMemory(system)
 		f.Memory.Budget, f.Memory.BudgetUsed, _ = c.cfg.Budget.Usage()
-		var err error
 		f.Storage, err = share(ctx, &c.flights, "storage", func() (storage, error) { return readStorage(system, places), nil })
 		if err != nil {
 			f.Storage.Error = "its storage did not respond within " + within.Round(time.Second).String()
@@ -78,16 +78,15 @@ func (c *Checker) gather(within time.Duration) (*facts, error) {
 	return f, nil
 }
 
-// targets returns the paths on which both ends have an address. It is for the loop.
-func (c *Checker) targets() (list []target) {
-	n := c.node
+// targetsOf returns the paths on which both ends have an address.
+func targetsOf(n *node.Snapshot) (list []target) {
 	address := func(id model.NodeID, l model.Link) netip.Addr {
 		withPort, _ := netip.ParseAddrPort(n.Member(id).Addresses[l]) // an invalid one fails the route lookup
 		return withPort.Addr()
 	}
 	for _, o := range n.Others() {
 		for l := range model.Link(model.NumLinks) {
-			if n.Pool().Members().All().Has(o.ID) && o.Links&(1<<l) != 0 && n.Linked(o.ID, l) {
+			if n.Members().All().Has(o.ID) && o.Links&(1<<l) != 0 && n.Linked(o.ID, l) {
 				list = append(list, target{
 					path: path{Peer: n.MemberName(o.ID), Link: l.String(), Up: o.Heard && o.Up&(1<<l) != 0},
 					peer: o.ID, link: l, from: address(n.Self(), l), to: address(o.ID, l),

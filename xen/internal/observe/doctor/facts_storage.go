@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"holdfast/xen/internal/core/node"
 )
 
 // storage is where a member keeps what must survive a power cut.
@@ -57,15 +59,15 @@ type place struct {
 	below string
 }
 
-// places returns this member's. It is for the loop.
-func (c *Checker) places() []place {
+// places returns this member's.
+func (c *Checker) places(n *node.Snapshot) []place {
 	list := []place{{use: useState, path: c.cfg.State}}
 	if c.cfg.Copies != "" {
 		list = append(list, place{use: useCopies, path: c.cfg.Copies})
 	}
-	for _, vm := range c.node.Pool().VMs() {
-		definition, _ := c.node.Definition(vm.VM)
-		if definition.Disks == nil || !vm.Homes.Has(c.node.Self()) {
+	for _, vm := range n.VMs() {
+		definition, _ := n.Definition(vm.VM)
+		if definition.Disks == nil || !vm.Homes.Has(n.Self()) {
 			continue
 		}
 		for i, disk := range definition.Disks.All() {
@@ -73,7 +75,7 @@ func (c *Checker) places() []place {
 			if i > 0 {
 				below = "/dev/mapper/holdfast." + disk.Name + ":" + definition.Name
 			}
-			if device := disk.Devices[c.node.Self()]; device != "" {
+			if device := disk.Devices[n.Self()]; device != "" {
 				list = append(list, place{use: useDisk, path: device, below: below})
 			}
 		}

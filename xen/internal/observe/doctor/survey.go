@@ -10,6 +10,7 @@ import (
 	"holdfast/engine/pool"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/pool/cluster"
 	"holdfast/xen/internal/pool/placement"
 	"holdfast/xen/internal/pool/settings"
@@ -83,10 +84,12 @@ func (c *Checker) survey() (*survey, error) {
 	n := c.node
 	ctx, cancel := context.WithTimeout(n.Context(), c.timeout())
 	defer cancel()
-	var heard model.NodeSet
-	if err := n.Do(func() { heard, _ = n.Reach(); heard &= n.Pool().Members().All() }); err != nil {
+	before, err := n.Snapshot()
+	if err != nil {
 		return nil, err
 	}
+	heard, _ := before.Reach()
+	heard &= before.Members().All()
 	s := &survey{now: time.Now()}
 	var replies [model.MaxNode + 1]*member
 	var machines map[model.NodeID]hypervisor.Machine
@@ -96,12 +99,11 @@ func (c *Checker) survey() (*survey, error) {
 	}
 	calls.Go(func() { machines = c.machines(ctx, heard) })
 	calls.Go(func() { s.alerts, _ = c.cfg.Alerts(ctx) }) // the rule reports the members that are missing from it
-	var err error
 	s.status, err = c.status(ctx)
 	if calls.Wait(); err != nil {
 		return nil, err
 	}
-	return s, n.Do(func() { c.complete(s, replies[:], machines) })
+	return s, n.Inspect(func(after *node.Snapshot) { c.complete(s, after, replies[:], machines) })
 }
 
 // status tries again on a patient member, because the status has a time limit of its own that patience does not extend.
@@ -170,8 +172,7 @@ func (c *Checker) ask(ctx context.Context, id model.NodeID) *member {
 }
 
 // complete adds the members, and what the pool's log says. It is for the loop.
-func (c *Checker) complete(s *survey, replies []*member, machines map[model.NodeID]hypervisor.Machine) {
-	n := c.node
+func (c *Checker) complete(s *survey, n *node.Snapshot, replies []*member, machines map[model.NodeID]hypervisor.Machine) {
 	measured := map[model.NodeID]uint32{}
 	for id, machine := range machines {
 		measured[id] = machine.CapacityMiB

@@ -23,7 +23,7 @@ import (
 
 // Config is what a Recorder needs.
 type Config struct {
-	Node    *node.Node
+	Node    node.Observed
 	Cluster *cluster.Cluster
 	Status  *status.Reporter
 }
@@ -31,7 +31,7 @@ type Config struct {
 // Recorder keeps this member's part of the history. Its methods are not for the loop.
 type Recorder struct {
 	cfg  Config
-	node *node.Node
+	node node.Observed
 
 	mu     sync.Mutex
 	series map[vmKey]*series
@@ -68,7 +68,7 @@ func New(cfg Config) *Recorder {
 func (r *Recorder) Run() {
 	for r.node.Sleep(untilSample(time.Now())) {
 		var byHost map[model.NodeID][]sample
-		if r.node.Do(func() { byHost = r.takeSamples(); r.prune() }) != nil {
+		if r.node.Inspect(func(s *node.Snapshot) { byHost = r.takeSamples(s); r.prune(s) }) != nil {
 			return
 		}
 		for host, samples := range byHost {
@@ -86,13 +86,13 @@ func untilSample(now time.Time) time.Duration {
 }
 
 // takeSamples returns the present figures by the hosts that are to keep them, including this one. It is for the loop.
-func (r *Recorder) takeSamples() map[model.NodeID][]sample {
+func (r *Recorder) takeSamples(s *node.Snapshot) map[model.NodeID][]sample {
 	byHost := map[model.NodeID][]sample{}
-	heard, _ := r.node.Reach()
+	heard, _ := s.Reach()
 	for _, f := range r.cfg.Status.Figures() {
 		if p := newPoint(&f, time.Now()); !p.empty() {
 			for host := range (f.VM.Hosts() & heard).All() {
-				byHost[host] = append(byHost[host], sample{vmKey{f.VM.VM, r.node.VMName(f.VM.VM)}, p})
+				byHost[host] = append(byHost[host], sample{vmKey{f.VM.VM, s.VMName(f.VM.VM)}, p})
 			}
 		}
 	}
@@ -114,12 +114,16 @@ func newPoint(f *status.Figures, now time.Time) point {
 	return p
 }
 
-// prune frees the history of VMs that the pool no longer has, or that have had no figures for a day. It is for the loop.
-func (r *Recorder) prune() {
+// prune frees the history of VMs that the pool no longer has, or that have had no figures for a day.
+func (r *Recorder) prune(now *node.Snapshot) {
+	names := map[model.VMID]string{}
+	for _, c := range now.VMs() {
+		names[c.VM] = now.VMName(c.VM)
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	maps.DeleteFunc(r.series, func(vm vmKey, s *series) bool {
-		return r.node.Pool().VM(vm.ID).Gen == 0 || r.node.VMName(vm.ID) != vm.Name || time.Since(s.updated) > 24*time.Hour
+		return names[vm.ID] != vm.Name || time.Since(s.updated) > 24*time.Hour
 	})
 }
 

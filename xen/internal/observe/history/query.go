@@ -44,16 +44,14 @@ func (r *Recorder) Query(ctx context.Context, q *v1.HistoryRequest) (*v1.History
 	if request.Day {
 		s = day
 	}
-	var hosts, heard model.NodeSet
-	var names []string
-	if err := r.node.Do(func() {
-		request.VM.ID, hosts = r.node.FindVM(q.Vm), r.node.Pool().Members().Hosts
-		heard, _ = r.node.Reach()
-		names = r.node.MemberNames(hosts)
-	}); err != nil {
+	now, err := r.node.Snapshot()
+	if err != nil {
 		return nil, err
 	}
-	if request.VM.ID == 0 {
+	hosts := now.Members().Hosts
+	heard, _ := now.Reach()
+	names := now.MemberNames(hosts)
+	if request.VM.ID = now.FindVM(q.Vm); request.VM.ID == 0 {
 		return nil, fmt.Errorf("%w of %s; \"holdfast status\" lists VMs", api.ErrUnknown, q.Vm)
 	}
 

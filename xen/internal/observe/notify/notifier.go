@@ -47,7 +47,7 @@ const (
 
 // Config is what a Notifier works with.
 type Config struct {
-	Node    *node.Node
+	Node    node.Observed
 	Events  *events.Log
 	Metrics *metrics.Set
 	Cluster *cluster.Cluster
@@ -61,7 +61,7 @@ type Config struct {
 // Notifier sends this member's notifications. Its methods may be called from any goroutine but the loop.
 type Notifier struct {
 	cfg      Config
-	node     *node.Node
+	node     node.Observed
 	self     model.NodeID
 	observer *observer
 	calls    chan func()   // for the goroutine that owns the state
@@ -171,8 +171,7 @@ func (n *Notifier) background(work func(context.Context) (then func())) {
 // gather keeps the evidence for the status recent. While all is well that takes fewer calls: each member reports its own problems.
 func (n *Notifier) gather() {
 	const wait, whileRedundant = 500 * time.Millisecond, 5 * time.Second
-	var notifies bool
-	if n.node.Do(func() { notifies = settings.Read(n.node).Notifies() }) != nil || !notifies {
+	if s, err := n.node.Snapshot(); err != nil || !settings.Read(s).Notifies() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(n.node.Context(), wait)
@@ -188,7 +187,7 @@ func (n *Notifier) gather() {
 func (n *Notifier) observe() error {
 	n.gather()
 	var v view
-	if err := n.node.Do(func() { v = n.observer.view() }); err != nil {
+	if err := n.node.Inspect(func(s *node.Snapshot) { v = n.observer.view(s) }); err != nil {
 		return err
 	}
 	if v.revision != n.view.revision {

@@ -47,13 +47,12 @@ type observer struct {
 
 func newObserver(cfg Config) *observer {
 	o := &observer{cfg: cfg}
-	cfg.Node.AfterEffects(o.findFailovers)
+	cfg.Node.OnApplied(o.findFailovers)
 	return o
 }
 
-func (o *observer) view() view {
-	n := o.cfg.Node
-	members := n.Pool().Members()
+func (o *observer) view(n *node.Snapshot) view {
+	members := n.Members()
 	heard, _ := n.Reach()
 	v := view{
 		settings: settings.Read(n), revision: settingsRevision(n),
@@ -71,20 +70,19 @@ func (o *observer) view() view {
 		o.applied, o.vms, o.failovers = 0, nil, nil
 		return v
 	}
-	o.findFailovers()
+	o.findFailovers(n)
 	v.status, v.mutes = o.cfg.Status.Observe(), settings.Mutes(n, time.Now())
 	v.failovers, o.failovers = o.failovers, nil
 	return v
 }
 
 // findFailovers notes the VMs that have moved away from a silent host. The events do not tell that from a migration.
-func (o *observer) findFailovers() {
-	n := o.cfg.Node
-	if !o.watching || n.Pool().Applied() == o.applied {
+func (o *observer) findFailovers(n *node.Snapshot) {
+	if !o.watching || n.Applied() == o.applied {
 		return
 	}
-	before, current := o.vms, o.hadQuorum && n.Uptime() >= catchUpTime
-	o.applied, o.vms = n.Pool().Applied(), map[model.VMID]pool.Config{}
+	before, current := o.vms, o.hadQuorum && o.cfg.Node.Uptime() >= catchUpTime
+	o.applied, o.vms = n.Applied(), map[model.VMID]pool.Config{}
 	// The heartbeats of a far member always look overdue. If it has failed, the VM's new host notices that.
 	var alive model.NodeSet
 	for _, other := range n.Others() {
@@ -92,7 +90,7 @@ func (o *observer) findFailovers() {
 			alive = alive.With(other.ID)
 		}
 	}
-	for _, c := range n.Pool().VMs() {
+	for _, c := range n.VMs() {
 		old := before[c.VM]
 		o.vms[c.VM] = c
 		moved := old.Gen != 0 && !old.Off && old.Primary != c.Primary && old.Homes.Has(c.Primary)
@@ -105,4 +103,4 @@ func (o *observer) findFailovers() {
 	}
 }
 
-func settingsRevision(n *node.Node) uint64 { return uint64(n.Pool().Document(settings.Key).Revision) }
+func settingsRevision(n *node.Snapshot) uint64 { return uint64(n.Document(settings.Key).Revision) }

@@ -16,6 +16,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/observe/notify/channel"
 	"holdfast/xen/internal/observe/notify/incident"
 	"holdfast/xen/internal/pool/cluster"
@@ -38,15 +39,14 @@ type answer[T any] struct {
 
 // askAll calls a method on all members at once, and returns the answers in the order of their numbers.
 func askAll[Argument, Result any](ctx context.Context, n *Notifier, method string, a *Argument, timeout time.Duration) ([]answer[Result], error) {
-	var heard model.NodeSet
-	names := map[model.NodeID]string{}
-	if err := n.node.Do(func() {
-		heard, _ = n.node.Reach()
-		for id := range n.node.Pool().Members().All().All() {
-			names[id] = n.node.MemberName(id)
-		}
-	}); err != nil {
+	s, err := n.node.Snapshot()
+	if err != nil {
 		return nil, err
+	}
+	heard, _ := s.Reach()
+	names := map[model.NodeID]string{}
+	for id := range s.Members().All().All() {
+		names[id] = s.MemberName(id)
 	}
 	answers := make([]answer[Result], len(names))
 	var calls sync.WaitGroup
@@ -162,9 +162,9 @@ func (n *Notifier) answerTest(ctx context.Context, _ model.NodeID, r *testReques
 	in := &incident.Input{}
 	for deadline := time.Now().Add(settingsWait); ; {
 		var current bool
-		if err := n.node.Do(func() {
-			current = settingsRevision(n.node) >= r.Revision
-			in.Now, in.Settings, in.Status = time.Now(), settings.Read(n.node), n.cfg.Status.Observe().StatusResponse
+		if err := n.node.Inspect(func(s *node.Snapshot) {
+			current = settingsRevision(s) >= r.Revision
+			in.Now, in.Settings, in.Status = time.Now(), settings.Read(s), n.cfg.Status.Observe().StatusResponse
 		}); err != nil {
 			return nil, err
 		}
@@ -212,13 +212,12 @@ func (n *Notifier) test(ctx context.Context, author string) (*v1.AlertTestRespon
 	default:
 		return nil, fmt.Errorf("%w: another test is running", api.ErrRefused)
 	}
-	request, configured := &testRequest{Author: author}, false
-	if err := n.node.Do(func() {
-		request.Revision, configured = settingsRevision(n.node), len(channel.Configured(settings.Read(n.node))) > 0
-	}); err != nil {
+	s, err := n.node.Snapshot()
+	if err != nil {
 		return nil, err
 	}
-	if !configured {
+	request := &testRequest{Author: author, Revision: settingsRevision(s)}
+	if len(channel.Configured(settings.Read(s))) == 0 {
 		return nil, fmt.Errorf("%w: there is no channel to test. To set up mail: holdfast settings mail.server=HOST mail.to=ADDRESS", api.ErrRefused)
 	}
 	n.cfg.Events.Action(author, "", "", "%s asked to test the notifications.", author)

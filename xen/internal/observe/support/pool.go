@@ -29,52 +29,47 @@ type object = map[string]any
 
 // poolState returns the engine's state, and the allowed documents beside their owners.
 func (c *Collector) poolState(context.Context) ([]byte, error) {
-	n := c.node
-	state, members, vms := object{}, map[model.NodeID]object{}, map[model.VMID]object{}
-	err := n.Do(func() {
-		state["leader"], state["voters"], state["quorum"] = n.Leader(), n.MemberNames(n.Voters()), n.Decides()
-		for id := range n.Pool().Members().All().All() {
-			members[id] = object{}
-		}
-		for _, vm := range n.Pool().VMs() {
-			definition, _ := n.Definition(vm.VM)
-			vms[vm.VM] = object{"name": definition.Name, "state": vm, "disks": definition.Disks, "sharedDisks": definition.Shared}
-		}
-		for _, d := range n.Pool().Documents() {
-			owner, allowed := state, poolDocuments
-			if d.VM != 0 {
-				owner, allowed = vms[d.VM], vmDocuments
-			} else if d.Node != model.NoNode {
-				owner, allowed = members[d.Node], memberDocuments
-			}
-			if name := allowed[int(d.Number)]; name != "" && owner != nil && json.Valid([]byte(d.Data)) {
-				owner[name] = json.RawMessage(d.Data)
-			}
-		}
-	})
+	n, err := c.node.Snapshot()
 	if err != nil {
 		return nil, err
+	}
+	state, members, vms := object{}, map[model.NodeID]object{}, map[model.VMID]object{}
+	state["leader"], state["voters"], state["quorum"] = n.Leader(), n.MemberNames(n.Voters()), n.Decides()
+	for id := range n.Members().All().All() {
+		members[id] = object{}
+	}
+	for _, vm := range n.VMs() {
+		definition, _ := n.Definition(vm.VM)
+		vms[vm.VM] = object{"name": definition.Name, "state": vm, "disks": definition.Disks, "sharedDisks": definition.Shared}
+	}
+	for _, d := range n.Documents() {
+		owner, allowed := state, poolDocuments
+		if d.VM != 0 {
+			owner, allowed = vms[d.VM], vmDocuments
+		} else if d.Node != model.NoNode {
+			owner, allowed = members[d.Node], memberDocuments
+		}
+		if name := allowed[int(d.Number)]; name != "" && owner != nil && json.Valid([]byte(d.Data)) {
+			owner[name] = json.RawMessage(d.Data)
+		}
 	}
 	state["members"], state["vms"] = members, vms
 	return json.MarshalIndent(state, "", "  ")
 }
 
 func (c *Collector) guestConfigs(context.Context) (text []byte, err error) {
-	type config struct{ title, text string }
-	var configs []config
-	err = c.node.Do(func() {
-		for _, vm := range c.node.Pool().VMs() {
-			definition, _ := c.node.Definition(vm.VM)
-			configs = append(configs, config{definition.Name, definition.Config})
-			if pending, found := c.node.PendingConfig(vm.VM); found {
-				configs = append(configs, config{definition.Name + ", from its next start", pending.Config})
-			}
-		}
-	})
-	for _, one := range configs {
-		text = fmt.Appendf(text, "# %s\n%s\n", one.title, c.mask(one.text))
+	n, err := c.node.Snapshot()
+	if err != nil {
+		return nil, err
 	}
-	return text, err
+	for _, vm := range n.VMs() {
+		definition, _ := n.Definition(vm.VM)
+		text = fmt.Appendf(text, "# %s\n%s\n", definition.Name, c.mask(definition.Config))
+		if pending, found := n.PendingConfig(vm.VM); found {
+			text = fmt.Appendf(text, "# %s, from its next start\n%s\n", definition.Name, c.mask(pending.Config))
+		}
+	}
+	return text, nil
 }
 
 func (c *Collector) mask(config string) string {

@@ -34,13 +34,14 @@ const (
 
 // Config is what a Collector needs.
 type Config struct {
-	Node      *node.Node
+	Node      node.Observed
 	Events    *events.Log
 	Cluster   *cluster.Cluster
 	Toolstack guestconfig.Toolstack
 	Status    func(context.Context) (*v1.StatusResponse, error)
 	Metrics   func() ([]byte, error)
 
+	Name       string // of this member
 	Version    string // of this program
 	ConfigFile string // empty: the member has none
 	// Commands lets it run the machine's tools. They say nothing about a simulated member.
@@ -52,13 +53,12 @@ type Config struct {
 // Collector reads this member's files, and fetches those of the others. It is safe for concurrent use.
 type Collector struct {
 	cfg  Config
-	node *node.Node
-	self string // kept here, so that a daemon whose loop hangs can still give its goroutines
+	node node.Observed
 }
 
 // New returns a Collector, and registers it with the cluster.
 func New(cfg Config) *Collector {
-	c := &Collector{cfg: cfg, node: cfg.Node, self: cfg.Node.SelfName()}
+	c := &Collector{cfg: cfg, node: cfg.Node}
 	cluster.Handle(cfg.Cluster, filesMethod, func(ctx context.Context, _ model.NodeID, _ *struct{}) (*[]*v1.SupportFile, error) {
 		return new(collect(ctx, c.sources(), c.cfg.Patience)), nil
 	})
@@ -68,8 +68,8 @@ func New(cfg Config) *Collector {
 // Support implements that call of the service Diagnostics.
 func (c *Collector) Support(ctx context.Context, r *connect.Request[v1.SupportRequest]) (*connect.Response[v1.SupportResponse], error) {
 	answer := &v1.SupportResponse{Member: r.Msg.Member}
-	if answer.Member == "" || answer.Member == c.self {
-		answer.Member, answer.Files = c.self, collect(ctx, c.sources(), c.cfg.Patience)
+	if answer.Member == "" || answer.Member == c.cfg.Name {
+		answer.Member, answer.Files = c.cfg.Name, collect(ctx, c.sources(), c.cfg.Patience)
 	} else if files, err := c.fetch(ctx, answer.Member); err == nil {
 		answer.Files = files
 	} else {
@@ -81,11 +81,12 @@ func (c *Collector) Support(ctx context.Context, r *connect.Request[v1.SupportRe
 }
 
 func (c *Collector) fetch(ctx context.Context, name string) ([]*v1.SupportFile, error) {
-	var id model.NodeID
-	var heard model.NodeSet
-	if err := c.node.Do(func() { id = c.node.FindMember(name); heard, _ = c.node.Reach() }); err != nil {
+	n, err := c.node.Snapshot()
+	if err != nil {
 		return nil, err
 	}
+	id := n.FindMember(name)
+	heard, _ := n.Reach()
 	switch {
 	case id == model.NoNode:
 		return nil, fmt.Errorf("%w of a member %s", api.ErrUnknown, name)

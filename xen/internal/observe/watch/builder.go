@@ -11,6 +11,7 @@ import (
 
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/core/node"
 )
 
 const (
@@ -52,7 +53,7 @@ func newBuilder(s *Service) *builder {
 func (b *builder) run() {
 	ctx, cancel := context.WithCancel(b.node.Context())
 	defer cancel()
-	if b.node.Do(func() { b.heard, _ = b.node.Reach() }) != nil {
+	if b.node.Inspect(func(n *node.Snapshot) { b.heard, _ = n.Reach() }) != nil {
 		return
 	}
 	rounds := time.NewTicker(roundInterval)
@@ -131,20 +132,20 @@ func (b *builder) build() error {
 	b.collect()
 	snapshot := &v1.Snapshot{}
 	var at time.Time
-	if err := b.node.Do(func() {
+	if err := b.node.Inspect(func(n *node.Snapshot) {
 		select {
 		case <-b.noticed: // this snapshot has it
 		default:
 		}
 		at = time.Now()
-		b.heard, _ = b.node.Reach()
+		b.heard, _ = n.Reach()
 		for id, r := range b.reports {
 			if !b.heard.Has(id) || at.Sub(r.at) > maxReportAge {
 				delete(b.reports, id)
 			}
 		}
 		snapshot.Status = b.cfg.Status.Cached()
-		snapshot.Links, snapshot.Guests = b.links(), b.guests(snapshot.Status)
+		snapshot.Links, snapshot.Guests = b.links(n), b.guests(n, snapshot.Status)
 	}); err != nil {
 		return err
 	}

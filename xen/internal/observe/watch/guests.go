@@ -6,6 +6,7 @@ import (
 
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/core/node"
 )
 
 // guestList is a host's unmanaged guests, as members send them to each other.
@@ -25,9 +26,9 @@ type guest struct {
 }
 
 // guests returns the unmanaged guests of all hosts. Those of a host without a current report are the last known ones: they are not
-// running, have no levels, and have the host's problem as their obstacle. It is for the loop.
-func (b *builder) guests(status *v1.StatusResponse) (all []*v1.HostGuests) {
-	hosts := b.node.Pool().Members().Hosts
+// running, have no levels, and have the host's problem as their obstacle.
+func (b *builder) guests(n *node.Snapshot, status *v1.StatusResponse) (all []*v1.HostGuests) {
+	hosts := n.Members().Hosts
 	maps.DeleteFunc(b.lastGuests, func(id model.NodeID, _ []guest) bool { return !hosts.Has(id) })
 	managed, running := map[string]bool{}, map[string]bool{}
 	for _, v := range status.Vms {
@@ -39,7 +40,7 @@ func (b *builder) guests(status *v1.StatusResponse) (all []*v1.HostGuests) {
 		}
 	}
 	for id := range hosts.All() {
-		host := &v1.HostGuests{Host: b.node.MemberName(id), Problem: b.guestProblem(id)}
+		host := &v1.HostGuests{Host: n.MemberName(id), Problem: b.guestProblem(id, n.MemberName(id))}
 		_, current := b.reports[id]
 		for _, g := range b.lastGuests[id] {
 			// Hosts often have the same configuration files. A guest that runs on one of them is not stopped on the others.
@@ -58,8 +59,7 @@ func (b *builder) guests(status *v1.StatusResponse) (all []*v1.HostGuests) {
 }
 
 // guestProblem says why a host's list is missing or incomplete, or returns "".
-func (b *builder) guestProblem(id model.NodeID) string {
-	host := b.node.MemberName(id)
+func (b *builder) guestProblem(id model.NodeID, host string) string {
 	switch r, reported := b.reports[id]; {
 	case !b.heard.Has(id):
 		return fmt.Sprintf("%s is unreachable, so its unprotected VMs are not known.", host)

@@ -3,6 +3,7 @@ package watch
 import (
 	"holdfast/engine/model"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/core/node"
 )
 
 // linkStates are a member's links to another one. Each link has the bit 1<<model.Link.
@@ -11,24 +12,23 @@ type linkStates struct {
 	Up      uint8 `json:"up"`
 }
 
-// ownLinks returns this member's links, by the member at their other end. It is for the loop.
-func (s *Service) ownLinks() map[model.NodeID]linkStates {
+// ownLinks returns this member's links, by the member at their other end.
+func ownLinks(n *node.Snapshot) map[model.NodeID]linkStates {
 	links := map[model.NodeID]linkStates{}
-	for _, other := range s.node.Others() {
+	for _, other := range n.Others() {
 		links[other.ID] = linkStates{Present: other.Links, Up: other.Up}
 	}
 	return links
 }
 
-// links returns the links between all pairs of members. It is for the loop.
-func (b *builder) links() (all []*v1.MemberLink) {
-	n := b.node
+// links returns the links between all pairs of members.
+func (b *builder) links(n *node.Snapshot) (all []*v1.MemberLink) {
 	seenBy := map[model.NodeID]map[model.NodeID]linkStates{}
 	for id, r := range b.reports {
 		seenBy[id] = r.Links
 	}
-	seenBy[n.Self()] = b.ownLinks() // newer than its report
-	members := n.Pool().Members().All()
+	seenBy[n.Self()] = ownLinks(n) // newer than its report
+	members := n.Members().All()
 	for from := range members.All() {
 		members = members.Without(from)
 		for to := range members.All() {

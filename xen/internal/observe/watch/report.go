@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"holdfast/engine/model"
+	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/pool/cluster"
 )
 
@@ -47,8 +48,8 @@ func (s *Service) askReport(ctx context.Context, id model.NodeID) (report, error
 
 func (s *Service) answerReport(ctx context.Context, _ model.NodeID, q *reportRequest) (*report, error) {
 	r := &report{Guests: s.scanner.guests(ctx)}
-	if err := s.node.Do(func() {
-		if r.Links = s.ownLinks(); q.Progress {
+	if err := s.node.Inspect(func(n *node.Snapshot) {
+		if r.Links = ownLinks(n); q.Progress {
 			r.Progress = s.cfg.Status.Progress()
 		}
 	}); err != nil {

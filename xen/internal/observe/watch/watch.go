@@ -46,7 +46,7 @@ var errHung = errors.New("the daemon does not respond")
 
 // Config is what a Service needs.
 type Config struct {
-	Node    *node.Node
+	Node    node.Observed
 	Events  *events.Log
 	Cluster *cluster.Cluster
 	Status  *status.Reporter
@@ -59,7 +59,7 @@ type Config struct {
 // Service answers watchers. Its methods may be called from any goroutine but the loop.
 type Service struct {
 	cfg     Config
-	node    *node.Node
+	node    node.Observed
 	scanner scanner
 	noticed chan struct{} // has an element if the engine has reported something since the last snapshot
 

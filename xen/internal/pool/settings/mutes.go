@@ -45,7 +45,7 @@ type mutesDocument struct {
 }
 
 // Mutes returns those that are in effect.
-func Mutes(n *node.Node, now time.Time) []Mute {
+func Mutes(n node.Documents, now time.Time) []Mute {
 	var d mutesDocument
 	n.Read(MutesKey, &d)
 	return slices.DeleteFunc(d.Mutes, func(m Mute) bool { return !m.inEffect(now) })

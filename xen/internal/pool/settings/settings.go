@@ -100,8 +100,8 @@ type decoded struct {
 var latest atomic.Pointer[decoded]
 
 // Read returns the pool's settings.
-func Read(n *node.Node) Values {
-	data := n.Pool().Document(Key).Data
+func Read(n node.Documents) Values {
+	data := n.Document(Key).Data
 	d := latest.Load()
 	if d == nil || d.data != data {
 		d = &decoded{data, Parse(stored(n).Values)}
@@ -110,7 +110,7 @@ func Read(n *node.Node) Values {
 	return d.values
 }
 
-func stored(n *node.Node) (d document) {
+func stored(n node.Documents) (d document) {
 	n.Read(Key, &d)
 	return d
 }
