@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"holdfast/xen/hypercall"
-	"holdfast/xen/hypervisor"
 	"holdfast/xen/state"
 )
 
@@ -68,8 +67,6 @@ func (g *Guest) peekLog() error {
 	}
 	return g.cleanLog()
 }
-
-var _ hypervisor.DirtyMarker = (*Guest)(nil)
 
 // MarkDirty has the next Changed or Take include frames that Changed has returned before.
 func (g *Guest) MarkDirty(frames []state.Frame) { g.marked = append(g.marked, frames...) }

@@ -6,10 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/xen/hypercall"
-	"holdfast/xen/hypervisor"
 )
-
-var _ hypervisor.Throttler = (*Guest)(nil)
 
 // Dirty returns how many pages have changed since the last Changed or Take. Like Pause and Unpause, it may be called from a second goroutine.
 func (g *Guest) Dirty() (int, error) { return g.xen.Dirty(g.domain) }

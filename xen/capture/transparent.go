@@ -129,8 +129,6 @@ func (u *unnoticed) goOn() error {
 	return u.thaw()
 }
 
-var _ hypervisor.TransparentSource = (*Guest)(nil)
-
 // AllowTransparent implements hypervisor.TransparentSource.
 func (g *Guest) AllowTransparent(allow bool) {
 	if g.unnoticed.allowed = allow; allow && g.hasDrivers() {

@@ -13,6 +13,7 @@ import (
 	"holdfast/engine/pool"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/base/budget"
+	"holdfast/xen/internal/base/capability"
 	"holdfast/xen/internal/core/breakpoint"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/metrics"
@@ -48,6 +49,7 @@ type parts struct {
 	events      *events.Log
 	metrics     *metrics.Set
 	breakpoints breakpoint.Set
+	can         capability.Host
 	toolstack   guestconfig.Toolstack
 	volumes     *volume.Store
 	shared      *sharedstorage.Host
@@ -120,7 +122,7 @@ func (p *parts) openEvents(cfg *Config) {
 
 // openGuests chooses the toolstack, the disk attachment and the guest network.
 func (p *parts) openGuests(cfg *Config) {
-	p.toolstack = guestconfig.XL(cfg.Hypervisor)
+	p.can, p.toolstack = capability.OfHost(cfg.Hypervisor), guestconfig.XL(cfg.Hypervisor)
 	p.volumes = volume.NewStore(volume.Config{
 		Node: p.node, Events: p.events, Toolstack: p.toolstack, Links: &p.links, Pool: cfg.Pool, State: cfg.State,
 		Member: string(link.FingerprintOf(cfg.Key.Public().(ed25519.PublicKey))),
@@ -132,7 +134,7 @@ func (p *parts) openGuests(cfg *Config) {
 	})
 	p.node.AfterEffects(p.volumes.Confirm)
 	p.shared = sharedstorage.New(sharedstorage.Config{
-		Node: p.node, Events: p.events, Metrics: p.metrics, Hypervisor: cfg.Hypervisor, State: cfg.State, Boot: cfg.Boot,
+		Node: p.node, Events: p.events, Metrics: p.metrics, Hypervisor: cfg.Hypervisor, Capabilities: p.can, State: cfg.State, Boot: cfg.Boot,
 	})
 	p.budget = budget.New(cmp.Or(max(cfg.CheckpointMemory, 0), checkpoint.DefaultMemory()))
 	if cfg.Hypervisor != nil {
@@ -175,7 +177,7 @@ func (p *parts) openCluster(cfg *Config) (err error) {
 func (p *parts) openManagement(cfg *Config) {
 	p.inventory = inventory.New(inventory.Config{
 		Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Volumes: p.volumes,
-		Shared: p.shared, Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor,
+		Shared: p.shared, Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor, Screener: p.can.Screener,
 	})
 	p.copies = copies.New(copies.Config{Node: p.node, Cluster: p.cluster, Guests: p.guests})
 	p.rpo = rpo.New(rpo.Config{Node: p.node, Cluster: p.cluster, State: cfg.State})
@@ -210,7 +212,7 @@ func (p *parts) openDisruptions(cfg *Config) {
 	})
 	p.drill = drill.New(drill.Config{
 		Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Upgrade: p.upgrade, Inventory: p.inventory,
-		Hypervisor: cfg.Hypervisor, Boot: cfg.Boot, Reset: cfg.Reset,
+		Lister: p.can.Lister, Boot: cfg.Boot, Reset: cfg.Reset,
 		Delivered: p.notifier.DeliveredSince,
 	})
 }

@@ -2,11 +2,7 @@ package dom0
 
 import (
 	"strings"
-
-	"holdfast/xen/hypervisor"
 )
-
-var _ hypervisor.Lister = (*Dom0)(nil)
 
 // Domains implements hypervisor.Lister.
 func (h *Dom0) Domains() ([]string, error) { return listDomains(h.store) }

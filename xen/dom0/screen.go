@@ -13,8 +13,6 @@ import (
 	"holdfast/xen/xlcfg"
 )
 
-var _ hypervisor.Screener = (*Dom0)(nil)
-
 // Screen implements hypervisor.Screener.
 func (h *Dom0) Screen(definition hypervisor.Definition) error {
 	c, err := xlcfg.Parse(definition.Config)

@@ -14,8 +14,6 @@ import (
 	"holdfast/xen/hypervisor"
 )
 
-var _ hypervisor.SharedStorage = (*Dom0)(nil)
-
 // writer is the record of a domain that may write to shared disks.
 type writer struct {
 	Format int              `json:"format"`

@@ -6,11 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-
-	"holdfast/xen/hypervisor"
 )
-
-var _ hypervisor.Watchdog = (*Dom0)(nil)
 
 // AllocateTimer implements hypervisor.Watchdog.
 func (h *Dom0) AllocateTimer(seconds uint32) (int, error) { return h.watchdog.AllocateTimer(seconds) }

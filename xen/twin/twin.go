@@ -9,7 +9,6 @@ import (
 
 	"holdfast/xen/devicemodel"
 	"holdfast/xen/hypercall"
-	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/gueststate/physmap"
 	"holdfast/xen/internal/gueststate/platform"
 	"holdfast/xen/internal/gueststate/transparent"
@@ -125,8 +124,6 @@ func (t *Twin) Configure(machine *state.Machine) error {
 	}
 	return t.transparent.Check(machine)
 }
-
-var _ hypervisor.TransparentTwin = (*Twin)(nil)
 
 // ResumesTransparent implements hypervisor.TransparentTwin.
 func (t *Twin) ResumesTransparent() bool { return transparent.BackendsAttach() }

@@ -30,13 +30,13 @@ import (
 
 // Config is what a Runner needs.
 type Config struct {
-	Node       *node.Node
-	Events     *events.Log
-	Cluster    *cluster.Cluster
-	Guests     *guest.Host
-	Upgrade    *upgrade.Coordinator
-	Inventory  *inventory.Inventory
-	Hypervisor hypervisor.Hypervisor // nil on a witness
+	Node      *node.Node
+	Events    *events.Log
+	Cluster   *cluster.Cluster
+	Guests    *guest.Host
+	Upgrade   *upgrade.Coordinator
+	Inventory *inventory.Inventory
+	Lister    hypervisor.Lister // nil on a witness, or if the hypervisor is none
 
 	// Boot and Reset are as in daemon.Config.
 	Boot  string

@@ -12,7 +12,6 @@ import (
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	"holdfast/xen/api"
-	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/ops/upgrade"
 	"holdfast/xen/internal/pool/cluster"
@@ -173,11 +172,10 @@ func (r *Runner) UnmanagedOn(ctx context.Context, host model.NodeID) ([]string, 
 }
 
 func (r *Runner) inspectSelf(context.Context, model.NodeID, *struct{}) (*inspection, error) {
-	lister, can := r.cfg.Hypervisor.(hypervisor.Lister)
-	if !can {
+	if r.cfg.Lister == nil {
 		return nil, errors.New("its hypervisor cannot do that")
 	}
-	domains, err := lister.Domains()
+	domains, err := r.cfg.Lister.Domains()
 	if err != nil {
 		return nil, err
 	}

@@ -100,7 +100,7 @@ func (inv *Inventory) fits(ctx context.Context, v foreignVM, self guestconfig.Ho
 	if err != nil || inv.prepare(ctx, v.definition) != nil || v.resumesOf != nil && spec.CheckResume(*v.resumesOf, self) != nil {
 		return false
 	}
-	if s, can := inv.cfg.Hypervisor.(hypervisor.Screener); can && s.Screen(v.definition) != nil {
+	if s := inv.cfg.Screener; s != nil && s.Screen(v.definition) != nil {
 		return false
 	}
 	if v.definition.Disks == nil {

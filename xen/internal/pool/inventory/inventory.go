@@ -34,6 +34,7 @@ type Config struct {
 	Shared     *sharedstorage.Host
 	Toolstack  guestconfig.Toolstack
 	Hypervisor hypervisor.Hypervisor // nil on a witness
+	Screener   hypervisor.Screener   // may be nil
 }
 
 // Inventory is what one member knows of all of them.
@@ -199,7 +200,7 @@ func (inv *Inventory) answerMachine(ctx context.Context, config string, r *clust
 		if err := inv.prepare(ctx, definition); err != nil {
 			m.Lacks = events.Reason(err)
 		}
-		if s, can := inv.cfg.Hypervisor.(hypervisor.Screener); can {
+		if s := inv.cfg.Screener; s != nil {
 			if err := s.Screen(definition); err != nil {
 				m.Unsupported = events.Reason(err)
 			}

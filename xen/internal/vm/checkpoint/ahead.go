@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"holdfast/engine/model"
-	"holdfast/xen/hypervisor"
 	"holdfast/xen/state"
 )
 
@@ -87,9 +86,8 @@ func union(set, frames []state.Frame) []state.Frame {
 // aheadTrigger returns what the throttle calls with each count of dirty pages to have the next round begin, or nil if there is none.
 func (c *copier) aheadTrigger() func(dirty int) {
 	a, sender := &c.ahead, c.sender.Load()
-	_, can := c.memory.(hypervisor.DirtyMarker)
 	_, limited := sender.Limit() // an earlier release does not say how much it can keep
-	if a.epoch == 0 || !can || !limited {
+	if a.epoch == 0 || c.memory.Marker == nil || !limited {
 		return nil
 	}
 	dueAt, least, most := a.dueAt, aheadPages-len(a.pending), c.pageLimit(sender)/aheadShare-a.pages()
@@ -152,7 +150,7 @@ func (c *copier) interrupted() bool { return c.requested.Load() > 0 || c.ctx.Err
 // endAhead leaves the pending pages to the pause.
 func (c *copier) endAhead() {
 	if a := &c.ahead; len(a.pending) > 0 {
-		c.memory.(hypervisor.DirtyMarker).MarkDirty(a.pending)
+		c.memory.Marker.MarkDirty(a.pending)
 	}
 	c.ahead.epoch = 0
 }

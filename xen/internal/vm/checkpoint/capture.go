@@ -8,7 +8,6 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/api"
-	"holdfast/xen/hypervisor"
 	"holdfast/xen/replica"
 	"holdfast/xen/state"
 )
@@ -108,7 +107,7 @@ func (c *copier) stage(full bool) (machine state.Machine, err error) {
 	if err := c.memory.Read(c.missing, &c.pages); err != nil {
 		return machine, err
 	}
-	if guest, can := c.memory.(hypervisor.Throttler); can {
+	if guest := c.memory.Throttler; guest != nil {
 		machine, err = guest.TakeWithin(&c.pages, func(changed []state.Frame) error {
 			err := c.reserveCheckpoint(c.pages.Len()+len(changed), 0)
 			if err != nil {

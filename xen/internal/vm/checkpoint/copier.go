@@ -9,7 +9,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/api"
-	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/base/capability"
 	"holdfast/xen/replica"
 	"holdfast/xen/state"
 )
@@ -21,8 +21,8 @@ type copier struct {
 	ctx   context.Context
 	guest Guest
 
-	memory      hypervisor.Source // nil: dirty pages are not logged
-	allowed     bool              // memory may stop the guest transparently
+	memory      *capability.Source // nil: dirty pages are not logged
+	allowed     bool               // memory may stop the guest transparently
 	pages       state.Pages
 	buffers     sendBuffers
 	twin        uint64        // the twin that has the guest's memory, but for missing and what was dirtied since; 0: none

@@ -44,9 +44,8 @@ const (
 
 // findObstacle is for a copier whose sender knows its twin.
 func (c *copier) findObstacle() obstacle {
-	_, can := c.memory.(hypervisor.TransparentSource)
 	switch answer := c.sender.Load().Transparent(); {
-	case !can:
+	case c.memory.Transparent == nil:
 		return byHypervisor
 	case c.cooperative.Load():
 		return byChoice
@@ -66,7 +65,7 @@ func (c *copier) chooseMethod() obstacle {
 }
 
 func (c *copier) allowTransparent(allow bool) {
-	if guest, can := c.memory.(hypervisor.TransparentSource); can && allow != c.allowed {
+	if guest := c.memory.Transparent; guest != nil && allow != c.allowed {
 		c.allowed = allow
 		guest.AllowTransparent(allow)
 	}
@@ -74,7 +73,7 @@ func (c *copier) allowTransparent(allow bool) {
 
 // verifying reports whether the next checkpoint would be cooperative only because the guest is not verified yet.
 func (c *copier) verifying() bool {
-	return c.chooseMethod() == noObstacle && c.memory.(hypervisor.TransparentSource).Verifying()
+	return c.chooseMethod() == noObstacle && c.memory.Transparent.Verifying()
 }
 
 // awaitVerification holds the end of the first copy back, so that a guest which passes is never suspended. The guest runs freely, and

@@ -75,7 +75,7 @@ func (r *methodRecord) reset() {
 // recordMethod follows a Stop that has succeeded. o is what chooseMethod returned before it.
 func (c *copier) recordMethod(o obstacle) {
 	method, reason, verifying := hypervisor.Cooperative, "", false
-	if guest, can := c.memory.(hypervisor.TransparentSource); can {
+	if guest := c.memory.Transparent; guest != nil {
 		method, reason = guest.Method()
 		verifying = guest.Verifying()
 	}

@@ -8,6 +8,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/api"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/base/capability"
 	"holdfast/xen/internal/core/node"
 	"holdfast/xen/state"
 )
@@ -18,10 +19,11 @@ func (c *copier) firstCopy(session uint64, to model.NodeID) (err error) {
 	c.buffers.open(c.Account)
 	c.connect(session, to) // first, so that the other home creates the twin meanwhile
 	if c.memory == nil {
-		if c.memory, err = c.awaitDrivers(session); err != nil {
-			c.memory = nil
+		memory, err := c.awaitDrivers(session)
+		if err != nil {
 			return err
 		}
+		c.memory = capability.OfSource(memory)
 	}
 	c.allowTransparent(!c.cooperative.Load()) // before the twin has answered, so that the guest is verified meanwhile
 	twin, err := c.sender.Load().Twin()
@@ -156,10 +158,9 @@ func (c *copier) copyRound() error {
 
 // outrun reports whether the guest has dirtied too many pages for the present round to go on.
 func (c *copier) outrun() bool {
-	guest, can := c.memory.(hypervisor.Throttler)
-	if !can || c.dirtyLimit == 0 {
+	if c.memory.Throttler == nil || c.dirtyLimit == 0 {
 		return false
 	}
-	dirty, err := guest.Dirty()
+	dirty, err := c.memory.Throttler.Dirty()
 	return err == nil && dirty > c.dirtyLimit
 }

@@ -12,6 +12,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/base/capability"
 	"holdfast/xen/replica"
 	"holdfast/xen/state"
 )
@@ -51,7 +52,7 @@ func TestWhatWasNotConfirmedIsStillLacking(t *testing.T) {
 	const memory = (replica.Window - 1) * state.PartPages
 	const end = memory + 4*replica.Window*state.PartPages
 	sender := replica.NewSender(t.Context(), replica.Hello{}, silent, func(model.Epoch) {}, func() {})
-	c := &copier{shared: &shared{}, memory: &holed{memory: memory, end: end, last: sender.Close}}
+	c := &copier{shared: &shared{}, memory: capability.OfSource(&holed{memory: memory, end: end, last: sender.Close})}
 	c.sender.Store(sender)
 	var all []state.Frame
 	for f := range state.Frame(end) {

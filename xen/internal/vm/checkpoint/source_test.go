@@ -12,6 +12,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/base/budget"
+	"holdfast/xen/internal/base/capability"
 	"holdfast/xen/internal/base/worker"
 	"holdfast/xen/internal/core/breakpoint"
 	"holdfast/xen/internal/core/metrics"
@@ -81,7 +82,7 @@ func pairedSource(t *testing.T) (*Source, *recordedGuest) {
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}
-	s.used, s.copier.memory = true, guest
+	s.used, s.copier.memory = true, capability.OfSource(guest)
 	s.copier.buffers.open(&account)
 	s.copier.sender.Store(replica.NewSender(t.Context(), replica.Hello{}, unreachable, func(model.Epoch) {}, func() {}))
 	return s, guest

@@ -10,6 +10,7 @@ import (
 	"holdfast/engine/runner"
 	"holdfast/xen/api"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/base/capability"
 	"holdfast/xen/replica"
 	"holdfast/xen/state"
 )
@@ -46,7 +47,7 @@ type Standby struct {
 // image is the twin's memory. It belongs to the VM's worker, and to the one connection that has passed the gate.
 type image struct {
 	created  chan struct{} // closed when domain or failure is set
-	domain   hypervisor.Twin
+	domain   capability.Twin
 	failure  error
 	declines bool           // see DeclineTransparent
 	answer   replica.Answer // about transparent checkpoints; it is set with domain
@@ -69,8 +70,8 @@ func (s *Standby) DeclineTransparent() { s.image.declines = true }
 // Created gives the standby its domain's memory, or the reason why there is none. It is for the worker.
 func (s *Standby) Created(domain hypervisor.Twin, err error) {
 	if s.image.failure = err; err == nil {
-		s.image.domain, s.image.answer = domain, replica.Declined
-		if twin, can := domain.(hypervisor.TransparentTwin); can && !s.image.declines && twin.ResumesTransparent() {
+		s.image.domain, s.image.answer = capability.OfTwin(domain), replica.Declined
+		if twin := s.image.domain.Transparent; twin != nil && !s.image.declines && twin.ResumesTransparent() {
 			s.image.answer = replica.Accepted
 		}
 	} else {
@@ -189,8 +190,8 @@ func (m *image) write(c *replica.Checkpoint) error {
 			return err
 		}
 	}
-	if domain, can := m.domain.(hypervisor.Configurable); can {
-		return domain.Configure(&c.Machine)
+	if m.domain.Configurable != nil {
+		return m.domain.Configurable.Configure(&c.Machine)
 	}
 	return nil
 }
@@ -225,7 +226,7 @@ func (s *Standby) IsCorrupt() bool { return s.image.corrupt != nil }
 func (s *Standby) HandOver() hypervisor.Twin {
 	s.gate.closeReceiver()
 	s.cfg.Account.Close()
-	return s.image.domain
+	return s.image.domain.Twin
 }
 
 // Close releases everything, once the standby's context has ended.

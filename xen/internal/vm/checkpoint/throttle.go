@@ -55,12 +55,11 @@ const (
 
 // newRule returns a rule for the guest, or nil if its hypervisor cannot throttle.
 func (c *copier) newRule(timeout time.Duration, allowance func() int, halfway func()) *throttleRule {
-	guest, can := c.memory.(hypervisor.Throttler)
-	if !can {
+	if c.memory == nil || c.memory.Throttler == nil {
 		return nil
 	}
 	poll := min(cmp.Or(c.DirtyPoll, DefaultDirtyPoll), maxDirtyPoll)
-	return &throttleRule{guest: guest, allowance: allowance, halfway: halfway, failed: c.Env.Failed, poll: poll, timeout: timeout}
+	return &throttleRule{guest: c.memory.Throttler, allowance: allowance, halfway: halfway, failed: c.Env.Failed, poll: poll, timeout: timeout}
 }
 
 // confirmed notes that the other home has received more.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/base/capability"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/vm/guestconfig"
 	"holdfast/xen/internal/vm/guestnet"
@@ -75,8 +76,8 @@ func (v *VM) remove(d *domain) {
 // bypassHostCache keeps writes to emulated disks out of dom0's page cache, where they would be lost with the host although the guest
 // saw them complete. A guest for which that fails still runs, and keeps all that it has flushed.
 func (v *VM) bypassHostCache(d *domain) {
-	bypasser, can := d.Domain.(hypervisor.CacheBypasser)
-	if !can || v.volume == nil && v.shared == nil || d.cacheBypassed {
+	bypasser := capability.OfDomain(d.Domain).CacheBypasser
+	if bypasser == nil || v.volume == nil && v.shared == nil || d.cacheBypassed {
 		return
 	}
 	d.cacheBypassed = true

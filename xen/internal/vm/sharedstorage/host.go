@@ -9,6 +9,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/base/capability"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/metrics"
 	"holdfast/xen/internal/core/node"
@@ -26,11 +27,12 @@ func Lease() lease.Config {
 
 // Config is what a Host needs.
 type Config struct {
-	Node    *node.Node
-	Events  *events.Log
-	Metrics *metrics.Set
-	// Hypervisor may be nil, or implement neither hypervisor.Watchdog nor hypervisor.SharedStorage. No such VM runs here then.
-	Hypervisor hypervisor.Hypervisor
+	Node       *node.Node
+	Events     *events.Log
+	Metrics    *metrics.Set
+	Hypervisor hypervisor.Hypervisor // nil on a witness
+	// Capabilities are the hypervisor's. Without Watchdog and SharedStorage no such VM runs here.
+	Capabilities capability.Host
 	// State is the folder for what must survive a reset, and Boot tells one boot of the machine from another.
 	State, Boot string
 }
@@ -62,9 +64,8 @@ type Host struct {
 func New(cfg Config) *Host {
 	h := &Host{cfg: cfg, node: cfg.Node, joining: map[string]bool{}}
 	cfg.Node.Handle(h.perform, model.EffectWatchdogNext, model.EffectWatchdogKeep, model.EffectWatchdogOff)
-	device, hasWatchdog := cfg.Hypervisor.(hypervisor.Watchdog)
-	storage, hasStorage := cfg.Hypervisor.(hypervisor.SharedStorage)
-	if !hasWatchdog || !hasStorage {
+	device, storage := cfg.Capabilities.Watchdog, cfg.Capabilities.SharedStorage
+	if device == nil || storage == nil {
 		return h
 	}
 	h.watchdog.device, h.storage = device, storage

@@ -10,6 +10,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/disk"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/base/capability"
 	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/vm/guestconfig"
 )
@@ -59,7 +60,7 @@ func (c *Config) describe(path string, config guestconfig.Disk, told hypervisor.
 
 // toldProperties returns what the guest of a domain was told, by disk. domain may be nil.
 func toldProperties(domain hypervisor.Domain) (map[string]hypervisor.DiskProperties, error) {
-	if reporter, ok := domain.(hypervisor.DiskReporter); ok {
+	if reporter := capability.OfDomain(domain).DiskReporter; reporter != nil {
 		return reporter.DiskProperties()
 	}
 	return nil, nil

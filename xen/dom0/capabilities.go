@@ -1,0 +1,16 @@
+package dom0
+
+import (
+	"holdfast/xen/capture"
+	"holdfast/xen/internal/base/capability"
+	"holdfast/xen/twin"
+)
+
+// Xen has every optional capability.
+var (
+	_ capability.FullHost   = (*Dom0)(nil)
+	_ capability.FullDomain = (*domain)(nil)
+	_ capability.FullSource = (*capture.Guest)(nil)
+	_ capability.FullTwin   = (*twin.Twin)(nil)
+	_ capability.FullCard   = (*card)(nil)
+)

@@ -1,0 +1,99 @@
+// Package capability resolves the optional interfaces of package hypervisor. It is the only place that asks for them by type
+// assertion. A field is nil if the hypervisor lacks that capability.
+//
+// An assertion fails silently when a signature drifts, so each struct has an interface with all of its capabilities, and package
+// dom0 has the compiler check Xen against those.
+package capability
+
+import "holdfast/xen/hypervisor"
+
+// Host is what a hypervisor can do besides hypervisor.Hypervisor.
+type Host struct {
+	Lister        hypervisor.Lister
+	Screener      hypervisor.Screener
+	SharedStorage hypervisor.SharedStorage
+	Watchdog      hypervisor.Watchdog
+}
+
+// FullHost has all of them.
+type FullHost interface {
+	hypervisor.Hypervisor
+	hypervisor.Lister
+	hypervisor.Screener
+	hypervisor.SharedStorage
+	hypervisor.Watchdog
+}
+
+// OfHost returns the capabilities of h, which may be nil.
+func OfHost(h hypervisor.Hypervisor) Host {
+	return Host{as[hypervisor.Lister](h), as[hypervisor.Screener](h), as[hypervisor.SharedStorage](h), as[hypervisor.Watchdog](h)}
+}
+
+// Domain is what a domain can do besides hypervisor.Domain.
+type Domain struct {
+	DiskReporter  hypervisor.DiskReporter
+	CacheBypasser hypervisor.CacheBypasser
+}
+
+// FullDomain has all of them.
+type FullDomain interface {
+	hypervisor.Domain
+	hypervisor.DiskReporter
+	hypervisor.CacheBypasser
+}
+
+// OfDomain returns the capabilities of d, which may be nil.
+func OfDomain(d hypervisor.Domain) Domain {
+	return Domain{as[hypervisor.DiskReporter](d), as[hypervisor.CacheBypasser](d)}
+}
+
+// Source is a hypervisor.Source with its capabilities.
+type Source struct {
+	hypervisor.Source
+	Throttler   hypervisor.Throttler
+	Marker      hypervisor.DirtyMarker
+	Transparent hypervisor.TransparentSource
+}
+
+// FullSource has all of them.
+type FullSource interface {
+	hypervisor.Source
+	hypervisor.Throttler
+	hypervisor.DirtyMarker
+	hypervisor.TransparentSource
+}
+
+// OfSource returns s with its capabilities.
+func OfSource(s hypervisor.Source) *Source {
+	return &Source{s, as[hypervisor.Throttler](s), as[hypervisor.DirtyMarker](s), as[hypervisor.TransparentSource](s)}
+}
+
+// Twin is a hypervisor.Twin with its capabilities.
+type Twin struct {
+	hypervisor.Twin
+	Configurable hypervisor.Configurable
+	Transparent  hypervisor.TransparentTwin
+}
+
+// FullTwin has all of them.
+type FullTwin interface {
+	hypervisor.Twin
+	hypervisor.Configurable
+	hypervisor.TransparentTwin
+}
+
+// OfTwin returns t with its capabilities.
+func OfTwin(t hypervisor.Twin) Twin {
+	return Twin{t, as[hypervisor.Configurable](t), as[hypervisor.TransparentTwin](t)}
+}
+
+// FullCard has the optional method of hypervisor.Card, which package guestnet looks for in any kind of NIC.
+type FullCard interface {
+	hypervisor.Card
+	Marks() int
+}
+
+func as[T any](v any) T {
+	t, _ := v.(T)
+	return t
+}
