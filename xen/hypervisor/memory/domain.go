@@ -70,6 +70,12 @@ func (d *Domain) runs() bool {
 	return d.on && !d.stands
 }
 
+func (d *Domain) isGone() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.gone
+}
+
 // end is a sudden end.
 func (d *Domain) end() {
 	d.mu.Lock()
@@ -152,10 +158,7 @@ func (d *Domain) Claim() error {
 
 // Remember replaces what is remembered of it.
 func (d *Domain) Remember(m hypervisor.Memory) error {
-	d.mu.Lock()
-	gone := d.gone
-	d.mu.Unlock()
-	if gone {
+	if d.isGone() {
 		return hypervisor.ErrGone
 	}
 	d.host.remember(d.name, m)
@@ -208,11 +211,15 @@ func (d *Domain) Destroy(context.Context) error {
 	}
 	d.end()
 	d.host.drop(d)
+	d.host.tell()
 	return nil
 }
 
 // Traits tells what it was started as.
 func (d *Domain) Traits() (hypervisor.Traits, error) {
+	if d.isGone() {
+		return hypervisor.Traits{}, hypervisor.ErrGone
+	}
 	traits := d.traits
 	if hardware := d.hardware.Load(); hardware != nil {
 		traits.Hardware = hardware
@@ -230,6 +237,9 @@ func (d *Domain) Cards() ([]hypervisor.Card, error) {
 
 // Source returns its state, again and again.
 func (d *Domain) Source() (hypervisor.Source, error) {
+	if d.isGone() {
+		return nil, hypervisor.ErrGone
+	}
 	if d.host.fail(Booting) != nil {
 		return nil, hypervisor.ErrBoots
 	}

@@ -172,7 +172,7 @@ func (h domainHandle) Destroy(context.Context) error {
 }
 
 func (h domainHandle) Traits() (hypervisor.Traits, error) {
-	return hypervisor.Traits{UUID: "00000000-0000-4000-8000-000000000001", Memory: 1 << 20}, h.p.touch()
+	return hypervisor.Traits{UUID: "00000000-0000-4000-8000-000000000001", Memory: 1 << 20}, h.set(func() {})
 }
 
 // DiskProperties implements hypervisor.DiskReporter.
