@@ -104,15 +104,15 @@ func (f *forwarder) due(s *node.Snapshot, id model.NodeID) (actions []*v1.Event)
 // deliver returns when a member has all actions, or has left the pool. It is not for the loop.
 func (f *forwarder) deliver(id model.NodeID) {
 	for {
-		s, err := f.node.Snapshot()
-		if err != nil {
+		var actions []*v1.Event
+		var heard model.NodeSet
+		if f.node.Inspect(func(s *node.Snapshot) { // in the loop, so that the member cannot join between the snapshot and due
+			heard, _ = s.Reach()
+			actions = f.due(s, id)
+		}) != nil || len(actions) == 0 {
 			return
 		}
-		actions := f.due(s, id)
-		if len(actions) == 0 {
-			return
-		}
-		if heard, _ := s.Reach(); !heard.Has(id) {
+		if !heard.Has(id) {
 			f.node.Sleep(retryInterval)
 			continue
 		}
