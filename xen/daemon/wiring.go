@@ -193,7 +193,7 @@ func (p *parts) openManagement(cfg *Config) {
 	})
 	p.openDisruptions(cfg)
 	p.manager = manage.New(manage.Config{
-		Upgrade: p.upgrade, Drill: p.drill, Copies: p.copies,
+		Upgrade: p.upgrade, Drill: p.drill, Copies: p.copies, Lister: p.can.Lister,
 		Node: p.node, Events: p.events, Metrics: p.metrics, Breakpoints: &p.breakpoints, Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor,
 		Volumes: p.volumes, Guests: p.guests, Cluster: p.cluster, Inventory: p.inventory, Status: p.status, Boot: cfg.Boot,
 		Placement: p.placement, Shared: p.shared, GuestConfigs: guestconfig.Folder(cfg.GuestConfigs),

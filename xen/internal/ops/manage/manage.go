@@ -57,6 +57,7 @@ type Config struct {
 	Breakpoints *breakpoint.Set
 	Toolstack   guestconfig.Toolstack
 	Hypervisor  hypervisor.Hypervisor // nil on a witness
+	Lister      hypervisor.Lister     // may be nil
 	Volumes     *volume.Store
 	Shared      *sharedstorage.Host
 	Guests      *guest.Host

@@ -22,7 +22,7 @@ func (m *protectCommands) unmanagedGuests() (running map[string]bool, err error)
 		running[name] = false
 	}
 	domains, domainsErr := []string(nil), errors.New("the hypervisor cannot list its domains")
-	if lister, can := m.cfg.Hypervisor.(hypervisor.Lister); can {
+	if lister := m.cfg.Lister; lister != nil {
 		domains, domainsErr = lister.Domains()
 	}
 	if domainsErr != nil {
