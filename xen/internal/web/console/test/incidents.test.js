@@ -106,3 +106,8 @@ test("an alarm without a field in the status lasts while it is on the to-do list
     assert.equal(endOf(healthy, raised), undefined);
   }
 });
+
+test("a redirection that ended with a failover does not last until the next one ends", () => {
+  const lines = ["0 ! redirected db@b", "5 - promoted db@b", "5000 - level db@b", "9000 ! redirected db@a", "9100 - direct db@b"];
+  assert.deepEqual(shape(timeline(events(...lines), healthy)), [["redirected", "promoted"], "level", ["redirected", "direct"]]);
+});

@@ -75,7 +75,9 @@ function ends(events, status) {
     const condition = conditions[code];
     if (condition && isWarning(event)) {
       const suffix = condition.anySubject ? "" : ` ${subjectOf(event)}`;
-      const end = Math.min(...condition.clearedBy.map((kind) => next.get(kind + suffix) ?? Infinity));
+      let end = Math.min(...condition.clearedBy.map((kind) => next.get(kind + suffix) ?? Infinity));
+      // An end after a repetition is that of the repetition. A redirection, for one, ends without an event when the VM moves.
+      if (!shownBy[code] && (next.get(code + suffix) ?? Infinity) < end) end = Infinity;
       if (end < Infinity || (shownBy[code] ?? isToDo)(event, status)) found.set(event, end);
     }
     next.set(event.kind, timeOf(event)).set(`${event.kind} ${subjectOf(event)}`, timeOf(event));
