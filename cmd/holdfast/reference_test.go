@@ -5,6 +5,7 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -14,7 +15,6 @@ import (
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
 
-	"holdfast/internal/reference"
 	"holdfast/xen/api"
 	"holdfast/xen/daemon/daemontest"
 )
@@ -57,6 +57,7 @@ disables colour. For shell completion, see ''holdfast completion --help''.
 | %d | Interrupted | Interrupted |
 `
 
+// TestReference does what reference.Check does, which only packages below xen can import.
 func TestReference(t *testing.T) {
 	t.Setenv("XDG_CACHE_HOME", "/$XDG_CACHE_HOME") // some defaults depend on these
 	t.Setenv("XDG_RUNTIME_DIR", "/$XDG_RUNTIME_DIR")
@@ -71,7 +72,7 @@ func TestReference(t *testing.T) {
 	common := start.Flags() // it has none of its own
 
 	var page, sections strings.Builder
-	page.WriteString("# Commands\n\n| Job | Commands |\n|---|---|\n")
+	page.WriteString("<!-- Generated from the code by \"make reference\". Do not edit. -->\n\n# Commands\n\n| Job | Commands |\n|---|---|\n")
 	for _, group := range append(root.Groups(), &cobra.Group{}) {
 		title := cmp.Or(group.ID, "Other commands")
 		fmt.Fprintf(&sections, "\n## %s\n", title)
@@ -87,7 +88,14 @@ func TestReference(t *testing.T) {
 	fmt.Fprintf(&page, strings.ReplaceAll(referenceIntro, "''", "`"), describeFlags(common, &pflag.FlagSet{}),
 		exitPass, exitSafety, exitUsage, exitLiveness, exitCrash, exitInconclusive, exitInterrupted)
 	page.WriteString(sections.String())
-	reference.Check(t, "commands.md", page.String())
+
+	const path = "../../docs/reference/commands.md"
+	if os.Getenv("HOLDFAST_UPDATE") == "1" {
+		require.NoError(t, os.WriteFile(path, []byte(page.String()), 0o644))
+	}
+	stored, err := os.ReadFile(path)
+	require.NoError(t, err)
+	require.Equal(t, page.String(), string(stored), "docs/reference/commands.md is out of date; run: make reference")
 }
 
 func available(parent *cobra.Command) []*cobra.Command {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"holdfast/internal/reference"
+	"holdfast/xen/internal/testbed/reference"
 )
 
 const eventsIntroduction = `# Events and problems

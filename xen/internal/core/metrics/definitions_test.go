@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/engine/model"
-	"holdfast/internal/reference"
+	"holdfast/xen/internal/testbed/reference"
 )
 
 func TestReference(t *testing.T) {

@@ -7,9 +7,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/internal/reference"
 	"holdfast/internal/setting"
 	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/testbed/reference"
 	"holdfast/xen/internal/vm/checkpoint"
 )
 
