@@ -6,18 +6,18 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"holdfast/internal/setting"
+	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 )
 
 func setCommand(t Terminal) *cobra.Command {
 	o := ordering{asking: asking{Terminal: t}}
+	keys, help := api.Settings(&v1.Set{})
 	cmd := &cobra.Command{
 		Use: "set NAME KEY=VALUE...", Short: "Change a setting of a VM, host or group",
 		Long: `Changes settings of a VM, host or group. VMs keep running. The keys of one command change together or not at
 all, and the value default removes one. "holdfast status VM" shows the latency target and the checkpoint method, and
-"holdfast policies" the rest.` +
-			setting.Help(^setting.Pool),
+"holdfast policies" the rest.` + help,
 		Example: "  holdfast set db latency-target=20ms\n  holdfast set a site=north\n  holdfast set db group=clinic start-order=1\n" +
 			"  holdfast set clinic level=ft second=other-site",
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -27,18 +27,12 @@ all, and the value default removes one. "holdfast status VM" shows the latency t
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			s := &v1.Set{Name: args[0], Policy: map[string]string{}}
-			var keys []assignment
-			for _, key := range setting.In(^setting.Pool) {
-				keys = append(keys, assignment{key.Name, func(value string) error {
-					if key.Field != "" {
-						return key.SetField(s, value)
-					}
-					s.Policy[key.Name] = value
-					return nil
-				}})
+			s := &v1.Set{Name: args[0]}
+			var settings []assignment
+			for _, key := range keys {
+				settings = append(settings, assignment{key, func(value string) error { return api.PutSetting(s, key, value) }})
 			}
-			if err := assign(args[1:], keys...); err != nil {
+			if err := assign(args[1:], settings...); err != nil {
 				return err
 			}
 			return o.changePolicies(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Set{Set: s}})

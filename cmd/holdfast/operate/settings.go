@@ -17,13 +17,15 @@ import (
 	"golang.org/x/term"
 	"google.golang.org/protobuf/encoding/protojson"
 
-	"holdfast/internal/setting"
+	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 )
 
+var _, poolKeysHelp = api.Settings(&v1.PoolSettings{})
+
 var settingsHelp = `Shows the settings of the pool, or changes them on all members. No daemon has to be restarted. The keys of one
 command change together or not at all. The value default removes a key. The password and the URLs are secrets
-and shown as (set); give them with --from-file, so that they stay out of the shell's history.` + setting.Help(setting.Pool)
+and shown as (set); give them with --from-file, so that they stay out of the shell's history.` + poolKeysHelp
 
 func settingsCommand(t Terminal) *cobra.Command {
 	o := ordering{asking: asking{Terminal: t}}
@@ -58,17 +60,16 @@ func settingsCommand(t Terminal) *cobra.Command {
 
 // parseSettings reads KEY=VALUE and KEY=FILE. Its errors repeat no value, which might be a secret.
 func (a *asking) parseSettings(args, files []string) (*v1.PoolSettings, error) {
-	s := &v1.PoolSettings{Values: map[string]string{}}
+	s, given := &v1.PoolSettings{}, map[string]bool{}
 	inputTaken := false
 	for i, arg := range slices.Concat(args, files) {
 		key, value, found := strings.Cut(arg, "=")
-		_, given := s.Values[key]
 		switch fromFile := i >= len(args); {
 		case !found && fromFile:
 			return nil, errors.New("--from-file takes KEY=FILE")
 		case !found:
 			return nil, fmt.Errorf("argument %d needs a value: KEY=VALUE. Put quotes around a value with spaces", i+1)
-		case given:
+		case given[key]:
 			return nil, fmt.Errorf("%s is given twice", key)
 		case fromFile && value == "-" && inputTaken && a.terminalInput() == nil:
 			return nil, errors.New("only one value can come from standard input")
@@ -82,15 +83,10 @@ func (a *asking) parseSettings(args, files []string) (*v1.PoolSettings, error) {
 		if !utf8.ValidString(key + value) {
 			return nil, fmt.Errorf("the value of %q is not text in UTF-8", key)
 		}
-		s.Values[key] = value
-	}
-	for _, key := range setting.In(setting.Pool) {
-		if value, given := s.Values[key.Name]; given && key.Field != "" {
-			delete(s.Values, key.Name)
-			if err := key.SetField(s, value); err != nil {
-				return nil, fmt.Errorf("%q is not valid for %s; %w", value, key.Name, err)
-			}
+		if err := api.PutSetting(s, key, value); err != nil { // never for a secret
+			return nil, fmt.Errorf("%q is not valid for %s; %w", value, key, err)
 		}
+		given[key] = true
 	}
 	return s, nil
 }

@@ -10,8 +10,8 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/faults/lex"
-	"holdfast/internal/setting"
 	"holdfast/xen/api"
+	"holdfast/xen/internal/base/setting"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/pool/placement"
 	"holdfast/xen/internal/pool/policyfile"

@@ -9,10 +9,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"holdfast/engine/model"
-	"holdfast/internal/setting"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/base/setting"
 	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/vm/guest"
 )

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"holdfast/engine/model"
-	"holdfast/internal/setting"
+	"holdfast/xen/internal/base/setting"
 )
 
 // HostPolicy is what holds for a host or the witness.

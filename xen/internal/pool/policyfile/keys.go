@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"holdfast/faults/lex"
-	"holdfast/internal/setting"
+	"holdfast/xen/internal/base/setting"
 )
 
 const (

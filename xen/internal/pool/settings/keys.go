@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"holdfast/internal/setting"
+	"holdfast/xen/internal/base/setting"
 )
 
 const (

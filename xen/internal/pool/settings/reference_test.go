@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/internal/setting"
+	"holdfast/xen/internal/base/setting"
 	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/testbed/reference"
 	"holdfast/xen/internal/vm/checkpoint"

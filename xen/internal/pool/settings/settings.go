@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"holdfast/engine/model"
-	"holdfast/internal/setting"
+	"holdfast/xen/internal/base/setting"
 	"holdfast/xen/internal/core/node"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"holdfast/internal/setting"
+	"holdfast/xen/internal/base/setting"
 )
 
 func TestDefaults(t *testing.T) {

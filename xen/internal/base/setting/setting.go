@@ -1,6 +1,5 @@
 // Package setting declares every setting of the pool, a member, a group and a VM, in [Table]. The command line, the daemon, policy
-// files and the reference all take names, valid values, defaults and help from there. It is outside xen/internal because the command
-// line must be able to import it.
+// files and the reference all take names, valid values, defaults and help from there; the command line does so through package api.
 //
 // The package stores nothing and acts on nothing. A value is text, and travels in a map of the API's request. The pool keeps those of
 // scope Pool in one document (package settings) and all others in a second one (package policyfile). Settings with a Field are the
