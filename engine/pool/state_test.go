@@ -378,10 +378,30 @@ func FuzzDecode(f *testing.F) {
 	f.Add(Command{Kind: KindAddRecovery, VM: 1, Expect: 2, By: 1, Node: 3, TargetMS: 1000}.Encode())
 	f.Add(Command{Kind: KindDocument, VM: 1, Expect: 2, By: 1, Order: 300, Number: 3, Data: "text"}.Encode())
 	f.Add(Command{Kind: KindCreate, VM: 1, By: 1, Node: 1, Homes: model.Nodes(1, 2), Disk: model.Space{Extents: 700, ExtentSectors: 2048}}.Encode())
+	f.Add(Command{Kind: KindDocuments, By: 1, Order: 300, Data: twoWrites}.Encode())
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if c, err := Decode(data); err == nil {
 			require.Equal(t, data, c.Encode())
 		}
+	})
+}
+
+var twoWrites = Together(model.Order{Number: 6, Data: "pool"}, model.Order{VM: 7, Number: 4, Data: "VM"}).Data
+
+// Decode does not look into the Data of KindDocuments, so any bytes can reach Apply.
+func FuzzDocuments(f *testing.F) {
+	for n := range len(twoWrites) + 1 {
+		f.Add(twoWrites[:n])
+	}
+	f.Add(Together(model.Order{Node: 2, Data: "member"}, model.Order{Node: 2, VM: 7, Data: "both"}).Data)
+	f.Fuzz(func(t *testing.T, data string) {
+		s := New(three)
+		if !s.Apply(1, Command{Kind: KindDocuments, By: 1, Data: data}).OK {
+			require.Empty(t, s.Documents())
+		}
+		restored, err := Restore(s.Snapshot())
+		require.NoError(t, err)
+		require.ElementsMatch(t, s.Documents(), restored.Documents())
 	})
 }
 

@@ -162,6 +162,23 @@ func TestInterruptedCommandsSetAllKeysOrNone(t *testing.T) {
 	}
 }
 
+// Both commands write the document of the policies, so the log refuses the later one, which is then made again on top of the other.
+func TestSimultaneousSetsKeepAllTheirKeys(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		p := daemontest.Start(t)
+		p.A.Protect("db", "ha")
+		awaitRedundant(p.A, 1)
+		var commands sync.WaitGroup
+		commands.Go(func() { succeeds(t, p.A, "set", "db", "group=clinic", "latency-target=5ms") })
+		commands.Go(func() { succeeds(t, p.B, "set", "db", "start-order=3", "checkpoint-method=cooperative") })
+		commands.Wait()
+		p.W.Await(func(s *v1.StatusResponse) bool {
+			return s.Vms[0].Group == "clinic" && s.Vms[0].LatencyTargetMs == 5 && s.Vms[0].CheckpointMethod == "cooperative"
+		})
+		require.Contains(t, succeeds(t, p.B, "policies"), "start-order = 3")
+	})
+}
+
 func TestSeveralKeysWithAnEarlierRelease(t *testing.T) {
 	daemontest.Virtual(t, testSeveralKeysWithAnEarlierRelease)
 }

@@ -299,14 +299,14 @@ func policies(a *author) {
 		a.run("any", "apart VM %s%s", pick(a, a.vms...), pick(a, "", " --copies"))
 	default:
 		a.run("any", "set %s", pick(a, "VM latency-target=20ms", "VM balance=on", "VM start-order=1 start-delay=2s", "VM second=other-site",
-			"VM repair=never", "a site=north", "b site=south", "b memory=2MiB"))
+			"VM repair=never", "a site=north", "b site=south", "b memory=2MiB", "VM balance=on latency-target=5ms checkpoint-method=cooperative"))
 	}
 }
 
 func settings(a *author) {
 	switch a.IntN(4) {
 	case 0:
-		a.run("any", "settings failure-detection=%s", pick(a, "1000ms", "default"))
+		a.run("any", "settings failure-detection=%s", pick(a, "1000ms", "default", "1500ms alert.after=5m"))
 	case 1:
 		a.run("any", "alert mute VM")
 		a.run("any", "alert unmute VM")
