@@ -3,7 +3,7 @@ package api
 import (
 	"io"
 
-	"holdfast/xen/internal/base/archive"
+	"holdfast/xen/internal/archive"
 )
 
 // The format of backups, for clients. docs/dev/format.md specifies it.

@@ -17,7 +17,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"holdfast/xen/internal/base/vlan"
+	"holdfast/xen/internal/vlan"
 	"holdfast/xen/netdev"
 	"holdfast/xen/tunnel"
 )

@@ -6,7 +6,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"holdfast/xen/internal/base/vlan"
+	"holdfast/xen/internal/vlan"
 	"holdfast/xen/netdev"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/internal/base/vlan"
+	"holdfast/xen/internal/vlan"
 	"holdfast/xen/spaces"
 	"holdfast/xen/tunnel"
 )

@@ -12,7 +12,7 @@ import (
 
 	"holdfast/xen/detour"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/internal/base/vlan"
+	"holdfast/xen/internal/vlan"
 	"holdfast/xen/netdev"
 	"holdfast/xen/xlcfg"
 )

@@ -45,6 +45,9 @@ func packages(t *testing.T) map[string]*build.Package {
 }
 
 func layerOf(folder string) string {
+	if folder == "archive" || folder == "vlan" { // the released API names their types, so they cannot move
+		return "base"
+	}
 	layer, _, _ := strings.Cut(folder, "/")
 	return layer
 }
@@ -63,5 +66,13 @@ func TestImportsPointDown(t *testing.T) {
 				assert.True(t, slices.Contains(allowed, layer) || slices.Contains(allowed, folder), "%s must not import %s: %s", folder, path, r.because)
 			}
 		}
+	}
+}
+
+func TestDaemonHasNoTestBed(t *testing.T) {
+	wiring, err := build.ImportDir("../daemon", 0)
+	require.NoError(t, err)
+	for _, path := range wiring.Imports {
+		assert.NotContains(t, path, "/testbed/")
 	}
 }

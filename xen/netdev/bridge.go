@@ -10,7 +10,7 @@ import (
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
 
-	"holdfast/xen/internal/base/vlan"
+	"holdfast/xen/internal/vlan"
 )
 
 // guestPortMAC is the address that Xen gives the dom0 end of every NIC, whatever that is named.

@@ -12,7 +12,7 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/disk"
-	"holdfast/xen/internal/base/archive"
+	"holdfast/xen/internal/archive"
 	"holdfast/xen/internal/base/snapshot"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/vm/guest"

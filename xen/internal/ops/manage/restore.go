@@ -11,7 +11,7 @@ import (
 	"holdfast/engine/pool"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/internal/base/archive"
+	"holdfast/xen/internal/archive"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/vm/volume"
 )

@@ -11,7 +11,7 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/internal/base/archive"
+	"holdfast/xen/internal/archive"
 	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/vm/volume"
 )

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"holdfast/engine/model"
-	"holdfast/xen/internal/base/vlan"
+	"holdfast/xen/internal/vlan"
 )
 
 // Check returns why the guest cannot be protected at a level, or nil. All requirements on the guest itself are here.

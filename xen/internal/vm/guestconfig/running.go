@@ -9,7 +9,7 @@ import (
 
 	"holdfast/xen/disk/device"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/internal/base/vlan"
+	"holdfast/xen/internal/vlan"
 )
 
 // HasExtraDevice reports whether the running guest has a disk, NIC or PCI device that its configuration lacks.

@@ -134,7 +134,7 @@ func TestManualsRecipe(t *testing.T) {
 	if version, err := exec.Command("tar", "--version").Output(); err != nil || !bytes.Contains(version, []byte("GNU")) {
 		t.Skip("needs GNU tar")
 	}
-	page, err := os.ReadFile("../../../../docs/backup.md")
+	page, err := os.ReadFile("../../../docs/backup.md")
 	require.NoError(t, err)
 	_, recipe, found := strings.Cut(string(page), "```bash\n")
 	require.True(t, found)
