@@ -6,14 +6,34 @@ import (
 
 	"connectrpc.com/connect"
 
+	v1 "holdfast/xen/api/holdfast/v1"
 	rpc "holdfast/xen/api/holdfast/v1/holdfastv1connect"
 )
 
 // A browser is easier to attack and to misclick than a shell. So whatever its role, it cannot lose data, supply something that a host
-// opens or runs as root, or get a credential that could. Which commands of Do it may give, the member decides.
+// opens or runs as root, or get a credential that could.
 
 var notForBrowsers = []string{
 	rpc.PoolInviteProcedure, rpc.PoolHaltProcedure, rpc.PoolGoOnProcedure, rpc.AccessInviteUserProcedure, downloadPath, uploadPath,
+}
+
+// browserMayGive is an allow-list, so a new order is refused until somebody has considered it.
+func browserMayGive(r *v1.DoRequest) bool {
+	if r.Force {
+		return false
+	}
+	switch order := r.Order.(type) {
+	case *v1.DoRequest_Protect:
+		return order.Protect.GetConfig() == ""
+	case *v1.DoRequest_AddRecovery:
+		return order.AddRecovery.GetBridges() == nil
+	case *v1.DoRequest_ProtectGuest, *v1.DoRequest_Start, *v1.DoRequest_Stop, *v1.DoRequest_Migrate, *v1.DoRequest_MoveCopy, *v1.DoRequest_Grow,
+		*v1.DoRequest_Maintain, *v1.DoRequest_Resume, *v1.DoRequest_Leave, *v1.DoRequest_Clear, *v1.DoRequest_RestartDaemon,
+		*v1.DoRequest_Set, *v1.DoRequest_Apart, *v1.DoRequest_Apply, *v1.DoRequest_Place, *v1.DoRequest_Settings, *v1.DoRequest_Mute,
+		*v1.DoRequest_TestRecovery, *v1.DoRequest_FailBack, *v1.DoRequest_ShowConfig:
+		return true
+	}
+	return false
 }
 
 func checkBrowserRoute(caller Caller, path string) error {

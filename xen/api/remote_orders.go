@@ -16,13 +16,16 @@ const maxOrderID = 128
 
 // doRemote is Do for a caller on another machine.
 func (s *Server) doRemote(ctx context.Context, caller Caller, r *v1.DoRequest) (*connect.Response[v1.DoResponse], error) {
-	if len(r.OrderId) > maxOrderID {
+	switch {
+	case len(r.OrderId) > maxOrderID:
 		return nil, connect.NewError(connect.CodeInvalidArgument, fmt.Errorf("orderId is longer than %d bytes", maxOrderID))
+	case caller.Via != ViaBrowser:
+	case !browserMayGive(r):
+		return nil, DenyBrowser()
+	case r.GetShowConfig() != nil:
+		caller.Role = Operator // an administrator would see the guest's secrets
 	}
 	response, err := s.member.Do(ctx, caller.Giver, r)
-	if connect.CodeOf(err) == connect.CodePermissionDenied { // see DenyBrowser
-		return nil, err
-	}
 	if strings.HasPrefix(response.GetNext(), "sudo ") { // that raises nobody's role on another machine
 		response = proto.CloneOf(response) // the member keeps the original
 		response.Next = ""

@@ -59,8 +59,6 @@ type command struct {
 	obstacle func(request) error
 	reduced  func(context.Context, request) (*v1.DoResponse, error)
 
-	// browser says whether the console may send a request; nil: never. It runs outside the loop.
-	browser func(request) bool
 	// forward returns the name of the host that has to run the command, or "" for this member; nil: any member can.
 	forward func(request) string
 
@@ -86,10 +84,6 @@ func (m *runner) commandOf(r request) command {
 	}
 	return unknownCommand
 }
-
-func always(request) bool { return true }
-
-func not(is func(request) bool) func(request) bool { return func(r request) bool { return !is(r) } }
 
 const noImpact = "VMs and their clients notice nothing."
 
@@ -129,8 +123,6 @@ const (
 	// answerDelay is how much longer than a command's patience its answer may take.
 	answerDelay = 5 * time.Second
 )
-
-func fromBrowser(ctx context.Context) bool { return api.CallerOf(ctx).Via == api.ViaBrowser }
 
 // do runs a command on this member.
 func (m *runner) do(ctx context.Context, r request) (*v1.DoResponse, error) {

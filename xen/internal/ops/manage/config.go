@@ -35,21 +35,15 @@ type configCommands struct {
 // codeNotConfirmed tells a client to ask for the name: it cannot know by itself whether a file removes a disk.
 const codeNotConfirmed = "NOT_CONFIRMED"
 
-// inspectShowConfig hides a guest's secrets from all but an administrator at a shell.
-func (m *configCommands) inspectShowConfig(ctx context.Context, r request) (planner, error) {
-	redact := r.principal.Role < api.Admin || fromBrowser(ctx)
-	return func(r request) (*plan, error) { return m.planShowConfig(r, redact) }, nil
-}
-
 // planShowConfig answers at once, because it has no order for the engine.
-func (m *configCommands) planShowConfig(r request, redact bool) (*plan, error) {
+func (m *configCommands) planShowConfig(r request) (*plan, error) {
 	p, err := m.planForVM(0, "config", r.GetShowConfig().GetVm())
 	if err != nil {
 		return nil, err
 	}
 	s, t := m.storedConfigs(p.order.VM), m.cfg.Toolstack
 	shown := &v1.Configuration{Current: s.definition.Config, Pending: s.pending.Config, Changes: m.pendingChanges(s)}
-	if shown.Redacted = redact; redact {
+	if shown.Redacted = r.principal.Role < api.Admin; shown.Redacted {
 		shown.Current, shown.Pending = t.Redact(shown.Current), t.Redact(shown.Pending)
 	}
 	if !m.node.Decides() {

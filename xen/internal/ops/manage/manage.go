@@ -186,11 +186,7 @@ func (m *Manager) GoOn(context.Context) (*v1.GoOnResponse, error) {
 
 // Do runs a command, and waits a while for its answer. A command with an OrderId that is known is not run again.
 func (m *Manager) Do(ctx context.Context, principal api.Giver, command *v1.DoRequest) (*v1.DoResponse, error) {
-	r := request{command, principal}
-	if mayGive := m.runner.commandOf(r).browser; fromBrowser(ctx) && (r.Force || mayGive == nil || !mayGive(r)) {
-		return nil, api.DenyBrowser()
-	}
-	return m.runner.dispatch(ctx, r, true)
+	return m.runner.dispatch(ctx, request{command, principal}, true)
 }
 
 // Denied implements api.Auditor.

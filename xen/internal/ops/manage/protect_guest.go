@@ -27,7 +27,8 @@ func (m *protectCommands) inspectProtectGuest(ctx context.Context, r request) (p
 	if err != nil {
 		return nil, err
 	}
-	confidential := fromBrowser(ctx) && unreadable == nil && quotesConfig(guestconfig.ParseNew(m.cfg.Toolstack, guest.Vm, config))
+	fromBrowser := api.CallerOf(ctx).Via == api.ViaBrowser
+	confidential := fromBrowser && unreadable == nil && quotesConfig(guestconfig.ParseNew(m.cfg.Toolstack, guest.Vm, config))
 	return func(request) (*plan, error) {
 		switch {
 		case m.node.FindVM(guest.Vm) != 0: // only its level changes, which needs no file

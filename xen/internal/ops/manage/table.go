@@ -7,16 +7,16 @@ import "holdfast/xen/api"
 // Three kinds of command need an administrator: those that lose data or protection, those that change the pool's settings, and those
 // that supply a guest's configuration, a path or a device. The toolstack opens or runs these as root, on every host.
 //
-// A browser is easier to attack and to misclick than a shell. So whatever its role, it may neither lose data nor supply any of those.
+// Package api refuses a browser any command that is not on its allow-list, whichever Member it serves.
 func (m *Manager) table() map[string]command {
 	return map[string]command{
 		// Adding and removing VMs.
 		"protect": {
-			role: api.Operator, adminIf: hasConfig, reduced: m.protect.doWithoutConfig, browser: not(hasConfig),
+			role: api.Operator, adminIf: hasConfig, reduced: m.protect.doWithoutConfig,
 			inspect: m.protect.inspectProtect, impact: m.protect.protectImpact,
 		},
 		"protect_guest": {
-			role: api.Admin, line: protectGuestLine, browser: always, forward: hostOfGuest,
+			role: api.Admin, line: protectGuestLine, forward: hostOfGuest,
 			inspect: m.protect.inspectProtectGuest, impact: m.protect.protectImpact,
 		},
 		"protect_shared": {
@@ -27,18 +27,18 @@ func (m *Manager) table() map[string]command {
 		"forget":    {role: api.Admin, line: typed("forget {vm}"), confirm: confirm, inspect: m.forget.inspectForget, impact: says(noImpact)},
 
 		// Running VMs.
-		"start":     {role: api.Operator, browser: always, inspect: m.power.inspectStart, impact: m.power.startImpact},
-		"stop":      {role: api.Operator, browser: always, plan: m.power.planStop, impact: stopImpact},
-		"migrate":   {role: api.Operator, browser: always, plan: m.moves.planMigrate, impact: m.moves.migrateImpact},
-		"move_copy": {role: api.Operator, browser: always, inspect: m.moves.inspectMoveCopy, impact: says(moveCopyImpact)},
+		"start":     {role: api.Operator, inspect: m.power.inspectStart, impact: m.power.startImpact},
+		"stop":      {role: api.Operator, plan: m.power.planStop, impact: stopImpact},
+		"migrate":   {role: api.Operator, plan: m.moves.planMigrate, impact: m.moves.migrateImpact},
+		"move_copy": {role: api.Operator, inspect: m.moves.inspectMoveCopy, impact: says(moveCopyImpact)},
 
 		// Changing VMs.
-		"show_config": {role: api.Operator, browser: always, inspect: m.config.inspectShowConfig},
+		"show_config": {role: api.Operator, plan: m.config.planShowConfig},
 		"configure": {
 			role: api.Admin, line: configureLine, confirm: confirmDiskRemoval,
 			inspect: m.config.inspectConfigure, impact: says(configureImpact),
 		},
-		"grow": {role: api.Operator, browser: always, forward: m.grow.hostOfGrowth, inspect: m.grow.inspectGrow, impact: says(growImpact)},
+		"grow": {role: api.Operator, forward: m.grow.hostOfGrowth, inspect: m.grow.inspectGrow, impact: says(growImpact)},
 
 		// Backups.
 		"backup":  {role: api.Admin, line: typed("backup {vm} FILE"), plan: onlyDryRun("/v1/download", m.backups.planBackup)},
@@ -46,32 +46,32 @@ func (m *Manager) table() map[string]command {
 
 		// Recovery copies.
 		"add_recovery": {
-			role: api.Operator, adminIf: mapsBridges, line: addRecoveryLine, browser: not(mapsBridges),
+			role: api.Operator, adminIf: mapsBridges, line: addRecoveryLine,
 			inspect: m.recovery.inspectAddRecovery, impact: says(addRecoveryImpact),
 		},
 		"remove_recovery": {role: api.Admin, line: typed("recovery remove {vm}"), plan: m.recovery.planRemoveRecovery, impact: says(noImpact)},
-		"test_recovery":   {role: api.Operator, browser: always, plan: m.recovery.planTestRecovery, impact: says(noImpact)},
+		"test_recovery":   {role: api.Operator, plan: m.recovery.planTestRecovery, impact: says(noImpact)},
 		"fail_over":       {role: api.Admin, line: typed("recovery start {vm}"), confirm: confirm, inspect: m.recovery.inspectFailOver},
-		"fail_back":       {role: api.Operator, browser: always, inspect: m.recovery.inspectFailBack, impact: m.recovery.failBackImpact},
+		"fail_back":       {role: api.Operator, inspect: m.recovery.inspectFailBack, impact: m.recovery.failBackImpact},
 
 		// Members.
-		"maintain":       {role: api.Operator, browser: always, inspect: m.moves.inspectMaintain, impact: m.moves.evacuationImpact},
-		"leave":          {role: api.Operator, browser: always, inspect: m.moves.inspectLeave, impact: m.moves.leaveImpact},
-		"resume":         {role: api.Operator, browser: always, plan: m.moves.planResume, impact: says(resumeImpact)},
-		"clear":          {role: api.Operator, browser: always, plan: planClear, impact: says(clearImpact)},
-		"restart_daemon": {role: api.Admin, line: typed("upgrade {member}"), browser: always, inspect: m.disruptions.inspectRestartDaemon},
+		"maintain":       {role: api.Operator, inspect: m.moves.inspectMaintain, impact: m.moves.evacuationImpact},
+		"leave":          {role: api.Operator, inspect: m.moves.inspectLeave, impact: m.moves.leaveImpact},
+		"resume":         {role: api.Operator, plan: m.moves.planResume, impact: says(resumeImpact)},
+		"clear":          {role: api.Operator, plan: planClear, impact: says(clearImpact)},
+		"restart_daemon": {role: api.Admin, line: typed("upgrade {member}"), inspect: m.disruptions.inspectRestartDaemon},
 		"drill":          {role: api.Admin, line: typed("drill {member}"), confirm: confirmDrill, inspect: m.disruptions.inspectDrill},
 
 		// Policies and settings.
 		"set": {
-			role: api.Operator, adminIf: m.settings.maySetHost, line: setLine, obstacle: m.settings.refuseUnknownName, browser: always,
+			role: api.Operator, adminIf: m.settings.maySetHost, line: setLine, obstacle: m.settings.refuseUnknownName,
 			inspect: m.settings.inspectSet, impact: policyImpact,
 		},
-		"apart":    {role: api.Operator, browser: always, inspect: m.settings.inspectApart, impact: policyImpact},
-		"apply":    {role: api.Admin, line: applyLine, browser: always, inspect: m.settings.inspectApply, impact: policyImpact},
-		"place":    {role: api.Operator, browser: always, inspect: m.admission.inspectPlace},
-		"settings": {role: api.Admin, line: typed("settings KEY=VALUE"), browser: always, plan: m.settings.planSettings, impact: says(noImpact)},
-		"mute":     {role: api.Operator, browser: always, plan: m.settings.planMute, impact: says(noImpact)},
+		"apart":    {role: api.Operator, inspect: m.settings.inspectApart, impact: policyImpact},
+		"apply":    {role: api.Admin, line: applyLine, inspect: m.settings.inspectApply, impact: policyImpact},
+		"place":    {role: api.Operator, inspect: m.admission.inspectPlace},
+		"settings": {role: api.Admin, line: typed("settings KEY=VALUE"), plan: m.settings.planSettings, impact: says(noImpact)},
+		"mute":     {role: api.Operator, plan: m.settings.planMute, impact: says(noImpact)},
 
 		// Last resorts.
 		"declare_dead": {role: api.Admin, line: typed("declare-dead {member}"), confirm: confirm, plan: m.lastResort.planDeclareDead},

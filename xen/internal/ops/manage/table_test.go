@@ -25,7 +25,7 @@ func TestEveryCommandHasARow(t *testing.T) {
 		require.GreaterOrEqual(t, c.role, api.Operator, "%s needs a role", name)
 		require.NotEqual(t, c.plan == nil, c.inspect == nil, "%s needs either a planner or an inspector", name)
 		require.Equal(t, c.role == api.Admin || c.adminIf != nil, c.line != nil || c.reduced != nil, "%s: what is an operator told?", name)
-		require.True(t, c.confirm == nil || c.role == api.Admin && c.browser == nil, "%s is confirmed, so it is for an administrator's shell", name)
+		require.True(t, c.confirm == nil || c.role == api.Admin, "%s is confirmed, so it is for an administrator", name)
 	}
 }
 
