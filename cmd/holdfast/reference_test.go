@@ -36,7 +36,7 @@ func TestHelpListsEveryCommandUnderItsJob(t *testing.T) {
 const referenceIntro = `
 Pool commands talk to the daemon on the same machine, for which you must be root or in the group ''holdfast''. After ''login'' they also work
 on another machine. Commands that change the pool wait until the operation is complete; Ctrl-C ends the waiting, not the operation.
-A role is given for each command that sends an operation to the pool. Showing a configuration or the last drill may need less.
+Each of them names the role that it needs to make a change.
 
 Results go to standard output and errors to standard error. The file name ''-'' means standard input or output. ''NO_COLOR'' or ''TERM=dumb''
 disables colour. For shell completion, see ''holdfast completion --help''.
@@ -146,7 +146,7 @@ func describeRole(cmd *cobra.Command) string {
 	if role == api.Nobody {
 		return ""
 	}
-	text := fmt.Sprintf("\nRole: `%v`", role)
+	text := "\nRole: `" + role.Name() + "`"
 	if sometimesAdmin {
 		text += ", for some uses `admin`"
 	}

@@ -40,7 +40,7 @@ func TestCheckRunningGuest(t *testing.T) {
 		{name: "spare vCPUs", change: func(h *hardware) { h.MaxVCPUs = 4 }, want: "maxvcpus is 2"},
 		{name: "hot-attached disk", change: func(h *hardware) { h.Disks = append(h.Disks, hypervisor.AttachedDisk{Name: "xvdb"}) }, want: "xvdb is missing in the configuration, and a writable disk"},
 		{name: "detached disk", change: func(h *hardware) { h.Disks = h.Disks[1:] }, want: "hda is a writable disk in the configuration, and missing"},
-		{name: "read-only disk", change: func(h *hardware) { h.Disks[0].ReadOnly = true }, want: "a read-only disk in the running guest"},
+		{name: "read-only disk", change: func(h *hardware) { h.Disks[0].ReadOnly = true }, want: "a read-only disk in the running VM"},
 		{name: "another volume", change: func(h *hardware) { h.Disks[0].Target = "/dev/vg/new" }, want: "the device of hda is /dev/vg/db"},
 		{name: "another format", change: func(h *hardware) { h.Disks[0].Format = "qcow2" }, want: "the format of hda is raw"},
 		{name: "hot-attached NIC", change: func(h *hardware) { h.NICs = append(h.NICs, hypervisor.AttachedNIC{ID: 1}) }, want: "the number of NICs"},
