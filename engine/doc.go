@@ -101,4 +101,21 @@
 //	pool/apply.go       whether the change is legal, and what it makes of the VM's configuration
 //	vm/launch.go        whether this life of the host may launch the VM, and from what: the memory that is held here, or the disk
 //	vm/boot_failures.go when the attempts to boot began
+//
+// # Operators' commands
+//
+// Any member accepts an Order, and returns one final outcome. The log applies each member's orders in sequence, exactly once. The log
+// itself changes members, components, policies and documents, and switches VMs on and off. A VM's primary changes its level, migrates
+// it, and moves its second copy. The host of a recovery copy starts and tests that copy.
+//
+// An order that cannot be decided in time is refused. If it may still be in flight, the member proposes an empty one with the same
+// sequence number, and the log applies whichever comes first. Without quorum, the outcome is unknown.
+//
+// # Failure detection
+//
+// Each heartbeat announces its sender's interval, and the receiver's timeout follows the slower of the two members. A member that slows
+// down first announces that at the old rate, so a change of the pool's failure detection time makes nobody a suspect.
+//
+// Messages move off a link that lacks three heartbeats which arrived over another one, before the link counts as down. Both sides avoid
+// a link that comes back with a delay in one direction, until it has caught up.
 package engine

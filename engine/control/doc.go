@@ -53,6 +53,9 @@
 // A record that only raises the commit need not be durable before something relies on it. If a crash takes it, the next
 // life applies those entries when a leader says again that they are committed.
 //
+// A guest never waits for the system disk unless the log is deciding something about it, and a failover writes up to four records in
+// sequence. Slow syncs therefore delay decisions, but violate no rule.
+//
 // # Time and chance
 //
 // Raft's own elections use crypto/rand and ticks. Here only leaders get ticks. Followers campaign from this package's
@@ -73,6 +76,9 @@
 // When two members cannot hear each other, a third one that hears both passes their messages on, and the leader stays.
 // It does the same for a line that loses most messages. Members give up a leader that has such lines to a majority
 // (lines.go). They also give up one at a recovery site, if they are a majority without it (remote.go).
+//
+// A link counts as bad once 8 of the last 32 heartbeats are missing, and until at most 2 are. Members start an election after three
+// quarters of the failure detection timeout, so a failover rarely has to wait for one.
 //
 // # Amnesia
 //
@@ -187,5 +193,6 @@
 // anybody's heartbeat, or from what a third one remembers. Then it puts a floor under its own log, as after amnesia. It
 // neither votes nor leads before it has the other log.
 //
-// One gap remains: who returns while nobody there knows of the override cannot know of it either.
+// One gap remains: who returns while nobody there knows of the override cannot know of it either. docs/dev/protocol.md says how the pool
+// then keeps both histories.
 package control

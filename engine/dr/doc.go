@@ -68,4 +68,52 @@
 //
 // Both speak of one history. After an operator's override the copy may have points of another one, which was discarded. The
 // generation that is durable with the newest point tells its era; a source of another era replaces the copy as a whole.
+//
+// # Age
+//
+// The age of a point is the time since the oldest completed write that the copy lacks, and so measures the work that losing both homes
+// would cost. Only the primary can measure it. Its figure is only a lower bound before its first point, and while the other home may
+// have taken over.
+//
+// A VM that is off gets its last point without a guest. If both homes are in sync and the primary has write intent, it first resyncs
+// the other home. The point could otherwise contain an unfinished write that the other home's change record does not cover.
+//
+// # Distance
+//
+// The host of the copy, C, counts as far from the VM's homes unless both are stated to be on one site. The pool never chooses two such
+// hosts as the homes of any VM, nor a new home on the stated site of the VM's recovery copy. An operator can still name them, or
+// require different sites.
+//
+// A host that holds only recovery copies still votes, so that the pool survives the loss of one home. It campaigns late, and the other
+// voters replace it as leader if they are a majority without it. Decisions therefore take no trip to C while both homes are up. In a
+// pool of three, a failover needs C's vote: one round trip, and two more if the lost host was the leader.
+//
+// A recovery copy can be added and removed at any time. If the VM is exposed, the order waits up to 2 s for it to be protected, and
+// then goes ahead. Adding it again on C changes only the RPO.
+//
+// # Starting from the copy
+//
+// Only an operator can start a VM from its recovery copy, and the log records that permanently. C refuses while it can reach the
+// primary. Otherwise only the operator can know whether the primary is down: if it still runs, everything that it acknowledges from
+// then on is lost.
+//
+// The VM then runs on C alone. Its earlier homes are its former homes, and the one that was the primary keeps the recovery copy.
+//
+//   - If the former primary is gone, the recovery copy moves to the other former home after rehome-after. If both are gone, adding a
+//     recovery copy on a new host makes that a former home.
+//   - If the other former home is gone, a failback works, and that home is replaced afterwards.
+//   - If C is lost before the first point, a forced start on a former home starts its earlier copy. The same holds for C after a
+//     failback.
+//   - Replacing a home from C gives the VM a second copy meanwhile, and a host on C's stated site gets one after rehome-after. A
+//     failback detaches that copy before it stops the guest, and then gives it up.
+//   - Removing the recovery copy forgets the former homes, so that the VM stays. It must have its second copy first.
+//
+// A failback stops the guest only when no more is waiting than the stream has lately carried in a second. If the final point is not
+// confirmed within twice cold-start-after, the VM boots on C again.
+//
+// # Mixed versions
+//
+// Before format 8, a VM with a recovery copy kept its homes. Every member still applies those rules to commands of an older format, so
+// all members reach the same state. A command that needs the present rules is marked Relaxed, which makes it one of format 8. It is not
+// proposed while a member of an earlier release is reachable, or has been silent for less than voter-lost-after.
 package dr

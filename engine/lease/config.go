@@ -23,7 +23,7 @@ type Config struct {
 	// storage any more. It covers the reset itself, and writes that are on their way. It also covers one jump
 	// forwards of the waiting host's clock, if that is too short to be noticed (two heartbeats).
 	//
-	// Default 500 ms, for a watchdog of hardware. Xen's needs 5.5 s (docs/dev/shared-storage.md).
+	// Default 500 ms, for a watchdog of hardware. Xen's needs 5.5 s: see the package comment.
 	Margin time.Duration
 }
 

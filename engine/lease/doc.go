@@ -29,12 +29,36 @@
 //
 // Timers is for runners: it says which of two hardware timers to start and to stop.
 //
+// Only the daemon feeds the watchdog, because only it knows whether the lease was renewed. The renewal is a log entry, which the log
+// orders against a Claim. Acknowledgements from a majority would not do, because a voter that has not yet applied a Claim would still
+// acknowledge. The watchdog resets the whole host, because destroying only the domain would leave its requests in flight in dom0.
+//
+// An owner also waits after the VM was switched on or taken over by an override, because a Claim may have preceded that.
+//
 // # The bound
 //
 //	Wait ≥ (Timeout + Margin)·(1+ρ)/(1−ρ)
 //
 // ρ is Config.Drift: the bound of the drift of the watchdog's clock, and of the successor's, against true time.
-// docs/dev/shared-storage.md has the proof and the list of what is assumed.
+//
+// With the defaults, a Timeout of 5 s, a Margin of 500 ms and a drift of 1 %, the wait is 5.6 s. The daemon's 30 s and 5.5 s make it
+// 36.2 s.
+//
+// Proof: let c be the moment at which the log committed the Claim. The holder stops an older timer only if its renewal precedes the
+// Claim in the log. It started the remaining timer before it proposed that renewal, and so before c. That timer therefore resets the
+// host before c + Timeout/(1−ρ), and Margin later none of its writes can reach the storage. The successor applied the Claim after c,
+// and its wait lasts at least (Timeout + Margin)/(1−ρ) in true time. TestBoundIsTight shows that a shorter wait is unsafe.
+//
+// # Assumptions
+//
+// If one of these fails, two instances may write to the disk. TestSharedAssumptions in package scenarios violates each in turn.
+//
+//   - The watchdog measures Timeout to within ρ.
+//   - An expired timer resets the machine. A loaded crash kernel would start instead, while the disk controllers keep writing.
+//   - The successor's clock drifts by at most ρ. The engine detects jumps of more than two heartbeats, and Margin covers one shorter
+//     jump.
+//   - A last write arrives within Margin.
+//   - An operator who forces a start is right that the holder is down.
 //
 // # On a host with Xen
 //

@@ -27,7 +27,8 @@
 //
 // Write intent (R7): before a write, its extent is recorded durably on each copy that
 // it goes to. Copies in sync do so at the same time. The mark is forgotten only after both copies hold the extent durably.
-// After any loss of contact the union of both sides' marks is what has to be copied.
+// After any loss of contact the union of both sides' marks is what has to be copied. A write to an extent that has no mark yet is
+// slower, so the marks of recent writes are kept for a while.
 //
 // Copies in sync are compared in the background, because nobody may read what changed on one of them; see comparison.
 //

@@ -34,6 +34,51 @@
 //	                                                        e is what a promotion activates
 //
 // At most one barrier is unacknowledged at any time, because the kernel's plug remembers only one mark. One that waits when a
-// session ends serves again in the next. The same limit holds for checkpoints, unless the runner's plug holds two marks: then
-// epochs may overlap, and two are unacknowledged. See Primary.AllowOverlap.
+// session ends is used again in the next. The same limit holds for checkpoints, unless epochs overlap.
+//
+// # An epoch at level ft
+//
+// P is the primary, and S the secondary.
+//
+//	clients    guest, plug         P                          S
+//	   ├─request─►│ ──write──────► local disk ──write 7─────► holds it back
+//	   │          │ ◄─complete──── │
+//	   │          │ reply waits    │
+//	   │          │ ◄─suspend, copy, resume
+//	   │          │                ├──checkpoint e, ≤ 7─────► seals it
+//	   │          │                │◄──────────────────ack e──┤
+//	   │◄──reply──┤ ◄─release e────┤                          applies it
+//
+// The schedule (schedule.go) affects latency and cost, never safety. The guest always runs for the setting epoch or half of its last
+// pause, whichever is longer. After that, an epoch ends:
+//
+//   - at once if output waits. With a latency target, it ends when the oldest output has waited for the target less the expected time
+//     of the checkpoint, but no later than without output.
+//   - at once if the changed pages reach half of the checkpoint limit, or the VM moves.
+//   - after epoch-max if no output waits, or earlier if 4,096 pages would change at the last epoch's rate.
+//   - after epoch-idle, or earlier if 1,024 pages would change, if two whole epochs had no output and no disk write and the VM has no
+//     recovery copy. Any activity brings epoch-max back, also for the running epoch.
+//
+// # Overlapping epochs
+//
+//	guest, plug         P                            S
+//	   │ mark e ◄───────┤──checkpoint e, ≤ 7───────► seals e
+//	   │ mark e+1 ◄─────┤──checkpoint e+1, ≤ 9─────► keeps it
+//	   │ ◄─release e────┤◄────────────────────ack e──┤ applies e, seals e+1
+//	   │ ◄─release e+1──┤◄──────────────────ack e+1──┤ applies e+1
+//
+// P may capture the next epoch while the last checkpoint travels, so that two are unacknowledged. It does so only while output waits or
+// the changed pages have reached half of the limit, and never with a full checkpoint or the final one of a migration. Timing.Overlap
+// must be set, S must speak protocol 7, and the runner must have reported a plug with two marks and memory for a second checkpoint: see
+// Primary.AllowOverlap.
+//
+// The second capture is timed so that its pause ends when the first acknowledgement is expected, because an earlier checkpoint would
+// only wait for the link. The guest first runs for at least as long as its last pause. The rules still hold:
+//
+//   - R1: each checkpoint has its own mark, and a release removes only the oldest. S seals in order, so the acknowledgement of e+1 also
+//     covers e.
+//   - R3: S seals e+1 only after it has acknowledged e. After renouncing it acknowledges neither.
+//   - R6: S may hold the writes of three epochs. They are numbered, each checkpoint names its last one, and S applies none beyond it.
+//
+// If e+1 arrives without e, S ignores it, and P repeats both. Progress of either checkpoint restarts ack-timeout.
 package pair

@@ -5,6 +5,13 @@
 // In a normal build the switch is a function that returns false and is inlined, so
 // the compiler removes each planted branch. Only a build with the tag "planted"
 // has a switch that can be turned on, and every such build says so (Compiled).
+//
+// Rules lists what each bug violates, and a test requires at least three bugs for each of R1 to R9. "make planted" runs the library
+// scenario that must catch each one, and writes tables of what found it to the folder out. With ROUNDS=3 it also tries random plans,
+// and BUGS selects bugs by name.
+//
+// The bugs of InDaemon are in code that the simulator does not execute. Scripts on real daemons must find those of R1, R4 and R6, and
+// campaigns on daemons those of R11 and R12.
 package planted
 
 // Bug names one deliberate mistake.

@@ -32,4 +32,15 @@
 // the least loaded second. Equal views give equal answers on every member.
 //
 // The package knows nothing of time, messages, disks, or who is alive: callers say among which hosts to look.
+//
+// # What the engine does with it
+//
+// The log rejects homes that violate a rule, and reports the obstacle on each host. After a rule has been violated for mend-after, the
+// pool moves one VM or second copy at a time, and only while all other VMs are redundant. It never reboots a VM to satisfy a rule. A
+// second copy also moves when the loads of two hosts differ by more than a quarter of their capacity, which the daemon allows only for
+// VMs with balance=on. If one site has half of the voters, the leader exchanges one of them for a host of a split pair at another site.
+//
+// A VM gets a new second home when the current one has been unusable for rehome-after or leaves the pool, or when an operator or a rule
+// requires it. The old copy is dropped first, so the VM has one copy in the meantime. No write intent is kept for a host that was
+// dropped while it was down, so its copy is of no use when it returns.
 package policy

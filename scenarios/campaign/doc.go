@@ -14,4 +14,8 @@
 //
 // A trial that fails is run a second time from its script alone, without contract. The campaign keeps that script: the
 // plan as it happened, not as it was drawn.
+//
+// The report counts how often each fault coincided with each stage of a VM, because a campaign says nothing about combinations that
+// never occurred. A quarter of the plans use the daemon's epoch timing. Epochs overlap except in two seeds of eight: with a multiple of
+// 8 the setting is off, and with the seed before it one host's plug holds only one mark.
 package campaign

@@ -1,5 +1,3 @@
-// Package daemon runs the engine on a real member of a pool. It only wires up the parts below xen/internal, and is their exported
-// facade; docs/dev/daemon.md shows how they work together.
 package daemon
 
 import (

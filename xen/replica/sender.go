@@ -1,18 +1,3 @@
-// Package replica carries a guest's state from the host that runs it to the one with its twin.
-//
-//	Sender ── parts 1, 2, 3 … ──► Receiver ──► Twin
-//	       ◄── "I have up to n" ──
-//
-// Parts come in order and each of them once, whatever happens to connections. What the other side did not confirm is
-// sent again over the next connection, and nothing else.
-//
-// A backlog is spread over a second connection on another link, and the Receiver restores the order. If either connection fails or
-// holds the other up, both are closed, and the stream continues on a new one. So no part is ever under way twice.
-//
-// While the first copy is made, a part is pages to be written at once. Later it is pages of a checkpoint, which are
-// kept, or the rest of its state, or the engine's message that says it is whole.
-//
-// A Receiver keeps a checkpoint until it is whole, so it tells the Sender how many pages it has room for, and refuses what does not fit.
 package replica
 
 import (

@@ -1,8 +1,3 @@
-// Package state is what a guest is made of while it stands still: its memory, its processors, its device model.
-//
-//	Pages ── Encoder ──► bytes ── Decode ──► Changes ── Apply ──► pages of the twin
-//
-// Of a page that was sent before, an Encoder says only what changed in it where that is less than half a page.
 package state
 
 import (

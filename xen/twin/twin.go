@@ -1,6 +1,3 @@
-// Package twin keeps the second copy of a running guest. It is a paused domain that the toolstack made from the guest's
-// own configuration, with all its devices. Every checkpoint is written into its memory. A failover gives it the state
-// of the processors and of the device model, and lets it run. Only a guest that did not suspend itself needs more: see package transparent.
 package twin
 
 import (

@@ -8,7 +8,7 @@ import (
 	"holdfast/scenarios/script"
 )
 
-// What the lease is made for, as package sim configures it: see docs/dev/shared-storage.md. Within the margin the last
+// What the lease is made for, as package sim configures it: see package lease. Within the margin the last
 // write of a host that was reset reaches the storage. Plans use less than all of it: one short jump of the waiting
 // host's clock counts against it too, and two faults may make one write late.
 const (

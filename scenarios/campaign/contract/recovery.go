@@ -20,7 +20,7 @@ type place struct {
 }
 
 // recovery keeps what a fail-over rests on, in both modes: F1 does not protect against the operator's word, see
-// docs/dev/recovery.md. Hosts that are said to be gone are without power, and come back when
+// package dr. Hosts that are said to be gone are without power, and come back when
 // it is known what became of the VM, with their links.
 func (c *Contract) recovery(m *scenarios.Moment) (faults.Fault, string) {
 	f := m.Fault

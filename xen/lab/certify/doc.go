@@ -12,6 +12,10 @@
 // daemon tells the stages of a VM and its notices. A script that demands what cannot be judged is refused. The report
 // of a run says which rules nobody looked at.
 //
+// Scripts have one VM on two hosts, and may use "at" with faults of power, CPU, network, daemon, toolstack, guest and disk. With the
+// driver holdfast, they may also use the stages of writes, resyncs, checkpoints and decisions, and the commands migrate, maintain,
+// resume, clear-faults, override and force-start.
+//
 // # Time
 //
 // Emulated hosts are slow, and slower while the computer does other things. Calibrate measures how slow, at the beginning of each
@@ -25,4 +29,8 @@
 // Clients see answers. reports/check judges their history, and their pauses give the recovery time. The network sees
 // from which host's port the guest's frames come, and who answers when its address is asked for. dom0's toolstack says
 // where a domain of the VM runs. Two hosts that run it at the same time, and both answer, are both sides alive.
+//
+// Clients try to connect twice a second. At the end they read every key, and the script fails if that takes more than 3 s. A run is
+// inconclusive if it missed only time limits while the hosts slowed down by more than a factor of two. It is a crash if a host failed
+// to start, reset itself, or computed wrong results.
 package certify

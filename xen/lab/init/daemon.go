@@ -20,7 +20,7 @@ import (
 	"holdfast/xen/lab/daemon"
 )
 
-// What people and tests look at of the daemon that this machine keeps running. docs/dev/lab.md names them.
+// What people and tests look at of the daemon that this machine keeps running. Package lab names them.
 const (
 	daemonPID  = "/run/daemon.pid"
 	daemonHold = "/run/daemon.hold" // while it is there, the daemon is not started

@@ -23,6 +23,9 @@
 // Inject does a faults.Fault to the network, with the meaning that it has in the simulator. Translate decides what that
 // means here, and refuses with a reason what a network cannot do.
 //
+// Each network is a learning switch, so clients reach a guest as soon as it sends its first frame after a failover. The seed determines
+// what a fault does to the nth frame, but the machines determine which frame that is, so runs are not exactly reproducible.
+//
 // A Stack is a host without a machine: a TCP/IP stack in this process, with an address of its own. From it clients
 // reach guests as if they stood beside them.
 //

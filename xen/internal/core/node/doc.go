@@ -13,4 +13,15 @@
 // In tests, a query or a step outside the loop panics, and so does a call that waits inside it.
 //
 // Parts that only report on the pool get the node as an Observed, and read a Snapshot.
+//
+// # Rules for the parts
+//
+//   - Data that a worker uses is in a type of its own.
+//   - The loop gets only bounded input. Each field of a request has a limit in xen/api/limits.go, and a command parses its files and
+//     checks their size before it enters the loop.
+//   - Every effect has a handler, or TestEveryEffectHasAHandler fails.
+//   - Queues are bounded. A full inbox slows its senders down. Messages that cannot be queued are dropped, and the engine repeats them.
+//     A worker's overflow ends the daemon.
+//   - Safety rules belong in package runner, where campaigns execute them too.
+//   - No mutex is held across I/O, or tests in virtual time stop. Use a channel or iolock.Mutex.
 package node

@@ -1,9 +1,3 @@
-// Package physmap keeps a twin's physical memory map equal to that of its guest.
-//
-//	guest ──► Tracker ── pages, absent ranges ──► Mirror ──► twin
-//
-// A guest's map changes while it runs: the balloon driver returns single pages, firmware relocates RAM, and the device model moves video
-// memory with its PCI window. The package never touches the content of a page.
 package physmap
 
 import (

@@ -1,19 +1,3 @@
-// Package notify tells people when the pool needs them. Package incident decides what to say, and package channel delivers one
-// message. This package observes the pool, chooses the member that sends, and keeps the ledger.
-//
-//	        node's loop                       Notifier.run                        a goroutine each
-//	status, settings, failovers ──► incident.Machine ──► ledger ──► outbox ──► channel.Send
-//	                     events ──► notes ─────────────►  ▲  │
-//	                                        other members ◄┘  └──► notifications.json
-//
-// All members observe, and exchange their problems and their ledger whenever those change. The first one in the order of election.go
-// writes the messages. Delivery begins with that member too, and passes to the next after a failure. None of this needs quorum.
-// Members that cannot reach each other both send: twice is better than never.
-//
-// One goroutine owns all state, except for that of the observer. The loop never waits for it. While no channel is configured,
-// it builds no status, calls no member and writes no file.
-//
-// The wiring calls New before it starts the node, then Start, and Close after the node has stopped.
 package notify
 
 import (

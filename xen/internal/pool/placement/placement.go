@@ -1,16 +1,3 @@
-// Package placement turns the operators' policies and the hosts' inventory into the rules of engine/policy, and keeps the start order.
-//
-//	policies (a document of the pool) ──┐
-//	capacity (a document of each host) ─┼─► desired rules ─► the statements that the log lacks ─► engine/policy
-//	memory (each VM's definition) ──────┘
-//
-// The documents are the truth, and the engine's rules only follow from them. A command therefore changes the policies in one atomic
-// write. If its daemon dies after that, the leader makes the remaining statements. Nothing is written while nothing changes.
-//
-// The package chooses no host and refuses no failover: the engine places and moves copies, and package manage admits commands.
-// The node's loop owns all state. Methods are for the loop, unless their comment says otherwise.
-//
-// The wiring calls [New] before it starts the node, runs Run in a goroutine, and gives Turn to package guest.
 package placement
 
 import (

@@ -1,15 +1,3 @@
-// Package backend runs scenario scripts on real daemons in one process.
-//
-//	scenarios.Drive ──► pool ──► member ──► daemon.Run ◄──► memnet (links between members)
-//	 (phases, judge)     ▲                      │     ◄──► machine (hypervisor, guests, clients, disks)
-//	                     └──── observer ◄── daemon.Hooks
-//
-// The daemons get the engine timing that scripts are written for, and orders through the operators' API. Everything waits on
-// channels and timers, so a run takes real time in a program and virtual time in a testing/synctest bubble.
-//
-// The goroutine that calls Run owns the pool and its members. Daemons and operators reach it through the agenda. The observer
-// and each process's controls have their own mutexes, which are never held while waiting. The package opens no socket, and
-// writes only below a temporary folder.
 package backend
 
 import (

@@ -10,4 +10,77 @@
 //
 // A world runs in a testing/synctest bubble. Its mutex owns all its state, and is never held while waiting. The order of goroutines
 // varies, so a plan need not fail in every run.
+//
+// # What is checked
+//
+// Each guest reads its disks when it starts. About once a second it then writes a unique block, flushes, and replies to a client. The
+// write counts when that reply leaves the host, so an ft failover may take back only what no client has heard of. The last write of a
+// clean shutdown counts when stop returns.
+//
+//   - lost: every such write, or one that replaced it, is in some file on some host. So is what an administrator wrote from dom0.
+//   - stale: a guest that replies, and a backup, has all those writes of its VM. No guest runs on a partial copy.
+//   - two-instances: a guest does not reply after its successor has.
+//   - redundant: a probe waits until a member says REDUNDANT, and then cuts the power of a host. Within a minute every VM replies
+//     again, without a reboot if it is at level ft or ran elsewhere, and a stopped VM can be started. A plan that ends redundant gets a
+//     last probe if it has had none, or if a VM is off.
+//   - stuck: after the faults, the pool becomes redundant with all guests replying. Otherwise a to-do names each VM that is down or has
+//     one copy, or a member to repair or replace.
+//   - crash: no daemon ends by itself, panics or hangs.
+//
+// These are the exceptions:
+//
+//   - A write is not required after a reinstallation or the reuse of a volume has destroyed the last disk that had it durably.
+//   - force-start, fail-over and keep-copy give up the writes that the chosen copy lacks, discard-copy those of that copy which the
+//     VM's own lacks, and restore all of them. A command that says that nothing was changed gives up nothing.
+//   - After declare-dead, a VM may run on either side of a split brain. That ends 4 s after all members are back and no command is
+//     pending. The writes of both sides must still be kept, and a to-do must name a VM that runs without some, unless only a
+//     reinstalled machine has them.
+//   - A probe waits 4 s after a fault and 1 s after a command, because members need time to learn of them. While a host has a fault
+//     that shows only on use, such as a failing disk or a kernel that was removed while its daemon ran, it cuts no power, and demands
+//     only that the VMs reply.
+//   - The operator tells the truth: declare-dead and fail-over are skipped unless the hosts are really off, and a copy is changed from
+//     dom0 only while status shows its VM as off.
+//
+// Two canaries have a fault that the checks do not know of, and must fail.
+//
+// # Plans
+//
+//	pool a b c:remote w:witness
+//	define db a vol1
+//	a$ protect db ft --from db.cfg --boot
+//	any$ migrate db &
+//	wait 12ms
+//	power-off db.second tear
+//	finish
+//	heal
+//	probe db.primary
+//
+// HOST$ runs a command of holdfast there, in the background if it ends with &. The operator presses Ctrl-C after 13 s. A host is a
+// member, any, or the one that is now a VM's primary, second or recovery host, is spare (it has no copy), has a kept copy that waits
+// for a choice, or was its origin. A step that does not apply is skipped, so any subset of a plan is a plan. In a command, b.former is
+// the name that b had before it was reinstalled, and @vol1 is the path of a volume.
+//
+//	wait TIME, finish, interrupt      let time pass; wait for the commands in the background; press Ctrl-C in them
+//	latency TIME TIME                 that of links, and of disks
+//	power-off HOST lose|keep|tear     cut the power, and choose the fate of unflushed writes
+//	power-on HOST, lose-site HOST     restore it; cut the power of all but that host
+//	kill HOST                         kill the daemon, which restarts after 100 ms
+//	kill-and-hold HOST                the same, until start-daemon HOST
+//	cut HOST HOST, isolate HOST       faults of the links, as is slow-links
+//	disk-errors HOST, disk-full HOST  faults of its disks
+//	no-domains HOST, no-kernel HOST   it cannot create domains, which it can foresee only with no-kernel
+//	reboot VM, heal, probe HOST       the guest reboots; all faults end; see above
+//	define VM HOST VOLUME             prepare data for protect
+//	add-volume VM HOST VOLUME         the same for config --add-disk, and export VM for import
+//	edit VM HOST                      change a copy from dom0
+//	extend VM blank|filled            enlarge the VM's own volume
+//	reinstall HOST keep|wipe          replace the system disk, and keep the guests' disks or not
+//	join HOST, new-package            invite the machine and join; install a new version everywhere
+//
+// The daemons have their real timing, except that they replace a lost host or voter after 20 s, and wait 10 s at a cold start and
+// before they move a copy for a policy. Plans protect only guests that the pool boots. Changes to folders, and the small files in the
+// state directory, are durable at once.
+//
+// The plans in testdata are regression tests. Each kind of step in one has to succeed, unless a comment such as "# refused: holdfast
+// start" says that it must not. A test fails if a command that changes a pool is in no plan.
 package campaign

@@ -44,7 +44,7 @@ func onWorld(forms string, do func(*world, arguments)) verb {
 
 var unsynced = map[string]faults.Unsynced{"lose": faults.UnsyncedLost, "keep": faults.UnsyncedKept, "tear": faults.UnsyncedTorn}
 
-// verbs are described in docs/dev/campaigns.md.
+// verbs are described in the package comment.
 var verbs = map[string]verb{
 	"wait":      onWorld("TIME", func(w *world, a arguments) { w.sleep(a.time(0)) }),
 	"finish":    onWorld("", func(w *world, _ arguments) { w.finishCommands() }),

@@ -7,4 +7,8 @@
 // Each row of the table gets a new pool, whose processes own the guests and their counters. The benchmark only starts them and reads
 // the counters. It uses nothing but the daemon's exported API and the hypervisor interfaces, and never fails because of a figure.
 // All of its code is in test files.
+//
+// The guest switches between two prepared memory images, so its own work adds neither CPU time nor latency. A row is measured for at
+// least 3 s and three checkpoints, after a warm-up. It fails unless the twin's memory equals the guest's at the end, and in one page of
+// every checkpoint.
 package ftbench

@@ -8,4 +8,25 @@
 // Source and Standby belong to the node's loop. Everything that touches a domain runs on the VM's worker, in order with the
 // creation and destruction of that domain. Which stream may write to a twin, and when a checkpoint is complete, is decided by
 // runner.Checkpoints, as in the simulator. All memory comes from the VM's budget.Account.
+//
+// # Memory
+//
+// On the primary, a VM's share of the budget holds one checkpoint both as raw pages and encoded, the encoded one that it overlaps, and
+// in one quarter the delta cache. On the secondary, one half buffers checkpoints, and the other the disk writes that wait for them,
+// with any excess in files. The side with less room sets the VM's checkpoint limit.
+//
+// The staging buffer grows before the guest is stopped, so only a sudden burst allocates during the pause. The engine gets
+// EventCaptured as soon as the guest has resumed, so disk requests do not wait for encoding.
+//
+// # Throttling
+//
+// The Source counts the guest's dirty pages every 10 ms, and five times as often near the limit. At half of the limit the next
+// checkpoint is taken early, and at the limit the guest is paused until it can be taken. A checkpoint that fits neither the share nor
+// the reserve is dropped, and the VM has one copy until the missing pages are resynced.
+//
+// A round of the first copy ends when the dirty pages exceed half of its size and half of the limit. From then on, the guest may dirty
+// only one page for every four that are sent.
+//
+// A pause ends if the secondary acknowledges nothing for ack-timeout, or for 2 s during the first copy. If the daemon is killed, the
+// next one ends it.
 package checkpoint

@@ -11,7 +11,12 @@
 //	  ├──────────────────────► twin ────────────────────┘            │
 //	  └───────────── taken in, or found when the daemon starts ──────┘
 //
-// A host with a VM's recovery copy has none of these, but may run a recovery test.
+// At levels restart and ha, the secondary precreates the paused domain as soon as the primary has missed three heartbeats, and runs it
+// only when the pool has decided. A VM without a mirrored disk or with a bootloader, and any VM on a host that is short of memory, gets
+// its domain after the decision.
+//
+// A host with a VM's recovery copy has none of these, but may run a recovery test: the guest boots under its own name, without NICs, on
+// a copy-before-write snapshot.
 //
 // All of that belongs to the node's loop. Each VM has a worker that creates, captures, resumes and destroys its domains in order, and
 // posts the results. Packages volume, checkpoint and guestnet do the work on disks, memory and network.

@@ -1,8 +1,3 @@
-// Package console serves the pages of the web console: plain HTML, CSS and ES modules, embedded in the program.
-//
-// The files are the same for everybody and contain nothing about the pool, so they need no log-in. The script gets all data from
-// the API, by POST to the origin that served it. The package has no state but a cache of compressed files, and never listens on a
-// socket itself. docs/dev/console.md describes how the script is organized.
 package console
 
 import (
