@@ -7,12 +7,9 @@ import (
 	"holdfast/xen/api"
 )
 
-// allows reports whether a request's principal has the role for it. It must not be called in the loop.
-func (m *runner) allows(c command, r request) (bool, error) {
-	if c.adminIf == nil || r.principal.Role >= api.Admin {
-		return r.principal.Role >= c.role, nil
-	}
-	return inLoop(m.node, func() bool { return r.principal.Role >= c.role && !c.adminIf(r) })
+// allows reports whether a request's principal has the role for it. It runs in the loop.
+func (c command) allows(r request) bool {
+	return r.principal.Role >= api.Admin || r.principal.Role >= c.role && (c.adminIf == nil || !c.adminIf(r))
 }
 
 // deny stands in for the planner of a command whose principal lacks the role.

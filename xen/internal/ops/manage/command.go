@@ -132,7 +132,7 @@ func (m *runner) do(ctx context.Context, r request) (*v1.DoResponse, error) {
 // dispatch checks the caller's role before anything is read, opened or asked on its behalf, and runs the command.
 func (m *runner) dispatch(ctx context.Context, r request, mayForward bool) (*v1.DoResponse, error) {
 	c := m.commandOf(r)
-	allowed, err := m.allows(c, r)
+	allowed, err := inLoop(m.node, func() bool { return c.allows(r) })
 	switch {
 	case err != nil:
 		return nil, err

@@ -179,9 +179,13 @@ func (m *runner) plan(r request, planner planner) (*plan, error) {
 	if why := m.cfg.Cluster.Exclusion(); why != "" {
 		return nil, refuse(model.CodeNoMember, why, "holdfast status")
 	}
+	c := m.commandOf(r)
+	if !c.allows(r) { // adminIf may depend on the pool, which can change during an inspection
+		planner = m.deny
+	}
 	p, err := planner(r)
-	if confirm := m.commandOf(r).confirm; err == nil && confirm != nil {
-		err = confirm(r, p)
+	if err == nil && c.confirm != nil {
+		err = c.confirm(r, p)
 	}
 	if err != nil {
 		return nil, err

@@ -1,6 +1,7 @@
 package manage
 
 import (
+	"context"
 	"maps"
 	"slices"
 	"testing"
@@ -61,5 +62,22 @@ func TestRoleIsCheckedBeforeInspection(t *testing.T) {
 		answer, err = m.Do(t.Context(), api.Giver{Name: "ward", Role: api.Viewer}, &v1.DoRequest{Order: &v1.DoRequest_Clear{}})
 		require.NoError(t, err)
 		require.Equal(t, "ward may not run commands.", answer.Text)
+	})
+}
+
+// The name in a set command may become that of a member while the hosts are asked.
+func TestRoleIsCheckedAgainAfterInspection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, inspected := startAlone(t), false
+		m.runner.commands["clear"] = command{
+			role: api.Operator, adminIf: func(request) bool { return inspected }, line: typed("clear"),
+			inspect: func(context.Context, request) (planner, error) {
+				inspected = true
+				return planClear, nil
+			},
+		}
+		answer, err := m.Do(t.Context(), api.Giver{Name: "ann", Role: api.Operator}, &v1.DoRequest{Order: &v1.DoRequest_Clear{Clear: &v1.Clear{}}})
+		require.NoError(t, err)
+		require.Equal(t, "ann may not run this command: it requires an administrator.", answer.Text)
 	})
 }

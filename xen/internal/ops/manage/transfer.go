@@ -51,7 +51,7 @@ func (m *backupCommands) transfer(
 	if !fits {
 		return refuse(model.CodeInvalid, "This route does not take that operation.", "").answer, nil
 	}
-	if allowed, _ := m.runner.allows(m.runner.commandOf(r), r); r.DryRun || !allowed { // do answers both
+	if r.DryRun || r.principal.Role < m.runner.commandOf(r).role { // do answers both
 		return m.runner.do(ctx, r)
 	}
 	ctx, cancel := m.whileRunning(ctx)
