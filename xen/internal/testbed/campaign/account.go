@@ -17,7 +17,11 @@ func (w *world) account(c *command) (ended func(), err error) {
 	if len(c.args) < 2 || slices.Contains(c.args, "--dry-run") {
 		return nothing, nil
 	}
-	switch name := c.args[1]; c.args[0] {
+	verb, name := c.args[0], c.args[1]
+	if verb == "recovery" && name == "start" && len(c.args) > 2 {
+		verb, name = "fail-over", c.args[2] // its former name, which stored plans have
+	}
+	switch verb {
 	case "protect":
 		return w.accountNewVM(c, w.vm(name)), nil
 	case "import":

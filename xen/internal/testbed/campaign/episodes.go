@@ -283,7 +283,7 @@ func loseSite(a *author) {
 	}
 	a.add("lose-site %s\nstart-daemon %[1]s\nwait 4s", host)
 	a.run(host, "declare-dead %s --confirm %[1]s", pick(a, a.hosts...))
-	a.run(host, "fail-over VM --confirm VM")
+	a.run(host, "recovery start VM --confirm VM")
 	a.wait(100*time.Millisecond, 4*time.Second)
 	a.endOverride(host)
 	if a.chance(0.7) {
@@ -298,8 +298,9 @@ func policies(a *author) {
 	case 1:
 		a.run("any", "apart VM %s%s", pick(a, a.vms...), pick(a, "", " --copies"))
 	default:
-		a.run("any", "set %s", pick(a, "VM latency-target=20ms", "VM balance=on", "VM start-order=1 start-delay=2s", "VM second=other-site",
-			"VM repair=never", "a site=north", "b site=south", "b memory=2MiB", "VM balance=on latency-target=5ms checkpoint-method=cooperative"))
+		a.run("any", "set %s", pick(a, "VM latency-target=20ms", "VM balance=on checkpoint-method=cooperative",
+			"VM start-order=1 start-delay=2s latency-target=5ms", "VM second=other-site latency-target=auto checkpoint-method=default",
+			"VM repair=never latency-target=50ms", "a site=north", "b site=south", "b memory=2MiB"))
 	}
 }
 
