@@ -19,8 +19,8 @@ const introduction = `# Settings
 A command applies all its keys or none, and no daemon has to be restarted. The value 'default' removes a setting.
 A VM inherits the settings of its group, unless it has its own.
 
-'holdfast settings --all' shows the pool's settings, 'holdfast status VM' the latency target and the checkpoint method, and 'holdfast policies' the rest.
-Hidden values are shown as '(set)'. Give them with '--from-file', so that they stay out of the shell's history.
+'holdfast settings --all' shows the settings of the pool, 'holdfast status VM' the latency target and the checkpoint method, and 'holdfast policies' the rest.
+Hidden values are shown as '(set)'. Give them with '--from-file', so that they stay out of the shell history.
 `
 
 func TestReference(t *testing.T) {
