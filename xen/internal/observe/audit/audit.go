@@ -5,7 +5,7 @@
 // sends all that it has not sent yet, also those that it got from others, and the receiver drops the ones that it has. That is best
 // effort: no action waits for it, and a member that was away gets only the newest 200.
 //
-// A mutex guards the state. A goroutine runs for each member that lacks something, and none otherwise.
+// The node's loop owns the state. A goroutine runs for each member that lacks something, and none otherwise.
 //
 // The wiring calls Start before it starts the node.
 package audit
@@ -14,7 +14,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"sync"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
@@ -47,7 +46,6 @@ type forwarder struct {
 	cfg  Config
 	node node.Observed
 
-	mu      sync.Mutex
 	sent    [model.MaxNode + 1]uint64 // the number of the newest action that each member has confirmed
 	sending model.NodeSet
 }
@@ -59,8 +57,6 @@ func Start(cfg Config) {
 	cfg.Events.OnAction(func() { go f.sendToAll() })
 	cfg.Node.OnNotice(func(n *model.Notice) {
 		if n.Kind == model.NoticeJoined || n.Kind == model.NoticeHeard {
-			f.mu.Lock()
-			defer f.mu.Unlock()
 			f.sent[n.Node] = 0 // it may be a new machine, or have lost its last events with its power
 			f.sendTo(n.Node)
 		}
@@ -68,37 +64,25 @@ func Start(cfg Config) {
 	go f.sendToAll()
 }
 
+// sendToAll is not for the loop.
 func (f *forwarder) sendToAll() {
-	s, err := f.node.Snapshot()
-	if err != nil {
-		return
-	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for id := range s.Members().All().All() {
-		f.sendTo(id)
-	}
+	_ = f.node.Inspect(func(s *node.Snapshot) { // or the daemon ends
+		for id := range s.Members().All().All() {
+			f.sendTo(id)
+		}
+	})
 }
 
-// sendTo needs the mutex.
 func (f *forwarder) sendTo(id model.NodeID) {
-	if id != f.node.Self() && !f.sending.Has(id) && len(f.cfg.Events.Actions(f.sent[id], maxBatch)) > 0 {
+	if id != f.node.Self() && !f.sending.Has(id) && len(f.due(id)) > 0 {
 		f.sending = f.sending.With(id)
 		go f.deliver(id)
 	}
 }
 
-// due returns the actions that a member may lack. If there are none, the delivery has ended.
-func (f *forwarder) due(s *node.Snapshot, id model.NodeID) (actions []*v1.Event) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if s.Members().All().Has(id) {
-		actions = f.cfg.Events.Actions(f.sent[id], maxBatch)
-	}
-	if len(actions) == 0 {
-		f.sending = f.sending.Without(id)
-	}
-	return actions
+// due returns the actions that a member may lack.
+func (f *forwarder) due(id model.NodeID) []*v1.Event {
+	return f.cfg.Events.Actions(f.sent[id], maxBatch)
 }
 
 // deliver returns when a member has all actions, or has left the pool. It is not for the loop.
@@ -106,9 +90,13 @@ func (f *forwarder) deliver(id model.NodeID) {
 	for {
 		var actions []*v1.Event
 		var heard model.NodeSet
-		if f.node.Inspect(func(s *node.Snapshot) { // in the loop, so that the member cannot join between the snapshot and due
-			heard, _ = s.Reach()
-			actions = f.due(s, id)
+		if f.node.Inspect(func(s *node.Snapshot) {
+			if heard, _ = s.Reach(); s.Members().All().Has(id) {
+				actions = f.due(id)
+			}
+			if len(actions) == 0 {
+				f.sending = f.sending.Without(id)
+			}
 		}) != nil || len(actions) == 0 {
 			return
 		}
@@ -118,9 +106,7 @@ func (f *forwarder) deliver(id model.NodeID) {
 		}
 		switch err := f.send(id, actions); {
 		case err == nil:
-			f.mu.Lock()
-			f.sent[id] = actions[len(actions)-1].Number
-			f.mu.Unlock()
+			_ = f.node.Inspect(func(*node.Snapshot) { f.sent[id] = actions[len(actions)-1].Number }) // or the daemon ends
 		case errors.Is(err, cluster.ErrUnsupported):
 			f.node.Sleep(upgradeInterval)
 		default:
