@@ -36,7 +36,7 @@ type Config struct {
 	Guests    *guest.Host
 	Upgrade   *upgrade.Coordinator
 	Inventory *inventory.Inventory
-	Lister    hypervisor.Lister // nil on a witness, or if the hypervisor is none
+	Lister    hypervisor.Lister // nil on a witness, or if the hypervisor cannot list its domains
 
 	// Boot and Reset are as in daemon.Config.
 	Boot  string
