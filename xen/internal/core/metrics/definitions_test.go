@@ -51,6 +51,18 @@ func TestDefinitionsAreTheMetricsInUse(t *testing.T) {
 	require.Equal(t, slices.Sorted(maps.Keys(labelsOf)), slices.Sorted(maps.Keys(used)))
 }
 
+func TestMismatchWithDefinitionFailsOnlyTests(t *testing.T) {
+	set := New("plant")
+	require.Panics(t, func() { set.Name("holdfast_unknown") })
+	require.Panics(t, func() { set.Name("holdfast_vm_up", "db") })
+
+	strict = false
+	defer func() { strict = true }()
+	require.Equal(t, `holdfast_unknown{pool="plant"}`, set.Name("holdfast_unknown", "db"))
+	require.Equal(t, `holdfast_vm_up{pool="plant",vm="db"}`, set.Name("holdfast_vm_up", "db"))
+	require.Equal(t, `holdfast_quorum{pool="plant"}`, set.Name("holdfast_quorum", "db"))
+}
+
 func TestMetricsHaveTheirDefinedTypes(t *testing.T) {
 	set := New("plant")
 	set.Backup("db", true, time.Now())

@@ -5,6 +5,7 @@ package metrics
 import (
 	"io"
 	"strings"
+	"testing"
 	"time"
 
 	"github.com/VictoriaMetrics/metrics"
@@ -23,14 +24,17 @@ func init() { metrics.ExposeMetadata(true) }
 // New returns the metrics of a member of a pool.
 func New(pool string) *Set { return &Set{pool: pool, set: metrics.NewSet()} }
 
+// strict is true only in tests: a wrong metric is no reason to stop a daemon.
+var strict = testing.Testing()
+
 // Name returns the full name of a series. values are those of the labels that the metric has in definitions, in their order.
 func (m *Set) Name(name string, values ...string) string {
 	labels, defined := labelsOf[name]
-	if !defined || len(values) != len(labels) {
+	if strict && (!defined || len(values) != len(labels)) {
 		panic("metrics: " + name + " does not match its definition")
 	}
 	name += "{pool=" + quote(m.pool)
-	for i, label := range labels {
+	for i, label := range labels[:min(len(labels), len(values))] {
 		name += "," + label + "=" + quote(values[i])
 	}
 	return name + "}"
