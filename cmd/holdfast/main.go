@@ -126,7 +126,9 @@ func knownCommand(cmd *cobra.Command, args []string) error {
 	}
 	var names []string
 	for _, sub := range cmd.Commands() {
-		names = append(names, sub.Name())
+		if !sub.Hidden {
+			names = append(names, sub.Name())
+		}
 	}
 	hint := fmt.Sprintf("%q lists the commands", cmd.CommandPath()+" --help")
 	if near := lex.Nearest(args[0], names); near != "" {

@@ -83,6 +83,8 @@ func TestBadInput(t *testing.T) {
 		{"bad seed", []string{"certify", "--seed", "-1"}, []string{"--seed"}},
 		{"unknown flag", []string{"certify", "--bogus"}, []string{"--bogus", "--help"}},
 		{"unknown command", []string{"certfy"}, []string{`"certfy"`, "certify"}},
+		{"near a hidden command", []string{"failover"}, []string{"lists the commands"}},
+		{"no argument of a subcommand", []string{"recovery", "start"}, []string{"holdfast recovery start VM"}},
 		{"no argument", []string{"replay"}, []string{"one scenario"}},
 		{"missing history", []string{"check", "gone.jsonl"}, []string{"gone.jsonl", "no such file"}},
 		{"broken history", []string{"check", "broken.jsonl"}, []string{"broken.jsonl"}},

@@ -124,7 +124,7 @@ func empty(host string) goal {
 		if i := slices.IndexFunc(s.Vms, func(v *v1.VM) bool { return v.RunsOn == host && v.Ending }); i >= 0 {
 			return false, s.Vms[i].Name + " is still shutting down"
 		}
-		return true, fmt.Sprintf("No VM runs on %s any more, so it is ready for maintenance. Afterwards: holdfast resume %s", host, host)
+		return true, fmt.Sprintf("No VM runs on %s any more, so it is ready for maintenance. Run \"holdfast resume %s\" afterwards.", host, host)
 	}
 }
 

@@ -166,7 +166,7 @@ func absent(err error) bool {
 func names(n int, what string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) != n {
-			return fmt.Errorf("%s takes %s: holdfast %s", cmd.Name(), what, cmd.Use)
+			return fmt.Errorf("%s takes %s: %s %s", cmd.Name(), what, cmd.Parent().CommandPath(), cmd.Use)
 		}
 		return nil
 	}

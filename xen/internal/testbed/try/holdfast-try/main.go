@@ -50,7 +50,7 @@ func untilStopped() (context.Context, context.CancelFunc) {
 }
 
 func run(ctx context.Context, options try.Options, tool string, in io.Reader, out io.Writer) error {
-	fmt.Fprintln(out, "Starting a SIMULATED pool: real daemons, with guests in memory in place of Xen...")
+	fmt.Fprintln(out, "Starting a SIMULATED pool: real daemons, with VMs in memory in place of Xen...")
 	startCtx, cancel := context.WithTimeout(ctx, startLimit)
 	defer cancel()
 	pool, err := try.Start(startCtx, options)
