@@ -293,12 +293,13 @@ func (w *world) unexplained(s *v1.StatusResponse, healed time.Time) (rule, text 
 	return "", ""
 }
 
-// inPool returns those writes that a member has. Of the disks of a machine that was reinstalled, the pool can know nothing.
+// inPool leaves out the writes that only a reinstalled machine has. The pool can know nothing of its disks.
 func (w *world) inPool(some []*write) []*write {
-	if len(some) == 0 {
-		return nil
+	members := slices.DeleteFunc(slices.Clone(w.machines), func(m *machine) bool { return !w.belongs(m) })
+	if len(some) == 0 || len(members) == len(w.machines) {
+		return some
 	}
-	has := w.onDisks(slices.DeleteFunc(slices.Clone(w.machines), func(m *machine) bool { return !w.belongs(m) }), allFiles)
+	has := w.onDisks(members, allFiles)
 	return slices.DeleteFunc(some, func(x *write) bool { return !has[x] })
 }
 
