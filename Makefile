@@ -119,8 +119,9 @@ campaign: build ## run SEEDS random plans of faults (default 1000); writes out/c
 campaign-daemon: build ## run SEEDS random plans of faults and operators' commands on real daemons; writes out/campaign-daemon/index.html
 	bin/holdfast campaign --backend daemon --seeds $(SEEDS) $(CAMPAIGN)
 
+# Pools of daemons spend a third of their time in TLS handshakes, and half of that in the post-quantum part, which test-all keeps.
 test: ## test every package, with a sample of the long sweeps; needs only Go
-	HOLDFAST_SAMPLE=$$(git rev-list --count HEAD 2>/dev/null || echo 0)/$(SAMPLE) \
+	GODEBUG=tlsmlkem=0 HOLDFAST_SAMPLE=$$(git rev-list --count HEAD 2>/dev/null || echo 0)/$(SAMPLE) \
 	  $(GO) test $(LIGHT) -vet=off -short -p 4 -timeout $(TEST_TIME) -skip '$(if $(SLOW),^($(subst $() ,|,$(strip $(SLOW))))$$)' ./...
 	@for tool in $(TEST_TOOLS); do command -v $$tool >/dev/null || echo "make test: $$tool is not installed, so the tests that need it were SKIPPED"; done
 	@echo "make test: passed; make test-all adds the race detector, planted bugs, the console's script, mixed versions and the full sweeps"
