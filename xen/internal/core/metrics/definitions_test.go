@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/engine/model"
+	"holdfast/xen/internal/base/invariants"
 	"holdfast/xen/internal/testbed/reference"
 )
 
@@ -56,8 +57,8 @@ func TestMismatchWithDefinitionFailsOnlyTests(t *testing.T) {
 	require.Panics(t, func() { set.Name("holdfast_unknown") })
 	require.Panics(t, func() { set.Name("holdfast_vm_up", "db") })
 
-	strict = false
-	defer func() { strict = true }()
+	strict = func() bool { return false }
+	defer func() { strict = invariants.Enabled }()
 	require.Equal(t, `holdfast_unknown{pool="plant"}`, set.Name("holdfast_unknown", "db"))
 	require.Equal(t, `holdfast_vm_up{pool="plant",vm="db"}`, set.Name("holdfast_vm_up", "db"))
 	require.Equal(t, `holdfast_quorum{pool="plant"}`, set.Name("holdfast_quorum", "db"))

@@ -5,12 +5,12 @@ package metrics
 import (
 	"io"
 	"strings"
-	"testing"
 	"time"
 
 	"github.com/VictoriaMetrics/metrics"
 
 	"holdfast/engine/model"
+	"holdfast/xen/internal/base/invariants"
 )
 
 // Set is what the daemon counts while it runs. The gauges that follow from the status are in package status.
@@ -24,13 +24,13 @@ func init() { metrics.ExposeMetadata(true) }
 // New returns the metrics of a member of a pool.
 func New(pool string) *Set { return &Set{pool: pool, set: metrics.NewSet()} }
 
-// strict is true only in tests: a wrong metric is no reason to stop a daemon.
-var strict = testing.Testing()
+// strict holds only in tests: a wrong metric is no reason to stop a daemon.
+var strict = invariants.Enabled
 
 // Name returns the full name of a series. values are those of the labels that the metric has in definitions, in their order.
 func (m *Set) Name(name string, values ...string) string {
 	labels, defined := labelsOf[name]
-	if strict && (!defined || len(values) != len(labels)) {
+	if (!defined || len(values) != len(labels)) && strict() {
 		panic("metrics: " + name + " does not match its definition")
 	}
 	name += "{pool=" + quote(m.pool)

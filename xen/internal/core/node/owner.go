@@ -2,13 +2,11 @@ package node
 
 import (
 	"sync/atomic"
-	"testing"
 
 	"github.com/petermattis/goid"
-)
 
-// checked turns on the assertions of ownership. Outside tests each of them costs one branch.
-var checked = testing.Testing()
+	"holdfast/xen/internal/base/invariants"
+)
 
 // owner knows which goroutine is the loop. Unlike the race detector, it finds a misplaced call without a second goroutine having to
 // touch the same memory at about the same time.
@@ -19,21 +17,21 @@ type owner struct {
 
 // acquire makes the caller the loop.
 func (o *owner) acquire() {
-	if checked {
+	if invariants.Enabled() {
 		o.goroutine.Store(goid.Get())
 	}
 }
 
 // assertInLoop guards the loop's state.
 func (o *owner) assertInLoop() {
-	if checked && o.goroutine.Load() != goid.Get() {
+	if invariants.Enabled() && o.goroutine.Load() != goid.Get() {
 		panic("node: the loop's state is used outside the loop; use Do or Snapshot")
 	}
 }
 
 // assertNotInLoop guards calls that wait. In the loop they would stop the heartbeats, or never return.
 func (o *owner) assertNotInLoop() {
-	if checked && o.running.Load() && o.goroutine.Load() == goid.Get() {
+	if invariants.Enabled() && o.running.Load() && o.goroutine.Load() == goid.Get() {
 		panic("node: a call that waits is made in the loop; use Soon or a worker")
 	}
 }
