@@ -44,8 +44,11 @@ func testAdmissionSkipsNoHostSilently(t *testing.T) {
 func TestNewVMGetsASecondHostThatWasChecked(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		p := daemontest.Start(t)
-		p.Join("c")
-		p.A.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Members) == 4 })
+		for _, m := range []*daemontest.Member{p.Join("c"), p.A} { // a new member is listed before it is connected
+			m.Await(func(s *v1.StatusResponse) bool {
+				return s.Redundant && len(s.Members) == 4 && len(s.ToDo) == 0 && s.Members[3].Protocol > 1
+			})
+		}
 		p.B.Host.Fail(memory.Describing, math.MaxInt)
 		p.A.Protect("db", "ha")
 		require.Equal(t, "c", p.A.Status().Vms[0].OtherCopy, "b may lack the VM's bridge, or the space for its disks")
