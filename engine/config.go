@@ -149,8 +149,8 @@ func (c *Config) Validate() error {
 		return fmt.Errorf("%w: Voters is %d, want 3, 5, or 0 for what suits the pool", ErrConfig, c.Voters)
 	case c.Pair.Epoch <= 0 || c.Pair.EpochMax < c.Pair.Epoch || c.Pair.Resend <= 0 || c.Pair.AckTimeout < c.Pair.Resend:
 		return fmt.Errorf("%w: pair timing %+v: all must be positive, EpochMax at least Epoch and AckTimeout at least Resend", ErrConfig, c.Pair)
-	case c.Pair.EpochIdle < 0:
-		return fmt.Errorf("%w: pair timing %+v: EpochIdle must not be negative", ErrConfig, c.Pair)
+	case c.Pair.EpochIdle < 0 || c.Pair.EpochStretch < 0:
+		return fmt.Errorf("%w: pair timing %+v: EpochIdle and EpochStretch must not be negative", ErrConfig, c.Pair)
 	}
 	if c.Lease != (lease.Config{}) {
 		if err := c.Lease.Validate(); err != nil {

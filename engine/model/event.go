@@ -56,7 +56,7 @@ const (
 	// EventApplied: what belongs to the copy by the checkpoint (VM, Epoch) of the session ID is on it. FlagError: the disk refused that, or
 	// did at first.
 	EventApplied
-	// EventOutput: output of VM waits in the plug.
+	// EventOutput: output of VM waits in the plug. FlagUnsure: so far only bare TCP ACKs, which are not urgent at level ft.
 	EventOutput
 
 	// EventOpened: the EffectOpen with ID is done, and this host's copy of VM's disk is ready. Count is the number of
@@ -137,6 +137,9 @@ const (
 	// EventUnbootable: an earlier life had given up booting VM on this host. It comes at the start, after any EventInstance, so that an
 	// OrderClear which was decided meanwhile still undoes it.
 	EventUnbootable
+	// EventCost: the guest of VM loses Duration of its running time to the running epoch and its checkpoint. It counts until the next
+	// one, or the next EffectCapture.
+	EventCost
 )
 
 var eventNames = [...]string{
@@ -149,7 +152,7 @@ var eventNames = [...]string{
 	EventUnfit: "unfit", EventStandbyFailed: "standby-failed", EventInterrupted: "interrupted",
 	EventClosed: "closed", EventShutdownTime: "shutdown-time",
 	EventHeartbeatInterval: "heartbeat-interval", EventLatencyTarget: "latency-target", EventDirty: "dirty",
-	EventPlacement: "placement", EventRecorded: "recorded", EventKept: "kept", EventUnbootable: "unbootable",
+	EventPlacement: "placement", EventRecorded: "recorded", EventKept: "kept", EventUnbootable: "unbootable", EventCost: "cost",
 }
 
 func (k EventKind) String() string { return name(eventNames[:], int(k)) }

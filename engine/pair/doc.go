@@ -55,9 +55,13 @@
 //   - at once if output waits. With a latency target, it ends when the oldest output has waited for the target less the expected time
 //     of the checkpoint, but no later than without output.
 //   - at once if the changed pages reach half of the checkpoint limit, or the VM moves.
+//   - after 40 ms or four times the cost of a checkpoint, and within epoch-max, if only bare TCP ACKs wait.
 //   - after epoch-max if no output waits, or earlier if 4,096 pages would change at the last epoch's rate.
 //   - after epoch-idle, or earlier if 1,024 pages would change, if two whole epochs had no output and no disk write and the VM has no
 //     recovery copy. Any activity brings epoch-max back, also for the running epoch.
+//
+// The runner measures what an epoch costs the guest (Primary.SetCost). In the last two cases the epoch lasts at least 16 times that cost,
+// up to Timing.EpochStretch, or up to epoch-max if the VM has a recovery copy.
 //
 // # Overlapping epochs
 //

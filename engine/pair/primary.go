@@ -34,6 +34,9 @@ type Timing struct {
 	// Overlap allows a capture while the checkpoint before it is unacknowledged, if the runner and the secondary support that.
 	// Output then waits less on a slow link or disk, and a VM may need memory for two checkpoints.
 	Overlap bool
+	// EpochStretch is the length up to which an epoch without output outlasts EpochMax and DirtyPages if its checkpoint is expensive,
+	// so that the guest loses about 6 % of its time. It has the drawbacks of EpochIdle. 0: those two always hold.
+	EpochStretch time.Duration
 }
 
 // State is the primary's side of the pair.

@@ -15,6 +15,11 @@ const (
 	idleAfter = 2
 	// idleShare divides Timing.DirtyPages for an idle guest, whose next output has to wait until those pages are sent.
 	idleShare = 4
+	// silentCosts is how many times its cost an epoch lasts if nobody waits for it.
+	silentCosts = 16
+	// Bare ACKs wait for ackCosts times the cost of a checkpoint, and at least for ackDelay, which is about what TCP's own delayed ACKs
+	// take. The reply that usually follows takes them along.
+	ackCosts, ackDelay = 4, 40 * time.Millisecond
 )
 
 // schedule decides when an epoch ends. It affects only latency and cost: output commit is safe with any schedule.
@@ -22,7 +27,7 @@ const (
 //	asked     resumed   staged    acknowledged
 //	  ├─ pause ─┼─ encode ─┼─ send ─┤
 //	            ├─ Epoch, or half the pause ─►|     the earliest end
-//	            ├─ EpochMax or EpochIdle, less if many pages change ─────────►|   the latest end
+//	            ├─ EpochMax or EpochIdle, less if many pages change, more if it is expensive ─►|   the latest end
 type schedule struct {
 	target time.Duration // the VM's latency target; 0: automatic
 
@@ -37,11 +42,16 @@ type schedule struct {
 	outputAt model.Time // since when output waits, if some does
 	full     bool       // its checkpoint is about to outgrow the runner's memory
 	quiet    int        // checkpoints since the guest's last activity, up to idleAfter+1
+	acks     bool       // bare ACKs wait, since acksAt
+	acksAt   model.Time
+	cost     time.Duration // what the guest loses to it; 0: not known, or negligible
+	stretch  time.Duration // how long it may last for that reason
 }
 
 // asked notes that the running epoch ends.
 func (s *schedule) asked(now model.Time) {
 	s.askedAt, s.pause, s.full = now, 0, false
+	s.acks, s.cost, s.stretch = false, 0, 0
 	s.quiet = min(s.quiet+1, idleAfter+1) // the first of them covers the activity itself
 }
 
@@ -66,6 +76,8 @@ func (s *schedule) end(t *Timing, output bool, ack time.Duration) model.Time {
 	switch {
 	case s.full:
 		return earliest
+	case !output && s.acks:
+		return max(earliest, min(latest, s.acksAt.Add(min(max(ackDelay, ackCosts*s.cost, s.target-s.staging-ack), t.EpochMax))))
 	case !output:
 		return max(earliest, latest)
 	}
@@ -99,7 +111,7 @@ func (s *schedule) longest(t *Timing) time.Duration {
 	if s.quiet > idleAfter {
 		longest = max(longest, within(t.EpochIdle, t.IdlePages()))
 	}
-	return longest
+	return max(longest, s.stretch)
 }
 
 // IdlePages returns the number of changed pages up to which a guest counts as idle, or 0 if there is no such bound.
@@ -115,6 +127,30 @@ func (t Timing) IdlePages() uint32 {
 func (p *Primary) SetLatencyTarget(now model.Time, target time.Duration) {
 	p.schedule.target = target
 	if p.waiting {
+		p.advance(now)
+	}
+}
+
+// SetCost tells how much running time the guest loses to the running epoch and its checkpoint. Unless beyondMax is set, the epoch still
+// ends within Timing.EpochMax.
+func (p *Primary) SetCost(now model.Time, cost time.Duration, beyondMax bool) {
+	s := &p.schedule
+	if s.cost, s.stretch = cost, min(silentCosts*cost, p.timing.EpochStretch); !beyondMax {
+		s.stretch = min(s.stretch, p.timing.EpochMax)
+	}
+	if p.checkpoints && p.state == Holding && p.captureAt > now { // a capture that is due stays so
+		p.reschedule(now)
+	}
+}
+
+// BareACKs is Output for TCP segments that only acknowledge data. They rarely get a checkpoint of their own.
+func (p *Primary) BareACKs(now model.Time, gen model.Gen, out *model.Effects) {
+	if !p.checkpoints || p.state != Holding {
+		p.Output(now, gen, out)
+		return
+	}
+	if s := &p.schedule; !s.acks {
+		s.acks, s.acksAt, s.quiet = true, now, 0
 		p.advance(now)
 	}
 }

@@ -15,7 +15,7 @@ const ms = time.Millisecond
 // daemonTiming has the daemon's values.
 var daemonTiming = Timing{
 	Epoch: ms, EpochMax: time.Second, EpochIdle: 10 * time.Second, DirtyPages: 4096,
-	Resend: 2 * time.Second, AckTimeout: 10 * time.Second,
+	Resend: 2 * time.Second, AckTimeout: 10 * time.Second, EpochStretch: 20 * time.Second,
 }
 
 // cost is what each checkpoint of a guest takes.
@@ -70,6 +70,9 @@ func (p *clocked) target(d time.Duration) {
 	p.SetLatencyTarget(p.now, d)
 }
 
+func (p *clocked) costs(d time.Duration) { p.SetCost(p.now, d, true) }
+func (p *clocked) acks()                 { p.BareACKs(p.now, 1, &p.out) }
+
 func (p *clocked) becomeIdle() {
 	for range idleAfter + 1 {
 		p.checkpoint()
@@ -97,6 +100,21 @@ func TestEndOfAnEpoch(t *testing.T) {
 		"late write":           {fastGuest, func(p *clocked) { p.becomeIdle(); p.sleep(5 * time.Second); p.Active(p.now) }, 0},
 		"hand-over while idle": {fastGuest, func(p *clocked) { p.becomeIdle(); p.HandOver(p.now); p.Active(p.now) }, 0},
 		"too many pages":       {cost{pages: 2000}, (*clocked).becomeIdle, time.Second},
+
+		"cheap checkpoint":          {fastGuest, func(p *clocked) { p.checkpoint(); p.costs(10 * ms) }, time.Second - sinceResume},
+		"expensive checkpoint":      {cost{pages: 1 << 20}, func(p *clocked) { p.checkpoint(); p.costs(500 * ms) }, 8 * time.Second},
+		"stretch has a limit":       {cost{}, func(p *clocked) { p.costs(time.Minute) }, 20 * time.Second},
+		"writes are stretched too":  {cost{}, func(p *clocked) { p.costs(500 * ms); p.Active(p.now) }, 8 * time.Second},
+		"recovery copy":             {cost{pages: 1 << 20}, func(p *clocked) { p.checkpoint(); p.SetCost(p.now, time.Minute, false) }, time.Second},
+		"cost counts for one epoch": {cost{}, func(p *clocked) { p.reply(); p.costs(time.Minute); p.checkpoint() }, time.Second},
+		"output ends a stretch":     {cost{}, func(p *clocked) { p.costs(time.Minute); p.sleep(ms); p.output(); p.costs(time.Hour) }, 0},
+		"hand-over ends a stretch":  {cost{}, func(p *clocked) { p.sleep(ms); p.HandOver(p.now); p.costs(time.Minute) }, 0},
+		"full ends a stretch":       {cost{}, func(p *clocked) { p.costs(time.Minute); p.Full(p.now) }, ms},
+
+		"bare ACKs":                    {fastGuest, func(p *clocked) { p.becomeIdle(); p.acks(); p.sleep(10 * ms); p.acks() }, 30 * ms},
+		"bare ACKs at a high cost":     {fastGuest, func(p *clocked) { p.acks(); p.costs(100 * ms) }, 400 * ms},
+		"bare ACKs within EpochMax":    {fastGuest, func(p *clocked) { p.costs(time.Minute); p.acks() }, time.Second},
+		"a reply takes the ACKs along": {fastGuest, func(p *clocked) { p.acks(); p.output() }, 0},
 
 		"target":                 {fastGuest, func(p *clocked) { p.target(50 * ms); p.output() }, 48 * ms},
 		"target of oldest reply": {fastGuest, func(p *clocked) { p.target(50 * ms); p.output(); p.sleep(8 * ms); p.output() }, 40 * ms},

@@ -24,7 +24,7 @@ func (v *VM) Event(ev *model.Event) (changed bool) {
 		if v.pairing.captured(ev) {
 			v.shipping.boundary(ev.Epoch)
 		}
-	case model.EventPrecopied, model.EventProgress, model.EventOutput, model.EventDirty, model.EventSealed, model.EventApplied:
+	case model.EventPrecopied, model.EventProgress, model.EventOutput, model.EventDirty, model.EventCost, model.EventSealed, model.EventApplied:
 		v.pairing.event(ev, gen)
 	default:
 		v.happened(ev)

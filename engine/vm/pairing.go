@@ -208,12 +208,16 @@ func (p *pairing) event(ev *model.Event, gen model.Gen) {
 		p.primary.Precopied(now, ev.ID, failed)
 	case ev.Kind == model.EventProgress:
 		p.primary.Progress(now, ev.ID, ev.Epoch)
+	case ev.Kind == model.EventOutput && ev.Flags.Has(model.FlagUnsure):
+		p.primary.BareACKs(now, gen, out)
 	case ev.Kind == model.EventOutput:
 		p.primary.Output(now, gen, out)
 	case ev.Kind == model.EventDirty && ev.Flags.Has(model.FlagOn):
 		p.primary.Full(now)
 	case ev.Kind == model.EventDirty:
 		p.primary.Active(now)
+	case ev.Kind == model.EventCost:
+		p.primary.SetCost(now, ev.Duration, p.cfg.Recovery == model.NoNode) // recovery points wait for checkpoints
 	}
 }
 

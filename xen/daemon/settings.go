@@ -27,7 +27,7 @@ func engineConfig(i *member.Identity) engine.Config {
 	pair := engine.DefaultPair()
 	pair.AckTimeout, pair.Resend = 10*time.Second, 2*time.Second
 	pair.Epoch, pair.EpochMax, pair.EpochIdle = time.Millisecond, time.Second, 10*time.Second
-	pair.Overlap = true
+	pair.EpochStretch, pair.Overlap = 20*time.Second, true
 	c := engine.Config{
 		ID: i.ID, Hosts: model.Nodes(i.Founder), Witness: i.Role == member.Witness && i.ID != i.Founder,
 		Seed: uint64(i.ID), Timing: timing, Pair: pair, Lease: sharedstorage.Lease(),
