@@ -155,7 +155,12 @@ func (p *Plug) Marks() int { return p.marks }
 func (p *Plug) Hold() error { return p.locked("hold", p.buffer.hold) }
 
 // Mark remembers where in the output an epoch ends, if it waits at all. It fails if the plug already has as many marks as it can hold.
-func (p *Plug) Mark() error { return p.locked("mark", p.buffer.mark) }
+func (p *Plug) Mark() error {
+	return p.locked("mark", func() error {
+		p.bell.reset()
+		return p.buffer.mark()
+	})
+}
 
 // Release lets everything before the oldest mark go, and forgets that mark.
 func (p *Plug) Release() error { return p.locked("release", p.buffer.release) }

@@ -4,27 +4,39 @@ import (
 	"errors"
 	"os"
 	"sync"
+	"syscall"
+	"unsafe"
 
 	"golang.org/x/sys/unix"
 )
 
-// bell rings when a guest sends a packet. It is a packet socket with room for a few, of which nobody reads more than a byte.
+// bell rings when a guest sends a packet. It is a packet socket with room for the headers of a few. The kernel drops the rest of a
+// burst without waking anybody.
+//
+// The socket has a second job, so it must stay open even while nobody listens. The packets of xen-netback refer to the guest's own
+// pages, and keep their slots in its transmit ring until they are freed: about 14 large ones in the plug would stop the guest from
+// sending. But Linux copies such a packet before it offers it to a packet socket (skb_orphan_frags_rx in deliver_skb), whether or
+// not the socket takes it, and that returns the slots.
 type bell struct {
 	socket *os.File
+	raw    syscall.RawConn
 
-	mu     sync.Mutex
-	rung   bool
-	waiter func() // nil: nobody waits
+	mu      sync.Mutex
+	rung    bool
+	waiter  func() // nil: nobody waits
+	headers headers
+	acks    acks
+	asked   bool // OnlyAcks was called since the last mark
 }
 
 // packetType is where a filter finds which way a packet goes: SKF_AD_OFF + SKF_AD_PKTTYPE of uapi/linux/filter.h.
 const packetType = 0xfffff000 + 4
 
-// fromGuest takes the first byte of what enters dom0.
+// fromGuest takes the headers of what enters dom0.
 var fromGuest = []unix.SockFilter{
 	{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS, K: packetType},
 	{Code: unix.BPF_JMP | unix.BPF_JEQ | unix.BPF_K, K: unix.PACKET_OUTGOING, Jt: 1},
-	{Code: unix.BPF_RET | unix.BPF_K, K: 1},
+	{Code: unix.BPF_RET | unix.BPF_K, K: headerSize},
 	{Code: unix.BPF_RET | unix.BPF_K, K: 0},
 }
 
@@ -42,10 +54,14 @@ func newBell(device int) (*bell, error) {
 	); err != nil {
 		return nil, errors.Join(err, unix.Close(s))
 	}
-	return &bell{socket: os.NewFile(uintptr(s), "bell"), rung: true}, nil
+	b := &bell{socket: os.NewFile(uintptr(s), "bell"), rung: true, acks: acks{urgent: true}}
+	if b.raw, err = b.socket.SyscallConn(); err != nil {
+		return nil, errors.Join(err, b.socket.Close())
+	}
+	return b, nil
 }
 
-// Spoke reports whether the guest has said something since it last did. If not, then is called as soon as the guest has.
+// Spoke reports whether the guest has said something since it last did, and since the last mark. If not, then is called as soon as the guest has.
 // The bell rings a moment before the packet is in the plug, so in rare cases a mark comes between them.
 func (b *bell) Spoke(then func()) bool {
 	b.mu.Lock()
@@ -61,26 +77,95 @@ func (b *bell) Spoke(then func()) bool {
 	return false
 }
 
-func (b *bell) wait() {
-	raw, err := b.socket.SyscallConn()
-	if err != nil || raw.Read(empty) != nil {
-		return // the plug was removed
-	}
+// OnlyAcks reports whether all that Spoke has reported since the last mark are TCP acknowledgements that no sender is waiting for.
+func (b *bell) OnlyAcks() bool {
 	b.mu.Lock()
-	then := b.waiter
-	b.rung, b.waiter = true, nil
-	b.mu.Unlock()
-	then()
+	defer b.mu.Unlock()
+	b.asked = true
+	b.acks.urgent = b.acks.urgent || b.overflowed()
+	return !b.acks.urgent
 }
 
-// empty empties the socket, unless the guest is faster, and reports whether it had anything. That the card went down counts too: it is said once.
-func empty(socket uintptr) (had bool) {
-	const most = 8
-	for range most {
-		if _, err := unix.Read(int(socket), make([]byte, 1)); errors.Is(err, unix.EAGAIN) {
-			break
-		}
-		had = true
+// reset forgets what the guest has sent so far, because a mark is about to cover it. Otherwise the tail of a burst would ring the bell
+// again, for a barrier or checkpoint that releases nothing.
+func (b *bell) reset() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	_ = b.raw.Control(func(socket uintptr) { b.drain(socket) }) // it fails only if the plug was removed
+	if b.asked {
+		b.overflowed()
 	}
-	return had
+	b.rung, b.asked = false, false
+	b.acks.reset()
 }
+
+func (b *bell) wait() {
+	var then func()
+	err := b.raw.Read(func(socket uintptr) bool {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		if !b.drain(socket) {
+			return false
+		}
+		then, b.rung, b.waiter = b.waiter, true, nil
+		return true
+	})
+	if err == nil { // else the plug was removed
+		then()
+	}
+}
+
+// drain empties the socket, and reports whether it had anything. That the card went down counts too: it is said once.
+func (b *bell) drain(socket uintptr) (had bool) {
+	n, errno := b.headers.receive(socket)
+	if errno == unix.EAGAIN {
+		return false
+	}
+	b.acks.urgent = b.acks.urgent || errno != 0
+	for i := range n {
+		b.acks.note(b.headers.frame(i))
+	}
+	return true
+}
+
+// overflowed reports whether the socket has missed a packet since the last call.
+func (b *bell) overflowed() bool {
+	missed := true
+	_ = b.raw.Control(func(socket uintptr) {
+		stats, err := unix.GetsockoptTpacketStats(int(socket), unix.SOL_PACKET, unix.PACKET_STATISTICS)
+		missed = err != nil || stats.Drops > 0
+	})
+	return missed
+}
+
+const (
+	// headerSize is enough for Ethernet with VLAN tags, IP with options, and TCP without its options.
+	headerSize = 128
+	// mostHeaders is more than the smallest receive buffer holds.
+	mostHeaders = 8
+)
+
+// headers is the memory for one recvmmsg(2).
+type headers struct {
+	frames   [mostHeaders][headerSize]byte
+	vectors  [mostHeaders]unix.Iovec
+	messages [mostHeaders]struct { // struct mmsghdr
+		unix.Msghdr
+		length uint32
+	}
+}
+
+// receive reads what a socket has. The call never blocks, so Go's scheduler need not know of it.
+func (h *headers) receive(socket uintptr) (frames int, errno unix.Errno) {
+	for i := range h.messages {
+		h.vectors[i] = unix.Iovec{Base: &h.frames[i][0], Len: headerSize}
+		h.messages[i].Msghdr = unix.Msghdr{Iov: &h.vectors[i], Iovlen: 1}
+	}
+	n, _, errno := unix.RawSyscall6(unix.SYS_RECVMMSG, socket, uintptr(unsafe.Pointer(&h.messages)), mostHeaders, unix.MSG_DONTWAIT, 0, 0)
+	if errno != 0 {
+		return 0, errno
+	}
+	return int(n), 0
+}
+
+func (h *headers) frame(i int) []byte { return h.frames[i][:h.messages[i].length] }

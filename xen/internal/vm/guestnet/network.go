@@ -63,6 +63,12 @@ func Marks(nics []NIC) int {
 	return marks
 }
 
+// AckDetector is a NIC that can tell bare TCP acknowledgements from other output. Without it each of them starts a checkpoint.
+// OnlyAcks reports whether Spoke has seen nothing else since the last mark, and no sender is waiting for them. It must not block.
+type AckDetector interface {
+	OnlyAcks() bool
+}
+
 // Redirector is a NIC whose traffic can go through a tunnel. Without it a guest is cut off while its host's network is down.
 type Redirector interface {
 	Lead(hypervisor.Tunnel) error

@@ -29,9 +29,9 @@ type Output struct {
 	instance Instance
 	nics     []NIC // they never change
 
-	holds    bool // output waits for the engine
-	reported bool // the engine knows that some is waiting
-	repeat   bool // and is to be told once more
+	holds    bool    // output waits for the engine
+	reported waiting // what the engine knows of that
+	repeat   bool    // it is to be told once more
 	// unmarkedSince is when the oldest output behind the newest mark was noticed; zero: there is none. markedSince has the same for
 	// each marked epoch, oldest first.
 	unmarkedSince time.Time
@@ -110,7 +110,7 @@ func (o *Output) Perform(kind model.EffectKind) {
 		o.endWaiters(nil)
 		o.command(kind, "let its output pass", NIC.Pass)
 	case model.EffectDrop:
-		o.holds, o.reported, o.markedSince, o.unmarkedSince = true, false, nil, time.Time{}
+		o.holds, o.reported, o.markedSince, o.unmarkedSince = true, nothing, nil, time.Time{}
 		o.endWaiters(errUncommitted)
 		o.command(kind, "drop its output", NIC.Drop)
 	case model.EffectMark:
@@ -182,7 +182,7 @@ func (o *Output) Interrupt() {
 
 // Adopt follows an EffectAdopt. confirmed says that the engine begins to serve the guest anew.
 func (o *Output) Adopt(confirmed bool) {
-	if o.reported = false; confirmed && o.commit == interrupted {
+	if o.reported = nothing; confirmed && o.commit == interrupted {
 		o.commit = committing
 	}
 }
@@ -192,13 +192,13 @@ func (o *Output) Marking() {
 	if o.holds {
 		o.markedSince = append(o.markedSince, o.unmarkedSince)
 	}
-	o.reported, o.unmarkedSince = false, time.Time{}
+	o.reported, o.unmarkedSince = nothing, time.Time{}
 }
 
 // Capturing notes that a checkpoint is about to be taken. A full one sets no mark.
 func (o *Output) Capturing(full bool) {
 	if full {
-		o.reported = false
+		o.reported = nothing
 	} else {
 		o.Marking()
 	}
@@ -220,31 +220,3 @@ func (o *Output) releasing() {
 
 // Marks returns how many unreleased marks the guest's plugs can hold.
 func (o *Output) Marks() int { return Marks(o.nics) }
-
-// Listen tells the engine, once for each mark, that output is waiting: now, or as soon as there is some.
-func (o *Output) Listen() {
-	if o.port.output != o || o.reported || !o.holds || o.instance.Capturing() {
-		return
-	}
-	env := o.port.env
-	for _, nic := range o.nics {
-		if nic.Spoke(func() { env.Node.Post(o.Listen) }) {
-			o.reported = true
-		}
-	}
-	if o.reported {
-		if o.repeat = true; o.unmarkedSince.IsZero() {
-			o.unmarkedSince = time.Now()
-		}
-		env.Later(model.Event{Kind: model.EventOutput})
-	}
-}
-
-// Poll reports the guest's last output once more, because a mark may have overtaken it. With checkpoints the next mark comes anyway.
-func (o *Output) Poll() {
-	o.requestCommit()
-	if c := o.port.env.Config(); o.repeat && c.Protection() != model.LevelFT {
-		o.repeat = false
-		o.port.env.Later(model.Event{Kind: model.EventOutput})
-	}
-}

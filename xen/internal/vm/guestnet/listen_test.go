@@ -1,0 +1,38 @@
+package guestnet
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// plainNIC has sent something or not, and is no AckDetector.
+type plainNIC struct {
+	NIC
+	spoke, armed bool
+}
+
+func (n *plainNIC) Spoke(func()) (spoke bool) {
+	spoke, n.spoke, n.armed = n.spoke, false, !n.spoke
+	return spoke
+}
+
+type ackingNIC struct{ plainNIC }
+
+func (*ackingNIC) OnlyAcks() bool { return true }
+
+func TestListeningGoesOnAfterBareAcks(t *testing.T) {
+	acking, plain := &ackingNIC{}, &plainNIC{}
+	nics := []NIC{plain, acking}
+	require.Equal(t, nothing, listen(nics, true, nil))
+
+	acking.spoke = true
+	require.Equal(t, onlyAcks, listen(nics, true, nil))
+	require.True(t, acking.armed && plain.armed, "a reply that follows must be noticed")
+
+	acking.spoke, plain.spoke = true, true
+	require.Equal(t, anyOutput, listen(nics, true, nil))
+
+	acking.spoke = true
+	require.Equal(t, anyOutput, listen(nics, false, nil), "with barriers")
+}
