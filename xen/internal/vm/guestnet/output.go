@@ -218,5 +218,15 @@ func (o *Output) releasing() {
 	o.markedSince = slices.Delete(o.markedSince, 0, 1)
 }
 
+// WaitingSince returns when the oldest unreleased output was noticed, or zero if none waits. Bare acknowledgements do not count.
+func (o *Output) WaitingSince() time.Time {
+	for _, since := range o.markedSince {
+		if !since.IsZero() {
+			return since
+		}
+	}
+	return o.unmarkedSince
+}
+
 // Marks returns how many unreleased marks the guest's plugs can hold.
 func (o *Output) Marks() int { return Marks(o.nics) }
