@@ -6,6 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"maps"
+	"slices"
+	"sync"
 	"sync/atomic"
 
 	"holdfast/xen/disk/device"
@@ -37,15 +40,21 @@ const (
 
 // page is a part of the sums in memory.
 type page struct {
-	sums  [pageSums]Sum
-	dirty bool // the device lacks some
+	number int64
+	users  int // goroutines that have it or wait for it; guarded by Sums.mu
+
+	mu    iolock.Mutex   // held while the page is used, read from the device or written to it
+	sums  *[pageSums]Sum // nil: not read yet
+	dirty bool           // the device lacks some
 }
 
 // Sums are those of one copy. Pages of them are in memory, and go to the device when there are too many, or with Sync. Its methods may be called from
 // several goroutines; what they do to one block is theirs to order.
+//
+// Random I/O on a large disk misses nearly every time, so a page that is being read or written delays only those who need that page.
 type Sums struct {
 	d     device.Device
-	mu    iolock.Mutex // held while pages are read and written
+	mu    sync.Mutex // never held across I/O, or while waiting for a page
 	pages map[int64]*page
 
 	failed atomic.Bool // some may never be durable
@@ -54,53 +63,105 @@ type Sums struct {
 // New returns the sums on a device.
 func New(d device.Device) *Sums { return &Sums{d: d, pages: map[int64]*page{}} }
 
-// each calls do for the parts of pages in which n sums from first on are. It holds mu.
-func (s *Sums) each(first int64, n int, do func(part []Sum, at int, p *page)) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+// each calls do for the parts of pages in which n sums from first on are, with the page locked. replaces: do overwrites all that it gets.
+func (s *Sums) each(first int64, n int, replaces bool, do func(part []Sum, at int, p *page)) error {
 	for at := 0; at < n; {
-		p, err := s.page((first + int64(at)) / pageSums)
-		if err != nil {
+		begin := int((first + int64(at)) % pageSums)
+		end := min(pageSums, begin+n-at)
+		p := s.acquire((first + int64(at)) / pageSums)
+		err := s.load(p, replaces && end-begin == pageSums)
+		if err == nil {
+			do(p.sums[begin:end], at, p)
+		}
+		if s.release(p, false); err != nil {
 			return err
 		}
-		begin := int((first + int64(at)) % pageSums)
-		part := p.sums[begin:min(pageSums, begin+n-at)]
-		do(part, at, p)
-		at += len(part)
+		at += end - begin
 	}
 	return nil
 }
 
-// page returns a page, read if it is not in memory.
-func (s *Sums) page(number int64) (*page, error) {
-	if p := s.pages[number]; p != nil {
-		return p, nil
+// acquire returns a page, locked. It may not have been read yet.
+func (s *Sums) acquire(number int64) *page {
+	s.mu.Lock()
+	p := s.pages[number]
+	if p == nil {
+		p = &page{number: number}
+		s.pages[number] = p
 	}
-	for old, p := range s.pages { // whichever comes first
-		if len(s.pages) < most {
-			break
+	p.users++
+	s.mu.Unlock()
+	p.mu.Lock()
+	return p
+}
+
+// release unlocks a page. If nobody else wants it, it leaves memory when it is empty, or on request. dropped reports that.
+func (s *Sums) release(p *page, drop bool) (dropped bool) {
+	defer p.mu.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	p.users--
+	if dropped = p.users == 0 && (drop || p.sums == nil); dropped {
+		delete(s.pages, p.number)
+	}
+	return dropped
+}
+
+// load gives a locked page its sums, unless it has them. blank: the caller replaces all of them, so they need not be read.
+func (s *Sums) load(p *page, blank bool) error {
+	if p.sums != nil {
+		return nil
+	}
+	if err := s.evict(); err != nil {
+		return err
+	}
+	sums := new([pageSums]Sum)
+	if !blank {
+		b := make([]byte, s.room(p.number))
+		if _, err := s.d.ReadAt(b, p.number*pageSize); err != nil {
+			return fmt.Errorf("read the block checksums: %w", err)
 		}
-		if err := s.write(old, p); err != nil {
-			return nil, err
+		for i := range len(b) / bytes {
+			sums[i] = Sum(binary.LittleEndian.Uint32(b[bytes*i:]))
 		}
-		delete(s.pages, old)
 	}
-	var b [pageSize]byte
-	if _, err := s.d.ReadAt(b[:s.room(number)], number*pageSize); err != nil {
-		return nil, fmt.Errorf("read the block checksums: %w", err)
+	p.sums = sums
+	return nil
+}
+
+// evict makes room for one page if there are too many. The victim stays in the map until the device has it, or somebody could read an older one.
+func (s *Sums) evict() error {
+	for p := s.victim(); p != nil; p = s.victim() {
+		p.mu.Lock()
+		err := s.write(p)
+		if s.release(p, err == nil) || err != nil {
+			return err
+		}
 	}
-	p := &page{}
-	for i := range p.sums {
-		p.sums[i] = Sum(binary.LittleEndian.Uint32(b[bytes*i:]))
+	return nil
+}
+
+// victim returns any page that nobody uses, with the caller as its user, or nil if none has to go.
+func (s *Sums) victim() *page {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.pages) <= most {
+		return nil
 	}
-	s.pages[number] = p
-	return p, nil
+	for _, p := range s.pages {
+		if p.users == 0 {
+			p.users++
+			return p
+		}
+	}
+	return nil
 }
 
 // room returns how many bytes of a page the device has: the last one is shorter.
 func (s *Sums) room(number int64) int64 { return min(pageSize, s.d.Size()-number*pageSize) }
 
-func (s *Sums) write(number int64, p *page) error {
+// write writes a locked page, if the device lacks any of it.
+func (s *Sums) write(p *page) error {
 	if !p.dirty {
 		return nil
 	}
@@ -108,7 +169,7 @@ func (s *Sums) write(number int64, p *page) error {
 	for _, sum := range p.sums {
 		b = binary.LittleEndian.AppendUint32(b, uint32(sum))
 	}
-	if _, err := s.d.WriteAt(b[:s.room(number)], number*pageSize); err != nil {
+	if _, err := s.d.WriteAt(b[:s.room(p.number)], p.number*pageSize); err != nil {
 		return fmt.Errorf("write the block checksums: %w", err)
 	}
 	p.dirty = false
@@ -117,12 +178,12 @@ func (s *Sums) write(number int64, p *page) error {
 
 // Read returns the sums of the blocks from first on, as many as there is room for.
 func (s *Sums) Read(first int64, sums []Sum) error {
-	return s.each(first, len(sums), func(part []Sum, at int, _ *page) { copy(sums[at:], part) })
+	return s.each(first, len(sums), false, func(part []Sum, at int, _ *page) { copy(sums[at:], part) })
 }
 
 // Write replaces the sums of the blocks from first on.
 func (s *Sums) Write(first int64, sums []Sum) error {
-	return s.each(first, len(sums), func(part []Sum, at int, p *page) {
+	return s.each(first, len(sums), true, func(part []Sum, at int, p *page) {
 		copy(part, sums[at:])
 		p.dirty = true
 	})
@@ -146,11 +207,15 @@ func (s *Sums) Sync() error {
 	return err
 }
 
+// writeAll writes the pages that were changed before. One that has left memory meanwhile was written first.
 func (s *Sums) writeAll() error {
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	for number, p := range s.pages {
-		if err := s.write(number, p); err != nil {
+	pages := slices.Collect(maps.Values(s.pages))
+	s.mu.Unlock()
+	for _, p := range pages {
+		p.mu.Lock()
+		err := s.write(p)
+		if p.mu.Unlock(); err != nil {
 			return err
 		}
 	}
