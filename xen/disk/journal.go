@@ -1,6 +1,7 @@
 package disk
 
 import (
+	"bufio"
 	"bytes"
 	"encoding/binary"
 	"errors"
@@ -27,7 +28,8 @@ type journal struct {
 const (
 	journalFile   = "epoch"
 	journalFormat = "holdfast epoch 1\n"
-	journalRoom   = 16 << 20 // at least
+	journalRoom   = 16 << 20  // at least
+	journalBuffer = 128 << 10 // small writes share a system call, because clients wait for the seal
 	writeHead     = 12
 
 	// discardFormat is used only for an epoch with discards. The length of one has discardBit and counts sectors, and no data follow.
@@ -65,13 +67,8 @@ func (j *journal) write(p Place, c *Copy, writes []held, s *spill, wanted func()
 		return err
 	}
 	j.live, j.last = true, held{}
-	e, at, b := epoch{Made: c.head.Made, Bytes: size - marks.HeadBytes}, int64(marks.HeadBytes), []byte(nil)
-	put := func(b []byte) error {
-		_, err := j.d.WriteAt(b, at)
-		at += int64(len(b))
-		e.Sum = crc32.Update(e.Sum, table, b)
-		return err
-	}
+	sum, b := crc32.New(table), []byte(nil)
+	out := bufio.NewWriterSize(io.MultiWriter(io.NewOffsetWriter(j.d, marks.HeadBytes), sum), int(min(size, journalBuffer)))
 	format := journalFormat
 	for i := range writes {
 		w := &writes[i]
@@ -86,17 +83,19 @@ func (j *journal) write(p Place, c *Copy, writes []held, s *spill, wanted func()
 		if w.data.file != nil {
 			b = data
 		}
-		head := binary.LittleEndian.AppendUint64(make([]byte, 0, writeHead), w.sector)
-		if err := put(binary.LittleEndian.AppendUint32(head, length)); err != nil {
+		head := binary.LittleEndian.AppendUint64(out.AvailableBuffer(), w.sector)
+		_, _ = out.Write(binary.LittleEndian.AppendUint32(head, length)) // the next call repeats an error
+		if _, err := out.Write(data); err != nil {
 			return err
 		}
-		if err := put(data); err != nil {
-			return err
-		}
+	}
+	if err := out.Flush(); err != nil {
+		return err
 	}
 	if !wanted() {
 		return errDiscarded
 	}
+	e := epoch{Made: c.head.Made, Bytes: size - marks.HeadBytes, Sum: sum.Sum32()}
 	if _, err := j.d.WriteAt(marks.EncodeHead(format, e), 0); err != nil {
 		return err
 	}
