@@ -11,8 +11,8 @@
 // The engine serves a guest's disks only once it has started, but QEMU reads from each disk while it loads a twin's state. Until then
 // reads are answered from the local copy (early_reads.go), which matches the checkpoint because all writes still wait.
 //
-// If a guest flushes after every write, its writes are made durable at once, which saves a round trip. Guests use the kernel's NBD
-// client, because a block backend in user space over the grant device was no faster in the lab.
+// A write that the guest is expected to flush by itself is made durable at once, which saves a round trip. Guests use the
+// kernel's NBD client, because a block backend in user space over the grant device was no faster in the lab.
 //
 // A backup reads the primary's copy through a copy-before-write view (package snapshot). It waits like a packet in the plug before its
 // first byte leaves, so no failover can take back what it shows. A restore is a keep-copy whose change the daemon makes itself.

@@ -138,6 +138,8 @@ func TestFlushPredictor(t *testing.T) {
 		"reads and idle flushes":     "wfrwffwrfwfWrffW",
 		"a second write ends it":     "wfwfwfwfWwwfwfwfwfwfW",
 		"several writes each time":   "wwfwwfwwfwwfwwfw",
+		"a journal's commit records": "wwfwfwwfwfwwfwfwwfwfwwfWfwwwfWf",
+		"a log outlasts one miss":    "wfwfwfwfWfWfWfWfWwfwfWf",
 		"large writes":               "lflflflflflf",
 		"what the guest asks counts": "UwwUf",
 	} {
