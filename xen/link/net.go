@@ -34,6 +34,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/engine/model"
+	"holdfast/xen/internal/base/nonblock"
 	"holdfast/xen/turns"
 )
 
@@ -238,7 +239,7 @@ func (n *Net) pause(d time.Duration) {
 
 // accept finds out who connects and what for.
 func (n *Net) accept(link model.Link, raw net.Conn) {
-	conn := tls.Server(&wire{Conn: raw}, n.security(model.NoNode, accepted...))
+	conn := tls.Server(&wire{Conn: nonblock.Wrap(raw)}, n.security(model.NoNode, accepted...))
 	end := context.AfterFunc(n.ctx, func() { _ = raw.Close() })
 	defer end()
 	ctx, cancel := context.WithTimeout(n.ctx, n.cfg.Silence)
@@ -327,7 +328,7 @@ func (n *Net) dial(ctx context.Context, r route, address string, protocols ...st
 	if err != nil {
 		return nil, err
 	}
-	conn := tls.Client(&wire{Conn: raw}, n.security(r.to, protocols...))
+	conn := tls.Client(&wire{Conn: nonblock.Wrap(raw)}, n.security(r.to, protocols...))
 	if err = conn.HandshakeContext(ctx); err == nil {
 		err = n.admit(r.to, conn)
 	}

@@ -18,6 +18,7 @@ import (
 	"syscall"
 
 	"holdfast/xen/buffer"
+	"holdfast/xen/internal/base/nonblock"
 	"holdfast/xen/turns"
 )
 
@@ -80,7 +81,7 @@ func (e *Export) size() uint64 { return uint64(max(e.Size, e.grown.Load())) }
 func (e *Export) Serve(ctx context.Context, raw net.Conn) error {
 	defer raw.Close()
 	defer context.AfterFunc(ctx, func() { _ = raw.Close() })()
-	r := bufio.NewReaderSize(raw, 64<<10)
+	r := bufio.NewReaderSize(nonblock.Wrap(raw), 64<<10)
 	if err := e.handshake(r, raw); err != nil {
 		if errors.Is(err, errLeft) || errors.Is(err, io.EOF) {
 			return nil

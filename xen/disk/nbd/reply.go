@@ -7,6 +7,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/xen/internal/base/nonblock"
 )
 
 // Reply answers the request, and never waits. A read without an error is answered with its data, in parts that nobody changes afterwards.
@@ -123,6 +125,7 @@ func (c *conn) drain() {
 // write writes replies, all that wait at once.
 func (c *conn) write() {
 	defer close(c.ended)
+	small := nonblock.Wrap(c.raw)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for !c.closed {
@@ -133,7 +136,11 @@ func (c *conn) write() {
 		out := c.out
 		c.out = batch{}
 		c.mu.Unlock()
-		if _, err := out.parts.WriteTo(c.raw); err != nil {
+		to := c.raw // only this one writes several parts in one system call
+		if len(out.parts) == 1 {
+			to = small
+		}
+		if _, err := out.parts.WriteTo(to); err != nil {
 			_ = c.raw.Close() // ends the reading
 		}
 		c.room.give(out.taken)
