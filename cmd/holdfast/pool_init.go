@@ -58,6 +58,9 @@ func (m *machine) prepare(role member.Role) error {
 	if given.Port != member.Port {
 		m.network.Port = given.Port
 	}
+	if err := m.network.CheckLocal(); err != nil { // the daemon could not start, and by then the machine would be a member
+		return err
+	}
 	if m.network.Management == "" {
 		if m.network.Management, err = member.OwnAddress(m.network.A1, m.network.A2); err != nil {
 			return err

@@ -24,3 +24,17 @@ func TestInvalidMemberNameChangesNothing(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, files)
 }
+
+func TestAddressThatTheMachineLacksChangesNothing(t *testing.T) {
+	const foreign = "203.0.113.9"
+	for flag, network := range map[string]member.Network{
+		"--management": {Management: foreign, Port: member.Port},
+		"--a1":         {Management: "127.0.0.1", A1: foreign, Port: member.Port},
+		"--a2":         {A2: foreign, Port: member.Port},
+	} {
+		config := filepath.Join(t.TempDir(), "holdfast.toml")
+		m := machine{config: config, name: "a", network: network}
+		require.ErrorContains(t, m.prepare(member.Host), "does not have the address "+foreign+". Add it to its interface first, or correct it with "+flag)
+		require.NoFileExists(t, config)
+	}
+}
