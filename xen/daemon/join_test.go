@@ -31,7 +31,7 @@ func testTokens(t *testing.T) {
 	}
 	_, err := invite("host", "b")
 	require.Equal(t, connect.CodeFailedPrecondition, connect.CodeOf(err))
-	require.ErrorContains(t, err, "holdfast leave b")
+	require.ErrorContains(t, err, "under another name, let it join, and then run: holdfast leave b")
 	_, err = invite("witness", "")
 	require.ErrorContains(t, err, "holdfast leave w")
 

@@ -34,6 +34,10 @@ func (c *Cluster) Invite(ctx context.Context, role member.Role, name string) (st
 	n := c.node
 	token := &member.Token{Pool: c.cfg.Pool, Role: role, Name: name}
 	err := n.Rewrite(ctx, func() (model.Order, error) {
+		if role == member.Host && name != "" && n.Pool().Members().Hosts.Has(n.FindMember(name)) { // one of two hosts cannot leave first
+			return model.Order{}, RefusedError(fmt.Sprintf("the pool already has a host named %s. To replace it, invite the new machine "+
+				"under another name, let it join, and then run: holdfast leave %[1]s", name))
+		}
 		self, now := n.Member(n.Self()), c.cfg.Clock()
 		token.Address, token.Key = self.Addresses[model.LinkManagement], self.Key
 		invitation, err := token.Invite(now)
