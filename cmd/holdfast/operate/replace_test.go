@@ -29,6 +29,7 @@ func testDeadHostIsReplaced(t *testing.T) {
 	counted(t, p, &last)
 	out, _, _ := holdfast(t, p.A.Socket, "events")
 	require.Contains(t, out, "c has joined the pool.", "by its name, which the pool's log has a moment later than the member")
+	require.Regexp(t, `(?m)^\S+ +b has left the pool\.$`, out, "by its name, which the pool's log no longer has")
 }
 
 // TestDeadWitnessIsReplaced: the same for the witness.

@@ -31,6 +31,9 @@ func (r *reporter) reportDecisions() {
 	for _, c := range state.VMs() {
 		r.seen.vms[c.VM] = c
 	}
+	for id := range members.All().All() {
+		r.names[id] = r.node.MemberName(id)
+	}
 	if r.node.Uptime() < catchUpTime || before.applied == 0 {
 		return
 	}

@@ -24,12 +24,13 @@ type reporter struct {
 	node    *node.Node
 	seen    snapshot
 	startup startup
-	unnamed model.NodeSet // members that joined, and are reported as soon as the pool's log has their names
+	unnamed model.NodeSet           // members that joined, and are reported as soon as the pool's log has their names
+	names   map[model.NodeID]string // the last name of each member, because the pool's log forgets it when the member leaves
 }
 
 // Report has the notices and decisions of a node reported as events. The node must not have started yet.
 func Report(cfg ReporterConfig) {
-	r := &reporter{cfg: cfg, node: cfg.Node}
+	r := &reporter{cfg: cfg, node: cfg.Node, names: map[model.NodeID]string{}}
 	cfg.Node.OnNotice(r.notice)
 	cfg.Node.AfterEffects(func() {
 		r.startup.update(cfg.Node, cfg.Running)
@@ -72,6 +73,9 @@ func (r *reporter) report(notice *model.Notice) {
 		k = replacement
 	}
 	s := subject{member: cmp.Or(n.MemberName(notice.Node), n.SelfName()), self: n.SelfName(), link: notice.Link.String(), detail: Named(n, notice.Detail)}
+	if notice.Kind == model.NoticeLeft {
+		s.member = cmp.Or(r.names[notice.Node], s.member)
+	}
 	if notice.VM != 0 {
 		s.vm, s.other = n.VMName(notice.VM), n.MemberName(n.Pool().VM(notice.VM).Homes.Other(notice.Node))
 	}
