@@ -3,10 +3,10 @@ package hypercall
 import (
 	"errors"
 	"math/bits"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
 
+	"holdfast/xen/internal/base/privcmd"
 	"holdfast/xen/state"
 )
 
@@ -31,7 +31,7 @@ type Bitmap struct {
 // NewBitmap returns one for so many frames. Free gives its memory back.
 func NewBitmap(frames uint64) (*Bitmap, error) {
 	bytes := (frames/8 + 2*state.PageBytes) &^ (state.PageBytes - 1)
-	memory, err := buffer(int(bytes))
+	memory, err := privcmd.Buffer(int(bytes))
 	if err != nil {
 		return nil, err
 	}
@@ -91,38 +91,21 @@ func (x *Xen) Map(d Domain, frames []state.Frame, write bool) (*Mapping, error) 
 	if write {
 		protection |= unix.PROT_WRITE
 	}
-	memory, err := unix.Mmap(x.fd, 0, len(frames)*state.PageBytes, protection, unix.MAP_SHARED)
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	numbers, results := x.data[:8*len(frames)], x.data[8*Batch:12*Batch]
+	for i, f := range frames {
+		order.PutUint64(numbers[i*8:], uint64(f))
+	}
+	memory, err := x.device.Map(uint16(d), numbers, results, protection)
 	if err != nil {
 		return nil, failed("map its memory", d, err)
 	}
 	m := &Mapping{memory: memory, missing: make([]bool, len(frames))}
-	if err := x.mapInto(d, frames, m); err != nil {
-		return nil, errors.Join(failed("map its memory", d, err), m.Unmap())
-	}
-	return m, nil
-}
-
-func (x *Xen) mapInto(d Domain, frames []state.Frame, m *Mapping) error {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	numbers, results := x.data[:8*Batch], x.data[8*Batch:12*Batch]
-	for i, f := range frames {
-		order.PutUint64(numbers[i*8:], uint64(f))
-	}
-	var request [32]byte
-	order.PutUint32(request[0:], uint32(len(frames)))
-	order.PutUint16(request[4:], uint16(d))
-	order.PutUint64(request[8:], address(m.memory))
-	order.PutUint64(request[16:], address(numbers))
-	order.PutUint64(request[24:], address(results))
-	_, err := x.ioctl(ioctlMapBatch, unsafe.Pointer(&request))
-	if err != nil && !errors.Is(err, unix.ENOENT) { // some are missing
-		return err
-	}
 	for i := range frames {
 		m.missing[i] = order.Uint32(results[i*4:]) != 0
 	}
-	return nil
+	return m, nil
 }
 
 // Page returns the memory of the i-th frame, or nil if the domain has none there.

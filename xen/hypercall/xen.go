@@ -4,20 +4,19 @@
 //	Xen ──► /dev/xen/privcmd ──► hypervisor ──► memory of /dev/xen/hypercall
 //
 // It decides nothing and keeps nothing of a domain. Numbers and layouts are those of Xen's public headers
-// (domctl.h, memory.h, sched.h, hvm/hvm_op.h) and of Linux' uapi/xen/privcmd.h; they are equal from Xen 4.17 to 4.22.
+// (domctl.h, memory.h, sched.h, hvm/hvm_op.h); they are equal from Xen 4.17 to 4.22.
 package hypercall
 
 import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"runtime"
 	"sync"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
 
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/base/privcmd"
 )
 
 var (
@@ -32,11 +31,8 @@ var (
 // Domain is the number that the hypervisor gave to a domain. It is used again only after all others, some 32,700.
 type Domain uint16
 
-// The requests of privcmd, and the hypercalls.
+// The hypercalls.
 const (
-	ioctlHypercall = 0x305000
-	ioctlMapBatch  = 32<<16 | 0x5004
-
 	callMemory = 12
 	callSched  = 29
 	callHVM    = 34
@@ -50,7 +46,7 @@ var versions = []uint32{0x15, 0x16, 0x17, 0x18}
 // its own.
 type Xen struct {
 	mu      sync.Mutex
-	fd      int
+	device  privcmd.Device
 	version uint32
 	memory  []byte // that the hypervisor reads and writes
 	args    []byte // parts of memory
@@ -67,16 +63,15 @@ const (
 
 // Open finds the hypervisor and the version of its interface.
 func Open() (*Xen, error) {
-	fd, err := unix.Open("/dev/xen/privcmd", unix.O_RDWR|unix.O_CLOEXEC, 0)
+	device, err := privcmd.Open()
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrNoXen, err)
 	}
-	memory, err := buffer(argsBytes + dataBytes)
+	memory, err := privcmd.Buffer(argsBytes + dataBytes)
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("hypercall: memory for the hypervisor: %w", err), unix.Close(fd))
+		return nil, errors.Join(fmt.Errorf("hypercall: memory for the hypervisor: %w", err), device.Close())
 	}
-	x := &Xen{fd: fd, memory: memory, args: memory[:argsBytes], data: memory[argsBytes:]}
-	x.enter = x.privcmd
+	x := &Xen{device: device, enter: device.Hypercall, memory: memory, args: memory[:argsBytes], data: memory[argsBytes:]}
 	for _, version := range versions {
 		x.version = version
 		if _, err = x.Info(0); err == nil {
@@ -87,14 +82,14 @@ func Open() (*Xen, error) {
 }
 
 // Close gives the way back. Mappings stay.
-func (x *Xen) Close() error { return errors.Join(unix.Munmap(x.memory), unix.Close(x.fd)) }
+func (x *Xen) Close() error { return errors.Join(unix.Munmap(x.memory), x.device.Close()) }
 
 // ensure makes data hold at least so many bytes. The caller holds mu.
 func (x *Xen) ensure(bytes int) error {
 	if bytes <= len(x.data) {
 		return nil
 	}
-	memory, err := buffer(argsBytes + (bytes+argsBytes-1)&^(argsBytes-1))
+	memory, err := privcmd.Buffer(argsBytes + (bytes+argsBytes-1)&^(argsBytes-1))
 	if err != nil {
 		return err
 	}
@@ -103,23 +98,9 @@ func (x *Xen) ensure(bytes int) error {
 	return unix.Munmap(old)
 }
 
-// bufferDevice has memory that is always there for the hypervisor, which faults nothing in. Locked memory is not: the kernel may move it, and
-// a hypercall at that moment fails.
-const bufferDevice = "/dev/xen/hypercall"
-
-// buffer returns zeroed memory for the hypervisor to read and write.
-func buffer(bytes int) ([]byte, error) {
-	fd, err := unix.Open(bufferDevice, unix.O_RDWR|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return nil, fmt.Errorf("%s, which Linux has since 4.18: %w", bufferDevice, err)
-	}
-	memory, err := unix.Mmap(fd, 0, bytes, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
-	return memory, errors.Join(err, unix.Close(fd)) // the mapping stays
-}
-
 var order = binary.LittleEndian
 
-func address(b []byte) uint64 { return uint64(uintptr(unsafe.Pointer(unsafe.SliceData(b)))) }
+func address(b []byte) uint64 { return privcmd.Address(b) }
 
 // call performs a hypercall.
 func (x *Xen) call(number uint64, args ...uint64) (int, error) {
@@ -127,19 +108,6 @@ func (x *Xen) call(number uint64, args ...uint64) (int, error) {
 	request[0] = number
 	copy(request[1:], args)
 	return x.enter(request)
-}
-
-func (x *Xen) privcmd(request [6]uint64) (int, error) {
-	return x.ioctl(ioctlHypercall, unsafe.Pointer(&request))
-}
-
-func (x *Xen) ioctl(request uintptr, argument unsafe.Pointer) (int, error) {
-	result, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(x.fd), request, uintptr(argument))
-	runtime.KeepAlive(x)
-	if errno != 0 {
-		return 0, errno
-	}
-	return int(result), nil
 }
 
 // failed names what was asked of which domain.

@@ -1,0 +1,117 @@
+package capture
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"holdfast/xen/internal/testbed/fakexen"
+	"holdfast/xen/state"
+)
+
+const largePages = 256 << 30 / state.PageBytes
+
+// verified is the inspector of a guest that can always be stopped transparently.
+type verified struct{ inspector }
+
+func (verified) Ready() error                                       { return nil }
+func (verified) Inspect([]byte) error                               { return nil }
+func (verified) Snapshot() error                                    { return nil }
+func (verified) Frames(frames []state.Frame) ([]state.Frame, error) { return frames, nil }
+func (verified) Patch(func(state.Frame, []byte))                    {}
+func (verified) UsedStore() bool                                    { return false }
+func (verified) Encode() []byte                                     { return nil }
+
+// captured is a guest of a fake Xen.
+type captured struct {
+	*Guest
+	t     testing.TB
+	fake  *fakexen.Guest
+	pages state.Pages // of the last checkpoint
+}
+
+func openFake(t testing.TB, version fakexen.Version, pages state.Frame) *captured {
+	fake := fakexen.Start(t, version, pages)
+	g, err := Open(fake.Store(), fakexen.Domain)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, g.Close()) })
+	g.unnoticed.source = verified{g.unnoticed.source}
+	g.AllowTransparent(true)
+	c := &captured{Guest: g, t: t, fake: fake}
+	c.checkpoint()
+	return c
+}
+
+// checkpoint takes one, and returns its pause and what Xen did in it.
+func (c *captured) checkpoint() (time.Duration, fakexen.Work) {
+	c.pages.Reset()
+	require.NoError(c.t, c.Stop(c.t.Context()))
+	c.fake.Work()
+	began := time.Now()
+	_, err := c.Take(&c.pages)
+	pause, work := time.Since(began), c.fake.Work()
+	require.NoError(c.t, err)
+	require.NoError(c.t, c.GoOn())
+	return pause, work
+}
+
+func medianMilliseconds(times []time.Duration) float64 {
+	slices.Sort(times)
+	return times[len(times)/2].Seconds() * 1000
+}
+
+// BenchmarkLargeIdle takes checkpoints of a 256 GiB guest that writes to 200 pages all over its memory. xen-ms is the part of the pause in
+// which the hypervisor copies and clears its log.
+func BenchmarkLargeIdle(b *testing.B) {
+	c := openFake(b, fakexen.Xen417, largePages)
+	touch := func(i int) {
+		f := largePages - state.Frame(i)*250_000
+		c.fake.Touch(state.Range{First: f, End: f + 1})
+	}
+	for _, row := range []struct {
+		name string
+		run  func(epoch int)
+	}{
+		{"same-pages", func(int) {}},
+		{"one-new-page", func(epoch int) { touch(200 + epoch%50) }},
+		{"log-cleaned", func(int) { c.hot.throttled.Store(true) }},
+	} {
+		b.Run(row.name, func(b *testing.B) {
+			var pauses, inXen []time.Duration
+			for epoch := range 200 * b.N {
+				for i := range 200 {
+					touch(i)
+				}
+				row.run(epoch)
+				pause, work := c.checkpoint()
+				pauses, inXen = append(pauses, pause), append(inXen, work.LogTime)
+			}
+			b.ReportMetric(0, "ns/op")
+			b.ReportMetric(medianMilliseconds(pauses), "pause-ms")
+			b.ReportMetric(medianMilliseconds(inXen), "xen-ms")
+		})
+	}
+}
+
+// BenchmarkLargeGivesUpAFrame reports the longest pause until a checkpoint has the hole. Xen takes longer for a lookup than its fake.
+func BenchmarkLargeGivesUpAFrame(b *testing.B) {
+	for name, version := range map[string]fakexen.Version{"xen-4.17": fakexen.Xen417, "xen-4.19": fakexen.Xen419} {
+		b.Run(name, func(b *testing.B) {
+			c := openFake(b, version, largePages)
+			var longest time.Duration
+			var lookups int
+			for i := range state.Frame(b.N) {
+				c.fake.GiveUp(largePages/8 + i)
+				for c.pages.Reset(); len(c.pages.Absent) == 0; time.Sleep(20 * time.Millisecond) {
+					pause, work := c.checkpoint()
+					longest, lookups = max(longest, pause), max(lookups, work.Lookups)
+				}
+			}
+			b.ReportMetric(0, "ns/op")
+			b.ReportMetric(longest.Seconds()*1000, "pause-ms")
+			b.ReportMetric(float64(lookups), "lookups")
+		})
+	}
+}
