@@ -43,7 +43,8 @@ type Guest struct {
 	xen      *hypercall.Xen
 	domain   hypercall.Domain
 	halt     Halt
-	changed  *hypercall.Bitmap
+	log      dirtyLog
+	unseen   bool // the log was read, and physmap has not heard what it had
 	physmap  *physmap.Tracker
 	platform *platform.Source
 	context  []byte // for the next Take, which gives it away
@@ -75,7 +76,7 @@ func Open(store *xenstore.Store, d hypercall.Domain) (*Guest, error) {
 	if err != nil {
 		return nil, err
 	}
-	g := &Guest{xen: x, domain: d, often: x.Keep(d, x.MostKept(mostKeptPVH), false)}
+	g := &Guest{xen: x, domain: d, log: dirtyLog{xen: x, domain: d}, often: x.Keep(d, x.MostKept(mostKeptPVH), false)}
 	g.page = g.often.Nth
 	if err := g.begin(store); err != nil {
 		return nil, errors.Join(err, g.Close())
@@ -99,10 +100,11 @@ func (g *Guest) begin(store *xenstore.Store) (err error) {
 	if err := g.xen.LogDirty(g.domain); err != nil {
 		return err
 	}
-	if g.physmap, err = physmap.Track(g.xen, g.domain); err != nil {
+	if g.physmap, err = physmap.Track(g.xen, g.domain, g.often.Close); err != nil {
 		return err
 	}
-	_, err = g.Changed()
+	g.housekeeper.search = g.physmap.Search
+	_, err = g.ChangedSet()
 	return err
 }
 
@@ -151,10 +153,7 @@ func (g *Guest) Close() error {
 	if g.platform != nil {
 		failures = append(failures, g.platform.Close())
 	}
-	if g.changed != nil {
-		failures = append(failures, g.changed.Free())
-	}
-	return errors.Join(append(failures, g.xen.Close())...)
+	return errors.Join(append(failures, g.log.close(), g.xen.Close())...)
 }
 
 // Stop makes the guest stand still. After an error it runs.
@@ -169,7 +168,7 @@ func (g *Guest) Stop(ctx context.Context) error {
 	return err
 }
 
-// mostSpare bounds the room that lists get ahead of need: 3 MiB in all. The last list may have had every frame of the guest.
+// mostSpare bounds the room that lists get ahead of need: 4 MiB in all. The last list may have been far longer.
 const mostSpare = 64 << 10
 
 // prepare does what Take would otherwise do while the guest is suspended. The lists get room for twice the last checkpoint.
@@ -179,9 +178,10 @@ func (g *Guest) prepare() error {
 	}
 	room := min(max(2*len(g.list), hypercall.Batch), mostSpare)
 	g.list, g.present = slices.Grow(g.list[:0], room), slices.Grow(g.present[:0], room)
+	g.log.frames = slices.Grow(g.log.frames, max(room-len(g.log.frames), 0))
 	g.often.Reserve(room)
 	g.fitContext()
-	return g.fitBitmap()
+	return g.log.fit(g.physmap.End())
 }
 
 func (g *Guest) fitContext() {

@@ -18,6 +18,9 @@ const idleAfter = 30 * time.Second
 
 // housekeeper owns a cache between two checkpoints, while the guest runs. The zero value is stopped.
 type housekeeper struct {
+	// search is other work for that time, and returns soon after cancel is closed. It may be nil.
+	search func(cancel <-chan struct{}) error
+
 	running sync.WaitGroup
 	cancel  chan struct{}
 	err     error
@@ -34,7 +37,9 @@ func (h *housekeeper) run(c cache, tidy func() error) {
 	cancel := make(chan struct{})
 	h.cancel = cancel
 	h.running.Go(func() {
-		h.err = errors.Join(h.err, tidy())
+		if h.err = errors.Join(h.err, tidy()); h.search != nil {
+			h.err = errors.Join(h.err, h.search(cancel))
+		}
 		select {
 		case <-cancel:
 		case <-time.After(idleAfter):

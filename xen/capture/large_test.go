@@ -1,11 +1,14 @@
 package capture
 
 import (
+	"encoding/binary"
+	"maps"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"pgregory.net/rapid"
 
 	"holdfast/xen/internal/testbed/fakexen"
 	"holdfast/xen/state"
@@ -55,6 +58,71 @@ func (c *captured) checkpoint() (time.Duration, fakexen.Work) {
 	require.NoError(c.t, err)
 	require.NoError(c.t, c.GoOn())
 	return pause, work
+}
+
+// A backend writes at any moment, also while Xen reads the log.
+func TestCheckpointsHaveEveryWrittenPage(t *testing.T) {
+	const pages = 9000 // more than one block of the bitmap
+	c := openFake(t, fakexen.Xen417, pages)
+	guest, twin, serial := map[state.Frame]uint64{}, map[state.Frame]uint64{}, uint64(0)
+	frame := rapid.SampledFrom([]state.Frame{0, 1, 63, 64, 8191, 8192, pages - 1})
+	rapid.Check(t, func(t *rapid.T) {
+		write := func() {
+			for _, f := range rapid.SliceOfN(frame, 0, 1).Draw(t, "written") {
+				serial++
+				guest[f] = serial
+				c.fake.Write(f, serial)
+			}
+		}
+		for range 8 {
+			write()
+			c.MarkDirty(rapid.SliceOfN(frame, 0, 3).Draw(t, "marked"))
+			c.hot.throttled.Store(rapid.IntRange(0, 3).Draw(t, "cleans") == 0)
+			atPause, marked := maps.Clone(guest), slices.Clone(c.marked)
+			c.fake.Preempted = write
+			c.checkpoint()
+			require.IsIncreasing(t, c.pages.Frames)
+			require.Subset(t, c.pages.Frames, marked)
+			for i, f := range c.pages.Frames {
+				twin[f] = binary.LittleEndian.Uint64(c.pages.Page(i))
+			}
+			for f, written := range atPause {
+				require.GreaterOrEqual(t, twin[f], written, "frame %d", f)
+			}
+		}
+	})
+}
+
+func TestLogIsCopiedAtMostOncePerCheckpoint(t *testing.T) {
+	c := openFake(t, fakexen.Xen417, 100)
+	c.checkpoint()
+	reads := func() int {
+		c.hot.takenAt = time.Now().Add(time.Hour) // however slow this machine is
+		_, work := c.checkpoint()
+		return work.LogReads
+	}
+	c.fake.Write(5, 1)
+	require.Equal(t, 1, reads())
+	c.fake.Write(5, 2)
+	require.Zero(t, reads(), "the log has no new mark")
+	require.Equal(t, []state.Frame{5}, c.pages.Frames)
+	c.hot.throttled.Store(true)
+	require.Equal(t, 1, reads(), "for a cleaning")
+}
+
+func TestFrameThatALargeGuestGaveUpIsFoundWhileItRuns(t *testing.T) {
+	const pages, given = 5 << 30 / state.PageBytes, 4321
+	for version, holes := range map[fakexen.Version]int{fakexen.Xen417: 256 << 20 / state.PageBytes, fakexen.Xen419: 0} {
+		c := openFake(t, version, pages)
+		c.fake.GiveUp(given)
+		for range 2 {
+			_, work := c.checkpoint()
+			require.LessOrEqual(t, work.Lookups, holes+2)
+			require.NoError(t, c.housekeeper.stop())
+			require.NoError(t, c.physmap.Search(nil)) // as in an epoch that is long enough
+		}
+		require.Equal(t, []state.Range{{First: given, End: given + 1}}, c.pages.Absent)
+	}
 }
 
 func medianMilliseconds(times []time.Duration) float64 {

@@ -6,86 +6,103 @@ import (
 	"slices"
 
 	"holdfast/xen/hypercall"
+	"holdfast/xen/internal/base/frameset"
 	"holdfast/xen/state"
 )
 
 // All returns the frames that make up the guest's memory. Read finds the holes between them.
 func (g *Guest) All() ([]state.Frame, error) {
+	all := g.AllSet()
+	return all.Append(nil, 0, all.Len()), nil
+}
+
+// AllSet is All for the daemon, which has no room for a list of a large guest's frames.
+func (g *Guest) AllSet() *frameset.Set {
 	g.unnoticed.source.NewTwin() // no other twin needs all of them
-	return g.physmap.All(nil), nil
+	all := &frameset.Set{}
+	g.physmap.AddAll(all)
+	return all
 }
 
 // Changed returns the frames that changed since the last Changed, or Take: in content, or by gaining or losing memory.
 // The slice is valid until the next call.
 func (g *Guest) Changed() ([]state.Frame, error) {
 	defer g.housekeeper.resume(g.often) // no checkpoint may follow
-	return g.readLog(g.cleanLog, g.platform.NewTargets)
+	return g.listChanged(g.log.clean, g.platform.NewTargets)
 }
 
-// readLog is Changed, and leaves the housekeeper stopped.
-func (g *Guest) readLog(read func() error, newTargets func() (int, error)) ([]state.Frame, error) {
-	if err := errors.Join(g.housekeeper.stop(), g.fitBitmap()); err != nil {
-		return nil, err
-	}
-	if err := read(); err != nil {
-		return nil, err
-	}
-	for _, f := range g.marked {
-		g.changed.Set(f)
-	}
-	g.marked = g.marked[:0]
-	targets, err := newTargets()
-	if err != nil {
-		return nil, err
-	}
-	// A balloon that turns round may give up a frame and take it again between two looks. Nothing shows that but a log that marks new pages.
-	turned := targets > 1 || targets == 1 && (g.retargeted || g.physmap.Changing())
-	if g.retargeted = targets > 0; g.retargeted {
-		if err := g.often.Close(); err != nil {
-			return nil, err
+// ChangedSet is to Changed what AllSet is to All.
+func (g *Guest) ChangedSet() (*frameset.Set, error) {
+	defer g.housekeeper.resume(g.often)
+	changed := &frameset.Set{}
+	return changed, g.readLog(g.log.clean, g.platform.NewTargets, func() error {
+		for f := range g.log.bitmap.All() {
+			changed.Add(f)
 		}
-	}
-	if g.list, err = g.physmap.Update(g.changed.Frames(g.list[:0])); err != nil {
-		return nil, err
-	}
-	if (turned || g.turned) && !g.xen.LogsNewPages() { // twice: the guest may not have seen the new target yet
-		g.list = g.physmap.All(g.list[:0])
-	}
-	if g.turned = turned; g.physmap.Changing() {
-		err = g.often.Close()
-	}
+		changed.Add(g.marked...)
+		return g.physmap.UpdateSet(changed)
+	})
+}
+
+// listChanged is Changed, and leaves the housekeeper stopped.
+func (g *Guest) listChanged(read func() error, newTargets func() (int, error)) ([]state.Frame, error) {
+	err := g.readLog(read, newTargets, func() (err error) {
+		slices.Sort(g.marked)
+		g.list, err = g.physmap.Update(g.log.appendWith(g.list[:0], g.marked))
+		return err
+	})
 	return g.list, err
 }
 
-func (g *Guest) cleanLog() error { return g.xen.Clean(g.domain, g.changed) }
+// readLog stops the housekeeper and reads the log. update must give its frames and the marked ones to the physmap.
+func (g *Guest) readLog(read func() error, newTargets func() (int, error), update func() error) error {
+	if err := errors.Join(g.housekeeper.stop(), g.log.fit(g.physmap.End())); err != nil {
+		return err
+	}
+	if g.unseen {
+		g.physmap.Distrust()
+	}
+	g.unseen = true
+	if err := read(); err != nil {
+		return err
+	}
+	targets, err := newTargets()
+	if err != nil {
+		return err
+	}
+	// A balloon that turns round may give up a frame and take it again between two looks. Nothing shows that but a log that marks new pages.
+	turned := targets > 1 || targets == 1 && (g.retargeted || g.physmap.Changing())
+	if (turned || g.turned) && !g.xen.LogsNewPages() { // twice: the guest may not have seen the new target yet
+		g.physmap.Distrust()
+	}
+	if g.turned, g.retargeted = turned, targets > 0; g.retargeted {
+		if err := g.often.Close(); err != nil {
+			return err
+		}
+	}
+	if err := update(); err != nil {
+		return err
+	}
+	if g.marked, g.unseen = g.marked[:0], false; g.physmap.Changing() {
+		return g.often.Close()
+	}
+	return nil
+}
 
 // peekLog reads the log for a transparent checkpoint, and cleans it only if that pays. Xen logs writes to new memory only after a cleaning.
 func (g *Guest) peekLog() error {
-	pages, err := g.xen.Peek(g.domain, g.changed)
-	if err != nil || g.hot.keep(!g.retargeted && !g.turned && !g.physmap.Changing(), pages) {
+	pages, err := g.log.count()
+	if err != nil {
 		return err
 	}
-	return g.cleanLog()
+	if g.hot.keep(!g.retargeted && !g.turned && !g.physmap.Changing(), pages) {
+		return g.log.peek(pages)
+	}
+	return g.log.clean()
 }
 
 // MarkDirty has the next Changed or Take include frames that Changed has returned before.
 func (g *Guest) MarkDirty(frames []state.Frame) { g.marked = append(g.marked, frames...) }
-
-// fitBitmap makes the bitmap of changes as large as the memory map.
-func (g *Guest) fitBitmap() error {
-	if g.changed != nil && g.changed.Len() == g.physmap.End() {
-		return nil
-	}
-	larger, err := hypercall.NewBitmap(g.physmap.End())
-	if err != nil {
-		return fmt.Errorf("domain %d: allocate its dirty page log: %w", g.domain, err)
-	}
-	old := g.changed
-	if g.changed = larger; old == nil {
-		return nil
-	}
-	return old.Free()
-}
 
 // Read adds the frames' pages to pages, and notes where the guest has no memory.
 func (g *Guest) Read(frames []state.Frame, pages *state.Pages) error {
@@ -111,13 +128,13 @@ func (g *Guest) Read(frames []state.Frame, pages *state.Pages) error {
 
 // takePages adds what has changed to pages. The guest is suspended, so every page must be there.
 func (g *Guest) takePages(pages *state.Pages, admit func([]state.Frame) error) error {
-	read, newTargets := g.cleanLog, g.platform.NewTargets
+	read, newTargets := g.log.clean, g.platform.NewTargets
 	if g.unnoticed.stopped != nil {
 		if read = g.peekLog; !g.unnoticed.source.UsedStore() {
 			newTargets = g.platform.NoticedTargets
 		}
 	}
-	frames, err := g.readLog(read, newTargets)
+	frames, err := g.listChanged(read, newTargets)
 	if err == nil {
 		err = admit(frames)
 	}

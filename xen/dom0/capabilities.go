@@ -11,6 +11,7 @@ var (
 	_ capability.FullHost   = (*Dom0)(nil)
 	_ capability.FullDomain = (*domain)(nil)
 	_ capability.FullSource = (*capture.Guest)(nil)
+	_ capability.SetSource  = (*capture.Guest)(nil)
 	_ capability.FullTwin   = (*twin.Twin)(nil)
 	_ capability.FullCard   = (*card)(nil)
 )

@@ -6,13 +6,15 @@ const (
 	dirtyCount = 36
 )
 
-// Peek is Clean, but leaves the log as it is. It also returns how many frames that has.
+// Peek is Clean, but leaves the log as it is. It also returns how many frames that has, and with a nil bitmap does nothing else.
 func (x *Xen) Peek(d Domain, bitmap *Bitmap) (frames int, err error) {
 	err = x.shadow(d, "read the dirty page log", func(b []byte) {
 		order.PutUint32(b, shadowPeek)
 		order.PutUint32(b[4:], shadowFinal)
-		order.PutUint64(b[16:], address(bitmap.memory))
-		order.PutUint64(b[24:], bitmap.frames)
+		if bitmap != nil {
+			order.PutUint64(b[16:], address(bitmap.memory))
+			order.PutUint64(b[24:], bitmap.frames)
+		}
 	}, func(b []byte) { frames = int(order.Uint32(b[dirtyCount:])) })
 	return frames, err
 }

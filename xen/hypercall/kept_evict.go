@@ -36,7 +36,7 @@ func (k *Kept) Tidy() error {
 
 // shrink merges mappings while there are too many, and evicts while that does not help or there are too many pages.
 func (k *Kept) shrink() error {
-	for k.mapped > k.most || len(k.maps) > mapsLimit() {
+	for k.full() || len(k.maps) > mapsLimit() {
 		var err error
 		if small := k.mergeable(); len(small) > 1 {
 			err = k.replace(small, false)
@@ -50,6 +50,9 @@ func (k *Kept) shrink() error {
 	return nil
 }
 
+// full reports whether there are too many pages, or they are too scattered.
+func (k *Kept) full() bool { return k.mapped > k.most || len(k.index.leaves) > mostLeaves }
+
 // byUse orders mappings by the share of their pages that were used again. Of equal ones the newer comes first, so that a scan of
 // more memory than fits does not displace what it will come back to.
 func byUse(a, b *keptMapping) int {
@@ -62,7 +65,7 @@ func byAge(a, b *keptMapping) int { return a.since.Compare(b.since) }
 
 // mergeable returns the smallest mappings, or none if pages have to go anyway.
 func (k *Kept) mergeable() []*keptMapping {
-	if k.mapped > k.most {
+	if k.full() {
 		return nil
 	}
 	return oneBatch(slices.SortedFunc(slices.Values(k.maps), bySize))

@@ -20,8 +20,12 @@ func (s slot) number() int { return int(s >> numberShift) }
 
 func (s slot) place() int { return int(s>>placeShift) % Batch }
 
-// leafFrames is how many frames share a leaf: 2 MiB of the guest cost 2 KiB here.
-const leafFrames = 512
+const (
+	// leafFrames is how many frames share a leaf: 256 KiB of the guest cost about 300 bytes here.
+	leafFrames = 64
+	// mostLeaves bounds the table to about 20 MiB. A large guest may have each of its busy pages in a leaf of its own.
+	mostLeaves = 64 << 10
+)
 
 // slotTable has a slot for every frame. Unlike a map with an entry for each, it keeps neighbours together, and gives the garbage
 // collector next to nothing to scan. The zero value is empty.

@@ -1,8 +1,11 @@
 package hypercall
 
 import (
+	"bytes"
 	"errors"
+	"iter"
 	"math/bits"
+	"slices"
 
 	"golang.org/x/sys/unix"
 
@@ -30,8 +33,8 @@ type Bitmap struct {
 
 // NewBitmap returns one for so many frames. Free gives its memory back.
 func NewBitmap(frames uint64) (*Bitmap, error) {
-	bytes := (frames/8 + 2*state.PageBytes) &^ (state.PageBytes - 1)
-	memory, err := privcmd.Buffer(int(bytes))
+	size := (frames/8 + 2*state.PageBytes) &^ (state.PageBytes - 1)
+	memory, err := privcmd.Buffer(int(size))
 	if err != nil {
 		return nil, err
 	}
@@ -51,15 +54,28 @@ func (b *Bitmap) Set(f state.Frame) {
 }
 
 // Frames appends the frames whose bits are set to list, in rising order.
-func (b *Bitmap) Frames(list []state.Frame) []state.Frame {
-	for word := uint64(0); word*64 < b.frames; word++ {
-		for w := order.Uint64(b.memory[word*8:]); w != 0; w &= w - 1 {
-			if f := word*64 + uint64(bits.TrailingZeros64(w)); f < b.frames {
-				list = append(list, state.Frame(f))
+func (b *Bitmap) Frames(list []state.Frame) []state.Frame { return slices.AppendSeq(list, b.All()) }
+
+// emptyBlock is compared with vector instructions, several times faster than word by word. A large guest's bitmap has little else.
+var emptyBlock [1024]byte
+
+// All yields the frames whose bits are set, in rising order.
+func (b *Bitmap) All() iter.Seq[state.Frame] {
+	return func(yield func(state.Frame) bool) {
+		for first := uint64(0); first < b.frames; first += 8 * uint64(len(emptyBlock)) {
+			block := b.memory[first/8:][:len(emptyBlock)]
+			if bytes.Equal(block, emptyBlock[:]) {
+				continue
+			}
+			for at := 0; at < len(block); at += 8 {
+				for w := order.Uint64(block[at:]); w != 0; w &= w - 1 {
+					if f := first + uint64(at*8+bits.TrailingZeros64(w)); f >= b.frames || !yield(state.Frame(f)) {
+						return
+					}
+				}
 			}
 		}
 	}
-	return list
 }
 
 // Frames returns how many frames a domain's memory reaches over, holes included.

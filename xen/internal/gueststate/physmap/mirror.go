@@ -22,9 +22,8 @@ const headroomPages = 512 << 20 / state.PageBytes
 
 // Mirror gives a paused domain memory where the guest has it, and takes it away elsewhere. It is not safe for concurrent use.
 type Mirror struct {
-	xen      Writer
-	domain   hypercall.Domain
-	present  frameSet
+	memoryMap
+	writer   Writer
 	reserved []state.Frame
 	maxPages uint64 // as the toolstack set it
 	list     []state.Frame
@@ -40,8 +39,8 @@ func NewMirror(x Writer, d hypercall.Domain, reserved []state.Frame) (*Mirror, e
 	if err != nil {
 		return nil, err
 	}
-	m := &Mirror{xen: x, domain: d, reserved: reserved, maxPages: info.MaxPages}
-	if m.present, err = scan(x, d, state.Frame(frames), info.Pages, nil); err != nil {
+	m := &Mirror{memoryMap: memoryMap{xen: x, domain: d}, writer: x, reserved: reserved, maxPages: info.MaxPages}
+	if err := m.scan(state.Frame(frames), info.Pages); err != nil {
 		return nil, err
 	}
 	return m, x.SetMaxPages(d, m.maxPages+headroomPages)
@@ -52,38 +51,42 @@ func (m *Mirror) Reserved(f state.Frame) bool { return slices.Contains(m.reserve
 
 // Release takes away what the domain has in the ranges. If there is any, unmap is called first: a page that dom0 has mapped is not freed.
 func (m *Mirror) Release(absent []state.Range, unmap func() error) error {
-	m.list = m.list[:0]
 	for _, r := range absent {
-		for f := m.present.next(r.First); f < r.End; f = m.present.next(f + 1) {
-			if !m.Reserved(f) {
-				m.list = append(m.list, f)
-				m.present.put(f, false)
+		for f := m.present.Next(r.First); f < r.End; { // in batches: a balloon may have most of a large guest
+			for m.list = m.list[:0]; f < r.End && len(m.list) < hypercall.Batch; f = m.present.Next(f + 1) {
+				if !m.Reserved(f) {
+					m.list = append(m.list, f)
+				}
+			}
+			if len(m.list) == 0 {
+				break
+			}
+			if err := unmap(); err != nil {
+				return err
+			}
+			m.present.Remove(m.list...)
+			if err := m.change(m.writer.Release, "could not be taken from it"); err != nil {
+				return err
 			}
 		}
 	}
-	if len(m.list) == 0 {
-		return nil
-	}
-	if err := unmap(); err != nil {
-		return err
-	}
-	return m.change(m.xen.Release, "could not be taken from it")
+	return nil
 }
 
 // Populate gives the domain memory at those of the frames where it has none.
 func (m *Mirror) Populate(frames []state.Frame) error {
 	m.list = m.list[:0]
 	for _, f := range frames {
-		if m.present.has(f) {
+		if m.present.Has(f) {
 			continue
 		}
 		if err := checkEnd(m.domain, f+1, m.maxPages); err != nil {
 			return err
 		}
 		m.list = append(m.list, f)
-		m.present.put(f, true)
+		m.present.Add(f)
 	}
-	return m.change(m.xen.Populate, "could not be added: this host has no free memory, or the guest has more than its configuration says")
+	return m.change(m.writer.Populate, "could not be added: this host has no free memory, or the guest has more than its configuration says")
 }
 
 // change applies a hypercall to all frames of the list.
@@ -106,5 +109,5 @@ func (m *Mirror) Finish() error {
 	if err != nil {
 		return err
 	}
-	return m.xen.SetMaxPages(m.domain, max(m.maxPages, info.Pages))
+	return m.writer.SetMaxPages(m.domain, max(m.maxPages, info.Pages))
 }

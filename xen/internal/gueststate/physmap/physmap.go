@@ -2,11 +2,10 @@ package physmap
 
 import (
 	"fmt"
-	"math"
-	"math/bits"
 	"slices"
 
 	"holdfast/xen/hypercall"
+	"holdfast/xen/internal/base/frameset"
 	"holdfast/xen/state"
 )
 
@@ -16,9 +15,6 @@ type Reader interface {
 	Frames(d hypercall.Domain) (uint64, error)
 	Present(d hypercall.Domain, frames []state.Frame, present []bool) error
 }
-
-// unbounded ends the range behind a domain's last page.
-const unbounded = state.Frame(math.MaxUint64)
 
 // maxHoleFrames bounds the holes of a domain's map, 1 TiB in all. A guest chooses its highest frame, and each one below costs dom0 memory and time.
 const maxHoleFrames = 1 << 28
@@ -31,106 +27,99 @@ func checkEnd(d hypercall.Domain, end state.Frame, maxPages uint64) error {
 	return nil
 }
 
-// frameSet has a bit for each frame with memory.
-type frameSet []uint64
+// memoryMap is where a domain was last seen to have memory.
+type memoryMap struct {
+	xen     Reader
+	domain  hypercall.Domain
+	present frameset.Set
+	changed func(f state.Frame, present bool) // nil: nobody is told
 
-func (s frameSet) has(f state.Frame) bool {
-	return f/64 < state.Frame(len(s)) && s[f/64]>>(f%64)&1 != 0
+	// For one hypercall. Nothing should be allocated while the guest is suspended.
+	frames  [hypercall.Batch]state.Frame
+	answers [hypercall.Batch]bool
 }
 
-func (s *frameSet) put(f state.Frame, present bool) {
-	if present == s.has(f) {
+func (m *memoryMap) put(f state.Frame, present bool) {
+	switch {
+	case present == m.present.Has(f):
 		return
+	case present:
+		m.present.Add(f)
+	default:
+		m.present.Remove(f)
 	}
-	if lack := int(f/64) + 1 - len(*s); lack > 0 {
-		*s = append(*s, make(frameSet, lack)...)
+	if m.changed != nil {
+		m.changed(f, present)
 	}
-	(*s)[f/64] ^= 1 << (f % 64)
 }
 
-// next returns the first frame of the set from f on, or unbounded.
-func (s frameSet) next(f state.Frame) state.Frame {
-	for ; f/64 < state.Frame(len(s)); f = f | 63 + 1 {
-		if w := s[f/64] >> (f % 64); w != 0 {
-			return f + state.Frame(bits.TrailingZeros64(w))
-		}
-	}
-	return unbounded
-}
-
-// nextAbsent returns the first frame from f on that is not in the set.
-func (s frameSet) nextAbsent(f state.Frame) state.Frame {
-	for ; f/64 < state.Frame(len(s)); f = f | 63 + 1 {
-		if w := ^s[f/64] >> (f % 64); w != 0 {
-			return f + state.Frame(bits.TrailingZeros64(w))
-		}
-	}
-	return f
-}
-
-// without returns the frames of the set that other does not have.
-func (s frameSet) without(other frameSet) frameSet {
-	rest := slices.Clone(s)
-	for i := range min(len(s), len(other)) {
-		rest[i] &^= other[i]
-	}
-	return rest
-}
-
-// appendRange appends the frames of the set that lie in r.
-func (s frameSet) appendRange(list []state.Frame, r state.Range) []state.Frame {
-	for f := s.next(r.First); f < r.End; f = s.next(f + 1) {
-		list = append(list, f)
-	}
-	return list
-}
-
-// batchWords are the words of a set that one hypercall covers.
-const batchWords = hypercall.Batch / 64
-
-// scan returns the frames below end where a domain has memory. It asks about every frame until all of the domain's pages are found, and
-// so has no need to search the hole below 4 GiB, which is far larger than a small guest. It begins where memory was before, and with the
-// RAM from frame 0 on; then it goes down from the end.
-func scan(x Reader, d hypercall.Domain, end state.Frame, pages uint64, before frameSet) (frameSet, error) {
-	batches := int((end + hypercall.Batch - 1) / hypercall.Batch)
-	s, done, found := make(frameSet, batches*batchWords), make([]bool, batches), uint64(0)
-	var frames [hypercall.Batch]state.Frame
-	var present [hypercall.Batch]bool
-	probe := func(batch int) error {
-		for i := range frames {
-			frames[i] = state.Frame(batch*hypercall.Batch + i)
-		}
-		if err := x.Present(d, frames[:], present[:]); err != nil {
+// check looks frames up, and corrects the map.
+func (m *memoryMap) check(frames []state.Frame) error {
+	for batch := range slices.Chunk(frames, hypercall.Batch) {
+		if err := m.xen.Present(m.domain, batch, m.answers[:len(batch)]); err != nil {
 			return err
 		}
-		for i, f := range frames {
-			if present[i] && f < end {
-				s.put(f, true)
-				found++
-			}
-		}
-		done[batch] = true
-		return nil
-	}
-	for batch := range batches {
-		if batch == 0 || before.inBatch(batch) || s.inBatch(batch-1) {
-			if err := probe(batch); err != nil {
-				return nil, err
-			}
+		for i, f := range batch {
+			m.put(f, m.answers[i])
 		}
 	}
-	for batch := batches - 1; batch >= 0 && found != pages; batch-- {
-		if !done[batch] {
-			if err := probe(batch); err != nil {
-				return nil, err
-			}
-		}
-	}
-	return s, nil
+	return nil
 }
 
-// inBatch reports whether the set has a frame in that batch of hypercall.Batch frames.
-func (s frameSet) inBatch(batch int) bool {
-	words := s[min(batch*batchWords, len(s)):min((batch+1)*batchWords, len(s))]
-	return slices.ContainsFunc(words, func(w uint64) bool { return w != 0 })
+func (m *memoryMap) checkSet(set *frameset.Set) error {
+	for f := set.Next(0); f != frameset.None; {
+		batch := set.Append(m.frames[:0], f, hypercall.Batch)
+		if err := m.check(batch); err != nil {
+			return err
+		}
+		f = set.Next(batch[len(batch)-1] + 1)
+	}
+	return nil
+}
+
+// checkHoles checks the frames from f up to end that had no memory.
+func (m *memoryMap) checkHoles(f, end state.Frame) error {
+	for f = m.present.NextAbsent(f); f < end; {
+		batch := m.frames[:0]
+		for ; f < end && len(batch) < hypercall.Batch; f = m.present.NextAbsent(f + 1) {
+			batch = append(batch, f)
+		}
+		if err := m.check(batch); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func batchesBelow(end state.Frame) int { return int((end + hypercall.Batch - 1) / hypercall.Batch) }
+
+// scan checks the frames below end until all of the domain's pages are found, and so has no need to search the hole below 4 GiB, which is
+// far larger than a small guest. It begins where memory was before, and with the RAM from frame 0 on; then it goes down from the end.
+func (m *memoryMap) scan(end state.Frame, pages uint64) error {
+	done := make([]bool, batchesBelow(end))
+	probe := func(batch int) error {
+		first := state.Frame(batch) * hypercall.Batch
+		frames := m.frames[:min(end-first, hypercall.Batch)]
+		for i := range frames {
+			frames[i] = first + state.Frame(i)
+		}
+		done[batch] = true
+		return m.check(frames)
+	}
+	for batch := 0; batch < len(done); batch++ {
+		if err := probe(batch); err != nil {
+			return err
+		}
+		if next := m.present.Next(state.Frame(batch)*hypercall.Batch) / hypercall.Batch; next > state.Frame(batch) {
+			batch = int(min(next, state.Frame(len(done)))) - 1
+		}
+	}
+	for batch := len(done) - 1; batch >= 0 && uint64(m.present.Len()) != pages; batch-- {
+		if !done[batch] {
+			if err := probe(batch); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }

@@ -9,10 +9,12 @@ import (
 	"pgregory.net/rapid"
 
 	"holdfast/xen/hypercall"
+	"holdfast/xen/internal/base/frameset"
 	"holdfast/xen/state"
 )
 
 // p2m is the memory map of a domain as Xen 4.17 keeps it: its dirty log misses frames that come or go, and writes to new ones.
+// With logsNew it is that of Xen 4.19.
 type p2m struct {
 	pages    map[state.Frame]int // content
 	dirty    map[state.Frame]bool
@@ -20,6 +22,7 @@ type p2m struct {
 	end      state.Frame
 	maxPages uint64
 	probes   int
+	logsNew  bool
 }
 
 func newP2M(ram state.Frame) *p2m {
@@ -32,6 +35,19 @@ func newP2M(ram state.Frame) *p2m {
 
 func (p *p2m) add(f state.Frame, content int) {
 	p.pages[f], p.unlogged[f], p.end = content, true, max(p.end, f+1)
+	if p.logsNew {
+		p.dirty[f] = true
+	}
+}
+
+func (p *p2m) LogsNewPages() bool { return p.logsNew }
+
+func nothingMapped() error { return nil }
+
+func allFrames(t *Tracker) []state.Frame {
+	var all frameset.Set
+	t.AddAll(&all)
+	return all.Append(nil, 0, all.Len())
 }
 
 func (p *p2m) write(f state.Frame, content int) {
@@ -98,7 +114,7 @@ type pair struct {
 }
 
 func newPair(t require.TestingT, guest, twin *p2m, reserved ...state.Frame) *pair {
-	tracker, err := Track(guest, 1)
+	tracker, err := Track(guest, 1, nothingMapped)
 	require.NoError(t, err)
 	mirror, err := NewMirror(twin, 2, reserved)
 	require.NoError(t, err)
@@ -129,7 +145,7 @@ func (p *pair) read(frames []state.Frame) *state.Pages {
 // send does what package twin does.
 func (p *pair) send(frames []state.Frame) {
 	pages := p.read(frames)
-	require.NoError(p.t, p.mirror.Release(pages.Absent, func() error { return nil }))
+	require.NoError(p.t, p.mirror.Release(pages.Absent, nothingMapped))
 	require.NoError(p.t, p.mirror.Populate(pages.Frames))
 	for _, f := range pages.Frames {
 		p.twin.pages[f] = p.guest.pages[f]
@@ -182,7 +198,7 @@ func TestTwinEqualsGuestAfterEveryCheckpoint(t *testing.T) {
 		}
 		run()
 		p := newPair(t, guest, newP2M(ramFrames))
-		for batch := range slices.Chunk(p.tracker.All(nil), 700) {
+		for batch := range slices.Chunk(allFrames(p.tracker), 700) {
 			run()
 			p.send(batch)
 		}
@@ -217,7 +233,7 @@ func TestRelocatedRAMIsFound(t *testing.T) {
 	p.guest.add(9000, 5)
 	p.guest.maxPages++
 	p.checkpoint()
-	p.send(p.tracker.All(nil))
+	p.send(allFrames(p.tracker))
 	p.checkpoint()
 	require.False(t, p.tracker.Changing())
 
@@ -240,20 +256,20 @@ func TestSteadyGuestIsNotScanned(t *testing.T) {
 func TestScanFindsEveryPageAndSparesTheHole(t *testing.T) {
 	guest := newP2M(3000)
 	guest.add(0xfefff, 1)
-	tracker, err := Track(guest, 1)
+	tracker, err := Track(guest, 1, nothingMapped)
 	require.NoError(t, err)
-	require.Len(t, tracker.All(nil), 3001)
+	require.Len(t, allFrames(tracker), 3001)
 	require.Less(t, guest.probes, 10_000)
 
 	guest.add(0x50001, 1) // alone in its 2 MiB, far from all others
-	tracker, err = Track(guest, 1)
+	tracker, err = Track(guest, 1, nothingMapped)
 	require.NoError(t, err)
-	require.Contains(t, tracker.All(nil), state.Frame(0x50001))
+	require.Contains(t, allFrames(tracker), state.Frame(0x50001))
 }
 
 func TestRingsOfTheTwinStay(t *testing.T) {
 	p := newPair(t, newP2M(10), newP2M(20), 15)
-	p.send(p.tracker.All(nil))
+	p.send(allFrames(p.tracker))
 	require.Len(t, p.twin.pages, 11)
 	require.Contains(t, p.twin.pages, state.Frame(15))
 }
@@ -274,7 +290,7 @@ func TestGuestCannotExhaustDom0OrTheOtherHost(t *testing.T) {
 
 func TestUpdateOfAnUnchangedMapAllocatesNothing(t *testing.T) {
 	guest := &p2m{pages: map[state.Frame]int{0: 0, 1: 0}, end: 2, maxPages: 2}
-	tracker, err := Track(guest, 1)
+	tracker, err := Track(guest, 1, nothingMapped)
 	require.NoError(t, err)
 	dirty := []state.Frame{0, 1}
 	require.Zero(t, testing.AllocsPerRun(10, func() { _, err = tracker.Update(dirty) })) // its warm-up run ends the rescans

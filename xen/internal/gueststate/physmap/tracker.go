@@ -1,57 +1,86 @@
 package physmap
 
 import (
+	"errors"
+	"fmt"
 	"slices"
 
 	"holdfast/xen/hypercall"
+	"holdfast/xen/internal/base/frameset"
 	"holdfast/xen/state"
 )
 
-// Tracker knows where a running guest has memory. It is not safe for concurrent use.
+// Logger is what a Tracker asks of a hypervisor: hypercall.Xen.
+type Logger interface {
+	Reader
+	LogsNewPages() bool
+}
+
+// Tracker knows where a running guest has memory. It is not safe for concurrent use, except for Search.
 //
 // Xen's dirty log does not tell that: it never marks a frame that loses its memory, and before Xen 4.19 it marks neither a frame that gets
-// some nor writes to it until the log is next cleaned. To look at every frame takes too long for each checkpoint. So the Tracker does that
-// only when there is a sign of change, and then until it finds none:
+// some nor writes to it until the log is next cleaned. So the Tracker looks up the dirty frames, and looks further when there is a sign of
+// change, until it finds none:
 //
 //   - the number of the domain's pages or its highest frame is another one, as after ballooning;
 //   - a dirty frame is not as it was known;
 //   - a sentinel frame is gone. A move keeps the number of pages, but firmware and device model take what they move from the end of a
 //     run of RAM.
 type Tracker struct {
-	xen       Reader
-	domain    hypercall.Domain
-	present   frameSet
-	end       state.Frame
-	info      hypercall.Info // from before the newest look
-	sentinels []state.Frame
-	added     []state.Frame // by the newest scan
-	changing  bool          // the newest Update saw a change
+	memoryMap
+	logsNewPages bool
+	unmap        func() error
+	mostScanned  int
 
-	answers [hypercall.Batch]bool // for asKnown, which must not allocate while the guest is suspended
+	end        state.Frame
+	info       hypercall.Info // from before the newest look
+	sentinels  []state.Frame
+	changing   bool // the newest Update saw a change
+	distrusted bool
+	search     search
+
+	// What the newest Update has found.
+	added   frameset.Set
+	missed  frameset.Set // by the dirty log
+	holeEnd state.Frame  // behind the frame that was last found gone
+	differs bool
 }
 
-// Track looks at every frame of a domain whose dirty log is on. Update must follow before any page is read.
-func Track(x Reader, d hypercall.Domain) (*Tracker, error) {
-	t := &Tracker{xen: x, domain: d, changing: true}
-	var err error
-	if _, t.info, t.end, err = t.measure(); err != nil {
+const (
+	// mostScanned is the largest guest, 1 GiB, whose frames are all looked up at any sign of change. A lookup takes Xen up to about 100 ns.
+	mostScanned = 1 << 30 / state.PageBytes
+	// mostListed is the largest guest, 4 GiB, whose frames are all put into a list.
+	mostListed = 4 << 30 / state.PageBytes
+)
+
+// Track looks at every frame of a domain whose dirty log is on. Update must follow before any page is read. unmap ends the caller's
+// mappings of the domain's pages.
+func Track(x Logger, d hypercall.Domain, unmap func() error) (*Tracker, error) {
+	t := &Tracker{memoryMap: memoryMap{xen: x, domain: d}, logsNewPages: x.LogsNewPages(), unmap: unmap, mostScanned: mostScanned, changing: true}
+	if err := t.measure(); err != nil {
 		return nil, err
 	}
-	t.present, err = scan(x, d, t.end, t.info.Pages, nil)
+	err := t.scanAll()
+	t.changed = t.note
 	return t, err
 }
 
-// measure reports whether the size of the domain is still the same.
-func (t *Tracker) measure() (same bool, info hypercall.Info, end state.Frame, err error) {
-	if info, err = t.xen.Info(t.domain); err != nil {
-		return false, info, 0, err
+// measure reads the size of the domain.
+func (t *Tracker) measure() error {
+	info, err := t.xen.Info(t.domain)
+	if err != nil {
+		return err
 	}
 	frames, err := t.xen.Frames(t.domain)
 	if err != nil {
-		return false, info, 0, err
+		return err
 	}
-	end = max(t.end, state.Frame(frames))
-	return info.Pages == t.info.Pages && end == t.end, info, end, checkEnd(t.domain, end, info.MaxPages)
+	end := max(t.end, state.Frame(frames))
+	if err := checkEnd(t.domain, end, info.MaxPages); err != nil {
+		return err
+	}
+	t.info, t.end = info, end
+	return nil
 }
 
 // End returns how many frames the map reaches over.
@@ -62,59 +91,112 @@ func (t *Tracker) Pages() uint64 { return t.info.Pages }
 
 // Changing reports whether the map changed lately, or the guest still has more than its limit and will give up pages.
 // Meanwhile no page should stay mapped: the domain would count it as its own even after it has given it up.
-func (t *Tracker) Changing() bool { return t.changing || t.info.Pages > t.info.MaxPages }
+func (t *Tracker) Changing() bool {
+	return t.changing || t.search.unsettled || t.info.Pages > t.info.MaxPages
+}
 
-// Update follows each cleaning of the dirty log. It adds to the dirty frames those that the log misses, and returns all in rising order.
-// Of a new hole it adds the first frame.
+// Distrust says that frames may have got memory without any trace. The next Update names all of them.
+func (t *Tracker) Distrust() { t.distrusted = true }
+
+// Lost takes a frame that could not be mapped while the guest ran. The next Update names it again.
+func (t *Tracker) Lost(f state.Frame) {
+	t.added.Add(f)
+	t.changing = true
+}
+
+// Update follows each reading of the dirty log, whose frames are in rising order. It adds those that the log misses, and returns all in that
+// order. Of a new hole it adds the first frame. While the guest is stopped, Filter is exact about each frame that is returned.
 func (t *Tracker) Update(dirty []state.Frame) ([]state.Frame, error) {
-	same, info, end, err := t.measure()
-	if err != nil {
-		return nil, err
-	}
-	t.info, t.end = info, end
-	if same = same && !t.changing; same {
-		if same, err = t.asKnown(dirty); err == nil && same {
-			same, err = t.asKnown(t.sentinels)
-		}
-	}
-	if t.changing = !same; err != nil || same {
+	all, err := t.update(func() error { return t.check(dirty) })
+	switch {
+	case err != nil || !all && t.missed.Len() == 0:
 		return dirty, err
+	case all && t.present.Len() > mostListed:
+		return nil, fmt.Errorf("domain %d: it may have taken back memory that it gave up a moment ago, so all of it is copied again", t.domain)
+	case all:
+		t.AddAll(&t.missed)
 	}
-	return t.rescan(dirty)
-}
-
-// asKnown reports whether all of the frames have memory, or none, as they had at the newest scan.
-func (t *Tracker) asKnown(frames []state.Frame) (bool, error) {
-	for batch := range slices.Chunk(frames, hypercall.Batch) {
-		if err := t.xen.Present(t.domain, batch, t.answers[:len(batch)]); err != nil {
-			return false, err
-		}
-		for i, f := range batch {
-			if t.present.has(f) != t.answers[i] {
-				return false, nil
-			}
-		}
-	}
-	return true, nil
-}
-
-func (t *Tracker) rescan(dirty []state.Frame) ([]state.Frame, error) {
-	now, err := scan(t.xen, t.domain, t.end, t.info.Pages, t.present)
-	if err != nil {
-		return nil, err
-	}
-	dirty = append(dirty, t.added...) // once more: they may have come after the log was cleaned, and been written unnoticed
-	t.added = now.without(t.present).appendRange(t.added[:0], state.Range{End: t.end})
-	dirty = append(dirty, t.added...)
-	removed := t.present.without(now)
-	for f := removed.next(0); f != unbounded; f = removed.next(now.next(f)) {
-		dirty = append(dirty, f)
-	}
-	t.changing = len(t.added) > 0 || removed.next(0) != unbounded
-	t.present = now
-	t.chooseSentinels()
+	dirty = t.missed.Append(dirty, 0, t.missed.Len())
 	slices.Sort(dirty)
 	return slices.Compact(dirty), nil
+}
+
+// UpdateSet is Update for a running guest that may have dirtied much of its memory.
+func (t *Tracker) UpdateSet(dirty *frameset.Set) error {
+	all, err := t.update(func() error { return t.checkSet(dirty) })
+	if dirty.AddSet(&t.missed); all {
+		t.AddAll(dirty)
+	}
+	return err
+}
+
+// update brings the map up to date and fills missed. It reports whether any frame may have changed besides.
+func (t *Tracker) update(checkDirty func() error) (all bool, err error) {
+	again := t.added // they may have come after the log was cleaned, and been written unnoticed
+	t.added, t.missed, t.holeEnd, t.differs = frameset.Set{}, frameset.Set{}, frameset.None, false
+	t.missed.AddSet(&again)
+	for _, f := range t.search.gone { // first, so that one which is back is found like any new frame
+		t.put(f, false)
+	}
+	t.search.gone = t.search.gone[:0]
+	pages, end := t.info.Pages, t.end
+	if err := errors.Join(checkDirty(), t.checkSet(&again), t.check(t.sentinels), t.measure()); err != nil {
+		return false, err
+	}
+	if t.changing || t.differs || t.distrusted || t.info.Pages != pages || t.end != end {
+		if err := errors.Join(t.unmap(), t.measure()); err != nil { // a mapped page that was given up would hide one that is added later
+			return false, err
+		}
+		all = t.distrusted || !t.logsNewPages && t.search.unsettled && t.info.Pages > pages
+		if err := t.look(pages, end, all); err != nil {
+			return false, err
+		}
+		t.missed.AddSet(&t.added)
+		t.chooseSentinels()
+	}
+	t.changing, t.distrusted, t.search.unsettled = t.differs, false, t.search.left > 0
+	return all, nil
+}
+
+// note takes a frame that was not as it was known.
+func (t *Tracker) note(f state.Frame, present bool) {
+	if t.differs = true; present {
+		t.added.Add(f)
+		return
+	}
+	if f != t.holeEnd {
+		t.missed.Add(f)
+	}
+	t.holeEnd = f + 1
+}
+
+// look finds each frame that has got memory since the domain had so many pages, up to that end. If it is cheap or necessary, it also finds
+// each that has lost some. Otherwise it leaves those to Search.
+func (t *Tracker) look(pages uint64, end state.Frame, all bool) error {
+	first, holes := state.Frame(0), int(t.end)-t.present.Len()
+	if t.logsNewPages && !t.distrusted {
+		first, holes = end, int(t.end-end) // the log was read only up to there
+	}
+	if known := t.present.Len(); known <= max(t.mostScanned, holes) || all && known <= mostListed {
+		return t.scanAll()
+	}
+	if err := t.checkHoles(first, t.end); err != nil {
+		return err
+	}
+	// Memory that has moved must leave the twin at once: it would hide a device that the guest puts there.
+	if t.added.Len() > 0 && slices.ContainsFunc(t.sentinels, func(f state.Frame) bool { return !t.present.Has(f) }) {
+		return t.scanAll()
+	}
+	now, err := t.xen.Info(t.domain) // a running guest may have added some of those frames since it was measured
+	if t.distrusted || t.info.Pages < pages || now.Pages < pages+uint64(t.added.Len()) || t.search.left > 0 && t.end != end {
+		t.search.left = batchesBelow(t.end)
+	}
+	return err
+}
+
+func (t *Tracker) scanAll() error {
+	t.search.left = 0
+	return t.scan(t.end, t.info.Pages)
 }
 
 const (
@@ -122,41 +204,46 @@ const (
 	sentinelStep = 256
 	// sentinelSpan is how far from the end of a run they reach, 512 MiB: the largest video memory has 256, and ROMs lie behind it.
 	sentinelSpan = 512 * sentinelStep
+	// lowEnd is 4 GiB.
+	lowEnd = 4 << 30 / state.PageBytes
 )
 
-// chooseSentinels picks frames at the end of each long run. Only a guest with firmware and device model has memory that moves.
+// chooseSentinels picks frames at the end of long runs. Only a guest with firmware and device model has memory that moves, and it has that
+// below 4 GiB or at the end of its RAM. The runs between those are the balloon's work, and may be very many.
 func (t *Tracker) chooseSentinels() {
 	t.sentinels = t.sentinels[:0]
 	if !t.info.Emulated {
 		return
 	}
-	for first := t.present.next(0); first != unbounded; {
-		end := t.present.nextAbsent(first)
+	top := t.present.Nth(max(t.present.Len()-sentinelSpan, 0))
+	for first := t.present.Next(0); first != frameset.None; {
+		end := t.present.NextAbsent(first)
 		for back := state.Frame(0); back+sentinelStep <= min(end-first, sentinelSpan); back += sentinelStep {
 			t.sentinels = append(t.sentinels, end-1-back)
 		}
-		first = t.present.next(end)
+		if end >= lowEnd {
+			end = max(end, top)
+		}
+		first = t.present.Next(end)
 	}
 }
 
-// Lost takes a frame that could not be mapped while the guest ran. The next Update names it again.
-func (t *Tracker) Lost(f state.Frame) { t.added, t.changing = append(t.added, f), true }
-
-// All appends the frames with memory to list, and frame 0 in any case. Filter finds every hole from these.
-func (t *Tracker) All(list []state.Frame) []state.Frame {
-	return t.present.appendRange(append(list, 0), state.Range{First: 1, End: t.end})
+// AddAll adds the frames with memory to a set, and frame 0 in any case. Filter finds every hole from these.
+func (t *Tracker) AddAll(set *frameset.Set) {
+	set.AddSet(&t.present)
+	set.Add(0)
 }
 
 // Filter appends those of the frames that have memory to list. It notes the others in pages as absent, and the hole that follows any frame.
 func (t *Tracker) Filter(list, frames []state.Frame, pages *state.Pages) []state.Frame {
 	var hole state.Range // the newest one: many frames may lie in it
 	for _, f := range frames {
-		if t.present.has(f) {
+		if t.present.Has(f) {
 			list = append(list, f)
 			f++
 		}
-		if !t.present.has(f) && (f < hole.First || f >= hole.End) {
-			hole = state.Range{First: f, End: t.present.next(f)}
+		if !t.present.Has(f) && (f < hole.First || f >= hole.End) {
+			hole = state.Range{First: f, End: t.present.Next(f)}
 			pages.AddAbsent(hole)
 		}
 	}

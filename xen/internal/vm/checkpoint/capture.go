@@ -8,6 +8,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/api"
+	"holdfast/xen/internal/base/frameset"
 	"holdfast/xen/replica"
 	"holdfast/xen/state"
 )
@@ -95,23 +96,25 @@ func (c *copier) suspend() error {
 }
 
 // stage copies the state of the suspended guest, if its pages fit into the budget. full adds what the first copy left. Afterwards
-// c.missing, c.earlier and c.ahead have all that the twin would lack without this checkpoint and the one before.
+// c.missing, c.newest, c.earlier and c.ahead have all that the twin would lack without this checkpoint and the one before.
 func (c *copier) stage(full bool) (machine state.Machine, err error) {
-	if !full {
-		c.earlier, c.missing = c.missing, c.earlier[:0] // the last checkpoint but one is acknowledged
+	if full {
+		c.missing.Add(c.newest...)
+	} else {
+		c.earlier, c.newest = c.newest, c.earlier[:0] // the last checkpoint but one is acknowledged
 	}
-	if err := c.reserveCheckpoint(len(c.missing), 0); err != nil {
+	if err := c.reserveCheckpoint(c.missing.Len(), 0); err != nil {
 		return machine, err
 	}
-	c.pages.Grow(len(c.missing))
-	if err := c.memory.Read(c.missing, &c.pages); err != nil {
+	c.pages.Grow(c.missing.Len())
+	if err := c.memory.Read(c.missing.Append(nil, 0, c.missing.Len()), &c.pages); err != nil {
 		return machine, err
 	}
 	if guest := c.memory.Throttler; guest != nil {
 		machine, err = guest.TakeWithin(&c.pages, func(changed []state.Frame) error {
 			err := c.reserveCheckpoint(c.pages.Len()+len(changed), 0)
 			if err != nil {
-				c.addMissing(changed)
+				c.missing.Add(changed...)
 			}
 			return err
 		})
@@ -120,7 +123,7 @@ func (c *copier) stage(full bool) (machine state.Machine, err error) {
 	}
 	switch {
 	case err == nil:
-		c.missing = append(c.pages.AppendFrames(c.missing[:0]), c.ahead.sent...)
+		c.missing, c.newest = frameset.Set{}, append(c.pages.AppendFrames(c.newest[:0]), c.ahead.sent...)
 	case !errors.Is(err, replica.ErrTooLarge):
 		c.twin = 0 // what was dirtied is no longer known
 	}

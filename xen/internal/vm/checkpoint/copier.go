@@ -10,6 +10,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/api"
 	"holdfast/xen/internal/base/capability"
+	"holdfast/xen/internal/base/frameset"
 	"holdfast/xen/replica"
 	"holdfast/xen/state"
 )
@@ -25,9 +26,10 @@ type copier struct {
 	allowed     bool               // memory may stop the guest transparently
 	pages       state.Pages
 	buffers     sendBuffers
-	twin        uint64        // the twin that has the guest's memory, but for missing and what was dirtied since; 0: none
-	missing     []state.Frame // pages that the twin may lack
-	earlier     []state.Frame // more of them: those of the checkpoint before the newest one
+	twin        uint64        // the twin that has the guest's memory, but for the next three and what was dirtied since; 0: none
+	missing     frameset.Set  // pages that a first copy has to send
+	newest      []state.Frame // those of the newest checkpoint
+	earlier     []state.Frame // and of the one before
 	ahead       ahead
 	dirtyLimit  int           // dirty pages above which a round of the first copy ends early; 0: no limit
 	unannounced model.Epoch   // the checkpoint whose data is under way, and whose message is not
@@ -88,8 +90,8 @@ func (c *copier) stopSending() {
 		sender.Close()
 	}
 	c.unannounced = 0
-	c.addMissing(slices.Concat(c.earlier, c.ahead.pending, c.ahead.sent))
-	c.earlier = c.earlier[:0]
+	c.missing.Add(slices.Concat(c.newest, c.earlier, c.ahead.pending, c.ahead.sent)...)
+	c.newest, c.earlier = nil, nil
 	c.ahead.begin(0)
 	c.releaseBuffers()
 }
@@ -101,12 +103,20 @@ func (c *copier) close() {
 	c.methods.reset()
 	if c.memory != nil {
 		c.Env.Failed("stop logging dirty pages", c.memory.Close())
-		c.memory, c.twin, c.allowed = nil, 0, false
+		c.memory, c.twin, c.missing, c.allowed = nil, 0, frameset.Set{}, false
 	}
 }
 
-// addMissing adds frames to those that the twin may lack.
-func (c *copier) addMissing(frames []state.Frame) { c.missing = union(c.missing, frames) }
+// addChanged adds the frames that were dirtied to the missing ones. It is changed for a first copy, in which they may be most of the guest.
+func (c *copier) addChanged() error {
+	changed, err := c.memory.ChangedSet()
+	if err != nil {
+		c.twin = 0
+		return err
+	}
+	c.missing.AddSet(changed)
+	return nil
+}
 
 // changed returns the frames that were dirtied since the last call. After an error the twin needs a full copy.
 func (c *copier) changed() ([]state.Frame, error) {

@@ -73,6 +73,11 @@ func firstCopyHeap(t testing.TB, pages state.Frame) float64 {
 	return float64(peak-before) / (1 << 20)
 }
 
+// A list of its frames would take 32 MiB, and the copy's own buffers take up to 20.
+func TestFirstCopyDoesNotListAllFrames(t *testing.T) {
+	require.Less(t, firstCopyHeap(t, 16<<30/state.PageBytes), 32.0)
+}
+
 func BenchmarkLargeFirstCopy(b *testing.B) {
 	for range b.N {
 		b.ReportMetric(firstCopyHeap(b, 256<<30/state.PageBytes), "peak-heap-MiB")

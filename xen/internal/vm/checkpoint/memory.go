@@ -119,7 +119,7 @@ func (c *copier) beginCheckpoint(full bool) {
 		b.queued = 0
 	}
 	if full {
-		expected += len(c.missing)
+		expected += c.missing.Len()
 	}
 	c.pages.Reset()
 	if b.staged = min(b.staged, c.pages.Room()); b.staged > limit {

@@ -88,7 +88,5 @@ func (c *copier) awaitVerification() error {
 			return err
 		}
 	}
-	changed, err := c.changed()
-	c.addMissing(changed)
-	return err
+	return c.addChanged()
 }

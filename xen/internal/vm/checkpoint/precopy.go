@@ -2,13 +2,13 @@ package checkpoint
 
 import (
 	"errors"
-	"slices"
 	"time"
 
 	"holdfast/engine/model"
 	"holdfast/xen/api"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/base/capability"
+	"holdfast/xen/internal/base/frameset"
 	"holdfast/xen/internal/core/node"
 	"holdfast/xen/state"
 )
@@ -31,19 +31,16 @@ func (c *copier) firstCopy(session uint64, to model.NodeID) (err error) {
 		return err
 	}
 	c.chooseMethod()
-	changed, err := c.changed()
-	if err != nil {
+	if err := c.addChanged(); err != nil {
 		return err
 	}
-	if twin == c.twin {
-		c.addMissing(changed)
-		return c.converge()
+	if twin != c.twin {
+		all, err := c.memory.AllSet()
+		if err != nil {
+			return err
+		}
+		c.twin, c.missing = twin, *all
 	}
-	all, err := c.memory.All()
-	if err != nil {
-		return err
-	}
-	c.twin, c.missing = twin, append(c.missing[:0], all...)
 	return c.converge()
 }
 
@@ -74,15 +71,17 @@ const (
 	copyStall = 2 * time.Second
 	// sentPerDirty is how many pages are sent for each one that a throttled guest may dirty. The rest then costs a third more to send.
 	sentPerDirty = 4
+	// outrunPoll is how often a round counts the dirty pages. Xen pauses the guest for each count.
+	outrunPoll = 50 * time.Millisecond
 )
 
 // converge sends the missing pages while the guest runs, then those dirtied meanwhile, until the rest fits well into a checkpoint and
 // is small or stops shrinking. Once a round cannot halve a rest that does not fit, it ends early and the guest is throttled.
 func (c *copier) converge() error {
-	c.progress.begin(len(c.missing))
+	c.progress.begin(c.missing.Len())
 	defer c.progress.begin(0)
 	for round, throttled, waited := 1, false, false; ; round++ {
-		before := len(c.missing)
+		before := c.missing.Len()
 		c.Env.Node.Log().Info("copying memory", "vm", c.Env.Name, "round", round, "pages", before, "throttled", throttled)
 		if err := c.reserveWindow(); err != nil {
 			return err
@@ -93,12 +92,10 @@ func (c *copier) converge() error {
 		if err := c.copyRound(); err != nil {
 			return err
 		}
-		changed, err := c.changed()
-		if err != nil {
+		if err := c.addChanged(); err != nil {
 			return err
 		}
-		c.addMissing(changed)
-		rest, limit := len(c.missing), c.pageLimit(c.sender.Load())
+		rest, limit := c.missing.Len(), c.pageLimit(c.sender.Load())
 		stuck := rest*100 > before*stuckPercent
 		converged := rest <= limit/2 && (rest <= fewPages || stuck || throttled)
 		sent := c.progress.done.Load()
@@ -121,15 +118,17 @@ func (c *copier) converge() error {
 }
 
 // copyRound sends the missing pages, unless the guest outruns it, and returns when the twin has them. Pages that are not confirmed
-// stay in the list.
+// stay in the set.
 func (c *copier) copyRound() error {
 	type batch struct {
-		frames int
+		frames []state.Frame
 		parts  uint64 // it has arrived when so many are confirmed
 	}
 	var inFlight []batch
-	sender, unsent := c.sender.Load(), c.missing
-	for some := range slices.Chunk(c.missing, state.PartPages) {
+	var polled time.Time
+	sender := c.sender.Load()
+	for next := c.missing.Next(0); next != frameset.None; {
+		some := c.missing.Append(make([]state.Frame, 0, state.PartPages), next, state.PartPages)
 		c.pages.Reset()
 		if err := c.memory.Read(some, &c.pages); err != nil {
 			return err
@@ -137,22 +136,26 @@ func (c *copier) copyRound() error {
 		if err := sender.Copy(&c.pages); err != nil {
 			return err
 		}
-		if unsent = unsent[len(some):]; c.progress.add(len(some)) {
+		if next = c.missing.Next(some[len(some)-1] + 1); c.progress.add(len(some)) {
 			c.Env.At(api.StageMemoryHalfway)
 		}
 		queued, confirmed := sender.Parts()
-		inFlight = append(inFlight, batch{len(some), queued})
+		inFlight = append(inFlight, batch{some, queued})
 		for ; len(inFlight) > 0 && inFlight[0].parts <= confirmed; inFlight = inFlight[1:] {
-			c.missing = c.missing[inFlight[0].frames:]
+			c.missing.Remove(inFlight[0].frames...)
 		}
-		if c.outrun() {
-			break
+		if time.Since(polled) >= outrunPoll {
+			if polled = time.Now(); c.outrun() {
+				break
+			}
 		}
 	}
 	if err := sender.Flush(); err != nil {
 		return err
 	}
-	c.missing = unsent
+	for _, confirmed := range inFlight {
+		c.missing.Remove(confirmed.frames...)
+	}
 	return nil
 }
 

@@ -58,7 +58,7 @@ func TestWhatWasNotConfirmedIsStillLacking(t *testing.T) {
 	for f := range state.Frame(end) {
 		all = append(all, f)
 	}
-	c.missing = append(c.missing, all...)
+	c.missing.Add(all...)
 	require.ErrorIs(t, c.copyRound(), replica.ErrClosed)
-	require.True(t, slices.Equal(all[:memory], c.missing[:min(memory, len(c.missing))]), "%d frames are left", len(c.missing))
+	require.True(t, slices.Equal(all[:memory], c.missing.Append(nil, 0, memory)), "%d frames are left", c.missing.Len())
 }
