@@ -3,11 +3,13 @@ package operate
 import (
 	"errors"
 	"math/rand/v2"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 )
 
@@ -29,6 +31,30 @@ func TestFailBackWaitsForItsBacklog(t *testing.T) {
 
 		succeeds(t, s.C, "recovery", "add", "db", "--bandwidth", "100mbit")
 		succeeds(t, s.C, "fail-back", "db", "--when-ready")
+	})
+}
+
+// Until the copy at its own site has caught up, a VM cannot fail back. Once it is stopped, it cannot either.
+func TestStatusSaysWhatKeepsAVMFromFailingBack(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		s := newTwoSites(t)
+		s.loseSite()
+		s.regainSite()
+		awaitToDo := func(text string) {
+			s.C.Await(func(s *v1.StatusResponse) bool { return strings.Contains(strings.Join(s.ToDo, "\n"), text) })
+		}
+		succeeds(t, s.C, "recovery", "add", "db", "--rpo", "5s", "--bandwidth", "128kbit", "--when-ready")
+		time.Sleep(3 * time.Second)
+		data, c := make([]byte, diskBlocks*blockBytes), s.dial(s.C)
+		_, _ = rand.NewChaCha8([32]byte{}).Read(data)
+		require.NoError(t, errors.Join(c.Write(0, data), c.Close()))
+		awaitToDo("the recovery copy of db on a is older than its target")
+
+		succeeds(t, s.C, "recovery", "add", "db", "--bandwidth", "100mbit")
+		succeeds(t, s.C, "stop", "db")
+		awaitToDo("db is off on its recovery host c, and can return to a only while it runs. Start it first: holdfast start db")
+		succeeds(t, s.C, "start", "db")
+		awaitToDo("holdfast fail-back db")
 	})
 }
 

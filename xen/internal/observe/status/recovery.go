@@ -112,9 +112,12 @@ func (w *view) recoveryToDo(c *pool.Config, v *v1.VM) string {
 	case r.FailedOver && r.State == v1.Recovery_ON_TARGET:
 		return fmt.Sprintf("%s runs on its recovery host %s, and %s has caught up. To return it, with one reboot: %s",
 			v.Name, v.RunsOn, v.RecoveryCopy, api.Command("fail-back", v.Name))
-	case r.FailedOver:
+	case r.FailedOver && !w.heard.Has(c.Recovery):
 	case r.State != v1.Recovery_FIRST_COPY && late && w.recoveryBehind(c):
 		return fmt.Sprintf("%s is off, and its recovery copy on %s may lack its last writes. Check the link to %[2]s, and its disk.", v.Name, v.RecoveryCopy)
+	case r.FailedOver && c.Off:
+		return fmt.Sprintf("%s is off on its recovery host %s, and can return to %s only while it runs. Start it first: %s",
+			v.Name, v.RunsOn, v.RecoveryCopy, api.Command("start", v.Name))
 	case r.State == v1.Recovery_LATE && r.BandwidthBitsPerSecond != 0:
 		return fmt.Sprintf("%s Check the link to %s, its disk, and the limit of %s.",
 			describeLateness(v), v.RecoveryCopy, api.BitRate(r.BandwidthBitsPerSecond))
