@@ -49,6 +49,8 @@ type Copy struct {
 	blind model.Bitmap // extents whose sums count for nothing: those that the last loss of power found in the write intent
 	some  bool         // there are any
 
+	lastHole byteRange // see inHole
+
 	failed error // why something written may never be durable; nil: all of it can be
 	told   bool  // a flush has failed for that
 }

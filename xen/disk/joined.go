@@ -2,6 +2,7 @@ package disk
 
 import (
 	"errors"
+	"math"
 	"sync"
 
 	"holdfast/xen/disk/device"
@@ -70,6 +71,18 @@ func (j *joined) Discard(at, size int64) error {
 		}
 	}
 	return nil
+}
+
+// NextData is device.NextData.
+func (j *joined) NextData(at int64) int64 {
+	for _, p := range j.parts {
+		if in := max(0, at-p.At); in < p.Size {
+			if next := device.NextData(j.disks[p.Disk], p.From+in) - p.From; next < p.Size {
+				return p.At + next
+			}
+		}
+	}
+	return math.MaxInt64
 }
 
 // Sync makes all disks durable at once: who waits for that waits for the slowest.

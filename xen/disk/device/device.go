@@ -274,26 +274,13 @@ func IsBlank(data []byte) bool { return data[0] == 0 && bytes.Equal(data[1:], da
 
 // untouched reports whether a part of a file was never written to, and has zeros. That it has is read: file systems have been known to call fresh data a hole.
 func (f *file) untouched(at, size int64) bool {
-	if !f.hole(at, size) {
+	if !IsHole(f, at, size) {
 		return false
 	}
 	b := make([]byte, size)
 	_, err := f.ReadAt(b, at)
 	f.Evict(at, size)
 	return err == nil && IsBlank(b)
-}
-
-// hole reports whether the file system says that a part has no data. Of a device it never does.
-func (f *file) hole(at, size int64) (yes bool) {
-	raw, err := f.SyscallConn()
-	if err != nil {
-		return false
-	}
-	err = raw.Control(func(fd uintptr) {
-		next, err := unix.Seek(int(fd), at, unix.SEEK_DATA)
-		yes = errors.Is(err, unix.ENXIO) || err == nil && next >= at+size
-	})
-	return yes && err == nil
 }
 
 // Evict has the kernel forget what it remembers of a place, so that the next read is of the medium itself. What is not there yet it keeps.

@@ -34,9 +34,3 @@ func (readOnly) Open(path string, size int64) (Device, error) {
 	}
 	return d, nil
 }
-
-// IsHole reports whether the file system says that a range has no data. It never does for a block device.
-func IsHole(d Device, at, size int64) bool {
-	f, is := d.(*file)
-	return is && !f.blockDevice && f.hole(at, size)
-}

@@ -6,6 +6,7 @@ import (
 	"holdfast/engine/mirror"
 	"holdfast/engine/model"
 	"holdfast/xen/disk"
+	"holdfast/xen/disk/sums"
 	"holdfast/xen/internal/vm/recovery"
 )
 
@@ -20,11 +21,14 @@ func (v *Volume) overwritePermit(e *model.Effect) (permit mirror.Permit) {
 	return permit
 }
 
-func overwriteExtent(permit mirror.Permit, c *disk.Copy, extent uint32, data []byte, unsure bool) error {
+func overwriteExtent(permit mirror.Permit, c *disk.Copy, extent uint32, data sums.Data, unsure bool) error {
 	if err := permit.Check(); err != nil {
 		return err
 	}
-	return c.WriteExtent(extent, data, unsure)
+	if data.Discard {
+		return c.ZeroExtent(extent, unsure)
+	}
+	return c.WriteExtent(extent, data.Bytes, unsure)
 }
 
 // storeInJournal stores an entry for a recovery copy. whole says that it is the given extent.

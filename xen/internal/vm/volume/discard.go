@@ -9,6 +9,8 @@ import (
 
 // To the engine a guest's discard is a write, with the same ordering, write intent and epochs. Each copy makes the range read as zeros.
 // The MsgWrite of a discard has no data. A secondary that understands this sets FlagOn in its MsgIntent.
+//
+// An extent of zeros travels without data too: in any MsgCopy, and in the answer to a MsgRead with FlagOn.
 
 const (
 	// discardPiece is the largest piece of a discard. It ends well within the timeout of a disk.
@@ -17,9 +19,9 @@ const (
 	heldDiscardRate = 256 << 20
 )
 
-// AnnounceDiscards must see each outgoing message that Send does not take. It tells the primary that this release supports discards.
+// AnnounceDiscards must see each outgoing message that Send does not take. It tells the peer that this release supports discards.
 func AnnounceDiscards(m *model.Message) {
-	if m.Kind == model.MsgIntent {
+	if m.Kind == model.MsgIntent || m.Kind == model.MsgRead && m.Flags.Has(model.FlagFull) {
 		m.Flags |= model.FlagOn
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"holdfast/engine/planted"
 	"holdfast/xen/api"
 	"holdfast/xen/disk"
+	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/sums"
 	"holdfast/xen/internal/vm/vmenv"
 )
@@ -131,32 +132,55 @@ func (v *Volume) writeForPeer(e *model.Effect) {
 
 func (v *Volume) readForPeer(e *model.Effect) {
 	if e.Flags.Has(model.FlagFull) { // the peer copies a whole extent
-		v.readExtent(e.ID, uint32(e.IO.Sector/uint64(v.head.ExtentSectors)), &v.payloads.reads, uint64(e.Seq))
+		v.readExtent(e.ID, uint32(e.IO.Sector/uint64(v.head.ExtentSectors)), &v.payloads.reads, uint64(e.Seq), e.Flags.Has(model.FlagOn))
 	} else {
 		v.read(e.ID, e.IO, uint64(e.Seq))
 	}
 }
 
 func (v *Volume) readForResync(e *model.Effect) {
-	v.readExtent(e.ID, e.Count, &v.payloads.extents, e.ID)
+	v.readExtent(e.ID, e.Count, &v.payloads.extents, e.ID, true)
 }
 
 // read reads sectors, and keeps them among the reads under key.
 func (v *Volume) read(id uint64, io model.IO, key uint64) {
 	// Earlier releases also ask for whole extents this way, and the last extent ends with the disk.
 	size := min(int64(io.Count)*disk.Sector, v.head.Size-int64(io.Sector)*disk.Sector)
-	v.readInto(id, &v.payloads.reads, key, func(c *disk.Copy) ([]byte, error) {
+	v.readInto(id, &v.payloads.reads, key, func(c *disk.Copy) (sums.Data, error) {
 		data := make([]byte, size)
-		return data, c.Read(io.Sector, data)
+		return sums.Data{Bytes: data}, c.Read(io.Sector, data)
 	})
 }
 
-func (v *Volume) readExtent(id uint64, extent uint32, into *payloadCache, key uint64) {
-	v.readInto(id, into, key, func(c *disk.Copy) ([]byte, error) { return c.ReadExtent(extent) })
+// readExtent reads an extent for a resync. skipZeros says that the peer takes a message without data for zeros.
+func (v *Volume) readExtent(id uint64, extent uint32, into *payloadCache, key uint64, skipZeros bool) {
+	v.readInto(id, into, key, func(c *disk.Copy) (sums.Data, error) {
+		read := func() (data sums.Data, err error) {
+			data.Bytes, err = c.ReadExtent(extent)
+			return data, err
+		}
+		if skipZeros {
+			return readUnlessZeros(c, extent, read)
+		}
+		return read()
+	})
 }
 
-func (v *Volume) readInto(id uint64, into *payloadCache, key uint64, read func(*disk.Copy) ([]byte, error)) {
-	var data []byte
+// readUnlessZeros returns an extent as read does, or a discard if it has only zeros. It does not read a hole.
+func readUnlessZeros(c *disk.Copy, extent uint32, read func() (sums.Data, error)) (sums.Data, error) {
+	if c.SparseExtent(extent) {
+		return sums.Data{Discard: true}, nil
+	}
+	data, err := read()
+	if err == nil && device.IsBlank(data.Bytes) {
+		data.Lease.Release()
+		data = sums.Data{Discard: true}
+	}
+	return data, err
+}
+
+func (v *Volume) readInto(id uint64, into *payloadCache, key uint64, read func(*disk.Copy) (sums.Data, error)) {
+	var data sums.Data
 	v.start(operation{
 		do: func(c *disk.Copy) (err error) {
 			data, err = read(c)
@@ -164,7 +188,7 @@ func (v *Volume) readInto(id uint64, into *payloadCache, key uint64, read func(*
 		},
 		done: func(err error) {
 			if err == nil {
-				v.keep(into, 0, key, sums.Data{Bytes: data})
+				v.keep(into, 0, key, data)
 			}
 			v.report(model.EventDisk, id, err)
 		},
@@ -192,7 +216,7 @@ func (v *Volume) sumExtent(e *model.Effect) {
 
 func (v *Volume) writeExtent(e *model.Effect) {
 	id, extent, unsure := e.ID, e.Count, e.Flags.Has(model.FlagUnsure)
-	data := v.payloads.fromPeer.Take(e.Session, uint64(e.Seq)).Bytes
+	data := v.payloads.fromPeer.Take(e.Session, uint64(e.Seq))
 	size, permit := int64(v.head.ExtentSectors)*disk.Sector, v.overwritePermit(e)
 	v.start(operation{
 		outsideEpoch: true,

@@ -119,7 +119,7 @@ func block(b byte) []byte { return bytes.Repeat([]byte{b}, sums.Block) }
 
 const blockSectors = sums.Block / disk.Sector
 
-func readBlock(t *testing.T, c *disk.Copy, n uint64) []byte {
+func readBlock(t testing.TB, c *disk.Copy, n uint64) []byte {
 	t.Helper()
 	data := make([]byte, sums.Block)
 	require.NoError(t, c.Read(n*blockSectors, data))

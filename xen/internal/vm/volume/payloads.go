@@ -7,8 +7,6 @@ import (
 	"holdfast/engine/model"
 	"holdfast/engine/runner"
 	"holdfast/xen/buffer"
-	"holdfast/xen/disk"
-	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/sums"
 	"holdfast/xen/internal/vm/recovery"
 )
@@ -32,7 +30,6 @@ type payloads struct {
 	extents     payloadCache // read for a resync, by operation
 	fromPeer    payloadCache // extents and repairs, by session and operation
 	peerWrites  payloadCache // the writes of a guest on the peer, by session and sequence number
-	zeros       []byte       // one extent, for all that arrive without data; read-only
 }
 
 func newPayloads() payloads {
@@ -96,9 +93,7 @@ func (v *Volume) load(m *model.Message) (lease *buffer.Lease, ok bool) {
 	case model.MsgWrite:
 		data = v.guestWrite(m.ID, m.IO)
 	case model.MsgCopy:
-		if data = v.payloads.extents.Get(0, m.ID); data.Bytes != nil && device.IsBlank(data.Bytes) {
-			return nil, true // zeros are not sent, and most of a new disk is zeros
-		}
+		data = v.payloads.extents.Get(0, m.ID)
 	case model.MsgReadDone:
 		if m.Flags.Has(model.FlagError) {
 			return nil, true
@@ -117,22 +112,15 @@ func (v *Volume) Receive(m *model.Message) {
 	if !carriesData(m.Kind) {
 		return
 	}
-	p, data := &v.payloads, sums.Data{Bytes: m.Data, Sums: m.Sums}
+	p, data := &v.payloads, sums.Data{Bytes: m.Data, Sums: m.Sums, Discard: len(m.Data) == 0 && !m.Flags.Has(model.FlagError)}
 	m.Data, m.Sums = nil, nil
 	switch m.Kind {
 	case model.MsgWrite:
-		if data.Discard = len(data.Bytes) == 0; !data.Discard {
+		if !data.Discard {
 			data.Lease = buffer.NewLease(data.Bytes)
 		}
 		v.keep(&p.peerWrites, m.Session, uint64(m.Seq), data)
 	case model.MsgCopy:
-		if len(data.Bytes) == 0 && m.Count < v.head.Extents {
-			extent := int64(v.head.ExtentSectors) * disk.Sector
-			if p.zeros == nil {
-				p.zeros = make([]byte, extent)
-			}
-			data.Bytes = p.zeros[:min(extent, v.head.Size-int64(m.Count)*extent)]
-		}
 		v.keep(&p.fromPeer, m.Session, m.ID, data)
 	case model.MsgReadDone: // for the guest, and to repair this copy
 		v.keep(&p.reads, 0, m.ID, data)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -84,4 +85,36 @@ func TestPeerWithoutDiscardIsRecognized(t *testing.T) {
 	AnnounceDiscards(intent)
 	v.Receive(intent)
 	require.True(t, v.noDiscards.Empty(), "it was upgraded")
+}
+
+// An earlier release takes a MsgCopy without data for zeros, but not a MsgReadDone.
+func TestZerosTravelWithoutData(t *testing.T) {
+	var w wire
+	source, target := openVolume(t, func(c *Config) { c.Links = &w }), openVolume(t)
+	send := func(e model.Effect, m model.Message) *model.Message {
+		source.perform(e)
+		require.Eventually(t, func() bool {
+			source.do(func() { source.Send(0, &m) }) // it is dropped until the extent has been read
+			return len(w.sent) > 0
+		}, time.Minute, time.Millisecond)
+		arrived, err := link.Decode(w.sent[0])
+		require.NoError(t, err)
+		w.sent = nil
+		return arrived
+	}
+	request, answer := model.Message{Kind: model.MsgRead, Flags: model.FlagFull}, model.Message{Kind: model.MsgReadDone, Session: 1, ID: 1}
+	require.Len(t, send(model.Effect{Kind: model.EffectDiskRead, Seq: 1, Flags: request.Flags}, answer).Data, 64<<10)
+	AnnounceDiscards(&request)
+
+	for _, arrived := range []*model.Message{
+		send(model.Effect{Kind: model.EffectDiskRead, Seq: 1, Flags: request.Flags}, answer),
+		send(model.Effect{Kind: model.EffectExtentRead, ID: 1}, model.Message{Kind: model.MsgCopy, Session: 1, ID: 1}),
+	} {
+		require.Empty(t, arrived.Data)
+		require.NoError(t, target.copy.open.Write(0, block(7), false))
+		target.do(func() { target.Receive(arrived) })
+		c := target.perform(model.Effect{Kind: model.EffectExtentWrite, Session: 1, Seq: 1, Proof: &model.Proof{Confirmed: true}})
+		target.drain()
+		require.Equal(t, block(0), readBlock(t, c, 0))
+	}
 }

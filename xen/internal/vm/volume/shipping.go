@@ -6,7 +6,6 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/buffer"
 	"holdfast/xen/disk"
-	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/sums"
 	"holdfast/xen/internal/vm/recovery"
 )
@@ -145,14 +144,11 @@ func (v *Volume) readForShipping(r extentRead) {
 	s.extents.add(r.id, size)
 	var data sums.Data
 	v.start(operation{
-		do: func(c *disk.Copy) error {
-			data.Bytes = buffer.Get(size)
-			data.Lease = buffer.NewLease(data.Bytes)
-			err := c.Read(uint64(first), data.Bytes)
-			if err == nil && device.IsBlank(data.Bytes) {
-				data.Lease.Release()
-				data = sums.Data{Discard: true}
-			}
+		do: func(c *disk.Copy) (err error) {
+			data, err = readUnlessZeros(c, r.extent, func() (sums.Data, error) {
+				b := buffer.Get(size)
+				return sums.Data{Bytes: b, Lease: buffer.NewLease(b)}, c.Read(uint64(first), b)
+			})
 			return err
 		},
 		done: func(err error) {
