@@ -34,6 +34,8 @@ DISK_ROUNDS ?= 30
 DISK_MIB   ?= 256
 # A regular expression for the rows of make ft-bench, such as whole-5000 or light; references are rows too.
 ROWS       ?= .
+# More flags of make workload-bench, such as -rows fio -columns unprotected,ha -profile.
+WORKLOADS  ?=
 # Runs of each script with each driver in make lab-baseline; those that are done are not made again.
 RUNS       ?= 10
 # What a host or a witness gets of Holdfast, from its root. Small, because the lab's machines have it in memory.
@@ -56,6 +58,8 @@ LAB_PACKAGES = qemu-system-x86 debian-archive-keyring dpkg e2fsprogs xz-utils
 AVX_PACKAGES = gcc libc6-dev dpkg-dev meson ninja-build pkg-config libglib2.0-dev libpixman-1-dev libfdt-dev zlib1g-dev
 # What stock machines need besides.
 STOCK_PACKAGES = mmdebstrap fakeroot uidmap zstd
+# The clients of make workload-bench. Debian has pgbench in the package of PostgreSQL's server.
+WORKLOAD_PACKAGES = iperf3 postgresql
 # The version of Xen in make stock-demo: 4.17 (Debian 12) or 4.20 (Debian 13).
 XEN        ?= 4.17
 # A simulated pool is small and makes much garbage: collecting it at every doubling takes a fifth of the time.
@@ -78,7 +82,7 @@ NO_RELEASED = the released commit $(RELEASED) is not in this checkout (a shallow
 HAVE_CC := $(shell command -v "$$($(GO) env CC)" >/dev/null 2>&1 && echo yes)
 
 .DEFAULT_GOAL := build
-.PHONY: help build try test-deps debian-test-deps browser-test browser-bench script-test script-lint package api reference certify campaign campaign-daemon test test-all plain race bench ft-bench idle-bench import-deps disk-deps disk-test disk-bench portable apidiff lint fmt fuzz planted lab-deps lab-avx-deps lab lab-test lab-ci lab-baseline demo stock-deps stock-demo clean
+.PHONY: help build try test-deps debian-test-deps browser-test browser-bench script-test script-lint package api reference certify campaign campaign-daemon test test-all plain race bench ft-bench idle-bench import-deps disk-deps disk-test disk-bench portable apidiff lint fmt fuzz planted lab-deps lab-avx-deps lab lab-test lab-ci lab-baseline demo stock-deps stock-demo workload-deps workload-bench clean
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  \1\t/' | expand -t 12
@@ -237,6 +241,7 @@ lint: portable apidiff script-lint ## check formatting, go vet, staticcheck, the
 	$(GO) vet -tags planted ./...
 	$(GO) vet -tags browser ./xen/internal/testbed/try/...
 	$(GO) vet -tags nolab,packaging ./cmd/holdfast
+	$(GO) vet -tags profile ./cmd/holdfastd
 	$(GO) run $(STATICCHECK) ./...
 	$(GO) run $(STATICCHECK) -tags packaging ./cmd/holdfast
 	$(GO) run $(STATICCHECK) -tags browser ./xen/internal/testbed/try/...
@@ -295,6 +300,14 @@ stock-demo: stock-deps build package ## the package on stock Debian hosts: a Deb
 
 lab-baseline: build ## measure today's ways to protect a VM, RUNS times each (default 10), and print tables like those of docs/performance.md
 	bin/holdfast lab baseline --runs $(RUNS)
+
+workload-deps: ## install what workload-bench needs (Debian or a relative, as root)
+	@$(MAKE) --no-print-directory lab-deps LAB_PACKAGES='$(LAB_PACKAGES) $(STOCK_PACKAGES) $(WORKLOAD_PACKAGES)'
+
+workload-bench: build ## measure xz, iperf3, fio, pgbench and Redis in a Debian guest: unprotected, at ha and ft, with DRBD and with Remus
+	CGO_ENABLED=0 $(GO) build -trimpath -o bin/workload-bench ./xen/lab/internal/workloadbench
+	$(if $(filter -profile,$(WORKLOADS)),CGO_ENABLED=0 GOOS=linux GOARCH=amd64 $(GO) build -trimpath -ldflags='-s -w' -tags profile -o $(HOST)/usr/sbin/ ./cmd/holdfastd)
+	bin/workload-bench -daemon $(HOST) $(WORKLOADS)
 
 clean: ## remove what the other targets wrote
 	rm -rf bin out

@@ -79,6 +79,9 @@ type Guest struct {
 	Drivers bool
 	// Stock is true for a guest that boots Debian from its Disk; see StockGuest.
 	Stock bool
+	// Image, if not empty, is a folder from image.BuildWorkloadGuest. As Config.Guest of a lab with small hosts, the guest
+	// boots that system, which the lab writes to the start of the first host's /dev/lab/data.
+	Image string
 }
 
 // mostVCPUs is how many processors a guest may have. They take turns on those of their host.
@@ -120,7 +123,7 @@ func (g *Guest) needs() []string {
 	switch {
 	case g.Kind == HVM:
 		return []string{image.BootDisk}
-	case g.programs():
+	case g.programs() && g.Image == "":
 		return []string{string(g.Service)}
 	}
 	return nil
@@ -149,6 +152,9 @@ func (g *Guest) Config() string {
 	set("tsc_mode", "native")
 	if g.Stock {
 		return b.String() + g.stockConfig()
+	}
+	if g.Image != "" {
+		return b.String() + g.imageConfig()
 	}
 	if g.Kind == HVM {
 		b.WriteString(g.emulated())
@@ -212,6 +218,11 @@ func StartGuest(ctx context.Context, a *agent.Client, g Guest) error {
 	text := g.Config()
 	if err := a.Push(ctx, g.ConfigFile(), 0o644, int64(len(text)), strings.NewReader(text)); err != nil {
 		return err
+	}
+	if g.Image != "" {
+		if err := g.pushBootFiles(ctx, a); err != nil {
+			return err
+		}
 	}
 	if g.Setup != "" {
 		if _, err := output(ctx, a, "sh", "-ec", g.Setup); err != nil {

@@ -127,7 +127,7 @@ const newHost = "new"
 func (c *Config) state(ctx context.Context, p *Prepared, states, name string, g *Guest, say func(string, ...any)) (*machine.State, error) {
 	what := p.Image.Key
 	if g != nil {
-		what += " " + g.Config() + g.Setup
+		what += " " + g.Config() + g.Setup + g.Image
 		for _, s := range p.Services {
 			if slices.Contains(g.needs(), s.Name) {
 				what += " " + s.Key
@@ -253,6 +253,11 @@ func (c *Config) makeState(ctx context.Context, p *Prepared, into, name string, 
 			return err
 		}
 	}
+	if g != nil && g.Image != "" {
+		if err := g.writeImage(ownDisk(disks, name, "data").Path); err != nil {
+			return err
+		}
+	}
 	switch {
 	case name == Witness:
 		say("booting the witness for the first time")
@@ -286,7 +291,7 @@ const firstServe = 2 * serveLimit
 // firstGuest starts a guest on a host that has no identity yet, and waits until it serves.
 func firstGuest(ctx context.Context, m *machine.Machine, g Guest, say func(string, ...any)) error {
 	limit := firstServe
-	if g.Stock {
+	if g.Stock || g.Image != "" {
 		limit = StockBootLimit
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("the guest did not answer within %v", limit))

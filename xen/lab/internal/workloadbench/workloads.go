@@ -1,0 +1,233 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// workload is a row of the table.
+type workload struct {
+	name, title string
+	client      string // the program that this computer needs, if any
+	// run returns a rate, measured for about so many seconds.
+	run func(ctx context.Context, b *bench, seconds int) (float64, error)
+}
+
+func (w workload) String() string { return w.name }
+
+var workloads = []workload{
+	{"xz", "xz -6, kB/s", "", xz},
+	{"download", "iperf3, guest sends, Mbit/s", "iperf3", iperf(true)},
+	{"upload", "iperf3, guest receives, Mbit/s", "iperf3", iperf(false)},
+	{"fio", "fio, 4 KiB write and fdatasync, per s", "", fio},
+	{"pgbench", "pgbench -N, 16 clients, tps", "pgbench", pgbench},
+	{"redis1", "Redis, 1 client, requests/s", "", redis(1)},
+	{"redis50", "Redis, 50 clients, requests/s", "", redis(50)},
+}
+
+var errUnfinished = errors.New("not finished")
+
+// measure runs a workload within the limit.
+func (b *bench) measure(ctx context.Context, w workload, length time.Duration) result {
+	ctx, cancel := context.WithTimeoutCause(ctx, b.limit, errUnfinished)
+	defer cancel()
+	rate, err := w.run(ctx, b, int(length.Seconds()))
+	if err != nil && ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	return result{rate: rate, err: err}
+}
+
+// xzRate is about how many bytes the unprotected guest compresses in a second.
+const xzRate = 150_000
+
+// xz compresses a fixed amount. It reads the wall clock, because the monotonic one stops while Remus suspends the guest.
+func xz(ctx context.Context, b *bench, seconds int) (float64, error) {
+	size := seconds * xzRate
+	out, err := b.inGuest(ctx, fmt.Sprintf(`head -c %d /usr/lib/postgresql/15/bin/postgres >/run/xz.in
+stat -c %%s /run/xz.in; date +%%s.%%N; xz -6 </run/xz.in >/dev/null; date +%%s.%%N`, size))
+	if err != nil {
+		return 0, err
+	}
+	return parseXZ(out)
+}
+
+func parseXZ(out string) (float64, error) {
+	var size, from, to float64
+	if _, err := fmt.Sscan(out, &size, &from, &to); err != nil || to <= from {
+		return 0, fmt.Errorf("expected a size and two times around xz, found %q", out)
+	}
+	return size / 1000 / (to - from), nil
+}
+
+// fio overwrites random blocks of a file. It too reads the wall clock.
+func fio(ctx context.Context, b *bench, seconds int) (float64, error) {
+	out, err := b.inGuest(ctx, fmt.Sprintf("fio --name=flush --filename=/root/fio.data --size=16m --rw=randwrite --bs=4k --fdatasync=1 "+
+		"--time_based --runtime=%d --clocksource=gettimeofday --output-format=json", seconds))
+	if err != nil {
+		return 0, err
+	}
+	return parseFio(out)
+}
+
+func parseFio(out string) (float64, error) {
+	var report struct {
+		Jobs []struct {
+			Error int
+			Write struct{ IOPS float64 }
+		}
+	}
+	if err := json.Unmarshal([]byte(out), &report); err != nil || len(report.Jobs) != 1 || report.Jobs[0].Error != 0 {
+		return 0, fmt.Errorf("fio reports no successful job: %.200s", out)
+	}
+	return report.Jobs[0].Write.IOPS, nil
+}
+
+// client runs a program of this computer against a port of the guest. Both iperf3 and pgbench take the port with -p.
+func (b *bench) client(ctx context.Context, port int, program string, args ...string) (string, error) {
+	local, err := b.forward(ctx, port)
+	if err != nil {
+		return "", err
+	}
+	cmd := exec.CommandContext(ctx, program, append([]string{"-p", local}, args...)...)
+	cmd.Env = append(os.Environ(), "LC_ALL=C", "PGSSLMODE=disable", "PGGSSENCMODE=disable")
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		return "", fmt.Errorf("%s: %w: %s", program, err, strings.Join(strings.Fields(string(out)), " "))
+	}
+	return string(out), nil
+}
+
+func iperf(guestSends bool) func(context.Context, *bench, int) (float64, error) {
+	return func(ctx context.Context, b *bench, seconds int) (float64, error) {
+		args := []string{"--client", "127.0.0.1", "--json", "--interval", "0", "--time", strconv.Itoa(seconds)}
+		if guestSends {
+			args = append(args, "--reverse")
+		}
+		out, err := b.client(ctx, 5201, "iperf3", args...)
+		if err != nil {
+			return 0, err
+		}
+		return parseIperf(out, guestSends)
+	}
+}
+
+// parseIperf returns the rate at the receiver, so that bytes in buffers do not count. A guest that receives may have a
+// clock that stops, so its time counts only if it is longer than the client's.
+func parseIperf(out string, guestSends bool) (float64, error) {
+	type sum struct{ Bytes, Seconds float64 }
+	var report struct {
+		Error string
+		End   struct {
+			Sent     sum `json:"sum_sent"`
+			Received sum `json:"sum_received"`
+		}
+	}
+	if err := json.Unmarshal([]byte(out), &report); err != nil {
+		return 0, fmt.Errorf("iperf3's report: %w", err)
+	}
+	seconds := report.End.Received.Seconds
+	if report.Error != "" || seconds <= 0 {
+		return 0, fmt.Errorf("iperf3 reports no transfer: %s", report.Error)
+	}
+	if !guestSends {
+		seconds = max(seconds, report.End.Sent.Seconds)
+	}
+	return report.End.Received.Bytes * 8 / 1e6 / seconds, nil
+}
+
+func pgbench(ctx context.Context, b *bench, seconds int) (float64, error) {
+	out, err := b.client(ctx, 5432, "pgbench", "-h", "127.0.0.1", "-U", "postgres", "-n", "-N", "-M", "prepared", "-c", "16", "-T", strconv.Itoa(seconds), "postgres")
+	if err != nil {
+		return 0, err
+	}
+	return parsePgbench(out)
+}
+
+var tpsLine = regexp.MustCompile(`(?m)^tps = ([0-9.]+) \(without initial connection time\)`)
+
+func parsePgbench(out string) (float64, error) {
+	found := tpsLine.FindStringSubmatch(out)
+	if found == nil {
+		return 0, fmt.Errorf("pgbench reports no rate: %s", strings.Join(strings.Fields(out), " "))
+	}
+	return strconv.ParseFloat(found[1], 64)
+}
+
+// redis has each client increment a key of its own, and checks the replies. redis-benchmark cannot run for a given time.
+func redis(clients int) func(context.Context, *bench, int) (float64, error) {
+	return func(ctx context.Context, b *bench, seconds int) (float64, error) {
+		var connected, done sync.WaitGroup
+		var replies atomic.Int64
+		var began time.Time
+		begin, errs := make(chan struct{}), make([]error, clients)
+		connected.Add(clients)
+		for i := range clients {
+			done.Go(func() {
+				c, err := b.newCounter(ctx, i)
+				connected.Done()
+				<-begin
+				for err == nil && time.Since(began).Seconds() < float64(seconds) {
+					err = c.increment()
+					replies.Add(1)
+				}
+				errs[i] = err
+			})
+		}
+		connected.Wait()
+		began = time.Now()
+		close(begin)
+		done.Wait()
+		for _, err := range errs {
+			if err != nil {
+				return 0, err
+			}
+		}
+		return float64(replies.Load()) / time.Since(began).Seconds(), nil
+	}
+}
+
+// counter is a connection to Redis that increments one key.
+type counter struct {
+	conn  *bufio.ReadWriter
+	key   int
+	value int // 0 until the first reply
+}
+
+// newCounter returns a counter that Redis has answered once.
+func (b *bench) newCounter(ctx context.Context, key int) (*counter, error) {
+	conn, err := b.dial(ctx, 6379)
+	if err != nil {
+		return nil, err
+	}
+	c := &counter{conn: bufio.NewReadWriter(bufio.NewReader(conn), bufio.NewWriter(conn)), key: key}
+	return c, c.increment()
+}
+
+func (c *counter) increment() error {
+	fmt.Fprintf(c.conn, "INCR counter%d\r\n", c.key)
+	if err := c.conn.Flush(); err != nil {
+		return err
+	}
+	reply, err := c.conn.ReadString('\n')
+	if err != nil {
+		return fmt.Errorf("reading from Redis: %w", err)
+	}
+	var value int
+	if _, err := fmt.Sscanf(reply, ":%d", &value); err != nil || c.value != 0 && value != c.value+1 {
+		return fmt.Errorf("incrementing %d in Redis gave %q", c.value, reply)
+	}
+	c.value = value
+	return nil
+}
