@@ -44,8 +44,9 @@ ConditionPathExists=!/root/fio.data
 
 [Service]
 Type=oneshot
-ExecStart=/usr/lib/postgresql/15/bin/pgbench --initialize --init-steps=dtGvp --scale=2 --host=127.0.0.1 --username=postgres
-ExecStart=/usr/lib/postgresql/15/bin/psql --host=127.0.0.1 --username=postgres --command=CHECKPOINT
+Environment=PGHOST=127.0.0.1 PGUSER=postgres PGDATABASE=postgres
+ExecStart=/usr/lib/postgresql/15/bin/pgbench --initialize --init-steps=dtGvp --scale=2
+ExecStart=/usr/lib/postgresql/15/bin/psql --command=CHECKPOINT
 ExecStart=/bin/dd if=/dev/urandom of=/root/fio.data bs=1M count=16
 ExecStart=/bin/sync
 `

@@ -102,8 +102,8 @@ func start(ctx context.Context, o options, p protection) (*bench, error) {
 		return nil, fmt.Errorf("starting the lab: %w", cmp.Or(b.close(), context.Cause(life)))
 	}
 	for _, w := range o.rows {
-		if r := b.measure(ctx, w, warmUp); r.err != nil {
-			return nil, errors.Join(fmt.Errorf("warming up %s: %w", w, r.err), b.close())
+		if err := cmp.Or(b.measure(ctx, w, warmUp).err, b.settle(ctx)); err != nil {
+			return nil, errors.Join(fmt.Errorf("warming up %s: %w", w, err), b.close())
 		}
 	}
 	return b, nil
@@ -189,11 +189,12 @@ func (b *bench) inGuest(ctx context.Context, script string) (string, error) {
 	}
 }
 
-// settle ends what an unfinished workload has left running, and waits until the guest answers.
+// settle ends what an unfinished workload has left running, and waits until iperf3's server is free for the next client.
 func (b *bench) settle(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, stepLimit)
 	defer cancel()
-	_, err := b.inGuest(ctx, "pkill -KILL -x 'xz|fio' || true")
+	_, err := b.inGuest(ctx, `pkill -KILL -x 'xz|fio' || true
+while ss -Htn state established state close-wait sport 5201 | grep -q .; do sleep 0.2; done`)
 	return err
 }
 

@@ -169,6 +169,7 @@ func (b *bench) pushPrograms(ctx context.Context, member string) error {
 // vmStatus is the guest's part of "holdfast status --json".
 type vmStatus struct {
 	Level, State, RunsOn, Note string
+	Cost                       struct{ SpeedShare float64 }
 }
 
 func parseStatus(text string) (vmStatus, error) {
@@ -189,7 +190,10 @@ func checkStatus(text, level string) error {
 }
 
 // claimedShare returns the share of its speed that the guest keeps according to a status, or 0 if that claims none.
-func claimedShare(string) float64 { return 0 }
+func claimedShare(status string) float64 {
+	vm, _ := parseStatus(status) // checkStatus reports the error
+	return vm.Cost.SpeedShare
+}
 
 // saveLogs saves the daemons' logs. It only reports a failure, which must not hide the column's own.
 func (b *bench) saveLogs(ctx context.Context, p protection) {

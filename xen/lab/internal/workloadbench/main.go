@@ -62,7 +62,7 @@ func parseOptions(args []string) (o options, err error) {
 	f.StringVar(&o.out, "out", "out/workload-bench", "`folder` for the daemons' logs, statuses and profiles")
 	f.DurationVar(&o.length, "time", 10*time.Second, "length of one measurement, in whole seconds")
 	f.DurationVar(&o.limit, "limit", 45*time.Second, "time after which a workload counts as not finished")
-	f.IntVar(&o.cpus, "host-cpus", 2, "CPUs of each host")
+	f.IntVar(&o.cpus, "host-cpus", 1, "CPUs of each host; with more, dom0 needs a system call to read the clock, and the hosts need a core for each")
 	f.BoolVar(&o.profile, "profile", false, "print where each host's CPU time went, and save the CPU profiles of daemons that were built with the tag profile")
 	f.BoolVar(&o.keep, "keep", false, "keep the last lab up for further runs, and wait until it is ended")
 	f.StringVar(&o.guest, "guest", "", "run a shell `script` in the guest of a kept lab, and measure nothing")
@@ -150,7 +150,9 @@ func run(ctx context.Context, o options) (err error) {
 			err = errors.Join(err, fmt.Errorf("%s: %w", p, failed))
 		}
 	}
-	fmt.Print(t)
+	if len(t.results) > 0 {
+		fmt.Print(t)
+	}
 	if o.keep && b != nil && b.ended != nil {
 		say("the lab stays up")
 		<-b.ended

@@ -9,7 +9,9 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/encoding/protojson"
 
+	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/lab/daemon"
 )
 
@@ -65,6 +67,13 @@ func TestAFigureNeedsARedundantGuestAtItsLevel(t *testing.T) {
 	require.ErrorContains(t, checkStatus(strings.Replace(status, "REDUNDANT", "SYNCING", 1), "ft"), "syncing")
 	require.ErrorContains(t, checkStatus(strings.Replace(status, `"a"`, `"b"`, 1), "ft"), "on host b")
 	require.Error(t, checkStatus("", "ft"))
+}
+
+func TestClaimedShareIsReadFromTheStatus(t *testing.T) {
+	status, err := protojson.Marshal(&v1.StatusResponse{Vms: []*v1.VM{{Cost: &v1.Cost{SpeedShare: 0.25}}}})
+	require.NoError(t, err)
+	require.Equal(t, 0.25, claimedShare(string(status)))
+	require.Zero(t, claimedShare(`{"vms": [{"name": "db"}]}`))
 }
 
 func TestTableShowsSharesAndNoFigureForAnUnfinishedWorkload(t *testing.T) {

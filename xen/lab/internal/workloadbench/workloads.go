@@ -50,7 +50,7 @@ func (b *bench) measure(ctx context.Context, w workload, length time.Duration) r
 }
 
 // xzRate is about how many bytes the unprotected guest compresses in a second.
-const xzRate = 150_000
+const xzRate = 250_000
 
 // xz compresses a fixed amount. It reads the wall clock, because the monotonic one stops while Remus suspends the guest.
 func xz(ctx context.Context, b *bench, seconds int) (float64, error) {
