@@ -16,13 +16,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/layout"
 	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
-	"holdfast/xen/internal/base/iolock"
 )
 
 // Sector is the unit in which guests and the engine count.
@@ -45,7 +45,10 @@ type Copy struct {
 
 	holes holes
 	busy  busy
-	mu    iolock.Mutex
+
+	unblinding busy // of extents, not of blocks
+
+	mu    sync.Mutex
 	blind model.Bitmap // extents whose sums count for nothing: those that the last loss of power found in the write intent
 	some  bool         // there are any
 
@@ -229,22 +232,39 @@ func (c *Copy) summed(fresh []sums.Sum, d sums.Data, at, begin, end int64) ([]su
 
 // see clears the sums of blind extents that are about to be used.
 func (c *Copy) see(s span) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !c.some {
-		return nil
-	}
 	blocks := int64(c.head.ExtentSectors) * Sector / sums.Block
 	for x := s.first / blocks; x <= s.last/blocks; x++ {
-		if !c.blind.Has(uint32(x)) {
-			continue
-		}
-		if err := c.clearSums(x*blocks, blocks); err != nil {
+		if err := c.unblind(uint32(x), func() error { return c.clearSums(x*blocks, blocks) }); err != nil {
 			return err
 		}
-		c.blind.Clear(uint32(x))
 	}
 	return nil
+}
+
+// unblind has write replace the sums of an extent, if that is blind. It may wait for the device, and so delays only users of this extent.
+func (c *Copy) unblind(x uint32, write func() error) error {
+	if !c.isBlind(x) {
+		return nil
+	}
+	one := span{int64(x), int64(x)}
+	c.unblinding.take(one)
+	defer c.unblinding.release(one)
+	if !c.isBlind(x) {
+		return nil
+	}
+	if err := write(); err != nil {
+		return err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.blind.Clear(x)
+	return nil
+}
+
+func (c *Copy) isBlind(x uint32) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.some && c.blind.Has(x)
 }
 
 // clearSums forgets what is known of some blocks, but for those that are known to be wrong.

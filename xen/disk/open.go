@@ -87,6 +87,7 @@ func (p Place) beside(name string, size int64) (device.Device, error) {
 func Open(p Place, want marks.Head) (*Copy, error) {
 	c := &Copy{head: want, thin: p.thinParts()}
 	c.busy.init()
+	c.unblinding.init()
 	err := checkSize(&want)
 	if err == nil {
 		err = c.open(p)

@@ -64,11 +64,5 @@ func (c *Copy) ZeroExtent(x uint32, unsure bool) error {
 	if hole, blind := c.inHole(x); !hole || !blind || n%sums.Block != 0 || len(c.holes.within(s)) > 0 {
 		return c.WriteExtent(x, make([]byte, n), unsure)
 	}
-	if err := c.sums.Write(s.first, slices.Repeat([]sums.Sum{blankSum}, n/sums.Block)); err != nil {
-		return err
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.blind.Clear(x)
-	return nil
+	return c.unblind(x, func() error { return c.sums.Write(s.first, slices.Repeat([]sums.Sum{blankSum}, n/sums.Block)) })
 }
