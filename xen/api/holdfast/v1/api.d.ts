@@ -251,6 +251,8 @@ declare namespace API {
     checkpointsPerSecond: number;
     bytesPerSecond: number;
     throttledShare: number;
+    speedShare?: number;
+    advice: string;
   }
   interface Checkpoints {
     method: string;

@@ -1553,8 +1553,12 @@ type Cost struct {
 	CheckpointsPerSecond float64 `protobuf:"fixed64,4,opt,name=checkpoints_per_second,json=checkpointsPerSecond,proto3" json:"checkpoints_per_second,omitempty"`
 	BytesPerSecond       float64 `protobuf:"fixed64,5,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"` // of memory, as sent to the other host; disk writes are not included
 	ThrottledShare       float64 `protobuf:"fixed64,6,opt,name=throttled_share,json=throttledShare,proto3" json:"throttled_share,omitempty"`   // the part of the time, from 0 to 1, for which the guest was paused to slow it down
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// The share of its unprotected speed, above 0 and up to 1, that the guest kept in the last ten seconds. It is an estimate that counts
+	// pauses, throttling, dirty-log faults, CPU time lost to the daemon, and idling while replies wait. Absent if it was not measured.
+	SpeedShare    *float64 `protobuf:"fixed64,7,opt,name=speed_share,json=speedShare,proto3,oneof" json:"speed_share,omitempty"`
+	Advice        string   `protobuf:"bytes,8,opt,name=advice,proto3" json:"advice,omitempty"` // a sentence, if the guest has been slow for some time; StatusResponse.advice has it too
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Cost) Reset() {
@@ -1627,6 +1631,20 @@ func (x *Cost) GetThrottledShare() float64 {
 		return x.ThrottledShare
 	}
 	return 0
+}
+
+func (x *Cost) GetSpeedShare() float64 {
+	if x != nil && x.SpeedShare != nil {
+		return *x.SpeedShare
+	}
+	return 0
+}
+
+func (x *Cost) GetAdvice() string {
+	if x != nil {
+		return x.Advice
+	}
+	return ""
 }
 
 // Checkpoints says how a guest is stopped for its checkpoints.
@@ -5368,14 +5386,18 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\n" +
 	"NamesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x8c\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xda\x02\n" +
 	"\x04Cost\x12\x19\n" +
 	"\bpause_ms\x18\x01 \x01(\x01R\apauseMs\x12/\n" +
 	"\x14added_latency_p50_ms\x18\x02 \x01(\x01R\x11addedLatencyP50Ms\x12/\n" +
 	"\x14added_latency_p99_ms\x18\x03 \x01(\x01R\x11addedLatencyP99Ms\x124\n" +
 	"\x16checkpoints_per_second\x18\x04 \x01(\x01R\x14checkpointsPerSecond\x12(\n" +
 	"\x10bytes_per_second\x18\x05 \x01(\x01R\x0ebytesPerSecond\x12'\n" +
-	"\x0fthrottled_share\x18\x06 \x01(\x01R\x0ethrottledShare\"[\n" +
+	"\x0fthrottled_share\x18\x06 \x01(\x01R\x0ethrottledShare\x12$\n" +
+	"\vspeed_share\x18\a \x01(\x01H\x00R\n" +
+	"speedShare\x88\x01\x01\x12\x16\n" +
+	"\x06advice\x18\b \x01(\tR\x06adviceB\x0e\n" +
+	"\f_speed_share\"[\n" +
 	"\vCheckpoints\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1c\n" +
@@ -5936,6 +5958,7 @@ func file_holdfast_v1_pool_proto_init() {
 	file_holdfast_v1_pool_proto_msgTypes[9].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[10].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[11].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[13].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[18].OneofWrappers = []any{
 		(*DoRequest_Protect)(nil),
 		(*DoRequest_Start)(nil),

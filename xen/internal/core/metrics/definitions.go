@@ -56,6 +56,8 @@ var definitions = []struct {
 		{"holdfast_vm_diverged_copies", "gauge", "vm", "Copies that were kept after a split brain or as leftovers, and need your decision"},
 	}},
 	{"Checkpoints at level ft", []definition{
+		{"holdfast_vm_speed_ratio", "gauge", "vm",
+			"The share of its unprotected speed that the VM kept in the last 10 s. Absent unless it is redundant and measured"},
 		{"holdfast_vm_checkpoints_total", "counter", "vm method", "On the primary: checkpoints by method, `transparent` or `cooperative`"},
 		{"holdfast_vm_pause_seconds", "histogram", "vm", "How long each checkpoint pauses the VM"},
 		{"holdfast_vm_checkpoint_seconds", "summary", "vm part",

@@ -156,6 +156,8 @@ type Cost struct {
 	CheckpointsPerSecond float64 `json:"checkpointsPerSecond"`
 	BytesPerSecond       float64 `json:"bytesPerSecond"`
 	ThrottledShare       float64 `json:"throttledShare"`
+	SpeedShare           float64 `json:"speedShare,omitempty"` // 0: not measured
+	Advice               string  `json:"advice,omitempty"`
 }
 
 // HomeRequest asks a home of a VM for what the pool's log does not say about it.
