@@ -57,7 +57,7 @@ var definitions = []struct {
 	}},
 	{"Checkpoints at level ft", []definition{
 		{"holdfast_vm_speed_ratio", "gauge", "vm",
-			"The share of its unprotected speed that the VM kept in the last 10 s. Absent unless it is redundant and measured"},
+			"On the primary: the share of its unprotected speed that the VM kept in the last 10 s. Absent unless it is redundant"},
 		{"holdfast_vm_checkpoints_total", "counter", "vm method", "On the primary: checkpoints by method, `transparent` or `cooperative`"},
 		{"holdfast_vm_pause_seconds", "histogram", "vm", "How long each checkpoint pauses the VM"},
 		{"holdfast_vm_checkpoint_seconds", "summary", "vm part",

@@ -136,6 +136,7 @@ func (w *view) status() *v1.StatusResponse {
 		s.LastDrill = w.cfg.LastDrill()
 	}
 	w.addSettings(s)
+	addCostAdvice(s)
 	w.addPolicies(s)
 	w.addRecoveryCopies(s)
 	w.addAlarms(s)

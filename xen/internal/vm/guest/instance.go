@@ -40,6 +40,7 @@ type instance struct {
 	shuttingDown bool             // the guest was asked to power off
 	askedAt      time.Time        // when that was last
 	bootedAt     time.Time        // zero if it was resumed or found running
+	slowdown     slowdown
 
 	// creating says that the toolstack is creating the domain. A boot loader in dom0, such as pygrub, reads the guest's disk then.
 	creating atomic.Bool

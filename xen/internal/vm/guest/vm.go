@@ -60,6 +60,8 @@ type State struct {
 	TwinFailure string
 	// AddedLatency is how long the guest's output waited in the last minute.
 	AddedLatency guestnet.Latency
+	// Slow says that level ft has recently cost the guest more than half of its speed, for longer than a burst.
+	Slow bool
 	checkpoint.Status
 }
 
@@ -98,7 +100,7 @@ func (v *VM) State() State {
 		s.Status = v.instance.source.Status()
 	}
 	if i := v.running(); i != nil {
-		s.Domain, s.BootedAt, s.AddedLatency = i.Domain, i.bootedAt, i.output.Latency()
+		s.Domain, s.BootedAt, s.AddedLatency, s.Slow = i.Domain, i.bootedAt, i.output.Latency(), i.slowdown.slow()
 	}
 	return s
 }
@@ -148,6 +150,7 @@ func (v *VM) poll() {
 		if i.source.Poll(); !ft {
 			i.source.Disable()
 		}
+		i.pollSlowdown(ft)
 	case v.instance == nil:
 		if v.env.Metrics.Throttled(v.env.Name, false, 0); !ft {
 			v.dropTwin()

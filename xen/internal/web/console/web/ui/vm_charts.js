@@ -5,7 +5,7 @@ import { h } from "../core/dom.js";
 import { every, resource } from "../core/resource.js";
 import { list } from "../model/format.js";
 import { chart } from "./chart.js";
-import { card, empty, loaded, segments } from "./parts.js";
+import { card, empty, loaded, notice, prose, segments } from "./parts.js";
 
 const leastSteps = 30;
 
@@ -26,8 +26,23 @@ export function vmCharts(vm) {
       range,
       (choice) => (range = choice),
     ),
+    vm.cost && speed(vm.cost),
     loaded(history, (data) => charts(vm, data)),
   );
+}
+
+/** @param {API.Cost} cost */
+function speed({ speedShare, advice }) {
+  return [
+    speedShare !== undefined &&
+      h(
+        "figure.chart",
+        { id: "speed" },
+        h("figcaption", null, h("h3", null, "Speed"), h("p", null, "What the VM keeps of its unprotected speed")),
+        h("p.legend", null, h("span", null, "Last 10 s", h("strong", null, `about ${Math.max(Math.round(100 * speedShare), 1)} %`))),
+      ),
+    advice && notice("idle", prose(advice)),
+  ];
 }
 
 /**
@@ -62,7 +77,7 @@ function charts(vm, { start = "", end = "", stepSeconds, points, missing }) {
   }
   return [
     hasCost && [
-      chart({ ...axis, title: "Pause", meaning: "How long a checkpoint pauses the VM", series: [pause] }),
+      chart({ ...axis, title: "Pause", meaning: "How long a checkpoint stops the VM, which is a part of its cost", series: [pause] }),
       chart({
         ...axis,
         title: "Added latency",
