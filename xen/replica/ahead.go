@@ -13,3 +13,6 @@ func (s *Sender) Ahead(epoch model.Epoch, pages *state.Pages) {
 	s.mu.Unlock()
 	s.pages(partPages, s.encoder, pages)
 }
+
+// Unchanged returns how many pages Checkpoint and Ahead have left out so far, because the receiver has them already.
+func (s *Sender) Unchanged() int { return s.encoder.Unchanged() }

@@ -4,6 +4,7 @@ package state
 //
 // While it has room it admits every page. Once it is full it admits only one miss in admitEvery, and evicts by CLOCK. A cache that
 // admitted every miss would, for a guest that cycles through one page more than fits, evict each page just before it is needed.
+// Recurring pages are always admitted and kept, because those that are not would be sent whole again although they have not changed.
 type deltaCache struct {
 	capacity int
 	index    map[Frame]*cachedPage
@@ -33,19 +34,21 @@ type cachedPage struct {
 
 // claim appends the entry of each frame to entries, or nil if the page is not to be kept. No entry is in there twice, so the
 // pages can be encoded in parallel.
-func (c *deltaCache) claim(entries []*cachedPage, frames []Frame) []*cachedPage {
+func (c *deltaCache) claim(entries []*cachedPage, frames []Frame, recurring bool) []*cachedPage {
 	c.batch++
 	for _, f := range frames {
 		entry := c.index[f]
 		switch {
 		case entry == nil:
-			entry = c.admit(f)
+			entry = c.admit(f, recurring)
 		case entry.batch == c.batch: // the receiver ends up with this later copy, and the entry with the earlier one
 			c.remove(entry)
 			entry = nil
 		}
 		if entry != nil {
-			entry.batch = c.batch
+			if entry.batch = c.batch; recurring {
+				entry.referenced, entry.bypass, entry.backoff = true, 0, 0
+			}
 		}
 		entries = append(entries, entry)
 	}
@@ -53,7 +56,7 @@ func (c *deltaCache) claim(entries []*cachedPage, frames []Frame) []*cachedPage 
 }
 
 // admit returns an empty entry for a frame that has none, or nil.
-func (c *deltaCache) admit(f Frame) *cachedPage {
+func (c *deltaCache) admit(f Frame, recurring bool) *cachedPage {
 	if c.capacity == 0 || Shared(f) {
 		return nil
 	}
@@ -62,7 +65,7 @@ func (c *deltaCache) admit(f Frame) *cachedPage {
 		c.ring, c.index[f] = append(c.ring, entry), entry
 		return entry
 	}
-	if c.misses++; c.misses < admitEvery {
+	if c.misses++; c.misses < admitEvery && !recurring {
 		return nil
 	}
 	c.misses = 0

@@ -99,6 +99,7 @@ func TestTwinEqualsGuestWithAnyCache(t *testing.T) {
 				length := rapid.SampledFrom([]int{0, 1, 9, 700, worthwhile - wordBytes, PageBytes}).Draw(t, "length")
 				m.write(Frame(frame.Draw(t, "frame")), rapid.IntRange(0, PageBytes-1).Draw(t, "at"), length)
 			}
+			m.pages.Recurring = rapid.Bool().Draw(t, "recurring")
 			m.checkpoint()
 		}
 	})
@@ -175,6 +176,29 @@ func TestPageThatChangesWholeIsRarelyKept(t *testing.T) {
 	}
 	m.touch(1, 1)
 	require.Zero(t, m.checkpoint(), "it is cached again once it changes lightly")
+}
+
+// Pages that stay in the dirty log come with every checkpoint. They cost no bytes, even if the cache was full or they had changed whole.
+func TestRecurringPagesAreLeftOutUntilTheyChange(t *testing.T) {
+	m := newMirror(t, 100)
+	m.touch(1000, 100)
+	m.checkpoint()
+	for _, length := range []int{PageBytes, PageBytes, PageBytes, 0} {
+		for f := range Frame(80) {
+			m.write(f, 0, length)
+		}
+		m.pages.Recurring = true
+		require.Equal(t, min(length, 80), m.checkpoint())
+	}
+	require.Equal(t, 80, m.encoder.Unchanged())
+
+	m.write(0, 0, 0)
+	m.touch(1, 1)
+	part, n := m.encoder.Encode(nil, &m.pages, 0)
+	changes, err := Decode(part)
+	require.NoError(t, err)
+	require.Equal(t, 2, n)
+	require.Equal(t, []Frame{1}, changes.Frames)
 }
 
 // BenchmarkEncodeLightChanges encodes checkpoints of 50,000 pages, in each of which 64 bytes have changed.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 )
 
 // ErrDamaged is wrapped by Decode for what no Encoder made.
@@ -38,10 +39,11 @@ const (
 )
 
 // Encoder encodes pages of one guest for one receiver, which gets all of them in order. It caches pages that it has sent, to
-// say only what changed in them. Its zero value caches none.
+// say only what changed in them, and leaves out those in which nothing did. Its zero value caches none.
 type Encoder struct {
-	cache   deltaCache
-	entries []*cachedPage // of the pages that are being encoded
+	cache     deltaCache
+	entries   []*cachedPage // of the pages that are being encoded
+	unchanged atomic.Int64
 }
 
 // NewEncoder returns one that caches up to so many pages.
@@ -54,12 +56,15 @@ func NewEncoder(pages int) *Encoder {
 // Resize changes how many pages it may cache. It keeps those that still fit.
 func (e *Encoder) Resize(pages int) { e.cache.resize(pages) }
 
+// Unchanged returns how many pages it has left out so far.
+func (e *Encoder) Unchanged() int { return int(e.unchanged.Load()) }
+
 // Encode appends the pages from first on, PartPages at most, to b and returns how many it took.
 func (e *Encoder) Encode(b []byte, p *Pages, first int) ([]byte, int) {
 	n := min(PartPages, p.Len()-first)
-	e.entries = e.cache.claim(e.entries[:0], p.Frames[first:first+n])
+	e.entries = e.cache.claim(e.entries[:0], p.Frames[first:first+n], p.Recurring)
 	defer clear(e.entries)
-	return appendPart(b, p, first, e.entries), n
+	return e.appendPart(b, p, first, e.entries), n
 }
 
 // EncodeAll encodes all pages, a large set with several threads, and calls emit with each part in order. A part is appended to
@@ -78,13 +83,13 @@ func (e *Encoder) EncodeAll(p *Pages, begin func(room int) []byte, emit func(par
 
 // encodeBatch encodes n pages from first on. Each thread takes every threads-th part.
 func (e *Encoder) encodeBatch(p *Pages, first, n, threads int, begin func(room int) []byte, emit func(part []byte)) {
-	e.entries = e.cache.claim(e.entries[:0], p.Frames[first:first+n])
+	e.entries = e.cache.claim(e.entries[:0], p.Frames[first:first+n], p.Recurring)
 	defer clear(e.entries)
 	parts := make([][]byte, (n+PartPages-1)/PartPages)
 	encode := func(thread int) {
 		for i := thread; i < len(parts); i += threads {
 			entries := e.entries[i*PartPages : min((i+1)*PartPages, n)]
-			parts[i] = appendPart(begin(4+len(entries)*(8+PageBytes)), p, first+i*PartPages, entries)
+			parts[i] = e.appendPart(begin(4+len(entries)*(8+PageBytes)), p, first+i*PartPages, entries)
 		}
 	}
 	var others sync.WaitGroup
@@ -99,16 +104,27 @@ func (e *Encoder) encodeBatch(p *Pages, first, n, threads int, begin func(room i
 }
 
 // appendPart appends the pages from first on, one for each of their entries in the cache.
-func appendPart(b []byte, p *Pages, first int, entries []*cachedPage) []byte {
-	b = binary.LittleEndian.AppendUint32(b, uint32(len(entries)))
-	heads := len(b)
-	for _, f := range p.Frames[first : first+len(entries)] {
-		b = binary.LittleEndian.AppendUint64(b, uint64(f))
-	}
+func (e *Encoder) appendPart(b []byte, p *Pages, first int, entries []*cachedPage) []byte {
+	var sent [PartPages]uint16
+	n := 0
 	for i, entry := range entries {
+		if entry == nil || !entry.valid || !bytes.Equal(entry.content[:], p.Page(first+i)) {
+			sent[n] = uint16(i)
+			n++
+		} else {
+			entry.referenced = true
+		}
+	}
+	e.unchanged.Add(int64(len(entries) - n))
+	b = binary.LittleEndian.AppendUint32(b, uint32(n))
+	heads := len(b)
+	for _, i := range sent[:n] {
+		b = binary.LittleEndian.AppendUint64(b, uint64(p.Frames[first+int(i)]))
+	}
+	for head, i := range sent[:n] {
 		var form uint64
-		b, form = appendPage(b, p.Page(first+i), entry)
-		b[heads+i*8+7] |= byte(form >> 56)
+		b, form = appendPage(b, p.Page(first+int(i)), entries[i])
+		b[heads+head*8+7] |= byte(form >> 56)
 	}
 	return b
 }

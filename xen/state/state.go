@@ -27,8 +27,10 @@ type Pages struct {
 	Frames []Frame
 	// Absent is where the guest has no memory: holes, and what it has ballooned out or moved elsewhere.
 	Absent []Range
-	data   []byte
-	roomy  int // how often in a row most of the room was not needed
+	// Recurring says that the next checkpoint will have the same pages again, so that an Encoder should cache all of them.
+	Recurring bool
+	data      []byte
+	roomy     int // how often in a row most of the room was not needed
 }
 
 // Add copies a page.
@@ -126,7 +128,7 @@ func (p *Pages) Reset() {
 	if p.roomy == patience {
 		*p = Pages{}
 	}
-	p.Frames, p.Absent, p.data = p.Frames[:0], p.Absent[:0], p.data[:0]
+	p.Frames, p.Absent, p.Recurring, p.data = p.Frames[:0], p.Absent[:0], false, p.data[:0]
 }
 
 // Machine is all of a guest but its memory.
