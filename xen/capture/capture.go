@@ -62,8 +62,8 @@ type Guest struct {
 
 	model     devices // nil: it has no device model
 	unnoticed unnoticed
-	hot       hotPages
-	method    hypervisor.Method // of the last Stop
+	keepLog   func(pages int, may bool) bool // nil: every checkpoint cleans the log
+	method    hypervisor.Method              // of the last Stop
 	reason    string
 }
 

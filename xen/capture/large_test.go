@@ -30,9 +30,10 @@ func (verified) Encode() []byte                                     { return nil
 // captured is a guest of a fake Xen.
 type captured struct {
 	*Guest
-	t     testing.TB
-	fake  *fakexen.Guest
-	pages state.Pages // of the last checkpoint
+	t      testing.TB
+	fake   *fakexen.Guest
+	pages  state.Pages // of the last checkpoint
+	cleans bool        // the next checkpoints clean the log
 }
 
 func openFake(t testing.TB, version fakexen.Version, pages state.Frame) *captured {
@@ -43,6 +44,7 @@ func openFake(t testing.TB, version fakexen.Version, pages state.Frame) *capture
 	g.unnoticed.source = verified{g.unnoticed.source}
 	g.AllowTransparent(true)
 	c := &captured{Guest: g, t: t, fake: fake}
+	g.KeepLog(func(_ int, may bool) bool { return may && !c.cleans })
 	c.checkpoint()
 	return c
 }
@@ -77,7 +79,7 @@ func TestCheckpointsHaveEveryWrittenPage(t *testing.T) {
 		for range 8 {
 			write()
 			c.MarkDirty(rapid.SliceOfN(frame, 0, 3).Draw(t, "marked"))
-			c.hot.throttled.Store(rapid.IntRange(0, 3).Draw(t, "cleans") == 0)
+			c.cleans = rapid.IntRange(0, 3).Draw(t, "cleans") == 0
 			atPause, marked := maps.Clone(guest), slices.Clone(c.marked)
 			c.fake.Preempted = write
 			c.checkpoint()
@@ -97,7 +99,6 @@ func TestLogIsCopiedAtMostOncePerCheckpoint(t *testing.T) {
 	c := openFake(t, fakexen.Xen417, 100)
 	c.checkpoint()
 	reads := func() int {
-		c.hot.takenAt = time.Now().Add(time.Hour) // however slow this machine is
 		_, work := c.checkpoint()
 		return work.LogReads
 	}
@@ -106,7 +107,7 @@ func TestLogIsCopiedAtMostOncePerCheckpoint(t *testing.T) {
 	c.fake.Write(5, 2)
 	require.Zero(t, reads(), "the log has no new mark")
 	require.Equal(t, []state.Frame{5}, c.pages.Frames)
-	c.hot.throttled.Store(true)
+	c.cleans = true
 	require.Equal(t, 1, reads(), "for a cleaning")
 }
 
@@ -144,7 +145,7 @@ func BenchmarkLargeIdle(b *testing.B) {
 	}{
 		{"same-pages", func(int) {}},
 		{"one-new-page", func(epoch int) { touch(200 + epoch%50) }},
-		{"log-cleaned", func(int) { c.hot.throttled.Store(true) }},
+		{"log-cleaned", func(int) { c.cleans = true }},
 	} {
 		b.Run(row.name, func(b *testing.B) {
 			var pauses, inXen []time.Duration

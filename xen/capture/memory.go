@@ -89,13 +89,13 @@ func (g *Guest) readLog(read func() error, newTargets func() (int, error), updat
 	return nil
 }
 
-// peekLog reads the log for a transparent checkpoint, and cleans it only if that pays. Xen logs writes to new memory only after a cleaning.
+// peekLog reads the log for a checkpoint, and cleans it unless keepLog says otherwise. Xen logs writes to new memory only after a cleaning.
 func (g *Guest) peekLog() error {
 	pages, err := g.log.count()
 	if err != nil {
 		return err
 	}
-	if g.hot.keep(!g.retargeted && !g.turned && !g.physmap.Changing(), pages) {
+	if g.keepLog != nil && g.keepLog(pages, !g.retargeted && !g.turned && !g.physmap.Changing()) {
 		return g.log.peek(pages)
 	}
 	return g.log.clean()
@@ -128,13 +128,11 @@ func (g *Guest) Read(frames []state.Frame, pages *state.Pages) error {
 
 // takePages adds what has changed to pages. The guest is suspended, so every page must be there.
 func (g *Guest) takePages(pages *state.Pages, admit func([]state.Frame) error) error {
-	read, newTargets := g.log.clean, g.platform.NewTargets
-	if g.unnoticed.stopped != nil {
-		if read = g.peekLog; !g.unnoticed.source.UsedStore() {
-			newTargets = g.platform.NoticedTargets
-		}
+	newTargets := g.platform.NewTargets
+	if g.unnoticed.stopped != nil && !g.unnoticed.source.UsedStore() {
+		newTargets = g.platform.NoticedTargets
 	}
-	frames, err := g.listChanged(read, newTargets)
+	frames, err := g.listChanged(g.peekLog, newTargets)
 	if err == nil {
 		err = admit(frames)
 	}

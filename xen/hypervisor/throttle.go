@@ -1,6 +1,10 @@
 package hypervisor
 
-import "holdfast/xen/state"
+import (
+	"time"
+
+	"holdfast/xen/state"
+)
 
 // Throttler is a Source whose checkpoints can be kept small. Dirty, Pause and Unpause may be called from a second goroutine, beside the Source's own.
 type Throttler interface {
@@ -19,4 +23,14 @@ type Throttler interface {
 type DirtyMarker interface {
 	// MarkDirty has the next Changed or Take include frames that Changed has returned before. Dirty need not count them.
 	MarkDirty(frames []state.Frame)
+}
+
+// Meter is a Source whose guest faults on the pages that it writes to after their log was cleaned, and whose loss can be measured.
+type Meter interface {
+	// Usage returns for how long the guest's processors have run in all, faults included, and whether one of them has work to do. It does
+	// not disturb the guest, and may be called from a second goroutine.
+	Usage() (cpu time.Duration, runnable bool, err error)
+	// KeepLog has each Take call keep with the number of pages in the log. If may is set and keep returns true, they stay there without
+	// a further fault, and so Dirty counts them and the next Changed or Take has them again.
+	KeepLog(keep func(pages int, may bool) bool)
 }

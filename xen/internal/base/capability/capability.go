@@ -53,6 +53,7 @@ type Source struct {
 	Throttler   hypervisor.Throttler
 	Marker      hypervisor.DirtyMarker
 	Transparent hypervisor.TransparentSource
+	Meter       hypervisor.Meter
 }
 
 // FullSource has all of them.
@@ -61,11 +62,12 @@ type FullSource interface {
 	hypervisor.Throttler
 	hypervisor.DirtyMarker
 	hypervisor.TransparentSource
+	hypervisor.Meter
 }
 
 // OfSource returns s with its capabilities.
 func OfSource(s hypervisor.Source) *Source {
-	return &Source{s, as[hypervisor.Throttler](s), as[hypervisor.DirtyMarker](s), as[hypervisor.TransparentSource](s)}
+	return &Source{s, as[hypervisor.Throttler](s), as[hypervisor.DirtyMarker](s), as[hypervisor.TransparentSource](s), as[hypervisor.Meter](s)}
 }
 
 // Twin is a hypervisor.Twin with its capabilities.

@@ -27,6 +27,9 @@ const (
 	// After a round in which less than one page in coldShare was cold there is none for aheadRest: each costs the guest a fault for
 	// every hot page.
 	coldShare, aheadRest = 4, 5 * time.Second
+	// A round is aheadFaults times as long after the last cleaning as the guest would need to fault on all dirty pages again. That bounds
+	// its cost, and a hot page does not count as cold just because the guest has not got round to it.
+	aheadFaults = 16
 )
 
 // ahead is what the rounds of the running epoch have taken out of the dirty log. It belongs to the VM's worker.
@@ -90,9 +93,13 @@ func (c *copier) aheadTrigger() func(dirty int) {
 	if a.epoch == 0 || c.memory.Marker == nil || !limited {
 		return nil
 	}
-	dueAt, least, most := a.dueAt, aheadPages-len(a.pending), c.pageLimit(sender)/aheadShare-a.pages()
+	dueAt, pending := a.dueAt, len(a.pending)
+	least, most := aheadPages+c.hot.kept-pending, c.pageLimit(sender)/aheadShare-a.pages()
 	return func(dirty int) {
-		if least <= dirty && dirty <= most && !time.Now().Before(dueAt) {
+		if dirty < least || dirty > most || time.Now().Before(dueAt) {
+			return
+		}
+		if known := c.meter.dirtying(); time.Since(known.cleanedAt) >= aheadFaults*known.fault*time.Duration(max(dirty, pending)) {
 			c.Worker.AddOnce("send pages ahead", c.sendAhead)
 		}
 	}

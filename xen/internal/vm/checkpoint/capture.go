@@ -30,11 +30,15 @@ func (c *copier) capture(epoch model.Epoch, flags model.Flags, unpaired uint64) 
 		return machine, fmt.Errorf("checkpoint %d has not been announced", c.unannounced)
 	}
 	full, final := flags.Has(model.FlagFull), flags.Has(model.FlagFinal)
+	if !full && !final {
+		c.awaitTurn()
+	}
 	c.endAhead()
 	c.beginCheckpoint(full)
 	obstacle := c.chooseMethod()
 	began := time.Now()
 	if err := c.suspend(); err != nil {
+		c.meter.setPaused(false)
 		return machine, err
 	}
 	suspended := time.Now()
@@ -52,16 +56,21 @@ func (c *copier) capture(epoch model.Epoch, flags model.Flags, unpaired uint64) 
 		err = c.reserveCheckpoint(c.pages.Len(), otherBytes(&c.pages, &machine))
 	}
 	copied := time.Now()
+	quick := len(machine.Transparent) > 0 && len(machine.Devices) == 0 // GoOn is one hypercall
 	if err != nil || !final {
 		c.guest.BeginEpoch()
-		err = errors.Join(err, c.memory.GoOn())
+		c.meter.setPaused(!quick)
+		if err = errors.Join(err, c.memory.GoOn()); !quick {
+			c.meter.setPaused(false)
+		}
 		c.Env.At(api.StageEpochStarted)
 	}
-	if c.pause = time.Since(began); len(machine.Transparent) > 0 && len(machine.Devices) == 0 {
-		c.pause = copied.Sub(began) // GoOn is one hypercall. If it returns late, the guest has had this processor meanwhile
+	if c.pause = time.Since(began); quick {
+		c.pause = copied.Sub(began) // if GoOn returns late, the guest has had this processor meanwhile
 	}
 	if err == nil {
 		c.cost.addCheckpoint(c.pause)
+		c.pace.pages, c.pace.open, c.copying = c.pages.Len(), !full, copied.Sub(suspended)
 	}
 	c.recordMethod(obstacle)
 	c.Env.Metrics.Checkpoint(c.Env.Name, suspended.Sub(began), copied.Sub(suspended), time.Since(copied))
@@ -74,13 +83,20 @@ func (c *copier) capture(epoch model.Epoch, flags model.Flags, unpaired uint64) 
 func (c *copier) send(epoch model.Epoch, machine *state.Machine) {
 	sender := c.sender.Load()
 	sender.Cork()
+	began, unchanged := time.Now(), sender.Unchanged()
+	c.pages.Recurring = c.hot.kept > 0
 	sender.Checkpoint(epoch, &c.pages, machine)
+	changed := c.pages.Len() - (sender.Unchanged() - unchanged)
+	c.hot.encoded(c.pages.Len(), changed, c.copying+time.Since(began))
+	c.Env.Node.Log().Debug("checkpoint encoded", "vm", c.Env.Name, "epoch", epoch, "changed", changed, "kept", c.hot.kept,
+		"encode", time.Since(began), "fault", c.meter.dirtying().fault, "owed", c.pace.owed)
 	c.unannounced = epoch
 	c.encoding.Store(0)
 }
 
 func (c *copier) suspend() error {
 	c.throttle.set(nil) // the guest has to run to suspend itself
+	c.meter.setPaused(true)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.ctx), suspendTimeout)
 	defer cancel()
 	defer context.AfterFunc(c.ctx, func() {
@@ -151,7 +167,7 @@ func (c *copier) limitEpoch(taken int) {
 		func() int { return c.pageLimit(sender) - taken },
 		func() { c.Env.Later(model.Event{Kind: model.EventDirty, Flags: model.FlagOn}) })
 	if rule != nil {
-		rule.counted = c.aheadTrigger()
+		rule.kept, rule.counted = c.hot.kept, []func(int){c.aheadTrigger(), c.costCounted}
 	}
 	if rule != nil && timing.IdlePages() > 0 {
 		rule.idlePages, rule.active = int(timing.IdlePages()), func() { c.Env.Later(model.Event{Kind: model.EventDirty}) }

@@ -9,6 +9,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/api"
+	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/base/capability"
 	"holdfast/xen/internal/base/frameset"
 	"holdfast/xen/replica"
@@ -36,6 +37,10 @@ type copier struct {
 	said        [][][]byte    // the guest's replies in the epoch of the last checkpoint
 	reported    chan struct{} // closed when Guest.Captured has followed the last capture; nil: there was none
 	pause       time.Duration // of the guest, for the last checkpoint
+	copying     time.Duration // the part of that in which its state was copied
+	hot         hotSet
+	pace        pace
+	costCounted func(dirty int) // see costTrigger
 }
 
 // shared is what the loop and the sender's goroutines use too.
@@ -48,6 +53,7 @@ type shared struct {
 	cooperative atomic.Bool   // the VM's method is not transparent
 	encoding    atomic.Uint64 // the checkpoint of which the engine may have heard, and that is not queued in full yet
 	cost        cost
+	meter       meter
 	methods     methodRecord
 	progress    progress
 	throttle    throttle
@@ -89,7 +95,8 @@ func (c *copier) stopSending() {
 	if sender := c.sender.Swap(nil); sender != nil {
 		sender.Close()
 	}
-	c.unannounced = 0
+	c.unannounced, c.pace, c.costCounted = 0, pace{}, nil
+	c.meter.totals.Store(nil)
 	c.missing.Add(slices.Concat(c.newest, c.earlier, c.ahead.pending, c.ahead.sent)...)
 	c.newest, c.earlier = nil, nil
 	c.ahead.begin(0)
@@ -100,10 +107,19 @@ func (c *copier) close() {
 	c.stopSending()
 	c.buffers.close()
 	c.cost.reset()
+	c.meter.begin(nil, nil)
 	c.methods.reset()
 	if c.memory != nil {
 		c.Env.Failed("stop logging dirty pages", c.memory.Close())
 		c.memory, c.twin, c.missing, c.allowed = nil, 0, frameset.Set{}, false
+	}
+}
+
+// open begins to take the guest's state from a source.
+func (c *copier) open(memory hypervisor.Source) {
+	if c.memory = capability.OfSource(memory); c.memory.Meter != nil {
+		c.memory.Meter.KeepLog(c.keepLog)
+		c.meter.begin(c.memory.Meter, processCPU)
 	}
 }
 
@@ -114,6 +130,7 @@ func (c *copier) addChanged() error {
 		c.twin = 0
 		return err
 	}
+	c.logCleaned(changed.Len())
 	c.missing.AddSet(changed)
 	return nil
 }
@@ -124,5 +141,6 @@ func (c *copier) changed() ([]state.Frame, error) {
 	if err != nil {
 		c.twin = 0
 	}
+	c.logCleaned(len(frames))
 	return frames, err
 }

@@ -18,11 +18,21 @@
 // The staging buffer grows before the guest is stopped, so only a sudden burst allocates during the pause. The engine gets
 // EventCaptured as soon as the guest has resumed, so disk requests do not wait for encoding.
 //
+// # Cost
+//
+// A meter measures what the guest loses to pauses, to faults on the dirty log, and to the daemon's use of its processor (meter.go).
+// That decides:
+//
+//   - whether a checkpoint cleans the log or leaves the hot pages in it (hot.go), and when pages are sent ahead (ahead.go);
+//   - for how long a busy guest runs on before a checkpoint, and what the engine is told of the cost of an epoch (pace.go);
+//   - Status.SpeedShare.
+//
 // # Throttling
 //
-// The Source counts the guest's dirty pages every 10 ms, and five times as often near the limit. At half of the limit the next
-// checkpoint is taken early, and at the limit the guest is paused until it can be taken. A checkpoint that fits neither the share nor
-// the reserve is dropped, and the VM has one copy until the missing pages are resynced.
+// Counting dirty pages pauses the guest. So the Source counts after half the time that the guest needs to reach the checkpoint limit,
+// 2 to 250 ms, and only once a second while the guest hardly runs. Halfway to the limit the next checkpoint is taken early, and at the
+// limit the guest is paused until it can be taken. A checkpoint that fits neither the share nor the reserve is dropped, and the VM has
+// one copy until the missing pages are resynced.
 //
 // A round of the first copy ends when the dirty pages exceed half of its size and half of the limit. From then on, the guest may dirty
 // only one page for every four that are sent.

@@ -7,7 +7,6 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/api"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/internal/base/capability"
 	"holdfast/xen/internal/base/frameset"
 	"holdfast/xen/internal/core/node"
 	"holdfast/xen/state"
@@ -23,7 +22,7 @@ func (c *copier) firstCopy(session uint64, to model.NodeID) (err error) {
 		if err != nil {
 			return err
 		}
-		c.memory = capability.OfSource(memory)
+		c.open(memory)
 	}
 	c.allowTransparent(!c.cooperative.Load()) // before the twin has answered, so that the guest is verified meanwhile
 	twin, err := c.sender.Load().Twin()
@@ -164,6 +163,6 @@ func (c *copier) outrun() bool {
 	if c.memory.Throttler == nil || c.dirtyLimit == 0 {
 		return false
 	}
-	dirty, err := c.memory.Throttler.Dirty()
+	dirty, err := c.meter.count(c.memory.Throttler, outrunPoll/4)
 	return err == nil && dirty > c.dirtyLimit
 }

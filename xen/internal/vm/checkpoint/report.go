@@ -51,6 +51,7 @@ type report struct {
 	overflowAt      time.Time
 	overflows       events.Repeats
 	method          methodEvents
+	speed           speed
 }
 
 // lately is how long a guest counts as throttled after its last pause, so that a bursty one does not flood the events.
@@ -62,7 +63,7 @@ func (s *Source) Status() Status {
 	percent, copying := p.percent()
 	status := Status{
 		SuspendTimedOut: r.suspendTimedOut, Throttled: !r.pausedAt.IsZero(), Overflowed: time.Since(r.overflowAt) < lately,
-		Copying: copying, CopyPercent: percent, CopyRemaining: p.remaining(),
+		Copying: copying, CopyPercent: percent, CopyRemaining: p.remaining(), SpeedShare: r.speed.share(),
 	}
 	s.copier.cost.fill(&status)
 	s.fillMethod(&status)
@@ -74,6 +75,11 @@ func (s *Source) Poll() {
 	s.pollLinks()
 	s.reportMethod()
 	r, env := &s.report, s.cfg.Env
+	if !s.used {
+		r.speed = nil
+	} else if total := s.copier.meter.totals.Load(); total != nil {
+		r.speed.add(*total)
+	}
 	more := time.Duration(s.copier.throttle.paused.Load()) - r.paused
 	switch r.paused += more; {
 	case more > 0:

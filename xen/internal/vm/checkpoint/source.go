@@ -21,7 +21,7 @@ type Config struct {
 	Worker  *worker.Queue // the VM's
 	Account *budget.Account
 	Links   Links
-	// DirtyPoll is how often a guest's dirty pages are counted; 0: DefaultDirtyPoll.
+	// DirtyPoll is how often a guest's dirty pages are counted until it is known how fast it can dirty them; 0: DefaultDirtyPoll.
 	DirtyPoll time.Duration
 }
 
@@ -63,7 +63,9 @@ type Source struct {
 
 // NewSource returns the source of an instance, which ends with ctx. It costs nothing until the first Precopy.
 func NewSource(ctx context.Context, cfg Config, guest Guest) *Source {
-	return &Source{cfg: cfg, copier: &copier{Config: cfg, ctx: ctx, guest: guest, shared: &shared{}}}
+	c := &copier{Config: cfg, ctx: ctx, guest: guest, shared: &shared{}}
+	c.throttle.meter = &c.meter
+	return &Source{cfg: cfg, copier: c}
 }
 
 // Precopy performs an EffectPrecopy.
@@ -114,11 +116,14 @@ func (s *Source) Capture(e *model.Effect) {
 		env.Failed("take a checkpoint", err)
 		pages := c.pages.Len() + len(c.ahead.sent)
 		ev := model.Event{Kind: model.EventCaptured, Gen: gen, Epoch: epoch, Count: uint32(pages), Flags: errorFlag(err)}
+		var cost time.Duration
 		if err == nil {
 			ev.Duration = c.pause
 			env.At(api.StageCaptured)
-			if !flags.Has(model.FlagFinal) && c.nextEpoch(epoch+1, pages, &machine) {
-				ev.Flags |= model.FlagOn
+			if !flags.Has(model.FlagFinal) {
+				if cost, c.costCounted = c.costTrigger(pages); c.nextEpoch(epoch+1, pages, &machine) {
+					ev.Flags |= model.FlagOn
+				}
 			}
 			c.encoding.Store(uint64(epoch))
 		}
@@ -131,6 +136,9 @@ func (s *Source) Capture(e *model.Effect) {
 			s.reportOverflow(err)
 			env.Step(ev)
 			c.guest.Captured()
+			if cost >= leastTurn {
+				env.Step(model.Event{Kind: model.EventCost, Duration: cost})
+			}
 		})
 		if err == nil {
 			c.send(epoch, &machine)
@@ -201,7 +209,10 @@ func (s *Source) Disable() {
 func (s *Source) Capturing() bool { return s.copier.capturing.Load() }
 
 // EndCapture gives up a final capture, for which the guest stayed suspended. It is for the worker.
-func (s *Source) EndCapture() { s.copier.capturing.Store(false) }
+func (s *Source) EndCapture() {
+	s.copier.capturing.Store(false)
+	s.copier.meter.setPaused(false)
+}
 
 // Unthrottled calls run, which unpauses the domain by other means than the throttle. It is for the worker.
 func (s *Source) Unthrottled(run func() error) error { return s.copier.throttle.bypass(run) }

@@ -15,17 +15,20 @@ import (
 // No pause lasts forever. It ends with the rule, with the daemon, and when the other home has confirmed nothing for the rule's timeout.
 // If the daemon is killed, the next one unpauses the guest as soon as it finds it.
 type throttle struct {
+	meter    *meter
+	halfway  atomic.Bool               // the guest has used half of what the present rule allows
 	progress atomic.Pointer[time.Time] // when the other home last confirmed something
 	paused   atomic.Int64              // total of all pauses, in nanoseconds
 	dirty    atomic.Int64              // pages at the last poll
 
-	mu     iolock.Mutex
-	rule   *throttleRule // nil: the guest runs freely
-	timer  *time.Timer
-	since  time.Time // when the present pause began; zero: there is none
-	polled time.Time
-	busy   time.Time // when the guest was last near its allowance
-	lapsed bool      // a pause has timed out, and nothing was confirmed since
+	mu       iolock.Mutex
+	rule     *throttleRule // nil: the guest runs freely
+	timer    *time.Timer
+	since    time.Time // when the present pause began; zero: there is none
+	polled   time.Time
+	probedAt time.Time // when the polls last began in short steps
+	probe    bool      // they do for the present rule
+	lapsed   bool      // a pause has timed out, and nothing was confirmed since
 }
 
 // throttleRule says when a guest has to wait.
@@ -33,7 +36,9 @@ type throttleRule struct {
 	guest hypervisor.Throttler
 	// allowance returns how many dirty pages the guest may have now.
 	allowance func() int
-	// halfway, if set, is called once, when the guest has used half of that.
+	// kept is how many of them it had at the start.
+	kept int
+	// halfway, if set, is called once, when the guest has used half of the rest.
 	halfway func()
 	failed  func(what string, err error)
 	poll    time.Duration
@@ -42,15 +47,19 @@ type throttleRule struct {
 	// active, if set, is called once, when the guest has more than idlePages dirty pages.
 	active    func()
 	idlePages int
-	// counted, if set, is called with the result of each poll.
-	counted func(dirty int)
+	// Those of counted that are set are called with the result of each poll.
+	counted []func(dirty int)
 }
 
 const (
 	// DefaultDirtyPoll is the default of Config.DirtyPoll, maxDirtyPoll the most that counts.
 	DefaultDirtyPoll, maxDirtyPoll = 10 * time.Millisecond, 50 * time.Millisecond
-	// A guest that came near its allowance within busyFor is polled busyPolls times as often.
-	busyFor, busyPolls = 5 * time.Second, 5
+	// Polls are DirtyPoll / shortPolls to longestPoll apart.
+	shortPolls, longestPoll = 5, 250 * time.Millisecond
+	// burstFactor allows for a guest whose processors dirty pages so much faster than one of them was seen to fault.
+	burstFactor = 4
+	// The cost of a fault shows just after a cleaning. So polls then begin in short steps, though at most once in probeEvery.
+	probeEvery, firstProbe = 2 * time.Second, 500 * time.Microsecond
 )
 
 // newRule returns a rule for the guest, or nil if its hypervisor cannot throttle.
@@ -78,8 +87,12 @@ func (t *throttle) set(r *throttleRule) {
 	if r == nil {
 		t.unpause()
 	}
+	t.halfway.Store(false)
 	if t.rule, t.lapsed = r, false; r != nil {
-		t.poll(r)
+		if t.probe = t.meter.dirtying().cleanedAt.Sub(t.probedAt) > probeEvery; t.probe {
+			t.probedAt = time.Now()
+		}
+		t.poll(r, r.poll)
 	}
 }
 
@@ -91,9 +104,9 @@ func (t *throttle) bypass(run func() error) error {
 	return run()
 }
 
-// poll applies the rule, and sets the timer for the next time. mu is held.
-func (t *throttle) poll(r *throttleRule) {
-	dirty, err := r.guest.Dirty()
+// poll applies the rule after an interval, and sets the timer for the next time. mu is held.
+func (t *throttle) poll(r *throttleRule, interval time.Duration) {
+	dirty, err := t.meter.count(r.guest, interval/4)
 	if err != nil {
 		r.failed("count the guest's dirty pages", err)
 		t.unpause()
@@ -101,19 +114,17 @@ func (t *throttle) poll(r *throttleRule) {
 	}
 	t.dirty.Store(int64(dirty))
 	now, allowance := time.Now(), r.allowance()
-	if 2*dirty >= allowance {
-		t.busy = now
-		if r.halfway != nil {
-			r.halfway()
-			r.halfway = nil
-		}
+	if 2*dirty >= allowance+r.kept && !t.halfway.Swap(true) && r.halfway != nil {
+		r.halfway()
 	}
 	if r.active != nil && dirty > r.idlePages {
 		r.active()
 		r.active = nil
 	}
-	if r.counted != nil {
-		r.counted(dirty)
+	for _, counted := range r.counted {
+		if counted != nil {
+			counted(dirty)
+		}
 	}
 	confirmed := t.progress.Load()
 	stalled := confirmed == nil || now.Sub(*confirmed) > r.timeout
@@ -123,17 +134,34 @@ func (t *throttle) poll(r *throttleRule) {
 	} else {
 		t.unpause()
 	}
-	next := r.poll
-	if now.Sub(t.busy) < busyFor && !t.lapsed {
-		next /= busyPolls
-	}
+	next := t.interval(r, allowance-dirty)
 	t.timer = time.AfterFunc(next, func() {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		if t.rule == r {
-			t.poll(r)
+			t.poll(r, next)
 		}
 	})
+}
+
+// interval returns the time until the next poll: half of what the guest needs at least to dirty room more pages. mu is held.
+func (t *throttle) interval(r *throttleRule, room int) time.Duration {
+	known, next := t.meter.dirtying(), r.poll
+	perPage := known.fault / burstFactor
+	if known.fastest > 0 {
+		perPage = min(perPage, known.fastest)
+	}
+	switch {
+	case t.lapsed:
+	case perPage > 0:
+		next = min(max(perPage*time.Duration(room/2), r.poll/shortPolls), longestPoll)
+	case t.halfway.Load():
+		next /= shortPolls
+	}
+	if t.probe {
+		next = min(next, max(time.Since(known.cleanedAt), firstProbe))
+	}
+	return next
 }
 
 func (t *throttle) pause() {
@@ -145,6 +173,7 @@ func (t *throttle) pause() {
 	if t.rule.failed("pause the guest", err); err == nil {
 		t.since = time.Now()
 		t.polled = t.since
+		t.meter.setPaused(true)
 	}
 }
 
@@ -154,6 +183,7 @@ func (t *throttle) unpause() {
 	}
 	t.count()
 	t.since = time.Time{}
+	t.meter.setPaused(false)
 	t.rule.failed("unpause the guest", t.rule.guest.Unpause())
 }
 

@@ -23,7 +23,7 @@ func (g *countedGuest) Unpause() error      { g.pauses.Add(-1); return nil }
 
 func TestThrottle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var th throttle
+		th := throttle{meter: &meter{}}
 		var guest countedGuest
 		var halfway atomic.Int32
 		after := func(d time.Duration, pauses int, why string) {

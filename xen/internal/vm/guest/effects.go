@@ -78,10 +78,13 @@ func (i *instance) commandPlugs(e *model.Effect) {
 	if e.Kind == model.EffectPass || e.Kind == model.EffectDrop {
 		i.source.Unpair()
 	}
-	i.output.Perform(e.Kind)
+	if i.output.Perform(e.Kind); e.Kind == model.EffectRelease {
+		i.source.Released(i.output.WaitingSince())
+	}
 }
 
 func (i *instance) capture(e *model.Effect) {
 	i.output.Capturing(e.Flags.Has(model.FlagFull))
+	i.source.Waiting(i.output.WaitingSince())
 	i.source.Capture(e)
 }

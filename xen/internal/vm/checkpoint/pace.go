@@ -1,0 +1,145 @@
+package checkpoint
+
+import (
+	"time"
+
+	"holdfast/engine/model"
+)
+
+// pace is what the guest has lost to its last checkpoint. It belongs to the VM's worker.
+type pace struct {
+	began   times // the meter's totals before the pause
+	pages   int
+	open    bool          // the checkpoint is not released yet
+	owed    time.Duration // for how long the guest did not run between the start of the pause and the release
+	perPage time.Duration // the part of that in which it was paused or the daemon had its processor, for each page
+}
+
+// released completes the record of the last checkpoint.
+func (p *pace) released(total times) {
+	if d := total.since(p.began); p.open {
+		p.open, p.owed, p.perPage = false, d.wall-d.running, (d.paused+d.stolen)/time.Duration(max(p.pages, 1))
+	}
+}
+
+const (
+	// leastTurn is the least that is worth waiting for: timers are no more precise.
+	leastTurn = time.Millisecond
+	// longestTurn bounds what a turn adds to the delay of a reply.
+	longestTurn = 500 * time.Millisecond
+	// turnSteps is how often the guest is looked at in a turn.
+	turnSteps = 8
+)
+
+// awaitTurn lets a busy guest work for as long as its last checkpoint has kept it from working. So back-to-back checkpoints leave it
+// half of its time, and carry the replies to all requests that have arrived, not just the first one. A guest that has nothing more to
+// do is captured at once.
+func (c *copier) awaitTurn() {
+	owed := min(c.pace.owed, longestTurn)
+	step, end := max(owed/turnSteps, leastTurn), time.Now().Add(min(2*owed, longestTurn))
+	total, busy := c.meter.measure()
+	for busy && total.since(c.pace.began).useful()+leastTurn <= owed && time.Now().Before(end) && !c.throttle.halfway.Load() {
+		select {
+		case <-time.After(step):
+		case <-c.ctx.Done():
+			return
+		}
+		before := total
+		total, busy = c.meter.measure()
+		busy = busy || total.since(before).running >= step/2
+	}
+	c.pace.began = total
+}
+
+// epochCost estimates the cost that a longer epoch would spread over more time. Pages that the guest goes on dirtying at a steady rate
+// are no such cost: a longer epoch only has more of them.
+type epochCost struct {
+	kept    int           // pages that were in the log at the start
+	unsure  int           // so many pages count in any case: while a guest faults on its hot set, it looks steady too
+	perPage time.Duration // in the checkpoint
+	fault   time.Duration
+
+	began, countedAt time.Time
+	dirty            int
+	told             time.Duration
+}
+
+// of returns the cost of so many pages.
+func (e *epochCost) of(pages int) time.Duration {
+	return time.Duration(pages)*e.perPage + time.Duration(max(pages-e.kept, 0))*e.fault
+}
+
+// update takes a count of the dirty pages, and returns the cost if that is news.
+func (e *epochCost) update(dirty int) (cost time.Duration, news bool) {
+	now := time.Now()
+	lately, age := now.Sub(e.countedAt), now.Sub(e.began)
+	if lately == 0 || lately < age/4 { // too short to tell a rate
+		return 0, false
+	}
+	steady := int(float64(dirty-e.dirty) * float64(age) / float64(lately))
+	e.dirty, e.countedAt = dirty, now
+	cost = e.of(max(min(dirty, e.unsure), e.kept, dirty-max(steady, 0)))
+	if cost < leastTurn || 4*cost > 3*e.told && 3*cost < 4*e.told {
+		return 0, false
+	}
+	e.told = cost
+	return cost, true
+}
+
+// costTrigger returns the cost that is expected of an epoch that follows a checkpoint of so many pages, and what the throttle calls with
+// each count to correct that. Without a meter it is 0 and nil.
+func (c *copier) costTrigger(pages int) (time.Duration, func(dirty int)) {
+	if c.memory.Meter == nil {
+		return 0, nil
+	}
+	now := time.Now()
+	e := &epochCost{
+		kept: c.hot.kept, unsure: int(c.Env.Node.Settings().Pair.DirtyPages), perPage: c.pace.perPage, fault: c.meter.dirtying().fault,
+		began: now, countedAt: now, dirty: c.hot.kept,
+	}
+	e.told = e.of(max(min(pages, e.unsure), e.kept))
+	return e.told, func(dirty int) {
+		if cost, news := e.update(dirty); news {
+			c.Env.Later(model.Event{Kind: model.EventCost, Duration: cost})
+		}
+	}
+}
+
+// Waiting must precede each Capture. The oldest reply that is not released has waited from since on; zero: there is none.
+func (s *Source) Waiting(since time.Time) {
+	if c := s.copier; s.used && !since.IsZero() {
+		s.cfg.Worker.Add(func() { c.meter.setWaiting(since) })
+	}
+}
+
+// Released must follow each release of the guest's output. since is as for Waiting.
+func (s *Source) Released(since time.Time) {
+	if c := s.copier; s.used {
+		s.cfg.Worker.Add(func() { c.pace.released(c.meter.setWaiting(since)) })
+	}
+}
+
+// speedWindow is how far back Status.SpeedShare reaches. It is short, so that the figure is that of the present workload.
+const speedWindow = 10 * time.Second
+
+// speed has the meter's totals of the last speedWindow, the oldest first. It belongs to the loop.
+type speed []times
+
+func (s *speed) add(total times) {
+	if n := len(*s); n > 0 && total.wall == (*s)[n-1].wall {
+		return
+	}
+	for *s = append(*s, total); len(*s) > 2 && total.wall-(*s)[1].wall >= speedWindow; {
+		*s = (*s)[1:]
+	}
+}
+
+// share returns Status.SpeedShare.
+func (s speed) share() float64 {
+	if len(s) < 2 {
+		return 0
+	}
+	const least = 0.001 // 0 would say that it is not known
+	d := s[len(s)-1].since(s[0])
+	return max(1-float64(d.lost())/float64(d.wall), least)
+}
