@@ -70,7 +70,7 @@ const (
 	copyStall = 2 * time.Second
 	// sentPerDirty is how many pages are sent for each one that a throttled guest may dirty. The rest then costs a third more to send.
 	sentPerDirty = 4
-	// outrunPoll is how often a round counts the dirty pages. Xen pauses the guest for each count.
+	// outrunPoll is after how much of the guest's CPU time a round counts the dirty pages again. Xen pauses the guest for each count.
 	outrunPoll = 50 * time.Millisecond
 )
 
@@ -124,7 +124,6 @@ func (c *copier) copyRound() error {
 		parts  uint64 // it has arrived when so many are confirmed
 	}
 	var inFlight []batch
-	var polled time.Time
 	sender := c.sender.Load()
 	for next := c.missing.Next(0); next != frameset.None; {
 		some := c.missing.Append(make([]state.Frame, 0, state.PartPages), next, state.PartPages)
@@ -143,10 +142,8 @@ func (c *copier) copyRound() error {
 		for ; len(inFlight) > 0 && inFlight[0].parts <= confirmed; inFlight = inFlight[1:] {
 			c.missing.Remove(inFlight[0].frames...)
 		}
-		if time.Since(polled) >= outrunPoll {
-			if polled = time.Now(); c.outrun() {
-				break
-			}
+		if c.outrun() {
+			break
 		}
 	}
 	if err := sender.Flush(); err != nil {
@@ -163,6 +160,6 @@ func (c *copier) outrun() bool {
 	if c.memory.Throttler == nil || c.dirtyLimit == 0 {
 		return false
 	}
-	dirty, err := c.meter.count(c.memory.Throttler, outrunPoll/4)
+	dirty, err := c.meter.count(c.memory.Throttler, outrunPoll)
 	return err == nil && dirty > c.dirtyLimit
 }
