@@ -1,6 +1,7 @@
 package transparent
 
 import (
+	"errors"
 	"fmt"
 
 	"holdfast/xen/internal/gueststate/linux"
@@ -11,20 +12,7 @@ const (
 	blockBytes      = 112
 	blockRequestID  = 8
 	blockResponseID = 0
-
-	blockRead     = 0 // operations, in a request's first byte
-	blockIndirect = 6 // the second byte has the real one
 )
-
-// reading reports whether the copy of a block ring has a read without a response.
-func (r *ring) reading() bool {
-	for i := order.Uint32(r.copied[ringResponses:]); r.kind == blockRing && i != order.Uint32(r.copied[ringRequests:]); i++ {
-		if request := r.slot(i, blockBytes); request[0] == blockRead || request[0] == blockIndirect && request[1] == blockRead {
-			return true
-		}
-	}
-	return false
-}
 
 // blkfrontLayout is where Linux' block frontend keeps a copy of each request that it has not completed: its shadow array. The driver
 // itself resubmits them from there after a migration. Without it, a checkpoint would have to wait for the disk.
@@ -70,11 +58,11 @@ func (k *kernel) attachShadows(xenbusDevice uint64, rings []*ring) error {
 	return v.err
 }
 
-// rewrite puts the requests that have no response yet into the slots of the copy from responses on.
+// rewrite puts the requests that have no response yet into the slots of the copy from responses on. It notes the reads among the others.
 //
-// Those are among the shadows in use, less the ones whose response the driver has not consumed. That set is larger only while the driver
+// The former are among the shadows in use, less the ones whose response the driver has not consumed. That set is larger only while the driver
 // prepares a request, so it is exact if it has the right size.
-func (b *blkfrontRing) rewrite(r *ring, responses, requests uint32) error {
+func (b *blkfrontRing) rewrite(r *ring, responses, requests uint32, p *physical, grants grantTable) error {
 	v, slots := &virtual{space: b.space}, r.slots(blockBytes)
 	consumed := v.uint32(b.address + b.consumed)
 	if v.err == nil && (requests-consumed > slots || responses-consumed > requests-consumed) {
@@ -89,7 +77,13 @@ func (b *blkfrontRing) rewrite(r *ring, responses, requests uint32) error {
 	next, exact := responses, true
 	for id := range uint64(slots) {
 		shadow := b.address + b.shadows + id*b.shadowBytes
-		if answered[id] || v.uint64(shadow+b.owner) == 0 {
+		if v.uint64(shadow+b.owner) == 0 {
+			continue
+		}
+		if answered[id] {
+			var request [blockBytes]byte
+			v.read(shadow+b.request, request[:])
+			r.noteRead(request[:], p, grants)
 			continue
 		}
 		if exact = exact && next != requests; exact {
@@ -98,8 +92,8 @@ func (b *blkfrontRing) rewrite(r *ring, responses, requests uint32) error {
 			next, exact = next+1, order.Uint64(slot[blockRequestID:]) == id
 		}
 	}
-	if v.err == nil && (!exact || next != requests) {
+	if v.err == nil && requests != responses && (!exact || next != requests) {
 		return fmt.Errorf("%w: it was preparing a request for its device %s", ErrBusy, r.device)
 	}
-	return v.err
+	return errors.Join(v.err, p.err)
 }

@@ -2,10 +2,7 @@ package transparent
 
 import (
 	"bytes"
-	"fmt"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
 	"testing"
 
@@ -83,7 +80,7 @@ func (q *blockQueue) submit(operation ...byte) {
 	}
 }
 
-// complete begins the driver's interrupt handler, which stores rsp_cons last.
+// complete begins the driver's interrupt handler, which stores rsp_cons and rsp_event last.
 func (q *blockQueue) complete() {
 	q.finish()
 	responses := order.Uint32(q.ring()[8:])
@@ -93,7 +90,8 @@ func (q *blockQueue) complete() {
 			func() { q.PutUint64(q.shadow(id)+8, 0x0fffffff) },
 			func() { q.PutUint64(q.shadow(id)+shadowOwner, 0); q.free = slices.Insert(q.free, 0, id) })
 	}
-	q.steps = append(q.steps, func() { q.consumed = responses; q.PutUint32(q.info+ringConsumed, responses) })
+	q.steps = append(q.steps, func() { q.consumed = responses; q.PutUint32(q.info+ringConsumed, responses) },
+		func() { q.PutUint32(q.address+12, responses+1) })
 }
 
 // answer writes the response for the nth request that the backend works on, over the oldest request in the ring.
@@ -175,49 +173,96 @@ func TestBlockRingMustDrainWithoutTheDriversTypes(t *testing.T) {
 	require.NoError(t, p.snapshot())
 }
 
-// A backend writes to pages that it keeps mapped without a trace in the dirty log, but only for a read.
-func TestPersistentGrantsBelongToCheckpointsWithReads(t *testing.T) {
-	counter := filepath.Join(backendDevices, "vbd-7-51712/statistics/rd_req")
-	require.NoError(t, os.MkdirAll(filepath.Dir(counter), 0o700))
-	defer os.Remove(counter)
-	count := func(reads int) { require.NoError(t, os.WriteFile(counter, fmt.Appendln(nil, reads), 0o600)) }
-	count(0)
+// bounced is a page that the backend keeps mapped.
+type bounced struct {
+	address uint64
+	ref     uint32
+}
 
-	p := protect(t, boot(options{}))
-	defer p.source.Close()
-	q, mapped, unused := newBlockQueue(p.guest, p.rings[blockRing][0], 0), p.Allocate(state.PageBytes), p.Allocate(state.PageBytes)
-	p.grant(mapped, grantReading|grantWriting)
+func (g *guest) bouncePage() bounced {
+	address := g.Allocate(state.PageBytes)
+	return bounced{address, g.grant(address, grantReading|grantWriting)}
+}
+
+// A backend writes to pages that it keeps mapped without a trace in the dirty log. The guest needs them until it has consumed the response.
+func TestCheckpointHasThePagesOfExactlyTheUnconsumedReads(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		p := protect(t, boot(options{}))
+		q := newBlockQueue(p.guest, p.rings[blockRing][0], rapid.Uint32Range(1<<32-3, 1<<32-1).Draw(t, "first index"))
+		var pages []bounced
+		for range 30 {
+			pages = append(pages, p.bouncePage())
+		}
+		reads, indirect := map[uint64][]state.Frame{}, map[uint64][2]bounced{} // by ID
+		t.Repeat(map[string]func(*rapid.T){
+			"submit": func(t *rapid.T) {
+				if q.finish(); len(q.free) == 0 {
+					return
+				}
+				id, request, operation := q.free[0], make([]byte, 112), rapid.ByteRange(0, 1).Draw(t, "write")
+				count, segment := rapid.SampledFrom([]int{1, 11, 12, 514}).Draw(t, "segments"), func(i int) []byte { return request[24+8*i:] }
+				if copy(request, []byte{operation, byte(count)}); count > 11 {
+					if _, has := indirect[id]; !has {
+						indirect[id] = [2]bounced{p.bouncePage(), p.bouncePage()}
+					}
+					copy(request, []byte{6, operation, byte(count), byte(count >> 8)})
+					copy(request[28:], words(indirect[id][0].ref, indirect[id][1].ref))
+					segment = func(i int) []byte { return p.Bytes(indirect[id][i/512].address+uint64(i%512*8), 8) }
+				}
+				first := rapid.IntRange(0, 15).Draw(t, "first page")
+				reads[id] = nil
+				for i := range count {
+					page := pages[first+i%12+i/512*4]
+					if order.PutUint32(segment(i), page.ref); operation == 0 {
+						reads[id] = append(reads[id], p.frame(page.address))
+					}
+				}
+				q.submit(request...)
+				q.finish()
+			},
+			"answer":   func(t *rapid.T) { q.answer(rapid.IntRange(0, 31).Draw(t, "request")); q.publish() },
+			"complete": func(*rapid.T) { q.complete() },
+			"run":      func(*rapid.T) { q.step() },
+			"": func(t *rapid.T) {
+				require.NoError(t, p.snapshot())
+				frames, err := p.source.Frames(nil)
+				require.NoError(t, err)
+				var needed []state.Frame
+				for i := q.consumed; i != q.answered; i++ {
+					if id := order.Uint64(q.slot(q.ring(), i)); !slices.Contains(q.free, id) {
+						needed = append(needed, reads[id]...)
+					}
+				}
+				for _, page := range pages {
+					if f := p.frame(page.address); slices.Contains(needed, f) != slices.Contains(frames, f) {
+						t.Fatalf("frame %d is needed: %t", f, slices.Contains(needed, f))
+					}
+				}
+			},
+		})
+	})
+}
+
+func TestCheckpointHasAllMappedPagesWithoutTheDriversTypes(t *testing.T) {
+	p := protect(t, boot(options{noBlkfrontTypes: true}))
+	q, mapped, unused := newBlockQueue(p.guest, p.rings[blockRing][0], 0), p.bouncePage(), p.Allocate(state.PageBytes)
 	p.grant(unused, 0)
 	expect := func(included bool, when string) {
 		q.finish()
 		require.NoError(t, p.snapshot())
+		p.source.verifier.running.Wait() // it reads the tables again, in case the driver was loaded late
 		frames, err := p.source.Frames(nil)
 		require.NoError(t, err)
-		require.Equal(t, included, slices.Contains(frames, p.frame(mapped)), when)
+		require.Equal(t, included, slices.Contains(frames, p.frame(mapped.address)), when)
 		require.NotContains(t, frames, p.frame(unused))
 	}
-	answer := func() { q.answer(0); q.publish() }
-	expect(true, "at first")
 	expect(false, "while the disk is idle")
-	q.submit(1)
-	expect(false, "during a write")
-	answer()
-	expect(false, "after a write")
-	count(1)
-	expect(true, "after a read that began and ended between two checkpoints")
-	expect(false, "once that is over")
-	for i, operation := range [][]byte{{0}, {6, 0}} {
-		q.submit(operation...)
-		count(2 + i)
-		expect(true, "when a read has begun")
-		expect(true, "while it goes on")
-		answer()
-		expect(true, "when it has ended")
-		expect(false, "once that is over")
-	}
-
-	require.NoError(t, os.Remove(counter))
-	p.talkToStore()
-	expect(true, "without a counter")
-	expect(true, "still without a counter")
+	q.submit(0)
+	q.finish()
+	q.answer(0)
+	q.publish()
+	expect(true, "when a read is answered")
+	expect(true, "until the guest has consumed the response")
+	q.complete()
+	expect(false, "afterwards")
 }

@@ -40,9 +40,9 @@
 // The checkpoint's copy of the ring is rewritten from blkfront's shadow array, and accepted only if the count matches. The twin's
 // backend then performs those requests again. If the driver has no BTF, the checkpoint waits for the ring to drain.
 //
-// Pages without a mark in the dirty log are added to each checkpoint: rings, event queues and vcpu_info. So are all pages that a
-// backend has mapped for writing (persistent grants), if a disk has had a read since the last checkpoint. Rings are copied before the
-// log is read, so the checkpoint has the data of each response that it has.
+// Pages without a mark in the dirty log are added to each checkpoint: rings, event queues and vcpu_info. So are the pages of each disk
+// read whose response the guest has yet to consume (reads.go), or without blkfront's BTF all that a backend has mapped for writing. Rings
+// are copied before the log is read, so the checkpoint has the data of each response that it has.
 //
 // The dirty log is not cleaned at every checkpoint. A cleaning makes the guest fault on its whole working set again, which costs more
 // than to copy those pages once more. So up to 32 checkpoints in a row, of at most 768 pages and at most 750 ms apart, only read the

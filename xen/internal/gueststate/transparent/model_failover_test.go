@@ -2,24 +2,11 @@ package transparent
 
 import (
 	"bytes"
-	"log"
-	"os"
-	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"holdfast/xen/state"
 )
-
-// TestMain keeps the tests away from the backends of the machine that they run on.
-func TestMain(m *testing.M) {
-	var err error
-	if backendDevices, err = os.MkdirTemp("", "backends"); err != nil {
-		log.Fatal(err)
-	}
-	defer os.RemoveAll(backendDevices)
-	m.Run()
-}
 
 // primary is a guest with its Source.
 type primary struct {

@@ -10,9 +10,10 @@ import (
 
 // The header of a shared ring: io/ring.h.
 const (
-	ringRequests    = 0 // req_prod
-	ringResponses   = 8 // rsp_prod
-	ringHeaderBytes = 64
+	ringRequests      = 0  // req_prod
+	ringResponses     = 8  // rsp_prod
+	ringResponseEvent = 12 // rsp_event
+	ringHeaderBytes   = 64
 
 	mostQueues    = 128
 	mostRingOrder = 4
@@ -37,7 +38,8 @@ type ring struct {
 	frames []state.Frame
 	shadow *blkfrontRing // nil: requests cannot be read from the guest's driver
 
-	copied []byte
+	copied   []byte
+	readInto []state.Frame // by the reads whose response the copy has for the driver; known only with shadow
 }
 
 // rings returns those of a device, by queue.
@@ -94,7 +96,10 @@ func (r *ring) take(p *physical, grants grantTable) error {
 	}
 	order.PutUint32(r.copied[ringResponses:], responses)
 	requests := order.Uint32(r.copied[ringRequests:])
+	r.readInto = r.readInto[:0]
 	switch {
+	case r.shadow != nil && (requests != responses || r.mayHaveResponses()):
+		return r.shadow.rewrite(r, responses, requests, p, grants)
 	case requests == responses:
 		return nil
 	case r.kind == receiveRing && r.buffersIntact(responses, requests, grants):
@@ -103,8 +108,6 @@ func (r *ring) take(p *physical, grants grantTable) error {
 		if shared64(p.page(r.frames[0]), first).Load() == order.Uint64(r.copied[first:]) {
 			return nil
 		}
-	case r.shadow != nil:
-		return r.shadow.rewrite(r, responses, requests)
 	}
 	// A transmit ring drains within microseconds. Packets that wait for their checkpoint do not hold their slots: dom0 copies each one
 	// for the plug's packet socket.

@@ -33,7 +33,6 @@ type Source struct {
 	settled []hypercall.Port // the ports when all linked events were last known to be in the queue of their own vCPU
 	stack   []byte
 	current checkpoint
-	reads   readCounters
 }
 
 // known is a guest's description, for as long as its signature stays the same.
@@ -73,7 +72,7 @@ func newSource(x Xen, store Store, d hypercall.Domain, memory domainMemory, prep
 // Close gives back the guest's pages.
 func (s *Source) Close() error {
 	s.verifier.running.Wait()
-	return errors.Join(s.memory.close(), s.reads.close())
+	return s.memory.close()
 }
 
 // Ready precedes each attempt, and never waits. It fails unless the guest's kernel is verified. It fails with ErrBusy while the guest handles
@@ -205,7 +204,7 @@ func (s *Source) describeDevices(next *known) error {
 		}
 		next.rings = append(next.rings, rings...)
 	}
-	return s.reads.open(s.domain, next.Devices)
+	return nil
 }
 
 func (s *Source) takeGrants(p *physical, frames []state.Frame) {
@@ -259,15 +258,16 @@ func (s *Source) settle(k *known) {
 
 // Frames appends the frames that belong to this checkpoint although Xen's dirty log may lack them. It is called once, after Snapshot.
 func (s *Source) Frames(frames []state.Frame) ([]state.Frame, error) {
-	k, reading := s.known, false
+	k, unknownReads := s.known, false
 	frames = append(frames, k.queues.frames...)
 	for _, v := range k.VCPUs {
 		frames = append(frames, frameOf(v.Info))
 	}
 	for _, r := range k.rings {
-		frames, reading = append(frames, r.frames...), reading || r.reading()
+		frames = append(append(frames, r.frames...), r.readInto...)
+		unknownReads = unknownReads || r.kind == blockRing && r.shadow == nil && r.mayHaveResponses()
 	}
-	if !s.reads.changed(reading) {
+	if !unknownReads {
 		return frames, nil
 	}
 	p := &physical{memory: s.memory}
