@@ -92,7 +92,9 @@ func (m *admission) admitHosts(p *plan, s survey, level model.Level, second mode
 	}
 	c := m.node.Pool().VM(p.order.VM)
 	spec, err := m.cfg.Toolstack.Parse(definition)
-	if err == nil {
+	if err == nil && level == c.Level {
+		err = spec.CheckAgain(level)
+	} else if err == nil {
 		err = spec.Check(level)
 	}
 	if err == nil {

@@ -25,7 +25,11 @@ func (m *configCommands) admitChange(p *plan, change *reconfiguration) error {
 	}
 	primary, second := m.hostForChange(change, c.Primary), m.hostForChange(change, c.Homes.Other(c.Primary))
 	after := change.after
-	err := cmp.Or(after.Check(c.Level), checkDocumentSizes(change), checkPrimary(change, primary), checkHosts(after, c.Level, primary, second))
+	check := after.Check
+	if change.before.CheckTimers() != nil { // an earlier release has allowed them
+		check = after.CheckAgain
+	}
+	err := cmp.Or(check(c.Level), checkDocumentSizes(change), checkPrimary(change, primary), checkHosts(after, c.Level, primary, second))
 	if err == nil && len(change.next.Added) > 0 {
 		added := &hypervisor.Disks{Disk: change.next.Added[0], More: change.next.Added[1:]}
 		more := &guestconfig.Spec{Definition: hypervisor.Definition{Name: p.vm, Disks: added}}

@@ -12,6 +12,15 @@ import (
 
 // Check returns why the guest cannot be protected at a level, or nil. All requirements on the guest itself are here.
 func (s *Spec) Check(level model.Level) error {
+	err := s.CheckAgain(level)
+	if err == nil && level == model.LevelFT {
+		err = s.CheckTimers()
+	}
+	return err
+}
+
+// CheckAgain is Check for a guest that has the level already. It leaves out what an earlier release has allowed.
+func (s *Spec) CheckAgain(level model.Level) error {
 	name := s.Definition.Name
 	if manager := s.hardware().Manager; manager != "" {
 		return fmt.Errorf("%s is managed by %s, which would start and stop it without the pool's knowledge. Holdfast supports only xl VMs: shut it down, remove it from %[2]s, and start it with xl create",

@@ -58,6 +58,30 @@ func TestCheck(t *testing.T) {
 	}
 }
 
+func TestSyntheticTimersAreRefusedAtFT(t *testing.T) {
+	parse := func(setting string) *Spec {
+		g, err := XL(nil).Parse(hypervisor.Definition{Name: "db", Config: "name = 'db'\ntype = 'hvm'\n" + setting})
+		require.NoError(t, err)
+		return g
+	}
+	for setting, instead := range map[string]string{
+		`viridian = 1`: "",
+		`viridian = ["defaults", "reference_tsc"]`: "",
+		`viridian = ["all"]`:                       `viridian = [ "all", "!stimer", "!synic" ]`,
+		`viridian = ["all", "!synic"]`:             `viridian = [ "all", "!stimer", "!synic" ]`,
+		`viridian = ["synic", "defaults"]`:         `viridian = [ "defaults", "!stimer", "!synic" ]`,
+	} {
+		g := parse(setting)
+		require.NoError(t, g.Check(model.LevelHA))
+		require.NoError(t, g.CheckAgain(model.LevelFT))
+		if instead != "" {
+			require.ErrorContains(t, g.Check(model.LevelFT), instead)
+			g = parse(instead)
+		}
+		require.NoError(t, g.Check(model.LevelFT), setting)
+	}
+}
+
 func TestCheckName(t *testing.T) {
 	for _, name := range []string{"db", "my db", "größer", "a.b-c_d", strings.Repeat("x", maxNameBytes)} {
 		require.NoError(t, checkName(name))

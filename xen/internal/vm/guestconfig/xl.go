@@ -34,6 +34,9 @@ func (xl) Parse(d hypervisor.Definition) (*Spec, error) {
 		Passthrough: xlPassthrough(c), PCI: len(c["pci"]) > 0,
 	}
 	s.VCPUs, s.MaxVCPUs = c.VCPUs()
+	if s.HVM {
+		s.WithoutSyntheticTimers = xlWithoutSyntheticTimers(c["viridian"])
+	}
 	for flag := range strings.SplitSeq(strings.ReplaceAll(strings.Join(c["cpuid"], ","), " ", ""), ",") {
 		if name, hidden := strings.CutSuffix(flag, "=0"); hidden {
 			s.HiddenFeatures = append(s.HiddenFeatures, name)
