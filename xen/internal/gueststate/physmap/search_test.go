@@ -64,9 +64,11 @@ func TestTwinOfALargeGuestLacksNoPage(t *testing.T) {
 			if run(); rapid.IntRange(0, 3).Draw(t, "a round while it runs") == 3 {
 				var changed frameset.Set
 				changed.Add(guest.clean()...)
+				run()
 				require.NoError(t, p.tracker.UpdateSet(&changed))
 				run()
 				p.send(changed.Append(nil, 0, changed.Len()))
+				run()
 			}
 			changed := p.update(guest.clean())
 			for _, f := range p.tracker.Filter(nil, changed, &state.Pages{}) {
@@ -92,6 +94,19 @@ func TestTwinOfALargeGuestLacksNoPage(t *testing.T) {
 		p.checkpoint()
 		require.False(t, p.tracker.Changing())
 	})
+}
+
+// Before Xen 4.19, writes to a new page are not logged until the next cleaning.
+func TestPageThatComesBackAfterTheCleaningIsCopiedTwice(t *testing.T) {
+	p := newLargePair(t, 3000, false)
+	delete(p.guest.pages, 10)
+	p.checkpoint()
+	dirty := p.guest.clean()
+	p.guest.add(10, 7)
+	p.send(p.update(dirty))
+	p.guest.write(10, 8)
+	p.checkpoint()
+	require.Equal(t, 8, p.twin.pages[10])
 }
 
 // Xen counts a page that the guest has given up for as long as dom0 has it mapped.

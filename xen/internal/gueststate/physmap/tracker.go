@@ -139,7 +139,7 @@ func (t *Tracker) update(checkDirty func() error) (all bool, err error) {
 		t.put(f, false)
 	}
 	t.search.gone = t.search.gone[:0]
-	pages, end := t.info.Pages, t.end
+	pages, end, tookBack := t.info.Pages, t.end, false
 	if err := errors.Join(checkDirty(), t.checkSet(&again), t.check(t.sentinels), t.measure()); err != nil {
 		return false, err
 	}
@@ -147,14 +147,16 @@ func (t *Tracker) update(checkDirty func() error) (all bool, err error) {
 		if err := errors.Join(t.unmap(), t.measure()); err != nil { // a mapped page that was given up would hide one that is added later
 			return false, err
 		}
-		all = t.distrusted || !t.logsNewPages && t.search.unsettled && t.info.Pages > pages
+		tookBack = !t.logsNewPages && t.search.unsettled && t.info.Pages > pages // perhaps a frame that was never seen to be gone
+		all = t.distrusted || tookBack
 		if err := t.look(pages, end, all); err != nil {
 			return false, err
 		}
 		t.missed.AddSet(&t.added)
 		t.chooseSentinels()
 	}
-	t.changing, t.distrusted, t.search.unsettled = t.differs, false, t.search.left > 0
+	t.changing, t.search.unsettled = t.differs, t.search.left > 0
+	t.distrusted = tookBack // like any added frame, that one is named twice
 	return all, nil
 }
 
