@@ -180,3 +180,14 @@ func cpuTime(b *testing.B) time.Duration {
 	require.NoError(b, unix.Getrusage(unix.RUSAGE_SELF, &usage))
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
+
+func TestScatteredPagesDoNotInflateTheIndex(t *testing.T) {
+	c := newCounted(t, mostKeptPV)
+	frames := make([]state.Frame, mostLeaves+2*Batch)
+	for i := range frames {
+		frames[i] = state.Frame(i) * leafFrames
+	}
+	require.NoError(t, c.Map(frames, 0))
+	require.NoError(t, c.Tidy())
+	require.Len(t, c.index.leaves, mostLeaves)
+}

@@ -18,8 +18,8 @@
 //
 // Both hosts keep the pages of checkpoints mapped (hypercall.Kept), but not those of the first copy. The cache has three limits:
 //
-//   - 2 GiB per domain. On a PVH dom0, where a mapping can cost RAM, it is 256 MiB of a guest and 32 MiB of a twin. Beyond that, the
-//     mapping with the lowest share of reused pages is evicted.
+//   - 2 GiB per domain. On a PVH dom0, where a mapping can cost RAM, it is 256 MiB of a guest and 32 MiB of a twin. Beyond that, or
+//     beyond 65,536 widely scattered pages, the mapping with the lowest share of reused pages is evicted.
 //   - 1,024 mappings per domain, and an equal share of 32,768 per daemon. Beyond that, the smallest are merged.
 //   - One minute for each mapping. Then its reused pages are mapped again, and the rest are dropped.
 //
