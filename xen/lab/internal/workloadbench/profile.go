@@ -28,6 +28,7 @@ const (
 )
 
 // parseUsage reads the output of usageScript. Kernel threads of one kind count as one process.
+// Only the domains' times are exact: dom0 charges a process also for the time in which Xen ran the guest instead.
 func parseUsage(text string) usage {
 	u := usage{byDomain: {}, byMode: {}, byProcess: {}}
 	ticks := func(field string) float64 {

@@ -36,6 +36,8 @@ func TestOptionsChooseRowsAndColumnsInTheTablesOrder(t *testing.T) {
 func TestParsersReturnARateOrAnError(t *testing.T) {
 	download := func(out string) (float64, error) { return parseIperf(out, true) }
 	upload := func(out string) (float64, error) { return parseIperf(out, false) }
+	pgbench := func(out string) (float64, error) { return parsePgbench(strings.NewReader(out), 3) }
+	const progress = "progress: 1.0 s, 0.0 tps\nprogress: 2.0 s, 3.0 tps\nprogress: 3.0 s, 40.0 tps\n"
 	// Most of what was sent is still in buffers, and the receiver's clock ran for half as long.
 	const transfer = `{"end": {"sum_sent": {"bytes": 9000000, "seconds": 10}, "sum_received": {"bytes": 2500000, "seconds": 5}}}`
 	for _, c := range []struct {
@@ -48,8 +50,9 @@ func TestParsersReturnARateOrAnError(t *testing.T) {
 		{parseFio, `{"jobs": [{"error": 0, "write": {"iops": 58.5}}]}`, 58.5},
 		{parseFio, `{"jobs": [{"error": 5, "write": {"iops": 58.5}}]}`, 0},
 		{parseFio, "fio: not found", 0},
-		{parsePgbench, "latency average = 400.1 ms\ntps = 39.5 (without initial connection time)\n", 39.5},
-		{parsePgbench, "pgbench: error: connection failed\n", 0},
+		{pgbench, progress + "progress: 5.0 s, 10.0 tps, lat 400.1 ms\n", 20},
+		{pgbench, progress, 0},
+		{pgbench, progress + "pgbench: error: client 3 aborted\nprogress: 5.0 s, 10.0 tps\n", 0},
 		{download, transfer, 4},
 		{upload, transfer, 2},
 		{download, `{"end": {}, "error": "the server is busy running a test"}`, 0},
@@ -70,7 +73,7 @@ func TestAFigureNeedsARedundantGuestAtItsLevel(t *testing.T) {
 }
 
 func TestClaimedShareIsReadFromTheStatus(t *testing.T) {
-	status, err := protojson.Marshal(&v1.StatusResponse{Vms: []*v1.VM{{Cost: &v1.Cost{SpeedShare: 0.25}}}})
+	status, err := protojson.Marshal(&v1.StatusResponse{Vms: []*v1.VM{{Cost: &v1.Cost{SpeedShare: new(0.25)}}}})
 	require.NoError(t, err)
 	require.Equal(t, 0.25, claimedShare(string(status)))
 	require.Zero(t, claimedShare(`{"vms": [{"name": "db"}]}`))

@@ -6,9 +6,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
-	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -94,19 +94,15 @@ func parseFio(out string) (float64, error) {
 	return report.Jobs[0].Write.IOPS, nil
 }
 
-// client runs a program of this computer against a port of the guest. Both iperf3 and pgbench take the port with -p.
-func (b *bench) client(ctx context.Context, port int, program string, args ...string) (string, error) {
+// client returns a command of this computer that connects to a port of the guest. Both iperf3 and pgbench take the port with -p.
+func (b *bench) client(ctx context.Context, port int, program string, args ...string) (*exec.Cmd, error) {
 	local, err := b.forward(ctx, port)
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	cmd := exec.CommandContext(ctx, program, append([]string{"-p", local}, args...)...)
 	cmd.Env = append(os.Environ(), "LC_ALL=C", "PGSSLMODE=disable", "PGGSSENCMODE=disable")
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		return "", fmt.Errorf("%s: %w: %s", program, err, strings.Join(strings.Fields(string(out)), " "))
-	}
-	return string(out), nil
+	return cmd, nil
 }
 
 func iperf(guestSends bool) func(context.Context, *bench, int) (float64, error) {
@@ -115,11 +111,15 @@ func iperf(guestSends bool) func(context.Context, *bench, int) (float64, error) 
 		if guestSends {
 			args = append(args, "--reverse")
 		}
-		out, err := b.client(ctx, 5201, "iperf3", args...)
+		cmd, err := b.client(ctx, 5201, "iperf3", args...)
 		if err != nil {
 			return 0, err
 		}
-		return parseIperf(out, guestSends)
+		out, err := cmd.CombinedOutput()
+		if err != nil {
+			return 0, fmt.Errorf("iperf3: %w: %s", err, strings.Join(strings.Fields(string(out)), " "))
+		}
+		return parseIperf(string(out), guestSends)
 	}
 }
 
@@ -147,22 +147,49 @@ func parseIperf(out string, guestSends bool) (float64, error) {
 	return report.End.Received.Bytes * 8 / 1e6 / seconds, nil
 }
 
+// pgbench reads the rate from progress reports, and then ends the client. Its own time limit would include connecting,
+// which at level ft can take all of it.
 func pgbench(ctx context.Context, b *bench, seconds int) (float64, error) {
-	out, err := b.client(ctx, 5432, "pgbench", "-h", "127.0.0.1", "-U", "postgres", "-n", "-N", "-M", "prepared", "-c", "16", "-T", strconv.Itoa(seconds), "postgres")
+	cmd, err := b.client(ctx, 5432, "pgbench", "-h", "127.0.0.1", "-U", "postgres", "-n", "-N", "-M", "prepared", "-c", "16", "-j", "16", "-T", "3600", "-P", "1", "postgres")
 	if err != nil {
 		return 0, err
 	}
-	return parsePgbench(out)
+	progress, err := cmd.StderrPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
+		return 0, err
+	}
+	rate, err := parsePgbench(progress, float64(seconds))
+	_, _ = cmd.Process.Kill(), cmd.Wait() // if it has ended by itself, err says why
+	return rate, err
 }
 
-var tpsLine = regexp.MustCompile(`(?m)^tps = ([0-9.]+) \(without initial connection time\)`)
-
-func parsePgbench(out string) (float64, error) {
-	found := tpsLine.FindStringSubmatch(out)
-	if found == nil {
-		return 0, fmt.Errorf("pgbench reports no rate: %s", strings.Join(strings.Fields(out), " "))
+// parsePgbench returns the mean rate over some seconds. They begin with the first report of a transaction, because each
+// client first prepares its statements.
+func parsePgbench(progress io.Reader, seconds float64) (float64, error) {
+	var from, last, transactions float64
+	var other []string
+	for lines := bufio.NewScanner(progress); lines.Scan(); {
+		var at, tps float64
+		_, err := fmt.Sscanf(lines.Text(), "progress: %f s, %f tps", &at, &tps)
+		switch {
+		case err != nil && strings.Contains(lines.Text(), "error"):
+			return 0, errors.New(lines.Text())
+		case err != nil:
+			other = append(other, lines.Text())
+			continue
+		case from > 0:
+			if transactions += tps * (at - last); at-from >= seconds {
+				return transactions / (at - from), nil
+			}
+		case tps > 0:
+			from = at
+		}
+		last = at
 	}
-	return strconv.ParseFloat(found[1], 64)
+	return 0, fmt.Errorf("pgbench ended early: %s", strings.Join(other, "; "))
 }
 
 // redis has each client increment a key of its own, and checks the replies. redis-benchmark cannot run for a given time.
