@@ -82,7 +82,7 @@ NO_RELEASED = the released commit $(RELEASED) is not in this checkout (a shallow
 HAVE_CC := $(shell command -v "$$($(GO) env CC)" >/dev/null 2>&1 && echo yes)
 
 .DEFAULT_GOAL := build
-.PHONY: help build try test-deps debian-test-deps browser-test browser-bench script-test script-lint package api reference certify campaign campaign-daemon test test-all plain race bench ft-bench idle-bench import-deps disk-deps disk-test disk-bench portable apidiff lint fmt fuzz planted lab-deps lab-avx-deps lab lab-test lab-ci lab-baseline demo stock-deps stock-demo workload-deps workload-bench clean
+.PHONY: help build try test-deps debian-test-deps browser-test browser-bench script-test script-lint package api reference certify campaign campaign-daemon test test-all plain race bench ft-bench large-bench idle-bench import-deps disk-deps disk-test disk-bench portable apidiff lint fmt fuzz planted lab-deps lab-avx-deps lab lab-test lab-ci lab-baseline demo stock-deps stock-demo workload-deps workload-bench clean
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  \1\t/' | expand -t 12
@@ -215,6 +215,9 @@ disk-bench: ## compare a guest's disk with qemu-nbd, and a mirrored write with o
 
 ft-bench: ## measure checkpoints between two daemons without Xen, beside memcpy, bare TLS and QEMU's multifd; ROWS chooses rows
 	HOLDFAST_FT_ROWS='$(value ROWS)' $(GO) test $(LIGHT) -run '^$$' -bench FT -benchtime 1x -timeout 1h ./xen/internal/testbed/ftbench
+
+large-bench: ## measure the pauses and the first copy's heap of a sparse 256 GiB guest, on a fake of Xen
+	$(GO) test -p 1 -run '^$$' -bench Large -benchtime 1x ./xen/capture ./xen/internal/vm/checkpoint
 
 idle-bench: ## print the memory and the processor's share of daemons that have nothing to do
 	$(GO) test -run '^$$' -bench Idle -benchtime 1x ./xen/daemon
