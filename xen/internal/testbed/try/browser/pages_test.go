@@ -85,6 +85,30 @@ func TestEveryPage(t *testing.T) {
 	b.checkPage("logged-out", loggedOut)
 }
 
+// A simulated guest has no measured speed, so the page gets one added to its answers.
+func TestSpeedAndAdvice(t *testing.T) {
+	t.Parallel()
+	b := logIn(t, startPool(t, 0))
+	b.visit("#/vm/db")
+	b.seeText("main", "Checkpoints")
+	assert.Zero(t, b.count("#speed"), "it is not measured")
+
+	const advice = "db has recently run at less than half its speed, and would be faster at level ha, where a host failure reboots it: " +
+		"holdfast protect db ha"
+	evaluate[bool](b, `{
+		const plain = fetch, cost = {speedShare: 0.314, advice: %s};
+		window.fetch = async (...request) => {
+			const response = await plain(...request);
+			const body = JSON.parse(await response.text(), (key, value) => key == "cost" && value ? {...value, ...cost} : value);
+			return new Response(JSON.stringify(body), {status: response.status});
+		};
+		true
+	}`, advice)
+	b.seeText("#speed", "about 31 %")
+	b.seeText(".notice code", "holdfast protect db ha")
+	b.checkPage("slow-vm", live)
+}
+
 // The checks would be worthless if they could not fail.
 func TestChecksFindPlantedFaults(t *testing.T) {
 	t.Parallel()
