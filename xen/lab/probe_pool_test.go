@@ -38,6 +38,7 @@ type probePool struct {
 	config   lab.Config
 	guest    lab.Guest
 	debian   int
+	level    string   // at which the guest is protected
 	flags    []string // more flags of "lab up"
 	patience int      // of the members
 	// limit is how long any one thing may take before it counts as stuck. It grows with patience.
@@ -58,7 +59,7 @@ func keepLab() bool { return os.Getenv("HOLDFAST_LAB_KEEP") != "" }
 func newProbePool(t *testing.T, debian int, flags ...string) *probePool {
 	config, err := lab.Default(probeLab)
 	require.NoError(t, err)
-	p := &probePool{T: t, lab: lab.NewClient(config), config: config, debian: debian, flags: flags, guest: lab.Guest{
+	p := &probePool{T: t, lab: lab.NewClient(config), config: config, debian: debian, level: "ft", flags: flags, guest: lab.Guest{
 		Name: "db", Kind: lab.PVH, Memory: 128, VCPUs: envInt(t, "HOLDFAST_LAB_VCPUS", 1), Disk: probeDisk,
 	}}
 	p.patience = envInt(t, "HOLDFAST_LAB_PATIENCE", 3)
@@ -212,6 +213,7 @@ type probeVM struct {
 	Level, State, RunsOn, OtherCopy string
 	ForcedOff                       bool
 	Checkpoints                     struct{ Method, Reason string }
+	Cost                            struct{ SpeedShare float64 }
 }
 
 // status returns what a host says of the guest, and whether any member may fail.
@@ -234,17 +236,17 @@ func (p *probePool) awaitRedundant(host string) (vm probeVM) {
 		if p.metric(host, "holdfast_vm_redundant", "") == 1 {
 			vm, redundant = p.status(host)
 		}
-		return redundant && vm.State == "REDUNDANT" && vm.Level == "ft" && vm.RunsOn == host
+		return redundant && vm.State == "REDUNDANT" && vm.Level == p.level && vm.RunsOn == host
 	})
 	return vm
 }
 
-// protect protects the guest at level ft, unless a kept lab has it there already, and returns its host.
+// protect protects the guest at p.level, unless a kept lab has it there already, and returns its host.
 func (p *probePool) protect() string {
 	began := time.Now()
-	vm, _ := p.status("a")
-	if vm.Level != "ft" {
-		p.must("a", "holdfast protect db ft --when-ready")
+	vm, _ := p.status(lab.Witness) // a host that has just returned may not know yet where the guest runs
+	if vm.Level != p.level {
+		p.must("a", "holdfast protect db "+p.level+" --when-ready")
 	}
 	host := p.awaitRedundant(cmp.Or(vm.RunsOn, "a")).RunsOn
 	p.Logf("the guest is redundant after %v", since(began))

@@ -11,15 +11,18 @@
 //	hold [N]     also starts a thread that keeps a pattern in an AVX register, and takes most of a CPU
 //	release [N]  also ends that thread
 //
-// EchoPort returns every byte that it receives.
+// EchoPort returns every byte that it receives. On DownloadPort and UploadPort the client first sends the seed of a Transfer, as eight
+// bytes in network order. A download then runs until the client sends another byte. An upload gets no answer but TCP's ACKs.
 package probe
 
 import "time"
 
 // The TCP ports of the probe.
 const (
-	Port     = 7001
-	EchoPort = 7002
+	Port         = 7001
+	EchoPort     = 7002
+	DownloadPort = 7003
+	UploadPort   = 7004
 )
 
 // Report is what the guest knows about itself.
@@ -40,6 +43,8 @@ type Report struct {
 	DiskReads, DiskWrites int64
 	// AVXChecks counts how often the held AVX register was compared with its pattern, and AVXChanges how often it differed.
 	AVXChecks, AVXChanges int64
+	// Transfers has, by its seed, the bytes that the guest has sent in each download, and verified in each upload.
+	Transfers map[uint64]int64
 	// Failures are I/O errors and wrong data. Each ends the part of the load that met it.
 	Failures []string
 	// LogLines counts the lines of the kernel's log since the boot. Log has those that were asked for.

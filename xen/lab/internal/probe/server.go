@@ -34,10 +34,11 @@ type server struct {
 	changed *sync.Cond // its lock guards loaded
 	loaded  bool
 
-	mu       sync.Mutex
-	kmsg     int // the descriptor of /dev/kmsg
-	log      []string
-	failures []string
+	mu        sync.Mutex
+	kmsg      int // the descriptor of /dev/kmsg
+	log       []string
+	failures  []string
+	transfers []*Transfer
 }
 
 // Start runs the probe until the process ends. It keeps its files in a folder on the guest's disk.
@@ -59,8 +60,10 @@ func Start(folder string) (err error) {
 		s.watchers = append(s.watchers, w)
 		go func() { s.fail(w.run(cpu, zero)) }()
 	}
-	if err := s.listen(EchoPort, echo); err != nil {
-		return err
+	for port, serve := range map[int]func(io.ReadWriter){EchoPort: echo, DownloadPort: s.serveDownload, UploadPort: s.serveUpload} {
+		if err := s.listen(port, serve); err != nil {
+			return err
+		}
 	}
 	return s.listen(Port, s.answer)
 }
@@ -179,6 +182,10 @@ func (s *server) report() Report {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	r.Transfers = map[uint64]int64{}
+	for _, t := range s.transfers {
+		r.Transfers[t.Seed] = t.Bytes()
+	}
 	s.readLog()
 	r.LogLines, r.Log, r.Failures = len(s.log), slices.Clip(s.log), slices.Clip(s.failures)
 	return r
