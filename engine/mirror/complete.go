@@ -57,6 +57,9 @@ func (p *Primary) localError(now model.Time, o *op, out *model.Effects) {
 		// The copy on its way may have what this one lacks. It is given up first, so that
 		// the log cannot take it in; then o is tried once more.
 		p.remoteFailed, o.owed = true, true
+	case o.kind == opStable:
+		o.busy, o.need = 0, 0 // the marks stay
+		p.complete(o, true, out)
 	default:
 		o.busy, o.need = 0, 0 // the last copy: the guest must know
 		p.sayUnfit("the last copy in sync failed an operation, and the guest got an I/O error", out)

@@ -11,7 +11,7 @@ import (
 func (p *Primary) pumpCopies(now model.Time, out *model.Effects) {
 	r := &p.resync
 	limit := len(r.slots)
-	if len(p.ops.order) > 0 {
+	if n := len(p.ops.order); n > 1 || n == 1 && p.ops.at(0).kind != opStable {
 		limit = 1 // the guest comes first
 	}
 	active := 0
@@ -179,6 +179,7 @@ func (p *Primary) Copied(now model.Time, m *model.Message, out *model.Effects) {
 func (p *Primary) copied(now model.Time, s *copySlot, out *model.Effects) {
 	p.resync.took = now.Sub(s.started)
 	p.resync.dirty.Clear(s.extent)
+	p.resync.unsaved++
 	*s = copySlot{}
 	if p.mending() {
 		p.mended(now, out)

@@ -20,7 +20,8 @@
 //	   └───────────────────────────────── failure; log: detached ◄────────────────────────────────────┘
 //
 // Copying: the primary copies the extents that differ one by one. A guest's write to an extent that is just being
-// copied waits. A write to an extent that is done goes to both copies.
+// copied waits. A write to an extent that is done goes to both copies. The marks of extents that are done are forgotten
+// from time to time, so that an interrupted resync continues.
 //
 // Joined: the guest is told of a write only when both copies have it. So the copy holds everything acknowledged at the
 // moment when the log says so.

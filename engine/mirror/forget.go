@@ -32,17 +32,21 @@ func (p *Primary) forget(o *op, failed bool, out *model.Effects) {
 	if o.round != p.resync.round {
 		return // the copies were apart meanwhile
 	}
-	p.resync.cleaning = false
-	if failed || p.localState != InSync || p.remoteState != InSync {
+	uncopied := p.resync.uncopied
+	p.resync.cleaning, p.resync.uncopied = false, nil
+	if failed || uncopied == nil && (p.localState != InSync || p.remoteState != InSync) {
 		return
 	}
-	stable := model.NewBitmap(p.cfg.Extents)
+	stable := p.marked.Clone()
+	if uncopied != nil {
+		stable.Subtract(uncopied)
+	}
 	n := 0
-	for x, ok := p.marked.Next(0); ok; x, ok = p.marked.Next(x + 1) {
+	for x, ok := stable.Next(0); ok; x, ok = stable.Next(x + 1) {
 		if p.stamps[x] >= o.stamp || p.resync.touches(x, x) || p.writesTo(x, phaseIntent, phaseIssued, phaseDone) {
+			stable.Clear(x)
 			continue
 		}
-		stable.Set(x)
 		p.marked.Clear(x)
 		p.recorded.Clear(x)
 		n++

@@ -54,6 +54,9 @@ func (p *Primary) askLocal(o *op, out *model.Effects) {
 	default:
 		e := out.Add(model.EffectDisk, p.vm)
 		e.ID, e.IO = o.id, o.io
+		if o.kind == opStable && p.remoteState != InSync {
+			e.Flags = model.FlagHold // this is the last copy, so its errors are the guest's to see
+		}
 	}
 }
 
@@ -84,7 +87,7 @@ func (p *Primary) touch(o *op) {
 func (p *Primary) issueFlush(now model.Time, o *op, out *model.Effects) {
 	o.phase, o.started, o.changes = phaseIssued, now, p.changes
 	sides := func(s side, state CopyState) {
-		if state == InSync || state == Joined {
+		if state == InSync || state == Joined || state == Copying && o.kind == opStable {
 			o.busy |= s
 		}
 	}

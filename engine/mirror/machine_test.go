@@ -97,6 +97,8 @@ var (
 	everything []string
 	// marking is writing while the marks of earlier writes are forgotten.
 	marking = []string{"write", "write 2", "finish", "finish 2", "finish 3", "deliver", "deliver 2", "moment"}
+	// resyncing is writing while a resync saves its progress.
+	resyncing = []string{"write", "finish", "finish 2", "finish 3", "deliver", "deliver 2", "reconcile", "moment"}
 	// reading is reading from copies that fail, in one life after the other, while messages come late.
 	reading = []string{"remote read", "remote read 2", "answer", "set aside", "late", "work", "lose host"}
 	// comparing is writing while the copies are compared.
@@ -113,6 +115,7 @@ func TestMachine(t *testing.T) {
 		{"synchronous", false, false, everything},
 		{"epochs", true, false, everything},
 		{"marks", false, true, marking},
+		{"resyncs", false, false, resyncing},
 		{"reads", false, true, reading},
 		{"comparisons", false, true, comparing},
 		{"comparisons of epochs", true, true, comparing},
@@ -122,7 +125,10 @@ func TestMachine(t *testing.T) {
 				w := newWorld(t)
 				w.ft, w.version = part.ft, model.Protocol5
 				w.cfg.Linger = rapid.SampledFrom([]time.Duration{0, 5 * time.Millisecond}).Draw(t, "linger")
-				w.inSync = model.Nodes(1)
+				w.inSync, w.savesProgress = model.Nodes(1), rapid.Bool().Draw(t, "saves progress")
+				if rapid.Bool().Draw(t, "first copy") {
+					w.disks[2].marks.Fill(extents)
+				}
 				w.run(1)
 				if part.settled || rapid.Bool().Draw(t, "settled") {
 					w.heal()

@@ -15,6 +15,7 @@ type Primary struct {
 	localFailed, remoteFailed bool
 	unfit                     bool // it was said that the last copy fails
 	unrecorded                bool // it was said that the last copy takes no records
+	savesProgress             bool // see SaveProgress
 
 	session   uint64
 	connected bool   // the replica has answered in this session

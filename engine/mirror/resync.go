@@ -26,6 +26,9 @@ type resync struct {
 	cleaning bool
 	cleanAt  model.Time // from when on lingering marks may be forgotten
 
+	unsaved  int          // extents copied since the progress was last saved
+	uncopied model.Bitmap // dirty when the flush began that saves it; nil: the flush is one of copies in sync
+
 	sendAt model.Time // MsgResync again
 }
 
@@ -50,6 +53,7 @@ func (r *resync) stop() {
 	r.round++
 	r.target, r.intentID, r.sendAt = 0, 0, model.Never
 	r.joinSent, r.joinFlushed, r.cleaning, r.cleanDue = false, false, false, false
+	r.unsaved, r.uncopied = 0, nil
 	for i := range r.slots {
 		r.slots[i] = copySlot{}
 	}
@@ -228,7 +232,8 @@ func (p *Primary) ResyncAll() {
 func (p *Primary) startCopying(now model.Time, out *model.Effects) {
 	r := &p.resync
 	r.dirty.take(p.marked)
-	r.total, r.cursor = r.dirty.Len(), 0
+	r.total, r.cursor, r.cleanAt = r.dirty.Len(), 0, now.Add(p.cfg.Linger)
+	p.stamp++
 	if r.target == local {
 		p.localState = Copying
 	} else {
@@ -251,6 +256,7 @@ func (p *Primary) pump(now model.Time, out *model.Effects) {
 	state := p.targetState()
 	if r.target != 0 && state == Copying && !p.localFailed && !p.remoteFailed {
 		p.pumpCopies(now, out)
+		p.pumpProgress(now, out)
 	}
 	if r.target != 0 && state == Joined && !r.joinSent && !p.catchingUp() {
 		r.joinSent = true

@@ -26,6 +26,8 @@ type world struct {
 	cfg Config
 	now model.Time
 
+	savesProgress bool
+
 	// The control log: what it says, and whether the primary has learnt it.
 	inSync    model.NodeSet
 	gen       model.Gen
@@ -101,6 +103,7 @@ func (w *world) run(node model.NodeID) {
 	w.end(node, func() bool { return false })
 	marks := w.disks[node].marks.Clone()
 	w.p = NewPrimary(vmID, w.cfg, node, w.peer(), w.gen, w.inSync, marks, w.token(node))
+	w.p.SaveProgress(w.savesProgress)
 }
 
 // openReplica makes a replica of the other copy.

@@ -166,7 +166,8 @@ const (
 	EffectForget
 	// EffectDisk: perform IO of the guest of VM on the local copy → EventDisk with ID. FlagRemote: what is to be
 	// written arrived in the MsgReadDone that answered request ID of Session. FlagFinal, with a flush: the VM is about
-	// to move here, so check also that the copy takes a durable write, without changing its data.
+	// to move here, so check also that the copy takes a durable write, without changing its data. FlagHold, with a
+	// flush: it fails if any flush has since the copy was opened, and the next one without the flag still reports that.
 	// Performed when it has begun; the engine keeps apart what must not meet. If it fails: FlagError. So do the next
 	// four.
 	EffectDisk

@@ -108,6 +108,28 @@ func (v *VM) resyncLocal() {
 		d.record.beginWriting()
 	}
 	v.disk.mirror.LocalOpened(v.now(), v.disk.marks, v.out())
+	if v.disk.mirror.Local() != mirror.Absent {
+		v.disk.marks.Reset() // the mirror has them now, and may forget some before it needs another session
+	}
+}
+
+// savesProgress reports whether the present resync may forget the marks of what it has copied. The logs then say how the target differs
+// from this source, and from no other one. So the records must make MarksSuffice fail for any source that an override could bring back:
+// the target has no history, or one that it shares with this source alone.
+func (v *VM) savesProgress() bool {
+	r := &v.disk.record
+	if v.cfg.InSync == v.cfg.Homes || r.own == nil || !r.durable() {
+		return false
+	}
+	theirs, _ := v.partnerRecord()
+	if theirs == nil {
+		return false // a release without records cannot tell that a copy is partial, except by its marks
+	}
+	source, target := v.Self, theirs
+	if !v.cfg.InSync.Has(v.Self) {
+		source, target = v.partner.home, r.own
+	}
+	return target.Partial && (len(target.History) == 0 || target.Newest().Gen >= v.cfg.HomeSince(source))
 }
 
 // localRecorded reports whether the primary's own copy, whose resync is complete, has recorded that.

@@ -34,3 +34,28 @@ func TestResyncWithAnEarlierReleaseIsFullAfterAnOverride(t *testing.T) {
 		}
 	}
 }
+
+func TestProgressIsSavedOnlyAgainstOneSource(t *testing.T) {
+	branch := func(gen model.Gen) []model.Branch { return []model.Branch{{Gen: gen, ID: 1}} }
+	for name, c := range map[string]struct {
+		target   model.CopyRecord
+		protocol uint8
+		saves    bool
+	}{
+		"a first copy":                    {model.CopyRecord{Partial: true}, model.Protocol9, true},
+		"a copy of this source":           {model.CopyRecord{Partial: true, History: branch(5)}, model.Protocol9, true},
+		"a copy of an earlier home":       {model.CopyRecord{Partial: true, History: branch(4)}, model.Protocol9, false},
+		"a copy that may still be chosen": {model.CopyRecord{History: branch(5)}, model.Protocol9, false},
+		"an earlier release":              {model.CopyRecord{Partial: true}, model.Protocol8, false},
+	} {
+		source := model.CopyRecord{History: branch(6)}
+		for self, records := range map[model.NodeID][2]*model.CopyRecord{1: {&source, &c.target}, 2: {&c.target, &source}} {
+			v := homes(self, 3-self)
+			v.cfg.Gen, v.cfg.InSync, v.cfg.Since = 7, model.Nodes(1), [2]model.Gen{5, 0}
+			v.n().peers[3-self] = Peer{Protocol: c.protocol, Life: 1}
+			v.disk.record.own = records[0]
+			v.partner.says(&model.Message{Kind: model.MsgReport, From: 3 - self, Incarnation: 1, Gen: 7, Data: records[1].Encode()})
+			assert.Equal(t, c.saves, v.savesProgress(), "%s, seen from host %d", name, self)
+		}
+	}
+}

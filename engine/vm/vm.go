@@ -208,6 +208,9 @@ func (v *VM) Reconcile() (keeps bool) {
 	default:
 		v.reconcileElsewhere()
 	}
+	if m := v.disk.mirror; m != nil {
+		m.SaveProgress(v.savesProgress())
+	}
 	if v.disk.state == failed {
 		v.lookAgain(v.disk.retryAt)
 	}

@@ -27,6 +27,16 @@ func (c *Copy) CheckWritable() error {
 	return c.marks.Begin()
 }
 
+// CheckDurable flushes the copy, and fails if any flush has failed since it was opened. The next Flush still reports that failure.
+func (c *Copy) CheckDurable() error {
+	if err := c.sync(); err != nil {
+		return err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.failed
+}
+
 // nextHoles returns device.NextHole of each part, as a position on the joined device.
 func (j *joined) nextHoles() (holes []int64) {
 	for _, p := range j.parts {

@@ -30,6 +30,18 @@ func TestCheckWritableNoticesEveryFailure(t *testing.T) {
 	}
 }
 
+func TestCheckDurableLeavesItsFailureToTheGuest(t *testing.T) {
+	m := newMachine(t, t.TempDir(), 1)
+	defer m.copy.Abandon()
+	m.write(0, 3, false)
+	m.let(0)
+	require.ErrorIs(t, m.copy.CheckDurable(), unix.EIO)
+	m.let(-1)
+	require.ErrorIs(t, m.copy.Flush(), unix.EIO)
+	require.NoError(t, m.copy.Flush())
+	require.ErrorIs(t, m.copy.CheckDurable(), unix.EIO, "the write may be in the page cache alone")
+}
+
 // Only a write that allocates a block can tell that a file system is full.
 func TestCheckWritableFillsAHole(t *testing.T) {
 	m := newMachine(t, t.TempDir(), 1)

@@ -117,8 +117,10 @@ func (v *Volume) localIO(e *model.Effect) {
 		v.start(operation{do: (*disk.Copy).CheckWritable, done: func(err error) { v.report(model.EventDisk, id, err) }})
 	case e.IO.Op == model.OpFlush && planted.On(planted.DaemonSkipsFlush):
 		v.start(operation{do: func(*disk.Copy) error { return nil }, done: func(err error) { v.report(model.EventDisk, id, err) }})
+	case e.IO.Op == model.OpFlush && e.Flags.Has(model.FlagHold):
+		v.start(operation{do: v.offline.flush((*disk.Copy).CheckDurable), done: func(err error) { v.report(model.EventDisk, id, err) }})
 	case e.IO.Op != model.OpWrite:
-		v.start(operation{do: v.offline.flush(), done: func(err error) { v.report(model.EventDisk, id, err) }})
+		v.start(operation{do: v.offline.flush((*disk.Copy).Flush), done: func(err error) { v.report(model.EventDisk, id, err) }})
 	case e.Flags.Has(model.FlagRemote): // a repair with what the peer has read
 		v.write(id, e.IO, v.payloads.fromPeer.Take(e.Session, id))
 	default:

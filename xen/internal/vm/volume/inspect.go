@@ -130,9 +130,11 @@ func (o *opener) recordOf(f *finding, r *role, hasFile bool) storedRecord {
 	if record.Foreign = !f.known && !r.inSync(); record.Foreign && !hasFile {
 		record.OnDevices = []string{r.disks[0].file}
 	}
-	// Until its first copy is complete, all extents of a copy are marked. Since lets the engine correct the guess if the log has more to say.
-	allMarked := readable && f.head != nil && state.Marked.Len() == int(f.head.Extents)
-	if allMarked && r.disks[0].Own == "" && !record.Foreign && !r.inSync() && !r.Former.Has(r.self) && !recovery.HasPoint(o.place) {
+	// Until its first copy is complete, all extents of a copy are marked, or the last one if it saved its progress before a downgrade.
+	// Since lets the engine correct the guess if the log has more to say.
+	incomplete := readable && f.head != nil &&
+		(state.Marked.Len() == int(f.head.Extents) || f.stored != nil && f.stored.Partial && state.Marked.Has(f.head.Extents-1))
+	if incomplete && r.disks[0].Own == "" && !record.Foreign && !r.inSync() && !r.Former.Has(r.self) && !recovery.HasPoint(o.place) {
 		record.Partial, record.Since = true, 1
 	}
 	return record

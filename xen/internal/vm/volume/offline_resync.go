@@ -81,10 +81,10 @@ func (g *offlineGuard) endReading() {
 }
 
 // flush returns how the copy is flushed. A resync ends with a flush, which fails if dom0 has written to its source meanwhile.
-func (g *offlineGuard) flush() func(*disk.Copy) error {
+func (g *offlineGuard) flush(how func(*disk.Copy) error) func(*disk.Copy) error {
 	if !g.source {
-		return (*disk.Copy).Flush
+		return how
 	}
 	b := g.baseline
-	return func(c *disk.Copy) error { return errors.Join(c.Flush(), b.CheckStamps()) }
+	return func(c *disk.Copy) error { return errors.Join(how(c), b.CheckStamps()) }
 }
