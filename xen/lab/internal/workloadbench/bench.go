@@ -19,7 +19,6 @@ import (
 )
 
 const (
-	labName     = "bench"
 	guestName   = "db"
 	guestMemory = 512 // MiB
 	guestVolume = "/dev/mapper/guest"
@@ -53,7 +52,7 @@ type bench struct {
 
 // attach returns the lab that another run keeps, or nil if there is none.
 func attach(ctx context.Context, o options) (*bench, error) {
-	c, err := lab.Default(labName)
+	c, err := lab.Default(o.labName)
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +67,7 @@ func attach(ctx context.Context, o options) (*bench, error) {
 
 // start starts a lab whose first column is p, and warms the guest up.
 func start(ctx context.Context, o options, p protection) (*bench, error) {
-	c, err := lab.Default(labName)
+	c, err := lab.Default(o.labName)
 	if err != nil {
 		return nil, err
 	}

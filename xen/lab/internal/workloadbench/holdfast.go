@@ -154,6 +154,11 @@ func (b *bench) replaceDaemons(ctx context.Context) error {
 }
 
 func (b *bench) pushPrograms(ctx context.Context, member string) error {
+	if member == lab.Witness { // its root file system is in memory, and has no room for everything twice
+		if _, err := b.onHost(ctx, member, "rm -rf /usr/bin/holdfast "+lab.ImageBootDir); err != nil {
+			return err
+		}
+	}
 	for _, name := range programs {
 		content, err := os.ReadFile(filepath.Join(b.daemon, name))
 		if err != nil {

@@ -36,6 +36,7 @@ type options struct {
 	length  time.Duration // of one measurement
 	limit   time.Duration // after which a workload counts as not finished
 	cpus    int
+	labName string
 	profile bool
 	keep    bool
 	guest   string // a script to run in the guest, instead of measuring
@@ -63,6 +64,7 @@ func parseOptions(args []string) (o options, err error) {
 	f.DurationVar(&o.length, "time", 10*time.Second, "length of one measurement, in whole seconds")
 	f.DurationVar(&o.limit, "limit", 45*time.Second, "time after which a workload counts as not finished")
 	f.IntVar(&o.cpus, "host-cpus", 1, "CPUs of each host; with more, dom0 needs a system call to read the clock, and the hosts need a core for each")
+	f.StringVar(&o.labName, "lab", "bench", "`name` of the lab")
 	f.BoolVar(&o.profile, "profile", false, "print where each host's CPU time went, and save the CPU profiles of daemons that were built with the tag profile")
 	f.BoolVar(&o.keep, "keep", false, "keep the last lab up for further runs, and wait until it is ended")
 	f.StringVar(&o.guest, "guest", "", "run a shell `script` in the guest of a kept lab, and measure nothing")
@@ -123,7 +125,7 @@ func run(ctx context.Context, o options) (err error) {
 		return err
 	}
 	if b != nil && slices.ContainsFunc(o.columns, func(p protection) bool { return !p.holdfast }) {
-		return errors.New(`a kept lab measures only Holdfast's levels; "holdfast lab --lab bench down" ends it`)
+		return fmt.Errorf(`a kept lab measures only Holdfast's levels; "holdfast lab --lab %s down" ends it`, o.labName)
 	}
 	for _, w := range o.rows {
 		if _, err := exec.LookPath(w.client); err != nil && w.client != "" {
