@@ -2,6 +2,7 @@ package physmap
 
 import (
 	"maps"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -29,6 +30,14 @@ func (p *pair) search(batches int) {
 	for range batches {
 		require.NoError(p.t, p.tracker.Search(cancelled))
 	}
+}
+
+// readLog leaves the log as it is if that is wanted and the Tracker allows it, as package capture does.
+func (p *pair) readLog(keep bool) []state.Frame {
+	if keep && !p.tracker.Changing() {
+		return slices.Sorted(maps.Keys(p.guest.dirty))
+	}
+	return p.guest.clean()
 }
 
 // The guest balloons, moves its video memory and writes, and the search is anywhere at each checkpoint.
@@ -70,7 +79,7 @@ func TestTwinOfALargeGuestLacksNoPage(t *testing.T) {
 				p.send(changed.Append(nil, 0, changed.Len()))
 				run()
 			}
-			changed := p.update(guest.clean())
+			changed := p.update(p.readLog(rapid.Bool().Draw(t, "keeps the log")))
 			for _, f := range p.tracker.Filter(nil, changed, &state.Pages{}) {
 				if _, present := guest.pages[f]; !present {
 					t.Fatalf("the pause would fail to map frame %d", f)
@@ -104,6 +113,19 @@ func TestPageThatComesBackAfterTheCleaningIsCopiedTwice(t *testing.T) {
 	dirty := p.guest.clean()
 	p.guest.add(10, 7)
 	p.send(p.update(dirty))
+	p.guest.write(10, 8)
+	p.checkpoint()
+	require.Equal(t, 8, p.twin.pages[10])
+}
+
+func TestLogIsCleanedAfterAPageMayHaveComeBack(t *testing.T) {
+	p := newLargePair(t, 3000, false)
+	delete(p.guest.pages, 10)
+	p.checkpoint()
+	dirty := p.guest.clean()
+	p.guest.add(10, 7)
+	p.send(p.update(dirty))
+	p.send(p.update(p.readLog(true)))
 	p.guest.write(10, 8)
 	p.checkpoint()
 	require.Equal(t, 8, p.twin.pages[10])

@@ -90,9 +90,10 @@ func (t *Tracker) End() uint64 { return uint64(t.end) }
 func (t *Tracker) Pages() uint64 { return t.info.Pages }
 
 // Changing reports whether the map changed lately, or the guest still has more than its limit and will give up pages.
-// Meanwhile no page should stay mapped: the domain would count it as its own even after it has given it up.
+// Meanwhile no page should stay mapped: the domain would count it as its own even after it has given it up. And the next
+// reading of the dirty log must clean it, or writes to a new page would stay unlogged after its last copy.
 func (t *Tracker) Changing() bool {
-	return t.changing || t.search.unsettled || t.info.Pages > t.info.MaxPages
+	return t.changing || t.distrusted || t.search.unsettled || t.info.Pages > t.info.MaxPages
 }
 
 // Distrust says that frames may have got memory without any trace. The next Update names all of them.
