@@ -24,8 +24,8 @@ func (g *Guest) AllSet() *frameset.Set {
 	return all
 }
 
-// Changed returns the frames that changed since the last Changed, or Take: in content, or by gaining or losing memory.
-// The slice is valid until the next call.
+// Changed returns the frames that changed since the last Changed, or Take: in content, or by gaining or losing memory. If that Take has
+// kept the log, its frames come again. The slice is valid until the next call.
 func (g *Guest) Changed() ([]state.Frame, error) {
 	defer g.housekeeper.resume(g.often) // no checkpoint may follow
 	return g.listChanged(g.log.clean, g.platform.NewTargets)

@@ -44,10 +44,6 @@
 // read whose response the guest has yet to consume (reads.go), or without blkfront's BTF all that a backend has mapped for writing. Rings
 // are copied before the log is read, so the checkpoint has the data of each response that it has.
 //
-// The dirty log is not cleaned at every checkpoint. A cleaning makes the guest fault on its whole working set again, which costs more
-// than to copy those pages once more. So up to 32 checkpoints in a row, of at most 768 pages and at most 750 ms apart, only read the
-// log.
-//
 // # Failover
 //
 //  1. dom0 maps the shared info page and the grant table where the guest had them, and restores the grants as unused.
