@@ -2,8 +2,10 @@ package daemon_test
 
 import (
 	"math"
+	"strings"
 	"testing"
 
+	"connectrpc.com/connect"
 	"github.com/stretchr/testify/require"
 
 	v1 "holdfast/xen/api/holdfast/v1"
@@ -63,4 +65,37 @@ func testAdmissionAsksAgain(t *testing.T) {
 	p.B.Host.Fail(memory.Describing, 2)
 	p.A.Protect("db", "ft")
 	p.A.Await(allIsWell)
+}
+
+func TestOnlyAVMThatHadSyntheticTimersAtFTKeepsThem(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		const plain, timers, advice = "name = 'db'\ntype = 'hvm'\nmemory = 1\n", "\nviridian = [ 'all' ]\n", `"!stimer", "!synic"`
+		p := daemontest.Start(t)
+		do := func(r *v1.DoRequest) *v1.DoResponse {
+			answer, err := daemontest.Client(p.A.Socket).Do(t.Context(), connect.NewRequest(r))
+			require.NoError(t, err)
+			return answer.Msg
+		}
+		level := func(level string) *v1.DoRequest {
+			return &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: "db", Level: level}}}
+		}
+		configure := func(config string) *v1.DoRequest {
+			return &v1.DoRequest{Order: &v1.DoRequest_Configure{Configure: &v1.Configure{Vm: "db", Config: config}}}
+		}
+		order(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: "db", Level: "ha", Config: plain, Boot: true}}})
+		order(t, p.A, configure(plain+timers))
+		order(t, p.A, level("ft"))
+		require.Contains(t, do(configure(plain+timers+"vcpus = 2\n")).Text, advice)
+		order(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Stop{Stop: &v1.AboutVM{Vm: "db"}}})
+		started := do(&v1.DoRequest{Order: &v1.DoRequest_Start{Start: &v1.AboutVM{Vm: "db"}}})
+		require.Contains(t, started.Text, "PREVIOUS configuration", "the timers were pending before the level was raised")
+		require.Contains(t, started.Text, advice)
+
+		require.NoError(t, p.A.Daemon.AppendConfig("db", timers))
+		p.A.Await(func(s *v1.StatusResponse) bool { return strings.Contains(strings.Join(s.ToDo, " "), advice) })
+		order(t, p.A, configure(plain+timers+"vcpus = 2\n"))
+		order(t, p.A, level("ha"))
+		p.A.Await(allIsWell)
+		require.Contains(t, do(level("ft")).Text, advice)
+	})
 }

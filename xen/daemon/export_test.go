@@ -71,3 +71,14 @@ func (d *Daemon) DropDiskProperties(name string) error {
 		return n.Write(model.DocumentKey{VM: id, Number: node.DocumentDefinition}, definition), nil
 	})
 }
+
+// AppendConfig adds lines to the stored configuration of a VM, without the checks of this release.
+func (d *Daemon) AppendConfig(name, lines string) error {
+	n := d.node
+	return n.Rewrite(n.Context(), func() (model.Order, error) {
+		id := n.FindVM(name)
+		definition, _ := n.Definition(id)
+		definition.Config += lines
+		return n.Write(model.DocumentKey{VM: id, Number: node.DocumentDefinition}, definition), nil
+	})
+}

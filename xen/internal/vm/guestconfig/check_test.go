@@ -69,6 +69,7 @@ func TestSyntheticTimersAreRefusedAtFT(t *testing.T) {
 		`viridian = ["defaults", "reference_tsc"]`: "",
 		`viridian = ["all"]`:                       `viridian = [ "all", "!stimer", "!synic" ]`,
 		`viridian = ["all", "!synic"]`:             `viridian = [ "all", "!stimer", "!synic" ]`,
+		`viridian = ["defaults", "STimer"]`:        `viridian = [ "defaults", "!stimer", "!synic" ]`,
 		`viridian = ["synic", "defaults"]`:         `viridian = [ "defaults", "!stimer", "!synic" ]`,
 	} {
 		g := parse(setting)

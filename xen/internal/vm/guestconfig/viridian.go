@@ -17,7 +17,7 @@ func xlWithoutSyntheticTimers(entries []string) string {
 	var kept []string
 	enabled := map[string]bool{}
 	for _, entry := range entries {
-		group, disables := strings.CutPrefix(entry, "!")
+		group, disables := strings.CutPrefix(strings.ToLower(entry), "!") // xl ignores the case of a group
 		if slices.Contains(timerGroups, group) {
 			enabled[group] = !disables
 			continue
