@@ -90,7 +90,7 @@ func (v *VM) adopt() {
 }
 
 // resyncGoesOn reports whether the new configuration changes only the recovery copy while a resync copies extents. Nothing waits
-// for the other home then, and a new session would copy everything again.
+// for the other home then, and a new session would copy some of them again.
 func (v *VM) resyncGoesOn() bool {
 	return recoveryOnly(v.cfg.Cause) && v.disk.mirror.Remote() == mirror.Copying && v.pairing.primary.State() == pair.Passing
 }
