@@ -70,7 +70,7 @@ type Config struct {
 	// CheckpointMemory is how many bytes checkpoints may take on this host, sent and received, over all VMs. 0: a quarter of its memory,
 	// and at most 2 GiB.
 	CheckpointMemory int64
-	// DirtyPoll is how often the dirty pages of an ft guest are counted until it is known how fast it can dirty them. 0: every 10 ms.
+	// DirtyPoll is how often the dirty pages of a busy ft guest are counted, up to five times more or less as its limit demands. 0: 10 ms.
 	DirtyPoll time.Duration
 	// RecoveryTestTime is how long the guest of a recovery test has to run to pass. 0: 30 s.
 	RecoveryTestTime time.Duration

@@ -33,6 +33,9 @@ func (c *copier) capture(epoch model.Epoch, flags model.Flags, unpaired uint64) 
 	if !full && !final {
 		c.awaitTurn()
 	}
+	if err := c.ctx.Err(); err != nil {
+		return machine, err
+	}
 	c.endAhead()
 	c.beginCheckpoint(full)
 	obstacle := c.chooseMethod()

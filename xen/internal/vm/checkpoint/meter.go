@@ -131,7 +131,7 @@ func (m *meter) read(waitingSince time.Time) {
 }
 
 // staleCount is the age at which a count is repeated although the guest has hardly run: dom0 writes to its memory too.
-const staleCount = time.Second
+const staleCount = 250 * time.Millisecond
 
 // count returns the number of dirty pages. Xen pauses the guest to count them, so the last count serves until the guest has used so
 // much CPU time since.

@@ -167,9 +167,9 @@ func TestDirtyPagesAreCountedAsOftenAsTheLimitDemands(t *testing.T) {
 		limit       int
 		least, most int // counts in ten seconds
 	}{
-		"idle":             {blocked, 10_000, 9, 11},
-		"busy":             {running, 1 << 20, 35, 60},
-		"busy, near limit": {running, 10_000, 2000, 5100},
+		"idle":             {blocked, 10_000, 39, 41},
+		"busy":             {running, 1 << 20, 200, 210},
+		"busy, near limit": {running, 10_000, 1400, 2000},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

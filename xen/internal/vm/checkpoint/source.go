@@ -21,7 +21,7 @@ type Config struct {
 	Worker  *worker.Queue // the VM's
 	Account *budget.Account
 	Links   Links
-	// DirtyPoll is how often a guest's dirty pages are counted until it is known how fast it can dirty them; 0: DefaultDirtyPoll.
+	// DirtyPoll is how often a busy guest's dirty pages are counted, up to five times more or less as its limit demands; 0: DefaultDirtyPoll.
 	DirtyPoll time.Duration
 }
 

@@ -54,10 +54,11 @@ type throttleRule struct {
 const (
 	// DefaultDirtyPoll is the default of Config.DirtyPoll, maxDirtyPoll the most that counts.
 	DefaultDirtyPoll, maxDirtyPoll = 10 * time.Millisecond, 50 * time.Millisecond
-	// Polls are DirtyPoll / shortPolls to longestPoll apart.
-	shortPolls, longestPoll = 5, 250 * time.Millisecond
-	// burstFactor allows for a guest whose processors dirty pages so much faster than one of them was seen to fault.
-	burstFactor = 4
+	// Polls are between DirtyPoll / pollRange and DirtyPoll × pollRange apart.
+	pollRange = 5
+	// pagesPerPoll is what any guest is assumed to be able to dirty in a DirtyPoll: 3.4 GB/s. What it has done so far is no guide, and the
+	// measured cost of a fault is only an upper bound.
+	pagesPerPoll = 8192
 	// The cost of a fault shows just after a cleaning. So polls then begin in short steps, though at most once in probeEvery.
 	probeEvery, firstProbe = 2 * time.Second, 500 * time.Microsecond
 )
@@ -146,17 +147,14 @@ func (t *throttle) poll(r *throttleRule, interval time.Duration) {
 
 // interval returns the time until the next poll: half of what the guest needs at least to dirty room more pages. mu is held.
 func (t *throttle) interval(r *throttleRule, room int) time.Duration {
-	known, next := t.meter.dirtying(), r.poll
-	perPage := known.fault / burstFactor
-	if known.fastest > 0 {
-		perPage = min(perPage, known.fastest)
-	}
+	known := t.meter.dirtying()
+	next := min(max(r.poll*time.Duration(room/2)/pagesPerPoll, r.poll), r.poll*pollRange)
 	switch {
 	case t.lapsed:
-	case perPage > 0:
-		next = min(max(perPage*time.Duration(room/2), r.poll/shortPolls), longestPoll)
+	case known.fastest > 0:
+		next = max(min(next, known.fastest*time.Duration(room/2)), r.poll/pollRange)
 	case t.halfway.Load():
-		next /= shortPolls
+		next = r.poll / pollRange
 	}
 	if t.probe {
 		next = min(next, max(time.Since(known.cleanedAt), firstProbe))
