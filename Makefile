@@ -216,8 +216,8 @@ disk-bench: ## compare a guest's disk with qemu-nbd, and a mirrored write with o
 ft-bench: ## measure checkpoints between two daemons without Xen, beside memcpy, bare TLS and QEMU's multifd; ROWS chooses rows
 	HOLDFAST_FT_ROWS='$(value ROWS)' $(GO) test $(LIGHT) -run '^$$' -bench FT -benchtime 1x -timeout 1h ./xen/internal/testbed/ftbench
 
-large-bench: ## measure the pauses and the first copy's heap of a sparse 256 GiB guest, on a fake of Xen
-	$(GO) test -p 1 -run '^$$' -bench Large -benchtime 1x ./xen/capture ./xen/internal/vm/checkpoint
+large-bench: ## measure the pauses and the first copy's heap of a sparse 256 GiB guest, on a fake of Xen, and reads of a 4 TiB disk
+	$(GO) test -p 1 -run '^$$' -bench Large -benchtime 1x ./xen/capture ./xen/internal/vm/checkpoint ./xen/disk
 
 idle-bench: ## print the memory and the processor's share of daemons that have nothing to do
 	$(GO) test -run '^$$' -bench Idle -benchtime 1x ./xen/daemon

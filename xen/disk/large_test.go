@@ -101,8 +101,8 @@ func TestReadsOfALargeCopyOverlap(t *testing.T) {
 	}
 }
 
-// BenchmarkDiskOf4TiB reads all over a disk whose checksums are far larger than their cache. It reports the heap that the copy keeps.
-func BenchmarkDiskOf4TiB(b *testing.B) {
+// BenchmarkLargeDisk reads all over a disk whose checksums are far larger than their cache. It reports the heap that the copy keeps.
+func BenchmarkLargeDisk(b *testing.B) {
 	heap := func() float64 {
 		var m runtime.MemStats
 		runtime.GC()
