@@ -130,14 +130,18 @@ func (o *opener) recordOf(f *finding, r *role, hasFile bool) storedRecord {
 	if record.Foreign = !f.known && !r.inSync(); record.Foreign && !hasFile {
 		record.OnDevices = []string{r.disks[0].file}
 	}
-	// Until its first copy is complete, all extents of a copy are marked, or the last one if it saved its progress before a downgrade.
 	// Since lets the engine correct the guess if the log has more to say.
-	incomplete := readable && f.head != nil &&
-		(state.Marked.Len() == int(f.head.Extents) || f.stored != nil && f.stored.Partial && state.Marked.Has(f.head.Extents-1))
+	incomplete := readable && f.looksIncomplete(state.Marked)
 	if incomplete && r.disks[0].Own == "" && !record.Foreign && !r.inSync() && !r.Former.Has(r.self) && !recovery.HasPoint(o.place) {
 		record.Partial, record.Since = true, 1
 	}
 	return record
+}
+
+// looksIncomplete guesses from the write-intent log whether a first copy is still under way. Until its end all extents are marked, or
+// the last one if it saved its progress before a downgrade.
+func (f *finding) looksIncomplete(marked model.Bitmap) bool {
+	return f.head != nil && (marked.Len() == int(f.head.Extents) || f.stored != nil && f.stored.Partial && marked.Has(f.head.Extents-1))
 }
 
 func (o *opener) marksState() (state marks.State, readable bool) {
