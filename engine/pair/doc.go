@@ -54,8 +54,8 @@
 //
 //   - at once if output waits. With a latency target, it ends when the oldest output has waited for the target less the expected time
 //     of the checkpoint, but no later than without output.
-//   - at once if the changed pages reach half of the checkpoint limit, or the VM moves.
-//   - after 40 ms or four times the cost of a checkpoint, and within epoch-max, if only bare TCP ACKs wait.
+//   - at once if the changed pages come near the checkpoint limit, or the VM moves.
+//   - after 40 ms or the cost of a checkpoint, and within epoch-max, if only bare TCP ACKs wait.
 //   - after epoch-max if no output waits, or earlier if 4,096 pages would change at the last epoch's rate.
 //   - after epoch-idle, or earlier if 1,024 pages would change, if two whole epochs had no output and no disk write and the VM has no
 //     recovery copy. Any activity brings epoch-max back, also for the running epoch.
@@ -72,7 +72,7 @@
 //	   │ ◄─release e+1──┤◄──────────────────ack e+1──┤ applies e+1
 //
 // P may capture the next epoch while the last checkpoint travels, so that two are unacknowledged. It does so only while output waits or
-// the changed pages have reached half of the limit, and never with a full checkpoint or the final one of a migration. Timing.Overlap
+// the changed pages are near the limit, and never with a full checkpoint or the final one of a migration. Timing.Overlap
 // must be set, S must speak protocol 7, and the runner must have reported a plug with two marks and memory for a second checkpoint: see
 // Primary.AllowOverlap.
 //

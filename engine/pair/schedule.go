@@ -17,9 +17,9 @@ const (
 	idleShare = 4
 	// silentCosts is how many times its cost an epoch lasts if nobody waits for it.
 	silentCosts = 16
-	// Bare ACKs wait for ackCosts times the cost of a checkpoint, and at least for ackDelay, which is about what TCP's own delayed ACKs
-	// take. The reply that usually follows takes them along.
-	ackCosts, ackDelay = 4, 40 * time.Millisecond
+	// Bare ACKs wait for as long as a checkpoint costs, and at least for ackDelay, which is about what TCP's own delayed ACKs take. The
+	// reply that usually follows takes them along. Much longer, and the client would retransmit and slow down.
+	ackDelay = 40 * time.Millisecond
 )
 
 // schedule decides when an epoch ends. It affects only latency and cost: output commit is safe with any schedule.
@@ -42,7 +42,7 @@ type schedule struct {
 	outputAt model.Time // since when output waits, if some does
 	full     bool       // its checkpoint is about to outgrow the runner's memory
 	quiet    int        // checkpoints since the guest's last activity, up to idleAfter+1
-	acks     bool       // bare ACKs wait, since acksAt
+	acks     bool       // bare ACKs wait, at the latest until acksAt
 	acksAt   model.Time
 	cost     time.Duration // what the guest loses to it; 0: not known, or negligible
 	stretch  time.Duration // how long it may last for that reason
@@ -77,7 +77,7 @@ func (s *schedule) end(t *Timing, output bool, ack time.Duration) model.Time {
 	case s.full:
 		return earliest
 	case !output && s.acks:
-		return max(earliest, min(latest, s.acksAt.Add(min(max(ackDelay, ackCosts*s.cost, s.target-s.staging-ack), t.EpochMax))))
+		return max(earliest, min(latest, s.acksAt))
 	case !output:
 		return max(earliest, latest)
 	}
@@ -150,7 +150,8 @@ func (p *Primary) BareACKs(now model.Time, gen model.Gen, out *model.Effects) {
 		return
 	}
 	if s := &p.schedule; !s.acks {
-		s.acks, s.acksAt, s.quiet = true, now, 0
+		delay := min(max(ackDelay, s.cost, s.target-s.staging-p.usual), p.timing.EpochMax)
+		s.acks, s.acksAt, s.quiet = true, now.Add(delay), 0
 		p.advance(now)
 	}
 }

@@ -112,7 +112,7 @@ func TestEndOfAnEpoch(t *testing.T) {
 		"full ends a stretch":       {cost{}, func(p *clocked) { p.costs(time.Minute); p.Full(p.now) }, ms},
 
 		"bare ACKs":                    {fastGuest, func(p *clocked) { p.becomeIdle(); p.acks(); p.sleep(10 * ms); p.acks() }, 30 * ms},
-		"bare ACKs at a high cost":     {fastGuest, func(p *clocked) { p.acks(); p.costs(100 * ms) }, 400 * ms},
+		"bare ACKs at a high cost":     {fastGuest, func(p *clocked) { p.costs(100 * ms); p.acks(); p.costs(time.Second) }, 100 * ms},
 		"bare ACKs within EpochMax":    {fastGuest, func(p *clocked) { p.costs(time.Minute); p.acks() }, time.Second},
 		"a reply takes the ACKs along": {fastGuest, func(p *clocked) { p.acks(); p.output() }, 0},
 

@@ -48,6 +48,7 @@ func (c *copier) capture(epoch model.Epoch, flags model.Flags, unpaired uint64) 
 	c.Env.At(api.StageCapturing)
 	if err = c.ctx.Err(); err == nil { // nobody would send the checkpoint of an instance that has ended
 		machine, err = c.stage(full)
+		c.copying = time.Since(suspended)
 	}
 	// If the pair has ended, nobody announces this checkpoint, and the plugs may hold for a new pair that knows nothing of this mark.
 	mark := !full && c.unpaired.Load() == unpaired
@@ -73,7 +74,7 @@ func (c *copier) capture(epoch model.Epoch, flags model.Flags, unpaired uint64) 
 	}
 	if err == nil {
 		c.cost.addCheckpoint(c.pause)
-		c.pace.pages, c.pace.open, c.copying = c.pages.Len(), !full, copied.Sub(suspended)
+		c.pace.pages, c.pace.open = c.pages.Len(), !full
 	}
 	c.recordMethod(obstacle)
 	c.Env.Metrics.Checkpoint(c.Env.Name, suspended.Sub(began), copied.Sub(suspended), time.Since(copied))
@@ -162,7 +163,7 @@ func (c *copier) nextEpoch(epoch model.Epoch, pages int, machine *state.Machine)
 	return true
 }
 
-// limitEpoch keeps the next checkpoint within the budget, of which it has taken pages already. At half the limit the epoch is made as
+// limitEpoch keeps the next checkpoint within the budget, of which it has taken pages already. Near the limit the epoch is made as
 // short as its cost allows. At the limit the guest is paused until the checkpoint can be taken.
 func (c *copier) limitEpoch(taken int) {
 	sender, timing := c.sender.Load(), c.Env.Node.Settings().Pair
@@ -170,7 +171,7 @@ func (c *copier) limitEpoch(taken int) {
 		func() int { return c.pageLimit(sender) - taken },
 		func() { c.Env.Later(model.Event{Kind: model.EventDirty, Flags: model.FlagOn}) })
 	if rule != nil {
-		rule.kept, rule.counted = c.hot.kept, []func(int){c.aheadTrigger(), c.costCounted}
+		rule.counted = []func(int){c.aheadTrigger(), c.costCounted}
 	}
 	if rule != nil && timing.IdlePages() > 0 {
 		rule.idlePages, rule.active = int(timing.IdlePages()), func() { c.Env.Later(model.Event{Kind: model.EventDirty}) }

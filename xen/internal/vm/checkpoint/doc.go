@@ -30,7 +30,7 @@
 // # Throttling
 //
 // Counting dirty pages pauses the guest. So the Source counts after half the time that the guest needs to reach the checkpoint limit,
-// 2 to 50 ms, and only four times a second while the guest hardly runs. Halfway to the limit the next checkpoint is taken early, and at the
+// 2 to 50 ms, and only four times a second while the guest hardly runs. At seven eighths of the limit the next checkpoint is taken early, and at the
 // limit the guest is paused until it can be taken. A checkpoint that fits neither the share nor the reserve is dropped, and the VM has
 // one copy until the missing pages are resynced.
 //

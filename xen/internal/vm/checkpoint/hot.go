@@ -22,12 +22,12 @@ type hotSet struct {
 const (
 	// cleaningFaults is what a cleaning costs for each page that changes in every epoch. It also covers the pages that change less
 	// often, and the page tables that Xen has to recompute for all that the guest reads.
-	cleaningFaults = 2
+	cleaningFaults = 4
 	// hotRetry is how long a guest without a hot set has every log cleaned. Only a series can show that it has got one.
 	hotRetry = 2 * time.Second
 	// A series ends anyway when it is seriesCleanings times as long as its cleaning costs. Before 4.19, Xen does not log writes to a page
 	// that the guest has given up and taken back until the log is cleaned.
-	seriesCleanings = 64
+	seriesCleanings = 32
 )
 
 // keep reports whether a checkpoint leaves a log of so many pages as it is. most is how many may stay, and fault what one costs.
@@ -60,7 +60,7 @@ func (h *hotSet) encoded(pages, changed int, took time.Duration) {
 	if each := took / time.Duration(pages); h.copyCost == 0 || each < h.copyCost {
 		h.copyCost = each
 	} else {
-		h.copyCost += h.copyCost/16 + 1
+		h.copyCost += h.copyCost/128 + 1
 	}
 	if h.changed = changed; h.carried > 0 {
 		h.hot, h.hotAt = min(max(changed-h.fresh, 0), h.carried), time.Now()
@@ -71,7 +71,7 @@ func (h *hotSet) encoded(pages, changed int, took time.Duration) {
 // keepLog is the hypervisor's question in each checkpoint: see hypervisor.Meter.
 func (c *copier) keepLog(pages int, may bool) bool {
 	// Unchanged pages are recognized only in the cache, and they count towards the limit of the next checkpoint.
-	most := min(c.buffers.cache, c.pageLimit(c.sender.Load())*2/3)
+	most := min(c.buffers.cache, c.pageLimit(c.sender.Load())*3/4)
 	if !may {
 		most = -1
 	}

@@ -42,7 +42,7 @@ func TestDirtyLogIsKeptWhileThatCostsLess(t *testing.T) {
 
 		faults, copies := s.run(1000, 1000, 100)
 		require.Less(t, faults, 1000*1100/5, "a hot set that drifts")
-		require.Less(t, copies, 1000*1100*2)
+		require.Less(t, copies, 1000*1100*5/2)
 
 		_, copies = s.run(1000, 0, 1000)
 		require.Less(t, copies, 1000*1000*11/10, "pages that are written once are hardly ever copied again")

@@ -38,7 +38,7 @@ func (c *copier) awaitTurn() {
 	owed := min(c.pace.owed, longestTurn)
 	step, end := max(owed/turnSteps, leastTurn), time.Now().Add(min(2*owed, longestTurn))
 	total, busy := c.meter.measure()
-	for busy && total.since(c.pace.began).useful()+leastTurn <= owed && time.Now().Before(end) && !c.throttle.halfway.Load() {
+	for busy && total.since(c.pace.began).useful()+leastTurn <= owed && time.Now().Before(end) && !c.throttle.near.Load() {
 		select {
 		case <-time.After(step):
 		case <-c.ctx.Done():
@@ -46,7 +46,8 @@ func (c *copier) awaitTurn() {
 		}
 		before := total
 		total, busy = c.meter.measure()
-		busy = busy || total.since(before).running >= step/2
+		d := total.since(before)
+		busy = d.running >= d.wall/2 || busy && d.running >= d.wall/4 // a timer tick makes an idle guest runnable too
 	}
 	c.pace.began = total
 }

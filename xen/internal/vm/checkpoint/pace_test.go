@@ -14,7 +14,7 @@ func TestBusyGuestGetsItsTurnBeforeACheckpoint(t *testing.T) {
 		pause, commit time.Duration
 		meanwhile     runState      // while the checkpoint travels
 		work          time.Duration // that the guest has afterwards
-		halfway       bool
+		near          bool
 		want          time.Duration
 	}{
 		"nothing to do":             {pause: 40 * ms, commit: 120 * ms, meanwhile: blocked},
@@ -22,7 +22,7 @@ func TestBusyGuestGetsItsTurnBeforeACheckpoint(t *testing.T) {
 		"a processor for both":      {pause: 40 * ms, commit: 120 * ms, meanwhile: preempted, work: time.Hour, want: 160 * ms},
 		"a processor of its own":    {pause: 40 * ms, commit: 120 * ms, meanwhile: running, work: time.Hour},
 		"replies wait only so long": {pause: time.Second, commit: 9 * time.Second, meanwhile: preempted, work: time.Hour, want: longestTurn},
-		"near the limit":            {pause: 40 * ms, commit: 120 * ms, meanwhile: preempted, work: time.Hour, halfway: true},
+		"near the limit":            {pause: 40 * ms, commit: 120 * ms, meanwhile: preempted, work: time.Hour, near: true},
 		"too short to wait for":     {pause: ms / 2, meanwhile: running, work: time.Hour},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -41,7 +41,7 @@ func TestBusyGuestGetsItsTurnBeforeACheckpoint(t *testing.T) {
 					g.set(running)
 					defer time.AfterFunc(tc.work, func() { g.set(blocked) }).Stop()
 				}
-				c.throttle.halfway.Store(tc.halfway)
+				c.throttle.near.Store(tc.near)
 				began := time.Now()
 				c.awaitTurn()
 				require.Equal(t, tc.want, time.Since(began))

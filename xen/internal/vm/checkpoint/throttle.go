@@ -16,7 +16,7 @@ import (
 // If the daemon is killed, the next one unpauses the guest as soon as it finds it.
 type throttle struct {
 	meter    *meter
-	halfway  atomic.Bool               // the guest has used half of what the present rule allows
+	near     atomic.Bool               // the guest has used most of what the present rule allows
 	progress atomic.Pointer[time.Time] // when the other home last confirmed something
 	paused   atomic.Int64              // total of all pauses, in nanoseconds
 	dirty    atomic.Int64              // pages at the last poll
@@ -36,10 +36,8 @@ type throttleRule struct {
 	guest hypervisor.Throttler
 	// allowance returns how many dirty pages the guest may have now.
 	allowance func() int
-	// kept is how many of them it had at the start.
-	kept int
-	// halfway, if set, is called once, when the guest has used half of the rest.
-	halfway func()
+	// near, if set, is called once, when less than one part in nearShare of that is left.
+	near    func()
 	failed  func(what string, err error)
 	poll    time.Duration
 	timeout time.Duration
@@ -54,6 +52,9 @@ type throttleRule struct {
 const (
 	// DefaultDirtyPoll is the default of Config.DirtyPoll, maxDirtyPoll the most that counts.
 	DefaultDirtyPoll, maxDirtyPoll = 10 * time.Millisecond, 50 * time.Millisecond
+	// nearShare is the margin for taking a checkpoint before the guest has to be paused. It is small, because a guest whose working set
+	// does not fit spends the first part of each epoch on faults, and gets its work done in the last.
+	nearShare = 8
 	// Polls are between DirtyPoll / pollRange and DirtyPoll × pollRange apart.
 	pollRange = 5
 	// pagesPerPoll is what any guest is assumed to be able to dirty in a DirtyPoll: 3.4 GB/s. What it has done so far is no guide, and the
@@ -64,12 +65,12 @@ const (
 )
 
 // newRule returns a rule for the guest, or nil if its hypervisor cannot throttle.
-func (c *copier) newRule(timeout time.Duration, allowance func() int, halfway func()) *throttleRule {
+func (c *copier) newRule(timeout time.Duration, allowance func() int, near func()) *throttleRule {
 	if c.memory == nil || c.memory.Throttler == nil {
 		return nil
 	}
 	poll := min(cmp.Or(c.DirtyPoll, DefaultDirtyPoll), maxDirtyPoll)
-	return &throttleRule{guest: c.memory.Throttler, allowance: allowance, halfway: halfway, failed: c.Env.Failed, poll: poll, timeout: timeout}
+	return &throttleRule{guest: c.memory.Throttler, allowance: allowance, near: near, failed: c.Env.Failed, poll: poll, timeout: timeout}
 }
 
 // confirmed notes that the other home has received more.
@@ -88,7 +89,7 @@ func (t *throttle) set(r *throttleRule) {
 	if r == nil {
 		t.unpause()
 	}
-	t.halfway.Store(false)
+	t.near.Store(false)
 	if t.rule, t.lapsed = r, false; r != nil {
 		if t.probe = t.meter.dirtying().cleanedAt.Sub(t.probedAt) > probeEvery; t.probe {
 			t.probedAt = time.Now()
@@ -115,8 +116,8 @@ func (t *throttle) poll(r *throttleRule, interval time.Duration) {
 	}
 	t.dirty.Store(int64(dirty))
 	now, allowance := time.Now(), r.allowance()
-	if 2*dirty >= allowance+r.kept && !t.halfway.Swap(true) && r.halfway != nil {
-		r.halfway()
+	if dirty >= allowance-allowance/nearShare && !t.near.Swap(true) && r.near != nil {
+		r.near()
 	}
 	if r.active != nil && dirty > r.idlePages {
 		r.active()
@@ -153,7 +154,7 @@ func (t *throttle) interval(r *throttleRule, room int) time.Duration {
 	case t.lapsed:
 	case known.fastest > 0:
 		next = max(min(next, known.fastest*time.Duration(room/2)), r.poll/pollRange)
-	case t.halfway.Load():
+	case t.near.Load():
 		next = r.poll / pollRange
 	}
 	if t.probe {

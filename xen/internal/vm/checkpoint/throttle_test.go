@@ -25,22 +25,22 @@ func TestThrottle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		th := throttle{meter: &meter{}}
 		var guest countedGuest
-		var halfway atomic.Int32
+		var near atomic.Int32
 		after := func(d time.Duration, pauses int, why string) {
 			time.Sleep(d)
 			synctest.Wait()
 			require.EqualValues(t, pauses, guest.pauses.Load(), why)
 		}
 		th.set(&throttleRule{
-			guest: &guest, allowance: func() int { return 100 }, halfway: func() { halfway.Add(1) },
+			guest: &guest, allowance: func() int { return 100 }, near: func() { near.Add(1) },
 			failed: func(_ string, err error) { require.NoError(t, err) }, poll: DefaultDirtyPoll, timeout: time.Second,
 		})
-		guest.dirty.Store(49)
+		guest.dirty.Store(87)
 		after(time.Minute, 0, "below its allowance")
-		require.Zero(t, halfway.Load())
-		guest.dirty.Store(50)
-		after(time.Minute, 0, "at half of it")
-		require.EqualValues(t, 1, halfway.Load(), "the epoch is ended early, once")
+		require.Zero(t, near.Load())
+		guest.dirty.Store(88)
+		after(time.Minute, 0, "near it")
+		require.EqualValues(t, 1, near.Load(), "the epoch is ended early, once")
 
 		guest.dirty.Store(100)
 		for range 10 {
