@@ -25,7 +25,7 @@ type bell struct {
 	rung    bool
 	waiter  func() // nil: nobody waits
 	headers headers
-	acks    acks
+	traffic traffic
 	asked   bool // OnlyAcks was called since the last mark
 }
 
@@ -54,7 +54,8 @@ func newBell(device int) (*bell, error) {
 	); err != nil {
 		return nil, errors.Join(err, unix.Close(s))
 	}
-	b := &bell{socket: os.NewFile(uintptr(s), "bell"), rung: true, acks: acks{urgent: true}}
+	b := &bell{socket: os.NewFile(uintptr(s), "bell"), rung: true}
+	b.traffic.unknown()
 	if b.raw, err = b.socket.SyscallConn(); err != nil {
 		return nil, errors.Join(err, b.socket.Close())
 	}
@@ -82,8 +83,16 @@ func (b *bell) OnlyAcks() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.asked = true
-	b.acks.urgent = b.acks.urgent || b.overflowed()
-	return !b.acks.urgent
+	b.traffic.notAcks = b.traffic.notAcks || b.overflowed()
+	return !b.traffic.notAcks
+}
+
+// Streaming reports whether the packets for which the bell has rung since the last mark belong to bulk TCP transfers from the guest.
+// They are the first of a burst, so other output may wait behind them.
+func (b *bell) Streaming() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return !b.traffic.notStreams
 }
 
 // reset forgets what the guest has sent so far, because a mark is about to cover it. Otherwise the tail of a burst would ring the bell
@@ -96,7 +105,7 @@ func (b *bell) reset() {
 		b.overflowed()
 	}
 	b.rung, b.asked = false, false
-	b.acks.reset()
+	b.traffic.reset()
 }
 
 func (b *bell) wait() {
@@ -121,9 +130,11 @@ func (b *bell) drain(socket uintptr) (had bool) {
 	if errno == unix.EAGAIN {
 		return false
 	}
-	b.acks.urgent = b.acks.urgent || errno != 0
+	if errno != 0 {
+		b.traffic.unknown()
+	}
 	for i := range n {
-		b.acks.note(b.headers.frame(i))
+		b.traffic.note(b.headers.frame(i))
 	}
 	return true
 }

@@ -12,13 +12,14 @@ type waiting uint8
 const (
 	nothing waiting = iota
 	onlyAcks
+	onlyStreams
 	anyOutput
 )
 
 // Listen tells the engine that output is waiting: now, or as soon as there is some. For each mark it does so once, or twice if bare
 // acknowledgements come first.
 func (o *Output) Listen() {
-	if o.port.output != o || o.reported == anyOutput || !o.holds || o.instance.Capturing() {
+	if o.port.output != o || o.reported > onlyAcks || !o.holds || o.instance.Capturing() {
 		return
 	}
 	env := o.port.env
@@ -34,22 +35,33 @@ func (o *Output) Listen() {
 	if o.repeat = true; o.unmarkedSince.IsZero() {
 		o.unmarkedSince = time.Now()
 	}
-	env.Later(model.Event{Kind: model.EventOutput})
+	report := func() { env.Later(model.Event{Kind: model.EventOutput}) }
+	if found == onlyStreams {
+		o.pacer.after(report)
+	} else {
+		report()
+	}
 }
 
-// listen returns what the NICs have sent since the last call. Unless that is anyOutput, then is called when they send more. Barriers
-// cost the guest nothing, so only checkpoints have a reason to detect acknowledgements.
-func listen(nics []NIC, detectAcks bool, then func()) (found waiting) {
+// listen returns what the NICs have sent since the last call. Up to onlyAcks, then is called when they send more. Acknowledgements
+// are worth delaying only for a checkpoint, which costs the guest a pause, and streams only for a barrier: checkpoints have a schedule.
+func listen(nics []NIC, checkpoints bool, then func()) (found waiting) {
 	for _, nic := range nics {
-		for nic.Spoke(then) {
-			if d, can := nic.(AckDetector); !detectAcks || !can || !d.OnlyAcks() {
-				found = anyOutput
-				break
-			}
-			found = max(found, onlyAcks)
+		for kind := onlyAcks; kind == onlyAcks && nic.Spoke(then); found = max(found, kind) {
+			kind = classify(nic, checkpoints)
 		}
 	}
 	return found
+}
+
+func classify(nic NIC, checkpoints bool) waiting {
+	if d, can := nic.(AckDetector); can && checkpoints && d.OnlyAcks() {
+		return onlyAcks
+	}
+	if d, can := nic.(StreamDetector); can && !checkpoints && d.Streaming() {
+		return onlyStreams
+	}
+	return anyOutput
 }
 
 // Poll reports the guest's last output once more, because a mark may have overtaken it. With checkpoints the next mark comes anyway.

@@ -36,3 +36,20 @@ func TestListeningGoesOnAfterBareAcks(t *testing.T) {
 	acking.spoke = true
 	require.Equal(t, anyOutput, listen(nics, false, nil), "with barriers")
 }
+
+type streamingNIC struct{ plainNIC }
+
+func (*streamingNIC) Streaming() bool { return true }
+
+func TestOnlyStreamsAtBarriersArePaced(t *testing.T) {
+	streaming, plain := &streamingNIC{}, &plainNIC{}
+	nics := []NIC{plain, streaming}
+	streaming.spoke = true
+	require.Equal(t, onlyStreams, listen(nics, false, nil))
+
+	streaming.spoke, plain.spoke = true, true
+	require.Equal(t, anyOutput, listen(nics, false, nil))
+
+	streaming.spoke = true
+	require.Equal(t, anyOutput, listen(nics, true, nil), "with checkpoints")
+}

@@ -69,6 +69,12 @@ type AckDetector interface {
 	OnlyAcks() bool
 }
 
+// StreamDetector is a NIC that recognizes bulk transfers from the guest. Without it their barriers follow each other without a gap.
+// Streaming reports whether what Spoke has seen since the last mark belongs to one. It must not block.
+type StreamDetector interface {
+	Streaming() bool
+}
+
 // Redirector is a NIC whose traffic can go through a tunnel. Without it a guest is cut off while its host's network is down.
 type Redirector interface {
 	Lead(hypervisor.Tunnel) error

@@ -36,6 +36,7 @@ type Output struct {
 	// each marked epoch, oldest first.
 	unmarkedSince time.Time
 	markedSince   []time.Time
+	pacer         pacer
 	waits         latencyWindow
 	waiters       []commitWaiter
 
@@ -124,11 +125,15 @@ func (o *Output) Perform(kind model.EffectKind) {
 
 // command gives all plugs a command, unless output commit is interrupted.
 func (o *Output) command(kind model.EffectKind, what string, do func(NIC) error) {
+	began := time.Now()
 	done := func(err error) {
 		if err != nil && o.port.output == o {
 			o.failed(fmt.Errorf("%s: %w", what, err))
 		}
-		if kind == model.EffectRelease {
+		switch kind {
+		case model.EffectMark:
+			o.pacer.marked(began)
+		case model.EffectRelease:
 			o.port.env.At(api.StageReleased)
 		}
 		o.Listen()
@@ -189,6 +194,7 @@ func (o *Output) Adopt(confirmed bool) {
 
 // Marking notes that the guest's output so far is about to get a mark.
 func (o *Output) Marking() {
+	o.pacer.cancel()
 	if o.holds {
 		o.markedSince = append(o.markedSince, o.unmarkedSince)
 	}

@@ -10,21 +10,26 @@ const (
 	// ackedLimit is how many bytes the acknowledgements of one epoch may cover before they become urgent. It is half of TCP's initial
 	// window (RFC 6928), so a sender that is limited by its window exceeds it.
 	ackedLimit = 5 * 1460
+	// streamAfter is how many bytes a connection sends without receiving any before it counts as a stream. Most replies are smaller.
+	streamAfter = 64 << 10
+	// fullSegment is less than the data of a full segment on any usual path.
+	fullSegment = 1200
 	// flowLimit bounds the connections that are remembered.
 	flowLimit = 1024
 )
 
-// acks decides whether the output of an epoch is urgent. It is not if it consists of bare TCP acknowledgements, each of a little new
-// data: the peer has more window left, and waits for the guest's reply if for anything. These are urgent all the same:
+// traffic finds two kinds of epoch whose output need not leave at once. It sees only some of the guest's packets, and its verdict
+// affects only when output leaves.
 //
-//   - a duplicate, which reports a loss, opens the window, or answers a peer that has begun to retransmit;
-//   - the first segment seen of a connection, which may complete its handshake or acknowledge any amount.
+// One has only bare TCP acknowledgements, each of a little new data: the peer has more window left, and waits for the guest's reply if
+// for anything. A duplicate is not of that kind, because it reports a loss, opens the window, or answers a retransmission. Nor is the
+// first segment seen of a connection, which may complete its handshake or acknowledge any amount.
 //
-// It sees only some of the guest's packets, so it may overestimate what is acknowledged. Its verdict affects only when output leaves.
-type acks struct {
-	urgent bool
-	bytes  uint32          // acknowledged in this epoch
-	newest map[flow]uint32 // acknowledgement numbers
+// The other has only full segments of streams, such as downloads.
+type traffic struct {
+	notAcks, notStreams bool   // the epoch has other output
+	acked               uint32 // bytes that it acknowledges
+	flows               map[flow]position
 }
 
 // flow is the addresses and ports of a TCP connection.
@@ -33,32 +38,50 @@ type flow struct {
 	ports     [4]byte
 }
 
+// position is the newest acknowledgement number of a connection, and the sequence number with which it was first seen.
+type position struct{ ack, seq uint32 }
+
 // reset begins an epoch.
-func (a *acks) reset() { a.urgent, a.bytes = false, 0 }
+func (t *traffic) reset() { *t = traffic{flows: t.flows} }
+
+// unknown notes output of which nothing is known.
+func (t *traffic) unknown() { t.notAcks, t.notStreams = true, true }
 
 // note takes the beginning of a frame that the guest has sent.
-func (a *acks) note(frame []byte) {
+func (t *traffic) note(frame []byte) {
 	s, ok := parseSegment(frame)
 	if !ok {
-		a.urgent = true
+		t.unknown()
 		return
 	}
-	before, known := a.newest[s.flow]
-	if a.newest == nil || !known && len(a.newest) == flowLimit {
-		a.newest = map[flow]uint32{}
+	before, known := t.flows[s.flow]
+	if !known {
+		if t.flows == nil || len(t.flows) == flowLimit {
+			t.flows = map[flow]position{}
+		}
+		t.flows[s.flow] = s.position
+		t.unknown()
+		return
 	}
-	a.newest[s.flow] = s.ack
-	if progress := s.ack - before; s.bare && known && progress > 0 && progress < ackedLimit-a.bytes {
-		a.bytes += progress
+	progress := s.ack - before.ack
+	if progress > 0 {
+		t.flows[s.flow] = s.position
+	}
+	if s.bare && progress > 0 && progress < ackedLimit-t.acked {
+		t.acked += progress
 	} else {
-		a.urgent = true
+		t.notAcks = true
+	}
+	if progress > 0 || s.data < fullSegment || s.seq-before.seq < streamAfter {
+		t.notStreams = true
 	}
 }
 
 // segment is a TCP segment with an acknowledgement.
 type segment struct {
+	position
 	flow flow
-	ack  uint32
+	data int  // bytes
 	bare bool // it has no data, and no other flag
 }
 
@@ -94,6 +117,8 @@ func parseSegment(frame []byte) (s segment, ok bool) {
 	}
 	tcp := ip[header:]
 	copy(s.flow.ports[:], tcp)
-	s.ack, s.bare = binary.BigEndian.Uint32(tcp[8:]), tcp[13] == flagACK && payload == 4*int(tcp[12]>>4)
+	s.seq, s.ack = binary.BigEndian.Uint32(tcp[4:]), binary.BigEndian.Uint32(tcp[8:])
+	s.data = payload - 4*int(tcp[12]>>4)
+	s.bare = tcp[13] == flagACK && s.data == 0
 	return s, tcp[13]&flagACK != 0
 }

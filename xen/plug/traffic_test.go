@@ -77,17 +77,38 @@ func TestOnlyBareAcksOfLittleDataCanWait(t *testing.T) {
 			{"RST", []layers.TCP{{ACK: true, Ack: 50, RST: true}}, 0, true},
 			{"congestion", []layers.TCP{{ACK: true, Ack: 50, ECE: true}}, 0, true},
 		} {
-			var a acks
+			var a traffic
 			a.note(tcpFrame(t, in, layers.TCP{SYN: true, ACK: true, Ack: start}, 0))
-			require.True(t, a.urgent)
+			require.True(t, a.notAcks)
 			a.reset()
 			for _, s := range c.segments {
 				frame := tcpFrame(t, in, s, c.data)
 				a.note(frame[:min(len(frame), headerSize)])
 			}
-			require.Equal(t, c.urgent, a.urgent, "%s: %s", name, c.name)
+			require.Equal(t, c.urgent, a.notAcks, "%s: %s", name, c.name)
 		}
 	}
+}
+
+func TestOnlyLongTransfersAreStreams(t *testing.T) {
+	var a traffic
+	seq := uint32(1<<32 - 1000)
+	// streams sends so many bytes after a request, and reports whether the next segment is of a stream.
+	streams := func(request, bytes uint32, next int) bool {
+		a.note(tcpFrame(t, ipv6, layers.TCP{ACK: true, Ack: request, Seq: seq}, 1440))
+		seq += bytes
+		a.reset()
+		a.note(tcpFrame(t, ipv6, layers.TCP{ACK: true, Ack: request, Seq: seq}, next)[:74])
+		return !a.notStreams
+	}
+	for request := range uint32(10) {
+		require.False(t, streams(request, streamAfter/2, 1440), "replies do not add up")
+	}
+	require.True(t, streams(10, streamAfter, 1440))
+	require.False(t, streams(10, 1440, 100), "the end of a transfer, or a message of a feed")
+	require.True(t, streams(10, 1440, 1440))
+	a.note(tcpFrame(t, plainIPv4, ack(1), 100))
+	require.True(t, a.notStreams, "with a reply on another connection")
 }
 
 func TestOtherProtocolsAndFragmentsAreNoSegments(t *testing.T) {
@@ -102,14 +123,14 @@ func TestOtherProtocolsAndFragmentsAreNoSegments(t *testing.T) {
 }
 
 func TestRememberedConnectionsAreBounded(t *testing.T) {
-	var a acks
+	var a traffic
 	for port := range layers.TCPPort(flowLimit + 1) {
 		a.note(tcpFrame(t, plainIPv4, layers.TCP{ACK: true, DstPort: port}, 0))
-		require.LessOrEqual(t, len(a.newest), flowLimit)
+		require.LessOrEqual(t, len(a.flows), flowLimit)
 	}
 }
 
-func FuzzAcks(f *testing.F) {
+func FuzzTraffic(f *testing.F) {
 	for _, in := range []encapsulation{plainIPv4, inVLAN(layers.EthernetTypeDot1Q, ipv6)} {
 		frame := tcpFrame(f, in, ack(1), 0)
 		for n := range frame {
@@ -117,10 +138,10 @@ func FuzzAcks(f *testing.F) {
 		}
 	}
 	f.Fuzz(func(t *testing.T, frame []byte) {
-		var a acks
+		var a traffic
 		a.note(frame)
 		a.reset()
 		a.note(frame)
-		require.True(t, a.urgent, "a repeated frame acknowledges nothing new")
+		require.True(t, a.notAcks, "a repeated frame acknowledges nothing new")
 	})
 }
