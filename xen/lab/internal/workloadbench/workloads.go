@@ -105,6 +105,8 @@ func (b *bench) client(ctx context.Context, port int, program string, args ...st
 	return cmd, nil
 }
 
+// iperf measures one stream. A long round trip does not by itself slow a download. It slows an upload, even to an unprotected
+// guest: the lab's client has Reno, which recovers slowly after the guest has dropped segments.
 func iperf(guestSends bool) func(context.Context, *bench, int) (float64, error) {
 	return func(ctx context.Context, b *bench, seconds int) (float64, error) {
 		args := []string{"--client", "127.0.0.1", "--json", "--interval", "0", "--time", strconv.Itoa(seconds)}
