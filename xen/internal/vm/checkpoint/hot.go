@@ -63,7 +63,7 @@ func (h *hotSet) encoded(pages, changed int, took time.Duration) {
 		h.copyCost += h.copyCost/128 + 1
 	}
 	if h.changed = changed; h.carried > 0 {
-		h.hot, h.hotAt = min(max(changed-h.fresh, 0), h.carried), time.Now()
+		h.hot, h.hotAt = min(max(changed-h.fresh, h.hot/2), h.carried), time.Now() // one quiet epoch does not end a series
 	}
 	h.carried = 0
 }
