@@ -17,6 +17,9 @@ const (
 	idleShare = 4
 	// silentCosts is how many times its cost an epoch lasts if nobody waits for it.
 	silentCosts = 16
+	// stretchSectors, 64 MiB, is the most that a guest may write in an epoch that outlasts Timing.EpochMax. The secondary has to buffer
+	// those writes, and may have to journal them all within Timing.AckTimeout.
+	stretchSectors = 64 << 20 / 512
 	// Bare ACKs wait for as long as a checkpoint costs, and at least for ackDelay, which is about what TCP's own delayed ACKs take. The
 	// reply that usually follows takes them along. Much longer, and the client would retransmit and slow down.
 	ackDelay = 40 * time.Millisecond
@@ -46,12 +49,13 @@ type schedule struct {
 	acksAt   model.Time
 	cost     time.Duration // what the guest loses to it; 0: not known, or negligible
 	stretch  time.Duration // how long it may last for that reason
+	written  uint64        // sectors
 }
 
 // asked notes that the running epoch ends.
 func (s *schedule) asked(now model.Time) {
 	s.askedAt, s.pause, s.full = now, 0, false
-	s.acks, s.cost, s.stretch = false, 0, 0
+	s.acks, s.cost, s.stretch, s.written = false, 0, 0, 0
 	s.quiet = min(s.quiet+1, idleAfter+1) // the first of them covers the activity itself
 }
 
@@ -111,6 +115,9 @@ func (s *schedule) longest(t *Timing) time.Duration {
 	if s.quiet > idleAfter {
 		longest = max(longest, within(t.EpochIdle, t.IdlePages()))
 	}
+	if s.written > stretchSectors {
+		return max(longest, min(s.stretch, t.EpochMax))
+	}
 	return max(longest, s.stretch)
 }
 
@@ -168,6 +175,14 @@ func (p *Primary) Paused(epoch model.Epoch, pause time.Duration) {
 func (p *Primary) Active(now model.Time) {
 	idle := p.schedule.quiet > idleAfter
 	if p.schedule.quiet = 0; idle && p.timing.EpochIdle != 0 {
+		p.advance(now)
+	}
+}
+
+// Wrote tells that the guest writes so many sectors to its disk.
+func (p *Primary) Wrote(now model.Time, sectors uint32) {
+	s := &p.schedule
+	if s.written += uint64(sectors); s.written > stretchSectors && s.stretch > p.timing.EpochMax {
 		p.advance(now)
 	}
 }

@@ -59,8 +59,11 @@ func (p *pairing) setLatencyTarget(target time.Duration) {
 // request takes a guest's disk request. The secondary holds writes and flushes back until their checkpoint, so a guest that
 // issues them must not get the long epochs of an idle one.
 func (p *pairing) request(io *model.IO) {
-	if p.primary != nil && io.Op != model.OpRead {
-		p.primary.Active(p.now())
+	if p.primary == nil || io.Op == model.OpRead {
+		return
+	}
+	if p.primary.Active(p.now()); io.Op == model.OpWrite {
+		p.primary.Wrote(p.now(), io.Count)
 	}
 }
 
