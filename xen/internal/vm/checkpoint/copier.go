@@ -96,6 +96,7 @@ func (c *copier) stopSending() {
 		sender.Close()
 	}
 	c.unannounced, c.pace, c.costCounted = 0, pace{}, nil
+	c.meter.setWaiting(time.Time{}) // no release will say so
 	c.meter.totals.Store(nil)
 	c.missing.Add(slices.Concat(c.newest, c.earlier, c.ahead.pending, c.ahead.sent)...)
 	c.newest, c.earlier = nil, nil

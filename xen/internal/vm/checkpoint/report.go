@@ -75,10 +75,10 @@ func (s *Source) Poll() {
 	s.pollLinks()
 	s.reportMethod()
 	r, env := &s.report, s.cfg.Env
-	if !s.used {
-		r.speed = nil
-	} else if total := s.copier.meter.totals.Load(); total != nil {
+	if total := s.copier.meter.totals.Load(); s.used && total != nil {
 		r.speed.add(*total)
+	} else {
+		r.speed = nil
 	}
 	more := time.Duration(s.copier.throttle.paused.Load()) - r.paused
 	switch r.paused += more; {

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -116,5 +117,31 @@ func TestCaptureOfAnEndedPairSetsNoMark(t *testing.T) {
 		guest.suspends <- struct{}{}
 		require.Equal(t, []string{"hold disk requests"}, guest.takeCalls())
 		require.Nil(t, s.copier.sender.Load(), "a checkpoint without a mark must never be announced")
+	})
+}
+
+// Replies wait for seconds before a silent secondary is given up. That says nothing about the time without one, or with the next.
+func TestSpeedShareEndsWithItsPair(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, _ := pairedSource(t)
+		guest, m := &modelGuest{state: blocked}, &s.copier.meter
+		m.begin(guest, func() time.Duration { return 0 })
+		shareAfter := func(seconds int) float64 {
+			for range seconds {
+				time.Sleep(time.Second)
+				_, err := m.count(guest, 0)
+				require.NoError(t, err)
+				s.Poll()
+			}
+			return s.Status().SpeedShare
+		}
+		s.Waiting(time.Now())
+		require.InDelta(t, 0, shareAfter(5), 0.01)
+
+		s.Unpair()
+		synctest.Wait()
+		s.Poll()
+		require.Zero(t, s.Status().SpeedShare)
+		require.InDelta(t, 1, shareAfter(2), 0.01)
 	})
 }
