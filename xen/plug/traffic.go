@@ -21,11 +21,12 @@ const (
 // traffic finds two kinds of epoch whose output need not leave at once. It sees only some of the guest's packets, and its verdict
 // affects only when output leaves.
 //
-// One has only bare TCP acknowledgements, each of a little new data: the peer has more window left, and waits for the guest's reply if
+// One has only bare TCP acknowledgements, each of less than a full segment: the peer has more window left, and waits for the guest's reply if
 // for anything. A duplicate is not of that kind, because it reports a loss, opens the window, or answers a retransmission. Nor is the
 // first segment seen of a connection, which may complete its handshake or acknowledge any amount.
 //
-// The other has only full segments of streams, such as downloads.
+// The other has only full segments of streams, such as downloads. The acknowledgements of an upload are left out, because it is faster
+// without pacing.
 type traffic struct {
 	notAcks, notStreams bool   // the epoch has other output
 	acked               uint32 // bytes that it acknowledges
@@ -67,7 +68,7 @@ func (t *traffic) note(frame []byte) {
 	if progress > 0 {
 		t.flows[s.flow] = s.position
 	}
-	if s.bare && progress > 0 && progress < ackedLimit-t.acked {
+	if s.bare && progress > 0 && progress < min(fullSegment, ackedLimit-t.acked) {
 		t.acked += progress
 	} else {
 		t.notAcks = true
