@@ -26,7 +26,8 @@ type bell struct {
 	waiter  func() // nil: nobody waits
 	headers headers
 	traffic traffic
-	asked   bool // OnlyAcks was called since the last mark
+	told    bool // Spoke has reported output since the last mark
+	asked   bool // OnlyAcks was called since then
 }
 
 // packetType is where a filter finds which way a packet goes: SKF_AD_OFF + SKF_AD_PKTTYPE of uapi/linux/filter.h.
@@ -62,13 +63,14 @@ func newBell(device int) (*bell, error) {
 	return b, nil
 }
 
-// Spoke reports whether the guest has said something since it last did, and since the last mark. If not, then is called as soon as the guest has.
-// The bell rings a moment before the packet is in the plug, so in rare cases a mark comes between them.
+// Spoke reports whether the guest has said something since it last did. If not, then is called as soon as the guest has.
+// The mark that follows a report counts as covering all that came before it. But the bell rings a moment before a packet is in the plug,
+// so in rare cases that mark comes between them, and it takes one more.
 func (b *bell) Spoke(then func()) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.rung {
-		b.rung = false
+		b.rung, b.told = false, true
 		return true
 	}
 	if b.waiter == nil {
@@ -96,15 +98,19 @@ func (b *bell) Streaming() bool {
 }
 
 // reset forgets what the guest has sent so far, because a mark is about to cover it. Otherwise the tail of a burst would ring the bell
-// again, for a barrier or checkpoint that releases nothing.
+// again, for a barrier or checkpoint that releases nothing. Without a report it forgets nothing: no further mark would follow for a packet
+// that this one overtakes.
 func (b *bell) reset() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if !b.told {
+		return
+	}
 	_ = b.raw.Control(func(socket uintptr) { b.drain(socket) }) // it fails only if the plug was removed
 	if b.asked {
 		b.overflowed()
 	}
-	b.rung, b.asked = false, false
+	b.rung, b.told, b.asked = false, false, false
 	b.traffic.reset()
 }
 

@@ -108,10 +108,21 @@ func TestBellDoesNotRingForWhatAMarkCovers(t *testing.T) {
 		for range 20 {
 			send(tcpFrame(t, plainIPv4, ack(1), 100))
 		}
+		awaitRing(t, b)
 		b.reset()
 		require.False(t, b.rung)
 		require.NoError(t, b.raw.Control(func(socket uintptr) { require.False(t, b.drain(socket)) }))
 		send(tcpFrame(t, plainIPv4, ack(1), 100))
+		awaitRing(t, b)
+	})
+}
+
+func TestBellRingsForOutputThatNobodyKnewOfAtAMark(t *testing.T) {
+	withBell(t, func(b *bell, send func([]byte)) {
+		awaitRing(t, b)
+		b.reset()
+		send(tcpFrame(t, plainIPv4, ack(1), 100))
+		b.reset()
 		awaitRing(t, b)
 	})
 }

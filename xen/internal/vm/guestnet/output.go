@@ -195,6 +195,7 @@ func (o *Output) Adopt(confirmed bool) {
 // Marking notes that the guest's output so far is about to get a mark.
 func (o *Output) Marking() {
 	o.pacer.cancel()
+	o.repeat = o.repeat || o.reported != nothing // a Poll since the report came too early to follow this mark
 	if o.holds {
 		o.markedSince = append(o.markedSince, o.unmarkedSince)
 	}
