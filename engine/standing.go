@@ -131,7 +131,7 @@ func (n *Node) noteOverride() {
 	state := n.withWholeLog()
 	for _, t := range n.vms {
 		next := state.VM(t.ID())
-		t.Overrides(&next)
+		t.OverridesFrom(&next)
 	}
 	n.writeNote()
 }

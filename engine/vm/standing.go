@@ -82,9 +82,12 @@ func (v *VM) Distrust() {
 	}
 }
 
-// Overrides takes that this host is told to decide alone. The override will find the VM in next, which may be ahead of the known
+// Overrides is OverridesFrom the known configuration.
+func (v *VM) Overrides() { v.OverridesFrom(&v.cfg) }
+
+// OverridesFrom takes that this host is told to decide alone. The override will find the VM in next, which may be ahead of the known
 // configuration. If that has given the VM to the other home, the guest here had nothing acknowledged without that home (R4).
-func (v *VM) Overrides(next *pool.Config) {
+func (v *VM) OverridesFrom(next *pool.Config) {
 	if s := &v.standing; v.partner.home != model.NoNode && !v.cfg.Shared {
 		s.Overrode, s.Gen = true, v.cfg.Gen
 		s.Wrote = s.Wrote || v.HasInstance() && next.InSync.Has(v.Self) || !v.cfg.InSync.Has(v.partner.home)
