@@ -44,7 +44,7 @@ func (p *Primary) Capture(now model.Time, gen model.Gen, final bool, out *model.
 		p.final = true
 	}
 	p.capturing, p.lostAt = p.epoch, now.Add(capturePatience*p.timing.AckTimeout)
-	p.schedule.asked(now)
+	p.schedule.asked(now, p.waiting)
 	p.captureAt, p.waiting, p.overlap = model.Never, false, false
 	p.epoch++
 }

@@ -61,7 +61,8 @@
 //     recovery copy. Any activity brings epoch-max back, also for the running epoch.
 //
 // The runner measures what an epoch costs the guest (Primary.SetCost). In the last two cases the epoch lasts at least 16 times that cost,
-// up to Timing.EpochStretch, or up to epoch-max if the VM has a recovery copy or has written more than 64 MiB in the epoch.
+// up to Timing.EpochStretch, or up to epoch-max if the VM has a recovery copy, has written more than 64 MiB in the epoch, or had output
+// in the one before.
 //
 // # Overlapping epochs
 //

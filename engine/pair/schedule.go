@@ -39,6 +39,7 @@ type schedule struct {
 	pause   time.Duration // how long it did not run from then on
 	staging time.Duration // how long it took from then on until the checkpoint could be sent
 	perPage time.Duration // the length of its epoch, divided by its pages; negative: that sets no bound
+	output  bool          // some waited for it, so its mark may have overtaken a packet that nobody will report again
 
 	// Of the running epoch.
 	beganAt  model.Time
@@ -52,9 +53,9 @@ type schedule struct {
 	written  uint64        // sectors
 }
 
-// asked notes that the running epoch ends.
-func (s *schedule) asked(now model.Time) {
-	s.askedAt, s.pause, s.full = now, 0, false
+// asked notes that the running epoch ends, and whether output waits.
+func (s *schedule) asked(now model.Time, output bool) {
+	s.askedAt, s.pause, s.full, s.output = now, 0, false, output || s.acks
 	s.acks, s.cost, s.stretch, s.written = false, 0, 0, 0
 	s.quiet = min(s.quiet+1, idleAfter+1) // the first of them covers the activity itself
 }
@@ -115,7 +116,7 @@ func (s *schedule) longest(t *Timing) time.Duration {
 	if s.quiet > idleAfter {
 		longest = max(longest, within(t.EpochIdle, t.IdlePages()))
 	}
-	if s.written > stretchSectors {
+	if s.output || s.written > stretchSectors {
 		return max(longest, min(s.stretch, t.EpochMax))
 	}
 	return max(longest, s.stretch)
