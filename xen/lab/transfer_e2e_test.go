@@ -114,13 +114,14 @@ func (p *probePool) fault(text string) {
 	require.NoError(p, err)
 }
 
-// framesFrom returns how many frames of the guest have left a host.
+// framesFrom returns how many frames of the guest have left a host. The daemon's announcements are not the guest's. A freeze stops the
+// host's clock too, so it goes on with them until it misses its partner.
 func (p *probePool) framesFrom(host string) uint64 {
 	sightings, err := p.lab.Sightings(p.Context())
 	require.NoError(p, err)
 	for _, s := range sightings {
 		if s.Address == p.guest.MAC() && s.Port == host {
-			return s.Frames
+			return s.Frames - s.Announcements
 		}
 	}
 	return 0

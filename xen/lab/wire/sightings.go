@@ -2,6 +2,7 @@ package wire
 
 import (
 	"cmp"
+	"encoding/binary"
 	"slices"
 	"time"
 
@@ -21,7 +22,12 @@ type Sighting struct {
 	Frames uint64    `json:"frames"`
 	First  time.Time `json:"first"`
 	Newest time.Time `json:"newest"`
+	// Announcements are the RARP frames among them, which a host sends in the name of its guest.
+	Announcements uint64 `json:"announcements"`
 }
+
+// etherRARP is the type of those frames.
+const etherRARP = 0x8035
 
 // sightingKey is an address at a port.
 type sightingKey struct {
@@ -31,8 +37,8 @@ type sightingKey struct {
 
 // sighted is what is remembered of it.
 type sighted struct {
-	frames        uint64
-	first, newest time.Time
+	frames, announcements uint64
+	first, newest         time.Time
 }
 
 // sight notes the source of a frame that passed a port. The lock is held.
@@ -51,6 +57,9 @@ func (s *segment) sight(from bridge.PortID, f []byte) {
 		s.sightings[key] = seen
 	}
 	seen.frames++
+	if binary.BigEndian.Uint16(f[frame.HeaderBytes-2:]) == etherRARP {
+		seen.announcements++
+	}
 	seen.newest = now
 }
 
@@ -65,7 +74,7 @@ func (n *Network) Sightings(on Segment) ([]Sighting, error) {
 	defer s.mu.Unlock()
 	var out []Sighting
 	for key, seen := range s.sightings {
-		out = append(out, Sighting{key.address.String(), s.ports[key.port].name, seen.frames, seen.first, seen.newest})
+		out = append(out, Sighting{key.address.String(), s.ports[key.port].name, seen.frames, seen.first, seen.newest, seen.announcements})
 	}
 	slices.SortFunc(out, func(a, b Sighting) int {
 		return cmp.Or(cmp.Compare(a.Address, b.Address), cmp.Compare(a.Port, b.Port))

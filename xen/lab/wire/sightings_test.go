@@ -31,6 +31,11 @@ func TestSightings(t *testing.T) {
 	require.Equal(t, []any{"a", uint64(3), "b", uint64(2)}, []any{seen[0].Port, seen[0].Frames, seen[1].Port, seen[1].Frames})
 	require.False(t, seen[0].Newest.Before(seen[0].First))
 
+	b.Send(append(guest[:12:12], "\x80\x35 and more than that, up to sixty bytes in all...."...))
+	seen, err = n.Sightings(LAN)
+	require.NoError(t, err)
+	require.Equal(t, []uint64{0, 1, 3}, []uint64{seen[0].Announcements, seen[1].Announcements, seen[1].Frames})
+
 	require.NoError(t, n.apply([]Change{{On: LAN, From: "a", What: faults.NICDown, Value: 1}}))
 	sent(a, 5)
 	seen, err = n.Sightings(LAN)
