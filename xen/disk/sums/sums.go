@@ -9,7 +9,6 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"holdfast/xen/disk/device"
 	"holdfast/xen/internal/base/iolock"
@@ -57,7 +56,8 @@ type Sums struct {
 	mu    sync.Mutex // never held across I/O, or while waiting for a page
 	pages map[int64]*page
 
-	failed atomic.Bool // some may never be durable
+	syncing iolock.Mutex // one Sync at a time, because the kernel reports a failed write to only one of them
+	failed  bool         // some may never be durable; guarded by syncing
 }
 
 // New returns the sums on a device.
@@ -194,16 +194,16 @@ var errFailed = errors.New("an earlier flush of the block checksums failed")
 
 // Sync makes durable what was written before. Once that has failed it always does.
 func (s *Sums) Sync() error {
-	if s.failed.Load() {
+	s.syncing.Lock()
+	defer s.syncing.Unlock()
+	if s.failed {
 		return errFailed
 	}
 	if err := s.writeAll(); err != nil {
 		return err
 	}
 	err := s.d.Sync()
-	if err != nil {
-		s.failed.Store(true)
-	}
+	s.failed = err != nil
 	return err
 }
 

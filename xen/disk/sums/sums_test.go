@@ -133,3 +133,23 @@ func TestFailingDeviceLosesNoChangedPage(t *testing.T) {
 		require.Len(t, d.pages, most)
 	})
 }
+
+// forgetfulDevice reports a failed write to the first flush only, as Linux does.
+type forgetfulDevice struct {
+	*slowDevice
+	reported atomic.Bool
+}
+
+func (d *forgetfulDevice) Sync() error {
+	if time.Sleep(latency); d.reported.Swap(true) {
+		return nil
+	}
+	return syscall.EIO
+}
+
+func TestFailedFlushFailsConcurrentOnesToo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := New(&forgetfulDevice{slowDevice: newSlowDevice()})
+		together(func(int64) { assert.Error(t, s.Sync()) })
+	})
+}
