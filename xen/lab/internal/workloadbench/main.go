@@ -62,7 +62,7 @@ func parseOptions(args []string) (o options, err error) {
 	f.StringVar(&o.daemon, "daemon", "bin/host", "`folder` with the files that hosts get of Holdfast")
 	f.StringVar(&o.out, "out", "out/workload-bench", "`folder` for the daemons' logs, statuses and profiles")
 	f.DurationVar(&o.length, "time", 10*time.Second, "length of one measurement, in whole seconds")
-	f.DurationVar(&o.limit, "limit", 45*time.Second, "time after which a workload counts as not finished")
+	f.DurationVar(&o.limit, "limit", 2*time.Minute, "time after which a workload counts as not finished")
 	f.IntVar(&o.cpus, "host-cpus", 1, "CPUs of each host; with more, dom0 needs a system call to read the clock, and the hosts need a core for each")
 	f.StringVar(&o.labName, "lab", "bench", "`name` of the lab")
 	f.BoolVar(&o.profile, "profile", false, "print where each host's CPU time went, and save the CPU profiles of daemons that were built with the tag profile")

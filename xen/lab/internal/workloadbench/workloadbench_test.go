@@ -80,7 +80,7 @@ func TestClaimedShareIsReadFromTheStatus(t *testing.T) {
 }
 
 func TestTableShowsSharesAndNoFigureForAnUnfinishedWorkload(t *testing.T) {
-	o, err := parseOptions([]string{"-rows", "xz,redis1", "-columns", "unprotected,ha,ft"})
+	o, err := parseOptions([]string{"-rows", "xz,redis1", "-columns", "unprotected,ha,ft", "-limit", "45s"})
 	require.NoError(t, err)
 	table := newTable(o)
 	table.set(o.rows[0], o.columns[0], result{rate: 150})
