@@ -25,7 +25,7 @@ func TestOptionsChooseRowsAndColumnsInTheTablesOrder(t *testing.T) {
 		"-rows gzip":   `unknown name "gzip"; choose from xz,`,
 		"-columns ha,": `unknown name ""`,
 		"-time 1500ms": "whole seconds",
-		"-time 1m":     "the limit is longer",
+		"-time 2m":     "the limit is longer",
 		"xz":           `unexpected argument "xz"`,
 	} {
 		_, err := parseOptions(strings.Fields(args))
