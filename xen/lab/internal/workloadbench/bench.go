@@ -10,6 +10,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -65,8 +66,8 @@ func attach(ctx context.Context, o options) (*bench, error) {
 	return b, nil
 }
 
-// start starts a lab whose first column is p, and warms the guest up.
-func start(ctx context.Context, o options, p protection) (*bench, error) {
+// start starts a lab for some columns, and warms the guest up.
+func start(ctx context.Context, o options, columns []protection) (*bench, error) {
 	c, err := lab.Default(o.labName)
 	if err != nil {
 		return nil, err
@@ -77,7 +78,7 @@ func start(ctx context.Context, o options, p protection) (*bench, error) {
 	}
 	c.Processors = o.cpus
 	c.Guest = &lab.Guest{Name: guestName, Kind: lab.PVH, Memory: guestMemory, Service: lab.Redis, Image: system, Disk: guestVolume, Setup: makeVolume}
-	if !p.ownLab && o.usesHoldfast() {
+	if slices.ContainsFunc(columns, func(p protection) bool { return p.holdfast }) {
 		if c.Daemon, err = os.MkdirTemp("", "holdfast-bench-"); err != nil {
 			return nil, err
 		}

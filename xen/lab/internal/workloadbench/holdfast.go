@@ -10,7 +10,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"sync"
 
@@ -28,10 +27,6 @@ const digestFile = "usr/lib/holdfast.sha256"
 
 // settings allow for emulated hosts, which stall for seconds under load.
 const settings, hostSettings = "patience = 5\n", "[disks]\ntimeout-seconds = 120\n"
-
-func (o *options) usesHoldfast() bool {
-	return slices.ContainsFunc(o.columns, func(p protection) bool { return p.holdfast })
-}
 
 // writeHostFiles fills dir with what the lab unpacks on each machine: Holdfast's files, and the guest's kernel.
 func writeHostFiles(dir, holdfast, system string) error {

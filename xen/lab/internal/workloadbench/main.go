@@ -6,7 +6,8 @@
 //
 // Every lab resumes the same saved state of the running guest, and first runs each workload briefly, because the
 // emulator translates code when it first runs. The unprotected guest and Holdfast's levels share a lab. DRBD and Remus
-// get new ones, so that nothing has to be undone.
+// get new ones, so that nothing has to be undone. The speed of the emulator drifts, so every lab first measures the
+// unprotected guest, and a share compares two figures of the same lab. The table has the medians of several rounds.
 //
 // With -keep, the lab stays up at the end until "holdfast lab --lab bench down". Further runs find it, replace its daemons if
 // they have other ones, and so measure Holdfast's levels without another first copy of the disk.
@@ -35,6 +36,7 @@ type options struct {
 	out     string        // folder for logs, statuses and profiles
 	length  time.Duration // of one measurement
 	limit   time.Duration // after which a workload counts as not finished
+	rounds  int
 	cpus    int
 	labName string
 	profile bool
@@ -63,6 +65,7 @@ func parseOptions(args []string) (o options, err error) {
 	f.StringVar(&o.out, "out", "out/workload-bench", "`folder` for the daemons' logs, statuses and profiles")
 	f.DurationVar(&o.length, "time", 10*time.Second, "length of one measurement, in whole seconds")
 	f.DurationVar(&o.limit, "limit", 2*time.Minute, "time after which a workload counts as not finished")
+	f.IntVar(&o.rounds, "rounds", 1, "how often the whole table is measured, each time in new labs")
 	f.IntVar(&o.cpus, "host-cpus", 1, "CPUs of each host; with more, dom0 needs a system call to read the clock, and the hosts need a core for each")
 	f.StringVar(&o.labName, "lab", "bench", "`name` of the lab")
 	f.BoolVar(&o.profile, "profile", false, "print where each host's CPU time went, and save the CPU profiles of daemons that were built with the tag profile")
@@ -75,6 +78,8 @@ func parseOptions(args []string) (o options, err error) {
 		return o, fmt.Errorf("unexpected argument %q; -h lists the flags", f.Arg(0))
 	case o.length < time.Second || o.length%time.Second != 0 || o.limit <= o.length:
 		return o, fmt.Errorf("-time %v -limit %v: the time is in whole seconds, and the limit is longer", o.length, o.limit)
+	case o.rounds < 1 || o.rounds > 1 && o.keep:
+		return o, fmt.Errorf("-rounds %d: expected at least 1, and only 1 with -keep", o.rounds)
 	}
 	if o.rows, err = choose(workloads, *rows); err != nil {
 		return o, fmt.Errorf("-rows: %w", err)
@@ -110,6 +115,23 @@ func say(format string, args ...any) {
 	fmt.Fprintf(os.Stderr, "%4.0f s  %s\n", time.Since(started).Seconds(), fmt.Sprintf(format, args...))
 }
 
+// labs returns the columns that each lab of a run measures.
+func (o *options) labs() [][]protection {
+	var base []protection
+	columns := o.columns
+	if columns[0].name == unprotected {
+		base, columns = columns[:1:1], columns[1:]
+	}
+	round := [][]protection{base}
+	for i, p := range columns {
+		if p.ownLab && i > 0 {
+			round = append(round, base)
+		}
+		round[len(round)-1] = append(round[len(round)-1], p)
+	}
+	return slices.Repeat(round, o.rounds)
+}
+
 // run measures all columns. A column that fails does not keep the others from being measured.
 func run(ctx context.Context, o options) (err error) {
 	b, err := attach(ctx, o)
@@ -124,8 +146,8 @@ func run(ctx context.Context, o options) (err error) {
 		fmt.Print(out)
 		return err
 	}
-	if b != nil && slices.ContainsFunc(o.columns, func(p protection) bool { return !p.holdfast }) {
-		return fmt.Errorf(`a kept lab measures only Holdfast's levels; "holdfast lab --lab %s down" ends it`, o.labName)
+	if b != nil && (o.rounds > 1 || slices.ContainsFunc(o.columns, func(p protection) bool { return !p.holdfast })) {
+		return fmt.Errorf(`a kept lab measures only Holdfast's levels, in one round; "holdfast lab --lab %s down" ends it`, o.labName)
 	}
 	for _, w := range o.rows {
 		if _, err := exec.LookPath(w.client); err != nil && w.client != "" {
@@ -137,19 +159,21 @@ func run(ctx context.Context, o options) (err error) {
 	}
 	defer func() { err = errors.Join(err, b.close()) }()
 	t := newTable(o)
-	for _, p := range o.columns {
-		if b == nil || p.ownLab {
+	for i, columns := range o.labs() {
+		if b == nil || i > 0 {
 			if err = errors.Join(err, b.close()); ctx.Err() != nil {
 				break
 			}
 			var failed error
-			if b, failed = start(ctx, o, p); failed != nil {
+			if b, failed = start(ctx, o, columns); failed != nil {
 				err = errors.Join(err, failed)
 				break
 			}
 		}
-		if failed := b.column(ctx, p, t); failed != nil {
-			err = errors.Join(err, fmt.Errorf("%s: %w", p, failed))
+		for _, p := range columns {
+			if failed := b.column(ctx, p, t); failed != nil {
+				err = errors.Join(err, fmt.Errorf("%s: %w", p, failed))
+			}
 		}
 	}
 	if len(t.results) > 0 {
@@ -190,7 +214,7 @@ func (b *bench) column(ctx context.Context, p protection, t *table) error {
 		if err != nil {
 			r = result{err: err}
 		}
-		t.set(w, p, r)
+		t.add(w, p, r)
 		say("%s: %s: %s", p, w.title, r.describe())
 		if err := b.settle(ctx); err != nil {
 			return err

@@ -3,12 +3,14 @@ package main
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 )
 
 // result is one measurement.
 type result struct {
 	rate    float64
+	share   float64 // of the unprotected rate in the same lab; 0 for none
 	claimed float64 // the share that Holdfast's status claims; 0 for none
 	err     error   // if not nil, there is no rate
 }
@@ -35,38 +37,63 @@ func figure(rate float64) string {
 // table collects the results of a run.
 type table struct {
 	options
-	results map[[2]string]result // by row and column
+	results map[[2]string][]result // by row and column
 }
 
-func newTable(o options) *table { return &table{o, map[[2]string]result{}} }
+func newTable(o options) *table { return &table{o, map[[2]string][]result{}} }
 
-func (t *table) set(w workload, p protection, r result) { t.results[[2]string{w.name, p.name}] = r }
-
-// cell returns a rate, followed by its share of the unprotected one and by the share that status claims.
-func (t *table) cell(row, column string) string {
-	r, measured := t.results[[2]string{row, column}]
-	var text string
-	var notes []string
-	switch {
-	case !measured:
-		return "not measured"
-	case errors.Is(r.err, errUnfinished):
-		text = fmt.Sprintf("not finished in %.0f s", t.limit.Seconds())
-	case r.err != nil:
-		return "failed"
-	default:
-		text = figure(r.rate)
-		if base := t.results[[2]string{row, unprotected}]; column != unprotected && base.err == nil && base.rate > 0 {
-			notes = append(notes, fmt.Sprintf("%.2f", r.rate/base.rate))
+// add records a measurement. Its share is of the row's latest unprotected one.
+func (t *table) add(w workload, p protection, r result) {
+	if bases := t.results[[2]string{w.name, unprotected}]; len(bases) > 0 && p.name != unprotected {
+		if base := bases[len(bases)-1]; base.err == nil && base.rate > 0 {
+			r.share = r.rate / base.rate
 		}
 	}
-	if r.claimed > 0 {
-		notes = append(notes, fmt.Sprintf("status %.2f", r.claimed))
+	key := [2]string{w.name, p.name}
+	t.results[key] = append(t.results[key], r)
+}
+
+// cell returns the median rate, followed by the median and range of its share of the unprotected one, and by the median share
+// that status claims. One round without a rate leaves the cell without one, because the other rounds would flatter it.
+func (t *table) cell(row, column string) string {
+	var rates, shares, claims []float64
+	for _, r := range t.results[[2]string{row, column}] {
+		switch {
+		case errors.Is(r.err, errUnfinished):
+			return fmt.Sprintf("not finished in %.0f s", t.limit.Seconds())
+		case r.err != nil:
+			return "failed"
+		}
+		rates = append(rates, r.rate)
+		if r.share > 0 {
+			shares = append(shares, r.share)
+		}
+		if r.claimed > 0 {
+			claims = append(claims, r.claimed)
+		}
 	}
-	if len(notes) > 0 {
-		text += " (" + strings.Join(notes, ", ") + ")"
+	if len(rates) == 0 {
+		return "not measured"
 	}
-	return text
+	var notes []string
+	if len(shares) > 0 {
+		notes = append(notes, fmt.Sprintf("%.2f", median(shares)))
+	}
+	if len(shares) > 1 {
+		notes = append(notes, fmt.Sprintf("%.2f to %.2f", slices.Min(shares), slices.Max(shares)))
+	}
+	if len(claims) > 0 {
+		notes = append(notes, fmt.Sprintf("status %.2f", median(claims)))
+	}
+	if len(notes) == 0 {
+		return figure(median(rates))
+	}
+	return figure(median(rates)) + " (" + strings.Join(notes, ", ") + ")"
+}
+
+func median(values []float64) float64 {
+	sorted := slices.Sorted(slices.Values(values))
+	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
 }
 
 // String returns the table in Markdown, with its conditions.
@@ -98,8 +125,8 @@ func (t *table) String() string {
 			b.WriteString("|\n")
 		}
 	}
-	fmt.Fprintf(&b, "\nIn parentheses: the share of the unprotected figure, and the share that holdfast status claims.\n"+
-		"One run of %v each. Emulated CPUs per host: %d. Holdfast encrypts with ChaCha20; DRBD and Remus do not encrypt.\n"+
-		"Debian's xl remus neither holds back replies nor replicates the disk.\n", t.length, t.cpus)
+	fmt.Fprintf(&b, "\nIn parentheses: the share of the unprotected figure in the same lab, its range, and the share that holdfast status claims.\n"+
+		"Rounds: %d, of %v for each workload; figures are medians. Emulated CPUs per host: %d. Holdfast encrypts with ChaCha20; DRBD and Remus do not encrypt.\n"+
+		"Debian's xl remus neither holds back replies nor replicates the disk.\n", t.rounds, t.length, t.cpus)
 	return b.String()
 }

@@ -26,6 +26,7 @@ func TestOptionsChooseRowsAndColumnsInTheTablesOrder(t *testing.T) {
 		"-columns ha,": `unknown name ""`,
 		"-time 1500ms": "whole seconds",
 		"-time 2m":     "the limit is longer",
+		"-rounds 0":    "at least 1",
 		"xz":           `unexpected argument "xz"`,
 	} {
 		_, err := parseOptions(strings.Fields(args))
@@ -83,16 +84,49 @@ func TestTableShowsSharesAndNoFigureForAnUnfinishedWorkload(t *testing.T) {
 	o, err := parseOptions([]string{"-rows", "xz,redis1", "-columns", "unprotected,ha,ft", "-limit", "45s"})
 	require.NoError(t, err)
 	table := newTable(o)
-	table.set(o.rows[0], o.columns[0], result{rate: 150})
-	table.set(o.rows[0], o.columns[1], result{rate: 75, claimed: 0.6})
-	table.set(o.rows[0], o.columns[2], result{rate: 7, err: errUnfinished})
-	table.set(o.rows[1], o.columns[0], result{err: errors.New("connection refused")})
-	table.set(o.rows[1], o.columns[1], result{rate: 7.891})
+	table.add(o.rows[0], o.columns[0], result{rate: 150})
+	table.add(o.rows[0], o.columns[1], result{rate: 75, claimed: 0.6})
+	table.add(o.rows[0], o.columns[2], result{rate: 7, err: errUnfinished})
+	table.add(o.rows[1], o.columns[0], result{err: errors.New("connection refused")})
+	table.add(o.rows[1], o.columns[1], result{rate: 7.891})
 	got, _, _ := strings.Cut(table.String(), "\n\n")
 	require.Equal(t, `| Workload                    | unprotected | ha                       | ft                   |
 |-----------------------------|-------------|--------------------------|----------------------|
 | xz -6, kB/s                 | 150         | 75.0 (0.50, status 0.60) | not finished in 45 s |
 | Redis, 1 client, requests/s | failed      | 7.89                     | not measured         |`, got)
+}
+
+func TestEveryLabMeasuresTheUnprotectedGuestFirst(t *testing.T) {
+	for args, want := range map[string]string{
+		"":                                  "unprotected ha ft; unprotected drbd; unprotected remus",
+		"-columns unprotected,ha -rounds 2": "unprotected ha; unprotected ha",
+		"-columns unprotected,drbd":         "unprotected drbd",
+		"-columns unprotected":              "unprotected",
+		"-columns ft,remus":                 "ft; remus",
+	} {
+		o, err := parseOptions(strings.Fields(args))
+		require.NoError(t, err)
+		var labs []string
+		for _, columns := range o.labs() {
+			labs = append(labs, strings.Join(names(columns), " "))
+		}
+		require.Equal(t, want, strings.Join(labs, "; "), args)
+	}
+}
+
+func TestSharesCompareFiguresOfOneLab(t *testing.T) {
+	o, err := parseOptions([]string{"-rows", "xz", "-columns", "unprotected,ha", "-rounds", "4"})
+	require.NoError(t, err)
+	table := newTable(o)
+	for _, rates := range [][2]float64{{100, 90}, {200, 100}, {50, 40}} {
+		table.add(o.rows[0], o.columns[0], result{rate: rates[0]})
+		table.add(o.rows[0], o.columns[1], result{rate: rates[1]})
+	}
+	require.Equal(t, "100", table.cell("xz", unprotected))
+	require.Equal(t, "90.0 (0.80, 0.50 to 0.90)", table.cell("xz", "ha"))
+
+	table.add(o.rows[0], o.columns[1], result{err: errUnfinished})
+	require.Equal(t, "not finished in 120 s", table.cell("xz", "ha"))
 }
 
 func TestUsageIsTheDifferenceOfTwoSamples(t *testing.T) {
