@@ -8,16 +8,21 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
+
+	"holdfast/xen/internal/base/nonblock"
 )
 
 // mostAnswers is how many answers go with one checkpoint. The guest stands still while they are taken.
 const mostAnswers = 256
 
+// answersPerCall is how many of them one system call takes.
+const answersPerCall = 64
+
 // Record keeps what a guest answers. If its host is lost between a checkpoint and the release of its answers, the twin believes that it has
 // sent them. It would repeat them only when its own time-out has passed. A Record is for one goroutine.
 type Record struct {
 	socket int
-	buffer [head + largest]byte
+	batch  *nonblock.Batch
 }
 
 // NewRecord begins to keep what the guest on a card answers.
@@ -31,7 +36,7 @@ func NewRecord(card string) (*Record, error) {
 	if err != nil {
 		return nil, fmt.Errorf("capture the guest's replies on %s: %w", card, err)
 	}
-	return &Record{socket: socket}, nil
+	return &Record{socket: socket, batch: nonblock.NewBatch(answersPerCall, head+largest)}, nil
 }
 
 // Where a frame has what fromGuest looks at.
@@ -66,12 +71,11 @@ var fromGuest = []bpf.Instruction{
 
 // Take returns what the guest has answered since the last call. The guest stands still, so its checkpoint knows of all that (R1).
 func (r *Record) Take() (frames [][]byte) {
-	for range mostAnswers {
-		n, err := unix.Read(r.socket, r.buffer[:])
-		if err != nil {
-			break // that is all
+	for n := answersPerCall; n == answersPerCall && len(frames) < mostAnswers; {
+		n, _ = r.batch.Receive(uintptr(r.socket)) // after an error there are none
+		for frame := range r.batch.Packets() {
+			frames = append(frames, bytes.Clone(frame))
 		}
-		frames = append(frames, bytes.Clone(r.buffer[:n]))
 	}
 	return frames
 }

@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
 
+	"holdfast/xen/internal/base/nonblock"
 	"holdfast/xen/spaces"
 	"holdfast/xen/tunnel"
 )
@@ -72,5 +74,22 @@ done`)
 			require.NoError(t, err)
 			require.Equal(t, "done", string(answer[:n]))
 		})
+	}
+}
+
+func TestTakeSpansSeveralBatches(t *testing.T) {
+	ends, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_SEQPACKET|unix.SOCK_NONBLOCK, 0)
+	require.NoError(t, err)
+	defer unix.Close(ends[0])
+	record := &Record{socket: ends[1], batch: nonblock.NewBatch(answersPerCall, 1)}
+	defer record.Close()
+	for _, n := range []int{0, 1, answersPerCall, 2*answersPerCall + 1} {
+		var sent [][]byte
+		for i := range n {
+			sent = append(sent, []byte{byte(i)})
+			_, err := unix.Write(ends[0], sent[i])
+			require.NoError(t, err)
+		}
+		require.Equal(t, sent, record.Take())
 	}
 }

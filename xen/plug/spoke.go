@@ -5,9 +5,10 @@ import (
 	"os"
 	"sync"
 	"syscall"
-	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/xen/internal/base/nonblock"
 )
 
 // bell rings when a guest sends a packet. It is a packet socket with room for the headers of a few. The kernel drops the rest of a
@@ -24,7 +25,7 @@ type bell struct {
 	mu      sync.Mutex
 	rung    bool
 	waiter  func() // nil: nobody waits
-	headers headers
+	headers *nonblock.Batch
 	traffic traffic
 	told    bool // Spoke has reported output since the last mark
 	asked   bool // OnlyAcks was called since then
@@ -55,7 +56,7 @@ func newBell(device int) (*bell, error) {
 	); err != nil {
 		return nil, errors.Join(err, unix.Close(s))
 	}
-	b := &bell{socket: os.NewFile(uintptr(s), "bell"), rung: true}
+	b := &bell{socket: os.NewFile(uintptr(s), "bell"), rung: true, headers: nonblock.NewBatch(mostHeaders, headerSize)}
 	b.traffic.unknown()
 	if b.raw, err = b.socket.SyscallConn(); err != nil {
 		return nil, errors.Join(err, b.socket.Close())
@@ -132,15 +133,15 @@ func (b *bell) wait() {
 
 // drain empties the socket, and reports whether it had anything. That the card went down counts too: it is said once.
 func (b *bell) drain(socket uintptr) (had bool) {
-	n, errno := b.headers.receive(socket)
-	if errno == unix.EAGAIN {
+	_, err := b.headers.Receive(socket)
+	if errors.Is(err, unix.EAGAIN) {
 		return false
 	}
-	if errno != 0 {
+	if err != nil {
 		b.traffic.unknown()
 	}
-	for i := range n {
-		b.traffic.note(b.headers.frame(i))
+	for frame := range b.headers.Packets() {
+		b.traffic.note(frame)
 	}
 	return true
 }
@@ -161,28 +162,3 @@ const (
 	// mostHeaders is more than the smallest receive buffer holds.
 	mostHeaders = 8
 )
-
-// headers is the memory for one recvmmsg(2).
-type headers struct {
-	frames   [mostHeaders][headerSize]byte
-	vectors  [mostHeaders]unix.Iovec
-	messages [mostHeaders]struct { // struct mmsghdr
-		unix.Msghdr
-		length uint32
-	}
-}
-
-// receive reads what a socket has. The call never blocks, so Go's scheduler need not know of it.
-func (h *headers) receive(socket uintptr) (frames int, errno unix.Errno) {
-	for i := range h.messages {
-		h.vectors[i] = unix.Iovec{Base: &h.frames[i][0], Len: headerSize}
-		h.messages[i].Msghdr = unix.Msghdr{Iov: &h.vectors[i], Iovlen: 1}
-	}
-	n, _, errno := unix.RawSyscall6(unix.SYS_RECVMMSG, socket, uintptr(unsafe.Pointer(&h.messages)), mostHeaders, unix.MSG_DONTWAIT, 0, 0)
-	if errno != 0 {
-		return 0, errno
-	}
-	return int(n), 0
-}
-
-func (h *headers) frame(i int) []byte { return h.frames[i][:h.messages[i].length] }
