@@ -7,6 +7,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/engine/runner"
 	"holdfast/xen/buffer"
+	"holdfast/xen/disk"
 	"holdfast/xen/disk/sums"
 	"holdfast/xen/internal/vm/recovery"
 )
@@ -48,9 +49,9 @@ func (p *payloads) tidy(oldest uint64, now model.Time) {
 	}
 }
 
-// keep puts data into a cache, which takes over its lease.
+// keep puts data into a cache, which takes over its lease. Zeros have no bytes, but their entry takes memory too.
 func (v *Volume) keep(cache *payloadCache, session, id uint64, data sums.Data) {
-	cache.Put(session, id, data, len(data.Bytes), v.node.Now())
+	cache.Put(session, id, data, max(len(data.Bytes), disk.Sector), v.node.Now())
 }
 
 // guestWrite returns the data of a guest's write, which is Missing if it is gone. The first effect that names the operation caches the

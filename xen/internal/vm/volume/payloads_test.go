@@ -118,3 +118,22 @@ func TestZerosTravelWithoutData(t *testing.T) {
 		require.Equal(t, block(0), readBlock(t, c, 0))
 	}
 }
+
+// A resync passes the holes of a large disk much faster than their entries expire.
+func TestZerosCountTowardsTheCacheLimit(t *testing.T) {
+	const entries = 4
+	v := openVolume(t)
+	var kept []uint64
+	v.do(func() {
+		v.payloads.reads.Limit = entries * disk.Sector
+		for id := range uint64(100) {
+			v.Receive(&model.Message{Kind: model.MsgReadDone, Session: 1, ID: id})
+		}
+		for id := range uint64(100) {
+			if v.payloads.reads.Get(0, id).Discard {
+				kept = append(kept, id)
+			}
+		}
+	})
+	require.Equal(t, []uint64{96, 97, 98, 99}, kept)
+}
