@@ -37,7 +37,7 @@ func (a *asking) printCost(v *v1.VM) {
 		return
 	}
 	if c.SpeedShare != nil {
-		fmt.Fprintf(a.Out, "\nspeed: about %s of unprotected in the last 10 seconds, not counting disk waits\n", speedPercent(c))
+		fmt.Fprintf(a.Out, "\nspeed: about %s of unprotected in the last 10 seconds\n", speedPercent(c))
 	}
 	latency, pause := "-", "-"
 	if c.AddedLatencyP99Ms > 0 {

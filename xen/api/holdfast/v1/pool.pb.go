@@ -1554,7 +1554,8 @@ type Cost struct {
 	BytesPerSecond       float64 `protobuf:"fixed64,5,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"` // of memory, as sent to the other host; disk writes are not included
 	ThrottledShare       float64 `protobuf:"fixed64,6,opt,name=throttled_share,json=throttledShare,proto3" json:"throttled_share,omitempty"`   // the part of the time, from 0 to 1, for which the guest was paused to slow it down
 	// The share of its unprotected speed, above 0 and up to 1, that the guest kept in the last ten seconds. It is an estimate that counts
-	// pauses, throttling, dirty-log faults, CPU time lost to the daemon, and idling while replies wait. Absent if it was not measured.
+	// pauses, throttling, dirty-log faults, CPU time lost to the daemon, and idling while output is held or mirroring delays the disk.
+	// Up to five idle seconds are left out. Absent if it was not measured.
 	SpeedShare    *float64 `protobuf:"fixed64,7,opt,name=speed_share,json=speedShare,proto3,oneof" json:"speed_share,omitempty"`
 	Advice        string   `protobuf:"bytes,8,opt,name=advice,proto3" json:"advice,omitempty"` // a sentence, if the guest has been slow for some time; StatusResponse.advice has it too
 	unknownFields protoimpl.UnknownFields

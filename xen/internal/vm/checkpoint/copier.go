@@ -96,7 +96,6 @@ func (c *copier) stopSending() {
 		sender.Close()
 	}
 	c.unannounced, c.pace, c.costCounted = 0, pace{}, nil
-	c.meter.setWaiting(time.Time{}) // no release will say so
 	c.meter.totals.Store(nil)
 	c.missing.Add(slices.Concat(c.newest, c.earlier, c.ahead.pending, c.ahead.sent)...)
 	c.newest, c.earlier = nil, nil
@@ -108,7 +107,7 @@ func (c *copier) close() {
 	c.stopSending()
 	c.buffers.close()
 	c.cost.reset()
-	c.meter.begin(nil, nil)
+	c.meter.begin(nil, nil, nil)
 	c.methods.reset()
 	if c.memory != nil {
 		c.Env.Failed("stop logging dirty pages", c.memory.Close())
@@ -120,7 +119,7 @@ func (c *copier) close() {
 func (c *copier) open(memory hypervisor.Source) {
 	if c.memory = capability.OfSource(memory); c.memory.Meter != nil {
 		c.memory.Meter.KeepLog(c.keepLog)
-		c.meter.begin(c.memory.Meter, processCPU)
+		c.meter.begin(c.memory.Meter, processCPU, &c.Env.Stall)
 	}
 }
 

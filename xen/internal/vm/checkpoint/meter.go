@@ -8,6 +8,7 @@ import (
 
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/base/iolock"
+	"holdfast/xen/internal/vm/vmenv"
 )
 
 // meter measures what protection costs a guest. Xen tells only its CPU time, whether it is runnable, and how many pages are dirty. From
@@ -16,7 +17,7 @@ import (
 //	paused     by checkpoints and the throttle                                       lost
 //	running    its CPU time; of that, new dirty pages × the cost of a fault are      lost
 //	stolen     it was runnable at both readings, and the daemon had the processor    lost
-//	idle       the rest; while replies wait for their release, that is               lost
+//	idle       the rest; as far as output or disk requests wait (vmenv.Stall), it is lost
 //
 // It is safe for concurrent use. Without a guest it measures nothing, and its figures are zero.
 type meter struct {
@@ -25,9 +26,9 @@ type meter struct {
 	mu        iolock.Mutex
 	guest     hypervisor.Meter
 	daemonCPU func() time.Duration
+	stall     *vmenv.Stall
 	last      reading
 	paused    bool
-	waiting   bool // replies wait
 	total     times
 
 	dirty     int     // pages at the last count
@@ -37,9 +38,9 @@ type meter struct {
 }
 
 type reading struct {
-	at          time.Time
-	cpu, daemon time.Duration
-	runnable    bool
+	at                   time.Time
+	cpu, daemon, stalled time.Duration
+	runnable             bool
 }
 
 // times are sums since a meter began. A guest with several busy processors runs for no more than the time that has passed.
@@ -54,6 +55,9 @@ func (t times) since(u times) times {
 func (t times) lost() time.Duration   { return t.paused + t.faults + t.stolen + t.waited }
 func (t times) useful() time.Duration { return t.running - t.faults }
 
+// idle returns the time in which the guest neither ran nor was kept from it.
+func (t times) idle() time.Duration { return t.wall - t.useful() - t.lost() }
+
 // processCPU returns the CPU time of this process.
 func processCPU() time.Duration {
 	var t unix.Timespec
@@ -62,12 +66,12 @@ func processCPU() time.Duration {
 }
 
 // begin measures a guest from now on, or with nil none. The totals go on.
-func (m *meter) begin(guest hypervisor.Meter, daemonCPU func() time.Duration) {
+func (m *meter) begin(guest hypervisor.Meter, daemonCPU func() time.Duration, stall *vmenv.Stall) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.guest, m.daemonCPU, m.last = guest, daemonCPU, reading{}
-	m.paused, m.waiting = false, false
-	m.read(time.Time{})
+	m.guest, m.daemonCPU, m.stall = guest, daemonCPU, stall
+	m.last, m.paused = reading{}, false
+	m.read()
 	m.dirty, m.counted = 0, m.last
 }
 
@@ -75,7 +79,7 @@ func (m *meter) begin(guest hypervisor.Meter, daemonCPU func() time.Duration) {
 func (m *meter) setPaused(paused bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.read(time.Time{})
+	m.read()
 	m.paused = paused
 }
 
@@ -83,21 +87,12 @@ func (m *meter) setPaused(paused bool) {
 func (m *meter) measure() (times, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.read(time.Time{})
+	m.read()
 	return m.total, m.last.runnable
 }
 
-// setWaiting takes a reading. Replies have waited from since on, and still do; zero: none wait any more.
-func (m *meter) setWaiting(since time.Time) times {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.read(since)
-	m.waiting = !since.IsZero()
-	return m.total
-}
-
-// read takes a reading. Unless waitingSince is zero, replies have waited from then on. mu is held.
-func (m *meter) read(waitingSince time.Time) {
+// read takes a reading. mu is held.
+func (m *meter) read() {
 	if m.guest == nil {
 		return
 	}
@@ -106,7 +101,7 @@ func (m *meter) read(waitingSince time.Time) {
 		m.last.runnable = false
 		return
 	}
-	last, now := m.last, reading{time.Now(), cpu, m.daemonCPU(), runnable}
+	last, now := m.last, reading{time.Now(), cpu, m.daemonCPU(), m.stall.Total(), runnable}
 	if m.last = now; last.at.IsZero() {
 		return
 	}
@@ -120,11 +115,7 @@ func (m *meter) read(waitingSince time.Time) {
 		d.stolen = min(idle, now.daemon-last.daemon) // what other guests take is no cost of protection
 		idle -= d.stolen
 	}
-	if m.waiting {
-		d.waited = idle
-	} else if !waitingSince.IsZero() {
-		d.waited = min(idle, now.at.Sub(waitingSince))
-	}
+	d.waited = min(idle, now.stalled-last.stalled)
 	t := &m.total
 	t.wall, t.paused, t.running = t.wall+d.wall, t.paused+d.paused, t.running+d.running
 	t.stolen, t.waited = t.stolen+d.stolen, t.waited+d.waited
@@ -138,7 +129,7 @@ const staleCount = 250 * time.Millisecond
 func (m *meter) count(guest hypervisor.Throttler, cpu time.Duration) (int, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.read(time.Time{}); m.guest != nil && m.last.cpu-m.counted.cpu < cpu && time.Since(m.counted.at) < staleCount {
+	if m.read(); m.guest != nil && m.last.cpu-m.counted.cpu < cpu && time.Since(m.counted.at) < staleCount {
 		return m.dirty, nil
 	}
 	dirty, err := guest.Dirty()
@@ -155,7 +146,7 @@ func (m *meter) logRead(dirty int, cleaned bool) {
 	if m.guest == nil {
 		return
 	}
-	m.read(time.Time{})
+	m.read()
 	if m.record(dirty); cleaned {
 		m.dirty, m.cleanedAt = 0, time.Now()
 		m.faults.cleaned()

@@ -9,6 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/vm/vmenv"
 )
 
 // modelGuest runs in virtual time, and writes to the pages of its working set in turn.
@@ -79,7 +81,7 @@ func metered(t *testing.T, g *modelGuest) *copier {
 	c.meter.begin(g, func() (cpu time.Duration) {
 		g.do(func() { cpu = g.daemon })
 		return cpu
-	})
+	}, &vmenv.Stall{})
 	t.Cleanup(func() { c.throttle.set(nil) })
 	return c
 }
@@ -137,11 +139,11 @@ func TestWhatCountsAsLost(t *testing.T) {
 				m := &metered(t, g).meter
 				time.Sleep(time.Second)
 				g.set(tc.state)
-				if m.setPaused(tc.paused); tc.waiting {
-					m.setWaiting(time.Now())
-				}
+				m.setPaused(tc.paused)
+				m.stall.SetOutput(tc.waiting)
 				time.Sleep(3 * time.Second)
-				require.InDelta(t, tc.share, shareOf(m.setWaiting(time.Time{})), 0.001)
+				total, _ := m.measure()
+				require.InDelta(t, tc.share, shareOf(total), 0.001)
 			})
 		})
 	}
@@ -158,6 +160,67 @@ func TestSpeedShareIsThatOfTheLastSeconds(t *testing.T) {
 		}
 		require.Positive(t, s.share())
 		require.InDelta(t, 1-lost.Seconds(), s.share(), 0.01)
+	}
+}
+
+// Each workload repeats a cycle, and its true share is the length of that without protection, divided by the length with it.
+func TestSpeedShareOfWorkloads(t *testing.T) {
+	const ms = time.Millisecond
+	type cycle struct{ work, localDisk, mirror, held, pause, think time.Duration }
+	for name, tc := range map[string]struct {
+		cycle
+		idleAfter time.Duration
+	}{
+		"idle":                           {cycle: cycle{pause: 40 * ms, think: 9 * time.Second}},
+		"a request now and then":         {cycle: cycle{work: ms, held: 50 * ms, pause: 10 * ms, think: 6 * time.Second}},
+		"one client":                     {cycle: cycle{work: 4 * ms, held: 110 * ms, pause: 40 * ms, think: 3 * ms}},
+		"one client, who has left":       {cycle{work: 4 * ms, held: 110 * ms, pause: 40 * ms, think: 3 * ms}, 3 * time.Second},
+		"one distant client":             {cycle: cycle{work: ms, held: 20 * ms, pause: ms, think: 30 * ms}},
+		"a long latency target":          {cycle: cycle{work: 20 * ms, held: 400 * ms, pause: ms}},
+		"flushes to a slow local disk":   {cycle: cycle{work: ms, localDisk: 20 * ms, mirror: ms}},
+		"flushes that mirroring delays":  {cycle: cycle{work: 2 * ms, localDisk: 3 * ms, mirror: 25 * ms}},
+		"a job that has ended a bit ago": {cycle{work: 100 * ms, pause: 400 * ms}, 4 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				g := &modelGuest{work: time.Microsecond, state: blocked}
+				c := metered(t, g)
+				m := &c.meter
+				g.runEpoch(c, 0, 1<<20)
+				var s speed
+				pass := func(d time.Duration) { // and poll as the loop does
+					const poll = node.PollInterval
+					for end := time.Now().Add(d); time.Now().Before(end); {
+						time.Sleep(min(time.Until(end), time.Until(time.Now().Truncate(poll).Add(poll))))
+						if synctest.Wait(); time.Now().Truncate(poll).Equal(time.Now()) {
+							s.add(*m.totals.Load())
+						}
+					}
+				}
+				for began := time.Now(); time.Since(began) < 2*speedWindow; {
+					g.set(running)
+					pass(tc.work)
+					g.set(blocked)
+					m.stall.AddRequests(1)
+					m.stall.AddOperations(1)
+					pass(tc.localDisk)
+					m.stall.AddOperations(-1)
+					pass(tc.mirror)
+					m.stall.AddRequests(-1)
+					m.stall.SetOutput(tc.held > 0)
+					pass(tc.held)
+					m.setPaused(true)
+					pass(tc.pause)
+					m.setPaused(false)
+					m.stall.SetOutput(false)
+					pass(tc.think)
+				}
+				pass(tc.idleAfter)
+				unprotected := tc.work + tc.localDisk + tc.think
+				want := unprotected.Seconds() / (unprotected + tc.mirror + tc.held + tc.pause).Seconds()
+				require.InEpsilon(t, want, s.share(), 0.25)
+			})
+		})
 	}
 }
 

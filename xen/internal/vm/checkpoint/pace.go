@@ -1,6 +1,8 @@
 package checkpoint
 
 import (
+	"cmp"
+	"slices"
 	"time"
 
 	"holdfast/engine/model"
@@ -106,17 +108,13 @@ func (c *copier) costTrigger(pages int) (time.Duration, func(dirty int)) {
 	}
 }
 
-// Waiting must precede each Capture. The oldest reply that is not released has waited from since on; zero: there is none.
-func (s *Source) Waiting(since time.Time) {
-	if c := s.copier; s.used && !since.IsZero() {
-		s.cfg.Worker.Add(func() { c.meter.setWaiting(since) })
-	}
-}
-
-// Released must follow each release of the guest's output. since is as for Waiting.
-func (s *Source) Released(since time.Time) {
+// Released must follow each release of the guest's output.
+func (s *Source) Released() {
 	if c := s.copier; s.used {
-		s.cfg.Worker.Add(func() { c.pace.released(c.meter.setWaiting(since)) })
+		s.cfg.Worker.Add(func() {
+			total, _ := c.meter.measure()
+			c.pace.released(total)
+		})
 	}
 }
 
@@ -135,12 +133,30 @@ func (s *speed) add(total times) {
 	}
 }
 
-// share returns Status.SpeedShare.
+// idlePart divides the time between two totals. A guest that was idle for more than that had no steady work.
+const idlePart = 4
+
+// share returns Status.SpeedShare. Idle time says nothing about how fast a guest works: one idle second after a job that ran at 4 % would
+// make that 14 %. So the idlest intervals are left out, but at most half of the window, or a single reply would make an idle guest slow.
 func (s speed) share() float64 {
 	if len(s) < 2 {
 		return 0
 	}
+	intervals := make([]times, len(s)-1)
+	for i := range intervals {
+		intervals[i] = s[i+1].since(s[i])
+	}
+	slices.SortFunc(intervals, func(a, b times) int {
+		return cmp.Compare(b.idle().Seconds()/b.wall.Seconds(), a.idle().Seconds()/a.wall.Seconds())
+	})
+	window := s[len(s)-1].since(s[0])
+	rest := window
+	for _, d := range intervals {
+		if d.idle() <= d.wall/idlePart || rest.wall-d.wall < window.wall/2 {
+			break
+		}
+		rest = rest.since(d)
+	}
 	const least = 0.001 // 0 would say that it is not known
-	d := s[len(s)-1].since(s[0])
-	return max(1-float64(d.lost())/float64(d.wall), least)
+	return max(1-float64(rest.lost())/float64(rest.wall), least)
 }

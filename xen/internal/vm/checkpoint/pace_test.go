@@ -36,7 +36,8 @@ func TestBusyGuestGetsItsTurnBeforeACheckpoint(t *testing.T) {
 				c.meter.setPaused(false)
 				c.pace.open = true
 				time.Sleep(tc.commit)
-				c.pace.released(c.meter.setWaiting(time.Time{}))
+				total, _ := c.meter.measure()
+				c.pace.released(total)
 				if tc.work > 0 {
 					g.set(running)
 					defer time.AfterFunc(tc.work, func() { g.set(blocked) }).Stop()

@@ -38,8 +38,8 @@ type Status struct {
 	// Fallbacks counts the cooperative checkpoints of a guest whose Method is transparent.
 	Fallbacks int
 	// SpeedShare is the share of its unprotected speed, above 0 and up to 1, that the guest kept in the last ten seconds; 0: it was not
-	// measured. It counts pauses, throttling, dirty-log faults, CPU time lost to the daemon, and time spent idle while replies wait for
-	// their release. So it is what clients get that wait for each reply. Waiting for the mirrored disk is not counted.
+	// measured. It counts pauses, throttling, dirty-log faults, CPU time lost to the daemon, and time spent idle while output is held or
+	// mirroring delays the disk. So it is what clients get that wait for each reply. Up to five idle seconds are left out.
 	SpeedShare float64
 }
 

@@ -125,7 +125,7 @@ func TestSpeedShareEndsWithItsPair(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := pairedSource(t)
 		guest, m := &modelGuest{state: blocked}, &s.copier.meter
-		m.begin(guest, func() time.Duration { return 0 })
+		m.begin(guest, func() time.Duration { return 0 }, &s.cfg.Env.Stall)
 		shareAfter := func(seconds int) float64 {
 			for range seconds {
 				time.Sleep(time.Second)
@@ -135,10 +135,11 @@ func TestSpeedShareEndsWithItsPair(t *testing.T) {
 			}
 			return s.Status().SpeedShare
 		}
-		s.Waiting(time.Now())
+		s.cfg.Env.Stall.SetOutput(true)
 		require.InDelta(t, 0, shareAfter(5), 0.01)
 
 		s.Unpair()
+		s.cfg.Env.Stall.SetOutput(false) // the plugs let it pass
 		synctest.Wait()
 		s.Poll()
 		require.Zero(t, s.Status().SpeedShare)

@@ -79,12 +79,11 @@ func (i *instance) commandPlugs(e *model.Effect) {
 		i.source.Unpair()
 	}
 	if i.output.Perform(e.Kind); e.Kind == model.EffectRelease {
-		i.source.Released(i.output.WaitingSince())
+		i.source.Released()
 	}
 }
 
 func (i *instance) capture(e *model.Effect) {
 	i.output.Capturing(e.Flags.Has(model.FlagFull))
-	i.source.Waiting(i.output.WaitingSince())
 	i.source.Capture(e)
 }

@@ -28,7 +28,8 @@ func (o *Output) Listen() {
 	if found <= o.reported {
 		return
 	}
-	if o.reported = found; found == onlyAcks {
+	o.reported = found
+	if o.port.noteHeld(); found == onlyAcks {
 		env.Later(model.Event{Kind: model.EventOutput, Flags: model.FlagUnsure})
 		return
 	}

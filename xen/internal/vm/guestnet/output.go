@@ -36,6 +36,7 @@ type Output struct {
 	// each marked epoch, oldest first.
 	unmarkedSince time.Time
 	markedSince   []time.Time
+	heldMarks     int // how many of those epochs have to be released until no marked output is left, not even a bare acknowledgement
 	pacer         pacer
 	waits         latencyWindow
 	waiters       []commitWaiter
@@ -66,6 +67,7 @@ func (p *Port) Attach(nics []NIC, holds bool, instance Instance) *Output {
 func (o *Output) Detach() {
 	o.endWaiters(errUncommitted)
 	o.port.output = nil
+	o.port.noteHeld()
 	o.port.reroute(false)
 }
 
@@ -108,10 +110,12 @@ func (o *Output) Perform(kind model.EffectKind) {
 		o.command(kind, "hold its output", NIC.Hold)
 	case model.EffectPass:
 		o.holds, o.markedSince, o.unmarkedSince = false, nil, time.Time{} // else the next release counts the time until then
+		o.heldMarks = 0
 		o.endWaiters(nil)
 		o.command(kind, "let its output pass", NIC.Pass)
 	case model.EffectDrop:
 		o.holds, o.reported, o.markedSince, o.unmarkedSince = true, nothing, nil, time.Time{}
+		o.heldMarks = 0
 		o.endWaiters(errUncommitted)
 		o.command(kind, "drop its output", NIC.Drop)
 	case model.EffectMark:
@@ -137,6 +141,7 @@ func (o *Output) command(kind model.EffectKind, what string, do func(NIC) error)
 			o.port.env.At(api.StageReleased)
 		}
 		o.Listen()
+		o.port.noteHeld()
 	}
 	if o.commit != committing || len(o.nics) == 0 {
 		done(nil)
@@ -198,6 +203,9 @@ func (o *Output) Marking() {
 	o.repeat = o.repeat || o.reported != nothing // a Poll since the report came too early to follow this mark
 	if o.holds {
 		o.markedSince = append(o.markedSince, o.unmarkedSince)
+		if o.hasUnmarked() {
+			o.heldMarks = len(o.markedSince)
+		}
 	}
 	o.reported, o.unmarkedSince = nothing, time.Time{}
 }
@@ -222,17 +230,16 @@ func (o *Output) releasing() {
 		o.port.env.Metrics.Delayed(o.port.env.Name, wait)
 		o.waits.add(time.Now(), wait)
 	}
-	o.markedSince = slices.Delete(o.markedSince, 0, 1)
+	o.markedSince, o.heldMarks = slices.Delete(o.markedSince, 0, 1), max(o.heldMarks-1, 0)
 }
 
-// WaitingSince returns when the oldest unreleased output was noticed, or zero if none waits. Bare acknowledgements do not count.
-func (o *Output) WaitingSince() time.Time {
-	for _, since := range o.markedSince {
-		if !since.IsZero() {
-			return since
-		}
-	}
-	return o.unmarkedSince
+// hasUnmarked reports whether output of any kind was noticed behind the newest mark.
+func (o *Output) hasUnmarked() bool { return o.reported != nothing || !o.unmarkedSince.IsZero() }
+
+// noteHeld tells the VM's Stall whether output is held. Bare acknowledgements count, because an upload waits for them.
+func (p *Port) noteHeld() {
+	o := p.output
+	p.env.Stall.SetOutput(o != nil && o.holds && (o.heldMarks > 0 || o.hasUnmarked()))
 }
 
 // Marks returns how many unreleased marks the guest's plugs can hold.

@@ -1,5 +1,5 @@
 // Package vmenv gives the parts of one VM (its guest, volume, checkpoints and network) their common way to the engine, the log,
-// events and metrics. An Env never changes.
+// events and metrics. Only the Stall of an Env changes.
 package vmenv
 
 import (
@@ -25,6 +25,8 @@ type Env struct {
 	Events      *events.Log
 	Metrics     *metrics.Set
 	Breakpoints *breakpoint.Set
+
+	Stall Stall
 }
 
 // Config returns the VM's configuration in the pool's log. It is for the loop.

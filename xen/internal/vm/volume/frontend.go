@@ -15,6 +15,7 @@ import (
 	"holdfast/xen/disk/nbd"
 	"holdfast/xen/disk/sums"
 	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/vm/vmenv"
 )
 
 const (
@@ -52,6 +53,14 @@ type request struct {
 	disk int
 	data sums.Data // of a write; the request holds the lease until its reply
 	read [][]byte  // by piece
+
+	stall *vmenv.Stall // counts the request until its reply
+}
+
+// Reply answers the guest.
+func (r *request) Reply(err error, data ...[]byte) {
+	r.stall.AddRequests(-1)
+	r.Request.Reply(err, data...)
 }
 
 // Offer serves the disks to a domain that is about to be created, or that is running already, in place of any earlier domain. Its
@@ -98,13 +107,15 @@ func (v *Volume) Withdraw() {
 
 // receive runs on the client's goroutine. The checksums are computed here, outside the loop and while the data is in the processor's cache.
 func (f *frontend) receive(index int, q *nbd.Request) {
-	r := &request{Request: q, disk: index, data: sums.Summed(q.Offset, q.Data)}
+	stall := &f.v.env.Stall
+	stall.AddRequests(1)
+	r := &request{Request: q, disk: index, data: sums.Summed(q.Offset, q.Data), stall: stall}
 	if q.Op == nbd.Write {
 		r.data.Lease = buffer.NewLease(q.Data)
 	}
 	add := func() { f.add(r) }
 	if !f.v.gate.hold(add) && !f.v.node.Post(add) {
-		q.Reply(net.ErrClosed)
+		r.Reply(net.ErrClosed)
 	}
 }
 
@@ -227,6 +238,7 @@ func (f *frontend) reply(r *request, failed bool) {
 	r.data.Lease.Release()
 	switch {
 	case !failed && r.Op == nbd.Write:
+		r.stall.AddRequests(-1)
 		f.v.store.written = append(f.v.store.written, r.Request)
 	case !failed:
 		r.Reply(nil, r.read...)

@@ -5,6 +5,7 @@ import (
 	"syscall"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -101,6 +102,33 @@ func TestFailedFlushKillsTheGuest(t *testing.T) {
 		require.NotErrorIs(t, err, syscall.EIO)
 		require.Equal(t, 1, v.state.kills)
 		require.Nil(t, v.front)
+	})
+}
+
+func TestRequestStallsTheGuestUnlessTheLocalDiskWorks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		v := openVolume(t)
+		client := v.connect(Domains{Running: true})
+		for i, request := range []func() error{client.Flush, func() error { return client.Write(0, block(1)) }} {
+			answered := async(request)
+			time.Sleep(time.Second)
+			v.do(func() {
+				v.start(operation{do: func(*disk.Copy) error { time.Sleep(5 * time.Second); return nil }, done: func(error) {}})
+			})
+			time.Sleep(7 * time.Second)
+			v.perform(model.Effect{Kind: model.EffectComplete, IO: model.IO{ID: uint64(i + 1)}})
+			v.do(v.store.Confirm)
+			require.NoError(t, <-answered)
+			time.Sleep(time.Second)
+			require.Equal(t, time.Duration(i+1)*3*time.Second, v.env.Stall.Total())
+		}
+
+		answered := async(client.Flush)
+		synctest.Wait()
+		v.do(v.Withdraw)
+		require.Error(t, <-answered)
+		time.Sleep(time.Second)
+		require.Equal(t, 6*time.Second, v.env.Stall.Total(), "the guest is gone")
 	})
 }
 

@@ -73,7 +73,9 @@ func (v *Volume) start(op operation) {
 		<-fence.lifted
 		err := v.held.writes.Settle(c, op.outsideEpoch)
 		if err == nil {
+			v.env.Stall.AddOperations(1)
 			err = op.do(c)
+			v.env.Stall.AddOperations(-1)
 		}
 		fence.running.Done()
 		v.post(fence.round, op.done, err)

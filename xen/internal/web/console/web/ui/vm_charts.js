@@ -38,7 +38,7 @@ function speed({ speedShare, advice }) {
       h(
         "figure.chart",
         { id: "speed" },
-        h("figcaption", null, h("h3", null, "Speed"), h("p", null, "What the VM keeps of its unprotected speed, not counting disk waits")),
+        h("figcaption", null, h("h3", null, "Speed"), h("p", null, "What the VM keeps of its unprotected speed")),
         h("p.legend", null, h("span", null, "Last 10 s", h("strong", null, `about ${Math.max(Math.round(100 * speedShare), 1)} %`))),
       ),
     advice && notice("idle", prose(advice)),

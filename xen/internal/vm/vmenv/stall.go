@@ -1,0 +1,50 @@
+package vmenv
+
+import (
+	"sync"
+	"time"
+)
+
+// Stall measures for how long protection keeps a guest waiting: its output is held, or it has disk requests under way while the local
+// disk does nothing. Such requests wait for the other host, for the write-intent log or for the daemon. An unprotected guest would
+// wait for the local disk too, so that time does not count.
+//
+// The zero value is ready, and safe for concurrent use.
+type Stall struct {
+	mu                   sync.Mutex
+	output               bool
+	requests, operations int
+	since                time.Time // zero: the guest does not wait now
+	total                time.Duration
+}
+
+// SetOutput says whether some of the guest's output is held.
+func (s *Stall) SetOutput(held bool) { s.change(func() { s.output = held }) }
+
+// AddRequests adds n to the number of the guest's disk requests that have no reply yet.
+func (s *Stall) AddRequests(n int) { s.change(func() { s.requests += n }) }
+
+// AddOperations adds n to the number of operations that the local disk is carrying out.
+func (s *Stall) AddOperations(n int) { s.change(func() { s.operations += n }) }
+
+func (s *Stall) change(apply func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	apply()
+	switch waits := s.output || s.requests > 0 && s.operations == 0; {
+	case waits && s.since.IsZero():
+		s.since = time.Now()
+	case !waits && !s.since.IsZero():
+		s.total, s.since = s.total+time.Since(s.since), time.Time{}
+	}
+}
+
+// Total returns the sum of all waits up to now. Those that overlap count once.
+func (s *Stall) Total() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.since.IsZero() {
+		return s.total
+	}
+	return s.total + time.Since(s.since)
+}
