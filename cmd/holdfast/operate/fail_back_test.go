@@ -19,8 +19,9 @@ func TestFailBackWaitsForItsBacklog(t *testing.T) {
 		s := newTwoSites(t)
 		s.loseSite()
 		s.regainSite()
+		// The link's speed is judged by the last two seconds, so the copy has to be current for longer than that after its catch-up.
+		awaitCompleteUntil(s.C, time.Now().Add(2*time.Second))
 		succeeds(t, s.C, "recovery", "add", "db", "--bandwidth", "128kbit", "--when-ready")
-		time.Sleep(3 * time.Second)
 		data, c := make([]byte, diskBlocks*blockBytes), s.dial(s.C)
 		_, _ = rand.NewChaCha8([32]byte{}).Read(data)
 		require.NoError(t, errors.Join(c.Write(0, data), c.Close()))
@@ -44,7 +45,6 @@ func TestStatusSaysWhatKeepsAVMFromFailingBack(t *testing.T) {
 			s.C.Await(func(s *v1.StatusResponse) bool { return strings.Contains(strings.Join(s.ToDo, "\n"), text) })
 		}
 		succeeds(t, s.C, "recovery", "add", "db", "--rpo", "5s", "--bandwidth", "128kbit", "--when-ready")
-		time.Sleep(3 * time.Second)
 		data, c := make([]byte, diskBlocks*blockBytes), s.dial(s.C)
 		_, _ = rand.NewChaCha8([32]byte{}).Read(data)
 		require.NoError(t, errors.Join(c.Write(0, data), c.Close()))

@@ -135,6 +135,8 @@ func (h *Host) notice(n *model.Notice) {
 		v.applyLatencyTarget()
 	case n.Number == node.DocumentCheckpointMethod:
 		v.applyCheckpointMethod()
+	case n.Number == node.DocumentRecovery && v.volume != nil:
+		v.volume.ApplyBandwidthLimit()
 	case n.Number == node.DocumentDefinition:
 		v.followDefinition()
 	}

@@ -71,7 +71,7 @@ func (v *Volume) shippingFor(id uint64) *shipping {
 	s, cfg := &v.shipping, &v.store.cfg
 	if s.sender == nil || s.source != id>>sourceShift {
 		s.end()
-		v.applyBandwidthLimit()
+		v.ApplyBandwidthLimit()
 		s.source, s.sender = id>>sourceShift, recovery.NewSender(v.node.Context(), recovery.SenderConfig{
 			VM: v.env.ID, Dial: cfg.DialRecovery, Patience: cfg.Silence, Meter: &v.meter, Log: v.node.Log(),
 		})
@@ -86,18 +86,17 @@ func (s *shipping) end() {
 	*s = shipping{}
 }
 
-// pollShipping follows the bandwidth limit, and frees the data of a source that has ended.
+// pollShipping frees the data of a source that has ended.
 func (v *Volume) pollShipping() {
 	switch c := v.env.Config(); {
 	case v.shipping.sender == nil:
 	case c.Primary != v.node.Self() || c.Recovery == model.NoNode || c.Off && !v.guest.Domains().Running && !v.offline.source:
 		v.shipping.end()
-	default:
-		v.applyBandwidthLimit()
 	}
 }
 
-func (v *Volume) applyBandwidthLimit() {
+// ApplyBandwidthLimit limits the stream to the recovery copy as the VM's settings say now.
+func (v *Volume) ApplyBandwidthLimit() {
 	v.meter.Limit.Store((v.node.RecoverySettings(v.env.ID).BitsPerSecond + 7) / 8)
 }
 
