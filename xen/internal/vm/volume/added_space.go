@@ -110,8 +110,8 @@ func (o *opener) beforeGrowth(f *finding, r *role) error {
 
 // largerDefinition returns the definition for which the copy has grown, if the pool has smaller disks: an override can make a growth void.
 func (o *opener) largerDefinition(r *role) *hypervisor.Definition {
-	head, err := o.place.Found()
-	if err != nil || head == nil || head.VM != r.head.VM || head.Pool != r.head.Pool || head.Extents <= r.head.Extents {
+	f, err := o.inspect(r)
+	if err != nil || f.other || f.head == nil || f.head.Extents <= r.head.Extents {
 		return nil
 	}
 	var larger hypervisor.Definition

@@ -23,13 +23,15 @@ type role struct {
 	pool.Config
 	self       model.NodeID
 	past       model.Gen
+	forgotten  bool   // the rest is about no VM, or about the next one with its number
 	definition string // the document
 }
 
 func (v *Volume) role() role {
 	state, id := v.node.Pool(), v.env.ID
 	definition := state.Document(model.DocumentKey{VM: id, Number: node.DocumentDefinition}).Data
-	return role{geometry: v.geometry, Config: state.VM(id), self: v.node.Self(), past: state.Past(id), definition: definition}
+	past := state.Past(id)
+	return role{geometry: v.geometry, Config: state.VM(id), self: v.node.Self(), past: past, forgotten: v.since <= past, definition: definition}
 }
 
 // creates reports whether this host brings the disks of a VM that has never run in the pool.
@@ -55,14 +57,22 @@ type finding struct {
 	record *storedRecord
 	// other says that the folder has something else, and foreign that another member made that.
 	other, foreign bool
+	// unreleased says that the other thing is the copy of a forgotten VM that had the name and the number.
+	unreleased bool
 	// missing are the files of disks that the copy has lost.
 	missing []string
 	// known says that this member has had the copy open, by a file on its system disk.
 	known bool
 }
 
+// errForgotten keeps a late job of a forgotten VM from recording its copy as that of the next VM.
+var errForgotten = errors.New("the VM was removed from the pool")
+
 // inspect finds out what is in the folder of the closed copy. It writes nothing.
 func (o *opener) inspect(r *role) (f finding, err error) {
+	if r.forgotten {
+		return f, errForgotten
+	}
 	if err := o.place.CheckMounted(); err != nil {
 		return f, err
 	}
@@ -82,7 +92,13 @@ func (o *opener) inspect(r *role) (f finding, err error) {
 		return f, nil
 	}
 	record := o.recordOf(&f, r, hasFile)
-	if f.other, f.foreign = f.belongsElsewhere(&record, r), record.Foreign; f.other {
+	if r.past != 0 {
+		// A copy whose age is lost with its journal's state opens as partial.
+		if f.unreleased, err = madeUpTo(o.place, f.head, f.stored, r.past); err != nil && !errors.Is(err, recovery.ErrDamaged) {
+			return f, err
+		}
+	}
+	if f.other, f.foreign = f.unreleased || f.belongsElsewhere(&record, r), record.Foreign; f.other {
 		return f, nil
 	}
 	switch f.missing = o.missingFiles(r, f.head); len(f.missing) {
@@ -96,6 +112,19 @@ func (o *opener) inspect(r *role) (f finding, err error) {
 	record.Member, record.Past, record.OnDevices = o.cfg.Member, max(record.Past, r.past), r.onDevices()
 	f.record = &record
 	return f, nil
+}
+
+// madeUpTo reports whether a copy is that of a VM that was forgotten in generation gen or before, and not of a later one with its
+// number. head and record may be nil. The header of a recovery copy does not tell, but the state of its journal does.
+func madeUpTo(place disk.Place, head *marks.Head, record *storedRecord, gen model.Gen) (bool, error) {
+	if head == nil && record == nil || head != nil && head.Made > gen || record != nil && gen != 0 && record.Past >= gen {
+		return false, nil
+	}
+	since, err := recovery.Since(place)
+	if errors.Is(err, recovery.ErrDamaged) && record != nil {
+		err = nil
+	}
+	return err == nil && since <= gen, err
 }
 
 // missingFiles returns the files that a copy with the given header should have, and has not.
@@ -164,6 +193,8 @@ func (f *finding) belongsElsewhere(record *storedRecord, r *role) bool {
 		r.disks[0].Own != "" && !slices.Contains(record.OnDevices, r.disks[0].file)
 	switch h := f.head; {
 	case moved, record.VM != r.head.VM, h != nil && (h.Pool != r.head.Pool || h.Name != r.head.Name || h.VM != r.head.VM):
+		return true
+	case record.Past > r.past && r.Gen > record.Past: // of a later VM: an override has brought this one back, and the log is not just behind
 		return true
 	case r.creates(): // of an earlier pool, or of a history that an override made void
 		return record.Foreign || record.Newest().Gen > r.Gen

@@ -174,11 +174,11 @@ func (g *offlineGuard) advanceClosed(c *pool.Config) {
 // takeBaseline closes the copy and records its state.
 func (g *offlineGuard) takeBaseline(gen model.Gen) {
 	v := g.v
-	geometry, paused, watched := v.geometry, v.guest.Domains().Paused, g.watched
+	r, paused, watched := v.role(), v.guest.Domains().Paused, g.watched
 	g.closedIn, g.closedAt, g.target = gen, time.Now(), false
 	v.closeCopy(func(o *opener) {
 		o.close(o.settled(flushAndSave))
-		o.detachLeftovers(geometry.disks, paused)
+		o.detachLeftovers(r.disks, paused)
 	})
 	var b *disk.Baseline
 	c, self := v.env.Config(), v.node.Self()
@@ -191,7 +191,14 @@ func (g *offlineGuard) takeBaseline(gen model.Gen) {
 				return errCopyGone
 			}
 		}
-		b, err = disk.TakeBaseline(o.place, geometry.head, v.store.baselinePath(v.env.Name), gen, watched && !o.writers.Seen())
+		switch f, failure := o.inspect(&r); {
+		case failure != nil:
+			err = failure
+		case f.other: // a change to it is none to this VM's disks, and must not be offered to keep-copy
+			err = disk.ErrOther
+		default:
+			b, err = disk.TakeBaseline(o.place, r.head, v.store.baselinePath(v.env.Name), gen, watched && !o.writers.Seen())
+		}
 		if counted && b == nil && lacksCopy(err) {
 			return errCopyGone
 		}

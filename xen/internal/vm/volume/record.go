@@ -51,7 +51,9 @@ func (r *openRecord) update(record *model.CopyRecord) error {
 func (o *opener) openRecorded(r *role) (*disk.Copy, *model.CopyRecord, error) {
 	f, err := o.inspect(r)
 	if err == nil && f.other {
-		if r.inSync() && !r.creates() { // the wrong file system may be mounted
+		// A new VM is in sync on its host alone, and may have been stopped before its copy was made.
+		isNew := r.creates() || f.unreleased && r.InSync == model.Nodes(r.self)
+		if r.inSync() && !isNew { // the wrong file system may be mounted
 			return nil, nil, disk.ErrOther
 		}
 		f, err = finding{}, o.setAside()

@@ -169,17 +169,14 @@ func (v *Volume) journalFailed(err error) {
 // release is disk.Release for a copy that may be a recovery copy, whose header does not tell it from that of a later VM with its number.
 func release(place disk.Place, gen model.Gen) error {
 	record, err := readRecord(place)
-	if err != nil || record != nil && gen != 0 && record.Past >= gen {
+	if err != nil {
 		return err
 	}
-	since, err := recovery.Since(place)
-	if errors.Is(err, recovery.ErrDamaged) && record != nil {
-		err = nil
-	}
-	if err != nil || since > gen {
+	head, err := place.Found()
+	if err != nil || head == nil {
 		return err
 	}
-	if head, err := place.Found(); err != nil || head == nil || head.Made > gen {
+	if old, err := madeUpTo(place, head, record, gen); !old {
 		return err
 	}
 	return errors.Join(recovery.Remove(place), removeRecord(place), disk.Release(place, gen))

@@ -117,7 +117,7 @@ func (s *Store) ReleaseOrphan(id model.VMID, gen model.Gen) {
 		for _, f := range folders {
 			place := s.placeOf(f.Name())
 			head, err := place.Found()
-			if err == nil && head != nil && head.VM == id && head.Pool == s.cfg.Pool {
+			if err == nil && head != nil && head.VM == id && head.Pool == s.cfg.Pool && f.Name() == url.PathEscape(head.Name) { // else it was set aside
 				err = release(place, gen)
 			}
 			if err != nil {

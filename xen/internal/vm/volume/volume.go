@@ -71,7 +71,8 @@ type Volume struct {
 	resizePending bool          // the guest may not know the present sizes
 	noDiscards    model.NodeSet // the peers that run a release without discard
 	tidiedAt      time.Time
-	released      bool // the VM was forgotten
+	released      bool      // the VM was forgotten
+	since         model.Gen // a generation that the VM has had, which tells it from the next one with its number
 }
 
 // New returns the volume of a VM, or nil if the VM has no disks or this host keeps none. account is the VM's checkpoint memory.
@@ -84,6 +85,7 @@ func (s *Store) New(env *vmenv.Env, definition hypervisor.Definition, account *b
 		store: s, node: n, env: env, guest: guest, definition: definition,
 		io: newIOFence(), payloads: newPayloads(), writer: n.NewWorker(), monitor: n.NewWorker(), recorder: n.NewWorker(), tidiedAt: time.Now(),
 	}
+	v.since = max(env.Config().Gen, n.Pool().Past(env.ID)+1)
 	v.geometry, v.recovery.queue = v.layOut(definition.Disks), n.NewWorker()
 	v.held = newHeldWrites(n.NewWorker(), s.Place(definition.Name), account)
 	v.opener = &opener{
