@@ -25,12 +25,17 @@ func (n *Node) receive(ev *model.Event) {
 		n.errandDone(m)
 	default:
 		if t := n.vm(m.VM); t != nil {
-			if (m.Kind == model.MsgWrite || m.Kind == model.MsgCopy) && m.From == t.Config().Primary {
+			if carriesDiskData(m.Kind) && m.From == t.Config().Primary {
 				n.beforeWrite(t)
 			}
 			n.happened(t, t.Receive(m))
 		}
 	}
+}
+
+// carriesDiskData reports whether a message from a VM's primary is written to the receiver's copy.
+func carriesDiskData(kind model.MessageKind) bool {
+	return kind == model.MsgWrite || kind == model.MsgCopy || kind == model.MsgShipWrite || kind == model.MsgShipExtent
 }
 
 // inLife notes in which life a member is; false: it is nobody we know, or the life is over.

@@ -84,10 +84,17 @@ func (v *VM) resyncWrites(session uint64) {
 
 // admitsStream reports whether the recovery copy may follow the stream that a MsgShipOpen opens.
 func (v *VM) admitsStream(m *model.Message) bool {
-	if v.disk.record.own == nil || v.recovery.target == nil || m.From != v.cfg.Primary || m.Gen < v.cfg.Gen || model.Gen(m.Epoch) != v.cfg.History {
+	switch {
+	case v.recovery.target == nil || m.From != v.cfg.Primary || m.Gen < v.cfg.Gen || model.Gen(m.Epoch) != v.cfg.History:
 		return true // it is ignored
-	}
-	if !v.admits(model.ParseCopyRecord(m.Data), m.Gen) {
+	case v.undecided() && m.Gen > v.cfg.Gen:
+		return false // the pool may have given way since, and the source asks again
+	case v.undecided():
+		v.diverge()
+		return false
+	case v.disk.record.own == nil:
+		return true
+	case !v.admits(model.ParseCopyRecord(m.Data), m.Gen):
 		return false
 	}
 	v.disk.record.beginStream(m.Session)

@@ -38,7 +38,7 @@ type Standing struct {
 	Trust Trust
 	// Gen is the newest generation for which the rest holds.
 	Gen model.Gen
-	// Unheard are the hosts that this one had not heard when the guest wrote to the copy here, and has not heard since.
+	// Unheard are the hosts that this one had not heard when the copy here was written to, and has not heard since.
 	// InSync is the in-sync set in Gen, if there are any.
 	Unheard, InSync model.NodeSet
 	// Overrode: this host was told to decide alone, and the other home has not shown since that its copy agrees.
@@ -119,6 +119,9 @@ func (v *VM) Review(o Outlook) {
 	}
 	if v.cfg.Gen.Era() != s.Gen.Era() && o.Overrider != v.Self {
 		if s.Unheard.Has(o.Overrider) && v.replaced() {
+			if v.cfg.Recovery == v.Self && s.Trust == Trusted && v.cfg.Homes&s.InSync != 0 {
+				return // the overriding host may still give way to the home that shipped here; see undecided
+			}
 			v.diverge()
 		}
 		s.Unheard, s.Overrode = 0, false
@@ -142,11 +145,25 @@ func (v *VM) Review(o Outlook) {
 	}
 }
 
-// replaced reports whether the present configuration goes on from another copy than the one that had every write before.
+// replaced reports whether the present configuration goes on from a copy that lacks what was written to the one here.
+//
+// A copy that was not in sync counts too, be it detached, half resynced or a recovery copy. Those that had every write may be gone
+// for good, and the gate would take an operator's earlier choice for consent to the loss of writes that were made after it.
 func (v *VM) replaced() bool {
-	before := v.standing.InSync
-	goesOnHere := v.isPrimary() && v.cfg.InSync.Has(v.Self)
-	return before.Has(v.Self) && v.cfg.InSync&^before != 0 && !goesOnHere && !planted.On(planted.RivalOverwritten)
+	before, now := v.standing.InSync, v.cfg.InSync
+	switch {
+	case planted.On(planted.RivalOverwritten), v.isPrimary() && now.Has(v.Self):
+		return false
+	case before.Has(v.Self):
+		return now&^before != 0
+	}
+	return now&before.With(v.Self) == 0
+}
+
+// undecided reports whether the recovery copy here has writes that the VM lacks since an override, and may still get back (see defers).
+// The copy has diverged if a stream is to overwrite it before that.
+func (v *VM) undecided() bool {
+	return !v.standing.Unheard.Empty() && v.standing.Gen.Era() < v.cfg.Gen.Era()
 }
 
 // reviewOverride looks whether the other home's copy has turned out to agree, or has taken the place of this one.
