@@ -128,26 +128,10 @@ func (n *Node) refuseDiscard(id model.VMID) obstacle {
 
 // noteOverride has the VMs remember, in the record of the override, that this node was told to decide alone.
 func (n *Node) noteOverride() {
-	state := n.withWholeLog()
 	for _, t := range n.vms {
-		next := state.VM(t.ID())
-		t.OverridesFrom(&next)
+		t.Overrides()
 	}
 	n.writeNote()
-}
-
-// withWholeLog returns the pool's state after every entry of this node's log, committed or not. An override begins from there.
-func (n *Node) withWholeLog() *pool.State {
-	state, err := pool.Restore(n.pool.Snapshot())
-	if err != nil {
-		return n.pool // at worst a copy is kept that could have been resynced
-	}
-	n.log.Unapplied(func(index uint64, data []byte) {
-		if cmd, err := n.read(data); err == nil {
-			state.Apply(index, cmd)
-		}
-	})
-	return state
 }
 
 // noteWentBack stores that the log went back, in the record that would make the next life overlook it.

@@ -39,7 +39,7 @@ type Standing struct {
 	// Gen is the newest generation for which the rest holds.
 	Gen model.Gen
 	// Unheard are the hosts that this one had not heard when the copy here was written to, and has not heard since.
-	// InSync is the in-sync set in Gen, if there are any.
+	// InSync is the in-sync set in Gen, if there are any or Overrode is set.
 	Unheard, InSync model.NodeSet
 	// Overrode: this host was told to decide alone, and the other home has not shown since that its copy agrees.
 	// Wrote: the copy here may have writes that the other one lacks.
@@ -82,15 +82,11 @@ func (v *VM) Distrust() {
 	}
 }
 
-// Overrides is OverridesFrom the known configuration.
-func (v *VM) Overrides() { v.OverridesFrom(&v.cfg) }
-
-// OverridesFrom takes that this host is told to decide alone. The override will find the VM in next, which may be ahead of the known
-// configuration. If that has given the VM to the other home, the guest here had nothing acknowledged without that home (R4).
-func (v *VM) OverridesFrom(next *pool.Config) {
+// Overrides takes that this host is told to decide alone.
+func (v *VM) Overrides() {
 	if s := &v.standing; v.partner.home != model.NoNode && !v.cfg.Shared {
-		s.Overrode, s.Gen = true, v.cfg.Gen
-		s.Wrote = s.Wrote || v.HasInstance() && next.InSync.Has(v.Self) || !v.cfg.InSync.Has(v.partner.home)
+		s.Overrode, s.Gen, s.InSync = true, v.cfg.Gen, v.cfg.InSync
+		s.Wrote = s.Wrote || v.HasInstance() && s.InSync.Has(v.Self) || !s.InSync.Has(v.partner.home)
 	}
 }
 
@@ -137,7 +133,7 @@ func (v *VM) Review(o Outlook) {
 	if s.Trust != Diverged {
 		s.Gen = v.cfg.Gen
 	}
-	if s.InSync = v.cfg.InSync; s.Unheard.Empty() {
+	if s.InSync = v.cfg.InSync; s.Unheard.Empty() && !s.Overrode {
 		s.InSync = 0
 	}
 	if *s == (Standing{Gen: s.Gen}) || s.Trust != Diverged && !v.cfg.Hosts().Has(v.Self) {
@@ -169,12 +165,14 @@ func (v *VM) undecided() bool {
 // reviewOverride looks whether the other home's copy has turned out to agree, or has taken the place of this one.
 func (v *VM) reviewOverride() {
 	s := &v.standing
-	flags, known := v.partner.reported()
-	switch {
-	case s.Wrote && !v.isPrimary() && !v.cfg.InSync.Has(v.Self) && v.cfg.Homes.Has(v.Self):
-		v.diverge()
-		s.Overrode = false
-	case v.partner.home == model.NoNode || known && !flags.Has(model.FlagLost):
+	if s.Wrote && !v.isPrimary() && !v.cfg.InSync.Has(v.Self) && v.cfg.Homes.Has(v.Self) {
+		// A copy that was in sync has every write that was acknowledged here (R4). Its host may take over before it has reported.
+		if s.Wrote = false; v.cfg.InSync&^s.InSync != 0 {
+			v.diverge()
+			s.Overrode = false
+		}
+	}
+	if flags, known := v.partner.reported(); v.partner.home == model.NoNode || known && !flags.Has(model.FlagLost) {
 		s.Overrode = false
 	}
 }

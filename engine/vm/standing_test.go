@@ -71,3 +71,33 @@ func TestRecoveryCopyAfterSplitBrain(t *testing.T) {
 		require.Equal(t, want, v.Standing().Trust)
 	}
 }
+
+// TestTakeoverAfterOverride: host 1 has overridden the quorum and written, and host 2 gets the VM before it has reported. The copy on
+// host 1 has diverged only if that of host 2 was out of sync just before.
+func TestTakeoverAfterOverride(t *testing.T) {
+	both, alone := model.Nodes(1, 2), model.Nodes(1)
+	for name, c := range map[string]struct {
+		atOverride, atTakeover model.NodeSet // the in-sync sets
+		want                   Trust
+	}{
+		"in sync throughout":          {both, both, Trusted},
+		"detached after the override": {both, alone, Diverged},
+		"out of sync throughout":      {alone, alone, Diverged},
+	} {
+		t.Run(name, func(t *testing.T) {
+			v := testNode(1).vm()
+			v.cfg = pool.Config{VM: 7, Gen: 5, Level: model.LevelHA, Homes: both, Primary: 1, InSync: c.atOverride}
+			v.partner.meet(2)
+			v.Overrides()
+			v.cfg.Gen, v.cfg.InSync = v.cfg.Gen.In(1)+1, c.atTakeover
+			v.Review(Outlook{Overrider: 1})
+			v.Writes(0)
+			require.True(t, v.Standing().Wrote)
+
+			v.cfg.Gen, v.cfg.Primary, v.cfg.InSync = v.cfg.Gen+1, 2, model.Nodes(2)
+			v.Review(Outlook{Overrider: 1})
+			require.Equal(t, c.want, v.Standing().Trust)
+			require.False(t, v.Standing().Wrote)
+		})
+	}
+}
