@@ -77,7 +77,9 @@ func (v *Volume) PrepareGrowth(larger *hypervisor.Disks) error {
 		return err
 	}
 	place := v.store.placeFor(g)
+	var spare bool
 	<-addJob(v.opener.queue, func() {
+		spare = v.opener.copy == nil || v.opener.record.get().Spare // only the opening finds out whether the space was there while the VM was off
 		if n := len(v.opener.place.Disks); len(place.Disks) != n {
 			err = fmt.Errorf("%s has %d disks, not %d", v.env.Name, n, len(place.Disks))
 			return
@@ -94,7 +96,7 @@ func (v *Volume) PrepareGrowth(larger *hypervisor.Disks) error {
 	if err := v.node.Do(func() { baseline, r = v.offline.baseline, v.role() }); err != nil {
 		return err
 	}
-	permit := addedSpacePermit(r.Off || baseline != nil || v.opener.record.get().Spare)
+	permit := addedSpacePermit(r.Off || baseline != nil || spare)
 	if allowZeroing(&place, permit); permit.Check() != nil && r.Primary != r.self {
 		if err := refuseAddedData(place, r.head.Sizes()); err != nil {
 			return err
