@@ -33,6 +33,8 @@ type Request struct {
 	Time time.Time `json:"time,omitzero"`
 	// Method is set by Ask.
 	Method *MethodCall `json:"method,omitempty"`
+	// Stream is set by OpenStream.
+	Stream *MethodCall `json:"stream,omitempty"`
 
 	from model.NodeID // the sender, as its connection proves
 }
