@@ -201,6 +201,7 @@ declare namespace API {
     copiedPercent?: number;
     recoveryCopy: string;
     sharedDisk: boolean;
+    disc?: string;
     restoredPercent?: number;
     readyInSeconds?: number;
     comparedPercent?: number;
@@ -312,6 +313,10 @@ declare namespace API {
     declareDead?: AboutMember;
     forceStart?: ForceStart;
     importVm?: Import;
+    createVm?: CreateVM;
+    changeDisc?: ChangeDisc;
+    reboot?: Reboot;
+    deleteVm?: AboutVM;
     grow?: Grow;
     keepCopy?: KeepCopy;
     backup?: Backup;
@@ -483,6 +488,26 @@ declare namespace API {
     level: string;
     boot: boolean;
     second: string;
+  }
+  interface CreateVM {
+    vm: string;
+    level: string;
+    on: string;
+    second: string;
+    os: string;
+    memoryMib: number;
+    vcpus: number;
+    diskBytes: string[];
+    iso: string;
+    bridges: string[];
+  }
+  interface ChangeDisc {
+    vm: string;
+    iso: string;
+  }
+  interface Reboot {
+    vm: string;
+    hard: boolean;
   }
   interface Import {
     vm: string;

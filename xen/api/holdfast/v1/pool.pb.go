@@ -425,7 +425,7 @@ func (x DoResponse_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DoResponse_State.Descriptor instead.
 func (DoResponse_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{48, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{51, 0}
 }
 
 type Event_Weight int32
@@ -480,7 +480,7 @@ func (x Event_Weight) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Weight.Descriptor instead.
 func (Event_Weight) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{49, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{52, 0}
 }
 
 type HaltRequest struct {
@@ -1046,6 +1046,7 @@ type VM struct {
 	CopiedPercent *uint32                `protobuf:"varint,8,opt,name=copied_percent,json=copiedPercent,proto3,oneof" json:"copied_percent,omitempty"` // progress of the resync, while one is running
 	RecoveryCopy  string                 `protobuf:"bytes,9,opt,name=recovery_copy,json=recoveryCopy,proto3" json:"recovery_copy,omitempty"`           // the host with its copy at another site
 	SharedDisk    bool                   `protobuf:"varint,10,opt,name=shared_disk,json=sharedDisk,proto3" json:"shared_disk,omitempty"`
+	Disc          *string                `protobuf:"bytes,110,opt,name=disc,proto3,oneof" json:"disc,omitempty"` // the image in its first CD drive; empty: that has none. Absent if it has no such drive.
 	// Set while a backup is being written to its disks. Only the host that does so reports more than 0.
 	RestoredPercent *uint32 `protobuf:"varint,55,opt,name=restored_percent,json=restoredPercent,proto3,oneof" json:"restored_percent,omitempty"`
 	ReadyInSeconds  *uint32 `protobuf:"varint,11,opt,name=ready_in_seconds,json=readyInSeconds,proto3,oneof" json:"ready_in_seconds,omitempty"` // estimated time left, while a resync is running
@@ -1176,6 +1177,13 @@ func (x *VM) GetSharedDisk() bool {
 		return x.SharedDisk
 	}
 	return false
+}
+
+func (x *VM) GetDisc() string {
+	if x != nil && x.Disc != nil {
+		return *x.Disc
+	}
+	return ""
 }
 
 func (x *VM) GetRestoredPercent() uint32 {
@@ -2035,6 +2043,10 @@ type DoRequest struct {
 	//	*DoRequest_DeclareDead
 	//	*DoRequest_ForceStart
 	//	*DoRequest_ImportVm
+	//	*DoRequest_CreateVm
+	//	*DoRequest_ChangeDisc
+	//	*DoRequest_Reboot
+	//	*DoRequest_DeleteVm
 	//	*DoRequest_Grow
 	//	*DoRequest_KeepCopy
 	//	*DoRequest_Backup
@@ -2274,6 +2286,42 @@ func (x *DoRequest) GetImportVm() *Import {
 	if x != nil {
 		if x, ok := x.Order.(*DoRequest_ImportVm); ok {
 			return x.ImportVm
+		}
+	}
+	return nil
+}
+
+func (x *DoRequest) GetCreateVm() *CreateVM {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_CreateVm); ok {
+			return x.CreateVm
+		}
+	}
+	return nil
+}
+
+func (x *DoRequest) GetChangeDisc() *ChangeDisc {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_ChangeDisc); ok {
+			return x.ChangeDisc
+		}
+	}
+	return nil
+}
+
+func (x *DoRequest) GetReboot() *Reboot {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_Reboot); ok {
+			return x.Reboot
+		}
+	}
+	return nil
+}
+
+func (x *DoRequest) GetDeleteVm() *AboutVM {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_DeleteVm); ok {
+			return x.DeleteVm
 		}
 	}
 	return nil
@@ -2536,6 +2584,23 @@ type DoRequest_ImportVm struct {
 	ImportVm *Import `protobuf:"bytes,65,opt,name=import_vm,json=importVm,proto3,oneof"`
 }
 
+type DoRequest_CreateVm struct {
+	CreateVm *CreateVM `protobuf:"bytes,110,opt,name=create_vm,json=createVm,proto3,oneof"`
+}
+
+type DoRequest_ChangeDisc struct {
+	ChangeDisc *ChangeDisc `protobuf:"bytes,111,opt,name=change_disc,json=changeDisc,proto3,oneof"`
+}
+
+type DoRequest_Reboot struct {
+	Reboot *Reboot `protobuf:"bytes,112,opt,name=reboot,proto3,oneof"`
+}
+
+type DoRequest_DeleteVm struct {
+	// Remove a VM that is off from the pool, and delete the files that Holdfast created for its disks. It needs confirm and expect.
+	DeleteVm *AboutVM `protobuf:"bytes,113,opt,name=delete_vm,json=deleteVm,proto3,oneof"`
+}
+
 type DoRequest_Grow struct {
 	Grow *Grow `protobuf:"bytes,22,opt,name=grow,proto3,oneof"`
 }
@@ -2660,6 +2725,14 @@ func (*DoRequest_DeclareDead) isDoRequest_Order() {}
 func (*DoRequest_ForceStart) isDoRequest_Order() {}
 
 func (*DoRequest_ImportVm) isDoRequest_Order() {}
+
+func (*DoRequest_CreateVm) isDoRequest_Order() {}
+
+func (*DoRequest_ChangeDisc) isDoRequest_Order() {}
+
+func (*DoRequest_Reboot) isDoRequest_Order() {}
+
+func (*DoRequest_DeleteVm) isDoRequest_Order() {}
 
 func (*DoRequest_Grow) isDoRequest_Order() {}
 
@@ -4297,6 +4370,229 @@ func (x *ProtectGuest) GetSecond() string {
 	return ""
 }
 
+// CreateVM creates a protected HVM guest with empty disks, and boots it. It needs an administrator.
+type CreateVM struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Vm            string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
+	Level         string                 `protobuf:"bytes,2,opt,name=level,proto3" json:"level,omitempty"`   // none, restart, ha or ft
+	On            string                 `protobuf:"bytes,3,opt,name=on,proto3" json:"on,omitempty"`         // the host that runs it; empty: the responding member
+	Second        string                 `protobuf:"bytes,4,opt,name=second,proto3" json:"second,omitempty"` // the host for the second copy; empty: the pool chooses
+	Os            string                 `protobuf:"bytes,5,opt,name=os,proto3" json:"os,omitempty"`         // linux or windows, which selects the settings; empty means linux
+	MemoryMib     uint32                 `protobuf:"varint,6,opt,name=memory_mib,json=memoryMib,proto3" json:"memory_mib,omitempty"`
+	Vcpus         uint32                 `protobuf:"varint,7,opt,name=vcpus,proto3" json:"vcpus,omitempty"`                                 // 0 means 1
+	DiskBytes     []uint64               `protobuf:"varint,8,rep,packed,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"` // one to three disks
+	Iso           string                 `protobuf:"bytes,9,opt,name=iso,proto3" json:"iso,omitempty"`                                      // as in ChangeDisc
+	Bridges       []string               `protobuf:"bytes,10,rep,name=bridges,proto3" json:"bridges,omitempty"`                             // one for each NIC; empty: one NIC on the host's default bridge
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateVM) Reset() {
+	*x = CreateVM{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateVM) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateVM) ProtoMessage() {}
+
+func (x *CreateVM) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateVM.ProtoReflect.Descriptor instead.
+func (*CreateVM) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *CreateVM) GetVm() string {
+	if x != nil {
+		return x.Vm
+	}
+	return ""
+}
+
+func (x *CreateVM) GetLevel() string {
+	if x != nil {
+		return x.Level
+	}
+	return ""
+}
+
+func (x *CreateVM) GetOn() string {
+	if x != nil {
+		return x.On
+	}
+	return ""
+}
+
+func (x *CreateVM) GetSecond() string {
+	if x != nil {
+		return x.Second
+	}
+	return ""
+}
+
+func (x *CreateVM) GetOs() string {
+	if x != nil {
+		return x.Os
+	}
+	return ""
+}
+
+func (x *CreateVM) GetMemoryMib() uint32 {
+	if x != nil {
+		return x.MemoryMib
+	}
+	return 0
+}
+
+func (x *CreateVM) GetVcpus() uint32 {
+	if x != nil {
+		return x.Vcpus
+	}
+	return 0
+}
+
+func (x *CreateVM) GetDiskBytes() []uint64 {
+	if x != nil {
+		return x.DiskBytes
+	}
+	return nil
+}
+
+func (x *CreateVM) GetIso() string {
+	if x != nil {
+		return x.Iso
+	}
+	return ""
+}
+
+func (x *CreateVM) GetBridges() []string {
+	if x != nil {
+		return x.Bridges
+	}
+	return nil
+}
+
+// ChangeDisc changes the disc in a VM's first CD drive, also while the VM runs. To insert one needs an administrator.
+type ChangeDisc struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Vm            string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
+	Iso           string                 `protobuf:"bytes,2,opt,name=iso,proto3" json:"iso,omitempty"` // the absolute path of an ISO image, which both hosts of the VM must have; empty: no disc
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeDisc) Reset() {
+	*x = ChangeDisc{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeDisc) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeDisc) ProtoMessage() {}
+
+func (x *ChangeDisc) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeDisc.ProtoReflect.Descriptor instead.
+func (*ChangeDisc) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *ChangeDisc) GetVm() string {
+	if x != nil {
+		return x.Vm
+	}
+	return ""
+}
+
+func (x *ChangeDisc) GetIso() string {
+	if x != nil {
+		return x.Iso
+	}
+	return ""
+}
+
+// Reboot asks a guest to reboot, and is done when it boots again. The VM keeps its present configuration.
+type Reboot struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Vm            string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
+	Hard          bool                   `protobuf:"varint,2,opt,name=hard,proto3" json:"hard,omitempty"` // destroy the guest without a shutdown, as a reset button does
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Reboot) Reset() {
+	*x = Reboot{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Reboot) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Reboot) ProtoMessage() {}
+
+func (x *Reboot) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Reboot.ProtoReflect.Descriptor instead.
+func (*Reboot) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *Reboot) GetVm() string {
+	if x != nil {
+		return x.Vm
+	}
+	return ""
+}
+
+func (x *Reboot) GetHard() bool {
+	if x != nil {
+		return x.Hard
+	}
+	return false
+}
+
 // Import creates a protected VM with new disks on the responding host. It needs an administrator, and takes two operations:
 //
 //  1. Without folder, the host checks that the pool can take the VM, and creates an empty sparse file for each disk. The answer has
@@ -4319,7 +4615,7 @@ type Import struct {
 
 func (x *Import) Reset() {
 	*x = Import{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4331,7 +4627,7 @@ func (x *Import) String() string {
 func (*Import) ProtoMessage() {}
 
 func (x *Import) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4344,7 +4640,7 @@ func (x *Import) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Import.ProtoReflect.Descriptor instead.
 func (*Import) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{42}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Import) GetVm() string {
@@ -4415,7 +4711,7 @@ type ImportDisk struct {
 
 func (x *ImportDisk) Reset() {
 	*x = ImportDisk{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4427,7 +4723,7 @@ func (x *ImportDisk) String() string {
 func (*ImportDisk) ProtoMessage() {}
 
 func (x *ImportDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4440,7 +4736,7 @@ func (x *ImportDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportDisk.ProtoReflect.Descriptor instead.
 func (*ImportDisk) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{43}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ImportDisk) GetName() string {
@@ -4476,7 +4772,7 @@ type Staged struct {
 
 func (x *Staged) Reset() {
 	*x = Staged{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4488,7 +4784,7 @@ func (x *Staged) String() string {
 func (*Staged) ProtoMessage() {}
 
 func (x *Staged) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4501,7 +4797,7 @@ func (x *Staged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Staged.ProtoReflect.Descriptor instead.
 func (*Staged) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{44}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Staged) GetFolder() string {
@@ -4534,7 +4830,7 @@ type AboutVM struct {
 
 func (x *AboutVM) Reset() {
 	*x = AboutVM{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4546,7 +4842,7 @@ func (x *AboutVM) String() string {
 func (*AboutVM) ProtoMessage() {}
 
 func (x *AboutVM) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4559,7 +4855,7 @@ func (x *AboutVM) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutVM.ProtoReflect.Descriptor instead.
 func (*AboutVM) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{45}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *AboutVM) GetVm() string {
@@ -4578,7 +4874,7 @@ type AboutMember struct {
 
 func (x *AboutMember) Reset() {
 	*x = AboutMember{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4590,7 +4886,7 @@ func (x *AboutMember) String() string {
 func (*AboutMember) ProtoMessage() {}
 
 func (x *AboutMember) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4603,7 +4899,7 @@ func (x *AboutMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutMember.ProtoReflect.Descriptor instead.
 func (*AboutMember) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{46}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *AboutMember) GetMember() string {
@@ -4622,7 +4918,7 @@ type Clear struct {
 
 func (x *Clear) Reset() {
 	*x = Clear{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4634,7 +4930,7 @@ func (x *Clear) String() string {
 func (*Clear) ProtoMessage() {}
 
 func (x *Clear) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4647,7 +4943,7 @@ func (x *Clear) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clear.ProtoReflect.Descriptor instead.
 func (*Clear) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{47}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{50}
 }
 
 type DoResponse struct {
@@ -4669,7 +4965,7 @@ type DoResponse struct {
 
 func (x *DoResponse) Reset() {
 	*x = DoResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4681,7 +4977,7 @@ func (x *DoResponse) String() string {
 func (*DoResponse) ProtoMessage() {}
 
 func (x *DoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4694,7 +4990,7 @@ func (x *DoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DoResponse.ProtoReflect.Descriptor instead.
 func (*DoResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{48}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *DoResponse) GetState() DoResponse_State {
@@ -4791,7 +5087,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4803,7 +5099,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4816,7 +5112,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{49}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Event) GetNumber() uint64 {
@@ -4887,7 +5183,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4899,7 +5195,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4912,7 +5208,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{50}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *EventsRequest) GetAfter() string {
@@ -4954,7 +5250,7 @@ type EventsResponse struct {
 
 func (x *EventsResponse) Reset() {
 	*x = EventsResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4966,7 +5262,7 @@ func (x *EventsResponse) String() string {
 func (*EventsResponse) ProtoMessage() {}
 
 func (x *EventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4979,7 +5275,7 @@ func (x *EventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
 func (*EventsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{51}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *EventsResponse) GetEvents() []*Event {
@@ -5014,7 +5310,7 @@ type WaitRequest struct {
 
 func (x *WaitRequest) Reset() {
 	*x = WaitRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5026,7 +5322,7 @@ func (x *WaitRequest) String() string {
 func (*WaitRequest) ProtoMessage() {}
 
 func (x *WaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5039,7 +5335,7 @@ func (x *WaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
 func (*WaitRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{52}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *WaitRequest) GetAfter() string {
@@ -5074,7 +5370,7 @@ type WaitResponse struct {
 
 func (x *WaitResponse) Reset() {
 	*x = WaitResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5086,7 +5382,7 @@ func (x *WaitResponse) String() string {
 func (*WaitResponse) ProtoMessage() {}
 
 func (x *WaitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5099,7 +5395,7 @@ func (x *WaitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitResponse.ProtoReflect.Descriptor instead.
 func (*WaitResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{53}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *WaitResponse) GetStatus() *StatusResponse {
@@ -5132,7 +5428,7 @@ type Policies_Settings struct {
 
 func (x *Policies_Settings) Reset() {
 	*x = Policies_Settings{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[59]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5144,7 +5440,7 @@ func (x *Policies_Settings) String() string {
 func (*Policies_Settings) ProtoMessage() {}
 
 func (x *Policies_Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[59]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5182,7 +5478,7 @@ type Drill_Interruption struct {
 
 func (x *Drill_Interruption) Reset() {
 	*x = Drill_Interruption{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[64]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5194,7 +5490,7 @@ func (x *Drill_Interruption) String() string {
 func (*Drill_Interruption) ProtoMessage() {}
 
 func (x *Drill_Interruption) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[64]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5293,7 +5589,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\vValuesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x17\n" +
-	"\x15_failure_detection_ms\"\xb6\n" +
+	"\x15_failure_detection_ms\"\xd8\n" +
 	"\n" +
 	"\x02VM\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
@@ -5308,10 +5604,11 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\rrecovery_copy\x18\t \x01(\tR\frecoveryCopy\x12\x1f\n" +
 	"\vshared_disk\x18\n" +
 	" \x01(\bR\n" +
-	"sharedDisk\x12.\n" +
-	"\x10restored_percent\x187 \x01(\rH\x01R\x0frestoredPercent\x88\x01\x01\x12-\n" +
-	"\x10ready_in_seconds\x18\v \x01(\rH\x02R\x0ereadyInSeconds\x88\x01\x01\x12.\n" +
-	"\x10compared_percent\x18\f \x01(\rH\x03R\x0fcomparedPercent\x88\x01\x01\x12'\n" +
+	"sharedDisk\x12\x17\n" +
+	"\x04disc\x18n \x01(\tH\x01R\x04disc\x88\x01\x01\x12.\n" +
+	"\x10restored_percent\x187 \x01(\rH\x02R\x0frestoredPercent\x88\x01\x01\x12-\n" +
+	"\x10ready_in_seconds\x18\v \x01(\rH\x03R\x0ereadyInSeconds\x88\x01\x01\x12.\n" +
+	"\x10compared_percent\x18\f \x01(\rH\x04R\x0fcomparedPercent\x88\x01\x01\x12'\n" +
 	"\x05disks\x18\r \x03(\v2\x11.holdfast.v1.DiskR\x05disks\x12\x16\n" +
 	"\x06ending\x18\x0e \x01(\bR\x06ending\x12%\n" +
 	"\x0eneeds_majority\x18\x0f \x01(\bR\rneedsMajority\x12!\n" +
@@ -5344,7 +5641,8 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x0eOUT_OF_SERVICE\x10\a\x12\x10\n" +
 	"\fSTANDS_STILL\x10\b\x12\r\n" +
 	"\tUPGRADING\x10\tB\x11\n" +
-	"\x0f_copied_percentB\x13\n" +
+	"\x0f_copied_percentB\a\n" +
+	"\x05_discB\x13\n" +
 	"\x11_restored_percentB\x13\n" +
 	"\x11_ready_in_secondsB\x13\n" +
 	"\x11_compared_percent\"\xca\x04\n" +
@@ -5444,7 +5742,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\vCATCHING_UP\x10\x03\"*\n" +
 	"\x04Link\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02up\x18\x02 \x01(\bR\x02up\"\xea\x10\n" +
+	"\x02up\x18\x02 \x01(\bR\x02up\"\xc0\x12\n" +
 	"\tDoRequest\x12\x19\n" +
 	"\border_id\x18\x01 \x01(\tR\aorderId\x12\x16\n" +
 	"\x06expect\x18\x02 \x01(\tR\x06expect\x12%\n" +
@@ -5470,7 +5768,12 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\fdeclare_dead\x18\x14 \x01(\v2\x18.holdfast.v1.AboutMemberH\x00R\vdeclareDead\x12:\n" +
 	"\vforce_start\x18\x15 \x01(\v2\x17.holdfast.v1.ForceStartH\x00R\n" +
 	"forceStart\x122\n" +
-	"\timport_vm\x18A \x01(\v2\x13.holdfast.v1.ImportH\x00R\bimportVm\x12'\n" +
+	"\timport_vm\x18A \x01(\v2\x13.holdfast.v1.ImportH\x00R\bimportVm\x124\n" +
+	"\tcreate_vm\x18n \x01(\v2\x15.holdfast.v1.CreateVMH\x00R\bcreateVm\x12:\n" +
+	"\vchange_disc\x18o \x01(\v2\x17.holdfast.v1.ChangeDiscH\x00R\n" +
+	"changeDisc\x12-\n" +
+	"\x06reboot\x18p \x01(\v2\x13.holdfast.v1.RebootH\x00R\x06reboot\x123\n" +
+	"\tdelete_vm\x18q \x01(\v2\x14.holdfast.v1.AboutVMH\x00R\bdeleteVm\x12'\n" +
 	"\x04grow\x18\x16 \x01(\v2\x11.holdfast.v1.GrowH\x00R\x04grow\x124\n" +
 	"\tkeep_copy\x18\x17 \x01(\v2\x15.holdfast.v1.KeepCopyH\x00R\bkeepCopy\x12-\n" +
 	"\x06backup\x18< \x01(\v2\x13.holdfast.v1.BackupH\x00R\x06backup\x120\n" +
@@ -5666,7 +5969,28 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x02on\x18\x02 \x01(\tR\x02on\x12\x14\n" +
 	"\x05level\x18\x03 \x01(\tR\x05level\x12\x12\n" +
 	"\x04boot\x18\x04 \x01(\bR\x04boot\x12\x16\n" +
-	"\x06second\x18\x05 \x01(\tR\x06second\"\xe0\x01\n" +
+	"\x06second\x18\x05 \x01(\tR\x06second\"\xe8\x01\n" +
+	"\bCreateVM\x12\x0e\n" +
+	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x14\n" +
+	"\x05level\x18\x02 \x01(\tR\x05level\x12\x0e\n" +
+	"\x02on\x18\x03 \x01(\tR\x02on\x12\x16\n" +
+	"\x06second\x18\x04 \x01(\tR\x06second\x12\x0e\n" +
+	"\x02os\x18\x05 \x01(\tR\x02os\x12\x1d\n" +
+	"\n" +
+	"memory_mib\x18\x06 \x01(\rR\tmemoryMib\x12\x14\n" +
+	"\x05vcpus\x18\a \x01(\rR\x05vcpus\x12\x1d\n" +
+	"\n" +
+	"disk_bytes\x18\b \x03(\x04R\tdiskBytes\x12\x10\n" +
+	"\x03iso\x18\t \x01(\tR\x03iso\x12\x18\n" +
+	"\abridges\x18\n" +
+	" \x03(\tR\abridges\".\n" +
+	"\n" +
+	"ChangeDisc\x12\x0e\n" +
+	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x10\n" +
+	"\x03iso\x18\x02 \x01(\tR\x03iso\",\n" +
+	"\x06Reboot\x12\x0e\n" +
+	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x12\n" +
+	"\x04hard\x18\x02 \x01(\bR\x04hard\"\xe0\x01\n" +
 	"\x06Import\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\tR\x05level\x12\x16\n" +
@@ -5767,7 +6091,7 @@ func file_holdfast_v1_pool_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 65)
+var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
 var file_holdfast_v1_pool_proto_goTypes = []any{
 	(VM_State)(0),                 // 0: holdfast.v1.VM.State
 	(Recovery_State)(0),           // 1: holdfast.v1.Recovery.State
@@ -5819,135 +6143,142 @@ var file_holdfast_v1_pool_proto_goTypes = []any{
 	(*DiscardCopy)(nil),           // 47: holdfast.v1.DiscardCopy
 	(*Protect)(nil),               // 48: holdfast.v1.Protect
 	(*ProtectGuest)(nil),          // 49: holdfast.v1.ProtectGuest
-	(*Import)(nil),                // 50: holdfast.v1.Import
-	(*ImportDisk)(nil),            // 51: holdfast.v1.ImportDisk
-	(*Staged)(nil),                // 52: holdfast.v1.Staged
-	(*AboutVM)(nil),               // 53: holdfast.v1.AboutVM
-	(*AboutMember)(nil),           // 54: holdfast.v1.AboutMember
-	(*Clear)(nil),                 // 55: holdfast.v1.Clear
-	(*DoResponse)(nil),            // 56: holdfast.v1.DoResponse
-	(*Event)(nil),                 // 57: holdfast.v1.Event
-	(*EventsRequest)(nil),         // 58: holdfast.v1.EventsRequest
-	(*EventsResponse)(nil),        // 59: holdfast.v1.EventsResponse
-	(*WaitRequest)(nil),           // 60: holdfast.v1.WaitRequest
-	(*WaitResponse)(nil),          // 61: holdfast.v1.WaitResponse
-	nil,                           // 62: holdfast.v1.PoolSettings.ValuesEntry
-	nil,                           // 63: holdfast.v1.Recovery.BridgesEntry
-	nil,                           // 64: holdfast.v1.BridgeMap.NamesEntry
-	nil,                           // 65: holdfast.v1.Member.AddressesEntry
-	nil,                           // 66: holdfast.v1.Set.PolicyEntry
-	(*Policies_Settings)(nil),     // 67: holdfast.v1.Policies.Settings
-	nil,                           // 68: holdfast.v1.Policies.HostsEntry
-	nil,                           // 69: holdfast.v1.Policies.GroupsEntry
-	nil,                           // 70: holdfast.v1.Policies.VmsEntry
-	nil,                           // 71: holdfast.v1.Policies.Settings.ValuesEntry
-	(*Drill_Interruption)(nil),    // 72: holdfast.v1.Drill.Interruption
-	(*timestamppb.Timestamp)(nil), // 73: google.protobuf.Timestamp
+	(*CreateVM)(nil),              // 50: holdfast.v1.CreateVM
+	(*ChangeDisc)(nil),            // 51: holdfast.v1.ChangeDisc
+	(*Reboot)(nil),                // 52: holdfast.v1.Reboot
+	(*Import)(nil),                // 53: holdfast.v1.Import
+	(*ImportDisk)(nil),            // 54: holdfast.v1.ImportDisk
+	(*Staged)(nil),                // 55: holdfast.v1.Staged
+	(*AboutVM)(nil),               // 56: holdfast.v1.AboutVM
+	(*AboutMember)(nil),           // 57: holdfast.v1.AboutMember
+	(*Clear)(nil),                 // 58: holdfast.v1.Clear
+	(*DoResponse)(nil),            // 59: holdfast.v1.DoResponse
+	(*Event)(nil),                 // 60: holdfast.v1.Event
+	(*EventsRequest)(nil),         // 61: holdfast.v1.EventsRequest
+	(*EventsResponse)(nil),        // 62: holdfast.v1.EventsResponse
+	(*WaitRequest)(nil),           // 63: holdfast.v1.WaitRequest
+	(*WaitResponse)(nil),          // 64: holdfast.v1.WaitResponse
+	nil,                           // 65: holdfast.v1.PoolSettings.ValuesEntry
+	nil,                           // 66: holdfast.v1.Recovery.BridgesEntry
+	nil,                           // 67: holdfast.v1.BridgeMap.NamesEntry
+	nil,                           // 68: holdfast.v1.Member.AddressesEntry
+	nil,                           // 69: holdfast.v1.Set.PolicyEntry
+	(*Policies_Settings)(nil),     // 70: holdfast.v1.Policies.Settings
+	nil,                           // 71: holdfast.v1.Policies.HostsEntry
+	nil,                           // 72: holdfast.v1.Policies.GroupsEntry
+	nil,                           // 73: holdfast.v1.Policies.VmsEntry
+	nil,                           // 74: holdfast.v1.Policies.Settings.ValuesEntry
+	(*Drill_Interruption)(nil),    // 75: holdfast.v1.Drill.Interruption
+	(*timestamppb.Timestamp)(nil), // 76: google.protobuf.Timestamp
 }
 var file_holdfast_v1_pool_proto_depIdxs = []int32{
-	73, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
+	76, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
 	17, // 1: holdfast.v1.StatusResponse.vms:type_name -> holdfast.v1.VM
 	24, // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
 	16, // 3: holdfast.v1.StatusResponse.settings:type_name -> holdfast.v1.PoolSettings
 	28, // 4: holdfast.v1.StatusResponse.policies:type_name -> holdfast.v1.Policies
 	31, // 5: holdfast.v1.StatusResponse.mutes:type_name -> holdfast.v1.Muted
 	38, // 6: holdfast.v1.StatusResponse.last_drill:type_name -> holdfast.v1.Drill
-	62, // 7: holdfast.v1.PoolSettings.values:type_name -> holdfast.v1.PoolSettings.ValuesEntry
+	65, // 7: holdfast.v1.PoolSettings.values:type_name -> holdfast.v1.PoolSettings.ValuesEntry
 	0,  // 8: holdfast.v1.VM.state:type_name -> holdfast.v1.VM.State
 	23, // 9: holdfast.v1.VM.disks:type_name -> holdfast.v1.Disk
 	21, // 10: holdfast.v1.VM.cost:type_name -> holdfast.v1.Cost
 	22, // 11: holdfast.v1.VM.checkpoints:type_name -> holdfast.v1.Checkpoints
 	18, // 12: holdfast.v1.VM.recovery:type_name -> holdfast.v1.Recovery
 	1,  // 13: holdfast.v1.Recovery.state:type_name -> holdfast.v1.Recovery.State
-	73, // 14: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
-	63, // 15: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
+	76, // 14: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
+	66, // 15: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
 	20, // 16: holdfast.v1.AddRecovery.bridges:type_name -> holdfast.v1.BridgeMap
-	64, // 17: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
+	67, // 17: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
 	2,  // 18: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
 	25, // 19: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
 	3,  // 20: holdfast.v1.Member.vote:type_name -> holdfast.v1.Member.Vote
-	65, // 21: holdfast.v1.Member.addresses:type_name -> holdfast.v1.Member.AddressesEntry
+	68, // 21: holdfast.v1.Member.addresses:type_name -> holdfast.v1.Member.AddressesEntry
 	48, // 22: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
-	53, // 23: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
-	53, // 24: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
-	53, // 25: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
+	56, // 23: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
+	56, // 24: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
+	56, // 25: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
 	36, // 26: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
-	54, // 27: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
-	54, // 28: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
-	55, // 29: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
-	54, // 30: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
+	57, // 27: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
+	57, // 28: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
+	58, // 29: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
+	57, // 30: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
 	42, // 31: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
-	54, // 32: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
+	57, // 32: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
 	43, // 33: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
-	50, // 34: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
-	37, // 35: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
-	44, // 36: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
-	45, // 37: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
-	46, // 38: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
-	47, // 39: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
-	27, // 40: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
-	16, // 41: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
-	29, // 42: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
-	32, // 43: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
-	34, // 44: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
-	19, // 45: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
-	53, // 46: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
-	53, // 47: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
-	53, // 48: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
-	53, // 49: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
-	53, // 50: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
-	39, // 51: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
-	48, // 52: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
-	49, // 53: holdfast.v1.DoRequest.protect_guest:type_name -> holdfast.v1.ProtectGuest
-	30, // 54: holdfast.v1.DoRequest.mute:type_name -> holdfast.v1.Mute
-	54, // 55: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
-	54, // 56: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
-	66, // 57: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
-	68, // 58: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
-	69, // 59: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
-	70, // 60: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
-	29, // 61: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
-	73, // 62: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
-	73, // 63: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
-	4,  // 64: holdfast.v1.Drill.state:type_name -> holdfast.v1.Drill.State
-	72, // 65: holdfast.v1.Drill.vms:type_name -> holdfast.v1.Drill.Interruption
-	5,  // 66: holdfast.v1.Drill.notification:type_name -> holdfast.v1.Drill.Notification
-	40, // 67: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
-	51, // 68: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
-	6,  // 69: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
-	52, // 70: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
-	33, // 71: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
-	35, // 72: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
-	41, // 73: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
-	73, // 74: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
-	7,  // 75: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
-	73, // 76: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
-	57, // 77: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
-	15, // 78: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
-	57, // 79: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
-	71, // 80: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
-	67, // 81: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	67, // 82: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	67, // 83: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	14, // 84: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
-	26, // 85: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
-	58, // 86: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
-	60, // 87: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
-	12, // 88: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
-	8,  // 89: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
-	10, // 90: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
-	15, // 91: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
-	56, // 92: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
-	59, // 93: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
-	61, // 94: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
-	13, // 95: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
-	9,  // 96: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
-	11, // 97: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
-	91, // [91:98] is the sub-list for method output_type
-	84, // [84:91] is the sub-list for method input_type
-	84, // [84:84] is the sub-list for extension type_name
-	84, // [84:84] is the sub-list for extension extendee
-	0,  // [0:84] is the sub-list for field type_name
+	53, // 34: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
+	50, // 35: holdfast.v1.DoRequest.create_vm:type_name -> holdfast.v1.CreateVM
+	51, // 36: holdfast.v1.DoRequest.change_disc:type_name -> holdfast.v1.ChangeDisc
+	52, // 37: holdfast.v1.DoRequest.reboot:type_name -> holdfast.v1.Reboot
+	56, // 38: holdfast.v1.DoRequest.delete_vm:type_name -> holdfast.v1.AboutVM
+	37, // 39: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
+	44, // 40: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
+	45, // 41: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
+	46, // 42: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
+	47, // 43: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
+	27, // 44: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
+	16, // 45: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
+	29, // 46: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
+	32, // 47: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
+	34, // 48: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
+	19, // 49: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
+	56, // 50: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
+	56, // 51: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
+	56, // 52: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
+	56, // 53: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
+	56, // 54: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
+	39, // 55: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
+	48, // 56: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
+	49, // 57: holdfast.v1.DoRequest.protect_guest:type_name -> holdfast.v1.ProtectGuest
+	30, // 58: holdfast.v1.DoRequest.mute:type_name -> holdfast.v1.Mute
+	57, // 59: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
+	57, // 60: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
+	69, // 61: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
+	71, // 62: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
+	72, // 63: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
+	73, // 64: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
+	29, // 65: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
+	76, // 66: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
+	76, // 67: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
+	4,  // 68: holdfast.v1.Drill.state:type_name -> holdfast.v1.Drill.State
+	75, // 69: holdfast.v1.Drill.vms:type_name -> holdfast.v1.Drill.Interruption
+	5,  // 70: holdfast.v1.Drill.notification:type_name -> holdfast.v1.Drill.Notification
+	40, // 71: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
+	54, // 72: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
+	6,  // 73: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
+	55, // 74: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
+	33, // 75: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
+	35, // 76: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
+	41, // 77: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
+	76, // 78: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
+	7,  // 79: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
+	76, // 80: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
+	60, // 81: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
+	15, // 82: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
+	60, // 83: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
+	74, // 84: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
+	70, // 85: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	70, // 86: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	70, // 87: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	14, // 88: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
+	26, // 89: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
+	61, // 90: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
+	63, // 91: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
+	12, // 92: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
+	8,  // 93: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
+	10, // 94: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
+	15, // 95: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
+	59, // 96: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
+	62, // 97: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
+	64, // 98: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
+	13, // 99: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
+	9,  // 100: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
+	11, // 101: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
+	95, // [95:102] is the sub-list for method output_type
+	88, // [88:95] is the sub-list for method input_type
+	88, // [88:88] is the sub-list for extension type_name
+	88, // [88:88] is the sub-list for extension extendee
+	0,  // [0:88] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_pool_proto_init() }
@@ -5974,6 +6305,10 @@ func file_holdfast_v1_pool_proto_init() {
 		(*DoRequest_DeclareDead)(nil),
 		(*DoRequest_ForceStart)(nil),
 		(*DoRequest_ImportVm)(nil),
+		(*DoRequest_CreateVm)(nil),
+		(*DoRequest_ChangeDisc)(nil),
+		(*DoRequest_Reboot)(nil),
+		(*DoRequest_DeleteVm)(nil),
 		(*DoRequest_Grow)(nil),
 		(*DoRequest_KeepCopy)(nil),
 		(*DoRequest_Backup)(nil),
@@ -6000,14 +6335,14 @@ func file_holdfast_v1_pool_proto_init() {
 	file_holdfast_v1_pool_proto_msgTypes[19].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[30].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[31].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[64].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[67].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_pool_proto_rawDesc), len(file_holdfast_v1_pool_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   65,
+			NumMessages:   68,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -31,6 +31,8 @@ func OfHost(h hypervisor.Hypervisor) Host {
 
 // Domain is what a domain can do besides hypervisor.Domain.
 type Domain struct {
+	Rebooter      hypervisor.Rebooter
+	DiscChanger   hypervisor.DiscChanger
 	DiskReporter  hypervisor.DiskReporter
 	CacheBypasser hypervisor.CacheBypasser
 }
@@ -38,13 +40,15 @@ type Domain struct {
 // FullDomain has all of them.
 type FullDomain interface {
 	hypervisor.Domain
+	hypervisor.Rebooter
+	hypervisor.DiscChanger
 	hypervisor.DiskReporter
 	hypervisor.CacheBypasser
 }
 
 // OfDomain returns the capabilities of d, which may be nil.
 func OfDomain(d hypervisor.Domain) Domain {
-	return Domain{as[hypervisor.DiskReporter](d), as[hypervisor.CacheBypasser](d)}
+	return Domain{as[hypervisor.Rebooter](d), as[hypervisor.DiscChanger](d), as[hypervisor.DiskReporter](d), as[hypervisor.CacheBypasser](d)}
 }
 
 // Source is a hypervisor.Source with its capabilities.

@@ -162,6 +162,7 @@ var (
 	CopySetAside       = define("copy-set-aside", Warning, "{member} had disks named {vm} that belong to another VM or pool, or to an earlier installation. Nothing was deleted: see {folder}, and any device that they were on.")
 	ChangeSetAside     = define("disk-change-set-aside", Warning, "{member} no longer holds a copy of {vm}. The disks there were modified from dom0, so they were not deleted: see {folder}.released on {member}.")
 	Remounted          = define("revived", Warning, "A disk error made the file system with the disk copies on {member} read-only. Holdfast has checked and remounted it. Check the disk.")
+	DiscNotChanged     = define("disc-not-changed", Warning, "{member} could not give {vm} its disc ({reason}). Fix that, and insert the disc again.")
 	ImportAbandoned    = define("import-abandoned", Normal, "The import of {vm} was not completed. Its files were removed.")
 	StorageHung        = define("storage-hung", Critical, "{vm} cannot start on any host, because its old instance on {member} may still write ({reason}). Restore the connection to the storage, or switch {member} off.")
 	WatchdogUnusable   = composed("watchdog-unusable", Critical, "A host is unfit for VMs on shared storage, because its watchdog does not work.")

@@ -74,7 +74,7 @@ var definitions = []struct {
 		{"holdfast_vm_backups_total", "counter", "vm result", "Backups on this host, `done` or `failed`"},
 		{"holdfast_vm_last_backup_timestamp_seconds", "gauge", "vm", "The point in time of the newest backup that this daemon has completed"},
 		{"holdfast_vm_restores_total", "counter", "vm result", "Restores on this host, `done` or `failed`"},
-		{"holdfast_imports_total", "counter", "result", "Imports to this host, `done` or `abandoned`"},
+		{"holdfast_imports_total", "counter", "result", "VMs imported to or created on this host, `done` or `abandoned`"},
 		{"holdfast_vm_recovery_point_age_seconds", "gauge", "vm host",
 			"The work that starting from the recovery copy would lose; `+Inf` without a usable copy. " +
 				"The VM's host and the recovery host report it, also without quorum. Absent for a stopped VM"},

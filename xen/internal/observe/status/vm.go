@@ -39,6 +39,11 @@ func (w *view) describeVM(i int) *v1.VM {
 			v.Disks = append(v.Disks, &v1.Disk{Name: d.Name, Bytes: uint64(d.Size)})
 		}
 	}
+	if spec := w.cfg.Inventory.Spec(c.VM); spec != nil && len(spec.CDDrives) > 0 {
+		if cd := spec.CDDrives[0]; cd.Target == "" || cd.Unavailable == nil { // a URL may have a password
+			v.Disc = new(cd.Target)
+		}
+	}
 	_, v.ConfigPending = n.PendingConfig(c.VM)
 	switch v.State {
 	case v1.VM_OFF:

@@ -87,6 +87,7 @@ type Manager struct {
 	imports     *importCommands
 	forget      *forgetCommand
 	config      *configCommands
+	disc        *discCommand
 	power       *powerCommands
 	moves       *moveCommands
 	grow        *growCommand
@@ -105,6 +106,8 @@ func New(cfg Config) *Manager {
 	cfg.Node.OnNotice(m.reverter.notice)
 	cfg.Cluster.OnRegister(m.reverter.afterBoot)
 	cluster.Handle(cfg.Cluster, methodDo, m.runner.answerForwarded)
+	cluster.Handle(cfg.Cluster, methodDisc, answerDisc)
+	cluster.Handle(cfg.Cluster, methodDelete, m.forget.answerDelete)
 	cluster.Handle(cfg.Cluster, methodJudge, m.runner.answerJudge)
 	cluster.Handle(cfg.Cluster, methodCheckGrowth, m.grow.answerCheckGrowth)
 	cluster.Handle(cfg.Cluster, methodHasDomain, m.protect.answerHasDomain)
@@ -121,6 +124,7 @@ func assemble(cfg Config) *Manager {
 	m.protect = &protectCommands{core: c, runner: m.runner, admission: m.admission}
 	m.imports = &importCommands{core: c, runner: m.runner, admission: m.admission, protect: m.protect, created: make(chan struct{}, 1)}
 	m.forget = &forgetCommand{core: c}
+	m.disc = &discCommand{core: c}
 	m.config = &configCommands{core: c, admission: m.admission}
 	m.power = &powerCommands{core: c, config: m.config}
 	m.moves = &moveCommands{core: c, admission: m.admission}

@@ -54,7 +54,7 @@ type Inventory struct {
 	shortOfMemory bool
 
 	capacity   capacity
-	needs      map[model.VMID]need
+	specs      map[model.VMID]parsed
 	balloons   bool // this host's toolstack does
 	unfit      []model.VMID
 	fitnessDue chan struct{}
@@ -78,7 +78,7 @@ type Member struct {
 func New(cfg Config) *Inventory {
 	inv := &Inventory{
 		cfg: cfg, node: cfg.Node, homes: map[homeKey]cluster.HomeState{},
-		needs: map[model.VMID]need{}, fitnessDue: make(chan struct{}, 1), checkDue: make(chan struct{}, 1), changed: func() {},
+		specs: map[model.VMID]parsed{}, fitnessDue: make(chan struct{}, 1), checkDue: make(chan struct{}, 1), changed: func() {},
 	}
 	cfg.Cluster.OnRequest(inv.answer)
 	cfg.Node.OnNotice(inv.notice)

@@ -31,7 +31,7 @@
 //
 //   - A write is not required after a reinstallation or the reuse of a volume has destroyed the last disk that had it durably.
 //   - force-start, fail-over and keep-copy give up the writes that the chosen copy lacks, discard-copy those of that copy which the
-//     VM's own lacks, and restore all of them. A command that says that nothing was changed gives up nothing.
+//     VM's own lacks, and restore and delete all of them. A command that says that nothing was changed gives up nothing.
 //   - After declare-dead, a VM may run on either side of a split brain. That ends 4 s after all members are back and no command is
 //     pending. The writes of both sides must still be kept, and a to-do must name a VM that runs without some, unless only a
 //     reinstalled machine has them.

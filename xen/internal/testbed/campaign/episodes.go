@@ -11,7 +11,7 @@ import (
 var episodes = []func(*author){
 	outage, outage, stopAndStart, stopAndStart, migrate, changeLevel, maintain, moveCopy, grow, changeDisks, editFromDom0, editFromDom0,
 	backUpAndRestore, forget, newVM, importVM, reinstall, reinstall, replaceMember, forceStart, overrideQuorum, recoveryCopy, loseSite, loseSite,
-	policies, settings, drill, upgrade,
+	createVM, deleteVM, reboot, policies, settings, drill, upgrade,
 }
 
 // outage has one or two faults, which may last until the pool replaces the host.
@@ -179,6 +179,29 @@ func importVM(a *author) {
 	a.add("export VM")
 	a.run(pick(a, a.hosts...), "import VM.xva --name VM --level %s --mac new", a.level())
 }
+
+func createVM(a *author) {
+	a.addVM()
+	a.createNew()
+	if a.chance(0.6) {
+		a.run("any", "disc VM %s", pick(a, "drivers.iso", "--eject"))
+	}
+}
+
+func (a *author) createNew() {
+	i := a.IntN(len(a.hosts))
+	a.run("any", "create VM --iso install.iso --disk 256K --memory 64M --level %s --on %s --second %s", a.level(), a.hosts[i], a.hosts[(i+1)%len(a.hosts)])
+}
+
+// deleteVM gives the name to a new VM, which must not see the old data.
+func deleteVM(a *author) {
+	a.run("any", "stop VM")
+	a.run("any", "delete VM --confirm VM")
+	a.wait(time.Millisecond, 3*time.Second)
+	a.createNew()
+}
+
+func reboot(a *author) { a.run("any", "reboot VM%s", pick(a, "", "", " --hard")) }
 
 // reinstall may hit a host that has the only current copy.
 func reinstall(a *author) {

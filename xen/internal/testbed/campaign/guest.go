@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"holdfast/xen/disk/nbd/nbdtest"
@@ -34,6 +35,7 @@ type guest struct {
 	end           context.CancelFunc
 	shutdown      context.Context // ends when it is asked to shut down, or ends
 	askToShutDown context.CancelFunc
+	reboots       bool // that request was one to reboot
 	random        *rand.Rand
 
 	started    time.Time // zero: it never ran
@@ -57,7 +59,7 @@ func (m *machine) newGuest(definition hypervisor.Definition, d *memory.Domain) e
 	g := &guest{m: m, vm: m.w.vm(definition.Name), domain: d, test: len(config["vif"]) == 0}
 	g.ctx, g.end = context.WithCancel(m.w.ctx)
 	g.shutdown, g.askToShutDown = context.WithCancel(g.ctx)
-	for i, disk := range config.Disks() {
+	for i, disk := range slices.DeleteFunc(config.Disks(), func(d xlcfg.Disk) bool { return d.CD }) {
 		socket := filepath.Join(m.folder, definition.Name+".disk")
 		if i > 0 {
 			socket += "-" + disk.Device
@@ -111,8 +113,11 @@ func (g *guest) run() {
 	}
 	if g.write() && g.awaitRunning() {
 		w.say("%s has shut down", g)
+		if g.end(); g.reboots {
+			g.domain.Reboot()
+			return
+		}
 		g.poweredOff = time.Now()
-		g.end()
 		_ = g.domain.PowerOff() // it cannot fail
 	}
 }

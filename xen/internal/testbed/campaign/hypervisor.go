@@ -105,6 +105,14 @@ func (d domain) PowerOff() error {
 	})
 }
 
+func (d domain) AskToReboot() error {
+	return d.h.call(func() error {
+		d.g.reboots = d.g.reboots || d.g.shutdown.Err() == nil // a guest that is shutting down ignores it
+		d.g.askToShutDown()
+		return nil
+	})
+}
+
 func (d domain) Destroy(ctx context.Context) error {
 	return d.h.call(func() error {
 		d.g.end()

@@ -40,6 +40,7 @@ export function vmPage({ status }, name) {
         vm.state === "OUT_OF_SERVICE" && actionButton(clear(), "Return to service", { class: "primary" }),
         vm.recovery?.failedOver && actionButton(actions.failBack(vm), "Fail back"),
         !off && vm.otherCopy && actionButton(actions.migrate(vm), `Migrate to ${vm.otherCopy}`),
+        !off && actionButton(actions.reboot(vm), "Reboot"),
         off ? actionButton(actions.start(vm), "Start", { class: "primary" }) : actionButton(actions.stop(vm), "Stop"),
         actionButton(mute(status, name), "Mute", { icon: "mute" }),
       ),
@@ -130,6 +131,7 @@ function settings(vm, status) {
     null,
     facts(
       disks.length > 0 && ["Disks", [h("div", null, disks), !vm.sharedDisk && actionButton(actions.grow(vm), "Grow", quiet)]],
+      vm.disc !== undefined && ["Disc", disc(vm)],
       [
         "Latency target",
         [
@@ -142,6 +144,15 @@ function settings(vm, status) {
       vm.startOrder > 0 && ["Start order", vm.startOrder],
     ),
   );
+}
+
+/** @param {API.VM} vm */
+function disc(vm) {
+  return [
+    h("span", { id: "disc", title: vm.disc }, vm.disc?.split("/").at(-1) || "None"),
+    actionButton(actions.insertDisc(vm), vm.disc ? "Change" : "Insert", quiet),
+    vm.disc && actionButton(actions.ejectDisc(vm), "Eject", quiet),
+  ];
 }
 
 /**
@@ -169,5 +180,6 @@ function commands({ name, recovery: copy, otherCopy, changedOn, divergedOn }) {
     copy && ["Remove its recovery copy:", "recovery", "remove", name],
     otherCopy !== "" && ["Start it from its second copy, even if that is outdated:", "force-start", name, "--on", otherCopy],
     ["Take it out of the pool, and keep its disks:", "forget", name],
+    ["Delete it with its disks:", "delete", name],
   );
 }
