@@ -136,6 +136,7 @@ type Role string
 const (
 	Launching Role = "launching" // it is being made, and has never run
 	Instance  Role = "instance"  // it runs the VM, or did
+	Rebooting Role = "rebooting" // it runs the VM, and was asked to shut down so that the VM boots again
 	Leaving   Role = "leaving"   // it ran the VM, and is being ended
 	Standby   Role = "twin"      // it is kept for the other home
 )

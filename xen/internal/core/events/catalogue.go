@@ -34,6 +34,7 @@ var notices = []*Kind{
 	notice(model.NoticeUnwritable, Critical, "{member} cannot write to its system disk, and stays out of the pool until it can: {detail}. Check that disk, or free some space on it."),
 	notice(model.NoticeForgotten, Normal, "{vm} is no longer protected. Its disks were not deleted."),
 	notice(model.NoticeRehomed, Normal, "The second copy of {vm} is now on {member}."),
+	notice(model.NoticeMigrating, Normal, "{vm} is migrating to {member} ({detail})."),
 	notice(model.NoticeMoving, Normal, "{vm} is moving to {member} to satisfy the placement rules: {detail}"),
 
 	notice(model.NoticeFaultCounted, Detail, "A fault was counted: {detail} of {about}.").flapping(),

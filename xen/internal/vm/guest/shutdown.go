@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"holdfast/engine/model"
+	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/node"
 )
@@ -21,13 +22,30 @@ func ShutdownTimeKey(id model.VMID) model.DocumentKey {
 }
 
 // shutDown performs an EffectShutdown.
-func (v *VM) shutDown(*model.Effect) {
-	if v.instance == nil {
+func (v *VM) shutDown(e *model.Effect) {
+	i, gen := v.instance, e.Gen
+	if i == nil {
 		return
 	}
-	v.shutdownAt, v.forcedOff, v.instance.shuttingDown = time.Now(), false, true
-	v.instance.remindShutdown()
-	v.applyShutdownTime()
+	ask := func() {
+		if v.instance == i {
+			v.shutdownAt, v.forcedOff, i.shuttingDown = time.Now(), false, true
+			i.remindShutdown()
+			v.applyShutdownTime()
+		}
+	}
+	if !e.Flags.Has(model.FlagOn) {
+		ask()
+		return
+	}
+	// The next daemon must not conclude that the guest's owner has switched it off.
+	i.role = hypervisor.Rebooting
+	v.worker.Add(func() {
+		if i.ctx.Err() == nil {
+			v.env.Failed("record that the guest is to boot again", i.Remember(hypervisor.Memory{VM: v.ID(), Role: hypervisor.Rebooting, Gen: gen}))
+		}
+		v.env.Node.Post(ask)
+	})
 }
 
 // remindEvery is how often a guest is asked to shut down. One that is booting forgets it, or has nobody yet who would act on it.
