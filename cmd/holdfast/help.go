@@ -11,7 +11,7 @@ import (
 var jobs = []struct{ title, commands string }{
 	{"Monitor the pool", "status events console doctor alert support"},
 	{"Manage VMs", "start stop reboot protect migrate config set grow disc create import move-copy forget delete"},
-	{"Maintain hosts", "maintain resume upgrade clear drill at"},
+	{"Maintain hosts", "maintain resume upgrade power-down clear drill at"},
 	{"Back up and recover", "backup restore recovery fail-back"},
 	{"Set up the pool", "init invite join settings address leave"},
 	{"Place VMs by policy", "policies apply apart place"},

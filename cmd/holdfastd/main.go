@@ -163,6 +163,9 @@ func (p places) work(ctx context.Context, c member.Config, log *slog.Logger) err
 		if inDom0() {
 			cfg.Reset = resetHost
 		}
+		if inDom0() && underSystemd() {
+			cfg.PowerOff = powerOffHost
+		}
 		if c.Disks.Folder != "" {
 			cfg.Disks = daemon.Disks{Folder: c.Disks.Folder, Sockets: p.run, Way: kernel.Way{}}
 		}

@@ -43,7 +43,8 @@ var maxBytes = byField(map[int]string{
 	32 << 10: `PoolSettings.values CreateVM.on CreateVM.second
 		AboutMember.member AddRecovery.on DiscardCopy.on DoRequest.confirm EventsRequest.about EventsRequest.after ForceStart.on
 		Import.second KeepCopy.on Migrate.to MoveCopy.from MoveCopy.to Mute.name PollRequest.after Protect.second ProtectGuest.on
-		ProtectGuest.second Set.name SupportRequest.member WaitRequest.after`,
+		ProtectGuest.second Set.name SupportRequest.member WaitRequest.after
+		PowerDown.except`,
 
 	// Files. They are parsed outside the loop, which gets only what the pool's log could store.
 	256 << 10: `Apply.file Configure.config Import.config Protect.config Restore.manifest`,

@@ -43,6 +43,7 @@ func Run(ctx context.Context, cfg Config) error {
 	d.notifier.Start()
 	d.remote.Start(d.node.Context())
 	go d.upgrade.Run()
+	go d.power.Run()
 	go d.history.Run()
 	if cfg.Started != nil {
 		cfg.Started(d)

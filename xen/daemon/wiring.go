@@ -25,6 +25,7 @@ import (
 	"holdfast/xen/internal/observe/watch"
 	"holdfast/xen/internal/ops/drill"
 	"holdfast/xen/internal/ops/manage"
+	"holdfast/xen/internal/ops/power"
 	"holdfast/xen/internal/ops/upgrade"
 	"holdfast/xen/internal/pool/cluster"
 	"holdfast/xen/internal/pool/copies"
@@ -64,6 +65,7 @@ type parts struct {
 	notifier    *notify.Notifier
 	upgrade     *upgrade.Coordinator
 	drill       *drill.Runner
+	power       *power.Controller
 	manager     *manage.Manager
 	remote      *remote.Server
 	diagnostics diagnostics
@@ -177,7 +179,7 @@ func (p *parts) openCluster(cfg *Config) (err error) {
 func (p *parts) openManagement(cfg *Config) {
 	p.inventory = inventory.New(inventory.Config{
 		Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Volumes: p.volumes,
-		Shared: p.shared, Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor, Screener: p.can.Screener,
+		Shared: p.shared, Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor, Screener: p.can.Screener, CPUMeter: p.can.CPUMeter,
 	})
 	p.copies = copies.New(copies.Config{Node: p.node, Cluster: p.cluster, Guests: p.guests})
 	p.rpo = rpo.New(rpo.Config{Node: p.node, Cluster: p.cluster, State: cfg.State})
@@ -186,6 +188,7 @@ func (p *parts) openManagement(cfg *Config) {
 		Node: p.node, Events: p.events, Metrics: p.metrics, Guests: p.guests, Cluster: p.cluster, Shared: p.shared,
 		Inventory: p.inventory, Placement: p.placement, RPO: p.rpo, Pool: cfg.Pool, Version: cfg.Version, Witness: cfg.Hypervisor == nil,
 		LastDrill: func() *v1.Drill { return p.drill.Last() },
+		PowerDown: func(s *v1.StatusResponse) { p.power.Describe(s) },
 	})
 	p.notifier = notify.New(notify.Config{
 		Checks: func(ctx context.Context) []string { return p.diagnostics.Findings(ctx) },
@@ -193,7 +196,7 @@ func (p *parts) openManagement(cfg *Config) {
 	})
 	p.openDisruptions(cfg)
 	p.manager = manage.New(manage.Config{
-		Upgrade: p.upgrade, Drill: p.drill, Copies: p.copies, Lister: p.can.Lister,
+		Upgrade: p.upgrade, Drill: p.drill, Copies: p.copies, Lister: p.can.Lister, Power: p.power, Pool: cfg.Pool,
 		Node: p.node, Events: p.events, Metrics: p.metrics, Breakpoints: &p.breakpoints, Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor,
 		Volumes: p.volumes, Guests: p.guests, Cluster: p.cluster, Inventory: p.inventory, Status: p.status, Boot: cfg.Boot,
 		Placement: p.placement, Shared: p.shared, GuestConfigs: guestconfig.Folder(cfg.GuestConfigs),
@@ -209,6 +212,10 @@ func (p *parts) openDisruptions(cfg *Config) {
 	p.upgrade = upgrade.New(upgrade.Config{
 		Node: p.node, Events: p.events, Cluster: p.cluster, Inventory: p.inventory, Status: p.status,
 		Version: cfg.Version, Boot: cfg.Boot, Installed: cfg.Installed, Restart: cfg.Restart,
+	})
+	p.power = power.New(power.Config{
+		Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Inventory: p.inventory, Placement: p.placement,
+		Boot: cfg.Boot, PowerOff: cfg.PowerOff,
 	})
 	p.drill = drill.New(drill.Config{
 		Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Upgrade: p.upgrade, Inventory: p.inventory,

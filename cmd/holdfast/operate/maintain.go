@@ -52,6 +52,9 @@ func (o *ordering) maintainUntilBoot(ctx context.Context, host string) error {
 	if host != "" && host != self {
 		return &Exit{exitUsage, fmt.Sprintf("--until-boot is for this machine, %s; run it on %s", self, host)}
 	}
+	if down, err := o.awaitPowerDown(ctx, status); down || err != nil {
+		return err
+	}
 	maintain := &v1.DoRequest{UntilBoot: true, Order: &v1.DoRequest_Maintain{Maintain: &v1.AboutMember{Member: self}}}
 	failure := o.order(ctx, maintain, moved(self))
 	if o.dryRun || o.noWait || ctx.Err() != nil {

@@ -75,7 +75,7 @@ func Commands(t Terminal) []*cobra.Command {
 	all = append(all, policiesCommand(t), apartCommand(t), applyCommand(t), placeCommand(t))
 	all = append(all, backupCommand(t), restoreCommand(t))
 	all = append(all, configCommand(t), addressCommand(t))
-	all = append(all, upgradeCommand(t), drillCommand(t))
+	all = append(all, upgradeCommand(t), drillCommand(t), powerDownCommand(t))
 	all = append(all, doctorCommand(t), supportCommand(t))
 	all = append(all, consoleCommand(t), accessCommand(t), loginCommand(t), logoutCommand(t))
 	for _, simple := range simpleOrders {

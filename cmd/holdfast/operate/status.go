@@ -24,7 +24,8 @@ func statusCommand(t Terminal) *cobra.Command {
 		Use:   "status [NAME]",
 		Short: "Show whether the pool can survive a host failure",
 		Long: `Shows whether the pool can survive a host failure, and the state of its VMs and members.
-With NAME, shows only that VM or member. For a VM at level ft, that includes what its protection costs.
+With NAME, shows only that VM or member, with its resources and load. For a VM at level ft, that includes what its
+protection costs.
 
 Exit codes: 0 redundant, 1 not redundant, 4 no quorum or no response.`,
 		Args: cobra.MaximumNArgs(1),
@@ -182,6 +183,9 @@ func (a *asking) print(s *v1.StatusResponse, whole bool) {
 		vms = append(vms, []string{v.Name, v.Level, host(v), copyOf(v), stateOf(v), withRecoveryNote(note(v), v)})
 	}
 	a.table(vms)
+	if !whole && len(s.Members) == 0 {
+		a.printVMResources(s.Vms[0])
+	}
 	if !whole && len(s.Vms) == 1 {
 		disks := [][]string{{"DISK", "SIZE"}}
 		for _, d := range s.Vms[0].Disks {
@@ -204,6 +208,9 @@ func (a *asking) print(s *v1.StatusResponse, whole bool) {
 	}
 	a.table(members)
 	a.printSites(s.Members)
+	if !whole && len(s.Members) == 1 {
+		a.printHostResources(s.Members[0], s.Vms)
+	}
 }
 
 // sentence says how one VM is.

@@ -80,6 +80,8 @@ type Member struct {
 	Installed func(context.Context) (string, error)
 	Restart   func()
 	Reset     func() error
+	// ShutDown is PowerOff of daemon.Config, from the next Start on.
+	ShutDown func() error
 	// Remote is that of daemon.Config, from the next Start on.
 	Remote daemon.Remote
 	// Hooks are those of daemon.Config, from the next Start on.
@@ -321,6 +323,7 @@ func (m *Member) begin() (ready chan struct{}) {
 	cfg := m.config()
 	cfg.Boot, cfg.Quiet, cfg.Hooks = m.Boot, m.Quiet, m.Hooks
 	cfg.Version, cfg.Installed, cfg.Restart, cfg.Reset = m.Version, m.Installed, m.Restart, m.Reset
+	cfg.PowerOff = m.ShutDown
 	if m.Host != nil {
 		cfg.Hypervisor = m.Host
 	}

@@ -184,7 +184,19 @@ declare namespace API {
     advice: string[];
     mutes: Muted[];
     lastDrill?: Drill;
+    powerDown?: PowerDownState;
   }
+  interface PowerDown {
+    except: string[];
+    cancel: boolean;
+  }
+  interface PowerDownState {
+    phase: PowerDownState_Phase;
+    author: string;
+    time?: string;
+    hosts: string[];
+  }
+  type PowerDownState_Phase = "PHASE_UNSPECIFIED" | "STOPPING_VMS" | "POWERING_OFF" | "AWAITING_HOSTS" | "STARTING_VMS";
   interface PoolSettings {
     failureDetectionMs?: number;
     values: Record<string, string>;
@@ -218,6 +230,10 @@ declare namespace API {
     checkpoints?: Checkpoints;
     offWithOneCopy: boolean;
     risk: string;
+    memoryBytes: string;
+    vcpus: number;
+    nics: NIC[];
+    cpuPercent?: number;
     group: string;
     startOrder: number;
     recovery?: Recovery;
@@ -264,6 +280,12 @@ declare namespace API {
     name: string;
     bytes: string;
   }
+  interface NIC {
+    number: number;
+    mac: string;
+    bridge: string;
+    vlan: string;
+  }
   interface Member {
     name: string;
     role: string;
@@ -276,6 +298,9 @@ declare namespace API {
     version: string;
     clones: string[];
     vote: Member_Vote;
+    cpus: number;
+    cpuPercent?: number;
+    diskFreeBytes?: string;
     site: string;
     capacityBytes: string;
     committedBytes: string;
@@ -337,6 +362,7 @@ declare namespace API {
     protectShared?: Protect;
     protectGuest?: ProtectGuest;
     mute?: Mute;
+    powerDown?: PowerDown;
     drill?: AboutMember;
     restartDaemon?: AboutMember;
   }

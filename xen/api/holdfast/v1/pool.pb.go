@@ -25,6 +25,61 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type PowerDownState_Phase int32
+
+const (
+	PowerDownState_PHASE_UNSPECIFIED PowerDownState_Phase = 0
+	PowerDownState_STOPPING_VMS      PowerDownState_Phase = 1
+	PowerDownState_POWERING_OFF      PowerDownState_Phase = 2 // the guests have ended, and the hosts power off or are off
+	PowerDownState_AWAITING_HOSTS    PowerDownState_Phase = 3 // a host has booted, and the VMs wait for the others
+	PowerDownState_STARTING_VMS      PowerDownState_Phase = 4
+)
+
+// Enum value maps for PowerDownState_Phase.
+var (
+	PowerDownState_Phase_name = map[int32]string{
+		0: "PHASE_UNSPECIFIED",
+		1: "STOPPING_VMS",
+		2: "POWERING_OFF",
+		3: "AWAITING_HOSTS",
+		4: "STARTING_VMS",
+	}
+	PowerDownState_Phase_value = map[string]int32{
+		"PHASE_UNSPECIFIED": 0,
+		"STOPPING_VMS":      1,
+		"POWERING_OFF":      2,
+		"AWAITING_HOSTS":    3,
+		"STARTING_VMS":      4,
+	}
+)
+
+func (x PowerDownState_Phase) Enum() *PowerDownState_Phase {
+	p := new(PowerDownState_Phase)
+	*p = x
+	return p
+}
+
+func (x PowerDownState_Phase) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (PowerDownState_Phase) Descriptor() protoreflect.EnumDescriptor {
+	return file_holdfast_v1_pool_proto_enumTypes[0].Descriptor()
+}
+
+func (PowerDownState_Phase) Type() protoreflect.EnumType {
+	return &file_holdfast_v1_pool_proto_enumTypes[0]
+}
+
+func (x PowerDownState_Phase) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use PowerDownState_Phase.Descriptor instead.
+func (PowerDownState_Phase) EnumDescriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{9, 0}
+}
+
 type VM_State int32
 
 const (
@@ -79,11 +134,11 @@ func (x VM_State) String() string {
 }
 
 func (VM_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[0].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[1].Descriptor()
 }
 
 func (VM_State) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[0]
+	return &file_holdfast_v1_pool_proto_enumTypes[1]
 }
 
 func (x VM_State) Number() protoreflect.EnumNumber {
@@ -92,7 +147,7 @@ func (x VM_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use VM_State.Descriptor instead.
 func (VM_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{9, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{11, 0}
 }
 
 type Recovery_State int32
@@ -140,11 +195,11 @@ func (x Recovery_State) String() string {
 }
 
 func (Recovery_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[1].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[2].Descriptor()
 }
 
 func (Recovery_State) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[1]
+	return &file_holdfast_v1_pool_proto_enumTypes[2]
 }
 
 func (x Recovery_State) Number() protoreflect.EnumNumber {
@@ -153,7 +208,7 @@ func (x Recovery_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Recovery_State.Descriptor instead.
 func (Recovery_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{10, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{12, 0}
 }
 
 type Member_State int32
@@ -195,11 +250,11 @@ func (x Member_State) String() string {
 }
 
 func (Member_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[2].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[3].Descriptor()
 }
 
 func (Member_State) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[2]
+	return &file_holdfast_v1_pool_proto_enumTypes[3]
 }
 
 func (x Member_State) Number() protoreflect.EnumNumber {
@@ -208,7 +263,7 @@ func (x Member_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Member_State.Descriptor instead.
 func (Member_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{16, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{19, 0}
 }
 
 type Member_Vote int32
@@ -247,11 +302,11 @@ func (x Member_Vote) String() string {
 }
 
 func (Member_Vote) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[3].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[4].Descriptor()
 }
 
 func (Member_Vote) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[3]
+	return &file_holdfast_v1_pool_proto_enumTypes[4]
 }
 
 func (x Member_Vote) Number() protoreflect.EnumNumber {
@@ -260,7 +315,7 @@ func (x Member_Vote) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Member_Vote.Descriptor instead.
 func (Member_Vote) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{16, 1}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{19, 1}
 }
 
 type Drill_State int32
@@ -302,11 +357,11 @@ func (x Drill_State) String() string {
 }
 
 func (Drill_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[4].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[5].Descriptor()
 }
 
 func (Drill_State) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[4]
+	return &file_holdfast_v1_pool_proto_enumTypes[5]
 }
 
 func (x Drill_State) Number() protoreflect.EnumNumber {
@@ -315,7 +370,7 @@ func (x Drill_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Drill_State.Descriptor instead.
 func (Drill_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{30, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{33, 0}
 }
 
 type Drill_Notification int32
@@ -354,11 +409,11 @@ func (x Drill_Notification) String() string {
 }
 
 func (Drill_Notification) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[5].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[6].Descriptor()
 }
 
 func (Drill_Notification) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[5]
+	return &file_holdfast_v1_pool_proto_enumTypes[6]
 }
 
 func (x Drill_Notification) Number() protoreflect.EnumNumber {
@@ -367,7 +422,7 @@ func (x Drill_Notification) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Drill_Notification.Descriptor instead.
 func (Drill_Notification) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{30, 1}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{33, 1}
 }
 
 type DoResponse_State int32
@@ -412,11 +467,11 @@ func (x DoResponse_State) String() string {
 }
 
 func (DoResponse_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[6].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[7].Descriptor()
 }
 
 func (DoResponse_State) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[6]
+	return &file_holdfast_v1_pool_proto_enumTypes[7]
 }
 
 func (x DoResponse_State) Number() protoreflect.EnumNumber {
@@ -425,7 +480,7 @@ func (x DoResponse_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DoResponse_State.Descriptor instead.
 func (DoResponse_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{51, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{54, 0}
 }
 
 type Event_Weight int32
@@ -467,11 +522,11 @@ func (x Event_Weight) String() string {
 }
 
 func (Event_Weight) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[7].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[8].Descriptor()
 }
 
 func (Event_Weight) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[7]
+	return &file_holdfast_v1_pool_proto_enumTypes[8]
 }
 
 func (x Event_Weight) Number() protoreflect.EnumNumber {
@@ -480,7 +535,7 @@ func (x Event_Weight) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Weight.Descriptor instead.
 func (Event_Weight) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{52, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{55, 0}
 }
 
 type HaltRequest struct {
@@ -805,9 +860,10 @@ type StatusResponse struct {
 	Policies            *Policies `protobuf:"bytes,35,opt,name=policies,proto3" json:"policies,omitempty"`                          // absent if none are set
 	BrokenRules         []string  `protobuf:"bytes,36,rep,name=broken_rules,json=brokenRules,proto3" json:"broken_rules,omitempty"` // the policies that do not hold now, as sentences; to_do has them too
 	// Recommendations that are not urgent, such as to set up notifications. Unlike to_do, they affect no metric.
-	Advice        []string `protobuf:"bytes,70,rep,name=advice,proto3" json:"advice,omitempty"`
-	Mutes         []*Muted `protobuf:"bytes,71,rep,name=mutes,proto3" json:"mutes,omitempty"`                          // those that are in effect
-	LastDrill     *Drill   `protobuf:"bytes,72,opt,name=last_drill,json=lastDrill,proto3" json:"last_drill,omitempty"` // absent if there has been none
+	Advice        []string        `protobuf:"bytes,70,rep,name=advice,proto3" json:"advice,omitempty"`
+	Mutes         []*Muted        `protobuf:"bytes,71,rep,name=mutes,proto3" json:"mutes,omitempty"`                           // those that are in effect
+	LastDrill     *Drill          `protobuf:"bytes,72,opt,name=last_drill,json=lastDrill,proto3" json:"last_drill,omitempty"`  // absent if there has been none
+	PowerDown     *PowerDownState `protobuf:"bytes,140,opt,name=power_down,json=powerDown,proto3" json:"power_down,omitempty"` // absent unless one is in progress; summary then says how far it is
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -968,6 +1024,137 @@ func (x *StatusResponse) GetLastDrill() *Drill {
 	return nil
 }
 
+func (x *StatusResponse) GetPowerDown() *PowerDownState {
+	if x != nil {
+		return x.PowerDown
+	}
+	return nil
+}
+
+// PowerDown shuts all VMs down in reverse start order, and then powers the hosts off. When those have booted again, the VMs that ran
+// are started. It needs an administrator, and the pool's name in DoRequest.confirm, or "pool" if it has none.
+// DoRequest.shutdown_seconds applies to each guest. StatusResponse.power_down has the progress.
+type PowerDown struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Except        []string               `protobuf:"bytes,1,rep,name=except,proto3" json:"except,omitempty"`  // hosts that stay on, as the witness always does
+	Cancel        bool                   `protobuf:"varint,2,opt,name=cancel,proto3" json:"cancel,omitempty"` // end the power-down instead, and start the VMs without waiting for any host; it needs no confirmation
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PowerDown) Reset() {
+	*x = PowerDown{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PowerDown) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PowerDown) ProtoMessage() {}
+
+func (x *PowerDown) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PowerDown.ProtoReflect.Descriptor instead.
+func (*PowerDown) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *PowerDown) GetExcept() []string {
+	if x != nil {
+		return x.Except
+	}
+	return nil
+}
+
+func (x *PowerDown) GetCancel() bool {
+	if x != nil {
+		return x.Cancel
+	}
+	return false
+}
+
+// PowerDownState is a power-down that is in progress.
+type PowerDownState struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Phase         PowerDownState_Phase   `protobuf:"varint,1,opt,name=phase,proto3,enum=holdfast.v1.PowerDownState_Phase" json:"phase,omitempty"`
+	Author        string                 `protobuf:"bytes,2,opt,name=author,proto3" json:"author,omitempty"`
+	Time          *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=time,proto3" json:"time,omitempty"`   // of the command
+	Hosts         []string               `protobuf:"bytes,4,rep,name=hosts,proto3" json:"hosts,omitempty"` // those that power off; empty once the VMs no longer wait for them
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PowerDownState) Reset() {
+	*x = PowerDownState{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PowerDownState) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PowerDownState) ProtoMessage() {}
+
+func (x *PowerDownState) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PowerDownState.ProtoReflect.Descriptor instead.
+func (*PowerDownState) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *PowerDownState) GetPhase() PowerDownState_Phase {
+	if x != nil {
+		return x.Phase
+	}
+	return PowerDownState_PHASE_UNSPECIFIED
+}
+
+func (x *PowerDownState) GetAuthor() string {
+	if x != nil {
+		return x.Author
+	}
+	return ""
+}
+
+func (x *PowerDownState) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *PowerDownState) GetHosts() []string {
+	if x != nil {
+		return x.Hosts
+	}
+	return nil
+}
+
 // PoolSettings are the same on all members. As an operation, it changes the fields that are set, and needs an administrator.
 type PoolSettings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -984,7 +1171,7 @@ type PoolSettings struct {
 
 func (x *PoolSettings) Reset() {
 	*x = PoolSettings{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[8]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -996,7 +1183,7 @@ func (x *PoolSettings) String() string {
 func (*PoolSettings) ProtoMessage() {}
 
 func (x *PoolSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[8]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1009,7 +1196,7 @@ func (x *PoolSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolSettings.ProtoReflect.Descriptor instead.
 func (*PoolSettings) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{8}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PoolSettings) GetFailureDetectionMs() uint32 {
@@ -1070,7 +1257,12 @@ type VM struct {
 	// It is off, and fewer than two of its copies are reachable and in sync. A VM that runs has the state ONE_COPY instead.
 	OffWithOneCopy bool `protobuf:"varint,24,opt,name=off_with_one_copy,json=offWithOneCopy,proto3" json:"off_with_one_copy,omitempty"`
 	// A sentence that says why the loss of a host would cost it more than its level allows, although it has both copies.
-	Risk          string    `protobuf:"bytes,25,opt,name=risk,proto3" json:"risk,omitempty"`
+	Risk string `protobuf:"bytes,25,opt,name=risk,proto3" json:"risk,omitempty"`
+	// What its current configuration gives it. 0: not known.
+	MemoryBytes   uint64    `protobuf:"varint,140,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
+	Vcpus         uint32    `protobuf:"varint,141,opt,name=vcpus,proto3" json:"vcpus,omitempty"`
+	Nics          []*NIC    `protobuf:"bytes,142,rep,name=nics,proto3" json:"nics,omitempty"`
+	CpuPercent    *uint32   `protobuf:"varint,143,opt,name=cpu_percent,json=cpuPercent,proto3,oneof" json:"cpu_percent,omitempty"` // how busy its vCPUs were on average, over ten seconds; absent if its host has not measured that
 	Group         string    `protobuf:"bytes,35,opt,name=group,proto3" json:"group,omitempty"`
 	StartOrder    uint32    `protobuf:"varint,36,opt,name=start_order,json=startOrder,proto3" json:"start_order,omitempty"`          // its own, or that of its group; 0: none
 	Recovery      *Recovery `protobuf:"bytes,30,opt,name=recovery,proto3" json:"recovery,omitempty"`                                 // only if it has a recovery copy
@@ -1081,7 +1273,7 @@ type VM struct {
 
 func (x *VM) Reset() {
 	*x = VM{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[9]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1093,7 +1285,7 @@ func (x *VM) String() string {
 func (*VM) ProtoMessage() {}
 
 func (x *VM) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[9]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1106,7 +1298,7 @@ func (x *VM) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VM.ProtoReflect.Descriptor instead.
 func (*VM) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{9}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *VM) GetName() string {
@@ -1298,6 +1490,34 @@ func (x *VM) GetRisk() string {
 	return ""
 }
 
+func (x *VM) GetMemoryBytes() uint64 {
+	if x != nil {
+		return x.MemoryBytes
+	}
+	return 0
+}
+
+func (x *VM) GetVcpus() uint32 {
+	if x != nil {
+		return x.Vcpus
+	}
+	return 0
+}
+
+func (x *VM) GetNics() []*NIC {
+	if x != nil {
+		return x.Nics
+	}
+	return nil
+}
+
+func (x *VM) GetCpuPercent() uint32 {
+	if x != nil && x.CpuPercent != nil {
+		return *x.CpuPercent
+	}
+	return 0
+}
+
 func (x *VM) GetGroup() string {
 	if x != nil {
 		return x.Group
@@ -1345,7 +1565,7 @@ type Recovery struct {
 
 func (x *Recovery) Reset() {
 	*x = Recovery{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[10]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1357,7 +1577,7 @@ func (x *Recovery) String() string {
 func (*Recovery) ProtoMessage() {}
 
 func (x *Recovery) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[10]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1370,7 +1590,7 @@ func (x *Recovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovery.ProtoReflect.Descriptor instead.
 func (*Recovery) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{10}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Recovery) GetState() Recovery_State {
@@ -1443,7 +1663,7 @@ type AddRecovery struct {
 
 func (x *AddRecovery) Reset() {
 	*x = AddRecovery{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[11]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1455,7 +1675,7 @@ func (x *AddRecovery) String() string {
 func (*AddRecovery) ProtoMessage() {}
 
 func (x *AddRecovery) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[11]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1468,7 +1688,7 @@ func (x *AddRecovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddRecovery.ProtoReflect.Descriptor instead.
 func (*AddRecovery) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{11}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *AddRecovery) GetVm() string {
@@ -1516,7 +1736,7 @@ type BridgeMap struct {
 
 func (x *BridgeMap) Reset() {
 	*x = BridgeMap{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[12]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1528,7 +1748,7 @@ func (x *BridgeMap) String() string {
 func (*BridgeMap) ProtoMessage() {}
 
 func (x *BridgeMap) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[12]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1541,7 +1761,7 @@ func (x *BridgeMap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BridgeMap.ProtoReflect.Descriptor instead.
 func (*BridgeMap) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{12}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *BridgeMap) GetNames() map[string]string {
@@ -1572,7 +1792,7 @@ type Cost struct {
 
 func (x *Cost) Reset() {
 	*x = Cost{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[13]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1584,7 +1804,7 @@ func (x *Cost) String() string {
 func (*Cost) ProtoMessage() {}
 
 func (x *Cost) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[13]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1597,7 +1817,7 @@ func (x *Cost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cost.ProtoReflect.Descriptor instead.
 func (*Cost) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{13}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Cost) GetPauseMs() float64 {
@@ -1670,7 +1890,7 @@ type Checkpoints struct {
 
 func (x *Checkpoints) Reset() {
 	*x = Checkpoints{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[14]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1682,7 +1902,7 @@ func (x *Checkpoints) String() string {
 func (*Checkpoints) ProtoMessage() {}
 
 func (x *Checkpoints) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[14]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1695,7 +1915,7 @@ func (x *Checkpoints) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checkpoints.ProtoReflect.Descriptor instead.
 func (*Checkpoints) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{14}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Checkpoints) GetMethod() string {
@@ -1730,7 +1950,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[15]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1742,7 +1962,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[15]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1755,7 +1975,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{15}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Disk) GetName() string {
@@ -1772,6 +1992,75 @@ func (x *Disk) GetBytes() uint64 {
 	return 0
 }
 
+// NIC is one network interface of a VM. A field is empty if the configuration does not set it.
+type NIC struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Number        uint32                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"` // within the guest
+	Mac           string                 `protobuf:"bytes,2,opt,name=mac,proto3" json:"mac,omitempty"`
+	Bridge        string                 `protobuf:"bytes,3,opt,name=bridge,proto3" json:"bridge,omitempty"`
+	Vlan          string                 `protobuf:"bytes,4,opt,name=vlan,proto3" json:"vlan,omitempty"` // as in xl-network-configuration(5)
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NIC) Reset() {
+	*x = NIC{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NIC) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NIC) ProtoMessage() {}
+
+func (x *NIC) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NIC.ProtoReflect.Descriptor instead.
+func (*NIC) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *NIC) GetNumber() uint32 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *NIC) GetMac() string {
+	if x != nil {
+		return x.Mac
+	}
+	return ""
+}
+
+func (x *NIC) GetBridge() string {
+	if x != nil {
+		return x.Bridge
+	}
+	return ""
+}
+
+func (x *NIC) GetVlan() string {
+	if x != nil {
+		return x.Vlan
+	}
+	return ""
+}
+
 // Member is a host or the witness.
 type Member struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -1786,6 +2075,9 @@ type Member struct {
 	Version        string                 `protobuf:"bytes,9,opt,name=version,proto3" json:"version,omitempty"`                                 // of its daemon
 	Clones         []string               `protobuf:"bytes,10,rep,name=clones,proto3" json:"clones,omitempty"`                                  // IP addresses of other machines that have its key, and are refused
 	Vote           Member_Vote            `protobuf:"varint,11,opt,name=vote,proto3,enum=holdfast.v1.Member_Vote" json:"vote,omitempty"`
+	Cpus           uint32                 `protobuf:"varint,140,opt,name=cpus,proto3" json:"cpus,omitempty"`                                                // of a host; 0: not known
+	CpuPercent     *uint32                `protobuf:"varint,141,opt,name=cpu_percent,json=cpuPercent,proto3,oneof" json:"cpu_percent,omitempty"`            // how busy all domains, with dom0, kept them on average, over ten seconds
+	DiskFreeBytes  *uint64                `protobuf:"varint,142,opt,name=disk_free_bytes,json=diskFreeBytes,proto3,oneof" json:"disk_free_bytes,omitempty"` // in the folder for copies of disks
 	Site           string                 `protobuf:"bytes,35,opt,name=site,proto3" json:"site,omitempty"`
 	CapacityBytes  uint64                 `protobuf:"varint,36,opt,name=capacity_bytes,json=capacityBytes,proto3" json:"capacity_bytes,omitempty"`                                             // the memory that the pool's VMs may take on a host; 0: not known, and not limited
 	CommittedBytes uint64                 `protobuf:"varint,37,opt,name=committed_bytes,json=committedBytes,proto3" json:"committed_bytes,omitempty"`                                          // how much of that they use, or have reserved for a failover
@@ -1800,7 +2092,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[16]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1812,7 +2104,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[16]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1825,7 +2117,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{16}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Member) GetName() string {
@@ -1905,6 +2197,27 @@ func (x *Member) GetVote() Member_Vote {
 	return Member_VOTE_UNSPECIFIED
 }
 
+func (x *Member) GetCpus() uint32 {
+	if x != nil {
+		return x.Cpus
+	}
+	return 0
+}
+
+func (x *Member) GetCpuPercent() uint32 {
+	if x != nil && x.CpuPercent != nil {
+		return *x.CpuPercent
+	}
+	return 0
+}
+
+func (x *Member) GetDiskFreeBytes() uint64 {
+	if x != nil && x.DiskFreeBytes != nil {
+		return *x.DiskFreeBytes
+	}
+	return 0
+}
+
 func (x *Member) GetSite() string {
 	if x != nil {
 		return x.Site
@@ -1965,7 +2278,7 @@ type Link struct {
 
 func (x *Link) Reset() {
 	*x = Link{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1977,7 +2290,7 @@ func (x *Link) String() string {
 func (*Link) ProtoMessage() {}
 
 func (x *Link) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1990,7 +2303,7 @@ func (x *Link) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Link.ProtoReflect.Descriptor instead.
 func (*Link) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{17}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Link) GetName() string {
@@ -2026,7 +2339,7 @@ type DoRequest struct {
 	UntilBoot bool `protobuf:"varint,7,opt,name=until_boot,json=untilBoot,proto3" json:"until_boot,omitempty"`
 	// For forget: release a disk that is out of date. For protect: accept a disk that was out of date when it was released.
 	Force bool `protobuf:"varint,8,opt,name=force,proto3" json:"force,omitempty"`
-	// For stop: how long the guest may take to shut down before it is destroyed. The default is one minute.
+	// For stop and power_down: how long the guest may take to shut down before it is destroyed. The default is one minute.
 	ShutdownSeconds *uint32 `protobuf:"varint,9,opt,name=shutdown_seconds,json=shutdownSeconds,proto3,oneof" json:"shutdown_seconds,omitempty"`
 	// Types that are valid to be assigned to Order:
 	//
@@ -2067,6 +2380,7 @@ type DoRequest struct {
 	//	*DoRequest_ProtectShared
 	//	*DoRequest_ProtectGuest
 	//	*DoRequest_Mute
+	//	*DoRequest_PowerDown
 	//	*DoRequest_Drill
 	//	*DoRequest_RestartDaemon
 	Order         isDoRequest_Order `protobuf_oneof:"order"`
@@ -2076,7 +2390,7 @@ type DoRequest struct {
 
 func (x *DoRequest) Reset() {
 	*x = DoRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2088,7 +2402,7 @@ func (x *DoRequest) String() string {
 func (*DoRequest) ProtoMessage() {}
 
 func (x *DoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2101,7 +2415,7 @@ func (x *DoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DoRequest.ProtoReflect.Descriptor instead.
 func (*DoRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{18}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DoRequest) GetOrderId() string {
@@ -2507,6 +2821,15 @@ func (x *DoRequest) GetMute() *Mute {
 	return nil
 }
 
+func (x *DoRequest) GetPowerDown() *PowerDown {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_PowerDown); ok {
+			return x.PowerDown
+		}
+	}
+	return nil
+}
+
 func (x *DoRequest) GetDrill() *AboutMember {
 	if x != nil {
 		if x, ok := x.Order.(*DoRequest_Drill); ok {
@@ -2688,6 +3011,10 @@ type DoRequest_Mute struct {
 	Mute *Mute `protobuf:"bytes,71,opt,name=mute,proto3,oneof"`
 }
 
+type DoRequest_PowerDown struct {
+	PowerDown *PowerDown `protobuf:"bytes,140,opt,name=power_down,json=powerDown,proto3,oneof"`
+}
+
 type DoRequest_Drill struct {
 	// Reset a host, as a power cut would, to rehearse its failure. It needs confirm, and Member.boot in expect, so that a repeated
 	// request cannot reset it again. A dry run says what each VM would notice. StatusResponse.last_drill has progress and result.
@@ -2774,6 +3101,8 @@ func (*DoRequest_ProtectGuest) isDoRequest_Order() {}
 
 func (*DoRequest_Mute) isDoRequest_Order() {}
 
+func (*DoRequest_PowerDown) isDoRequest_Order() {}
+
 func (*DoRequest_Drill) isDoRequest_Order() {}
 
 func (*DoRequest_RestartDaemon) isDoRequest_Order() {}
@@ -2795,7 +3124,7 @@ type Set struct {
 
 func (x *Set) Reset() {
 	*x = Set{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2807,7 +3136,7 @@ func (x *Set) String() string {
 func (*Set) ProtoMessage() {}
 
 func (x *Set) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2820,7 +3149,7 @@ func (x *Set) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Set.ProtoReflect.Descriptor instead.
 func (*Set) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{19}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Set) GetName() string {
@@ -2865,7 +3194,7 @@ type Policies struct {
 
 func (x *Policies) Reset() {
 	*x = Policies{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2877,7 +3206,7 @@ func (x *Policies) String() string {
 func (*Policies) ProtoMessage() {}
 
 func (x *Policies) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2890,7 +3219,7 @@ func (x *Policies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Policies.ProtoReflect.Descriptor instead.
 func (*Policies) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{20}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Policies) GetHosts() map[string]*Policies_Settings {
@@ -2940,7 +3269,7 @@ type Apart struct {
 
 func (x *Apart) Reset() {
 	*x = Apart{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2952,7 +3281,7 @@ func (x *Apart) String() string {
 func (*Apart) ProtoMessage() {}
 
 func (x *Apart) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2965,7 +3294,7 @@ func (x *Apart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Apart.ProtoReflect.Descriptor instead.
 func (*Apart) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{21}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Apart) GetVms() []string {
@@ -3001,7 +3330,7 @@ type Mute struct {
 
 func (x *Mute) Reset() {
 	*x = Mute{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3013,7 +3342,7 @@ func (x *Mute) String() string {
 func (*Mute) ProtoMessage() {}
 
 func (x *Mute) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3026,7 +3355,7 @@ func (x *Mute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mute.ProtoReflect.Descriptor instead.
 func (*Mute) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{22}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Mute) GetName() string {
@@ -3063,7 +3392,7 @@ type Muted struct {
 
 func (x *Muted) Reset() {
 	*x = Muted{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3075,7 +3404,7 @@ func (x *Muted) String() string {
 func (*Muted) ProtoMessage() {}
 
 func (x *Muted) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3088,7 +3417,7 @@ func (x *Muted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Muted.ProtoReflect.Descriptor instead.
 func (*Muted) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{23}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Muted) GetName() string {
@@ -3131,7 +3460,7 @@ type Apply struct {
 
 func (x *Apply) Reset() {
 	*x = Apply{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3143,7 +3472,7 @@ func (x *Apply) String() string {
 func (*Apply) ProtoMessage() {}
 
 func (x *Apply) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3156,7 +3485,7 @@ func (x *Apply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Apply.ProtoReflect.Descriptor instead.
 func (*Apply) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{24}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Apply) GetFile() string {
@@ -3192,7 +3521,7 @@ type PolicyPlan struct {
 
 func (x *PolicyPlan) Reset() {
 	*x = PolicyPlan{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3204,7 +3533,7 @@ func (x *PolicyPlan) String() string {
 func (*PolicyPlan) ProtoMessage() {}
 
 func (x *PolicyPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3217,7 +3546,7 @@ func (x *PolicyPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyPlan.ProtoReflect.Descriptor instead.
 func (*PolicyPlan) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{25}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *PolicyPlan) GetChanges() []string {
@@ -3254,7 +3583,7 @@ type Place struct {
 
 func (x *Place) Reset() {
 	*x = Place{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3266,7 +3595,7 @@ func (x *Place) String() string {
 func (*Place) ProtoMessage() {}
 
 func (x *Place) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3279,7 +3608,7 @@ func (x *Place) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Place.ProtoReflect.Descriptor instead.
 func (*Place) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{26}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Place) GetVm() string {
@@ -3321,7 +3650,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3333,7 +3662,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3346,7 +3675,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{27}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Placement) GetRunsOn() string {
@@ -3375,7 +3704,7 @@ type Migrate struct {
 
 func (x *Migrate) Reset() {
 	*x = Migrate{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3387,7 +3716,7 @@ func (x *Migrate) String() string {
 func (*Migrate) ProtoMessage() {}
 
 func (x *Migrate) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3400,7 +3729,7 @@ func (x *Migrate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Migrate.ProtoReflect.Descriptor instead.
 func (*Migrate) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{28}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Migrate) GetVm() string {
@@ -3430,7 +3759,7 @@ type Grow struct {
 
 func (x *Grow) Reset() {
 	*x = Grow{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3442,7 +3771,7 @@ func (x *Grow) String() string {
 func (*Grow) ProtoMessage() {}
 
 func (x *Grow) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3455,7 +3784,7 @@ func (x *Grow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grow.ProtoReflect.Descriptor instead.
 func (*Grow) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{29}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Grow) GetVm() string {
@@ -3501,7 +3830,7 @@ type Drill struct {
 
 func (x *Drill) Reset() {
 	*x = Drill{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3513,7 +3842,7 @@ func (x *Drill) String() string {
 func (*Drill) ProtoMessage() {}
 
 func (x *Drill) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3526,7 +3855,7 @@ func (x *Drill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drill.ProtoReflect.Descriptor instead.
 func (*Drill) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{30}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Drill) GetHost() string {
@@ -3641,7 +3970,7 @@ type Configure struct {
 
 func (x *Configure) Reset() {
 	*x = Configure{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3653,7 +3982,7 @@ func (x *Configure) String() string {
 func (*Configure) ProtoMessage() {}
 
 func (x *Configure) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3666,7 +3995,7 @@ func (x *Configure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Configure.ProtoReflect.Descriptor instead.
 func (*Configure) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{31}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Configure) GetVm() string {
@@ -3758,7 +4087,7 @@ type NewDisk struct {
 
 func (x *NewDisk) Reset() {
 	*x = NewDisk{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3770,7 +4099,7 @@ func (x *NewDisk) String() string {
 func (*NewDisk) ProtoMessage() {}
 
 func (x *NewDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3783,7 +4112,7 @@ func (x *NewDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewDisk.ProtoReflect.Descriptor instead.
 func (*NewDisk) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{32}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *NewDisk) GetName() string {
@@ -3820,7 +4149,7 @@ type Configuration struct {
 
 func (x *Configuration) Reset() {
 	*x = Configuration{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3832,7 +4161,7 @@ func (x *Configuration) String() string {
 func (*Configuration) ProtoMessage() {}
 
 func (x *Configuration) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3845,7 +4174,7 @@ func (x *Configuration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Configuration.ProtoReflect.Descriptor instead.
 func (*Configuration) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{33}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Configuration) GetCurrent() string {
@@ -3888,7 +4217,7 @@ type MoveCopy struct {
 
 func (x *MoveCopy) Reset() {
 	*x = MoveCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3900,7 +4229,7 @@ func (x *MoveCopy) String() string {
 func (*MoveCopy) ProtoMessage() {}
 
 func (x *MoveCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3913,7 +4242,7 @@ func (x *MoveCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveCopy.ProtoReflect.Descriptor instead.
 func (*MoveCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{34}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *MoveCopy) GetVm() string {
@@ -3948,7 +4277,7 @@ type ForceStart struct {
 
 func (x *ForceStart) Reset() {
 	*x = ForceStart{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3960,7 +4289,7 @@ func (x *ForceStart) String() string {
 func (*ForceStart) ProtoMessage() {}
 
 func (x *ForceStart) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3973,7 +4302,7 @@ func (x *ForceStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceStart.ProtoReflect.Descriptor instead.
 func (*ForceStart) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{35}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ForceStart) GetVm() string {
@@ -4001,7 +4330,7 @@ type KeepCopy struct {
 
 func (x *KeepCopy) Reset() {
 	*x = KeepCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4013,7 +4342,7 @@ func (x *KeepCopy) String() string {
 func (*KeepCopy) ProtoMessage() {}
 
 func (x *KeepCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4026,7 +4355,7 @@ func (x *KeepCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepCopy.ProtoReflect.Descriptor instead.
 func (*KeepCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{36}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *KeepCopy) GetVm() string {
@@ -4055,7 +4384,7 @@ type Backup struct {
 
 func (x *Backup) Reset() {
 	*x = Backup{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4067,7 +4396,7 @@ func (x *Backup) String() string {
 func (*Backup) ProtoMessage() {}
 
 func (x *Backup) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4080,7 +4409,7 @@ func (x *Backup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backup.ProtoReflect.Descriptor instead.
 func (*Backup) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{37}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Backup) GetVm() string {
@@ -4109,7 +4438,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4121,7 +4450,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4134,7 +4463,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{38}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Restore) GetVm() string {
@@ -4162,7 +4491,7 @@ type DiscardCopy struct {
 
 func (x *DiscardCopy) Reset() {
 	*x = DiscardCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4174,7 +4503,7 @@ func (x *DiscardCopy) String() string {
 func (*DiscardCopy) ProtoMessage() {}
 
 func (x *DiscardCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4187,7 +4516,7 @@ func (x *DiscardCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscardCopy.ProtoReflect.Descriptor instead.
 func (*DiscardCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{39}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *DiscardCopy) GetVm() string {
@@ -4223,7 +4552,7 @@ type Protect struct {
 
 func (x *Protect) Reset() {
 	*x = Protect{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4235,7 +4564,7 @@ func (x *Protect) String() string {
 func (*Protect) ProtoMessage() {}
 
 func (x *Protect) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4248,7 +4577,7 @@ func (x *Protect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Protect.ProtoReflect.Descriptor instead.
 func (*Protect) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{40}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Protect) GetVm() string {
@@ -4307,7 +4636,7 @@ type ProtectGuest struct {
 
 func (x *ProtectGuest) Reset() {
 	*x = ProtectGuest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4319,7 +4648,7 @@ func (x *ProtectGuest) String() string {
 func (*ProtectGuest) ProtoMessage() {}
 
 func (x *ProtectGuest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4332,7 +4661,7 @@ func (x *ProtectGuest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProtectGuest.ProtoReflect.Descriptor instead.
 func (*ProtectGuest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{41}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ProtectGuest) GetVm() string {
@@ -4389,7 +4718,7 @@ type CreateVM struct {
 
 func (x *CreateVM) Reset() {
 	*x = CreateVM{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4401,7 +4730,7 @@ func (x *CreateVM) String() string {
 func (*CreateVM) ProtoMessage() {}
 
 func (x *CreateVM) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4414,7 +4743,7 @@ func (x *CreateVM) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateVM.ProtoReflect.Descriptor instead.
 func (*CreateVM) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{42}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *CreateVM) GetVm() string {
@@ -4498,7 +4827,7 @@ type ChangeDisc struct {
 
 func (x *ChangeDisc) Reset() {
 	*x = ChangeDisc{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4510,7 +4839,7 @@ func (x *ChangeDisc) String() string {
 func (*ChangeDisc) ProtoMessage() {}
 
 func (x *ChangeDisc) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4523,7 +4852,7 @@ func (x *ChangeDisc) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeDisc.ProtoReflect.Descriptor instead.
 func (*ChangeDisc) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{43}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ChangeDisc) GetVm() string {
@@ -4551,7 +4880,7 @@ type Reboot struct {
 
 func (x *Reboot) Reset() {
 	*x = Reboot{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4563,7 +4892,7 @@ func (x *Reboot) String() string {
 func (*Reboot) ProtoMessage() {}
 
 func (x *Reboot) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4576,7 +4905,7 @@ func (x *Reboot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reboot.ProtoReflect.Descriptor instead.
 func (*Reboot) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{44}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Reboot) GetVm() string {
@@ -4615,7 +4944,7 @@ type Import struct {
 
 func (x *Import) Reset() {
 	*x = Import{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4627,7 +4956,7 @@ func (x *Import) String() string {
 func (*Import) ProtoMessage() {}
 
 func (x *Import) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4640,7 +4969,7 @@ func (x *Import) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Import.ProtoReflect.Descriptor instead.
 func (*Import) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{45}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Import) GetVm() string {
@@ -4711,7 +5040,7 @@ type ImportDisk struct {
 
 func (x *ImportDisk) Reset() {
 	*x = ImportDisk{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4723,7 +5052,7 @@ func (x *ImportDisk) String() string {
 func (*ImportDisk) ProtoMessage() {}
 
 func (x *ImportDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4736,7 +5065,7 @@ func (x *ImportDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportDisk.ProtoReflect.Descriptor instead.
 func (*ImportDisk) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{46}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ImportDisk) GetName() string {
@@ -4772,7 +5101,7 @@ type Staged struct {
 
 func (x *Staged) Reset() {
 	*x = Staged{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4784,7 +5113,7 @@ func (x *Staged) String() string {
 func (*Staged) ProtoMessage() {}
 
 func (x *Staged) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4797,7 +5126,7 @@ func (x *Staged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Staged.ProtoReflect.Descriptor instead.
 func (*Staged) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{47}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Staged) GetFolder() string {
@@ -4830,7 +5159,7 @@ type AboutVM struct {
 
 func (x *AboutVM) Reset() {
 	*x = AboutVM{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4842,7 +5171,7 @@ func (x *AboutVM) String() string {
 func (*AboutVM) ProtoMessage() {}
 
 func (x *AboutVM) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4855,7 +5184,7 @@ func (x *AboutVM) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutVM.ProtoReflect.Descriptor instead.
 func (*AboutVM) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{48}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *AboutVM) GetVm() string {
@@ -4874,7 +5203,7 @@ type AboutMember struct {
 
 func (x *AboutMember) Reset() {
 	*x = AboutMember{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4886,7 +5215,7 @@ func (x *AboutMember) String() string {
 func (*AboutMember) ProtoMessage() {}
 
 func (x *AboutMember) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4899,7 +5228,7 @@ func (x *AboutMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutMember.ProtoReflect.Descriptor instead.
 func (*AboutMember) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{49}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *AboutMember) GetMember() string {
@@ -4918,7 +5247,7 @@ type Clear struct {
 
 func (x *Clear) Reset() {
 	*x = Clear{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4930,7 +5259,7 @@ func (x *Clear) String() string {
 func (*Clear) ProtoMessage() {}
 
 func (x *Clear) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4943,7 +5272,7 @@ func (x *Clear) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clear.ProtoReflect.Descriptor instead.
 func (*Clear) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{50}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{53}
 }
 
 type DoResponse struct {
@@ -4965,7 +5294,7 @@ type DoResponse struct {
 
 func (x *DoResponse) Reset() {
 	*x = DoResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4977,7 +5306,7 @@ func (x *DoResponse) String() string {
 func (*DoResponse) ProtoMessage() {}
 
 func (x *DoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4990,7 +5319,7 @@ func (x *DoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DoResponse.ProtoReflect.Descriptor instead.
 func (*DoResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{51}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *DoResponse) GetState() DoResponse_State {
@@ -5087,7 +5416,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5099,7 +5428,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5112,7 +5441,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{52}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Event) GetNumber() uint64 {
@@ -5183,7 +5512,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5195,7 +5524,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5208,7 +5537,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{53}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *EventsRequest) GetAfter() string {
@@ -5250,7 +5579,7 @@ type EventsResponse struct {
 
 func (x *EventsResponse) Reset() {
 	*x = EventsResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[54]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5262,7 +5591,7 @@ func (x *EventsResponse) String() string {
 func (*EventsResponse) ProtoMessage() {}
 
 func (x *EventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[54]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5275,7 +5604,7 @@ func (x *EventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
 func (*EventsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{54}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *EventsResponse) GetEvents() []*Event {
@@ -5310,7 +5639,7 @@ type WaitRequest struct {
 
 func (x *WaitRequest) Reset() {
 	*x = WaitRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[55]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5322,7 +5651,7 @@ func (x *WaitRequest) String() string {
 func (*WaitRequest) ProtoMessage() {}
 
 func (x *WaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[55]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5335,7 +5664,7 @@ func (x *WaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
 func (*WaitRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{55}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *WaitRequest) GetAfter() string {
@@ -5370,7 +5699,7 @@ type WaitResponse struct {
 
 func (x *WaitResponse) Reset() {
 	*x = WaitResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[56]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5382,7 +5711,7 @@ func (x *WaitResponse) String() string {
 func (*WaitResponse) ProtoMessage() {}
 
 func (x *WaitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[56]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5395,7 +5724,7 @@ func (x *WaitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitResponse.ProtoReflect.Descriptor instead.
 func (*WaitResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{56}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *WaitResponse) GetStatus() *StatusResponse {
@@ -5428,7 +5757,7 @@ type Policies_Settings struct {
 
 func (x *Policies_Settings) Reset() {
 	*x = Policies_Settings{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[62]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5440,7 +5769,7 @@ func (x *Policies_Settings) String() string {
 func (*Policies_Settings) ProtoMessage() {}
 
 func (x *Policies_Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[62]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5453,7 +5782,7 @@ func (x *Policies_Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Policies_Settings.ProtoReflect.Descriptor instead.
 func (*Policies_Settings) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{20, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{23, 0}
 }
 
 func (x *Policies_Settings) GetValues() map[string]string {
@@ -5478,7 +5807,7 @@ type Drill_Interruption struct {
 
 func (x *Drill_Interruption) Reset() {
 	*x = Drill_Interruption{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[67]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5490,7 +5819,7 @@ func (x *Drill_Interruption) String() string {
 func (*Drill_Interruption) ProtoMessage() {}
 
 func (x *Drill_Interruption) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[67]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5503,7 +5832,7 @@ func (x *Drill_Interruption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drill_Interruption.ProtoReflect.Descriptor instead.
 func (*Drill_Interruption) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{30, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{33, 0}
 }
 
 func (x *Drill_Interruption) GetVm() string {
@@ -5558,7 +5887,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"&\n" +
 	"\x0eInviteResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\"\x0f\n" +
-	"\rStatusRequest\"\x89\x05\n" +
+	"\rStatusRequest\"\xc6\x05\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x12/\n" +
@@ -5579,7 +5908,23 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x06advice\x18F \x03(\tR\x06advice\x12(\n" +
 	"\x05mutes\x18G \x03(\v2\x12.holdfast.v1.MutedR\x05mutes\x121\n" +
 	"\n" +
-	"last_drill\x18H \x01(\v2\x12.holdfast.v1.DrillR\tlastDrill\"\xf8\x01\n" +
+	"last_drill\x18H \x01(\v2\x12.holdfast.v1.DrillR\tlastDrill\x12;\n" +
+	"\n" +
+	"power_down\x18\x8c\x01 \x01(\v2\x1b.holdfast.v1.PowerDownStateR\tpowerDown\";\n" +
+	"\tPowerDown\x12\x16\n" +
+	"\x06except\x18\x01 \x03(\tR\x06except\x12\x16\n" +
+	"\x06cancel\x18\x02 \x01(\bR\x06cancel\"\x91\x02\n" +
+	"\x0ePowerDownState\x127\n" +
+	"\x05phase\x18\x01 \x01(\x0e2!.holdfast.v1.PowerDownState.PhaseR\x05phase\x12\x16\n" +
+	"\x06author\x18\x02 \x01(\tR\x06author\x12.\n" +
+	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x14\n" +
+	"\x05hosts\x18\x04 \x03(\tR\x05hosts\"h\n" +
+	"\x05Phase\x12\x15\n" +
+	"\x11PHASE_UNSPECIFIED\x10\x00\x12\x10\n" +
+	"\fSTOPPING_VMS\x10\x01\x12\x10\n" +
+	"\fPOWERING_OFF\x10\x02\x12\x12\n" +
+	"\x0eAWAITING_HOSTS\x10\x03\x12\x10\n" +
+	"\fSTARTING_VMS\x10\x04\"\xf8\x01\n" +
 	"\fPoolSettings\x125\n" +
 	"\x14failure_detection_ms\x18\x01 \x01(\rH\x00R\x12failureDetectionMs\x88\x01\x01\x12=\n" +
 	"\x06values\x18\x02 \x03(\v2%.holdfast.v1.PoolSettings.ValuesEntryR\x06values\x12\x1e\n" +
@@ -5589,8 +5934,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\vValuesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x17\n" +
-	"\x15_failure_detection_ms\"\xd8\n" +
-	"\n" +
+	"\x15_failure_detection_ms\"\xf1\v\n" +
 	"\x02VM\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\tR\x05level\x12\x17\n" +
@@ -5624,7 +5968,12 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x11checkpoint_method\x18\x16 \x01(\tR\x10checkpointMethod\x12:\n" +
 	"\vcheckpoints\x18\x17 \x01(\v2\x18.holdfast.v1.CheckpointsR\vcheckpoints\x12)\n" +
 	"\x11off_with_one_copy\x18\x18 \x01(\bR\x0eoffWithOneCopy\x12\x12\n" +
-	"\x04risk\x18\x19 \x01(\tR\x04risk\x12\x14\n" +
+	"\x04risk\x18\x19 \x01(\tR\x04risk\x12\"\n" +
+	"\fmemory_bytes\x18\x8c\x01 \x01(\x04R\vmemoryBytes\x12\x15\n" +
+	"\x05vcpus\x18\x8d\x01 \x01(\rR\x05vcpus\x12%\n" +
+	"\x04nics\x18\x8e\x01 \x03(\v2\x10.holdfast.v1.NICR\x04nics\x12%\n" +
+	"\vcpu_percent\x18\x8f\x01 \x01(\rH\x05R\n" +
+	"cpuPercent\x88\x01\x01\x12\x14\n" +
 	"\x05group\x18# \x01(\tR\x05group\x12\x1f\n" +
 	"\vstart_order\x18$ \x01(\rR\n" +
 	"startOrder\x121\n" +
@@ -5645,7 +5994,8 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x05_discB\x13\n" +
 	"\x11_restored_percentB\x13\n" +
 	"\x11_ready_in_secondsB\x13\n" +
-	"\x11_compared_percent\"\xca\x04\n" +
+	"\x11_compared_percentB\x0e\n" +
+	"\f_cpu_percent\"\xca\x04\n" +
 	"\bRecovery\x121\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x1b.holdfast.v1.Recovery.StateR\x05state\x12\x1b\n" +
 	"\ttarget_ms\x18\x02 \x01(\rR\btargetMs\x12\x1a\n" +
@@ -5703,7 +6053,12 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\tfallbacks\x18\x03 \x01(\rR\tfallbacks\"0\n" +
 	"\x04Disk\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"\xd9\x06\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"[\n" +
+	"\x03NIC\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\rR\x06number\x12\x10\n" +
+	"\x03mac\x18\x02 \x01(\tR\x03mac\x12\x16\n" +
+	"\x06bridge\x18\x03 \x01(\tR\x06bridge\x12\x12\n" +
+	"\x04vlan\x18\x04 \x01(\tR\x04vlan\"\xe7\a\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12/\n" +
@@ -5717,7 +6072,11 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\aversion\x18\t \x01(\tR\aversion\x12\x16\n" +
 	"\x06clones\x18\n" +
 	" \x03(\tR\x06clones\x12,\n" +
-	"\x04vote\x18\v \x01(\x0e2\x18.holdfast.v1.Member.VoteR\x04vote\x12\x12\n" +
+	"\x04vote\x18\v \x01(\x0e2\x18.holdfast.v1.Member.VoteR\x04vote\x12\x13\n" +
+	"\x04cpus\x18\x8c\x01 \x01(\rR\x04cpus\x12%\n" +
+	"\vcpu_percent\x18\x8d\x01 \x01(\rH\x00R\n" +
+	"cpuPercent\x88\x01\x01\x12,\n" +
+	"\x0fdisk_free_bytes\x18\x8e\x01 \x01(\x04H\x01R\rdiskFreeBytes\x88\x01\x01\x12\x12\n" +
 	"\x04site\x18# \x01(\tR\x04site\x12%\n" +
 	"\x0ecapacity_bytes\x18$ \x01(\x04R\rcapacityBytes\x12'\n" +
 	"\x0fcommitted_bytes\x18% \x01(\x04R\x0ecommittedBytes\x12@\n" +
@@ -5739,10 +6098,12 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x10VOTE_UNSPECIFIED\x10\x00\x12\t\n" +
 	"\x05VOTER\x10\x01\x12\r\n" +
 	"\tNON_VOTER\x10\x02\x12\x0f\n" +
-	"\vCATCHING_UP\x10\x03\"*\n" +
+	"\vCATCHING_UP\x10\x03B\x0e\n" +
+	"\f_cpu_percentB\x12\n" +
+	"\x10_disk_free_bytes\"*\n" +
 	"\x04Link\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02up\x18\x02 \x01(\bR\x02up\"\xc0\x12\n" +
+	"\x02up\x18\x02 \x01(\bR\x02up\"\xfa\x12\n" +
 	"\tDoRequest\x12\x19\n" +
 	"\border_id\x18\x01 \x01(\tR\aorderId\x12\x16\n" +
 	"\x06expect\x18\x02 \x01(\tR\x06expect\x12%\n" +
@@ -5794,7 +6155,9 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\tconfigure\x188 \x01(\v2\x16.holdfast.v1.ConfigureH\x00R\tconfigure\x12=\n" +
 	"\x0eprotect_shared\x182 \x01(\v2\x14.holdfast.v1.ProtectH\x00R\rprotectShared\x12@\n" +
 	"\rprotect_guest\x18F \x01(\v2\x19.holdfast.v1.ProtectGuestH\x00R\fprotectGuest\x12'\n" +
-	"\x04mute\x18G \x01(\v2\x11.holdfast.v1.MuteH\x00R\x04mute\x120\n" +
+	"\x04mute\x18G \x01(\v2\x11.holdfast.v1.MuteH\x00R\x04mute\x128\n" +
+	"\n" +
+	"power_down\x18\x8c\x01 \x01(\v2\x16.holdfast.v1.PowerDownH\x00R\tpowerDown\x120\n" +
 	"\x05drill\x18H \x01(\v2\x18.holdfast.v1.AboutMemberH\x00R\x05drill\x12A\n" +
 	"\x0erestart_daemon\x18I \x01(\v2\x18.holdfast.v1.AboutMemberH\x00R\rrestartDaemonB\a\n" +
 	"\x05orderB\x13\n" +
@@ -6090,195 +6453,204 @@ func file_holdfast_v1_pool_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_pool_proto_rawDescData
 }
 
-var file_holdfast_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 68)
+var file_holdfast_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
+var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
 var file_holdfast_v1_pool_proto_goTypes = []any{
-	(VM_State)(0),                 // 0: holdfast.v1.VM.State
-	(Recovery_State)(0),           // 1: holdfast.v1.Recovery.State
-	(Member_State)(0),             // 2: holdfast.v1.Member.State
-	(Member_Vote)(0),              // 3: holdfast.v1.Member.Vote
-	(Drill_State)(0),              // 4: holdfast.v1.Drill.State
-	(Drill_Notification)(0),       // 5: holdfast.v1.Drill.Notification
-	(DoResponse_State)(0),         // 6: holdfast.v1.DoResponse.State
-	(Event_Weight)(0),             // 7: holdfast.v1.Event.Weight
-	(*HaltRequest)(nil),           // 8: holdfast.v1.HaltRequest
-	(*HaltResponse)(nil),          // 9: holdfast.v1.HaltResponse
-	(*GoOnRequest)(nil),           // 10: holdfast.v1.GoOnRequest
-	(*GoOnResponse)(nil),          // 11: holdfast.v1.GoOnResponse
-	(*InviteRequest)(nil),         // 12: holdfast.v1.InviteRequest
-	(*InviteResponse)(nil),        // 13: holdfast.v1.InviteResponse
-	(*StatusRequest)(nil),         // 14: holdfast.v1.StatusRequest
-	(*StatusResponse)(nil),        // 15: holdfast.v1.StatusResponse
-	(*PoolSettings)(nil),          // 16: holdfast.v1.PoolSettings
-	(*VM)(nil),                    // 17: holdfast.v1.VM
-	(*Recovery)(nil),              // 18: holdfast.v1.Recovery
-	(*AddRecovery)(nil),           // 19: holdfast.v1.AddRecovery
-	(*BridgeMap)(nil),             // 20: holdfast.v1.BridgeMap
-	(*Cost)(nil),                  // 21: holdfast.v1.Cost
-	(*Checkpoints)(nil),           // 22: holdfast.v1.Checkpoints
-	(*Disk)(nil),                  // 23: holdfast.v1.Disk
-	(*Member)(nil),                // 24: holdfast.v1.Member
-	(*Link)(nil),                  // 25: holdfast.v1.Link
-	(*DoRequest)(nil),             // 26: holdfast.v1.DoRequest
-	(*Set)(nil),                   // 27: holdfast.v1.Set
-	(*Policies)(nil),              // 28: holdfast.v1.Policies
-	(*Apart)(nil),                 // 29: holdfast.v1.Apart
-	(*Mute)(nil),                  // 30: holdfast.v1.Mute
-	(*Muted)(nil),                 // 31: holdfast.v1.Muted
-	(*Apply)(nil),                 // 32: holdfast.v1.Apply
-	(*PolicyPlan)(nil),            // 33: holdfast.v1.PolicyPlan
-	(*Place)(nil),                 // 34: holdfast.v1.Place
-	(*Placement)(nil),             // 35: holdfast.v1.Placement
-	(*Migrate)(nil),               // 36: holdfast.v1.Migrate
-	(*Grow)(nil),                  // 37: holdfast.v1.Grow
-	(*Drill)(nil),                 // 38: holdfast.v1.Drill
-	(*Configure)(nil),             // 39: holdfast.v1.Configure
-	(*NewDisk)(nil),               // 40: holdfast.v1.NewDisk
-	(*Configuration)(nil),         // 41: holdfast.v1.Configuration
-	(*MoveCopy)(nil),              // 42: holdfast.v1.MoveCopy
-	(*ForceStart)(nil),            // 43: holdfast.v1.ForceStart
-	(*KeepCopy)(nil),              // 44: holdfast.v1.KeepCopy
-	(*Backup)(nil),                // 45: holdfast.v1.Backup
-	(*Restore)(nil),               // 46: holdfast.v1.Restore
-	(*DiscardCopy)(nil),           // 47: holdfast.v1.DiscardCopy
-	(*Protect)(nil),               // 48: holdfast.v1.Protect
-	(*ProtectGuest)(nil),          // 49: holdfast.v1.ProtectGuest
-	(*CreateVM)(nil),              // 50: holdfast.v1.CreateVM
-	(*ChangeDisc)(nil),            // 51: holdfast.v1.ChangeDisc
-	(*Reboot)(nil),                // 52: holdfast.v1.Reboot
-	(*Import)(nil),                // 53: holdfast.v1.Import
-	(*ImportDisk)(nil),            // 54: holdfast.v1.ImportDisk
-	(*Staged)(nil),                // 55: holdfast.v1.Staged
-	(*AboutVM)(nil),               // 56: holdfast.v1.AboutVM
-	(*AboutMember)(nil),           // 57: holdfast.v1.AboutMember
-	(*Clear)(nil),                 // 58: holdfast.v1.Clear
-	(*DoResponse)(nil),            // 59: holdfast.v1.DoResponse
-	(*Event)(nil),                 // 60: holdfast.v1.Event
-	(*EventsRequest)(nil),         // 61: holdfast.v1.EventsRequest
-	(*EventsResponse)(nil),        // 62: holdfast.v1.EventsResponse
-	(*WaitRequest)(nil),           // 63: holdfast.v1.WaitRequest
-	(*WaitResponse)(nil),          // 64: holdfast.v1.WaitResponse
-	nil,                           // 65: holdfast.v1.PoolSettings.ValuesEntry
-	nil,                           // 66: holdfast.v1.Recovery.BridgesEntry
-	nil,                           // 67: holdfast.v1.BridgeMap.NamesEntry
-	nil,                           // 68: holdfast.v1.Member.AddressesEntry
-	nil,                           // 69: holdfast.v1.Set.PolicyEntry
-	(*Policies_Settings)(nil),     // 70: holdfast.v1.Policies.Settings
-	nil,                           // 71: holdfast.v1.Policies.HostsEntry
-	nil,                           // 72: holdfast.v1.Policies.GroupsEntry
-	nil,                           // 73: holdfast.v1.Policies.VmsEntry
-	nil,                           // 74: holdfast.v1.Policies.Settings.ValuesEntry
-	(*Drill_Interruption)(nil),    // 75: holdfast.v1.Drill.Interruption
-	(*timestamppb.Timestamp)(nil), // 76: google.protobuf.Timestamp
+	(PowerDownState_Phase)(0),     // 0: holdfast.v1.PowerDownState.Phase
+	(VM_State)(0),                 // 1: holdfast.v1.VM.State
+	(Recovery_State)(0),           // 2: holdfast.v1.Recovery.State
+	(Member_State)(0),             // 3: holdfast.v1.Member.State
+	(Member_Vote)(0),              // 4: holdfast.v1.Member.Vote
+	(Drill_State)(0),              // 5: holdfast.v1.Drill.State
+	(Drill_Notification)(0),       // 6: holdfast.v1.Drill.Notification
+	(DoResponse_State)(0),         // 7: holdfast.v1.DoResponse.State
+	(Event_Weight)(0),             // 8: holdfast.v1.Event.Weight
+	(*HaltRequest)(nil),           // 9: holdfast.v1.HaltRequest
+	(*HaltResponse)(nil),          // 10: holdfast.v1.HaltResponse
+	(*GoOnRequest)(nil),           // 11: holdfast.v1.GoOnRequest
+	(*GoOnResponse)(nil),          // 12: holdfast.v1.GoOnResponse
+	(*InviteRequest)(nil),         // 13: holdfast.v1.InviteRequest
+	(*InviteResponse)(nil),        // 14: holdfast.v1.InviteResponse
+	(*StatusRequest)(nil),         // 15: holdfast.v1.StatusRequest
+	(*StatusResponse)(nil),        // 16: holdfast.v1.StatusResponse
+	(*PowerDown)(nil),             // 17: holdfast.v1.PowerDown
+	(*PowerDownState)(nil),        // 18: holdfast.v1.PowerDownState
+	(*PoolSettings)(nil),          // 19: holdfast.v1.PoolSettings
+	(*VM)(nil),                    // 20: holdfast.v1.VM
+	(*Recovery)(nil),              // 21: holdfast.v1.Recovery
+	(*AddRecovery)(nil),           // 22: holdfast.v1.AddRecovery
+	(*BridgeMap)(nil),             // 23: holdfast.v1.BridgeMap
+	(*Cost)(nil),                  // 24: holdfast.v1.Cost
+	(*Checkpoints)(nil),           // 25: holdfast.v1.Checkpoints
+	(*Disk)(nil),                  // 26: holdfast.v1.Disk
+	(*NIC)(nil),                   // 27: holdfast.v1.NIC
+	(*Member)(nil),                // 28: holdfast.v1.Member
+	(*Link)(nil),                  // 29: holdfast.v1.Link
+	(*DoRequest)(nil),             // 30: holdfast.v1.DoRequest
+	(*Set)(nil),                   // 31: holdfast.v1.Set
+	(*Policies)(nil),              // 32: holdfast.v1.Policies
+	(*Apart)(nil),                 // 33: holdfast.v1.Apart
+	(*Mute)(nil),                  // 34: holdfast.v1.Mute
+	(*Muted)(nil),                 // 35: holdfast.v1.Muted
+	(*Apply)(nil),                 // 36: holdfast.v1.Apply
+	(*PolicyPlan)(nil),            // 37: holdfast.v1.PolicyPlan
+	(*Place)(nil),                 // 38: holdfast.v1.Place
+	(*Placement)(nil),             // 39: holdfast.v1.Placement
+	(*Migrate)(nil),               // 40: holdfast.v1.Migrate
+	(*Grow)(nil),                  // 41: holdfast.v1.Grow
+	(*Drill)(nil),                 // 42: holdfast.v1.Drill
+	(*Configure)(nil),             // 43: holdfast.v1.Configure
+	(*NewDisk)(nil),               // 44: holdfast.v1.NewDisk
+	(*Configuration)(nil),         // 45: holdfast.v1.Configuration
+	(*MoveCopy)(nil),              // 46: holdfast.v1.MoveCopy
+	(*ForceStart)(nil),            // 47: holdfast.v1.ForceStart
+	(*KeepCopy)(nil),              // 48: holdfast.v1.KeepCopy
+	(*Backup)(nil),                // 49: holdfast.v1.Backup
+	(*Restore)(nil),               // 50: holdfast.v1.Restore
+	(*DiscardCopy)(nil),           // 51: holdfast.v1.DiscardCopy
+	(*Protect)(nil),               // 52: holdfast.v1.Protect
+	(*ProtectGuest)(nil),          // 53: holdfast.v1.ProtectGuest
+	(*CreateVM)(nil),              // 54: holdfast.v1.CreateVM
+	(*ChangeDisc)(nil),            // 55: holdfast.v1.ChangeDisc
+	(*Reboot)(nil),                // 56: holdfast.v1.Reboot
+	(*Import)(nil),                // 57: holdfast.v1.Import
+	(*ImportDisk)(nil),            // 58: holdfast.v1.ImportDisk
+	(*Staged)(nil),                // 59: holdfast.v1.Staged
+	(*AboutVM)(nil),               // 60: holdfast.v1.AboutVM
+	(*AboutMember)(nil),           // 61: holdfast.v1.AboutMember
+	(*Clear)(nil),                 // 62: holdfast.v1.Clear
+	(*DoResponse)(nil),            // 63: holdfast.v1.DoResponse
+	(*Event)(nil),                 // 64: holdfast.v1.Event
+	(*EventsRequest)(nil),         // 65: holdfast.v1.EventsRequest
+	(*EventsResponse)(nil),        // 66: holdfast.v1.EventsResponse
+	(*WaitRequest)(nil),           // 67: holdfast.v1.WaitRequest
+	(*WaitResponse)(nil),          // 68: holdfast.v1.WaitResponse
+	nil,                           // 69: holdfast.v1.PoolSettings.ValuesEntry
+	nil,                           // 70: holdfast.v1.Recovery.BridgesEntry
+	nil,                           // 71: holdfast.v1.BridgeMap.NamesEntry
+	nil,                           // 72: holdfast.v1.Member.AddressesEntry
+	nil,                           // 73: holdfast.v1.Set.PolicyEntry
+	(*Policies_Settings)(nil),     // 74: holdfast.v1.Policies.Settings
+	nil,                           // 75: holdfast.v1.Policies.HostsEntry
+	nil,                           // 76: holdfast.v1.Policies.GroupsEntry
+	nil,                           // 77: holdfast.v1.Policies.VmsEntry
+	nil,                           // 78: holdfast.v1.Policies.Settings.ValuesEntry
+	(*Drill_Interruption)(nil),    // 79: holdfast.v1.Drill.Interruption
+	(*timestamppb.Timestamp)(nil), // 80: google.protobuf.Timestamp
 }
 var file_holdfast_v1_pool_proto_depIdxs = []int32{
-	76, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
-	17, // 1: holdfast.v1.StatusResponse.vms:type_name -> holdfast.v1.VM
-	24, // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
-	16, // 3: holdfast.v1.StatusResponse.settings:type_name -> holdfast.v1.PoolSettings
-	28, // 4: holdfast.v1.StatusResponse.policies:type_name -> holdfast.v1.Policies
-	31, // 5: holdfast.v1.StatusResponse.mutes:type_name -> holdfast.v1.Muted
-	38, // 6: holdfast.v1.StatusResponse.last_drill:type_name -> holdfast.v1.Drill
-	65, // 7: holdfast.v1.PoolSettings.values:type_name -> holdfast.v1.PoolSettings.ValuesEntry
-	0,  // 8: holdfast.v1.VM.state:type_name -> holdfast.v1.VM.State
-	23, // 9: holdfast.v1.VM.disks:type_name -> holdfast.v1.Disk
-	21, // 10: holdfast.v1.VM.cost:type_name -> holdfast.v1.Cost
-	22, // 11: holdfast.v1.VM.checkpoints:type_name -> holdfast.v1.Checkpoints
-	18, // 12: holdfast.v1.VM.recovery:type_name -> holdfast.v1.Recovery
-	1,  // 13: holdfast.v1.Recovery.state:type_name -> holdfast.v1.Recovery.State
-	76, // 14: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
-	66, // 15: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
-	20, // 16: holdfast.v1.AddRecovery.bridges:type_name -> holdfast.v1.BridgeMap
-	67, // 17: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
-	2,  // 18: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
-	25, // 19: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
-	3,  // 20: holdfast.v1.Member.vote:type_name -> holdfast.v1.Member.Vote
-	68, // 21: holdfast.v1.Member.addresses:type_name -> holdfast.v1.Member.AddressesEntry
-	48, // 22: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
-	56, // 23: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
-	56, // 24: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
-	56, // 25: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
-	36, // 26: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
-	57, // 27: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
-	57, // 28: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
-	58, // 29: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
-	57, // 30: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
-	42, // 31: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
-	57, // 32: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
-	43, // 33: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
-	53, // 34: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
-	50, // 35: holdfast.v1.DoRequest.create_vm:type_name -> holdfast.v1.CreateVM
-	51, // 36: holdfast.v1.DoRequest.change_disc:type_name -> holdfast.v1.ChangeDisc
-	52, // 37: holdfast.v1.DoRequest.reboot:type_name -> holdfast.v1.Reboot
-	56, // 38: holdfast.v1.DoRequest.delete_vm:type_name -> holdfast.v1.AboutVM
-	37, // 39: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
-	44, // 40: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
-	45, // 41: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
-	46, // 42: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
-	47, // 43: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
-	27, // 44: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
-	16, // 45: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
-	29, // 46: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
-	32, // 47: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
-	34, // 48: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
-	19, // 49: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
-	56, // 50: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
-	56, // 51: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
-	56, // 52: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
-	56, // 53: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
-	56, // 54: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
-	39, // 55: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
-	48, // 56: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
-	49, // 57: holdfast.v1.DoRequest.protect_guest:type_name -> holdfast.v1.ProtectGuest
-	30, // 58: holdfast.v1.DoRequest.mute:type_name -> holdfast.v1.Mute
-	57, // 59: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
-	57, // 60: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
-	69, // 61: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
-	71, // 62: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
-	72, // 63: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
-	73, // 64: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
-	29, // 65: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
-	76, // 66: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
-	76, // 67: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
-	4,  // 68: holdfast.v1.Drill.state:type_name -> holdfast.v1.Drill.State
-	75, // 69: holdfast.v1.Drill.vms:type_name -> holdfast.v1.Drill.Interruption
-	5,  // 70: holdfast.v1.Drill.notification:type_name -> holdfast.v1.Drill.Notification
-	40, // 71: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
-	54, // 72: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
-	6,  // 73: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
-	55, // 74: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
-	33, // 75: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
-	35, // 76: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
-	41, // 77: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
-	76, // 78: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
-	7,  // 79: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
-	76, // 80: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
-	60, // 81: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
-	15, // 82: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
-	60, // 83: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
-	74, // 84: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
-	70, // 85: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	70, // 86: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	70, // 87: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	14, // 88: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
-	26, // 89: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
-	61, // 90: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
-	63, // 91: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
-	12, // 92: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
-	8,  // 93: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
-	10, // 94: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
-	15, // 95: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
-	59, // 96: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
-	62, // 97: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
-	64, // 98: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
-	13, // 99: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
-	9,  // 100: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
-	11, // 101: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
-	95, // [95:102] is the sub-list for method output_type
-	88, // [88:95] is the sub-list for method input_type
-	88, // [88:88] is the sub-list for extension type_name
-	88, // [88:88] is the sub-list for extension extendee
-	0,  // [0:88] is the sub-list for field type_name
+	80,  // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
+	20,  // 1: holdfast.v1.StatusResponse.vms:type_name -> holdfast.v1.VM
+	28,  // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
+	19,  // 3: holdfast.v1.StatusResponse.settings:type_name -> holdfast.v1.PoolSettings
+	32,  // 4: holdfast.v1.StatusResponse.policies:type_name -> holdfast.v1.Policies
+	35,  // 5: holdfast.v1.StatusResponse.mutes:type_name -> holdfast.v1.Muted
+	42,  // 6: holdfast.v1.StatusResponse.last_drill:type_name -> holdfast.v1.Drill
+	18,  // 7: holdfast.v1.StatusResponse.power_down:type_name -> holdfast.v1.PowerDownState
+	0,   // 8: holdfast.v1.PowerDownState.phase:type_name -> holdfast.v1.PowerDownState.Phase
+	80,  // 9: holdfast.v1.PowerDownState.time:type_name -> google.protobuf.Timestamp
+	69,  // 10: holdfast.v1.PoolSettings.values:type_name -> holdfast.v1.PoolSettings.ValuesEntry
+	1,   // 11: holdfast.v1.VM.state:type_name -> holdfast.v1.VM.State
+	26,  // 12: holdfast.v1.VM.disks:type_name -> holdfast.v1.Disk
+	24,  // 13: holdfast.v1.VM.cost:type_name -> holdfast.v1.Cost
+	25,  // 14: holdfast.v1.VM.checkpoints:type_name -> holdfast.v1.Checkpoints
+	27,  // 15: holdfast.v1.VM.nics:type_name -> holdfast.v1.NIC
+	21,  // 16: holdfast.v1.VM.recovery:type_name -> holdfast.v1.Recovery
+	2,   // 17: holdfast.v1.Recovery.state:type_name -> holdfast.v1.Recovery.State
+	80,  // 18: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
+	70,  // 19: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
+	23,  // 20: holdfast.v1.AddRecovery.bridges:type_name -> holdfast.v1.BridgeMap
+	71,  // 21: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
+	3,   // 22: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
+	29,  // 23: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
+	4,   // 24: holdfast.v1.Member.vote:type_name -> holdfast.v1.Member.Vote
+	72,  // 25: holdfast.v1.Member.addresses:type_name -> holdfast.v1.Member.AddressesEntry
+	52,  // 26: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
+	60,  // 27: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
+	60,  // 28: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
+	60,  // 29: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
+	40,  // 30: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
+	61,  // 31: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
+	61,  // 32: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
+	62,  // 33: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
+	61,  // 34: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
+	46,  // 35: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
+	61,  // 36: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
+	47,  // 37: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
+	57,  // 38: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
+	54,  // 39: holdfast.v1.DoRequest.create_vm:type_name -> holdfast.v1.CreateVM
+	55,  // 40: holdfast.v1.DoRequest.change_disc:type_name -> holdfast.v1.ChangeDisc
+	56,  // 41: holdfast.v1.DoRequest.reboot:type_name -> holdfast.v1.Reboot
+	60,  // 42: holdfast.v1.DoRequest.delete_vm:type_name -> holdfast.v1.AboutVM
+	41,  // 43: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
+	48,  // 44: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
+	49,  // 45: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
+	50,  // 46: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
+	51,  // 47: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
+	31,  // 48: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
+	19,  // 49: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
+	33,  // 50: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
+	36,  // 51: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
+	38,  // 52: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
+	22,  // 53: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
+	60,  // 54: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
+	60,  // 55: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
+	60,  // 56: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
+	60,  // 57: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
+	60,  // 58: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
+	43,  // 59: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
+	52,  // 60: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
+	53,  // 61: holdfast.v1.DoRequest.protect_guest:type_name -> holdfast.v1.ProtectGuest
+	34,  // 62: holdfast.v1.DoRequest.mute:type_name -> holdfast.v1.Mute
+	17,  // 63: holdfast.v1.DoRequest.power_down:type_name -> holdfast.v1.PowerDown
+	61,  // 64: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
+	61,  // 65: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
+	73,  // 66: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
+	75,  // 67: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
+	76,  // 68: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
+	77,  // 69: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
+	33,  // 70: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
+	80,  // 71: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
+	80,  // 72: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
+	5,   // 73: holdfast.v1.Drill.state:type_name -> holdfast.v1.Drill.State
+	79,  // 74: holdfast.v1.Drill.vms:type_name -> holdfast.v1.Drill.Interruption
+	6,   // 75: holdfast.v1.Drill.notification:type_name -> holdfast.v1.Drill.Notification
+	44,  // 76: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
+	58,  // 77: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
+	7,   // 78: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
+	59,  // 79: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
+	37,  // 80: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
+	39,  // 81: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
+	45,  // 82: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
+	80,  // 83: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
+	8,   // 84: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
+	80,  // 85: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
+	64,  // 86: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
+	16,  // 87: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
+	64,  // 88: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
+	78,  // 89: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
+	74,  // 90: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	74,  // 91: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	74,  // 92: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	15,  // 93: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
+	30,  // 94: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
+	65,  // 95: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
+	67,  // 96: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
+	13,  // 97: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
+	9,   // 98: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
+	11,  // 99: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
+	16,  // 100: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
+	63,  // 101: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
+	66,  // 102: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
+	68,  // 103: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
+	14,  // 104: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
+	10,  // 105: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
+	12,  // 106: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
+	100, // [100:107] is the sub-list for method output_type
+	93,  // [93:100] is the sub-list for method input_type
+	93,  // [93:93] is the sub-list for extension type_name
+	93,  // [93:93] is the sub-list for extension extendee
+	0,   // [0:93] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_pool_proto_init() }
@@ -6286,12 +6658,13 @@ func file_holdfast_v1_pool_proto_init() {
 	if File_holdfast_v1_pool_proto != nil {
 		return
 	}
-	file_holdfast_v1_pool_proto_msgTypes[8].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[9].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[10].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[11].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[12].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[13].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[18].OneofWrappers = []any{
+	file_holdfast_v1_pool_proto_msgTypes[15].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[19].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[21].OneofWrappers = []any{
 		(*DoRequest_Protect)(nil),
 		(*DoRequest_Start)(nil),
 		(*DoRequest_Stop)(nil),
@@ -6329,20 +6702,21 @@ func file_holdfast_v1_pool_proto_init() {
 		(*DoRequest_ProtectShared)(nil),
 		(*DoRequest_ProtectGuest)(nil),
 		(*DoRequest_Mute)(nil),
+		(*DoRequest_PowerDown)(nil),
 		(*DoRequest_Drill)(nil),
 		(*DoRequest_RestartDaemon)(nil),
 	}
-	file_holdfast_v1_pool_proto_msgTypes[19].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[30].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[31].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[67].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[22].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[33].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[34].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[70].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_pool_proto_rawDesc), len(file_holdfast_v1_pool_proto_rawDesc)),
-			NumEnums:      8,
-			NumMessages:   68,
+			NumEnums:      9,
+			NumMessages:   71,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -9,6 +9,7 @@ import "holdfast/xen/hypervisor"
 
 // Host is what a hypervisor can do besides hypervisor.Hypervisor.
 type Host struct {
+	CPUMeter      hypervisor.CPUMeter
 	Lister        hypervisor.Lister
 	Screener      hypervisor.Screener
 	SharedStorage hypervisor.SharedStorage
@@ -18,6 +19,7 @@ type Host struct {
 // FullHost has all of them.
 type FullHost interface {
 	hypervisor.Hypervisor
+	hypervisor.CPUMeter
 	hypervisor.Lister
 	hypervisor.Screener
 	hypervisor.SharedStorage
@@ -26,7 +28,9 @@ type FullHost interface {
 
 // OfHost returns the capabilities of h, which may be nil.
 func OfHost(h hypervisor.Hypervisor) Host {
-	return Host{as[hypervisor.Lister](h), as[hypervisor.Screener](h), as[hypervisor.SharedStorage](h), as[hypervisor.Watchdog](h)}
+	return Host{
+		as[hypervisor.CPUMeter](h), as[hypervisor.Lister](h), as[hypervisor.Screener](h), as[hypervisor.SharedStorage](h), as[hypervisor.Watchdog](h),
+	}
 }
 
 // Domain is what a domain can do besides hypervisor.Domain.

@@ -197,6 +197,17 @@ var (
 	DrillFailed    = variant("drill", Warning, "{text}").means("A drill has ended without passing.")
 )
 
+// Events about a power-down of the pool.
+var (
+	PowerDown = define("power-down", Warning, "{operator} is powering the pool down. Its VMs shut down, and start again when the hosts have booted.").
+			clearedByAny("powered-up").alerting()
+	PowerDownAlone = define("power-down-alone", Warning, "{member} has lost quorum during the power-down, and asks its own guests to shut down. Those whose disks are blocked end as in a power cut.")
+	PoweringOff    = define("powering-off", Normal, "{member} powers off.")
+	PowerOffFailed = define("power-off-failed", Warning, "{member} cannot power off: {reason}. If it still runs in 10 minutes, the VMs are started again.").alerting()
+	PoweredUp      = define("powered-up", Normal, "The power-down is over, and the VMs that ran before it are switched on.")
+	PowerUpFailed  = define("power-up-failed", Warning, "{vm} stays off after the power-down: {reason}.").alerting()
+)
+
 // Events about notifications and operators.
 var (
 	Notified            = define("notified", Normal, "Sent by {channel}: {subject}")

@@ -43,6 +43,7 @@ const (
 	DocumentUsers            = 10
 	DocumentAuthority        = 11
 	DocumentLastDrill        = 12
+	DocumentPowerDown        = 13
 )
 
 // MemberDocument says where a member is reached, and what it runs guests with.

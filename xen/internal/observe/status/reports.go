@@ -34,6 +34,7 @@ type report struct {
 
 	readiness *cluster.Readiness // nil from an earlier release
 	vms       map[string]cluster.Progress
+	load      *cluster.Load
 }
 
 func (r *report) recent() bool { return r.round != 0 && time.Since(r.asked) <= maxReportAge }
@@ -95,6 +96,7 @@ func (r *Reporter) collect(id model.NodeID, far bool, vms map[model.VMID]string,
 		reply.Progress = r.askWhichRun(ctx, id, vms)
 	}
 	next.answered, next.readiness, next.vms = err == nil, reply.Readiness, map[string]cluster.Progress{}
+	next.load = reply.Load
 	for _, p := range reply.Progress {
 		next.vms[p.Name] = p
 	}
@@ -149,6 +151,7 @@ func (r *Reporter) answerReport(_ context.Context, request *cluster.Request, rep
 	}
 	_ = r.node.Do(func() { // if the daemon ends, so does the connection
 		reply.Progress, reply.Readiness = r.Progress(), r.cfg.Inventory.Readiness()
+		reply.Load = r.cfg.Inventory.Load()
 	})
 }
 

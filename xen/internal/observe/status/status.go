@@ -46,6 +46,8 @@ type Config struct {
 
 	// LastDrill is called in the loop; nil: there are no drills.
 	LastDrill func() *v1.Drill
+	// PowerDown adds a power-down of the pool to a status. It is called in the loop, and may be nil.
+	PowerDown func(*v1.StatusResponse)
 
 	Pool    string // the pool's name
 	Version string // of this program
@@ -140,6 +142,9 @@ func (w *view) status() *v1.StatusResponse {
 	w.addPolicies(s)
 	w.addRecoveryCopies(s)
 	w.addAlarms(s)
+	if w.cfg.PowerDown != nil {
+		w.cfg.PowerDown(s)
+	}
 	return s
 }
 

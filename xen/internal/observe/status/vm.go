@@ -16,7 +16,9 @@ import (
 // describeVMs returns the state of all VMs, without their alarms.
 func (w *view) describeVMs() (vms []*v1.VM) {
 	for i := range w.facts.VMs {
-		vms = append(vms, w.describeVM(i))
+		v := w.describeVM(i)
+		w.addResources(v, &w.facts.VMs[i].Config)
+		vms = append(vms, v)
 	}
 	return vms
 }

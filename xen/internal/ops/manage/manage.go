@@ -37,6 +37,7 @@ import (
 	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/observe/status"
 	"holdfast/xen/internal/ops/drill"
+	"holdfast/xen/internal/ops/power"
 	"holdfast/xen/internal/ops/upgrade"
 	"holdfast/xen/internal/pool/cluster"
 	"holdfast/xen/internal/pool/copies"
@@ -68,11 +69,14 @@ type Config struct {
 	Status      *status.Reporter
 	Upgrade     *upgrade.Coordinator
 	Drill       *drill.Runner
+	Power       *power.Controller
 
 	// GuestConfigs has the files of guests that ProtectGuest may add.
 	GuestConfigs guestconfig.Folder
 	// Boot tells one boot of the machine from another.
 	Boot string
+	// Pool is the pool's name.
+	Pool string
 }
 
 // Manager answers operators. The methods of api.Member may be called from any goroutine but the loop.

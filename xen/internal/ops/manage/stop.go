@@ -19,6 +19,9 @@ func (m *powerCommands) planStop(r request) (*plan, error) {
 	}
 	p.action, p.result = "switch "+p.vm+" off", p.vm+" is shutting down, and stays off until it is started again."
 	n, c, key := m.node, m.node.Pool().VM(p.order.VM), guest.ShutdownTimeKey(p.order.VM)
+	if !r.UntilBoot {
+		p.followUp = func(ctx context.Context) error { return m.cfg.Power.KeepOff(ctx, c.VM) }
+	}
 	var stored guest.ShutdownTime
 	if n.Read(key, &stored); stored.Seconds == nil && r.ShutdownSeconds == nil {
 		return p, nil

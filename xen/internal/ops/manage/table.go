@@ -72,6 +72,9 @@ func (m *Manager) table() map[string]command {
 		"restart_daemon": {role: api.Admin, line: typed("upgrade {member}"), inspect: m.disruptions.inspectRestartDaemon},
 		"drill":          {role: api.Admin, line: typed("drill {member}"), confirm: confirmDrill, inspect: m.disruptions.inspectDrill},
 
+		// The whole pool.
+		"power_down": {role: api.Admin, line: powerDownLine, confirm: m.disruptions.confirmPowerDown, inspect: m.disruptions.inspectPowerDown},
+
 		// Policies and settings.
 		"set": {
 			role: api.Operator, adminIf: m.settings.maySetHost, line: setLine, obstacle: m.settings.refuseUnknownName,

@@ -19,7 +19,7 @@ type Request struct {
 	Grow *GrowRequest `json:"grow,omitempty"`
 	// Runs asks a host whether it runs a VM's guest.
 	Runs model.VMID `json:"runs,omitempty"`
-	// Progress asks a member for the state of the VMs that it runs, and for its Readiness.
+	// Progress asks a member for the state of the VMs that it runs, and for its Readiness and Load.
 	Progress bool `json:"progress,omitempty"`
 	// Boots asks a host which of its guests run, or wait for their turn in the start order.
 	Boots bool `json:"boots,omitempty"`
@@ -60,6 +60,7 @@ type Reply struct {
 	Home     *HomeState `json:"home,omitempty"`
 
 	Readiness *Readiness `json:"readiness,omitempty"`
+	Load      *Load      `json:"load,omitempty"`
 
 	Recovery []RecoveryReport `json:"recovery,omitempty"`
 	Method   *MethodResult    `json:"method,omitempty"`
@@ -129,6 +130,12 @@ type Progress struct {
 
 	// RecoveryBehind says that it is off, and that its recovery copy is not known to have its last writes.
 	RecoveryBehind bool `json:"recoveryBehind,omitempty"`
+}
+
+// Load is how many processors were busy on a host, on average over some seconds: in all, and for each domain by its name.
+type Load struct {
+	Host    float32            `json:"host"`
+	Domains map[string]float32 `json:"domains,omitempty"`
 }
 
 // Readiness is what a member could do if another one failed now.

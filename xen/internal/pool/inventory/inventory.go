@@ -35,6 +35,7 @@ type Config struct {
 	Toolstack  guestconfig.Toolstack
 	Hypervisor hypervisor.Hypervisor // nil on a witness
 	Screener   hypervisor.Screener   // may be nil
+	CPUMeter   hypervisor.CPUMeter   // may be nil
 }
 
 // Inventory is what one member knows of all of them.
@@ -52,6 +53,9 @@ type Inventory struct {
 	applied  uint64 // the pool's position when checkDue was last signalled
 
 	shortOfMemory bool
+
+	load   *cluster.Load // this host's
+	loadAt time.Time
 
 	capacity   capacity
 	specs      map[model.VMID]parsed
@@ -92,6 +96,9 @@ func (inv *Inventory) Run() {
 	go inv.watchCandidates()
 	if inv.cfg.Hypervisor != nil {
 		go inv.watchFitness()
+	}
+	if inv.cfg.CPUMeter != nil {
+		go inv.watchLoad()
 	}
 	for inv.node.Sleep(node.PollInterval) {
 		inv.refreshStopping(inv.node.Context())

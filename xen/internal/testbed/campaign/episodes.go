@@ -11,7 +11,7 @@ import (
 var episodes = []func(*author){
 	outage, outage, stopAndStart, stopAndStart, migrate, changeLevel, maintain, moveCopy, grow, changeDisks, editFromDom0, editFromDom0,
 	backUpAndRestore, forget, newVM, importVM, reinstall, reinstall, replaceMember, forceStart, overrideQuorum, recoveryCopy, loseSite, loseSite,
-	createVM, deleteVM, reboot, policies, settings, drill, upgrade,
+	createVM, deleteVM, reboot, policies, settings, drill, upgrade, powerDown,
 }
 
 // outage has one or two faults, which may last until the pool replaces the host.
@@ -346,6 +346,28 @@ func settings(a *author) {
 func drill(a *author) {
 	a.add("wait 5s") // it is refused just after a daemon has started
 	a.run("any", "drill %s --confirm %[1]s%s", pick(a, a.hosts...), pick(a, "", " --no-wait"))
+}
+
+// powerDown may be cancelled, or the battery may run out first.
+func powerDown(a *author) {
+	except := ""
+	if a.remote != "" {
+		except = " --except " + a.remote
+	}
+	a.run("any", "power-down --confirm pool%s%s", except, pick(a, "", "", " --no-wait", " --timeout 0s"))
+	a.wait(time.Millisecond, 3*time.Second)
+	switch a.IntN(4) {
+	case 0:
+		a.run("any", "power-down --cancel")
+	case 1:
+		for _, host := range a.hosts {
+			a.powerOff(host)
+		}
+	case 2:
+		a.fault(a.host())
+		a.wait(time.Second, 25*time.Second)
+	}
+	a.add("wait 10s")
 }
 
 func upgrade(a *author) {

@@ -109,6 +109,7 @@ var orders = []struct{ field, body, want string }{
 	{"show_config", `{"vm": "db"}`, operators},
 	{"configure", `{"vm": "db", "vcpus": 2}`, dangerous},
 	{"mute", `{"name": "db", "seconds": 60}`, operators},
+	{"power_down", `{}`, adminOrder},
 	{"drill", `{"member": "b"}`, dangerous},
 	{"restart_daemon", `{"member": "b"}`, adminOrder},
 }

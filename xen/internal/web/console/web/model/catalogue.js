@@ -11,6 +11,7 @@ export const conditions = {
   "link-down": { clearedBy: ["link-up", "heard", "left"], anySubject: false },
   "no-quorum": { clearedBy: ["heard"], anySubject: true },
   "policy-broken": { clearedBy: ["policy-kept"], anySubject: false },
+  "power-down": { clearedBy: ["powered-up"], anySubject: true },
   "recovery-late": { clearedBy: ["recovery-point", "recovery-removed"], anySubject: false },
   redirected: { clearedBy: ["direct"], anySubject: false },
   retired: { clearedBy: ["cleared"], anySubject: true },

@@ -122,6 +122,22 @@ export const gone =
     return { phase: "running", text, warning: toDo.filter((item) => item.startsWith(`${member} cannot leave`)).join(" ") };
   };
 
+/** @returns {Goal} */
+export function poweredDown() {
+  let begun = false; // the first status may be older than the answer
+  return ({ powerDown, summary }) => {
+    const phase = powerDown?.phase;
+    if (phase === "POWERING_OFF") return { phase: "done", text: summary };
+    if (begun && phase !== "STOPPING_VMS") return { phase: "failed", text: "The power-down was cancelled, or a host has booted." };
+    begun ||= phase === "STOPPING_VMS";
+    return { phase: "running", text: begun ? summary : "The pool is powering down." };
+  };
+}
+
+/** @type {Goal} */
+export const poweredUp = ({ powerDown, summary }) =>
+  powerDown ? { phase: "running", text: summary } : { phase: "done", text: "The VMs are starting." };
+
 /**
  * @param {string} member
  * @param {string} version

@@ -103,6 +103,7 @@ export function eventState({ weight }) {
  * @returns {State & {answer: "yes" | "no" | "unknown", state: string}}
  */
 export function verdict(status) {
+  if (status.powerDown) return { answer: "no", word: "No", state: "Power-down", tone: "warn" };
   if (!status.majority) return { answer: "unknown", word: "Not known", state: "No quorum", tone: "bad" };
   if (status.redundant) return { answer: "yes", word: "Yes", state: "Redundant", tone: "ok" };
   if (status.vmsDown > 0) {

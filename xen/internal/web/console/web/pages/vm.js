@@ -56,7 +56,7 @@ export function vmPage({ status }, name) {
           vmCharts(vm),
           recentEvents(name),
         ),
-        h("div", null, copies(vm, spareHosts), recovery(vm, spareHosts), settings(vm, status), commands(vm)),
+        h("div", null, resources(vm), copies(vm, spareHosts), recovery(vm, spareHosts), settings(vm, status), commands(vm)),
       ),
     ],
   };
@@ -79,6 +79,23 @@ function copies(vm, spareHosts) {
       restoredPercent !== undefined && ["Restore", progress("Restore", restoredPercent)],
       cost && ["Checkpoints", `${Math.round(cost.checkpointsPerSecond)}/s, ${bytes(cost.bytesPerSecond)}/s`],
       cost && cost.throttledShare > 0 && ["Throttled", `${Math.ceil(100 * cost.throttledShare)} % of the time`],
+    ),
+  );
+}
+
+/** @param {API.VM} vm */
+function resources({ memoryBytes, vcpus, cpuPercent, nics }) {
+  const interfaces = nics.map(({ mac, bridge, vlan }) =>
+    h("p", null, bridge || "Default bridge", vlan && `, VLAN ${vlan}`, mac && h("span.muted", null, ` ${mac}`)),
+  );
+  return card(
+    "Resources",
+    null,
+    facts(
+      ["Memory", Number(memoryBytes) > 0 ? bytes(memoryBytes) : "Not known"],
+      ["vCPUs", vcpus || "Not known"],
+      cpuPercent !== undefined && ["CPU load", progress("CPU load", cpuPercent)],
+      ["NICs", nics.length > 0 ? h("div", null, interfaces) : "None"],
     ),
   );
 }
