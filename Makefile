@@ -20,7 +20,7 @@ SAMPLE     ?= 16
 # Tests that make test leaves to make test-all, besides those that -short skips.
 SLOW       ?= TestCampaignOnDaemons TestFailedPlanIsReplayedAndReduced
 # Programs without which some tests are skipped.
-TEST_TOOLS  = mailpit mandoc ovs-vsctl promtool qemu-img
+TEST_TOOLS  = mailpit mandoc ovs-vsctl promtool qemu-img restic
 # make test-all runs PLAIN in full, and RACE with -short under the race detector: the command, the daemon, the lab, and the other
 # packages that start goroutines. The scenario library on real daemons is in both lists.
 PLAIN       = ./xen/internal/testbed/backend ./xen/internal/testbed/campaign ./engine/... ./faults/... ./reports/... ./scenarios/... ./sim/...
@@ -142,7 +142,7 @@ endif
 	@$(MAKE) --no-print-directory script-test browser-test
 	@$(HAVE_RELEASED) || echo "make test-all: the pool of mixed versions may have been SKIPPED: $(NO_RELEASED)"
 
-test-deps: debian-test-deps $(NPM) $(TOOLS)/bin/mailpit $(TOOLS)/bin/promtool $(TOOLS)/bin/ovs-vsctl ## install what tests need: Chromium, Node, npm packages, Mailpit, mandoc, promtool, Open vSwitch
+test-deps: debian-test-deps $(NPM) $(TOOLS)/bin/mailpit $(TOOLS)/bin/promtool $(TOOLS)/bin/ovs-vsctl ## install what tests need: Chromium, Node, npm packages, Mailpit, mandoc, promtool, Open vSwitch, restic
 
 SUDO ?= sudo
 debian-test-deps:
@@ -151,6 +151,7 @@ debian-test-deps:
 	command -v node >/dev/null || missing="$$missing nodejs"; \
 	command -v npm >/dev/null || missing="$$missing npm"; \
 	command -v mandoc >/dev/null || missing="$$missing mandoc"; \
+	command -v restic >/dev/null || missing="$$missing restic"; \
 	command -v ovsdb-tool >/dev/null || missing="$$missing openvswitch-common"; \
 	[ -n "$$missing" ] || exit 0; \
 	sudo=""; [ "$$(id -u)" = 0 ] || sudo='$(SUDO)'; \

@@ -40,6 +40,7 @@ func Run(ctx context.Context, cfg Config) error {
 	go d.status.Run()
 	go d.manager.ContinueChoices()
 	go d.rpo.Run()
+	go d.backups.Run()
 	d.notifier.Start()
 	d.remote.Start(d.node.Context())
 	go d.upgrade.Run()

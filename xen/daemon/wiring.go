@@ -6,8 +6,10 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"path/filepath"
+	"time"
 
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
@@ -27,6 +29,7 @@ import (
 	"holdfast/xen/internal/ops/manage"
 	"holdfast/xen/internal/ops/power"
 	"holdfast/xen/internal/ops/upgrade"
+	"holdfast/xen/internal/pool/backup"
 	"holdfast/xen/internal/pool/cluster"
 	"holdfast/xen/internal/pool/copies"
 	"holdfast/xen/internal/pool/inventory"
@@ -61,6 +64,7 @@ type parts struct {
 	copies      *copies.Keeper
 	placement   *placement.Controller
 	rpo         *rpo.Tracker
+	backups     *backup.Scheduler
 	status      *status.Reporter
 	notifier    *notify.Notifier
 	upgrade     *upgrade.Coordinator
@@ -184,10 +188,16 @@ func (p *parts) openManagement(cfg *Config) {
 	p.copies = copies.New(copies.Config{Node: p.node, Cluster: p.cluster, Guests: p.guests})
 	p.rpo = rpo.New(rpo.Config{Node: p.node, Cluster: p.cluster, State: cfg.State})
 	p.placement = placement.New(placement.Config{Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Inventory: p.inventory})
+	p.backups = backup.New(backup.Config{
+		Node: p.node, Events: p.events, Metrics: p.metrics, Cluster: p.cluster, Placement: p.placement, Pool: cfg.Pool, Destinations: cfg.Backups,
+		Write: func(ctx context.Context, vm string, to io.Writer, progress func(uint32)) (time.Time, error) {
+			return p.manager.WriteBackup(ctx, vm, to, progress)
+		},
+	})
 	p.status = status.New(status.Config{
 		Node: p.node, Events: p.events, Metrics: p.metrics, Guests: p.guests, Cluster: p.cluster, Shared: p.shared,
 		Inventory: p.inventory, Placement: p.placement, RPO: p.rpo, Pool: cfg.Pool, Version: cfg.Version, Witness: cfg.Hypervisor == nil,
-		LastDrill: func() *v1.Drill { return p.drill.Last() },
+		LastDrill: func() *v1.Drill { return p.drill.Last() }, Backups: p.backups,
 		PowerDown: func(s *v1.StatusResponse) { p.power.Describe(s) },
 	})
 	p.notifier = notify.New(notify.Config{

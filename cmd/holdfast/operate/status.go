@@ -180,7 +180,7 @@ func (a *asking) print(s *v1.StatusResponse, whole bool) {
 	}
 	vms := [][]string{{"VM", "LEVEL", "RUNS ON", "OTHER COPY", "STATE", "NOTE"}}
 	for _, v := range s.Vms {
-		vms = append(vms, []string{v.Name, v.Level, host(v), copyOf(v), stateOf(v), withRecoveryNote(note(v), v)})
+		vms = append(vms, []string{v.Name, v.Level, host(v), copyOf(v), stateOf(v), withBackupNote(withRecoveryNote(note(v), v), v, s.AsOf.AsTime())})
 	}
 	a.table(vms)
 	if !whole && len(s.Members) == 0 {
@@ -196,6 +196,7 @@ func (a *asking) print(s *v1.StatusResponse, whole bool) {
 			fmt.Fprintf(a.Out, "\nIts configuration has changes that take effect at its next start: holdfast config %s\n", s.Vms[0].Name)
 		}
 		a.printRecovery(s.Vms[0])
+		a.printBackups(s.Vms[0])
 		a.printCheckpointMethod(s.Vms[0])
 		a.printCost(s.Vms[0])
 	}

@@ -84,6 +84,8 @@ type Member struct {
 	ShutDown func() error
 	// Remote is that of daemon.Config, from the next Start on.
 	Remote daemon.Remote
+	// Backups is that of daemon.Config, from the next Start on.
+	Backups member.Destinations
 	// Hooks are those of daemon.Config, from the next Start on.
 	Hooks daemon.Hooks
 	// Monitor is what Prometheus and load balancers ask while the daemon runs.
@@ -349,7 +351,7 @@ func (m *Member) config() daemon.Config {
 		cfg.Engine.Pair.Epoch = 50 * time.Millisecond
 	}
 	cfg.BePatient(m.Patience)
-	cfg.CheckpointMemory = m.CheckpointMemory
+	cfg.CheckpointMemory, cfg.Backups = m.CheckpointMemory, m.Backups
 	cfg.Engine.Protocol = m.Protocol
 	cfg.State, cfg.Log = m.folder, slog.New(slog.NewTextHandler(output(), &slog.HandlerOptions{Level: slog.LevelDebug})).With("at", m.identity.Name)
 	if m.loopback != nil {

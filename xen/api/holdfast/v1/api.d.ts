@@ -237,6 +237,7 @@ declare namespace API {
     group: string;
     startOrder: number;
     recovery?: Recovery;
+    backups?: Backups;
     configPending: boolean;
   }
   type VM_State = "STATE_UNSPECIFIED" | "NOT_KNOWN" | "REDUNDANT" | "ONE_COPY" | "UNPROTECTED" | "STARTING" | "OFF" | "OUT_OF_SERVICE" | "STANDS_STILL" | "UPGRADING";
@@ -491,6 +492,23 @@ declare namespace API {
   interface Backup {
     vm: string;
     spillLimitBytes: string;
+  }
+  interface Backups {
+    to: string;
+    everySeconds: number;
+    at: string;
+    keep: number;
+    last?: Backups_Stored;
+    next?: string;
+    percent?: number;
+    overdue: boolean;
+    failure: string;
+  }
+  interface Backups_Stored {
+    time?: string;
+    bytes: string;
+    to: string;
+    host: string;
   }
   interface Restore {
     vm: string;

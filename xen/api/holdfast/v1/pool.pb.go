@@ -480,7 +480,7 @@ func (x DoResponse_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DoResponse_State.Descriptor instead.
 func (DoResponse_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{54, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{55, 0}
 }
 
 type Event_Weight int32
@@ -535,7 +535,7 @@ func (x Event_Weight) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Weight.Descriptor instead.
 func (Event_Weight) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{55, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{56, 0}
 }
 
 type HaltRequest struct {
@@ -1266,6 +1266,7 @@ type VM struct {
 	Group         string    `protobuf:"bytes,35,opt,name=group,proto3" json:"group,omitempty"`
 	StartOrder    uint32    `protobuf:"varint,36,opt,name=start_order,json=startOrder,proto3" json:"start_order,omitempty"`          // its own, or that of its group; 0: none
 	Recovery      *Recovery `protobuf:"bytes,30,opt,name=recovery,proto3" json:"recovery,omitempty"`                                 // only if it has a recovery copy
+	Backups       *Backups  `protobuf:"bytes,130,opt,name=backups,proto3" json:"backups,omitempty"`                                  // only if it has a backup schedule, or has had backups from one
 	ConfigPending bool      `protobuf:"varint,50,opt,name=config_pending,json=configPending,proto3" json:"config_pending,omitempty"` // its configuration has changes that take effect when it is next started
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1535,6 +1536,13 @@ func (x *VM) GetStartOrder() uint32 {
 func (x *VM) GetRecovery() *Recovery {
 	if x != nil {
 		return x.Recovery
+	}
+	return nil
+}
+
+func (x *VM) GetBackups() *Backups {
+	if x != nil {
+		return x.Backups
 	}
 	return nil
 }
@@ -4426,6 +4434,115 @@ func (x *Backup) GetSpillLimitBytes() uint64 {
 	return 0
 }
 
+// A VM's scheduled backups. The schedule is changed with Set.
+type Backups struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	To            string                 `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"` // the destination; empty: the schedule is off, and only last is set
+	EverySeconds  uint32                 `protobuf:"varint,2,opt,name=every_seconds,json=everySeconds,proto3" json:"every_seconds,omitempty"`
+	At            string                 `protobuf:"bytes,3,opt,name=at,proto3" json:"at,omitempty"` // a time of day in the pool's zone, as 02:00
+	Keep          uint32                 `protobuf:"varint,4,opt,name=keep,proto3" json:"keep,omitempty"`
+	Last          *Backups_Stored        `protobuf:"bytes,5,opt,name=last,proto3" json:"last,omitempty"`              // the newest backup, if there is one
+	Next          *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=next,proto3" json:"next,omitempty"`              // not set while a backup is due
+	Percent       *uint32                `protobuf:"varint,7,opt,name=percent,proto3,oneof" json:"percent,omitempty"` // progress of the backup that is being made
+	Overdue       bool                   `protobuf:"varint,8,opt,name=overdue,proto3" json:"overdue,omitempty"`       // there has been no backup for one and a half intervals
+	Failure       string                 `protobuf:"bytes,9,opt,name=failure,proto3" json:"failure,omitempty"`        // the destination, the host, and why the last attempt failed there; empty: it did not
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Backups) Reset() {
+	*x = Backups{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Backups) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Backups) ProtoMessage() {}
+
+func (x *Backups) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Backups.ProtoReflect.Descriptor instead.
+func (*Backups) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *Backups) GetTo() string {
+	if x != nil {
+		return x.To
+	}
+	return ""
+}
+
+func (x *Backups) GetEverySeconds() uint32 {
+	if x != nil {
+		return x.EverySeconds
+	}
+	return 0
+}
+
+func (x *Backups) GetAt() string {
+	if x != nil {
+		return x.At
+	}
+	return ""
+}
+
+func (x *Backups) GetKeep() uint32 {
+	if x != nil {
+		return x.Keep
+	}
+	return 0
+}
+
+func (x *Backups) GetLast() *Backups_Stored {
+	if x != nil {
+		return x.Last
+	}
+	return nil
+}
+
+func (x *Backups) GetNext() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Next
+	}
+	return nil
+}
+
+func (x *Backups) GetPercent() uint32 {
+	if x != nil && x.Percent != nil {
+		return *x.Percent
+	}
+	return 0
+}
+
+func (x *Backups) GetOverdue() bool {
+	if x != nil {
+		return x.Overdue
+	}
+	return false
+}
+
+func (x *Backups) GetFailure() string {
+	if x != nil {
+		return x.Failure
+	}
+	return ""
+}
+
 // Restore replaces the disks of a VM that is off with those of a backup, and starts it. Send it to a host with an in-sync copy.
 type Restore struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4438,7 +4555,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4450,7 +4567,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4463,7 +4580,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{41}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Restore) GetVm() string {
@@ -4491,7 +4608,7 @@ type DiscardCopy struct {
 
 func (x *DiscardCopy) Reset() {
 	*x = DiscardCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4503,7 +4620,7 @@ func (x *DiscardCopy) String() string {
 func (*DiscardCopy) ProtoMessage() {}
 
 func (x *DiscardCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4516,7 +4633,7 @@ func (x *DiscardCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscardCopy.ProtoReflect.Descriptor instead.
 func (*DiscardCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{42}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *DiscardCopy) GetVm() string {
@@ -4552,7 +4669,7 @@ type Protect struct {
 
 func (x *Protect) Reset() {
 	*x = Protect{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4564,7 +4681,7 @@ func (x *Protect) String() string {
 func (*Protect) ProtoMessage() {}
 
 func (x *Protect) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4577,7 +4694,7 @@ func (x *Protect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Protect.ProtoReflect.Descriptor instead.
 func (*Protect) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{43}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Protect) GetVm() string {
@@ -4636,7 +4753,7 @@ type ProtectGuest struct {
 
 func (x *ProtectGuest) Reset() {
 	*x = ProtectGuest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4648,7 +4765,7 @@ func (x *ProtectGuest) String() string {
 func (*ProtectGuest) ProtoMessage() {}
 
 func (x *ProtectGuest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4661,7 +4778,7 @@ func (x *ProtectGuest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProtectGuest.ProtoReflect.Descriptor instead.
 func (*ProtectGuest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{44}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ProtectGuest) GetVm() string {
@@ -4718,7 +4835,7 @@ type CreateVM struct {
 
 func (x *CreateVM) Reset() {
 	*x = CreateVM{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4730,7 +4847,7 @@ func (x *CreateVM) String() string {
 func (*CreateVM) ProtoMessage() {}
 
 func (x *CreateVM) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4743,7 +4860,7 @@ func (x *CreateVM) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateVM.ProtoReflect.Descriptor instead.
 func (*CreateVM) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{45}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *CreateVM) GetVm() string {
@@ -4827,7 +4944,7 @@ type ChangeDisc struct {
 
 func (x *ChangeDisc) Reset() {
 	*x = ChangeDisc{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4839,7 +4956,7 @@ func (x *ChangeDisc) String() string {
 func (*ChangeDisc) ProtoMessage() {}
 
 func (x *ChangeDisc) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4852,7 +4969,7 @@ func (x *ChangeDisc) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeDisc.ProtoReflect.Descriptor instead.
 func (*ChangeDisc) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{46}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ChangeDisc) GetVm() string {
@@ -4880,7 +4997,7 @@ type Reboot struct {
 
 func (x *Reboot) Reset() {
 	*x = Reboot{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4892,7 +5009,7 @@ func (x *Reboot) String() string {
 func (*Reboot) ProtoMessage() {}
 
 func (x *Reboot) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4905,7 +5022,7 @@ func (x *Reboot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reboot.ProtoReflect.Descriptor instead.
 func (*Reboot) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{47}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Reboot) GetVm() string {
@@ -4944,7 +5061,7 @@ type Import struct {
 
 func (x *Import) Reset() {
 	*x = Import{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4956,7 +5073,7 @@ func (x *Import) String() string {
 func (*Import) ProtoMessage() {}
 
 func (x *Import) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4969,7 +5086,7 @@ func (x *Import) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Import.ProtoReflect.Descriptor instead.
 func (*Import) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{48}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Import) GetVm() string {
@@ -5040,7 +5157,7 @@ type ImportDisk struct {
 
 func (x *ImportDisk) Reset() {
 	*x = ImportDisk{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5052,7 +5169,7 @@ func (x *ImportDisk) String() string {
 func (*ImportDisk) ProtoMessage() {}
 
 func (x *ImportDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5065,7 +5182,7 @@ func (x *ImportDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportDisk.ProtoReflect.Descriptor instead.
 func (*ImportDisk) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{49}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ImportDisk) GetName() string {
@@ -5101,7 +5218,7 @@ type Staged struct {
 
 func (x *Staged) Reset() {
 	*x = Staged{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5113,7 +5230,7 @@ func (x *Staged) String() string {
 func (*Staged) ProtoMessage() {}
 
 func (x *Staged) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5126,7 +5243,7 @@ func (x *Staged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Staged.ProtoReflect.Descriptor instead.
 func (*Staged) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{50}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Staged) GetFolder() string {
@@ -5159,7 +5276,7 @@ type AboutVM struct {
 
 func (x *AboutVM) Reset() {
 	*x = AboutVM{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5171,7 +5288,7 @@ func (x *AboutVM) String() string {
 func (*AboutVM) ProtoMessage() {}
 
 func (x *AboutVM) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5184,7 +5301,7 @@ func (x *AboutVM) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutVM.ProtoReflect.Descriptor instead.
 func (*AboutVM) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{51}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *AboutVM) GetVm() string {
@@ -5203,7 +5320,7 @@ type AboutMember struct {
 
 func (x *AboutMember) Reset() {
 	*x = AboutMember{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5215,7 +5332,7 @@ func (x *AboutMember) String() string {
 func (*AboutMember) ProtoMessage() {}
 
 func (x *AboutMember) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5228,7 +5345,7 @@ func (x *AboutMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutMember.ProtoReflect.Descriptor instead.
 func (*AboutMember) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{52}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *AboutMember) GetMember() string {
@@ -5247,7 +5364,7 @@ type Clear struct {
 
 func (x *Clear) Reset() {
 	*x = Clear{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5259,7 +5376,7 @@ func (x *Clear) String() string {
 func (*Clear) ProtoMessage() {}
 
 func (x *Clear) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5272,7 +5389,7 @@ func (x *Clear) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clear.ProtoReflect.Descriptor instead.
 func (*Clear) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{53}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{54}
 }
 
 type DoResponse struct {
@@ -5294,7 +5411,7 @@ type DoResponse struct {
 
 func (x *DoResponse) Reset() {
 	*x = DoResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[54]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5306,7 +5423,7 @@ func (x *DoResponse) String() string {
 func (*DoResponse) ProtoMessage() {}
 
 func (x *DoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[54]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5319,7 +5436,7 @@ func (x *DoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DoResponse.ProtoReflect.Descriptor instead.
 func (*DoResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{54}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *DoResponse) GetState() DoResponse_State {
@@ -5416,7 +5533,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[55]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5428,7 +5545,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[55]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5441,7 +5558,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{55}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *Event) GetNumber() uint64 {
@@ -5512,7 +5629,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[56]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5524,7 +5641,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[56]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5537,7 +5654,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{56}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *EventsRequest) GetAfter() string {
@@ -5579,7 +5696,7 @@ type EventsResponse struct {
 
 func (x *EventsResponse) Reset() {
 	*x = EventsResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[57]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5591,7 +5708,7 @@ func (x *EventsResponse) String() string {
 func (*EventsResponse) ProtoMessage() {}
 
 func (x *EventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[57]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5604,7 +5721,7 @@ func (x *EventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
 func (*EventsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{57}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *EventsResponse) GetEvents() []*Event {
@@ -5639,7 +5756,7 @@ type WaitRequest struct {
 
 func (x *WaitRequest) Reset() {
 	*x = WaitRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[58]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5651,7 +5768,7 @@ func (x *WaitRequest) String() string {
 func (*WaitRequest) ProtoMessage() {}
 
 func (x *WaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[58]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5664,7 +5781,7 @@ func (x *WaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
 func (*WaitRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{58}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *WaitRequest) GetAfter() string {
@@ -5699,7 +5816,7 @@ type WaitResponse struct {
 
 func (x *WaitResponse) Reset() {
 	*x = WaitResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[59]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5711,7 +5828,7 @@ func (x *WaitResponse) String() string {
 func (*WaitResponse) ProtoMessage() {}
 
 func (x *WaitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[59]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5724,7 +5841,7 @@ func (x *WaitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitResponse.ProtoReflect.Descriptor instead.
 func (*WaitResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{59}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *WaitResponse) GetStatus() *StatusResponse {
@@ -5757,7 +5874,7 @@ type Policies_Settings struct {
 
 func (x *Policies_Settings) Reset() {
 	*x = Policies_Settings{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[65]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5769,7 +5886,7 @@ func (x *Policies_Settings) String() string {
 func (*Policies_Settings) ProtoMessage() {}
 
 func (x *Policies_Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[65]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5807,7 +5924,7 @@ type Drill_Interruption struct {
 
 func (x *Drill_Interruption) Reset() {
 	*x = Drill_Interruption{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[70]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5819,7 +5936,7 @@ func (x *Drill_Interruption) String() string {
 func (*Drill_Interruption) ProtoMessage() {}
 
 func (x *Drill_Interruption) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[70]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5868,6 +5985,74 @@ func (x *Drill_Interruption) GetMs() uint32 {
 		return *x.Ms
 	}
 	return 0
+}
+
+type Backups_Stored struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Time          *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"` // the instant that its disks show
+	Bytes         uint64                 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	To            string                 `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`     // its destination
+	Host          string                 `protobuf:"bytes,4,opt,name=host,proto3" json:"host,omitempty"` // the host that stored it
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Backups_Stored) Reset() {
+	*x = Backups_Stored{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[72]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Backups_Stored) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Backups_Stored) ProtoMessage() {}
+
+func (x *Backups_Stored) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[72]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Backups_Stored.ProtoReflect.Descriptor instead.
+func (*Backups_Stored) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{41, 0}
+}
+
+func (x *Backups_Stored) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *Backups_Stored) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *Backups_Stored) GetTo() string {
+	if x != nil {
+		return x.To
+	}
+	return ""
+}
+
+func (x *Backups_Stored) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
 }
 
 var File_holdfast_v1_pool_proto protoreflect.FileDescriptor
@@ -5934,7 +6119,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\vValuesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x17\n" +
-	"\x15_failure_detection_ms\"\xf1\v\n" +
+	"\x15_failure_detection_ms\"\xa2\f\n" +
 	"\x02VM\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\tR\x05level\x12\x17\n" +
@@ -5977,7 +6162,8 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x05group\x18# \x01(\tR\x05group\x12\x1f\n" +
 	"\vstart_order\x18$ \x01(\rR\n" +
 	"startOrder\x121\n" +
-	"\brecovery\x18\x1e \x01(\v2\x15.holdfast.v1.RecoveryR\brecovery\x12%\n" +
+	"\brecovery\x18\x1e \x01(\v2\x15.holdfast.v1.RecoveryR\brecovery\x12/\n" +
+	"\abackups\x18\x82\x01 \x01(\v2\x14.holdfast.v1.BackupsR\abackups\x12%\n" +
 	"\x0econfig_pending\x182 \x01(\bR\rconfigPending\"\xa7\x01\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\r\n" +
@@ -6313,7 +6499,24 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x02on\x18\x02 \x01(\tR\x02on\"D\n" +
 	"\x06Backup\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12*\n" +
-	"\x11spill_limit_bytes\x18\x02 \x01(\x04R\x0fspillLimitBytes\"5\n" +
+	"\x11spill_limit_bytes\x18\x02 \x01(\x04R\x0fspillLimitBytes\"\x96\x03\n" +
+	"\aBackups\x12\x0e\n" +
+	"\x02to\x18\x01 \x01(\tR\x02to\x12#\n" +
+	"\revery_seconds\x18\x02 \x01(\rR\feverySeconds\x12\x0e\n" +
+	"\x02at\x18\x03 \x01(\tR\x02at\x12\x12\n" +
+	"\x04keep\x18\x04 \x01(\rR\x04keep\x12/\n" +
+	"\x04last\x18\x05 \x01(\v2\x1b.holdfast.v1.Backups.StoredR\x04last\x12.\n" +
+	"\x04next\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x04next\x12\x1d\n" +
+	"\apercent\x18\a \x01(\rH\x00R\apercent\x88\x01\x01\x12\x18\n" +
+	"\aoverdue\x18\b \x01(\bR\aoverdue\x12\x18\n" +
+	"\afailure\x18\t \x01(\tR\afailure\x1ar\n" +
+	"\x06Stored\x12.\n" +
+	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x0e\n" +
+	"\x02to\x18\x03 \x01(\tR\x02to\x12\x12\n" +
+	"\x04host\x18\x04 \x01(\tR\x04hostB\n" +
+	"\n" +
+	"\b_percent\"5\n" +
 	"\aRestore\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x1a\n" +
 	"\bmanifest\x18\x02 \x01(\tR\bmanifest\"-\n" +
@@ -6454,7 +6657,7 @@ func file_holdfast_v1_pool_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 71)
+var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 73)
 var file_holdfast_v1_pool_proto_goTypes = []any{
 	(PowerDownState_Phase)(0),     // 0: holdfast.v1.PowerDownState.Phase
 	(VM_State)(0),                 // 1: holdfast.v1.VM.State
@@ -6506,40 +6709,42 @@ var file_holdfast_v1_pool_proto_goTypes = []any{
 	(*ForceStart)(nil),            // 47: holdfast.v1.ForceStart
 	(*KeepCopy)(nil),              // 48: holdfast.v1.KeepCopy
 	(*Backup)(nil),                // 49: holdfast.v1.Backup
-	(*Restore)(nil),               // 50: holdfast.v1.Restore
-	(*DiscardCopy)(nil),           // 51: holdfast.v1.DiscardCopy
-	(*Protect)(nil),               // 52: holdfast.v1.Protect
-	(*ProtectGuest)(nil),          // 53: holdfast.v1.ProtectGuest
-	(*CreateVM)(nil),              // 54: holdfast.v1.CreateVM
-	(*ChangeDisc)(nil),            // 55: holdfast.v1.ChangeDisc
-	(*Reboot)(nil),                // 56: holdfast.v1.Reboot
-	(*Import)(nil),                // 57: holdfast.v1.Import
-	(*ImportDisk)(nil),            // 58: holdfast.v1.ImportDisk
-	(*Staged)(nil),                // 59: holdfast.v1.Staged
-	(*AboutVM)(nil),               // 60: holdfast.v1.AboutVM
-	(*AboutMember)(nil),           // 61: holdfast.v1.AboutMember
-	(*Clear)(nil),                 // 62: holdfast.v1.Clear
-	(*DoResponse)(nil),            // 63: holdfast.v1.DoResponse
-	(*Event)(nil),                 // 64: holdfast.v1.Event
-	(*EventsRequest)(nil),         // 65: holdfast.v1.EventsRequest
-	(*EventsResponse)(nil),        // 66: holdfast.v1.EventsResponse
-	(*WaitRequest)(nil),           // 67: holdfast.v1.WaitRequest
-	(*WaitResponse)(nil),          // 68: holdfast.v1.WaitResponse
-	nil,                           // 69: holdfast.v1.PoolSettings.ValuesEntry
-	nil,                           // 70: holdfast.v1.Recovery.BridgesEntry
-	nil,                           // 71: holdfast.v1.BridgeMap.NamesEntry
-	nil,                           // 72: holdfast.v1.Member.AddressesEntry
-	nil,                           // 73: holdfast.v1.Set.PolicyEntry
-	(*Policies_Settings)(nil),     // 74: holdfast.v1.Policies.Settings
-	nil,                           // 75: holdfast.v1.Policies.HostsEntry
-	nil,                           // 76: holdfast.v1.Policies.GroupsEntry
-	nil,                           // 77: holdfast.v1.Policies.VmsEntry
-	nil,                           // 78: holdfast.v1.Policies.Settings.ValuesEntry
-	(*Drill_Interruption)(nil),    // 79: holdfast.v1.Drill.Interruption
-	(*timestamppb.Timestamp)(nil), // 80: google.protobuf.Timestamp
+	(*Backups)(nil),               // 50: holdfast.v1.Backups
+	(*Restore)(nil),               // 51: holdfast.v1.Restore
+	(*DiscardCopy)(nil),           // 52: holdfast.v1.DiscardCopy
+	(*Protect)(nil),               // 53: holdfast.v1.Protect
+	(*ProtectGuest)(nil),          // 54: holdfast.v1.ProtectGuest
+	(*CreateVM)(nil),              // 55: holdfast.v1.CreateVM
+	(*ChangeDisc)(nil),            // 56: holdfast.v1.ChangeDisc
+	(*Reboot)(nil),                // 57: holdfast.v1.Reboot
+	(*Import)(nil),                // 58: holdfast.v1.Import
+	(*ImportDisk)(nil),            // 59: holdfast.v1.ImportDisk
+	(*Staged)(nil),                // 60: holdfast.v1.Staged
+	(*AboutVM)(nil),               // 61: holdfast.v1.AboutVM
+	(*AboutMember)(nil),           // 62: holdfast.v1.AboutMember
+	(*Clear)(nil),                 // 63: holdfast.v1.Clear
+	(*DoResponse)(nil),            // 64: holdfast.v1.DoResponse
+	(*Event)(nil),                 // 65: holdfast.v1.Event
+	(*EventsRequest)(nil),         // 66: holdfast.v1.EventsRequest
+	(*EventsResponse)(nil),        // 67: holdfast.v1.EventsResponse
+	(*WaitRequest)(nil),           // 68: holdfast.v1.WaitRequest
+	(*WaitResponse)(nil),          // 69: holdfast.v1.WaitResponse
+	nil,                           // 70: holdfast.v1.PoolSettings.ValuesEntry
+	nil,                           // 71: holdfast.v1.Recovery.BridgesEntry
+	nil,                           // 72: holdfast.v1.BridgeMap.NamesEntry
+	nil,                           // 73: holdfast.v1.Member.AddressesEntry
+	nil,                           // 74: holdfast.v1.Set.PolicyEntry
+	(*Policies_Settings)(nil),     // 75: holdfast.v1.Policies.Settings
+	nil,                           // 76: holdfast.v1.Policies.HostsEntry
+	nil,                           // 77: holdfast.v1.Policies.GroupsEntry
+	nil,                           // 78: holdfast.v1.Policies.VmsEntry
+	nil,                           // 79: holdfast.v1.Policies.Settings.ValuesEntry
+	(*Drill_Interruption)(nil),    // 80: holdfast.v1.Drill.Interruption
+	(*Backups_Stored)(nil),        // 81: holdfast.v1.Backups.Stored
+	(*timestamppb.Timestamp)(nil), // 82: google.protobuf.Timestamp
 }
 var file_holdfast_v1_pool_proto_depIdxs = []int32{
-	80,  // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
+	82,  // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
 	20,  // 1: holdfast.v1.StatusResponse.vms:type_name -> holdfast.v1.VM
 	28,  // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
 	19,  // 3: holdfast.v1.StatusResponse.settings:type_name -> holdfast.v1.PoolSettings
@@ -6548,109 +6753,113 @@ var file_holdfast_v1_pool_proto_depIdxs = []int32{
 	42,  // 6: holdfast.v1.StatusResponse.last_drill:type_name -> holdfast.v1.Drill
 	18,  // 7: holdfast.v1.StatusResponse.power_down:type_name -> holdfast.v1.PowerDownState
 	0,   // 8: holdfast.v1.PowerDownState.phase:type_name -> holdfast.v1.PowerDownState.Phase
-	80,  // 9: holdfast.v1.PowerDownState.time:type_name -> google.protobuf.Timestamp
-	69,  // 10: holdfast.v1.PoolSettings.values:type_name -> holdfast.v1.PoolSettings.ValuesEntry
+	82,  // 9: holdfast.v1.PowerDownState.time:type_name -> google.protobuf.Timestamp
+	70,  // 10: holdfast.v1.PoolSettings.values:type_name -> holdfast.v1.PoolSettings.ValuesEntry
 	1,   // 11: holdfast.v1.VM.state:type_name -> holdfast.v1.VM.State
 	26,  // 12: holdfast.v1.VM.disks:type_name -> holdfast.v1.Disk
 	24,  // 13: holdfast.v1.VM.cost:type_name -> holdfast.v1.Cost
 	25,  // 14: holdfast.v1.VM.checkpoints:type_name -> holdfast.v1.Checkpoints
 	27,  // 15: holdfast.v1.VM.nics:type_name -> holdfast.v1.NIC
 	21,  // 16: holdfast.v1.VM.recovery:type_name -> holdfast.v1.Recovery
-	2,   // 17: holdfast.v1.Recovery.state:type_name -> holdfast.v1.Recovery.State
-	80,  // 18: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
-	70,  // 19: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
-	23,  // 20: holdfast.v1.AddRecovery.bridges:type_name -> holdfast.v1.BridgeMap
-	71,  // 21: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
-	3,   // 22: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
-	29,  // 23: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
-	4,   // 24: holdfast.v1.Member.vote:type_name -> holdfast.v1.Member.Vote
-	72,  // 25: holdfast.v1.Member.addresses:type_name -> holdfast.v1.Member.AddressesEntry
-	52,  // 26: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
-	60,  // 27: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
-	60,  // 28: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
-	60,  // 29: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
-	40,  // 30: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
-	61,  // 31: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
-	61,  // 32: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
-	62,  // 33: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
-	61,  // 34: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
-	46,  // 35: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
-	61,  // 36: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
-	47,  // 37: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
-	57,  // 38: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
-	54,  // 39: holdfast.v1.DoRequest.create_vm:type_name -> holdfast.v1.CreateVM
-	55,  // 40: holdfast.v1.DoRequest.change_disc:type_name -> holdfast.v1.ChangeDisc
-	56,  // 41: holdfast.v1.DoRequest.reboot:type_name -> holdfast.v1.Reboot
-	60,  // 42: holdfast.v1.DoRequest.delete_vm:type_name -> holdfast.v1.AboutVM
-	41,  // 43: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
-	48,  // 44: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
-	49,  // 45: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
-	50,  // 46: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
-	51,  // 47: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
-	31,  // 48: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
-	19,  // 49: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
-	33,  // 50: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
-	36,  // 51: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
-	38,  // 52: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
-	22,  // 53: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
-	60,  // 54: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
-	60,  // 55: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
-	60,  // 56: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
-	60,  // 57: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
-	60,  // 58: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
-	43,  // 59: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
-	52,  // 60: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
-	53,  // 61: holdfast.v1.DoRequest.protect_guest:type_name -> holdfast.v1.ProtectGuest
-	34,  // 62: holdfast.v1.DoRequest.mute:type_name -> holdfast.v1.Mute
-	17,  // 63: holdfast.v1.DoRequest.power_down:type_name -> holdfast.v1.PowerDown
-	61,  // 64: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
-	61,  // 65: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
-	73,  // 66: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
-	75,  // 67: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
-	76,  // 68: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
-	77,  // 69: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
-	33,  // 70: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
-	80,  // 71: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
-	80,  // 72: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
-	5,   // 73: holdfast.v1.Drill.state:type_name -> holdfast.v1.Drill.State
-	79,  // 74: holdfast.v1.Drill.vms:type_name -> holdfast.v1.Drill.Interruption
-	6,   // 75: holdfast.v1.Drill.notification:type_name -> holdfast.v1.Drill.Notification
-	44,  // 76: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
-	58,  // 77: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
-	7,   // 78: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
-	59,  // 79: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
-	37,  // 80: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
-	39,  // 81: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
-	45,  // 82: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
-	80,  // 83: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
-	8,   // 84: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
-	80,  // 85: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
-	64,  // 86: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
-	16,  // 87: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
-	64,  // 88: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
-	78,  // 89: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
-	74,  // 90: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	74,  // 91: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	74,  // 92: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	15,  // 93: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
-	30,  // 94: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
-	65,  // 95: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
-	67,  // 96: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
-	13,  // 97: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
-	9,   // 98: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
-	11,  // 99: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
-	16,  // 100: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
-	63,  // 101: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
-	66,  // 102: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
-	68,  // 103: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
-	14,  // 104: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
-	10,  // 105: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
-	12,  // 106: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
-	100, // [100:107] is the sub-list for method output_type
-	93,  // [93:100] is the sub-list for method input_type
-	93,  // [93:93] is the sub-list for extension type_name
-	93,  // [93:93] is the sub-list for extension extendee
-	0,   // [0:93] is the sub-list for field type_name
+	50,  // 17: holdfast.v1.VM.backups:type_name -> holdfast.v1.Backups
+	2,   // 18: holdfast.v1.Recovery.state:type_name -> holdfast.v1.Recovery.State
+	82,  // 19: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
+	71,  // 20: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
+	23,  // 21: holdfast.v1.AddRecovery.bridges:type_name -> holdfast.v1.BridgeMap
+	72,  // 22: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
+	3,   // 23: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
+	29,  // 24: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
+	4,   // 25: holdfast.v1.Member.vote:type_name -> holdfast.v1.Member.Vote
+	73,  // 26: holdfast.v1.Member.addresses:type_name -> holdfast.v1.Member.AddressesEntry
+	53,  // 27: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
+	61,  // 28: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
+	61,  // 29: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
+	61,  // 30: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
+	40,  // 31: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
+	62,  // 32: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
+	62,  // 33: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
+	63,  // 34: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
+	62,  // 35: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
+	46,  // 36: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
+	62,  // 37: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
+	47,  // 38: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
+	58,  // 39: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
+	55,  // 40: holdfast.v1.DoRequest.create_vm:type_name -> holdfast.v1.CreateVM
+	56,  // 41: holdfast.v1.DoRequest.change_disc:type_name -> holdfast.v1.ChangeDisc
+	57,  // 42: holdfast.v1.DoRequest.reboot:type_name -> holdfast.v1.Reboot
+	61,  // 43: holdfast.v1.DoRequest.delete_vm:type_name -> holdfast.v1.AboutVM
+	41,  // 44: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
+	48,  // 45: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
+	49,  // 46: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
+	51,  // 47: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
+	52,  // 48: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
+	31,  // 49: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
+	19,  // 50: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
+	33,  // 51: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
+	36,  // 52: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
+	38,  // 53: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
+	22,  // 54: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
+	61,  // 55: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
+	61,  // 56: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
+	61,  // 57: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
+	61,  // 58: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
+	61,  // 59: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
+	43,  // 60: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
+	53,  // 61: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
+	54,  // 62: holdfast.v1.DoRequest.protect_guest:type_name -> holdfast.v1.ProtectGuest
+	34,  // 63: holdfast.v1.DoRequest.mute:type_name -> holdfast.v1.Mute
+	17,  // 64: holdfast.v1.DoRequest.power_down:type_name -> holdfast.v1.PowerDown
+	62,  // 65: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
+	62,  // 66: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
+	74,  // 67: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
+	76,  // 68: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
+	77,  // 69: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
+	78,  // 70: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
+	33,  // 71: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
+	82,  // 72: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
+	82,  // 73: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
+	5,   // 74: holdfast.v1.Drill.state:type_name -> holdfast.v1.Drill.State
+	80,  // 75: holdfast.v1.Drill.vms:type_name -> holdfast.v1.Drill.Interruption
+	6,   // 76: holdfast.v1.Drill.notification:type_name -> holdfast.v1.Drill.Notification
+	44,  // 77: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
+	81,  // 78: holdfast.v1.Backups.last:type_name -> holdfast.v1.Backups.Stored
+	82,  // 79: holdfast.v1.Backups.next:type_name -> google.protobuf.Timestamp
+	59,  // 80: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
+	7,   // 81: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
+	60,  // 82: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
+	37,  // 83: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
+	39,  // 84: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
+	45,  // 85: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
+	82,  // 86: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
+	8,   // 87: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
+	82,  // 88: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
+	65,  // 89: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
+	16,  // 90: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
+	65,  // 91: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
+	79,  // 92: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
+	75,  // 93: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	75,  // 94: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	75,  // 95: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	82,  // 96: holdfast.v1.Backups.Stored.time:type_name -> google.protobuf.Timestamp
+	15,  // 97: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
+	30,  // 98: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
+	66,  // 99: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
+	68,  // 100: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
+	13,  // 101: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
+	9,   // 102: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
+	11,  // 103: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
+	16,  // 104: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
+	64,  // 105: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
+	67,  // 106: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
+	69,  // 107: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
+	14,  // 108: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
+	10,  // 109: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
+	12,  // 110: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
+	104, // [104:111] is the sub-list for method output_type
+	97,  // [97:104] is the sub-list for method input_type
+	97,  // [97:97] is the sub-list for extension type_name
+	97,  // [97:97] is the sub-list for extension extendee
+	0,   // [0:97] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_pool_proto_init() }
@@ -6709,14 +6918,15 @@ func file_holdfast_v1_pool_proto_init() {
 	file_holdfast_v1_pool_proto_msgTypes[22].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[33].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[34].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[70].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[41].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[71].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_pool_proto_rawDesc), len(file_holdfast_v1_pool_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   71,
+			NumMessages:   73,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -73,6 +73,8 @@ var definitions = []struct {
 	{"Backups, imports and recovery copies", []definition{
 		{"holdfast_vm_backups_total", "counter", "vm result", "Backups on this host, `done` or `failed`"},
 		{"holdfast_vm_last_backup_timestamp_seconds", "gauge", "vm", "The point in time of the newest backup that this daemon has completed"},
+		{"holdfast_vm_stored_backup_timestamp_seconds", "gauge", "vm", "The point in time of the newest scheduled backup, whichever host has stored it"},
+		{"holdfast_vm_backup_overdue", "gauge", "vm", "1 if a VM with a schedule has had no backup for one and a half intervals"},
 		{"holdfast_vm_restores_total", "counter", "vm result", "Restores on this host, `done` or `failed`"},
 		{"holdfast_imports_total", "counter", "result", "VMs imported to or created on this host, `done` or `abandoned`"},
 		{"holdfast_vm_recovery_point_age_seconds", "gauge", "vm host",

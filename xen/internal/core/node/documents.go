@@ -30,6 +30,7 @@ const (
 	DocumentPendingConfig    = 8
 	DocumentCheckpointMethod = 9
 	DocumentBootFailures     = 10
+	DocumentBackups          = 13
 
 	// Of the pool.
 	DocumentInvitations      = 2

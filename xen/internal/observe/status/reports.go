@@ -169,7 +169,13 @@ func (r *Reporter) Progress() (progress []cluster.Progress) {
 	w.addAlarms(s) // for their notes
 	for i, v := range s.Vms {
 		if v.RunsOn == r.node.SelfName() {
+			var backupPercent *uint32
+			if v.Backups != nil {
+				backupPercent = v.Backups.Percent
+			}
 			progress = append(progress, cluster.Progress{
+				BackupPercent: backupPercent,
+
 				Name: v.Name, Revision: v.Revision, State: int32(v.State),
 				Note: v.Note, CopiedPercent: v.CopiedPercent, ReadyInSeconds: v.ReadyInSeconds, Cost: costToWire(v.Cost),
 				Checkpoints: checkpointsToWire(v.Checkpoints), RecoveryBehind: w.recoveryBehind(&w.facts.VMs[i].Config),
@@ -181,6 +187,9 @@ func (r *Reporter) Progress() (progress []cluster.Progress) {
 
 // mergeProgress takes over the details that a VM's host has reported, if it sees the VM in the same revision and state.
 func mergeProgress(v *v1.VM, p cluster.Progress) {
+	if v.Backups != nil && p.BackupPercent != nil {
+		v.Backups.Percent = p.BackupPercent
+	}
 	if v.Revision != p.Revision || v.State != v1.VM_State(p.State) || v.State == v1.VM_OFF && p.CopiedPercent == nil {
 		return
 	}

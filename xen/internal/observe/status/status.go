@@ -24,6 +24,7 @@ import (
 	"holdfast/xen/internal/core/metrics"
 	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/observe/redundancy"
+	"holdfast/xen/internal/pool/backup"
 	"holdfast/xen/internal/pool/cluster"
 	"holdfast/xen/internal/pool/inventory"
 	"holdfast/xen/internal/pool/placement"
@@ -43,6 +44,7 @@ type Config struct {
 	Placement *placement.Controller
 	Shared    *sharedstorage.Host
 	RPO       *rpo.Tracker
+	Backups   *backup.Scheduler
 
 	// LastDrill is called in the loop; nil: there are no drills.
 	LastDrill func() *v1.Drill

@@ -76,6 +76,7 @@ func (w *view) describeVM(i int) *v1.VM {
 	w.addCost(v, c)
 	w.addCheckpointMethod(v, c)
 	w.addStartOrder(v, c.VM)
+	w.addBackups(v, c)
 	if c.Primary != w.self && w.facts.Answered.Has(c.Primary) {
 		mergeProgress(v, w.reports[c.Primary].vms[v.Name])
 	}

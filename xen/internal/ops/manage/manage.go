@@ -112,6 +112,7 @@ func New(cfg Config) *Manager {
 	cluster.Handle(cfg.Cluster, methodDo, m.runner.answerForwarded)
 	cluster.Handle(cfg.Cluster, methodDisc, answerDisc)
 	cluster.Handle(cfg.Cluster, methodDelete, m.forget.answerDelete)
+	cluster.HandleStream(cfg.Cluster, streamBackup, m.backups.serveBackup)
 	cluster.Handle(cfg.Cluster, methodJudge, m.runner.answerJudge)
 	cluster.Handle(cfg.Cluster, methodCheckGrowth, m.grow.answerCheckGrowth)
 	cluster.Handle(cfg.Cluster, methodHasDomain, m.protect.answerHasDomain)

@@ -51,7 +51,9 @@ func (m *Manager) table() map[string]command {
 		"grow": {role: api.Operator, forward: m.grow.hostOfGrowth, inspect: m.grow.inspectGrow, impact: says(growImpact)},
 
 		// Backups.
-		"backup":  {role: api.Admin, line: typed("backup {vm} FILE"), plan: onlyDryRun("/v1/download", m.backups.planBackup)},
+		"backup": {
+			role: api.Admin, line: typed("backup {vm} FILE"), forward: m.backups.hostOfBackup, plan: onlyDryRun("/v1/download", m.backups.planBackup),
+		},
 		"restore": {role: api.Admin, line: typed("restore {vm} FILE"), confirm: confirm, inspect: m.backups.inspectRestore},
 
 		// Recovery copies.

@@ -128,6 +128,8 @@ type Progress struct {
 
 	Checkpoints *Checkpoints `json:"checkpoints,omitempty"`
 
+	BackupPercent *uint32 `json:"backupPercent,omitempty"`
+
 	// RecoveryBehind says that it is off, and that its recovery copy is not known to have its last writes.
 	RecoveryBehind bool `json:"recoveryBehind,omitempty"`
 }

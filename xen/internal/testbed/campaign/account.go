@@ -49,6 +49,10 @@ func (w *world) account(c *command) (ended func(), err error) {
 		return w.accountDiscard(c, w.vm(name)), nil
 	case "declare-dead":
 		return w.accountOverride(c, w.named(name))
+	case "set":
+		if slices.Contains(c.args, "backup-to="+backupDestination) {
+			w.watchBackups()
+		}
 	case "config":
 		if disk := c.flag("--remove-disk"); disk != "" {
 			w.vm(name).current.removable[disk] = true

@@ -250,6 +250,7 @@ func (w *world) converge() {
 		w.showStatus(w.named(last.GetBy()))
 		return
 	}
+	w.demandBackups(last)
 	// A plan must not pass because its probes were skipped, or because a VM could not be started.
 	if w.result.Done["probe"] == 0 || slices.ContainsFunc(last.Vms, func(v *v1.VM) bool { return v.State == v1.VM_OFF }) {
 		if err := w.probe(w.next(func(m *machine) bool { return !m.witness })); err != nil {
@@ -272,6 +273,7 @@ func (w *world) unexplained(s *v1.StatusResponse, healed time.Time) (rule, text 
 	if s == nil {
 		return RuleStuck, "a member does not answer"
 	}
+	s.ToDo = slices.DeleteFunc(s.ToDo, isAboutBackup)
 	todo := strings.Join(s.ToDo, "\n")
 	for _, v := range s.Vms {
 		known := w.vm(v.Name)

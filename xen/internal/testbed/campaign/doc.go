@@ -25,6 +25,8 @@
 //     last probe if it has had none, or if a VM is off.
 //   - stuck: after the faults, the pool becomes redundant with all guests replying. Otherwise a to-do names each VM that is down or has
 //     one copy, or a member to repair or replace.
+//   - A scheduled backup is complete and not stale, retention loses none that it has to keep, and a redundant pool is not stuck
+//     without the next one.
 //   - crash: no daemon ends by itself, panics or hangs.
 //
 // These are the exceptions:

@@ -12,6 +12,7 @@ var episodes = []func(*author){
 	outage, outage, stopAndStart, stopAndStart, migrate, changeLevel, maintain, moveCopy, grow, changeDisks, editFromDom0, editFromDom0,
 	backUpAndRestore, forget, newVM, importVM, reinstall, reinstall, replaceMember, forceStart, overrideQuorum, recoveryCopy, loseSite, loseSite,
 	createVM, deleteVM, reboot, policies, settings, drill, upgrade, powerDown,
+	scheduleBackups,
 }
 
 // outage has one or two faults, which may last until the pool replaces the host.
@@ -128,7 +129,7 @@ func editFromDom0(a *author) {
 
 func backUpAndRestore(a *author) {
 	if a.chance(0.8) {
-		a.run("VM.primary", "backup VM VM.tar")
+		a.run(pick(a, "VM.primary", "any"), "backup VM VM.tar")
 		a.wait(time.Second, 4*time.Second)
 	}
 	a.run("any", "stop VM")

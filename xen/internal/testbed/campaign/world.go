@@ -127,6 +127,8 @@ type world struct {
 	configs map[string]pool.Config
 	members model.NodeSet
 
+	scheduled *backupWatch // nil until a plan gives a VM a schedule
+
 	ledger
 }
 
@@ -153,6 +155,9 @@ var localhost = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 
 // found forms the pool, as "holdfast init" and "holdfast join" do.
 func (w *world) found(members []string) error {
+	if err := os.Mkdir(w.backupFolder(), 0o700); err != nil {
+		return err
+	}
 	for i, member := range members {
 		label, kind, _ := strings.Cut(member, ":")
 		m, err := w.newMachine(label, kind)

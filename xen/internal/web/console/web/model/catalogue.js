@@ -2,6 +2,8 @@
 
 /** The warnings that describe a lasting condition, and the events that end it. With anySubject, an event about anything ends it. */
 export const conditions = {
+  "backup-not-stored": { clearedBy: ["backup-stored", "forgotten"], anySubject: false },
+  "backup-overdue": { clearedBy: ["backup-stored", "forgotten"], anySubject: false },
   "boot-failed": { clearedBy: ["boot-failed-cleared", "forgotten"], anySubject: false },
   damaged: { clearedBy: ["mended"], anySubject: false },
   degraded: { clearedBy: ["protected", "off", "forgotten"], anySubject: false },

@@ -9,6 +9,7 @@ import { h } from "../core/dom.js";
 import { bytes, duration } from "../model/format.js";
 import { guestOf } from "../model/guests.js";
 import { levelMeaning, recoveryState, vmState } from "../model/states.js";
+import { backups } from "../ui/backups.js";
 import { dial } from "../ui/dial.js";
 import { manualCommands } from "../ui/manual.js";
 import { badge, card, facts, heading, hostLink, notFound, notice, progress, prose } from "../ui/parts.js";
@@ -56,7 +57,7 @@ export function vmPage({ status }, name) {
           vmCharts(vm),
           recentEvents(name),
         ),
-        h("div", null, resources(vm), copies(vm, spareHosts), recovery(vm, spareHosts), settings(vm, status), commands(vm)),
+        h("div", null, resources(vm), copies(vm, spareHosts), backups(vm, status), recovery(vm, spareHosts), settings(vm, status), commands(vm)),
       ),
     ],
   };
