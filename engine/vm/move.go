@@ -179,6 +179,8 @@ func (v *VM) reviewLive() {
 // down, or the other home may have its memory, only the outcome ends it.
 func (v *VM) hindersMove() Obstacle {
 	switch p := v.pairing.primary; {
+	case v.cfg.Level == model.LevelFT: // its order waits for the other home
+		return Obstacle{}
 	case !v.move.graceful || !v.Runs() || v.instance.leaving || v.instance.stopped() || v.switching() || p != nil && p.Suspended():
 		return Obstacle{}
 	case !v.yields():

@@ -82,8 +82,3 @@ func (d *Daemon) AppendConfig(name, lines string) error {
 		return n.Write(model.DocumentKey{VM: id, Number: node.DocumentDefinition}, definition), nil
 	})
 }
-
-// SetMovable lets a guest move live to every host.
-func (d *Daemon) SetMovable(id model.VMID) {
-	_ = d.node.Do(func() { d.guests.Get(id).SetMovable(d.node.Pool().Members().Hosts) })
-}

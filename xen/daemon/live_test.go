@@ -18,7 +18,6 @@ func startHA(t *testing.T) *daemontest.Pool {
 	p := daemontest.Start(t)
 	p.A.ProtectDisk("db", "ha", 8<<20)
 	awaitOn(p, "a")
-	p.A.Daemon.SetMovable(1)
 	return p
 }
 

@@ -197,6 +197,7 @@ func (a *asking) print(s *v1.StatusResponse, whole bool) {
 		}
 		a.printRecovery(s.Vms[0])
 		a.printBackups(s.Vms[0])
+		a.printMigration(s.Vms[0])
 		a.printCheckpointMethod(s.Vms[0])
 		a.printCost(s.Vms[0])
 	}

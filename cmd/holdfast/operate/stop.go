@@ -32,7 +32,7 @@ While the guest shuts down, another stop with --timeout replaces the time that i
 		},
 	}
 	o.flags(cmd)
-	cmd.Flags().DurationVar(&timeout, "timeout", time.Minute, "how long the guest may take to shut down before it is destroyed; 0 destroys it at once")
+	cmd.Flags().DurationVar(&timeout, "timeout", 0, "how long the guest may take to shut down before it is destroyed; 0 destroys it at once (default: its shutdown-timeout)")
 	return cmd
 }
 

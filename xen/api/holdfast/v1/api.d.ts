@@ -238,6 +238,7 @@ declare namespace API {
     startOrder: number;
     recovery?: Recovery;
     backups?: Backups;
+    migration?: Migration;
     configPending: boolean;
   }
   type VM_State = "STATE_UNSPECIFIED" | "NOT_KNOWN" | "REDUNDANT" | "ONE_COPY" | "UNPROTECTED" | "STARTING" | "OFF" | "OUT_OF_SERVICE" | "STANDS_STILL" | "UPGRADING";
@@ -272,6 +273,14 @@ declare namespace API {
     speedShare?: number;
     advice: string;
   }
+  interface Migration {
+    method: Migration_Method;
+    reason: string;
+    active: boolean;
+    copiedPercent?: number;
+    failed: boolean;
+  }
+  type Migration_Method = "METHOD_UNSPECIFIED" | "LIVE" | "SHUTDOWN";
   interface Checkpoints {
     method: string;
     reason: string;
@@ -422,6 +431,7 @@ declare namespace API {
   interface Migrate {
     vm: string;
     to: string;
+    method: Migration_Method;
   }
   interface Grow {
     vm: string;

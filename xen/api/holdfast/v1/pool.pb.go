@@ -211,6 +211,55 @@ func (Recovery_State) EnumDescriptor() ([]byte, []int) {
 	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{12, 0}
 }
 
+type Migration_Method int32
+
+const (
+	Migration_METHOD_UNSPECIFIED Migration_Method = 0
+	Migration_LIVE               Migration_Method = 1 // its memory is copied while it runs, and it pauses briefly
+	Migration_SHUTDOWN           Migration_Method = 2 // it shuts down, and boots on the other host
+)
+
+// Enum value maps for Migration_Method.
+var (
+	Migration_Method_name = map[int32]string{
+		0: "METHOD_UNSPECIFIED",
+		1: "LIVE",
+		2: "SHUTDOWN",
+	}
+	Migration_Method_value = map[string]int32{
+		"METHOD_UNSPECIFIED": 0,
+		"LIVE":               1,
+		"SHUTDOWN":           2,
+	}
+)
+
+func (x Migration_Method) Enum() *Migration_Method {
+	p := new(Migration_Method)
+	*p = x
+	return p
+}
+
+func (x Migration_Method) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Migration_Method) Descriptor() protoreflect.EnumDescriptor {
+	return file_holdfast_v1_pool_proto_enumTypes[3].Descriptor()
+}
+
+func (Migration_Method) Type() protoreflect.EnumType {
+	return &file_holdfast_v1_pool_proto_enumTypes[3]
+}
+
+func (x Migration_Method) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Migration_Method.Descriptor instead.
+func (Migration_Method) EnumDescriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{16, 0}
+}
+
 type Member_State int32
 
 const (
@@ -250,11 +299,11 @@ func (x Member_State) String() string {
 }
 
 func (Member_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[3].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[4].Descriptor()
 }
 
 func (Member_State) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[3]
+	return &file_holdfast_v1_pool_proto_enumTypes[4]
 }
 
 func (x Member_State) Number() protoreflect.EnumNumber {
@@ -263,7 +312,7 @@ func (x Member_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Member_State.Descriptor instead.
 func (Member_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{19, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{20, 0}
 }
 
 type Member_Vote int32
@@ -302,11 +351,11 @@ func (x Member_Vote) String() string {
 }
 
 func (Member_Vote) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[4].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[5].Descriptor()
 }
 
 func (Member_Vote) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[4]
+	return &file_holdfast_v1_pool_proto_enumTypes[5]
 }
 
 func (x Member_Vote) Number() protoreflect.EnumNumber {
@@ -315,7 +364,7 @@ func (x Member_Vote) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Member_Vote.Descriptor instead.
 func (Member_Vote) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{19, 1}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{20, 1}
 }
 
 type Drill_State int32
@@ -357,11 +406,11 @@ func (x Drill_State) String() string {
 }
 
 func (Drill_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[5].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[6].Descriptor()
 }
 
 func (Drill_State) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[5]
+	return &file_holdfast_v1_pool_proto_enumTypes[6]
 }
 
 func (x Drill_State) Number() protoreflect.EnumNumber {
@@ -370,7 +419,7 @@ func (x Drill_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Drill_State.Descriptor instead.
 func (Drill_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{33, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{34, 0}
 }
 
 type Drill_Notification int32
@@ -409,11 +458,11 @@ func (x Drill_Notification) String() string {
 }
 
 func (Drill_Notification) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[6].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[7].Descriptor()
 }
 
 func (Drill_Notification) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[6]
+	return &file_holdfast_v1_pool_proto_enumTypes[7]
 }
 
 func (x Drill_Notification) Number() protoreflect.EnumNumber {
@@ -422,7 +471,7 @@ func (x Drill_Notification) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Drill_Notification.Descriptor instead.
 func (Drill_Notification) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{33, 1}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{34, 1}
 }
 
 type DoResponse_State int32
@@ -467,11 +516,11 @@ func (x DoResponse_State) String() string {
 }
 
 func (DoResponse_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[7].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[8].Descriptor()
 }
 
 func (DoResponse_State) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[7]
+	return &file_holdfast_v1_pool_proto_enumTypes[8]
 }
 
 func (x DoResponse_State) Number() protoreflect.EnumNumber {
@@ -480,7 +529,7 @@ func (x DoResponse_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DoResponse_State.Descriptor instead.
 func (DoResponse_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{55, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{56, 0}
 }
 
 type Event_Weight int32
@@ -522,11 +571,11 @@ func (x Event_Weight) String() string {
 }
 
 func (Event_Weight) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[8].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[9].Descriptor()
 }
 
 func (Event_Weight) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[8]
+	return &file_holdfast_v1_pool_proto_enumTypes[9]
 }
 
 func (x Event_Weight) Number() protoreflect.EnumNumber {
@@ -535,7 +584,7 @@ func (x Event_Weight) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Weight.Descriptor instead.
 func (Event_Weight) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{56, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{57, 0}
 }
 
 type HaltRequest struct {
@@ -1259,15 +1308,16 @@ type VM struct {
 	// A sentence that says why the loss of a host would cost it more than its level allows, although it has both copies.
 	Risk string `protobuf:"bytes,25,opt,name=risk,proto3" json:"risk,omitempty"`
 	// What its current configuration gives it. 0: not known.
-	MemoryBytes   uint64    `protobuf:"varint,140,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
-	Vcpus         uint32    `protobuf:"varint,141,opt,name=vcpus,proto3" json:"vcpus,omitempty"`
-	Nics          []*NIC    `protobuf:"bytes,142,rep,name=nics,proto3" json:"nics,omitempty"`
-	CpuPercent    *uint32   `protobuf:"varint,143,opt,name=cpu_percent,json=cpuPercent,proto3,oneof" json:"cpu_percent,omitempty"` // how busy its vCPUs were on average, over ten seconds; absent if its host has not measured that
-	Group         string    `protobuf:"bytes,35,opt,name=group,proto3" json:"group,omitempty"`
-	StartOrder    uint32    `protobuf:"varint,36,opt,name=start_order,json=startOrder,proto3" json:"start_order,omitempty"`          // its own, or that of its group; 0: none
-	Recovery      *Recovery `protobuf:"bytes,30,opt,name=recovery,proto3" json:"recovery,omitempty"`                                 // only if it has a recovery copy
-	Backups       *Backups  `protobuf:"bytes,130,opt,name=backups,proto3" json:"backups,omitempty"`                                  // only if it has a backup schedule, or has had backups from one
-	ConfigPending bool      `protobuf:"varint,50,opt,name=config_pending,json=configPending,proto3" json:"config_pending,omitempty"` // its configuration has changes that take effect when it is next started
+	MemoryBytes   uint64     `protobuf:"varint,140,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
+	Vcpus         uint32     `protobuf:"varint,141,opt,name=vcpus,proto3" json:"vcpus,omitempty"`
+	Nics          []*NIC     `protobuf:"bytes,142,rep,name=nics,proto3" json:"nics,omitempty"`
+	CpuPercent    *uint32    `protobuf:"varint,143,opt,name=cpu_percent,json=cpuPercent,proto3,oneof" json:"cpu_percent,omitempty"` // how busy its vCPUs were on average, over ten seconds; absent if its host has not measured that
+	Group         string     `protobuf:"bytes,35,opt,name=group,proto3" json:"group,omitempty"`
+	StartOrder    uint32     `protobuf:"varint,36,opt,name=start_order,json=startOrder,proto3" json:"start_order,omitempty"`          // its own, or that of its group; 0: none
+	Recovery      *Recovery  `protobuf:"bytes,30,opt,name=recovery,proto3" json:"recovery,omitempty"`                                 // only if it has a recovery copy
+	Backups       *Backups   `protobuf:"bytes,130,opt,name=backups,proto3" json:"backups,omitempty"`                                  // only if it has a backup schedule, or has had backups from one
+	Migration     *Migration `protobuf:"bytes,100,opt,name=migration,proto3" json:"migration,omitempty"`                              // only if it has another host to move to, and its own host reports it
+	ConfigPending bool       `protobuf:"varint,50,opt,name=config_pending,json=configPending,proto3" json:"config_pending,omitempty"` // its configuration has changes that take effect when it is next started
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1543,6 +1593,13 @@ func (x *VM) GetRecovery() *Recovery {
 func (x *VM) GetBackups() *Backups {
 	if x != nil {
 		return x.Backups
+	}
+	return nil
+}
+
+func (x *VM) GetMigration() *Migration {
+	if x != nil {
+		return x.Migration
 	}
 	return nil
 }
@@ -1884,6 +1941,83 @@ func (x *Cost) GetAdvice() string {
 	return ""
 }
 
+// Migration says how a VM moves to its other host when that is planned, and how far such a move is.
+type Migration struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Method        Migration_Method       `protobuf:"varint,1,opt,name=method,proto3,enum=holdfast.v1.Migration_Method" json:"method,omitempty"`
+	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`                                           // a clause for the operator that says why it cannot migrate live
+	Active        bool                   `protobuf:"varint,3,opt,name=active,proto3" json:"active,omitempty"`                                          // a move is under way
+	CopiedPercent *uint32                `protobuf:"varint,4,opt,name=copied_percent,json=copiedPercent,proto3,oneof" json:"copied_percent,omitempty"` // of its memory, while that is being copied
+	Failed        bool                   `protobuf:"varint,5,opt,name=failed,proto3" json:"failed,omitempty"`                                          // a live migration off a host that is being emptied has failed, and the pool tries again
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Migration) Reset() {
+	*x = Migration{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Migration) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Migration) ProtoMessage() {}
+
+func (x *Migration) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Migration.ProtoReflect.Descriptor instead.
+func (*Migration) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *Migration) GetMethod() Migration_Method {
+	if x != nil {
+		return x.Method
+	}
+	return Migration_METHOD_UNSPECIFIED
+}
+
+func (x *Migration) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *Migration) GetActive() bool {
+	if x != nil {
+		return x.Active
+	}
+	return false
+}
+
+func (x *Migration) GetCopiedPercent() uint32 {
+	if x != nil && x.CopiedPercent != nil {
+		return *x.CopiedPercent
+	}
+	return 0
+}
+
+func (x *Migration) GetFailed() bool {
+	if x != nil {
+		return x.Failed
+	}
+	return false
+}
+
 // Checkpoints says how a guest is stopped for its checkpoints.
 type Checkpoints struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1898,7 +2032,7 @@ type Checkpoints struct {
 
 func (x *Checkpoints) Reset() {
 	*x = Checkpoints{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[16]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1910,7 +2044,7 @@ func (x *Checkpoints) String() string {
 func (*Checkpoints) ProtoMessage() {}
 
 func (x *Checkpoints) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[16]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1923,7 +2057,7 @@ func (x *Checkpoints) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checkpoints.ProtoReflect.Descriptor instead.
 func (*Checkpoints) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{16}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Checkpoints) GetMethod() string {
@@ -1958,7 +2092,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1970,7 +2104,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1983,7 +2117,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{17}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Disk) GetName() string {
@@ -2013,7 +2147,7 @@ type NIC struct {
 
 func (x *NIC) Reset() {
 	*x = NIC{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2025,7 +2159,7 @@ func (x *NIC) String() string {
 func (*NIC) ProtoMessage() {}
 
 func (x *NIC) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2038,7 +2172,7 @@ func (x *NIC) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NIC.ProtoReflect.Descriptor instead.
 func (*NIC) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{18}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *NIC) GetNumber() uint32 {
@@ -2100,7 +2234,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2112,7 +2246,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2125,7 +2259,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{19}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Member) GetName() string {
@@ -2286,7 +2420,7 @@ type Link struct {
 
 func (x *Link) Reset() {
 	*x = Link{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2298,7 +2432,7 @@ func (x *Link) String() string {
 func (*Link) ProtoMessage() {}
 
 func (x *Link) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2311,7 +2445,7 @@ func (x *Link) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Link.ProtoReflect.Descriptor instead.
 func (*Link) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{20}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Link) GetName() string {
@@ -2347,7 +2481,7 @@ type DoRequest struct {
 	UntilBoot bool `protobuf:"varint,7,opt,name=until_boot,json=untilBoot,proto3" json:"until_boot,omitempty"`
 	// For forget: release a disk that is out of date. For protect: accept a disk that was out of date when it was released.
 	Force bool `protobuf:"varint,8,opt,name=force,proto3" json:"force,omitempty"`
-	// For stop and power_down: how long the guest may take to shut down before it is destroyed. The default is one minute.
+	// For stop and power_down: how long the guest may take to shut down before it is destroyed. The default is its shutdown-timeout.
 	ShutdownSeconds *uint32 `protobuf:"varint,9,opt,name=shutdown_seconds,json=shutdownSeconds,proto3,oneof" json:"shutdown_seconds,omitempty"`
 	// Types that are valid to be assigned to Order:
 	//
@@ -2398,7 +2532,7 @@ type DoRequest struct {
 
 func (x *DoRequest) Reset() {
 	*x = DoRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2410,7 +2544,7 @@ func (x *DoRequest) String() string {
 func (*DoRequest) ProtoMessage() {}
 
 func (x *DoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2423,7 +2557,7 @@ func (x *DoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DoRequest.ProtoReflect.Descriptor instead.
 func (*DoRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{21}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DoRequest) GetOrderId() string {
@@ -2992,7 +3126,7 @@ type DoRequest_FailOver struct {
 }
 
 type DoRequest_FailBack struct {
-	// Return a VM to its own hosts after a fail-over. It is booted there, and loses no write.
+	// Return a VM to its own hosts after a fail-over. It shuts down, boots there, and loses no write.
 	FailBack *AboutVM `protobuf:"bytes,34,opt,name=fail_back,json=failBack,proto3,oneof"`
 }
 
@@ -3132,7 +3266,7 @@ type Set struct {
 
 func (x *Set) Reset() {
 	*x = Set{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3144,7 +3278,7 @@ func (x *Set) String() string {
 func (*Set) ProtoMessage() {}
 
 func (x *Set) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3157,7 +3291,7 @@ func (x *Set) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Set.ProtoReflect.Descriptor instead.
 func (*Set) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{22}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Set) GetName() string {
@@ -3202,7 +3336,7 @@ type Policies struct {
 
 func (x *Policies) Reset() {
 	*x = Policies{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3214,7 +3348,7 @@ func (x *Policies) String() string {
 func (*Policies) ProtoMessage() {}
 
 func (x *Policies) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3227,7 +3361,7 @@ func (x *Policies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Policies.ProtoReflect.Descriptor instead.
 func (*Policies) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{23}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Policies) GetHosts() map[string]*Policies_Settings {
@@ -3277,7 +3411,7 @@ type Apart struct {
 
 func (x *Apart) Reset() {
 	*x = Apart{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3289,7 +3423,7 @@ func (x *Apart) String() string {
 func (*Apart) ProtoMessage() {}
 
 func (x *Apart) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3302,7 +3436,7 @@ func (x *Apart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Apart.ProtoReflect.Descriptor instead.
 func (*Apart) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{24}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Apart) GetVms() []string {
@@ -3338,7 +3472,7 @@ type Mute struct {
 
 func (x *Mute) Reset() {
 	*x = Mute{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3350,7 +3484,7 @@ func (x *Mute) String() string {
 func (*Mute) ProtoMessage() {}
 
 func (x *Mute) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3363,7 +3497,7 @@ func (x *Mute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mute.ProtoReflect.Descriptor instead.
 func (*Mute) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{25}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Mute) GetName() string {
@@ -3400,7 +3534,7 @@ type Muted struct {
 
 func (x *Muted) Reset() {
 	*x = Muted{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3412,7 +3546,7 @@ func (x *Muted) String() string {
 func (*Muted) ProtoMessage() {}
 
 func (x *Muted) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3425,7 +3559,7 @@ func (x *Muted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Muted.ProtoReflect.Descriptor instead.
 func (*Muted) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{26}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Muted) GetName() string {
@@ -3468,7 +3602,7 @@ type Apply struct {
 
 func (x *Apply) Reset() {
 	*x = Apply{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3480,7 +3614,7 @@ func (x *Apply) String() string {
 func (*Apply) ProtoMessage() {}
 
 func (x *Apply) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3493,7 +3627,7 @@ func (x *Apply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Apply.ProtoReflect.Descriptor instead.
 func (*Apply) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{27}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Apply) GetFile() string {
@@ -3529,7 +3663,7 @@ type PolicyPlan struct {
 
 func (x *PolicyPlan) Reset() {
 	*x = PolicyPlan{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3541,7 +3675,7 @@ func (x *PolicyPlan) String() string {
 func (*PolicyPlan) ProtoMessage() {}
 
 func (x *PolicyPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3554,7 +3688,7 @@ func (x *PolicyPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyPlan.ProtoReflect.Descriptor instead.
 func (*PolicyPlan) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{28}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PolicyPlan) GetChanges() []string {
@@ -3591,7 +3725,7 @@ type Place struct {
 
 func (x *Place) Reset() {
 	*x = Place{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3603,7 +3737,7 @@ func (x *Place) String() string {
 func (*Place) ProtoMessage() {}
 
 func (x *Place) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3616,7 +3750,7 @@ func (x *Place) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Place.ProtoReflect.Descriptor instead.
 func (*Place) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{29}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Place) GetVm() string {
@@ -3658,7 +3792,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3670,7 +3804,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3683,7 +3817,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{30}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Placement) GetRunsOn() string {
@@ -3705,14 +3839,17 @@ type Migrate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Vm    string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
 	// The target host. Nothing happens if the VM already runs there. Empty means its other host.
-	To            string `protobuf:"bytes,2,opt,name=to,proto3" json:"to,omitempty"`
+	To string `protobuf:"bytes,2,opt,name=to,proto3" json:"to,omitempty"`
+	// With LIVE it is refused if the VM cannot migrate live. By default the VM migrates live if it can, and otherwise shuts down.
+	// A member that reports no VM.migration ignores this.
+	Method        Migration_Method `protobuf:"varint,100,opt,name=method,proto3,enum=holdfast.v1.Migration_Method" json:"method,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Migrate) Reset() {
 	*x = Migrate{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3724,7 +3861,7 @@ func (x *Migrate) String() string {
 func (*Migrate) ProtoMessage() {}
 
 func (x *Migrate) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3737,7 +3874,7 @@ func (x *Migrate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Migrate.ProtoReflect.Descriptor instead.
 func (*Migrate) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{31}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Migrate) GetVm() string {
@@ -3754,6 +3891,13 @@ func (x *Migrate) GetTo() string {
 	return ""
 }
 
+func (x *Migrate) GetMethod() Migration_Method {
+	if x != nil {
+		return x.Method
+	}
+	return Migration_METHOD_UNSPECIFIED
+}
+
 // Grow enlarges a VM's disks. Send it to the host that runs the VM.
 type Grow struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3767,7 +3911,7 @@ type Grow struct {
 
 func (x *Grow) Reset() {
 	*x = Grow{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3779,7 +3923,7 @@ func (x *Grow) String() string {
 func (*Grow) ProtoMessage() {}
 
 func (x *Grow) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3792,7 +3936,7 @@ func (x *Grow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grow.ProtoReflect.Descriptor instead.
 func (*Grow) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{32}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Grow) GetVm() string {
@@ -3838,7 +3982,7 @@ type Drill struct {
 
 func (x *Drill) Reset() {
 	*x = Drill{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3850,7 +3994,7 @@ func (x *Drill) String() string {
 func (*Drill) ProtoMessage() {}
 
 func (x *Drill) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3863,7 +4007,7 @@ func (x *Drill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drill.ProtoReflect.Descriptor instead.
 func (*Drill) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{33}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Drill) GetHost() string {
@@ -3978,7 +4122,7 @@ type Configure struct {
 
 func (x *Configure) Reset() {
 	*x = Configure{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3990,7 +4134,7 @@ func (x *Configure) String() string {
 func (*Configure) ProtoMessage() {}
 
 func (x *Configure) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4003,7 +4147,7 @@ func (x *Configure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Configure.ProtoReflect.Descriptor instead.
 func (*Configure) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{34}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Configure) GetVm() string {
@@ -4095,7 +4239,7 @@ type NewDisk struct {
 
 func (x *NewDisk) Reset() {
 	*x = NewDisk{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4107,7 +4251,7 @@ func (x *NewDisk) String() string {
 func (*NewDisk) ProtoMessage() {}
 
 func (x *NewDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4120,7 +4264,7 @@ func (x *NewDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewDisk.ProtoReflect.Descriptor instead.
 func (*NewDisk) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{35}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *NewDisk) GetName() string {
@@ -4157,7 +4301,7 @@ type Configuration struct {
 
 func (x *Configuration) Reset() {
 	*x = Configuration{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4169,7 +4313,7 @@ func (x *Configuration) String() string {
 func (*Configuration) ProtoMessage() {}
 
 func (x *Configuration) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4182,7 +4326,7 @@ func (x *Configuration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Configuration.ProtoReflect.Descriptor instead.
 func (*Configuration) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{36}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Configuration) GetCurrent() string {
@@ -4225,7 +4369,7 @@ type MoveCopy struct {
 
 func (x *MoveCopy) Reset() {
 	*x = MoveCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4237,7 +4381,7 @@ func (x *MoveCopy) String() string {
 func (*MoveCopy) ProtoMessage() {}
 
 func (x *MoveCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4250,7 +4394,7 @@ func (x *MoveCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveCopy.ProtoReflect.Descriptor instead.
 func (*MoveCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{37}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *MoveCopy) GetVm() string {
@@ -4285,7 +4429,7 @@ type ForceStart struct {
 
 func (x *ForceStart) Reset() {
 	*x = ForceStart{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4297,7 +4441,7 @@ func (x *ForceStart) String() string {
 func (*ForceStart) ProtoMessage() {}
 
 func (x *ForceStart) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4310,7 +4454,7 @@ func (x *ForceStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceStart.ProtoReflect.Descriptor instead.
 func (*ForceStart) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{38}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ForceStart) GetVm() string {
@@ -4338,7 +4482,7 @@ type KeepCopy struct {
 
 func (x *KeepCopy) Reset() {
 	*x = KeepCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4350,7 +4494,7 @@ func (x *KeepCopy) String() string {
 func (*KeepCopy) ProtoMessage() {}
 
 func (x *KeepCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4363,7 +4507,7 @@ func (x *KeepCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepCopy.ProtoReflect.Descriptor instead.
 func (*KeepCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{39}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *KeepCopy) GetVm() string {
@@ -4392,7 +4536,7 @@ type Backup struct {
 
 func (x *Backup) Reset() {
 	*x = Backup{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4404,7 +4548,7 @@ func (x *Backup) String() string {
 func (*Backup) ProtoMessage() {}
 
 func (x *Backup) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4417,7 +4561,7 @@ func (x *Backup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backup.ProtoReflect.Descriptor instead.
 func (*Backup) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{40}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Backup) GetVm() string {
@@ -4452,7 +4596,7 @@ type Backups struct {
 
 func (x *Backups) Reset() {
 	*x = Backups{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4464,7 +4608,7 @@ func (x *Backups) String() string {
 func (*Backups) ProtoMessage() {}
 
 func (x *Backups) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4477,7 +4621,7 @@ func (x *Backups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backups.ProtoReflect.Descriptor instead.
 func (*Backups) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{41}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Backups) GetTo() string {
@@ -4555,7 +4699,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4567,7 +4711,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4580,7 +4724,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{42}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Restore) GetVm() string {
@@ -4608,7 +4752,7 @@ type DiscardCopy struct {
 
 func (x *DiscardCopy) Reset() {
 	*x = DiscardCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4620,7 +4764,7 @@ func (x *DiscardCopy) String() string {
 func (*DiscardCopy) ProtoMessage() {}
 
 func (x *DiscardCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4633,7 +4777,7 @@ func (x *DiscardCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscardCopy.ProtoReflect.Descriptor instead.
 func (*DiscardCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{43}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *DiscardCopy) GetVm() string {
@@ -4669,7 +4813,7 @@ type Protect struct {
 
 func (x *Protect) Reset() {
 	*x = Protect{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4681,7 +4825,7 @@ func (x *Protect) String() string {
 func (*Protect) ProtoMessage() {}
 
 func (x *Protect) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4694,7 +4838,7 @@ func (x *Protect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Protect.ProtoReflect.Descriptor instead.
 func (*Protect) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{44}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Protect) GetVm() string {
@@ -4753,7 +4897,7 @@ type ProtectGuest struct {
 
 func (x *ProtectGuest) Reset() {
 	*x = ProtectGuest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4765,7 +4909,7 @@ func (x *ProtectGuest) String() string {
 func (*ProtectGuest) ProtoMessage() {}
 
 func (x *ProtectGuest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4778,7 +4922,7 @@ func (x *ProtectGuest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProtectGuest.ProtoReflect.Descriptor instead.
 func (*ProtectGuest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{45}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ProtectGuest) GetVm() string {
@@ -4835,7 +4979,7 @@ type CreateVM struct {
 
 func (x *CreateVM) Reset() {
 	*x = CreateVM{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4847,7 +4991,7 @@ func (x *CreateVM) String() string {
 func (*CreateVM) ProtoMessage() {}
 
 func (x *CreateVM) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4860,7 +5004,7 @@ func (x *CreateVM) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateVM.ProtoReflect.Descriptor instead.
 func (*CreateVM) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{46}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *CreateVM) GetVm() string {
@@ -4944,7 +5088,7 @@ type ChangeDisc struct {
 
 func (x *ChangeDisc) Reset() {
 	*x = ChangeDisc{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4956,7 +5100,7 @@ func (x *ChangeDisc) String() string {
 func (*ChangeDisc) ProtoMessage() {}
 
 func (x *ChangeDisc) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4969,7 +5113,7 @@ func (x *ChangeDisc) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeDisc.ProtoReflect.Descriptor instead.
 func (*ChangeDisc) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{47}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ChangeDisc) GetVm() string {
@@ -4997,7 +5141,7 @@ type Reboot struct {
 
 func (x *Reboot) Reset() {
 	*x = Reboot{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5009,7 +5153,7 @@ func (x *Reboot) String() string {
 func (*Reboot) ProtoMessage() {}
 
 func (x *Reboot) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5022,7 +5166,7 @@ func (x *Reboot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reboot.ProtoReflect.Descriptor instead.
 func (*Reboot) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{48}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Reboot) GetVm() string {
@@ -5061,7 +5205,7 @@ type Import struct {
 
 func (x *Import) Reset() {
 	*x = Import{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5073,7 +5217,7 @@ func (x *Import) String() string {
 func (*Import) ProtoMessage() {}
 
 func (x *Import) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5086,7 +5230,7 @@ func (x *Import) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Import.ProtoReflect.Descriptor instead.
 func (*Import) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{49}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Import) GetVm() string {
@@ -5157,7 +5301,7 @@ type ImportDisk struct {
 
 func (x *ImportDisk) Reset() {
 	*x = ImportDisk{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5169,7 +5313,7 @@ func (x *ImportDisk) String() string {
 func (*ImportDisk) ProtoMessage() {}
 
 func (x *ImportDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5182,7 +5326,7 @@ func (x *ImportDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportDisk.ProtoReflect.Descriptor instead.
 func (*ImportDisk) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{50}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ImportDisk) GetName() string {
@@ -5218,7 +5362,7 @@ type Staged struct {
 
 func (x *Staged) Reset() {
 	*x = Staged{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5230,7 +5374,7 @@ func (x *Staged) String() string {
 func (*Staged) ProtoMessage() {}
 
 func (x *Staged) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5243,7 +5387,7 @@ func (x *Staged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Staged.ProtoReflect.Descriptor instead.
 func (*Staged) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{51}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Staged) GetFolder() string {
@@ -5276,7 +5420,7 @@ type AboutVM struct {
 
 func (x *AboutVM) Reset() {
 	*x = AboutVM{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5288,7 +5432,7 @@ func (x *AboutVM) String() string {
 func (*AboutVM) ProtoMessage() {}
 
 func (x *AboutVM) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5301,7 +5445,7 @@ func (x *AboutVM) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutVM.ProtoReflect.Descriptor instead.
 func (*AboutVM) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{52}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *AboutVM) GetVm() string {
@@ -5320,7 +5464,7 @@ type AboutMember struct {
 
 func (x *AboutMember) Reset() {
 	*x = AboutMember{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5332,7 +5476,7 @@ func (x *AboutMember) String() string {
 func (*AboutMember) ProtoMessage() {}
 
 func (x *AboutMember) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5345,7 +5489,7 @@ func (x *AboutMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutMember.ProtoReflect.Descriptor instead.
 func (*AboutMember) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{53}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *AboutMember) GetMember() string {
@@ -5364,7 +5508,7 @@ type Clear struct {
 
 func (x *Clear) Reset() {
 	*x = Clear{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[54]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5376,7 +5520,7 @@ func (x *Clear) String() string {
 func (*Clear) ProtoMessage() {}
 
 func (x *Clear) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[54]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5389,7 +5533,7 @@ func (x *Clear) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clear.ProtoReflect.Descriptor instead.
 func (*Clear) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{54}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{55}
 }
 
 type DoResponse struct {
@@ -5411,7 +5555,7 @@ type DoResponse struct {
 
 func (x *DoResponse) Reset() {
 	*x = DoResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[55]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5423,7 +5567,7 @@ func (x *DoResponse) String() string {
 func (*DoResponse) ProtoMessage() {}
 
 func (x *DoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[55]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5436,7 +5580,7 @@ func (x *DoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DoResponse.ProtoReflect.Descriptor instead.
 func (*DoResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{55}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *DoResponse) GetState() DoResponse_State {
@@ -5533,7 +5677,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[56]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5545,7 +5689,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[56]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5558,7 +5702,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{56}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Event) GetNumber() uint64 {
@@ -5629,7 +5773,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[57]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5641,7 +5785,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[57]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5654,7 +5798,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{57}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *EventsRequest) GetAfter() string {
@@ -5696,7 +5840,7 @@ type EventsResponse struct {
 
 func (x *EventsResponse) Reset() {
 	*x = EventsResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[58]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5708,7 +5852,7 @@ func (x *EventsResponse) String() string {
 func (*EventsResponse) ProtoMessage() {}
 
 func (x *EventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[58]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5721,7 +5865,7 @@ func (x *EventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
 func (*EventsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{58}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *EventsResponse) GetEvents() []*Event {
@@ -5756,7 +5900,7 @@ type WaitRequest struct {
 
 func (x *WaitRequest) Reset() {
 	*x = WaitRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[59]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5768,7 +5912,7 @@ func (x *WaitRequest) String() string {
 func (*WaitRequest) ProtoMessage() {}
 
 func (x *WaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[59]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5781,7 +5925,7 @@ func (x *WaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
 func (*WaitRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{59}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *WaitRequest) GetAfter() string {
@@ -5816,7 +5960,7 @@ type WaitResponse struct {
 
 func (x *WaitResponse) Reset() {
 	*x = WaitResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[60]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5828,7 +5972,7 @@ func (x *WaitResponse) String() string {
 func (*WaitResponse) ProtoMessage() {}
 
 func (x *WaitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[60]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5841,7 +5985,7 @@ func (x *WaitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitResponse.ProtoReflect.Descriptor instead.
 func (*WaitResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{60}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *WaitResponse) GetStatus() *StatusResponse {
@@ -5874,7 +6018,7 @@ type Policies_Settings struct {
 
 func (x *Policies_Settings) Reset() {
 	*x = Policies_Settings{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[66]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5886,7 +6030,7 @@ func (x *Policies_Settings) String() string {
 func (*Policies_Settings) ProtoMessage() {}
 
 func (x *Policies_Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[66]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5899,7 +6043,7 @@ func (x *Policies_Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Policies_Settings.ProtoReflect.Descriptor instead.
 func (*Policies_Settings) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{23, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{24, 0}
 }
 
 func (x *Policies_Settings) GetValues() map[string]string {
@@ -5924,7 +6068,7 @@ type Drill_Interruption struct {
 
 func (x *Drill_Interruption) Reset() {
 	*x = Drill_Interruption{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[71]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5936,7 +6080,7 @@ func (x *Drill_Interruption) String() string {
 func (*Drill_Interruption) ProtoMessage() {}
 
 func (x *Drill_Interruption) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[71]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5949,7 +6093,7 @@ func (x *Drill_Interruption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drill_Interruption.ProtoReflect.Descriptor instead.
 func (*Drill_Interruption) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{33, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{34, 0}
 }
 
 func (x *Drill_Interruption) GetVm() string {
@@ -5999,7 +6143,7 @@ type Backups_Stored struct {
 
 func (x *Backups_Stored) Reset() {
 	*x = Backups_Stored{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[72]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6011,7 +6155,7 @@ func (x *Backups_Stored) String() string {
 func (*Backups_Stored) ProtoMessage() {}
 
 func (x *Backups_Stored) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[72]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6024,7 +6168,7 @@ func (x *Backups_Stored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backups_Stored.ProtoReflect.Descriptor instead.
 func (*Backups_Stored) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{41, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{42, 0}
 }
 
 func (x *Backups_Stored) GetTime() *timestamppb.Timestamp {
@@ -6119,7 +6263,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\vValuesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x17\n" +
-	"\x15_failure_detection_ms\"\xa2\f\n" +
+	"\x15_failure_detection_ms\"\xd8\f\n" +
 	"\x02VM\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\tR\x05level\x12\x17\n" +
@@ -6163,7 +6307,8 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\vstart_order\x18$ \x01(\rR\n" +
 	"startOrder\x121\n" +
 	"\brecovery\x18\x1e \x01(\v2\x15.holdfast.v1.RecoveryR\brecovery\x12/\n" +
-	"\abackups\x18\x82\x01 \x01(\v2\x14.holdfast.v1.BackupsR\abackups\x12%\n" +
+	"\abackups\x18\x82\x01 \x01(\v2\x14.holdfast.v1.BackupsR\abackups\x124\n" +
+	"\tmigration\x18d \x01(\v2\x16.holdfast.v1.MigrationR\tmigration\x12%\n" +
 	"\x0econfig_pending\x182 \x01(\bR\rconfigPending\"\xa7\x01\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\r\n" +
@@ -6232,7 +6377,18 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\vspeed_share\x18\a \x01(\x01H\x00R\n" +
 	"speedShare\x88\x01\x01\x12\x16\n" +
 	"\x06advice\x18\b \x01(\tR\x06adviceB\x0e\n" +
-	"\f_speed_share\"[\n" +
+	"\f_speed_share\"\x83\x02\n" +
+	"\tMigration\x125\n" +
+	"\x06method\x18\x01 \x01(\x0e2\x1d.holdfast.v1.Migration.MethodR\x06method\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x16\n" +
+	"\x06active\x18\x03 \x01(\bR\x06active\x12*\n" +
+	"\x0ecopied_percent\x18\x04 \x01(\rH\x00R\rcopiedPercent\x88\x01\x01\x12\x16\n" +
+	"\x06failed\x18\x05 \x01(\bR\x06failed\"8\n" +
+	"\x06Method\x12\x16\n" +
+	"\x12METHOD_UNSPECIFIED\x10\x00\x12\b\n" +
+	"\x04LIVE\x10\x01\x12\f\n" +
+	"\bSHUTDOWN\x10\x02B\x11\n" +
+	"\x0f_copied_percent\"[\n" +
 	"\vCheckpoints\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1c\n" +
@@ -6410,10 +6566,11 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\tPlacement\x12\x17\n" +
 	"\aruns_on\x18\x01 \x01(\tR\x06runsOn\x12\x1d\n" +
 	"\n" +
-	"other_copy\x18\x02 \x01(\tR\totherCopy\")\n" +
+	"other_copy\x18\x02 \x01(\tR\totherCopy\"`\n" +
 	"\aMigrate\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x0e\n" +
-	"\x02to\x18\x02 \x01(\tR\x02to\"@\n" +
+	"\x02to\x18\x02 \x01(\tR\x02to\x125\n" +
+	"\x06method\x18d \x01(\x0e2\x1d.holdfast.v1.Migration.MethodR\x06method\"@\n" +
 	"\x04Grow\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x12\n" +
 	"\x04disk\x18\x02 \x01(\tR\x04disk\x12\x14\n" +
@@ -6656,210 +6813,215 @@ func file_holdfast_v1_pool_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_pool_proto_rawDescData
 }
 
-var file_holdfast_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 73)
+var file_holdfast_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
+var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 74)
 var file_holdfast_v1_pool_proto_goTypes = []any{
 	(PowerDownState_Phase)(0),     // 0: holdfast.v1.PowerDownState.Phase
 	(VM_State)(0),                 // 1: holdfast.v1.VM.State
 	(Recovery_State)(0),           // 2: holdfast.v1.Recovery.State
-	(Member_State)(0),             // 3: holdfast.v1.Member.State
-	(Member_Vote)(0),              // 4: holdfast.v1.Member.Vote
-	(Drill_State)(0),              // 5: holdfast.v1.Drill.State
-	(Drill_Notification)(0),       // 6: holdfast.v1.Drill.Notification
-	(DoResponse_State)(0),         // 7: holdfast.v1.DoResponse.State
-	(Event_Weight)(0),             // 8: holdfast.v1.Event.Weight
-	(*HaltRequest)(nil),           // 9: holdfast.v1.HaltRequest
-	(*HaltResponse)(nil),          // 10: holdfast.v1.HaltResponse
-	(*GoOnRequest)(nil),           // 11: holdfast.v1.GoOnRequest
-	(*GoOnResponse)(nil),          // 12: holdfast.v1.GoOnResponse
-	(*InviteRequest)(nil),         // 13: holdfast.v1.InviteRequest
-	(*InviteResponse)(nil),        // 14: holdfast.v1.InviteResponse
-	(*StatusRequest)(nil),         // 15: holdfast.v1.StatusRequest
-	(*StatusResponse)(nil),        // 16: holdfast.v1.StatusResponse
-	(*PowerDown)(nil),             // 17: holdfast.v1.PowerDown
-	(*PowerDownState)(nil),        // 18: holdfast.v1.PowerDownState
-	(*PoolSettings)(nil),          // 19: holdfast.v1.PoolSettings
-	(*VM)(nil),                    // 20: holdfast.v1.VM
-	(*Recovery)(nil),              // 21: holdfast.v1.Recovery
-	(*AddRecovery)(nil),           // 22: holdfast.v1.AddRecovery
-	(*BridgeMap)(nil),             // 23: holdfast.v1.BridgeMap
-	(*Cost)(nil),                  // 24: holdfast.v1.Cost
-	(*Checkpoints)(nil),           // 25: holdfast.v1.Checkpoints
-	(*Disk)(nil),                  // 26: holdfast.v1.Disk
-	(*NIC)(nil),                   // 27: holdfast.v1.NIC
-	(*Member)(nil),                // 28: holdfast.v1.Member
-	(*Link)(nil),                  // 29: holdfast.v1.Link
-	(*DoRequest)(nil),             // 30: holdfast.v1.DoRequest
-	(*Set)(nil),                   // 31: holdfast.v1.Set
-	(*Policies)(nil),              // 32: holdfast.v1.Policies
-	(*Apart)(nil),                 // 33: holdfast.v1.Apart
-	(*Mute)(nil),                  // 34: holdfast.v1.Mute
-	(*Muted)(nil),                 // 35: holdfast.v1.Muted
-	(*Apply)(nil),                 // 36: holdfast.v1.Apply
-	(*PolicyPlan)(nil),            // 37: holdfast.v1.PolicyPlan
-	(*Place)(nil),                 // 38: holdfast.v1.Place
-	(*Placement)(nil),             // 39: holdfast.v1.Placement
-	(*Migrate)(nil),               // 40: holdfast.v1.Migrate
-	(*Grow)(nil),                  // 41: holdfast.v1.Grow
-	(*Drill)(nil),                 // 42: holdfast.v1.Drill
-	(*Configure)(nil),             // 43: holdfast.v1.Configure
-	(*NewDisk)(nil),               // 44: holdfast.v1.NewDisk
-	(*Configuration)(nil),         // 45: holdfast.v1.Configuration
-	(*MoveCopy)(nil),              // 46: holdfast.v1.MoveCopy
-	(*ForceStart)(nil),            // 47: holdfast.v1.ForceStart
-	(*KeepCopy)(nil),              // 48: holdfast.v1.KeepCopy
-	(*Backup)(nil),                // 49: holdfast.v1.Backup
-	(*Backups)(nil),               // 50: holdfast.v1.Backups
-	(*Restore)(nil),               // 51: holdfast.v1.Restore
-	(*DiscardCopy)(nil),           // 52: holdfast.v1.DiscardCopy
-	(*Protect)(nil),               // 53: holdfast.v1.Protect
-	(*ProtectGuest)(nil),          // 54: holdfast.v1.ProtectGuest
-	(*CreateVM)(nil),              // 55: holdfast.v1.CreateVM
-	(*ChangeDisc)(nil),            // 56: holdfast.v1.ChangeDisc
-	(*Reboot)(nil),                // 57: holdfast.v1.Reboot
-	(*Import)(nil),                // 58: holdfast.v1.Import
-	(*ImportDisk)(nil),            // 59: holdfast.v1.ImportDisk
-	(*Staged)(nil),                // 60: holdfast.v1.Staged
-	(*AboutVM)(nil),               // 61: holdfast.v1.AboutVM
-	(*AboutMember)(nil),           // 62: holdfast.v1.AboutMember
-	(*Clear)(nil),                 // 63: holdfast.v1.Clear
-	(*DoResponse)(nil),            // 64: holdfast.v1.DoResponse
-	(*Event)(nil),                 // 65: holdfast.v1.Event
-	(*EventsRequest)(nil),         // 66: holdfast.v1.EventsRequest
-	(*EventsResponse)(nil),        // 67: holdfast.v1.EventsResponse
-	(*WaitRequest)(nil),           // 68: holdfast.v1.WaitRequest
-	(*WaitResponse)(nil),          // 69: holdfast.v1.WaitResponse
-	nil,                           // 70: holdfast.v1.PoolSettings.ValuesEntry
-	nil,                           // 71: holdfast.v1.Recovery.BridgesEntry
-	nil,                           // 72: holdfast.v1.BridgeMap.NamesEntry
-	nil,                           // 73: holdfast.v1.Member.AddressesEntry
-	nil,                           // 74: holdfast.v1.Set.PolicyEntry
-	(*Policies_Settings)(nil),     // 75: holdfast.v1.Policies.Settings
-	nil,                           // 76: holdfast.v1.Policies.HostsEntry
-	nil,                           // 77: holdfast.v1.Policies.GroupsEntry
-	nil,                           // 78: holdfast.v1.Policies.VmsEntry
-	nil,                           // 79: holdfast.v1.Policies.Settings.ValuesEntry
-	(*Drill_Interruption)(nil),    // 80: holdfast.v1.Drill.Interruption
-	(*Backups_Stored)(nil),        // 81: holdfast.v1.Backups.Stored
-	(*timestamppb.Timestamp)(nil), // 82: google.protobuf.Timestamp
+	(Migration_Method)(0),         // 3: holdfast.v1.Migration.Method
+	(Member_State)(0),             // 4: holdfast.v1.Member.State
+	(Member_Vote)(0),              // 5: holdfast.v1.Member.Vote
+	(Drill_State)(0),              // 6: holdfast.v1.Drill.State
+	(Drill_Notification)(0),       // 7: holdfast.v1.Drill.Notification
+	(DoResponse_State)(0),         // 8: holdfast.v1.DoResponse.State
+	(Event_Weight)(0),             // 9: holdfast.v1.Event.Weight
+	(*HaltRequest)(nil),           // 10: holdfast.v1.HaltRequest
+	(*HaltResponse)(nil),          // 11: holdfast.v1.HaltResponse
+	(*GoOnRequest)(nil),           // 12: holdfast.v1.GoOnRequest
+	(*GoOnResponse)(nil),          // 13: holdfast.v1.GoOnResponse
+	(*InviteRequest)(nil),         // 14: holdfast.v1.InviteRequest
+	(*InviteResponse)(nil),        // 15: holdfast.v1.InviteResponse
+	(*StatusRequest)(nil),         // 16: holdfast.v1.StatusRequest
+	(*StatusResponse)(nil),        // 17: holdfast.v1.StatusResponse
+	(*PowerDown)(nil),             // 18: holdfast.v1.PowerDown
+	(*PowerDownState)(nil),        // 19: holdfast.v1.PowerDownState
+	(*PoolSettings)(nil),          // 20: holdfast.v1.PoolSettings
+	(*VM)(nil),                    // 21: holdfast.v1.VM
+	(*Recovery)(nil),              // 22: holdfast.v1.Recovery
+	(*AddRecovery)(nil),           // 23: holdfast.v1.AddRecovery
+	(*BridgeMap)(nil),             // 24: holdfast.v1.BridgeMap
+	(*Cost)(nil),                  // 25: holdfast.v1.Cost
+	(*Migration)(nil),             // 26: holdfast.v1.Migration
+	(*Checkpoints)(nil),           // 27: holdfast.v1.Checkpoints
+	(*Disk)(nil),                  // 28: holdfast.v1.Disk
+	(*NIC)(nil),                   // 29: holdfast.v1.NIC
+	(*Member)(nil),                // 30: holdfast.v1.Member
+	(*Link)(nil),                  // 31: holdfast.v1.Link
+	(*DoRequest)(nil),             // 32: holdfast.v1.DoRequest
+	(*Set)(nil),                   // 33: holdfast.v1.Set
+	(*Policies)(nil),              // 34: holdfast.v1.Policies
+	(*Apart)(nil),                 // 35: holdfast.v1.Apart
+	(*Mute)(nil),                  // 36: holdfast.v1.Mute
+	(*Muted)(nil),                 // 37: holdfast.v1.Muted
+	(*Apply)(nil),                 // 38: holdfast.v1.Apply
+	(*PolicyPlan)(nil),            // 39: holdfast.v1.PolicyPlan
+	(*Place)(nil),                 // 40: holdfast.v1.Place
+	(*Placement)(nil),             // 41: holdfast.v1.Placement
+	(*Migrate)(nil),               // 42: holdfast.v1.Migrate
+	(*Grow)(nil),                  // 43: holdfast.v1.Grow
+	(*Drill)(nil),                 // 44: holdfast.v1.Drill
+	(*Configure)(nil),             // 45: holdfast.v1.Configure
+	(*NewDisk)(nil),               // 46: holdfast.v1.NewDisk
+	(*Configuration)(nil),         // 47: holdfast.v1.Configuration
+	(*MoveCopy)(nil),              // 48: holdfast.v1.MoveCopy
+	(*ForceStart)(nil),            // 49: holdfast.v1.ForceStart
+	(*KeepCopy)(nil),              // 50: holdfast.v1.KeepCopy
+	(*Backup)(nil),                // 51: holdfast.v1.Backup
+	(*Backups)(nil),               // 52: holdfast.v1.Backups
+	(*Restore)(nil),               // 53: holdfast.v1.Restore
+	(*DiscardCopy)(nil),           // 54: holdfast.v1.DiscardCopy
+	(*Protect)(nil),               // 55: holdfast.v1.Protect
+	(*ProtectGuest)(nil),          // 56: holdfast.v1.ProtectGuest
+	(*CreateVM)(nil),              // 57: holdfast.v1.CreateVM
+	(*ChangeDisc)(nil),            // 58: holdfast.v1.ChangeDisc
+	(*Reboot)(nil),                // 59: holdfast.v1.Reboot
+	(*Import)(nil),                // 60: holdfast.v1.Import
+	(*ImportDisk)(nil),            // 61: holdfast.v1.ImportDisk
+	(*Staged)(nil),                // 62: holdfast.v1.Staged
+	(*AboutVM)(nil),               // 63: holdfast.v1.AboutVM
+	(*AboutMember)(nil),           // 64: holdfast.v1.AboutMember
+	(*Clear)(nil),                 // 65: holdfast.v1.Clear
+	(*DoResponse)(nil),            // 66: holdfast.v1.DoResponse
+	(*Event)(nil),                 // 67: holdfast.v1.Event
+	(*EventsRequest)(nil),         // 68: holdfast.v1.EventsRequest
+	(*EventsResponse)(nil),        // 69: holdfast.v1.EventsResponse
+	(*WaitRequest)(nil),           // 70: holdfast.v1.WaitRequest
+	(*WaitResponse)(nil),          // 71: holdfast.v1.WaitResponse
+	nil,                           // 72: holdfast.v1.PoolSettings.ValuesEntry
+	nil,                           // 73: holdfast.v1.Recovery.BridgesEntry
+	nil,                           // 74: holdfast.v1.BridgeMap.NamesEntry
+	nil,                           // 75: holdfast.v1.Member.AddressesEntry
+	nil,                           // 76: holdfast.v1.Set.PolicyEntry
+	(*Policies_Settings)(nil),     // 77: holdfast.v1.Policies.Settings
+	nil,                           // 78: holdfast.v1.Policies.HostsEntry
+	nil,                           // 79: holdfast.v1.Policies.GroupsEntry
+	nil,                           // 80: holdfast.v1.Policies.VmsEntry
+	nil,                           // 81: holdfast.v1.Policies.Settings.ValuesEntry
+	(*Drill_Interruption)(nil),    // 82: holdfast.v1.Drill.Interruption
+	(*Backups_Stored)(nil),        // 83: holdfast.v1.Backups.Stored
+	(*timestamppb.Timestamp)(nil), // 84: google.protobuf.Timestamp
 }
 var file_holdfast_v1_pool_proto_depIdxs = []int32{
-	82,  // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
-	20,  // 1: holdfast.v1.StatusResponse.vms:type_name -> holdfast.v1.VM
-	28,  // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
-	19,  // 3: holdfast.v1.StatusResponse.settings:type_name -> holdfast.v1.PoolSettings
-	32,  // 4: holdfast.v1.StatusResponse.policies:type_name -> holdfast.v1.Policies
-	35,  // 5: holdfast.v1.StatusResponse.mutes:type_name -> holdfast.v1.Muted
-	42,  // 6: holdfast.v1.StatusResponse.last_drill:type_name -> holdfast.v1.Drill
-	18,  // 7: holdfast.v1.StatusResponse.power_down:type_name -> holdfast.v1.PowerDownState
+	84,  // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
+	21,  // 1: holdfast.v1.StatusResponse.vms:type_name -> holdfast.v1.VM
+	30,  // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
+	20,  // 3: holdfast.v1.StatusResponse.settings:type_name -> holdfast.v1.PoolSettings
+	34,  // 4: holdfast.v1.StatusResponse.policies:type_name -> holdfast.v1.Policies
+	37,  // 5: holdfast.v1.StatusResponse.mutes:type_name -> holdfast.v1.Muted
+	44,  // 6: holdfast.v1.StatusResponse.last_drill:type_name -> holdfast.v1.Drill
+	19,  // 7: holdfast.v1.StatusResponse.power_down:type_name -> holdfast.v1.PowerDownState
 	0,   // 8: holdfast.v1.PowerDownState.phase:type_name -> holdfast.v1.PowerDownState.Phase
-	82,  // 9: holdfast.v1.PowerDownState.time:type_name -> google.protobuf.Timestamp
-	70,  // 10: holdfast.v1.PoolSettings.values:type_name -> holdfast.v1.PoolSettings.ValuesEntry
+	84,  // 9: holdfast.v1.PowerDownState.time:type_name -> google.protobuf.Timestamp
+	72,  // 10: holdfast.v1.PoolSettings.values:type_name -> holdfast.v1.PoolSettings.ValuesEntry
 	1,   // 11: holdfast.v1.VM.state:type_name -> holdfast.v1.VM.State
-	26,  // 12: holdfast.v1.VM.disks:type_name -> holdfast.v1.Disk
-	24,  // 13: holdfast.v1.VM.cost:type_name -> holdfast.v1.Cost
-	25,  // 14: holdfast.v1.VM.checkpoints:type_name -> holdfast.v1.Checkpoints
-	27,  // 15: holdfast.v1.VM.nics:type_name -> holdfast.v1.NIC
-	21,  // 16: holdfast.v1.VM.recovery:type_name -> holdfast.v1.Recovery
-	50,  // 17: holdfast.v1.VM.backups:type_name -> holdfast.v1.Backups
-	2,   // 18: holdfast.v1.Recovery.state:type_name -> holdfast.v1.Recovery.State
-	82,  // 19: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
-	71,  // 20: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
-	23,  // 21: holdfast.v1.AddRecovery.bridges:type_name -> holdfast.v1.BridgeMap
-	72,  // 22: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
-	3,   // 23: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
-	29,  // 24: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
-	4,   // 25: holdfast.v1.Member.vote:type_name -> holdfast.v1.Member.Vote
-	73,  // 26: holdfast.v1.Member.addresses:type_name -> holdfast.v1.Member.AddressesEntry
-	53,  // 27: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
-	61,  // 28: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
-	61,  // 29: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
-	61,  // 30: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
-	40,  // 31: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
-	62,  // 32: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
-	62,  // 33: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
-	63,  // 34: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
-	62,  // 35: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
-	46,  // 36: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
-	62,  // 37: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
-	47,  // 38: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
-	58,  // 39: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
-	55,  // 40: holdfast.v1.DoRequest.create_vm:type_name -> holdfast.v1.CreateVM
-	56,  // 41: holdfast.v1.DoRequest.change_disc:type_name -> holdfast.v1.ChangeDisc
-	57,  // 42: holdfast.v1.DoRequest.reboot:type_name -> holdfast.v1.Reboot
-	61,  // 43: holdfast.v1.DoRequest.delete_vm:type_name -> holdfast.v1.AboutVM
-	41,  // 44: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
-	48,  // 45: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
-	49,  // 46: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
-	51,  // 47: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
-	52,  // 48: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
-	31,  // 49: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
-	19,  // 50: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
-	33,  // 51: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
-	36,  // 52: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
-	38,  // 53: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
-	22,  // 54: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
-	61,  // 55: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
-	61,  // 56: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
-	61,  // 57: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
-	61,  // 58: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
-	61,  // 59: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
-	43,  // 60: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
-	53,  // 61: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
-	54,  // 62: holdfast.v1.DoRequest.protect_guest:type_name -> holdfast.v1.ProtectGuest
-	34,  // 63: holdfast.v1.DoRequest.mute:type_name -> holdfast.v1.Mute
-	17,  // 64: holdfast.v1.DoRequest.power_down:type_name -> holdfast.v1.PowerDown
-	62,  // 65: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
-	62,  // 66: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
-	74,  // 67: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
-	76,  // 68: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
-	77,  // 69: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
-	78,  // 70: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
-	33,  // 71: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
-	82,  // 72: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
-	82,  // 73: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
-	5,   // 74: holdfast.v1.Drill.state:type_name -> holdfast.v1.Drill.State
-	80,  // 75: holdfast.v1.Drill.vms:type_name -> holdfast.v1.Drill.Interruption
-	6,   // 76: holdfast.v1.Drill.notification:type_name -> holdfast.v1.Drill.Notification
-	44,  // 77: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
-	81,  // 78: holdfast.v1.Backups.last:type_name -> holdfast.v1.Backups.Stored
-	82,  // 79: holdfast.v1.Backups.next:type_name -> google.protobuf.Timestamp
-	59,  // 80: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
-	7,   // 81: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
-	60,  // 82: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
-	37,  // 83: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
-	39,  // 84: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
-	45,  // 85: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
-	82,  // 86: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
-	8,   // 87: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
-	82,  // 88: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
-	65,  // 89: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
-	16,  // 90: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
-	65,  // 91: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
-	79,  // 92: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
-	75,  // 93: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	75,  // 94: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	75,  // 95: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	82,  // 96: holdfast.v1.Backups.Stored.time:type_name -> google.protobuf.Timestamp
-	15,  // 97: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
-	30,  // 98: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
-	66,  // 99: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
-	68,  // 100: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
-	13,  // 101: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
-	9,   // 102: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
-	11,  // 103: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
-	16,  // 104: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
-	64,  // 105: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
-	67,  // 106: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
-	69,  // 107: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
-	14,  // 108: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
-	10,  // 109: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
-	12,  // 110: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
-	104, // [104:111] is the sub-list for method output_type
-	97,  // [97:104] is the sub-list for method input_type
-	97,  // [97:97] is the sub-list for extension type_name
-	97,  // [97:97] is the sub-list for extension extendee
-	0,   // [0:97] is the sub-list for field type_name
+	28,  // 12: holdfast.v1.VM.disks:type_name -> holdfast.v1.Disk
+	25,  // 13: holdfast.v1.VM.cost:type_name -> holdfast.v1.Cost
+	27,  // 14: holdfast.v1.VM.checkpoints:type_name -> holdfast.v1.Checkpoints
+	29,  // 15: holdfast.v1.VM.nics:type_name -> holdfast.v1.NIC
+	22,  // 16: holdfast.v1.VM.recovery:type_name -> holdfast.v1.Recovery
+	52,  // 17: holdfast.v1.VM.backups:type_name -> holdfast.v1.Backups
+	26,  // 18: holdfast.v1.VM.migration:type_name -> holdfast.v1.Migration
+	2,   // 19: holdfast.v1.Recovery.state:type_name -> holdfast.v1.Recovery.State
+	84,  // 20: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
+	73,  // 21: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
+	24,  // 22: holdfast.v1.AddRecovery.bridges:type_name -> holdfast.v1.BridgeMap
+	74,  // 23: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
+	3,   // 24: holdfast.v1.Migration.method:type_name -> holdfast.v1.Migration.Method
+	4,   // 25: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
+	31,  // 26: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
+	5,   // 27: holdfast.v1.Member.vote:type_name -> holdfast.v1.Member.Vote
+	75,  // 28: holdfast.v1.Member.addresses:type_name -> holdfast.v1.Member.AddressesEntry
+	55,  // 29: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
+	63,  // 30: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
+	63,  // 31: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
+	63,  // 32: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
+	42,  // 33: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
+	64,  // 34: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
+	64,  // 35: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
+	65,  // 36: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
+	64,  // 37: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
+	48,  // 38: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
+	64,  // 39: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
+	49,  // 40: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
+	60,  // 41: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
+	57,  // 42: holdfast.v1.DoRequest.create_vm:type_name -> holdfast.v1.CreateVM
+	58,  // 43: holdfast.v1.DoRequest.change_disc:type_name -> holdfast.v1.ChangeDisc
+	59,  // 44: holdfast.v1.DoRequest.reboot:type_name -> holdfast.v1.Reboot
+	63,  // 45: holdfast.v1.DoRequest.delete_vm:type_name -> holdfast.v1.AboutVM
+	43,  // 46: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
+	50,  // 47: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
+	51,  // 48: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
+	53,  // 49: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
+	54,  // 50: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
+	33,  // 51: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
+	20,  // 52: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
+	35,  // 53: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
+	38,  // 54: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
+	40,  // 55: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
+	23,  // 56: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
+	63,  // 57: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
+	63,  // 58: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
+	63,  // 59: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
+	63,  // 60: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
+	63,  // 61: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
+	45,  // 62: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
+	55,  // 63: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
+	56,  // 64: holdfast.v1.DoRequest.protect_guest:type_name -> holdfast.v1.ProtectGuest
+	36,  // 65: holdfast.v1.DoRequest.mute:type_name -> holdfast.v1.Mute
+	18,  // 66: holdfast.v1.DoRequest.power_down:type_name -> holdfast.v1.PowerDown
+	64,  // 67: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
+	64,  // 68: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
+	76,  // 69: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
+	78,  // 70: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
+	79,  // 71: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
+	80,  // 72: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
+	35,  // 73: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
+	84,  // 74: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
+	3,   // 75: holdfast.v1.Migrate.method:type_name -> holdfast.v1.Migration.Method
+	84,  // 76: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
+	6,   // 77: holdfast.v1.Drill.state:type_name -> holdfast.v1.Drill.State
+	82,  // 78: holdfast.v1.Drill.vms:type_name -> holdfast.v1.Drill.Interruption
+	7,   // 79: holdfast.v1.Drill.notification:type_name -> holdfast.v1.Drill.Notification
+	46,  // 80: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
+	83,  // 81: holdfast.v1.Backups.last:type_name -> holdfast.v1.Backups.Stored
+	84,  // 82: holdfast.v1.Backups.next:type_name -> google.protobuf.Timestamp
+	61,  // 83: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
+	8,   // 84: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
+	62,  // 85: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
+	39,  // 86: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
+	41,  // 87: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
+	47,  // 88: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
+	84,  // 89: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
+	9,   // 90: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
+	84,  // 91: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
+	67,  // 92: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
+	17,  // 93: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
+	67,  // 94: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
+	81,  // 95: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
+	77,  // 96: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	77,  // 97: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	77,  // 98: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	84,  // 99: holdfast.v1.Backups.Stored.time:type_name -> google.protobuf.Timestamp
+	16,  // 100: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
+	32,  // 101: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
+	68,  // 102: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
+	70,  // 103: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
+	14,  // 104: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
+	10,  // 105: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
+	12,  // 106: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
+	17,  // 107: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
+	66,  // 108: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
+	69,  // 109: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
+	71,  // 110: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
+	15,  // 111: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
+	11,  // 112: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
+	13,  // 113: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
+	107, // [107:114] is the sub-list for method output_type
+	100, // [100:107] is the sub-list for method input_type
+	100, // [100:100] is the sub-list for extension type_name
+	100, // [100:100] is the sub-list for extension extendee
+	0,   // [0:100] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_pool_proto_init() }
@@ -6872,8 +7034,9 @@ func file_holdfast_v1_pool_proto_init() {
 	file_holdfast_v1_pool_proto_msgTypes[12].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[13].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[15].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[19].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[21].OneofWrappers = []any{
+	file_holdfast_v1_pool_proto_msgTypes[16].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[20].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[22].OneofWrappers = []any{
 		(*DoRequest_Protect)(nil),
 		(*DoRequest_Start)(nil),
 		(*DoRequest_Stop)(nil),
@@ -6915,18 +7078,18 @@ func file_holdfast_v1_pool_proto_init() {
 		(*DoRequest_Drill)(nil),
 		(*DoRequest_RestartDaemon)(nil),
 	}
-	file_holdfast_v1_pool_proto_msgTypes[22].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[33].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[23].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[34].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[41].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[71].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[35].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[42].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[72].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_pool_proto_rawDesc), len(file_holdfast_v1_pool_proto_rawDesc)),
-			NumEnums:      9,
-			NumMessages:   73,
+			NumEnums:      10,
+			NumMessages:   74,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -60,6 +60,9 @@ var Table = []Setting{
 	{Name: "backup-at", Scope: Group | VM, Type: timeOfDay, Default: "02:00", Help: "When a day's first backup is made, in the pool's time-zone."},
 	{Name: "backup-keep", Scope: Group | VM, Type: count, Default: "7",
 		Help: "How many backups are kept. One that is made out of turn does not push out an older one."},
+	// A host's reboot has to end before systemd gives up on it: see holdfast-shutdown.service.
+	{Name: "shutdown-timeout", Scope: Group | VM, Type: duration("1s", "15m"), Default: "1m",
+		Help: "How long the guest may take to shut down before it is destroyed, when it is stopped or cannot migrate live."},
 
 	{Name: "site", Scope: Member, Type: name, Help: "The name of its site. The witness has this setting too, and no other."},
 	{Name: "memory", Scope: Member, Type: size, Default: "auto",

@@ -34,7 +34,7 @@ var notices = []*Kind{
 	notice(model.NoticeUnwritable, Critical, "{member} cannot write to its system disk, and stays out of the pool until it can: {detail}. Check that disk, or free some space on it."),
 	notice(model.NoticeForgotten, Normal, "{vm} is no longer protected. Its disks were not deleted."),
 	notice(model.NoticeRehomed, Normal, "The second copy of {vm} is now on {member}."),
-	notice(model.NoticeMigrating, Normal, "{vm} is migrating to {member} ({detail})."),
+	notice(model.NoticeMigrating, Normal, "{vm} is migrating live to {member}."),
 	notice(model.NoticeMoving, Normal, "{vm} is moving to {member} to satisfy the placement rules: {detail}"),
 
 	notice(model.NoticeFaultCounted, Detail, "A fault was counted: {detail} of {about}.").flapping(),
@@ -103,6 +103,10 @@ var (
 	maintainedSuspected  = variant("suspected", Normal, "{member} is in maintenance, and is off or shutting down.")
 	firstCopy            = variant("recovery-late", Normal, "The first copy of {vm} to its recovery host {member} is in progress. Until it is complete, {vm} cannot be started there.")
 	exposedAfterFailOver = variant("exposed", Warning, "{vm} has no second host at its recovery site, and stops if {member} fails.")
+	migratingByShutdown  = variant("migrating", Normal, "{vm} is shutting down, to boot on {member}.")
+	migratedLive         = variant("promoted", Normal, "{vm} has migrated live to {member}.")
+	migrationFailed      = define("migration-failed", Warning, "The live migration of {vm} has failed, and will be tried again. It keeps running on {member}. To move it with a shutdown, use migrate --shutdown.").
+				clearedBy("promoted", "started", "off")
 
 	// A VM on shared storage has no copies.
 	sharedNotices = map[model.NoticeKind]*Kind{
@@ -133,7 +137,7 @@ var (
 	Reconfigured  = define("reconfigured", Normal, "{vm} has its new configuration.")
 	Decided       = define("decided", Detail, "The pool has decided that {vm} resumes on {member}.")
 	Aborted       = define("aborted", Warning, "{vm} was destroyed because this host cannot protect it ({reason}). The pool fails it over or restarts it.")
-	ForcedOff     = define("forced-off", Warning, "{vm} had not shut down after {duration} and was destroyed, as in a power cut. Check its file systems. To allow more time, use stop --timeout.")
+	ForcedOff     = define("forced-off", Warning, "{vm} had not shut down after {duration} and was destroyed, as in a power cut. Check its file systems. To allow more time, set its shutdown-timeout.")
 	StartWaits    = define("start-waits", Normal, "{vm} waits for {others}, as the start order demands.")
 	StartTimeout  = define("start-timeout", Warning, "{vm} no longer waits for {other}, which has not booted within {duration}. Check {other}, and whether {vm} works without it.")
 	Unbootable    = define("unbootable", Warning, "{member} could not boot {vm} if {other} failed: {reason}.").reportedAs(ProblemUnbootable)

@@ -47,7 +47,7 @@ var definitions = []struct {
 			"1 if the VM's host confirms that it runs. " +
 				"Absent for a stopped VM, and on a member that gets no answer from a host which others still reach"},
 		{"holdfast_vm_redundant", "gauge", "vm level", "1 if the VM is redundant. Absent at level `none`, and whenever `holdfast_vm_up` is"},
-		{"holdfast_vm_failovers_total", "counter", "vm", "Failovers. A migration at level `ft` counts as one"},
+		{"holdfast_vm_failovers_total", "counter", "vm", "Failovers. A live migration counts as one"},
 		{"holdfast_vm_boots_total", "counter", "vm", "Boots"},
 		{"holdfast_vm_config_pending", "gauge", "vm", "1 while changes to its configuration wait for its next start"},
 		{"holdfast_vm_wrong_data_total", "counter", "vm host", "Corrupt regions that scrubs found"},

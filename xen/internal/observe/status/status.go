@@ -64,13 +64,16 @@ type Reporter struct {
 	alarms   alarmSet // those that have been announced
 	advisers []func() []string
 
+	failedMoves map[model.VMID]bool // see noteFailedMove
+
 	reports [model.MaxNode + 1]report
 	rounds  uint64 // of Gather
 }
 
 // New returns a Reporter, and registers it with the cluster.
 func New(cfg Config) *Reporter {
-	r := &Reporter{cfg: cfg, node: cfg.Node}
+	r := &Reporter{cfg: cfg, node: cfg.Node, failedMoves: map[model.VMID]bool{}}
+	cfg.Node.OnNotice(r.noteFailedMove)
 	cfg.Cluster.OnRequest(r.answerReport)
 	cfg.Node.Soon(r.restoreBootFailures)
 	return r

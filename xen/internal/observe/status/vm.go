@@ -77,6 +77,8 @@ func (w *view) describeVM(i int) *v1.VM {
 	w.addCheckpointMethod(v, c)
 	w.addStartOrder(v, c.VM)
 	w.addBackups(v, c)
+	v.Migration = w.Migration(c)
+	v.Note = cmp.Or(api.DescribeMigration(v.Migration), v.Note)
 	if c.Primary != w.self && w.facts.Answered.Has(c.Primary) {
 		mergeProgress(v, w.reports[c.Primary].vms[v.Name])
 	}

@@ -44,8 +44,16 @@ func (m *powerCommands) planStop(r request) (*plan, error) {
 	return p, m.precheck(p)
 }
 
-func stopImpact(r request, p *plan) string {
-	vm, seconds, limit := p.vm, r.ShutdownSeconds, "a minute"
+// shutdownLimit says how long a guest may take to shut down, unless a command gives it a time.
+func (m *core) shutdownLimit(id model.VMID) string {
+	if limit := m.cfg.Placement.ShutdownTimeout(id); limit != 0 && limit != time.Minute {
+		return limit.String()
+	}
+	return "a minute"
+}
+
+func (m *powerCommands) stopImpact(r request, p *plan) string {
+	vm, seconds, limit := p.vm, r.ShutdownSeconds, m.shutdownLimit(p.order.VM)
 	switch {
 	case seconds == nil:
 	case *seconds == 0:

@@ -1,6 +1,7 @@
 package power
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -106,5 +107,5 @@ func (c *Controller) shutdownTime(r *record, vm model.VMID) time.Duration {
 	if r.Seconds != nil {
 		return time.Duration(*r.Seconds) * time.Second
 	}
-	return c.node.Settings().Timing.ShutdownAfter
+	return cmp.Or(c.cfg.Placement.ShutdownTimeout(vm), c.node.Settings().Timing.ShutdownAfter)
 }

@@ -127,6 +127,7 @@ type Progress struct {
 	Cost           *Cost   `json:"cost,omitempty"`
 
 	Checkpoints *Checkpoints `json:"checkpoints,omitempty"`
+	Migration   *Migration   `json:"migration,omitempty"`
 
 	BackupPercent *uint32 `json:"backupPercent,omitempty"`
 
@@ -138,6 +139,15 @@ type Progress struct {
 type Load struct {
 	Host    float32            `json:"host"`
 	Domains map[string]float32 `json:"domains,omitempty"`
+}
+
+// Migration has the fields of the operators' API's message of that name.
+type Migration struct {
+	Method        int32   `json:"method"`
+	Reason        string  `json:"reason,omitempty"`
+	Active        bool    `json:"active,omitempty"`
+	CopiedPercent *uint32 `json:"copiedPercent,omitempty"`
+	Failed        bool    `json:"failed,omitempty"`
 }
 
 // Readiness is what a member could do if another one failed now.

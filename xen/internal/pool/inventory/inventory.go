@@ -36,6 +36,7 @@ type Config struct {
 	Hypervisor hypervisor.Hypervisor // nil on a witness
 	Screener   hypervisor.Screener   // may be nil
 	CPUMeter   hypervisor.CPUMeter   // may be nil
+	Immovable  func(vm string) bool  // see daemon.Hooks; may be nil
 }
 
 // Inventory is what one member knows of all of them.
@@ -63,6 +64,8 @@ type Inventory struct {
 	unfit      []model.VMID
 	fitnessDue chan struct{}
 	changed    func()
+
+	obstacles map[*guest.VM]obstacles // see updateMovable
 
 	unmanaged   map[model.VMID]bool // nil before the first scan
 	hotplugged  map[model.VMID]bool

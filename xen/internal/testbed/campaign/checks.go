@@ -153,6 +153,7 @@ func (w *world) probe(victim *machine) error {
 	for _, v := range claim.Vms {
 		promises = append(promises, w.promiseOf(v, victim))
 	}
+	w.excuseMoves(nil)
 	victim.powerOff(unsynced["lose"])
 	w.result.Faults++
 	w.sleep(detectionTime) // the survivors may stop a VM only once they have noticed

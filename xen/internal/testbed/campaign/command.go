@@ -97,6 +97,7 @@ func (w *world) command(s Step) error {
 	if background {
 		c.args = c.args[:len(c.args)-1]
 	}
+	w.previewMove(c)
 	ended, err := w.account(c)
 	if err != nil {
 		return err

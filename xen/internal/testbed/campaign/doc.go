@@ -27,6 +27,9 @@
 //     one copy, or a member to repair or replace.
 //   - A scheduled backup is complete and not stale, retention loses none that it has to keep, and a redundant pool is not stuck
 //     without the next one.
+//   - harmed: migrate, maintain, leave and fail-back get a dry run first, unless a fault is recent. A guest that it says migrates
+//     live is neither shut down nor booted, and keeps its memory, even if another machine fails before the switch. No other guest is
+//     destroyed before it has shut down. That holds until the next fault or command.
 //   - crash: no daemon ends by itself, panics or hangs.
 //
 // These are the exceptions:

@@ -9,7 +9,7 @@ import (
 
 // episodes are what operators do. TestPlansHaveEveryCommand demands that they use every command that changes a pool.
 var episodes = []func(*author){
-	outage, outage, stopAndStart, stopAndStart, migrate, changeLevel, maintain, moveCopy, grow, changeDisks, editFromDom0, editFromDom0,
+	outage, outage, stopAndStart, stopAndStart, migrate, migrate, changeLevel, maintain, moveCopy, grow, changeDisks, editFromDom0, editFromDom0,
 	backUpAndRestore, forget, newVM, importVM, reinstall, reinstall, replaceMember, forceStart, overrideQuorum, recoveryCopy, loseSite, loseSite,
 	createVM, deleteVM, reboot, policies, settings, drill, upgrade, powerDown,
 	scheduleBackups,
@@ -45,7 +45,11 @@ func stopAndStart(a *author) {
 	}
 }
 
-func migrate(a *author)     { a.run("any", "migrate VM") }
+func migrate(a *author) {
+	a.wait(time.Second, 6*time.Second) // a preview is checked only when the faults before it are over
+	a.run("any", "migrate VM%s", pick(a, "", "", " --live", " --shutdown"))
+}
+
 func changeLevel(a *author) { a.run("any", "protect VM %s", a.level()) }
 
 func maintain(a *author) {
@@ -324,7 +328,7 @@ func policies(a *author) {
 	default:
 		a.run("any", "set %s", pick(a, "VM latency-target=20ms", "VM balance=on checkpoint-method=cooperative",
 			"VM start-order=1 start-delay=2s latency-target=5ms", "VM second=other-site latency-target=auto checkpoint-method=default",
-			"VM repair=never latency-target=50ms", "a site=north", "b site=south", "b memory=2MiB"))
+			"VM repair=never latency-target=50ms", "VM shutdown-timeout=2m", "a site=north", "b site=south", "b memory=2MiB"))
 	}
 }
 

@@ -42,6 +42,7 @@ type guest struct {
 	data       *dataset  // nil until it has read its disks
 	firstReply time.Time // zero: none has left the host
 	abandoned  bool      // a prompt has said that its writes are lost
+	asked      time.Time // when it was first asked to shut down
 	poweredOff time.Time // when it shut down cleanly
 }
 
@@ -91,6 +92,7 @@ func (g *guest) start() {
 		w.result.Boots++
 		g.vm.boots++
 	}
+	w.checkSuccessor(g)
 	w.start(g.run)
 }
 
@@ -216,28 +218,32 @@ func (g *guest) awaitRunning() bool {
 // reply sends a packet until one leaves the host. It gives up when the guest is asked to shut down, because its output may be held for
 // good by then.
 func (g *guest) reply() bool {
-	left := make(chan struct{}, 1)
-	for g.shutdown.Err() == nil && g.awaitRunning() {
-		g.domain.Serve(func(uint64) {
+	left := make(chan uint64, 1)
+	var served uint64
+	sent := false
+	for !sent && len(left) == 0 && g.shutdown.Err() == nil && g.awaitRunning() {
+		g.domain.Serve(func(count uint64) {
 			select {
-			case left <- struct{}{}:
+			case left <- count:
 			default:
 			}
 		})
-		sent := false
 		g.m.w.unlocked(func() {
 			select {
-			case <-left:
+			case served = <-left:
 				sent = true
 			case <-time.After(retryInterval):
 			case <-g.shutdown.Done():
 			}
 		})
-		if sent || len(left) > 0 {
-			return true
-		}
 	}
-	return len(left) > 0
+	if !sent && len(left) > 0 {
+		served, sent = <-left, true
+	}
+	if sent {
+		g.m.w.checkMemory(g, served)
+	}
+	return sent
 }
 
 // view returns what the guest knows to be on its disks.

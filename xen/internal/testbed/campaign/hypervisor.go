@@ -100,6 +100,7 @@ func (d domain) Run() error {
 // PowerOff only asks: the guest has something left to write.
 func (d domain) PowerOff() error {
 	return d.h.call(func() error {
+		d.h.m.w.checkShutdown(d.g)
 		d.g.askToShutDown()
 		return nil
 	})

@@ -105,6 +105,8 @@ type vm struct {
 	boots   int
 	// answered is when the newest write began that a client has heard of.
 	answered time.Time
+	served   uint64       // the count of requests in the newest reply
+	move     *plannedMove // nil: none is being checked
 }
 
 // offer is data with which a VM may be created or restored. Whether a command that was interrupted has done so shows when a guest boots.

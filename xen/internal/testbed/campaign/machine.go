@@ -308,6 +308,7 @@ func (m *machine) powerOn() {
 func (m *machine) reset() {
 	const bootTime = 4 * time.Second
 	m.w.say("%s is reset", m.label)
+	m.w.excuseMoves(nil)
 	m.w.unsettle(bootTime + detectionTime)
 	m.powerOff(faults.UnsyncedLost)
 	m.w.sleep(bootTime)

@@ -1,6 +1,7 @@
 package guest
 
 import (
+	"cmp"
 	"time"
 
 	"holdfast/engine/model"
@@ -12,7 +13,7 @@ import (
 // ShutdownTime is a VM's document with the time that the newest stop allows its guest. It is in the pool's log before the stop is, so
 // the guest's host has it even after a restart of its daemon.
 type ShutdownTime struct {
-	Seconds *uint32   `json:"seconds,omitempty"` // nil: the engine's default
+	Seconds *uint32   `json:"seconds,omitempty"` // nil: its shutdown-timeout
 	Gen     model.Gen `json:"generation"`        // the VM's, when the stop was requested
 }
 
@@ -62,16 +63,23 @@ func (i *instance) remindShutdown() {
 
 // applyShutdownTime tells the engine how long a guest that is shutting down may take from now on.
 func (v *VM) applyShutdownTime() {
-	var allowed ShutdownTime
-	n := v.env.Node
-	if v.instance == nil || !v.instance.shuttingDown || !n.Read(ShutdownTimeKey(v.ID()), &allowed) || allowed.Seconds == nil {
+	if v.instance == nil || !v.instance.shuttingDown {
 		return
 	}
-	// A member of an earlier release leaves the document as it is, so after a stop and a start it may belong to the previous stop. In
-	// that doubt the guest gets the longer time.
-	doubt := v.env.Config().Gen > allowed.Gen+2
-	if !doubt || time.Duration(*allowed.Seconds)*time.Second > n.Settings().Timing.ShutdownAfter {
-		v.env.Later(model.Event{Kind: model.EventShutdownTime, Count: *allowed.Seconds})
+	n, c := v.env.Node, v.env.Config()
+	limit := v.cfg.ShutdownTimeout(v.ID())
+	given := limit != 0
+	var stop ShutdownTime
+	if c.Off && n.Read(ShutdownTimeKey(v.ID()), &stop) && stop.Seconds != nil {
+		// A member of an earlier release leaves the document as it is, so after a stop and a start it may belong to the previous stop. In
+		// that doubt the guest gets the longer time.
+		doubt := c.Gen > stop.Gen+2
+		if ofStop := time.Duration(*stop.Seconds) * time.Second; !doubt || ofStop > cmp.Or(limit, n.Settings().Timing.ShutdownAfter) {
+			limit, given = ofStop, true
+		}
+	}
+	if given {
+		v.env.Later(model.Event{Kind: model.EventShutdownTime, Count: uint32((limit + time.Second - 1) / time.Second)})
 	}
 }
 

@@ -22,6 +22,7 @@ const placement = [
   { name: "start-order", label: "Start order", hint: "1 to 1000. Lower numbers boot first." },
   { name: "start-delay", label: "Start delay", hint: "How long later VMs wait after it has booted, such as 10s" },
   { name: "start-timeout", label: "Start timeout", hint: "How long later VMs wait for it to boot, such as 2m" },
+  { name: "shutdown-timeout", label: "Shutdown timeout", hint: "How long it may take to shut down, up to 15m" },
   repair,
 ];
 

@@ -84,14 +84,16 @@ export const ejectDisc = (vm) =>
 
 /** @param {API.VM} vm */
 export function migrate(vm) {
+  const live = vm.level === "ft" || vm.migration?.method === "LIVE";
   const description = {
     id: "migrate",
     title: `Migrate ${vm.name} to ${vm.otherCopy}`,
     verb: "Migrate",
-    disruptive: vm.level !== "ft",
+    disruptive: !live,
     goal: () => runsOn(vm.name, vm.otherCopy),
   };
-  return about(vm, description, () => ({ migrate: { vm: vm.name, to: vm.otherCopy } }));
+  // A guest that the dialog has promised a live migration is never shut down instead.
+  return about(vm, description, () => ({ migrate: { vm: vm.name, to: vm.otherCopy, method: live ? "LIVE" : undefined } }));
 }
 
 /**

@@ -102,7 +102,10 @@ export const evacuated =
     const movable = vms.filter((vm) => vm.otherCopy === host && vm.level !== "none" && reachable.includes(vm.runsOn));
     const starting = movable.filter((vm) => ["STARTING", "NOT_KNOWN"].includes(vm.state));
     const wait = (/** @type {string} */ why) => /** @type {Progress} */ ({ phase: "running", text: `${why} Do not switch ${host} off.` });
-    if (here.length > 0) return wait(`${count(here.length, "VM")} still on ${host}${here.length > 5 ? "" : `: ${some(here)}`}.`);
+    const moves = here.filter(({ migration }) => migration?.active || migration?.failed).slice(0, 5);
+    const details = moves.map(({ name, note }) => ` ${name} ${note}.`).join("");
+    const names = here.length > 5 ? "" : `: ${some(here)}`;
+    if (here.length > 0) return wait(`${count(here.length, "VM")} still on ${host}${names}.${details}`);
     if (starting.length > 0) return wait(`Not running on the other host yet: ${some(starting)}.`);
     const state = members.find(({ name }) => name === host)?.state;
     if (!majority || state === "WELL") return wait("The maintenance is not confirmed yet.");

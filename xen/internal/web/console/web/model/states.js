@@ -49,6 +49,7 @@ export function vmState(vm) {
   if (vm.offWithOneCopy) return { word: "Off, one copy", tone: "warn" };
   if (vm.state === "REDUNDANT" && vm.needsMajority) return { word: "Quorum at risk", tone: "warn" };
   if (vm.state === "REDUNDANT" && vm.risk) return { word: "Failover at risk", tone: "warn" };
+  if (vm.state === "REDUNDANT" && vm.migration?.active) return { word: "Migrating", tone: "busy" };
   return vmStates[vm.state] ?? unknown;
 }
 

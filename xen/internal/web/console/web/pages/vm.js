@@ -68,13 +68,15 @@ export function vmPage({ status }, name) {
  * @param {string[]} spareHosts
  */
 function copies(vm, spareHosts) {
-  const { copiedPercent, comparedPercent, restoredPercent, cost } = vm;
+  const { copiedPercent, comparedPercent, restoredPercent, cost, migration } = vm;
   return card(
     "Copies",
     vm.otherCopy && spareHosts.length > 0 && actionButton(actions.moveCopy(vm, spareHosts), "Move copy", quiet),
     facts(
       ["Primary", hostLink(vm.runsOn)],
       [vm.sharedDisk ? "Standby" : "Second copy", [hostLink(vm.otherCopy), copyState(vm)]],
+      migration && ["Planned move", migration.reason ? `With a shutdown, because ${migration.reason}` : "Live"],
+      migration?.copiedPercent !== undefined && ["Migration", progress("Migration", migration.copiedPercent)],
       copiedPercent !== undefined && ["Resync", progress("Resync", copiedPercent, vm.readyInSeconds)],
       comparedPercent !== undefined && ["Scrub", progress("Scrub", comparedPercent)],
       restoredPercent !== undefined && ["Restore", progress("Restore", restoredPercent)],
