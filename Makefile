@@ -251,12 +251,12 @@ lint: portable apidiff script-lint ## check formatting, go vet, staticcheck, the
 	@unformatted=$$(gofmt -l .); if [ -n "$$unformatted" ]; then echo "not formatted, run make fmt:"; echo "$$unformatted"; exit 1; fi
 	$(GO) vet ./...
 	$(GO) vet -tags planted ./...
-	$(GO) vet -tags browser ./xen/internal/testbed/try/...
+	$(GO) vet -tags browser ./xen/internal/testbed/try/... ./xen/lab
 	$(GO) vet -tags nolab,packaging ./cmd/holdfast
 	$(GO) vet -tags profile ./cmd/holdfastd
 	$(GO) run $(STATICCHECK) ./...
 	$(GO) run $(STATICCHECK) -tags packaging ./cmd/holdfast
-	$(GO) run $(STATICCHECK) -tags browser ./xen/internal/testbed/try/...
+	$(GO) run $(STATICCHECK) -tags browser ./xen/internal/testbed/try/... ./xen/lab
 
 fmt: build ## format Go code and scenario scripts
 	gofmt -w .
@@ -293,7 +293,7 @@ lab: build ## start two real Xen hosts in emulated machines, with a guest, and c
 	bin/holdfast lab check
 
 lab-test: build ## test the lab with real Xen hosts, from start to end, and each of its faults from inside
-	HOLDFAST_LAB=1 $(GO) test -count=1 -timeout 90m -p 1 -run 'Boot|FaultsOnHosts|EndsOnHosts' -v ./xen/lab ./xen/lab/certify
+	HOLDFAST_LAB=1 $(GO) test -count=1 -timeout 90m -p 1 -tags browser -run 'Boot|FaultsOnHosts|EndsOnHosts' -v ./xen/lab ./xen/lab/certify
 
 lab-ci: build ## a short job with real Xen hosts, if this machine can run them: one loss of power with each driver; also the tests with QEMU as a disk's client
 	@command -v qemu-system-x86_64 >/dev/null || { echo "make lab-ci: skipped: there is no QEMU here (make lab-deps installs it)"; exit 0; }; \

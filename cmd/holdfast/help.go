@@ -11,6 +11,7 @@ import (
 var jobs = []struct{ title, commands string }{
 	{"Monitor the pool", "status events console doctor alert support"},
 	{"Manage VMs", "start stop reboot protect migrate config set grow disc create import move-copy forget delete"},
+	{"Use a VM without its network", "screen serial"},
 	{"Maintain hosts", "maintain resume upgrade power-down clear drill at"},
 	{"Back up and recover", "backup restore recovery fail-back"},
 	{"Set up the pool", "init invite join settings address leave"},

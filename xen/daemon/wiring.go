@@ -26,6 +26,7 @@ import (
 	"holdfast/xen/internal/observe/status"
 	"holdfast/xen/internal/observe/watch"
 	"holdfast/xen/internal/ops/drill"
+	"holdfast/xen/internal/ops/guestconsole"
 	"holdfast/xen/internal/ops/manage"
 	"holdfast/xen/internal/ops/power"
 	"holdfast/xen/internal/ops/upgrade"
@@ -75,6 +76,7 @@ type parts struct {
 	diagnostics diagnostics
 	history     *history.Recorder
 	watch       *watch.Service
+	consoles    *guestconsole.Service
 
 	// links are the cluster's. Guests and volumes exist before it, because it calls them as soon as it listens.
 	links struct{ *link.Net }
@@ -213,6 +215,7 @@ func (p *parts) openManagement(cfg *Config) {
 		Volumes: p.volumes, Guests: p.guests, Cluster: p.cluster, Inventory: p.inventory, Status: p.status, Boot: cfg.Boot,
 		Placement: p.placement, Shared: p.shared, GuestConfigs: guestconfig.Folder(cfg.GuestConfigs),
 	})
+	p.consoles = guestconsole.New(guestconsole.Config{Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Consoles: p.can.Consoles})
 	audit.Start(audit.Config{Node: p.node, Events: p.events, Cluster: p.cluster})
 	p.history = history.New(history.Config{Node: p.node, Cluster: p.cluster, Status: p.status})
 	p.watch = watch.New(watch.Config{

@@ -9,6 +9,7 @@ import "holdfast/xen/hypervisor"
 
 // Host is what a hypervisor can do besides hypervisor.Hypervisor.
 type Host struct {
+	Consoles      hypervisor.Consoles
 	CPUMeter      hypervisor.CPUMeter
 	Lister        hypervisor.Lister
 	Screener      hypervisor.Screener
@@ -19,6 +20,7 @@ type Host struct {
 // FullHost has all of them.
 type FullHost interface {
 	hypervisor.Hypervisor
+	hypervisor.Consoles
 	hypervisor.CPUMeter
 	hypervisor.Lister
 	hypervisor.Screener
@@ -29,6 +31,7 @@ type FullHost interface {
 // OfHost returns the capabilities of h, which may be nil.
 func OfHost(h hypervisor.Hypervisor) Host {
 	return Host{
+		as[hypervisor.Consoles](h),
 		as[hypervisor.CPUMeter](h), as[hypervisor.Lister](h), as[hypervisor.Screener](h), as[hypervisor.SharedStorage](h), as[hypervisor.Watchdog](h),
 	}
 }

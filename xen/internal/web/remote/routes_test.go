@@ -65,6 +65,12 @@ var routes = map[string]string{
 	"/holdfast.v1.Diagnostics/Support": admins,
 }
 
+// webSockets are the routes that begin with a GET. TestEveryWebSocket checks them.
+var webSockets = map[string]string{
+	"/v1/screen": operators,
+	"/v1/serial": operators,
+}
+
 // orders are given as dry runs. db runs on a, and has a mirrored disk and a recovery copy. off is stopped.
 var orders = []struct{ field, body, want string }{
 	{"protect", `{"vm": "db", "level": "restart"}`, operators},

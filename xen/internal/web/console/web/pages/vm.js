@@ -6,6 +6,7 @@ import { setPolicies } from "../actions/policies.js";
 import { mute } from "../actions/settings.js";
 import * as actions from "../actions/vm.js";
 import { h } from "../core/dom.js";
+import { href } from "../core/router.js";
 import { bytes, duration } from "../model/format.js";
 import { guestOf } from "../model/guests.js";
 import { levelMeaning, recoveryState, vmState } from "../model/states.js";
@@ -38,6 +39,8 @@ export function vmPage({ status }, name) {
       heading(
         name,
         [badge(state), h("span", null, off ? "Starts on " : "On ", hostLink(vm.runsOn))],
+        h("a.button", { href: href("screen", name) }, "Screen"),
+        h("a.button", { href: href("serial", name) }, "Serial console"),
         vm.state === "OUT_OF_SERVICE" && actionButton(clear(), "Return to service", { class: "primary" }),
         vm.recovery?.failedOver && actionButton(actions.failBack(vm), "Fail back"),
         !off && vm.otherCopy && actionButton(actions.migrate(vm), `Migrate to ${vm.otherCopy}`),
