@@ -19,22 +19,17 @@ import (
 func (v *VM) upgrade() {
 	p, m := &v.pairing, v.disk.mirror
 	_, known := v.partner.reported() // else it has yet to learn of the level, and would not keep the memory
-	switch {
+	switch at := max(p.upgradeAt, p.balks.restTo); {
 	case p.primary.Checkpoints():
 		v.attachMemory()
-	case v.cfg.Off || v.instance.leaving:
+	case v.cfg.Off:
 		p.primary.CancelUpgrade(v.now(), v.instance.gen, v.out())
-	case p.primary.Upgrading() || !known || m.Local() != mirror.InSync || p.rests():
+	case p.primary.Upgrading() || !known || m.Local() != mirror.InSync:
+	case v.now() < at:
+		v.lookAgain(at)
 	default:
 		p.upgrade(v.instance.gen)
 	}
-}
-
-// rests reports whether it is too early for another first copy beside the barriers.
-func (p *pairing) rests() bool {
-	at := max(p.upgradeAt, p.balks.restTo)
-	p.lookAgain(at)
-	return p.now() < at
 }
 
 // upgrade begins the first copy beside the barriers.

@@ -23,8 +23,6 @@ var leastRole = map[string]Role{
 	rpc.PoolGoOnProcedure:   Admin,
 	downloadPath:            Admin,
 	uploadPath:              Admin,
-	screenPath:              Operator,
-	serialPath:              Operator,
 
 	rpc.DiagnosticsDoctorProcedure:  Viewer,
 	rpc.DiagnosticsSupportProcedure: Admin,
@@ -73,9 +71,6 @@ func Handler(member Member) http.Handler {
 	}
 	if transferer, can := member.(Transferer); can {
 		handleTransfers(mux, transferer)
-	}
-	if server, can := member.(GuestConsoleServer); can {
-		handleGuestConsoles(mux, server)
 	}
 	auditor, _ := member.(Auditor)
 	return authorize(mux, auditor)

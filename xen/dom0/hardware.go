@@ -153,11 +153,6 @@ func (d *domain) inspectPort(nic *hypervisor.AttachedNIC) error {
 	if err != nil {
 		return err
 	}
-	if bridge != nil && !netdev.IsLinuxBridge(bridge) {
-		if is, err := inspectSwitchPort(nic, names[0]); is || err != nil {
-			return err
-		}
-	}
 	if nic.Unsupported = notLinuxBridge(bridge); nic.Unsupported != "" {
 		return nil
 	}

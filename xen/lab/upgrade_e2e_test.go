@@ -45,9 +45,7 @@ import (
 // HOLDFAST_LAB_LEVEL=ha spares a busy computer the copies of the guest's memory.
 func TestUpgradeOnStockHosts(t *testing.T) {
 	needLab(t)
-	client := stockLab(t, "upgrade", func() []string {
-		return []string{"--guest", "--package", debOf(t, "HOLDFAST_RELEASED_DEB", "0.1.0", releasedTree)}
-	})
+	client := upgradeLab(t)
 	for _, step := range []struct {
 		name string
 		run  func(stockPool)
@@ -64,18 +62,17 @@ func TestUpgradeOnStockHosts(t *testing.T) {
 	}
 }
 
-// stockLab returns the lab of a name. If none is running, it starts stock hosts and a witness, with more flags of "lab up".
-func stockLab(t *testing.T, name string, flags func() []string) *lab.Client {
-	config, err := lab.Default(name)
+func upgradeLab(t *testing.T) *lab.Client {
+	config, err := lab.Default("upgrade")
 	require.NoError(t, err)
 	client := lab.NewClient(config)
 	if _, err := client.Status(t.Context()); err == nil {
 		return client
 	}
-	up := append([]string{"lab", "--lab", name, "up", "--stock", "--witness"}, flags()...)
+	released := debOf(t, "HOLDFAST_RELEASED_DEB", "0.1.0", releasedTree)
 	program := filepath.Join(build(t), "holdfast")
 	t.Cleanup(func() { _, _ = client.Down(context.Background()) })
-	out, err := exec.Command(program, up...).CombinedOutput()
+	out, err := exec.Command(program, "lab", "--lab", "upgrade", "up", "--stock", "--witness", "--guest", "--package", released).CombinedOutput()
 	require.NoError(t, err, string(out))
 	return client
 }

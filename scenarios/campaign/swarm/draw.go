@@ -75,9 +75,6 @@ func Draw(seed uint64, o Options) *script.Script {
 			d.delayedHomes()
 		}
 	}
-	if d.Chance(1, 2) {
-		d.moves()
-	}
 	d.title(seed)
 	return d.script
 }

@@ -44,25 +44,23 @@ func MemoryMiB(spec *guestconfig.Spec) uint32 {
 	return uint32(min(spec.MemoryNeeded()>>20, model.MaxMemory))
 }
 
-type parsed struct {
+type need struct {
 	definition string // the document from which it follows
-	spec       *guestconfig.Spec
-}
-
-// Spec returns the configuration of a VM of the pool, or nil if it is unreadable. It is cached, so the caller must not change it.
-func (inv *Inventory) Spec(id model.VMID) *guestconfig.Spec {
-	if definition := inv.definitionDocument(id).Data; inv.specs[id].definition != definition {
-		inv.specs[id] = parsed{definition, inv.spec(id)}
-	}
-	return inv.specs[id].spec
+	mib        uint32
 }
 
 // MemoryOf returns how many MiB a VM of the pool takes, or 0 if its configuration is unreadable.
 func (inv *Inventory) MemoryOf(id model.VMID) uint32 {
-	if spec := inv.Spec(id); spec != nil {
-		return MemoryMiB(spec)
+	definition := inv.definitionDocument(id).Data
+	known := inv.needs[id]
+	if known.definition != definition {
+		known = need{definition: definition}
+		if spec := inv.spec(id); spec != nil {
+			known.mib = MemoryMiB(spec)
+		}
+		inv.needs[id] = known
 	}
-	return 0
+	return known.mib
 }
 
 // heldMiB returns what the pool's domains take on this host. It is not exact while one is being created or taken in.

@@ -21,8 +21,6 @@ const (
 	keyStartDelay   = "start-delay"
 	keyStartTimeout = "start-timeout"
 
-	keyShutdownTimeout = "shutdown-timeout"
-
 	apartHosts, apartCopies = "hosts", "copies"
 	otherSite, sameSite     = "other-site", "same-site"
 )

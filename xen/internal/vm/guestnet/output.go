@@ -41,9 +41,8 @@ type Output struct {
 	waits         latencyWindow
 	waiters       []commitWaiter
 
-	commit     commitState
-	failedAt   time.Time // when a plug last failed
-	verifiedAt time.Time
+	commit   commitState
+	failedAt time.Time // when a plug last failed
 
 	mirrored *hypervisor.Tunnel // where the kernel mirrors to; nil: unknown, an earlier incarnation may have left something
 	replays  int                // NICs that still replay packets after a failover

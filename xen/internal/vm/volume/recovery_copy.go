@@ -167,23 +167,17 @@ func (v *Volume) journalFailed(err error) {
 }
 
 // release is disk.Release for a copy that may be a recovery copy, whose header does not tell it from that of a later VM with its number.
-// It returns the folder in which that has left disks, if any.
-func release(place disk.Place, gen model.Gen) (folder string, err error) {
+func release(place disk.Place, gen model.Gen) error {
 	record, err := readRecord(place)
 	if err != nil {
-		return "", err
+		return err
 	}
 	head, err := place.Found()
 	if err != nil || head == nil {
-		return "", err
+		return err
 	}
 	if old, err := madeUpTo(place, head, record, gen); !old {
-		return "", err
+		return err
 	}
-	folder = place.Released()
-	err = errors.Join(recovery.Remove(place), removeRecord(place), disk.Release(place, gen))
-	if !exists(folder) {
-		return "", err
-	}
-	return folder, err
+	return errors.Join(recovery.Remove(place), removeRecord(place), disk.Release(place, gen))
 }

@@ -147,22 +147,18 @@ func (v *Volume) Close() {
 func (v *Volume) Release(gen model.Gen) {
 	v.offline.drop()
 	v.shipping.end()
-	v.store.released[v.env.ID] = v.release(gen)
+	v.release(gen)
 	v.released = true
 	maps.DeleteFunc(v.store.releasing, func(_ string, q *worker.Queue) bool { return q.Idle() })
 	v.store.releasing[v.env.Name] = v.opener.queue
 }
 
-func (v *Volume) release(gen model.Gen) *Released {
-	r := &Released{store: v.store, gen: gen}
+func (v *Volume) release(gen model.Gen) {
 	v.Withdraw()
 	v.closeCopy(func(o *opener) {
 		o.close(o.settled((*disk.Copy).Close))
 		o.closeJournal()
 		o.env.Failed("complete the restore", errors.Join(o.finishRestore(), disk.RemoveStages(o.place, "")))
-		r.folder, r.err = release(o.place, gen)
-		o.env.Failed("release the disks", r.err)
+		o.env.Failed("release the disks", release(o.place, gen))
 	})
-	r.done = addJob(v.opener.queue, func() {})
-	return r
 }
