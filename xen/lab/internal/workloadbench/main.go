@@ -170,6 +170,7 @@ func run(ctx context.Context, o options) (err error) {
 				break
 			}
 		}
+		t.nextLab()
 		for _, p := range columns {
 			if failed := b.column(ctx, p, t); failed != nil {
 				err = errors.Join(err, fmt.Errorf("%s: %w", p, failed))

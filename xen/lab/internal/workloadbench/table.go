@@ -38,16 +38,20 @@ func figure(rate float64) string {
 type table struct {
 	options
 	results map[[2]string][]result // by row and column
+	bases   map[string]float64     // the unprotected rates in the present lab, by row
 }
 
-func newTable(o options) *table { return &table{o, map[[2]string][]result{}} }
+func newTable(o options) *table { return &table{o, map[[2]string][]result{}, map[string]float64{}} }
 
-// add records a measurement. Its share is of the row's latest unprotected one.
+// nextLab keeps the measurements that follow from being compared with earlier ones.
+func (t *table) nextLab() { clear(t.bases) }
+
+// add records a measurement.
 func (t *table) add(w workload, p protection, r result) {
-	if bases := t.results[[2]string{w.name, unprotected}]; len(bases) > 0 && p.name != unprotected {
-		if base := bases[len(bases)-1]; base.err == nil && base.rate > 0 {
-			r.share = r.rate / base.rate
-		}
+	if base := t.bases[w.name]; base > 0 {
+		r.share = r.rate / base
+	} else if p.name == unprotected && r.err == nil {
+		t.bases[w.name] = r.rate
 	}
 	key := [2]string{w.name, p.name}
 	t.results[key] = append(t.results[key], r)

@@ -119,11 +119,16 @@ func TestSharesCompareFiguresOfOneLab(t *testing.T) {
 	require.NoError(t, err)
 	table := newTable(o)
 	for _, rates := range [][2]float64{{100, 90}, {200, 100}, {50, 40}} {
+		table.nextLab()
 		table.add(o.rows[0], o.columns[0], result{rate: rates[0]})
 		table.add(o.rows[0], o.columns[1], result{rate: rates[1]})
 	}
 	require.Equal(t, "100", table.cell("xz", unprotected))
 	require.Equal(t, "90.0 (0.80, 0.50 to 0.90)", table.cell("xz", "ha"))
+
+	table.nextLab()
+	table.add(o.rows[0], o.columns[1], result{rate: 90})
+	require.Equal(t, "90.0 (0.80, 0.50 to 0.90)", table.cell("xz", "ha"), "a lab without an unprotected figure gives no share")
 
 	table.add(o.rows[0], o.columns[1], result{err: errUnfinished})
 	require.Equal(t, "not finished in 120 s", table.cell("xz", "ha"))
