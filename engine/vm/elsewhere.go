@@ -100,7 +100,8 @@ func (v *VM) returns() bool {
 	if s.last == nil {
 		return false
 	}
-	if v.now() >= s.returnBy || s.last.State() != dr.Shipping {
+	moved := s.last.Target() != v.cfg.Recovery || s.last.History() != v.cfg.History // the copy that the VM would start from has no such point
+	if moved || v.now() >= s.returnBy || s.last.State() != dr.Shipping {
 		s.stay()
 		v.wish.denied(Obstacle{model.CodeFailed, "the guest was stopped, but its last recovery point was not confirmed in time; the VM is started here again"})
 		return false
