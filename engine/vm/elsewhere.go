@@ -100,10 +100,16 @@ func (v *VM) returns() bool {
 	if s.last == nil {
 		return false
 	}
-	moved := s.last.Target() != v.cfg.Recovery || s.last.History() != v.cfg.History // the copy that the VM would start from has no such point
-	if moved || v.now() >= s.returnBy || s.last.State() != dr.Shipping {
+	var why string
+	switch {
+	case s.last.Target() != v.cfg.Recovery || s.last.History() != v.cfg.History || s.last.Era() != v.cfg.Gen.Era():
+		why = "its recovery copy was moved or the quorum overridden meanwhile" // the copy that it would start from may lack the last point
+	case v.now() >= s.returnBy || s.last.State() != dr.Shipping:
+		why = "its last recovery point was not confirmed in time"
+	}
+	if why != "" {
 		s.stay()
-		v.wish.denied(Obstacle{model.CodeFailed, "the guest was stopped, but its last recovery point was not confirmed in time; the VM is started here again"})
+		v.wish.denied(Obstacle{model.CodeFailed, "the guest was stopped, but " + why + "; the VM is started here again"})
 		return false
 	}
 	if s.last.Current() || planted.On(planted.FailBackEarly) {
