@@ -133,6 +133,7 @@ func (p *parts) openGuests(cfg *Config) {
 		},
 	})
 	p.node.AfterEffects(p.volumes.Confirm)
+	p.node.AfterEffects(p.volumes.CloseSources)
 	p.shared = sharedstorage.New(sharedstorage.Config{
 		Node: p.node, Events: p.events, Metrics: p.metrics, Hypervisor: cfg.Hypervisor, Capabilities: p.can, State: cfg.State, Boot: cfg.Boot,
 	})

@@ -77,6 +77,27 @@ func TestRegressions(t *testing.T) {
 	}
 }
 
+// The copy on b is open as the source of a resync when the VM starts there. It has to be closed and checked first, without any fault.
+func TestStartFromTheSourceOfAResync(t *testing.T) {
+	t.Parallel()
+	p, err := campaign.Parse("source", `pool a b w:witness
+		latency 1ms 0s
+		define db a vol1
+		a$ protect db ha --from db.cfg --boot --second b
+		disk-full a
+		wait 2s
+		a$ stop db
+		wait 5.1s
+		a$ start db
+		wait 2s`)
+	require.NoError(t, err)
+	var trace bytes.Buffer
+	_, err = campaign.Run(t, p, holdfast, &trace)
+	require.NoError(t, err)
+	require.Contains(t, trace.String(), "db runs on b.")
+	require.NotContains(t, trace.String(), "msg=disk-fault at=b")
+}
+
 // The disk of b loses writes, which the checks do not know. An override that is long over must not excuse that.
 func TestRollbackAfterAnOverrideIsFound(t *testing.T) {
 	t.Parallel()

@@ -139,7 +139,9 @@ func (g *offlineGuard) advance() {
 func (g *offlineGuard) advanceClosed(c *pool.Config) {
 	pending, decided := g.choice(c)
 	if pending || g.pendingOpen != nil || !g.wantedForResync(c) {
-		g.endReading()
+		if g.endReading(); g.baseline == nil {
+			return // the engine's answer has ended the guard
+		}
 	}
 	started := !c.Off && c.Gen > g.baseline.Gen && g.pendingOpen != nil
 	resyncs := g.pendingOpen != nil && g.wantedForResync(c) && !time.Now().Before(g.retryAt)

@@ -2,6 +2,7 @@ package volume
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"holdfast/engine/model"
@@ -53,6 +54,7 @@ func (g *offlineGuard) openForResync(err error) {
 	case pending:
 	case c.InSync.Has(v.node.Self()):
 		g.pendingOpen, g.source = nil, true
+		v.store.sources = append(v.store.sources, g)
 		v.open(open)
 		v.opener.queue.Add(func() { b.BeginReading(v.opener.place) })
 	default:
@@ -64,6 +66,18 @@ func (g *offlineGuard) openForResync(err error) {
 // beginOverwriting notes that the copy is about to be opened as a target.
 func (g *offlineGuard) beginOverwriting() {
 	g.target, g.watched, g.closedIn = true, true, g.v.env.Config().Gen
+}
+
+// CloseSources closes the copies that a resync reads, once their VM is on. It must follow each step of the engine: until the next poll
+// the engine could boot the guest from the open copy, without the check for changes from dom0.
+func (s *Store) CloseSources() {
+	s.sources = slices.DeleteFunc(s.sources, func(g *offlineGuard) bool {
+		on := g.source && !g.v.env.Config().Off
+		if on {
+			g.v.node.Soon(g.advance)
+		}
+		return on || !g.source
+	})
 }
 
 // endReading closes a copy that is open as a source.

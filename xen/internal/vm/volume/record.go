@@ -116,6 +116,9 @@ type recordState struct {
 // storeRecord performs an EffectRecord.
 func (v *Volume) storeRecord(e *model.Effect) {
 	id, record, fence := e.ID, e.Copy, v.io
+	if v.copy.open == nil && v.Closed() {
+		return // EventClosed has overtaken the effect. That is no disk fault, and the next opening reads the record anew.
+	}
 	if v.copy.open == nil {
 		v.env.Later(model.Event{Kind: model.EventRecorded, ID: id, Flags: model.FlagError})
 		return

@@ -62,6 +62,7 @@ type Store struct {
 	baselines map[string]loadedBaseline // by path, until a volume takes its own
 
 	written         []*nbd.Request           // the writes that the present step has completed
+	sources         []*offlineGuard          // those that have opened their copy as the source of a resync
 	orphansReleased <-chan struct{}          // closed when the newest ReleaseOrphan is done
 	releasing       map[string]*worker.Queue // the openers of released volumes, by VM name
 }
