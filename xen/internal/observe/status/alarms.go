@@ -125,6 +125,13 @@ func (r *Reporter) changedHere(id model.VMID) bool {
 	return v != nil && v.Volume() != nil && v.Volume().Offline().Changed
 }
 
+// followAlarms takes up another host's alarms at once. A member that has just caught up would otherwise say REDUNDANT without them.
+func (r *Reporter) followAlarms(n *model.Notice) {
+	if n.Kind == model.NoticeDocument && n.Node != model.NoNode && n.Node != r.node.Self() && n.Number == node.DocumentAlarms {
+		r.node.Soon(r.announceAlarms)
+	}
+}
+
 // announceAlarms adds an event for each alarm that is new, and for each that has cleared.
 func (r *Reporter) announceAlarms() {
 	n, state := r.node, r.node.Pool()

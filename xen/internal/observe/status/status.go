@@ -68,6 +68,7 @@ type Reporter struct {
 func New(cfg Config) *Reporter {
 	r := &Reporter{cfg: cfg, node: cfg.Node}
 	cfg.Cluster.OnRequest(r.answerReport)
+	cfg.Node.OnNotice(r.followAlarms)
 	cfg.Node.Soon(r.restoreBootFailures)
 	return r
 }
