@@ -265,7 +265,7 @@ const (
 	// record in EventOpened gets it. For such a runner, EffectExtentWrite and EffectRecoveryStore have a Proof, and fail unless
 	// mirror.Gate accepts it.
 	// Performed when the record is durable, or the disk has not answered for the I/O timeout.
-	// If it fails: FlagError, and those two effects fail until a record is stored.
+	// If it fails: FlagError, and those two effects fail until a record is stored. After an EventClosed it may get no answer.
 	EffectRecord
 )
 

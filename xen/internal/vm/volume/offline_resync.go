@@ -72,11 +72,12 @@ func (g *offlineGuard) beginOverwriting() {
 // the engine could boot the guest from the open copy, without the check for changes from dom0.
 func (s *Store) CloseSources() {
 	s.sources = slices.DeleteFunc(s.sources, func(g *offlineGuard) bool {
-		on := g.source && !g.v.env.Config().Off
-		if on {
+		c := g.v.env.Config()
+		reads := g.source && c.Homes.Has(g.v.node.Self())
+		if reads && !c.Off {
 			g.v.node.Soon(g.advance)
 		}
-		return on || !g.source
+		return !reads
 	})
 }
 
