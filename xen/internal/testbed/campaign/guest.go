@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"holdfast/xen/disk/nbd/nbdtest"
@@ -246,4 +247,9 @@ func (g *guest) view() writes {
 		}
 	}
 	return view
+}
+
+// beyondEnd reports whether a write is in space that the guest does not know of. It learns that a disk has grown only when it reconnects.
+func (g *guest) beyondEnd(x *write) bool {
+	return slices.ContainsFunc(g.disks, func(d *guestDisk) bool { return d.name == x.disk && x.slot >= len(d.slots) })
 }
