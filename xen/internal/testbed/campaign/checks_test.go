@@ -45,15 +45,3 @@ func TestOnlyAFittingToDoExcusesAVM(t *testing.T) {
 		assert.Equal(t, c.rule, rule, "%s: %s", name, text)
 	}
 }
-
-func TestWriteInAddedSpaceIsMissedOnlyByAGuestThatReadIt(t *testing.T) {
-	w := &world{ledger: newLedger()}
-	db, x := w.vm("db"), w.newWrite("dom0 of b", "xvda", diskSlots, nil)
-	db.current.kept[x], db.current.required[x] = true, true
-	disk := &guestDisk{name: "xvda", slots: make([]*write, diskSlots)}
-	db.current.continueFrom(&guest{ctx: t.Context(), disks: []*guestDisk{disk}})
-	assert.Empty(t, db.rolledBack())
-
-	disk.slots = append(disk.slots, nil)
-	assert.Equal(t, []*write{x}, db.rolledBack())
-}

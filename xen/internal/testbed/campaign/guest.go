@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
-	"slices"
 	"time"
 
 	"holdfast/xen/disk/nbd/nbdtest"
@@ -103,6 +102,11 @@ func (g *guest) run() {
 	w.recognize(g)
 	for g.shutdown.Err() == nil {
 		began := time.Now()
+		if w.calm(began) && w.maySplit(g.data) { // its next reply is judged by all that is on its disks
+			for _, d := range g.disks {
+				w.unlocked(d.disconnect)
+			}
+		}
 		if !g.write() || !g.reply() {
 			break
 		}
@@ -171,10 +175,7 @@ func (g *guest) request(d *guestDisk, do func(*nbdtest.Client) error) bool {
 				err = do(d.client)
 			}
 			if err != nil {
-				if d.client != nil {
-					_ = d.client.Close() // it may be broken already
-				}
-				d.client = nil
+				d.disconnect()
 				sleep(g.ctx, pause)
 			}
 		})
@@ -196,6 +197,14 @@ func (g *guest) connect(d *guestDisk) error {
 	context.AfterFunc(g.ctx, func() { _ = conn.Close() })
 	d.client, err = nbdtest.New(conn)
 	return err
+}
+
+// disconnect makes the next request connect anew. Only then does the guest learn that the disk has grown.
+func (d *guestDisk) disconnect() {
+	if d.client != nil {
+		_ = d.client.Close() // it may be broken already
+	}
+	d.client = nil
 }
 
 // awaitRunning waits while the domain is suspended.
@@ -247,9 +256,4 @@ func (g *guest) view() writes {
 		}
 	}
 	return view
-}
-
-// beyondEnd reports whether a write is in space that the guest does not know of. It learns that a disk has grown only when it reconnects.
-func (g *guest) beyondEnd(x *write) bool {
-	return slices.ContainsFunc(g.disks, func(d *guestDisk) bool { return d.name == x.disk && x.slot >= len(d.slots) })
 }

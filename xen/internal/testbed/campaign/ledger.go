@@ -261,7 +261,7 @@ func (v *vm) rolledBack() []*write {
 		return nil
 	}
 	return slices.DeleteFunc(d.kept.without(d.speaker.view().history()), func(x *write) bool {
-		return !x.setAside || x.destroyed || d.removable[x.disk] || d.speaker.beyondEnd(x)
+		return !x.setAside || x.destroyed || d.removable[x.disk]
 	})
 }
 
