@@ -23,9 +23,13 @@ import (
 // later, so that moment comes sooner.
 const lastMoment = "shared/freeze-before-w"
 
-// beforeCommit are scripts that inject a fault just after a command is in the log. With slow disks the fault comes first, so the run
-// takes another course than they expect. It must still converge.
-var beforeCommit = []string{"dr/fail-back-abandoned", "found/rival-overrides-recovery-copy", "found/takeover-after-override"}
+// beforeCommit has the scripts that inject a fault just after a command is in the log. With slow disks the fault comes first, so the
+// run takes another course, in which this one expectation does not hold.
+var beforeCommit = map[string]string{
+	"dr/fail-back-abandoned":              "restarts(db) >= 2",
+	"found/rival-overrides-recovery-copy": "event override(b)",
+	"found/takeover-after-override":       "primary(db) = b",
+}
 
 // TestSlowSystemDisks runs the library on members whose system disks take long to make something durable. No rule may be
 // broken then, however long that is, and up to 50 ms no script fails but those that measure time.
@@ -55,7 +59,7 @@ func TestSlowSystemDisks(t *testing.T) {
 				t.Logf("%s: %s: %s", names[i], r.Outcome, scenarios.Deciding(r).Text)
 				assert.Equal(t, reports.Liveness, r.Outcome, "%s breaks a rule", names[i])
 				if d <= 50*time.Millisecond && names[i] != lastMoment {
-					assert.True(t, measuresTime(r, slices.Contains(beforeCommit, names[i])), "%s fails, and not for its measures of time: %v", names[i], r.Failures)
+					assert.True(t, measuresTime(r, beforeCommit[names[i]]), "%s fails, and not for its measures of time: %v", names[i], r.Failures)
 				}
 			}
 			t.Logf("%d of %d scripts pass with system disks that take %v", passed, len(names), d)
@@ -63,15 +67,10 @@ func TestSlowSystemDisks(t *testing.T) {
 	}
 }
 
-// measuresTime reports whether nothing failed but expectations of how long something takes. If the run's course depends on the
-// time of a commit, so do its events, and where and how often its VM starts.
-func measuresTime(r *reports.Scenario, courseDepends bool) bool {
-	timed := []string{"pause(", "rpo(", "redundant("}
-	if courseDepends {
-		timed = append(timed, "event ", "primary(", "restarts(")
-	}
+// measuresTime reports whether nothing failed but expectations of how long something takes, and the excused one.
+func measuresTime(r *reports.Scenario, excused string) bool {
 	for _, e := range r.Expectations {
-		if !e.OK && !slices.ContainsFunc(timed, func(prefix string) bool { return strings.HasPrefix(e.Text, prefix) }) {
+		if measure, _, _ := strings.Cut(e.Text, "("); !e.OK && e.Text != excused && !slices.Contains([]string{"pause", "rpo", "redundant"}, measure) {
 			return false
 		}
 	}
