@@ -169,6 +169,16 @@ func (h *Held) Replay(c *Copy) error {
 	return h.journal.replay(h.Place, c)
 }
 
+// Pending reports whether the closed copy that was made in a generation may lack writes that Replay and Settle would put on it.
+func (h *Held) Pending(made model.Gen) (bool, error) {
+	h.work.Lock()
+	defer h.work.Unlock()
+	if !h.settled() {
+		return true, nil
+	}
+	return h.journal.pending(h.Place, made)
+}
+
 // LetGo closes files until the next Replay. All that is held stays so, and a file that has some of it stays open.
 func (h *Held) LetGo() error {
 	h.work.Lock()

@@ -190,6 +190,22 @@ func (j *journal) replay(p Place, c *Copy) (err error) {
 	return nil
 }
 
+// pending reports whether the journal has writes for the copy that was made in a generation. It writes nothing.
+func (j *journal) pending(p Place, made model.Gen) (bool, error) {
+	if j.read || j.d != nil {
+		return j.live, nil
+	}
+	d, err := p.devices().Open(filepath.Join(p.Folder, journalFile), marks.HeadBytes)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	e, whole, err := (&journal{d: d}).epoch()
+	return whole && e.Made == made, errors.Join(err, d.Close())
+}
+
 // letGo closes the file. What is known of it stays, and takeUp opens it again.
 func (j *journal) letGo() (err error) {
 	if j.d != nil {

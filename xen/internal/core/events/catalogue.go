@@ -161,6 +161,7 @@ var (
 	MirrorBypassed     = define("strayed", Warning, "{device} was reconfigured while {vm} was using it, and writes have bypassed the mirror. The other copy is fully resynced. This cannot happen any more once {vm} has been restarted.")
 	CopySetAside       = define("copy-set-aside", Warning, "{member} had disks named {vm} that belong to another VM or pool, or to an earlier installation. Nothing was deleted: see {folder}, and any device that they were on.")
 	ChangeSetAside     = define("disk-change-set-aside", Warning, "{member} no longer holds a copy of {vm}. The disks there were modified from dom0, so they were not deleted: see {folder}.released on {member}.")
+	ReleaseFailed      = define("release-failed", Warning, "{member} could not hand back its disks of {vm} cleanly ({reason}). No data was deleted: see {folder} on {member}. These disks may be incomplete, so check them before use, or use the copy on another host.")
 	Remounted          = define("revived", Warning, "A disk error made the file system with the disk copies on {member} read-only. Holdfast has checked and remounted it. Check the disk.")
 	ImportAbandoned    = define("import-abandoned", Normal, "The import of {vm} was not completed. Its files were removed.")
 	StorageHung        = define("storage-hung", Critical, "{vm} cannot start on any host, because its old instance on {member} may still write ({reason}). Restore the connection to the storage, or switch {member} off.")

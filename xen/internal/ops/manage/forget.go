@@ -56,6 +56,7 @@ func (m *forgetCommand) planHandBack(p *plan, c *pool.Config, own *staleDisks, f
 		p.result += fmt.Sprintf(" The disk on %s has all acknowledged writes, but may lack the last writes of the shutdown. These are %s.",
 			host, m.releasedCopy(c, c.Primary))
 	}
+	p.result += " The hosts hand the disks back in the background. Before you use them, check holdfast events for warnings."
 	if !stale { // a resync may begin meanwhile, and must not be cut short
 		p.renew = func(order *model.Order) bool {
 			now, before := m.node.Pool().VM(c.VM), order.Expect

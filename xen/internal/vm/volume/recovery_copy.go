@@ -165,19 +165,3 @@ func (v *Volume) journalFailed(err error) {
 	}
 	v.copy.ioFailed = true
 }
-
-// release is disk.Release for a copy that may be a recovery copy, whose header does not tell it from that of a later VM with its number.
-func release(place disk.Place, gen model.Gen) error {
-	record, err := readRecord(place)
-	if err != nil {
-		return err
-	}
-	head, err := place.Found()
-	if err != nil || head == nil {
-		return err
-	}
-	if old, err := madeUpTo(place, head, record, gen); !old {
-		return err
-	}
-	return errors.Join(recovery.Remove(place), removeRecord(place), disk.Release(place, gen))
-}

@@ -13,6 +13,7 @@ import (
 	"holdfast/xen/buffer"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/device"
+	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/nbd"
 	"holdfast/xen/internal/base/worker"
 	"holdfast/xen/internal/core/events"
@@ -113,13 +114,14 @@ func (s *Store) Confirm() {
 // ReleaseOrphan is Volume.Release for a VM that has no Volume, because it was forgotten while the daemon was down. Its name is not
 // known any more, so all copies are searched. No copy is opened or erased until that is done: a new VM may have the name by now.
 func (s *Store) ReleaseOrphan(id model.VMID, gen model.Gen) {
+	self := s.cfg.Node.SelfName()
 	s.orphansReleased = addJob(s.orphans, func() {
 		folders, _ := os.ReadDir(s.cfg.Folder) // it does not exist before the first copy
 		for _, f := range folders {
 			place := s.placeOf(f.Name())
 			head, err := place.Found()
 			if err == nil && head != nil && head.VM == id && head.Pool == s.cfg.Pool && f.Name() == url.PathEscape(head.Name) { // else it was set aside
-				err = release(place, gen)
+				err = s.release(place, gen, head.Name, self, func(head *marks.Head) error { return checkComplete(place, head) })
 			}
 			if err != nil {
 				s.cfg.Node.Log().Error("release the disks of a forgotten VM", "vm", id, "folder", place.Folder, "error", err)

@@ -1,12 +1,10 @@
 package volume
 
 import (
-	"errors"
 	"maps"
 	"time"
 
 	"holdfast/engine/model"
-	"holdfast/xen/disk"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/base/budget"
 	"holdfast/xen/internal/base/worker"
@@ -145,20 +143,11 @@ func (v *Volume) Close() {
 // Release hands the disks of a forgotten VM back to their owner and removes the metadata, if the copy was made up to generation gen.
 // The volume must not be used afterwards.
 func (v *Volume) Release(gen model.Gen) {
+	baseline := v.offline.baseline
 	v.offline.drop()
 	v.shipping.end()
-	v.release(gen)
+	v.release(gen, baseline)
 	v.released = true
 	maps.DeleteFunc(v.store.releasing, func(_ string, q *worker.Queue) bool { return q.Idle() })
 	v.store.releasing[v.env.Name] = v.opener.queue
-}
-
-func (v *Volume) release(gen model.Gen) {
-	v.Withdraw()
-	v.closeCopy(func(o *opener) {
-		o.close(o.settled((*disk.Copy).Close))
-		o.closeJournal()
-		o.env.Failed("complete the restore", errors.Join(o.finishRestore(), disk.RemoveStages(o.place, "")))
-		o.env.Failed("release the disks", release(o.place, gen))
-	})
 }

@@ -1,0 +1,119 @@
+package volume
+
+import (
+	"cmp"
+	"errors"
+	"io/fs"
+	"os"
+
+	"holdfast/engine/model"
+	"holdfast/xen/disk"
+	"holdfast/xen/disk/marks"
+	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/vm/recovery"
+)
+
+// These say why the disks of a copy are not complete without the other files in its folder.
+var (
+	errUnapplied = errors.New("the writes of the last checkpoint may not have reached the disks")
+	errRestoring = errors.New("a restore from a backup was not completed")
+)
+
+// release closes the copy, completes its disks and hands them back. baseline is the one that has guarded the copy until now, or nil.
+func (v *Volume) release(gen model.Gen, baseline *disk.Baseline) {
+	want, self := v.head, v.node.SelfName()
+	v.Withdraw()
+	v.closeCopy(func(o *opener) {
+		var closeErr error
+		if c := o.takeCopy(); c != nil {
+			closeErr = o.settled((*disk.Copy).Close)(c)
+			o.env.Failed("close the copy", closeErr)
+		}
+		o.env.Failed("remove a staged backup", disk.RemoveStages(o.place, ""))
+		o.env.Failed("release the disks", v.store.release(o.place, gen, o.env.Name, self, func(head *marks.Head) error {
+			defer o.closeJournal()
+			switch {
+			case closeErr != nil:
+				return closeErr
+			case disk.Restoring(o.place): // the backup supersedes the journal
+				return o.finishRestore()
+			}
+			return o.settleClosed(head, want, baseline)
+		}))
+		o.closeJournal() // also if there was no copy to release
+	})
+}
+
+// settleClosed writes the pending checkpoint, if any, to the closed copy with the given header. The baseline has to show that the disks
+// were not changed from dom0, because the checkpoint would overwrite newer data.
+func (o *opener) settleClosed(head *marks.Head, want marks.Head, baseline *disk.Baseline) error {
+	if pending, err := o.held.Pending(head.Made); err != nil || !pending {
+		return err
+	}
+	if want.Made = head.Made; baseline == nil || !head.Is(want) {
+		return errUnapplied
+	}
+	defer o.removeBaseline(baseline) // the check may store it again
+	if err := baseline.Check(o.cfg.Node.Context(), o.place); err != nil || baseline.Changed() {
+		return cmp.Or(err, errUnapplied)
+	}
+	c, err := disk.Open(o.place, want)
+	if err != nil {
+		return err
+	}
+	if err := o.held.Replay(c); err != nil {
+		return errors.Join(err, c.Abandon())
+	}
+	return o.settled((*disk.Copy).Close)(c)
+}
+
+// checkComplete returns what the disks of an orphan lack, or nil. They cannot be completed: only the VM's definition said where they are.
+func checkComplete(place disk.Place, head *marks.Head) error {
+	if disk.Restoring(place) {
+		return errRestoring
+	}
+	if pending, err := (&disk.Held{Place: place}).Pending(head.Made); err != nil || !pending {
+		return err
+	}
+	return errUnapplied
+}
+
+// release is releaseCopy, and tells operators of a failure (R10). Any goroutine may call it.
+func (s *Store) release(place disk.Place, gen model.Gen, vm, self string, complete func(*marks.Head) error) error {
+	folder := place.Released()
+	err := releaseCopy(place, gen, complete)
+	if err != nil {
+		if !exists(folder) {
+			folder = place.Folder
+		}
+		s.cfg.Events.Say(events.ReleaseFailed, vm, self, err.Error(), folder)
+	}
+	return err
+}
+
+// releaseCopy is disk.Release for a copy that may be a recovery copy, whose header does not tell it from that of a later VM with its
+// number. If complete fails, the folder is set aside with all its files (R11). If that fails too, the next VM of the name does it.
+func releaseCopy(place disk.Place, gen model.Gen, complete func(*marks.Head) error) error {
+	record, err := readRecord(place)
+	if err != nil {
+		return err
+	}
+	head, err := place.Found()
+	if err != nil || head == nil {
+		return err
+	}
+	if old, err := madeUpTo(place, head, record, gen); !old {
+		return err
+	}
+	incomplete := complete(head)
+	if incomplete == nil {
+		return errors.Join(recovery.Remove(place), removeRecord(place), disk.Release(place, gen))
+	}
+	if err := os.Rename(place.Folder, place.Released()); err != nil {
+		return errors.Join(incomplete, err)
+	}
+	if err := os.Remove(place.Promises); !errors.Is(err, fs.ErrNotExist) {
+		return errors.Join(incomplete, err)
+	}
+	return incomplete
+}

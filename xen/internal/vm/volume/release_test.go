@@ -1,0 +1,101 @@
+package volume
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
+
+	"holdfast/engine/model"
+	"holdfast/xen/disk/device"
+)
+
+// failingData refuses writes to the first disk.
+type failingData struct{ device.Opener }
+
+func (f failingData) Create(path string, size int64) (device.Device, error) {
+	d, err := f.Opener.Create(path, size)
+	if err == nil && filepath.Base(path) == "data" {
+		d = unwritable{d}
+	}
+	return d, err
+}
+
+type unwritable struct{ device.Device }
+
+func (unwritable) WriteAt([]byte, int64) (int, error) { return 0, unix.EIO }
+
+// A sealed write is acknowledged, so forget has to put it on the disk, or keep the journal and say so.
+func TestReleaseLosesNoSealedWrite(t *testing.T) {
+	for name, c := range map[string]struct {
+		failing, applied, restarted, guarded, edited, restoring, orphan bool
+
+		data byte
+		kept string
+	}{
+		"open":                      {applied: true, data: 1},
+		"open, failing disk":        {applied: true, failing: true, kept: "epoch"},
+		"closed":                    {restarted: true, guarded: true, data: 1},
+		"closed, failing disk":      {applied: true, guarded: true, failing: true, kept: "epoch"},
+		"closed, changed from dom0": {restarted: true, guarded: true, edited: true, data: 9, kept: "epoch"},
+		"closed, no baseline":       {restarted: true, kept: "epoch"},
+		"failing restore":           {guarded: true, restoring: true, failing: true, kept: "restore.writing"},
+		"orphan":                    {restarted: true, orphan: true, kept: "epoch"},
+		"orphan, restoring":         {restarted: true, guarded: true, orphan: true, restoring: true, kept: "restore.writing"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			v := openVolume(t, func(cfg *Config) {
+				if c.failing {
+					cfg.Devices = failingData{device.System}
+				}
+			})
+			folder, released := v.Place("db").Folder, v.Place("db").Released()
+			v.do(func() { v.holdWrite(1, 0, block(1)) })
+			require.NoError(t, <-v.seal(1, true))
+			if c.applied {
+				v.held.writes.Apply(1)
+			}
+			if c.restarted {
+				v.stop()
+				v = newHost(t, func(cfg *Config) { cfg.State, cfg.Folder = v.cfg.State, v.cfg.Folder }).newVolume(1, "")
+			}
+			if c.guarded {
+				v.do(func() { v.offline.takeBaseline(1) })
+				v.Wait()
+			}
+			image := append(block(9), make([]byte, 1<<20-len(block(9)))...)
+			if c.edited {
+				require.NoError(t, os.WriteFile(filepath.Join(folder, "data"), image, 0o600))
+			}
+			if c.restoring {
+				require.NoError(t, os.WriteFile(filepath.Join(folder, "restore.writing"), image, 0o600))
+			}
+			if c.orphan {
+				v.do(func() { v.ReleaseOrphan(1, 1) })
+			} else {
+				v.do(func() { v.Release(1) })
+			}
+
+			next := v.newVolume(2, "").perform(model.Effect{Kind: model.EffectOpen, ID: 1, Gen: 2})
+			require.Equal(t, block(0), readBlock(t, next, 0), "the next VM of the name inherits nothing")
+			data, err := os.ReadFile(filepath.Join(released, "data"))
+			require.NoError(t, err)
+			require.Equal(t, c.data, data[0])
+			said, _, _, _ := v.cfg.Events.After("")
+			if c.kept == "" {
+				require.NoFileExists(t, filepath.Join(released, "epoch"))
+				require.NoFileExists(t, v.baselinePath("db"))
+				require.Empty(t, said)
+				return
+			}
+			for _, file := range []string{c.kept, "marks", recordFile} {
+				require.FileExists(t, filepath.Join(released, file))
+			}
+			require.Len(t, said, 1)
+			require.Equal(t, "release-failed", said[0].Kind)
+			require.Contains(t, said[0].Text, released)
+		})
+	}
+}
