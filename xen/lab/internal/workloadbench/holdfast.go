@@ -75,14 +75,13 @@ func level(name string) protection {
 	return protection{
 		name: name, holdfast: true,
 		enter: func(ctx context.Context, b *bench) error {
-			if err := b.replaceDaemons(ctx); err != nil {
-				return err
-			}
 			if err := b.formPool(ctx); err != nil {
 				return err
 			}
-			_, err := b.onHost(ctx, "a", "holdfast protect "+guestName+" "+name+" --when-ready\n"+awaitRedundant)
-			return err
+			if _, err := b.onHost(ctx, "a", "holdfast protect "+guestName+" "+name+" --when-ready\n"+awaitRedundant); err != nil {
+				return err
+			}
+			return b.replaceDaemons(ctx) // last, because it waits for a redundant guest after each restart
 		},
 		check: func(ctx context.Context, b *bench) (string, error) {
 			status, err := b.onHost(ctx, "a", "holdfast status --json || true") // it also fails for a warning
