@@ -20,7 +20,7 @@ SAMPLE     ?= 16
 # Tests that make test leaves to make test-all, besides those that -short skips.
 SLOW       ?= TestCampaignOnDaemons TestFailedPlanIsReplayedAndReduced
 # Programs without which some tests are skipped.
-TEST_TOOLS  = mailpit mandoc promtool qemu-img
+TEST_TOOLS  = mailpit mandoc ovs-vsctl promtool qemu-img restic
 # make test-all runs PLAIN in full, and RACE with -short under the race detector: the command, the daemon, the lab, and the other
 # packages that start goroutines. The scenario library on real daemons is in both lists.
 PLAIN       = ./xen/internal/testbed/backend ./xen/internal/testbed/campaign ./engine/... ./faults/... ./reports/... ./scenarios/... ./sim/...
@@ -142,7 +142,7 @@ endif
 	@$(MAKE) --no-print-directory script-test browser-test
 	@$(HAVE_RELEASED) || echo "make test-all: the pool of mixed versions may have been SKIPPED: $(NO_RELEASED)"
 
-test-deps: debian-test-deps $(NPM) $(TOOLS)/bin/mailpit $(TOOLS)/bin/promtool ## install what tests need: Chromium, Node, npm packages, Mailpit, mandoc, promtool
+test-deps: debian-test-deps $(NPM) $(TOOLS)/bin/mailpit $(TOOLS)/bin/promtool $(TOOLS)/bin/ovs-vsctl ## install what tests need: Chromium, Node, npm packages, Mailpit, mandoc, promtool, Open vSwitch, restic
 
 SUDO ?= sudo
 debian-test-deps:
@@ -151,6 +151,8 @@ debian-test-deps:
 	command -v node >/dev/null || missing="$$missing nodejs"; \
 	command -v npm >/dev/null || missing="$$missing npm"; \
 	command -v mandoc >/dev/null || missing="$$missing mandoc"; \
+	command -v restic >/dev/null || missing="$$missing restic"; \
+	command -v ovsdb-tool >/dev/null || missing="$$missing openvswitch-common"; \
 	[ -n "$$missing" ] || exit 0; \
 	sudo=""; [ "$$(id -u)" = 0 ] || sudo='$(SUDO)'; \
 	echo "make test-deps: installing $$missing"; \
@@ -176,6 +178,13 @@ $(TOOLS)/bin/promtool:
 	  { apt-get -q download promtool 2>/dev/null || apt-get -q download prometheus; } && \
 	  dpkg-deb --fsys-tarfile prom*.deb | tar -x -m --strip-components=3 ./usr/bin/promtool ) || \
 	  echo "make test-deps: there is no promtool, so the test of the PromQL is SKIPPED"
+
+# The same holds for the switch. Its libraries and its database server come with openvswitch-common, which starts nothing.
+$(TOOLS)/bin/ovs-vsctl: | debian-test-deps
+	@mkdir -p $(@D); command -v ovs-vsctl >/dev/null || ( cd $(TOOLS) && trap 'rm -f openvswitch-switch*.deb' EXIT && \
+	  apt-get -q download openvswitch-switch && dpkg-deb -x openvswitch-switch*.deb openvswitch && \
+	  ln -sf ../openvswitch/usr/bin/ovs-vsctl ../openvswitch/usr/lib/openvswitch-switch/ovs-vswitchd bin ) || \
+	  echo "make test-deps: there is no Open vSwitch, so its tests are SKIPPED"
 
 browser-test: ## test the console in Chromium, on a simulated pool (HOLDFAST_SCREENSHOTS=DIR saves every page)
 	$(GO) test $(LIGHT) -count=1 -timeout $(TEST_TIME) -tags browser -v ./xen/internal/testbed/try/browser
@@ -242,12 +251,12 @@ lint: portable apidiff script-lint ## check formatting, go vet, staticcheck, the
 	@unformatted=$$(gofmt -l .); if [ -n "$$unformatted" ]; then echo "not formatted, run make fmt:"; echo "$$unformatted"; exit 1; fi
 	$(GO) vet ./...
 	$(GO) vet -tags planted ./...
-	$(GO) vet -tags browser ./xen/internal/testbed/try/...
+	$(GO) vet -tags browser ./xen/internal/testbed/try/... ./xen/lab
 	$(GO) vet -tags nolab,packaging ./cmd/holdfast
 	$(GO) vet -tags profile ./cmd/holdfastd
 	$(GO) run $(STATICCHECK) ./...
 	$(GO) run $(STATICCHECK) -tags packaging ./cmd/holdfast
-	$(GO) run $(STATICCHECK) -tags browser ./xen/internal/testbed/try/...
+	$(GO) run $(STATICCHECK) -tags browser ./xen/internal/testbed/try/... ./xen/lab
 
 fmt: build ## format Go code and scenario scripts
 	gofmt -w .
@@ -284,7 +293,7 @@ lab: build ## start two real Xen hosts in emulated machines, with a guest, and c
 	bin/holdfast lab check
 
 lab-test: build ## test the lab with real Xen hosts, from start to end, and each of its faults from inside
-	HOLDFAST_LAB=1 $(GO) test -count=1 -timeout 90m -p 1 -run 'Boot|FaultsOnHosts|EndsOnHosts' -v ./xen/lab ./xen/lab/certify
+	HOLDFAST_LAB=1 $(GO) test -count=1 -timeout 90m -p 1 -tags browser -run 'Boot|FaultsOnHosts|EndsOnHosts' -v ./xen/lab ./xen/lab/certify
 
 lab-ci: build ## a short job with real Xen hosts, if this machine can run them: one loss of power with each driver; also the tests with QEMU as a disk's client
 	@command -v qemu-system-x86_64 >/dev/null || { echo "make lab-ci: skipped: there is no QEMU here (make lab-deps installs it)"; exit 0; }; \

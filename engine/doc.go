@@ -50,6 +50,7 @@
 //	├──► shipping ──► disk, pairing         what the guest writes, on its way to the recovery copy
 //	├──► recovery ──► disk, wish            the recovery copy, if this host has it
 //	├──► storage                            shared storage, where there is no copy
+//	├──► move                               a planned move: live, or with a shutdown
 //	├──► probe                              whether the target of a planned move answers
 //	├──► proposal                           the next generation, which the log is asked for
 //	└──► wish ──► partner                   an operator's order that takes several steps

@@ -23,6 +23,7 @@ type errand struct {
 	to     model.NodeID // who was asked; NoNode: nobody yet
 	life   uint64       // of that
 	number uint64       // of the errand, in this life
+	begun  model.Time   // when that host last said that the move has begun
 	in     obstacle     // why nobody is asked
 }
 
@@ -108,7 +109,7 @@ func (n *Node) run(e *errand) bool {
 			return true
 		case again: // what it wanted there has ended with that
 			e.to = model.NoNode
-		case n.now >= e.until.Add(answerPatience):
+		case n.now >= max(e.until, e.begun).Add(answerPatience):
 			n.deny(&e.from, obstacle{Code: model.CodeOutcomeUnknown, Why: "the host that was to carry it out has not reported the outcome; check the status, and try again if necessary"})
 			return true
 		default:
@@ -129,7 +130,7 @@ func (n *Node) run(e *errand) bool {
 		return true
 	case p.id == model.NoNode || p.suspected || p.incarnation == 0:
 		e.in = noAnswer
-	case p.protocol < model.Protocol3:
+	case p.protocol < model.Protocol3 || p.protocol < model.Protocol9 && e.order.Move != model.MoveDefault:
 		e.in = obstacle{Code: model.CodeOldMember, Why: "the host that must carry it out runs an older version; upgrade it first, or run the command there"}
 	case n.now < e.until:
 		n.lastErrand++
@@ -168,30 +169,33 @@ func (n *Node) send(e *errand) {
 	m := n.out.Send(model.MsgOrder, e.to, o.VM)
 	m.ID, m.Seq, m.Count = e.number, model.Seq(e.life), uint32(o.Kind)
 	m.Subject, m.Hears, m.Epoch, m.Gen = o.Node, o.Homes, model.Epoch(o.Level), o.Expect
-	m.Session = uint64(max(e.until.Sub(n.now), 0) / time.Millisecond)
+	m.Links, m.Session = uint8(o.Move), uint64(max(e.until.Sub(n.now), 0)/time.Millisecond)
 }
 
 // takeErrand carries out what another member passes on, once, and answers as often as it is asked.
 func (n *Node) takeErrand(m *model.Message) {
-	if uint64(m.Seq) != n.incarnation || m.Session == 0 {
-		return // it was for an earlier life, or comes too late
+	if uint64(m.Seq) != n.incarnation {
+		return // it was for an earlier life
 	}
 	via := passedOn{by: m.From, life: m.Incarnation, number: m.ID}
 	for i := range n.taken {
 		if t := &n.taken[i]; t.passedOn == via {
 			if t.answered {
 				n.answerErrand(t)
+			} else if v := n.vm(m.VM); v != nil && v.MoveBegun() && n.peers[m.From].protocol >= model.Protocol9 {
+				n.answerErrand(t).Flags = model.FlagOn
 			}
 			return
 		}
 	}
-	if p := &n.peers[m.From]; m.ID <= p.settled {
-		return // it was answered long ago
+	if p := &n.peers[m.From]; m.ID <= p.settled || m.Session == 0 {
+		return // it was answered long ago, or comes too late
 	}
 	n.taken = append(n.taken, taken{passedOn: via})
 	n.dropTaken()
 	o := model.Order{
 		Kind: model.OrderKind(m.Count), VM: m.VM, Node: m.Subject, Homes: m.Hears, Level: model.Level(m.Epoch), Expect: m.Gen,
+		Move: model.Move(m.Links),
 	}
 	from := asker{vm: m.VM, node: m.Subject, via: via}
 	if to, _ := n.destination(&o); to != n.cfg.ID {
@@ -226,12 +230,13 @@ func (n *Node) reply(via *passedOn, in obstacle) {
 	}
 }
 
-func (n *Node) answerErrand(t *taken) {
+func (n *Node) answerErrand(t *taken) *model.Message {
 	m := n.out.Send(model.MsgAnswer, t.by, 0)
 	m.ID, m.Seq, m.Count = t.number, model.Seq(t.life), uint32(t.in.Code)
 	if t.in.Why != "" {
 		m.Data = []byte(t.in.Why)
 	}
+	return m
 }
 
 // errandDone takes the answer to an order that this member passed on. Where the VM was elsewhere it is asked again.
@@ -241,6 +246,10 @@ func (n *Node) errandDone(m *model.Message) {
 		return
 	}
 	e := &n.errands[i]
+	if m.Flags.Has(model.FlagOn) {
+		e.begun = n.now
+		return
+	}
 	in := obstacle{Code: model.Code(m.Count), Why: string(m.Data)}
 	if in == elsewhere && n.now < e.until {
 		e.to, e.in, e.at = model.NoNode, in, n.now.Add(n.cfg.Timing.ProposeEvery)

@@ -88,6 +88,14 @@ func (n *Node) Runs(vm model.VMID) bool {
 	return t != nil && t.Runs()
 }
 
+// Moving returns how a VM that runs on this host is being moved, or 0. A hand-over at level ft is too brief to count.
+func (n *Node) Moving(vm model.VMID) model.Move {
+	if t := n.vm(vm); t != nil {
+		return t.Moving()
+	}
+	return 0
+}
+
 // Judge returns why an order would be refused as things are now; CodeNone: this member sees nothing in its way. What only another host can know
 // is left out of account.
 func (n *Node) Judge(o *model.Order) (model.Code, string) {

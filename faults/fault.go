@@ -101,6 +101,28 @@ var levelNames = [numLevels]string{"", "none", "restart", "ha", "ft"}
 // String returns the level's word in scripts.
 func (l Level) String() string { return enumName(levelNames[:], int(l)) }
 
+// Move is the way in which a guest gets to its other home.
+type Move uint8
+
+// The ways; MoveAbsent is the absent one.
+const (
+	MoveAbsent Move = iota
+	MoveLive
+	MoveShutdown
+	numMoves
+)
+
+var moveNames = [numMoves]string{"", "live", "shutdown"}
+
+// String returns the way's word in scripts.
+func (m Move) String() string { return enumName(moveNames[:], int(m)) }
+
+// ParseMove takes the word of a way.
+func ParseMove(c *lex.Cursor) (Move, error) {
+	i, err := c.OneOf("a way to move: live or shutdown", moveNames[1:])
+	return Move(i + 1), err
+}
+
 // Part is a component that can be taken out of service.
 type Part uint8
 
@@ -183,6 +205,8 @@ type Fault struct {
 	Unsynced Unsynced
 	// Level is what SetLevel gives the VM.
 	Level Level
+	// Move is the way that Migrate insists on.
+	Move Move
 	// Part says which component of Member or VM, or both, MTBF is about, and Repair what it says; RepairMTBF has
 	// the mean time between failures in Amount.
 	Part   Part

@@ -246,6 +246,8 @@ func drawParam(t *rapid.T, p *param, f *Fault) {
 		f.For = drawTime.Draw(t, "for")
 	case optUnsynced:
 		f.Unsynced = Unsynced(rapid.IntRange(1, int(numUnsynced)-1).Draw(t, "unsynced"))
+	case optMove:
+		f.Move = Move(rapid.IntRange(1, int(numMoves)-1).Draw(t, "move"))
 	case optStorage:
 		f.Storage = drawName.Draw(t, "storage")
 	case optKeepLAN:

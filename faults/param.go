@@ -185,6 +185,12 @@ var (
 			return err
 		},
 		print: func(f *Fault) string { return f.Unsynced.String() }}
+	optMove = &param{syntax: "live|shutdown", keys: moveNames[1:],
+		parse: func(p *parser) (err error) {
+			p.fault.Move, err = ParseMove(p.Cursor)
+			return err
+		},
+		print: func(f *Fault) string { return f.Move.String() }}
 	optKeepLAN  = flag("keep-lan", func(f *Fault) *bool { return &f.KeepLAN })
 	optOldDisk  = flag("with-old-disk", func(f *Fault) *bool { return &f.OldDisk })
 	optOldImage = flag("with-old-image", func(f *Fault) *bool { return &f.OldImage })

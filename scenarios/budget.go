@@ -27,7 +27,7 @@ func copying(s *script.Script) time.Duration {
 	}
 	sum := 0
 	for i := range s.VMs {
-		if vm := &s.VMs[i]; vm.Level == script.LevelFT || raised(s, vm) {
+		if vm := &s.VMs[i]; vm.Level == script.LevelFT || vm.Moves == faults.MoveLive || raised(s, vm) {
 			sum += vm.Memory << 10
 		}
 	}

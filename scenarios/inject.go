@@ -74,6 +74,8 @@ var levels = map[faults.Level]model.Level{
 	faults.LevelNone: model.LevelNone, faults.LevelRestart: model.LevelRestart, faults.LevelHA: model.LevelHA, faults.LevelFT: model.LevelFT,
 }
 
+var moves = map[faults.Move]model.Move{faults.MoveLive: model.MoveLive, faults.MoveShutdown: model.MoveShutdown}
+
 // hitSoftware handles daemons, toolstacks, guests and clocks.
 func (w *simulation) hitSoftware(f *faults.Fault, m model.NodeID) {
 	switch f.Kind {
@@ -138,7 +140,7 @@ func (w *simulation) order(f *faults.Fault, m, peer model.NodeID) {
 	case faults.SetLevel:
 		w.SetLevel(w.VM(f.VM), levels[f.Level])
 	case faults.Migrate:
-		w.Migrate(w.VM(f.VM))
+		w.MigrateBy(w.VM(f.VM), moves[f.Move])
 	case faults.Maintain:
 		w.Maintain(m, true)
 		ends(w, f, 0, func() { w.Maintain(m, false) })

@@ -154,6 +154,7 @@ func (r *run) start() error {
 		spec := sim.VM{
 			Name: v.Name, Level: level(v.Level), Service: service(v.Service), Shared: v.Shared, Storage: v.Storage, Home: v.Home, Second: v.Second,
 			Recovery: v.Recovery, Target: v.Target, Memory: v.Memory, Dirties: v.Dirties, Later: v.Later, WriteThrough: v.WriteThrough, Keys: script.DefaultKeys,
+			Moves:   moves[v.Moves],
 			Covered: slices.ContainsFunc(s.Actions, func(a script.Action) bool { return a.Fault.Kind == faults.AddRecovery && a.Fault.VM == v.Name }),
 		}
 		for _, c := range s.Clients {

@@ -112,7 +112,9 @@ func (p *place) launched(flags model.Flags, gen model.Gen, epoch model.Epoch) {
 	p.inst.machine, p.inst.since = machine, p.m.time()
 	p.w.monitor.runsAgain(p)
 	life := p.inst.life
-	p.m.tell(&model.Event{Kind: model.EventStarted, VM: p.vm.id, Gen: gen})
+	if p.tellMovable(); p.inst.life == life {
+		p.m.tell(&model.Event{Kind: model.EventStarted, VM: p.vm.id, Gen: gen})
+	}
 	if p.inst.life != life { // a fault struck at a stage that the engine reached just now
 		return
 	}

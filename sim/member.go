@@ -151,7 +151,7 @@ func (m *member) begin() {
 	}
 	config := w.opt.engineConfig(m.id)
 	if m.first = m.old; m.first {
-		config.Protocol = model.Protocol1
+		config.Protocol, w.monitor.mixed = model.Protocol1, true
 	}
 	node, err := engine.New(config, m.store.Records(nil))
 	if err != nil {
@@ -174,10 +174,15 @@ func (m *member) begin() {
 			m.tell(&model.Event{Kind: model.EventInstance, VM: p.vm.id, Flags: model.FlagError})
 		}
 		if p != nil && p.inst.present && m.node != nil {
-			m.tell(&model.Event{Kind: model.EventInstance, VM: p.vm.id, Gen: p.inst.gen})
+			p.tellInstance()
 			if p.inst.machine != nil && p.inst.machine.CPU().Hung {
 				p.probeLater()
 			}
+		}
+	}
+	for _, p := range m.vms {
+		if p != nil && p.inst.present {
+			p.tellMovable()
 		}
 	}
 	if m.node == nil {
@@ -272,6 +277,7 @@ func (m *member) give(ev *model.Event, att *attachment) {
 		return
 	}
 	m.w.monitor.stepped(m, list)
+	m.w.monitor.spares(m, list)
 	m.w.monitor.observe(m)
 	m.queue.Add(list)
 	m.perform()

@@ -11,7 +11,7 @@ import (
 
 // Violation is a rule that was broken, as the world saw it.
 type Violation struct {
-	Rule string // "R1" to "R10"; "crash" for a daemon that cannot start
+	Rule string // "R1" to "R13"; "crash" for a daemon that cannot start
 	At   model.Time
 	VM   model.VMID // 0: none in particular
 	Text string
@@ -29,6 +29,7 @@ type monitor struct {
 	seen       []uint64
 	service    []service // by member
 	void       bool      // an operator let a member decide alone: what was decided without it is void
+	mixed      bool      // a daemon of the first version has run
 	statements statements
 	orders     []given
 	violations []Violation
@@ -61,6 +62,7 @@ type watch struct {
 	joining  bool       // it is not in the in-sync set yet
 	captures []capture  // newest ones
 	barriers bool       // no checkpoint was taken since the newest barrier
+	switches bool       // a live migration has got to checkpoints
 	covered  model.Time // what a guest of level ft wrote before it is in a checkpoint that was acknowledged
 
 	holder model.NodeID // of a VM on shared storage: who started it last

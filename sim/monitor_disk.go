@@ -10,7 +10,7 @@ import (
 )
 
 // completed checks, when a guest is told that a write or flush is done, that every member of the in-sync set has it
-// (R4). Level ft is different: there the promise is made when output leaves (R1).
+// (R4). Level ft and the end of a live migration are different: there the promise is made when output leaves (R1).
 //
 // An instance that was replaced, such as one that is thawed, may be told anything. Nobody hears of it (R2), and what it
 // wrote is not the VM's disk.
@@ -23,7 +23,7 @@ func (o *monitor) completed(p *place, c *call, failed bool) {
 		o.wrote(p)
 	}
 	cfg := p.m.node.Pool().VM(p.vm.id)
-	if cfg.Level == model.LevelFT && (!cfg.DiskOnly || !v.barriers) {
+	if cfg.Level == model.LevelFT && (!cfg.DiskOnly || !v.barriers) || v.switches && !cfg.Exposed() {
 		if c.io.Op == model.OpWrite {
 			v.supersede(o.w, &c.io) // what was there before, at another level
 		}

@@ -70,6 +70,7 @@ type VM struct {
 	Covered      bool          // it may get a recovery copy by AddRecovery
 	Memory       int           // MiB: what has to get to the other home at level ft
 	Dirties      int           // KiB of it that the guest changes in a second
+	Moves        model.Move    // what its guest is able to; 0: the runner does not say, and planned moves below level ft destroy it
 	Later        bool          // not ordered before OrderVM
 	Clients      int           // 0 to guest.MaxClients; 0 if Later
 	Rate         int           // operations per second of all clients together

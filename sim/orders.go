@@ -86,7 +86,12 @@ func (w *World) SetLevel(vm model.VMID, level model.Level) {
 }
 
 // Migrate has a VM run on its other home.
-func (w *World) Migrate(vm model.VMID) { w.toPool(model.Order{Kind: model.OrderMigrate, VM: vm}) }
+func (w *World) Migrate(vm model.VMID) { w.MigrateBy(vm, model.MoveDefault) }
+
+// MigrateBy is Migrate in a certain way.
+func (w *World) MigrateBy(vm model.VMID, how model.Move) {
+	w.toPool(model.Order{Kind: model.OrderMigrate, VM: vm, Move: how})
+}
 
 // Maintain puts a host into maintenance, or ends that.
 func (w *World) Maintain(id model.NodeID, on bool) {

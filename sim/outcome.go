@@ -22,10 +22,10 @@ func (w *World) Serving(vm model.VMID) model.NodeID {
 	return model.NoNode
 }
 
-// Redundant reports whether the VM has the full redundancy of its level and runs.
+// Redundant reports whether the VM has the full redundancy of its level and runs, and is not about to lose it to a planned move.
 func (w *World) Redundant(vm model.VMID) bool {
 	cfg := w.Config(vm)
-	if !w.recoverable(vm, &cfg) || cfg.Off {
+	if !w.recoverable(vm, &cfg) || cfg.Off || w.Moving(vm) {
 		return false
 	}
 	if cfg.Homes.Len() == 1 { // it runs on its recovery copy, and its former primary has one in turn

@@ -86,6 +86,8 @@ type instance struct {
 	stopBy    model.Time // when a guest that does not stand still for a capture goes on
 	capturing bool
 	final     bool // stay suspended after the capture
+	reboots   bool // it was asked to shut down for a planned move
+	grace     grace
 	gen       model.Gen
 	life      uint64
 	machine   *guest.Machine
@@ -322,6 +324,7 @@ func (p *place) perform(e *model.Effect) {
 			p.sayDestroyed(e.ID)
 		}
 	case model.EffectShutdown:
+		p.inst.reboots = p.inst.reboots || e.Flags.Has(model.FlagOn)
 		p.shutDown()
 	case model.EffectLetGo:
 		p.abandon(e.Gen)

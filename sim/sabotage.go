@@ -11,6 +11,8 @@ type Sabotage struct {
 	SkipCopies bool
 	// CacheWriteThrough leaves the writes of a guest that never flushes in the volatile cache, as those of any other.
 	CacheWriteThrough bool
+	// HideMovable does not tell the engine how guests can move, so that planned moves destroy them.
+	HideMovable bool
 }
 
 // Sabotage makes the runner do wrong from now on.

@@ -3,8 +3,11 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
+	"os/exec"
 	"strings"
+	"time"
 
 	"holdfast/xen/member"
 	"holdfast/xen/version"
@@ -37,3 +40,13 @@ func inDom0() bool {
 // resetHost has dom0's kernel reboot the host immediately. Unlike reboot(2), this does not shut devices down or flush their caches.
 // The setting kernel.sysrq applies only to the keyboard.
 func resetHost() error { return os.WriteFile("/proc/sysrq-trigger", []byte("b"), 0) }
+
+// powerOffHost has systemd stop all services and power the host off. It returns when that has begun.
+func powerOffHost() error {
+	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	defer cancel()
+	if said, err := exec.CommandContext(ctx, "systemctl", "--no-block", "--ignore-inhibitors", "poweroff").CombinedOutput(); err != nil {
+		return fmt.Errorf("systemctl poweroff: %w: %s", err, strings.TrimSpace(string(said)))
+	}
+	return nil
+}

@@ -127,7 +127,7 @@ func (p places) work(ctx context.Context, c member.Config, log *slog.Logger) err
 	cfg := daemon.NewConfig(identity, c.Network.Addresses())
 	cfg.BePatient(c.Patience)
 	cfg.Quiet, cfg.Peers = c.Network.Quiet(), c.PeerAddresses()
-	cfg.Remote = c.API
+	cfg.Remote, cfg.Backups = c.API, c.BackupDestinations()
 	cfg.CheckpointMemory = int64(c.Checkpoints.MemoryMiB) << 20
 	if days := c.Disks.CompareDays; days > 0 {
 		cfg.Engine.Mirror.Compare = time.Duration(days) * 24 * time.Hour
@@ -162,6 +162,9 @@ func (p places) work(ctx context.Context, c member.Config, log *slog.Logger) err
 		}
 		if inDom0() {
 			cfg.Reset = resetHost
+		}
+		if inDom0() && underSystemd() {
+			cfg.PowerOff = powerOffHost
 		}
 		if c.Disks.Folder != "" {
 			cfg.Disks = daemon.Disks{Folder: c.Disks.Folder, Sockets: p.run, Way: kernel.Way{}}

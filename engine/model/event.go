@@ -27,6 +27,7 @@ const (
 	// EventInstance: the hypervisor already has an instance of VM, started in Gen by an earlier life of this daemon. It
 	// may just be being created or destroyed. The event comes right after EventStart.
 	// FlagError: what is there is the remnant of a creation that failed, and never ran. Gen is not used.
+	// FlagOn: its guest has had an EffectShutdown with that flag.
 	EventInstance
 	// EventStarted: the instance asked for by EffectStart or EffectActivate runs,
 	// or FlagError: it could not be created, and there may be a remnant of it.
@@ -140,6 +141,9 @@ const (
 	// EventCost: the guest of VM loses Duration of its running time to the running epoch and its checkpoint. It counts until the next
 	// one, or the next EffectCapture.
 	EventCost
+	// EventMovable: the guest of VM can move live to Hosts, at any level. A planned move to another host shuts it down first. The newest
+	// one counts. Without any, a planned move below level ft destroys the guest at once.
+	EventMovable
 )
 
 var eventNames = [...]string{
@@ -153,6 +157,7 @@ var eventNames = [...]string{
 	EventClosed: "closed", EventShutdownTime: "shutdown-time",
 	EventHeartbeatInterval: "heartbeat-interval", EventLatencyTarget: "latency-target", EventDirty: "dirty",
 	EventPlacement: "placement", EventRecorded: "recorded", EventKept: "kept", EventUnbootable: "unbootable", EventCost: "cost",
+	EventMovable: "movable",
 }
 
 func (k EventKind) String() string { return name(eventNames[:], int(k)) }

@@ -91,9 +91,10 @@ const (
 	// MsgOrder passes an operator's order on to the host that can carry it out, until MsgAnswer comes. ID is the
 	// sender's number of it, and Seq the receiver's life that it is for. Session is how many milliseconds are left for
 	// it. The order is in Count (OrderKind), VM, Subject (Node), Hears (Homes), Epoch (Level) and Gen (Expect).
+	// From Protocol9 on, Links is its Move.
 	MsgOrder
 	// MsgAnswer says what became of it: ID, Seq (the receiver's life that had asked), Count (Code; 0: it is carried out), Data (the reason
-	// in words).
+	// in words). FlagOn, from Protocol9 on: it is a move that has begun, and the outcome follows.
 	MsgAnswer
 
 	// MsgSum asks for the sum of an extent when every write up to Seq is on the disk: VM, Gen, Session, Seq, ID, Count (extent); from Protocol5 on.

@@ -127,6 +127,8 @@ const (
 	// operator starts the VM from it or discards it. NoticeDiscarded: an operator discarded it.
 	NoticeDiverged
 	NoticeDiscarded
+	// NoticeMigrating: a planned move of VM to Node begins to copy its memory, or to shut it down. Detail names the Move.
+	NoticeMigrating
 )
 
 var noticeNames = [...]string{
@@ -147,6 +149,7 @@ var noticeNames = [...]string{
 	NoticeUnwritable: "unwritable",
 	NoticeDamaged:    "damaged", NoticeDiffers: "differs", NoticeMended: "mended", NoticeUnmended: "unmended",
 	NoticeRebooted: "rebooted", NoticeClone: "clone", NoticeDiverged: "diverged", NoticeDiscarded: "discarded",
+	NoticeMigrating: "migrating",
 }
 
 func (k NoticeKind) String() string { return name(noticeNames[:], int(k)) }

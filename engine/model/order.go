@@ -24,7 +24,7 @@ const (
 	OrderReplaceHome
 	// OrderLevel gives VM the protection Level from now on.
 	OrderLevel
-	// OrderMigrate moves VM to its other home (Node, or NoNode for whichever that is): without a boot at level ft.
+	// OrderMigrate moves VM to its other home (Node, or NoNode for whichever that is), in the way that Move says.
 	OrderMigrate
 	// OrderMaintain puts Node into maintenance: its VMs move away if they can, and stay away. OrderResume ends that.
 	OrderMaintain
@@ -68,6 +68,22 @@ const (
 	OrderDocuments
 )
 
+// Move is the way in which a guest gets to its other home.
+type Move uint8
+
+const (
+	// MoveDefault is MoveLive for a guest that can move so, and else MoveShutdown. See EventMovable.
+	MoveDefault Move = iota
+	// MoveLive copies the guest's memory while it runs, and continues it on the other home.
+	MoveLive
+	// MoveShutdown lets the guest shut down, and boots it on the other home. It is not for level ft.
+	MoveShutdown
+)
+
+var moveNames = [...]string{MoveDefault: "default", MoveLive: "live", MoveShutdown: "shutdown"}
+
+func (m Move) String() string { return name(moveNames[:], int(m)) }
+
 // Order is an operator's request to the pool, given to any member. Each order that a member takes gets one final answer there while the
 // member's daemon lives: NoticeDone or NoticeRefused.
 type Order struct {
@@ -99,6 +115,9 @@ type Order struct {
 	Regrow bool
 	// Witness, with OrderJoin: the member only votes.
 	Witness bool
+	// Move, with OrderMigrate and OrderHandOver: the order is refused if the VM cannot move in that way. Within is the time until the move
+	// begins: the copy of the guest's memory, or its shutdown, then runs to its end.
+	Move Move
 	// Target is the recovery point target: 1 ms to 24 h, in whole milliseconds.
 	Target time.Duration
 	// Number, Revision and Data are those of a document.

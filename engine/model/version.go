@@ -32,7 +32,7 @@ const (
 	Protocol8 uint8 = 8
 
 	// Protocol9 adds resyncs of VMs that have no guest, after which a secondary at level ft has the disk only.
-	// It also adds the command that writes several documents together.
+	// It also adds the command that writes several documents together, and live migration below level ft.
 	Protocol9 uint8 = 9
 
 	// ProtocolNewest is Protocol6.

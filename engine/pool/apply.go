@@ -277,7 +277,7 @@ func (c Config) CanStartWithCopy() bool {
 
 func promote(cur Config, cmd Command) (Config, error) {
 	switch {
-	case cur.Protection() != model.LevelFT:
+	case cur.Protection() != model.LevelFT && !cmd.Relaxed:
 		return cur, fmt.Errorf("%w: %v", ErrLevel, cur.Protection())
 	case cmd.Node != cur.Secondary || cmd.By != cmd.Node:
 		return cur, fmt.Errorf("%w: node %d, secondary %d", ErrProposer, cmd.Node, cur.Secondary)

@@ -94,6 +94,7 @@ func TestCheck(t *testing.T) {
 		{"promote the primary", ft, cmd(KindPromote, 1, 1), Config{}, ErrProposer},
 		{"promote another", ft, cmd(KindPromote, 1, 2), Config{}, ErrProposer},
 		{"promote ha", ha, cmd(KindPromote, 2, 2), Config{}, ErrLevel},
+		{"promote ha in a live migration", ha, Command{Kind: KindPromote, VM: 7, Expect: ha.Gen, By: 2, Incarnation: cmd(KindPromote, 2, 2).Incarnation, Node: 2, Relaxed: true}, with(ha, KindPromote, only(2)), nil},
 		{"promote when exposed", exposedFT, cmd(KindPromote, 2, 2), Config{}, ErrProposer},
 		{"promote nobody", exposedFT, cmd(KindPromote, 2, 0), Config{}, ErrProposer},
 

@@ -26,7 +26,8 @@ const (
 	// KindStart: boot from disk on Node; the other copy drops out. Override: although
 	// Node may lack acknowledged writes. KeepCopy: the other copy stays, if Config.CanStartWithCopy.
 	KindStart
-	// KindPromote: Node, the secondary of an ft VM and the proposer, continues it alone.
+	// KindPromote: Node, the secondary of an ft VM and the proposer, continues it alone. Relaxed: also at a lower level, where
+	// a live migration has given Node a checkpoint.
 	KindPromote
 	// KindDetach: the copy on Node is no longer in sync.
 	KindDetach
@@ -107,6 +108,9 @@ func (k Kind) ForVM() bool {
 		k == KindOff || k == KindOn || k == KindGrow
 }
 
+// launches reports whether commands of this kind give a host the right to run the VM.
+func (k Kind) launches() bool { return k == KindStart || k == KindPromote }
+
 // Format returns the version of the format that first had this kind. A member that speaks an older
 // protocol cannot read such a command.
 func (k Kind) Format() uint8 {
@@ -170,17 +174,17 @@ type Command struct {
 	Data        string
 	Disk        model.Space // of KindCreate, KindGrow and KindOn only
 	KeepCopy    bool        // of KindStart, KindLevel and KindAttach only
-	Relaxed     bool        // of KindStart, KindLeave, KindRehome, KindAddRecovery and KindRemoveRecovery only; see State.NeedsRelaxed
+	Relaxed     bool        // of KindStart, KindPromote, KindLeave, KindRehome, KindAddRecovery and KindRemoveRecovery only; see State.NeedsRelaxed
 }
 
 // Format returns the version of the format that first had such a command. For most commands that is the version of
 // their kind. Shared storage and a new era need the second version. A number of its own and a document need the third,
 // and a disk with a size of its own the fourth. One that grows needs the sixth, KeepCopy the seventh, KindOn
-// with a document or Relaxed the eighth, and KeepCopy with another kind than KindLevel or a Relaxed KindStart the ninth.
+// with a document or Relaxed the eighth, and KeepCopy with another kind than KindLevel or a Relaxed KindStart or KindPromote the ninth.
 func (c Command) Format() uint8 {
 	least := model.Protocol1
 	switch {
-	case c.KeepCopy && c.Kind != KindLevel, c.Kind == KindStart && c.Relaxed:
+	case c.KeepCopy && c.Kind != KindLevel, c.Relaxed && c.Kind.launches():
 		least = model.Protocol9
 	case c.Kind == KindOn && c.Data != "", c.Relaxed:
 		least = model.Protocol8
@@ -290,7 +294,7 @@ func (d *decoder) flags(c *Command) {
 	switch {
 	case c.Kind == KindLevel && d.format >= model.Protocol7, c.Kind == KindAttach && d.format >= model.Protocol9:
 		limit = 8
-	case c.Kind.relaxes() && d.format >= model.Protocol8, c.Kind == KindStart && d.format >= model.Protocol9:
+	case c.Kind.relaxes() && d.format >= model.Protocol8, c.Kind.launches() && d.format >= model.Protocol9:
 		limit = 16
 	}
 	bits := d.below("override and shared", limit)

@@ -71,8 +71,22 @@
 // # Planned migration
 //
 // At level ft, P waits for all acknowledgements, hands over with a final checkpoint, and resumes its guest if that is not acknowledged.
-// At other levels, a migration stops the guest. P therefore probes the target first, and refuses the operation if the target fails
-// before it responds. A target with a protocol older than 7 is not probed.
+// At other levels, a live migration takes the way from ha to ft without telling the log, and then hands over likewise:
+//
+//	P                                            S
+//	├──memory, writes, barriers─────────────────► may Start
+//	├──full checkpoint e, and e+1───────────────► holds writes back; may Promote from here on
+//	├──final checkpoint─────────────────────────► checks its copy
+//	│◄──log: g4, S alone, at the same level──────┤ Promote
+//	destroys its guest ◄──────────resync, Attach──┤ g5: redundant
+//
+// If the attempt ends before checkpoint e, only the copy is cancelled. After that, P detaches S and resyncs it. Either way the guest
+// runs on, an order is refused, and an evacuation tries again at doubling intervals. If P's disk fails after checkpoint e, S takes over
+// as at level ft. All members have to speak protocol 9, and P's copy has to be in sync.
+//
+// Any other guest is shut down first, also for a fail-back, and is destroyed only when its shutdown time is over. The target then boots it,
+// or P does if the target is gone. So P probes the target first, and refuses the operation if the target fails before it responds. A
+// target with a protocol older than 7 is not probed.
 //
 // A move leaves the target's copy as the only one in sync for a moment. So the target checks that the copy takes a durable write,
 // before it answers the probe or accepts the hand-over. It rewrites one sector of each disk, in a hole if the disk is a sparse file,

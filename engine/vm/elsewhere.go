@@ -83,15 +83,25 @@ var Undecided = Obstacle{model.CodeNoMajority, "the pool did not decide it in ti
 // beginReturn ends the instance for a fail-back, once little is missing at the former homes; the last point is shipped without it.
 // It reports whether that is under way, so that nothing is to be done for the redundancy.
 func (v *VM) beginReturn() bool {
+	if v.move.goesBack(v.returning()); v.move.returns {
+		return true
+	}
 	if !v.wish.is(model.OrderFailBack) || !v.shipping.mayReturn() || v.instance.stopped() {
 		return false
 	}
-	if v.dismissPartner() && v.probe.confirms(v.cfg.Recovery) {
-		source := v.shipping.source
+	if !v.dismissPartner() {
+		return true
+	}
+	atOnce := v.stopsFor(v.cfg.Recovery)
+	if v.move.goesBack(atOnce || v.instance.leaving); atOnce {
 		v.destroy()
-		v.shipping.finish(source)
 	}
 	return true
+}
+
+// returning reports whether the end of the guest begins the last step of a fail-back.
+func (v *VM) returning() bool {
+	return v.move.returns && v.wish.is(model.OrderFailBack) && v.isPrimary() && !v.instance.stopped()
 }
 
 // returns does the next step of a fail-back, while no instance runs; false: there is none, or it was given up.

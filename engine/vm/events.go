@@ -42,6 +42,7 @@ func (v *VM) happened(ev *model.Event) {
 			return
 		}
 		v.instance.found(ev.Gen)
+		v.instance.inherit(ev.Flags.Has(model.FlagOn))
 		v.storage.inherit(ev.Gen)
 	case model.EventStarted:
 		v.started(ev)
@@ -72,6 +73,8 @@ func (v *VM) happened(ev *model.Event) {
 		v.instance.failures.unbootable = v.instance.state == absent
 	case model.EventUnfit:
 		v.unfit = ev.Hosts
+	case model.EventMovable:
+		v.move.allow(ev.Hosts)
 	case model.EventOpened:
 		if !v.cfg.Shared {
 			v.opened(ev)

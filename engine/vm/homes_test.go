@@ -23,7 +23,8 @@ func TestHoldsVM(t *testing.T) {
 		"lost what it promised":    {func(v *VM) { v.disk.lacks = true }, false},
 		"not in sync":              {func(v *VM) { v.cfg.InSync = model.Nodes(1) }, false},
 		"before the first attach":  {func(v *VM) { v.cfg.BaseEpoch = 3 }, false},
-		"a level without memory":   {func(v *VM) { v.cfg.Level = model.LevelHA }, false},
+		"on the way to ft":         {func(v *VM) { v.cfg.DiskOnly, v.cfg.BaseEpoch = true, 0 }, false},
+		"in a live migration":      {func(v *VM) { v.cfg.Level, v.cfg.BaseEpoch = model.LevelHA, 0 }, true},
 		"a copy that is not there": {func(v *VM) { v.disk.replica = nil }, false},
 	} {
 		t.Run(name, func(t *testing.T) {

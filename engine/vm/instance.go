@@ -50,6 +50,7 @@ type instance struct {
 	silentSince model.Time // since when the guest has not responded; Never: it does
 
 	offBy   model.Time // when a guest that was asked to power itself off is ended; 0: it was not asked
+	leaving bool       // it is asked to for a planned move, and the VM is booted again
 	reboots bool       // its guest rebooted itself, and the log has not agreed yet that it boots
 	wentOff bool       // its guest powered itself off, and the log has not agreed yet
 	saidOff bool       // it was said that the VM is off
@@ -57,6 +58,9 @@ type instance struct {
 
 // found notes an instance of which only the log can say whether it is still the VM's: an earlier life left it behind, or it has to be served anew.
 func (i *instance) found(gen model.Gen) { i.state, i.gen, i.foundAt = foreign, gen, i.now() }
+
+// inherit notes whether an earlier life has asked the guest to shut down for a move.
+func (i *instance) inherit(leaving bool) { i.leaving = leaving }
 
 // follow has the instance run under the present configuration.
 func (i *instance) follow() {
@@ -79,7 +83,7 @@ func (i *instance) destroy() { i.out().Add(model.EffectDestroy, i.id).Gen = i.ge
 
 // end notes that the instance is gone.
 func (i *instance) end() {
-	i.offBy = 0
+	i.offBy, i.leaving = 0, false
 	i.state, i.goneIn, i.goneSince, i.silentSince = absent, i.cfg.Gen, i.now(), model.Never
 }
 
@@ -122,18 +126,29 @@ var (
 	retired = Obstacle{model.CodeOutOfService, "the VM is out of service because of its failures, and stays where it is; clear its faults, and try again to move it"}
 )
 
-// shutDown asks the guest of a VM that is off to end, and reports whether its time is over: it is to be ended. A VM that was switched on
-// again before is ended as well, and started anew.
+// shutDown asks the guest of a VM that is off, or is leaving, to end, and reports whether its time is over: it is to be ended. A VM that
+// was switched on again before is ended as well, and started anew.
 func (i *instance) shutDown() bool {
 	switch {
-	case !i.cfg.Off:
+	case !i.cfg.Off && !i.leaving:
 		return i.offBy != 0
-	case i.offBy == 0:
+	case i.offBy == 0 || i.cfg.Off && i.leaving:
 		i.offBy = i.now().Add(i.Timing.ShutdownAfter)
-		i.out().Add(model.EffectShutdown, i.id).Gen = i.gen
+		e := i.out().Add(model.EffectShutdown, i.id)
+		if e.Gen, i.leaving = i.gen, !i.cfg.Off; i.leaving {
+			e.Flags = model.FlagOn
+		}
 	}
 	i.lookAgain(i.offBy)
-	return i.now() >= i.offBy
+	over := i.now() >= i.offBy
+	i.reboots = i.reboots || over && i.leaving
+	return over
+}
+
+// leave asks the guest to shut down for a planned move. That cannot be taken back: if the move fails, the VM boots here.
+func (i *instance) leave() {
+	i.leaving = true
+	i.shutDown()
 }
 
 // allow sets the time that is left to a guest that was asked to shut down.
@@ -149,6 +164,8 @@ func (i *instance) died(how model.Flags) {
 	own := i.isPrimary() && (i.state == running || i.gen == i.cfg.Gen)
 	switch off, reboots := how.Has(model.FlagOff), how.Has(model.FlagOn); {
 	case i.cfg.Off:
+	case i.leaving && (off || reboots):
+		i.reboots = own
 	case off:
 		i.wentOff = own
 	case reboots && own:
@@ -183,7 +200,7 @@ func (i *instance) responding(ev *model.Event) {
 
 // hangs reports whether the guest has not responded for too long.
 func (i *instance) hangs() bool {
-	if i.silentSince == model.Never || planted.On(planted.HangIgnored) {
+	if i.silentSince == model.Never || i.leaving || planted.On(planted.HangIgnored) {
 		return false
 	}
 	due := i.silentSince.Add(i.Timing.HangAfter)

@@ -26,8 +26,9 @@ func (v *VM) Order(o *model.Order, until model.Time) Obstacle {
 	}
 	v.wish.make(o.Kind, until)
 	switch o.Kind {
-	case model.OrderHandOver:
+	case model.OrderMigrate, model.OrderHandOver:
 		v.wish.make(model.OrderMigrate, until)
+		v.wish.choose(o.Move)
 	case model.OrderReplaceHome:
 		v.partner.replace(o.Homes.First(), false)
 	case model.OrderFailOver:
@@ -60,7 +61,7 @@ func (v *VM) Refuse(o *model.Order) Obstacle {
 	case v.partner.peer().Silent || v.partner.cannotRun() || v.cfg.Shared && !v.partner.able():
 		return otherSilent
 	}
-	return Obstacle{}
+	return v.refuseMove(o.Move)
 }
 
 // refuseHome returns why the VM cannot have its second copy on another host as an operator wants.
@@ -159,6 +160,8 @@ func (v *VM) endWish() {
 	switch {
 	case v.wish.is(model.OrderMigrate) && (v.probe.lost() || v.probe.pending() && !v.complete()):
 		v.wish.denied(otherSilent)
+	case v.wish.is(model.OrderMigrate) && v.hindersMove() != (Obstacle{}):
+		v.wish.denied(v.hindersMove())
 	case v.wish.is(model.OrderFailBack) && v.probe.lost():
 		v.wish.denied(Obstacle{model.CodeNoAnswer, "the host to which the VM is to return does not answer"})
 	}
@@ -167,7 +170,7 @@ func (v *VM) endWish() {
 	}
 	switch v.wish.kind {
 	case model.OrderMigrate:
-		if p := v.pairing.primary; v.instance.state == running && (p == nil || !p.Suspended()) {
+		if p := v.pairing.primary; v.instance.state == running && v.Moving() == 0 && (p == nil || !p.Suspended()) {
 			v.wish.denied(otherSilent)
 		}
 	case model.OrderReplaceHome:
@@ -175,7 +178,7 @@ func (v *VM) endWish() {
 			v.wish.denied(Obstacle{model.CodeNoAnswer, "the second copy could not be moved in time; check the new host, and try again"})
 		}
 	case model.OrderFailBack:
-		if v.shipping.last == nil {
+		if v.shipping.last == nil && !v.move.returns {
 			v.wish.denied(Obstacle{model.CodeOtherHomeNotReady, "the copy at the former homes has not caught up in time; try again when it has"})
 		}
 	}

@@ -2,7 +2,7 @@ package vm
 
 import "holdfast/engine/model"
 
-// probe asks the target of a planned move whether it is there. Below level ft a move ends the guest, and a host that has just died is not
+// probe asks the target of a planned move whether it is there. A move that is not live ends the guest, and a host that has just died is not
 // suspected yet. So the guest runs on until the target has answered a probe that was sent for this move.
 type probe struct {
 	*common

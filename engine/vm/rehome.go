@@ -135,7 +135,7 @@ func (v *VM) elsewhere() bool {
 }
 
 // portFails reports whether an ft VM should leave this host before more of it fails. Its guest network port is out of
-// service, and the other home's is not. Nobody notices such a move. At the other levels a move is a restart, and the
+// service, and the other home's is not. Nobody notices such a move. At the other levels a move may be a restart, and the
 // way over the other host serves as well.
 func (v *VM) portFails() bool {
 	return v.cfg.Protection() == model.LevelFT && v.portRetired(v.Self) && !v.portRetired(v.partner.home) && v.partner.peer().NIC
@@ -150,16 +150,6 @@ func (v *VM) portRetired(node model.NodeID) bool {
 // ft waits for that, so that it moves without a boot.
 func (v *VM) complete() bool {
 	return !v.cfg.Exposed() && (v.cfg.InSync == v.cfg.Homes && !v.cfg.DiskOnly || v.cfg.InSync == model.Nodes(v.partner.home))
-}
-
-// giveAway hands the VM over to the other home. Only ft does so without a boot: its guest goes on here if the last checkpoint has no answer.
-func (v *VM) giveAway() {
-	switch {
-	case v.cfg.Protection() == model.LevelFT:
-		v.handOver()
-	case v.probe.confirms(v.partner.home):
-		v.giveUp()
-	}
 }
 
 // sayStays says, once in a generation, that the VM is out of service and stays where it is. A host may be waiting to be

@@ -20,7 +20,7 @@ func (v *VM) run() {
 	}
 	if v.instance.shutDown() {
 		v.endGuest()
-		if !v.cfg.Off {
+		if !v.cfg.Off && !v.returns() {
 			v.bringUp()
 		}
 		return
@@ -36,11 +36,14 @@ func (v *VM) run() {
 	switch {
 	case v.beginReturn() || !v.checkLocal() || v.rehome():
 		return
-	case v.pairing.troubled():
+	case v.pairing.troubled() || v.switching() && !v.yields():
 		v.losePartner()
 		return
 	case v.yields():
 		v.giveAway()
+	default:
+		v.move.pause()
+		v.cancelLive()
 	}
 	if v.instance.state == running {
 		v.replicate()
@@ -139,12 +142,12 @@ func (v *VM) checkLocal() bool {
 	case v.cfg.DiskOnly && v.pairing.primary.Checkpoints():
 		v.attachMemory() // the other copy holds writes back and cannot serve the guest, so it goes on as at ft
 		return false
-	case level == model.LevelHA:
-		v.proposal.make(pool.Command{Kind: pool.KindDetach, Node: v.Self})
-		return false
-	case level == model.LevelFT:
+	case level == model.LevelFT || v.switching() && !v.pairing.troubled():
 		v.disk.sayBroken()
 		v.cannotRun(true) // the instance stays until the log has the other home go on: that may be lost just now
+		return false
+	case level == model.LevelHA:
+		v.proposal.make(pool.Command{Kind: pool.KindDetach, Node: v.Self})
 		return false
 	default:
 		v.giveUp()
@@ -192,7 +195,7 @@ func (v *VM) replicate() {
 
 // capture ends the epoch if it is time. The guest stays suspended if the other home is to go on with it.
 func (v *VM) capture() {
-	v.pairing.capture(v.instance.gen, v.yields)
+	v.pairing.capture(v.instance.gen, v.handsOver)
 }
 
 // openSession asks the partner to be, or to become, this VM's second home.
@@ -218,7 +221,7 @@ func (v *VM) openSession() {
 func (v *VM) join() {
 	p, recorded := v.pairing.primary, v.partnerRecorded()
 	if p.State() == pair.Passing {
-		if v.cfg.Off && v.cfg.Level == model.LevelFT {
+		if (v.cfg.Off || v.instance.leaving) && v.cfg.Level == model.LevelFT {
 			return // the guest is shutting down: its memory is not worth a copy
 		}
 		v.pairing.begin(v.instance.gen)

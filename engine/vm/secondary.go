@@ -44,10 +44,11 @@ func (v *VM) keepCopy() {
 	}
 }
 
-// hasMemory reports whether this home can continue the VM without losing memory.
+// hasMemory reports whether this home can continue the VM without losing memory. Below level ft it has a checkpoint only at the end
+// of a live migration, and the primary releases output by checkpoints for the rest of that session.
 func (v *VM) hasMemory() bool {
 	holds, r := v.pairing.secondary.Newest(), v.disk.replica
-	return v.cfg.Protection() == model.LevelFT && v.cfg.Secondary == v.Self && v.disk.truth() &&
+	return !v.cfg.DiskOnly && v.cfg.Secondary == v.Self && v.disk.truth() &&
 		holds >= v.cfg.BaseEpoch && holds != 0 && r != nil && !r.Failed()
 }
 
@@ -91,7 +92,10 @@ func (v *VM) acceptsHandOver() bool {
 // takeUp asks the log for the VM. From then on this host acknowledges nothing more of the present generation (R3).
 func (v *VM) takeUp(kind pool.Kind) {
 	v.pairing.secondary.Renounce(v.cfg.Gen)
-	v.proposal.make(pool.Command{Kind: kind, Node: v.Self, KeepCopy: kind == pool.KindStart && v.keepsCopy(), Override: planted.On(planted.StartStale)})
+	v.proposal.make(pool.Command{
+		Kind: kind, Node: v.Self, KeepCopy: kind == pool.KindStart && v.keepsCopy(), Override: planted.On(planted.StartStale),
+		Relaxed: kind == pool.KindPromote && v.cfg.Level != model.LevelFT,
+	})
 }
 
 // silentFor reports whether the primary has been silent for so long. One that has just attached this host was alive then, although a

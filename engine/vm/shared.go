@@ -155,7 +155,7 @@ func (v *VM) runShared() {
 		s.requests.giveBack(v.out())
 	}
 	switch {
-	case movable && (fails || s.away || v.yields() && v.probe.confirms(v.partner.home)):
+	case movable && (fails || s.away || v.yields() && v.stopsFor(v.partner.home)):
 		if fails {
 			s.couldNot()
 		}

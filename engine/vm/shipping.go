@@ -115,7 +115,7 @@ func (s *shipping) effect(e *model.Effect) {
 	if s.source == nil {
 		return
 	}
-	epochs := s.cfg.Level == model.LevelFT
+	epochs := s.byEpochs()
 	switch {
 	case e.Kind == model.EffectComplete && e.IO.Op == model.OpWrite:
 		s.source.Completed(now, e.IO.ID, e.Flags.Has(model.FlagError), out)
@@ -128,9 +128,14 @@ func (s *shipping) effect(e *model.Effect) {
 	}
 }
 
+// byEpochs reports whether the other home may go on from a checkpoint, which a recovery point must not be ahead of.
+func (s *shipping) byEpochs() bool {
+	return s.cfg.Level == model.LevelFT || s.pairing.primary != nil && s.pairing.primary.Checkpoints()
+}
+
 // boundary takes that an epoch has ended: a point may have its writes when the other home has its checkpoint.
 func (s *shipping) boundary(epoch model.Epoch) {
-	if s.source != nil && s.cfg.Level == model.LevelFT && s.pairing.primary.State() == pair.Holding {
+	if s.source != nil && s.byEpochs() && s.pairing.primary.State() == pair.Holding {
 		s.source.Boundary(epoch)
 	}
 }

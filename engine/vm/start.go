@@ -109,7 +109,7 @@ func (v *VM) takeOver() {
 	v.disk.trust() // a loss of its content would have been a loss of the instance
 	v.instance.own()
 	v.serve(max(v.pairing.secondary.Newest(), v.pairing.epoch))
-	v.disk.record.wrote = v.cfg.Level == model.LevelFT // there, writes were completed that no checkpoint has taken
+	v.disk.record.wrote = v.cfg.Level == model.LevelFT || v.move.graceful // writes may have been completed that no checkpoint has taken
 	v.disk.goOnAlone()
 	if v.cfg.Exposed() || planted.On(planted.RejoinUnchecked) {
 		v.sayExposed()
@@ -182,14 +182,19 @@ func (v *VM) died(ev *model.Event) {
 
 // lose notes that the instance on this host is gone, and everything that served it.
 func (v *VM) lose() {
+	source, returns := v.shipping.source, v.returning()
 	v.guestEnds()
 	v.instance.end()
+	v.move.end()
 	v.pairing.end()
 	v.disk.end()
 	v.storage.end()
 	v.shipping.end()
 	v.route.end()
 	v.tell()
+	if returns && source != nil {
+		v.shipping.finish(source)
+	}
 }
 
 // ensureDisk opens the local copy if it is time to; it reports whether it is open.

@@ -19,17 +19,22 @@ import (
 func (v *VM) upgrade() {
 	p, m := &v.pairing, v.disk.mirror
 	_, known := v.partner.reported() // else it has yet to learn of the level, and would not keep the memory
-	switch at := max(p.upgradeAt, p.balks.restTo); {
+	switch {
 	case p.primary.Checkpoints():
 		v.attachMemory()
-	case v.cfg.Off:
+	case v.cfg.Off || v.instance.leaving:
 		p.primary.CancelUpgrade(v.now(), v.instance.gen, v.out())
-	case p.primary.Upgrading() || !known || m.Local() != mirror.InSync:
-	case v.now() < at:
-		v.lookAgain(at)
+	case p.primary.Upgrading() || !known || m.Local() != mirror.InSync || p.rests():
 	default:
 		p.upgrade(v.instance.gen)
 	}
+}
+
+// rests reports whether it is too early for another first copy beside the barriers.
+func (p *pairing) rests() bool {
+	at := max(p.upgradeAt, p.balks.restTo)
+	p.lookAgain(at)
+	return p.now() < at
 }
 
 // upgrade begins the first copy beside the barriers.

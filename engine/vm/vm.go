@@ -15,6 +15,7 @@ type VM struct {
 	partner  partner
 	proposal proposal
 	wish     wish
+	move     move
 	probe    probe
 	check    writeCheck
 	instance instance
@@ -48,6 +49,7 @@ func New(id model.VMID, node Node, set *Settings) *VM {
 	v.partner = partner{common: c, tellAt: node.Now()}
 	v.proposal = proposal{common: c, againAt: model.Never}
 	v.wish = wish{common: c, partner: &v.partner}
+	v.move = move{common: c}
 	v.probe = probe{common: c}
 	v.check = writeCheck{disk: &v.disk}
 	v.instance = instance{common: c, silentSince: model.Never}
@@ -191,6 +193,9 @@ func (v *VM) Reconcile() (keeps bool) {
 		return false
 	}
 	v.reviewRecord()
+	if v.isPrimary() {
+		v.reviewLive()
+	}
 	v.endWish()
 	if v.isPrimary() {
 		v.sayStays()

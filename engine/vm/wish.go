@@ -9,6 +9,7 @@ type wish struct {
 	partner *partner
 
 	kind  model.OrderKind // 0: there is none
+	move  model.Move      // of OrderMigrate
 	until model.Time      // when it is given up, unless it has begun
 }
 
@@ -16,6 +17,12 @@ func (w *wish) is(kind model.OrderKind) bool { return w.kind == kind }
 
 // make begins a wish.
 func (w *wish) make(kind model.OrderKind, until model.Time) { w.kind, w.until = kind, until }
+
+// choose notes in which way the VM is to move.
+func (w *wish) choose(how model.Move) { w.move = how }
+
+// way returns that, or MoveDefault if no move is wished for.
+func (w *wish) way() model.Move { return w.move }
 
 // granted says that the wish has come true.
 func (w *wish) granted() { w.end(Obstacle{}) }
@@ -32,7 +39,7 @@ func (w *wish) denied(in Obstacle) {
 }
 
 func (w *wish) end(in Obstacle) {
-	w.kind, w.until = 0, 0
+	w.kind, w.move, w.until = 0, 0, 0
 	w.node.Answer(w.id, in)
 }
 

@@ -33,7 +33,7 @@ func (p *parser) when(n Note) error {
 		return err
 	}
 	stage := Stage(i + 1)
-	if level := p.s.VMs[s.vm].Level; stage.FTOnly() && level != LevelFT {
+	if level := p.s.VMs[s.vm].Level; stage.FTOnly() && level != LevelFT && p.s.VMs[s.vm].Moves != faults.MoveLive {
 		return p.c.Problem(t, fmt.Sprintf("found stage %s of %q, whose level is %s", stage, vm, level), "a stage that this level has: only ft takes checkpoints", "")
 	}
 	trigger := Trigger{Kind: TriggerWhen, VM: vm, Stage: stage, Nth: 1}
@@ -123,6 +123,8 @@ func (p *parser) sensible(t lex.Token, a Action, mentions []faults.Mention) erro
 		return p.c.Problem(t, "found disk-error read of a member's own disk, which a daemon reads only when it begins", "disk-error with write, or kill-daemon", "")
 	case f.Kind == faults.SetLevel && p.s.VMs[p.names[f.VM].vm].Service == ServiceRegisters:
 		return p.c.Problem(t, fmt.Sprintf("found set-level of %s, whose service is registers", f.VM), "a VM with service log or bank: registers live in memory, which only ft keeps", "")
+	case f.Move != faults.MoveAbsent && p.s.VMs[p.names[f.VM].vm].Moves == faults.MoveAbsent:
+		return p.c.Problem(t, fmt.Sprintf("found migrate %s of %q, whose moves destroy its guest", f.Move, f.VM), "a VM that was declared with moves", "")
 	case f.Kind == faults.JoinHost && f.Member.Kind != faults.RoleName, f.Kind == faults.LeaveHost && f.Member.Several():
 		return p.c.Problem(t, fmt.Sprintf("found %s of %s", f.Kind, f.Member), "one host by its name", "")
 	case (f.Kind == faults.JoinWitness || f.Kind == faults.LeaveWitness) && p.s.Witness.Name == "":

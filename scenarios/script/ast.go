@@ -87,6 +87,8 @@ type VM struct {
 	Memory int
 	// Dirties is how much of its memory the guest changes in a second, in KiB; 0: next to nothing. It needs Memory.
 	Dirties int
+	// Moves is how planned moves treat its guest below level ft. Without one they destroy it.
+	Moves faults.Move
 	// Later: it is not there, and needs not be, before order-vm. Such a VM has no clients.
 	Later bool
 	Note  Note

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"holdfast/faults"
 	"holdfast/faults/lex"
 )
 
@@ -143,6 +144,9 @@ func formatVM(vm VM, withSecond bool) string {
 	s += formatMemory(vm.Memory)
 	if vm.Dirties != 0 {
 		s += fmt.Sprintf(" dirties %dKiB/s", vm.Dirties)
+	}
+	if vm.Moves != faults.MoveAbsent {
+		s += " moves " + vm.Moves.String()
 	}
 	if vm.Later {
 		s += " later"

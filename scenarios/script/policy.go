@@ -3,6 +3,8 @@ package script
 import (
 	"fmt"
 	"slices"
+
+	"holdfast/faults"
 )
 
 // memory takes "memory N MiB", or nothing.
@@ -34,6 +36,11 @@ func (p *parser) demand(index int, allowed ...string) (err error) {
 		}
 	} else {
 		allowed = append(allowed, "dirties")
+	}
+	if !p.c.Accept("moves") {
+		allowed = append(allowed, "moves")
+	} else if vm.Moves, err = faults.ParseMove(p.c); err != nil {
+		return err
 	}
 	if vm.Later = p.c.Accept("later"); !vm.Later {
 		allowed = append(allowed, "later")

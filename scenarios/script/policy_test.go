@@ -8,6 +8,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
+
+	"holdfast/faults"
 )
 
 // drawPolicies gives the hosts and VMs of a script what policies are about.
@@ -21,6 +23,7 @@ func drawPolicies(t *rapid.T, s *Script) {
 		if v.Memory = rapid.SampledFrom([]int{0, 1, MaxMemory}).Draw(t, "memory"); v.Memory != 0 {
 			v.Dirties = rapid.SampledFrom([]int{0, 1, 204_800}).Draw(t, "dirties")
 		}
+		v.Moves = rapid.SampledFrom([]faults.Move{faults.MoveAbsent, faults.MoveLive, faults.MoveShutdown}).Draw(t, "moves")
 		if rapid.Bool().Draw(t, "auto") {
 			v.Home, v.Second = "", ""
 		}
@@ -52,7 +55,7 @@ func TestPolicyErrors(t *testing.T) {
 		{"memory without a unit", "scenario s\nhost a memory 4096", `f:2:19: found the end of the line, expected "MiB"`},
 		{"no memory", "scenario s\nhost a memory 0 MiB", `f:2:15: found "0", expected an amount of memory from 1 to 1048576`},
 		{"misspelt site", "scenario s\nhost a sit north", `f:2:8: found "sit", expected spare, site, memory or the end of the line; did you mean "site"?`},
-		{"auto with a second", pool + "vm x level ft service log on auto second b", `f:8:35: found "second", expected memory, later or the end of the line`},
+		{"auto with a second", pool + "vm x level ft service log on auto second b", `f:8:35: found "second", expected memory, moves, later or the end of the line`},
 		{"clients later", pool + "vm x level ft service log on auto later\nclients x", `f:9:9: found clients of "x", which comes later, expected a VM that is there from the beginning`},
 		{"unknown policy", two + "policy appart db x", `f:9:8: found "appart", expected a policy: apart, apart-homes, site-other or site-same; did you mean "apart"?`},
 		{"policy about nothing", two + "policy site-other", `f:9:18: found the end of the line, expected a VM declared above`},

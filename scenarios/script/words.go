@@ -56,7 +56,7 @@ const (
 // Stage is a point that a VM passes in its life, or in the life of an epoch, a resync or a write.
 type Stage uint8
 
-// The stages. Those from StageEpochStarted to StageReleased, and StageMemoryHalfway, exist for level ft only.
+// The stages. Those from StageEpochStarted to StageReleased, and StageMemoryHalfway, exist for level ft and live migrations only.
 const (
 	StageEpochStarted Stage = iota + 1
 	StageCapturing
@@ -308,6 +308,7 @@ var (
 		{"clone", "a second machine has a member's key, and is refused"},
 		{"diverged", "a copy has writes of another history, and is kept"},
 		{"discarded", "an operator discarded it"},
+		{"migrating", "a planned move begins to copy a guest's memory, or to shut it down"},
 	}
 	policyWords = []word{
 		{"apart", "no host runs two of the VMs; a failover may break it, and the pool restores it"},

@@ -25,6 +25,10 @@ func browserMayGive(r *v1.DoRequest) bool {
 	switch order := r.Order.(type) {
 	case *v1.DoRequest_Protect:
 		return order.Protect.GetConfig() == ""
+	case *v1.DoRequest_CreateVm, *v1.DoRequest_ChangeDisc, *v1.DoRequest_Reboot: // a host opens their path only if it is an ISO image
+		return true
+	case *v1.DoRequest_PowerDown:
+		return true
 	case *v1.DoRequest_AddRecovery:
 		return order.AddRecovery.GetBridges() == nil
 	case *v1.DoRequest_ProtectGuest, *v1.DoRequest_Start, *v1.DoRequest_Stop, *v1.DoRequest_Migrate, *v1.DoRequest_MoveCopy, *v1.DoRequest_Grow,

@@ -32,17 +32,19 @@ var maxBytes = byField(map[int]string{
 		Grow.disk HaltRequest.vm HaltRequest.stage HistoryRequest.vm Import.vm Import.level ImportDisk.name InviteRequest.role
 		InviteRequest.name InviteUserRequest.user InviteUserRequest.role KeepCopy.vm Migrate.vm MoveCopy.vm NewDisk.name Place.vm
 		Place.level PoolSettings.customized Protect.vm Protect.level ProtectGuest.vm ProtectGuest.level RemoveUserRequest.user
-		Restore.vm Set.policy Set.checkpoint_method`,
+		Restore.vm Set.policy Set.checkpoint_method
+		ChangeDisc.vm CreateVM.vm CreateVM.level CreateVM.os CreateVM.bridges Reboot.vm`,
 
 	// Paths, secrets and other lines.
-	4 << 10: `Apply.file_name Configure.add_nics DoRequest.order_id Import.folder LogInRequest.secret NewDisk.device
+	4 << 10: `Apply.file_name ChangeDisc.iso CreateVM.iso Configure.add_nics DoRequest.order_id Import.folder LogInRequest.secret NewDisk.device
 		PollRequest.revision RedeemRequest.secret`,
 
 	// Settings, and whatever may have the name of a member: earlier releases accepted any that the pool's log could store.
-	32 << 10: `PoolSettings.values
+	32 << 10: `PoolSettings.values CreateVM.on CreateVM.second
 		AboutMember.member AddRecovery.on DiscardCopy.on DoRequest.confirm EventsRequest.about EventsRequest.after ForceStart.on
 		Import.second KeepCopy.on Migrate.to MoveCopy.from MoveCopy.to Mute.name PollRequest.after Protect.second ProtectGuest.on
-		ProtectGuest.second Set.name SupportRequest.member WaitRequest.after`,
+		ProtectGuest.second Set.name SupportRequest.member WaitRequest.after
+		PowerDown.except`,
 
 	// Files. They are parsed outside the loop, which gets only what the pool's log could store.
 	256 << 10: `Apply.file Configure.config Import.config Protect.config Restore.manifest`,

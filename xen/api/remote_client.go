@@ -96,6 +96,9 @@ func (f *failover) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.URL.Path == rpc.AccessRedeemProcedure {
 		return f.redeem(r)
 	}
+	if IsGuestConsole(r.URL.Path) { // the last one may have ended because its member has failed, or has lost quorum
+		f.chosen.Store(nil)
+	}
 	response, err := f.attempt(r)
 	failed := err != nil && !errors.Is(err, ErrUnreachable) || err == nil && response.StatusCode == http.StatusServiceUnavailable
 	if !failed || r.Context().Err() != nil || r.GetBody == nil || !slices.Contains(repeatable, r.URL.Path) {
@@ -147,7 +150,9 @@ func (f *failover) attempt(r *http.Request) (*http.Response, error) {
 	if address == nil {
 		chosen, err := f.choose(r.Context())
 		if err != nil {
-			_ = r.Body.Close()
+			if r.Body != nil {
+				_ = r.Body.Close()
+			}
 			return nil, err
 		}
 		address = &chosen

@@ -23,6 +23,8 @@ var leastRole = map[string]Role{
 	rpc.PoolGoOnProcedure:   Admin,
 	downloadPath:            Admin,
 	uploadPath:              Admin,
+	screenPath:              Operator,
+	serialPath:              Operator,
 
 	rpc.DiagnosticsDoctorProcedure:  Viewer,
 	rpc.DiagnosticsSupportProcedure: Admin,
@@ -71,6 +73,9 @@ func Handler(member Member) http.Handler {
 	}
 	if transferer, can := member.(Transferer); can {
 		handleTransfers(mux, transferer)
+	}
+	if server, can := member.(GuestConsoleServer); can {
+		handleGuestConsoles(mux, server)
 	}
 	auditor, _ := member.(Auditor)
 	return authorize(mux, auditor)

@@ -13,7 +13,7 @@ import (
 // The requests that guests with Xen's drivers know.
 const (
 	suspend  = "suspend"
-	reboot   = "reboot"
+	Reboot   = "reboot"
 	PowerOff = "poweroff"
 )
 
@@ -33,7 +33,7 @@ func Ask(ctx context.Context, store *xenstore.Store, d hypercall.Domain, request
 			break
 		}
 	}
-	if request == suspend && (value == PowerOff || value == reboot) {
+	if request == suspend && (value == PowerOff || value == Reboot) {
 		return fmt.Errorf("domain %d: %w: it has not acknowledged the request %q yet", d, hypervisor.ErrStands, value)
 	}
 	return store.Write(path, request)

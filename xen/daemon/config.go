@@ -47,8 +47,13 @@ type Config struct {
 	// Reset resets this host at once, as for a drill. If it returns, it must not have waited for the daemon's end. The next daemon
 	// needs another Boot. nil: drills of this host are refused.
 	Reset func() error
+	// PowerOff has this host shut down and power off, and must not wait for that. The next daemon needs another Boot. nil: a power-down
+	// of the pool leaves this host on.
+	PowerOff func() error
 	// Disks are how this host keeps the disks of VMs.
 	Disks Disks
+	// Backups are the destinations of this host's scheduled backups.
+	Backups member.Destinations
 	// ListenDisk opens the socket at a path in Disks.Sockets on which a guest's disk is served; nil: a Unix socket.
 	ListenDisk func(path string) (net.Listener, error)
 	// Quiet turns packet mirroring off: the other host gets no copy of what clients send to the guests on this one.

@@ -40,9 +40,11 @@ func Run(ctx context.Context, cfg Config) error {
 	go d.status.Run()
 	go d.manager.ContinueChoices()
 	go d.rpo.Run()
+	go d.backups.Run()
 	d.notifier.Start()
 	d.remote.Start(d.node.Context())
 	go d.upgrade.Run()
+	go d.power.Run()
 	go d.history.Run()
 	if cfg.Started != nil {
 		cfg.Started(d)

@@ -77,7 +77,7 @@ func testUnsupportedGuestsAreRefused(t *testing.T) {
 	}
 	refused("db", "disk = [ 'drbd:ledger,xvda,w' ]", `xvda of db: the script block-drbd provides it from "ledger", and Holdfast needs the device itself`)
 	refused("db", "disk = [ 'images/dns.img,raw,xvda,rw' ]", "Specify the full path")
-	refused("db", "vif = [ 'script=vif-openvswitch,bridge=sw0.30' ]", "Open vSwitch, which Holdfast does not support yet. Use a Linux bridge")
+	refused("db", "vif = [ 'script=vif-openvswitch,bridge=sw0,vlan=30' ]", "which the script vif-openvswitch ignores. Write bridge=NAME.TAG")
 	refused("db", "vif = [ 'script=vif-route' ]", "is routed")
 	refused("db", "disk = '/dev/vg/db,raw,xvda,rw'", "line 2: xl ignores disk unless it is a list")
 

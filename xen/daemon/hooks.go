@@ -22,6 +22,8 @@ type Hooks struct {
 	Stream func(net.Conn) net.Conn
 	// Clock turns the time since the daemon started into what the engine's clock shows, which must never go back.
 	Clock func(uptime model.Time) model.Time
+	// Immovable reports in the loop whether a guest is to be treated as one that cannot migrate live, whatever its configuration.
+	Immovable func(vm string) bool
 	// DialOut opens the connections for notifications, in place of the system's network.
 	DialOut func(ctx context.Context, network, address string) (net.Conn, error)
 }

@@ -1,6 +1,10 @@
 package daemon
 
 import (
+	"context"
+
+	"connectrpc.com/connect"
+
 	"holdfast/xen/api"
 	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
 	"holdfast/xen/internal/observe/notify"
@@ -15,6 +19,11 @@ type operators struct {
 
 // Services implements api.ServiceProvider.
 func (o operators) Services() []api.Service { return o.parts.services() }
+
+// ServeGuestConsole implements api.GuestConsoleServer.
+func (o operators) ServeGuestConsole(ctx context.Context, giver api.Giver, vm string, c api.GuestConsole) (*api.GuestStream, *connect.Error) {
+	return o.parts.consoles.ServeGuestConsole(ctx, giver, vm, c)
+}
 
 func (p *parts) services() []api.Service {
 	return []api.Service{

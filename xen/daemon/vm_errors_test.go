@@ -150,6 +150,28 @@ func TestPlugThatFailsOnce(t *testing.T) {
 	}
 }
 
+// TestPlugThatWasBypassed: the VM is resynced each time, and keeps running, because its plug could be put back.
+func TestPlugThatWasBypassed(t *testing.T) {
+	t.Parallel()
+	for _, level := range []string{"ha", "ft"} {
+		daemontest.RunVirtual(t, level, func(t *testing.T) {
+			p := daemontest.Start(t)
+			p.A.Protect("db", level)
+			guest := p.A.Host.Guest("db")
+			for range 2 {
+				awaitRedundant(p.A, "db")
+				p.A.Host.Fail(memory.Bypassing, 1)
+				require.Eventually(t, func() bool { return vmOf(p.A.Status(), "db").State != v1.VM_REDUNDANT }, time.Minute, time.Millisecond)
+			}
+			require.Contains(t, awaitEventText(t, p.A, "plug-failed"), "output may have left early")
+			awaitRedundant(p.A, "db")
+			answers(t, p, "db")
+			require.Same(t, guest, p.A.Host.Guest("db"))
+			require.Empty(t, p.Network.Complaints())
+		})
+	}
+}
+
 // TestPlugThatStaysBroken: the guest is ended, and goes on at its other host with all that it has told its clients.
 func TestPlugThatStaysBroken(t *testing.T) { daemontest.Virtual(t, testPlugThatStaysBroken) }
 

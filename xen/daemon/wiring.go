@@ -6,8 +6,10 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"path/filepath"
+	"time"
 
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
@@ -24,8 +26,11 @@ import (
 	"holdfast/xen/internal/observe/status"
 	"holdfast/xen/internal/observe/watch"
 	"holdfast/xen/internal/ops/drill"
+	"holdfast/xen/internal/ops/guestconsole"
 	"holdfast/xen/internal/ops/manage"
+	"holdfast/xen/internal/ops/power"
 	"holdfast/xen/internal/ops/upgrade"
+	"holdfast/xen/internal/pool/backup"
 	"holdfast/xen/internal/pool/cluster"
 	"holdfast/xen/internal/pool/copies"
 	"holdfast/xen/internal/pool/inventory"
@@ -60,15 +65,18 @@ type parts struct {
 	copies      *copies.Keeper
 	placement   *placement.Controller
 	rpo         *rpo.Tracker
+	backups     *backup.Scheduler
 	status      *status.Reporter
 	notifier    *notify.Notifier
 	upgrade     *upgrade.Coordinator
 	drill       *drill.Runner
+	power       *power.Controller
 	manager     *manage.Manager
 	remote      *remote.Server
 	diagnostics diagnostics
 	history     *history.Recorder
 	watch       *watch.Service
+	consoles    *guestconsole.Service
 
 	// links are the cluster's. Guests and volumes exist before it, because it calls them as soon as it listens.
 	links struct{ *link.Net }
@@ -146,9 +154,10 @@ func (p *parts) openGuests(cfg *Config) {
 		Node: p.node, Events: p.events, Metrics: p.metrics, Breakpoints: &p.breakpoints, Links: &p.links,
 		Hypervisor: cfg.Hypervisor, Toolstack: bridges.Toolstack(), Network: bridges.Network(guestnet.Of(cfg.Hypervisor)), Volumes: p.volumes,
 		Shared: p.shared, Budget: p.budget, DirtyPoll: cfg.DirtyPoll, PacketMirroring: !cfg.Quiet, RecoveryTestTime: cfg.RecoveryTestTime,
-		PeerGuestEnded: func(c *pool.Config) bool { return p.inventory.PeerGuestEnded(c) },
-		ShortOfMemory:  func() bool { return p.inventory.ShortOfMemory() },
-		Turn:           func(ctx context.Context, vm model.VMID) <-chan struct{} { return p.placement.Turn(ctx, vm) },
+		PeerGuestEnded:  func(c *pool.Config) bool { return p.inventory.PeerGuestEnded(c) },
+		ShortOfMemory:   func() bool { return p.inventory.ShortOfMemory() },
+		ShutdownTimeout: func(vm model.VMID) time.Duration { return p.placement.ShutdownTimeout(vm) },
+		Turn:            func(ctx context.Context, vm model.VMID) <-chan struct{} { return p.placement.Turn(ctx, vm) },
 	})
 }
 
@@ -178,15 +187,23 @@ func (p *parts) openCluster(cfg *Config) (err error) {
 func (p *parts) openManagement(cfg *Config) {
 	p.inventory = inventory.New(inventory.Config{
 		Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Volumes: p.volumes,
-		Shared: p.shared, Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor, Screener: p.can.Screener,
+		Shared: p.shared, Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor, Screener: p.can.Screener, CPUMeter: p.can.CPUMeter,
+		Immovable: cfg.Hooks.Immovable,
 	})
 	p.copies = copies.New(copies.Config{Node: p.node, Cluster: p.cluster, Guests: p.guests})
 	p.rpo = rpo.New(rpo.Config{Node: p.node, Cluster: p.cluster, State: cfg.State})
 	p.placement = placement.New(placement.Config{Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Inventory: p.inventory})
+	p.backups = backup.New(backup.Config{
+		Node: p.node, Events: p.events, Metrics: p.metrics, Cluster: p.cluster, Placement: p.placement, Pool: cfg.Pool, Destinations: cfg.Backups,
+		Write: func(ctx context.Context, vm string, to io.Writer, progress func(uint32)) (time.Time, error) {
+			return p.manager.WriteBackup(ctx, vm, to, progress)
+		},
+	})
 	p.status = status.New(status.Config{
 		Node: p.node, Events: p.events, Metrics: p.metrics, Guests: p.guests, Cluster: p.cluster, Shared: p.shared,
 		Inventory: p.inventory, Placement: p.placement, RPO: p.rpo, Pool: cfg.Pool, Version: cfg.Version, Witness: cfg.Hypervisor == nil,
-		LastDrill: func() *v1.Drill { return p.drill.Last() },
+		LastDrill: func() *v1.Drill { return p.drill.Last() }, Backups: p.backups,
+		PowerDown: func(s *v1.StatusResponse) { p.power.Describe(s) },
 	})
 	p.notifier = notify.New(notify.Config{
 		Checks: func(ctx context.Context) []string { return p.diagnostics.Findings(ctx) },
@@ -194,11 +211,12 @@ func (p *parts) openManagement(cfg *Config) {
 	})
 	p.openDisruptions(cfg)
 	p.manager = manage.New(manage.Config{
-		Upgrade: p.upgrade, Drill: p.drill, Copies: p.copies, Lister: p.can.Lister,
+		Upgrade: p.upgrade, Drill: p.drill, Copies: p.copies, Lister: p.can.Lister, Power: p.power, Pool: cfg.Pool,
 		Node: p.node, Events: p.events, Metrics: p.metrics, Breakpoints: &p.breakpoints, Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor,
 		Volumes: p.volumes, Guests: p.guests, Cluster: p.cluster, Inventory: p.inventory, Status: p.status, Boot: cfg.Boot,
 		Placement: p.placement, Shared: p.shared, GuestConfigs: guestconfig.Folder(cfg.GuestConfigs),
 	})
+	p.consoles = guestconsole.New(guestconsole.Config{Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Consoles: p.can.Consoles})
 	audit.Start(audit.Config{Node: p.node, Events: p.events, Cluster: p.cluster})
 	p.history = history.New(history.Config{Node: p.node, Cluster: p.cluster, Status: p.status})
 	p.watch = watch.New(watch.Config{
@@ -210,6 +228,10 @@ func (p *parts) openDisruptions(cfg *Config) {
 	p.upgrade = upgrade.New(upgrade.Config{
 		Node: p.node, Events: p.events, Cluster: p.cluster, Inventory: p.inventory, Status: p.status,
 		Version: cfg.Version, Boot: cfg.Boot, Installed: cfg.Installed, Restart: cfg.Restart,
+	})
+	p.power = power.New(power.Config{
+		Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Inventory: p.inventory, Placement: p.placement,
+		Boot: cfg.Boot, PowerOff: cfg.PowerOff,
 	})
 	p.drill = drill.New(drill.Config{
 		Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Upgrade: p.upgrade, Inventory: p.inventory,

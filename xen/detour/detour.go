@@ -8,6 +8,8 @@
 //
 // The card's own bridge passes frames as the guest sent them, tagged or not. Where the guests' bridge filters VLANs, the far end of the tunnel is a member
 // of the card's VLANs in its place.
+//
+// On Open vSwitch the card's port is suspended meanwhile, and the far end is a port with the same tag or trunks.
 package detour
 
 import (
@@ -17,6 +19,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
+	"holdfast/xen/internal/base/openvswitch"
 	"holdfast/xen/internal/vlan"
 	"holdfast/xen/netdev"
 	"holdfast/xen/tunnel"
@@ -30,14 +33,22 @@ func own(card string) (bridge, tunnel string) {
 }
 
 // Home returns the device of which a card is a port, and the card's VLANs if that filters them. For a card that is led elsewhere it returns those to which
-// it will come back. The device is nil if there is none.
+// it will come back. The device is nil if there is none. For Open vSwitch it is the bridge's own device, without VLANs.
 func Home(card string) (bridge netlink.Link, vlans vlan.Set, err error) {
 	link, err := netlink.LinkByName(card)
-	if err != nil || link.Attrs().MasterIndex == 0 {
+	if err != nil {
 		return nil, nil, err
+	}
+	if link.Attrs().MasterIndex == 0 {
+		bridge, _ = switchOf(link) // it may be suspended; a routed card does not need the switch to answer
+		return bridge, nil, nil
 	}
 	if bridge, err = netlink.LinkByIndex(link.Attrs().MasterIndex); err != nil {
 		return nil, nil, err
+	}
+	if bridge.Type() == "openvswitch" {
+		bridge, err = switchOf(link)
+		return bridge, nil, err
 	}
 	if name, _ := own(card); bridge.Attrs().Name == name {
 		return remembered(bridge)
@@ -110,6 +121,9 @@ func lead(card string, t tunnel.Tunnel) error {
 		return err
 	}
 	link, err := netlink.LinkByName(card)
+	if err == nil && !netdev.IsLinuxBridge(home) && link.Attrs().MasterIndex != detour.Attrs().Index {
+		err = openvswitch.Suspend(link.Attrs().Name)
+	}
 	if err != nil {
 		return err
 	}
@@ -144,6 +158,12 @@ func back(card string, detour netlink.Link) error {
 		link, err := netlink.LinkByName(name)
 		if err != nil {
 			continue // the guest has no such card
+		}
+		if !netdev.IsLinuxBridge(bridge) {
+			if err := resume(link, detour); err != nil {
+				return err
+			}
+			continue
 		}
 		if link.Attrs().MasterIndex == detour.Attrs().Index {
 			if err := netlink.LinkSetMaster(link, bridge); err != nil {
@@ -198,8 +218,11 @@ func Carry(bridge string, t tunnel.Tunnel) error { return CarryOn(Network{Bridge
 func CarryOn(n Network, t tunnel.Tunnel) error {
 	var end netlink.Link
 	bridge, err := netlink.LinkByName(n.Bridge)
-	if err == nil {
+	switch {
+	case netdev.IsLinuxBridge(bridge):
 		end, _, err = t.Open(carried(t.Number), bridge)
+	case err == nil || errors.As(err, &netlink.LinkNotFoundError{}):
+		err = carryOnSwitch(n.Bridge, t)
 	}
 	if err == nil && len(n.VLANs) > 0 && netdev.FiltersVLANs(bridge) {
 		if err = netdev.SetVLANs(end, n.VLANs); err != nil {
@@ -213,4 +236,15 @@ func CarryOn(n Network, t tunnel.Tunnel) error {
 }
 
 // Drop ends Carry.
-func Drop(number uint32) error { return remove(carried(number)) }
+func Drop(number uint32) error {
+	name := carried(number)
+	end, err := netlink.LinkByName(name)
+	if err != nil {
+		return nil // nothing is carried
+	}
+	master, _ := netlink.LinkByIndex(end.Attrs().MasterIndex)
+	if err := netlink.LinkDel(end); err != nil || netdev.IsLinuxBridge(master) {
+		return err
+	}
+	return openvswitch.Forget(name)
+}

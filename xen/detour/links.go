@@ -8,12 +8,15 @@ import (
 
 	"github.com/vishvananda/netlink/nl"
 	"golang.org/x/sys/unix"
+
+	"holdfast/xen/netdev"
 )
 
 // Links knows whether the networks of a host's bridges work. The list of devices is long on a host with many guests, so it is read only after
 // the kernel said that something changed.
 type Links struct {
-	news *nl.NetlinkSocket // nil: the kernel cannot be listened to
+	news     *nl.NetlinkSocket // nil: the kernel cannot be listened to
+	switches switchCache
 
 	mu      sync.Mutex
 	all     topology
@@ -108,10 +111,15 @@ func (l *Links) Reach(networks []Network) (works bool, err error) {
 	}
 	works = true
 	for _, n := range networks {
-		if bridge := t.byName[n.Bridge]; bridge == nil {
-			err = errors.Join(err, fmt.Errorf("there is no bridge %s", n.Bridge))
-		} else {
+		if bridge := t.byName[n.Bridge]; netdev.IsLinuxBridge(bridge) {
 			works = works && t.works(bridge, n.VLANs)
+			continue
+		}
+		config, unread := l.switches.get()
+		if network, found := config.Network(n.Bridge); found {
+			works = works && t.switchWorks(&config, network)
+		} else {
+			err = errors.Join(err, fmt.Errorf("there is no bridge %s", n.Bridge), unread)
 		}
 	}
 	return works, err

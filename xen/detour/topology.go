@@ -12,6 +12,7 @@ import (
 
 // Network is what a guest's card is connected to.
 type Network struct {
+	// Bridge is a Linux bridge, or one of Open vSwitch with the card's VLANs in xl's notation, such as br0.30.
 	Bridge string
 	// VLANs are those of the card if the bridge filters VLANs; none: the bridge's default.
 	VLANs vlan.Set

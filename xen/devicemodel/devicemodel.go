@@ -2,6 +2,7 @@
 //
 //	Open ──► Begin ──► Stop ──► Save ──► GoOn ──► Stop … End    of a guest that runs
 //	     ──► Load                                               where QEMU was started to wait for a state
+//	OpenScreen                                                 a VNC connection, whose input waits from Stop to GoOn
 //
 // Each of QEMU's sockets serves one client at a time. Open keeps the one that only xentop would use, and so stays out of the toolstack's way.
 package devicemodel
@@ -47,6 +48,7 @@ type Model struct {
 
 	timeout time.Duration // for one command
 	stopped bool          // QEMU has not confirmed a GoOn since the last Stop, so that Stop's save may still be to come
+	resumed chan struct{} // is closed when input may reach QEMU again; nil: it may. See checkpointed
 }
 
 // Open connects with a domain's device model.
@@ -73,6 +75,7 @@ func failed(d hypercall.Domain, what string, err error) error {
 
 // Close ends the connection. The device model goes on as it is.
 func (m *Model) Close() error {
+	m.unregister()
 	failures := []error{m.client.Close()}
 	for _, f := range []*os.File{m.state, m.sink} {
 		if f != nil {
@@ -122,6 +125,7 @@ func (m *Model) Stop() error {
 		}
 	}
 	m.stopped = true
+	m.holdInput()
 	if _, err := m.sink.Seek(0, io.SeekStart); err != nil {
 		return err
 	}
@@ -157,6 +161,7 @@ func (m *Model) Save() ([]byte, error) {
 
 // GoOn lets the devices go on.
 func (m *Model) GoOn() error {
+	defer m.releaseInput()
 	if m.saving != nil {
 		m.saving.Forget() // nobody may have waited for it
 	}
@@ -171,6 +176,7 @@ func (m *Model) GoOn() error {
 
 // prepare gives QEMU the file that its state goes to. QEMU wants one that can be written only.
 func (m *Model) prepare() (err error) {
+	m.register()
 	if m.state, err = memory(); err != nil {
 		return err
 	}

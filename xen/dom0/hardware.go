@@ -153,6 +153,11 @@ func (d *domain) inspectPort(nic *hypervisor.AttachedNIC) error {
 	if err != nil {
 		return err
 	}
+	if bridge != nil && !netdev.IsLinuxBridge(bridge) {
+		if is, err := inspectSwitchPort(nic, names[0]); is || err != nil {
+			return err
+		}
+	}
 	if nic.Unsupported = notLinuxBridge(bridge); nic.Unsupported != "" {
 		return nil
 	}

@@ -48,7 +48,7 @@ func (h *Dom0) Machine(ctx context.Context) (hypervisor.Machine, error) {
 func describe(said map[string]string, settings string) hypervisor.Machine {
 	return hypervisor.Machine{
 		Release: hypervisor.Release{Xen: said["xen_version"], Processor: said["hw_caps"]}, Memory: mebibytes(said["total_memory"]), Free: mebibytes(said["free_memory"]),
-		Balloons: balloons(settings, said["xen_commandline"]),
+		Balloons: balloons(settings, said["xen_commandline"]), CPUs: uint32(number(said["nr_cpus"])),
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 // said is a part of what "xl info" prints.
 const said = `host                   : a
 release                : 6.1.0-28-amd64
+nr_cpus                : 24
 free_memory            : 2901
 xen_version            : 4.17.5
 xen_commandline        : placeholder dom0_mem=1024M,max:1024M ucode=scan
@@ -23,6 +24,7 @@ func TestDescribe(t *testing.T) {
 	m := describe(toolstack.ParseInfo(said), "")
 	require.Equal(t, "4.17.5", m.Xen)
 	require.Equal(t, uint64(2901<<20), m.Free)
+	require.Equal(t, uint32(24), m.CPUs)
 	require.False(t, m.Balloons, "dom0_mem fixes dom0's memory")
 }
 

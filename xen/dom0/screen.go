@@ -50,8 +50,10 @@ func screenNIC(nic xlcfg.NIC, bridge netlink.Link, k kernel) error {
 	switch {
 	case nic.Name != "" && k.before(alternativeNames):
 		return fmt.Errorf("has a vifname, for which dom0 needs Linux %v or later, and it has %v. Remove vifname, or upgrade the kernel", alternativeNames, k)
+	case nic.OpenVSwitch():
+		return screenSwitch(nic.Bridge)
 	case bridge == nil:
-		return fmt.Errorf("needs a Linux bridge %s, and there is no such device", nic.Bridge)
+		return fmt.Errorf("needs a Linux bridge %s, and there is no such device. For Open vSwitch, add script=vif-openvswitch", nic.Bridge)
 	case notLinuxBridge(bridge) != "":
 		return errors.New(notLinuxBridge(bridge))
 	case nic.VLAN != "" && !netdev.FiltersVLANs(bridge):
@@ -66,7 +68,7 @@ func notLinuxBridge(device netlink.Link) string {
 	case device == nil:
 		return xlcfg.NotBridged
 	case device.Type() == "openvswitch":
-		return xlcfg.OnOpenVSwitch
+		return fmt.Sprintf("is on %s, a bridge of Open vSwitch. Add script=vif-openvswitch, or make that the default in xl.conf", device.Attrs().Name)
 	case device.Type() != "bridge":
 		return fmt.Sprintf("is on %s, which is not a Linux bridge. Use one", device.Attrs().Name)
 	}

@@ -115,6 +115,8 @@ type Machine struct {
 	// Memory is how many bytes there are for guests and for dom0; Free are those that nobody has.
 	Memory uint64 `json:"memory,omitempty"`
 	Free   uint64 `json:"free"`
+	// CPUs is how many logical processors it has; 0: not known.
+	CPUs uint32 `json:"cpus,omitempty"`
 	// Balloons says that the toolstack takes memory from dom0 when a guest needs it. One command then waits for the other.
 	Balloons bool `json:"balloons,omitempty"`
 	// DiskRoom is how many bytes are free where copies of disks lie; nil: not known. The daemon says it, not the hypervisor.
@@ -136,6 +138,7 @@ type Role string
 const (
 	Launching Role = "launching" // it is being made, and has never run
 	Instance  Role = "instance"  // it runs the VM, or did
+	Rebooting Role = "rebooting" // it runs the VM, and was asked to shut down so that the VM boots again
 	Leaving   Role = "leaving"   // it ran the VM, and is being ended
 	Standby   Role = "twin"      // it is kept for the other home
 )

@@ -133,6 +133,35 @@ func (c *Client) Dial(ctx context.Context, address string) (net.Conn, error) {
 	return c.stream(ctx, "/dial?address="+url.QueryEscape(address))
 }
 
+// Forward carries connections from a port of the loopback interface, which it returns, to an address of Dial, until ctx ends.
+func (c *Client) Forward(ctx context.Context, address string) (port string, err error) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return "", err
+	}
+	context.AfterFunc(ctx, func() { l.Close() })
+	carry := func(near net.Conn) {
+		defer near.Close()
+		far, err := c.Dial(ctx, address)
+		if err != nil {
+			return // the client reports the closed connection
+		}
+		defer context.AfterFunc(ctx, func() { far.Close() })()
+		go func() {
+			_, _ = io.Copy(far, near) // the end of either side ends both
+			far.Close()
+		}()
+		_, _ = io.Copy(near, far)
+	}
+	go func() {
+		for near, err := l.Accept(); err == nil; near, err = l.Accept() {
+			go carry(near)
+		}
+	}()
+	_, port, err = net.SplitHostPort(l.Addr().String())
+	return port, err
+}
+
 // Fault does a fault to the lab's network, written as in a script, and returns what it did.
 func (c *Client) Fault(ctx context.Context, text string) (string, error) {
 	body, err := c.do(ctx, http.MethodPost, "/fault", text)

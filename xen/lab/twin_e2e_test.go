@@ -33,7 +33,12 @@ func newTwinLab(t *testing.T, up ...string) twinLab {
 
 func newTwinPool(t *testing.T, up ...string) twinLab {
 	needLab(t)
-	l := newTwinLab(t, append([]string{"--witness", "--daemon", hostFiles(t)}, up...)...)
+	return newTwinPoolWith(t, hostFiles(t), up...)
+}
+
+// newTwinPoolWith gives each machine the files in a folder.
+func newTwinPoolWith(t *testing.T, files string, up ...string) twinLab {
+	l := newTwinLab(t, append([]string{"--witness", "--daemon", files}, up...)...)
 	joins := joinLine.FindAllString(l.ok("exec", "a", "holdfast init lab --management 10.77.0.1 --a1 10.77.1.1 --a2 10.77.2.1"), -1)
 	require.Len(t, joins, 2)
 	l.ok("exec", "b", joins[0]+" --management 10.77.0.2 --a1 10.77.1.2 --a2 10.77.2.2")

@@ -45,7 +45,9 @@ import (
 // HOLDFAST_LAB_LEVEL=ha spares a busy computer the copies of the guest's memory.
 func TestUpgradeOnStockHosts(t *testing.T) {
 	needLab(t)
-	client := upgradeLab(t)
+	client := stockLab(t, "upgrade", func() []string {
+		return []string{"--guest", "--package", debOf(t, "HOLDFAST_RELEASED_DEB", "0.1.0", releasedTree)}
+	})
 	for _, step := range []struct {
 		name string
 		run  func(stockPool)
@@ -62,17 +64,18 @@ func TestUpgradeOnStockHosts(t *testing.T) {
 	}
 }
 
-func upgradeLab(t *testing.T) *lab.Client {
-	config, err := lab.Default("upgrade")
+// stockLab returns the lab of a name. If none is running, it starts stock hosts and a witness, with more flags of "lab up".
+func stockLab(t *testing.T, name string, flags func() []string) *lab.Client {
+	config, err := lab.Default(name)
 	require.NoError(t, err)
 	client := lab.NewClient(config)
 	if _, err := client.Status(t.Context()); err == nil {
 		return client
 	}
-	released := debOf(t, "HOLDFAST_RELEASED_DEB", "0.1.0", releasedTree)
+	up := append([]string{"lab", "--lab", name, "up", "--stock", "--witness"}, flags()...)
 	program := filepath.Join(build(t), "holdfast")
 	t.Cleanup(func() { _, _ = client.Down(context.Background()) })
-	out, err := exec.Command(program, "lab", "--lab", "upgrade", "up", "--stock", "--witness", "--guest", "--package", released).CombinedOutput()
+	out, err := exec.Command(program, up...).CombinedOutput()
 	require.NoError(t, err, string(out))
 	return client
 }

@@ -185,7 +185,7 @@ func failOverInVLAN(t *testing.T, run func(args ...string) (string, error)) {
 
 	for edit, reason := range map[string]string{
 		"s/memory = 128/memory = 96/":   "is 96 in the configuration, and 128 in the running VM",
-		"s/vif-bridge/vif-openvswitch/": "is on Open vSwitch",
+		"s/vif-bridge/vif-openvswitch/": "is not a bridge of Open vSwitch",
 	} {
 		out, err := run("exec", "a", "sed '"+edit+"' /etc/xen/db.cfg > /tmp/db.cfg; holdfast protect db ft --from /tmp/db.cfg")
 		require.Error(t, err)

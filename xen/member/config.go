@@ -49,6 +49,8 @@ type Config struct {
 	Checkpoints Checkpoints `toml:"checkpoints,omitempty"`
 	// Peers is a pointer so that a Config stays comparable; nil: there are none.
 	Peers *Peers `toml:"peers,omitempty"`
+	// Backups is a pointer for the same reason.
+	Backups *Destinations `toml:"backups,omitempty"`
 }
 
 // API overrides how this machine serves the console and remote commands, while the pool's setting remote.enabled is on.
@@ -185,7 +187,7 @@ func (c *Config) validate() error {
 	if m := c.Checkpoints.MemoryMiB; m != 0 && (m < minCheckpointMiB || m > maxCheckpointMiB) {
 		return fmt.Errorf("checkpoints.memory-mib is %d: the valid range is %d to %d", m, minCheckpointMiB, maxCheckpointMiB)
 	}
-	return cmp.Or(c.Network.validate(), c.PeerAddresses().validate(), c.API.validate())
+	return cmp.Or(c.Network.validate(), c.PeerAddresses().validate(), c.API.validate(), c.BackupDestinations().validate())
 }
 
 func (n *Network) validate() error {

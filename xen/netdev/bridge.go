@@ -27,6 +27,12 @@ func IsUplink(port netlink.Link) bool {
 	return !bytes.Equal(a.HardwareAddr, guestPortMAC)
 }
 
+// IsLinuxBridge reports whether a device is a Linux bridge. It may be nil.
+func IsLinuxBridge(link netlink.Link) bool {
+	_, is := link.(*netlink.Bridge)
+	return is
+}
+
 // FiltersVLANs reports whether a device is a Linux bridge that keeps VLANs apart.
 func FiltersVLANs(link netlink.Link) bool {
 	bridge, is := link.(*netlink.Bridge)

@@ -40,6 +40,9 @@ func (e *Ear) stay(card netlink.Link) error {
 	if err != nil {
 		return fmt.Errorf("list the bridge ports that can reach a guest: %w", err)
 	}
+	if !slices.ContainsFunc(links, func(l netlink.Link) bool { return l.Attrs().Index == bridge && netdev.IsLinuxBridge(l) }) {
+		return nil // all bridges and VLANs of Open vSwitch have one master, so frames of other networks would reach the guest
+	}
 	// Only untagged frames are kept, and where the bridge filters VLANs those belong to the PVID of the port by which they come.
 	var ports map[int]netdev.Port
 	if slices.ContainsFunc(links, func(l netlink.Link) bool { return l.Attrs().Index == bridge && netdev.FiltersVLANs(l) }) {

@@ -61,6 +61,12 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The recovery copy of {{ $labels.vm }} is older than its target, or not complete yet. Check the link to its site. Run holdfast status {{ $labels.vm }} on a member."
+      - alert: HoldfastBackupOverdue
+        expr: max by (pool, vm) (holdfast_vm_backup_overdue) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The scheduled backup of {{ $labels.vm }} is overdue. Run holdfast status {{ $labels.vm }} on a member."
       - alert: HoldfastMemberSilent
         expr: max by (pool, member) (holdfast_member_heard) == 0 unless on (pool, member) max by (pool, member) (holdfast_member_maintenance) == 1
         for: 2m

@@ -10,6 +10,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"holdfast/xen/internal/base/openvswitch"
 	"holdfast/xen/netdev"
 )
 
@@ -55,6 +56,13 @@ func (p *Plug) announce() error {
 	bridge, err := netlink.LinkByIndex(card.Attrs().MasterIndex)
 	if err != nil {
 		return err
+	}
+	if bridge.Type() == "openvswitch" {
+		config, err := openvswitch.Read()
+		if err != nil {
+			return err
+		}
+		return config.Inject(card.Attrs().Name, announcement(p.guest))
 	}
 	socket, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0)
 	if err != nil {

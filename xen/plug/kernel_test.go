@@ -181,3 +181,22 @@ func TestKernelDowngradeAndUpgrade(t *testing.T) {
 		require.NoError(t, p.Remove())
 	})
 }
+
+func TestKernelBypassIsFoundAndEnded(t *testing.T) {
+	onWire(t, func(w *wire, p *Plug) {
+		verify := func(change string) bool {
+			spaces.Sh(t, change)
+			bypassed, err := p.Verify()
+			require.NoError(t, err)
+			return bypassed
+		}
+		require.False(t, verify("true"))
+		require.True(t, verify("tc -n hf-wire filter del dev vif7.0 ingress"))
+		require.True(t, verify("tc -n hf-wire qdisc del dev vif7.0 clsact"))
+		held := w.send()
+		require.NoError(t, p.Pass())
+		w.expect(held)
+		require.False(t, verify("ip -n hf-wire link del vif7.0"))
+		require.NoError(t, p.Remove())
+	})
+}

@@ -27,6 +27,7 @@ import (
 // Plug is the plug of one network card. Its orders may come from several goroutines.
 type Plug struct {
 	card  string           // the card's end in dom0
+	index int              // of that
 	guest net.HardwareAddr // the guest's own end
 	queue netlink.Link
 	*bell
@@ -56,7 +57,8 @@ func (p *Plug) insert() error {
 	if err != nil {
 		return err
 	}
-	if p.bell, err = newBell(guest.Attrs().Index); err != nil {
+	p.index = guest.Attrs().Index
+	if p.bell, err = newBell(p.index); err != nil {
 		return fmt.Errorf("watch for the guest's output: %w", err)
 	}
 	socket, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_ROUTE)
@@ -80,6 +82,11 @@ func (p *Plug) insert() error {
 		return err
 	}
 	p.marks = p.buffer.bands
+	return p.intercept(guest, earlier)
+}
+
+// intercept leads the guest's output into the queue. earlier says that an earlier daemon may have done so.
+func (p *Plug) intercept(guest netlink.Link, earlier bool) error {
 	entrance := ingress(guest)
 	if err := netlink.QdiscAdd(entrance); err != nil && !errors.Is(err, unix.EEXIST) {
 		return fmt.Errorf("intercept the guest's output (module sch_ingress): %w", err)
@@ -88,7 +95,7 @@ func (p *Plug) insert() error {
 		FilterAttrs: netlink.FilterAttrs{LinkIndex: guest.Attrs().Index, Parent: netlink.HANDLE_MIN_INGRESS, Priority: 1, Handle: 1, Protocol: unix.ETH_P_ALL},
 		Actions:     []netlink.Action{netlink.NewMirredAction(p.queue.Attrs().Index)},
 	}
-	err = netlink.FilterAdd(redirect)
+	err := netlink.FilterAdd(redirect)
 	if errors.Is(err, unix.EEXIST) && earlier {
 		err = nil // an earlier life led it there
 	}
@@ -99,6 +106,9 @@ func (p *Plug) insert() error {
 }
 
 // ingress is where what the guest sends enters dom0. What it is sent leaves there too, which package overhear uses.
+//
+// It must not be a qdisc of the kind "ingress". Open vSwitch deletes that from its ports whenever it starts, but it names the kind in
+// its request, so the kernel refuses to delete a clsact (netdev_linux_set_policing in its lib/netdev-linux.c).
 func ingress(guest netlink.Link) netlink.Qdisc {
 	return &netlink.Clsact{QdiscAttrs: netlink.QdiscAttrs{
 		LinkIndex: guest.Attrs().Index, Handle: netlink.MakeHandle(0xffff, 0), Parent: netlink.HANDLE_CLSACT,

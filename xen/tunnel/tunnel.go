@@ -8,6 +8,8 @@ import (
 	"os"
 
 	"github.com/vishvananda/netlink"
+
+	"holdfast/xen/netdev"
 )
 
 // Tunnel says where a tunnel leads.
@@ -26,15 +28,20 @@ const (
 )
 
 // Open returns this host's end of a tunnel, a device with a name, and whether it had to be made. It is a port of a bridge, or of none if that is nil.
+// It is left to the caller to add it to a bridge of Open vSwitch.
 // An end that leads elsewhere is replaced.
 func (t Tunnel) Open(name string, bridge netlink.Link) (end netlink.Link, made bool, err error) {
 	attributes := netlink.NewLinkAttrs()
 	attributes.Name, attributes.MTU = name, frame
 	if bridge != nil { // which takes no larger packets than the smallest of its ports
-		attributes.MasterIndex, attributes.MTU = bridge.Attrs().Index, max(frame, bridge.Attrs().MTU)
+		attributes.MTU = max(frame, bridge.Attrs().MTU)
 	}
+	if netdev.IsLinuxBridge(bridge) {
+		attributes.MasterIndex = bridge.Attrs().Index
+	}
+	onSwitch := bridge != nil && attributes.MasterIndex == 0
 	if old, err := netlink.LinkByName(name); err == nil {
-		if t.leads(old) && old.Attrs().MasterIndex == attributes.MasterIndex {
+		if t.leads(old) && (onSwitch || old.Attrs().MasterIndex == attributes.MasterIndex) {
 			return old, false, nil
 		}
 		if err := netlink.LinkDel(old); err != nil {

@@ -84,22 +84,30 @@ func parseMAC(text string) string {
 // Routed reports whether the NIC has one of Xen's scripts that connect it to no bridge.
 func (n NIC) Routed() bool { return n.hasScript("vif-route") || n.hasScript("vif-nat") }
 
+// OpenVSwitch reports whether the NIC has Xen's script that connects it to Open vSwitch.
+func (n NIC) OpenVSwitch() bool { return n.hasScript("vif-openvswitch") }
+
 func (n NIC) hasScript(name string) bool { return path.Base(n.Script) == name }
 
 // Phrases for what Holdfast cannot protect, to follow the name of a NIC.
 const (
-	OnOpenVSwitch  = "is on Open vSwitch, which Holdfast does not support yet. Use a Linux bridge, with vlan= for VLANs"
+	IgnoredVLAN    = "has vlan=, which the script vif-openvswitch ignores. Write bridge=NAME.TAG or bridge=NAME:TRUNK:TRUNK instead"
 	NotBridged     = "is routed or behind NAT, so its address cannot move to another host. Use a Linux bridge"
 	InDriverDomain = "is served by a driver domain, and Holdfast works on devices in dom0. Remove its backend"
 )
 
-// Unsupported returns one of these phrases if the NIC's options say so, or nothing.
+// OnOpenVSwitch is the phrase of releases that refused such a NIC.
+//
+// Deprecated: nothing returns it.
+const OnOpenVSwitch = "is on Open vSwitch, which Holdfast does not support yet. Use a Linux bridge, with vlan= for VLANs"
+
+// Unsupported returns one of the phrases for what Holdfast cannot protect if the NIC's options say so, or nothing.
 func (n NIC) Unsupported() string {
 	switch {
 	case !IsDom0(n.Backend):
 		return InDriverDomain
-	case n.hasScript("vif-openvswitch"):
-		return OnOpenVSwitch
+	case n.OpenVSwitch() && n.VLAN != "":
+		return IgnoredVLAN
 	case n.Routed():
 		return NotBridged
 	}

@@ -19,8 +19,9 @@ func backupCommand(t Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "backup VM FILE|-", Short: "Write an image of a VM's disks and its configuration",
 		Long: `Writes all disks of a VM as they are at one instant, as after a power failure. The VM keeps running and stays
-redundant. Run this command on the VM's host. FILE appears only when the backup is complete, and replaces an
-earlier backup of the same VM. With -, the backup goes to standard output, and all messages to standard error.`,
+redundant. This works on any member. FILE appears only when the backup is complete, and replaces an earlier
+backup of the same VM. With -, the backup goes to standard output, and all messages to standard error.
+For regular backups, give the VM a schedule: holdfast set VM backup-to=DESTINATION`,
 		Example: "  holdfast backup db /mnt/backup/db.tar\n  holdfast backup db - | zstd | ssh vault 'cat > db.tar.zst'",
 		Args:    names(2, "a VM and a file"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {

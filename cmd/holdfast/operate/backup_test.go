@@ -204,14 +204,14 @@ func TestBackupOfAStoppedVM(t *testing.T) { daemontest.Virtual(t, testBackupOfAS
 
 func testBackupOfAStoppedVM(t *testing.T) {
 	g, path := newDiskGuest(t, daemontest.Start(t), "ha"), filepath.Join(t.TempDir(), "db.tar")
-	require.Contains(t, isRefused(t, g.W, "backup", "db", path), "db is on a. Run this command there.")
+	require.Contains(t, succeeds(t, g.W, "backup", "db", path, "--dry-run"), "Would back up db")
 	require.Contains(t, isRefused(t, g.A, "backup", "db", g.image), "is not a backup")
 	require.Contains(t, succeeds(t, g.A, "backup", "db", path, "--dry-run"), "Would back up db")
 	require.NoFileExists(t, path)
 
 	g.writes(g.A, "B", 128)
 	succeeds(t, g.W, "stop", "db")
-	for _, host := range []*daemontest.Member{g.A, g.B} {
+	for _, host := range []*daemontest.Member{g.A, g.B, g.W} {
 		require.Contains(t, succeeds(t, host, "backup", "db", path, "--json"), `"DONE"`)
 		require.Equal(t, lastWritten, blocksIn(t, path))
 	}

@@ -26,7 +26,7 @@ func TestMigrationToAHostThatCannotBootGoesBack(t *testing.T) {
 		g := newDiskGuest(t, daemontest.Start(t), "ha")
 		g.writes(g.A, "B", 128)
 		cannotCreateDomains(g.B)
-		out, errs, code := holdfast(t, g.W.Socket, "migrate", "db")
+		out, errs, code := holdfast(t, g.W.Socket, "migrate", "db", "--shutdown")
 		require.Equal(t, exitUnknown, code)
 		require.Contains(t, out+errs, "failed to boot db: xl create has failed")
 		awaitGuestOn(g.A)
@@ -47,7 +47,10 @@ func TestMigrationToAHostThatCannotBootGoesBack(t *testing.T) {
 
 func TestBootFailureOutlastsTheDaemon(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
-		g := newDiskGuest(t, daemontest.Start(t), "ha")
+		p := daemontest.Start(t)
+		p.A.Hooks.Immovable = func(string) bool { return true } // only a move with a shutdown boots the guest
+		restart(p.A)
+		g := newDiskGuest(t, p, "ha")
 		cannotCreateDomains(g.B)
 		require.False(t, tries(t, g.A, "maintain", "a", "--within", "10s"))
 		awaitGuestOn(g.A)

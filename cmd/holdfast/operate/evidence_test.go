@@ -224,7 +224,7 @@ func TestPreviewOfMaintenanceNamesWhatStaysAndWhatRebootsLater(t *testing.T) {
 		g.W.Await(stateOfVM("db", v1.VM_ONE_COPY, "a"))
 		out := succeeds(t, g.W, "maintain", "a", "--dry-run")
 		require.Contains(t, out, "stop if a is switched off: web.")
-		require.Contains(t, out, "as soon as they can, they are stopped without a shutdown and booted on their other host: db.")
+		require.Contains(t, out, "as soon as they can, they migrate live, with a brief pause: db.")
 	})
 }
 

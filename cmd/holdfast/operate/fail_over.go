@@ -49,8 +49,7 @@ func failBackCommand(t Terminal) *cobra.Command {
 	o := ordering{asking: asking{Terminal: t}}
 	cmd := &cobra.Command{
 		Use: "fail-back VM", Short: "Return a VM to its own hosts after \"recovery start\"",
-		Long: `Stops the VM on the recovery host, sends its last writes to its own site, and boots it there. No write that has
-reached its disks is lost. The guest is not shut down: to it, this is a power failure.
+		Long: `Shuts the VM down on the recovery host, sends its last writes to its own site, and boots it there. No write is lost.
 
 The VM's own host must have caught up first. With --when-ready, the command waits for that.`,
 		Args: names(1, "the name of one VM"),

@@ -1,6 +1,9 @@
 package operate
 
 import (
+	"errors"
+	"fmt"
+
 	"github.com/spf13/cobra"
 
 	v1 "holdfast/xen/api/holdfast/v1"
@@ -8,24 +11,55 @@ import (
 
 func migrateCommand(t Terminal) *cobra.Command {
 	o := ordering{asking: asking{Terminal: t}}
-	to := ""
+	to, live, shutdown := "", false, false
 	cmd := &cobra.Command{
 		Use: "migrate VM", Short: "Move a VM to its other host",
-		Long: `Moves a VM to its other host, and waits until it runs there. At level ft it keeps running. At the other levels
-it is stopped without a shutdown, as by a power cut, and booted there.`,
-		Args: names(1, "the name of one VM"),
+		Long: `Moves a VM to its other host, and waits until it runs there. Its memory is copied while it runs, so it only pauses
+briefly, and keeps its connections and its level. If that fails, it keeps running where it is.
+A guest that cannot migrate live is shut down and booted there. --dry-run says which it will be, and why.`,
+		Example: "  holdfast migrate db --dry-run\n  holdfast migrate db --live",
+		Args:    names(1, "the name of one VM"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if to == "" && o.whenReady { // whoever else moves it meanwhile, the repeated order does not move it back
+			r := &v1.Migrate{Vm: args[0], To: to}
+			switch {
+			case live && shutdown:
+				return errors.New("--live and --shutdown exclude each other")
+			case live:
+				r.Method = v1.Migration_LIVE
+			case shutdown:
+				r.Method = v1.Migration_SHUTDOWN
+			}
+			if live || shutdown || to == "" && o.whenReady {
 				status, err := o.status(cmd.Context())
 				if err != nil {
 					return err
 				}
-				to = find(status, args[0]).OtherCopy
+				v := find(status, r.Vm)
+				if (live || shutdown) && mayIgnoreMethod(v) {
+					return &Exit{exitUsage, fmt.Sprintf("--live and --shutdown need this release on %s and on %s, the host of %s", status.By, v.RunsOn, v.Name)}
+				}
+				if to == "" && o.whenReady { // whoever else moves it meanwhile, the repeated order does not move it back
+					r.To = v.OtherCopy
+				}
 			}
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: &v1.Migrate{Vm: args[0], To: to}}}, nil)
+			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: r}}, nil)
 		},
 	}
 	o.flags(cmd)
 	cmd.Flags().StringVar(&to, "to", "", "the target host; nothing happens if the VM already runs there (default: its other host)")
+	cmd.Flags().BoolVar(&live, "live", false, "refuse if the guest cannot migrate live")
+	cmd.Flags().BoolVar(&shutdown, "shutdown", false, "shut the guest down and boot it there, even if it could migrate live")
 	return cmd
+}
+
+// mayIgnoreMethod reports whether a VM runs, and nobody says how it would move. An earlier release would stop it without a shutdown.
+func mayIgnoreMethod(v *v1.VM) bool {
+	return v.Migration == nil && v.Level != "ft" && v.OtherCopy != "" && (v.State == v1.VM_REDUNDANT || v.State == v1.VM_ONE_COPY)
+}
+
+// printMigration says why a VM cannot migrate live.
+func (a *asking) printMigration(v *v1.VM) {
+	if why := v.Migration.GetReason(); why != "" {
+		fmt.Fprintf(a.Out, "\nIt shuts down for a planned move, because %s.\n", why)
+	}
 }

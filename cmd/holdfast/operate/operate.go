@@ -71,12 +71,13 @@ func Commands(t Terminal) []*cobra.Command {
 	all := []*cobra.Command{statusCommand(t), eventsCommand(t), inviteCommand(t), protectCommand(t), growCommand(t), migrateCommand(t), forgetCommand(t), clearCommand(t), removableCommand(t), atCommand(t), moveCopyCommand(t), declareDeadCommand(t), forceStartCommand(t), maintainCommand(t), stopCommand(t), keepCopyCommand(t), discardCopyCommand(t)}
 	all = append(all, setCommand(t), settingsCommand(t), alertCommand(t))
 	all = append(all, recoveryCommand(t), failOverCommand(t), failBackCommand(t))
-	all = append(all, importCommand(t))
+	all = append(all, importCommand(t), createCommand(t), discCommand(t), rebootCommand(t), deleteCommand(t))
 	all = append(all, policiesCommand(t), apartCommand(t), applyCommand(t), placeCommand(t))
 	all = append(all, backupCommand(t), restoreCommand(t))
 	all = append(all, configCommand(t), addressCommand(t))
-	all = append(all, upgradeCommand(t), drillCommand(t))
+	all = append(all, upgradeCommand(t), drillCommand(t), powerDownCommand(t))
 	all = append(all, doctorCommand(t), supportCommand(t))
+	all = append(all, screenCommand(t), serialCommand(t))
 	all = append(all, consoleCommand(t), accessCommand(t), loginCommand(t), logoutCommand(t))
 	for _, simple := range simpleOrders {
 		all = append(all, simple.command(t))

@@ -84,9 +84,9 @@ func TestDryRunSaysWhatGuestsNotice(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		require.NoError(t, os.Truncate(p.A.Image("db"), 2<<20))
 		for args, want := range map[string]string{
-			"migrate db":                    "db pauses briefly and continues on b",
-			"migrate mail":                  "mail is stopped without a shutdown and booted on b",
-			"maintain a":                    "cut: mail. These pause briefly, and continue on their other host: db. These have no second copy, and keep running there: test.",
+			"migrate db":                    "db migrates live to b",
+			"migrate mail":                  "mail migrates live to b",
+			"maintain a":                    "These migrate live, with a brief pause: db and mail. These are unprotected, so they do not move, and stop if a is switched off: test.",
 			"maintain b":                    "No VM of the pool runs on b.",
 			"leave b":                       "only one while that copy is moved",
 			"leave w":                       "Without a witness",

@@ -24,7 +24,8 @@ func statusCommand(t Terminal) *cobra.Command {
 		Use:   "status [NAME]",
 		Short: "Show whether the pool can survive a host failure",
 		Long: `Shows whether the pool can survive a host failure, and the state of its VMs and members.
-With NAME, shows only that VM or member. For a VM at level ft, that includes what its protection costs.
+With NAME, shows only that VM or member, with its resources and load. For a VM at level ft, that includes what its
+protection costs.
 
 Exit codes: 0 redundant, 1 not redundant, 4 no quorum or no response.`,
 		Args: cobra.MaximumNArgs(1),
@@ -179,9 +180,12 @@ func (a *asking) print(s *v1.StatusResponse, whole bool) {
 	}
 	vms := [][]string{{"VM", "LEVEL", "RUNS ON", "OTHER COPY", "STATE", "NOTE"}}
 	for _, v := range s.Vms {
-		vms = append(vms, []string{v.Name, v.Level, host(v), copyOf(v), stateOf(v), withRecoveryNote(note(v), v)})
+		vms = append(vms, []string{v.Name, v.Level, host(v), copyOf(v), stateOf(v), withBackupNote(withRecoveryNote(note(v), v), v, s.AsOf.AsTime())})
 	}
 	a.table(vms)
+	if !whole && len(s.Members) == 0 {
+		a.printVMResources(s.Vms[0])
+	}
 	if !whole && len(s.Vms) == 1 {
 		disks := [][]string{{"DISK", "SIZE"}}
 		for _, d := range s.Vms[0].Disks {
@@ -192,6 +196,8 @@ func (a *asking) print(s *v1.StatusResponse, whole bool) {
 			fmt.Fprintf(a.Out, "\nIts configuration has changes that take effect at its next start: holdfast config %s\n", s.Vms[0].Name)
 		}
 		a.printRecovery(s.Vms[0])
+		a.printBackups(s.Vms[0])
+		a.printMigration(s.Vms[0])
 		a.printCheckpointMethod(s.Vms[0])
 		a.printCost(s.Vms[0])
 	}
@@ -204,6 +210,9 @@ func (a *asking) print(s *v1.StatusResponse, whole bool) {
 	}
 	a.table(members)
 	a.printSites(s.Members)
+	if !whole && len(s.Members) == 1 {
+		a.printHostResources(s.Members[0], s.Vms)
+	}
 }
 
 // sentence says how one VM is.

@@ -24,18 +24,27 @@ While the guest shuts down, another stop with --timeout replaces the time that i
 		Args:    names(1, "the name of one VM"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r := &v1.DoRequest{Order: &v1.DoRequest_Stop{Stop: &v1.AboutVM{Vm: args[0]}}}
-			if timeout < 0 || timeout > longestShutdown {
-				return fmt.Errorf("--timeout must be between 0 and 24h, not %v", timeout)
-			}
-			if cmd.Flags().Changed("timeout") {
-				r.ShutdownSeconds = new(uint32((timeout + time.Second - 1) / time.Second))
+			var err error
+			if r.ShutdownSeconds, err = shutdownSeconds(cmd, timeout); err != nil {
+				return err
 			}
 			return o.order(cmd.Context(), r, stopped(args[0]))
 		},
 	}
 	o.flags(cmd)
-	cmd.Flags().DurationVar(&timeout, "timeout", time.Minute, "how long the guest may take to shut down before it is destroyed; 0 destroys it at once")
+	cmd.Flags().DurationVar(&timeout, "timeout", 0, "how long the guest may take to shut down before it is destroyed; 0 destroys it at once (default: its shutdown-timeout)")
 	return cmd
+}
+
+// shutdownSeconds returns the value of --timeout for a request, or nil if it was not given.
+func shutdownSeconds(cmd *cobra.Command, timeout time.Duration) (*uint32, error) {
+	switch {
+	case timeout < 0 || timeout > longestShutdown:
+		return nil, fmt.Errorf("--timeout must be between 0 and 24h, not %v", timeout)
+	case !cmd.Flags().Changed("timeout"):
+		return nil, nil
+	}
+	return new(uint32((timeout + time.Second - 1) / time.Second)), nil
 }
 
 // stopped is the goal that the guest of a VM that was switched off has ended.

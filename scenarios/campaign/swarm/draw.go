@@ -75,6 +75,9 @@ func Draw(seed uint64, o Options) *script.Script {
 			d.delayedHomes()
 		}
 	}
+	if d.Chance(1, 2) {
+		d.moves()
+	}
 	d.title(seed)
 	return d.script
 }

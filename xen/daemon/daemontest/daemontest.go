@@ -80,8 +80,12 @@ type Member struct {
 	Installed func(context.Context) (string, error)
 	Restart   func()
 	Reset     func() error
+	// ShutDown is PowerOff of daemon.Config, from the next Start on.
+	ShutDown func() error
 	// Remote is that of daemon.Config, from the next Start on.
 	Remote daemon.Remote
+	// Backups is that of daemon.Config, from the next Start on.
+	Backups member.Destinations
 	// Hooks are those of daemon.Config, from the next Start on.
 	Hooks daemon.Hooks
 	// Monitor is what Prometheus and load balancers ask while the daemon runs.
@@ -321,6 +325,7 @@ func (m *Member) begin() (ready chan struct{}) {
 	cfg := m.config()
 	cfg.Boot, cfg.Quiet, cfg.Hooks = m.Boot, m.Quiet, m.Hooks
 	cfg.Version, cfg.Installed, cfg.Restart, cfg.Reset = m.Version, m.Installed, m.Restart, m.Reset
+	cfg.PowerOff = m.ShutDown
 	if m.Host != nil {
 		cfg.Hypervisor = m.Host
 	}
@@ -346,7 +351,7 @@ func (m *Member) config() daemon.Config {
 		cfg.Engine.Pair.Epoch = 50 * time.Millisecond
 	}
 	cfg.BePatient(m.Patience)
-	cfg.CheckpointMemory = m.CheckpointMemory
+	cfg.CheckpointMemory, cfg.Backups = m.CheckpointMemory, m.Backups
 	cfg.Engine.Protocol = m.Protocol
 	cfg.State, cfg.Log = m.folder, slog.New(slog.NewTextHandler(output(), &slog.HandlerOptions{Level: slog.LevelDebug})).With("at", m.identity.Name)
 	if m.loopback != nil {

@@ -32,6 +32,9 @@ type Domain struct {
 	platform atomic.Value
 	// resumedFrom is the hypervisor.Method of the checkpoint that a twin has loaded.
 	resumedFrom atomic.Value
+	// noDrivers is set by RemoveDrivers, and disc by ChangeDisc.
+	noDrivers atomic.Bool
+	disc      atomic.Pointer[string]
 	// bootTime is that of Host.BootFromDisk.
 	bootTime time.Duration
 

@@ -30,6 +30,7 @@ const (
 	Releasing   Operation = "release"   // what lies before the mark
 	Passing     Operation = "pass"      // all of it
 	Shutting    Operation = "shut"      // it off
+	Bypassing   Operation = "bypass"    // a plug, which is found out of the path
 	Screening   Operation = "screen"    // a guest, which the host's set-up does not suit
 	Describing  Operation = "describe"  // the machine, whose toolstack does not answer
 )
@@ -64,6 +65,9 @@ func (h *Host) fail(what Operation) error {
 	h.failures[what]--
 	return ErrTold
 }
+
+// Verify reports a plug as bypassed only when the host was told to.
+func (c *Card) Verify() (bypassed bool, err error) { return c.host.fail(Bypassing) != nil, nil }
 
 // Screen implements hypervisor.Screener. It objects only when the host was told to.
 func (h *Host) Screen(hypervisor.Definition) error { return h.fail(Screening) }

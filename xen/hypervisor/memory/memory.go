@@ -46,6 +46,8 @@ type Host struct {
 
 	transparency Transparency
 
+	cpuLoads sync.Map // of cpuLoad, by name
+
 	configs sync.Map // by name
 	carried sync.Map // names of guests whose traffic it carries, by VM
 

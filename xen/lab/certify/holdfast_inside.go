@@ -96,6 +96,9 @@ func (*holdfast) Takes(f *faults.Fault) error {
 func orderOf(f *faults.Fault) (string, error) {
 	switch f.Kind {
 	case faults.Migrate:
+		if f.Move != faults.MoveAbsent {
+			return fmt.Sprintf("migrate %s --%s", f.VM, f.Move), nil
+		}
 		return "migrate " + f.VM, nil
 	case faults.Maintain:
 		return "maintain " + f.Member.Name, nil
@@ -121,9 +124,20 @@ func (*holdfast) Order(ctx context.Context, p *Pool, f *faults.Fault) error {
 	if f.Kind == faults.Override || f.Kind == faults.ForceStart { // nobody else may be left
 		machines, refused = []string{f.Member.Name}, "[14]" // the exit code for want of a majority too
 	}
+	give := func(command string) string {
+		return "holdfast " + command + " --no-wait 2>&1 || [[ $? = " + refused + " ]]"
+	}
+	commands := give(command)
+	if f.Move == faults.MoveShutdown {
+		commands = give("set "+f.VM+" shutdown-timeout=1s") + "\n" + commands // the lab's guest does not power itself off
+		if f.Kind == faults.Maintain {                                        // this overrides the live migration that maintenance begins
+			other := map[string]string{p.Home: p.Second, p.Second: p.Home}[f.Member.Name]
+			commands += "\n" + give("migrate "+f.VM+" --shutdown --to "+other)
+		}
+	}
 	for _, machine := range machines {
 		told := ""
-		told, err = p.Shell(ctx, machine, "holdfast "+command+" --no-wait 2>&1 || [[ $? = "+refused+" ]]")
+		told, err = p.Shell(ctx, machine, commands)
 		if err == nil {
 			p.Say("holdfast %s: %s", command, lastLines(told, 2))
 			return nil

@@ -216,6 +216,10 @@ func (r *run) order(ctx context.Context, f faults.Fault, hosts []string) error {
 		return err
 	}
 	f.VM = r.pool.Guest.Name
+	if moves := f.Kind == faults.Migrate || f.Kind == faults.Maintain; moves && f.Move == faults.MoveAbsent && r.pool.Level != script.LevelFT &&
+		r.script.VMs[0].Moves != faults.MoveLive {
+		f.Move = faults.MoveShutdown // the script expects a boot, and the lab's guest could migrate live
+	}
 	if err := r.driver.(insider).Order(ctx, r.pool, &f); err != nil {
 		return err
 	}

@@ -1,5 +1,5 @@
 // Command copyright prints the file "copyright" of a package. It has the licence of Holdfast, and the notices of all
-// modules that are linked into its programs, as their licences demand.
+// modules and scripts that are part of its programs, as their licences demand.
 //
 //	copyright LICENSE PROGRAM…
 package main
@@ -15,6 +15,15 @@ import (
 	"slices"
 	"strings"
 )
+
+// thirdParty is where the web console has its libraries, relative to the folder of LICENSE.
+const thirdParty = "xen/internal/web/console/third_party"
+
+var scriptLibraries = []struct{ name, folder string }{
+	{"noVNC (the console serves its unmodified source below /third_party/novnc/)", "novnc"},
+	{"pako", "novnc/vendor/pako"},
+	{"xterm.js", "xterm"},
+}
 
 func main() {
 	if err := run(os.Args[1:]); err != nil {
@@ -45,6 +54,11 @@ func run(args []string) error {
 	slices.Sort(modules)
 	if err := notices("Go", runtimeFolder()); err != nil {
 		return err
+	}
+	for _, library := range scriptLibraries {
+		if err := notices(library.name, filepath.Join(filepath.Dir(args[0]), thirdParty, library.folder)); err != nil {
+			return fmt.Errorf("%s: %w", library.name, err)
+		}
 	}
 	for _, path := range slices.Compact(modules) {
 		folder, err := folderOf(path)

@@ -184,7 +184,19 @@ declare namespace API {
     advice: string[];
     mutes: Muted[];
     lastDrill?: Drill;
+    powerDown?: PowerDownState;
   }
+  interface PowerDown {
+    except: string[];
+    cancel: boolean;
+  }
+  interface PowerDownState {
+    phase: PowerDownState_Phase;
+    author: string;
+    time?: string;
+    hosts: string[];
+  }
+  type PowerDownState_Phase = "PHASE_UNSPECIFIED" | "STOPPING_VMS" | "POWERING_OFF" | "AWAITING_HOSTS" | "STARTING_VMS";
   interface PoolSettings {
     failureDetectionMs?: number;
     values: Record<string, string>;
@@ -201,6 +213,7 @@ declare namespace API {
     copiedPercent?: number;
     recoveryCopy: string;
     sharedDisk: boolean;
+    disc?: string;
     restoredPercent?: number;
     readyInSeconds?: number;
     comparedPercent?: number;
@@ -217,9 +230,15 @@ declare namespace API {
     checkpoints?: Checkpoints;
     offWithOneCopy: boolean;
     risk: string;
+    memoryBytes: string;
+    vcpus: number;
+    nics: NIC[];
+    cpuPercent?: number;
     group: string;
     startOrder: number;
     recovery?: Recovery;
+    backups?: Backups;
+    migration?: Migration;
     configPending: boolean;
   }
   type VM_State = "STATE_UNSPECIFIED" | "NOT_KNOWN" | "REDUNDANT" | "ONE_COPY" | "UNPROTECTED" | "STARTING" | "OFF" | "OUT_OF_SERVICE" | "STANDS_STILL" | "UPGRADING";
@@ -254,6 +273,14 @@ declare namespace API {
     speedShare?: number;
     advice: string;
   }
+  interface Migration {
+    method: Migration_Method;
+    reason: string;
+    active: boolean;
+    copiedPercent?: number;
+    failed: boolean;
+  }
+  type Migration_Method = "METHOD_UNSPECIFIED" | "LIVE" | "SHUTDOWN";
   interface Checkpoints {
     method: string;
     reason: string;
@@ -262,6 +289,12 @@ declare namespace API {
   interface Disk {
     name: string;
     bytes: string;
+  }
+  interface NIC {
+    number: number;
+    mac: string;
+    bridge: string;
+    vlan: string;
   }
   interface Member {
     name: string;
@@ -275,6 +308,9 @@ declare namespace API {
     version: string;
     clones: string[];
     vote: Member_Vote;
+    cpus: number;
+    cpuPercent?: number;
+    diskFreeBytes?: string;
     site: string;
     capacityBytes: string;
     committedBytes: string;
@@ -312,6 +348,10 @@ declare namespace API {
     declareDead?: AboutMember;
     forceStart?: ForceStart;
     importVm?: Import;
+    createVm?: CreateVM;
+    changeDisc?: ChangeDisc;
+    reboot?: Reboot;
+    deleteVm?: AboutVM;
     grow?: Grow;
     keepCopy?: KeepCopy;
     backup?: Backup;
@@ -332,6 +372,7 @@ declare namespace API {
     protectShared?: Protect;
     protectGuest?: ProtectGuest;
     mute?: Mute;
+    powerDown?: PowerDown;
     drill?: AboutMember;
     restartDaemon?: AboutMember;
   }
@@ -390,6 +431,7 @@ declare namespace API {
   interface Migrate {
     vm: string;
     to: string;
+    method: Migration_Method;
   }
   interface Grow {
     vm: string;
@@ -461,6 +503,23 @@ declare namespace API {
     vm: string;
     spillLimitBytes: string;
   }
+  interface Backups {
+    to: string;
+    everySeconds: number;
+    at: string;
+    keep: number;
+    last?: Backups_Stored;
+    next?: string;
+    percent?: number;
+    overdue: boolean;
+    failure: string;
+  }
+  interface Backups_Stored {
+    time?: string;
+    bytes: string;
+    to: string;
+    host: string;
+  }
   interface Restore {
     vm: string;
     manifest: string;
@@ -483,6 +542,26 @@ declare namespace API {
     level: string;
     boot: boolean;
     second: string;
+  }
+  interface CreateVM {
+    vm: string;
+    level: string;
+    on: string;
+    second: string;
+    os: string;
+    memoryMib: number;
+    vcpus: number;
+    diskBytes: string[];
+    iso: string;
+    bridges: string[];
+  }
+  interface ChangeDisc {
+    vm: string;
+    iso: string;
+  }
+  interface Reboot {
+    vm: string;
+    hard: boolean;
   }
   interface Import {
     vm: string;

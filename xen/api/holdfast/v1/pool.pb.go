@@ -25,6 +25,61 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type PowerDownState_Phase int32
+
+const (
+	PowerDownState_PHASE_UNSPECIFIED PowerDownState_Phase = 0
+	PowerDownState_STOPPING_VMS      PowerDownState_Phase = 1
+	PowerDownState_POWERING_OFF      PowerDownState_Phase = 2 // the guests have ended, and the hosts power off or are off
+	PowerDownState_AWAITING_HOSTS    PowerDownState_Phase = 3 // a host has booted, and the VMs wait for the others
+	PowerDownState_STARTING_VMS      PowerDownState_Phase = 4
+)
+
+// Enum value maps for PowerDownState_Phase.
+var (
+	PowerDownState_Phase_name = map[int32]string{
+		0: "PHASE_UNSPECIFIED",
+		1: "STOPPING_VMS",
+		2: "POWERING_OFF",
+		3: "AWAITING_HOSTS",
+		4: "STARTING_VMS",
+	}
+	PowerDownState_Phase_value = map[string]int32{
+		"PHASE_UNSPECIFIED": 0,
+		"STOPPING_VMS":      1,
+		"POWERING_OFF":      2,
+		"AWAITING_HOSTS":    3,
+		"STARTING_VMS":      4,
+	}
+)
+
+func (x PowerDownState_Phase) Enum() *PowerDownState_Phase {
+	p := new(PowerDownState_Phase)
+	*p = x
+	return p
+}
+
+func (x PowerDownState_Phase) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (PowerDownState_Phase) Descriptor() protoreflect.EnumDescriptor {
+	return file_holdfast_v1_pool_proto_enumTypes[0].Descriptor()
+}
+
+func (PowerDownState_Phase) Type() protoreflect.EnumType {
+	return &file_holdfast_v1_pool_proto_enumTypes[0]
+}
+
+func (x PowerDownState_Phase) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use PowerDownState_Phase.Descriptor instead.
+func (PowerDownState_Phase) EnumDescriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{9, 0}
+}
+
 type VM_State int32
 
 const (
@@ -79,11 +134,11 @@ func (x VM_State) String() string {
 }
 
 func (VM_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[0].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[1].Descriptor()
 }
 
 func (VM_State) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[0]
+	return &file_holdfast_v1_pool_proto_enumTypes[1]
 }
 
 func (x VM_State) Number() protoreflect.EnumNumber {
@@ -92,7 +147,7 @@ func (x VM_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use VM_State.Descriptor instead.
 func (VM_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{9, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{11, 0}
 }
 
 type Recovery_State int32
@@ -140,11 +195,11 @@ func (x Recovery_State) String() string {
 }
 
 func (Recovery_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[1].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[2].Descriptor()
 }
 
 func (Recovery_State) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[1]
+	return &file_holdfast_v1_pool_proto_enumTypes[2]
 }
 
 func (x Recovery_State) Number() protoreflect.EnumNumber {
@@ -153,7 +208,56 @@ func (x Recovery_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Recovery_State.Descriptor instead.
 func (Recovery_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{10, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{12, 0}
+}
+
+type Migration_Method int32
+
+const (
+	Migration_METHOD_UNSPECIFIED Migration_Method = 0
+	Migration_LIVE               Migration_Method = 1 // its memory is copied while it runs, and it pauses briefly
+	Migration_SHUTDOWN           Migration_Method = 2 // it shuts down, and boots on the other host
+)
+
+// Enum value maps for Migration_Method.
+var (
+	Migration_Method_name = map[int32]string{
+		0: "METHOD_UNSPECIFIED",
+		1: "LIVE",
+		2: "SHUTDOWN",
+	}
+	Migration_Method_value = map[string]int32{
+		"METHOD_UNSPECIFIED": 0,
+		"LIVE":               1,
+		"SHUTDOWN":           2,
+	}
+)
+
+func (x Migration_Method) Enum() *Migration_Method {
+	p := new(Migration_Method)
+	*p = x
+	return p
+}
+
+func (x Migration_Method) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Migration_Method) Descriptor() protoreflect.EnumDescriptor {
+	return file_holdfast_v1_pool_proto_enumTypes[3].Descriptor()
+}
+
+func (Migration_Method) Type() protoreflect.EnumType {
+	return &file_holdfast_v1_pool_proto_enumTypes[3]
+}
+
+func (x Migration_Method) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Migration_Method.Descriptor instead.
+func (Migration_Method) EnumDescriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{16, 0}
 }
 
 type Member_State int32
@@ -195,11 +299,11 @@ func (x Member_State) String() string {
 }
 
 func (Member_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[2].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[4].Descriptor()
 }
 
 func (Member_State) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[2]
+	return &file_holdfast_v1_pool_proto_enumTypes[4]
 }
 
 func (x Member_State) Number() protoreflect.EnumNumber {
@@ -208,7 +312,7 @@ func (x Member_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Member_State.Descriptor instead.
 func (Member_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{16, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{20, 0}
 }
 
 type Member_Vote int32
@@ -247,11 +351,11 @@ func (x Member_Vote) String() string {
 }
 
 func (Member_Vote) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[3].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[5].Descriptor()
 }
 
 func (Member_Vote) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[3]
+	return &file_holdfast_v1_pool_proto_enumTypes[5]
 }
 
 func (x Member_Vote) Number() protoreflect.EnumNumber {
@@ -260,7 +364,7 @@ func (x Member_Vote) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Member_Vote.Descriptor instead.
 func (Member_Vote) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{16, 1}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{20, 1}
 }
 
 type Drill_State int32
@@ -302,11 +406,11 @@ func (x Drill_State) String() string {
 }
 
 func (Drill_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[4].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[6].Descriptor()
 }
 
 func (Drill_State) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[4]
+	return &file_holdfast_v1_pool_proto_enumTypes[6]
 }
 
 func (x Drill_State) Number() protoreflect.EnumNumber {
@@ -315,7 +419,7 @@ func (x Drill_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Drill_State.Descriptor instead.
 func (Drill_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{30, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{34, 0}
 }
 
 type Drill_Notification int32
@@ -354,11 +458,11 @@ func (x Drill_Notification) String() string {
 }
 
 func (Drill_Notification) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[5].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[7].Descriptor()
 }
 
 func (Drill_Notification) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[5]
+	return &file_holdfast_v1_pool_proto_enumTypes[7]
 }
 
 func (x Drill_Notification) Number() protoreflect.EnumNumber {
@@ -367,7 +471,7 @@ func (x Drill_Notification) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Drill_Notification.Descriptor instead.
 func (Drill_Notification) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{30, 1}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{34, 1}
 }
 
 type DoResponse_State int32
@@ -412,11 +516,11 @@ func (x DoResponse_State) String() string {
 }
 
 func (DoResponse_State) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[6].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[8].Descriptor()
 }
 
 func (DoResponse_State) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[6]
+	return &file_holdfast_v1_pool_proto_enumTypes[8]
 }
 
 func (x DoResponse_State) Number() protoreflect.EnumNumber {
@@ -425,7 +529,7 @@ func (x DoResponse_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DoResponse_State.Descriptor instead.
 func (DoResponse_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{48, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{56, 0}
 }
 
 type Event_Weight int32
@@ -467,11 +571,11 @@ func (x Event_Weight) String() string {
 }
 
 func (Event_Weight) Descriptor() protoreflect.EnumDescriptor {
-	return file_holdfast_v1_pool_proto_enumTypes[7].Descriptor()
+	return file_holdfast_v1_pool_proto_enumTypes[9].Descriptor()
 }
 
 func (Event_Weight) Type() protoreflect.EnumType {
-	return &file_holdfast_v1_pool_proto_enumTypes[7]
+	return &file_holdfast_v1_pool_proto_enumTypes[9]
 }
 
 func (x Event_Weight) Number() protoreflect.EnumNumber {
@@ -480,7 +584,7 @@ func (x Event_Weight) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Weight.Descriptor instead.
 func (Event_Weight) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{49, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{57, 0}
 }
 
 type HaltRequest struct {
@@ -805,9 +909,10 @@ type StatusResponse struct {
 	Policies            *Policies `protobuf:"bytes,35,opt,name=policies,proto3" json:"policies,omitempty"`                          // absent if none are set
 	BrokenRules         []string  `protobuf:"bytes,36,rep,name=broken_rules,json=brokenRules,proto3" json:"broken_rules,omitempty"` // the policies that do not hold now, as sentences; to_do has them too
 	// Recommendations that are not urgent, such as to set up notifications. Unlike to_do, they affect no metric.
-	Advice        []string `protobuf:"bytes,70,rep,name=advice,proto3" json:"advice,omitempty"`
-	Mutes         []*Muted `protobuf:"bytes,71,rep,name=mutes,proto3" json:"mutes,omitempty"`                          // those that are in effect
-	LastDrill     *Drill   `protobuf:"bytes,72,opt,name=last_drill,json=lastDrill,proto3" json:"last_drill,omitempty"` // absent if there has been none
+	Advice        []string        `protobuf:"bytes,70,rep,name=advice,proto3" json:"advice,omitempty"`
+	Mutes         []*Muted        `protobuf:"bytes,71,rep,name=mutes,proto3" json:"mutes,omitempty"`                           // those that are in effect
+	LastDrill     *Drill          `protobuf:"bytes,72,opt,name=last_drill,json=lastDrill,proto3" json:"last_drill,omitempty"`  // absent if there has been none
+	PowerDown     *PowerDownState `protobuf:"bytes,140,opt,name=power_down,json=powerDown,proto3" json:"power_down,omitempty"` // absent unless one is in progress; summary then says how far it is
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -968,6 +1073,137 @@ func (x *StatusResponse) GetLastDrill() *Drill {
 	return nil
 }
 
+func (x *StatusResponse) GetPowerDown() *PowerDownState {
+	if x != nil {
+		return x.PowerDown
+	}
+	return nil
+}
+
+// PowerDown shuts all VMs down in reverse start order, and then powers the hosts off. When those have booted again, the VMs that ran
+// are started. It needs an administrator, and the pool's name in DoRequest.confirm, or "pool" if it has none.
+// DoRequest.shutdown_seconds applies to each guest. StatusResponse.power_down has the progress.
+type PowerDown struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Except        []string               `protobuf:"bytes,1,rep,name=except,proto3" json:"except,omitempty"`  // hosts that stay on, as the witness always does
+	Cancel        bool                   `protobuf:"varint,2,opt,name=cancel,proto3" json:"cancel,omitempty"` // end the power-down instead, and start the VMs without waiting for any host; it needs no confirmation
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PowerDown) Reset() {
+	*x = PowerDown{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PowerDown) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PowerDown) ProtoMessage() {}
+
+func (x *PowerDown) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PowerDown.ProtoReflect.Descriptor instead.
+func (*PowerDown) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *PowerDown) GetExcept() []string {
+	if x != nil {
+		return x.Except
+	}
+	return nil
+}
+
+func (x *PowerDown) GetCancel() bool {
+	if x != nil {
+		return x.Cancel
+	}
+	return false
+}
+
+// PowerDownState is a power-down that is in progress.
+type PowerDownState struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Phase         PowerDownState_Phase   `protobuf:"varint,1,opt,name=phase,proto3,enum=holdfast.v1.PowerDownState_Phase" json:"phase,omitempty"`
+	Author        string                 `protobuf:"bytes,2,opt,name=author,proto3" json:"author,omitempty"`
+	Time          *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=time,proto3" json:"time,omitempty"`   // of the command
+	Hosts         []string               `protobuf:"bytes,4,rep,name=hosts,proto3" json:"hosts,omitempty"` // those that power off; empty once the VMs no longer wait for them
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PowerDownState) Reset() {
+	*x = PowerDownState{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PowerDownState) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PowerDownState) ProtoMessage() {}
+
+func (x *PowerDownState) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PowerDownState.ProtoReflect.Descriptor instead.
+func (*PowerDownState) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *PowerDownState) GetPhase() PowerDownState_Phase {
+	if x != nil {
+		return x.Phase
+	}
+	return PowerDownState_PHASE_UNSPECIFIED
+}
+
+func (x *PowerDownState) GetAuthor() string {
+	if x != nil {
+		return x.Author
+	}
+	return ""
+}
+
+func (x *PowerDownState) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *PowerDownState) GetHosts() []string {
+	if x != nil {
+		return x.Hosts
+	}
+	return nil
+}
+
 // PoolSettings are the same on all members. As an operation, it changes the fields that are set, and needs an administrator.
 type PoolSettings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -984,7 +1220,7 @@ type PoolSettings struct {
 
 func (x *PoolSettings) Reset() {
 	*x = PoolSettings{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[8]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -996,7 +1232,7 @@ func (x *PoolSettings) String() string {
 func (*PoolSettings) ProtoMessage() {}
 
 func (x *PoolSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[8]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1009,7 +1245,7 @@ func (x *PoolSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolSettings.ProtoReflect.Descriptor instead.
 func (*PoolSettings) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{8}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PoolSettings) GetFailureDetectionMs() uint32 {
@@ -1046,6 +1282,7 @@ type VM struct {
 	CopiedPercent *uint32                `protobuf:"varint,8,opt,name=copied_percent,json=copiedPercent,proto3,oneof" json:"copied_percent,omitempty"` // progress of the resync, while one is running
 	RecoveryCopy  string                 `protobuf:"bytes,9,opt,name=recovery_copy,json=recoveryCopy,proto3" json:"recovery_copy,omitempty"`           // the host with its copy at another site
 	SharedDisk    bool                   `protobuf:"varint,10,opt,name=shared_disk,json=sharedDisk,proto3" json:"shared_disk,omitempty"`
+	Disc          *string                `protobuf:"bytes,110,opt,name=disc,proto3,oneof" json:"disc,omitempty"` // the image in its first CD drive; empty: that has none. Absent if it has no such drive.
 	// Set while a backup is being written to its disks. Only the host that does so reports more than 0.
 	RestoredPercent *uint32 `protobuf:"varint,55,opt,name=restored_percent,json=restoredPercent,proto3,oneof" json:"restored_percent,omitempty"`
 	ReadyInSeconds  *uint32 `protobuf:"varint,11,opt,name=ready_in_seconds,json=readyInSeconds,proto3,oneof" json:"ready_in_seconds,omitempty"` // estimated time left, while a resync is running
@@ -1069,18 +1306,25 @@ type VM struct {
 	// It is off, and fewer than two of its copies are reachable and in sync. A VM that runs has the state ONE_COPY instead.
 	OffWithOneCopy bool `protobuf:"varint,24,opt,name=off_with_one_copy,json=offWithOneCopy,proto3" json:"off_with_one_copy,omitempty"`
 	// A sentence that says why the loss of a host would cost it more than its level allows, although it has both copies.
-	Risk          string    `protobuf:"bytes,25,opt,name=risk,proto3" json:"risk,omitempty"`
-	Group         string    `protobuf:"bytes,35,opt,name=group,proto3" json:"group,omitempty"`
-	StartOrder    uint32    `protobuf:"varint,36,opt,name=start_order,json=startOrder,proto3" json:"start_order,omitempty"`          // its own, or that of its group; 0: none
-	Recovery      *Recovery `protobuf:"bytes,30,opt,name=recovery,proto3" json:"recovery,omitempty"`                                 // only if it has a recovery copy
-	ConfigPending bool      `protobuf:"varint,50,opt,name=config_pending,json=configPending,proto3" json:"config_pending,omitempty"` // its configuration has changes that take effect when it is next started
+	Risk string `protobuf:"bytes,25,opt,name=risk,proto3" json:"risk,omitempty"`
+	// What its current configuration gives it. 0: not known.
+	MemoryBytes   uint64     `protobuf:"varint,140,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
+	Vcpus         uint32     `protobuf:"varint,141,opt,name=vcpus,proto3" json:"vcpus,omitempty"`
+	Nics          []*NIC     `protobuf:"bytes,142,rep,name=nics,proto3" json:"nics,omitempty"`
+	CpuPercent    *uint32    `protobuf:"varint,143,opt,name=cpu_percent,json=cpuPercent,proto3,oneof" json:"cpu_percent,omitempty"` // how busy its vCPUs were on average, over ten seconds; absent if its host has not measured that
+	Group         string     `protobuf:"bytes,35,opt,name=group,proto3" json:"group,omitempty"`
+	StartOrder    uint32     `protobuf:"varint,36,opt,name=start_order,json=startOrder,proto3" json:"start_order,omitempty"`          // its own, or that of its group; 0: none
+	Recovery      *Recovery  `protobuf:"bytes,30,opt,name=recovery,proto3" json:"recovery,omitempty"`                                 // only if it has a recovery copy
+	Backups       *Backups   `protobuf:"bytes,130,opt,name=backups,proto3" json:"backups,omitempty"`                                  // only if it has a backup schedule, or has had backups from one
+	Migration     *Migration `protobuf:"bytes,100,opt,name=migration,proto3" json:"migration,omitempty"`                              // only if it has another host to move to, and its own host reports it
+	ConfigPending bool       `protobuf:"varint,50,opt,name=config_pending,json=configPending,proto3" json:"config_pending,omitempty"` // its configuration has changes that take effect when it is next started
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *VM) Reset() {
 	*x = VM{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[9]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1092,7 +1336,7 @@ func (x *VM) String() string {
 func (*VM) ProtoMessage() {}
 
 func (x *VM) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[9]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1105,7 +1349,7 @@ func (x *VM) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VM.ProtoReflect.Descriptor instead.
 func (*VM) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{9}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *VM) GetName() string {
@@ -1176,6 +1420,13 @@ func (x *VM) GetSharedDisk() bool {
 		return x.SharedDisk
 	}
 	return false
+}
+
+func (x *VM) GetDisc() string {
+	if x != nil && x.Disc != nil {
+		return *x.Disc
+	}
+	return ""
 }
 
 func (x *VM) GetRestoredPercent() uint32 {
@@ -1290,6 +1541,34 @@ func (x *VM) GetRisk() string {
 	return ""
 }
 
+func (x *VM) GetMemoryBytes() uint64 {
+	if x != nil {
+		return x.MemoryBytes
+	}
+	return 0
+}
+
+func (x *VM) GetVcpus() uint32 {
+	if x != nil {
+		return x.Vcpus
+	}
+	return 0
+}
+
+func (x *VM) GetNics() []*NIC {
+	if x != nil {
+		return x.Nics
+	}
+	return nil
+}
+
+func (x *VM) GetCpuPercent() uint32 {
+	if x != nil && x.CpuPercent != nil {
+		return *x.CpuPercent
+	}
+	return 0
+}
+
 func (x *VM) GetGroup() string {
 	if x != nil {
 		return x.Group
@@ -1307,6 +1586,20 @@ func (x *VM) GetStartOrder() uint32 {
 func (x *VM) GetRecovery() *Recovery {
 	if x != nil {
 		return x.Recovery
+	}
+	return nil
+}
+
+func (x *VM) GetBackups() *Backups {
+	if x != nil {
+		return x.Backups
+	}
+	return nil
+}
+
+func (x *VM) GetMigration() *Migration {
+	if x != nil {
+		return x.Migration
 	}
 	return nil
 }
@@ -1337,7 +1630,7 @@ type Recovery struct {
 
 func (x *Recovery) Reset() {
 	*x = Recovery{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[10]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1349,7 +1642,7 @@ func (x *Recovery) String() string {
 func (*Recovery) ProtoMessage() {}
 
 func (x *Recovery) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[10]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1362,7 +1655,7 @@ func (x *Recovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovery.ProtoReflect.Descriptor instead.
 func (*Recovery) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{10}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Recovery) GetState() Recovery_State {
@@ -1435,7 +1728,7 @@ type AddRecovery struct {
 
 func (x *AddRecovery) Reset() {
 	*x = AddRecovery{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[11]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1447,7 +1740,7 @@ func (x *AddRecovery) String() string {
 func (*AddRecovery) ProtoMessage() {}
 
 func (x *AddRecovery) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[11]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1460,7 +1753,7 @@ func (x *AddRecovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddRecovery.ProtoReflect.Descriptor instead.
 func (*AddRecovery) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{11}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *AddRecovery) GetVm() string {
@@ -1508,7 +1801,7 @@ type BridgeMap struct {
 
 func (x *BridgeMap) Reset() {
 	*x = BridgeMap{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[12]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1520,7 +1813,7 @@ func (x *BridgeMap) String() string {
 func (*BridgeMap) ProtoMessage() {}
 
 func (x *BridgeMap) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[12]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1533,7 +1826,7 @@ func (x *BridgeMap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BridgeMap.ProtoReflect.Descriptor instead.
 func (*BridgeMap) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{12}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *BridgeMap) GetNames() map[string]string {
@@ -1564,7 +1857,7 @@ type Cost struct {
 
 func (x *Cost) Reset() {
 	*x = Cost{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[13]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1576,7 +1869,7 @@ func (x *Cost) String() string {
 func (*Cost) ProtoMessage() {}
 
 func (x *Cost) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[13]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1589,7 +1882,7 @@ func (x *Cost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cost.ProtoReflect.Descriptor instead.
 func (*Cost) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{13}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Cost) GetPauseMs() float64 {
@@ -1648,6 +1941,83 @@ func (x *Cost) GetAdvice() string {
 	return ""
 }
 
+// Migration says how a VM moves to its other host when that is planned, and how far such a move is.
+type Migration struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Method        Migration_Method       `protobuf:"varint,1,opt,name=method,proto3,enum=holdfast.v1.Migration_Method" json:"method,omitempty"`
+	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`                                           // a clause for the operator that says why it cannot migrate live
+	Active        bool                   `protobuf:"varint,3,opt,name=active,proto3" json:"active,omitempty"`                                          // a move is under way
+	CopiedPercent *uint32                `protobuf:"varint,4,opt,name=copied_percent,json=copiedPercent,proto3,oneof" json:"copied_percent,omitempty"` // of its memory, while that is being copied
+	Failed        bool                   `protobuf:"varint,5,opt,name=failed,proto3" json:"failed,omitempty"`                                          // a live migration off a host that is being emptied has failed, and the pool tries again
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Migration) Reset() {
+	*x = Migration{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Migration) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Migration) ProtoMessage() {}
+
+func (x *Migration) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Migration.ProtoReflect.Descriptor instead.
+func (*Migration) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *Migration) GetMethod() Migration_Method {
+	if x != nil {
+		return x.Method
+	}
+	return Migration_METHOD_UNSPECIFIED
+}
+
+func (x *Migration) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *Migration) GetActive() bool {
+	if x != nil {
+		return x.Active
+	}
+	return false
+}
+
+func (x *Migration) GetCopiedPercent() uint32 {
+	if x != nil && x.CopiedPercent != nil {
+		return *x.CopiedPercent
+	}
+	return 0
+}
+
+func (x *Migration) GetFailed() bool {
+	if x != nil {
+		return x.Failed
+	}
+	return false
+}
+
 // Checkpoints says how a guest is stopped for its checkpoints.
 type Checkpoints struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1662,7 +2032,7 @@ type Checkpoints struct {
 
 func (x *Checkpoints) Reset() {
 	*x = Checkpoints{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[14]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1674,7 +2044,7 @@ func (x *Checkpoints) String() string {
 func (*Checkpoints) ProtoMessage() {}
 
 func (x *Checkpoints) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[14]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1687,7 +2057,7 @@ func (x *Checkpoints) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checkpoints.ProtoReflect.Descriptor instead.
 func (*Checkpoints) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{14}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Checkpoints) GetMethod() string {
@@ -1722,7 +2092,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[15]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1734,7 +2104,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[15]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1747,7 +2117,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{15}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Disk) GetName() string {
@@ -1764,6 +2134,75 @@ func (x *Disk) GetBytes() uint64 {
 	return 0
 }
 
+// NIC is one network interface of a VM. A field is empty if the configuration does not set it.
+type NIC struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Number        uint32                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"` // within the guest
+	Mac           string                 `protobuf:"bytes,2,opt,name=mac,proto3" json:"mac,omitempty"`
+	Bridge        string                 `protobuf:"bytes,3,opt,name=bridge,proto3" json:"bridge,omitempty"`
+	Vlan          string                 `protobuf:"bytes,4,opt,name=vlan,proto3" json:"vlan,omitempty"` // as in xl-network-configuration(5)
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NIC) Reset() {
+	*x = NIC{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NIC) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NIC) ProtoMessage() {}
+
+func (x *NIC) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NIC.ProtoReflect.Descriptor instead.
+func (*NIC) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *NIC) GetNumber() uint32 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *NIC) GetMac() string {
+	if x != nil {
+		return x.Mac
+	}
+	return ""
+}
+
+func (x *NIC) GetBridge() string {
+	if x != nil {
+		return x.Bridge
+	}
+	return ""
+}
+
+func (x *NIC) GetVlan() string {
+	if x != nil {
+		return x.Vlan
+	}
+	return ""
+}
+
 // Member is a host or the witness.
 type Member struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
@@ -1778,6 +2217,9 @@ type Member struct {
 	Version        string                 `protobuf:"bytes,9,opt,name=version,proto3" json:"version,omitempty"`                                 // of its daemon
 	Clones         []string               `protobuf:"bytes,10,rep,name=clones,proto3" json:"clones,omitempty"`                                  // IP addresses of other machines that have its key, and are refused
 	Vote           Member_Vote            `protobuf:"varint,11,opt,name=vote,proto3,enum=holdfast.v1.Member_Vote" json:"vote,omitempty"`
+	Cpus           uint32                 `protobuf:"varint,140,opt,name=cpus,proto3" json:"cpus,omitempty"`                                                // of a host; 0: not known
+	CpuPercent     *uint32                `protobuf:"varint,141,opt,name=cpu_percent,json=cpuPercent,proto3,oneof" json:"cpu_percent,omitempty"`            // how busy all domains, with dom0, kept them on average, over ten seconds
+	DiskFreeBytes  *uint64                `protobuf:"varint,142,opt,name=disk_free_bytes,json=diskFreeBytes,proto3,oneof" json:"disk_free_bytes,omitempty"` // in the folder for copies of disks
 	Site           string                 `protobuf:"bytes,35,opt,name=site,proto3" json:"site,omitempty"`
 	CapacityBytes  uint64                 `protobuf:"varint,36,opt,name=capacity_bytes,json=capacityBytes,proto3" json:"capacity_bytes,omitempty"`                                             // the memory that the pool's VMs may take on a host; 0: not known, and not limited
 	CommittedBytes uint64                 `protobuf:"varint,37,opt,name=committed_bytes,json=committedBytes,proto3" json:"committed_bytes,omitempty"`                                          // how much of that they use, or have reserved for a failover
@@ -1792,7 +2234,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[16]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1804,7 +2246,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[16]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1817,7 +2259,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{16}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Member) GetName() string {
@@ -1897,6 +2339,27 @@ func (x *Member) GetVote() Member_Vote {
 	return Member_VOTE_UNSPECIFIED
 }
 
+func (x *Member) GetCpus() uint32 {
+	if x != nil {
+		return x.Cpus
+	}
+	return 0
+}
+
+func (x *Member) GetCpuPercent() uint32 {
+	if x != nil && x.CpuPercent != nil {
+		return *x.CpuPercent
+	}
+	return 0
+}
+
+func (x *Member) GetDiskFreeBytes() uint64 {
+	if x != nil && x.DiskFreeBytes != nil {
+		return *x.DiskFreeBytes
+	}
+	return 0
+}
+
 func (x *Member) GetSite() string {
 	if x != nil {
 		return x.Site
@@ -1957,7 +2420,7 @@ type Link struct {
 
 func (x *Link) Reset() {
 	*x = Link{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1969,7 +2432,7 @@ func (x *Link) String() string {
 func (*Link) ProtoMessage() {}
 
 func (x *Link) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1982,7 +2445,7 @@ func (x *Link) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Link.ProtoReflect.Descriptor instead.
 func (*Link) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{17}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Link) GetName() string {
@@ -2018,7 +2481,7 @@ type DoRequest struct {
 	UntilBoot bool `protobuf:"varint,7,opt,name=until_boot,json=untilBoot,proto3" json:"until_boot,omitempty"`
 	// For forget: release a disk that is out of date. For protect: accept a disk that was out of date when it was released.
 	Force bool `protobuf:"varint,8,opt,name=force,proto3" json:"force,omitempty"`
-	// For stop: how long the guest may take to shut down before it is destroyed. The default is one minute.
+	// For stop and power_down: how long the guest may take to shut down before it is destroyed. The default is its shutdown-timeout.
 	ShutdownSeconds *uint32 `protobuf:"varint,9,opt,name=shutdown_seconds,json=shutdownSeconds,proto3,oneof" json:"shutdown_seconds,omitempty"`
 	// Types that are valid to be assigned to Order:
 	//
@@ -2035,6 +2498,10 @@ type DoRequest struct {
 	//	*DoRequest_DeclareDead
 	//	*DoRequest_ForceStart
 	//	*DoRequest_ImportVm
+	//	*DoRequest_CreateVm
+	//	*DoRequest_ChangeDisc
+	//	*DoRequest_Reboot
+	//	*DoRequest_DeleteVm
 	//	*DoRequest_Grow
 	//	*DoRequest_KeepCopy
 	//	*DoRequest_Backup
@@ -2055,6 +2522,7 @@ type DoRequest struct {
 	//	*DoRequest_ProtectShared
 	//	*DoRequest_ProtectGuest
 	//	*DoRequest_Mute
+	//	*DoRequest_PowerDown
 	//	*DoRequest_Drill
 	//	*DoRequest_RestartDaemon
 	Order         isDoRequest_Order `protobuf_oneof:"order"`
@@ -2064,7 +2532,7 @@ type DoRequest struct {
 
 func (x *DoRequest) Reset() {
 	*x = DoRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2076,7 +2544,7 @@ func (x *DoRequest) String() string {
 func (*DoRequest) ProtoMessage() {}
 
 func (x *DoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2089,7 +2557,7 @@ func (x *DoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DoRequest.ProtoReflect.Descriptor instead.
 func (*DoRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{18}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DoRequest) GetOrderId() string {
@@ -2279,6 +2747,42 @@ func (x *DoRequest) GetImportVm() *Import {
 	return nil
 }
 
+func (x *DoRequest) GetCreateVm() *CreateVM {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_CreateVm); ok {
+			return x.CreateVm
+		}
+	}
+	return nil
+}
+
+func (x *DoRequest) GetChangeDisc() *ChangeDisc {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_ChangeDisc); ok {
+			return x.ChangeDisc
+		}
+	}
+	return nil
+}
+
+func (x *DoRequest) GetReboot() *Reboot {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_Reboot); ok {
+			return x.Reboot
+		}
+	}
+	return nil
+}
+
+func (x *DoRequest) GetDeleteVm() *AboutVM {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_DeleteVm); ok {
+			return x.DeleteVm
+		}
+	}
+	return nil
+}
+
 func (x *DoRequest) GetGrow() *Grow {
 	if x != nil {
 		if x, ok := x.Order.(*DoRequest_Grow); ok {
@@ -2459,6 +2963,15 @@ func (x *DoRequest) GetMute() *Mute {
 	return nil
 }
 
+func (x *DoRequest) GetPowerDown() *PowerDown {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_PowerDown); ok {
+			return x.PowerDown
+		}
+	}
+	return nil
+}
+
 func (x *DoRequest) GetDrill() *AboutMember {
 	if x != nil {
 		if x, ok := x.Order.(*DoRequest_Drill); ok {
@@ -2536,6 +3049,23 @@ type DoRequest_ImportVm struct {
 	ImportVm *Import `protobuf:"bytes,65,opt,name=import_vm,json=importVm,proto3,oneof"`
 }
 
+type DoRequest_CreateVm struct {
+	CreateVm *CreateVM `protobuf:"bytes,110,opt,name=create_vm,json=createVm,proto3,oneof"`
+}
+
+type DoRequest_ChangeDisc struct {
+	ChangeDisc *ChangeDisc `protobuf:"bytes,111,opt,name=change_disc,json=changeDisc,proto3,oneof"`
+}
+
+type DoRequest_Reboot struct {
+	Reboot *Reboot `protobuf:"bytes,112,opt,name=reboot,proto3,oneof"`
+}
+
+type DoRequest_DeleteVm struct {
+	// Remove a VM that is off from the pool, and delete the files that Holdfast created for its disks. It needs confirm and expect.
+	DeleteVm *AboutVM `protobuf:"bytes,113,opt,name=delete_vm,json=deleteVm,proto3,oneof"`
+}
+
 type DoRequest_Grow struct {
 	Grow *Grow `protobuf:"bytes,22,opt,name=grow,proto3,oneof"`
 }
@@ -2596,7 +3126,7 @@ type DoRequest_FailOver struct {
 }
 
 type DoRequest_FailBack struct {
-	// Return a VM to its own hosts after a fail-over. It is booted there, and loses no write.
+	// Return a VM to its own hosts after a fail-over. It shuts down, boots there, and loses no write.
 	FailBack *AboutVM `protobuf:"bytes,34,opt,name=fail_back,json=failBack,proto3,oneof"`
 }
 
@@ -2621,6 +3151,10 @@ type DoRequest_ProtectGuest struct {
 
 type DoRequest_Mute struct {
 	Mute *Mute `protobuf:"bytes,71,opt,name=mute,proto3,oneof"`
+}
+
+type DoRequest_PowerDown struct {
+	PowerDown *PowerDown `protobuf:"bytes,140,opt,name=power_down,json=powerDown,proto3,oneof"`
 }
 
 type DoRequest_Drill struct {
@@ -2660,6 +3194,14 @@ func (*DoRequest_DeclareDead) isDoRequest_Order() {}
 func (*DoRequest_ForceStart) isDoRequest_Order() {}
 
 func (*DoRequest_ImportVm) isDoRequest_Order() {}
+
+func (*DoRequest_CreateVm) isDoRequest_Order() {}
+
+func (*DoRequest_ChangeDisc) isDoRequest_Order() {}
+
+func (*DoRequest_Reboot) isDoRequest_Order() {}
+
+func (*DoRequest_DeleteVm) isDoRequest_Order() {}
 
 func (*DoRequest_Grow) isDoRequest_Order() {}
 
@@ -2701,6 +3243,8 @@ func (*DoRequest_ProtectGuest) isDoRequest_Order() {}
 
 func (*DoRequest_Mute) isDoRequest_Order() {}
 
+func (*DoRequest_PowerDown) isDoRequest_Order() {}
+
 func (*DoRequest_Drill) isDoRequest_Order() {}
 
 func (*DoRequest_RestartDaemon) isDoRequest_Order() {}
@@ -2722,7 +3266,7 @@ type Set struct {
 
 func (x *Set) Reset() {
 	*x = Set{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2734,7 +3278,7 @@ func (x *Set) String() string {
 func (*Set) ProtoMessage() {}
 
 func (x *Set) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2747,7 +3291,7 @@ func (x *Set) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Set.ProtoReflect.Descriptor instead.
 func (*Set) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{19}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Set) GetName() string {
@@ -2792,7 +3336,7 @@ type Policies struct {
 
 func (x *Policies) Reset() {
 	*x = Policies{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2804,7 +3348,7 @@ func (x *Policies) String() string {
 func (*Policies) ProtoMessage() {}
 
 func (x *Policies) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2817,7 +3361,7 @@ func (x *Policies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Policies.ProtoReflect.Descriptor instead.
 func (*Policies) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{20}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Policies) GetHosts() map[string]*Policies_Settings {
@@ -2867,7 +3411,7 @@ type Apart struct {
 
 func (x *Apart) Reset() {
 	*x = Apart{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2879,7 +3423,7 @@ func (x *Apart) String() string {
 func (*Apart) ProtoMessage() {}
 
 func (x *Apart) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2892,7 +3436,7 @@ func (x *Apart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Apart.ProtoReflect.Descriptor instead.
 func (*Apart) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{21}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Apart) GetVms() []string {
@@ -2928,7 +3472,7 @@ type Mute struct {
 
 func (x *Mute) Reset() {
 	*x = Mute{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2940,7 +3484,7 @@ func (x *Mute) String() string {
 func (*Mute) ProtoMessage() {}
 
 func (x *Mute) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2953,7 +3497,7 @@ func (x *Mute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mute.ProtoReflect.Descriptor instead.
 func (*Mute) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{22}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Mute) GetName() string {
@@ -2990,7 +3534,7 @@ type Muted struct {
 
 func (x *Muted) Reset() {
 	*x = Muted{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3002,7 +3546,7 @@ func (x *Muted) String() string {
 func (*Muted) ProtoMessage() {}
 
 func (x *Muted) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3015,7 +3559,7 @@ func (x *Muted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Muted.ProtoReflect.Descriptor instead.
 func (*Muted) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{23}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Muted) GetName() string {
@@ -3058,7 +3602,7 @@ type Apply struct {
 
 func (x *Apply) Reset() {
 	*x = Apply{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3070,7 +3614,7 @@ func (x *Apply) String() string {
 func (*Apply) ProtoMessage() {}
 
 func (x *Apply) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3083,7 +3627,7 @@ func (x *Apply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Apply.ProtoReflect.Descriptor instead.
 func (*Apply) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{24}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Apply) GetFile() string {
@@ -3119,7 +3663,7 @@ type PolicyPlan struct {
 
 func (x *PolicyPlan) Reset() {
 	*x = PolicyPlan{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3131,7 +3675,7 @@ func (x *PolicyPlan) String() string {
 func (*PolicyPlan) ProtoMessage() {}
 
 func (x *PolicyPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3144,7 +3688,7 @@ func (x *PolicyPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyPlan.ProtoReflect.Descriptor instead.
 func (*PolicyPlan) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{25}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PolicyPlan) GetChanges() []string {
@@ -3181,7 +3725,7 @@ type Place struct {
 
 func (x *Place) Reset() {
 	*x = Place{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3193,7 +3737,7 @@ func (x *Place) String() string {
 func (*Place) ProtoMessage() {}
 
 func (x *Place) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3206,7 +3750,7 @@ func (x *Place) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Place.ProtoReflect.Descriptor instead.
 func (*Place) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{26}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Place) GetVm() string {
@@ -3248,7 +3792,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3260,7 +3804,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3273,7 +3817,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{27}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Placement) GetRunsOn() string {
@@ -3295,14 +3839,17 @@ type Migrate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Vm    string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
 	// The target host. Nothing happens if the VM already runs there. Empty means its other host.
-	To            string `protobuf:"bytes,2,opt,name=to,proto3" json:"to,omitempty"`
+	To string `protobuf:"bytes,2,opt,name=to,proto3" json:"to,omitempty"`
+	// With LIVE it is refused if the VM cannot migrate live. By default the VM migrates live if it can, and otherwise shuts down.
+	// A member that reports no VM.migration ignores this.
+	Method        Migration_Method `protobuf:"varint,100,opt,name=method,proto3,enum=holdfast.v1.Migration_Method" json:"method,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Migrate) Reset() {
 	*x = Migrate{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3314,7 +3861,7 @@ func (x *Migrate) String() string {
 func (*Migrate) ProtoMessage() {}
 
 func (x *Migrate) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3327,7 +3874,7 @@ func (x *Migrate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Migrate.ProtoReflect.Descriptor instead.
 func (*Migrate) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{28}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Migrate) GetVm() string {
@@ -3344,6 +3891,13 @@ func (x *Migrate) GetTo() string {
 	return ""
 }
 
+func (x *Migrate) GetMethod() Migration_Method {
+	if x != nil {
+		return x.Method
+	}
+	return Migration_METHOD_UNSPECIFIED
+}
+
 // Grow enlarges a VM's disks. Send it to the host that runs the VM.
 type Grow struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3357,7 +3911,7 @@ type Grow struct {
 
 func (x *Grow) Reset() {
 	*x = Grow{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3369,7 +3923,7 @@ func (x *Grow) String() string {
 func (*Grow) ProtoMessage() {}
 
 func (x *Grow) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3382,7 +3936,7 @@ func (x *Grow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grow.ProtoReflect.Descriptor instead.
 func (*Grow) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{29}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Grow) GetVm() string {
@@ -3428,7 +3982,7 @@ type Drill struct {
 
 func (x *Drill) Reset() {
 	*x = Drill{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3440,7 +3994,7 @@ func (x *Drill) String() string {
 func (*Drill) ProtoMessage() {}
 
 func (x *Drill) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3453,7 +4007,7 @@ func (x *Drill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drill.ProtoReflect.Descriptor instead.
 func (*Drill) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{30}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Drill) GetHost() string {
@@ -3568,7 +4122,7 @@ type Configure struct {
 
 func (x *Configure) Reset() {
 	*x = Configure{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3580,7 +4134,7 @@ func (x *Configure) String() string {
 func (*Configure) ProtoMessage() {}
 
 func (x *Configure) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3593,7 +4147,7 @@ func (x *Configure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Configure.ProtoReflect.Descriptor instead.
 func (*Configure) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{31}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Configure) GetVm() string {
@@ -3685,7 +4239,7 @@ type NewDisk struct {
 
 func (x *NewDisk) Reset() {
 	*x = NewDisk{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3697,7 +4251,7 @@ func (x *NewDisk) String() string {
 func (*NewDisk) ProtoMessage() {}
 
 func (x *NewDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3710,7 +4264,7 @@ func (x *NewDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewDisk.ProtoReflect.Descriptor instead.
 func (*NewDisk) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{32}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *NewDisk) GetName() string {
@@ -3747,7 +4301,7 @@ type Configuration struct {
 
 func (x *Configuration) Reset() {
 	*x = Configuration{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3759,7 +4313,7 @@ func (x *Configuration) String() string {
 func (*Configuration) ProtoMessage() {}
 
 func (x *Configuration) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3772,7 +4326,7 @@ func (x *Configuration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Configuration.ProtoReflect.Descriptor instead.
 func (*Configuration) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{33}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Configuration) GetCurrent() string {
@@ -3815,7 +4369,7 @@ type MoveCopy struct {
 
 func (x *MoveCopy) Reset() {
 	*x = MoveCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3827,7 +4381,7 @@ func (x *MoveCopy) String() string {
 func (*MoveCopy) ProtoMessage() {}
 
 func (x *MoveCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3840,7 +4394,7 @@ func (x *MoveCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveCopy.ProtoReflect.Descriptor instead.
 func (*MoveCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{34}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *MoveCopy) GetVm() string {
@@ -3875,7 +4429,7 @@ type ForceStart struct {
 
 func (x *ForceStart) Reset() {
 	*x = ForceStart{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3887,7 +4441,7 @@ func (x *ForceStart) String() string {
 func (*ForceStart) ProtoMessage() {}
 
 func (x *ForceStart) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3900,7 +4454,7 @@ func (x *ForceStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceStart.ProtoReflect.Descriptor instead.
 func (*ForceStart) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{35}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ForceStart) GetVm() string {
@@ -3928,7 +4482,7 @@ type KeepCopy struct {
 
 func (x *KeepCopy) Reset() {
 	*x = KeepCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3940,7 +4494,7 @@ func (x *KeepCopy) String() string {
 func (*KeepCopy) ProtoMessage() {}
 
 func (x *KeepCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3953,7 +4507,7 @@ func (x *KeepCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepCopy.ProtoReflect.Descriptor instead.
 func (*KeepCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{36}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *KeepCopy) GetVm() string {
@@ -3982,7 +4536,7 @@ type Backup struct {
 
 func (x *Backup) Reset() {
 	*x = Backup{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3994,7 +4548,7 @@ func (x *Backup) String() string {
 func (*Backup) ProtoMessage() {}
 
 func (x *Backup) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4007,7 +4561,7 @@ func (x *Backup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backup.ProtoReflect.Descriptor instead.
 func (*Backup) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{37}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Backup) GetVm() string {
@@ -4024,6 +4578,115 @@ func (x *Backup) GetSpillLimitBytes() uint64 {
 	return 0
 }
 
+// A VM's scheduled backups. The schedule is changed with Set.
+type Backups struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	To            string                 `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"` // the destination; empty: the schedule is off, and only last is set
+	EverySeconds  uint32                 `protobuf:"varint,2,opt,name=every_seconds,json=everySeconds,proto3" json:"every_seconds,omitempty"`
+	At            string                 `protobuf:"bytes,3,opt,name=at,proto3" json:"at,omitempty"` // a time of day in the pool's zone, as 02:00
+	Keep          uint32                 `protobuf:"varint,4,opt,name=keep,proto3" json:"keep,omitempty"`
+	Last          *Backups_Stored        `protobuf:"bytes,5,opt,name=last,proto3" json:"last,omitempty"`              // the newest backup, if there is one
+	Next          *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=next,proto3" json:"next,omitempty"`              // not set while a backup is due
+	Percent       *uint32                `protobuf:"varint,7,opt,name=percent,proto3,oneof" json:"percent,omitempty"` // progress of the backup that is being made
+	Overdue       bool                   `protobuf:"varint,8,opt,name=overdue,proto3" json:"overdue,omitempty"`       // there has been no backup for one and a half intervals
+	Failure       string                 `protobuf:"bytes,9,opt,name=failure,proto3" json:"failure,omitempty"`        // the destination, the host, and why the last attempt failed there; empty: it did not
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Backups) Reset() {
+	*x = Backups{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Backups) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Backups) ProtoMessage() {}
+
+func (x *Backups) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Backups.ProtoReflect.Descriptor instead.
+func (*Backups) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *Backups) GetTo() string {
+	if x != nil {
+		return x.To
+	}
+	return ""
+}
+
+func (x *Backups) GetEverySeconds() uint32 {
+	if x != nil {
+		return x.EverySeconds
+	}
+	return 0
+}
+
+func (x *Backups) GetAt() string {
+	if x != nil {
+		return x.At
+	}
+	return ""
+}
+
+func (x *Backups) GetKeep() uint32 {
+	if x != nil {
+		return x.Keep
+	}
+	return 0
+}
+
+func (x *Backups) GetLast() *Backups_Stored {
+	if x != nil {
+		return x.Last
+	}
+	return nil
+}
+
+func (x *Backups) GetNext() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Next
+	}
+	return nil
+}
+
+func (x *Backups) GetPercent() uint32 {
+	if x != nil && x.Percent != nil {
+		return *x.Percent
+	}
+	return 0
+}
+
+func (x *Backups) GetOverdue() bool {
+	if x != nil {
+		return x.Overdue
+	}
+	return false
+}
+
+func (x *Backups) GetFailure() string {
+	if x != nil {
+		return x.Failure
+	}
+	return ""
+}
+
 // Restore replaces the disks of a VM that is off with those of a backup, and starts it. Send it to a host with an in-sync copy.
 type Restore struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4036,7 +4699,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4048,7 +4711,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4061,7 +4724,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{38}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Restore) GetVm() string {
@@ -4089,7 +4752,7 @@ type DiscardCopy struct {
 
 func (x *DiscardCopy) Reset() {
 	*x = DiscardCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4101,7 +4764,7 @@ func (x *DiscardCopy) String() string {
 func (*DiscardCopy) ProtoMessage() {}
 
 func (x *DiscardCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4114,7 +4777,7 @@ func (x *DiscardCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscardCopy.ProtoReflect.Descriptor instead.
 func (*DiscardCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{39}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *DiscardCopy) GetVm() string {
@@ -4150,7 +4813,7 @@ type Protect struct {
 
 func (x *Protect) Reset() {
 	*x = Protect{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4162,7 +4825,7 @@ func (x *Protect) String() string {
 func (*Protect) ProtoMessage() {}
 
 func (x *Protect) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4175,7 +4838,7 @@ func (x *Protect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Protect.ProtoReflect.Descriptor instead.
 func (*Protect) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{40}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Protect) GetVm() string {
@@ -4234,7 +4897,7 @@ type ProtectGuest struct {
 
 func (x *ProtectGuest) Reset() {
 	*x = ProtectGuest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4246,7 +4909,7 @@ func (x *ProtectGuest) String() string {
 func (*ProtectGuest) ProtoMessage() {}
 
 func (x *ProtectGuest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4259,7 +4922,7 @@ func (x *ProtectGuest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProtectGuest.ProtoReflect.Descriptor instead.
 func (*ProtectGuest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{41}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ProtectGuest) GetVm() string {
@@ -4297,6 +4960,229 @@ func (x *ProtectGuest) GetSecond() string {
 	return ""
 }
 
+// CreateVM creates a protected HVM guest with empty disks, and boots it. It needs an administrator.
+type CreateVM struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Vm            string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
+	Level         string                 `protobuf:"bytes,2,opt,name=level,proto3" json:"level,omitempty"`   // none, restart, ha or ft
+	On            string                 `protobuf:"bytes,3,opt,name=on,proto3" json:"on,omitempty"`         // the host that runs it; empty: the responding member
+	Second        string                 `protobuf:"bytes,4,opt,name=second,proto3" json:"second,omitempty"` // the host for the second copy; empty: the pool chooses
+	Os            string                 `protobuf:"bytes,5,opt,name=os,proto3" json:"os,omitempty"`         // linux or windows, which selects the settings; empty means linux
+	MemoryMib     uint32                 `protobuf:"varint,6,opt,name=memory_mib,json=memoryMib,proto3" json:"memory_mib,omitempty"`
+	Vcpus         uint32                 `protobuf:"varint,7,opt,name=vcpus,proto3" json:"vcpus,omitempty"`                                 // 0 means 1
+	DiskBytes     []uint64               `protobuf:"varint,8,rep,packed,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"` // one to three disks
+	Iso           string                 `protobuf:"bytes,9,opt,name=iso,proto3" json:"iso,omitempty"`                                      // as in ChangeDisc
+	Bridges       []string               `protobuf:"bytes,10,rep,name=bridges,proto3" json:"bridges,omitempty"`                             // one for each NIC; empty: one NIC on the host's default bridge
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateVM) Reset() {
+	*x = CreateVM{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateVM) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateVM) ProtoMessage() {}
+
+func (x *CreateVM) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateVM.ProtoReflect.Descriptor instead.
+func (*CreateVM) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *CreateVM) GetVm() string {
+	if x != nil {
+		return x.Vm
+	}
+	return ""
+}
+
+func (x *CreateVM) GetLevel() string {
+	if x != nil {
+		return x.Level
+	}
+	return ""
+}
+
+func (x *CreateVM) GetOn() string {
+	if x != nil {
+		return x.On
+	}
+	return ""
+}
+
+func (x *CreateVM) GetSecond() string {
+	if x != nil {
+		return x.Second
+	}
+	return ""
+}
+
+func (x *CreateVM) GetOs() string {
+	if x != nil {
+		return x.Os
+	}
+	return ""
+}
+
+func (x *CreateVM) GetMemoryMib() uint32 {
+	if x != nil {
+		return x.MemoryMib
+	}
+	return 0
+}
+
+func (x *CreateVM) GetVcpus() uint32 {
+	if x != nil {
+		return x.Vcpus
+	}
+	return 0
+}
+
+func (x *CreateVM) GetDiskBytes() []uint64 {
+	if x != nil {
+		return x.DiskBytes
+	}
+	return nil
+}
+
+func (x *CreateVM) GetIso() string {
+	if x != nil {
+		return x.Iso
+	}
+	return ""
+}
+
+func (x *CreateVM) GetBridges() []string {
+	if x != nil {
+		return x.Bridges
+	}
+	return nil
+}
+
+// ChangeDisc changes the disc in a VM's first CD drive, also while the VM runs. To insert one needs an administrator.
+type ChangeDisc struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Vm            string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
+	Iso           string                 `protobuf:"bytes,2,opt,name=iso,proto3" json:"iso,omitempty"` // the absolute path of an ISO image, which both hosts of the VM must have; empty: no disc
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeDisc) Reset() {
+	*x = ChangeDisc{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeDisc) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeDisc) ProtoMessage() {}
+
+func (x *ChangeDisc) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeDisc.ProtoReflect.Descriptor instead.
+func (*ChangeDisc) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *ChangeDisc) GetVm() string {
+	if x != nil {
+		return x.Vm
+	}
+	return ""
+}
+
+func (x *ChangeDisc) GetIso() string {
+	if x != nil {
+		return x.Iso
+	}
+	return ""
+}
+
+// Reboot asks a guest to reboot, and is done when it boots again. The VM keeps its present configuration.
+type Reboot struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Vm            string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
+	Hard          bool                   `protobuf:"varint,2,opt,name=hard,proto3" json:"hard,omitempty"` // destroy the guest without a shutdown, as a reset button does
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Reboot) Reset() {
+	*x = Reboot{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Reboot) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Reboot) ProtoMessage() {}
+
+func (x *Reboot) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Reboot.ProtoReflect.Descriptor instead.
+func (*Reboot) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{49}
+}
+
+func (x *Reboot) GetVm() string {
+	if x != nil {
+		return x.Vm
+	}
+	return ""
+}
+
+func (x *Reboot) GetHard() bool {
+	if x != nil {
+		return x.Hard
+	}
+	return false
+}
+
 // Import creates a protected VM with new disks on the responding host. It needs an administrator, and takes two operations:
 //
 //  1. Without folder, the host checks that the pool can take the VM, and creates an empty sparse file for each disk. The answer has
@@ -4319,7 +5205,7 @@ type Import struct {
 
 func (x *Import) Reset() {
 	*x = Import{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4331,7 +5217,7 @@ func (x *Import) String() string {
 func (*Import) ProtoMessage() {}
 
 func (x *Import) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4344,7 +5230,7 @@ func (x *Import) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Import.ProtoReflect.Descriptor instead.
 func (*Import) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{42}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *Import) GetVm() string {
@@ -4415,7 +5301,7 @@ type ImportDisk struct {
 
 func (x *ImportDisk) Reset() {
 	*x = ImportDisk{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4427,7 +5313,7 @@ func (x *ImportDisk) String() string {
 func (*ImportDisk) ProtoMessage() {}
 
 func (x *ImportDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4440,7 +5326,7 @@ func (x *ImportDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportDisk.ProtoReflect.Descriptor instead.
 func (*ImportDisk) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{43}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ImportDisk) GetName() string {
@@ -4476,7 +5362,7 @@ type Staged struct {
 
 func (x *Staged) Reset() {
 	*x = Staged{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4488,7 +5374,7 @@ func (x *Staged) String() string {
 func (*Staged) ProtoMessage() {}
 
 func (x *Staged) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4501,7 +5387,7 @@ func (x *Staged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Staged.ProtoReflect.Descriptor instead.
 func (*Staged) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{44}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Staged) GetFolder() string {
@@ -4534,7 +5420,7 @@ type AboutVM struct {
 
 func (x *AboutVM) Reset() {
 	*x = AboutVM{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4546,7 +5432,7 @@ func (x *AboutVM) String() string {
 func (*AboutVM) ProtoMessage() {}
 
 func (x *AboutVM) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4559,7 +5445,7 @@ func (x *AboutVM) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutVM.ProtoReflect.Descriptor instead.
 func (*AboutVM) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{45}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *AboutVM) GetVm() string {
@@ -4578,7 +5464,7 @@ type AboutMember struct {
 
 func (x *AboutMember) Reset() {
 	*x = AboutMember{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4590,7 +5476,7 @@ func (x *AboutMember) String() string {
 func (*AboutMember) ProtoMessage() {}
 
 func (x *AboutMember) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4603,7 +5489,7 @@ func (x *AboutMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutMember.ProtoReflect.Descriptor instead.
 func (*AboutMember) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{46}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *AboutMember) GetMember() string {
@@ -4622,7 +5508,7 @@ type Clear struct {
 
 func (x *Clear) Reset() {
 	*x = Clear{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4634,7 +5520,7 @@ func (x *Clear) String() string {
 func (*Clear) ProtoMessage() {}
 
 func (x *Clear) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4647,7 +5533,7 @@ func (x *Clear) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clear.ProtoReflect.Descriptor instead.
 func (*Clear) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{47}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{55}
 }
 
 type DoResponse struct {
@@ -4669,7 +5555,7 @@ type DoResponse struct {
 
 func (x *DoResponse) Reset() {
 	*x = DoResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4681,7 +5567,7 @@ func (x *DoResponse) String() string {
 func (*DoResponse) ProtoMessage() {}
 
 func (x *DoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4694,7 +5580,7 @@ func (x *DoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DoResponse.ProtoReflect.Descriptor instead.
 func (*DoResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{48}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *DoResponse) GetState() DoResponse_State {
@@ -4791,7 +5677,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4803,7 +5689,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4816,7 +5702,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{49}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *Event) GetNumber() uint64 {
@@ -4887,7 +5773,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4899,7 +5785,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4912,7 +5798,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{50}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *EventsRequest) GetAfter() string {
@@ -4954,7 +5840,7 @@ type EventsResponse struct {
 
 func (x *EventsResponse) Reset() {
 	*x = EventsResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4966,7 +5852,7 @@ func (x *EventsResponse) String() string {
 func (*EventsResponse) ProtoMessage() {}
 
 func (x *EventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4979,7 +5865,7 @@ func (x *EventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
 func (*EventsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{51}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *EventsResponse) GetEvents() []*Event {
@@ -5014,7 +5900,7 @@ type WaitRequest struct {
 
 func (x *WaitRequest) Reset() {
 	*x = WaitRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5026,7 +5912,7 @@ func (x *WaitRequest) String() string {
 func (*WaitRequest) ProtoMessage() {}
 
 func (x *WaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5039,7 +5925,7 @@ func (x *WaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
 func (*WaitRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{52}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *WaitRequest) GetAfter() string {
@@ -5074,7 +5960,7 @@ type WaitResponse struct {
 
 func (x *WaitResponse) Reset() {
 	*x = WaitResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5086,7 +5972,7 @@ func (x *WaitResponse) String() string {
 func (*WaitResponse) ProtoMessage() {}
 
 func (x *WaitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5099,7 +5985,7 @@ func (x *WaitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitResponse.ProtoReflect.Descriptor instead.
 func (*WaitResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{53}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *WaitResponse) GetStatus() *StatusResponse {
@@ -5132,7 +6018,7 @@ type Policies_Settings struct {
 
 func (x *Policies_Settings) Reset() {
 	*x = Policies_Settings{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[59]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5144,7 +6030,7 @@ func (x *Policies_Settings) String() string {
 func (*Policies_Settings) ProtoMessage() {}
 
 func (x *Policies_Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[59]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5157,7 +6043,7 @@ func (x *Policies_Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Policies_Settings.ProtoReflect.Descriptor instead.
 func (*Policies_Settings) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{20, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{24, 0}
 }
 
 func (x *Policies_Settings) GetValues() map[string]string {
@@ -5182,7 +6068,7 @@ type Drill_Interruption struct {
 
 func (x *Drill_Interruption) Reset() {
 	*x = Drill_Interruption{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[64]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5194,7 +6080,7 @@ func (x *Drill_Interruption) String() string {
 func (*Drill_Interruption) ProtoMessage() {}
 
 func (x *Drill_Interruption) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[64]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5207,7 +6093,7 @@ func (x *Drill_Interruption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drill_Interruption.ProtoReflect.Descriptor instead.
 func (*Drill_Interruption) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{30, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{34, 0}
 }
 
 func (x *Drill_Interruption) GetVm() string {
@@ -5245,6 +6131,74 @@ func (x *Drill_Interruption) GetMs() uint32 {
 	return 0
 }
 
+type Backups_Stored struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Time          *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"` // the instant that its disks show
+	Bytes         uint64                 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	To            string                 `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`     // its destination
+	Host          string                 `protobuf:"bytes,4,opt,name=host,proto3" json:"host,omitempty"` // the host that stored it
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Backups_Stored) Reset() {
+	*x = Backups_Stored{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[73]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Backups_Stored) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Backups_Stored) ProtoMessage() {}
+
+func (x *Backups_Stored) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[73]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Backups_Stored.ProtoReflect.Descriptor instead.
+func (*Backups_Stored) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{42, 0}
+}
+
+func (x *Backups_Stored) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *Backups_Stored) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *Backups_Stored) GetTo() string {
+	if x != nil {
+		return x.To
+	}
+	return ""
+}
+
+func (x *Backups_Stored) GetHost() string {
+	if x != nil {
+		return x.Host
+	}
+	return ""
+}
+
 var File_holdfast_v1_pool_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_pool_proto_rawDesc = "" +
@@ -5262,7 +6216,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"&\n" +
 	"\x0eInviteResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\"\x0f\n" +
-	"\rStatusRequest\"\x89\x05\n" +
+	"\rStatusRequest\"\xc6\x05\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x12/\n" +
@@ -5283,7 +6237,23 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x06advice\x18F \x03(\tR\x06advice\x12(\n" +
 	"\x05mutes\x18G \x03(\v2\x12.holdfast.v1.MutedR\x05mutes\x121\n" +
 	"\n" +
-	"last_drill\x18H \x01(\v2\x12.holdfast.v1.DrillR\tlastDrill\"\xf8\x01\n" +
+	"last_drill\x18H \x01(\v2\x12.holdfast.v1.DrillR\tlastDrill\x12;\n" +
+	"\n" +
+	"power_down\x18\x8c\x01 \x01(\v2\x1b.holdfast.v1.PowerDownStateR\tpowerDown\";\n" +
+	"\tPowerDown\x12\x16\n" +
+	"\x06except\x18\x01 \x03(\tR\x06except\x12\x16\n" +
+	"\x06cancel\x18\x02 \x01(\bR\x06cancel\"\x91\x02\n" +
+	"\x0ePowerDownState\x127\n" +
+	"\x05phase\x18\x01 \x01(\x0e2!.holdfast.v1.PowerDownState.PhaseR\x05phase\x12\x16\n" +
+	"\x06author\x18\x02 \x01(\tR\x06author\x12.\n" +
+	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x14\n" +
+	"\x05hosts\x18\x04 \x03(\tR\x05hosts\"h\n" +
+	"\x05Phase\x12\x15\n" +
+	"\x11PHASE_UNSPECIFIED\x10\x00\x12\x10\n" +
+	"\fSTOPPING_VMS\x10\x01\x12\x10\n" +
+	"\fPOWERING_OFF\x10\x02\x12\x12\n" +
+	"\x0eAWAITING_HOSTS\x10\x03\x12\x10\n" +
+	"\fSTARTING_VMS\x10\x04\"\xf8\x01\n" +
 	"\fPoolSettings\x125\n" +
 	"\x14failure_detection_ms\x18\x01 \x01(\rH\x00R\x12failureDetectionMs\x88\x01\x01\x12=\n" +
 	"\x06values\x18\x02 \x03(\v2%.holdfast.v1.PoolSettings.ValuesEntryR\x06values\x12\x1e\n" +
@@ -5293,8 +6263,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\vValuesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\x17\n" +
-	"\x15_failure_detection_ms\"\xb6\n" +
-	"\n" +
+	"\x15_failure_detection_ms\"\xd8\f\n" +
 	"\x02VM\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\tR\x05level\x12\x17\n" +
@@ -5308,10 +6277,11 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\rrecovery_copy\x18\t \x01(\tR\frecoveryCopy\x12\x1f\n" +
 	"\vshared_disk\x18\n" +
 	" \x01(\bR\n" +
-	"sharedDisk\x12.\n" +
-	"\x10restored_percent\x187 \x01(\rH\x01R\x0frestoredPercent\x88\x01\x01\x12-\n" +
-	"\x10ready_in_seconds\x18\v \x01(\rH\x02R\x0ereadyInSeconds\x88\x01\x01\x12.\n" +
-	"\x10compared_percent\x18\f \x01(\rH\x03R\x0fcomparedPercent\x88\x01\x01\x12'\n" +
+	"sharedDisk\x12\x17\n" +
+	"\x04disc\x18n \x01(\tH\x01R\x04disc\x88\x01\x01\x12.\n" +
+	"\x10restored_percent\x187 \x01(\rH\x02R\x0frestoredPercent\x88\x01\x01\x12-\n" +
+	"\x10ready_in_seconds\x18\v \x01(\rH\x03R\x0ereadyInSeconds\x88\x01\x01\x12.\n" +
+	"\x10compared_percent\x18\f \x01(\rH\x04R\x0fcomparedPercent\x88\x01\x01\x12'\n" +
 	"\x05disks\x18\r \x03(\v2\x11.holdfast.v1.DiskR\x05disks\x12\x16\n" +
 	"\x06ending\x18\x0e \x01(\bR\x06ending\x12%\n" +
 	"\x0eneeds_majority\x18\x0f \x01(\bR\rneedsMajority\x12!\n" +
@@ -5327,11 +6297,18 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x11checkpoint_method\x18\x16 \x01(\tR\x10checkpointMethod\x12:\n" +
 	"\vcheckpoints\x18\x17 \x01(\v2\x18.holdfast.v1.CheckpointsR\vcheckpoints\x12)\n" +
 	"\x11off_with_one_copy\x18\x18 \x01(\bR\x0eoffWithOneCopy\x12\x12\n" +
-	"\x04risk\x18\x19 \x01(\tR\x04risk\x12\x14\n" +
+	"\x04risk\x18\x19 \x01(\tR\x04risk\x12\"\n" +
+	"\fmemory_bytes\x18\x8c\x01 \x01(\x04R\vmemoryBytes\x12\x15\n" +
+	"\x05vcpus\x18\x8d\x01 \x01(\rR\x05vcpus\x12%\n" +
+	"\x04nics\x18\x8e\x01 \x03(\v2\x10.holdfast.v1.NICR\x04nics\x12%\n" +
+	"\vcpu_percent\x18\x8f\x01 \x01(\rH\x05R\n" +
+	"cpuPercent\x88\x01\x01\x12\x14\n" +
 	"\x05group\x18# \x01(\tR\x05group\x12\x1f\n" +
 	"\vstart_order\x18$ \x01(\rR\n" +
 	"startOrder\x121\n" +
-	"\brecovery\x18\x1e \x01(\v2\x15.holdfast.v1.RecoveryR\brecovery\x12%\n" +
+	"\brecovery\x18\x1e \x01(\v2\x15.holdfast.v1.RecoveryR\brecovery\x12/\n" +
+	"\abackups\x18\x82\x01 \x01(\v2\x14.holdfast.v1.BackupsR\abackups\x124\n" +
+	"\tmigration\x18d \x01(\v2\x16.holdfast.v1.MigrationR\tmigration\x12%\n" +
 	"\x0econfig_pending\x182 \x01(\bR\rconfigPending\"\xa7\x01\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\r\n" +
@@ -5344,10 +6321,12 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x0eOUT_OF_SERVICE\x10\a\x12\x10\n" +
 	"\fSTANDS_STILL\x10\b\x12\r\n" +
 	"\tUPGRADING\x10\tB\x11\n" +
-	"\x0f_copied_percentB\x13\n" +
+	"\x0f_copied_percentB\a\n" +
+	"\x05_discB\x13\n" +
 	"\x11_restored_percentB\x13\n" +
 	"\x11_ready_in_secondsB\x13\n" +
-	"\x11_compared_percent\"\xca\x04\n" +
+	"\x11_compared_percentB\x0e\n" +
+	"\f_cpu_percent\"\xca\x04\n" +
 	"\bRecovery\x121\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x1b.holdfast.v1.Recovery.StateR\x05state\x12\x1b\n" +
 	"\ttarget_ms\x18\x02 \x01(\rR\btargetMs\x12\x1a\n" +
@@ -5398,14 +6377,30 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\vspeed_share\x18\a \x01(\x01H\x00R\n" +
 	"speedShare\x88\x01\x01\x12\x16\n" +
 	"\x06advice\x18\b \x01(\tR\x06adviceB\x0e\n" +
-	"\f_speed_share\"[\n" +
+	"\f_speed_share\"\x83\x02\n" +
+	"\tMigration\x125\n" +
+	"\x06method\x18\x01 \x01(\x0e2\x1d.holdfast.v1.Migration.MethodR\x06method\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x16\n" +
+	"\x06active\x18\x03 \x01(\bR\x06active\x12*\n" +
+	"\x0ecopied_percent\x18\x04 \x01(\rH\x00R\rcopiedPercent\x88\x01\x01\x12\x16\n" +
+	"\x06failed\x18\x05 \x01(\bR\x06failed\"8\n" +
+	"\x06Method\x12\x16\n" +
+	"\x12METHOD_UNSPECIFIED\x10\x00\x12\b\n" +
+	"\x04LIVE\x10\x01\x12\f\n" +
+	"\bSHUTDOWN\x10\x02B\x11\n" +
+	"\x0f_copied_percent\"[\n" +
 	"\vCheckpoints\x12\x16\n" +
 	"\x06method\x18\x01 \x01(\tR\x06method\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1c\n" +
 	"\tfallbacks\x18\x03 \x01(\rR\tfallbacks\"0\n" +
 	"\x04Disk\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"\xd9\x06\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\"[\n" +
+	"\x03NIC\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\rR\x06number\x12\x10\n" +
+	"\x03mac\x18\x02 \x01(\tR\x03mac\x12\x16\n" +
+	"\x06bridge\x18\x03 \x01(\tR\x06bridge\x12\x12\n" +
+	"\x04vlan\x18\x04 \x01(\tR\x04vlan\"\xe7\a\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12/\n" +
@@ -5419,7 +6414,11 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\aversion\x18\t \x01(\tR\aversion\x12\x16\n" +
 	"\x06clones\x18\n" +
 	" \x03(\tR\x06clones\x12,\n" +
-	"\x04vote\x18\v \x01(\x0e2\x18.holdfast.v1.Member.VoteR\x04vote\x12\x12\n" +
+	"\x04vote\x18\v \x01(\x0e2\x18.holdfast.v1.Member.VoteR\x04vote\x12\x13\n" +
+	"\x04cpus\x18\x8c\x01 \x01(\rR\x04cpus\x12%\n" +
+	"\vcpu_percent\x18\x8d\x01 \x01(\rH\x00R\n" +
+	"cpuPercent\x88\x01\x01\x12,\n" +
+	"\x0fdisk_free_bytes\x18\x8e\x01 \x01(\x04H\x01R\rdiskFreeBytes\x88\x01\x01\x12\x12\n" +
 	"\x04site\x18# \x01(\tR\x04site\x12%\n" +
 	"\x0ecapacity_bytes\x18$ \x01(\x04R\rcapacityBytes\x12'\n" +
 	"\x0fcommitted_bytes\x18% \x01(\x04R\x0ecommittedBytes\x12@\n" +
@@ -5441,10 +6440,12 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x10VOTE_UNSPECIFIED\x10\x00\x12\t\n" +
 	"\x05VOTER\x10\x01\x12\r\n" +
 	"\tNON_VOTER\x10\x02\x12\x0f\n" +
-	"\vCATCHING_UP\x10\x03\"*\n" +
+	"\vCATCHING_UP\x10\x03B\x0e\n" +
+	"\f_cpu_percentB\x12\n" +
+	"\x10_disk_free_bytes\"*\n" +
 	"\x04Link\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02up\x18\x02 \x01(\bR\x02up\"\xea\x10\n" +
+	"\x02up\x18\x02 \x01(\bR\x02up\"\xfa\x12\n" +
 	"\tDoRequest\x12\x19\n" +
 	"\border_id\x18\x01 \x01(\tR\aorderId\x12\x16\n" +
 	"\x06expect\x18\x02 \x01(\tR\x06expect\x12%\n" +
@@ -5470,7 +6471,12 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\fdeclare_dead\x18\x14 \x01(\v2\x18.holdfast.v1.AboutMemberH\x00R\vdeclareDead\x12:\n" +
 	"\vforce_start\x18\x15 \x01(\v2\x17.holdfast.v1.ForceStartH\x00R\n" +
 	"forceStart\x122\n" +
-	"\timport_vm\x18A \x01(\v2\x13.holdfast.v1.ImportH\x00R\bimportVm\x12'\n" +
+	"\timport_vm\x18A \x01(\v2\x13.holdfast.v1.ImportH\x00R\bimportVm\x124\n" +
+	"\tcreate_vm\x18n \x01(\v2\x15.holdfast.v1.CreateVMH\x00R\bcreateVm\x12:\n" +
+	"\vchange_disc\x18o \x01(\v2\x17.holdfast.v1.ChangeDiscH\x00R\n" +
+	"changeDisc\x12-\n" +
+	"\x06reboot\x18p \x01(\v2\x13.holdfast.v1.RebootH\x00R\x06reboot\x123\n" +
+	"\tdelete_vm\x18q \x01(\v2\x14.holdfast.v1.AboutVMH\x00R\bdeleteVm\x12'\n" +
 	"\x04grow\x18\x16 \x01(\v2\x11.holdfast.v1.GrowH\x00R\x04grow\x124\n" +
 	"\tkeep_copy\x18\x17 \x01(\v2\x15.holdfast.v1.KeepCopyH\x00R\bkeepCopy\x12-\n" +
 	"\x06backup\x18< \x01(\v2\x13.holdfast.v1.BackupH\x00R\x06backup\x120\n" +
@@ -5491,7 +6497,9 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\tconfigure\x188 \x01(\v2\x16.holdfast.v1.ConfigureH\x00R\tconfigure\x12=\n" +
 	"\x0eprotect_shared\x182 \x01(\v2\x14.holdfast.v1.ProtectH\x00R\rprotectShared\x12@\n" +
 	"\rprotect_guest\x18F \x01(\v2\x19.holdfast.v1.ProtectGuestH\x00R\fprotectGuest\x12'\n" +
-	"\x04mute\x18G \x01(\v2\x11.holdfast.v1.MuteH\x00R\x04mute\x120\n" +
+	"\x04mute\x18G \x01(\v2\x11.holdfast.v1.MuteH\x00R\x04mute\x128\n" +
+	"\n" +
+	"power_down\x18\x8c\x01 \x01(\v2\x16.holdfast.v1.PowerDownH\x00R\tpowerDown\x120\n" +
 	"\x05drill\x18H \x01(\v2\x18.holdfast.v1.AboutMemberH\x00R\x05drill\x12A\n" +
 	"\x0erestart_daemon\x18I \x01(\v2\x18.holdfast.v1.AboutMemberH\x00R\rrestartDaemonB\a\n" +
 	"\x05orderB\x13\n" +
@@ -5558,10 +6566,11 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\tPlacement\x12\x17\n" +
 	"\aruns_on\x18\x01 \x01(\tR\x06runsOn\x12\x1d\n" +
 	"\n" +
-	"other_copy\x18\x02 \x01(\tR\totherCopy\")\n" +
+	"other_copy\x18\x02 \x01(\tR\totherCopy\"`\n" +
 	"\aMigrate\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x0e\n" +
-	"\x02to\x18\x02 \x01(\tR\x02to\"@\n" +
+	"\x02to\x18\x02 \x01(\tR\x02to\x125\n" +
+	"\x06method\x18d \x01(\x0e2\x1d.holdfast.v1.Migration.MethodR\x06method\"@\n" +
 	"\x04Grow\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x12\n" +
 	"\x04disk\x18\x02 \x01(\tR\x04disk\x12\x14\n" +
@@ -5647,7 +6656,24 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x02on\x18\x02 \x01(\tR\x02on\"D\n" +
 	"\x06Backup\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12*\n" +
-	"\x11spill_limit_bytes\x18\x02 \x01(\x04R\x0fspillLimitBytes\"5\n" +
+	"\x11spill_limit_bytes\x18\x02 \x01(\x04R\x0fspillLimitBytes\"\x96\x03\n" +
+	"\aBackups\x12\x0e\n" +
+	"\x02to\x18\x01 \x01(\tR\x02to\x12#\n" +
+	"\revery_seconds\x18\x02 \x01(\rR\feverySeconds\x12\x0e\n" +
+	"\x02at\x18\x03 \x01(\tR\x02at\x12\x12\n" +
+	"\x04keep\x18\x04 \x01(\rR\x04keep\x12/\n" +
+	"\x04last\x18\x05 \x01(\v2\x1b.holdfast.v1.Backups.StoredR\x04last\x12.\n" +
+	"\x04next\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x04next\x12\x1d\n" +
+	"\apercent\x18\a \x01(\rH\x00R\apercent\x88\x01\x01\x12\x18\n" +
+	"\aoverdue\x18\b \x01(\bR\aoverdue\x12\x18\n" +
+	"\afailure\x18\t \x01(\tR\afailure\x1ar\n" +
+	"\x06Stored\x12.\n" +
+	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x14\n" +
+	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x0e\n" +
+	"\x02to\x18\x03 \x01(\tR\x02to\x12\x12\n" +
+	"\x04host\x18\x04 \x01(\tR\x04hostB\n" +
+	"\n" +
+	"\b_percent\"5\n" +
 	"\aRestore\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x1a\n" +
 	"\bmanifest\x18\x02 \x01(\tR\bmanifest\"-\n" +
@@ -5666,7 +6692,28 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x02on\x18\x02 \x01(\tR\x02on\x12\x14\n" +
 	"\x05level\x18\x03 \x01(\tR\x05level\x12\x12\n" +
 	"\x04boot\x18\x04 \x01(\bR\x04boot\x12\x16\n" +
-	"\x06second\x18\x05 \x01(\tR\x06second\"\xe0\x01\n" +
+	"\x06second\x18\x05 \x01(\tR\x06second\"\xe8\x01\n" +
+	"\bCreateVM\x12\x0e\n" +
+	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x14\n" +
+	"\x05level\x18\x02 \x01(\tR\x05level\x12\x0e\n" +
+	"\x02on\x18\x03 \x01(\tR\x02on\x12\x16\n" +
+	"\x06second\x18\x04 \x01(\tR\x06second\x12\x0e\n" +
+	"\x02os\x18\x05 \x01(\tR\x02os\x12\x1d\n" +
+	"\n" +
+	"memory_mib\x18\x06 \x01(\rR\tmemoryMib\x12\x14\n" +
+	"\x05vcpus\x18\a \x01(\rR\x05vcpus\x12\x1d\n" +
+	"\n" +
+	"disk_bytes\x18\b \x03(\x04R\tdiskBytes\x12\x10\n" +
+	"\x03iso\x18\t \x01(\tR\x03iso\x12\x18\n" +
+	"\abridges\x18\n" +
+	" \x03(\tR\abridges\".\n" +
+	"\n" +
+	"ChangeDisc\x12\x0e\n" +
+	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x10\n" +
+	"\x03iso\x18\x02 \x01(\tR\x03iso\",\n" +
+	"\x06Reboot\x12\x0e\n" +
+	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x12\n" +
+	"\x04hard\x18\x02 \x01(\bR\x04hard\"\xe0\x01\n" +
 	"\x06Import\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\tR\x05level\x12\x16\n" +
@@ -5766,188 +6813,215 @@ func file_holdfast_v1_pool_proto_rawDescGZIP() []byte {
 	return file_holdfast_v1_pool_proto_rawDescData
 }
 
-var file_holdfast_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 65)
+var file_holdfast_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
+var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 74)
 var file_holdfast_v1_pool_proto_goTypes = []any{
-	(VM_State)(0),                 // 0: holdfast.v1.VM.State
-	(Recovery_State)(0),           // 1: holdfast.v1.Recovery.State
-	(Member_State)(0),             // 2: holdfast.v1.Member.State
-	(Member_Vote)(0),              // 3: holdfast.v1.Member.Vote
-	(Drill_State)(0),              // 4: holdfast.v1.Drill.State
-	(Drill_Notification)(0),       // 5: holdfast.v1.Drill.Notification
-	(DoResponse_State)(0),         // 6: holdfast.v1.DoResponse.State
-	(Event_Weight)(0),             // 7: holdfast.v1.Event.Weight
-	(*HaltRequest)(nil),           // 8: holdfast.v1.HaltRequest
-	(*HaltResponse)(nil),          // 9: holdfast.v1.HaltResponse
-	(*GoOnRequest)(nil),           // 10: holdfast.v1.GoOnRequest
-	(*GoOnResponse)(nil),          // 11: holdfast.v1.GoOnResponse
-	(*InviteRequest)(nil),         // 12: holdfast.v1.InviteRequest
-	(*InviteResponse)(nil),        // 13: holdfast.v1.InviteResponse
-	(*StatusRequest)(nil),         // 14: holdfast.v1.StatusRequest
-	(*StatusResponse)(nil),        // 15: holdfast.v1.StatusResponse
-	(*PoolSettings)(nil),          // 16: holdfast.v1.PoolSettings
-	(*VM)(nil),                    // 17: holdfast.v1.VM
-	(*Recovery)(nil),              // 18: holdfast.v1.Recovery
-	(*AddRecovery)(nil),           // 19: holdfast.v1.AddRecovery
-	(*BridgeMap)(nil),             // 20: holdfast.v1.BridgeMap
-	(*Cost)(nil),                  // 21: holdfast.v1.Cost
-	(*Checkpoints)(nil),           // 22: holdfast.v1.Checkpoints
-	(*Disk)(nil),                  // 23: holdfast.v1.Disk
-	(*Member)(nil),                // 24: holdfast.v1.Member
-	(*Link)(nil),                  // 25: holdfast.v1.Link
-	(*DoRequest)(nil),             // 26: holdfast.v1.DoRequest
-	(*Set)(nil),                   // 27: holdfast.v1.Set
-	(*Policies)(nil),              // 28: holdfast.v1.Policies
-	(*Apart)(nil),                 // 29: holdfast.v1.Apart
-	(*Mute)(nil),                  // 30: holdfast.v1.Mute
-	(*Muted)(nil),                 // 31: holdfast.v1.Muted
-	(*Apply)(nil),                 // 32: holdfast.v1.Apply
-	(*PolicyPlan)(nil),            // 33: holdfast.v1.PolicyPlan
-	(*Place)(nil),                 // 34: holdfast.v1.Place
-	(*Placement)(nil),             // 35: holdfast.v1.Placement
-	(*Migrate)(nil),               // 36: holdfast.v1.Migrate
-	(*Grow)(nil),                  // 37: holdfast.v1.Grow
-	(*Drill)(nil),                 // 38: holdfast.v1.Drill
-	(*Configure)(nil),             // 39: holdfast.v1.Configure
-	(*NewDisk)(nil),               // 40: holdfast.v1.NewDisk
-	(*Configuration)(nil),         // 41: holdfast.v1.Configuration
-	(*MoveCopy)(nil),              // 42: holdfast.v1.MoveCopy
-	(*ForceStart)(nil),            // 43: holdfast.v1.ForceStart
-	(*KeepCopy)(nil),              // 44: holdfast.v1.KeepCopy
-	(*Backup)(nil),                // 45: holdfast.v1.Backup
-	(*Restore)(nil),               // 46: holdfast.v1.Restore
-	(*DiscardCopy)(nil),           // 47: holdfast.v1.DiscardCopy
-	(*Protect)(nil),               // 48: holdfast.v1.Protect
-	(*ProtectGuest)(nil),          // 49: holdfast.v1.ProtectGuest
-	(*Import)(nil),                // 50: holdfast.v1.Import
-	(*ImportDisk)(nil),            // 51: holdfast.v1.ImportDisk
-	(*Staged)(nil),                // 52: holdfast.v1.Staged
-	(*AboutVM)(nil),               // 53: holdfast.v1.AboutVM
-	(*AboutMember)(nil),           // 54: holdfast.v1.AboutMember
-	(*Clear)(nil),                 // 55: holdfast.v1.Clear
-	(*DoResponse)(nil),            // 56: holdfast.v1.DoResponse
-	(*Event)(nil),                 // 57: holdfast.v1.Event
-	(*EventsRequest)(nil),         // 58: holdfast.v1.EventsRequest
-	(*EventsResponse)(nil),        // 59: holdfast.v1.EventsResponse
-	(*WaitRequest)(nil),           // 60: holdfast.v1.WaitRequest
-	(*WaitResponse)(nil),          // 61: holdfast.v1.WaitResponse
-	nil,                           // 62: holdfast.v1.PoolSettings.ValuesEntry
-	nil,                           // 63: holdfast.v1.Recovery.BridgesEntry
-	nil,                           // 64: holdfast.v1.BridgeMap.NamesEntry
-	nil,                           // 65: holdfast.v1.Member.AddressesEntry
-	nil,                           // 66: holdfast.v1.Set.PolicyEntry
-	(*Policies_Settings)(nil),     // 67: holdfast.v1.Policies.Settings
-	nil,                           // 68: holdfast.v1.Policies.HostsEntry
-	nil,                           // 69: holdfast.v1.Policies.GroupsEntry
-	nil,                           // 70: holdfast.v1.Policies.VmsEntry
-	nil,                           // 71: holdfast.v1.Policies.Settings.ValuesEntry
-	(*Drill_Interruption)(nil),    // 72: holdfast.v1.Drill.Interruption
-	(*timestamppb.Timestamp)(nil), // 73: google.protobuf.Timestamp
+	(PowerDownState_Phase)(0),     // 0: holdfast.v1.PowerDownState.Phase
+	(VM_State)(0),                 // 1: holdfast.v1.VM.State
+	(Recovery_State)(0),           // 2: holdfast.v1.Recovery.State
+	(Migration_Method)(0),         // 3: holdfast.v1.Migration.Method
+	(Member_State)(0),             // 4: holdfast.v1.Member.State
+	(Member_Vote)(0),              // 5: holdfast.v1.Member.Vote
+	(Drill_State)(0),              // 6: holdfast.v1.Drill.State
+	(Drill_Notification)(0),       // 7: holdfast.v1.Drill.Notification
+	(DoResponse_State)(0),         // 8: holdfast.v1.DoResponse.State
+	(Event_Weight)(0),             // 9: holdfast.v1.Event.Weight
+	(*HaltRequest)(nil),           // 10: holdfast.v1.HaltRequest
+	(*HaltResponse)(nil),          // 11: holdfast.v1.HaltResponse
+	(*GoOnRequest)(nil),           // 12: holdfast.v1.GoOnRequest
+	(*GoOnResponse)(nil),          // 13: holdfast.v1.GoOnResponse
+	(*InviteRequest)(nil),         // 14: holdfast.v1.InviteRequest
+	(*InviteResponse)(nil),        // 15: holdfast.v1.InviteResponse
+	(*StatusRequest)(nil),         // 16: holdfast.v1.StatusRequest
+	(*StatusResponse)(nil),        // 17: holdfast.v1.StatusResponse
+	(*PowerDown)(nil),             // 18: holdfast.v1.PowerDown
+	(*PowerDownState)(nil),        // 19: holdfast.v1.PowerDownState
+	(*PoolSettings)(nil),          // 20: holdfast.v1.PoolSettings
+	(*VM)(nil),                    // 21: holdfast.v1.VM
+	(*Recovery)(nil),              // 22: holdfast.v1.Recovery
+	(*AddRecovery)(nil),           // 23: holdfast.v1.AddRecovery
+	(*BridgeMap)(nil),             // 24: holdfast.v1.BridgeMap
+	(*Cost)(nil),                  // 25: holdfast.v1.Cost
+	(*Migration)(nil),             // 26: holdfast.v1.Migration
+	(*Checkpoints)(nil),           // 27: holdfast.v1.Checkpoints
+	(*Disk)(nil),                  // 28: holdfast.v1.Disk
+	(*NIC)(nil),                   // 29: holdfast.v1.NIC
+	(*Member)(nil),                // 30: holdfast.v1.Member
+	(*Link)(nil),                  // 31: holdfast.v1.Link
+	(*DoRequest)(nil),             // 32: holdfast.v1.DoRequest
+	(*Set)(nil),                   // 33: holdfast.v1.Set
+	(*Policies)(nil),              // 34: holdfast.v1.Policies
+	(*Apart)(nil),                 // 35: holdfast.v1.Apart
+	(*Mute)(nil),                  // 36: holdfast.v1.Mute
+	(*Muted)(nil),                 // 37: holdfast.v1.Muted
+	(*Apply)(nil),                 // 38: holdfast.v1.Apply
+	(*PolicyPlan)(nil),            // 39: holdfast.v1.PolicyPlan
+	(*Place)(nil),                 // 40: holdfast.v1.Place
+	(*Placement)(nil),             // 41: holdfast.v1.Placement
+	(*Migrate)(nil),               // 42: holdfast.v1.Migrate
+	(*Grow)(nil),                  // 43: holdfast.v1.Grow
+	(*Drill)(nil),                 // 44: holdfast.v1.Drill
+	(*Configure)(nil),             // 45: holdfast.v1.Configure
+	(*NewDisk)(nil),               // 46: holdfast.v1.NewDisk
+	(*Configuration)(nil),         // 47: holdfast.v1.Configuration
+	(*MoveCopy)(nil),              // 48: holdfast.v1.MoveCopy
+	(*ForceStart)(nil),            // 49: holdfast.v1.ForceStart
+	(*KeepCopy)(nil),              // 50: holdfast.v1.KeepCopy
+	(*Backup)(nil),                // 51: holdfast.v1.Backup
+	(*Backups)(nil),               // 52: holdfast.v1.Backups
+	(*Restore)(nil),               // 53: holdfast.v1.Restore
+	(*DiscardCopy)(nil),           // 54: holdfast.v1.DiscardCopy
+	(*Protect)(nil),               // 55: holdfast.v1.Protect
+	(*ProtectGuest)(nil),          // 56: holdfast.v1.ProtectGuest
+	(*CreateVM)(nil),              // 57: holdfast.v1.CreateVM
+	(*ChangeDisc)(nil),            // 58: holdfast.v1.ChangeDisc
+	(*Reboot)(nil),                // 59: holdfast.v1.Reboot
+	(*Import)(nil),                // 60: holdfast.v1.Import
+	(*ImportDisk)(nil),            // 61: holdfast.v1.ImportDisk
+	(*Staged)(nil),                // 62: holdfast.v1.Staged
+	(*AboutVM)(nil),               // 63: holdfast.v1.AboutVM
+	(*AboutMember)(nil),           // 64: holdfast.v1.AboutMember
+	(*Clear)(nil),                 // 65: holdfast.v1.Clear
+	(*DoResponse)(nil),            // 66: holdfast.v1.DoResponse
+	(*Event)(nil),                 // 67: holdfast.v1.Event
+	(*EventsRequest)(nil),         // 68: holdfast.v1.EventsRequest
+	(*EventsResponse)(nil),        // 69: holdfast.v1.EventsResponse
+	(*WaitRequest)(nil),           // 70: holdfast.v1.WaitRequest
+	(*WaitResponse)(nil),          // 71: holdfast.v1.WaitResponse
+	nil,                           // 72: holdfast.v1.PoolSettings.ValuesEntry
+	nil,                           // 73: holdfast.v1.Recovery.BridgesEntry
+	nil,                           // 74: holdfast.v1.BridgeMap.NamesEntry
+	nil,                           // 75: holdfast.v1.Member.AddressesEntry
+	nil,                           // 76: holdfast.v1.Set.PolicyEntry
+	(*Policies_Settings)(nil),     // 77: holdfast.v1.Policies.Settings
+	nil,                           // 78: holdfast.v1.Policies.HostsEntry
+	nil,                           // 79: holdfast.v1.Policies.GroupsEntry
+	nil,                           // 80: holdfast.v1.Policies.VmsEntry
+	nil,                           // 81: holdfast.v1.Policies.Settings.ValuesEntry
+	(*Drill_Interruption)(nil),    // 82: holdfast.v1.Drill.Interruption
+	(*Backups_Stored)(nil),        // 83: holdfast.v1.Backups.Stored
+	(*timestamppb.Timestamp)(nil), // 84: google.protobuf.Timestamp
 }
 var file_holdfast_v1_pool_proto_depIdxs = []int32{
-	73, // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
-	17, // 1: holdfast.v1.StatusResponse.vms:type_name -> holdfast.v1.VM
-	24, // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
-	16, // 3: holdfast.v1.StatusResponse.settings:type_name -> holdfast.v1.PoolSettings
-	28, // 4: holdfast.v1.StatusResponse.policies:type_name -> holdfast.v1.Policies
-	31, // 5: holdfast.v1.StatusResponse.mutes:type_name -> holdfast.v1.Muted
-	38, // 6: holdfast.v1.StatusResponse.last_drill:type_name -> holdfast.v1.Drill
-	62, // 7: holdfast.v1.PoolSettings.values:type_name -> holdfast.v1.PoolSettings.ValuesEntry
-	0,  // 8: holdfast.v1.VM.state:type_name -> holdfast.v1.VM.State
-	23, // 9: holdfast.v1.VM.disks:type_name -> holdfast.v1.Disk
-	21, // 10: holdfast.v1.VM.cost:type_name -> holdfast.v1.Cost
-	22, // 11: holdfast.v1.VM.checkpoints:type_name -> holdfast.v1.Checkpoints
-	18, // 12: holdfast.v1.VM.recovery:type_name -> holdfast.v1.Recovery
-	1,  // 13: holdfast.v1.Recovery.state:type_name -> holdfast.v1.Recovery.State
-	73, // 14: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
-	63, // 15: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
-	20, // 16: holdfast.v1.AddRecovery.bridges:type_name -> holdfast.v1.BridgeMap
-	64, // 17: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
-	2,  // 18: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
-	25, // 19: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
-	3,  // 20: holdfast.v1.Member.vote:type_name -> holdfast.v1.Member.Vote
-	65, // 21: holdfast.v1.Member.addresses:type_name -> holdfast.v1.Member.AddressesEntry
-	48, // 22: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
-	53, // 23: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
-	53, // 24: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
-	53, // 25: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
-	36, // 26: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
-	54, // 27: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
-	54, // 28: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
-	55, // 29: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
-	54, // 30: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
-	42, // 31: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
-	54, // 32: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
-	43, // 33: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
-	50, // 34: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
-	37, // 35: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
-	44, // 36: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
-	45, // 37: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
-	46, // 38: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
-	47, // 39: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
-	27, // 40: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
-	16, // 41: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
-	29, // 42: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
-	32, // 43: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
-	34, // 44: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
-	19, // 45: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
-	53, // 46: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
-	53, // 47: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
-	53, // 48: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
-	53, // 49: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
-	53, // 50: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
-	39, // 51: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
-	48, // 52: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
-	49, // 53: holdfast.v1.DoRequest.protect_guest:type_name -> holdfast.v1.ProtectGuest
-	30, // 54: holdfast.v1.DoRequest.mute:type_name -> holdfast.v1.Mute
-	54, // 55: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
-	54, // 56: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
-	66, // 57: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
-	68, // 58: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
-	69, // 59: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
-	70, // 60: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
-	29, // 61: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
-	73, // 62: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
-	73, // 63: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
-	4,  // 64: holdfast.v1.Drill.state:type_name -> holdfast.v1.Drill.State
-	72, // 65: holdfast.v1.Drill.vms:type_name -> holdfast.v1.Drill.Interruption
-	5,  // 66: holdfast.v1.Drill.notification:type_name -> holdfast.v1.Drill.Notification
-	40, // 67: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
-	51, // 68: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
-	6,  // 69: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
-	52, // 70: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
-	33, // 71: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
-	35, // 72: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
-	41, // 73: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
-	73, // 74: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
-	7,  // 75: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
-	73, // 76: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
-	57, // 77: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
-	15, // 78: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
-	57, // 79: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
-	71, // 80: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
-	67, // 81: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	67, // 82: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	67, // 83: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	14, // 84: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
-	26, // 85: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
-	58, // 86: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
-	60, // 87: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
-	12, // 88: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
-	8,  // 89: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
-	10, // 90: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
-	15, // 91: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
-	56, // 92: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
-	59, // 93: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
-	61, // 94: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
-	13, // 95: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
-	9,  // 96: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
-	11, // 97: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
-	91, // [91:98] is the sub-list for method output_type
-	84, // [84:91] is the sub-list for method input_type
-	84, // [84:84] is the sub-list for extension type_name
-	84, // [84:84] is the sub-list for extension extendee
-	0,  // [0:84] is the sub-list for field type_name
+	84,  // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
+	21,  // 1: holdfast.v1.StatusResponse.vms:type_name -> holdfast.v1.VM
+	30,  // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
+	20,  // 3: holdfast.v1.StatusResponse.settings:type_name -> holdfast.v1.PoolSettings
+	34,  // 4: holdfast.v1.StatusResponse.policies:type_name -> holdfast.v1.Policies
+	37,  // 5: holdfast.v1.StatusResponse.mutes:type_name -> holdfast.v1.Muted
+	44,  // 6: holdfast.v1.StatusResponse.last_drill:type_name -> holdfast.v1.Drill
+	19,  // 7: holdfast.v1.StatusResponse.power_down:type_name -> holdfast.v1.PowerDownState
+	0,   // 8: holdfast.v1.PowerDownState.phase:type_name -> holdfast.v1.PowerDownState.Phase
+	84,  // 9: holdfast.v1.PowerDownState.time:type_name -> google.protobuf.Timestamp
+	72,  // 10: holdfast.v1.PoolSettings.values:type_name -> holdfast.v1.PoolSettings.ValuesEntry
+	1,   // 11: holdfast.v1.VM.state:type_name -> holdfast.v1.VM.State
+	28,  // 12: holdfast.v1.VM.disks:type_name -> holdfast.v1.Disk
+	25,  // 13: holdfast.v1.VM.cost:type_name -> holdfast.v1.Cost
+	27,  // 14: holdfast.v1.VM.checkpoints:type_name -> holdfast.v1.Checkpoints
+	29,  // 15: holdfast.v1.VM.nics:type_name -> holdfast.v1.NIC
+	22,  // 16: holdfast.v1.VM.recovery:type_name -> holdfast.v1.Recovery
+	52,  // 17: holdfast.v1.VM.backups:type_name -> holdfast.v1.Backups
+	26,  // 18: holdfast.v1.VM.migration:type_name -> holdfast.v1.Migration
+	2,   // 19: holdfast.v1.Recovery.state:type_name -> holdfast.v1.Recovery.State
+	84,  // 20: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
+	73,  // 21: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
+	24,  // 22: holdfast.v1.AddRecovery.bridges:type_name -> holdfast.v1.BridgeMap
+	74,  // 23: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
+	3,   // 24: holdfast.v1.Migration.method:type_name -> holdfast.v1.Migration.Method
+	4,   // 25: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
+	31,  // 26: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
+	5,   // 27: holdfast.v1.Member.vote:type_name -> holdfast.v1.Member.Vote
+	75,  // 28: holdfast.v1.Member.addresses:type_name -> holdfast.v1.Member.AddressesEntry
+	55,  // 29: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
+	63,  // 30: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
+	63,  // 31: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
+	63,  // 32: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
+	42,  // 33: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
+	64,  // 34: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
+	64,  // 35: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
+	65,  // 36: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
+	64,  // 37: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
+	48,  // 38: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
+	64,  // 39: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
+	49,  // 40: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
+	60,  // 41: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
+	57,  // 42: holdfast.v1.DoRequest.create_vm:type_name -> holdfast.v1.CreateVM
+	58,  // 43: holdfast.v1.DoRequest.change_disc:type_name -> holdfast.v1.ChangeDisc
+	59,  // 44: holdfast.v1.DoRequest.reboot:type_name -> holdfast.v1.Reboot
+	63,  // 45: holdfast.v1.DoRequest.delete_vm:type_name -> holdfast.v1.AboutVM
+	43,  // 46: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
+	50,  // 47: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
+	51,  // 48: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
+	53,  // 49: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
+	54,  // 50: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
+	33,  // 51: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
+	20,  // 52: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
+	35,  // 53: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
+	38,  // 54: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
+	40,  // 55: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
+	23,  // 56: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
+	63,  // 57: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
+	63,  // 58: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
+	63,  // 59: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
+	63,  // 60: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
+	63,  // 61: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
+	45,  // 62: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
+	55,  // 63: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
+	56,  // 64: holdfast.v1.DoRequest.protect_guest:type_name -> holdfast.v1.ProtectGuest
+	36,  // 65: holdfast.v1.DoRequest.mute:type_name -> holdfast.v1.Mute
+	18,  // 66: holdfast.v1.DoRequest.power_down:type_name -> holdfast.v1.PowerDown
+	64,  // 67: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
+	64,  // 68: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
+	76,  // 69: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
+	78,  // 70: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
+	79,  // 71: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
+	80,  // 72: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
+	35,  // 73: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
+	84,  // 74: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
+	3,   // 75: holdfast.v1.Migrate.method:type_name -> holdfast.v1.Migration.Method
+	84,  // 76: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
+	6,   // 77: holdfast.v1.Drill.state:type_name -> holdfast.v1.Drill.State
+	82,  // 78: holdfast.v1.Drill.vms:type_name -> holdfast.v1.Drill.Interruption
+	7,   // 79: holdfast.v1.Drill.notification:type_name -> holdfast.v1.Drill.Notification
+	46,  // 80: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
+	83,  // 81: holdfast.v1.Backups.last:type_name -> holdfast.v1.Backups.Stored
+	84,  // 82: holdfast.v1.Backups.next:type_name -> google.protobuf.Timestamp
+	61,  // 83: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
+	8,   // 84: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
+	62,  // 85: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
+	39,  // 86: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
+	41,  // 87: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
+	47,  // 88: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
+	84,  // 89: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
+	9,   // 90: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
+	84,  // 91: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
+	67,  // 92: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
+	17,  // 93: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
+	67,  // 94: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
+	81,  // 95: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
+	77,  // 96: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	77,  // 97: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	77,  // 98: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	84,  // 99: holdfast.v1.Backups.Stored.time:type_name -> google.protobuf.Timestamp
+	16,  // 100: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
+	32,  // 101: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
+	68,  // 102: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
+	70,  // 103: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
+	14,  // 104: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
+	10,  // 105: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
+	12,  // 106: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
+	17,  // 107: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
+	66,  // 108: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
+	69,  // 109: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
+	71,  // 110: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
+	15,  // 111: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
+	11,  // 112: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
+	13,  // 113: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
+	107, // [107:114] is the sub-list for method output_type
+	100, // [100:107] is the sub-list for method input_type
+	100, // [100:100] is the sub-list for extension type_name
+	100, // [100:100] is the sub-list for extension extendee
+	0,   // [0:100] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_pool_proto_init() }
@@ -5955,12 +7029,14 @@ func file_holdfast_v1_pool_proto_init() {
 	if File_holdfast_v1_pool_proto != nil {
 		return
 	}
-	file_holdfast_v1_pool_proto_msgTypes[8].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[9].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[10].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[11].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[12].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[13].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[18].OneofWrappers = []any{
+	file_holdfast_v1_pool_proto_msgTypes[15].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[16].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[20].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[22].OneofWrappers = []any{
 		(*DoRequest_Protect)(nil),
 		(*DoRequest_Start)(nil),
 		(*DoRequest_Stop)(nil),
@@ -5974,6 +7050,10 @@ func file_holdfast_v1_pool_proto_init() {
 		(*DoRequest_DeclareDead)(nil),
 		(*DoRequest_ForceStart)(nil),
 		(*DoRequest_ImportVm)(nil),
+		(*DoRequest_CreateVm)(nil),
+		(*DoRequest_ChangeDisc)(nil),
+		(*DoRequest_Reboot)(nil),
+		(*DoRequest_DeleteVm)(nil),
 		(*DoRequest_Grow)(nil),
 		(*DoRequest_KeepCopy)(nil),
 		(*DoRequest_Backup)(nil),
@@ -5994,20 +7074,22 @@ func file_holdfast_v1_pool_proto_init() {
 		(*DoRequest_ProtectShared)(nil),
 		(*DoRequest_ProtectGuest)(nil),
 		(*DoRequest_Mute)(nil),
+		(*DoRequest_PowerDown)(nil),
 		(*DoRequest_Drill)(nil),
 		(*DoRequest_RestartDaemon)(nil),
 	}
-	file_holdfast_v1_pool_proto_msgTypes[19].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[30].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[31].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[64].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[23].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[34].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[35].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[42].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[72].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_pool_proto_rawDesc), len(file_holdfast_v1_pool_proto_rawDesc)),
-			NumEnums:      8,
-			NumMessages:   65,
+			NumEnums:      10,
+			NumMessages:   74,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

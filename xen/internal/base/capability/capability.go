@@ -9,6 +9,8 @@ import "holdfast/xen/hypervisor"
 
 // Host is what a hypervisor can do besides hypervisor.Hypervisor.
 type Host struct {
+	Consoles      hypervisor.Consoles
+	CPUMeter      hypervisor.CPUMeter
 	Lister        hypervisor.Lister
 	Screener      hypervisor.Screener
 	SharedStorage hypervisor.SharedStorage
@@ -18,6 +20,8 @@ type Host struct {
 // FullHost has all of them.
 type FullHost interface {
 	hypervisor.Hypervisor
+	hypervisor.Consoles
+	hypervisor.CPUMeter
 	hypervisor.Lister
 	hypervisor.Screener
 	hypervisor.SharedStorage
@@ -26,11 +30,16 @@ type FullHost interface {
 
 // OfHost returns the capabilities of h, which may be nil.
 func OfHost(h hypervisor.Hypervisor) Host {
-	return Host{as[hypervisor.Lister](h), as[hypervisor.Screener](h), as[hypervisor.SharedStorage](h), as[hypervisor.Watchdog](h)}
+	return Host{
+		as[hypervisor.Consoles](h),
+		as[hypervisor.CPUMeter](h), as[hypervisor.Lister](h), as[hypervisor.Screener](h), as[hypervisor.SharedStorage](h), as[hypervisor.Watchdog](h),
+	}
 }
 
 // Domain is what a domain can do besides hypervisor.Domain.
 type Domain struct {
+	Rebooter      hypervisor.Rebooter
+	DiscChanger   hypervisor.DiscChanger
 	DiskReporter  hypervisor.DiskReporter
 	CacheBypasser hypervisor.CacheBypasser
 }
@@ -38,13 +47,15 @@ type Domain struct {
 // FullDomain has all of them.
 type FullDomain interface {
 	hypervisor.Domain
+	hypervisor.Rebooter
+	hypervisor.DiscChanger
 	hypervisor.DiskReporter
 	hypervisor.CacheBypasser
 }
 
 // OfDomain returns the capabilities of d, which may be nil.
 func OfDomain(d hypervisor.Domain) Domain {
-	return Domain{as[hypervisor.DiskReporter](d), as[hypervisor.CacheBypasser](d)}
+	return Domain{as[hypervisor.Rebooter](d), as[hypervisor.DiscChanger](d), as[hypervisor.DiskReporter](d), as[hypervisor.CacheBypasser](d)}
 }
 
 // Source is a hypervisor.Source with its capabilities.

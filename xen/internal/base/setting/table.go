@@ -26,7 +26,7 @@ var Table = []Setting{
 		Help: "How long maintenance or a resync may last before it is reported."},
 	{Name: "report.at", Scope: Pool, Type: timeOfDay.orOff(), Default: "07:00", Help: "When the daily report is sent."},
 	{Name: "time-zone", Scope: Pool, Type: zone, Default: "local",
-		Help: "The zone of report.at and of the times in messages, where local is that of the member that sends."},
+		Help: "The zone of report.at, backup-at and the times in messages, where local is that of the member that acts."},
 
 	{Name: "remote.enabled", Scope: Pool, Type: onOff, Default: "off",
 		Help: "Whether members serve the console and the API to other machines."},
@@ -54,6 +54,15 @@ var Table = []Setting{
 	{Name: "start-order", Scope: Group | VM, Type: startOrder, Help: "A VM boots after those with a lower number."},
 	{Name: "start-delay", Scope: Group | VM, Type: wait, Default: "10s", Help: "How long later VMs wait after this one has booted."},
 	{Name: "start-timeout", Scope: Group | VM, Type: wait, Default: "2m", Help: "How long later VMs wait for this one to boot."},
+	{Name: "backup-to", Scope: Group | VM, Type: destination, Default: "off",
+		Help: "The destination of scheduled backups, which holdfast.toml defines on each host."},
+	{Name: "backup-every", Scope: Group | VM, Type: interval, Default: "24h", Help: "The time between backups. Weeks begin on Sunday."},
+	{Name: "backup-at", Scope: Group | VM, Type: timeOfDay, Default: "02:00", Help: "When a day's first backup is made, in the pool's time-zone."},
+	{Name: "backup-keep", Scope: Group | VM, Type: count, Default: "7",
+		Help: "How many backups are kept. One that is made out of turn does not push out an older one."},
+	// A host's reboot has to end before systemd gives up on it: see holdfast-shutdown.service.
+	{Name: "shutdown-timeout", Scope: Group | VM, Type: duration("1s", "15m"), Default: "1m",
+		Help: "How long the guest may take to shut down before it is destroyed, when it is stopped or cannot migrate live."},
 
 	{Name: "site", Scope: Member, Type: name, Help: "The name of its site. The witness has this setting too, and no other."},
 	{Name: "memory", Scope: Member, Type: size, Default: "auto",

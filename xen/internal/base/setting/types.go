@@ -135,6 +135,17 @@ var (
 		}
 		return "", s == "none"
 	}}
+	destination = verbatim("the name of a destination", func(s string) bool { return namePattern.MatchString(s) }).orOff()
+	interval    = Type{Range: "a time from 10s to 24h, or whole days up to 720h, such as 168h", parse: func(s string) (string, bool) {
+		const day = 24 * time.Hour
+		d, _ := time.ParseDuration(s)
+		stored, valid := seconds(s, 10*time.Second, 30*day)
+		return stored, valid && (d < day || d%day == 0)
+	}}
+	count = Type{Range: "a number from 1 to 1000", parse: func(s string) (string, bool) {
+		n, err := strconv.Atoi(s)
+		return strconv.Itoa(n), err == nil && 1 <= n && n <= 1000
+	}}
 	size = Type{Range: "a size with its unit, such as 60GiB, or auto", parse: func(s string) (string, bool) {
 		switch mib := Mebibytes(s); {
 		case mib == 0:

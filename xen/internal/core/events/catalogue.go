@@ -34,6 +34,7 @@ var notices = []*Kind{
 	notice(model.NoticeUnwritable, Critical, "{member} cannot write to its system disk, and stays out of the pool until it can: {detail}. Check that disk, or free some space on it."),
 	notice(model.NoticeForgotten, Normal, "{vm} is no longer protected. Its disks were not deleted."),
 	notice(model.NoticeRehomed, Normal, "The second copy of {vm} is now on {member}."),
+	notice(model.NoticeMigrating, Normal, "{vm} is migrating live to {member}."),
 	notice(model.NoticeMoving, Normal, "{vm} is moving to {member} to satisfy the placement rules: {detail}"),
 
 	notice(model.NoticeFaultCounted, Detail, "A fault was counted: {detail} of {about}.").flapping(),
@@ -102,6 +103,10 @@ var (
 	maintainedSuspected  = variant("suspected", Normal, "{member} is in maintenance, and is off or shutting down.")
 	firstCopy            = variant("recovery-late", Normal, "The first copy of {vm} to its recovery host {member} is in progress. Until it is complete, {vm} cannot be started there.")
 	exposedAfterFailOver = variant("exposed", Warning, "{vm} has no second host at its recovery site, and stops if {member} fails.")
+	migratingByShutdown  = variant("migrating", Normal, "{vm} is shutting down, to boot on {member}.")
+	migratedLive         = variant("promoted", Normal, "{vm} has migrated live to {member}.")
+	migrationFailed      = define("migration-failed", Warning, "The live migration of {vm} has failed, and will be tried again. It keeps running on {member}. To move it with a shutdown, use migrate --shutdown.").
+				clearedBy("promoted", "started", "off")
 
 	// A VM on shared storage has no copies.
 	sharedNotices = map[model.NoticeKind]*Kind{
@@ -132,7 +137,7 @@ var (
 	Reconfigured  = define("reconfigured", Normal, "{vm} has its new configuration.")
 	Decided       = define("decided", Detail, "The pool has decided that {vm} resumes on {member}.")
 	Aborted       = define("aborted", Warning, "{vm} was destroyed because this host cannot protect it ({reason}). The pool fails it over or restarts it.")
-	ForcedOff     = define("forced-off", Warning, "{vm} had not shut down after {duration} and was destroyed, as in a power cut. Check its file systems. To allow more time, use stop --timeout.")
+	ForcedOff     = define("forced-off", Warning, "{vm} had not shut down after {duration} and was destroyed, as in a power cut. Check its file systems. To allow more time, set its shutdown-timeout.")
 	StartWaits    = define("start-waits", Normal, "{vm} waits for {others}, as the start order demands.")
 	StartTimeout  = define("start-timeout", Warning, "{vm} no longer waits for {other}, which has not booted within {duration}. Check {other}, and whether {vm} works without it.")
 	Unbootable    = define("unbootable", Warning, "{member} could not boot {vm} if {other} failed: {reason}.").reportedAs(ProblemUnbootable)
@@ -163,6 +168,7 @@ var (
 	ChangeSetAside     = define("disk-change-set-aside", Warning, "{member} no longer holds a copy of {vm}. The disks there were modified from dom0, so they were not deleted: see {folder}.released on {member}.")
 	ReleaseFailed      = define("release-failed", Warning, "{member} could not hand back its disks of {vm} cleanly ({reason}). No data was deleted: see {folder} on {member}. These disks may be incomplete, so check them before use, or use the copy on another host.")
 	Remounted          = define("revived", Warning, "A disk error made the file system with the disk copies on {member} read-only. Holdfast has checked and remounted it. Check the disk.")
+	DiscNotChanged     = define("disc-not-changed", Warning, "{member} could not give {vm} its disc ({reason}). Fix that, and insert the disc again.")
 	ImportAbandoned    = define("import-abandoned", Normal, "The import of {vm} was not completed. Its files were removed.")
 	StorageHung        = define("storage-hung", Critical, "{vm} cannot start on any host, because its old instance on {member} may still write ({reason}). Restore the connection to the storage, or switch {member} off.")
 	WatchdogUnusable   = composed("watchdog-unusable", Critical, "A host is unfit for VMs on shared storage, because its watchdog does not work.")
@@ -173,6 +179,11 @@ var (
 var (
 	Backup             = define("backup", Normal, "{author} asked to {action}. {result}").means("A backup was made.")
 	BackupFailed       = define("backup-failed", Warning, "{author} asked to {action}. {result}").means("A backup has failed.")
+	BackupStored       = define("backup-stored", Normal, "{host} has stored a backup of {vm} as of {time} in {destination}: {size}.")
+	BackupInterrupted  = define("backup-interrupted", Normal, "The scheduled backup of {vm} was interrupted, and will be repeated: {reason}.")
+	BackupNotStored    = define("backup-not-stored", Warning, "{host} could not store a backup of {vm} in {destination}: {reason}. The earlier backups are kept, and it is retried.").clearedBy("backup-stored", "forgotten").reportedAs(ProblemBackupFailing)
+	BackupOverdue      = define("backup-overdue", Warning, "The scheduled backup of {vm} is overdue.").clearedBy("backup-stored", "forgotten").reportedAs(ProblemBackupOverdue)
+	BackupPruneFailed  = define("backup-prune-failed", Warning, "{host} could not delete old backups of {vm} in {destination}: {reason}.").alerting()
 	Restored           = define("restored", Normal, "The disks of {vm} were restored from a backup.")
 	RestoreFailed      = define("restore-failed", Warning, "{author} asked to {action}. Nothing was changed: {reason}.")
 	RestoreStuck       = variant("restore-failed", Critical, "The restore of {vm} cannot continue on {member}: {reason}. It is retried, and {vm} stays off.")
@@ -196,6 +207,17 @@ var (
 	DrillFailed    = variant("drill", Warning, "{text}").means("A drill has ended without passing.")
 )
 
+// Events about a power-down of the pool.
+var (
+	PowerDown = define("power-down", Warning, "{operator} is powering the pool down. Its VMs shut down, and start again when the hosts have booted.").
+			clearedByAny("powered-up").alerting()
+	PowerDownAlone = define("power-down-alone", Warning, "{member} has lost quorum during the power-down, and asks its own guests to shut down. Those whose disks are blocked end as in a power cut.")
+	PoweringOff    = define("powering-off", Normal, "{member} powers off.")
+	PowerOffFailed = define("power-off-failed", Warning, "{member} cannot power off: {reason}. If it still runs in 10 minutes, the VMs are started again.").alerting()
+	PoweredUp      = define("powered-up", Normal, "The power-down is over, and the VMs that ran before it are switched on.")
+	PowerUpFailed  = define("power-up-failed", Warning, "{vm} stays off after the power-down: {reason}.").alerting()
+)
+
 // Events about notifications and operators.
 var (
 	Notified            = define("notified", Normal, "Sent by {channel}: {subject}")
@@ -209,22 +231,24 @@ var (
 
 // The problems, the most serious first. Package incident finds them in the status.
 var (
-	ProblemNoQuorum     = problem("no-quorum", Critical, "%s has no quorum", "%s have no quorum", "the member reaches a majority of the voting members")
-	ProblemDown         = problem("down", Critical, "%s is down", "%s are down", "the VM runs again, or is switched off")
-	ProblemDisconnected = problem("disconnected", Critical, "clients cannot reach %s", "clients cannot reach %s", "one of the VM's hosts has the guest network again")
-	ProblemSplitBrain   = problem("split-brain", Critical, "the copies of %s have diverged", "the copies of %s have diverged", "an operator has chosen a copy")
-	ProblemUnmanaged    = problem("unmanaged", Critical, "%s was started outside Holdfast", "%s were started outside Holdfast", "that domain is shut down")
-	ProblemStarting     = problem("starting", Critical, "%s has not started yet", "%s have not started yet", "the VM runs, or is switched off")
-	ProblemHostLost     = problem("host-lost", Warning, "host %s is unreachable", "hosts %s are unreachable", "the host is reachable, or has left the pool")
-	ProblemWitnessLost  = problem("witness-lost", Warning, "witness %s is unreachable", "witnesses %s are unreachable", "the witness is reachable, or has left the pool")
-	ProblemOutOfService = problem("out-of-service", Warning, "%s is out of service", "%s are out of service", "an operator has run `holdfast clear`")
-	ProblemNetworkDown  = problem("network-down", Warning, "the guest network on %s is down", "the guest networks on %s are down", "the host has the guest network again")
-	ProblemUnbootable   = problem("unbootable", Warning, "%s could not boot on its other host", "%s could not boot on their other hosts", "that host has what the VM needs")
-	ProblemOneCopy      = problem("one-copy", Warning, "%s has only one copy", "%s have only one copy", "a resync starts, or the VM is switched off")
-	ProblemDiskChanged  = problem("disk-changed", Warning, "the disk of %s was changed from dom0", "the disks of %s were changed from dom0", "an operator has run `holdfast keep-copy`")
-	ProblemNotRedundant = problem("not-redundant", Warning, "%s is not redundant", "%s are not redundant", "the pool is redundant, or another problem explains why it is not")
-	ProblemLinkDown     = problem("link-down", Warning, "link %s is down", "links %s are down", "the link is up")
-	ProblemRecoveryLate = problem("recovery-late", Warning, "the recovery copy of %s is late", "the recovery copies of %s are late", "the copy is within its target")
-	ProblemMaintenance  = problem("maintenance", Warning, "%s is still in maintenance", "%s are still in maintenance", "an operator has run `holdfast resume`")
-	ProblemResync       = problem("resync", Warning, "the resync of %s has not finished", "the resyncs of %s have not finished", "both copies are in sync")
+	ProblemNoQuorum      = problem("no-quorum", Critical, "%s has no quorum", "%s have no quorum", "the member reaches a majority of the voting members")
+	ProblemDown          = problem("down", Critical, "%s is down", "%s are down", "the VM runs again, or is switched off")
+	ProblemDisconnected  = problem("disconnected", Critical, "clients cannot reach %s", "clients cannot reach %s", "one of the VM's hosts has the guest network again")
+	ProblemSplitBrain    = problem("split-brain", Critical, "the copies of %s have diverged", "the copies of %s have diverged", "an operator has chosen a copy")
+	ProblemUnmanaged     = problem("unmanaged", Critical, "%s was started outside Holdfast", "%s were started outside Holdfast", "that domain is shut down")
+	ProblemStarting      = problem("starting", Critical, "%s has not started yet", "%s have not started yet", "the VM runs, or is switched off")
+	ProblemHostLost      = problem("host-lost", Warning, "host %s is unreachable", "hosts %s are unreachable", "the host is reachable, or has left the pool")
+	ProblemWitnessLost   = problem("witness-lost", Warning, "witness %s is unreachable", "witnesses %s are unreachable", "the witness is reachable, or has left the pool")
+	ProblemOutOfService  = problem("out-of-service", Warning, "%s is out of service", "%s are out of service", "an operator has run `holdfast clear`")
+	ProblemNetworkDown   = problem("network-down", Warning, "the guest network on %s is down", "the guest networks on %s are down", "the host has the guest network again")
+	ProblemUnbootable    = problem("unbootable", Warning, "%s could not boot on its other host", "%s could not boot on their other hosts", "that host has what the VM needs")
+	ProblemOneCopy       = problem("one-copy", Warning, "%s has only one copy", "%s have only one copy", "a resync starts, or the VM is switched off")
+	ProblemDiskChanged   = problem("disk-changed", Warning, "the disk of %s was changed from dom0", "the disks of %s were changed from dom0", "an operator has run `holdfast keep-copy`")
+	ProblemNotRedundant  = problem("not-redundant", Warning, "%s is not redundant", "%s are not redundant", "the pool is redundant, or another problem explains why it is not")
+	ProblemLinkDown      = problem("link-down", Warning, "link %s is down", "links %s are down", "the link is up")
+	ProblemRecoveryLate  = problem("recovery-late", Warning, "the recovery copy of %s is late", "the recovery copies of %s are late", "the copy is within its target")
+	ProblemBackupFailing = problem("backup-failing", Warning, "the backup of %s fails", "the backups of %s fail", "a backup is stored, or the schedule is turned off")
+	ProblemBackupOverdue = problem("backup-overdue", Warning, "the backup of %s is overdue", "the backups of %s are overdue", "a backup is stored, or the schedule is turned off")
+	ProblemMaintenance   = problem("maintenance", Warning, "%s is still in maintenance", "%s are still in maintenance", "an operator has run `holdfast resume`")
+	ProblemResync        = problem("resync", Warning, "the resync of %s has not finished", "the resyncs of %s have not finished", "both copies are in sync")
 )

@@ -51,6 +51,11 @@ func (r *reporter) reportDecisions() {
 	r.reportMembers(model.NoticeLeft, before.members.All()&^members.All())
 }
 
+// Resumed reports whether a VM that has come to another host between two configurations has kept its memory.
+func Resumed(old, c *pool.Config) bool {
+	return c.Cause == pool.KindPromote || old.Level == model.LevelFT && old.Secondary == c.Primary && c.Cause != pool.KindStart
+}
+
 // reportChange reports what a decision means for a VM that another host runs.
 func (r *reporter) reportChange(old, c *pool.Config) {
 	report := func(kind model.NoticeKind, detail string) {
@@ -58,7 +63,7 @@ func (r *reporter) reportChange(old, c *pool.Config) {
 	}
 	switch {
 	case old.Gen == 0 || c.Off:
-	case old.Primary != c.Primary && old.Level == model.LevelFT && old.Secondary == c.Primary && c.Cause != pool.KindStart:
+	case old.Primary != c.Primary && Resumed(old, c):
 		report(model.NoticePromoted, "")
 	case old.Primary != c.Primary || c.Cause == pool.KindStart && old.Cause != pool.KindStart:
 		report(model.NoticeStarted, "")

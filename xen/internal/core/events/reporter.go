@@ -68,6 +68,12 @@ func (r *reporter) report(notice *model.Notice) {
 		k = firstCopy
 	case notice.Kind == model.NoticeExposed && !n.Pool().VM(notice.VM).Former.Empty():
 		k = exposedAfterFailOver
+	case notice.Kind == model.NoticeMigrating && notice.Detail == model.MoveShutdown.String():
+		k = migratingByShutdown
+	case notice.Kind == model.NoticePromoted && n.Pool().VM(notice.VM).Level != model.LevelFT:
+		k = migratedLive
+	case IsFailedMigration(n, notice):
+		k = migrationFailed
 	}
 	if replacement, has := sharedNotices[notice.Kind]; has && n.Pool().VM(notice.VM).Shared {
 		k = replacement
@@ -81,6 +87,13 @@ func (r *reporter) report(notice *model.Notice) {
 	}
 	r.cfg.Count(notice.Kind, s.vm, s.member, s.detail)
 	r.cfg.Log.add(k.event("", s.vm, s.member, s.fields()))
+}
+
+// IsFailedMigration reports whether a notice says that a live migration which no order waits for has failed, and will be tried again.
+func IsFailedMigration(n *node.Node, notice *model.Notice) bool {
+	members := n.Pool().Members()
+	return notice.Kind == model.NoticeRefused && notice.Code == model.CodeFailed && notice.VM != 0 && notice.Order == 0 &&
+		(members.Maintenance | members.Leaving).Has(n.Self())
 }
 
 // subject is what a notice is about. other is the VM's other host, and self this member.

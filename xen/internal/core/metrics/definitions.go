@@ -47,7 +47,7 @@ var definitions = []struct {
 			"1 if the VM's host confirms that it runs. " +
 				"Absent for a stopped VM, and on a member that gets no answer from a host which others still reach"},
 		{"holdfast_vm_redundant", "gauge", "vm level", "1 if the VM is redundant. Absent at level `none`, and whenever `holdfast_vm_up` is"},
-		{"holdfast_vm_failovers_total", "counter", "vm", "Failovers. A migration at level `ft` counts as one"},
+		{"holdfast_vm_failovers_total", "counter", "vm", "Failovers. A live migration counts as one"},
 		{"holdfast_vm_boots_total", "counter", "vm", "Boots"},
 		{"holdfast_vm_config_pending", "gauge", "vm", "1 while changes to its configuration wait for its next start"},
 		{"holdfast_vm_wrong_data_total", "counter", "vm host", "Corrupt regions that scrubs found"},
@@ -73,8 +73,10 @@ var definitions = []struct {
 	{"Backups, imports and recovery copies", []definition{
 		{"holdfast_vm_backups_total", "counter", "vm result", "Backups on this host, `done` or `failed`"},
 		{"holdfast_vm_last_backup_timestamp_seconds", "gauge", "vm", "The point in time of the newest backup that this daemon has completed"},
+		{"holdfast_vm_stored_backup_timestamp_seconds", "gauge", "vm", "The point in time of the newest scheduled backup, whichever host has stored it"},
+		{"holdfast_vm_backup_overdue", "gauge", "vm", "1 if a VM with a schedule has had no backup for one and a half intervals"},
 		{"holdfast_vm_restores_total", "counter", "vm result", "Restores on this host, `done` or `failed`"},
-		{"holdfast_imports_total", "counter", "result", "Imports to this host, `done` or `abandoned`"},
+		{"holdfast_imports_total", "counter", "result", "VMs imported to or created on this host, `done` or `abandoned`"},
 		{"holdfast_vm_recovery_point_age_seconds", "gauge", "vm host",
 			"The work that starting from the recovery copy would lose; `+Inf` without a usable copy. " +
 				"The VM's host and the recovery host report it, also without quorum. Absent for a stopped VM"},

@@ -30,6 +30,7 @@ const (
 	DocumentPendingConfig    = 8
 	DocumentCheckpointMethod = 9
 	DocumentBootFailures     = 10
+	DocumentBackups          = 13
 
 	// Of the pool.
 	DocumentInvitations      = 2
@@ -43,6 +44,7 @@ const (
 	DocumentUsers            = 10
 	DocumentAuthority        = 11
 	DocumentLastDrill        = 12
+	DocumentPowerDown        = 13
 )
 
 // MemberDocument says where a member is reached, and what it runs guests with.

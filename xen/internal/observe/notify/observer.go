@@ -5,6 +5,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
+	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/observe/notify/channel"
 	"holdfast/xen/internal/observe/notify/incident"
@@ -97,7 +98,7 @@ func (o *observer) findFailovers(n *node.Snapshot) {
 		if !moved || old.Primary == n.Self() || !current && c.Primary != n.Self() || alive.Has(old.Primary) {
 			continue
 		}
-		resumed := old.Level == model.LevelFT && old.Secondary == c.Primary && c.Cause != pool.KindStart
+		resumed := events.Resumed(&old, &c)
 		o.failovers = append(o.failovers,
 			incident.Failover(time.Now(), n.VMName(c.VM), c.Gen.String(), n.MemberName(old.Primary), n.MemberName(c.Primary), resumed))
 	}

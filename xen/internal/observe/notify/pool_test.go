@@ -245,6 +245,8 @@ func TestPlannedWorkIsQuiet(t *testing.T) {
 			{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: "db", Level: "ft"}}},
 			{Order: &v1.DoRequest_Migrate{Migrate: &v1.Migrate{Vm: "db"}}},
 			{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: "db", Level: "ha"}}},
+			{Order: &v1.DoRequest_Migrate{Migrate: &v1.Migrate{Vm: "db", Method: v1.Migration_LIVE}}},
+			{Order: &v1.DoRequest_Migrate{Migrate: &v1.Migrate{Vm: "db", Method: v1.Migration_SHUTDOWN}}},
 			{Order: &v1.DoRequest_Maintain{Maintain: &v1.AboutMember{Member: "b"}}},
 		} {
 			p.A.Await(redundant)

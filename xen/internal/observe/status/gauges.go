@@ -55,6 +55,7 @@ func (r *Reporter) writeMetrics(w io.Writer, s snapshot) {
 		g.flag(s.Redundant, "holdfast_pool_survives_host_loss")
 		for _, v := range s.Vms {
 			g.alarms(v)
+			g.backups(v)
 			g.flag(v.ConfigPending, "holdfast_vm_config_pending", v.Name)
 			if v.State != v1.VM_NOT_KNOWN || slices.Contains(s.unreachable, v.RunsOn) { // otherwise another member knows
 				g.availability(v)
@@ -116,4 +117,14 @@ func (g gauges) recovery(v *v1.VM) {
 	labels := []string{v.Name, v.RecoveryCopy}
 	g.set(age, "holdfast_vm_recovery_point_age_seconds", labels...)
 	g.set(float64(r.TargetMs)/1000, "holdfast_vm_recovery_point_target_seconds", labels...)
+}
+
+// backups reports a VM's scheduled backups.
+func (g gauges) backups(v *v1.VM) {
+	if b := v.Backups; b.GetTo() != "" {
+		g.flag(b.Overdue, "holdfast_vm_backup_overdue", v.Name)
+	}
+	if last := v.Backups.GetLast(); last != nil {
+		g.set(float64(last.Time.Seconds), "holdfast_vm_stored_backup_timestamp_seconds", v.Name)
+	}
 }

@@ -16,6 +16,7 @@ func (w *view) describeMember(id model.NodeID) *v1.Member {
 	if d := machine.Daemon; w.heard.Has(id) {
 		m.InstalledVersion, m.InstallProblem, m.Boot = d.Installed, d.Problem, d.Boot
 	}
+	w.addHostResources(m, id)
 	m.Addresses = map[string]string{}
 	for l, address := range w.node.Member(id).Addresses {
 		if address != "" {

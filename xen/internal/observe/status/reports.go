@@ -34,6 +34,7 @@ type report struct {
 
 	readiness *cluster.Readiness // nil from an earlier release
 	vms       map[string]cluster.Progress
+	load      *cluster.Load
 }
 
 func (r *report) recent() bool { return r.round != 0 && time.Since(r.asked) <= maxReportAge }
@@ -95,6 +96,7 @@ func (r *Reporter) collect(id model.NodeID, far bool, vms map[model.VMID]string,
 		reply.Progress = r.askWhichRun(ctx, id, vms)
 	}
 	next.answered, next.readiness, next.vms = err == nil, reply.Readiness, map[string]cluster.Progress{}
+	next.load = reply.Load
 	for _, p := range reply.Progress {
 		next.vms[p.Name] = p
 	}
@@ -149,6 +151,7 @@ func (r *Reporter) answerReport(_ context.Context, request *cluster.Request, rep
 	}
 	_ = r.node.Do(func() { // if the daemon ends, so does the connection
 		reply.Progress, reply.Readiness = r.Progress(), r.cfg.Inventory.Readiness()
+		reply.Load = r.cfg.Inventory.Load()
 	})
 }
 
@@ -166,10 +169,17 @@ func (r *Reporter) Progress() (progress []cluster.Progress) {
 	w.addAlarms(s) // for their notes
 	for i, v := range s.Vms {
 		if v.RunsOn == r.node.SelfName() {
+			var backupPercent *uint32
+			if v.Backups != nil {
+				backupPercent = v.Backups.Percent
+			}
 			progress = append(progress, cluster.Progress{
+				BackupPercent: backupPercent,
+
 				Name: v.Name, Revision: v.Revision, State: int32(v.State),
 				Note: v.Note, CopiedPercent: v.CopiedPercent, ReadyInSeconds: v.ReadyInSeconds, Cost: costToWire(v.Cost),
 				Checkpoints: checkpointsToWire(v.Checkpoints), RecoveryBehind: w.recoveryBehind(&w.facts.VMs[i].Config),
+				Migration: migrationToWire(v.Migration),
 			})
 		}
 	}
@@ -178,6 +188,9 @@ func (r *Reporter) Progress() (progress []cluster.Progress) {
 
 // mergeProgress takes over the details that a VM's host has reported, if it sees the VM in the same revision and state.
 func mergeProgress(v *v1.VM, p cluster.Progress) {
+	if v.Backups != nil && p.BackupPercent != nil {
+		v.Backups.Percent = p.BackupPercent
+	}
 	if v.Revision != p.Revision || v.State != v1.VM_State(p.State) || v.State == v1.VM_OFF && p.CopiedPercent == nil {
 		return
 	}

@@ -24,6 +24,7 @@ import (
 	"holdfast/xen/internal/core/metrics"
 	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/observe/redundancy"
+	"holdfast/xen/internal/pool/backup"
 	"holdfast/xen/internal/pool/cluster"
 	"holdfast/xen/internal/pool/inventory"
 	"holdfast/xen/internal/pool/placement"
@@ -43,9 +44,12 @@ type Config struct {
 	Placement *placement.Controller
 	Shared    *sharedstorage.Host
 	RPO       *rpo.Tracker
+	Backups   *backup.Scheduler
 
 	// LastDrill is called in the loop; nil: there are no drills.
 	LastDrill func() *v1.Drill
+	// PowerDown adds a power-down of the pool to a status. It is called in the loop, and may be nil.
+	PowerDown func(*v1.StatusResponse)
 
 	Pool    string // the pool's name
 	Version string // of this program
@@ -60,13 +64,16 @@ type Reporter struct {
 	alarms   alarmSet // those that have been announced
 	advisers []func() []string
 
+	failedMoves map[model.VMID]bool // see noteFailedMove
+
 	reports [model.MaxNode + 1]report
 	rounds  uint64 // of Gather
 }
 
 // New returns a Reporter, and registers it with the cluster.
 func New(cfg Config) *Reporter {
-	r := &Reporter{cfg: cfg, node: cfg.Node}
+	r := &Reporter{cfg: cfg, node: cfg.Node, failedMoves: map[model.VMID]bool{}}
+	cfg.Node.OnNotice(r.noteFailedMove)
 	cfg.Cluster.OnRequest(r.answerReport)
 	cfg.Node.OnNotice(r.followAlarms)
 	cfg.Node.Soon(r.restoreBootFailures)
@@ -141,6 +148,9 @@ func (w *view) status() *v1.StatusResponse {
 	w.addPolicies(s)
 	w.addRecoveryCopies(s)
 	w.addAlarms(s)
+	if w.cfg.PowerDown != nil {
+		w.cfg.PowerDown(s)
+	}
 	return s
 }
 

@@ -49,7 +49,7 @@ func (w *view) toDo(s *v1.StatusResponse) []string {
 	case hosts == pool.MinHosts && w.members.Witness == model.NoNode:
 		todo = append(todo, "the pool has no witness, so neither host can continue without the other. Add one: holdfast invite witness NAME")
 	}
-	return slices.Concat(todo, w.cfg.Cluster.ToDo(), w.cfg.Inventory.ToDo())
+	return slices.Concat(todo, w.cfg.Cluster.ToDo(), w.cfg.Inventory.ToDo(), backupsToDo(s.Vms))
 }
 
 // memberToDo returns what a person has to do about one member.

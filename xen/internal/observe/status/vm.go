@@ -16,7 +16,9 @@ import (
 // describeVMs returns the state of all VMs, without their alarms.
 func (w *view) describeVMs() (vms []*v1.VM) {
 	for i := range w.facts.VMs {
-		vms = append(vms, w.describeVM(i))
+		v := w.describeVM(i)
+		w.addResources(v, &w.facts.VMs[i].Config)
+		vms = append(vms, v)
 	}
 	return vms
 }
@@ -37,6 +39,11 @@ func (w *view) describeVM(i int) *v1.VM {
 	} else if definition.Shared != nil {
 		for _, d := range definition.Shared.Disks {
 			v.Disks = append(v.Disks, &v1.Disk{Name: d.Name, Bytes: uint64(d.Size)})
+		}
+	}
+	if spec := w.cfg.Inventory.Spec(c.VM); spec != nil && len(spec.CDDrives) > 0 {
+		if cd := spec.CDDrives[0]; cd.Target == "" || cd.Unavailable == nil { // a URL may have a password
+			v.Disc = new(cd.Target)
 		}
 	}
 	_, v.ConfigPending = n.PendingConfig(c.VM)
@@ -69,6 +76,9 @@ func (w *view) describeVM(i int) *v1.VM {
 	w.addCost(v, c)
 	w.addCheckpointMethod(v, c)
 	w.addStartOrder(v, c.VM)
+	w.addBackups(v, c)
+	v.Migration = w.Migration(c)
+	v.Note = cmp.Or(api.DescribeMigration(v.Migration), v.Note)
 	if c.Primary != w.self && w.facts.Answered.Has(c.Primary) {
 		mergeProgress(v, w.reports[c.Primary].vms[v.Name])
 	}

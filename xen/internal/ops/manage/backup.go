@@ -15,6 +15,7 @@ import (
 	"holdfast/xen/internal/archive"
 	"holdfast/xen/internal/base/snapshot"
 	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/pool/backup"
 	"holdfast/xen/internal/vm/guest"
 	"holdfast/xen/internal/vm/volume"
 )
@@ -35,13 +36,7 @@ func (m *backupCommands) planBackup(r request) (*plan, error) {
 	}
 	p.command += " FILE"
 	c, self := m.node.Pool().VM(p.order.VM), m.node.Self()
-	host := c.Primary
-	if c.Off && c.Level == model.LevelFT { // the secondary may lack the last writes of the shutdown
-		host = inSyncHome(&c, c.Primary)
-	} else if c.Off {
-		host = inSyncHome(&c, self)
-	}
-	disks, err := m.mirroredDisks(p, &c, host)
+	disks, err := m.mirroredDisks(p, &c, backup.Host(&c, self))
 	if err != nil {
 		return nil, err
 	}
@@ -73,7 +68,7 @@ func (m *backupCommands) backUp(ctx context.Context, r request, to io.Writer) (*
 		return nil, err
 	}
 	counted, began := &countingWriter{to: to}, time.Now()
-	instant, err := m.writeBackup(ctx, r, p, counted)
+	instant, err := m.writeBackup(ctx, r, p, counted, func(uint32) {})
 	if errors.As(err, new(answerError)) {
 		return nil, err
 	}
@@ -107,7 +102,9 @@ func explainBackupFailure(ctx context.Context, err, sendErr error) string {
 }
 
 // writeBackup takes an image of a VM's disks, and writes it once no failover can take it back.
-func (m *backupCommands) writeBackup(ctx context.Context, r request, p *plan, to io.Writer) (instant time.Time, err error) {
+func (m *backupCommands) writeBackup(
+	ctx context.Context, r request, p *plan, to io.Writer, progress func(percent uint32),
+) (instant time.Time, err error) {
 	vm, err := inLoop(m.node, func() *guest.VM { return m.cfg.Guests.Find(p.order.VM) })
 	if err != nil || vm == nil {
 		return instant, errors.Join(err, errors.New("the VM is gone"))
@@ -144,7 +141,7 @@ func (m *backupCommands) writeBackup(ctx context.Context, r request, p *plan, to
 		}
 	}
 	if err == nil {
-		err = writeImage(ctx, image, manifest, to)
+		err = writeImage(ctx, image, manifest, to, progress)
 	}
 	return manifest.Time, err
 }
@@ -157,7 +154,7 @@ type piece struct {
 }
 
 // writeImage writes an image as an archive. It reads the next pieces while it sends one.
-func writeImage(ctx context.Context, image *volume.Image, manifest archive.Manifest, to io.Writer) error {
+func writeImage(ctx context.Context, image *volume.Image, manifest archive.Manifest, to io.Writer, progress func(percent uint32)) error {
 	w, err := archive.NewWriter(to, manifest)
 	if err != nil {
 		return err
@@ -173,7 +170,15 @@ func writeImage(ctx context.Context, image *volume.Image, manifest archive.Manif
 		defer close(full)
 		readErr = readImage(ctx, image, manifest.Disks, free, full)
 	}()
+	starts, shown := make([]int64, len(manifest.Disks)+1), int64(-1)
+	for i, d := range manifest.Disks {
+		starts[i+1] = starts[i] + d.Size
+	}
 	for p := range full {
+		if percent := (starts[p.disk] + p.offset) / (starts[len(starts)-1]/100 + 1); percent != shown {
+			shown = percent
+			progress(uint32(percent))
+		}
 		if err := w.WriteAt(p.disk, p.data, p.offset); err != nil {
 			return err
 		}

@@ -122,6 +122,8 @@ const (
 	maxWait = 50 * time.Second
 	// answerDelay is how much longer than a command's patience its answer may take.
 	answerDelay = 5 * time.Second
+	// progressInterval is how often a caller is told how far a move is.
+	progressInterval = 2 * time.Second
 )
 
 // do runs a command on this member.
@@ -163,13 +165,19 @@ func (m *runner) execute(ctx context.Context, r request, c command) (_ *v1.DoRes
 	if r.NoWait {
 		return op.awaitBegin(ctx)
 	}
-	select {
-	case <-op.done:
-		return op.answer, nil
-	case <-time.After(min(r.patience()+answerDelay, maxWait)):
-		return inLoop(m.node, func() *v1.DoResponse { return m.pending(r) })
-	case <-ctx.Done():
-		return nil, context.Cause(ctx)
+	for late := time.After(min(r.patience()+answerDelay, maxWait)); ; {
+		select {
+		case <-op.done:
+			return op.answer, nil
+		case <-time.After(progressInterval):
+			if text := m.moveProgress(ctx, r); text != "" {
+				return accepted(r.OrderId, text), nil
+			}
+		case <-late:
+			return inLoop(m.node, func() *v1.DoResponse { return m.pending(r) })
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
 	}
 }
 

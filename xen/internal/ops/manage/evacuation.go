@@ -19,20 +19,23 @@ import (
 const listGuestsWait = 3 * time.Second
 
 func (m *moveCommands) inspectMaintain(ctx context.Context, r request) (planner, error) {
-	return m.inspectEvacuation(ctx, r.GetMaintain().GetMember(), m.planMaintain)
+	return m.inspectEvacuation(ctx, r, r.GetMaintain().GetMember(), m.planMaintain)
 }
 
 func (m *moveCommands) inspectLeave(ctx context.Context, r request) (planner, error) {
-	return m.inspectEvacuation(ctx, r.GetLeave().GetMember(), m.planLeave)
+	return m.inspectEvacuation(ctx, r, r.GetLeave().GetMember(), m.planLeave)
 }
 
 // inspectEvacuation adds a warning to a plan if the host has guests that the pool will not move. It must not be called in the loop.
-func (m *moveCommands) inspectEvacuation(ctx context.Context, name string, planner planner) (planner, error) {
+func (m *moveCommands) inspectEvacuation(ctx context.Context, r request, name string, planner planner) (planner, error) {
 	host, err := inLoop(m.node, func() model.NodeSet {
 		return model.Nodes(m.node.FindMember(name)) & m.node.Pool().Members().Hosts & m.heard()
 	})
 	if err != nil || host.Empty() {
 		return planner, err
+	}
+	if r.DryRun {
+		m.cfg.Status.Gather(ctx, 0) // how the host would move each guest
 	}
 	ctx, cancel := context.WithTimeout(ctx, listGuestsWait)
 	defer cancel()
@@ -123,42 +126,50 @@ func (m *moveCommands) undoLateJoin(ctx context.Context, host model.NodeID) erro
 	return errors.Join(errors.New("it had left already, and needs a new invitation"), m.node.Commit(ctx, model.Order{Kind: model.OrderLeave, Node: host}))
 }
 
+// evacuationMethods say what each method does to some VMs.
+var evacuationMethods = map[moveMethod]string{
+	moveLive:       "migrate live, with a brief pause",
+	moveByShutdown: "shut down and boot on their other host",
+	moveByCrash:    "are stopped without a shutdown and booted on their other host",
+	moveUnknown:    "migrate live if possible, and otherwise shut down",
+}
+
 // evacuationImpact says what happens to the VMs that run on a host when it is to be emptied.
-func (m *moveCommands) evacuationImpact(_ request, p *plan) string {
-	const crash = "are stopped without a shutdown and booted on their other host"
-	var reboot, pause, rebootLater, pauseLater, stay []string
-	host, members := p.order.Node, m.node.Pool().Members()
+func (m *moveCommands) evacuationImpact(r request, p *plan) string {
+	const offUntilBoot = "These cannot move now, so they shut down until the host has booted"
+	var groups []string // what happens, in the order of the first VM to which it does
+	vms, host, members := map[string][]string{}, p.order.Node, m.node.Pool().Members()
 	usable := m.heard() &^ (members.Maintenance | members.Leaving)
 	for _, c := range m.node.Pool().VMs() {
-		name, other := m.node.VMName(c.VM), c.Homes.Other(c.Primary)
-		switch ready := usable.Has(other) && c.InSync.Has(other) && !c.DiskOnly; {
-		case c.Primary != host || c.Off:
-		case c.Level == model.LevelNone || other == model.NoNode:
-			stay = append(stay, name)
-		case c.Level == model.LevelFT && ready:
-			pause = append(pause, name)
-		case c.Level == model.LevelFT:
-			pauseLater = append(pauseLater, name)
-		case ready:
-			reboot = append(reboot, name)
-		default:
-			rebootLater = append(rebootLater, name)
+		if c.Primary != host || c.Off {
+			continue
 		}
+		what, name := "These are unprotected, so they do not move, and stop if "+p.member+" is switched off", m.node.VMName(c.VM)
+		if r.UntilBoot {
+			what = offUntilBoot
+		}
+		if other := c.Homes.Other(host); c.Level != model.LevelNone && other != model.NoNode {
+			method, why := m.methodOf(&c)
+			switch ready := usable.Has(other) && c.InSync.Has(other) && m.refuseUnbootable(&c, other) == nil; {
+			case ready && !c.DiskOnly:
+				what = "These " + evacuationMethods[method]
+			case ready || !r.UntilBoot:
+				what = "These cannot move now; as soon as they can, they " + evacuationMethods[method]
+			default:
+				what, why = offUntilBoot, ""
+			}
+			if why != "" {
+				name += " (" + why + ")"
+			}
+		}
+		if vms[what] == nil {
+			groups = append(groups, what)
+		}
+		vms[what] = append(vms[what], name)
 	}
 	var sentences []string
-	for _, group := range []struct {
-		what string
-		vms  []string
-	}{
-		{"These " + crash + ", as after a power cut", reboot},
-		{"These pause briefly, and continue on their other host", pause},
-		{"These cannot move now; as soon as they can, they " + crash, rebootLater},
-		{"These cannot move now; as soon as they can, they pause briefly and move", pauseLater},
-		{"These have no second copy, and keep running there", stay},
-	} {
-		if len(group.vms) > 0 {
-			sentences = append(sentences, group.what+": "+events.Some(group.vms)+".")
-		}
+	for _, what := range groups {
+		sentences = append(sentences, what+": "+events.Some(vms[what])+".")
 	}
 	if sentences == nil {
 		return fmt.Sprintf("No VM of the pool runs on %s. %s", m.node.MemberName(host), noImpact)

@@ -20,9 +20,9 @@ func (m *forgetCommand) inspectForget(ctx context.Context, r request) (planner, 
 	return m.planForget, nil
 }
 
-// planForget plans to remove a VM from the pool, and to hand its disks back.
-func (m *forgetCommand) planForget(r request) (*plan, error) {
-	p, err := m.planForVM(model.OrderForget, "forget", r.GetForget().GetVm())
+// planRemoval starts the plan of a command that removes a VM from the pool.
+func (m *forgetCommand) planRemoval(command, name string) (*plan, error) {
+	p, err := m.planForVM(model.OrderForget, command, name)
 	if err != nil {
 		return nil, err
 	}
@@ -33,8 +33,18 @@ func (m *forgetCommand) planForget(r request) (*plan, error) {
 	if err := m.refuseWhileRestoring(&c); err != nil { // it would hand back half of an image
 		return nil, err
 	}
-	p.action, p.result = "remove "+p.vm+" from the pool", p.vm+" was removed from the pool. Its disks stay where they are."
 	p.prepare = func(ctx context.Context) error { return m.awaitShutdown(ctx, &c) }
+	return p, nil
+}
+
+// planForget plans to remove a VM from the pool, and to hand its disks back.
+func (m *forgetCommand) planForget(r request) (*plan, error) {
+	p, err := m.planRemoval("forget", r.GetForget().GetVm())
+	if err != nil {
+		return nil, err
+	}
+	c := m.node.Pool().VM(p.order.VM)
+	p.action, p.result = "remove "+p.vm+" from the pool", p.vm+" was removed from the pool. Its disks stay where they are."
 	if own, former := m.ownDisks(&c); own != nil && c.Off { // the engine refuses a VM that is not off
 		return p, m.planHandBack(p, &c, own, r.Force || former)
 	}

@@ -22,7 +22,7 @@ import (
 	"holdfast/xen/internal/vm/volume"
 )
 
-// importCommands add a VM whose disks the caller writes.
+// importCommands add a VM on new files, which the caller writes or leaves empty.
 type importCommands struct {
 	*core
 	runner    *runner
@@ -57,6 +57,11 @@ func (m *importCommands) inspectImport(ctx context.Context, r request) (planner,
 	if vm.Cancel {
 		return failing(m.cancelImport(ctx, vm.folder, r.DryRun)), nil
 	}
+	return m.inspectNewVM(ctx, vm, m.planImport)
+}
+
+// inspectNewVM inspects a VM whose folder is known. The planner calls finish with the protect command that adding the VM amounts to.
+func (m *importCommands) inspectNewVM(ctx context.Context, vm *newVM, finish func(request, *newVM) (*plan, error)) (planner, error) {
 	config, err := m.importedConfig(vm)
 	if err != nil {
 		return func(request) (*plan, error) { return nil, m.invalid(err) }, nil
@@ -73,7 +78,7 @@ func (m *importCommands) inspectImport(ctx context.Context, r request) (planner,
 	return func(r request) (*plan, error) {
 		r.DoRequest = proto.CloneOf(r.DoRequest)
 		r.Order = &v1.DoRequest_Protect{Protect: protect}
-		return m.planImport(r, vm)
+		return finish(r, vm)
 	}, nil
 }
 
@@ -141,6 +146,7 @@ func (vm *newVM) describeDisks(self model.NodeID) {
 	for i, d := range vm.Disks {
 		if vm.Folder == "" {
 			all = append(all, hypervisor.Disk{Name: d.Name, Size: int64(d.Bytes), Devices: map[model.NodeID]string{self: vm.folder.File(d.Name)}})
+			all[i].Properties.Discard = true
 		}
 		if all[i].Size != int64(d.Bytes) {
 			c.disksErr = fmt.Errorf("the file of disk %s has %d bytes instead of %d", d.Name, all[i].Size, d.Bytes)
@@ -159,33 +165,57 @@ func (vm *newVM) size() (total int64) {
 	return total
 }
 
+// sizes returns the bytes of each disk, by its name.
+func (vm *newVM) sizes() map[string]int64 {
+	sizes := map[string]int64{}
+	for _, d := range vm.Disks {
+		sizes[d.Name] = int64(d.Bytes)
+	}
+	return sizes
+}
+
+// files returns the paths of the disks, in their order.
+func (vm *newVM) files() (paths []string) {
+	for _, d := range vm.Disks {
+		paths = append(paths, vm.folder.File(d.Name))
+	}
+	return paths
+}
+
 // planImport plans both commands of an import. r is the protect command that the import amounts to.
 func (m *importCommands) planImport(r request, vm *newVM) (*plan, error) {
 	p := &plan{
 		order: model.Order{Level: vm.level}, vm: vm.Vm, command: api.Command("import", "FILE", "--name", vm.Vm),
 		action: fmt.Sprintf("protect the imported VM %s at level %v", vm.Vm, vm.level),
 	}
-	if err := m.checkImport(vm); err != nil {
+	if err := m.admitStaged(p, r, vm); err != nil {
 		return nil, err
-	}
-	if err := m.protect.planNewVM(p, r, vm.candidate, vm.hosts, true); err != nil {
-		return nil, err
-	}
-	staged := &v1.Staged{Folder: string(vm.folder), Config: vm.candidate.spec.Definition.Config}
-	for _, d := range vm.Disks {
-		staged.Files = append(staged.Files, vm.folder.File(d.Name))
 	}
 	if vm.Folder == "" {
+		staged := &v1.Staged{Folder: string(vm.folder), Files: vm.files(), Config: vm.candidate.spec.Definition.Config}
 		return p, m.planStaging(p, vm, staged, r.DryRun)
 	}
+	m.submitStaged(p, vm)
+	return p, nil
+}
+
+// admitStaged gives a plan the order that adds the VM, or refuses.
+func (m *importCommands) admitStaged(p *plan, r request, vm *newVM) error {
+	if err := m.checkImport(vm); err != nil {
+		return err
+	}
+	return m.protect.planNewVM(p, r, vm.candidate, vm.hosts, true)
+}
+
+// submitStaged has a plan make the VM's files durable before its order, and keep them after it.
+func (m *importCommands) submitStaged(p *plan, vm *newVM) {
 	p.alsoPrepare(func(context.Context) error {
-		if err := staging.Sync(staged.Files...); err != nil {
+		if err := staging.Sync(vm.files()...); err != nil {
 			return err
 		}
 		return m.locked(vm.folder.Submit)
 	})
 	p.followUp = func(context.Context) error { return m.locked(func() error { return m.keepImport(vm.folder) }) }
-	return p, nil
 }
 
 // planStaging turns the plan that would add a VM into one that only creates its files. It never gets to submit its order.
@@ -199,12 +229,8 @@ func (m *importCommands) planStaging(p *plan, vm *newVM, staged *v1.Staged, dryR
 		answer.Staged = staged
 		return answerError{answer}
 	}
-	sizes := map[string]int64{}
-	for _, d := range vm.Disks {
-		sizes[d.Name] = int64(d.Bytes)
-	}
 	p.prepare = func(context.Context) error { // what the order itself needs is left to the second command
-		if err := m.createImport(vm.folder, sizes); err != nil {
+		if err := m.createImport(vm.folder, vm.sizes()); err != nil {
 			return err
 		}
 		answer := p.answer(v1.DoResponse_DONE, "Its disks are being written to "+staged.Folder+".")
@@ -232,7 +258,7 @@ func (m *importCommands) checkImport(vm *newVM) error {
 		return inadmissible(fmt.Errorf("%s has %d MiB of free memory, and %s needs %d MiB", self.name, self.Free>>20, vm.Vm, c.spec.MemoryNeeded()>>20))
 	case vm.Folder == "" && self.DiskRoom != nil && !device.Fits(vm.size(), *self.DiskRoom): // the guest may fill all holes later
 		return inadmissible(fmt.Errorf("%s has %s free for disks, and %s needs %s plus a reserve. Free some space there, "+
-			"or import it on another host", self.name, api.Size(*self.DiskRoom), vm.Vm, api.Size(vm.size())))
+			"or choose another host", self.name, api.Size(*self.DiskRoom), vm.Vm, api.Size(vm.size())))
 	}
 	return m.checkIdentity(c.spec)
 }

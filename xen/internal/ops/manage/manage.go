@@ -37,6 +37,7 @@ import (
 	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/observe/status"
 	"holdfast/xen/internal/ops/drill"
+	"holdfast/xen/internal/ops/power"
 	"holdfast/xen/internal/ops/upgrade"
 	"holdfast/xen/internal/pool/cluster"
 	"holdfast/xen/internal/pool/copies"
@@ -68,11 +69,14 @@ type Config struct {
 	Status      *status.Reporter
 	Upgrade     *upgrade.Coordinator
 	Drill       *drill.Runner
+	Power       *power.Controller
 
 	// GuestConfigs has the files of guests that ProtectGuest may add.
 	GuestConfigs guestconfig.Folder
 	// Boot tells one boot of the machine from another.
 	Boot string
+	// Pool is the pool's name.
+	Pool string
 }
 
 // Manager answers operators. The methods of api.Member may be called from any goroutine but the loop.
@@ -87,6 +91,7 @@ type Manager struct {
 	imports     *importCommands
 	forget      *forgetCommand
 	config      *configCommands
+	disc        *discCommand
 	power       *powerCommands
 	moves       *moveCommands
 	grow        *growCommand
@@ -105,6 +110,9 @@ func New(cfg Config) *Manager {
 	cfg.Node.OnNotice(m.reverter.notice)
 	cfg.Cluster.OnRegister(m.reverter.afterBoot)
 	cluster.Handle(cfg.Cluster, methodDo, m.runner.answerForwarded)
+	cluster.Handle(cfg.Cluster, methodDisc, answerDisc)
+	cluster.Handle(cfg.Cluster, methodDelete, m.forget.answerDelete)
+	cluster.HandleStream(cfg.Cluster, streamBackup, m.backups.serveBackup)
 	cluster.Handle(cfg.Cluster, methodJudge, m.runner.answerJudge)
 	cluster.Handle(cfg.Cluster, methodCheckGrowth, m.grow.answerCheckGrowth)
 	cluster.Handle(cfg.Cluster, methodHasDomain, m.protect.answerHasDomain)
@@ -121,6 +129,7 @@ func assemble(cfg Config) *Manager {
 	m.protect = &protectCommands{core: c, runner: m.runner, admission: m.admission}
 	m.imports = &importCommands{core: c, runner: m.runner, admission: m.admission, protect: m.protect, created: make(chan struct{}, 1)}
 	m.forget = &forgetCommand{core: c}
+	m.disc = &discCommand{core: c}
 	m.config = &configCommands{core: c, admission: m.admission}
 	m.power = &powerCommands{core: c, config: m.config}
 	m.moves = &moveCommands{core: c, admission: m.admission}

@@ -1,18 +1,30 @@
 package manage
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"holdfast/engine/model"
+	"holdfast/engine/pool"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/vm/guestconfig"
 )
 
 // moveCommands move VMs and their copies, one at a time or all those of a host.
 type moveCommands struct {
 	*core
 	admission *admission
+}
+
+// inspectMigrate has the VM's host report how it would move the guest.
+func (m *moveCommands) inspectMigrate(ctx context.Context, r request) (planner, error) {
+	if r.DryRun || r.GetMigrate().GetMethod() == v1.Migration_LIVE {
+		m.cfg.Status.Gather(ctx, 0)
+	}
+	return m.planMigrate, nil
 }
 
 // planMigrate plans to have a VM run on its other host.
@@ -34,6 +46,9 @@ func (m *moveCommands) planMigrate(r request) (*plan, error) {
 		}
 		p.command = api.Command("migrate", p.vm, "--to", named)
 	}
+	if err := m.chooseMethod(p, &c, r.GetMigrate().GetMethod()); err != nil {
+		return nil, err
+	}
 	if err := m.refuseUnbootable(&c, to); err != nil {
 		return nil, err
 	}
@@ -49,14 +64,98 @@ func (m *moveCommands) planMigrate(r request) (*plan, error) {
 	return p, nil
 }
 
+// chooseMethod has a plan move a VM only in the way that the caller demands.
+func (m *moveCommands) chooseMethod(p *plan, c *pool.Config, method v1.Migration_Method) error {
+	switch {
+	case method == v1.Migration_METHOD_UNSPECIFIED, method == v1.Migration_LIVE && c.Level == model.LevelFT:
+	case method == v1.Migration_LIVE:
+		obstacle, instead := m.cfg.Status.Migration(c).GetReason(), p.command+" --shutdown"
+		p.order.Move, p.command = model.MoveLive, p.command+" --live"
+		p.explain = func(code model.Code, _ string) error {
+			if obstacle == "" || code != model.CodeInvalid && code != model.CodeOldMember && code != model.CodeOnlyCopy {
+				return nil
+			}
+			return refuse(code, fmt.Sprintf("%s cannot migrate live, because %s.", p.vm, obstacle), instead)
+		}
+	case method != v1.Migration_SHUTDOWN:
+		return refuse(model.CodeInvalid, "This daemon does not know that method of migration.", "holdfast version")
+	case c.Level == model.LevelFT:
+		return refuse(model.CodeInvalid, p.vm+" has level ft, so it always migrates live.", p.command)
+	default:
+		p.order.Move, p.command = model.MoveShutdown, p.command+" --shutdown"
+	}
+	return nil
+}
+
+// moveProgress says how far the move is that a request has begun, or returns "". Only a caller who has given an ID can ask again for
+// the outcome. It must not be called in the loop.
+func (m *core) moveProgress(ctx context.Context, r request) string {
+	vm := cmp.Or(r.GetMigrate().GetVm(), r.GetFailBack().GetVm())
+	if vm == "" || r.OrderId == "" || r.DryRun {
+		return ""
+	}
+	m.cfg.Status.Gather(ctx, progressInterval/2)
+	text, _ := inLoop(m.node, func() string { // if the daemon ends, so does ctx
+		c := m.node.Pool().VM(m.node.FindVM(vm))
+		if migration := m.cfg.Status.Migration(&c); migration.GetActive() && m.node.Decides() {
+			return vm + " " + api.DescribeMigration(migration) + "."
+		}
+		return ""
+	})
+	return text
+}
+
+// moveMethod is what a planned move does to a guest.
+type moveMethod int
+
+const (
+	moveLive moveMethod = iota
+	moveByShutdown
+	moveByCrash // its host runs an earlier release
+	moveUnknown // its host has not reported
+)
+
+// methodOf returns how a VM would move to its other host, and why not live.
+func (m *core) methodOf(c *pool.Config) (method moveMethod, why string) {
+	switch migration, host := m.cfg.Status.Migration(c), m.node.MemberName(c.Primary); {
+	case c.Level == model.LevelFT || migration.GetMethod() == v1.Migration_LIVE:
+		return moveLive, ""
+	case migration != nil:
+		return moveByShutdown, cmp.Or(migration.Reason, "an operator has asked for that")
+	case m.cfg.Status.Outdated(c.Primary):
+		return moveByCrash, host + " runs an earlier release"
+	default:
+		return moveUnknown, host + " does not respond"
+	}
+}
+
 func (m *moveCommands) migrateImpact(_ request, p *plan) string {
 	vm, c, host := p.vm, m.node.Pool().VM(p.order.VM), m.node.MemberName(p.order.Node)
-	switch {
-	case c.Level == model.LevelFT:
-		return fmt.Sprintf("%s pauses briefly and continues on %s, and its clients keep their connections. It then has one copy for a while.", vm, host)
-	case c.Shared:
-		return fmt.Sprintf("%s is stopped without a shutdown and booted on %s. Its clients lose their connections.", vm, host)
+	shutdown := fmt.Sprintf("%s shuts down and boots on %s. %s", vm, host, m.shutdownImpact(&c))
+	switch method, why := m.methodOf(&c); {
+	case p.order.Move == model.MoveShutdown:
+		return shutdown
+	case method == moveLive:
+		return fmt.Sprintf("%s migrates live to %s: it pauses briefly, and its clients keep their connections. It then has one copy for a while.", vm, host) +
+			m.discImpact(&c, host)
+	case method == moveByShutdown:
+		return fmt.Sprintf("%s cannot migrate live, because %s. %s", vm, why, shutdown)
+	case method == moveByCrash:
+		return fmt.Sprintf("%s is stopped without a shutdown and booted on %s, as after a power cut, because %s. Its clients lose their connections.", vm, host, why)
+	default:
+		return fmt.Sprintf("It is not known whether %s can migrate live, because %s. If not, %s", vm, why, shutdown)
 	}
-	return fmt.Sprintf("%s is stopped without a shutdown and booted on %s, as after a power cut. Its clients lose their connections. "+
-		"At level ft it would only pause.", vm, host)
+}
+
+// discImpact returns a sentence, after a space, if a guest has a disc that does not move with it.
+func (m *core) discImpact(c *pool.Config, host string) string {
+	if spec := m.cfg.Inventory.Spec(c.VM); spec != nil && slices.ContainsFunc(spec.CDDrives, func(d guestconfig.Disk) bool { return d.Target != "" }) {
+		return " Its CD drive is emptied if " + host + " lacks the image."
+	}
+	return ""
+}
+
+// shutdownImpact says what follows from a shutdown for a move.
+func (m *core) shutdownImpact(c *pool.Config) string {
+	return fmt.Sprintf("Its clients lose their connections, and it is destroyed if the shutdown takes more than %s.", m.shutdownLimit(c.VM))
 }

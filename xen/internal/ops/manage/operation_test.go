@@ -16,6 +16,7 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/node/nodetest"
+	"holdfast/xen/internal/ops/power"
 	"holdfast/xen/internal/pool/cluster"
 )
 
@@ -32,7 +33,7 @@ func startAlone(t *testing.T) *Manager {
 	c, err := cluster.Open(cluster.Config{Node: n, Events: log, State: state, Key: key, Silence: time.Second, Clock: time.Now})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	m := New(Config{Node: n, Events: log, Cluster: c})
+	m := New(Config{Node: n, Events: log, Cluster: c, Power: power.New(power.Config{Node: n, Events: log, Cluster: c})})
 	nodetest.Run(t, n)
 	require.NoError(t, n.Commit(t.Context(), model.Order{Kind: model.OrderClear, Within: time.Minute}))
 	return m

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"holdfast/engine/model"
+	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/pool/placement"
@@ -53,10 +54,13 @@ func (m *settingCommands) inspectPolicies(ctx context.Context, edit policyEdit) 
 	for i := 0; i < len(changes) && err == nil; i++ {
 		surveys[changes[i].id], err = m.admission.survey(ctx, changes[i].name, "")
 	}
-	return func(r request) (*plan, error) { return m.planPolicies(r, edit, surveys) }, err
+	via, destinations := api.CallerOf(ctx).Via, m.surveyDestinations(ctx, edit)
+	return func(r request) (*plan, error) { return m.planPolicies(r, via, edit, surveys, destinations) }, err
 }
 
-func (m *settingCommands) planPolicies(r request, edit policyEdit, surveys map[model.VMID]survey) (*plan, error) {
+func (m *settingCommands) planPolicies(
+	r request, via api.Via, edit policyEdit, surveys map[model.VMID]survey, destinations destinationSurvey,
+) (*plan, error) {
 	if r.UntilBoot {
 		return nil, refuse(model.CodeInvalid, "A policy cannot be limited to the next boot.", "")
 	}
@@ -64,6 +68,9 @@ func (m *settingCommands) planPolicies(r request, edit policyEdit, surveys map[m
 	after := before.Clone()
 	p, err := edit(after)
 	if err != nil {
+		return nil, err
+	}
+	if err := m.admitSchedules(r, via, p, after, destinations); err != nil {
 		return nil, err
 	}
 	fields, err := m.addVMFields(p, r.GetSet())

@@ -28,8 +28,8 @@ const (
 	minRecoveryBandwidth = 64_000
 )
 
-// bridgeName matches the names of Linux network devices that are also safe in a guest's configuration.
-var bridgeName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,14}$`)
+// bridgeName matches the names of Linux network devices that are also safe in a guest's configuration, with Open vSwitch's VLANs after them.
+var bridgeName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,14}(\.[0-9]{1,4})?(:[0-9]{1,4})*$`)
 
 // inspectAddRecovery asks the recovery host what it lacks for the guest, with the bridges that the guest will have there.
 func (m *recoveryCommands) inspectAddRecovery(ctx context.Context, r request) (planner, error) {

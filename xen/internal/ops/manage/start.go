@@ -9,6 +9,7 @@ import (
 	"holdfast/engine/pool"
 	"holdfast/xen/api"
 	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/ops/power"
 	"holdfast/xen/internal/vm/volume"
 )
 
@@ -32,6 +33,9 @@ func (m *powerCommands) planStart(r request) (*plan, error) {
 		return nil, err
 	}
 	p.action, p.result = "switch "+p.vm+" on", p.vm+" is switched on and starting."
+	if m.cfg.Power.GoingDown() {
+		return nil, refuse(model.CodeBusy, "The pool is being powered down.", power.CancelCommand)
+	}
 	c := m.node.Pool().VM(p.order.VM)
 	if !c.Off {
 		return p, nil // the engine says so

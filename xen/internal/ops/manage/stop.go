@@ -19,6 +19,9 @@ func (m *powerCommands) planStop(r request) (*plan, error) {
 	}
 	p.action, p.result = "switch "+p.vm+" off", p.vm+" is shutting down, and stays off until it is started again."
 	n, c, key := m.node, m.node.Pool().VM(p.order.VM), guest.ShutdownTimeKey(p.order.VM)
+	if !r.UntilBoot {
+		p.followUp = func(ctx context.Context) error { return m.cfg.Power.KeepOff(ctx, c.VM) }
+	}
 	var stored guest.ShutdownTime
 	if n.Read(key, &stored); stored.Seconds == nil && r.ShutdownSeconds == nil {
 		return p, nil
@@ -41,8 +44,16 @@ func (m *powerCommands) planStop(r request) (*plan, error) {
 	return p, m.precheck(p)
 }
 
-func stopImpact(r request, p *plan) string {
-	vm, seconds, limit := p.vm, r.ShutdownSeconds, "a minute"
+// shutdownLimit says how long a guest may take to shut down, unless a command gives it a time.
+func (m *core) shutdownLimit(id model.VMID) string {
+	if limit := m.cfg.Placement.ShutdownTimeout(id); limit != 0 && limit != time.Minute {
+		return limit.String()
+	}
+	return "a minute"
+}
+
+func (m *powerCommands) stopImpact(r request, p *plan) string {
+	vm, seconds, limit := p.vm, r.ShutdownSeconds, m.shutdownLimit(p.order.VM)
 	switch {
 	case seconds == nil:
 	case *seconds == 0:

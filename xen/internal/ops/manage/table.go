@@ -23,13 +23,19 @@ func (m *Manager) table() map[string]command {
 			role: api.Admin, line: typed("protect {vm} restart --shared"), confirm: confirmFencing,
 			inspect: m.protect.inspectProtectShared, impact: m.protect.protectImpact,
 		},
+		"create_vm": {
+			role: api.Admin, line: typed("create {vm}"), forward: hostOfNewVM,
+			inspect: m.imports.inspectCreate, impact: says("{vm} boots. Other VMs notice nothing."),
+		},
+		"delete_vm": {role: api.Admin, line: typed("delete {vm}"), confirm: confirm, plan: m.forget.planDelete},
 		"import_vm": {role: api.Admin, line: typed("import FILE"), inspect: m.imports.inspectImport},
 		"forget":    {role: api.Admin, line: typed("forget {vm}"), confirm: confirm, inspect: m.forget.inspectForget, impact: says(noImpact)},
 
 		// Running VMs.
 		"start":     {role: api.Operator, inspect: m.power.inspectStart, impact: m.power.startImpact},
-		"stop":      {role: api.Operator, plan: m.power.planStop, impact: stopImpact},
-		"migrate":   {role: api.Operator, plan: m.moves.planMigrate, impact: m.moves.migrateImpact},
+		"reboot":    {role: api.Operator, forward: m.hostOfRunning, inspect: m.power.inspectReboot},
+		"stop":      {role: api.Operator, plan: m.power.planStop, impact: m.power.stopImpact},
+		"migrate":   {role: api.Operator, inspect: m.moves.inspectMigrate, impact: m.moves.migrateImpact},
 		"move_copy": {role: api.Operator, inspect: m.moves.inspectMoveCopy, impact: says(moveCopyImpact)},
 
 		// Changing VMs.
@@ -38,10 +44,16 @@ func (m *Manager) table() map[string]command {
 			role: api.Admin, line: configureLine, confirm: confirmDiskRemoval,
 			inspect: m.config.inspectConfigure, impact: says(configureImpact),
 		},
+		"change_disc": {
+			role: api.Operator, adminIf: insertsDisc, line: typed("disc {vm} {iso}"), forward: m.hostOfRunning,
+			inspect: m.disc.inspectChangeDisc, impact: says(discImpact),
+		},
 		"grow": {role: api.Operator, forward: m.grow.hostOfGrowth, inspect: m.grow.inspectGrow, impact: says(growImpact)},
 
 		// Backups.
-		"backup":  {role: api.Admin, line: typed("backup {vm} FILE"), plan: onlyDryRun("/v1/download", m.backups.planBackup)},
+		"backup": {
+			role: api.Admin, line: typed("backup {vm} FILE"), forward: m.backups.hostOfBackup, plan: onlyDryRun("/v1/download", m.backups.planBackup),
+		},
 		"restore": {role: api.Admin, line: typed("restore {vm} FILE"), confirm: confirm, inspect: m.backups.inspectRestore},
 
 		// Recovery copies.
@@ -61,6 +73,9 @@ func (m *Manager) table() map[string]command {
 		"clear":          {role: api.Operator, plan: planClear, impact: says(clearImpact)},
 		"restart_daemon": {role: api.Admin, line: typed("upgrade {member}"), inspect: m.disruptions.inspectRestartDaemon},
 		"drill":          {role: api.Admin, line: typed("drill {member}"), confirm: confirmDrill, inspect: m.disruptions.inspectDrill},
+
+		// The whole pool.
+		"power_down": {role: api.Admin, line: powerDownLine, confirm: m.disruptions.confirmPowerDown, inspect: m.disruptions.inspectPowerDown},
 
 		// Policies and settings.
 		"set": {

@@ -32,7 +32,7 @@ var _ api.Transferer = (*Manager)(nil)
 func (m *Manager) Download(ctx context.Context, principal api.Giver, command *v1.DoRequest, to io.Writer) (*v1.DoResponse, error) {
 	r := request{command, principal}
 	return m.backups.transfer(ctx, r, r.GetBackup() != nil, func(ctx context.Context) (*v1.DoResponse, error) {
-		return m.backups.backUp(ctx, r, to)
+		return m.backups.backUpAnywhere(ctx, r, to)
 	})
 }
 
@@ -51,8 +51,8 @@ func (m *backupCommands) transfer(
 	if !fits {
 		return refuse(model.CodeInvalid, "This route does not take that operation.", "").answer, nil
 	}
-	if r.DryRun || r.principal.Role < m.runner.commandOf(r).role { // do answers both
-		return m.runner.do(ctx, r)
+	if r.DryRun || r.principal.Role < m.runner.commandOf(r).role { // dispatch answers both
+		return m.runner.dispatch(ctx, r, true)
 	}
 	ctx, cancel := m.whileRunning(ctx)
 	defer cancel()
@@ -98,13 +98,17 @@ func (m *backupCommands) mirroredDisks(p *plan, c *pool.Config, host model.NodeI
 	case !diverged.Empty():
 		return nil, refuse(model.CodeInvalid, m.cfg.Status.DescribeSplitBrain(c, diverged), api.Command("status", p.vm))
 	case host != m.node.Self() || !m.hasVolume(c.VM):
-		return nil, refuseAs(codeOtherHost, fmt.Sprintf("%s is on %s. Run this command there.", p.vm, m.node.MemberName(host)), "")
+		return nil, onOtherHost(p.vm, m.node.MemberName(host))
 	}
 	return m.cfg.Guests.Get(c.VM).Volume(), nil
 }
 
 // codeOtherHost refuses a command that has to be given to another member.
 const codeOtherHost = "OTHER_HOST"
+
+func onOtherHost(vm, host string) error {
+	return refuseAs(codeOtherHost, fmt.Sprintf("%s is on %s. Run this command there.", vm, host), "")
+}
 
 // inSyncHome returns the preferred host if its copy of a VM is in sync, and otherwise one whose copy is.
 func inSyncHome(c *pool.Config, preferred model.NodeID) model.NodeID {

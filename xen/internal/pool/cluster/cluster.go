@@ -65,6 +65,7 @@ type Cluster struct {
 	node     *node.Node
 	links    *link.Net
 	handlers []func(context.Context, *Request, *Reply)
+	streams  map[string]streamHandler
 	pending  []func() model.Order // see OnRegister
 	left     chan struct{}        // wakes register when a member has left
 	disk     *worker.Queue        // writes the clone mark

@@ -94,11 +94,15 @@ func (c *Cluster) answer(from model.NodeID, conn net.Conn) error {
 	if err := conn.SetDeadline(time.Now().Add(CallTimeout)); err != nil {
 		return err
 	}
-	if err := json.NewDecoder(conn).Decode(&q); err != nil {
+	decoder := json.NewDecoder(conn)
+	if err := decoder.Decode(&q); err != nil {
 		return err
 	}
 	if err := c.requireMember(from); err != nil {
 		return err
+	}
+	if q.Stream != nil && c.streams[q.Stream.Name] != nil {
+		return c.answerStream(from, q.Stream, decoder, conn)
 	}
 	if !q.Time.IsZero() && c.cfg.Clock().Sub(q.Time).Abs() > maxSkew {
 		c.node.Post(func() { c.recheckClock(from) })

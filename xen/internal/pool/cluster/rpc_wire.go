@@ -19,7 +19,7 @@ type Request struct {
 	Grow *GrowRequest `json:"grow,omitempty"`
 	// Runs asks a host whether it runs a VM's guest.
 	Runs model.VMID `json:"runs,omitempty"`
-	// Progress asks a member for the state of the VMs that it runs, and for its Readiness.
+	// Progress asks a member for the state of the VMs that it runs, and for its Readiness and Load.
 	Progress bool `json:"progress,omitempty"`
 	// Boots asks a host which of its guests run, or wait for their turn in the start order.
 	Boots bool `json:"boots,omitempty"`
@@ -33,6 +33,8 @@ type Request struct {
 	Time time.Time `json:"time,omitzero"`
 	// Method is set by Ask.
 	Method *MethodCall `json:"method,omitempty"`
+	// Stream is set by OpenStream.
+	Stream *MethodCall `json:"stream,omitempty"`
 
 	from model.NodeID // the sender, as its connection proves
 }
@@ -58,6 +60,7 @@ type Reply struct {
 	Home     *HomeState `json:"home,omitempty"`
 
 	Readiness *Readiness `json:"readiness,omitempty"`
+	Load      *Load      `json:"load,omitempty"`
 
 	Recovery []RecoveryReport `json:"recovery,omitempty"`
 	Method   *MethodResult    `json:"method,omitempty"`
@@ -124,9 +127,27 @@ type Progress struct {
 	Cost           *Cost   `json:"cost,omitempty"`
 
 	Checkpoints *Checkpoints `json:"checkpoints,omitempty"`
+	Migration   *Migration   `json:"migration,omitempty"`
+
+	BackupPercent *uint32 `json:"backupPercent,omitempty"`
 
 	// RecoveryBehind says that it is off, and that its recovery copy is not known to have its last writes.
 	RecoveryBehind bool `json:"recoveryBehind,omitempty"`
+}
+
+// Load is how many processors were busy on a host, on average over some seconds: in all, and for each domain by its name.
+type Load struct {
+	Host    float32            `json:"host"`
+	Domains map[string]float32 `json:"domains,omitempty"`
+}
+
+// Migration has the fields of the operators' API's message of that name.
+type Migration struct {
+	Method        int32   `json:"method"`
+	Reason        string  `json:"reason,omitempty"`
+	Active        bool    `json:"active,omitempty"`
+	CopiedPercent *uint32 `json:"copiedPercent,omitempty"`
+	Failed        bool    `json:"failed,omitempty"`
 }
 
 // Readiness is what a member could do if another one failed now.

@@ -44,23 +44,25 @@ func MemoryMiB(spec *guestconfig.Spec) uint32 {
 	return uint32(min(spec.MemoryNeeded()>>20, model.MaxMemory))
 }
 
-type need struct {
+type parsed struct {
 	definition string // the document from which it follows
-	mib        uint32
+	spec       *guestconfig.Spec
+}
+
+// Spec returns the configuration of a VM of the pool, or nil if it is unreadable. It is cached, so the caller must not change it.
+func (inv *Inventory) Spec(id model.VMID) *guestconfig.Spec {
+	if definition := inv.definitionDocument(id).Data; inv.specs[id].definition != definition {
+		inv.specs[id] = parsed{definition, inv.spec(id)}
+	}
+	return inv.specs[id].spec
 }
 
 // MemoryOf returns how many MiB a VM of the pool takes, or 0 if its configuration is unreadable.
 func (inv *Inventory) MemoryOf(id model.VMID) uint32 {
-	definition := inv.definitionDocument(id).Data
-	known := inv.needs[id]
-	if known.definition != definition {
-		known = need{definition: definition}
-		if spec := inv.spec(id); spec != nil {
-			known.mib = MemoryMiB(spec)
-		}
-		inv.needs[id] = known
+	if spec := inv.Spec(id); spec != nil {
+		return MemoryMiB(spec)
 	}
-	return known.mib
+	return 0
 }
 
 // heldMiB returns what the pool's domains take on this host. It is not exact while one is being created or taken in.

@@ -24,6 +24,7 @@ func (inv *Inventory) notice(n *model.Notice) {
 	releaseChanged := n.Kind == model.NoticeDocument && n.Node != model.NoNode && n.Number == node.DocumentMember
 	if releaseChanged || n.Kind == model.NoticeDocument && n.VM != 0 && n.Number == node.DocumentDefinition {
 		inv.recheckFitness()
+		inv.recheckMovable(n.VM)
 	}
 	if releaseChanged || n.Kind == model.NoticeExposed { // an exposed VM is new here, or may get another home
 		inv.node.Soon(inv.updateUnfit)

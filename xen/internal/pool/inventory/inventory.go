@@ -35,6 +35,8 @@ type Config struct {
 	Toolstack  guestconfig.Toolstack
 	Hypervisor hypervisor.Hypervisor // nil on a witness
 	Screener   hypervisor.Screener   // may be nil
+	CPUMeter   hypervisor.CPUMeter   // may be nil
+	Immovable  func(vm string) bool  // see daemon.Hooks; may be nil
 }
 
 // Inventory is what one member knows of all of them.
@@ -53,12 +55,17 @@ type Inventory struct {
 
 	shortOfMemory bool
 
+	load   *cluster.Load // this host's
+	loadAt time.Time
+
 	capacity   capacity
-	needs      map[model.VMID]need
+	specs      map[model.VMID]parsed
 	balloons   bool // this host's toolstack does
 	unfit      []model.VMID
 	fitnessDue chan struct{}
 	changed    func()
+
+	obstacles map[*guest.VM]obstacles // see updateMovable
 
 	unmanaged   map[model.VMID]bool // nil before the first scan
 	hotplugged  map[model.VMID]bool
@@ -78,7 +85,7 @@ type Member struct {
 func New(cfg Config) *Inventory {
 	inv := &Inventory{
 		cfg: cfg, node: cfg.Node, homes: map[homeKey]cluster.HomeState{},
-		needs: map[model.VMID]need{}, fitnessDue: make(chan struct{}, 1), checkDue: make(chan struct{}, 1), changed: func() {},
+		specs: map[model.VMID]parsed{}, fitnessDue: make(chan struct{}, 1), checkDue: make(chan struct{}, 1), changed: func() {},
 	}
 	cfg.Cluster.OnRequest(inv.answer)
 	cfg.Node.OnNotice(inv.notice)
@@ -92,6 +99,9 @@ func (inv *Inventory) Run() {
 	go inv.watchCandidates()
 	if inv.cfg.Hypervisor != nil {
 		go inv.watchFitness()
+	}
+	if inv.cfg.CPUMeter != nil {
+		go inv.watchLoad()
 	}
 	for inv.node.Sleep(node.PollInterval) {
 		inv.refreshStopping(inv.node.Context())

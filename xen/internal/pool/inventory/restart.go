@@ -79,6 +79,7 @@ func (inv *Inventory) watchCandidates() {
 func (inv *Inventory) notePool() {
 	if applied := inv.node.Pool().Applied(); applied != inv.applied {
 		inv.applied = applied
+		inv.node.Soon(inv.updateMovable)
 		select {
 		case inv.checkDue <- struct{}{}:
 		default:

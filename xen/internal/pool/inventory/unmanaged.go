@@ -91,7 +91,13 @@ func (inv *Inventory) scanDevices() {
 		}
 		found[id] = extra || err != nil && g.before
 	}
-	n.Post(func() { inv.hotplugged, inv.hotplugScan = found, time.Now() })
+	maps.DeleteFunc(found, func(_ model.VMID, extra bool) bool { return !extra })
+	n.Post(func() {
+		if !maps.Equal(found, inv.hotplugged) {
+			inv.recheckMovable(0)
+		}
+		inv.hotplugged, inv.hotplugScan = found, time.Now()
+	})
 }
 
 func (inv *Inventory) hasExtraDevice(definition hypervisor.Definition, domain hypervisor.Domain) (bool, error) {

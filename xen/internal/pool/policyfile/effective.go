@@ -34,6 +34,8 @@ type VMPolicy struct {
 	// VMs of a higher StartOrder boot StartDelay after this one, and wait at most StartTimeout for it to boot. 0: it has no order.
 	StartOrder               int
 	StartDelay, StartTimeout time.Duration
+
+	ShutdownTimeout time.Duration // 0: none is set
 }
 
 // VM returns what holds for a VM.
@@ -45,6 +47,7 @@ func (p *Policies) VM(name string) VMPolicy {
 	v := VMPolicy{
 		Group: own[keyGroup], Balance: get(keyBalance) == "on", Repair: repairRule(get(keyRepair)),
 		StartDelay: wait(keyStartDelay), StartTimeout: wait(keyStartTimeout),
+		ShutdownTimeout: duration(cmp.Or(own[keyShutdownTimeout], p.Groups[own[keyGroup]][keyShutdownTimeout]), 0),
 	}
 	v.Level, v.HasLevel = model.ParseLevel(get(keyLevel))
 	v.StartOrder, _ = strconv.Atoi(cmp.Or(get(keyStartOrder), "0")) // a value of a later release means none

@@ -21,6 +21,8 @@ const (
 	keyStartDelay   = "start-delay"
 	keyStartTimeout = "start-timeout"
 
+	keyShutdownTimeout = "shutdown-timeout"
+
 	apartHosts, apartCopies = "hosts", "copies"
 	otherSite, sameSite     = "other-site", "same-site"
 )

@@ -30,6 +30,8 @@ const (
 
 var administrator = api.Giver{Name: "script", Role: api.Admin}
 
+var methods = map[faults.Move]v1.Migration_Method{faults.MoveLive: v1.Migration_LIVE, faults.MoveShutdown: v1.Migration_SHUTDOWN}
+
 // request is an order for the operators' API.
 type request struct {
 	*v1.DoRequest
@@ -54,7 +56,7 @@ func (p *pool) order(f *faults.Fault, m, peer *member) error {
 	case faults.SetLevel:
 		r.Order = &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: f.VM, Level: f.Level.String()}}
 	case faults.Migrate, faults.HandOver:
-		r.Order = &v1.DoRequest_Migrate{Migrate: &v1.Migrate{Vm: f.VM}}
+		r.Order = &v1.DoRequest_Migrate{Migrate: &v1.Migrate{Vm: f.VM, Method: methods[f.Move]}}
 	case faults.ReplaceHome:
 		r.about, r.Order = m, &v1.DoRequest_MoveCopy{MoveCopy: &v1.MoveCopy{Vm: f.VM, From: m.name, To: peer.name}}
 		if hasCapacities(p.script) {

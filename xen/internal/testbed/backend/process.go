@@ -83,7 +83,7 @@ func (p *process) config() daemon.Config {
 			Folder: m.machine.Storage.Copies(), Sockets: m.machine.Storage.Sockets(), Devices: p.system.Devices(), Way: p.system.Attacher(),
 		}
 	}
-	cfg.Hooks = daemon.Hooks{Step: p.onStep, Effect: p.onEffect, Stage: p.onStage, Clock: m.clock.reader()}
+	cfg.Hooks = daemon.Hooks{Step: p.onStep, Effect: p.onEffect, Stage: p.onStage, Clock: m.clock.reader(), Immovable: m.pool.immovable}
 	cfg.Started = func(d *daemon.Daemon) { m.pool.after(0, func() { p.daemon = d }) }
 	return cfg
 }

@@ -69,4 +69,5 @@ var unsupportedScripts = map[string]error{
 	"dr-balance-spares": errNumbering, "dr-homes-leave": errNumbering,
 	"dr-target-disk-slow": errSlowApply, "found-recovery-copy-called-off": errCalledOff,
 	"found-passed-on-then-started": errSlowRecovery,
+	"migration-shutdown-stopped":   errQuickShutdown, "migration-shutdown-daemon-killed": errQuickShutdown,
 }

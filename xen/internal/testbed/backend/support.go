@@ -12,10 +12,11 @@ import (
 
 // The reasons why a script cannot run. The developers' guide counts the library's scripts by them.
 var (
-	errHostShutdown = errors.New("the daemon has no notice of a host's shutdown; its service unit orders maintenance instead")
-	errHungGuest    = errors.New("the daemon does not detect a hung guest")
-	errStage        = errors.New("the daemon has no such stage")
-	errDocument     = errors.New("the daemon writes its own documents, and takes none from operators")
+	errHostShutdown  = errors.New("the daemon has no notice of a host's shutdown; its service unit orders maintenance instead")
+	errHungGuest     = errors.New("the daemon does not detect a hung guest")
+	errQuickShutdown = errors.New("the script acts while a guest shuts down, which takes no time on the fake hypervisor")
+	errStage         = errors.New("the daemon has no such stage")
+	errDocument      = errors.New("the daemon writes its own documents, and takes none from operators")
 )
 
 // unsupportedFaults has every kind that Inject does not do.

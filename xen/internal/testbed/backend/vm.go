@@ -1,10 +1,12 @@
 package backend
 
 import (
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"holdfast/engine/model"
+	"holdfast/faults"
 	"holdfast/scenarios"
 	"holdfast/scenarios/script"
 	"holdfast/sim"
@@ -46,6 +48,11 @@ var stages = func() map[api.Stage]sim.Stage {
 	}
 	return byName
 }()
+
+// immovable reports whether the script has a guest boot when it is moved below level ft. It may be called from any goroutine.
+func (p *pool) immovable(name string) bool {
+	return !slices.ContainsFunc(p.script.VMs, func(v script.VM) bool { return v.Name == name && v.Moves == faults.MoveLive })
+}
 
 // reached is called while a member waits at a stage.
 func (p *pool) reached(v *vm, stage api.Stage, m *member) {

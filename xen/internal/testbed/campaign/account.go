@@ -26,6 +26,10 @@ func (w *world) account(c *command) (ended func(), err error) {
 		return w.accountNewVM(c, w.vm(name)), nil
 	case "import":
 		return w.accountNewVM(c, w.vm(c.flag("--name"))), nil
+	case "create":
+		return w.accountCreate(c, w.vm(name)), nil
+	case "delete":
+		return w.accountDelete(c, w.vm(name)), nil
 	case "stop":
 		return w.accountStop(c, w.vm(name)), nil
 	case "backup":
@@ -45,6 +49,10 @@ func (w *world) account(c *command) (ended func(), err error) {
 		return w.accountDiscard(c, w.vm(name)), nil
 	case "declare-dead":
 		return w.accountOverride(c, w.named(name))
+	case "set":
+		if slices.Contains(c.args, "backup-to="+backupDestination) {
+			w.watchBackups()
+		}
 	case "config":
 		if disk := c.flag("--remove-disk"); disk != "" {
 			w.vm(name).current.removable[disk] = true
@@ -73,6 +81,31 @@ func (w *world) accountNewVM(c *command, v *vm) func() {
 			v.accept(o)
 		}
 	}
+}
+
+// accountCreate offers empty disks. They become the VM's data only when a guest has read nothing but zeros.
+func (w *world) accountCreate(c *command, v *vm) func() {
+	if _, listed := w.configs[v.name]; listed {
+		return func() {}
+	}
+	o := w.offer(v, writes{}, true)
+	o.blank = true
+	return func() {
+		if c.refused() {
+			v.offers = slices.DeleteFunc(v.offers, func(other *offer) bool { return other == o })
+		}
+	}
+}
+
+// accountDelete gives up the data of a VM that the pool has. What earlier VMs of its name have left must be kept.
+func (w *world) accountDelete(c *command, v *vm) func() {
+	if _, listed := w.configs[v.name]; !listed {
+		return func() {}
+	}
+	w.checkDisks()
+	began := time.Now()
+	p := v.current.consent(func(*write) bool { return false }, func(g *guest) bool { return g.started.Before(began) })
+	return func() { p.close(v, c.refused()) }
 }
 
 // accountStop promises what a guest has flushed while it shut down, although no client has heard of that. A fault during the command

@@ -153,6 +153,7 @@ func (w *world) probe(victim *machine) error {
 	for _, v := range claim.Vms {
 		promises = append(promises, w.promiseOf(v, victim))
 	}
+	w.excuseMoves(nil)
 	victim.powerOff(unsynced["lose"])
 	w.result.Faults++
 	w.sleep(detectionTime) // the survivors may stop a VM only once they have noticed
@@ -250,6 +251,7 @@ func (w *world) converge() {
 		w.showStatus(w.named(last.GetBy()))
 		return
 	}
+	w.demandBackups(last)
 	// A plan must not pass because its probes were skipped, or because a VM could not be started.
 	if w.result.Done["probe"] == 0 || slices.ContainsFunc(last.Vms, func(v *v1.VM) bool { return v.State == v1.VM_OFF }) {
 		if err := w.probe(w.next(func(m *machine) bool { return !m.witness })); err != nil {
@@ -272,6 +274,7 @@ func (w *world) unexplained(s *v1.StatusResponse, healed time.Time) (rule, text 
 	if s == nil {
 		return RuleStuck, "a member does not answer"
 	}
+	s.ToDo = slices.DeleteFunc(s.ToDo, isAboutBackup)
 	todo := strings.Join(s.ToDo, "\n")
 	for _, v := range s.Vms {
 		known := w.vm(v.Name)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -14,6 +15,7 @@ import (
 
 	"holdfast/xen/api"
 	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
+	"holdfast/xen/hypervisor/memory"
 )
 
 // CommandLine runs the program holdfast with some arguments, and returns its exit code.
@@ -95,6 +97,7 @@ func (w *world) command(s Step) error {
 	if background {
 		c.args = c.args[:len(c.args)-1]
 	}
+	w.previewMove(c)
 	ended, err := w.account(c)
 	if err != nil {
 		return err
@@ -125,6 +128,12 @@ func (w *world) expand(at *machine, word string) (string, error) {
 		return filepath.Join(at.storage.State(), filepath.Base(word)), nil
 	case suffix == "tar" || suffix == "xva":
 		return filepath.Join(w.folder, filepath.Base(word)), nil
+	case suffix == "iso":
+		path := filepath.Join(w.folder, filepath.Base(word))
+		if _, err := os.Stat(path); err == nil {
+			return path, nil
+		}
+		return path, os.WriteFile(path, memory.DiscImage(word), 0o600)
 	case suffix == "toml":
 		return w.policyFile(word)
 	case suffix == "former":

@@ -25,13 +25,18 @@
 //     last probe if it has had none, or if a VM is off.
 //   - stuck: after the faults, the pool becomes redundant with all guests replying. Otherwise a to-do names each VM that is down or has
 //     one copy, or a member to repair or replace.
+//   - A scheduled backup is complete and not stale, retention loses none that it has to keep, and a redundant pool is not stuck
+//     without the next one.
+//   - harmed: migrate, maintain, leave and fail-back get a dry run first, unless a fault is recent. A guest that it says migrates
+//     live is neither shut down nor booted, and keeps its memory, even if another machine fails before the switch. No other guest is
+//     destroyed before it has shut down. That holds until the next fault or command.
 //   - crash: no daemon ends by itself, panics or hangs.
 //
 // These are the exceptions:
 //
 //   - A write is not required after a reinstallation or the reuse of a volume has destroyed the last disk that had it durably.
 //   - force-start, fail-over and keep-copy give up the writes that the chosen copy lacks, discard-copy those of that copy which the
-//     VM's own lacks, and restore all of them. A command that says that nothing was changed gives up nothing.
+//     VM's own lacks, and restore and delete all of them. A command that says that nothing was changed gives up nothing.
 //   - After declare-dead, a VM may run on either side of a split brain. That ends 4 s after all members are back and no command is
 //     pending. The writes of both sides must still be kept, and a to-do must name a VM that runs without some, unless only a
 //     reinstalled machine has them.

@@ -9,9 +9,10 @@ import (
 
 // episodes are what operators do. TestPlansHaveEveryCommand demands that they use every command that changes a pool.
 var episodes = []func(*author){
-	outage, outage, stopAndStart, stopAndStart, migrate, changeLevel, maintain, moveCopy, grow, changeDisks, editFromDom0, editFromDom0,
+	outage, outage, stopAndStart, stopAndStart, migrate, migrate, changeLevel, maintain, moveCopy, grow, changeDisks, editFromDom0, editFromDom0,
 	backUpAndRestore, forget, newVM, importVM, reinstall, reinstall, replaceMember, forceStart, overrideQuorum, recoveryCopy, loseSite, loseSite,
-	policies, settings, drill, upgrade,
+	createVM, deleteVM, reboot, policies, settings, drill, upgrade, powerDown,
+	scheduleBackups,
 }
 
 // outage has one or two faults, which may last until the pool replaces the host.
@@ -44,7 +45,11 @@ func stopAndStart(a *author) {
 	}
 }
 
-func migrate(a *author)     { a.run("any", "migrate VM") }
+func migrate(a *author) {
+	a.wait(time.Second, 6*time.Second) // a preview is checked only when the faults before it are over
+	a.run("any", "migrate VM%s", pick(a, "", "", " --live", " --shutdown"))
+}
+
 func changeLevel(a *author) { a.run("any", "protect VM %s", a.level()) }
 
 func maintain(a *author) {
@@ -128,7 +133,7 @@ func editFromDom0(a *author) {
 
 func backUpAndRestore(a *author) {
 	if a.chance(0.8) {
-		a.run("VM.primary", "backup VM VM.tar")
+		a.run(pick(a, "VM.primary", "any"), "backup VM VM.tar")
 		a.wait(time.Second, 4*time.Second)
 	}
 	a.run("any", "stop VM")
@@ -179,6 +184,29 @@ func importVM(a *author) {
 	a.add("export VM")
 	a.run(pick(a, a.hosts...), "import VM.xva --name VM --level %s --mac new", a.level())
 }
+
+func createVM(a *author) {
+	a.addVM()
+	a.createNew()
+	if a.chance(0.6) {
+		a.run("any", "disc VM %s", pick(a, "drivers.iso", "--eject"))
+	}
+}
+
+func (a *author) createNew() {
+	i := a.IntN(len(a.hosts))
+	a.run("any", "create VM --iso install.iso --disk 256K --memory 64M --level %s --on %s --second %s", a.level(), a.hosts[i], a.hosts[(i+1)%len(a.hosts)])
+}
+
+// deleteVM gives the name to a new VM, which must not see the old data.
+func deleteVM(a *author) {
+	a.run("any", "stop VM")
+	a.run("any", "delete VM --confirm VM")
+	a.wait(time.Millisecond, 3*time.Second)
+	a.createNew()
+}
+
+func reboot(a *author) { a.run("any", "reboot VM%s", pick(a, "", "", " --hard")) }
 
 // reinstall may hit a host that has the only current copy.
 func reinstall(a *author) {
@@ -300,7 +328,7 @@ func policies(a *author) {
 	default:
 		a.run("any", "set %s", pick(a, "VM latency-target=20ms", "VM balance=on checkpoint-method=cooperative",
 			"VM start-order=1 start-delay=2s latency-target=5ms", "VM second=other-site latency-target=auto checkpoint-method=default",
-			"VM repair=never latency-target=50ms", "a site=north", "b site=south", "b memory=2MiB"))
+			"VM repair=never latency-target=50ms", "VM shutdown-timeout=2m", "a site=north", "b site=south", "b memory=2MiB"))
 	}
 }
 
@@ -323,6 +351,28 @@ func settings(a *author) {
 func drill(a *author) {
 	a.add("wait 5s") // it is refused just after a daemon has started
 	a.run("any", "drill %s --confirm %[1]s%s", pick(a, a.hosts...), pick(a, "", " --no-wait"))
+}
+
+// powerDown may be cancelled, or the battery may run out first.
+func powerDown(a *author) {
+	except := ""
+	if a.remote != "" {
+		except = " --except " + a.remote
+	}
+	a.run("any", "power-down --confirm pool%s%s", except, pick(a, "", "", " --no-wait", " --timeout 0s"))
+	a.wait(time.Millisecond, 3*time.Second)
+	switch a.IntN(4) {
+	case 0:
+		a.run("any", "power-down --cancel")
+	case 1:
+		for _, host := range a.hosts {
+			a.powerOff(host)
+		}
+	case 2:
+		a.fault(a.host())
+		a.wait(time.Second, 25*time.Second)
+	}
+	a.add("wait 10s")
 }
 
 func upgrade(a *author) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"holdfast/xen/disk/nbd/nbdtest"
@@ -34,12 +35,14 @@ type guest struct {
 	end           context.CancelFunc
 	shutdown      context.Context // ends when it is asked to shut down, or ends
 	askToShutDown context.CancelFunc
+	reboots       bool // that request was one to reboot
 	random        *rand.Rand
 
 	started    time.Time // zero: it never ran
 	data       *dataset  // nil until it has read its disks
 	firstReply time.Time // zero: none has left the host
 	abandoned  bool      // a prompt has said that its writes are lost
+	asked      time.Time // when it was first asked to shut down
 	poweredOff time.Time // when it shut down cleanly
 }
 
@@ -57,7 +60,7 @@ func (m *machine) newGuest(definition hypervisor.Definition, d *memory.Domain) e
 	g := &guest{m: m, vm: m.w.vm(definition.Name), domain: d, test: len(config["vif"]) == 0}
 	g.ctx, g.end = context.WithCancel(m.w.ctx)
 	g.shutdown, g.askToShutDown = context.WithCancel(g.ctx)
-	for i, disk := range config.Disks() {
+	for i, disk := range slices.DeleteFunc(config.Disks(), func(d xlcfg.Disk) bool { return d.CD }) {
 		socket := filepath.Join(m.folder, definition.Name+".disk")
 		if i > 0 {
 			socket += "-" + disk.Device
@@ -89,6 +92,7 @@ func (g *guest) start() {
 		w.result.Boots++
 		g.vm.boots++
 	}
+	w.checkSuccessor(g)
 	w.start(g.run)
 }
 
@@ -116,8 +120,11 @@ func (g *guest) run() {
 	}
 	if g.write() && g.awaitRunning() {
 		w.say("%s has shut down", g)
+		if g.end(); g.reboots {
+			g.domain.Reboot()
+			return
+		}
 		g.poweredOff = time.Now()
-		g.end()
 		_ = g.domain.PowerOff() // it cannot fail
 	}
 }
@@ -221,28 +228,32 @@ func (g *guest) awaitRunning() bool {
 // reply sends a packet until one leaves the host. It gives up when the guest is asked to shut down, because its output may be held for
 // good by then.
 func (g *guest) reply() bool {
-	left := make(chan struct{}, 1)
-	for g.shutdown.Err() == nil && g.awaitRunning() {
-		g.domain.Serve(func(uint64) {
+	left := make(chan uint64, 1)
+	var served uint64
+	sent := false
+	for !sent && len(left) == 0 && g.shutdown.Err() == nil && g.awaitRunning() {
+		g.domain.Serve(func(count uint64) {
 			select {
-			case left <- struct{}{}:
+			case left <- count:
 			default:
 			}
 		})
-		sent := false
 		g.m.w.unlocked(func() {
 			select {
-			case <-left:
+			case served = <-left:
 				sent = true
 			case <-time.After(retryInterval):
 			case <-g.shutdown.Done():
 			}
 		})
-		if sent || len(left) > 0 {
-			return true
-		}
 	}
-	return len(left) > 0
+	if !sent && len(left) > 0 {
+		served, sent = <-left, true
+	}
+	if sent {
+		g.m.w.checkMemory(g, served)
+	}
+	return sent
 }
 
 // view returns what the guest knows to be on its disks.

@@ -100,6 +100,15 @@ func (d domain) Run() error {
 // PowerOff only asks: the guest has something left to write.
 func (d domain) PowerOff() error {
 	return d.h.call(func() error {
+		d.h.m.w.checkShutdown(d.g)
+		d.g.askToShutDown()
+		return nil
+	})
+}
+
+func (d domain) AskToReboot() error {
+	return d.h.call(func() error {
+		d.g.reboots = d.g.reboots || d.g.shutdown.Err() == nil // a guest that is shutting down ignores it
 		d.g.askToShutDown()
 		return nil
 	})

@@ -82,6 +82,8 @@ func describe(lost []*write) string {
 type dataset struct {
 	// first is what the VM brought. Every whole copy has that, so only a restore may lose it.
 	first writes
+	// blank says that it began with empty disks.
+	blank bool
 	// kept must exist on some disk. required must also be on the disks of any guest that answers clients.
 	kept, required writes
 	// host has the VM's own volume; nil: all its copies are files that Holdfast has created.
@@ -103,6 +105,8 @@ type vm struct {
 	boots   int
 	// answered is when the newest write began that a client has heard of.
 	answered time.Time
+	served   uint64       // the count of requests in the newest reply
+	move     *plannedMove // nil: none is being checked
 }
 
 // offer is data with which a VM may be created or restored. Whether a command that was interrupted has done so shows when a guest boots.
@@ -234,7 +238,7 @@ func (w *world) acknowledge(g *guest, began time.Time) {
 	switch history := g.view().history(); {
 	case len(d.first.without(history)) > 0:
 		w.violate(RuleStale, "%s runs on a disk that was never whole: it lacks %s", g, describe(d.first.without(history)))
-	case len(d.first)+len(d.required) == 0 && len(g.vm.guests) == 1:
+	case len(d.first)+len(d.required) == 0 && len(g.vm.guests) == 1 && !d.blank:
 		w.violate(RuleStale, "%s runs on other data than it was given", g)
 	case w.maySplit(d):
 	case d.speaker != g && began.After(d.speaker.firstReply):

@@ -182,8 +182,10 @@ func (m *machine) config(p *process) (daemon.Config, error) {
 	if !m.witness {
 		cfg.Hypervisor, cfg.GuestConfigs = hypervisorOf{m.xen, m, p}, m.storage.State()
 		cfg.Disks = daemon.Disks{Folder: m.storage.Copies(), Sockets: m.folder, Devices: p.mount}
+		cfg.Backups = member.Destinations{backupDestination: {Folder: w.backupFolder()}}
 		cfg.ListenDisk = func(path string) (net.Listener, error) { return m.listen(p, path) }
 		cfg.Reset = func() error { w.start(m.reset); return nil }
+		cfg.PowerOff = cfg.Reset // the UPS cuts the power, and restores it
 	}
 	return cfg, nil
 }
@@ -302,10 +304,11 @@ func (m *machine) powerOn() {
 	m.w.changed.Broadcast()
 }
 
-// reset is what a drill does to a host.
+// reset is what a drill or a power-down does to a host.
 func (m *machine) reset() {
 	const bootTime = 4 * time.Second
 	m.w.say("%s is reset", m.label)
+	m.w.excuseMoves(nil)
 	m.w.unsettle(bootTime + detectionTime)
 	m.powerOff(faults.UnsyncedLost)
 	m.w.sleep(bootTime)

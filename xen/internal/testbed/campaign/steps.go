@@ -83,9 +83,10 @@ var verbs = map[string]verb{
 	"join":        {"HOST", false, func(w *world, a arguments) error { return w.join(a.hosts[0]) }},
 	"new-package": onWorld("", func(w *world, _ arguments) { w.packages++ }),
 
-	// The checks do not know of these two, so a run with them has to fail.
+	// The checks do not know of these, so a run with them has to fail.
 	"canary-ignore-flushes": onHost(false, func(m *machine) { m.changeDisks(disk.Health{IgnoreFlush: true}) }),
 	"canary-no-domains":     onHost(false, func(m *machine) { m.noDomains = true }),
+	"canary-crash":          {"VM", false, func(w *world, a arguments) error { return w.rebootGuest(a.words[0]) }},
 }
 
 // do does a step, or returns why it is skipped.
@@ -104,6 +105,11 @@ func (w *world) do(s Step) error {
 		}
 	}
 	w.say("%s", shown)
+	if slices.Contains([]string{"power-off", "kill", "kill-and-hold"}, s[0]) {
+		w.excuseMoves(a.hosts[0])
+	} else if v.fault {
+		w.excuseMoves(nil)
+	}
 	err := v.do(w, a)
 	if v.fault && err == nil {
 		w.result.Faults++

@@ -32,6 +32,7 @@ const (
 	RuleInstances = "two-instances" // a guest answers clients after its successor has
 	RuleRedundant = "redundant"     // a member said REDUNDANT, and a VM did not survive a host's failure
 	RuleStuck     = "stuck"         // the pool is not redundant after the faults, and no to-do says why
+	RuleHarmed    = "harmed"        // a planned move has crashed a guest, or has lost the memory of one that was to migrate live
 	RuleCrash     = "crash"         // a daemon ended by itself, or the run did
 )
 
@@ -46,6 +47,7 @@ type Result struct {
 	Writes    int            `json:"writes"` // that clients have heard of
 	Boots     int            `json:"boots"`
 	Resumes   int            `json:"resumes"`
+	LiveMoves int            `json:"live_moves"` // that a preview had promised
 	Simulated time.Duration  `json:"simulated_ns"`
 }
 
@@ -119,6 +121,8 @@ type world struct {
 	partitioned              bool
 	// settledAt is from when on the members must have noticed all faults, and no order can still take effect.
 	settledAt time.Time
+	// doubtUntil is like settledAt, without the time in which members hear of a command that has ended.
+	doubtUntil time.Time
 	// joinedAt is when a daemon last started, or a partition ended.
 	joinedAt time.Time
 	commands map[*command]struct{} // that are running
@@ -126,6 +130,8 @@ type world struct {
 	// What the member that last led the pool's log has applied. It tells steps their hosts, and judges nothing.
 	configs map[string]pool.Config
 	members model.NodeSet
+
+	scheduled *backupWatch // nil until a plan gives a VM a schedule
 
 	ledger
 }
@@ -153,6 +159,9 @@ var localhost = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 
 // found forms the pool, as "holdfast init" and "holdfast join" do.
 func (w *world) found(members []string) error {
+	if err := os.Mkdir(w.backupFolder(), 0o700); err != nil {
+		return err
+	}
 	for i, member := range members {
 		label, kind, _ := strings.Cut(member, ":")
 		m, err := w.newMachine(label, kind)
@@ -227,6 +236,9 @@ func (w *world) say(format string, args ...any) {
 func (w *world) unsettle(d time.Duration) {
 	if until := time.Now().Add(d); until.After(w.settledAt) {
 		w.settledAt = until
+	}
+	if d > spreadTime {
+		w.doubtUntil = w.settledAt
 	}
 }
 

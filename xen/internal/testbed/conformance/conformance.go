@@ -133,6 +133,11 @@ func (h *host) requireListed(want bool) {
 		require.NoError(h, err)
 		require.Equal(h, want, slices.Contains(names, h.Guest.Name))
 	}
+	if meter := capability.OfHost(h.hypervisor).CPUMeter; meter != nil {
+		times, err := meter.CPUTimes()
+		require.NoError(h, err)
+		require.Equal(h, want, slices.ContainsFunc(times, func(t hypervisor.CPUTime) bool { return t.Name == h.Guest.Name }))
+	}
 }
 
 // watch returns a function that waits until the hypervisor has reported an end since then.

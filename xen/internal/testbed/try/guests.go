@@ -21,6 +21,8 @@ const (
 	smallGuestMiB = 512
 	diskBytes     = 8 << 20 // every copy is a real file
 	recoveryHost  = "c"
+
+	backupDestination = "nas" // all hosts have it
 )
 
 // Guest describes a simulated guest. It has only a few pages of real memory.

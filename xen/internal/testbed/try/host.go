@@ -14,6 +14,7 @@ import (
 const (
 	hostMemory = 64 << 30
 	dom0Memory = 4 << 30
+	hostCPUs   = 16
 )
 
 // host is an in-memory hypervisor that accounts for its guests' memory, as if they had what their configurations say.
@@ -55,6 +56,7 @@ func (h *host) account(definition hypervisor.Definition) error {
 	if err != nil {
 		return fmt.Errorf("the configuration of %s: %w", definition.Name, err)
 	}
+	h.SetCPULoad(definition.Name, float64(spec.MemoryMiB)/(10<<10)) // larger guests are busier
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.needs[definition.Name] = spec.MemoryNeeded()
@@ -64,7 +66,7 @@ func (h *host) account(definition hypervisor.Definition) error {
 // Machine implements hypervisor.Hypervisor.
 func (h *host) Machine(ctx context.Context) (hypervisor.Machine, error) {
 	m, err := h.Host.Machine(ctx)
-	m.Memory, m.Free = h.memory, h.memory-dom0Memory
+	m.Memory, m.Free, m.CPUs = h.memory, h.memory-dom0Memory, hostCPUs
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for name, bytes := range h.needs {

@@ -159,6 +159,8 @@ func (m *Member) config(sockets *memnet.Stack) daemon.Config {
 	if m.host != nil {
 		cfg.Hypervisor, cfg.Disks = m.host, daemon.Disks{Folder: filepath.Join(m.folder, "disks"), Sockets: m.folder}
 		cfg.GuestConfigs, cfg.Reset = m.folder, m.reset
+		cfg.PowerOff = m.shutDown
+		cfg.Backups = member.Destinations{backupDestination: {Folder: m.pool.folder}}
 	}
 	return cfg
 }

@@ -83,3 +83,14 @@ func (m *Member) reset() error {
 	})
 	return nil
 }
+
+// shutDown ends a power-down of the pool. Like reset it returns at once. The visitor powers the host on again.
+func (m *Member) shutDown() error {
+	p := m.pool
+	p.workers.Go(func() {
+		if err := p.SetPower(m.name, false); err != nil && p.ctx.Err() == nil {
+			p.options.Log.Error("the power-off has failed", "member", m.name, "error", err)
+		}
+	})
+	return nil
+}

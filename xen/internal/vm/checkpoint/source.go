@@ -197,7 +197,7 @@ func (s *Source) Cancel() {
 	s.cfg.Worker.Add(s.copier.stopSending)
 }
 
-// Disable stops logging dirty pages, which only level ft needs.
+// Disable stops logging dirty pages, which only checkpoints need.
 func (s *Source) Disable() {
 	if s.used {
 		s.used = false

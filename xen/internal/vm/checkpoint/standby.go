@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"sync/atomic"
+	"time"
 
 	"holdfast/engine/model"
 	"holdfast/engine/runner"
@@ -39,6 +41,8 @@ type Standby struct {
 	checkpoints runner.Checkpoints[*replica.Checkpoint]
 	receiver    *replica.Receiver // of the admitted stream
 	refused     bool              // one of its checkpoints did not fit
+	connections atomic.Int32      // that are being served
+	usedAt      time.Time         // when there last was one
 
 	image *image
 	gate  *gate
@@ -105,6 +109,7 @@ func (s *Standby) Admit(hello replica.Hello) *Stream {
 		s.receiver = s.newReceiver(id, hello)
 		s.gate.admit(s.receiver)
 	}
+	s.usedAt = time.Now()
 	return &Stream{s, s.receiver, hello.Second}
 }
 
@@ -159,6 +164,17 @@ func (s *Standby) Holds(epoch model.Epoch) bool { return s.checkpoints.Holds(epo
 
 // HasCheckpoint reports whether any checkpoint of the present copy has arrived, so that the engine may count on the twin.
 func (s *Standby) HasCheckpoint() bool { return s.checkpoints.Newest() != 0 }
+
+// reconnectTime is how long a sender may take to replace a connection that has failed.
+const reconnectTime = 3 * time.Second
+
+// InUse reports whether the twin has a checkpoint, or is getting a copy. It has to be polled.
+func (s *Standby) InUse() bool {
+	if s.connections.Load() > 0 {
+		s.usedAt = time.Now()
+	}
+	return s.HasCheckpoint() || time.Since(s.usedAt) < reconnectTime
+}
 
 // Apply performs an EffectApply of a checkpoint that it Holds. written waits until the epoch's disk writes are on the copy.
 func (s *Standby) Apply(e *model.Effect, written func() error) {

@@ -23,6 +23,8 @@ func (t *Stream) Serve(conn net.Conn) error {
 		return t.receiver.ServeSecond(conn) // it ends before the first one leaves the gate, which also reports its errors
 	}
 	s := t.standby
+	s.connections.Add(1)
+	defer s.connections.Add(-1)
 	ctx, hangUp := context.WithCancel(s.ctx)
 	defer hangUp()
 	context.AfterFunc(ctx, func() { _ = conn.Close() })

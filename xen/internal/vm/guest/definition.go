@@ -4,16 +4,22 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/vm/guestconfig"
 )
 
-// followDefinition takes over the VM's definition from the pool's log. Disks may grow at any time. Everything else changes only in the
-// entry that switches the VM on, when its primary has no guest any more.
+// followDefinition takes over the VM's definition from the pool's log. Disks may grow and the disc may change at any time. Everything
+// else changes only in the entry that switches the VM on, when its primary has no guest any more.
 func (v *VM) followDefinition() {
 	n := v.env.Node
 	definition, known := n.Definition(v.ID())
 	switch {
 	case !known || v.since <= n.Pool().Past(v.ID()): // the VM was forgotten, and another one may have its number
-	case sameMachine(definition, v.definition):
+	case v.sameMachine(definition):
+		if definition.Config != v.definition.Config {
+			v.definition.Config = definition.Config
+			v.dropPrecreated()
+			v.InsertDisc()
+		}
 		if v.outdated = false; v.volume != nil && definition.Disks != nil {
 			v.dropPrecreated()
 			v.volume.Redefine(definition.Disks)
@@ -25,9 +31,11 @@ func (v *VM) followDefinition() {
 	}
 }
 
-// sameMachine reports whether two definitions differ in no more than the sizes and properties of disks.
-func sameMachine(a, b hypervisor.Definition) bool {
-	return a.Config == b.Config && (a.Disks == nil || b.Disks == nil || len(a.Disks.Removed) == len(b.Disks.Removed))
+// sameMachine reports whether a definition differs from the VM's in no more than the disc, and the sizes and properties of disks.
+func (v *VM) sameMachine(b hypervisor.Definition) bool {
+	a := v.definition
+	return (a.Config == b.Config || guestconfig.OnlyDiscDiffers(v.cfg.Toolstack, a, b)) &&
+		(a.Disks == nil || b.Disks == nil || len(a.Disks.Removed) == len(b.Disks.Removed))
 }
 
 // reconfigure changes the definition of a VM without an instance, and destroys the paused domains that were made from the old one.

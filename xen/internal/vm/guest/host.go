@@ -47,6 +47,8 @@ type Config struct {
 	PeerGuestEnded func(*pool.Config) bool
 	// ShortOfMemory reports whether this host could not boot all the VMs for which it stands by.
 	ShortOfMemory func() bool
+	// ShutdownTimeout returns how long the policies allow a guest to shut down, or 0 if they do not say.
+	ShutdownTimeout func(model.VMID) time.Duration
 	// Turn returns a channel that is closed when the start order lets a VM boot, or nil. ctx ends if the boot is given up.
 	Turn func(ctx context.Context, vm model.VMID) <-chan struct{}
 }

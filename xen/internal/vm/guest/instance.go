@@ -38,6 +38,7 @@ type instance struct {
 	fromTwin     bool
 	output       *guestnet.Output // from running on
 	shuttingDown bool             // the guest was asked to power off
+	role         hypervisor.Role  // as which the domain is remembered while it runs
 	askedAt      time.Time        // when that was last
 	bootedAt     time.Time        // zero if it was resumed or found running
 	slowdown     slowdown
@@ -51,7 +52,7 @@ type instance struct {
 }
 
 func (v *VM) newInstance(gen model.Gen) *instance {
-	i := &instance{vm: v, gen: gen}
+	i := &instance{vm: v, gen: gen, role: hypervisor.Instance}
 	i.ctx, i.cancel = context.WithCancel(v.env.Node.Context())
 	i.source = checkpoint.NewSource(i.ctx, v.checkpointConfig(), i)
 	v.instance = i
@@ -61,6 +62,7 @@ func (v *VM) newInstance(gen model.Gen) *instance {
 // begin puts the instance into the running phase. holds says whether its plugs hold.
 func (i *instance) begin(holds bool) {
 	i.phase, i.output = running, i.vm.port.Attach(i.nics, holds, i)
+	i.vm.tellMovable()
 	i.vm.applyLatencyTarget()
 	i.vm.applyCheckpointMethod()
 }
@@ -152,10 +154,11 @@ func (v *VM) adopt(e *model.Effect) {
 	i.output.Adopt(anew)
 	v.applyLatencyTarget() // a daemon that restarts finds the guest before it has read the pool's log
 	v.applyCheckpointMethod()
+	role := i.role
 	v.worker.Add(func() {
 		i.source.EndCapture()
 		v.env.Node.Post(i.output.Listen) // only now: nobody listens to a guest that is being captured
-		err := i.Remember(hypervisor.Memory{VM: v.ID(), Role: hypervisor.Instance, Gen: gen})
+		err := i.Remember(hypervisor.Memory{VM: v.ID(), Role: role, Gen: gen})
 		switch err = errors.Join(err, i.source.Unthrottled(i.Run)); {
 		case err == nil && anew: // not before the guest is the pool's: until then its old manager has to reboot it
 			v.env.Failed("end the toolstack's own watch over the guest", i.Claim())

@@ -61,8 +61,8 @@ func (v *VM) recover(d hypervisor.Remembered) {
 	switch {
 	case d.Role != hypervisor.Standby && v.volume != nil && v.volume.EndedBefore(d.Gen):
 		// Somebody has started a guest of that name with xl.
-	case d.Role == hypervisor.Instance:
-		v.takeOver(d.Domain, d.Gen)
+	case d.Role == hypervisor.Instance || d.Role == hypervisor.Rebooting:
+		v.takeOver(d.Domain, d.Gen, d.Role)
 	case d.Role == hypervisor.Leaving: // its disks may be gone, so the engine must not hear of it: it could let it go on
 		v.env.Failed("find all NICs of a guest that is being destroyed", v.found(d.Domain, d.Gen, 1))
 		v.destroy(func() {})
@@ -79,10 +79,10 @@ func (v *VM) recover(d hypervisor.Remembered) {
 const plugTries, plugDelay = 3, 50 * time.Millisecond
 
 // takeOver makes a domain of an earlier daemon the VM's instance.
-func (v *VM) takeOver(d hypervisor.Domain, gen model.Gen) {
+func (v *VM) takeOver(d hypervisor.Domain, gen model.Gen, role hypervisor.Role) {
 	err := v.found(d, gen, plugTries)
 	i := v.instance
-	if v.volume != nil {
+	if i.role = role; v.volume != nil {
 		v.volume.Offer(true)
 	}
 	if err != nil {
@@ -93,7 +93,11 @@ func (v *VM) takeOver(d hypervisor.Domain, gen model.Gen) {
 	}
 	// The earlier daemon may have paused it to throttle it. To undo that needs no decision: its output and its disk requests wait.
 	v.worker.Add(func() { i.runIf(hypervisor.Alive) })
-	v.env.Step(model.Event{Kind: model.EventInstance, Gen: gen})
+	ev := model.Event{Kind: model.EventInstance, Gen: gen}
+	if role == hypervisor.Rebooting {
+		ev.Flags = model.FlagOn
+	}
+	v.env.Step(ev)
 }
 
 // found makes a domain the instance, without its disks. Its output waits from now on.

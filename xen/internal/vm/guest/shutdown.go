@@ -1,9 +1,11 @@
 package guest
 
 import (
+	"cmp"
 	"time"
 
 	"holdfast/engine/model"
+	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/node"
 )
@@ -11,7 +13,7 @@ import (
 // ShutdownTime is a VM's document with the time that the newest stop allows its guest. It is in the pool's log before the stop is, so
 // the guest's host has it even after a restart of its daemon.
 type ShutdownTime struct {
-	Seconds *uint32   `json:"seconds,omitempty"` // nil: the engine's default
+	Seconds *uint32   `json:"seconds,omitempty"` // nil: its shutdown-timeout
 	Gen     model.Gen `json:"generation"`        // the VM's, when the stop was requested
 }
 
@@ -21,13 +23,30 @@ func ShutdownTimeKey(id model.VMID) model.DocumentKey {
 }
 
 // shutDown performs an EffectShutdown.
-func (v *VM) shutDown(*model.Effect) {
-	if v.instance == nil {
+func (v *VM) shutDown(e *model.Effect) {
+	i, gen := v.instance, e.Gen
+	if i == nil {
 		return
 	}
-	v.shutdownAt, v.forcedOff, v.instance.shuttingDown = time.Now(), false, true
-	v.instance.remindShutdown()
-	v.applyShutdownTime()
+	ask := func() {
+		if v.instance == i {
+			v.shutdownAt, v.forcedOff, i.shuttingDown = time.Now(), false, true
+			i.remindShutdown()
+			v.applyShutdownTime()
+		}
+	}
+	if !e.Flags.Has(model.FlagOn) {
+		ask()
+		return
+	}
+	// The next daemon must not conclude that the guest's owner has switched it off.
+	i.role = hypervisor.Rebooting
+	v.worker.Add(func() {
+		if i.ctx.Err() == nil {
+			v.env.Failed("record that the guest is to boot again", i.Remember(hypervisor.Memory{VM: v.ID(), Role: hypervisor.Rebooting, Gen: gen}))
+		}
+		v.env.Node.Post(ask)
+	})
 }
 
 // remindEvery is how often a guest is asked to shut down. One that is booting forgets it, or has nobody yet who would act on it.
@@ -44,16 +63,23 @@ func (i *instance) remindShutdown() {
 
 // applyShutdownTime tells the engine how long a guest that is shutting down may take from now on.
 func (v *VM) applyShutdownTime() {
-	var allowed ShutdownTime
-	n := v.env.Node
-	if v.instance == nil || !v.instance.shuttingDown || !n.Read(ShutdownTimeKey(v.ID()), &allowed) || allowed.Seconds == nil {
+	if v.instance == nil || !v.instance.shuttingDown {
 		return
 	}
-	// A member of an earlier release leaves the document as it is, so after a stop and a start it may belong to the previous stop. In
-	// that doubt the guest gets the longer time.
-	doubt := v.env.Config().Gen > allowed.Gen+2
-	if !doubt || time.Duration(*allowed.Seconds)*time.Second > n.Settings().Timing.ShutdownAfter {
-		v.env.Later(model.Event{Kind: model.EventShutdownTime, Count: *allowed.Seconds})
+	n, c := v.env.Node, v.env.Config()
+	limit := v.cfg.ShutdownTimeout(v.ID())
+	given := limit != 0
+	var stop ShutdownTime
+	if c.Off && n.Read(ShutdownTimeKey(v.ID()), &stop) && stop.Seconds != nil {
+		// A member of an earlier release leaves the document as it is, so after a stop and a start it may belong to the previous stop. In
+		// that doubt the guest gets the longer time.
+		doubt := c.Gen > stop.Gen+2
+		if ofStop := time.Duration(*stop.Seconds) * time.Second; !doubt || ofStop > cmp.Or(limit, n.Settings().Timing.ShutdownAfter) {
+			limit, given = ofStop, true
+		}
+	}
+	if given {
+		v.env.Later(model.Event{Kind: model.EventShutdownTime, Count: uint32((limit + time.Second - 1) / time.Second)})
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"holdfast/engine/model"
+	"holdfast/engine/pool"
 	"holdfast/xen/api"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/core/events"
@@ -62,6 +63,12 @@ func (v *VM) twinListener() *guestnet.Listener {
 		return nil
 	}
 	return v.twin.listener
+}
+
+// awaitsGuest reports whether the twin is the target of a live migration that may still succeed.
+func (v *VM) awaitsGuest(c *pool.Config) bool {
+	self := v.env.Node.Self()
+	return v.twin != nil && (c.Secondary == self || c.Primary == self) && v.twin.standby.InUse()
 }
 
 // dropTwin destroys the twin, if there is one.

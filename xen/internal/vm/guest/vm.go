@@ -38,6 +38,7 @@ type VM struct {
 	twinFailure        twinFailure
 	transparentFailure transparentFailure
 	unfit              model.NodeSet // as the engine was told
+	movable            model.NodeSet // see SetMovable
 	hadLatencyTarget   bool          // the engine was told one
 	resyncing          bool          // a resync has begun, and is not half done
 	shutdownAt         time.Time     // when the guest was asked to shut down
@@ -116,6 +117,17 @@ func (v *VM) SetUnfit(hosts model.NodeSet) {
 	}
 }
 
+// SetMovable tells the engine to which hosts the guest can move live, also for its later instances. A planned move to any other one
+// shuts it down first.
+func (v *VM) SetMovable(hosts model.NodeSet) {
+	if hosts != v.movable {
+		v.movable = hosts
+		v.tellMovable()
+	}
+}
+
+func (v *VM) tellMovable() { v.env.Later(model.Event{Kind: model.EventMovable, Hosts: v.movable}) }
+
 // running returns the instance if it is in that phase, or nil.
 func (v *VM) running() *instance {
 	if v.instance == nil || v.instance.phase != running {
@@ -141,18 +153,18 @@ func (v *VM) poll() {
 		v.volume.Poll()
 	}
 	v.port.Poll(v.twinListener())
-	ft := c.Gen == 0 || c.Level == model.LevelFT // other levels need neither a twin nor a log of dirty pages
+	ft := c.Gen == 0 || c.Level == model.LevelFT // other levels need a twin and a log of dirty pages only for a live migration
 	switch i := v.running(); {
 	case i != nil:
 		if i.output.Poll(); v.shared != nil {
 			v.shared.Poll()
 		}
-		if i.source.Poll(); !ft {
+		if i.source.Poll(); !ft && v.env.Node.Moving(v.ID()) != model.MoveLive {
 			i.source.Disable()
 		}
 		i.pollSlowdown(ft)
 	case v.instance == nil:
-		if v.env.Metrics.Throttled(v.env.Name, false, 0); !ft {
+		if v.env.Metrics.Throttled(v.env.Name, false, 0); !ft && !v.awaitsGuest(&c) {
 			v.dropTwin()
 		}
 	}

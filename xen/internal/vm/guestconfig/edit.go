@@ -6,6 +6,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"holdfast/xen/hypervisor"
 )
 
 // Edit is a set of changes to a configuration. A zero field changes nothing.
@@ -18,6 +20,17 @@ type Edit struct {
 	AddNICs     []string // in the toolstack's syntax
 	RemoveDisks []string // by name
 	AddDisks    []Disk   // only Name and Target count
+	Disc        *string  // the image for the first CD drive; empty: none
+}
+
+// OnlyDiscDiffers reports whether a definition has the configuration that an Edit of nothing but the disc makes of another one's.
+func OnlyDiscDiffers(t Toolstack, before, after hypervisor.Definition) bool {
+	spec, err := t.Parse(after)
+	if err != nil || len(spec.CDDrives) == 0 {
+		return false
+	}
+	edited, err := t.Edit(before.Config, Edit{Disc: &spec.CDDrives[0].Target})
+	return err == nil && edited == after.Config
 }
 
 // The limits of Xen on x86.

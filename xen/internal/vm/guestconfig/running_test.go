@@ -55,7 +55,8 @@ func TestCheckRunningGuest(t *testing.T) {
 		{name: "no VLAN", edit: "vif = [ 'bridge=lan,vlan=5000' ]", want: "within 1 to 4094"},
 
 		{name: "libvirt", change: func(h *hardware) { *h = hardware{Manager: "libvirt"} }, want: "db is managed by libvirt"},
-		{name: "Open vSwitch", edit: "vif = [ 'script=vif-openvswitch,bridge=sw0.30' ]", want: "NIC 0 of db is on Open vSwitch"},
+		{name: "Open vSwitch", edit: "vif = [ 'script=vif-openvswitch,bridge=sw0.30' ]", change: func(h *hardware) { h.NICs[0].Bridge = "sw0.30" }},
+		{name: "another tag", edit: "vif = [ 'script=vif-openvswitch,bridge=sw0.30' ]", change: func(h *hardware) { h.NICs[0].Bridge = "sw0.40" }, want: "sw0.40 in the running VM"},
 		{name: "routed", edit: "vif = [ 'script=vif-route,ip=10.0.0.1' ]", want: "NIC 0 of db is routed"},
 		{name: "routed by a script of the site", change: func(h *hardware) { h.NICs[0].Unsupported = xlcfg.NotBridged }, want: "NIC 0 of db is routed"},
 		{name: "NIC in a driver domain", edit: "vif = [ 'bridge=lan,backend=net' ]", want: "driver domain"},

@@ -35,6 +35,9 @@ func (xl) Edit(config string, e Edit) (string, error) {
 	for _, name := range e.RemoveDisks {
 		err = cmp.Or(err, text.removeDisk(name))
 	}
+	if e.Disc != nil {
+		err = cmp.Or(err, text.changeDisc(*e.Disc))
+	}
 	for _, d := range e.AddDisks {
 		if !driveName.MatchString(d.Name) {
 			return "", fmt.Errorf("%q is not the name of a disk. Use one such as xvdb", d.Name)
@@ -115,6 +118,21 @@ func (t *xlText) removeDisk(name string) error {
 		return fmt.Errorf("the VM has no disk %q", name)
 	}
 	*t = xlText(xlcfg.EditList(string(*t), "disk", func(i int, spec string) (string, bool) { return spec, i != at }))
+	return nil
+}
+
+func (t *xlText) changeDisc(image string) error {
+	disks := t.parsed().Disks()
+	at := slices.IndexFunc(disks, func(d xlcfg.Disk) bool { return d.CD })
+	if at < 0 {
+		return errors.New("the VM has no CD drive. Add one to its configuration with holdfast config --from")
+	}
+	*t = xlText(xlcfg.EditList(string(*t), "disk", func(i int, spec string) (string, bool) {
+		if i == at {
+			spec = xlcfg.Disk{Device: disks[at].Device, CD: true, ReadOnly: true}.On(image)
+		}
+		return spec, true
+	}))
 	return nil
 }
 

@@ -38,7 +38,10 @@ func (xl) Relocate(config string, r Relocation) (string, error) {
 		}
 		config += "uuid = " + xlcfg.Quote(newUUID()) + "\n" + xlList("vif", vifs)
 	}
-	return config + xlList("disk", disks), nil
+	if !slices.Equal(disks, c["disk"]) {
+		config += xlList("disk", disks)
+	}
+	return config, nil
 }
 
 // xlRelocatedDisks returns the disks and CD drives of a configuration, with the disks on new targets.

@@ -41,8 +41,9 @@ type Output struct {
 	waits         latencyWindow
 	waiters       []commitWaiter
 
-	commit   commitState
-	failedAt time.Time // when a plug last failed
+	commit     commitState
+	failedAt   time.Time // when a plug last failed
+	verifiedAt time.Time
 
 	mirrored *hypervisor.Tunnel // where the kernel mirrors to; nil: unknown, an earlier incarnation may have left something
 	replays  int                // NICs that still replay packets after a failover

@@ -72,10 +72,13 @@ func (p *Port) Carry(from model.NodeID) {
 	p.reroute(false)
 }
 
-// Poll brings tunnels and mirroring in line with the links between the hosts. twin is that of the VM's twin on this host, or nil.
+// Poll brings tunnels and mirroring in line with the links between the hosts, and verifies the plugs. twin is that of the VM's twin on this host, or nil.
 func (p *Port) Poll(twin *Listener) {
 	p.reroute(false)
 	p.pollMirroring(twin)
+	if p.output != nil {
+		p.output.verify()
+	}
 }
 
 // routes say where a VM's traffic should go. A zero tunnel means that there is no link for it at present.
@@ -153,6 +156,7 @@ func (a *appliedRoutes) redirect(want *routes) error {
 	if want.redirect {
 		route = func(nic Redirector) error { return nic.Lead(want.redirected) }
 	}
+	a.output = nil // after a failure nobody knows where the NICs lead, so the way back has to be taken too
 	err := Each(want.output.nics, route)
 	if err == nil {
 		a.output, a.redirected = want.output, want.redirected

@@ -2,6 +2,9 @@ package volume
 
 import (
 	"context"
+	"errors"
+	"os"
+	"path/filepath"
 
 	"holdfast/engine/mirror"
 	"holdfast/engine/model"
@@ -47,6 +50,19 @@ func eraseCopy(permit mirror.Permit, p disk.Place, gen model.Gen) error {
 		return err
 	}
 	return disk.Erase(p, gen)
+}
+
+// deleteReleased deletes the folder of a released copy, if there is one, and files in the folders of imports.
+func deleteReleased(permit mirror.Permit, folder string, imported []string) error {
+	if err := permit.Check(); err != nil {
+		return err
+	}
+	err := os.RemoveAll(folder)
+	for _, file := range imported {
+		err = errors.Join(err, os.RemoveAll(file))
+		_ = os.Remove(filepath.Dir(file)) // it stays while it has other disks
+	}
+	return err
 }
 
 // beginRestore commits the copy to a staged backup. Whoever opens the copy afterwards completes that, with continueRestore.

@@ -166,6 +166,9 @@ var ioOps = [...]model.IOOp{nbd.Read: model.OpRead, nbd.Write: model.OpWrite, nb
 // transfer translates a request into the engine's terms.
 func (f *frontend) transfer(r *request) runner.Transfer {
 	config, parts := f.v.env.Config(), f.v.parts
+	if f.v.env.Node.Moving(config.VM) == model.MoveLive {
+		config.Level = model.LevelFT // its last writes wait for checkpoints
+	}
 	writeThrough, predicted := f.writeThrough(r.disk, r.Op), f.predictor.durable(r.Request)
 	t := runner.Transfer{
 		Op: ioOps[r.Op], Discard: r.Op == nbd.Trim, Sectors: uint64(r.Length) / disk.Sector, MaxPiece: maxPiece(&config) / disk.Sector,

@@ -20,8 +20,8 @@ var (
 )
 
 // release closes the copy, completes its disks and hands them back. baseline is the one that has guarded the copy until now, or nil.
-func (v *Volume) release(gen model.Gen, baseline *disk.Baseline) {
-	want, self := v.head, v.node.SelfName()
+func (v *Volume) release(gen model.Gen, baseline *disk.Baseline) *Released {
+	want, self, r := v.head, v.node.SelfName(), &Released{store: v.store, gen: gen}
 	v.Withdraw()
 	v.closeCopy(func(o *opener) {
 		var closeErr error
@@ -30,7 +30,7 @@ func (v *Volume) release(gen model.Gen, baseline *disk.Baseline) {
 			o.env.Failed("close the copy", closeErr)
 		}
 		o.env.Failed("remove a staged backup", disk.RemoveStages(o.place, ""))
-		o.env.Failed("release the disks", v.store.release(o.place, gen, o.env.Name, self, func(head *marks.Head) error {
+		o.env.Failed("release the disks", r.release(o.place, o.env.Name, self, func(head *marks.Head) error {
 			defer o.closeJournal()
 			switch {
 			case closeErr != nil:
@@ -42,6 +42,8 @@ func (v *Volume) release(gen model.Gen, baseline *disk.Baseline) {
 		}))
 		o.closeJournal() // also if there was no copy to release
 	})
+	r.done = addJob(v.opener.queue, func() {})
+	return r
 }
 
 // settleClosed writes the pending checkpoint, if any, to the closed copy with the given header. The baseline has to show that the disks
@@ -78,17 +80,16 @@ func checkComplete(place disk.Place, head *marks.Head) error {
 	return errUnapplied
 }
 
-// release is releaseCopy, and tells operators of a failure (R10). Any goroutine may call it.
-func (s *Store) release(place disk.Place, gen model.Gen, vm, self string, complete func(*marks.Head) error) error {
+// release is releaseCopy. It records the outcome, and tells operators of a failure (R10).
+func (r *Released) release(place disk.Place, vm, self string, complete func(*marks.Head) error) error {
 	folder := place.Released()
-	err := releaseCopy(place, gen, complete)
-	if err != nil {
-		if !exists(folder) {
-			folder = place.Folder
-		}
-		s.cfg.Events.Say(events.ReleaseFailed, vm, self, err.Error(), folder)
+	if r.err = releaseCopy(place, r.gen, complete); exists(folder) {
+		r.folder = folder
 	}
-	return err
+	if r.err != nil {
+		r.store.cfg.Events.Say(events.ReleaseFailed, vm, self, r.err.Error(), cmp.Or(r.folder, place.Folder))
+	}
+	return r.err
 }
 
 // releaseCopy is disk.Release for a copy that may be a recovery copy, whose header does not tell it from that of a later VM with its

@@ -66,6 +66,7 @@ type Store struct {
 	sources         []*offlineGuard          // those that have opened their copy as the source of a resync
 	orphansReleased <-chan struct{}          // closed when the newest ReleaseOrphan is done
 	releasing       map[string]*worker.Queue // the openers of released volumes, by VM name
+	released        map[model.VMID]*Released
 }
 
 // NewStore reads the baselines that an earlier daemon left, so it must not be called in the loop.
@@ -75,7 +76,7 @@ func NewStore(cfg Config) *Store {
 	}
 	s := &Store{
 		cfg: cfg, sockets: cfg.Node.NewWorker(), orphans: cfg.Node.NewWorker(),
-		orphansReleased: closedChannel(), releasing: map[string]*worker.Queue{},
+		orphansReleased: closedChannel(), releasing: map[string]*worker.Queue{}, released: map[model.VMID]*Released{},
 	}
 	s.loadBaselines()
 	return s
@@ -114,20 +115,21 @@ func (s *Store) Confirm() {
 // ReleaseOrphan is Volume.Release for a VM that has no Volume, because it was forgotten while the daemon was down. Its name is not
 // known any more, so all copies are searched. No copy is opened or erased until that is done: a new VM may have the name by now.
 func (s *Store) ReleaseOrphan(id model.VMID, gen model.Gen) {
-	self := s.cfg.Node.SelfName()
+	self, r := s.cfg.Node.SelfName(), &Released{store: s, gen: gen}
 	s.orphansReleased = addJob(s.orphans, func() {
 		folders, _ := os.ReadDir(s.cfg.Folder) // it does not exist before the first copy
 		for _, f := range folders {
 			place := s.placeOf(f.Name())
 			head, err := place.Found()
 			if err == nil && head != nil && head.VM == id && head.Pool == s.cfg.Pool && f.Name() == url.PathEscape(head.Name) { // else it was set aside
-				err = s.release(place, gen, head.Name, self, func(head *marks.Head) error { return checkComplete(place, head) })
+				err = r.release(place, head.Name, self, func(head *marks.Head) error { return checkComplete(place, head) })
 			}
 			if err != nil {
 				s.cfg.Node.Log().Error("release the disks of a forgotten VM", "vm", id, "folder", place.Folder, "error", err)
 			}
 		}
 	})
+	r.done, s.released[id] = s.orphansReleased, r
 }
 
 // Close waits for the disks that are still being released. The loop must have ended.

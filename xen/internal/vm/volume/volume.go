@@ -146,7 +146,7 @@ func (v *Volume) Release(gen model.Gen) {
 	baseline := v.offline.baseline
 	v.offline.drop()
 	v.shipping.end()
-	v.release(gen, baseline)
+	v.store.released[v.env.ID] = v.release(gen, baseline)
 	v.released = true
 	maps.DeleteFunc(v.store.releasing, func(_ string, q *worker.Queue) bool { return q.Idle() })
 	v.store.releasing[v.env.Name] = v.opener.queue

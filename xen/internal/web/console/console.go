@@ -2,6 +2,7 @@ package console
 
 import (
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"crypto/sha256"
 	"embed"
@@ -18,6 +19,11 @@ import (
 //go:embed web
 var web embed.FS
 
+// thirdParty has noVNC and xterm.js. Only the pages of guests' consoles load them.
+//
+//go:embed third_party
+var thirdParty embed.FS
+
 // contentSecurityPolicy forbids inline script and style, and everything from another origin. With Trusted Types required and no
 // policy allowed, a browser also refuses to parse any string as HTML.
 const contentSecurityPolicy = "default-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; object-src 'none'; " +
@@ -28,6 +34,7 @@ var contentTypes = map[string]string{
 	".html": "text/html; charset=utf-8",
 	".css":  "text/css; charset=utf-8",
 	".js":   "text/javascript; charset=utf-8",
+	".mjs":  "text/javascript; charset=utf-8",
 	".svg":  "image/svg+xml",
 }
 
@@ -37,16 +44,24 @@ type file struct {
 	plain, gzipped []byte
 }
 
-// files has the embedded files by URL path. It is built at the first request, so that an unused console takes no memory.
-var files = sync.OnceValues(func() (map[string]file, error) {
+// files and libraries have the embedded files by URL path. Each is built at its first request, so that it takes no memory while unused.
+var (
+	files     = sync.OnceValues(func() (map[string]file, error) { return index(web, "web", "") })
+	libraries = sync.OnceValues(func() (map[string]file, error) { return index(thirdParty, "third_party", librariesPath) })
+)
+
+const librariesPath = "/third_party"
+
+// index returns the files below a folder, with prefix in place of that.
+func index(embedded embed.FS, folder, prefix string) (map[string]file, error) {
 	all := map[string]file{}
 	var buffer bytes.Buffer
 	compressor := gzip.NewWriter(&buffer)
-	err := fs.WalkDir(web, "web", func(name string, entry fs.DirEntry, err error) error {
+	err := fs.WalkDir(embedded, folder, func(name string, entry fs.DirEntry, err error) error {
 		if err != nil || entry.IsDir() {
 			return err
 		}
-		plain, err := web.ReadFile(name)
+		plain, err := embedded.ReadFile(name)
 		if err != nil {
 			return err
 		}
@@ -59,8 +74,8 @@ var files = sync.OnceValues(func() (map[string]file, error) {
 			return err
 		}
 		hash := sha256.Sum256(plain)
-		all[strings.TrimPrefix(name, "web")] = file{
-			contentType: contentTypes[path.Ext(name)],
+		all[prefix+strings.TrimPrefix(name, folder)] = file{
+			contentType: cmp.Or(contentTypes[path.Ext(name)], "text/plain; charset=utf-8"),
 			hash:        fmt.Sprintf("%x", hash[:12]),
 			plain:       plain,
 			gzipped:     bytes.Clone(buffer.Bytes()),
@@ -69,7 +84,7 @@ var files = sync.OnceValues(func() (map[string]file, error) {
 	})
 	all["/"] = all["/index.html"]
 	return all, err
-})
+}
 
 // Handler serves the console's files for GET and HEAD. Mount it at "/", beside the API.
 func Handler() http.Handler { return http.HandlerFunc(serve) }
@@ -79,7 +94,11 @@ func serve(w http.ResponseWriter, r *http.Request) {
 	header.Set("Content-Security-Policy", contentSecurityPolicy)
 	header.Set("X-Content-Type-Options", "nosniff")
 	header.Set("Referrer-Policy", "no-referrer")
-	all, err := files()
+	load := files
+	if strings.HasPrefix(r.URL.Path, librariesPath+"/") {
+		load = libraries
+	}
+	all, err := load()
 	if err != nil {
 		http.Error(w, "cannot read the console's files: "+err.Error(), http.StatusInternalServerError)
 		return

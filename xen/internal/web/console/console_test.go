@@ -37,6 +37,7 @@ func TestStatusAndPolicy(t *testing.T) {
 		status         int
 	}{
 		{"GET", "/", 200}, {"HEAD", "/main.js", 200}, {"POST", "/", 405},
+		{"GET", "/third_party/xterm/xterm.mjs", 200}, {"GET", "/third_party/novnc/LICENSE.txt", 200}, {"GET", "/third_party/", 404},
 		{"GET", "/css/", 404}, {"GET", "/web/index.html", 404}, {"GET", "/../console.go", 404},
 	} {
 		w := request(c.method, c.target)
@@ -86,7 +87,7 @@ func TestFirstPageIsCompleteAndSmall(t *testing.T) {
 	var load func(name string)
 	load = func(name string) {
 		f, exists := all[name]
-		if !exists || f.contentType == "" {
+		if !exists || strings.HasPrefix(f.contentType, "text/plain") {
 			t.Errorf("%s is needed, but is missing or has no content type", name)
 		}
 		if loaded[name] {

@@ -14,6 +14,8 @@
 //	ui       parts of pages, the picture, and charts
 //	pages    one function for each page
 //
+// The folder third_party has noVNC and xterm.js, as update_libraries.sh copies them. The pages of guests' consoles import them on demand.
+//
 // A page is a function from the pool's snapshot to a description of elements. Any change of state calls redraw, which builds the whole
 // description again and patches the document. Elements that stay are not replaced, so focus, typed text and open dialogs survive.
 //

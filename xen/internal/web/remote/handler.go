@@ -67,16 +67,18 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		refuse(w, http.StatusForbidden, connect.CodePermissionDenied, "This console serves only its own machine.")
 	case !h.limits.addressRate.of(c.address).Allow():
 		tooMany(w, "requests from "+c.address)
-	case sameOrigin.Check(r) != nil:
+	case checkOrigin(r) != nil:
 		refuse(w, http.StatusForbidden, connect.CodePermissionDenied, "Requests from other sites are not accepted.")
 	case !isRoute && (r.Method == http.MethodGet || r.Method == http.MethodHead):
 		_, files := h.handlers()
 		c.serveAnonymous(w, r, files)
 	case !isRoute:
 		http.NotFound(w, r)
-	case r.Method != http.MethodPost: // the origin check lets GET pass
-		w.Header().Set("Allow", http.MethodPost)
-		refuse(w, http.StatusMethodNotAllowed, connect.CodeUnimplemented, "The API accepts only POST.")
+	case r.Method != methodOf(r.URL.Path): // the origin check lets GET pass
+		w.Header().Set("Allow", methodOf(r.URL.Path))
+		refuse(w, http.StatusMethodNotAllowed, connect.CodeUnimplemented, "This route accepts only "+methodOf(r.URL.Path)+".")
+	case api.IsGuestConsole(r.URL.Path):
+		c.serveAuthenticated(w, r)
 	case r.Header.Get("Content-Encoding") != "" || !api.IsTransfer(r.URL.Path) && !isUnary(r):
 		refuse(w, http.StatusUnsupportedMediaType, connect.CodeUnimplemented, "Send the request as uncompressed application/json.")
 	case least == api.Nobody:
@@ -133,6 +135,11 @@ func (c *call) serveAuthenticated(w http.ResponseWriter, r *http.Request) {
 	defer leave()
 	ctx, done := c.cfg.Access.Track(r.Context(), c.caller)
 	defer done()
+	if api.IsGuestConsole(r.URL.Path) {
+		var end context.CancelFunc
+		ctx, end = c.whileAdmitted(ctx)
+		defer end()
+	}
 
 	caller := c.cfg.Access.Effective(c.caller)
 	if api.IsTransfer(r.URL.Path) && caller.Role == api.Admin && caller.Via == api.ViaBearer {

@@ -65,6 +65,12 @@ var routes = map[string]string{
 	"/holdfast.v1.Diagnostics/Support": admins,
 }
 
+// webSockets are the routes that begin with a GET. TestEveryWebSocket checks them.
+var webSockets = map[string]string{
+	"/v1/screen": operators,
+	"/v1/serial": operators,
+}
+
 // orders are given as dry runs. db runs on a, and has a mirrored disk and a recovery copy. off is stopped.
 var orders = []struct{ field, body, want string }{
 	{"protect", `{"vm": "db", "level": "restart"}`, operators},
@@ -73,6 +79,11 @@ var orders = []struct{ field, body, want string }{
 	{"protect_guest", `{"vm": "db", "on": "a", "level": "restart"}`, adminOrder},
 	{"protect_shared", `{"vm": "new", "level": "restart", "config": "name = 'new'"}`, dangerous},
 	{"import_vm", `{"vm": "new", "level": "ha", "config": "name = 'new'"}`, dangerous},
+	{"create_vm", `{"vm": "new", "level": "ha", "memoryMib": 64, "diskBytes": [1048576]}`, adminOrder},
+	{"change_disc", `{"vm": "db"}`, operators},
+	{"change_disc", `{"vm": "db", "iso": "/srv/debian.iso"}`, adminOrder},
+	{"reboot", `{"vm": "db"}`, operators},
+	{"delete_vm", `{"vm": "off"}`, dangerous},
 	{"start", `{"vm": "off"}`, operators},
 	{"stop", `{"vm": "db"}`, operators},
 	{"forget", `{"vm": "off"}`, dangerous},
@@ -104,6 +115,7 @@ var orders = []struct{ field, body, want string }{
 	{"show_config", `{"vm": "db"}`, operators},
 	{"configure", `{"vm": "db", "vcpus": 2}`, dangerous},
 	{"mute", `{"name": "db", "seconds": 60}`, operators},
+	{"power_down", `{}`, adminOrder},
 	{"drill", `{"member": "b"}`, dangerous},
 	{"restart_daemon", `{"member": "b"}`, adminOrder},
 }

@@ -67,6 +67,23 @@ func TestLinkAndSession(t *testing.T) {
 	})
 }
 
+func TestSessionCanLastThirtyDays(t *testing.T) {
+	inPool(t, func(t *testing.T, p *pool) {
+		p.set("remote.session", "720h")
+		c, r := p.open(p.link(p.A, "it", "admin").Url)
+		require.Len(t, r.Cookies(), 1)
+		assert.Equal(t, 30*24*60*60, r.Cookies()[0].MaxAge)
+
+		var skipped atomic.Int64
+		p.A.Clock = func() time.Time { return time.Now().Add(time.Duration(skipped.Load())) }
+		p.restart(p.A)
+		skipped.Add(int64(719 * time.Hour))
+		assert.Equal(t, ok, c.status())
+		skipped.Add(int64(time.Hour))
+		assert.Equal(t, unauthorized, c.status())
+	})
+}
+
 func TestHandOff(t *testing.T) {
 	inPool(t, func(t *testing.T, p *pool) {
 		p.W.Clock = func() time.Time { return time.Now().Add(30 * time.Hour) }

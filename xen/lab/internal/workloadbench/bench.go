@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"slices"
@@ -196,32 +195,4 @@ func (b *bench) settle(ctx context.Context) error {
 	_, err := b.inGuest(ctx, `pkill -KILL -x 'xz|fio' || true
 while ss -Htn state established state close-wait sport 5201 | grep -q .; do sleep 0.2; done`)
 	return err
-}
-
-// forward carries connections from a port of the loopback interface, which it returns, to a port of the guest, until ctx ends.
-func (b *bench) forward(ctx context.Context, port int) (string, error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return "", err
-	}
-	context.AfterFunc(ctx, func() { l.Close() })
-	carry := func(near net.Conn) {
-		defer near.Close()
-		far, err := b.dial(ctx, port)
-		if err != nil {
-			return // the client reports the closed connection
-		}
-		go func() {
-			_, _ = io.Copy(far, near) // the end of either side ends both
-			far.Close()
-		}()
-		_, _ = io.Copy(near, far)
-	}
-	go func() {
-		for near, err := l.Accept(); err == nil; near, err = l.Accept() {
-			go carry(near)
-		}
-	}()
-	_, local, err := net.SplitHostPort(l.Addr().String())
-	return local, err
 }

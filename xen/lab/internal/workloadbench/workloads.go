@@ -14,6 +14,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"holdfast/xen/lab"
 )
 
 // workload is a row of the table.
@@ -96,7 +98,7 @@ func parseFio(out string) (float64, error) {
 
 // client returns a command of this computer that connects to a port of the guest. Both iperf3 and pgbench take the port with -p.
 func (b *bench) client(ctx context.Context, port int, program string, args ...string) (*exec.Cmd, error) {
-	local, err := b.forward(ctx, port)
+	local, err := b.lab.Forward(ctx, fmt.Sprintf("%s:%d", lab.GuestAddress(0), port))
 	if err != nil {
 		return nil, err
 	}

@@ -39,6 +39,14 @@ func Assess(o status.Observation) []Problem {
 	if !o.Redundant && !o.Failing && len(problems) == 0 && len(o.Members) >= 3 && !slices.ContainsFunc(o.Members, isLeaving) {
 		problems = append(problems, Problem{Kind: events.ProblemNotRedundant, Name: "the pool"})
 	}
+	for _, v := range o.Vms { // these come last, because they do not explain why the pool is not redundant
+		if v.Backups.GetOverdue() {
+			problems = append(problems, Problem{Kind: events.ProblemBackupOverdue, Name: v.Name, VM: v.Name})
+		}
+		if v.Backups.GetFailure() != "" {
+			problems = append(problems, Problem{Kind: events.ProblemBackupFailing, Name: v.Name, VM: v.Name})
+		}
+	}
 	return problems
 }
 

@@ -285,7 +285,7 @@ func TestMaintenanceIsDoneOnlyWhenTheHostIsEmpty(t *testing.T) {
 
 	b.visit("#/host/b")
 	b.click(`[data-action=maintain]`)
-	b.seeText(dialog("ready"), "as soon as they can, they are stopped without a shutdown")
+	b.seeText(dialog("ready"), "as soon as they can, they migrate live")
 	b.screenshot("maintain-preview")
 	for b.count(dialog("running")) == 0 { // it asks again while the failovers change the impact
 		b.click(dialog("ready") + ` [data-action=confirm]`)

@@ -12,6 +12,7 @@ import { accessPage } from "./pages/access.js";
 import { doctorPage } from "./pages/doctor.js";
 import { eventsPage } from "./pages/events.js";
 import { connectingPage, loginPage } from "./pages/gate.js";
+import { guestConsolePage } from "./pages/guest_console.js";
 import { guestsPage } from "./pages/guests.js";
 import { hostPage } from "./pages/host.js";
 import { notificationsPage } from "./pages/notifications.js";
@@ -27,6 +28,8 @@ const pages = new Map(
     "": poolPage,
     guests: guestsPage,
     "vm/*": vmPage,
+    "screen/*": guestConsolePage("screen"),
+    "serial/*": guestConsolePage("serial"),
     "host/*": hostPage,
     events: eventsPage,
     policies: policiesPage,

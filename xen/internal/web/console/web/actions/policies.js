@@ -22,13 +22,22 @@ const placement = [
   { name: "start-order", label: "Start order", hint: "1 to 1000. Lower numbers boot first." },
   { name: "start-delay", label: "Start delay", hint: "How long later VMs wait after it has booted, such as 10s" },
   { name: "start-timeout", label: "Start timeout", hint: "How long later VMs wait for it to boot, such as 2m" },
+  { name: "shutdown-timeout", label: "Shutdown timeout", hint: "How long it may take to shut down, up to 15m" },
   repair,
+];
+
+/** @type {Field[]} */
+const schedule = [
+  { name: "backup-to", label: "Back up to", hint: "A destination in the hosts' holdfast.toml, or off" },
+  { name: "backup-every", label: "Time between backups", hint: "Such as 6h or 168h. The default is 24h." },
+  { name: "backup-at", label: "First backup of a day", hint: "The default is 02:00." },
+  { name: "backup-keep", label: "Backups to keep", hint: "The default is 7." },
 ];
 
 /** @type {Record<Kind, Field[]>} */
 const keys = {
   vms: [{ name: "group", label: "Group", hint: "It inherits the policies of its group." }, ...placement],
-  groups: [choice("level", "Level of its VMs", ...levels), choice("apart", "Keep apart", "hosts", "copies"), ...placement],
+  groups: [choice("level", "Level of its VMs", ...levels), choice("apart", "Keep apart", "hosts", "copies"), ...placement, ...schedule],
   hosts: [
     { name: "site", label: "Site" },
     { name: "memory", label: "Memory for VMs", hint: "Such as 60GiB. Empty: as measured." },
@@ -63,6 +72,25 @@ export function setPolicies(status, kind, name) {
     title: `Policies of ${name}`,
     verb: "Save",
     role: kind === "hosts" ? "admin" : "operator",
+    fields,
+    check: async (values) => dryRun({ set: { name, policy: changedValues(fields, values) } }),
+  };
+}
+
+/**
+ * @param {API.StatusResponse} status
+ * @param {string} name of a VM
+ * @returns {Action}
+ */
+export function setSchedule(status, name) {
+  const current = policiesOf(status, "vms", name);
+  const fields = schedule.map((field) => ({ ...field, value: current[field.name] }));
+  return {
+    id: "set-schedule",
+    title: `Backups of ${name}`,
+    intro: current.group && `An empty field has the value of the group ${current.group}, or else the default.`,
+    verb: "Save",
+    role: "admin",
     fields,
     check: async (values) => dryRun({ set: { name, policy: changedValues(fields, values) } }),
   };

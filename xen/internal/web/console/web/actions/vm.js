@@ -3,6 +3,7 @@
 import { bytes } from "../model/format.js";
 import { copiedTo, failedBack, protectedAt, recoverable, runsOn, started, stopped } from "../model/goals.js";
 import { levelMeaning } from "../model/states.js";
+import { isoField } from "./create.js";
 import { dryRun } from "./operation.js";
 
 /** @typedef {import("./dialog.js").Action} Action */
@@ -55,15 +56,44 @@ export const stop = (vm) =>
   }));
 
 /** @param {API.VM} vm */
+export function reboot(vm) {
+  /** @type {import("./fields.js").Field} */
+  const field = {
+    name: "method",
+    label: "Method",
+    options: [
+      ["", "Ask the guest to reboot"],
+      ["hard", "Reset it without a shutdown"],
+    ],
+  };
+  const description = { id: "reboot", title: `Reboot ${vm.name}`, verb: "Reboot", disruptive: true, fields: [field] };
+  return about(vm, description, ({ method }) => ({ reboot: { vm: vm.name, hard: method === "hard" } }));
+}
+
+/** @param {API.VM} vm */
+export function insertDisc(vm) {
+  const fields = [{ ...isoField, value: vm.disc, attributes: { ...isoField.attributes, required: true } }];
+  return about(vm, { id: "insert-disc", title: `Disc of ${vm.name}`, verb: "Insert", role: "admin", fields }, ({ iso }) => ({
+    changeDisc: { vm: vm.name, iso: iso.trim() },
+  }));
+}
+
+/** @param {API.VM} vm */
+export const ejectDisc = (vm) =>
+  about(vm, { id: "eject-disc", title: `Eject the disc of ${vm.name}`, verb: "Eject" }, () => ({ changeDisc: { vm: vm.name } }));
+
+/** @param {API.VM} vm */
 export function migrate(vm) {
+  const live = vm.level === "ft" || vm.migration?.method === "LIVE";
   const description = {
     id: "migrate",
     title: `Migrate ${vm.name} to ${vm.otherCopy}`,
     verb: "Migrate",
-    disruptive: vm.level !== "ft",
+    disruptive: !live,
     goal: () => runsOn(vm.name, vm.otherCopy),
   };
-  return about(vm, description, () => ({ migrate: { vm: vm.name, to: vm.otherCopy } }));
+  // A guest that the dialog has promised a live migration is never shut down instead.
+  return about(vm, description, () => ({ migrate: { vm: vm.name, to: vm.otherCopy, method: live ? "LIVE" : undefined } }));
 }
 
 /**

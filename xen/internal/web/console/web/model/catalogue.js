@@ -2,6 +2,8 @@
 
 /** The warnings that describe a lasting condition, and the events that end it. With anySubject, an event about anything ends it. */
 export const conditions = {
+  "backup-not-stored": { clearedBy: ["backup-stored", "forgotten"], anySubject: false },
+  "backup-overdue": { clearedBy: ["backup-stored", "forgotten"], anySubject: false },
   "boot-failed": { clearedBy: ["boot-failed-cleared", "forgotten"], anySubject: false },
   damaged: { clearedBy: ["mended"], anySubject: false },
   degraded: { clearedBy: ["protected", "off", "forgotten"], anySubject: false },
@@ -11,6 +13,7 @@ export const conditions = {
   "link-down": { clearedBy: ["link-up", "heard", "left"], anySubject: false },
   "no-quorum": { clearedBy: ["heard"], anySubject: true },
   "policy-broken": { clearedBy: ["policy-kept"], anySubject: false },
+  "power-down": { clearedBy: ["powered-up"], anySubject: true },
   "recovery-late": { clearedBy: ["recovery-point", "recovery-removed"], anySubject: false },
   redirected: { clearedBy: ["direct"], anySubject: false },
   retired: { clearedBy: ["cleared"], anySubject: true },

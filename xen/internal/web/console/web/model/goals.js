@@ -102,7 +102,10 @@ export const evacuated =
     const movable = vms.filter((vm) => vm.otherCopy === host && vm.level !== "none" && reachable.includes(vm.runsOn));
     const starting = movable.filter((vm) => ["STARTING", "NOT_KNOWN"].includes(vm.state));
     const wait = (/** @type {string} */ why) => /** @type {Progress} */ ({ phase: "running", text: `${why} Do not switch ${host} off.` });
-    if (here.length > 0) return wait(`${count(here.length, "VM")} still on ${host}${here.length > 5 ? "" : `: ${some(here)}`}.`);
+    const moves = here.filter(({ migration }) => migration?.active || migration?.failed).slice(0, 5);
+    const details = moves.map(({ name, note }) => ` ${name} ${note}.`).join("");
+    const names = here.length > 5 ? "" : `: ${some(here)}`;
+    if (here.length > 0) return wait(`${count(here.length, "VM")} still on ${host}${names}.${details}`);
     if (starting.length > 0) return wait(`Not running on the other host yet: ${some(starting)}.`);
     const state = members.find(({ name }) => name === host)?.state;
     if (!majority || state === "WELL") return wait("The maintenance is not confirmed yet.");
@@ -121,6 +124,22 @@ export const gone =
     const text = here.length > 0 ? `${member} still has a copy of ${some(here)}. Do not switch it off.` : `${member} is leaving.`;
     return { phase: "running", text, warning: toDo.filter((item) => item.startsWith(`${member} cannot leave`)).join(" ") };
   };
+
+/** @returns {Goal} */
+export function poweredDown() {
+  let begun = false; // the first status may be older than the answer
+  return ({ powerDown, summary }) => {
+    const phase = powerDown?.phase;
+    if (phase === "POWERING_OFF") return { phase: "done", text: summary };
+    if (begun && phase !== "STOPPING_VMS") return { phase: "failed", text: "The power-down was cancelled, or a host has booted." };
+    begun ||= phase === "STOPPING_VMS";
+    return { phase: "running", text: begun ? summary : "The pool is powering down." };
+  };
+}
+
+/** @type {Goal} */
+export const poweredUp = ({ powerDown, summary }) =>
+  powerDown ? { phase: "running", text: summary } : { phase: "done", text: "The VMs are starting." };
 
 /**
  * @param {string} member

@@ -49,6 +49,7 @@ export function vmState(vm) {
   if (vm.offWithOneCopy) return { word: "Off, one copy", tone: "warn" };
   if (vm.state === "REDUNDANT" && vm.needsMajority) return { word: "Quorum at risk", tone: "warn" };
   if (vm.state === "REDUNDANT" && vm.risk) return { word: "Failover at risk", tone: "warn" };
+  if (vm.state === "REDUNDANT" && vm.migration?.active) return { word: "Migrating", tone: "busy" };
   return vmStates[vm.state] ?? unknown;
 }
 
@@ -103,6 +104,7 @@ export function eventState({ weight }) {
  * @returns {State & {answer: "yes" | "no" | "unknown", state: string}}
  */
 export function verdict(status) {
+  if (status.powerDown) return { answer: "no", word: "No", state: "Power-down", tone: "warn" };
   if (!status.majority) return { answer: "unknown", word: "Not known", state: "No quorum", tone: "bad" };
   if (status.redundant) return { answer: "yes", word: "Yes", state: "Redundant", tone: "ok" };
   if (status.vmsDown > 0) {

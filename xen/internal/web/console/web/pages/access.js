@@ -15,7 +15,7 @@ import { settingsCard, settingsPage } from "../ui/settings.js";
 const remote = [
   { name: "remote.enabled", label: "Enabled", options: ["on", "off"], hint: "If you turn it off, this console stops working." },
   { name: "remote.port", label: "Port", hint: "If you change it, the console moves there." },
-  { name: "remote.session", label: "A session lasts", hint: "Such as 12h" },
+  { name: "remote.session", label: "A session lasts", hint: "Such as 12h, and at most 720h, which is 30 days" },
 ];
 
 /** @param {import("../core/live.js").Pool} pool */

@@ -1,5 +1,7 @@
 // All guests of all hosts, including those that are not the pool's.
 
+import { createVM } from "../actions/create.js";
+import { actionButton } from "../actions/dialog.js";
 import { h } from "../core/dom.js";
 import { count } from "../model/format.js";
 import { allGuests, filters, matches } from "../model/guests.js";
@@ -22,19 +24,16 @@ export function guestsPage(pool) {
   const nothing =
     all.length > 0
       ? empty("No VM matches", "Change the search or the filter.")
-      : empty(
-          "No VMs",
-          "Create one on a host with ",
-          h("code", null, "xl create"),
-          " or ",
-          h("code", null, "holdfast import"),
-          ".",
-        );
+      : empty("No VMs", "Create one, or bring one from another hypervisor with ", h("code", null, "holdfast import"), ".");
   return {
     title: "VMs",
     section: "guests",
     content: [
-      heading("VMs", `${count(all.length, "VM")}. The level says how each survives a host failure.`),
+      heading(
+        "VMs",
+        `${count(all.length, "VM")}. The level says how each survives a host failure.`,
+        actionButton(createVM(pool.status), "Create VM", { icon: "plus" }),
+      ),
       pool.guests.map(
         ({ host, problem }) => problem && notice("unknown", `Unprotected VMs on ${host} may be missing here. ${problem}`),
       ),

@@ -12,7 +12,7 @@ import { linkState, memberState } from "../model/states.js";
 import { guestTable } from "../ui/guest_table.js";
 import { manualCommands } from "../ui/manual.js";
 import { memoryBar } from "../ui/memory.js";
-import { badge, card, empty, facts, heading, hostLink, notFound, notice } from "../ui/parts.js";
+import { badge, card, empty, facts, heading, hostLink, notFound, notice, progress } from "../ui/parts.js";
 import { recentEvents } from "../ui/recent_events.js";
 import { powerButton, powerProblem } from "../ui/simulator.js";
 
@@ -89,7 +89,7 @@ function problems({ outOfService, clones, installProblem }) {
  * @param {API.StatusResponse} status
  */
 function machine(member, status) {
-  const { name, version, installedVersion, memoryBytes, freeBytes, site } = member;
+  const { name, version, installedVersion, memoryBytes, freeBytes, site, cpus, cpuPercent, diskFreeBytes } = member;
   const pending = installedVersion !== "" && installedVersion !== version;
   const committed = memoryBar(member);
   return card(
@@ -99,8 +99,11 @@ function machine(member, status) {
       member.vote in votes && ["Quorum", votes[member.vote]],
       ["Version", version || "Not known"],
       pending && ["Installed", [installedVersion, actionButton(restartDaemon(name, installedVersion), "Restart daemon", quiet)]],
+      cpus > 0 && ["CPUs", cpus],
+      cpuPercent !== undefined && ["CPU load", progress("CPU load", cpuPercent)],
       Number(memoryBytes) > 0 && ["Memory", `${bytes(memoryBytes)}, ${bytes(freeBytes)} free`],
       committed && ["Used or reserved", committed],
+      diskFreeBytes !== undefined && ["Disk space", `${bytes(diskFreeBytes)} free for copies`],
       ["Site", [site || "Not set", actionButton(setPolicies(status, "hosts", name), "Policies", quiet)]],
     ),
   );

@@ -2,6 +2,7 @@
 
 import { actionButton } from "../actions/dialog.js";
 import { clear } from "../actions/member.js";
+import { cancelPowerDown, powerDown } from "../actions/power.js";
 import { mute } from "../actions/settings.js";
 import { failBack } from "../actions/vm.js";
 import { h } from "../core/dom.js";
@@ -28,7 +29,7 @@ const shownEvents = 6;
 export function poolPage(pool) {
   const overview = card(
     "Hosts and copies",
-    tally(pool),
+    [tally(pool), !pool.status.powerDown && actionButton(powerDown(pool.status), "Power down", { class: "quiet" })],
     sized("picture", (width) => (fitsPicture(pool, width) ? picture(pool, width) : memberTable(pool))),
     voters(pool.status),
     pool.status.vms.length === 0 &&
@@ -144,6 +145,7 @@ function withRemedy({ vms }, text) {
   const vm = vms.find(({ name }) => typed === command("fail-back", name));
   const remedy =
     (typed === "holdfast clear" && actionButton(clear(), "Return to service")) ||
+    (typed === "holdfast power-down --cancel" && actionButton(cancelPowerDown(), "End power-down")) ||
     (vm && actionButton(failBack(vm), "Fail back")) ||
     (typed.startsWith("holdfast settings mail.") && h("a", { href: href("settings") }, "open Settings"));
   return remedy ? [prose(`${text.slice(0, at).replace(/ run$/, "")}: `), remedy] : prose(text);

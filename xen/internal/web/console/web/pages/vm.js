@@ -6,9 +6,11 @@ import { setPolicies } from "../actions/policies.js";
 import { mute } from "../actions/settings.js";
 import * as actions from "../actions/vm.js";
 import { h } from "../core/dom.js";
+import { href } from "../core/router.js";
 import { bytes, duration } from "../model/format.js";
 import { guestOf } from "../model/guests.js";
 import { levelMeaning, recoveryState, vmState } from "../model/states.js";
+import { backups } from "../ui/backups.js";
 import { dial } from "../ui/dial.js";
 import { manualCommands } from "../ui/manual.js";
 import { badge, card, facts, heading, hostLink, notFound, notice, progress, prose } from "../ui/parts.js";
@@ -37,9 +39,12 @@ export function vmPage({ status }, name) {
       heading(
         name,
         [badge(state), h("span", null, off ? "Starts on " : "On ", hostLink(vm.runsOn))],
+        h("a.button", { href: href("screen", name) }, "Screen"),
+        h("a.button", { href: href("serial", name) }, "Serial console"),
         vm.state === "OUT_OF_SERVICE" && actionButton(clear(), "Return to service", { class: "primary" }),
         vm.recovery?.failedOver && actionButton(actions.failBack(vm), "Fail back"),
         !off && vm.otherCopy && actionButton(actions.migrate(vm), `Migrate to ${vm.otherCopy}`),
+        !off && actionButton(actions.reboot(vm), "Reboot"),
         off ? actionButton(actions.start(vm), "Start", { class: "primary" }) : actionButton(actions.stop(vm), "Stop"),
         actionButton(mute(status, name), "Mute", { icon: "mute" }),
       ),
@@ -55,7 +60,7 @@ export function vmPage({ status }, name) {
           vmCharts(vm),
           recentEvents(name),
         ),
-        h("div", null, copies(vm, spareHosts), recovery(vm, spareHosts), settings(vm, status), commands(vm)),
+        h("div", null, resources(vm), copies(vm, spareHosts), backups(vm, status), recovery(vm, spareHosts), settings(vm, status), commands(vm)),
       ),
     ],
   };
@@ -66,18 +71,37 @@ export function vmPage({ status }, name) {
  * @param {string[]} spareHosts
  */
 function copies(vm, spareHosts) {
-  const { copiedPercent, comparedPercent, restoredPercent, cost } = vm;
+  const { copiedPercent, comparedPercent, restoredPercent, cost, migration } = vm;
   return card(
     "Copies",
     vm.otherCopy && spareHosts.length > 0 && actionButton(actions.moveCopy(vm, spareHosts), "Move copy", quiet),
     facts(
       ["Primary", hostLink(vm.runsOn)],
       [vm.sharedDisk ? "Standby" : "Second copy", [hostLink(vm.otherCopy), copyState(vm)]],
+      migration && ["Planned move", migration.reason ? `With a shutdown, because ${migration.reason}` : "Live"],
+      migration?.copiedPercent !== undefined && ["Migration", progress("Migration", migration.copiedPercent)],
       copiedPercent !== undefined && ["Resync", progress("Resync", copiedPercent, vm.readyInSeconds)],
       comparedPercent !== undefined && ["Scrub", progress("Scrub", comparedPercent)],
       restoredPercent !== undefined && ["Restore", progress("Restore", restoredPercent)],
       cost && ["Checkpoints", `${Math.round(cost.checkpointsPerSecond)}/s, ${bytes(cost.bytesPerSecond)}/s`],
       cost && cost.throttledShare > 0 && ["Throttled", `${Math.ceil(100 * cost.throttledShare)} % of the time`],
+    ),
+  );
+}
+
+/** @param {API.VM} vm */
+function resources({ memoryBytes, vcpus, cpuPercent, nics }) {
+  const interfaces = nics.map(({ mac, bridge, vlan }) =>
+    h("p", null, bridge || "Default bridge", vlan && `, VLAN ${vlan}`, mac && h("span.muted", null, ` ${mac}`)),
+  );
+  return card(
+    "Resources",
+    null,
+    facts(
+      ["Memory", Number(memoryBytes) > 0 ? bytes(memoryBytes) : "Not known"],
+      ["vCPUs", vcpus || "Not known"],
+      cpuPercent !== undefined && ["CPU load", progress("CPU load", cpuPercent)],
+      ["NICs", nics.length > 0 ? h("div", null, interfaces) : "None"],
     ),
   );
 }
@@ -130,6 +154,7 @@ function settings(vm, status) {
     null,
     facts(
       disks.length > 0 && ["Disks", [h("div", null, disks), !vm.sharedDisk && actionButton(actions.grow(vm), "Grow", quiet)]],
+      vm.disc !== undefined && ["Disc", disc(vm)],
       [
         "Latency target",
         [
@@ -142,6 +167,15 @@ function settings(vm, status) {
       vm.startOrder > 0 && ["Start order", vm.startOrder],
     ),
   );
+}
+
+/** @param {API.VM} vm */
+function disc(vm) {
+  return [
+    h("span", { id: "disc", title: vm.disc }, vm.disc?.split("/").at(-1) || "None"),
+    actionButton(actions.insertDisc(vm), vm.disc ? "Change" : "Insert", quiet),
+    vm.disc && actionButton(actions.ejectDisc(vm), "Eject", quiet),
+  ];
 }
 
 /**
@@ -169,5 +203,6 @@ function commands({ name, recovery: copy, otherCopy, changedOn, divergedOn }) {
     copy && ["Remove its recovery copy:", "recovery", "remove", name],
     otherCopy !== "" && ["Start it from its second copy, even if that is outdated:", "force-start", name, "--on", otherCopy],
     ["Take it out of the pool, and keep its disks:", "forget", name],
+    ["Delete it with its disks:", "delete", name],
   );
 }

@@ -44,11 +44,15 @@ function header(column, label) {
 /** @param {Guest} guest */
 function row(guest) {
   const { name, host, level, state, vm, unmanaged } = guest;
-  const size = unmanaged && [
-    unmanaged.vcpus && count(unmanaged.vcpus, "vCPU"),
-    Number(unmanaged.memoryBytes) && bytes(unmanaged.memoryBytes),
-  ];
-  const subtitle = vm ? vm.group : ["Not in the pool", ...(size ?? [])].filter(Boolean).join(", ");
+  const { vcpus = 0, memoryBytes = 0 } = vm ?? unmanaged ?? {};
+  const subtitle = [
+    vm ? vm.group : "Not in the pool",
+    vcpus && count(vcpus, "vCPU"),
+    Number(memoryBytes) && bytes(memoryBytes),
+    vm?.cpuPercent !== undefined && `load\u00a0${vm.cpuPercent}\u00a0%`,
+  ]
+    .filter(Boolean)
+    .join(", ");
   return h(
     "tr",
     { key: JSON.stringify([name, vm ? "" : host]), "data-vm": name, "data-state": vm?.state ?? "UNMANAGED", "data-level": level },

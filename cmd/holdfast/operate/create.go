@@ -1,0 +1,157 @@
+package operate
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"path/filepath"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	v1 "holdfast/xen/api/holdfast/v1"
+)
+
+func createCommand(t Terminal) *cobra.Command {
+	o := ordering{asking: asking{Terminal: t}}
+	vm := &v1.CreateVM{}
+	var memory string
+	var disks []string
+	cmd := &cobra.Command{
+		Use: "create VM --disk SIZE", Short: "Create a protected VM with empty disks, and boot it from a disc",
+		Long: `Creates an HVM guest with empty mirrored disks, a NIC and a CD drive, and waits until it is protected. It boots from
+the disc until a system is installed on its first disk. Its settings work at every level, and "holdfast config" shows them.
+
+Both of its hosts need the ISO image at the same path.`,
+		Example: "  holdfast create web --iso /srv/iso/debian.iso --disk 20G\n" +
+			"  holdfast create erp --os windows --iso /srv/iso/server.iso --disk 80G --disk 500G --memory 8G --vcpus 4 --level ft",
+		Args: names(1, "the name of the new VM"),
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if !slices.Contains(levels, vm.Level) {
+				return fmt.Errorf("there is no level %q; use restart, ha, ft or none", vm.Level)
+			}
+			if err := setSizes(vm, memory, disks); err != nil {
+				return err
+			}
+			if vm.Iso, err = o.discPath(vm.Iso); err != nil {
+				return err
+			}
+			vm.Vm, o.vm = args[0], args[0]
+			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_CreateVm{CreateVm: vm}}, func(s *v1.StatusResponse) (bool, string) {
+				if find(s, vm.Vm).State == v1.VM_OFF {
+					return true, vm.Vm + " was created, and has since been switched off."
+				}
+				return asRedundantAsPossible(s, vm.Vm, vm.Level, o.step())
+			})
+		},
+	}
+	o.flags(cmd)
+	flags := cmd.Flags()
+	flags.StringVar(&vm.Iso, "iso", "", "the ISO image for its CD drive (default: none)")
+	flags.StringSliceVar(&disks, "disk", nil, "the size of a disk, such as 20G; may be given up to three times")
+	flags.StringVar(&memory, "memory", "2G", "its memory")
+	flags.Uint32Var(&vm.Vcpus, "vcpus", 1, "its processors")
+	flags.StringVar(&vm.Level, "level", "ha", "restart, ha, ft or none")
+	flags.StringVar(&vm.Os, "os", "linux", "linux or windows")
+	flags.StringSliceVar(&vm.Bridges, "bridge", nil, "a list with the bridge of each NIC (default: one NIC on the host's default bridge)")
+	flags.StringVar(&vm.On, "on", "", "the host that runs it (default: the member that is asked)")
+	flags.StringVar(&vm.Second, "second", "", "the host for its second copy (default: the pool chooses)")
+	return cmd
+}
+
+func setSizes(vm *v1.CreateVM, memory string, disks []string) error {
+	bytes, err := bytesOf(memory)
+	if err != nil {
+		return fmt.Errorf("--memory: %w", err)
+	}
+	vm.MemoryMib = uint32(min(bytes>>20, math.MaxUint32))
+	if len(disks) == 0 {
+		return errors.New("specify the size of its disk, as in --disk 20G")
+	}
+	for _, size := range disks {
+		if bytes, err = bytesOf(size); err != nil {
+			return fmt.Errorf("--disk: %w", err)
+		}
+		vm.DiskBytes = append(vm.DiskBytes, bytes)
+	}
+	return nil
+}
+
+// discPath returns the path of an image for the hosts. The working directory means something to them only if this machine is a member.
+func (o *ordering) discPath(path string) (string, error) {
+	if path == "" || o.remote != nil {
+		return path, nil
+	}
+	return filepath.Abs(path)
+}
+
+func discCommand(t Terminal) *cobra.Command {
+	o := ordering{asking: asking{Terminal: t}}
+	var eject bool
+	cmd := &cobra.Command{
+		Use: "disc VM FILE|--eject", Short: "Change or eject the disc in a VM's CD drive",
+		Long: `Puts an ISO image into the VM's first CD drive, or empties it, even if the guest has locked it. The VM keeps running,
+and keeps that disc after a reboot, migration or failover. Both of its hosts need the image at the same path.`,
+		Example: "  holdfast disc erp /srv/iso/drivers.iso\n  holdfast disc erp --eject",
+		Args: func(cmd *cobra.Command, args []string) error {
+			if eject {
+				return names(1, "a VM, and either a file or --eject")(cmd, args)
+			}
+			return names(2, "a VM, and either a file or --eject")(cmd, args)
+		},
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			change := &v1.ChangeDisc{Vm: args[0]}
+			if !eject {
+				if args[1] == "" {
+					return errors.New("the name of the file is empty; to remove the disc, use --eject")
+				}
+				if change.Iso, err = o.discPath(args[1]); err != nil {
+					return err
+				}
+			}
+			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_ChangeDisc{ChangeDisc: change}}, nil)
+		},
+	}
+	o.flags(cmd)
+	cmd.Flags().BoolVar(&eject, "eject", false, "leave the drive empty")
+	return cmd
+}
+
+func rebootCommand(t Terminal) *cobra.Command {
+	o := ordering{asking: asking{Terminal: t}}
+	var hard bool
+	cmd := &cobra.Command{
+		Use: "reboot VM", Short: "Reboot a VM",
+		Long: `Asks the guest to reboot, and waits up to five minutes until it boots again. That needs Xen's PV drivers in the guest.
+A guest that does not react is left running. Pending changes of its configuration need stop and start instead.`,
+		Args: names(1, "the name of one VM"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Reboot{Reboot: &v1.Reboot{Vm: args[0], Hard: hard}}}, nil)
+		},
+	}
+	o.flags(cmd)
+	cmd.Flags().BoolVar(&hard, "hard", false, "reset the guest without a shutdown, as in a power cut")
+	return cmd
+}
+
+func deleteCommand(t Terminal) *cobra.Command {
+	o := ordering{asking: asking{Terminal: t}}
+	var confirm string
+	cmd := &cobra.Command{
+		Use: "delete VM", Short: "Delete a stopped VM with its disks",
+		Long: `Removes a stopped VM from the pool, and deletes the files that Holdfast created for its disks, including its recovery
+copy. All of its hosts must be up. Backups, and devices such as LVM volumes, are kept. Confirm by typing the VM's name,
+or with --confirm VM.`,
+		Args: names(1, "the name of one VM"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			r := &v1.DoRequest{Order: &v1.DoRequest_DeleteVm{DeleteVm: &v1.AboutVM{Vm: args[0]}}}
+			if err := o.revision(cmd.Context(), r, args[0]); err != nil {
+				return err
+			}
+			return o.risk(cmd.Context(), r, args[0], confirm, nil)
+		},
+	}
+	o.flags(cmd)
+	cmd.Flags().StringVar(&confirm, "confirm", "", "the VM's name, to confirm without a prompt")
+	return cmd
+}

@@ -1,0 +1,122 @@
+package operate
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+
+	"holdfast/xen/api"
+	v1 "holdfast/xen/api/holdfast/v1"
+)
+
+const powerDownHelp = `Shuts all VMs down, and then powers the hosts off. VMs without a start order go first, and the others in reverse start
+order. Nothing migrates or fails over. The witness stays on. When the hosts have booted again, the VMs that ran start by
+themselves. Confirm by typing the pool's name, or with --confirm POOL.
+
+The command returns when the hosts are about to power off. They carry it out themselves, so Ctrl-C does not stop it.
+--cancel does, and starts the VMs without waiting for any host.`
+
+// poweringDown is the command power-down.
+type poweringDown struct {
+	ordering
+	options   v1.PowerDown
+	confirmed string
+	timeout   time.Duration
+}
+
+func powerDownCommand(t Terminal) *cobra.Command {
+	p := &poweringDown{ordering: ordering{asking: asking{Terminal: t}}}
+	cmd := &cobra.Command{
+		Use: "power-down", Short: "Shut down all VMs and hosts until the power is back", Long: powerDownHelp,
+		Example: "  holdfast power-down --dry-run\n  holdfast power-down --confirm plant --except c\n  holdfast power-down --cancel",
+		Args:    names(0, "no arguments"),
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			r := &v1.DoRequest{Order: &v1.DoRequest_PowerDown{PowerDown: &p.options}}
+			if r.ShutdownSeconds, err = shutdownSeconds(cmd, p.timeout); err != nil {
+				return err
+			}
+			if p.options.Cancel {
+				return p.order(cmd.Context(), r, poweredUp)
+			}
+			return p.run(cmd.Context(), r)
+		},
+	}
+	p.flags(cmd)
+	f := cmd.Flags()
+	f.StringVar(&p.confirmed, "confirm", "", "the pool's name, to confirm without a prompt")
+	f.StringSliceVar(&p.options.Except, "except", nil, "`hosts` that stay on, such as one at another site")
+	f.DurationVar(&p.timeout, "timeout", time.Minute, "how long each guest may take to shut down before it is destroyed")
+	f.BoolVar(&p.options.Cancel, "cancel", false, "end the power-down, and start the VMs")
+	return cmd
+}
+
+func (p *poweringDown) run(ctx context.Context, r *v1.DoRequest) (err error) {
+	if r.Confirm = p.confirmed; r.Confirm == "" && !p.dryRun {
+		r.DryRun = true
+		preview, err := p.client().Do(ctx, connect.NewRequest(r))
+		if err != nil {
+			return p.failed(ctx, err)
+		}
+		if preview.Msg.State != v1.DoResponse_POSSIBLE {
+			return p.finish(ctx, preview.Msg, nil)
+		}
+		s, err := p.status(ctx)
+		if err != nil {
+			return err
+		}
+		if r.Confirm, err = p.confirm(ctx, cmp.Or(s.Pool, api.UnnamedPool), "", preview.Msg.Impact+"\n"+preview.Msg.Text); err != nil {
+			return err
+		}
+	}
+	ctx, cancel := p.limited(ctx)
+	defer cancel()
+	answer, err := p.give(ctx, r)
+	if err != nil {
+		return err
+	}
+	ended := false
+	err = p.finish(ctx, answer, func(s *v1.StatusResponse) (bool, string) {
+		phase := s.PowerDown.GetPhase()
+		if ended = phase != v1.PowerDownState_STOPPING_VMS && phase != v1.PowerDownState_POWERING_OFF; ended {
+			return true, "The power-down was cancelled, or a host has booted in the meantime."
+		}
+		return phase == v1.PowerDownState_POWERING_OFF, s.Summary
+	})
+	if err == nil && ended {
+		return exit(exitRefused)
+	}
+	return err
+}
+
+// poweredUp is the goal that a power-down is over.
+func poweredUp(s *v1.StatusResponse) (bool, string) {
+	if s.PowerDown != nil {
+		return false, s.Summary
+	}
+	return true, "The power-down is cancelled, and the VMs are starting."
+}
+
+// awaitPowerDown is for a host that shuts down, and must move no VM during a power-down. It waits until that has shut the VMs down,
+// and reports whether it has.
+func (o *ordering) awaitPowerDown(ctx context.Context, s *v1.StatusResponse) (down bool, err error) {
+	phase := s.PowerDown.GetPhase()
+	if phase == v1.PowerDownState_STOPPING_VMS && !o.dryRun && !o.noWait {
+		ctx, cancel := o.limited(ctx)
+		defer cancel()
+		if _, err := o.reach(ctx, func(s *v1.StatusResponse) (bool, string) {
+			phase = s.PowerDown.GetPhase()
+			return phase != v1.PowerDownState_STOPPING_VMS, s.Summary
+		}); err != nil {
+			return false, err
+		}
+	}
+	if phase != v1.PowerDownState_STOPPING_VMS && phase != v1.PowerDownState_POWERING_OFF {
+		return false, nil
+	}
+	text := fmt.Sprintf("The pool is powering down, so no VM moves off %s.", s.By)
+	return true, o.finish(ctx, &v1.DoResponse{State: v1.DoResponse_DONE, Text: text}, nil)
+}

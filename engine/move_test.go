@@ -1,0 +1,99 @@
+package engine_test
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"holdfast/engine"
+	"holdfast/engine/model"
+)
+
+// movablePool returns haPool's pool, whose guest can move live to hosts. The member old, if any, speaks protocol 8.
+func movablePool(t *testing.T, old model.NodeID, hosts model.NodeSet) *runner {
+	r := newRunner(t, 3, func(c *engine.Config) {
+		if c.ID == old {
+			c.Protocol = model.Protocol8
+		}
+	})
+	r.run(time.Second)
+	r.create(model.LevelHA, 1, false)
+	r.run(3 * time.Second)
+	r.step(1, &model.Event{Kind: model.EventMovable, VM: 1, Hosts: hosts})
+	r.trace = nil
+	return r
+}
+
+func migrate(r *runner, at model.NodeID, how model.Move) {
+	r.step(at, &model.Event{Kind: model.EventOperator, Order: model.Order{Kind: model.OrderMigrate, ID: 1, VM: 1, Move: how}})
+}
+
+// TestMoveBesideOlderMember: a member of protocol 8 could not read the promotion, so the guest is shut down.
+func TestMoveBesideOlderMember(t *testing.T) {
+	for old := model.NodeID(2); old <= 3; old++ {
+		t.Run(fmt.Sprint("member ", old), func(t *testing.T) {
+			r := movablePool(t, old, model.Nodes(2))
+			migrate(r, 1, model.MoveLive)
+			require.Equal(t, 1, traced(r, "notify refused"))
+			migrate(r, 1, model.MoveDefault)
+			r.run(10 * time.Second)
+			require.Equal(t, 1, traced(r, "notify migrating"))
+			require.Equal(t, 1, traced(r, "2: vm=1 start"))
+			require.Zero(t, traced(r, "destroy"))
+			require.Equal(t, r.members[1].node.Pool().VM(1), r.members[old].node.Pool().VM(1))
+		})
+	}
+}
+
+// TestOlderPrimaryGetsNoWayToMove: it would ignore the way, and destroy the guest.
+func TestOlderPrimaryGetsNoWayToMove(t *testing.T) {
+	r := movablePool(t, 1, 0)
+	migrate(r, 3, model.MoveShutdown)
+	r.run(model.OrderPatience + time.Second)
+	require.Equal(t, 1, traced(r, "notify refused"))
+	require.True(t, r.members[1].node.Runs(1))
+}
+
+// TestMoveWaitsForShutdownTime: a guest that ignores the request runs until its time is over, and the order is answered only then.
+func TestMoveWaitsForShutdownTime(t *testing.T) {
+	r := movablePool(t, model.NoNode, 0)
+	migrate(r, 3, model.MoveDefault)
+	r.until(model.EffectShutdown)
+	r.queue = slices.DeleteFunc(r.queue, func(q due) bool { return q.ev.Kind == model.EventDied })
+	r.step(1, &model.Event{Kind: model.EventShutdownTime, VM: 1, Count: 30})
+	r.run(29 * time.Second)
+	require.Equal(t, model.MoveShutdown, r.members[1].node.Moving(1))
+	require.Zero(t, traced(r, "destroy")+traced(r, "notify refused")+traced(r, "notify done"))
+	r.run(3 * time.Second)
+	require.True(t, r.members[2].node.Runs(1))
+	require.Equal(t, 1, traced(r, "notify done"))
+}
+
+// TestFailedLiveMovesAreRepeated: an evacuation never falls back to a shutdown, and waits longer after each failure.
+func TestFailedLiveMovesAreRepeated(t *testing.T) {
+	r := movablePool(t, model.NoNode, model.Nodes(2))
+	r.step(3, &model.Event{Kind: model.EventOperator, Order: model.Order{Kind: model.OrderMaintain, Node: 1}})
+	r.all = true
+	var began []model.Time
+	for range 4 {
+		for r.members[1].node.Moving(1) == 0 {
+			r.run(precopyDelay / 2)
+		}
+		began = append(began, r.now)
+		for i := range r.queue {
+			if ev := &r.queue[i].ev; ev.Kind == model.EventPrecopied {
+				ev.Flags = model.FlagError
+			}
+		}
+		r.run(2 * precopyDelay)
+	}
+	require.Greater(t, began[3]-began[2], 3*(began[1]-began[0]))
+	require.Equal(t, 4, traced(r, "notify refused"))
+	require.Zero(t, traced(r, "vm=1 shutdown")+traced(r, "notify exposed"))
+	r.run(10 * time.Second)
+	require.Equal(t, 1, traced(r, "notify promoted"))
+	require.Equal(t, model.LevelHA, r.members[2].node.Pool().VM(1).Level)
+}

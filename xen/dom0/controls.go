@@ -1,0 +1,28 @@
+package dom0
+
+import (
+	"context"
+
+	"holdfast/xen/capture"
+	"holdfast/xen/devicemodel"
+)
+
+// CanReboot implements hypervisor.Rebooter. ACPI has a button that powers a machine off, but none that asks it to reboot.
+func (d *domain) CanReboot() (bool, error) {
+	info, err := d.host.xen.Info(d.number)
+	if err != nil || !info.Emulated {
+		return err == nil, err
+	}
+	return d.host.xen.HasDrivers(d.number)
+}
+
+// AskToReboot implements hypervisor.Rebooter.
+func (d *domain) AskToReboot() error {
+	if _, err := d.host.xen.Info(d.number); err != nil { // the request would stay in xenstore for ever
+		return err
+	}
+	return capture.Ask(context.Background(), d.host.store, d.number, capture.Reboot)
+}
+
+// ChangeDisc implements hypervisor.DiscChanger. Unlike xl cd-insert, it does not depend on the guest to open the tray, which a twin never does.
+func (d *domain) ChangeDisc(image string) error { return devicemodel.ChangeDisc(d.number, image) }

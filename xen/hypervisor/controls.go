@@ -1,0 +1,16 @@
+package hypervisor
+
+// Rebooter is a Domain whose guest can be asked to reboot.
+type Rebooter interface {
+	// CanReboot reports whether the guest has a driver that would see the request.
+	CanReboot() (bool, error)
+	// AskToReboot asks the guest to shut down and reboot. State tells when it has. It may be repeated.
+	AskToReboot() error
+}
+
+// DiscChanger is a Domain with an emulated CD drive.
+type DiscChanger interface {
+	// ChangeDisc puts an image into the first CD drive, or with "" empties that, even if the guest has locked it. It does nothing if
+	// that is so already. The domain may be a twin.
+	ChangeDisc(image string) error
+}

@@ -1,0 +1,45 @@
+package status
+
+import (
+	"fmt"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"holdfast/engine/pool"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/pool/backup"
+	"holdfast/xen/internal/pool/settings"
+)
+
+// addBackups describes a VM's scheduled backups, if it has a schedule or has had backups from one.
+func (w *view) addBackups(v *v1.VM, c *pool.Config) {
+	s, r := w.cfg.Placement.Policies().Schedule(v.Name), backup.Read(w.node, c.VM)
+	if s.To == "" && r.Last.To == "" {
+		return
+	}
+	v.Backups = &v1.Backups{}
+	if last := r.Last; last.To != "" {
+		v.Backups.Last = &v1.Backups_Stored{Time: timestamppb.New(last.Time), Bytes: uint64(last.Bytes), To: last.To, Host: last.Host}
+	}
+	if b, now := v.Backups, time.Now().In(settings.Read(w.node).Zone); s.To != "" {
+		b.To, b.EverySeconds, b.At, b.Keep = s.To, uint32(s.Every.Seconds()), s.At, uint32(s.Keep)
+		b.Overdue, b.Failure, b.Percent = r.Overdue(s, now), r.Failure, w.cfg.Backups.Percent(r)
+		if next := r.Next(s, now); next.After(now) {
+			b.Next = timestamppb.New(next)
+		}
+	}
+}
+
+// backupsToDo returns the items for backups that fail or are overdue.
+func backupsToDo(vms []*v1.VM) (todo []string) {
+	for _, v := range vms {
+		switch b := v.Backups; {
+		case b.GetFailure() != "":
+			todo = append(todo, fmt.Sprintf("the backup of %s cannot be stored in %s. It is retried.", v.Name, b.Failure))
+		case b.GetOverdue():
+			todo = append(todo, fmt.Sprintf("the backup of %s is overdue. Check the events of %s.", v.Name, v.RunsOn))
+		}
+	}
+	return todo
+}

@@ -1,0 +1,144 @@
+package manage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"holdfast/engine/model"
+	"holdfast/xen/api"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/pool/backup"
+	"holdfast/xen/internal/pool/cluster"
+	"holdfast/xen/internal/pool/policyfile"
+)
+
+// passing are the refusals of a backup that end by themselves.
+var passing = []string{codeName(model.CodeBusy), codeName(model.CodeNotHere), codeName(model.CodeNoMajority), codeName(model.CodeUnknownVM), codeOtherHost}
+
+// WriteBackup is backup.Config.Write.
+func (m *Manager) WriteBackup(ctx context.Context, vm string, to io.Writer, progress func(percent uint32)) (instant time.Time, err error) {
+	r := request{&v1.DoRequest{Order: &v1.DoRequest_Backup{Backup: &v1.Backup{Vm: vm}}}, api.Giver{Role: api.Admin}}
+	p, err := m.backups.planInLoop(r, m.backups.planBackup)
+	if err == nil {
+		instant, err = m.backups.writeBackup(ctx, r, p, to, progress)
+	}
+	if refusal, is := errors.AsType[answerError](err); is && slices.Contains(passing, refusal.answer.Code) {
+		return instant, backup.ErrNotNow
+	} else if err != nil {
+		return instant, errors.New(explainBackupFailure(ctx, err, nil))
+	}
+	return instant, nil
+}
+
+// scheduleChange is a VM or group whose backup schedule a command changes.
+type scheduleChange struct {
+	vm            model.VMID // 0: a group, or a VM that the pool does not have
+	before, after policyfile.Schedule
+}
+
+// scheduleChanges also has the VMs that only inherit a change, or get it with another group.
+func (m *settingCommands) scheduleChanges(after *policyfile.Policies) (changes []scheduleChange) {
+	before := m.cfg.Placement.Policies()
+	names := func(kind policyfile.Kind) []string {
+		return slices.Sorted(maps.Keys(setOf(append(before.Names(kind), after.Names(kind)...))))
+	}
+	for _, name := range names(policyfile.VM) {
+		if was, is := before.Schedule(name), after.Schedule(name); was != is {
+			changes = append(changes, scheduleChange{m.node.FindVM(name), was, is})
+		}
+	}
+	for _, name := range names(policyfile.Group) {
+		if was, is := before.GroupSchedule(name), after.GroupSchedule(name); was != is {
+			changes = append(changes, scheduleChange{0, was, is})
+		}
+	}
+	return changes
+}
+
+// destinationSurvey is what the hosts have answered when they were asked for their backup destinations.
+type destinationSurvey map[model.NodeID]destinations
+
+type destinations struct {
+	names []string
+	err   error
+}
+
+// surveyDestinations asks the hosts that this member hears, if an edit gives a schedule another destination. It is not for the loop.
+func (m *settingCommands) surveyDestinations(ctx context.Context, edit policyEdit) destinationSurvey {
+	hosts, _ := inLoop(m.node, func() model.NodeSet { // if the daemon ends, so does the command
+		after := m.cfg.Placement.Policies().Clone()
+		if _, err := edit(after); err != nil || !slices.ContainsFunc(m.scheduleChanges(after), scheduleChange.redirects) {
+			return 0
+		}
+		return m.node.Members().Hosts & m.heard()
+	})
+	var mu sync.Mutex
+	var calls sync.WaitGroup
+	survey := destinationSurvey{}
+	for host := range hosts.All() {
+		calls.Go(func() {
+			names, err := backup.Destinations(ctx, m.cfg.Cluster, host)
+			mu.Lock()
+			defer mu.Unlock()
+			survey[host] = destinations{names, err}
+		})
+	}
+	calls.Wait()
+	return survey
+}
+
+func (c scheduleChange) redirects() bool { return c.after.To != "" && c.after.To != c.before.To }
+
+// admitSchedules checks who may make a plan's changes to backup schedules, and warns of the hosts that could not follow them.
+func (m *settingCommands) admitSchedules(r request, via api.Via, p *plan, after *policyfile.Policies, survey destinationSurvey) error {
+	var warnings []string
+	for _, c := range m.scheduleChanges(after) {
+		if r.principal.Role < api.Admin {
+			_, err := m.runner.deny(r)
+			return err
+		}
+		if c.vm == 0 {
+			continue
+		}
+		if shorter := c.after.Keep < c.before.Keep || c.after.History() < c.before.History(); shorter && backup.Read(m.node, c.vm).Last.To != "" {
+			if name := m.node.VMName(c.vm); via == api.ViaBrowser { // a browser cannot lose data
+				return refuse(model.CodeInvalid, "That would delete backups of "+name+", which the console may not do. Use the command line.", p.command)
+			}
+			warnings = append(warnings, "Backups that are no longer kept are deleted once the next one is stored.")
+		}
+		if c.redirects() {
+			for host := range m.node.Pool().VM(c.vm).Homes.All() {
+				warnings = append(warnings, survey.lacks(host, m.node.MemberName(host), c.after.To))
+			}
+		}
+	}
+	slices.Sort(warnings)
+	for _, text := range slices.Compact(warnings) {
+		if text != "" {
+			p.warning += " " + text
+		}
+	}
+	return nil
+}
+
+// lacks returns a sentence if a host could not store backups in a destination, and otherwise "".
+func (s destinationSurvey) lacks(host model.NodeID, name, destination string) string {
+	switch answer, asked := s[host]; {
+	case errors.Is(answer.err, cluster.ErrUnsupported):
+		return name + " runs an earlier release, and makes no scheduled backups."
+	case !asked || answer.err != nil:
+		return fmt.Sprintf("%s could not be asked whether it has the destination %s.", name, destination)
+	case !slices.Contains(answer.names, destination):
+		return fmt.Sprintf("Backups fail on %s until its %s has [backups.%s] and its daemon is restarted; it has %s.",
+			name, node.ConfigFile, destination, events.List(answer.names))
+	}
+	return ""
+}

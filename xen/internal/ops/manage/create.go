@@ -1,0 +1,76 @@
+package manage
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"holdfast/engine/model"
+	"holdfast/xen/api"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/vm/guestconfig"
+)
+
+// A new VM is an import with a configuration of the daemon's own, and nothing to write, so both steps are one operation. If that is
+// refused or interrupted, its files are removed like those of any import that was abandoned.
+
+func hostOfNewVM(r request) string { return r.GetCreateVm().GetOn() }
+
+func (m *importCommands) inspectCreate(ctx context.Context, r request) (planner, error) {
+	asked := r.GetCreateVm()
+	vm := &newVM{Import: &v1.Import{Vm: asked.Vm, Level: asked.Level, Second: asked.Second}}
+	if err := m.locateImport(vm); err != nil {
+		return failing(err), nil
+	}
+	if err := m.compose(vm, asked); err != nil {
+		return func(request) (*plan, error) { return nil, m.invalid(err) }, nil
+	}
+	hosts, err := inLoop(m.node, func() model.NodeSet { return m.node.Pool().Members().Hosts & m.heard() })
+	if err != nil {
+		return nil, err
+	}
+	objections := m.inspectDisc(ctx, asked.Iso, m.node.Self(), hosts)
+	return m.inspectNewVM(ctx, vm, func(r request, vm *newVM) (*plan, error) {
+		for id, machine := range vm.hosts { // so that the pool chooses a second host that has the disc
+			machine.Lacks = cmp.Or(machine.Lacks, objections[id])
+			vm.hosts[id] = machine
+		}
+		if why := objections[m.node.Self()]; why != "" { // the survey may lack this host
+			return nil, m.refuseDisc(m.node.Self(), why)
+		}
+		return m.planCreate(r, vm)
+	})
+}
+
+// compose gives a new VM the configuration and the disks that a command asks for.
+func (m *importCommands) compose(vm *newVM, asked *v1.CreateVM) (err error) {
+	t := guestconfig.Template{
+		Name: asked.Vm, OS: cmp.Or(asked.Os, "linux"), MemoryMiB: uint64(asked.MemoryMib), VCPUs: uint64(max(1, asked.Vcpus)),
+		Disc: asked.Iso, Bridges: asked.Bridges,
+	}
+	if len(t.Bridges) == 0 {
+		t.Bridges = []string{""}
+	}
+	for i, bytes := range asked.DiskBytes {
+		name := fmt.Sprintf("xvd%c", 'a'+i)
+		vm.Disks = append(vm.Disks, &v1.ImportDisk{Name: name, Bytes: bytes})
+		t.Disks = append(t.Disks, guestconfig.Disk{Name: name, Target: vm.folder.File(name)})
+	}
+	vm.Config, err = m.cfg.Toolstack.Compose(t)
+	return err
+}
+
+func (m *importCommands) planCreate(r request, vm *newVM) (*plan, error) {
+	p := &plan{order: model.Order{Level: vm.level}, vm: vm.Vm, command: api.Command("create", vm.Vm) + " …"}
+	if err := m.admitStaged(p, r, vm); err != nil {
+		return nil, err
+	}
+	where := fmt.Sprintf("on %s at level %v", m.node.SelfName(), vm.level)
+	if second := p.order.Homes.Without(m.node.Self()); !second.Empty() {
+		where += ", with its second copy on " + m.node.MemberName(second.First())
+	}
+	p.action, p.result = "create "+p.vm+" "+where, p.vm+" was created "+where+"."
+	p.alsoPrepare(func(context.Context) error { return m.createImport(vm.folder, vm.sizes()) })
+	m.submitStaged(p, vm)
+	return p, m.precheck(p)
+}

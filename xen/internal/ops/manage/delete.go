@@ -1,0 +1,121 @@
+package manage
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"holdfast/engine/mirror"
+	"holdfast/engine/model"
+	"holdfast/xen/api"
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/pool/cluster"
+	"holdfast/xen/internal/vm/volume"
+)
+
+const (
+	methodDelete = "manage.delete"
+	// deleteTimeout is how long a host may take to release a copy, and to delete its files.
+	deleteTimeout = 2 * time.Minute
+)
+
+// deletion is the argument of methodDelete. It is sent only when an operator has confirmed the loss of this VM in this generation (R11).
+type deletion struct {
+	VM      model.VMID `json:"vm"`
+	Gen     model.Gen  `json:"generation"` // in which it was forgotten
+	Name    string     `json:"name"`
+	Devices []string   `json:"devices,omitempty"` // its own, on the host that is asked
+}
+
+// planDelete plans to forget a VM, and then to have its hosts delete what they have released.
+func (m *forgetCommand) planDelete(r request) (*plan, error) {
+	p, err := m.planRemoval("delete", r.GetDeleteVm().GetVm())
+	if err != nil {
+		return nil, err
+	}
+	c := m.node.Pool().VM(p.order.VM)
+	definition, _ := m.node.Definition(c.VM)
+	forget := api.Command("forget", p.vm)
+	switch absent := c.Hosts() & m.node.Pool().Members().Hosts &^ m.heard(); {
+	case definition.Disks == nil:
+		return nil, refuse(model.CodeInvalid, "Holdfast keeps no disks of "+p.vm+", so it has none to delete.", forget)
+	case !absent.Empty():
+		return nil, refuse(model.CodeNoAnswer, fmt.Sprintf("%s has a copy of %s, and does not respond. To remove the VM and keep its disks, use forget.",
+			m.node.MemberName(absent.First()), p.vm), api.Command("status", p.vm))
+	}
+	if err := m.requireProtocol(model.Protocol9, c.Hosts(), "cannot delete a VM"); err != nil {
+		return nil, err
+	}
+	names := map[model.NodeID]string{}
+	for host := range (c.Hosts() & m.heard()).All() {
+		names[host] = m.node.MemberName(host)
+	}
+	p.action, p.result = "delete "+p.vm+" with its disks", p.vm+" was deleted."
+	p.consequence = fmt.Sprintf("%s and ALL ITS DATA would be deleted on %s. That cannot be undone. Devices that Holdfast did not create are kept.",
+		p.vm, events.List(m.node.MemberNames(c.Hosts()&m.heard())))
+	p.followUp = func(ctx context.Context) error {
+		kept, err := m.deleteOn(ctx, names, deletion{VM: c.VM, Gen: c.Gen, Name: p.vm}, definition.Disks)
+		if len(kept) > 0 {
+			p.warning += " Not deleted: " + events.List(kept) + "."
+		}
+		return err
+	}
+	return p, nil
+}
+
+// deleteOn has hosts delete their copies of a forgotten VM, and returns what they have kept. It must not be called in the loop.
+func (m *forgetCommand) deleteOn(ctx context.Context, hosts map[model.NodeID]string, d deletion, disks *hypervisor.Disks) (kept []string, err error) {
+	for _, host := range slices.Sorted(maps.Keys(hosts)) {
+		var former []string
+		d.Devices = nil
+		for _, one := range disks.All() {
+			if path, has := one.Devices[host]; has {
+				d.Devices = append(d.Devices, path)
+			}
+			if path, has := one.FormerDevices[host]; has { // it may be another guest's by now
+				former = append(former, path)
+			}
+		}
+		left, failure := cluster.Ask[deletion, []string](ctx, m.cfg.Cluster, host, methodDelete, &d, deleteTimeout)
+		if failure != nil {
+			err = errors.Join(err, fmt.Errorf("the pool no longer has %s, but its files may remain in disks.folder on %s: %w", d.Name, hosts[host], failure))
+			continue
+		}
+		for _, path := range append(*left, former...) {
+			kept = append(kept, path+" on "+hosts[host])
+		}
+	}
+	return kept, err
+}
+
+// answerDelete is the other side of deleteOn.
+func (m *forgetCommand) answerDelete(ctx context.Context, _ model.NodeID, d *deletion) (*[]string, error) {
+	var released *volume.Released
+	var protected []hypervisor.Definition
+	for began := time.Now(); ; m.node.Sleep(hostPoll) { // the log may reach this host later than the request
+		if err := m.node.Do(func() { released, protected = m.cfg.Volumes.Released(d.VM, d.Gen), m.protectedHere() }); err != nil {
+			return nil, err
+		}
+		if released != nil {
+			break
+		}
+		if ctx.Err() != nil || time.Since(began) > model.OrderPatience {
+			return nil, errors.New("it has not released them")
+		}
+	}
+	for _, other := range protected {
+		if other.Disks != nil && slices.ContainsFunc(d.Devices, func(path string) bool { return usesDevice(other.Disks.All(), m.node.Self(), path) }) {
+			return nil, errors.New("the VM " + other.Name + " uses them now")
+		}
+	}
+	permit, err := mirror.Gate(&model.Proof{Confirmed: true})
+	if err != nil {
+		return nil, err
+	}
+	kept, err := released.Delete(permit, d.Name, d.Devices)
+	return &kept, err
+}

@@ -1,0 +1,68 @@
+//go:build browser
+
+package browser
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"holdfast/xen/hypervisor/memory"
+)
+
+func TestCreateChangeDiscAndReboot(t *testing.T) {
+	t.Parallel()
+	p, folder := startPool(t, 0), t.TempDir()
+	b := logIn(t, p)
+	disc := func(name string) string {
+		path := filepath.Join(folder, name)
+		require.NoError(t, os.WriteFile(path, memory.DiscImage(name), 0o600))
+		return path
+	}
+	// check fills in the open dialog, and has it checked.
+	check := func(values map[string]string) {
+		b.see(`dialog[open] [data-action=check]`)
+		for name, value := range values {
+			evaluate[string](b, `document.querySelector(%s).value = %s`, fmt.Sprintf("dialog [name=%s]", name), value)
+		}
+		b.click(`dialog [data-action=check]`)
+	}
+	confirm := func(result string) {
+		b.click(dialog("ready") + ` [data-action=confirm]`)
+		b.seeText(dialog("done"), result)
+		b.click(`[data-action=close]`)
+	}
+
+	b.visit("#/guests")
+	b.click(`[data-action=create]`)
+	check(map[string]string{"vm": "erp", "iso": "/etc/passwd", "disk": "0.01"})
+	b.seeText(dialog("refused"), "ends in .iso")
+	check(map[string]string{"iso": disc("windows_server_2022_evaluation_x64_en-us_dvd_620d7eac.iso")})
+	b.seeText(dialog("ready"), "create erp on a at level ha, with its second copy on b")
+	b.checkPage("create", live)
+	assert.Empty(t, levelOf(t, p.Member("a"), "erp"), "nothing happens before the confirmation")
+	confirm("erp has level ha")
+
+	b.visit("#/vm/erp")
+	b.seeText("#disc", "windows_server")
+	b.checkPage("vm-created", live)
+	b.click(`[data-action=insert-disc]`)
+	check(map[string]string{"iso": disc("drivers.iso")})
+	b.see(dialog("ready"))
+	b.checkPage("insert-disc", live)
+	confirm("erp has the disc")
+	b.seeText("#disc", "drivers.iso")
+	b.click(`[data-action=eject-disc]`)
+	confirm("is empty")
+	b.seeText("#disc", "None")
+
+	b.click(`[data-action=reboot]`)
+	check(nil)
+	b.seeText(dialog("ready"), "shuts down and boots again")
+	b.checkPage("reboot", live)
+	confirm("erp has rebooted")
+}

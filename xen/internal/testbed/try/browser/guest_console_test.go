@@ -1,0 +1,116 @@
+//go:build browser
+
+package browser
+
+import (
+	"testing"
+
+	"github.com/chromedp/cdproto/input"
+	"github.com/chromedp/chromedp"
+	"github.com/chromedp/chromedp/kb"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"holdfast/xen/api"
+	v1 "holdfast/xen/api/holdfast/v1"
+)
+
+func connectedTo(host string) string { return `[data-connected="` + host + `"]` }
+
+const loadedLibraries = `[...new Set(performance.getEntriesByType("resource").flatMap(e => /third_party\/(\w+)/.exec(e.name)?.[1] ?? []))]`
+
+// seeKeys waits until the simulated guest's screen has its red bar, and so many white squares.
+func (b *tab) seeKeys(n int) {
+	b.t.Helper()
+	b.until(`(() => {
+		const canvas = document.querySelector(".display canvas");
+		if (canvas?.width != 320) return false;
+		const pixel = (x, y) => String(canvas.getContext("2d").getImageData(x, y, 1, 1).data);
+		return pixel(10, 10) == "255,0,0,255" && [...Array(16).keys()].filter(i => pixel(20 * i + 10, 110) == "255,255,255,255").length == %s;
+	})()`, n)
+}
+
+// typeKeys is like press, but as with a real keyboard, a page that handles a key does not get its character too.
+func (b *tab) typeKeys(keys string) {
+	b.t.Helper()
+	for _, key := range keys {
+		events := kb.Encode(key)
+		down, up := *events[0], *events[len(events)-1]
+		down.Text = events[1].Text
+		for _, event := range []input.DispatchKeyEventParams{down, up} {
+			_, err := chromedp.Call(b.ctx, input.DispatchKeyEvent, event)
+			require.NoError(b.t, err)
+		}
+	}
+}
+
+func TestScreen(t *testing.T) {
+	t.Parallel()
+	p := startPool(t, 0)
+	link, err := p.Member("w").Link(t.Context(), "it", api.Operator)
+	require.NoError(t, err)
+	b := open(t, link)
+	b.forbidReload()
+	b.visit("#/vm/db")
+	assert.Empty(t, evaluate[[]string](b, loadedLibraries))
+
+	b.click(`a[href="#/screen/db"]`)
+	b.see(connectedTo("a"))
+	b.seeText("main", "not held back")
+	b.seeKeys(0)
+	b.press("x")
+	b.seeKeys(1)
+	assert.Equal(t, []string{"novnc"}, evaluate[[]string](b, loadedLibraries))
+	b.checkPage("screen", live)
+
+	require.NoError(t, p.Member("a").Do(t.Context(), &v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: &v1.Migrate{Vm: "db"}}}))
+	b.see(connectedTo("b"))
+	b.seeKeys(0)
+	b.press("x")
+	b.seeKeys(1)
+	b.click(`[data-action=ctrl-alt-del]`)
+	b.seeKeys(4)
+	b.click(`input[name=line]`)
+	b.press("a!" + kb.Enter) // with Shift
+	b.seeKeys(8)
+
+	b.see(mayFail)
+	require.NoError(t, p.SetPower("b", false))
+	b.see(connectedTo("a"))
+	b.seeKeys(0)
+	assert.Equal(t, 1, b.count(".display canvas"))
+}
+
+func TestSerialConsole(t *testing.T) {
+	t.Parallel()
+	p := startPool(t, 0)
+	b := logIn(t, p)
+	b.visit("#/serial/mail")
+	b.seeText(".xterm-rows", "mail echoes what you type")
+	assert.Equal(t, []string{"xterm"}, evaluate[[]string](b, loadedLibraries))
+	assert.NotContains(t, evaluate[string](b, `document.querySelector("main").textContent`), "held back")
+
+	// Both kinds of colour need styles, which the content security policy would refuse.
+	b.typeKeys(kb.Escape + "[38;2;200;100;50mrust" + kb.Enter)
+	for text, colour := range map[string]string{"mail": "rgb(138, 226, 52)", "rust": "rgb(200, 100, 50)"} {
+		b.until(`[...document.querySelectorAll(".xterm-rows span")].some(e => e.textContent == %s && getComputedStyle(e).color == %s)`, text, colour)
+	}
+	b.do(chromedp.KeyEvent(kb.Escape, chromedp.KeyModifiers(kb.ModifierShift)))
+	b.until(`document.activeElement.id == "main"`)
+	b.checkPage("serial", live)
+
+	require.NoError(t, p.Member("b").Do(t.Context(), &v1.DoRequest{Order: &v1.DoRequest_Stop{Stop: &v1.AboutVM{Vm: "mail"}}}))
+	b.seeText(".notice", "mail is off")
+	b.seeText(".xterm-rows", "rust")
+	b.visit("#/serial/db")
+	b.seeText(".xterm-rows", "db echoes what you type")
+	b.visit("#/")
+	b.until(`!Object.hasOwn(document, "createElement")`)
+
+	link, err := p.Member("w").Link(t.Context(), "guest", api.Viewer)
+	require.NoError(t, err)
+	viewer := open(t, link)
+	viewer.visit("#/serial/db")
+	viewer.seeText(".notice", "needs the role operator")
+	assert.Empty(t, evaluate[[]string](viewer, loadedLibraries))
+}

@@ -1,0 +1,101 @@
+package guestconfig
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+
+	"holdfast/xen/xlcfg"
+)
+
+// Template describes a new guest whose operating system is yet to be installed.
+type Template struct {
+	Name             string
+	OS               string // linux or windows
+	MemoryMiB, VCPUs uint64
+	Disks            []Disk   // with Name and Target
+	Disc             string   // the image in its CD drive; empty: there is none
+	Bridges          []string // one for each NIC; an empty one is the host's default
+}
+
+// xlMachine is what every new guest has: devices for which any installer has drivers, and whose state a checkpoint can hold. It boots
+// from its disc only while its disk has no boot loader. The tablet makes the pointer follow that of a remote screen.
+const xlMachine = `type = "hvm"
+boot = "cd"
+vga = "stdvga"
+vnc = 0
+serial = "pty"
+usb = 1
+usbdevice = "tablet"
+`
+
+// xlPresets add to that for each operating system. Hyper-V's reference counter stands still whenever a checkpoint pauses the guest, so
+// Windows must not keep time by it. The groups that CheckTimers refuses are not among the defaults.
+var xlPresets = map[string]string{
+	"linux":   "",
+	"windows": "viridian = [ \"defaults\", \"!time_ref_count\" ]\nlocaltime = 1\n",
+}
+
+const (
+	// minMemoryMiB leaves room for the firmware and the video memory.
+	minMemoryMiB = 64
+	// The IDE controller has four places, and the CD drive takes the last.
+	maxTemplateDisks, cdDrive = 3, "hdd"
+)
+
+var (
+	plainName  = regexp.MustCompile(`^[A-Za-z0-9][\w.-]*$`)
+	bridgeName = regexp.MustCompile(`^[\w.:-]*$`)
+	// discPath excludes the comma, because libxl puts a path among QEMU's options without escaping it.
+	discPath = regexp.MustCompile(`^/[^,"'\\[:cntrl:]]*\.(?i:iso)$`)
+)
+
+// CheckDiscPath returns why a path cannot be that of a disc, or nil. It does not look at the file.
+func CheckDiscPath(path string) error {
+	if !discPath.MatchString(path) {
+		return fmt.Errorf("%q is not valid for a disc. Use an absolute path that ends in .iso, without commas, quotes or backslashes", path)
+	}
+	return nil
+}
+
+func (t *Template) check() error {
+	_, known := xlPresets[t.OS]
+	bad := slices.IndexFunc(t.Bridges, func(bridge string) bool { return !bridgeName.MatchString(bridge) })
+	switch {
+	case !plainName.MatchString(t.Name) || checkName(t.Name) != nil:
+		return fmt.Errorf("%q is not valid as the name of a VM. Use up to %d letters, digits, dots and hyphens", t.Name, maxNameBytes)
+	case !known:
+		return fmt.Errorf("there is no preset for %q. Use linux or windows", t.OS)
+	case t.MemoryMiB < minMemoryMiB:
+		return fmt.Errorf("a new VM needs at least %d MiB of memory", minMemoryMiB)
+	case len(t.Disks) == 0 || len(t.Disks) > maxTemplateDisks:
+		return fmt.Errorf("a new VM has from 1 to %d disks. Add more with holdfast config once it has Xen's PV drivers", maxTemplateDisks)
+	case bad >= 0:
+		return fmt.Errorf("%q is not the name of a bridge", t.Bridges[bad])
+	case t.Disc != "":
+		if err := CheckDiscPath(t.Disc); err != nil {
+			return err
+		}
+	}
+	return (&Spec{Type: TypeHVM, MemoryMiB: t.MemoryMiB, MaxMemoryMiB: t.MemoryMiB, VCPUs: t.VCPUs}).CheckSize()
+}
+
+func (xl) Compose(t Template) (string, error) {
+	if err := t.check(); err != nil {
+		return "", err
+	}
+	var vifs, disks []string
+	for _, bridge := range t.Bridges {
+		vif := "model=e1000"
+		if bridge != "" {
+			vif += ",bridge=" + bridge
+		}
+		vifs = append(vifs, vif)
+	}
+	for _, d := range t.Disks {
+		disks = append(disks, xlcfg.Disk{Device: d.Name}.On(d.Target))
+	}
+	disks = append(disks, xlcfg.Disk{Device: cdDrive, CD: true, ReadOnly: true}.On(t.Disc))
+	return fmt.Sprintf("name = %s\nmemory = %d\nvcpus = %d\n", xlcfg.Quote(t.Name), t.MemoryMiB, t.VCPUs) +
+		xlMachine + xlPresets[t.OS] + xlList("vif", vifs) + xlList("disk", disks), nil
+}

@@ -1,0 +1,69 @@
+package volume
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"holdfast/engine/mirror"
+	"holdfast/engine/model"
+	"holdfast/xen/internal/base/staging"
+)
+
+// A VM is deleted in two steps. The pool forgets it, so that each host releases its copy. Then the operation that has the operator's
+// confirmation asks each host to delete what it has just released. Nothing in the log says "delete", so whatever comes between the steps
+// leaves the data where forget does.
+
+// Released is the copy of a forgotten VM, as this daemon has released it.
+type Released struct {
+	store *Store
+	gen   model.Gen       // in which the VM was forgotten
+	done  <-chan struct{} // the fields below may be read when it is closed
+
+	folder string // where the disks that Holdfast made are now; empty: there were none
+	err    error
+}
+
+// Released returns the copy of the VM that was forgotten in a generation, or nil if this host has not heard of that yet.
+func (s *Store) Released(id model.VMID, gen model.Gen) *Released {
+	if r := s.released[id]; r != nil && r.gen == gen {
+		return r
+	}
+	return nil
+}
+
+// IsImported reports whether a device is a file that create, import or restore has made for a VM. Any goroutine may call it.
+func (s *Store) IsImported(vm, device string) bool {
+	_, found := staging.In(s.cfg.Folder).Find(filepath.Dir(device), vm)
+	return found
+}
+
+// Delete deletes the copy, and those of the VM's own devices that Holdfast has made. It returns what remains under the VM's name.
+// It must not be called in the loop.
+func (r *Released) Delete(permit mirror.Permit, vm string, devices []string) (kept []string, err error) {
+	if <-r.done; r.err != nil {
+		return nil, r.err
+	}
+	var files []string
+	for _, device := range devices {
+		if r.store.IsImported(vm, device) {
+			files = append(files, device)
+		} else {
+			kept = append(kept, device)
+		}
+	}
+	err = deleteReleased(permit, r.folder, files)
+	own := r.store.Place(vm).Folder
+	entries, failure := os.ReadDir(filepath.Dir(own))
+	for _, e := range entries {
+		path := filepath.Join(filepath.Dir(own), e.Name())
+		if path == own+".removed" || strings.HasPrefix(path, own+".released") {
+			kept = append(kept, path)
+		}
+	}
+	if errors.Is(failure, os.ErrNotExist) { // this host never had a copy
+		failure = nil
+	}
+	return kept, errors.Join(err, failure)
+}

@@ -1,0 +1,99 @@
+// A guest's screen and its serial console. Their libraries are loaded when the page is opened.
+
+import { h } from "../core/dom.js";
+import { guestConsole, keepConnected } from "../core/guest_console.js";
+import { href } from "../core/router.js";
+import { denial } from "../core/session.js";
+import { badge, heading, hostLink, notFound, notice, prose, vmLink } from "../ui/parts.js";
+import { loadScreen, pressCtrlAltDel, typeLine } from "../ui/screen.js";
+import { loadSerial } from "../ui/serial.js";
+
+const kinds = {
+  screen: { title: "Screen", load: loadScreen },
+  serial: { title: "Serial console", load: loadSerial },
+};
+
+/**
+ * @param {keyof typeof kinds} kind
+ * @returns {(pool: import("../core/live.js").Pool, name: string) => import("../ui/shell.js").Page}
+ */
+export const guestConsolePage =
+  (kind) =>
+  ({ status }, name) => {
+    const vm = status.vms.find((candidate) => candidate.name === name);
+    if (!vm) return notFound("No such VM", `The pool has no VM with the name ${name}.`);
+    const title = `${kinds[kind].title} of ${name}`;
+    const denied = denial("operator");
+    const tabs = Object.entries(kinds).map(([other, { title: label }]) =>
+      h("a", { href: href(other, name), "aria-current": other === kind && "page" }, label),
+    );
+    return {
+      title,
+      section: "guests",
+      content: [
+        heading(title, [!denied && state(), h("span", null, vmLink(name), " is on ", hostLink(vm.runsOn))]),
+        h("nav.tabs", { "aria-label": "Consoles" }, tabs),
+        denied ? notice("idle", denied) : display(kind, vm),
+      ],
+    };
+  };
+
+const state = () =>
+  h(
+    "span",
+    { role: "status", "data-connected": guestConsole.host },
+    badge(guestConsole.host ? { word: "Connected", tone: "ok" } : { word: "Connecting", tone: "busy" }),
+  );
+
+/**
+ * @param {keyof typeof kinds} kind
+ * @param {API.VM} vm
+ */
+function display(kind, { name, level }) {
+  const { host, problem } = guestConsole;
+  const mounted = (/** @type {HTMLElement} */ element) => {
+    element.addEventListener("keydown", releaseKeyboard, true);
+    keepConnected(element, `/v1/${kind}?vm=${encodeURIComponent(name)}`, kinds[kind].load);
+  };
+  return h(
+    "div.guest-console",
+    null,
+    !host && problem && notice("warn", prose(problem)),
+    h("div.display", { class: kind, role: "application", "aria-label": kinds[kind].title, mounted }),
+    kind === "screen" && screenTools(!host),
+    h(
+      "p.muted",
+      null,
+      "Click it to type, and press Shift+Esc to release the keyboard. ",
+      level === "ft" &&
+        "Unlike network output, it is not held back for a checkpoint, so a failover can undo the last thing that you see.",
+    ),
+  );
+}
+
+/** The guest gets Tab too, so a user without a mouse needs another way out. @param {KeyboardEvent} event */
+function releaseKeyboard(event) {
+  if (event.key !== "Escape" || !event.shiftKey) return;
+  event.stopPropagation();
+  event.preventDefault();
+  document.querySelector("main")?.focus({ preventScroll: true });
+}
+
+/** The form is for phones, which show no keyboard for a picture, and for pasting. @param {boolean} disabled */
+function screenTools(disabled) {
+  const onsubmit = (/** @type {SubmitEvent & {target: HTMLFormElement}} */ event) => {
+    event.preventDefault();
+    typeLine(String(new FormData(event.target).get("line")));
+    event.target.reset();
+  };
+  const label = "A line to type, as on a US keyboard";
+  const plainText = { autocomplete: "off", autocapitalize: "off", spellcheck: "false", pattern: "[ -~]*", maxlength: 200 };
+  return h(
+    "form",
+    { onsubmit },
+    h("input", { name: "line", placeholder: label, "aria-label": label, ...plainText }),
+    h("button", { disabled, "data-action": "type-line" }, "Type and Enter"),
+    h("button", { type: "button", disabled, "data-action": "ctrl-alt-del", onclick: pressCtrlAltDel }, "Ctrl+Alt+Del"),
+    h("button", { type: "button", onclick: () => document.querySelector(".display")?.requestFullscreen?.() }, "Full screen"),
+  );
+}

@@ -1,0 +1,49 @@
+package member
+
+import (
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"holdfast/xen/internal/base/setting"
+)
+
+// Destinations are the places to which this host sends scheduled backups, by the names that the setting backup-to uses.
+type Destinations map[string]Destination
+
+// Destination has either a Folder or a Command.
+type Destination struct {
+	// Folder gets a file for each backup. It must exist.
+	Folder string `toml:"folder,omitempty"`
+	// Command is a script for bash that stores its standard input, and succeeds only if that is durable.
+	Command string `toml:"command,omitempty"`
+	// Prune is a script that deletes old backups. It runs after Command has succeeded.
+	Prune string `toml:"prune,omitempty"`
+}
+
+// BackupDestinations returns Config.Backups, or nil.
+func (c *Config) BackupDestinations() Destinations {
+	if c.Backups == nil {
+		return nil
+	}
+	return *c.Backups
+}
+
+func (all Destinations) validate() error {
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		stored, err := setting.Find(setting.VM, "backup-to").Parse(name)
+		switch d := all[name]; {
+		case err != nil || stored != name || name == "off":
+			return fmt.Errorf("backups.%q: a name has up to 63 letters, digits, dots, hyphens and underscores, and is not off or default", name)
+		case (d.Folder == "") == (strings.TrimSpace(d.Command) == ""):
+			return fmt.Errorf("backups.%s needs either a folder or a command", name)
+		case d.Folder != "" && !filepath.IsAbs(d.Folder):
+			return fmt.Errorf("backups.%s.folder is %q: an absolute path is needed", name, d.Folder)
+		case d.Folder != "" && d.Prune != "":
+			return fmt.Errorf("backups.%s.prune is only for a command: Holdfast itself deletes old backups in a folder", name)
+		}
+	}
+	return nil
+}
