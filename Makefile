@@ -64,6 +64,9 @@ WORKLOAD_PACKAGES = iperf3 postgresql
 XEN        ?= 4.17
 # A simulated pool is small and makes much garbage: collecting it at every doubling takes a fifth of the time.
 export GOGC ?= 400
+# With the same flags, programs, tests and linters share one build of each package, also between checkouts.
+export GOFLAGS += -trimpath
+export CGO_ENABLED ?= 0
 NFPM        = github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0
 # The packages that make package builds: their names, formats and version, and the processors that they are for.
 PACKAGES   ?= holdfast holdfast-witness
