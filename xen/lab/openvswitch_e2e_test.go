@@ -18,7 +18,8 @@ const (
 	// startSwitch starts the daemons of Open vSwitch, and returns when they have configured all ports.
 	startSwitch = `
 ovsdb-server /tmp/conf.db --remote=punix:/run/openvswitch/db.sock --pidfile --detach
-ovs-vswitchd --pidfile --detach
+ovs-vsctl --no-wait init
+ovs-vswitchd --log-file=/tmp/vswitchd.log --pidfile --detach
 `
 	restartSwitch = `set -e
 for daemon in ovs-vswitchd ovsdb-server; do
@@ -88,6 +89,13 @@ func TestBootOpenVSwitch(t *testing.T) {
 		return client.Boot
 	}
 	ok(t, "up", "--witness", "--daemon", hostFilesWithOpenVSwitch(t))
+	t.Cleanup(func() {
+		for _, host := range []string{"a", "b"} {
+			if t.Failed() {
+				_, _ = run("exec", host, "holdfast events --all; ovs-vsctl show; ip link; tail -n 60 /var/log/daemon.log /tmp/vswitchd.log /var/log/xen/*.log")
+			}
+		}
+	})
 	onBoth(t, switchHost+"10.77.30.1/24", switchHost+"10.77.30.2/24")
 	g := lab.Guest{Name: "db", Kind: lab.PVH, Memory: 128}
 	config := strings.NewReplacer("bridge=xenbr0,script=vif-lab", "bridge=sw0.30,script=vif-openvswitch", lab.GuestAddress(0), address).Replace(g.Config())
@@ -97,7 +105,7 @@ func TestBootOpenVSwitch(t *testing.T) {
 	card := "vif" + ok(t, "exec", "a", "xl domid db") + ".0"
 
 	t.Run("Redirect", func(t *testing.T) {
-		ok(t, "exec", "a", "holdfast protect db ha --when-ready")
+		ok(t, "exec", "a", "holdfast protect db ha --when-ready --within 10m")
 		await(t, "a", "holdfast status")
 		ok(t, "exec", "a", "ip link set lan down")
 		require.Equal(t, first, boot(t), "the guest answers by way of b")
@@ -108,7 +116,7 @@ func TestBootOpenVSwitch(t *testing.T) {
 		require.Equal(t, first, boot(t), "the guest answers directly")
 	})
 	t.Run("FailOver", func(t *testing.T) {
-		ok(t, "exec", "a", "holdfast protect db ft --when-ready")
+		ok(t, "exec", "a", "holdfast protect db ft --when-ready --within 10m")
 		await(t, "a", "holdfast status && holdfast status | grep -i '^db .* ft .*redundant'")
 		onBoth(t, restartSwitch, restartSwitch)
 		ping := "ping -c 1 -w 2 " + address

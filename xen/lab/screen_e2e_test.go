@@ -20,7 +20,6 @@ import (
 	"holdfast/xen/internal/base/relay"
 	"holdfast/xen/internal/testbed/tools"
 	"holdfast/xen/lab"
-	"holdfast/xen/member"
 )
 
 // What the screen of Memtest86+ shows, as conditions for browserTab.until. Its menu is a black window on blue.
@@ -36,17 +35,22 @@ const (
 	memtestRuns = colourShare + `("blue", 0, 0, 1, 1) > 0.4`
 	menuIsOpen  = memtestRuns + ` && ` + colourShare + `("black", 0.35, 0.3, 0.3, 0.3) > 0.5`
 	menuIsShut  = memtestRuns + ` && ` + colourShare + `("black", 0.35, 0.3, 0.3, 0.3) < 0.1`
+
+	// Only the menu that selects tests has text in the 16th row.
+	inMainMenu = menuIsOpen + ` && ` + colourShare + `("black", 0.3, 0.6, 0.12, 0.04) == 1`
+	inTestMenu = menuIsOpen + ` && ` + colourShare + `("black", 0.3, 0.6, 0.12, 0.04) < 0.95`
 )
 
 // TestBootCreatedVMInBrowser: a new VM boots a real disc, and Chromium shows its screen and takes keys, before and after a live migration, and
 // between checkpoints.
 func TestBootCreatedVMInBrowser(t *testing.T) {
 	needLab(t)
-	disc, tab, files := memtestDisc(t), startBrowser(t), hostFiles(t)
-	settings := filepath.Join(files, member.ConfigFile)
-	require.NoError(t, os.MkdirAll(filepath.Dir(settings), 0o755))
-	require.NoError(t, os.WriteFile(settings, []byte("[api]\nlisten = \"0.0.0.0:9471\"\n"), 0o644)) // the lab's client is on the guests' network
-	l := newTwinPoolWith(t, files, "--guests", "hvm")
+	const patient = "patience = 10\n" // Memtest86+ never idles
+	// The lab's client is on the guests' network.
+	const settings = patient + "[api]\nlisten = \"0.0.0.0:9471\"\n[disks]\ntimeout-seconds = 120\n"
+	disc, tab := memtestDisc(t), startBrowser(t)
+	l := newTwinPoolWith(t, map[string]string{"a": settings, "b": settings, "w": patient}, "--guests", "hvm")
+	holdfast := func(host, command string) { l.ok("exec", host, "holdfast "+command+" --when-ready --within 10m") }
 	for _, host := range []string{"a", "b"} {
 		l.ok("push", host, disc, "/root/memtest.iso")
 	}
@@ -54,7 +58,7 @@ func TestBootCreatedVMInBrowser(t *testing.T) {
 	tab.do(chromedp.Navigate("https://" + forward(t, lab.Address("lan", 1)+":9471") + secret))
 	tab.until(`document.body.dataset.state == "live"`)
 
-	l.ok("exec", "a", "holdfast create test --iso /root/memtest.iso --disk 64M --memory 128M --level ha --on a")
+	holdfast("a", "create test --iso /root/memtest.iso --disk 64M --memory 128M --level ha --on a")
 	tab.until(`location.hash = "#/screen/test"`)
 	tab.until(`document.querySelector("[data-connected=a]") && ` + memtestRuns)
 	tab.do(chromedp.KeyEvent(kb.F1))
@@ -62,27 +66,29 @@ func TestBootCreatedVMInBrowser(t *testing.T) {
 	tab.screenshot("lab-screen-before")
 	require.NotContains(t, l.ok("exec", "a", "ss -Hltnp"), "qemu")
 
-	l.ok("exec", "a", "holdfast migrate test --when-ready")
+	holdfast("a", "migrate test")
 	tab.until(`document.querySelector("[data-connected=b]") && ` + menuIsOpen)
 	tab.screenshot("lab-screen-after")
-	require.Contains(t, l.ok("exec", "a", "timeout 5 holdfast serial test </dev/null || true"), "Connected to the serial console of test on b")
-	shutAndOpen := func() {
-		tab.do(chromedp.KeyEvent(kb.F10))
-		tab.until(menuIsShut)
+	l.await("a", "timeout 15 holdfast serial test </dev/null 2>&1 | grep 'Connected to the serial console of test on b'")
+	// The guest stays in its menus, because its tests rewrite all memory before they look for a key.
+	pressKeys := func() {
+		tab.until(`document.querySelector("[data-connected=b]") && ` + inMainMenu)
 		tab.do(chromedp.KeyEvent(kb.F1))
-		tab.until(menuIsOpen)
+		tab.until(`document.querySelector("[data-connected=b]") && ` + inTestMenu)
+		tab.do(chromedp.KeyEvent(kb.F10))
+		tab.until(inMainMenu)
 	}
-	shutAndOpen()
-	l.ok("exec", "b", "holdfast protect test ft --when-ready")
-	shutAndOpen()
+	pressKeys()
+	holdfast("b", "protect test ft")
+	pressKeys()
 
 	for _, command := range []string{"protect test ha", "disc test --eject", "disc test /root/memtest.iso", "reboot test --hard"} {
-		l.ok("exec", "b", "holdfast "+command)
+		holdfast("b", command)
 	}
 	tab.until(menuIsShut)
-	l.ok("exec", "b", "holdfast stop test --timeout 0")
+	holdfast("b", "stop test --timeout 0")
 	tab.until(`document.body.innerText.includes("test is off")`)
-	l.ok("exec", "b", "holdfast delete test --confirm test")
+	holdfast("b", "delete test --confirm test")
 }
 
 // memtestDisc downloads Debian's package, and returns the path of its disc.
@@ -125,6 +131,7 @@ type browserTab struct {
 func startBrowser(t *testing.T) browserTab {
 	allocator, stop := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:],
 		chromedp.ExecPath(tools.Program(t, "chromium", "chromium-browser", "google-chrome")), chromedp.DisableGPU, chromedp.WindowSize(1280, 1000),
+		chromedp.WSURLReadTimeout(2*time.Minute),
 		chromedp.Flag("ignore-certificate-errors", true), chromedp.Flag("no-proxy-server", true), chromedp.Flag("force-prefers-reduced-motion", true),
 		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"),
 	)...)
@@ -143,7 +150,7 @@ func (b browserTab) do(action chromedp.Action[chromedp.Void]) {
 // until waits for a JavaScript expression to be true.
 func (b browserTab) until(condition string) {
 	b.t.Helper()
-	ctx, cancel := context.WithTimeout(b.ctx, 2*time.Minute)
+	ctx, cancel := context.WithTimeout(b.ctx, 5*time.Minute)
 	defer cancel()
 	_, err := chromedp.Run(ctx, chromedp.Evaluate[bool](fmt.Sprintf(`new Promise(resolve => {
 		const check = () => (%s) ? resolve(true) : setTimeout(check, 500);

@@ -31,14 +31,15 @@ func newTwinLab(t *testing.T, up ...string) twinLab {
 	return l
 }
 
-func newTwinPool(t *testing.T, up ...string) twinLab {
-	needLab(t)
-	return newTwinPoolWith(t, hostFiles(t), up...)
-}
+func newTwinPool(t *testing.T, up ...string) twinLab { return newTwinPoolWith(t, nil, up...) }
 
-// newTwinPoolWith gives each machine the files in a folder.
-func newTwinPoolWith(t *testing.T, files string, up ...string) twinLab {
-	l := newTwinLab(t, append([]string{"--witness", "--daemon", files}, up...)...)
+// newTwinPoolWith gives members a holdfast.toml before they join.
+func newTwinPoolWith(t *testing.T, settings map[string]string, up ...string) twinLab {
+	needLab(t)
+	l := newTwinLab(t, append([]string{"--witness", "--daemon", hostFiles(t)}, up...)...)
+	for member, text := range settings { // the folder is mounted just before the daemon starts
+		l.ok("exec", member, "until grep -q waiting /var/log/daemon.log; do sleep 0.2; done\ncat >/etc/holdfast/holdfast.toml <<'END'\n"+text+"END")
+	}
 	joins := joinLine.FindAllString(l.ok("exec", "a", "holdfast init lab --management 10.77.0.1 --a1 10.77.1.1 --a2 10.77.2.1"), -1)
 	require.Len(t, joins, 2)
 	l.ok("exec", "b", joins[0]+" --management 10.77.0.2 --a1 10.77.1.2 --a2 10.77.2.2")
@@ -51,7 +52,7 @@ func newTwinPoolWith(t *testing.T, files string, up ...string) twinLab {
 				t.Logf("%s:\n%s", name, text)
 			}
 			for _, host := range []string{"a", "b"} {
-				_, _ = l.run("exec", host, "holdfast status; holdfast events; tail -n 60 /var/log/daemon.log; xl list; xl dmesg | tail -n 30")
+				_, _ = l.run("exec", host, "holdfast status; holdfast events; tail -n 60 /var/log/daemon.log; tail /var/log/xen/*.log; xl list; xl dmesg | tail -n 30")
 			}
 		}
 	})
