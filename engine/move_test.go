@@ -97,3 +97,15 @@ func TestFailedLiveMovesAreRepeated(t *testing.T) {
 	require.Equal(t, 1, traced(r, "notify promoted"))
 	require.Equal(t, model.LevelHA, r.members[2].node.Pool().VM(1).Level)
 }
+
+// TestLiveOrderNeverBecomesShutdown: the guest loses its ability to move live while its memory is copied.
+func TestLiveOrderNeverBecomesShutdown(t *testing.T) {
+	r := movablePool(t, model.NoNode, model.Nodes(2))
+	migrate(r, 1, model.MoveDefault)
+	require.Equal(t, model.MoveLive, r.members[1].node.Moving(1))
+	r.step(1, &model.Event{Kind: model.EventMovable, VM: 1})
+	r.run(10 * time.Second)
+	require.Zero(t, traced(r, "vm=1 shutdown"))
+	require.Equal(t, 1, traced(r, "notify refused"))
+	require.True(t, r.members[1].node.Runs(1))
+}

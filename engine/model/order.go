@@ -72,7 +72,7 @@ const (
 type Move uint8
 
 const (
-	// MoveDefault is MoveLive for a guest that can move so, and else MoveShutdown. See EventMovable.
+	// MoveDefault is MoveLive for a guest that can move so when the order is given, and else MoveShutdown. See EventMovable.
 	MoveDefault Move = iota
 	// MoveLive copies the guest's memory while it runs, and continues it on the other home.
 	MoveLive

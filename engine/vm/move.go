@@ -92,6 +92,16 @@ func (v *VM) refuseMove(how model.Move) Obstacle {
 	return Obstacle{}
 }
 
+// wayFor returns the way to which an order is held. One that can be live when it is given never becomes a shutdown.
+func (v *VM) wayFor(asked model.Move) model.Move {
+	if asked == model.MoveDefault && v.canMoveLive() {
+		return model.MoveLive
+	}
+	return asked
+}
+
+func (v *VM) canMoveLive() bool { return v.movable() && v.refuseLive() == (Obstacle{}) }
+
 // refuseLive returns why a guest below level ft cannot move live at present.
 func (v *VM) refuseLive() Obstacle {
 	switch tooOld := v.node.TooOld(model.Protocol9); {
@@ -114,7 +124,7 @@ func (v *VM) giveAway() {
 	switch how := v.wish.way(); {
 	case v.cfg.Protection() == model.LevelFT || v.switching():
 		v.handOver()
-	case how != model.MoveShutdown && v.refuseLive() == (Obstacle{}):
+	case how != model.MoveShutdown && v.canMoveLive():
 		v.copyMemory()
 	case how == model.MoveLive || !v.wish.is(model.OrderMigrate) && v.movable() && !v.instance.leaving && v.move.waits():
 		v.cancelLive()

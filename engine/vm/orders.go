@@ -28,7 +28,7 @@ func (v *VM) Order(o *model.Order, until model.Time) Obstacle {
 	switch o.Kind {
 	case model.OrderMigrate, model.OrderHandOver:
 		v.wish.make(model.OrderMigrate, until)
-		v.wish.choose(o.Move)
+		v.wish.choose(v.wayFor(o.Move))
 	case model.OrderReplaceHome:
 		v.partner.replace(o.Homes.First(), false)
 	case model.OrderFailOver:
