@@ -42,6 +42,17 @@ func (h host) SecondHome(id model.VMID, among model.NodeSet) (model.NodeID, erro
 	return h.pool.Third(id, among)
 }
 
+var _ vm.MoveCounter = host{}
+
+func (h host) LiveMoves() (count int) {
+	for _, t := range h.vms {
+		if t.Moving() == model.MoveLive {
+			count++
+		}
+	}
+	return count
+}
+
 func (h host) Propose(cmd *pool.Command) {
 	if h.decidable() {
 		h.propose(cmd)

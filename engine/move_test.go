@@ -109,3 +109,22 @@ func TestLiveOrderNeverBecomesShutdown(t *testing.T) {
 	require.Equal(t, 1, traced(r, "notify refused"))
 	require.True(t, r.members[1].node.Runs(1))
 }
+
+// addMovable adds a VM like that of movablePool.
+func addMovable(r *runner, vm model.VMID, hosts model.NodeSet) {
+	r.order(1, model.Order{Kind: model.OrderCreate, VM: vm, Level: model.LevelHA, Node: 1, Homes: model.Nodes(1, 2)})
+	r.run(3 * time.Second)
+	r.step(1, &model.Event{Kind: model.EventMovable, VM: vm, Hosts: hosts})
+}
+
+func TestEvacuationCopiesTwoGuestsAtATime(t *testing.T) {
+	r := movablePool(t, model.NoNode, model.Nodes(2))
+	for vm := model.VMID(2); vm <= 5; vm++ {
+		addMovable(r, vm, model.Nodes(2))
+	}
+	r.order(3, model.Order{Kind: model.OrderMaintain, Node: 1})
+	r.until(model.EffectPrecopy)
+	require.Equal(t, 2, traced(r, "notify migrating"))
+	r.run(10 * time.Second)
+	require.Equal(t, 5, traced(r, "notify promoted"))
+}

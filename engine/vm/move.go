@@ -21,7 +21,7 @@ func (m *move) allow(hosts model.NodeSet) { m.graceful, m.movable = true, hosts 
 // end forgets what belonged to an instance that is gone.
 func (m *move) end() { *m = move{common: m.common, graceful: m.graceful, movable: m.movable} }
 
-// pause notes that no move is wanted, or possible, at present.
+// pause notes that no hindrance is being waited out.
 func (m *move) pause() { m.hinderedAt = 0 }
 
 // waits reports whether a hindrance is too new for an evacuation to shut the guest down for it. A member that has just restarted looks like an old one.
@@ -45,13 +45,13 @@ func (m *move) rests() bool {
 }
 
 func (m *move) beginLive(to model.NodeID) {
-	m.live, m.hinderedAt = true, 0
+	m.live = true
 	m.announce(to, model.MoveLive)
 }
 
 func (m *move) endLive(failed bool) {
 	if m.live = false; failed {
-		m.failures.count(m.now(), m.Timing.ColdStartAfter)
+		m.failures.add(m.now())
 	}
 }
 
@@ -125,6 +125,7 @@ func (v *VM) giveAway() {
 	case v.cfg.Protection() == model.LevelFT || v.switching():
 		v.handOver()
 	case how != model.MoveShutdown && v.canMoveLive():
+		v.move.pause()
 		v.copyMemory()
 	case how == model.MoveLive || !v.wish.is(model.OrderMigrate) && v.movable() && !v.instance.leaving && v.move.waits():
 		v.cancelLive()
@@ -135,9 +136,28 @@ func (v *VM) giveAway() {
 	}
 }
 
-// copyMemory begins a live attempt, unless one is under way. An operator's order does not wait after one that has failed.
+// maxLiveMoves bounds the live migrations that a host begins by itself. More would share the same links and processors, so all
+// guests would be slowed for longer, and none might have left when a host's time to shut down is over.
+const maxLiveMoves = 2
+
+// MoveCounter is a Node that limits its live migrations.
+type MoveCounter interface {
+	// LiveMoves returns how many guests below level ft are migrating live from this host.
+	LiveMoves() int
+}
+
+// queues reports whether other guests have to finish their migrations first.
+func (m *move) queues() bool {
+	if node, counts := m.node.(MoveCounter); !counts || node.LiveMoves() < maxLiveMoves {
+		return false
+	}
+	m.lookAgain(m.now().Add(m.Timing.RepairEvery))
+	return true
+}
+
+// copyMemory begins a live attempt, unless one is under way. An operator's order does not wait.
 func (v *VM) copyMemory() {
-	if !v.move.live && (v.wish.is(model.OrderMigrate) || !v.move.rests() && !v.pairing.rests()) {
+	if !v.move.live && (v.wish.is(model.OrderMigrate) || !v.move.rests() && !v.pairing.rests() && !v.move.queues()) {
 		v.move.beginLive(v.partner.home)
 		v.pairing.upgrade(v.instance.gen)
 	}

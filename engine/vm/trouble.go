@@ -32,5 +32,8 @@ func (t *trouble) count(now model.Time, patience time.Duration) {
 	if t.times > 0 && now.Sub(t.at) >= soonFactor*t.lasts(patience) {
 		t.times = 0
 	}
-	t.times, t.at = min(t.times+1, maxTroubles), now
+	t.add(now)
 }
+
+// add counts a trouble as one in succession, however long ago the last one was.
+func (t *trouble) add(now model.Time) { t.times, t.at = min(t.times+1, maxTroubles), now }
