@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"holdfast/engine/model"
+	"holdfast/engine/pool"
 )
 
 // R13: a guest loses its memory only if its host ends it, or if the pool boots the VM elsewhere. The checks below allow each of these
@@ -73,7 +74,10 @@ func (o *monitor) noticedMove(p *place, n *model.Notice) {
 	case model.NoticeProposed:
 		cfg := p.m.node.Pool().VM(n.VM)
 		holds := p.imageAt != 0 && cfg.Secondary == p.m.id && cfg.Gen == n.Gen && cfg.Level != model.LevelFT
-		if holds && proposed(n.Detail) == StageStartProposed {
+		// The checkpoint may be that of a guest which was stopped since.
+		anew := cfg.Cause == pool.KindStart ||
+			slices.ContainsFunc(o.orders, func(g given) bool { return g.order.VM == n.VM && g.order.Kind == model.OrderStart })
+		if holds && !anew && proposed(n.Detail) == StageStartProposed {
 			o.breaks("R13", p, "asks to boot the guest, of which it holds checkpoint %d", p.imageAt)
 		}
 	}

@@ -11,6 +11,7 @@ type Secondary struct {
 	session uint64
 
 	newest  model.Epoch   // newest sealed and acknowledged checkpoint; 0: none
+	gen     model.Gen     // in which that was sent
 	arrived model.Message // a checkpoint that came whole and is not sealed; Kind 0: none
 	behind  model.Message // the one after it, if epochs overlap; Kind 0: none
 	sealing bool
@@ -37,6 +38,9 @@ func (s *Secondary) Reset(session uint64, out *model.Effects) {
 
 // Newest returns the newest acknowledged checkpoint, or 0.
 func (s *Secondary) Newest() model.Epoch { return s.newest }
+
+// NewestGen returns the generation in which that checkpoint was sent.
+func (s *Secondary) NewestGen() model.Gen { return s.gen }
 
 // Holds is the former name of Newest.
 //
@@ -126,7 +130,7 @@ func (s *Secondary) Sealed(epoch model.Epoch, out *model.Effects) (applied model
 		return 0 // promotion uses what was acknowledged before
 	}
 	s.arrived, s.behind = s.behind, model.Message{}
-	s.newest = epoch
+	s.newest, s.gen = epoch, m.Gen
 	s.final = m.Flags.Has(model.FlagFinal)
 	s.ack(&m, out)
 	e := out.Add(model.EffectApply, s.vm)

@@ -25,6 +25,9 @@ func TestHoldsVM(t *testing.T) {
 		"before the first attach":  {func(v *VM) { v.cfg.BaseEpoch = 3 }, false},
 		"on the way to ft":         {func(v *VM) { v.cfg.DiskOnly, v.cfg.BaseEpoch = true, 0 }, false},
 		"in a live migration":      {func(v *VM) { v.cfg.Level, v.cfg.BaseEpoch = model.LevelHA, 0 }, true},
+		"stopped in a migration":   {afterMigration(pool.KindOn), false},
+		"booted after a migration": {afterMigration(pool.KindStart), false},
+		"in a later generation":    {afterMigration(pool.KindAddRecovery), true},
 		"a copy that is not there": {func(v *VM) { v.disk.replica = nil }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -36,6 +39,16 @@ func TestHoldsVM(t *testing.T) {
 			c.change(v)
 			require.Equal(t, c.want, v.hasMemory())
 		})
+	}
+}
+
+// afterMigration has the target of a live migration learn of another decision.
+func afterMigration(cause pool.Kind) func(*VM) {
+	return func(v *VM) {
+		v.cfg.Level = model.LevelHA
+		next := v.cfg
+		next.Gen, next.Cause = next.Gen+1, cause
+		v.Take(&next)
 	}
 }
 

@@ -33,6 +33,7 @@ type instance struct {
 	gen   model.Gen // configuration that it runs under
 	born  model.Gen // generation of the newest one that this life launched
 
+	bootIn   model.Gen // newest generation that asked for a boot, on either home
 	right    right
 	launched model.Gen  // configuration for which a launch was ordered
 	forced   model.Gen  // generation that an operator's order to start the VM here would make

@@ -21,6 +21,9 @@ func (i *instance) entitle(next *pool.Config) {
 	if next.Off || next.Cause == pool.KindStart || next.Cause == pool.KindPromote || next.Primary != i.cfg.Primary {
 		i.wentOff, i.reboots = false, false // the log has agreed, or the VM runs again
 	}
+	if i.cfg.Off || next.Cause == pool.KindOn || next.Cause == pool.KindStart {
+		i.bootIn = next.Gen
+	}
 	i.saidOff = i.saidOff && next.Off && next.Cause != pool.KindOff
 	switch next.Cause {
 	case pool.KindStart, pool.KindPromote:

@@ -10,6 +10,7 @@ type move struct {
 	movable  model.NodeSet // those hosts
 
 	live       bool       // the guest's memory is being copied, or handed over
+	begunIn    model.Gen  // generation in which that began
 	returns    bool       // the guest is ending for a fail-back
 	failures   trouble    // of live attempts
 	hinderedAt model.Time // since when a guest that could move live is kept from it; 0: it is not
@@ -45,7 +46,7 @@ func (m *move) rests() bool {
 }
 
 func (m *move) beginLive(to model.NodeID) {
-	m.live = true
+	m.live, m.begunIn = true, m.cfg.Gen
 	m.announce(to, model.MoveLive)
 }
 
@@ -175,6 +176,11 @@ func (v *VM) cancelLive() {
 // way back to barriers is a new session.
 func (v *VM) switching() bool {
 	return v.cfg.Level != model.LevelFT && v.pairing.primary != nil && v.pairing.primary.Checkpoints()
+}
+
+// abandonsSwitch reports whether such an attempt is not wanted any more, or the other home would not continue from its checkpoints.
+func (v *VM) abandonsSwitch() bool {
+	return v.switching() && (!v.yields() || v.move.begunIn < v.instance.bootIn)
 }
 
 // handsOver reports whether the guest is to stay suspended with the checkpoint that is due. Below level ft an ordinary one follows

@@ -36,7 +36,7 @@ func (v *VM) run() {
 	switch {
 	case v.beginReturn() || !v.checkLocal() || v.rehome():
 		return
-	case v.pairing.troubled() || v.switching() && !v.yields():
+	case v.pairing.troubled() || v.abandonsSwitch():
 		v.losePartner()
 		return
 	case v.yields():

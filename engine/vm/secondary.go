@@ -47,6 +47,9 @@ func (v *VM) keepCopy() {
 // hasMemory reports whether this home can continue the VM without losing memory. Below level ft it has a checkpoint only at the end
 // of a live migration, and the primary releases output by checkpoints for the rest of that session.
 func (v *VM) hasMemory() bool {
+	if v.cfg.Level != model.LevelFT && v.pairing.secondary.NewestGen() < v.instance.bootIn {
+		return false // its guest was stopped; at level ft the log drops the secondary for that
+	}
 	holds, r := v.pairing.secondary.Newest(), v.disk.replica
 	return !v.cfg.DiskOnly && v.cfg.Secondary == v.Self && v.disk.truth() &&
 		holds >= v.cfg.BaseEpoch && holds != 0 && r != nil && !r.Failed()
