@@ -44,6 +44,9 @@ func (n *Node) govern() {
 	for i := range view.VMs {
 		p := &view.VMs[i]
 		p.Unfit, p.Pinned = g.limits[p.VM].unfit, g.limits[p.VM].pinned
+		if t := n.vm(p.VM); t != nil {
+			p.Live = t.MovesForRules()
+		}
 	}
 	n.sayBreaches(&view)
 	if move := view.Plan(n.able()); move != g.move {

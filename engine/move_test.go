@@ -128,3 +128,25 @@ func TestEvacuationCopiesTwoGuestsAtATime(t *testing.T) {
 	r.run(10 * time.Second)
 	require.Equal(t, 5, traced(r, "notify promoted"))
 }
+
+// TestRuleMovesOnlyLive: of two VMs that are to be apart, the one that can migrate live does. Neither is shut down for the rule.
+func TestRuleMovesOnlyLive(t *testing.T) {
+	r := movablePool(t, model.NoNode, 0)
+	addMovable(r, 2, model.Nodes(2))
+	r.order(1, model.Order{Kind: model.OrderPolicy, Policy: model.Policy{Kind: model.PolicyGroup, Group: 1, Apart: model.ApartPrimaries}})
+	for vm := model.VMID(1); vm <= 2; vm++ {
+		r.order(1, model.Order{Kind: model.OrderPolicy, VM: vm, Policy: model.Policy{Kind: model.PolicyMember, Group: 1, Member: true}})
+	}
+	for end := r.now.Add(time.Minute); r.members[1].node.Moving(2) == 0; r.run(precopyDelay / 2) {
+		require.Less(t, r.now, end)
+	}
+	r.step(1, &model.Event{Kind: model.EventMovable, VM: 2})
+	r.run(time.Minute)
+	require.True(t, r.members[1].node.Runs(2))
+
+	r.step(1, &model.Event{Kind: model.EventMovable, VM: 2, Hosts: model.Nodes(2)})
+	r.run(time.Minute)
+	require.True(t, r.members[1].node.Runs(1))
+	require.True(t, r.members[2].node.Runs(2))
+	require.Zero(t, traced(r, "shutdown"))
+}

@@ -13,8 +13,8 @@ type MoveKind uint8
 const (
 	// MoveSecond: another host becomes the second home in the place of From.
 	MoveSecond MoveKind = iota + 1
-	// MoveSides: the second home To goes on with the VM, and From becomes the second. For ft only,
-	// whose guest does not notice.
+	// MoveSides: the second home To goes on with the VM, and From becomes the second. Only for a guest
+	// that moves live.
 	MoveSides
 )
 
@@ -44,15 +44,33 @@ func (v *View) Plan(able model.NodeSet) Move {
 		}
 		whole = whole && (p.Whole || waits)
 	}
-	for _, b := range v.Broken() {
+	broken := v.Broken()
+	for _, b := range broken {
 		if m := v.mend(b, able); m.Kind != 0 {
 			return m
 		}
 	}
-	if !whole {
-		return Move{} // a host is lost: what it left is not balanced against it
+	if whole { // else a host is lost: what it left is not balanced against it
+		if m := v.balance(able); m.Kind != 0 {
+			return m
+		}
 	}
-	return v.balance(able)
+	return v.separate(broken, able)
+}
+
+// separate returns a live migration that takes a VM away from one that it is kept apart from. Other hosts do not know of such a
+// move, so it comes after all those that they may be making.
+func (v *View) separate(broken []Breach, able model.NodeSet) Move {
+	for _, b := range broken {
+		for i := range v.VMs {
+			if p := &v.VMs[i]; b.Kind == BreachPrimaries && (p.VM == b.VM || p.VM == b.Other) && p.Live && p.moves(able) {
+				if m := v.sides(p, able); m.Kind != 0 {
+					return m
+				}
+			}
+		}
+	}
+	return Move{}
 }
 
 // mend returns a move that ends a breach, or helps to.
@@ -70,7 +88,7 @@ func (v *View) mend(b Breach, able model.NodeSet) Move {
 				m = v.second(p, able)
 			}
 		case BreachPrimaries:
-			if about {
+			if about && p.Level == model.LevelFT {
 				m = v.sides(p, able)
 			}
 		default:
@@ -105,10 +123,10 @@ func (v *View) second(p *Placed, able model.NodeSet) Move {
 	return Move{Kind: MoveSecond, VM: p.VM, From: p.second(), To: to}
 }
 
-// sides returns the exchange of a VM's homes, zero if that would cost a boot or break a rule.
+// sides returns the exchange of a VM's homes, zero if that would break a rule.
 func (v *View) sides(p *Placed, able model.NodeSet) Move {
 	to := p.second()
-	if p.Level != model.LevelFT || !able.Has(to) || !v.Hosts.Has(to) || v.Unlinked.Has(to) || v.Admit(p.VM, p.Level, to, p.Primary) != nil {
+	if !able.Has(to) || !v.Hosts.Has(to) || v.Unlinked.Has(to) || v.Admit(p.VM, p.Level, to, p.Primary) != nil {
 		return Move{}
 	}
 	return Move{Kind: MoveSides, VM: p.VM, From: p.Primary, To: to}

@@ -35,6 +35,8 @@ type Placed struct {
 	Unfit model.NodeSet
 	// Pinned: its second copy moves to satisfy a rule, but not for balance.
 	Pinned bool
+	// Live: it can migrate live to its second home at any level. Only its primary knows that.
+	Live bool
 }
 
 // second returns the home that is not the primary; NoNode while the VM runs on its recovery copy.

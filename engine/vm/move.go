@@ -120,6 +120,14 @@ func (v *VM) refuseLive() Obstacle {
 
 func (v *VM) movable() bool { return v.move.movable.Has(v.partner.home) && !v.cfg.Shared }
 
+// ruleAttempts is after how many failed live migrations a guest is left where it breaks a rule. Each may cost it a resync.
+const ruleAttempts = 3
+
+// MovesForRules reports whether the guest on this host may be migrated live to satisfy a policy, whatever its level.
+func (v *VM) MovesForRules() bool {
+	return v.Runs() && v.canMoveLive() && !v.partner.unbootable() && v.move.failures.times < ruleAttempts
+}
+
 // giveAway does the next step of handing the VM over to the other home.
 func (v *VM) giveAway() {
 	switch how := v.wish.way(); {

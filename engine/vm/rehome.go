@@ -131,7 +131,8 @@ func (v *VM) elsewhere() bool {
 	case avoid.Has(v.partner.home):
 		return false
 	}
-	return avoid.Has(v.Self) || v.portFails() || v.partner.yield && !v.portRetired(v.partner.home)
+	ruled := v.partner.yield && (v.cfg.Level == model.LevelFT || v.MovesForRules()) // no rule is worth a shutdown
+	return avoid.Has(v.Self) || v.portFails() || ruled && !v.portRetired(v.partner.home)
 }
 
 // portFails reports whether an ft VM should leave this host before more of it fails. Its guest network port is out of

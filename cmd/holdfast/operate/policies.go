@@ -76,8 +76,8 @@ func apartCommand(t Terminal) *cobra.Command {
 	apart := &v1.Apart{}
 	cmd := &cobra.Command{
 		Use: "apart VM VM...", Short: "Keep VMs on different hosts",
-		Long: `Keeps VMs from running on the same host. A failover may still bring them together. The pool then moves a VM at level ft
-away as soon as it can, and "holdfast status" shows the broken rule until then.`,
+		Long: `Keeps VMs from running on the same host. A failover may still bring them together. The pool then migrates one live
+as soon as it can, and "holdfast status" shows the broken rule until then.`,
 		Example: "  holdfast apart dns1 dns2\n  holdfast apart dns1 dns2 --remove",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) < 2 {

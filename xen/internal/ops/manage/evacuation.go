@@ -89,7 +89,7 @@ func (m *moveCommands) planLeave(r request) (*plan, error) {
 	return p, nil
 }
 
-const resumeImpact = noImpact + " VMs stay where they are, unless a policy moves one at level ft, which pauses it briefly."
+const resumeImpact = noImpact + " VMs stay where they are, unless a policy migrates one live, which pauses it briefly."
 
 // planResume plans to end a host's maintenance or, if it is leaving, to cancel that.
 func (m *moveCommands) planResume(r request) (*plan, error) {

@@ -217,7 +217,7 @@ func policyImpact(r request, p *plan) string {
 	if p.policies == nil {
 		return p.vm + " keeps running." + settingsImpact(r.GetSet())
 	}
-	text := "No VM reboots. To follow a policy, the pool may pause a VM at level ft briefly to move it, or move a second copy, " +
+	text := "No VM reboots. To follow a policy, the pool may pause a VM briefly to migrate it live, or move a second copy, " +
 		"which leaves one copy for a while."
 	if changed := p.policies.LevelChanges; len(changed) > 0 {
 		text += " Get another level, and may have one copy meanwhile: " + events.List(changed) + "."

@@ -47,7 +47,7 @@ func (c *Controller) describe(view *policy.View, b policy.Breach) string {
 		return fmt.Sprintf("%s lacks %d MiB of memory: VMs use %d and reserve %d of its %d MiB. Free memory there, or move a copy to another host.",
 			host, load.Memory()-capacity, load.Used, load.Reserved, capacity)
 	case policy.BreachPrimaries:
-		return fmt.Sprintf("%s and %s must be kept apart, but both are on %s. The pool moves a VM at level ft if it can; otherwise migrate one.",
+		return fmt.Sprintf("%s and %s must be kept apart, but both are on %s. The pool migrates one live if it can; otherwise migrate one yourself.",
 			vm, other, host)
 	case policy.BreachHomes:
 		return fmt.Sprintf("the copies of %s and %s must be kept apart, but %s has both. The pool moves a second copy if another host can take it.",
