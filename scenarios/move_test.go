@@ -1,8 +1,10 @@
 package scenarios
 
 import (
+	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -27,5 +29,36 @@ func TestDestructiveMoveBreaksR13(t *testing.T) {
 			require.NoError(t, err)
 			require.True(t, slices.ContainsFunc(got.Failures, func(f reports.Failure) bool { return f.Rule == "R13" }), "%v", got.Failures)
 		})
+	}
+}
+
+// TestFailBackWithShutdownIsInterrupted strikes before, during and after the guest's shutdown.
+func TestFailBackWithShutdownIsInterrupted(t *testing.T) {
+	const text = `scenario interrupted
+purpose "A fail-back loses nothing."
+host a
+host b
+host c
+vm db level ha service log on a second b dr c rpo 1s moves shutdown
+clients db count 1 rate 20/s keys 2
+tune rehome-after 377ms
+at 2s power-off a
+at 2s power-off b
+at 3s override c declare-dead a
+at 3.5s fail-over db on c
+at 4s power-on a
+at 4s power-on b
+at 9s fail-back db on c
+at %v %s
+run 14s
+expect converged within 20s
+`
+	for _, fault := range []string{"power-off a for 3s", "kill-daemon c", "override c declare-dead b"} {
+		for _, ms := range []time.Duration{8300, 9001, 9150, 9302, 9310} {
+			s, err := script.Parse("interrupted", fmt.Sprintf(text, ms*time.Millisecond, fault))
+			require.NoError(t, err)
+			got := attempt(s, 1)
+			require.Equal(t, reports.Pass, got.Outcome, "%s at %d ms: %v", fault, ms, got.Failures)
+		}
 	}
 }
