@@ -13,6 +13,7 @@ type move struct {
 	begunIn    model.Gen  // generation in which that began
 	returns    bool       // the guest is ending for a fail-back
 	failures   trouble    // of live attempts
+	turnAt     model.Time // when to ask again whether other guests are ahead of this one
 	hinderedAt model.Time // since when a guest that could move live is kept from it; 0: it is not
 }
 
@@ -157,11 +158,11 @@ type MoveCounter interface {
 
 // queues reports whether other guests have to finish their migrations first.
 func (m *move) queues() bool {
-	if node, counts := m.node.(MoveCounter); !counts || node.LiveMoves() < maxLiveMoves {
-		return false
+	if node, counts := m.node.(MoveCounter); counts && m.now() >= m.turnAt && node.LiveMoves() >= maxLiveMoves {
+		m.turnAt = m.now().Add(m.Timing.RepairEvery)
 	}
-	m.lookAgain(m.now().Add(m.Timing.RepairEvery))
-	return true
+	m.lookAgain(m.turnAt)
+	return m.now() < m.turnAt
 }
 
 // copyMemory begins a live attempt, unless one is under way. An operator's order does not wait.
