@@ -3,6 +3,7 @@ package operate
 import (
 	"math"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -166,5 +167,40 @@ func TestPreviewWithAnEarlierRelease(t *testing.T) {
 		_, errs, code := holdfast(t, p.B.Socket, "migrate", "db", "--live")
 		require.Equal(t, exitUsage, code)
 		require.Contains(t, errs, "need this release")
+	})
+}
+
+// TestPreviewAsksForTheTargetsMemory: nobody has asked this member for the status since the memory was taken.
+func TestPreviewAsksForTheTargetsMemory(t *testing.T) {
+	for command, name := range map[string]string{"migrate": "db", "maintain": "a"} {
+		daemontest.RunVirtual(t, command, func(t *testing.T) {
+			p := daemontest.Start(t)
+			protectOnA(p, "db", "ha", "")
+			time.Sleep(31 * time.Second) // the inventory's maximum age
+			setFree(p.B, 1)
+			require.Contains(t, isRefused(t, p.W, command, name, "--dry-run"), "1 MiB of memory are free")
+			require.Contains(t, isRefused(t, p.W, command, name), "1 MiB of memory are free")
+		})
+	}
+}
+
+// TestHostShutdownRetriesALateFailure: a failure after the first checkpoint costs a resync, during which the VM has one copy.
+func TestHostShutdownRetriesALateFailure(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		p := daemontest.Start(t)
+		balk := sync.OnceFunc(func() { p.A.Host.Fail(guests.Balking, 1) })
+		p.A.Hooks.Effect = func(e *model.Effect) {
+			if e.Kind == model.EffectCapture && e.Flags.Has(model.FlagFinal) {
+				balk()
+			}
+		}
+		restart(p.A)
+		protectOnA(p, "db", "ha", "")
+		var count uint64
+		counted(t, p, &count)
+		succeeds(t, p.A, "maintain", "--until-boot")
+		awaitEvent(t, p.A, "The live migration of db has failed")
+		p.B.Await(stateOfVM("db", v1.VM_ONE_COPY, "b"))
+		counted(t, p, &count)
 	})
 }

@@ -35,7 +35,8 @@ func (m *moveCommands) inspectEvacuation(ctx context.Context, r request, name st
 		return planner, err
 	}
 	if r.DryRun {
-		m.cfg.Status.Gather(ctx, 0) // how the host would move each guest
+		m.cfg.Inventory.Refresh(ctx) // whether the other hosts have room
+		m.cfg.Status.Gather(ctx, 0)  // how the host would move each guest
 	}
 	ctx, cancel := context.WithTimeout(ctx, listGuestsWait)
 	defer cancel()

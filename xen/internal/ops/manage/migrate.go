@@ -21,6 +21,9 @@ type moveCommands struct {
 
 // inspectMigrate has the VM's host report how it would move the guest.
 func (m *moveCommands) inspectMigrate(ctx context.Context, r request) (planner, error) {
+	if r.DryRun {
+		m.cfg.Inventory.Refresh(ctx) // whether the other host has room for it
+	}
 	if r.DryRun || r.GetMigrate().GetMethod() == v1.Migration_LIVE {
 		m.cfg.Status.Gather(ctx, 0)
 	}
