@@ -26,7 +26,9 @@ const (
 // guestState returns a VM's configuration, and its state on this host. It must not be called in the loop.
 func (m *core) guestState(name string) (c pool.Config, s guest.State, err error) {
 	err = m.node.Do(func() {
-		c = m.node.Pool().VM(m.node.FindVM(name))
+		if c = m.node.Pool().VM(m.node.FindVM(name)); c.Gen == 0 {
+			return
+		}
 		if v := m.cfg.Guests.Find(c.VM); v != nil {
 			s = v.State()
 		}
