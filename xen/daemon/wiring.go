@@ -122,10 +122,14 @@ func (p *parts) openEvents(cfg *Config) {
 		refuge = filepath.Join(cfg.Run, fmt.Sprintf("%s-%.16s", events.File, cfg.Members[cfg.Engine.ID].Key))
 	}
 	p.events, p.metrics = events.Open(p.node.SelfName(), cfg.State, refuge, cfg.Log), metrics.New(cfg.Pool)
-	events.Report(events.ReporterConfig{Node: p.node, Log: p.events, Count: p.metrics.Notice, Running: func(id model.VMID) bool {
-		v := p.guests.Find(id)
-		return v != nil && v.State().Running
-	}})
+	events.Report(events.ReporterConfig{
+		Node: p.node, Log: p.events, Count: p.metrics.Notice,
+		PowerDown: func() bool { return p.power.InProgress() },
+		Running: func(id model.VMID) bool {
+			v := p.guests.Find(id)
+			return v != nil && v.State().Running
+		},
+	})
 }
 
 // openGuests chooses the toolstack, the disk attachment and the guest network.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -190,6 +191,13 @@ func TestPowerDownAndUp(t *testing.T) {
 		require.Contains(t, s.must("status"), "REDUNDANT")
 		require.ElementsMatch(t, []string{"db on a", "app on b", "web on a"}, s.booted)
 		require.Less(t, slices.Index(s.booted, "db on a"), slices.Index(s.booted, "app on b"))
+		for _, m := range []*daemontest.Member{s.A, s.W} {
+			events := succeeds(t, m, "events")
+			_, events, found := strings.Cut(events, "web is switched off during the power-down.")
+			require.True(t, found)
+			require.NotContains(t, events, "holdfast start", "that is refused, and not needed")
+			require.NotContains(t, events, "Its VMs fail over")
+		}
 	})
 }
 
@@ -302,5 +310,22 @@ func TestVMsReturnIfHostsCannotPowerOff(t *testing.T) {
 		time.Sleep(10 * time.Minute)
 		require.Contains(t, s.must("events"), "a cannot power off: systemd does not answer.")
 		s.requireBack("db", "app", "web")
+	})
+}
+
+func TestStopKeepsOffWhatAPowerDownHasShutDown(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		s := startSite(t)
+		s.beginSlowly()
+		s.must("stop", "web")
+		s.A.Host.Fail(inmemory.Ending, 0)
+		s.awaitPowerOff(3*time.Minute, s.A, s.B)
+		s.boot(s.A)
+		s.A.Await(func(status *v1.StatusResponse) bool {
+			return status.PowerDown.GetPhase() == v1.PowerDownState_AWAITING_HOSTS
+		})
+		s.must("stop", "db")
+		s.boot(s.B)
+		s.requireBack("app")
 	})
 }

@@ -32,7 +32,7 @@ var notices = []*Kind{
 	notice(model.NoticeLevel, Normal, "{vm} now has level {detail}."),
 	notice(model.NoticeOff, Normal, "{vm} is off. To start it: {start}"),
 	notice(model.NoticeUnwritable, Critical, "{member} cannot write to its system disk, and stays out of the pool until it can: {detail}. Check that disk, or free some space on it."),
-	notice(model.NoticeForgotten, Normal, "{vm} is no longer protected. Its disks were not deleted."),
+	notice(model.NoticeForgotten, Normal, "{vm} was removed from the pool, and is no longer protected."),
 	notice(model.NoticeRehomed, Normal, "The second copy of {vm} is now on {member}."),
 	notice(model.NoticeMigrating, Normal, "{vm} is migrating live to {member}."),
 	notice(model.NoticeMoving, Normal, "{vm} is moving to {member} to satisfy the placement rules: {detail}"),
@@ -101,6 +101,8 @@ var notices = []*Kind{
 var (
 	witnessSuspected     = variant("suspected", Warning, "The witness {member} is unreachable on all links. If a host fails now, its VMs may not fail over until the witness is back.")
 	maintainedSuspected  = variant("suspected", Normal, "{member} is in maintenance, and is off or shutting down.")
+	powerDownSuspected   = variant("suspected", Normal, "{member} is off or unreachable during the power-down. No VM is running.")
+	powerDownOff         = variant("off", Normal, "{vm} is switched off during the power-down.")
 	firstCopy            = variant("recovery-late", Normal, "The first copy of {vm} to its recovery host {member} is in progress. Until it is complete, {vm} cannot be started there.")
 	exposedAfterFailOver = variant("exposed", Warning, "{vm} has no second host at its recovery site, and stops if {member} fails.")
 	migratingByShutdown  = variant("migrating", Normal, "{vm} is shutting down, to boot on {member}.")

@@ -2,8 +2,10 @@ package events
 
 import (
 	"cmp"
+	"slices"
 
 	"holdfast/engine/model"
+	"holdfast/engine/pool"
 	"holdfast/xen/api"
 	"holdfast/xen/internal/core/node"
 )
@@ -14,6 +16,8 @@ type ReporterConfig struct {
 	Log  *Log
 	// Running reports whether this host has an instance of a VM. It is called in the loop.
 	Running func(model.VMID) bool
+	// PowerDown reports whether a power-down is in progress; nil: there never is one. It is called in the loop.
+	PowerDown func() bool
 	// Count is called in the loop with each notice that is reported, for the metrics.
 	Count func(kind model.NoticeKind, vm, member, detail string)
 }
@@ -64,6 +68,10 @@ func (r *reporter) report(notice *model.Notice) {
 		k = witnessSuspected
 	case notice.Kind == model.NoticeSuspected && members.Maintenance.Has(notice.Node):
 		k = maintainedSuspected
+	case notice.Kind == model.NoticeSuspected && r.inPowerDown() && !slices.ContainsFunc(n.VMs(), func(c pool.Config) bool { return !c.Off }):
+		k = powerDownSuspected
+	case notice.Kind == model.NoticeOff && r.inPowerDown():
+		k = powerDownOff
 	case notice.Kind == model.NoticeRecoveryLate && r.makesFirstCopy(notice.VM):
 		k = firstCopy
 	case notice.Kind == model.NoticeExposed && !n.Pool().VM(notice.VM).Former.Empty():
@@ -88,6 +96,8 @@ func (r *reporter) report(notice *model.Notice) {
 	r.cfg.Count(notice.Kind, s.vm, s.member, s.detail)
 	r.cfg.Log.add(k.event("", s.vm, s.member, s.fields()))
 }
+
+func (r *reporter) inPowerDown() bool { return r.cfg.PowerDown != nil && r.cfg.PowerDown() }
 
 // IsFailedMigration reports whether a notice says that a live migration which no order waits for has failed, and will be tried again.
 func IsFailedMigration(n *node.Node, notice *model.Notice) bool {

@@ -188,6 +188,9 @@ func (c *Controller) Cancel(ctx context.Context) error {
 	}
 }
 
+// InProgress reports whether the pool is on its way down or up. It is for the loop.
+func (c *Controller) InProgress() bool { return c.record().Phase != none }
+
 // GoingDown reports whether a VM that was started now would be shut down again. It is for the loop.
 func (c *Controller) GoingDown() bool { return c.record().Phase == down }
 

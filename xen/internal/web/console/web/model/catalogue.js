@@ -11,6 +11,7 @@ export const conditions = {
   "disk-fault": { clearedBy: ["protected", "off", "forgotten"], anySubject: false },
   exposed: { clearedBy: ["protected", "off", "forgotten"], anySubject: false },
   "link-down": { clearedBy: ["link-up", "heard", "left"], anySubject: false },
+  "migration-failed": { clearedBy: ["promoted", "started", "off"], anySubject: false },
   "no-quorum": { clearedBy: ["heard"], anySubject: true },
   "policy-broken": { clearedBy: ["policy-kept"], anySubject: false },
   "power-down": { clearedBy: ["powered-up"], anySubject: true },
