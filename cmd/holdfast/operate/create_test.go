@@ -178,6 +178,7 @@ func TestDelete(t *testing.T) {
 		require.Empty(t, importedFiles(t, g.A))
 		require.Empty(t, copiesOn(t, g.A))
 		require.Empty(t, copiesOn(t, g.B))
+		require.NotContains(t, succeeds(t, g.A, "events"), "not deleted")
 	})
 }
 
@@ -207,4 +208,40 @@ func TestDeleteTakesTheRecoveryCopy(t *testing.T) {
 		succeeds(t, s.A, "delete", "db", "--confirm", "db")
 		require.Empty(t, copiesOn(t, s.C))
 	})
+}
+
+// The folder of a copy has the VM's name, and may have been there before the VM.
+func TestDeleteKeepsOtherFilesInItsFolder(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		p := daemontest.Start(t)
+		for _, m := range []*daemontest.Member{p.A, p.B} {
+			require.NoError(t, os.MkdirAll(m.Copies("db"), 0o700))
+			require.NoError(t, os.WriteFile(m.Copies("db/monday.tar"), []byte("a backup"), 0o600))
+		}
+		succeeds(t, p.A, "create", "db", "--disk", "2M,1M", "--memory", "64M", "--when-ready")
+		succeeds(t, p.A, "stop", "db")
+		out := succeeds(t, p.W, "delete", "db", "--confirm", "db")
+		for _, m := range []*daemontest.Member{p.A, p.B} {
+			require.Contains(t, out, m.Copies("db.released"))
+			require.Equal(t, []string{"monday.tar"}, filesIn(t, m.Copies("db.released"), "*"))
+		}
+	})
+}
+
+func TestDeleteAtEveryLevelDuringABackup(t *testing.T) {
+	t.Parallel()
+	for _, level := range levels {
+		daemontest.RunVirtual(t, level, func(t *testing.T) {
+			g := createdGuest(t, level, "--os", "windows")
+			g.writes(g.A, "B", diskBlocks)
+			succeeds(t, g.W, "reboot", "db")
+			succeeds(t, g.W, "stop", "db")
+			b := startBackup(t, g.A, "-")
+			<-b.begun
+			defer b.finish()
+			require.Equal(t, "db was deleted.\n", succeeds(t, g.W, "delete", "db", "--confirm", "db"))
+			require.Empty(t, importedFiles(t, g.A))
+			require.Empty(t, append(copiesOn(t, g.A), copiesOn(t, g.B)...))
+		})
+	}
 }

@@ -14,7 +14,6 @@ import (
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/pool/cluster"
-	"holdfast/xen/internal/vm/volume"
 )
 
 const (
@@ -25,10 +24,9 @@ const (
 
 // deletion is the argument of methodDelete. It is sent only when an operator has confirmed the loss of this VM in this generation (R11).
 type deletion struct {
-	VM      model.VMID `json:"vm"`
-	Gen     model.Gen  `json:"generation"` // in which it was forgotten
-	Name    string     `json:"name"`
-	Devices []string   `json:"devices,omitempty"` // its own, on the host that is asked
+	forgotten
+	Name  string           `json:"name"`
+	Disks hypervisor.Disks `json:"disks"`
 }
 
 // planDelete plans to forget a VM, and then to have its hosts delete what they have released.
@@ -50,15 +48,13 @@ func (m *forgetCommand) planDelete(r request) (*plan, error) {
 	if err := m.requireProtocol(model.Protocol9, c.Hosts(), "cannot delete a VM"); err != nil {
 		return nil, err
 	}
-	names := map[model.NodeID]string{}
-	for host := range (c.Hosts() & m.heard()).All() {
-		names[host] = m.node.MemberName(host)
-	}
+	names := m.namesOf(c.Hosts() & m.heard())
 	p.action, p.result = "delete "+p.vm+" with its disks", p.vm+" was deleted."
 	p.consequence = fmt.Sprintf("%s and ALL ITS DATA would be deleted on %s. That cannot be undone. Devices that Holdfast did not create are kept.",
 		p.vm, events.List(m.node.MemberNames(c.Hosts()&m.heard())))
 	p.followUp = func(ctx context.Context) error {
-		kept, err := m.deleteOn(ctx, names, deletion{VM: c.VM, Gen: c.Gen, Name: p.vm}, definition.Disks)
+		p.command = "holdfast events" // it cannot be repeated
+		kept, err := m.deleteOn(ctx, names, deletion{forgotten{c.VM, c.Gen}, p.vm, *definition.Disks})
 		if len(kept) > 0 {
 			p.warning += " Not deleted: " + events.List(kept) + "."
 		}
@@ -68,14 +64,10 @@ func (m *forgetCommand) planDelete(r request) (*plan, error) {
 }
 
 // deleteOn has hosts delete their copies of a forgotten VM, and returns what they have kept. It must not be called in the loop.
-func (m *forgetCommand) deleteOn(ctx context.Context, hosts map[model.NodeID]string, d deletion, disks *hypervisor.Disks) (kept []string, err error) {
+func (m *forgetCommand) deleteOn(ctx context.Context, hosts map[model.NodeID]string, d deletion) (kept []string, err error) {
 	for _, host := range slices.Sorted(maps.Keys(hosts)) {
 		var former []string
-		d.Devices = nil
-		for _, one := range disks.All() {
-			if path, has := one.Devices[host]; has {
-				d.Devices = append(d.Devices, path)
-			}
+		for _, one := range d.Disks.All() {
 			if path, has := one.FormerDevices[host]; has { // it may be another guest's by now
 				former = append(former, path)
 			}
@@ -94,21 +86,20 @@ func (m *forgetCommand) deleteOn(ctx context.Context, hosts map[model.NodeID]str
 
 // answerDelete is the other side of deleteOn.
 func (m *forgetCommand) answerDelete(ctx context.Context, _ model.NodeID, d *deletion) (*[]string, error) {
-	var released *volume.Released
-	var protected []hypervisor.Definition
-	for began := time.Now(); ; m.node.Sleep(hostPoll) { // the log may reach this host later than the request
-		if err := m.node.Do(func() { released, protected = m.cfg.Volumes.Released(d.VM, d.Gen), m.protectedHere() }); err != nil {
-			return nil, err
-		}
-		if released != nil {
-			break
-		}
-		if ctx.Err() != nil || time.Since(began) > model.OrderPatience {
-			return nil, errors.New("it has not released them")
-		}
+	released, err := m.findReleased(ctx, &d.forgotten)
+	if err != nil {
+		return nil, err
 	}
+	protected, err := inLoop(m.node, m.protectedHere)
+	if err != nil {
+		return nil, err
+	}
+	self := m.node.Self()
 	for _, other := range protected {
-		if other.Disks != nil && slices.ContainsFunc(d.Devices, func(path string) bool { return usesDevice(other.Disks.All(), m.node.Self(), path) }) {
+		if other.Disks != nil && slices.ContainsFunc(d.Disks.All(), func(one hypervisor.Disk) bool {
+			path, has := one.Devices[self]
+			return has && usesDevice(other.Disks.All(), self, path)
+		}) {
 			return nil, errors.New("the VM " + other.Name + " uses them now")
 		}
 	}
@@ -116,6 +107,6 @@ func (m *forgetCommand) answerDelete(ctx context.Context, _ model.NodeID, d *del
 	if err != nil {
 		return nil, err
 	}
-	kept, err := released.Delete(permit, d.Name, d.Devices)
+	kept, err := released.Delete(ctx, permit, d.Name, &d.Disks)
 	return &kept, err
 }

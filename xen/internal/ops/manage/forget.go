@@ -45,10 +45,14 @@ func (m *forgetCommand) planForget(r request) (*plan, error) {
 	}
 	c := m.node.Pool().VM(p.order.VM)
 	p.action, p.result = "remove "+p.vm+" from the pool", p.vm+" was removed from the pool. Its disks stay where they are."
+	owner := model.NoNode
 	if own, former := m.ownDisks(&c); own != nil && c.Off { // the engine refuses a VM that is not off
-		return p, m.planHandBack(p, &c, own, r.Force || former)
+		owner, err = own.Host, m.planHandBack(p, &c, own, r.Force || former)
 	}
-	return p, nil
+	if definition, _ := m.node.Definition(c.VM); definition.Disks != nil {
+		m.awaitRelease(p, (c.Homes|c.Former)&m.node.Pool().Members().Hosts, owner)
+	}
+	return p, err
 }
 
 // planHandBack adds to a plan what has to be said and recorded about the devices that a guest brought.
@@ -66,7 +70,6 @@ func (m *forgetCommand) planHandBack(p *plan, c *pool.Config, own *staleDisks, f
 		p.result += fmt.Sprintf(" The disk on %s has all acknowledged writes, but may lack the last writes of the shutdown. These are %s.",
 			host, m.releasedCopy(c, c.Primary))
 	}
-	p.result += " The hosts hand the disks back in the background. Before you use them, check holdfast events for warnings."
 	if !stale { // a resync may begin meanwhile, and must not be cut short
 		p.renew = func(order *model.Order) bool {
 			now, before := m.node.Pool().VM(c.VM), order.Expect

@@ -111,6 +111,7 @@ func New(cfg Config) *Manager {
 	cfg.Cluster.OnRegister(m.reverter.afterBoot)
 	cluster.Handle(cfg.Cluster, methodDo, m.runner.answerForwarded)
 	cluster.Handle(cfg.Cluster, methodDisc, answerDisc)
+	cluster.Handle(cfg.Cluster, methodReleased, m.forget.answerReleased)
 	cluster.Handle(cfg.Cluster, methodDelete, m.forget.answerDelete)
 	cluster.HandleStream(cfg.Cluster, streamBackup, m.backups.serveBackup)
 	cluster.Handle(cfg.Cluster, methodJudge, m.runner.answerJudge)

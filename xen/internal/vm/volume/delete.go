@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -8,6 +9,7 @@ import (
 
 	"holdfast/engine/mirror"
 	"holdfast/engine/model"
+	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/base/staging"
 )
 
@@ -33,27 +35,41 @@ func (s *Store) Released(id model.VMID, gen model.Gen) *Released {
 	return nil
 }
 
-// IsImported reports whether a device is a file that create, import or restore has made for a VM. Any goroutine may call it.
-func (s *Store) IsImported(vm, device string) bool {
+// isImported reports whether a device is a file that create, import or restore has made for a VM. Any goroutine may call it.
+func (s *Store) isImported(vm, device string) bool {
 	_, found := staging.In(s.cfg.Folder).Find(filepath.Dir(device), vm)
 	return found
 }
 
-// Delete deletes the copy, and those of the VM's own devices that Holdfast has made. It returns what remains under the VM's name.
-// It must not be called in the loop.
-func (r *Released) Delete(permit mirror.Permit, vm string, devices []string) (kept []string, err error) {
-	if <-r.done; r.err != nil {
-		return nil, r.err
+// Wait returns when the copy is released, or why it could not be. It must not be called in the loop.
+func (r *Released) Wait(ctx context.Context) error {
+	select {
+	case <-r.done:
+		return r.err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// Delete deletes the files that Holdfast has made for the VM's disks on this host. Whatever else is in the copy's folder stays: the
+// folder may be older than the VM. It returns what remains under the VM's name, and must not be called in the loop.
+func (r *Released) Delete(ctx context.Context, permit mirror.Permit, vm string, disks *hypervisor.Disks) (kept []string, err error) {
+	if err := r.Wait(ctx); err != nil {
+		return nil, err
 	}
 	var files []string
-	for _, device := range devices {
-		if r.store.IsImported(vm, device) {
-			files = append(files, device)
-		} else {
-			kept = append(kept, device)
+	g, _ := r.store.geometryOf(0, vm, disks) // it has the disks in any case
+	for _, d := range g.disks {
+		switch {
+		case r.store.isImported(vm, d.Own):
+			files = append(files, d.Own)
+		case d.Own != "":
+			kept = append(kept, d.Own)
+		case r.folder != "":
+			files = append(files, filepath.Join(r.folder, d.file))
 		}
 	}
-	err = deleteReleased(permit, r.folder, files)
+	err = deleteReleased(permit, files)
 	own := r.store.Place(vm).Folder
 	entries, failure := os.ReadDir(filepath.Dir(own))
 	for _, e := range entries {

@@ -52,15 +52,16 @@ func eraseCopy(permit mirror.Permit, p disk.Place, gen model.Gen) error {
 	return disk.Erase(p, gen)
 }
 
-// deleteReleased deletes the folder of a released copy, if there is one, and files in the folders of imports.
-func deleteReleased(permit mirror.Permit, folder string, imported []string) error {
+// deleteReleased deletes disk files of a released copy, and the folders that this leaves empty.
+func deleteReleased(permit mirror.Permit, files []string) (err error) {
 	if err := permit.Check(); err != nil {
 		return err
 	}
-	err := os.RemoveAll(folder)
-	for _, file := range imported {
-		err = errors.Join(err, os.RemoveAll(file))
-		_ = os.Remove(filepath.Dir(file)) // it stays while it has other disks
+	for _, file := range files {
+		if failure := os.Remove(file); !errors.Is(failure, os.ErrNotExist) {
+			err = errors.Join(err, failure)
+		}
+		_ = os.Remove(filepath.Dir(file)) // it stays while it has other files
 	}
 	return err
 }
