@@ -20,7 +20,7 @@ import (
 const thirdParty = "xen/internal/web/console/third_party"
 
 var scriptLibraries = []struct{ name, folder string }{
-	{"noVNC (the console serves its unmodified source below /third_party/novnc/)", "novnc"},
+	{"noVNC without its DES cipher (the console serves the source below /third_party/novnc/)", "novnc"},
 	{"pako", "novnc/vendor/pako"},
 	{"xterm.js", "xterm"},
 }

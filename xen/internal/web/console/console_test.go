@@ -119,3 +119,17 @@ func TestNoMarkupFromStringsAndNothingFromElsewhere(t *testing.T) {
 		}
 	}
 }
+
+// Hospitals run Holdfast, and noVNC comes with a cipher whose notice warns against that.
+func TestNoLibraryExcludesLifeSupport(t *testing.T) {
+	all, err := libraries()
+	if err != nil {
+		t.Fatal(err)
+	}
+	notice := regexp.MustCompile(`(?i)life\W+support|high\W+risk`)
+	for name, f := range all {
+		if found := notice.Find(f.plain); found != nil {
+			t.Errorf("%s has %q", name, found)
+		}
+	}
+}
