@@ -44,6 +44,12 @@ func (b *tab) typeKeys(keys string) {
 	}
 }
 
+func (b *tab) releaseKeyboard() {
+	b.t.Helper()
+	b.do(chromedp.KeyEvent(kb.Escape, chromedp.KeyModifiers(kb.ModifierShift)))
+	b.until(`document.activeElement.id == "main"`)
+}
+
 func TestScreen(t *testing.T) {
 	t.Parallel()
 	p := startPool(t, 0)
@@ -61,6 +67,19 @@ func TestScreen(t *testing.T) {
 	b.press("x")
 	b.seeKeys(1)
 	assert.Equal(t, []string{"novnc"}, evaluate[[]string](b, loadedLibraries))
+
+	evaluate[bool](b, `{
+		const send = WebSocket.prototype.send, keyEvent = 4, shift = 0xe1;
+		window.shiftDown = [];
+		WebSocket.prototype.send = function (message) {
+			if (message[0] == keyEvent && message[7] == shift) shiftDown.push(message[1]);
+			send.call(this, message);
+		};
+		document.activeElement.dispatchEvent(new KeyboardEvent("keydown", {key: "Shift", code: "ShiftLeft", location: 1}));
+		true
+	}`)
+	b.releaseKeyboard()
+	assert.Equal(t, []int{1, 0}, evaluate[[]int](b, `shiftDown`), "Shift must not stay pressed in the guest")
 	b.checkPage("screen", live)
 
 	require.NoError(t, p.Member("a").Do(t.Context(), &v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: &v1.Migrate{Vm: "db"}}}))
@@ -95,8 +114,7 @@ func TestSerialConsole(t *testing.T) {
 	for text, colour := range map[string]string{"mail": "rgb(138, 226, 52)", "rust": "rgb(200, 100, 50)"} {
 		b.until(`[...document.querySelectorAll(".xterm-rows span")].some(e => e.textContent == %s && getComputedStyle(e).color == %s)`, text, colour)
 	}
-	b.do(chromedp.KeyEvent(kb.Escape, chromedp.KeyModifiers(kb.ModifierShift)))
-	b.until(`document.activeElement.id == "main"`)
+	b.releaseKeyboard()
 	b.checkPage("serial", live)
 
 	require.NoError(t, p.Member("b").Do(t.Context(), &v1.DoRequest{Order: &v1.DoRequest_Stop{Stop: &v1.AboutVM{Vm: "mail"}}}))

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import test from "node:test";
+import { keepConnected } from "../web/core/guest_console.js";
 import { isStale, isTrusted, startPolling, stopPolling } from "../web/core/live.js";
 
 /** Starts polling with clocks that the test moves. Each call of the returned function answers the poll that is waiting. */
@@ -71,4 +72,27 @@ test("a hidden tab is stale at its first failed poll", async (t) => {
 test("a member without quorum is current, but not trusted", async (t) => {
   await poll(t).answer("1", false);
   assert.ok(!isStale() && !isTrusted());
+});
+
+test("a guest console outlasts a busy page, but not a member that has failed", async (t) => {
+  const { answer, pass } = poll(t);
+  await answer("1");
+  const sockets = [];
+  globalThis.location = { origin: "https://a" };
+  globalThis.WebSocket = class extends EventTarget {
+    number = sockets.push("open") - 1;
+    close = () => (sockets[this.number] = "closed");
+  };
+  let check;
+  t.mock.method(globalThis, "setInterval", (callback) => (check = callback));
+  const soon = () => (check(), sockets);
+  await keepConnected({ isConnected: true }, "/v1/serial?vm=db", async () => ({}));
+  pass(5100);
+  assert.deepEqual(soon(), ["open"]);
+  await answer(undefined);
+  assert.deepEqual(soon(), ["closed"]);
+  t.mock.timers.tick(500); // the next poll
+  await new Promise(setImmediate);
+  await answer("2");
+  assert.deepEqual(soon(), ["closed", "open"]);
 });

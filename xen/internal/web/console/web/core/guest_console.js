@@ -1,7 +1,7 @@
 // Keeps the WebSocket of a guest's screen or serial console open while its page is shown. docs/reference/api.md describes the protocol.
 
 import { messageOf } from "./api.js";
-import { isStale } from "./live.js";
+import { isStale, live } from "./live.js";
 import { redraw } from "./redraw.js";
 
 /**
@@ -71,8 +71,9 @@ export async function keepConnected(element, path, load) {
     display?.dispose?.();
   };
   const check = () => {
+    const unreachable = isStale() && live.problem !== ""; // a page that was only busy is stale too
     if (!element.isConnected) end();
-    else if (isStale() && socket) disconnect();
+    else if (unreachable && socket) disconnect();
     else if (!isStale() && !socket && display && performance.now() >= due) connect();
   };
 

@@ -7,12 +7,19 @@ let viewer;
 
 const keysym = { shift: 0xffe1, enter: 0xff0d };
 
+/** QEMU passes on one key event every 10 ms, and drops those that overflow its queue. A character takes up to four. */
+const characterMs = 50;
+
+let typing = Promise.resolve();
+
 /**
  * @param {HTMLElement} element
  * @returns {Promise<import("../core/guest_console.js").Display>}
  */
 export async function loadScreen(element) {
   const { default: RFB } = await import("/third_party/novnc/core/rfb.js");
+  // noVNC releases keys only when the whole window loses the focus, so Shift+Esc would leave Shift pressed in the guest.
+  element.addEventListener("focusout", () => dispatchEvent(new Event("blur")));
   return {
     attach(socket) {
       element.replaceChildren(); // the previous viewer may still wait for a member that has failed
@@ -24,16 +31,24 @@ export async function loadScreen(element) {
 
 export const pressCtrlAltDel = () => viewer?.sendCtrlAltDel();
 
+/** @param {string} text of printable ASCII characters */
+export function typeLine(text) {
+  const connection = viewer; // after a reconnection the guest may show something else, so it must not get the rest
+  if (connection) typing = typing.then(() => sendLine(connection, text));
+}
+
 /**
  * Types a line as on a US keyboard. QEMU translates a character into its key, but does not press Shift for it.
- * @param {string} text of printable ASCII characters
+ * @param {NonNullable<typeof viewer>} connection ignores keys once it has ended
+ * @param {string} text
  */
-export function typeLine(text) {
+export async function sendLine(connection, text) {
   for (const character of text) {
     const shifted = /[A-Z~!@#$%^&*()_+{}|:"<>?]/.test(character);
-    if (shifted) viewer?.sendKey(keysym.shift, "ShiftLeft", true);
-    viewer?.sendKey(character.charCodeAt(0), null);
-    if (shifted) viewer?.sendKey(keysym.shift, "ShiftLeft", false);
+    if (shifted) connection.sendKey(keysym.shift, "ShiftLeft", true);
+    connection.sendKey(character.charCodeAt(0), null);
+    if (shifted) connection.sendKey(keysym.shift, "ShiftLeft", false);
+    await new Promise((resolve) => setTimeout(resolve, characterMs));
   }
-  viewer?.sendKey(keysym.enter, "Enter");
+  connection.sendKey(keysym.enter, "Enter");
 }
