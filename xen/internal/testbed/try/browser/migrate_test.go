@@ -12,6 +12,8 @@ func TestLiveMigrationBelowFT(t *testing.T) {
 	b.click(`[data-action=migrate]`)
 	b.seeText(dialog("ready"), "files migrates live")
 	b.checkPage("migrate-preview", live)
+	b.addToAnswers("migration", map[string]any{"copiedPercent": 37}) // a simulated guest is copied at once
 	b.click(dialog("ready") + ` [data-action=confirm]`)
+	b.see(`dialog[open] progress[aria-label="Migration of files"][value="37"]`)
 	b.seeText(dialog("done"), "files now runs on")
 }

@@ -85,6 +85,20 @@ func TestEveryPage(t *testing.T) {
 	b.checkPage("logged-out", loggedOut)
 }
 
+// addToAnswers adds fields to each object with a key, in all that the page is told from now on.
+func (b *tab) addToAnswers(key string, fields map[string]any) {
+	b.t.Helper()
+	evaluate[bool](b, `{
+		const plain = fetch, wanted = %s, fields = %s;
+		window.fetch = async (...request) => {
+			const response = await plain(...request);
+			const body = JSON.parse(await response.text(), (key, value) => key == wanted && value ? {...value, ...fields} : value);
+			return new Response(JSON.stringify(body), {status: response.status});
+		};
+		true
+	}`, key, fields)
+}
+
 // A simulated guest has no measured speed, so the page gets one added to its answers.
 func TestSpeedAndAdvice(t *testing.T) {
 	t.Parallel()
@@ -95,15 +109,7 @@ func TestSpeedAndAdvice(t *testing.T) {
 
 	const advice = "db has recently run at less than half its speed, and would be faster at level ha, where a host failure reboots it: " +
 		"holdfast protect db ha"
-	evaluate[bool](b, `{
-		const plain = fetch, cost = {speedShare: 0.314, advice: %s};
-		window.fetch = async (...request) => {
-			const response = await plain(...request);
-			const body = JSON.parse(await response.text(), (key, value) => key == "cost" && value ? {...value, ...cost} : value);
-			return new Response(JSON.stringify(body), {status: response.status});
-		};
-		true
-	}`, advice)
+	b.addToAnswers("cost", map[string]any{"speedShare": 0.314, "advice": advice})
 	b.seeText("#speed", "about 31 %")
 	b.seeText(".notice code", "holdfast protect db ha")
 	b.checkPage("slow-vm", live)

@@ -267,6 +267,7 @@ function followedVM(name) {
       h("span", null, h("strong", null, vm.name), ` on ${vm.runsOn}`),
       badge(vmState(vm)),
       vm.copiedPercent !== undefined && progress(`Resync of ${vm.name}`, vm.copiedPercent, vm.readyInSeconds),
+      vm.migration?.copiedPercent !== undefined && progress(`Migration of ${vm.name}`, vm.migration.copiedPercent),
     )
   );
 }
