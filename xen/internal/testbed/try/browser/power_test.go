@@ -49,6 +49,7 @@ func TestPowerDown(t *testing.T) {
 
 	require.NoError(t, p.SetPower("a", true))
 	b.seeText(".summary", "The VMs wait up to 5 minutes for b.")
+	b.seeText("main", "start the VMs now: End power-down")
 	b.checkPage("power-returning", live)
 	b.click(`[data-action=cancel-power-down]`)
 	b.seeText(dialog("ready"), "These hosts are unreachable")

@@ -22,7 +22,7 @@ export function formFields(fields) {
       const id = `field-${index}`;
       return h(
         "div.field",
-        { class: field.type },
+        { class: field.type === "checkbox" && "checkbox" },
         h("label", { for: id }, field.label),
         control(field, { id, name: field.name, "aria-describedby": field.hint && `${id}-hint`, ...field.attributes }),
         field.hint && h("p.hint", { id: `${id}-hint` }, field.hint),

@@ -148,7 +148,7 @@ function withRemedy({ vms }, text) {
     (typed === "holdfast power-down --cancel" && actionButton(cancelPowerDown(), "End power-down")) ||
     (vm && actionButton(failBack(vm), "Fail back")) ||
     (typed.startsWith("holdfast settings mail.") && h("a", { href: href("settings") }, "open Settings"));
-  return remedy ? [prose(`${text.slice(0, at).replace(/ run$/, "")}: `), remedy] : prose(text);
+  return remedy ? [prose(`${text.slice(0, at).replace(/,? run$/, "")}: `), remedy] : prose(text);
 }
 
 /** @param {API.StatusResponse} status */
