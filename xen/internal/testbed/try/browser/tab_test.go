@@ -49,7 +49,7 @@ func startChromium(t testing.TB) context.Context {
 	path := tools.Program(t, "chromium", "chromium-browser", "google-chrome")
 	chromium.once.Do(func() {
 		allocator, stop := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:],
-			chromedp.ExecPath(path), chromedp.DisableGPU,
+			chromedp.ExecPath(path), chromedp.DisableGPU, chromedp.WSURLReadTimeout(limit),
 			chromedp.Flag("disable-background-networking", true),
 			chromedp.Flag("disable-component-update", true),
 			chromedp.Flag("no-proxy-server", true),
