@@ -11,7 +11,7 @@ import (
 )
 
 // A browser is easier to attack and to misclick than a shell. So whatever its role, it cannot lose data, supply something that a host
-// opens or runs as root, or get a credential that could.
+// opens or runs as root, or get a credential that could. The one exception is that an administrator can delete a VM that is off.
 
 var notForBrowsers = []string{
 	rpc.PoolInviteProcedure, rpc.PoolHaltProcedure, rpc.PoolGoOnProcedure, rpc.AccessInviteUserProcedure, downloadPath, uploadPath,
@@ -27,7 +27,7 @@ func browserMayGive(r *v1.DoRequest) bool {
 		return order.Protect.GetConfig() == ""
 	case *v1.DoRequest_CreateVm, *v1.DoRequest_ChangeDisc, *v1.DoRequest_Reboot: // a host opens their path only if it is an ISO image
 		return true
-	case *v1.DoRequest_PowerDown:
+	case *v1.DoRequest_PowerDown, *v1.DoRequest_DeleteVm: // both need a name as confirmation
 		return true
 	case *v1.DoRequest_AddRecovery:
 		return order.AddRecovery.GetBridges() == nil

@@ -83,7 +83,7 @@ var orders = []struct{ field, body, want string }{
 	{"change_disc", `{"vm": "db"}`, operators},
 	{"change_disc", `{"vm": "db", "iso": "/srv/debian.iso"}`, adminOrder},
 	{"reboot", `{"vm": "db"}`, operators},
-	{"delete_vm", `{"vm": "off"}`, dangerous},
+	{"delete_vm", `{"vm": "off"}`, adminOrder},
 	{"start", `{"vm": "off"}`, operators},
 	{"stop", `{"vm": "db"}`, operators},
 	{"forget", `{"vm": "off"}`, dangerous},

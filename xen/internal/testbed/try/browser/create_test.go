@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -14,7 +15,7 @@ import (
 	"holdfast/xen/hypervisor/memory"
 )
 
-func TestCreateChangeDiscAndReboot(t *testing.T) {
+func TestVMFromCreateToDelete(t *testing.T) {
 	t.Parallel()
 	p, folder := startPool(t, 0), t.TempDir()
 	b := logIn(t, p)
@@ -35,6 +36,9 @@ func TestCreateChangeDiscAndReboot(t *testing.T) {
 		b.click(dialog("ready") + ` [data-action=confirm]`)
 		b.seeText(dialog("done"), result)
 		b.click(`[data-action=close]`)
+		// The next action is refused unless the page has the revision that this one has made.
+		evaluate[bool](b, `import("/core/live.js").then(live => !!(window.poolTime = live.poolTime))`)
+		b.until(`poolTime() > %s`, time.Now().UnixMilli())
 	}
 
 	b.visit("#/guests")
@@ -44,6 +48,8 @@ func TestCreateChangeDiscAndReboot(t *testing.T) {
 	check(map[string]string{"iso": disc("windows_server_2022_evaluation_x64_en-us_dvd_620d7eac.iso")})
 	b.seeText(dialog("ready"), "create erp on a at level ha, with its second copy on b")
 	b.checkPage("create", live)
+	assert.Equal(t, 1, evaluate[int](b, `new Set([...document.querySelectorAll("dialog input")].map(e => getComputedStyle(e).color)).size`),
+		"a number must not look like a placeholder")
 	assert.Empty(t, levelOf(t, p.Member("a"), "erp"), "nothing happens before the confirmation")
 	confirm("erp has level ha")
 
@@ -65,4 +71,18 @@ func TestCreateChangeDiscAndReboot(t *testing.T) {
 	b.seeText(dialog("ready"), "shuts down and boots again")
 	b.checkPage("reboot", live)
 	confirm("erp has rebooted")
+
+	assert.Zero(t, b.count(`[data-action=delete]`), "it runs")
+	b.click(`[data-action=stop]`)
+	confirm("erp is off")
+	b.click(`[data-action=delete]`)
+	b.seeText(dialog("ready"), "ALL ITS DATA")
+	b.click(`input[name=confirm]`)
+	b.press("er")
+	b.checkPage("delete", live)
+	b.see(live + ` [data-action=confirm]:disabled`)
+	assert.Equal(t, "ha", levelOf(t, p.Member("a"), "erp"))
+	b.press("p")
+	confirm("erp was deleted")
+	b.seeText("main", "No such VM")
 }

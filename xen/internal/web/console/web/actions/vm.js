@@ -56,6 +56,15 @@ export const stop = (vm) =>
   }));
 
 /** @param {API.VM} vm */
+export function deleteVM(vm) {
+  const confirm = vm.name;
+  return about(vm, { id: "delete", title: `Delete ${vm.name}`, verb: "Delete", role: "admin", disruptive: true, confirm }, () => ({
+    deleteVm: { vm: vm.name },
+    confirm,
+  }));
+}
+
+/** @param {API.VM} vm */
 export function reboot(vm) {
   /** @type {import("./fields.js").Field} */
   const field = {

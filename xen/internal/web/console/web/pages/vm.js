@@ -26,7 +26,7 @@ const quiet = { class: "quiet" };
 export function vmPage({ status }, name) {
   const vm = status.vms.find((candidate) => candidate.name === name);
   if (!vm)
-    return notFound("No such VM", `The pool has no VM with the name ${name}. It may not be protected yet, or was forgotten.`);
+    return notFound("No such VM", `The pool has no VM with the name ${name}. It may not be protected yet, or was removed.`);
   const state = vmState(vm);
   const off = vm.state === "OFF";
   const spareHosts = status.members
@@ -47,6 +47,7 @@ export function vmPage({ status }, name) {
         !off && actionButton(actions.reboot(vm), "Reboot"),
         off ? actionButton(actions.start(vm), "Start", { class: "primary" }) : actionButton(actions.stop(vm), "Stop"),
         actionButton(mute(status, name), "Mute", { icon: "mute" }),
+        off && actionButton(actions.deleteVM(vm), "Delete"),
       ),
       vm.note && !vm.note.startsWith("switched off") && notice(state.tone === "ok" ? "warn" : state.tone, prose(vm.note)),
       vm.configPending && notice("idle", "Its configuration has changes that take effect when it is next started."),
@@ -203,6 +204,5 @@ function commands({ name, recovery: copy, otherCopy, changedOn, divergedOn }) {
     copy && ["Remove its recovery copy:", "recovery", "remove", name],
     otherCopy !== "" && ["Start it from its second copy, even if that is outdated:", "force-start", name, "--on", otherCopy],
     ["Take it out of the pool, and keep its disks:", "forget", name],
-    ["Delete it with its disks:", "delete", name],
   );
 }

@@ -1,4 +1,4 @@
-// What can lose data, or end protection, is not done from a browser. The console shows the command instead.
+// Apart from deleting a VM, what can lose data or end protection is not done from a browser. The console shows the command instead.
 
 import { h } from "../core/dom.js";
 import { command } from "../model/format.js";
