@@ -125,6 +125,7 @@ func TestSerialFollowsTheVM(t *testing.T) {
 		succeeds(t, p.A, "start", "db")
 		far.echoes("[ab]", "after a boot")
 		p.W.Await(func(s *v1.StatusResponse) bool { return s.Redundant })
+		succeeds(t, p.A, "stop", "db")
 		succeeds(t, p.A, "forget", "db", "--confirm", "db")
 		require.Equal(t, exitUsage, far.exitCode())
 	})
