@@ -136,7 +136,8 @@ func TestManualsRecipe(t *testing.T) {
 	}
 	page, err := os.ReadFile("../../../docs/backup.md")
 	require.NoError(t, err)
-	_, recipe, found := strings.Cut(string(page), "```bash\n")
+	_, section, _ := strings.Cut(string(page), "### Unpack a backup without Holdfast\n")
+	_, recipe, found := strings.Cut(section, "```bash\n")
 	require.True(t, found)
 	recipe, _, _ = strings.Cut(recipe, "```")
 
