@@ -118,8 +118,10 @@ func (l *Links) Reach(networks []Network) (works bool, err error) {
 		config, unread := l.switches.get()
 		if network, found := config.Network(n.Bridge); found {
 			works = works && t.switchWorks(&config, network)
+		} else if unread != nil && t.byName[network.Bridge] != nil { // a bridge of the switch has a device of its name
+			err = errors.Join(err, fmt.Errorf("bridge %s: %w", n.Bridge, unread))
 		} else {
-			err = errors.Join(err, fmt.Errorf("there is no bridge %s", n.Bridge), unread)
+			err = errors.Join(err, fmt.Errorf("there is no bridge %s", n.Bridge))
 		}
 	}
 	return works, err
