@@ -120,7 +120,8 @@ func inState(s *v1.StatusResponse, member string, state v1.Member_State) bool {
 // reached ft, and one whose migration has failed after the short resync that this may cost.
 func canMove(s *v1.StatusResponse, v *v1.VM) bool {
 	ready := v.State == v1.VM_REDUNDANT || v.State == v1.VM_UPGRADING || v.Migration.GetFailed()
-	return v.Migration.GetActive() || ready && inState(s, v.OtherCopy, v1.Member_WELL)
+	unavailable := slices.ContainsFunc(s.Members, func(m *v1.Member) bool { return m.Name == v.OtherCopy && m.State != v1.Member_WELL })
+	return v.Migration.GetActive() || ready && !unavailable
 }
 
 // stillEnding names a guest that is shutting down on a host, or returns "".
