@@ -204,6 +204,7 @@ script-lint: ## check the types of the console's script
 
 plain:
 	$(GO) test $(LIGHT) -timeout $(TEST_TIME) $(PLAIN)
+	$(GO) test $(LIGHT) -run TestResticRecipe ./cmd/holdfast/operate
 	@$(MAKE) --no-print-directory planted
 
 race: ## run the tests of packages with goroutines under the race detector (needs a C compiler)
