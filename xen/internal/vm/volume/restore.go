@@ -50,7 +50,7 @@ type RestoreStatus struct {
 
 // PendingChoice returns the document of a keep-copy or a restore that is decided, and after which the VM has not been started yet.
 func PendingChoice(n *node.Node, c *pool.Config) (kept KeptCopy, pending bool) {
-	waits := c.Off && c.Cause != pool.KindOff || c.Cause == pool.KindOn // its copies have changed, or it is being moved
+	waits := c.Off && c.Cause != pool.KindOff || c.Cause == pool.KindOn                    // its copies have changed, or it is being moved
 	if c.VM == 0 || !n.Read(KeptCopyKey(c.VM), &kept) || !c.Off && !waits && !kept.Start { // without a VM, the key is one of the pool
 		return kept, false
 	}
