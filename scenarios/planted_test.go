@@ -59,7 +59,7 @@ var catch = map[planted.Bug]struct {
 	planted.PromoteOlder:        {"ft/power-loss-captured", []string{"R3"}},
 	planted.PromoteOnce:         {"ft/half-create", []string{"R3"}},
 	planted.WriteTimesOut:       {"disk/ha-remote-hang", []string{"R4"}},
-	planted.LevelKeepsSecondary: {"found/level-changed-under-writes", []string{"R4"}},
+	planted.LevelKeepsSecondary: {"level/upgrade-called-off", []string{"R4"}},
 	planted.FaultsUncounted:     {"health/flapping-host", []string{"R9", "expect"}},
 	planted.RetiredUsed:         {"health/retired-disk-unused", []string{"R9", "expect"}},
 	planted.RehomeUnchecked:     {"pool/new-home-lost-at-once", []string{"R2"}},
