@@ -1,10 +1,12 @@
 package scenarios
 
 import (
+	"slices"
 	"time"
 
 	"holdfast/faults"
 	"holdfast/scenarios/script"
+	"holdfast/sim"
 )
 
 // Budgets of the phases after the faults. What the links need to copy the memory of guests comes on top of the first two.
@@ -14,6 +16,19 @@ const (
 	settleBudget   = 20 * time.Second
 	slice          = 20 * time.Millisecond // of simulated time between looks at the context and at convergence
 )
+
+// convergeLimit returns how long the pool may take to recover after the faults (R9). A planned move gives even a hung guest all of its
+// shutdown time (R13), so recovery may begin that much later.
+func convergeLimit(s *script.Script) time.Duration {
+	limit := convergeBudget + copying(s)
+	for _, vm := range s.VMs {
+		hangs := func(a script.Action) bool { return a.Fault.Kind == faults.HangVM && a.Fault.VM == vm.Name }
+		if vm.Moves != 0 && slices.ContainsFunc(s.Actions, hangs) {
+			return limit + sim.DefaultTiming().Engine.ShutdownAfter
+		}
+	}
+	return limit
+}
 
 // gigabit is what a link carries, in KiB/s, if the script does not say.
 const gigabit = 120_000

@@ -75,7 +75,7 @@ func Deciding(result *reports.Scenario) reports.Failure {
 
 // unconverged says what was missing at the end.
 func (r *run) unconverged() string {
-	text := fmt.Sprintf("%v after the faults stopped:", convergeBudget+copying(r.script))
+	text := fmt.Sprintf("%v after the faults stopped:", convergeLimit(r.script))
 	for i := range r.script.VMs {
 		vm := model.VMID(i + 1)
 		if r.of(vm).Redundant || r.script.VMs[i].Later && !r.exists(vm) {

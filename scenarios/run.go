@@ -96,7 +96,7 @@ func (r *run) drive(ctx context.Context) (*reports.Scenario, error) {
 	}
 	r.pool.HealAll()
 	healed := r.now()
-	if err := r.until(ctx, s.Run+convergeBudget+extra, r.settled); err != nil {
+	if err := r.until(ctx, s.Run+convergeLimit(s), r.settled); err != nil {
 		return nil, err
 	}
 	r.converged = -1
