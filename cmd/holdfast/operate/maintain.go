@@ -121,7 +121,7 @@ func inState(s *v1.StatusResponse, member string, state v1.Member_State) bool {
 func canMove(s *v1.StatusResponse, v *v1.VM) bool {
 	ready := v.State == v1.VM_REDUNDANT || v.State == v1.VM_UPGRADING || v.Migration.GetFailed()
 	unavailable := slices.ContainsFunc(s.Members, func(m *v1.Member) bool { return m.Name == v.OtherCopy && m.State != v1.Member_WELL })
-	return v.Migration.GetActive() || ready && !unavailable
+	return v.Migration.GetActive() || ready && v.OtherCopy != "" && !unavailable
 }
 
 // stillEnding names a guest that is shutting down on a host, or returns "".
