@@ -139,6 +139,10 @@ func (o *opener) erase(r *role, gen model.Gen, proof model.Proof) (gone bool, er
 	if since != 0 {
 		o.detachLeftovers(r.disks, false) // of a recovery test
 	}
-	err = eraseCopy(permit, o.place, gen)
+	if f.record.Foreign && !proof.Confirmed { // its baseline went with the system disk, so it may have changes from dom0
+		err = o.setAside()
+	} else {
+		err = eraseCopy(permit, o.place, gen)
+	}
 	return err == nil, err
 }
