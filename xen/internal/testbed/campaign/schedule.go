@@ -114,8 +114,8 @@ func (w *world) checkBackup(path string) {
 	}
 }
 
-// demandBackups demands another backup of each VM with a schedule in a pool that is redundant, unless the VM is off and the status
-// says why that fails.
+// demandBackups demands another backup of each VM with a schedule in a pool that is redundant, unless the status says why that fails,
+// and the VM is off or has a kept copy that waits for an operator's choice.
 func (w *world) demandBackups(s *v1.StatusResponse) {
 	since := time.Now()
 	for _, v := range s.Vms {
@@ -123,7 +123,7 @@ func (w *world) demandBackups(s *v1.StatusResponse) {
 			continue
 		}
 		for _, now := range w.status(w.named(s.By)).GetVms() {
-			if now.Name == v.Name && (now.State != v1.VM_OFF || now.Backups.GetFailure() == "") {
+			if now.Name == v.Name && (now.State != v1.VM_OFF && len(now.DivergedOn) == 0 || now.Backups.GetFailure() == "") {
 				w.violate(RuleStuck, "%s has had no backup for %v without faults: %v", v.Name, backupTime, now.Backups)
 			}
 		}
