@@ -85,7 +85,7 @@ func (w *world) accountNewVM(c *command, v *vm) func() {
 
 // accountCreate offers empty disks. They become the VM's data only when a guest has read nothing but zeros.
 func (w *world) accountCreate(c *command, v *vm) func() {
-	if _, listed := w.configs[v.name]; listed {
+	if old, listed := w.configs[v.name]; listed && !old.Off { // an interrupted delete or forget may yet remove one that is off
 		return func() {}
 	}
 	o := w.offer(v, writes{}, true)
