@@ -112,6 +112,12 @@ func HasPoint(p disk.Place) bool {
 	return s.Number != 0
 }
 
+// Unapplied reports whether the copy at a place may lack a part of its newest point. The journal must not be open.
+func Unapplied(p disk.Place) bool {
+	s, err := readState(p)
+	return s.From < s.To || err != nil && hasSegments(p.Folder)
+}
+
 // Remove removes the journal at a place, and leaves the copy.
 func Remove(p disk.Place) error {
 	err := os.Remove(filepath.Join(p.Folder, stateFile))

@@ -16,6 +16,7 @@ import (
 // These say why the disks of a copy are not complete without the other files in its folder.
 var (
 	errUnapplied = errors.New("the writes of the last checkpoint may not have reached the disks")
+	errSealed    = errors.New("the last recovery point may not have reached the disks")
 	errRestoring = errors.New("a restore from a backup was not completed")
 )
 
@@ -26,7 +27,7 @@ func (v *Volume) release(gen model.Gen, baseline *disk.Baseline) *Released {
 	v.closeCopy(func(o *opener) {
 		var closeErr error
 		if c := o.takeCopy(); c != nil {
-			closeErr = o.settled((*disk.Copy).Close)(c)
+			closeErr = errors.Join(recovery.Replay(o.place, c), o.settled((*disk.Copy).Close)(c))
 			o.env.Failed("close the copy", closeErr)
 		}
 		o.env.Failed("remove a staged backup", disk.RemoveStages(o.place, ""))
@@ -95,6 +96,9 @@ func (r *Released) release(place disk.Place, vm, self string, complete func(*mar
 // releaseCopy is disk.Release for a copy that may be a recovery copy, whose header does not tell it from that of a later VM with its
 // number. If complete fails, the folder is set aside with all its files (R11). If that fails too, the next VM of the name does it.
 func releaseCopy(place disk.Place, gen model.Gen, complete func(*marks.Head) error) error {
+	if err := place.CheckMounted(); err != nil { // or a copy that is out of reach would count as released
+		return err
+	}
 	record, err := readRecord(place)
 	if err != nil {
 		return err
@@ -107,6 +111,9 @@ func releaseCopy(place disk.Place, gen model.Gen, complete func(*marks.Head) err
 		return err
 	}
 	incomplete := complete(head)
+	if incomplete == nil && recovery.Unapplied(place) {
+		incomplete = errSealed
+	}
 	if incomplete == nil {
 		return errors.Join(recovery.Remove(place), removeRecord(place), disk.Release(place, gen))
 	}

@@ -10,6 +10,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk/device"
+	"holdfast/xen/internal/vm/recovery"
 )
 
 // failingData refuses writes to the first disk.
@@ -96,6 +97,36 @@ func TestReleaseLosesNoSealedWrite(t *testing.T) {
 			require.Len(t, said, 1)
 			require.Equal(t, "release-failed", said[0].Kind)
 			require.Contains(t, said[0].Text, released)
+		})
+	}
+}
+
+// The disks of a recovery copy are a mixture of two points until its sealed point is applied.
+func TestReleaseLosesNoSealedPoint(t *testing.T) {
+	for name, restarted := range map[string]bool{"open": false, "closed": true} {
+		t.Run(name, func(t *testing.T) {
+			v := newHost(t).newVolume(1, "")
+			v.perform(model.Effect{Kind: model.EffectRecoveryOpen, ID: 1, Gen: 1})
+			const raw = 1
+			j, released := v.recovery.journal, v.Place("db").Released()
+			require.NoError(t, j.Store(recovery.Entry{Seq: 1, Count: blockSectors, Payload: append([]byte{raw}, block(1)...)}))
+			require.NoError(t, j.Seal(1, recovery.Point{History: 1, Number: 1}))
+			if restarted {
+				v.stop()
+				v = newHost(t, func(cfg *Config) { cfg.State, cfg.Folder = v.cfg.State, v.cfg.Folder }).newVolume(1, "")
+			}
+			v.do(func() { v.Release(1) })
+
+			err := v.Released(1, 1).Wait(t.Context())
+			if restarted {
+				require.ErrorIs(t, err, errSealed)
+				require.FileExists(t, filepath.Join(released, "recovery-0"))
+				return
+			}
+			require.NoError(t, err)
+			data, err := os.ReadFile(filepath.Join(released, "data"))
+			require.NoError(t, err)
+			require.Equal(t, block(1), data[:len(block(1))])
 		})
 	}
 }

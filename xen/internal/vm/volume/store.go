@@ -117,6 +117,9 @@ func (s *Store) Confirm() {
 func (s *Store) ReleaseOrphan(id model.VMID, gen model.Gen) {
 	self, r := s.cfg.Node.SelfName(), &Released{store: s, gen: gen}
 	s.orphansReleased = addJob(s.orphans, func() {
+		if s.cfg.Folder != "" {
+			r.err = s.placeOf("any").CheckMounted()
+		}
 		folders, _ := os.ReadDir(s.cfg.Folder) // it does not exist before the first copy
 		for _, f := range folders {
 			place := s.placeOf(f.Name())
