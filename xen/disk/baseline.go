@@ -20,6 +20,9 @@ import (
 // ErrObsolete is returned for a baseline whose copy has been opened since, or is gone. It says nothing about the disks.
 var ErrObsolete = errors.New("the baseline is not that of the present copy")
 
+// baselineFile is a duplicate of the baseline in the copy's folder, for the case that the host loses its system disk.
+const baselineFile = "baseline"
+
 // ErrStillOpen is returned if the disks of a copy that is open for a resync may have been written to. The check needs it closed.
 var ErrStillOpen = errors.New("the disks may have been changed from dom0")
 
@@ -46,6 +49,7 @@ type Baseline struct {
 
 	mu      iolock.Mutex // held during a check
 	stored  storedBaseline
+	saved   bool   // both files have stored
 	current bool   // a check in this process has found it to be that of the present copy, and has compared what it had to
 	marks   stamp  // of the copy's log at that check
 	reading *Place // where the copy is open, or nil; see BeginReading
@@ -99,7 +103,8 @@ func TakeBaseline(p Place, want marks.Head, path string, gen model.Gen, watched 
 		}
 		_ = closeAll(disks) // nothing was written
 	}
-	return newBaseline(path, s), writeDurably(path, s)
+	b := newBaseline(path, s)
+	return b, b.save(p)
 }
 
 // ReadBaseline reads the file that TakeBaseline wrote. It returns nil if there is none.
@@ -117,6 +122,26 @@ func ReadBaseline(path string) (*Baseline, error) {
 	}
 	return newBaseline(path, s), nil
 }
+
+// ChangedWhileClosed reports whether a copy was changed from dom0, judged only by the baseline in its own folder. One that has none, or
+// was opened since, counts as unchanged. It may have to read the whole copy, until ctx ends.
+func ChangedWhileClosed(ctx context.Context, p Place) (bool, error) {
+	b, err := ReadBaseline(filepath.Join(p.Folder, baselineFile))
+	if b == nil {
+		return err != nil, nil // one that is damaged rules nothing out
+	}
+	switch err := b.Check(ctx, p); {
+	case errors.Is(err, ErrObsolete):
+		return false, nil
+	case errors.Is(err, fs.ErrNotExist): // a device is gone, so nothing can be said of the files
+		return true, nil
+	default:
+		return b.Changed(), err
+	}
+}
+
+// DropBaseline deletes the baseline in the folder of a copy that is in use again.
+func DropBaseline(p Place) error { return removeFile(filepath.Join(p.Folder, baselineFile)) }
 
 // Changed reports whether a check has found a change. That stays so until the baseline is removed. It does not wait.
 func (b *Baseline) Changed() bool { return b.changed.Load() }
@@ -138,6 +163,7 @@ func (b *Baseline) Poll(ctx context.Context, p Place) (err error) {
 	defer b.mu.Unlock()
 	defer func() { b.failure.Store(new(err)) }()
 	if b.current && (b.stored.Changed || slices.Equal(b.covered(p).stamps(), b.stored.Stamps) && p.marksStamp() == b.marks) {
+		b.store(p, b.stored.Stamps, b.stored.Changed)
 		return nil
 	}
 	return b.check(ctx, p)
@@ -184,7 +210,7 @@ func (b *Baseline) check(ctx context.Context, p Place) error {
 		changed = changed || weigh(p.stamps(), now) == written
 	}
 	b.current, b.marks, b.stored.Records = true, log, state.Promises
-	b.store(now, changed)
+	b.store(p, now, changed)
 	return nil
 }
 
@@ -192,14 +218,23 @@ func (b *Baseline) check(ctx context.Context, p Place) error {
 func (b *Baseline) covered(p Place) Place { return p.oldest(len(b.stored.Stamps)) }
 
 // store records the outcome of a check.
-func (b *Baseline) store(stamps []stamp, changed bool) {
+func (b *Baseline) store(p Place, stamps []stamp, changed bool) {
 	s := &b.stored
-	if !changed && !s.Unverified && s.Read == (b.reading != nil) && slices.Equal(stamps, s.Stamps) {
+	if b.saved && changed == s.Changed && !s.Unverified && s.Read == (b.reading != nil) && slices.Equal(stamps, s.Stamps) {
 		return
 	}
 	s.Stamps, s.Unverified, s.Changed, s.Read = stamps, false, changed, b.reading != nil
 	b.changed.Store(changed)
-	_ = writeDurably(b.path, s) // with a full system disk the old file stays, and the next daemon checks again
+	_ = b.save(p) // on a full disk the old file stays, and the next poll tries again
+}
+
+func (b *Baseline) save(p Place) error {
+	err := writeDurably(b.path, b.stored)
+	if duplicate := filepath.Join(p.Folder, baselineFile); duplicate != b.path {
+		err = errors.Join(err, writeDurably(duplicate, b.stored))
+	}
+	b.saved = err == nil
+	return err
 }
 
 // Allow runs write, with which Holdfast itself changes the disks outside the guest's data, and does not count that as a change.
@@ -210,7 +245,7 @@ func (b *Baseline) Allow(ctx context.Context, p Place, write func() error) error
 	err := write()
 	if unchanged {
 		p.syncDisks()
-		b.store(b.covered(p).stamps(), false)
+		b.store(p, b.covered(p).stamps(), false)
 	}
 	return err
 }
@@ -224,7 +259,7 @@ func (b *Baseline) BeginReading(p Place) {
 	p.Disks = slices.Clone(p.Disks)
 	b.reading, b.current = &p, false
 	p.syncDisks()
-	b.store(p.stamps(), false)
+	b.store(p, p.stamps(), false)
 }
 
 // EndReading takes that the copy is closed again.
@@ -248,7 +283,7 @@ func (b *Baseline) checkStamps() error {
 	return nil
 }
 
-// Remove deletes the baseline's file.
+// Remove deletes the baseline's file, but not the duplicate in the copy's folder.
 func (b *Baseline) Remove() error { return removeFile(b.path) }
 
 // DropJournal deletes the checkpoint journal of a closed copy whose disks were changed. Replayed, it would write old data over the new.

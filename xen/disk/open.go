@@ -285,7 +285,7 @@ func Erase(p Place, gen model.Gen) error {
 }
 
 // besideDisks are the files that go when the disks are left, in this order. As long as the last one is there, an interrupted Release can be done again.
-var besideDisks = []string{grownFile, sumsFile, journalFile, holesFile, marksFile}
+var besideDisks = []string{baselineFile, grownFile, sumsFile, journalFile, holesFile, marksFile}
 
 // Release leaves the guest's disks to whoever wants them, and removes the rest, if the copy was made up to the generation gen. The folder of disks that
 // Holdfast made gets another name, so that no later copy takes its place.

@@ -223,14 +223,23 @@ func (o *opener) newRecord(f *finding, r *role) (*storedRecord, error) {
 	return record, nil
 }
 
-// setAside moves what is in the copy's folder out of the way. It is its owner's from then on.
-func (o *opener) setAside() error {
+// setAsideIfChanged saves a copy that no guard watches from being deleted or overwritten, if it was changed from dom0 (R11).
+func (o *opener) setAsideIfChanged() (moved bool, err error) {
+	if moved, err = disk.ChangedWhileClosed(o.cfg.Node.Context(), o.place); !moved || err != nil {
+		return false, err
+	}
+	err = errors.Join(o.held.Close(), o.setAside(events.ChangeSetAside))
+	return err == nil, err
+}
+
+// setAside moves what is in the copy's folder out of the way, and says why. It is its owner's from then on.
+func (o *opener) setAside(why *events.Kind) error {
 	to := o.place.Released()
 	if err := os.Rename(o.place.Folder, to); err != nil {
 		return err
 	}
 	o.cfg.Node.Post(func() {
-		o.env.Say(events.CopySetAside, to)
+		o.env.Say(why, to)
 	})
 	if err := os.Remove(o.place.Promises); !os.IsNotExist(err) {
 		return err

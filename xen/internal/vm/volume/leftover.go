@@ -7,6 +7,7 @@ import (
 	"holdfast/engine/mirror"
 	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/vm/recovery"
 )
 
@@ -117,7 +118,7 @@ func (o *opener) erase(r *role, gen model.Gen, proof model.Proof) (gone bool, er
 	case err != nil:
 		return false, err
 	case f.other && f.foreign:
-		err = o.setAside()
+		err = o.setAside(events.CopySetAside)
 		return err == nil, err
 	case f.record == nil:
 		return true, nil
@@ -131,6 +132,11 @@ func (o *opener) erase(r *role, gen model.Gen, proof model.Proof) (gone bool, er
 	case since > gen || f.head != nil && f.head.Made >= gen || f.record.Past >= gen:
 		return false, nil // this host does not know the newest configuration yet
 	}
+	if !proof.Confirmed && len(r.onDevices()) < len(r.disks) { // devices are never erased
+		if moved, err := o.setAsideIfChanged(); moved || err != nil {
+			return moved, err
+		}
+	}
 	proof.Host, proof.Copy = r.self, &f.record.CopyRecord
 	permit, err := mirror.Gate(&proof)
 	if err != nil {
@@ -139,8 +145,8 @@ func (o *opener) erase(r *role, gen model.Gen, proof model.Proof) (gone bool, er
 	if since != 0 {
 		o.detachLeftovers(r.disks, false) // of a recovery test
 	}
-	if f.record.Foreign && !proof.Confirmed { // its baseline went with the system disk, so it may have changes from dom0
-		err = o.setAside()
+	if f.record.Foreign && !proof.Confirmed { // no daemon has guarded it since the reinstallation
+		err = o.setAside(events.CopySetAside)
 	} else {
 		err = eraseCopy(permit, o.place, gen)
 	}

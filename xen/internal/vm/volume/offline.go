@@ -104,7 +104,7 @@ func (v *Volume) requestOpen(e *model.Effect) {
 }
 
 func (v *Volume) saySetAside() {
-	v.env.Say(events.ChangeSetAside, v.store.Place(v.env.Name).Folder)
+	v.env.Say(events.ChangeSetAside, v.store.Place(v.env.Name).Folder+".released")
 }
 
 func (g *offlineGuard) active() bool  { return g.baseline != nil || g.job != nil }

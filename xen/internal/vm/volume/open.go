@@ -140,6 +140,7 @@ func (o *opener) open(r *role) (*disk.Copy, *model.CopyRecord, error) {
 		return nil, record, err
 	}
 	o.place.Beside = false // the write-intent log has it now
+	o.env.Failed("remove the baseline of the copy", disk.DropBaseline(o.place))
 	if err := errors.Join(o.held.Replay(c), o.held.Settle(c, false), recovery.Replay(o.place, c)); err != nil {
 		if errors.Is(err, recovery.ErrDamaged) {
 			err = errors.Join(err, o.markMixed())

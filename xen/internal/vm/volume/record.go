@@ -14,6 +14,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/disk"
 	"holdfast/xen/internal/base/iolock"
+	"holdfast/xen/internal/core/events"
 )
 
 // openRecord is the record of the open copy. The opener replaces it, and the recorder updates it.
@@ -56,7 +57,13 @@ func (o *opener) openRecorded(r *role) (*disk.Copy, *model.CopyRecord, error) {
 		if r.inSync() && !isNew { // the wrong file system may be mounted
 			return nil, nil, disk.ErrOther
 		}
-		f, err = finding{}, o.setAside()
+		f, err = finding{}, o.setAside(events.CopySetAside)
+	}
+	if guarded := o.place.Beside || exists(o.baselinePath); err == nil && f.record != nil && !r.inSync() && !guarded {
+		var moved bool
+		if moved, err = o.setAsideIfChanged(); moved {
+			f = finding{}
+		}
 	}
 	record := f.record
 	if err == nil && record == nil {
