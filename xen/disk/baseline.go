@@ -49,10 +49,10 @@ type Baseline struct {
 
 	mu      iolock.Mutex // held during a check
 	stored  storedBaseline
-	saved   bool   // both files have stored
-	current bool   // a check in this process has found it to be that of the present copy, and has compared what it had to
-	marks   stamp  // of the copy's log at that check
-	reading *Place // where the copy is open, or nil; see BeginReading
+	saved   [2]bool // whether path, and the duplicate, have stored
+	current bool    // a check in this process has found it to be that of the present copy, and has compared what it had to
+	marks   stamp   // of the copy's log at that check
+	reading *Place  // where the copy is open, or nil; see BeginReading
 }
 
 // storedBaseline is the file of a baseline, in JSON. See docs/dev/formats.md.
@@ -220,20 +220,22 @@ func (b *Baseline) covered(p Place) Place { return p.oldest(len(b.stored.Stamps)
 // store records the outcome of a check.
 func (b *Baseline) store(p Place, stamps []stamp, changed bool) {
 	s := &b.stored
-	if b.saved && changed == s.Changed && !s.Unverified && s.Read == (b.reading != nil) && slices.Equal(stamps, s.Stamps) {
-		return
+	if changed != s.Changed || s.Unverified || s.Read != (b.reading != nil) || !slices.Equal(stamps, s.Stamps) {
+		s.Stamps, s.Unverified, s.Changed, s.Read = stamps, false, changed, b.reading != nil
+		b.changed.Store(changed)
+		b.saved = [2]bool{}
 	}
-	s.Stamps, s.Unverified, s.Changed, s.Read = stamps, false, changed, b.reading != nil
-	b.changed.Store(changed)
 	_ = b.save(p) // on a full disk the old file stays, and the next poll tries again
 }
 
-func (b *Baseline) save(p Place) error {
-	err := writeDurably(b.path, b.stored)
-	if duplicate := filepath.Join(p.Folder, baselineFile); duplicate != b.path {
-		err = errors.Join(err, writeDurably(duplicate, b.stored))
+// save writes the files that are out of date.
+func (b *Baseline) save(p Place) (err error) {
+	for i, path := range slices.Compact([]string{b.path, filepath.Join(p.Folder, baselineFile)}) {
+		if !b.saved[i] {
+			failure := writeDurably(path, b.stored)
+			b.saved[i], err = failure == nil, errors.Join(err, failure)
+		}
 	}
-	b.saved = err == nil
 	return err
 }
 

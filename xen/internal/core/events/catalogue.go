@@ -169,6 +169,7 @@ var (
 	CopySetAside       = define("copy-set-aside", Warning, "{member} had disks named {vm} that belong to another VM or pool, or to an earlier installation. Nothing was deleted: see {folder}, and any device that they were on.")
 	ChangeSetAside     = define("disk-change-set-aside", Warning, "The disks of {vm} on {member} were modified from dom0. They are no longer its copy, and were not deleted: see {folder} on {member}.")
 	ReleaseFailed      = define("release-failed", Warning, "{member} could not hand back its disks of {vm} cleanly ({reason}). No data was deleted: see {folder} on {member}. These disks may be incomplete, so check them before use, or use the copy on another host.")
+	OrphanNotFound     = variant("release-failed", Warning, "{member} could not look for its disks of a forgotten VM ({reason}). No data was deleted: see {folder} on {member}.")
 	Remounted          = define("revived", Warning, "A disk error made the file system with the disk copies on {member} read-only. Holdfast has checked and remounted it. Check the disk.")
 	DiscNotChanged     = define("disc-not-changed", Warning, "{member} could not give {vm} its disc ({reason}). Fix that, and insert the disc again.")
 	ImportAbandoned    = define("import-abandoned", Normal, "The import of {vm} was not completed. Its files were removed.")

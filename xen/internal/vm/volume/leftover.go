@@ -132,11 +132,6 @@ func (o *opener) erase(r *role, gen model.Gen, proof model.Proof) (gone bool, er
 	case since > gen || f.head != nil && f.head.Made >= gen || f.record.Past >= gen:
 		return false, nil // this host does not know the newest configuration yet
 	}
-	if !proof.Confirmed && len(r.onDevices()) < len(r.disks) { // devices are never erased
-		if moved, err := o.setAsideIfChanged(); moved || err != nil {
-			return moved, err
-		}
-	}
 	proof.Host, proof.Copy = r.self, &f.record.CopyRecord
 	permit, err := mirror.Gate(&proof)
 	if err != nil {
@@ -145,10 +140,16 @@ func (o *opener) erase(r *role, gen model.Gen, proof model.Proof) (gone bool, er
 	if since != 0 {
 		o.detachLeftovers(r.disks, false) // of a recovery test
 	}
-	if f.record.Foreign && !proof.Confirmed { // no daemon has guarded it since the reinstallation
+	switch {
+	case proof.Confirmed:
+	case f.record.Foreign: // no daemon has guarded it since the reinstallation
 		err = o.setAside(events.CopySetAside)
-	} else {
-		err = eraseCopy(permit, o.place, gen)
+		return err == nil, err
+	case len(r.onDevices()) < len(r.disks): // devices are never erased
+		if moved, err := o.setAsideIfChanged(); moved || err != nil {
+			return moved, err
+		}
 	}
+	err = eraseCopy(permit, o.place, gen)
 	return err == nil, err
 }

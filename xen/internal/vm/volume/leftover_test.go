@@ -18,9 +18,15 @@ func TestUnwatchedChangeIsKept(t *testing.T) {
 	erase := func(v testVolume) {
 		v.do(func() { v.Erase(math.MaxUint32, nil) })
 		v.Wait()
+		require.DirExists(v.t, v.Place("db").Folder, "it may be the only copy")
+		v.do(func() { v.erase(math.MaxUint32, model.Proof{}) })
+		v.Wait()
 	}
 	open := func(v testVolume) {
 		require.NotNil(v.t, v.perform(model.Effect{Kind: model.EffectOpen, ID: 1}))
+	}
+	openRecovery := func(v testVolume) {
+		require.NotNil(v.t, v.perform(model.Effect{Kind: model.EffectRecoveryOpen, ID: 1, Gen: 2}))
 	}
 	for name, c := range map[string]struct {
 		then                         func(testVolume)
@@ -31,6 +37,7 @@ func TestUnwatchedChangeIsKept(t *testing.T) {
 		"erase, unchanged":            {then: erase, noBaseline: true},
 		"open without the baseline":   {then: open, edited: true, noBaseline: true},
 		"open after a reinstallation": {then: open, edited: true, newState: true},
+		"open as the recovery copy":   {then: openRecovery, edited: true},
 		"open, unchanged":             {then: open, noBaseline: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -89,6 +96,9 @@ func TestReleaseFailsWithoutTheFileSystem(t *testing.T) {
 				r = v.Released(1, 1)
 			})
 			require.ErrorIs(t, r.Wait(t.Context()), disk.ErrNotMounted)
+			said, _, _, _ := v.cfg.Events.After("")
+			require.Len(t, said, 1)
+			require.Equal(t, "release-failed", said[0].Kind)
 		})
 	}
 }

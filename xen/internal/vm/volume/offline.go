@@ -362,7 +362,7 @@ func (g *offlineGuard) applyChoice() {
 		if o.place.Beside = true; overwritten {
 			err = disk.AbandonRestore(o.place)
 		}
-		return errors.Join(err, o.held.Close(), disk.DropJournal(o.place))
+		return errors.Join(err, o.held.Close(), disk.DropJournal(o.place), disk.DropBaseline(o.place))
 	}, func(err error) {
 		g.v.env.Failed("drop the checkpoint journal of the changed copy", err)
 		g.end()

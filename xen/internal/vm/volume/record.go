@@ -59,7 +59,7 @@ func (o *opener) openRecorded(r *role) (*disk.Copy, *model.CopyRecord, error) {
 		}
 		f, err = finding{}, o.setAside(events.CopySetAside)
 	}
-	if guarded := o.place.Beside || exists(o.baselinePath); err == nil && f.record != nil && !r.inSync() && !guarded {
+	if guarded := exists(o.baselinePath); err == nil && f.record != nil && !r.inSync() && !guarded {
 		var moved bool
 		if moved, err = o.setAsideIfChanged(); moved {
 			f = finding{}

@@ -117,10 +117,10 @@ func (s *Store) Confirm() {
 func (s *Store) ReleaseOrphan(id model.VMID, gen model.Gen) {
 	self, r := s.cfg.Node.SelfName(), &Released{store: s, gen: gen}
 	s.orphansReleased = addJob(s.orphans, func() {
-		if s.cfg.Folder != "" {
-			r.err = s.placeOf("any").CheckMounted()
+		var folders []os.DirEntry
+		if folders, r.err = s.listCopies(); r.err != nil {
+			s.cfg.Events.Say(events.OrphanNotFound, "", self, r.err.Error(), s.cfg.Folder)
 		}
-		folders, _ := os.ReadDir(s.cfg.Folder) // it does not exist before the first copy
 		for _, f := range folders {
 			place := s.placeOf(f.Name())
 			head, err := place.Found()
@@ -133,6 +133,17 @@ func (s *Store) ReleaseOrphan(id model.VMID, gen model.Gen) {
 		}
 	})
 	r.done, s.released[id] = s.orphansReleased, r
+}
+
+// listCopies returns what is in the folder with the copies. It fails if they are out of reach.
+func (s *Store) listCopies() ([]os.DirEntry, error) {
+	if s.cfg.Folder == "" {
+		return nil, nil
+	}
+	if err := s.placeOf("any").CheckMounted(); err != nil {
+		return nil, err
+	}
+	return os.ReadDir(s.cfg.Folder) // CheckMounted has made it
 }
 
 // Close waits for the disks that are still being released. The loop must have ended.
