@@ -100,6 +100,7 @@ func New(cfg Config) *Manager {
 	m.state.Store(&State{})
 	m.ledger.open(cfg.State, cfg.Node.Log())
 	m.node.OnNotice(m.notice)
+	m.node.AfterEffects(m.followQuorum)
 	cluster.Handle(cfg.Cluster, revokeMethod, m.serveRevoke)
 	return m
 }
@@ -116,7 +117,15 @@ func (m *Manager) notice(n *model.Notice) {
 	}
 }
 
-// Changed gets a value when the settings, the users or the authority have changed. Its one receiver then calls Refresh.
+// followQuorum changes the callers' roles in the very step that the status does, so that an action which it offers is not refused.
+func (m *Manager) followQuorum() {
+	if old := m.State(); old.Quorum != m.node.Decides() {
+		m.state.Store(m.snapshot(old))
+		m.Wake()
+	}
+}
+
+// Changed gets a value when the settings, the users, the authority or the quorum have changed. Its one receiver then calls Refresh.
 func (m *Manager) Changed() <-chan struct{} { return m.changed }
 
 // Wake sends to Changed. It never blocks.

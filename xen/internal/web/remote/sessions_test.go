@@ -174,9 +174,9 @@ func TestWithoutQuorum(t *testing.T) {
 		assert.ErrorContains(t, err, "w has no quorum")
 
 		p.A.PowerOn()
-		p.W.Await(func(s *v1.StatusResponse) bool { return s.Majority })
+		require.Eventually(t, func() bool { return p.W.Status().GetMajority() }, time.Minute, 10*time.Millisecond)
+		assert.Equal(t, "admin", browser.whoAmI().Role, "as soon as the status shows quorum")
 		time.Sleep(5 * time.Second)
-		assert.Equal(t, "admin", browser.whoAmI().Role)
 		assert.Equal(t, "viewer", visitor.whoAmI().Role, "who is not in the log stays a viewer")
 		assert.Equal(t, []string{"b"}, p.remove("night-shift"))
 		assert.Equal(t, unauthorized, visitor.status())
