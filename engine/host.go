@@ -1,6 +1,8 @@
 package engine
 
 import (
+	"slices"
+
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	"holdfast/engine/vm"
@@ -51,6 +53,15 @@ func (h host) LiveMoves() (count int) {
 		}
 	}
 	return count
+}
+
+var _ vm.VersionWatcher = host{}
+
+func (h host) VersionUnknown() bool {
+	return slices.ContainsFunc(h.others, func(id model.NodeID) bool {
+		p := &h.peers[id]
+		return p.incarnation != 0 && p.beat == 0 && (!p.suspected || h.mayReturn(p, model.Protocol9))
+	})
 }
 
 func (h host) Propose(cmd *pool.Command) {

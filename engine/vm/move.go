@@ -83,6 +83,8 @@ func (v *VM) MoveBegun() bool { return v.wish.kind != 0 && (v.Moving() != 0 || v
 func (v *VM) refuseMove(how model.Move) Obstacle {
 	ft := v.cfg.Level == model.LevelFT
 	switch {
+	case how == model.MoveDefault && !ft && v.awaitsVersion():
+		return Obstacle{model.CodeBusy, "a member has started and has not been heard yet, so it is not known whether the guest can move live; try again"}
 	case how == model.MoveDefault || how == model.MoveLive && ft:
 	case how > model.MoveShutdown || !v.move.graceful:
 		return Obstacle{model.CodeInvalid, "the VM's host does not offer that way to move it"}
@@ -92,6 +94,18 @@ func (v *VM) refuseMove(how model.Move) Obstacle {
 		return v.refuseLive()
 	}
 	return Obstacle{}
+}
+
+// VersionWatcher is a Node that can tell a member of an earlier release from one that it knows only through others.
+type VersionWatcher interface {
+	// VersionUnknown reports whether a member counts as too old only because it has not said which version it runs.
+	VersionUnknown() bool
+}
+
+// awaitsVersion reports whether the guest would be shut down for a member that may well be up to date.
+func (v *VM) awaitsVersion() bool {
+	node, tells := v.node.(VersionWatcher)
+	return tells && v.refuseLive().Code == model.CodeOldMember && node.VersionUnknown()
 }
 
 // wayFor returns the way to which an order is held. One that can be live when it is given never becomes a shutdown.
