@@ -127,17 +127,13 @@ func ReadBaseline(path string) (*Baseline, error) {
 // was opened since, counts as unchanged. It may have to read the whole copy, until ctx ends.
 func ChangedWhileClosed(ctx context.Context, p Place) (bool, error) {
 	b, err := ReadBaseline(filepath.Join(p.Folder, baselineFile))
-	if b == nil {
-		return err != nil, nil // one that is damaged rules nothing out
+	if b == nil || b.stored.Read && !b.Changed() { // that of an open source would not notice later openings
+		return false, err
 	}
-	switch err := b.Check(ctx, p); {
-	case errors.Is(err, ErrObsolete):
+	if err = b.Check(ctx, p); errors.Is(err, ErrObsolete) {
 		return false, nil
-	case errors.Is(err, fs.ErrNotExist): // a device is gone, so nothing can be said of the files
-		return true, nil
-	default:
-		return b.Changed(), err
 	}
+	return b.Changed(), err
 }
 
 // DropBaseline deletes the baseline in the folder of a copy that is in use again.

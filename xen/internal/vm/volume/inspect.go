@@ -223,15 +223,6 @@ func (o *opener) newRecord(f *finding, r *role) (*storedRecord, error) {
 	return record, nil
 }
 
-// setAsideIfChanged saves a copy that no guard watches from being deleted or overwritten, if it was changed from dom0 (R11).
-func (o *opener) setAsideIfChanged() (moved bool, err error) {
-	if moved, err = disk.ChangedWhileClosed(o.cfg.Node.Context(), o.place); !moved || err != nil {
-		return false, err
-	}
-	err = errors.Join(o.held.Close(), o.setAside(events.ChangeSetAside))
-	return err == nil, err
-}
-
 // setAside moves what is in the copy's folder out of the way, and says why. It is its owner's from then on.
 func (o *opener) setAside(why *events.Kind) error {
 	to := o.place.Released()

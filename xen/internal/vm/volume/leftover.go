@@ -2,10 +2,12 @@ package volume
 
 import (
 	"errors"
+	"io/fs"
 	"math"
 
 	"holdfast/engine/mirror"
 	"holdfast/engine/model"
+	"holdfast/xen/disk"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/vm/recovery"
@@ -146,8 +148,13 @@ func (o *opener) erase(r *role, gen model.Gen, proof model.Proof) (gone bool, er
 		err = o.setAside(events.CopySetAside)
 		return err == nil, err
 	case len(r.onDevices()) < len(r.disks): // devices are never erased
-		if moved, err := o.setAsideIfChanged(); moved || err != nil {
-			return moved, err
+		changed, err := disk.ChangedWhileClosed(o.cfg.Node.Context(), o.place)
+		if changed || errors.Is(err, fs.ErrNotExist) { // without its device, nothing can be said of the files
+			err = o.setAside(events.ChangeSetAside)
+			return err == nil, err
+		}
+		if err != nil {
+			return false, err
 		}
 	}
 	err = eraseCopy(permit, o.place, gen)

@@ -78,6 +78,26 @@ func TestUnwatchedChangeIsKept(t *testing.T) {
 	}
 }
 
+// The changed copy is neither set aside nor taken for a corrupt one.
+func TestUnwatchedChangeOfTheOnlyCopyIsUsed(t *testing.T) {
+	old := openVolume(t)
+	require.NoError(t, old.copy.open.Write(0, block(1), true))
+	old.do(func() { old.offline.takeBaseline(1) })
+	old.Wait()
+	old.stop()
+	data := filepath.Join(old.Place("db").Folder, "data")
+	require.NoError(t, os.WriteFile(data, append(block(9), make([]byte, 1<<20-len(block(9)))...), 0o600))
+	require.NoError(t, os.Remove(old.baselinePath("db")))
+
+	v := newHost(t, func(cfg *Config) { cfg.State, cfg.Folder = old.cfg.State, old.cfg.Folder }).newVolume(1, "")
+	var r role
+	v.do(func() { r = v.role() })
+	r.Gen, r.InSync = 2, model.Nodes(r.self)
+	c, _, err := v.opener.open(&r)
+	require.NoError(t, err)
+	require.Equal(t, block(9), readBlock(t, c, 0))
+}
+
 // Otherwise forget and delete would report success for disks that they have never seen.
 func TestReleaseFailsWithoutTheFileSystem(t *testing.T) {
 	for name, release := range map[string]func(testVolume){

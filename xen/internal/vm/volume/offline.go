@@ -359,10 +359,10 @@ func (g *offlineGuard) choice(c *pool.Config) (pending, decided bool) {
 func (g *offlineGuard) applyChoice() {
 	overwritten := !g.v.env.Config().InSync.Has(g.v.node.Self())
 	g.run(func(_ context.Context, o *opener) (err error) {
-		if o.place.Beside = true; overwritten {
+		if overwritten {
 			err = disk.AbandonRestore(o.place)
 		}
-		return errors.Join(err, o.held.Close(), disk.DropJournal(o.place), disk.DropBaseline(o.place))
+		return errors.Join(err, o.acceptChanges(), disk.DropBaseline(o.place))
 	}, func(err error) {
 		g.v.env.Failed("drop the checkpoint journal of the changed copy", err)
 		g.end()

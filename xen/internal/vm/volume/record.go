@@ -59,9 +59,9 @@ func (o *opener) openRecorded(r *role) (*disk.Copy, *model.CopyRecord, error) {
 		}
 		f, err = finding{}, o.setAside(events.CopySetAside)
 	}
-	if guarded := exists(o.baselinePath); err == nil && f.record != nil && !r.inSync() && !guarded {
+	if err == nil && f.record != nil {
 		var moved bool
-		if moved, err = o.setAsideIfChanged(); moved {
+		if moved, err = o.checkUnguarded(r); moved {
 			f = finding{}
 		}
 	}

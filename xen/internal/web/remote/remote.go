@@ -105,7 +105,7 @@ func (s *Server) run(ctx context.Context) {
 
 // reconcile makes the listener and the published endpoint agree with the settings. It reports whether it has to be called again soon.
 func (s *Server) reconcile(ctx context.Context, state *access.State) (again bool) {
-	// A commit hangs when quorum is lost, and the next snapshot must not wait for it: callers keep their roles until then.
+	// A commit hangs when quorum is lost, and the next snapshot must not wait for it.
 	commit, cancel := context.WithTimeout(ctx, 2*checkInterval)
 	defer cancel()
 	o := &offer{}
