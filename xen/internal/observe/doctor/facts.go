@@ -23,6 +23,7 @@ type facts struct {
 	Paths     []path  `json:"paths,omitempty"`
 	Memory    memory  `json:"memory,omitzero"`
 	Storage   storage `json:"storage,omitzero"`
+	OldNBD    bool    `json:"oldNBD,omitempty"` // see System
 }
 
 // path is the way to another member over one link.
@@ -67,7 +68,7 @@ func (c *Checker) gather(within time.Duration) (*facts, error) {
 		probes.Go(func() { f.Paths[i] = c.probe(ctx, t) })
 	}
 	if system := c.cfg.System; system != nil {
-		f.Memory = readMemory(system)
+		f.Memory, f.OldNBD = readMemory(system), system.OldNBD()
 		f.Memory.Budget, f.Memory.BudgetUsed, _ = c.cfg.Budget.Usage()
 		f.Storage, err = share(ctx, &c.flights, "storage", func() (storage, error) { return readStorage(system, places), nil })
 		if err != nil {

@@ -57,6 +57,8 @@ func (f fixture) Locate(path string) (resolved, device string, err error) {
 
 func (fixture) Space(string) (free, total int64, err error) { return 1 << 30, 2 << 30, nil }
 
+func (fixture) OldNBD() bool { return false }
+
 func TestAnInterfaceIsFollowedToItsNICs(t *testing.T) {
 	f := newFixture(`
 		sys/class/net/xenbr0/mtu=9000

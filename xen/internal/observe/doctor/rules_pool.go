@@ -90,6 +90,12 @@ func checkVersions(s *survey, r *report) string {
 				remedy("Restart the daemons in turn. VMs keep running.").command("holdfast upgrade")
 		}
 	}
+	for _, m := range s.hosts() {
+		if m.facts != nil && m.facts.OldNBD {
+			r.add(critical, about(m), "The kernel of %s cannot name its NBD devices, so its guests lose their mirrored disks when the daemon restarts.", m.Name).
+				remedy("Upgrade dom0 to Linux 5.14 or later.").command("holdfast maintain %s", m.Name)
+		}
+	}
 	if len(versions) > 1 {
 		r.add(warning, about(), "The members have different versions of Holdfast: %s.", events.List(running)).
 			remedy("Install the same version on all of them, and then restart the daemons in turn.").command("holdfast upgrade")

@@ -213,6 +213,7 @@ func TestRulesForThePool(t *testing.T) {
 		{"installed", func(p plant) { p.b.InstalledVersion = "1.3" }, "ADVICE versions b", "holdfast upgrade"},
 		{"installed and broken", func(p plant) { p.b.InstallProblem = "line 3" }, "WARNING versions b", "holdfastd --check"},
 		{"Xen's patch release", func(p plant) { p.b.machine.Xen = "4.17.5" }, "", ""},
+		{"an old module nbd", func(p plant) { p.b.facts.OldNBD = true }, "CRITICAL versions b", "holdfast maintain b"},
 		{"Xen's series", func(p plant) { p.b.machine.Xen = "4.20.0" }, "WARNING versions a and b", ""},
 		{"QEMU's series", func(p plant) { p.b.machine.DeviceModel = "8.0.1" }, "WARNING versions a and b", ""},
 		{"seconds off", func(p plant) { p.b.clockAhead = 5 * time.Second }, "ADVICE clocks b", "timedatectl set-ntp true"},

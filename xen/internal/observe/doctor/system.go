@@ -13,6 +13,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"holdfast/xen/disk/kernel"
 )
 
 // System is a machine: its root directory, and the little that /sys and /proc do not show. Paths in arguments are absolute.
@@ -24,6 +26,8 @@ type System interface {
 	Locate(path string) (resolved, device string, err error)
 	// Space returns the free and the total bytes of the file system that has a path.
 	Space(path string) (free, total int64, err error)
+	// OldNBD reports whether the kernel's module nbd is one with which a restarted daemon loses its devices.
+	OldNBD() bool
 }
 
 // Linux returns the machine on which this program runs.
@@ -73,6 +77,8 @@ func (linux) Space(path string) (free, total int64, err error) {
 	}
 	return int64(stat.Bavail) * stat.Bsize, int64(stat.Blocks) * stat.Bsize, nil
 }
+
+func (linux) OldNBD() bool { return kernel.ForgetsNames() }
 
 // holeBytes returns how much of a sparse file has no blocks yet.
 func holeBytes(info fs.FileInfo) int64 {
