@@ -56,10 +56,11 @@ type unnoticed struct {
 	// context reads the guest's HVM context.
 	context func() ([]byte, error)
 
-	allowed bool
-	stopped []byte // the context of the guest, while it is stopped in this way
-	failure error  // of the last attempt
-	retryAt time.Time
+	allowed  bool
+	stopped  []byte // the context of the guest, while it is stopped in this way
+	failure  error  // of the last attempt
+	retryAt  time.Time
+	attempts int // for the last checkpoint
 }
 
 // stop returns nil when the guest is stopped. Otherwise the error is why it has to suspend itself, and it runs, unless that is errStuck.
@@ -71,7 +72,8 @@ func (u *unnoticed) stop(ctx context.Context) error {
 		return u.failure
 	}
 	began := time.Now()
-	for attempts, run := 1, retryFirst; ; attempts, run = attempts+1, min(run+run/4, retryLast) {
+	for run := retryFirst; ; run = min(run+run/4, retryLast) {
+		u.attempts++
 		if u.failure = u.attempt(ctx); u.failure == nil {
 			return nil
 		}
@@ -79,7 +81,7 @@ func (u *unnoticed) stop(ctx context.Context) error {
 			return u.failure
 		}
 		passing := errors.Is(u.failure, transparent.ErrBusy) || errors.Is(u.failure, transparent.ErrDraining)
-		if !passing || ctx.Err() != nil || attempts >= leastAttempts && time.Since(began) >= attemptsTime {
+		if !passing || ctx.Err() != nil || u.attempts >= leastAttempts && time.Since(began) >= attemptsTime {
 			u.retryAt = time.Now().Add(fallbackTime)
 			return u.failure
 		}
@@ -142,6 +144,9 @@ func (g *Guest) Verifying() bool { return g.unnoticed.allowed && g.unnoticed.sou
 // Method implements hypervisor.TransparentSource.
 func (g *Guest) Method() (hypervisor.Method, string) { return g.method, g.reason }
 
+// Attempts implements hypervisor.AttemptCounter.
+func (g *Guest) Attempts() int { return g.unnoticed.attempts }
+
 // hasDrivers is true in case of doubt, which the next hypercall reports.
 func (g *Guest) hasDrivers() bool {
 	drivers, err := g.xen.HasDrivers(g.domain)
@@ -151,6 +156,7 @@ func (g *Guest) hasDrivers() bool {
 // stop chooses the method for one checkpoint.
 func (g *Guest) stop(ctx context.Context) error {
 	u := &g.unnoticed
+	u.attempts = 0
 	u.stopped, g.method, g.reason = nil, hypervisor.Cooperative, "" // Domain.Run resumes a guest behind the Source's back
 	if g.model != nil && !g.hasDrivers() {
 		g.method = hypervisor.Transparent

@@ -143,6 +143,7 @@ func TestGuestThatStaysBusyFallsBackForAWhile(t *testing.T) {
 			s.checkpoint(t, g, reason)
 			stops := s.freezes.calls
 			require.GreaterOrEqual(t, stops, leastAttempts)
+			require.Equal(t, stops, g.Attempts())
 			require.WithinRange(t, time.Now(), began.Add(attemptsTime), began.Add(3*attemptsTime))
 			require.Less(t, s.longest, 2*drainTime, "it may have to notify its backend")
 
@@ -150,8 +151,10 @@ func TestGuestThatStaysBusyFallsBackForAWhile(t *testing.T) {
 			time.Sleep(fallbackTime - time.Millisecond)
 			s.checkpoint(t, g, reason)
 			require.Equal(t, stops, s.freezes.calls)
+			require.Zero(t, g.Attempts())
 			time.Sleep(time.Millisecond)
 			s.checkpoint(t, g, nil)
+			require.Equal(t, 1, g.Attempts())
 		})
 	}
 }

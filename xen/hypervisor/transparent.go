@@ -30,6 +30,12 @@ type TransparentSource interface {
 	Method() (method Method, reason string)
 }
 
+// AttemptCounter is a TransparentSource that may have to stop a guest several times, because some moments are not safe for a checkpoint.
+type AttemptCounter interface {
+	// Attempts returns how often the last Stop has tried that.
+	Attempts() int
+}
+
 // TransparentTwin is a Twin that can resume from a checkpoint with state.Machine.Transparent.
 type TransparentTwin interface {
 	// ResumesTransparent reports whether it can.

@@ -65,6 +65,7 @@ type Source struct {
 	Marker      hypervisor.DirtyMarker
 	Transparent hypervisor.TransparentSource
 	Meter       hypervisor.Meter
+	Attempts    hypervisor.AttemptCounter
 }
 
 // FullSource has all of them.
@@ -74,11 +75,15 @@ type FullSource interface {
 	hypervisor.DirtyMarker
 	hypervisor.TransparentSource
 	hypervisor.Meter
+	hypervisor.AttemptCounter
 }
 
 // OfSource returns s with its capabilities.
 func OfSource(s hypervisor.Source) *Source {
-	return &Source{s, as[hypervisor.Throttler](s), as[hypervisor.DirtyMarker](s), as[hypervisor.TransparentSource](s), as[hypervisor.Meter](s)}
+	return &Source{
+		s, as[hypervisor.Throttler](s), as[hypervisor.DirtyMarker](s), as[hypervisor.TransparentSource](s), as[hypervisor.Meter](s),
+		as[hypervisor.AttemptCounter](s),
+	}
 }
 
 // Twin is a hypervisor.Twin with its capabilities.

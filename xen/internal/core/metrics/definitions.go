@@ -59,6 +59,8 @@ var definitions = []struct {
 		{"holdfast_vm_speed_ratio", "gauge", "vm",
 			"On the primary: the share of its unprotected speed that the VM kept in the last 10 s. Absent unless it is redundant"},
 		{"holdfast_vm_checkpoints_total", "counter", "vm method", "On the primary: checkpoints by method, `transparent` or `cooperative`"},
+		{"holdfast_vm_checkpoint_attempts_total", "counter", "vm",
+			"On the primary: attempts to pause the VM at a moment that is safe for a transparent checkpoint"},
 		{"holdfast_vm_pause_seconds", "histogram", "vm", "How long each checkpoint pauses the VM"},
 		{"holdfast_vm_checkpoint_seconds", "summary", "vm part",
 			"The phases of a checkpoint: `quiet` until the VM has stopped, then `copy` and `resume`"},

@@ -73,6 +73,11 @@ func (m *Set) CheckpointMethod(vm string, transparent bool) {
 	}
 }
 
+// CheckpointAttempts counts how often a guest was paused in search of a safe moment for one transparent checkpoint.
+func (m *Set) CheckpointAttempts(vm string, attempts int) {
+	m.set.GetOrCreateCounter(m.Name("holdfast_vm_checkpoint_attempts_total", vm)).Add(attempts)
+}
+
 // Delayed records how long a guest's first output of an epoch was buffered.
 func (m *Set) Delayed(vm string, d time.Duration) {
 	m.set.GetOrCreatePrometheusHistogramExt(m.Name("holdfast_vm_output_delay_seconds", vm), delaySeconds).Update(d.Seconds())

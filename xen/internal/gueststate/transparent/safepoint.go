@@ -15,7 +15,7 @@ var (
 	ErrDraining = errors.New("a backend did not finish its requests")
 
 	errKernelChanged = errors.New("it runs another kernel than the one that was verified")
-	errInClock       = fmt.Errorf("%w: a vCPU was reading the clock", ErrBusy)
+	errInClock       = fmt.Errorf("%w: a vCPU was reading the clock, which clocksource=tsc in the guest makes rare", ErrBusy)
 	errOtherStack    = fmt.Errorf("%w: a vCPU was switching stacks", ErrBusy)
 )
 

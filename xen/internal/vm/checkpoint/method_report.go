@@ -83,6 +83,9 @@ func (c *copier) recordMethod(o obstacle) {
 		c.cost.addFallback()
 	}
 	c.Env.Metrics.CheckpointMethod(c.Env.Name, method == hypervisor.Transparent)
+	if counter := c.memory.Attempts; counter != nil {
+		c.Env.Metrics.CheckpointAttempts(c.Env.Name, counter.Attempts())
+	}
 }
 
 // whyCooperative returns a clause that says why the newest cooperative checkpoint was not transparent.
