@@ -21,7 +21,7 @@ var kernelRecipe = recipe{
 	Links:    guest.Links,
 	Dirs:     guest.Dirs,
 	Loaded:   []string{"xen-netfront", "xen-blkfront"},
-	Later:    guest.Later,
+	Later:    append([]string{"msr"}, guest.Later...),
 }
 
 // kernelPackage matches the packages that hold a kernel or its modules. Their other dependencies only serve to install them.

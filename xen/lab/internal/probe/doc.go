@@ -10,6 +10,8 @@
 //	rest [N]     also stops it
 //	hold [N]     also starts a thread that keeps a pattern in an AVX register, and takes most of a CPU
 //	release [N]  also ends that thread
+//	clocks [N]   also reads the hardware clocks of an HVM guest with Viridian, which needs the kernel option iomem=relaxed
+//	pm-timer [N] the same, with the ACPI PM timer; not for use after a failover
 //
 // EchoPort returns every byte that it receives. On DownloadPort and UploadPort the client first sends the seed of a Transfer, as eight
 // bytes in network order. A download then runs until the client sends another byte. An upload gets no answer but TCP's ACKs.
@@ -33,6 +35,8 @@ type Report struct {
 	Monotonic, Raw, Realtime time.Duration
 	// ClockSource is the kernel's present one.
 	ClockSource string
+	// Hardware has the readings of clocks and pm-timer, by their names.
+	Hardware map[string]time.Duration
 	// Steal is the steal time of all CPUs in /proc/stat.
 	Steal time.Duration
 	// CPUs has the result of each CPU's clock watcher.

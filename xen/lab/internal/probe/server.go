@@ -135,7 +135,13 @@ func echo(conn io.ReadWriter) { _, _ = io.Copy(conn, conn) } // the client notic
 func (s *server) answer(conn io.ReadWriter) {
 	for lines := bufio.NewScanner(conn); lines.Scan(); {
 		command, argument, _ := strings.Cut(lines.Text(), " ")
+		var hardware map[string]time.Duration
 		switch command {
+		case "clocks", "pm-timer":
+			var err error
+			if hardware, err = readClocks(command == "pm-timer"); err != nil {
+				s.fail(err)
+			}
 		case "load", "rest":
 			s.changed.L.Lock()
 			s.loaded = command == "load"
@@ -149,10 +155,11 @@ func (s *server) answer(conn io.ReadWriter) {
 			s.avx.stop()
 		case "report":
 		default:
-			fmt.Fprintf(conn, "unknown command %q; the commands are report, load, rest, hold and release\n", command)
+			fmt.Fprintf(conn, "unknown command %q; the commands are report, load, rest, hold, release, clocks and pm-timer\n", command)
 			return
 		}
 		r := s.report()
+		r.Hardware = hardware
 		if from, err := strconv.Atoi(argument); err == nil {
 			r.Log = r.Log[max(0, min(from, len(r.Log))):]
 		} else {
