@@ -97,5 +97,9 @@ func TestOnlyAVMThatHadSyntheticTimersAtFTKeepsThem(t *testing.T) {
 		order(t, p.A, level("ha"))
 		p.A.Await(allIsWell)
 		require.Contains(t, do(level("ft")).Text, advice)
+
+		restored := &v1.Import{Vm: "old", Level: "ft", Config: plain + timers, Disks: []*v1.ImportDisk{{Name: "xvda", Bytes: 1 << 20}}}
+		answer := do(&v1.DoRequest{DryRun: true, Order: &v1.DoRequest_ImportVm{ImportVm: restored}})
+		require.Equal(t, v1.DoResponse_POSSIBLE, answer.State, answer.Text)
 	})
 }

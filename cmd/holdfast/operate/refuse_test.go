@@ -41,7 +41,8 @@ func testRefusedGuests(t *testing.T) {
 	}{
 		{"broken file", file("broken", "vcpus 2\n"), nil, []string{"line 3"}},
 		{"balloon", file("balloon", "maxmem = 2\n"), nil, []string{"memory = 1, maxmem = 2", "Set both to the same value"}},
-		{"timers", file("timers", "type = 'hvm'\nviridian = [ 'all' ]\n"), nil, []string{`viridian = [ "all", "!stimer", "!synic" ]`}},
+		{"timers", file("timers", "type = 'hvm'\nviridian = [ 'all' ]\n"), nil, []string{`viridian = [ "all", "!time_ref_count", "!reference_tsc", "!stimer", "!synic" ]`}},
+		{"counter", file("counter", "type = 'hvm'\nviridian = 1\n"), nil, []string{`viridian = [ "defaults", "!time_ref_count" ]`}},
 		{"device", file("device", "pci = [ '01:00.0' ]\n"), nil, []string{"a passthrough device (pci)"}},
 		{"another file", file("another", "uuid = 'x'\n"), nil, []string{"was not started with this configuration", "--from"}},
 		{"boots by itself", plain, func() func() {

@@ -98,7 +98,7 @@ type = "hvm"
 memory = 64
 serial = "pty"
 bios = "ovmf"
-viridian = 1
+viridian = [ "defaults", "!time_ref_count" ]
 vif = [ "mac=5e:11:22:33:44:55,bridge=br1,model=e1000" ]
 vcpus = 3
 `, config)

@@ -147,7 +147,7 @@ func (vm *VM) Config(extra []Setting) string {
 			set("bios", `"ovmf"`)
 		}
 		if vm.Windows {
-			set("viridian", 1)
+			set("viridian", `[ "defaults", "!time_ref_count" ]`) // level ft refuses the reference counter
 		}
 		if vm.RTCOffset != 0 && !overridden["localtime"] { // xl would add the two
 			set("rtc_timeoffset", xlcfg.Quote(strconv.FormatInt(vm.RTCOffset, 10))) // it reads a minus sign only in a string

@@ -26,7 +26,7 @@ func (m *configCommands) admitChange(p *plan, change *reconfiguration) error {
 	primary, second := m.hostForChange(change, c.Primary), m.hostForChange(change, c.Homes.Other(c.Primary))
 	after := change.after
 	check := after.Check
-	if change.before.CheckTimers() != nil { // an earlier release has allowed them
+	if change.before.Viridian.Tolerates(after.Viridian) {
 		check = after.CheckAgain
 	}
 	err := cmp.Or(check(c.Level), checkDocumentSizes(change), checkPrimary(change, primary), checkHosts(after, c.Level, primary, second))

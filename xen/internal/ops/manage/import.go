@@ -73,6 +73,9 @@ func (m *importCommands) inspectNewVM(ctx context.Context, vm *newVM, finish fun
 	if vm.candidate, err = m.protect.inspectCandidate(protect, vm.level); err != nil {
 		return nil, err
 	}
+	if c := vm.candidate; c != nil && c.levelErr != nil { // a backup must be restored at the level that an earlier release has allowed
+		c.levelErr = c.spec.CheckAgain(vm.level)
+	}
 	vm.describeDisks(m.node.Self())
 	vm.elsewhere = m.protect.othersWithDomain(ctx, vm.Vm)
 	return func(r request) (*plan, error) {

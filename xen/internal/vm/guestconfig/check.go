@@ -14,7 +14,7 @@ import (
 func (s *Spec) Check(level model.Level) error {
 	err := s.CheckAgain(level)
 	if err == nil && level == model.LevelFT {
-		err = s.CheckTimers()
+		err = s.CheckViridian()
 	}
 	return err
 }

@@ -58,19 +58,30 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-func TestSyntheticTimersAreRefusedAtFT(t *testing.T) {
+func TestViridianTimeIsRefusedAtFT(t *testing.T) {
+	const (
+		defaults = `viridian = [ "defaults", "!time_ref_count" ]`
+		all      = `viridian = [ "all", "!time_ref_count", "!reference_tsc", "!stimer", "!synic" ]`
+	)
 	parse := func(setting string) *Spec {
 		g, err := XL(nil).Parse(hypervisor.Definition{Name: "db", Config: "name = 'db'\ntype = 'hvm'\n" + setting})
 		require.NoError(t, err)
 		return g
 	}
 	for setting, instead := range map[string]string{
-		`viridian = 1`: "",
-		`viridian = ["defaults", "reference_tsc"]`: "",
-		`viridian = ["all"]`:                       `viridian = [ "all", "!stimer", "!synic" ]`,
-		`viridian = ["all", "!synic"]`:             `viridian = [ "all", "!stimer", "!synic" ]`,
-		`viridian = ["defaults", "STimer"]`:        `viridian = [ "defaults", "!stimer", "!synic" ]`,
-		`viridian = ["synic", "defaults"]`:         `viridian = [ "defaults", "!stimer", "!synic" ]`,
+		`viridian = 0`:                               "",
+		`viridian = ["base", "apic_assist"]`:         "",
+		`viridian = ["!time_ref_count", "defaults"]`: "",
+		`viridian = 1`:                               defaults,
+		`viridian = "1"`:                             defaults,
+		`viridian = ["defaults", "!time_ref_count", "reference_tsc"]`: defaults,
+		`viridian = ["defaults", "STimer"]`:                           defaults,
+		`viridian = ["synic", "defaults"]`:                            defaults,
+		`viridian = ["all"]`:                                          all,
+		`viridian = ["all", "!synic"]`:                                all,
+		`viridian = ["all", "!stimer", "!synic"]`:                     all,
+		`viridian = ["base", "time_ref_count"]`:                       `viridian = [ "base" ]`,
+		`viridian = ["stimer"]`:                                       `viridian = 0`,
 	} {
 		g := parse(setting)
 		require.NoError(t, g.Check(model.LevelHA))
@@ -81,6 +92,10 @@ func TestSyntheticTimersAreRefusedAtFT(t *testing.T) {
 		}
 		require.NoError(t, g.Check(model.LevelFT), setting)
 	}
+
+	none, counter, timers := parse(defaults).Viridian, parse("viridian = 1").Viridian, parse(`viridian = ["all"]`).Viridian
+	require.True(t, counter.Tolerates(counter) && timers.Tolerates(timers) && timers.Tolerates(counter))
+	require.False(t, none.Tolerates(counter) || counter.Tolerates(timers))
 }
 
 func TestCheckName(t *testing.T) {

@@ -39,8 +39,7 @@ type Spec struct {
 	VCPUs, MaxVCPUs uint64   // online at boot, and in all; the latter is 0 if unknown
 	HiddenFeatures  []string // processor features that it is not offered
 	NativeTSC       bool     // it reads the host's time stamp counter, which Xen then neither scales nor emulates
-	// WithoutSyntheticTimers is the setting that would take Hyper-V's synthetic timers from it; empty: it has none.
-	WithoutSyntheticTimers string
+	Viridian        Viridian
 
 	Disks    []Disk // those that the pool mirrors, in the order of the definition
 	CDDrives []Disk

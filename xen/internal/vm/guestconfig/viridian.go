@@ -6,37 +6,76 @@ import (
 	"strings"
 )
 
-// timerGroups are the groups of Hyper-V enlightenments that checkpoints break. Each time that Xen unpauses a guest, as it does for every
-// count of dirty pages, it postpones a periodic synthetic timer by a whole period. It also writes a timer's message into the guest's memory
-// without a mark in the dirty log.
-var timerGroups = []string{"stimer", "synic"}
+// These groups of Hyper-V enlightenments do not survive being paused all the time; see arch/x86/hvm/viridian in Xen.
+var (
+	// Xen stops the reference counter while a guest is paused, and never makes up for that. The reference TSC page follows the counter.
+	clockGroups = []string{"time_ref_count", "reference_tsc"}
+	// Each time that Xen unpauses a guest, as it does for every count of dirty pages, it postpones a periodic synthetic timer by a whole
+	// period. It also writes a timer's message into the guest's memory without a mark in the dirty log.
+	timerGroups = []string{"stimer", "synic"}
+)
 
-// xlWithoutSyntheticTimers returns the line that replaces a viridian setting with one of these groups, or "". Later entries override
-// earlier ones.
-func xlWithoutSyntheticTimers(entries []string) string {
-	var kept []string
+// Viridian is what level ft needs to know of a guest's Hyper-V enlightenments.
+type Viridian struct {
+	// Timers says that it has synthetic timers, which also rule out a live migration.
+	Timers bool
+	// Instead is the setting that would take those and the reference counter from it; empty: it has neither.
+	Instead string
+}
+
+// xlViridian reads the setting viridian: a list of groups, or a number that turns the defaults on.
+func xlViridian(entries []string, on bool) (v Viridian) {
+	if on {
+		entries = []string{"defaults"}
+	}
+	harmful := slices.Concat(clockGroups, timerGroups)
+	var kept, implied []string
 	enabled := map[string]bool{}
 	for _, entry := range entries {
 		group, disables := strings.CutPrefix(strings.ToLower(entry), "!") // xl ignores the case of a group
-		if slices.Contains(timerGroups, group) {
+		if slices.Contains(harmful, group) {
 			enabled[group] = !disables
 			continue
 		}
-		if kept = append(kept, entry); entry == "all" {
-			enabled["stimer"], enabled["synic"] = true, true
+		switch kept = append(kept, entry); entry {
+		case "all": // overrides the entries before it
+			implied = harmful
+			clear(enabled)
+		case "defaults":
+			if implied == nil {
+				implied = []string{"time_ref_count"}
+			}
 		}
 	}
-	if !enabled["stimer"] && !enabled["synic"] {
-		return ""
+	for _, group := range implied {
+		if _, named := enabled[group]; !named {
+			enabled[group] = true
+		}
+		kept = append(kept, "!"+group)
 	}
-	return strings.TrimSpace(xlList("viridian", append(kept, "!stimer", "!synic")))
+	has := func(group string) bool { return enabled[group] }
+	switch v.Timers = slices.ContainsFunc(timerGroups, has); {
+	case !slices.ContainsFunc(harmful, has):
+	case len(kept) == 0:
+		v.Instead = "viridian = 0"
+	default:
+		v.Instead = strings.TrimSpace(xlList("viridian", kept))
+	}
+	return v
 }
 
-// CheckTimers returns why the guest should not get level ft, or nil. One that got it from an earlier release keeps it.
-func (s *Spec) CheckTimers() error {
-	if s.WithoutSyntheticTimers == "" {
+// CheckViridian returns why the guest should not get level ft, or nil. One that got it from an earlier release keeps it.
+func (s *Spec) CheckViridian() error {
+	what := "reference counter (time_ref_count or reference_tsc), which falls behind with every checkpoint"
+	switch {
+	case s.Viridian.Instead == "":
 		return nil
+	case s.Viridian.Timers:
+		what = "synthetic timers (stimer or synic), which can stop ticking"
 	}
-	return fmt.Errorf("%s has Hyper-V's synthetic timers (stimer or synic), which can stop ticking at level ft. Set %s and restart it, or use level ha",
-		s.Definition.Name, s.WithoutSyntheticTimers)
+	return fmt.Errorf("%s has Hyper-V's %s at level ft. Set %s and restart it, or use level ha", s.Definition.Name, what, s.Viridian.Instead)
 }
+
+// Tolerates reports whether a VM at level ft may change from these enlightenments to others that CheckViridian refuses. An earlier
+// release has allowed what it has, but it must get nothing worse.
+func (v Viridian) Tolerates(next Viridian) bool { return v.Instead != "" && (v.Timers || !next.Timers) }

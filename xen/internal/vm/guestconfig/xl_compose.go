@@ -29,8 +29,7 @@ usb = 1
 usbdevice = "tablet"
 `
 
-// xlPresets add to that for each operating system. Hyper-V's reference counter stands still whenever a checkpoint pauses the guest, so
-// Windows must not keep time by it. The groups that CheckTimers refuses are not among the defaults.
+// xlPresets add to that for each operating system. That for Windows has none of the groups that CheckViridian refuses.
 var xlPresets = map[string]string{
 	"linux":   "",
 	"windows": "viridian = [ \"defaults\", \"!time_ref_count\" ]\nlocaltime = 1\n",
