@@ -190,13 +190,6 @@ func take(all string, connect func(index int) error) (int, error) {
 	return 0, fmt.Errorf("all %d devices of the kernel's module nbd are in use", devices)
 }
 
-// ForgetsNames reports whether the kernel's module is loaded, and silently ignores the name by which the next daemon finds a device. That
-// is so before Linux 5.14, but the version does not tell, because distributions port features back.
-func ForgetsNames() bool {
-	family, err := netlink.GenlFamilyGet("nbd")
-	return err == nil && family.MaxAttr < attributeBackend
-}
-
 // order gives the kernel's client a command.
 func order(command uint8, attributes ...*nl.RtAttr) error {
 	family, err := netlink.GenlFamilyGet("nbd")

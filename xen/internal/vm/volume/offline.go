@@ -10,6 +10,7 @@ import (
 	"holdfast/engine/pool"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/marks"
+	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/node"
 )
@@ -30,6 +31,7 @@ type offlineGuard struct {
 	pendingOpen *model.Effect
 	job         *guardJob // the guard's only job on the opener, or nil
 	polledAt    time.Time
+	sizedFor    uint32 // the VM's extents when the closed copy was last compared with them
 
 	watched  bool      // the guest has used the copy since the daemon started
 	closedIn model.Gen // the generation in which the copy was closed last
@@ -169,15 +171,32 @@ func (g *offlineGuard) advanceClosed(c *pool.Config) {
 		})
 	case time.Since(g.polledAt) >= baselinePollInterval:
 		g.polledAt = time.Now()
-		g.check((*disk.Baseline).Poll, func(error) {}) // a missing disk matters only when the VM starts
+		g.check((*disk.Baseline).Poll, func(err error) { // a missing disk matters only when the VM starts
+			if err == nil && g.sizedFor != g.v.head.Extents {
+				g.checkSize()
+			}
+		})
 	}
+}
+
+// errCopyLarger is the failure of a closed copy whose growth an override has made void. It cannot be opened until that is repeated.
+var errCopyLarger = errors.New("it has grown, and the pool has yet to record that again")
+
+// checkSize finds that out now, because repeating a growth needs the VM's other host, which may be gone when the VM starts.
+func (g *offlineGuard) checkSize() {
+	r := g.v.role()
+	var larger *hypervisor.Definition
+	g.run(func(_ context.Context, o *opener) error {
+		larger = o.largerDefinition(&r)
+		return nil
+	}, func(error) { g.sizedFor, g.v.copy.larger = r.head.Extents, larger })
 }
 
 // takeBaseline closes the copy and records its state.
 func (g *offlineGuard) takeBaseline(gen model.Gen) {
 	v := g.v
 	r, paused, watched := v.role(), v.guest.Domains().Paused, g.watched
-	g.closedIn, g.closedAt, g.target = gen, time.Now(), false
+	g.closedIn, g.closedAt, g.target, g.sizedFor = gen, time.Now(), false, 0
 	v.closeCopy(func(o *opener) {
 		o.close(o.settled(flushAndSave))
 		o.detachLeftovers(r.disks, paused)
@@ -230,6 +249,8 @@ var errCopyGone = errors.New("its files are missing or damaged; put them back, o
 // would stay unguarded.
 func (g *offlineGuard) failure(c *pool.Config) error {
 	switch {
+	case g.baseline != nil && g.v.copy.larger != nil:
+		return errCopyLarger
 	case g.baseline != nil:
 		return g.baseline.Failure()
 	case g.noBaseline == nil || !c.Off || g.target || g.closedIn != c.Gen:
@@ -297,6 +318,7 @@ func (g *offlineGuard) drop() {
 	}
 	if b, o := g.baseline, g.v.opener; b != nil {
 		o.queue.Add(func() { o.removeBaseline(b) })
+		g.v.copy.larger = nil
 	}
 	*g = offlineGuard{v: g.v}
 }
