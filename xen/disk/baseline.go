@@ -130,6 +130,11 @@ func ChangedWhileClosed(ctx context.Context, p Place) (bool, error) {
 	if b == nil || b.stored.Read && !b.Changed() { // that of an open source would not notice later openings
 		return false, err
 	}
+	for i, now := range b.covered(p).stamps() {
+		if i < len(b.stored.Stamps) && now.Boot == "" && now.Inode != b.stored.Stamps[i].Inode {
+			b.stored.Stamps[i] = stamp{} // the folder may have been copied as a whole, so only the content can tell
+		}
+	}
 	if err = b.Check(ctx, p); errors.Is(err, ErrObsolete) {
 		return false, nil
 	}
