@@ -93,6 +93,10 @@ func (w *world) accountCreate(c *command, v *vm) func() {
 	return func() {
 		if c.refused() {
 			v.offers = slices.DeleteFunc(v.offers, func(other *offer) bool { return other == o })
+			return
+		}
+		for _, m := range w.machines { // it names the volume of an earlier VM, which a later protect would rightly boot
+			_ = os.Remove(filepath.Join(m.storage.State(), v.name+".cfg")) // most machines have none
 		}
 	}
 }

@@ -24,6 +24,8 @@ const (
 // guest is the program in one domain. It reads its disks when it starts. Then it writes a block, flushes, and tells a client, again and
 // again. A write counts as acknowledged when that reply leaves the host, which at level ft takes a checkpoint.
 type guest struct {
+	recognized bool // it started with known data, which a restore may have given up since
+
 	m      *machine
 	vm     *vm
 	domain *memory.Domain

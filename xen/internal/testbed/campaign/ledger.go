@@ -204,6 +204,7 @@ func (w *world) recognize(g *guest) {
 		}
 	}
 	g.data = v.current
+	g.recognized = len(g.data.first)+len(g.data.required) > 0
 	for name := range g.data.removable {
 		if !slices.ContainsFunc(g.disks, func(d *guestDisk) bool { return d.name == name }) {
 			g.data.required.keepOnly(func(x *write) bool { return x.disk != name })
@@ -238,7 +239,7 @@ func (w *world) acknowledge(g *guest, began time.Time) {
 	switch history := g.view().history(); {
 	case len(d.first.without(history)) > 0:
 		w.violate(RuleStale, "%s runs on a disk that was never whole: it lacks %s", g, describe(d.first.without(history)))
-	case len(d.first)+len(d.required) == 0 && len(g.vm.guests) == 1 && !d.blank:
+	case !g.recognized && len(d.first)+len(d.required) == 0 && len(g.vm.guests) == 1 && !d.blank:
 		w.violate(RuleStale, "%s runs on other data than it was given", g)
 	case w.maySplit(d):
 	case d.speaker != g && began.After(d.speaker.firstReply):
