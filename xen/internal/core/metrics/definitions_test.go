@@ -71,6 +71,7 @@ func TestMetricsHaveTheirDefinedTypes(t *testing.T) {
 	set.ImportEnded("done")
 	set.Checkpoint("db", 1, 1, 1)
 	set.CheckpointMethod("db", true)
+	set.CheckpointAttempts("db", 1)
 	set.Delayed("db", 1)
 	for _, kind := range []model.NoticeKind{model.NoticePromoted, model.NoticeStarted, model.NoticeDamaged, model.NoticeFaultCounted} {
 		set.Notice(kind, "db", "a", "host")

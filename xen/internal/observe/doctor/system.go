@@ -13,8 +13,6 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
-
-	"holdfast/xen/disk/kernel"
 )
 
 // System is a machine: its root directory, and the little that /sys and /proc do not show. Paths in arguments are absolute.
@@ -78,7 +76,12 @@ func (linux) Space(path string) (free, total int64, err error) {
 	return int64(stat.Bavail) * stat.Bsize, int64(stat.Blocks) * stat.Bsize, nil
 }
 
-func (linux) OldNBD() bool { return kernel.ForgetsNames() }
+// OldNBD asks the module itself whether it knows the attribute, because distributions port features back.
+func (linux) OldNBD() bool {
+	const backendIdentifier = 10 // in nbd-netlink.h, since Linux 5.14
+	family, err := netlink.GenlFamilyGet("nbd")
+	return err == nil && family.MaxAttr < backendIdentifier
+}
 
 // holeBytes returns how much of a sparse file has no blocks yet.
 func holeBytes(info fs.FileInfo) int64 {
