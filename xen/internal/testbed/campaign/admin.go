@@ -155,7 +155,7 @@ func (w *world) extend(name string, filled bool) error {
 // reinstall gives a machine a new system disk. The disks of guests are kept, or destroyed too.
 func (w *world) reinstall(m *machine, keep bool) error {
 	m.powerOff(unsynced["tear"])
-	m.former, m.identity = m.name(), nil
+	m.former, m.identity, m.formerVolumes = m.name(), nil, maps.Clone(m.volumes)
 	for m.process != nil {
 		w.changed.Wait()
 	}

@@ -296,13 +296,19 @@ func (w *world) unexplained(s *v1.StatusResponse, healed time.Time) (rule, text 
 	return "", ""
 }
 
-// inPool leaves out the writes that only a reinstalled machine has. The pool can know nothing of its disks.
+// inPool leaves out the writes that only a reinstalled machine has. The pool can know nothing of its disks until it has joined, and
+// leaves its former volumes alone after that.
 func (w *world) inPool(some []*write) []*write {
 	members := slices.DeleteFunc(slices.Clone(w.machines), func(m *machine) bool { return !w.belongs(m) })
-	if len(some) == 0 || len(members) == len(w.machines) {
+	if len(some) == 0 || len(members) == len(w.machines) && !slices.ContainsFunc(members, func(m *machine) bool { return m.former != "" }) {
 		return some
 	}
-	has := w.onDisks(members, allFiles)
+	has := w.onDisks(members, func(m *machine, path string) ([]byte, error) {
+		if vm := m.formerVolumes[path]; vm != "" && vm == m.volumes[path] {
+			return nil, nil
+		}
+		return allFiles(m, path)
+	})
 	return slices.DeleteFunc(some, func(x *write) bool { return !has[x] })
 }
 

@@ -24,8 +24,6 @@ const (
 // guest is the program in one domain. It reads its disks when it starts. Then it writes a block, flushes, and tells a client, again and
 // again. A write counts as acknowledged when that reply leaves the host, which at level ft takes a checkpoint.
 type guest struct {
-	recognized bool // it started with known data, which a restore may have given up since
-
 	m      *machine
 	vm     *vm
 	domain *memory.Domain
@@ -42,6 +40,7 @@ type guest struct {
 
 	started    time.Time // zero: it never ran
 	data       *dataset  // nil until it has read its disks
+	recognized bool      // it started with known data, which a restore may have given up since
 	firstReply time.Time // zero: none has left the host
 	abandoned  bool      // a prompt has said that its writes are lost
 	asked      time.Time // when it was first asked to shut down

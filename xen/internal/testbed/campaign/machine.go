@@ -45,6 +45,8 @@ type machine struct {
 	guests   map[string]*guest
 	volumes  map[string]string // the VM that each was last filled for, by path
 
+	formerVolumes map[string]string // the same, when it was last reinstalled
+
 	off                 bool
 	held                bool // its daemon is not started again
 	noDomains, noKernel bool
