@@ -63,6 +63,7 @@ type storedBaseline struct {
 	Gen  model.Gen  `json:"generation"`
 	// Records is the length of the copy's log. Every Open adds to it, also that of a release which knows no baselines.
 	Records uint64        `json:"records"`
+	Log     uint64        `json:"log,omitempty"` // the inode of that log
 	Stamps  []stamp       `json:"stamps"`
 	Samples []diskSamples `json:"samples"`
 	// Unverified says that the disks may have been changed before the baseline was taken.
@@ -96,7 +97,7 @@ func TakeBaseline(p Place, want marks.Head, path string, gen model.Gen, watched 
 	s := storedBaseline{Pool: head.Pool, VM: head.VM, Made: head.Made, Gen: gen, Records: state.Promises, Unverified: !watched}
 	p = p.oldest(len(head.Sizes()))
 	p.syncDisks()
-	s.Stamps = p.stamps()
+	s.Stamps, s.Log = p.stamps(), p.marksStamp().Inode
 	if disks, err := p.openDisks(); err == nil { // else the stamps and checksums have to do
 		for _, d := range disks {
 			s.Samples = append(s.Samples, takeSamples(d, d.Size()))
@@ -123,22 +124,31 @@ func ReadBaseline(path string) (*Baseline, error) {
 	return newBaseline(path, s), nil
 }
 
+// ErrMaybeChanged is returned if the baseline in a copy's folder can neither show nor rule out a change.
+var ErrMaybeChanged = errors.New("the baseline of the copy is damaged or out of date")
+
 // ChangedWhileClosed reports whether a copy was changed from dom0, judged only by the baseline in its own folder. One that has none, or
 // was opened since, counts as unchanged. It may have to read the whole copy, until ctx ends.
 func ChangedWhileClosed(ctx context.Context, p Place) (bool, error) {
 	b, err := ReadBaseline(filepath.Join(p.Folder, baselineFile))
-	if b == nil || b.stored.Read && !b.Changed() { // that of an open source would not notice later openings
+	if _, unread := errors.AsType[*fs.PathError](err); err != nil && !unread {
+		return false, ErrMaybeChanged
+	}
+	if b == nil {
 		return false, err
 	}
-	for i, now := range b.covered(p).stamps() {
-		if i < len(b.stored.Stamps) && now.Boot == "" && now.Inode != b.stored.Stamps[i].Inode {
-			b.stored.Stamps[i] = stamp{} // the folder may have been copied as a whole, so only the content can tell
-		}
+	if now := p.marksStamp().Inode; now != b.stored.Log && now != 0 { // the folder was copied, so only the content can tell
+		clear(b.stored.Stamps)
 	}
-	if err = b.Check(ctx, p); errors.Is(err, ErrObsolete) {
+	wasOpen := b.stored.Read && !b.Changed() // then it misses later openings, and takes a guest's writes for a change
+	switch err := b.Check(ctx, p); {
+	case errors.Is(err, ErrObsolete):
 		return false, nil
+	case wasOpen && b.Changed():
+		return false, ErrMaybeChanged
+	default:
+		return b.Changed(), err
 	}
-	return b.Changed(), err
 }
 
 // DropBaseline deletes the baseline in the folder of a copy that is in use again.
@@ -210,7 +220,7 @@ func (b *Baseline) check(ctx context.Context, p Place) error {
 		}
 		changed = changed || weigh(p.stamps(), now) == written
 	}
-	b.current, b.marks, b.stored.Records = true, log, state.Promises
+	b.current, b.marks, b.stored.Records, b.stored.Log = true, log, state.Promises, log.Inode
 	b.store(p, now, changed)
 	return nil
 }

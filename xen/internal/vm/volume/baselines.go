@@ -67,6 +67,10 @@ func (o *opener) checkUnguarded(r *role) (moved bool, err error) {
 		return false, nil
 	}
 	switch changed, err := disk.ChangedWhileClosed(o.cfg.Node.Context(), o.place); {
+	case errors.Is(err, disk.ErrMaybeChanged):
+		if only { // its journal may have acknowledged writes
+			return false, nil
+		}
 	case err != nil || !changed:
 		return false, err
 	case only: // an operator has started the VM from it, which chooses it like keep-copy

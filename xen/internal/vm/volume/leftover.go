@@ -149,7 +149,7 @@ func (o *opener) erase(r *role, gen model.Gen, proof model.Proof) (gone bool, er
 		return err == nil, err
 	case len(r.onDevices()) < len(r.disks): // devices are never erased
 		changed, err := disk.ChangedWhileClosed(o.cfg.Node.Context(), o.place)
-		if changed || errors.Is(err, fs.ErrNotExist) { // without its device, nothing can be said of the files
+		if changed || errors.Is(err, disk.ErrMaybeChanged) || errors.Is(err, fs.ErrNotExist) { // without its device, nothing can be said of the files
 			err = o.setAside(events.ChangeSetAside)
 			return err == nil, err
 		}

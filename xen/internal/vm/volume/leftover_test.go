@@ -29,16 +29,18 @@ func TestUnwatchedChangeIsKept(t *testing.T) {
 		require.NotNil(v.t, v.perform(model.Effect{Kind: model.EffectRecoveryOpen, ID: 1, Gen: 2}))
 	}
 	for name, c := range map[string]struct {
-		then                         func(testVolume)
-		edited, noBaseline, newState bool
+		then                                            func(testVolume)
+		edited, noBaseline, newState, replaced, damaged bool
 	}{
-		"erase":                       {then: erase, edited: true},
-		"erase without the baseline":  {then: erase, edited: true, noBaseline: true},
-		"erase, unchanged":            {then: erase, noBaseline: true},
-		"open without the baseline":   {then: open, edited: true, noBaseline: true},
-		"open after a reinstallation": {then: open, edited: true, newState: true},
-		"open as the recovery copy":   {then: openRecovery, edited: true},
-		"open, unchanged":             {then: open, noBaseline: true},
+		"erase":                         {then: erase, edited: true},
+		"erase without the baseline":    {then: erase, edited: true, noBaseline: true},
+		"erase, unchanged":              {then: erase, noBaseline: true},
+		"open without the baseline":     {then: open, edited: true, noBaseline: true},
+		"open after a reinstallation":   {then: open, edited: true, newState: true},
+		"open as the recovery copy":     {then: openRecovery, edited: true},
+		"erase, replaced":               {then: erase, edited: true, replaced: true},
+		"open with a damaged duplicate": {then: open, edited: true, noBaseline: true, damaged: true},
+		"open, unchanged":               {then: open, noBaseline: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			old := openVolume(t)
@@ -48,8 +50,15 @@ func TestUnwatchedChangeIsKept(t *testing.T) {
 			place, released := old.Place("db"), old.Place("db").Released()
 			image := append(block(9), make([]byte, 1<<20-len(block(9)))...)
 			if data := filepath.Join(place.Folder, "data"); c.edited {
+				if c.replaced { // by a file with the same content, which only the stamps can tell
+					clear(image)
+					require.NoError(t, os.Rename(data, data+".old"))
+				}
 				require.NoError(t, os.WriteFile(data, image, 0o600))
 				require.NoError(t, os.Chtimes(data, time.Time{}, time.Unix(1e9, 0)))
+			}
+			if c.damaged {
+				require.NoError(t, os.WriteFile(filepath.Join(place.Folder, "baseline"), []byte("{"), 0o600))
 			}
 			if c.noBaseline {
 				require.NoError(t, os.Remove(old.baselinePath("db")))
