@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/reports/check"
+	"holdfast/xen/internal/testbed/probe"
 	"holdfast/xen/lab"
-	"holdfast/xen/lab/internal/probe"
 	"holdfast/xen/lab/machine"
 	"holdfast/xen/lab/workload"
 )

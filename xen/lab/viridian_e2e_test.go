@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"holdfast/xen/lab/internal/probe"
+	"holdfast/xen/internal/testbed/probe"
 )
 
 // TestWindowsClocks: with viridian = 1 the reference counter loses a pause, and level ft is refused. With the line that protect prints

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"holdfast/xen/lab/internal/probe"
+	"holdfast/xen/internal/testbed/probe"
 	"holdfast/xen/lab/service"
 )
 

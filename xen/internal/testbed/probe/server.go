@@ -137,11 +137,6 @@ func (s *server) answer(conn io.ReadWriter) {
 		command, argument, _ := strings.Cut(lines.Text(), " ")
 		var hardware map[string]time.Duration
 		switch command {
-		case "clocks", "pm-timer":
-			var err error
-			if hardware, err = readClocks(command == "pm-timer"); err != nil {
-				s.fail(err)
-			}
 		case "load", "rest":
 			s.changed.L.Lock()
 			s.loaded = command == "load"
@@ -155,8 +150,15 @@ func (s *server) answer(conn io.ReadWriter) {
 			s.avx.stop()
 		case "report":
 		default:
-			fmt.Fprintf(conn, "unknown command %q; the commands are report, load, rest, hold, release, clocks and pm-timer\n", command)
-			return
+			read, known := hardwareCommands[command]
+			if !known {
+				fmt.Fprintf(conn, "unknown command %q\n", command)
+				return
+			}
+			var err error
+			if hardware, err = read(); err != nil {
+				s.fail(err)
+			}
 		}
 		r := s.report()
 		r.Hardware = hardware

@@ -37,6 +37,12 @@ const (
 
 const pmTimerHz = 3579545
 
+// hardwareCommands return Report.Hardware. They need an HVM guest with Viridian, and the kernel option iomem=relaxed.
+var hardwareCommands = map[string]func() (map[string]time.Duration, error){
+	"clocks":   func() (map[string]time.Duration, error) { return readClocks(false) },
+	"pm-timer": func() (map[string]time.Duration, error) { return readClocks(true) }, // not for use after a failover
+}
+
 // readClocks reads the clocks themselves, because Linux uses Xen's own. The PM timer is optional, because QEMU denies programs all I/O
 // ports once Xen has restored their task register, which it marks as busy.
 func readClocks(withPMTimer bool) (map[string]time.Duration, error) {
