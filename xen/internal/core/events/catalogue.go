@@ -167,7 +167,7 @@ var (
 	FlushFailed        = define("flush-failed", Warning, "A flush failed on the only disk copy of {vm}, so the VM is powered off. It restarts when a copy works again, with all data that it had flushed before. Check the disk.")
 	MirrorBypassed     = define("strayed", Warning, "{device} was reconfigured while {vm} was using it, and writes have bypassed the mirror. The other copy is fully resynced. This cannot happen any more once {vm} has been restarted.")
 	CopySetAside       = define("copy-set-aside", Warning, "{member} had disks named {vm} that belong to another VM or pool, or to an earlier installation. Nothing was deleted: see {folder}, and any device that they were on.")
-	ChangeSetAside     = define("disk-change-set-aside", Warning, "The disks of {vm} on {member} were modified from dom0. They are no longer its copy, and were not deleted: see {folder} on {member}.")
+	ChangeSetAside     = define("disk-change-set-aside", Warning, "The disks of {vm} on {member} were or may have been modified from dom0. They are no longer its copy, and were not deleted: see {folder} on {member}.")
 	ReleaseFailed      = define("release-failed", Warning, "{member} could not hand back its disks of {vm} cleanly ({reason}). No data was deleted: see {folder} on {member}. These disks may be incomplete, so check them before use, or use the copy on another host.")
 	OrphanNotFound     = variant("release-failed", Warning, "{member} could not look for its disks of a forgotten VM ({reason}). No data was deleted: see {folder} on {member}.")
 	Remounted          = define("revived", Warning, "A disk error made the file system with the disk copies on {member} read-only. Holdfast has checked and remounted it. Check the disk.")
