@@ -54,8 +54,7 @@ func (v *Volume) Needs() Needs {
 func (v *Volume) Erase(gen model.Gen, proof *model.Proof) {
 	if b := v.offline.baseline; b != nil && b.Made < gen {
 		if v.offline.drop(); b.Changed() {
-			v.release(b.Made, b)
-			v.saySetAside()
+			v.saySetAside(v.release(b.Made, b))
 			v.leftover = leftoverState{gone: true}
 			return
 		}

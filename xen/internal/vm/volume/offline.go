@@ -1,9 +1,11 @@
 package volume
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io/fs"
+	"strings"
 	"time"
 
 	"holdfast/engine/model"
@@ -105,8 +107,20 @@ func (v *Volume) requestOpen(e *model.Effect) {
 	v.node.Soon(g.advance)
 }
 
-func (v *Volume) saySetAside() {
-	v.env.Say(events.ChangeSetAside, v.store.Place(v.env.Name).Folder+".released")
+// saySetAside tells operators where a changed copy is, once its release has ended.
+func (v *Volume) saySetAside(r *Released) {
+	var devices []string
+	for _, d := range v.disks {
+		if d.Own != "" {
+			devices = append(devices, d.Own)
+		}
+	}
+	o := v.opener
+	o.queue.Add(func() {
+		// No folder is set aside if all disks are on the guest's own devices, or if the release has failed.
+		where := cmp.Or(r.folder, strings.Join(devices, ", "), o.place.Folder)
+		v.node.Post(func() { v.env.Say(events.ChangeSetAside, where) })
+	})
 }
 
 func (g *offlineGuard) active() bool  { return g.baseline != nil || g.job != nil }
