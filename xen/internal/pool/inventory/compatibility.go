@@ -50,7 +50,7 @@ func (inv *Inventory) updateUnfit() {
 }
 
 // ToDo names the hosts whose versions rule out level ft between them, and the ft VMs whose hosts have come to differ in their processors,
-// or that have Viridian groups which an earlier release allowed.
+// or that have Viridian groups or lack an HPET, which an earlier release allowed.
 func (inv *Inventory) ToDo() (todo []string) {
 	hosts := inv.node.Pool().Members().Hosts
 	for other := range hosts.Without(hosts.First()).All() {

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"holdfast/xen/xlcfg"
 )
 
 // These groups of Hyper-V enlightenments do not survive being paused all the time; see arch/x86/hvm/viridian in Xen.
@@ -21,13 +23,23 @@ type Viridian struct {
 	Timers bool
 	// Instead is the setting that would take those and the reference counter from it; empty: it has neither.
 	Instead string
+	// NoHPET says that it has enlightenments, and so probably runs Windows, but no HPET. Without the reference counter, Windows then falls
+	// back on the ACPI PM timer, which Xen advances once more each time that it saves the guest's context; see acpi_save in Xen.
+	NoHPET bool
 }
 
-// xlViridian reads the setting viridian: a list of groups, or a number that turns the defaults on.
-func xlViridian(entries []string, on bool) (v Viridian) {
-	if on {
+// xlViridian reads the settings hpet and viridian. The latter is a list of groups, or a number that turns the defaults on.
+func xlViridian(c xlcfg.Config) (v Viridian) {
+	entries := c["viridian"]
+	if c.Bool("viridian", false) {
 		entries = []string{"defaults"}
 	}
+	// xl allows no group without base.
+	hasBase := func(entry string) bool {
+		return entry == "all" || entry == "defaults" || strings.EqualFold(entry, "base")
+	}
+	v.NoHPET = !c.Bool("hpet", true) && slices.ContainsFunc(entries, hasBase)
+
 	harmful := slices.Concat(clockGroups, timerGroups)
 	var kept, implied []string
 	enabled := map[string]bool{}
@@ -66,16 +78,25 @@ func xlViridian(entries []string, on bool) (v Viridian) {
 
 // CheckViridian returns why the guest should not get level ft, or nil. One that got it from an earlier release keeps it.
 func (s *Spec) CheckViridian() error {
-	what := "reference counter (time_ref_count or reference_tsc), which falls behind with every checkpoint"
-	switch {
-	case s.Viridian.Instead == "":
-		return nil
-	case s.Viridian.Timers:
-		what = "synthetic timers (stimer or synic), which can stop ticking"
+	const hpet = "hpet = 1"
+	v := s.Viridian
+	what, instead := "Hyper-V's reference counter (time_ref_count or reference_tsc), which falls behind with every checkpoint", v.Instead
+	if v.Timers {
+		what = "Hyper-V's synthetic timers (stimer or synic), which can stop ticking"
 	}
-	return fmt.Errorf("%s has Hyper-V's %s at level ft. Set %s and restart it, or use level ha", s.Definition.Name, what, s.Viridian.Instead)
+	switch {
+	case v.Instead == "" && !v.NoHPET:
+		return nil
+	case v.Instead == "":
+		what, instead = "Viridian but no HPET, so Windows may keep time by the ACPI PM timer, which runs too fast", hpet
+	case v.NoHPET:
+		instead += " and " + hpet
+	}
+	return fmt.Errorf("%s has %s at level ft. Set %s and restart it, or use level ha", s.Definition.Name, what, instead)
 }
 
 // Tolerates reports whether a VM at level ft may change from these enlightenments to others that CheckViridian refuses. An earlier
 // release has allowed what it has, but it must get nothing worse.
-func (v Viridian) Tolerates(next Viridian) bool { return v.Instead != "" && (v.Timers || !next.Timers) }
+func (v Viridian) Tolerates(next Viridian) bool {
+	return (v.Instead != "" || next.Instead == "") && (v.Timers || !next.Timers) && (v.NoHPET || !next.NoHPET)
+}

@@ -35,7 +35,7 @@ func (xl) Parse(d hypervisor.Definition) (*Spec, error) {
 	}
 	s.VCPUs, s.MaxVCPUs = c.VCPUs()
 	if s.HVM {
-		s.Viridian = xlViridian(c["viridian"], c.Bool("viridian", false))
+		s.Viridian = xlViridian(c)
 	}
 	for flag := range strings.SplitSeq(strings.ReplaceAll(strings.Join(c["cpuid"], ","), " ", ""), ",") {
 		if name, hidden := strings.CutSuffix(flag, "=0"); hidden {
