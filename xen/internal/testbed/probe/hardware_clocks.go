@@ -35,12 +35,18 @@ const (
 	hpetCounter = 0xf0
 )
 
-const pmTimerHz = 3579545
+const (
+	pmTimerHz = 3579545
+	msrFile   = "/dev/cpu/0/msr"
+)
 
 // hardwareCommands return Report.Hardware. They need an HVM guest with Viridian, and the kernel option iomem=relaxed.
 var hardwareCommands = map[string]func() (map[string]time.Duration, error){
 	"clocks":   func() (map[string]time.Duration, error) { return readClocks(false) },
 	"pm-timer": func() (map[string]time.Duration, error) { return readClocks(true) }, // not for use after a failover
+
+	"reference-time": readReferenceTime,
+	"vp-assist":      checkVPAssist,
 }
 
 // readClocks reads the clocks themselves, because Linux uses Xen's own. The PM timer is optional, because QEMU denies programs all I/O
@@ -52,7 +58,7 @@ func readClocks(withPMTimer bool) (map[string]time.Duration, error) {
 	}
 	clocks := map[string]time.Duration{}
 	if count, err := readMSR(msrReferenceCount); err == nil {
-		clocks[ReferenceCounter] = time.Duration(count) * 100
+		clocks[ReferenceCounter] = time.Duration(count) * referenceUnit
 	}
 	for name, read := range readers {
 		seconds, err := read()
@@ -76,7 +82,7 @@ func readWord(name string, offset int64) (uint64, error) {
 	return binary.LittleEndian.Uint64(word[:]), err
 }
 
-func readMSR(number int64) (uint64, error) { return readWord("/dev/cpu/0/msr", number) }
+func readMSR(number int64) (uint64, error) { return readWord(msrFile, number) }
 
 func readTSC() (float64, error) {
 	hz, err := readMSR(msrTSCFrequency)
