@@ -38,7 +38,8 @@ func startProbe(disk string) (journal string, err error) {
 	if err := errors.Join(f.Truncate(service.MinDisk), f.Close()); err != nil {
 		return "", err
 	}
-	return journal, probe.Start(dataDir)
+	_, err = probe.Start(probe.Config{Disk: dataDir + "/verified", Folder: dataDir, Memory: 1 << 20})
+	return journal, err
 }
 
 // unmountWait is how long killed processes may take to close their files.

@@ -1,7 +1,7 @@
 package probe
 
 import (
-	"runtime"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,19 +27,19 @@ type watcher struct {
 	equal int
 }
 
-// run watches a CPU, and returns only if it cannot.
+// run watches the CPU that it runs on, until its clock or its timer is wrong.
 func (w *watcher) run(cpu int, zero time.Time) error {
-	runtime.LockOSThread()
-	var only unix.CPUSet
-	only.Set(cpu)
-	if err := unix.SchedSetaffinity(0, &only); err != nil {
-		return err
-	}
 	// Package time reads through the vDSO, as applications do.
 	read := func() time.Duration { return time.Since(zero) }
 	for pause := unix.NsecToTimespec(int64(burstPause)); ; {
 		w.burst(burstReadings, read)
-		_ = unix.Nanosleep(&pause, nil) // a signal may cut it short
+		if seen := w.result(); seen.StepsBack > 0 {
+			return fmt.Errorf("the monotonic clock went back by %v on vCPU %d", seen.LargestBack, cpu)
+		}
+		began := read()
+		if interrupted := unix.Nanosleep(&pause, nil); interrupted == nil && read()-began < burstPause {
+			return fmt.Errorf("a timer of %v fired early on vCPU %d", burstPause, cpu)
+		}
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"sync"
 
 	"golang.org/x/sys/unix"
 )
@@ -20,8 +21,9 @@ const (
 	requestPages = 16
 )
 
-// verifiedFile is a file with one user, who knows what each page must hold.
+// verifiedFile is a part of a file, of which it knows what each page must hold.
 type verifiedFile struct {
+	mu   sync.Mutex // for request, verifyAll and writePages
 	file interface {
 		io.ReaderAt
 		io.WriterAt
@@ -32,14 +34,14 @@ type verifiedFile struct {
 	expected [pageSize]byte
 }
 
-// createVerified creates and fills a file that bypasses the page cache, so that every read reaches the disk.
-func createVerified(folder string, id int) (*verifiedFile, error) {
-	file, err := os.OpenFile(filepath.Join(folder, fmt.Sprint("verified-", id)), os.O_RDWR|os.O_CREATE|unix.O_DIRECT, 0o644)
+// openVerified fills its own part of a disk or file. It bypasses the page cache, so every read reaches the disk, and flushes each write.
+func openVerified(path string, id int) (*verifiedFile, error) {
+	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|unix.O_DIRECT|unix.O_DSYNC, 0o644)
 	if err != nil {
 		return nil, err
 	}
 	f := &verifiedFile{file: file, id: uint32(id)}
-	f.buffer, err = unix.Mmap(-1, 0, requestPages*pageSize, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
+	f.buffer, err = mapMemory(requestPages * pageSize)
 	for first := 0; first < filePages && err == nil; first += requestPages {
 		err = f.write(first, requestPages)
 	}
@@ -51,10 +53,19 @@ func createVerified(folder string, id int) (*verifiedFile, error) {
 
 // fill repeats a stamp over a page: the file, the page's number and its version.
 func (f *verifiedFile) fill(page []byte, number int) {
-	binary.BigEndian.PutUint64(page, uint64(f.id)<<48|uint64(number)<<32|uint64(f.versions[number]))
+	repeat(page, uint64(f.id)<<48|uint64(number)<<32|uint64(f.versions[number]))
+}
+
+// repeat fills a page with a word.
+func repeat(page []byte, word uint64) {
+	binary.BigEndian.PutUint64(page, word)
 	for n := 8; n < pageSize; n *= 2 {
 		copy(page[n:pageSize], page[:n])
 	}
+}
+
+func (f *verifiedFile) offset(page int) int64 {
+	return (int64(f.id)*filePages + int64(page)) * pageSize
 }
 
 func (f *verifiedFile) write(first, pages int) error {
@@ -62,27 +73,38 @@ func (f *verifiedFile) write(first, pages int) error {
 		f.versions[first+i]++
 		f.fill(f.buffer[i*pageSize:], first+i)
 	}
-	_, err := f.file.WriteAt(f.buffer[:pages*pageSize], int64(first)*pageSize)
+	_, err := f.file.WriteAt(f.buffer[:pages*pageSize], f.offset(first))
 	return err
 }
 
 func (f *verifiedFile) verify(first, pages int) error {
 	data := f.buffer[:pages*pageSize]
 	clear(data) // a read that delivers nothing must not pass on what the last write left here
-	if _, err := f.file.ReadAt(data, int64(first)*pageSize); err != nil {
+	if _, err := f.file.ReadAt(data, f.offset(first)); err != nil {
 		return err
 	}
 	for i := range pages {
 		f.fill(f.expected[:], first+i)
 		if page := data[i*pageSize:][:pageSize]; !bytes.Equal(page, f.expected[:]) {
-			return fmt.Errorf("file %d, page %d: read %x ... %x, expected %x throughout", f.id, first+i, page[:8], page[pageSize-8:], f.expected[:8])
+			return fmt.Errorf("the disk has lost a flushed write: page %d has %x ... %x instead of %x", int(f.id)*filePages+first+i, page[:8], page[pageSize-8:], f.expected[:8])
 		}
 	}
 	return nil
 }
 
+func (f *verifiedFile) verifyAll() (err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for first := 0; first < filePages && err == nil; first += requestPages {
+		err = f.verify(first, requestPages)
+	}
+	return err
+}
+
 // request makes one random request, and reports whether it was a write.
 func (f *verifiedFile) request() (wrote bool, err error) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	pages := 1 + rand.IntN(requestPages)
 	first := rand.IntN(filePages - pages + 1)
 	if rand.IntN(3) == 0 {

@@ -1,41 +1,48 @@
-// Package probe runs in a guest of the lab, and tells a test whether the guest noticed a checkpoint or a failover.
+// Package probe runs in a guest, and finds out whether that noticed a checkpoint or a failover. "holdfast qualify" boots it as the
+// program holdfast-probe, and the lab as a part of its own guest.
 //
-// It watches the clocks on every CPU, keeps the kernel's log, verifies what it reads from its disk, and echoes bulk TCP traffic.
-// All state is in the guest's memory, so it fails over with the guest. The probe only records: the test judges.
+// On every CPU it watches the clocks and timers, and holds patterns in the general and vector registers. It verifies patterns in its
+// memory and on its disk, keeps the kernel's log, and serves TCP streams. All state is in the guest's memory, so it fails over with the guest.
 //
-// On Port, each line is a command, and is answered with a Report as one line of JSON:
+// On Port, each line is a command, and is answered with a Report as one line of JSON. With a number after the command, the report has
+// the kernel's log from that line on.
 //
-//	report [N]   changes nothing; the report has the kernel's log from line N on, or no lines without N
-//	load [N]     also starts the disk load
-//	rest [N]     also stops it
-//	hold [N]     also starts a thread that keeps a pattern in an AVX register, and takes most of a CPU
-//	release [N]  also ends that thread
-//	clocks [N]   also reads the hardware clocks of an HVM guest with Viridian, which needs the kernel option iomem=relaxed
-//	pm-timer [N] the same, with the ACPI PM timer; not for use after a failover
+//	report         changes nothing
+//	load, rest     start and stop the continuous checks of memory and disk
+//	hold, release  start and stop those of the registers, which take a quarter of each CPU
+//	rewrite        changes every page of the memory's patterns
+//	check          verifies all patterns, and waits until every CPU's timer has fired
+//	compress       is a benchmark, whose Work is bytes of text
+//	flush          is a benchmark, whose Work is flushed writes of 4 KiB
+//
+// hardwareCommands has further ones, for the clocks of an HVM guest.
 //
 // EchoPort returns every byte that it receives. On DownloadPort and UploadPort the client first sends the seed of a Transfer, as eight
 // bytes in network order. A download then runs until the client sends another byte. An upload gets no answer but TCP's ACKs.
 package probe
 
-import "time"
+import (
+	"time"
+
+	"holdfast/xen/lab/service"
+)
 
 // The TCP ports of the probe.
 const (
-	Port         = 7001
-	EchoPort     = 7002
-	DownloadPort = 7003
+	Port         = service.ControlPort
+	EchoPort     = service.EchoPort
+	DownloadPort = service.DownloadPort
 	UploadPort   = 7004
 )
 
 // Report is what the guest knows about itself.
 type Report struct {
-	// Boot is the kernel's boot id, and Release its version.
-	Boot, Release string
-	// The clocks CLOCK_MONOTONIC, CLOCK_MONOTONIC_RAW and CLOCK_REALTIME.
-	Monotonic, Raw, Realtime time.Duration
+	service.Health
+	// Raw is CLOCK_MONOTONIC_RAW.
+	Raw time.Duration
 	// ClockSource is the kernel's present one.
 	ClockSource string
-	// Hardware has the readings of clocks and pm-timer, by their names.
+	// Hardware has the readings of a command of hardwareCommands, by their names.
 	Hardware map[string]time.Duration
 	// Steal is the steal time of all CPUs in /proc/stat.
 	Steal time.Duration
@@ -45,12 +52,10 @@ type Report struct {
 	NICQueues, DiskQueues int
 	// DiskReads and DiskWrites count the completed requests of the disk load.
 	DiskReads, DiskWrites int64
-	// AVXChecks counts how often the held AVX register was compared with its pattern, and AVXChanges how often it differed.
-	AVXChecks, AVXChanges int64
+	// RegisterChecks counts how often a CPU's registers were compared with their patterns.
+	RegisterChecks int64
 	// Transfers has, by its seed, the bytes that the guest has sent in each download, and verified in each upload.
 	Transfers map[uint64]int64
-	// Failures are I/O errors and wrong data. Each ends the part of the load that met it.
-	Failures []string
 	// LogLines counts the lines of the kernel's log since the boot. Log has those that were asked for.
 	LogLines int
 	Log      []string

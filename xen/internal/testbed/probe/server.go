@@ -3,12 +3,12 @@ package probe
 import (
 	"bufio"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,22 +17,31 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/xen/lab/service"
 )
 
-// The disk load has up to diskWorkers direct requests in flight.
-const (
-	diskWorkers  = 4
-	requestPause = 100 * time.Millisecond
-	replacePause = time.Second
-)
+// Config says what a probe checks besides its CPUs.
+type Config struct {
+	// Disk is a block device or file, of which it overwrites the first 2 MiB.
+	Disk string
+	// Folder is one on a file system in which it keeps replacing files; empty: none.
+	Folder string
+	// Memory is how many bytes it fills with patterns.
+	Memory int
+	// Busy starts the load and the holders without a command.
+	Busy bool
+}
 
-type server struct {
-	watchers      []*watcher
-	reads, writes atomic.Int64
-	avx           avxHolder
+// Probe is one that runs. Its methods may be called from any goroutine.
+type Probe struct {
+	watchers        []*watcher
+	files           []*verifiedFile
+	memory          *verifiedMemory
+	registers       []string
+	loaded, holding *toggle
 
-	changed *sync.Cond // its lock guards loaded
-	loaded  bool
+	reads, writes, registerChecks atomic.Int64
 
 	mu        sync.Mutex
 	kmsg      int // the descriptor of /dev/kmsg
@@ -41,75 +50,47 @@ type server struct {
 	transfers []*Transfer
 }
 
-// Start runs the probe until the process ends. It keeps its files in a folder on the guest's disk.
-func Start(folder string) (err error) {
+// Start runs the probe until the process ends.
+func Start(c Config) (_ *Probe, err error) {
 	// This waits until the kernel's random generator is ready. The kernel logs that once, and must not do so during a test.
 	if _, err := unix.Getrandom(make([]byte, 1), 0); err != nil {
-		return fmt.Errorf("getrandom: %w", err)
+		return nil, fmt.Errorf("getrandom: %w", err)
 	}
-	s := &server{changed: sync.NewCond(&sync.Mutex{})}
+	s := &Probe{loaded: newToggle(), holding: newToggle()}
 	if s.kmsg, err = unix.Open("/dev/kmsg", unix.O_RDONLY|unix.O_NONBLOCK, 0); err != nil {
-		return fmt.Errorf("opening /dev/kmsg: %w", err)
+		return nil, fmt.Errorf("opening /dev/kmsg: %w", err)
 	}
-	if err := s.startDiskLoad(folder); err != nil {
-		return err
+	if err := errors.Join(s.startLoad(c), preferSuspends(), s.startHolders()); err != nil {
+		return nil, err
 	}
-	zero, latest := time.Now(), &atomic.Int64{}
-	for cpu := range runtime.NumCPU() {
-		w := &watcher{latest: latest}
-		s.watchers = append(s.watchers, w)
-		go func() { s.fail(w.run(cpu, zero)) }()
-	}
+	s.startClocks()
+	s.loaded.set(c.Busy)
+	s.holding.set(c.Busy)
 	for port, serve := range map[int]func(io.ReadWriter){EchoPort: echo, DownloadPort: s.serveDownload, UploadPort: s.serveUpload} {
 		if err := s.listen(port, serve); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	return s.listen(Port, s.answer)
+	return s, s.listen(Port, s.answer)
 }
 
-func (s *server) fail(err error) {
-	fmt.Println("holdfast: probe:", err)
+// Fail adds an error, unless it is nil, to the failures of all later reports.
+func (s *Probe) Fail(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.failures = append(s.failures, err.Error())
-}
-
-func (s *server) startDiskLoad(folder string) error {
-	for id := range diskWorkers {
-		f, err := createVerified(folder, id)
-		if err != nil {
-			return err
-		}
-		go s.whileLoaded(requestPause, func() error {
-			wrote, err := f.request()
-			if wrote {
-				s.writes.Add(1)
-			} else {
-				s.reads.Add(1)
-			}
-			return err
-		})
-	}
-	go s.whileLoaded(replacePause, func() error { return replaceFile(folder) })
-	return nil
-}
-
-func (s *server) whileLoaded(pause time.Duration, step func() error) {
-	for ; ; time.Sleep(pause) {
-		s.changed.L.Lock()
-		for !s.loaded {
-			s.changed.Wait()
-		}
-		s.changed.L.Unlock()
-		if err := step(); err != nil {
-			s.fail(err)
-			return
-		}
+	if err != nil && !slices.Contains(s.failures, err.Error()) {
+		fmt.Println("holdfast: probe:", err)
+		s.failures = append(s.failures, err.Error())
 	}
 }
 
-func (s *server) listen(port int, serve func(io.ReadWriter)) error {
+func (s *Probe) failed() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.failures) > 0
+}
+
+func (s *Probe) listen(port int, serve func(io.ReadWriter)) error {
 	listener, err := net.Listen("tcp", fmt.Sprintf(":%d", port))
 	if err != nil {
 		return err
@@ -118,7 +99,7 @@ func (s *server) listen(port int, serve func(io.ReadWriter)) error {
 		for {
 			conn, err := listener.Accept()
 			if err != nil {
-				s.fail(err)
+				s.Fail(err)
 				return
 			}
 			go func() {
@@ -132,36 +113,37 @@ func (s *server) listen(port int, serve func(io.ReadWriter)) error {
 
 func echo(conn io.ReadWriter) { _, _ = io.Copy(conn, conn) } // the client notices what fails
 
-func (s *server) answer(conn io.ReadWriter) {
+func (s *Probe) answer(conn io.ReadWriter) {
 	for lines := bufio.NewScanner(conn); lines.Scan(); {
 		command, argument, _ := strings.Cut(lines.Text(), " ")
 		var hardware map[string]time.Duration
+		var work int64
+		var err error
 		switch command {
-		case "load", "rest":
-			s.changed.L.Lock()
-			s.loaded = command == "load"
-			s.changed.L.Unlock()
-			s.changed.Broadcast()
-		case "hold":
-			if err := s.avx.start(); err != nil {
-				s.fail(err)
-			}
-		case "release":
-			s.avx.stop()
 		case "report":
+		case "load", "rest":
+			s.loaded.set(command == "load")
+		case "hold", "release":
+			s.holding.set(command == "hold")
+		case "rewrite":
+			err = s.memory.rewriteAll()
+		case "check":
+			err = s.checkAll()
+		case "compress":
+			work, err = compress()
+		case "flush":
+			work, err = s.files[0].writePages()
 		default:
 			read, known := hardwareCommands[command]
 			if !known {
 				fmt.Fprintf(conn, "unknown command %q\n", command)
 				return
 			}
-			var err error
-			if hardware, err = read(); err != nil {
-				s.fail(err)
-			}
+			hardware, err = read()
 		}
+		s.Fail(err)
 		r := s.report()
-		r.Hardware = hardware
+		r.Hardware, r.Work = hardware, work
 		if from, err := strconv.Atoi(argument); err == nil {
 			r.Log = r.Log[max(0, min(from, len(r.Log))):]
 		} else {
@@ -173,18 +155,21 @@ func (s *server) answer(conn io.ReadWriter) {
 	}
 }
 
-func (s *server) report() Report {
+func (s *Probe) report() Report {
 	r := Report{
-		Boot: readText("/proc/sys/kernel/random/boot_id"), Release: readText("/proc/sys/kernel/osrelease"),
-		Monotonic: clock(unix.CLOCK_MONOTONIC), Raw: clock(unix.CLOCK_MONOTONIC_RAW), Realtime: clock(unix.CLOCK_REALTIME),
+		Health: service.Health{
+			Boot: readText("/proc/sys/kernel/random/boot_id"), Release: readText("/proc/sys/kernel/osrelease"),
+			Monotonic: clock(unix.CLOCK_MONOTONIC), Realtime: clock(unix.CLOCK_REALTIME), Registers: s.registers,
+		},
+		Raw:         clock(unix.CLOCK_MONOTONIC_RAW),
 		ClockSource: readText("/sys/devices/system/clocksource/clocksource0/current_clocksource"),
 		NICQueues:   count("/sys/class/net/eth0/queues/tx-*"), DiskQueues: count("/sys/block/xvda/mq/*"),
 		DiskReads: s.reads.Load(), DiskWrites: s.writes.Load(),
-		AVXChecks: s.avx.checks.Load(), AVXChanges: s.avx.changes.Load(),
+		RegisterChecks: s.registerChecks.Load(),
 	}
 	var err error
 	if r.Steal, err = stealTime(readText("/proc/stat")); err != nil {
-		s.fail(err)
+		s.Fail(err)
 	}
 	for _, w := range s.watchers {
 		r.CPUs = append(r.CPUs, w.result())
@@ -201,7 +186,7 @@ func (s *server) report() Report {
 }
 
 // readLog appends the new records of /dev/kmsg, each of which is "priority,number,microseconds,flags;text".
-func (s *server) readLog() {
+func (s *Probe) readLog() {
 	record := make([]byte, 8192)
 	for {
 		switch n, err := unix.Read(s.kmsg, record); err {

@@ -61,7 +61,7 @@ func (t *Transfer) Receive(r io.Reader) error {
 }
 
 // openTransfer reads the seed with which a connection begins. It returns nil if the client has gone.
-func (s *server) openTransfer(conn io.Reader) *Transfer {
+func (s *Probe) openTransfer(conn io.Reader) *Transfer {
 	t := &Transfer{}
 	if binary.Read(conn, binary.BigEndian, &t.Seed) != nil {
 		return nil
@@ -72,7 +72,7 @@ func (s *server) openTransfer(conn io.Reader) *Transfer {
 	return t
 }
 
-func (s *server) serveDownload(conn io.ReadWriter) {
+func (s *Probe) serveDownload(conn io.ReadWriter) {
 	if t := s.openTransfer(conn); t != nil {
 		go func() {
 			_, _ = conn.Read(make([]byte, 1)) // an error stops it too
@@ -82,10 +82,8 @@ func (s *server) serveDownload(conn io.ReadWriter) {
 	}
 }
 
-func (s *server) serveUpload(conn io.ReadWriter) {
+func (s *Probe) serveUpload(conn io.ReadWriter) {
 	if t := s.openTransfer(conn); t != nil {
-		if err := t.Receive(conn); err != nil {
-			s.fail(err)
-		}
+		s.Fail(t.Receive(conn))
 	}
 }
