@@ -105,6 +105,7 @@ package: ## build the packages holdfast and holdfast-witness in out, as .deb and
 	@mkdir -p out bin/package
 	CGO_ENABLED=0 GOOS=linux GOARCH=$(ARCH) $(GO) build -trimpath -ldflags='-s -w -X holdfast/xen/version.number=$(VERSION)' -o bin/package/$(ARCH)/usr/sbin/ ./cmd/holdfastd
 	CGO_ENABLED=0 GOOS=linux GOARCH=$(ARCH) $(GO) build -trimpath -ldflags='-s -w -X holdfast/xen/version.number=$(VERSION)' -tags nolab -o bin/package/$(ARCH)/usr/bin/ ./cmd/holdfast
+	CGO_ENABLED=0 GOOS=linux GOARCH=$(ARCH) $(GO) build -trimpath -ldflags='-s -w' -o bin/package/$(ARCH)/usr/lib/holdfast/ ./xen/internal/testbed/probe/holdfast-probe
 	@rm -rf bin/package/$(ARCH)/man
 	@CGO_ENABLED=0 $(GO) run -trimpath -ldflags='-X holdfast/xen/version.number=$(VERSION)' -tags nolab,packaging ./cmd/holdfast package-files bin/package/$(ARCH)
 	@$(GO) run ./xen/package/copyright LICENSE bin/package/$(ARCH)/usr/sbin/holdfastd bin/package/$(ARCH)/usr/bin/holdfast > bin/package/$(ARCH)/copyright

@@ -27,6 +27,8 @@ type Run struct {
 	Scenarios []Scenario `json:"scenarios"` // in the order of group and name
 	Skipped   []Skipped  `json:"skipped"`   // what was chosen and cannot run there, in the same order
 	Totals    Totals     `json:"totals"`    // as computed by [Summarize]
+
+	Qualification *Qualification `json:"qualification,omitempty"` // only of "holdfast qualify"
 }
 
 // Skipped is a scenario that the backend of a run cannot run. It counts neither for nor against it.

@@ -161,7 +161,7 @@ func (p places) work(ctx context.Context, c member.Config, log *slog.Logger) err
 			return err
 		}
 		if inDom0() {
-			cfg.Reset = resetHost
+			cfg.Reset, cfg.SystemRoot = resetHost, "/"
 		}
 		if inDom0() && underSystemd() {
 			cfg.PowerOff = powerOffHost

@@ -122,6 +122,11 @@ const (
 	DaemonFalseRedundant
 	// DaemonNoGate overwrites and deletes copies at the control log's word, whatever their records say.
 	DaemonNoGate
+
+	// XenLosesAVX resumes a guest that has suspended itself without the vector state beyond SSE.
+	XenLosesAVX
+	// XenSkipsPage leaves a few pages that a guest has rewritten out of its checkpoints.
+	XenSkipsPage
 	numBugs
 )
 
@@ -134,7 +139,10 @@ func (b Bug) String() string { return about[b].name }
 func All() []Bug { return span(None+1, firstInDaemon) }
 
 // InDaemon lists every bug that is planted in the daemon.
-func InDaemon() []Bug { return span(firstInDaemon, numBugs) }
+func InDaemon() []Bug { return span(firstInDaemon, XenLosesAVX) }
+
+// OnXen lists every bug that shows only with a real guest. "holdfast qualify" must find them.
+func OnXen() []Bug { return span(XenLosesAVX, numBugs) }
 
 func span(first, end Bug) []Bug {
 	all := make([]Bug, 0, end-first)

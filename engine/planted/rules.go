@@ -75,6 +75,9 @@ var about = [numBugs]struct {
 
 	DaemonFalseRedundant: {"daemon-false-redundant", []string{"R12"}, Notices},
 	DaemonNoGate:         {"daemon-no-gate", []string{"R11"}, Resync},
+
+	XenLosesAVX:  {"xen-loses-avx", []string{"R13"}, Epochs},
+	XenSkipsPage: {"xen-skips-page", []string{"R13"}, Epochs},
 }
 
 // Rules returns the rules that the bug breaks, "R1" to "R13", the first one most of all.

@@ -43,6 +43,8 @@ type Results struct {
 	Skipped   []reports.Skipped `json:"skipped,omitempty"`
 	Totals    reports.Totals    `json:"totals"`
 	Scenarios []CertifiedCase   `json:"scenarios"`
+
+	Qualification *reports.Qualification `json:"qualification,omitempty"`
 }
 
 // CertifiedCase is one scenario of a certificate.
@@ -80,7 +82,7 @@ func Certify(run *reports.Run) (Certified, error) {
 		Outcome: run.Totals.Outcome,
 		Results: Results{
 			EngineFormat: run.Tool.EngineFormat, Seed: run.Seed, Selection: run.Selection, Totals: run.Totals,
-			Backend: run.Backend, Skipped: run.Skipped,
+			Backend: run.Backend, Skipped: run.Skipped, Qualification: run.Qualification,
 			Scenarios: make([]CertifiedCase, 0, len(run.Scenarios)),
 		},
 	}

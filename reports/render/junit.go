@@ -67,6 +67,9 @@ type (
 // seconds.
 func JUnit(w io.Writer, run *reports.Run) error {
 	out := xmlSuites{Name: "holdfast certify", Tests: len(run.Scenarios) + len(run.Skipped), Time: seconds(run.WallNS)}
+	if run.Qualification != nil {
+		out.Name = "holdfast qualify"
+	}
 	if run.Backend != "" {
 		out.Name += " on the " + run.Backend
 	}
@@ -80,6 +83,7 @@ func JUnit(w io.Writer, run *reports.Run) error {
 				{"holdfast.seed", strconv.FormatUint(run.Seed, 10)},
 			},
 		}
+		suite.Properties = append(suite.Properties, qualificationProperties(run.Qualification)...)
 		wall := int64(0)
 		for _, s := range g.Scenarios {
 			c := junitCase(s)

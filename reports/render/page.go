@@ -41,6 +41,7 @@ var templates = template.Must(template.New("").Funcs(template.FuncMap{
 	"at":          func(t reports.Time) string { return clock(t) },
 	"grouped":     func(n any) string { return groupedAny(n) },
 	"count":       func(n int, noun string) string { return count(int64(n), noun) },
+	"costs":       CostTable,
 	"glyph":       glyph,
 	"words":       func(o reports.Outcome) string { return o.Words() },
 	"anchor":      anchor,

@@ -57,7 +57,9 @@ func conclude(run *reports.Run) verdict {
 	}
 	v.Proven = proven(t)
 	if run.Backend != "" {
-		v.onHosts(run, of)
+		if v.onHosts(run, of); run.Qualification != nil {
+			v.qualified(run, of)
+		}
 	} else {
 		v.Proven = append(v.Proven, "Each scenario is reproducible: its script, seed and trace hash below give the same events on any machine.")
 	}

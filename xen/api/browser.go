@@ -15,6 +15,8 @@ import (
 
 var notForBrowsers = []string{
 	rpc.PoolInviteProcedure, rpc.PoolHaltProcedure, rpc.PoolGoOnProcedure, rpc.AccessInviteUserProcedure, downloadPath, uploadPath,
+	rpc.QualificationBeginProcedure, rpc.QualificationRenewProcedure, rpc.QualificationCreateProbeProcedure, rpc.QualificationInjectProcedure,
+	rpc.QualificationFlushProcedure, rpc.QualificationEndProcedure,
 }
 
 // browserMayGive is an allow-list, so a new order is refused until somebody has considered it.

@@ -33,7 +33,8 @@ var maxBytes = byField(map[int]string{
 		InviteRequest.name InviteUserRequest.user InviteUserRequest.role KeepCopy.vm Migrate.vm MoveCopy.vm NewDisk.name Place.vm
 		Place.level PoolSettings.customized Protect.vm Protect.level ProtectGuest.vm ProtectGuest.level RemoveUserRequest.user
 		Restore.vm Set.policy Set.checkpoint_method
-		ChangeDisc.vm CreateVM.vm CreateVM.level CreateVM.os CreateVM.bridges Reboot.vm`,
+		ChangeDisc.vm CreateVM.vm CreateVM.level CreateVM.os CreateVM.bridges Reboot.vm
+		QualificationRun.id CreateProbeRequest.type CreateProbeRequest.bridge InjectRequest.vm`,
 
 	// Paths, secrets and other lines.
 	4 << 10: `Apply.file_name ChangeDisc.iso CreateVM.iso Configure.add_nics DoRequest.order_id Import.folder LogInRequest.secret NewDisk.device
@@ -44,7 +45,7 @@ var maxBytes = byField(map[int]string{
 		AboutMember.member AddRecovery.on DiscardCopy.on DoRequest.confirm EventsRequest.about EventsRequest.after ForceStart.on
 		Import.second KeepCopy.on Migrate.to MoveCopy.from MoveCopy.to Mute.name PollRequest.after Protect.second ProtectGuest.on
 		ProtectGuest.second Set.name SupportRequest.member WaitRequest.after
-		PowerDown.except`,
+		PowerDown.except QualificationRun.partner`,
 
 	// Files. They are parsed outside the loop, which gets only what the pool's log could store.
 	256 << 10: `Apply.file Configure.config Import.config Protect.config Restore.manifest`,

@@ -29,6 +29,13 @@ var leastRole = map[string]Role{
 	rpc.DiagnosticsDoctorProcedure:  Viewer,
 	rpc.DiagnosticsSupportProcedure: Admin,
 
+	rpc.QualificationBeginProcedure:       Admin,
+	rpc.QualificationRenewProcedure:       Admin,
+	rpc.QualificationCreateProbeProcedure: Admin,
+	rpc.QualificationInjectProcedure:      Admin,
+	rpc.QualificationFlushProcedure:       Admin,
+	rpc.QualificationEndProcedure:         Admin,
+
 	rpc.WatchPollProcedure:    Viewer,
 	rpc.WatchHistoryProcedure: Viewer,
 

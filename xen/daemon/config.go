@@ -34,6 +34,9 @@ type Config struct {
 	// InspectMachine lets doctor and support bundles look at the machine that runs the daemon: /sys, /proc and its logs. Without it,
 	// the member counts as simulated.
 	InspectMachine bool
+	// SystemRoot is the folder below which a qualification finds the machine's kernel, the probe's program, /proc and /sys. Empty: this host
+	// cannot be qualified.
+	SystemRoot string
 	// Boot tells one boot of the machine from another.
 	Boot string
 	// Pool is the pool's name.

@@ -45,6 +45,7 @@ func Run(ctx context.Context, cfg Config) error {
 	d.remote.Start(d.node.Context())
 	go d.upgrade.Run()
 	go d.power.Run()
+	go d.qualify.Run()
 	go d.history.Run()
 	if cfg.Started != nil {
 		cfg.Started(d)

@@ -19,6 +19,7 @@ func (p *parts) openDiagnostics(cfg *Config) {
 	p.diagnostics.Checker = doctor.New(doctor.Config{
 		Node: p.node, Cluster: p.cluster, Inventory: p.inventory, Placement: p.placement, Budget: p.budget, Status: p.status.Status,
 		Alerts: p.notifier.Report, System: system, Clock: cfg.Clock, State: cfg.State, Copies: cfg.Disks.Folder, Patience: cfg.patience(),
+		Qualification: p.qualify.Last,
 	})
 	p.diagnostics.Collector = support.New(support.Config{
 		Node: p.node, Events: p.events, Cluster: p.cluster, Toolstack: p.toolstack, Status: p.status.Status, Metrics: p.status.Metrics,

@@ -29,6 +29,7 @@ import (
 	"holdfast/xen/internal/ops/guestconsole"
 	"holdfast/xen/internal/ops/manage"
 	"holdfast/xen/internal/ops/power"
+	"holdfast/xen/internal/ops/qualify"
 	"holdfast/xen/internal/ops/upgrade"
 	"holdfast/xen/internal/pool/backup"
 	"holdfast/xen/internal/pool/cluster"
@@ -72,6 +73,7 @@ type parts struct {
 	drill       *drill.Runner
 	power       *power.Controller
 	manager     *manage.Manager
+	qualify     *qualify.Service
 	remote      *remote.Server
 	diagnostics diagnostics
 	history     *history.Recorder
@@ -219,6 +221,10 @@ func (p *parts) openManagement(cfg *Config) {
 		Node: p.node, Events: p.events, Metrics: p.metrics, Breakpoints: &p.breakpoints, Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor,
 		Volumes: p.volumes, Guests: p.guests, Cluster: p.cluster, Inventory: p.inventory, Status: p.status, Boot: cfg.Boot,
 		Placement: p.placement, Shared: p.shared, GuestConfigs: guestconfig.Folder(cfg.GuestConfigs),
+	})
+	p.qualify = qualify.New(qualify.Config{
+		Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Hypervisor: cfg.Hypervisor, Do: p.manager.Do,
+		Root: cfg.SystemRoot, Version: cfg.Version, State: cfg.State, Disks: cfg.Disks.Folder,
 	})
 	p.consoles = guestconsole.New(guestconsole.Config{Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Consoles: p.can.Consoles})
 	audit.Start(audit.Config{Node: p.node, Events: p.events, Cluster: p.cluster})

@@ -4,6 +4,8 @@ import (
 	"fmt"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/engine/planted"
 )
 
 const (
@@ -44,7 +46,7 @@ func (x *Xen) setResult(d Domain, value uint64) error {
 		return err
 	}
 	order.PutUint64(x.data[registerRAX:], value)
-	if order.Uint64(xsave[xsaveEverEnabled:])&xcr0SSE == 0 { // the host or the guest does not use XSAVE
+	if order.Uint64(xsave[xsaveEverEnabled:])&xcr0SSE == 0 || planted.On(planted.XenLosesAVX) { // the host or the guest does not use XSAVE
 		return x.domctlLocked(domctlSetVCPU, d, vcpu, nil)
 	}
 	// One hypercall makes both changes. If this process were killed between two, the next daemon would resume a damaged guest.

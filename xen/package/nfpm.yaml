@@ -19,6 +19,7 @@ conflicts: [holdfast-witness]
 contents:
   - {src: "${ROOT}/usr/sbin/holdfastd", dst: /usr/sbin/holdfastd, expand: true, file_info: {mode: 0755}}
   - {src: "${ROOT}/usr/bin/holdfast", dst: /usr/bin/holdfast, expand: true, file_info: {mode: 0755}}
+  - {src: "${ROOT}/usr/lib/holdfast/holdfast-probe", dst: /usr/lib/holdfast/holdfast-probe, expand: true, file_info: {mode: 0755}}
   - {src: xen/package/holdfastd.service, dst: /usr/lib/systemd/system/holdfastd.service, file_info: {mode: 0644}}
   - {src: xen/package/holdfast-shutdown.service, dst: /usr/lib/systemd/system/holdfast-shutdown.service, file_info: {mode: 0644}}
   - {src: xen/package/59-holdfast.rules, dst: /usr/lib/udev/rules.d/59-holdfast.rules, file_info: {mode: 0644}}
@@ -32,6 +33,7 @@ contents:
   - {src: "${ROOT}/man/*.8.gz", dst: /usr/share/man/man8/, expand: true, file_info: {mode: 0644}}
   - {src: "${ROOT}/copyright", dst: /usr/share/doc/holdfast/copyright, expand: true, file_info: {mode: 0644}}
   # rpm removes only the folders that a package lists.
+  - {dst: /usr/lib/holdfast, type: dir, packager: rpm, file_info: {mode: 0755}}
   - {dst: /usr/share/holdfast, type: dir, packager: rpm, file_info: {mode: 0755}}
   - {dst: /usr/share/doc/holdfast, type: dir, packager: rpm, file_info: {mode: 0755}}
 overrides:

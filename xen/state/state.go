@@ -1,9 +1,12 @@
 package state
 
 import (
+	"bytes"
 	"runtime"
 	"slices"
 	"sync"
+
+	"holdfast/engine/planted"
 )
 
 // Frame is the number of a page in a guest's own view of its memory.
@@ -42,6 +45,15 @@ func (p *Pages) Add(f Frame, page []byte) {
 // AddAll copies the pages of many frames. page returns the PageBytes of frames[i]. For a large set it is called from several
 // goroutines at once. AddAll allocates no room that Grow or Prepare has made.
 func (p *Pages) AddAll(frames []Frame, page func(i int) []byte) {
+	if planted.On(planted.XenSkipsPage) {
+		for i, f := range frames {
+			// Only pages of a probe's patterns, whose first word alone changes. Without one of its kernel, a guest would merely crash.
+			if b := page(i); f%1024 != 1 || !bytes.Equal(b[8:PageBytes-8], b[16:]) || b[8] != 0x80 || bytes.Equal(b[:8], b[8:16]) {
+				p.Add(f, b)
+			}
+		}
+		return
+	}
 	p.Grow(len(frames))
 	first := p.Len()
 	p.Frames, p.data = append(p.Frames, frames...), p.data[:len(p.data)+len(frames)*PageBytes]

@@ -23,7 +23,7 @@ func doctorCommand(t Terminal) *cobra.Command {
 		Use:   "doctor",
 		Short: "Check the pool's hosts and networks, and say how to fix problems",
 		Long: `Checks links, MTU, dom0's memory, capacity for a lost host, write caches, free space, versions, clocks,
-the witness, notifications and the last drill, on all members. It changes nothing, and takes a few seconds.
+the witness, notifications, the last drill and the qualification, on all members. It changes nothing, and takes a few seconds.
 
 Exit codes: 0 nothing needs attention, 1 there is a problem or a check could not be made, 4 no response.`,
 		Args: names(0, "no arguments"),

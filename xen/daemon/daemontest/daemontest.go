@@ -86,6 +86,8 @@ type Member struct {
 	Remote daemon.Remote
 	// Backups is that of daemon.Config, from the next Start on.
 	Backups member.Destinations
+	// SystemRoot is that of daemon.Config, from the next Start on.
+	SystemRoot string
 	// Hooks are those of daemon.Config, from the next Start on.
 	Hooks daemon.Hooks
 	// Monitor is what Prometheus and load balancers ask while the daemon runs.
@@ -325,7 +327,7 @@ func (m *Member) begin() (ready chan struct{}) {
 	cfg := m.config()
 	cfg.Boot, cfg.Quiet, cfg.Hooks = m.Boot, m.Quiet, m.Hooks
 	cfg.Version, cfg.Installed, cfg.Restart, cfg.Reset = m.Version, m.Installed, m.Restart, m.Reset
-	cfg.PowerOff = m.ShutDown
+	cfg.PowerOff, cfg.SystemRoot = m.ShutDown, m.SystemRoot
 	if m.Host != nil {
 		cfg.Hypervisor = m.Host
 	}

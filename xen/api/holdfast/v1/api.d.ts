@@ -637,6 +637,55 @@ declare namespace API {
     events: Event[];
     anew: boolean;
   }
+  interface QualificationRun {
+    id: string;
+    partner: string;
+  }
+  interface QualificationResponse {
+  }
+  interface BeginResponse {
+    hosts: QualifiedHost[];
+  }
+  interface QualifiedHost {
+    name: string;
+    facts: QualifiedHost_Fact[];
+    runsHvm: boolean;
+  }
+  interface QualifiedHost_Fact {
+    name: string;
+    value: string;
+  }
+  interface CreateProbeRequest {
+    run?: QualificationRun;
+    type: string;
+    memoryMib: number;
+    vcpus: number;
+    bridge: string;
+  }
+  interface CreateProbeResponse {
+    vm: string;
+  }
+  interface InjectRequest {
+    run?: QualificationRun;
+    vm: string;
+    fault: InjectRequest_Fault;
+  }
+  type InjectRequest_Fault = "FAULT_UNSPECIFIED" | "DESTROY" | "CUT" | "HEAL";
+  interface FlushRequest {
+    run?: QualificationRun;
+    number: string;
+    verify: boolean;
+  }
+  interface FlushResponse {
+    lostInState: number;
+    lostInDisks: number;
+  }
+  interface EndRequest {
+    run?: QualificationRun;
+    result: EndRequest_Result;
+    partnerReset: boolean;
+  }
+  type EndRequest_Result = "RESULT_UNSPECIFIED" | "PASSED" | "FAILED";
   interface PollRequest {
     revision: string;
     after: string;
@@ -720,6 +769,12 @@ declare namespace API {
     "Pool/Invite": [InviteRequest, InviteResponse];
     "Pool/Halt": [HaltRequest, HaltResponse];
     "Pool/GoOn": [GoOnRequest, GoOnResponse];
+    "Qualification/Begin": [QualificationRun, BeginResponse];
+    "Qualification/Renew": [QualificationRun, QualificationResponse];
+    "Qualification/CreateProbe": [CreateProbeRequest, CreateProbeResponse];
+    "Qualification/Inject": [InjectRequest, QualificationResponse];
+    "Qualification/Flush": [FlushRequest, FlushResponse];
+    "Qualification/End": [EndRequest, QualificationResponse];
     "Watch/Poll": [PollRequest, PollResponse];
     "Watch/History": [HistoryRequest, HistoryResponse];
   }

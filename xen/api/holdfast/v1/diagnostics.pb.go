@@ -209,7 +209,7 @@ func (x *DoctorResponse) GetFindings() []*Finding {
 type Finding struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One word for scripts: members, links, mtu, dom0-memory, capacity, write-cache, free-space, versions, clocks, witness,
-	// notifications or drill.
+	// notifications, drill or qualification.
 	Check         string           `protobuf:"bytes,1,opt,name=check,proto3" json:"check,omitempty"`
 	Severity      Finding_Severity `protobuf:"varint,2,opt,name=severity,proto3,enum=holdfast.v1.Finding_Severity" json:"severity,omitempty"`
 	Subject       string           `protobuf:"bytes,3,opt,name=subject,proto3" json:"subject,omitempty"` // what it is about, such as "a" or "a1 between a and b"; empty: the pool

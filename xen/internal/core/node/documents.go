@@ -14,12 +14,13 @@ import (
 // The numbers of the documents in the pool's log. Each is JSON, to which later versions add fields.
 const (
 	// Of a member.
-	DocumentMember    = 1
-	DocumentUntilBoot = 2
-	DocumentAlarms    = 3
-	DocumentInventory = 5
-	DocumentBarrier   = 6
-	DocumentEndpoint  = 10
+	DocumentMember        = 1
+	DocumentUntilBoot     = 2
+	DocumentAlarms        = 3
+	DocumentInventory     = 5
+	DocumentBarrier       = 6
+	DocumentEndpoint      = 10
+	DocumentQualification = 11
 
 	// Of a VM.
 	DocumentDefinition       = 1

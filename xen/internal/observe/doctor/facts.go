@@ -24,6 +24,8 @@ type facts struct {
 	Memory    memory  `json:"memory,omitzero"`
 	Storage   storage `json:"storage,omitzero"`
 	OldNBD    bool    `json:"oldNBD,omitempty"` // see System
+
+	Qualification *Qualification `json:"qualification,omitempty"`
 }
 
 // path is the way to another member over one link.
@@ -63,6 +65,9 @@ func (c *Checker) gather(within time.Duration) (*facts, error) {
 	ctx, cancel := context.WithTimeout(c.node.Context(), within)
 	defer cancel()
 	f := &facts{Simulated: c.cfg.System == nil, Paths: make([]path, len(targets))}
+	if f.Qualification, err = c.cfg.Qualification(); err != nil {
+		return nil, err
+	}
 	var probes sync.WaitGroup
 	for i, t := range targets {
 		probes.Go(func() { f.Paths[i] = c.probe(ctx, t) })

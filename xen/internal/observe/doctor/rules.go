@@ -28,6 +28,7 @@ var checks = []struct {
 	{"clocks", checkClocks},
 	{"notifications", checkNotifications},
 	{"drill", checkDrill},
+	{"qualification", checkQualification},
 }
 
 const (

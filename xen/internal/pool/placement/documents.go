@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"holdfast/engine/model"
+	"holdfast/engine/pool"
 	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/pool/inventory"
 	"holdfast/xen/internal/pool/policyfile"
@@ -131,8 +132,10 @@ func (c *Controller) updateLimits() {
 			unfit[vm] = unfit[vm].With(host)
 		}
 	}
+	// No VM is moved to make up for a probe guest, which is about to go again.
+	probing := slices.ContainsFunc(state.VMs(), func(v pool.Config) bool { return c.node.IsProbe(v.VM) })
 	for _, v := range state.VMs() {
-		now := limits{unfit[v.VM], active && !policies.VM(c.node.VMName(v.VM)).Balance}
+		now := limits{unfit[v.VM], active && (probing || !policies.VM(c.node.VMName(v.VM)).Balance)}
 		if now == c.limits[v.VM] {
 			continue
 		}

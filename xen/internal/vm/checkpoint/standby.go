@@ -212,6 +212,9 @@ func (m *image) write(c *replica.Checkpoint) error {
 	return nil
 }
 
+// HangUp ends the present connection.
+func (s *Standby) HangUp() { s.gate.hangUp() }
+
 // The methods below are for the worker.
 
 // Disconnect ends the present connection, and keeps others from the twin until reconnect is called.

@@ -35,6 +35,9 @@ func (h *Host) Send(e *model.Effect) {
 
 // Receive gives the engine a message from a link, and the volume the data that came with it.
 func (h *Host) Receive(l model.Link, m *model.Message) {
+	if v := h.vms[m.VM]; v != nil && v.drops(m.Kind) {
+		return
+	}
 	if v := h.vms[m.VM]; m.Kind == model.MsgCheckpoint && (v == nil || v.twin == nil || !v.twin.standby.Arrived(m)) {
 		return // it is a repetition, and the checkpoint is still on its way
 	}
@@ -78,7 +81,7 @@ func (h *Host) serveStream(from model.NodeID, conn net.Conn) error {
 // admit returns the stream for a connection that may write to a VM's twin, and has the twin created if there is none.
 func (h *Host) admit(from model.NodeID, hello replica.Hello) (*checkpoint.Stream, error) {
 	n, v := h.cfg.Node, h.Get(hello.VM)
-	if v == nil {
+	if v == nil || v.cut {
 		return nil, runner.ErrNotFollowed
 	}
 	here := runner.Standby{Primary: v.env.Config().Primary, Follows: n.Follows(hello.VM), Running: v.instance != nil}

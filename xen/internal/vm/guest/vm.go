@@ -44,6 +44,7 @@ type VM struct {
 	shutdownAt         time.Time     // when the guest was asked to shut down
 	bootError          string        // why the last boot has failed
 	forcedOff          bool          // and it was destroyed because it did not
+	cut                bool          // see CutReplication
 }
 
 // State is a VM's state on this host.

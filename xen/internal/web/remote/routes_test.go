@@ -63,6 +63,13 @@ var routes = map[string]string{
 	"/holdfast.v1.Alerts/Test":         operators,
 	"/holdfast.v1.Diagnostics/Doctor":  viewers,
 	"/holdfast.v1.Diagnostics/Support": admins,
+
+	"/holdfast.v1.Qualification/Begin":       adminsShell,
+	"/holdfast.v1.Qualification/Renew":       adminsShell,
+	"/holdfast.v1.Qualification/CreateProbe": adminsShell,
+	"/holdfast.v1.Qualification/Inject":      adminsShell,
+	"/holdfast.v1.Qualification/Flush":       adminsShell,
+	"/holdfast.v1.Qualification/End":         adminsShell,
 }
 
 // webSockets are the routes that begin with a GET. TestEveryWebSocket checks them.

@@ -1,0 +1,89 @@
+package qualify
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"connectrpc.com/connect"
+
+	v1 "holdfast/xen/api/holdfast/v1"
+)
+
+const (
+	// resetLimit is how long a host may keep answering after its reset was ordered.
+	resetLimit = 2 * time.Minute
+	blockPause = 10 * time.Millisecond
+)
+
+// reset follows the partner through a loss of its power.
+type reset struct {
+	boot    string // that is to end
+	begun   atomic.Bool
+	flushed uint64 // the last block that it has reported as durable; it is final when stopped is closed
+	stopped chan struct{}
+}
+
+// writeBlocks has the partner write numbered blocks until it fails to answer after the reset has begun.
+func (p *play) writeBlocks(ctx context.Context) {
+	defer close(p.reset.stopped)
+	for sleep(ctx, blockPause) {
+		_, err := p.service.Flush(ctx, connect.NewRequest(&v1.FlushRequest{Run: p.lease, Number: p.reset.flushed + 1}))
+		switch {
+		case err == nil:
+			p.reset.flushed++
+		case p.reset.begun.Load() && slices.ContainsFunc(p.seen(), p.reset.struck):
+			return
+		default:
+			sleep(ctx, pollInterval/4)
+		}
+	}
+}
+
+// struck reports whether a status shows the reset.
+func (r *reset) struck(s sight) bool {
+	return s.partner.GetState() == v1.Member_SILENT || s.partner.GetBoot() != "" && s.partner.GetBoot() != r.boot
+}
+
+// awaitHost waits until the partner has booted again, and checks that its disks have the blocks that they reported as durable.
+func (p *play) awaitHost(ctx context.Context) {
+	select {
+	case <-p.reset.stopped:
+	case <-time.After(resetLimit):
+		p.fail("crash", "%s still runs %v after it was to lose its power", p.Partner, resetLimit)
+		return
+	}
+	p.Say("waiting until " + p.Partner + " has booted")
+	var lost *connect.Response[v1.FlushResponse]
+	err := retry(ctx, hostLimit, func(ctx context.Context) (err error) {
+		lost, err = p.service.Flush(ctx, connect.NewRequest(&v1.FlushRequest{Run: p.lease, Number: p.reset.flushed, Verify: true}))
+		return err
+	})
+	if err != nil {
+		p.fail("R9", "%s has not come back %v", p.Partner, err)
+		return
+	}
+	for _, store := range []struct {
+		name string
+		lost uint32
+	}{{"its state folder", lost.Msg.LostInState}, {"its disks.folder", lost.Msg.LostInDisks}} {
+		if store.lost > 0 {
+			p.fail("R4", "a disk of %s ignores flushes: the one with %s lost %d blocks that it had reported as durable. "+
+				"Turn its write cache off, or protect that with a battery", p.Partner, store.name, store.lost)
+		}
+	}
+	if p.reset.flushed == 0 {
+		p.fail("crash", "%s wrote no block before its reset, so its disks were not tested", p.Partner)
+	}
+	if retry(ctx, resetLimit, func(ctx context.Context) error {
+		_, _ = p.PreviewReset(ctx) // this brings the host's boot in the status up to date
+		if s, _ := p.look(ctx); s.partner.GetBoot() == "" || s.partner.GetBoot() == p.reset.boot {
+			return errors.New("the same boot")
+		}
+		return nil
+	}) != nil {
+		p.fail("crash", "%s was unreachable for a while, but has not booted", p.Partner)
+	}
+}

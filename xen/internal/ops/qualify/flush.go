@@ -1,0 +1,85 @@
+package qualify
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"holdfast/xen/internal/base/atomicfile"
+)
+
+// A disk that reports flushes without doing them loses data only with its power, and a resync would hide that. So a host that is about
+// to be reset writes numbered blocks in a ring, and the command remembers the last number that was reported as durable.
+const (
+	blockBytes = 4096
+	keptBlocks = 1024
+	// ringBlocks has room for the block that was being written at the reset.
+	ringBlocks = keptBlocks + 1
+)
+
+type flushRequest struct {
+	Number uint64 `json:"number"`
+	Verify bool   `json:"verify,omitempty"`
+}
+
+// lostBlocks counts them in the state folder, and in the one for disks.
+type lostBlocks struct {
+	State uint32 `json:"state"`
+	Disks uint32 `json:"disks"`
+}
+
+// disksBlocks begins with a dot, as no VM's name does.
+func (s *Service) disksBlocks() string { return filepath.Join(s.cfg.Disks, ".qualify-blocks") }
+
+func (s *Service) flush(_ context.Context, r *flushRequest) (_ *lostBlocks, err error) {
+	s.files.Lock()
+	defer s.files.Unlock()
+	if s.cfg.Disks == "" {
+		return nil, errors.New("it keeps no disks")
+	}
+	lost, stateBlocks := &lostBlocks{}, filepath.Join(s.folder(), "blocks")
+	if !r.Verify {
+		if err := writeBlock(stateBlocks, r.Number); err != nil { // without the run's folder, nobody would remove the other file
+			return nil, err
+		}
+		return lost, writeBlock(s.disksBlocks(), r.Number)
+	}
+	if lost.State, err = countLost(stateBlocks, r.Number); err == nil {
+		lost.Disks, err = countLost(s.disksBlocks(), r.Number)
+	}
+	return lost, err
+}
+
+func block(number uint64) (content []byte, offset int64) {
+	return bytes.Repeat(binary.BigEndian.AppendUint64(nil, number), blockBytes/8), int64(number % ringBlocks * blockBytes)
+}
+
+func writeBlock(path string, number uint64) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteAt(block(number))
+	if err = errors.Join(err, f.Sync(), f.Close()); err == nil && number == 1 {
+		err = atomicfile.SyncFolder(filepath.Dir(path))
+	}
+	return err
+}
+
+// countLost returns how many of the last blocks up to a number a file lacks.
+func countLost(path string, last uint64) (lost uint32, err error) {
+	ring, err := os.ReadFile(path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return 0, err
+	}
+	for back := range min(last, keptBlocks) {
+		if want, offset := block(last - back); !bytes.HasPrefix(ring[min(offset, int64(len(ring))):], want) {
+			lost++
+		}
+	}
+	return lost, nil
+}

@@ -1,0 +1,178 @@
+package qualify
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"time"
+
+	"holdfast/xen/api"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/pool/settings"
+)
+
+// probe is a guest to create.
+type probe struct {
+	Name      string `json:"name"`
+	Type      string `json:"type"`
+	MemoryMiB uint32 `json:"memoryMiB"`
+	VCPUs     uint32 `json:"vcpus"`
+	Bridge    string `json:"bridge"`
+	Second    string `json:"second"`
+	Author    string `json:"author"`
+}
+
+const (
+	diskBytes = 4 << 20
+	// muteTime is longer than any run. The mute is removed with its guest.
+	muteTime = 24 * time.Hour
+)
+
+// probeName returns a new one each time, because the events, metrics and faults of a guest must not be counted for the next.
+func probeName(kind string) string {
+	return node.ProbePrefix + kind + "-" + strings.ToLower(rand.Text()[:4])
+}
+
+var validBridge = regexp.MustCompile(`^[\w.-]{1,15}$`)
+
+// config leaves the kernel's mitigations and KASLR, and Xen's tsc_mode, at their defaults. Page tables are isolated on any CPU.
+func (p *probe) config(folder string) (string, error) {
+	switch {
+	case p.Type != "pvh" && p.Type != "hvm":
+		return "", fmt.Errorf("a probe guest is of type pvh or hvm, not %q", p.Type)
+	case !validBridge.MatchString(p.Bridge):
+		return "", fmt.Errorf("%q is not the name of a bridge", p.Bridge)
+	case p.MemoryMiB == 0 || p.VCPUs == 0:
+		return "", errors.New("a probe guest needs memory and a vCPU")
+	}
+	config := fmt.Sprintf("name = %q\ntype = %q\nmemory = %d\nvcpus = %d\nkernel = %q\nramdisk = %q\ncmdline = %q\nvif = [ %q ]\n",
+		p.Name, p.Type, p.MemoryMiB, p.VCPUs, filepath.Join(folder, kernelFile), filepath.Join(folder, ramdiskFile),
+		"console=hvc0 quiet oops=panic panic=1 pti=on "+node.ProbeOption, "type=vif,bridge="+p.Bridge)
+	if p.Type == "hvm" {
+		config += "vga = \"none\"\nvnc = 0\n"
+	}
+	return config, nil
+}
+
+// create replaces this host's probe guests with a new one. That is an import whose disks stay empty.
+func (s *Service) create(ctx context.Context, p *probe) (*none, error) {
+	config, err := p.config(s.folder())
+	if err != nil {
+		return nil, err
+	}
+	s.files.Lock()
+	defer s.files.Unlock()
+	if err := s.removeProbes(ctx); err != nil {
+		return nil, err
+	}
+	vm := &v1.Import{Vm: p.Name, Level: "none", Config: config, Second: p.Second, NewIdentity: true, Disks: []*v1.ImportDisk{
+		{Name: "xvda", Bytes: diskBytes}, {Name: "xvdb", Bytes: diskBytes},
+	}}
+	staged, err := s.do(ctx, p.Author, &v1.DoRequest{Order: &v1.DoRequest_ImportVm{ImportVm: vm}})
+	if err != nil {
+		return nil, err
+	}
+	vm.Folder = staged.GetStaged().GetFolder()
+	if _, err := s.do(ctx, p.Author, &v1.DoRequest{Order: &v1.DoRequest_ImportVm{ImportVm: vm}}); err != nil {
+		return nil, err
+	}
+	return &none{}, settings.SetMute(ctx, s.node, settings.Mute{Name: p.Name, Until: time.Now().Add(muteTime), Author: p.Author, Reason: "qualification"})
+}
+
+// do runs a command to its end. Any outcome but DONE is an error.
+func (s *Service) do(ctx context.Context, author string, r *v1.DoRequest) (*v1.DoResponse, error) {
+	for r.OrderId, r.WithinSeconds = rand.Text(), 60; ; {
+		switch answer, err := s.cfg.Do(ctx, api.Giver{Name: author, Role: api.Admin}, r); {
+		case err != nil, answer.State == v1.DoResponse_DONE:
+			return answer, err
+		case answer.State != v1.DoResponse_ACCEPTED:
+			return nil, errors.New(answer.Text)
+		}
+	}
+}
+
+// found is a probe guest that has this host among its own.
+type found struct {
+	name      string
+	primary   bool // this host is
+	removable bool // there is quorum, and all of its hosts respond
+}
+
+func (s *Service) probes() (probes []found, err error) {
+	n := s.node
+	err = n.Do(func() {
+		heard, _ := n.Reach()
+		for _, c := range n.Pool().VMs() {
+			if c.Hosts().Has(n.Self()) && n.IsProbe(c.VM) {
+				absent := c.Hosts() & n.Pool().Members().Hosts &^ heard
+				probes = append(probes, found{n.VMName(c.VM), c.Primary == n.Self(), n.Decides() && absent.Empty()})
+			}
+		}
+	})
+	return probes, err
+}
+
+func (s *Service) removeProbes(ctx context.Context) error {
+	probes, err := s.probes()
+	for _, p := range probes {
+		if !p.removable {
+			return fmt.Errorf("%s cannot be deleted until the pool has quorum, and both of its hosts respond", p.name)
+		}
+		err = errors.Join(err, s.removeProbe(ctx, p.name))
+	}
+	return err
+}
+
+// removeProbe deletes a guest only if it is still a probe in the revision that the deletion names.
+func (s *Service) removeProbe(ctx context.Context, name string) error {
+	const author = "qualify"
+	vm := &v1.AboutVM{Vm: name}
+	if _, err := s.do(ctx, author, &v1.DoRequest{Order: &v1.DoRequest_Stop{Stop: vm}, ShutdownSeconds: new(uint32(0))}); err != nil {
+		return err
+	}
+	if err := settings.SetMute(ctx, s.node, settings.Mute{Name: name}); err != nil {
+		return err
+	}
+	revision, isProbe := "", false
+	if err := s.node.Do(func() {
+		c := s.node.Pool().VM(s.node.FindVM(name))
+		revision, isProbe = c.Gen.String(), s.node.IsProbe(c.VM)
+	}); err != nil || !isProbe {
+		return err
+	}
+	_, err := s.do(ctx, author, &v1.DoRequest{Order: &v1.DoRequest_DeleteVm{DeleteVm: vm}, Confirm: name, Expect: revision})
+	return err
+}
+
+// injection is a fault for one host.
+type injection struct {
+	VM      string                 `json:"vm"`
+	Fault   v1.InjectRequest_Fault `json:"fault"`
+	Primary bool                   `json:"primary"`
+}
+
+func (s *Service) inject(_ context.Context, i *injection) (_ *none, refusal error) {
+	err := s.node.Do(func() {
+		id := s.node.FindVM(i.VM)
+		if c := s.node.Pool().VM(id); !s.node.IsProbe(id) || !c.Hosts().Has(s.node.Self()) {
+			refusal = fmt.Errorf("%q is not a probe guest of this host", i.VM)
+			return
+		}
+		switch v := s.cfg.Guests.Get(id); i.Fault {
+		case v1.InjectRequest_CUT, v1.InjectRequest_HEAL:
+			v.CutReplication(i.Fault == v1.InjectRequest_CUT)
+		case v1.InjectRequest_DESTROY:
+			if i.Primary && !v.Crash() {
+				refusal = fmt.Errorf("%s is not running", i.VM)
+			}
+		default:
+			refusal = errors.New("the request names no fault that this release knows")
+		}
+	})
+	return &none{}, errors.Join(err, refusal)
+}
