@@ -155,14 +155,14 @@ func (p stockPool) status(machine string) *v1.StatusResponse {
 	return s
 }
 
-// protect founds the pool, unless there is one. Its timeouts are long, because emulated hosts take many seconds to start a daemon.
-func (p stockPool) protect() {
+// found founds the pool, unless there is one.
+func (p stockPool) found(patience string) {
 	if _, _, code := p.try("a", "test -e /var/lib/holdfast/identity.json"); code != 0 {
 		const disks = "/var/lib/holdfast/disks"
 		p.must("b", "mke2fs -q -t ext4 -L copies /dev/disk/by-id/virtio-data; mkdir -p "+disks+
 			"; echo 'LABEL=copies "+disks+" ext4 defaults 0 2' >>/etc/fstab; mount "+disks)
 		for _, m := range stockMembers {
-			p.must(m, `printf 'patience = 20\n[disks]\nfolder = "`+disks+`"\ntimeout-seconds = 120\n' >/etc/holdfast/holdfast.toml`)
+			p.must(m, `printf 'patience = `+patience+`\n[disks]\nfolder = "`+disks+`"\ntimeout-seconds = 120\n' >/etc/holdfast/holdfast.toml`)
 			p.must(m, `printf '[Service]\nWatchdogSec=10min\nTimeoutStartSec=10min\n' >/etc/systemd/system/holdfastd.service.d/slow.conf`)
 			p.must(m, "systemctl daemon-reload; dmesg -n 1; sync") // the serial console takes most of a host's time when it is used
 		}
@@ -178,6 +178,11 @@ func (p stockPool) protect() {
 		p.must("b", joins[0]+addresses("b"))
 		p.must(lab.Witness, joins[1]+addresses(lab.Witness))
 	}
+}
+
+// protect gives the pool long timeouts, because emulated hosts take many seconds to start a daemon.
+func (p stockPool) protect() {
+	p.found("20")
 	p.must("a", "holdfast protect "+p.guest.Name+" "+p.level+" --when-ready")
 	p.must("a", "holdfast status")
 }

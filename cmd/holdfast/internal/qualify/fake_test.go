@@ -1,0 +1,176 @@
+package qualify
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"holdfast/engine/model"
+	"holdfast/reports"
+	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/hypervisor/memory"
+	"holdfast/xen/lab/service"
+)
+
+// world is a pool of real daemons. A probe needs Xen, so a stand-in answers for it. Each of its replies waits for one of the in-memory
+// guest, and so for that guest's checkpoints and disk writes. It counts as booted again whenever a daemon boots a guest.
+type world struct {
+	*daemontest.Pool
+	t      *testing.T
+	config Config
+
+	mu        sync.Mutex
+	registers map[int]int64
+	boots     int
+	// What is wrong with the guest.
+	finding    string
+	ungated    bool // it replies without waiting
+	forgetful  bool // a boot loses its registers
+	clockSpeed time.Duration
+}
+
+func writeFiles(t *testing.T, root string, files map[string]string) {
+	for name, text := range files {
+		require.NoError(t, os.MkdirAll(filepath.Dir(filepath.Join(root, name)), 0o755))
+		require.NoError(t, os.WriteFile(filepath.Join(root, name), []byte(text), 0o644))
+	}
+}
+
+func newWorld(t *testing.T) *world {
+	w := &world{Pool: daemontest.Start(t), t: t, registers: map[int]int64{}, clockSpeed: 1}
+	for _, m := range []*daemontest.Member{w.A, w.B} {
+		m.Stop()
+		m.SystemRoot = t.TempDir()
+		writeFiles(t, m.SystemRoot, map[string]string{
+			"proc/sys/kernel/osrelease": "6.1.0\n", "proc/cpuinfo": "processor : 0\nmodel name\t: Test CPU\n", "boot/vmlinuz-6.1.0": "kernel",
+			"lib/modules/6.1.0/modules.dep": "", "lib/modules/6.1.0/modules.builtin": "a/xen-blkfront.ko\nb/xen-netfront.ko\n",
+			"usr/lib/holdfast/holdfast-probe": "program", "sys/class/dmi/id/product_serial": "SECRET",
+		})
+		m.Host.GiveDisks(m.Disk)
+		m.Host.SetTransparency(memory.Transparency{Offered: true})
+		m.Hooks.Effect = func(e *model.Effect) {
+			if e.Kind == model.EffectStart {
+				w.change(func() {
+					if w.boots++; w.forgetful {
+						clear(w.registers)
+					}
+				})
+			}
+		}
+		m.Start()
+	}
+	w.awaitRedundancy()
+	w.config = Config{Pool: daemontest.Client(w.A.Socket), Say: func(text string) { t.Log(text) }, Done: func(reports.Scenario) {}, Dial: w.dial, Record: true}
+	return w
+}
+
+// guest returns the name of the probe guest, or "".
+func (w *world) guest() string {
+	for _, m := range []*daemontest.Member{w.A, w.B} {
+		names, _ := m.Host.Domains() // a host that is off has none
+		for _, name := range names {
+			if strings.HasPrefix(name, "qualify-") {
+				return name
+			}
+		}
+	}
+	return ""
+}
+
+func (w *world) change(do func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	do()
+}
+
+// gate waits for a reply of the in-memory guest, and returns the number of its boot.
+func (w *world) gate(ctx context.Context) (boot int, err error) {
+	var ungated bool
+	if w.change(func() { ungated = w.ungated }); !ungated {
+		_, err = w.Network.Count(ctx, w.guest())
+	}
+	w.change(func() { boot = w.boots })
+	return boot, err
+}
+
+func (w *world) dial(ctx context.Context, _ string, port int) (net.Conn, error) {
+	boot, err := w.gate(ctx)
+	if err != nil {
+		return nil, &net.OpError{Op: "dial", Err: syscall.EHOSTUNREACH}
+	}
+	near, far := net.Pipe()
+	go func() {
+		defer far.Close()
+		w.serve(port, far, gated{far, w, boot})
+	}()
+	return near, nil
+}
+
+// gated is a connection that belongs to one boot.
+type gated struct {
+	net.Conn
+	w    *world
+	boot int
+}
+
+func (g gated) Write(p []byte) (int, error) {
+	if boot, err := g.w.gate(g.w.t.Context()); err != nil || boot != g.boot {
+		return 0, syscall.ECONNRESET
+	}
+	return g.Conn.Write(p)
+}
+
+var epoch = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC) // of virtual time
+
+func (w *world) serve(port int, in io.Reader, out gated) {
+	switch port {
+	case service.EchoPort:
+		_, _ = io.Copy(out, in)
+	case service.DownloadPort:
+		for _, err := in.Read(make([]byte, 8)); err == nil; {
+			_, err = out.Write(make([]byte, 1000))
+		}
+	default:
+		for lines := bufio.NewScanner(in); lines.Scan(); {
+			var reply string
+			w.change(func() { reply = w.answer(port, lines.Text(), out.boot) })
+			if _, err := fmt.Fprintln(out, reply); err != nil {
+				return
+			}
+		}
+	}
+}
+
+func (w *world) answer(port int, line string, boot int) string {
+	if port == service.ControlPort {
+		h := service.Health{Boot: fmt.Sprint(boot), Release: "6.1.0", Work: 100, Monotonic: time.Since(epoch), Realtime: time.Since(epoch) * w.clockSpeed}
+		if w.finding != "" {
+			h.Failures = []string{w.finding}
+		}
+		text, _ := json.Marshal(h)
+		return string(text)
+	}
+	r, _ := service.ParseRequest(line)
+	switch {
+	case r.Op == service.Info:
+		return fmt.Sprintf("%d ok boot=%d", r.ID, boot)
+	case r.Op == service.Read:
+		return fmt.Sprint(r.ID, " ok ", w.registers[r.Key])
+	case r.Op == service.CAS && w.registers[r.Key] != r.Old:
+		return fmt.Sprint(r.ID, " refused")
+	}
+	w.registers[r.Key] = r.New
+	return fmt.Sprint(r.ID, " ok")
+}
