@@ -58,8 +58,8 @@ type btf struct {
 type btfType []byte
 
 func (t btfType) name() uint32    { return le.Uint32(t) }
-func (t btfType) items() int      { return int(le.Uint16(t[4:])) }
-func (t btfType) kind() int       { return int(t[7] & 0x1f) }
+func (t btfType) items() int      { return int(le.Uint32(t[4:]) & 0xffffff) }
+func (t btfType) kind() int       { return int(t[7] & 0x7f) }
 func (t btfType) flag() bool      { return t[7]&0x80 != 0 }
 func (t btfType) size() uint64    { return uint64(le.Uint32(t[8:])) }
 func (t btfType) target() uint32  { return le.Uint32(t[8:]) }

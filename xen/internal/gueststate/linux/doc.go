@@ -1,4 +1,4 @@
-// Package linux reads the tables in which an x86-64 Linux kernel, 6.1 to 6.12, describes itself: VMCOREINFO, kallsyms for the
+// Package linux reads the tables in which an x86-64 Linux kernel, 6.1 or later, describes itself: VMCOREINFO, kallsyms for the
 // addresses of symbols, and BTF for the layouts of structs. It never guesses an address and never writes to the guest.
 //
 //	CR3, LSTAR ──► kernel image ──► vmcoreinfo_data ──► VMCOREINFO ──► kallsyms ──► BTF

@@ -43,7 +43,7 @@ func readKallsyms(img *image, info vmcoreinfo) (*kallsyms, error) {
 	if info.symbol("kallsyms_names") == 0 {
 		return nil, errNoKallsyms
 	}
-	number, base, index := read("kallsyms_num_syms", 4), read("kallsyms_relative_base", 8), read("kallsyms_token_index", 2*256)
+	number, index := read("kallsyms_num_syms", 4), read("kallsyms_token_index", 2*256)
 	if err != nil {
 		return nil, err
 	}
@@ -57,10 +57,18 @@ func readKallsyms(img *image, info vmcoreinfo) (*kallsyms, error) {
 	}
 	tokens, offsets := read("kallsyms_token_table", tokensBytes), read("kallsyms_offsets", 4*count)
 	s := &kallsyms{names: read("kallsyms_names", namesBytes)}
+	if info.symbol("kallsyms_relative_base") == 0 {
+		s.addresses = selfRelativeAddresses(offsets, info.symbol("kallsyms_offsets"))
+	} else if base := read("kallsyms_relative_base", 8); err == nil {
+		s.addresses = baseRelativeAddresses(offsets, le.Uint64(base))
+	}
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(s.parseTokens(string(tokens), index), s.parseAddresses(offsets, le.Uint64(base)), s.indexNames(count)); err != nil {
+	if !slices.IsSorted(s.addresses) {
+		return nil, errors.New("its kernel's kallsyms is malformed: its addresses are out of order")
+	}
+	if err := cmp.Or(s.parseTokens(string(tokens), index), s.indexNames(count)); err != nil {
 		return nil, fmt.Errorf("its kernel's kallsyms is malformed: %w", err)
 	}
 	return s, nil
@@ -78,25 +86,31 @@ func (s *kallsyms) parseTokens(table string, index []byte) error {
 	return nil
 }
 
-// parseAddresses decodes the offsets. With CONFIG_KALLSYMS_ABSOLUTE_PERCPU, which every SMP kernel has, negative ones count
-// from the base and the others are absolute. Without it all count from the base, and an image is too small for a negative one.
-func (s *kallsyms) parseAddresses(offsets []byte, base uint64) error {
-	s.addresses = make([]uint64, len(offsets)/4)
+// selfRelativeAddresses decodes the offsets since Linux 7.0. Each is signed, and counts from its own place in the table.
+func selfRelativeAddresses(offsets []byte, table uint64) []uint64 {
+	addresses := make([]uint64, len(offsets)/4)
+	for i := range addresses {
+		addresses[i] = table + uint64(4*i) + uint64(int32(le.Uint32(offsets[4*i:])))
+	}
+	return addresses
+}
+
+// baseRelativeAddresses decodes the offsets of Linux 6. With CONFIG_KALLSYMS_ABSOLUTE_PERCPU, which older SMP kernels have, negative ones
+// count from the base and the others are absolute. Without it all count from the base, and an image is too small for a negative one.
+func baseRelativeAddresses(offsets []byte, base uint64) []uint64 {
+	addresses := make([]uint64, len(offsets)/4)
 	absolutePerCPU := len(offsets) > 0 && int32(le.Uint32(offsets[len(offsets)-4:])) < 0
-	for i := range s.addresses {
+	for i := range addresses {
 		switch offset := int32(le.Uint32(offsets[4*i:])); {
 		case !absolutePerCPU:
-			s.addresses[i] = base + uint64(uint32(offset))
+			addresses[i] = base + uint64(uint32(offset))
 		case offset < 0:
-			s.addresses[i] = base + uint64(-1-offset)
+			addresses[i] = base + uint64(-1-offset)
 		default:
-			s.addresses[i] = uint64(offset)
+			addresses[i] = uint64(offset)
 		}
 	}
-	if !slices.IsSorted(s.addresses) {
-		return errors.New("its addresses are out of order")
-	}
-	return nil
+	return addresses
 }
 
 // checksum adds up a name's stem, which is the part before the first dot. The sum of a name is the sum of its tokens' sums.
@@ -180,7 +194,8 @@ func (s *kallsyms) matches(tokens []byte, name string, suffixes bool) bool {
 	return name == ""
 }
 
-// Symbols returns the addresses of all symbols with a name, ascending. A per-CPU variable has its offset as its address.
+// Symbols returns the addresses of all symbols with a name, ascending. That of a per-CPU variable is valid only after adding
+// a CPU's entry of __per_cpu_offset, modulo 2⁶⁴.
 func (k *Kernel) Symbols(name string) []uint64 {
 	var addresses []uint64
 	for address := range k.symbols.find(name, false) {

@@ -85,11 +85,12 @@ func (b *booted) replace(from, to string) {
 
 func TestOpen(t *testing.T) {
 	for name, o := range map[string]linuxtest.Options{
-		"plain":        {},
-		"five levels":  {FiveLevels: true},
-		"isolation":    {Isolation: true},
-		"both":         {FiveLevels: true, Isolation: true},
-		"uniprocessor": {Uniprocessor: true},
+		"plain":         {},
+		"five levels":   {FiveLevels: true},
+		"isolation":     {Isolation: true},
+		"both":          {FiveLevels: true, Isolation: true},
+		"base-relative": {Offsets: linuxtest.BaseRelative},
+		"self-relative": {Offsets: linuxtest.SelfRelative},
 	} {
 		t.Run(name, func(t *testing.T) {
 			o.Release = "6.12.48+deb13-amd64"
@@ -147,6 +148,7 @@ func TestOpenRefusesInconsistentTables(t *testing.T) {
 		"no header":                   func(b *booted) { b.PutUint32(b.symbol("__start_BTF"), 0) },
 		"a section passes its end":    func(b *booted) { b.PutUint32(b.symbol("__start_BTF")+12, 1<<32-1) },
 		"type 1 is truncated":         func(b *booted) { b.PutUint32(b.symbol("__start_BTF")+12, 13) },
+		"unknown kind 33":             func(b *booted) { b.PutUint32(b.symbol("__start_BTF")+28, 33<<24) },
 		"unknown kind 31":             func(b *booted) { b.PutUint32(b.symbol("__start_BTF")+28, 31<<24) },
 	} {
 		t.Run(want, func(t *testing.T) {

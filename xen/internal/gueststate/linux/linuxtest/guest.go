@@ -19,10 +19,10 @@ import (
 
 // Options say what kind of kernel a guest has. The zero value is a kernel that linux.Open accepts.
 type Options struct {
-	Release      string // "6.1.0-test" if empty
-	FiveLevels   bool
-	Isolation    bool // page table isolation, with the vCPU in user mode
-	Uniprocessor bool // kallsyms without absolute addresses, and so without per-CPU variables
+	Release    string // "6.1.0-test" if empty
+	FiveLevels bool
+	Isolation  bool // page table isolation, with the vCPU in user mode
+	Offsets    Offsets
 
 	NoVMCoreInfo   bool
 	NoKallsyms     bool // VMCOREINFO does not name it, as before Linux 6.0
@@ -30,6 +30,18 @@ type Options struct {
 	NoBTF          bool
 	WritableTables bool // as while the kernel boots
 }
+
+// Offsets is the way in which kallsyms stores addresses.
+type Offsets int
+
+const (
+	// AbsolutePerCPU is that of Linux 6.1 and 6.12, whose per-CPU variables have addresses from 0 on.
+	AbsolutePerCPU Offsets = iota
+	// BaseRelative is that of Linux 6.17 to 6.19. From here on, per-CPU variables have addresses in the image.
+	BaseRelative
+	// SelfRelative is that of Linux 7.
+	SelfRelative
+)
 
 // The physical layout. The first MiB is left to the test.
 const (
@@ -131,10 +143,20 @@ func (g *Guest) Variable(name string, content []byte) uint64 {
 // PerCPUBytes is the size of the area that a test should Allocate for each CPU's variables.
 const PerCPUBytes = 8 * pageBytes
 
+// PerCPUOffset returns the entry of __per_cpu_offset for a CPU's area.
+func (g *Guest) PerCPUOffset(area uint64) uint64 { return area - g.perCPUStart() }
+
+func (g *Guest) perCPUStart() uint64 {
+	if g.options.Offsets == AbsolutePerCPU {
+		return 0
+	}
+	return imageBase + imageEnd // not mapped: the kernel frees the original
+}
+
 // PerCPU declares a per-CPU variable and returns its offset in each CPU's area.
 func (g *Guest) PerCPU(name string, size int) uint64 {
 	offset := g.perCPU.take(size, 64)
-	g.Symbol(name, 'A', offset)
+	g.Symbol(name, 'A', g.perCPUStart()+offset)
 	return offset
 }
 

@@ -51,7 +51,7 @@ func tokenTable() (table, index []byte) {
 func (g *Guest) writeKallsyms() (lines string) {
 	const base uint64 = imageBase + textStart
 	slices.SortStableFunc(g.symbols, func(a, b symbol) int { return cmp.Compare(a.address, b.address) })
-	var names, offsets []byte
+	var names []byte
 	for _, s := range g.symbols {
 		tokens := compress(s.text)
 		if n := len(tokens); n < 128 {
@@ -60,24 +60,32 @@ func (g *Guest) writeKallsyms() (lines string) {
 			names = append(names, byte(n)|128, byte(n>>7))
 		}
 		names = append(names, tokens...)
-		switch {
-		case g.options.Uniprocessor:
-			offsets = le.AppendUint32(offsets, uint32(s.address-base))
-		case s.address < base:
-			offsets = le.AppendUint32(offsets, uint32(s.address))
-		default:
-			offsets = le.AppendUint32(offsets, uint32(base-s.address-1))
-		}
 	}
-	write := func(name string, content []byte) {
-		lines += fmt.Sprintf("SYMBOL(kallsyms_%s)=%x\n", name, g.constant(content))
+	write := func(name string, content []byte) uint64 {
+		address := g.constant(content)
+		lines += fmt.Sprintf("SYMBOL(kallsyms_%s)=%x\n", name, address)
+		return address
 	}
 	table, index := tokenTable()
 	write("num_syms", le.AppendUint32(nil, uint32(len(g.symbols))))
 	write("names", names)
 	write("token_table", table)
 	write("token_index", index)
-	write("offsets", offsets)
-	write("relative_base", le.AppendUint64(nil, base))
+	offsets := write("offsets", make([]byte, 4*len(g.symbols)))
+	for i, s := range g.symbols {
+		switch at := offsets + 4*uint64(i); {
+		case g.options.Offsets == SelfRelative:
+			g.PutUint32(at, uint32(s.address-at))
+		case g.options.Offsets == BaseRelative:
+			g.PutUint32(at, uint32(s.address-base))
+		case s.address < base:
+			g.PutUint32(at, uint32(s.address))
+		default:
+			g.PutUint32(at, uint32(base-s.address-1))
+		}
+	}
+	if g.options.Offsets != SelfRelative {
+		write("relative_base", le.AppendUint64(nil, base))
+	}
 	return lines
 }
