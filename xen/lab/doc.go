@@ -70,7 +70,7 @@
 // The tests of transparent checkpoints and of AVX run an unmodified Debian kernel with the load of package probe. A test that fails
 // saves the logs of the daemons, Xen, dom0 and the guest below out/lab. They read these variables, each with the prefix HOLDFAST_LAB_:
 //
-//	DEBIAN          the guest's kernel: 12 for Linux 6.1 (the default), or 13 for Linux 6.12
+//	DEBIAN          the guest's kernel: 12 for Linux 6.1 (the default), 13 for Linux 6.12, or 14 for the newest in trixie-backports
 //	TYPE            pvh (the default), or hvm with an emulated NIC and IDE disk that the guest unplugs
 //	KERNEL_OPTIONS  more options for the guest's kernel
 //	VCPUS           the guest's vCPUs, each with one NIC queue and one disk queue (1)

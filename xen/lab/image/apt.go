@@ -45,6 +45,9 @@ type apt struct {
 	say    func(format string, args ...any)
 }
 
+// backports ends the name of a suite that adds newer packages to a release.
+const backports = "-backports"
+
 // prepare makes the folders and files that apt-get wants to find.
 func (a *apt) prepare() error {
 	for _, dir := range []string{"state/lists/partial", "cache/archives/partial", "etc"} {
@@ -56,7 +59,11 @@ func (a *apt) prepare() error {
 		return err
 	}
 	list := suites(a.mirror)
-	if a.suite != "" {
+	if release, isBackports := strings.CutSuffix(a.suite, backports); isBackports {
+		list = sources(a.mirror, release)
+		main, _, _ := strings.Cut(sources(a.mirror, a.suite), "\n") // backports have neither updates nor a security archive
+		list += main + "\n"
+	} else if a.suite != "" {
 		list = sources(a.mirror, a.suite)
 	}
 	if a.source {
@@ -134,7 +141,11 @@ func (a *apt) resolve(ctx context.Context, r recipe) ([]Package, error) {
 	if _, err := a.run(ctx, a.dir, "-qq", "update"); err != nil {
 		return nil, err
 	}
-	out, err := a.run(ctx, a.dir, append([]string{"-qq", "-y", "--print-uris", "install"}, r.Packages...)...)
+	args := []string{"-qq", "-y", "--print-uris", "install"}
+	if strings.HasSuffix(a.suite, backports) {
+		args = append(args, "--target-release", a.suite) // or apt prefers the release's own versions
+	}
+	out, err := a.run(ctx, a.dir, append(args, r.Packages...)...)
 	if err != nil {
 		return nil, err
 	}

@@ -96,6 +96,19 @@ echo "'u' ape_1_all.deb 7 SHA256:` + sum + `"
 	require.Equal(t, "zebra", got[1].Name)
 }
 
+func TestBackportsAddToTheirRelease(t *testing.T) {
+	inPath(t, map[string]string{"apt-get": `case "$*" in *update | *"--target-release trixie-backports zebra") ;; *) exit 100 ;; esac`})
+	a := testApt(t)
+	a.suite = kernelSuites[14]
+	_, err := a.resolve(t.Context(), recipe{Packages: []string{"zebra"}})
+	require.NoError(t, err)
+	list, err := os.ReadFile(filepath.Join(a.dir, "etc/sources.list"))
+	require.NoError(t, err)
+	added, hasRelease := strings.CutPrefix(string(list), sources(mirror, "trixie"))
+	require.True(t, hasRelease)
+	require.Regexp(t, `^deb .*/debian trixie-backports main\n$`, added)
+}
+
 func TestPackageThatIsMissing(t *testing.T) {
 	inPath(t, map[string]string{"apt-get": "for last; do :; done\n[ $last = update ] && exit 0\necho 'E: Unable to locate package nonsense' >&2; exit 100"})
 	_, err := testApt(t).resolve(t.Context(), recipe{Packages: []string{"nonsense"}})

@@ -8,12 +8,14 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 
 	"holdfast/xen/lab/image/cpio"
 )
 
-// kernelSuites are the releases of Debian whose kernels a guest can boot, by number.
-var kernelSuites = map[int]string{11: "bullseye", 12: "bookworm", 13: "trixie"}
+// kernelSuites are the releases of Debian whose kernels a guest can boot, by number. Debian 14 is not released, so 14 stands for
+// the newest kernel that was backported to 13.
+var kernelSuites = map[int]string{11: "bullseye", 12: "bookworm", 13: "trixie", 14: "trixie" + backports}
 
 // kernelRecipe is a release's default kernel, with the drivers of a PVH guest that has an ext4 file system.
 var kernelRecipe = recipe{
@@ -22,6 +24,15 @@ var kernelRecipe = recipe{
 	Dirs:     guest.Dirs,
 	Loaded:   []string{"xen-netfront", "xen-blkfront"},
 	Later:    append([]string{"msr"}, guest.Later...),
+}
+
+// kernelRecipeOf adapts kernelRecipe to a suite.
+func kernelRecipeOf(suite string) recipe {
+	r := kernelRecipe
+	if strings.HasSuffix(suite, backports) {
+		r.Later = []string{"msr", "ext4"} // its checksums are built in
+	}
+	return r
 }
 
 // kernelPackage matches the packages that hold a kernel or its modules. Their other dependencies only serve to install them.
@@ -36,11 +47,11 @@ type GuestKernel struct {
 	dir     string
 }
 
-// BuildGuestKernel returns the kernel of Debian 11, 12 or 13, and makes it if the cache does not have it. Options.Program is not used.
+// BuildGuestKernel returns the kernel of Debian 11, 12, 13 or 14, and makes it if the cache does not have it. Options.Program is not used.
 func BuildGuestKernel(ctx context.Context, o Options, debian int) (*GuestKernel, error) {
 	suite, known := kernelSuites[debian]
 	if !known {
-		return nil, fmt.Errorf("%w: the kernel of Debian %d; the lab has those of 11, 12 and 13", ErrPackage, debian)
+		return nil, fmt.Errorf("%w: the kernel of Debian %d; the lab has those of 11 to 14", ErrPackage, debian)
 	}
 	held, err := o.take(ctx)
 	if err != nil {
@@ -49,7 +60,8 @@ func BuildGuestKernel(ctx context.Context, o Options, debian int) (*GuestKernel,
 	defer held.Release()
 	b := newBuilder(o)
 	b.apt.suite, b.apt.dir = suite, filepath.Join(b.apt.dir, suite)
-	packages, err := b.packages(ctx, "lock-kernel-"+suite+".json", kernelRecipe)
+	r := kernelRecipeOf(suite)
+	packages, err := b.packages(ctx, "lock-kernel-"+suite+".json", r)
 	if err != nil {
 		return nil, err
 	}
@@ -57,12 +69,12 @@ func BuildGuestKernel(ctx context.Context, o Options, debian int) (*GuestKernel,
 	if len(packages) == 0 {
 		return nil, fmt.Errorf("%w: no kernel in %s", ErrPackage, suite)
 	}
-	k := &GuestKernel{Version: packages[0].Version, dir: filepath.Join(o.Cache, "kernels", suite, digest(format, packages, kernelRecipe, packedFile))}
+	k := &GuestKernel{Version: packages[0].Version, dir: filepath.Join(o.Cache, "kernels", suite, digest(format, packages, r, packedFile))}
 	if _, err := os.Stat(k.dir); !errors.Is(err, os.ErrNotExist) {
 		Touch(k.dir)
 		return k, err
 	}
-	err = b.whole(ctx, k.dir, "the kernel of "+suite, packages, func(all files, _, made string) error { return writeKernel(ctx, all, made) })
+	err = b.whole(ctx, k.dir, "the kernel of "+suite, packages, func(all files, _, made string) error { return writeKernel(ctx, r, all, made) })
 	if err != nil {
 		return nil, err
 	}
@@ -70,8 +82,11 @@ func BuildGuestKernel(ctx context.Context, o Options, debian int) (*GuestKernel,
 }
 
 // writeKernel makes a folder with the kernel, packed and unpacked, and an initial RAM file system that lacks only its first process.
-func writeKernel(ctx context.Context, all files, dir string) error {
+func writeKernel(ctx context.Context, r recipe, all files, dir string) error {
 	packed, err := all.match("boot/vmlinuz-*")
+	if err != nil {
+		packed, err = all.match("usr/lib/modules/*/vmlinuz") // newer packages copy it to /boot when they are installed
+	}
 	if err != nil {
 		return fmt.Errorf("%w: the kernel: %w", ErrPackage, err)
 	}
@@ -89,7 +104,7 @@ func writeKernel(ctx context.Context, all files, dir string) error {
 		return err
 	}
 	tree := &cpio.Tree{}
-	if err := errors.Join(fill(ctx, tree, kernelRecipe, all), modules.install(tree, kernelRecipe)); err != nil {
+	if err := errors.Join(fill(ctx, tree, r, all), modules.install(tree, r)); err != nil {
 		return err
 	}
 	return appendArchive(filepath.Join(dir, modulesFile), tree)
