@@ -25,6 +25,7 @@ type clockSymbols struct {
 	readBases                           []uint64 // struct tk_read_base; the first one is that of CLOCK_MONOTONIC
 	source, cycleLast                   uint64   // offsets in that
 	sequences                           []uint64
+	auxiliary                           uint64 // the bitmap of enabled auxiliary clocks; 0: the kernel has none
 }
 
 // clockFunctions hold a reading of the host's clock, or of its runstate times, in a register that no lock and no sequence count guards.
@@ -39,12 +40,7 @@ func (k *kernel) resolveClock(r *resolver) {
 	c.schedOffset, c.newest, c.watchdogResets = r.symbol("xen_sched_clock_offset"), r.symbol("last_value"), r.symbol("watchdog_reset_pending")
 	c.source, c.cycleLast = r.field("tk_read_base", "clock", 8), r.field("tk_read_base", "cycle_last", 8)
 
-	// BTF has no name for the type of tk_core: a sequence count, and then a struct timekeeper at its alignment. describeClock checks that.
-	core, shadow := r.symbol("tk_core"), r.symbol("shadow_timekeeper")
-	c.sequences = []uint64{core}
-	for _, keeper := range []uint64{core + (r.size("seqcount_raw_spinlock")+7)&^7, shadow} {
-		c.readBases = append(c.readBases, keeper+r.offset("timekeeper", "tkr_mono"), keeper+r.offset("timekeeper", "tkr_raw"))
-	}
+	k.resolveTimekeeper(r)
 	for _, name := range []string{"tk_fast_mono", "tk_fast_raw"} {
 		fast := r.symbol(name)
 		c.sequences = append(c.sequences, fast+r.offset("tk_fast", "seq"))
@@ -57,11 +53,42 @@ func (k *kernel) resolveClock(r *resolver) {
 	}
 }
 
+// resolveTimekeeper finds the system's timekeeper, with its shadow copy, its sequence count and its lock.
+func (k *kernel) resolveTimekeeper(r *resolver) {
+	var sequence, keeper, shadow, spinlock uint64
+	if r.has("timekeeper_data") { // since Linux 6.17; the system's is the first of this array
+		core := r.symbol("timekeeper_data")
+		sequence, spinlock = core+r.field("tk_data", "seq.seqcount.sequence", 4), core+r.offset("tk_data", "lock")
+		keeper, shadow = core+r.offset("tk_data", "timekeeper"), core+r.offset("tk_data", "shadow_timekeeper")
+	} else {
+		// BTF has no name for the type of tk_core: a sequence count, and then a struct timekeeper at its alignment. describeClock checks that.
+		sequence, spinlock = r.symbol("tk_core"), r.symbol("timekeeper_lock")
+		keeper, shadow = sequence+(r.size("seqcount_raw_spinlock")+7)&^7, r.symbol("shadow_timekeeper")
+	}
+	c, mono, raw := &k.clock, r.offset("timekeeper", "tkr_mono"), r.offset("timekeeper", "tkr_raw")
+	c.sequences, c.readBases = []uint64{sequence}, []uint64{keeper + mono, keeper + raw, shadow + mono, shadow + raw}
+	k.locks = append(k.locks, lock{"timekeeper_lock", spinlock + r.field("raw_spinlock", "raw_lock", 4), 4})
+
+	// With CONFIG_POSIX_AUX_CLOCKS, the rest of the array are further timekeepers. One that is being enabled reads the clock before its bit is set.
+	if r.has("ktime_get_aux") {
+		c.auxiliary = r.symbol("aux_timekeepers")
+		k.locks = append(k.locks, lock{"aux_clock_mutex", r.symbol("aux_clock_mutex") + r.field("mutex", "owner", 8), 8})
+	}
+}
+
+// usesAuxiliary reports whether the guest has enabled an auxiliary clock. The twin would not move its time base.
+func (s *clockSymbols) usesAuxiliary(v *virtual) bool {
+	return s.auxiliary != 0 && v.uint64(s.auxiliary) != 0
+}
+
 // describeClock needs timekeeper_lock to be free: all eight copies of the time base then have the same source and the same reading.
 func (k *kernel) describeClock(v *virtual) clock {
 	s := &k.clock
 	if v.uint64(s.vdso) != 0 {
 		v.fail("its programs read Xen's clock directly, because Xen runs with clocksource=tsc")
+	}
+	if s.usesAuxiliary(v) {
+		v.fail("it has enabled an auxiliary clock in /sys/kernel/time/aux_clocks")
 	}
 	c := clock{Instants: []uint64{v.physical(s.schedOffset)}, Newest: v.physical(s.newest), WatchdogResets: v.physical(s.watchdogResets)}
 	source, reading := v.uint64(s.readBases[0]+s.source), v.uint64(s.readBases[0]+s.cycleLast)

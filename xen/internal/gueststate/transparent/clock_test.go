@@ -30,7 +30,8 @@ func TestClocksContinueOnAnyHost(t *testing.T) {
 	}
 	rapid.Check(t, func(t *rapid.T) {
 		rapid.SyncTest(t, func(t *rapid.T) {
-			g := boot(options{vcpus: 2, tscClock: rapid.Bool().Draw(t, "TSC"), devices: []string{}})
+			o := rapid.SampledFrom(kernels).Draw(t, "kernel")
+			g := boot(options{Options: o, vcpus: 2, tscClock: rapid.Bool().Draw(t, "TSC"), devices: []string{}})
 			setRunstates(t, g.xen)
 			for range 2 {
 				g.xen.pass(rapid.Uint64Range(20e9, year).Draw(t, "time on this host"))
@@ -76,11 +77,13 @@ func TestClockContinuesFromItsHighestReading(t *testing.T) {
 }
 
 func TestReadersOfTheClockStartAgain(t *testing.T) {
-	g := boot(options{})
-	g.put("tk_fast_mono", 41)
-	protect(t, g).failover(t)
-	for name, want := range map[string]uint64{"tk_core": 2, "tk_fast_mono": 43, "tk_fast_raw": 2, "watchdog_reset_pending": 1} {
-		require.Equal(t, want, g.get(g.at[name]), name)
+	for _, o := range kernels {
+		g := boot(options{Options: o})
+		g.put("tk_fast_mono", 41)
+		protect(t, g).failover(t)
+		for name, want := range map[string]uint64{"tk_core": 2, "tk_fast_mono": 43, "tk_fast_raw": 2, "watchdog_reset_pending": 1} {
+			require.Equal(t, want, g.get(g.at[name]), "%s of %q", name, o.Release)
+		}
 	}
 }
 

@@ -18,9 +18,19 @@
 // # Supported kernels
 //
 // The kernel's tables say where a variable is, but not whether a later kernel has another one that holds the host's time. So only Linux
-// 6.1 to 6.12 are accepted, and the sources of those two were read. To add a version, look for new callers of xen_clocksource_read and
-// pvclock_clocksource_read, and for changes to what xen_suspend and the frontends' resume functions rebuild. Each checkpoint compares
-// the system call entry point again, which reveals another kernel.
+// 6.1 to 6.12 and 6.17 to 7.3 are accepted. The sources that were read are those of 6.1, 6.12, and each version from 6.17 on. Each
+// checkpoint compares the system call entry point again, which reveals another kernel.
+//
+// To add a version to checkVersion, compare its source with the newest accepted one:
+//
+//   - Look for new callers of xen_clocksource_read and pvclock_clocksource_read, and for new copies of cycle_last. The auxiliary clocks
+//     have such copies, so a guest that enables one is refused.
+//   - A task that can be preempted must not hold a reading of the host's clock, except under a sequence count. Only the stacks of
+//     running tasks are inspected.
+//   - A spurious timer interrupt must make the kernel set its timer again.
+//   - Look for changes to what xen_suspend and the frontends' resume functions rebuild, and to the formats of kallsyms and BTF.
+//
+// Then run TestTransparentCheckpoints of package lab with that kernel.
 //
 // # Taking a checkpoint
 //

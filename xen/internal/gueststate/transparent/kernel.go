@@ -7,9 +7,14 @@ import (
 	"holdfast/xen/internal/gueststate/linux"
 )
 
-// The tables say where a kernel keeps a variable, but not whether a later version has one more that holds the host's time. These are
-// the minor versions of Linux 6 whose sources were read for that.
-const oldestMinor, newestMinor = 1, 12
+// checkVersion accepts the versions of Linux that the package comment lists. The tables say where a kernel keeps a variable, but not
+// whether another version has one more that holds the host's time.
+func checkVersion(major, minor int) error {
+	if major == 6 && (1 <= minor && minor <= 12 || 17 <= minor && minor <= 19) || major == 7 && minor <= 3 {
+		return nil
+	}
+	return fmt.Errorf("it runs Linux %d.%d, and only 6.1 to 6.12 and 6.17 to 7.3 are supported", major, minor)
+}
 
 // kernel has the virtual addresses and the layouts that the package needs of a guest's kernel. All come from its tables.
 type kernel struct {
@@ -54,6 +59,8 @@ func (r *resolver) symbol(name string) uint64 {
 	return address
 }
 
+func (r *resolver) has(symbol string) bool { return len(r.tables.Symbols(symbol)) > 0 }
+
 // field returns the offset of a member, which must have that size.
 func (r *resolver) field(structure, path string, size uint64) uint64 {
 	offset, has, err := r.tables.Field(structure, path)
@@ -83,8 +90,8 @@ func loadKernel(from, later linux.Memory, registers linux.Registers) (*kernel, e
 	if err != nil {
 		return nil, err
 	}
-	if major, minor := tables.Version(); major != 6 || minor < oldestMinor || minor > newestMinor {
-		return nil, fmt.Errorf("it runs Linux %d.%d, and only 6.%d to 6.%d are supported", major, minor, oldestMinor, newestMinor)
+	if err := checkVersion(tables.Version()); err != nil {
+		return nil, err
 	}
 	k, r := &kernel{space: tables.Space(later), syscall: registers.LSTAR}, &resolver{tables: tables}
 	k.resolveLocks(r)
@@ -108,8 +115,7 @@ func (k *kernel) resolveLocks(r *resolver) {
 			k.locks = append(k.locks, lock{name, r.symbol(name) + offset, size})
 		}
 	}
-	// Whoever holds these two may have read the clock, and is about to store the result.
-	add(r.field("raw_spinlock", "raw_lock", 4), 4, "timekeeper_lock")
+	// Whoever holds this one may have read the clock, and is about to store the result. resolveTimekeeper adds another such lock.
 	add(r.field("spinlock", "rlock.raw_lock", 4), 4, "watchdog_lock")
 	// Under these, the guest's variables and Xen's state disagree for a moment.
 	add(r.field("spinlock", "rlock.raw_lock", 4), 4, "gnttab_list_lock")
@@ -126,12 +132,12 @@ func (k *kernel) resolveCPUs(r *resolver) {
 	p := &k.perCPU
 	p.id, p.info, p.ownInfo, p.control = r.symbol("xen_vcpu_id"), r.symbol("xen_vcpu"), r.symbol("xen_vcpu_info"), r.symbol("cpu_control_block")
 	p.runstate, p.oldRunstate = r.symbol("xen_runstate"), r.symbol("old_runstate_time")
-	if hot, err := r.tables.Symbol("pcpu_hot"); err == nil { // since Linux 6.2
+	if hot, err := r.tables.Symbol("pcpu_hot"); err == nil { // Linux 6.12 has it, and 6.1 and 6.17 do not
 		p.taskStack, p.irqStack = hot+r.field("pcpu_hot", "top_of_stack", 8), hot+r.field("pcpu_hot", "hardirq_stack_ptr", 8)
 	} else {
 		p.taskStack, p.irqStack = r.symbol("cpu_current_top_of_stack"), r.symbol("hardirq_stack_ptr")
 	}
-	if len(r.tables.Symbols("kasan_report")) > 0 && r.err == nil {
+	if r.has("kasan_report") && r.err == nil {
 		r.err = fmt.Errorf("its kernel is built with KASAN, whose stacks are larger than %d KiB", stackBytes>>10)
 	}
 }

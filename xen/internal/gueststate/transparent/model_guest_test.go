@@ -24,6 +24,7 @@ type options struct {
 	sharedInfo               state.Frame
 	upcall, tscClock         bool
 	noBlkfrontTypes          bool
+	auxiliaryClocks          bool     // the kernel has them, and none is enabled
 	functions                []string // more of the kernel's
 }
 
@@ -132,7 +133,7 @@ func (g *guest) setUpXen() {
 	} {
 		g.put(symbol, value)
 	}
-	g.PutUint64(g.at["__per_cpu_offset"]+8*uint64(g.vcpus), g.Allocate(linuxtest.PerCPUBytes)) // a CPU that has never been online
+	g.PutUint64(g.at["__per_cpu_offset"]+8*uint64(g.vcpus), g.PerCPUOffset(g.Allocate(linuxtest.PerCPUBytes))) // a CPU that has never been online
 	g.PutUint64(g.at["xenbus_frontend"]+otherendChanged, g.at["backend_changed"])
 }
 
@@ -141,7 +142,7 @@ func (g *guest) startCPU(id uint32) {
 	c.taskTop, c.irqTop = g.Allocate(stackBytes+state.PageBytes)+stackBytes, g.Allocate(stackBytes)+stackBytes-8 // with a guard page
 	c.rsp, g.cpus = c.taskTop-512, append(g.cpus, c)
 	info, control := c.area+g.at["xen_vcpu_info"], g.Allocate(state.PageBytes)
-	g.PutUint64(g.at["__per_cpu_offset"]+8*uint64(id), c.area)
+	g.PutUint64(g.at["__per_cpu_offset"]+8*uint64(id), g.PerCPUOffset(c.area))
 	for name, value := range map[string]uint64{
 		"xen_vcpu_id": uint64(id), "xen_vcpu": info, "cpu_control_block": control, "task stack": c.taskTop, "irq stack": c.irqTop,
 	} {

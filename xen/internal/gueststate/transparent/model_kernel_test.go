@@ -16,10 +16,22 @@ const (
 	ringConsumed, ringShared, ringShadows   = 12, 24, 64
 	shadowOwner, shadowBytes                = 112, 160
 	hotTaskStack, hotIRQStack               = 24, 40
+
+	dataKeeper, dataShadow, dataLock, dataBytes = 8, 160, 312, 320 // struct tk_data
+)
+
+// Each of these kernels has other tables or variables than the one before it.
+var (
+	linux61  = linuxtest.Options{}
+	linux612 = linuxtest.Options{Release: "6.12.9"}
+	linux618 = linuxtest.Options{Release: "6.18.15", Offsets: linuxtest.BaseRelative}
+	linux73  = linuxtest.Options{Release: "7.3.8", Offsets: linuxtest.SelfRelative}
+
+	kernels = []linuxtest.Options{linux61, linux612, linux618, linux73}
 )
 
 var kernelLocks = []string{
-	"timekeeper_lock", "watchdog_lock", "gnttab_list_lock", "irq_mapping_update_lock", "cpu_add_remove_lock",
+	"watchdog_lock", "gnttab_list_lock", "irq_mapping_update_lock", "cpu_add_remove_lock",
 	"xs_state_users", "xs_watch_rwsem", "xs_response_mutex", "xenwatch_mutex",
 }
 
@@ -27,18 +39,33 @@ var kernelVariables = []string{
 	"nr_cpu_ids", "__per_cpu_offset", "xen_percpu_upcall", "evtchn_ops", "evtchn_ops_fifo", "evtchn_ops_2l", "event_array", "event_array_pages",
 	"gnttab_interface", "gnttab_v1_ops", "gnttab_v2_ops", "nr_grant_frames", "xen_auto_xlat_grant_frames", "watches", "xenbus_frontend",
 	"xen_clocksource", "clocksource_tsc", "xen_clock", "xen_sched_clock_offset", "last_value", "watchdog_reset_pending",
-	"tk_core", "shadow_timekeeper", "tk_fast_mono", "tk_fast_raw",
+	"tk_fast_mono", "tk_fast_raw",
+}
+
+func (g *guest) declareVariables(names ...string) {
+	for _, name := range names {
+		g.at[name] = g.Variable(name, make([]byte, 128))
+	}
 }
 
 // declareSymbols fills g.at, with the offsets of per-CPU variables too.
 func (g *guest) declareSymbols() {
-	for _, name := range append(kernelVariables, kernelLocks...) {
-		g.at[name] = g.Variable(name, make([]byte, 128))
-	}
+	g.declareVariables(append(kernelVariables, kernelLocks...)...)
 	for _, name := range []string{"xen_vcpu_id", "xen_vcpu", "xen_vcpu_info", "cpu_control_block", "xen_runstate", "old_runstate_time"} {
 		g.at[name] = g.PerCPU(name, 64)
 	}
-	if g.Release == "" {
+	hasTKData := g.Offsets != linuxtest.AbsolutePerCPU
+	if hasTKData {
+		core := g.Variable("timekeeper_data", make([]byte, 2*dataBytes))
+		g.at["tk_core"], g.at["shadow_timekeeper"], g.at["timekeeper_lock"] = core, core+dataShadow, core+dataLock
+	} else {
+		g.declareVariables("tk_core", "shadow_timekeeper", "timekeeper_lock")
+	}
+	if g.auxiliaryClocks {
+		g.Function("ktime_get_aux", functionBytes)
+		g.declareVariables("aux_timekeepers", "aux_clock_mutex")
+	}
+	if g.Release == "" || hasTKData {
 		g.at["task stack"], g.at["irq stack"] = g.PerCPU("cpu_current_top_of_stack", 8), g.PerCPU("hardirq_stack_ptr", 8)
 	} else {
 		hot := g.PerCPU("pcpu_hot", 64)
@@ -60,7 +87,8 @@ func member(name string, offset int, t linuxtest.Type) linuxtest.Member {
 
 func (g *guest) declareTypes() {
 	u32, u64 := g.Int(4), g.Int(8)
-	g.Struct("spinlock", 4, member("rlock", 0, g.Struct("raw_spinlock", 4, member("raw_lock", 0, u32))))
+	rawLock := g.Struct("raw_spinlock", 4, member("raw_lock", 0, u32))
+	g.Struct("spinlock", 4, member("rlock", 0, rawLock))
 	g.Struct("mutex", 32, member("owner", 0, u64))
 	g.Struct("rw_semaphore", 40, member("count", 0, u64))
 	g.Struct("pcpu_hot", 64, member("top_of_stack", hotTaskStack, u64), member("hardirq_stack_ptr", hotIRQStack, u64))
@@ -72,8 +100,10 @@ func (g *guest) declareTypes() {
 		member("otherend_watch", deviceWatch, watch), member("dev", deviceDev, g.Struct("device", 128, member("driver_data", driverData, u64))))
 
 	base := g.Struct("tk_read_base", readBaseBytes, member("clock", 0, u64), member("cycle_last", readBaseCycleLast, u64))
-	g.Struct("seqcount_raw_spinlock", 4, member("seqcount", 0, u32))
-	g.Struct("timekeeper", 2*readBaseBytes, member("tkr_mono", 0, base), member("tkr_raw", readBaseBytes, base))
+	sequence := g.Struct("seqcount_raw_spinlock", 4, member("seqcount", 0, g.Struct("seqcount", 4, member("sequence", 0, u32))))
+	keeper := g.Struct("timekeeper", 2*readBaseBytes, member("tkr_mono", 0, base), member("tkr_raw", readBaseBytes, base))
+	g.Struct("tk_data", dataBytes, member("seq", 0, sequence), member("timekeeper", dataKeeper, keeper),
+		member("shadow_timekeeper", dataShadow, keeper), member("lock", dataLock, rawLock))
 	g.Struct("tk_fast", 8+2*readBaseBytes, member("seq", 0, u32), member("base", 8, g.Array(base, 2)))
 
 	if g.noBlkfrontTypes {
@@ -89,7 +119,7 @@ func (g *guest) declareTypes() {
 
 // readBases returns the eight copies of the time base.
 func (g *guest) readBases() (bases []uint64) {
-	for _, pair := range []uint64{g.at["tk_core"] + 8, g.at["shadow_timekeeper"], g.at["tk_fast_mono"] + 8, g.at["tk_fast_raw"] + 8} {
+	for _, pair := range []uint64{g.at["tk_core"] + dataKeeper, g.at["shadow_timekeeper"], g.at["tk_fast_mono"] + 8, g.at["tk_fast_raw"] + 8} {
 		bases = append(bases, pair, pair+readBaseBytes)
 	}
 	return bases

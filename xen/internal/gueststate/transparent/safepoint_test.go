@@ -4,8 +4,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"holdfast/xen/internal/gueststate/linux/linuxtest"
 )
 
 // runner moves a vCPU through its kernel.
@@ -87,13 +85,13 @@ func TestSafePoints(t *testing.T) {
 		{"interrupted in the thunk", errInClock, func(r runner) { inCallee(r); r.thunk(); r.interrupt(); r.useIRQStack() }},
 		{"an unknown stack", errOtherStack, func(r runner) { r.rsp = r.area + 512 }},
 	}
-	for _, release := range []string{"", "6.12.9"} {
-		p := protect(t, boot(options{Options: linuxtest.Options{Release: release}, vcpus: 2}))
+	for _, o := range kernels {
+		p := protect(t, boot(options{Options: o, vcpus: 2}))
 		for _, c := range cases {
 			for id, cpu := range p.cpus {
 				idle := *cpu
 				c.run(runner{p.guest, cpu})
-				require.ErrorIs(t, p.snapshot(), c.want, "%s: vCPU %d of %q", c.name, id, release)
+				require.ErrorIs(t, p.snapshot(), c.want, "%s: vCPU %d of %q", c.name, id, o.Release)
 				*cpu = idle
 				clear(p.Bytes(cpu.taskTop-stackBytes, stackBytes))
 				clear(p.Bytes(cpu.irqTop+8-stackBytes, stackBytes))
@@ -103,14 +101,20 @@ func TestSafePoints(t *testing.T) {
 }
 
 func TestHeldLockDelaysTheCheckpoint(t *testing.T) {
-	p := protect(t, boot(options{}))
-	for _, name := range kernelLocks {
-		require.NoError(t, p.snapshot())
-		p.put(name, 0x100)
-		err := p.source.Inspect(p.context())
-		require.ErrorIs(t, err, ErrBusy)
-		require.ErrorContains(t, err, name)
-		p.put(name, 0)
+	for _, o := range kernels {
+		p := protect(t, boot(options{Options: o, auxiliaryClocks: o == linux73}))
+		locks := append([]string{"timekeeper_lock"}, kernelLocks...)
+		if p.auxiliaryClocks {
+			locks = append(locks, "aux_clock_mutex")
+		}
+		for _, name := range locks {
+			require.NoError(t, p.snapshot())
+			p.put(name, 0x100)
+			err := p.source.Inspect(p.context())
+			require.ErrorIs(t, err, ErrBusy)
+			require.ErrorContains(t, err, name)
+			p.put(name, 0)
+		}
 	}
 }
 

@@ -49,6 +49,7 @@ type signature struct {
 	store                  [4]uint32
 	grantPages, eventPages uint32
 	clockSource, newestIRQ uint64
+	auxiliaryClocks        bool
 	online                 int
 }
 
@@ -139,7 +140,10 @@ func (s *Source) Inspect(context []byte) error {
 func (s *Source) update(c *hvmContext, info *hypercall.Info) (err error) {
 	k, p, v := s.kernel, &physical{memory: s.memory}, &virtual{space: s.kernel.space}
 	position, idle := storePosition(p.page(s.storeFrame))
-	now := signature{position, v.uint32(k.grantPages), v.uint32(k.eventPages), v.uint64(k.clock.readBases[0] + k.clock.source), k.irqs.newest(v), len(c.cpus)}
+	now := signature{
+		store: position, grantPages: v.uint32(k.grantPages), eventPages: v.uint32(k.eventPages), online: len(c.cpus),
+		clockSource: v.uint64(k.clock.readBases[0] + k.clock.source), newestIRQ: k.irqs.newest(v), auxiliaryClocks: k.clock.usesAuxiliary(v),
+	}
 	if err := errors.Join(p.err, v.err); err != nil {
 		return err
 	}

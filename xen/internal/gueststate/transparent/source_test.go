@@ -23,7 +23,10 @@ func TestKernelsThatCannotBeVerified(t *testing.T) {
 		"Linux 5.15":             {Options: linuxtest.Options{Release: "5.15.0"}},
 		"Linux 6.0,":             {Options: linuxtest.Options{Release: "6.0.19"}},
 		"Linux 6.13":             {Options: linuxtest.Options{Release: "6.13.1"}},
-		"Linux 7.1":              {Options: linuxtest.Options{Release: "7.1.0"}},
+		"Linux 6.16":             {Options: linuxtest.Options{Release: "6.16.12"}},
+		"Linux 7.4":              {Options: linuxtest.Options{Release: "7.4.0"}},
+		"Linux 8.1":              {Options: linuxtest.Options{Release: "8.1.0"}},
+		"aux_timekeepers":        {Options: linux73, functions: []string{"ktime_get_aux"}},
 		"BTF":                    {Options: linuxtest.Options{NoBTF: true}},
 		"VMCOREINFO":             {Options: linuxtest.Options{NoVMCoreInfo: true}},
 		"KALLSYMS_ALL":           {Options: linuxtest.Options{NoVariables: true}},
@@ -94,6 +97,18 @@ func TestDeviceThatIsConnectingDelaysTheCheckpoint(t *testing.T) {
 	p.xen.store.set(p.xen.frontend(disk)+"/state", 3)
 	require.ErrorIs(t, p.snapshot(), ErrBusy)
 	p.xen.store.set(p.xen.frontend(disk)+"/state", 4)
+	require.NoError(t, p.snapshot())
+}
+
+// A guest enables one without a word to Xen or xenstore.
+func TestAuxiliaryClockIsRefusedWhileEnabled(t *testing.T) {
+	p := protect(t, boot(options{Options: linux73, auxiliaryClocks: true}))
+	require.NoError(t, p.snapshot())
+	p.put("aux_timekeepers", 1<<3)
+	for range 2 {
+		requireLasting(t, p.snapshot(), "auxiliary clock")
+	}
+	p.put("aux_timekeepers", 0)
 	require.NoError(t, p.snapshot())
 }
 

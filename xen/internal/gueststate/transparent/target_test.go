@@ -24,6 +24,8 @@ func TestFailoverRebuildsTheSetup(t *testing.T) {
 		"no devices":                      {devices: []string{}},
 		"two vCPUs, queues and gaps":      {vcpus: 2, queues: 3, ringOrder: 2, gap: 3, devices: []string{nic, "vif/1", disk, keyboard}},
 		"Linux 6.12 with upcall vectors":  {Options: linuxtest.Options{Release: "6.12.9", FiveLevels: true}, vcpus: 2, upcall: true},
+		"Linux 6.18":                      {Options: linux618, vcpus: 2},
+		"Linux 7.3":                       {Options: linux73, vcpus: 2, upcall: true, auxiliaryClocks: true},
 		"ports in a second page":          {gap: 1100},
 		"more watches than fit a ring":    {extraWatches: 100},
 		"shared info in the stub's pages": {sharedInfo: 0x23},
