@@ -1,6 +1,7 @@
 package transparent
 
 import (
+	"errors"
 	"math/bits"
 	"slices"
 	"time"
@@ -26,6 +27,7 @@ type clockSymbols struct {
 	source, cycleLast                   uint64   // offsets in that
 	sequences                           []uint64
 	auxiliary                           uint64 // the bitmap of enabled auxiliary clocks; 0: the kernel has none
+	preemption                          uint64 // see resolvePreemption; 0: it does not matter
 }
 
 // clockFunctions hold a reading of the host's clock, or of its runstate times, in a register that no lock and no sequence count guards.
@@ -41,6 +43,7 @@ func (k *kernel) resolveClock(r *resolver) {
 	c.source, c.cycleLast = r.field("tk_read_base", "clock", 8), r.field("tk_read_base", "cycle_last", 8)
 
 	k.resolveTimekeeper(r)
+	c.resolvePreemption(r)
 	for _, name := range []string{"tk_fast_mono", "tk_fast_raw"} {
 		fast := r.symbol(name)
 		c.sequences = append(c.sequences, fast+r.offset("tk_fast", "seq"))
@@ -76,6 +79,25 @@ func (k *kernel) resolveTimekeeper(r *resolver) {
 	}
 }
 
+// resolvePreemption is for Linux 6.1 and 6.2, whose xen_sched_clock can be preempted between its reading and the subtraction of the
+// offset. Such a task would combine the old host's reading with the new host's offset.
+func (s *clockSymbols) resolvePreemption(r *resolver) {
+	switch {
+	case r.has("pvclock_clocksource_read_nowd"): // it came with the correction
+	case r.has("preempt_dynamic_mode"):
+		s.preemption = r.symbol("preempt_dynamic_mode")
+	case r.has("preempt_schedule") && r.err == nil:
+		r.err = errors.New(preemptible)
+	}
+}
+
+const preemptible = "its kernel is fully preemptible, which needs Linux 6.3 or later"
+
+func (s *clockSymbols) preempts(v *virtual) bool {
+	const full = 2 // of preempt=, which can also be changed in debugfs
+	return s.preemption != 0 && v.uint32(s.preemption) == full
+}
+
 // usesAuxiliary reports whether the guest has enabled an auxiliary clock. The twin would not move its time base.
 func (s *clockSymbols) usesAuxiliary(v *virtual) bool {
 	return s.auxiliary != 0 && v.uint64(s.auxiliary) != 0
@@ -89,6 +111,9 @@ func (k *kernel) describeClock(v *virtual) clock {
 	}
 	if s.usesAuxiliary(v) {
 		v.fail("it has enabled an auxiliary clock in /sys/kernel/time/aux_clocks")
+	}
+	if s.preempts(v) {
+		v.fail(preemptible)
 	}
 	c := clock{Instants: []uint64{v.physical(s.schedOffset)}, Newest: v.physical(s.newest), WatchdogResets: v.physical(s.watchdogResets)}
 	source, reading := v.uint64(s.readBases[0]+s.source), v.uint64(s.readBases[0]+s.cycleLast)

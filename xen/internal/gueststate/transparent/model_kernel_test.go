@@ -61,6 +61,9 @@ func (g *guest) declareSymbols() {
 	} else {
 		g.declareVariables("tk_core", "shadow_timekeeper", "timekeeper_lock")
 	}
+	if g.Release == "" {
+		g.declareVariables("preempt_dynamic_mode")
+	}
 	if g.auxiliaryClocks {
 		g.Function("ktime_get_aux", functionBytes)
 		g.declareVariables("aux_timekeepers", "aux_clock_mutex")

@@ -50,6 +50,7 @@ type signature struct {
 	grantPages, eventPages uint32
 	clockSource, newestIRQ uint64
 	auxiliaryClocks        bool
+	preempts               bool
 	online                 int
 }
 
@@ -143,6 +144,7 @@ func (s *Source) update(c *hvmContext, info *hypercall.Info) (err error) {
 	now := signature{
 		store: position, grantPages: v.uint32(k.grantPages), eventPages: v.uint32(k.eventPages), online: len(c.cpus),
 		clockSource: v.uint64(k.clock.readBases[0] + k.clock.source), newestIRQ: k.irqs.newest(v), auxiliaryClocks: k.clock.usesAuxiliary(v),
+		preempts: k.clock.preempts(v),
 	}
 	if err := errors.Join(p.err, v.err); err != nil {
 		return err

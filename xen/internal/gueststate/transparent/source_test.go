@@ -26,6 +26,7 @@ func TestKernelsThatCannotBeVerified(t *testing.T) {
 		"Linux 6.16":             {Options: linuxtest.Options{Release: "6.16.12"}},
 		"Linux 7.4":              {Options: linuxtest.Options{Release: "7.4.0"}},
 		"Linux 8.1":              {Options: linuxtest.Options{Release: "8.1.0"}},
+		"fully preemptible":      {Options: linuxtest.Options{Release: "6.2.9"}, functions: []string{"preempt_schedule"}},
 		"aux_timekeepers":        {Options: linux73, functions: []string{"ktime_get_aux"}},
 		"BTF":                    {Options: linuxtest.Options{NoBTF: true}},
 		"VMCOREINFO":             {Options: linuxtest.Options{NoVMCoreInfo: true}},
@@ -110,6 +111,14 @@ func TestAuxiliaryClockIsRefusedWhileEnabled(t *testing.T) {
 	}
 	p.put("aux_timekeepers", 0)
 	require.NoError(t, p.snapshot())
+}
+
+func TestFullPreemptionIsRefusedInLinux61(t *testing.T) {
+	p := protect(t, boot(options{Options: linux61}))
+	p.put("preempt_dynamic_mode", 1)
+	require.NoError(t, p.snapshot())
+	p.put("preempt_dynamic_mode", 2)
+	requireLasting(t, p.snapshot(), "fully preemptible")
 }
 
 // A kernel changes its clocksource without a word to Xen or xenstore.
