@@ -115,10 +115,17 @@ func (v *Volume) saySetAside(r *Released) {
 			devices = append(devices, d.Own)
 		}
 	}
-	o := v.opener
+	o, disks := v.opener, len(v.disks)
 	o.queue.Add(func() {
 		// No folder is set aside if all disks are on the guest's own devices, or if the release has failed.
-		where := cmp.Or(r.folder, strings.Join(devices, ", "), o.place.Folder)
+		folder := r.folder
+		if len(devices) < disks {
+			folder = cmp.Or(folder, o.place.Folder)
+		}
+		if folder != "" {
+			devices = append(devices, folder)
+		}
+		where := strings.Join(devices, ", ")
 		v.node.Post(func() { v.env.Say(events.ChangeSetAside, where) })
 	})
 }
