@@ -5,7 +5,15 @@ type Qualification struct {
 	Hosts []Machine `json:"hosts"` // the one with the clients first
 	Guest []Fact    `json:"guest"`
 	Costs []Cost    `json:"costs,omitempty"` // for each type of guest, level none first
+	// Resets is how the second host was reset: PowerCut, KernelReset, or empty if it was not.
+	Resets string `json:"resets,omitempty"`
 }
+
+// The ways to reset a host. Only a power cut shows whether its disks keep flushed writes.
+const (
+	PowerCut    = "power-cut"
+	KernelReset = "kernel"
+)
 
 // Machine is the hardware and software of a host. All hosts of a run have the same facts in the same order.
 type Machine struct {

@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path"
@@ -59,7 +60,7 @@ func (a *app) qualifyCommand() *cobra.Command {
 	flags.StringVar(&f.Partner, "with", "", "the other `HOST` (default: the first one)")
 	flags.StringVar(&f.Bridge, "bridge", "", "the probe guest's bridge on both hosts (default: that of the first VM, or xenbr0)")
 	flags.Uint32Var(&f.MemoryMiB, "memory", qualify.DefaultMemoryMiB, "the probe guest's memory in `MiB`")
-	flags.Uint32Var(&f.VCPUs, "vcpus", 0, "its processors (default: 2, or 1 on a host with one)")
+	flags.Uint32Var(&f.VCPUs, "vcpus", 0, "the probe guest's vCPUs (default: 2, or 1 on a host with one)")
 	flags.BoolVar(&f.reset, "reset", false, "also reset the other host")
 	flags.StringVar(&f.powerCommand, "power-command", "", "a shell `COMMAND` that cuts and restores the other host's power; implies --reset")
 	flags.StringVar(&f.confirm, "confirm", "", "the other host's name, to confirm its resets without a prompt")
@@ -84,7 +85,10 @@ func (a *app) qualify(ctx context.Context, files []string, f *qualifyFlags) erro
 	if f.MemoryMiB < leastProbeMiB {
 		return fmt.Errorf("--memory %d: the probe guest needs at least %d MiB", f.MemoryMiB, leastProbeMiB)
 	}
-	f.Pool, f.Seed, f.Record = api.Dial(f.socket), 1, len(files)+len(f.only) == 0
+	f.Pool, f.Seed, f.Whole = api.Dial(f.socket), 1, len(files)+len(f.only) == 0
+	if f.powerCommand != "" {
+		f.PowerCycle = a.powerCycle(f.powerCommand)
+	}
 	if err := f.Complete(ctx); err != nil {
 		return cmp.Or(ctx.Err(), err)
 	}
@@ -107,21 +111,19 @@ func (a *app) qualify(ctx context.Context, files []string, f *qualifyFlags) erro
 	f.Done = func(s reports.Scenario) {
 		fmt.Fprintf(a.err, "%4d/%-2d  %s\n", len(run.Scenarios)+len(run.Skipped), len(steps), scenarioLine(a.err, s))
 	}
-	if f.powerCommand != "" {
-		f.PowerCycle = a.powerCycle(f.powerCommand)
-	}
 	leftover, err := qualify.Run(ctx, &f.Config, steps, run)
 	if leftover != nil {
 		fmt.Fprintf(a.err, "warning: the run could not be ended: %s. The hosts delete what is left as soon as they can.\n", terminal.Escape(leftover.Error()))
 	}
-	if err != nil {
+	// Of a run that was cut short, only a failure is worth a report.
+	if err != nil && !slices.ContainsFunc(run.Scenarios, func(s reports.Scenario) bool { return s.Outcome != reports.Pass }) {
 		return err
 	}
 	run.WallNS = a.clock.Since(run.Started).Nanoseconds()
 	if err := a.reportQualification(run, folder, f.json); err != nil {
 		return &internalError{err}
 	}
-	return concluded(run.Totals.Outcome)
+	return cmp.Or(err, concluded(run.Totals.Outcome))
 }
 
 func (a *app) qualifySteps(ctx context.Context, files []string, f *qualifyFlags) ([]qualify.Step, error) {
@@ -183,14 +185,28 @@ func (a *app) confirmResets(ctx context.Context, steps []qualify.Step, f *qualif
 	return nil
 }
 
-// powerCycle runs the operator's command. Neither that nor its output goes into the report. An interrupt does not end it, because it
-// could leave the host off.
+// powerLimit is how long a power command may take.
+const powerLimit = 10 * time.Minute
+
+// powerCycle runs the operator's command. Neither that nor its output goes into the report. It could leave the host off if it were ended
+// halfway, so it is never killed, has a session of its own, and writes to a file rather than to a pipe of this process.
 func (a *app) powerCycle(command string) func(context.Context) error {
-	return func(context.Context) error {
+	return func(ctx context.Context) error {
+		output, err := os.CreateTemp("", "holdfast-power-")
+		if err != nil {
+			return err
+		}
+		defer output.Close()
 		cmd := exec.Command("sh", "-c", command)
-		cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = a.err, a.err, &syscall.SysProcAttr{Setsid: true}
-		if err := cmd.Run(); err != nil {
-			return fmt.Errorf("the power command failed: %w", err)
+		cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = output, output, &syscall.SysProcAttr{Setsid: true}
+		ctx, cancel := context.WithTimeoutCause(ctx, powerLimit, fmt.Errorf("it is still running after %v", powerLimit))
+		defer cancel()
+		if err = os.Remove(output.Name()); err == nil {
+			_, err = within(ctx, func() (struct{}, error) { return struct{}{}, cmd.Run() })
+		}
+		_, _ = io.Copy(terminal.Escaping(a.err, false), io.NewSectionReader(output, 0, 1<<16)) // it is only for information
+		if err != nil {
+			return fmt.Errorf("the power command failed: %w", cmp.Or(context.Cause(ctx), err))
 		}
 		return nil
 	}

@@ -60,6 +60,14 @@ func (v *verdict) qualified(run *reports.Run, of string) {
 		v.Headline = "Data was lost or corrupted."
 		v.Sentence = of + " did not pass. Do not rely on the " + run.Backend + " until the cause below is fixed."
 	}
+	switch q := run.Qualification; {
+	case q.Resets == "":
+		v.Sentence += " No host was reset."
+	case q.Resets == reports.KernelReset:
+		v.Sentence += " Host " + q.Hosts[1].Name + " was reset, but its disks kept their power."
+	case v.Outcome == reports.Pass:
+		v.Sentence += " Host " + q.Hosts[1].Name + " lost its power, and its disks kept what they had flushed."
+	}
 	if n := len(run.Skipped); n > 0 {
 		v.Sentence += " " + count(int64(n), "scenario") + " could not run."
 	}

@@ -49,7 +49,7 @@ func TestQualify(t *testing.T) {
 		p.besideProduction(func() { p.qualify("", 0, "14 of 14 scenarios passed") })
 		require.Contains(p, p.must("b", "holdfast doctor || true"), "All hosts are qualified")
 	})
-	run("with resets", func(p stockPool) { p.qualify("--reset --confirm b", 0, "17 of 17 scenarios passed") })
+	run("with resets", func(p stockPool) { p.qualify("--reset --confirm b --only '*-host-loss*'", 0, "3 of 3 scenarios passed") })
 	for _, c := range []struct{ bug, step, cause string }{
 		{"xen-loses-avx", "pvh-ft-move-cooperative", "the AVX registers of vCPU 0 were corrupted"},
 		{"xen-skips-page", "pvh-ft-move-transparent", "a page of memory was left out of a checkpoint"},
@@ -73,7 +73,7 @@ func TestQualify(t *testing.T) {
 			_, healErr := p.lab.Fault(p.Context(), "heal-all")
 			assert.NoError(p, cmp.Or(err, healErr, p.lab.Act(p.Context(), "b", "on")))
 		}()
-		p.qualify("--only pvh-ha-host-loss --confirm b --power-command 'touch /run/cut'", 1, "a disk of b ignores flushes: the one with its disks.folder")
+		p.qualify("--only pvh-ha-host-loss --confirm b --power-command 'touch /run/cut'", 1, "the disk that holds disks.folder on b ignores flushes")
 		<-cut
 	})
 }

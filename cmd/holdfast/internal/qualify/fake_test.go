@@ -72,7 +72,7 @@ func newWorld(t *testing.T) *world {
 		m.Start()
 	}
 	w.awaitRedundancy()
-	w.config = Config{Pool: daemontest.Client(w.A.Socket), Say: func(text string) { t.Log(text) }, Done: func(reports.Scenario) {}, Dial: w.dial, Record: true}
+	w.config = Config{Pool: daemontest.Client(w.A.Socket), Say: func(text string) { t.Log(text) }, Done: func(reports.Scenario) {}, Dial: w.dial, Whole: true}
 	return w
 }
 

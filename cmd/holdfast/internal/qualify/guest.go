@@ -52,8 +52,9 @@ func overBridge(bridge string) (func(context.Context, string, int) (net.Conn, er
 	}
 	addresses, _ := device.Addrs() // without them it has none
 	if !slices.ContainsFunc(addresses, func(a net.Addr) bool { return strings.HasPrefix(a.String(), "fe80:") }) {
-		return nil, fmt.Errorf("%s has no IPv6 link-local address, from which to reach the probe guest. To add one until the next boot: "+
-			"sysctl net/ipv6/conf/%[1]s/disable_ipv6=0; ip address add fe80::4846/64 dev %[1]s", bridge)
+		return nil, fmt.Errorf("%s has no IPv6 link-local address, from which to reach the probe guest. "+
+			"Choose a bridge that has one with --bridge. An address on %[1]s would let its other guests reach this host. To add one until the next boot: "+
+			"sysctl net/ipv6/conf/%[1]s/accept_ra=0 net/ipv6/conf/%[1]s/disable_ipv6=0; ip address add fe80::4846/64 dev %[1]s", bridge)
 	}
 	return func(ctx context.Context, mac string, port int) (net.Conn, error) {
 		address, err := linkLocal(mac)
@@ -86,13 +87,10 @@ func (s *session) createGuest(ctx context.Context, step Step) error {
 	s.guest.dial = func(ctx context.Context, port int) (net.Conn, error) { return s.Dial(ctx, vm.Nics[0].Mac, port) }
 	r, err := s.guest.report(ctx, bootLimit)
 	if err != nil {
-		return fmt.Errorf("the probe guest does not answer. Check that %s is the same network on both hosts, and that their firewalls "+
-			"allow IPv6 on it. Given up %w", s.Bridge, err)
+		return fmt.Errorf("the probe guest does not answer %w. Check that %s is the same network on both hosts, and that their firewalls "+
+			"allow IPv6 on it", err, s.Bridge)
 	}
 	s.describeGuest(r)
-	if step.Measure {
-		return s.measure(ctx, "none", "")
-	}
 	return nil
 }
 

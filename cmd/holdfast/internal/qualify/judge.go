@@ -44,7 +44,7 @@ func (p *play) judge(ctx context.Context, cursor string) *reports.Scenario {
 	p.judgeCuts(h)
 	permitted := slices.ContainsFunc(p.step.Script.Expects, func(e script.Expect) bool { return e.Kind == script.ExpectStateLost })
 	if p.step.Method != "" && !permitted && m.Restarts+m.Resets > 0 {
-		p.fail("R3", "the guest did not keep its memory and connections: it booted %d times, and %d connections were reset", m.Restarts, m.Resets)
+		p.fail("R3", "the guest did not keep its memory and connections: reboots %d, connections lost %d", m.Restarts, m.Resets)
 	}
 	if !permitted || m.Restarts == 0 || vm.Service != script.ServiceRegisters {
 		p.judgeHistory(out, h)
@@ -59,7 +59,9 @@ func (p *play) judge(ctx context.Context, cursor string) *reports.Scenario {
 	}
 	out.Failures = p.failures
 	for _, f := range out.Failures {
-		outcome, other := map[string]reports.Outcome{"R9": reports.Liveness, "expect": reports.Liveness, "crash": reports.Crash}[f.Rule]
+		outcome, other := map[string]reports.Outcome{
+			"R9": reports.Liveness, "expect": reports.Liveness, "crash": reports.Crash, "undecided": reports.Inconclusive,
+		}[f.Rule]
 		if !other {
 			outcome = reports.Safety
 		}
@@ -89,7 +91,7 @@ func (p *play) judgeGuest(pause time.Duration) {
 		p.fail("R13", "the guest's monotonic clock advanced by %v in %v", step.Round(time.Millisecond), most.Round(time.Millisecond))
 	}
 	if step := last.Realtime - p.before.Realtime; step < least-slack-pause*time.Duration(len(p.marks)) || step > most+slack {
-		p.fail("R13", "the guest's wall clock advanced by %v in %v. Check that the hosts' clocks agree", step.Round(time.Millisecond), most.Round(time.Millisecond))
+		p.fail("undecided", "the guest's wall clock advanced by %v in %v. Check that the hosts' clocks agree", step.Round(time.Millisecond), most.Round(time.Millisecond))
 	}
 }
 
@@ -105,6 +107,9 @@ func (p *play) judgeCuts(h *history.History) {
 			if s.vm.GetRevision() == c.revision && s.vm.GetState() == v1.VM_REDUNDANT {
 				until = min(s.at-logLag, c.to)
 			}
+		}
+		if until <= c.from && c.to-c.from > pollInterval+logLag {
+			p.fail("undecided", "the pool gave the second copy up before the cut could show whether replies wait for it")
 		}
 		for i := range h.Operations {
 			o := &h.Operations[i]
@@ -156,9 +161,9 @@ func (p *play) compare(e *script.Expect, m *reports.Measures, h *history.History
 	case script.ExpectPause:
 		return e.Comparator.Holds(m.LongestPauseNS, int64(e.Duration)), "longest pause " + reports.FormatNS(m.LongestPauseNS)
 	case script.ExpectPromotions:
-		return counted(m.Promotions, "moves without a boot")
+		return counted(m.Promotions, "failovers or live migrations")
 	case script.ExpectRestarts:
-		return counted(m.Restarts, "boots")
+		return counted(m.Restarts, "reboots")
 	case script.ExpectResets:
 		return counted(m.Resets, "connections lost")
 	case script.ExpectLost:

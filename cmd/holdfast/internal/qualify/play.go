@@ -101,7 +101,7 @@ func (p *play) begin(ctx context.Context) (cursor string, err error) {
 	if p.step.Resets() {
 		p.Say("waiting until every VM would survive a reset of " + p.Partner)
 		if err := retry(ctx, hostLimit, func(ctx context.Context) error { _, err := p.PreviewReset(ctx); return err }); err != nil {
-			return "", err
+			return "", p.withoutNames(err)
 		}
 	}
 	load := workload.Load{
@@ -283,7 +283,7 @@ func (p *play) converge(ctx context.Context) {
 	}
 	// Only an answer shows that the status is from after the faults.
 	if _, err := p.guest.report(ctx, bootLimit); err != nil {
-		p.fail("R9", "the guest no longer answers. %s Given up %v", p.latest().vm.GetNote(), err)
+		p.fail("R9", "the guest does not answer %v. %s", err, p.latest().vm.GetNote())
 		return
 	}
 	if _, err := p.await(ctx, p.step.level(), readyLimit, nil); err != nil {

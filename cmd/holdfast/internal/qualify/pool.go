@@ -1,10 +1,13 @@
 package qualify
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"connectrpc.com/connect"
@@ -84,6 +87,14 @@ func vmOf(s *v1.StatusResponse, name string) *v1.VM {
 	return nil
 }
 
+// refusal is an answer that says that an operation was not carried out, or may not have been.
+type refusal struct{ *v1.DoResponse }
+
+func (r refusal) Error() string { return r.Text }
+
+// passing are the reasons that go away by themselves.
+var passing = []string{"NO_MAJORITY", "NO_ANSWER", "NOT_HERE", "OTHER_HOME_NOT_READY", "NOT_PROTECTED", "BUSY", "CHANGED"}
+
 // do runs an operation to its end, and returns its text. A refusal is an error.
 func (c *Config) do(ctx context.Context, r *v1.DoRequest) (string, error) {
 	for r.OrderId, r.WithinSeconds = rand.Text(), uint32(readyLimit/time.Second); ; {
@@ -94,17 +105,27 @@ func (c *Config) do(ctx context.Context, r *v1.DoRequest) (string, error) {
 		case answer.Msg.State == v1.DoResponse_DONE, answer.Msg.State == v1.DoResponse_POSSIBLE:
 			return answer.Msg.Text, nil
 		case answer.Msg.State != v1.DoResponse_ACCEPTED:
-			return "", errors.New(answer.Msg.Text)
+			return "", refusal{answer.Msg}
 		}
 	}
 }
 
+// refusals is how often an operation may be refused for another reason. One may be out of date, just after a guest has booted or moved.
+const refusals = 10
+
 // insist repeats an operation until it is carried out. That must be harmless.
-func (c *Config) insist(ctx context.Context, r *v1.DoRequest) error {
-	return retry(ctx, readyLimit, func(ctx context.Context) error {
+func (c *Config) insist(ctx context.Context, r *v1.DoRequest) (final error) {
+	refused := 0
+	err := retry(ctx, readyLimit, func(ctx context.Context) error {
 		_, err := c.do(ctx, r)
+		if answer, is := errors.AsType[refusal](err); is && answer.State == v1.DoResponse_REFUSED && !slices.Contains(passing, answer.Code) {
+			if refused++; refused == refusals {
+				final, err = err, nil
+			}
+		}
 		return err
 	})
+	return cmp.Or(final, err)
 }
 
 func (c *Config) drill() *v1.DoRequest {
@@ -113,9 +134,16 @@ func (c *Config) drill() *v1.DoRequest {
 
 // PreviewReset says what each VM would notice of a reset of the partner. It fails unless they would all survive it.
 func (c *Config) PreviewReset(ctx context.Context) (string, error) {
+	if c.retires {
+		return "", fmt.Errorf("%s has the policy repair=never, so its first reset would take it out of service", c.Partner)
+	}
 	r := c.drill()
 	r.DryRun = true
-	return c.do(ctx, r)
+	text, err := c.do(ctx, r)
+	if c.PowerCycle != nil { // the pool does not know that this failure is planned
+		text = strings.Replace(text, ", and say that this is a drill", "", 1)
+	}
+	return text, err
 }
 
 // reset ends a boot of the partner. It returns at about the time of that.
@@ -124,12 +152,21 @@ func (c *Config) reset(ctx context.Context, boot string) error {
 		r := c.drill()
 		r.Confirm, r.Expect = c.Partner, boot
 		_, err := c.do(ctx, r)
-		return err
+		return c.withoutNames(err)
 	}
 	if _, err := c.PreviewReset(ctx); err != nil {
-		return err
+		return c.withoutNames(err)
 	}
 	return c.PowerCycle(ctx)
+}
+
+// withoutNames keeps the refusal of a reset out of the report, because it may name other VMs.
+func (c *Config) withoutNames(err error) error {
+	if _, refused := errors.AsType[refusal](err); !refused {
+		return err
+	}
+	c.Say(err.Error())
+	return fmt.Errorf("the pool has refused to reset %s", c.Partner)
 }
 
 // redundant returns an error unless a guest has all that its level gives.
@@ -140,7 +177,7 @@ func redundant(vm *v1.VM, level string) error {
 	case vm.Level == level && (vm.State == v1.VM_REDUNDANT || vm.State == v1.VM_UNPROTECTED):
 		return nil
 	}
-	return fmt.Errorf("%s is %v at level %s. %s", vm.Name, vm.State, vm.Level, vm.Note)
+	return fmt.Errorf("%s is at level %s, with the state %q. %s", vm.Name, vm.Level, strings.ReplaceAll(vm.State.String(), "_", " "), vm.Note)
 }
 
 // await waits until the guest is redundant and, unless also is nil, passes that check.

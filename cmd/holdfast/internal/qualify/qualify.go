@@ -40,9 +40,9 @@ type Config struct {
 	MemoryMiB, VCPUs uint32
 	// PowerCycle cuts and restores the partner's power; nil: it resets itself.
 	PowerCycle func(context.Context) error
-	// Record has the hosts keep the result, for doctor.
-	Record bool
-	Seed   uint64
+	// Whole says that the steps are all of BuiltIn, so that the hosts count as qualified if they pass.
+	Whole bool
+	Seed  uint64
 
 	// Say is told what is being done, and Done each result.
 	Say  func(text string)
@@ -50,7 +50,8 @@ type Config struct {
 	// Dial connects to a port of the guest with a MAC address; nil: over Bridge.
 	Dial func(ctx context.Context, mac string, port int) (net.Conn, error)
 
-	self string
+	self    string
+	retires bool // one reset would take the partner out of service
 }
 
 // DefaultMemoryMiB lets the kernel of any distribution unpack itself.
@@ -87,7 +88,14 @@ func (c *Config) Complete(ctx context.Context) error {
 	case !s.Majority || self.State != v1.Member_WELL || partner.State != v1.Member_WELL:
 		return fmt.Errorf(`%s and %s must both be in service, and the pool must have quorum; see "holdfast status"`, c.self, c.Partner)
 	}
+	if s.PowerDown != nil || s.LastDrill.GetState() == v1.Drill_RUNNING {
+		return errors.New(`a drill or a power-down is in progress; see "holdfast status"`)
+	}
+	c.retires = s.Policies.GetHosts()[c.Partner].GetValues()["repair"] == "never"
 	for _, vm := range s.Vms {
+		if vm.CopiedPercent != nil && vm.State != v1.VM_REDUNDANT {
+			return fmt.Errorf("%s is being resynced, which a qualification would slow down; try again when it is redundant", vm.Name)
+		}
 		for _, nic := range vm.Nics {
 			c.Bridge = cmp.Or(c.Bridge, nic.Bridge)
 		}
@@ -108,6 +116,8 @@ type session struct {
 	report  *reports.Run
 	guest   *guest            // nil: the next step creates one
 	missing map[string]string // why there is no guest of a type
+	// outcomes are those of the built-in steps, by whether they reset a host.
+	outcomes map[bool][]reports.Outcome
 }
 
 // Run runs steps with a configuration that is complete, and adds their results to a report. It fails if ctx ends, or if the pool refuses
@@ -115,7 +125,8 @@ type session struct {
 func Run(ctx context.Context, c *Config, steps []Step, report *reports.Run) (leftover, err error) {
 	s := &session{
 		Config: c, service: api.ServiceClient(c.Pool, rpc.NewQualificationClient), report: report, missing: map[string]string{},
-		lease: &v1.QualificationRun{Id: strings.ToLower(rand.Text()), Partner: c.Partner},
+		outcomes: map[bool][]reports.Outcome{},
+		lease:    &v1.QualificationRun{Id: strings.ToLower(rand.Text()), Partner: c.Partner},
 	}
 	renewing, stopRenewing := context.WithCancel(ctx)
 	var renewer sync.WaitGroup
@@ -184,6 +195,9 @@ func (s *session) take(ctx context.Context, step Step) error {
 	if result.Outcome != reports.Pass {
 		s.guest = nil
 	}
+	if step.Path == "" {
+		s.outcomes[step.Resets()] = append(s.outcomes[step.Resets()], result.Outcome)
+	}
 	s.report.Scenarios = append(s.report.Scenarios, *result)
 	s.Done(*result)
 	return nil
@@ -198,11 +212,22 @@ func (s *session) attempt(ctx context.Context, step Step) (*reports.Scenario, er
 	if why := s.missing[step.Type]; why != "" {
 		return nil, skipError(why)
 	}
-	if s.guest == nil || s.guest.kind != step.Type {
+	if step.Resets() && slices.ContainsFunc(s.report.Scenarios, func(r reports.Scenario) bool { return r.Outcome != reports.Pass }) {
+		return nil, skipError("an earlier step has failed, so a reset could harm other VMs")
+	}
+	if !s.guestFits(ctx, step) {
 		if err := s.createGuest(ctx, step); err != nil {
 			s.missing[step.Type] = "its guest did not start in an earlier step"
 			return nil, err
 		}
+		if step.Measure {
+			if err := s.measure(ctx, "none", ""); err != nil {
+				return nil, err
+			}
+		}
+	}
+	if step.Resets() {
+		s.report.Qualification.Resets = map[bool]string{true: reports.KernelReset, false: reports.PowerCut}[s.PowerCycle == nil]
 	}
 	if err := s.prepare(ctx, step); err != nil {
 		return nil, err
@@ -211,14 +236,32 @@ func (s *session) attempt(ctx context.Context, step Step) (*reports.Scenario, er
 	return s.play(ctx, step)
 }
 
+// guestFits reports whether the present guest can serve a step. During a long reset, the pool may have moved its copy to a third host.
+func (s *session) guestFits(ctx context.Context, step Step) bool {
+	if s.guest == nil || s.guest.kind != step.Type {
+		return false
+	}
+	status, _ := s.status(ctx) // without it, the creation fails too
+	vm := vmOf(status, s.guest.name)
+	return vm != nil && (vm.Level == "none" || vm.OtherCopy == s.other(vm.RunsOn))
+}
+
+// result returns what the hosts are to record of some built-in steps. A failure counts even in a run that is not complete.
+func (s *session) result(outcomes []reports.Outcome, complete bool) v1.EndRequest_Result {
+	switch {
+	case slices.Contains(outcomes, reports.Safety) || slices.Contains(outcomes, reports.Liveness):
+		return v1.EndRequest_FAILED
+	case complete && s.Whole && reports.Worst(outcomes...) == reports.Pass:
+		return v1.EndRequest_PASSED
+	}
+	return v1.EndRequest_RESULT_UNSPECIFIED
+}
+
 func (s *session) end(ctx context.Context, complete bool) error {
 	s.Say("deleting the probe guest")
-	request := &v1.EndRequest{Run: s.lease}
-	if complete && s.Record {
-		request.Result = map[reports.Outcome]v1.EndRequest_Result{
-			reports.Pass: v1.EndRequest_PASSED, reports.Safety: v1.EndRequest_FAILED, reports.Liveness: v1.EndRequest_FAILED,
-		}[s.report.Totals.Outcome]
-		request.PartnerReset = slices.ContainsFunc(s.report.Scenarios, func(r reports.Scenario) bool { return strings.Contains(r.Name, hostLoss) })
+	request := &v1.EndRequest{
+		Run: s.lease, Result: s.result(s.outcomes[false], complete), Skipped: uint32(len(s.report.Skipped)),
+		Resets: s.result(s.outcomes[true], complete), PowerCut: s.PowerCycle != nil,
 	}
 	ctx, cancel := context.WithTimeout(ctx, readyLimit)
 	defer cancel()

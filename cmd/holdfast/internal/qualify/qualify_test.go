@@ -121,7 +121,7 @@ func TestFailuresNameTheirCause(t *testing.T) {
 		{"pvh-ha-crash", "R4", "writes completed before the second copy had them", func(w *world) { w.ungated = true }},
 		{"pvh-restart-crash", "history", "", func(w *world) { w.forgetful = true }},
 		{"pvh-ft-move-cooperative", "R13", "the guest found that its AVX is broken", func(w *world) { w.finding = "its AVX is broken" }},
-		{"pvh-ha-move", "R13", "the guest's wall clock advanced by", func(w *world) { w.clockSpeed = 3 }},
+		{"pvh-ha-move", "undecided", "the guest's wall clock advanced by", func(w *world) { w.clockSpeed = 3 }},
 	} {
 		daemontest.RunVirtual(t, c.step, func(t *testing.T) {
 			w := newWorld(t)
@@ -130,10 +130,17 @@ func TestFailuresNameTheirCause(t *testing.T) {
 					w.change(func() { c.spoil(w) })
 				}
 			}
-			result := w.run(named(c.step)).Scenarios[0]
-			require.Equal(t, reports.Safety, result.Outcome)
+			report := w.run(named(c.step, "pvh-ha-host-loss"))
+			require.Contains(t, report.Skipped[0].Reason, "an earlier step has failed")
+			result := report.Scenarios[0]
 			require.Equal(t, c.rule, result.Failures[0].Rule)
 			require.Contains(t, result.Failures[0].Text, c.text)
+			if c.rule == "undecided" {
+				require.Equal(t, reports.Inconclusive, result.Outcome)
+				require.NotContains(t, w.doctor(), "qualifi")
+				return
+			}
+			require.Equal(t, reports.Safety, result.Outcome)
 			require.Contains(t, w.doctor(), "WARNING a failed its qualification")
 		})
 	}
@@ -146,6 +153,7 @@ func TestTransparentStepsAreSkippedWithTheReason(t *testing.T) {
 		report := w.run(named("pvh-ft-failover-transparent", "pvh-ft-failover-cooperative"))
 		requirePassed(t, report, 1)
 		require.Contains(t, report.Skipped[0].Reason, "its kernel is too new")
+		require.Contains(t, w.doctor(), "ADVICE a was qualified only in part")
 	})
 }
 
@@ -171,7 +179,7 @@ func TestPowerCuts(t *testing.T) {
 		w.B.Start()
 		w.awaitRedundancy()
 		w.config.PowerCycle = w.powerCycle(func() {})
-		requirePassed(t, w.run(named("pvh-ft-host-loss-transparent", "pvh-ha-host-loss")), 2)
+		requirePassed(t, w.run(named("pvh-ha-move", "pvh-ft-host-loss-transparent", "pvh-ha-host-loss")), 3)
 		require.Equal(t, "PASSED All hosts are qualified. That did not include resets of a.\n", w.doctor())
 
 		w.config.PowerCycle = w.powerCycle(func() {
@@ -179,7 +187,7 @@ func TestPowerCuts(t *testing.T) {
 		})
 		result := w.run(named("pvh-ha-host-loss")).Scenarios[0]
 		require.Equal(t, reports.Safety, result.Outcome)
-		require.Contains(t, result.Failures[0].Text, "a disk of b ignores flushes: the one with its disks.folder")
+		require.Contains(t, result.Failures[0].Text, "the disk that holds disks.folder on b ignores flushes")
 		requirePassed(t, w.run(named("pvh-ha-move")), 1)
 		require.Contains(t, w.doctor(), "WARNING b failed its qualification with resets", "a run without resets does not clear that")
 
@@ -222,6 +230,8 @@ func TestHostsCleanUpAfterAKilledCommand(t *testing.T) {
 		_, err = client.Begin(ctx, connect.NewRequest(&v1.QualificationRun{Id: "secondrun", Partner: "b"}))
 		require.ErrorContains(t, err, "another qualification is running")
 
+		_, err = w.config.do(ctx, &v1.DoRequest{Order: &v1.DoRequest_Stop{Stop: &v1.AboutVM{Vm: created.Msg.Vm}}})
+		require.NoError(t, err, "as by a clean-up that was interrupted")
 		w.B.Stop()
 		time.Sleep(3 * time.Minute)
 		w.B.Start()

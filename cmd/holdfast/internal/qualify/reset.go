@@ -68,10 +68,10 @@ func (p *play) awaitHost(ctx context.Context) {
 	for _, store := range []struct {
 		name string
 		lost uint32
-	}{{"its state folder", lost.Msg.LostInState}, {"its disks.folder", lost.Msg.LostInDisks}} {
+	}{{"the state folder", lost.Msg.LostInState}, {"disks.folder", lost.Msg.LostInDisks}} {
 		if store.lost > 0 {
-			p.fail("R4", "a disk of %s ignores flushes: the one with %s lost %d blocks that it had reported as durable. "+
-				"Turn its write cache off, or protect that with a battery", p.Partner, store.name, store.lost)
+			p.fail("R4", "the disk that holds %s on %s ignores flushes: it has lost %d flushed blocks. "+
+				"Disable its write cache, or use a battery-backed one", store.name, p.Partner, store.lost)
 		}
 	}
 	if p.reset.flushed == 0 {

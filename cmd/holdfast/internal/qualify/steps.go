@@ -18,8 +18,6 @@ var scripts embed.FS
 const (
 	pvh, hvm                 = "pvh", "hvm"
 	transparent, cooperative = "transparent", "cooperative"
-	// hostLoss is in the names of the built-in scripts that reset a host.
-	hostLoss = "host-loss"
 )
 
 // Step is a script with the guest that it runs on.
@@ -59,29 +57,28 @@ func (s Step) again(partner string) string {
 
 // BuiltIn returns the steps of a qualification. Their order saves moves: each leaves the guest where the next one needs it.
 func BuiltIn(withResets bool) (steps []Step) {
+	add := func(kind, name, method string, measure bool) {
+		text, _ := scripts.ReadFile("scripts/" + name + ".hfs") // the parser refuses an empty one
+		parsed, err := script.Parse(name, string(text))
+		if err != nil {
+			panic(err)
+		}
+		steps = append(steps, Step{Script: parsed, Text: string(text), Type: kind, Method: method, Measure: measure})
+	}
 	for _, kind := range []string{pvh, hvm} {
-		add := func(name, method string, measure bool) {
-			text, _ := scripts.ReadFile("scripts/" + name + ".hfs") // the parser refuses an empty one
-			parsed, err := script.Parse(name, string(text))
-			if err != nil {
-				panic(err)
-			}
-			steps = append(steps, Step{Script: parsed, Text: string(text), Type: kind, Method: method, Measure: measure})
-		}
-		add("restart-crash", "", true)
-		add("ha-crash", "", true)
-		add("ha-move", "", false)
+		add(kind, "restart-crash", "", true)
+		add(kind, "ha-crash", "", true)
+		add(kind, "ha-move", "", false)
 		for _, method := range []string{transparent, cooperative} {
-			add("ft-move", method, false)
-			add("ft-failover", method, true)
+			add(kind, "ft-move", method, false)
+			add(kind, "ft-failover", method, true)
 		}
-		switch { // a server boots for minutes, so not every combination has its own reset
-		case withResets && kind == pvh:
-			add("ft-"+hostLoss, transparent, false)
-			add("ha-"+hostLoss, "", false)
-		case withResets:
-			add("ft-"+hostLoss, cooperative, false)
-		}
+	}
+	// These come last, because other VMs have to fail over too. A server boots for minutes, so not every combination has its own.
+	if withResets {
+		add(hvm, "ft-host-loss", cooperative, false)
+		add(pvh, "ha-host-loss", "", false)
+		add(pvh, "ft-host-loss", transparent, false)
 	}
 	return steps
 }

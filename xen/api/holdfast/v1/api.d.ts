@@ -683,7 +683,9 @@ declare namespace API {
   interface EndRequest {
     run?: QualificationRun;
     result: EndRequest_Result;
-    partnerReset: boolean;
+    skipped: number;
+    resets: EndRequest_Result;
+    powerCut: boolean;
   }
   type EndRequest_Result = "RESULT_UNSPECIFIED" | "PASSED" | "FAILED";
   interface PollRequest {

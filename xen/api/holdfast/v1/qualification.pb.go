@@ -78,7 +78,7 @@ func (InjectRequest_Fault) EnumDescriptor() ([]byte, []int) {
 type EndRequest_Result int32
 
 const (
-	EndRequest_RESULT_UNSPECIFIED EndRequest_Result = 0 // the run was not complete, and the hosts keep their earlier result
+	EndRequest_RESULT_UNSPECIFIED EndRequest_Result = 0 // the hosts keep their earlier one
 	EndRequest_PASSED             EndRequest_Result = 1
 	EndRequest_FAILED             EndRequest_Result = 2
 )
@@ -610,10 +610,13 @@ func (x *FlushResponse) GetLostInDisks() uint32 {
 }
 
 type EndRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Run           *QualificationRun      `protobuf:"bytes,1,opt,name=run,proto3" json:"run,omitempty"`
-	Result        EndRequest_Result      `protobuf:"varint,2,opt,name=result,proto3,enum=holdfast.v1.EndRequest_Result" json:"result,omitempty"` // recorded for doctor
-	PartnerReset  bool                   `protobuf:"varint,3,opt,name=partner_reset,json=partnerReset,proto3" json:"partner_reset,omitempty"`    // the run included resets of the partner
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Run   *QualificationRun      `protobuf:"bytes,1,opt,name=run,proto3" json:"run,omitempty"`
+	// The rest is recorded for doctor.
+	Result        EndRequest_Result `protobuf:"varint,2,opt,name=result,proto3,enum=holdfast.v1.EndRequest_Result" json:"result,omitempty"` // of the steps without a reset
+	Skipped       uint32            `protobuf:"varint,3,opt,name=skipped,proto3" json:"skipped,omitempty"`                                  // how many steps could not run on these hosts
+	Resets        EndRequest_Result `protobuf:"varint,4,opt,name=resets,proto3,enum=holdfast.v1.EndRequest_Result" json:"resets,omitempty"` // of the steps that reset the partner
+	PowerCut      bool              `protobuf:"varint,5,opt,name=power_cut,json=powerCut,proto3" json:"power_cut,omitempty"`                // those took its power
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -662,9 +665,23 @@ func (x *EndRequest) GetResult() EndRequest_Result {
 	return EndRequest_RESULT_UNSPECIFIED
 }
 
-func (x *EndRequest) GetPartnerReset() bool {
+func (x *EndRequest) GetSkipped() uint32 {
 	if x != nil {
-		return x.PartnerReset
+		return x.Skipped
+	}
+	return 0
+}
+
+func (x *EndRequest) GetResets() EndRequest_Result {
+	if x != nil {
+		return x.Resets
+	}
+	return EndRequest_RESULT_UNSPECIFIED
+}
+
+func (x *EndRequest) GetPowerCut() bool {
+	if x != nil {
+		return x.PowerCut
 	}
 	return false
 }
@@ -763,12 +780,14 @@ const file_holdfast_v1_qualification_proto_rawDesc = "" +
 	"\x06verify\x18\x03 \x01(\bR\x06verify\"W\n" +
 	"\rFlushResponse\x12\"\n" +
 	"\rlost_in_state\x18\x01 \x01(\rR\vlostInState\x12\"\n" +
-	"\rlost_in_disks\x18\x02 \x01(\rR\vlostInDisks\"\xd4\x01\n" +
+	"\rlost_in_disks\x18\x02 \x01(\rR\vlostInDisks\"\x9e\x02\n" +
 	"\n" +
 	"EndRequest\x12/\n" +
 	"\x03run\x18\x01 \x01(\v2\x1d.holdfast.v1.QualificationRunR\x03run\x126\n" +
-	"\x06result\x18\x02 \x01(\x0e2\x1e.holdfast.v1.EndRequest.ResultR\x06result\x12#\n" +
-	"\rpartner_reset\x18\x03 \x01(\bR\fpartnerReset\"8\n" +
+	"\x06result\x18\x02 \x01(\x0e2\x1e.holdfast.v1.EndRequest.ResultR\x06result\x12\x18\n" +
+	"\askipped\x18\x03 \x01(\rR\askipped\x126\n" +
+	"\x06resets\x18\x04 \x01(\x0e2\x1e.holdfast.v1.EndRequest.ResultR\x06resets\x12\x1b\n" +
+	"\tpower_cut\x18\x05 \x01(\bR\bpowerCut\"8\n" +
 	"\x06Result\x12\x16\n" +
 	"\x12RESULT_UNSPECIFIED\x10\x00\x12\n" +
 	"\n" +
@@ -821,23 +840,24 @@ var file_holdfast_v1_qualification_proto_depIdxs = []int32{
 	2,  // 5: holdfast.v1.FlushRequest.run:type_name -> holdfast.v1.QualificationRun
 	2,  // 6: holdfast.v1.EndRequest.run:type_name -> holdfast.v1.QualificationRun
 	1,  // 7: holdfast.v1.EndRequest.result:type_name -> holdfast.v1.EndRequest.Result
-	2,  // 8: holdfast.v1.Qualification.Begin:input_type -> holdfast.v1.QualificationRun
-	2,  // 9: holdfast.v1.Qualification.Renew:input_type -> holdfast.v1.QualificationRun
-	6,  // 10: holdfast.v1.Qualification.CreateProbe:input_type -> holdfast.v1.CreateProbeRequest
-	8,  // 11: holdfast.v1.Qualification.Inject:input_type -> holdfast.v1.InjectRequest
-	9,  // 12: holdfast.v1.Qualification.Flush:input_type -> holdfast.v1.FlushRequest
-	11, // 13: holdfast.v1.Qualification.End:input_type -> holdfast.v1.EndRequest
-	4,  // 14: holdfast.v1.Qualification.Begin:output_type -> holdfast.v1.BeginResponse
-	3,  // 15: holdfast.v1.Qualification.Renew:output_type -> holdfast.v1.QualificationResponse
-	7,  // 16: holdfast.v1.Qualification.CreateProbe:output_type -> holdfast.v1.CreateProbeResponse
-	3,  // 17: holdfast.v1.Qualification.Inject:output_type -> holdfast.v1.QualificationResponse
-	10, // 18: holdfast.v1.Qualification.Flush:output_type -> holdfast.v1.FlushResponse
-	3,  // 19: holdfast.v1.Qualification.End:output_type -> holdfast.v1.QualificationResponse
-	14, // [14:20] is the sub-list for method output_type
-	8,  // [8:14] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	1,  // 8: holdfast.v1.EndRequest.resets:type_name -> holdfast.v1.EndRequest.Result
+	2,  // 9: holdfast.v1.Qualification.Begin:input_type -> holdfast.v1.QualificationRun
+	2,  // 10: holdfast.v1.Qualification.Renew:input_type -> holdfast.v1.QualificationRun
+	6,  // 11: holdfast.v1.Qualification.CreateProbe:input_type -> holdfast.v1.CreateProbeRequest
+	8,  // 12: holdfast.v1.Qualification.Inject:input_type -> holdfast.v1.InjectRequest
+	9,  // 13: holdfast.v1.Qualification.Flush:input_type -> holdfast.v1.FlushRequest
+	11, // 14: holdfast.v1.Qualification.End:input_type -> holdfast.v1.EndRequest
+	4,  // 15: holdfast.v1.Qualification.Begin:output_type -> holdfast.v1.BeginResponse
+	3,  // 16: holdfast.v1.Qualification.Renew:output_type -> holdfast.v1.QualificationResponse
+	7,  // 17: holdfast.v1.Qualification.CreateProbe:output_type -> holdfast.v1.CreateProbeResponse
+	3,  // 18: holdfast.v1.Qualification.Inject:output_type -> holdfast.v1.QualificationResponse
+	10, // 19: holdfast.v1.Qualification.Flush:output_type -> holdfast.v1.FlushResponse
+	3,  // 20: holdfast.v1.Qualification.End:output_type -> holdfast.v1.QualificationResponse
+	15, // [15:21] is the sub-list for method output_type
+	9,  // [9:15] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_qualification_proto_init() }

@@ -51,8 +51,8 @@ type Config struct {
 	Status    func(context.Context) (*v1.StatusResponse, error)
 	// Alerts returns the state of every member's notification channels.
 	Alerts func(context.Context) (*v1.AlertStatusResponse, error)
-	// Qualification returns this host's last one, or nil.
-	Qualification func() (*Qualification, error)
+	// Qualification returns this host's.
+	Qualification func() (Qualification, error)
 	// System is this machine. It is nil for a simulated member, which the machine that runs it says nothing about.
 	System System
 	Clock  func() time.Time

@@ -25,7 +25,7 @@ type facts struct {
 	Storage   storage `json:"storage,omitzero"`
 	OldNBD    bool    `json:"oldNBD,omitempty"` // see System
 
-	Qualification *Qualification `json:"qualification,omitempty"`
+	Qualification Qualification `json:"qualification,omitzero"`
 }
 
 // path is the way to another member over one link.

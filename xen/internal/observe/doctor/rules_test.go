@@ -43,7 +43,7 @@ func healthyMember(name, role string, peers ...string) *member {
 	}
 	if role == "host" {
 		m.machine, m.capacityMiB = &hypervisor.Machine{Release: hypervisor.Release{Xen: "4.17.3", DeviceModel: "7.2.1"}}, 8192
-		m.facts.Qualification = &Qualification{Time: time.Date(2026, 6, 1, 12, 0, 0, 0, time.UTC), Passed: true, Reset: true}
+		m.facts.Qualification = Qualification{Results: Results{Last: &Result{Passed: true}}}
 		m.facts.Memory = memory{Total: 4 << 30, Available: 3 << 30, Budget: 1 << 30}
 		m.facts.Storage.Stores = append(m.facts.Storage.Stores, store{Use: useCopies, Path: "/copies", Mount: "/copies", Drives: ssd, Free: 500 << 30, Total: 1 << 40})
 	}
@@ -143,6 +143,7 @@ func TestRulesForLinks(t *testing.T) {
 		{"distant witness", func(p plant) { p.a.pathTo(p.w, "mgmt").RoundTrip, p.w.pathTo(p.a, "mgmt").RoundTrip = 40e6, 40e6 }, "", ""},
 		{"a third host without copies needs no links", func(p plant) {
 			p.w.Role, p.w.machine, p.w.facts.Memory, p.w.facts.Storage = "host", p.a.machine, p.a.facts.Memory, p.a.facts.Storage
+			p.w.facts.Qualification = p.a.facts.Qualification
 		}, "", ""},
 	})
 }
@@ -210,7 +211,7 @@ func TestRulesForThePool(t *testing.T) {
 			"WARNING versions; NOT_CHECKED members w; " + withoutFacts, "holdfast upgrade"},
 		{"no witness", func(p plant) { p.members = p.members[:2] }, "CRITICAL witness", "holdfast invite witness"},
 		{"witness beside a host", func(p plant) { p.a.Site, p.b.Site, p.w.Site = "north", "south", "south" }, "ADVICE witness w", ""},
-		{"one host", func(p plant) { p.members, p.vms = []*member{p.a, p.w}, nil }, "CRITICAL capacity; NOT_APPLICABLE drill", "holdfast invite host"},
+		{"one host", func(p plant) { p.members, p.vms = []*member{p.a, p.w}, nil }, "CRITICAL capacity; NOT_APPLICABLE drill; NOT_APPLICABLE qualification", "holdfast invite host"},
 		{"installed", func(p plant) { p.b.InstalledVersion = "1.3" }, "ADVICE versions b", "holdfast upgrade"},
 		{"installed and broken", func(p plant) { p.b.InstallProblem = "line 3" }, "WARNING versions b", "holdfastd --check"},
 		{"Xen's patch release", func(p plant) { p.b.machine.Xen = "4.17.5" }, "", ""},
@@ -227,6 +228,10 @@ func TestRulesForThePool(t *testing.T) {
 		{"no drill", func(p plant) { p.status.LastDrill = nil }, "ADVICE drill", "holdfast drill a --dry-run"},
 		{"old drill", func(p plant) { p.now = p.now.AddDate(1, 0, 0) }, "ADVICE drill", "holdfast drill b --dry-run"},
 		{"failed drill", func(p plant) { p.status.LastDrill.State = v1.Drill_FAILED }, "WARNING drill", "holdfast drill b --dry-run"},
+		{"never qualified", func(p plant) { p.b.facts.Qualification.Last = nil }, "ADVICE qualification b", "holdfast qualify"},
+		{"another Xen", func(p plant) { p.b.facts.Qualification.Changes = []string{"Xen"} }, "ADVICE qualification b", "holdfast qualify"},
+		{"failed power cut", func(p plant) { p.b.facts.Qualification.Resets = &Result{PowerCut: true} },
+			"WARNING qualification b", "holdfast qualify --with b --power-command COMMAND"},
 		{"abandoned drill", func(p plant) { p.status.LastDrill.State = v1.Drill_ABANDONED }, "ADVICE drill", "holdfast drill b --dry-run"},
 	})
 }

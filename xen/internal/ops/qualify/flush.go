@@ -32,6 +32,8 @@ type lostBlocks struct {
 	Disks uint32 `json:"disks"`
 }
 
+func (s *Service) stateBlocks() string { return filepath.Join(s.folder(), "blocks") }
+
 // disksBlocks begins with a dot, as no VM's name does.
 func (s *Service) disksBlocks() string { return filepath.Join(s.cfg.Disks, ".qualify-blocks") }
 
@@ -41,7 +43,10 @@ func (s *Service) flush(_ context.Context, r *flushRequest) (_ *lostBlocks, err 
 	if s.cfg.Disks == "" {
 		return nil, errors.New("it keeps no disks")
 	}
-	lost, stateBlocks := &lostBlocks{}, filepath.Join(s.folder(), "blocks")
+	if err := s.cfg.Mounted(); err != nil { // the daemon may start before that
+		return nil, err
+	}
+	lost, stateBlocks := &lostBlocks{}, s.stateBlocks()
 	if !r.Verify {
 		if err := writeBlock(stateBlocks, r.Number); err != nil { // without the run's folder, nobody would remove the other file
 			return nil, err

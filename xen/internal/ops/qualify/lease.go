@@ -97,6 +97,11 @@ func (s *Service) removeFiles() error {
 	if _, err := os.Lstat(s.folder()); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
+	if _, err := os.Lstat(s.stateBlocks()); err == nil {
+		if err := s.cfg.Mounted(); err != nil {
+			return err
+		}
+	}
 	if s.cfg.Disks != "" {
 		if err := os.Remove(s.disksBlocks()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"holdfast/engine/pool"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/core/node"
@@ -132,20 +133,19 @@ func (s *Service) removeProbes(ctx context.Context) error {
 func (s *Service) removeProbe(ctx context.Context, name string) error {
 	const author = "qualify"
 	vm := &v1.AboutVM{Vm: name}
-	if _, err := s.do(ctx, author, &v1.DoRequest{Order: &v1.DoRequest_Stop{Stop: vm}, ShutdownSeconds: new(uint32(0))}); err != nil {
+	_, stopErr := s.do(ctx, author, &v1.DoRequest{Order: &v1.DoRequest_Stop{Stop: vm}, ShutdownSeconds: new(uint32(0))})
+	var c pool.Config
+	var isProbe bool
+	if err := s.node.Do(func() { c = s.node.Pool().VM(s.node.FindVM(name)); isProbe = s.node.IsProbe(c.VM) }); err != nil || !isProbe {
 		return err
+	}
+	if stopErr != nil && !c.Off { // it is refused for a guest that is off already
+		return stopErr
 	}
 	if err := settings.SetMute(ctx, s.node, settings.Mute{Name: name}); err != nil {
 		return err
 	}
-	revision, isProbe := "", false
-	if err := s.node.Do(func() {
-		c := s.node.Pool().VM(s.node.FindVM(name))
-		revision, isProbe = c.Gen.String(), s.node.IsProbe(c.VM)
-	}); err != nil || !isProbe {
-		return err
-	}
-	_, err := s.do(ctx, author, &v1.DoRequest{Order: &v1.DoRequest_DeleteVm{DeleteVm: vm}, Confirm: name, Expect: revision})
+	_, err := s.do(ctx, author, &v1.DoRequest{Order: &v1.DoRequest_DeleteVm{DeleteVm: vm}, Confirm: name, Expect: c.Gen.String()})
 	return err
 }
 

@@ -46,6 +46,8 @@ type Config struct {
 	Root, Version string
 	// State is the state folder, and Disks the one for copies of disks.
 	State, Disks string
+	// Mounted returns an error while the file system of Disks is missing.
+	Mounted func() error
 }
 
 // Service implements the API's service Qualification.
@@ -241,9 +243,12 @@ func (s *Service) End(ctx context.Context, r *connect.Request[v1.EndRequest]) (*
 	var first error
 	for _, h := range []host{self, partner} { // in turn, or both would delete the guest
 		var recordErr error
-		if r.Msg.Result != v1.EndRequest_RESULT_UNSPECIFIED {
-			outcome := outcome{Passed: r.Msg.Result == v1.EndRequest_PASSED, Reset: r.Msg.PartnerReset && h == partner}
-			_, recordErr = ask[none](ctx, s, h, methodRecord, outcome, time.Minute)
+		o := outcome{Result: r.Msg.Result, Skipped: r.Msg.Skipped}
+		if h == partner {
+			o.Resets, o.PowerCut = r.Msg.Resets, r.Msg.PowerCut
+		}
+		if o.Result+o.Resets != v1.EndRequest_RESULT_UNSPECIFIED {
+			_, recordErr = ask[none](ctx, s, h, methodRecord, o, time.Minute)
 		}
 		_, err := ask[none](ctx, s, h, methodRelease, none{}, slowCall)
 		first = cmp.Or(first, recordErr, err)

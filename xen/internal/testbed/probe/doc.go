@@ -15,7 +15,12 @@
 //	compress       is a benchmark, whose Work is bytes of text
 //	flush          is a benchmark, whose Work is flushed writes of 4 KiB
 //
-// hardwareCommands has further ones, for the clocks of an HVM guest.
+// These fill in Report.Hardware. They need an HVM guest with Viridian, and the kernel option iomem=relaxed:
+//
+//	clocks          reads its hardware clocks
+//	pm-timer        also reads the ACPI PM timer; not for use after a failover
+//	reference-time  also uses the reference TSC page and a periodic synthetic timer
+//	vp-assist       also checks that Xen writes to the VP assist page
 //
 // EchoPort returns every byte that it receives. On DownloadPort and UploadPort the client first sends the seed of a Transfer, as eight
 // bytes in network order. A download then runs until the client sends another byte. An upload gets no answer but TCP's ACKs.
