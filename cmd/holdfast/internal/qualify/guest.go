@@ -31,8 +31,9 @@ const (
 
 // guest is a probe guest.
 type guest struct {
-	name, kind string
-	dial       func(ctx context.Context, port int) (net.Conn, error)
+	name, kind    string
+	level, method string // as they were last set
+	dial          func(ctx context.Context, port int) (net.Conn, error)
 }
 
 // linkLocal returns the address that RFC 4291, appendix A, derives from a MAC address.
@@ -74,7 +75,7 @@ func (s *session) createGuest(ctx context.Context, step Step) error {
 	if err != nil {
 		return err
 	}
-	s.guest = &guest{name: created.Msg.Vm, kind: step.Type}
+	s.guest = &guest{name: created.Msg.Vm, kind: step.Type, level: "none"}
 	vm, err := s.await(ctx, "none", bootLimit, func(vm *v1.VM) error {
 		if len(vm.Nics) == 0 {
 			return errors.New("the guest has no NIC")

@@ -201,15 +201,19 @@ const methodLimit = time.Minute
 
 // prepare gives the guest the level and the method of a step, and puts it on the partner if the step needs that.
 func (s *session) prepare(ctx context.Context, step Step) error {
-	name, level := s.guest.name, step.level()
-	s.Say("protecting the guest at level " + level)
-	if step.Method != "" {
+	g, name, level := s.guest, s.guest.name, step.level()
+	if step.Method != "" && step.Method != g.method {
+		g.method = step.Method
 		if err := s.insist(ctx, &v1.DoRequest{Order: &v1.DoRequest_Set{Set: &v1.Set{Name: name, CheckpointMethod: &step.Method}}}); err != nil {
 			return err
 		}
 	}
-	if err := s.insist(ctx, &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: name, Level: level}}}); err != nil {
-		return err
+	if level != g.level {
+		s.Say("protecting the guest at level " + level)
+		g.level = level
+		if err := s.insist(ctx, &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: name, Level: level}}}); err != nil {
+			return err
+		}
 	}
 	vm, err := s.await(ctx, level, readyLimit, nil)
 	if err == nil && vm.RunsOn != s.Partner && (step.Measure || step.Resets()) {

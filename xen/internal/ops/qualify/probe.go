@@ -1,6 +1,7 @@
 package qualify
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -10,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
@@ -133,20 +135,25 @@ func (s *Service) removeProbes(ctx context.Context) error {
 func (s *Service) removeProbe(ctx context.Context, name string) error {
 	const author = "qualify"
 	vm := &v1.AboutVM{Vm: name}
-	_, stopErr := s.do(ctx, author, &v1.DoRequest{Order: &v1.DoRequest_Stop{Stop: vm}, ShutdownSeconds: new(uint32(0))})
-	var c pool.Config
-	var isProbe bool
-	if err := s.node.Do(func() { c = s.node.Pool().VM(s.node.FindVM(name)); isProbe = s.node.IsProbe(c.VM) }); err != nil || !isProbe {
-		return err
+	_, err := s.do(ctx, author, &v1.DoRequest{Order: &v1.DoRequest_Stop{Stop: vm}, ShutdownSeconds: new(uint32(0))})
+	for tried := model.Gen(0); ; {
+		var c pool.Config
+		var isProbe bool
+		if err := s.node.Do(func() { c = s.node.Pool().VM(s.node.FindVM(name)); isProbe = s.node.IsProbe(c.VM) }); err != nil || !isProbe {
+			return err
+		}
+		if !c.Off || c.Gen == tried { // the stop is also refused for a guest that is off already
+			return cmp.Or(err, errors.New(name+" was started again"))
+		}
+		if err := settings.SetMute(ctx, s.node, settings.Mute{Name: name}); err != nil {
+			return err
+		}
+		// The pool may still decide something about a guest that has just been destroyed, which gives it a new revision.
+		tried = c.Gen
+		if _, err = s.do(ctx, author, &v1.DoRequest{Order: &v1.DoRequest_DeleteVm{DeleteVm: vm}, Confirm: name, Expect: tried.String()}); err == nil {
+			return nil
+		}
 	}
-	if stopErr != nil && !c.Off { // it is refused for a guest that is off already
-		return stopErr
-	}
-	if err := settings.SetMute(ctx, s.node, settings.Mute{Name: name}); err != nil {
-		return err
-	}
-	_, err := s.do(ctx, author, &v1.DoRequest{Order: &v1.DoRequest_DeleteVm{DeleteVm: vm}, Confirm: name, Expect: c.Gen.String()})
-	return err
 }
 
 // injection is a fault for one host.

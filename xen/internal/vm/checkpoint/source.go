@@ -43,6 +43,8 @@ type Guest interface {
 	Marks() int
 	// BeginEpoch is called just before the guest resumes.
 	BeginEpoch()
+	// Ended reports whether the guest has crashed or shut down, which its host then notices by itself.
+	Ended() bool
 
 	// These are called in the loop.
 
@@ -114,6 +116,11 @@ func (s *Source) Capture(e *model.Effect) {
 		machine, err := c.capture(epoch, flags, unpaired)
 		c.capturing.Store(flags.Has(model.FlagFinal) && err == nil)
 		env.Failed("take a checkpoint", err)
+		if err != nil && (c.ctx.Err() != nil || errors.Is(err, hypervisor.ErrBroken) || c.guest.Ended()) {
+			// The engine hears of the guest's end instead. For a failed capture it would drop the secondary, whose checkpoint is needed now.
+			s.checkBroken(err)
+			return
+		}
 		pages := c.pages.Len() + len(c.ahead.sent)
 		ev := model.Event{Kind: model.EventCaptured, Gen: gen, Epoch: epoch, Count: uint32(pages), Flags: errorFlag(err)}
 		var cost time.Duration
@@ -143,7 +150,6 @@ func (s *Source) Capture(e *model.Effect) {
 		if err == nil {
 			c.send(epoch, &machine)
 		}
-		s.checkBroken(err)
 	})
 }
 

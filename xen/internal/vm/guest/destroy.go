@@ -91,11 +91,6 @@ func (i *instance) Abort(why error) {
 	}
 	v.env.Failed("destroying the guest", why)
 	v.env.Say(events.Aborted, events.Reason(why))
-	i.crash()
-}
-
-func (i *instance) crash() {
-	v := i.vm
 	v.destroy(func() { v.worker.Add(func() { v.env.Later(model.Event{Kind: model.EventDied, Gen: i.gen}) }) })
 }
 

@@ -217,4 +217,9 @@ func (i *instance) Captured() {
 
 func (i *instance) Capturing() bool { return i.source.Capturing() }
 
+func (i *instance) Ended() bool {
+	ended, err := hasEnded(i.Domain)
+	return ended && err == nil
+}
+
 func (i *instance) Interrupted() { i.source.Cancel() }
