@@ -28,6 +28,7 @@ type recordedGuest struct {
 	Guest
 	hypervisor.Source
 	suspends chan struct{}
+	ended    bool // it is gone when it is to suspend
 
 	mu    sync.Mutex
 	calls []string
@@ -56,6 +57,9 @@ func (g *recordedGuest) EndEpoch(mark bool) ([][][]byte, error) {
 }
 
 func (g *recordedGuest) Stop(ctx context.Context) error {
+	if g.ended {
+		return hypervisor.ErrGone
+	}
 	select {
 	case <-g.suspends:
 		return nil
@@ -66,6 +70,7 @@ func (g *recordedGuest) Stop(ctx context.Context) error {
 
 func (g *recordedGuest) Marks() int                               { return 2 }
 func (g *recordedGuest) BeginEpoch()                              { g.record("hold disk requests") }
+func (g *recordedGuest) Ended() bool                              { return g.ended }
 func (g *recordedGuest) Captured()                                { g.record("admit disk requests") }
 func (g *recordedGuest) GoOn() error                              { return nil }
 func (g *recordedGuest) Read([]state.Frame, *state.Pages) error   { return nil }
@@ -117,6 +122,18 @@ func TestCaptureOfAnEndedPairSetsNoMark(t *testing.T) {
 		guest.suspends <- struct{}{}
 		require.Equal(t, []string{"hold disk requests"}, guest.takeCalls())
 		require.Nil(t, s.copier.sender.Load(), "a checkpoint without a mark must never be announced")
+	})
+}
+
+// For a failed capture the engine would drop the secondary, which has to take over now.
+func TestCaptureOfAGuestThatHasEndedIsNotReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, guest := pairedSource(t)
+		guest.ended = true
+		s.Capture(&model.Effect{Epoch: 1})
+		nodetest.Run(t, s.cfg.Env.Node)
+		require.Empty(t, guest.takeCalls(), "Captured follows each EventCaptured")
+		require.False(t, s.Capturing())
 	})
 }
 
