@@ -172,6 +172,9 @@ func (w *world) powerCycle(during func()) func(context.Context) error {
 }
 
 func TestPowerCuts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it flushes thousands of blocks")
+	}
 	daemontest.Virtual(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.B.Stop()

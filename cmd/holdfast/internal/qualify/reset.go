@@ -15,7 +15,7 @@ import (
 const (
 	// resetLimit is how long a host may keep answering after its reset was ordered.
 	resetLimit = 2 * time.Minute
-	blockPause = 10 * time.Millisecond
+	blockPause = 25 * time.Millisecond
 )
 
 // reset follows the partner through a loss of its power.

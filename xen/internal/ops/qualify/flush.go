@@ -32,11 +32,6 @@ type lostBlocks struct {
 	Disks uint32 `json:"disks"`
 }
 
-func (s *Service) stateBlocks() string { return filepath.Join(s.folder(), "blocks") }
-
-// disksBlocks begins with a dot, as no VM's name does.
-func (s *Service) disksBlocks() string { return filepath.Join(s.cfg.Disks, ".qualify-blocks") }
-
 func (s *Service) flush(_ context.Context, r *flushRequest) (_ *lostBlocks, err error) {
 	s.files.Lock()
 	defer s.files.Unlock()
@@ -46,15 +41,15 @@ func (s *Service) flush(_ context.Context, r *flushRequest) (_ *lostBlocks, err 
 	if err := s.cfg.Mounted(); err != nil { // the daemon may start before that
 		return nil, err
 	}
-	lost, stateBlocks := &lostBlocks{}, s.stateBlocks()
+	lost, stateBlocks, disksBlocks := &lostBlocks{}, filepath.Join(s.cfg.State, stateBlocksFile), filepath.Join(s.cfg.Disks, disksBlocksFile)
 	if !r.Verify {
-		if err := writeBlock(stateBlocks, r.Number); err != nil { // without the run's folder, nobody would remove the other file
+		if err := writeBlock(stateBlocks, r.Number); err != nil { // without this file, nobody would remove the other one
 			return nil, err
 		}
-		return lost, writeBlock(s.disksBlocks(), r.Number)
+		return lost, writeBlock(disksBlocks, r.Number)
 	}
 	if lost.State, err = countLost(stateBlocks, r.Number); err == nil {
-		lost.Disks, err = countLost(s.disksBlocks(), r.Number)
+		lost.Disks, err = countLost(disksBlocks, r.Number)
 	}
 	return lost, err
 }

@@ -12,15 +12,12 @@ import (
 	"slices"
 	"strings"
 
-	"holdfast/xen/internal/base/atomicfile"
+	"holdfast/xen/internal/base/staging"
 	"holdfast/xen/lab/image/cpio"
 )
 
-const (
-	kernelFile, ramdiskFile = "kernel", "ramdisk"
-	// program is where the package installs the guest's first process.
-	program = "usr/lib/holdfast/holdfast-probe"
-)
+// program is where the package installs the guest's first process.
+const program = "usr/lib/holdfast/holdfast-probe"
 
 // drivers are the modules that the guest needs, unless they are built in.
 var drivers = []string{"xen-blkfront", "xen-netfront"}
@@ -36,7 +33,7 @@ func (s *Service) prepare(ctx context.Context, _ *none) (*machine, error) {
 	}
 	s.files.Lock()
 	defer s.files.Unlock()
-	if err := errors.Join(s.removeFiles(), buildImage(ctx, s.cfg.Root, m.Kernel, s.folder())); err != nil {
+	if err := errors.Join(s.removeFiles(), buildImage(ctx, s.cfg.Root, m.Kernel, s.cfg.State)); err != nil {
 		return nil, fmt.Errorf("cannot build the probe guest: %w", err)
 	}
 	return m, nil
@@ -61,11 +58,15 @@ func buildImage(ctx context.Context, root, release, folder string) error {
 	if err := errors.Join(tree.File("init", 0o755, first), addModules(ctx, tree, modules)); err != nil {
 		return err
 	}
-	if err := errors.Join(tree.Write(&ramdisk), os.MkdirAll(folder, 0o700)); err != nil {
+	if err := tree.Write(&ramdisk); err != nil {
 		return err
 	}
-	return errors.Join(atomicfile.Write(filepath.Join(folder, kernelFile), kernel), atomicfile.Write(filepath.Join(folder, ramdiskFile), ramdisk.Bytes()),
-		atomicfile.SyncFolder(filepath.Dir(folder)))
+	// Nothing uses them before they are complete, and a temporary file could be left behind.
+	kernelPath, ramdiskPath := filepath.Join(folder, kernelFile), filepath.Join(folder, ramdiskFile)
+	if err := errors.Join(os.WriteFile(kernelPath, kernel, 0o600), os.WriteFile(ramdiskPath, ramdisk.Bytes(), 0o600)); err != nil {
+		return err
+	}
+	return staging.Sync(kernelPath, ramdiskPath, folder)
 }
 
 // addModules adds the drivers and what they depend on, with names that sort in the order of loading.

@@ -12,7 +12,7 @@ import (
 )
 
 func TestImage(t *testing.T) {
-	root, folder := t.TempDir(), filepath.Join(t.TempDir(), "qualify")
+	root, folder := t.TempDir(), t.TempDir()
 	write := func(name string, content []byte) {
 		require.NoError(t, os.MkdirAll(filepath.Dir(filepath.Join(root, name)), 0o755))
 		require.NoError(t, os.WriteFile(filepath.Join(root, name), content, 0o644))
@@ -24,7 +24,7 @@ func TestImage(t *testing.T) {
 	write(program, []byte("the program"))
 	write("lib/modules/6.1/modules.dep", []byte("k/not-xen-blkfront.ko:\nk/xen_netfront.ko.gz: k/middle.ko k/first.ko\n"))
 	require.ErrorContains(t, build(), "the kernel 6.1 has no driver xen-blkfront")
-	require.NoDirExists(t, folder)
+	require.NoFileExists(t, filepath.Join(folder, kernelFile))
 
 	write("lib/modules/6.1/modules.builtin", []byte("k/xen-blkfront.ko\n"))
 	var packed bytes.Buffer

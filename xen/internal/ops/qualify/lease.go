@@ -89,23 +89,30 @@ func (s *Service) cleanUp() error {
 	return err
 }
 
-// folder is where the guest's kernel and initial RAM file system are. It must have the same path on both hosts, and survive a reset.
-func (s *Service) folder() string { return filepath.Join(s.cfg.State, "qualify") }
+// The files of a run. Their names begin with a dot, as no VM's does: the folder for disks may be the state folder, or anywhere in it.
+const (
+	// These are in the state folder, which has the same path on both hosts, and survives a reset.
+	kernelFile, ramdiskFile, stateBlocksFile = ".qualify-kernel", ".qualify-ramdisk", ".qualify-state-blocks"
+	// This is in the folder for disks.
+	disksBlocksFile = ".qualify-blocks"
+)
 
-// removeFiles removes the folder last, and looks at the folder for disks only while that exists: its storage may hang.
-func (s *Service) removeFiles() error {
-	if _, err := os.Lstat(s.folder()); errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if _, err := os.Lstat(s.stateBlocks()); err == nil {
-		if err := s.cfg.Mounted(); err != nil {
+// removeFiles looks at the folder for disks only if the state folder says that it has to, because its storage may hang.
+func (s *Service) removeFiles() (err error) {
+	if _, err := os.Lstat(filepath.Join(s.cfg.State, stateBlocksFile)); err == nil && s.cfg.Disks != "" {
+		if err := errors.Join(s.cfg.Mounted(), remove(s.cfg.Disks, disksBlocksFile)); err != nil {
 			return err
 		}
 	}
-	if s.cfg.Disks != "" {
-		if err := os.Remove(s.disksBlocks()); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
+	for _, name := range []string{kernelFile, ramdiskFile, stateBlocksFile} {
+		err = errors.Join(err, remove(s.cfg.State, name))
 	}
-	return os.RemoveAll(s.folder())
+	return err
+}
+
+func remove(folder, name string) error {
+	if err := os.Remove(filepath.Join(folder, name)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }

@@ -64,7 +64,7 @@ func (p *probe) config(folder string) (string, error) {
 
 // create replaces this host's probe guests with a new one. That is an import whose disks stay empty.
 func (s *Service) create(ctx context.Context, p *probe) (*none, error) {
-	config, err := p.config(s.folder())
+	config, err := p.config(s.cfg.State)
 	if err != nil {
 		return nil, err
 	}
