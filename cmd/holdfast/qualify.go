@@ -37,7 +37,7 @@ shows whether its disks keep flushed writes.
 
 FILE is a scenario script to run instead of the built-in ones. Whatever ends a run, the hosts delete its guest.
 
-Exit codes: 0 passed, 1 data was lost or corrupted, 2 refused, 3 it did not recover, 4 a step could not be run,
+Exit codes: 0 passed, 1 protection has failed, 2 refused, 3 it did not recover, 4 a step could not be run,
 5 inconclusive, 130 interrupted.`
 
 // qualifyFlags are the flags of qualify.

@@ -57,7 +57,7 @@ func qualificationProperties(q *reports.Qualification) (properties []xmlProperty
 // qualified puts into words what a qualification came to, where that differs from another run on real hosts.
 func (v *verdict) qualified(run *reports.Run, of string) {
 	if v.Outcome == reports.Safety {
-		v.Headline = "Data was lost or corrupted."
+		v.Headline = "Protection has failed on these hosts."
 		v.Sentence = of + " did not pass. Do not rely on the " + run.Backend + " until the cause below is fixed."
 	}
 	switch q := run.Qualification; {

@@ -86,7 +86,8 @@ func (h *Dom0) Create(ctx context.Context, definition hypervisor.Definition, rem
 		create = h.createTwin
 	}
 	file := filepath.Join(h.folder, definition.Name+".cfg")
-	defer os.Remove(file) // xl keeps a copy
+	// xl keeps a copy.
+	defer os.Remove(file)
 	if err := os.WriteFile(file, []byte(config+"\n"), 0o600); err != nil { // xl rejects a comment that no line feed ends
 		return nil, err
 	}

@@ -49,7 +49,9 @@ func TestQualify(t *testing.T) {
 		p.besideProduction(func() { p.qualify("", 0, "14 of 14 scenarios passed") })
 		require.Contains(p, p.must("b", "holdfast doctor || true"), "All hosts are qualified")
 	})
-	run("with resets", func(p stockPool) { p.qualify("--reset --confirm b --only '*-host-loss*'", 0, "3 of 3 scenarios passed") })
+	run("with resets", func(p stockPool) {
+		p.qualify("--reset --confirm b --only '*-host-loss*'", 0, "3 of 3 scenarios passed")
+	})
 	for _, c := range []struct{ bug, step, cause string }{
 		{"xen-loses-avx", "pvh-ft-move-cooperative", "the AVX registers of vCPU 0 were corrupted"},
 		{"xen-skips-page", "pvh-ft-move-transparent", "a page of memory was left out of a checkpoint"},
