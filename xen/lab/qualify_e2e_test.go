@@ -40,7 +40,7 @@ func TestQualify(t *testing.T) {
 			p.found("5")
 			test(p)
 			for _, host := range []string{"a", "b"} {
-				assert.Empty(t, p.must(host, "xl list | grep qualify; find /var/lib/holdfast /run/holdfast -name '*qualify*'"), "left on %s", host)
+				assert.Empty(t, p.must(host, "xl list | sed -n /qualify/p; find /var/lib/holdfast /run/holdfast -name '*qualify*'"), "left on %s", host)
 			}
 		})
 	}
