@@ -10,7 +10,7 @@ FUZZTIME   ?= 10s
 ROUNDS     ?= 0
 # Planted bugs, with commas between them, that the table of make planted is about; none: all.
 BUGS       ?=
-PLANTED     = ./scenarios ./scenarios/campaign/reduce ./engine/dr ./engine/lease ./engine/mirror ./engine/pair ./xen/internal/testbed/backend ./xen/internal/testbed/campaign
+PLANTED     = ./cmd/holdfast/internal/qualify ./scenarios ./scenarios/campaign/reduce ./engine/dr ./engine/lease ./engine/mirror ./engine/pair ./xen/internal/testbed/backend ./xen/internal/testbed/campaign
 # Test programs that nobody debugs are linked without what a debugger needs.
 LIGHT       = -ldflags=-w
 # The longest that the tests of one package may take. Go's default of 10 minutes is too close for pools of daemons on a busy machine.

@@ -38,6 +38,7 @@ func TestQualify(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p := stockPool{T: t, lab: client}
 			p.found("5")
+			p.await("b may be reset", func() bool { _, _, code := p.try("a", "holdfast drill b --dry-run"); return code == 0 })
 			test(p)
 			for _, host := range []string{"a", "b"} {
 				assert.Empty(t, p.must(host, "xl list | sed -n /qualify/p; find /var/lib/holdfast /run/holdfast -name '*qualify*'"), "left on %s", host)

@@ -27,6 +27,8 @@ const (
 	// answerLimit is how long a guest may take to accept a connection, or for a command that does no work.
 	answerLimit = 15 * time.Second
 	bootLimit   = 5 * time.Minute
+	// stallLimit is TCP's longest time between two retransmissions.
+	stallLimit = 2 * time.Minute
 )
 
 // guest is a probe guest.
@@ -168,7 +170,7 @@ type stream struct {
 
 var errCorrupted = errors.New("a TCP stream through the guest was corrupted")
 
-func (g *guest) startStream(ctx context.Context) (*stream, error) {
+func (g *guest) startStream(ctx context.Context, h *hold) (*stream, error) {
 	conn, err := g.open(ctx, service.EchoPort)
 	if err != nil {
 		return nil, err
@@ -177,7 +179,7 @@ func (g *guest) startStream(ctx context.Context) (*stream, error) {
 	go func() {
 		defer close(s.ended)
 		for s.err == nil && sleep(ctx, 100*time.Millisecond) {
-			if s.err = echo(conn, 4<<10); s.err == nil {
+			if s.err = echo(heldConn{conn, h}, 4<<10); s.err == nil {
 				s.echoes.Add(1)
 			}
 		}
@@ -200,7 +202,7 @@ func echo(conn net.Conn, size int) error {
 
 // check waits for another echo.
 func (s *stream) check(ctx context.Context) error {
-	for before, end := s.echoes.Load(), time.Now().Add(readyLimit); s.echoes.Load() == before; {
+	for before, end := s.echoes.Load(), time.Now().Add(stallLimit); s.echoes.Load() == before; {
 		select {
 		case <-s.ended:
 			return cmp.Or(s.err, ctx.Err())

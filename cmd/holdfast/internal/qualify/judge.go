@@ -27,14 +27,20 @@ func (p *play) judge(ctx context.Context, cursor string) *reports.Scenario {
 		Outcome: reports.Pass, SimulatedNS: int64(end), Faults: p.marks, Notices: p.notices(ctx, cursor),
 		Latency: reports.Sample(check.Points(h, vm.Name, end), maxPoints), VMs: []reports.VM{p.timeline(end)},
 	}
-	_, pause := check.PauseAt(h, 0, cmp.Or(p.stopped, end))
+	paused, pause := check.PauseAt(h, 0, cmp.Or(p.stopped, end))
 	seen, boots := check.Measure(h, 0), len(stats.Boots)
 	m := &out.Measures
 	m.Operations, m.Unknown, m.Resets = int64(seen.Completed), int64(seen.Unknown), stats.Resets+p.resets
 	m.LongestPauseNS, m.ConvergenceNS = int64(pause), int64(p.converged)
 	m.Restarts = int64(boots - 1)
 	if m.Promotions = max(0, int64(len(out.VMs[0].Spans))-1-m.Restarts); m.Promotions+m.Restarts > 0 && reports.CountFaults(p.marks) > 0 {
-		m.RTO = []int64{int64(pause)}
+		began := paused
+		for _, at := range p.crashes { // a cut before that has stalled the clients already
+			if at > paused && at < paused+pause {
+				began = at
+			}
+		}
+		m.RTO = []int64{int64(paused + pause - began)}
 	}
 	if seen.LostWrites != nil {
 		m.LostOperations = int64(*seen.LostWrites)
@@ -111,6 +117,9 @@ func (p *play) judgeCuts(h *history.History) {
 		if until <= c.from && c.to-c.from > pollInterval+logLag {
 			p.fail("undecided", "the pool gave the second copy up before the cut could show whether replies wait for it")
 		}
+		if at := time.Duration(c.connected.Load()); at != 0 && at < until {
+			early++
+		}
 		for i := range h.Operations {
 			o := &h.Operations[i]
 			needsOther := p.step.Method != "" || o.Func != history.Read && o.Status == history.OK
@@ -121,7 +130,7 @@ func (p *play) judgeCuts(h *history.History) {
 	}
 	switch {
 	case early > 0 && p.step.Method != "":
-		p.fail("R1", "output was released before its checkpoint was acknowledged: %d operations were answered while replication was cut", early)
+		p.fail("R1", "output was released before its checkpoint was acknowledged: the guest answered while its replication was cut")
 	case early > 0:
 		p.fail("R4", "writes completed before the second copy had them: %d were acknowledged while replication was cut", early)
 	}

@@ -5,9 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"connectrpc.com/connect"
@@ -29,11 +29,13 @@ type play struct {
 
 	clients *workload.Recording
 	stream  *stream
+	hold    hold
 	before  reading
 	after   *reading // nil: the guest did not answer at the end
 	moves   chan error
 	moving  int
 	cuts    []cut
+	crashes []time.Duration
 	reset   *reset // nil: the script has none
 
 	marks     []reports.Mark
@@ -53,10 +55,12 @@ type sight struct {
 	partner *v1.Member
 }
 
-// cut is a time in which the guest's replication was certainly cut; to is 0 while it lasts.
+// cut is a time whose requests all reached the guest while its replication was cut; to is 0 while it lasts.
 type cut struct {
 	from, to time.Duration
 	revision string // of the guest, before it
+	// connected is when the guest accepted a connection that was the first thing asked of it in the cut; 0: it has not.
+	connected *atomic.Int64
 }
 
 func (p *play) now() time.Duration { return time.Since(p.zero) }
@@ -135,11 +139,10 @@ func (p *play) begin(ctx context.Context) (cursor string, err error) {
 	if p.step.Resets() {
 		p.reset = &reset{boot: first.partner.GetBoot(), stopped: make(chan struct{})}
 	}
-	if p.stream, err = p.guest.startStream(ctx); err != nil {
+	if p.stream, err = p.guest.startStream(ctx, &p.hold); err != nil {
 		return "", err
 	}
-	dial := p.guest.dial
-	p.clients, err = workload.Start(ctx, workload.Registers{}, func(ctx context.Context) (net.Conn, error) { return dial(ctx, port) }, load)
+	p.clients, err = workload.Start(ctx, workload.Registers{}, p.hold.dial(p.guest, port), load)
 	p.zero = time.Now()
 	return status.Cursor, err
 }
@@ -245,12 +248,25 @@ func (p *play) perform(ctx context.Context, f faults.Fault) error {
 		if p.isCut() {
 			_, _ = p.look(ctx) // so that the whole cut can be judged
 		}
+		p.crashes = append(p.crashes, p.now())
 		return p.inject(ctx, v1.InjectRequest_DESTROY)
 	case faults.Cut:
-		revision := p.latest().vm.GetRevision()
+		if p.isCut() {
+			return nil
+		}
+		defer p.hold.begin()()
+		c := cut{from: p.now(), revision: p.latest().vm.GetRevision(), connected: new(atomic.Int64)}
+		p.cuts = append(p.cuts, c)
+		_, _ = p.guest.ask(ctx, 2*time.Second, "report") // its answer follows those to the clients, unless the script has left it unable to
+		sleep(ctx, quietTime)
 		err := p.inject(ctx, v1.InjectRequest_CUT)
-		if !p.isCut() {
-			p.cuts = append(p.cuts, cut{from: p.now(), revision: revision})
+		if err == nil && p.step.Method != "" {
+			go func(g *guest) {
+				if _, err := g.open(ctx, service.EchoPort); err == nil {
+					c.connected.Store(int64(p.now()))
+				}
+			}(p.guest)
+			sleep(ctx, quietTime)
 		}
 		return err
 	case faults.Heal:

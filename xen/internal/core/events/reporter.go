@@ -61,6 +61,8 @@ func (r *reporter) report(notice *model.Notice) {
 		return
 	}
 	switch members := n.Pool().Members(); {
+	case notice.Kind == model.NoticeProtected && n.Pool().VM(notice.VM).Gen == 0: // a daemon that starts replays the log of a forgotten VM
+		return
 	case notice.Kind == model.NoticeJoined && n.Member(notice.Node).Name == "":
 		r.unnamed = r.unnamed.With(notice.Node)
 		return
