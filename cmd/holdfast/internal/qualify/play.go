@@ -302,7 +302,11 @@ func (p *play) converge(ctx context.Context) {
 		p.fail("R9", "the guest does not answer %v. %s", err, p.latest().vm.GetNote())
 		return
 	}
-	if _, err := p.await(ctx, p.step.level(), readyLimit, nil); err != nil {
+	limit := readyLimit
+	if len(p.failures) > 0 { // a disk that ignores flushes may have lost the guest's copy for good
+		limit = time.Minute
+	}
+	if _, err := p.await(ctx, p.step.level(), limit, nil); err != nil {
 		p.fail("R9", "the guest is not redundant again %v", err)
 	} else {
 		p.converged = p.now() - healed
