@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/engine/model"
+	"holdfast/engine/pool"
 	"holdfast/sim/guest"
 )
 
@@ -85,4 +86,23 @@ func TestErasingTheTruthIsAViolation(t *testing.T) {
 	w.nodes[1].erase(&model.Effect{VM: 1, Gen: 9})
 	require.Len(t, w.Violations(), 1)
 	require.Equal(t, "R5", w.Violations()[0].Rule)
+}
+
+func TestStartOnAFormerHome(t *testing.T) {
+	for name, c := range map[string]struct {
+		primary, secondary model.NodeID
+		violations         int
+	}{
+		"with a secondary":          {primary: 1, secondary: 2},
+		"as the only copy":          {primary: 1, violations: 1},
+		"another host's generation": {primary: 2, secondary: 1, violations: 1},
+	} {
+		w := sixteen(t)
+		w.monitor.vms[1].truth = []pool.Config{
+			{VM: 1, Gen: 4, Homes: model.Nodes(1, 2), Primary: c.primary, Secondary: c.secondary},
+			{VM: 1, Gen: 6, Homes: model.Nodes(2, 3), Primary: 2},
+		}
+		w.monitor.atHome(w.nodes[1].place(1), 4)
+		require.Len(t, w.Violations(), c.violations, name)
+	}
 }

@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"slices"
+
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 )
@@ -28,9 +30,12 @@ func (o *monitor) changedHomes(before, cfg *pool.Config) {
 	}
 }
 
-// atHome checks that a VM is started by one of its homes only (R5).
+// atHome checks that a VM is started by one of its homes only (R5). A host that was frozen may not know that it has been replaced. That
+// is harmless if its generation has a secondary, without whose acknowledgement it completes nothing (R8).
 func (o *monitor) atHome(p *place, gen model.Gen) {
-	if cfg := o.vms[p.vm.id].newest(); cfg.Gen != 0 && !cfg.Homes.Has(p.m.id) {
+	v := &o.vms[p.vm.id]
+	paired := slices.ContainsFunc(v.truth, func(c pool.Config) bool { return c.Gen == gen && c.Primary == p.m.id && !c.Exposed() && !c.Shared })
+	if cfg := v.newest(); cfg.Gen != 0 && !cfg.Homes.Has(p.m.id) && !paired {
 		o.breaks("R5", p, "starts generation %v although the homes are %v since generation %v", gen, cfg.Homes, cfg.Gen)
 	}
 }
