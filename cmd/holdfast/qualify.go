@@ -192,6 +192,9 @@ const powerLimit = 10 * time.Minute
 // halfway, so it is never killed, has a session of its own, and writes to a file rather than to a pipe of this process.
 func (a *app) powerCycle(command string) func(context.Context) error {
 	return func(ctx context.Context) error {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
 		output, err := os.CreateTemp("", "holdfast-power-")
 		if err != nil {
 			return err
@@ -202,7 +205,10 @@ func (a *app) powerCycle(command string) func(context.Context) error {
 		ctx, cancel := context.WithTimeoutCause(ctx, powerLimit, fmt.Errorf("it is still running after %v", powerLimit))
 		defer cancel()
 		if err = os.Remove(output.Name()); err == nil {
-			_, err = within(ctx, func() (struct{}, error) { return struct{}{}, cmd.Run() })
+			err = cmd.Start()
+		}
+		if err == nil {
+			_, err = within(ctx, func() (struct{}, error) { return struct{}{}, cmd.Wait() })
 		}
 		_, _ = io.Copy(terminal.Escaping(a.err, false), io.NewSectionReader(output, 0, 1<<16)) // it is only for information
 		if err != nil {
