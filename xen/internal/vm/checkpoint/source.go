@@ -48,7 +48,7 @@ type Guest interface {
 
 	// These are called in the loop.
 
-	// Captured follows each EventCaptured.
+	// Captured follows each capture, after its EventCaptured if it has one.
 	Captured()
 	// Died says that the guest can never resume.
 	Died()
@@ -119,6 +119,7 @@ func (s *Source) Capture(e *model.Effect) {
 		if err != nil && (c.ctx.Err() != nil || errors.Is(err, hypervisor.ErrBroken) || c.guest.Ended()) {
 			// The engine hears of the guest's end instead. For a failed capture it would drop the secondary, whose checkpoint is needed now.
 			s.checkBroken(err)
+			env.Node.Post(c.guest.Captured) // or the disks would also hold the requests of the VM's next guest on this host
 			return
 		}
 		pages := c.pages.Len() + len(c.ahead.sent)

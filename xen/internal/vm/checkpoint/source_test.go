@@ -28,7 +28,7 @@ type recordedGuest struct {
 	Guest
 	hypervisor.Source
 	suspends chan struct{}
-	ended    bool // it is gone when it is to suspend
+	ended    bool // it is gone when it is to resume
 
 	mu    sync.Mutex
 	calls []string
@@ -57,9 +57,6 @@ func (g *recordedGuest) EndEpoch(mark bool) ([][][]byte, error) {
 }
 
 func (g *recordedGuest) Stop(ctx context.Context) error {
-	if g.ended {
-		return hypervisor.ErrGone
-	}
 	select {
 	case <-g.suspends:
 		return nil
@@ -68,11 +65,17 @@ func (g *recordedGuest) Stop(ctx context.Context) error {
 	}
 }
 
+func (g *recordedGuest) GoOn() error {
+	if g.ended {
+		return hypervisor.ErrGone
+	}
+	return nil
+}
+
 func (g *recordedGuest) Marks() int                               { return 2 }
 func (g *recordedGuest) BeginEpoch()                              { g.record("hold disk requests") }
 func (g *recordedGuest) Ended() bool                              { return g.ended }
 func (g *recordedGuest) Captured()                                { g.record("admit disk requests") }
-func (g *recordedGuest) GoOn() error                              { return nil }
 func (g *recordedGuest) Read([]state.Frame, *state.Pages) error   { return nil }
 func (g *recordedGuest) Take(*state.Pages) (state.Machine, error) { return state.Machine{}, nil }
 
@@ -125,14 +128,17 @@ func TestCaptureOfAnEndedPairSetsNoMark(t *testing.T) {
 	})
 }
 
-// For a failed capture the engine would drop the secondary, which has to take over now.
+// For a failed capture the engine would drop the secondary, which has to take over now. The disks outlive the guest, and must not
+// go on holding requests.
 func TestCaptureOfAGuestThatHasEndedIsNotReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, guest := pairedSource(t)
 		guest.ended = true
+		guest.suspends <- struct{}{}
 		s.Capture(&model.Effect{Epoch: 1})
 		nodetest.Run(t, s.cfg.Env.Node)
-		require.Empty(t, guest.takeCalls(), "Captured follows each EventCaptured")
+		require.Equal(t, []string{"mark", "hold disk requests", "admit disk requests"}, guest.takeCalls())
+		require.Nil(t, s.copier.reported)
 		require.False(t, s.Capturing())
 	})
 }
