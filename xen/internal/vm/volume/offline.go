@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"os"
 	"strings"
 	"time"
 
@@ -337,8 +338,10 @@ func (g *offlineGuard) drop() {
 	if g.job != nil {
 		g.job.cancel()
 	}
-	if b, o := g.baseline, g.v.opener; b != nil {
-		o.queue.Add(func() { o.removeBaseline(b) })
+	if o := g.v.opener; g.active() { // the job may be storing a baseline
+		o.queue.Add(func() { o.env.Failed("remove the baseline of the copy", os.RemoveAll(o.baselinePath)) })
+	}
+	if g.baseline != nil {
 		g.v.copy.larger = nil
 	}
 	*g = offlineGuard{v: g.v}

@@ -130,3 +130,13 @@ func TestReleaseLosesNoSealedPoint(t *testing.T) {
 		})
 	}
 }
+
+func TestReleaseRemovesABaselineThatIsBeingTaken(t *testing.T) {
+	v := openVolume(t)
+	v.do(func() {
+		v.offline.takeBaseline(1)
+		v.Release(1)
+	})
+	v.Wait()
+	require.NoFileExists(t, v.baselinePath("db"))
+}
