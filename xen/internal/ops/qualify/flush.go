@@ -38,7 +38,7 @@ func (s *Service) flush(_ context.Context, r *flushRequest) (_ *lostBlocks, err 
 	if s.cfg.Disks == "" {
 		return nil, errors.New("it keeps no disks")
 	}
-	if err := s.cfg.Mounted(); err != nil { // the daemon may start before that
+	if err := s.checkMounted(); err != nil { // the daemon may start before that
 		return nil, err
 	}
 	lost, stateBlocks, disksBlocks := &lostBlocks{}, filepath.Join(s.cfg.State, stateBlocksFile), filepath.Join(s.cfg.Disks, disksBlocksFile)

@@ -33,7 +33,7 @@ func (s *Service) prepare(ctx context.Context, _ *none) (*machine, error) {
 	}
 	s.files.Lock()
 	defer s.files.Unlock()
-	if err := errors.Join(s.removeFiles(), buildImage(ctx, s.cfg.Root, m.Kernel, s.cfg.State)); err != nil {
+	if err := errors.Join(s.removeFiles(ctx), buildImage(ctx, s.cfg.Root, m.Kernel, s.cfg.State)); err != nil {
 		return nil, fmt.Errorf("cannot build the probe guest: %w", err)
 	}
 	return m, nil

@@ -3,9 +3,6 @@ package qualify
 import (
 	"context"
 	"errors"
-	"io/fs"
-	"os"
-	"path/filepath"
 	"time"
 )
 
@@ -49,7 +46,7 @@ func (s *Service) release(ctx context.Context, _ *none) (*none, error) {
 	defer s.files.Unlock()
 	err := s.removeProbes(ctx)
 	if err == nil {
-		err = s.removeFiles()
+		err = s.removeFiles(ctx)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -76,43 +73,15 @@ func (s *Service) cleanUp() error {
 	if err != nil {
 		return err
 	}
-	if len(probes) == 0 {
-		return s.removeFiles()
-	}
 	ctx, cancel := context.WithTimeout(s.node.Context(), slowCall)
 	defer cancel()
+	if len(probes) == 0 {
+		return s.removeFiles(ctx)
+	}
 	for _, p := range probes {
 		if p.primary && p.removable { // else each attempt would be recorded as refused
 			err = errors.Join(err, s.removeProbe(ctx, p.name))
 		}
 	}
 	return err
-}
-
-// The files of a run. Their names begin with a dot, as no VM's does: the folder for disks may be the state folder, or anywhere in it.
-const (
-	// These are in the state folder, which has the same path on both hosts, and survives a reset.
-	kernelFile, ramdiskFile, stateBlocksFile = ".qualify-kernel", ".qualify-ramdisk", ".qualify-state-blocks"
-	// This is in the folder for disks.
-	disksBlocksFile = ".qualify-blocks"
-)
-
-// removeFiles looks at the folder for disks only if the state folder says that it has to, because its storage may hang.
-func (s *Service) removeFiles() (err error) {
-	if _, err := os.Lstat(filepath.Join(s.cfg.State, stateBlocksFile)); err == nil && s.cfg.Disks != "" {
-		if err := errors.Join(s.cfg.Mounted(), remove(s.cfg.Disks, disksBlocksFile)); err != nil {
-			return err
-		}
-	}
-	for _, name := range []string{kernelFile, ramdiskFile, stateBlocksFile} {
-		err = errors.Join(err, remove(s.cfg.State, name))
-	}
-	return err
-}
-
-func remove(folder, name string) error {
-	if err := os.Remove(filepath.Join(folder, name)); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
 }

@@ -41,13 +41,18 @@ func probeName(kind string) string {
 	return node.ProbePrefix + kind + "-" + strings.ToLower(rand.Text()[:4])
 }
 
-var validBridge = regexp.MustCompile(`^[\w.-]{1,15}$`)
+var (
+	validName   = regexp.MustCompile(`^` + node.ProbePrefix + `(pvh|hvm)-[a-z2-7]{4}$`)
+	validBridge = regexp.MustCompile(`^[\w.-]{1,15}$`)
+)
 
 // config leaves the kernel's mitigations and KASLR, and Xen's tsc_mode, at their defaults. Page tables are isolated on any CPU.
 func (p *probe) config(folder string) (string, error) {
 	switch {
 	case p.Type != "pvh" && p.Type != "hvm":
 		return "", fmt.Errorf("a probe guest is of type pvh or hvm, not %q", p.Type)
+	case !validName.MatchString(p.Name):
+		return "", fmt.Errorf("%q is not the name of a probe guest", p.Name)
 	case !validBridge.MatchString(p.Bridge):
 		return "", fmt.Errorf("%q is not the name of a bridge", p.Bridge)
 	case p.MemoryMiB == 0 || p.VCPUs == 0:
@@ -144,9 +149,6 @@ func (s *Service) removeProbe(ctx context.Context, name string) error {
 		}
 		if !c.Off || c.Gen == tried { // the stop is also refused for a guest that is off already
 			return cmp.Or(err, errors.New(name+" was started again"))
-		}
-		if err := settings.SetMute(ctx, s.node, settings.Mute{Name: name}); err != nil {
-			return err
 		}
 		// The pool may still decide something about a guest that has just been destroyed, which gives it a new revision.
 		tried = c.Gen

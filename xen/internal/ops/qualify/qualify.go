@@ -30,6 +30,7 @@ import (
 	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/pool/cluster"
 	"holdfast/xen/internal/vm/guest"
+	"holdfast/xen/internal/vm/volume"
 )
 
 // Config is what a Service needs.
@@ -38,7 +39,9 @@ type Config struct {
 	Events     *events.Log
 	Cluster    *cluster.Cluster
 	Guests     *guest.Host
+	Volumes    *volume.Store
 	Hypervisor hypervisor.Hypervisor // nil on a witness
+	Lister     hypervisor.Lister     // nil if the hypervisor lists no domains
 	// Do runs an operator's command.
 	Do func(context.Context, api.Giver, *v1.DoRequest) (*v1.DoResponse, error)
 
@@ -46,8 +49,6 @@ type Config struct {
 	Root, Version string
 	// State is the state folder, and Disks the one for copies of disks.
 	State, Disks string
-	// Mounted returns an error while the file system of Disks is missing.
-	Mounted func() error
 }
 
 // Service implements the API's service Qualification.
@@ -64,6 +65,7 @@ type Service struct {
 const (
 	methodPrepare = "qualify.prepare"
 	methodRenew   = "qualify.renew"
+	methodMark    = "qualify.mark"
 	methodCreate  = "qualify.create"
 	methodInject  = "qualify.inject"
 	methodFlush   = "qualify.flush"
@@ -79,6 +81,7 @@ func New(cfg Config) *Service {
 	s := &Service{cfg: cfg, node: cfg.Node, lease: lease{until: time.Now().Add(leaseTime)}}
 	handle(s, methodPrepare, s.prepare)
 	handle(s, methodRenew, func(context.Context, *none) (*none, error) { return &none{}, nil })
+	handle(s, methodMark, s.mark)
 	handle(s, methodCreate, s.create)
 	handle(s, methodInject, s.inject)
 	handle(s, methodFlush, s.flush)
@@ -204,7 +207,13 @@ func (s *Service) CreateProbe(ctx context.Context, r *connect.Request[v1.CreateP
 		Name: probeName(r.Msg.Type), Type: r.Msg.Type, MemoryMiB: r.Msg.MemoryMib, VCPUs: r.Msg.Vcpus, Bridge: r.Msg.Bridge,
 		Second: self.name, Author: api.GiverOf(ctx).Name,
 	}
-	_, err = ask[none](ctx, s, partner, methodCreate, p, slowCall)
+	err = s.onBoth(r.Msg.Run, func(_ int, h host) error {
+		_, err := ask[none](ctx, s, h, methodMark, p, slowCall)
+		return err
+	})
+	if err == nil {
+		_, err = ask[none](ctx, s, partner, methodCreate, p, slowCall)
+	}
 	return reply(&v1.CreateProbeResponse{Vm: p.Name}, err)
 }
 

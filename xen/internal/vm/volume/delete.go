@@ -1,6 +1,7 @@
 package volume
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -11,6 +12,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/base/staging"
+	"holdfast/xen/internal/base/worker"
 )
 
 // A VM is deleted in two steps. The pool forgets it, so that each host releases its copy. Then the operation that has the operator's
@@ -74,7 +76,7 @@ func (r *Released) Delete(ctx context.Context, permit mirror.Permit, vm string, 
 	entries, failure := os.ReadDir(filepath.Dir(own))
 	for _, e := range entries {
 		path := filepath.Join(filepath.Dir(own), e.Name())
-		if path == own+".removed" || strings.HasPrefix(path, own+".released") {
+		if isSetAside(path, own) {
 			kept = append(kept, path)
 		}
 	}
@@ -82,4 +84,36 @@ func (r *Released) Delete(ctx context.Context, permit mirror.Permit, vm string, 
 		failure = nil
 	}
 	return kept, errors.Join(err, failure)
+}
+
+// isSetAside reports whether a path is one to which a copy's folder is moved.
+func isSetAside(path, folder string) bool {
+	return path == folder+".removed" || strings.HasPrefix(path, folder+".released")
+}
+
+// pathsOf returns the files and folders that this host may have for a forgotten VM's disks, once it has released them.
+func (s *Store) pathsOf(vm string) ([]string, error) {
+	var releasing *worker.Queue
+	if err := s.cfg.Node.Do(func() { releasing = cmp.Or(s.releasing[vm], s.orphans) }); err != nil {
+		return nil, err
+	}
+	<-addJob(releasing, func() {})
+	place, imports := s.Place(vm), staging.In(s.cfg.Folder)
+	if err := place.CheckMounted(); err != nil {
+		return nil, err
+	}
+	paths := []string{place.Folder, place.Promises, s.baselinePath(vm)}
+	for _, folder := range []string{s.cfg.Folder, string(imports)} {
+		entries, err := os.ReadDir(folder)
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			return nil, err
+		}
+		for _, e := range entries {
+			path := filepath.Join(folder, e.Name())
+			if _, imported := imports.Find(path, vm); imported || isSetAside(path, place.Folder) {
+				paths = append(paths, path)
+			}
+		}
+	}
+	return paths, nil
 }

@@ -66,6 +66,19 @@ func deleteReleased(permit mirror.Permit, files []string) (err error) {
 	return err
 }
 
+// Purge deletes all that this host has under the name of a VM which is no longer in the pool, including what was set aside. It is only
+// for a name that no other VM has ever had, and must not be called in the loop.
+func (s *Store) Purge(permit mirror.Permit, vm string) error {
+	if err := permit.Check(); err != nil || s.cfg.Folder == "" {
+		return err
+	}
+	paths, err := s.pathsOf(vm)
+	for _, path := range paths {
+		err = errors.Join(err, os.RemoveAll(path))
+	}
+	return err
+}
+
 // beginRestore commits the copy to a staged backup. Whoever opens the copy afterwards completes that, with continueRestore.
 func beginRestore(permit mirror.Permit, p disk.Place, id string) error {
 	if err := permit.Check(); err != nil {
