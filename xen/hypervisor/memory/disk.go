@@ -24,6 +24,13 @@ const (
 	atWriting = 8 // 1: that is on its way to the disk
 )
 
+// Counted returns the count that is in the guest's memory.
+func (d *Domain) Counted() uint64 {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return binary.LittleEndian.Uint64(d.pages[0][atCount:])
+}
+
 // count counts once more, and has it written to the disk if there is one.
 func (d *Domain) count() (count uint64, writes bool) {
 	count = binary.LittleEndian.Uint64(d.pages[0][atCount:]) + 1

@@ -12,6 +12,8 @@ const (
 	DownloadPort = 7003
 	// MemoryPort is like Port, with registers that are only in memory.
 	MemoryPort = 7005
+	// TokenPort answers each byte with a random token: eight bytes in network order.
+	TokenPort = 7006
 )
 
 // Health is what a probe guest has found out about itself.
@@ -22,6 +24,8 @@ type Health struct {
 	Monotonic, Realtime time.Duration
 	// Registers names the kinds that it checks, such as AVX.
 	Registers []string
+	// Tokens are the last few of TokenPort.
+	Tokens []uint64
 	// Work is how much the command has done, if it was a benchmark.
 	Work int64
 	// Failures are I/O errors and wrong data since the boot. Each ends the check that met it.

@@ -3,12 +3,16 @@ package qualify
 import (
 	"bufio"
 	"context"
+	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
+	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -34,6 +38,7 @@ type world struct {
 	mu        sync.Mutex
 	registers map[int]int64
 	boots     int
+	tokens    map[uint64]uint64 // the in-memory guest's count at each; one that resumes from an earlier count forgets the token
 	// What is wrong with the guest.
 	finding    string
 	ungated    bool // it replies without waiting
@@ -49,7 +54,7 @@ func writeFiles(t *testing.T, root string, files map[string]string) {
 }
 
 func newWorld(t *testing.T) *world {
-	w := &world{Pool: daemontest.Start(t), t: t, registers: map[int]int64{}, clockSpeed: 1}
+	w := &world{Pool: daemontest.Start(t), t: t, registers: map[int]int64{}, tokens: map[uint64]uint64{}, clockSpeed: 1}
 	for _, m := range []*daemontest.Member{w.A, w.B} {
 		m.Stop()
 		m.SystemRoot = t.TempDir()
@@ -60,6 +65,13 @@ func newWorld(t *testing.T) *world {
 		})
 		m.Host.GiveDisks(m.Disk)
 		m.Host.SetTransparency(memory.Transparency{Offered: true})
+		m.Host.WhileResuming(func() error {
+			if twin := m.Host.Guest(w.guest()); twin != nil {
+				resumed := twin.Counted()
+				w.change(func() { maps.DeleteFunc(w.tokens, func(_, count uint64) bool { return count > resumed }) })
+			}
+			return nil
+		})
 		m.Hooks.Effect = func(e *model.Effect) {
 			if e.Kind == model.EffectStart {
 				w.change(func() {
@@ -96,24 +108,25 @@ func (w *world) change(do func()) {
 }
 
 // gate waits for a reply of the in-memory guest, and returns the number of its boot.
-func (w *world) gate(ctx context.Context) (boot int, err error) {
+func (w *world) gate(ctx context.Context, token uint64) (boot int, err error) {
 	var ungated bool
+	var count uint64
 	if w.change(func() { ungated = w.ungated }); !ungated {
-		_, err = w.Network.Count(ctx, w.guest())
+		count, err = w.Network.Count(ctx, w.guest())
 	}
-	w.change(func() { boot = w.boots })
+	w.change(func() { boot, w.tokens[token] = w.boots, count })
 	return boot, err
 }
 
 func (w *world) dial(ctx context.Context, _ string, port int) (net.Conn, error) {
-	boot, err := w.gate(ctx)
+	boot, err := w.gate(ctx, 0)
 	if err != nil {
 		return nil, &net.OpError{Op: "dial", Err: syscall.EHOSTUNREACH}
 	}
 	near, far := net.Pipe()
 	go func() {
 		defer far.Close()
-		w.serve(port, far, gated{far, w, boot})
+		w.serve(port, far, gated{Conn: far, w: w, boot: boot})
 	}()
 	return near, nil
 }
@@ -121,12 +134,13 @@ func (w *world) dial(ctx context.Context, _ string, port int) (net.Conn, error) 
 // gated is a connection that belongs to one boot.
 type gated struct {
 	net.Conn
-	w    *world
-	boot int
+	w     *world
+	boot  int
+	token uint64 // in the next write
 }
 
 func (g gated) Write(p []byte) (int, error) {
-	if boot, err := g.w.gate(g.w.t.Context()); err != nil || boot != g.boot {
+	if boot, err := g.w.gate(g.w.t.Context(), g.token); err != nil || boot != g.boot {
 		return 0, syscall.ECONNRESET
 	}
 	return g.Conn.Write(p)
@@ -138,6 +152,12 @@ func (w *world) serve(port int, in io.Reader, out gated) {
 	switch port {
 	case service.EchoPort:
 		_, _ = io.Copy(out, in)
+	case service.TokenPort:
+		for _, err := in.Read(make([]byte, 1)); err == nil; _, err = in.Read(make([]byte, 1)) {
+			out.token = rand.Uint64()
+			_ = binary.Write(out, binary.BigEndian, out.token) // the next read fails too
+			time.Sleep(time.Millisecond)                       // virtual time has to pass also for a guest that is ungated
+		}
 	case service.DownloadPort:
 		for _, err := in.Read(make([]byte, 8)); err == nil; {
 			_, err = out.Write(make([]byte, 1000))
@@ -156,6 +176,7 @@ func (w *world) serve(port int, in io.Reader, out gated) {
 func (w *world) answer(port int, line string, boot int) string {
 	if port == service.ControlPort {
 		h := service.Health{Boot: fmt.Sprint(boot), Release: "6.1.0", Work: 100, Monotonic: time.Since(epoch), Realtime: time.Since(epoch) * w.clockSpeed}
+		h.Tokens = slices.Collect(maps.Keys(w.tokens))
 		if w.finding != "" {
 			h.Failures = []string{w.finding}
 		}

@@ -170,7 +170,7 @@ type stream struct {
 
 var errCorrupted = errors.New("a TCP stream through the guest was corrupted")
 
-func (g *guest) startStream(ctx context.Context, h *hold) (*stream, error) {
+func (g *guest) startStream(ctx context.Context) (*stream, error) {
 	conn, err := g.open(ctx, service.EchoPort)
 	if err != nil {
 		return nil, err
@@ -179,7 +179,7 @@ func (g *guest) startStream(ctx context.Context, h *hold) (*stream, error) {
 	go func() {
 		defer close(s.ended)
 		for s.err == nil && sleep(ctx, 100*time.Millisecond) {
-			if s.err = echo(heldConn{conn, h}, 4<<10); s.err == nil {
+			if s.err = echo(conn, 4<<10); s.err == nil {
 				s.echoes.Add(1)
 			}
 		}

@@ -104,7 +104,8 @@ func (p *play) judgeGuest(pause time.Duration) {
 // logLag is how much later than the primary this host may learn that the pool lets that go on alone.
 const logLag = time.Second
 
-// judgeCuts looks for operations that began and ended while the other host could acknowledge nothing, and was still counted on.
+// judgeCuts looks for operations that began and ended while the other host could acknowledge nothing, and was still counted on. It also
+// looks for a token that the guest has forgotten.
 func (p *play) judgeCuts(h *history.History) {
 	early := 0
 	for _, c := range p.cuts {
@@ -117,9 +118,6 @@ func (p *play) judgeCuts(h *history.History) {
 		if until <= c.from && c.to-c.from > pollInterval+logLag {
 			p.fail("undecided", "the pool gave the second copy up before the cut could show whether replies wait for it")
 		}
-		if at := time.Duration(c.connected.Load()); at != 0 && at < until {
-			early++
-		}
 		for i := range h.Operations {
 			o := &h.Operations[i]
 			needsOther := p.step.Method != "" || o.Func != history.Read && o.Status == history.OK
@@ -128,7 +126,9 @@ func (p *play) judgeCuts(h *history.History) {
 			}
 		}
 	}
-	switch {
+	switch token := p.lastToken(); {
+	case token != 0 && p.after != nil && p.after.Boot == p.before.Boot && !slices.Contains(p.after.Tokens, token):
+		p.fail("R1", "output was released before its checkpoint was acknowledged: the guest has resumed from before a reply that had arrived")
 	case early > 0 && p.step.Method != "":
 		p.fail("R1", "output was released before its checkpoint was acknowledged: the guest answered while its replication was cut")
 	case early > 0:

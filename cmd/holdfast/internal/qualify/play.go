@@ -5,9 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"connectrpc.com/connect"
@@ -29,7 +29,6 @@ type play struct {
 
 	clients *workload.Recording
 	stream  *stream
-	hold    hold
 	before  reading
 	after   *reading // nil: the guest did not answer at the end
 	moves   chan error
@@ -37,6 +36,8 @@ type play struct {
 	cuts    []cut
 	crashes []time.Duration
 	reset   *reset // nil: the script has none
+	// lastToken is what drawTokens has returned for the last cut, and may be called again; without one, it returns 0.
+	lastToken func() uint64
 
 	marks     []reports.Mark
 	failures  []reports.Failure
@@ -55,12 +56,10 @@ type sight struct {
 	partner *v1.Member
 }
 
-// cut is a time whose requests all reached the guest while its replication was cut; to is 0 while it lasts.
+// cut is a time in which the guest's replication was certainly cut; to is 0 while it lasts.
 type cut struct {
 	from, to time.Duration
 	revision string // of the guest, before it
-	// connected is when the guest accepted a connection that was the first thing asked of it in the cut; 0: it has not.
-	connected *atomic.Int64
 }
 
 func (p *play) now() time.Duration { return time.Since(p.zero) }
@@ -75,7 +74,7 @@ func (s *session) play(ctx context.Context, step Step) (*reports.Scenario, error
 	var background sync.WaitGroup
 	defer background.Wait()
 	defer cancel()
-	p := &play{session: s, step: step, converged: -1, moves: make(chan error, len(step.Script.Actions))}
+	p := &play{session: s, step: step, converged: -1, moves: make(chan error, len(step.Script.Actions)), lastToken: func() uint64 { return 0 }}
 	cursor, err := p.begin(ctx)
 	if err != nil {
 		return nil, err
@@ -139,10 +138,11 @@ func (p *play) begin(ctx context.Context) (cursor string, err error) {
 	if p.step.Resets() {
 		p.reset = &reset{boot: first.partner.GetBoot(), stopped: make(chan struct{})}
 	}
-	if p.stream, err = p.guest.startStream(ctx, &p.hold); err != nil {
+	if p.stream, err = p.guest.startStream(ctx); err != nil {
 		return "", err
 	}
-	p.clients, err = workload.Start(ctx, workload.Registers{}, p.hold.dial(p.guest, port), load)
+	dial := p.guest.dial
+	p.clients, err = workload.Start(ctx, workload.Registers{}, func(ctx context.Context) (net.Conn, error) { return dial(ctx, port) }, load)
 	p.zero = time.Now()
 	return status.Cursor, err
 }
@@ -208,6 +208,7 @@ func (p *play) act(ctx context.Context) {
 		if a.As != "" {
 			p.hosts[a.As] = p.hostOf(a.Fault.Member)
 		}
+		p.lastToken() // a later one could be from after a failover
 		f := a.Fault
 		order := f.Kind == faults.Heal || f.Kind == faults.Migrate || f.Kind == faults.PowerOn
 		p.marks = append(p.marks, reports.Mark{At: reports.Time(p.now()), Text: f.String(), Order: order})
@@ -218,6 +219,7 @@ func (p *play) act(ctx context.Context) {
 		late = p.now() - a.Trigger.At
 	}
 	sleep(ctx, p.step.Script.Run+late-p.now())
+	p.lastToken()
 	if err := p.heal(ctx); err != nil {
 		p.fail("crash", "the guest's replication stays cut: %v", plain(err))
 	}
@@ -229,6 +231,23 @@ func (p *play) inject(ctx context.Context, fault v1.InjectRequest_Fault) error {
 }
 
 func (p *play) isCut() bool { return len(p.cuts) > 0 && p.cuts[len(p.cuts)-1].to == 0 }
+
+func (p *play) cut(ctx context.Context) error {
+	if p.isCut() {
+		return nil
+	}
+	if p.step.Method != "" {
+		stop, err := p.guest.drawTokens(ctx)
+		if err != nil {
+			return fmt.Errorf("the guest does not answer %w", err)
+		}
+		p.lastToken = stop
+	}
+	revision := p.latest().vm.GetRevision()
+	err := p.inject(ctx, v1.InjectRequest_CUT)
+	p.cuts = append(p.cuts, cut{from: p.now(), revision: revision})
+	return err
+}
 
 func (p *play) heal(ctx context.Context) error {
 	if !p.isCut() {
@@ -251,24 +270,7 @@ func (p *play) perform(ctx context.Context, f faults.Fault) error {
 		p.crashes = append(p.crashes, p.now())
 		return p.inject(ctx, v1.InjectRequest_DESTROY)
 	case faults.Cut:
-		if p.isCut() {
-			return nil
-		}
-		defer p.hold.begin()()
-		c := cut{from: p.now(), revision: p.latest().vm.GetRevision(), connected: new(atomic.Int64)}
-		p.cuts = append(p.cuts, c)
-		_, _ = p.guest.ask(ctx, 2*time.Second, "report") // its answer follows those to the clients, unless the script has left it unable to
-		sleep(ctx, quietTime)
-		err := p.inject(ctx, v1.InjectRequest_CUT)
-		if err == nil && p.step.Method != "" {
-			go func(g *guest) {
-				if _, err := g.open(ctx, service.EchoPort); err == nil {
-					c.connected.Store(int64(p.now()))
-				}
-			}(p.guest)
-			sleep(ctx, quietTime)
-		}
-		return err
+		return p.cut(ctx)
 	case faults.Heal:
 		return p.heal(ctx)
 	case faults.Migrate:

@@ -134,8 +134,9 @@ func (c *Config) drill() *v1.DoRequest {
 
 // PreviewReset says what each VM would notice of a reset of the partner. It fails unless they would all survive it.
 func (c *Config) PreviewReset(ctx context.Context) (string, error) {
-	if c.retires {
-		return "", fmt.Errorf("%s has the policy repair=never, so its first reset would take it out of service", c.Partner)
+	if !slices.Contains([]string{"", "auto", "always"}, c.repair) {
+		return "", fmt.Errorf("%s has the policy repair=%s, so its resets could take it out of service. "+
+			`Run "holdfast set %[1]s repair=auto" first, and "holdfast clear" before you restore the policy`, c.Partner, c.repair)
 	}
 	r := c.drill()
 	r.DryRun = true

@@ -50,8 +50,8 @@ type Config struct {
 	// Dial connects to a port of the guest with a MAC address; nil: over Bridge.
 	Dial func(ctx context.Context, mac string, port int) (net.Conn, error)
 
-	self    string
-	retires bool // one reset would take the partner out of service
+	self   string
+	repair string // the partner's policy
 }
 
 // DefaultMemoryMiB lets the kernel of any distribution unpack itself.
@@ -91,7 +91,7 @@ func (c *Config) Complete(ctx context.Context) error {
 	if s.PowerDown != nil || s.LastDrill.GetState() == v1.Drill_RUNNING {
 		return errors.New(`a drill or a power-down is in progress; see "holdfast status"`)
 	}
-	c.retires = s.Policies.GetHosts()[c.Partner].GetValues()["repair"] == "never"
+	c.repair = s.Policies.GetHosts()[c.Partner].GetValues()["repair"]
 	for _, vm := range s.Vms {
 		if vm.CopiedPercent != nil && vm.State != v1.VM_REDUNDANT {
 			return fmt.Errorf("%s is being resynced, which a qualification would slow down; try again when it is redundant", vm.Name)

@@ -243,6 +243,40 @@ func TestHostsCleanUpAfterAKilledCommand(t *testing.T) {
 	})
 }
 
+// A deletion that is interrupted leaves what forget does.
+func TestHostsCompleteAnInterruptedDeletion(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		w, ctx := newWorld(t), t.Context()
+		client, run := api.ServiceClient(w.config.Pool, rpc.NewQualificationClient), &v1.QualificationRun{Id: "firstrun", Partner: "b"}
+		_, err := client.Begin(ctx, connect.NewRequest(run))
+		require.NoError(t, err)
+		created, err := client.CreateProbe(ctx, connect.NewRequest(&v1.CreateProbeRequest{Run: run, Type: pvh, MemoryMib: 1, Vcpus: 1, Bridge: "br0"}))
+		require.NoError(t, err)
+		vm := &v1.AboutVM{Vm: created.Msg.Vm}
+		require.NoError(t, w.config.insist(ctx, &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: &v1.Protect{Vm: vm.Vm, Level: "ha"}}}))
+		w.A.Await(func(s *v1.StatusResponse) bool { return vmOf(s, vm.Vm).GetState() == v1.VM_REDUNDANT })
+		require.NoError(t, w.config.insist(ctx, &v1.DoRequest{Order: &v1.DoRequest_Stop{Stop: vm}}))
+		w.A.Await(func(s *v1.StatusResponse) bool { return vmOf(s, vm.Vm).GetState() == v1.VM_OFF })
+		require.NoError(t, w.config.insist(ctx, &v1.DoRequest{
+			Order: &v1.DoRequest_Forget{Forget: vm}, Confirm: vm.Vm, Expect: vmOf(w.A.Status(), vm.Vm).Revision,
+		}))
+		require.DirExists(t, w.A.Copies(vm.Vm)+".released")
+		other := w.A.Copies("qualify-pvh-mine") + ".released"
+		require.NoError(t, os.Mkdir(other, 0o700))
+		w.B.Stop()
+		w.B.Start()
+		time.Sleep(3 * time.Minute)
+		require.Equal(t, []string{other}, w.leftovers(), "no marker says that this was a probe's")
+	})
+}
+
+func TestResetsMustNotRetireTheHost(t *testing.T) {
+	for _, policy := range []string{"never", "24h"} {
+		_, err := (&Config{Partner: "b", repair: policy}).PreviewReset(t.Context())
+		require.ErrorContains(t, err, "b has the policy repair="+policy)
+	}
+}
+
 func TestRefusals(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		w := newWorld(t)

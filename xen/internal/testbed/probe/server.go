@@ -48,6 +48,7 @@ type Probe struct {
 	log       []string
 	failures  []string
 	transfers []*Transfer
+	tokens    []uint64
 }
 
 // Start runs the probe until the process ends.
@@ -66,7 +67,9 @@ func Start(c Config) (_ *Probe, err error) {
 	s.startClocks()
 	s.loaded.set(c.Busy)
 	s.holding.set(c.Busy)
-	for port, serve := range map[int]func(io.ReadWriter){EchoPort: echo, DownloadPort: s.serveDownload, UploadPort: s.serveUpload} {
+	for port, serve := range map[int]func(io.ReadWriter){
+		EchoPort: echo, DownloadPort: s.serveDownload, UploadPort: s.serveUpload, service.TokenPort: s.serveTokens,
+	} {
 		if err := s.listen(port, serve); err != nil {
 			return nil, err
 		}
@@ -180,6 +183,7 @@ func (s *Probe) report() Report {
 	for _, t := range s.transfers {
 		r.Transfers[t.Seed] = t.Bytes()
 	}
+	r.Tokens = slices.Clone(s.tokens)
 	s.readLog()
 	r.LogLines, r.Log, r.Failures = len(s.log), slices.Clip(s.log), slices.Clip(s.failures)
 	return r
