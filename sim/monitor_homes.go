@@ -30,14 +30,18 @@ func (o *monitor) changedHomes(before, cfg *pool.Config) {
 	}
 }
 
-// atHome checks that a VM is started by one of its homes only (R5). A host that was frozen may not know that it has been replaced. That
-// is harmless if its generation has a secondary, without whose acknowledgement it completes nothing (R8).
-func (o *monitor) atHome(p *place, gen model.Gen) {
+// atHome reports whether a VM is started by one of its homes, as it must be (R5). But a host that was frozen or slow may have been
+// replaced meanwhile. That is harmless if its generation has a secondary, without whose acknowledgement it completes nothing (R8).
+func (o *monitor) atHome(p *place, gen model.Gen) bool {
 	v := &o.vms[p.vm.id]
-	paired := slices.ContainsFunc(v.truth, func(c pool.Config) bool { return c.Gen == gen && c.Primary == p.m.id && !c.Exposed() && !c.Shared })
-	if cfg := v.newest(); cfg.Gen != 0 && !cfg.Homes.Has(p.m.id) && !paired {
+	cfg := v.newest()
+	if cfg.Gen == 0 || cfg.Homes.Has(p.m.id) {
+		return true
+	}
+	if !slices.ContainsFunc(v.truth, func(c pool.Config) bool { return c.Gen == gen && c.Primary == p.m.id && !c.Exposed() && !c.Shared }) {
 		o.breaks("R5", p, "starts generation %v although the homes are %v since generation %v", gen, cfg.Homes, cfg.Gen)
 	}
+	return false
 }
 
 // discarded checks that a copy which a host forgets is no part of the VM (R5).

@@ -142,8 +142,11 @@ func (o *monitor) starting(p *place, gen model.Gen) {
 	if p.restored && v.forced != p.m.id && v.newest().Former.Empty() {
 		o.breaks("R5", p, "generation %v starts from the copy of an old image", gen)
 	}
+	if !o.atHome(p, gen) { // what is known of the newest instance stays
+		v.starts = slices.Insert(v.starts, 0, gen)
+		return
+	}
 	v.starts, v.orphans = append(v.starts, gen), v.orphans[:0]
-	o.atHome(p, gen)
 	o.startingShared(p, gen)
 	v.writes, v.switches = v.writes[:0], false
 }
