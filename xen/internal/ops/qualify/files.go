@@ -29,8 +29,8 @@ const (
 	markerPrefix = ".qualify-guest-"
 )
 
-// domainPoll is how often the hypervisor is asked whether a domain is gone.
-const domainPoll = 250 * time.Millisecond
+// The daemon has destroyTime to destroy a domain, and the hypervisor is asked after each domainPoll whether that is gone.
+const destroyTime, domainPoll = time.Minute, 250 * time.Millisecond
 
 // mark writes the marker of a guest that is about to be created.
 func (s *Service) mark(_ context.Context, p *probe) (*none, error) {
@@ -71,25 +71,31 @@ func (s *Service) removeFiles(ctx context.Context) error {
 	return err
 }
 
-// removeRemains waits until a probe guest that the pool has forgotten has no domain here, and deletes its files and its mute.
-func (s *Service) removeRemains(ctx context.Context, guest string) error {
-	for s.cfg.Lister != nil {
-		domains, err := s.cfg.Lister.Domains()
-		if err != nil {
+// removeDomain gives the daemon time to destroy a guest's domain, and then does that itself: a daemon that has restarted leaves that
+// of an unknown VM alone.
+func (s *Service) removeDomain(ctx context.Context, guest string) error {
+	for began := time.Now(); ; {
+		switch domain, err := s.cfg.Hypervisor.Find(guest); {
+		case err != nil || domain == nil:
 			return err
-		}
-		if !slices.ContainsFunc(domains, func(name string) bool { return strings.HasPrefix(name, guest) }) {
-			break
-		}
-		if ctx.Err() != nil || !s.node.Sleep(domainPoll) {
+		case time.Since(began) > destroyTime:
+			return domain.Destroy(ctx)
+		case ctx.Err() != nil || !s.node.Sleep(domainPoll):
 			return fmt.Errorf("the domain of %s has not been destroyed yet", guest)
 		}
+	}
+}
+
+// removeRemains removes the domain, the files and the mute of a probe guest that the pool has forgotten.
+func (s *Service) removeRemains(ctx context.Context, guest string) error {
+	if err := s.removeDomain(ctx, guest); err != nil {
+		return err
 	}
 	permit, err := mirror.Gate(&model.Proof{Confirmed: true})
 	if err != nil {
 		return err
 	}
-	return errors.Join(s.cfg.Volumes.Purge(permit, guest), settings.SetMute(ctx, s.node, settings.Mute{Name: guest}))
+	return errors.Join(s.cfg.Volumes.Purge(ctx, permit, guest), settings.SetMute(ctx, s.node, settings.Mute{Name: guest}))
 }
 
 // checkMounted returns an error while the file system of the folder for disks is missing.

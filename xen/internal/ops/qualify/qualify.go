@@ -41,7 +41,6 @@ type Config struct {
 	Guests     *guest.Host
 	Volumes    *volume.Store
 	Hypervisor hypervisor.Hypervisor // nil on a witness
-	Lister     hypervisor.Lister     // nil if the hypervisor lists no domains
 	// Do runs an operator's command.
 	Do func(context.Context, api.Giver, *v1.DoRequest) (*v1.DoResponse, error)
 
@@ -249,18 +248,19 @@ func (s *Service) End(ctx context.Context, r *connect.Request[v1.EndRequest]) (*
 	if err != nil {
 		return nil, err
 	}
-	var first error
-	for _, h := range []host{self, partner} { // in turn, or both would delete the guest
-		var recordErr error
+	first := s.onBoth(r.Msg.Run, func(_ int, h host) (err error) {
 		o := outcome{Result: r.Msg.Result, Skipped: r.Msg.Skipped}
 		if h == partner {
 			o.Resets, o.PowerCut = r.Msg.Resets, r.Msg.PowerCut
 		}
 		if o.Result+o.Resets != v1.EndRequest_RESULT_UNSPECIFIED {
-			_, recordErr = ask[none](ctx, s, h, methodRecord, o, time.Minute)
+			_, err = ask[none](ctx, s, h, methodRecord, o, time.Minute)
 		}
+		return err
+	})
+	for _, h := range []host{self, partner} { // in turn, or both would delete the guest
 		_, err := ask[none](ctx, s, h, methodRelease, none{}, slowCall)
-		first = cmp.Or(first, recordErr, err)
+		first = cmp.Or(first, err)
 	}
 	return reply(&v1.QualificationResponse{}, first)
 }

@@ -92,12 +92,16 @@ func isSetAside(path, folder string) bool {
 }
 
 // pathsOf returns the files and folders that this host may have for a forgotten VM's disks, once it has released them.
-func (s *Store) pathsOf(vm string) ([]string, error) {
+func (s *Store) pathsOf(ctx context.Context, vm string) ([]string, error) {
 	var releasing *worker.Queue
 	if err := s.cfg.Node.Do(func() { releasing = cmp.Or(s.releasing[vm], s.orphans) }); err != nil {
 		return nil, err
 	}
-	<-addJob(releasing, func() {})
+	select {
+	case <-addJob(releasing, func() {}):
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
 	place, imports := s.Place(vm), staging.In(s.cfg.Folder)
 	if err := place.CheckMounted(); err != nil {
 		return nil, err

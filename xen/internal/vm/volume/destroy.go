@@ -68,11 +68,11 @@ func deleteReleased(permit mirror.Permit, files []string) (err error) {
 
 // Purge deletes all that this host has under the name of a VM which is no longer in the pool, including what was set aside. It is only
 // for a name that no other VM has ever had, and must not be called in the loop.
-func (s *Store) Purge(permit mirror.Permit, vm string) error {
+func (s *Store) Purge(ctx context.Context, permit mirror.Permit, vm string) error {
 	if err := permit.Check(); err != nil || s.cfg.Folder == "" {
 		return err
 	}
-	paths, err := s.pathsOf(vm)
+	paths, err := s.pathsOf(ctx, vm)
 	for _, path := range paths {
 		err = errors.Join(err, os.RemoveAll(path))
 	}
