@@ -112,10 +112,33 @@ func (w *world) gate(ctx context.Context, token uint64) (boot int, err error) {
 	var ungated bool
 	var count uint64
 	if w.change(func() { ungated = w.ungated }); !ungated {
-		count, err = w.Network.Count(ctx, w.guest())
+		count, err = w.count(ctx, token != 0)
 	}
 	w.change(func() { boot, w.tokens[token] = w.boots, count })
 	return boot, err
+}
+
+// count asks the in-memory guest. Unlike a probe, that ignores requests while it writes to its disk, and is asked again only after a
+// second. So an urgent request is made several times, and the first answer counts.
+func (w *world) count(ctx context.Context, urgent bool) (count uint64, err error) {
+	if !urgent {
+		return w.Network.Count(ctx, w.guest())
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var first sync.Once
+	var requests sync.WaitGroup
+	for range 10 {
+		requests.Go(func() {
+			n, failure := w.Network.Count(ctx, w.guest())
+			first.Do(func() { count, err = n, failure; cancel() })
+		})
+		if !sleep(ctx, 500*time.Microsecond) {
+			break
+		}
+	}
+	requests.Wait()
+	return count, err
 }
 
 func (w *world) dial(ctx context.Context, _ string, port int) (net.Conn, error) {

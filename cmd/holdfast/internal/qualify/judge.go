@@ -104,11 +104,15 @@ func (p *play) judgeGuest(pause time.Duration) {
 // logLag is how much later than the primary this host may learn that the pool lets that go on alone.
 const logLag = time.Second
 
-// judgeCuts looks for operations that began and ended while the other host could acknowledge nothing, and was still counted on. It also
-// looks for a token that the guest has forgotten.
+// judgeCuts looks for operations that began and ended while the other host could acknowledge nothing, and was still counted on.
 func (p *play) judgeCuts(h *history.History) {
 	early := 0
 	for _, c := range p.cuts {
+		for _, m := range p.marks { // the guest or its host may be gone before the cut is healed
+			if at := time.Duration(m.At); at > c.from {
+				c.to = min(c.to, at)
+			}
+		}
 		until := time.Duration(0)
 		for _, s := range p.seen() {
 			if s.vm.GetRevision() == c.revision && s.vm.GetState() == v1.VM_REDUNDANT {
@@ -126,11 +130,9 @@ func (p *play) judgeCuts(h *history.History) {
 			}
 		}
 	}
-	switch token := p.lastToken(); {
-	case token != 0 && p.after != nil && p.after.Boot == p.before.Boot && !slices.Contains(p.after.Tokens, token):
-		p.fail("R1", "output was released before its checkpoint was acknowledged: the guest has resumed from before a reply that had arrived")
+	switch {
 	case early > 0 && p.step.Method != "":
-		p.fail("R1", "output was released before its checkpoint was acknowledged: the guest answered while its replication was cut")
+		p.fail("R1", "%s: the guest answered while its replication was cut", releasedEarly)
 	case early > 0:
 		p.fail("R4", "writes completed before the second copy had them: %d were acknowledged while replication was cut", early)
 	}
@@ -185,7 +187,7 @@ func (p *play) compare(e *script.Expect, m *reports.Measures, h *history.History
 		}
 		return p.converged <= e.Duration, "converged after " + reports.FormatNS(int64(p.converged))
 	}
-	n := check.Answers(h, e.From, e.To)
+	n := check.Answers(h, e.From+p.lateAt(e.From), e.To+p.lateAt(e.To-1))
 	return (n > 0) == (e.Kind == script.ExpectServed), fmt.Sprint(n, " operations completed")
 }
 

@@ -14,9 +14,9 @@ import (
 func TestPlantedEarlyRelease(t *testing.T) {
 	planted.Plant(planted.DaemonReleasesEarly)
 	t.Cleanup(func() { planted.Plant(planted.None) })
-	for _, step := range []string{"pvh-ft-failover-transparent", "pvh-ft-failover-cooperative"} {
-		daemontest.RunVirtual(t, step, func(t *testing.T) {
-			failures := newWorld(t).run(named(step)).Scenarios[0].Failures
+	for _, step := range append(named("pvh-ft-failover-transparent", "pvh-ft-failover-cooperative"), twoCuts(t)...) {
+		daemontest.RunVirtual(t, step.Name(), func(t *testing.T) {
+			failures := newWorld(t).run([]Step{step}).Scenarios[0].Failures
 			require.NotEmpty(t, failures)
 			require.Contains(t, failures[0].Text, "output was released before its checkpoint was acknowledged")
 		})

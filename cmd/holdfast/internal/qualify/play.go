@@ -26,6 +26,7 @@ type play struct {
 	step  Step
 	hosts map[string]string // the pool's, by the script's names and those of "as"
 	zero  time.Time
+	late  map[time.Duration]time.Duration // by how much the actions of each time in the script had ended after it
 
 	clients *workload.Recording
 	stream  *stream
@@ -74,7 +75,10 @@ func (s *session) play(ctx context.Context, step Step) (*reports.Scenario, error
 	var background sync.WaitGroup
 	defer background.Wait()
 	defer cancel()
-	p := &play{session: s, step: step, converged: -1, moves: make(chan error, len(step.Script.Actions)), lastToken: func() uint64 { return 0 }}
+	p := &play{
+		session: s, step: step, converged: -1, moves: make(chan error, len(step.Script.Actions)),
+		late: map[time.Duration]time.Duration{}, lastToken: func() uint64 { return 0 },
+	}
 	cursor, err := p.begin(ctx)
 	if err != nil {
 		return nil, err
@@ -200,9 +204,8 @@ func (p *play) act(ctx context.Context) {
 		}
 	}
 	slices.SortStableFunc(actions, func(a, b script.Action) int { return cmp.Compare(a.Trigger.At, b.Trigger.At) })
-	late := time.Duration(0) // a slow action must not shorten the time until the next one
 	for _, a := range actions {
-		if a.Trigger.At > p.step.Script.Run || !sleep(ctx, a.Trigger.At+late-p.now()) {
+		if a.Trigger.At > p.step.Script.Run || !sleep(ctx, a.Trigger.At+p.lateAt(a.Trigger.At)-p.now()) {
 			break
 		}
 		if a.As != "" {
@@ -216,13 +219,23 @@ func (p *play) act(ctx context.Context) {
 			p.fail("crash", "line %d: %v could not be done: %v", a.Note.Line, f, plain(err))
 			break
 		}
-		late = p.now() - a.Trigger.At
+		p.late[a.Trigger.At] = p.now() - a.Trigger.At
 	}
-	sleep(ctx, p.step.Script.Run+late-p.now())
+	sleep(ctx, p.step.Script.Run+p.lateAt(p.step.Script.Run)-p.now())
 	p.lastToken()
 	if err := p.heal(ctx); err != nil {
 		p.fail("crash", "the guest's replication stays cut: %v", plain(err))
 	}
+}
+
+// lateAt returns by how much a time of the script is postponed: its clock stands still during each action, which can be slow.
+func (p *play) lateAt(t time.Duration) (late time.Duration) {
+	for at, by := range p.late {
+		if at <= t {
+			late = max(late, by)
+		}
+	}
+	return late
 }
 
 func (p *play) inject(ctx context.Context, fault v1.InjectRequest_Fault) error {
@@ -237,11 +250,9 @@ func (p *play) cut(ctx context.Context) error {
 		return nil
 	}
 	if p.step.Method != "" {
-		stop, err := p.guest.drawTokens(ctx)
-		if err != nil {
+		if err := p.watchOutput(ctx); err != nil {
 			return fmt.Errorf("the guest does not answer %w", err)
 		}
-		p.lastToken = stop
 	}
 	revision := p.latest().vm.GetRevision()
 	err := p.inject(ctx, v1.InjectRequest_CUT)
@@ -300,7 +311,8 @@ func (p *play) converge(ctx context.Context) {
 		p.awaitHost(ctx)
 	}
 	// Only an answer shows that the status is from after the faults.
-	if _, err := p.guest.report(ctx, bootLimit); err != nil {
+	answer, err := p.guest.report(ctx, bootLimit)
+	if err != nil {
 		p.fail("R9", "the guest does not answer %v. %s", err, p.latest().vm.GetNote())
 		return
 	}
@@ -308,6 +320,7 @@ func (p *play) converge(ctx context.Context) {
 	if len(p.failures) > 0 { // a disk that ignores flushes may have lost the guest's copy for good
 		limit = time.Minute
 	}
+	p.checkToken(answer)
 	if _, err := p.await(ctx, p.step.level(), limit, nil); err != nil {
 		p.fail("R9", "the guest is not redundant again %v", err)
 	} else {

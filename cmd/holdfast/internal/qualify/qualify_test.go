@@ -264,6 +264,7 @@ func TestHostsCompleteAnInterruptedDeletion(t *testing.T) {
 		other := w.A.Copies("qualify-pvh-mine") + ".released"
 		require.NoError(t, os.Mkdir(other, 0o700))
 		w.B.Stop()
+		require.NoError(t, w.B.Host.Start(vm.Vm), "a domain that the daemon did not get to destroy")
 		w.B.Start()
 		time.Sleep(3 * time.Minute)
 		require.Equal(t, []string{other}, w.leftovers(), "no marker says that this was a probe's")
@@ -330,6 +331,28 @@ func TestScriptsThatCannotRun(t *testing.T) {
 		require.Len(t, steps, 4)
 		require.Equal(t, "hvm-own-cooperative", steps[3].Name())
 	}
+}
+
+// twoCuts has a failover early in its first cut, and none in its second.
+func twoCuts(t *testing.T) []Step {
+	parsed, err := script.Parse("own.hfs", `scenario own
+purpose "Test."
+host a
+host b
+vm db level ft service log on a
+clients db count 4 rate 20/s
+at 1s cut all a <-> b for 3s
+at 1500ms crash-vm db
+at 12s cut all a <-> b for 1s
+run 14s
+expect stalled(db) from 12020ms to 13s
+`)
+	require.NoError(t, err)
+	return []Step{{Script: parsed, Path: "own.hfs", Type: pvh, Method: cooperative}}
+}
+
+func TestOwnScript(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) { requirePassed(t, newWorld(t).run(twoCuts(t)), 1) })
 }
 
 func TestLinkLocal(t *testing.T) {

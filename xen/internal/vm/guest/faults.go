@@ -13,7 +13,7 @@ func (v *VM) Crash() bool {
 	return i != nil
 }
 
-// CutReplication has this host drop the VM's checkpoints, mirrored disk requests and their acknowledgements as they arrive, or ends that.
+// CutReplication has this host drop the VM's checkpoints and the messages of its disk mirror as they arrive, or ends that.
 func (v *VM) CutReplication(cut bool) {
 	if v.cut = cut; cut && v.twin != nil {
 		v.twin.standby.HangUp()
@@ -21,6 +21,7 @@ func (v *VM) CutReplication(cut bool) {
 }
 
 // drops reports whether a message is lost to CutReplication. The hosts still report to each other, and pass on operators' commands.
+// A checkpoint that has arrived is still acknowledged, so that the primary always takes one that the secondary does not get.
 func (v *VM) drops(kind model.MessageKind) bool {
-	return v.cut && kind >= model.MsgCheckpoint && kind <= model.MsgCopied
+	return v.cut && kind >= model.MsgCheckpoint && kind <= model.MsgCopied && kind != model.MsgAck
 }
