@@ -26,7 +26,7 @@ import (
 	"holdfast/xen/api"
 )
 
-const qualifyHelp = `Proves on this host and one other that nothing acknowledged is lost, and writes a report without secrets: index.html,
+const qualifyHelp = `Checks on this host and one other that nothing acknowledged is lost, and writes a report without secrets: index.html,
 certificate.json and junit.xml. Both hosts build a probe guest from their own kernel. It checks its registers, memory,
 disk, clocks and connections, while clients on this host record a history. That is done at each level, as PVH and HVM,
 and with both checkpoint methods.

@@ -108,8 +108,8 @@ const logLag = time.Second
 func (p *play) judgeCuts(h *history.History) {
 	early := 0
 	for _, c := range p.cuts {
-		for _, m := range p.marks { // the guest or its host may be gone before the cut is healed
-			if at := time.Duration(m.At); at > c.from {
+		for _, at := range p.losses { // the guest or its host may be gone before the cut is healed
+			if at > c.from {
 				c.to = min(c.to, at)
 			}
 		}

@@ -36,9 +36,11 @@ type play struct {
 	moving  int
 	cuts    []cut
 	crashes []time.Duration
-	reset   *reset // nil: the script has none
+	losses  []time.Duration // of the guest or a host
+	reset   *reset          // nil: the script has none
 	// lastToken is what drawTokens has returned for the last cut, and may be called again; without one, it returns 0.
 	lastToken func() uint64
+	beforeCut reading // of the guest that gave the tokens
 
 	marks     []reports.Mark
 	failures  []reports.Failure
@@ -194,7 +196,7 @@ func (p *play) hostOf(r faults.Role) string {
 	return host
 }
 
-// act does the script's actions in their order, and heals what is left at its end.
+// act does the script's actions in their order until something fails, and heals what is left at its end.
 func (p *play) act(ctx context.Context) {
 	var actions []script.Action
 	for _, a := range p.step.Script.Actions {
@@ -205,7 +207,7 @@ func (p *play) act(ctx context.Context) {
 	}
 	slices.SortStableFunc(actions, func(a, b script.Action) int { return cmp.Compare(a.Trigger.At, b.Trigger.At) })
 	for _, a := range actions {
-		if a.Trigger.At > p.step.Script.Run || !sleep(ctx, a.Trigger.At+p.lateAt(a.Trigger.At)-p.now()) {
+		if len(p.failures) > 0 || a.Trigger.At > p.step.Script.Run || !sleep(ctx, a.Trigger.At+p.lateAt(a.Trigger.At)-p.now()) {
 			break
 		}
 		if a.As != "" {
@@ -278,7 +280,7 @@ func (p *play) perform(ctx context.Context, f faults.Fault) error {
 		if p.isCut() {
 			_, _ = p.look(ctx) // so that the whole cut can be judged
 		}
-		p.crashes = append(p.crashes, p.now())
+		p.crashes, p.losses = append(p.crashes, p.now()), append(p.losses, p.now())
 		return p.inject(ctx, v1.InjectRequest_DESTROY)
 	case faults.Cut:
 		return p.cut(ctx)
@@ -293,6 +295,7 @@ func (p *play) perform(ctx context.Context, f faults.Fault) error {
 		if host := p.hostOf(f.Member); host != p.Partner {
 			return fmt.Errorf("the clients run on %s", host)
 		}
+		p.losses = append(p.losses, p.now())
 		p.reset.begun.Store(true)
 		return p.Config.reset(ctx, p.reset.boot)
 	}

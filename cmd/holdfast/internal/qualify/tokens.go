@@ -51,23 +51,21 @@ func (g *guest) drawTokens(ctx context.Context) (stop func() uint64, err error) 
 
 // watchOutput draws the tokens for a cut. The guest keeps only the newest ones, so those of an earlier cut are checked first.
 func (p *play) watchOutput(ctx context.Context) error {
-	if p.lastToken() != 0 {
-		r, err := p.guest.report(ctx, bootLimit)
-		if err != nil {
-			return err
-		}
-		p.checkToken(r)
+	r, err := p.guest.report(ctx, bootLimit)
+	if err != nil {
+		return err
 	}
+	p.checkToken(r)
 	stop, err := p.guest.drawTokens(ctx)
 	if err == nil {
-		p.lastToken = stop
+		p.lastToken, p.beforeCut = stop, r
 	}
 	return err
 }
 
 // checkToken requires that a guest which has not booted knows the last token.
 func (p *play) checkToken(r reading) {
-	if token := p.lastToken(); token != 0 && r.Boot == p.before.Boot && !slices.Contains(r.Tokens, token) {
+	if token := p.lastToken(); token != 0 && r.Boot == p.beforeCut.Boot && !slices.Contains(r.Tokens, token) {
 		p.fail("R1", "%s: the guest has resumed from before a reply that had arrived", releasedEarly)
 	}
 }
