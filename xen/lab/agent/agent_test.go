@@ -168,6 +168,26 @@ func TestExecEndsWithItsContext(t *testing.T) {
 	}, 10*time.Second, 10*time.Millisecond, "the command goes on without its client")
 }
 
+// hungHost calls hang instead of taking an identity.
+type hungHost struct {
+	testHost
+	hang func()
+}
+
+func (h *hungHost) Identify(Identity) error {
+	h.hang()
+	return nil
+}
+
+func TestRequestToAHungHostEndsWithItsContext(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	c := pairWith(t, "", &hungHost{hang: func() {
+		cancel()
+		<-t.Context().Done()
+	}})
+	require.ErrorIs(t, c.Identify(ctx, Identity{Name: "a"}), context.Canceled)
+}
+
 func TestPush(t *testing.T) {
 	c := pair(t, "")
 	name := filepath.Join(t.TempDir(), "below", "file")

@@ -53,7 +53,10 @@ func (c *Client) request(ctx context.Context, req Request, exchange func(net.Con
 		return reply, fmt.Errorf("the host's agent: %w", err)
 	}
 	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	defer context.AfterFunc(ctx, func() {
+		_ = conn.SetDeadline(time.Unix(1, 0)) // closing a stream does not end a read until the server closes it too
+		conn.Close()
+	})()
 	r := bufio.NewReader(conn)
 	err = writeLine(conn, req)
 	if err == nil && exchange != nil {

@@ -204,7 +204,8 @@ func (c *Config) args() []string {
 			"-blockdev", "driver=raw,node-name="+d.Name+",file="+d.Name+"-file"+how)
 	}
 	if c.State != nil {
-		args = append(args, "-incoming", "fd:3")
+		// Linux 6.12 can deadlock if a NIC goes down, as it does for its new address, while QEMU asks it to announce itself.
+		args = append(args, "-global", "migration.announce-rounds=0", "-incoming", "fd:3")
 	}
 	return args
 }
