@@ -79,6 +79,9 @@ func (linux) Space(path string) (free, total int64, err error) {
 // OldNBD asks the module itself whether it knows the attribute, because distributions port features back.
 func (linux) OldNBD() bool {
 	const backendIdentifier = 10 // in nbd-netlink.h, since Linux 5.14
+	if _, err := os.Stat("/sys/module/nbd"); err != nil {
+		return false // asking would make Linux 6.12 load it, with parameters under which no guest's disk can be attached
+	}
 	family, err := netlink.GenlFamilyGet("nbd")
 	return err == nil && family.MaxAttr < backendIdentifier
 }
