@@ -38,7 +38,7 @@ type system struct {
 }
 
 // basePackages are on every stock machine.
-var basePackages = []string{"systemd-sysv", "udev", "dbus", "ifupdown", "iproute2", "iputils-ping", "procps", "kmod", "e2fsprogs", "zstd"}
+var basePackages = []string{"systemd-sysv", "udev", "dbus", "ifupdown", "iproute2", "iputils-ping", "procps", "kmod", "e2fsprogs", "zstd", "login"}
 
 // packages returns all that are asked for.
 func (s *system) packages() []string { return slices.Concat(basePackages, s.Packages) }
