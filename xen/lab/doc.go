@@ -54,7 +54,7 @@
 //
 // With --host-cpus, hosts are slower but behave more like hardware: the guest runs in parallel with dom0, and links use AES-GCM instead
 // of ChaCha20. PVH and HVM guests are kept off the first CPU, where a race in QEMU 7.2 reboots them. Two vCPUs of such a guest
-// therefore run in parallel only with "--host-cpus 3" or more.
+// therefore run in parallel only with "--host-cpus 3" or more. If the computer has fewer CPUs than a host, dom0 gets only the first.
 //
 // The hosts' CPUs have no AVX, because QEMU 7.2 does not tell Xen when a guest enables it, and Xen then mixes up the registers of its
 // domains. With --avx, the lab adds the missing intercept of XSETBV to Debian 12's source of QEMU and compiles it, which needs "make

@@ -16,7 +16,13 @@ const toolstackSettings = "/etc/xen/xl.conf"
 const notOnFirst = "\nvm.hvm.cpumask=\"all,^0\"\n"
 
 // placeGuests says on which processors guests run, if the host has several.
-func placeGuests() error { return spareFirst(toolstackSettings, runtime.NumCPU()) }
+func placeGuests() error {
+	processors := runtime.NumCPU()
+	if option("holdfast.spare-cpus", "") != "" { // the host has some that dom0 does not see
+		processors++
+	}
+	return spareFirst(toolstackSettings, processors)
+}
 
 func spareFirst(file string, processors int) error {
 	if processors == 1 {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"runtime"
 	"strings"
 
 	"holdfast/xen/lab/agent"
@@ -68,7 +69,7 @@ type Config struct {
 	Root string
 	// Memory of the machine and of dom0 in MiB. What is left is for guests and the hypervisor; a witness has neither.
 	Memory, Dom0Memory int
-	// Processors of the machine, all of which dom0 may use; 0: one.
+	// Processors of the machine; 0: one. If the computer has fewer, dom0 gets only the first.
 	Processors int
 	// AVX gives them that extension. QEMU must then be that of image.BuildAVXEmulator.
 	AVX   bool
@@ -162,7 +163,11 @@ func (c *Config) options() (xen, kernel string) {
 	if c.witness() {
 		return "", witnessOptions + root
 	}
-	return fmt.Sprintf("%s dom0_mem=%dM,max:%dM", xenOptions, c.Dom0Memory, c.Dom0Memory), dom0Options + root
+	xen, kernel = fmt.Sprintf("%s dom0_mem=%dM,max:%dM", xenOptions, c.Dom0Memory, c.Dom0Memory), dom0Options+root
+	if c.processors() > runtime.NumCPU() { // dom0's vCPUs would spend their time waiting for each other
+		return xen + " dom0_max_vcpus=1 dom0_vcpus_pin", kernel + " holdfast.spare-cpus=yes"
+	}
+	return xen, kernel
 }
 
 // boots returns the arguments that name what the machine boots. The kernel is a module of the hypervisor, if there is one.

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"syscall"
 	"testing"
@@ -78,6 +79,8 @@ func TestCommandLine(t *testing.T) {
 	require.NotContains(t, got, "incoming")
 	c.Processors = 2
 	require.Contains(t, strings.Join(c.args(), "\n"), "+aes,+pclmulqdq\n-smp\n2\n")
+	c.Processors = runtime.NumCPU() + 1
+	require.Regexp(t, `(?s)dom0_max_vcpus=1.*holdfast.spare-cpus=yes`, strings.Join(c.args(), "\n"))
 }
 
 // A witness boots the kernel itself, and has one network card.
