@@ -26,7 +26,7 @@ import (
 const (
 	// answerLimit is how long a guest may take to accept a connection, or for a command that does no work.
 	answerLimit = 15 * time.Second
-	bootLimit   = 5 * time.Minute
+	bootLimit   = 10 * time.Minute
 	// stallLimit is TCP's longest time between two retransmissions.
 	stallLimit = 2 * time.Minute
 )

@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"connectrpc.com/connect"
@@ -85,9 +86,14 @@ func (s *session) play(ctx context.Context, step Step) (*reports.Scenario, error
 	if err != nil {
 		return nil, err
 	}
+	var acted atomic.Bool
 	background.Go(func() {
-		for sleep(ctx, pollInterval) {
+		for pause := pollInterval; sleep(ctx, pause); {
+			began := time.Now()
 			_, _ = p.look(ctx) // whatever needs the daemon reports that it does not answer
+			if acted.Load() {  // until then, cuts are judged by these sights
+				pause = backoff(began)
+			}
 		}
 	})
 	if p.reset != nil {
@@ -95,6 +101,7 @@ func (s *session) play(ctx context.Context, step Step) (*reports.Scenario, error
 	}
 	if len(p.before.Failures) == 0 {
 		p.act(ctx)
+		acted.Store(true)
 		p.converge(ctx)
 	}
 	if ctx.Err() != nil {

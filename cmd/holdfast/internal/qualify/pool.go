@@ -18,6 +18,12 @@ import (
 // pollInterval is how often something is tried that a step waits for.
 const pollInterval = time.Second
 
+// backoff returns the pause after an attempt that began at a time. A status is work for every member, and asking an overloaded host
+// without pause starves its toolstack and its guests.
+func backoff(began time.Time) time.Duration {
+	return min(max(pollInterval, 8*time.Since(began)), 10*pollInterval)
+}
+
 // sleep reports whether the time has passed before ctx ended.
 func sleep(ctx context.Context, d time.Duration) bool {
 	select {
@@ -33,6 +39,7 @@ func retry(ctx context.Context, limit time.Duration, try func(context.Context) e
 	limited, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for last := error(nil); ; {
+		began := time.Now()
 		err := try(limited)
 		if err == nil {
 			return nil
@@ -40,7 +47,7 @@ func retry(ctx context.Context, limit time.Duration, try func(context.Context) e
 		if last == nil || limited.Err() == nil {
 			last = plain(err)
 		}
-		if !sleep(limited, pollInterval) {
+		if !sleep(limited, backoff(began)) {
 			return fmt.Errorf("after %v: %w", limit, last)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"connectrpc.com/connect"
@@ -359,4 +360,19 @@ func TestLinkLocal(t *testing.T) {
 	address, err := linkLocal("00:16:3e:77:ab:01")
 	require.NoError(t, err)
 	require.Equal(t, "fe80::216:3eff:fe77:ab01", address.String())
+}
+
+func TestSlowAttemptsAreRepeatedLessOften(t *testing.T) {
+	for took, want := range map[time.Duration]int{0: 60, 500 * time.Millisecond: 14, 5 * time.Second: 4} {
+		synctest.Test(t, func(t *testing.T) {
+			attempts := 0
+			err := retry(t.Context(), time.Minute-time.Millisecond, func(context.Context) error {
+				attempts++
+				time.Sleep(took)
+				return os.ErrNotExist
+			})
+			require.ErrorIs(t, err, os.ErrNotExist)
+			require.Equal(t, want, attempts, "of %v each", took)
+		})
+	}
 }
