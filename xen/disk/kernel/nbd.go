@@ -171,16 +171,13 @@ func load() error {
 var taking sync.Mutex
 
 // take connects the first device that nobody uses, and returns its number. The kernel refuses one that has no server but
-// is open: udev probes each device right after the module is loaded, and again when its server has gone.
+// is open: udev probes each device right after the module is loaded, and again when its server has gone. It creates one that is missing
+// because the module was loaded with fewer.
 func take(all string, connect func(index int) error) (int, error) {
 	taking.Lock()
 	defer taking.Unlock()
 	for index := range devices {
-		folder := fmt.Sprintf("%s/nbd%d", all, index)
-		if _, err := os.Stat(folder); err != nil {
-			return 0, errors.New("the kernel has no free device for a guest's disk: is its module nbd loaded (modprobe nbd max_part=0)?")
-		}
-		if _, err := os.Stat(folder + "/pid"); err == nil {
+		if _, err := os.Stat(fmt.Sprintf("%s/nbd%d/pid", all, index)); err == nil {
 			continue
 		}
 		if err := connect(index); !errors.Is(err, unix.EBUSY) {

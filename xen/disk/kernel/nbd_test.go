@@ -36,8 +36,9 @@ func TestGuestsBeginTogether(t *testing.T) {
 		})
 	}
 	group.Wait()
-	_, err := take(all, connect)
-	require.ErrorContains(t, err, "no free device")
+	index, err := take(all, func(int) error { return nil })
+	require.NoError(t, err)
+	require.Equal(t, guests, index, "the kernel creates a device that the module has not made")
 }
 
 // A device that udev has open looks free, but the kernel refuses to connect it.
