@@ -56,7 +56,10 @@ func qualificationProperties(q *reports.Qualification) (properties []xmlProperty
 
 // qualified puts into words what a qualification came to, where that differs from another run on real hosts.
 func (v *verdict) qualified(run *reports.Run, of string) {
-	if v.Outcome == reports.Safety {
+	switch v.Outcome {
+	case reports.Liveness: // not "safe": nothing can be read back from a guest that does not answer
+		v.Headline = "A guest did not recover on these hosts."
+	case reports.Safety:
 		v.Headline = "Protection has failed on these hosts."
 		v.Sentence = of + " did not pass. Do not rely on the " + run.Backend + " until the cause below is fixed."
 	}

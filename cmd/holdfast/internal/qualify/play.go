@@ -230,7 +230,9 @@ func (p *play) act(ctx context.Context) {
 		}
 		p.late[a.Trigger.At] = p.now() - a.Trigger.At
 	}
-	sleep(ctx, p.step.Script.Run+p.lateAt(p.step.Script.Run)-p.now())
+	if len(p.failures) == 0 {
+		sleep(ctx, p.step.Script.Run+p.lateAt(p.step.Script.Run)-p.now())
+	}
 	p.lastToken()
 	if err := p.heal(ctx); err != nil {
 		p.fail("crash", "the guest's replication stays cut: %v", plain(err))

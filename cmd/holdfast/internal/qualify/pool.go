@@ -36,6 +36,11 @@ func sleep(ctx context.Context, d time.Duration) bool {
 
 // retry calls try until it succeeds. After the limit it returns the last error.
 func retry(ctx context.Context, limit time.Duration, try func(context.Context) error) error {
+	return retryAfter(ctx, limit, func(time.Time) time.Duration { return pollInterval }, try)
+}
+
+// retryAfter is retry with a pause that depends on when the attempt began.
+func retryAfter(ctx context.Context, limit time.Duration, pause func(time.Time) time.Duration, try func(context.Context) error) error {
 	limited, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for last := error(nil); ; {
@@ -47,7 +52,7 @@ func retry(ctx context.Context, limit time.Duration, try func(context.Context) e
 		if last == nil || limited.Err() == nil {
 			last = plain(err)
 		}
-		if !sleep(limited, backoff(began)) {
+		if !sleep(limited, pause(began)) {
 			return fmt.Errorf("after %v: %w", limit, last)
 		}
 	}
@@ -190,7 +195,7 @@ func redundant(vm *v1.VM, level string) error {
 
 // await waits until the guest is redundant and, unless also is nil, passes that check.
 func (s *session) await(ctx context.Context, level string, limit time.Duration, also func(*v1.VM) error) (vm *v1.VM, err error) {
-	err = retry(ctx, limit, func(ctx context.Context) error {
+	err = retryAfter(ctx, limit, backoff, func(ctx context.Context) error {
 		status, err := s.status(ctx)
 		if err != nil {
 			return err

@@ -136,6 +136,9 @@ func Run(ctx context.Context, c *Config, steps []Step, report *reports.Run) (lef
 	for i := 0; i < len(steps) && err == nil; i++ {
 		err = s.take(ctx, steps[i])
 	}
+	for _, step := range steps[len(report.Scenarios)+len(report.Skipped):] {
+		report.Skipped = append(report.Skipped, reports.Skipped{Name: step.Name(), Group: step.Type, Reason: "the run ended early"})
+	}
 	stopRenewing()
 	renewer.Wait()
 	report.Totals = reports.Summarize(report.Scenarios)

@@ -209,7 +209,9 @@ func TestInterruptLeavesNothing(t *testing.T) {
 			require.NoError(t, w.config.Complete(t.Context()))
 			ctx, cancel := context.WithTimeout(t.Context(), after)
 			defer cancel()
-			leftover, err := Run(ctx, &w.config, named("pvh-ft-failover-transparent", "hvm-ha-crash"), &reports.Run{})
+			var report reports.Run
+			leftover, err := Run(ctx, &w.config, named("pvh-ft-failover-transparent", "hvm-ha-crash"), &report)
+			require.Len(t, report.Skipped, 2-len(report.Scenarios), "the report names what has not run")
 			require.ErrorIs(t, err, context.DeadlineExceeded)
 			require.NoError(t, leftover)
 			require.Empty(t, w.leftovers())
@@ -366,7 +368,7 @@ func TestSlowAttemptsAreRepeatedLessOften(t *testing.T) {
 	for took, want := range map[time.Duration]int{0: 60, 500 * time.Millisecond: 14, 5 * time.Second: 4} {
 		synctest.Test(t, func(t *testing.T) {
 			attempts := 0
-			err := retry(t.Context(), time.Minute-time.Millisecond, func(context.Context) error {
+			err := retryAfter(t.Context(), time.Minute-time.Millisecond, backoff, func(context.Context) error {
 				attempts++
 				time.Sleep(took)
 				return os.ErrNotExist
