@@ -38,6 +38,7 @@ type probePool struct {
 	config   lab.Config
 	guest    lab.Guest
 	debian   int
+	hostCPUs int
 	level    string   // at which the guest is protected
 	flags    []string // more flags of "lab up"
 	patience int      // of the members
@@ -62,6 +63,7 @@ func newProbePool(t *testing.T, debian int, flags ...string) *probePool {
 	p := &probePool{T: t, lab: lab.NewClient(config), config: config, debian: debian, level: "ft", flags: flags, guest: lab.Guest{
 		Name: "db", Kind: lab.PVH, Memory: 128, VCPUs: envInt(t, "HOLDFAST_LAB_VCPUS", 1), Disk: probeDisk,
 	}}
+	p.hostCPUs = envInt(t, "HOLDFAST_LAB_HOST_CPUS", 1)
 	p.patience = envInt(t, "HOLDFAST_LAB_PATIENCE", 3)
 	p.limit = time.Duration(max(p.patience, 3)) * 80 * time.Second
 	kind := lab.Kind(cmp.Or(os.Getenv("HOLDFAST_LAB_TYPE"), string(lab.PVH)))
@@ -107,7 +109,7 @@ func (p *probePool) start() {
 		out, err := exec.Command(filepath.Join(programs, "holdfast"), append([]string{"lab", "--lab", probeLab}, args...)...).CombinedOutput()
 		return assert.NoError(p, err, string(out))
 	}
-	up := []string{"up", "--witness", "--daemon", daemon, "--host-cpus", strconv.Itoa(envInt(p.T, "HOLDFAST_LAB_HOST_CPUS", 1))}
+	up := []string{"up", "--witness", "--daemon", daemon, "--host-cpus", strconv.Itoa(p.hostCPUs)}
 	if p.hvm {
 		up = append(up, "--guests", "hvm")
 	}

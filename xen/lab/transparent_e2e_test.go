@@ -82,7 +82,7 @@ func TestProbeGuest(t *testing.T) {
 	l.start(1)
 	time.Sleep(time.Duration(envInt(t, "HOLDFAST_LAB_SECONDS", 0)) * time.Second)
 	r := l.awaitProgress()
-	t.Logf("in %v the guest's kernel logged %q", since(l.began), r.Log)
+	t.Logf("in %v the guest's kernel logged %q; its clocks: %+v", since(l.began), r.Log, r.CPUs)
 	l.checkClocks(l.last, r)
 	l.finish()
 }
@@ -195,8 +195,9 @@ func (c *powerCuts) end() {
 }
 
 var (
-	// Linux logs this line once in a boot, when its timer interrupt runs too slowly. So do the emulated dom0s, which have no checkpoints.
-	emulationLine = regexp.MustCompile(`^hrtimer: interrupt took`)
+	// Linux logs these lines once in a boot. The first means that its timer interrupt ran too slowly; the emulated dom0s log it too.
+	// The second means that the probe's real-time threads, which hold the registers, were charged with most of a second.
+	emulationLine = regexp.MustCompile(`^hrtimer: interrupt took|^sched: RT throttling activated`)
 	// Cooperative checkpoints log many lines, but none like these.
 	alarmingLine = regexp.MustCompile(`BUG|WARNING|Oops|Call Trace|stall|unstable|I/O error|EXT4-fs error`)
 )
@@ -243,7 +244,12 @@ func (l *probeLoad) checkClocks(before, after reading) {
 	}
 	assert.Equal(l, before.ClockSource, after.ClockSource)
 	for cpu, w := range after.CPUs {
-		require.Zero(l, w.StepsBack+w.Standstills, "the monotonic clock on CPU %d: %+v", cpu, w)
+		require.Zero(l, w.StepsBack, "the monotonic clock on CPU %d: %+v", cpu, w)
+		// Without a constant TSC, Xen keeps time for each CPU by itself, and Linux holds the clock of the one that is behind.
+		// That happens to unprotected guests too.
+		if l.hostCPUs == 1 {
+			require.Zero(l, w.Standstills, "the monotonic clock on CPU %d: %+v", cpu, w)
+		}
 		// A sleeping watcher only wakes up if its CPU's timer works.
 		if after.Monotonic-before.Monotonic > time.Second {
 			require.Greater(l, w.Readings, before.CPUs[cpu].Readings, "the watcher on CPU %d does not run", cpu)
