@@ -47,8 +47,8 @@ const (
 	retry = "1000"
 	// largestDiscard is in bytes. Some kernels would merge discards beyond the 32 bits that a request has for its length.
 	largestDiscard = "1073741824"
-	// devices is how many the module makes.
-	devices = 64
+	// devices is how many the module creates when it is loaded. It adds others on demand, up to maxDevices, which no host reaches.
+	devices, maxDevices = 64, 1 << 16
 )
 
 // Attach makes the disk of a VM, which is served on a socket, a device. For a guest that runs, one that an earlier life of the daemon left gets this server.
@@ -171,12 +171,11 @@ func load() error {
 var taking sync.Mutex
 
 // take connects the first device that nobody uses, and returns its number. The kernel refuses one that has no server but
-// is open: udev probes each device right after the module is loaded, and again when its server has gone. It creates one that is missing
-// because the module was loaded with fewer.
+// is open: udev probes each device right after the module is loaded, and again when its server has gone. It creates one that is missing.
 func take(all string, connect func(index int) error) (int, error) {
 	taking.Lock()
 	defer taking.Unlock()
-	for index := range devices {
+	for index := range maxDevices {
 		if _, err := os.Stat(fmt.Sprintf("%s/nbd%d/pid", all, index)); err == nil {
 			continue
 		}
@@ -184,7 +183,7 @@ func take(all string, connect func(index int) error) (int, error) {
 			return index, err
 		}
 	}
-	return 0, fmt.Errorf("all %d devices of the kernel's module nbd are in use", devices)
+	return 0, fmt.Errorf("all %d devices of the kernel's module nbd are in use", maxDevices)
 }
 
 // order gives the kernel's client a command.
