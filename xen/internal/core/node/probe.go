@@ -1,6 +1,7 @@
 package node
 
 import (
+	"regexp"
 	"strings"
 
 	"holdfast/engine/model"
@@ -14,9 +15,12 @@ const (
 	ProbeOption = "holdfast.probe=temporary"
 )
 
+// ProbeName matches the names that probe guests get.
+var ProbeName = regexp.MustCompile(`^` + ProbePrefix + `(pvh|hvm)-[a-z2-7]{4}$`)
+
 // IsProbe reports whether a VM is a probe guest.
 func (n *Node) IsProbe(id model.VMID) bool {
-	if !strings.HasPrefix(n.VMName(id), ProbePrefix) {
+	if !ProbeName.MatchString(n.VMName(id)) {
 		return false
 	}
 	definition, _ := n.Definition(id)

@@ -52,7 +52,7 @@ func (s *Service) removeFiles(ctx context.Context) error {
 	for _, e := range entries {
 		var failure error
 		switch guest, marker := strings.CutPrefix(e.Name(), markerPrefix); {
-		case marker && validName.MatchString(guest):
+		case marker && node.ProbeName.MatchString(guest):
 			var inPool bool
 			if s.node.Do(func() { inPool = s.node.FindVM(guest) != 0 }) != nil || inPool {
 				continue

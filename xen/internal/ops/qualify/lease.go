@@ -42,6 +42,9 @@ func (s *Service) held() bool {
 }
 
 func (s *Service) release(ctx context.Context, _ *none) (*none, error) {
+	s.mu.Lock()
+	run := s.lease.run
+	s.mu.Unlock()
 	s.files.Lock()
 	defer s.files.Unlock()
 	err := s.removeProbes(ctx)
@@ -50,7 +53,9 @@ func (s *Service) release(ctx context.Context, _ *none) (*none, error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.lease = lease{ended: s.lease.run}
+	if s.lease.ended = run; s.lease.run == run { // else the removal has outlasted the lease, and the next run has it
+		s.lease = lease{ended: run}
+	}
 	return &none{}, err
 }
 

@@ -41,17 +41,14 @@ func probeName(kind string) string {
 	return node.ProbePrefix + kind + "-" + strings.ToLower(rand.Text()[:4])
 }
 
-var (
-	validName   = regexp.MustCompile(`^` + node.ProbePrefix + `(pvh|hvm)-[a-z2-7]{4}$`)
-	validBridge = regexp.MustCompile(`^[\w.-]{1,15}$`)
-)
+var validBridge = regexp.MustCompile(`^[\w.-]{1,15}$`)
 
 // config leaves the kernel's mitigations and KASLR, and Xen's tsc_mode, at their defaults. Page tables are isolated on any CPU.
 func (p *probe) config(folder string) (string, error) {
 	switch {
 	case p.Type != "pvh" && p.Type != "hvm":
 		return "", fmt.Errorf("a probe guest is of type pvh or hvm, not %q", p.Type)
-	case !validName.MatchString(p.Name):
+	case !node.ProbeName.MatchString(p.Name):
 		return "", fmt.Errorf("%q is not the name of a probe guest", p.Name)
 	case !validBridge.MatchString(p.Bridge):
 		return "", fmt.Errorf("%q is not the name of a bridge", p.Bridge)
