@@ -35,6 +35,7 @@ const (
 type guest struct {
 	name, kind    string
 	level, method string // as they were last set
+	boot          string // at the end of the last step, or at its creation
 	dial          func(ctx context.Context, port int) (net.Conn, error)
 }
 
@@ -93,6 +94,7 @@ func (s *session) createGuest(ctx context.Context, step Step) error {
 		return fmt.Errorf("the probe guest does not answer %w. Check that %s is the same network on both hosts, and that their firewalls "+
 			"allow IPv6 on it", err, s.Bridge)
 	}
+	s.guest.boot = r.Boot
 	s.describeGuest(r)
 	return nil
 }

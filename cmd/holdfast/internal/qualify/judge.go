@@ -88,7 +88,10 @@ func (p *play) judgeGuest(pause time.Duration) {
 	for _, text := range last.Failures {
 		p.fail("R13", "the guest found that %s", text)
 	}
-	if p.after == nil || last.Boot != p.before.Boot {
+	if p.step.Method != "" && p.before.Boot != p.guest.boot { // what it had found is gone with its memory
+		p.fail("R3", "the guest crashed and booted again while it was being prepared for this step")
+	}
+	if p.guest.boot = last.Boot; p.after == nil || last.Boot != p.before.Boot {
 		return
 	}
 	least, most := last.asked.Sub(p.before.answered), last.answered.Sub(p.before.asked)

@@ -149,7 +149,7 @@ func (p *play) begin(ctx context.Context) (cursor string, err error) {
 		}
 	}
 	if p.step.Resets() {
-		p.reset = &reset{boot: first.partner.GetBoot(), stopped: make(chan struct{})}
+		p.reset = &reset{boot: first.partner.GetBoot(), earlier: p.flushed, stopped: make(chan struct{})}
 	}
 	if p.stream, err = p.guest.startStream(ctx); err != nil {
 		return "", err

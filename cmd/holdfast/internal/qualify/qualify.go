@@ -116,6 +116,9 @@ type session struct {
 	report  *reports.Run
 	guest   *guest            // nil: the next step creates one
 	missing map[string]string // why there is no guest of a type
+	// flushed is the last block that the partner has reported as durable. Each reset continues from it, because a block that is
+	// written again with the same content cannot be missed.
+	flushed uint64
 	// outcomes are those of the built-in steps, by whether they reset a host.
 	outcomes map[bool][]reports.Outcome
 }
@@ -228,9 +231,6 @@ func (s *session) attempt(ctx context.Context, step Step) (*reports.Scenario, er
 				return nil, err
 			}
 		}
-	}
-	if step.Resets() {
-		s.report.Qualification.Resets = map[bool]string{true: reports.KernelReset, false: reports.PowerCut}[s.PowerCycle == nil]
 	}
 	if err := s.prepare(ctx, step); err != nil {
 		return nil, err

@@ -147,12 +147,28 @@ func TestFailuresNameTheirCause(t *testing.T) {
 	}
 }
 
+func TestCrashBetweenStepsFails(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.config.Say = func(text string) {
+			if text == "protecting the guest at level ft" {
+				w.change(func() { w.boots++ })
+			}
+		}
+		report := w.run(named("pvh-ha-crash", "pvh-ft-move-transparent"))
+		require.Equal(t, reports.Pass, report.Scenarios[0].Outcome)
+		require.Equal(t, reports.Safety, report.Scenarios[1].Outcome)
+		require.Contains(t, report.Scenarios[1].Failures[0].Text, "while it was being prepared")
+	})
+}
+
 func TestTransparentStepsAreSkippedWithTheReason(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.B.Host.SetTransparency(memory.Transparency{Offered: true, Obstacle: "its kernel is too new"})
-		report := w.run(named("pvh-ft-failover-transparent", "pvh-ft-failover-cooperative"))
+		report := w.run(named("pvh-ft-failover-transparent", "pvh-ft-failover-cooperative", "pvh-ft-host-loss-transparent"))
 		requirePassed(t, report, 1)
+		require.Empty(t, report.Qualification.Resets)
 		require.Contains(t, report.Skipped[0].Reason, "its kernel is too new")
 		require.Contains(t, w.doctor(), "ADVICE a was qualified only in part")
 	})
@@ -186,10 +202,19 @@ func TestPowerCuts(t *testing.T) {
 		requirePassed(t, w.run(named("pvh-ha-move", "pvh-ft-host-loss-transparent", "pvh-ha-host-loss")), 3)
 		require.Equal(t, "PASSED All hosts are qualified. That did not include resets of a.\n", w.doctor())
 
+		var durable []byte // the disk keeps nothing that is written after the first cut
 		w.config.PowerCycle = w.powerCycle(func() {
-			require.NoError(t, os.Truncate(filepath.Join(filepath.Dir(w.A.Socket), "b/disks/.qualify-blocks"), 40<<10))
+			blocks, err := filepath.Join(filepath.Dir(w.A.Socket), "b/disks/.qualify-blocks"), error(nil)
+			if durable == nil {
+				durable, err = os.ReadFile(blocks)
+			} else {
+				err = os.WriteFile(blocks, durable, 0o600)
+			}
+			require.NoError(t, err)
 		})
-		result := w.run(named("pvh-ha-host-loss")).Scenarios[0]
+		report := w.run(named("pvh-ha-host-loss", "pvh-ft-host-loss-transparent"))
+		require.Equal(t, reports.PowerCut, report.Qualification.Resets)
+		result := report.Scenarios[1]
 		require.Equal(t, reports.Safety, result.Outcome)
 		require.Contains(t, result.Failures[0].Text, "the disk that holds disks.folder on b ignores flushes")
 		requirePassed(t, w.run(named("pvh-ha-move")), 1)
@@ -223,6 +248,7 @@ func TestInterruptLeavesNothing(t *testing.T) {
 func TestHostsCleanUpAfterAKilledCommand(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		w, ctx := newWorld(t), t.Context()
+		w.A.Settings = "cmdline = 'holdfast.probe=temporary'\n" // as if a probe's configuration had been the template
 		w.A.Protect("qualify-mine", "ha")
 		client, run := api.ServiceClient(w.config.Pool, rpc.NewQualificationClient), &v1.QualificationRun{Id: "firstrun", Partner: "b"}
 		_, err := client.Begin(ctx, connect.NewRequest(run))

@@ -9,6 +9,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"holdfast/reports"
 	v1 "holdfast/xen/api/holdfast/v1"
 )
 
@@ -22,18 +23,18 @@ const (
 type reset struct {
 	boot    string // that is to end
 	begun   atomic.Bool
-	flushed uint64 // the last block that it has reported as durable; it is final when stopped is closed
-	stopped chan struct{}
+	earlier uint64        // session.flushed before this step
+	stopped chan struct{} // until it is closed, session.flushed belongs to writeBlocks
 }
 
 // writeBlocks has the partner write numbered blocks until it fails to answer after the reset has begun.
 func (p *play) writeBlocks(ctx context.Context) {
 	defer close(p.reset.stopped)
 	for sleep(ctx, blockPause) {
-		_, err := p.service.Flush(ctx, connect.NewRequest(&v1.FlushRequest{Run: p.lease, Number: p.reset.flushed + 1}))
+		_, err := p.service.Flush(ctx, connect.NewRequest(&v1.FlushRequest{Run: p.lease, Number: p.flushed + 1}))
 		switch {
 		case err == nil:
-			p.reset.flushed++
+			p.flushed++
 		case p.reset.begun.Load() && slices.ContainsFunc(p.seen(), p.reset.struck):
 			return
 		default:
@@ -55,10 +56,14 @@ func (p *play) awaitHost(ctx context.Context) {
 		p.fail("crash", "%s still runs %v after it was to lose its power", p.Partner, resetLimit)
 		return
 	}
+	p.report.Qualification.Resets = reports.KernelReset
+	if p.PowerCycle != nil {
+		p.report.Qualification.Resets = reports.PowerCut
+	}
 	p.Say("waiting until " + p.Partner + " has booted")
 	var lost *connect.Response[v1.FlushResponse]
 	err := retry(ctx, hostLimit, func(ctx context.Context) (err error) {
-		lost, err = p.service.Flush(ctx, connect.NewRequest(&v1.FlushRequest{Run: p.lease, Number: p.reset.flushed, Verify: true}))
+		lost, err = p.service.Flush(ctx, connect.NewRequest(&v1.FlushRequest{Run: p.lease, Number: p.flushed, Verify: true}))
 		return err
 	})
 	if err != nil {
@@ -74,7 +79,7 @@ func (p *play) awaitHost(ctx context.Context) {
 				"Disable its write cache, or use a battery-backed one", store.name, p.Partner, store.lost)
 		}
 	}
-	if p.reset.flushed == 0 {
+	if p.flushed == p.reset.earlier {
 		p.fail("crash", "%s wrote no block before its reset, so its disks were not tested", p.Partner)
 	}
 	if retry(ctx, resetLimit, func(ctx context.Context) error {
