@@ -195,9 +195,11 @@ func (c *powerCuts) end() {
 }
 
 var (
-	// Linux logs these lines once in a boot. The first means that its timer interrupt ran too slowly; the emulated dom0s log it too.
-	// The second means that the probe's real-time threads, which hold the registers, were charged with most of a second.
-	emulationLine = regexp.MustCompile(`^hrtimer: interrupt took|^sched: RT throttling activated`)
+	// Linux logs this line once in a boot, when its timer interrupt runs too slowly. So do the emulated dom0s, which have no checkpoints.
+	emulationLine = regexp.MustCompile(`^hrtimer: interrupt took`)
+	// It logs this one once if the probe's real-time threads, which hold the registers, are charged with most of a second. That happens
+	// where the emulated CPUs outnumber the computer's.
+	throttlingLine = regexp.MustCompile(`^sched: RT throttling activated`)
 	// Cooperative checkpoints log many lines, but none like these.
 	alarmingLine = regexp.MustCompile(`BUG|WARNING|Oops|Call Trace|stall|unstable|I/O error|EXT4-fs error`)
 )
@@ -217,7 +219,7 @@ func (c *powerCuts) checkGuest() {
 	var unexpected []string
 	for _, line := range r.Log {
 		switch {
-		case c.method == transparent && emulationLine.MatchString(line):
+		case c.method == transparent && (emulationLine.MatchString(line) || c.hostCPUs > 1 && throttlingLine.MatchString(line)):
 			c.Logf("the guest's kernel logged: %s", line)
 		case c.method == transparent || alarmingLine.MatchString(line):
 			unexpected = append(unexpected, line)
