@@ -38,6 +38,10 @@ func startProbe(disk string) (journal string, err error) {
 	if err := errors.Join(f.Truncate(service.MinDisk), f.Close()); err != nil {
 		return "", err
 	}
+	// This waits until the kernel's random generator is ready. The kernel logs that once, and must not do so during a test.
+	if _, err := unix.Getrandom(make([]byte, 1), 0); err != nil {
+		return "", fmt.Errorf("getrandom: %w", err)
+	}
 	_, err = probe.Start(probe.Config{Disk: dataDir + "/verified", Folder: dataDir, Memory: 1 << 20})
 	return journal, err
 }

@@ -53,10 +53,6 @@ type Probe struct {
 
 // Start runs the probe until the process ends.
 func Start(c Config) (_ *Probe, err error) {
-	// This waits until the kernel's random generator is ready. The kernel logs that once, and must not do so during a test.
-	if _, err := unix.Getrandom(make([]byte, 1), 0); err != nil {
-		return nil, fmt.Errorf("getrandom: %w", err)
-	}
 	s := &Probe{loaded: newToggle(), holding: newToggle()}
 	if s.kmsg, err = unix.Open("/dev/kmsg", unix.O_RDONLY|unix.O_NONBLOCK, 0); err != nil {
 		return nil, fmt.Errorf("opening /dev/kmsg: %w", err)
