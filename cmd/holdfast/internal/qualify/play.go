@@ -104,6 +104,7 @@ func (s *session) play(ctx context.Context, step Step) (*reports.Scenario, error
 		acted.Store(true)
 		p.converge(ctx)
 	}
+	p.reportReset()
 	if ctx.Err() != nil {
 		p.clients.Finish(p.zero)
 		return nil, ctx.Err()

@@ -48,6 +48,17 @@ func (r *reset) struck(s sight) bool {
 	return s.partner.GetState() == v1.Member_SILENT || s.partner.GetBoot() != "" && s.partner.GetBoot() != r.boot
 }
 
+// reportReset says in the report that the partner was reset, if the status has shown that.
+func (p *play) reportReset() {
+	if p.reset == nil || !p.reset.begun.Load() || !slices.ContainsFunc(p.seen(), p.reset.struck) {
+		return
+	}
+	p.report.Qualification.Resets = reports.KernelReset
+	if p.PowerCycle != nil {
+		p.report.Qualification.Resets = reports.PowerCut
+	}
+}
+
 // awaitHost waits until the partner has booted again, and checks that its disks have the blocks that they reported as durable.
 func (p *play) awaitHost(ctx context.Context) {
 	select {
@@ -55,10 +66,6 @@ func (p *play) awaitHost(ctx context.Context) {
 	case <-time.After(resetLimit):
 		p.fail("crash", "%s still runs %v after it was to lose its power", p.Partner, resetLimit)
 		return
-	}
-	p.report.Qualification.Resets = reports.KernelReset
-	if p.PowerCycle != nil {
-		p.report.Qualification.Resets = reports.PowerCut
 	}
 	p.Say("waiting until " + p.Partner + " has booted")
 	var lost *connect.Response[v1.FlushResponse]
