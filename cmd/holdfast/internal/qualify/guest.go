@@ -166,6 +166,7 @@ func (g *guest) report(ctx context.Context, limit time.Duration) (r reading, err
 // stream is one TCP connection that lasts through a whole step, and verifies what the guest echoes.
 type stream struct {
 	echoes atomic.Int64
+	stop   context.CancelFunc
 	ended  chan struct{}
 	err    error // why it has ended
 }
@@ -173,11 +174,13 @@ type stream struct {
 var errCorrupted = errors.New("a TCP stream through the guest was corrupted")
 
 func (g *guest) startStream(ctx context.Context) (*stream, error) {
+	ctx, stop := context.WithCancel(ctx)
 	conn, err := g.open(ctx, service.EchoPort)
 	if err != nil {
+		stop()
 		return nil, err
 	}
-	s := &stream{ended: make(chan struct{})}
+	s := &stream{stop: stop, ended: make(chan struct{})}
 	go func() {
 		defer close(s.ended)
 		for s.err == nil && sleep(ctx, 100*time.Millisecond) {

@@ -347,6 +347,11 @@ func (p *play) converge(ctx context.Context) {
 	if err := p.clients.LastReads(limited); err != nil {
 		p.fail("R9", "the guest did not answer the %v", err)
 	}
+	var broken error
+	if answer.Boot == p.before.Boot {
+		broken = p.stream.check(ctx)
+	}
+	p.stream.stop() // its echoes cause one checkpoint after the other, which can leave the guest too little time for its check
 	after, err := p.guest.ask(ctx, readyLimit, "check", "report")
 	if err != nil {
 		p.fail("R9", "%v", err)
@@ -355,9 +360,9 @@ func (p *play) converge(ctx context.Context) {
 	if p.after = &after; after.Boot != p.before.Boot {
 		return
 	}
-	if err := p.stream.check(ctx); errors.Is(err, errCorrupted) {
-		p.fail("R3", "%v", err)
-	} else if err != nil {
+	if errors.Is(broken, errCorrupted) {
+		p.fail("R3", "%v", broken)
+	} else if broken != nil {
 		p.resets++
 	}
 }
