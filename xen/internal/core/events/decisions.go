@@ -38,6 +38,7 @@ func (r *reporter) reportDecisions() {
 		return
 	}
 	for _, c := range state.VMs() {
+		r.vmNames[c.VM] = r.node.VMName(c.VM) // not while it catches up: a daemon that starts may reuse the number of a deleted VM
 		old := before.vms[c.VM]
 		r.reportRecovery(&old, &c)
 		if c != old && c.Primary != r.node.Self() {

@@ -25,3 +25,13 @@ func TestFailoverOfAnotherHost(t *testing.T) {
 		require.Equal(t, want, counted[0])
 	}
 }
+
+func TestNoticeAboutADeletedVMHasItsName(t *testing.T) {
+	log := openEvents(t, t.TempDir())
+	r := &reporter{
+		node: nodetest.Open(t), cfg: ReporterConfig{Log: log, Count: func(model.NoticeKind, string, string, string) {}},
+		vmNames: map[model.VMID]string{66: "db"},
+	}
+	r.notice(&model.Notice{Kind: model.NoticeOff, VM: 66})
+	require.Contains(t, log.list[0].Text, "db")
+}

@@ -30,11 +30,12 @@ type reporter struct {
 	startup startup
 	unnamed model.NodeSet           // members that joined, and are reported as soon as the pool's log has their names
 	names   map[model.NodeID]string // the last name of each member, because the pool's log forgets it when the member leaves
+	vmNames map[model.VMID]string   // likewise, because a VM's last notices may follow its deletion
 }
 
 // Report has the notices and decisions of a node reported as events. The node must not have started yet.
 func Report(cfg ReporterConfig) {
-	r := &reporter{cfg: cfg, node: cfg.Node, names: map[model.NodeID]string{}}
+	r := &reporter{cfg: cfg, node: cfg.Node, names: map[model.NodeID]string{}, vmNames: map[model.VMID]string{}}
 	cfg.Node.OnNotice(r.notice)
 	cfg.Node.AfterEffects(func() {
 		r.startup.update(cfg.Node, cfg.Running)
@@ -94,6 +95,9 @@ func (r *reporter) report(notice *model.Notice) {
 	}
 	if notice.VM != 0 {
 		s.vm, s.other = n.VMName(notice.VM), n.MemberName(n.Pool().VM(notice.VM).Homes.Other(notice.Node))
+		if n.Pool().VM(notice.VM).Gen == 0 {
+			s.vm = cmp.Or(r.vmNames[notice.VM], s.vm)
+		}
 	}
 	r.cfg.Count(notice.Kind, s.vm, s.member, s.detail)
 	r.cfg.Log.add(k.event("", s.vm, s.member, s.fields()))
