@@ -41,7 +41,7 @@ func (m *forgetCommand) planDelete(r request) (*plan, error) {
 	switch absent := c.Hosts() & m.node.Pool().Members().Hosts &^ m.heard(); {
 	case definition.Disks == nil:
 		return nil, refuse(model.CodeInvalid, "Holdfast keeps no disks of "+p.vm+", so it has none to delete.", forget)
-	case !absent.Empty():
+	case !absent.Empty() && !m.node.IsProbe(c.VM): // a probe guest's hosts delete its remains by themselves
 		return nil, refuse(model.CodeNoAnswer, fmt.Sprintf("%s has a copy of %s, and does not respond. To remove the VM and keep its disks, use forget.",
 			m.node.MemberName(absent.First()), p.vm), api.Command("status", p.vm))
 	}

@@ -27,7 +27,7 @@ func (m *forgetCommand) planRemoval(command, name string) (*plan, error) {
 		return nil, err
 	}
 	c := m.node.Pool().VM(p.order.VM)
-	if hosts := m.cfg.Status.DivergedOn(c.VM); !hosts.Empty() { // it would end a split brain without a choice
+	if hosts := m.cfg.Status.DivergedOn(c.VM); !hosts.Empty() && !m.node.IsProbe(c.VM) { // it would end a split brain without a choice
 		return nil, refuse(model.CodeInvalid, m.cfg.Status.DescribeSplitBrain(&c, hosts), api.Command("status", p.vm))
 	}
 	if err := m.refuseWhileRestoring(&c); err != nil { // it would hand back half of an image

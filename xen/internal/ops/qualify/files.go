@@ -39,11 +39,21 @@ func (s *Service) mark(_ context.Context, p *probe) (*none, error) {
 	}
 	s.files.Lock()
 	defer s.files.Unlock()
-	path := filepath.Join(s.cfg.State, markerPrefix+p.Name)
+	return &none{}, s.writeMarker(p.Name)
+}
+
+func (s *Service) writeMarker(guest string) error {
+	path := filepath.Join(s.cfg.State, markerPrefix+guest)
 	if err := os.WriteFile(path, nil, 0o600); err != nil {
-		return nil, err
+		return err
 	}
-	return &none{}, staging.Sync(path, s.cfg.State)
+	return staging.Sync(path, s.cfg.State)
+}
+
+// has reports whether the state folder has a file.
+func (s *Service) has(name string) bool {
+	_, err := os.Stat(filepath.Join(s.cfg.State, name))
+	return err == nil
 }
 
 // removeFiles looks at the folder for disks only if the state folder says that it has to, because its storage may hang.

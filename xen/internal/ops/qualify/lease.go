@@ -71,11 +71,13 @@ func (s *Service) Run() {
 func (s *Service) cleanUp() error {
 	s.files.Lock()
 	defer s.files.Unlock()
-	if s.held() {
-		return nil
-	}
 	probes, err := s.probes()
-	if err != nil {
+	for _, p := range probes {
+		if !s.has(markerPrefix + p.name) { // the pool has put a copy on this host, which is not one of the run's
+			err = errors.Join(err, s.writeMarker(p.name))
+		}
+	}
+	if err != nil || s.held() {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(s.node.Context(), slowCall)
@@ -84,7 +86,9 @@ func (s *Service) cleanUp() error {
 		return s.removeFiles(ctx)
 	}
 	for _, p := range probes {
-		if p.primary && p.removable { // else each attempt would be recorded as refused
+		// A host without the kernel never had the lease, so it cannot tell that the run has ended.
+		responsible := p.primary || p.orphan && s.has(kernelFile)
+		if responsible && p.removable { // else each attempt would be recorded as refused
 			err = errors.Join(err, s.removeProbe(ctx, p.name))
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -101,32 +102,36 @@ func (s *Service) do(ctx context.Context, author string, r *v1.DoRequest) (*v1.D
 	}
 }
 
-// found is a probe guest that has this host among its own.
+// found is a probe guest that has a copy or a marker on this host.
 type found struct {
-	name      string
-	primary   bool // this host is
-	removable bool // there is quorum, and all of its hosts respond
+	name string
+	// primary says that this host is its primary, and orphan that its primary does not respond.
+	primary, orphan bool
+	removable       bool // there is quorum
 }
 
 func (s *Service) probes() (probes []found, err error) {
-	n := s.node
+	n, hasCopy := s.node, map[string]bool{}
 	err = n.Do(func() {
 		heard, _ := n.Reach()
 		for _, c := range n.Pool().VMs() {
-			if c.Hosts().Has(n.Self()) && n.IsProbe(c.VM) {
-				absent := c.Hosts() & n.Pool().Members().Hosts &^ heard
-				probes = append(probes, found{n.VMName(c.VM), c.Primary == n.Self(), n.Decides() && absent.Empty()})
+			if n.IsProbe(c.VM) {
+				name := n.VMName(c.VM)
+				probes, hasCopy[name] = append(probes, found{name, c.Primary == n.Self(), !heard.Has(c.Primary), n.Decides()}), c.Hosts().Has(n.Self())
 			}
 		}
 	})
-	return probes, err
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(probes, func(p found) bool { return !hasCopy[p.name] && !s.has(markerPrefix+p.name) }), nil
 }
 
 func (s *Service) removeProbes(ctx context.Context) error {
 	probes, err := s.probes()
 	for _, p := range probes {
 		if !p.removable {
-			return fmt.Errorf("%s cannot be deleted until the pool has quorum, and both of its hosts respond", p.name)
+			return fmt.Errorf("%s cannot be deleted until the pool has quorum", p.name)
 		}
 		err = errors.Join(err, s.removeProbe(ctx, p.name))
 	}
