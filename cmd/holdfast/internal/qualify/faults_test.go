@@ -19,7 +19,7 @@ import (
 var seeds = flag.Uint64("seeds", 3, "the runs of TestFaultsDuringARun")
 
 // A member loses its daemon or its power at a random moment, and the operator gives up at about that time. The campaigns on daemons
-// cannot do this, because their guests have no TCP.
+// make only the command's requests, because their guests have no TCP.
 func TestFaultsDuringARun(t *testing.T) {
 	for seed := range *seeds {
 		daemontest.RunVirtual(t, fmt.Sprint(seed), func(t *testing.T) {

@@ -77,7 +77,7 @@ func (w *world) checkDisks() {
 	wanted := writes{}
 	for _, d := range w.datasets {
 		for x := range d.kept {
-			if !x.destroyed {
+			if !x.destroyed && !d.temporary {
 				wanted[x] = true
 			}
 		}
@@ -184,7 +184,7 @@ func (w *world) demandAnswers(claim *v1.StatusResponse) {
 // silent returns a VM that is switched on and has not answered since some time, or nil. Level none promises nothing.
 func (w *world) silent(s *v1.StatusResponse, since time.Time) *v1.VM {
 	for _, v := range s.Vms {
-		if v.State != v1.VM_OFF && v.Level != "none" && !w.vm(v.Name).answered.After(since) {
+		if v.State != v1.VM_OFF && v.Level != "none" && !isTemporary(v.Name) && !w.vm(v.Name).answered.After(since) {
 			return v
 		}
 	}
@@ -195,7 +195,7 @@ func (w *world) silent(s *v1.StatusResponse, since time.Time) *v1.VM {
 func (w *world) promiseOf(claimed *v1.VM, victim *machine) func() error {
 	v := w.vm(claimed.Name)
 	g, boots, noticed, off := v.running(), v.boots, time.Now().Add(detectionTime), claimed.State == v1.VM_OFF
-	if claimed.Level == "none" && (g == nil || g.m == victim || off) {
+	if isTemporary(v.name) || claimed.Level == "none" && (g == nil || g.m == victim || off) {
 		return func() error { return nil }
 	}
 	return func() error {

@@ -154,6 +154,10 @@ func (w *world) expand(at *machine, word string) (string, error) {
 
 // begin registers a command, and returns the function that runs it.
 func (w *world) begin(c *command, limit time.Duration) (run func()) {
+	return w.beginProgram(c, limit, w.holdfast)
+}
+
+func (w *world) beginProgram(c *command, limit time.Duration, program CommandLine) (run func()) {
 	m := c.at
 	ctx, cancel := context.WithCancel(w.ctx)
 	c.interrupt, w.commands[c] = cancel, struct{}{}
@@ -173,7 +177,7 @@ func (w *world) begin(c *command, limit time.Duration) (run func()) {
 	w.say("%s$ holdfast %s", m.label, strings.Join(c.args, " "))
 	return func() {
 		ctrlC := time.AfterFunc(limit, cancel)
-		w.unlocked(func() { c.exit = w.holdfast(ctx, shell, args) })
+		w.unlocked(func() { c.exit = program(ctx, shell, args) })
 		ctrlC.Stop()
 		cancel()
 		w.say("%s exits with %d: %s", c.args[0], c.exit, c.text())

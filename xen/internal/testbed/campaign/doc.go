@@ -30,6 +30,8 @@
 //   - harmed: migrate, maintain, leave and fail-back get a dry run first, unless a fault is recent. A guest that it says migrates
 //     live is neither shut down nor booted, and keeps its memory, even if another machine fails before the switch. No other guest is
 //     destroyed before it has shut down. That holds until the next fault or command.
+//   - A qualification leaves no VM, domain, file or mute, unless the pool lacks quorum or has lost both of its hosts. A machine that
+//     was reinstalled since may keep files.
 //   - crash: no daemon ends by itself, panics or hangs.
 //
 // These are the exceptions:
@@ -81,6 +83,7 @@
 //	extend VM blank|filled            enlarge the VM's own volume
 //	reinstall HOST keep|wipe          replace the system disk, and keep the guests' disks or not
 //	join HOST, new-package            invite the machine and join; install a new version everywhere
+//	qualify HOST HOST restart|ha|ft   make the requests of holdfast qualify in the background; interrupt kills that
 //
 // The daemons have their real timing, except that they replace a lost host or voter after 20 s, and wait 10 s at a cold start and
 // before they move a copy for a policy. Plans protect only guests that the pool boots. Changes to folders, and the small files in the

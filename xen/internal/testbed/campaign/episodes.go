@@ -12,7 +12,7 @@ var episodes = []func(*author){
 	outage, outage, stopAndStart, stopAndStart, migrate, migrate, changeLevel, maintain, moveCopy, grow, changeDisks, editFromDom0, editFromDom0,
 	backUpAndRestore, forget, newVM, importVM, reinstall, reinstall, replaceMember, forceStart, overrideQuorum, recoveryCopy, loseSite, loseSite,
 	createVM, deleteVM, reboot, policies, settings, drill, upgrade, powerDown,
-	scheduleBackups,
+	scheduleBackups, qualify,
 }
 
 // outage has one or two faults, which may last until the pool replaces the host.
@@ -373,6 +373,22 @@ func powerDown(a *author) {
 		a.wait(time.Second, 25*time.Second)
 	}
 	a.add("wait 10s")
+}
+
+// qualify may be killed, or meet a fault. Its probe guest then stays for a minute, through the next episodes.
+func qualify(a *author) {
+	hosts := a.Perm(len(a.hosts))
+	a.add("qualify %s %s %s", a.hosts[hosts[0]], a.hosts[hosts[1]], pick(a, "restart", "ha", "ft", "ft"))
+	a.wait(10*time.Millisecond, 6*time.Second)
+	switch a.IntN(4) {
+	case 0:
+		a.add("interrupt")
+	case 1:
+		a.fault(a.host())
+	case 2:
+		pick(a, migrate, maintain, replaceMember, policies, drill, upgrade, powerDown)(a)
+	}
+	a.add("finish")
 }
 
 func upgrade(a *author) {

@@ -45,9 +45,9 @@ func (h hypervisorOf) Create(ctx context.Context, definition hypervisor.Definiti
 	return h.wrap(definition.Name, d), err
 }
 
-func (h hypervisorOf) Prepare(context.Context, hypervisor.Definition) error {
+func (h hypervisorOf) Prepare(_ context.Context, definition hypervisor.Definition) error {
 	return h.call(func() error {
-		if h.m.noKernel {
+		if h.m.noKernel || h.m.lacksProbeKernel(definition.Name) {
 			return errNoKernel
 		}
 		return nil

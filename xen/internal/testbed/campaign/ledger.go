@@ -84,6 +84,8 @@ type dataset struct {
 	first writes
 	// blank says that it began with empty disks.
 	blank bool
+	// temporary says that it is a probe guest's, which may be deleted.
+	temporary bool
 	// kept must exist on some disk. required must also be on the disks of any guest that answers clients.
 	kept, required writes
 	// host has the VM's own volume; nil: all its copies are files that Holdfast has created.
@@ -134,7 +136,9 @@ func (l *ledger) maySplit(d *dataset) bool { return d.overrides != l.overrides }
 
 func (l *ledger) vm(name string) *vm {
 	if l.vms[name] == nil {
-		l.vms[name] = &vm{name: name, current: l.newDataset()}
+		d := l.newDataset()
+		d.blank, d.temporary = isTemporary(name), isTemporary(name)
+		l.vms[name] = &vm{name: name, current: d}
 	}
 	return l.vms[name]
 }

@@ -184,6 +184,7 @@ func (m *machine) config(p *process) (daemon.Config, error) {
 	if !m.witness {
 		cfg.Hypervisor, cfg.GuestConfigs = hypervisorOf{m.xen, m, p}, m.storage.State()
 		cfg.Disks = daemon.Disks{Folder: m.storage.Copies(), Sockets: m.folder, Devices: p.mount}
+		cfg.SystemRoot = w.systemRoot()
 		cfg.Backups = member.Destinations{backupDestination: {Folder: w.backupFolder()}}
 		cfg.ListenDisk = func(path string) (net.Listener, error) { return m.listen(p, path) }
 		cfg.Reset = func() error { w.start(m.reset); return nil }

@@ -48,7 +48,7 @@ func (w *world) previewMove(c *command) {
 	for _, v := range w.vms {
 		g := v.running()
 		if g == nil || g.shutdown.Err() != nil || !g.m.serving() || g.m.latent || g.data != v.current || w.maySplit(g.data) ||
-			time.Since(v.answered) > 3*writeInterval {
+			time.Since(v.answered) > 3*writeInterval || g.data.temporary {
 			continue
 		}
 		v.move = &plannedMove{command: strings.Join(c.args, " "), guest: g, live: slices.Contains(live, v.name)}

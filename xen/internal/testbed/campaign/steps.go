@@ -83,6 +83,8 @@ var verbs = map[string]verb{
 	"join":        {"HOST", false, func(w *world, a arguments) error { return w.join(a.hosts[0]) }},
 	"new-package": onWorld("", func(w *world, _ arguments) { w.packages++ }),
 
+	"qualify": {"HOST HOST restart|ha|ft", false, func(w *world, a arguments) error { return w.qualify(a.hosts[0], a.hosts[1], a.words[2]) }},
+
 	// The checks do not know of these, so a run with them has to fail.
 	"canary-ignore-flushes": onHost(false, func(m *machine) { m.changeDisks(disk.Health{IgnoreFlush: true}) }),
 	"canary-no-domains":     onHost(false, func(m *machine) { m.noDomains = true }),

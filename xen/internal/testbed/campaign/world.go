@@ -131,7 +131,8 @@ type world struct {
 	configs map[string]pool.Config
 	members model.NodeSet
 
-	scheduled *backupWatch // nil until a plan gives a VM a schedule
+	scheduled      *backupWatch // nil until a plan gives a VM a schedule
+	qualifications []pair       // that have begun
 
 	ledger
 }
@@ -197,6 +198,7 @@ func (w *world) run(steps []Step) {
 		}
 	}
 	w.converge()
+	w.demandCleanUp()
 	w.checkDisks()
 	w.result.Simulated = time.Since(w.began)
 }
