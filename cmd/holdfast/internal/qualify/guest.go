@@ -154,16 +154,19 @@ func (g *guest) ask(ctx context.Context, limit time.Duration, commands ...string
 	return r, nil
 }
 
-// report waits until the guest answers.
+// report waits until the guest answers. One that is connected but slow gets more time with each attempt, or it would never finish any.
 func (g *guest) report(ctx context.Context, limit time.Duration) (r reading, err error) {
+	timeout := 2 * answerLimit
 	err = retry(ctx, limit, func(ctx context.Context) (err error) {
-		r, err = g.ask(ctx, 2*answerLimit, "report")
+		if r, err = g.ask(ctx, timeout, "report"); !r.asked.IsZero() && errors.Is(err, context.DeadlineExceeded) {
+			timeout *= 4
+		}
 		return err
 	})
 	return r, err
 }
 
-// stream is one TCP connection that lasts through a whole step, and verifies what the guest echoes.
+// stream is one TCP connection that lasts through all faults of a step, and verifies what the guest echoes.
 type stream struct {
 	echoes atomic.Int64
 	stop   context.CancelFunc
