@@ -129,3 +129,25 @@ func exists(path string) bool {
 	_, err := os.Stat(path)
 	return err == nil
 }
+
+// A host names VMs by their IDs in its alarms, and only that host can clear them.
+func TestNewVMDoesNotInheritAnAlarm(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		p := daemontest.Start(t)
+		p.A.Protect("db", "restart")
+		require.NoError(t, p.B.Host.Start("db"))
+		p.A.Await(func(*v1.StatusResponse) bool { return len(eventsOfKind(t, p.A, "unmanaged-domain")) == 1 })
+		p.B.PowerOff()
+		stop(t, p.A, "db")
+		forget(t, p.A, "db")
+		p.A.Stop()
+		p.A.Start()
+		p.A.Await(func(s *v1.StatusResponse) bool { return s.Majority })
+
+		require.NoError(t, p.A.Host.Start("web"))
+		web := &v1.Protect{Vm: "web", Level: "none", Second: "b", Config: "name = 'web'\ntype = 'pvh'\nmemory = 1\n"}
+		order(t, p.A, &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: web}})
+		time.Sleep(10 * time.Second)
+		require.Len(t, eventsOfKind(t, p.A, "unmanaged-domain"), 1)
+	})
+}

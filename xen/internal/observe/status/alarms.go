@@ -158,6 +158,18 @@ func (r *Reporter) announceAlarms() {
 	}
 }
 
+// HasAlarm reports whether a host has an alarm about a VM's ID. One that does not respond keeps those of a VM that was removed.
+func (r *Reporter) HasAlarm(id model.VMID) bool {
+	for host := range r.node.Pool().Members().Hosts.All() {
+		for _, vms := range r.alarmsOf(host) {
+			if slices.Contains(vms, id) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // UnmanagedOn returns the hosts that have reported a domain with a VM's name which Holdfast did not start.
 func (r *Reporter) UnmanagedOn(id model.VMID) model.NodeSet {
 	return r.alarms.hosts(events.UnmanagedDomain, id)

@@ -97,7 +97,7 @@ func (m *protectCommands) newVMID() model.VMID {
 		m.vmIDsTried++
 		_, defined := m.node.Definition(id)
 		reserved := m.node.Pool().Rules().VM(id).Memory != 0 // for a VM that was not created after all; that takes up no memory
-		if !defined && !reserved && m.node.Pool().VM(id).Gen == 0 && m.cfg.Guests.Find(id) == nil {
+		if !defined && !reserved && m.node.Pool().VM(id).Gen == 0 && m.cfg.Guests.Find(id) == nil && !m.cfg.Status.HasAlarm(id) {
 			return id
 		}
 	}
