@@ -159,6 +159,8 @@ func (w *world) reinstall(m *machine, keep bool) error {
 	for m.process != nil {
 		w.changed.Wait()
 	}
+	w.quiesce()
+	m.loseMarkers()
 	target := m.folder
 	if keep {
 		target = m.storage.State()

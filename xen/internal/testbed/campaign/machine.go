@@ -46,6 +46,7 @@ type machine struct {
 	volumes  map[string]string // the VM that each was last filled for, by path
 
 	formerVolumes map[string]string // the same, when it was last reinstalled
+	unmarked      map[string]bool   // the probe guests of which it had files at a reinstallation
 
 	off                 bool
 	held                bool // its daemon is not started again
@@ -76,7 +77,7 @@ func (m *machine) address(link model.Link) netip.Addr {
 func (w *world) newMachine(label, kind string) (*machine, error) {
 	m := &machine{w: w, label: label, index: byte(len(w.machines) + 1), witness: kind == "witness", remote: kind == "remote"}
 	m.folder, m.xen, m.guests = filepath.Join(w.folder, label), w.lan.NewHost(), map[string]*guest{}
-	m.volumes = map[string]string{}
+	m.volumes, m.unmarked = map[string]string{}, map[string]bool{}
 	m.net = w.network.NewHost(m.address(model.LinkA1), m.address(model.LinkManagement))
 	if err := m.install(); err != nil {
 		return nil, err

@@ -6,9 +6,9 @@ import (
 	"crypto/rand"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -26,15 +26,6 @@ const cleanUpTime = 4 * time.Minute
 
 // isTemporary reports whether a VM is a probe guest of a qualification, which the hosts may delete at any time.
 func isTemporary(vm string) bool { return node.ProbeName.MatchString(vm) }
-
-// installation is a machine with one of its system disks.
-type installation struct {
-	m      *machine
-	number int
-}
-
-// pair is the hosts of a qualification.
-type pair [2]installation
 
 // lacksProbeKernel reports whether a VM is a probe guest that this machine cannot boot.
 func (m *machine) lacksProbeKernel(vm string) bool {
@@ -66,7 +57,7 @@ func (w *world) qualify(at, partner *machine, level string) error {
 	if err := w.installProbe(); err != nil {
 		return err
 	}
-	w.qualifications = append(w.qualifications, pair{{at, at.installs}, {partner, partner.installs}})
+	w.qualified = true
 	q := qualification{run: &v1.QualificationRun{Id: strings.ToLower(rand.Text()), Partner: partner.name()}, level: level}
 	q.holdfast = func(ctx context.Context, on Shell, args ...string) {
 		w.holdfast(ctx, on, append(args, "--socket", at.apiSocket())) // the checks do not depend on what it achieves
@@ -123,44 +114,64 @@ func (q *qualification) steps(ctx context.Context, on Shell) error {
 // demandCleanUp waits until nothing is left of any qualification.
 func (w *world) demandCleanUp() {
 	var left []string
-	if len(w.qualifications) == 0 || w.poll(cleanUpTime, func() bool { left = w.leftovers(); return len(left) == 0 }) {
+	if !w.qualified || w.poll(cleanUpTime, func() bool { left = w.leftovers(); return len(left) == 0 }) {
 		return
 	}
 	at, _ := w.resolve("any") // without one, there is no quorum
-	lost := func(hosts pair) bool { return !w.remains(hosts[0]) && !w.remains(hosts[1]) }
-	if w.status(at).GetMajority() && !slices.ContainsFunc(w.qualifications, lost) {
+	if s := w.status(at); at != nil && (s == nil || s.Majority) {
 		w.showStatus(at)
 		w.violate(RuleStuck, "%v after the faults ended, a qualification has left %s", cleanUpTime, strings.Join(left, ", "))
 	}
 }
 
-// remains reports whether an installation still exists, and is a member.
-func (w *world) remains(i installation) bool { return w.belongs(i.m) && i.m.installs == i.number }
+// probeInText finds the name of a probe guest in a longer text.
+var probeInText = regexp.MustCompile(strings.Trim(node.ProbeName.String(), "^$"))
 
 // leftovers returns the VMs, domains, files and mutes of qualifications.
-func (w *world) leftovers() []string {
+func (w *world) leftovers() (left []string) {
 	at, _ := w.resolve("any") // without one, no mute is known
 	mutes := w.status(at).GetMutes()
 	w.quiesce()
-	left := slices.Collect(maps.Keys(w.configs))
 	for _, mute := range mutes {
-		left = append(left, "the mute of "+mute.Name)
+		if !slices.ContainsFunc(w.machines, func(m *machine) bool { return m.unmarked[mute.Name] }) {
+			left = append(left, "the mute of "+mute.Name)
+		}
 	}
 	for _, m := range w.machines {
-		lostMarkers := func(i installation) bool { return i.m == m && !w.remains(i) }
-		if !w.belongs(m) || slices.ContainsFunc(w.qualifications, func(hosts pair) bool { return slices.ContainsFunc(hosts[:], lostMarkers) }) {
-			continue
+		if w.belongs(m) {
+			left = append(left, slices.DeleteFunc(m.contents(), func(name string) bool { return m.unmarked[probeInText.FindString(name)] })...)
 		}
-		domains, err := m.xen.Domains()
-		for _, name := range domains {
-			left = append(left, "the domain "+name+" on "+m.label)
-		}
-		if err = cmp.Or(err, filepath.WalkDir(m.folder, func(path string, _ fs.DirEntry, err error) error {
-			left = append(left, strings.TrimPrefix(path, w.folder))
-			return err
-		})); err != nil {
-			w.violate(RuleCrash, "look at %s: %v", m.label, err)
+	}
+	for name, c := range w.configs {
+		if slices.ContainsFunc(w.machines, func(m *machine) bool { return w.belongs(m) && holders(&c).Has(m.number()) }) {
+			left = append(left, name)
+		} else if isTemporary(name) {
+			return nil // only an operator can remove it, and a host keeps the probe's kernel until then
 		}
 	}
 	return slices.DeleteFunc(left, func(name string) bool { return !strings.Contains(name, node.ProbePrefix) })
+}
+
+// contents returns a machine's domains and files.
+func (m *machine) contents() (names []string) {
+	domains, _ := m.xen.Domains() // a machine that is off has none
+	for _, name := range domains {
+		names = append(names, "the domain "+name+" on "+m.label)
+	}
+	if err := filepath.WalkDir(m.folder, func(path string, _ fs.DirEntry, err error) error {
+		names = append(names, strings.TrimPrefix(path, m.w.folder))
+		return err
+	}); err != nil {
+		m.w.violate(RuleCrash, "read the disks of %s: %v", m.label, err)
+	}
+	return names
+}
+
+// loseMarkers is called before a machine is reinstalled. It then no longer knows which of its files are a probe guest's.
+func (m *machine) loseMarkers() {
+	for _, name := range m.contents() {
+		if vm := probeInText.FindString(name); vm != "" {
+			m.unmarked[vm] = true
+		}
+	}
 }

@@ -131,8 +131,8 @@ type world struct {
 	configs map[string]pool.Config
 	members model.NodeSet
 
-	scheduled      *backupWatch // nil until a plan gives a VM a schedule
-	qualifications []pair       // that have begun
+	scheduled *backupWatch // nil until a plan gives a VM a schedule
+	qualified bool         // a qualification has begun
 
 	ledger
 }
