@@ -30,7 +30,7 @@
 //   - harmed: migrate, maintain, leave and fail-back get a dry run first, unless a fault is recent. A guest that it says migrates
 //     live is neither shut down nor booted, and keeps its memory, even if another machine fails before the switch. No other guest is
 //     destroyed before it has shut down. That holds until the next fault or command.
-//   - A qualification leaves no VM, domain, file or mute, unless the pool lacks quorum or has lost all hosts of its guest. A machine
+//   - A qualification leaves no VM, domain, file or mute, unless the pool lacks quorum or has lost both hosts of the run. A machine
 //     that is reinstalled may keep the files that it had.
 //   - crash: no daemon ends by itself, panics or hangs.
 //

@@ -143,11 +143,11 @@ func (w *world) leftovers() (left []string) {
 		}
 	}
 	for name, c := range w.configs {
-		if slices.ContainsFunc(w.machines, func(m *machine) bool { return w.belongs(m) && holders(&c).Has(m.number()) }) {
-			left = append(left, name)
-		} else if isTemporary(name) {
-			return nil // only an operator can remove it, and a host keeps the probe's kernel until then
+		responsible := func(m *machine) bool { return w.belongs(m) && (m.number() == c.Primary || !m.lacksProbeKernel(name)) }
+		if isTemporary(name) && !slices.ContainsFunc(w.machines, responsible) {
+			return nil // both hosts of its run are lost, so only an operator can remove it
 		}
+		left = append(left, name)
 	}
 	return slices.DeleteFunc(left, func(name string) bool { return !strings.Contains(name, node.ProbePrefix) })
 }
