@@ -164,13 +164,26 @@ func (c *Config) reset(ctx context.Context, boot string) error {
 	if c.PowerCycle == nil {
 		r := c.drill()
 		r.Confirm, r.Expect = c.Partner, boot
-		_, err := c.do(ctx, r)
-		return c.withoutNames(err)
+		return c.withoutNames(untilAllowed(ctx, func() (string, error) { return c.do(ctx, r) }))
 	}
-	if _, err := c.PreviewReset(ctx); err != nil {
+	if err := untilAllowed(ctx, func() (string, error) { return c.PreviewReset(ctx) }); err != nil {
 		return c.withoutNames(err)
 	}
 	return c.PowerCycle(ctx)
+}
+
+// refusalLimit is how long a reset may be refused. The pool does that whenever a busy member is late with one answer.
+const refusalLimit = time.Minute
+
+// untilAllowed repeats a request only while it is refused, which has no effect.
+func untilAllowed(ctx context.Context, request func() (string, error)) error {
+	for end := time.Now().Add(refusalLimit); ; {
+		_, err := request()
+		answer, is := errors.AsType[refusal](err)
+		if !is || answer.State != v1.DoResponse_REFUSED || time.Now().After(end) || !sleep(ctx, pollInterval) {
+			return err
+		}
+	}
 }
 
 // withoutNames keeps the refusal of a reset out of the report, because it may name other VMs.
