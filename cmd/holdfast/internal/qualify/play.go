@@ -307,7 +307,11 @@ func (p *play) perform(ctx context.Context, f faults.Fault) error {
 		}
 		p.losses = append(p.losses, p.now())
 		p.reset.begun.Store(true)
-		return p.Config.reset(ctx, p.reset.boot)
+		// Once no more blocks are written, a later reset would not test the flushes.
+		return p.withoutNames(untilAllowed(ctx, p.reset.stopped, func() error {
+			p.losses[len(p.losses)-1] = p.now()
+			return p.Config.reset(ctx, p.reset.boot)
+		}))
 	}
 	return nil // power-on: a host that was reset boots by itself
 }

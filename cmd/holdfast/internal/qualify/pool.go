@@ -164,10 +164,11 @@ func (c *Config) reset(ctx context.Context, boot string) error {
 	if c.PowerCycle == nil {
 		r := c.drill()
 		r.Confirm, r.Expect = c.Partner, boot
-		return c.withoutNames(untilAllowed(ctx, func() (string, error) { return c.do(ctx, r) }))
+		_, err := c.do(ctx, r)
+		return err
 	}
-	if err := untilAllowed(ctx, func() (string, error) { return c.PreviewReset(ctx) }); err != nil {
-		return c.withoutNames(err)
+	if _, err := c.PreviewReset(ctx); err != nil {
+		return err
 	}
 	return c.PowerCycle(ctx)
 }
@@ -175,13 +176,18 @@ func (c *Config) reset(ctx context.Context, boot string) error {
 // refusalLimit is how long a reset may be refused. The pool does that whenever a busy member is late with one answer.
 const refusalLimit = time.Minute
 
-// untilAllowed repeats a request only while it is refused, which has no effect.
-func untilAllowed(ctx context.Context, request func() (string, error)) error {
+// untilAllowed repeats a request only while it is refused, which has no effect, and while giveUp is open.
+func untilAllowed(ctx context.Context, giveUp <-chan struct{}, request func() error) error {
 	for end := time.Now().Add(refusalLimit); ; {
-		_, err := request()
+		err := request()
 		answer, is := errors.AsType[refusal](err)
 		if !is || answer.State != v1.DoResponse_REFUSED || time.Now().After(end) || !sleep(ctx, pollInterval) {
 			return err
+		}
+		select {
+		case <-giveUp:
+			return err
+		default:
 		}
 	}
 }
