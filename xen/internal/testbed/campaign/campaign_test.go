@@ -77,6 +77,16 @@ func TestRegressions(t *testing.T) {
 	}
 }
 
+// This plan is not reduced, so some of its steps are refused.
+func TestOverrideDuringAFirstCopy(t *testing.T) {
+	const file = "testdata/drawn/override-during-a-first-copy.plan"
+	text, err := os.ReadFile(file)
+	require.NoError(t, err)
+	p, err := campaign.Parse(file, string(text))
+	require.NoError(t, err)
+	passes(t, p, "holdfast replay xen/internal/testbed/campaign/"+file)
+}
+
 // The copy on b is open as the source of a resync when the VM starts there. It has to be closed and checked first, without any fault.
 func TestStartFromTheSourceOfAResync(t *testing.T) {
 	t.Parallel()

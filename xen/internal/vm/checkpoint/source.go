@@ -80,6 +80,9 @@ func (s *Source) Precopy(e *model.Effect) {
 		s.cfg.Worker.Add(c.stopSending) // no EffectPass follows if the pair goes on with barriers
 		return
 	}
+	if sender := c.sender.Load(); sender != nil && sender.Session() != e.Session {
+		go sender.Close() // after an override the engine has not ended it, and its first copy would block the worker for good
+	}
 	s.used = true
 	session, to := e.Session, e.Node
 	s.partner = partner{to, e.Link}
