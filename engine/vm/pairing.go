@@ -74,6 +74,7 @@ func (p *pairing) end() { p.primary, p.session, p.life = nil, 0, 0 }
 func (p *pairing) overrule() {
 	if p.primary != nil {
 		p.epoch = p.primary.Epoch()
+		p.primary.Disconnect(p.out()) // nothing else would end its first copy
 	}
 	p.primary, p.session = nil, 0
 }

@@ -62,8 +62,8 @@ type shared struct {
 // progressEvery is how often the engine hears that a copy makes progress. Its timeouts are seconds.
 const progressEvery = 250 * time.Millisecond
 
-// connect begins a stream to the other home.
-func (c *copier) connect(session uint64, to model.NodeID) {
+// connect begins a stream to the other home, which ends with ctx.
+func (c *copier) connect(ctx context.Context, session uint64, to model.NodeID) {
 	dial := func(ctx context.Context, l model.Link) (net.Conn, error) {
 		conn, err := c.Links.Dial(ctx, to, l)
 		if err != nil {
@@ -84,7 +84,7 @@ func (c *copier) connect(session uint64, to model.NodeID) {
 		Transparent: true, // whatever the VM's method is, because that may change during the stream
 	}
 	first := func(ctx context.Context) (net.Conn, error) { return c.route.dialFirst(ctx, dial) }
-	sender := replica.NewSender(c.ctx, hello, first, confirmed, func() { c.Env.At(api.StageSent) })
+	sender := replica.NewSender(ctx, hello, first, confirmed, func() { c.Env.At(api.StageSent) })
 	sender.Spread(secondLink{&c.route, dial})
 	c.sender.Store(sender)
 }

@@ -69,7 +69,7 @@ func firstCopyHeap(t testing.TB, pages state.Frame) float64 {
 	c.memory = capability.OfSource(memory)
 	c.cooperative.Store(true)
 	defer c.close()
-	require.ErrorIs(t, c.firstCopy(1, 2), replica.ErrClosed)
+	require.ErrorIs(t, c.firstCopy(ctx, 1, 2), replica.ErrClosed)
 	return float64(peak-before) / (1 << 20)
 }
 

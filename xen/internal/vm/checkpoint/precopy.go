@@ -1,6 +1,7 @@
 package checkpoint
 
 import (
+	"context"
 	"errors"
 	"time"
 
@@ -13,10 +14,10 @@ import (
 )
 
 // firstCopy sends all of the guest's memory, or only the difference to a twin that has had a copy before.
-func (c *copier) firstCopy(session uint64, to model.NodeID) (err error) {
+func (c *copier) firstCopy(ctx context.Context, session uint64, to model.NodeID) (err error) {
 	c.stopSending()
 	c.buffers.open(c.Account)
-	c.connect(session, to) // first, so that the other home creates the twin meanwhile
+	c.connect(ctx, session, to) // first, so that the other home creates the twin meanwhile
 	if c.memory == nil {
 		memory, err := c.awaitDrivers(session)
 		if err != nil {

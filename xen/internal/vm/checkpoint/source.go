@@ -61,38 +61,40 @@ type Source struct {
 	used    bool // a first copy was begun, so the guest's dirty pages may be logged
 	report  report
 	partner partner
+
+	session   uint64             // of the newest first copy
+	endStream context.CancelFunc // ends that copy, even if it is still queued, and the stream of checkpoints that follows it
 }
 
 // NewSource returns the source of an instance, which ends with ctx. It costs nothing until the first Precopy.
 func NewSource(ctx context.Context, cfg Config, guest Guest) *Source {
 	c := &copier{Config: cfg, ctx: ctx, guest: guest, shared: &shared{}}
 	c.throttle.meter = &c.meter
-	return &Source{cfg: cfg, copier: c}
+	return &Source{cfg: cfg, copier: c, endStream: func() {}}
 }
 
 // Precopy performs an EffectPrecopy.
 func (s *Source) Precopy(e *model.Effect) {
 	c, env := s.copier, s.cfg.Env
 	if !e.Flags.Has(model.FlagOn) {
-		if sender := c.sender.Load(); sender != nil && sender.Session() == e.Session {
-			go sender.Close() // it may be connecting
+		if e.Session == s.session {
+			s.endStream()
 		}
 		s.cfg.Worker.Add(c.stopSending) // no EffectPass follows if the pair goes on with barriers
 		return
 	}
-	if sender := c.sender.Load(); sender != nil && sender.Session() != e.Session {
-		go sender.Close() // after an override the engine has not ended it, and its first copy would block the worker for good
-	}
-	s.used = true
+	s.endStream()
+	ctx, cancel := context.WithCancel(c.ctx)
 	session, to := e.Session, e.Node
+	s.used, s.session, s.endStream = true, session, cancel
 	s.partner = partner{to, e.Link}
 	s.checkLinks()
 	c.route.choose(env.Node.StreamWay(to, e.Link))
 	s.cfg.Worker.Add(func() {
-		if c.ctx.Err() != nil {
+		if ctx.Err() != nil {
 			return
 		}
-		err := c.firstCopy(session, to)
+		err := c.firstCopy(ctx, session, to)
 		if err != nil {
 			c.stopSending()
 			env.Node.Post(func() { s.reportOverflow(err) })
@@ -201,9 +203,7 @@ func (s *Source) Unpair() {
 
 // Cancel ends the stream now.
 func (s *Source) Cancel() {
-	if sender := s.copier.sender.Load(); sender != nil {
-		go sender.Close()
-	}
+	s.endStream()
 	s.cfg.Worker.Add(s.copier.stopSending)
 }
 

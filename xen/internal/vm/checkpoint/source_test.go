@@ -169,3 +169,48 @@ func TestSpeedShareEndsWithItsPair(t *testing.T) {
 		require.InDelta(t, 1, shareAfter(2), 0.01)
 	})
 }
+
+// silentLinks lead to a host that never answers.
+type silentLinks struct{ Links }
+
+func (silentLinks) Dial(ctx context.Context, _ model.NodeID, _ model.Link) (net.Conn, error) {
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+// A first copy waits for its twin without a time limit, and all other work on the VM's domains queues behind it.
+func TestFirstCopyThatIsEndedFreesTheWorker(t *testing.T) {
+	begin := func(s *Source, session uint64) {
+		s.Precopy(&model.Effect{Session: session, Node: 2, Flags: model.FlagOn})
+	}
+	for name, c := range map[string]struct {
+		then func(*Source)
+		ends bool
+	}{
+		"its end":                    {func(s *Source) { s.Precopy(&model.Effect{Session: 2}) }, true},
+		"the next copy":              {func(s *Source) { begin(s, 3) }, true},
+		"a cancellation":             {(*Source).Cancel, true},
+		"the end of another session": {func(s *Source) { s.Precopy(&model.Effect{Session: 1}) }, false},
+	} {
+		for _, phase := range []string{"queued", "running"} {
+			t.Run(name+" while it is "+phase, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					s, guest := pairedSource(t)
+					s.copier.Links = silentLinks{}
+					nodetest.Run(t, s.cfg.Env.Node)
+					earlierJob := make(chan struct{})
+					if phase == "queued" {
+						s.cfg.Worker.Add(func() { <-earlierJob })
+					}
+					require.NoError(t, s.cfg.Env.Node.Do(func() { begin(s, 2) }))
+					s.cfg.Worker.Add(func() { guest.record("next job") })
+					require.Empty(t, guest.takeCalls())
+
+					require.NoError(t, s.cfg.Env.Node.Do(func() { c.then(s) }))
+					close(earlierJob)
+					require.Equal(t, c.ends, len(guest.takeCalls()) == 1)
+				})
+			})
+		}
+	}
+}
