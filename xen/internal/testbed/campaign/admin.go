@@ -17,6 +17,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/base/staging"
 	"holdfast/xen/member"
 )
 
@@ -161,6 +162,7 @@ func (w *world) reinstall(m *machine, keep bool) error {
 	}
 	w.quiesce()
 	m.loseMarkers()
+	m.formerImports, _ = filepath.Glob(filepath.Join(string(staging.In(m.storage.Copies())), "*")) // the pattern is valid
 	target := m.folder
 	if keep {
 		target = m.storage.State()

@@ -304,7 +304,7 @@ func (w *world) inPool(some []*write) []*write {
 		return some
 	}
 	has := w.onDisks(members, func(m *machine, path string) ([]byte, error) {
-		if vm := m.formerVolumes[path]; vm != "" && vm == m.volumes[path] {
+		if vm := m.formerVolumes[path]; vm != "" && vm == m.volumes[path] || slices.Contains(m.formerImports, filepath.Dir(path)) {
 			return nil, nil
 		}
 		return allFiles(m, path)

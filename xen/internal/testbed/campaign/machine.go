@@ -46,6 +46,7 @@ type machine struct {
 	volumes  map[string]string // the VM that each was last filled for, by path
 
 	formerVolumes map[string]string // the same, when it was last reinstalled
+	formerImports []string          // the folders that create, import and restore had made by then, whose files count as volumes
 	unmarked      map[string]bool   // the probe guests of which it had files at a reinstallation
 
 	off                 bool
