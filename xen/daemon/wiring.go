@@ -224,7 +224,7 @@ func (p *parts) openManagement(cfg *Config) {
 	})
 	p.qualify = qualify.New(qualify.Config{
 		Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Hypervisor: cfg.Hypervisor, Do: p.manager.Do,
-		Root: cfg.SystemRoot, Version: cfg.Version, State: cfg.State, Disks: cfg.Disks.Folder, Volumes: p.volumes,
+		Root: cfg.SystemRoot, Version: cfg.Version, Boot: cfg.Boot, State: cfg.State, Disks: cfg.Disks.Folder, Volumes: p.volumes,
 	})
 	p.consoles = guestconsole.New(guestconsole.Config{Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Consoles: p.can.Consoles})
 	audit.Start(audit.Config{Node: p.node, Events: p.events, Cluster: p.cluster})

@@ -278,7 +278,7 @@ func (p *play) heal(ctx context.Context) error {
 	}
 	p.cuts[len(p.cuts)-1].to = p.now()
 	err := p.inject(ctx, v1.InjectRequest_HEAL)
-	if p.reset != nil && p.reset.begun.Load() && connect.CodeOf(err) == connect.CodeUnavailable {
+	if p.resetOrdered() && connect.CodeOf(err) == connect.CodeUnavailable {
 		return nil // the partner's next daemon knows of no cut
 	}
 	return err
@@ -305,13 +305,7 @@ func (p *play) perform(ctx context.Context, f faults.Fault) error {
 		if host := p.hostOf(f.Member); host != p.Partner {
 			return fmt.Errorf("the clients run on %s", host)
 		}
-		p.losses = append(p.losses, p.now())
-		p.reset.begun.Store(true)
-		// Once no more blocks are written, a later reset would not test the flushes.
-		return p.withoutNames(untilAllowed(ctx, p.reset.stopped, func() error {
-			p.losses[len(p.losses)-1] = p.now()
-			return p.Config.reset(ctx, p.reset.boot)
-		}))
+		return p.orderReset(ctx)
 	}
 	return nil // power-on: a host that was reset boots by itself
 }
@@ -324,7 +318,7 @@ func (p *play) converge(ctx context.Context) {
 			p.fail("R9", "the guest did not move: %v", err)
 		}
 	}
-	if p.reset != nil && p.reset.begun.Load() && len(p.failures) == 0 {
+	if p.resetOrdered() && len(p.failures) == 0 {
 		p.awaitHost(ctx)
 	}
 	// Only an answer shows that the status is from after the faults.

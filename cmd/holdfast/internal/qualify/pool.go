@@ -104,6 +104,12 @@ type refusal struct{ *v1.DoResponse }
 
 func (r refusal) Error() string { return r.Text }
 
+// isRefused reports whether an operation has certainly had no effect.
+func isRefused(err error) bool {
+	answer, is := errors.AsType[refusal](err)
+	return is && answer.State == v1.DoResponse_REFUSED
+}
+
 // passing are the reasons that go away by themselves.
 var passing = []string{"NO_MAJORITY", "NO_ANSWER", "NOT_HERE", "OTHER_HOME_NOT_READY", "NOT_PROTECTED", "BUSY", "CHANGED"}
 
@@ -176,18 +182,11 @@ func (c *Config) reset(ctx context.Context, boot string) error {
 // refusalLimit is how long a reset may be refused. The pool does that whenever a busy member is late with one answer.
 const refusalLimit = time.Minute
 
-// untilAllowed repeats a request only while it is refused, which has no effect, and while giveUp is open.
-func untilAllowed(ctx context.Context, giveUp <-chan struct{}, request func() error) error {
+// untilAllowed repeats a request only while it is refused.
+func untilAllowed(ctx context.Context, request func() error) error {
 	for end := time.Now().Add(refusalLimit); ; {
-		err := request()
-		answer, is := errors.AsType[refusal](err)
-		if !is || answer.State != v1.DoResponse_REFUSED || time.Now().After(end) || !sleep(ctx, pollInterval) {
+		if err := request(); !isRefused(err) || time.Now().After(end) || !sleep(ctx, pollInterval) {
 			return err
-		}
-		select {
-		case <-giveUp:
-			return err
-		default:
 		}
 	}
 }

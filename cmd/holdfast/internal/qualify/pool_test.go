@@ -13,9 +13,8 @@ import (
 func TestOnlyARefusedResetIsRepeated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		refused, lost := refusal{&v1.DoResponse{State: v1.DoResponse_REFUSED}}, errors.New("the answer was lost")
-		giveUp := make(chan struct{})
 		answer := func(answers ...error) error {
-			return untilAllowed(t.Context(), giveUp, func() (err error) {
+			return untilAllowed(t.Context(), func() (err error) {
 				if err = answers[0]; len(answers) > 1 {
 					answers = answers[1:]
 				}
@@ -25,7 +24,5 @@ func TestOnlyARefusedResetIsRepeated(t *testing.T) {
 		require.NoError(t, answer(refused, refused, nil))
 		require.ErrorIs(t, answer(lost, nil), lost, "the host may have been reset")
 		require.ErrorIs(t, answer(refused), refused)
-		close(giveUp)
-		require.ErrorIs(t, answer(refused, nil), refused)
 	})
 }

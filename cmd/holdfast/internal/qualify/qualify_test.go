@@ -174,59 +174,6 @@ func TestTransparentStepsAreSkippedWithTheReason(t *testing.T) {
 	})
 }
 
-// powerCycle takes b's power for a while. during is called while it is off.
-func (w *world) powerCycle(during func()) func(context.Context) error {
-	return func(context.Context) error {
-		w.B.Host.PowerOff()
-		w.B.Stop()
-		during()
-		time.Sleep(30 * time.Second)
-		w.B.Host.PowerOn()
-		w.B.Boot += "+"
-		w.B.Start()
-		return nil
-	}
-}
-
-func TestPowerCuts(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it flushes thousands of blocks")
-	}
-	daemontest.Virtual(t, func(t *testing.T) {
-		w := newWorld(t)
-		w.B.Stop()
-		w.B.Reset = func() error { return nil }
-		w.B.Start()
-		w.awaitRedundancy()
-		w.config.PowerCycle = w.powerCycle(func() {})
-		requirePassed(t, w.run(named("pvh-ha-move", "pvh-ft-host-loss-transparent", "pvh-ha-host-loss")), 3)
-		require.Equal(t, "PASSED All hosts are qualified. That did not include resets of a.\n", w.doctor())
-
-		var durable []byte // the disk keeps nothing that is written after the first cut
-		w.config.PowerCycle = w.powerCycle(func() {
-			blocks, err := filepath.Join(filepath.Dir(w.A.Socket), "b/disks/.qualify-blocks"), error(nil)
-			if durable == nil {
-				durable, err = os.ReadFile(blocks)
-			} else {
-				err = os.WriteFile(blocks, durable, 0o600)
-			}
-			require.NoError(t, err)
-		})
-		report := w.run(named("pvh-ha-host-loss", "pvh-ft-host-loss-transparent"))
-		require.Equal(t, reports.PowerCut, report.Qualification.Resets)
-		result := report.Scenarios[1]
-		require.Equal(t, reports.Safety, result.Outcome)
-		require.Contains(t, result.Failures[0].Text, "the disk that holds disks.folder on b ignores flushes")
-		requirePassed(t, w.run(named("pvh-ha-move")), 1)
-		require.Contains(t, w.doctor(), "WARNING b failed its qualification with resets", "a run without resets does not clear that")
-
-		w.config.PowerCycle = func(context.Context) error { return nil }
-		result = w.run(named("pvh-ha-host-loss")).Scenarios[0]
-		require.Equal(t, reports.Crash, result.Outcome)
-		require.Contains(t, result.Failures[0].Text, "b still runs")
-	})
-}
-
 func TestInterruptLeavesNothing(t *testing.T) {
 	for _, after := range []time.Duration{time.Nanosecond, 500 * time.Millisecond, 3 * time.Second, 7 * time.Second, 14 * time.Second, 17 * time.Second} {
 		daemontest.RunVirtual(t, after.String(), func(t *testing.T) {

@@ -2,8 +2,6 @@ package qualify
 
 import (
 	"context"
-	"errors"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -21,36 +19,65 @@ const (
 
 // reset follows the partner through a loss of its power.
 type reset struct {
-	boot    string // that is to end
-	begun   atomic.Bool
-	earlier uint64        // session.flushed before this step
-	stopped chan struct{} // until it is closed, session.flushed belongs to writeBlocks
+	boot    string                    // that is to end
+	earlier uint64                    // session.flushed before this step
+	ordered atomic.Pointer[time.Time] // nil: not yet, or the pool has refused
+	booted  atomic.Bool               // the partner has answered from another boot
+
+	stopped chan struct{} // until it is closed, session.flushed and err belong to writeBlocks
+	err     error         // why the partner did not answer in the end
 }
 
-// writeBlocks has the partner write numbered blocks until it fails to answer after the reset has begun.
+// overdue reports whether the reset was ordered longer ago than a limit.
+func (r *reset) overdue(limit time.Duration) bool {
+	at := r.ordered.Load()
+	return at != nil && time.Since(*at) > limit
+}
+
+// orderReset returns at about the time of the reset.
+func (p *play) orderReset(ctx context.Context) error {
+	var at time.Duration
+	err := untilAllowed(ctx, func() error {
+		at = p.now()
+		return p.Config.reset(ctx, p.reset.boot)
+	})
+	if !isRefused(err) {
+		p.losses = append(p.losses, at)
+		p.reset.ordered.Store(new(time.Now()))
+	}
+	return p.withoutNames(err)
+}
+
+// writeBlocks has the partner write numbered blocks until it answers from another boot. Silence does not end that: a host that was
+// only slow would have time to empty its disks' caches before it loses its power.
 func (p *play) writeBlocks(ctx context.Context) {
-	defer close(p.reset.stopped)
+	r := p.reset
+	defer close(r.stopped)
 	for sleep(ctx, blockPause) {
-		_, err := p.service.Flush(ctx, connect.NewRequest(&v1.FlushRequest{Run: p.lease, Number: p.flushed + 1}))
+		answer, err := p.service.Flush(ctx, connect.NewRequest(&v1.FlushRequest{Run: p.lease, Number: p.flushed + 1}))
 		switch {
-		case err == nil:
-			p.flushed++
-		case p.reset.begun.Load() && slices.ContainsFunc(p.seen(), p.reset.struck):
+		case err != nil && r.overdue(hostLimit):
+			r.err = plain(err)
+			return
+		case err != nil:
+			sleep(ctx, pollInterval/4)
+		case answer.Msg.Boot != r.boot:
+			r.booted.Store(true)
+			return
+		case r.overdue(resetLimit):
 			return
 		default:
-			sleep(ctx, pollInterval/4)
+			p.flushed++
 		}
 	}
 }
 
-// struck reports whether a status shows the reset.
-func (r *reset) struck(s sight) bool {
-	return s.partner.GetState() == v1.Member_SILENT || s.partner.GetBoot() != "" && s.partner.GetBoot() != r.boot
-}
+// resetOrdered reports whether the partner has been told to reset in this step, or may have been.
+func (p *play) resetOrdered() bool { return p.reset != nil && p.reset.ordered.Load() != nil }
 
-// reportReset says in the report that the partner was reset, if the status has shown that.
+// reportReset says in the report that the partner was reset, if it has booted since the order or is still down.
 func (p *play) reportReset() {
-	if p.reset == nil || !p.reset.begun.Load() || !slices.ContainsFunc(p.seen(), p.reset.struck) {
+	if !p.resetOrdered() || !p.reset.booted.Load() && p.latest().partner.GetState() != v1.Member_SILENT {
 		return
 	}
 	p.report.Qualification.Resets = reports.KernelReset
@@ -61,20 +88,21 @@ func (p *play) reportReset() {
 
 // awaitHost waits until the partner has booted again, and checks that its disks have the blocks that they reported as durable.
 func (p *play) awaitHost(ctx context.Context) {
-	select {
-	case <-p.reset.stopped:
-	case <-time.After(resetLimit):
+	p.Say("waiting until " + p.Partner + " has booted")
+	switch <-p.reset.stopped; {
+	case p.reset.err != nil:
+		p.fail("R9", "%s has not come back after %v: %v", p.Partner, hostLimit, p.reset.err)
+		return
+	case !p.reset.booted.Load():
 		p.fail("crash", "%s still runs %v after it was to lose its power", p.Partner, resetLimit)
 		return
 	}
-	p.Say("waiting until " + p.Partner + " has booted")
 	var lost *connect.Response[v1.FlushResponse]
-	err := retry(ctx, hostLimit, func(ctx context.Context) (err error) {
+	if err := retry(ctx, readyLimit, func(ctx context.Context) (err error) {
 		lost, err = p.service.Flush(ctx, connect.NewRequest(&v1.FlushRequest{Run: p.lease, Number: p.flushed, Verify: true}))
 		return err
-	})
-	if err != nil {
-		p.fail("R9", "%s has not come back %v", p.Partner, err)
+	}); err != nil {
+		p.fail("R9", "%s has booted, but has not read its blocks %v", p.Partner, err)
 		return
 	}
 	for _, store := range []struct {
@@ -88,14 +116,5 @@ func (p *play) awaitHost(ctx context.Context) {
 	}
 	if p.flushed == p.reset.earlier {
 		p.fail("crash", "%s wrote no block before its reset, so its disks were not tested", p.Partner)
-	}
-	if retry(ctx, resetLimit, func(ctx context.Context) error {
-		_, _ = p.PreviewReset(ctx) // this brings the host's boot in the status up to date
-		if s, _ := p.look(ctx); s.partner.GetBoot() == "" || s.partner.GetBoot() == p.reset.boot {
-			return errors.New("the same boot")
-		}
-		return nil
-	}) != nil {
-		p.fail("crash", "%s was unreachable for a while, but has not booted", p.Partner)
 	}
 }

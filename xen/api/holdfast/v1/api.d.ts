@@ -679,6 +679,7 @@ declare namespace API {
   interface FlushResponse {
     lostInState: number;
     lostInDisks: number;
+    boot: string;
   }
   interface EndRequest {
     run?: QualificationRun;

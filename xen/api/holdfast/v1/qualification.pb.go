@@ -561,6 +561,7 @@ type FlushResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	LostInState   uint32                 `protobuf:"varint,1,opt,name=lost_in_state,json=lostInState,proto3" json:"lost_in_state,omitempty"` // how many of them are missing
 	LostInDisks   uint32                 `protobuf:"varint,2,opt,name=lost_in_disks,json=lostInDisks,proto3" json:"lost_in_disks,omitempty"`
+	Boot          string                 `protobuf:"bytes,3,opt,name=boot,proto3" json:"boot,omitempty"` // of the partner when it answered, as in Member
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -607,6 +608,13 @@ func (x *FlushResponse) GetLostInDisks() uint32 {
 		return x.LostInDisks
 	}
 	return 0
+}
+
+func (x *FlushResponse) GetBoot() string {
+	if x != nil {
+		return x.Boot
+	}
+	return ""
 }
 
 type EndRequest struct {
@@ -777,10 +785,11 @@ const file_holdfast_v1_qualification_proto_rawDesc = "" +
 	"\fFlushRequest\x12/\n" +
 	"\x03run\x18\x01 \x01(\v2\x1d.holdfast.v1.QualificationRunR\x03run\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x16\n" +
-	"\x06verify\x18\x03 \x01(\bR\x06verify\"W\n" +
+	"\x06verify\x18\x03 \x01(\bR\x06verify\"k\n" +
 	"\rFlushResponse\x12\"\n" +
 	"\rlost_in_state\x18\x01 \x01(\rR\vlostInState\x12\"\n" +
-	"\rlost_in_disks\x18\x02 \x01(\rR\vlostInDisks\"\x9e\x02\n" +
+	"\rlost_in_disks\x18\x02 \x01(\rR\vlostInDisks\x12\x12\n" +
+	"\x04boot\x18\x03 \x01(\tR\x04boot\"\x9e\x02\n" +
 	"\n" +
 	"EndRequest\x12/\n" +
 	"\x03run\x18\x01 \x01(\v2\x1d.holdfast.v1.QualificationRunR\x03run\x126\n" +

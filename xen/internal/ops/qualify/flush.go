@@ -26,13 +26,14 @@ type flushRequest struct {
 	Verify bool   `json:"verify,omitempty"`
 }
 
-// lostBlocks counts them in the state folder, and in the one for disks.
-type lostBlocks struct {
-	State uint32 `json:"state"`
-	Disks uint32 `json:"disks"`
+// flushResult has the fields of the API's FlushResponse.
+type flushResult struct {
+	LostInState uint32 `json:"state"`
+	LostInDisks uint32 `json:"disks"`
+	Boot        string `json:"boot"`
 }
 
-func (s *Service) flush(_ context.Context, r *flushRequest) (_ *lostBlocks, err error) {
+func (s *Service) flush(_ context.Context, r *flushRequest) (_ *flushResult, err error) {
 	s.files.Lock()
 	defer s.files.Unlock()
 	if s.cfg.Disks == "" {
@@ -41,17 +42,18 @@ func (s *Service) flush(_ context.Context, r *flushRequest) (_ *lostBlocks, err 
 	if err := s.checkMounted(); err != nil { // the daemon may start before that
 		return nil, err
 	}
-	lost, stateBlocks, disksBlocks := &lostBlocks{}, filepath.Join(s.cfg.State, stateBlocksFile), filepath.Join(s.cfg.Disks, disksBlocksFile)
+	result := &flushResult{Boot: s.cfg.Boot}
+	stateBlocks, disksBlocks := filepath.Join(s.cfg.State, stateBlocksFile), filepath.Join(s.cfg.Disks, disksBlocksFile)
 	if !r.Verify {
 		if err := writeBlock(stateBlocks, r.Number); err != nil { // without this file, nobody would remove the other one
 			return nil, err
 		}
-		return lost, writeBlock(disksBlocks, r.Number)
+		return result, writeBlock(disksBlocks, r.Number)
 	}
-	if lost.State, err = countLost(stateBlocks, r.Number); err == nil {
-		lost.Disks, err = countLost(disksBlocks, r.Number)
+	if result.LostInState, err = countLost(stateBlocks, r.Number); err == nil {
+		result.LostInDisks, err = countLost(disksBlocks, r.Number)
 	}
-	return lost, err
+	return result, err
 }
 
 func block(number uint64) (content []byte, offset int64) {

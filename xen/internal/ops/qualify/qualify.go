@@ -44,8 +44,8 @@ type Config struct {
 	// Do runs an operator's command.
 	Do func(context.Context, api.Giver, *v1.DoRequest) (*v1.DoResponse, error)
 
-	// Root and Version are daemon.Config's SystemRoot and Version.
-	Root, Version string
+	// Root, Version and Boot are daemon.Config's SystemRoot, Version and Boot.
+	Root, Version, Boot string
 	// State is the state folder, and Disks the one for copies of disks.
 	State, Disks string
 }
@@ -235,11 +235,11 @@ func (s *Service) Flush(ctx context.Context, r *connect.Request[v1.FlushRequest]
 	if err != nil {
 		return nil, err
 	}
-	lost, err := ask[lostBlocks](ctx, s, partner, methodFlush, flushRequest{r.Msg.Number, r.Msg.Verify}, 0)
+	result, err := ask[flushResult](ctx, s, partner, methodFlush, flushRequest{r.Msg.Number, r.Msg.Verify}, 0)
 	if err != nil {
 		return nil, err
 	}
-	return connect.NewResponse(&v1.FlushResponse{LostInState: lost.State, LostInDisks: lost.Disks}), nil
+	return connect.NewResponse(&v1.FlushResponse{LostInState: result.LostInState, LostInDisks: result.LostInDisks, Boot: result.Boot}), nil
 }
 
 // End records the result, and removes all that the run has made.
