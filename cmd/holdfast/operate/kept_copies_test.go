@@ -176,6 +176,29 @@ func TestReinstalledHostKeepsTheOnlyCopy(t *testing.T) {
 	}
 }
 
+// a has died just after the pool added db, so its files still count as an unfinished import.
+func TestReinstalledHostKeepsTheDisksThatItCreated(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		g := createdGuest(t, "ha")
+		g.writes(g.A, "B", diskBlocks)
+		g.A.PowerOff()
+		awaitGuestOn(g.B)
+		again := g.Join("a2")
+		again.Stop()
+		folder := again.Copies(filepath.Join(".imported", filepath.Base(filepath.Dir(g.image))))
+		require.NoError(t, os.CopyFS(folder, os.DirFS(filepath.Dir(g.image))))
+		require.NoError(t, os.WriteFile(filepath.Join(folder, "submitted"), nil, 0o600))
+		again.Start()
+		g.W.Await(func(*v1.StatusResponse) bool { return !slices.Contains(importedFiles(t, again), "submitted") })
+		require.Equal(t, blocks{"B": diskBlocks}, g.holds(filepath.Join(folder, "xvda.raw")))
+
+		succeeds(t, g.B, "leave", "a", "--when-ready")
+		g.B.Await(isRedundant)
+		succeeds(t, g.B, "stop", "db")
+		require.Contains(t, succeeds(t, g.B, "delete", "db", "--confirm", "db", "--when-ready"), "Not deleted: "+folder+" on a2")
+	})
+}
+
 // The operator starts the older copy, and so accepts a loss. The kept copy still needs a word of its own.
 func TestKeptCopyIsDeletedOnlyByName(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {

@@ -3,6 +3,7 @@ package manage
 import (
 	"context"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -146,7 +147,13 @@ func (m *importCommands) importUsed(i staging.Import) (used, pending bool, err e
 	}); err != nil || definition.Disks == nil {
 		return false, pending, err
 	}
-	return slices.ContainsFunc(definition.Disks.All(), func(d hypervisor.Disk) bool {
-		return d.Devices[m.node.Self()] == i.File(d.Name)
-	}), pending, nil
+	// Only the folder's random name counts: a machine that was reinstalled is another member, and may have mounted it elsewhere.
+	for _, d := range definition.Disks.All() {
+		for _, devices := range []map[model.NodeID]string{d.Devices, d.FormerDevices} {
+			for _, path := range devices {
+				used = used || filepath.Base(filepath.Dir(path)) == filepath.Base(string(i))
+			}
+		}
+	}
+	return used, pending, nil
 }

@@ -72,18 +72,26 @@ func (r *Released) Delete(ctx context.Context, permit mirror.Permit, vm string, 
 		}
 	}
 	err = deleteReleased(permit, files)
-	own := r.store.Place(vm).Folder
-	entries, failure := os.ReadDir(filepath.Dir(own))
-	for _, e := range entries {
-		path := filepath.Join(filepath.Dir(own), e.Name())
-		if isSetAside(path, own) {
-			kept = append(kept, path)
+	folders, failure := r.store.otherFolders(vm)
+	return append(kept, folders...), errors.Join(err, failure)
+}
+
+// otherFolders returns the folders under a VM's name besides that of its copy: those that were set aside, and those of imports.
+func (s *Store) otherFolders(vm string) (paths []string, err error) {
+	own, imports := s.Place(vm).Folder, staging.In(s.cfg.Folder)
+	for _, folder := range []string{s.cfg.Folder, string(imports)} {
+		entries, err := os.ReadDir(folder)
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
+			return nil, err
+		}
+		for _, e := range entries {
+			path := filepath.Join(folder, e.Name())
+			if _, imported := imports.Find(path, vm); imported || isSetAside(path, own) {
+				paths = append(paths, path)
+			}
 		}
 	}
-	if errors.Is(failure, os.ErrNotExist) { // this host never had a copy
-		failure = nil
-	}
-	return kept, errors.Join(err, failure)
+	return paths, nil
 }
 
 // isSetAside reports whether a path is one to which a copy's folder is moved.
@@ -102,22 +110,10 @@ func (s *Store) pathsOf(ctx context.Context, vm string) ([]string, error) {
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	place, imports := s.Place(vm), staging.In(s.cfg.Folder)
+	place := s.Place(vm)
 	if err := place.CheckMounted(); err != nil {
 		return nil, err
 	}
-	paths := []string{place.Folder, place.Promises, s.baselinePath(vm)}
-	for _, folder := range []string{s.cfg.Folder, string(imports)} {
-		entries, err := os.ReadDir(folder)
-		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			return nil, err
-		}
-		for _, e := range entries {
-			path := filepath.Join(folder, e.Name())
-			if _, imported := imports.Find(path, vm); imported || isSetAside(path, place.Folder) {
-				paths = append(paths, path)
-			}
-		}
-	}
-	return paths, nil
+	folders, err := s.otherFolders(vm)
+	return append([]string{place.Folder, place.Promises, s.baselinePath(vm)}, folders...), err
 }
