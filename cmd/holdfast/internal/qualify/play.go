@@ -116,9 +116,8 @@ func (s *session) play(ctx context.Context, step Step) (*reports.Scenario, error
 func (p *play) begin(ctx context.Context) (cursor string, err error) {
 	s, vm := p.step.Script, p.step.Script.VMs[0]
 	if p.step.Resets() {
-		p.Say("waiting until every VM would survive a reset of " + p.Partner)
-		if err := retry(ctx, hostLimit, func(ctx context.Context) error { _, err := p.PreviewReset(ctx); return err }); err != nil {
-			return "", p.withoutNames(err)
+		if err := p.prepareReset(ctx); err != nil {
+			return "", err
 		}
 	}
 	load := workload.Load{
@@ -148,9 +147,6 @@ func (p *play) begin(ctx context.Context) (cursor string, err error) {
 		if p.hosts[h.Name] = first.vm.GetRunsOn(); h.Name != vm.Home {
 			p.hosts[h.Name] = p.other(first.vm.GetRunsOn())
 		}
-	}
-	if p.step.Resets() {
-		p.reset = &reset{boot: first.partner.GetBoot(), earlier: p.flushed, stopped: make(chan struct{})}
 	}
 	if p.stream, err = p.guest.startStream(ctx); err != nil {
 		return "", err

@@ -2,6 +2,7 @@ package qualify
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"time"
 
@@ -34,14 +35,37 @@ func (r *reset) overdue(limit time.Duration) bool {
 	return at != nil && time.Since(*at) > limit
 }
 
+// bootRequest asks only for the partner's boot.
+func (p *play) bootRequest() *v1.FlushRequest { return &v1.FlushRequest{Run: p.lease, Verify: true} }
+
+// prepareReset waits until the partner may be reset, and notes its boot.
+func (p *play) prepareReset(ctx context.Context) error {
+	p.Say("waiting until every VM would survive a reset of " + p.Partner)
+	if err := retry(ctx, hostLimit, func(ctx context.Context) error { _, err := p.PreviewReset(ctx); return err }); err != nil {
+		return p.withoutNames(err)
+	}
+	return retry(ctx, readyLimit, func(ctx context.Context) error {
+		answer, err := p.service.Flush(ctx, connect.NewRequest(p.bootRequest()))
+		if err == nil {
+			p.reset = &reset{boot: answer.Msg.Boot, earlier: p.flushed, stopped: make(chan struct{})}
+		}
+		return err
+	})
+}
+
+var errBootedEarly = errors.New("the host has rebooted by itself during this step")
+
 // orderReset returns at about the time of the reset.
 func (p *play) orderReset(ctx context.Context) error {
 	var at time.Duration
 	err := untilAllowed(ctx, func() error {
+		if p.reset.booted.Load() { // no blocks are being written any more
+			return errBootedEarly
+		}
 		at = p.now()
 		return p.Config.reset(ctx, p.reset.boot)
 	})
-	if !isRefused(err) {
+	if !isRefused(err) && !errors.Is(err, errBootedEarly) {
 		p.losses = append(p.losses, at)
 		p.reset.ordered.Store(new(time.Now()))
 	}
@@ -53,20 +77,24 @@ func (p *play) orderReset(ctx context.Context) error {
 func (p *play) writeBlocks(ctx context.Context) {
 	r := p.reset
 	defer close(r.stopped)
-	for sleep(ctx, blockPause) {
-		answer, err := p.service.Flush(ctx, connect.NewRequest(&v1.FlushRequest{Run: p.lease, Number: p.flushed + 1}))
-		switch {
-		case err != nil && r.overdue(hostLimit):
+	for failed := false; sleep(ctx, blockPause); {
+		request := &v1.FlushRequest{Run: p.lease, Number: p.flushed + 1}
+		if failed { // a host that has come back with a damaged file system may not be able to write
+			request = p.bootRequest()
+		}
+		answer, err := p.service.Flush(ctx, connect.NewRequest(request))
+		switch failed = err != nil; {
+		case failed && r.overdue(hostLimit):
 			r.err = plain(err)
 			return
-		case err != nil:
+		case failed:
 			sleep(ctx, pollInterval/4)
 		case answer.Msg.Boot != r.boot:
 			r.booted.Store(true)
 			return
 		case r.overdue(resetLimit):
 			return
-		default:
+		case !request.Verify:
 			p.flushed++
 		}
 	}

@@ -2,9 +2,10 @@ package qualify
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
-	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -37,6 +38,12 @@ func (w *world) powerCycle(during func()) func(context.Context) error {
 	}
 }
 
+func requireIgnoresFlushes(t *testing.T, result reports.Scenario) {
+	t.Helper()
+	require.Equal(t, reports.Safety, result.Outcome)
+	require.Contains(t, result.Failures[0].Text, "the disk that holds disks.folder on b ignores flushes")
+}
+
 func TestPowerCuts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it flushes thousands of blocks")
@@ -59,14 +66,12 @@ func TestPowerCuts(t *testing.T) {
 		})
 		report := w.run(named("pvh-ha-host-loss", "pvh-ft-host-loss-transparent"))
 		require.Equal(t, reports.PowerCut, report.Qualification.Resets)
-		result := report.Scenarios[1]
-		require.Equal(t, reports.Safety, result.Outcome)
-		require.Contains(t, result.Failures[0].Text, "the disk that holds disks.folder on b ignores flushes")
+		requireIgnoresFlushes(t, report.Scenarios[1])
 		requirePassed(t, w.run(named("pvh-ha-move")), 1)
 		require.Contains(t, w.doctor(), "WARNING b failed its qualification with resets", "a run without resets does not clear that")
 
 		w.config.PowerCycle = func(context.Context) error { return nil }
-		result = w.run(named("pvh-ha-host-loss")).Scenarios[0]
+		result := w.run(named("pvh-ha-host-loss")).Scenarios[0]
 		require.Equal(t, reports.Crash, result.Outcome)
 		require.Contains(t, result.Failures[0].Text, "b still runs")
 	})
@@ -87,30 +92,49 @@ func TestFlushesAreTestedUntilThePowerIsCut(t *testing.T) {
 			time.Sleep(time.Second)
 			return w.powerCycle(func() { require.NoError(t, os.WriteFile(blocks, durable, 0o600)) })(ctx)
 		}
-		result := w.run(named("pvh-ha-host-loss")).Scenarios[0]
-		require.Equal(t, reports.Safety, result.Outcome)
-		require.Contains(t, result.Failures[0].Text, "the disk that holds disks.folder on b ignores flushes")
+		requireIgnoresFlushes(t, w.run(named("pvh-ha-host-loss")).Scenarios[0])
 	})
 }
 
-func TestRefusedResetIsNotReported(t *testing.T) {
+// After the cut, b has lost its blocks and cannot write new ones.
+func TestLostFlushesAreFoundOnADiskThatTakesNoWrites(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		w := newWorldWithResets(t)
-		w.config.PowerCycle = func(context.Context) error {
-			t.Error("the power of a silent host was cut")
-			return nil
-		}
-		w.config.Say = func(text string) {
-			switch {
-			case strings.HasPrefix(text, "waiting until every VM"):
-				time.AfterFunc(2*time.Second, w.B.Stop)
-			case text == "deleting the probe guest":
-				w.B.Start()
-				w.awaitRedundancy()
-			}
-		}
-		report := w.run(named("pvh-ha-host-loss"))
-		require.Contains(t, report.Scenarios[0].Failures[0].Text, "the pool has refused to reset b")
-		require.Zero(t, report.Qualification.Resets)
+		w.config.PowerCycle = w.powerCycle(func() {
+			blocks := w.B.Copies(".qualify-blocks")
+			require.NoError(t, os.Remove(blocks))
+			require.NoError(t, os.Symlink(w.B.Copies("lost/blocks"), blocks))
+		})
+		requireIgnoresFlushes(t, w.run(named("pvh-ha-host-loss")).Scenarios[0])
 	})
+}
+
+func TestHostThatHasFailedByItselfIsNotReset(t *testing.T) {
+	for cause, fail := range map[string]func(*world){
+		"the pool has refused to reset b": func(w *world) {
+			w.B.Stop()
+			time.Sleep(refusalLimit + 20*time.Second)
+			w.B.Start()
+		},
+		"has rebooted by itself": func(w *world) { _ = w.powerCycle(func() {})(w.t.Context()) },
+	} {
+		daemontest.RunVirtual(t, cause, func(t *testing.T) {
+			w := newWorldWithResets(t)
+			w.config.PowerCycle = func(context.Context) error { return errors.New("its power was cut") }
+			var failing sync.WaitGroup
+			failing.Go(func() {
+				err := retry(t.Context(), readyLimit, func(context.Context) error { // the script begins 5 s before its reset
+					_, err := os.Stat(w.B.Copies(".qualify-blocks"))
+					return err
+				})
+				if err == nil {
+					fail(w)
+				}
+			})
+			report := w.run(named("pvh-ha-host-loss"))
+			failing.Wait()
+			require.Contains(t, report.Scenarios[0].Failures[0].Text, cause)
+			require.Zero(t, report.Qualification.Resets)
+		})
+	}
 }
