@@ -199,6 +199,19 @@ func TestDeleteKeepsWhatWasNotConfirmed(t *testing.T) {
 	})
 }
 
+func TestDeleteDoesNotNameTheDisksOfAnotherVM(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		g := createdGuest(t, "ha")
+		succeeds(t, g.A, "stop", "db")
+		succeeds(t, g.A, "forget", "db", "--confirm", "db")
+		succeeds(t, g.A, "protect", "old", "ha", "--from", configWithDisk(t, "old", g.image), "--boot", "--when-ready")
+		succeeds(t, g.A, "create", "db", "--on", "a", "--disk", "2M", "--memory", "64M", "--when-ready")
+		succeeds(t, g.A, "stop", "db")
+		require.NotContains(t, succeeds(t, g.A, "delete", "db", "--confirm", "db"), ".imported")
+		require.FileExists(t, g.image)
+	})
+}
+
 func TestDeleteTakesTheRecoveryCopy(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		s := newTwoSites(t)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -77,6 +78,7 @@ func (m *forgetCommand) deleteOn(ctx context.Context, hosts map[model.NodeID]str
 			err = errors.Join(err, fmt.Errorf("the pool no longer has %s, but its files may remain in disks.folder on %s: %w", d.Name, hosts[host], failure))
 			continue
 		}
+		former = slices.DeleteFunc(former, func(path string) bool { return slices.Contains(*left, filepath.Dir(path)) })
 		for _, path := range append(*left, former...) {
 			kept = append(kept, path+" on "+hosts[host])
 		}
@@ -108,5 +110,12 @@ func (m *forgetCommand) answerDelete(ctx context.Context, _ model.NodeID, d *del
 		return nil, err
 	}
 	kept, err := released.Delete(ctx, permit, d.Name, &d.Disks)
+	for _, other := range protected { // a folder with the disk of another VM must not look like a leftover
+		if other.Disks != nil {
+			for _, one := range other.Disks.All() {
+				kept = slices.DeleteFunc(kept, func(folder string) bool { return folder == filepath.Dir(one.Devices[self]) })
+			}
+		}
+	}
 	return &kept, err
 }
