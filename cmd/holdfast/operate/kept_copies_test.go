@@ -216,6 +216,17 @@ func TestKeptCopyIsDeletedOnlyByName(t *testing.T) {
 	})
 }
 
+// Its to-do goes with the host.
+func TestLeaveNamesADivergedCopy(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		g, again := reinstalledWithTheOnlyCopy(t, false)
+		const warning = "The diverged copy of db stays on b2"
+		require.Contains(t, succeeds(t, g.W, "leave", "b2", "--dry-run"), warning)
+		require.Contains(t, succeeds(t, g.W, "leave", "b2"), warning)
+		require.Equal(t, blocks{"B": diskBlocks}, g.holds(g.copyOn(again)))
+	})
+}
+
 // A pool of the same name had a VM of the same name on this machine.
 func TestCopyOfAnotherPoolIsNotOverwritten(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {

@@ -82,6 +82,11 @@ func (m *moveCommands) planLeave(r request) (*plan, error) {
 		return nil, err
 	}
 	p.action, p.result = "remove "+p.member+" from the pool", p.member+" leaves the pool as soon as no other member needs it."
+	for _, c := range m.node.Pool().VMs() {
+		if m.cfg.Status.DivergedOn(c.VM).Has(p.order.Node) {
+			p.warning += fmt.Sprintf(" The diverged copy of %s stays on %s, and may have writes that no other copy has.", m.node.VMName(c.VM), p.member)
+		}
+	}
 	if r.DryRun || r.NoWait { // a caller that waits follows them in the status, and would repeat a warning when it is no longer true
 		for _, obstacle := range m.cfg.Status.LeaveObstacles(p.order.Node) {
 			p.warning += " " + obstacle
