@@ -146,7 +146,9 @@ func (c *Config) hardware() []string {
 		"-device", "i6300esb", "-action", "watchdog=reset",
 	}
 	for i, nic := range c.nics() {
-		args = append(args, "-device", fmt.Sprintf("virtio-net-pci,netdev=%s,mac=%s,romfile=", nic, agent.MAC(i)))
+		// Linux 6.12 can deadlock if a NIC goes down, as it does for its new address, while QEMU asks it to announce itself after a
+		// restore. migration.announce-rounds=0 would prevent that too, but then QEMU crashes at the machine's next reset.
+		args = append(args, "-device", fmt.Sprintf("virtio-net-pci,netdev=%s,mac=%s,romfile=,guest_announce=off", nic, agent.MAC(i)))
 	}
 	for _, d := range c.Disks {
 		args = append(args, "-device", fmt.Sprintf("virtio-blk-pci,drive=%s,serial=%s,werror=report,rerror=report", d.Name, d.Name)) // QEMU would stop the machine
@@ -209,8 +211,7 @@ func (c *Config) args() []string {
 			"-blockdev", "driver=raw,node-name="+d.Name+",file="+d.Name+"-file"+how)
 	}
 	if c.State != nil {
-		// Linux 6.12 can deadlock if a NIC goes down, as it does for its new address, while QEMU asks it to announce itself.
-		args = append(args, "-global", "migration.announce-rounds=0", "-incoming", "fd:3")
+		args = append(args, "-incoming", "fd:3")
 	}
 	return args
 }

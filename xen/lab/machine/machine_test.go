@@ -65,7 +65,7 @@ func TestCommandLine(t *testing.T) {
 		"-cpu\nqemu64,+svm,+npt,-rdtscp,+ssse3,+sse4.1,+sse4.2,+popcnt,+aes\n-smp\n1\n",
 		"-kernel\n/i/xen\n-append\n" + xenOptions + " dom0_mem=1024M,max:1024M\n",
 		"-initrd\n/i/vmlinux console=hvc0 loglevel=4 holdfast.role=host tsc=nowatchdog " + agent.LeanKernel + ",/i/dom0.cpio\n",
-		"-device\nvirtio-net-pci,netdev=alink1,mac=52:54:00:68:64:02,romfile=\n",
+		"-device\nvirtio-net-pci,netdev=alink1,mac=52:54:00:68:64:02,romfile=,guest_announce=off\n",
 		"-netdev\nstream,server=off,addr.type=unix,addr.path=/r/a-alink1.sock,id=alink1\n",
 		"-device\nvirtio-blk-pci,drive=data,serial=data,werror=report,rerror=report\n",
 		"-device\ni6300esb\n-action\nwatchdog=reset\n",
