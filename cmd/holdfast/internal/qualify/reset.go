@@ -25,8 +25,9 @@ type reset struct {
 	ordered atomic.Pointer[time.Time] // nil: not yet, or the pool has refused
 	booted  atomic.Bool               // the partner has answered from another boot
 
-	stopped chan struct{} // until it is closed, session.flushed and err belong to writeBlocks
-	err     error         // why the partner did not answer in the end
+	stopped   chan struct{} // until it is closed, session.flushed and the fields below belong to writeBlocks
+	silence   error         // why the partner did not answer in the end
+	unwritten error         // why it could not write its last block before the reset
 }
 
 // overdue reports whether the reset was ordered longer ago than a limit.
@@ -77,26 +78,29 @@ func (p *play) orderReset(ctx context.Context) error {
 func (p *play) writeBlocks(ctx context.Context) {
 	r := p.reset
 	defer close(r.stopped)
-	for failed := false; sleep(ctx, blockPause); {
+	for last := error(nil); sleep(ctx, blockPause); {
 		request := &v1.FlushRequest{Run: p.lease, Number: p.flushed + 1}
-		if failed { // a host that has come back with a damaged file system may not be able to write
+		if last != nil { // a host that has come back with a damaged file system may not be able to write
 			request = p.bootRequest()
 		}
 		answer, err := p.service.Flush(ctx, connect.NewRequest(request))
-		switch failed = err != nil; {
-		case failed && r.overdue(hostLimit):
-			r.err = plain(err)
+		switch {
+		case err != nil && r.overdue(hostLimit):
+			r.silence = plain(err)
 			return
-		case failed:
+		case err != nil:
 			sleep(ctx, pollInterval/4)
 		case answer.Msg.Boot != r.boot:
 			r.booted.Store(true)
 			return
 		case r.overdue(resetLimit):
 			return
-		case !request.Verify:
-			p.flushed++
+		case last == nil:
+			p.flushed, r.unwritten = p.flushed+1, nil
+		case connect.CodeOf(last) == connect.CodeFailedPrecondition:
+			r.unwritten = plain(last)
 		}
+		last = err
 	}
 }
 
@@ -118,8 +122,8 @@ func (p *play) reportReset() {
 func (p *play) awaitHost(ctx context.Context) {
 	p.Say("waiting until " + p.Partner + " has booted")
 	switch <-p.reset.stopped; {
-	case p.reset.err != nil:
-		p.fail("R9", "%s has not come back after %v: %v", p.Partner, hostLimit, p.reset.err)
+	case p.reset.silence != nil:
+		p.fail("R9", "%s has not come back after %v: %v", p.Partner, hostLimit, p.reset.silence)
 		return
 	case !p.reset.booted.Load():
 		p.fail("crash", "%s still runs %v after it was to lose its power", p.Partner, resetLimit)
@@ -142,7 +146,9 @@ func (p *play) awaitHost(ctx context.Context) {
 				"Disable its write cache, or use a battery-backed one", store.name, p.Partner, store.lost)
 		}
 	}
-	if p.flushed == p.reset.earlier {
+	if p.reset.unwritten != nil {
+		p.fail("crash", "%s could not write until its reset, so its disks were not tested: %v", p.Partner, p.reset.unwritten)
+	} else if p.flushed == p.reset.earlier {
 		p.fail("crash", "%s wrote no block before its reset, so its disks were not tested", p.Partner)
 	}
 }

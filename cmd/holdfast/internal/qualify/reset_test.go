@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -106,6 +107,23 @@ func TestLostFlushesAreFoundOnADiskThatTakesNoWrites(t *testing.T) {
 			require.NoError(t, os.Symlink(w.B.Copies("lost/blocks"), blocks))
 		})
 		requireIgnoresFlushes(t, w.run(named("pvh-ha-host-loss")).Scenarios[0])
+	})
+}
+
+// Even a disk that ignores flushes has stored the earlier blocks by the time of the cut.
+func TestWritesThatFailBeforeTheCutProveNothing(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		w := newWorldWithResets(t)
+		w.config.PowerCycle = func(ctx context.Context) error {
+			blocks, aside := w.B.Copies(".qualify-blocks"), w.B.Copies("aside")
+			synctest.Wait() // no write is in progress
+			require.NoError(t, errors.Join(os.Rename(blocks, aside), os.Mkdir(blocks, 0o700)))
+			time.Sleep(10 * time.Second)
+			return w.powerCycle(func() { require.NoError(t, errors.Join(os.Remove(blocks), os.Rename(aside, blocks))) })(ctx)
+		}
+		result := w.run(named("pvh-ha-host-loss")).Scenarios[0]
+		require.Equal(t, reports.Crash, result.Outcome)
+		require.Contains(t, result.Failures[0].Text, "b could not write until its reset")
 	})
 }
 

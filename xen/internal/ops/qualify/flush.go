@@ -34,6 +34,10 @@ type flushResult struct {
 }
 
 func (s *Service) flush(_ context.Context, r *flushRequest) (_ *flushResult, err error) {
+	result := &flushResult{Boot: s.cfg.Boot}
+	if r.Verify && r.Number == 0 { // the caller wants only the boot, even if the disks have failed
+		return result, nil
+	}
 	s.files.Lock()
 	defer s.files.Unlock()
 	if s.cfg.Disks == "" {
@@ -42,7 +46,6 @@ func (s *Service) flush(_ context.Context, r *flushRequest) (_ *flushResult, err
 	if err := s.checkMounted(); err != nil { // the daemon may start before that
 		return nil, err
 	}
-	result := &flushResult{Boot: s.cfg.Boot}
 	stateBlocks, disksBlocks := filepath.Join(s.cfg.State, stateBlocksFile), filepath.Join(s.cfg.Disks, disksBlocksFile)
 	if !r.Verify {
 		if err := writeBlock(stateBlocks, r.Number); err != nil { // without this file, nobody would remove the other one
