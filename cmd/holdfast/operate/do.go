@@ -65,6 +65,9 @@ func (o *ordering) limited(ctx context.Context) (context.Context, context.Cancel
 func (o *ordering) finish(ctx context.Context, answer *v1.DoResponse, until goal) (err error) {
 	if answer.State == v1.DoResponse_DONE && until != nil && !o.noWait && !o.dryRun {
 		if answer.Text, err = o.reach(ctx, until); err != nil {
+			if answer.Warning != "" { // the operation goes on
+				fmt.Fprintln(o.Err, answer.Warning)
+			}
 			return err
 		}
 		if answer.Warning != "" {

@@ -84,6 +84,17 @@ func testSplitBrainDiscarded(t *testing.T) {
 	g.W.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(find(s, "db").DivergedOn) == 0 })
 }
 
+func TestUnfinishedLeaveNamesADivergedCopy(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		g := splitBrain(t)
+		g.Join("c").PowerOff() // so the copy has nowhere to go
+		awaitSilent(g.B, "c")
+		_, said, code := holdfast(t, g.B.Socket, "leave", "a", "--within", "5s")
+		require.Equal(t, exitUnfinished, code, said)
+		require.Contains(t, said, "The diverged copy of db stays on a")
+	})
+}
+
 // TestSplitBrainChosen: the operator goes on from the copy that was kept. Nothing of the other history remains.
 func TestSplitBrainChosen(t *testing.T) { daemontest.Virtual(t, testSplitBrainChosen) }
 
