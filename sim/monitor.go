@@ -62,7 +62,6 @@ type watch struct {
 	joining  bool       // it is not in the in-sync set yet
 	captures []capture  // newest ones
 	barriers bool       // no checkpoint was taken since the newest barrier
-	switches bool       // a live migration has got to checkpoints
 	covered  model.Time // what a guest of level ft wrote before it is in a checkpoint that was acknowledged
 
 	holder model.NodeID // of a VM on shared storage: who started it last

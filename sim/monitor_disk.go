@@ -23,7 +23,7 @@ func (o *monitor) completed(p *place, c *call, failed bool) {
 		o.wrote(p)
 	}
 	cfg := p.m.node.Pool().VM(p.vm.id)
-	if cfg.Level == model.LevelFT && (!cfg.DiskOnly || !v.barriers) || v.switches && !cfg.Exposed() {
+	if cfg.Level == model.LevelFT && (!cfg.DiskOnly || !v.barriers) || p.inst.switches && !cfg.Exposed() {
 		if c.io.Op == model.OpWrite {
 			v.supersede(o.w, &c.io) // what was there before, at another level
 		}

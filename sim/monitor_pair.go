@@ -50,7 +50,7 @@ func (o *monitor) sent(m *member, msg *model.Message, att *attachment) {
 	case model.MsgCheckpoint, model.MsgBarrier:
 		m.vms[msg.VM].session = msg.Session
 		if v := &o.vms[msg.VM]; msg.Kind == model.MsgBarrier {
-			v.barriers, v.switches = true, false
+			v.barriers, m.vms[msg.VM].inst.switches = true, false
 		} else if a := v.ackedIn(msg.Session); a.full == 0 {
 			a.full = msg.Epoch
 		}
@@ -148,7 +148,7 @@ func (o *monitor) starting(p *place, gen model.Gen) {
 	}
 	v.starts, v.orphans = append(v.starts, gen), v.orphans[:0]
 	o.startingShared(p, gen)
-	v.writes, v.switches = v.writes[:0], false
+	v.writes = v.writes[:0]
 }
 
 // notStarted takes back that a generation was started: the instance could not be created.
@@ -175,7 +175,7 @@ func (o *monitor) captured(p *place, epoch model.Epoch, full bool) {
 		v.captures = append(v.captures[:0], v.captures[1:]...)
 	}
 	v.captures, v.barriers = append(v.captures, capture{epoch, o.w.now}), false
-	v.switches = v.switches || full && p.m.node != nil && p.m.node.Moving(p.vm.id) == model.MoveLive
+	p.inst.switches = p.inst.switches || full && p.m.node != nil && p.m.node.Moving(p.vm.id) == model.MoveLive
 	o.points[p.vm.id].captured(epoch)
 	if full && p.vm.spec.Service.OnDisk() {
 		v.shadow.begin(p)

@@ -88,6 +88,7 @@ type instance struct {
 	final     bool // stay suspended after the capture
 	reboots   bool // it was asked to shut down for a planned move
 	grace     grace
+	switches  bool // its live migration has got to checkpoints
 	gen       model.Gen
 	life      uint64
 	machine   *guest.Machine
