@@ -1,6 +1,8 @@
 package status
 
 import (
+	"slices"
+
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	v1 "holdfast/xen/api/holdfast/v1"
@@ -56,6 +58,9 @@ func (w *view) evidence() *redundancy.Evidence {
 			if w.broken[host][v.Name] != "" {
 				v.Broken = v.Broken.With(host)
 			}
+			if e.Answered.Has(host) && w.reportsChange(host, c.VM) {
+				v.Changed = v.Changed.With(host)
+			}
 		}
 		if c.Primary == w.self {
 			v.Reported = w.localState(c.VM)
@@ -65,6 +70,15 @@ func (w *view) evidence() *redundancy.Evidence {
 		e.VMs = append(e.VMs, v)
 	}
 	return e
+}
+
+// reportsChange reports whether a host has last said that its copy of a VM was changed from dom0.
+func (w *view) reportsChange(host model.NodeID, id model.VMID) bool {
+	if host == w.self {
+		return w.changedHere(id)
+	}
+	r := w.reports[host].readiness
+	return r != nil && slices.Contains(r.Changed, id)
 }
 
 // localState returns the best state that a VM can have, going by what this host, its primary, sees of it.

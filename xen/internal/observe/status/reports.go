@@ -151,6 +151,11 @@ func (r *Reporter) answerReport(_ context.Context, request *cluster.Request, rep
 	}
 	_ = r.node.Do(func() { // if the daemon ends, so does the connection
 		reply.Progress, reply.Readiness = r.Progress(), r.cfg.Inventory.Readiness()
+		for _, c := range r.node.Pool().VMs() {
+			if c.Homes.Has(r.node.Self()) && r.changedHere(c.VM) {
+				reply.Readiness.Changed = append(reply.Readiness.Changed, c.VM)
+			}
+		}
 		reply.Load = r.cfg.Inventory.Load()
 	})
 }

@@ -160,6 +160,8 @@ type Readiness struct {
 	Unbootable map[string]string `json:"unbootable,omitempty"`
 	// Unchecked says that its daemon has not completed the first of those checks.
 	Unchecked bool `json:"unchecked,omitempty"`
+	// Changed are the VMs whose copy it has found changed from dom0. Its alarms say so too, but reach the control log seconds later.
+	Changed []model.VMID `json:"changed,omitempty"`
 }
 
 // Checkpoints says how a guest is stopped for its checkpoints. The fields are those of the operators' API.
