@@ -97,7 +97,7 @@ func (p *play) writeBlocks(ctx context.Context) {
 			return
 		case last == nil:
 			p.flushed, r.unwritten = p.flushed+1, nil
-		case connect.CodeOf(last) == connect.CodeFailedPrecondition:
+		default:
 			r.unwritten = plain(last)
 		}
 		last = err
@@ -146,7 +146,7 @@ func (p *play) awaitHost(ctx context.Context) {
 				"Disable its write cache, or use a battery-backed one", store.name, p.Partner, store.lost)
 		}
 	}
-	if p.reset.unwritten != nil {
+	if p.reset.unwritten != nil && p.PowerCycle != nil { // only a power cut tests them
 		p.fail("crash", "%s could not write until its reset, so its disks were not tested: %v", p.Partner, p.reset.unwritten)
 	} else if p.flushed == p.reset.earlier {
 		p.fail("crash", "%s wrote no block before its reset, so its disks were not tested", p.Partner)
