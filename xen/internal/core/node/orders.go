@@ -55,6 +55,14 @@ func (n *Node) Commit(ctx context.Context, order model.Order) error {
 	return errors.New(answer.Detail)
 }
 
+// CatchUp returns when this member has applied all that the pool had decided, or had in its log, before the call. It needs quorum,
+// and is not for the loop.
+func (n *Node) CatchUp(ctx context.Context) error {
+	return n.Rewrite(ctx, func() (model.Order, error) {
+		return n.Write(model.DocumentKey{Number: DocumentImportBarrier}, struct{}{}), nil
+	})
+}
+
 // Rewrite commits the order that change returns, and starts over after a conflict. change runs in the loop; Rewrite does not.
 func (n *Node) Rewrite(ctx context.Context, change func() (model.Order, error)) error {
 	for {

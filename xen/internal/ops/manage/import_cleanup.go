@@ -12,7 +12,6 @@ import (
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/base/staging"
 	"holdfast/xen/internal/core/events"
-	"holdfast/xen/internal/core/node"
 )
 
 func (m *importCommands) locked(f func() error) error {
@@ -115,9 +114,8 @@ func (m *importCommands) settleImport(ctx context.Context, i staging.Import, may
 	abandoned := mayRemove && !i.Locked()
 	used, pending, err := m.importUsed(i)
 	if err == nil && abandoned && !used && !pending && i.Submitted() {
-		// An earlier daemon's order may still be in the log, undecided or not yet applied here. One that is committed after it settles that.
-		barrier := model.DocumentKey{Number: node.DocumentImportBarrier}
-		if err := m.node.Rewrite(ctx, func() (model.Order, error) { return m.node.Write(barrier, struct{}{}), nil }); err != nil {
+		// An earlier daemon's order may still be in the log, undecided or not yet applied here.
+		if err := m.node.CatchUp(ctx); err != nil {
 			return fmt.Errorf("find out whether the pool has added %s: %w", i.VM(), err)
 		}
 		used, pending, err = m.importUsed(i)

@@ -11,6 +11,7 @@ import (
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/base/worker"
 	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/vm/recovery"
 	"holdfast/xen/internal/vm/vmenv"
 )
@@ -38,6 +39,9 @@ func (v *Volume) open(e *model.Effect) {
 		if !domains.Running {
 			o.detachLeftovers(g.disks, domains.Paused)
 		}
+		if !domains.Running && o.hasOldJournal(&g) && !v.stillHasCopy() {
+			return // the engine has given the copy up, or the daemon ends
+		}
 		// Failed tests the disk with a write. Nobody else writes to it: I/O begins, and can fail, only once the mirror is interposed.
 		o.place.Failed, o.place.Stale = ioFailed, stale
 		c, record, err := o.open(&g)
@@ -60,6 +64,35 @@ func (v *Volume) open(e *model.Effect) {
 		})
 	})
 	v.copy.request = id
+}
+
+// hasOldJournal reports whether opening the copy would replay an earlier daemon's checkpoint onto the guest's own devices. It does
+// not count one whose copy has to serve a guest on the other host, which goes on without quorum.
+func (o *opener) hasOldJournal(r *role) bool {
+	if o.replayed || len(r.onDevices()) == 0 || !r.InSync.Has(r.Primary) {
+		return false
+	}
+	head, err := o.place.Found()
+	if err != nil || head == nil {
+		return false // the opening finds out what is wrong
+	}
+	pending, _ := o.held.Pending(head.Made) // likewise
+	return pending
+}
+
+// stillHasCopy waits for quorum, and reports whether the pool still keeps a copy of the VM here. While no daemon ran, it may have
+// handed the devices back to their owner, who may have put other data on them (R11). It is not for the loop.
+func (v *Volume) stillHasCopy() (has bool) {
+	n := v.node
+	for decides := false; n.Do(func() { decides = n.Decides() }) != nil || !decides || n.CatchUp(n.Context()) != nil; {
+		if !n.Sleep(node.PollInterval) {
+			return false
+		}
+	}
+	return n.Do(func() {
+		r := v.role()
+		has = !r.forgotten && r.Hosts().Has(r.self)
+	}) == nil && has
 }
 
 // beginOpening notes that the copy is wanted again, and returns what the opener has to know.
@@ -127,6 +160,7 @@ type opener struct {
 	copy     *disk.Copy        // the open one, even if the loop does not know of it yet, or any more
 	journal  *recovery.Journal // of that copy, if it is open as a recovery copy
 	attached attachment
+	replayed bool // what an earlier daemon has left in the checkpoint journal is on the copy
 }
 
 // open opens the copy, and replays onto it the checkpoint or the recovery point that was sealed last.
@@ -148,7 +182,7 @@ func (o *opener) open(r *role) (*disk.Copy, *model.CopyRecord, error) {
 		return nil, record, errors.Join(err, c.Abandon())
 	}
 	o.env.Failed("move the files of removed disks aside", o.place.SetAsideRemoved())
-	o.copy = c
+	o.copy, o.replayed = c, true
 	return c, record, nil
 }
 
