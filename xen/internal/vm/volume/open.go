@@ -39,8 +39,10 @@ func (v *Volume) open(e *model.Effect) {
 		if !domains.Running {
 			o.detachLeftovers(g.disks, domains.Paused)
 		}
-		if !domains.Running && o.hasOldJournal(&g) && !v.stillHasCopy() {
-			return // the engine has given the copy up, or the daemon ends
+		if !o.resumed && !domains.Running && o.mayReplayOntoDevices(&g) {
+			if o.resumed = v.stillHasCopy(); !o.resumed {
+				return // the engine has given the copy up, or the daemon ends
+			}
 		}
 		// Failed tests the disk with a write. Nobody else writes to it: I/O begins, and can fail, only once the mirror is interposed.
 		o.place.Failed, o.place.Stale = ioFailed, stale
@@ -66,18 +68,17 @@ func (v *Volume) open(e *model.Effect) {
 	v.copy.request = id
 }
 
-// hasOldJournal reports whether opening the copy would replay an earlier daemon's checkpoint onto the guest's own devices. It does
-// not count one whose copy has to serve a guest on the other host, which goes on without quorum.
-func (o *opener) hasOldJournal(r *role) bool {
-	if o.replayed || len(r.onDevices()) == 0 || !r.InSync.Has(r.Primary) {
+// mayReplayOntoDevices reports whether opening the copy could write a checkpoint to the guest's own devices.
+func (o *opener) mayReplayOntoDevices(r *role) bool {
+	if len(r.onDevices()) == 0 {
 		return false
 	}
 	head, err := o.place.Found()
 	if err != nil || head == nil {
-		return false // the opening finds out what is wrong
+		return err != nil && !lacksCopy(err) // the opening may get further, as it does after a remount
 	}
-	pending, _ := o.held.Pending(head.Made) // likewise
-	return pending
+	pending, err := o.held.Pending(head.Made)
+	return pending || err != nil
 }
 
 // stillHasCopy waits for quorum, and reports whether the pool still keeps a copy of the VM here. While no daemon ran, it may have
@@ -160,7 +161,7 @@ type opener struct {
 	copy     *disk.Copy        // the open one, even if the loop does not know of it yet, or any more
 	journal  *recovery.Journal // of that copy, if it is open as a recovery copy
 	attached attachment
-	replayed bool // what an earlier daemon has left in the checkpoint journal is on the copy
+	resumed  bool // this daemon has had the copy open, or has made sure that it is still the pool's
 }
 
 // open opens the copy, and replays onto it the checkpoint or the recovery point that was sealed last.
@@ -182,7 +183,7 @@ func (o *opener) open(r *role) (*disk.Copy, *model.CopyRecord, error) {
 		return nil, record, errors.Join(err, c.Abandon())
 	}
 	o.env.Failed("move the files of removed disks aside", o.place.SetAsideRemoved())
-	o.copy, o.replayed = c, true
+	o.copy, o.resumed = c, true
 	return c, record, nil
 }
 
