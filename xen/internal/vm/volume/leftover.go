@@ -19,6 +19,22 @@ import (
 //	                 └─► Needs.Source ─► EraseFor ─► the gate accepts the source ─► deleted
 //	                                                   └─► EventKept ─► discard-copy ─► EffectErase, confirmed
 
+// errHandedBack keeps a resync from the guest's own devices if the copy has left this host and returned before it was erased. Their
+// owner may have reused them. The old copy is erased like a leftover, and the new one is then made in files.
+var errHandedBack = errors.New("the copy had left the VM's devices on this host, which are not overwritten")
+
+// wasHandedBack reports whether that is so. Two hosts that became homes at once are the former ones, to which the VM was forced back.
+func (o *opener) wasHandedBack(f *finding, r *role) bool {
+	returned := f.record != nil && f.head != nil && f.head.Made < r.head.Made && r.Since[0] != r.Since[1]
+	return returned && len(r.onDevices()) > 0 && r.Homes.Has(r.self) && !r.inSync() && !o.diverged
+}
+
+// handedBack reports whether the copy waits for such an erasure.
+func (v *Volume) handedBack() bool {
+	c, self := v.env.Config(), v.node.Self()
+	return errors.Is(v.copy.err, errHandedBack) && c.Homes.Has(self) && !c.InSync.Has(self) && !v.leftover.gone
+}
+
 // leftoverState belongs to the loop. Each opening of the copy resets it.
 type leftoverState struct {
 	erasing bool // the engine wants the copy gone
@@ -43,7 +59,7 @@ type Needs struct {
 func (v *Volume) Needs() Needs {
 	l := &v.leftover
 	return Needs{
-		Source:      (l.waits || l.failed) && !l.busy,
+		Source:      (l.waits || l.failed || v.handedBack()) && !l.busy,
 		DropDevices: (l.gone || errors.Is(v.copy.err, errNotOurDevice)) && len(v.onDevices()) > 0,
 		Growth:      v.copy.larger,
 	}
@@ -67,7 +83,11 @@ func (v *Volume) Erase(gen model.Gen, proof *model.Proof) {
 
 // EraseFor tries again with the record of a copy that is in sync; nil: its host runs a release without records.
 func (v *Volume) EraseFor(source *model.CopyRecord) {
-	if c := v.env.Config(); v.Needs().Source && !c.Hosts().Has(v.node.Self()) {
+	switch c, self := v.env.Config(), v.node.Self(); {
+	case !v.Needs().Source:
+	case v.handedBack():
+		v.erase(c.HomeSince(self), model.Proof{Source: source})
+	case !c.Hosts().Has(self):
 		v.erase(c.Gen, model.Proof{Source: source})
 	}
 }
@@ -87,6 +107,7 @@ func (v *Volume) erase(gen model.Gen, proof model.Proof) {
 		o.close(o.settled(flushAndSave)) // it may have to be kept
 		o.closeJournal()
 		gone, err := o.erase(&r, gen, proof)
+		o.diverged = errors.Is(err, mirror.ErrUnproven)
 		v.node.Post(func() {
 			if v.copy.openings == opening {
 				v.erased(gone, err)

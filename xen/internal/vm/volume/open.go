@@ -161,6 +161,7 @@ type opener struct {
 	copy     *disk.Copy        // the open one, even if the loop does not know of it yet, or any more
 	journal  *recovery.Journal // of that copy, if it is open as a recovery copy
 	attached attachment
+	diverged bool // the last erasure was refused for want of proof, so the engine has to see the copy, and an operator to decide
 	resumed  bool // this daemon has had the copy open, or has made sure that it is still the pool's
 }
 

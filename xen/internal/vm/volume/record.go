@@ -59,6 +59,9 @@ func (o *opener) openRecorded(r *role) (*disk.Copy, *model.CopyRecord, error) {
 		}
 		f, err = finding{}, o.setAside(events.CopySetAside)
 	}
+	if err == nil && o.wasHandedBack(&f, r) {
+		return nil, nil, errHandedBack
+	}
 	if err == nil && f.record != nil {
 		var moved bool
 		if moved, err = o.checkUnguarded(r); moved {
