@@ -127,6 +127,13 @@ const (
 	XenLosesAVX
 	// XenSkipsPage leaves a few pages that a guest has rewritten out of its checkpoints.
 	XenSkipsPage
+
+	// DaemonSkipsIdentityCheck writes to whatever device has the path of a claimed one.
+	DaemonSkipsIdentityCheck
+	// DaemonSkipsDuplicateCheck lets the control log accept a second VM of one name, and a second use of one device.
+	DaemonSkipsDuplicateCheck
+	// DaemonSkipsOwnFileList deletes and renames files in a copy's folder that Holdfast did not create.
+	DaemonSkipsOwnFileList
 	numBugs
 )
 
@@ -139,10 +146,13 @@ func (b Bug) String() string { return about[b].name }
 func All() []Bug { return span(None+1, firstInDaemon) }
 
 // InDaemon lists every bug that is planted in the daemon.
-func InDaemon() []Bug { return span(firstInDaemon, XenLosesAVX) }
+func InDaemon() []Bug {
+	// Released constants keep their values, so the list continues after the bugs of OnXen.
+	return append(span(firstInDaemon, XenLosesAVX), span(DaemonSkipsIdentityCheck, numBugs)...)
+}
 
 // OnXen lists every bug that shows only with a real guest. "holdfast qualify" must find them.
-func OnXen() []Bug { return span(XenLosesAVX, numBugs) }
+func OnXen() []Bug { return span(XenLosesAVX, DaemonSkipsIdentityCheck) }
 
 func span(first, end Bug) []Bug {
 	all := make([]Bug, 0, end-first)

@@ -76,6 +76,10 @@ var about = [numBugs]struct {
 	DaemonFalseRedundant: {"daemon-false-redundant", []string{"R12"}, Notices},
 	DaemonNoGate:         {"daemon-no-gate", []string{"R11"}, Resync},
 
+	DaemonSkipsIdentityCheck:  {"daemon-skips-identity-check", []string{"R11"}, Resync},
+	DaemonSkipsDuplicateCheck: {"daemon-skips-duplicate-check", []string{"R11"}, Log},
+	DaemonSkipsOwnFileList:    {"daemon-skips-own-file-list", []string{"R11"}, Resync},
+
 	XenLosesAVX:  {"xen-loses-avx", []string{"R13"}, Epochs},
 	XenSkipsPage: {"xen-skips-page", []string{"R13"}, Epochs},
 }

@@ -65,6 +65,9 @@ type Disk struct {
 	Size int64  `json:"size"` // bytes
 	// Devices are the devices or files on which hosts have a copy that they did not make.
 	Devices map[model.NodeID]string `json:"devices,omitempty"`
+	// Identity identifies the device in Devices on its host, whatever its path is. It is empty if it is unknown, as in
+	// definitions of earlier releases.
+	Identity string `json:"identity,omitempty"`
 	// FormerDevices are those that had a copy until it left their host. The pool never writes to them again.
 	FormerDevices map[model.NodeID]string `json:"formerDevices,omitempty"`
 	// Properties are what the guest was told about it.
