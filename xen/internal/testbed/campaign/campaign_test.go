@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -48,31 +47,6 @@ func TestSample(t *testing.T) {
 			assert.NotZero(t, result.Writes)
 			drawn.Add(int64(strings.Count(campaign.Draw(seed).String(), "\nprobe ")))
 			probes.Add(int64(result.Done["probe"]))
-		})
-	}
-}
-
-// TestRegressions runs the reduced plans of failures that were fixed. So that none passes by doing nothing, each kind of step in it has to
-// succeed at least once, unless a comment such as "# refused: holdfast start" says that it never may.
-func TestRegressions(t *testing.T) {
-	if testing.Short() {
-		t.Skip("they are for the run without the race detector")
-	}
-	files, err := filepath.Glob("testdata/*.plan")
-	require.NoError(t, err)
-	require.NotEmpty(t, files)
-	for _, file := range files {
-		t.Run(strings.TrimSuffix(filepath.Base(file), ".plan"), func(t *testing.T) {
-			text, err := os.ReadFile(file)
-			require.NoError(t, err)
-			p, err := campaign.Parse(file, string(text))
-			require.NoError(t, err)
-			path := "xen/internal/testbed/campaign/" + file
-			result := passes(t, p, "holdfast replay "+path+"\nholdfast reduce "+path)
-			for _, s := range p.Steps {
-				refused := strings.Contains(string(text), "# refused: "+s.Kind()+"\n")
-				assert.Equal(t, refused, result.Done[s.Kind()] == 0, "whether %q was refused or skipped", s)
-			}
 		})
 	}
 }

@@ -132,8 +132,8 @@ func (p *Plan) checkArgument(form, word string) error {
 		if d, err := time.ParseDuration(word); err != nil || d < 0 || d > time.Hour {
 			return fmt.Errorf("%q is not a time from 0s to 1h", word)
 		}
-	case "VM", "VOLUME":
-		if !nameForm.MatchString(word) {
+	case "VM", "VOLUME", "FILE":
+		if !nameForm.MatchString(word) || strings.Contains(word, "..") {
 			return fmt.Errorf("%q is not a name", word)
 		}
 	default:

@@ -17,7 +17,7 @@ import (
 
 // verb is a kind of step other than a command.
 type verb struct {
-	arguments string // HOST, VM, VOLUME, TIME, or words with | between them
+	arguments string // HOST, VM, VOLUME, FILE, TIME, or words with | between them
 	fault     bool
 	// do is called with the mutex held, and its HOSTs resolved. An error says why the step was skipped.
 	do func(w *world, a arguments) error
@@ -82,6 +82,16 @@ var verbs = map[string]verb{
 	"reinstall":   {"HOST keep|wipe", true, func(w *world, a arguments) error { return w.reinstall(a.hosts[0], a.words[1] == "keep") }},
 	"join":        {"HOST", false, func(w *world, a arguments) error { return w.join(a.hosts[0]) }},
 	"new-package": onWorld("", func(w *world, _ arguments) { w.packages++ }),
+
+	"fill":      {"HOST FILE", false, func(w *world, a arguments) error { return w.fill(a.hosts[0], a.words[1]) }},
+	"define-at": {"VM HOST FILE", false, func(w *world, a arguments) error { return w.defineAt(a.words[0], a.hosts[0], a.words[2]) }},
+	"use":       {"VM HOST FILE", false, func(w *world, a arguments) error { return w.use(a.words[0], a.hosts[0], a.words[2]) }},
+	"swap":      {"HOST FILE FILE", false, func(w *world, a arguments) error { return w.swap(a.hosts[0], a.words[1], a.words[2]) }},
+	"exists":    onWorld("HOST FILE", func(w *world, a arguments) { w.demandFile(a.hosts[0], a.words[1]) }),
+	"only":      {"VM HOST FILE", false, func(w *world, a arguments) error { return w.demandOnly(a.words[0], a.hosts[0], a.words[2]) }},
+	"list":      {"HOST", false, func(w *world, a arguments) error { return w.listFiles(a.hosts[0]) }},
+	"save":      {"HOST", false, func(w *world, a arguments) error { return w.saveImage(a.hosts[0]) }},
+	"revert":    {"HOST state|all", true, func(w *world, a arguments) error { return w.revert(a.hosts[0], a.words[1] == "all") }},
 
 	"qualify": {"HOST HOST restart|ha|ft", false, func(w *world, a arguments) error { return w.qualify(a.hosts[0], a.hosts[1], a.words[2]) }},
 
