@@ -70,6 +70,8 @@ type Cluster struct {
 	left     chan struct{}        // wakes register when a member has left
 	disk     *worker.Queue        // writes the clone mark
 
+	conns connPool // for Call
+
 	release   hypervisor.Release
 	trust     trust
 	refusals  refusals

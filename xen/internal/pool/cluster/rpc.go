@@ -41,19 +41,18 @@ func (c *Cluster) Call(ctx context.Context, to model.NodeID, q Request) (r Reply
 	if to == c.node.Self() {
 		return c.reply(ctx, to, &q), nil
 	}
-	conn, err := c.links.Ask(ctx, to)
-	if err != nil {
-		return r, err
+	conn := c.conns.get(ctx, to)
+	if conn == nil {
+		if conn, err = c.links.Ask(ctx, to); err != nil {
+			return r, err
+		}
 	}
-	defer conn.Close()
-	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	if err = json.NewEncoder(conn).Encode(q); err == nil {
-		err = json.NewDecoder(conn).Decode(&r)
+	if r, err = roundTrip(ctx, conn, q); err != nil {
+		_ = conn.Close()
+		return r, errors.Join(fmt.Errorf("member %d did not reply: %w", to, err), ctx.Err())
 	}
-	if err != nil {
-		err = errors.Join(fmt.Errorf("member %d did not reply: %w", to, err), ctx.Err())
-	}
-	return r, err
+	c.conns.put(to, conn)
+	return r, nil
 }
 
 // CallAll is Call for several members at once. each gets the replies as they arrive, one at a time; a member that does not reply is
@@ -81,29 +80,44 @@ func (c *Cluster) CallAll(ctx context.Context, to model.NodeSet, q Request, each
 	}
 }
 
-// serve answers the request on a connection.
+// serve answers the requests on a connection, one after the other.
 func (c *Cluster) serve(from model.NodeID, conn net.Conn) {
 	defer conn.Close()
-	if err := c.answer(from, conn); err != nil && c.node.Context().Err() == nil {
+	if err := c.answerAll(from, conn); err != nil && c.node.Context().Err() == nil {
 		c.node.Log().Debug("a peer's request was not answered", "from", from, "reason", err)
 	}
 }
 
-func (c *Cluster) answer(from model.NodeID, conn net.Conn) error {
-	var q Request
-	if err := conn.SetDeadline(time.Now().Add(CallTimeout)); err != nil {
-		return err
-	}
+func (c *Cluster) answerAll(from model.NodeID, conn net.Conn) error {
 	decoder := json.NewDecoder(conn)
-	if err := decoder.Decode(&q); err != nil {
-		return err
+	for {
+		if err := conn.SetDeadline(time.Now().Add(CallTimeout)); err != nil {
+			return err
+		}
+		var q Request
+		if err := decoder.Decode(&q); err != nil {
+			return err
+		}
+		if err := c.requireMember(from); err != nil {
+			return err
+		}
+		if q.Stream != nil && c.streams[q.Stream.Name] != nil {
+			return c.answerStream(from, q.Stream, decoder, conn)
+		}
+		if err := c.answer(from, &q, conn); err != nil {
+			return err
+		}
+		// Wait for longer than the caller keeps the connection, so that it is the one to close it.
+		if err := conn.SetDeadline(time.Now().Add(idleTimeout + CallTimeout)); err != nil {
+			return err
+		}
+		if !decoder.More() {
+			return nil
+		}
 	}
-	if err := c.requireMember(from); err != nil {
-		return err
-	}
-	if q.Stream != nil && c.streams[q.Stream.Name] != nil {
-		return c.answerStream(from, q.Stream, decoder, conn)
-	}
+}
+
+func (c *Cluster) answer(from model.NodeID, q *Request, conn net.Conn) error {
 	if !q.Time.IsZero() && c.cfg.Clock().Sub(q.Time).Abs() > maxSkew {
 		c.node.Post(func() { c.recheckClock(from) })
 	}
@@ -112,7 +126,7 @@ func (c *Cluster) answer(from model.NodeID, conn net.Conn) error {
 	}
 	ctx, cancel := context.WithTimeout(c.node.Context(), q.timeout())
 	defer cancel()
-	return json.NewEncoder(conn).Encode(c.reply(ctx, from, &q))
+	return json.NewEncoder(conn).Encode(c.reply(ctx, from, q))
 }
 
 func (c *Cluster) reply(ctx context.Context, from model.NodeID, q *Request) Reply {
