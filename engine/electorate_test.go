@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"math/rand/v2"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -130,4 +131,95 @@ func TestVotersSpreadOverTheSitesOfSplitPairs(t *testing.T) {
 	requireNext(control.Learn, 1)
 	e.voters, e.learners = model.Nodes(2, 4, 5), model.Nodes(1, 3)
 	requireNext(0, model.NoNode)
+}
+
+// settleVotes applies the electorate's changes until there are none, and fails if a promotion is undone by the very next change.
+func settleVotes(t require.TestingT, e *electorate) {
+	justPromoted := model.NoNode
+	for range 40 {
+		switch change, id := e.next(); change {
+		case control.Vote:
+			e.voters, e.learners = e.voters.With(id), e.learners.Without(id)
+			justPromoted = id
+		case control.Learn:
+			require.NotEqual(t, justPromoted, id, "its vote flaps")
+			e.voters, e.learners = e.voters.Without(id), e.learners.With(id)
+			justPromoted = model.NoNode
+		default:
+			return
+		}
+	}
+	require.Fail(t, "the changes never end")
+}
+
+func TestVoteReturns(t *testing.T) {
+	const a, b, c, w = 1, 2, 3, 4
+	returned, unmoved := model.Nodes(a, b, w), model.Nodes(a, c, w)
+	for name, test := range map[string]struct {
+		change func(*electorate)
+		voters model.NodeSet
+	}{
+		"from a recovery host":            {func(*electorate) {}, returned},
+		"from a recovery host that leads": {func(e *electorate) { e.self = c }, returned},
+		"to the site of the other home":   {func(e *electorate) { e.sites[a], e.sites[b], e.sites[c] = 1, 1, 2 }, returned},
+		"to the witness":                  {func(e *electorate) { e.voters = model.Nodes(a, b, c) }, returned},
+		"to the witness, from any host":   {func(e *electorate) { e.voters, e.vms[0].Recovery = model.Nodes(a, b, c), 0 }, returned},
+		"from a lost voter to a host that is still heard badly": {func(e *electorate) {
+			e.lost, e.badly, e.silent = model.Nodes(b, c), model.Nodes(b), model.Nodes(c)
+		}, returned},
+
+		"not to a host that has just returned": {func(e *electorate) { e.stable = 0 }, unmoved},
+		"not to a host that is heard badly":    {func(e *electorate) { e.badly = model.Nodes(b) }, unmoved},
+		"not to a host in maintenance":         {func(e *electorate) { e.members.Maintenance = model.Nodes(b) }, unmoved},
+		"not while a voter is silent":          {func(e *electorate) { e.silent = model.Nodes(w) }, unmoved},
+		"not from the home of another VM":      {func(e *electorate) { e.vms = append(e.vms, pool.Config{Homes: model.Nodes(a, c)}) }, unmoved},
+	} {
+		t.Run(name, func(t *testing.T) {
+			e := electorate{
+				members: pool.Members{Hosts: model.Nodes(a, b, c), Witness: w}, self: a, voters: unmoved, stable: model.Nodes(b, c, w),
+				vms: []pool.Config{{Homes: model.Nodes(a, b), Recovery: c}},
+			}
+			test.change(&e)
+			e.learners = e.members.All() &^ e.voters
+			settleVotes(t, &e)
+			require.Equal(t, test.voters, e.voters)
+		})
+	}
+}
+
+// Whatever the members' health, sites and VMs are, the votes come to rest.
+func TestNoVoteFlaps(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	for range 50_000 {
+		hosts := 3 + random.IntN(5)
+		anyHost := func() model.NodeID { return model.NodeID(1 + random.IntN(hosts)) }
+		e := electorate{self: anyHost(), want: 3 + 2*random.IntN(2)}
+		for id := range model.NodeID(hosts) {
+			e.members.Hosts = e.members.Hosts.With(id + 1)
+		}
+		if random.IntN(2) == 0 {
+			e.members.Witness = model.NodeID(hosts + 1)
+		}
+		all := e.members.All()
+		some := func() model.NodeSet {
+			if random.IntN(2) == 0 {
+				return 0
+			}
+			return model.NodeSet(random.Uint64()) & all.Without(e.self)
+		}
+		e.voters = all &^ some()
+		for e.voters.Len() > pool.VotersWanted(all.Len(), e.want) {
+			e.voters = e.voters.Without(anyHost()).With(e.self)
+		}
+		e.learners = all &^ e.voters
+		e.silent, e.badly, e.lost, e.stable = some(), some(), some(), ^some()
+		e.members.Leaving = some() & e.members.Hosts
+		for id := range all.All() {
+			e.sites[id] = model.Site(random.IntN(4))
+		}
+		for range random.IntN(4) {
+			e.vms = append(e.vms, pool.Config{Homes: model.Nodes(anyHost(), anyHost()), Recovery: anyHost()})
+		}
+		settleVotes(t, &e)
+	}
 }

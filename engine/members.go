@@ -2,6 +2,7 @@ package engine
 
 import (
 	"slices"
+	"time"
 
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
@@ -115,6 +116,10 @@ func (n *Node) nearOf(id model.NodeID) (near model.NodeSet) {
 // member reports whether this node belongs to the pool, as far as it knows.
 func (n *Node) member() bool { return n.pool.Members().All().Has(n.cfg.ID) }
 
+// stableAfter is how long a member must be reachable before it gets its vote back. One that crashes soon after each start must not
+// displace a healthy voter.
+const stableAfter = 10 * time.Second
+
 // steer lets the leader change the members of the control log, one at a time. It ends when they are those of the pool
 // and enough of them vote.
 func (n *Node) steer() {
@@ -136,6 +141,10 @@ func (n *Node) steer() {
 		}
 		if n.now >= p.wellAt.Add(n.cfg.Timing.VoterLostAfter) {
 			e.lost = e.lost.With(id)
+		}
+		reachesVoters := e.voters&^p.hears == 0
+		if reachesVoters && !p.probation && n.now >= p.since.Add(stableAfter) {
+			e.stable = e.stable.With(id)
 		}
 		if p.gone {
 			e.gone = e.gone.With(id)

@@ -199,6 +199,7 @@ var (
 // Events about members.
 var (
 	AddressChanged = define("address-changed", Normal, "The addresses of {member} have changed: {changes}.")
+	VoteMoved      = define("vote-moved", Normal, "The vote of {from} has moved to {to}. The voting members are now {voters}.")
 	ClockSkew      = composed("clock", Warning, "A member's clock differs from that of this member.")
 	Clone          = variant("clone", Warning, "{text}").means("A second machine with the key of another member was refused.")
 	Excluded       = composed("excluded", Critical, "The other members refuse this member.")

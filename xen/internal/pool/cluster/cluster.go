@@ -80,6 +80,8 @@ type Cluster struct {
 
 	listed     [model.MaxNode + 1]link.Member // as the pool's log had them last
 	wrongPeers map[string]bool                // a stranger answers at this member's address in Config.Peers
+
+	reportedVoters model.NodeSet // as of the last complete change; see reportVoteMoves
 }
 
 // Open listens on this member's addresses, and begins to connect to the others.
@@ -108,6 +110,7 @@ func Open(cfg Config) (*Cluster, error) {
 		return nil, err
 	}
 	n.BeforeEffects(c.followLog)
+	n.AfterEffects(c.reportVoteMoves)
 	n.OnNotice(c.notice)
 	return c, nil
 }
