@@ -31,7 +31,7 @@ type candidate struct {
 	disks    *hypervisor.Disks // nil if it has none, or this host keeps none
 	disksErr error
 
-	stale     *staleDisks  // nil unless forget handed one of its disks back out of date
+	stale     string       // which data of a forgotten VM its disks lack; empty: none
 	staleSeen []staleDisks // the list in which that was looked up
 }
 
@@ -62,11 +62,11 @@ func (m *protectCommands) inspectCandidate(r *v1.Protect, level model.Level) (*c
 		return c, nil
 	}
 	var protected []hypervisor.Definition
-	if err := m.node.Do(func() { protected, c.staleSeen = m.protectedHere(), m.staleDisks() }); err != nil {
+	if err := m.node.Do(func() { protected, c.staleSeen = m.protectedHere(), m.staleDisksHere() }); err != nil {
 		return nil, err
 	}
 	if c.disks, c.disksErr = inspectDisks(c.spec, m.node.Self(), protected); c.disksErr == nil {
-		c.stale = findStale(c.staleSeen, m.node.Self(), c.disks)
+		c.stale = describeStale(c.staleSeen, m.node.Self(), r.Vm, c.disks.All())
 		c.disksErr = m.cfg.Volumes.Describe(r.Vm, c.spec, c.domain, c.disks)
 	}
 	return c, nil

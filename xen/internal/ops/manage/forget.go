@@ -4,11 +4,14 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"reflect"
 	"slices"
+	"strings"
 
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	"holdfast/xen/api"
+	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/core/events"
 )
 
@@ -37,6 +40,8 @@ func (m *forgetCommand) planRemoval(command, name string) (*plan, error) {
 	return p, nil
 }
 
+const forgetImpact = noImpact + " The pool drops its configuration of {vm}. If you have changed that, save it first: holdfast config {vm}"
+
 // planForget plans to remove a VM from the pool, and to hand its disks back.
 func (m *forgetCommand) planForget(r request) (*plan, error) {
 	p, err := m.planRemoval("forget", r.GetForget().GetVm())
@@ -44,85 +49,194 @@ func (m *forgetCommand) planForget(r request) (*plan, error) {
 		return nil, err
 	}
 	c := m.node.Pool().VM(p.order.VM)
-	p.action, p.result = "remove "+p.vm+" from the pool", p.vm+" was removed from the pool. Its disks stay where they are."
-	owner := model.NoNode
-	if own, former := m.ownDisks(&c); own != nil && c.Off { // the engine refuses a VM that is not off
-		owner, err = own.Host, m.planHandBack(p, &c, own, r.Force || former)
+	p.action = "remove " + p.vm + " from the pool"
+	p.result = p.vm + " was removed from the pool. Its configuration file lacks any changes that holdfast config made. Its disks stay where they are."
+	definition, _ := m.node.Definition(c.VM)
+	if definition.Disks == nil {
+		return p, nil
 	}
-	if definition, _ := m.node.Definition(c.VM); definition.Disks != nil {
-		m.awaitRelease(p, (c.Homes|c.Former)&m.node.Pool().Members().Hosts, owner)
+	var devices []ownDevice
+	if c.Off { // the engine refuses a VM that is not off
+		devices = m.ownDevices(&c, &definition)
 	}
-	return p, err
+	owner := model.NoNode // the devices that a VM still uses are all on one host
+	for _, d := range devices {
+		if !d.former {
+			owner = d.entry.Host
+		}
+	}
+	if err := m.planHandBack(p, &c, owner, devices, r.Force); err != nil {
+		return nil, err
+	}
+	m.describeData(p, devices, m.otherDisks(&c, definition.Disks))
+	m.recordStale(p, devices)
+	m.awaitRelease(p, (c.Homes|c.Former)&m.node.Pool().Members().Hosts, owner)
+	return p, nil
 }
 
-// planHandBack adds to a plan what has to be said and recorded about the devices that a guest brought.
-func (m *forgetCommand) planHandBack(p *plan, c *pool.Config, own *staleDisks, force bool) error {
-	host, devices, stale := m.node.MemberName(own.Host), events.List(own.Devices), own.Newest != ""
-	switch {
-	case stale && c.Homes.Has(own.Host) && !force: // on a host without a copy, nothing could bring it up to date
+// planHandBack has a plan hand back up-to-date devices on their host, the owner. It refuses outdated ones that a resync can still repair.
+func (m *forgetCommand) planHandBack(p *plan, c *pool.Config, owner model.NodeID, devices []ownDevice, force bool) error {
+	if !c.Homes.Has(owner) {
+		return nil
+	}
+	var outdated []string
+	for _, d := range devices {
+		if d.outdated() && !d.former {
+			outdated = append(outdated, d.path)
+		}
+	}
+	host := m.node.MemberName(owner)
+	if len(outdated) > 0 {
+		if force {
+			return nil
+		}
 		return refuseAs(codeStaleDisk, fmt.Sprintf("The disk of %s on %s (%s) is out of date: the newest data is on %s. "+
 			"Wait until it has been resynced. To hand back the old disk anyway, add --force.",
-			p.vm, host, devices, m.node.MemberName(c.Homes.Other(own.Host))), api.Command("status", p.vm))
-	case stale:
-		p.consequence = fmt.Sprintf("The disk of %s on %s (%s) is OUT OF DATE. The newest data is %s.", p.vm, host, devices, own.Newest)
-		p.result += " " + p.consequence
-	case c.BaseEpoch != 0 && c.Primary != own.Host: // no resync has followed the shutdown
+			p.vm, host, events.List(outdated), m.node.MemberName(c.Homes.Other(owner))), api.Command("status", p.vm))
+	}
+	if c.BaseEpoch != 0 && c.Primary != owner { // no resync has followed the shutdown
 		p.result += fmt.Sprintf(" The disk on %s has all acknowledged writes, but may lack the last writes of the shutdown. These are %s.",
 			host, m.releasedCopy(c, c.Primary))
 	}
-	if !stale { // a resync may begin meanwhile, and must not be cut short
-		p.renew = func(order *model.Order) bool {
-			now, before := m.node.Pool().VM(c.VM), order.Expect
-			order.Expect = now.Gen
-			return now.Gen != before && now.InSync.Has(own.Host) == c.InSync.Has(own.Host)
-		}
-	}
-	if stale || slices.ContainsFunc(m.staleDisks(), own.overlaps) {
-		p.alsoPrepare(func(ctx context.Context) error {
-			return m.node.Rewrite(ctx, func() (model.Order, error) {
-				return m.node.Write(staleDisksKey, updateStale(m.staleDisks(), own, stale)), nil
-			})
-		})
+	// A resync may begin meanwhile, and must not be cut short.
+	p.renew = func(order *model.Order) bool {
+		now, before := m.node.Pool().VM(c.VM), order.Expect
+		order.Expect = now.Gen
+		return now.Gen != before && now.InSync.Has(owner) == c.InSync.Has(owner)
 	}
 	return nil
 }
 
-// ownDisks returns the devices that a guest brought, or nil if there are none. Newest is empty if they have its newest data.
-// former says that the copy has left them.
-func (m *forgetCommand) ownDisks(c *pool.Config) (own *staleDisks, former bool) {
-	definition, _ := m.node.Definition(c.VM)
-	if definition.Disks == nil {
-		return nil, false
-	}
-	own = &staleDisks{VM: definition.Name}
-	for _, d := range definition.Disks.All() {
-		for host, path := range d.Devices { // only the host that added the guest has any
-			own.Host, own.Devices = host, append(own.Devices, path)
+// describeData has a plan say where the data is that a guest would lack if it were started from its original configuration file.
+func (m *forgetCommand) describeData(p *plan, devices []ownDevice, others []otherDisk) {
+	var sentences []string
+	for _, d := range devices {
+		if !d.outdated() {
+			continue
 		}
+		if user := m.otherUser(p.order.VM, &d.entry); user != "" {
+			sentences = append(sentences, fmt.Sprintf("A former device of %s belongs to %s now, so do not start %[1]s from its old configuration file. "+
+				"Its data is %[3]s.", p.vm, user, d.entry.Newest))
+			continue
+		}
+		sentences = append(sentences, fmt.Sprintf("The disk of %s on %s (%s) is OUT OF DATE. The newest data is %s.",
+			p.vm, d.entry.HostName, d.path, d.entry.Newest))
 	}
-	if former = own.Devices == nil; former {
-		for _, d := range definition.Disks.All() {
-			for host, path := range d.FormerDevices {
-				own.Host, own.Devices = host, append(own.Devices, path)
+	for _, d := range others {
+		sentences = append(sentences, fmt.Sprintf("Check that the configuration file of %s has the disk %s, whose data is %s.", p.vm, d.Name, d.Newest))
+	}
+	if len(sentences) > 0 {
+		p.consequence = strings.Join(slices.Compact(sentences), " ")
+		p.result += " " + p.consequence
+	}
+}
+
+// otherUser returns the name of another VM that has a disk on an entry's device, or gets one at its next start. It returns "" if there is none.
+func (m *forgetCommand) otherUser(forgotten model.VMID, entry *staleDisks) string {
+	for _, c := range m.node.Pool().VMs() {
+		definition, _ := m.node.Definition(c.VM)
+		if c.VM == forgotten || definition.Disks == nil {
+			continue
+		}
+		disks := definition.Disks.All()
+		if pending, found := m.node.PendingConfig(c.VM); found {
+			disks = append(disks, pending.Added...)
+		}
+		for _, d := range disks {
+			for host, path := range d.Devices {
+				mayBeSameMachine := host == entry.Host || m.hostHasLeft(entry)
+				if mayBeSameMachine && entry.names(path, d.Identity) {
+					return definition.Name
+				}
 			}
 		}
 	}
-	if own.Devices == nil {
-		return nil, false
+	return ""
+}
+
+// recordStale has a plan update the pool's list of stale disks before the VM is forgotten.
+func (m *forgetCommand) recordStale(p *plan, devices []ownDevice) {
+	if reflect.DeepEqual(m.staleDisksWith(devices), m.staleDisks()) {
+		return
 	}
+	p.alsoPrepare(func(ctx context.Context) error {
+		return m.node.Rewrite(ctx, func() (model.Order, error) {
+			return m.node.Write(staleDisksKey, m.staleDisksWith(devices)), nil
+		})
+	})
+}
+
+// ownDevice is a device that a user gave to a VM.
+type ownDevice struct {
+	path   string
+	former bool // the VM's copy has left it
+	entry  staleDisks
+}
+
+func (d *ownDevice) outdated() bool { return d.entry.Newest != "" }
+
+// ownDevices returns the present and former devices of a VM. Each is judged by itself, because they can be on different hosts.
+func (m *forgetCommand) ownDevices(c *pool.Config, definition *hypervisor.Definition) (devices []ownDevice) {
+	for i, disk := range definition.Disks.All() {
+		add := func(host model.NodeID, path string, former bool) {
+			entry := staleDisks{VM: definition.Name, Host: host, HostName: m.node.MemberName(host), Identity: disk.Identity}
+			if former || m.newestHost(c, host) != host {
+				entry.Devices = []string{path}
+				entry.Newest = m.newestData(c, disk)
+			} else {
+				entry.Current = path
+			}
+			if i == 0 {
+				entry.OtherDisks = m.otherDisks(c, definition.Disks)
+			}
+			devices = append(devices, ownDevice{path, former, entry})
+		}
+		for host, path := range disk.FormerDevices {
+			add(host, path, true)
+		}
+		for host, path := range disk.Devices {
+			add(host, path, false)
+		}
+	}
+	return devices
+}
+
+// otherDisks returns the disks that a VM may have got after it was protected. A definition does not say which those are, but it has
+// no Runs until its disks change.
+func (m *forgetCommand) otherDisks(c *pool.Config, disks *hypervisor.Disks) (others []otherDisk) {
+	if disks.Runs == nil {
+		return nil
+	}
+	for _, disk := range disks.More {
+		others = append(others, otherDisk{Name: disk.Name, Newest: m.newestData(c, disk)})
+	}
+	return others
+}
+
+// newestHost returns a host whose copy has the newest data of a VM: the preferred one if possible, or else the primary.
+func (m *forgetCommand) newestHost(c *pool.Config, preferred model.NodeID) model.NodeID {
 	changed := m.cfg.Status.ChangedOn(c)
 	newest := cmp.Or(changed, c.InSync) // what was written from dom0 came after all that the guest wrote
-	if changed.Has(own.Host) && !c.InSync.Has(own.Host) {
+	if changed.Has(preferred) && !c.InSync.Has(preferred) {
 		newest = c.InSync // an edit does not bring it up to date
 	}
 	switch {
-	case newest.Has(own.Host) && !former:
+	case newest.Has(preferred):
+		return preferred
 	case newest.Has(c.Primary):
-		own.Newest = m.releasedCopy(c, c.Primary)
-	default:
-		own.Newest = m.releasedCopy(c, newest.First())
+		return c.Primary
 	}
-	return own, former
+	return newest.First()
+}
+
+// newestData says where the newest data of a disk will be after forget.
+func (m *forgetCommand) newestData(c *pool.Config, disk hypervisor.Disk) string {
+	owner, path := ownerOf(disk)
+	host := m.newestHost(c, owner)
+	if host == owner {
+		return fmt.Sprintf("on %s, in %s", m.node.MemberName(host), path)
+	}
+	return m.releasedCopy(c, host)
 }
 
 // releasedCopy says where the copy that a host made of a VM's disks will be after forget.

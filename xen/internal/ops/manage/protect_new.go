@@ -9,7 +9,6 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/vm/guest"
 	"holdfast/xen/internal/vm/volume"
@@ -30,12 +29,11 @@ func (m *protectCommands) planNewVM(p *plan, r request, c *candidate, hosts surv
 	if err := m.admission.admitNew(p, r, hosts, c.spec, imported); err != nil {
 		return err
 	}
-	if c.disks != nil && !imported && !reflect.DeepEqual(c.staleSeen, m.staleDisks()) {
-		return refuse(model.CodeChanged, "A VM was forgotten while the disks of "+p.vm+" were checked. Repeat the command.", p.command)
+	if c.disks != nil && !imported && !reflect.DeepEqual(c.staleSeen, m.staleDisksHere()) {
+		return refuse(model.CodeChanged, "The pool changed while the disks of "+p.vm+" were checked. Repeat the command.", p.command)
 	}
-	if s := c.stale; s != nil && !r.Force {
-		return refuseAs(codeStaleDisk, fmt.Sprintf("%s was out of date when %s was forgotten. The newest data was left %s. "+
-			"If you have copied it back, or want the disk as it is, repeat the command with --force.", events.List(s.Devices), s.VM, s.Newest), "")
+	if c.stale != "" && !r.Force {
+		return refuseAs(codeStaleDisk, c.stale+" If you have restored that data, or want the disks as they are, repeat the command with --force.", "")
 	}
 	p.result = fmt.Sprintf("%s was added to the pool at level %v.", p.vm, p.order.Level)
 	if c.domain != nil {

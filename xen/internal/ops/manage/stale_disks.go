@@ -3,19 +3,37 @@ package manage
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"holdfast/engine/model"
+	"holdfast/xen/disk/device"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/core/node"
 )
 
-// staleDisks are the devices of a guest that were out of date when it was forgotten. The pool keeps a list of them in a document,
-// so that protect does not boot old data without being told to.
+// staleDisks records that a guest which boots from a forgotten VM's device would lack some of that VM's data. The pool keeps a list of
+// these entries in a document, so that protect does not boot such a guest without being told to.
 type staleDisks struct {
-	VM      string       `json:"vm"`
-	Host    model.NodeID `json:"host"`
-	Devices []string     `json:"devices"`
-	// Newest says, for people, where the newest data was left.
+	VM   string       `json:"vm"`
+	Host model.NodeID `json:"host"`
+	// HostName tells the host from a later member with its number. Earlier releases omit it.
+	HostName string `json:"hostName,omitempty"`
+	// Devices has the device if it is out of date. Earlier releases put all of a VM's devices into one entry.
+	Devices []string `json:"devices"`
+	// Current is the device instead if it is up to date, so that earlier releases do not take it for a stale one.
+	Current string `json:"current,omitempty"`
+	// Identity is that of the device, if it is known.
+	Identity string `json:"identity,omitempty"`
+	// Newest says, for people, where the newest data of an outdated device was left.
+	Newest string `json:"newest"`
+	// OtherDisks are those that the VM's configuration file may lack. Only the entry of its first disk has them.
+	OtherDisks []otherDisk `json:"otherDisks,omitempty"`
+}
+
+// otherDisk is a disk of a forgotten VM, other than its first one.
+type otherDisk struct {
+	Name string `json:"name"`
+	// Newest says, for people, where its newest data was left.
 	Newest string `json:"newest"`
 }
 
@@ -29,9 +47,55 @@ func (m *core) staleDisks() (all []staleDisks) {
 	return all
 }
 
-// overlaps reports whether two entries name the same device.
+// paths returns the devices that an entry is about.
+func (s *staleDisks) paths() []string {
+	if s.Current != "" {
+		return []string{s.Current}
+	}
+	return s.Devices
+}
+
+// names reports whether an entry is about the device that has a path or an identity on the entry's machine.
+func (s *staleDisks) names(path, identity string) bool {
+	return slices.Contains(s.paths(), path) || identity != "" && identity == s.Identity
+}
+
+// overlaps reports whether two entries name the same device of the same member.
 func (s *staleDisks) overlaps(other staleDisks) bool {
-	return s.Host == other.Host && slices.ContainsFunc(s.Devices, func(path string) bool { return slices.Contains(other.Devices, path) })
+	return s.Host == other.Host && slices.ContainsFunc(other.paths(), func(path string) bool { return s.names(path, other.Identity) })
+}
+
+// hostHasLeft reports whether the member that had an entry's device is no longer in the pool.
+func (m *core) hostHasLeft(s *staleDisks) bool {
+	numberReused := s.HostName != "" && s.HostName != m.node.MemberName(s.Host)
+	return numberReused || !m.node.Pool().Members().Hosts.Has(s.Host)
+}
+
+// staleDisksHere returns the entries whose devices may be on this machine. A reinstalled machine keeps its devices, but joins as a new
+// member. The member that it was has left the pool by now, or else is unreachable and has a lower number.
+func (m *core) staleDisksHere() (here []staleDisks) {
+	self := m.node.Self()
+	for _, s := range m.staleDisks() {
+		mayBePredecessor := m.hostHasLeft(&s) || s.Host < self && !m.heard().Has(s.Host)
+		if s.Host == self || mayBePredecessor {
+			here = append(here, s)
+		}
+	}
+	return here
+}
+
+// staleDisksWith returns the pool's list as it has to be once forget has handed some devices back.
+func (m *core) staleDisksWith(devices []ownDevice) []staleDisks {
+	all := m.staleDisks()
+	for _, d := range devices {
+		all = slices.DeleteFunc(all, func(old staleDisks) bool { // the same device before a reinstallation
+			return old.VM == d.entry.VM && m.hostHasLeft(&old) && old.names(d.path, d.entry.Identity)
+		})
+	}
+	for _, d := range devices {
+		all = updateStale(all, &d.entry, d.outdated() || len(d.entry.OtherDisks) > 0)
+	}
+	return all
 }
 
 // updateStale returns the list without earlier entries about a guest's devices, and with a new one if they are stale. If it gets
@@ -43,19 +107,36 @@ func updateStale(all []staleDisks, disks *staleDisks, stale bool) []staleDisks {
 	}
 	size := 0
 	for i, s := range slices.Backward(all) {
-		if size += len(fmt.Sprint(s)); size > maxStaleDisksBytes && i < len(all)-1 {
+		size += len(fmt.Sprint(s))
+		if size > maxStaleDisksBytes && i < len(all)-1 {
 			return all[i+1:]
 		}
 	}
 	return all
 }
 
-// findStale returns the entry of the list that has one of a guest's devices on this host, or nil. It must not be called in the loop.
-func findStale(all []staleDisks, self model.NodeID, disks *hypervisor.Disks) *staleDisks {
-	for _, s := range all {
-		if s.Host == self && slices.ContainsFunc(s.Devices, func(path string) bool { return usesDevice(disks.All(), self, path) }) {
-			return &s
+// describeStale says which data a guest with some disks on this host would lack, or returns "". It must not be called in the loop.
+func describeStale(here []staleDisks, self model.NodeID, vm string, disks []hypervisor.Disk) string {
+	var sentences []string
+	for _, s := range here {
+		at := slices.IndexFunc(disks, func(d hypervisor.Disk) bool {
+			isAlias := func(path string) bool { return device.Same(path, d.Devices[self]) }
+			return s.names(d.Devices[self], d.Identity) || slices.ContainsFunc(s.paths(), isAlias)
+		})
+		if at < 0 {
+			continue
+		}
+		if len(s.Devices) > 0 {
+			sentences = append(sentences, fmt.Sprintf("%s was out of date when %s was forgotten. The newest data was left %s.",
+				disks[at].Devices[self], s.VM, s.Newest))
+		}
+		for _, other := range s.OtherDisks {
+			configured := slices.ContainsFunc(disks, func(d hypervisor.Disk) bool { return d.Name == other.Name })
+			if s.VM == vm && !configured {
+				sentences = append(sentences, fmt.Sprintf("This configuration lacks the disk %s, which %s had when it was forgotten. Its data was left %s.",
+					other.Name, vm, other.Newest))
+			}
 		}
 	}
-	return nil
+	return strings.Join(sentences, " ")
 }

@@ -34,7 +34,7 @@ func TestStaleDisksFitTheirDocument(t *testing.T) {
 // Other releases read and write these documents.
 func TestStoredFormats(t *testing.T) {
 	for want, document := range map[string]any{
-		`{"vm":"db","host":1,"devices":["/dev/vg/db"],"newest":"on b"}`: staleDisks{"db", 1, []string{"/dev/vg/db"}, "on b"},
+		`{"vm":"db","host":1,"devices":["/dev/vg/db"],"newest":"on b"}`: staleDisks{VM: "db", Host: 1, Devices: []string{"/dev/vg/db"}, Newest: "on b"},
 		`{"Boot":"first","Resume":true,"Start":[1,65]}`:                 untilBoot{"first", true, []model.VMID{1, 65}},
 	} {
 		text, err := json.Marshal(document)

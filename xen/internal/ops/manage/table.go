@@ -29,7 +29,7 @@ func (m *Manager) table() map[string]command {
 		},
 		"delete_vm": {role: api.Admin, line: typed("delete {vm}"), confirm: confirm, plan: m.forget.planDelete},
 		"import_vm": {role: api.Admin, line: typed("import FILE"), inspect: m.imports.inspectImport},
-		"forget":    {role: api.Admin, line: typed("forget {vm}"), confirm: confirm, inspect: m.forget.inspectForget, impact: says(noImpact)},
+		"forget":    {role: api.Admin, line: typed("forget {vm}"), confirm: confirm, inspect: m.forget.inspectForget, impact: says(forgetImpact)},
 
 		// Running VMs.
 		"start":     {role: api.Operator, inspect: m.power.inspectStart, impact: m.power.startImpact},
