@@ -10,6 +10,7 @@ import (
 	"holdfast/engine/mirror"
 	"holdfast/engine/model"
 	"holdfast/engine/pair"
+	"holdfast/engine/pool"
 )
 
 // ErrConfig is wrapped by New when a Config cannot work; the text names the field.
@@ -38,6 +39,9 @@ type Config struct {
 	// Protocol is the newest version of the protocol that this member speaks; 0 means model.NewestProtocol().
 	// A lower one keeps a member understandable for what is about to be set back to an older version.
 	Protocol uint8
+	// Schema reads the runner's documents, so that the log can keep names and devices unique. Every member of a pool is given the
+	// same one. With nil, documents reserve nothing.
+	Schema pool.Schema `json:"-"`
 
 	Timing Timing
 	// Lease holds the times of leases for VMs on shared storage; the zero value means lease.Default. Safety

@@ -113,6 +113,7 @@ func (n *Node) restore(snapshot []byte) {
 			n.outgrow(err)
 			return
 		}
+		state.SetSchema(n.cfg.Schema)
 	}
 	was, before := n.member(), n.pool
 	n.pool = state
@@ -189,5 +190,7 @@ func (n *Node) propose(cmd *pool.Command) bool {
 }
 
 func newPool(cfg *Config) *pool.State {
-	return pool.New(pool.Members{Hosts: cfg.Hosts, Witness: cfg.Witnesses.First()})
+	state := pool.New(pool.Members{Hosts: cfg.Hosts, Witness: cfg.Witnesses.First()})
+	state.SetSchema(cfg.Schema)
+	return state
 }

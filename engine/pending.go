@@ -186,6 +186,9 @@ func (n *Node) ask(o *pendingOrder) (in obstacle, final bool) {
 		}
 		cmd.Relaxed = false // the log refuses it either way, and it counts as done
 	}
+	if in = n.makeExclusive(&cmd); in != (obstacle{}) {
+		return in, true
+	}
 	n.lastOrder++
 	if cmd.Kind.Numbered() {
 		cmd.Expect = model.Gen(n.lastOrder)

@@ -136,14 +136,18 @@ func (n *Node) judge(o *model.Order) obstacle {
 		return n.refuseDiscard(o.VM)
 	case cmd.Kind == 0 && to == n.cfg.ID:
 		return n.refuseSteps(n.vm(o.VM), o)
-	case cmd.Kind == 0 || cmd.Kind == pool.KindOverride || cmd.Kind == pool.KindCreate && o.Homes.Empty():
+	case cmd.Kind == 0 || cmd.Kind == pool.KindOverride:
 		return obstacle{}
+	case cmd.Kind == pool.KindCreate && o.Homes.Empty():
+		cmd.Homes = model.Nodes(o.Node) // the other one is chosen later
+		return vm.Because(n.pool.CheckResources(&cmd))
 	case cmd.Kind.ForVM() && cmd.Kind != pool.KindCreate || cmd.Kind == pool.KindForget:
 		cmd.Expect = gen
 	}
 	if in = n.relax(&cmd); in != (obstacle{}) {
 		return in
 	}
+	cmd.Exclusive = true
 	_, err := n.pool.Check(cmd)
 	return vm.Because(err)
 }

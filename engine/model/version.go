@@ -35,6 +35,9 @@ const (
 	// It also adds the command that writes several documents together, and live migration below level ft.
 	Protocol9 uint8 = 9
 
+	// Protocol10 adds commands that the log refuses if they would give a VM the name or a device of another one.
+	Protocol10 uint8 = 10
+
 	// ProtocolNewest is Protocol6.
 	//
 	// Deprecated: a constant keeps its value from release to release. Use NewestProtocol.
@@ -46,7 +49,7 @@ const (
 )
 
 // NewestProtocol returns the newest version that this engine speaks.
-func NewestProtocol() uint8 { return Protocol9 }
+func NewestProtocol() uint8 { return Protocol10 }
 
 // NewestLogFormat returns the newest version that added something to the log.
-func NewestLogFormat() uint8 { return Protocol9 }
+func NewestLogFormat() uint8 { return Protocol10 }

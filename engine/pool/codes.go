@@ -13,7 +13,7 @@ var codes = []struct {
 	code model.Code
 }{
 	{ErrPolicy, model.CodePolicy}, {policy.ErrNoPlace, model.CodePolicy},
-	{ErrExists, model.CodeExists}, {ErrIsMember, model.CodeExists}, {ErrWitness, model.CodeExists},
+	{ErrExists, model.CodeExists}, {ErrInUse, model.CodeExists}, {ErrIsMember, model.CodeExists}, {ErrWitness, model.CodeExists},
 	{ErrUnknownVM, model.CodeUnknownVM}, {ErrMember, model.CodeUnknownMember},
 	{ErrStale, model.CodeChanged}, {ErrRevision, model.CodeChanged}, {ErrOvertaken, model.CodeChanged},
 	{ErrOnlyCopy, model.CodeOnlyCopy}, {ErrLastCopy, model.CodeOnlyCopy},

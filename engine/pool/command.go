@@ -175,15 +175,19 @@ type Command struct {
 	Disk        model.Space // of KindCreate, KindGrow and KindOn only
 	KeepCopy    bool        // of KindStart, KindLevel and KindAttach only
 	Relaxed     bool        // of KindStart, KindPromote, KindLeave, KindRehome, KindAddRecovery and KindRemoveRecovery only; see State.NeedsRelaxed
+	Exclusive   bool        // of commands that write documents only: it is refused if State.CheckResources fails
 }
 
 // Format returns the version of the format that first had such a command. For most commands that is the version of
 // their kind. Shared storage and a new era need the second version. A number of its own and a document need the third,
 // and a disk with a size of its own the fourth. One that grows needs the sixth, KeepCopy the seventh, KindOn
 // with a document or Relaxed the eighth, and KeepCopy with another kind than KindLevel or a Relaxed KindStart or KindPromote the ninth.
+// Exclusive needs the tenth.
 func (c Command) Format() uint8 {
 	least := model.Protocol1
 	switch {
+	case c.Exclusive:
+		least = model.Protocol10
 	case c.KeepCopy && c.Kind != KindLevel, c.Relaxed && c.Kind.launches():
 		least = model.Protocol9
 	case c.Kind == KindOn && c.Data != "", c.Relaxed:
@@ -203,7 +207,7 @@ func (c Command) Format() uint8 {
 // Encode returns the command's only encoding. It begins with the version of the format that has such a command. Every
 // field follows as a base-128 varint, in the order of the struct. Some fields are special:
 //
-//   - Override, Shared, KeepCopy and Relaxed are one number (1, 2, 4 and 8).
+//   - Override, Shared, KeepCopy, Relaxed and Exclusive are one number (1, 2, 4, 8 and 16).
 //   - Only KindPolicy has the fields of Policy, only KindAddRecovery has TargetMS, and only KindRepair has Repair.
 //   - The third format has Order after that. For KindDocument, KindDocuments, KindCreate and KindGrow it also has Number and Data,
 //     preceded by its length. KindOn has them in the eighth format.
@@ -214,7 +218,7 @@ func (c Command) Encode() []byte {
 	for _, v := range [...]uint64{
 		uint64(c.Kind), uint64(c.VM), uint64(c.Expect), uint64(c.By), c.Incarnation, uint64(c.Node),
 		uint64(c.Level), uint64(c.Homes), uint64(c.BaseEpoch), uint64(c.Component),
-		flag(c.Override) + 2*flag(c.Shared) + 4*flag(c.KeepCopy) + 8*flag(c.Relaxed),
+		flag(c.Override) + 2*flag(c.Shared) + 4*flag(c.KeepCopy) + 8*flag(c.Relaxed) + 16*flag(c.Exclusive),
 	} {
 		b = protowire.AppendVarint(b, v)
 	}
@@ -296,9 +300,12 @@ func (d *decoder) flags(c *Command) {
 		limit = 8
 	case c.Kind.relaxes() && d.format >= model.Protocol8, c.Kind.launches() && d.format >= model.Protocol9:
 		limit = 16
+	case c.Kind.documents(d.format) && d.format >= model.Protocol10:
+		limit = 16 + 4 // Exclusive, with Override and Shared
 	}
 	bits := d.below("override and shared", limit)
 	c.Override, c.Shared, c.KeepCopy, c.Relaxed = bits&1 != 0, bits&2 != 0, bits&4 != 0, bits&8 != 0
+	c.Exclusive = bits&16 != 0
 	if c.KeepCopy && c.Kind != KindLevel && c.Kind != KindAttach && c.Kind != KindStart {
 		d.fail("%v with a flag of %v", c.Kind, KindLevel)
 	}

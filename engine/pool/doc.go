@@ -50,6 +50,12 @@
 // KindPolicy states something about a host, a VM or a group of VMs. The state keeps the statements. Package policy
 // decides what follows from them, and Check asks it about new homes and raised levels.
 //
+// # Names and devices
+//
+// A VM's documents reserve its name and its devices, and the runner's Schema finds them there. Apply refuses an Exclusive command
+// that would give one of them to a second VM. Commands without that flag are applied as earlier releases apply them, so an old log
+// replays to the same state, and State.Duplicates lists what it has twice.
+//
 // # Orders
 //
 // What people order about the pool and its components names no generation. A member proposes such an order until it is

@@ -6,6 +6,8 @@ import "errors"
 var (
 	// ErrExists: a VM of that number is already protected.
 	ErrExists = errors.New("the VM exists already")
+	// ErrInUse: another VM has the name or the device.
+	ErrInUse = errors.New("already in use")
 	// ErrUnknownVM: no VM of that number is protected.
 	ErrUnknownVM = errors.New("the VM does not exist")
 	// ErrStale: somebody was first. The VM's generation or era is not the expected one. Or the part that was to be

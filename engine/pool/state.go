@@ -28,6 +28,7 @@ type State struct {
 	documents []model.Document // ordered by key
 	past      []Past           // ordered by VM
 	rules     policy.Rules
+	schema    Schema // may be nil
 }
 
 // Result is what became of a command.

@@ -52,6 +52,8 @@ const (
 type MemberDocument struct {
 	link.Member
 	hypervisor.Release
+	// Protocol is the newest one that its engine speaks. Releases before protocol 10 do not record it.
+	Protocol uint8 `json:"protocol,omitempty"`
 }
 
 // Leavers are members that have left the pool and still vote. Their own documents were deleted when they left, so without this one a
@@ -80,6 +82,8 @@ type reader struct {
 	contacts map[model.NodeID]link.Member
 	log      *slog.Logger
 	caches   *caches
+
+	duplicates []pool.Duplicate
 }
 
 // Read decodes a document into v. It returns false if there is none, or it cannot be decoded.

@@ -57,7 +57,12 @@ func (n *Node) Observe(f func(*model.Effect)) { n.observer = f }
 
 // Step gives the engine an event and performs the effects that need not wait.
 func (n *Node) Step(ev *model.Event) {
-	n.effects.Add(n.Engine().Step(n.Now(), ev))
+	before := n.Pool()
+	applied := before.Applied()
+	n.effects.Add(n.engine.Step(n.Now(), ev))
+	if after := n.engine.Pool(); after != before || after.Applied() != applied {
+		n.findDuplicates()
+	}
 	for _, f := range n.before {
 		f()
 	}

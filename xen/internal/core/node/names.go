@@ -6,12 +6,17 @@ import (
 	"holdfast/engine/model"
 )
 
-// VMName returns a VM's name.
+// VMName returns the name by which operators know a VM. If an old log has several VMs of one name, all but the first are called
+// NAME@NUMBER, so that commands can tell them apart. Domains and folders always have the name in the VM's definition.
 func (r *reader) VMName(id model.VMID) string {
-	if vm, known := r.caches.vmNames.read(r, model.DocumentKey{VM: id, Number: DocumentDefinition}); known || id == 0 {
-		return vm.Name
+	vm, known := r.caches.vmNames.read(r, model.DocumentKey{VM: id, Number: DocumentDefinition})
+	switch {
+	case !known && id != 0:
+		return "VM " + strconv.Itoa(int(id))
+	case r.repeatsName(id):
+		return vm.Name + "@" + strconv.Itoa(int(id))
 	}
-	return "VM " + strconv.Itoa(int(id))
+	return vm.Name
 }
 
 // MemberName returns a member's name.

@@ -54,10 +54,12 @@ type Node struct {
 	submitted uint64
 	waiting   map[uint64]func(*model.Notice) // by the order's ID
 	detection time.Duration                  // the pool's failure detection time, as the engine has it
+	searched  []model.Document               // those in which findDuplicates has last looked
 }
 
 // Open restores the engine from the journal's records. The node ends with ctx. After an error the journal is still open.
 func Open(ctx context.Context, cfg Config) (*Node, error) {
+	cfg.Engine.Schema = schema{}
 	e, err := engine.New(cfg.Engine, cfg.Records)
 	if err != nil {
 		return nil, err
@@ -66,6 +68,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	n := &Node{engine: e, cfg: cfg, began: time.Now(), inbox: newInbox(), waiting: map[uint64]func(*model.Notice){}}
 	n.reader = reader{source: n, self: cfg.Engine.ID, contacts: cfg.Contacts, log: cfg.Log, caches: &caches{}}
 	n.owner.acquire()
+	n.findDuplicates()
 	n.detection = DefaultFailureDetection
 	n.ctx, n.fail = context.WithCancelCause(ctx)
 	context.AfterFunc(n.ctx, n.inbox.close)

@@ -94,7 +94,7 @@ func (r *Reporter) hazard(c *pool.Config) string {
 	if r.alarms.hosts(events.UnmanagedDevice, c.VM).Has(c.Primary) {
 		return "has a device that was attached outside Holdfast"
 	}
-	return ""
+	return r.duplicateHazard(c.VM)
 }
 
 // addOutsideChanges adds what was done to VMs without Holdfast: disks written from dom0, devices attached and domains created with xl.

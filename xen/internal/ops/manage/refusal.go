@@ -109,7 +109,9 @@ func (m *core) explain(p *plan, code model.Code, why string) error {
 	case model.CodeNoMember:
 		text = n.SelfName() + " has not joined a pool yet, or has left it."
 	case model.CodeExists:
-		text = "It already exists."
+		if !strings.Contains(why, pool.ErrInUse.Error()) {
+			text = "It already exists."
+		}
 	case model.CodePolicy:
 		if strings.Contains(why, policy.ErrNoPlace.Error()) {
 			return m.noPlace(why, placement.Proposal{VM: p.order.VM, Name: p.vm})

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"maps"
 	"time"
 
@@ -53,7 +54,8 @@ func (c *Cluster) nextOrder() model.Order {
 	}
 	key := model.DocumentKey{Node: n.Self(), Number: node.DocumentMember}
 	var stored node.MemberDocument
-	if now := (node.MemberDocument{Member: n.Contacts()[n.Self()], Release: c.release}); !n.Read(key, &stored) || stored != now {
+	now := node.MemberDocument{Member: n.Contacts()[n.Self()], Release: c.release, Protocol: cmp.Or(n.Settings().Protocol, model.NewestProtocol())}
+	if !n.Read(key, &stored) || stored != now {
 		return n.Write(key, now)
 	}
 	if len(c.cfg.Invitations) > 0 && n.Pool().Document(invitationsKey).Revision == 0 {
