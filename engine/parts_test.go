@@ -24,11 +24,12 @@ func TestPartsAreAsDrawn(t *testing.T) {
 	pkg, err := conf.Check("holdfast/engine/vm", fset, files, p.info)
 	require.NoError(t, err)
 
-	vm := pkg.Scope().Lookup("VM").Type().Underlying().(*types.Struct)
 	var held []string
-	for i := range vm.NumFields() {
-		if named, ok := vm.Field(i).Type().(*types.Named); ok && named.Obj().Pkg() == pkg && vm.Field(i).Name() == named.Obj().Name() && named.Obj().Name() != "common" {
-			held = append(held, named.Obj().Name())
+	for _, holder := range []string{"VM", "history"} {
+		for field := range pkg.Scope().Lookup(holder).Type().Underlying().(*types.Struct).Fields() {
+			if field.Name() == typeName(field.Type()) && !field.Embedded() {
+				held = append(held, field.Name())
+			}
 		}
 	}
 	slices.Sort(held)
@@ -109,14 +110,27 @@ func (p *parts) check(fn *ast.FuncDecl) {
 // owner returns the part whose own field or method an expression selects, VM for the VM's, or "".
 func (p *parts) owner(s *ast.SelectorExpr) string {
 	selection := p.info.Selections[s]
-	if selection == nil || len(selection.Index()) > 1 {
-		return "" // of another package, or of what all parts have in common
+	if selection == nil {
+		return "" // of another package
 	}
 	name := typeName(selection.Recv())
+	if len(selection.Index()) > 1 && !inHistoryOf(name, selection.Obj()) {
+		return "" // of what all parts have in common
+	}
 	if _, part := p.drawn[name]; part || name == "VM" {
 		return name
 	}
 	return ""
+}
+
+// inHistoryOf reports whether a field belongs to a part's share of the VM's history, such as instanceHistory.
+func inHistoryOf(part string, field types.Object) bool {
+	share := field.Pkg().Scope().Lookup(part + "History")
+	if share == nil {
+		return false
+	}
+	found, _, _ := types.LookupFieldOrMethod(share.Type(), true, field.Pkg(), field.Name())
+	return found == field
 }
 
 func typeName(t types.Type) string {

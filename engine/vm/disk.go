@@ -14,6 +14,7 @@ type disk struct {
 
 	state     copyState
 	marks     model.Bitmap // recorded intent, while the copy is open and no mirror owns it
+	changed   model.Bitmap // the change record, which shipping keeps up to date; nil: not read yet
 	openedFor model.Gen    // the generation for which it was opened last
 	openedAs  model.Space  // the size in which it was
 	opening   uint64       // the number of that opening
@@ -182,6 +183,9 @@ func (d *disk) unfit(before bool) bool {
 
 // close forgets the copy. Opening it again ends the operations that are under way.
 func (d *disk) close() { d.state, d.marks, d.replica = closed, nil, nil }
+
+// readChanges takes the change record that an opening has found.
+func (d *disk) readChanges(changed model.Bitmap) { d.changed = changed }
 
 // end closes the copy with the instance that used it.
 func (d *disk) end() { d.state, d.marks, d.mirror = closed, nil, nil }

@@ -42,9 +42,6 @@ func (i *idle) follow(next *pool.Config) {
 	i.unshipped = i.unshipped && next.Primary == i.Self && next.InSync == next.Homes
 }
 
-// overrule forgets what belongs to a history that is void.
-func (i *idle) overrule() { *i = idle{common: i.common} }
-
 func (i *idle) recoveryNow() recovered { return recovered{i.cfg.Gen, i.node.Peer(i.cfg.Recovery).Life} }
 
 // recoveryComplete notes that the recovery copy has everything.

@@ -29,16 +29,12 @@ const (
 // instance is the VM's instance on this host, and the right to launch one.
 type instance struct {
 	*common
+	*instanceHistory
 	state state
 	gen   model.Gen // configuration that it runs under
 	born  model.Gen // generation of the newest one that this life launched
 
-	bootIn   model.Gen // newest generation that asked for a boot, on either home
-	right    right
-	launched model.Gen  // configuration for which a launch was ordered
-	forced   model.Gen  // generation that an operator's order to start the VM here would make
-	failedIn model.Gen  // generation in which a boot here failed: nothing has run since the decision for it
-	losesIn  model.Gen  // generation out of which this home asks to boot without the memory that was promised
+	bootIn   model.Gen  // newest generation that asked for a boot, on either home
 	retryAt  model.Time // when to try to launch again
 	failures bootFailures
 
@@ -47,7 +43,6 @@ type instance struct {
 
 	foundAt model.Time // since when the instance is foreign
 
-	hungIn      model.Gen  // generation in which it was said that the guest hangs
 	silentSince model.Time // since when the guest has not responded; Never: it does
 
 	offBy   model.Time // when a guest that was asked to power itself off is ended; 0: it was not asked
@@ -86,14 +81,6 @@ func (i *instance) destroy() { i.out().Add(model.EffectDestroy, i.id).Gen = i.ge
 func (i *instance) end() {
 	i.offBy, i.leaving = 0, false
 	i.state, i.goneIn, i.goneSince, i.silentSince = absent, i.cfg.Gen, i.now(), model.Never
-}
-
-// overrule makes the right to launch void, and the instance one of which only the log can say whether it is still the VM's.
-func (i *instance) overrule() {
-	i.launched, i.right = 0, right{}
-	if i.state != absent {
-		i.found(0)
-	}
 }
 
 // missed notes that there is no instance in this generation, and reports whether that is news.

@@ -105,11 +105,16 @@ type Timing struct {
 
 // common is what all parts of a VM stand on: the node, and which configurations hold. Only the VM changes it.
 type common struct {
+	*local
+	cfg pool.Config // newest known configuration; Gen 0: none
+}
+
+// local is the part of common that outlasts a history.
+type local struct {
 	*Settings
 	node   Node
 	id     model.VMID
-	cfg    pool.Config // newest known configuration; Gen 0: none
-	lookAt model.Time  // when reconcile has to look again at the latest
+	lookAt model.Time // when reconcile has to look again at the latest
 
 	standing Standing
 }

@@ -70,8 +70,8 @@ func (p *pairing) request(io *model.IO) {
 // end forgets the primary's side with the instance.
 func (p *pairing) end() { p.primary, p.session, p.life = nil, 0, 0 }
 
-// overrule forgets the primary's side of an instance of which the log has to say whether it is still the VM's.
-func (p *pairing) overrule() {
+// suspend forgets the primary's side of an instance of which the log has to say whether it is still the VM's.
+func (p *pairing) suspend() {
 	if p.primary != nil {
 		p.epoch = p.primary.Epoch()
 		p.primary.Disconnect(p.out()) // nothing else would end its first copy

@@ -75,9 +75,3 @@ func (p *proposal) decided() {
 		p.withdraw()
 	}
 }
-
-// overrule forgets what was proposed in a history that is void.
-func (p *proposal) overrule() {
-	p.won = 0
-	p.withdraw()
-}

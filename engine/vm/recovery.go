@@ -75,12 +75,6 @@ func (r *recovery) leave() {
 	r.endTest(copyGone)
 }
 
-// overrule forgets what this host had of the copy.
-func (r *recovery) overrule() {
-	r.leave()
-	*r = recovery{common: r.common, disk: r.disk, wish: r.wish}
-}
-
 // copyGone is why a fail-over or a test that was ordered is over.
 var copyGone = Obstacle{model.CodeRecoveryCopy, "the recovery copy no longer exists: it was removed, the VM runs from it, or an operator's override began another history; check the VM's status, and try again where it has one"}
 

@@ -19,7 +19,6 @@ type shipping struct {
 	openAt  model.Time   // no stream is opened before
 	life    uint64       // of the copy's host, when it was last heard
 	lacking model.Bitmap // what the copy may lack when the source begins
-	changed model.Bitmap // the local copy's change record; nil: not read yet
 	late    bool         // the point is older than its target, and that was said
 	said    bool         // that it is within its target was said
 
@@ -32,20 +31,15 @@ func (s *shipping) begin(marks model.Bitmap) {
 	extents := s.disk.space().Extents
 	s.end()
 	s.lacking = model.NewBitmap(extents)
-	if marks == nil || s.changed == nil {
+	if marks == nil || s.disk.changed == nil {
 		s.lacking.Fill(extents)
 		return
 	}
 	s.lacking.Union(marks)
-	s.lacking.Union(s.changed)
+	s.lacking.Union(s.disk.changed)
 }
 
 func (s *shipping) end() { s.source, s.lacking = nil, nil }
-
-// overrule forgets all but the change record.
-func (s *shipping) overrule() {
-	*s = shipping{common: s.common, disk: s.disk, pairing: s.pairing, changed: s.changed}
-}
 
 // current returns the source of the VM, which runs here in the generation gen; nil if it is to have none.
 func (s *shipping) current(gen model.Gen) *dr.Source {
@@ -107,8 +101,8 @@ func (s *shipping) effect(e *model.Effect) {
 		s.recorded(e.Data)
 		return
 	case model.EffectExtentWrite:
-		if s.changed != nil && int(e.Count) < s.disk.space().Extents {
-			s.changed.Set(e.Count)
+		if s.disk.changed != nil && int(e.Count) < s.disk.space().Extents {
+			s.disk.changed.Set(e.Count)
 		}
 		return
 	}
@@ -148,7 +142,7 @@ func (s *shipping) recordRead(data []byte) {
 		changed = model.NewBitmap(extents)
 		changed.Fill(extents) // nothing is known
 	}
-	s.changed = changed
+	s.disk.readChanges(changed)
 }
 
 // recorded notes that write intent went to the change record.
@@ -157,8 +151,8 @@ func (s *shipping) recorded(data []byte) {
 	if !ok {
 		return
 	}
-	if s.changed != nil {
-		s.changed.Union(extents)
+	if s.disk.changed != nil {
+		s.disk.changed.Union(extents)
 	}
 	if s.source != nil {
 		s.source.Recorded(extents)
@@ -178,8 +172,8 @@ func (s *shipping) unchanged(data []byte, gen model.Gen) {
 
 func (s *shipping) clear(data []byte) {
 	extents, ok := model.ParseBitmap(data, s.disk.space().Extents)
-	if ok && s.changed != nil {
-		s.changed.Subtract(extents)
+	if ok && s.disk.changed != nil {
+		s.disk.changed.Subtract(extents)
 	}
 }
 

@@ -3,7 +3,6 @@ package vm
 import (
 	"time"
 
-	"holdfast/engine/lease"
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 )
@@ -13,6 +12,7 @@ import (
 // (see package lease).
 type storage struct {
 	*common
+	*storageHistory
 	requests *requests // while there is an instance
 
 	state   copyState // whether the storage answers
@@ -21,17 +21,11 @@ type storage struct {
 	probeAt model.Time
 	broken  bool // that it does not answer was said
 
-	settled   bool      // nothing of an instance is left here, by the runner's word
-	ending    uint64    // the EffectDestroy that is not answered; 0: none
-	mineSince model.Gen // generation since which nobody but this host has changed the VM
-	createdIn model.Gen // generation in which this host created the VM; 0: it did not
-	takenIn   bool      // the instance was running before the pool had the VM
-	claim     lease.Claim
+	settled bool   // nothing of an instance is left here, by the runner's word
+	ending  uint64 // the EffectDestroy that is not answered; 0: none
 
 	away       bool       // the other home should run the VM
 	lonely     bool       // it was said that the other home is not there
-	said       model.Gen  // generation of which it was said how the VM came here
-	passed     model.Gen  // generation out of which this life asked to pass the VM on
 	trouble    trouble    // with running the VM here
 	launchedAt model.Time // when the creation began that is under way
 }
@@ -75,9 +69,6 @@ func (s *storage) byRight(gen model.Gen) bool {
 func (s *storage) unproven() bool {
 	return s.cfg.Cause == pool.KindClaim || s.cfg.Cause == pool.KindOn || s.cfg.Cause == pool.KindOverride
 }
-
-// overrule forgets what was decided in a history that is void.
-func (s *storage) overrule() { s.claim, s.said, s.passed, s.takenIn = lease.Claim{}, 0, 0, false }
 
 // serve takes the requests of an instance from now on.
 func (s *storage) serve() {

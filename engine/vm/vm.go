@@ -11,25 +11,20 @@ import (
 
 // VM is one VM as a host has it. It compares the VM's configuration with what its parts have, and decides what they do next.
 type VM struct {
-	common
+	history
+
 	partner  partner
-	proposal proposal
-	wish     wish
 	move     move
 	probe    probe
 	check    writeCheck
 	instance instance
 	route    route
-	idle     idle
 
-	disk     disk
-	pairing  pairing
-	shipping shipping
-	recovery recovery
-	storage  storage
+	disk    disk
+	pairing pairing
+	storage storage
 
-	unfit   model.NodeSet // hosts where the VM cannot go on from memory
-	staysIn model.Gen     // generation in which it was said that the VM stays, because it is out of service
+	unfit model.NodeSet // hosts where the VM cannot go on from memory
 
 	attachedAt   model.Time // when the primary last made this host its secondary
 	behind       bool       // the node's log went back, and has not caught up
@@ -44,22 +39,19 @@ type VM struct {
 
 // New returns a VM of which nothing is known yet.
 func New(id model.VMID, node Node, set *Settings) *VM {
-	v := &VM{common: common{Settings: set, node: node, id: id, lookAt: model.Never}}
+	v := &VM{}
+	v.local = &local{Settings: set, node: node, id: id, lookAt: model.Never}
+	v.history = v.newHistory()
 	c := &v.common
 	v.partner = partner{common: c, tellAt: node.Now()}
-	v.proposal = proposal{common: c, againAt: model.Never}
-	v.wish = wish{common: c, partner: &v.partner}
 	v.move = move{common: c}
 	v.probe = probe{common: c}
 	v.check = writeCheck{disk: &v.disk}
-	v.instance = instance{common: c, silentSince: model.Never}
+	v.instance = instance{common: c, instanceHistory: &v.ofInstance, silentSince: model.Never}
 	v.route = route{common: c, partner: &v.partner}
-	v.idle = idle{common: c}
 	v.disk = disk{common: c, record: record{common: c}}
 	v.pairing = pairing{common: c, disk: &v.disk, partner: &v.partner, secondary: pair.NewSecondary(id)}
-	v.shipping = shipping{common: c, disk: &v.disk, pairing: &v.pairing}
-	v.recovery = recovery{common: c, disk: &v.disk, wish: &v.wish}
-	v.storage = storage{common: c}
+	v.storage = storage{common: c, storageHistory: &v.ofStorage}
 	return v
 }
 
@@ -112,59 +104,15 @@ func (v *VM) reopen() {
 		v.pairing.discard()
 		return
 	}
-	v.instance.found(v.cfg.Gen)
-	v.pairing.overrule()
+	v.stopServing(v.cfg.Gen)
+}
+
+// stopServing makes the instance a foreign one of a generation, so that it waits until the log has confirmed it.
+func (v *VM) stopServing(gen model.Gen) {
+	v.instance.found(gen)
+	v.pairing.suspend()
 	v.shipping.end()
 	v.disk.end()
-}
-
-// GoesOn reports whether next may follow from the configuration that this node knows. If not, this node knows decisions
-// that an override discarded.
-//
-// In another era next may follow only if the override found the VM just so. It may also have found it as the decision
-// makes it that this node was asking for. Then the node takes it as if it had heard of both in turn.
-func (v *VM) GoesOn(next *pool.Config) bool {
-	if v.cfg.Gen == 0 || next.Gen.Era() == v.cfg.Gen.Era() {
-		return true
-	}
-	override := pool.Command{Expect: model.Gen(next.Gen.Era()), By: next.By, Incarnation: next.Incarnation}
-	if v.cfg.Overridden(override) == *next {
-		return true
-	}
-	asked, err := pool.Check(v.cfg, v.proposal.cmd)
-	if err != nil || asked.Overridden(override) != *next {
-		return false
-	}
-	v.Take(&asked)
-	return true
-}
-
-// Overrule forgets what this node believed about the VM, because an operator's override made another history of the
-// pool the valid one. An instance of the old history counts as foreign, and the log says whether it is still the VM's.
-//
-// The old history may have taken this host's copy out of the in-sync set. Then the guest was told of writes that only
-// the other copy has, so it cannot go on with this one.
-func (v *VM) Overrule() {
-	if v.instance.state != absent && v.cfg.Gen != 0 && !v.cfg.InSync.Has(v.Self) {
-		v.fence()
-	}
-	v.endIdle()
-	v.cfg = pool.Config{}
-	v.idle.overrule()
-	v.recovery.overrule()
-	if v.shipping.last != nil {
-		v.wish.denied(OutcomeUnknown) // its guest was stopped
-	}
-	v.wish.denied(Obstacle{model.CodeChanged, "an operator's override began another history; the VM stays where that has it, and the command must be repeated"})
-	v.shipping.overrule()
-	v.storage.overrule()
-	v.proposal.overrule()
-	v.instance.overrule()
-	if v.instance.state != absent {
-		v.pairing.overrule()
-		v.disk.end()
-		v.out().Add(model.EffectHold, v.id)
-	}
 }
 
 // Forgotten ends a VM that is not the pool's any more.
