@@ -106,19 +106,19 @@ func (n *Node) restore(snapshot []byte) {
 	state := newPool(&n.cfg)
 	if snapshot != nil {
 		var err error
-		if state, err = pool.Restore(snapshot); err == nil && snapshot[0] > n.cfg.Protocol {
+		if state, err = n.pool.Decode(snapshot); err == nil && snapshot[0] > n.cfg.Protocol {
 			err = fmt.Errorf("%w: it is of protocol %d", pool.ErrSnapshot, snapshot[0])
 		}
 		if err != nil {
 			n.outgrow(err)
 			return
 		}
-		state.SetSchema(n.cfg.Schema)
 	}
 	was, before := n.member(), n.pool
 	n.pool = state
 	n.rely.newest, n.rely.all = unnumbered, unnumbered
 	n.learned()
+	n.endDropped(before)
 	n.compareDocuments(before)
 	if snapshot != nil && was && !n.member() {
 		n.giveUpOrders()

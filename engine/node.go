@@ -16,6 +16,7 @@ type Node struct {
 	incarnation uint64
 	log         *control.Log
 	pool        *pool.State
+	replaced    *pool.State // what pool was before the log was emptied, until a snapshot follows
 
 	peers  []peer // by NodeID
 	others []model.NodeID

@@ -72,3 +72,41 @@ func (n *Node) overridesAt() model.Time {
 func (n *Node) heardSince(id model.NodeID, since model.Time) bool {
 	return slices.ContainsFunc(n.peers[id&model.MaxNode].links[:], func(l link) bool { return l.heardAt > since })
 }
+
+// AfterOverride returns the state from which this member would continue if it were told to decide alone now. An override applies the
+// whole log, so that may have more than Pool.
+func (n *Node) AfterOverride() (*pool.State, error) {
+	state, err := n.pool.Decode(n.pool.Snapshot())
+	if err != nil {
+		return nil, err
+	}
+	n.log.Unapplied(func(index uint64, data []byte) {
+		// An entry that cannot be read refuses the override itself.
+		if cmd, err := n.read(data); err == nil {
+			state.Apply(index, cmd)
+		}
+	})
+	return state, nil
+}
+
+// endDropped ends the VMs that an override has dropped. before is the state that a snapshot has just replaced.
+func (n *Node) endDropped(before *pool.State) {
+	if before.Applied() != 0 {
+		n.replaced = before
+	}
+	if n.replaced == nil || n.pool.Applied() == 0 {
+		return
+	}
+	for _, cfg := range n.replaced.VMs() {
+		if !n.pool.NeverHad(n.replaced, cfg.VM) {
+			continue
+		}
+		if t := n.vm(cfg.VM); t != nil {
+			t.Dropped()
+			n.touch(t)
+		}
+		delete(n.erased, cfg.VM)
+		n.out.Notify(model.NoticeDropped, cfg.VM, n.cfg.ID).Gen = cfg.Gen
+	}
+	n.replaced = nil
+}

@@ -129,6 +129,9 @@ const (
 	NoticeDiscarded
 	// NoticeMigrating: a planned move of VM to Node begins to copy its memory, or to shut it down. Detail names the Move.
 	NoticeMigrating
+	// NoticeDropped: VM was added in a history that an override has replaced, so the pool does not have it. Nothing of it runs on Node
+	// any more. The runner closes its copy, and keeps it. Later effects with its number are about another VM.
+	NoticeDropped
 )
 
 var noticeNames = [...]string{
@@ -149,7 +152,7 @@ var noticeNames = [...]string{
 	NoticeUnwritable: "unwritable",
 	NoticeDamaged:    "damaged", NoticeDiffers: "differs", NoticeMended: "mended", NoticeUnmended: "unmended",
 	NoticeRebooted: "rebooted", NoticeClone: "clone", NoticeDiverged: "diverged", NoticeDiscarded: "discarded",
-	NoticeMigrating: "migrating",
+	NoticeMigrating: "migrating", NoticeDropped: "dropped",
 }
 
 func (k NoticeKind) String() string { return name(noticeNames[:], int(k)) }

@@ -29,6 +29,15 @@ func (s *State) Past(vm model.VMID) model.Gen {
 // may.
 func (s *State) Forgotten() []Past { return s.past }
 
+// NeverHad reports whether a VM of an earlier state is neither in this one nor was forgotten, which only an override can cause. A VM
+// that had the number before it may be back in its place.
+func (s *State) NeverHad(earlier *State, vm model.VMID) bool {
+	if s.Past(vm) != earlier.Past(vm) {
+		return s.Past(vm) < earlier.Past(vm)
+	}
+	return s.VM(vm).Gen == 0
+}
+
 func (s *State) findPast(vm model.VMID) (int, bool) {
 	return slices.BinarySearchFunc(s.past, vm, func(p Past, vm model.VMID) int { return cmp.Compare(p.VM, vm) })
 }

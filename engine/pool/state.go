@@ -42,6 +42,16 @@ type Result struct {
 // all members must be given the same members.
 func New(members Members) *State { return &State{members: members} }
 
+// Decode is Restore for another state of the same pool, which gets the schema of this one.
+func (s *State) Decode(snapshot []byte) (*State, error) {
+	other, err := Restore(snapshot)
+	if err != nil {
+		return nil, err
+	}
+	other.schema = s.schema
+	return other, nil
+}
+
 // Members returns the pool's members.
 func (s *State) Members() Members { return s.members }
 

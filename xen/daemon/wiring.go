@@ -35,6 +35,7 @@ import (
 	"holdfast/xen/internal/pool/cluster"
 	"holdfast/xen/internal/pool/copies"
 	"holdfast/xen/internal/pool/inventory"
+	"holdfast/xen/internal/pool/overrides"
 	"holdfast/xen/internal/pool/placement"
 	"holdfast/xen/internal/pool/rpo"
 	"holdfast/xen/internal/vm/bridgemap"
@@ -65,6 +66,7 @@ type parts struct {
 	inventory   *inventory.Inventory
 	copies      *copies.Keeper
 	placement   *placement.Controller
+	overrides   *overrides.Tracker
 	rpo         *rpo.Tracker
 	backups     *backup.Scheduler
 	status      *status.Reporter
@@ -197,6 +199,7 @@ func (p *parts) openManagement(cfg *Config) {
 		Immovable: cfg.Hooks.Immovable,
 	})
 	p.copies = copies.New(copies.Config{Node: p.node, Cluster: p.cluster, Guests: p.guests})
+	p.overrides = overrides.New(overrides.Config{Node: p.node, Events: p.events, Cluster: p.cluster, State: cfg.State})
 	p.rpo = rpo.New(rpo.Config{Node: p.node, Cluster: p.cluster, State: cfg.State})
 	p.placement = placement.New(placement.Config{Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Inventory: p.inventory})
 	p.backups = backup.New(backup.Config{
@@ -208,7 +211,7 @@ func (p *parts) openManagement(cfg *Config) {
 	p.status = status.New(status.Config{
 		Node: p.node, Events: p.events, Metrics: p.metrics, Guests: p.guests, Cluster: p.cluster, Shared: p.shared,
 		Inventory: p.inventory, Placement: p.placement, RPO: p.rpo, Pool: cfg.Pool, Version: cfg.Version, Witness: cfg.Hypervisor == nil,
-		LastDrill: func() *v1.Drill { return p.drill.Last() }, Backups: p.backups,
+		LastDrill: func() *v1.Drill { return p.drill.Last() }, Backups: p.backups, Overrides: p.overrides,
 		PowerDown: func(s *v1.StatusResponse) { p.power.Describe(s) },
 	})
 	p.notifier = notify.New(notify.Config{
@@ -220,7 +223,7 @@ func (p *parts) openManagement(cfg *Config) {
 		Upgrade: p.upgrade, Drill: p.drill, Copies: p.copies, Lister: p.can.Lister, Power: p.power, Pool: cfg.Pool,
 		Node: p.node, Events: p.events, Metrics: p.metrics, Breakpoints: &p.breakpoints, Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor,
 		Volumes: p.volumes, Guests: p.guests, Cluster: p.cluster, Inventory: p.inventory, Status: p.status, Boot: cfg.Boot,
-		Placement: p.placement, Shared: p.shared, GuestConfigs: guestconfig.Folder(cfg.GuestConfigs),
+		Placement: p.placement, Shared: p.shared, GuestConfigs: guestconfig.Folder(cfg.GuestConfigs), Overrides: p.overrides,
 	})
 	p.qualify = qualify.New(qualify.Config{
 		Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Hypervisor: cfg.Hypervisor, Do: p.manager.Do,

@@ -135,7 +135,7 @@ func (i *Identity) Write(folder string) error {
 	if err := os.MkdirAll(folder, 0o700); err != nil {
 		return err
 	}
-	if err := setAside(folder, journal.File, cloneFile, "promises-*"); err != nil {
+	if err := setAside(folder, journal.File, cloneFile, "overridden.json", "promises-*"); err != nil {
 		return err
 	}
 	return ReplaceFile(path, text.Bytes(), 0o600)

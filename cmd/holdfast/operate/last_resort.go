@@ -16,8 +16,9 @@ func declareDeadCommand(t Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "declare-dead MEMBER", Short: "Continue without quorum, when you know that another member is off",
 		Long: `Without quorum, a host does not take over VMs, because the other members may still be running behind a
-broken network. If you know that they are powered off, this command lets this host continue alone. It first
-shows what will happen to each VM. Confirm by typing the member's name, or with --confirm MEMBER.`,
+broken network. If you know that they are powered off, this command lets this host continue alone. It treats
+every member that it cannot reach as dead, not only the one that you name. It first shows those members, and
+what will happen to each VM. Confirm by typing the member's name, or with --confirm MEMBER.`,
 		Args: names(1, "the name of one member"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r := &v1.DoRequest{Order: &v1.DoRequest_DeclareDead{DeclareDead: &v1.AboutMember{Member: args[0]}}}

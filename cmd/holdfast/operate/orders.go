@@ -65,7 +65,8 @@ func clearCommand(t Terminal) *cobra.Command {
 	o := ordering{asking: asking{Terminal: t}}
 	cmd := &cobra.Command{
 		Use: "clear", Short: "Return repaired components to service",
-		Long: "Disks, hosts and VMs that fail too often are taken out of service. After a repair, this command resets all failure counts and returns them to service.",
+		Long: "Disks, hosts and VMs that fail too often are taken out of service. After a repair, this command resets all failure counts and returns them to service.\n" +
+			"It also dismisses the to-dos about VMs that declare-dead has dropped, brought back or rolled back.",
 		Args: names(0, "no name"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Clear{Clear: &v1.Clear{}}}, nil)

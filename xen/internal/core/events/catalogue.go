@@ -134,6 +134,9 @@ var (
 		"The failed boots of {vm} on {member} are no longer held against that host.")
 )
 
+// Overridden is reported by package overrides.
+var Overridden = composed("overridden", Critical, "A quorum override has dropped a VM, brought a removed one back, or undone a change to one.")
+
 // Events about running VMs.
 var (
 	Reconfigured  = define("reconfigured", Normal, "{vm} has its new configuration.")

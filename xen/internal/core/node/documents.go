@@ -46,6 +46,7 @@ const (
 	DocumentAuthority        = 11
 	DocumentLastDrill        = 12
 	DocumentPowerDown        = 13
+	DocumentOverrides        = 14
 )
 
 // MemberDocument says where a member is reached, and what it runs guests with.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"holdfast/engine/model"
+	"holdfast/engine/pool"
 )
 
 // deferredLimit is how many effects of one VM may wait before its messages are dropped. The engine repeats those on a timer. Its
@@ -17,6 +18,8 @@ type dispatcher struct {
 	before, after []func()
 	observer      func(*model.Effect)
 	deferred      map[model.VMID]*deferral
+
+	stateListeners []func(replaced *pool.State)
 }
 
 // deferral holds the effects of one VM that wait for work outside the loop.
@@ -61,12 +64,29 @@ func (n *Node) Step(ev *model.Event) {
 	applied := before.Applied()
 	n.effects.Add(n.engine.Step(n.Now(), ev))
 	if after := n.engine.Pool(); after != before || after.Applied() != applied {
-		n.findDuplicates()
+		n.stateChanged(before)
 	}
 	for _, f := range n.before {
 		f()
 	}
 	n.dispatch()
+}
+
+// OnStateChange has f called after each step that changes the pool's state, before its effects are performed. replaced is the earlier
+// state if a snapshot has replaced it or the log was emptied, and nil otherwise.
+func (n *Node) OnStateChange(f func(replaced *pool.State)) {
+	n.stateListeners = append(n.stateListeners, f)
+}
+
+func (n *Node) stateChanged(before *pool.State) {
+	n.findDuplicates()
+	var replaced *pool.State
+	if before != n.Pool() {
+		replaced = before
+	}
+	for _, f := range n.stateListeners {
+		f(replaced)
+	}
 }
 
 func (n *Node) dispatch() {

@@ -41,8 +41,10 @@ type Snapshot struct {
 	decides   bool
 }
 
-func (n *Node) snapshot() *Snapshot {
-	p := n.Pool()
+func (n *Node) snapshot() *Snapshot { return n.SnapshotOf(n.Pool()) }
+
+// SnapshotOf returns a snapshot as if the pool had the state p.
+func (n *Node) SnapshotOf(p *pool.State) *Snapshot {
 	s := &Snapshot{
 		reader: n.reader, members: p.Members(), applied: p.Applied(), vms: slices.Clone(p.VMs()), documents: slices.Clone(p.Documents()),
 		others: n.Others(), voters: n.Voters(), leader: n.Leader(), decides: n.Decides(),

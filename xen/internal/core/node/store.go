@@ -24,6 +24,7 @@ type Journal interface {
 // long records pile up.
 type store struct {
 	unwritten []model.Record
+	first     []func() error // see WriteBeforeLog
 	wantSync  bool
 	writing   bool
 	busy      sync.WaitGroup // all who use the journal
@@ -36,16 +37,32 @@ func (n *Node) persist(e *model.Effect) {
 	n.store.unwritten = append(n.store.unwritten, record)
 }
 
+// WriteBeforeLog has write called outside the loop, before the journal gets any more records. It is for saving what those records
+// replace. The calls keep their order, and an error counts as one of the journal.
+func (n *Node) WriteBeforeLog(write func() error) {
+	n.owner.assertInLoop()
+	n.store.first = append(n.store.first, write)
+}
+
+func (n *Node) writeBatch(first []func() error, records []model.Record) error {
+	for _, write := range first {
+		if err := write(); err != nil {
+			return err
+		}
+	}
+	return n.cfg.Journal.Append(records...)
+}
+
 // flushStore begins to write the next batch, unless one is under way.
 func (n *Node) flushStore() {
 	s := &n.store
-	if s.writing || len(s.unwritten) == 0 && !s.wantSync {
+	if s.writing || len(s.first)+len(s.unwritten) == 0 && !s.wantSync {
 		return
 	}
-	records, sync := s.unwritten, s.wantSync
-	s.unwritten, s.wantSync, s.writing = nil, false, true
+	first, records, sync := s.first, s.unwritten, s.wantSync
+	s.first, s.unwritten, s.wantSync, s.writing = nil, nil, false, true
 	s.busy.Go(func() {
-		err := n.cfg.Journal.Append(records...)
+		err := n.writeBatch(first, records)
 		if err == nil && sync {
 			err = n.cfg.Journal.Sync()
 		}
@@ -94,7 +111,7 @@ func (n *Node) probeStore() {
 func (n *Node) Close() (err error) {
 	s := &n.store
 	if s.busy.Wait(); !s.broken && len(s.unwritten) > 0 {
-		err = n.cfg.Journal.Append(s.unwritten...)
+		err = n.writeBatch(s.first, s.unwritten)
 	}
 	return errors.Join(err, n.cfg.Journal.Close())
 }

@@ -40,6 +40,8 @@ type Evidence struct {
 	NoNetwork model.NodeSet
 
 	VMs []VM
+	// Dropped are the names of the VMs that an override has removed from the pool, until an operator has decided about them.
+	Dropped []string
 }
 
 // VM is the evidence about one VM.

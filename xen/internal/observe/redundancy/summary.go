@@ -15,7 +15,7 @@ func (j *judge) summary() (text string, redundant bool) {
 	if !j.Quorum {
 		return j.noQuorum(), false
 	}
-	if problem := cmp.Or(j.outage(), j.oneCopy(), j.quorumRisk(), j.failoverRisk()); problem != "" {
+	if problem := cmp.Or(j.outage(), j.dropped(), j.oneCopy(), j.quorumRisk(), j.failoverRisk()); problem != "" {
 		return problem, false
 	}
 	if unprotected := j.inState(v1.VM_UNPROTECTED); len(unprotected) > 0 {
@@ -71,6 +71,14 @@ func (j *judge) outage() string {
 		return fmt.Sprintf("%s cannot tell whether %s running: the host has not confirmed it.", j.Names[j.Self], subject(unknown, "is", "are"))
 	}
 	return ""
+}
+
+// dropped names VMs that are down because the pool no longer has them.
+func (j *judge) dropped() string {
+	if len(j.Dropped) == 0 {
+		return ""
+	}
+	return subject(j.Dropped, "was dropped by an override, and is", "were dropped by an override, and are") + " not running."
 }
 
 // oneCopy names VMs that depend on one host.

@@ -15,7 +15,7 @@ func (w *view) evidence() *redundancy.Evidence {
 	n := w.node
 	e := &redundancy.Evidence{
 		Self: w.self, Decides: n.Decides(), Exclusion: w.cfg.Cluster.Exclusion(), Members: w.members, Voters: n.Voters(),
-		Heard: model.Nodes(w.self), Answered: model.Nodes(w.self), NoNetwork: w.guestNetworkDown(),
+		Heard: model.Nodes(w.self), Answered: model.Nodes(w.self), NoNetwork: w.guestNetworkDown(), Dropped: w.droppedVMs(),
 	}
 	for id := range (w.members.All() | e.Voters).With(w.self).All() {
 		e.Names[id], w.broken[id] = n.MemberName(id), w.cfg.Inventory.Broken(id)

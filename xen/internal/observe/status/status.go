@@ -27,6 +27,7 @@ import (
 	"holdfast/xen/internal/pool/backup"
 	"holdfast/xen/internal/pool/cluster"
 	"holdfast/xen/internal/pool/inventory"
+	"holdfast/xen/internal/pool/overrides"
 	"holdfast/xen/internal/pool/placement"
 	"holdfast/xen/internal/pool/rpo"
 	"holdfast/xen/internal/vm/guest"
@@ -42,6 +43,7 @@ type Config struct {
 	Cluster   *cluster.Cluster
 	Inventory *inventory.Inventory
 	Placement *placement.Controller
+	Overrides *overrides.Tracker
 	Shared    *sharedstorage.Host
 	RPO       *rpo.Tracker
 	Backups   *backup.Scheduler

@@ -16,7 +16,7 @@ func (w *view) toDo(s *v1.StatusResponse) []string {
 	if w.cfg.Cluster.Exclusion() != "" {
 		return todo // the others are not silent: they refuse this machine
 	}
-	todo = append(todo, w.duplicatesToDo()...)
+	todo = slices.Concat(todo, w.duplicatesToDo(), w.overridesToDo())
 	for _, m := range s.Members {
 		todo = append(todo, w.memberToDo(m)...)
 	}

@@ -42,6 +42,7 @@ import (
 	"holdfast/xen/internal/pool/cluster"
 	"holdfast/xen/internal/pool/copies"
 	"holdfast/xen/internal/pool/inventory"
+	"holdfast/xen/internal/pool/overrides"
 	"holdfast/xen/internal/pool/placement"
 	"holdfast/xen/internal/vm/guest"
 	"holdfast/xen/internal/vm/guestconfig"
@@ -66,6 +67,7 @@ type Config struct {
 	Cluster     *cluster.Cluster
 	Inventory   *inventory.Inventory
 	Placement   *placement.Controller
+	Overrides   *overrides.Tracker
 	Status      *status.Reporter
 	Upgrade     *upgrade.Coordinator
 	Drill       *drill.Runner

@@ -35,6 +35,9 @@ func (m *protectCommands) planNewVM(p *plan, r request, c *candidate, hosts surv
 	if c.stale != "" && !r.Force {
 		return refuseAs(codeStaleDisk, c.stale+" If you have restored that data, or want the disks as they are, repeat the command with --force.", "")
 	}
+	if why := m.cfg.Overrides.Outdated(&p.order); why != "" && !imported && !r.Force {
+		return refuseAs(codeStaleDisk, why+" If you have copied it back, or want the disks as they are, repeat the command with --force.", "")
+	}
 	p.result = fmt.Sprintf("%s was added to the pool at level %v.", p.vm, p.order.Level)
 	if c.domain != nil {
 		p.begin = func(done func(error)) { m.cfg.Guests.TakeIn(id, definition, c.domain, done) }
@@ -95,7 +98,8 @@ func (m *protectCommands) newVMID() model.VMID {
 		m.vmIDsTried++
 		_, defined := m.node.Definition(id)
 		reserved := m.node.Pool().Rules().VM(id).Memory != 0 // for a VM that was not created after all; that takes up no memory
-		if !defined && !reserved && m.node.Pool().VM(id).Gen == 0 && m.cfg.Guests.Find(id) == nil && !m.cfg.Status.HasAlarm(id) {
+		remembered := m.cfg.Status.HasAlarm(id) || m.cfg.Overrides.Mentions(id)
+		if !defined && !reserved && m.node.Pool().VM(id).Gen == 0 && m.cfg.Guests.Find(id) == nil && !remembered {
 			return id
 		}
 	}

@@ -70,7 +70,7 @@ func (m *Manager) table() map[string]command {
 		"maintain":       {role: api.Operator, inspect: m.moves.inspectMaintain, impact: m.moves.evacuationImpact},
 		"leave":          {role: api.Operator, inspect: m.moves.inspectLeave, impact: m.moves.leaveImpact},
 		"resume":         {role: api.Operator, plan: m.moves.planResume, impact: says(resumeImpact)},
-		"clear":          {role: api.Operator, plan: planClear, impact: says(clearImpact)},
+		"clear":          {role: api.Operator, plan: m.planClear, impact: says(clearImpact)},
 		"restart_daemon": {role: api.Admin, line: typed("upgrade {member}"), inspect: m.disruptions.inspectRestartDaemon},
 		"drill":          {role: api.Admin, line: typed("drill {member}"), confirm: confirmDrill, inspect: m.disruptions.inspectDrill},
 
@@ -89,7 +89,7 @@ func (m *Manager) table() map[string]command {
 		"mute":     {role: api.Operator, plan: m.settings.planMute, impact: says(noImpact)},
 
 		// Last resorts.
-		"declare_dead": {role: api.Admin, line: typed("declare-dead {member}"), confirm: confirm, plan: m.lastResort.planDeclareDead},
+		"declare_dead": {role: api.Admin, line: typed("declare-dead {member}"), confirm: confirm, inspect: m.lastResort.inspectDeclareDead},
 		"force_start":  {role: api.Admin, line: typed("force-start {vm} --on {on}"), confirm: confirm, inspect: m.lastResort.inspectForceStart},
 		"keep_copy":    {role: api.Admin, line: typed("keep-copy {vm} --on {on}"), confirm: confirm, inspect: m.lastResort.inspectKeepCopy},
 		"discard_copy": { // sudo is suggested only if there is a copy to discard

@@ -129,6 +129,9 @@ func (h *Host) notice(n *model.Notice) {
 	v := h.vms[n.VM]
 	switch {
 	case v == nil:
+	case n.Kind == model.NoticeDropped:
+		v.abandon()
+		delete(h.vms, n.VM)
 	case n.Kind != model.NoticeDocument:
 		v.stageOfNotice(n)
 	case n.Number == node.DocumentShutdownTime:

@@ -187,6 +187,14 @@ func (v *VM) release(gen model.Gen) {
 	}
 }
 
+// abandon is like release for a VM that an override has dropped. No operator has asked for that, so its copy stays as it is.
+func (v *VM) abandon() {
+	v.dropStandby()
+	if v.volume != nil {
+		v.volume.Abandon()
+	}
+}
+
 // dropStandby ends all that this host does for a guest on another one.
 func (v *VM) dropStandby() {
 	v.stopTest()

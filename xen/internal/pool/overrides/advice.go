@@ -1,0 +1,76 @@
+package overrides
+
+import (
+	"fmt"
+	"slices"
+
+	"holdfast/engine/model"
+	"holdfast/engine/pool"
+	"holdfast/xen/api"
+	"holdfast/xen/internal/core/events"
+)
+
+// Describe says what a change is, and what to do about it. The same text serves as event and as to-do.
+func (t *Tracker) Describe(c Change) string {
+	switch {
+	case c.Kind == Dropped && c.Reused:
+		return fmt.Sprintf("An override dropped %s, and it may have been protected again from outdated data.%s Check the VM, then run: holdfast clear",
+			c.Name, t.locateData(c))
+	case c.Kind == Dropped:
+		return fmt.Sprintf("An override dropped %s from the pool, so it does not run. Its disks are kept.%s To add it again: %s. To leave it out: holdfast clear",
+			c.Name, t.locateData(c), api.Command("protect", c.Name, "LEVEL", "--from", "FILE", "--boot"))
+	case c.Kind == Revived:
+		return fmt.Sprintf("An override brought back %s, which had been removed from the pool. To remove it again: %s, then %s. To keep it: holdfast clear",
+			c.Name, api.Command("stop", c.Name), api.Command("forget", c.Name))
+	}
+	return fmt.Sprintf("An override may have rolled back %s, and undone %s. Repeat what you still want, then run: holdfast clear",
+		c.Name, events.List(c.Undone))
+}
+
+// locateData says where the newest data of a dropped VM is, in sentences that each follow a space.
+func (t *Tracker) locateData(c Change) string {
+	if c.Newest == model.NoNode {
+		return ""
+	}
+	var places []string
+	for _, device := range c.Devices {
+		if c.hasNewest(device) {
+			places = append(places, device.Path)
+		}
+	}
+	if places == nil {
+		places = []string{"the folder " + c.Name + " of its disks.folder"}
+	}
+	text := fmt.Sprintf(" Its newest data is on %s, in %s.", t.node.MemberName(c.Newest), events.List(places))
+	if silent := c.Hosts &^ c.Reporters; !silent.Empty() {
+		text += fmt.Sprintf(" That has not been confirmed by %s, which may have newer data.", events.List(t.node.MemberNames(silent)))
+	}
+	return text
+}
+
+func (c *Change) hasNewest(d Device) bool { return d.Host == c.Newest && !d.Former }
+
+// Outdated returns why an order that adds a VM may boot outdated data of a dropped one, or "".
+func (t *Tracker) Outdated(order *model.Order) string {
+	create := pool.Command{Kind: pool.KindCreate, VM: order.VM, Homes: model.Nodes(order.Node), Number: order.Number, Data: order.Data}
+	uses := t.node.Pool().Acquired(&create)
+	for _, c := range t.all() {
+		if c.mayBeOutdated(uses) {
+			return fmt.Sprintf("An override dropped %s from the pool, and these disks may lack some of its writes.%s", c.Name, t.locateData(c))
+		}
+	}
+	return ""
+}
+
+// mayBeOutdated reports whether a new VM takes the place of a dropped one, on disks that are not known to have its newest data.
+func (c *Change) mayBeOutdated(uses []pool.Use) bool {
+	if c.Kind != Dropped || c.Newest == model.NoNode || c.Reused {
+		return false
+	}
+	devices := slices.DeleteFunc(slices.Clone(c.Devices), func(d Device) bool { return !d.isAmong(uses) })
+	if len(devices) == 0 {
+		return !c.Closed && hasName(uses, c.Name)
+	}
+	unconfirmed := !(c.Hosts &^ c.Reporters).Empty()
+	return unconfirmed || slices.ContainsFunc(devices, func(d Device) bool { return d.Taken || !c.hasNewest(d) })
+}

@@ -1,0 +1,204 @@
+package overrides
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"holdfast/engine/model"
+	"holdfast/engine/pool"
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/core/node"
+)
+
+// Kind is what an override has done to a VM, because the overriding host had missed a decision.
+type Kind string
+
+const (
+	// Dropped means that the host had missed that the VM was added. The pool no longer has it.
+	Dropped Kind = "dropped"
+	// Revived means that the host had missed that the VM was removed. The pool has it again.
+	Revived Kind = "revived"
+	// RolledBack means that the host had missed a change of the VM.
+	RolledBack Kind = "rolled-back"
+)
+
+// Key identifies a Change, which several members may find.
+type Key struct {
+	Override uint64     `json:"override"` // its index in the log
+	Kind     Kind       `json:"kind"`
+	VM       model.VMID `json:"vm"`
+	Name     string     `json:"name"`
+}
+
+// Change is what one override has done to one VM.
+type Change struct {
+	Key
+	// Gen is the VM's newest generation that one of the Reporters knew. The other fields describe that generation.
+	Gen       model.Gen     `json:"generation"`
+	Reporters model.NodeSet `json:"reporters"`
+
+	// Undone says in words what a VM that was rolled back has lost.
+	Undone []string `json:"undone,omitempty"`
+
+	// These describe a dropped VM. Newest is the host with its newest data, or NoNode if the pool kept no copies. NameTaken says that
+	// another VM had its name when it was dropped.
+	Hosts     model.NodeSet `json:"hosts,omitempty"`
+	Newest    model.NodeID  `json:"newest,omitempty"`
+	Devices   []Device      `json:"devices,omitempty"`
+	NameTaken bool          `json:"nameTaken,omitempty"`
+
+	// Closed says that the change is no longer a to-do. Reused says that one of its devices has been protected again.
+	Closed bool `json:"closed,omitempty"`
+	Reused bool `json:"reused,omitempty"`
+}
+
+// Device is a device or file that a dropped VM brought into the pool.
+type Device struct {
+	Host     model.NodeID `json:"host"`
+	Path     string       `json:"path"`
+	Identity string       `json:"identity,omitempty"`
+	// Former says that the VM's copy had left the device, and Taken that another VM had the device when this one was dropped.
+	Former bool `json:"former,omitempty"`
+	Taken  bool `json:"taken,omitempty"`
+}
+
+func (d Device) isAmong(uses []pool.Use) bool {
+	resource := pool.Resource{Kind: pool.ResourceDevice, Name: d.Path, Identity: d.Identity, Hosts: model.Nodes(d.Host)}
+	return slices.ContainsFunc(uses, func(use pool.Use) bool { return use.Same(resource) })
+}
+
+// forkIndex returns the index of the first quorum override that only one of two states has, or 0 if valid has no new one.
+func forkIndex(void, valid *pool.State) uint64 {
+	ofValid, ofVoid := firstUnknownOverride(valid, void), firstUnknownOverride(void, valid)
+	if ofVoid == 0 {
+		return ofValid
+	}
+	return min(ofValid, ofVoid)
+}
+
+func firstUnknownOverride(of, to *pool.State) uint64 {
+	for _, o := range of.Overrides() {
+		if o.Kind == pool.KindOverride && !slices.Contains(to.Overrides(), o) {
+			return o.Index
+		}
+	}
+	return 0
+}
+
+// compare returns what happens to the VMs when the state valid replaces void. Their logs differ from the index fork on.
+func compare(void, valid *pool.State, fork uint64, reporter model.NodeID) []Change {
+	var changes []Change
+	add := func(kind Kind, state *pool.State, vm pool.Config, change Change) {
+		change.Key = Key{Override: fork, Kind: kind, VM: vm.VM, Name: definitionOf(state, vm.VM).Name}
+		change.Gen, change.Reporters = vm.Gen, model.Nodes(reporter)
+		if !node.ProbeName.MatchString(change.Name) { // the guest of a qualification has no data, and is removed automatically
+			changes = append(changes, change)
+		}
+	}
+	uses := valid.Uses()
+	for _, vm := range void.VMs() {
+		if valid.NeverHad(void, vm.VM) {
+			add(Dropped, void, vm, describeDropped(void, vm, uses))
+		} else if undone := undoneFor(void, valid, fork, vm); len(undone) > 0 {
+			add(RolledBack, void, vm, Change{Undone: undone})
+		}
+	}
+	for _, vm := range valid.VMs() {
+		if valid.Past(vm.VM) < void.Past(vm.VM) {
+			add(Revived, valid, vm, Change{})
+		}
+	}
+	return changes
+}
+
+// describeDropped returns where the data of a dropped VM is. uses are those of the VMs that the pool still has.
+func describeDropped(void *pool.State, vm pool.Config, uses []pool.Use) Change {
+	definition := definitionOf(void, vm.VM)
+	change := Change{Hosts: vm.Hosts(), NameTaken: hasName(uses, definition.Name)}
+	if definition.Disks == nil {
+		return change
+	}
+	change.Newest = vm.InSync.First()
+	if vm.InSync.Has(vm.Primary) { // a secondary may have the last checkpoint only in its journal
+		change.Newest = vm.Primary
+	}
+	for _, disk := range definition.Disks.All() {
+		for host := range model.MaxNode + 1 {
+			if path, has := disk.Devices[host]; has {
+				change.Devices = append(change.Devices, Device{Host: host, Path: path, Identity: disk.Identity})
+			}
+			if path, has := disk.FormerDevices[host]; has {
+				change.Devices = append(change.Devices, Device{Host: host, Path: path, Identity: disk.Identity, Former: true})
+			}
+		}
+	}
+	for i, device := range change.Devices {
+		change.Devices[i].Taken = device.isAmong(uses)
+	}
+	return change
+}
+
+// settings are the documents of a VM, besides its definition, that operators write.
+var settings = []struct {
+	document uint16
+	words    string
+}{
+	{node.DocumentPendingConfig, "a change of its pending configuration"},
+	{node.DocumentLatencyTarget, "a change of its latency target"},
+	{node.DocumentCheckpointMethod, "a change of its checkpoint method"},
+}
+
+// undoneFor returns the operators' changes to a VM that void has and valid lacks. Its data is not compared here: a copy with writes
+// that the VM lacks raises the alarm for a split brain.
+func undoneFor(void, valid *pool.State, fork uint64, before pool.Config) []string {
+	id := before.VM
+	if void.Applied() < fork || valid.Past(id) != void.Past(id) {
+		return nil // the overriding host had missed nothing, or the VM was removed since
+	}
+	missed := func(number uint16) bool {
+		key := model.DocumentKey{VM: id, Number: number}
+		lost, kept := void.Document(key), valid.Document(key)
+		changedOnPurpose := lost.Revision < fork && (kept.Revision == 0 || kept.Revision > fork)
+		return lost.Data != kept.Data && !changedOnPurpose
+	}
+	var undone []string
+	if missed(node.DocumentDefinition) && definitionOf(void, id).Config != definitionOf(valid, id).Config {
+		undone = append(undone, "a change of its configuration")
+	}
+	for _, setting := range settings {
+		if missed(setting.document) {
+			undone = append(undone, setting.words)
+		}
+	}
+
+	// A configuration does not say when it got its level or was switched on, so these may also be commands since the override.
+	after := valid.VM(id)
+	forced := slices.ContainsFunc(valid.Overrides(), func(o pool.Override) bool { return o.VM == id && o.Index > fork })
+	if before.Level != after.Level {
+		undone = append(undone, fmt.Sprintf("the change to level %v", before.Level))
+	}
+	if before.Off && !after.Off && !forced {
+		undone = append(undone, "its stop")
+	}
+	if !before.Off && after.Off {
+		undone = append(undone, "its start")
+	}
+	if before.Recovery != model.NoNode && after.Recovery == model.NoNode && !forced {
+		undone = append(undone, "the addition of its recovery copy")
+	}
+	return undone
+}
+
+func definitionOf(state *pool.State, vm model.VMID) hypervisor.Definition {
+	var definition hypervisor.Definition
+	document := state.Document(model.DocumentKey{VM: vm, Number: node.DocumentDefinition})
+	if err := json.Unmarshal([]byte(document.Data), &definition); err != nil {
+		return hypervisor.Definition{Name: fmt.Sprintf("VM %d", vm)}
+	}
+	return definition
+}
+
+func hasName(uses []pool.Use, name string) bool {
+	return slices.ContainsFunc(uses, func(use pool.Use) bool { return use.Kind == pool.ResourceName && use.Name == name })
+}
