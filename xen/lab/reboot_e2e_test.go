@@ -99,6 +99,7 @@ func (p stockPool) bootWorkloadGuest() {
 // await polls for as long as a stock machine may take to shut down and to boot.
 func (p stockPool) await(what string, done func() bool) {
 	p.Helper()
+	p.Logf("%s waiting until %s", time.Now().Format(time.TimeOnly), what)
 	for began := time.Now(); !done(); time.Sleep(5 * time.Second) {
 		require.Less(p, time.Since(began), 2*lab.StockBootLimit, "waiting until %s", what)
 	}
@@ -111,6 +112,13 @@ func (p stockPool) awaitProgress(db database, query string) {
 
 // reboot reboots a host, and waits until the pool is redundant and the host has ended its maintenance.
 func (p stockPool) reboot(host string) {
+	p.rebootMachine(host)
+	p.awaitRedundant()
+	p.must(lab.Witness, "holdfast events --all")
+}
+
+// rebootMachine reboots a host, and waits until it has booted.
+func (p stockPool) rebootMachine(host string) {
 	emulated := func() lab.HostStatus {
 		s, err := p.lab.Status(p.Context())
 		require.NoError(p, err)
@@ -119,11 +127,14 @@ func (p stockPool) reboot(host string) {
 	resets := emulated().Resets
 	p.must(host, "systemd-run --on-active=2 reboot") // so that the agent answers before it is stopped
 	p.await(host+" has booted", func() bool { h := emulated(); return h.Resets > resets && h.Phase == machine.Up })
+}
+
+// awaitRedundant waits until the pool is redundant, and no host is in maintenance.
+func (p stockPool) awaitRedundant() {
 	p.await("the pool is redundant", func() bool {
 		out, _, code := p.try(lab.Witness, "holdfast status")
 		return code == 0 && !strings.Contains(strings.ToLower(out), "maintenance")
 	})
-	p.must(lab.Witness, "holdfast events --all")
 }
 
 // database is the guest's PostgreSQL, as the clients of this computer reach it.

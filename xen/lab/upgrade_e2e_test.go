@@ -48,17 +48,22 @@ func TestUpgradeOnStockHosts(t *testing.T) {
 	client := stockLab(t, "upgrade", func() []string {
 		return []string{"--guest", "--package", debOf(t, "HOLDFAST_RELEASED_DEB", "0.1.0", releasedTree)}
 	})
-	for _, step := range []struct {
-		name string
-		run  func(stockPool)
-	}{
+	pool := stockPool{t, client, lab.StockGuest("first"), cmp.Or(os.Getenv("HOLDFAST_LAB_LEVEL"), "ft")}
+	pool.runSteps([]stockStep{
 		{"protect", stockPool.protect}, {"from-release", stockPool.upgradeFromRelease}, {"by-order", stockPool.upgradeByOrder},
 		{"doctor", stockPool.diagnose}, {"console", stockPool.browse}, {"drill", stockPool.drill},
-	} {
-		t.Run(step.name, func(t *testing.T) {
-			step.run(stockPool{t, client, lab.StockGuest("first"), cmp.Or(os.Getenv("HOLDFAST_LAB_LEVEL"), "ft")})
-		})
-		if t.Failed() {
+	})
+}
+
+type stockStep struct {
+	name string
+	run  func(stockPool)
+}
+
+// runSteps runs each step as a subtest, until one fails.
+func (p stockPool) runSteps(steps []stockStep) {
+	for _, step := range steps {
+		if !p.Run(step.name, func(t *testing.T) { step.run(stockPool{t, p.lab, p.guest, p.level}) }) {
 			return
 		}
 	}
@@ -75,8 +80,9 @@ func stockLab(t *testing.T, name string, flags func() []string) *lab.Client {
 	up := append([]string{"lab", "--lab", name, "up", "--stock", "--witness"}, flags()...)
 	program := filepath.Join(build(t), "holdfast")
 	t.Cleanup(func() { _, _ = client.Down(context.Background()) })
-	out, err := exec.Command(program, up...).CombinedOutput()
-	require.NoError(t, err, string(out))
+	command, progress := exec.Command(program, up...), t.Output()
+	command.Stdout, command.Stderr = progress, progress
+	require.NoError(t, command.Run())
 	return client
 }
 
@@ -125,13 +131,15 @@ func (p stockPool) try(machine, script string) (stdout, stderr string, code int)
 	p.Helper()
 	var out, errs bytes.Buffer
 	began := time.Now()
-	code, err := p.lab.Agent(p.Context(), machine).Exec(p.Context(), agent.Command{Args: []string{"sh", "-ec", script}, Out: &out, Err: &errs})
+	p.Logf("%s %s$ %s", began.Format(time.TimeOnly), machine, script)
+	progress := io.MultiWriter(&errs, p.Output())
+	code, err := p.lab.Agent(p.Context(), machine).Exec(p.Context(), agent.Command{Args: []string{"sh", "-ec", script}, Out: &out, Err: progress})
 	require.NoError(p, err, script)
 	shown := out.String()
 	if strings.Contains(script, "--json") {
 		shown = ""
 	}
-	p.Logf("%s$ %s\n%s%s(exit %d after %v)", machine, script, &errs, shown, code, time.Since(began).Round(time.Second))
+	p.Logf("%s(exit %d after %v)", shown, code, time.Since(began).Round(time.Second))
 	return out.String(), errs.String(), code
 }
 
@@ -184,7 +192,7 @@ func (p stockPool) found(patience string) {
 func (p stockPool) protect() {
 	p.found("20")
 	p.must("a", "holdfast protect "+p.guest.Name+" "+p.level+" --when-ready")
-	p.must("a", "holdfast status")
+	p.awaitRedundant()
 }
 
 // underLoad has clients write and read while something happens. There must be an order in which all their answers are right. Unless
@@ -230,23 +238,27 @@ func (p stockPool) install(machine string, deb []byte) error {
 	return err
 }
 
-// upgradeTo installs a package everywhere under load, and has restart bring it into effect. The guest must stay in its domain.
-func (p stockPool) upgradeTo(deb string, restart func()) {
+// upgradeTo installs a package everywhere under load, and restarts the daemons. The guest must stay in its domain.
+func (p stockPool) upgradeTo(deb string) {
 	version, err := exec.Command("dpkg-deb", "--field", deb, "Version").Output()
 	require.NoError(p, err)
 	data, err := os.ReadFile(deb)
 	require.NoError(p, err)
 	host := p.status("a").Vms[0].RunsOn
 	domain := p.must(host, "xl domid "+p.guest.Name)
+	// Frequent checkpoints would leave an emulated host little time to install a package.
+	p.must(host, "holdfast set "+p.guest.Name+" latency-target=1000ms --when-ready")
 	p.underLoad(false, func() {
+		p.Logf("installing %s on all members", deb)
 		var installs sync.WaitGroup
 		for _, m := range stockMembers {
 			installs.Go(func() { assert.NoError(p, p.install(m, data), m) })
 		}
 		installs.Wait()
 		require.False(p, p.Failed())
-		restart()
+		p.must("b", "holdfast upgrade")
 	})
+	p.awaitRedundant()
 	// This also refreshes the versions in the witness's status, which may be half a minute old.
 	require.Contains(p, p.must(lab.Witness, "holdfast upgrade --dry-run"), "No daemon has to be restarted.")
 	s := p.status(lab.Witness)
@@ -255,28 +267,18 @@ func (p stockPool) upgradeTo(deb string, restart func()) {
 		require.Equal(p, strings.TrimSpace(string(version)), m.Version, m.Name)
 	}
 	require.Equal(p, host, s.Vms[0].RunsOn)
+	require.Equal(p, p.level, s.Vms[0].Level)
 	require.Equal(p, domain, p.must(host, "xl domid "+p.guest.Name))
 }
 
-// upgradeFromRelease does what the command says: released daemons can only be restarted on their own machines.
+// upgradeFromRelease has released daemons restart as today's. That takes one command, whose own daemon restarts too.
 func (p stockPool) upgradeFromRelease() {
-	p.upgradeTo(debOf(p.T, "HOLDFAST_DEB", "0.2.0", todaysTree), func() {
-		p.must("a", "holdfast upgrade --dry-run")
-		machine := "a"
-		for _, next := range []string{lab.Witness, "b", "a"} {
-			_, said, code := p.try(machine, "holdfast upgrade")
-			require.Equal(p, 3, code)
-			require.Contains(p, said, "Next:  sudo holdfast upgrade "+next+"\n")
-			require.Regexp(p, `\n  `+next+` +\d`, said, "the plan has the version of a released member")
-			machine = next
-			p.must(machine, "holdfast upgrade "+machine)
-		}
-	})
+	p.upgradeTo(debOf(p.T, "HOLDFAST_DEB", "0.2.0", todaysTree))
 }
 
-// upgradeByOrder is every later upgrade: one command, whose own daemon restarts too.
+// upgradeByOrder is the next upgrade, in which today's daemons take the orders to restart.
 func (p stockPool) upgradeByOrder() {
-	p.upgradeTo(debOf(p.T, "HOLDFAST_NEXT_DEB", "0.2.1", todaysTree), func() { p.must("b", "holdfast upgrade") })
+	p.upgradeTo(debOf(p.T, "HOLDFAST_NEXT_DEB", "0.2.1", todaysTree))
 }
 
 func (p stockPool) diagnose() {
