@@ -1,6 +1,6 @@
 package compat
 
-// This file is also compiled, alone, in the source tree of the release. So it may use only what the release exports.
+// This file is also compiled in the source tree of each release. So it may use only what the first one exports.
 
 import (
 	"bufio"
@@ -35,6 +35,8 @@ type setup struct {
 	Sockets   string            // the folder for the sockets of the API and of disks
 	Token     string            // for its first start; empty: it founds the pool
 	Redirect  map[string]string // the addresses that stand in for those of a stored pool
+
+	ClockBehind time.Duration // of the clock by which sessions expire
 }
 
 // countReply is a member's answer to a line with the name of a guest, which then counts once.
@@ -45,6 +47,9 @@ type countReply struct {
 
 // redirect applies setup.Redirect. It is nil in a released member.
 var redirect func(*daemon.Config, map[string]string)
+
+// addFeatures configures what earlier releases lack. It is nil in their members.
+var addFeatures func(*daemon.Config, *setup)
 
 func TestMain(m *testing.M) {
 	text := os.Getenv(setupVariable)
@@ -77,6 +82,9 @@ func (s *setup) run() error {
 		host := guests.NewHost()
 		host.GiveDisks(func(guest string) string { return filepath.Join(s.Sockets, guest+".disk") })
 		cfg.Hypervisor, cfg.Disks = host, daemon.Disks{Folder: filepath.Join(workDir, "disks"), Sockets: s.Sockets}
+	}
+	if addFeatures != nil {
+		addFeatures(&cfg, s)
 	}
 	if s.Redirect != nil {
 		redirect(&cfg, s.Redirect)

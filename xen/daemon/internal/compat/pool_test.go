@@ -13,6 +13,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -33,6 +34,9 @@ type pool struct {
 	folder  string
 	a, b, w *process
 	c       *process // a host at another site, without A-links; nil in most pools
+
+	clients *clients  // nil unless it is a stored pool with users
+	alerted *sync.Map // the paths that its alerts have called
 }
 
 // process is a member of a pool.
@@ -41,6 +45,8 @@ type process struct {
 	t       *testing.T
 	program string
 	state   string
+
+	storedEvents uint64 // the number of the last event in its archive
 
 	command *exec.Cmd // nil: it is off
 	input   io.Writer
@@ -183,6 +189,33 @@ func (m *process) awaitRunning(state v1.VM_State) {
 			return v.State != v1.VM_OFF && (v.RunsOn != m.Name || v.State != state)
 		})
 	})
+}
+
+// awaitVMs waits until some VMs run on this host, in a state.
+func (m *process) awaitVMs(state v1.VM_State, names ...string) {
+	m.t.Helper()
+	for _, name := range names {
+		m.await(name+" to be "+state.String(), func(s *v1.StatusResponse) bool {
+			v := findVM(s, name)
+			return v.GetRunsOn() == m.Name && v.GetState() == state
+		})
+	}
+}
+
+// findVM returns the VM with a name, or nil.
+func findVM(s *v1.StatusResponse, name string) *v1.VM {
+	for _, v := range s.Vms {
+		if v.Name == name {
+			return v
+		}
+	}
+	return nil
+}
+
+func (m *process) status() *v1.StatusResponse {
+	status, err := api.Dial(m.socket()).Status(m.t.Context(), connect.NewRequest(&v1.StatusRequest{}))
+	require.NoError(m.t, err)
+	return status.Msg
 }
 
 // configure returns the configuration of a guest on this host, with blank disks xvda, xvdb and so on.

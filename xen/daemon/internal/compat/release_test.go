@@ -50,27 +50,37 @@ func programOf(t *testing.T, commit string) string {
 	}
 	building.Lock()
 	defer building.Unlock()
-	source, err := os.ReadFile("member_test.go")
-	require.NoError(t, err)
+	files := []string{"member_test.go"}
+	if commit == releasedCommit(t) {
+		files = append(files, "member_features_test.go")
+	}
+	var sources [][]byte
+	for _, name := range files {
+		source, err := os.ReadFile(name)
+		require.NoError(t, err)
+		sources = append(sources, source)
+	}
 	cache, err := os.UserCacheDir()
 	if err != nil || os.MkdirAll(filepath.Join(cache, "holdfast"), 0o755) != nil {
 		cache = t.TempDir()
 	} else {
 		cache = filepath.Join(cache, "holdfast")
 	}
-	program := filepath.Join(cache, fmt.Sprintf("member-%s-%s-%.6x", commit, runtime.Version(), sha256.Sum256(source)))
+	program := filepath.Join(cache, fmt.Sprintf("member-%s-%s-%.6x", commit, runtime.Version(), sha256.Sum256(bytes.Join(sources, nil))))
 	if _, err := os.Stat(program); err == nil {
 		return program
 	}
 
 	folder := filepath.Join(checkOut(t, commit), "xen/compat")
 	require.NoError(t, os.Mkdir(folder, 0o755))
-	require.NoError(t, os.WriteFile(filepath.Join(folder, "member_test.go"), source, 0o644))
+	for i, name := range files {
+		require.NoError(t, os.WriteFile(filepath.Join(folder, name), sources[i], 0o644))
+	}
 	partial := fmt.Sprintf("%s.%d", program, os.Getpid())
 	build := exec.CommandContext(t.Context(), "go", "test", "-c", "-trimpath", "-vet=off", "-ldflags=-s -w", "-o", partial)
 	build.Dir, build.Env = folder, append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=", "GOWORK=off")
 	output, err := build.CombinedOutput()
-	require.NoError(t, err, "member_test.go does not compile with the release:\n%s", output)
+	require.NoError(t, err, "the member does not compile with the release:\n%s", output)
 	require.NoError(t, os.Rename(partial, program))
 	return program
 }

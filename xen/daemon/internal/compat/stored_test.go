@@ -8,14 +8,17 @@ import (
 	"errors"
 	"flag"
 	"io/fs"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"testing"
 	"time"
 
 	"connectrpc.com/connect"
 	"github.com/stretchr/testify/require"
+	"google.golang.org/protobuf/encoding/protojson"
 
 	"holdfast/engine/model"
 	"holdfast/xen/api"
@@ -44,6 +47,8 @@ var storedDisks = []string{"db.disk", "db.disk-xvdb", "mail.disk"}
 //   - logs, which was stopped while its copy on b was stale
 //   - old, which was forgotten
 //   - settings and policies
+//
+// stored_vms_test.go and stored_access_test.go say what later archives add.
 func TestStorePool(t *testing.T) {
 	file := filepath.Join("testdata", releasedCommit(t)+".zip")
 	if !*store {
@@ -69,12 +74,17 @@ func TestStorePool(t *testing.T) {
 	} {
 		p.a.succeeds(command)
 	}
+	p.storeMoreVMs()
+	p.storeAccess()
+	require.Empty(t, p.a.status().ToDo)
 	p.b.kill()
-	p.a.awaitRunning(v1.VM_ONE_COPY)
-	for _, disk := range append([]string{"logs.disk"}, storedDisks...) {
+	p.a.awaitVMs(v1.VM_ONE_COPY, "db", "mail", "logs", "print", "outdated")
+	for _, disk := range append([]string{"logs.disk", "outdated.disk"}, storedDisks...) {
 		p.a.write(disk, diskBlocks, storedWrites)
 	}
 	p.a.succeeds("stop logs")
+	p.a.succeeds("stop outdated")
+	p.a.succeeds("forget outdated --force --confirm outdated --when-ready")
 	var all [][model.NumLinks]string
 	for _, m := range p.members() {
 		m.kill()
@@ -93,7 +103,7 @@ func TestStorePool(t *testing.T) {
 }
 
 // TestStoredPoolsOpen: today's members start from what each release stored. The guests boot with all their data, b gets
-// what it missed, and the pool survives the loss of a.
+// what it missed, and the pool survives the loss of a. Copies that were equal need no resync, and operators have nothing to do.
 func TestStoredPoolsOpen(t *testing.T) {
 	t.Parallel()
 	files, err := filepath.Glob("testdata/*.zip")
@@ -108,7 +118,22 @@ func TestStoredPoolsOpen(t *testing.T) {
 				vms["web"], vms["logs"] = []string{"ha", "xvda"}, []string{"ha", "xvda"}
 				p.requireLaterFeatures()
 			}
+			if p.clients != nil {
+				maps.Copy(vms, moreVMs)
+			}
 			p.awaitRedundant(len(vms))
+			p.requireQuietUpgrade()
+			if p.clients != nil {
+				p.requireAccess()
+				p.requireMoreVMs()
+				p.awaitRedundant(len(vms))
+				p.requireNothingCopied()
+				p.restoreStoredBackup()
+				for _, vm := range []string{"scratch", "erp", "moved"} { // the others fail over from a to b at once
+					p.a.succeeds("stop " + vm + " --when-ready")
+				}
+				p.awaitRedundant(len(vms))
+			}
 			p.a.awaitRunning(v1.VM_REDUNDANT)
 			requireStoredRecords(t, p.a, vms)
 			for _, disk := range storedDisks {
@@ -122,6 +147,11 @@ func TestStoredPoolsOpen(t *testing.T) {
 			for _, disk := range storedDisks[1:] {
 				p.b.verify(disk, storedWrites, diskBlocks)
 			}
+			if p.clients != nil {
+				for _, disk := range []string{"print.disk", "imported.disk", "created.disk", "created.disk-xvdc"} {
+					p.b.verify(disk, diskBlocks, diskBlocks)
+				}
+			}
 			if p.c != nil {
 				p.b.verify("logs.disk", storedWrites, diskBlocks)
 				p.b.succeeds("start web --when-ready")
@@ -129,6 +159,43 @@ func TestStoredPoolsOpen(t *testing.T) {
 			}
 		})
 	}
+}
+
+// requireQuietUpgrade checks that no member has a to-do, and that only the copies that were out of sync were resynced.
+func (p *pool) requireQuietUpgrade() {
+	behind := []string{"db on b", "db on c", "mail on b", "logs on b", "print on b"}
+	var resynced []string
+	for _, m := range p.members() {
+		m.await("its to-do list to be empty", func(s *v1.StatusResponse) bool { return len(s.ToDo) == 0 })
+		history, err := api.Dial(m.socket()).Events(p.t.Context(), connect.NewRequest(&v1.EventsRequest{All: true}))
+		require.NoError(p.t, err)
+		for _, e := range history.Msg.Events {
+			if e.Number > m.storedEvents {
+				require.NotContains(p.t, []string{"disk-changed", "split-brain", "stale-copy", "copy-set-aside", "disk-lost"}, e.Kind, e.Text)
+			}
+		}
+		log, err := os.ReadFile(m.logFile()) // the history collapses resyncs that recur
+		require.NoError(p.t, err)
+		for _, found := range resyncLine.FindAllStringSubmatch(string(log), -1) {
+			resynced = append(resynced, found[1]+" on "+found[2])
+		}
+	}
+	require.Contains(p.t, resynced, "db on b")
+	require.Subset(p.t, behind, resynced)
+}
+
+var resyncLine = regexp.MustCompile(`msg=resync vm=(\S+) member=(\S+)`)
+
+// lastEvent returns the number of the last event that a member has stored.
+func (m *process) lastEvent() (last uint64) {
+	stored, err := os.ReadFile(filepath.Join(m.state, "events"))
+	require.NoError(m.t, err)
+	for line := range bytes.Lines(stored) {
+		var e v1.Event
+		require.NoError(m.t, protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(line, &e))
+		last = max(last, e.Number)
+	}
+	return last
 }
 
 // requireLaterFeatures checks what the archive of firstRelease lacks, and starts logs.
@@ -165,14 +232,16 @@ func (p *pool) requireLaterFeatures() {
 
 // requireStoredRecords checks the event history, and the VMs' levels and disks.
 func requireStoredRecords(t *testing.T, m *process, want map[string][]string) {
-	status, err := api.Dial(m.socket()).Status(t.Context(), connect.NewRequest(&v1.StatusRequest{}))
-	require.NoError(t, err)
 	vms := map[string][]string{}
-	for _, v := range status.Msg.Vms {
+	for _, v := range m.status().Vms {
 		vms[v.Name] = []string{v.Level}
 		for _, disk := range v.Disks {
 			vms[v.Name] = append(vms[v.Name], disk.Name)
-			require.EqualValues(t, diskBytes, disk.Bytes)
+			size := diskBytes
+			if v.Name == "moved" {
+				size *= 2
+			}
+			require.EqualValues(t, size, disk.Bytes)
 		}
 	}
 	require.Equal(t, want, vms)
@@ -208,8 +277,13 @@ func openStored(t *testing.T, file string) *pool {
 		for link, address := range stored[i] {
 			free[address] = m.Addresses[link]
 		}
+		management, _, err := net.SplitHostPort(stored[i][model.LinkManagement])
+		require.NoError(t, err)
+		free[net.JoinHostPort(management, "9471")] = freeAddress(t) // the console
 		m.Addresses, m.Redirect = stored[i], free
+		m.storedEvents = m.lastEvent()
 	}
+	p.restoreClients()
 	for _, m := range p.members() {
 		m.start()
 	}

@@ -12,10 +12,10 @@ import (
 	"holdfast/xen/disk/marks"
 )
 
-// A released daemon does not update a copy's record. One that was left while the copy was partial must not count after the next upgrade.
+// A daemon of 2224dab does not update a copy's record. One that was left while the copy was partial must not count after the next upgrade.
 func TestRecordFromBeforeADowngradeIsIgnored(t *testing.T) {
 	t.Parallel()
-	released, today := releasedProgram(t), todaysProgram(t)
+	released, today := programOf(t, "2224dab"), todaysProgram(t)
 	p := newPool(t, today, released, today)
 	p.found()
 	p.a.protect("db", "ha", 1)
