@@ -1,8 +1,8 @@
 package campaign
 
 import (
+	"cmp"
 	"errors"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,6 +14,9 @@ import (
 // operator would not give it.
 func (w *world) account(c *command) (ended func(), err error) {
 	nothing := func() {}
+if slices.Equal(c.args, []string{"clear"}) {
+return w.accountClear(c), nil
+}
 	if len(c.args) < 2 || slices.Contains(c.args, "--dry-run") {
 		return nothing, nil
 	}
@@ -28,6 +31,8 @@ func (w *world) account(c *command) (ended func(), err error) {
 		return w.accountNewVM(c, w.vm(c.flag("--name"))), nil
 	case "create":
 		return w.accountCreate(c, w.vm(name)), nil
+case "forget":
+return w.accountRemoval(c, w.vm(name), w.checkHandedBack), nil
 	case "delete":
 		return w.accountDelete(c, w.vm(name)), nil
 	case "stop":
@@ -54,9 +59,10 @@ func (w *world) account(c *command) (ended func(), err error) {
 			w.watchBackups()
 		}
 	case "config":
-		if disk := c.flag("--remove-disk"); disk != "" {
+		if disk := c.flag("--remove-disk"); disk != "" && disk != firstDisk {
 			w.vm(name).current.removable[disk] = true
 		}
+return nothing, w.checkAddedDevice(c, w.vm(name))
 	}
 	return nothing, nil
 }
@@ -69,18 +75,33 @@ func (w *world) named(name string) *machine {
 	return nil
 }
 
-// accountNewVM is for a command that may create a VM from the data that were offered last.
+// accountNewVM is for a command that may create a VM from the data that were offered last on its host.
 func (w *world) accountNewVM(c *command, v *vm) func() {
 	_, listed := w.configs[v.name]
-	if listed || len(v.offers) == 0 || len(w.commands) > 0 {
-		return func() {}
-	}
-	o := v.offers[len(v.offers)-1]
-	return func() {
-		if c.exit == 0 {
-			v.accept(o)
+	host := cmp.Or(w.named(c.flag("--on")), c.at)
+	var last *offer
+	for _, o := range v.offers {
+		if c.args[0] == "import" && o.host == nil || c.args[0] == "protect" && o.host == host && o.volume == host.configured[v.name] && !o.exact {
+			last = o
 		}
 	}
+	return func() {
+		if !listed && c.exit == 0 && !c.overlapped {
+			v.accept(last)
+		}
+	}
+}
+
+// checkAddedDevice lets an operator add the volume that was prepared for a disk, or by mistake a disk that is in use. To add anything
+// else would be to give its data away.
+func (w *world) checkAddedDevice(c *command, v *vm) error {
+	disk, path, _ := strings.Cut(c.flag("--add-disk"), "=")
+	prepared := c.at.volumes[path] == v.name && c.at.addedDisks[path] == disk
+	inUse := c.at.userOf(path) != nil && w.predictable() && w.overrides == w.settledOverrides
+	if exists(path) && !prepared && !inUse {
+		return errors.New("the device has other data, which the pool cannot know")
+	}
+	return nil
 }
 
 // accountCreate offers empty disks. They become the VM's data only when a guest has read nothing but zeros.
@@ -96,20 +117,25 @@ func (w *world) accountCreate(c *command, v *vm) func() {
 			return
 		}
 		for _, m := range w.machines { // it names the volume of an earlier VM, which a later protect would rightly boot
-			_ = os.Remove(filepath.Join(m.storage.State(), v.name+".cfg")) // most machines have none
+			m.removeGuestConfig(v.name)
 		}
 	}
 }
 
 // accountDelete gives up the data of a VM that the pool has. What earlier VMs of its name have left must be kept.
 func (w *world) accountDelete(c *command, v *vm) func() {
-	if _, listed := w.configs[v.name]; !listed {
-		return func() {}
+config, listed := w.configs[v.name]
+removed := w.accountRemoval(c, v, func(c *command, v *vm) { w.checkDeleted(c, v, config.Homes) })
+if !listed || c.flag("--confirm") != v.name {
+return removed
 	}
 	w.checkDisks()
 	began := time.Now()
 	p := v.current.consent(func(*write) bool { return false }, func(g *guest) bool { return g.started.Before(began) })
-	return func() { p.close(v, c.refused()) }
+	return func() {
+p.close(v, c.refused())
+removed()
+}
 }
 
 // accountStop promises what a guest has flushed while it shut down, although no client has heard of that. A fault during the command
@@ -127,7 +153,7 @@ func (w *world) accountStop(c *command, v *vm) func() {
 // accountBackup demands that a backup has all that was acknowledged before it began.
 func (w *world) accountBackup(c *command, v *vm) func() {
 	d, path := v.current, c.args[len(c.args)-1]
-	before, split := maps.Clone(d.required), w.maySplit(d)
+	before := w.owed(d)
 	return func() {
 		data, err := os.ReadFile(path)
 		if err != nil {
@@ -135,8 +161,9 @@ func (w *world) accountBackup(c *command, v *vm) func() {
 		}
 		w.backups[path] = writes{}
 		w.scan(data, w.backups[path])
-		before.keepOnly(func(x *write) bool { return d.required[x] && !d.removable[x.disk] })
-		if lost := before.without(w.backups[path].history()); c.exit == 0 && len(lost) > 0 && d == v.current && !split && !w.maySplit(d) {
+owed := w.owed(d)
+		before.keepOnly(func(x *write) bool { return owed[x] && !d.removable[x.disk] })
+		if lost := before.without(w.backups[path].history()); c.exit == 0 && len(lost) > 0 && d == v.current {
 			w.violate(RuleStale, "the backup of %s lacks %s", v.name, describe(lost))
 		}
 	}
@@ -154,6 +181,7 @@ func (w *world) accountRestore(c *command, v *vm) (func(), error) {
 	if listed {
 		p = v.current.consent(func(*write) bool { return false }, func(g *guest) bool { return g.started.Before(began) })
 		v.current.first, o.host, o.volume = nil, v.current.host, v.current.volume
+o.leftVolume = v.current.leftVolume
 	}
 	return func() {
 		if p != nil {
@@ -191,19 +219,6 @@ func (w *world) accountDiscard(c *command, v *vm) func() {
 	return func() { p.close(v, c.refused()) }
 }
 
-// accountOverride lets the operator declare a member dead only if all that are silent are really off.
-func (w *world) accountOverride(c *command, dead *machine) (func(), error) {
-	if dead == nil || !dead.off || w.partitioned || slices.ContainsFunc(w.machines, func(m *machine) bool { return !m.off && m.held }) {
-		return nil, errors.New("a member that is silent is not off")
-	}
-	w.overrides++
-	return func() {
-		if c.refused() {
-			w.overrides--
-		}
-	}, nil
-}
-
 // inCopy returns the history of the writes in a host's copy of all disks of a VM.
 func (w *world) inCopy(v *vm, m *machine, read func(m *machine, path string) ([]byte, error)) writes {
 	if m == nil {
@@ -211,9 +226,10 @@ func (w *world) inCopy(v *vm, m *machine, read func(m *machine, path string) ([]
 	}
 	first := w.copyOf(v, m)
 	return w.onDisks([]*machine{m}, func(m *machine, path string) ([]byte, error) {
-		added := strings.HasPrefix(path, m.volume(v.name+"-xvd"))
+		added := m.volumes[path] == v.name && m.addedDisks[path] != ""
 		imported := strings.HasPrefix(filepath.Base(filepath.Dir(path)), v.name+"-")
-		if path != first && !added && !imported && filepath.Dir(path) != filepath.Join(m.storage.Copies(), v.name) {
+inFolder := filepath.Dir(path) == filepath.Join(m.storage.Copies(), v.name) && m.foreign[path] == nil
+if path != first && !added && !imported && !inFolder {
 			return nil, nil
 		}
 		return read(m, path)

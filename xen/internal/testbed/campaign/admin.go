@@ -17,72 +17,10 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/internal/base/staging"
 	"holdfast/xen/member"
 )
 
 // This file has what administrators do without holdfast.
-
-// volumesFolder has a host's own volumes. Package storage creates it.
-const volumesFolder = "images"
-
-func (m *machine) volume(name string) string { return filepath.Join(m.folder, volumesFolder, name) }
-
-// newImage returns a disk with a new write in each slot.
-func (w *world) newImage(by, disk string) (image []byte, content writes) {
-	image, content = make([]byte, diskSlots*slotSize), writes{}
-	for slot := range diskSlots {
-		x := w.newWrite(by, disk, slot, nil)
-		copy(image[slot*slotSize:], x.block())
-		content[x] = true
-	}
-	return image, content
-}
-
-// fillVolume creates a volume for a VM, or overwrites one that the pool does not use any more.
-func (w *world) fillVolume(v *vm, m *machine, path, disk string) (writes, error) {
-	if _, err := os.Stat(path); err == nil {
-		w.settle()
-		c, listed := w.configs[m.volumes[path]]
-		if w.overrides > 0 || listed && holders(&c).Has(m.number()) {
-			return nil, errors.New("the volume is in use")
-		}
-	}
-	if err := m.usable(); err != nil {
-		return nil, err
-	}
-	image, content := w.newImage("the image of "+v.name, disk)
-	if err := w.destroy(m, path, func() error { return m.storage.Overwrite(path, image, 0) }); err != nil {
-		return nil, err
-	}
-	m.volumes[path] = v.name
-	return content, nil
-}
-
-// define prepares a guest that "protect --boot" can take: a volume with data, and the file VM.cfg.
-func (w *world) define(name string, m *machine, volume string) error {
-	v, path := w.vm(name), m.volume(volume)
-	if _, listed := w.configs[name]; listed {
-		return errors.New("the pool has a VM of that name")
-	}
-	content, err := w.fillVolume(v, m, path, "xvda")
-	if err != nil {
-		return err
-	}
-	o := w.offer(v, content, false)
-	o.volume, o.host, v.origin = path, m, m
-	maps.Copy(o.kept, content)
-	config := fmt.Sprintf("name = '%s'\ntype = 'pvh'\nmemory = 1\nvif = [ 'bridge=xenbr0' ]\ndisk = [ '%s,raw,xvda,rw' ]\n", name, path)
-	return os.WriteFile(filepath.Join(m.storage.State(), name+".cfg"), []byte(config), 0o600)
-}
-
-// addVolume prepares a volume with data for "config --add-disk", named like the disk.
-func (w *world) addVolume(name string, m *machine, volume string) error {
-	v := w.vm(name)
-	content, err := w.fillVolume(v, m, m.volume(volume), volume[strings.LastIndex(volume, "-")+1:])
-	maps.Copy(v.current.kept, content)
-	return err
-}
 
 // awaitOff returns why the copy on a host must not be written from dom0: the manual allows that only while status shows the VM as off.
 func (w *world) awaitOff(v *vm, m *machine) error {
@@ -108,12 +46,13 @@ func (w *world) writeFromDom0(v *vm, m *machine, path string, from, to int) erro
 	for slot := from; slot < to; slot++ {
 		x := w.newWrite("dom0 of "+m.label, "xvda", slot, w.decode(old[slot*slotSize:]))
 		copy(old[slot*slotSize:], x.block())
-		content[x] = true
+		x.vm, content[x] = v, true
 	}
 	if err := m.storage.Overwrite(path, data, int64(from)*slotSize); err != nil {
 		return err
 	}
 	maps.Copy(v.current.kept, content)
+v.current.edited = true
 	w.unsettle(detectionTime)
 	return nil
 }
@@ -156,19 +95,26 @@ func (w *world) extend(name string, filled bool) error {
 // reinstall gives a machine a new system disk. The disks of guests are kept, or destroyed too.
 func (w *world) reinstall(m *machine, keep bool) error {
 	m.powerOff(unsynced["tear"])
-	m.former, m.identity, m.formerVolumes = m.name(), nil, maps.Clone(m.volumes)
+	m.former, m.identity, m.image, m.old = m.name(), nil, nil, false
 	for m.process != nil {
 		w.changed.Wait()
 	}
 	w.quiesce()
 	m.loseMarkers()
-	m.formerImports, _ = filepath.Glob(filepath.Join(string(staging.In(m.storage.Copies())), "*")) // the pattern is valid
+clear(m.configured)
+for _, d := range w.datasets {
+d.leftVolume = d.leftVolume || d.host == m
+}
 	target := m.folder
 	if keep {
 		target = m.storage.State()
 	}
 	err := w.destroy(m, target, func() error {
 		m.powerOff(unsynced["tear"]) // a drill may have ended meanwhile
+		if !keep {
+clear(m.foreign)
+clear(m.volumes)
+}
 		return errors.Join(os.RemoveAll(target), os.MkdirAll(m.folder, 0o700))
 	})
 	if err = errors.Join(err, m.install()); err != nil {

@@ -27,6 +27,12 @@ func TestOnlyAFittingToDoExcusesAVM(t *testing.T) {
 		"down, its host is gone":      {state: v1.VM_NOT_KNOWN, down: true, todo: "c is unreachable. Check its power and its cables."},
 		"down, its host is there":     {state: v1.VM_NOT_KNOWN, down: true, todo: "b is unreachable. Check its power and its cables.", rule: RuleStuck},
 		"down, and said to be fine":   {state: v1.VM_REDUNDANT, redundant: true, down: true, todo: own, rule: RuleRedundant},
+"one copy, only mentioned": {state: v1.VM_ONE_COPY, todo: "db is slow at level ft.", rule: RuleStuck},
+"one copy, a fault that ended": {state: v1.VM_ONE_COPY, todo: "the copy of db on b cannot be used: input/output error.", rule: RuleStuck},
+"one copy, its disk retired": {state: v1.VM_ONE_COPY, todo: "the disk on b is out of service. Run: holdfast clear"},
+"one copy, another retired": {state: v1.VM_ONE_COPY, todo: "the disk on c is out of service. Run: holdfast clear", rule: RuleStuck},
+"one copy, no witness": {state: v1.VM_ONE_COPY, todo: "Add one: holdfast invite witness NAME", rule: RuleStuck},
+"rolled back, only mentioned": {state: v1.VM_ONE_COPY, rolledBack: true, todo: "b could not boot db.", rule: RuleStale},
 		"rolled back, named":          {state: v1.VM_ONE_COPY, rolledBack: true, todo: own},
 		"rolled back, without a word": {state: v1.VM_REDUNDANT, redundant: true, rolledBack: true, todo: other, rule: RuleStale},
 	} {
@@ -40,7 +46,7 @@ func TestOnlyAFittingToDoExcusesAVM(t *testing.T) {
 			db.current.kept[x], db.current.required[x] = true, true
 			db.current.continueFrom(&guest{ctx: t.Context()})
 		}
-		s := &v1.StatusResponse{Redundant: c.redundant, ToDo: []string{c.todo}, Vms: []*v1.VM{{Name: "db", Level: "ha", State: c.state}}}
+		s := &v1.StatusResponse{Redundant: c.redundant, ToDo: []string{c.todo}, Vms: []*v1.VM{{Name: "db", Level: "ha", RunsOn: "a", OtherCopy: "b", State: c.state}}}
 		rule, text := w.unexplained(s, time.Time{})
 		assert.Equal(t, c.rule, rule, "%s: %s", name, text)
 	}

@@ -32,6 +32,8 @@ type Shell struct {
 const (
 	// patience is after what time the operator presses Ctrl-C. A member refuses an order that has been pending for 10 s.
 	patience = 13 * time.Second
+// upgradePatience replaces it for an upgrade, which waits for redundancy after each restart.
+upgradePatience = 35 * time.Second
 	// spreadTime is how long the other members may take to hear of a command's effect.
 	spreadTime = time.Second
 )
@@ -41,6 +43,7 @@ type command struct {
 	at        *machine
 	args      []string
 	interrupt context.CancelFunc
+overlapped bool // another command ran at the same time
 
 	mu     sync.Mutex
 	output bytes.Buffer
@@ -102,7 +105,12 @@ func (w *world) command(s Step) error {
 	if err != nil {
 		return err
 	}
-	run := w.begin(c, patience)
+limit := patience
+if c.args[0] == "upgrade" {
+limit = upgradePatience
+}
+w.lastCommand = c
+	run := w.begin(c, limit)
 	finish := func() {
 		run()
 		if ended(); c.exit == 0 {
@@ -121,7 +129,7 @@ func (w *world) command(s Step) error {
 // of a volume, and the name of a file with its path.
 func (w *world) expand(at *machine, word string) (string, error) {
 	if before, volume, is := strings.Cut(word, "@"); is {
-		return before + at.volume(volume), nil
+		return before + at.path(volume), nil
 	}
 	switch suffix := strings.TrimPrefix(filepath.Ext(word), "."); {
 	case suffix == "cfg":
@@ -160,6 +168,9 @@ func (w *world) begin(c *command, limit time.Duration) (run func()) {
 func (w *world) beginProgram(c *command, limit time.Duration, program CommandLine) (run func()) {
 	m := c.at
 	ctx, cancel := context.WithCancel(w.ctx)
+for other := range w.commands {
+c.overlapped, other.overlapped = true, true
+}
 	c.interrupt, w.commands[c] = cancel, struct{}{}
 	args := append(slices.Clone(c.args), "--socket", m.apiSocket())
 	if args[0] == "address" {

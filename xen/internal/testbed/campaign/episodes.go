@@ -12,7 +12,9 @@ var episodes = []func(*author){
 	outage, outage, stopAndStart, stopAndStart, migrate, migrate, changeLevel, maintain, moveCopy, grow, changeDisks, editFromDom0, editFromDom0,
 	backUpAndRestore, forget, newVM, importVM, reinstall, reinstall, replaceMember, forceStart, overrideQuorum, recoveryCopy, loseSite, loseSite,
 	createVM, deleteVM, reboot, policies, settings, drill, upgrade, powerDown,
-	scheduleBackups, qualify,
+	scheduleBackups, qualify, backUpAndRestore,
+foreignFiles, foreignFiles, loseRename, renameDevices, renameDevices, renameDevices, returnToReusedVolume, restoreHost, corruptBlock,
+twoOperators, twoOperators, addTwice, wrongDisk, wrongCommand, busyProbe, busyProbe,
 }
 
 // outage has one or two faults, which may last until the pool replaces the host.
@@ -92,25 +94,6 @@ func grow(a *author) {
 	a.run("VM.primary", "grow VM%s", pick(a, "", " xvda 352K", " xvda 352K", " xvda 448K"))
 }
 
-func changeDisks(a *author) {
-	disk := fmt.Sprintf("xvd%c", 'b'+a.disks)
-	a.disks++
-	if a.chance(0.5) {
-		a.add("add-volume VM VM.origin VM-%s", disk)
-		a.run("VM.origin", "config VM --add-disk %s=@VM-%[1]s", disk)
-	} else {
-		a.run("any", "config VM --add-disk %s=128K", disk)
-	}
-	a.run("any", "stop VM")
-	a.run("any", "start VM")
-	if a.chance(0.5) {
-		a.wait(time.Second, 4*time.Second)
-		a.run("any", "config VM --remove-disk %s --confirm VM", disk)
-		a.run("any", "stop VM")
-		a.run("any", "start VM")
-	}
-}
-
 func editFromDom0(a *author) {
 	a.run("any", "stop VM")
 	commands := []func(){func() {
@@ -132,11 +115,12 @@ func editFromDom0(a *author) {
 }
 
 func backUpAndRestore(a *author) {
-	if a.chance(0.8) {
+	if a.chance(0.9) {
 		a.run(pick(a, "VM.primary", "any"), "backup VM VM.tar")
 		a.wait(time.Second, 4*time.Second)
 	}
 	a.run("any", "stop VM")
+a.wait(100*time.Millisecond, 2*time.Second)
 	at := pick(a, "VM.primary", "VM.second")
 	if a.chance(0.3) {
 		a.run("any", "forget VM --confirm VM")
@@ -145,14 +129,17 @@ func backUpAndRestore(a *author) {
 	a.run(at, "restore VM VM.tar --confirm VM")
 }
 
-// forget removes a VM, and gives its name to a new one, perhaps on the same volume.
+// forget removes a VM, and protects it again or gives its name to a new one, perhaps on the same volume.
 func forget(a *author) {
 	a.run("any", "stop VM")
 	a.run("any", "forget VM --confirm VM%s", pick(a, "", " --force"))
 	a.wait(time.Millisecond, 3*time.Second)
-	if a.chance(0.5) {
+switch a.IntN(5) {
+case 0:
+a.run("VM.origin", "protect VM %s --from VM.cfg --boot", a.level())
+case 1, 2:
 		a.protectNew("VM.origin", fmt.Sprint("vol", 1+a.IntN(a.volumes)))
-	} else {
+default:
 		a.protectNew(pick(a, a.hosts...), a.newVolume())
 	}
 }
@@ -182,6 +169,11 @@ func newVM(a *author) {
 func importVM(a *author) {
 	a.addVM()
 	a.add("export VM")
+if host := pick(a, a.hosts...); a.chance(0.3) { // the next daemon has to remove what this import leaves
+a.add("%s$ import VM.xva --name VM --mac new &", host)
+a.wait(time.Millisecond, 50*time.Millisecond)
+a.add("kill %s\ninterrupt\nwait 11s", host)
+}
 	a.run(pick(a, a.hosts...), "import VM.xva --name VM --level %s --mac new", a.level())
 }
 
@@ -279,6 +271,9 @@ func (a *author) endOverride(host string) {
 
 // chooseCopy decides about a copy that was kept because it may have writes that the VM lacks.
 func chooseCopy(a *author) {
+if a.chance(0.4) {
+a.reuseAfterOverride()
+}
 	if a.chance(0.5) {
 		a.run("any", "discard-copy VM --on VM.kept --confirm VM")
 		return
@@ -302,10 +297,9 @@ func loseSite(a *author) {
 	}
 	a.add("any$ recovery add VM --on %s\nwait 2s", host)
 	if a.chance(0.5) {
-		a.add("kill-and-hold %s", host)
 		vm := a.vm
 		a.vm = a.vms[(slices.Index(a.vms, vm)+1)%len(a.vms)]
-		pick(a, migrate, grow, func(a *author) { a.powerOff("VM.primary") })(a)
+a.missChange(host)
 		a.vm = vm
 		a.add("wait 6s")
 	}
@@ -314,9 +308,36 @@ func loseSite(a *author) {
 	a.run(host, "recovery start VM --confirm VM")
 	a.wait(100*time.Millisecond, 4*time.Second)
 	a.endOverride(host)
+if a.chance(0.25) {
+a.run(host, "recovery add VM --on %s", pick(a, a.hosts...))
+a.reuseAfterOverride()
+}
 	if a.chance(0.7) {
 		a.run("any", "fail-back VM --when-ready")
 	}
+}
+
+// missChange changes the pool while the daemon of a host is down.
+func (a *author) missChange(host string) {
+if a.chance(0.2) {
+disk := a.addDisk()
+a.stopThenStart()
+a.add("kill-and-hold %s", host)
+a.removeAndReuse(disk)
+return
+}
+a.add("kill-and-hold %s", host)
+switch a.IntN(5) {
+case 0:
+a.vm = a.newName()
+a.protectNew(pick(a, a.hosts...), a.newVolume())
+case 1:
+a.add("any$ stop VM\nany$ forget VM --confirm VM\nreuse VM.origin VM.volume")
+case 2:
+a.powerOff("VM.primary")
+default:
+pick(a, migrate, grow)(a)
+}
 }
 
 func policies(a *author) {
@@ -392,6 +413,6 @@ func qualify(a *author) {
 }
 
 func upgrade(a *author) {
-	a.add("new-package")
+	a.add("heal\nnew-package")
 	a.run("any", "upgrade%s", pick(a, "", " a", " b"))
 }

@@ -1,6 +1,8 @@
 package campaign
 
 import (
+	"os"
+	"bytes"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -31,6 +33,10 @@ type guest struct {
 	test   bool // it boots from a snapshot for "recovery test", without a NIC
 	twin   bool
 
+installation int // of its machine
+lastWrite *write
+corruption *corruption // is to hit its next write
+
 	ctx           context.Context
 	end           context.CancelFunc
 	shutdown      context.Context // ends when it is asked to shut down, or ends
@@ -47,9 +53,20 @@ type guest struct {
 	poweredOff time.Time // when it shut down cleanly
 }
 
+// diskClient is a connection to a mirrored or a shared disk.
+type diskClient interface {
+Read(at int64, data []byte) error
+Write(at int64, data []byte) error
+Trim(at int64, length int) error
+Flush() error
+Close() error
+}
+
 type guestDisk struct {
 	name, socket string
-	client       *nbdtest.Client // nil: not connected
+shared string // its path on shared storage, or empty
+client diskClient // nil: not connected
+size int64 // when it was connected
 	slots        []*write        // what it has read or written; nil: zeros
 }
 
@@ -58,7 +75,7 @@ func (m *machine) newGuest(definition hypervisor.Definition, d *memory.Domain) e
 	if err != nil {
 		return err
 	}
-	g := &guest{m: m, vm: m.w.vm(definition.Name), domain: d, test: len(config["vif"]) == 0}
+	g := &guest{m: m, vm: m.w.vm(definition.Name), domain: d, test: len(config["vif"]) == 0, installation: m.installs}
 	g.ctx, g.end = context.WithCancel(m.w.ctx)
 	g.shutdown, g.askToShutDown = context.WithCancel(g.ctx)
 	for i, disk := range slices.DeleteFunc(config.Disks(), func(d xlcfg.Disk) bool { return d.CD }) {
@@ -67,6 +84,9 @@ func (m *machine) newGuest(definition hypervisor.Definition, d *memory.Domain) e
 			socket += "-" + disk.Device
 		}
 		g.disks = append(g.disks, &guestDisk{name: disk.Device, socket: socket})
+if isBelow(disk.Target, m.w.sharedFolder()) {
+g.disks[i].shared = disk.Target
+}
 	}
 	if old := m.guests[definition.Name]; old != nil {
 		old.end()
@@ -76,6 +96,19 @@ func (m *machine) newGuest(definition hypervisor.Definition, d *memory.Domain) e
 }
 
 func (g *guest) String() string { return g.vm.name + " on " + g.m.label }
+
+// disk returns the disk of a name, or nil.
+func (g *guest) disk(name string) *guestDisk {
+if i := slices.IndexFunc(g.disks, func(d *guestDisk) bool { return d.name == name }); i >= 0 {
+return g.disks[i]
+}
+return nil
+}
+
+// owns reports whether a write belongs on one of the guest's disks. Only then may the guest replace it.
+func (g *guest) owns(x *write, d *guestDisk) bool {
+return x == nil || x.disk == d.name && (x.vm == g.vm || g.data.brought[x])
+}
 
 // start is called whenever the domain is unpaused.
 func (g *guest) start() {
@@ -99,6 +132,9 @@ func (g *guest) start() {
 
 func (g *guest) run() {
 	w := g.m.w
+if !g.rewriteDamaged(g.vm.current) {
+return
+}
 	for _, d := range g.disks {
 		if !g.readNewSlots(d) {
 			return
@@ -116,6 +152,9 @@ func (g *guest) run() {
 			break
 		}
 		w.acknowledge(g, began)
+if g.corruption != nil && !g.sufferCorruption(g.lastWrite) {
+return
+}
 		pause := writeInterval/2 + time.Duration(g.random.Int64N(int64(writeInterval)))
 		w.unlocked(func() { sleep(g.shutdown, pause) })
 	}
@@ -134,20 +173,29 @@ func (g *guest) run() {
 func (g *guest) write() bool {
 	w, d := g.m.w, g.disks[g.random.IntN(len(g.disks))]
 	slot, block := g.random.IntN(len(d.slots)), make([]byte, blockSize)
-	if !g.request(d, func(c *nbdtest.Client) error { return c.Read(int64(slot)*slotSize, block) }) {
+	if !g.request(d, func(c diskClient) error { return c.Read(int64(slot)*slotSize, block) }) {
 		return false
 	}
-	if found := w.decode(block); found != d.slots[slot] {
+found := w.decode(block)
+if found != d.slots[slot] && g.owns(found, d) {
 		w.violate(RuleStale, "%s reads %v in slot %d of %s, where it had %v", g, found, slot, d.name, d.slots[slot])
 		return false
 	}
-	next := w.newWrite(g.String(), d.name, slot, d.slots[slot])
-	if !g.request(d, func(c *nbdtest.Client) error { return c.Write(int64(slot)*slotSize, next.block()) }) {
+	next := w.newWrite(g.String(), d.name, slot, found)
+next.vm = g.vm
+if w.discards && g.random.IntN(3) == 0 && !g.discardBefore(d, next) {
+return false
+}
+	if !g.request(d, func(c diskClient) error { return c.Write(int64(slot)*slotSize, next.block()) }) {
 		return false
 	}
-	d.slots[slot] = next
+if !g.owns(found, d) {
+w.violate(RuleLost, "%s has overwritten %v, which does not belong on its disk %s", g, found, d.name)
+return false
+}
+d.slots[slot], g.lastWrite = next, next
 	for _, d := range g.disks {
-		if !g.readNewSlots(d) || !g.request(d, (*nbdtest.Client).Flush) {
+		if !g.readNewSlots(d) || !g.request(d, diskClient.Flush) {
 			return false
 		}
 	}
@@ -157,9 +205,9 @@ func (g *guest) write() bool {
 // readNewSlots reads the part of a disk that the guest does not know: all of it at first, and then what it has grown by.
 func (g *guest) readNewSlots(d *guestDisk) bool {
 	var data []byte
-	read := g.request(d, func(c *nbdtest.Client) error {
+	read := g.request(d, func(c diskClient) error {
 		known := int64(len(d.slots)) * slotSize
-		if data = make([]byte, max(0, c.Size/slotSize*slotSize-known)); len(data) == 0 {
+		if data = make([]byte, max(0, d.size/slotSize*slotSize-known)); len(data) == 0 {
 			return nil
 		}
 		return c.Read(known, data)
@@ -169,13 +217,19 @@ func (g *guest) readNewSlots(d *guestDisk) bool {
 		if found != nil && found.slot != len(d.slots) {
 			g.m.w.violate(RuleStale, "%s reads %v in slot %d of %s", g, found, len(d.slots), d.name)
 		}
+if found != nil {
+g.checkDiscarded(found, data)
+if !bytes.HasPrefix(data, found.block()) {
+g.m.w.violate(RuleStale, "%s reads corrupt data in place of %v", g, found)
+}
+}
 		d.slots = append(d.slots, found)
 	}
 	return read
 }
 
 // request repeats a request until it succeeds. It connects anew after a failure, as the kernel's NBD client does.
-func (g *guest) request(d *guestDisk, do func(*nbdtest.Client) error) bool {
+func (g *guest) request(d *guestDisk, do func(diskClient) error) bool {
 	for pause := 10 * time.Millisecond; g.awaitRunning(); pause = min(2*pause, retryInterval) {
 		var err error
 		g.m.w.unlocked(func() {
@@ -198,12 +252,23 @@ func (g *guest) connect(d *guestDisk) error {
 	if d.client != nil {
 		return nil
 	}
+if d.shared != "" {
+file, err := os.OpenFile(d.shared, os.O_RDWR, 0)
+if err == nil {
+context.AfterFunc(g.ctx, func() { _ = file.Close() })
+d.client, d.size = sharedDisk{file}, diskSlots*slotSize
+}
+return err
+}
 	conn, err := g.m.dial(g.ctx, d.socket)
 	if err != nil {
 		return fmt.Errorf("connect %s: %w", d.name, err)
 	}
 	context.AfterFunc(g.ctx, func() { _ = conn.Close() })
-	d.client, err = nbdtest.New(conn)
+client, err := nbdtest.New(conn)
+if err == nil {
+d.client, d.size = client, client.Size
+}
 	return err
 }
 

@@ -1,6 +1,7 @@
 package campaign
 
 import (
+	"cmp"
 	"bytes"
 	"encoding/binary"
 	"fmt"
@@ -23,6 +24,7 @@ var magic = []byte("\xf7holdfast-write\xf7")
 // write is the unique content of a block.
 type write struct {
 	number   int
+vm *vm // nil: it is foreign, or belongs to the VM that brings it
 	by, disk string
 	slot     int
 	at       time.Duration
@@ -31,6 +33,8 @@ type write struct {
 	destroyed bool
 	// setAside says that its VM has continued without it after an override.
 	setAside bool
+// afterDiscard says that the rest of its slot was discarded before it.
+afterDiscard bool
 }
 
 func (x *write) String() string {
@@ -82,6 +86,9 @@ func describe(lost []*write) string {
 type dataset struct {
 	// first is what the VM brought. Every whole copy has that, so only a restore may lose it.
 	first writes
+// brought is the data of others that an operator has given it, such as a backup. borrowed says that this is yet to be decided.
+brought writes
+borrowed bool
 	// blank says that it began with empty disks.
 	blank bool
 	// temporary says that it is a probe guest's, which may be deleted.
@@ -91,10 +98,16 @@ type dataset struct {
 	// host has the VM's own volume; nil: all its copies are files that Holdfast has created.
 	host      *machine
 	volume    string
+leftVolume bool // its copy may have left that volume
+edited bool // a copy was changed from dom0
+damaged *write // see corruption
+removed map[string]bool // for each disk that a guest has had, whether the last guest was without it
 	removable map[string]bool // disks that an operator has asked to remove
 	speaker   *guest          // the last that began to answer clients
 	prompts   []*prompt       // of commands that are running
 	overrides int             // ledger.overrides when a guest last answered in a calm pool
+// common was in every copy at the last override, and sinceOverride was acknowledged after it.
+common, sinceOverride writes
 }
 
 // vm is what the test knows about a name.
@@ -109,6 +122,11 @@ type vm struct {
 	answered time.Time
 	served   uint64       // the count of requests in the newest reply
 	move     *plannedMove // nil: none is being checked
+// removed is when a command may last have removed it, and lastSeen the last guest to answer that has started since.
+removed time.Time
+lastSeen *guest
+// reconfigured is when its in-sync set or its level last changed, or it was switched on or off.
+reconfigured time.Time
 }
 
 // offer is data with which a VM may be created or restored. Whether a command that was interrupted has done so shows when a guest boots.
@@ -124,15 +142,15 @@ type ledger struct {
 	datasets []*dataset
 	vms      map[string]*vm
 	backups  map[string]writes // by path
-	// overrides counts how often quorum was overridden.
-	overrides int
+	// overrides counts how often quorum was overridden, and settledOverrides how many of these all members know of.
+	overrides, settledOverrides int
+// survivorAlone says that all machines but one have been off since the last override, so that the brain cannot have split.
+survivorAlone bool
+// reusedUnnoticed says that a volume was reused whose host may not have heard yet that it was handed back.
+reusedUnnoticed bool
 }
 
 func newLedger() ledger { return ledger{vms: map[string]*vm{}, backups: map[string]writes{}} }
-
-// maySplit reports whether a VM may run on either side of a split brain, as documented for an override. That ends when the pool is calm
-// again and has chosen a side. The writes of both sides must be kept.
-func (l *ledger) maySplit(d *dataset) bool { return d.overrides != l.overrides }
 
 func (l *ledger) vm(name string) *vm {
 	if l.vms[name] == nil {
@@ -144,7 +162,8 @@ func (l *ledger) vm(name string) *vm {
 }
 
 func (l *ledger) newDataset() *dataset {
-	d := &dataset{first: writes{}, kept: writes{}, required: writes{}, removable: map[string]bool{}}
+	d := &dataset{first: writes{}, kept: writes{}, required: writes{}, removable: map[string]bool{}, removed: map[string]bool{}}
+d.overrides, d.sinceOverride = l.settledOverrides, writes{}
 	l.datasets = append(l.datasets, d)
 	return d
 }
@@ -182,6 +201,7 @@ func (v *vm) running() *guest {
 
 func (l *ledger) offer(v *vm, content writes, exact bool) *offer {
 	o := &offer{l.newDataset(), content, exact}
+o.brought = content
 	if !exact { // a VM that is restored has other copies, which are whole without it
 		o.first = content
 	}
@@ -193,6 +213,7 @@ func (l *ledger) offer(v *vm, content writes, exact bool) *offer {
 func (v *vm) accept(o *offer) {
 	if i := slices.Index(v.offers, o); i >= 0 {
 		v.current, v.offers = o.dataset, slices.Delete(v.offers, i, i+1)
+v.origin = cmp.Or(o.host, v.origin)
 		maps.Copy(o.kept, o.content)
 		maps.Copy(o.required, o.content)
 	}
@@ -209,8 +230,17 @@ func (w *world) recognize(g *guest) {
 	}
 	g.data = v.current
 	g.recognized = len(g.data.first)+len(g.data.required) > 0
+if g.data.borrowed {
+w.takeOver(g)
+}
+for _, d := range g.disks {
+g.data.removed[d.name] = false
+}
 	for name := range g.data.removable {
-		if !slices.ContainsFunc(g.disks, func(d *guestDisk) bool { return d.name == name }) {
+		if g.disk(name) == nil {
+if _, had := g.data.removed[name]; had {
+g.data.removed[name] = true
+}
 			g.data.required.keepOnly(func(x *write) bool { return x.disk != name })
 		}
 	}
@@ -224,7 +254,11 @@ func (w *world) acknowledge(g *guest, began time.Time) {
 	if began.After(g.vm.answered) {
 		g.vm.answered = began
 	}
-	if w.calm(began) {
+if g.started.After(g.vm.removed) {
+g.vm.lastSeen = g
+}
+owed := w.owed(d)
+	if w.noteCalm(began) {
 		g.abandoned = false // a command whose outcome was unknown has had no effect, or else this is a second instance
 		if w.maySplit(d) {
 			d.overrides = w.overrides
@@ -245,39 +279,19 @@ func (w *world) acknowledge(g *guest, began time.Time) {
 		w.violate(RuleStale, "%s runs on a disk that was never whole: it lacks %s", g, describe(d.first.without(history)))
 	case !g.recognized && len(d.first)+len(d.required) == 0 && len(g.vm.guests) == 1 && !d.blank:
 		w.violate(RuleStale, "%s runs on other data than it was given", g)
-	case w.maySplit(d):
-	case d.speaker != g && began.After(d.speaker.firstReply):
+	case !w.maySplit(d) && d.speaker != g && began.After(d.speaker.firstReply):
 		w.violate(RuleInstances, "%s answers clients, and so does %s", g, d.speaker)
-	case d.speaker == g && len(d.required.without(history)) > 0:
-		w.violate(RuleStale, "%s answers clients, and its disks lack %s", g, describe(d.required.without(history)))
+	case d.speaker == g && len(owed.without(history)) > 0:
+		w.violate(RuleStale, "%s answers clients, and its disks lack %s", g, describe(owed.without(history)))
 	}
 	d.promise(g)
-}
-
-// continueFrom makes a guest the VM's only instance, and sets aside the writes that it lacks.
-func (d *dataset) continueFrom(g *guest) {
-	d.speaker = g
-	for _, x := range d.required.without(g.view().history()) {
-		x.setAside = true
-		delete(d.required, x)
-	}
-}
-
-// rolledBack returns the writes that a VM runs without since an override, although no prompt has named their loss.
-func (v *vm) rolledBack() []*write {
-	d := v.current
-	if d.speaker == nil || d.speaker.ctx.Err() != nil {
-		return nil
-	}
-	return slices.DeleteFunc(d.kept.without(d.speaker.view().history()), func(x *write) bool {
-		return !x.setAside || x.destroyed || d.removable[x.disk]
-	})
 }
 
 // promise notes that all that a guest has flushed must survive.
 func (d *dataset) promise(g *guest) {
 	for x := range g.view() {
 		d.kept[x], d.required[x], x.destroyed = true, true, false
+d.sinceOverride[x] = true
 	}
 }
 

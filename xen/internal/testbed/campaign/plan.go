@@ -11,7 +11,7 @@ import (
 
 // Plan is a pool, and what happens to it.
 type Plan struct {
-	// Members are the machines: a name, which may end in :remote or :witness. The first is a host, and founds the pool.
+	// Members are the machines: a name, with traits such as :remote or :witness. The first is a host, and founds the pool.
 	Members []string
 	Steps   []Step
 }
@@ -50,7 +50,7 @@ func (p *Plan) String() string {
 const maxMembers = 8
 
 var (
-	memberForm = regexp.MustCompile(`^[a-z]+(:remote|:witness)?$`)
+	memberForm = regexp.MustCompile(`^[a-z]+(:old)?(:serial|:anonymous)?(:remote|:witness)?$`)
 	nameForm   = regexp.MustCompile(`^[a-z][a-z0-9.-]*$`)
 	vmRoles    = []string{"primary", "second", "recovery", "spare", "origin", "kept"}
 )
@@ -84,7 +84,7 @@ func (p *Plan) parsePool(s Step) error {
 	}
 	for _, m := range s[1:] {
 		if name, _, _ := strings.Cut(m, ":"); !memberForm.MatchString(m) || p.isHost(name) {
-			return fmt.Errorf("%q is not a new member; use lower-case letters, which :remote or :witness may follow", m)
+			return fmt.Errorf("%q is not a new member; use lower-case letters, and then any of :old, :serial or :anonymous, :remote or :witness", m)
 		}
 		p.Members = append(p.Members, m)
 	}

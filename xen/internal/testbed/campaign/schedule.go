@@ -56,8 +56,8 @@ func (w *world) watchBackups() {
 		for ; w.ctx.Err() == nil; w.sleep(time.Second) {
 			w.checkBackups()
 			for name, v := range w.vms {
-				if d := v.current; !w.maySplit(d) && len(v.offers) == 0 {
-					w.scheduled.promises[name] = append(w.scheduled.promises[name], promised{time.Now(), d, maps.Clone(d.required)})
+				if d := v.current; len(v.offers) == 0 {
+					w.scheduled.promises[name] = append(w.scheduled.promises[name], promised{time.Now(), d, w.owed(d)})
 				}
 			}
 		}
@@ -105,9 +105,9 @@ func (w *world) checkBackup(path string) {
 		if !p.at.Before(instant) {
 			continue
 		}
-		d, required := p.data, maps.Clone(p.required)
-		required.keepOnly(func(x *write) bool { return d.required[x] && !d.removable[x.disk] })
-		if lost := required.without(found.history()); len(lost) > 0 && d == v.current && len(v.offers) == 0 && !w.maySplit(d) {
+		d, required, owed := p.data, maps.Clone(p.required), w.owed(p.data)
+		required.keepOnly(func(x *write) bool { return owed[x] && !d.removable[x.disk] })
+		if lost := required.without(found.history()); len(lost) > 0 && d == v.current && len(v.offers) == 0 {
 			w.violate(RuleStale, "%s lacks %s", filepath.Base(path), describe(lost))
 		}
 		return

@@ -27,12 +27,13 @@ import (
 
 // The rules that a run can violate.
 const (
-	RuleLost      = "lost"          // a flushed write is on no disk
+	RuleLost      = "lost"          // a flushed write is on no disk, or data of another owner were changed
 	RuleStale     = "stale"         // a guest or a backup lacks a flushed write
 	RuleInstances = "two-instances" // a guest answers clients after its successor has
 	RuleRedundant = "redundant"     // a member said REDUNDANT, and a VM did not survive a host's failure
 	RuleStuck     = "stuck"         // the pool is not redundant after the faults, and no to-do says why
 	RuleHarmed    = "harmed"        // a planned move has crashed a guest, or has lost the memory of one that was to migrate live
+RuleUntrue = "untrue" // a command misinforms about disks, or status conceals a VM
 	RuleCrash     = "crash"         // a daemon ended by itself, or the run did
 )
 
@@ -98,6 +99,7 @@ func tempFolder() (string, error) {
 type world struct {
 	mu      sync.Mutex
 	changed *sync.Cond // anything that a goroutine may wait for
+quiescing bool
 
 	folder     string
 	holdfast   CommandLine
@@ -126,12 +128,14 @@ type world struct {
 	// joinedAt is when a daemon last started, or a partition ended.
 	joinedAt time.Time
 	commands map[*command]struct{} // that are running
+lastCommand *command // of the plan
 
 	// What the member that last led the pool's log has applied. It tells steps their hosts, and judges nothing.
 	configs map[string]pool.Config
 	members model.NodeSet
 
 	scheduled *backupWatch // nil until a plan gives a VM a schedule
+discards bool // guests discard
 	qualified bool         // a qualification has begun
 
 	ledger
@@ -164,8 +168,7 @@ func (w *world) found(members []string) error {
 		return err
 	}
 	for i, member := range members {
-		label, kind, _ := strings.Cut(member, ":")
-		m, err := w.newMachine(label, kind)
+		m, err := w.newMachine(member)
 		if err != nil {
 			return err
 		}
@@ -223,6 +226,7 @@ func (w *world) violate(rule, format string, args ...any) {
 		return
 	}
 	w.result.Rule, w.result.Text, w.result.Simulated = rule, fmt.Sprintf(format, args...), time.Since(w.began)
+w.result.Text = strings.ReplaceAll(w.result.Text, w.folder, "")
 	w.say("FAILED %s: %s", rule, w.result.Text)
 	w.stop()
 	w.changed.Broadcast()
@@ -254,8 +258,12 @@ func (w *world) settle() {
 
 // calm reports whether, since some time, every member must have known of all that the pool has decided.
 func (w *world) calm(since time.Time) bool {
-	return !w.partitioned && len(w.commands) == 0 && since.After(w.settledAt) && since.Sub(w.joinedAt) > detectionTime &&
-		!slices.ContainsFunc(w.machines, func(m *machine) bool { return m.identity != nil && !m.serving() })
+	return !w.partitioned && len(w.commands) == 0 && since.After(w.settledAt) && since.Sub(w.joinedAt) > detectionTime && w.allServe()
+}
+
+// allServe reports whether the daemons of all members run.
+func (w *world) allServe() bool {
+return !slices.ContainsFunc(w.machines, func(m *machine) bool { return m.identity != nil && !m.serving() })
 }
 
 func (w *world) unlocked(do func()) {

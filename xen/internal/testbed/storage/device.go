@@ -35,6 +35,8 @@ type file struct {
 	data   bool             // it holds the guest's data, not the write-intent log, the checksums or an epoch
 	undo   map[int64][]byte // the durable content of unflushed sectors, by offset
 	holder *handle          // has it open; nil: nobody
+
+	unreadable map[int64]bool // by offset
 }
 
 // rollBack undoes the unflushed writes that a power cut loses.
@@ -63,6 +65,7 @@ func (f *file) write(b []byte, at int64) (int, error) {
 		}
 		first += sectorSize
 	}
+	f.reallocate(at, len(b))
 	return f.cache.WriteAt(b, at)
 }
 
@@ -80,7 +83,7 @@ func (s *Storage) file(path string) (*file, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := &file{cache: cache, info: info, undo: map[int64][]byte{}}
+	f := &file{cache: cache, info: info, undo: map[int64][]byte{}, unreadable: map[int64]bool{}}
 	f.vm, f.data = s.owner(path)
 	s.files = append(s.files, f)
 	return f, nil
@@ -155,6 +158,7 @@ func (s *Storage) Overwrite(path string, data []byte, at int64) error {
 		return device.ErrInUse
 	}
 	clear(f.undo)
+	f.reallocate(at, len(data))
 	if _, err := f.cache.WriteAt(data, at); err != nil {
 		return err
 	}
@@ -172,12 +176,7 @@ func (s *Storage) Corrupt(vm string) error {
 	}
 	size := f.info.Size()
 	for _, at := range []int64{0, size - 1, s.random.Int64N(size), s.random.Int64N(size), s.random.Int64N(size)} {
-		var b [1]byte
-		if _, err := f.cache.ReadAt(b[:], at); err != nil {
-			return err
-		}
-		b[0] ^= 1
-		if _, err := f.cache.WriteAt(b[:], at); err != nil {
+		if err := f.flipBit(at); err != nil {
 			return err
 		}
 	}
@@ -263,6 +262,9 @@ func (h *handle) do(latency time.Duration, delay func(*disk.Health) time.Duratio
 
 func (h *handle) ReadAt(b []byte, at int64) (n int, err error) {
 	err = h.do(0, (*disk.Health).ReadDelay, (*disk.Health).Read, func(*disk.Health) (err error) {
+		if !h.file.isReadable(at, len(b)) {
+			return syscall.EIO
+		}
 		n, err = h.file.cache.ReadAt(b, at)
 		return err
 	})

@@ -3,8 +3,8 @@
 //	daemon ──► Mount ──► journal.Storage: the pool's log, in memory
 //	             └─────► device.Opener:   the files of disk copies, on real files with an undo log in memory
 //
-// Copies lie on real files because package disk also lists, renames and removes them. Those changes to folders are durable at once, and so are the
-// small files that a daemon writes without a Mount. Nothing here calls fsync.
+// Copies lie on real files because package disk also lists, renames and removes them. A power cut may undo a rename that went through a
+// Mount. Other changes to folders are durable at once, and so are the small files that a daemon writes without one. Nothing here calls fsync.
 //
 // One mutex owns all state. It is never held across a sleep, so the package works in a testing/synctest bubble.
 package storage
@@ -43,6 +43,8 @@ type Storage struct {
 	health   map[string]*disk.Health // by VM, or System
 	others   disk.Health             // of copies that health does not list yet
 	files    []*file
+	renames  []rename
+	crash    func() // see CrashAfterRename
 	log      logFolder
 	savedLog logFolder // nil: Save was not called
 }
@@ -130,7 +132,7 @@ func (s *Storage) PowerOff(unsynced faults.Unsynced) (err error) {
 	}
 	s.files = nil
 	s.log.truncate(s.choose(unsynced), s.random)
-	return err
+	return errors.Join(err, s.undoRenames(unsynced))
 }
 
 // choose draws a kind of loss if the script left that to the seed.
@@ -163,6 +165,12 @@ func (s *Storage) Restore(copies bool) error {
 	}
 	return replaceFolders(s.root, filepath.Join(s.root, savedFolder), folders...)
 }
+
+// Saved returns the folder that has the snapshot.
+func (s *Storage) Saved() string { return filepath.Join(s.root, savedFolder) }
+
+// RestoreCopiesFolder puts the folder for copies back to the last Save, but not the images. The member must be powered off.
+func (s *Storage) RestoreCopiesFolder() error { return replaceFolders(s.root, s.Saved(), copiesFolder) }
 
 // CopySystemFrom replaces the system disk with a copy of another member's, as cloning a machine does. No daemon must run here.
 func (s *Storage) CopySystemFrom(other *Storage) error {

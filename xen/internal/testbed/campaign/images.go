@@ -1,0 +1,69 @@
+package campaign
+
+import (
+	"time"
+	"slices"
+	"maps"
+	"errors"
+)
+
+// This file has the steps that restore a host from an image of its system disk.
+
+// imageAge is how long a host has to run with quorum after its image was taken, for a restore to be detected. See docs/limits.md.
+const imageAge = 12 * time.Second
+
+// systemImage describes the image that package storage keeps.
+type systemImage struct {
+	taken   time.Time
+	foreign map[string][]byte
+}
+
+func (w *world) saveImage(m *machine) error {
+	w.quiesce()
+	m.image = &systemImage{time.Now(), maps.Clone(m.foreign)}
+	return m.storage.Save()
+}
+
+// revert switches a machine off and restores its system disk. The folder for copies may be on that disk.
+func (w *world) revert(m *machine, withCopies bool) error {
+	if m.image == nil {
+		return errors.New("there is no image")
+	}
+	m.powerOff(unsynced["keep"])
+	for m.process != nil {
+		w.changed.Wait()
+	}
+	if err := m.storage.Restore(false); err != nil || !withCopies {
+		return err
+	}
+	return w.destroy(m, m.storage.Copies(), func() error {
+		for path, content := range m.image.foreign {
+			if isBelow(path, m.storage.Copies()) && m.foreign[path] != nil {
+				m.foreign[path] = content
+			}
+		}
+		maps.DeleteFunc(m.foreign, func(path string, _ []byte) bool { return isBelow(path, m.storage.Copies()) && m.image.foreign[path] == nil })
+		return m.storage.RestoreCopiesFolder()
+	})
+}
+
+// restoreImage is revert as the manual has it: the image is old enough, and the host starts while all other members run.
+func (w *world) restoreImage(m *machine, withCopies bool) error {
+	if m.image == nil {
+		return errors.New("there is no image")
+	}
+	w.settle()
+	undisturbedSince := slices.MaxFunc([]time.Time{m.image.taken, w.joinedAt.Add(detectionTime)}, time.Time.Compare)
+	w.sleep(max(time.Until(undisturbedSince.Add(imageAge)), time.Millisecond))
+	if !w.calm(time.Now()) || !w.belongs(m) || !w.status(m).GetRedundant() {
+		return errors.New("the pool is not redundant")
+	}
+	err := w.revert(m, withCopies)
+	for name := range w.vms { // their volumes may have other owners by now
+		m.removeGuestConfig(name)
+	}
+	m.powerOn()
+	w.unsettle(2 * detectionTime)
+	w.sleep(detectionTime)
+	return err
+}

@@ -1,0 +1,87 @@
+package campaign
+
+import (
+	"time"
+	"slices"
+	"maps"
+	"errors"
+)
+
+// This file has what a VM is still owed after quorum was overridden.
+
+// accountOverride lets the operator declare a member dead only if all that are silent are really off.
+func (w *world) accountOverride(c *command, dead *machine) (func(), error) {
+	if dead == nil || !dead.off || w.partitioned || slices.ContainsFunc(w.machines, func(m *machine) bool { return !m.off && m.held }) {
+		return nil, errors.New("a member that is silent is not off")
+	}
+	if w.reusedUnnoticed {
+		return nil, errors.New("a volume was reused, and its host may not know that it was handed back")
+	}
+	w.quiesce()
+	for _, v := range w.vms {
+		v.current.common, v.current.sinceOverride = w.inEveryCopy(v), writes{}
+	}
+	w.overrides++
+	w.survivorAlone = !slices.ContainsFunc(w.machines, func(m *machine) bool { return m != c.at && !m.off })
+	return func() {
+		if c.refused() {
+			w.overrides--
+		}
+	}, nil
+}
+
+// inEveryCopy returns the writes that a VM has whichever copy it continues from. It leaves out the disks and the space that were added,
+// because the member that overrides may not know of them.
+func (w *world) inEveryCopy(v *vm) writes {
+	common, c := w.owed(v.current), w.configs[v.name]
+	common.keepOnly(func(x *write) bool { return x.disk == firstDisk && x.slot < diskSlots })
+	for _, m := range w.machines {
+		if has := w.inCopy(v, m, durableData); len(has) > 0 || w.copyOf(v, m) != "" || holders(&c).Has(m.number()) {
+			common.keepOnly(func(x *write) bool { return has[x] })
+		}
+	}
+	return common
+}
+
+// maySplit reports whether a VM may run on either side of a split brain, as documented for an override. That ends when the pool is calm
+// again and has chosen a side. The writes of both sides must be kept.
+func (l *ledger) maySplit(d *dataset) bool { return d.overrides != l.overrides }
+
+// owed returns the writes that a backup or a guest must have now.
+func (l *ledger) owed(d *dataset) writes {
+	owed := maps.Clone(d.required)
+	if l.maySplit(d) {
+		owed.keepOnly(func(x *write) bool { return d.common[x] || l.survivorAlone && d.sinceOverride[x] })
+	}
+	return owed
+}
+
+// noteCalm is calm, and also notes that no member can be ignorant any more of what happened before.
+func (w *world) noteCalm(since time.Time) bool {
+	if !w.calm(since) {
+		return false
+	}
+	w.settledOverrides, w.reusedUnnoticed = w.overrides, false
+	return true
+}
+
+// continueFrom makes a guest the VM's only instance, and sets aside the writes that it lacks.
+func (d *dataset) continueFrom(g *guest) {
+	d.speaker = g
+	for _, x := range d.required.without(g.view().history()) {
+		x.setAside = true
+		delete(d.required, x)
+	}
+}
+
+// rolledBack returns the writes that a VM runs without since an override, although no prompt has named their loss.
+func (v *vm) rolledBack() []*write {
+	d := v.current
+	if d.speaker == nil || d.speaker.ctx.Err() != nil {
+		return nil
+	}
+	return slices.DeleteFunc(d.kept.without(d.speaker.view().history()), func(x *write) bool {
+		return !x.setAside || x.destroyed || d.removable[x.disk]
+	})
+}
+
