@@ -14,9 +14,9 @@ import (
 // operator would not give it.
 func (w *world) account(c *command) (ended func(), err error) {
 	nothing := func() {}
-if slices.Equal(c.args, []string{"clear"}) {
-return w.accountClear(c), nil
-}
+	if slices.Equal(c.args, []string{"clear"}) {
+		return w.accountClear(c), nil
+	}
 	if len(c.args) < 2 || slices.Contains(c.args, "--dry-run") {
 		return nothing, nil
 	}
@@ -31,8 +31,8 @@ return w.accountClear(c), nil
 		return w.accountNewVM(c, w.vm(c.flag("--name"))), nil
 	case "create":
 		return w.accountCreate(c, w.vm(name)), nil
-case "forget":
-return w.accountRemoval(c, w.vm(name), w.checkHandedBack), nil
+	case "forget":
+		return w.accountRemoval(c, w.vm(name), w.checkHandedBack), nil
 	case "delete":
 		return w.accountDelete(c, w.vm(name)), nil
 	case "stop":
@@ -62,7 +62,7 @@ return w.accountRemoval(c, w.vm(name), w.checkHandedBack), nil
 		if disk := c.flag("--remove-disk"); disk != "" && disk != firstDisk {
 			w.vm(name).current.removable[disk] = true
 		}
-return nothing, w.checkAddedDevice(c, w.vm(name))
+		return nothing, w.checkAddedDevice(c, w.vm(name))
 	}
 	return nothing, nil
 }
@@ -124,18 +124,18 @@ func (w *world) accountCreate(c *command, v *vm) func() {
 
 // accountDelete gives up the data of a VM that the pool has. What earlier VMs of its name have left must be kept.
 func (w *world) accountDelete(c *command, v *vm) func() {
-config, listed := w.configs[v.name]
-removed := w.accountRemoval(c, v, func(c *command, v *vm) { w.checkDeleted(c, v, config.Homes) })
-if !listed || c.flag("--confirm") != v.name {
-return removed
+	config, listed := w.configs[v.name]
+	removed := w.accountRemoval(c, v, func(c *command, v *vm) { w.checkDeleted(c, v, config.Homes) })
+	if !listed || c.flag("--confirm") != v.name {
+		return removed
 	}
 	w.checkDisks()
 	began := time.Now()
 	p := v.current.consent(func(*write) bool { return false }, func(g *guest) bool { return g.started.Before(began) })
 	return func() {
-p.close(v, c.refused())
-removed()
-}
+		p.close(v, c.refused())
+		removed()
+	}
 }
 
 // accountStop promises what a guest has flushed while it shut down, although no client has heard of that. A fault during the command
@@ -161,7 +161,7 @@ func (w *world) accountBackup(c *command, v *vm) func() {
 		}
 		w.backups[path] = writes{}
 		w.scan(data, w.backups[path])
-owed := w.owed(d)
+		owed := w.owed(d)
 		before.keepOnly(func(x *write) bool { return owed[x] && !d.removable[x.disk] })
 		if lost := before.without(w.backups[path].history()); c.exit == 0 && len(lost) > 0 && d == v.current {
 			w.violate(RuleStale, "the backup of %s lacks %s", v.name, describe(lost))
@@ -181,7 +181,7 @@ func (w *world) accountRestore(c *command, v *vm) (func(), error) {
 	if listed {
 		p = v.current.consent(func(*write) bool { return false }, func(g *guest) bool { return g.started.Before(began) })
 		v.current.first, o.host, o.volume = nil, v.current.host, v.current.volume
-o.leftVolume = v.current.leftVolume
+		o.leftVolume = v.current.leftVolume
 	}
 	return func() {
 		if p != nil {
@@ -228,8 +228,8 @@ func (w *world) inCopy(v *vm, m *machine, read func(m *machine, path string) ([]
 	return w.onDisks([]*machine{m}, func(m *machine, path string) ([]byte, error) {
 		added := m.volumes[path] == v.name && m.addedDisks[path] != ""
 		imported := strings.HasPrefix(filepath.Base(filepath.Dir(path)), v.name+"-")
-inFolder := filepath.Dir(path) == filepath.Join(m.storage.Copies(), v.name) && m.foreign[path] == nil
-if path != first && !added && !imported && !inFolder {
+		inFolder := filepath.Dir(path) == filepath.Join(m.storage.Copies(), v.name) && m.foreign[path] == nil
+		if path != first && !added && !imported && !inFolder {
 			return nil, nil
 		}
 		return read(m, path)

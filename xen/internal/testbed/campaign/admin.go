@@ -52,7 +52,7 @@ func (w *world) writeFromDom0(v *vm, m *machine, path string, from, to int) erro
 		return err
 	}
 	maps.Copy(v.current.kept, content)
-v.current.edited = true
+	v.current.edited = true
 	w.unsettle(detectionTime)
 	return nil
 }
@@ -101,10 +101,10 @@ func (w *world) reinstall(m *machine, keep bool) error {
 	}
 	w.quiesce()
 	m.loseMarkers()
-clear(m.configured)
-for _, d := range w.datasets {
-d.leftVolume = d.leftVolume || d.host == m
-}
+	clear(m.configured)
+	for _, d := range w.datasets {
+		d.leftVolume = d.leftVolume || d.host == m
+	}
 	target := m.folder
 	if keep {
 		target = m.storage.State()
@@ -112,9 +112,9 @@ d.leftVolume = d.leftVolume || d.host == m
 	err := w.destroy(m, target, func() error {
 		m.powerOff(unsynced["tear"]) // a drill may have ended meanwhile
 		if !keep {
-clear(m.foreign)
-clear(m.volumes)
-}
+			clear(m.foreign)
+			clear(m.volumes)
+		}
 		return errors.Join(os.RemoveAll(target), os.MkdirAll(m.folder, 0o700))
 	})
 	if err = errors.Join(err, m.install()); err != nil {

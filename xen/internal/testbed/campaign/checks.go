@@ -1,9 +1,9 @@
 package campaign
 
 import (
-	"maps"
 	"context"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -27,13 +27,13 @@ const (
 
 // quiesce returns when all other goroutines wait, so that no file changes until the mutex is released.
 func (w *world) quiesce() {
-for w.quiescing { // package synctest allows one caller at a time
-w.changed.Wait()
-}
-w.quiescing = true
-w.unlocked(synctest.Wait)
-w.quiescing = false
-w.changed.Broadcast()
+	for w.quiescing { // package synctest allows one caller at a time
+		w.changed.Wait()
+	}
+	w.quiescing = true
+	w.unlocked(synctest.Wait)
+	w.quiescing = false
+	w.changed.Broadcast()
 }
 
 // isBelow reports whether a path is a folder, or is in it.
@@ -104,7 +104,7 @@ func durableData(m *machine, path string) ([]byte, error) {
 // before the pool is released from a promise, and at the end. It also runs when faults end, so that a failure is near its cause.
 func (w *world) checkDisks() {
 	w.quiesce()
-w.checkForeignFiles()
+	w.checkForeignFiles()
 	wanted := writes{}
 	for _, d := range w.datasets {
 		for x := range d.kept {
@@ -113,12 +113,12 @@ w.checkForeignFiles()
 			}
 		}
 	}
-found := w.onDisks(w.machines, dataFiles)
-maps.Copy(found, w.onSharedStorage())
-if len(wanted.without(found)) > 0 {
-maps.Copy(found, w.onDisks(w.machines, liveJournals))
-}
-if lost := wanted.without(found); len(lost) > 0 {
+	found := w.onDisks(w.machines, dataFiles)
+	maps.Copy(found, w.onSharedStorage())
+	if len(wanted.without(found)) > 0 {
+		maps.Copy(found, w.onDisks(w.machines, liveJournals))
+	}
+	if lost := wanted.without(found); len(lost) > 0 {
 		w.violate(RuleLost, "no disk has %s", describe(lost))
 	}
 }

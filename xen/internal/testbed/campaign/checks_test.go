@@ -21,20 +21,20 @@ func TestOnlyAFittingToDoExcusesAVM(t *testing.T) {
 		redundant, down, rolledBack bool
 		todo, rule                  string
 	}{
-		"all is well":                 {state: v1.VM_REDUNDANT, redundant: true},
-		"one copy, named":             {state: v1.VM_ONE_COPY, todo: own},
-		"one copy, another VM named":  {state: v1.VM_ONE_COPY, todo: other, rule: RuleStuck},
-		"down, its host is gone":      {state: v1.VM_NOT_KNOWN, down: true, todo: "c is unreachable. Check its power and its cables."},
-		"down, its host is there":     {state: v1.VM_NOT_KNOWN, down: true, todo: "b is unreachable. Check its power and its cables.", rule: RuleStuck},
-		"down, and said to be fine":   {state: v1.VM_REDUNDANT, redundant: true, down: true, todo: own, rule: RuleRedundant},
-"one copy, only mentioned": {state: v1.VM_ONE_COPY, todo: "db is slow at level ft.", rule: RuleStuck},
-"one copy, a fault that ended": {state: v1.VM_ONE_COPY, todo: "the copy of db on b cannot be used: input/output error.", rule: RuleStuck},
-"one copy, its disk retired": {state: v1.VM_ONE_COPY, todo: "the disk on b is out of service. Run: holdfast clear"},
-"one copy, another retired": {state: v1.VM_ONE_COPY, todo: "the disk on c is out of service. Run: holdfast clear", rule: RuleStuck},
-"one copy, no witness": {state: v1.VM_ONE_COPY, todo: "Add one: holdfast invite witness NAME", rule: RuleStuck},
-"rolled back, only mentioned": {state: v1.VM_ONE_COPY, rolledBack: true, todo: "b could not boot db.", rule: RuleStale},
-		"rolled back, named":          {state: v1.VM_ONE_COPY, rolledBack: true, todo: own},
-		"rolled back, without a word": {state: v1.VM_REDUNDANT, redundant: true, rolledBack: true, todo: other, rule: RuleStale},
+		"all is well":                  {state: v1.VM_REDUNDANT, redundant: true},
+		"one copy, named":              {state: v1.VM_ONE_COPY, todo: own},
+		"one copy, another VM named":   {state: v1.VM_ONE_COPY, todo: other, rule: RuleStuck},
+		"down, its host is gone":       {state: v1.VM_NOT_KNOWN, down: true, todo: "c is unreachable. Check its power and its cables."},
+		"down, its host is there":      {state: v1.VM_NOT_KNOWN, down: true, todo: "b is unreachable. Check its power and its cables.", rule: RuleStuck},
+		"down, and said to be fine":    {state: v1.VM_REDUNDANT, redundant: true, down: true, todo: own, rule: RuleRedundant},
+		"one copy, only mentioned":     {state: v1.VM_ONE_COPY, todo: "db is slow at level ft.", rule: RuleStuck},
+		"one copy, a fault that ended": {state: v1.VM_ONE_COPY, todo: "the copy of db on b cannot be used: input/output error.", rule: RuleStuck},
+		"one copy, its disk retired":   {state: v1.VM_ONE_COPY, todo: "the disk on b is out of service. Run: holdfast clear"},
+		"one copy, another retired":    {state: v1.VM_ONE_COPY, todo: "the disk on c is out of service. Run: holdfast clear", rule: RuleStuck},
+		"one copy, no witness":         {state: v1.VM_ONE_COPY, todo: "Add one: holdfast invite witness NAME", rule: RuleStuck},
+		"rolled back, only mentioned":  {state: v1.VM_ONE_COPY, rolledBack: true, todo: "b could not boot db.", rule: RuleStale},
+		"rolled back, named":           {state: v1.VM_ONE_COPY, rolledBack: true, todo: own},
+		"rolled back, without a word":  {state: v1.VM_REDUNDANT, redundant: true, rolledBack: true, todo: other, rule: RuleStale},
 	} {
 		w := &world{ledger: newLedger(), members: model.Nodes(2), machines: []*machine{{identity: &member.Identity{ID: 2, Name: "b"}}}}
 		db := w.vm("db")

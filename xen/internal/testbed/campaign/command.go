@@ -32,18 +32,18 @@ type Shell struct {
 const (
 	// patience is after what time the operator presses Ctrl-C. A member refuses an order that has been pending for 10 s.
 	patience = 13 * time.Second
-// upgradePatience replaces it for an upgrade, which waits for redundancy after each restart.
-upgradePatience = 35 * time.Second
+	// upgradePatience replaces it for an upgrade, which waits for redundancy after each restart.
+	upgradePatience = 35 * time.Second
 	// spreadTime is how long the other members may take to hear of a command's effect.
 	spreadTime = time.Second
 )
 
 // command is a run of holdfast.
 type command struct {
-	at        *machine
-	args      []string
-	interrupt context.CancelFunc
-overlapped bool // another command ran at the same time
+	at         *machine
+	args       []string
+	interrupt  context.CancelFunc
+	overlapped bool // another command ran at the same time
 
 	mu     sync.Mutex
 	output bytes.Buffer
@@ -105,11 +105,11 @@ func (w *world) command(s Step) error {
 	if err != nil {
 		return err
 	}
-limit := patience
-if c.args[0] == "upgrade" {
-limit = upgradePatience
-}
-w.lastCommand = c
+	limit := patience
+	if c.args[0] == "upgrade" {
+		limit = upgradePatience
+	}
+	w.lastCommand = c
 	run := w.begin(c, limit)
 	finish := func() {
 		run()
@@ -168,9 +168,9 @@ func (w *world) begin(c *command, limit time.Duration) (run func()) {
 func (w *world) beginProgram(c *command, limit time.Duration, program CommandLine) (run func()) {
 	m := c.at
 	ctx, cancel := context.WithCancel(w.ctx)
-for other := range w.commands {
-c.overlapped, other.overlapped = true, true
-}
+	for other := range w.commands {
+		c.overlapped, other.overlapped = true, true
+	}
 	c.interrupt, w.commands[c] = cancel, struct{}{}
 	args := append(slices.Clone(c.args), "--socket", m.apiSocket())
 	if args[0] == "address" {

@@ -1,11 +1,11 @@
 package campaign
 
 import (
+	"bytes"
+	"cmp"
+	"errors"
 	"syscall"
 	"time"
-	"errors"
-	"cmp"
-	"bytes"
 )
 
 // corruption is damage to the block that a guest has just written, on one or both of its copies. The guest reads it at once, because

@@ -1,9 +1,9 @@
 package campaign
 
 import (
-	"fmt"
-	"cmp"
 	"bytes"
+	"cmp"
+	"fmt"
 )
 
 // A guest discards only scratch data, which it writes behind the block of a slot. So no write of the ledger is ever given up, and a

@@ -28,36 +28,36 @@ type author struct {
 	vm      string // that the episode is about
 	volumes int
 	disks   int
-names int
-mixed bool // a member speaks the previous protocol
+	names   int
+	mixed   bool    // a member speaks the previous protocol
 	risk    float64 // the chance that a command is disrupted
 }
 
 // Draw returns the plan of a seed.
 func Draw(seed uint64) *Plan {
 	a := &author{Rand: rand.New(rand.NewPCG(seed, 0x6f70)), stopped: map[string]bool{}}
-a.drawMembers()
+	a.drawMembers()
 	a.add("latency %s %s", pick(a, "100us", "1ms", "5ms"), pick(a, "0s", "2ms", "10ms"))
-if a.chance(0.3) {
-a.add("discards")
-}
-shared := !a.mixed && a.remote == "" && a.chance(0.12)
-for i, vm := range []string{"db", "web", "mail"}[:pick(a, 1, 1, 2, 2, 2, 3)] {
-a.vm, a.vms = vm, append(a.vms, vm)
-if shared && i == 0 {
-a.protectShared()
-} else {
-a.protectNew(pick(a, a.hosts...), a.newVolume())
-}
-}
+	if a.chance(0.3) {
+		a.add("discards")
+	}
+	shared := !a.mixed && a.remote == "" && a.chance(0.12)
+	for i, vm := range []string{"db", "web", "mail"}[:pick(a, 1, 1, 2, 2, 2, 3)] {
+		a.vm, a.vms = vm, append(a.vms, vm)
+		if shared && i == 0 {
+			a.protectShared()
+		} else {
+			a.protectNew(pick(a, a.hosts...), a.newVolume())
+		}
+	}
 	a.risk = pick(a, 0.15, 0.35, 0.6)
-kinds, count := a.drawEpisodes(), episodesPerPlan
-if shared {
-kinds, count = sharedEpisodes, episodesPerPlan/2 // each failover waits for a lease
-}
-for range count {
-a.episode(pick(a, kinds...))
-}
+	kinds, count := a.drawEpisodes(), episodesPerPlan
+	if shared {
+		kinds, count = sharedEpisodes, episodesPerPlan/2 // each failover waits for a lease
+	}
+	for range count {
+		a.episode(pick(a, kinds...))
+	}
 	a.add("heal")
 	for _, vm := range a.vms { // so that a guest reads what is left
 		a.add("any$ start %s &", vm)
@@ -67,24 +67,24 @@ a.episode(pick(a, kinds...))
 
 // drawMembers chooses the pool, the kind of its volumes, and whether its versions are mixed.
 func (a *author) drawMembers() {
-members := strings.Fields(pick(a, pools...))
-devices, old := pick(a, "", "", "", ":serial", ":anonymous"), pick(a, members...)
-a.mixed = a.chance(0.12)
-for _, member := range members {
-name, kind, _ := strings.Cut(member, ":")
-a.members = append(a.members, name)
-traits := ""
-if a.mixed && member == old {
-traits = ":old"
-}
-switch kind {
-case "":
-a.hosts, traits = append(a.hosts, name), traits+devices
-case "remote":
-a.remote = name
-}
-a.plan.Members = append(a.plan.Members, name+traits+strings.TrimPrefix(member, name))
-}
+	members := strings.Fields(pick(a, pools...))
+	devices, old := pick(a, "", "", "", ":serial", ":anonymous"), pick(a, members...)
+	a.mixed = a.chance(0.12)
+	for _, member := range members {
+		name, kind, _ := strings.Cut(member, ":")
+		a.members = append(a.members, name)
+		traits := ""
+		if a.mixed && member == old {
+			traits = ":old"
+		}
+		switch kind {
+		case "":
+			a.hosts, traits = append(a.hosts, name), traits+devices
+		case "remote":
+			a.remote = name
+		}
+		a.plan.Members = append(a.plan.Members, name+traits+strings.TrimPrefix(member, name))
+	}
 }
 
 // drawEpisodes returns only some kinds of episodes, so that those meet each other more often.
@@ -97,10 +97,10 @@ func (a *author) drawEpisodes() []func(*author) {
 	if len(a.hosts) > 2 {
 		kinds = append(kinds, moveCopy, moveCopy, returnToReusedVolume)
 	}
-if a.mixed {
-kinds = append(kinds, upgrade, upgrade)
-}
-return kinds
+	if a.mixed {
+		kinds = append(kinds, upgrade, upgrade)
+	}
+	return kinds
 }
 
 func pick[T any](a *author, choices ...T) T { return choices[a.IntN(len(choices))] }

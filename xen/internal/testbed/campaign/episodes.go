@@ -13,8 +13,8 @@ var episodes = []func(*author){
 	backUpAndRestore, forget, newVM, importVM, reinstall, reinstall, replaceMember, forceStart, overrideQuorum, recoveryCopy, loseSite, loseSite,
 	createVM, deleteVM, reboot, policies, settings, drill, upgrade, powerDown,
 	scheduleBackups, qualify, backUpAndRestore,
-foreignFiles, foreignFiles, loseRename, renameDevices, renameDevices, renameDevices, returnToReusedVolume, restoreHost, corruptBlock,
-twoOperators, twoOperators, addTwice, wrongDisk, wrongCommand, busyProbe, busyProbe,
+	foreignFiles, foreignFiles, loseRename, renameDevices, renameDevices, renameDevices, returnToReusedVolume, restoreHost, corruptBlock,
+	twoOperators, twoOperators, addTwice, wrongDisk, wrongCommand, busyProbe, busyProbe,
 }
 
 // outage has one or two faults, which may last until the pool replaces the host.
@@ -120,7 +120,7 @@ func backUpAndRestore(a *author) {
 		a.wait(time.Second, 4*time.Second)
 	}
 	a.run("any", "stop VM")
-a.wait(100*time.Millisecond, 2*time.Second)
+	a.wait(100*time.Millisecond, 2*time.Second)
 	at := pick(a, "VM.primary", "VM.second")
 	if a.chance(0.3) {
 		a.run("any", "forget VM --confirm VM")
@@ -134,12 +134,12 @@ func forget(a *author) {
 	a.run("any", "stop VM")
 	a.run("any", "forget VM --confirm VM%s", pick(a, "", " --force"))
 	a.wait(time.Millisecond, 3*time.Second)
-switch a.IntN(5) {
-case 0:
-a.run("VM.origin", "protect VM %s --from VM.cfg --boot", a.level())
-case 1, 2:
+	switch a.IntN(5) {
+	case 0:
+		a.run("VM.origin", "protect VM %s --from VM.cfg --boot", a.level())
+	case 1, 2:
 		a.protectNew("VM.origin", fmt.Sprint("vol", 1+a.IntN(a.volumes)))
-default:
+	default:
 		a.protectNew(pick(a, a.hosts...), a.newVolume())
 	}
 }
@@ -169,11 +169,11 @@ func newVM(a *author) {
 func importVM(a *author) {
 	a.addVM()
 	a.add("export VM")
-if host := pick(a, a.hosts...); a.chance(0.3) { // the next daemon has to remove what this import leaves
-a.add("%s$ import VM.xva --name VM --mac new &", host)
-a.wait(time.Millisecond, 50*time.Millisecond)
-a.add("kill %s\ninterrupt\nwait 11s", host)
-}
+	if host := pick(a, a.hosts...); a.chance(0.3) { // the next daemon has to remove what this import leaves
+		a.add("%s$ import VM.xva --name VM --mac new &", host)
+		a.wait(time.Millisecond, 50*time.Millisecond)
+		a.add("kill %s\ninterrupt\nwait 11s", host)
+	}
 	a.run(pick(a, a.hosts...), "import VM.xva --name VM --level %s --mac new", a.level())
 }
 
@@ -271,9 +271,9 @@ func (a *author) endOverride(host string) {
 
 // chooseCopy decides about a copy that was kept because it may have writes that the VM lacks.
 func chooseCopy(a *author) {
-if a.chance(0.4) {
-a.reuseAfterOverride()
-}
+	if a.chance(0.4) {
+		a.reuseAfterOverride()
+	}
 	if a.chance(0.5) {
 		a.run("any", "discard-copy VM --on VM.kept --confirm VM")
 		return
@@ -299,7 +299,7 @@ func loseSite(a *author) {
 	if a.chance(0.5) {
 		vm := a.vm
 		a.vm = a.vms[(slices.Index(a.vms, vm)+1)%len(a.vms)]
-a.missChange(host)
+		a.missChange(host)
 		a.vm = vm
 		a.add("wait 6s")
 	}
@@ -308,10 +308,10 @@ a.missChange(host)
 	a.run(host, "recovery start VM --confirm VM")
 	a.wait(100*time.Millisecond, 4*time.Second)
 	a.endOverride(host)
-if a.chance(0.25) {
-a.run(host, "recovery add VM --on %s", pick(a, a.hosts...))
-a.reuseAfterOverride()
-}
+	if a.chance(0.25) {
+		a.run(host, "recovery add VM --on %s", pick(a, a.hosts...))
+		a.reuseAfterOverride()
+	}
 	if a.chance(0.7) {
 		a.run("any", "fail-back VM --when-ready")
 	}
@@ -319,25 +319,25 @@ a.reuseAfterOverride()
 
 // missChange changes the pool while the daemon of a host is down.
 func (a *author) missChange(host string) {
-if a.chance(0.2) {
-disk := a.addDisk()
-a.stopThenStart()
-a.add("kill-and-hold %s", host)
-a.removeAndReuse(disk)
-return
-}
-a.add("kill-and-hold %s", host)
-switch a.IntN(5) {
-case 0:
-a.vm = a.newName()
-a.protectNew(pick(a, a.hosts...), a.newVolume())
-case 1:
-a.add("any$ stop VM\nany$ forget VM --confirm VM\nreuse VM.origin VM.volume")
-case 2:
-a.powerOff("VM.primary")
-default:
-pick(a, migrate, grow)(a)
-}
+	if a.chance(0.2) {
+		disk := a.addDisk()
+		a.stopThenStart()
+		a.add("kill-and-hold %s", host)
+		a.removeAndReuse(disk)
+		return
+	}
+	a.add("kill-and-hold %s", host)
+	switch a.IntN(5) {
+	case 0:
+		a.vm = a.newName()
+		a.protectNew(pick(a, a.hosts...), a.newVolume())
+	case 1:
+		a.add("any$ stop VM\nany$ forget VM --confirm VM\nreuse VM.origin VM.volume")
+	case 2:
+		a.powerOff("VM.primary")
+	default:
+		pick(a, migrate, grow)(a)
+	}
 }
 
 func policies(a *author) {

@@ -1,8 +1,8 @@
 package campaign
 
 import (
-	"time"
 	"fmt"
+	"time"
 )
 
 // This file has the episodes in which devices and files change their names, their owners or their contents.

@@ -1,8 +1,8 @@
 package campaign
 
 import (
-	"time"
 	"fmt"
+	"time"
 )
 
 // This file has the episodes in which operators make mistakes, or get in each other's way.

@@ -1,11 +1,11 @@
 package campaign
 
 import (
-	"slices"
 	"bytes"
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 )
 
 // This file has the foreign files, which belong to no VM, and the steps that look at single files.
@@ -73,7 +73,7 @@ func (w *world) demandOnly(name string, m *machine, file string) error {
 // listFiles traces a machine's files, and whose writes they have.
 func (w *world) listFiles(m *machine) {
 	w.quiesce()
-m.walk(func(path string) error {
+	m.walk(func(path string) error {
 		found, err := w.writesIn(path)
 		writers := map[string]int{}
 		for x := range found {
@@ -85,4 +85,3 @@ m.walk(func(path string) error {
 		return err
 	})
 }
-

@@ -1,11 +1,11 @@
 package campaign
 
 import (
-	"os"
 	"bytes"
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -33,9 +33,9 @@ type guest struct {
 	test   bool // it boots from a snapshot for "recovery test", without a NIC
 	twin   bool
 
-installation int // of its machine
-lastWrite *write
-corruption *corruption // is to hit its next write
+	installation int // of its machine
+	lastWrite    *write
+	corruption   *corruption // is to hit its next write
 
 	ctx           context.Context
 	end           context.CancelFunc
@@ -55,19 +55,19 @@ corruption *corruption // is to hit its next write
 
 // diskClient is a connection to a mirrored or a shared disk.
 type diskClient interface {
-Read(at int64, data []byte) error
-Write(at int64, data []byte) error
-Trim(at int64, length int) error
-Flush() error
-Close() error
+	Read(at int64, data []byte) error
+	Write(at int64, data []byte) error
+	Trim(at int64, length int) error
+	Flush() error
+	Close() error
 }
 
 type guestDisk struct {
 	name, socket string
-shared string // its path on shared storage, or empty
-client diskClient // nil: not connected
-size int64 // when it was connected
-	slots        []*write        // what it has read or written; nil: zeros
+	shared       string     // its path on shared storage, or empty
+	client       diskClient // nil: not connected
+	size         int64      // when it was connected
+	slots        []*write   // what it has read or written; nil: zeros
 }
 
 func (m *machine) newGuest(definition hypervisor.Definition, d *memory.Domain) error {
@@ -84,9 +84,9 @@ func (m *machine) newGuest(definition hypervisor.Definition, d *memory.Domain) e
 			socket += "-" + disk.Device
 		}
 		g.disks = append(g.disks, &guestDisk{name: disk.Device, socket: socket})
-if isBelow(disk.Target, m.w.sharedFolder()) {
-g.disks[i].shared = disk.Target
-}
+		if isBelow(disk.Target, m.w.sharedFolder()) {
+			g.disks[i].shared = disk.Target
+		}
 	}
 	if old := m.guests[definition.Name]; old != nil {
 		old.end()
@@ -99,15 +99,15 @@ func (g *guest) String() string { return g.vm.name + " on " + g.m.label }
 
 // disk returns the disk of a name, or nil.
 func (g *guest) disk(name string) *guestDisk {
-if i := slices.IndexFunc(g.disks, func(d *guestDisk) bool { return d.name == name }); i >= 0 {
-return g.disks[i]
-}
-return nil
+	if i := slices.IndexFunc(g.disks, func(d *guestDisk) bool { return d.name == name }); i >= 0 {
+		return g.disks[i]
+	}
+	return nil
 }
 
 // owns reports whether a write belongs on one of the guest's disks. Only then may the guest replace it.
 func (g *guest) owns(x *write, d *guestDisk) bool {
-return x == nil || x.disk == d.name && (x.vm == g.vm || g.data.brought[x])
+	return x == nil || x.disk == d.name && (x.vm == g.vm || g.data.brought[x])
 }
 
 // start is called whenever the domain is unpaused.
@@ -132,9 +132,9 @@ func (g *guest) start() {
 
 func (g *guest) run() {
 	w := g.m.w
-if !g.rewriteDamaged(g.vm.current) {
-return
-}
+	if !g.rewriteDamaged(g.vm.current) {
+		return
+	}
 	for _, d := range g.disks {
 		if !g.readNewSlots(d) {
 			return
@@ -152,9 +152,9 @@ return
 			break
 		}
 		w.acknowledge(g, began)
-if g.corruption != nil && !g.sufferCorruption(g.lastWrite) {
-return
-}
+		if g.corruption != nil && !g.sufferCorruption(g.lastWrite) {
+			return
+		}
 		pause := writeInterval/2 + time.Duration(g.random.Int64N(int64(writeInterval)))
 		w.unlocked(func() { sleep(g.shutdown, pause) })
 	}
@@ -172,28 +172,29 @@ return
 // write overwrites a block, and flushes all disks. Like the other methods it returns false if the guest ends first.
 func (g *guest) write() bool {
 	w, d := g.m.w, g.disks[g.random.IntN(len(g.disks))]
-	slot, block := g.random.IntN(len(d.slots)), make([]byte, blockSize)
+	// The first slot never changes, like a partition table.
+	slot, block := 1+g.random.IntN(len(d.slots)-1), make([]byte, blockSize)
 	if !g.request(d, func(c diskClient) error { return c.Read(int64(slot)*slotSize, block) }) {
 		return false
 	}
-found := w.decode(block)
-if found != d.slots[slot] && g.owns(found, d) {
+	found := w.decode(block)
+	if found != d.slots[slot] && g.owns(found, d) {
 		w.violate(RuleStale, "%s reads %v in slot %d of %s, where it had %v", g, found, slot, d.name, d.slots[slot])
 		return false
 	}
 	next := w.newWrite(g.String(), d.name, slot, found)
-next.vm = g.vm
-if w.discards && g.random.IntN(3) == 0 && !g.discardBefore(d, next) {
-return false
-}
+	next.vm = g.vm
+	if w.discards && g.random.IntN(3) == 0 && !g.discardBefore(d, next) {
+		return false
+	}
 	if !g.request(d, func(c diskClient) error { return c.Write(int64(slot)*slotSize, next.block()) }) {
 		return false
 	}
-if !g.owns(found, d) {
-w.violate(RuleLost, "%s has overwritten %v, which does not belong on its disk %s", g, found, d.name)
-return false
-}
-d.slots[slot], g.lastWrite = next, next
+	if !g.owns(found, d) {
+		w.violate(RuleLost, "%s has overwritten %v, which does not belong on its disk %s", g, found, d.name)
+		return false
+	}
+	d.slots[slot], g.lastWrite = next, next
 	for _, d := range g.disks {
 		if !g.readNewSlots(d) || !g.request(d, diskClient.Flush) {
 			return false
@@ -217,12 +218,12 @@ func (g *guest) readNewSlots(d *guestDisk) bool {
 		if found != nil && found.slot != len(d.slots) {
 			g.m.w.violate(RuleStale, "%s reads %v in slot %d of %s", g, found, len(d.slots), d.name)
 		}
-if found != nil {
-g.checkDiscarded(found, data)
-if !bytes.HasPrefix(data, found.block()) {
-g.m.w.violate(RuleStale, "%s reads corrupt data in place of %v", g, found)
-}
-}
+		if found != nil {
+			g.checkDiscarded(found, data)
+			if !bytes.HasPrefix(data, found.block()) {
+				g.m.w.violate(RuleStale, "%s reads corrupt data in place of %v", g, found)
+			}
+		}
 		d.slots = append(d.slots, found)
 	}
 	return read
@@ -252,23 +253,23 @@ func (g *guest) connect(d *guestDisk) error {
 	if d.client != nil {
 		return nil
 	}
-if d.shared != "" {
-file, err := os.OpenFile(d.shared, os.O_RDWR, 0)
-if err == nil {
-context.AfterFunc(g.ctx, func() { _ = file.Close() })
-d.client, d.size = sharedDisk{file}, diskSlots*slotSize
-}
-return err
-}
+	if d.shared != "" {
+		file, err := os.OpenFile(d.shared, os.O_RDWR, 0)
+		if err == nil {
+			context.AfterFunc(g.ctx, func() { _ = file.Close() })
+			d.client, d.size = sharedDisk{file}, diskSlots*slotSize
+		}
+		return err
+	}
 	conn, err := g.m.dial(g.ctx, d.socket)
 	if err != nil {
 		return fmt.Errorf("connect %s: %w", d.name, err)
 	}
 	context.AfterFunc(g.ctx, func() { _ = conn.Close() })
-client, err := nbdtest.New(conn)
-if err == nil {
-d.client, d.size = client, client.Size
-}
+	client, err := nbdtest.New(conn)
+	if err == nil {
+		d.client, d.size = client, client.Size
+	}
 	return err
 }
 

@@ -1,10 +1,10 @@
 package campaign
 
 import (
-	"time"
-	"slices"
-	"maps"
 	"errors"
+	"maps"
+	"slices"
+	"time"
 )
 
 // This file has the steps that restore a host from an image of its system disk.
@@ -42,7 +42,9 @@ func (w *world) revert(m *machine, withCopies bool) error {
 				m.foreign[path] = content
 			}
 		}
-		maps.DeleteFunc(m.foreign, func(path string, _ []byte) bool { return isBelow(path, m.storage.Copies()) && m.image.foreign[path] == nil })
+		maps.DeleteFunc(m.foreign, func(path string, _ []byte) bool {
+			return isBelow(path, m.storage.Copies()) && m.image.foreign[path] == nil
+		})
 		return m.storage.RestoreCopiesFolder()
 	})
 }

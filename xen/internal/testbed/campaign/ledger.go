@@ -1,8 +1,8 @@
 package campaign
 
 import (
-	"cmp"
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"maps"
@@ -24,7 +24,7 @@ var magic = []byte("\xf7holdfast-write\xf7")
 // write is the unique content of a block.
 type write struct {
 	number   int
-vm *vm // nil: it is foreign, or belongs to the VM that brings it
+	vm       *vm // nil: it is foreign, or belongs to the VM that brings it
 	by, disk string
 	slot     int
 	at       time.Duration
@@ -33,8 +33,8 @@ vm *vm // nil: it is foreign, or belongs to the VM that brings it
 	destroyed bool
 	// setAside says that its VM has continued without it after an override.
 	setAside bool
-// afterDiscard says that the rest of its slot was discarded before it.
-afterDiscard bool
+	// afterDiscard says that the rest of its slot was discarded before it.
+	afterDiscard bool
 }
 
 func (x *write) String() string {
@@ -86,9 +86,9 @@ func describe(lost []*write) string {
 type dataset struct {
 	// first is what the VM brought. Every whole copy has that, so only a restore may lose it.
 	first writes
-// brought is the data of others that an operator has given it, such as a backup. borrowed says that this is yet to be decided.
-brought writes
-borrowed bool
+	// brought is the data of others that an operator has given it, such as a backup. borrowed says that this is yet to be decided.
+	brought  writes
+	borrowed bool
 	// blank says that it began with empty disks.
 	blank bool
 	// temporary says that it is a probe guest's, which may be deleted.
@@ -96,18 +96,18 @@ borrowed bool
 	// kept must exist on some disk. required must also be on the disks of any guest that answers clients.
 	kept, required writes
 	// host has the VM's own volume; nil: all its copies are files that Holdfast has created.
-	host      *machine
-	volume    string
-leftVolume bool // its copy may have left that volume
-edited bool // a copy was changed from dom0
-damaged *write // see corruption
-removed map[string]bool // for each disk that a guest has had, whether the last guest was without it
-	removable map[string]bool // disks that an operator has asked to remove
-	speaker   *guest          // the last that began to answer clients
-	prompts   []*prompt       // of commands that are running
-	overrides int             // ledger.overrides when a guest last answered in a calm pool
-// common was in every copy at the last override, and sinceOverride was acknowledged after it.
-common, sinceOverride writes
+	host       *machine
+	volume     string
+	leftVolume bool            // its copy may have left that volume
+	edited     bool            // a copy was changed from dom0
+	damaged    *write          // see corruption
+	removed    map[string]bool // for each disk that a guest has had, whether the last guest was without it
+	removable  map[string]bool // disks that an operator has asked to remove
+	speaker    *guest          // the last that began to answer clients
+	prompts    []*prompt       // of commands that are running
+	overrides  int             // ledger.overrides when a guest last answered in a calm pool
+	// common was in every copy at the last override, and sinceOverride was acknowledged after it.
+	common, sinceOverride writes
 }
 
 // vm is what the test knows about a name.
@@ -122,11 +122,11 @@ type vm struct {
 	answered time.Time
 	served   uint64       // the count of requests in the newest reply
 	move     *plannedMove // nil: none is being checked
-// removed is when a command may last have removed it, and lastSeen the last guest to answer that has started since.
-removed time.Time
-lastSeen *guest
-// reconfigured is when its in-sync set or its level last changed, or it was switched on or off.
-reconfigured time.Time
+	// removed is when a command may last have removed it, and lastSeen the last guest to answer that has started since.
+	removed  time.Time
+	lastSeen *guest
+	// reconfigured is when its in-sync set or its level last changed, or it was switched on or off.
+	reconfigured time.Time
 }
 
 // offer is data with which a VM may be created or restored. Whether a command that was interrupted has done so shows when a guest boots.
@@ -144,10 +144,10 @@ type ledger struct {
 	backups  map[string]writes // by path
 	// overrides counts how often quorum was overridden, and settledOverrides how many of these all members know of.
 	overrides, settledOverrides int
-// survivorAlone says that all machines but one have been off since the last override, so that the brain cannot have split.
-survivorAlone bool
-// reusedUnnoticed says that a volume was reused whose host may not have heard yet that it was handed back.
-reusedUnnoticed bool
+	// survivorAlone says that all machines but one have been off since the last override, so that the brain cannot have split.
+	survivorAlone bool
+	// reusedUnnoticed says that a volume was reused whose host may not have heard yet that it was handed back.
+	reusedUnnoticed bool
 }
 
 func newLedger() ledger { return ledger{vms: map[string]*vm{}, backups: map[string]writes{}} }
@@ -163,7 +163,7 @@ func (l *ledger) vm(name string) *vm {
 
 func (l *ledger) newDataset() *dataset {
 	d := &dataset{first: writes{}, kept: writes{}, required: writes{}, removable: map[string]bool{}, removed: map[string]bool{}}
-d.overrides, d.sinceOverride = l.settledOverrides, writes{}
+	d.overrides, d.sinceOverride = l.settledOverrides, writes{}
 	l.datasets = append(l.datasets, d)
 	return d
 }
@@ -201,7 +201,7 @@ func (v *vm) running() *guest {
 
 func (l *ledger) offer(v *vm, content writes, exact bool) *offer {
 	o := &offer{l.newDataset(), content, exact}
-o.brought = content
+	o.brought = content
 	if !exact { // a VM that is restored has other copies, which are whole without it
 		o.first = content
 	}
@@ -213,7 +213,7 @@ o.brought = content
 func (v *vm) accept(o *offer) {
 	if i := slices.Index(v.offers, o); i >= 0 {
 		v.current, v.offers = o.dataset, slices.Delete(v.offers, i, i+1)
-v.origin = cmp.Or(o.host, v.origin)
+		v.origin = cmp.Or(o.host, v.origin)
 		maps.Copy(o.kept, o.content)
 		maps.Copy(o.required, o.content)
 	}
@@ -230,17 +230,17 @@ func (w *world) recognize(g *guest) {
 	}
 	g.data = v.current
 	g.recognized = len(g.data.first)+len(g.data.required) > 0
-if g.data.borrowed {
-w.takeOver(g)
-}
-for _, d := range g.disks {
-g.data.removed[d.name] = false
-}
+	if g.data.borrowed {
+		w.takeOver(g)
+	}
+	for _, d := range g.disks {
+		g.data.removed[d.name] = false
+	}
 	for name := range g.data.removable {
 		if g.disk(name) == nil {
-if _, had := g.data.removed[name]; had {
-g.data.removed[name] = true
-}
+			if _, had := g.data.removed[name]; had {
+				g.data.removed[name] = true
+			}
 			g.data.required.keepOnly(func(x *write) bool { return x.disk != name })
 		}
 	}
@@ -254,10 +254,10 @@ func (w *world) acknowledge(g *guest, began time.Time) {
 	if began.After(g.vm.answered) {
 		g.vm.answered = began
 	}
-if g.started.After(g.vm.removed) {
-g.vm.lastSeen = g
-}
-owed := w.owed(d)
+	if g.started.After(g.vm.removed) {
+		g.vm.lastSeen = g
+	}
+	owed := w.owed(d)
 	if w.noteCalm(began) {
 		g.abandoned = false // a command whose outcome was unknown has had no effect, or else this is a second instance
 		if w.maySplit(d) {
@@ -291,7 +291,7 @@ owed := w.owed(d)
 func (d *dataset) promise(g *guest) {
 	for x := range g.view() {
 		d.kept[x], d.required[x], x.destroyed = true, true, false
-d.sinceOverride[x] = true
+		d.sinceOverride[x] = true
 	}
 }
 

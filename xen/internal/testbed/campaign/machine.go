@@ -1,7 +1,6 @@
 package campaign
 
 import (
-	"strings"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"time"
 
 	"holdfast/engine"
@@ -36,28 +36,28 @@ type machine struct {
 	net             *memnet.Host
 	xen             *memory.Host
 
-	storage  *storage.Storage
-	health   disk.Health
-	identity *member.Identity // nil: it has not joined
-	former   string           // the member's name before it was reinstalled
-	installs int
-	boots    int
-	process  *process // nil: no daemon runs, and none is still ending
-	guests   map[string]*guest
-	volumes  map[string]string // the VM that each was last filled for, by path
-addedDisks map[string]string // the disk that a volume is for, unless that is the first, by path
-foreign map[string][]byte // the contents of the files that belong to no VM, by path
-configured map[string]string // the path in VM.cfg, by VM
-	unmarked      map[string]bool   // the probe guests of which it had files at a reinstallation
-image *systemImage // nil: none was taken
-fencing fencing
+	storage    *storage.Storage
+	health     disk.Health
+	identity   *member.Identity // nil: it has not joined
+	former     string           // the member's name before it was reinstalled
+	installs   int
+	boots      int
+	process    *process // nil: no daemon runs, and none is still ending
+	guests     map[string]*guest
+	volumes    map[string]string // the VM that each was last filled for, by path
+	addedDisks map[string]string // the disk that a volume is for, unless that is the first, by path
+	foreign    map[string][]byte // the contents of the files that belong to no VM, by path
+	configured map[string]string // the path in VM.cfg, by VM
+	unmarked   map[string]bool   // the probe guests of which it had files at a reinstallation
+	image      *systemImage      // nil: none was taken
+	fencing    fencing
 
-old bool // its daemon speaks the previous protocol until a new package is installed
-blockDevices, anonymous bool // its volumes stand for block devices, which may lack serial numbers
-	off                 bool
-	held                bool // its daemon is not started again
-	noDomains, noKernel bool
-	latent              bool // it has a fault that shows only when the component is used
+	old                     bool // its daemon speaks the previous protocol until a new package is installed
+	blockDevices, anonymous bool // its volumes stand for block devices, which may lack serial numbers
+	off                     bool
+	held                    bool // its daemon is not started again
+	noDomains, noKernel     bool
+	latent                  bool // it has a fault that shows only when the component is used
 	// hadKernel is the daemon that ran when the kernel was removed. It finds that out only at its next periodic check.
 	hadKernel *process
 }
@@ -81,14 +81,14 @@ func (m *machine) address(link model.Link) netip.Addr {
 }
 
 func (w *world) newMachine(spec string) (*machine, error) {
-label, _, _ := strings.Cut(spec, ":")
-has := func(trait string) bool { return strings.Contains(spec, ":"+trait) }
+	label, _, _ := strings.Cut(spec, ":")
+	has := func(trait string) bool { return strings.Contains(spec, ":"+trait) }
 	m := &machine{w: w, label: label, index: byte(len(w.machines) + 1), witness: has("witness"), remote: has("remote"), old: has("old")}
-m.blockDevices, m.anonymous = has("serial") || has("anonymous"), has("anonymous")
+	m.blockDevices, m.anonymous = has("serial") || has("anonymous"), has("anonymous")
 	m.folder, m.xen, m.guests = filepath.Join(w.folder, label), w.lan.NewHost(), map[string]*guest{}
 	m.volumes, m.unmarked = map[string]string{}, map[string]bool{}
-m.addedDisks, m.foreign, m.configured = map[string]string{}, map[string][]byte{}, map[string]string{}
-m.fencing.clear()
+	m.addedDisks, m.foreign, m.configured = map[string]string{}, map[string][]byte{}, map[string]string{}
+	m.fencing.clear()
 	m.net = w.network.NewHost(m.address(model.LinkA1), m.address(model.LinkManagement))
 	if err := m.install(); err != nil {
 		return nil, err
@@ -189,9 +189,9 @@ func (m *machine) config(p *process) (daemon.Config, error) {
 	cfg.Quiet = true // a request that is replayed to a twin would be answered as if the twin had done the write
 	cfg.State, cfg.Journal, cfg.Network, cfg.Log = m.storage.State(), p.mount.Journal(), p.links, w.log.With("at", m.label)
 	cfg.Boot, cfg.Version = m.label+strconv.Itoa(m.boots), w.version()
-if m.old && w.packages == 0 {
-cfg.Engine.Protocol = model.NewestProtocol() - 1
-}
+	if m.old && w.packages == 0 {
+		cfg.Engine.Protocol = model.NewestProtocol() - 1
+	}
 	cfg.Installed = w.installed
 	cfg.Restart = func() { w.locked(func() { m.restart(p) }) }
 	cfg.Hooks.Step = w.observer(m.identity.ID)
@@ -199,9 +199,9 @@ cfg.Engine.Protocol = model.NewestProtocol() - 1
 	if !m.witness {
 		cfg.Hypervisor, cfg.GuestConfigs = hypervisorOf{m.xen, m, p}, m.storage.State()
 		cfg.Disks = daemon.Disks{Folder: m.storage.Copies(), Sockets: m.folder, Devices: p.mount}
-if m.blockDevices {
-cfg.Disks.Devices = storage.BlockDevices{Mount: p.mount, Anonymous: m.anonymous}
-}
+		if m.blockDevices {
+			cfg.Disks.Devices = storage.BlockDevices{Mount: p.mount, Anonymous: m.anonymous}
+		}
 		cfg.SystemRoot = w.systemRoot()
 		cfg.Backups = member.Destinations{backupDestination: {Folder: w.backupFolder()}}
 		cfg.ListenDisk = func(path string) (net.Listener, error) { return m.listen(p, path) }
@@ -236,9 +236,9 @@ func (w *world) observer(self model.NodeID) func(*engine.Node) {
 			configs[vmName(state.Document(model.DocumentKey{VM: c.VM, Number: node.DocumentDefinition}).Data)] = c
 		}
 		w.locked(func() {
-w.noteConfigs(configs)
-w.members = state.Members().All()
-})
+			w.noteConfigs(configs)
+			w.members = state.Members().All()
+		})
 	}
 }
 
@@ -313,12 +313,12 @@ func (m *machine) powerOff(loss faults.Unsynced) {
 		}
 	}
 	m.xen.PowerOff()
-m.fencing.clear()
-err := m.storage.PowerOff(loss)
-if m.blockDevices {
-err = errors.Join(err, m.storage.ResetWriteCounters())
-}
-if err != nil {
+	m.fencing.clear()
+	err := m.storage.PowerOff(loss)
+	if m.blockDevices {
+		err = errors.Join(err, m.storage.ResetWriteCounters())
+	}
+	if err != nil {
 		m.w.violate(RuleCrash, "power off %s: %v", m.label, err)
 	}
 }
@@ -346,10 +346,10 @@ func (m *machine) reset() {
 
 // crash resets the machine at a moment that the plan has not chosen. It does not need the mutex.
 func (m *machine) crash() {
-m.w.start(func() {
-m.w.result.Faults++
-m.reset()
-})
+	m.w.start(func() {
+		m.w.result.Faults++
+		m.reset()
+	})
 }
 
 func (m *machine) breakDisks(h disk.Health) {

@@ -1,10 +1,10 @@
 package campaign
 
 import (
-	"time"
-	"slices"
-	"maps"
 	"errors"
+	"maps"
+	"slices"
+	"time"
 )
 
 // This file has what a VM is still owed after quorum was overridden.
@@ -84,4 +84,3 @@ func (v *vm) rolledBack() []*write {
 		return !x.setAside || x.destroyed || d.removable[x.disk]
 	})
 }
-

@@ -1,14 +1,14 @@
 package campaign
 
 import (
-	"time"
-	"strings"
-	"slices"
-	"fmt"
 	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
 
-	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/engine/model"
+	v1 "holdfast/xen/api/holdfast/v1"
 )
 
 // This file tests whether REDUNDANT is true.
@@ -182,7 +182,6 @@ func (w *world) promiseOf(claimed *v1.VM, victim *machine) func() error {
 		return nil
 	}
 }
-
 
 // startVM starts a VM with its pending configuration, if it has one. Only its host can check a new device, and the pool says so.
 func (w *world) startVM(name string) *command {

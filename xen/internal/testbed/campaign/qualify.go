@@ -159,9 +159,9 @@ func (m *machine) contents() (names []string) {
 		names = append(names, "the domain "+name+" on "+m.label)
 	}
 	if err := filepath.WalkDir(m.folder, func(path string, _ fs.DirEntry, err error) error {
-if path == m.storage.Saved() {
-return fs.SkipDir
-}
+		if path == m.storage.Saved() {
+			return fs.SkipDir
+		}
 		names = append(names, strings.TrimPrefix(path, m.w.folder))
 		return err
 	}); err != nil {

@@ -1,15 +1,15 @@
 package campaign
 
 import (
-	"time"
-	"slices"
-	"path/filepath"
-	"os"
-	"maps"
-	"fmt"
-	"errors"
-	"context"
 	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
 
 	"holdfast/xen/hypervisor"
 )

@@ -1,9 +1,9 @@
 package campaign
 
 import (
-	"time"
-	"slices"
 	"path/filepath"
+	"slices"
+	"time"
 
 	"holdfast/engine/model"
 )

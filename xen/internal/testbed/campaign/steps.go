@@ -51,9 +51,9 @@ var verbs = map[string]verb{
 	"interrupt": onWorld("", func(w *world, _ arguments) { w.interruptCommands() }),
 	"heal":      onWorld("", func(w *world, _ arguments) { w.heal() }),
 	"latency":   onWorld("TIME TIME", func(w *world, a arguments) { w.setLatency(a.time(0), a.time(1)) }),
-"settle": onWorld("", func(w *world, _ arguments) { w.settle() }),
-"discards": onWorld("", func(w *world, _ arguments) { w.discards = true }),
-"probe-now": {"HOST", false, func(w *world, a arguments) error { return w.probeNow(a.hosts[0]) }},
+	"settle":    onWorld("", func(w *world, _ arguments) { w.settle() }),
+	"discards":  onWorld("", func(w *world, _ arguments) { w.discards = true }),
+	"probe-now": {"HOST", false, func(w *world, a arguments) error { return w.probeNow(a.hosts[0]) }},
 	"probe":     {"HOST", false, func(w *world, a arguments) error { return w.probe(a.hosts[0]) }},
 
 	"power-off": {"HOST lose|keep|tear", true, func(_ *world, a arguments) error { a.hosts[0].powerOff(unsynced[a.words[1]]); return nil }},
@@ -76,10 +76,10 @@ var verbs = map[string]verb{
 	"no-domains":  onHost(true, func(m *machine) { m.noDomains, m.latent = true, true }),
 	"no-kernel":   onHost(true, func(m *machine) { m.noDomains, m.noKernel, m.hadKernel = true, true, m.process }),
 	"reboot":      {"VM", true, func(w *world, a arguments) error { return w.rebootGuest(a.words[0]) }},
-"corrupt": {"VM one|both wrong|unreadable", true, func(w *world, a arguments) error {
-return w.corrupt(a.words[0], a.words[1] == "both", a.words[2] == "unreadable")
-}},
-"crash-after-rename": onHost(false, func(m *machine) { m.storage.CrashAfterRename(m.crash) }),
+	"corrupt": {"VM one|both wrong|unreadable", true, func(w *world, a arguments) error {
+		return w.corrupt(a.words[0], a.words[1] == "both", a.words[2] == "unreadable")
+	}},
+	"crash-after-rename": onHost(false, func(m *machine) { m.storage.CrashAfterRename(m.crash) }),
 
 	"define":      {"VM HOST FILE", false, func(w *world, a arguments) error { return w.define(a.words[0], a.hosts[0], a.words[2]) }},
 	"add-volume":  {"VM HOST VOLUME", false, func(w *world, a arguments) error { return w.addVolume(a.words[0], a.hosts[0], a.words[2]) }},
@@ -91,8 +91,8 @@ return w.corrupt(a.words[0], a.words[1] == "both", a.words[2] == "unreadable")
 	"new-package": onWorld("", func(w *world, _ arguments) { w.packages++ }),
 
 	"fill":      {"HOST FILE", false, func(w *world, a arguments) error { return w.fill(a.hosts[0], a.words[1]) }},
-"reuse": {"HOST FILE", false, func(w *world, a arguments) error { return w.reuse(a.hosts[0], a.words[1]) }},
-"share": {"VM VOLUME", false, func(w *world, a arguments) error { return w.share(a.words[0], a.words[1]) }},
+	"reuse":     {"HOST FILE", false, func(w *world, a arguments) error { return w.reuse(a.hosts[0], a.words[1]) }},
+	"share":     {"VM VOLUME", false, func(w *world, a arguments) error { return w.share(a.words[0], a.words[1]) }},
 	"define-at": {"VM HOST FILE", false, func(w *world, a arguments) error { return w.defineAt(a.words[0], a.hosts[0], a.words[2]) }},
 	"use":       {"VM HOST FILE", false, func(w *world, a arguments) error { return w.use(a.words[0], a.hosts[0], a.words[2]) }},
 	"swap":      {"HOST FILE FILE", false, func(w *world, a arguments) error { return w.swap(a.hosts[0], a.words[1], a.words[2]) }},
@@ -100,9 +100,9 @@ return w.corrupt(a.words[0], a.words[1] == "both", a.words[2] == "unreadable")
 	"only":      {"VM HOST FILE", false, func(w *world, a arguments) error { return w.demandOnly(a.words[0], a.hosts[0], a.words[2]) }},
 	"list":      onHost(false, func(m *machine) { m.w.listFiles(m) }),
 
-"restore-image": {"HOST state|all", true, func(w *world, a arguments) error { return w.restoreImage(a.hosts[0], a.words[1] == "all") }},
-	"save":      {"HOST", false, func(w *world, a arguments) error { return w.saveImage(a.hosts[0]) }},
-	"revert":    {"HOST state|all", true, func(w *world, a arguments) error { return w.revert(a.hosts[0], a.words[1] == "all") }},
+	"restore-image": {"HOST state|all", true, func(w *world, a arguments) error { return w.restoreImage(a.hosts[0], a.words[1] == "all") }},
+	"save":          {"HOST", false, func(w *world, a arguments) error { return w.saveImage(a.hosts[0]) }},
+	"revert":        {"HOST state|all", true, func(w *world, a arguments) error { return w.revert(a.hosts[0], a.words[1] == "all") }},
 
 	"qualify": {"HOST HOST restart|ha|ft", false, func(w *world, a arguments) error { return w.qualify(a.hosts[0], a.hosts[1], a.words[2]) }},
 
@@ -253,7 +253,7 @@ func (w *world) heal() {
 		}
 		m.held, m.latent, m.noDomains, m.noKernel = false, false, false, false
 		m.changeDisks(disk.Health{})
-m.storage.CrashAfterRename(nil)
+		m.storage.CrashAfterRename(nil)
 		m.powerOn()
 	}
 }

@@ -1,12 +1,12 @@
 package campaign
 
 import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
 	"syscall"
 	"time"
-	"strings"
-	"slices"
-	"maps"
-	"fmt"
 
 	v1 "holdfast/xen/api/holdfast/v1"
 )

@@ -1,14 +1,14 @@
 package campaign
 
 import (
-	"time"
-	"strings"
-	"path/filepath"
-	"os"
-	"maps"
-	"fmt"
-	"errors"
 	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
 
 	"holdfast/engine/pool"
 )
@@ -74,7 +74,9 @@ func (m *machine) disown(path string) {
 	}
 }
 
-func (m *machine) guestConfig(name string) string { return filepath.Join(m.storage.State(), name+".cfg") }
+func (m *machine) guestConfig(name string) string {
+	return filepath.Join(m.storage.State(), name+".cfg")
+}
 
 // writeGuestConfig writes VM.cfg for a guest with one disk.
 func (m *machine) writeGuestConfig(name, path string) error {

@@ -33,7 +33,7 @@ const (
 	RuleRedundant = "redundant"     // a member said REDUNDANT, and a VM did not survive a host's failure
 	RuleStuck     = "stuck"         // the pool is not redundant after the faults, and no to-do says why
 	RuleHarmed    = "harmed"        // a planned move has crashed a guest, or has lost the memory of one that was to migrate live
-RuleUntrue = "untrue" // a command misinforms about disks, or status conceals a VM
+	RuleUntrue    = "untrue"        // a command misinforms about disks, or status conceals a VM
 	RuleCrash     = "crash"         // a daemon ended by itself, or the run did
 )
 
@@ -97,9 +97,9 @@ func tempFolder() (string, error) {
 
 // world is a pool with its guests and its operator. Its methods expect the mutex to be held, and release it while they wait.
 type world struct {
-	mu      sync.Mutex
-	changed *sync.Cond // anything that a goroutine may wait for
-quiescing bool
+	mu        sync.Mutex
+	changed   *sync.Cond // anything that a goroutine may wait for
+	quiescing bool
 
 	folder     string
 	holdfast   CommandLine
@@ -126,16 +126,16 @@ quiescing bool
 	// doubtUntil is like settledAt, without the time in which members hear of a command that has ended.
 	doubtUntil time.Time
 	// joinedAt is when a daemon last started, or a partition ended.
-	joinedAt time.Time
-	commands map[*command]struct{} // that are running
-lastCommand *command // of the plan
+	joinedAt    time.Time
+	commands    map[*command]struct{} // that are running
+	lastCommand *command              // of the plan
 
 	// What the member that last led the pool's log has applied. It tells steps their hosts, and judges nothing.
 	configs map[string]pool.Config
 	members model.NodeSet
 
 	scheduled *backupWatch // nil until a plan gives a VM a schedule
-discards bool // guests discard
+	discards  bool         // guests discard
 	qualified bool         // a qualification has begun
 
 	ledger
@@ -226,7 +226,7 @@ func (w *world) violate(rule, format string, args ...any) {
 		return
 	}
 	w.result.Rule, w.result.Text, w.result.Simulated = rule, fmt.Sprintf(format, args...), time.Since(w.began)
-w.result.Text = strings.ReplaceAll(w.result.Text, w.folder, "")
+	w.result.Text = strings.ReplaceAll(w.result.Text, w.folder, "")
 	w.say("FAILED %s: %s", rule, w.result.Text)
 	w.stop()
 	w.changed.Broadcast()
@@ -263,7 +263,7 @@ func (w *world) calm(since time.Time) bool {
 
 // allServe reports whether the daemons of all members run.
 func (w *world) allServe() bool {
-return !slices.ContainsFunc(w.machines, func(m *machine) bool { return m.identity != nil && !m.serving() })
+	return !slices.ContainsFunc(w.machines, func(m *machine) bool { return m.identity != nil && !m.serving() })
 }
 
 func (w *world) unlocked(do func()) {
