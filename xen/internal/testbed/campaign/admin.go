@@ -202,3 +202,8 @@ func (w *world) export(name string) error {
 	}
 	return errors.Join(err, to.Close(), os.WriteFile(filepath.Join(w.folder, name+".xva"), archive.Bytes(), 0o600))
 }
+
+// truncateExport cuts VM.xva off in the middle of its disk, as a download that was interrupted does.
+func (w *world) truncateExport(name string) error {
+return os.Truncate(filepath.Join(w.folder, name+".xva"), diskSlots*slotSize/2)
+}

@@ -17,14 +17,20 @@
 // write counts when that reply leaves the host, so an ft failover may take back only what no client has heard of. The last write of a
 // clean shutdown counts when stop returns.
 //
-//   - lost: every such write, or one that replaced it, is in some file on some host. So is what an administrator wrote from dom0.
-//   - stale: a guest that replies, and a backup, has all those writes of its VM. No guest runs on a partial copy.
+//   - lost: every such write, or one that replaced it, is on some host: in a disk, or in the journal of a copy that is in sync. So is
+//     what an administrator wrote from dom0. A write belongs to one disk of one VM, and no other guest may overwrite it. A foreign
+//     file, which is no VM's, keeps its name and every byte.
+//   - stale: a guest that replies, and a backup, has all those writes of its VM. No guest runs on a partial copy, or reads corrupt or
+//     discarded data.
 //   - two-instances: a guest does not reply after its successor has.
 //   - redundant: a probe waits until a member says REDUNDANT, and then cuts the power of a host. Within a minute every VM replies
 //     again, without a reboot if it is at level ft or ran elsewhere, and a stopped VM can be started. A plan that ends redundant gets a
 //     last probe if it has had none, or if a VM is off.
-//   - stuck: after the faults, the pool becomes redundant with all guests replying. Otherwise a to-do names each VM that is down or has
-//     one copy, or a member to repair or replace.
+//     A block that is bad in only one copy can be read.
+//   - stuck: after the faults, the pool becomes redundant with all guests replying. Otherwise each VM that is down or has one copy has
+//     a to-do that would help it: one about its copies or its hosts, and not about a fault that has ended.
+//   - untrue: a VM that nobody has removed is in status or in a to-do. forget and delete do not name another VM's disk as a leftover.
+//     delete names each copy that it keeps, and forget where the newest data are, unless they are on the VM's own volume.
 //   - A scheduled backup is complete and not stale, retention loses none that it has to keep, and a redundant pool is not stuck
 //     without the next one.
 //   - harmed: migrate, maintain, leave and fail-back get a dry run first, unless a fault is recent. A guest that it says migrates
@@ -36,17 +42,21 @@
 //
 // These are the exceptions:
 //
-//   - A write is not required after a reinstallation or the reuse of a volume has destroyed the last disk that had it durably.
+//   - A write is not required after a reinstallation, an image or the reuse of a volume has destroyed the last disk that had it durably.
 //   - force-start, fail-over and keep-copy give up the writes that the chosen copy lacks, discard-copy those of that copy which the
 //     VM's own lacks, and restore and delete all of them. A command that says that nothing was changed gives up nothing.
 //   - After declare-dead, a VM may run on either side of a split brain. That ends 4 s after all members are back and no command is
-//     pending. The writes of both sides must still be kept, and a to-do must name a VM that runs without some, unless only a
-//     reinstalled machine has them.
+//     pending. Until then guests and backups need the writes that were in every copy, and while the other machines stay off also all
+//     later ones. The writes of both sides must still be kept, and a to-do must say that a VM runs without some, unless only a
+//     machine that is no member has them.
 //   - A probe waits 4 s after a fault and 1 s after a command, because members need time to learn of them. While a host has a fault
 //     that shows only on use, such as a failing disk or a kernel that was removed while its daemon ran, it cuts no power, and demands
 //     only that the VMs reply.
+//   - probe-now does not wait for the last command. A VM that this command moves or changes may be rebooted, and may stay down if
+//     the pool gave up its second copy after the status was asked for.
 //   - The operator tells the truth: declare-dead and fail-over are skipped unless the hosts are really off, and a copy is changed from
-//     dom0 only while status shows its VM as off.
+//     dom0 only while status shows its VM as off. Nobody overrides quorum while a host may not know that its reused volume was handed
+//     back.
 //
 // Two canaries have a fault that the checks do not know of, and must fail.
 //
@@ -62,10 +72,14 @@
 //	heal
 //	probe db.primary
 //
-// HOST$ runs a command of holdfast there, in the background if it ends with &. The operator presses Ctrl-C after 13 s. A host is a
-// member, any, or the one that is now a VM's primary, second or recovery host, is spare (it has no copy), has a kept copy that waits
-// for a choice, or was its origin. A step that does not apply is skipped, so any subset of a plan is a plan. In a command, b.former is
-// the name that b had before it was reinstalled, and @vol1 is the path of a volume.
+// A member may have traits, in this order. With :old it speaks the previous protocol until a new package is installed. With :serial or
+// :anonymous its volumes stand for block devices with or without serial numbers. :remote is at another site, and :witness is no host.
+//
+// HOST$ runs a command of holdfast there, in the background if it ends with &. The operator presses Ctrl-C after 13 s, or 35 s in an
+// upgrade. A host is a member, any, or the one that is now a VM's primary, second or recovery host, is spare (it has no copy), has a kept
+// copy that waits for a choice, or was its origin. A step that does not apply is skipped, so any subset of a plan is a plan. In a command,
+// b.former is the name that b had before it was reinstalled, and @FILE is the path of a file. A FILE is a volume, db.volume for the one
+// that db was defined with, or a path such as copies--db--data in the folder for copies.
 //
 //	wait TIME, finish, interrupt      let time pass; wait for the commands in the background; press Ctrl-C in them
 //	latency TIME TIME                 that of links, and of disks
@@ -77,8 +91,21 @@
 //	disk-errors HOST, disk-full HOST  faults of its disks
 //	no-domains HOST, no-kernel HOST   it cannot create domains, which it can foresee only with no-kernel
 //	reboot VM, heal, probe HOST       the guest reboots; all faults end; see above
-//	define VM HOST VOLUME             prepare data for protect
+//	settle, probe-now HOST            wait until the members know of all that has happened; probe without that
+//	discards                          guests discard from now on
+//	corrupt VM one|both KIND          the guest's next block becomes wrong or unreadable; it reads and rewrites that
+//	crash-after-rename HOST           reset it before its next rename is durable
+//	define VM HOST FILE               prepare data for protect, if the file is free; define-at does not ask
 //	add-volume VM HOST VOLUME         the same for config --add-disk, and export VM for import
+//	use VM HOST FILE, share VM VOLUME prepare protect for a file as it is, or for a volume on shared storage
+//	truncate-export VM                damage the file for import
+//	reuse HOST FILE                   make it a foreign file, if it is free; fill does not ask
+//	swap HOST FILE FILE               two devices of a machine that is off exchange names, or one gets a new name
+//	exists HOST FILE                  fail unless it does
+//	only VM HOST FILE, list HOST      fail if the file has writes of another VM; trace whose writes each file has
+//	save HOST                         take an image of the system disk
+//	revert HOST state|all             switch off and put it back, with all also the folder for copies
+//	restore-image HOST state|all      the same once the pool is able to detect that, and switch on
 //	edit VM HOST                      change a copy from dom0
 //	extend VM blank|filled            enlarge the VM's own volume
 //	reinstall HOST keep|wipe          replace the system disk, and keep the guests' disks or not
@@ -86,9 +113,11 @@
 //	qualify HOST HOST restart|ha|ft   make the requests of holdfast qualify in the background; interrupt kills that
 //
 // The daemons have their real timing, except that they replace a lost host or voter after 20 s, and wait 10 s at a cold start and
-// before they move a copy for a policy. Plans protect only guests that the pool boots. Changes to folders, and the small files in the
-// state directory, are durable at once.
+// before they move a copy for a policy. Plans protect only guests that the pool boots. Changes to folders other than renames, and the
+// small files in the state directory, are durable at once. An old member runs the current code, block devices are files, and no file
+// system is ever checked with fsck.
 //
 // The plans in testdata are regression tests. Each kind of step in one has to succeed, unless a comment such as "# refused: holdfast
-// start" says that it must not. A test fails if a command that changes a pool is in no plan.
+// start" says that it must not. The comments "# never: RE", "# at most N: RE" and "# somewhere: RE" say how often a regular
+// expression matches the trace. A test fails if a command that changes a pool is in no plan.
 package campaign

@@ -41,7 +41,7 @@ func Draw(seed uint64) *Plan {
 	if a.chance(0.3) {
 		a.add("discards")
 	}
-	shared := !a.mixed && a.remote == "" && a.chance(0.12)
+	shared := !a.mixed && a.remote == "" && a.chance(0.15)
 	for i, vm := range []string{"db", "web", "mail"}[:pick(a, 1, 1, 2, 2, 2, 3)] {
 		a.vm, a.vms = vm, append(a.vms, vm)
 		if shared && i == 0 {

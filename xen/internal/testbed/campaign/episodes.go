@@ -169,11 +169,11 @@ func newVM(a *author) {
 func importVM(a *author) {
 	a.addVM()
 	a.add("export VM")
-	if host := pick(a, a.hosts...); a.chance(0.3) { // the next daemon has to remove what this import leaves
-		a.add("%s$ import VM.xva --name VM --mac new &", host)
-		a.wait(time.Millisecond, 50*time.Millisecond)
-		a.add("kill %s\ninterrupt\nwait 11s", host)
-	}
+if a.chance(0.4) { // the daemon has to remove what this import leaves
+a.add("truncate-export VM")
+a.run(pick(a, a.hosts...), "import VM.xva --name VM --mac new")
+a.add("export VM")
+}
 	a.run(pick(a, a.hosts...), "import VM.xva --name VM --level %s --mac new", a.level())
 }
 

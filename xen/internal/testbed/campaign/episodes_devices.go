@@ -65,8 +65,8 @@ func returnToReusedVolume(a *author) {
 	}
 	a.run("VM.primary", "move-copy VM --from VM.origin --to VM.spare")
 	a.add("wait 2s\nreuse VM.origin VM.volume")
-	a.run("VM.primary", "%s", pick(a, "recovery add VM --on VM.origin", "move-copy VM --from VM.second --to VM.origin"))
-	a.add("start-daemon VM.origin\nwait 3s")
+	a.add("VM.primary$ %s &", pick(a, "recovery add VM --on VM.origin", "move-copy VM --from VM.second --to VM.origin"))
+	a.add("wait 1s\nstart-daemon VM.origin\nwait 3s\nfinish")
 }
 
 // reuseAfterOverride reuses the VM's volume if an override has moved the VM away from it.

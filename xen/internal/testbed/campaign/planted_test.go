@@ -31,6 +31,13 @@ func init() {
 // violates has the rule that a campaign reports for each rule of the design that only campaigns check.
 var violates = map[string]string{"R11": campaign.RuleLost, "R12": campaign.RuleRedundant}
 
+// needs has text without which a plan does not reach a bug. The search skips such plans, which only saves time.
+var needs = map[planted.Bug]string{
+	planted.DaemonSkipsIdentityCheck:  "\nswap ",
+	planted.DaemonSkipsDuplicateCheck: "\nshare ",
+	planted.DaemonSkipsOwnFileList:    " copies--",
+}
+
 // plantedSeeds bounds the search for a bug.
 const plantedSeeds = 200
 
@@ -63,6 +70,9 @@ func hunt(t *testing.T, bug planted.Bug, rule string) uint64 {
 		return result
 	}
 	for seed := uint64(1); seed <= plantedSeeds; seed++ {
+		if !strings.Contains(campaign.Draw(seed).String(), needs[bug]) {
+			continue
+		}
 		if result := run(seed, bug.String()); result.Rule == rule && run(seed, "").Rule == "" {
 			t.Log(result.Text)
 			return seed

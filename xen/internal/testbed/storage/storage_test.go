@@ -164,3 +164,35 @@ func TestRestoreTakesCopiesBackOnlyOnRequest(t *testing.T) {
 		require.Equal(t, 64, sectorsWith(t, s, 1))
 	})
 }
+
+func TestPowerCutUndoesOnlyUnsyncedRenames(t *testing.T) {
+	bubble(t, func(t *testing.T, s *Storage) {
+		m, folder := s.Mount(), filepath.Join(s.Copies(), "db")
+		require.NoError(t, m.Rename(folder, folder+".1"))
+		require.NoError(t, m.SyncFolder(s.Copies()))
+		require.NoError(t, m.Rename(folder+".1", folder+".2"))
+		require.NoError(t, m.SyncFolder(s.State()))
+
+		crashed := false
+		s.CrashAfterRename(func() { crashed = true })
+		require.NoError(t, m.Rename(folder+".2", folder+".3"))
+		require.ErrorIs(t, m.SyncFolder(s.Copies()), ErrRevoked)
+		require.True(t, crashed)
+		require.NoError(t, s.PowerOff(faults.UnsyncedLost))
+		require.DirExists(t, folder+".1")
+	})
+}
+
+func TestBadSectorIsReadableOnceItIsWritten(t *testing.T) {
+	bubble(t, func(t *testing.T, s *Storage) {
+		d, sector := open(t, s.Mount(), dataFile), make([]byte, sectorSize)
+		require.NoError(t, s.MakeUnreadable(filepath.Join(s.Copies(), "db", dataFile), sectorSize))
+		_, err := d.ReadAt(sector, 0)
+		require.NoError(t, err)
+		_, err = d.ReadAt(sector, sectorSize)
+		require.ErrorIs(t, err, syscall.EIO)
+		require.NoError(t, fill(d, 1))
+		_, err = d.ReadAt(sector, sectorSize)
+		require.NoError(t, err)
+	})
+}
