@@ -205,5 +205,5 @@ func (w *world) export(name string) error {
 
 // truncateExport cuts VM.xva off in the middle of its disk, as a download that was interrupted does.
 func (w *world) truncateExport(name string) error {
-return os.Truncate(filepath.Join(w.folder, name+".xva"), diskSlots*slotSize/2)
+	return os.Truncate(filepath.Join(w.folder, name+".xva"), diskSlots*slotSize/2)
 }

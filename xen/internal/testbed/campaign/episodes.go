@@ -169,11 +169,11 @@ func newVM(a *author) {
 func importVM(a *author) {
 	a.addVM()
 	a.add("export VM")
-if a.chance(0.4) { // the daemon has to remove what this import leaves
-a.add("truncate-export VM")
-a.run(pick(a, a.hosts...), "import VM.xva --name VM --mac new")
-a.add("export VM")
-}
+	if a.chance(0.4) { // the daemon has to remove what this import leaves
+		a.add("truncate-export VM")
+		a.run(pick(a, a.hosts...), "import VM.xva --name VM --mac new")
+		a.add("export VM")
+	}
 	a.run(pick(a, a.hosts...), "import VM.xva --name VM --level %s --mac new", a.level())
 }
 

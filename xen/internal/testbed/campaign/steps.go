@@ -104,7 +104,7 @@ var verbs = map[string]verb{
 	"save":          {"HOST", false, func(w *world, a arguments) error { return w.saveImage(a.hosts[0]) }},
 	"revert":        {"HOST state|all", true, func(w *world, a arguments) error { return w.revert(a.hosts[0], a.words[1] == "all") }},
 
-"truncate-export": {"VM", false, func(w *world, a arguments) error { return w.truncateExport(a.words[0]) }},
+	"truncate-export": {"VM", false, func(w *world, a arguments) error { return w.truncateExport(a.words[0]) }},
 
 	"qualify": {"HOST HOST restart|ha|ft", false, func(w *world, a arguments) error { return w.qualify(a.hosts[0], a.hosts[1], a.words[2]) }},
 
