@@ -139,7 +139,7 @@ func (s Scenario) command(word string) string {
 	if strings.ContainsAny(what, " \t'\"\\$&|;<>()*?[]`!#~") {
 		what = "'" + strings.ReplaceAll(what, "'", `'\''`) + "'"
 	}
-	if strings.HasSuffix(s.Path, PlanExtension) {
+	if strings.HasSuffix(s.Path, PlanExtension) && s.Seed <= 1 {
 		return "holdfast " + word + " " + what
 	}
 	return "holdfast " + word + " " + what + " --seed " + strconv.FormatUint(s.Seed, 10)

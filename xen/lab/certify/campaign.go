@@ -7,6 +7,8 @@ type (
 	PlanRunner = campaign.Runner
 	// PlanShell is what a command in such a plan has of its machine.
 	PlanShell = campaign.Shell
+	// PlanResult is what came of a plan.
+	PlanResult = campaign.Result
 	// Plan is a pool, and what happens to it.
 	Plan = campaign.Plan
 )

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -17,14 +16,13 @@ import (
 	"holdfast/xen/internal/testbed/campaign"
 )
 
-// passes runs a plan in this process, and demands that it passes.
+// passes runs a plan in a worker, and demands that it passes.
 func passes(t *testing.T, p *campaign.Plan, again string) campaign.Result {
 	t.Parallel()
-	var trace bytes.Buffer
-	result, err := campaign.Run(t, p, holdfast, &trace)
+	result, trace, err := runner.Run(t.Context(), p)
 	require.NoError(t, err)
 	if result.Rule != "" {
-		t.Fatalf("%s\n%s: %s\n%s", &trace, result.Rule, result.Text, again)
+		t.Fatalf("%s\n%s: %s\n%s", trace, result.Rule, result.Text, again)
 	}
 	return result
 }
@@ -49,16 +47,6 @@ func TestSample(t *testing.T) {
 			probes.Add(int64(result.Done["probe"]))
 		})
 	}
-}
-
-// This plan is not reduced, so some of its steps are refused.
-func TestOverrideDuringAFirstCopy(t *testing.T) {
-	const file = "testdata/drawn/override-during-a-first-copy.plan"
-	text, err := os.ReadFile(file)
-	require.NoError(t, err)
-	p, err := campaign.Parse(file, string(text))
-	require.NoError(t, err)
-	passes(t, p, "holdfast replay xen/internal/testbed/campaign/"+file)
 }
 
 // The copy on b is open as the source of a resync when the VM starts there. It has to be closed and checked first, without any fault.

@@ -9,7 +9,7 @@
 // daemon believes. The daemons are asked only to find out what they claim, and which host a step means by "db.primary".
 //
 // A world runs in a testing/synctest bubble. Its mutex owns all its state, and is never held while waiting. The order of goroutines
-// varies, so a plan need not fail in every run.
+// varies, unless a Runner runs the plan in a program that was built with the overlay of seededruntime.
 //
 // # What is checked
 //

@@ -1,7 +1,6 @@
 package campaign_test
 
 import (
-	"bytes"
 	"cmp"
 	"os"
 	"path/filepath"
@@ -33,21 +32,20 @@ func TestRegressions(t *testing.T) {
 			require.NoError(t, err)
 			p, err := campaign.Parse(file, string(text))
 			require.NoError(t, err)
-			var trace bytes.Buffer
-			result, err := campaign.Run(t, p, holdfast, &trace)
+			result, trace, err := runner.Run(t.Context(), p)
 			require.NoError(t, err)
 			if result.Rule != "" {
 				t.Errorf("%s: %s", result.Rule, result.Text)
 			} else {
 				checkSteps(t, string(text), p, result)
-				checkTrace(t, string(text), trace.String())
+				checkTrace(t, string(text), string(trace))
 			}
 			if folder := os.Getenv("HOLDFAST_TRACES"); folder != "" {
-				require.NoError(t, os.WriteFile(filepath.Join(folder, name+".txt"), trace.Bytes(), 0o600))
+				require.NoError(t, os.WriteFile(filepath.Join(folder, name+".txt"), trace, 0o600))
 			} else if t.Failed() {
 				path, err := filepath.Abs(file)
 				require.NoError(t, err)
-				t.Logf("%s\nholdfast replay %s\nholdfast reduce %[2]s", &trace, path)
+				t.Logf("%s\nholdfast replay %s\nholdfast reduce %[2]s", trace, path)
 			}
 		})
 	}

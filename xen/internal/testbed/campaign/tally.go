@@ -55,6 +55,11 @@ func (r Runner) Try(ctx context.Context, seed uint64) (func(c *reports.Campaign,
 	}
 	wall, again := time.Since(began), result
 	if result.Rule != "" {
+		if r.Found != nil {
+			if err := r.Found(seed, p, result, trace); err != nil {
+				return nil, err
+			}
+		}
 		if again, _, err = r.Run(ctx, p); err != nil {
 			return nil, err
 		}

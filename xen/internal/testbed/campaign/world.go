@@ -1,7 +1,6 @@
 package campaign
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,6 +41,8 @@ type Result struct {
 	// Rule is the first that was violated, and Text says how. The run ends there. Empty: it passed.
 	Rule string `json:"rule,omitempty"`
 	Text string `json:"text,omitempty"`
+	// Seeded says that the plan ran on the seeded runtime, and so will run the same way again.
+	Seeded bool `json:"seeded,omitempty"`
 	// Done counts by Step.Kind the steps that were not skipped, and the commands that succeeded.
 	Done      map[string]int `json:"done"`
 	Faults    int            `json:"faults"`
@@ -88,8 +89,12 @@ func Run(t *testing.T, p *Plan, holdfast CommandLine, trace io.Writer) (result R
 
 // tempFolder prefers memory, where fsync costs nothing.
 func tempFolder() (string, error) {
+	if parent := os.Getenv(folderVariable); parent != "" {
+		folder := parent + "/pool"
+		return folder, os.Mkdir(folder, 0o700)
+	}
 	const pattern = "holdfast-plan-"
-	if folder, err := os.MkdirTemp(cmp.Or(os.Getenv(folderVariable), "/dev/shm"), pattern); err == nil {
+	if folder, err := os.MkdirTemp("/dev/shm", pattern); err == nil {
 		return folder, nil
 	}
 	return os.MkdirTemp("", pattern)
