@@ -69,7 +69,7 @@ commands. They check that no flushed write is lost, and that REDUNDANT is true.`
 	flags.BoolVar(&f.resume, "resume", false, "resume the campaign in the output folder")
 	flags.BoolVar(&f.json, "json", false, "print the result on standard output, progress on standard error")
 	cmd.MarkFlagsMutuallyExclusive("first", "commit")
-	cmd.AddCommand(append(planCommands(), a.campaignShowCommand())...)
+	cmd.AddCommand(append(planCommands(), a.campaignShowCommand(), a.exploreCommand())...)
 	return cmd
 }
 
@@ -253,11 +253,7 @@ func clearFailures(folder *render.Folder) error {
 
 // writeScript puts the script of a failure into the folder.
 func writeScript(folder *render.Folder, file string, s *script.Script) error {
-	path := folder.Path(filepath.FromSlash(file))
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		return err
-	}
-	return render.WriteFile(path, []byte(script.Format(s)))
+	return writeWithFolder(folder.Path(filepath.FromSlash(file)), []byte(script.Format(s)))
 }
 
 func (a *app) campaignShowCommand() *cobra.Command {

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -19,6 +20,12 @@ import (
 )
 
 var plans = certify.PlanRunner{Worker: []string{"campaign", "worker"}}
+
+func seededPlans(seed uint64) certify.PlanRunner {
+	runner := plans
+	runner.Seed = seed
+	return runner
+}
 
 func daemonCampaign() (campaign.Backend, error) { return plans, nil }
 
@@ -55,12 +62,12 @@ func readPlan(file string) (*certify.Plan, error) {
 	return plans.Parse(file, text)
 }
 
-func (a *app) replayPlan(ctx context.Context, file string, trace, asJSON bool) error {
+func (a *app) replayPlan(ctx context.Context, file string, seed uint64, trace, asJSON bool) error {
 	p, err := readPlan(file)
 	if err != nil {
 		return err
 	}
-	result, log, err := plans.Run(ctx, p)
+	result, log, err := seededPlans(seed).Run(ctx, p)
 	switch {
 	case err != nil:
 		return err
@@ -75,8 +82,10 @@ func (a *app) replayPlan(ctx context.Context, file string, trace, asJSON bool) e
 	} else {
 		fmt.Fprintf(a.out, "%s %s\n", a.out.paint(outcome, string(outcome)), file)
 		fmt.Fprintf(a.out, "  %d writes, %d faults, %d boots, %s simulated\n", result.Writes, result.Faults, result.Boots, reports.FormatNS(int64(result.Simulated)))
-		if again := (reports.Scenario{Path: file}); outcome != reports.Pass {
+		if again := (reports.Scenario{Path: file, Seed: seed}); outcome != reports.Pass {
 			fmt.Fprintf(a.out, "  %s: %s\n  %s --trace\n  %s\n", result.Rule, result.Text, again.Replay(), again.Reduce())
+		} else if !result.Seeded {
+			fmt.Fprintln(a.out, `  Runs of this program vary. "make seeded" builds one that repeats a failure exactly.`)
 		}
 	}
 	if err != nil {
@@ -91,7 +100,7 @@ func (a *app) reducePlan(ctx context.Context, file string, f reduceFlags) error 
 		return err
 	}
 	began := a.clock.Now()
-	r := plans.Reduction(func(steps int) {
+	r := seededPlans(f.seed).Reduction(func(steps int) {
 		fmt.Fprintf(a.err, "%6s  %d steps\n", a.clock.Since(began).Round(100*time.Millisecond), steps)
 	})
 	r.Rule, r.Jobs, r.Tries = f.rule, f.jobs, f.tries
@@ -102,7 +111,39 @@ func (a *app) reducePlan(ctx context.Context, file string, f reduceFlags) error 
 		return fmt.Errorf("%s: %w", file, err)
 	}
 	return a.printReduced(f, reduced{
-		Script: small.Failing(&r.Failure), Rule: r.Rule, Before: len(p.Steps), After: len(small.Steps), Runs: r.Runs, Finished: err == nil,
+		Script: small.Failing(&r.Failure), Seed: f.seed, Rule: r.Rule, Before: len(p.Steps), After: len(small.Steps), Runs: r.Runs, Finished: err == nil,
 		WallNS: a.clock.Since(began).Nanoseconds(),
 	})
+}
+
+// daemons returns the backend that stores each failing plan.
+func (e *exploration) daemons(ctx context.Context) (campaign.Backend, error) {
+	runner := plans
+	runner.Found = func(seed uint64, p *certify.Plan, result certify.PlanResult, trace []byte) error {
+		return e.foundPlan(ctx, seed, p, result, trace)
+	}
+	return runner, nil
+}
+
+func (e *exploration) foundPlan(ctx context.Context, seed uint64, p *certify.Plan, result certify.PlanResult, trace []byte) error {
+	f := finding{backend: daemonBackend, seed: seed, outcome: result.Outcome(), rule: result.Rule, text: result.Text}
+	f.path = filepath.Join(e.plans, f.name()+reports.PlanExtension)
+	if err := e.store(f, p.Failing(&result)); err != nil {
+		return err
+	}
+	// The report gets the trace too, but only if the campaign lasts until this seed is counted.
+	log := filepath.Join(e.reportFolder(daemonBackend), "failures", fmt.Sprintf("seed-%d.log", seed))
+	if err := writeWithFolder(log, trace); err != nil || e.reduce == 0 {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, e.reduce)
+	defer cancel()
+	r := plans.Reduction(func(int) {})
+	r.Rule, r.Jobs = result.Rule, e.jobs
+	small, err := r.Reduce(ctx, p)
+	if small == nil {
+		e.say("%s was not reduced: %v", f.path, err)
+		return nil
+	}
+	return e.storeReduced(f, small.Failing(&r.Failure), len(p.Steps), len(small.Steps))
 }

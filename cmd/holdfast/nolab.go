@@ -52,11 +52,13 @@ func handOverDaemons() error {
 	return errors.New("--backend daemon needs Linux and the program " + labProgram + ", which is not installed here")
 }
 
-func openDaemons(*certifyFlags) (scenarios.Backend, error)         { return nil, handOverDaemons() }
-func daemonCampaign() (campaign.Backend, error)                    { return nil, handOverDaemons() }
-func drawPlan(uint64) (string, error)                              { return "", handOverDaemons() }
-func planCommands() []*cobra.Command                               { return nil }
-func (*app) replayPlan(context.Context, string, bool, bool) error  { return handOverDaemons() }
-func (*app) reducePlan(context.Context, string, reduceFlags) error { return handOverDaemons() }
+func openDaemons(*certifyFlags) (scenarios.Backend, error)                { return nil, handOverDaemons() }
+func daemonCampaign() (campaign.Backend, error)                           { return nil, handOverDaemons() }
+func drawPlan(uint64) (string, error)                                     { return "", handOverDaemons() }
+func planCommands() []*cobra.Command                                      { return nil }
+func (*app) replayPlan(context.Context, string, uint64, bool, bool) error { return handOverDaemons() }
+func (*app) reducePlan(context.Context, string, reduceFlags) error        { return handOverDaemons() }
+
+func (*exploration) daemons(context.Context) (campaign.Backend, error) { return nil, handOverDaemons() }
 
 func asRemoteExit(error) (int, bool) { return 0, false }

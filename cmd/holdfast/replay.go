@@ -21,7 +21,7 @@ func (a *app) replayCommand() *cobra.Command {
 		Args:    exactly(1, "one scenario: a file or a name of the library"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if isPlan(args[0]) {
-				return a.replayPlan(cmd.Context(), args[0], trace, asJSON)
+				return a.replayPlan(cmd.Context(), args[0], seed, trace, asJSON)
 			}
 			s, err := a.find(cmd.Context(), args[0])
 			if err != nil {

@@ -32,6 +32,9 @@ type Options struct {
 	Now func() time.Time
 	// Failed, if set, is given the script of each failure that is listed, before it is counted.
 	Failed func(file string, s *script.Script) error
+	// Found, if set, is given each script that fails on the simulator, as it was drawn. Unlike Failed, it does not wait for earlier
+	// seeds, and is called for several at once.
+	Found func(seed uint64, s *script.Script, outcome reports.Outcome, failure reports.Failure) error
 	// Progress, if set, is told after each seed.
 	Progress func(c *reports.Campaign, seed uint64, outcome reports.Outcome)
 	// Save, if set, is given the campaign now and then, so that it can be resumed from there.
@@ -43,7 +46,7 @@ const saveEvery = 5 * time.Second
 
 // Run goes on with a campaign (Empty makes a new one) until every seed of its share ran, the budget is spent,
 // or ctx ends. In the last case it returns the error of ctx; c is whole and can be saved. Other errors are
-// those of Failed and Save.
+// those of Failed, Found and Save.
 func Run(ctx context.Context, c *reports.Campaign, o Options) error {
 	began, spent := o.Now(), time.Duration(c.WallNS)
 	clock := func() { c.WallNS = int64(spent + o.Now().Sub(began)) }
@@ -88,7 +91,11 @@ func Run(ctx context.Context, c *reports.Campaign, o Options) error {
 
 func (o *Options) try(ctx context.Context, seed uint64, plan *reports.CampaignPlan) *trial {
 	if o.Backend == nil {
-		return try(ctx, seed, plan, o.Now)
+		t := try(ctx, seed, plan, o.Now)
+		if t.failure != nil && o.Found != nil {
+			t.err = o.Found(seed, t.drawn, t.outcome, *t.failure)
+		}
+		return t
 	}
 	t := &trial{seed: seed}
 	t.count, t.err = o.Backend.Try(ctx, seed)

@@ -45,9 +45,14 @@ type trial struct {
 
 // try runs one seed.
 func try(ctx context.Context, seed uint64, plan *reports.CampaignPlan, now func() time.Time) *trial {
-	t := &trial{seed: seed, drawn: swarm.Draw(seed, swarmOptions(plan))}
+	return tryScript(ctx, Draw(seed, plan), seed, plan.Unbounded, now)
+}
+
+// tryScript runs a script without the faults that the contract refuses.
+func tryScript(ctx context.Context, s *script.Script, seed uint64, unbounded bool, now func() time.Time) *trial {
+	t := &trial{seed: seed, drawn: s}
 	began := now()
-	limit := contract.New(t.drawn, plan.Unbounded)
+	limit := contract.New(t.drawn, unbounded)
 	watch := marks.New(t.drawn)
 	result, err := scenarios.Attempt(ctx, t.drawn, scenarios.Options{
 		Seed: seed, Limits: limits(), Guard: limit.Admit, Watch: watch, AllowUnfired: true,
