@@ -5,6 +5,15 @@ OUT        ?= out/certify
 SEEDS      ?= 1000
 # More flags of "holdfast campaign", such as --unbounded.
 CAMPAIGN   ?=
+# make explore runs for TIME, or PLANS plans on each BACKEND (sim, daemon or both), and reduces each failure for at most REDUCE.
+PLANS      ?=
+TIME        = $(if $(PLANS),0,10m)
+BACKEND    ?= both
+REDUCE     ?= 1m
+# The folders that make campaign-coverage measures.
+COVERED     = engine xen/disk xen/internal/vm xen/internal/pool xen/internal/ops
+# Builds with a runtime that can be seeded. The target overlay writes the file.
+SEEDED      = -overlay=$(CURDIR)/out/overlay/overlay.json
 FUZZTIME   ?= 10s
 # Rounds of random plans, of up to 2,000 seeds each, in which planted bugs are looked for besides their scripts.
 ROUNDS     ?= 0
@@ -15,19 +24,24 @@ PLANTED     = ./cmd/holdfast/internal/qualify ./scenarios ./scenarios/campaign/r
 LIGHT       = -ldflags=-w
 # The longest that the tests of one package may take. Go's default of 10 minutes is too close for pools of daemons on a busy machine.
 TEST_TIME  ?= 45m
-# make test runs one in SAMPLE scripts of the scenario library on real daemons. The number of commits decides which.
+# make test runs one in SAMPLE scripts of the scenario library on real daemons.
 SAMPLE     ?= 16
-# Tests that make test leaves to make test-all, besides those that -short skips.
+# Tests of ./cmd/holdfast that make test leaves to make test-all, besides those that -short skips.
 SLOW       ?= TestCampaignOnDaemons TestFailedPlanIsReplayedAndReduced
+SLOW_NAMES  = $(if $(SLOW),^($(subst $() ,|,$(strip $(SLOW))))$$)
+# Property tests draw the same cases in every run. 0 draws new ones.
+export RAPID_SEED ?= 1
 # Programs without which some tests are skipped.
 TEST_TOOLS  = mailpit mandoc ovs-vsctl promtool qemu-img restic
-# make test-all runs PLAIN in full, and RACE with -short under the race detector: the command, the daemon, the lab, and the other
-# packages that start goroutines. The scenario library on real daemons is in both lists.
-PLAIN       = ./xen/internal/testbed/backend ./xen/internal/testbed/campaign ./cmd/holdfast/internal/qualify ./engine/... ./faults/... ./reports/... ./scenarios/... ./sim/...
-# The longest go first, so that no processor waits for them at the end.
+# After make test, make test-all runs PLAIN in full: the packages whose sweeps -short cuts down. It runs RACE with -short under the
+# race detector: the command, the daemon, the lab, and the other packages that start goroutines.
+PLAIN       = ./xen/internal/testbed/backend ./xen/internal/testbed/campaign \
+              $(addprefix ./,$(sort $(dir $(shell grep -rl 'testing.Short' --include='*.go' cmd/holdfast/internal engine faults reports scenarios sim))))
 RACE       ?= $(addprefix ./,$(patsubst %/,%,$(sort $(dir $(shell grep -rlE '^[[:space:]]+go [a-z]|\.Go.func|AfterFunc.' --include='*.go' --exclude=planted_test.go reports scenarios sim))))) ./cmd/... ./xen/...
-# The arithmetic of TLS handshakes shares no memory, and instrumenting it almost doubles the time of a pool under the race detector.
-RACE_FLAGS  = -race $(foreach p,edwards25519/... mlkem,-gcflags=crypto/internal/fips140/$(p)=-race=false)
+# The arithmetic of TLS handshakes shares no memory, and is slow when instrumented. The race detector gets Go's own runtime, also in CI.
+RACE_FLAGS  = -race -overlay= $(foreach p,edwards25519/... mlkem,-gcflags=crypto/internal/fips140/$(p)=-race=false)
+# make lint runs go vet. The post-quantum part is half of a TLS handshake, so only the tests of xen/link and of the lab keep it.
+TEST        = GODEBUG=tlsmlkem=0 $(GO) test $(LIGHT) -vet=off -timeout $(TEST_TIME)
 # Misfortunes in make disk-test.
 DISK_ROUNDS ?= 30
 # The size of each of the five disks in make disk-bench.
@@ -42,6 +56,8 @@ RUNS       ?= 10
 HOST         = bin/host
 # The longest that make lab-ci may take.
 LAB_CI_TIME ?= 10m
+# A regular expression for the drivers that it runs.
+DRIVERS    ?= .
 # More flags of make try, such as -vms 200.
 TRY        ?=
 # Where make test-deps puts what is not from Debian.
@@ -85,7 +101,7 @@ NO_RELEASED = the released commit $(RELEASED) is not in this checkout (a shallow
 HAVE_CC := $(shell command -v "$$($(GO) env CC)" >/dev/null 2>&1 && echo yes)
 
 .DEFAULT_GOAL := build
-.PHONY: help build try test-deps debian-test-deps browser-test browser-bench script-test script-lint package api reference certify campaign campaign-daemon test test-all plain race bench ft-bench large-bench idle-bench import-deps disk-deps disk-test disk-bench portable apidiff lint fmt fuzz planted lab-deps lab-avx-deps lab lab-test lab-ci lab-baseline demo stock-deps stock-demo workload-deps workload-bench clean
+.PHONY: help build try test-deps debian-test-deps browser-test browser-bench script-test script-lint package api reference certify campaign campaign-daemon campaign-coverage explore seeded overlay test test-all test-rest plain race bench ft-bench large-bench idle-bench import-deps disk-deps disk-test disk-bench portable apidiff lint fmt fuzz planted lab-deps lab-avx-deps lab lab-test lab-ci lab-baseline demo stock-deps stock-demo workload-deps workload-bench clean
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  \1\t/' | expand -t 12
@@ -124,23 +140,46 @@ certify: build ## run all fault scenarios; writes out/certify/index.html, junit.
 campaign: build ## run SEEDS random plans of faults (default 1000); writes out/campaign/index.html and campaign.json
 	bin/holdfast campaign --seeds $(SEEDS) $(CAMPAIGN)
 
-campaign-daemon: build ## run SEEDS random plans of faults and operators' commands on real daemons; writes out/campaign-daemon/index.html
-	bin/holdfast campaign --backend daemon --seeds $(SEEDS) $(CAMPAIGN)
+campaign-daemon: seeded ## run SEEDS random plans of faults and operators' commands on real daemons; writes out/campaign-daemon/index.html
+	bin/seeded/holdfast campaign --backend daemon --seeds $(SEEDS) $(CAMPAIGN)
 
-# Pools of daemons spend a third of their time in TLS handshakes, and half of that in the post-quantum part, which test-all keeps.
+explore: seeded ## run new seeds and store each failure as a test (TIME=8h or PLANS=3000; BACKEND=sim or daemon; REDUCE=0)
+	@exec bin/seeded/holdfast campaign explore --backend $(BACKEND) --time $(TIME) --seeds $(or $(PLANS),0) --reduce $(REDUCE) $(CAMPAIGN)
+
+seeded: overlay ## build bin/seeded/holdfast, in which a plan on daemons runs the same way every time
+	$(GO) build $(LIGHT) $(SEEDED) -o bin/seeded/ ./cmd/holdfast
+
+overlay:
+	@$(GO) run ./xen/internal/testbed/seededruntime "$$($(GO) env GOROOT)" out/overlay
+
+# A program writes its counters only if its main package is instrumented too.
+campaign-coverage: overlay ## print the share of statements that SEEDS plans on daemons cover; writes out/coverage/profile.txt
+	@rm -rf out/coverage && mkdir -p out/coverage/counters
+	$(GO) build $(LIGHT) $(SEEDED) -coverpkg=./cmd/holdfast$(subst $() ,,$(COVERED:%=,./%/...)) -o out/coverage/ ./cmd/holdfast
+	-GOCOVERDIR=$(CURDIR)/out/coverage/counters out/coverage/holdfast campaign --backend daemon --seeds $(SEEDS) --out out/coverage $(CAMPAIGN)
+	@$(GO) tool covdata textfmt -i out/coverage/counters -o out/coverage/profile.txt
+	@for part in $(COVERED) all; do \
+	  awk -v part=$$part '/^mode:|^holdfast\/cmd\// { next } \
+	    part == "all" || index($$1, "holdfast/" part "/") == 1 { total += $$2; if ($$3) covered += $$2 } \
+	    END { printf "%-18s %5.1f %% of %d statements\n", part, 100 * covered / total, total }' out/coverage/profile.txt; \
+	done
+
 test: ## test every package, with a sample of the long sweeps; needs only Go
-	GODEBUG=tlsmlkem=0 HOLDFAST_SAMPLE=$$(git rev-list --count HEAD 2>/dev/null || echo 0)/$(SAMPLE) \
-	  $(GO) test $(LIGHT) -vet=off -short -p 4 -timeout $(TEST_TIME) -skip '$(if $(SLOW),^($(subst $() ,|,$(strip $(SLOW))))$$)' ./...
+	HOLDFAST_SAMPLE=0/$(SAMPLE) $(TEST) -short -p 4 -skip '$(SLOW_NAMES)' ./...
 	@for tool in $(TEST_TOOLS); do command -v $$tool >/dev/null || echo "make test: $$tool is not installed, so the tests that need it were SKIPPED"; done
 	@echo "make test: passed; make test-all adds the race detector, planted bugs, the console's script, mixed versions and the full sweeps"
 
 test-all: ## run all tests in full, with the race detector, planted bugs, a browser and mixed versions; installs what they need
 	@$(MAKE) --no-print-directory -k test-deps SUDO='sudo -n' || echo "make test-all: some tools are missing, so the tests that need them are SKIPPED"
+	@$(MAKE) --no-print-directory test
+	@$(MAKE) --no-print-directory test-rest
+
+test-rest: ## run what make test-all adds to make test
 ifeq ($(HAVE_CC),yes)
 	@$(MAKE) --no-print-directory -j2 race plain
 else
-	$(GO) test -timeout $(TEST_TIME) ./...
-	@$(MAKE) --no-print-directory planted
+	$(TEST) ./xen/daemon/... ./xen/devicemodel
+	@$(MAKE) --no-print-directory plain
 	@echo "make test-all: no C compiler found, so the race detector was not run (make race needs one)"
 endif
 	@$(MAKE) --no-print-directory script-test browser-test
@@ -191,7 +230,7 @@ $(TOOLS)/bin/ovs-vsctl: | debian-test-deps
 	  echo "make test-deps: there is no Open vSwitch, so its tests are SKIPPED"
 
 browser-test: ## test the console in Chromium, on a simulated pool (HOLDFAST_SCREENSHOTS=DIR saves every page)
-	$(GO) test $(LIGHT) -count=1 -timeout $(TEST_TIME) -tags browser -v ./xen/internal/testbed/try/browser
+	$(TEST) -count=1 -tags browser -v ./xen/internal/testbed/try/browser
 
 browser-bench: ## measure the time from an action to the console's screen
 	$(GO) test $(LIGHT) -run '^$$' -bench . -benchtime 20x -tags browser ./xen/internal/testbed/try/browser
@@ -203,13 +242,14 @@ script-lint: ## check the types of the console's script
 	@command -v npm >/dev/null || $(call LACKS,npm); \
 	$(MAKE) --no-print-directory -s $(NPM) && echo "tsc -p $(CONSOLE)" && $(NPM)/.bin/tsc -p $(CONSOLE)
 
-plain:
-	$(GO) test $(LIGHT) -timeout $(TEST_TIME) $(PLAIN)
-	$(GO) test $(LIGHT) -run TestResticRecipe ./cmd/holdfast/operate
+plain: overlay
+	$(TEST) $(SEEDED) $(PLAIN)
+	$(TEST) -run '^TestResticRecipe$(if $(SLOW),|$(SLOW_NAMES))' ./cmd/holdfast ./cmd/holdfast/operate
+	$(GO) test $(LIGHT) -vet=off ./xen/link
 	@$(MAKE) --no-print-directory planted
 
 race: ## run the tests of packages with goroutines under the race detector (needs a C compiler)
-	CGO_ENABLED=1 $(GO) test $(LIGHT) -timeout $(TEST_TIME) $(RACE_FLAGS) -short -p 3 -parallel 4 $(RACE)
+	CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(TEST) $(RACE_FLAGS) -skip '$(SLOW_NAMES)' -short -p 3 -parallel 4 $(RACE)
 
 bench: ## run all benchmarks
 	$(GO) test -run '^$$' -bench . -benchmem ./...
@@ -246,22 +286,20 @@ apidiff: ## fail if the exported Go API has an incompatible change since the rel
 	  $(HAVE_RELEASED) || { echo "make apidiff: SKIPPED, compatibility is NOT checked: $(NO_RELEASED)"; exit 0; }; \
 	  tree=$$(mktemp -d); trap 'rm -rf "$$tree"' EXIT; mkdir -p out/api; \
 	  git archive $(RELEASED) | tar -x -C "$$tree"; \
-	  (cd "$$tree" && GOFLAGS=-trimpath $(GO) run $(APIDIFF) -m -w "$$api.partial" holdfast); mv "$$api.partial" "$$api"; \
+	  (cd "$$tree" && $(GO) run $(APIDIFF) -m -w "$$api.partial" holdfast); mv "$$api.partial" "$$api"; \
 	fi; \
-	changes=$$(GOFLAGS=-trimpath $(GO) run $(APIDIFF) -m -incompatible "$$api" holdfast 2>"$$api.log") || { cat "$$api.log"; exit 1; }; \
+	changes=$$($(GO) run $(APIDIFF) -m -incompatible "$$api" holdfast 2>"$$api.log") || { cat "$$api.log"; exit 1; }; \
 	if [ -n "$$changes" ]; then echo "make apidiff: incompatible changes since $(RELEASED):"; echo "$$changes"; exit 1; fi; \
 	echo "make apidiff: no incompatible change since $(RELEASED)"
 
+# The tag browser only adds files, and planted replaces just two, so a single pass with them sees nearly all code.
 lint: portable apidiff script-lint ## check formatting, go vet, staticcheck, the types of the console's script and the Go API's compatibility
 	@unformatted=$$(gofmt -l .); if [ -n "$$unformatted" ]; then echo "not formatted, run make fmt:"; echo "$$unformatted"; exit 1; fi
-	$(GO) vet ./...
-	$(GO) vet -tags planted ./...
-	$(GO) vet -tags browser ./xen/internal/testbed/try/... ./xen/lab
-	$(GO) vet -tags nolab,packaging ./cmd/holdfast
-	$(GO) vet -tags profile ./cmd/holdfastd
-	$(GO) run $(STATICCHECK) ./...
+	$(GO) vet -tags planted,browser ./...
+	$(GO) vet ./engine/planted ./engine/internal/hunt
+	$(GO) vet -tags planted,nolab,packaging,profile ./cmd/holdfast ./cmd/holdfastd
+	$(GO) run $(STATICCHECK) -tags browser ./...
 	$(GO) run $(STATICCHECK) -tags packaging ./cmd/holdfast
-	$(GO) run $(STATICCHECK) -tags browser ./xen/internal/testbed/try/... ./xen/lab
 
 fmt: build ## format Go code and scenario scripts
 	gofmt -w .
@@ -275,10 +313,10 @@ fuzz: ## fuzz every parser for FUZZTIME each (default 10s)
 	  done; \
 	done
 
-planted: ## plant each of the protocol bugs: every one must be found; prints what found it (ROUNDS=3: random plans as well)
+planted: overlay ## plant each of the protocol bugs: every one must be found; prints what found it (ROUNDS=3: random plans as well)
 	@mkdir -p out && rm -f out/planted.md out/planted-daemon.md out/planted-campaign.md
 	HOLDFAST_ROUNDS=$(ROUNDS) HOLDFAST_BUGS=$(BUGS) HOLDFAST_TABLE=$(CURDIR)/out/planted.md HOLDFAST_DAEMON_TABLE=$(CURDIR)/out/planted-daemon.md \
-	  HOLDFAST_CAMPAIGN_TABLE=$(CURDIR)/out/planted-campaign.md $(GO) test $(LIGHT) -vet=off -count=1 -timeout 12h -tags planted -run Planted $(PLANTED); \
+	  HOLDFAST_CAMPAIGN_TABLE=$(CURDIR)/out/planted-campaign.md $(TEST) $(SEEDED) -count=1 -timeout 12h -tags planted -run Planted $(PLANTED); \
 	  status=$$?; cat out/planted.md out/planted-daemon.md out/planted-campaign.md 2>/dev/null; exit $$status
 
 lab-deps: ## install what the lab needs: QEMU and tools (Debian or a derivative; as root or with sudo)
@@ -302,8 +340,8 @@ lab-test: build ## test the lab with real Xen hosts, from start to end, and each
 
 lab-ci: build ## a short job with real Xen hosts, if this machine can run them: one loss of power with each driver; also the tests with QEMU as a disk's client
 	@command -v qemu-system-x86_64 >/dev/null || { echo "make lab-ci: skipped: there is no QEMU here (make lab-deps installs it)"; exit 0; }; \
-	$(GO) test -count=1 ./xen/disk/direct && \
-	HOLDFAST_LAB=if-possible $(GO) test -count=1 -timeout $(LAB_CI_TIME) -run DriversOnHosts -v ./xen/lab/certify
+	$(GO) test $(LIGHT) -vet=off -count=1 ./xen/disk/direct && \
+	HOLDFAST_LAB=if-possible $(GO) test $(LIGHT) -vet=off -count=1 -timeout $(LAB_CI_TIME) -run 'DriversOnHosts/$(DRIVERS)' -v ./xen/lab/certify
 
 demo: ## a VM survives the loss of its host, on real Xen hosts in emulated machines; writes out/demo/index.html
 	@command -v qemu-system-x86_64 >/dev/null || $(MAKE) --no-print-directory lab-deps

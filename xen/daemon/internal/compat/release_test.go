@@ -78,7 +78,7 @@ func programOf(t *testing.T, commit string) string {
 	}
 	partial := fmt.Sprintf("%s.%d", program, os.Getpid())
 	build := exec.CommandContext(t.Context(), "go", "test", "-c", "-trimpath", "-vet=off", "-ldflags=-s -w", "-o", partial)
-	build.Dir, build.Env = folder, append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=", "GOWORK=off")
+	build.Dir, build.Env = folder, append(os.Environ(), "CGO_ENABLED=0", "GOWORK=off")
 	output, err := build.CombinedOutput()
 	require.NoError(t, err, "the member does not compile with the release:\n%s", output)
 	require.NoError(t, os.Rename(partial, program))
