@@ -1,0 +1,150 @@
+package operate
+
+import (
+	"bytes"
+	"errors"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/daemon/daemontest"
+)
+
+func awaitToDoWith(m *daemontest.Member, text string) {
+	m.Await(func(s *v1.StatusResponse) bool { return strings.Contains(strings.Join(s.ToDo, "\n"), text) })
+}
+
+func awaitNothingToDo(m *daemontest.Member, vms int) {
+	m.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.ToDo) == 0 && len(s.Vms) == vms })
+}
+
+// protectOnA adds a VM with its own disk on a, and returns the command.
+func (s twoSites) protectOnA(vm string) []string {
+	s.fill(s.A.Image(vm), "A", diskBlocks)
+	command := []string{"protect", vm, "ha", "--second", "b", "--from", configWithDisk(s.t, vm, s.A.Image(vm)), "--boot", "--when-ready"}
+	succeeds(s.t, s.A, command...)
+	return command
+}
+
+// overrideOnC cuts the power of some members, starts the daemon of c, and has it continue alone. It returns the dry run.
+func (s twoSites) overrideOnC(lost ...*daemontest.Member) string {
+	for _, m := range lost {
+		m.PowerOff()
+	}
+	time.Sleep(10 * time.Second) // so that no leader is left from which c could catch up
+	s.C.Start()
+	time.Sleep(10 * time.Second)
+	dryRun := succeeds(s.t, s.C, "declare-dead", "a", "--dry-run")
+	succeeds(s.t, s.C, "declare-dead", "a", "--confirm", "a")
+	return dryRun
+}
+
+// The member that the operator names has no VM, but the override also passes over the host that has.
+func TestOverrideNamesEveryDeadMemberAndItsVMs(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		s := newTwoSites(t)
+		awaitRedundantDB(s.B)
+		for _, m := range []*daemontest.Member{s.C, s.W, s.A} {
+			m.PowerOff()
+		}
+		s.B.Await(func(*v1.StatusResponse) bool { return tries(t, s.B, "declare-dead", "c", "--dry-run") }) // c is remote, and suspected late
+		for _, flag := range []string{"--dry-run", "--confirm=c"} {
+			out := succeeds(t, s.B, "declare-dead", "c", flag)
+			require.Contains(t, out, "b also treats a and w as dead")
+			require.Regexp(t, `db +fails over: .* It ran on a`, out)
+		}
+		awaitGuestOn(s.B)
+	})
+}
+
+func TestDroppedVMIsNotProtectedFromOutdatedData(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		s := newTwoSites(t)
+		s.C.Stop()
+		protect := s.protectOnA("web")
+		s.A.PowerOff()
+		s.B.Await(func(s *v1.StatusResponse) bool {
+			return find(s, "web").RunsOn == "b" && find(s, "web").State == v1.VM_ONE_COPY
+		})
+		disk, err := daemontest.DialDisk(s.B.Disk("web"))
+		require.NoError(t, err)
+		require.NoError(t, errors.Join(disk.Write(0, bytes.Repeat([]byte("B"), blockBytes)), disk.Flush(), disk.Close()))
+		s.overrideOnC(s.B, s.W)
+
+		s.A.PowerOn() // it has missed the failover, and takes its own disk for the newest
+		awaitToDoWith(s.C, "has not been confirmed by b")
+		require.Contains(t, agrees(t, s.A, exitRefused, protect...), "may lack some of its writes")
+
+		s.B.PowerOn()
+		s.W.PowerOn()
+		awaitToDoWith(s.A, "Its newest data is on b")
+		require.Contains(t, succeeds(t, s.C, "events"), "An override dropped web")
+		s.A.Stop()
+		s.A.Start()
+		s.A.Await(func(s *v1.StatusResponse) bool { return !s.Redundant && strings.Contains(s.Summary, "web was dropped") })
+
+		succeeds(t, s.A, "clear")
+		require.NotContains(t, s.A.Status().Summary, "web")
+		require.Contains(t, agrees(t, s.A, exitRefused, protect...), "Its newest data is on b")
+		succeeds(t, s.A, append(protect, "--force")...)
+		require.Equal(t, 1, s.holds(filepath.Join(s.B.Copies("web")+".released", "data"))["B"], "the newer copy is kept")
+	})
+}
+
+// The old site returns while c is away, and runs web until it hears of the override.
+func TestGuestOfADroppedVMIsFenced(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		s := newTwoSites(t)
+		succeeds(t, s.A, "stop", "db")
+		time.Sleep(3 * time.Second)
+		s.C.Stop()
+		protect := s.protectOnA("web")
+		s.overrideOnC(s.W, s.B, s.A)
+		s.C.Stop()
+		for _, m := range []*daemontest.Member{s.A, s.W, s.B} {
+			m.PowerOn()
+		}
+		s.A.Await(func(s *v1.StatusResponse) bool { return find(s, "web").GetState() == v1.VM_REDUNDANT })
+
+		s.C.Start()
+		awaitToDoWith(s.A, s.A.Image("web")+". To add it again")
+		require.Nil(t, s.A.Host.Guest("web"))
+		succeeds(t, s.A, protect...)
+		s.C.Await(func(s *v1.StatusResponse) bool { return s.Redundant && len(s.Vms) == 2 })
+		require.NotContains(t, strings.Join(s.C.Status().ToDo, "\n"), "an override dropped")
+	})
+}
+
+// The witness still responds, so the dry run can name what c has missed.
+func TestOverrideNamesWhatAnotherMemberKnows(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		s := newTwoSites(t)
+		s.protectOnA("old")
+		time.Sleep(3 * time.Second)
+		s.C.Stop()
+		s.protectOnA("web")
+		succeeds(t, s.A, "stop", "old")
+		succeeds(t, s.A, "forget", "old", "--confirm", "old")
+		succeeds(t, s.A, "stop", "db")
+
+		dryRun := s.overrideOnC(s.B, s.A)
+		require.Contains(t, dryRun, "web   is DROPPED")
+		require.Contains(t, dryRun, "old   is back in the pool")
+		require.Contains(t, dryRun, "db   is ROLLED BACK: c has missed its stop")
+		for _, text := range []string{"dropped web", "brought back old", "rolled back db"} {
+			awaitToDoWith(s.C, text)
+		}
+
+		require.Contains(t, succeeds(t, s.C, "clear"), "is accepted")
+		s.A.PowerOn()
+		s.B.PowerOn()
+		s.A.Await(func(s *v1.StatusResponse) bool { return find(s, "db").GetState() == v1.VM_REDUNDANT })
+		require.NotRegexp(t, "an override (dropped|brought|may have)", strings.Join(s.A.Status().ToDo, "\n"), "later reports do not reopen them")
+		succeeds(t, s.A, "stop", "old")
+		succeeds(t, s.A, "forget", "old", "--confirm", "old")
+	})
+}
