@@ -309,6 +309,7 @@ var (
 		{"diverged", "a copy has writes of another history, and is kept"},
 		{"discarded", "an operator discarded it"},
 		{"migrating", "a planned move begins to copy a guest's memory, or to shut it down"},
+		{"dropped", "a host learns that an override has removed a VM whose creation the overriding host had missed"},
 	}
 	policyWords = []word{
 		{"apart", "no host runs two of the VMs; a failover may break it, and the pool restores it"},

@@ -74,6 +74,7 @@ var notices = []*Kind{
 	notice(model.NoticeClone, Critical, "A second machine has the key of {member} and is refused: {detail}. Switch it off."),
 	notice(model.NoticeOutgrown, Critical, "The Holdfast release on {member} is too old for the pool, so it runs nothing: {detail}. Upgrade it."),
 	notice(model.NoticeOverride, Critical, "An operator overrode the safety rules on {member}: {detail}"),
+	notice(model.NoticeDropped, Detail, "An override has dropped a VM, and {member} no longer serves it."), // Overridden names it
 
 	notice(model.NoticeDiverged, Detail, "The copy of {vm} on {member} has diverged and is being kept."), // its alarm says what to do
 	notice(model.NoticeDiscarded, Warning, "An operator discarded the diverged copy of {vm} on {member}."),

@@ -18,6 +18,7 @@ import (
 	"holdfast/xen/internal/core/node/nodetest"
 	"holdfast/xen/internal/ops/power"
 	"holdfast/xen/internal/pool/cluster"
+	"holdfast/xen/internal/pool/overrides"
 )
 
 var admin = api.Giver{Name: "root", Role: api.Admin}
@@ -33,7 +34,8 @@ func startAlone(t *testing.T) *Manager {
 	c, err := cluster.Open(cluster.Config{Node: n, Events: log, State: state, Key: key, Silence: time.Second, Clock: time.Now})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
-	m := New(Config{Node: n, Events: log, Cluster: c, Power: power.New(power.Config{Node: n, Events: log, Cluster: c})})
+	tracker := overrides.New(overrides.Config{Node: n, Events: log, Cluster: c, State: state})
+	m := New(Config{Node: n, Events: log, Cluster: c, Overrides: tracker, Power: power.New(power.Config{Node: n, Events: log, Cluster: c})})
 	nodetest.Run(t, n)
 	require.NoError(t, n.Commit(t.Context(), model.Order{Kind: model.OrderClear, Within: time.Minute}))
 	return m

@@ -73,7 +73,7 @@ func TestRoleIsCheckedAgainAfterInspection(t *testing.T) {
 			role: api.Operator, adminIf: func(request) bool { return inspected }, line: typed("clear"),
 			inspect: func(context.Context, request) (planner, error) {
 				inspected = true
-				return planClear, nil
+				return m.planClear, nil
 			},
 		}
 		answer, err := m.Do(t.Context(), api.Giver{Name: "ann", Role: api.Operator}, &v1.DoRequest{Order: &v1.DoRequest_Clear{Clear: &v1.Clear{}}})
