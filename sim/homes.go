@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"holdfast/engine/model"
+	"holdfast/engine/runner"
 	"holdfast/sim/disk"
 )
 
@@ -40,14 +41,16 @@ func (m *member) erase(e *model.Effect) {
 		return
 	}
 	p.forwardTo = model.NoNode
-	if p.made < e.Gen && p.recovery.since <= e.Gen {
-		p.endOpenings()
-		p.endOperations()
-		if p.obsolete(e.Proof) {
-			p.blank(e.Gen)
-		} else {
-			p.keepCopy()
-		}
+	action := p.removal(e)
+	if action == runner.ActionRefuse {
+		return
+	}
+	p.endOpenings()
+	p.endOperations()
+	if action == runner.ActionKeep || action == runner.ActionFindSource {
+		p.keepCopy()
+	} else {
+		p.blank(e.Gen)
 	}
 }
 

@@ -3,6 +3,7 @@ package sim
 import (
 	"holdfast/engine/mirror"
 	"holdfast/engine/model"
+	"holdfast/engine/runner"
 )
 
 // keepsRecords reports whether the member's release stores a record with this copy (R11).
@@ -11,15 +12,17 @@ func (p *place) keepsRecords() bool { return p.vm.shared == nil && !p.m.first }
 // readRecord returns the record for an opening of the copy, and makes one if there is none.
 func (p *place) readRecord() *model.CopyRecord {
 	cfg := p.w.monitor.vms[p.vm.id].newest()
-	switch {
-	case !p.keepsRecords():
+	if !p.keepsRecords() {
 		p.record = &model.CopyRecord{} // as a later release would find it
 		return nil
-	case p.record != nil:
-	case cfg.InSync == model.Nodes(p.m.id) && !p.restored: // the VM is new
+	}
+	isNew := cfg.InSync == model.Nodes(p.m.id) && !p.restored
+	facts := runner.CopyFacts{Exists: p.record != nil}
+	switch facts.State().Next(runner.OpenRequest(isNew, cfg.InSync.Has(p.m.id))) {
+	case runner.ActionBegin:
 		origin := p.w.nextLife()
 		p.record = &model.CopyRecord{Origin: origin, History: []model.Branch{{Gen: cfg.Gen, ID: origin}}}
-	default:
+	case runner.ActionCreate:
 		p.record = &model.CopyRecord{Partial: true}
 	}
 	return p.record
@@ -39,18 +42,16 @@ func (p *place) checkPermit(e *model.Effect) {
 	}
 }
 
-// obsolete reports whether the gate allows the copy to be deleted. The daemon asks a host with a copy in sync for its record, until
-// one answers; here that record is at hand.
-func (p *place) obsolete(given *model.Proof) bool {
-	if p.record == nil || !p.keepsRecords() {
-		return true
-	}
-	proof := &model.Proof{Host: p.m.id, Copy: p.record, Confirmed: given != nil && given.Confirmed}
+// removal returns what becomes of the copy at an EffectErase. The daemon asks a host with a copy in sync for its record, until one
+// answers; here that record is at hand.
+func (p *place) removal(e *model.Effect) runner.CopyAction {
+	facts := runner.CopyFacts{Exists: p.record != nil && p.keepsRecords(), Ahead: p.made >= e.Gen || p.recovery.since > e.Gen}
+	proof := &model.Proof{Host: p.m.id, Copy: p.record, Confirmed: e.Proof != nil && e.Proof.Confirmed}
 	if source := p.w.nodes[p.w.monitor.vms[p.vm.id].newest().InSync.First()]; source != nil && source.vms[p.vm.id] != nil {
 		proof.Source = source.vms[p.vm.id].record
 	}
-	_, err := mirror.Gate(proof)
-	return err == nil
+	request, _ := runner.RemoveRequest(proof)
+	return facts.State().Next(request)
 }
 
 // keepCopy has the engine told of a copy that stays in spite of an EffectErase.

@@ -12,6 +12,7 @@
 //	Standby      whether a host takes a stream of guest memory at all
 //	Checkpoints  which stream may write to the twin (R3), and which checkpoints are complete (R1)
 //	Payloads     the data of messages and disk operations, kept until an effect names it
+//	CopyState    whether a disk copy is made, opened, kept, set aside or erased (R11)
 //
 // A write and a checkpoint of a guest at level ft pass them in this order:
 //
@@ -19,6 +20,25 @@
 //	write ────► EpochGate ─► Requests ─► engine ─► Payloads ─► engine ─► hold, or EpochGaps ─┐
 //	                                                                                         ├─► seal ─► acknowledge
 //	checkpoint ─► stream ────────────────────────► Standby ─► Checkpoints ─► engine ─────────┘
+//
+// # The life cycle of a copy
+//
+// Before a runner opens or removes a copy, it gathers CopyFacts from its disks. They give the state, and the state and the
+// pool's request give the next action. No state is remembered, so an action that a crash has interrupted is chosen again.
+//
+//	OfOtherVM, Foreign ── set aside ──► Absent ◄────────── use files ─────────── HandedBack
+//	                                     │  ▲                                        ▲
+//	                       begin, create │  │ erase, on proof                        │ erase, on proof
+//	                                     ▼  │                                        │
+//	Ahead, Unconfirmed ── catch up ───► Present ── the pool moves the copy away ──► Left
+//	                                     ▲  │                                        │ keep, without proof
+//	                                     │  │ while it is closed                     ▼
+//	                                     │  ├──► Changed, Inherited ──┐            Reused, if its devices get other data
+//	                                     │  └──► Unrecognized ────────┤              │
+//	                                     └──── accept, open, claim ───┴──────────────┴──► set aside
+//
+// An open copy is overwritten only with a permit of mirror.Gate, and the daemon holds back requests to open that of a
+// stopped VM until it has checked for writes from dom0.
 //
 // # The order of effects
 //
