@@ -17,7 +17,7 @@ var jobs = []struct{ title, commands string }{
 	{"Set up the pool", "init invite join qualify settings address leave"},
 	{"Place VMs by policy", "policies apply apart place"},
 	{"Manage remote access", "login logout access"},
-	{"Last resorts (can lose data)", "declare-dead force-start keep-copy discard-copy"},
+	{"Last resorts (can lose data)", "declare-dead force-start keep-copy discard-copy claim unclaim"},
 	{"Verify Holdfast itself", "certify campaign replay reduce check scenarios report lab"},
 }
 

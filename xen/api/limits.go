@@ -33,16 +33,16 @@ var maxBytes = byField(map[int]string{
 		InviteRequest.name InviteUserRequest.user InviteUserRequest.role KeepCopy.vm Migrate.vm MoveCopy.vm NewDisk.name Place.vm
 		Place.level PoolSettings.customized Protect.vm Protect.level ProtectGuest.vm ProtectGuest.level RemoveUserRequest.user
 		Restore.vm Set.policy Set.checkpoint_method
-		ChangeDisc.vm CreateVM.vm CreateVM.level CreateVM.os CreateVM.bridges Reboot.vm
+		ChangeDisc.vm CreateVM.vm CreateVM.level CreateVM.os CreateVM.bridges Reboot.vm Claim.vm Claim.disk Unclaim.vm
 		QualificationRun.id CreateProbeRequest.type CreateProbeRequest.bridge InjectRequest.vm`,
 
 	// Paths, secrets and other lines.
-	4 << 10: `Apply.file_name ChangeDisc.iso CreateVM.iso Configure.add_nics DoRequest.order_id Import.folder LogInRequest.secret NewDisk.device
+	4 << 10: `Apply.file_name ChangeDisc.iso Claim.device CreateVM.iso Configure.add_nics DoRequest.order_id Import.folder LogInRequest.secret NewDisk.device
 		PollRequest.revision RedeemRequest.secret`,
 
 	// Settings, and whatever may have the name of a member: earlier releases accepted any that the pool's log could store.
 	32 << 10: `PoolSettings.values CreateVM.on CreateVM.second
-		AboutMember.member AddRecovery.on DiscardCopy.on DoRequest.confirm EventsRequest.about EventsRequest.after ForceStart.on
+		AboutMember.member AddRecovery.on Claim.on Unclaim.on DiscardCopy.on DoRequest.confirm EventsRequest.about EventsRequest.after ForceStart.on
 		Import.second KeepCopy.on Migrate.to MoveCopy.from MoveCopy.to Mute.name PollRequest.after Protect.second ProtectGuest.on
 		ProtectGuest.second Set.name SupportRequest.member WaitRequest.after
 		PowerDown.except QualificationRun.partner`,

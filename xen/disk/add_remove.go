@@ -12,7 +12,6 @@ import (
 	"holdfast/xen/disk/layout"
 	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
-	"holdfast/xen/internal/base/atomicfile"
 )
 
 // An added disk enlarges the copy, as growth does. A removed disk keeps its place in the copy's space, which then reads as zeros.
@@ -84,17 +83,17 @@ func (p Place) SetAsideRemoved() error {
 		if err := os.MkdirAll(p.RemovedFolder(), 0o700); err != nil {
 			return err
 		}
-		if err := atomicfile.SyncFolder(filepath.Dir(p.Folder)); err != nil {
+		if err := p.devices().SyncFolder(filepath.Dir(p.Folder)); err != nil {
 			return err
 		}
 		to := filepath.Join(p.RemovedFolder(), d.KeptAs)
 		if _, err := os.Lstat(to); err == nil {
 			return &fs.PathError{Op: "keep " + from + " as", Path: to, Err: fs.ErrExist}
 		}
-		if err := os.Rename(from, to); err != nil {
+		if err := p.devices().Rename(from, to); err != nil {
 			return err
 		}
-		if err := errors.Join(atomicfile.SyncFolder(p.RemovedFolder()), atomicfile.SyncFolder(p.Folder)); err != nil {
+		if err := errors.Join(p.devices().SyncFolder(p.RemovedFolder()), p.devices().SyncFolder(p.Folder)); err != nil {
 			return err
 		}
 	}

@@ -43,7 +43,7 @@ func TestDisksAreAddedAndRemoved(t *testing.T) {
 	require.NoError(t, c.Close())
 	promised := readPromises(place.Promises)
 	promised.Samples = []sample{{Sector: second, Former: sums.Of(make([]byte, Sector))}}
-	require.NoError(t, writeDurably(place.Promises, promised))
+	require.NoError(t, writeDurably(place.devices(), place.Promises, promised))
 	baseline, err := TakeBaseline(place, head, filepath.Join(folder, "baseline"), 7, false)
 	require.NoError(t, err)
 

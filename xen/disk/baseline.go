@@ -13,7 +13,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk/marks"
-	"holdfast/xen/internal/base/atomicfile"
+	"holdfast/xen/internal/base/claim"
 	"holdfast/xen/internal/base/iolock"
 )
 
@@ -152,7 +152,7 @@ func ChangedWhileClosed(ctx context.Context, p Place) (bool, error) {
 }
 
 // DropBaseline deletes the baseline in the folder of a copy that is in use again.
-func DropBaseline(p Place) error { return removeFile(filepath.Join(p.Folder, baselineFile)) }
+func DropBaseline(p Place) error { return p.devices().Remove(filepath.Join(p.Folder, baselineFile)) }
 
 // Changed reports whether a check has found a change. That stays so until the baseline is removed. It does not wait.
 func (b *Baseline) Changed() bool { return b.changed.Load() }
@@ -243,7 +243,7 @@ func (b *Baseline) store(p Place, stamps []stamp, changed bool) {
 func (b *Baseline) save(p Place) (err error) {
 	for i, path := range slices.Compact([]string{b.path, filepath.Join(p.Folder, baselineFile)}) {
 		if !b.saved[i] {
-			failure := writeDurably(path, b.stored)
+			failure := writeDurably(p.devices(), path, b.stored)
 			b.saved[i], err = failure == nil, errors.Join(err, failure)
 		}
 	}
@@ -297,21 +297,14 @@ func (b *Baseline) checkStamps() error {
 }
 
 // Remove deletes the baseline's file, but not the duplicate in the copy's folder.
-func (b *Baseline) Remove() error { return removeFile(b.path) }
+func (b *Baseline) Remove() error { return claim.Of(nil).Remove(b.path) }
 
 // DropJournal deletes the checkpoint journal of a closed copy whose disks were changed. Replayed, it would write old data over the new.
 func DropJournal(p Place) error {
-	if err := removeFile(filepath.Join(p.Folder, journalFile)); err != nil {
+	if err := p.devices().Remove(filepath.Join(p.Folder, journalFile)); err != nil {
 		return err
 	}
-	return atomicfile.SyncFolder(p.Folder)
-}
-
-func removeFile(path string) error {
-	if err := os.Remove(path); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
+	return p.devices().SyncFolder(p.Folder)
 }
 
 func (p Place) marksStamp() stamp { return stampOf(filepath.Join(p.Folder, marksFile)) }

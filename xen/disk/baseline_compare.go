@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"holdfast/engine/model"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
@@ -95,10 +96,7 @@ func (b *Baseline) compareSums(ctx context.Context, p Place, data device.Device,
 	defer func() { err = errors.Join(err, table.Close()) }()
 	defer b.checked.Store(0)
 
-	unreliable := state.Marked // after a crash
-	if state.Clean {
-		unreliable = state.Blind
-	}
+	unreliable := unreliableExtents(state)
 	extent := int64(head.ExtentSectors) * Sector
 	buffer, known := make([]byte, extent), make([]sums.Sum, extent/sums.Block)
 	for x := range head.Extents {
@@ -125,6 +123,14 @@ func (b *Baseline) compareSums(ctx context.Context, p Place, data device.Device,
 	return false, nil
 }
 
+// unreliableExtents returns the extents of a closed copy whose checksums may be out of date.
+func unreliableExtents(state *marks.State) model.Bitmap {
+	if state.Clean {
+		return state.Blind
+	}
+	return state.Marked // after a crash
+}
+
 // errDeleted is returned if a file that Holdfast made for a disk is gone.
 var errDeleted = errors.New("the file of a disk was deleted")
 
@@ -135,7 +141,7 @@ func (p Place) openDisks() (disks []device.Device, err error) {
 			disks = append(disks, nullDevice(p.Disks[i].Size))
 			continue
 		}
-		d, err := p.devices().Open(p.path(&p.Disks[i]), 0)
+		d, err := p.devices().OpenToRead(p.path(&p.Disks[i]))
 		if p.Disks[i].Path == "" && errors.Is(err, fs.ErrNotExist) {
 			err = errDeleted
 		}

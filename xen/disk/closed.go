@@ -41,9 +41,12 @@ func OpenClosed(p Place) (*Closed, error) {
 	if state.Lost {
 		return nil, errors.New("the copy has lost data that it had stored")
 	}
-	c := &Closed{place: p, stamps: p.stamps(), extent: int64(head.ExtentSectors) * Sector, unreliable: state.Marked}
-	if state.Clean {
-		c.unreliable = state.Blind
+	c := &Closed{place: p, stamps: p.stamps(), extent: int64(head.ExtentSectors) * Sector, unreliable: unreliableExtents(&state)}
+	p.Disks = slices.Clone(p.Disks)
+	for i := range p.Disks {
+		if d := &p.Disks[i]; d.Path != "" {
+			d.Path = p.path(d) // the other opener does not follow a renamed device
+		}
 	}
 	p.Devices = device.ReadOnly
 	table, err := p.Devices.Open(filepath.Join(p.Folder, sumsFile), sums.Bytes(head.Size))

@@ -9,10 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/engine/model"
-	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
-	"holdfast/xen/internal/base/atomicfile"
 )
 
 // grownFile is the log of a copy that is about to become larger. What is new is blank on every copy, so that nothing of
@@ -111,10 +109,10 @@ func (p Place) lock() (unlock func(), err error) {
 func (p Place) extend(want marks.Head) (err error) {
 	for _, d := range p.Disks {
 		if d.Path == "" && !d.removed() {
-			err = errors.Join(err, device.Extend(filepath.Join(p.Folder, d.File), d.Size))
+			err = errors.Join(err, p.devices().Extend(filepath.Join(p.Folder, d.File), d.Size))
 		}
 	}
-	return errors.Join(err, device.Extend(filepath.Join(p.Folder, sumsFile), sums.Bytes(want.Size)))
+	return errors.Join(err, p.devices().Extend(filepath.Join(p.Folder, sumsFile), sums.Bytes(want.Size)))
 }
 
 // blank makes zeros of what devices have behind the old sizes of their disks. In files there are some.
@@ -127,7 +125,7 @@ func (p Place) blank(old []int64, guard func(step func() error) error) error {
 		if p.KeepAdded {
 			from = d.Size // it still has to be large enough
 		}
-		if err := device.Blank(d.Path, from, d.Size, guard); err != nil {
+		if err := p.devices().Blank(p.path(&d), from, d.Size, guard); err != nil {
 			return err
 		}
 	}
@@ -230,10 +228,10 @@ func (p Place) succeed(want *marks.Head, differing model.Bitmap) error {
 	}
 	err = errors.Join(m.Close(), old.Sync()) // the old one is not to be written to any more, when its name is the new one's
 	if err == nil {
-		err = os.Rename(filepath.Join(p.Folder, grownFile), filepath.Join(p.Folder, marksFile))
+		err = p.devices().Rename(filepath.Join(p.Folder, grownFile), filepath.Join(p.Folder, marksFile))
 	}
 	if err != nil {
 		return err
 	}
-	return atomicfile.SyncFolder(p.Folder)
+	return p.devices().SyncFolder(p.Folder)
 }

@@ -13,7 +13,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk/sums"
-	"holdfast/xen/internal/base/atomicfile"
+	"holdfast/xen/internal/base/claim"
 )
 
 // holes are the blocks of a copy that are known to be wrong, or that the device cannot read. Each one counts as unreadable until somebody writes there, also
@@ -23,9 +23,10 @@ import (
 //
 // They are in a file beside the copy, because the sums of extents in the write intent do not survive a loss of power.
 type holes struct {
-	path string
-	made model.Gen
-	some atomic.Bool // there are any
+	files *claim.Access
+	path  string
+	made  model.Gen
+	some  atomic.Bool // there are any
 
 	sorted atomic.Pointer[[]int64] // their blocks, for those who must not wait for mu: it is held while the file is written
 
@@ -66,12 +67,13 @@ var (
 // load reads what an earlier life knew of the copy that was made in a generation. void: it has other data since.
 func (h *holes) load(p Place, made model.Gen, void bool) error {
 	h.path, h.made, h.of = filepath.Join(p.Folder, holesFile), made, map[int64]hole{}
-	if void && os.Remove(h.path) == nil {
-		return atomicfile.SyncFolder(p.Folder)
-	}
+	h.files = p.devices()
 	text, err := os.ReadFile(h.path)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
+	}
+	if void && h.files.Remove(h.path) == nil {
+		return h.files.SyncFolder(p.Folder)
 	}
 	var stored storedHoles
 	if err == nil {
@@ -116,7 +118,7 @@ func (h *holes) set(changed map[int64]hole) error {
 	if len(next) > mostHoles {
 		return fmt.Errorf("%w: there are more than %d blocks", errHoles, mostHoles)
 	}
-	if err := writeDurably(h.path, storedHoles{h.made, next}); err != nil {
+	if err := writeDurably(h.files, h.path, storedHoles{h.made, next}); err != nil {
 		return fmt.Errorf("%w: %w", errHoles, err)
 	}
 	h.publish(next)

@@ -13,7 +13,6 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/marks"
-	"holdfast/xen/internal/base/atomicfile"
 )
 
 // journal is the file beside a copy with the writes of one epoch that were promised to be durable before they are on the copy. Writing them again does no
@@ -130,7 +129,7 @@ func (j *journal) makeRoom(p Place, size int64) error {
 		return err
 	}
 	j.d = d
-	return atomicfile.SyncFolder(p.Folder)
+	return p.devices().SyncFolder(p.Folder)
 }
 
 // retire makes the copy durable, and what the journal has void.

@@ -3,7 +3,6 @@ package disk
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -13,6 +12,7 @@ import (
 	"holdfast/xen/disk/layout"
 	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
+	"holdfast/xen/internal/base/claim"
 )
 
 var (
@@ -24,7 +24,7 @@ var (
 
 // Place is where a copy is.
 type Place struct {
-	// Folder has what lies beside the data. Nothing else is in it.
+	// Folder has what lies beside the data.
 	Folder string
 	// Disks are the guest's disks, Parts how they lie in the space of the copy.
 	Disks []Disk
@@ -66,17 +66,13 @@ const (
 	sumsFile  = "sums"
 )
 
-func (p Place) devices() device.Opener {
-	if p.Devices == nil {
-		return device.System
-	}
-	return p.Devices
-}
+// devices returns the only way to write, delete and rename anything of the copy.
+func (p Place) devices() *claim.Access { return claim.Of(p.Devices) }
 
 // beside opens a file in the folder, or makes it. One that is too small is made larger.
 func (p Place) beside(name string, size int64) (device.Device, error) {
 	path := filepath.Join(p.Folder, name)
-	if err := device.Extend(path, size); err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := p.devices().Extend(path, size); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, err
 	}
 	return p.devices().Create(path, size)
@@ -154,7 +150,7 @@ func (p Place) open(d *Disk) (device.Device, error) {
 		return nullDevice(d.Size), nil
 	}
 	if d.Path != "" {
-		return p.devices().Open(d.Path, d.Size)
+		return p.devices().Open(p.path(d), d.Size)
 	}
 	return p.beside(d.File, d.Size)
 }
@@ -281,7 +277,7 @@ func Erase(p Place, gen model.Gen) error {
 	if head, err := p.Found(); head == nil || err == nil && head.Made >= gen || errors.Is(err, marks.ErrNewer) {
 		return err
 	}
-	return errors.Join(os.RemoveAll(p.Folder), removePromises(p.Promises))
+	return errors.Join(p.devices().Erase(p.Folder), p.devices().Remove(p.Promises))
 }
 
 // besideDisks are the files that go when the disks are left, in this order. As long as the last one is there, an interrupted Release can be done again.
@@ -299,22 +295,15 @@ func Release(p Place, gen model.Gen) error {
 	if err != nil || head == nil || head.Made > gen {
 		return err
 	}
-	err = removePromises(p.Promises)
+	err = p.devices().Remove(p.Promises)
 	for _, name := range besideDisks {
-		if failure := os.Remove(filepath.Join(p.Folder, name)); !errors.Is(failure, fs.ErrNotExist) {
-			err = errors.Join(err, failure)
-		}
+		err = errors.Join(err, p.devices().Remove(filepath.Join(p.Folder, name)))
 	}
 	return errors.Join(err, p.setAside())
 }
 
-// setAside removes the folder, or gives it another name if there are disks in it.
-func (p Place) setAside() error {
-	if os.Remove(p.Folder) == nil {
-		return nil // all disks were given
-	}
-	return os.Rename(p.Folder, p.Released())
-}
+// setAside moves the files that are left of the copy to another folder.
+func (p Place) setAside() error { return p.devices().MoveAside(p.Folder, p.Released()) }
 
 // finishRelease sets disks aside that Release left where a new copy is to be. Nothing remembers promises of theirs: else the records of a copy are lost, and
 // its disks may be all that there is.

@@ -3,14 +3,13 @@ package disk
 import (
 	"encoding/json"
 	"errors"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 	"sync"
 
 	"holdfast/engine/model"
-	"holdfast/xen/internal/base/atomicfile"
+	"holdfast/xen/internal/base/claim"
 )
 
 // kept is how often a copy promised that something is durable, as remembered on another device. A copy that shows less lied about that, or somebody
@@ -32,6 +31,7 @@ func readPromises(path string) (k kept) {
 // promises is the file that keeps them.
 type promises struct {
 	path    string // empty: there is none
+	files   *claim.Access
 	samples samples
 
 	mu    sync.Mutex // held while it is written
@@ -40,7 +40,7 @@ type promises struct {
 
 // broken reads the file, and reports whether the copy lacks something that it had promised.
 func (c *Copy) broken(p Place) bool {
-	c.promises.path = p.Promises
+	c.promises.path, c.promises.files = p.Promises, p.devices()
 	k := readPromises(p.Promises)
 	if k.Made != c.head.Made {
 		return false
@@ -63,7 +63,7 @@ func (c *Copy) Remember() error {
 	defer p.mu.Unlock()
 	count := c.marks.Promises()
 	return p.samples.store(count != p.count, func(samples []sample) error {
-		err := writeDurably(p.path, kept{c.head.Made, count, samples})
+		err := writeDurably(p.files, p.path, kept{c.head.Made, count, samples})
 		if p.count = 0; err == nil {
 			p.count = count
 		}
@@ -95,21 +95,15 @@ func (c *Copy) storeWithdrawal() error {
 	if c.Remember() == nil {
 		return nil
 	}
-	return errors.Join(removePromises(c.promises.path), atomicfile.SyncFolder(filepath.Dir(c.promises.path)))
+	p := &c.promises
+	return errors.Join(p.files.Remove(p.path), p.files.SyncFolder(filepath.Dir(p.path)))
 }
 
 // writeDurably replaces a file by what describes something, in JSON.
-func writeDurably(path string, what any) error {
+func writeDurably(files *claim.Access, path string, what any) error {
 	text, err := json.Marshal(what)
 	if err != nil {
 		return err
 	}
-	return atomicfile.Write(path, text)
-}
-
-func removePromises(path string) error {
-	if err := os.Remove(path); path != "" && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
+	return files.WriteFile(path, text)
 }

@@ -56,12 +56,12 @@ func NewStage(p Place, id string) (*Stage, error) {
 	if head.Size != layout.Size(p.Parts) { // completing that may zero the added part
 		return nil, errGrowing
 	}
-	f, err := os.OpenFile(p.stagePath(id), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := p.devices().CreateEmpty(p.stagePath(id))
 	if err != nil {
 		return nil, err
 	}
 	if err := f.Truncate(layout.Size(p.Parts)); err != nil {
-		return nil, errors.Join(err, f.Close(), os.Remove(f.Name()))
+		return nil, errors.Join(err, f.Close(), p.devices().Remove(f.Name()))
 	}
 	return &Stage{file: f, folder: p.Folder}, nil
 }
@@ -97,7 +97,7 @@ func RemoveStages(p Place, keep string) error {
 	for _, f := range files {
 		suffix := filepath.Ext(f.Name())
 		if strings.HasPrefix(f.Name(), stagedPrefix) && (suffix == stagedSuffix || suffix == begunSuffix) && f.Name() != stagedPrefix+keep+suffix {
-			err = errors.Join(err, removeFile(filepath.Join(p.Folder, f.Name())))
+			err = errors.Join(err, p.devices().Remove(filepath.Join(p.Folder, f.Name())))
 		}
 	}
 	return err
@@ -117,19 +117,19 @@ func BeginRestore(p Place, id string) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(os.WriteFile(begun, nil, 0o600), atomicfile.SyncFolder(p.Folder)); err != nil {
+	if err := p.devices().WriteFile(begun, nil); err != nil {
 		return err
 	}
 	return p.renameIfExists(p.stagePath(id), writingFile)
 }
 
 func (p Place) renameIfExists(path, name string) error {
-	if err := os.Rename(path, filepath.Join(p.Folder, name)); errors.Is(err, fs.ErrNotExist) {
+	if err := p.devices().Rename(path, filepath.Join(p.Folder, name)); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
 		return err
 	}
-	return atomicfile.SyncFolder(p.Folder)
+	return p.devices().SyncFolder(p.Folder)
 }
 
 // Restoring reports whether a restore may have begun and not ended.
@@ -160,7 +160,7 @@ func FinishRestore(ctx context.Context, p Place, progress func(done, total int64
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return false, err
 	}
-	if err = os.Truncate(filepath.Join(p.Folder, restoredFile), 0); errors.Is(err, fs.ErrNotExist) {
+	if err = p.devices().Truncate(filepath.Join(p.Folder, restoredFile)); errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	} else if err != nil {
 		return false, err
@@ -175,10 +175,10 @@ func AbandonRestore(p Place) error {
 
 // EndRestore removes the last trace of a restore, durably.
 func EndRestore(p Place) error {
-	if err := removeFile(filepath.Join(p.Folder, restoredFile)); err != nil {
+	if err := p.devices().Remove(filepath.Join(p.Folder, restoredFile)); err != nil {
 		return err
 	}
-	return atomicfile.SyncFolder(p.Folder)
+	return p.devices().SyncFolder(p.Folder)
 }
 
 func (p Place) writeBackup(ctx context.Context, path string, progress func(done, total int64)) (err error) {

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"holdfast/xen/disk/device"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -110,6 +112,9 @@ func unmount(folder string) error {
 	if m.device, err = os.Open(m.source); err != nil {
 		return err
 	}
+	if !m.isOnDevice() {
+		return errors.Join(fmt.Errorf("%s is no longer the device of %s", m.source, folder), m.device.Close())
+	}
 	if err := unix.Unmount(folder, 0); err != nil {
 		return errors.Join(fmt.Errorf("unmount %s: %w", folder, err), m.device.Close())
 	}
@@ -135,6 +140,9 @@ func (m *mount) again() error {
 	if _, found := findMount(string(table), m.folder); found {
 		return nil
 	}
+	if !device.Same(m.source, fmt.Sprintf("/proc/self/fd/%d", m.device.Fd())) { // fsck writes, so it must not get another one (R11)
+		return fmt.Errorf("%s is no longer the device of %s", m.source, m.folder)
+	}
 	// The kernel still has in memory what the disk did not take. fsck would find that, and the next mount what is there.
 	if err := unix.IoctlSetInt(int(m.device.Fd()), unix.BLKFLSBUF, 0); err != nil {
 		return fmt.Errorf("drop the kernel's cache of %s: %w", m.source, err)
@@ -158,6 +166,16 @@ func run(program string, args ...string) error {
 type mount struct {
 	folder, source, kind, options string
 	device                        *os.File // one in a file stays as long as it is open
+}
+
+// isOnDevice reports whether the mounted file system is on the open device, which may only have taken the name of its own. Btrfs has
+// a device number of no device, with the major 0, and its fsck writes nothing.
+func (m *mount) isOnDevice() bool {
+	var folder, source unix.Stat_t
+	if unix.Stat(m.folder, &folder) != nil { // XFS answers nothing after it has shut down, and its fsck writes nothing either
+		return m.kind == "xfs"
+	}
+	return unix.Major(uint64(folder.Dev)) == 0 || unix.Fstat(int(m.device.Fd()), &source) == nil && source.Rdev == folder.Dev
 }
 
 // findMount returns what is mounted at a folder, as proc(5) describes it. Not found: nothing, a part of something, or what its owner wants read-only.

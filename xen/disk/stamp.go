@@ -106,7 +106,7 @@ func deviceStamp(directory, boot string) stamp {
 // path returns where a disk is.
 func (p Place) path(d *Disk) string {
 	if d.Path != "" {
-		return d.Path
+		return p.devices().Resolve(d.File, d.Path)
 	}
 	return filepath.Join(p.Folder, d.File)
 }

@@ -68,7 +68,7 @@ func (e *Exit) Error() string { return terminal.Escape(e.Text) }
 // Commands returns the commands.
 func Commands(t Terminal) []*cobra.Command {
 	t = t.escaping()
-	all := []*cobra.Command{statusCommand(t), eventsCommand(t), inviteCommand(t), protectCommand(t), growCommand(t), migrateCommand(t), forgetCommand(t), clearCommand(t), removableCommand(t), atCommand(t), moveCopyCommand(t), declareDeadCommand(t), forceStartCommand(t), maintainCommand(t), stopCommand(t), keepCopyCommand(t), discardCopyCommand(t)}
+	all := []*cobra.Command{statusCommand(t), eventsCommand(t), inviteCommand(t), protectCommand(t), growCommand(t), migrateCommand(t), forgetCommand(t), clearCommand(t), removableCommand(t), atCommand(t), moveCopyCommand(t), declareDeadCommand(t), forceStartCommand(t), maintainCommand(t), stopCommand(t), keepCopyCommand(t), discardCopyCommand(t), claimCommand(t), unclaimCommand(t)}
 	all = append(all, setCommand(t), settingsCommand(t), alertCommand(t))
 	all = append(all, recoveryCommand(t), failOverCommand(t), failBackCommand(t))
 	all = append(all, importCommand(t), createCommand(t), discCommand(t), rebootCommand(t), deleteCommand(t))

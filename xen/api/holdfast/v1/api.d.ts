@@ -357,6 +357,8 @@ declare namespace API {
     backup?: Backup;
     restore?: Restore;
     discardCopy?: DiscardCopy;
+    claim?: Claim;
+    unclaim?: Unclaim;
     set?: Set;
     settings?: PoolSettings;
     apart?: Apart;
@@ -525,6 +527,16 @@ declare namespace API {
     manifest: string;
   }
   interface DiscardCopy {
+    vm: string;
+    on: string;
+  }
+  interface Claim {
+    vm: string;
+    on: string;
+    device: string;
+    disk: string;
+  }
+  interface Unclaim {
     vm: string;
     on: string;
   }

@@ -529,7 +529,7 @@ func (x DoResponse_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DoResponse_State.Descriptor instead.
 func (DoResponse_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{56, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{58, 0}
 }
 
 type Event_Weight int32
@@ -584,7 +584,7 @@ func (x Event_Weight) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Weight.Descriptor instead.
 func (Event_Weight) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{57, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{59, 0}
 }
 
 type HaltRequest struct {
@@ -2507,6 +2507,8 @@ type DoRequest struct {
 	//	*DoRequest_Backup
 	//	*DoRequest_Restore
 	//	*DoRequest_DiscardCopy
+	//	*DoRequest_Claim
+	//	*DoRequest_Unclaim
 	//	*DoRequest_Set
 	//	*DoRequest_Settings
 	//	*DoRequest_Apart
@@ -2828,6 +2830,24 @@ func (x *DoRequest) GetDiscardCopy() *DiscardCopy {
 	return nil
 }
 
+func (x *DoRequest) GetClaim() *Claim {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_Claim); ok {
+			return x.Claim
+		}
+	}
+	return nil
+}
+
+func (x *DoRequest) GetUnclaim() *Unclaim {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_Unclaim); ok {
+			return x.Unclaim
+		}
+	}
+	return nil
+}
+
 func (x *DoRequest) GetSet() *Set {
 	if x != nil {
 		if x, ok := x.Order.(*DoRequest_Set); ok {
@@ -3087,6 +3107,14 @@ type DoRequest_DiscardCopy struct {
 	DiscardCopy *DiscardCopy `protobuf:"bytes,24,opt,name=discard_copy,json=discardCopy,proto3,oneof"`
 }
 
+type DoRequest_Claim struct {
+	Claim *Claim `protobuf:"bytes,150,opt,name=claim,proto3,oneof"`
+}
+
+type DoRequest_Unclaim struct {
+	Unclaim *Unclaim `protobuf:"bytes,151,opt,name=unclaim,proto3,oneof"`
+}
+
 type DoRequest_Set struct {
 	Set *Set `protobuf:"bytes,25,opt,name=set,proto3,oneof"`
 }
@@ -3212,6 +3240,10 @@ func (*DoRequest_Backup) isDoRequest_Order() {}
 func (*DoRequest_Restore) isDoRequest_Order() {}
 
 func (*DoRequest_DiscardCopy) isDoRequest_Order() {}
+
+func (*DoRequest_Claim) isDoRequest_Order() {}
+
+func (*DoRequest_Unclaim) isDoRequest_Order() {}
 
 func (*DoRequest_Set) isDoRequest_Order() {}
 
@@ -4794,6 +4826,128 @@ func (x *DiscardCopy) GetOn() string {
 	return ""
 }
 
+// Claim gives a copy that cannot be used another device. Unless that has the copy's data, a resync overwrites it.
+type Claim struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Vm            string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
+	On            string                 `protobuf:"bytes,2,opt,name=on,proto3" json:"on,omitempty"`
+	Device        string                 `protobuf:"bytes,3,opt,name=device,proto3" json:"device,omitempty"` // an absolute path on that host
+	Disk          string                 `protobuf:"bytes,4,opt,name=disk,proto3" json:"disk,omitempty"`     // such as xvdb; may be empty if the VM has only one
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Claim) Reset() {
+	*x = Claim{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Claim) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Claim) ProtoMessage() {}
+
+func (x *Claim) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Claim.ProtoReflect.Descriptor instead.
+func (*Claim) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *Claim) GetVm() string {
+	if x != nil {
+		return x.Vm
+	}
+	return ""
+}
+
+func (x *Claim) GetOn() string {
+	if x != nil {
+		return x.On
+	}
+	return ""
+}
+
+func (x *Claim) GetDevice() string {
+	if x != nil {
+		return x.Device
+	}
+	return ""
+}
+
+func (x *Claim) GetDisk() string {
+	if x != nil {
+		return x.Disk
+	}
+	return ""
+}
+
+// Unclaim hands back the disks on a host that no VM uses, or else the devices of a copy that cannot be used. Nothing is deleted.
+type Unclaim struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Vm            string                 `protobuf:"bytes,1,opt,name=vm,proto3" json:"vm,omitempty"`
+	On            string                 `protobuf:"bytes,2,opt,name=on,proto3" json:"on,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Unclaim) Reset() {
+	*x = Unclaim{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Unclaim) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Unclaim) ProtoMessage() {}
+
+func (x *Unclaim) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Unclaim.ProtoReflect.Descriptor instead.
+func (*Unclaim) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *Unclaim) GetVm() string {
+	if x != nil {
+		return x.Vm
+	}
+	return ""
+}
+
+func (x *Unclaim) GetOn() string {
+	if x != nil {
+		return x.On
+	}
+	return ""
+}
+
 // Protect adds a VM to the pool, or changes its level.
 type Protect struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4813,7 +4967,7 @@ type Protect struct {
 
 func (x *Protect) Reset() {
 	*x = Protect{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4825,7 +4979,7 @@ func (x *Protect) String() string {
 func (*Protect) ProtoMessage() {}
 
 func (x *Protect) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4838,7 +4992,7 @@ func (x *Protect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Protect.ProtoReflect.Descriptor instead.
 func (*Protect) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{45}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Protect) GetVm() string {
@@ -4897,7 +5051,7 @@ type ProtectGuest struct {
 
 func (x *ProtectGuest) Reset() {
 	*x = ProtectGuest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4909,7 +5063,7 @@ func (x *ProtectGuest) String() string {
 func (*ProtectGuest) ProtoMessage() {}
 
 func (x *ProtectGuest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4922,7 +5076,7 @@ func (x *ProtectGuest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProtectGuest.ProtoReflect.Descriptor instead.
 func (*ProtectGuest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{46}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ProtectGuest) GetVm() string {
@@ -4979,7 +5133,7 @@ type CreateVM struct {
 
 func (x *CreateVM) Reset() {
 	*x = CreateVM{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4991,7 +5145,7 @@ func (x *CreateVM) String() string {
 func (*CreateVM) ProtoMessage() {}
 
 func (x *CreateVM) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5004,7 +5158,7 @@ func (x *CreateVM) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateVM.ProtoReflect.Descriptor instead.
 func (*CreateVM) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{47}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *CreateVM) GetVm() string {
@@ -5088,7 +5242,7 @@ type ChangeDisc struct {
 
 func (x *ChangeDisc) Reset() {
 	*x = ChangeDisc{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5100,7 +5254,7 @@ func (x *ChangeDisc) String() string {
 func (*ChangeDisc) ProtoMessage() {}
 
 func (x *ChangeDisc) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5113,7 +5267,7 @@ func (x *ChangeDisc) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeDisc.ProtoReflect.Descriptor instead.
 func (*ChangeDisc) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{48}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ChangeDisc) GetVm() string {
@@ -5141,7 +5295,7 @@ type Reboot struct {
 
 func (x *Reboot) Reset() {
 	*x = Reboot{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5153,7 +5307,7 @@ func (x *Reboot) String() string {
 func (*Reboot) ProtoMessage() {}
 
 func (x *Reboot) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5166,7 +5320,7 @@ func (x *Reboot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reboot.ProtoReflect.Descriptor instead.
 func (*Reboot) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{49}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Reboot) GetVm() string {
@@ -5205,7 +5359,7 @@ type Import struct {
 
 func (x *Import) Reset() {
 	*x = Import{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5217,7 +5371,7 @@ func (x *Import) String() string {
 func (*Import) ProtoMessage() {}
 
 func (x *Import) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5230,7 +5384,7 @@ func (x *Import) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Import.ProtoReflect.Descriptor instead.
 func (*Import) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{50}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Import) GetVm() string {
@@ -5301,7 +5455,7 @@ type ImportDisk struct {
 
 func (x *ImportDisk) Reset() {
 	*x = ImportDisk{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5313,7 +5467,7 @@ func (x *ImportDisk) String() string {
 func (*ImportDisk) ProtoMessage() {}
 
 func (x *ImportDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5326,7 +5480,7 @@ func (x *ImportDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportDisk.ProtoReflect.Descriptor instead.
 func (*ImportDisk) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{51}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ImportDisk) GetName() string {
@@ -5362,7 +5516,7 @@ type Staged struct {
 
 func (x *Staged) Reset() {
 	*x = Staged{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5374,7 +5528,7 @@ func (x *Staged) String() string {
 func (*Staged) ProtoMessage() {}
 
 func (x *Staged) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5387,7 +5541,7 @@ func (x *Staged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Staged.ProtoReflect.Descriptor instead.
 func (*Staged) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{52}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Staged) GetFolder() string {
@@ -5420,7 +5574,7 @@ type AboutVM struct {
 
 func (x *AboutVM) Reset() {
 	*x = AboutVM{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5432,7 +5586,7 @@ func (x *AboutVM) String() string {
 func (*AboutVM) ProtoMessage() {}
 
 func (x *AboutVM) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5445,7 +5599,7 @@ func (x *AboutVM) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutVM.ProtoReflect.Descriptor instead.
 func (*AboutVM) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{53}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *AboutVM) GetVm() string {
@@ -5464,7 +5618,7 @@ type AboutMember struct {
 
 func (x *AboutMember) Reset() {
 	*x = AboutMember{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[54]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5476,7 +5630,7 @@ func (x *AboutMember) String() string {
 func (*AboutMember) ProtoMessage() {}
 
 func (x *AboutMember) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[54]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5489,7 +5643,7 @@ func (x *AboutMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutMember.ProtoReflect.Descriptor instead.
 func (*AboutMember) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{54}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *AboutMember) GetMember() string {
@@ -5508,7 +5662,7 @@ type Clear struct {
 
 func (x *Clear) Reset() {
 	*x = Clear{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[55]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5520,7 +5674,7 @@ func (x *Clear) String() string {
 func (*Clear) ProtoMessage() {}
 
 func (x *Clear) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[55]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5533,7 +5687,7 @@ func (x *Clear) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clear.ProtoReflect.Descriptor instead.
 func (*Clear) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{55}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{57}
 }
 
 type DoResponse struct {
@@ -5555,7 +5709,7 @@ type DoResponse struct {
 
 func (x *DoResponse) Reset() {
 	*x = DoResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[56]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5567,7 +5721,7 @@ func (x *DoResponse) String() string {
 func (*DoResponse) ProtoMessage() {}
 
 func (x *DoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[56]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5580,7 +5734,7 @@ func (x *DoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DoResponse.ProtoReflect.Descriptor instead.
 func (*DoResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{56}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *DoResponse) GetState() DoResponse_State {
@@ -5677,7 +5831,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[57]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5689,7 +5843,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[57]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5702,7 +5856,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{57}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Event) GetNumber() uint64 {
@@ -5773,7 +5927,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[58]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5785,7 +5939,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[58]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5798,7 +5952,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{58}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *EventsRequest) GetAfter() string {
@@ -5840,7 +5994,7 @@ type EventsResponse struct {
 
 func (x *EventsResponse) Reset() {
 	*x = EventsResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[59]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5852,7 +6006,7 @@ func (x *EventsResponse) String() string {
 func (*EventsResponse) ProtoMessage() {}
 
 func (x *EventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[59]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5865,7 +6019,7 @@ func (x *EventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
 func (*EventsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{59}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *EventsResponse) GetEvents() []*Event {
@@ -5900,7 +6054,7 @@ type WaitRequest struct {
 
 func (x *WaitRequest) Reset() {
 	*x = WaitRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[60]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5912,7 +6066,7 @@ func (x *WaitRequest) String() string {
 func (*WaitRequest) ProtoMessage() {}
 
 func (x *WaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[60]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5925,7 +6079,7 @@ func (x *WaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
 func (*WaitRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{60}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *WaitRequest) GetAfter() string {
@@ -5960,7 +6114,7 @@ type WaitResponse struct {
 
 func (x *WaitResponse) Reset() {
 	*x = WaitResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[61]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5972,7 +6126,7 @@ func (x *WaitResponse) String() string {
 func (*WaitResponse) ProtoMessage() {}
 
 func (x *WaitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[61]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5985,7 +6139,7 @@ func (x *WaitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitResponse.ProtoReflect.Descriptor instead.
 func (*WaitResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{61}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *WaitResponse) GetStatus() *StatusResponse {
@@ -6018,7 +6172,7 @@ type Policies_Settings struct {
 
 func (x *Policies_Settings) Reset() {
 	*x = Policies_Settings{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[67]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6030,7 +6184,7 @@ func (x *Policies_Settings) String() string {
 func (*Policies_Settings) ProtoMessage() {}
 
 func (x *Policies_Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[67]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6068,7 +6222,7 @@ type Drill_Interruption struct {
 
 func (x *Drill_Interruption) Reset() {
 	*x = Drill_Interruption{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[72]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6080,7 +6234,7 @@ func (x *Drill_Interruption) String() string {
 func (*Drill_Interruption) ProtoMessage() {}
 
 func (x *Drill_Interruption) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[72]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6143,7 +6297,7 @@ type Backups_Stored struct {
 
 func (x *Backups_Stored) Reset() {
 	*x = Backups_Stored{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[73]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6155,7 +6309,7 @@ func (x *Backups_Stored) String() string {
 func (*Backups_Stored) ProtoMessage() {}
 
 func (x *Backups_Stored) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[73]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6445,7 +6599,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x10_disk_free_bytes\"*\n" +
 	"\x04Link\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02up\x18\x02 \x01(\bR\x02up\"\xfa\x12\n" +
+	"\x02up\x18\x02 \x01(\bR\x02up\"\xda\x13\n" +
 	"\tDoRequest\x12\x19\n" +
 	"\border_id\x18\x01 \x01(\tR\aorderId\x12\x16\n" +
 	"\x06expect\x18\x02 \x01(\tR\x06expect\x12%\n" +
@@ -6481,7 +6635,9 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\tkeep_copy\x18\x17 \x01(\v2\x15.holdfast.v1.KeepCopyH\x00R\bkeepCopy\x12-\n" +
 	"\x06backup\x18< \x01(\v2\x13.holdfast.v1.BackupH\x00R\x06backup\x120\n" +
 	"\arestore\x18= \x01(\v2\x14.holdfast.v1.RestoreH\x00R\arestore\x12=\n" +
-	"\fdiscard_copy\x18\x18 \x01(\v2\x18.holdfast.v1.DiscardCopyH\x00R\vdiscardCopy\x12$\n" +
+	"\fdiscard_copy\x18\x18 \x01(\v2\x18.holdfast.v1.DiscardCopyH\x00R\vdiscardCopy\x12+\n" +
+	"\x05claim\x18\x96\x01 \x01(\v2\x12.holdfast.v1.ClaimH\x00R\x05claim\x121\n" +
+	"\aunclaim\x18\x97\x01 \x01(\v2\x14.holdfast.v1.UnclaimH\x00R\aunclaim\x12$\n" +
 	"\x03set\x18\x19 \x01(\v2\x10.holdfast.v1.SetH\x00R\x03set\x127\n" +
 	"\bsettings\x18\x1a \x01(\v2\x19.holdfast.v1.PoolSettingsH\x00R\bsettings\x12*\n" +
 	"\x05apart\x18( \x01(\v2\x12.holdfast.v1.ApartH\x00R\x05apart\x12*\n" +
@@ -6679,6 +6835,14 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\bmanifest\x18\x02 \x01(\tR\bmanifest\"-\n" +
 	"\vDiscardCopy\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x0e\n" +
+	"\x02on\x18\x02 \x01(\tR\x02on\"S\n" +
+	"\x05Claim\x12\x0e\n" +
+	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x0e\n" +
+	"\x02on\x18\x02 \x01(\tR\x02on\x12\x16\n" +
+	"\x06device\x18\x03 \x01(\tR\x06device\x12\x12\n" +
+	"\x04disk\x18\x04 \x01(\tR\x04disk\")\n" +
+	"\aUnclaim\x12\x0e\n" +
+	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x0e\n" +
 	"\x02on\x18\x02 \x01(\tR\x02on\"\x9f\x01\n" +
 	"\aProtect\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12\x14\n" +
@@ -6814,7 +6978,7 @@ func file_holdfast_v1_pool_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 74)
+var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 76)
 var file_holdfast_v1_pool_proto_goTypes = []any{
 	(PowerDownState_Phase)(0),     // 0: holdfast.v1.PowerDownState.Phase
 	(VM_State)(0),                 // 1: holdfast.v1.VM.State
@@ -6871,39 +7035,41 @@ var file_holdfast_v1_pool_proto_goTypes = []any{
 	(*Backups)(nil),               // 52: holdfast.v1.Backups
 	(*Restore)(nil),               // 53: holdfast.v1.Restore
 	(*DiscardCopy)(nil),           // 54: holdfast.v1.DiscardCopy
-	(*Protect)(nil),               // 55: holdfast.v1.Protect
-	(*ProtectGuest)(nil),          // 56: holdfast.v1.ProtectGuest
-	(*CreateVM)(nil),              // 57: holdfast.v1.CreateVM
-	(*ChangeDisc)(nil),            // 58: holdfast.v1.ChangeDisc
-	(*Reboot)(nil),                // 59: holdfast.v1.Reboot
-	(*Import)(nil),                // 60: holdfast.v1.Import
-	(*ImportDisk)(nil),            // 61: holdfast.v1.ImportDisk
-	(*Staged)(nil),                // 62: holdfast.v1.Staged
-	(*AboutVM)(nil),               // 63: holdfast.v1.AboutVM
-	(*AboutMember)(nil),           // 64: holdfast.v1.AboutMember
-	(*Clear)(nil),                 // 65: holdfast.v1.Clear
-	(*DoResponse)(nil),            // 66: holdfast.v1.DoResponse
-	(*Event)(nil),                 // 67: holdfast.v1.Event
-	(*EventsRequest)(nil),         // 68: holdfast.v1.EventsRequest
-	(*EventsResponse)(nil),        // 69: holdfast.v1.EventsResponse
-	(*WaitRequest)(nil),           // 70: holdfast.v1.WaitRequest
-	(*WaitResponse)(nil),          // 71: holdfast.v1.WaitResponse
-	nil,                           // 72: holdfast.v1.PoolSettings.ValuesEntry
-	nil,                           // 73: holdfast.v1.Recovery.BridgesEntry
-	nil,                           // 74: holdfast.v1.BridgeMap.NamesEntry
-	nil,                           // 75: holdfast.v1.Member.AddressesEntry
-	nil,                           // 76: holdfast.v1.Set.PolicyEntry
-	(*Policies_Settings)(nil),     // 77: holdfast.v1.Policies.Settings
-	nil,                           // 78: holdfast.v1.Policies.HostsEntry
-	nil,                           // 79: holdfast.v1.Policies.GroupsEntry
-	nil,                           // 80: holdfast.v1.Policies.VmsEntry
-	nil,                           // 81: holdfast.v1.Policies.Settings.ValuesEntry
-	(*Drill_Interruption)(nil),    // 82: holdfast.v1.Drill.Interruption
-	(*Backups_Stored)(nil),        // 83: holdfast.v1.Backups.Stored
-	(*timestamppb.Timestamp)(nil), // 84: google.protobuf.Timestamp
+	(*Claim)(nil),                 // 55: holdfast.v1.Claim
+	(*Unclaim)(nil),               // 56: holdfast.v1.Unclaim
+	(*Protect)(nil),               // 57: holdfast.v1.Protect
+	(*ProtectGuest)(nil),          // 58: holdfast.v1.ProtectGuest
+	(*CreateVM)(nil),              // 59: holdfast.v1.CreateVM
+	(*ChangeDisc)(nil),            // 60: holdfast.v1.ChangeDisc
+	(*Reboot)(nil),                // 61: holdfast.v1.Reboot
+	(*Import)(nil),                // 62: holdfast.v1.Import
+	(*ImportDisk)(nil),            // 63: holdfast.v1.ImportDisk
+	(*Staged)(nil),                // 64: holdfast.v1.Staged
+	(*AboutVM)(nil),               // 65: holdfast.v1.AboutVM
+	(*AboutMember)(nil),           // 66: holdfast.v1.AboutMember
+	(*Clear)(nil),                 // 67: holdfast.v1.Clear
+	(*DoResponse)(nil),            // 68: holdfast.v1.DoResponse
+	(*Event)(nil),                 // 69: holdfast.v1.Event
+	(*EventsRequest)(nil),         // 70: holdfast.v1.EventsRequest
+	(*EventsResponse)(nil),        // 71: holdfast.v1.EventsResponse
+	(*WaitRequest)(nil),           // 72: holdfast.v1.WaitRequest
+	(*WaitResponse)(nil),          // 73: holdfast.v1.WaitResponse
+	nil,                           // 74: holdfast.v1.PoolSettings.ValuesEntry
+	nil,                           // 75: holdfast.v1.Recovery.BridgesEntry
+	nil,                           // 76: holdfast.v1.BridgeMap.NamesEntry
+	nil,                           // 77: holdfast.v1.Member.AddressesEntry
+	nil,                           // 78: holdfast.v1.Set.PolicyEntry
+	(*Policies_Settings)(nil),     // 79: holdfast.v1.Policies.Settings
+	nil,                           // 80: holdfast.v1.Policies.HostsEntry
+	nil,                           // 81: holdfast.v1.Policies.GroupsEntry
+	nil,                           // 82: holdfast.v1.Policies.VmsEntry
+	nil,                           // 83: holdfast.v1.Policies.Settings.ValuesEntry
+	(*Drill_Interruption)(nil),    // 84: holdfast.v1.Drill.Interruption
+	(*Backups_Stored)(nil),        // 85: holdfast.v1.Backups.Stored
+	(*timestamppb.Timestamp)(nil), // 86: google.protobuf.Timestamp
 }
 var file_holdfast_v1_pool_proto_depIdxs = []int32{
-	84,  // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
+	86,  // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
 	21,  // 1: holdfast.v1.StatusResponse.vms:type_name -> holdfast.v1.VM
 	30,  // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
 	20,  // 3: holdfast.v1.StatusResponse.settings:type_name -> holdfast.v1.PoolSettings
@@ -6912,8 +7078,8 @@ var file_holdfast_v1_pool_proto_depIdxs = []int32{
 	44,  // 6: holdfast.v1.StatusResponse.last_drill:type_name -> holdfast.v1.Drill
 	19,  // 7: holdfast.v1.StatusResponse.power_down:type_name -> holdfast.v1.PowerDownState
 	0,   // 8: holdfast.v1.PowerDownState.phase:type_name -> holdfast.v1.PowerDownState.Phase
-	84,  // 9: holdfast.v1.PowerDownState.time:type_name -> google.protobuf.Timestamp
-	72,  // 10: holdfast.v1.PoolSettings.values:type_name -> holdfast.v1.PoolSettings.ValuesEntry
+	86,  // 9: holdfast.v1.PowerDownState.time:type_name -> google.protobuf.Timestamp
+	74,  // 10: holdfast.v1.PoolSettings.values:type_name -> holdfast.v1.PoolSettings.ValuesEntry
 	1,   // 11: holdfast.v1.VM.state:type_name -> holdfast.v1.VM.State
 	28,  // 12: holdfast.v1.VM.disks:type_name -> holdfast.v1.Disk
 	25,  // 13: holdfast.v1.VM.cost:type_name -> holdfast.v1.Cost
@@ -6923,105 +7089,107 @@ var file_holdfast_v1_pool_proto_depIdxs = []int32{
 	52,  // 17: holdfast.v1.VM.backups:type_name -> holdfast.v1.Backups
 	26,  // 18: holdfast.v1.VM.migration:type_name -> holdfast.v1.Migration
 	2,   // 19: holdfast.v1.Recovery.state:type_name -> holdfast.v1.Recovery.State
-	84,  // 20: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
-	73,  // 21: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
+	86,  // 20: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
+	75,  // 21: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
 	24,  // 22: holdfast.v1.AddRecovery.bridges:type_name -> holdfast.v1.BridgeMap
-	74,  // 23: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
+	76,  // 23: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
 	3,   // 24: holdfast.v1.Migration.method:type_name -> holdfast.v1.Migration.Method
 	4,   // 25: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
 	31,  // 26: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
 	5,   // 27: holdfast.v1.Member.vote:type_name -> holdfast.v1.Member.Vote
-	75,  // 28: holdfast.v1.Member.addresses:type_name -> holdfast.v1.Member.AddressesEntry
-	55,  // 29: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
-	63,  // 30: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
-	63,  // 31: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
-	63,  // 32: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
+	77,  // 28: holdfast.v1.Member.addresses:type_name -> holdfast.v1.Member.AddressesEntry
+	57,  // 29: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
+	65,  // 30: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
+	65,  // 31: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
+	65,  // 32: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
 	42,  // 33: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
-	64,  // 34: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
-	64,  // 35: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
-	65,  // 36: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
-	64,  // 37: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
+	66,  // 34: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
+	66,  // 35: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
+	67,  // 36: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
+	66,  // 37: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
 	48,  // 38: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
-	64,  // 39: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
+	66,  // 39: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
 	49,  // 40: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
-	60,  // 41: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
-	57,  // 42: holdfast.v1.DoRequest.create_vm:type_name -> holdfast.v1.CreateVM
-	58,  // 43: holdfast.v1.DoRequest.change_disc:type_name -> holdfast.v1.ChangeDisc
-	59,  // 44: holdfast.v1.DoRequest.reboot:type_name -> holdfast.v1.Reboot
-	63,  // 45: holdfast.v1.DoRequest.delete_vm:type_name -> holdfast.v1.AboutVM
+	62,  // 41: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
+	59,  // 42: holdfast.v1.DoRequest.create_vm:type_name -> holdfast.v1.CreateVM
+	60,  // 43: holdfast.v1.DoRequest.change_disc:type_name -> holdfast.v1.ChangeDisc
+	61,  // 44: holdfast.v1.DoRequest.reboot:type_name -> holdfast.v1.Reboot
+	65,  // 45: holdfast.v1.DoRequest.delete_vm:type_name -> holdfast.v1.AboutVM
 	43,  // 46: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
 	50,  // 47: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
 	51,  // 48: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
 	53,  // 49: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
 	54,  // 50: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
-	33,  // 51: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
-	20,  // 52: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
-	35,  // 53: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
-	38,  // 54: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
-	40,  // 55: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
-	23,  // 56: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
-	63,  // 57: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
-	63,  // 58: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
-	63,  // 59: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
-	63,  // 60: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
-	63,  // 61: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
-	45,  // 62: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
-	55,  // 63: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
-	56,  // 64: holdfast.v1.DoRequest.protect_guest:type_name -> holdfast.v1.ProtectGuest
-	36,  // 65: holdfast.v1.DoRequest.mute:type_name -> holdfast.v1.Mute
-	18,  // 66: holdfast.v1.DoRequest.power_down:type_name -> holdfast.v1.PowerDown
-	64,  // 67: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
-	64,  // 68: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
-	76,  // 69: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
-	78,  // 70: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
-	79,  // 71: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
-	80,  // 72: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
-	35,  // 73: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
-	84,  // 74: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
-	3,   // 75: holdfast.v1.Migrate.method:type_name -> holdfast.v1.Migration.Method
-	84,  // 76: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
-	6,   // 77: holdfast.v1.Drill.state:type_name -> holdfast.v1.Drill.State
-	82,  // 78: holdfast.v1.Drill.vms:type_name -> holdfast.v1.Drill.Interruption
-	7,   // 79: holdfast.v1.Drill.notification:type_name -> holdfast.v1.Drill.Notification
-	46,  // 80: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
-	83,  // 81: holdfast.v1.Backups.last:type_name -> holdfast.v1.Backups.Stored
-	84,  // 82: holdfast.v1.Backups.next:type_name -> google.protobuf.Timestamp
-	61,  // 83: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
-	8,   // 84: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
-	62,  // 85: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
-	39,  // 86: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
-	41,  // 87: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
-	47,  // 88: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
-	84,  // 89: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
-	9,   // 90: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
-	84,  // 91: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
-	67,  // 92: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
-	17,  // 93: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
-	67,  // 94: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
-	81,  // 95: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
-	77,  // 96: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	77,  // 97: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	77,  // 98: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	84,  // 99: holdfast.v1.Backups.Stored.time:type_name -> google.protobuf.Timestamp
-	16,  // 100: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
-	32,  // 101: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
-	68,  // 102: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
-	70,  // 103: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
-	14,  // 104: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
-	10,  // 105: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
-	12,  // 106: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
-	17,  // 107: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
-	66,  // 108: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
-	69,  // 109: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
-	71,  // 110: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
-	15,  // 111: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
-	11,  // 112: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
-	13,  // 113: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
-	107, // [107:114] is the sub-list for method output_type
-	100, // [100:107] is the sub-list for method input_type
-	100, // [100:100] is the sub-list for extension type_name
-	100, // [100:100] is the sub-list for extension extendee
-	0,   // [0:100] is the sub-list for field type_name
+	55,  // 51: holdfast.v1.DoRequest.claim:type_name -> holdfast.v1.Claim
+	56,  // 52: holdfast.v1.DoRequest.unclaim:type_name -> holdfast.v1.Unclaim
+	33,  // 53: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
+	20,  // 54: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
+	35,  // 55: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
+	38,  // 56: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
+	40,  // 57: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
+	23,  // 58: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
+	65,  // 59: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
+	65,  // 60: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
+	65,  // 61: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
+	65,  // 62: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
+	65,  // 63: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
+	45,  // 64: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
+	57,  // 65: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
+	58,  // 66: holdfast.v1.DoRequest.protect_guest:type_name -> holdfast.v1.ProtectGuest
+	36,  // 67: holdfast.v1.DoRequest.mute:type_name -> holdfast.v1.Mute
+	18,  // 68: holdfast.v1.DoRequest.power_down:type_name -> holdfast.v1.PowerDown
+	66,  // 69: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
+	66,  // 70: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
+	78,  // 71: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
+	80,  // 72: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
+	81,  // 73: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
+	82,  // 74: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
+	35,  // 75: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
+	86,  // 76: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
+	3,   // 77: holdfast.v1.Migrate.method:type_name -> holdfast.v1.Migration.Method
+	86,  // 78: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
+	6,   // 79: holdfast.v1.Drill.state:type_name -> holdfast.v1.Drill.State
+	84,  // 80: holdfast.v1.Drill.vms:type_name -> holdfast.v1.Drill.Interruption
+	7,   // 81: holdfast.v1.Drill.notification:type_name -> holdfast.v1.Drill.Notification
+	46,  // 82: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
+	85,  // 83: holdfast.v1.Backups.last:type_name -> holdfast.v1.Backups.Stored
+	86,  // 84: holdfast.v1.Backups.next:type_name -> google.protobuf.Timestamp
+	63,  // 85: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
+	8,   // 86: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
+	64,  // 87: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
+	39,  // 88: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
+	41,  // 89: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
+	47,  // 90: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
+	86,  // 91: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
+	9,   // 92: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
+	86,  // 93: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
+	69,  // 94: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
+	17,  // 95: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
+	69,  // 96: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
+	83,  // 97: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
+	79,  // 98: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	79,  // 99: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	79,  // 100: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	86,  // 101: holdfast.v1.Backups.Stored.time:type_name -> google.protobuf.Timestamp
+	16,  // 102: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
+	32,  // 103: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
+	70,  // 104: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
+	72,  // 105: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
+	14,  // 106: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
+	10,  // 107: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
+	12,  // 108: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
+	17,  // 109: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
+	68,  // 110: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
+	71,  // 111: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
+	73,  // 112: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
+	15,  // 113: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
+	11,  // 114: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
+	13,  // 115: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
+	109, // [109:116] is the sub-list for method output_type
+	102, // [102:109] is the sub-list for method input_type
+	102, // [102:102] is the sub-list for extension type_name
+	102, // [102:102] is the sub-list for extension extendee
+	0,   // [0:102] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_pool_proto_init() }
@@ -7059,6 +7227,8 @@ func file_holdfast_v1_pool_proto_init() {
 		(*DoRequest_Backup)(nil),
 		(*DoRequest_Restore)(nil),
 		(*DoRequest_DiscardCopy)(nil),
+		(*DoRequest_Claim)(nil),
+		(*DoRequest_Unclaim)(nil),
 		(*DoRequest_Set)(nil),
 		(*DoRequest_Settings)(nil),
 		(*DoRequest_Apart)(nil),
@@ -7082,14 +7252,14 @@ func file_holdfast_v1_pool_proto_init() {
 	file_holdfast_v1_pool_proto_msgTypes[34].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[35].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[42].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[72].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[74].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_pool_proto_rawDesc), len(file_holdfast_v1_pool_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   74,
+			NumMessages:   76,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -18,6 +18,8 @@ import (
 	"path/filepath"
 	"strings"
 
+	"holdfast/xen/internal/base/claim"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -99,7 +101,7 @@ func (i Import) Locked() bool {
 	return unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) != nil
 }
 
-// Create makes the folder, and an empty sparse file for each of the disks, whose sizes are in bytes.
+// Create makes the folder, and an empty sparse file for each of the disks, whose sizes are in bytes. Remove follows an error.
 func (i Import) Create(disks map[string]int64) error {
 	area := filepath.Dir(string(i))
 	if err := os.MkdirAll(area, 0o700); err != nil {
@@ -115,10 +117,7 @@ func (i Import) Create(disks map[string]int64) error {
 			err = createFile(i.File(name), size)
 		}
 	}
-	if err != nil {
-		return errors.Join(err, i.Remove())
-	}
-	return nil
+	return err
 }
 
 // Submit records that the pool is about to be asked to add the VM. It may be repeated.
@@ -133,27 +132,32 @@ func (i Import) Submit() error {
 
 // Keep makes the files a guest's disks for good. It may be repeated.
 func (i Import) Keep() error {
-	if err := os.Remove(i.path(submittedMarker)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := i.removeMarker(submittedMarker); err != nil {
 		return err
 	}
 	return Sync(string(i))
 }
 
 // Remove removes an unfinished import, and does nothing to any other. The marker goes last, so that it can be repeated after a crash.
-func (i Import) Remove() error {
+func (i Import) Remove(claims *claim.Table) error {
 	if !i.Unfinished() {
 		return nil
 	}
-	entries, err := os.ReadDir(string(i))
-	for _, e := range entries {
-		if e.Name() != writingMarker && e.Name() != submittedMarker {
-			err = errors.Join(err, os.Remove(i.path(e.Name())))
-		}
-	}
-	if err := errors.Join(err, Sync(string(i))); err != nil {
+	if err := errors.Join(claims.Purge(string(i)), Sync(string(i))); err != nil {
 		return err
 	}
-	return os.RemoveAll(string(i))
+	if err := errors.Join(i.removeMarker(writingMarker), i.removeMarker(submittedMarker)); err != nil {
+		return err
+	}
+	_ = unix.Rmdir(string(i)) // it stays if somebody else has files in it
+	return nil
+}
+
+func (i Import) removeMarker(marker string) error {
+	if err := os.Remove(i.path(marker)); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }
 
 func createFile(path string, size int64) error {

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"testing"
 
+	"holdfast/xen/internal/base/claim"
+
 	"github.com/stretchr/testify/require"
 )
 
@@ -27,7 +29,9 @@ func TestStoredStates(t *testing.T) {
 	require.Len(t, all, 2)
 	require.Equal(t, []any{"a", false, "b-c", true}, []any{all[0].VM(), all[0].Submitted(), all[1].VM(), all[1].Submitted()})
 	for _, i := range append(all, kept) {
-		require.NoError(t, i.Remove())
+		claims, err := claim.Load(t.TempDir(), "", nil)
+		require.NoError(t, err)
+		require.NoError(t, i.Remove(claims))
 	}
 	left, err := filepath.Glob(filepath.Join(string(area), "*"))
 	require.NoError(t, err)

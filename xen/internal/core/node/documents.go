@@ -21,6 +21,7 @@ const (
 	DocumentBarrier       = 6
 	DocumentEndpoint      = 10
 	DocumentQualification = 11
+	DocumentUnusedDisks   = 12
 
 	// Of a VM.
 	DocumentDefinition       = 1

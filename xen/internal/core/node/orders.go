@@ -63,6 +63,22 @@ func (n *Node) CatchUp(ctx context.Context) error {
 	})
 }
 
+// AwaitQuorum is CatchUp, but waits for quorum as long as the daemon runs.
+func (n *Node) AwaitQuorum() error {
+	for {
+		var decides bool
+		if err := n.Do(func() { decides = n.Decides() }); err != nil {
+			return err
+		}
+		if decides && n.CatchUp(n.Context()) == nil {
+			return nil
+		}
+		if !n.Sleep(PollInterval) {
+			return ErrStopping
+		}
+	}
+}
+
 // Rewrite commits the order that change returns, and starts over after a conflict. change runs in the loop; Rewrite does not.
 func (n *Node) Rewrite(ctx context.Context, change func() (model.Order, error)) error {
 	for {

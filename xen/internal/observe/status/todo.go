@@ -8,6 +8,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/pool/copies"
 )
 
 // toDo returns what a person has to do, the most urgent first. The items for alarms are added later.
@@ -50,7 +51,7 @@ func (w *view) toDo(s *v1.StatusResponse) []string {
 	case hosts == pool.MinHosts && w.members.Witness == model.NoNode:
 		todo = append(todo, "the pool has no witness, so neither host can continue without the other. Add one: holdfast invite witness NAME")
 	}
-	return slices.Concat(todo, w.cfg.Cluster.ToDo(), w.cfg.Inventory.ToDo(), backupsToDo(s.Vms))
+	return slices.Concat(todo, w.cfg.Cluster.ToDo(), w.cfg.Inventory.ToDo(), copies.ToDo(w.node), backupsToDo(s.Vms))
 }
 
 // memberToDo returns what a person has to do about one member.

@@ -65,7 +65,7 @@ func (m *protectCommands) inspectCandidate(r *v1.Protect, level model.Level) (*c
 	if err := m.node.Do(func() { protected, c.staleSeen = m.protectedHere(), m.staleDisksHere() }); err != nil {
 		return nil, err
 	}
-	if c.disks, c.disksErr = inspectDisks(c.spec, m.node.Self(), protected); c.disksErr == nil {
+	if c.disks, c.disksErr = m.inspectDisks(c.spec, protected); c.disksErr == nil {
 		c.stale = describeStale(c.staleSeen, m.node.Self(), r.Vm, c.disks.All())
 		c.disksErr = m.cfg.Volumes.Describe(r.Vm, c.spec, c.domain, c.disks)
 	}
@@ -77,21 +77,32 @@ const maxDisks = 32
 
 // inspectDisks opens the disks of a guest that has at least one, and returns them as its definition is to have them. protected are
 // the VMs whose devices on this host are taken.
-func inspectDisks(spec *guestconfig.Spec, self model.NodeID, protected []hypervisor.Definition) (*hypervisor.Disks, error) {
+func (m *core) inspectDisks(spec *guestconfig.Spec, protected []hypervisor.Definition) (*hypervisor.Disks, error) {
 	var all []hypervisor.Disk
 	var total int64
 	for _, d := range spec.Disks {
-		size, err := sizeOfUnused(d, self, all, protected)
+		one, err := m.inspectUnused(d, all, protected)
 		if err != nil {
 			return nil, fmt.Errorf("disk %s of %s: %w", d.Name, spec.Definition.Name, err)
 		}
-		total += size
-		all = append(all, hypervisor.Disk{Name: d.Name, Size: size, Devices: map[model.NodeID]string{self: d.Target}})
+		total += one.Size
+		all = append(all, one)
 	}
 	if len(all) > maxDisks {
 		return nil, fmt.Errorf("the VM %s has %d disks, and Holdfast mirrors at most %d", spec.Definition.Name, len(all), maxDisks)
 	}
 	return &hypervisor.Disks{Disk: all[0], More: all[1:], Extent: volume.ExtentSize(total)}, nil
+}
+
+// inspectUnused returns a disk on a device of this host as a definition is to have it, or why that device cannot be used.
+func (m *core) inspectUnused(d guestconfig.Disk, others []hypervisor.Disk, protected []hypervisor.Definition) (one hypervisor.Disk, err error) {
+	self := m.node.Self()
+	one = hypervisor.Disk{Name: d.Name, Devices: map[model.NodeID]string{self: d.Target}}
+	if one.Size, err = sizeOfUnused(d, self, others, protected); err != nil {
+		return one, err
+	}
+	one.Identity, err = m.cfg.Volumes.Identify(d.Target)
+	return one, err
 }
 
 // sizeOfUnused returns the size of a disk, or why the pool cannot mirror it beside the guest's other disks and those of protected VMs.

@@ -193,10 +193,14 @@ func (m *configCommands) inspectDisk(c *reconfiguration, d guestconfig.Disk, i i
 		added.Properties = hypervisor.DiskProperties{SectorSize: disk.Sector, Discard: !d.ReadOnly && !d.NoDiscard}
 	case owner != m.node.Self() && path == d.Target: // its own host looks at it again when the VM starts
 	default:
-		var err error
-		if added, err = m.inspectDevice(c, d); err != nil {
+		present, err := m.inspectDevice(c, d)
+		if err != nil {
 			return err
 		}
+		if path == d.Target && added.Identity != "" && added.Identity != present.Identity {
+			return fmt.Errorf("%s is not the device that was added. Discard the pending changes, and add the disk again", path)
+		}
+		added = present
 	}
 	c.next.Added = append(c.next.Added, added)
 	return nil
@@ -221,11 +225,11 @@ func (m *configCommands) inspectDevice(c *reconfiguration, d guestconfig.Disk) (
 			return added, errors.New("the VM's own devices are on another host. Migrate the VM and add a device there, or add a blank disk")
 		}
 	}
-	size, err := sizeOfUnused(d, self, slices.Concat(present, c.next.Added), c.protected)
+	added, err = m.inspectUnused(d, slices.Concat(present, c.next.Added), c.protected)
 	if err != nil {
 		return added, err
 	}
-	described := &hypervisor.Disks{Disk: hypervisor.Disk{Name: d.Name, Size: size, Devices: map[model.NodeID]string{self: d.Target}}}
+	described := &hypervisor.Disks{Disk: added}
 	err = m.cfg.Volumes.Describe(c.definition.Name, &guestconfig.Spec{Disks: []guestconfig.Disk{d}}, nil, described)
 	return described.Disk, err
 }

@@ -76,6 +76,9 @@ func (m *configCommands) applyPending(ctx context.Context, p *plan) error {
 		return err
 	}
 	change, obstacle := m.inspectChange(ctx, s, s.pending)
+	if obstacle == nil && len(change.changes) > 0 {
+		obstacle = m.reservation(s.vm.VM, change.after.Definition, change.next.Added)(ctx)
+	}
 	refusal, err := inLoop(m.node, func() error {
 		if gen := m.node.Pool().VM(s.vm.VM).Gen; !m.stillStored(s, s.vm.VM) || gen != s.vm.Gen || cmp.Or(p.order.Expect, gen) != gen {
 			return m.explain(p, model.CodeChanged, "")

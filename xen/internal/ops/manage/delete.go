@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -67,19 +66,12 @@ func (m *forgetCommand) planDelete(r request) (*plan, error) {
 // deleteOn has hosts delete their copies of a forgotten VM, and returns what they have kept. It must not be called in the loop.
 func (m *forgetCommand) deleteOn(ctx context.Context, hosts map[model.NodeID]string, d deletion) (kept []string, err error) {
 	for _, host := range slices.Sorted(maps.Keys(hosts)) {
-		var former []string
-		for _, one := range d.Disks.All() {
-			if path, has := one.FormerDevices[host]; has { // it may be another guest's by now
-				former = append(former, path)
-			}
-		}
 		left, failure := cluster.Ask[deletion, []string](ctx, m.cfg.Cluster, host, methodDelete, &d, deleteTimeout)
 		if failure != nil {
 			err = errors.Join(err, fmt.Errorf("the pool no longer has %s, but its files may remain in disks.folder on %s: %w", d.Name, hosts[host], failure))
 			continue
 		}
-		former = slices.DeleteFunc(former, func(path string) bool { return slices.Contains(*left, filepath.Dir(path)) })
-		for _, path := range append(*left, former...) {
+		for _, path := range *left {
 			kept = append(kept, path+" on "+hosts[host])
 		}
 	}
@@ -92,30 +84,10 @@ func (m *forgetCommand) answerDelete(ctx context.Context, _ model.NodeID, d *del
 	if err != nil {
 		return nil, err
 	}
-	protected, err := inLoop(m.node, m.protectedHere)
-	if err != nil {
-		return nil, err
-	}
-	self := m.node.Self()
-	for _, other := range protected {
-		if other.Disks != nil && slices.ContainsFunc(d.Disks.All(), func(one hypervisor.Disk) bool {
-			path, has := one.Devices[self]
-			return has && usesDevice(other.Disks.All(), self, path)
-		}) {
-			return nil, errors.New("the VM " + other.Name + " uses them now")
-		}
-	}
 	permit, err := mirror.Gate(&model.Proof{Confirmed: true})
 	if err != nil {
 		return nil, err
 	}
 	kept, err := released.Delete(ctx, permit, d.Name, &d.Disks)
-	for _, other := range protected { // a folder with the disk of another VM must not look like a leftover
-		if other.Disks != nil {
-			for _, one := range other.Disks.All() {
-				kept = slices.DeleteFunc(kept, func(folder string) bool { return folder == filepath.Dir(one.Devices[self]) })
-			}
-		}
-	}
 	return &kept, err
 }

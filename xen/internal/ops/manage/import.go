@@ -218,6 +218,7 @@ func (m *importCommands) submitStaged(p *plan, vm *newVM) {
 		}
 		return m.locked(vm.folder.Submit)
 	})
+	p.alsoPrepare(m.reservation(p.order.VM, vm.candidate.spec.Definition, vm.candidate.disks.All()))
 	p.followUp = func(context.Context) error { return m.locked(func() error { return m.keepImport(vm.folder) }) }
 }
 

@@ -2,6 +2,7 @@ package manage
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -46,7 +47,10 @@ func (m *importCommands) createImport(i staging.Import, sizes map[string]int64) 
 		case m.created <- struct{}{}:
 		default:
 		}
-		return i.Create(sizes)
+		if err := i.Create(sizes); err != nil {
+			return errors.Join(err, i.Remove(m.cfg.Volumes.Claims()))
+		}
+		return nil
 	})
 }
 
@@ -128,7 +132,7 @@ func (m *importCommands) settleImport(ctx context.Context, i staging.Import, may
 	case pending || !abandoned:
 		return nil
 	}
-	if err := i.Remove(); err != nil {
+	if err := i.Remove(m.cfg.Volumes.Claims()); err != nil {
 		return err
 	}
 	m.cfg.Metrics.ImportEnded("abandoned")

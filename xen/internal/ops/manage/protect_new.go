@@ -1,6 +1,7 @@
 package manage
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"math"
@@ -9,6 +10,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/base/claim"
 	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/vm/guest"
 	"holdfast/xen/internal/vm/volume"
@@ -39,10 +41,16 @@ func (m *protectCommands) planNewVM(p *plan, r request, c *candidate, hosts surv
 		return refuseAs(codeStaleDisk, why+" If you have copied it back, or want the disks as they are, repeat the command with --force.", "")
 	}
 	p.result = fmt.Sprintf("%s was added to the pool at level %v.", p.vm, p.order.Level)
-	if c.domain != nil {
-		p.begin = func(done func(error)) { m.cfg.Guests.TakeIn(id, definition, c.domain, done) }
-		p.undo = func(done func()) { m.cfg.Guests.HandBack(id, done) }
+	reserve := func(context.Context) error { return nil }
+	if c.disks != nil && !imported { // an import's files are reserved when they exist
+		reserve = m.reservation(id, definition, c.disks.All())
 	}
+	if c.domain == nil {
+		p.alsoPrepare(reserve)
+		return nil
+	}
+	p.begin = func(done func(error)) { m.cfg.Guests.TakeIn(id, definition, c.domain, reserve, done) }
+	p.undo = func(done func()) { m.cfg.Guests.HandBack(id, done) }
 	return nil
 }
 
@@ -98,7 +106,8 @@ func (m *protectCommands) newVMID() model.VMID {
 		m.vmIDsTried++
 		_, defined := m.node.Definition(id)
 		reserved := m.node.Pool().Rules().VM(id).Memory != 0 // for a VM that was not created after all; that takes up no memory
-		remembered := m.cfg.Status.HasAlarm(id) || m.cfg.Overrides.Mentions(id)
+		_, claimed := m.cfg.Volumes.Claims().Find(func(c claim.Claim) bool { return c.VM == id && c.Exclusive() })
+		remembered := claimed || m.cfg.Status.HasAlarm(id) || m.cfg.Overrides.Mentions(id)
 		if !defined && !reserved && m.node.Pool().VM(id).Gen == 0 && m.cfg.Guests.Find(id) == nil && !remembered {
 			return id
 		}

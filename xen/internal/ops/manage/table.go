@@ -92,6 +92,12 @@ func (m *Manager) table() map[string]command {
 		"declare_dead": {role: api.Admin, line: typed("declare-dead {member}"), confirm: confirm, inspect: m.lastResort.inspectDeclareDead},
 		"force_start":  {role: api.Admin, line: typed("force-start {vm} --on {on}"), confirm: confirm, inspect: m.lastResort.inspectForceStart},
 		"keep_copy":    {role: api.Admin, line: typed("keep-copy {vm} --on {on}"), confirm: confirm, inspect: m.lastResort.inspectKeepCopy},
+		"claim": {
+			role: api.Admin, line: typed("claim {vm} {device} --on {on}"), forward: hostOfClaim, confirm: confirm, inspect: m.lastResort.inspectClaim,
+		},
+		"unclaim": {
+			role: api.Admin, line: typed("unclaim {vm} --on {on}"), forward: hostOfUnclaim, inspect: m.lastResort.inspectUnclaim, impact: says(noImpact),
+		},
 		"discard_copy": { // sudo is suggested only if there is a copy to discard
 			role: api.Admin, line: typed("discard-copy {vm} --on {on}"), obstacle: refusalOf(m.lastResort.planDiscardCopy), confirm: confirm,
 			plan: m.lastResort.planDiscardCopy,

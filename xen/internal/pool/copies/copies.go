@@ -1,6 +1,7 @@
 // Package copies settles the questions about this host's disk copies that need the rest of the pool (R11). It fetches the record
 // on which a leftover copy may be deleted, takes devices out of a VM's definition when the copy has left them, and repeats a growth
-// that an override has made void. It also tells other members what a copy here holds.
+// that an override has made void. It also tells other members what a copy here holds, under which name its device is, and which disks
+// here belong to no VM.
 //
 // It keeps no state: package volume says what each copy needs, and every step can be repeated.
 package copies
@@ -13,6 +14,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/pool/cluster"
 	"holdfast/xen/internal/vm/guest"
@@ -24,9 +26,11 @@ type Config struct {
 	Node    *node.Node
 	Cluster *cluster.Cluster
 	Guests  *guest.Host
+	Volumes *volume.Store
+	Events  *events.Log
 }
 
-// Keeper looks after the copies on one host. None of its methods is for the loop.
+// Keeper looks after the copies on one host. Its methods are not for the loop, unless they say so.
 type Keeper struct {
 	cfg  Config
 	node *node.Node
@@ -54,9 +58,17 @@ type task struct {
 // Run works until the daemon ends.
 func (k *Keeper) Run() {
 	for k.node.Sleep(interval) {
+		k.forgetDeleted()
+		if err := k.cfg.Volumes.Claims().Save(); err != nil {
+			k.node.Log().Debug("the claims on devices are not stored yet", "reason", err)
+		}
 		var tasks []task
-		if k.node.Do(func() { tasks = k.tasks() }) != nil {
+		var publication model.Order
+		if k.node.Do(func() { tasks, publication = k.tasks(), k.publication() }) != nil {
 			return
+		}
+		if publication.Kind != 0 {
+			k.publish(publication)
 		}
 		for _, t := range tasks {
 			if err := k.settle(&t); err != nil {
@@ -88,6 +100,8 @@ func (k *Keeper) settle(t *task) error {
 		return k.eraseLeftover(ctx, t)
 	case t.DropDevices:
 		return k.dropDevices(ctx, t)
+	case t.Growth == nil:
+		return k.followDevice(ctx, t)
 	}
 	_, err := cluster.Ask[regrowth, struct{}](ctx, k.cfg.Cluster, t.vm.Primary, methodRegrow, &regrowth{t.vm.VM, t.vm.Gen, *t.Growth}, 0)
 	return err
@@ -117,14 +131,43 @@ func (k *Keeper) dropDevices(ctx context.Context, t *task) error {
 			delete(d.Devices, self)
 		}
 	}
+	return k.changeDisks(ctx, t, func(disks *hypervisor.Disks) error {
+		if !t.volume.Needs().DropDevices {
+			return errChanged
+		}
+		drop(&disks.Disk)
+		for i := range disks.More {
+			drop(&disks.More[i])
+		}
+		return nil
+	})
+}
+
+// followDevice gives the definition the name that a device has now, so that commands and messages use that.
+func (k *Keeper) followDevice(ctx context.Context, t *task) error {
+	var vm, host, from, to string
+	err := k.changeDisks(ctx, t, func(disks *hypervisor.Disks) (err error) {
+		vm, host = k.node.VMName(t.vm.VM), k.node.SelfName()
+		from, to, err = t.volume.FollowDevice(disks)
+		return err
+	})
+	if err == nil && from != to {
+		k.cfg.Events.Say(events.DeviceFollowed, vm, host, to, from)
+	}
+	return err
+}
+
+var errChanged = errors.New("the VM has changed")
+
+// changeDisks rewrites the disks in a VM's definition. change runs in the loop.
+func (k *Keeper) changeDisks(ctx context.Context, t *task, change func(*hypervisor.Disks) error) error {
 	return k.node.Rewrite(ctx, func() (model.Order, error) {
 		definition, known := k.node.Definition(t.vm.VM)
-		if !known || definition.Disks == nil || !t.volume.Needs().DropDevices || k.node.Pool().Past(t.vm.VM) >= t.vm.Gen {
-			return model.Order{}, errors.New("the VM has changed")
+		if !known || definition.Disks == nil || k.node.Pool().Past(t.vm.VM) >= t.vm.Gen {
+			return model.Order{}, errChanged
 		}
-		drop(&definition.Disks.Disk)
-		for i := range definition.Disks.More {
-			drop(&definition.Disks.More[i])
+		if err := change(definition.Disks); err != nil {
+			return model.Order{}, err
 		}
 		return k.node.Write(model.DocumentKey{VM: t.vm.VM, Number: node.DocumentDefinition}, definition), nil
 	})

@@ -1,6 +1,7 @@
 package guest
 
 import (
+	"context"
 	"errors"
 	"fmt"
 
@@ -10,11 +11,11 @@ import (
 )
 
 // TakeIn makes a running domain the instance of a VM that the pool is about to create. done is called in the loop; after an error the
-// guest has been handed back by then.
+// guest has been handed back by then. reserve claims its devices, outside the loop.
 //
 //	plug the NICs ─► attach the disks ─► done ─► the pool decides
 //	      └──── error ──────┴──────── refusal ────────┴─► HandBack
-func (h *Host) TakeIn(id model.VMID, definition hypervisor.Definition, d hypervisor.Domain, done func(error)) {
+func (h *Host) TakeIn(id model.VMID, definition hypervisor.Definition, d hypervisor.Domain, reserve func(context.Context) error, done func(error)) {
 	v := h.add(id, definition)
 	finish := func(err error) {
 		if err == nil && v.running() == nil {
@@ -27,7 +28,11 @@ func (h *Host) TakeIn(id model.VMID, definition hypervisor.Definition, d hypervi
 		done(nil)
 	}
 	v.worker.Add(func() {
-		nics, err := v.plugOpen(d)
+		var nics []guestnet.NIC
+		err := reserve(v.env.Node.Context())
+		if err == nil {
+			nics, err = v.plugOpen(d)
+		}
 		v.env.Node.Post(func() {
 			i := v.newInstance(0)
 			i.Domain, i.nics = d, nics

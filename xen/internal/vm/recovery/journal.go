@@ -70,7 +70,7 @@ func Open(p disk.Place, c *disk.Copy, opt Options) (*Journal, error) {
 	c.Marks().Intend(0, head.Extents-1, func(err error) { marked <- err })
 	// Store skips what the copy has already, and an earlier daemon may have left that in the page cache.
 	if err = errors.Join(<-marked, c.Flush()); err == nil {
-		err = errors.Join(s.write(j.stateFile), removeSegments(p.Folder))
+		err = errors.Join(s.write(j.stateFile), removeSegments(p))
 	}
 	if err != nil {
 		return nil, errors.Join(err, j.Close())
@@ -105,7 +105,7 @@ func Replay(p disk.Place, c *disk.Copy) error {
 	case err == nil && s.Since == 0:
 		return nil
 	case err == nil:
-		return removeSegments(p.Folder)
+		return removeSegments(p)
 	case !errors.Is(err, ErrDamaged):
 		return err
 	case c.Lost():
@@ -132,7 +132,7 @@ func discard(p disk.Place, since model.Gen) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(state{Since: since, Segment: minSegment}.write(file), file.Close(), removeSegments(p.Folder))
+	return errors.Join(state{Since: since, Segment: minSegment}.write(file), file.Close(), removeSegments(p))
 }
 
 // Point returns the newest sealed point.

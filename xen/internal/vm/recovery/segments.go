@@ -12,7 +12,7 @@ import (
 
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/device"
-	"holdfast/xen/internal/base/atomicfile"
+	"holdfast/xen/internal/base/claim"
 )
 
 const (
@@ -56,7 +56,7 @@ func (s *segments) use(index int64, create bool) error {
 		return err
 	}
 	if s.file, s.index = file, index; create {
-		return atomicfile.SyncFolder(s.place.Folder)
+		return devicesOf(s.place).SyncFolder(s.place.Folder)
 	}
 	return nil
 }
@@ -105,14 +105,14 @@ func (s *segments) remove(first, end int64) (err error) {
 		err = s.close()
 	}
 	for index := first; index < end; index++ {
-		if failure := os.Remove(s.path(index)); !errors.Is(failure, fs.ErrNotExist) {
-			err = errors.Join(err, failure)
-		}
+		err = errors.Join(err, devicesOf(s.place).Remove(s.path(index)))
 	}
 	return err
 }
 
-func isSegment(f fs.DirEntry) bool { return strings.HasPrefix(f.Name(), segmentPrefix) }
+func isSegment(f fs.DirEntry) bool {
+	return strings.HasPrefix(f.Name(), segmentPrefix) && claim.IsMetadata(f.Name())
+}
 
 // hasSegments reports whether a folder may have any.
 func hasSegments(folder string) bool {
@@ -120,15 +120,15 @@ func hasSegments(folder string) bool {
 	return err != nil || slices.ContainsFunc(files, isSegment)
 }
 
-// removeSegments removes all that a folder has.
-func removeSegments(folder string) error {
-	files, err := os.ReadDir(folder)
+// removeSegments removes all that a copy has.
+func removeSegments(p disk.Place) error {
+	files, err := os.ReadDir(p.Folder)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	for _, f := range files {
 		if isSegment(f) {
-			err = errors.Join(err, os.Remove(filepath.Join(folder, f.Name())))
+			err = errors.Join(err, devicesOf(p).Remove(filepath.Join(p.Folder, f.Name())))
 		}
 	}
 	return err

@@ -4,14 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/marks"
-	"holdfast/xen/internal/base/atomicfile"
+	"holdfast/xen/internal/base/claim"
 )
 
 const (
@@ -44,12 +43,7 @@ type state struct {
 	Sum  uint32 `json:"sum"`
 }
 
-func devicesOf(p disk.Place) device.Opener {
-	if p.Devices == nil {
-		return device.System
-	}
-	return p.Devices
-}
+func devicesOf(p disk.Place) *claim.Access { return claim.Of(p.Devices) }
 
 // readState returns the zero state if there is none.
 func readState(p disk.Place) (s state, err error) {
@@ -86,7 +80,7 @@ func createState(p disk.Place) (device.Device, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(atomicfile.SyncFolder(p.Folder), atomicfile.SyncFolder(filepath.Dir(p.Folder))); err != nil { // with them the names of the copy's files
+	if err := errors.Join(devicesOf(p).SyncFolder(p.Folder), devicesOf(p).SyncFolder(filepath.Dir(p.Folder))); err != nil { // with them the names of the copy's files
 		return nil, errors.Join(err, d.Close())
 	}
 	return d, nil
@@ -120,9 +114,5 @@ func Unapplied(p disk.Place) bool {
 
 // Remove removes the journal at a place, and leaves the copy.
 func Remove(p disk.Place) error {
-	err := os.Remove(filepath.Join(p.Folder, stateFile))
-	if errors.Is(err, fs.ErrNotExist) {
-		err = nil
-	}
-	return errors.Join(err, removeSegments(p.Folder))
+	return errors.Join(devicesOf(p).Remove(filepath.Join(p.Folder, stateFile)), removeSegments(p))
 }

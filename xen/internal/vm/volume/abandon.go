@@ -1,13 +1,13 @@
 package volume
 
-// Abandon closes the copy of a VM that an override has dropped, and leaves its data and its records in place. The volume must not be
+// Abandon closes the copy of a VM that an override has dropped, and leaves its data, records and claims in place. The volume must not be
 // used afterwards.
 func (v *Volume) Abandon() {
 	v.offline.drop()
 	v.shipping.end()
 	v.Withdraw()
 	v.closeCopy(func(o *opener) {
-		o.close(flushAndSave)
+		o.close(o.settled(flushAndSave))
 		o.closeJournal()
 	})
 	v.released = true

@@ -16,7 +16,6 @@ import (
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/layout"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/member"
 )
 
 // The space that growth adds to a guest's own device is zeroed, so that it needs no resync and shows nothing of deleted volumes.
@@ -32,7 +31,9 @@ func addedSpacePermit(offline bool) mirror.Permit {
 func presentSizes(p disk.Place, sizes []int64, visit func(d disk.Disk, present int64)) {
 	for age, i := range layout.ByAge(p.Parts) {
 		if age < len(sizes) && p.Disks[i].Path != "" {
-			visit(p.Disks[i], sizes[age])
+			d := p.Disks[i]
+			d.Path = devicesOf(p).Resolve(d.File, d.Path)
+			visit(d, sizes[age])
 		}
 	}
 }
@@ -87,7 +88,7 @@ func refuseAddedData(p disk.Place, sizes []int64) error {
 
 // beforeGrowth decides about the added space of a copy that is about to be opened, and updates the record that is to be stored.
 func (o *opener) beforeGrowth(f *finding, r *role) error {
-	if f.record == nil || f.head == nil {
+	if !f.Exists || f.head == nil {
 		return nil
 	}
 	record, sizes := f.record, f.head.Sizes()
@@ -97,7 +98,7 @@ func (o *opener) beforeGrowth(f *finding, r *role) error {
 	if slices.Equal(sizes, r.head.Sizes()) || f.head.Size > r.head.Size {
 		return nil
 	}
-	o.env.Failed("store the definition beside the copy", member.ReplaceFile(filepath.Join(o.place.Folder, definitionFile), []byte(r.definition), 0o600))
+	o.env.Failed("store the definition beside the copy", o.access.WriteFile(filepath.Join(o.place.Folder, definitionFile), []byte(r.definition)))
 	if permit.Check() == nil || r.Primary == r.self {
 		return nil
 	}
@@ -111,7 +112,7 @@ func (o *opener) beforeGrowth(f *finding, r *role) error {
 // largerDefinition returns the definition for which the copy has grown, if the pool has smaller disks: an override can make a growth void.
 func (o *opener) largerDefinition(r *role) *hypervisor.Definition {
 	f, err := o.inspect(r)
-	if err != nil || f.other || f.head == nil || f.head.Extents <= r.head.Extents {
+	if err != nil || f.OtherVM || f.head == nil || f.head.Extents <= r.head.Extents {
 		return nil
 	}
 	var larger hypervisor.Definition

@@ -1,7 +1,6 @@
 package volume
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -50,10 +49,9 @@ func (o *opener) attach(definition hypervisor.Definition, disks []guestDisk, mod
 		path, err := o.attachDisk(d.Disk, mode, toQEMU)
 		if d.Own != "" && (mode == forTakeIn || mode == forTakeOver && interposer.HasBacking(d.Disk)) {
 			if mode == forTakeOver {
-				o.noteBypass(d.Disk)
+				o.noteBypass(d)
 			}
-			backing, backingErr := interposer.Backing(d.Disk)
-			o.place.Disks[i].Path, err = cmp.Or(backing, d.Own), errors.Join(err, backingErr)
+			err = errors.Join(err, o.useBacking(i, d))
 		}
 		o.attached.devices = append(o.attached.devices, guestconfig.Device{Path: path, Direct: toQEMU})
 		o.attached.err = errors.Join(o.attached.err, err)
@@ -152,7 +150,7 @@ func (v *Volume) Detach() {
 	v.closeCopy(func(o *opener) {
 		o.close((*disk.Copy).Close)
 		for i, d := range disks {
-			o.detachAndRestore(i, d.Disk)
+			o.detachAndRestore(i, d)
 		}
 		o.attached = attachment{}
 	})
@@ -162,12 +160,14 @@ func (o *opener) detachDisk(d Disk) error {
 	return errors.Join(direct.Close(d.Socket), o.cfg.Attacher.Detach(d))
 }
 
-func (o *opener) detachAndRestore(i int, d Disk) {
-	err := o.detachDisk(d)
-	if interposer := o.cfg.interposer(); err == nil && d.Own != "" && interposer.HasBacking(d) {
+func (o *opener) detachAndRestore(i int, d guestDisk) {
+	err := o.detachDisk(d.Disk)
+	if interposer := o.cfg.interposer(); err == nil && d.Own != "" && interposer.HasBacking(d.Disk) {
 		o.noteBypass(d)
 		o.place.Disks[i].Path = d.Own // the copy is opened there next
-		err = interposer.Restore(d)
+		if d.Disk, err = o.locate(d); err == nil {
+			err = interposer.Restore(d.Disk)
+		}
 	}
 	o.env.Failed("detach the disk", err)
 }
@@ -180,8 +180,8 @@ func (o *opener) detachLeftovers(disks []guestDisk, paused bool) {
 	}
 	for i, d := range disks {
 		switch {
-		case d.Own != "" && o.place.Disks[i].Path == d.Own && o.cfg.interposer().HasBacking(d.Disk):
-			o.detachAndRestore(i, d.Disk)
+		case d.Own != "" && !o.onBacking(i) && o.cfg.interposer().HasBacking(d.Disk):
+			o.detachAndRestore(i, d)
 		case !paused:
 			o.env.Failed("detach the disk of a guest that is gone", o.detachDisk(d.Disk))
 		}

@@ -65,7 +65,7 @@ func (i *testInterposer) Restore(Disk) error           { return nil }
 // takeIn returns the volume of a running guest on which the mirror has been interposed, or has failed to be.
 func takeIn(t *testing.T, interposeErr error) (testVolume, chan<- bool) {
 	attacher := &testInterposer{backing: ownDevice(t), interposeErr: interposeErr, bypassed: make(chan bool)}
-	v := newHost(t, func(c *Config) { c.Attacher = attacher }).newVolume(1, "/dev/vg/db")
+	v := newHost(t, func(c *Config) { c.Attacher = attacher }).newVolume(1, ownDevice(t))
 	v.do(func() {
 		v.state.domains.Running = true
 		v.Offer(true)

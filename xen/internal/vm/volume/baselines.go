@@ -1,15 +1,12 @@
 package volume
 
 import (
-	"errors"
 	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
 
-	"holdfast/engine/model"
 	"holdfast/xen/disk"
-	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/vm/vmenv"
 )
 
@@ -55,33 +52,4 @@ func (s *Store) takeBaseline(env *vmenv.Env) *disk.Baseline {
 	}
 	delete(s.baselines, path)
 	return b
-}
-
-// checkUnguarded looks for changes from dom0 before a copy is opened that no guard has checked (R11). It reports whether the copy was set
-// aside for them.
-func (o *opener) checkUnguarded(r *role) (moved bool, err error) {
-	only := r.InSync == model.Nodes(r.self)
-	// The operator who started the VM from its recovery copy has given these devices up, and it is to return to them.
-	givenUp := r.Former.Has(r.self) && len(r.onDevices()) > 0
-	if exists(o.baselinePath) || givenUp || r.inSync() && !only {
-		return false, nil
-	}
-	switch changed, err := disk.ChangedWhileClosed(o.cfg.Node.Context(), o.place); {
-	case errors.Is(err, disk.ErrMaybeChanged):
-		if only { // its journal may have acknowledged writes
-			return false, nil
-		}
-	case err != nil || !changed:
-		return false, err
-	case only: // an operator has started the VM from it, which chooses it like keep-copy
-		return false, o.acceptChanges()
-	}
-	err = errors.Join(o.held.Close(), o.setAside(events.ChangeSetAside))
-	return err == nil, err
-}
-
-// acceptChanges has the copy's checksums, write-intent log and checkpoint journal count no more.
-func (o *opener) acceptChanges() error {
-	o.place.Beside = true
-	return errors.Join(o.held.Close(), disk.DropJournal(o.place))
 }

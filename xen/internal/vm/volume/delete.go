@@ -6,11 +6,13 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"holdfast/engine/mirror"
 	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/base/claim"
 	"holdfast/xen/internal/base/staging"
 	"holdfast/xen/internal/base/worker"
 )
@@ -22,6 +24,7 @@ import (
 // Released is the copy of a forgotten VM, as this daemon has released it.
 type Released struct {
 	store *Store
+	vm    model.VMID
 	gen   model.Gen       // in which the VM was forgotten
 	done  <-chan struct{} // the fields below may be read when it is closed
 
@@ -71,9 +74,22 @@ func (r *Released) Delete(ctx context.Context, permit mirror.Permit, vm string, 
 			files = append(files, filepath.Join(r.folder, d.file))
 		}
 	}
-	err = deleteReleased(permit, files)
+	err = r.store.deleteReleased(permit, vm, files)
 	folders, failure := r.store.otherFolders(vm)
-	return append(kept, folders...), errors.Join(err, failure)
+	kept = append(kept, folders...)
+	for _, d := range disks.All() {
+		if former := d.FormerDevices[r.store.cfg.Node.Self()]; former != "" && !slices.Contains(folders, filepath.Dir(former)) {
+			kept = append(kept, former)
+		}
+	}
+	return slices.DeleteFunc(kept, r.store.inUse), errors.Join(err, failure)
+}
+
+// inUse reports whether a VM has a disk on a device, or in a folder, which so must not look like a leftover.
+func (s *Store) inUse(path string) bool {
+	_, isDisk := s.claims.Holder(path)
+	_, hasDisk := s.claims.Find(func(c claim.Claim) bool { return c.State != claim.HandedBack && filepath.Dir(c.Path) == path })
+	return isDisk || hasDisk
 }
 
 // otherFolders returns the folders under a VM's name besides that of its copy: those that were set aside, and those of imports.
@@ -99,21 +115,16 @@ func isSetAside(path, folder string) bool {
 	return path == folder+".removed" || strings.HasPrefix(path, folder+".released")
 }
 
-// pathsOf returns the files and folders that this host may have for a forgotten VM's disks, once it has released them.
-func (s *Store) pathsOf(ctx context.Context, vm string) ([]string, error) {
+// awaitRelease returns when this host has released the disks of a forgotten VM. It must not be called in the loop.
+func (s *Store) awaitRelease(ctx context.Context, vm string) error {
 	var releasing *worker.Queue
 	if err := s.cfg.Node.Do(func() { releasing = cmp.Or(s.releasing[vm], s.orphans) }); err != nil {
-		return nil, err
+		return err
 	}
 	select {
 	case <-addJob(releasing, func() {}):
+		return nil
 	case <-ctx.Done():
-		return nil, ctx.Err()
+		return ctx.Err()
 	}
-	place := s.Place(vm)
-	if err := place.CheckMounted(); err != nil {
-		return nil, err
-	}
-	folders, err := s.otherFolders(vm)
-	return append([]string{place.Folder, place.Promises, s.baselinePath(vm)}, folders...), err
 }

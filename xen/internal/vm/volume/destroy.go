@@ -3,13 +3,13 @@ package volume
 import (
 	"context"
 	"errors"
-	"os"
-	"path/filepath"
 
 	"holdfast/engine/mirror"
 	"holdfast/engine/model"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/sums"
+	"holdfast/xen/internal/base/claim"
+	"holdfast/xen/internal/base/staging"
 	"holdfast/xen/internal/vm/recovery"
 )
 
@@ -52,16 +52,15 @@ func eraseCopy(permit mirror.Permit, p disk.Place, gen model.Gen) error {
 	return disk.Erase(p, gen)
 }
 
-// deleteReleased deletes disk files of a released copy, and the folders that this leaves empty.
-func deleteReleased(permit mirror.Permit, files []string) (err error) {
+// deleteReleased deletes disk files of a released copy, and the folders that this leaves empty. One that is no longer the VM's stays.
+func (s *Store) deleteReleased(permit mirror.Permit, vm string, files []string) (err error) {
 	if err := permit.Check(); err != nil {
 		return err
 	}
 	for _, file := range files {
-		if failure := os.Remove(file); !errors.Is(failure, os.ErrNotExist) {
+		if failure := s.claims.Delete(vm, file); !errors.Is(failure, claim.ErrNotClaimed) {
 			err = errors.Join(err, failure)
 		}
-		_ = os.Remove(filepath.Dir(file)) // it stays while it has other files
 	}
 	return err
 }
@@ -72,11 +71,19 @@ func (s *Store) Purge(ctx context.Context, permit mirror.Permit, vm string) erro
 	if err := permit.Check(); err != nil || s.cfg.Folder == "" {
 		return err
 	}
-	paths, err := s.pathsOf(ctx, vm)
-	for _, path := range paths {
-		err = errors.Join(err, os.RemoveAll(path))
+	place := s.Place(vm)
+	if err := errors.Join(s.awaitRelease(ctx, vm), place.CheckMounted()); err != nil {
+		return err
 	}
-	return err
+	s.claims.HandBack(func(c claim.Claim) bool { return c.Name == vm })
+	folders, err := s.otherFolders(vm)
+	for _, folder := range append(folders, place.Folder) {
+		if imported, is := staging.In(s.cfg.Folder).Find(folder, vm); is {
+			err = errors.Join(err, imported.Remove(s.claims))
+		}
+		err = errors.Join(err, s.claims.Purge(folder))
+	}
+	return errors.Join(err, devicesOf(place).Remove(place.Promises), devicesOf(place).Remove(s.baselinePath(vm)))
 }
 
 // beginRestore commits the copy to a staged backup. Whoever opens the copy afterwards completes that, with continueRestore.

@@ -28,7 +28,7 @@ var destructive = map[string][]string{
 	"disk.Erase":         nil,
 	"disk.BeginRestore":  nil,
 	"disk.FinishRestore": nil,
-	"device.Blank":       nil,
+	"device.Blank":       {"claim/access.go"},
 	"KeepAdded":          nil,
 	"disk.Place":         {"volume/store.go"}, // a literal, which would zero added space
 }
@@ -67,7 +67,7 @@ func TestOnlyPermitsDestroy(t *testing.T) {
 			return err
 		}))
 	}
-	assert.Len(t, used, len(destructive)-1, "a name has changed; only device.Blank is of no use here")
+	assert.Len(t, used, len(destructive), "a name has changed")
 }
 
 func TestNothingIsDestroyedWithoutPermit(t *testing.T) {

@@ -14,6 +14,9 @@
 // A write that the guest is expected to flush by itself is made durable at once, which saves a round trip. Guests use the
 // kernel's NBD client, because a block backend in user space over the grant device was no faster in the lab.
 //
+// The copy is written to, deleted and renamed only through this host's claims (package claim). Before it is opened or removed, inspect.go
+// and recognize.go gather the facts, runner.CopyState chooses the action, and lifecycle.go performs it.
+//
 // A backup reads the primary's copy through a copy-before-write view (package snapshot). It waits like a packet in the plug before its
 // first byte leaves, so no failover can take back what it shows. A restore is a keep-copy whose change the daemon makes itself.
 //

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/url"
 	"path/filepath"
+	"slices"
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk"
@@ -54,7 +55,14 @@ type geometry struct {
 type guestDisk struct {
 	Disk
 	file       string // in the copy's folder, unless the guest brought a device
+	vdev       string // its name in the configuration; empty in old definitions with one disk
+	identity   string // of that device, if the definition has it
 	properties hypervisor.DiskProperties
+}
+
+// diskIndex returns the index of the disk with a file name, or -1.
+func (g *geometry) diskIndex(file string) int {
+	return slices.IndexFunc(g.disks, func(d guestDisk) bool { return d.file == file })
 }
 
 // geometryOf returns the geometry on this host. Any goroutine may call it. After an error it has the disks, but no copy opens with it.
@@ -73,7 +81,7 @@ func (s *Store) geometryOf(id model.VMID, name string, disks *hypervisor.Disks) 
 			label, file, socket = label+"/"+one.Name, fileOf(one.Name, disks.Removed), socket+"-"+one.Name
 		}
 		d := Disk{Name: label, Socket: filepath.Join(s.cfg.Sockets, socket), Size: one.Size, Own: one.Devices[s.cfg.Node.Self()]}
-		g.disks = append(g.disks, guestDisk{Disk: d, file: file, properties: one.Properties})
+		g.disks = append(g.disks, guestDisk{Disk: d, file: file, vdev: one.Name, identity: one.Identity, properties: one.Properties})
 		for host := range one.Devices {
 			g.onOwnDevices |= model.Nodes(host)
 		}
@@ -102,9 +110,9 @@ func fileOf(name string, removed []hypervisor.RemovedDisk) string {
 }
 
 // placeFor returns where the copy of such disks is, as long as none is interposed. Any goroutine may call it.
-func (s *Store) placeFor(g geometry) disk.Place {
-	p := s.Place(g.head.Name)
-	p.Parts = g.parts
+func (v *Volume) placeFor(g geometry) disk.Place {
+	p := v.store.Place(g.head.Name)
+	p.Devices, p.Parts = v.opener.access, g.parts
 	for _, d := range g.disks {
 		p.Disks = append(p.Disks, disk.Disk{Path: d.Own, File: d.file, Size: d.Size, Thin: d.Own != "" && d.properties.Discard})
 	}

@@ -7,6 +7,7 @@ import (
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/base/claim"
 )
 
 // Disks grow while the guest uses them:
@@ -32,7 +33,7 @@ func (s *Store) Grown(definition hypervisor.Definition, name string, bytes int64
 				return nil, fmt.Errorf("disk %s of %s has sectors of %d bytes, and %d is not a multiple of that", name, definition.Name, sector, size)
 			}
 		case name == "" && g.disks[i].Own != "":
-			available, err := s.ownDeviceSize(g.disks[i].Disk)
+			available, err := s.ownDeviceSize(definition.Name, g.disks[i])
 			if err != nil {
 				return nil, err
 			}
@@ -59,7 +60,12 @@ func (s *Store) Grown(definition hypervisor.Definition, name string, bytes int64
 }
 
 // ownDeviceSize returns the size of the device that the guest brought. An interposed one counts with its backing device.
-func (s *Store) ownDeviceSize(d Disk) (size int64, err error) {
+func (s *Store) ownDeviceSize(vm string, guest guestDisk) (size int64, err error) {
+	c, _ := s.claims.Find(func(c claim.Claim) bool { return c.Name == vm && c.Disk == guest.file && !c.Created && c.Exclusive() })
+	d, err := locate(s.claims, c, guest.Disk)
+	if err != nil {
+		return 0, err
+	}
 	path := d.Own
 	if interposer := s.cfg.interposer(); interposer.HasBacking(d) {
 		if path, err = interposer.Backing(d); err != nil {
@@ -76,7 +82,11 @@ func (v *Volume) PrepareGrowth(larger *hypervisor.Disks) error {
 	if err != nil {
 		return err
 	}
-	place := v.store.placeFor(g)
+	place := v.placeFor(g)
+	var r role
+	if err := v.node.Do(func() { r = v.role() }); err != nil {
+		return err
+	}
 	var spare bool
 	<-addJob(v.opener.queue, func() {
 		spare = v.opener.copy == nil || v.opener.record.get().Spare // only the opening finds out whether the space was there while the VM was off
@@ -87,12 +97,12 @@ func (v *Volume) PrepareGrowth(larger *hypervisor.Disks) error {
 		for i, d := range v.opener.place.Disks {
 			place.Disks[i].Path = d.Path // it may be a backing device
 		}
+		err = v.opener.admitClosed(&r)
 	})
 	if err != nil {
 		return err
 	}
 	var baseline *disk.Baseline
-	var r role
 	if err := v.node.Do(func() { baseline, r = v.offline.baseline, v.role() }); err != nil {
 		return err
 	}
@@ -116,7 +126,7 @@ func (v *Volume) Redefine(disks *hypervisor.Disks) {
 		v.replaceDisks(next)
 		return
 	}
-	o, place := v.opener, v.store.placeFor(next)
+	o, place := v.opener, v.placeFor(next)
 	o.queue.Add(func() {
 		o.place.Parts = place.Parts
 		for i, d := range place.Disks {
@@ -155,7 +165,11 @@ func (v *Volume) resize() {
 	v.opener.queue.Add(func() {
 		go func() {
 			for _, d := range disks {
-				v.env.Failed("resize the guest's disk", attacher.Resize(d.Disk))
+				located, err := v.opener.locate(d)
+				if err != nil {
+					located.Own = "" // the mirror's device grows all the same
+				}
+				v.env.Failed("resize the guest's disk", attacher.Resize(located))
 			}
 		}()
 	})

@@ -106,7 +106,14 @@ func (v *Volume) TakeImage(ctx context.Context, spillLimit int64, atInstant func
 // openClosed opens the copy of a VM that is off, unless it was changed from dom0.
 func (v *Volume) openClosed(ctx context.Context, baseline *disk.Baseline) (c *disk.Closed, err error) {
 	o := v.opener
+	var r role
+	if err := v.node.Do(func() { r = v.role() }); err != nil {
+		return nil, err
+	}
 	<-addJob(o.queue, func() {
+		if err = o.admitClosed(&r); err != nil {
+			return
+		}
 		if err = baseline.Poll(ctx, o.place); err == nil && baseline.Changed() {
 			err = errors.New("the copy on this host was changed from dom0")
 		}

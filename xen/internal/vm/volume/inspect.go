@@ -9,10 +9,11 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
+	"holdfast/engine/runner"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/layout"
 	"holdfast/xen/disk/marks"
-	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/base/claim"
 	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/vm/recovery"
 )
@@ -22,6 +23,8 @@ type role struct {
 	geometry
 	pool.Config
 	self       model.NodeID
+	host       string // its name
+	running    bool   // the guest runs here
 	past       model.Gen
 	forgotten  bool   // the rest is about no VM, or about the next one with its number
 	definition string // the document
@@ -31,7 +34,10 @@ func (v *Volume) role() role {
 	state, id := v.node.Pool(), v.env.ID
 	definition := state.Document(model.DocumentKey{VM: id, Number: node.DocumentDefinition}).Data
 	past := state.Past(id)
-	return role{geometry: v.geometry, Config: state.VM(id), self: v.node.Self(), past: past, forgotten: v.since <= past, definition: definition}
+	return role{
+		geometry: v.geometry, Config: state.VM(id), self: v.node.Self(), host: v.node.SelfName(), running: v.guest.Domains().Running,
+		past: past, forgotten: v.since <= past, definition: definition,
+	}
 }
 
 // creates reports whether this host brings the disks of a VM that has never run in the pool.
@@ -51,13 +57,21 @@ func (g *geometry) onDevices() (files []string) {
 
 // finding is what is in the folder of a copy.
 type finding struct {
+	runner.CopyFacts
+	// obstacle tells operators why the copy cannot be opened as it is, or is nil.
+	obstacle error
+	// claims are those of its disks, as they are to be stored.
+	claims []claim.Claim
+	// edited says that whatever is not recognized looks like a change from dom0, about which keep-copy decides.
+	edited bool
+
 	head   *marks.Head   // nil: there is none, or it is damaged
 	stored *storedRecord // as it was read; nil: there is none
 	// record is that of this VM's copy, as it is to be stored; nil: there is no such copy.
 	record *storedRecord
-	// other says that the folder has something else, and foreign that another member made that.
-	other, foreign bool
-	// unreleased says that the other thing is the copy of a forgotten VM that had the name and the number.
+	// reserved says that the VM's first disk is on a device of this host that has never been opened.
+	reserved bool
+	// unreleased says that the other VM is a forgotten VM that had the name and the number.
 	unreleased bool
 	// missing are the files of disks that the copy has lost.
 	missing []string
@@ -88,7 +102,15 @@ func (o *opener) inspect(r *role) (f finding, err error) {
 	}
 	f.known = exists(o.place.Promises)
 	hasFile := slices.ContainsFunc(r.disks, func(d guestDisk) bool { return exists(filepath.Join(o.place.Folder, d.file)) })
-	if f.head == nil && !damaged && !(unfinished && f.stored != nil) && !(f.known && hasFile) {
+	first, _ := o.claims.Get(claim.Key{Owner: o.owner, Disk: r.disks[0].file})
+	f.reserved = first.State == claim.Reserved
+	hasHeader := f.head != nil || damaged || unfinished && f.stored != nil
+	f.Exists = hasHeader || f.known && hasFile
+	_, claimedByOther := o.claims.Find(func(c claim.Claim) bool { return c.Exclusive() && c.Name == o.owner.Name && c.Owner != o.owner })
+	if !hasHeader && claimedByOther { // its release was interrupted
+		f.OtherVM, f.unreleased, f.obstacle = true, true, disk.ErrOther
+	}
+	if !f.Exists || f.OtherVM {
 		return f, nil
 	}
 	record := o.recordOf(&f, r, hasFile)
@@ -98,7 +120,9 @@ func (o *opener) inspect(r *role) (f finding, err error) {
 			return f, err
 		}
 	}
-	if f.other, f.foreign = f.unreleased || f.belongsElsewhere(&record, r), record.Foreign; f.other {
+	f.OtherVM, f.OtherMember = f.isOfOtherVM(&record, r), record.Foreign
+	if f.OtherVM {
+		f.obstacle = disk.ErrOther
 		return f, nil
 	}
 	switch f.missing = o.missingFiles(r, f.head); len(f.missing) {
@@ -187,55 +211,55 @@ func (o *opener) marksState() (state marks.State, readable bool) {
 	return m.State(), true
 }
 
-// belongsElsewhere reports whether a record is about other data than this host's copy of the VM.
-func (f *finding) belongsElsewhere(record *storedRecord, r *role) bool {
-	moved := slices.ContainsFunc(r.disks, func(d guestDisk) bool { return d.Own == "" && slices.Contains(record.OnDevices, d.file) }) ||
-		r.disks[0].Own != "" && !slices.Contains(record.OnDevices, r.disks[0].file)
-	switch h := f.head; {
-	case moved, record.VM != r.head.VM, h != nil && (h.Pool != r.head.Pool || h.Name != r.head.Name || h.VM != r.head.VM):
+// isOfOtherVM reports whether the header and the record of a copy are about other data than this host's copy of the VM. Claims cannot
+// tell that, because the folder may come from an earlier release, another installation or the wrong file system.
+func (f *finding) isOfOtherVM(record *storedRecord, r *role) bool {
+	wasOnDevice := func(d guestDisk) bool { return slices.Contains(record.OnDevices, d.file) }
+	movedToFile := slices.ContainsFunc(r.disks, func(d guestDisk) bool { return d.Own == "" && wasOnDevice(d) })
+	movedToDevice := r.disks[0].Own != "" && !wasOnDevice(r.disks[0])
+	var otherOwner, otherSizes bool
+	if h := f.head; h != nil {
+		otherOwner = h.Pool != r.head.Pool || h.Name != r.head.Name || h.VM != r.head.VM
+		otherSizes = !slices.Equal(h.Sizes(), r.head.Sizes())
+	}
+	switch {
+	case f.unreleased, movedToFile, movedToDevice, otherOwner, record.VM != r.head.VM:
 		return true
 	case record.Past > r.past && r.Gen > record.Past: // of a later VM: an override has brought this one back, and the log is not just behind
 		return true
 	case r.creates(): // of an earlier pool, or of a history that an override made void
 		return record.Foreign || record.Newest().Gen > r.Gen
 	}
-	return record.Foreign && (len(record.OnDevices) > 0 || f.head != nil && !slices.Equal(f.head.Sizes(), r.head.Sizes()))
+	return record.Foreign && (len(record.OnDevices) > 0 || otherSizes)
 }
 
-// errNotOurDevice is returned for a device that had the VM's disk earlier, on this machine or on one with its member number.
-var errNotOurDevice = errors.New("the VM's former device on this host has no copy of the VM any more, and is not overwritten")
+// isNew reports whether this host brings the disks of a VM that has never run in the pool. Such a VM is in sync on its host alone, and
+// may have been stopped before its copy was made.
+func (f *finding) isNew(r *role) bool {
+	switch {
+	case r.creates():
+		return true
+	case r.InSync != model.Nodes(r.self):
+		return false
+	case f.OtherVM: // unless that is explained, the wrong file system may be mounted
+		return f.unreleased || f.reserved
+	}
+	return r.disks[0].Own != "" && !f.known && !f.Exists
+}
 
-// newRecord returns the record of a copy that is about to be made.
-func (o *opener) newRecord(f *finding, r *role) (*storedRecord, error) {
+// newRecord returns the record of a copy that is about to be made. The first copy of a VM begins its history.
+func (o *opener) newRecord(f *finding, r *role, first bool) *storedRecord {
 	record := &storedRecord{Member: o.cfg.Member, VM: r.head.VM, Past: r.past, OnDevices: r.onDevices()}
 	if f.stored != nil {
 		record.Serial = f.stored.Serial
 	}
-	switch own := r.disks[0].Own != ""; {
-	case r.creates() || own && r.InSync == model.Nodes(r.self) && !f.known: // it may have been stopped before it ran
+	if first {
 		record.Origin = rand.Uint64() | 1
 		record.History = []model.Branch{{Gen: r.Gen, ID: record.Origin}}
-	case len(record.OnDevices) > 0 && !f.known:
-		return nil, errNotOurDevice
-	default: // on a device only the metadata is lost
-		record.Partial = !own
+	} else {
+		record.Partial = r.disks[0].Own == "" // on a device only the metadata is lost
 	}
-	return record, nil
-}
-
-// setAside moves what is in the copy's folder out of the way, and says why. It is its owner's from then on.
-func (o *opener) setAside(why *events.Kind) error {
-	to := o.place.Released()
-	if err := os.Rename(o.place.Folder, to); err != nil {
-		return err
-	}
-	o.cfg.Node.Post(func() {
-		o.env.Say(why, to)
-	})
-	if err := os.Remove(o.place.Promises); !os.IsNotExist(err) {
-		return err
-	}
-	return nil
+	return record
 }
 
 func exists(path string) bool {

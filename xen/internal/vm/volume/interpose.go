@@ -1,7 +1,6 @@
 package volume
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -23,8 +22,8 @@ const (
 
 // bypassState is what the loop knows of the present domain's own devices.
 type bypassState struct {
-	interposed *[]Disk // the disks to watch, or nil; a pointer, so that a late result can tell that it is out of date
-	failures   int     // to interpose, in a row
+	interposed *[]guestDisk // the disks to watch, or nil; a pointer, so that a late result can tell that it is out of date
+	failures   int          // to interpose, in a row
 }
 
 // Adopt gives the mirror to a running guest that the engine has taken on, or has confirmed after an interruption.
@@ -54,24 +53,28 @@ func (v *Volume) interpose() {
 	v.io.set(func() { <-done })
 }
 
-func (o *opener) interpose(disks []guestDisk) (interposed []Disk, err error) {
+func (o *opener) interpose(disks []guestDisk) (interposed []guestDisk, err error) {
 	a := &o.attached
 	if a.backingErr != nil || a.err != nil {
 		return nil, a.backingErr
 	}
 	for i, d := range disks {
-		if d.Own == "" || o.place.Disks[i].Path == d.Own {
+		if !o.onBacking(i) {
 			continue // the guest was booted on the mirror
 		}
-		if err := o.cfg.interposer().Interpose(d.Disk, a.devices[i].Path); err != nil {
+		located, err := o.locate(d)
+		if err != nil {
 			return nil, err
 		}
-		interposed = append(interposed, d.Disk)
+		if err := o.cfg.interposer().Interpose(located, a.devices[i].Path); err != nil {
+			return nil, err
+		}
+		interposed = append(interposed, d)
 	}
 	return interposed, nil
 }
 
-func (v *Volume) interposeDone(interposed []Disk, err error) {
+func (v *Volume) interposeDone(interposed []guestDisk, err error) {
 	if err == nil {
 		v.bypass = bypassState{interposed: &interposed}
 		return
@@ -92,7 +95,7 @@ func (v *Volume) watchForBypass() {
 	}
 	v.monitor.AddOnce("bypass", func() {
 		for _, d := range *watched {
-			bypassed, err := v.store.cfg.interposer().Bypassed(d)
+			bypassed, err := v.opener.bypassed(d)
 			if !bypassed && err == nil {
 				continue
 			}
@@ -101,7 +104,7 @@ func (v *Volume) watchForBypass() {
 					return
 				}
 				if v.env.Failed("check that the guest uses the mirror", err); bypassed {
-					v.sayBypassed(d)
+					v.sayBypassed(d.Disk)
 					v.remirror()
 				}
 			})
@@ -124,18 +127,40 @@ func (v *Volume) remirror() {
 			if d.Own == "" || !interposer.HasBacking(d.Disk) {
 				continue
 			}
-			backing, err := interposer.Backing(d.Disk)
+			err := o.useBacking(i, d)
 			o.env.Failed("find the data of the changed volume", err)
 			o.attached.backingErr = errors.Join(o.attached.backingErr, err)
-			o.place.Disks[i].Path = cmp.Or(backing, o.place.Disks[i].Path)
 		}
 	})
 	v.guest.Interrupt()
 }
 
 // noteBypass has the next opening mark the whole copy for resync, unless it is certain that the guest's writes went through the mirror.
-func (o *opener) noteBypass(d Disk) {
-	if bypassed, err := o.cfg.interposer().Bypassed(d); bypassed || err != nil {
+func (o *opener) noteBypass(d guestDisk) {
+	if bypassed, err := o.bypassed(d); bypassed || err != nil {
 		o.place.Beside = true
 	}
+}
+
+// bypassed is Interposer.Bypassed. Any goroutine but the loop may call it.
+func (o *opener) bypassed(d guestDisk) (bool, error) {
+	located, err := o.locate(d)
+	if err != nil {
+		return false, err
+	}
+	return o.cfg.interposer().Bypassed(located)
+}
+
+// useBacking has the copy opened on the backing device of the ith disk from now on.
+func (o *opener) useBacking(i int, d guestDisk) error {
+	located, err := o.locate(d)
+	if err != nil {
+		return err
+	}
+	backing, err := o.cfg.interposer().Backing(located)
+	if backing != "" && backing != located.Own {
+		o.access.UseBacking(d.file, backing)
+		o.place.Disks[i].Path = backing
+	}
+	return err
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"io/fs"
-	"os"
 	"strings"
 	"time"
 
@@ -41,6 +40,8 @@ type offlineGuard struct {
 	closedAt time.Time
 	// noBaseline is why the last attempt to take one has failed, or nil. See failure.
 	noBaseline error
+	// unrecognized is why the last check did not look at the disks, or nil.
+	unrecognized error
 
 	source, target bool      // the copy is open for a resync, as which end of it
 	retryAt        time.Time // when to check it for one again
@@ -234,12 +235,7 @@ func (g *offlineGuard) takeBaseline(gen model.Gen) {
 				return errCopyGone
 			}
 		}
-		switch f, failure := o.inspect(&r); {
-		case failure != nil:
-			err = failure
-		case f.other: // a change to it is none to this VM's disks, and must not be offered to keep-copy
-			err = disk.ErrOther
-		default:
+		if err = o.admitClosed(&r); err == nil {
 			b, err = disk.TakeBaseline(o.place, r.head, v.store.baselinePath(v.env.Name), gen, watched && !o.writers.Seen())
 		}
 		if counted && b == nil && lacksCopy(err) {
@@ -274,7 +270,7 @@ func (g *offlineGuard) failure(c *pool.Config) error {
 	case g.baseline != nil && g.v.copy.larger != nil:
 		return errCopyLarger
 	case g.baseline != nil:
-		return g.baseline.Failure()
+		return cmp.Or(g.unrecognized, g.baseline.Failure())
 	case g.noBaseline == nil || !c.Off || g.target || g.closedIn != c.Gen:
 	case !lacksCopy(g.noBaseline) || errors.Is(g.noBaseline, errCopyGone):
 		return g.noBaseline
@@ -290,13 +286,27 @@ func lacksCopy(err error) bool {
 
 // check compares the copy with its baseline. An obsolete baseline is dropped before then is called.
 func (g *offlineGuard) check(how func(*disk.Baseline, context.Context, disk.Place) error, then func(error)) {
-	b := g.baseline
-	g.run(func(ctx context.Context, o *opener) error { return how(b, ctx, o.place) }, func(err error) {
+	b, r := g.baseline, g.v.role()
+	var unrecognized error
+	g.run(func(ctx context.Context, o *opener) error {
+		if b.Changed() { // the check reads no disk any more
+			return how(b, ctx, o.place)
+		}
+		switch err := o.admitClosed(&r); {
+		case errors.Is(err, disk.ErrOther):
+			return disk.ErrObsolete
+		case err != nil:
+			unrecognized = err
+			return err
+		}
+		return how(b, ctx, o.place)
+	}, func(err error) {
+		g.unrecognized = unrecognized
 		if errors.Is(err, disk.ErrStillOpen) {
 			g.endReading()
 		}
 		if errors.Is(err, disk.ErrObsolete) {
-			g.v.opener.queue.Add(func() { g.v.opener.removeBaseline(b) })
+			g.v.opener.queue.Add(g.v.opener.removeBaseline)
 			g.closedIn, g.watched = 0, false
 			g.end()
 		}
@@ -319,7 +329,7 @@ func (g *offlineGuard) checkedForOpen(err error) {
 // end ends the guard, and opens the copy if the engine waits for that.
 func (g *offlineGuard) end() {
 	b, open, o := g.baseline, g.pendingOpen, g.v.opener
-	g.baseline, g.pendingOpen, g.checksDone = nil, nil, g.checksWanted
+	g.baseline, g.pendingOpen, g.unrecognized, g.checksDone = nil, nil, nil, g.checksWanted
 	if open != nil {
 		g.v.open(open)
 	}
@@ -327,7 +337,7 @@ func (g *offlineGuard) end() {
 		// Only a copy that did open has recorded that all of it may differ. Until then the next daemon needs the baseline.
 		o.queue.Add(func() {
 			if o.copy != nil {
-				o.removeBaseline(b)
+				o.removeBaseline()
 			}
 		})
 	}
@@ -339,7 +349,7 @@ func (g *offlineGuard) drop() {
 		g.job.cancel()
 	}
 	if o := g.v.opener; g.active() { // the job may be storing a baseline
-		o.queue.Add(func() { o.env.Failed("remove the baseline of the copy", os.RemoveAll(o.baselinePath)) })
+		o.queue.Add(o.removeBaseline)
 	}
 	if g.baseline != nil {
 		g.v.copy.larger = nil
@@ -347,8 +357,8 @@ func (g *offlineGuard) drop() {
 	*g = offlineGuard{v: g.v}
 }
 
-func (o *opener) removeBaseline(b *disk.Baseline) {
-	o.env.Failed("remove the baseline of the copy", b.Remove())
+func (o *opener) removeBaseline() {
+	o.env.Failed("remove the baseline of the copy", o.access.Remove(o.baselinePath))
 }
 
 // run runs the guard's job on the opener. then follows in the loop, unless the guard was dropped meanwhile.
@@ -403,8 +413,10 @@ func (g *offlineGuard) choice(c *pool.Config) (pending, decided bool) {
 // applyChoice carries out the operator's choice. The engine knows from the in-sync set whether this copy is kept or overwritten. Either
 // way its checksums and write-intent log count no more, even if no check has found a change: the operator may know of one.
 func (g *offlineGuard) applyChoice() {
-	overwritten := !g.v.env.Config().InSync.Has(g.v.node.Self())
+	r := g.v.role()
+	overwritten := !r.inSync()
 	g.run(func(_ context.Context, o *opener) (err error) {
+		o.env.Failed("claim the disks of the chosen copy", o.admitChosen(&r)) // the opening then refuses them too
 		if overwritten {
 			err = disk.AbandonRestore(o.place)
 		}

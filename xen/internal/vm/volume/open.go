@@ -9,9 +9,9 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/disk"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/base/claim"
 	"holdfast/xen/internal/base/worker"
 	"holdfast/xen/internal/core/events"
-	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/vm/recovery"
 	"holdfast/xen/internal/vm/vmenv"
 )
@@ -39,14 +39,12 @@ func (v *Volume) open(e *model.Effect) {
 		if !domains.Running {
 			o.detachLeftovers(g.disks, domains.Paused)
 		}
-		if !o.resumed && !domains.Running && o.mayReplayOntoDevices(&g) {
-			if o.resumed = v.stillHasCopy(); !o.resumed {
-				return // the engine has given the copy up, or the daemon ends
-			}
-		}
 		// Failed tests the disk with a write. Nobody else writes to it: I/O begins, and can fail, only once the mirror is interposed.
 		o.place.Failed, o.place.Stale = ioFailed, stale
 		c, record, err := o.open(&g)
+		if errors.Is(err, errNotWanted) {
+			return // the engine has given the copy up, so this is no disk fault
+		}
 		var larger *hypervisor.Definition
 		if errors.Is(err, disk.ErrOther) {
 			larger = o.largerDefinition(&g)
@@ -66,34 +64,6 @@ func (v *Volume) open(e *model.Effect) {
 		})
 	})
 	v.copy.request = id
-}
-
-// mayReplayOntoDevices reports whether opening the copy could write a checkpoint to the guest's own devices.
-func (o *opener) mayReplayOntoDevices(r *role) bool {
-	if len(r.onDevices()) == 0 {
-		return false
-	}
-	head, err := o.place.Found()
-	if err != nil || head == nil {
-		return err != nil && !lacksCopy(err) // the opening may get further, as it does after a remount
-	}
-	pending, err := o.held.Pending(head.Made)
-	return pending || err != nil
-}
-
-// stillHasCopy waits for quorum, and reports whether the pool still keeps a copy of the VM here. While no daemon ran, it may have
-// handed the devices back to their owner, who may have put other data on them (R11). It is not for the loop.
-func (v *Volume) stillHasCopy() (has bool) {
-	n := v.node
-	for decides := false; n.Do(func() { decides = n.Decides() }) != nil || !decides || n.CatchUp(n.Context()) != nil; {
-		if !n.Sleep(node.PollInterval) {
-			return false
-		}
-	}
-	return n.Do(func() {
-		r := v.role()
-		has = !r.forgotten && r.Hosts().Has(r.self)
-	}) == nil && has
 }
 
 // beginOpening notes that the copy is wanted again, and returns what the opener has to know.
@@ -148,10 +118,13 @@ func (v *Volume) closeCopy(job func(*opener)) {
 
 // opener opens and closes the copy, and attaches the disks. Only jobs on its queue may call its methods or use its second group of fields.
 type opener struct {
-	queue *worker.Queue
-	cfg   *Config
-	env   *vmenv.Env
-	held  *disk.Held
+	queue  *worker.Queue
+	cfg    *Config
+	env    *vmenv.Env
+	held   *disk.Held
+	owner  claim.Owner
+	claims *claim.Table
+	access *claim.Access
 
 	baselinePath string
 	record       openRecord
@@ -161,8 +134,7 @@ type opener struct {
 	copy     *disk.Copy        // the open one, even if the loop does not know of it yet, or any more
 	journal  *recovery.Journal // of that copy, if it is open as a recovery copy
 	attached attachment
-	diverged bool // the last erasure was refused for want of proof, so the engine has to see the copy, and an operator to decide
-	resumed  bool // this daemon has had the copy open, or has made sure that it is still the pool's
+	upToDate bool // this daemon has had the copy open, or has made sure that it is still the pool's
 }
 
 // open opens the copy, and replays onto it the checkpoint or the recovery point that was sealed last.
@@ -184,7 +156,7 @@ func (o *opener) open(r *role) (*disk.Copy, *model.CopyRecord, error) {
 		return nil, record, errors.Join(err, c.Abandon())
 	}
 	o.env.Failed("move the files of removed disks aside", o.place.SetAsideRemoved())
-	o.copy, o.resumed = c, true
+	o.copy = c
 	return c, record, nil
 }
 

@@ -86,9 +86,9 @@ func (o *opener) recoverProperties(definition hypervisor.Definition, disks []gue
 	told, err := toldProperties(domain)
 	found := make([]hypervisor.DiskProperties, len(disks))
 	for i, config := range spec.Disks {
-		path := o.place.Disks[i].Path
+		path := o.access.Resolve(disks[i].file, o.place.Disks[i].Path)
 		p, failure := o.cfg.describe(path, config, told[config.Name])
-		if path == disks[i].Own { // the pool has booted the guest since, and that release had only one sector size
+		if !o.onBacking(i) { // the pool has booted the guest since, and that release had only one sector size
 			p.SectorSize = disk.Sector
 		}
 		found[i], err = p, errors.Join(err, failure)

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 	"os"
-	"path/filepath"
 	"reflect"
 	"sync"
 	"time"
@@ -14,7 +13,6 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/disk"
 	"holdfast/xen/internal/base/iolock"
-	"holdfast/xen/internal/core/events"
 )
 
 // openRecord is the record of the open copy. The opener replaces it, and the recorder updates it.
@@ -50,31 +48,14 @@ func (r *openRecord) update(record *model.CopyRecord) error {
 
 // openRecorded opens the copy after its record has been read, or made. It returns the record also with an error, if there is one.
 func (o *opener) openRecorded(r *role) (*disk.Copy, *model.CopyRecord, error) {
-	f, err := o.inspect(r)
-	if err == nil && f.other {
-		// A new VM is in sync on its host alone, and may have been stopped before its copy was made.
-		isNew := r.creates() || f.unreleased && r.InSync == model.Nodes(r.self)
-		if r.inSync() && !isNew { // the wrong file system may be mounted
-			return nil, nil, disk.ErrOther
-		}
-		f, err = finding{}, o.setAside(events.CopySetAside)
-	}
-	if err == nil && o.wasHandedBack(&f, r) {
-		return nil, nil, errHandedBack
-	}
-	if err == nil && f.record != nil {
-		var moved bool
-		if moved, err = o.checkUnguarded(r); moved {
-			f = finding{}
-		}
-	}
-	record := f.record
-	if err == nil && record == nil {
-		record, err = o.newRecord(&f, r)
+	f, err := o.prepareToOpen(r)
+	if f.Ahead {
+		return nil, &f.record.CopyRecord, err
 	}
 	if err != nil {
 		return nil, nil, err
 	}
+	record := f.record
 	if record.Foreign { // its write intent and its generations are not those of this member
 		o.place.Beside, o.place.Supersedes = true, math.MaxUint64
 	}
@@ -82,8 +63,8 @@ func (o *opener) openRecorded(r *role) (*disk.Copy, *model.CopyRecord, error) {
 		return nil, &record.CopyRecord, err
 	}
 	c, err := o.openRestored(r.head)
-	if err == nil && f.record == nil && !exists(filepath.Join(o.place.Folder, recordFile)) { // it has moved aside with released disks
-		o.env.Failed("store the record of the copy", record.write(o.place))
+	if err == nil {
+		o.noteOpened(&f)
 	}
 	o.record.set(o.place, record)
 	return c, &record.CopyRecord, err
@@ -102,7 +83,7 @@ func (o *opener) prepare(f *finding, record *storedRecord, r *role) error {
 		return nil
 	}
 	err := record.write(o.place)
-	if f.record == nil || len(f.missing) > 0 {
+	if !f.Exists || len(f.missing) > 0 {
 		return err
 	}
 	// A full file system must keep no guest from its disk. The next opening comes to the same record.

@@ -1,17 +1,15 @@
 package volume
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk"
-	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/marks"
+	"holdfast/xen/internal/base/claim"
 )
 
 const (
@@ -40,7 +38,7 @@ type storedRecord struct {
 	model.CopyRecord
 }
 
-func devicesOf(p disk.Place) device.Opener { return cmp.Or(p.Devices, device.System) }
+func devicesOf(p disk.Place) *claim.Access { return claim.Of(p.Devices) }
 
 // readRecord returns the newest intact record at a place, or nil if there is none.
 func readRecord(p disk.Place) (newest *storedRecord, err error) {
@@ -89,9 +87,7 @@ func (r *storedRecord) write(p disk.Place) error {
 // removeRecord removes the files of this package from a copy's folder.
 func removeRecord(p disk.Place) (err error) {
 	for _, name := range []string{definitionFile, recordFile} {
-		if failure := os.Remove(filepath.Join(p.Folder, name)); !errors.Is(failure, fs.ErrNotExist) {
-			err = errors.Join(err, failure)
-		}
+		err = errors.Join(err, devicesOf(p).Remove(filepath.Join(p.Folder, name)))
 	}
 	return err
 }

@@ -35,6 +35,9 @@ func (v *Volume) openRecovery(e *model.Effect) {
 		o.detachLeftovers(g.disks, false)
 		o.place.Failed, o.place.Stale, o.place.Beside = ioFailed, false, o.place.Beside || unguarded
 		record, err := o.openRecovery(&g, opt)
+		if errors.Is(err, errNotWanted) {
+			return
+		}
 		c, j := o.copy, o.journal
 		v.node.Post(func() { v.recoveryOpened(id, c, j, record, err) })
 	})

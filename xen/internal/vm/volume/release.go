@@ -3,12 +3,11 @@ package volume
 import (
 	"cmp"
 	"errors"
-	"io/fs"
-	"os"
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/marks"
+	"holdfast/xen/internal/base/claim"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/vm/recovery"
 )
@@ -22,7 +21,7 @@ var (
 
 // release closes the copy, completes its disks and hands them back. baseline is the one that has guarded the copy until now, or nil.
 func (v *Volume) release(gen model.Gen, baseline *disk.Baseline) *Released {
-	want, self, r := v.head, v.node.SelfName(), &Released{store: v.store, gen: gen}
+	want, self, r := v.head, v.node.SelfName(), &Released{store: v.store, vm: v.env.ID, gen: gen}
 	v.Withdraw()
 	v.closeCopy(func(o *opener) {
 		var closeErr error
@@ -42,6 +41,7 @@ func (v *Volume) release(gen model.Gen, baseline *disk.Baseline) *Released {
 			return o.settleClosed(head, want, baseline)
 		}))
 		o.closeJournal() // also if there was no copy to release
+		r.handBack()
 	})
 	r.done = addJob(v.opener.queue, func() {})
 	return r
@@ -56,7 +56,7 @@ func (o *opener) settleClosed(head *marks.Head, want marks.Head, baseline *disk.
 	if want.Made = head.Made; baseline == nil || !head.Is(want) {
 		return errUnapplied
 	}
-	defer o.removeBaseline(baseline) // the check may store it again
+	defer o.removeBaseline() // the check may store it again
 	if err := baseline.Check(o.cfg.Node.Context(), o.place); err != nil || baseline.Changed() {
 		return cmp.Or(err, errUnapplied)
 	}
@@ -93,6 +93,14 @@ func (r *Released) release(place disk.Place, vm, self string, complete func(*mar
 	return r.err
 }
 
+// had reports whether a claim is one of the released VM, and not of a later one with its number.
+func (r *Released) had(c claim.Claim) bool { return c.VM == r.vm && c.Past < r.gen }
+
+// handBack ends the claims on the VM's devices, whatever has become of its copy. Its files stay claimed if they could not be moved.
+func (r *Released) handBack() {
+	r.store.claims.HandBack(func(c claim.Claim) bool { return r.had(c) && (!c.Created || r.err == nil && !exists(c.Path)) })
+}
+
 // releaseCopy is disk.Release for a copy that may be a recovery copy, whose header does not tell it from that of a later VM with its
 // number. If complete fails, the folder is set aside with all its files (R11). If that fails too, the next VM of the name does it.
 func releaseCopy(place disk.Place, gen model.Gen, complete func(*marks.Head) error) error {
@@ -117,11 +125,5 @@ func releaseCopy(place disk.Place, gen model.Gen, complete func(*marks.Head) err
 	if incomplete == nil {
 		return errors.Join(recovery.Remove(place), removeRecord(place), disk.Release(place, gen))
 	}
-	if err := os.Rename(place.Folder, place.Released()); err != nil {
-		return errors.Join(incomplete, err)
-	}
-	if err := os.Remove(place.Promises); !errors.Is(err, fs.ErrNotExist) {
-		return errors.Join(incomplete, err)
-	}
-	return incomplete
+	return errors.Join(incomplete, moveAside(place, place.Released()))
 }

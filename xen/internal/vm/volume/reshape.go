@@ -91,7 +91,7 @@ func (v *Volume) Reconfigure(definition hypervisor.Definition) {
 
 // replaceDisks closes the copy, which is to be opened on other files or devices.
 func (v *Volume) replaceDisks(next geometry) {
-	inUse, place := v.copy.request != 0, v.store.placeFor(next)
+	inUse, place := v.copy.request != 0, v.placeFor(next)
 	v.geometry = next
 	v.closeCopy(func(o *opener) {
 		o.close(o.settled(flushAndSave))

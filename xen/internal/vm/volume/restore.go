@@ -90,7 +90,13 @@ func (g *offlineGuard) advanceRestore(c *pool.Config) bool {
 	v.loseImage(errors.New("the VM is being restored"))
 	percent := r.percent
 	permit, _ := mirror.Gate(&model.Proof{Confirmed: kept.Host == v.node.Self()})
-	g.run(func(ctx context.Context, o *opener) error { return o.restore(ctx, permit, kept.Restore, percent) }, func(err error) {
+	role := v.role()
+	g.run(func(ctx context.Context, o *opener) error {
+		if err := o.admitChosen(&role); err != nil {
+			return err
+		}
+		return o.restore(ctx, permit, kept.Restore, percent)
+	}, func(err error) {
 		if err != nil && r.err == nil && !errors.Is(err, context.Canceled) {
 			v.env.Say(events.RestoreStuck, events.Reason(err))
 		}

@@ -2,6 +2,7 @@ package volume
 
 import (
 	"context"
+	"io/fs"
 	"net"
 	"net/url"
 	"os"
@@ -15,6 +16,7 @@ import (
 	"holdfast/xen/disk/device"
 	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/nbd"
+	"holdfast/xen/internal/base/claim"
 	"holdfast/xen/internal/base/worker"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/node"
@@ -57,6 +59,7 @@ type Links interface {
 // Store is what the volumes of one host share.
 type Store struct {
 	cfg       Config
+	claims    *claim.Table
 	sockets   *worker.Queue // opens and closes all listeners, so that two frontends never have one socket
 	orphans   *worker.Queue
 	backlog   backlog
@@ -69,7 +72,7 @@ type Store struct {
 	released        map[model.VMID]*Released
 }
 
-// NewStore reads the baselines that an earlier daemon left, so it must not be called in the loop.
+// NewStore reads the claims and baselines that an earlier daemon left, so it must not be called in the loop.
 func NewStore(cfg Config) *Store {
 	if cfg.Listen == nil {
 		cfg.Listen = listenUnix
@@ -77,6 +80,10 @@ func NewStore(cfg Config) *Store {
 	s := &Store{
 		cfg: cfg, sockets: cfg.Node.NewWorker(), orphans: cfg.Node.NewWorker(),
 		orphansReleased: closedChannel(), releasing: map[string]*worker.Queue{}, released: map[model.VMID]*Released{},
+	}
+	var err error
+	if s.claims, err = claim.Load(cfg.State, cfg.Member, cfg.Devices); err != nil {
+		cfg.Node.Log().Error("read the claims on devices", "error", err)
 	}
 	s.loadBaselines()
 	return s
@@ -86,13 +93,16 @@ func NewStore(cfg Config) *Store {
 func (s *Store) Folder() string { return s.cfg.Folder }
 
 // Place returns where the copy of a VM is, without its disks. Any goroutine may call it.
-func (s *Store) Place(vm string) disk.Place { return s.placeOf(url.PathEscape(vm)) }
+func (s *Store) Place(vm string) disk.Place { return s.placeOf(claim.Owner{Name: vm}) }
 
-func (s *Store) placeOf(folder string) disk.Place {
-	return disk.Place{
-		Folder: filepath.Join(s.cfg.Folder, folder), Devices: s.cfg.Devices, KeepAdded: true,
+func (s *Store) placeOf(owner claim.Owner) disk.Place {
+	folder := url.PathEscape(owner.Name)
+	p := disk.Place{
+		Folder: filepath.Join(s.cfg.Folder, folder), KeepAdded: true,
 		Promises: filepath.Join(s.cfg.State, "promises-"+folder), Mounted: filepath.Join(s.cfg.State, "copies-mounted"),
 	}
+	p.Devices = s.claims.Access(owner, p.Folder, p.Promises, p.Mounted, s.baselinePath(owner.Name))
+	return p
 }
 
 // Prepare gets the host ready to attach disks, or returns why it could not. It must not be called in the loop.
@@ -115,22 +125,29 @@ func (s *Store) Confirm() {
 // ReleaseOrphan is Volume.Release for a VM that has no Volume, because it was forgotten while the daemon was down. Its name is not
 // known any more, so all copies are searched. No copy is opened or erased until that is done: a new VM may have the name by now.
 func (s *Store) ReleaseOrphan(id model.VMID, gen model.Gen) {
-	self, r := s.cfg.Node.SelfName(), &Released{store: s, gen: gen}
+	self, r := s.cfg.Node.SelfName(), &Released{store: s, vm: id, gen: gen}
 	s.orphansReleased = addJob(s.orphans, func() {
 		var folders []os.DirEntry
 		if folders, r.err = s.listCopies(); r.err != nil {
 			s.cfg.Events.Say(events.OrphanNotFound, "", self, r.err.Error(), s.cfg.Folder)
 		}
 		for _, f := range folders {
-			place := s.placeOf(f.Name())
+			name, err := url.PathUnescape(f.Name())
+			if err != nil || !f.IsDir() && f.Type()&fs.ModeSymlink == 0 {
+				continue
+			}
+			place := s.Place(name)
 			head, err := place.Found()
 			if err == nil && head != nil && head.VM == id && head.Pool == s.cfg.Pool && f.Name() == url.PathEscape(head.Name) { // else it was set aside
 				err = r.release(place, head.Name, self, func(head *marks.Head) error { return checkComplete(place, head) })
+			} else if err == nil && head == nil { // a release may have been interrupted
+				err = s.setAsideRemains(place, func(c claim.Claim) bool { return c.Name == name && r.had(c) })
 			}
 			if err != nil {
 				s.cfg.Node.Log().Error("release the disks of a forgotten VM", "vm", id, "folder", place.Folder, "error", err)
 			}
 		}
+		r.handBack()
 	})
 	r.done, s.released[id] = s.orphansReleased, r
 }
@@ -140,7 +157,7 @@ func (s *Store) listCopies() ([]os.DirEntry, error) {
 	if s.cfg.Folder == "" {
 		return nil, nil
 	}
-	if err := s.placeOf("any").CheckMounted(); err != nil {
+	if err := s.Place("any").CheckMounted(); err != nil {
 		return nil, err
 	}
 	return os.ReadDir(s.cfg.Folder) // CheckMounted has made it

@@ -7,6 +7,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/base/budget"
+	"holdfast/xen/internal/base/claim"
 	"holdfast/xen/internal/base/worker"
 	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/vm/recovery"
@@ -86,9 +87,12 @@ func (s *Store) New(env *vmenv.Env, definition hypervisor.Definition, account *b
 	v.since = max(env.Config().Gen, n.Pool().Past(env.ID)+1)
 	v.geometry, v.recovery.queue = v.layOut(definition.Disks), n.NewWorker()
 	v.held = newHeldWrites(n.NewWorker(), s.Place(definition.Name), account)
+	owner := claim.Owner{Name: definition.Name, VM: env.ID, Past: n.Pool().Past(env.ID)}
 	v.opener = &opener{
-		queue: n.NewWorker(), cfg: &s.cfg, env: env, held: &v.held.writes, baselinePath: s.baselinePath(env.Name), place: s.placeFor(v.geometry),
+		queue: n.NewWorker(), cfg: &s.cfg, env: env, held: &v.held.writes, baselinePath: s.baselinePath(env.Name),
+		owner: owner, claims: s.claims, access: devicesOf(s.placeOf(owner)),
 	}
+	v.opener.place = v.placeFor(v.geometry)
 	if earlier := s.releasing[env.Name]; earlier != nil { // a forgotten VM had the name, and so the folder
 		v.opener.queue.Add(earlier.Wait)
 	}

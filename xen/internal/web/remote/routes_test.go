@@ -104,6 +104,8 @@ var orders = []struct{ field, body, want string }{
 	{"declare_dead", `{"member": "b"}`, dangerous},
 	{"force_start", `{"vm": "off", "on": "b"}`, dangerous},
 	{"keep_copy", `{"vm": "off", "on": "a"}`, dangerous},
+	{"claim", `{"vm": "db", "on": "a", "device": "/dev/none"}`, dangerous},
+	{"unclaim", `{"vm": "db", "on": "a"}`, dangerous},
 	{"discard_copy", `{"vm": "db", "on": "b"}`, operatorsShell}, // its planner finds no diverged copy before it checks the role
 	{"backup", `{"vm": "db"}`, dangerous},
 	{"restore", `{"vm": "off"}`, dangerous},

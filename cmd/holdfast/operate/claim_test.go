@@ -1,0 +1,158 @@
+package operate
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/daemon/daemontest"
+)
+
+var guestsData, strangersData = blocks{"B": 8, "A": diskBlocks - 8}, blocks{"X": diskBlocks}
+
+// withDaemonDown returns a guest that runs on b, after change has run while the daemon of a was down.
+func withDaemonDown(t *testing.T, change func(*diskGuest)) *diskGuest {
+	g := newDiskGuest(t, daemontest.Start(t), "ha")
+	g.writes(g.A, "B", 4)
+	succeeds(t, g.A, "migrate", "db")
+	awaitRedundantDB(g.B)
+	g.A.Stop()
+	change(g)
+	g.writes(g.B, "B", 8)
+	g.A.Start()
+	return g
+}
+
+// replace gives the name of a file to another one with other data.
+func (g *diskGuest) replace(path string) {
+	g.fill(path+".other", "X", diskBlocks)
+	require.NoError(g.t, os.Rename(path+".other", path))
+}
+
+// loseClaims leaves a host as a release without claims does.
+func (g *diskGuest) loseClaims(m *daemontest.Member) {
+	require.NoError(g.t, os.Remove(filepath.Join(m.Copies("db"), "..", "..", "claims.json")))
+}
+
+func (g *diskGuest) awaitAdvice(text string) {
+	g.W.Await(func(s *v1.StatusResponse) bool {
+		return !s.Redundant && slices.ContainsFunc(s.ToDo, func(item string) bool { return strings.Contains(item, text) })
+	})
+}
+
+func TestRenamedDeviceIsFollowed(t *testing.T) {
+	rename := func(g *diskGuest) {
+		require.NoError(g.t, os.Rename(g.image, g.image+".moved"))
+		g.fill(g.image, "X", diskBlocks)
+		g.image += ".moved"
+	}
+	for name, run := range map[string]func(*testing.T) *diskGuest{
+		"while the daemon is down": func(t *testing.T) *diskGuest { return withDaemonDown(t, rename) },
+		"while the VM is off": func(t *testing.T) *diskGuest {
+			g := withDaemonDown(t, func(*diskGuest) {})
+			awaitRedundantDB(g.B)
+			succeeds(t, g.B, "stop", "db")
+			rename(g)
+			succeeds(t, g.B, "start", "db")
+			return g
+		},
+	} {
+		daemontest.RunVirtual(t, name, func(t *testing.T) {
+			g := run(t)
+			g.serves(g.B, guestsData)
+			time.Sleep(3 * time.Second)
+			require.Equal(t, strangersData, g.holds(g.A.Image("db")))
+			require.Contains(t, succeeds(t, g.A, "events"), "is now "+g.image)
+			require.Contains(t, isRefused(t, g.A, "protect", "web", "ha", "--from", configWithDisk(t, "web", g.image), "--boot"), "db has its disk")
+			succeeds(t, g.A, "protect", "web", "ha", "--from", configWithDisk(t, "web", g.A.Image("db")), "--boot")
+		})
+	}
+}
+
+func TestDuplicateOfADeviceIsRecognizedByItsChecksums(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		g := withDaemonDown(t, func(g *diskGuest) {
+			g.loseClaims(g.A)
+			g.replace(g.image)
+			g.fill(g.image, "A", diskBlocks)
+			g.fill(g.image, "B", 4)
+		})
+		g.serves(g.B, guestsData)
+		require.Empty(t, g.W.Status().ToDo)
+	})
+}
+
+func TestUnrecognizedDeviceWaitsForAnOperator(t *testing.T) {
+	for name, answer := range map[string]func(*testing.T, *diskGuest){
+		"claim": func(t *testing.T, g *diskGuest) {
+			g.fill(g.image+".small", "X", 1)
+			for why, args := range map[string][]string{
+				"absolute path":      {"db", "sdb", "--on", "a"},
+				"no such file":       {"db", g.image + ".none", "--on", "a"},
+				"the disk needs":     {"db", g.image + ".small", "--on", "a"},
+				"no such disk":       {"db", g.image, "--on", "a", "--disk", "xvdz"},
+				"Holdfast needs":     {"db", filepath.Join(g.A.Copies("db"), "marks"), "--on", "a"},
+				"waits for a device": {"db", g.image, "--on", "b"},
+			} {
+				require.Contains(t, isRefused(t, g.W, append([]string{"claim", "--confirm", "db"}, args...)...), why)
+			}
+			require.Contains(t, succeeds(t, g.W, "claim", "db", g.image, "--on", "a", "--dry-run"), "LOST")
+			time.Sleep(3 * time.Second)
+			require.Equal(t, strangersData, g.holds(g.image))
+			succeeds(t, g.W, "claim", "db", g.image, "--on", "a", "--confirm", "db")
+			restart(g.A)
+			g.serves(g.B, guestsData)
+		},
+		"unclaim": func(t *testing.T, g *diskGuest) {
+			isRefused(t, g.W, "unclaim", "db", "--on", "b")
+			isRefused(t, g.W, "unclaim", "web", "--on", "a")
+			succeeds(t, g.W, "unclaim", "db", "--on", "a")
+			g.image = filepath.Join(g.A.Copies("db"), "data")
+			g.serves(g.B, guestsData)
+			require.Equal(t, strangersData, g.holds(g.A.Image("db")))
+		},
+	} {
+		daemontest.RunVirtual(t, name, func(t *testing.T) {
+			g := withDaemonDown(t, func(g *diskGuest) { g.replace(g.image) })
+			g.awaitAdvice("holdfast claim db DEVICE --on a")
+			time.Sleep(time.Minute)
+			require.Len(t, g.W.Status().ToDo, 1)
+			answer(t, g)
+			require.Empty(t, g.W.Status().ToDo)
+		})
+	}
+}
+
+func TestImageThatIsMovedIntoPlaceIsAChangeFromDom0(t *testing.T) {
+	for _, on := range []string{"a", "b"} {
+		daemontest.RunVirtual(t, "on "+on, func(t *testing.T) {
+			g := stoppedGuest(t, "ha")
+			m := map[string]*daemontest.Member{"a": g.A, "b": g.B}[on]
+			g.replace(g.copyOn(m))
+			g.awaitAdvice("keep-copy db --on " + on)
+			succeeds(t, m, "keep-copy", "db", "--on", on, "--confirm", "db")
+			g.serves(m, strangersData)
+		})
+	}
+}
+
+func TestFileInTheWayOfACopyStays(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		g := &diskGuest{Pool: daemontest.Start(t), t: t}
+		g.image = g.A.Image("db")
+		g.fill(g.image, "A", diskBlocks)
+		require.NoError(t, os.MkdirAll(g.B.Copies("db"), 0o700))
+		g.fill(g.copyOn(g.B), "X", diskBlocks)
+		succeeds(t, g.A, "protect", "db", "ha", "--from", configWithDisk(t, "db", g.image), "--boot", "--when-ready", "--no-wait")
+		g.awaitAdvice("is in the way")
+		require.Equal(t, strangersData, g.holds(g.copyOn(g.B)))
+		require.NoError(t, os.Rename(g.copyOn(g.B), g.image+".mine"))
+		g.serves(g.A, blocks{"A": diskBlocks})
+	})
+}

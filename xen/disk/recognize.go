@@ -1,0 +1,164 @@
+package disk
+
+import (
+	"errors"
+	"io/fs"
+	"path/filepath"
+	"slices"
+
+	"holdfast/xen/disk/device"
+	"holdfast/xen/disk/layout"
+	"holdfast/xen/disk/marks"
+	"holdfast/xen/disk/sums"
+)
+
+// Match says how the contents of a device compare with what a copy knows of one of its disks.
+type Match uint8
+
+// The results of Recognize.
+const (
+	MatchUnknown Match = iota // nothing is known that could be compared
+	MatchFull                 // it has the disk's data
+	MatchPartial              // it has some of that data, and was changed or is a clone
+	MatchNone                 // it has other data
+)
+
+const (
+	// A disk is compared in this many regions, of which the first leadingSamples are small. In each, up to sampleBytes are read.
+	recognitionRegions = 256
+	// regionSearchBlocks is how far into a region a block with a checksum is looked for.
+	regionSearchBlocks = 16 << 10
+	// blockSamples is how many blocks SampleBlocks reads: half of them at the beginning, and the others all over the disk.
+	blockSamples = 32
+)
+
+// SampleBlocks returns the checksums of a few blocks in the first size bytes of a device, by offset, for Recognize. It leaves out
+// those that are blank or cannot be read.
+func SampleBlocks(path string, size int64) (map[int64]uint32, error) {
+	d, err := device.ReadOnly.Open(path, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer d.Close()
+	samples, block := map[int64]uint32{}, make([]byte, sums.Block)
+	const half = blockSamples / 2
+	for i := range int64(half) {
+		for _, number := range []int64{i, size / sums.Block * i / half} {
+			at := number * sums.Block
+			if readMedium(d, block, at) == nil && !device.IsBlank(block) {
+				samples[at] = uint32(sums.Of(block))
+			}
+		}
+	}
+	return samples, nil
+}
+
+// comparison counts the blocks that were compared. Blank ones that are equal say nothing, and are not counted.
+type comparison struct {
+	// equal and different count those with a checksum. A difference counts only if that checksum is certain to be up to date.
+	equal, different int
+	// The same for the samples, which the guest may have overwritten since.
+	equalSamples, differentSamples int
+}
+
+func (c comparison) match() Match {
+	switch {
+	case c == comparison{}:
+		return MatchUnknown
+	case c.equal+c.equalSamples == 0:
+		return MatchNone
+	case c.different > 0:
+		return MatchPartial
+	}
+	return MatchFull
+}
+
+// Recognize compares the device at a path with a disk of the closed copy, by up to 16 MiB of the blocks that have a checksum, and by
+// earlier results of SampleBlocks, which may be nil. There need not be a copy. It does not write to the device.
+func Recognize(p Place, index int, path string, samples map[int64]uint32) (Match, error) {
+	d, err := device.ReadOnly.Open(path, 0)
+	if err != nil {
+		return MatchUnknown, err
+	}
+	defer d.Close()
+	var c comparison
+	block := make([]byte, sums.Block)
+	for at, sum := range samples {
+		switch {
+		case readMedium(d, block, at) != nil:
+		case sums.Of(block) == sums.Sum(sum):
+			c.equalSamples++
+		default:
+			c.differentSamples++
+		}
+	}
+	err = c.compareChecksums(p, index, d)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, marks.ErrNone) || errors.Is(err, marks.ErrDamaged) || errors.Is(err, device.ErrSize) {
+		err = nil // the copy has no checksums
+	}
+	return c.match(), err
+}
+
+func (c *comparison) compareChecksums(p Place, index int, d device.Device) error {
+	head, state, err := p.readMarks()
+	if err != nil {
+		return err
+	}
+	var damaged holes
+	if err := damaged.load(p, head.Made, false); err != nil {
+		return err
+	}
+	file, err := device.ReadOnly.Open(filepath.Join(p.Folder, sumsFile), sums.Bytes(head.Size))
+	if err != nil {
+		return err
+	}
+	table := p.sumsOn(file)
+	defer table.Close()
+
+	unreliable, restoring := unreliableExtents(&state), Restoring(p)
+	blocksPerExtent := int64(head.ExtentSectors) * Sector / sums.Block
+	buffer := make([]byte, sampleBytes)
+	for from, size := range regions(min(p.Disks[index].Size, d.Size())) {
+		at, contiguous := layout.Place(p.Parts, index, from)
+		blocks := min(size, contiguous, head.Size-at) / sums.Block
+		known := make([]sums.Sum, max(0, min(blocks, regionSearchBlocks)))
+		if err := table.Read(at/sums.Block, known); err != nil {
+			return err
+		}
+		skipped := slices.IndexFunc(known, func(sum sums.Sum) bool { return sum != 0 })
+		if skipped < 0 {
+			continue
+		}
+		known = known[skipped:min(len(known), skipped+sampleBytes/sums.Block)]
+		if readMedium(d, buffer[:len(known)*sums.Block], from+int64(skipped)*sums.Block) != nil {
+			continue
+		}
+		for i, sum := range known {
+			number, block := at/sums.Block+int64(skipped+i), buffer[i*sums.Block:][:sums.Block]
+			_, isDamaged := damaged.of[number]
+			certain := !isDamaged && !restoring && !unreliable.Has(uint32(number/blocksPerExtent))
+			switch equal := sums.Of(block) == sum; {
+			case equal && !device.IsBlank(block):
+				c.equal++
+			case !equal && sum != 0 && certain:
+				c.different++
+			}
+		}
+	}
+	return nil
+}
+
+// regions divides a disk of so many bytes, and yields the offset and size of each region.
+func regions(size int64) func(yield func(from, size int64) bool) {
+	large := (size/(recognitionRegions-leadingSamples)/sampleBytes + 1) * sampleBytes
+	return func(yield func(from, size int64) bool) {
+		for from, step := int64(0), int64(sampleBytes); from < size; from += step {
+			if from >= leadingSamples*sampleBytes {
+				step = large
+			}
+			if !yield(from, min(step, size-from)) {
+				return
+			}
+		}
+	}
+}

@@ -1,0 +1,62 @@
+package disk
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"holdfast/xen/disk/layout"
+	"holdfast/xen/disk/marks"
+	"holdfast/xen/disk/sums"
+)
+
+func TestRecognize(t *testing.T) {
+	const size, extent, far = 1 << 30, 1 << 20, 700<<20 + 5*sums.Block
+	folder := t.TempDir()
+	block := func(letter byte) []byte { return bytes.Repeat([]byte{letter}, sums.Block) }
+	image := func(letters map[int64]byte) string {
+		f, err := os.CreateTemp(folder, "")
+		require.NoError(t, err)
+		defer f.Close()
+		require.NoError(t, f.Truncate(size))
+		for at, letter := range letters {
+			_, err := f.WriteAt(block(letter), at)
+			require.NoError(t, err)
+		}
+		return f.Name()
+	}
+	own := image(map[int64]byte{0: 'A'})
+	parts, err := (&layout.Layout{Extent: extent, Sizes: []int64{size}}).Parts()
+	require.NoError(t, err)
+	p := Place{Folder: filepath.Join(folder, "db"), Parts: parts, Disks: []Disk{{Path: own, Size: size}}}
+	samples, err := SampleBlocks(own, size)
+	require.NoError(t, err)
+	match := func(path string, samples map[int64]uint32) Match {
+		m, err := Recognize(p, 0, path, samples)
+		require.NoError(t, err)
+		return m
+	}
+	assert.Equal(t, MatchUnknown, match(own, nil), "there is no copy yet")
+	assert.Equal(t, MatchFull, match(own, samples))
+	assert.Equal(t, MatchNone, match(image(map[int64]byte{0: 'X'}), samples))
+
+	head := marks.Head{Name: "db", VM: 1, Size: size, Extents: size / extent, ExtentSectors: extent / Sector}
+	c, err := Open(p, head)
+	require.NoError(t, err)
+	require.NoError(t, c.Write(far/Sector, block('B'), true))
+	require.NoError(t, c.Close())
+	assert.Equal(t, MatchFull, match(own, nil))
+	assert.Equal(t, MatchFull, match(image(map[int64]byte{0: 'A', far: 'B'}), samples), "a duplicate")
+	assert.Equal(t, MatchPartial, match(image(map[int64]byte{0: 'A'}), samples), "a clone of the same template")
+	assert.Equal(t, MatchNone, match(image(nil), nil), "a new disk")
+
+	c, err = Open(p, head)
+	require.NoError(t, err)
+	require.NoError(t, c.Write(far/Sector, block('C'), true))
+	require.NoError(t, c.Abandon())
+	assert.Equal(t, MatchFull, match(own, samples), "a crash leaves old checksums in the extents of the write intent")
+}

@@ -1,0 +1,105 @@
+package copies
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+
+	"holdfast/engine/model"
+	"holdfast/xen/api"
+	"holdfast/xen/internal/base/claim"
+	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/pool/cluster"
+)
+
+// unusedDisks are data on a host that is no VM's copy, and that may exist nowhere else. Each host publishes a list of them in the
+// control log, so that every member reports them, even while that host is down.
+type unusedDisks struct {
+	VM string `json:"vm"`
+	// Path is the folder to which a copy was set aside or, with Claimed, the first disk of a VM that the pool no longer has.
+	Path    string `json:"path"`
+	Claimed bool   `json:"claimed,omitempty"`
+}
+
+// maxPublished keeps the list within the size of a document. The others follow when these are dealt with.
+const maxPublished = 64
+
+func unusedKey(host model.NodeID) model.DocumentKey {
+	return model.DocumentKey{Node: host, Number: node.DocumentUnusedDisks}
+}
+
+// ToDo returns what operators have to do about the unused disks of all hosts. It is for the loop.
+func ToDo(n *node.Node) (todo []string) {
+	for id := range n.Pool().Members().Hosts.All() {
+		var all []unusedDisks
+		n.Read(unusedKey(id), &all)
+		host := n.MemberName(id)
+		for _, u := range all {
+			text := "a copy of %s was set aside on %s: see %s, and any device that it was on. It may have data that no other copy has. " +
+				"When you have checked it, delete that folder, or keep it and run: %s"
+			if u.Claimed {
+				text = "the pool no longer has %s, but %s still has its disks, such as %s. Protect the VM again, or hand them back: %s"
+			}
+			todo = append(todo, fmt.Sprintf(text, u.VM, host, u.Path, api.Command("unclaim", u.VM, "--on", host)))
+		}
+	}
+	return todo
+}
+
+// Orphans returns one claim of each VM that an override has dropped from the pool. Those of a forgotten VM end by themselves. It is
+// for the loop.
+func (k *Keeper) Orphans() (orphans []claim.Claim) {
+	for _, c := range k.cfg.Volumes.Claims().All() {
+		if v := k.cfg.Guests.Find(c.VM); v != nil && v.Definition().Name == c.Name && k.node.Pool().VM(c.VM).Gen != 0 {
+			continue // the usual case, for which no document has to be parsed
+		}
+		forgotten := k.node.Pool().Past(c.VM) > c.Past
+		listed := slices.ContainsFunc(orphans, func(other claim.Claim) bool { return other.Owner == c.Owner })
+		if c.Exclusive() && c.VM != 0 && !forgotten && !listed && !k.cfg.Volumes.InPool(c.Owner) {
+			orphans = append(orphans, c)
+		}
+	}
+	return orphans
+}
+
+// forgetDeleted ends the to-dos of copies that were set aside, and that an operator has deleted or moved since.
+func (k *Keeper) forgetDeleted() {
+	claims := k.cfg.Volumes.Claims()
+	for _, s := range claims.SetAside() {
+		if _, err := os.Lstat(s.Folder); errors.Is(err, fs.ErrNotExist) && k.cfg.Volumes.Place(s.VM).CheckMounted() == nil {
+			claims.ForgetSetAside(s)
+		}
+	}
+}
+
+// publication returns the order that brings this host's list in the log up to date, or the zero order. It is for the loop.
+func (k *Keeper) publication() model.Order {
+	if !k.node.Decides() { // without quorum the log may be behind
+		return model.Order{}
+	}
+	var found, stored []unusedDisks
+	for _, c := range k.Orphans() {
+		found = append(found, unusedDisks{VM: c.Name, Path: c.Path, Claimed: true})
+	}
+	for _, s := range k.cfg.Volumes.Claims().SetAside() {
+		found = append(found, unusedDisks{VM: s.VM, Path: s.Folder})
+	}
+	found = found[:min(len(found), maxPublished)]
+	key := unusedKey(k.node.Self())
+	k.node.Read(key, &stored)
+	if slices.Equal(found, stored) {
+		return model.Order{}
+	}
+	return k.node.Write(key, found)
+}
+
+func (k *Keeper) publish(order model.Order) {
+	ctx, cancel := context.WithTimeout(k.node.Context(), cluster.CallTimeout)
+	defer cancel()
+	if err := k.node.Commit(ctx, order); err != nil {
+		k.node.Log().Debug("this host's unused disks are not in the control log yet", "reason", err)
+	}
+}

@@ -1,0 +1,260 @@
+package volume
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"holdfast/engine/model"
+	"holdfast/xen/disk"
+	"holdfast/xen/disk/device"
+	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/base/claim"
+)
+
+// This file has what operators' commands do to claims. Nothing else gives Holdfast a device that it does not recognize.
+
+// Claims returns the claims of this host. Any goroutine may call it.
+func (s *Store) Claims() *claim.Table { return s.claims }
+
+// InPool reports whether the pool has the owner of a claim.
+func (s *Store) InPool(owner claim.Owner) bool {
+	definition, known := s.cfg.Node.Definition(owner.VM)
+	return known && definition.Name == owner.Name && s.cfg.Node.Pool().Past(owner.VM) == owner.Past
+}
+
+// Identify returns the identity that a definition is to have for a device, or why no VM can be given that device. It must not be
+// called in the loop.
+func (s *Store) Identify(path string) (string, error) {
+	identity, err := s.claims.Identify(path)
+	if err != nil {
+		return "", err
+	}
+	if target, err := filepath.EvalSymlinks(path); err == nil && claim.IsMetadata(target) {
+		if folder := filepath.Dir(target); device.Same(filepath.Dir(folder), s.cfg.Folder) {
+			return "", fmt.Errorf("%s has a name that Holdfast needs for the copy in that folder", path)
+		}
+	}
+	if holder, held := s.claims.Holder(path); held {
+		var inPool bool
+		if err := s.cfg.Node.Do(func() { inPool = s.InPool(holder.Owner) }); err != nil {
+			return "", err
+		}
+		if inPool {
+			return "", fmt.Errorf("%s has its disk on %s", holder.Name, path)
+		}
+	}
+	return claim.Persistent(identity), nil
+}
+
+// Reserve claims this host's devices among a VM's disks, before the pool is asked to use them. names are those of the disks that are
+// new. It must not be called in the loop.
+func (s *Store) Reserve(ctx context.Context, id model.VMID, definition hypervisor.Definition, names []string) error {
+	g, err := s.geometryOf(id, definition.Name, definition.Disks)
+	if err != nil {
+		return err
+	}
+	owner, gen := claim.Owner{Name: definition.Name, VM: id}, model.Gen(0)
+	if err := s.cfg.Node.Do(func() {
+		state := s.cfg.Node.Pool()
+		owner.Past = state.Past(id)
+		gen = max(state.VM(id).Gen, owner.Past+1)
+	}); err != nil {
+		return err
+	}
+	for _, d := range g.disks {
+		if d.Own == "" || !slices.Contains(names, d.vdev) {
+			continue
+		}
+		c, err := s.newClaim(ctx, claim.Key{Owner: owner, Disk: d.file}, d.Own, d.Size)
+		if err != nil {
+			return err
+		}
+		if d.identity != "" && d.identity != c.Identity {
+			return fmt.Errorf("%s is not the device that it was when it was checked", d.Own)
+		}
+		c.Gen = gen
+		if err := s.claims.Put(c); err != nil {
+			return err
+		}
+	}
+	return s.claims.Save()
+}
+
+// newClaim returns a reservation of a device, which it takes from a VM that the pool no longer has.
+func (s *Store) newClaim(ctx context.Context, key claim.Key, path string, size int64) (c claim.Claim, err error) {
+	if holder, held := s.claims.Holder(path); held && holder.Key != key {
+		if _, err := s.Identify(path); err != nil {
+			return c, err
+		}
+		if err := s.awaitRelease(ctx, holder.Name); err != nil { // which may still be completing the disk
+			return c, err
+		}
+		s.claims.HandBack(func(other claim.Claim) bool { return other.Key == holder.Key })
+	}
+	c = claim.Claim{Key: key, State: claim.Reserved, Path: path}
+	if c.Identity, err = s.claims.Identify(path); err != nil {
+		return c, err
+	}
+	c.Samples, err = disk.SampleBlocks(path, size)
+	return c, err
+}
+
+// whileUnusable runs a job on the opener, if the copy cannot be opened because of one of its devices. It is not for the loop.
+func (v *Volume) whileUnusable(ctx context.Context, job func(*opener, *role) error) error {
+	o, result := v.opener, make(chan error, 1)
+	err := v.node.Do(func() {
+		r, failed := v.role(), v.copy.err != nil || v.Failure() != ""
+		o.queue.Add(func() {
+			if o.copy != nil || !failed {
+				result <- fmt.Errorf("%s has no copy of %s that waits for a device", r.host, o.owner.Name)
+				return
+			}
+			result <- job(o, &r)
+		})
+	})
+	if err != nil {
+		return err
+	}
+	select {
+	case err := <-result:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// Claim puts a disk of a copy that cannot be used on the device at a path. vdev may be empty if the VM has only one disk. hasData
+// says that the device has that disk's data; otherwise the copy counts as lost until it is resynced. It is not for the loop.
+func (v *Volume) Claim(ctx context.Context, vdev, path string, dryRun bool) (hasData bool, err error) {
+	var match disk.Match
+	err = v.whileUnusable(ctx, func(o *opener, r *role) error {
+		i := slices.IndexFunc(r.disks, func(d guestDisk) bool { return d.vdev == vdev || vdev == "" && len(r.disks) == 1 })
+		switch {
+		case i < 0 && vdev == "":
+			return fmt.Errorf("%s has several disks. Name one with --disk", o.owner.Name)
+		case i < 0 || r.disks[i].Own == "":
+			return fmt.Errorf("%s has no such disk on a device of %s", o.owner.Name, r.host)
+		case o.onBacking(i):
+			return fmt.Errorf("%s still uses its present device. Migrate or stop it first", o.owner.Name)
+		}
+		d := r.disks[i]
+		key := claim.Key{Owner: o.owner, Disk: d.file}
+		if holder, _ := o.claims.Holder(path); holder.Key != key {
+			if _, err := v.store.Identify(path); err != nil {
+				return err
+			}
+		}
+		size, err := device.SizeOf(path)
+		if err != nil {
+			return err
+		}
+		if size < d.Size {
+			return fmt.Errorf("%s has %d bytes, and the disk needs %d", path, size, d.Size)
+		}
+		earlier, _ := o.claims.Get(key)
+		if match, err = disk.Recognize(o.place, i, path, earlier.Samples); err != nil || dryRun {
+			return err
+		}
+		c, err := v.store.newClaim(ctx, key, path, d.Size)
+		if err != nil {
+			return err
+		}
+		c.State, c.Gen, c.Replaced = claim.Held, r.Gen, match != disk.MatchFull || earlier.Replaced
+		return errors.Join(o.claims.Put(c), o.claims.Save())
+	})
+	return err == nil && match == disk.MatchFull, err
+}
+
+// Unclaim hands back the devices of a copy that cannot be used, and sets the rest of it aside. The next copy here is made in files.
+// It is not for the loop.
+func (v *Volume) Unclaim(ctx context.Context, dryRun bool) error {
+	return v.whileUnusable(ctx, func(o *opener, r *role) error {
+		switch {
+		case len(r.onDevices()) == 0:
+			return fmt.Errorf("%s has no device on %s", o.owner.Name, r.host)
+		case r.inSync():
+			return fmt.Errorf("the copy on %s still counts as in sync. Start %s from another copy first", r.host, o.owner.Name)
+		case r.running:
+			return fmt.Errorf("%s runs on %s. Migrate or stop it first", o.owner.Name, r.host)
+		case dryRun:
+			return nil
+		}
+		if err := errors.Join(o.place.CheckMounted(), o.held.Close()); err != nil {
+			return err
+		}
+		err := moveAside(o.place, o.place.Released())
+		o.handBackAll()
+		return errors.Join(err, o.claims.Save())
+	})
+}
+
+// UnclaimOrphan is Unclaim for the copy of a VM that the pool no longer has. It is not for the loop.
+func (s *Store) UnclaimOrphan(owner claim.Owner) (err error) {
+	<-addJob(s.orphans, func() {
+		place := s.Place(owner.Name)
+		if err = place.CheckMounted(); err == nil {
+			err = s.setAsideRemains(place, func(c claim.Claim) bool { return c.Owner == owner })
+		}
+	})
+	return errors.Join(err, s.claims.Save())
+}
+
+// setAsideRemains ends some claims of a VM that is gone. If they are still those of the copy in its folder, that is set aside.
+func (s *Store) setAsideRemains(place disk.Place, gone func(claim.Claim) bool) error {
+	if _, found := s.claims.Find(func(c claim.Claim) bool { return gone(c) && c.Exclusive() }); found {
+		if err := moveAside(place, place.Released()); err != nil {
+			return err
+		}
+	}
+	s.claims.HandBack(gone)
+	return nil
+}
+
+// movedDevice returns the index and the claim of a disk whose device has another name or identity than the definition says.
+func (v *Volume) movedDevice() (index int, c claim.Claim, found bool) {
+	for i, d := range v.disks {
+		c, _ := v.store.claims.Get(claim.Key{Owner: v.opener.owner, Disk: d.file})
+		replaced := d.identity != "" && d.identity != claim.Persistent(c.Identity)
+		if d.Own != "" && c.Admitted() && (c.Path != d.Own || replaced) {
+			return i, c, true
+		}
+	}
+	return 0, c, false
+}
+
+// FollowDevice changes the VM's disks by one step towards this host's claims, for Needs.Renamed. It returns the old and the new path.
+func (v *Volume) FollowDevice(disks *hypervisor.Disks) (from, to string, err error) {
+	i, c, found := v.movedDevice()
+	self := v.node.Self()
+	if !found || i >= len(disks.All()) || nthDisk(disks, i).Devices[self] != v.disks[i].Own {
+		return "", "", errors.New("the VM has changed")
+	}
+	d, identity := nthDisk(disks, i), claim.Persistent(c.Identity)
+	// A missing identity is added first. If two VMs' devices have swapped names, the log would otherwise see one path used twice.
+	if d.Identity != "" || identity == "" {
+		d.Devices[self] = c.Path
+	}
+	d.Identity = identity
+	return v.disks[i].Own, d.Devices[self], nil
+}
+
+// locate returns a disk with the path that its device has now. It must precede whatever changes the device's table in the kernel.
+// Any goroutine but the loop may call it.
+func (o *opener) locate(d guestDisk) (Disk, error) {
+	c, _ := o.claims.Get(claim.Key{Owner: o.owner, Disk: d.file})
+	return locate(o.claims, c, d.Disk)
+}
+
+func locate(claims *claim.Table, c claim.Claim, d Disk) (Disk, error) {
+	if d.Own == "" || c.Identity == "" { // without a claim, an earlier release has put the guest there
+		return d, nil
+	}
+	var found bool
+	if d.Own, found = claims.Locate(c); !found {
+		return d, fmt.Errorf("%s is no longer the device of %s", d.Own, d.Name)
+	}
+	return d, nil
+}

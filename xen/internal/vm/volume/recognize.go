@@ -1,0 +1,225 @@
+package volume
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"holdfast/engine/model"
+	"holdfast/engine/runner"
+	"holdfast/xen/api"
+	"holdfast/xen/disk"
+	"holdfast/xen/disk/layout"
+	"holdfast/xen/internal/base/claim"
+	"holdfast/xen/internal/vm/recovery"
+)
+
+// This file compares three things for each disk of a closed copy: what the control log says, this host's claim, and the device or
+// file that is there. It only adds facts to a finding. What follows from them is decided by runner.CopyState.
+
+// examine is inspect, and also looks at the copy's files and devices.
+func (o *opener) examine(r *role) (finding, error) {
+	f, err := o.inspect(r)
+	if err != nil || f.OtherVM {
+		return f, err
+	}
+	if err := o.checkFiles(&f, r); err != nil {
+		return f, err
+	}
+	for i, d := range r.disks {
+		if d.Own == "" {
+			continue
+		}
+		c := o.deviceClaim(&f, r, i)
+		if c.State == claim.HandedBack || r.placementSince(c) == runner.PlacementEnded {
+			f.Unclaimed = true
+			f.obstacle = fmt.Errorf("%s was handed back, and is left untouched. %s", c.Path, r.advice(i))
+			return f, nil
+		}
+		if err := o.recognize(&f, r, i, c); err != nil {
+			return f, err
+		}
+	}
+	return f, nil
+}
+
+func (r *role) placementSince(c claim.Claim) runner.Placement {
+	return runner.PlacementSince(&r.Config, r.self, c.Gen)
+}
+
+// advice says what an operator can do about the ith disk.
+func (r *role) advice(i int) string {
+	if i >= len(r.disks) || r.disks[i].Own == "" {
+		return "Move it out of that folder"
+	}
+	use := api.Command("claim", r.head.Name, "DEVICE", "--on", r.host)
+	if len(r.disks) > 1 {
+		use += " --disk " + r.disks[i].vdev
+	}
+	return fmt.Sprintf("To use that or another device: %s. To make the copy in files instead: %s",
+		use, api.Command("unclaim", r.head.Name, "--on", r.host))
+}
+
+// hasDisk reports whether the copy that was found has ever been opened with the ith disk.
+func (f *finding) hasDisk(r *role, i int) bool {
+	return f.Exists && (f.head == nil || slices.Index(layout.ByAge(r.parts), i) < len(f.head.Sizes()))
+}
+
+// checkFiles looks at the disks that are in files of Holdfast's own, including the removed ones.
+func (o *opener) checkFiles(f *finding, r *role) error {
+	for i, d := range o.place.Disks {
+		if d.Path != "" {
+			continue
+		}
+		key, path := claim.Key{Owner: o.owner, Disk: d.File, Created: true}, filepath.Join(o.place.Folder, d.File)
+		c, _ := o.claims.Get(key)
+		claimed, removed := c.Exclusive(), d.KeptAs != ""
+		if !claimed || !exists(path) {
+			c = claim.Claim{Key: key, State: claim.Held}
+		}
+		c.Path = path // disks.folder may have changed
+		switch {
+		case !exists(path) && removed:
+		case !exists(path):
+			f.claims = append(f.claims, c)
+		case claimed || f.hasDisk(r, i): // without a claim, the header that an earlier release wrote is the record of the file
+			if err := o.recognize(f, r, i, c); err != nil {
+				return err
+			}
+		case !removed:
+			f.unrecognized(fmt.Errorf("%s is in the way, and Holdfast has not created it. %s", path, r.advice(i)))
+		}
+	}
+	return nil
+}
+
+// deviceClaim returns the claim on the device that the log names for the ith disk. If there never was one, as after an upgrade, the
+// copy's own metadata says whether it is on that device, and since when.
+func (o *opener) deviceClaim(f *finding, r *role, i int) claim.Claim {
+	d := r.disks[i]
+	key := claim.Key{Owner: o.owner, Disk: d.file}
+	if c, found := o.claims.Get(key); found {
+		return c
+	}
+	c := claim.Claim{Key: key, State: claim.Held, Path: d.Own, Identity: d.identity, Gen: r.past + 1}
+	if f.head != nil {
+		since, _ := recovery.Since(o.place) // without it, the copy only counts as older
+		c.Gen = max(c.Gen, f.head.Made, since)
+	}
+	protectedEarlier := d.identity == "" && f.isNew(r) // by a release without claims, and never opened
+	if !f.Exists && !protectedEarlier {
+		c.State = claim.HandedBack
+	}
+	return c
+}
+
+// recognize looks for the device or file of a claim, by its identity. Failing that, what has its name is judged by its contents.
+func (o *opener) recognize(f *finding, r *role, i int, c claim.Claim) error {
+	var found bool
+	c.Path, found = o.claims.Locate(c)
+	identity, err := o.claims.Identify(c.Path)
+	if err != nil {
+		f.unrecognized(fmt.Errorf("its disk is missing (%v). Bring it back. %s", err, r.advice(i)))
+		return nil
+	}
+	if holder, held := o.claims.Holder(c.Path); held && holder.Key != c.Key && holder.Name != c.Name {
+		f.unrecognized(fmt.Errorf("%s has a disk of %s, and is left untouched. %s", c.Path, holder.Name, r.advice(i)))
+		return nil
+	}
+	earlier, first := c, c.Identity == ""
+	c.Identity = identity
+	// A device that leads to the mirror cannot be read before the copy is open, and needs no other proof.
+	if found || first && (c.Created || o.onBacking(i)) {
+		f.claims = append(f.claims, c)
+		return nil
+	}
+	match, err := disk.Recognize(o.place, i, o.dataPath(i, c), earlier.Samples)
+	if err != nil {
+		return err
+	}
+	if c.Samples, err = disk.SampleBlocks(o.dataPath(i, c), o.place.Disks[i].Size); err != nil {
+		return err
+	}
+	f.claims = append(f.claims, c)
+	if match == disk.MatchFull || match == disk.MatchUnknown && (first || len(c.Samples) == 0) {
+		return nil
+	}
+	// A file does not change its name by itself, so somebody has put it there, as when restoring an image.
+	edited := (claim.IsFile(identity) || first && match == disk.MatchPartial) && (f.edited || !f.Unrecognized)
+	f.unrecognized(fmt.Errorf("%s is not the disk that it was, and is left untouched. %s", c.Path, r.advice(i)))
+	f.edited = edited
+	return nil
+}
+
+func (f *finding) unrecognized(why error) { f.Unrecognized, f.obstacle, f.edited = true, why, false }
+
+// onBacking reports whether the device of the ith disk is a running guest's way to the mirror, so that its data is on another one.
+func (o *opener) onBacking(i int) bool { return o.access.IsBacking(o.place.Disks[i].Path) }
+
+// dataPath returns where the data of the ith disk can be read.
+func (o *opener) dataPath(i int, c claim.Claim) string {
+	if o.onBacking(i) {
+		return o.place.Disks[i].Path
+	}
+	return c.Path
+}
+
+// checkReuse looks at the contents of devices that have the right identity, if their owner may have taken them for free.
+func (o *opener) checkReuse(f *finding, r *role) error {
+	if r.running { // its devices have been in use all the time
+		return nil
+	}
+	for _, c := range f.claims {
+		if c.Created || c.Replaced {
+			continue
+		}
+		// While no daemon ran, the pool may have handed the device back. That matters only if opening the copy would write to it, or
+		// if it has other data, so a restart does not usually wait for quorum.
+		if !o.upToDate && o.openingWrites(f, r) {
+			f.Unconfirmed = true
+			return nil
+		}
+		inDoubt := c.State == claim.Kept || r.placementSince(c) == runner.PlacementInterrupted
+		if o.upToDate && !inDoubt {
+			continue
+		}
+		i := r.diskIndex(c.Disk)
+		match, err := disk.Recognize(o.place, i, o.dataPath(i, c), c.Samples)
+		switch {
+		case err != nil:
+			return err
+		case match == disk.MatchFull || match == disk.MatchUnknown:
+		case !o.upToDate:
+			f.Unconfirmed = true
+		case match == disk.MatchNone || !r.inSync(): // a few damaged blocks must not keep a VM from its only copy
+			f.Reused = true
+			f.obstacle = fmt.Errorf("%s has other data than it had, and is left untouched. %s", c.Path, r.advice(i))
+		}
+	}
+	return nil
+}
+
+// openingWrites reports whether opening the copy may write to its disks, to complete what an earlier daemon began.
+func (o *opener) openingWrites(f *finding, r *role) bool {
+	if f.head == nil {
+		return false
+	}
+	checkpoint, err := o.held.Pending(f.head.Made)
+	grows := !slices.Equal(f.head.Sizes(), r.head.Sizes())
+	return checkpoint || err != nil || grows || recovery.Unapplied(o.place) || disk.Restoring(o.place)
+}
+
+// checkUnguarded looks for changes from dom0 to a copy that is about to be opened, if no guard has done that.
+func (o *opener) checkUnguarded(f *finding, r *role) (err error) {
+	// An operator who starts the VM from its only copy chooses that, as with keep-copy. Any other one in sync is the guard's.
+	only := r.InSync == model.Nodes(r.self)
+	if !f.Exists || exists(o.baselinePath) || r.inSync() && !only {
+		return nil
+	}
+	f.Changed, err = disk.ChangedWhileClosed(o.cfg.Node.Context(), o.place)
+	if errors.Is(err, disk.ErrMaybeChanged) {
+		f.Changed, err = !only, nil // the journal of the only copy may have acknowledged writes
+	}
+	return err
+}
