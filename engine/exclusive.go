@@ -1,6 +1,9 @@
 package engine
 
 import (
+	"slices"
+	"time"
+
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	"holdfast/engine/vm"
@@ -21,17 +24,31 @@ func (n *Node) makeExclusive(cmd *pool.Command) obstacle {
 	return obstacle{}
 }
 
+// versionPatience is how long such a command waits to learn the version of a member, such as one that has just joined.
+const versionPatience = 3 * time.Second
+
+// awaitsVersions reports whether an order is still in that time. It could not be made exclusive yet.
+func (n *Node) awaitsVersions(o *pendingOrder) bool {
+	if n.now >= o.given.Add(min(versionPatience, o.until.Sub(o.given)/2)) || len(n.pool.Acquired(&o.cmd)) == 0 {
+		return false
+	}
+	return slices.ContainsFunc(n.others, func(id model.NodeID) bool { return n.knownProtocol(id) == 0 })
+}
+
 // allCheckResources reports whether every member can apply an exclusive command.
 func (n *Node) allCheckResources() bool {
 	for _, id := range n.others {
-		p := &n.peers[id]
-		protocol := p.protocol
-		if p.beat == 0 { // none of its heartbeats has arrived since this member started
-			protocol = n.cfg.Schema.Protocol(n.pool, id)
-		}
-		if protocol < model.Protocol10 {
+		if n.knownProtocol(id) < model.Protocol10 {
 			return false
 		}
 	}
 	return n.cfg.Protocol >= model.Protocol10
+}
+
+// knownProtocol returns the version that another member speaks, or 0 if neither a heartbeat nor the log has told it.
+func (n *Node) knownProtocol(id model.NodeID) uint8 {
+	if p := &n.peers[id]; p.beat != 0 {
+		return p.protocol
+	}
+	return n.cfg.Schema.Protocol(n.pool, id)
 }

@@ -130,7 +130,7 @@ func (n *Node) inTheWay(order *pendingOrder, before []pendingOrder) obstacle {
 		return noMember
 	case !n.decidable():
 		return noMajority
-	case slices.ContainsFunc(before, func(o pendingOrder) bool { return o.precedes(cmd) }):
+	case slices.ContainsFunc(before, func(o pendingOrder) bool { return o.precedes(cmd) }), n.awaitsVersions(order):
 		return inTurn
 	case cmd.Kind == pool.KindLevel || cmd.Kind == pool.KindGrow && !n.pool.VM(cmd.VM).Off && !order.regrows:
 		now := *cmd
