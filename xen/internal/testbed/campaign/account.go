@@ -215,7 +215,9 @@ func (w *world) accountDiscard(c *command, v *vm) func() {
 	if primary != discarded {
 		stays = w.inCopy(v, primary, durableData)
 	}
-	p := d.consent(func(x *write) bool { return !goes[x] || stays[x] || d.first[x] }, func(g *guest) bool { return g.m == discarded })
+	inSync := w.configs[v.name].InSync
+	lastCopy := !slices.ContainsFunc(w.machines, func(m *machine) bool { return inSync.Has(m.number()) }) // the prompt warns of that
+	p := d.consent(func(x *write) bool { return !goes[x] || stays[x] || d.first[x] && !lastCopy }, func(g *guest) bool { return g.m == discarded })
 	return func() { p.close(v, c.refused()) }
 }
 
