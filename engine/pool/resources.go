@@ -96,13 +96,13 @@ func (s *State) usesOf(document model.Document, homes model.NodeSet) []Use {
 // Acquired returns the resources that a command adds to the documents which it writes. A device that has only got a new name, or
 // whose identity has become known, is not among them.
 func (s *State) Acquired(cmd *Command) []Use {
+	if cmd.Kind == KindCreate {
+		return s.usesOfNewVM(cmd)
+	}
 	var acquired []Use
 	for _, write := range cmd.Writes() {
 		key, homes := write.DocumentKey(), s.VM(write.VM).Homes
 		held := s.usesOf(s.Document(key), homes)
-		if write.Kind == KindCreate {
-			homes = write.Homes
-		}
 		for _, use := range s.usesOf(model.Document{DocumentKey: key, Data: write.Data}, homes) {
 			covers := func(old Use) bool { return old.Same(use.Resource) && (use.ReadOnly || !old.ReadOnly) }
 			if !slices.ContainsFunc(held, covers) {
@@ -111,6 +111,22 @@ func (s *State) Acquired(cmd *Command) []Use {
 		}
 	}
 	return acquired
+}
+
+// usesOfNewVM returns what a VM gets with its creation, which includes the documents that were written before it.
+func (s *State) usesOfNewVM(create *Command) []Use {
+	if create.VM == 0 { // it is refused anyway, and the documents without a VM are those of the pool and its members
+		return nil
+	}
+	key := create.DocumentKey()
+	uses := s.usesOf(model.Document{DocumentKey: key, Data: create.Data}, create.Homes)
+	for _, document := range s.documents {
+		replaced := create.Data != "" && document.DocumentKey == key
+		if document.VM == create.VM && !replaced {
+			uses = append(uses, s.usesOf(document, create.Homes)...)
+		}
+	}
+	return uses
 }
 
 // CheckResources returns an error that wraps ErrInUse if a command would give a VM a resource of another one. It looks only at what

@@ -105,3 +105,12 @@ func TestSnapshotWithDuplicatesOpens(t *testing.T) {
 	require.NoError(t, s.Apply(5, Command{Kind: KindForget, VM: 1, By: 1, Expect: 2}).Refused)
 	require.Empty(t, s.Duplicates())
 }
+
+func TestDocumentFromBeforeTheCreationIsChecked(t *testing.T) {
+	s := stateWith(t, "db sdb")
+	require.NoError(t, s.Apply(2, Command{Kind: KindDocument, VM: 2, By: 1, Number: 1, Data: "web sdb"}).Refused)
+	require.Empty(t, s.Duplicates())
+	create := createWith(2, "")
+	create.Exclusive = true
+	require.ErrorIs(t, s.Apply(3, create).Refused, ErrInUse)
+}
