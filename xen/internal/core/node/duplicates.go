@@ -16,6 +16,18 @@ func (r *reader) repeatsName(id model.VMID) bool {
 	return slices.ContainsFunc(r.duplicates, func(d pool.Duplicate) bool { return d.Second.VM == id && d.Second.Kind == pool.ResourceName })
 }
 
+// Namesakes returns the other VMs that have the same name in their definition.
+func (r *reader) Namesakes(id model.VMID) []model.VMID {
+	own, _ := r.caches.vmNames.read(r, model.DocumentKey{VM: id, Number: DocumentDefinition})
+	var vms []model.VMID
+	for _, d := range r.duplicates {
+		if d.First.Kind == pool.ResourceName && d.First.Name == own.Name {
+			vms = append(vms, d.First.VM, d.Second.VM)
+		}
+	}
+	return slices.DeleteFunc(vms, func(vm model.VMID) bool { return vm == id })
+}
+
 // findDuplicates follows a change of the pool's state. The search decodes every definition, so it is repeated only if one has changed.
 func (n *Node) findDuplicates() {
 	var documents []model.Document

@@ -54,7 +54,7 @@ func (m *forgetCommand) planDelete(r request) (*plan, error) {
 		p.vm, events.List(m.node.MemberNames(c.Hosts()&m.heard())))
 	p.followUp = func(ctx context.Context) error {
 		p.command = "holdfast events" // it cannot be repeated
-		kept, err := m.deleteOn(ctx, names, deletion{forgotten{c.VM, c.Gen}, p.vm, *definition.Disks})
+		kept, err := m.deleteOn(ctx, names, deletion{forgotten{c.VM, c.Gen}, definition.Name, *definition.Disks})
 		if len(kept) > 0 {
 			p.warning += " Not deleted: " + events.List(kept) + "."
 		}

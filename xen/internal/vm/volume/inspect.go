@@ -26,8 +26,9 @@ type role struct {
 	host       string // its name
 	running    bool   // the guest runs here
 	past       model.Gen
-	forgotten  bool   // the rest is about no VM, or about the next one with its number
-	definition string // the document
+	forgotten  bool         // the rest is about no VM, or about the next one with its number
+	definition string       // the document
+	namesakes  []model.VMID // the other VMs of the pool that have its name, and so its folder
 }
 
 func (v *Volume) role() role {
@@ -36,7 +37,7 @@ func (v *Volume) role() role {
 	past := state.Past(id)
 	return role{
 		geometry: v.geometry, Config: state.VM(id), self: v.node.Self(), host: v.node.SelfName(), running: v.guest.Domains().Running,
-		past: past, forgotten: v.since <= past, definition: definition,
+		past: past, forgotten: v.since <= past, definition: definition, namesakes: v.node.Namesakes(id),
 	}
 }
 
@@ -82,6 +83,9 @@ type finding struct {
 // errForgotten keeps a late job of a forgotten VM from recording its copy as that of the next VM.
 var errForgotten = errors.New("the VM was removed from the pool")
 
+// errNamesake keeps two VMs of one name from displacing each other's copies.
+var errNamesake = errors.New("its folder has the copy of another VM with the same name")
+
 // inspect finds out what is in the folder of the closed copy. It writes nothing.
 func (o *opener) inspect(r *role) (f finding, err error) {
 	if r.forgotten {
@@ -99,6 +103,9 @@ func (o *opener) inspect(r *role) (f finding, err error) {
 	}
 	if f.stored, err = readRecord(o.place); err != nil {
 		return f, err
+	}
+	if f.stored != nil && slices.Contains(r.namesakes, f.stored.VM) {
+		return f, errNamesake
 	}
 	f.known = exists(o.place.Promises)
 	hasFile := slices.ContainsFunc(r.disks, func(d guestDisk) bool { return exists(filepath.Join(o.place.Folder, d.file)) })

@@ -84,7 +84,7 @@ func checkComplete(place disk.Place, head *marks.Head) error {
 // release is releaseCopy. It records the outcome, and tells operators of a failure (R10).
 func (r *Released) release(place disk.Place, vm, self string, complete func(*marks.Head) error) error {
 	folder := place.Released()
-	if r.err = releaseCopy(place, r.gen, complete); exists(folder) {
+	if r.err = releaseCopy(place, r.vm, r.gen, complete); exists(folder) {
 		r.folder = folder
 	}
 	if r.err != nil {
@@ -103,13 +103,16 @@ func (r *Released) handBack() {
 
 // releaseCopy is disk.Release for a copy that may be a recovery copy, whose header does not tell it from that of a later VM with its
 // number. If complete fails, the folder is set aside with all its files (R11). If that fails too, the next VM of the name does it.
-func releaseCopy(place disk.Place, gen model.Gen, complete func(*marks.Head) error) error {
+func releaseCopy(place disk.Place, vm model.VMID, gen model.Gen, complete func(*marks.Head) error) error {
 	if err := place.CheckMounted(); err != nil { // or a copy that is out of reach would count as released
 		return err
 	}
 	record, err := readRecord(place)
 	if err != nil {
 		return err
+	}
+	if record != nil && record.VM != vm { // an old log may have two VMs of one name, and so with one folder
+		return nil
 	}
 	head, err := place.Found()
 	if err != nil || head == nil {
