@@ -19,6 +19,7 @@ type electorate struct {
 	badly            model.NodeSet // heard badly
 	lost             model.NodeSet // not heard well for so long that somebody else should vote
 	stable           model.NodeSet // reachable for long enough to take the vote of a healthy member
+	outOfService     model.NodeSet // failed too often
 	gone             model.NodeSet // know that they left the pool
 
 	sites [model.MaxNode + 1]model.Site
@@ -106,7 +107,7 @@ func (e *electorate) betterVoter() model.NodeID {
 	if e.voters&(e.silent|e.lost) != 0 {
 		return model.NoNode // one more failure during the exchange would cost the quorum
 	}
-	eligible := e.healthyLearners() & e.homes().With(e.members.Witness) &^ e.members.Leaving
+	eligible := e.healthyLearners() & e.homes().With(e.members.Witness) &^ (e.members.Leaving | e.outOfService)
 	for promoted := range eligible.All() {
 		during := e.voters.With(promoted)
 		demoted := e.superfluous(during)

@@ -171,6 +171,7 @@ func TestVoteReturns(t *testing.T) {
 		"not to a host that has just returned": {func(e *electorate) { e.stable = 0 }, unmoved},
 		"not to a host that is heard badly":    {func(e *electorate) { e.badly = model.Nodes(b) }, unmoved},
 		"not to a host in maintenance":         {func(e *electorate) { e.members.Maintenance = model.Nodes(b) }, unmoved},
+		"not to a host that fails too often":   {func(e *electorate) { e.outOfService = model.Nodes(b) }, unmoved},
 		"not while a voter is silent":          {func(e *electorate) { e.silent = model.Nodes(w) }, unmoved},
 		"not from the home of another VM":      {func(e *electorate) { e.vms = append(e.vms, pool.Config{Homes: model.Nodes(a, c)}) }, unmoved},
 	} {

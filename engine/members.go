@@ -146,6 +146,9 @@ func (n *Node) steer() {
 		if reachesVoters && !p.probation && n.now >= p.since.Add(stableAfter) {
 			e.stable = e.stable.With(id)
 		}
+		if n.outOfService(hostPart(id)) {
+			e.outOfService = e.outOfService.With(id)
+		}
 		if p.gone {
 			e.gone = e.gone.With(id)
 		}
