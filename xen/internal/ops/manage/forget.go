@@ -121,6 +121,10 @@ func (m *forgetCommand) describeData(p *plan, devices []ownDevice, others []othe
 		}
 		sentences = append(sentences, fmt.Sprintf("The disk of %s on %s (%s) is OUT OF DATE. The newest data is %s.",
 			p.vm, d.entry.HostName, d.path, d.entry.Newest))
+		if d.former { // nothing has followed its name since
+			sentences = append(sentences, fmt.Sprintf("Before you copy it back, check that %s is still that device (%s), and is unused.",
+				d.path, cmp.Or(d.entry.Identity, "its identity is unknown")))
+		}
 	}
 	for _, d := range others {
 		sentences = append(sentences, fmt.Sprintf("Check that the configuration file of %s has the disk %s, whose data is %s.", p.vm, d.Name, d.Newest))
@@ -145,7 +149,8 @@ func (m *forgetCommand) otherUser(forgotten model.VMID, entry *staleDisks) strin
 		for _, d := range disks {
 			for host, path := range d.Devices {
 				mayBeSameMachine := host == entry.Host || m.hostHasLeft(entry)
-				if mayBeSameMachine && entry.names(path, d.Identity) {
+				hasItsPath := slices.Contains(entry.paths(), path)
+				if mayBeSameMachine && (hasItsPath || entry.names(path, d.Identity)) {
 					return definition.Name
 				}
 			}

@@ -55,9 +55,13 @@ func (s *staleDisks) paths() []string {
 	return s.Devices
 }
 
-// names reports whether an entry is about the device that has a path or an identity on the entry's machine.
+// names reports whether an entry is about the device that has a path and an identity on the entry's machine.
+// Devices are renamed, so the path counts only if an identity is unknown.
 func (s *staleDisks) names(path, identity string) bool {
-	return slices.Contains(s.paths(), path) || identity != "" && identity == s.Identity
+	if identity != "" && s.Identity != "" {
+		return identity == s.Identity
+	}
+	return slices.Contains(s.paths(), path)
 }
 
 // overlaps reports whether two entries name the same device of the same member.
@@ -88,8 +92,10 @@ func (m *core) staleDisksHere() (here []staleDisks) {
 func (m *core) staleDisksWith(devices []ownDevice) []staleDisks {
 	all := m.staleDisks()
 	for _, d := range devices {
-		all = slices.DeleteFunc(all, func(old staleDisks) bool { // the same device before a reinstallation
-			return old.VM == d.entry.VM && m.hostHasLeft(&old) && old.names(d.path, d.entry.Identity)
+		all = slices.DeleteFunc(all, func(old staleDisks) bool {
+			reinstalled := m.hostHasLeft(&old) && old.names(d.path, d.entry.Identity)
+			replaced := old.Host == d.entry.Host && slices.Contains(old.paths(), d.path) // as by a file with the newest data
+			return old.VM == d.entry.VM && (reinstalled || replaced)
 		})
 	}
 	for _, d := range devices {
@@ -121,7 +127,9 @@ func describeStale(here []staleDisks, self model.NodeID, vm string, disks []hype
 	for _, s := range here {
 		at := slices.IndexFunc(disks, func(d hypervisor.Disk) bool {
 			isAlias := func(path string) bool { return device.Same(path, d.Devices[self]) }
-			return s.names(d.Devices[self], d.Identity) || slices.ContainsFunc(s.paths(), isAlias)
+			// The VM's own file is suspect whichever device has that path now.
+			pathCounts := s.VM == vm || s.Identity == "" || d.Identity == ""
+			return s.names(d.Devices[self], d.Identity) || pathCounts && slices.ContainsFunc(s.paths(), isAlias)
 		})
 		if at < 0 {
 			continue

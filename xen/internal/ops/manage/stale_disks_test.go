@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/engine/model"
+	"holdfast/xen/hypervisor"
 )
 
 func TestStaleDisksAreReplacedByDevice(t *testing.T) {
@@ -17,6 +18,19 @@ func TestStaleDisksAreReplacedByDevice(t *testing.T) {
 	again := staleDisks{VM: "renamed", Host: 1, Devices: []string{"/dev/vg/data"}, Newest: "on c"}
 	require.Equal(t, []staleDisks{onB, again}, updateStale([]staleDisks{onA, onB}, &again, true))
 	require.Equal(t, []staleDisks{onB}, updateStale([]staleDisks{onA, onB}, &again, false))
+}
+
+func TestStaleDiskIsKnownAfterASwapOfNames(t *testing.T) {
+	folder := t.TempDir()
+	sdb, sdc := folder+"/sdb", folder+"/sdc"
+	db := staleDisks{VM: "db", Host: 1, Devices: []string{sdb}, Identity: "serial X", Newest: "on b"}
+	web := staleDisks{VM: "web", Host: 1, Current: sdb, Identity: "serial Y"}
+	all := updateStale([]staleDisks{db}, &web, false)
+	on := func(path, identity string) []hypervisor.Disk {
+		return []hypervisor.Disk{{Devices: map[model.NodeID]string{1: path}, Identity: identity}}
+	}
+	require.Contains(t, describeStale(all, 1, "db", on(sdc, "serial X")), sdc+" was out of date")
+	require.Empty(t, describeStale(all, 1, "web", on(sdb, "serial Y")))
 }
 
 func TestStaleDisksFitTheirDocument(t *testing.T) {
