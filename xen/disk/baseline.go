@@ -157,6 +157,13 @@ func DropBaseline(p Place) error { return p.devices().Remove(filepath.Join(p.Fol
 // Changed reports whether a check has found a change. That stays so until the baseline is removed. It does not wait.
 func (b *Baseline) Changed() bool { return b.changed.Load() }
 
+// MarkChanged records a change that the caller knows of, and that a check need not find.
+func (b *Baseline) MarkChanged(p Place) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.store(p, b.stored.Stamps, true)
+}
+
 // Progress returns how many bytes of the copy a running comparison of checksums has passed, or 0. It does not wait.
 func (b *Baseline) Progress() int64 { return b.checked.Load() }
 

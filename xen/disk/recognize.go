@@ -19,6 +19,7 @@ type Match uint8
 const (
 	MatchUnknown Match = iota // nothing is known that could be compared
 	MatchFull                 // it has the disk's data
+	MatchWeak                 // it may have that data: a few blocks are equal, and the guest may have written the others just before a crash
 	MatchPartial              // it has some of that data, and was changed or is a clone
 	MatchNone                 // it has other data
 )
@@ -55,23 +56,33 @@ func SampleBlocks(path string, size int64) (map[int64]uint32, error) {
 
 // comparison counts the blocks that were compared. Blank ones that are equal say nothing, and are not counted.
 type comparison struct {
-	// equal and different count those with a checksum. A difference counts only if that checksum is certain to be up to date.
+	// equal and different count those whose checksum is certain to be up to date.
 	equal, different int
-	// The same for the samples, which the guest may have overwritten since.
-	equalSamples, differentSamples int
+	// The others may have been overwritten since their checksum or their sample was taken.
+	uncertainEqual, staleChecksums, differentSamples int
 }
 
 func (c comparison) match() Match {
+	const (
+		manyBlocks = 256
+		badBlocks  = 2 // so many differences among many equal blocks are corruption, which the other copy repairs
+	)
+	noneEqual := c.equal+c.uncertainEqual == 0
 	switch {
-	case c == comparison{}:
+	case noneEqual && c.different+c.differentSamples == 0 && c.staleChecksums < manyBlocks:
 		return MatchUnknown
-	case c.equal+c.equalSamples == 0:
+	case noneEqual:
 		return MatchNone
-	case c.different > 0:
+	case c.different > badBlocks, c.different > 0 && c.equal < manyBlocks:
 		return MatchPartial
+	case c.equal == 0 && c.uncertainEqual < c.differentSamples:
+		return MatchWeak
 	}
 	return MatchFull
 }
+
+// Contradicts reports whether the device has data that the copy has not put there.
+func (m Match) Contradicts() bool { return m == MatchPartial || m == MatchNone }
 
 // Recognize compares the device at a path with a disk of the closed copy, by up to 16 MiB of the blocks that have a checksum, and by
 // earlier results of SampleBlocks, which may be nil. There need not be a copy. It does not write to the device.
@@ -87,7 +98,7 @@ func Recognize(p Place, index int, path string, samples map[int64]uint32) (Match
 		switch {
 		case readMedium(d, block, at) != nil:
 		case sums.Of(block) == sums.Sum(sum):
-			c.equalSamples++
+			c.uncertainEqual++
 		default:
 			c.differentSamples++
 		}
@@ -138,10 +149,15 @@ func (c *comparison) compareChecksums(p Place, index int, d device.Device) error
 			_, isDamaged := damaged.of[number]
 			certain := !isDamaged && !restoring && !unreliable.Has(uint32(number/blocksPerExtent))
 			switch equal := sums.Of(block) == sum; {
-			case equal && !device.IsBlank(block):
+			case sum == 0, equal && device.IsBlank(block):
+			case equal && certain:
 				c.equal++
-			case !equal && sum != 0 && certain:
+			case equal:
+				c.uncertainEqual++
+			case certain:
 				c.different++
+			default:
+				c.staleChecksums++
 			}
 		}
 	}

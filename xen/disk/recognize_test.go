@@ -60,3 +60,17 @@ func TestRecognize(t *testing.T) {
 	require.NoError(t, c.Abandon())
 	assert.Equal(t, MatchFull, match(own, samples), "a crash leaves old checksums in the extents of the write intent")
 }
+
+func TestWeightOfEvidence(t *testing.T) {
+	for c, want := range map[comparison]Match{
+		{uncertainEqual: 1, differentSamples: 31}: MatchWeak,
+		{equal: 900, differentSamples: 32}:        MatchFull,
+		{equal: 900, different: 1}:                MatchFull,
+		{equal: 900, different: 3}:                MatchPartial,
+		{equal: 9, different: 1}:                  MatchPartial,
+		{staleChecksums: 9}:                       MatchUnknown,
+		{staleChecksums: 900}:                     MatchNone,
+	} {
+		assert.Equal(t, want, c.match(), "%+v", c)
+	}
+}

@@ -16,8 +16,9 @@ func claimCommand(t Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "claim VM DEVICE --on HOST", Short: "Give a copy another device, after its own was replaced or is not recognized",
 		Long: `Holdfast writes only to a device that it has claimed and recognizes. If a copy's device is gone, status has a to-do.
-This command says which device or file on that host is to have the disk. Unless that has the copy's data, a resync overwrites it;
-a dry run tells which is the case. Confirm by typing the VM's name, or with --confirm VM.`,
+This command says which device or file on that host is to have the disk, also for a stopped VM.
+Unless that has the copy's data, a resync overwrites it; a dry run tells which is the case.
+Confirm by typing the VM's name, or with --confirm VM.`,
 		Args: names(2, "the name of one VM and the path of a device"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if claim.On == "" {

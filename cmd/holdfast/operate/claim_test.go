@@ -156,3 +156,39 @@ func TestFileInTheWayOfACopyStays(t *testing.T) {
 		g.serves(g.A, blocks{"A": diskBlocks})
 	})
 }
+
+// The daemon goes on with the file that it has open, so only the next baseline can notice.
+func TestImageThatIsReplacedUnderARunningVMIsReported(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		g := newDiskGuest(t, daemontest.Start(t), "ha")
+		g.replace(g.image)
+		succeeds(t, g.A, "stop", "db")
+		g.awaitAdvice("keep-copy db --on b")
+		require.Equal(t, strangersData, g.holds(g.image))
+	})
+}
+
+func TestStoppedVMIsGivenAnotherImage(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		g := stoppedGuest(t, "ha")
+		old, before := g.image+".old", g.holds(g.image)
+		require.NoError(t, os.Rename(g.image, old))
+		g.fill(g.image, "X", diskBlocks)
+		time.Sleep(3 * time.Second)
+		require.Contains(t, succeeds(t, g.A, "keep-copy", "db", "--on", "a", "--dry-run"), "That copy is on "+old)
+		succeeds(t, g.A, "claim", "db", g.image, "--on", "a", "--confirm", "db")
+		succeeds(t, g.A, "keep-copy", "db", "--on", "a", "--confirm", "db")
+		g.serves(g.A, strangersData)
+		require.Equal(t, before, g.holds(old))
+	})
+}
+
+func TestCopyWithoutItsDeviceCannotBeChosen(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		g := stoppedGuest(t, "ha")
+		require.NoError(t, os.Remove(g.image))
+		for _, command := range []string{"keep-copy", "force-start"} {
+			require.Contains(t, isRefused(t, g.B, command, "db", "--on", "a", "--confirm", "db"), "holdfast claim db")
+		}
+	})
+}

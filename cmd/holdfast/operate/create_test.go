@@ -235,8 +235,8 @@ func TestDeleteKeepsOtherFilesInItsFolder(t *testing.T) {
 		succeeds(t, p.A, "stop", "db")
 		out := succeeds(t, p.W, "delete", "db", "--confirm", "db")
 		for _, m := range []*daemontest.Member{p.A, p.B} {
-			require.Contains(t, out, m.Copies("db.released"))
-			require.Equal(t, []string{"monday.tar"}, filesIn(t, m.Copies("db.released"), "*"))
+			require.Contains(t, out, m.Copies("db")+" on ")
+			require.Equal(t, []string{"monday.tar"}, filesIn(t, m.Copies("db"), "*"))
 		}
 	})
 }

@@ -119,13 +119,14 @@ func TestStoppedVMResyncs(t *testing.T) {
 func TestStoppedVMWhoseDeviceIsGoneIsNotRedundant(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
 		g := stoppedGuest(t, "ha")
-		require.NoError(t, os.Rename(g.image, g.image+".away"))
+		away := filepath.Join(g.image, "..", "..", "db.img") // within its folder, it would be followed
+		require.NoError(t, os.Rename(g.image, away))
 		time.Sleep(3 * time.Second)
 		s := g.W.Status()
 		require.Equal(t, "db is off and has only one usable copy, on b.", s.Summary)
 		require.Contains(t, find(s, "db").Note, "the copy on a cannot be used")
 
-		require.NoError(t, os.Rename(g.image+".away", g.image))
+		require.NoError(t, os.Rename(away, g.image))
 		time.Sleep(3 * time.Second)
 		succeeds(t, g.W, "status")
 	})

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -49,6 +50,9 @@ func Below(name, device string) (data string, err error) {
 	if err != nil {
 		return "", err
 	}
+	if users := mappedOnto(blockDevices, name); len(users) > 0 && !slices.Contains(users, mapped) {
+		return "", fmt.Errorf("the guest uses /dev/mapper/%s, and %s has only taken its name", users[0], device)
+	}
 	under := below(name)
 	own, err := table(under)
 	switch {
@@ -62,6 +66,21 @@ func Below(name, device string) (data string, err error) {
 	}
 	data = "/dev/mapper/" + under
 	return data, node(under, data)
+}
+
+// mappedOnto returns the names of the mapped devices that lead to a served disk. folder has the block devices in sysfs.
+func mappedOnto(folder, name string) (names []string) {
+	d, found := find(folder, name)
+	if !found {
+		return nil
+	}
+	files, _ := filepath.Glob(filepath.Join(folder, fmt.Sprint("nbd", d.index), "holders/*/dm/name")) // the pattern is valid
+	for _, file := range files {
+		if text, err := os.ReadFile(file); err == nil {
+			names = append(names, strings.TrimSpace(string(text)))
+		}
+	}
+	return names
 }
 
 // served reports whether a device with such a table leads to a served disk. The number is NBD_MAJOR in

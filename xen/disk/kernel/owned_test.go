@@ -26,3 +26,12 @@ func TestNewestDeviceCounts(t *testing.T) {
 	require.False(t, found)
 	require.Equal(t, "holdfast:mail", d.owner())
 }
+
+func TestRenamedVolumeIsFoundAboveItsServedDisk(t *testing.T) {
+	all := t.TempDir()
+	require.NoError(t, os.MkdirAll(filepath.Join(all, "nbd3/holders/dm-1/dm"), 0o700))
+	require.NoError(t, os.WriteFile(filepath.Join(all, "nbd3/backend"), []byte("holdfast:db\n"), 0o600))
+	require.NoError(t, os.WriteFile(filepath.Join(all, "nbd3/holders/dm-1/dm/name"), []byte("vg-old\n"), 0o600))
+	require.Equal(t, []string{"vg-old"}, mappedOnto(all, "db"))
+	require.Empty(t, mappedOnto(all, "web"))
+}

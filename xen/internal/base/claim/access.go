@@ -133,7 +133,8 @@ func (a *Access) Create(path string, size int64) (device.Device, error) {
 		if err != nil {
 			return nil, errors.Join(err, d.Close())
 		}
-		a.table.update(key, func(c *Claim) { c.Identity = identity })
+		folder, _ := a.table.Identify(filepath.Dir(path)) // without it, only checksums can show that the folder was copied
+		a.table.update(key, func(c *Claim) { c.Identity, c.Folder = identity, folder })
 	}
 	return d, nil
 }
@@ -209,14 +210,18 @@ func (a *Access) Remove(path string) error {
 	return err
 }
 
-// Rename renames a file. It replaces only one that Remove could delete.
+// Rename renames a file. It replaces only one that Remove could delete. A disk's file is the operator's afterwards.
 func (a *Access) Rename(from, to string) error {
 	if _, err := os.Lstat(to); err == nil {
 		if err := a.authorize(remove, to); err != nil {
 			return err
 		}
 	}
-	return a.do(remove, from, func() error { return a.rename(from, to) })
+	err := a.do(remove, from, func() error { return a.rename(from, to) })
+	if err == nil && a.table != nil {
+		a.table.HandBack(func(c Claim) bool { return c.Created && c.Path == from })
+	}
+	return err
 }
 
 // Renamer is a device.Opener that models how renames are lost in a power cut.

@@ -43,6 +43,8 @@ type Claim struct {
 	Path string `json:"path"`
 	// Identity is empty for a file that is about to be created, and for a device of an earlier release that is not recognized yet.
 	Identity string `json:"identity,omitempty"`
+	// Folder is the identity of the folder in which a file was created.
+	Folder string `json:"folder,omitempty"`
 	// Samples are the checksums that some blocks had when it was claimed, by offset. A copy has checksums only of what it has written.
 	Samples map[int64]uint32 `json:"samples,omitempty"`
 	// Gen is a generation of the VM in which the control log agreed with the claim.

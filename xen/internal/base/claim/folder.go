@@ -37,9 +37,9 @@ func (a *Access) ownFiles(folder string) (paths []string, all bool, err error) {
 		path := filepath.Join(folder, e.Name())
 		err := a.authorize(remove, path)
 		switch {
-		case err == nil && !e.IsDir():
+		case err == nil:
 			paths = append(paths, path)
-		case err != nil && !errors.Is(err, ErrNotClaimed) && !errors.Is(err, fs.ErrNotExist):
+		case !errors.Is(err, ErrNotClaimed) && !errors.Is(err, fs.ErrNotExist):
 			return nil, false, err
 		}
 	}

@@ -88,14 +88,28 @@ func (k kernel) Identify(path string) (string, error) {
 	if s.Mode&unix.S_IFMT == unix.S_IFBLK {
 		return k.identifyDevice(fmt.Sprintf("%s/dev/block/%d:%d", k.sysfs, s.Rdev_major, s.Rdev_minor))
 	}
-	// Inode numbers are reused, and the number of a file system may change with each boot. The birth time stands for both.
-	if s.Mask&unix.STATX_BTIME != 0 && s.Btime.Sec != 0 {
-		return fmt.Sprintf("%s%d born %d.%09d", filePrefix, s.Ino, s.Btime.Sec, s.Btime.Nsec), nil
+	if s.Mask&unix.STATX_BTIME != 0 && s.Btime.Sec != 0 { // inode numbers are reused
+		return fmt.Sprintf("%s%d born %d.%09d%s", filePrefix, s.Ino, s.Btime.Sec, s.Btime.Nsec, fileSystemOf(path)), nil
 	}
 	if handle, _, err := unix.NameToHandleAt(unix.AT_FDCWD, path, unix.AT_SYMLINK_FOLLOW); err == nil { // it has the inode's generation
 		return fmt.Sprintf("%s%d handle %x", filePrefix, s.Ino, handle.Bytes()), nil
 	}
 	return fmt.Sprintf("%s%d on %d:%d", filePrefix, s.Ino, s.Dev_major, s.Dev_minor), nil
+}
+
+// fileSystemOf tells a file from the same one in a snapshot or a clone of its file system. It returns "" for kinds such as XFS, whose
+// ID is a device number, which may change with each boot.
+func fileSystemOf(path string) string {
+	const zfsSuperMagic = 0x2fc12fc1
+	var s unix.Statfs_t
+	if unix.Statfs(path, &s) != nil {
+		return ""
+	}
+	switch uint32(s.Type) {
+	case unix.EXT4_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC, zfsSuperMagic:
+		return fmt.Sprintf(" in %08x%08x", uint32(s.Fsid.Val[0]), uint32(s.Fsid.Val[1]))
+	}
+	return ""
 }
 
 // identifyDevice returns the identity of the block device with a folder in sysfs.

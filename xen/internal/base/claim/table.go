@@ -22,7 +22,7 @@ const (
 	// File is the name of the table in the state folder.
 	File   = "claims.json"
 	format = 1
-	// maxInactive is how many reservations and hand-backs are remembered. A device whose claim was dropped is not written to either.
+	// maxInactive is how many reservations and hand-backs are remembered.
 	maxInactive = 256
 )
 

@@ -116,8 +116,7 @@ func sizeOfUnused(d guestconfig.Disk, self model.NodeID, others []hypervisor.Dis
 		return 0, fmt.Errorf("another disk of the VM is also on %s", d.Target)
 	}
 	for _, vm := range protected {
-		same := func(other hypervisor.SharedDisk) bool { return device.Same(other.Path, d.Target) }
-		if vm.Disks != nil && usesDevice(vm.Disks.All(), self, d.Target) || vm.Shared != nil && slices.ContainsFunc(vm.Shared.Disks, same) {
+		if vm.Disks != nil && usesDevice(vm.Disks.All(), self, d.Target) || hasSharedDisk(vm, d.Target) {
 			return 0, fmt.Errorf("%s has its disk on %s", vm.Name, d.Target)
 		}
 	}
@@ -131,4 +130,9 @@ func sizeOfUnused(d guestconfig.Disk, self model.NodeID, others []hypervisor.Dis
 // usesDevice reports whether one of some disks is on a device of this host, by whatever name. It must not be called in the loop.
 func usesDevice(disks []hypervisor.Disk, self model.NodeID, path string) bool {
 	return slices.ContainsFunc(disks, func(d hypervisor.Disk) bool { return device.Same(d.Devices[self], path) })
+}
+
+// hasSharedDisk is usesDevice for a VM on shared storage.
+func hasSharedDisk(vm hypervisor.Definition, path string) bool {
+	return vm.Shared != nil && slices.ContainsFunc(vm.Shared.Disks, func(d hypervisor.SharedDisk) bool { return device.Same(d.Path, path) })
 }

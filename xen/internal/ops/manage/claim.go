@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"slices"
 
 	"holdfast/engine/model"
 	"holdfast/xen/api"
@@ -33,11 +34,18 @@ func (m *lastResortCommands) inspectClaim(ctx context.Context, r request) (plann
 	if err != nil {
 		return nil, err
 	}
+	protected, err := inLoop(m.node, m.protectedHere)
+	if err != nil {
+		return nil, err
+	}
+	sharing := slices.IndexFunc(protected, func(vm hypervisor.Definition) bool { return hasSharedDisk(vm, asked.Device) })
 	var hasData bool
 	var obstacle error
 	switch {
 	case !filepath.IsAbs(asked.Device):
 		obstacle = fmt.Errorf("the device must be an absolute path on its host, not %q", asked.Device)
+	case sharing >= 0: // the host has no claims on shared storage
+		obstacle = fmt.Errorf("%s has its disk on %s", protected[sharing].Name, asked.Device)
 	case disks == nil:
 		obstacle = fmt.Errorf("this member mirrors no disk of %s", asked.Vm)
 	default:
@@ -54,7 +62,8 @@ func (m *lastResortCommands) inspectClaim(ctx context.Context, r request) (plann
 		device := asked.Device + " on " + m.node.SelfName()
 		p.local, p.command = true, api.Command("claim", p.vm, asked.Device, "--on", m.node.SelfName())
 		p.action = fmt.Sprintf("use %s for the copy of %s", device, p.vm)
-		p.consequence = fmt.Sprintf("%s does not have the data of %s. A resync will overwrite it, and ALL ITS DATA is LOST.", device, p.vm)
+		p.consequence = fmt.Sprintf("%s is not known to have the data of %s. A resync will overwrite it, and ALL ITS DATA is LOST, "+
+			"unless you choose this copy with keep-copy or force-start while the VM is down.", device, p.vm)
 		if hasData {
 			p.consequence = fmt.Sprintf("%s has the data of %s, and will be used for its copy.", device, p.vm)
 		}

@@ -10,12 +10,13 @@ import (
 	"holdfast/xen/api"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/pool/cluster"
+	"holdfast/xen/internal/vm/volume"
 )
 
 // copyAnswer is what a host has said about its copy of a VM.
 type copyAnswer struct {
-	record *model.CopyRecord // nil: it has none
-	err    error             // why it has not said
+	volume.Contents
+	err error // why it has not said
 }
 
 // askCopy asks a host what its copy holds. Unknown names are left to the planner. It must not be called in the loop.
@@ -32,7 +33,7 @@ func (m *lastResortCommands) askCopy(ctx context.Context, vm, on string) (a copy
 	if id == 0 || !heard {
 		return copyAnswer{err: errors.New("it does not respond")}
 	}
-	a.record, a.err = m.cfg.Copies.Record(ctx, host, id)
+	a.Contents, a.err = m.cfg.Copies.Contents(ctx, host, id)
 	return a
 }
 
@@ -42,11 +43,13 @@ func (m *lastResortCommands) refuseIncomplete(c *pool.Config, host model.NodeID,
 	vm, on := m.node.VMName(c.VM), m.node.MemberName(host)
 	switch {
 	case c.Shared || a.err != nil && c.Homes.Has(host):
-	case errors.Is(a.err, cluster.ErrUnsupported), a.err == nil && a.record == nil && !c.InSync.Has(host):
+	case errors.Is(a.err, cluster.ErrUnsupported), a.err == nil && a.Record == nil && !c.InSync.Has(host):
 		return refuse(model.CodeNotHere, fmt.Sprintf("%s has no copy of %s that it could start.", on, vm), api.Command("status", vm))
 	case a.err != nil:
 		return refuse(model.CodeNoAnswer, fmt.Sprintf("%s cannot tell what its copy of %s holds: %s.", on, vm, events.Reason(a.err)), "holdfast status")
-	case a.record != nil && a.record.Partial:
+	case a.Unusable != "":
+		return refuse(model.CodeInvalid, fmt.Sprintf("The copy of %s on %s cannot be used: %s.", vm, on, a.Unusable), api.Command("status", vm))
+	case a.Record != nil && a.Record.Partial:
 		return refuse(model.CodeInvalid, fmt.Sprintf("The copy of %s on %s is incomplete: it was still being copied or resynced, so it is no "+
 			"state that the disks ever had. Start %[1]s from another copy, or restore a backup.", vm, on), api.Command("status", vm))
 	}

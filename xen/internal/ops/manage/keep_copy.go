@@ -52,10 +52,27 @@ func (m *lastResortCommands) planKeepCopy(r request, answer copyAnswer) (*plan, 
 	p.consequence = fmt.Sprintf("%s will run from its copy on %s, as it is now. "+
 		"The copy on %s will be overwritten, and data that only it has is LOST.", p.vm, on, other)
 	p.result = fmt.Sprintf("%s runs from its copy on %s. The copy on %s is overwritten by a resync.", p.vm, on, other)
+	p.warning += m.describeRenamed(c.VM, host)
 	if kept.Start {
 		p.followUp = func(ctx context.Context) error { return m.completeChoice(ctx, c.VM, kept) }
 	}
 	return p, nil
+}
+
+// describeRenamed names the devices of a copy that are not where the configuration has them. An operator who has put an image there
+// would expect that to be kept.
+func (m *lastResortCommands) describeRenamed(vm model.VMID, host model.NodeID) (text string) {
+	definition, _ := m.node.Definition(vm)
+	spec, err := m.cfg.Toolstack.Parse(definition)
+	if err != nil || definition.Disks == nil {
+		return ""
+	}
+	for i, d := range definition.Disks.All() {
+		if path := d.Devices[host]; path != "" && i < len(spec.Disks) && path != spec.Disks[i].Target {
+			text += fmt.Sprintf(" That copy is on %s, and not on %s. To change that, use holdfast claim while the VM is off.", path, spec.Disks[i].Target)
+		}
+	}
+	return text
 }
 
 // checkKeptCopy returns why the copy on a host cannot be chosen, or nil. running says that the VM has a guest.

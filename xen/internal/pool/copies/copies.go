@@ -111,9 +111,11 @@ func (k *Keeper) settle(t *task) error {
 // may be all that remains of the VM.
 func (k *Keeper) eraseLeftover(ctx context.Context, t *task) (err error) {
 	for host := range (t.vm.InSync & t.heard).Without(k.node.Self()).All() {
-		var source *model.CopyRecord
-		if source, err = k.Record(ctx, host, t.vm.VM); source != nil && !source.Partial || errors.Is(err, cluster.ErrUnsupported) {
-			return k.node.Do(func() { t.volume.EraseFor(source) })
+		var source volume.Contents
+		source, err = k.Contents(ctx, host, t.vm.VM)
+		whole := source.Record != nil && !source.Record.Partial && !source.Doubtful
+		if whole || errors.Is(err, cluster.ErrUnsupported) {
+			return k.node.Do(func() { t.volume.EraseFor(source.Record) })
 		}
 	}
 	if err != nil {

@@ -18,18 +18,13 @@ const (
 	methodRegrow = "regrow"
 )
 
-type recordReply struct {
-	Record *model.CopyRecord `json:"record,omitempty"`
-}
-
-// Record returns the record of a host's copy of a VM, or nil if it has no copy. The error is cluster.ErrUnsupported if the host
-// runs a release without records.
-func (k *Keeper) Record(ctx context.Context, host model.NodeID, vm model.VMID) (*model.CopyRecord, error) {
-	reply, err := cluster.Ask[model.VMID, recordReply](ctx, k.cfg.Cluster, host, methodRecord, &vm, 0)
+// Contents returns what a host's copy of a VM holds. The error is cluster.ErrUnsupported if the host runs a release without records.
+func (k *Keeper) Contents(ctx context.Context, host model.NodeID, vm model.VMID) (volume.Contents, error) {
+	reply, err := cluster.Ask[model.VMID, volume.Contents](ctx, k.cfg.Cluster, host, methodRecord, &vm, 0)
 	if err != nil {
-		return nil, err
+		return volume.Contents{}, err
 	}
-	return reply.Record, nil
+	return *reply, nil
 }
 
 var errNoDisks = errors.New("it mirrors no disk of the VM")
@@ -46,13 +41,12 @@ func (k *Keeper) volumeOf(vm model.VMID) (disks *volume.Volume, err error) {
 	return disks, err
 }
 
-func (k *Keeper) answerRecord(ctx context.Context, _ model.NodeID, vm *model.VMID) (*recordReply, error) {
+func (k *Keeper) answerRecord(ctx context.Context, _ model.NodeID, vm *model.VMID) (*volume.Contents, error) {
 	disks, err := k.volumeOf(*vm)
 	if err != nil {
 		return nil, err
 	}
-	record, err := disks.Record(ctx)
-	return &recordReply{record}, err
+	return disks.Contents(ctx)
 }
 
 // regrowth asks a VM's primary for the larger disks that a copy has already.

@@ -161,7 +161,16 @@ func (s *Storage) Restore(copies bool) error {
 	s.log = s.savedLog.clone()
 	folders := []string{stateFolder}
 	if copies {
-		folders = append(folders, copiesFolder, imagesFolder)
+		folders = append(folders, copiesFolder)
+		for _, saved := range filesIn(filepath.Join(s.root, savedFolder, imagesFolder)) { // in place, as a volume keeps its identity
+			data, err := os.ReadFile(saved)
+			if err == nil {
+				err = os.WriteFile(s.image(filepath.Base(saved)), data, 0o600)
+			}
+			if err != nil {
+				return err
+			}
+		}
 	}
 	return replaceFolders(s.root, filepath.Join(s.root, savedFolder), folders...)
 }

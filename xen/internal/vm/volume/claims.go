@@ -102,13 +102,14 @@ func (s *Store) newClaim(ctx context.Context, key claim.Key, path string, size i
 	return c, err
 }
 
-// whileUnusable runs a job on the opener, if the copy cannot be opened because of one of its devices. It is not for the loop.
-func (v *Volume) whileUnusable(ctx context.Context, job func(*opener, *role) error) error {
+// whileUnused runs a job on the opener, if the copy cannot be opened or its VM is off. It is not for the loop.
+func (v *Volume) whileUnused(ctx context.Context, job func(*opener, *role) error) error {
 	o, result := v.opener, make(chan error, 1)
 	err := v.node.Do(func() {
-		r, failed := v.role(), v.copy.err != nil || v.Failure() != ""
+		r := v.role()
+		unused := v.copy.err != nil || v.Failure() != "" || r.Off && v.Closed()
 		o.queue.Add(func() {
-			if o.copy != nil || !failed {
+			if o.copy != nil || !unused {
 				result <- fmt.Errorf("%s has no copy of %s that waits for a device", r.host, o.owner.Name)
 				return
 			}
@@ -126,11 +127,11 @@ func (v *Volume) whileUnusable(ctx context.Context, job func(*opener, *role) err
 	}
 }
 
-// Claim puts a disk of a copy that cannot be used on the device at a path. vdev may be empty if the VM has only one disk. hasData
+// Claim puts a disk of a copy that is not in use on the device at a path. vdev may be empty if the VM has only one disk. hasData
 // says that the device has that disk's data; otherwise the copy counts as lost until it is resynced. It is not for the loop.
 func (v *Volume) Claim(ctx context.Context, vdev, path string, dryRun bool) (hasData bool, err error) {
 	var match disk.Match
-	err = v.whileUnusable(ctx, func(o *opener, r *role) error {
+	err = v.whileUnused(ctx, func(o *opener, r *role) error {
 		i := slices.IndexFunc(r.disks, func(d guestDisk) bool { return d.vdev == vdev || vdev == "" && len(r.disks) == 1 })
 		switch {
 		case i < 0 && vdev == "":
@@ -171,7 +172,7 @@ func (v *Volume) Claim(ctx context.Context, vdev, path string, dryRun bool) (has
 // Unclaim hands back the devices of a copy that cannot be used, and sets the rest of it aside. The next copy here is made in files.
 // It is not for the loop.
 func (v *Volume) Unclaim(ctx context.Context, dryRun bool) error {
-	return v.whileUnusable(ctx, func(o *opener, r *role) error {
+	return v.whileUnused(ctx, func(o *opener, r *role) error {
 		switch {
 		case len(r.onDevices()) == 0:
 			return fmt.Errorf("%s has no device on %s", o.owner.Name, r.host)
@@ -232,12 +233,17 @@ func (v *Volume) FollowDevice(disks *hypervisor.Disks) (from, to string, err err
 	if !found || i >= len(disks.All()) || nthDisk(disks, i).Devices[self] != v.disks[i].Own {
 		return "", "", errors.New("the VM has changed")
 	}
-	d, identity := nthDisk(disks, i), claim.Persistent(c.Identity)
-	// A missing identity is added first. If two VMs' devices have swapped names, the log would otherwise see one path used twice.
-	if d.Identity != "" || identity == "" {
-		d.Devices[self] = c.Path
+	// Only an identity, if need be a transient one, shows the log that it is the same device. If two VMs' devices have swapped names,
+	// it would otherwise see one path used twice.
+	d := nthDisk(disks, i)
+	switch {
+	case d.Devices[self] == c.Path:
+		d.Identity = claim.Persistent(c.Identity)
+	case d.Identity == "":
+		d.Identity = c.Identity
+	default:
+		d.Devices[self], d.Identity = c.Path, c.Identity
 	}
-	d.Identity = identity
 	return v.disks[i].Own, d.Devices[self], nil
 }
 

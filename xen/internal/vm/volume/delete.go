@@ -75,7 +75,7 @@ func (r *Released) Delete(ctx context.Context, permit mirror.Permit, vm string, 
 		}
 	}
 	err = r.store.deleteReleased(permit, vm, files)
-	folders, failure := r.store.otherFolders(vm)
+	folders, failure := r.store.foldersOf(vm)
 	kept = append(kept, folders...)
 	for _, d := range disks.All() {
 		if former := d.FormerDevices[r.store.cfg.Node.Self()]; former != "" && !slices.Contains(folders, filepath.Dir(former)) {
@@ -92,8 +92,8 @@ func (s *Store) inUse(path string) bool {
 	return isDisk || hasDisk
 }
 
-// otherFolders returns the folders under a VM's name besides that of its copy: those that were set aside, and those of imports.
-func (s *Store) otherFolders(vm string) (paths []string, err error) {
+// foldersOf returns the folders under a VM's name: that of its copy, those that were set aside, and those of imports.
+func (s *Store) foldersOf(vm string) (paths []string, err error) {
 	own, imports := s.Place(vm).Folder, staging.In(s.cfg.Folder)
 	for _, folder := range []string{s.cfg.Folder, string(imports)} {
 		entries, err := os.ReadDir(folder)
@@ -102,7 +102,7 @@ func (s *Store) otherFolders(vm string) (paths []string, err error) {
 		}
 		for _, e := range entries {
 			path := filepath.Join(folder, e.Name())
-			if _, imported := imports.Find(path, vm); imported || isSetAside(path, own) {
+			if _, imported := imports.Find(path, vm); imported || path == own || isSetAside(path, own) {
 				paths = append(paths, path)
 			}
 		}

@@ -76,8 +76,8 @@ func (s *Store) Purge(ctx context.Context, permit mirror.Permit, vm string) erro
 		return err
 	}
 	s.claims.HandBack(func(c claim.Claim) bool { return c.Name == vm })
-	folders, err := s.otherFolders(vm)
-	for _, folder := range append(folders, place.Folder) {
+	folders, err := s.foldersOf(vm)
+	for _, folder := range folders {
 		if imported, is := staging.In(s.cfg.Folder).Find(folder, vm); is {
 			err = errors.Join(err, imported.Remove(s.claims))
 		}

@@ -115,7 +115,7 @@ func (v *Volume) openClosed(ctx context.Context, baseline *disk.Baseline) (c *di
 			return
 		}
 		if err = baseline.Poll(ctx, o.place); err == nil && baseline.Changed() {
-			err = errors.New("the copy on this host was changed from dom0")
+			err = errEdited
 		}
 		if err == nil {
 			place := o.place

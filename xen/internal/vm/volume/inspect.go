@@ -24,6 +24,7 @@ type role struct {
 	pool.Config
 	self       model.NodeID
 	host       string // its name
+	chosen     bool   // the copy is judged as if an operator had chosen it, which gives it a place here again
 	running    bool   // the guest runs here
 	past       model.Gen
 	forgotten  bool         // the rest is about no VM, or about the next one with its number

@@ -23,6 +23,8 @@ var (
 	errLeft = errors.New("the copy had left this host")
 	// errUseFiles is returned until the definition no longer names this host's devices.
 	errUseFiles = errors.New("the VM's former devices on this host have no copy of it any more, and are not overwritten")
+	// errEdited is returned for a closed copy with a disk that an operator has replaced. It stays read-only until keep-copy decides.
+	errEdited = errors.New("the copy on this host was changed from dom0")
 	// errNotWanted is returned if the pool turns out to have taken the copy from this host, or the daemon ends.
 	errNotWanted = errors.New("the pool has no copy of the VM on this host any more")
 )
@@ -112,9 +114,9 @@ func (o *opener) admit(f *finding, r *role) error {
 		inUse := slices.ContainsFunc(f.claims, func(used claim.Claim) bool { return used.Key == c.Key })
 		return known && !inUse
 	})
+	o.place.Stale = o.place.Stale || f.replaced()
 	for i := range f.claims {
 		c := &f.claims[i]
-		o.place.Stale = o.place.Stale || c.Replaced
 		if c.Created || r.Gen == 0 { // without a generation, the pool has not decided about the VM yet
 			continue
 		}
@@ -138,7 +140,6 @@ func (o *opener) noteOpened(f *finding) {
 }
 
 // admitClosed is for the guard of a stopped VM, and for what is done to its copy without opening it. It changes no state of a claim.
-// A file that was replaced from dom0 is no error, but stays read-only: the guard reports the change.
 func (o *opener) admitClosed(r *role) error {
 	if o.copy != nil || o.stillAdmitted(r) {
 		return nil
@@ -149,10 +150,14 @@ func (o *opener) admitClosed(r *role) error {
 		return err
 	case f.OtherVM, f.Unclaimed && !r.inSync(): // a change to it is none to this VM's disks, and must not be offered to keep-copy
 		return disk.ErrOther
-	case f.edited && !f.Unclaimed:
-		return nil
+	case f.edited:
+		return errEdited
 	case f.obstacle != nil || !f.Exists:
 		return f.obstacle
+	case f.replaced() && r.inSync():
+		return errEdited
+	case f.replaced(): // the operator has confirmed that a resync overwrites it
+		return disk.ErrOther
 	}
 	toBeCreated := func(c claim.Claim) bool { return c.Identity == "" }
 	return o.claims.Admit(slices.DeleteFunc(f.claims, toBeCreated)...)
@@ -162,7 +167,7 @@ func (o *opener) admitClosed(r *role) error {
 func (o *opener) stillAdmitted(r *role) bool {
 	for _, d := range r.disks {
 		c, _ := o.claims.Get(claim.Key{Owner: o.owner, Disk: d.file, Created: d.Own == ""})
-		if !c.Admitted() || !c.Created && r.placementSince(c) == runner.PlacementEnded {
+		if !c.Admitted() || c.Replaced || !c.Created && r.placementSince(c) == runner.PlacementEnded {
 			return false
 		}
 		if _, found := o.claims.Locate(c); !found {
@@ -183,7 +188,7 @@ func (o *opener) admitChosen(r *role) error {
 	if err != nil {
 		return err
 	}
-	if f.obstacle != nil && (!f.edited || f.Unclaimed) {
+	if f.obstacle != nil && !f.edited {
 		return f.obstacle
 	}
 	for i := range f.claims {

@@ -235,8 +235,13 @@ func (g *offlineGuard) takeBaseline(gen model.Gen) {
 				return errCopyGone
 			}
 		}
-		if err = o.admitClosed(&r); err == nil {
+		err = o.admitClosed(&r)
+		edited := errors.Is(err, errEdited)
+		if err == nil || edited {
 			b, err = disk.TakeBaseline(o.place, r.head, v.store.baselinePath(v.env.Name), gen, watched && !o.writers.Seen())
+		}
+		if b != nil && edited {
+			b.MarkChanged(o.place)
 		}
 		if counted && b == nil && lacksCopy(err) {
 			return errCopyGone
@@ -295,6 +300,8 @@ func (g *offlineGuard) check(how func(*disk.Baseline, context.Context, disk.Plac
 		switch err := o.admitClosed(&r); {
 		case errors.Is(err, disk.ErrOther):
 			return disk.ErrObsolete
+		case errors.Is(err, errEdited):
+			b.MarkChanged(o.place)
 		case err != nil:
 			unrecognized = err
 			return err

@@ -33,7 +33,7 @@ func (o *opener) examine(r *role) (finding, error) {
 		}
 		c := o.deviceClaim(&f, r, i)
 		if c.State == claim.HandedBack || r.placementSince(c) == runner.PlacementEnded {
-			f.Unclaimed = true
+			f.Unclaimed, f.edited = true, false
 			f.obstacle = fmt.Errorf("%s was handed back, and is left untouched. %s", c.Path, r.advice(i))
 			return f, nil
 		}
@@ -45,6 +45,9 @@ func (o *opener) examine(r *role) (finding, error) {
 }
 
 func (r *role) placementSince(c claim.Claim) runner.Placement {
+	if r.chosen {
+		return runner.PlacementInterrupted
+	}
 	return runner.PlacementSince(&r.Config, r.self, c.Gen)
 }
 
@@ -129,27 +132,51 @@ func (o *opener) recognize(f *finding, r *role, i int, c claim.Claim) error {
 	}
 	earlier, first := c, c.Identity == ""
 	c.Identity = identity
-	// A device that leads to the mirror cannot be read before the copy is open, and needs no other proof.
-	if found || first && (c.Created || o.onBacking(i)) {
+	if c.Created {
+		c.Folder, _ = o.claims.Identify(o.place.Folder) // it has a file, so it is there
+	}
+	if found || first && c.Created {
 		f.claims = append(f.claims, c)
 		return nil
-	}
-	match, err := disk.Recognize(o.place, i, o.dataPath(i, c), earlier.Samples)
-	if err != nil {
-		return err
 	}
 	if c.Samples, err = disk.SampleBlocks(o.dataPath(i, c), o.place.Disks[i].Size); err != nil {
 		return err
 	}
 	f.claims = append(f.claims, c)
-	if match == disk.MatchFull || match == disk.MatchUnknown && (first || len(c.Samples) == 0) {
+	if first && o.onBacking(i) { // the running guest has it, and the kernel has confirmed that
 		return nil
 	}
+	match, err := disk.Recognize(o.place, i, o.dataPath(i, c), earlier.Samples)
+	if err != nil || f.isSameDisk(earlier, c, match) {
+		return err
+	}
 	// A file does not change its name by itself, so somebody has put it there, as when restoring an image.
-	edited := (claim.IsFile(identity) || first && match == disk.MatchPartial) && (f.edited || !f.Unrecognized)
+	edited := claim.IsFile(identity) || first && match == disk.MatchPartial
+	onlyEdits := f.edited || !f.Unrecognized
 	f.unrecognized(fmt.Errorf("%s is not the disk that it was, and is left untouched. %s", c.Path, r.advice(i)))
-	f.edited = edited
+	f.edited = edited && onlyEdits
 	return nil
+}
+
+// isSameDisk reports whether what has the name of a claimed device, but not its identity, may be used in its place.
+func (f *finding) isSameDisk(earlier, now claim.Claim, match disk.Match) bool {
+	wasTransient, isTransient := claim.Persistent(earlier.Identity) == "", claim.Persistent(now.Identity) == ""
+	switch {
+	case earlier.Identity == "": // an earlier release has used it until now
+		return !match.Contradicts()
+	case f.head != nil && earlier.Folder != "" && earlier.Folder != now.Folder: // it was copied with its metadata, which finds out what is lost
+		return match != disk.MatchNone
+	case !wasTransient && !isTransient && !claim.IsFile(now.Identity): // it is another device, if only a clone
+		return false
+	case wasTransient && isTransient && match == disk.MatchUnknown: // it was blank, and has to be still
+		return len(now.Samples) == 0
+	}
+	return match == disk.MatchFull
+}
+
+// replaced reports whether an operator has given the copy a device that may lack its data.
+func (f *finding) replaced() bool {
+	return slices.ContainsFunc(f.claims, func(c claim.Claim) bool { return c.Replaced })
 }
 
 func (f *finding) unrecognized(why error) { f.Unrecognized, f.obstacle, f.edited = true, why, false }
@@ -180,7 +207,8 @@ func (o *opener) checkReuse(f *finding, r *role) error {
 			f.Unconfirmed = true
 			return nil
 		}
-		inDoubt := c.State == claim.Kept || r.placementSince(c) == runner.PlacementInterrupted
+		lostMetadata := !f.Exists && c.State != claim.Reserved
+		inDoubt := lostMetadata || c.State == claim.Kept || r.placementSince(c) == runner.PlacementInterrupted
 		if o.upToDate && !inDoubt {
 			continue
 		}
@@ -189,7 +217,7 @@ func (o *opener) checkReuse(f *finding, r *role) error {
 		switch {
 		case err != nil:
 			return err
-		case match == disk.MatchFull || match == disk.MatchUnknown:
+		case !match.Contradicts():
 		case !o.upToDate:
 			f.Unconfirmed = true
 		case match == disk.MatchNone || !r.inSync(): // a few damaged blocks must not keep a VM from its only copy

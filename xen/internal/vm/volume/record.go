@@ -132,28 +132,44 @@ func (v *Volume) storeRecord(e *model.Effect) {
 	})
 }
 
-// Record returns the record of this host's copy, or nil if it has none. It must not be called in the loop.
-func (v *Volume) Record(ctx context.Context) (record *model.CopyRecord, err error) {
+// Contents says what a host's copy holds. Members send it to each other.
+type Contents struct {
+	// Record is nil if the host has no copy.
+	Record *model.CopyRecord `json:"record,omitempty"`
+	// Doubtful says that the disks may lack what the record says, so that it proves nothing about another copy.
+	Doubtful bool `json:"doubtful,omitempty"`
+	// Unusable is why not even an operator's choice could open the copy, or empty.
+	Unusable string `json:"unusable,omitempty"`
+}
+
+// Contents returns what this host's copy holds. It must not be called in the loop.
+func (v *Volume) Contents(ctx context.Context) (*Contents, error) {
 	var r role
 	if err := v.node.Do(func() { r = v.role() }); err != nil {
 		return nil, err
 	}
-	var f finding
-	var failure error
-	o := v.opener
+	var contents *Contents
+	var err error
 	select {
 	case <-ctx.Done():
 		return nil, ctx.Err()
-	case <-addJob(o.queue, func() {
-		if o.copy != nil {
-			f.record = new(o.record.get())
-		} else {
-			f, failure = o.inspect(&r)
-		}
-	}):
+	case <-addJob(v.opener.queue, func() { contents, err = v.opener.contents(&r) }):
+		return contents, err
 	}
-	if f.record == nil {
-		return nil, failure
+}
+
+func (o *opener) contents(r *role) (*Contents, error) {
+	if o.copy != nil {
+		return &Contents{Record: new(o.record.get().CopyRecord), Doubtful: o.copy.Lost()}, nil
 	}
-	return &f.record.CopyRecord, nil
+	r.chosen = true
+	f, err := o.examine(r)
+	if err != nil || f.record == nil {
+		return &Contents{}, err
+	}
+	contents := &Contents{Record: &f.record.CopyRecord, Doubtful: f.obstacle != nil || f.replaced()}
+	if f.obstacle != nil && !f.edited {
+		contents.Unusable = f.obstacle.Error()
+	}
+	return contents, nil
 }
