@@ -13,8 +13,8 @@ func (n *Node) keepLease() {
 	if n.needs.Home == 0 && !n.leaseUnused { // after the last such VM, the watchdog has yet to be stopped
 		return
 	}
-	n.leaseUnused = false
 	want, risk := n.needs.Want > 0, n.needs.Risk > 0
+	n.leaseUnused = n.leaseUnused && risk // the guest of a dropped VM may still be ending
 	n.lease.Tick(n.now, want, risk, &n.out)
 	round, asking := n.lease.Asking()
 	n.sayUnrenewed(asking && risk)

@@ -102,7 +102,8 @@ func (n *Node) endDropped(before *pool.State) {
 			continue
 		}
 		if t := n.vm(cfg.VM); t != nil {
-			t.Dropped()
+			t.Dropped(cfg.Shared)
+			n.leaseUnused = n.leaseUnused || cfg.Shared
 			n.touch(t)
 		}
 		delete(n.erased, cfg.VM)

@@ -114,8 +114,13 @@ func (v *VM) cancelWork() {
 
 var overruled = Obstacle{model.CodeChanged, "an operator's override began another history; the VM stays where that has it, and the command must be repeated"}
 
-// Dropped ends a VM that the valid history has never had. Its guest is fenced, and its copy stays as it is.
-func (v *VM) Dropped() {
+// Dropped ends a VM that the valid history has never had. Its guest is fenced, and its copy stays as it is. shared says that it was on
+// shared storage.
+func (v *VM) Dropped(shared bool) {
 	v.Overrule()
+	if shared && v.HasInstance() {
+		v.endShared()
+		v.storage.drop()
+	}
 	v.drop()
 }

@@ -227,7 +227,8 @@ type Needs struct {
 // Needs returns what the VM needs of this host's lease. An instance of a VM that the log, as far as it is
 // known here, does not know yet may be one on shared storage.
 func (v *VM) Needs() (n Needs) {
-	if v.cfg.Shared && !v.storage.settled || v.cfg.Gen == 0 && v.instance.state != absent {
+	unknown := v.cfg.Gen == 0 && v.instance.state != absent
+	if v.cfg.Shared && !v.storage.settled || unknown || v.storage.dropping {
 		n.Home, n.Risk = 1, 1
 	}
 	if v.cfg.Shared {

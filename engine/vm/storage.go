@@ -21,8 +21,9 @@ type storage struct {
 	probeAt model.Time
 	broken  bool // that it does not answer was said
 
-	settled bool   // nothing of an instance is left here, by the runner's word
-	ending  uint64 // the EffectDestroy that is not answered; 0: none
+	settled  bool   // nothing of an instance is left here, by the runner's word
+	ending   uint64 // the EffectDestroy that is not answered; 0: none
+	dropping bool   // that effect is for the guest of a VM that an override has dropped
 
 	away       bool       // the other home should run the VM
 	lonely     bool       // it was said that the other home is not there
@@ -94,12 +95,15 @@ func (s *storage) destroy(gen model.Gen) {
 	e.Gen, e.ID = gen, s.ending
 }
 
+// drop notes that the guest which is being destroyed may write to shared storage, although no configuration says so any more.
+func (s *storage) drop() { s.dropping = true }
+
 // destroyed takes the runner's word that nothing of an instance is left, and reports whether that is news.
 func (s *storage) destroyed(id uint64) bool {
 	if id != s.ending || id == 0 {
 		return false
 	}
-	s.ending, s.settled = 0, true
+	s.ending, s.settled, s.dropping = 0, true, false
 	return true
 }
 

@@ -290,7 +290,7 @@ func TestConfigSurvivesTheDeathOfADaemon(t *testing.T) {
 
 func TestConfigRefusals(t *testing.T) {
 	daemontest.Virtual(t, func(t *testing.T) {
-		g := newDiskGuest(t, daemontest.Start(t), "ft")
+		g := newDiskGuest(t, startDowngradable(t), "ft")
 		for want, args := range map[string]string{
 			"for db, which would need 4133 MiB": "memory=4G",
 			"checkpoints do not support":        "maxmem=2",

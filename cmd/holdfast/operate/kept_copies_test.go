@@ -111,7 +111,7 @@ func TestFormerHomeThatAnOverrideBringsBackIsFullyResynced(t *testing.T) {
 	t.Parallel()
 	for name, protocol := range map[string]uint8{"with records": model.Protocol9, "b runs a release without records": model.Protocol8} {
 		daemontest.RunVirtual(t, name, func(t *testing.T) {
-			s := newTwoSites(t)
+			s := twoSitesOf(t, startDowngradable(t))
 			d := overrideForgetsThatBWasReplaced(s, diskBlocks, 0)
 			s.B.Protocol = protocol
 			for _, m := range []*daemontest.Member{s.A, d, s.W, s.B} { // b last, or it might hear that it was replaced

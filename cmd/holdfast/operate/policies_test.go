@@ -80,7 +80,7 @@ func TestExistingPoolGetsItsCapacities(t *testing.T) {
 }
 
 func testExistingPoolGetsItsCapacities(t *testing.T) {
-	p := daemontest.Start(t)
+	p := startDowngradable(t)
 	p.A.Protect("db", "ha")
 	p.B.Protocol = model.Protocol7
 	restart(p.B)

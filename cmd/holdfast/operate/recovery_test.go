@@ -25,8 +25,9 @@ type twoSites struct {
 	C *daemontest.Member
 }
 
-func newTwoSites(t *testing.T) twoSites {
-	p := daemontest.Start(t)
+func newTwoSites(t *testing.T) twoSites { return twoSitesOf(t, daemontest.Start(t)) }
+
+func twoSitesOf(t *testing.T, p *daemontest.Pool) twoSites {
 	c := p.JoinRemote("c")
 	g := &diskGuest{Pool: p, t: t, image: p.A.Image("db"), config: filepath.Join(t.TempDir(), "db.cfg")}
 	g.fill(g.image, "A", diskBlocks)
@@ -290,7 +291,7 @@ func (s twoSites) hostOfDB() *daemontest.Member {
 func TestRecoveryRefusals(t *testing.T) { daemontest.Virtual(t, testRecoveryRefusals) }
 
 func testRecoveryRefusals(t *testing.T) {
-	s := newTwoSites(t)
+	s := twoSitesOf(t, startDowngradable(t))
 	add := func(args ...string) []string { return append([]string{"recovery", "add", "db"}, args...) }
 	for _, c := range []struct {
 		args []string

@@ -21,7 +21,7 @@ import (
 func TestLatencyTarget(t *testing.T) { daemontest.Virtual(t, testLatencyTarget) }
 
 func testLatencyTarget(t *testing.T) {
-	p := daemontest.Start(t)
+	p := startDowngradable(t)
 	p.A.Protect("db", "ha")
 	p.W.Await(func(s *v1.StatusResponse) bool { return len(s.Vms) == 1 && s.Redundant })
 	target := func() uint32 { return p.W.Status().Vms[0].LatencyTargetMs }

@@ -18,10 +18,9 @@ func (r *reader) repeatsName(id model.VMID) bool {
 
 // Namesakes returns the other VMs that have the same name in their definition.
 func (r *reader) Namesakes(id model.VMID) []model.VMID {
-	own, _ := r.caches.vmNames.read(r, model.DocumentKey{VM: id, Number: DocumentDefinition})
 	var vms []model.VMID
 	for _, d := range r.duplicates {
-		if d.First.Kind == pool.ResourceName && d.First.Name == own.Name {
+		if d.First.Kind == pool.ResourceName && d.First.Name == r.DefinedName(id) {
 			vms = append(vms, d.First.VM, d.Second.VM)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 // VMName returns the name by which operators know a VM. If an old log has several VMs of one name, all but the first are called
-// NAME@NUMBER, so that commands can tell them apart. Domains and folders always have the name in the VM's definition.
+// NAME@NUMBER, so that commands can tell them apart. Domains, folders and policies go by DefinedName.
 func (r *reader) VMName(id model.VMID) string {
 	vm, known := r.caches.vmNames.read(r, model.DocumentKey{VM: id, Number: DocumentDefinition})
 	switch {
@@ -16,6 +16,12 @@ func (r *reader) VMName(id model.VMID) string {
 	case r.repeatsName(id):
 		return vm.Name + "@" + strconv.Itoa(int(id))
 	}
+	return vm.Name
+}
+
+// DefinedName returns the name in a VM's definition, or "" if it has none.
+func (r *reader) DefinedName(id model.VMID) string {
+	vm, _ := r.caches.vmNames.read(r, model.DocumentKey{VM: id, Number: DocumentDefinition})
 	return vm.Name
 }
 

@@ -14,7 +14,7 @@ import (
 
 // addBackups describes a VM's scheduled backups, if it has a schedule or has had backups from one.
 func (w *view) addBackups(v *v1.VM, c *pool.Config) {
-	s, r := w.cfg.Placement.Policies().Schedule(v.Name), backup.Read(w.node, c.VM)
+	s, r := w.cfg.Placement.Policies().Schedule(w.node.DefinedName(c.VM)), backup.Read(w.node, c.VM)
 	if s.To == "" && r.Last.To == "" {
 		return
 	}

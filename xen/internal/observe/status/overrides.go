@@ -15,7 +15,7 @@ func (r *Reporter) overridesToDo() []string {
 func (r *Reporter) droppedVMs() []string {
 	var names []string
 	for _, change := range r.cfg.Overrides.Open() {
-		if change.Kind == overrides.Dropped && !change.Reused {
+		if change.Kind == overrides.Dropped && r.node.FindVM(change.Name) == 0 {
 			names = append(names, change.Name)
 		}
 	}

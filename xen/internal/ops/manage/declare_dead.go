@@ -117,5 +117,5 @@ func (m *lastResortCommands) outcomeOfMissed(change overrides.Change) string {
 	case overrides.Revived:
 		return "is back in the pool: " + self + " has missed that it was removed"
 	}
-	return "is ROLLED BACK: " + self + " has missed " + events.List(change.Undone)
+	return "is ROLLED BACK: " + self + " has missed " + events.Named(m.node, events.List(change.Undone))
 }

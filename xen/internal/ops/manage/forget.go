@@ -247,6 +247,6 @@ func (m *forgetCommand) newestData(c *pool.Config, disk hypervisor.Disk) string 
 // releasedCopy says where the copy that a host made of a VM's disks will be after forget.
 func (m *forgetCommand) releasedCopy(c *pool.Config, host model.NodeID) string {
 	home, _ := m.cfg.Inventory.Home(c, host)
-	folder := cmp.Or(home.Released, "the folder "+m.node.VMName(c.VM)+".released beside its other copies")
+	folder := cmp.Or(home.Released, "the folder "+m.node.DefinedName(c.VM)+".released beside its other copies")
 	return fmt.Sprintf("on %s, in %s", m.node.MemberName(host), folder)
 }

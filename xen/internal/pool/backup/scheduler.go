@@ -127,7 +127,7 @@ func (s *Scheduler) check() (orders []model.Order) {
 	var due []job
 	for _, c := range n.VMs() {
 		name, r := n.VMName(c.VM), Read(n, c.VM)
-		schedule := policies.Schedule(name)
+		schedule := policies.Schedule(n.DefinedName(c.VM))
 		if on := schedule.To != ""; on == r.Since.IsZero() {
 			orders = append(orders, n.Write(recordKey(c.VM), r.switched(on, now)))
 			continue
@@ -213,7 +213,7 @@ func (s *Scheduler) store(ctx context.Context, j job) (_ Stored, byDestination b
 func (s *Scheduler) succeeded(ctx context.Context, j job, stored Stored) {
 	var now policyfile.Schedule
 	if !s.update(ctx, j, func(r *Record) {
-		stored.Host, now = s.node.SelfName(), s.cfg.Placement.Policies().Schedule(j.vm)
+		stored.Host, now = s.node.SelfName(), s.cfg.Placement.Policies().Schedule(s.node.DefinedName(j.number))
 		r.Last, r.Failure, j.state.failures, j.state.percent = stored, "", 0, nil
 	}) {
 		return

@@ -13,18 +13,18 @@ import (
 // Describe says what a change is, and what to do about it. The same text serves as event and as to-do.
 func (t *Tracker) Describe(c Change) string {
 	switch {
-	case c.Kind == Dropped && c.Reused:
-		return fmt.Sprintf("An override dropped %s, and it may have been protected again from outdated data.%s Check the VM, then run: holdfast clear",
+	case c.Kind == Dropped && t.node.FindVM(c.Name) != 0:
+		return fmt.Sprintf("An override dropped an earlier VM named %s, whose writes the present one may lack.%s Check the data, then run: holdfast clear",
 			c.Name, t.locateData(c))
 	case c.Kind == Dropped:
-		return fmt.Sprintf("An override dropped %s from the pool, so it does not run. Its disks are kept.%s To add it again: %s. To leave it out: holdfast clear",
+		return fmt.Sprintf("An override dropped %s from the pool, so Holdfast no longer runs it. Its disks are kept.%s To add it again: %s. To leave it out: holdfast clear",
 			c.Name, t.locateData(c), api.Command("protect", c.Name, "LEVEL", "--from", "FILE", "--boot"))
 	case c.Kind == Revived:
 		return fmt.Sprintf("An override brought back %s, which had been removed from the pool. To remove it again: %s, then %s. To keep it: holdfast clear",
 			c.Name, api.Command("stop", c.Name), api.Command("forget", c.Name))
 	}
-	return fmt.Sprintf("An override may have rolled back %s, and undone %s. Repeat what you still want, then run: holdfast clear",
-		c.Name, events.List(c.Undone))
+	return fmt.Sprintf("An override may have rolled back %s, and undone %s. Check the VM and repeat what you still want, then run: holdfast clear",
+		c.Name, events.Named(t.node, events.List(c.Undone)))
 }
 
 // locateData says where the newest data of a dropped VM is, in sentences that each follow a space.
@@ -64,10 +64,10 @@ func (t *Tracker) Outdated(order *model.Order) string {
 
 // mayBeOutdated reports whether a new VM takes the place of a dropped one, on disks that are not known to have its newest data.
 func (c *Change) mayBeOutdated(uses []pool.Use) bool {
-	if c.Kind != Dropped || c.Newest == model.NoNode || c.Reused {
+	if c.Kind != Dropped || c.Newest == model.NoNode {
 		return false
 	}
-	devices := slices.DeleteFunc(slices.Clone(c.Devices), func(d Device) bool { return !d.isAmong(uses) })
+	devices := slices.DeleteFunc(slices.Clone(c.Devices), func(d Device) bool { return d.Reused || !d.isAmong(uses) })
 	if len(devices) == 0 {
 		return !c.Closed && hasName(uses, c.Name)
 	}

@@ -48,9 +48,8 @@ type Change struct {
 	Devices   []Device      `json:"devices,omitempty"`
 	NameTaken bool          `json:"nameTaken,omitempty"`
 
-	// Closed says that the change is no longer a to-do. Reused says that one of its devices has been protected again.
+	// Closed says that the change is no longer a to-do.
 	Closed bool `json:"closed,omitempty"`
-	Reused bool `json:"reused,omitempty"`
 }
 
 // Device is a device or file that a dropped VM brought into the pool.
@@ -61,6 +60,8 @@ type Device struct {
 	// Former says that the VM's copy had left the device, and Taken that another VM had the device when this one was dropped.
 	Former bool `json:"former,omitempty"`
 	Taken  bool `json:"taken,omitempty"`
+	// Reused says that an operator has protected the device again since.
+	Reused bool `json:"reused,omitempty"`
 }
 
 func (d Device) isAmong(uses []pool.Use) bool {
@@ -98,9 +99,9 @@ func compare(void, valid *pool.State, fork uint64, reporter model.NodeID) []Chan
 	}
 	uses := valid.Uses()
 	for _, vm := range void.VMs() {
-		if valid.NeverHad(void, vm.VM) {
+		if isDropped(void, valid, fork, vm.VM) {
 			add(Dropped, void, vm, describeDropped(void, vm, uses))
-		} else if undone := undoneFor(void, valid, fork, vm); len(undone) > 0 {
+		} else if undone := undoneFor(void, valid, fork, vm, reporter); len(undone) > 0 {
 			add(RolledBack, void, vm, Change{Undone: undone})
 		}
 	}
@@ -110,6 +111,14 @@ func compare(void, valid *pool.State, fork uint64, reporter model.NodeID) []Chan
 		}
 	}
 	return changes
+}
+
+// isDropped reports whether the overriding host had missed the creation of a VM of void. If a VM of its number was forgotten since, that
+// may have been the one that had the number before it.
+func isDropped(void, valid *pool.State, fork uint64, vm model.VMID) bool {
+	forgottenInBoth := void.Past(vm) != 0 && valid.Past(vm) > void.Past(vm)
+	definedLater := void.Document(model.DocumentKey{VM: vm, Number: node.DocumentDefinition}).Revision >= fork
+	return valid.NeverHad(void, vm) || forgottenInBoth && definedLater
 }
 
 // describeDropped returns where the data of a dropped VM is. uses are those of the VMs that the pool still has.
@@ -149,9 +158,8 @@ var settings = []struct {
 	{node.DocumentCheckpointMethod, "a change of its checkpoint method"},
 }
 
-// undoneFor returns the operators' changes to a VM that void has and valid lacks. Its data is not compared here: a copy with writes
-// that the VM lacks raises the alarm for a split brain.
-func undoneFor(void, valid *pool.State, fork uint64, before pool.Config) []string {
+// undoneFor returns the changes to a VM that void has and valid lacks. It names hosts by number, as events.Named expects.
+func undoneFor(void, valid *pool.State, fork uint64, before pool.Config, reporter model.NodeID) []string {
 	id := before.VM
 	if void.Applied() < fork || valid.Past(id) != void.Past(id) {
 		return nil // the overriding host had missed nothing, or the VM was removed since
@@ -186,6 +194,18 @@ func undoneFor(void, valid *pool.State, fork uint64, before pool.Config) []strin
 	}
 	if before.Recovery != model.NoNode && after.Recovery == model.NoNode && !forced {
 		undone = append(undone, "the addition of its recovery copy")
+	}
+	if before.Recovery == model.NoNode && after.Recovery != model.NoNode && !forced {
+		undone = append(undone, "the removal of its recovery copy")
+	}
+
+	// The VM may boot from a copy that counts as in sync again. After the override, any but the reporter's may have been resynced.
+	outdated := after.InSync &^ before.InSync
+	if valid.Applied() >= fork {
+		outdated &= model.Nodes(reporter)
+	}
+	for host := range outdated.All() {
+		undone = append(undone, fmt.Sprintf("the writes that its copy on host %d lacks", host))
 	}
 	return undone
 }

@@ -44,10 +44,10 @@ func merge(list []Change, reports ...Change) []Change {
 		case report.Newest != known.Newest && known.Closed:
 			// The operator has acted on data that turns out to be outdated, so the change is reopened.
 			list[i] = report
-			list[i].NameTaken, list[i].Reused = true, known.Reused
+			list[i].NameTaken = true
 		default:
 			list[i] = report
-			list[i].NameTaken, list[i].Closed, list[i].Reused = known.NameTaken, known.Closed, known.Reused
+			list[i].NameTaken, list[i].Closed = known.NameTaken, known.Closed
 		}
 		list[i].Reporters = known.Reporters | report.Reporters
 	}
@@ -59,13 +59,17 @@ func closeResolved(list []Change, state *pool.State) {
 	uses := sync.OnceValue(state.Uses) // it decodes every definition, and most pools never need that
 	for i := range list {
 		c := &list[i]
-		switch {
-		case c.Kind != Dropped:
+		if c.Kind != Dropped {
 			c.Closed = c.Closed || state.VM(c.VM).Gen == 0
-		case !c.Reused && slices.ContainsFunc(c.Devices, func(d Device) bool { return !d.Taken && d.isAmong(uses()) }):
-			c.Reused, c.Closed = true, true
-		case !c.Closed && !c.NameTaken:
-			c.Closed = hasName(uses(), c.Name)
+			continue
+		}
+		c.Devices = slices.Clone(c.Devices) // other lists share them
+		for j, d := range c.Devices {
+			c.Devices[j].Reused = d.Reused || !d.Taken && d.isAmong(uses())
+		}
+		allReused := len(c.Devices) > 0 && !slices.ContainsFunc(c.Devices, func(d Device) bool { return !d.Reused })
+		if !c.Closed {
+			c.Closed = allReused || !c.NameTaken && hasName(uses(), c.Name)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/engine/model"
+	"holdfast/engine/pool"
 	"holdfast/xen/internal/core/node"
 )
 
@@ -39,9 +40,18 @@ func TestFullDocumentLosesNoOpenChange(t *testing.T) {
 	require.Equal(t, reports, append(list, left...))
 
 	for i := range list {
-		list[i].Closed, list[i].Reused, list[i].NameTaken = true, true, true
+		list[i].Closed, list[i].NameTaken = true, true
 	}
 	require.Less(t, len(node.Create(documentKey, document{Format: format, Changes: list}).Data), model.MaxDocument)
 	list, _ = addReports(list, left)
 	require.Contains(t, list, left[0])
+}
+
+func TestEachOutdatedDeviceIsGuardedUntilItIsReused(t *testing.T) {
+	change := reportOf(1, 2, 4, 2)
+	change.Closed, change.Devices = true, []Device{{Host: 1, Path: "/dev/sdb"}, {Host: 1, Path: "/dev/sdc", Reused: true}}
+	for path, guarded := range map[string]bool{"/dev/sdb": true, "/dev/sdc": false} {
+		use := pool.Use{Resource: pool.Resource{Kind: pool.ResourceDevice, Name: path, Hosts: model.Nodes(1)}}
+		require.Equal(t, guarded, change.mayBeOutdated([]pool.Use{use}), path)
+	}
 }

@@ -135,7 +135,7 @@ func (c *Controller) updateLimits() {
 	// No VM is moved to make up for a probe guest, which is about to go again.
 	probing := slices.ContainsFunc(state.VMs(), func(v pool.Config) bool { return c.node.IsProbe(v.VM) })
 	for _, v := range state.VMs() {
-		now := limits{unfit[v.VM], active && (probing || !policies.VM(c.node.VMName(v.VM)).Balance)}
+		now := limits{unfit[v.VM], active && (probing || !policies.VM(c.node.DefinedName(v.VM)).Balance)}
 		if now == c.limits[v.VM] {
 			continue
 		}

@@ -45,7 +45,7 @@ func (c *Controller) desired(p Proposal) *policy.Rules {
 		rules.Apply(model.NoNode, id, model.Policy{Kind: model.PolicyVM, Memory: memory, Sites: policies.VM(name).Second})
 	}
 	for _, v := range n.Pool().VMs() {
-		add(v.VM, n.VMName(v.VM), c.cfg.Inventory.MemoryOf(v.VM))
+		add(v.VM, n.DefinedName(v.VM), c.cfg.Inventory.MemoryOf(v.VM))
 	}
 	if p.VM != 0 {
 		add(p.VM, p.Name, p.MemoryMiB)

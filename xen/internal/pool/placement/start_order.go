@@ -53,19 +53,19 @@ func (p *predecessor) observe(b cluster.Boot, now time.Time) {
 
 // ShutdownTimeout returns how long the policies allow a guest to shut down, or 0 if they do not say.
 func (c *Controller) ShutdownTimeout(id model.VMID) time.Duration {
-	return c.Policies().VM(c.node.VMName(id)).ShutdownTimeout
+	return c.Policies().VM(c.node.DefinedName(id)).ShutdownTimeout
 }
 
 // Turn returns a channel that is closed when a VM may boot, or nil if it need not wait. ctx ends if the boot is given up.
 func (c *Controller) Turn(ctx context.Context, id model.VMID) <-chan struct{} {
 	policies, now := c.Policies(), time.Now()
-	order := policies.VM(c.node.VMName(id)).StartOrder
+	order := policies.VM(c.node.DefinedName(id)).StartOrder
 	if order == 0 {
 		return nil
 	}
 	w := &waiter{ctx: ctx, turn: make(chan struct{}), earlier: map[model.VMID]*predecessor{}, limit: now}
 	for _, v := range c.node.Pool().VMs() {
-		if p := policies.VM(c.node.VMName(v.VM)); p.StartOrder != 0 && p.StartOrder < order && c.shouldRun(v.VM) {
+		if p := policies.VM(c.node.DefinedName(v.VM)); p.StartOrder != 0 && p.StartOrder < order && c.shouldRun(v.VM) {
 			w.earlier[v.VM] = &predecessor{delay: p.StartDelay, timeout: p.StartTimeout, until: now.Add(p.StartTimeout)}
 			w.limit = w.limit.Add(p.StartDelay + p.StartTimeout + 2*(bootPoll+bootPollTimeout))
 		}

@@ -92,7 +92,7 @@ func (c *Controller) nextRepairRule() model.Order {
 		}
 	}
 	for _, v := range state.VMs() {
-		rule := policies.VM(c.node.VMName(v.VM)).Repair
+		rule := policies.VM(c.node.DefinedName(v.VM)).Repair
 		if state.Health(pool.Part{Component: model.ComponentVM, VM: v.VM}).Rule != rule {
 			return model.Order{Kind: model.OrderRepair, Component: model.ComponentVM, VM: v.VM, Repair: rule}
 		}
