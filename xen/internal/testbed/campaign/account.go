@@ -52,6 +52,10 @@ func (w *world) account(c *command) (ended func(), err error) {
 		return w.accountChoice(c, w.vm(name), recovery), nil
 	case "discard-copy":
 		return w.accountDiscard(c, w.vm(name)), nil
+	case "claim":
+		return nothing, w.checkClaimedDevice(c, w.vm(name))
+	case "unclaim":
+		return w.accountUnclaim(c, w.vm(name)), nil
 	case "declare-dead":
 		return w.accountOverride(c, w.named(name))
 	case "set":
@@ -100,6 +104,15 @@ func (w *world) checkAddedDevice(c *command, v *vm) error {
 	inUse := c.at.userOf(path) != nil && w.predictable() && w.overrides == w.settledOverrides
 	if exists(path) && !prepared && !inUse {
 		return errors.New("the device has other data, which the pool cannot know")
+	}
+	return nil
+}
+
+// checkClaimedDevice lets an operator claim the device that has the VM's copy, or by mistake one that has another VM's. Neither gives
+// up any data.
+func (w *world) checkClaimedDevice(c *command, v *vm) error {
+	if len(c.args) < 3 || c.at.userOf(c.args[2]) == nil || w.overrides > 0 || v.current.edited {
+		return errors.New("the device may have data that a resync would destroy")
 	}
 	return nil
 }

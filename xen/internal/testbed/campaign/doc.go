@@ -28,7 +28,8 @@
 //     last probe if it has had none, or if a VM is off.
 //     A block that is bad in only one copy can be read.
 //   - stuck: after the faults, the pool becomes redundant with all guests replying. Otherwise each VM that is down or has one copy has
-//     a to-do that would help it: one about its copies or its hosts, and not about a fault that has ended.
+//     a to-do that would help it: one about its copies or its hosts, and not about a fault that has ended. A renamed device that
+//     has an identity needs none.
 //   - untrue: a VM that nobody has removed is in status or in a to-do. forget and delete do not name another VM's disk as a leftover.
 //     delete names each copy that it keeps, and forget where the newest data are, unless they are on the VM's own volume.
 //   - A scheduled backup is complete and not stale, retention loses none that it has to keep, and a redundant pool is not stuck

@@ -218,6 +218,8 @@ func reinstall(a *author) {
 	a.run("any", "leave %s.former", host)
 	if a.chance(0.3) {
 		chooseCopy(a)
+	} else if a.chance(0.3) {
+		a.run("any", "unclaim VM --on %s", host)
 	}
 }
 

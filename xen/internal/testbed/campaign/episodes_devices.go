@@ -31,8 +31,20 @@ func (a *author) removeCopy() {
 
 // loseRename cuts the power of a host that has just renamed a copy's files.
 func loseRename(a *author) {
-	a.add("crash-after-rename %s", pick(a, "VM.second", "VM.second", "VM.primary"))
-	pick(a, forget, forget, deleteVM, removeDisk)(a)
+	host := pick(a, "VM.second", "VM.second", "VM.primary")
+	if a.chance(0.3) {
+		disk := a.addDisk()
+		a.stopThenStart()
+		a.add("crash-after-rename %s", host)
+		a.removeAndReuse(disk)
+		return
+	}
+	if a.chance(0.3) { // the files are then renamed one by one
+		a.addForeignFile(host)
+	}
+	a.add("any$ stop VM\ncrash-after-rename %s\nany$ %s VM --confirm VM", host, pick(a, "forget", "delete"))
+	a.wait(time.Second, 8*time.Second)
+	a.protectNew(pick(a, a.hosts...), a.newVolume())
 }
 
 // renameDevices reboots a host, and the VM's volume comes back under the name of another device, or under a new one.
@@ -51,6 +63,12 @@ func renameDevices(a *author) {
 	a.powerOff("VM.origin")
 	a.wait(500*time.Millisecond, 8*time.Second)
 	a.add("swap VM.origin VM.volume %s\npower-on VM.origin\nwait 3s", other)
+	switch a.IntN(5) { // only a device without an identity needs either
+	case 0, 1:
+		a.run("VM.origin", "claim VM @%s.volume --disk xvda --on VM.origin --confirm VM", pick(a, a.vm, a.vm, pick(a, a.vms...)))
+	case 2:
+		a.run("any", "unclaim VM --on VM.origin")
+	}
 }
 
 // returnToReusedVolume takes the copy off the VM's own volume, reuses that, and gives its host a copy again.

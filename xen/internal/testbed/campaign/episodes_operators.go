@@ -98,7 +98,8 @@ func wrongCommand(a *author) {
 			"discard-copy VM --on VM.primary --confirm VM", "discard-copy VM --on VM.second --confirm VM",
 			"keep-copy VM --on VM.spare --confirm VM", "force-start VM --on VM.spare --confirm VM",
 			"create VM --disk 256K --memory 64M --on VM.second", "move-copy VM --from VM.second --to VM.primary",
-			"recovery add VM --on VM.second", "grow VM xvda 64K", "config VM --remove-disk xvda --confirm VM"))
+			"recovery add VM --on VM.second", "unclaim VM --on VM.primary", "unclaim VM --on VM.second",
+			"grow VM xvda 64K", "config VM --remove-disk xvda --confirm VM"))
 	}
 }
 

@@ -64,6 +64,10 @@ func (w *world) helps(todo string, s *v1.StatusResponse, v *v1.VM) bool {
 	switch subject, _, _ := strings.Cut(todo, " is "); {
 	case strings.Contains(todo, syscall.EIO.Error()), strings.Contains(todo, syscall.ENOSPC.Error()):
 		return false // those faults have ended
+	case strings.Contains(todo, "was set aside"):
+		return false // it is about a former copy
+	case mentions(todo, "claim") && w.mustRecognize(w.vm(v.Name)):
+		return false
 	case mentions(todo, v.Name):
 		return onItsHost || mentions(todo, "holdfast")
 	case strings.Contains(todo, "unreachable"):
@@ -108,26 +112,42 @@ func (w *world) accountClear(c *command) func() {
 func (w *world) unreportedRollback(s *v1.StatusResponse, v *vm) []*write {
 	lacks := v.rolledBack()
 	reportsKeptCopy := func(todo string) bool {
-		return mentions(todo, v.name) && mentions(todo, "writes", "discard-copy", "keep-copy", "force-start")
+		return mentions(todo, v.name) && mentions(todo, "writes", "discard-copy", "keep-copy", "force-start", "unclaim")
 	}
 	if len(lacks) == 0 || slices.ContainsFunc(s.ToDo, reportsKeptCopy) {
 		return nil
 	}
-	silent := slices.DeleteFunc(slices.Clone(w.machines), func(m *machine) bool { return !w.belongs(m) || w.hasAlertedOf(m, v) })
-	if len(silent) == len(w.machines) {
+	members := slices.DeleteFunc(slices.Clone(w.machines), func(m *machine) bool { return !w.belongs(m) })
+	if len(members) == len(w.machines) {
 		return lacks
 	}
 	w.quiesce()
-	has := w.onDisks(silent, allFiles)
+	has := w.onDisks(members, allFiles)
 	return slices.DeleteFunc(lacks, func(x *write) bool { return !has[x] })
 }
 
-// hasAlertedOf reports whether a reinstalled host has sent the alert that says where a VM's former disks are.
-func (w *world) hasAlertedOf(m *machine, v *vm) bool {
-	if m.former == "" {
-		return false
+// accountUnclaim is for the command with which an operator takes a VM's disks on a host back, and dismisses the to-dos about them.
+func (w *world) accountUnclaim(c *command, v *vm) func() {
+	host := w.named(c.flag("--on"))
+	return func() {
+		if host == nil || c.refused() {
+			return
+		}
+		if v.current.host == host {
+			v.current.leftVolume = true
+		}
+		if _, listed := w.configs[v.name]; !listed {
+			v.lastSeen = nil
+		}
+		w.quiesce()
+		for x := range w.onDisks([]*machine{host}, allFiles) {
+			x.setAside = x.setAside && x.vm != v
+		}
 	}
-	c := &command{at: m, args: []string{"events"}}
-	w.begin(c, patience)()
-	return strings.Contains(c.text(), m.name()+" had disks named "+v.name+" ")
+}
+
+// mustRecognize reports whether a VM's devices can at most have changed their names, and have identities by which to follow them.
+func (w *world) mustRecognize(v *vm) bool {
+	inDoubt := func(m *machine) bool { return m.anonymous || m.image != nil || m.former != "" }
+	return v.current.host != nil && !v.current.leftVolume && w.overrides == 0 && !slices.ContainsFunc(w.machines, inDoubt)
 }
