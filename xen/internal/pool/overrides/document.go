@@ -42,9 +42,7 @@ func merge(list []Change, reports ...Change) []Change {
 		switch {
 		case report.Gen <= known.Gen:
 		case report.Newest != known.Newest && known.Closed:
-			// The operator has acted on data that turns out to be outdated, so the change is reopened.
-			list[i] = report
-			list[i].NameTaken = true
+			list[i] = reopen(known, report)
 		default:
 			list[i] = report
 			list[i].NameTaken, list[i].Closed = known.NameTaken, known.Closed
@@ -52,6 +50,19 @@ func merge(list []Change, reports ...Change) []Change {
 		list[i].Reporters = known.Reporters | report.Reporters
 	}
 	return list
+}
+
+// reopen returns a report which shows that an operator has closed a change on outdated data. The name and the devices that were
+// protected then count as taken, or they would close it again at once.
+func reopen(closed, report Change) Change {
+	report.NameTaken = true
+	report.Devices = slices.Clone(report.Devices)
+	for i, device := range report.Devices {
+		if slices.ContainsFunc(closed.Devices, func(d Device) bool { return d.Reused && d.Host == device.Host }) {
+			report.Devices[i].Taken = true
+		}
+	}
+	return report
 }
 
 // closeResolved closes the changes that operators have dealt with, by protecting a dropped VM again or by removing another one.

@@ -27,7 +27,12 @@ func TestOnlyNewerDataElsewhereReopensAChange(t *testing.T) {
 	closed.Closed = true
 	require.True(t, merge(nil, closed, reportOf(1, 2, 3, 1))[0].Closed)
 	require.True(t, merge(nil, closed, reportOf(1, 2, 4, 1))[0].Closed)
-	require.False(t, merge(nil, closed, reportOf(1, 2, 4, 2))[0].Closed)
+
+	newer := reportOf(1, 2, 4, 2)
+	closed.Devices, newer.Devices = []Device{{Host: 1, Path: "/dev/sdb", Reused: true}}, []Device{{Host: 1, Path: "/dev/sdb"}}
+	reopened := merge(nil, closed, newer)[0]
+	require.False(t, reopened.Closed)
+	require.True(t, reopened.Devices[0].Taken, "the VM that was protected from it must not close the change again")
 }
 
 func TestFullDocumentLosesNoOpenChange(t *testing.T) {
