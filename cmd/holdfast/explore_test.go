@@ -12,6 +12,8 @@ import (
 	"github.com/jonboulle/clockwork"
 	"github.com/stretchr/testify/require"
 
+	"holdfast/scenarios/campaign/reduce"
+	"holdfast/scenarios/script"
 	"holdfast/xen/lab/certify"
 )
 
@@ -54,4 +56,38 @@ func TestInterruptedExplorationKeepsItsFinding(t *testing.T) {
 	printed, err := os.ReadFile(output.Name())
 	require.NoError(t, err)
 	require.Contains(t, string(printed), "lost (safety, on daemon): 1\n")
+}
+
+func TestExplorationReducesAScript(t *testing.T) {
+	folder := t.TempDir()
+	output, err := os.Create(filepath.Join(folder, "output"))
+	require.NoError(t, err)
+	defer output.Close()
+	e := &exploration{app: &app{out: newStream(output), clock: clockwork.NewRealClock()}, scripts: folder, jobs: 1, reduce: time.Hour}
+	s, err := script.Parse("failing", `scenario failing
+		purpose "It expects a promotion that nothing causes."
+		host a
+		host b
+		witness w
+		vm db level ft service registers on a
+		clients db count 1 rate 5/s keys 1
+		at 1s power-off b
+		run 2s
+		expect promotions(db) = 1
+	`)
+	require.NoError(t, err)
+	run := reduce.Under(reduce.Bounded)
+	before, err := run(t.Context(), s, 7, 0)
+	require.NoError(t, err)
+	require.NotEmpty(t, before.Rule)
+
+	require.NoError(t, e.foundScript(t.Context(), finding{seed: 7, rule: before.Rule}, s))
+	text, err := os.ReadFile(e.findings[0].path)
+	require.NoError(t, err)
+	stored, err := script.Parse("stored", string(text))
+	require.NoError(t, err)
+	require.Empty(t, stored.Actions)
+	after, err := run(t.Context(), stored, 7, 0)
+	require.NoError(t, err)
+	require.Contains(t, after.Rules, before.Rule)
 }
