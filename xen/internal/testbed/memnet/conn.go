@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"slices"
 	"syscall"
 	"time"
 )
@@ -52,7 +53,7 @@ type conn struct {
 func (s *Stack) newConn(address netip.AddrPort) *conn {
 	c := &conn{network: s.host.network, stack: s, address: address}
 	c.timer = time.AfterFunc(keepAlive, c.expire)
-	s.conns[c] = struct{}{}
+	s.conns = append(s.conns, c)
 	return c
 }
 
@@ -209,7 +210,7 @@ func (c *conn) expire() {
 func (c *conn) abort(err error) {
 	c.err, c.unsent = err, nil
 	c.timer.Stop()
-	delete(c.stack.conns, c)
+	c.stack.conns = slices.DeleteFunc(c.stack.conns, func(other *conn) bool { return other == c })
 	c.readable.notify()
 	c.writable.notify()
 }

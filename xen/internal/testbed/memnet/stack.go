@@ -15,12 +15,12 @@ type Stack struct {
 	paused    bool
 	ended     bool
 	resumed   signal
-	conns     map[*conn]struct{}
+	conns     []*conn // not a map, whose order would depend on their addresses
 	listeners []*listener
 }
 
 // NewStack returns the sockets of a process that starts on the machine.
-func (h *Host) NewStack() *Stack { return &Stack{host: h, conns: map[*conn]struct{}{}} }
+func (h *Host) NewStack() *Stack { return &Stack{host: h} }
 
 // Pause stops the process or lets it continue. While it is stopped its calls block, and its kernel still acknowledges data.
 func (s *Stack) Pause(paused bool) {
@@ -41,7 +41,7 @@ func (s *Stack) end(end func(*conn)) {
 	defer s.host.network.mu.Unlock()
 	s.ended, s.paused = true, false
 	s.resumed.notify()
-	for c := range s.conns {
+	for _, c := range slices.Clone(s.conns) {
 		end(c)
 	}
 	for _, l := range s.listeners {
