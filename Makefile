@@ -117,6 +117,7 @@ try: ## run a simulated pool with its console, without Xen or root (TRY='-vms 20
 	@CGO_ENABLED=0 $(GO) build -trimpath -tags nolab -o bin/try/ ./xen/internal/testbed/try/holdfast-try ./cmd/holdfast
 	@exec bin/try/holdfast-try -holdfast bin/try/holdfast $(TRY)
 
+package: GOFLAGS += -overlay=
 package: ## build the packages holdfast and holdfast-witness in out, as .deb and .rpm (ARCH=arm64: for a witness on ARM)
 	@mkdir -p out bin/package
 	CGO_ENABLED=0 GOOS=linux GOARCH=$(ARCH) $(GO) build -trimpath -ldflags='-s -w -X holdfast/xen/version.number=$(VERSION)' -o bin/package/$(ARCH)/usr/sbin/ ./cmd/holdfastd

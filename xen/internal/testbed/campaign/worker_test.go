@@ -3,6 +3,7 @@ package campaign_test
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -30,6 +31,9 @@ func TestFound(t *testing.T) {
 	}
 }
 
+// fromTheMachine matches what a seed does not decide: the identities of files, and the folder if another run has the usual one.
+var fromTheMachine = regexp.MustCompile(`\d+ born [\d.]+|holdfast-plan-\w+`)
+
 func TestSeedDecidesTheTrace(t *testing.T) {
 	if testing.Short() {
 		t.Skip("make test-all runs it on the seeded runtime")
@@ -41,9 +45,10 @@ func TestSeedDecidesTheTrace(t *testing.T) {
 		require.NoError(t, err)
 		require.NotEqual(t, campaign.RuleCrash, result.Rule, result.Text)
 		if !result.Seeded {
+			require.NotEqual(t, "1", os.Getenv("HOLDFAST_REQUIRE_TOOLS"), "the runtime is not seeded; make overlay says why")
 			t.Skip("it needs the overlay of seededruntime, as in make test-all")
 		}
-		return string(trace)
+		return fromTheMachine.ReplaceAllString(string(trace), "")
 	}
 	first := trace(1)
 	require.Equal(t, first, trace(1))

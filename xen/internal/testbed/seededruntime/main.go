@@ -8,7 +8,8 @@
 //
 // The changes are dormant unless a process starts with HOLDFAST_RUNTIME_SEED in its environment, as the workers of a campaign do.
 // Then those choices, math/rand and the names of temporary files follow from the seed, a goroutine runs until it blocks, and garbage is
-// collected only at GOMEMLIMIT. Such a process needs GOMAXPROCS=1. "make build" and "make package" do not use the overlay.
+// collected only at GOMEMLIMIT. Such a process needs GOMAXPROCS=1. The order of a map with more than eight pointers as keys can
+// still vary. Programs for hosts must not have the overlay, so .ci/run, which builds everything with it, removes them at its end.
 //
 // If the runtime cannot be changed, the overlay is empty and a warning says why. Plans then still run, but vary.
 package main
