@@ -75,7 +75,7 @@ func (c comparison) match() Match {
 		return MatchNone
 	case c.different > badBlocks, c.different > 0 && c.equal < manyBlocks:
 		return MatchPartial
-	case c.equal == 0 && c.uncertainEqual < c.differentSamples:
+	case c.equal == 0 && c.uncertainEqual < c.differentSamples+c.staleChecksums:
 		return MatchWeak
 	}
 	return MatchFull

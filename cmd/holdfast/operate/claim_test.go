@@ -192,3 +192,18 @@ func TestCopyWithoutItsDeviceCannotBeChosen(t *testing.T) {
 		}
 	})
 }
+
+func TestNewDeviceOfAStoppedVMIsResynced(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		g := stoppedGuest(t, "ha")
+		before := g.holds(g.image)
+		require.NoError(t, os.Remove(g.image))
+		g.image += ".blank"
+		g.fill(g.image, "\x00", diskBlocks)
+		succeeds(t, g.A, "claim", "db", g.image, "--on", "a", "--confirm", "db")
+		g.awaitAdvice("Start the VM from its other copy")
+		require.Contains(t, succeeds(t, g.A, "keep-copy", "db", "--on", "a", "--dry-run"), "REPLACED")
+		succeeds(t, g.A, "start", "db")
+		g.serves(g.B, before)
+	})
+}

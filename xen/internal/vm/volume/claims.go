@@ -130,7 +130,7 @@ func (v *Volume) whileUnused(ctx context.Context, job func(*opener, *role) error
 // Claim puts a disk of a copy that is not in use on the device at a path. vdev may be empty if the VM has only one disk. hasData
 // says that the device has that disk's data; otherwise the copy counts as lost until it is resynced. It is not for the loop.
 func (v *Volume) Claim(ctx context.Context, vdev, path string, dryRun bool) (hasData bool, err error) {
-	var match disk.Match
+	var recognized bool
 	err = v.whileUnused(ctx, func(o *opener, r *role) error {
 		i := slices.IndexFunc(r.disks, func(d guestDisk) bool { return d.vdev == vdev || vdev == "" && len(r.disks) == 1 })
 		switch {
@@ -156,17 +156,19 @@ func (v *Volume) Claim(ctx context.Context, vdev, path string, dryRun bool) (has
 			return fmt.Errorf("%s has %d bytes, and the disk needs %d", path, size, d.Size)
 		}
 		earlier, _ := o.claims.Get(key)
-		if match, err = disk.Recognize(o.place, i, path, earlier.Samples); err != nil || dryRun {
+		match, err := disk.Recognize(o.place, i, path, earlier.Samples)
+		recognized = match == disk.MatchFull && !earlier.Replaced // else the samples are those of the other device
+		if err != nil || dryRun {
 			return err
 		}
 		c, err := v.store.newClaim(ctx, key, path, d.Size)
 		if err != nil {
 			return err
 		}
-		c.State, c.Gen, c.Replaced = claim.Held, r.Gen, match != disk.MatchFull || earlier.Replaced
+		c.State, c.Gen, c.Replaced = claim.Held, r.Gen, !recognized
 		return errors.Join(o.claims.Put(c), o.claims.Save())
 	})
-	return err == nil && match == disk.MatchFull, err
+	return err == nil && recognized, err
 }
 
 // Unclaim hands back the devices of a copy that cannot be used, and sets the rest of it aside. The next copy here is made in files.

@@ -23,8 +23,10 @@ var (
 	errLeft = errors.New("the copy had left this host")
 	// errUseFiles is returned until the definition no longer names this host's devices.
 	errUseFiles = errors.New("the VM's former devices on this host have no copy of it any more, and are not overwritten")
-	// errEdited is returned for a closed copy with a disk that an operator has replaced. It stays read-only until keep-copy decides.
+	// errEdited is returned for a closed copy with a file that was replaced from dom0. It stays read-only until keep-copy decides.
 	errEdited = errors.New("the copy on this host was changed from dom0")
+	// errReplaced is returned for the copy of a stopped VM, which still counts as in sync, after claim has given it another device.
+	errReplaced = errors.New("its new device is not known to have the VM's data. Start the VM from its other copy, with holdfast start")
 	// errNotWanted is returned if the pool turns out to have taken the copy from this host, or the daemon ends.
 	errNotWanted = errors.New("the pool has no copy of the VM on this host any more")
 )
@@ -155,7 +157,7 @@ func (o *opener) admitClosed(r *role) error {
 	case f.obstacle != nil || !f.Exists:
 		return f.obstacle
 	case f.replaced() && r.inSync():
-		return errEdited
+		return errReplaced
 	case f.replaced(): // the operator has confirmed that a resync overwrites it
 		return disk.ErrOther
 	}

@@ -235,6 +235,7 @@ func (g *offlineGuard) takeBaseline(gen model.Gen) {
 				return errCopyGone
 			}
 		}
+		watched := watched && o.stillAdmitted(&r) // else the guest has written to another file than the one that is there
 		err = o.admitClosed(&r)
 		edited := errors.Is(err, errEdited)
 		if err == nil || edited {

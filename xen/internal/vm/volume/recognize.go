@@ -245,6 +245,9 @@ func (o *opener) checkUnguarded(f *finding, r *role) (err error) {
 	if !f.Exists || exists(o.baselinePath) || r.inSync() && !only {
 		return nil
 	}
+	if f.replaced() && !only { // the change is the new device, which an operator wants resynced
+		return nil
+	}
 	f.Changed, err = disk.ChangedWhileClosed(o.cfg.Node.Context(), o.place)
 	if errors.Is(err, disk.ErrMaybeChanged) {
 		f.Changed, err = !only, nil // the journal of the only copy may have acknowledged writes

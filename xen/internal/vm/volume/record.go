@@ -145,7 +145,8 @@ type Contents struct {
 // Contents returns what this host's copy holds. It must not be called in the loop.
 func (v *Volume) Contents(ctx context.Context) (*Contents, error) {
 	var r role
-	if err := v.node.Do(func() { r = v.role() }); err != nil {
+	var lost bool
+	if err := v.node.Do(func() { r, lost = v.role(), v.copy.open == nil || v.copy.open.Lost() }); err != nil {
 		return nil, err
 	}
 	var contents *Contents
@@ -153,14 +154,15 @@ func (v *Volume) Contents(ctx context.Context) (*Contents, error) {
 	select {
 	case <-ctx.Done():
 		return nil, ctx.Err()
-	case <-addJob(v.opener.queue, func() { contents, err = v.opener.contents(&r) }):
+	case <-addJob(v.opener.queue, func() { contents, err = v.opener.contents(&r, lost) }):
 		return contents, err
 	}
 }
 
-func (o *opener) contents(r *role) (*Contents, error) {
+// contents takes whether the copy may have lost data if it is open, which only the loop can ask it.
+func (o *opener) contents(r *role, lost bool) (*Contents, error) {
 	if o.copy != nil {
-		return &Contents{Record: new(o.record.get().CopyRecord), Doubtful: o.copy.Lost()}, nil
+		return &Contents{Record: new(o.record.get().CopyRecord), Doubtful: lost}, nil
 	}
 	r.chosen = true
 	f, err := o.examine(r)
