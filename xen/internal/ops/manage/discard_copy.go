@@ -30,7 +30,7 @@ func (m *lastResortCommands) planDiscardCopy(r request) (*plan, error) {
 	p.consequence = fmt.Sprintf("The copy of %s on %s will be %s. The writes that only it has are LOST, although they were acknowledged to clients.",
 		p.vm, on, fate)
 	if (c.InSync & m.heard()).Empty() {
-		p.consequence += " No host with an in-sync copy responds, so this may be the LAST COPY of " + p.vm + "."
+		p.warning += " No host with an in-sync copy responds, so this may be the LAST COPY of " + p.vm + "."
 	}
 	p.result = fmt.Sprintf("The diverged copy of %s on %s is %s.", p.vm, on, fate)
 	return p, nil

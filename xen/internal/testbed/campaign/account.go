@@ -42,7 +42,11 @@ func (w *world) account(c *command) (ended func(), err error) {
 	case "restore":
 		return w.accountRestore(c, w.vm(name))
 	case "force-start", "keep-copy":
-		return w.accountChoice(c, w.vm(name), w.named(c.flag("--on"))), nil
+		v, chosen := w.vm(name), w.named(c.flag("--on"))
+		if w.hasBlankDrive(v, chosen) {
+			return nil, errors.New("the drive there is new, and was not resynced")
+		}
+		return w.accountChoice(c, v, chosen), nil
 	case "fail-over":
 		primary, err := w.resolve(name + ".primary")
 		if err == nil && !primary.off {
@@ -229,9 +233,14 @@ func (w *world) accountDiscard(c *command, v *vm) func() {
 		stays = w.inCopy(v, primary, durableData)
 	}
 	inSync := w.configs[v.name].InSync
-	lastCopy := !slices.ContainsFunc(w.machines, func(m *machine) bool { return inSync.Has(m.number()) }) // the prompt warns of that
+	lastCopy := !inSync.Empty() && !slices.ContainsFunc(w.machines, func(m *machine) bool { return inSync.Has(m.number()) })
 	p := d.consent(func(x *write) bool { return !goes[x] || stays[x] || d.first[x] && !lastCopy }, func(g *guest) bool { return g.m == discarded })
-	return func() { p.close(v, c.refused()) }
+	return func() {
+		p.close(v, c.refused())
+		if lastCopy && c.exit == 0 && !strings.Contains(c.text(), "LAST COPY") {
+			w.violate(RuleUntrue, "discard-copy does not warn that no in-sync copy of %s is left", v.name)
+		}
+	}
 }
 
 // inCopy returns the history of the writes in a host's copy of all disks of a VM.

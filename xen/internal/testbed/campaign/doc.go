@@ -102,6 +102,7 @@
 //	truncate-export VM                damage the file for import
 //	reuse HOST FILE                   make it a foreign file, if it is free; fill does not ask
 //	swap HOST FILE FILE               two devices of a machine that is off exchange names, or one gets a new name
+//	replace-drive VM                  its host reboots with a blank block device in place of its volume
 //	exists HOST FILE                  fail unless it does
 //	only VM HOST FILE, list HOST      fail if the file has writes of another VM; trace whose writes each file has
 //	save HOST                         take an image of the system disk

@@ -29,6 +29,7 @@ type author struct {
 	volumes int
 	disks   int
 	names   int
+	drives  bool    // volumes stand for block devices
 	mixed   bool    // a member speaks the previous protocol
 	risk    float64 // the chance that a command is disrupted
 }
@@ -69,7 +70,7 @@ func Draw(seed uint64) *Plan {
 func (a *author) drawMembers() {
 	members := strings.Fields(pick(a, pools...))
 	devices, old := pick(a, "", "", "", ":serial", ":anonymous"), pick(a, members...)
-	a.mixed = a.chance(0.12)
+	a.drives, a.mixed = devices != "", a.chance(0.12)
 	for _, member := range members {
 		name, kind, _ := strings.Cut(member, ":")
 		a.members = append(a.members, name)
@@ -96,6 +97,9 @@ func (a *author) drawEpisodes() []func(*author) {
 	}
 	if len(a.hosts) > 2 {
 		kinds = append(kinds, moveCopy, moveCopy, returnToReusedVolume)
+	}
+	if a.drives {
+		kinds = append(kinds, replaceDrive)
 	}
 	if a.mixed {
 		kinds = append(kinds, upgrade, upgrade)

@@ -10,7 +10,7 @@ import (
 // addForeignFile puts a file of the administrator's on a host, mostly where Holdfast keeps its own.
 func (a *author) addForeignFile(host string) {
 	folder := pick(a, "copies--VM--", "copies--VM--", "copies--VM--", "copies--VM.released--", "copies--")
-	a.add("reuse %s %s%s.img", host, folder, a.newVolume())
+	a.add("reuse %s %s%s.%s", host, folder, a.newVolume(), pick(a, "img", "raw"))
 }
 
 // foreignFiles has Holdfast delete or rename a copy that has such a file beside it.
@@ -67,6 +67,19 @@ func renameDevices(a *author) {
 	case 0, 1:
 		a.run("VM.origin", "claim VM @%s.volume --disk xvda --on VM.origin --confirm VM", pick(a, a.vm, a.vm, pick(a, a.vms...)))
 	case 2:
+		a.run("any", "unclaim VM --on VM.origin")
+	}
+}
+
+// replaceDrive follows the to-do about a drive that has died.
+func replaceDrive(a *author) {
+	if a.chance(0.4) {
+		a.run("any", "stop VM")
+	}
+	a.add("replace-drive VM\nwait 4s")
+	if a.chance(0.7) {
+		a.run("VM.origin", "claim VM @VM.volume --disk xvda --on VM.origin --confirm VM")
+	} else {
 		a.run("any", "unclaim VM --on VM.origin")
 	}
 }

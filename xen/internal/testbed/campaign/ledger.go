@@ -127,6 +127,8 @@ type vm struct {
 	lastSeen *guest
 	// reconfigured is when its in-sync set or its level last changed, or it was switched on or off.
 	reconfigured time.Time
+	// driveReplaced says that a blank drive has taken the place of its volume.
+	driveReplaced bool
 }
 
 // offer is data with which a VM may be created or restored. Whether a command that was interrupted has done so shows when a guest boots.

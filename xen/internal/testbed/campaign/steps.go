@@ -79,6 +79,7 @@ var verbs = map[string]verb{
 	"corrupt": {"VM one|both wrong|unreadable", true, func(w *world, a arguments) error {
 		return w.corrupt(a.words[0], a.words[1] == "both", a.words[2] == "unreadable")
 	}},
+	"replace-drive":      {"VM", true, func(w *world, a arguments) error { return w.replaceDrive(a.words[0]) }},
 	"crash-after-rename": onHost(false, func(m *machine) { m.storage.CrashAfterRename(m.crash) }),
 
 	"define":      {"VM HOST FILE", false, func(w *world, a arguments) error { return w.define(a.words[0], a.hosts[0], a.words[2]) }},

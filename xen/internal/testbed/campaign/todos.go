@@ -3,6 +3,7 @@ package campaign
 import (
 	"fmt"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -66,7 +67,7 @@ func (w *world) helps(todo string, s *v1.StatusResponse, v *v1.VM) bool {
 		return false // those faults have ended
 	case strings.Contains(todo, "was set aside"):
 		return false // it is about a former copy
-	case mentions(todo, "claim") && w.mustRecognize(w.vm(v.Name)):
+	case mentions(todo, "claim") && w.mustRecognize(w.vm(v.Name)) && mentions(todo, w.vm(v.Name).current.host.name()):
 		return false
 	case mentions(todo, v.Name):
 		return onItsHost || mentions(todo, "holdfast")
@@ -140,7 +141,13 @@ func (w *world) accountUnclaim(c *command, v *vm) func() {
 			v.lastSeen = nil
 		}
 		w.quiesce()
-		for x := range w.onDisks([]*machine{host}, allFiles) {
+		handedBack := func(m *machine, path string) ([]byte, error) {
+			if isBelow(path, filepath.Join(m.storage.Copies(), v.name)) { // such a copy keeps its own to-do
+				return nil, nil
+			}
+			return allFiles(m, path)
+		}
+		for x := range w.onDisks([]*machine{host}, handedBack) {
 			x.setAside = x.setAside && x.vm != v
 		}
 	}
@@ -148,6 +155,6 @@ func (w *world) accountUnclaim(c *command, v *vm) func() {
 
 // mustRecognize reports whether a VM's devices can at most have changed their names, and have identities by which to follow them.
 func (w *world) mustRecognize(v *vm) bool {
-	inDoubt := func(m *machine) bool { return m.anonymous || m.image != nil || m.former != "" }
-	return v.current.host != nil && !v.current.leftVolume && w.overrides == 0 && !slices.ContainsFunc(w.machines, inDoubt)
+	d := v.current
+	return d.host != nil && !d.host.anonymous && d.host.image == nil && !d.leftVolume && !v.driveReplaced && w.overrides == 0
 }

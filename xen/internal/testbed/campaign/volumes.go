@@ -244,6 +244,38 @@ func (w *world) swap(m *machine, file, otherFile string) error {
 	return err
 }
 
+// replaceDrive reboots the host of a redundant VM's volume with a blank drive in its place.
+func (w *world) replaceDrive(name string) error {
+	if w.awaitClaim() == nil || w.hasHiddenFault() {
+		return errors.New("the pool is not redundant")
+	}
+	v := w.vm(name)
+	m, path := v.current.host, v.current.volume
+	if m == nil || !m.blockDevices || m.userOf(path) != v || w.configs[name].InSync.Len() < 2 {
+		return errors.New("the VM is not mirrored from a block device")
+	}
+	info, err := os.Stat(path)
+	if err != nil {
+		return err
+	}
+	m.powerOff(unsynced["lose"])
+	defer m.powerOn()
+	m.removeGuestConfig(name)
+	v.driveReplaced = true
+	return w.destroy(m, path, func() error {
+		return cmp.Or(os.WriteFile(path+"~", make([]byte, info.Size()), 0o600), os.Rename(path+"~", path))
+	})
+}
+
+// hasBlankDrive reports whether a host's copy of a VM is on such a drive, and still lacks a part of the disk.
+func (w *world) hasBlankDrive(v *vm, m *machine) bool {
+	if !v.driveReplaced || m == nil || w.copyOf(v, m) != v.current.volume {
+		return false
+	}
+	found, _ := w.writesIn(v.current.volume) // what cannot be read is lacking
+	return len(v.current.brought.without(found.history())) > 0
+}
+
 func renameKeys[T any](byPath map[string]T, renamed map[string]string) map[string]T {
 	result := map[string]T{}
 	for path, value := range byPath {

@@ -24,7 +24,7 @@ func (b BlockDevices) Identify(path string) (string, error) {
 	inode := info.Sys().(*syscall.Stat_t).Ino
 	switch {
 	case filepath.Dir(path) != filepath.Join(b.s.root, imagesFolder):
-		return fmt.Sprint("inode:", inode), nil
+		return fmt.Sprint("file ", inode), nil
 	case b.Anonymous:
 		return "", nil
 	}
