@@ -93,6 +93,27 @@ func Recognize(p Place, index int, path string, samples map[int64]uint32) (Match
 	}
 	defer d.Close()
 	var c comparison
+	c.compareSamples(d, samples)
+	err = c.compareChecksums(p, index, d)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, marks.ErrNone) || errors.Is(err, marks.ErrDamaged) || errors.Is(err, device.ErrSize) {
+		err = nil // the copy has no checksums
+	}
+	return c.match(), err
+}
+
+// EqualSamples returns how many results of SampleBlocks the device at a path has. One that cannot be read has none.
+func EqualSamples(path string, samples map[int64]uint32) int {
+	d, err := device.ReadOnly.Open(path, 0)
+	if err != nil {
+		return 0
+	}
+	defer d.Close()
+	var c comparison
+	c.compareSamples(d, samples)
+	return c.uncertainEqual
+}
+
+func (c *comparison) compareSamples(d device.Device, samples map[int64]uint32) {
 	block := make([]byte, sums.Block)
 	for at, sum := range samples {
 		switch {
@@ -103,11 +124,6 @@ func Recognize(p Place, index int, path string, samples map[int64]uint32) (Match
 			c.differentSamples++
 		}
 	}
-	err = c.compareChecksums(p, index, d)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, marks.ErrNone) || errors.Is(err, marks.ErrDamaged) || errors.Is(err, device.ErrSize) {
-		err = nil // the copy has no checksums
-	}
-	return c.match(), err
 }
 
 func (c *comparison) compareChecksums(p Place, index int, d device.Device) error {

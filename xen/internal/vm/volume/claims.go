@@ -27,7 +27,10 @@ func (s *Store) InPool(owner claim.Owner) bool {
 
 // Identify returns the identity that a definition is to have for a device, or why no VM can be given that device. It must not be
 // called in the loop.
-func (s *Store) Identify(path string) (string, error) {
+func (s *Store) Identify(path string) (string, error) { return s.identifyFor(claim.Claim{}, path) }
+
+// identifyFor is Identify for a device that is to replace that of an earlier claim.
+func (s *Store) identifyFor(earlier claim.Claim, path string) (string, error) {
 	identity, err := s.claims.Identify(path)
 	if err != nil {
 		return "", err
@@ -37,7 +40,11 @@ func (s *Store) Identify(path string) (string, error) {
 			return "", fmt.Errorf("%s has a name that Holdfast needs for the copy in that folder", path)
 		}
 	}
-	if holder, held := s.claims.Holder(path); held {
+	holder, held := s.claims.Holder(path)
+	if !held && claim.Persistent(identity) == "" {
+		holder, held = s.holderByContents(earlier, path)
+	}
+	if held {
 		var inPool bool
 		if err := s.cfg.Node.Do(func() { inPool = s.InPool(holder.Owner) }); err != nil {
 			return "", err
@@ -47,6 +54,25 @@ func (s *Store) Identify(path string) (string, error) {
 		}
 	}
 	return claim.Persistent(identity), nil
+}
+
+// holderByContents returns the claim that a device without an identity probably belongs to. After a boot such a claim covers no device
+// until its own is recognized. Clones share blocks, so the device has to match it better than it matches the rival claim, and no
+// worse than the device with the claim's path does.
+func (s *Store) holderByContents(rival claim.Claim, path string) (holder claim.Claim, held bool) {
+	best := disk.EqualSamples(path, rival.Samples)
+	for _, c := range s.claims.All() {
+		if !c.Exclusive() || c.Key == rival.Key || claim.Persistent(c.Identity) != "" {
+			continue
+		}
+		if _, found := s.claims.Locate(c); found {
+			continue
+		}
+		if equal := disk.EqualSamples(path, c.Samples); equal > best && equal >= disk.EqualSamples(c.Path, c.Samples) {
+			holder, held, best = c, true, equal
+		}
+	}
+	return holder, held
 }
 
 // Reserve claims this host's devices among a VM's disks, before the pool is asked to use them. names are those of the disks that are
@@ -143,8 +169,9 @@ func (v *Volume) Claim(ctx context.Context, vdev, path string, dryRun bool) (has
 		}
 		d := r.disks[i]
 		key := claim.Key{Owner: o.owner, Disk: d.file}
+		earlier, _ := o.claims.Get(key)
 		if holder, _ := o.claims.Holder(path); holder.Key != key {
-			if _, err := v.store.Identify(path); err != nil {
+			if _, err := v.store.identifyFor(earlier, path); err != nil {
 				return err
 			}
 		}
@@ -155,7 +182,6 @@ func (v *Volume) Claim(ctx context.Context, vdev, path string, dryRun bool) (has
 		if size < d.Size {
 			return fmt.Errorf("%s has %d bytes, and the disk needs %d", path, size, d.Size)
 		}
-		earlier, _ := o.claims.Get(key)
 		match, err := disk.Recognize(o.place, i, path, earlier.Samples)
 		recognized = match == disk.MatchFull && !earlier.Replaced // else the samples are those of the other device
 		if err != nil || dryRun {
