@@ -45,7 +45,7 @@ func (m *lastResortCommands) inspectClaim(ctx context.Context, r request) (plann
 	case !filepath.IsAbs(asked.Device):
 		obstacle = fmt.Errorf("the device must be an absolute path on its host, not %q", asked.Device)
 	case sharing >= 0: // the host has no claims on shared storage
-		obstacle = fmt.Errorf("%s has its disk on %s", protected[sharing].Name, asked.Device)
+		obstacle = fmt.Errorf("the VM %s has its disk on %s", protected[sharing].Name, asked.Device)
 	case disks == nil:
 		obstacle = fmt.Errorf("this member mirrors no disk of %s", asked.Vm)
 	default:

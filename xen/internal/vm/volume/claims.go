@@ -50,7 +50,7 @@ func (s *Store) identifyFor(earlier claim.Claim, path string) (string, error) {
 			return "", err
 		}
 		if inPool {
-			return "", fmt.Errorf("%s has its disk on %s", holder.Name, path)
+			return "", fmt.Errorf("the VM %s has its disk on %s", holder.Name, path)
 		}
 	}
 	return claim.Persistent(identity), nil
@@ -136,7 +136,7 @@ func (v *Volume) whileUnused(ctx context.Context, job func(*opener, *role) error
 		unused := v.copy.err != nil || v.Failure() != "" || r.Off && v.Closed()
 		o.queue.Add(func() {
 			if o.copy != nil || !unused {
-				result <- fmt.Errorf("%s has no copy of %s that waits for a device", r.host, o.owner.Name)
+				result <- fmt.Errorf("host %s has no copy of %s that waits for a device", r.host, o.owner.Name)
 				return
 			}
 			result <- job(o, &r)
@@ -161,11 +161,11 @@ func (v *Volume) Claim(ctx context.Context, vdev, path string, dryRun bool) (has
 		i := slices.IndexFunc(r.disks, func(d guestDisk) bool { return d.vdev == vdev || vdev == "" && len(r.disks) == 1 })
 		switch {
 		case i < 0 && vdev == "":
-			return fmt.Errorf("%s has several disks. Name one with --disk", o.owner.Name)
+			return fmt.Errorf("the VM %s has several disks. Name one with --disk", o.owner.Name)
 		case i < 0 || r.disks[i].Own == "":
-			return fmt.Errorf("%s has no such disk on a device of %s", o.owner.Name, r.host)
+			return fmt.Errorf("the VM %s has no such disk on a device of %s", o.owner.Name, r.host)
 		case o.onBacking(i):
-			return fmt.Errorf("%s still uses its present device. Migrate or stop it first", o.owner.Name)
+			return fmt.Errorf("the VM %s still uses its present device. Migrate or stop it first", o.owner.Name)
 		}
 		d := r.disks[i]
 		key := claim.Key{Owner: o.owner, Disk: d.file}
@@ -203,11 +203,11 @@ func (v *Volume) Unclaim(ctx context.Context, dryRun bool) error {
 	return v.whileUnused(ctx, func(o *opener, r *role) error {
 		switch {
 		case len(r.onDevices()) == 0:
-			return fmt.Errorf("%s has no device on %s", o.owner.Name, r.host)
+			return fmt.Errorf("the VM %s has no device on %s", o.owner.Name, r.host)
 		case r.inSync():
 			return fmt.Errorf("the copy on %s still counts as in sync. Start %s from another copy first", r.host, o.owner.Name)
 		case r.running:
-			return fmt.Errorf("%s runs on %s. Migrate or stop it first", o.owner.Name, r.host)
+			return fmt.Errorf("the VM %s runs on %s. Migrate or stop it first", o.owner.Name, r.host)
 		case dryRun:
 			return nil
 		}
