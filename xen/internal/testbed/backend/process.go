@@ -3,6 +3,7 @@ package backend
 import (
 	"context"
 	"errors"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/faults"
 	"holdfast/scenarios"
+	"holdfast/scenarios/script"
 	"holdfast/xen/api"
 	"holdfast/xen/daemon"
 	"holdfast/xen/internal/testbed/machine"
@@ -71,8 +73,11 @@ func (p *process) config() daemon.Config {
 	e.Mirror.Linger = 100 * time.Millisecond
 	// Scripts count on when the simulator's journal of 128 entries overflows. A guest here splits each write in two.
 	e.Recovery, cfg.RecoveryTestTime = dr.Config{Journal: 2 * 128, Window: 2 * 64, CopyDepth: 4}, recoveryTestTime
+	// A pool that has added a VM under protocol 10 cannot be downgraded, so a script that does that runs on the two before it.
 	if m.old {
-		e.Protocol = model.NewestProtocol() - 1
+		e.Protocol = model.Protocol8
+	} else if slices.ContainsFunc(s.Actions, func(a script.Action) bool { return a.Fault.Kind == faults.OldDaemon }) {
+		e.Protocol = model.Protocol9
 	}
 	cfg.Silence, cfg.Poll = silence(s), 0
 	cfg.Boot, cfg.Log = m.name+"-"+strconv.Itoa(m.boots), m.pool.log.With("at", m.name)
