@@ -78,6 +78,9 @@ func (m *lastResortCommands) inspectClaim(ctx context.Context, r request) (plann
 
 func (m *lastResortCommands) inspectUnclaim(ctx context.Context, r request) (planner, error) {
 	vm := r.GetUnclaim().GetVm()
+	if vm == "" {
+		return failing(refuse(model.CodeInvalid, "The request needs the name of a VM.", "holdfast unclaim --help")), nil
+	}
 	disks, err := m.volumeHere(vm)
 	if err != nil {
 		return nil, err

@@ -85,10 +85,12 @@ func (r *Released) Delete(ctx context.Context, permit mirror.Permit, vm string, 
 	return slices.DeleteFunc(kept, r.store.inUse), errors.Join(err, failure)
 }
 
-// inUse reports whether a VM has a disk on a device, or in a folder, which so must not look like a leftover.
+// inUse reports whether a VM has a disk on a device, or a disk or its copy in a folder, which so must not look like a leftover.
 func (s *Store) inUse(path string) bool {
 	_, isDisk := s.claims.Holder(path)
-	_, hasDisk := s.claims.Find(func(c claim.Claim) bool { return c.State != claim.HandedBack && filepath.Dir(c.Path) == path })
+	_, hasDisk := s.claims.Find(func(c claim.Claim) bool {
+		return c.State != claim.HandedBack && (filepath.Dir(c.Path) == path || s.Place(c.Name).Folder == path)
+	})
 	return isDisk || hasDisk
 }
 
