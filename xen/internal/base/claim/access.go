@@ -218,10 +218,15 @@ func (a *Access) Rename(from, to string) error {
 		}
 	}
 	err := a.do(remove, from, func() error { return a.rename(from, to) })
-	if err == nil && a.table != nil {
-		a.table.HandBack(func(c Claim) bool { return c.Created && c.Path == from })
+	if err != nil || a.table == nil || IsMetadata(from) {
+		return err
 	}
-	return err
+	// The claim has to outlast a power cut that brings the old name back.
+	if err := errors.Join(a.SyncFolder(filepath.Dir(to)), a.SyncFolder(filepath.Dir(from))); err != nil {
+		return err
+	}
+	a.table.HandBack(func(c Claim) bool { return c.Created && c.Path == from })
+	return nil
 }
 
 // Renamer is a device.Opener that models how renames are lost in a power cut.
