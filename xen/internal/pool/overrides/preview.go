@@ -10,11 +10,7 @@ import (
 	"holdfast/xen/internal/pool/cluster"
 )
 
-const (
-	methodState = "overrides.state"
-	// surveyTimeout is short, because VMs are down while an override waits.
-	surveyTimeout = time.Second
-)
+const methodState = "overrides.state"
 
 // Survey has a snapshot of the pool's state from each member that has answered.
 type Survey [model.MaxNode + 1][]byte
@@ -22,10 +18,15 @@ type Survey [model.MaxNode + 1][]byte
 // Survey asks some members for their state. It is not for the loop.
 func (t *Tracker) Survey(ctx context.Context, members model.NodeSet) *Survey {
 	var survey Survey
+	// VMs are down while an override waits, and a member that has just failed may not be suspected yet.
+	var timeout time.Duration
+	if t.node.Do(func() { timeout = t.node.Settings().Timing.SuspectAfter / 2 }) != nil {
+		return &survey
+	}
 	var calls sync.WaitGroup
 	for id := range members.All() {
 		calls.Go(func() {
-			snapshot, err := cluster.Ask[struct{}, []byte](ctx, t.cfg.Cluster, id, methodState, &struct{}{}, surveyTimeout)
+			snapshot, err := cluster.Ask[struct{}, []byte](ctx, t.cfg.Cluster, id, methodState, &struct{}{}, timeout)
 			if err == nil {
 				survey[id] = *snapshot
 			}
