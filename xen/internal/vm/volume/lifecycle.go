@@ -293,9 +293,11 @@ func (o *opener) setAside(f *finding) error {
 		return err
 	}
 	to := o.place.Released()
+	note := claim.SetAside{VM: o.owner.Name, Folder: to}
+	o.claims.NoteSetAside(note) // for a crash right after the move; it is dropped whenever the folder is not there
 	err := moveAside(o.place, to)
 	if exists(to) {
-		o.claims.NoteSetAside(claim.SetAside{VM: o.owner.Name, Folder: to})
+		o.claims.NoteSetAside(note)
 		o.cfg.Node.Post(func() { o.env.Say(why, to) })
 	}
 	return err
