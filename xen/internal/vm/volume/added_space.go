@@ -93,13 +93,14 @@ func (o *opener) beforeGrowth(f *finding, r *role) error {
 	}
 	record, sizes := f.record, f.head.Sizes()
 	record.Spare = (record.Spare || r.Off || exists(o.baselinePath)) && hasSpare(o.place, sizes)
-	permit := addedSpacePermit(record.Spare)
-	allowZeroing(&o.place, permit)
 	if slices.Equal(sizes, r.head.Sizes()) || f.head.Size > r.head.Size {
 		return nil
 	}
+	// Metadata that was restored from an image may be older than the device, whose added space the guest has used since.
+	state, _ := o.marksState()
+	allowZeroing(&o.place, addedSpacePermit(record.Spare || o.place.Stale || state.Lost))
 	o.env.Failed("store the definition beside the copy", o.access.WriteFile(filepath.Join(o.place.Folder, definitionFile), []byte(r.definition)))
-	if permit.Check() == nil || r.Primary == r.self {
+	if !record.Spare || r.Primary == r.self {
 		return nil
 	}
 	path, err := addedData(o.place, sizes)
