@@ -95,6 +95,12 @@ func (n *Node) OnlyCopyStale(id model.VMID) bool {
 	return t != nil && t.OnlyCopyStale()
 }
 
+// StaleWhileOff reports whether a VM is off, and could not be started from this host's copy although that counts as in sync.
+func (n *Node) StaleWhileOff(id model.VMID) bool {
+	t := n.vm(id)
+	return t != nil && t.StaleWhileOff()
+}
+
 // beforeWrite has a write to the VM's copy wait until the VM's standing is durable, if the write changes that.
 func (n *Node) beforeWrite(t *tenant) {
 	if t.Writes(n.unheard()) {

@@ -280,3 +280,9 @@ func (v *VM) Discard() {
 func (v *VM) OnlyCopyStale() bool {
 	return v.disk.lacks && v.cfg.InSync == model.Nodes(v.Self) && !v.HasInstance()
 }
+
+// StaleWhileOff reports whether the VM is off, and the log counts the copy here as in sync although it may lack what it had called
+// durable. The next start corrects the log.
+func (v *VM) StaleWhileOff() bool {
+	return v.cfg.Off && v.cfg.InSync.Has(v.Self) && (v.standing.Trust == Stale || v.disk.lacks)
+}

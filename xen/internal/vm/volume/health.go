@@ -16,6 +16,9 @@ import (
 // failureGrace is for how long a copy may fail to open before operators are told. A disk that comes back by itself is no work for them.
 const failureGrace = 5 * time.Second
 
+var errStaleWhileOff = errors.New("it may be out of date, because its host was restored from an image or its disk lost data. " +
+	"Start the VM, with holdfast start")
+
 // Failure returns why the copy cannot be used, for operators, or "".
 func (v *Volume) Failure() string {
 	if err := v.copy.err; err != nil && time.Since(v.copy.errSince) > failureGrace {
@@ -28,6 +31,9 @@ func (v *Volume) Failure() string {
 	}
 	if err := v.offline.failure(new(v.env.Config())); err != nil {
 		return events.Reason(err)
+	}
+	if v.node.Engine().StaleWhileOff(v.env.ID) {
+		return errStaleWhileOff.Error()
 	}
 	if err := v.recovery.err; err != nil && v.env.Config().Recovery == v.node.Self() {
 		return events.Reason(err)

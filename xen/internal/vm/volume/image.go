@@ -107,8 +107,12 @@ func (v *Volume) TakeImage(ctx context.Context, spillLimit int64, atInstant func
 func (v *Volume) openClosed(ctx context.Context, baseline *disk.Baseline) (c *disk.Closed, err error) {
 	o := v.opener
 	var r role
-	if err := v.node.Do(func() { r = v.role() }); err != nil {
+	var stale bool
+	if err := v.node.Do(func() { r, stale = v.role(), v.node.Engine().StaleWhileOff(v.env.ID) }); err != nil {
 		return nil, err
+	}
+	if stale {
+		return nil, fmt.Errorf("the copy on this host cannot be used: %w", errStaleWhileOff)
 	}
 	<-addJob(o.queue, func() {
 		if err = o.admitClosed(&r); err != nil {
