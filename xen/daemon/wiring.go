@@ -198,7 +198,7 @@ func (p *parts) openManagement(cfg *Config) {
 		Shared: p.shared, Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor, Screener: p.can.Screener, CPUMeter: p.can.CPUMeter,
 		Immovable: cfg.Hooks.Immovable,
 	})
-	p.copies = copies.New(copies.Config{Node: p.node, Cluster: p.cluster, Guests: p.guests, Volumes: p.volumes, Events: p.events})
+	p.copies = copies.New(copies.Config{Node: p.node, Cluster: p.cluster, Guests: p.guests, Volumes: p.volumes})
 	p.overrides = overrides.New(overrides.Config{Node: p.node, Events: p.events, Cluster: p.cluster, State: cfg.State})
 	p.rpo = rpo.New(rpo.Config{Node: p.node, Cluster: p.cluster, State: cfg.State})
 	p.placement = placement.New(placement.Config{Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Inventory: p.inventory})

@@ -14,7 +14,6 @@ import (
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	"holdfast/xen/hypervisor"
-	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/node"
 	"holdfast/xen/internal/pool/cluster"
 	"holdfast/xen/internal/vm/guest"
@@ -27,7 +26,6 @@ type Config struct {
 	Cluster *cluster.Cluster
 	Guests  *guest.Host
 	Volumes *volume.Store
-	Events  *events.Log
 }
 
 // Keeper looks after the copies on one host. Its methods are not for the loop, unless they say so.
@@ -101,7 +99,7 @@ func (k *Keeper) settle(t *task) error {
 	case t.DropDevices:
 		return k.dropDevices(ctx, t)
 	case t.Growth == nil:
-		return k.followDevice(ctx, t)
+		return k.changeDisks(ctx, t, t.volume.FollowDevice)
 	}
 	_, err := cluster.Ask[regrowth, struct{}](ctx, k.cfg.Cluster, t.vm.Primary, methodRegrow, &regrowth{t.vm.VM, t.vm.Gen, *t.Growth}, 0)
 	return err
@@ -143,20 +141,6 @@ func (k *Keeper) dropDevices(ctx context.Context, t *task) error {
 		}
 		return nil
 	})
-}
-
-// followDevice gives the definition the name that a device has now, so that commands and messages use that.
-func (k *Keeper) followDevice(ctx context.Context, t *task) error {
-	var vm, host, from, to string
-	err := k.changeDisks(ctx, t, func(disks *hypervisor.Disks) (err error) {
-		vm, host = k.node.VMName(t.vm.VM), k.node.SelfName()
-		from, to, err = t.volume.FollowDevice(disks)
-		return err
-	})
-	if err == nil && from != to {
-		k.cfg.Events.Say(events.DeviceFollowed, vm, host, to, from)
-	}
-	return err
 }
 
 var errChanged = errors.New("the VM has changed")

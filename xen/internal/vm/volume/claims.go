@@ -12,6 +12,7 @@ import (
 	"holdfast/xen/disk/device"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/base/claim"
+	"holdfast/xen/internal/core/events"
 )
 
 // This file has what operators' commands do to claims. Nothing else gives Holdfast a device that it does not recognize.
@@ -254,12 +255,12 @@ func (v *Volume) movedDevice() (index int, c claim.Claim, found bool) {
 	return 0, c, false
 }
 
-// FollowDevice changes the VM's disks by one step towards this host's claims, for Needs.Renamed. It returns the old and the new path.
-func (v *Volume) FollowDevice(disks *hypervisor.Disks) (from, to string, err error) {
+// FollowDevice changes the VM's disks by one step towards this host's claims, for Needs.Renamed.
+func (v *Volume) FollowDevice(disks *hypervisor.Disks) error {
 	i, c, found := v.movedDevice()
 	self := v.node.Self()
 	if !found || i >= len(disks.All()) || nthDisk(disks, i).Devices[self] != v.disks[i].Own {
-		return "", "", errors.New("the VM has changed")
+		return errors.New("the VM has changed")
 	}
 	// Only an identity, if need be a transient one, shows the log that it is the same device. If two VMs' devices have swapped names,
 	// it would otherwise see one path used twice.
@@ -272,7 +273,16 @@ func (v *Volume) FollowDevice(disks *hypervisor.Disks) (from, to string, err err
 	default:
 		d.Devices[self], d.Identity = c.Path, c.Identity
 	}
-	return v.disks[i].Own, d.Devices[self], nil
+	return nil
+}
+
+// sayFollowed tells operators of the devices that have another path in the next definition of the same disks.
+func (v *Volume) sayFollowed(next *geometry) {
+	for i, d := range next.disks {
+		if former := v.disks[i].Own; former != d.Own {
+			v.env.Say(events.DeviceFollowed, d.Own, former)
+		}
+	}
 }
 
 // locate returns a disk with the path that its device has now. It must precede whatever changes the device's table in the kernel.

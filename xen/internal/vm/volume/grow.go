@@ -126,6 +126,7 @@ func (v *Volume) Redefine(disks *hypervisor.Disks) {
 		v.replaceDisks(next)
 		return
 	}
+	v.sayFollowed(&next)
 	o, place := v.opener, v.placeFor(next)
 	o.queue.Add(func() {
 		o.place.Parts = place.Parts
