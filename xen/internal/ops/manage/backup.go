@@ -50,6 +50,8 @@ func (m *backupCommands) planBackup(r request) (*plan, error) {
 			p.vm, m.node.MemberName(c.InSync.First()), m.node.SelfName()), "holdfast status")
 	case c.Off && !m.node.Decides(): // it may have run elsewhere since
 		return nil, m.explain(p, model.CodeNoMajority, "")
+	case m.node.Engine().StaleWhileOff(c.VM):
+		return nil, refuse(model.CodeInvalid, fmt.Sprintf("The copy of %s on %s may be out of date.", p.vm, m.node.SelfName()), "holdfast status")
 	case c.Off && !disks.Closed():
 		return nil, refuse(model.CodeBusy, p.vm+" is still shutting down.", "")
 	case c.Off && disks.Offline().Changed:

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"holdfast/engine/model"
+	"holdfast/engine/pool"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/core/node"
 )
@@ -70,4 +71,14 @@ func (m *core) protectedHere() (all []hypervisor.Definition) {
 		}
 	}
 	return all
+}
+
+// usableInSync returns the hosts whose copy of a VM counts as in sync, and which have not reported that it cannot be used.
+func (m *core) usableInSync(c *pool.Config) (hosts model.NodeSet) {
+	for id := range c.InSync.All() {
+		if m.cfg.Inventory.Broken(id)[m.node.VMName(c.VM)] == "" {
+			hosts = hosts.With(id)
+		}
+	}
+	return hosts
 }

@@ -29,13 +29,7 @@ func (m *lastResortCommands) planDiscardCopy(r request) (*plan, error) {
 	p.action = fmt.Sprintf("discard the diverged copy of %s on %s", p.vm, on)
 	p.consequence = fmt.Sprintf("The copy of %s on %s will be %s. The writes that only it has are LOST, although they were acknowledged to clients.",
 		p.vm, on, fate)
-	usable := c.InSync & m.heard()
-	for id := range usable.All() {
-		if m.cfg.Inventory.Broken(id)[p.vm] != "" {
-			usable = usable.Without(id)
-		}
-	}
-	if usable.Empty() {
+	if (m.usableInSync(&c) & m.heard()).Empty() {
 		p.warning += " No host with a usable in-sync copy responds, so this may be the LAST COPY of " + p.vm + "."
 	}
 	p.result = fmt.Sprintf("The diverged copy of %s on %s is %s.", p.vm, on, fate)

@@ -221,7 +221,7 @@ func (m *forgetCommand) otherDisks(c *pool.Config, disks *hypervisor.Disks) (oth
 // newestHost returns a host whose copy has the newest data of a VM: the preferred one if possible, or else the primary.
 func (m *forgetCommand) newestHost(c *pool.Config, preferred model.NodeID) model.NodeID {
 	changed := m.cfg.Status.ChangedOn(c)
-	newest := cmp.Or(changed, c.InSync) // what was written from dom0 came after all that the guest wrote
+	newest := cmp.Or(changed, m.usableInSync(c), c.InSync) // what was written from dom0 came after all that the guest wrote
 	if changed.Has(preferred) && !c.InSync.Has(preferred) {
 		newest = c.InSync // an edit does not bring it up to date
 	}

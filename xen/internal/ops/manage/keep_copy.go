@@ -54,7 +54,7 @@ func (m *lastResortCommands) planKeepCopy(r request, answer copyAnswer) (*plan, 
 	p.result = fmt.Sprintf("%s runs from its copy on %s. The copy on %s is overwritten by a resync.", p.vm, on, other)
 	p.warning += m.describeRenamed(c.VM, host)
 	if answer.Doubtful {
-		p.warning += fmt.Sprintf(" A disk on %s was REPLACED or has lost data, so it has only what you have put there.", on)
+		p.warning += fmt.Sprintf(" A disk on %s was REPLACED or may be OUT OF DATE. Keep it only if you have put the right data there.", on)
 	}
 	if kept.Start {
 		p.followUp = func(ctx context.Context) error { return m.completeChoice(ctx, c.VM, kept) }

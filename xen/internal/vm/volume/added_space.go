@@ -97,8 +97,9 @@ func (o *opener) beforeGrowth(f *finding, r *role) error {
 		return nil
 	}
 	// Metadata that was restored from an image may be older than the device, whose added space the guest has used since.
-	state, _ := o.marksState()
-	allowZeroing(&o.place, addedSpacePermit(record.Spare || o.place.Stale || state.Lost))
+	state, readable := o.marksState()
+	mayBeRestored := o.place.Stale || state.Lost || !readable
+	allowZeroing(&o.place, addedSpacePermit(record.Spare || mayBeRestored))
 	o.env.Failed("store the definition beside the copy", o.access.WriteFile(filepath.Join(o.place.Folder, definitionFile), []byte(r.definition)))
 	if !record.Spare || r.Primary == r.self {
 		return nil

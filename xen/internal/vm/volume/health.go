@@ -17,7 +17,7 @@ import (
 const failureGrace = 5 * time.Second
 
 var errStaleWhileOff = errors.New("it may be out of date, because its host was restored from an image or its disk lost data. " +
-	"Start the VM, with holdfast start")
+	"Run holdfast start, or force-start if the VM has no better copy")
 
 // Failure returns why the copy cannot be used, for operators, or "".
 func (v *Volume) Failure() string {

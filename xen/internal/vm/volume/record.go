@@ -145,8 +145,11 @@ type Contents struct {
 // Contents returns what this host's copy holds. It must not be called in the loop.
 func (v *Volume) Contents(ctx context.Context) (*Contents, error) {
 	var r role
-	var lost bool
-	if err := v.node.Do(func() { r, lost = v.role(), v.copy.open == nil || v.copy.open.Lost() }); err != nil {
+	var lost, stale bool
+	if err := v.node.Do(func() {
+		r, stale = v.role(), v.node.Engine().StaleWhileOff(v.env.ID)
+		lost = v.copy.open == nil || v.copy.open.Lost()
+	}); err != nil {
 		return nil, err
 	}
 	var contents *Contents
@@ -155,6 +158,7 @@ func (v *Volume) Contents(ctx context.Context) (*Contents, error) {
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	case <-addJob(v.opener.queue, func() { contents, err = v.opener.contents(&r, lost) }):
+		contents.Doubtful = contents.Doubtful || stale
 		return contents, err
 	}
 }
@@ -169,7 +173,8 @@ func (o *opener) contents(r *role, lost bool) (*Contents, error) {
 	if err != nil || f.record == nil {
 		return &Contents{}, err
 	}
-	contents := &Contents{Record: &f.record.CopyRecord, Doubtful: f.obstacle != nil || f.replaced()}
+	state, _ := o.marksState()
+	contents := &Contents{Record: &f.record.CopyRecord, Doubtful: f.obstacle != nil || f.replaced() || state.Lost}
 	if f.obstacle != nil && !f.edited {
 		contents.Unusable = f.obstacle.Error()
 	}
