@@ -14,18 +14,37 @@ import (
 	"holdfast/xen/internal/vm/volume"
 )
 
-// startWithPending adds a VM's pending configuration, if it has one, to the plan that switches it on.
-func (m *configCommands) startWithPending(p *plan, c *pool.Config) error {
-	pending, found := m.node.PendingConfig(c.VM)
-	if !found {
+// refuseStartHere returns the refusal of a start if a pending configuration adds a device that another host has to check, or nil. That
+// host is asked first: a distant member takes seconds to notice a failure, and must not send the operator to a dead host meanwhile.
+// It must not be called in the loop.
+func (m *configCommands) refuseStartHere(ctx context.Context, vm string) (refusal error) {
+	var c pool.Config
+	if err := m.node.Do(func() {
+		c = m.node.Pool().VM(m.node.FindVM(vm))
+		if !c.Off || c.Primary == m.node.Self() || !m.heard().Has(c.Primary) {
+			return
+		}
+		pending, found := m.node.PendingConfig(c.VM)
+		for _, d := range pending.Added {
+			if owner, path := ownerOf(d); found && owner == c.Primary {
+				text := fmt.Sprintf("%s is about to get the device %s, which only %s can check. Run this command there.%s",
+					vm, path, m.node.MemberName(owner), discardAdvice(vm))
+				refusal = refuse(model.CodeInvalid, text, "")
+			}
+		}
+	}); err != nil {
+		return err
+	}
+	if refusal != nil && len(m.cfg.Inventory.AskHomes(ctx, &c, model.Nodes(c.Primary), false)) == 0 {
 		return nil
 	}
-	for _, d := range pending.Added {
-		if owner, path := ownerOf(d); owner == c.Primary && owner != m.node.Self() && m.heard().Has(owner) {
-			text := fmt.Sprintf("%s is about to get the device %s, which only %s can check. Run this command there.%s",
-				p.vm, path, m.node.MemberName(owner), discardAdvice(p.vm))
-			return refuse(model.CodeInvalid, text, "")
-		}
+	return refusal
+}
+
+// startWithPending adds a VM's pending configuration, if it has one, to the plan that switches it on.
+func (m *configCommands) startWithPending(p *plan, c *pool.Config) {
+	if _, found := m.node.PendingConfig(c.VM); !found {
+		return
 	}
 	p.action += " with its pending changes"
 	checkCopies := p.prepare
@@ -36,7 +55,6 @@ func (m *configCommands) startWithPending(p *plan, c *pool.Config) error {
 		return checkCopies(ctx)
 	}
 	p.alsoPrepare(func(ctx context.Context) error { return m.applyPending(ctx, p) })
-	return nil
 }
 
 func discardAdvice(vm string) string {

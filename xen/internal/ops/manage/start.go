@@ -20,6 +20,9 @@ type powerCommands struct {
 }
 
 func (m *powerCommands) inspectStart(ctx context.Context, r request) (planner, error) {
+	if refusal := m.config.refuseStartHere(ctx, r.GetStart().GetVm()); refusal != nil {
+		return failing(refusal), nil
+	}
 	if r.DryRun || r.NoWait { // a start that may wait checks the copies itself, without a time limit
 		m.checkCopies(ctx, r.GetStart().GetVm())
 	}
@@ -51,7 +54,8 @@ func (m *powerCommands) planStart(r request) (*plan, error) {
 		refusal, err := inLoop(m.node, func() error { return m.checkStart(&c) })
 		return cmp.Or(err, refusal)
 	}
-	return p, m.config.startWithPending(p, &c)
+	m.config.startWithPending(p, &c)
+	return p, nil
 }
 
 // checkStart returns why a VM that is off must not be started now, or nil.
