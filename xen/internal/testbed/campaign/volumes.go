@@ -181,8 +181,10 @@ func (w *world) use(name string, m *machine, file string) error {
 		return err
 	}
 	w.checkForeignFiles()
-	delete(m.foreign, path) // its owner has given it away
-	o := w.offer(v, content, false)
+	delete(m.foreign, path)    // its owner has given it away
+	blank := len(content) == 0 // as a new drive is; the guest must then find no write at all
+	o := w.offer(v, content, blank)
+	o.blank = blank
 	o.volume, o.host, v.origin = path, m, m
 	o.brought, o.borrowed = nil, true
 	return m.writeGuestConfig(name, path)
