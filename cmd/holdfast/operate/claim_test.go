@@ -203,7 +203,7 @@ func TestNewDeviceOfAStoppedVMIsResynced(t *testing.T) {
 		succeeds(t, g.A, "claim", "db", g.image, "--on", "a", "--confirm", "db")
 		g.awaitAdvice("Start the VM from its other copy")
 		require.Contains(t, succeeds(t, g.A, "keep-copy", "db", "--on", "a", "--dry-run"), "REPLACED")
-		require.Contains(t, isRefused(t, g.A, "forget", "db", "--confirm", "db"), "out of date")
+		require.Contains(t, isRefused(t, g.W, "forget", "db", "--confirm", "db"), "Start the VM once")
 		succeeds(t, g.A, "start", "db")
 		g.serves(g.B, before)
 	})

@@ -36,7 +36,7 @@ func (m *configCommands) refuseStartHere(ctx context.Context, vm string) (refusa
 		return err
 	}
 	if refusal != nil && len(m.cfg.Inventory.AskHomes(ctx, &c, model.Nodes(c.Primary), false)) == 0 {
-		return nil
+		return ctx.Err()
 	}
 	return refusal
 }

@@ -86,13 +86,18 @@ func (m *forgetCommand) planHandBack(p *plan, c *pool.Config, owner model.NodeID
 		}
 	}
 	host := m.node.MemberName(owner)
+	advice := "Wait until it has been resynced."
+	if m.staleOn(c).Has(owner) {
+		advice = "Start the VM once, so that it is resynced."
+		p.warning += " The disk on " + host + " may lack data: it was replaced, or its host was restored from an image."
+	}
 	if len(outdated) > 0 {
 		if force {
 			return nil
 		}
 		return refuseAs(codeStaleDisk, fmt.Sprintf("The disk of %s on %s (%s) is out of date: the newest data is on %s. "+
-			"Wait until it has been resynced. To hand back the old disk anyway, add --force.",
-			p.vm, host, events.List(outdated), m.node.MemberName(c.Homes.Other(owner))), api.Command("status", p.vm))
+			"%s To hand back the old disk anyway, add --force.",
+			p.vm, host, events.List(outdated), m.node.MemberName(c.Homes.Other(owner)), advice), api.Command("status", p.vm))
 	}
 	if c.BaseEpoch != 0 && c.Primary != owner { // no resync has followed the shutdown
 		p.result += fmt.Sprintf(" The disk on %s has all acknowledged writes, but may lack the last writes of the shutdown. These are %s.",
@@ -218,12 +223,23 @@ func (m *forgetCommand) otherDisks(c *pool.Config, disks *hypervisor.Disks) (oth
 	return others
 }
 
+// staleOn returns the homes that have just said that their copy may lack data, whatever the log says.
+func (m *forgetCommand) staleOn(c *pool.Config) (hosts model.NodeSet) {
+	for host := range c.InSync.All() {
+		if home, _ := m.cfg.Inventory.Home(c, host); home.Stale {
+			hosts = hosts.With(host)
+		}
+	}
+	return hosts
+}
+
 // newestHost returns a host whose copy has the newest data of a VM: the preferred one if possible, or else the primary.
 func (m *forgetCommand) newestHost(c *pool.Config, preferred model.NodeID) model.NodeID {
 	changed := m.cfg.Status.ChangedOn(c)
-	newest := cmp.Or(changed, m.usableInSync(c), c.InSync) // what was written from dom0 came after all that the guest wrote
-	if changed.Has(preferred) && !c.InSync.Has(preferred) {
-		newest = c.InSync // an edit does not bring it up to date
+	current := cmp.Or(c.InSync&^m.staleOn(c), c.InSync)
+	newest := cmp.Or(changed, current) // what was written from dom0 came after all that the guest wrote
+	if changed.Has(preferred) && !current.Has(preferred) {
+		newest = current // an edit does not bring it up to date
 	}
 	switch {
 	case newest.Has(preferred):

@@ -205,6 +205,8 @@ type HomeState struct {
 	Checking bool  `json:"checking,omitempty"`
 	Checked  int64 `json:"checked,omitempty"`
 	Changed  bool  `json:"changed,omitempty"`
+	// Stale means that the copy of a VM that is off may lack data, although the log counts it as in sync.
+	Stale bool `json:"stale,omitempty"`
 	// Released is the folder to which forget would move the disks that the host created.
 	Released string `json:"released,omitempty"`
 	// Removed is the folder in which it keeps those of them that are removed from the guest.

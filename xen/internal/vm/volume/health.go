@@ -10,6 +10,7 @@ import (
 	"holdfast/engine/runner"
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/sums"
+	"holdfast/xen/internal/base/claim"
 	"holdfast/xen/internal/core/events"
 )
 
@@ -44,6 +45,13 @@ func (v *Volume) Failure() string {
 		return events.Reason(notHeld)
 	}
 	return ""
+}
+
+// Stale reports whether the copy of a VM that is off may lack data although it counts as in sync, because its host was restored from
+// an image or its device was replaced.
+func (v *Volume) Stale() bool {
+	_, replaced := v.store.claims.Find(func(c claim.Claim) bool { return c.Owner == v.opener.owner && c.Replaced })
+	return replaced || v.node.Engine().StaleWhileOff(v.env.ID)
 }
 
 // Corrupt names the sectors of the copy that are known to be corrupt, as the guest counts them: the first run, and the size of the rest.
