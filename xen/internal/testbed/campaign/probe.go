@@ -186,9 +186,27 @@ func (w *world) promiseOf(claimed *v1.VM, victim *machine) func() error {
 // startVM starts a VM with its pending configuration, if it has one. Only its host can check a new device, and the pool says so.
 func (w *world) startVM(name string) *command {
 	c := w.holdfastAnywhere(recoveryTime, "start", name, "--when-ready")
+	// The pool can be redundant without a member that is cut off, and an operator then turns to one that has quorum.
+	hasQuorum := func(m *machine) bool { return !m.off && w.status(m).GetMajority() }
+	if c.refused() && w.isCutOff(c.at) {
+		if i := slices.IndexFunc(w.machines, hasQuorum); i >= 0 {
+			c = &command{at: w.machines[i], args: c.args}
+			w.begin(c, recoveryTime)()
+		}
+	}
 	if host, err := w.resolve(name + ".primary"); err == nil && strings.Contains(c.text(), "Run this command there") {
 		c = &command{at: host, args: c.args}
 		w.begin(c, recoveryTime)()
 	}
 	return c
+}
+
+// isCutOff reports whether a member answers its operator, but hears no other member.
+func (w *world) isCutOff(m *machine) bool {
+	if m == nil || m.off {
+		return false
+	}
+	s := w.status(m)
+	heard := func(other *v1.Member) bool { return other.Name != s.By && other.State != v1.Member_SILENT }
+	return s != nil && !slices.ContainsFunc(s.Members, heard)
 }
