@@ -223,10 +223,11 @@ func (m *forgetCommand) otherDisks(c *pool.Config, disks *hypervisor.Disks) (oth
 	return others
 }
 
-// staleOn returns the homes that have just said that their copy may lack data, whatever the log says.
+// staleOn returns the homes whose copy may lack data, whatever the log says. For one that has not answered, its last report counts.
 func (m *forgetCommand) staleOn(c *pool.Config) (hosts model.NodeSet) {
 	for host := range c.InSync.All() {
-		if home, _ := m.cfg.Inventory.Home(c, host); home.Stale {
+		home, answered := m.cfg.Inventory.Home(c, host)
+		if home.Stale || !answered && !m.usableInSync(c).Has(host) {
 			hosts = hosts.With(host)
 		}
 	}
