@@ -125,6 +125,8 @@ type vm struct {
 	// removed is when a command may last have removed it, and lastSeen the last guest to answer that has started since.
 	removed  time.Time
 	lastSeen *guest
+	// removalPending says that this command did not see its outcome, so its operation may still be at work.
+	removalPending bool
 	// reconfigured is when its in-sync set or its level last changed, or it was switched on or off.
 	reconfigured time.Time
 	// driveReplaced says that a blank drive has taken the place of its volume.

@@ -170,6 +170,9 @@ func (w *world) promiseOf(claimed *v1.VM, victim *machine) func() error {
 	return func() error {
 		if off {
 			if r := w.startVM(v.name); r.exit != 0 {
+				if _, listed := w.configs[v.name]; !listed && v.removalPending && v.lastSeen == nil {
+					return nil // an interrupted forget or delete has been completed meanwhile
+				}
 				return fmt.Errorf("%s cannot be started: %s", v.name, r.lastLine())
 			}
 		}
