@@ -158,20 +158,26 @@ func TestConfigWaitsForASilentPrimary(t *testing.T) {
 }
 
 func TestStartNamesTheWayPastADeviceOnALostHost(t *testing.T) {
-	daemontest.Virtual(t, func(t *testing.T) {
-		g := stoppedGuest(t, "ha")
-		device := g.A.Image("more")
-		g.fill(device, "M", diskBlocks)
-		succeeds(t, g.A, "config", "db", "--add-disk", "xvdb="+device)
-		g.A.PowerOff()
-		const way = "holdfast config db --discard"
-		require.Contains(t, isRefused(t, g.B, "start", "db"), way, "a is not missed yet")
-		g.B.Await(func(s *v1.StatusResponse) bool { return s.Majority && memberNamed(s, "a").State == v1.Member_SILENT })
-		time.Sleep(5 * time.Second)
-		require.Contains(t, succeeds(t, g.B, "start", "db"), way)
-		succeeds(t, g.B, "config", "db", "--discard")
-		require.False(t, find(g.B.Status(), "db").ConfigPending)
-	})
+	for name, missed := range map[string]bool{"not missed yet": false, "missed": true} {
+		t.Run(name, func(t *testing.T) {
+			daemontest.Virtual(t, func(t *testing.T) {
+				g := stoppedGuest(t, "ha")
+				device := g.A.Image("more")
+				g.fill(device, "M", diskBlocks)
+				succeeds(t, g.A, "config", "db", "--add-disk", "xvdb="+device)
+				const way = "holdfast config db --discard"
+				require.Contains(t, isRefused(t, g.B, "start", "db"), way, "a answers")
+				g.A.PowerOff()
+				if missed {
+					g.B.Await(func(s *v1.StatusResponse) bool { return s.Majority && memberNamed(s, "a").State == v1.Member_SILENT })
+					time.Sleep(5 * time.Second)
+				}
+				require.Contains(t, succeeds(t, g.B, "start", "db"), way)
+				succeeds(t, g.B, "config", "db", "--discard")
+				require.False(t, find(g.B.Status(), "db").ConfigPending)
+			})
+		})
+	}
 }
 
 func TestConfigAddsAndRemovesDisks(t *testing.T) {
