@@ -125,7 +125,7 @@ type vm struct {
 	// removed is when a command may last have removed it, and lastSeen the last guest to answer that has started since.
 	removed  time.Time
 	lastSeen *guest
-	// removalPending says that this command did not see its outcome, so its operation may still be at work.
+	// removalPending says that this command was interrupted, so its operation may still be at work.
 	removalPending bool
 	// reconfigured is when its in-sync set or its level last changed, or it was switched on or off.
 	reconfigured time.Time

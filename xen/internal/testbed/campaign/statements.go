@@ -17,7 +17,7 @@ func (w *world) accountRemoval(c *command, v *vm, check func(*command, *vm)) fun
 	undisturbed := listed && w.predictable() && w.allServe() && !w.maySplit(v.current)
 	return func() {
 		if !c.refused() {
-			v.removed, v.lastSeen, v.removalPending = time.Now(), nil, c.exit != 0
+			v.removed, v.lastSeen, v.removalPending = time.Now(), nil, c.exit == 130 // interrupted
 		}
 		if c.exit == 0 && undisturbed && faults == w.result.Faults && !c.overlapped {
 			w.quiesce()

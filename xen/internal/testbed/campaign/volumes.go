@@ -297,5 +297,10 @@ func (w *world) noteConfigs(configs map[string]pool.Config) {
 			v.reconfigured = time.Now()
 		}
 	}
+	for name := range configs {
+		if _, listed := w.configs[name]; !listed && w.vms[name] != nil {
+			w.vms[name].removalPending = false // it is a new VM of that name
+		}
+	}
 	w.configs = configs
 }
