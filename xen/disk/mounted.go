@@ -5,16 +5,11 @@ import (
 	"fmt"
 	"os"
 
-	"holdfast/xen/internal/base/iolock"
-
 	"golang.org/x/sys/unix"
 )
 
 // ErrNotMounted is wrapped when the file system with the copies is not there. Copies made anew in its place would fill the system disk.
 var ErrNotMounted = errors.New("its file system is not mounted")
-
-// writingMounted keeps apart the writes of Place.Mounted, which all copies share.
-var writingMounted iolock.Mutex
 
 // CheckMounted fails with ErrNotMounted if new files in the folder with all copies would end up on the wrong file system.
 func (p Place) CheckMounted() error { return p.mounted() }
@@ -38,8 +33,6 @@ func (p Place) mounted() error {
 	case err != nil && !errors.Is(err, os.ErrNotExist):
 		return err
 	case apart && string(known) != home:
-		writingMounted.Lock()
-		defer writingMounted.Unlock()
 		_ = p.devices().WriteFile(p.Mounted, []byte(home)) // a full system disk keeps nobody from the copies; the next one to open remembers it
 	case !apart && string(known) == home:
 		return fmt.Errorf("%s: %w. Mount it; or remove %s, if copies are to be on the system disk", home, ErrNotMounted, p.Mounted)

@@ -3,10 +3,16 @@ package disk
 import (
 	"os"
 	"path/filepath"
+	"strconv"
+	"sync"
 	"testing"
+	"testing/synctest"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
+
+	"holdfast/xen/internal/base/claim"
 )
 
 // TestCopiesWaitForTheirFileSystem: where it is not mounted no copy is made in its place.
@@ -42,4 +48,40 @@ func TestCopiesWaitForTheirFileSystem(t *testing.T) {
 	require.ErrorIs(t, lies(system), ErrNotMounted)
 	require.NoError(t, os.Remove(place.Mounted))
 	require.NoError(t, lies(system))
+}
+
+// The daemons of many pools run in one test process, each pool in a bubble of its own. A lock that they shared would end the process.
+func TestHostsRememberTheirFileSystemsIndependently(t *testing.T) {
+	for host := range 4 {
+		t.Run(strconv.Itoa(host), func(t *testing.T) {
+			t.Parallel()
+			home, err := os.MkdirTemp("/dev/shm", "holdfast")
+			if err != nil {
+				t.Skip("no other file system here: ", err)
+			}
+			defer os.RemoveAll(home)
+			synctest.Test(t, func(t *testing.T) { rememberConcurrently(t, home) })
+		})
+	}
+}
+
+// rememberConcurrently has several copies of one host find out at once that their folder is on a file system of its own.
+func rememberConcurrently(t *testing.T, home string) {
+	state := t.TempDir()
+	claims, err := claim.Load(state, "member", nil)
+	require.NoError(t, err)
+	mounted := filepath.Join(state, "mounted")
+	for range 10 {
+		var copies sync.WaitGroup
+		for _, name := range []string{"db", "web", "app"} {
+			place := Place{Folder: filepath.Join(home, name), Mounted: mounted}
+			place.Devices = claims.Access(claim.Owner{Name: name}, place.Folder, mounted)
+			copies.Go(func() { assert.NoError(t, place.CheckMounted()) })
+		}
+		copies.Wait()
+		remembered, err := os.ReadFile(mounted)
+		require.NoError(t, err)
+		require.Equal(t, home, string(remembered))
+		require.NoError(t, os.Remove(mounted))
+	}
 }

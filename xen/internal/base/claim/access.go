@@ -198,6 +198,10 @@ func (a *Access) Truncate(path string) error {
 
 // WriteFile replaces a small file atomically and durably.
 func (a *Access) WriteFile(path string, content []byte) error {
+	if t := a.table; t != nil && filepath.Dir(path) == filepath.Dir(t.path) {
+		t.stateWrite.Lock()
+		defer t.stateWrite.Unlock()
+	}
 	return a.do(write, path, func() error { return atomicfile.Write(path, content) })
 }
 

@@ -49,6 +49,9 @@ type Table struct {
 	mu     iolock.Mutex // held during a change
 	stored []byte       // what the file has
 	dirty  bool
+
+	// stateWrite is held while another file of the state folder is replaced, because copies can share such a file.
+	stateWrite iolock.Mutex
 }
 
 // Load reads the table in a state folder. A nil opener stands for the kernel's devices.

@@ -7,6 +7,8 @@ package iolock
 import "sync"
 
 // Mutex is a sync.Locker. The zero value is unlocked. It must not be copied after its first use.
+//
+// It must not be a package's variable: the runtime ends a process in which a goroutine wakes one of another bubble.
 type Mutex struct {
 	mu       sync.Mutex
 	released sync.Cond
