@@ -226,8 +226,7 @@ func (m *forgetCommand) otherDisks(c *pool.Config, disks *hypervisor.Disks) (oth
 // staleOn returns the homes whose copy may lack data, whatever the log says. For one that has not answered, its last report counts.
 func (m *forgetCommand) staleOn(c *pool.Config) (hosts model.NodeSet) {
 	for host := range c.InSync.All() {
-		home, answered := m.cfg.Inventory.Home(c, host)
-		if home.Stale || !answered && !m.usableInSync(c).Has(host) {
+		if slices.Contains(m.cfg.Inventory.Stale(host), c.VM) {
 			hosts = hosts.With(host)
 		}
 	}
@@ -238,10 +237,8 @@ func (m *forgetCommand) staleOn(c *pool.Config) (hosts model.NodeSet) {
 func (m *forgetCommand) newestHost(c *pool.Config, preferred model.NodeID) model.NodeID {
 	changed := m.cfg.Status.ChangedOn(c)
 	current := cmp.Or(c.InSync&^m.staleOn(c), c.InSync)
-	newest := cmp.Or(changed, current) // what was written from dom0 came after all that the guest wrote
-	if changed.Has(preferred) && !current.Has(preferred) {
-		newest = current // an edit does not bring it up to date
-	}
+	// What was written from dom0 came after all that the guest wrote, but does not bring an outdated copy up to date.
+	newest := cmp.Or(changed&current, current)
 	switch {
 	case newest.Has(preferred):
 		return preferred

@@ -49,6 +49,7 @@ type Reply struct {
 	Broken     map[string]string   `json:"broken,omitempty"`     // its copy on the host cannot be used
 	Corrupt    map[string]string   `json:"wrong,omitempty"`      // these sectors of its copy cannot be read
 	Unbootable map[string]string   `json:"unbootable,omitempty"` // the host could not restart it
+	Stale      []model.VMID        `json:"stale,omitempty"`      // see HomeState.Stale
 	Daemon     *Daemon             `json:"daemon,omitempty"`
 
 	Boots  map[model.VMID]Boot      `json:"boots,omitempty"`
@@ -155,8 +156,9 @@ type Readiness struct {
 	// Voters are those of its own control log. CanVote is false while it has to catch up with that log.
 	Voters  model.NodeSet `json:"voters"`
 	CanVote bool          `json:"canVote"`
-	// Broken and Unbootable are as in Reply, but as of the host's last check.
+	// Broken, Stale and Unbootable are as in Reply, but as of the host's last check.
 	Broken     map[string]string `json:"broken,omitempty"`
+	Stale      []model.VMID      `json:"stale,omitempty"`
 	Unbootable map[string]string `json:"unbootable,omitempty"`
 	// Unchecked says that its daemon has not completed the first of those checks.
 	Unchecked bool `json:"unchecked,omitempty"`

@@ -3,6 +3,7 @@ package inventory
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
@@ -42,6 +43,33 @@ func (inv *Inventory) Corrupt(host model.NodeID) map[string]string {
 		}
 	}
 	return found
+}
+
+// Stale is like Broken for the VMs whose copy may lack data, although the log counts it as in sync.
+func (inv *Inventory) Stale(host model.NodeID) (vms []model.VMID) {
+	if host != inv.node.Self() {
+		return inv.members[host].stale
+	}
+	for _, v := range inv.cfg.Guests.All() {
+		if disks := v.Volume(); disks != nil && disks.Stale() {
+			vms = append(vms, v.ID())
+		}
+	}
+	return vms
+}
+
+// noteStale records what a member has said about a single copy.
+func (m *Member) noteStale(id model.VMID, stale bool) {
+	m.stale = slices.DeleteFunc(slices.Clone(m.stale), func(other model.VMID) bool { return other == id })
+	if stale {
+		m.stale = append(m.stale, id)
+	}
+}
+
+// reportCopies adds what is wrong with this host's copies to a reply.
+func (inv *Inventory) reportCopies(r *cluster.Reply) {
+	self := inv.node.Self()
+	r.Broken, r.Corrupt, r.Stale = inv.Broken(self), inv.Corrupt(self), inv.Stale(self)
 }
 
 // PrepareGrowth has a home of a VM prepare its copy for larger disks. It is not for the loop.

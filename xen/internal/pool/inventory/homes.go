@@ -67,6 +67,7 @@ func (inv *Inventory) NoteHomes(id model.VMID, states map[model.NodeID]cluster.H
 		for host, state := range states {
 			if key := (homeKey{id, host}); state.Gen >= inv.homes[key].Gen {
 				inv.homes[key] = state
+				inv.members[host].noteStale(id, state.Stale)
 			}
 		}
 		if v := inv.cfg.Guests.Find(id); v != nil && v.Volume() != nil {

@@ -79,6 +79,7 @@ type Member struct {
 	Daemon  cluster.Daemon
 
 	broken, corrupt, unbootable map[string]string // as in cluster.Reply
+	stale                       []model.VMID
 }
 
 // New returns an inventory, and registers it with the node and the cluster.
@@ -156,7 +157,7 @@ func (inv *Inventory) Machines(ctx context.Context, config string) map[model.Nod
 	}
 	found := map[model.NodeID]hypervisor.Machine{}
 	inv.cfg.Cluster.CallAll(ctx, heard, cluster.Request{Machine: true, Guest: config}, func(id model.NodeID, r *cluster.Reply) {
-		m := Member{Version: r.Version, broken: r.Broken, corrupt: r.Corrupt, unbootable: r.Unbootable}
+		m := Member{Version: r.Version, broken: r.Broken, corrupt: r.Corrupt, unbootable: r.Unbootable, stale: r.Stale}
 		if r.Daemon != nil {
 			m.Daemon = *r.Daemon
 		}
@@ -221,7 +222,8 @@ func (inv *Inventory) answerMachine(ctx context.Context, config string, r *clust
 	if n.Do(func() {
 		inv.cfg.Cluster.SetRelease(m.Release)
 		m.CapacityMiB, inv.balloons = inv.measureCapacity(&m, held, exact), m.Balloons
-		r.Broken, r.Corrupt, candidates = inv.Broken(n.Self()), inv.Corrupt(n.Self()), inv.candidates()
+		inv.reportCopies(r)
+		candidates = inv.candidates()
 	}) == nil {
 		r.Unbootable = inv.checkCandidates(ctx, candidates, &m)
 	}
@@ -232,7 +234,8 @@ func (inv *Inventory) answerWithoutToolstack(ctx context.Context, failure error,
 	n := inv.node
 	var candidates []candidate
 	if n.Do(func() {
-		r.Broken, r.Corrupt, candidates = inv.Broken(n.Self()), inv.Corrupt(n.Self()), inv.candidates()
+		inv.reportCopies(r)
+		candidates = inv.candidates()
 	}) != nil {
 		return
 	}
