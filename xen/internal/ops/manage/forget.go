@@ -69,6 +69,7 @@ func (m *forgetCommand) planForget(r request) (*plan, error) {
 		return nil, err
 	}
 	m.describeData(p, devices, m.otherDisks(&c, definition.Disks))
+	m.describeUnusable(p, &c, owner)
 	m.recordStale(p, devices)
 	m.awaitRelease(p, (c.Homes|c.Former)&m.node.Pool().Members().Hosts, owner)
 	return p, nil
@@ -138,6 +139,21 @@ func (m *forgetCommand) describeData(p *plan, devices []ownDevice, others []othe
 		p.consequence = strings.Join(slices.Compact(sentences), " ")
 		p.result += " " + p.consequence
 	}
+}
+
+// describeUnusable has a plan warn of devices that count as up to date, but that their host cannot vouch for. They may have been
+// replaced, or only be unplugged.
+func (m *forgetCommand) describeUnusable(p *plan, c *pool.Config, owner model.NodeID) {
+	unusable := m.unusableOn(c)
+	if !unusable.Has(owner) || m.newestHost(c, owner) != owner {
+		return
+	}
+	text := fmt.Sprintf("%s could not use its copy of %s, so check that its disks have the data.", m.node.MemberName(owner), p.vm)
+	if other := c.Homes.Other(owner); c.InSync.Has(other) {
+		text += fmt.Sprintf(" The other copy is %s.", m.releasedCopy(c, other))
+	}
+	p.consequence = strings.TrimSpace(p.consequence + " " + text)
+	p.result += " " + text
 }
 
 // otherUser returns the name of another VM that has a disk on an entry's device, or gets one at its next start. It returns "" if there is none.
@@ -233,16 +249,28 @@ func (m *forgetCommand) staleOn(c *pool.Config) (hosts model.NodeSet) {
 	return hosts
 }
 
+// unusableOn returns the hosts that have said that they cannot use their copy, which counts as in sync.
+func (m *forgetCommand) unusableOn(c *pool.Config) model.NodeSet {
+	hosts := c.InSync &^ m.usableInSync(c)
+	for host := range c.InSync.All() {
+		if home, _ := m.cfg.Inventory.Home(c, host); home.Failure != "" { // it was just asked, whereas reports take seconds
+			hosts = hosts.With(host)
+		}
+	}
+	return hosts
+}
+
 // newestHost returns a host whose copy has the newest data of a VM: the preferred one if possible, or else the primary.
 func (m *forgetCommand) newestHost(c *pool.Config, preferred model.NodeID) model.NodeID {
 	changed := m.cfg.Status.ChangedOn(c)
 	current := cmp.Or(c.InSync&^m.staleOn(c), c.InSync)
 	// What was written from dom0 came after all that the guest wrote, but does not bring an outdated copy up to date.
 	newest := cmp.Or(changed&current, current)
-	switch {
-	case newest.Has(preferred):
+	if newest.Has(preferred) {
 		return preferred
-	case newest.Has(c.Primary):
+	}
+	newest = cmp.Or(newest&^m.unusableOn(c), newest)
+	if newest.Has(c.Primary) {
 		return c.Primary
 	}
 	return newest.First()

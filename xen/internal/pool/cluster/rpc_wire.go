@@ -209,6 +209,8 @@ type HomeState struct {
 	Changed  bool  `json:"changed,omitempty"`
 	// Stale means that the copy of a VM that is off may lack data, although the log counts it as in sync.
 	Stale bool `json:"stale,omitempty"`
+	// Failure is why the copy cannot be used, or empty.
+	Failure string `json:"failure,omitempty"`
 	// Released is the folder to which forget would move the disks that the host created.
 	Released string `json:"released,omitempty"`
 	// Removed is the folder in which it keeps those of them that are removed from the guest.

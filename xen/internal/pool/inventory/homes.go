@@ -115,7 +115,7 @@ func (inv *Inventory) answerHome(q *cluster.HomeRequest) *cluster.HomeState {
 			disks.PollOffline()
 			o := disks.Offline()
 			state.Settled, state.Changed, state.Checking, state.Checked = c.Off && o.Closed, o.Changed, o.Checking, o.Checked
-			state.Stale = disks.Stale()
+			state.Stale, state.Failure = disks.Stale(), disks.Failure()
 			name = v.Definition().Name
 		}
 		s := v.State()
