@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -26,6 +27,17 @@ const (
 	filePrefix      = "file "
 	transientPrefix = "transient "
 )
+
+// partitionInfix separates the identity of a disk from the start of one of its partitions.
+const partitionInfix = " from sector "
+
+// overlap reports whether two identities are those of one device, or of a disk and one of its partitions.
+func overlap(a, b string) bool {
+	if a == "" || b == "" {
+		return false
+	}
+	return a == b || strings.HasPrefix(a, b+partitionInfix) || strings.HasPrefix(b, a+partitionInfix)
+}
 
 // IsFile reports whether an identity is that of a regular file.
 func IsFile(identity string) bool { return strings.HasPrefix(identity, filePrefix) }
@@ -120,12 +132,15 @@ func (k kernel) identifyDevice(folder string) (string, error) {
 	}
 	if attribute(folder, "partition") != "" {
 		whole, err := k.identifyDevice(filepath.Dir(folder))
-		return whole + " from sector " + attribute(folder, "start"), err
+		return whole + partitionInfix + attribute(folder, "start"), err
 	}
-	if uuid := attribute(folder, "dm/uuid", "md/uuid"); uuid != "" {
+	if uuid := attribute(folder, "dm/uuid"); uuid != "" { // the kernel refuses duplicates
 		return "uuid " + uuid, nil
 	}
-	if serial := serialOf(folder); serial != "" && k.countDisks(serial) == 1 { // USB bridges and emulated disks repeat theirs
+	if uuid := k.unique(folder, "md/uuid"); uuid != "" { // the halves of a split mirror share theirs
+		return "uuid " + uuid, nil
+	}
+	if serial := k.unique(folder, "wwid", "device/wwid", "serial"); serial != "" { // USB bridges and emulated disks repeat theirs
 		return "serial " + serial, nil
 	}
 	// The folder's inode is new whenever a device appears, and diskseq whenever its medium changes.
@@ -137,17 +152,26 @@ func (k kernel) identifyDevice(folder string) (string, error) {
 	return fmt.Sprintf("%s%s %d %s", transientPrefix, boot, s.Ino, attribute(folder, "diskseq")), nil
 }
 
-// serialOf returns the WWN or serial number of an NVMe, SCSI or virtio disk.
-func serialOf(folder string) string { return attribute(folder, "wwid", "device/wwid", "serial") }
+// placeholder matches what devices report in place of a WWN or UUID of their own. The next disk that is plugged in may have it too.
+var placeholder = regexp.MustCompile(`^((naa\.|eui\.|uuid\.)?[0-]+|naa\.50{14}[01])$`)
 
-// countDisks returns how many disks have a serial number. The paths of an NVMe namespace are hidden, and do not count.
-func (k kernel) countDisks(serial string) (n int) {
-	for _, folder := range list(k.sysfs + "/block") {
-		if serialOf(folder) == serial && attribute(folder, "hidden") != "1" {
-			n++
+// unique is like attribute, but returns "" for a placeholder, or if another disk has the same text. The paths of an NVMe namespace
+// are hidden, and do not count.
+func (k kernel) unique(folder string, names ...string) string {
+	text := attribute(folder, names...)
+	if text == "" || placeholder.MatchString(text) {
+		return ""
+	}
+	disks := 0
+	for _, disk := range list(k.sysfs + "/block") {
+		if attribute(disk, names...) == text && attribute(disk, "hidden") != "1" {
+			disks++
 		}
 	}
-	return n
+	if disks != 1 {
+		return ""
+	}
+	return text
 }
 
 // attribute returns the first of some files in a folder that has any text. Which ones exist depends on the kind of device.

@@ -113,10 +113,12 @@ func (t *Table) Get(key Key) (Claim, bool) {
 	return t.Find(func(c Claim) bool { return c.Key == key })
 }
 
-// Holder returns the exclusive claim on what is at a path.
+// Holder returns the exclusive claim on what is at a path, on one of its partitions, or on the disk that it is a partition of.
 func (t *Table) Holder(path string) (Claim, bool) {
 	identity, _ := t.Identify(path) // without one, only a file that is about to be created matches
-	return t.Find(func(c Claim) bool { return c.Exclusive() && c.covers(path, identity) })
+	return t.Find(func(c Claim) bool {
+		return c.Exclusive() && (c.covers(path, identity) || overlap(c.Identity, identity))
+	})
 }
 
 // Put stores claims in place of those with their keys. They allow no write yet. It fails, and changes nothing, if another claim holds
@@ -139,8 +141,7 @@ func (t *Table) put(claims []Claim, admitted bool) (err error) {
 		}
 		for _, c := range claims {
 			for _, other := range all {
-				sameDevice := c.Identity != "" && other.Identity == c.Identity
-				if sameDevice && other.Exclusive() && other.Key != c.Key {
+				if overlap(c.Identity, other.Identity) && other.Exclusive() && other.Key != c.Key {
 					err = heldBy(c.Path, other)
 					return
 				}
