@@ -213,6 +213,12 @@ func (p *Primary) Wake(now model.Time, out *model.Effects) {
 func (p *Primary) wakeOp(now model.Time, o *op, out *model.Effects) {
 	deadline := o.started.Add(p.cfg.IOTimeout)
 	switch {
+	case o.phase == phaseIntent && o.refused: // the disk has answered, so it cannot time out
+		retry := o.started.Add(p.cfg.Resend)
+		if now >= retry {
+			o.phase = phaseBlocked
+		}
+		p.wakeAfter(now, retry)
 	case o.phase == phaseIntent || o.busy&local != 0:
 		if now >= deadline && !p.localFailed {
 			p.localFailed = p.localState != InSync || p.remoteState == InSync

@@ -39,6 +39,7 @@ type op struct {
 	stale   bool // a write to the sectors of this read was under way meanwhile: its answer must not mend them
 	intents bool // its intent record is durable
 	ahead   bool // it went to the other copy already, and the local one gets it when that record is durable
+	refused bool // in phaseIntent: the last copy has failed to write its record, and is asked again after Resend
 	io      model.IO
 	id      uint64
 	seq     model.Seq

@@ -293,7 +293,7 @@ func (p *Primary) admit(now model.Time, o *op, rank int, out *model.Effects) {
 		if !o.intents && !p.mark(o, out) {
 			// The other copy makes its own record at the same time. Only while both are in sync: then a record that fails counts as a write that fails.
 			if o.ahead = p.bothInSync(); !o.ahead {
-				o.phase, o.started = phaseIntent, now
+				o.phase, o.started, o.refused = phaseIntent, now, false
 				p.wakeBy(now.Add(p.cfg.IOTimeout))
 				return
 			}
@@ -380,7 +380,9 @@ func (p *Primary) IntentDone(now model.Time, id uint64, failed bool, out *model.
 	}
 	if failed {
 		if p.localState == InSync && p.remoteState != InSync {
-			p.sayUnrecorded(out) // it is asked for again, in its time
+			p.sayUnrecorded(out)
+			o.refused, o.started = true, now
+			p.wakeBy(now.Add(p.cfg.Resend))
 			return
 		}
 		p.localFailed = true
