@@ -66,6 +66,10 @@ func (r *Result) Outcome() reports.Outcome {
 	return reports.Safety
 }
 
+// planStart is the virtual time at which plans begin. A bubble starts in 2000, but daemons number their incarnations by the seconds
+// since 2026, and a host that is restored from an image depends on that.
+var planStart = time.Date(2026, time.January, 3, 0, 0, 0, 0, time.UTC)
+
 // Run runs a plan in virtual time. trace gets the steps, the commands' output and the daemons' logs.
 func Run(t *testing.T, p *Plan, holdfast CommandLine, trace io.Writer) (result Result, err error) {
 	folder, err := tempFolder()
@@ -75,6 +79,7 @@ func Run(t *testing.T, p *Plan, holdfast CommandLine, trace io.Writer) (result R
 	defer func() { err = errors.Join(err, os.RemoveAll(folder)) }()
 	metrics.NewSet().NewSummary("first") // the first one of a process starts a goroutine that never ends, so not in a bubble
 	synctest.Test(t, func(*testing.T) {
+		time.Sleep(time.Until(planStart))
 		w := newWorld(folder, holdfast, trace)
 		w.mu.Lock()
 		defer w.mu.Unlock()
