@@ -52,7 +52,7 @@ func New(conn net.Conn) (*Client, error) {
 // NewClient is like Dial over a connection, which it closes on an error.
 func NewClient(conn net.Conn) (*Client, error) {
 	c := &Client{conn: conn, calls: map[uint64]*call{}}
-	r := bufio.NewReaderSize(conn, 256<<10)
+	r := bufio.NewReaderSize(conn, 16<<10) // simulated guests connect often, and larger replies bypass the buffer
 	if err := c.handshake(r); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
