@@ -79,8 +79,14 @@ func (w *view) describeVM(i int) *v1.VM {
 	w.addBackups(v, c)
 	v.Migration = w.Migration(c)
 	v.Note = cmp.Or(api.DescribeMigration(v.Migration), v.Note)
+	// The VM's host may not have heard yet that the other copy cannot be used, and would promise a resync.
+	cannotResync := v.State == v1.VM_ONE_COPY && w.broken[other][v.Name] != ""
+	note := v.Note
 	if c.Primary != w.self && w.facts.Answered.Has(c.Primary) {
 		mergeProgress(v, w.reports[c.Primary].vms[v.Name])
+	}
+	if cannotResync {
+		v.Note, v.CopiedPercent, v.ReadyInSeconds = note, nil, nil
 	}
 	return v
 }

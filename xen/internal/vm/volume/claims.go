@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
 
@@ -167,6 +169,9 @@ func (v *Volume) Claim(ctx context.Context, vdev, path string, dryRun bool) (has
 			return fmt.Errorf("the VM %s has no such disk on a device of %s", o.owner.Name, r.host)
 		case o.onBacking(i):
 			return fmt.Errorf("the VM %s still uses its present device. Migrate or stop it first", o.owner.Name)
+		}
+		if info, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) || err == nil && info.IsDir() {
+			return fmt.Errorf("host %s has no device or file %s", r.host, path)
 		}
 		d := r.disks[i]
 		key := claim.Key{Owner: o.owner, Disk: d.file}

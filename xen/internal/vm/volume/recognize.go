@@ -60,6 +60,9 @@ func (r *role) advice(i int) string {
 	if len(r.disks) > 1 {
 		use += " --disk " + r.disks[i].vdev
 	}
+	if r.InSync == model.Nodes(r.self) { // files could not be filled from anywhere
+		return "To use that or another device: " + use
+	}
 	return fmt.Sprintf("To use that or another device: %s. To make the copy in files instead: %s",
 		use, api.Command("unclaim", r.head.Name, "--on", r.host))
 }
