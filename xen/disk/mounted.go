@@ -33,7 +33,7 @@ func (p Place) mounted() error {
 	case err != nil && !errors.Is(err, os.ErrNotExist):
 		return err
 	case apart && string(known) != home:
-		_ = p.devices().WriteFile(p.Mounted, []byte(home)) // a full system disk keeps nobody from the copies; the next one to open remembers it
+		_ = p.devices().WriteSharedFile(p.Mounted, []byte(home)) // a full system disk keeps nobody from the copies; the next one to open remembers it
 	case !apart && string(known) == home:
 		return fmt.Errorf("%s: %w. Mount it; or remove %s, if copies are to be on the system disk", home, ErrNotMounted, p.Mounted)
 	}

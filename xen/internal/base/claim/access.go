@@ -198,11 +198,16 @@ func (a *Access) Truncate(path string) error {
 
 // WriteFile replaces a small file atomically and durably.
 func (a *Access) WriteFile(path string, content []byte) error {
-	if t := a.table; t != nil && filepath.Dir(path) == filepath.Dir(t.path) {
-		t.stateWrite.Lock()
-		defer t.stateWrite.Unlock()
-	}
 	return a.do(write, path, func() error { return atomicfile.Write(path, content) })
+}
+
+// WriteSharedFile is WriteFile for a file that the other copies of this host write too.
+func (a *Access) WriteSharedFile(path string, content []byte) error {
+	if t := a.table; t != nil {
+		t.sharedWrite.Lock()
+		defer t.sharedWrite.Unlock()
+	}
+	return a.WriteFile(path, content)
 }
 
 // Remove deletes a file. There need not be one.

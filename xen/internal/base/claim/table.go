@@ -50,8 +50,7 @@ type Table struct {
 	stored []byte       // what the file has
 	dirty  bool
 
-	// stateWrite is held while another file of the state folder is replaced, because copies can share such a file.
-	stateWrite iolock.Mutex
+	sharedWrite iolock.Mutex // see Access.WriteSharedFile
 }
 
 // Load reads the table in a state folder. A nil opener stands for the kernel's devices.
