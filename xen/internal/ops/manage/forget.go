@@ -144,16 +144,24 @@ func (m *forgetCommand) describeData(p *plan, devices []ownDevice, others []othe
 // describeUnusable has a plan warn of devices that count as up to date, but that their host cannot vouch for. They may have been
 // replaced, or only be unplugged.
 func (m *forgetCommand) describeUnusable(p *plan, c *pool.Config, owner model.NodeID) {
-	unusable := m.unusableOn(c)
-	if !unusable.Has(owner) || m.newestHost(c, owner) != owner {
+	if !m.unusableOn(c).Has(owner) || m.newestHost(c, owner) != owner {
 		return
 	}
 	text := fmt.Sprintf("%s could not use its copy of %s, so check that its disks have the data.", m.node.MemberName(owner), p.vm)
-	if other := c.Homes.Other(owner); c.InSync.Has(other) {
-		text += fmt.Sprintf(" The other copy is %s.", m.releasedCopy(c, other))
+	if fallback := m.fallbackFor(c, owner); fallback != "" {
+		text += fmt.Sprintf(" The other copy is %s.", fallback)
 	}
 	p.consequence = strings.TrimSpace(p.consequence + " " + text)
 	p.result += " " + text
+}
+
+// fallbackFor says where the other up-to-date copy will be, if a host cannot use its own. Otherwise it returns "".
+func (m *forgetCommand) fallbackFor(c *pool.Config, host model.NodeID) string {
+	other := c.Homes.Other(host)
+	if !m.unusableOn(c).Has(host) || !c.InSync.Has(other) {
+		return ""
+	}
+	return m.releasedCopy(c, other)
 }
 
 // otherUser returns the name of another VM that has a disk on an entry's device, or gets one at its next start. It returns "" if there is none.
@@ -211,6 +219,7 @@ func (m *forgetCommand) ownDevices(c *pool.Config, definition *hypervisor.Defini
 				entry.Newest = m.newestData(c, disk)
 			} else {
 				entry.Current = path
+				entry.Fallback = m.fallbackFor(c, host)
 			}
 			if i == 0 {
 				entry.OtherDisks = m.otherDisks(c, definition.Disks)

@@ -26,6 +26,8 @@ type staleDisks struct {
 	Identity string `json:"identity,omitempty"`
 	// Newest says, for people, where the newest data of an outdated device was left.
 	Newest string `json:"newest"`
+	// Fallback says, for people, where the other copy was left if the host could not use the current device.
+	Fallback string `json:"fallback,omitempty"`
 	// OtherDisks are those that the VM's configuration file may lack. Only the entry of its first disk has them.
 	OtherDisks []otherDisk `json:"otherDisks,omitempty"`
 }
@@ -99,7 +101,7 @@ func (m *core) staleDisksWith(devices []ownDevice) []staleDisks {
 		})
 	}
 	for _, d := range devices {
-		all = updateStale(all, &d.entry, d.outdated() || len(d.entry.OtherDisks) > 0)
+		all = updateStale(all, &d.entry, d.outdated() || d.entry.Fallback != "" || len(d.entry.OtherDisks) > 0)
 	}
 	return all
 }
@@ -137,6 +139,10 @@ func describeStale(here []staleDisks, self model.NodeID, vm string, disks []hype
 		if len(s.Devices) > 0 {
 			sentences = append(sentences, fmt.Sprintf("%s was out of date when %s was forgotten. The newest data was left %s.",
 				disks[at].Devices[self], s.VM, s.Newest))
+		}
+		if s.Fallback != "" && s.VM == vm {
+			sentences = append(sentences, fmt.Sprintf("%s could not be used when %s was forgotten, and may lack its data. The other copy was left %s.",
+				disks[at].Devices[self], s.VM, s.Fallback))
 		}
 		for _, other := range s.OtherDisks {
 			configured := slices.ContainsFunc(disks, func(d hypervisor.Disk) bool { return d.Name == other.Name })

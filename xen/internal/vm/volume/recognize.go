@@ -63,8 +63,11 @@ func (r *role) advice(i int) string {
 	if r.InSync == model.Nodes(r.self) { // files could not be filled from anywhere
 		return "To use that or another device: " + use
 	}
-	return fmt.Sprintf("To use that or another device: %s. To make the copy in files instead: %s",
-		use, api.Command("unclaim", r.head.Name, "--on", r.host))
+	useFiles := api.Command("unclaim", r.head.Name, "--on", r.host)
+	if r.inSync() && r.Off {
+		useFiles = "start the VM, then run " + useFiles
+	}
+	return fmt.Sprintf("To use that or another device: %s. To make the copy in files instead: %s", use, useFiles)
 }
 
 // hasDisk reports whether the copy that was found has ever been opened with the ith disk.
