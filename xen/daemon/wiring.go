@@ -108,6 +108,7 @@ func (p *parts) openNode(ctx context.Context, cfg *Config) error {
 	}
 	p.node, err = node.Open(ctx, node.Config{
 		Engine: cfg.Engine, Contacts: cfg.Members, State: cfg.State, Journal: j, Records: records, Log: cfg.Log, Clock: cfg.Hooks.Clock,
+		Restart: cfg.Restart,
 	})
 	if err != nil {
 		return errors.Join(err, j.Close())

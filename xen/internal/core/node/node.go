@@ -31,6 +31,8 @@ type Config struct {
 	Journal Journal
 	Records []model.Record
 	Log     *slog.Logger
+	// Restart ends the daemon so that it is started again; nil: it cannot do that.
+	Restart func()
 	// Clock turns the uptime into the engine's time; nil: they are equal. It is for test harnesses.
 	Clock func(uptime model.Time) model.Time
 }
@@ -46,6 +48,9 @@ type Node struct {
 	fail   context.CancelCauseFunc
 	began  time.Time
 	inbox  *inbox
+
+	incarnation uint64
+	superseded  bool // another member knows a higher incarnation; see CheckIncarnation
 
 	effects runner.Queue
 	dispatcher
@@ -85,6 +90,7 @@ func (n *Node) Start() {
 	if err != nil {
 		n.Log().Error("cannot store the daemon's incarnation number", "error", err)
 	}
+	n.incarnation = incarnation
 	n.Step(&model.Event{Kind: model.EventStart, ID: incarnation})
 	n.Soon(n.applyFailureDetection) // a snapshot may have it; not at once, because the engine must first learn of running guests
 }

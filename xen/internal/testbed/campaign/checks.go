@@ -163,13 +163,17 @@ func (w *world) converge() {
 		last       *v1.StatusResponse
 		rule, text string
 	)
-	// explained asks the members until one does not say REDUNDANT.
+	// explained asks the members until one that has quorum does not say REDUNDANT. last is a status that does not, if there is one.
 	explained := func() bool {
 		w.turn++
+		last = nil
 		for i := range w.machines {
 			if m := w.machines[(i+w.turn)%len(w.machines)]; w.belongs(m) {
-				last = w.status(m)
-				if rule, text = w.unexplained(last, healed); rule != "" || !last.Redundant {
+				s := w.status(m)
+				if last == nil || last.Redundant {
+					last = s
+				}
+				if rule, text = w.unexplained(s, healed); rule != "" || !s.Redundant && s.Majority {
 					break
 				}
 			}

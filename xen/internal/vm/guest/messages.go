@@ -51,6 +51,7 @@ func (h *Host) Receive(l model.Link, m *model.Message) {
 		v.volume.Receive(m)
 		v.stageOfMessage(m)
 	}
+	h.cfg.Node.CheckIncarnation(m)
 	h.cfg.Node.Step(&model.Event{Kind: model.EventMessage, Link: l, Message: *m})
 }
 
