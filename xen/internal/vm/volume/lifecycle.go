@@ -193,6 +193,15 @@ func (o *opener) admitChosen(r *role) error {
 	if f.obstacle != nil && !f.edited {
 		return f.obstacle
 	}
+	// Choosing another copy gives up changes to the VM's data, but not whatever its devices were used for while the VM was away.
+	if !r.inSync() {
+		if err := o.checkReuse(&f, r); err != nil {
+			return err
+		}
+		if f.Reused {
+			return f.obstacle
+		}
+	}
 	for i := range f.claims {
 		c := &f.claims[i]
 		if c.Created {
