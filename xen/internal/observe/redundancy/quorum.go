@@ -15,12 +15,14 @@ func (e *Evidence) majority() int { return e.Voters.Len()/2 + 1 }
 
 // quorum reports whether the pool can decide. The engine also takes a non-voter's word that it hears a majority. That is too little
 // for a status, because a non-voter gets only rare heartbeats from the voters, and notices their loss much later.
+// The engine also counts a voter that has lost its log, because heartbeats do not show that.
 func (e *Evidence) quorum() bool {
-	if !e.Decides || e.Heard&^e.Voters == 0 {
+	voting := e.Voters &^ e.Abstaining
+	if !e.Decides || e.Heard&^voting == 0 {
 		return e.Decides
 	}
 	for id := range (e.Voters & e.Heard).With(e.Self).All() {
-		if (e.Hears[id] & e.Voters).Len() >= e.majority() {
+		if (e.Hears[id] & voting).Len() >= e.majority() {
 			return true
 		}
 	}

@@ -34,6 +34,8 @@ type Evidence struct {
 	Hears [model.MaxNode + 1]model.NodeSet
 	// Answered are those of them that have just reported, and CatchingUp those that cannot vote yet.
 	Answered, CatchingUp model.NodeSet
+	// Abstaining are those that have reported since the pool's last decision that they cannot vote.
+	Abstaining model.NodeSet
 	// Unchecked are the hosts that do not know yet which VMs they could boot.
 	Unchecked model.NodeSet
 	// NoNetwork are the hosts whose guest network is down.

@@ -39,6 +39,9 @@ func (w *view) evidence() *redundancy.Evidence {
 		if r.readiness != nil && r.readiness.Unchecked {
 			e.Unchecked = e.Unchecked.With(o.ID)
 		}
+		if e.Answered.Has(o.ID) && r.readiness != nil && !r.readiness.CanVote && r.applied == w.pool.Applied() {
+			e.Abstaining = e.Abstaining.With(o.ID)
+		}
 		// An earlier release does not say whether it can vote, except in its heartbeats just after a start.
 		if o.Probation || e.Answered.Has(o.ID) && r.readiness != nil && (!r.readiness.CanVote || !r.readiness.Voters.Has(o.ID)) {
 			e.CatchingUp = e.CatchingUp.With(o.ID)
