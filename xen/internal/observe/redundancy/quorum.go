@@ -29,6 +29,15 @@ func (e *Evidence) quorum() bool {
 	return false
 }
 
+// Deadlocked returns the voters that cannot vote, if all the others together are no majority. They can catch up only with a leader,
+// which then cannot be elected.
+func (e *Evidence) Deadlocked() model.NodeSet {
+	if (e.Voters &^ e.Abstaining).Len() >= e.majority() {
+		return 0
+	}
+	return e.Voters & e.Abstaining
+}
+
 // deciders returns the members that could have a decision made right after one is lost: those that are in contact with a voter
 // which is in contact with a majority. Counting the voters is not enough, because the lost member may be all that connects them.
 // Other members take the place of a lost voter only by such a decision, so they do not count.

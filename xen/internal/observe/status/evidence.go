@@ -21,7 +21,7 @@ func (w *view) evidence() *redundancy.Evidence {
 		e.Names[id], w.broken[id] = n.MemberName(id), w.cfg.Inventory.Broken(id)
 	}
 	if !n.CanVote() {
-		e.CatchingUp = model.Nodes(w.self)
+		e.CatchingUp, e.Abstaining = model.Nodes(w.self), model.Nodes(w.self)
 	}
 	if w.cfg.Inventory.Unchecked() {
 		e.Unchecked = model.Nodes(w.self)

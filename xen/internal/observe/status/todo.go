@@ -8,6 +8,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/pool/copies"
 )
 
@@ -17,7 +18,7 @@ func (w *view) toDo(s *v1.StatusResponse) []string {
 	if w.cfg.Cluster.Exclusion() != "" {
 		return todo // the others are not silent: they refuse this machine
 	}
-	todo = slices.Concat(todo, w.duplicatesToDo(), w.overridesToDo())
+	todo = slices.Concat(todo, w.deadlockToDo(), w.duplicatesToDo(), w.overridesToDo())
 	for _, m := range s.Members {
 		todo = append(todo, w.memberToDo(m)...)
 	}
@@ -52,6 +53,18 @@ func (w *view) toDo(s *v1.StatusResponse) []string {
 		todo = append(todo, "the pool has no witness, so neither host can continue without the other. Add one: holdfast invite witness NAME")
 	}
 	return slices.Concat(todo, w.cfg.Cluster.ToDo(), w.cfg.Inventory.ToDo(), copies.ToDo(w.node), backupsToDo(s.Vms))
+}
+
+// deadlockToDo says how to get out of a pool in which too many voters have lost a part of their log.
+func (w *view) deadlockToDo() []string {
+	voters := w.facts.Deadlocked()
+	// For a moment, that is also how a pool looks whose members are starting.
+	if voters.Empty() || w.node.Uptime() < maxReportAge {
+		return nil
+	}
+	return []string{fmt.Sprintf("the pool has no quorum, because the log is incomplete on %s, as after a restore from an image. "+
+		"If that lasts for a minute, switch off all members but the host with the newest data, run holdfast declare-dead there, "+
+		"and switch them on again.", events.List(w.node.MemberNames(voters)))}
 }
 
 // memberToDo returns what a person has to do about one member.
