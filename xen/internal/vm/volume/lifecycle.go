@@ -179,6 +179,18 @@ func (o *opener) stillAdmitted(r *role) bool {
 	return true
 }
 
+// confirmPlacement records that the devices of an in-sync copy have had no other use, because this daemon has watched them. An
+// override or a new recovery copy would otherwise leave that in doubt until the copy is opened again.
+func (o *opener) confirmPlacement(r *role) {
+	for _, c := range o.claims.All() {
+		inUse := c.Owner == o.owner && !c.Created && c.Admitted()
+		if inUse && r.inSync() && r.placementSince(c) == runner.PlacementInterrupted {
+			c.Gen = r.Gen
+			o.env.Failed("update the claim on the device", o.claims.Admit(c))
+		}
+	}
+}
+
 // admitChosen is admitClosed for a copy that an operator has chosen as it is, or wants overwritten.
 func (o *opener) admitChosen(r *role) error {
 	if !o.upToDate && len(r.onDevices()) > 0 {

@@ -244,6 +244,9 @@ func (g *offlineGuard) takeBaseline(gen model.Gen) {
 		if b != nil && edited {
 			b.MarkChanged(o.place)
 		}
+		if b != nil && watched && !b.Changed() {
+			o.confirmPlacement(&r)
+		}
 		if counted && b == nil && lacksCopy(err) {
 			return errCopyGone
 		}
@@ -292,7 +295,7 @@ func lacksCopy(err error) bool {
 
 // check compares the copy with its baseline. An obsolete baseline is dropped before then is called.
 func (g *offlineGuard) check(how func(*disk.Baseline, context.Context, disk.Place) error, then func(error)) {
-	b, r := g.baseline, g.v.role()
+	b, r, watched := g.baseline, g.v.role(), g.watched
 	var unrecognized error
 	g.run(func(ctx context.Context, o *opener) error {
 		if b.Changed() { // the check reads no disk any more
@@ -307,7 +310,11 @@ func (g *offlineGuard) check(how func(*disk.Baseline, context.Context, disk.Plac
 			unrecognized = err
 			return err
 		}
-		return how(b, ctx, o.place)
+		err := how(b, ctx, o.place)
+		if err == nil && watched && !b.Changed() {
+			o.confirmPlacement(&r)
+		}
+		return err
 	}, func(err error) {
 		g.unrecognized = unrecognized
 		if errors.Is(err, disk.ErrStillOpen) {
