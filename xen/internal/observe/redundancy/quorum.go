@@ -29,13 +29,14 @@ func (e *Evidence) quorum() bool {
 	return false
 }
 
-// Deadlocked returns the voters that cannot vote, if all the others together are no majority. They can catch up only with a leader,
-// which then cannot be elected.
+// Deadlocked returns the voters that cannot vote, if the voters that are heard are a majority only with them. They can catch up only
+// with a leader, which then cannot be elected.
 func (e *Evidence) Deadlocked() model.NodeSet {
-	if (e.Voters &^ e.Abstaining).Len() >= e.majority() {
+	heard := e.Voters & e.Heard
+	if heard.Len() < e.majority() || (heard&^e.Abstaining).Len() >= e.majority() {
 		return 0
 	}
-	return e.Voters & e.Abstaining
+	return heard & e.Abstaining
 }
 
 // deciders returns the members that could have a decision made right after one is lost: those that are in contact with a voter

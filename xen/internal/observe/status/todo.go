@@ -63,8 +63,8 @@ func (w *view) deadlockToDo() []string {
 		return nil
 	}
 	return []string{fmt.Sprintf("the pool has no quorum, because the log is incomplete on %s, as after a restore from an image. "+
-		"If that lasts for a minute, switch off all members but the host with the newest data, run holdfast declare-dead there, "+
-		"and switch them on again.", events.List(w.node.MemberNames(voters)))}
+		"If that lasts for a minute and no other voter can return, switch off all members but the host with the newest data, "+
+		"run holdfast declare-dead there, and switch them on again.", events.List(w.node.MemberNames(voters)))}
 }
 
 // memberToDo returns what a person has to do about one member.

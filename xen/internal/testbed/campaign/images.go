@@ -29,6 +29,7 @@ func (w *world) revert(m *machine, withCopies bool) error {
 	if m.image == nil {
 		return errors.New("there is no image")
 	}
+	m.reverted = true
 	m.powerOff(unsynced["keep"])
 	for m.process != nil {
 		w.changed.Wait()

@@ -50,6 +50,7 @@ type machine struct {
 	configured map[string]string // the path in VM.cfg, by VM
 	unmarked   map[string]bool   // the probe guests of which it had files at a reinstallation
 	image      *systemImage      // nil: none was taken
+	reverted   bool              // it was restored from an image since the last probe
 	fencing    fencing
 
 	old                     bool // its daemon speaks the previous protocol until a new package is installed

@@ -106,6 +106,7 @@ func (w *world) promiseDuringCommand(claimed *v1.VM, victim *machine, asked time
 func (w *world) testClaim(claim *v1.StatusResponse, victim *machine, promiseOf func(*v1.VM, *machine) func() error) error {
 	for _, m := range w.machines {
 		m.storage.CrashAfterRename(nil) // it would be a second failure
+		m.reverted = false
 	}
 	if w.hasHiddenFault() {
 		w.demandAnswers(claim)

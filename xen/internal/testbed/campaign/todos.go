@@ -66,7 +66,10 @@ func (w *world) helps(todo string, s *v1.StatusResponse, v *v1.VM) bool {
 	case strings.Contains(todo, syscall.EIO.Error()), strings.Contains(todo, syscall.ENOSPC.Error()):
 		return false // those faults have ended
 	case strings.Contains(todo, "the log is incomplete"):
-		return !s.Majority && slices.ContainsFunc(w.machines, func(m *machine) bool { return m.image != nil && mentions(todo, m.name()) })
+		// That includes a restored host that has overridden quorum; see docs/limits.md.
+		voters, _, _ := strings.Cut(todo, ", as after")
+		wronglyNamed := func(m *machine) bool { return !m.reverted && mentions(voters, m.name()) }
+		return !s.Majority && !slices.ContainsFunc(w.machines, wronglyNamed)
 	case strings.Contains(todo, "was set aside"):
 		return false // it is about a former copy
 	case mentions(todo, "claim") && w.mustRecognize(w.vm(v.Name)) && mentions(todo, w.vm(v.Name).current.host.name()):
