@@ -107,6 +107,9 @@ func explainBackupFailure(ctx context.Context, err, sendErr error) string {
 func (m *backupCommands) writeBackup(
 	ctx context.Context, r request, p *plan, to io.Writer, progress func(percent uint32),
 ) (instant time.Time, err error) {
+	if err := m.catchUpIfOff(ctx, p.order.VM); err != nil {
+		return instant, err
+	}
 	vm, err := inLoop(m.node, func() *guest.VM { return m.cfg.Guests.Find(p.order.VM) })
 	if err != nil || vm == nil {
 		return instant, errors.Join(err, errors.New("the VM is gone"))
@@ -146,6 +149,16 @@ func (m *backupCommands) writeBackup(
 		err = writeImage(ctx, image, manifest, to, progress)
 	}
 	return manifest.Time, err
+}
+
+// catchUpIfOff makes sure that a VM which is off in this host's log has not been started elsewhere. Hearing a majority does not
+// prove that, least of all just after a boot.
+func (m *backupCommands) catchUpIfOff(ctx context.Context, id model.VMID) error {
+	off, err := inLoop(m.node, func() bool { return m.node.Pool().VM(id).Off })
+	if err != nil || !off {
+		return err
+	}
+	return m.node.CatchUp(ctx)
 }
 
 // piece is data on its way from an image to an archive.
