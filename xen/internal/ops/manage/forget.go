@@ -298,6 +298,9 @@ func (m *forgetCommand) newestData(c *pool.Config, disk hypervisor.Disk) string 
 // releasedCopy says where the copy that a host made of a VM's disks will be after forget.
 func (m *forgetCommand) releasedCopy(c *pool.Config, host model.NodeID) string {
 	home, _ := m.cfg.Inventory.Home(c, host)
-	folder := cmp.Or(home.Released, "the folder "+m.node.DefinedName(c.VM)+".released beside its other copies")
+	folder := home.Released
+	if folder == "" || !m.heard().Has(host) { // the name in an old answer may be taken by now
+		folder = "the folder " + m.node.DefinedName(c.VM) + ".released beside its other copies (with a number if that name is taken)"
+	}
 	return fmt.Sprintf("on %s, in %s", m.node.MemberName(host), folder)
 }
