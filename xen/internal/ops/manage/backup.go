@@ -107,7 +107,11 @@ func explainBackupFailure(ctx context.Context, err, sendErr error) string {
 func (m *backupCommands) writeBackup(
 	ctx context.Context, r request, p *plan, to io.Writer, progress func(percent uint32),
 ) (instant time.Time, err error) {
-	if err := m.catchUpIfOff(ctx, p.order.VM); err != nil {
+	off, err := inLoop(m.node, func() bool { return m.node.Pool().VM(p.order.VM).Off })
+	if off {
+		err = m.confirmPlan(ctx, r, p)
+	}
+	if err != nil {
 		return instant, err
 	}
 	vm, err := inLoop(m.node, func() *guest.VM { return m.cfg.Guests.Find(p.order.VM) })
@@ -121,6 +125,9 @@ func (m *backupCommands) writeBackup(
 			return err
 		}
 		c := m.node.Pool().VM(p.order.VM)
+		if c.Off && !off {
+			return refuse(model.CodeBusy, p.vm+" has just been stopped.", "")
+		}
 		definition, _ := m.node.Definition(c.VM)
 		manifest = archive.Manifest{
 			VM: p.vm, Level: c.Level.String(), Config: definition.Config, Time: time.Now(), Running: !c.Off, Disks: m.archiveDisks(definition),
@@ -151,14 +158,20 @@ func (m *backupCommands) writeBackup(
 	return manifest.Time, err
 }
 
-// catchUpIfOff makes sure that a VM which is off in this host's log has not been started elsewhere. Hearing a majority does not
+// confirmPlan makes sure that a VM which is off in this host's log has not been started elsewhere. Hearing a majority does not
 // prove that, least of all just after a boot.
-func (m *backupCommands) catchUpIfOff(ctx context.Context, id model.VMID) error {
-	off, err := inLoop(m.node, func() bool { return m.node.Pool().VM(id).Off })
-	if err != nil || !off {
-		return err
+func (m *backupCommands) confirmPlan(ctx context.Context, r request, p *plan) error {
+	limited, cancel := context.WithTimeout(ctx, model.OrderPatience)
+	defer cancel()
+	err := m.node.CatchUp(limited)
+	if ctx.Err() != nil {
+		return ctx.Err()
 	}
-	return m.node.CatchUp(ctx)
+	if err != nil {
+		return refuse(model.CodeNoMajority, "The pool has not confirmed that "+p.vm+" is still off.", "holdfast status")
+	}
+	_, err = m.planInLoop(r, m.planBackup)
+	return err
 }
 
 // piece is data on its way from an image to an archive.
