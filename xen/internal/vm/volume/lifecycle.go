@@ -179,12 +179,15 @@ func (o *opener) stillAdmitted(r *role) bool {
 	return true
 }
 
-// confirmPlacement records that the devices of an in-sync copy have had no other use, because this daemon has watched them. An
-// override or a new recovery copy would otherwise leave that in doubt until the copy is opened again.
+// confirmPlacement records that the devices of an in-sync copy, which was just closed, still have its data. An override or a new
+// recovery copy would otherwise leave that in doubt until the copy is opened again, and a change from dom0 would look like a reuse.
 func (o *opener) confirmPlacement(r *role) {
-	for _, c := range o.claims.All() {
-		inUse := c.Owner == o.owner && !c.Created && c.Admitted()
-		if inUse && r.inSync() && r.placementSince(c) == runner.PlacementInterrupted {
+	for i, d := range r.disks {
+		c, _ := o.claims.Get(claim.Key{Owner: o.owner, Disk: d.file})
+		if !c.Admitted() || !r.inSync() || r.placementSince(c) != runner.PlacementInterrupted {
+			continue
+		}
+		if match, err := disk.Recognize(o.place, i, o.dataPath(i, c), c.Samples); err == nil && !match.Contradicts() {
 			c.Gen = r.Gen
 			o.env.Failed("update the claim on the device", o.claims.Admit(c))
 		}

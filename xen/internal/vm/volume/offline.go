@@ -295,7 +295,7 @@ func lacksCopy(err error) bool {
 
 // check compares the copy with its baseline. An obsolete baseline is dropped before then is called.
 func (g *offlineGuard) check(how func(*disk.Baseline, context.Context, disk.Place) error, then func(error)) {
-	b, r, watched := g.baseline, g.v.role(), g.watched
+	b, r := g.baseline, g.v.role()
 	var unrecognized error
 	g.run(func(ctx context.Context, o *opener) error {
 		if b.Changed() { // the check reads no disk any more
@@ -310,11 +310,7 @@ func (g *offlineGuard) check(how func(*disk.Baseline, context.Context, disk.Plac
 			unrecognized = err
 			return err
 		}
-		err := how(b, ctx, o.place)
-		if err == nil && watched && !b.Changed() {
-			o.confirmPlacement(&r)
-		}
-		return err
+		return how(b, ctx, o.place)
 	}, func(err error) {
 		g.unrecognized = unrecognized
 		if errors.Is(err, disk.ErrStillOpen) {
