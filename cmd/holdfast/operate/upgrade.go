@@ -134,7 +134,7 @@ func (u *upgrading) restartAll(ctx context.Context, p *upgradePlan) (answer *v1.
 			return nil, err
 		}
 		if restarting != "" {
-			u.progress.say(restarting + " runs version " + p.versions[restarting] + ", and the pool is redundant.")
+			u.progress.say(restarting + " runs version " + p.versions[restarting] + ", and " + p.redundancy() + ".")
 			if moved := movedSince(before, p.status); moved != "" {
 				return leftToDo("Stopped, because "+moved+" while "+restarting+" restarted. Find out why before you continue.", "holdfast events"), nil
 			}

@@ -159,5 +159,13 @@ func (p *upgradePlan) conclusion() *v1.DoResponse {
 	case mixed != "":
 		return leftToDo(mixed+" Install the new one where it is missing, and continue.", "holdfast upgrade")
 	}
-	return &v1.DoResponse{State: v1.DoResponse_DONE, Text: "All members run version " + p.versions[p.status.By] + ", and the pool is redundant."}
+	return &v1.DoResponse{State: v1.DoResponse_DONE, Text: "All members run version " + p.versions[p.status.By] + ", and " + p.redundancy() + "."}
+}
+
+// redundancy describes a pool without a shortfall. An upgrade does not wait for the VMs that are off.
+func (p *upgradePlan) redundancy() string {
+	if p.status.Redundant {
+		return "the pool is redundant"
+	}
+	return "all running VMs are redundant"
 }
