@@ -66,10 +66,7 @@ func (w *world) helps(todo string, s *v1.StatusResponse, v *v1.VM) bool {
 	case strings.Contains(todo, syscall.EIO.Error()), strings.Contains(todo, syscall.ENOSPC.Error()):
 		return false // those faults have ended
 	case strings.Contains(todo, "the log is incomplete"):
-		// That includes a restored host that has overridden quorum; see docs/limits.md.
-		voters, _, _ := strings.Cut(todo, ", as after")
-		wronglyNamed := func(m *machine) bool { return !m.reverted && mentions(voters, m.name()) }
-		return !s.Majority && !slices.ContainsFunc(w.machines, wronglyNamed)
+		return !s.Majority && w.restoresPreventQuorum(todo)
 	case strings.Contains(todo, "was set aside"):
 		return false // it is about a former copy
 	case mentions(todo, "claim") && w.mustRecognize(w.vm(v.Name)) && mentions(todo, w.vm(v.Name).current.host.name()):
@@ -85,6 +82,24 @@ func (w *world) helps(todo string, s *v1.StatusResponse, v *v1.VM) bool {
 		return !aboutAnotherVM && (onItsHost || needsNewHost)
 	}
 	return strings.Contains(todo, "holdfast invite host") && needsNewHost
+}
+
+// restoresPreventQuorum reports whether the voters that a to-do names were restored from images. A single one is enough only together
+// with a reinstalled member, or with an override: see docs/limits.md.
+func (w *world) restoresPreventQuorum(todo string) bool {
+	voters, _, _ := strings.Cut(todo, ", as after")
+	named, reinstalled := 0, false
+	for _, m := range w.machines {
+		reinstalled = reinstalled || m.former != ""
+		if !mentions(voters, m.name()) {
+			continue
+		}
+		if !m.reverted {
+			return false
+		}
+		named++
+	}
+	return named > 1 || named == 1 && (reinstalled || w.overrides > 0)
 }
 
 // vanished returns a VM that a member with quorum says nothing about, although a host that is still a member has run it, or "".
