@@ -171,7 +171,7 @@ func (v *Volume) Claim(ctx context.Context, vdev, path string, dryRun bool) (has
 			return fmt.Errorf("the VM %s still uses its present device. Migrate or stop it first", o.owner.Name)
 		}
 		if info, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) || err == nil && info.IsDir() {
-			return fmt.Errorf("host %s has no device or file %s", r.host, path)
+			return fmt.Errorf("host %s has no such file or device: %s", r.host, path)
 		}
 		d := r.disks[i]
 		key := claim.Key{Owner: o.owner, Disk: d.file}
