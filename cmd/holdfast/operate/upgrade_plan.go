@@ -167,5 +167,5 @@ func (p *upgradePlan) redundancy() string {
 	if p.status.Redundant {
 		return "the pool is redundant"
 	}
-	return "all running VMs are redundant"
+	return "the pool is redundant except for VMs that are off"
 }

@@ -19,7 +19,11 @@ import (
 type forgetCommand struct{ *core }
 
 func (m *forgetCommand) inspectForget(ctx context.Context, r request) (planner, error) {
-	m.checkCopies(ctx, r.GetForget().GetVm())
+	vm := r.GetForget().GetVm()
+	if err := m.node.Do(func() { m.cfg.Inventory.ExpireReleased(m.node.FindVM(vm)) }); err != nil {
+		return nil, err
+	}
+	m.checkCopies(ctx, vm)
 	return m.planForget, nil
 }
 
@@ -299,7 +303,7 @@ func (m *forgetCommand) newestData(c *pool.Config, disk hypervisor.Disk) string 
 func (m *forgetCommand) releasedCopy(c *pool.Config, host model.NodeID) string {
 	home, _ := m.cfg.Inventory.Home(c, host)
 	folder := home.Released
-	if folder == "" || !m.heard().Has(host) { // the name in an old answer may be taken by now
+	if folder == "" {
 		folder = "the folder " + m.node.DefinedName(c.VM) + ".released beside its other copies (with a number if that name is taken)"
 	}
 	return fmt.Sprintf("on %s, in %s", m.node.MemberName(host), folder)
