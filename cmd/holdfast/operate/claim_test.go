@@ -208,3 +208,24 @@ func TestNewDeviceOfAStoppedVMIsResynced(t *testing.T) {
 		g.serves(g.B, before)
 	})
 }
+
+// An override leaves a claim in doubt. Closing the copy must not end that if the device has other data by then.
+func TestStopDoesNotConfirmAReusedDevice(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		g := newDiskGuest(t, daemontest.Start(t), "ha")
+		g.B.Stop()
+		g.W.Stop()
+		awaitToDoWith(g.A, "declare-dead b")
+		succeeds(t, g.A, "declare-dead", "b", "--confirm", "b")
+		g.B.Start()
+		g.W.Start()
+		awaitRedundantDB(g.A)
+		g.fill(g.image, "X", diskBlocks)
+		succeeds(t, g.A, "stop", "db")
+		succeeds(t, g.A, "start", "db")
+		require.Equal(t, "b", find(g.A.Status(), "db").RunsOn)
+		awaitRedundantDB(g.A)
+		require.Equal(t, blocks{"A": diskBlocks}, g.reads(g.B))
+		require.Equal(t, strangersData, g.holds(g.image))
+	})
+}
