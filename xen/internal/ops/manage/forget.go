@@ -20,7 +20,12 @@ type forgetCommand struct{ *core }
 
 func (m *forgetCommand) inspectForget(ctx context.Context, r request) (planner, error) {
 	vm := r.GetForget().GetVm()
-	if err := m.node.Do(func() { m.cfg.Inventory.ExpireReleased(m.node.FindVM(vm)) }); err != nil {
+	err := m.node.Do(func() {
+		if id := m.node.FindVM(vm); id != 0 {
+			m.cfg.Inventory.ExpireReleased(id)
+		}
+	})
+	if err != nil {
 		return nil, err
 	}
 	m.checkCopies(ctx, vm)
