@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -164,4 +165,28 @@ func TestDamagedParts(t *testing.T) {
 			require.NoError(t, here.Close())
 		})
 	}
+}
+
+// The sender's own goroutine may see the cancellation before anything has woken those who wait.
+func TestCancellationWakesAllWaiters(t *testing.T) {
+	unreachable := func(ctx context.Context) (net.Conn, error) {
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}
+	synctest.Test(t, func(t *testing.T) {
+		for range 200 {
+			s := NewSender(t.Context(), Hello{}, unreachable, func(model.Epoch) {}, func() {})
+			for range 500 { // a context cancels its children in any order, so these make the moment last
+				context.AfterFunc(s.ctx, func() {})
+			}
+			result := make(chan error)
+			go func() {
+				_, err := s.Twin()
+				result <- err
+			}()
+			synctest.Wait()
+			s.Close()
+			require.ErrorIs(t, <-result, ErrClosed)
+		}
+	})
 }

@@ -325,11 +325,12 @@ const again = 100 * time.Millisecond
 // run keeps the other side connected until the Sender is closed.
 func (s *Sender) run() {
 	defer close(s.done)
-	defer context.AfterFunc(s.ctx, func() {
+	// This is never stopped: the loop can see the cancellation first, and stopping it then would leave the waiters asleep.
+	context.AfterFunc(s.ctx, func() {
 		s.mu.Lock()
 		s.changed.Broadcast()
 		s.mu.Unlock()
-	})()
+	})
 	for s.ctx.Err() == nil {
 		switch err := s.connect(); {
 		case errors.Is(err, ErrForgotten):
