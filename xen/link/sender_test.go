@@ -3,7 +3,6 @@ package link
 import (
 	"bytes"
 	"crypto/ed25519"
-	"fmt"
 	"log/slog"
 	"net"
 	"sync/atomic"
@@ -15,6 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/engine/model"
+	"holdfast/xen/internal/testbed/freeport"
 	"holdfast/xen/buffer"
 )
 
@@ -31,10 +31,7 @@ func twoEnds(t *testing.T) (a, b *end) {
 	one := func(id model.NodeID) *end {
 		public, key, err := ed25519.GenerateKey(nil)
 		require.NoError(t, err)
-		free, err := net.Listen("tcp", "127.0.0.1:0")
-		require.NoError(t, err)
-		t.Cleanup(func() { _ = free.Close() })
-		own := fmt.Sprintf("127.0.0.%d:%d", 1+id, free.Addr().(*net.TCPAddr).Port) // nobody else gets the port while the member is away
+		own := freeport.Address(t)
 		m := Member{Key: FingerprintOf(public)}
 		m.Addresses[model.LinkA1] = own
 		members[id] = m
