@@ -112,7 +112,7 @@ func (n *Node) heartbeat() {
 			}
 		}
 		subject := n.others[(i+n.gossip)%len(n.others)]
-		if p.probation {
+		if _, earlierIndex := n.log.KnownByEra(id); p.probation || earlierIndex != 0 {
 			subject = id
 		}
 		for l := model.LinkA1; l < model.NumLinks; l++ {
@@ -122,7 +122,8 @@ func (n *Node) heartbeat() {
 			m := n.out.Send(model.MsgHeartbeat, id, 0)
 			n.out.List[len(n.out.List)-1].Link = l
 			m.Links, m.Hears, m.Flags, m.Position, m.ID = heard, hears, n.flags(), position, p.incarnation
-			m.Subject, m.SubjectPosition, m.Count = subject, n.log.Known(subject), uint32(pace)
+			m.Subject, m.Count = subject, uint32(pace)
+			m.SubjectPosition, m.EarlierIndex = n.log.KnownByEra(subject)
 			m.Seq, m.Epoch, m.Session = model.Seq(n.gossip), model.Epoch(p.badLinks()|p.lateLinks()), uint64(badly)
 			m.Gen = model.Gen(n.rate.interval / time.Microsecond)
 		}
@@ -266,15 +267,18 @@ func (n *Node) remember(p *peer, m *model.Message) {
 	if m.ID == n.incarnation {
 		n.heardAt(p.id, m.Position)
 	}
+	earlier := model.Position{Index: m.EarlierIndex}
 	switch {
 	case m.Subject == n.cfg.ID:
 		if m.ID == n.incarnation {
 			before := n.log.Probation() || n.log.Amnesia()
 			n.log.Confirm(n.now, m.SubjectPosition)
-			n.logBusy = n.logBusy || before || n.log.Amnesia()
+			n.log.Confirm(n.now, earlier)
+			n.logBusy = n.logBusy || before || n.log.Amnesia() || n.log.WentBack()
 		}
 	case m.Subject != model.NoNode:
 		n.log.Observe(m.Subject, m.SubjectPosition)
+		n.log.Observe(m.Subject, earlier)
 	}
 }
 

@@ -11,12 +11,12 @@ import (
 func (l *Log) Observe(subject model.NodeID, pos model.Position) {
 	if subject != model.NoNode && subject <= model.MaxNode && subject != l.cfg.ID {
 		l.state.known[subject] = l.state.known[subject].Max(pos)
+		l.knownInEra[subject] = maxInNewestEra(l.knownInEra[subject], pos)
 		l.overruledIn(pos.Term)
 	}
 }
 
-// Known returns the most that is known of subject's disk, to be told to subject and
-// to others. Zero: nothing.
+// Known returns the most that is known of subject's disk, from all eras together. Zero: nothing.
 func (l *Log) Known(subject model.NodeID) model.Position {
 	switch {
 	case subject == l.cfg.ID:
@@ -26,6 +26,20 @@ func (l *Log) Known(subject model.NodeID) model.Position {
 	default:
 		return l.state.known[subject]
 	}
+}
+
+// KnownByEra is Known of another member, as it is told to that member and to others. newest is the most that is known from
+// the newest era that subject was seen in. earlierIndex is a higher index from before that era, or 0. The receiver passes both
+// to Confirm or Observe: first newest, and then earlierIndex as a position without a term.
+func (l *Log) KnownByEra(subject model.NodeID) (newest model.Position, earlierIndex uint64) {
+	if subject > model.MaxNode {
+		return model.Position{}, 0
+	}
+	newest = l.knownInEra[subject]
+	if index := l.state.known[subject].Index; index > newest.Index {
+		earlierIndex = index
+	}
+	return newest, earlierIndex
 }
 
 // Probation reports whether this member still waits for a peer to confirm that
@@ -43,7 +57,7 @@ func (l *Log) Amnesia() bool {
 	return l.state.floor > 0 && own <= l.state.floor || void
 }
 
-// Confirm tells this member what a peer remembers of it: the peer's Known of
+// Confirm tells this member what a peer remembers of it: the peer's KnownByEra of
 // this member, asked after this member's start. The first call ends the probation. Calls after that
 // matter too: a peer that was away may remember more than the first one did.
 func (l *Log) Confirm(now model.Time, known model.Position) {
@@ -64,9 +78,13 @@ func (l *Log) Confirm(now model.Time, known model.Position) {
 // package comment. The floor covers the highest term in which this member can
 // have promised anything, as far as anybody knows.
 func (l *Log) forget(known model.Position) {
-	l.state.floor = max(l.state.floor, l.state.peak.Term, l.state.term, l.role.term, known.Term)
 	l.state.peak = l.state.peak.Max(known)
-	l.needState, l.amnesia, l.wentBack = true, true, true
+	l.needState, l.wentBack = true, true
+	if known.Term>>eraShift < l.Era() {
+		return // an override has voided what this member promised then
+	}
+	l.amnesia = true
+	l.state.floor = max(l.state.floor, l.state.peak.Term, l.state.term, l.role.term)
 	l.raiseTerm(l.state.floor + 1)
 }
 

@@ -193,6 +193,10 @@
 // anybody's heartbeat, or from what a third one remembers. Then it puts a floor under its own log, as after amnesia. It
 // neither votes nor leads before it has the other log.
 //
+// Those who return may also reveal that a member had forgotten entries before the override. That member sets no floor, because
+// nothing in its era relies on them, and as the only voter it could never get above one. It still reports WentBack. So members
+// say from which era they remember an index (KnownByEra).
+//
 // One gap remains: who returns while nobody there knows of the override cannot know of it either. docs/dev/protocol.md says how the pool
 // then keeps both histories.
 package control

@@ -47,3 +47,14 @@ func (l *Log) Era() uint64 { return max(l.state.term, l.role.term) >> eraShift }
 func (l *Log) SameEra(pos model.Position) bool {
 	return pos.Term>>eraShift == l.Era() && l.lastTerm()>>eraShift == l.Era()
 }
+
+// maxInNewestEra returns the position of the higher era, or the maximum of two in the same era.
+func maxInNewestEra(p, q model.Position) model.Position {
+	switch {
+	case p.Term>>eraShift > q.Term>>eraShift:
+		return p
+	case p.Term>>eraShift < q.Term>>eraShift:
+		return q
+	}
+	return p.Max(q)
+}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -235,5 +236,45 @@ func TestOverridden(t *testing.T) {
 		"an override of that version after this": {first, first + 1<<20 + 1, true},
 	} {
 		t.Run(name, func(t *testing.T) { require.Equal(t, c.want, overridden(c.own, c.term)) })
+	}
+}
+
+// A member is restored from an image, and is given the override before anybody can tell it so. It learns that it went back when the
+// others return. It must stop only if it has also forgotten an override, because it has then begun the same era a second time.
+func TestOverrideOfARestoredMember(t *testing.T) {
+	for name, forgotOverride := range map[string]bool{"it forgot entries": false, "it forgot an override too": true} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, 3)
+			w.settled()
+			r := &rivals{world: w}
+			restored, other := w.members[0], w.members[1]
+			allVote := func() bool {
+				r.readmitAll()
+				return other.log.Era() > 0 && restored.log.Voters().Len() == 3
+			}
+			image := slices.Clone(restored.history)
+			if forgotOverride {
+				r.override(restored)
+				w.until("all vote again", allVote)
+			}
+			for i := range 10 {
+				w.propose(restored, fmt.Sprint("forgotten ", i))
+			}
+			w.run(time.Second)
+			w.crash(restored)
+			w.start(restored, image)
+			r.override(restored)
+
+			w.heartbeat(restored, other)
+			w.drain(other)
+			w.heartbeat(other, restored)
+			require.True(t, restored.log.WentBack())
+			w.drain(restored)
+			require.Equal(t, forgotOverride, restored.log.Amnesia())
+			if !forgotOverride {
+				w.until("all vote again", allVote)
+				w.propose(other, "last")
+			}
+		})
 	}
 }

@@ -35,6 +35,10 @@ type Log struct {
 	applied uint64
 	base    uint64 // index of the snapshot that the persisted log begins with
 
+	// knownInEra is state.known without what is known from before each member's newest era. It is not stored: after a
+	// restart everything counts as of that era, which can only cause a floor too many.
+	knownInEra [model.MaxNode + 1]model.Position
+
 	take    func() []byte
 	restore func([]byte)
 
@@ -106,6 +110,7 @@ func New(cfg Config, store Store) (*Log, error) {
 	}
 	l.probation = l.Voters() != model.Nodes(cfg.ID)
 	l.bornIn = l.state.term
+	l.knownInEra = l.state.known
 	return l, nil
 }
 

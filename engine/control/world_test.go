@@ -216,10 +216,14 @@ func (w *world) heartbeat(from, to *member) {
 	to.log.Observe(from.id, from.log.Position())
 	for _, third := range w.members {
 		if third != from && third != to {
-			to.log.Observe(third.id, from.log.Known(third.id))
+			newest, earlierIndex := from.log.KnownByEra(third.id)
+			to.log.Observe(third.id, newest)
+			to.log.Observe(third.id, model.Position{Index: earlierIndex})
 		}
 	}
-	to.log.Confirm(w.now, from.log.Known(to.id))
+	newest, earlierIndex := from.log.KnownByEra(to.id)
+	to.log.Confirm(w.now, newest)
+	to.log.Confirm(w.now, model.Position{Index: earlierIndex})
 }
 
 // advance lets time pass and wakes members that have something to do.

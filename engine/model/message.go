@@ -16,7 +16,7 @@ const (
 	//   - Flags.
 	//   - Position: the sender's durable control log position.
 	//   - Subject and SubjectPosition: what the sender knows of another member's position. If the receiver asked, it is
-	//     the receiver's own.
+	//     the receiver's own. EarlierIndex: a higher index that the subject had before the era of that position, or 0.
 	//   - ID: the receiver's newest life that the sender knows. Before Protocol9 it is 0 unless the receiver is the Subject.
 	MsgHeartbeat MessageKind = iota + 1
 	// MsgControl carries a control log message in Data. Of one that the sender only passes on, Subject is the
@@ -231,6 +231,8 @@ type Message struct {
 
 	Position, SubjectPosition Position
 	Data                      []byte // must not be changed after sending
+	// EarlierIndex goes with SubjectPosition: see MsgHeartbeat.
+	EarlierIndex uint64
 	// Sums go with a guest's data on real hosts. The engine sees neither.
 	Sums []byte
 	// Alone is for real hosts too: no other data are expected behind this write before its answer.

@@ -43,6 +43,7 @@ const (
 	fieldData
 	fieldSums
 	fieldAlone
+	fieldEarlierIndex
 )
 
 // number is a place of a message and the number that stands there.
@@ -95,6 +96,9 @@ func encodeFields(b []byte, m *model.Message) []byte {
 	if len(m.Sums) > 0 {
 		b = protowire.AppendBytes(protowire.AppendTag(b, fieldSums, protowire.BytesType), m.Sums)
 	}
+	if m.EarlierIndex != 0 {
+		b = protowire.AppendVarint(protowire.AppendTag(b, fieldEarlierIndex, protowire.VarintType), m.EarlierIndex)
+	}
 	if m.Alone {
 		b = protowire.AppendVarint(protowire.AppendTag(b, fieldAlone, protowire.VarintType), 1)
 	}
@@ -133,6 +137,8 @@ func Decode(b []byte) (*model.Message, error) {
 		case kind == protowire.VarintType && field == fieldAlone:
 			_, n = protowire.ConsumeVarint(b)
 			m.Alone = true
+		case kind == protowire.VarintType && field == fieldEarlierIndex:
+			m.EarlierIndex, n = protowire.ConsumeVarint(b)
 		default:
 			n = protowire.ConsumeFieldValue(field, kind, b)
 		}

@@ -85,7 +85,7 @@ func (w *world) helps(todo string, s *v1.StatusResponse, v *v1.VM) bool {
 }
 
 // restoresPreventQuorum reports whether the voters that a to-do names were restored from images. A single one is enough only together
-// with a reinstalled member, or with an override: see docs/limits.md.
+// with a reinstalled member: see docs/limits.md.
 func (w *world) restoresPreventQuorum(todo string) bool {
 	voters, _, _ := strings.Cut(todo, ", as after")
 	named, reinstalled := 0, false
@@ -99,7 +99,7 @@ func (w *world) restoresPreventQuorum(todo string) bool {
 		}
 		named++
 	}
-	return named > 1 || named == 1 && (reinstalled || w.overrides > 0)
+	return named > 1 || named == 1 && reinstalled
 }
 
 // vanished returns a VM that a member with quorum says nothing about, although a host that is still a member has run it, or "".
