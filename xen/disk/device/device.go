@@ -252,6 +252,16 @@ func claim(f *os.File, size int64) (Device, error) {
 	return d, nil
 }
 
+// Close releases the lock itself. A child process that is just being started shares it, and would make the next Open fail. A write
+// that hangs keeps it until that write ends.
+func (f *file) Close() error {
+	if raw, err := f.SyscallConn(); err == nil && f.writing.TryLock() {
+		defer f.writing.Unlock()
+		_ = raw.Control(func(fd uintptr) { _ = unix.Flock(int(fd), unix.LOCK_UN) }) // if it fails, closing releases the lock
+	}
+	return f.File.Close()
+}
+
 // least is the least that is looked at for zeros when it is written.
 const least = 64 << 10
 
