@@ -31,6 +31,8 @@ SLOW       ?= TestCampaignOnDaemons TestFailedPlanIsReplayedAndReduced
 SLOW_NAMES  = $(if $(SLOW),^($(subst $() ,|,$(strip $(SLOW))))$$)
 # Property tests draw the same cases in every run. 0 draws new ones.
 export RAPID_SEED ?= 1
+# The same for the faults of TestTorture. An empty value draws new ones.
+export HOLDFAST_SEED ?= 1
 # Programs without which some tests are skipped.
 TEST_TOOLS  = mailpit mandoc ovs-vsctl promtool qemu-img restic
 # After make test, make test-all runs PLAIN in full: the packages whose sweeps -short cuts down. It runs RACE with -short under the

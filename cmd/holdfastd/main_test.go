@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/engine/model"
+	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/link"
 	"holdfast/xen/member"
 )
@@ -44,10 +45,7 @@ func newMachine(t *testing.T) *machine {
 	t.Cleanup(func() { _ = os.RemoveAll(folder) })
 	m := &machine{t: t, folder: folder}
 	for range 2 {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		require.NoError(t, err)
-		defer l.Close() // together, so that they differ
-		m.ports = append(m.ports, l.Addr().String())
+		m.ports = append(m.ports, daemontest.FreeAddress(t))
 	}
 	_, port, err := net.SplitHostPort(m.ports[0])
 	require.NoError(t, err)

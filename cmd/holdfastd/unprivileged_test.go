@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"net"
 	"os"
 	"syscall"
 	"testing"
@@ -34,8 +33,6 @@ func TestWitnessWithoutRoot(t *testing.T) {
 	}
 	config, err := member.ReadConfig(m.folder + "/holdfast.toml")
 	require.NoError(t, err)
-	reserved, err := net.Listen("tcp", m.ports[0]) // or one of the pool's connections may take the port
-	require.NoError(t, err)
 	defer reserved.Close()
 
 	p := daemontest.Start(t)
@@ -56,7 +53,6 @@ func TestWitnessWithoutRoot(t *testing.T) {
 	cmd, said := m.command(context.Background())
 	cmd.Path, cmd.Dir = "/proc/self/exe", "/" // the test's own folders are closed to others
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: user, Gid: user}}
-	require.NoError(t, reserved.Close())
 	require.NoError(t, cmd.Start())
 	defer func() {
 		_ = cmd.Process.Kill()

@@ -6,17 +6,14 @@ package daemontest
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"log/slog"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -29,6 +26,7 @@ import (
 	"holdfast/xen/daemon"
 	"holdfast/xen/disk/device"
 	"holdfast/xen/hypervisor/memory"
+	"holdfast/xen/internal/testbed/freeport"
 	"holdfast/xen/link"
 	"holdfast/xen/member"
 )
@@ -267,24 +265,12 @@ func (p *Pool) addresses(t testing.TB, n int) []string {
 	return ports(t, n)
 }
 
-// given are the ports that pools of this process have, also of members that are away.
-var given sync.Map
+// FreeAddress returns an address on 127.0.0.1 that stays free for the test, also while its member is away.
+func FreeAddress(t testing.TB) string { return freeport.On(t, "127.0.0.1") }
 
-// ports returns addresses on which nobody listens. They are below those that the kernel gives to connections: one of these would take the place of a member
-// that is away.
 func ports(t testing.TB, n int) (addresses []string) {
-	for len(addresses) < n {
-		port := 10_000 + rand.IntN(20_000)
-		if _, taken := given.LoadOrStore(port, true); taken {
-			continue
-		}
-		l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
-		if errors.Is(err, syscall.EADDRINUSE) {
-			continue
-		}
-		require.NoError(t, err)
-		defer l.Close() // together, so that they differ
-		addresses = append(addresses, l.Addr().String())
+	for range n {
+		addresses = append(addresses, FreeAddress(t))
 	}
 	return addresses
 }

@@ -21,6 +21,7 @@ import (
 	"holdfast/xen/internal/observe/notify/channel"
 	"holdfast/xen/internal/observe/notify/incident"
 	"holdfast/xen/internal/pool/settings"
+	"holdfast/xen/internal/testbed/freeport"
 )
 
 func awaitFailover(to *daemontest.Member) {
@@ -165,7 +166,7 @@ func TestSecretsAppearNowhere(t *testing.T) {
 	t.Setenv("HOLDFAST_TEST_LOG", log)
 	echo := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { http.Error(w, r.URL.String(), http.StatusNotFound) }))
 	defer echo.Close()
-	closed := freeAddress(t)
+	closed := freeport.On(t, "127.0.0.1")
 	p := daemontest.Start(t)
 
 	status := func(m *daemontest.Member) *v1.StatusResponse { // Member.Status gives up after a second

@@ -23,6 +23,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"holdfast/xen/daemon/daemontest"
+	"holdfast/xen/internal/testbed/freeport"
 	"holdfast/xen/internal/testbed/tools"
 )
 
@@ -54,7 +55,7 @@ func startMailpit(t *testing.T, security string, flags ...string) *mailpit {
 	}
 	certificate, key := selfSigned(t)
 	socket := filepath.Join(folder, "http")
-	m := &mailpit{t: t, smtp: freeAddress(t), ca: certificate, client: &http.Client{Transport: &http.Transport{
+	m := &mailpit{t: t, smtp: freeport.On(t, "127.0.0.1"), ca: certificate, client: &http.Client{Transport: &http.Transport{
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "unix", socket)
 		},
@@ -81,13 +82,6 @@ func eventually(t *testing.T, what string, holds func() bool) {
 	for deadline := time.Now().Add(patience); !holds(); time.Sleep(200 * time.Millisecond) {
 		require.True(t, time.Now().Before(deadline), "waited in vain until %s", what)
 	}
-}
-
-func freeAddress(t *testing.T) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	defer l.Close()
-	return l.Addr().String()
 }
 
 func selfSigned(t *testing.T) (certificate, key string) {
