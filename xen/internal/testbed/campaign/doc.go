@@ -93,12 +93,15 @@
 //	no-domains HOST, no-kernel HOST   it cannot create domains, which it can foresee only with no-kernel
 //	reboot VM, heal, probe HOST       the guest reboots; all faults end; see above
 //	settle, probe-now HOST            wait until the members know of all that has happened; probe without that
+//	unplug HOST                       pull the cable of its guests' network
+//	scrub                             daemons that start from now on compare their copies every 5 s
 //	discards                          guests discard from now on
 //	corrupt VM one|both KIND          the guest's next block becomes wrong or unreadable; it reads and rewrites that
 //	crash-after-rename HOST           reset it before its next rename is durable
 //	define VM HOST FILE               prepare data for protect, if the file is free; define-at does not ask
 //	add-volume VM HOST VOLUME         the same for config --add-disk, and export VM for import
 //	use VM HOST FILE, share VM VOLUME prepare protect for a file as it is, or for a volume on shared storage
+//	xl-create VM, xl-destroy VM       start a guest that was defined; end it unless the pool has taken it
 //	truncate-export VM                damage the file for import
 //	reuse HOST FILE                   make it a foreign file, if it is free; fill does not ask
 //	swap HOST FILE FILE               two devices of a machine that is off exchange names, or one gets a new name
@@ -115,7 +118,7 @@
 //	qualify HOST HOST restart|ha|ft   make the requests of holdfast qualify in the background; interrupt kills that
 //
 // The daemons have their real timing, except that they replace a lost host or voter after 20 s, and wait 10 s at a cold start and
-// before they move a copy for a policy. Plans protect only guests that the pool boots. Changes to folders other than renames, and the
+// before they move a copy for a policy. A guest writes only once it is protected. Changes to folders other than renames, and the
 // small files in the state directory, are durable at once. An old member runs the current code, block devices are files, and no file
 // system is ever checked with fsck.
 //

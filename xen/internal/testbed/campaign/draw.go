@@ -42,6 +42,13 @@ func Draw(seed uint64) *Plan {
 	if a.chance(0.3) {
 		a.add("discards")
 	}
+	if a.chance(0.15) { // in few plans, because a scrub also repairs what a wrong resync has left
+		a.add("scrub")
+		for _, host := range a.hosts {
+			a.add("kill %s", host)
+		}
+		a.add("settle")
+	}
 	shared := !a.mixed && a.remote == "" && a.chance(0.15)
 	for i, vm := range []string{"db", "web", "mail"}[:pick(a, 1, 1, 2, 2, 2, 3)] {
 		a.vm, a.vms = vm, append(a.vms, vm)
@@ -167,7 +174,7 @@ func (a *author) powerOff(host string) {
 
 func (a *author) fault(host string) {
 	switch kind := pick(a, "power-off", "power-off", "power-off", "kill", "kill", "kill-and-hold", "cut", "isolate", "disk-errors", "disk-full",
-		"no-domains", "no-kernel", "slow-links"); kind {
+		"no-domains", "no-kernel", "slow-links", "unplug"); kind {
 	case "power-off":
 		a.powerOff(host)
 	case "cut":

@@ -15,6 +15,7 @@ var episodes = []func(*author){
 	scheduleBackups, qualify, backUpAndRestore,
 	foreignFiles, foreignFiles, loseRename, renameDevices, renameDevices, renameDevices, returnToReusedVolume, restoreHost, corruptBlock,
 	twoOperators, twoOperators, addTwice, wrongDisk, wrongCommand, busyProbe, busyProbe,
+	protectRunning, protectRunning, orderedStart, changeHardware, lookAround,
 }
 
 // outage has one or two faults, which may last until the pool replaces the host.
@@ -164,6 +165,40 @@ func newVM(a *author) {
 	a.powerOff("VM.origin")
 	a.add("wait 4s")
 	a.run("any", "force-start VM --on VM.second --confirm VM")
+}
+
+// protectRunning protects a guest that an administrator has started.
+func protectRunning(a *author) {
+	a.vm = a.newName()
+	a.vms = append(a.vms, a.vm)
+	hosts := a.Perm(len(a.hosts))
+	a.add("define VM %s %s\nxl-create VM", a.hosts[hosts[0]], a.newVolume())
+	a.run("VM.origin", "protect VM %s --from VM.cfg --second %s", a.level(), a.hosts[hosts[1]])
+	a.add("heal\nxl-destroy VM")
+}
+
+// orderedStart makes the VMs boot in turn, after a loss of power.
+func orderedStart(a *author) {
+	for i, order := range a.Perm(len(a.vms)) {
+		a.add("any$ set %s start-order=%d start-delay=1s start-timeout=5s", a.vms[i], order+1)
+	}
+	for _, host := range a.hosts {
+		a.powerOff(host)
+	}
+	a.add("heal")
+	a.wait(100*time.Millisecond, 4*time.Second)
+	if a.chance(0.5) {
+		a.fault(a.host())
+	}
+}
+
+// changeHardware changes what a guest has besides its disks.
+func changeHardware(a *author) {
+	for range 2 {
+		a.run("any", "config VM %s", pick(a, "vcpus=2", "--remove-nic 0 --add-nic bridge=xenbr0", "--from VM.cfg", "--discard"))
+	}
+	a.add("any$ config VM --pending")
+	a.stopThenStart()
 }
 
 func importVM(a *author) {

@@ -112,3 +112,17 @@ func busyProbe(a *author) {
 	a.wait(time.Millisecond, 300*time.Millisecond)
 	a.add("probe-now %s\nfinish", a.host())
 }
+
+// lookAround gives commands that must change nothing. The checks allow them no loss.
+func lookAround(a *author) {
+	if a.chance(0.4) {
+		a.run("any", "stop VM")
+	}
+	for range 6 {
+		a.add("any$ %s --dry-run", pick(a,
+			"protect VM "+a.level(), "delete VM", "forget VM", "force-start VM --on VM.second", "keep-copy VM --on VM.second",
+			"discard-copy VM --on VM.second", "move-copy VM --from VM.second --to VM.spare", "recovery add VM --on VM.spare",
+			"recovery remove VM", "unclaim VM --on VM.second", "grow VM xvda 448K", "apply ft.toml", "set VM backup-keep=2",
+			"declare-dead VM.second", "drill VM.primary", "power-down", "resume VM.second", "clear", "start VM", "stop VM"))
+	}
+}

@@ -187,6 +187,9 @@ func (m *machine) config(p *process) (daemon.Config, error) {
 	timing.RehomeAfter, timing.VoterLostAfter, timing.ColdStartAfter, timing.MendAfter = 20*time.Second, 20*time.Second, 10*time.Second, 10*time.Second
 	cfg.Engine.Pair.Epoch, cfg.Engine.Mirror.Linger = 50*time.Millisecond, 5*time.Second
 	cfg.DirtyPoll, cfg.RecoveryTestTime, cfg.CheckpointMemory = time.Second, 2*time.Second, 64<<20
+	if w.scrubs {
+		cfg.Engine.Mirror.Compare = 5 * time.Second
+	}
 	cfg.Quiet = true // a request that is replayed to a twin would be answered as if the twin had done the write
 	cfg.State, cfg.Journal, cfg.Network, cfg.Log = m.storage.State(), p.mount.Journal(), p.links, w.log.With("at", m.label)
 	cfg.Boot, cfg.Version = m.label+strconv.Itoa(m.boots), w.version()
@@ -377,4 +380,11 @@ func (m *machine) usable() error {
 		return fmt.Errorf("the disks of %s fail", m.label)
 	}
 	return nil
+}
+
+// unplug pulls the cable of the guests' network, or puts it back.
+func (m *machine) unplug(pulled bool) {
+	if !m.witness {
+		m.xen.Unplug(pulled)
+	}
 }

@@ -53,6 +53,7 @@ var verbs = map[string]verb{
 	"latency":   onWorld("TIME TIME", func(w *world, a arguments) { w.setLatency(a.time(0), a.time(1)) }),
 	"settle":    onWorld("", func(w *world, _ arguments) { w.settle() }),
 	"discards":  onWorld("", func(w *world, _ arguments) { w.discards = true }),
+	"scrub":     onWorld("", func(w *world, _ arguments) { w.scrubs = true }),
 	"probe-now": {"HOST", false, func(w *world, a arguments) error { return w.probeNow(a.hosts[0]) }},
 	"probe":     {"HOST", false, func(w *world, a arguments) error { return w.probe(a.hosts[0]) }},
 
@@ -73,6 +74,7 @@ var verbs = map[string]verb{
 	"slow-links":  {"", true, func(w *world, _ arguments) error { w.changeLinks(w.machines, w.machines, slowLink); return nil }},
 	"disk-errors": onHost(true, func(m *machine) { m.breakDisks(disk.Health{FailReads: -1, FailWrites: -1}) }),
 	"disk-full":   onHost(true, func(m *machine) { m.breakDisks(disk.Health{Full: true}) }),
+	"unplug":      onHost(true, func(m *machine) { m.unplug(true) }),
 	"no-domains":  onHost(true, func(m *machine) { m.noDomains, m.latent = true, true }),
 	"no-kernel":   onHost(true, func(m *machine) { m.noDomains, m.noKernel, m.hadKernel = true, true, m.process }),
 	"reboot":      {"VM", true, func(w *world, a arguments) error { return w.rebootGuest(a.words[0]) }},
@@ -104,6 +106,9 @@ var verbs = map[string]verb{
 	"restore-image": {"HOST state|all", true, func(w *world, a arguments) error { return w.restoreImage(a.hosts[0], a.words[1] == "all") }},
 	"save":          {"HOST", false, func(w *world, a arguments) error { return w.saveImage(a.hosts[0]) }},
 	"revert":        {"HOST state|all", true, func(w *world, a arguments) error { return w.revert(a.hosts[0], a.words[1] == "all") }},
+
+	"xl-create":  {"VM", false, func(w *world, a arguments) error { return w.startUnmanaged(a.words[0]) }},
+	"xl-destroy": {"VM", false, func(w *world, a arguments) error { return w.destroyUnmanaged(a.words[0]) }},
 
 	"truncate-export": {"VM", false, func(w *world, a arguments) error { return w.truncateExport(a.words[0]) }},
 
@@ -257,6 +262,7 @@ func (w *world) heal() {
 		m.held, m.latent, m.noDomains, m.noKernel = false, false, false, false
 		m.changeDisks(disk.Health{})
 		m.storage.CrashAfterRename(nil)
+		m.unplug(false)
 		m.powerOn()
 	}
 }

@@ -127,7 +127,8 @@ type world struct {
 	lan      memory.Network
 	machines []*machine
 	turn     int
-	packages int // how often a new one was installed
+	scrubs   bool // daemons that start compare their copies within seconds
+	packages int  // how often a new one was installed
 
 	linkLatency, diskLatency time.Duration
 	partitioned              bool
