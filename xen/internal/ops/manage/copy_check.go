@@ -2,6 +2,7 @@ package manage
 
 import (
 	"context"
+	"maps"
 	"time"
 
 	"holdfast/engine/model"
@@ -21,23 +22,26 @@ const (
 )
 
 // checkCopies has the hosts of a VM check their copies, and waits a few seconds for the results.
-func (m *core) checkCopies(ctx context.Context, vm string) {
+func (m *core) checkCopies(ctx context.Context, vm string) map[model.NodeID]cluster.HomeState {
 	var c pool.Config
 	var homes model.NodeSet
 	if m.node.Do(func() { c = m.node.Pool().VM(m.node.FindVM(vm)); homes = c.Homes & m.heard() }) != nil || homes.Empty() {
-		return
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, cluster.CallTimeout)
 	defer cancel()
-	m.awaitChecks(ctx, &c, homes)
+	return m.awaitChecks(ctx, &c, homes)
 }
 
 // awaitChecks has hosts check their copies of a VM, and waits until all are done, one has found a change, or the checks have stalled.
-func (m *core) awaitChecks(ctx context.Context, c *pool.Config, hosts model.NodeSet) {
+// It returns the last answer of each host that gave one.
+func (m *core) awaitChecks(ctx context.Context, c *pool.Config, hosts model.NodeSet) map[model.NodeID]cluster.HomeState {
+	answers := map[model.NodeID]cluster.HomeState{}
 	var checked int64
 	for first, progressed, pause := true, time.Now(), hostPoll; ; first, pause = false, min(2*pause, time.Second) {
 		homes := m.cfg.Inventory.AskHomes(ctx, c, hosts, first)
 		m.cfg.Inventory.NoteHomes(c.VM, homes)
+		maps.Copy(answers, homes)
 		before, changed := checked, false
 		hosts, checked = 0, 0
 		for host, home := range homes {
@@ -49,12 +53,12 @@ func (m *core) awaitChecks(ctx context.Context, c *pool.Config, hosts model.Node
 			progressed = time.Now()
 		}
 		if hosts.Empty() || changed && !first || time.Since(progressed) > checkStall {
-			return
+			return answers
 		}
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():
-			return
+			return answers
 		}
 	}
 }

@@ -13,23 +13,21 @@ import (
 	"holdfast/xen/api"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/pool/cluster"
 )
 
 // forgetCommand removes a VM from the pool.
 type forgetCommand struct{ *core }
 
+// forgetPlanner plans one forget, with what the VM's homes have answered to that very command.
+type forgetPlanner struct {
+	*forgetCommand
+	answers map[model.NodeID]cluster.HomeState
+}
+
 func (m *forgetCommand) inspectForget(ctx context.Context, r request) (planner, error) {
-	vm := r.GetForget().GetVm()
-	err := m.node.Do(func() {
-		if id := m.node.FindVM(vm); id != 0 {
-			m.cfg.Inventory.ExpireReleased(id)
-		}
-	})
-	if err != nil {
-		return nil, err
-	}
-	m.checkCopies(ctx, vm)
-	return m.planForget, nil
+	p := &forgetPlanner{forgetCommand: m, answers: m.checkCopies(ctx, r.GetForget().GetVm())}
+	return p.planForget, nil
 }
 
 // planRemoval starts the plan of a command that removes a VM from the pool.
@@ -52,7 +50,7 @@ func (m *forgetCommand) planRemoval(command, name string) (*plan, error) {
 const forgetImpact = noImpact + " The pool drops its configuration of {vm}. If you have changed that, save it first: holdfast config {vm}"
 
 // planForget plans to remove a VM from the pool, and to hand its disks back.
-func (m *forgetCommand) planForget(r request) (*plan, error) {
+func (m *forgetPlanner) planForget(r request) (*plan, error) {
 	p, err := m.planRemoval("forget", r.GetForget().GetVm())
 	if err != nil {
 		return nil, err
@@ -85,7 +83,7 @@ func (m *forgetCommand) planForget(r request) (*plan, error) {
 }
 
 // planHandBack has a plan hand back up-to-date devices on their host, the owner. It refuses outdated ones that a resync can still repair.
-func (m *forgetCommand) planHandBack(p *plan, c *pool.Config, owner model.NodeID, devices []ownDevice, force bool) error {
+func (m *forgetPlanner) planHandBack(p *plan, c *pool.Config, owner model.NodeID, devices []ownDevice, force bool) error {
 	if !c.Homes.Has(owner) {
 		return nil
 	}
@@ -123,7 +121,7 @@ func (m *forgetCommand) planHandBack(p *plan, c *pool.Config, owner model.NodeID
 }
 
 // describeData has a plan say where the data is that a guest would lack if it were started from its original configuration file.
-func (m *forgetCommand) describeData(p *plan, devices []ownDevice, others []otherDisk) {
+func (m *forgetPlanner) describeData(p *plan, devices []ownDevice, others []otherDisk) {
 	var sentences []string
 	for _, d := range devices {
 		if !d.outdated() {
@@ -152,7 +150,7 @@ func (m *forgetCommand) describeData(p *plan, devices []ownDevice, others []othe
 
 // describeUnusable has a plan warn of devices that count as up to date, but that their host cannot vouch for. They may have been
 // replaced, or only be unplugged.
-func (m *forgetCommand) describeUnusable(p *plan, c *pool.Config, owner model.NodeID) {
+func (m *forgetPlanner) describeUnusable(p *plan, c *pool.Config, owner model.NodeID) {
 	if !m.unusableOn(c).Has(owner) || m.newestHost(c, owner) != owner {
 		return
 	}
@@ -165,7 +163,7 @@ func (m *forgetCommand) describeUnusable(p *plan, c *pool.Config, owner model.No
 }
 
 // fallbackFor says where the other up-to-date copy will be, if a host cannot use its own. Otherwise it returns "".
-func (m *forgetCommand) fallbackFor(c *pool.Config, host model.NodeID) string {
+func (m *forgetPlanner) fallbackFor(c *pool.Config, host model.NodeID) string {
 	other := c.Homes.Other(host)
 	if !m.unusableOn(c).Has(host) || !c.InSync.Has(other) {
 		return ""
@@ -174,7 +172,7 @@ func (m *forgetCommand) fallbackFor(c *pool.Config, host model.NodeID) string {
 }
 
 // otherUser returns the name of another VM that has a disk on an entry's device, or gets one at its next start. It returns "" if there is none.
-func (m *forgetCommand) otherUser(forgotten model.VMID, entry *staleDisks) string {
+func (m *forgetPlanner) otherUser(forgotten model.VMID, entry *staleDisks) string {
 	for _, c := range m.node.Pool().VMs() {
 		definition, _ := m.node.Definition(c.VM)
 		if c.VM == forgotten || definition.Disks == nil {
@@ -198,7 +196,7 @@ func (m *forgetCommand) otherUser(forgotten model.VMID, entry *staleDisks) strin
 }
 
 // recordStale has a plan update the pool's list of stale disks before the VM is forgotten.
-func (m *forgetCommand) recordStale(p *plan, devices []ownDevice) {
+func (m *forgetPlanner) recordStale(p *plan, devices []ownDevice) {
 	if reflect.DeepEqual(m.staleDisksWith(devices), m.staleDisks()) {
 		return
 	}
@@ -219,7 +217,7 @@ type ownDevice struct {
 func (d *ownDevice) outdated() bool { return d.entry.Newest != "" }
 
 // ownDevices returns the present and former devices of a VM. Each is judged by itself, because they can be on different hosts.
-func (m *forgetCommand) ownDevices(c *pool.Config, definition *hypervisor.Definition) (devices []ownDevice) {
+func (m *forgetPlanner) ownDevices(c *pool.Config, definition *hypervisor.Definition) (devices []ownDevice) {
 	for i, disk := range definition.Disks.All() {
 		add := func(host model.NodeID, path string, former bool) {
 			entry := staleDisks{VM: definition.Name, Host: host, HostName: m.node.MemberName(host), Identity: disk.Identity}
@@ -247,7 +245,7 @@ func (m *forgetCommand) ownDevices(c *pool.Config, definition *hypervisor.Defini
 
 // otherDisks returns the disks that a VM may have got after it was protected. A definition does not say which those are, but it has
 // no Runs until its disks change.
-func (m *forgetCommand) otherDisks(c *pool.Config, disks *hypervisor.Disks) (others []otherDisk) {
+func (m *forgetPlanner) otherDisks(c *pool.Config, disks *hypervisor.Disks) (others []otherDisk) {
 	if disks.Runs == nil {
 		return nil
 	}
@@ -258,7 +256,7 @@ func (m *forgetCommand) otherDisks(c *pool.Config, disks *hypervisor.Disks) (oth
 }
 
 // staleOn returns the homes whose copy may lack data, whatever the log says. For one that has not answered, its last report counts.
-func (m *forgetCommand) staleOn(c *pool.Config) (hosts model.NodeSet) {
+func (m *forgetPlanner) staleOn(c *pool.Config) (hosts model.NodeSet) {
 	for host := range c.InSync.All() {
 		if slices.Contains(m.cfg.Inventory.Stale(host), c.VM) {
 			hosts = hosts.With(host)
@@ -268,7 +266,7 @@ func (m *forgetCommand) staleOn(c *pool.Config) (hosts model.NodeSet) {
 }
 
 // unusableOn returns the hosts that have said that they cannot use their copy, which counts as in sync.
-func (m *forgetCommand) unusableOn(c *pool.Config) model.NodeSet {
+func (m *forgetPlanner) unusableOn(c *pool.Config) model.NodeSet {
 	hosts := c.InSync &^ m.usableInSync(c)
 	for host := range c.InSync.All() {
 		if home, _ := m.cfg.Inventory.Home(c, host); home.Failure != "" { // it was just asked, whereas reports take seconds
@@ -279,7 +277,7 @@ func (m *forgetCommand) unusableOn(c *pool.Config) model.NodeSet {
 }
 
 // newestHost returns a host whose copy has the newest data of a VM: the preferred one if possible, or else the primary.
-func (m *forgetCommand) newestHost(c *pool.Config, preferred model.NodeID) model.NodeID {
+func (m *forgetPlanner) newestHost(c *pool.Config, preferred model.NodeID) model.NodeID {
 	changed := m.cfg.Status.ChangedOn(c)
 	current := cmp.Or(c.InSync&^m.staleOn(c), c.InSync)
 	// What was written from dom0 came after all that the guest wrote, but does not bring an outdated copy up to date.
@@ -295,7 +293,7 @@ func (m *forgetCommand) newestHost(c *pool.Config, preferred model.NodeID) model
 }
 
 // newestData says where the newest data of a disk will be after forget.
-func (m *forgetCommand) newestData(c *pool.Config, disk hypervisor.Disk) string {
+func (m *forgetPlanner) newestData(c *pool.Config, disk hypervisor.Disk) string {
 	owner, path := ownerOf(disk)
 	host := m.newestHost(c, owner)
 	if host == owner {
@@ -305,10 +303,10 @@ func (m *forgetCommand) newestData(c *pool.Config, disk hypervisor.Disk) string 
 }
 
 // releasedCopy says where the copy that a host made of a VM's disks will be after forget.
-func (m *forgetCommand) releasedCopy(c *pool.Config, host model.NodeID) string {
-	home, _ := m.cfg.Inventory.Home(c, host)
-	folder := home.Released
-	if folder == "" {
+func (m *forgetPlanner) releasedCopy(c *pool.Config, host model.NodeID) string {
+	answer := m.answers[host] // the name in an earlier answer may be taken by now
+	folder := answer.Released
+	if folder == "" || answer.Gen != c.Gen {
 		folder = "the folder " + m.node.DefinedName(c.VM) + ".released beside its other copies (with a number if that name is taken)"
 	}
 	return fmt.Sprintf("on %s, in %s", m.node.MemberName(host), folder)

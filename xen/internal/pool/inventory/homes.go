@@ -76,16 +76,6 @@ func (inv *Inventory) NoteHomes(id model.VMID, states map[model.NodeID]cluster.H
 	})
 }
 
-// ExpireReleased drops HomeState.Released from what hosts have said about a VM, because those names may be taken by now.
-func (inv *Inventory) ExpireReleased(id model.VMID) {
-	for key, state := range inv.homes {
-		if key.vm == id {
-			state.Released = ""
-			inv.homes[key] = state
-		}
-	}
-}
-
 // RefreshStopping asks the homes of the VMs that are being stopped, and waits briefly for them. It is not for the loop.
 func (inv *Inventory) RefreshStopping(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, statusWait/2)
