@@ -87,7 +87,7 @@ func TakeBaseline(p Place, want marks.Head, path string, gen model.Gen, watched 
 		return nil, err
 	}
 	defer done()
-	head, state, err := p.readMarks()
+	head, state, err := p.ReadMarks()
 	if err != nil {
 		return nil, err
 	}
@@ -204,7 +204,7 @@ func (b *Baseline) check(ctx context.Context, p Place) error {
 	}
 	defer done()
 	log := p.marksStamp()
-	head, state, err := p.readMarks()
+	head, state, err := p.ReadMarks()
 	switch {
 	case errors.Is(err, fs.ErrNotExist) || errors.Is(err, marks.ErrNone) || errors.Is(err, marks.ErrDamaged):
 		return ErrObsolete // Open finds out what was lost
@@ -316,8 +316,8 @@ func DropJournal(p Place) error {
 
 func (p Place) marksStamp() stamp { return stampOf(filepath.Join(p.Folder, marksFile)) }
 
-// readMarks returns what the log of a closed copy says, and writes nothing.
-func (p Place) readMarks() (marks.Head, marks.State, error) {
+// ReadMarks returns the header and the state of the write-intent log of a closed copy. It writes nothing.
+func (p Place) ReadMarks() (marks.Head, marks.State, error) {
 	if err := p.mounted(); err != nil {
 		return marks.Head{}, marks.State{}, err
 	}

@@ -31,7 +31,7 @@ func OpenClosed(p Place) (*Closed, error) {
 		return nil, err
 	}
 	defer done()
-	head, state, err := p.readMarks()
+	head, state, err := p.ReadMarks()
 	if err != nil {
 		return nil, err
 	}

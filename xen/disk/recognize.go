@@ -127,7 +127,7 @@ func (c *comparison) compareSamples(d device.Device, samples map[int64]uint32) {
 }
 
 func (c *comparison) compareChecksums(p Place, index int, d device.Device) error {
-	head, state, err := p.readMarks()
+	head, state, err := p.ReadMarks()
 	if err != nil {
 		return err
 	}

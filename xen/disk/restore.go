@@ -49,7 +49,7 @@ type Stage struct {
 
 // NewStage creates a stage that reads as zeros. id must be new, and usable in a file name.
 func NewStage(p Place, id string) (*Stage, error) {
-	head, _, err := p.readMarks()
+	head, _, err := p.ReadMarks()
 	if err != nil {
 		return nil, err
 	}

@@ -178,7 +178,7 @@ func (o *opener) missingFiles(r *role, head *marks.Head) (missing []string) {
 
 // recordOf returns the record of the copy that was found. One that a release without records made gets it here.
 func (o *opener) recordOf(f *finding, r *role, hasFile bool) storedRecord {
-	state, readable := o.marksState()
+	_, state, err := o.place.ReadMarks()
 	if f.stored != nil && !state.Unrecorded { // after a downgrade it is out of date
 		record := *f.stored
 		record.Foreign = record.Foreign || record.Member != o.cfg.Member
@@ -192,7 +192,7 @@ func (o *opener) recordOf(f *finding, r *role, hasFile bool) storedRecord {
 		record.OnDevices = []string{r.disks[0].file}
 	}
 	// Since lets the engine correct the guess if the log has more to say.
-	incomplete := readable && f.looksIncomplete(state.Marked)
+	incomplete := err == nil && f.looksIncomplete(state.Marked)
 	if incomplete && r.disks[0].Own == "" && !record.Foreign && !r.inSync() && !r.Former.Has(r.self) && !recovery.HasPoint(o.place) {
 		record.Partial, record.Since = true, 1
 	}
@@ -203,20 +203,6 @@ func (o *opener) recordOf(f *finding, r *role, hasFile bool) storedRecord {
 // the last one if it saved its progress before a downgrade.
 func (f *finding) looksIncomplete(marked model.Bitmap) bool {
 	return f.head != nil && (marked.Len() == int(f.head.Extents) || f.stored != nil && f.stored.Partial && marked.Has(f.head.Extents-1))
-}
-
-func (o *opener) marksState() (state marks.State, readable bool) {
-	d, err := devicesOf(o.place).Open(filepath.Join(o.place.Folder, "marks"), 0)
-	if err != nil {
-		return state, false
-	}
-	m, err := marks.Open(d)
-	if err != nil {
-		_ = d.Close() // nothing was written
-		return state, false
-	}
-	defer m.Close()
-	return m.State(), true
 }
 
 // isOfOtherVM reports whether the header and the record of a copy are about other data than this host's copy of the VM. Claims cannot

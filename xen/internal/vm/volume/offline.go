@@ -231,7 +231,7 @@ func (g *offlineGuard) takeBaseline(gen model.Gen) {
 		counted := c.Off && c.InSync.Has(self) && (c.InSync.Len() > 1 || exists(o.place.Promises))
 		// A baseline would keep the engine from opening a copy that was made anew, and so from finding out that it is blank.
 		if record, _ := readRecord(o.place); counted && record != nil && record.Partial && !disk.Restoring(o.place) {
-			if state, _ := o.marksState(); !state.Unrecorded { // after a downgrade the record is out of date
+			if _, state, _ := o.place.ReadMarks(); !state.Unrecorded { // after a downgrade the record is out of date
 				return errCopyGone
 			}
 		}

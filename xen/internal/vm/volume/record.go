@@ -173,7 +173,7 @@ func (o *opener) contents(r *role, lost bool) (*Contents, error) {
 	if err != nil || f.record == nil {
 		return &Contents{}, err
 	}
-	state, _ := o.marksState()
+	_, state, _ := o.place.ReadMarks()
 	contents := &Contents{Record: &f.record.CopyRecord, Doubtful: f.obstacle != nil || f.replaced() || state.Lost}
 	if f.obstacle != nil && !f.edited {
 		contents.Unusable = f.obstacle.Error()
