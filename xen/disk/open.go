@@ -257,7 +257,7 @@ func (c *Copy) openMarks(p Place) error {
 // replaces returns why a new copy must not take the place of the one that was found, or nil.
 func (c *Copy) replaces(found *marks.Head, supersedes model.Gen) error {
 	switch want := &c.head; {
-	case found.Pool != want.Pool || found.Name != want.Name || found.VM != want.VM:
+	case !found.SameVM(*want):
 		return fmt.Errorf("%w: VM %s (%d) of the pool %s", ErrOther, found.Name, found.VM, found.Pool)
 	case found.Made > max(want.Made, supersedes):
 		return fmt.Errorf("%w: %v, not %v", ErrLater, found.Made, want.Made)

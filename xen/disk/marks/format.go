@@ -43,11 +43,16 @@ type Head struct {
 // Is reports whether both describe the same copy.
 func (h Head) Is(other Head) bool { return bytes.Equal(h.encode(), other.encode()) }
 
+// SameVM reports whether both name the same pool, and a VM with the same name and number.
+func (h Head) SameVM(other Head) bool {
+	return h.Pool == other.Pool && h.Name == other.Name && h.VM == other.VM
+}
+
 // Within reports whether h is the copy of the same disks when some of them were smaller or not added yet, and none was
 // larger. It may also be one that is void by now.
 func (h Head) Within(larger Head) bool {
 	old, sizes := h.Sizes(), larger.Sizes()
-	if h.Pool != larger.Pool || h.Name != larger.Name || h.VM != larger.VM || h.ExtentSectors != larger.ExtentSectors || h.Made > larger.Made || len(old) > len(sizes) {
+	if !h.SameVM(larger) || h.ExtentSectors != larger.ExtentSectors || h.Made > larger.Made || len(old) > len(sizes) {
 		return false
 	}
 	for i := range old {

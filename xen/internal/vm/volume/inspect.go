@@ -213,7 +213,7 @@ func (f *finding) isOfOtherVM(record *storedRecord, r *role) bool {
 	movedToDevice := r.disks[0].Own != "" && !wasOnDevice(r.disks[0])
 	var otherOwner, otherSizes bool
 	if h := f.head; h != nil {
-		otherOwner = h.Pool != r.head.Pool || h.Name != r.head.Name || h.VM != r.head.VM
+		otherOwner = !h.SameVM(r.head)
 		otherSizes = !slices.Equal(h.Sizes(), r.head.Sizes())
 	}
 	switch {
