@@ -7,6 +7,9 @@
 // Each import has a folder of its own, with a marker file for its state. A folder with disks and no marker is a guest's data, and this
 // package never removes it. All state is in the file system, so it outlasts the daemon. The package neither reads nor writes the
 // contents of a disk, and knows nothing of the pool: its caller decides what to keep, and must not call it concurrently or in the loop.
+//
+// Claims cannot replace the markers. Neither an interrupted import nor the only disk of a forgotten VM is held by one, and the first
+// has to be removed whereas the second has to stay.
 package staging
 
 import (

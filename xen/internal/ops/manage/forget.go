@@ -269,7 +269,7 @@ func (m *forgetPlanner) staleOn(c *pool.Config) (hosts model.NodeSet) {
 func (m *forgetPlanner) unusableOn(c *pool.Config) model.NodeSet {
 	hosts := c.InSync &^ m.usableInSync(c)
 	for host := range c.InSync.All() {
-		if home, _ := m.cfg.Inventory.Home(c, host); home.Failure != "" { // it was just asked, whereas reports take seconds
+		if home, _ := m.cfg.Inventory.Home(c, host); home.Failure != "" { // its report may be older, and it may be silent by now
 			hosts = hosts.With(host)
 		}
 	}

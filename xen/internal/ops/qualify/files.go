@@ -26,6 +26,7 @@ const (
 	disksBlocksFile = ".qualify-blocks"
 	// markerPrefix is followed by a probe guest's name. The marker is in the state folder from before the guest is created until nothing
 	// is left of it. It proves whose disks they are (R11) if a deletion is interrupted after the pool has forgotten the guest.
+	// Its claims have ended by then, and never covered its domain or its mute.
 	// A third host that gets a copy writes its marker within cleanUpInterval.
 	markerPrefix = ".qualify-guest-"
 )

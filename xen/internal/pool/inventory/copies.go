@@ -58,7 +58,7 @@ func (inv *Inventory) Stale(host model.NodeID) (vms []model.VMID) {
 	return vms
 }
 
-// noteStale records what a member has said about a single copy.
+// noteStale records what a member has said about a single copy. If the member fails before its next report, forget still has to know.
 func (m *Member) noteStale(id model.VMID, stale bool) {
 	m.stale = slices.DeleteFunc(slices.Clone(m.stale), func(other model.VMID) bool { return other == id })
 	if stale {

@@ -148,6 +148,9 @@ func (o *opener) inspect(r *role) (f finding, err error) {
 
 // madeUpTo reports whether a copy is that of a VM that was forgotten in generation gen or before, and not of a later one with its
 // number. head and record may be nil. The header of a recovery copy does not tell, but the state of its journal does.
+//
+// Claims cannot tell either: a VM may have been forgotten while its host ran a release without claims, or was down for the upgrade.
+// Its copy has none then, and the next VM with its name and number would adopt it.
 func madeUpTo(place disk.Place, head *marks.Head, record *storedRecord, gen model.Gen) (bool, error) {
 	if head == nil && record == nil || head != nil && head.Made > gen || record != nil && gen != 0 && record.Past >= gen {
 		return false, nil
@@ -206,7 +209,8 @@ func (f *finding) looksIncomplete(marked model.Bitmap) bool {
 }
 
 // isOfOtherVM reports whether the header and the record of a copy are about other data than this host's copy of the VM. Claims cannot
-// tell that, because the folder may come from an earlier release, another installation or the wrong file system.
+// tell that. There are none after an upgrade or a reinstallation, or if their file was damaged, and checkFiles and deviceClaim then
+// derive them from a folder that has passed this test. Nor do they cover metadata, which may be that of the wrong file system.
 func (f *finding) isOfOtherVM(record *storedRecord, r *role) bool {
 	wasOnDevice := func(d guestDisk) bool { return slices.Contains(record.OnDevices, d.file) }
 	movedToFile := slices.ContainsFunc(r.disks, func(d guestDisk) bool { return d.Own == "" && wasOnDevice(d) })

@@ -195,7 +195,9 @@ func (o *opener) confirmPlacement(r *role) {
 }
 
 // admitChosen is admitClosed for a copy that an operator has chosen as it is, or wants overwritten.
+// It cannot leave checkReuse to the opening: a restore writes before that, and the new samples would hide the reuse.
 func (o *opener) admitChosen(r *role) error {
+	// checkReuse accepts an old log for an opening that writes nothing, but a choice leads to writes.
 	if !o.upToDate && len(r.onDevices()) > 0 {
 		if err := o.catchUp(r); err != nil {
 			return err
