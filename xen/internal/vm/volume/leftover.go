@@ -59,7 +59,7 @@ func (v *Volume) Needs() Needs {
 func (v *Volume) Erase(gen model.Gen, proof *model.Proof) {
 	if b := v.offline.baseline; b != nil && b.Made < gen {
 		v.offline.drop()
-		if b.Changed() {
+		if b.Changed() { // unlike setAside, a release completes an interrupted restore before it hands the devices back
 			v.saySetAside(v.release(b.Made, b))
 			v.leftover = leftoverState{gone: true}
 			return

@@ -13,6 +13,7 @@ import (
 	"holdfast/xen/disk"
 	"holdfast/xen/disk/marks"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/base/claim"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/node"
 )
@@ -121,6 +122,9 @@ func (v *Volume) saySetAside(r *Released) {
 	o.queue.Add(func() {
 		// No folder is set aside if all disks are on the guest's own devices, or if the release has failed.
 		folder := r.folder
+		if folder != "" {
+			o.claims.NoteSetAside(claim.SetAside{VM: o.owner.Name, Folder: folder})
+		}
 		if len(devices) < disks {
 			folder = cmp.Or(folder, o.place.Folder)
 		}

@@ -11,6 +11,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/disk"
+	"holdfast/xen/internal/base/claim"
 )
 
 // onlyEvent returns the text of the one event that the host has said.
@@ -73,4 +74,19 @@ func TestSetAsideClaimsNoChangeThatIsUnproven(t *testing.T) {
 	require.NoError(t, os.WriteFile(filepath.Join(v.Place("db").Folder, "baseline"), []byte("{"), 0o600))
 	v.do(func() { v.erase(math.MaxUint32, model.Proof{}) })
 	require.Contains(t, v.onlyEvent(), "may have been modified from dom0")
+}
+
+// The change exists nowhere else, and an event alone is easily missed.
+func TestChangeThatTheGuardFoundIsAToDoWhenSetAside(t *testing.T) {
+	v := openVolume(t)
+	v.do(func() { v.offline.takeBaseline(1) })
+	v.Wait()
+	var b *disk.Baseline
+	v.do(func() { b = v.offline.baseline })
+	b.MarkChanged(v.opener.place)
+	released := v.Place("db").Released()
+
+	v.do(func() { v.Erase(math.MaxUint32, nil) })
+	require.Contains(t, v.onlyEvent(), released)
+	require.Equal(t, []claim.SetAside{{VM: "db", Folder: released}}, v.Claims().SetAside())
 }
