@@ -112,7 +112,7 @@ func (n *Node) heartbeat() {
 			}
 		}
 		subject := n.others[(i+n.gossip)%len(n.others)]
-		if _, earlierIndex := n.log.KnownByEra(id); p.probation || earlierIndex != 0 {
+		if _, earlierIndex := n.knownFor(p, id); p.probation || earlierIndex != 0 {
 			subject = id
 		}
 		for l := model.LinkA1; l < model.NumLinks; l++ {
@@ -123,11 +123,20 @@ func (n *Node) heartbeat() {
 			n.out.List[len(n.out.List)-1].Link = l
 			m.Links, m.Hears, m.Flags, m.Position, m.ID = heard, hears, n.flags(), position, p.incarnation
 			m.Subject, m.Count = subject, uint32(pace)
-			m.SubjectPosition, m.EarlierIndex = n.log.KnownByEra(subject)
+			m.SubjectPosition, m.EarlierIndex = n.knownFor(p, subject)
 			m.Seq, m.Epoch, m.Session = model.Seq(n.gossip), model.Epoch(p.badLinks()|p.lateLinks()), uint64(badly)
 			m.Gen = model.Gen(n.rate.interval / time.Microsecond)
 		}
 	}
+}
+
+// knownFor returns what to tell a peer about a member's position. Before Protocol10 a peer ignores earlierIndex, and would not learn
+// from the rest that it went back.
+func (n *Node) knownFor(p *peer, subject model.NodeID) (position model.Position, earlierIndex uint64) {
+	if subject == p.id && p.protocol < model.Protocol10 {
+		return n.log.Known(subject), 0
+	}
+	return n.log.KnownByEra(subject)
 }
 
 // hears returns the members that this node does not suspect, itself included.

@@ -136,6 +136,9 @@ func (n *Node) refuseDiscard(id model.VMID) obstacle {
 func (n *Node) noteOverride() {
 	for _, t := range n.vms {
 		t.Overrides()
+		if n.log.Probation() {
+			t.MayBeRestored()
+		}
 	}
 	n.writeNote()
 }
@@ -146,8 +149,10 @@ func (n *Node) noteWentBack() {
 		return
 	}
 	n.behind = true
-	for _, t := range n.vms {
-		t.WentBack()
+	if n.log.Amnesia() { // otherwise the node has been given the override since, and its standings are newer than the restore
+		for _, t := range n.vms {
+			t.WentBack()
+		}
 	}
 	n.touchAll()
 	n.writeNote()

@@ -80,8 +80,9 @@ func (l *Log) Confirm(now model.Time, known model.Position) {
 func (l *Log) forget(known model.Position) {
 	l.state.peak = l.state.peak.Max(known)
 	l.needState, l.wentBack = true, true
-	if known.Term>>eraShift < l.Era() {
-		return // an override has voided what this member promised then
+	ownOverride := l.Era()%eraRound == uint64(l.cfg.ID)
+	if ownOverride && known.Term>>eraShift < l.Era() {
+		return // the override has voided what this member promised then
 	}
 	l.amnesia = true
 	l.state.floor = max(l.state.floor, l.state.peak.Term, l.state.term, l.role.term)

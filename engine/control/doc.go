@@ -193,7 +193,7 @@
 // anybody's heartbeat, or from what a third one remembers. Then it puts a floor under its own log, as after amnesia. It
 // neither votes nor leads before it has the other log.
 //
-// Those who return may also reveal that a member had forgotten entries before the override. That member sets no floor, because
+// Those who return may also reveal that a member had forgotten entries before its own override. That member sets no floor, because
 // nothing in its era relies on them, and as the only voter it could never get above one. It still reports WentBack. So members
 // say from which era they remember an index (KnownByEra).
 //

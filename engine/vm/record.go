@@ -26,6 +26,9 @@ type record struct {
 	over   model.NodeSet // the hosts whose copies gave way to it
 	chosen model.Gen     // in which an operator chose the copy, until that is recorded
 
+	// unconfirmedIn is the generation before an override for which no member had confirmed this host's log. It is 0 after the next write.
+	unconfirmedIn model.Gen
+
 	proof  *model.Proof // on which the present session, or stream, overwrites the copy
 	joined uint64       // the session in which the record was shared, or taken
 
@@ -94,9 +97,23 @@ func (r *record) follow(next *pool.Config, forced model.Gen) {
 
 // guestWrites comes before a mirror here takes a write.
 func (r *record) guestWrites(m *mirror.Primary, isOpen bool) {
-	if r.wrote = true; r.own != nil && !r.own.Private && m.Remote() < mirror.Joined {
+	r.wrote = true
+	if r.own != nil && m.Remote() < mirror.Joined {
+		r.branchBeforeOverride()
 		r.goOnAlone(isOpen)
 	}
+	r.unconfirmedIn = 0
+}
+
+// branchBeforeOverride allows for a host that was restored from an image, and overrode quorum before anybody could tell it so. Its copy
+// parted from the other one when the image was taken, and no write intent reaches back that far. A branch from before the override
+// makes the next resync a full one (mirror.MarksSuffice). goOnAlone stores it together with its own.
+func (r *record) branchBeforeOverride() {
+	if r.unconfirmedIn == 0 || !r.alone() || len(r.own.History) == 0 {
+		return
+	}
+	r.own = r.own.Branched(model.Branch{Gen: r.unconfirmedIn, ID: r.node.Session()})
+	r.own.Private = false
 }
 
 // goOnAlone comes before writes are acknowledged, or output is released, that the other copy may lack.

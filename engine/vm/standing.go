@@ -90,6 +90,9 @@ func (v *VM) Overrides() {
 	}
 }
 
+// MayBeRestored takes that no member had confirmed this host's log when it was told to decide alone.
+func (v *VM) MayBeRestored() { v.disk.record.unconfirmedIn = v.cfg.Gen }
+
 // Writes takes that the copy here is written to while some hosts are unheard. It reports whether the write has to wait until the
 // Standing is durable.
 func (v *VM) Writes(unheard model.NodeSet) bool {

@@ -187,6 +187,7 @@ func (m *machine) config(p *process) (daemon.Config, error) {
 	timing.RehomeAfter, timing.VoterLostAfter, timing.ColdStartAfter, timing.MendAfter = 20*time.Second, 20*time.Second, 10*time.Second, 10*time.Second
 	cfg.Engine.Pair.Epoch, cfg.Engine.Mirror.Linger = 50*time.Millisecond, 5*time.Second
 	cfg.DirtyPoll, cfg.RecoveryTestTime, cfg.CheckpointMemory = time.Second, 2*time.Second, 64<<20
+	cfg.Engine.Mirror.ActiveExtents = 1 // or these small disks would keep all their marks, and every resync would be a full one
 	if w.scrubs {
 		cfg.Engine.Mirror.Compare = 5 * time.Second
 	}
