@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"holdfast/cmd/holdfast/operate"
@@ -19,12 +21,17 @@ import (
 
 // holdfast runs today's command line against this member, and returns all that it printed.
 func (m *process) holdfast(command string) (string, error) {
-	ctx, cancel := context.WithTimeout(m.t.Context(), timeout)
+	return runTodaysCommand(m.t, operate.Terminal{}, command+" --socket "+m.socket())
+}
+
+func runTodaysCommand(t *testing.T, terminal operate.Terminal, command string) (string, error) {
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
 	var output bytes.Buffer
 	root := &cobra.Command{SilenceUsage: true, SilenceErrors: true}
-	root.AddCommand(operate.Commands(operate.Terminal{In: strings.NewReader(""), Out: &output, Err: &output, Now: time.Now})...)
-	root.SetArgs(append(strings.Fields(command), "--socket", m.socket()))
+	terminal.In, terminal.Out, terminal.Err, terminal.Now = strings.NewReader(""), &output, &output, time.Now
+	root.AddCommand(operate.Commands(terminal)...)
+	root.SetArgs(strings.Fields(command))
 	err := root.ExecuteContext(ctx)
 	return output.String(), err
 }
@@ -34,6 +41,27 @@ func (m *process) succeeds(command string) string {
 	output, err := m.holdfast(command)
 	require.NoError(m.t, err, "holdfast %s\n%s", command, output)
 	return output
+}
+
+// awaitOutput repeats a command that changes nothing until it prints a text, whatever its exit code. It is for commands that ask the
+// other members, and give up on a slow one.
+func (m *process) awaitOutput(command, text string) {
+	m.t.Helper()
+	require.EventuallyWithT(m.t, func(t *assert.CollectT) {
+		output, err := m.holdfast(command)
+		assert.Contains(t, output, text, "holdfast %s: %v", command, err)
+	}, timeout, time.Second)
+}
+
+// runOwnCommand runs the command line of the member's own release, in its state folder. It is for commands that write files themselves.
+func (m *process) runOwnCommand(command string, exitCode int) {
+	m.t.Helper()
+	ctx, cancel := context.WithTimeout(m.t.Context(), timeout)
+	defer cancel()
+	program := exec.CommandContext(ctx, m.program, strings.Fields(command)...)
+	program.Dir, program.Env = m.state, append(os.Environ(), commandVariable+"=1")
+	output, err := program.CombinedOutput()
+	require.Equal(m.t, exitCode, program.ProcessState.ExitCode(), "holdfast %s: %v\n%s", command, err, output)
 }
 
 // newCommandLinePool has db on a, protected by today's command line, in a pool of one release. It tries what every release can do.

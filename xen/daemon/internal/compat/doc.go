@@ -5,7 +5,8 @@
 // source tree of the commit that docs/dev/README.md names. Links, logs and disk copies are real; guests are those of
 // package memory.
 //
-// After a release, store a pool with it. This adds testdata/COMMIT.zip; the archives of earlier releases stay.
+// After a release, store pools with it. This adds testdata/COMMIT.zip, and in testdata/COMMIT a small pool for each situation
+// that excludes the others, such as a power-down. The archives of earlier releases stay.
 //
 //	go test ./xen/daemon/internal/compat -run TestStorePool -store
 package compat

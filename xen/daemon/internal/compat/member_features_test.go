@@ -4,12 +4,18 @@ package compat
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/spf13/cobra"
+
+	"holdfast/cmd/holdfast/operate"
 	"holdfast/xen/daemon"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/hypervisor/memory"
@@ -19,14 +25,58 @@ import (
 // backupFolder is a destination of scheduled backups, and its folder in a host's state folder.
 const backupFolder = "vault"
 
+// These files are in a member's state folder.
+const (
+	loginFile        = "login.json"  // of the command line that runs there
+	systemFolder     = "system"      // what a qualification takes for the machine's root
+	unbootableSuffix = ".unbootable" // after the name of a guest that the host fails to boot
+)
+
+// powerCutRequest is the line with which a member asks the test to kill it, for a reset or to power off.
+const powerCutRequest = "cut the power\n"
+
 func init() {
+	runCommand = commandLine
 	addFeatures = func(cfg *daemon.Config, s *setup) {
 		cfg.Clock = func() time.Time { return time.Now().Add(-s.ClockBehind) }
 		if host, isHost := cfg.Hypervisor.(*memory.Host); isHost {
 			cfg.Hypervisor = &sanHost{Host: host, writers: map[string]bool{}}
 			cfg.Backups = member.Destinations{backupFolder: {Folder: filepath.Join(workDir, backupFolder)}}
+			cfg.SystemRoot = filepath.Join(workDir, systemFolder)
+			cfg.Reset, cfg.PowerOff = requestPowerCut, requestPowerCut
+			cfg.RecoveryTestTime = time.Second
+			host.Load(checkBootable)
 		}
 	}
+}
+
+func requestPowerCut() error {
+	_, err := fmt.Print(powerCutRequest)
+	return err
+}
+
+func checkBootable(guest string) error {
+	if reason, err := os.ReadFile(guest + unbootableSuffix); err == nil {
+		return errors.New(string(reason))
+	}
+	return nil
+}
+
+func commandLine() int {
+	root := &cobra.Command{SilenceUsage: true}
+	root.AddCommand(operate.Commands(operate.Terminal{
+		In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Now: time.Now, LoginFile: loginFile,
+		Restart: func(context.Context) error { return member.ErrNoSystemd }, // the test restarts the member
+	})...)
+	root.SetArgs(os.Args[1:])
+	err := root.Execute()
+	if exit, is := errors.AsType[*operate.Exit](err); is {
+		return exit.Code
+	}
+	if err != nil {
+		return 1
+	}
+	return 0
 }
 
 // sanHost lets the pool have a VM on shared storage. Every path is a LUN without data, and the watchdog never resets the host.

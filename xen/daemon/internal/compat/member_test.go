@@ -51,7 +51,16 @@ var redirect func(*daemon.Config, map[string]string)
 // addFeatures configures what earlier releases lack. It is nil in their members.
 var addFeatures func(*daemon.Config, *setup)
 
+// commandVariable makes the test program the command line, if it is not empty.
+const commandVariable = "HOLDFAST_COMPAT_COMMAND"
+
+// runCommand runs the command line with the program's arguments, and returns an exit code. It is nil where addFeatures is.
+var runCommand func() int
+
 func TestMain(m *testing.M) {
+	if os.Getenv(commandVariable) != "" {
+		os.Exit(runCommand())
+	}
 	text := os.Getenv(setupVariable)
 	if text == "" {
 		os.Exit(m.Run())

@@ -35,6 +35,8 @@ type pool struct {
 	a, b, w *process
 	c       *process // a host at another site, without A-links; nil in most pools
 
+	storedTimes map[string]time.Time // when each file in its archive was modified
+
 	clients *clients  // nil unless it is a stored pool with users
 	alerted *sync.Map // the paths that its alerts have called
 }
@@ -149,8 +151,25 @@ func (m *process) start() {
 	require.NoError(m.t, err)
 	require.NoError(m.t, command.Start())
 	m.command, m.output = command, bufio.NewReader(output)
-	_, err = m.output.ReadString('\n')
-	require.NoError(m.t, err, "%s did not start", m.Name)
+	m.readLine("start")
+}
+
+// readLine returns the member's next line, with which it does something. A member that hangs is killed, so that the test shows its log.
+func (m *process) readLine(action string) string {
+	m.t.Helper()
+	running := m.command.Process
+	limit := time.AfterFunc(timeout, func() { _ = running.Kill() })
+	defer limit.Stop()
+	line, err := m.output.ReadString('\n')
+	require.NoError(m.t, err, "%s did not %s", m.Name, action)
+	return line
+}
+
+// awaitPowerCut kills a host when it resets itself or powers off.
+func (m *process) awaitPowerCut() {
+	m.t.Helper()
+	require.Equal(m.t, powerCutRequest, m.readLine("reset itself or power off"))
+	m.kill()
 }
 
 // kill ends the member and its guests at once. What it has written stays, flushed or not.
@@ -212,6 +231,36 @@ func findVM(s *v1.StatusResponse, name string) *v1.VM {
 	return nil
 }
 
+// findMember returns the member with a name, or nil.
+func findMember(s *v1.StatusResponse, name string) *v1.Member {
+	for _, m := range s.Members {
+		if m.Name == name {
+			return m
+		}
+	}
+	return nil
+}
+
+// awaitToDo waits until an item of the member's to-do list contains a text.
+func (m *process) awaitToDo(text string) {
+	m.t.Helper()
+	m.await("the to-do "+text, func(s *v1.StatusResponse) bool { return strings.Contains(strings.Join(s.ToDo, "\n"), text) })
+}
+
+// awaitNothingToDo waits until the member's to-do list is empty.
+func (m *process) awaitNothingToDo() {
+	m.t.Helper()
+	m.await("its to-do list to be empty", func(s *v1.StatusResponse) bool { return len(s.ToDo) == 0 })
+}
+
+// writeFile writes a file below the member's state folder.
+func (m *process) writeFile(name string, data []byte) {
+	m.t.Helper()
+	path := filepath.Join(m.state, name)
+	require.NoError(m.t, os.MkdirAll(filepath.Dir(path), 0o700))
+	require.NoError(m.t, os.WriteFile(path, data, 0o600))
+}
+
 func (m *process) status() *v1.StatusResponse {
 	status, err := api.Dial(m.socket()).Status(m.t.Context(), connect.NewRequest(&v1.StatusRequest{}))
 	require.NoError(m.t, err)
@@ -244,10 +293,8 @@ func (m *process) count(guest string) uint64 {
 	m.t.Helper()
 	_, err := fmt.Fprintln(m.input, guest)
 	require.NoError(m.t, err)
-	line, err := m.output.ReadBytes('\n')
-	require.NoError(m.t, err)
 	var reply countReply
-	require.NoError(m.t, json.Unmarshal(line, &reply))
+	require.NoError(m.t, json.Unmarshal([]byte(m.readLine("count")), &reply))
 	require.Empty(m.t, reply.Complaints)
 	require.NotZero(m.t, reply.Count, "%s does not answer on %s", guest, m.Name)
 	return reply.Count

@@ -109,14 +109,14 @@ func (p *pool) restoreClients() {
 	}
 }
 
-// receiveAlerts serves the webhook and the heartbeat. Their address is stored, so it waits while another run of the test has that.
+// receiveAlerts serves the webhook and the heartbeat. Their address is stored, so it may have to wait for a whole other run of the test.
 func (p *pool) receiveAlerts() {
 	var listener net.Listener
 	require.Eventually(p.t, func() bool {
 		var err error
 		listener, err = net.Listen("tcp", p.clients.Receiver)
 		return err == nil
-	}, timeout, 100*time.Millisecond, "%s is in use", p.clients.Receiver)
+	}, 5*timeout, 100*time.Millisecond, "%s is in use", p.clients.Receiver)
 	p.alerted = &sync.Map{}
 	server := &http.Server{Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { p.alerted.Store(r.URL.Path, true) })}
 	go func() { _ = server.Serve(listener) }()
@@ -126,6 +126,7 @@ func (p *pool) receiveAlerts() {
 // requireAccess checks that everybody still has the access that the release gave, and that alerts still arrive.
 func (p *pool) requireAccess() {
 	t, c := p.t, p.clients
+	p.a.succeeds("console") // it waits for the listener
 	whoIs := func(header, value string) string {
 		session, err := p.remoteAccess().WhoAmI(t.Context(), withHeader(&v1.WhoAmIRequest{}, header, value))
 		if connect.CodeOf(err) == connect.CodeUnauthenticated {

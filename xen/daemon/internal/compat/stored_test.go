@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"flag"
+	"fmt"
 	"io/fs"
 	"maps"
 	"net"
@@ -76,7 +77,7 @@ func TestStorePool(t *testing.T) {
 	}
 	p.storeMoreVMs()
 	p.storeAccess()
-	require.Empty(t, p.a.status().ToDo)
+	p.a.awaitNothingToDo()
 	p.b.kill()
 	p.a.awaitVMs(v1.VM_ONE_COPY, "db", "mail", "logs", "print", "outdated")
 	for _, disk := range append([]string{"logs.disk", "outdated.disk"}, storedDisks...) {
@@ -85,6 +86,12 @@ func TestStorePool(t *testing.T) {
 	p.a.succeeds("stop logs")
 	p.a.succeeds("stop outdated")
 	p.a.succeeds("forget outdated --force --confirm outdated --when-ready")
+	p.archive(file)
+}
+
+// archive kills the members, and packs the pool into a file.
+func (p *pool) archive(file string) {
+	t := p.t
 	var all [][model.NumLinks]string
 	for _, m := range p.members() {
 		m.kill()
@@ -95,11 +102,30 @@ func TestStorePool(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(filepath.Join(p.folder, addressFile), addresses, 0o600))
 	storeTimes(t, p.folder)
+	p.requireNoLocalPaths()
 	var packed bytes.Buffer
 	archive := zip.NewWriter(&packed)
 	require.NoError(t, archive.AddFS(os.DirFS(p.folder)))
 	require.NoError(t, archive.Close())
+	require.NoError(t, os.MkdirAll(filepath.Dir(file), 0o755))
 	require.NoError(t, os.WriteFile(file, packed.Bytes(), 0o644))
+}
+
+// requireNoLocalPaths checks that no file of the pool names a folder of the machine that stores it.
+func (p *pool) requireNoLocalPaths() {
+	source, err := filepath.Abs(repository)
+	require.NoError(p.t, err)
+	files := os.DirFS(p.folder)
+	require.NoError(p.t, fs.WalkDir(files, ".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() {
+			return err
+		}
+		data, err := fs.ReadFile(files, name)
+		for _, folder := range []string{filepath.Clean(os.TempDir()), source, filepath.Dir(p.a.program)} {
+			require.False(p.t, bytes.Contains(data, []byte(folder+"/")), "%s names %s", name, folder)
+		}
+		return err
+	}))
 }
 
 // TestStoredPoolsOpen: today's members start from what each release stored. The guests boot with all their data, b gets
@@ -112,7 +138,8 @@ func TestStoredPoolsOpen(t *testing.T) {
 	for _, file := range files {
 		t.Run(filepath.Base(file), func(t *testing.T) {
 			t.Parallel()
-			p := openStored(t, file)
+			p := unpack(t, file)
+			p.start()
 			vms := map[string][]string{"db": {"ha", "xvda", "xvdb"}, "mail": {"ft", "xvda"}}
 			if p.c != nil {
 				vms["web"], vms["logs"] = []string{"ha", "xvda"}, []string{"ha", "xvda"}
@@ -166,7 +193,7 @@ func (p *pool) requireQuietUpgrade() {
 	behind := []string{"db on b", "db on c", "mail on b", "logs on b", "print on b"}
 	var resynced []string
 	for _, m := range p.members() {
-		m.await("its to-do list to be empty", func(s *v1.StatusResponse) bool { return len(s.ToDo) == 0 })
+		m.awaitNothingToDo()
 		history, err := api.Dial(m.socket()).Events(p.t.Context(), connect.NewRequest(&v1.EventsRequest{All: true}))
 		require.NoError(p.t, err)
 		for _, e := range history.Msg.Events {
@@ -255,14 +282,14 @@ func requireStoredRecords(t *testing.T, m *process, want map[string][]string) {
 	require.True(t, operations["db"] && operations["mail"], "the events of the release are gone")
 }
 
-// openStored starts today's members from an archive.
-func openStored(t *testing.T, file string) *pool {
+// unpack returns the pool in an archive, with today's members, which are not started.
+func unpack(t *testing.T, file string) *pool {
 	today := todaysProgram(t)
 	p := newPool(t, today, today, today)
 	packed, err := os.ReadFile(file)
 	require.NoError(t, err)
 	unzip(t, packed, p.folder)
-	restoreTimes(t, p.folder)
+	p.storedTimes = restoreTimes(t, p.folder)
 	text, err := os.ReadFile(filepath.Join(p.folder, addressFile))
 	require.NoError(t, err)
 	var stored [][model.NumLinks]string
@@ -279,15 +306,22 @@ func openStored(t *testing.T, file string) *pool {
 		}
 		management, _, err := net.SplitHostPort(stored[i][model.LinkManagement])
 		require.NoError(t, err)
-		free[net.JoinHostPort(management, "9471")] = freeAddress(t) // the console
+		console := freeAddress(t)
+		free[net.JoinHostPort(management, "9471")] = console
+		_, port, err := net.SplitHostPort(console)
+		require.NoError(t, err)
+		free[net.JoinHostPort(management, port)] = console // the member publishes its own IP address with the listener's port
 		m.Addresses, m.Redirect = stored[i], free
 		m.storedEvents = m.lastEvent()
 	}
 	p.restoreClients()
+	return p
+}
+
+func (p *pool) start() {
 	for _, m := range p.members() {
 		m.start()
 	}
-	return p
 }
 
 func storeTimes(t *testing.T, folder string) {
@@ -304,10 +338,10 @@ func storeTimes(t *testing.T, folder string) {
 	require.NoError(t, os.WriteFile(filepath.Join(folder, timesFile), text, 0o600))
 }
 
-func restoreTimes(t *testing.T, folder string) {
+func restoreTimes(t *testing.T, folder string) map[string]time.Time {
 	text, err := os.ReadFile(filepath.Join(folder, timesFile))
 	if errors.Is(err, fs.ErrNotExist) { // the archive of firstRelease has no stopped VM
-		return
+		return nil
 	}
 	require.NoError(t, err)
 	var times map[string]time.Time
@@ -315,6 +349,7 @@ func restoreTimes(t *testing.T, folder string) {
 	for name, modified := range times {
 		require.NoError(t, os.Chtimes(filepath.Join(folder, name), modified, modified))
 	}
+	return times
 }
 
 func init() {
@@ -325,6 +360,9 @@ func init() {
 type redirected map[string]string
 
 func (r redirected) Listen(_ context.Context, address string) (net.Listener, error) {
+	if r[address] == "" { // it would listen on all interfaces
+		return nil, fmt.Errorf("the stored pool has no address %s", address)
+	}
 	return net.Listen("tcp", r[address])
 }
 

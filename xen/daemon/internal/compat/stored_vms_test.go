@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"connectrpc.com/connect"
 	"github.com/stretchr/testify/require"
@@ -65,9 +66,8 @@ func (p *pool) storeMoreVMs() {
 
 // saveConfig writes a guest's configuration into the state folder, and returns its path.
 func (m *process) saveConfig(name, config string) string {
-	path := filepath.Join(m.state, name+".cfg")
-	require.NoError(m.t, os.WriteFile(path, []byte(config), 0o600))
-	return path
+	m.writeFile(name+".cfg", []byte(config))
+	return filepath.Join(m.state, name+".cfg")
 }
 
 // importVM imports a disk with the first diskBlocks writes. The command line cannot do that here, because its workDir is another one.
@@ -131,15 +131,21 @@ func (p *pool) requireNothingCopied() {
 	for _, name := range []string{"b/disks/imported/data", "b/disks/created/data", "b/disks/created/data-xvdc", "c/disks/moved/data"} {
 		info, err := os.Stat(filepath.Join(p.folder, name))
 		require.NoError(p.t, err)
-		require.True(p.t, info.ModTime().Before(p.clients.Time), "%s was written", name)
+		require.WithinDuration(p.t, p.storedTimes[name], info.ModTime(), time.Second, "%s was written", name)
 	}
 }
 
 // restoreStoredBackup restores the release's backup of print over newer data.
 func (p *pool) restoreStoredBackup() {
-	backups, err := filepath.Glob(filepath.Join(p.a.state, backupFolder, "print-*.tar"))
-	require.NoError(p.t, err)
-	require.NotEmpty(p.t, backups)
+	// Depending on the date, the schedule makes another backup. That one must neither be restored nor get in the way.
+	p.a.await("no backup to be due", func(s *v1.StatusResponse) bool { return findVM(s, "print").GetBackups().GetNext() != nil })
+	var backups []string
+	for name := range p.storedTimes {
+		if strings.HasPrefix(name, "a/"+backupFolder+"/print-") {
+			backups = append(backups, filepath.Join(p.folder, name))
+		}
+	}
+	require.Len(p.t, backups, 1)
 	p.a.write("print.disk", diskBlocks, storedWrites)
 	p.a.succeeds("stop print --when-ready")
 	p.a.succeeds("restore print " + backups[0] + " --confirm print")

@@ -28,7 +28,9 @@ func TestWatchReleasedHosts(t *testing.T) {
 	watch := api.ServiceClient(client, holdfastv1connect.NewWatchClient)
 
 	var snapshot *v1.Snapshot
-	explained := func() bool { return snapshot != nil && strings.Contains(snapshot.Guests[0].Problem, "earlier release") }
+	explained := func() bool {
+		return len(snapshot.GetGuests()) > 0 && strings.Contains(snapshot.Guests[0].Problem, "earlier release")
+	}
 	for request, end := (&v1.PollRequest{}), time.Now().Add(timeout); !explained(); {
 		require.True(t, time.Now().Before(end), "%v", snapshot)
 		if r, err := watch.Poll(t.Context(), connect.NewRequest(request)); err == nil && r.Msg.Snapshot != nil {
@@ -49,6 +51,7 @@ func TestWatchReleasedHosts(t *testing.T) {
 	require.Equal(t, "OLD_MEMBER", do(&v1.DoRequest{Order: &v1.DoRequest_ProtectGuest{ProtectGuest: guest}}).Code)
 
 	do(&v1.DoRequest{Order: &v1.DoRequest_Clear{Clear: &v1.Clear{}}})
+	p.w.awaitStored("asked to put everything")
 	p.w.awaitStored(`"author"`)
 	p.w.kill()
 	p.w.program = released
