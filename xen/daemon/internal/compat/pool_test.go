@@ -6,8 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -23,6 +21,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/testbed/freeport"
 )
 
 // timeout is how long anything may take on a busy machine.
@@ -77,7 +76,7 @@ func (p *pool) newProcess(name, program string) *process {
 	require.NoError(t, os.MkdirAll(m.state, 0o700))
 	for link := range model.Link(model.NumLinks) {
 		if name == "a" || name == "b" || link == model.LinkManagement {
-			m.Addresses[link] = freeAddress(t)
+			m.Addresses[link] = freeport.Address(t)
 		}
 	}
 	t.Cleanup(func() {
@@ -88,20 +87,6 @@ func (p *pool) newProcess(name, program string) *process {
 		_ = os.RemoveAll(sockets)
 	})
 	return m
-}
-
-// freeAddress returns an address that stays free while a member is off. Its port is below those that the kernel gives to
-// connections, and its IP address is not the one that other tests use.
-func freeAddress(t *testing.T) string {
-	for range 100 {
-		address := fmt.Sprintf("127.0.%d.%d:%d", 1+rand.IntN(250), 1+rand.IntN(250), 10_000+rand.IntN(20_000))
-		if l, err := net.Listen("tcp", address); err == nil {
-			require.NoError(t, l.Close())
-			return address
-		}
-	}
-	t.Fatal("there is no free loopback address")
-	return ""
 }
 
 // found has a found the pool, and the others join it.

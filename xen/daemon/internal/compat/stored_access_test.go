@@ -25,6 +25,7 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
 	"holdfast/xen/internal/pool/settings"
+	"holdfast/xen/internal/testbed/freeport"
 )
 
 // Since e5de4e84, a stored pool also has users, credentials, sessions, an invitation, the secrets of alerts, and a mute.
@@ -55,7 +56,7 @@ const (
 // storeAccess sets up alerts and users.
 func (p *pool) storeAccess() {
 	t, ctx := p.t, p.t.Context()
-	c := &clients{Receiver: freeAddress(t)}
+	c := &clients{Receiver: freeport.Address(t)}
 	p.clients = c
 	p.receiveAlerts()
 	p.a.succeeds("settings remote.enabled=on failure-detection=1900ms mail.user=plant mail.password=mail-secret" +

@@ -16,6 +16,7 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
 	"holdfast/xen/hypervisor/memory"
+	"holdfast/xen/internal/testbed/freeport"
 	"holdfast/xen/member"
 )
 
@@ -37,7 +38,7 @@ func (p *pool) storeChangedAddress() {
 	require.NoError(p.t, err)
 	p.w.writeFile(configFile, fmt.Appendf(nil, "[network]\nmanagement = %q\nport = %s\n", ip, port))
 
-	*address = freeAddress(p.t)
+	*address = freeport.Address(p.t)
 	ip, port, err = net.SplitHostPort(*address)
 	require.NoError(p.t, err)
 	const restartNeeded = 3
@@ -169,7 +170,7 @@ func (p *pool) requireInvitation() {
 	require.NoError(p.t, err)
 	token, err := member.ParseToken(string(text))
 	require.NoError(p.t, err)
-	addresses := [model.NumLinks]string{model.LinkManagement: freeAddress(p.t)}
+	addresses := [model.NumLinks]string{model.LinkManagement: freeport.Address(p.t)}
 	if _, err := member.JoinOver(p.t.Context(), redirected(p.a.Redirect), token, "c", addresses); err != nil {
 		require.ErrorContains(p.t, err, "more than an hour old")
 	}

@@ -25,6 +25,7 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon"
+	"holdfast/xen/internal/testbed/freeport"
 )
 
 var store = flag.Bool("store", false, "have the released commit store a pool in testdata")
@@ -306,7 +307,7 @@ func unpack(t *testing.T, file string) *pool {
 		}
 		management, _, err := net.SplitHostPort(stored[i][model.LinkManagement])
 		require.NoError(t, err)
-		console := freeAddress(t)
+		console := freeport.Address(t)
 		free[net.JoinHostPort(management, "9471")] = console
 		_, port, err := net.SplitHostPort(console)
 		require.NoError(t, err)
