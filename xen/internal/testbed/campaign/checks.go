@@ -190,6 +190,7 @@ func (w *world) converge() {
 		w.showStatus(w.named(last.GetBy()))
 		return
 	}
+	w.demandEqualCopies(last)
 	w.demandBackups(last)
 	// A plan must not pass because its probes were skipped, or because a VM could not be started.
 	if w.result.Done["probe"]+w.result.Done["probe-now"] == 0 || slices.ContainsFunc(last.Vms, func(v *v1.VM) bool { return v.State == v1.VM_OFF }) {

@@ -26,7 +26,7 @@
 //   - redundant: a probe waits until a member says REDUNDANT, and then cuts the power of a host. Within a minute every VM replies
 //     again, without a reboot if it is at level ft or ran elsewhere, and a stopped VM can be started. A plan that ends redundant gets a
 //     last probe if it has had none, or if a VM is off.
-//     A block that is bad in only one copy can be read.
+//     A block that is bad in only one copy can be read. At the end, the copies of a running VM are equal.
 //   - stuck: after the faults, the pool becomes redundant with all guests replying. Otherwise each VM that is down or has one copy has
 //     a to-do that would help it: one about its copies or its hosts, and not about a fault that has ended. A renamed device that
 //     has an identity needs none.

@@ -168,7 +168,10 @@ func corruptBlock(a *author) {
 }
 
 // sharedEpisodes are those of a plan with shared storage. They leave out what the manual forbids there, such as a split brain.
-var sharedEpisodes = []func(*author){outage, outage, stopAndStart, migrate, maintain, reboot, drill, upgrade, twoOperators, busyProbe}
+var sharedEpisodes = []func(*author){
+	outage, outage, stopAndStart, migrate, maintain, reboot, drill, upgrade, twoOperators, busyProbe,
+	overrideQuorum, powerDown, changeLevel, changeHardware, lookAround,
+}
 
 // protectShared adds the VM on shared storage. Another operator may give the same volume to another VM at that moment.
 func (a *author) protectShared() {

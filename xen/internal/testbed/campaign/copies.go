@@ -1,0 +1,43 @@
+package campaign
+
+import (
+	"os"
+	"time"
+
+	v1 "holdfast/xen/api/holdfast/v1"
+)
+
+// demandEqualCopies checks the first disk of each VM that runs redundantly. The other checks accept a copy that has every write of the
+// VM, even if it also has some that the VM has given up.
+func (w *world) demandEqualCopies(claim *v1.StatusResponse) {
+	const limit = 20 * time.Second // they differ while a write is in flight
+	for _, claimed := range claim.Vms {
+		v, primary, second := w.vm(claimed.Name), w.named(claimed.RunsOn), w.named(claimed.OtherCopy)
+		if claimed.State != v1.VM_REDUNDANT || primary == nil || second == nil || w.configs[v.name].Shared {
+			continue
+		}
+		var one, other *write
+		equal := w.poll(limit, func() bool {
+			w.quiesce()
+			one, other = w.firstDifference(w.copyOf(v, primary), w.copyOf(v, second))
+			return one == other
+		})
+		if !equal {
+			w.violate(RuleRedundant, "%s said REDUNDANT, but the copy of %s on %s has %v where the one on %s has %v",
+				claim.By, v.name, primary.label, one, second.label, other)
+		}
+	}
+}
+
+// firstDifference returns the writes in the first slot in which two files differ, or nil twice. It compares only the slots that both
+// have, because a volume may be larger than its disk, and the test does not know the path of every copy.
+func (w *world) firstDifference(path, otherPath string) (one, other *write) {
+	data, _ := os.ReadFile(path)
+	otherData, _ := os.ReadFile(otherPath)
+	for at := 0; at+slotSize <= min(len(data), len(otherData)); at += slotSize {
+		if one, other = w.decode(data[at:]), w.decode(otherData[at:]); one != other {
+			return one, other
+		}
+	}
+	return nil, nil
+}
