@@ -97,11 +97,11 @@ func TestRollbackAfterAnOverrideIsFound(t *testing.T) {
 
 // unplanned are the commands that change nothing in a pool, and why.
 var unplanned = map[string]string{
-	"status events doctor support policies place removable": "they only read",
-	"alert-status alert-test access-list":                   "they only read, or send a message",
-	"console login logout":                                  "they open or close one user's session",
-	"screen serial":                                         "they pass keys to a guest, and its output back",
-	"at":                                                    "it holds a daemon at a stage, for fault injection",
+	"support removable":                   "they only read",
+	"alert-status alert-test access-list": "they only read, or send a message",
+	"console login logout":                "they open or close one user's session",
+	"screen serial":                       "they pass keys to a guest, and its output back",
+	"at":                                  "it holds a daemon at a stage, for fault injection",
 }
 
 func TestPlansHaveEveryCommand(t *testing.T) {

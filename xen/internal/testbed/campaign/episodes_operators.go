@@ -118,6 +118,9 @@ func lookAround(a *author) {
 	if a.chance(0.4) {
 		a.run("any", "stop VM")
 	}
+	for range 2 {
+		a.run("any", "%s", pick(a, "doctor", "events VM", "policies", "place new "+a.level()+" --memory 1", "config VM", "status VM"))
+	}
 	for range 6 {
 		a.add("any$ %s --dry-run", pick(a,
 			"protect VM "+a.level(), "delete VM", "forget VM", "force-start VM --on VM.second", "keep-copy VM --on VM.second",
