@@ -33,7 +33,6 @@ func TestWitnessWithoutRoot(t *testing.T) {
 	}
 	config, err := member.ReadConfig(m.folder + "/holdfast.toml")
 	require.NoError(t, err)
-	defer reserved.Close()
 
 	p := daemontest.Start(t)
 	p.A.Protect("db", "restart")

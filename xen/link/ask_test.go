@@ -4,20 +4,20 @@ import (
 	"context"
 	"io"
 	"net"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"holdfast/engine/model"
+	"holdfast/xen/internal/testbed/freeport"
 )
 
 // TestQuestionReachesFallbackLink: management is silent and reports no error, for longer than the question may take.
 func TestQuestionReachesFallbackLink(t *testing.T) {
 	a, b := twoEnds(t)
 	for id, m := range a.Members { // both ends share the map
-		m.Addresses[model.LinkManagement] = strings.Replace(m.Addresses[model.LinkA1], "127.0.0.", "127.0.1.", 1)
+		m.Addresses[model.LinkManagement] = freeport.Address(t)
 		a.Members[id] = m
 	}
 	a.Silence, b.Silence = time.Hour, time.Hour

@@ -202,7 +202,6 @@ func TestReleasedMemberSealsAlike(t *testing.T) {
 	require.NoError(t, err)
 	messages := []model.Message{write(1, 512), write(2, 0), write(3, 1024)}
 	messages[0].Sums, messages[0].Alone = []byte("sums"), true
-	messages[0].EarlierIndex = 20
 	got, err := taken("secret", released)
 	require.ErrorIs(t, err, io.EOF)
 	require.Equal(t, messages, got)

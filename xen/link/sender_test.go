@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/engine/model"
-	"holdfast/xen/internal/testbed/freeport"
 	"holdfast/xen/buffer"
+	"holdfast/xen/internal/testbed/freeport"
 )
 
 // end is a member on loopback.
@@ -251,4 +251,11 @@ func TestOlderMemberIsSentNothingBack(t *testing.T) {
 	wayOf(t, second, 1, false)
 	second.Send(model.LinkA1, &model.Message{Kind: model.MsgAck, From: 2, To: 1, ID: 8}, true)
 	require.EqualValues(t, 8, next(t, a.heard))
+}
+
+func TestHeartbeatCarriesTheEarlierIndex(t *testing.T) {
+	sent := &model.Message{Kind: model.MsgHeartbeat, SubjectPosition: model.Position{Term: 7, Index: 13}, EarlierIndex: 20}
+	received, err := Decode(Encode(nil, sent))
+	require.NoError(t, err)
+	require.Equal(t, sent, received)
 }

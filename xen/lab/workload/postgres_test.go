@@ -5,7 +5,6 @@ import (
 	"net"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgproto3"
@@ -166,23 +165,21 @@ func TestPostgresErrors(t *testing.T) {
 		"no answer before the context's end": {nil, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				s := &postgresServer{}
-				session := openPostgres(t, s)
-				s.answerBy(c.fail, c.fail == nil)
-				ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-				defer cancel()
-				err := session.Write(ctx, "1", "7")
-				require.Error(t, err)
-				if !c.notDone {
-					require.NotErrorIs(t, err, ErrNotDone)
-					require.Equal(t, 1, s.came(), "it was not sent again")
-					return
-				}
-				require.ErrorIs(t, err, ErrNotDone)
-				s.answerBy(nil, false)
-				require.NoError(t, session.Write(t.Context(), "1", "8"), "the session can be used on")
-			})
+			s := &postgresServer{}
+			session := openPostgres(t, s)
+			s.answerBy(c.fail, c.fail == nil)
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // the request has to arrive first, also on a busy machine
+			defer cancel()
+			err := session.Write(ctx, "1", "7")
+			require.Error(t, err)
+			if !c.notDone {
+				require.NotErrorIs(t, err, ErrNotDone)
+				require.Equal(t, 1, s.came(), "it was not sent again")
+				return
+			}
+			require.ErrorIs(t, err, ErrNotDone)
+			s.answerBy(nil, false)
+			require.NoError(t, session.Write(t.Context(), "1", "8"), "the session can be used on")
 		})
 	}
 }

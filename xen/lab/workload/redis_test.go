@@ -11,7 +11,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -185,19 +184,17 @@ func TestRedisAnswerThatDoesNotCome(t *testing.T) {
 		"silence":         func([]string, net.Conn) bool { return true },
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				s := &redisServer{}
-				session := openRedis(t, s)
-				s.answerBy(answer)
-				ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-				defer cancel()
-				err := session.Write(ctx, "1", "7")
-				require.Error(t, err)
-				require.NotErrorIs(t, err, ErrNotDone)
-				require.Len(t, s.came(), 4, "it was not sent again: %q", s.came())
-				require.Error(t, session.Write(t.Context(), "1", "8"), "nor does the session connect again")
-				require.Len(t, s.came(), 4)
-			})
+			s := &redisServer{}
+			session := openRedis(t, s)
+			s.answerBy(answer)
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // the request has to arrive first, also on a busy machine
+			defer cancel()
+			err := session.Write(ctx, "1", "7")
+			require.Error(t, err)
+			require.NotErrorIs(t, err, ErrNotDone)
+			require.Len(t, s.came(), 4, "it was not sent again: %q", s.came())
+			require.Error(t, session.Write(t.Context(), "1", "8"), "nor does the session connect again")
+			require.Len(t, s.came(), 4)
 		})
 	}
 }
