@@ -253,7 +253,7 @@ func claim(f *os.File, size int64) (Device, error) {
 }
 
 // Close releases the lock itself. A child process that is just being started shares it, and would make the next Open fail. A write
-// that hangs keeps it until that write ends.
+// that hangs keeps it until that write ends. A block device stays busy until the child runs its program.
 func (f *file) Close() error {
 	if raw, err := f.SyscallConn(); err == nil && f.writing.TryLock() {
 		defer f.writing.Unlock()

@@ -28,6 +28,8 @@ func (f *file) Discard(at, size int64) error {
 	}
 	zeroed := false
 	err = raw.Control(func(fd uintptr) {
+		f.writing.RLock()
+		defer f.writing.RUnlock()
 		if zeroed = unix.Fallocate(int(fd), mode|unix.FALLOC_FL_KEEP_SIZE, at, size) == nil; zeroed || !f.blockDevice {
 			return
 		}
