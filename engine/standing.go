@@ -17,7 +17,7 @@ import (
 // survive a crash is stored as the note of the control log:
 //
 //	note     = version behind standing…
-//	standing = vm trust gen unheard in-sync overrode wrote
+//	standing = vm trust gen unheard in-sync overrode bits
 //
 // All are base-128 varints. The note is empty if the log is not behind and every standing is zero.
 type standings struct {
@@ -194,6 +194,12 @@ func (n *Node) overrider() model.NodeID {
 	return model.NoNode
 }
 
+// The bits in the last number of a stored standing. Earlier releases take either for Wrote, which can only make them keep a copy.
+const (
+	wroteBit       = 1 << 0
+	unconfirmedBit = 1 << 1
+)
+
 // writeNote has the next drain of the log store the standings.
 func (n *Node) writeNote() {
 	var list []byte
@@ -201,7 +207,7 @@ func (n *Node) writeNote() {
 		t.noted = t.Standing()
 		if s := &t.noted; *s != (vm.Standing{}) {
 			list = appendNumbers(list, uint64(t.ID()), uint64(s.Trust), uint64(s.Gen), uint64(s.Unheard), uint64(s.InSync),
-				protowire.EncodeBool(s.Overrode), protowire.EncodeBool(s.Wrote))
+				protowire.EncodeBool(s.Overrode), wroteBit*protowire.EncodeBool(s.Wrote)|unconfirmedBit*protowire.EncodeBool(s.Unconfirmed))
 		}
 	}
 	var note []byte
@@ -245,7 +251,8 @@ func (n *Node) readNote(note []byte) error {
 			return fmt.Errorf("the note about copies has trust %d for VM %d", f[1], f[0])
 		}
 		n.recalled = append(n.recalled, recalled{id, vm.Standing{
-			Trust: vm.Trust(f[1]), Gen: model.Gen(f[2]), Unheard: model.NodeSet(f[3]), InSync: model.NodeSet(f[4]), Overrode: f[5] != 0, Wrote: f[6] != 0,
+			Trust: vm.Trust(f[1]), Gen: model.Gen(f[2]), Unheard: model.NodeSet(f[3]), InSync: model.NodeSet(f[4]),
+			Overrode: f[5] != 0, Wrote: f[6]&wroteBit != 0, Unconfirmed: f[6]&unconfirmedBit != 0,
 		}})
 		n.addVM(id)
 	}

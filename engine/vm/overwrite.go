@@ -160,14 +160,7 @@ func (v *VM) partnerRecorded() bool {
 	if r.own == nil {
 		return true
 	}
-	if r.own.Private || len(r.own.History) == 0 {
-		shared := *r.own
-		if len(shared.History) == 0 { // from before records: without a branch in common, neither copy could ever be told from the other
-			shared = r.branched()
-		}
-		shared.Private = false
-		r.store(shared)
-	}
+	r.share(session)
 	if !r.durable() || !v.keepsRecords(v.partner.home) {
 		return r.durable()
 	}

@@ -10,7 +10,7 @@ import (
 
 // record keeps the record of this host's copy true (R11); mirror.Gate says what it proves.
 //
-//	source   writes alone ─► a new branch, private ─► the target is complete ─► shared ─► MsgReport ─► Attach, when the target has answered
+//	source   writes alone ─► a new branch, private ─► the target is complete ─► another, shared ─► MsgReport ─► Attach, when the target has answered
 //	target   MsgResync passes the gate ─► first write: partial ─────────────────► takes the source's record, whole ─► MsgReport
 //
 // If the runner keeps no records, own stays nil, and nothing here has an effect.
@@ -25,9 +25,6 @@ type record struct {
 	owes   bool          // the copy went on alone while it was closed
 	over   model.NodeSet // the hosts whose copies gave way to it
 	chosen model.Gen     // in which an operator chose the copy, until that is recorded
-
-	// unconfirmedIn is the generation before an override for which no member had confirmed this host's log. It is 0 after the next write.
-	unconfirmedIn model.Gen
 
 	proof  *model.Proof // on which the present session, or stream, overwrites the copy
 	joined uint64       // the session in which the record was shared, or taken
@@ -97,23 +94,9 @@ func (r *record) follow(next *pool.Config, forced model.Gen) {
 
 // guestWrites comes before a mirror here takes a write.
 func (r *record) guestWrites(m *mirror.Primary, isOpen bool) {
-	r.wrote = true
-	if r.own != nil && m.Remote() < mirror.Joined {
-		r.branchBeforeOverride()
+	if r.wrote = true; r.own != nil && !r.own.Private && m.Remote() < mirror.Joined {
 		r.goOnAlone(isOpen)
 	}
-	r.unconfirmedIn = 0
-}
-
-// branchBeforeOverride allows for a host that was restored from an image, and overrode quorum before anybody could tell it so. Its copy
-// parted from the other one when the image was taken, and no write intent reaches back that far. A branch from before the override
-// makes the next resync a full one (mirror.MarksSuffice). goOnAlone stores it together with its own.
-func (r *record) branchBeforeOverride() {
-	if r.unconfirmedIn == 0 || !r.alone() || len(r.own.History) == 0 {
-		return
-	}
-	r.own = r.own.Branched(model.Branch{Gen: r.unconfirmedIn, ID: r.node.Session()})
-	r.own.Private = false
 }
 
 // goOnAlone comes before writes are acknowledged, or output is released, that the other copy may lack.
@@ -128,7 +111,33 @@ func (r *record) goOnAlone(isOpen bool) {
 
 func (r *record) branched() model.CopyRecord {
 	r.wrote, r.owes = false, false
-	return *r.own.Branched(model.Branch{Gen: r.cfg.Gen, ID: r.node.Session()})
+	own := r.own
+	if r.mayHavePartedEarlier() {
+		own = own.Branched(model.Branch{Gen: own.Newest().Gen, ID: r.node.Session()})
+	}
+	return *own.Branched(model.Branch{Gen: r.cfg.Gen, ID: r.node.Session()})
+}
+
+// mayHavePartedEarlier reports whether the record has yet to allow for an unconfirmed override. If the host was restored from an image,
+// its copy parted from the other one when that was taken, and no write intent reaches back so far. A branch from before the override
+// makes the next resync a full one (mirror.MarksSuffice).
+func (r *record) mayHavePartedEarlier() bool {
+	hasHistory := len(r.own.History) > 0 && !r.own.Partial
+	return r.standing.Unconfirmed && r.alone() && hasHistory && r.own.Newest().Gen.Era() < r.cfg.Gen.Era()
+}
+
+// share prepares the record for a copy whose resync is complete. The two begin a branch together. Otherwise neither could be told from
+// an image of this host from the time when it was alone, or, if they are from before records, from each other.
+func (r *record) share(session uint64) {
+	// The other copy takes the record once in a session, so a later generation must not add to it.
+	rejoined := r.joined != session && r.alone() && r.own.Newest().Gen < r.cfg.Gen
+	if !r.own.Private && !rejoined && len(r.own.History) > 0 {
+		return
+	}
+	wrote := r.wrote // the other copy may still miss writes that are in flight
+	next := r.branched()
+	next.Private, r.wrote = false, wrote
+	r.store(next)
 }
 
 // servesAlone reports whether a guest on the other home runs on this copy alone, and the record does not say so yet. That home
@@ -162,7 +171,7 @@ func (r *record) update() {
 		next := r.branched()
 		next.Private = false
 		r.store(next)
-	case r.hasNewPartner():
+	case r.hasNewPartner(), r.mayHavePartedEarlier():
 		r.store(r.branched())
 	case r.retryAt != 0 && r.storing == 0 && r.now() >= r.retryAt:
 		r.store(*own)

@@ -44,6 +44,8 @@ type Standing struct {
 	// Overrode: this host was told to decide alone, and the other home has not shown since that its copy agrees.
 	// Wrote: the copy here may have writes that the other one lacks.
 	Overrode, Wrote bool
+	// Unconfirmed: no member had confirmed this host's log at that override, and the other copy has not been in sync since.
+	Unconfirmed bool
 }
 
 // Outlook is what the node knows that bears on the Standing of its VMs.
@@ -90,8 +92,8 @@ func (v *VM) Overrides() {
 	}
 }
 
-// MayBeRestored takes that no member had confirmed this host's log when it was told to decide alone.
-func (v *VM) MayBeRestored() { v.disk.record.unconfirmedIn = v.cfg.Gen }
+// MayBeRestored takes that no member had confirmed this host's log when it was told to decide alone. It follows Overrides.
+func (v *VM) MayBeRestored() { v.standing.Unconfirmed = v.standing.Overrode }
 
 // Writes takes that the copy here is written to while some hosts are unheard. It reports whether the write has to wait until the
 // Standing is durable.
@@ -133,6 +135,7 @@ func (v *VM) Review(o Outlook) {
 	}
 	s.Unheard &= o.Unheard
 	s.Wrote = s.Wrote && s.Overrode
+	s.Unconfirmed = s.Unconfirmed && (s.Overrode || v.cfg.InSync == model.Nodes(v.Self))
 	if s.Trust != Diverged {
 		s.Gen = v.cfg.Gen
 	}

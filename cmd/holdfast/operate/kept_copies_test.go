@@ -334,7 +334,8 @@ func TestRecoveryCopyFollowsTheHistory(t *testing.T) {
 			}
 			return most
 		}
-		require.Equal(t, 2, branches(s.A))
-		require.Equal(t, 2, branches(s.C))
+		const want = 3 // a began alone, was joined by b, and went on alone
+		require.Equal(t, want, branches(s.A))
+		require.Equal(t, want, branches(s.C))
 	})
 }

@@ -2,6 +2,7 @@ package campaign
 
 import (
 	"os"
+	"path/filepath"
 	"time"
 
 	v1 "holdfast/xen/api/holdfast/v1"
@@ -19,7 +20,7 @@ func (w *world) demandEqualCopies(claim *v1.StatusResponse) {
 		var one, other *write
 		equal := w.poll(limit, func() bool {
 			w.quiesce()
-			one, other = w.firstDifference(w.copyOf(v, primary), w.copyOf(v, second))
+			one, other = w.firstDifference(w.firstDiskOf(v, primary), w.firstDiskOf(v, second))
 			return one == other
 		})
 		if !equal {
@@ -40,4 +41,14 @@ func (w *world) firstDifference(path, otherPath string) (one, other *write) {
 		}
 	}
 	return nil, nil
+}
+
+// firstDiskOf is like copyOf, but also finds the disk of a VM that was created or imported. That fails if its name was used before.
+func (w *world) firstDiskOf(v *vm, m *machine) string {
+	path := w.copyOf(v, m)
+	imported, _ := filepath.Glob(filepath.Join(m.storage.Copies(), ".imported", v.name+"-????????", firstDisk+".raw")) // the pattern is valid
+	if path == "" && v.current.host == nil && len(imported) == 1 {
+		return imported[0]
+	}
+	return path
 }

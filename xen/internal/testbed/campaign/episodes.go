@@ -399,7 +399,9 @@ func settings(a *author) {
 		a.run("any", "alert unmute VM")
 	case 2:
 		a.run("any", "settings remote.enabled=on")
+		a.add("wait 1s") // another member may get the next command
 		a.run("any", "invite user it --role admin")
+		a.add("wait 1s")
 		a.run("any", "access remove it")
 	default:
 		a.run(pick(a, a.members...), "address --port %d", 9100+a.IntN(100))
