@@ -16,10 +16,12 @@ import (
 // Then he declares the others dead.
 
 // mayBeOld reports whether the copy here counts as in sync only as far as an old log says. Where it was the only one, no other host could
-// take the VM without an operator's word.
+// take the VM without an operator's word. But this host may have been restored from an image, and if another copy was given the newest
+// branch of that, nothing would keep the later writes there from being overwritten.
 func (n *Node) mayBeOld(t *tenant) bool {
 	cfg := t.Config()
-	return cfg.InSync.Has(n.cfg.ID) && cfg.InSync.Len() > 1 && !cfg.Shared && !t.HasInstance()
+	othersMayHaveMore := cfg.InSync.Len() > 1 || t.SharesBranch()
+	return cfg.InSync.Has(n.cfg.ID) && othersMayHaveMore && !cfg.Shared && !t.HasInstance()
 }
 
 // lacksEntries reports whether another member is known to have had a longer log than this one.

@@ -112,7 +112,9 @@ func (n *Node) heartbeat() {
 			}
 		}
 		subject := n.others[(i+n.gossip)%len(n.others)]
-		if _, earlierIndex := n.knownFor(p, id); p.probation || earlierIndex != 0 {
+		// The first heartbeat that a starting member gets must tell it of a loss, before a peer that knows less ends its probation.
+		mayBeStarting := p.probation || p.suspected || p.incarnation == 0
+		if _, earlierIndex := n.knownFor(p, id); mayBeStarting || earlierIndex != 0 {
 			subject = id
 		}
 		for l := model.LinkA1; l < model.NumLinks; l++ {
@@ -284,6 +286,9 @@ func (n *Node) remember(p *peer, m *model.Message) {
 			n.log.Confirm(n.now, m.SubjectPosition)
 			n.log.Confirm(n.now, earlier)
 			n.logBusy = n.logBusy || before || n.log.Amnesia() || n.log.WentBack()
+		} else if n.log.Probation() {
+			n.log.Remind(m.SubjectPosition)
+			n.logBusy = n.logBusy || n.log.WentBack()
 		}
 	case m.Subject != model.NoNode:
 		n.log.Observe(m.Subject, m.SubjectPosition)

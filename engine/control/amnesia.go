@@ -69,6 +69,12 @@ func (l *Log) Confirm(now model.Time, known model.Position) {
 			l.campaignAt = now.Add(l.jitter(l.cfg.ResendEvery))
 		}
 	}
+	l.Remind(known)
+}
+
+// Remind is like Confirm, for what a peer may have said before this member's start. That can prove a loss, but cannot rule one out,
+// so the probation goes on.
+func (l *Log) Remind(known model.Position) {
 	if l.state.peak.Before(known) {
 		l.forget(known)
 	}

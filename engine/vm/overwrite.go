@@ -171,6 +171,14 @@ func (v *VM) partnerRecorded() bool {
 	return v.partner.report.session == session
 }
 
+// SharesBranch reports whether a copy that is not in sync may have the newest branch of the one here, or get it without a new one. That
+// is a recovery copy, the copy of a guest that runs on this one from the other home, or one whose resync is complete.
+func (v *VM) SharesBranch() bool {
+	own := v.disk.record.own
+	rejoining := own != nil && !own.Private && own.Newest().Gen == v.cfg.Gen
+	return v.cfg.Recovery != model.NoNode || !v.isPrimary() || rejoining
+}
+
 // partnerRecord returns the record that the other home has reported under the present configuration; nil and true: it keeps none.
 func (v *VM) partnerRecord() (record *model.CopyRecord, known bool) {
 	if !v.keepsRecords(v.partner.home) {
