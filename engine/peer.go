@@ -133,9 +133,9 @@ func (n *Node) heartbeat() {
 }
 
 // knownFor returns what to tell a peer about a member's position. Before Protocol10 a peer ignores earlierIndex, and would not learn
-// from the rest that it went back.
+// from the rest that it went back. The protocol of a peer that was never heard is not known.
 func (n *Node) knownFor(p *peer, subject model.NodeID) (position model.Position, earlierIndex uint64) {
-	if subject == p.id && p.protocol < model.Protocol10 {
+	if subject == p.id && p.incarnation != 0 && p.protocol < model.Protocol10 {
 		return n.log.Known(subject), 0
 	}
 	return n.log.KnownByEra(subject)
@@ -288,6 +288,7 @@ func (n *Node) remember(p *peer, m *model.Message) {
 			n.logBusy = n.logBusy || before || n.log.Amnesia() || n.log.WentBack()
 		} else if n.log.Probation() {
 			n.log.Remind(m.SubjectPosition)
+			n.log.Remind(earlier)
 			n.logBusy = n.logBusy || n.log.WentBack()
 		}
 	case m.Subject != model.NoNode:
