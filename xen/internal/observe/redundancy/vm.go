@@ -1,6 +1,7 @@
 package redundancy
 
 import (
+	"cmp"
 	"fmt"
 
 	"holdfast/engine/model"
@@ -58,11 +59,11 @@ func (j *judge) state(v *VM) v1.VM_State {
 }
 
 func (j *judge) risk(v *VM, state v1.VM_State) string {
-	switch other, down := v.other(), (v.Homes & j.NoNetwork).First(); {
+	switch other := v.other(); {
 	case v.Hazard != "":
 		return v.Name + " " + v.Hazard + "."
 	case v.Off && v.Level != model.LevelNone:
-		return j.riskWhileOff(v)
+		return cmp.Or(j.riskWhileOff(v), j.networkRisk(v))
 	case !HasBothDisks(state):
 	case !j.Answered.Has(other):
 		return fmt.Sprintf("%s cannot tell whether %s could fail over: %s does not answer.", j.Names[j.Self], v.Name, j.Names[other])
@@ -70,10 +71,19 @@ func (j *judge) risk(v *VM, state v1.VM_State) string {
 		return fmt.Sprintf("If %s fails now, %s stops: %s could not boot it.", j.Names[v.Primary], v.Name, j.Names[other])
 	case j.Unchecked.Has(other):
 		return j.describeUnchecked(v, other)
-	case down != model.NoNode:
-		return fmt.Sprintf("If %s fails now, clients cannot reach %s: the guest network on %s is down.", j.Names[v.Homes.Other(down)], v.Name, j.Names[down])
+	default:
+		return j.networkRisk(v)
 	}
 	return ""
+}
+
+// networkRisk says why clients might not reach a VM after the loss of a host, or returns "".
+func (j *judge) networkRisk(v *VM) string {
+	down := (v.Homes & j.NoNetwork).First()
+	if down == model.NoNode || v.Homes.Len() < 2 {
+		return ""
+	}
+	return fmt.Sprintf("If %s fails now, clients cannot reach %s: the guest network on %s is down.", j.Names[v.Homes.Other(down)], v.Name, j.Names[down])
 }
 
 // riskWhileOff says why a VM that is off might not start after the loss of a host, although its copies are in order.
