@@ -133,16 +133,22 @@ func describeStale(here []staleDisks, self model.NodeID, vm string, disks []hype
 			pathCounts := s.VM == vm || s.Identity == "" || d.Identity == ""
 			return s.names(d.Devices[self], d.Identity) || pathCounts && slices.ContainsFunc(s.paths(), isAlias)
 		})
-		if at < 0 {
+		var subject string
+		switch unidentified := slices.IndexFunc(disks, func(d hypervisor.Disk) bool { return d.Identity == "" }); {
+		case at >= 0:
+			subject = disks[at].Devices[self]
+		case unidentified >= 0 && s.Identity == "" && s.VM == vm: // nothing tells whether the device was renamed
+			subject = fmt.Sprintf("%s has no identity, and may be the former %s, which", disks[unidentified].Devices[self], strings.Join(s.paths(), " or "))
+		default:
 			continue
 		}
 		if len(s.Devices) > 0 {
 			sentences = append(sentences, fmt.Sprintf("%s was out of date when %s was forgotten. The newest data was left %s.",
-				disks[at].Devices[self], s.VM, s.Newest))
+				subject, s.VM, s.Newest))
 		}
 		if s.Fallback != "" && s.VM == vm {
 			sentences = append(sentences, fmt.Sprintf("%s could not be used when %s was forgotten, and may lack its data. The other copy was left %s.",
-				disks[at].Devices[self], s.VM, s.Fallback))
+				subject, s.VM, s.Fallback))
 		}
 		for _, other := range s.OtherDisks {
 			configured := slices.ContainsFunc(disks, func(d hypervisor.Disk) bool { return d.Name == other.Name })
