@@ -14,13 +14,13 @@ func (w *world) demandEqualCopies(claim *v1.StatusResponse) {
 	const limit = 20 * time.Second // they differ while a write is in flight
 	for _, claimed := range claim.Vms {
 		v, primary, second := w.vm(claimed.Name), w.named(claimed.RunsOn), w.named(claimed.OtherCopy)
-		if claimed.State != v1.VM_REDUNDANT || primary == nil || second == nil || w.configs[v.name].Shared {
+		if claimed.State != v1.VM_REDUNDANT || primary == nil || second == nil || w.configs[v.name].Shared || len(claimed.Disks) == 0 {
 			continue
 		}
 		var one, other *write
 		equal := w.poll(limit, func() bool {
 			w.quiesce()
-			one, other = w.firstDifference(w.firstDiskOf(v, primary), w.firstDiskOf(v, second))
+			one, other = w.firstDifference(w.firstDiskOf(v, primary), w.firstDiskOf(v, second), int(claimed.Disks[0].Bytes))
 			return one == other
 		})
 		if !equal {
@@ -30,12 +30,12 @@ func (w *world) demandEqualCopies(claim *v1.StatusResponse) {
 	}
 }
 
-// firstDifference returns the writes in the first slot in which two files differ, or nil twice. It compares only the slots that both
-// have, because a volume may be larger than its disk, and the test does not know the path of every copy.
-func (w *world) firstDifference(path, otherPath string) (one, other *write) {
+// firstDifference returns the writes in the first slot in which two files differ, or nil twice. Both may be larger than their disk,
+// after an interrupted grow. A file that is missing is no difference, because the test does not know the path of every copy.
+func (w *world) firstDifference(path, otherPath string, diskBytes int) (one, other *write) {
 	data, _ := os.ReadFile(path)
 	otherData, _ := os.ReadFile(otherPath)
-	for at := 0; at+slotSize <= min(len(data), len(otherData)); at += slotSize {
+	for at := 0; at+slotSize <= min(diskBytes, len(data), len(otherData)); at += slotSize {
 		if one, other = w.decode(data[at:]), w.decode(otherData[at:]); one != other {
 			return one, other
 		}
