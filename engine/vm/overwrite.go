@@ -173,15 +173,14 @@ func (v *VM) partnerRecorded() bool {
 
 // SharesBranch reports whether a copy that is not in sync may have the newest branch of the one here, or get it without a new one. That
 // is a recovery copy, the copy of a guest that runs on this one from the other home, or one whose resync is complete.
-// It is false for a copy that cannot be started even by force, which would otherwise prevent an override for all VMs.
 func (v *VM) SharesBranch() bool {
-	if v.disk.broken || v.disk.record.partial() {
-		return false
-	}
 	own := v.disk.record.own
 	rejoining := own != nil && !own.Private && own.Newest().Gen == v.cfg.Gen
 	return v.cfg.Recovery != model.NoNode || !v.isPrimary() || rejoining
 }
+
+// CopyUnusable reports whether the VM cannot be started from the copy here at present, even by force.
+func (v *VM) CopyUnusable() bool { return v.disk.broken || v.disk.record.partial() }
 
 // partnerRecord returns the record that the other home has reported under the present configuration; nil and true: it keeps none.
 func (v *VM) partnerRecord() (record *model.CopyRecord, known bool) {
