@@ -50,6 +50,7 @@ type machine struct {
 	configured map[string]string // the path in VM.cfg, by VM
 	unmarked   map[string]bool   // the probe guests of which it had files at a reinstallation
 	image      *systemImage      // nil: none was taken
+	superseded bool              // a machine that joined later has its number
 	reverted   bool              // it was restored from an image since the last probe
 	fencing    fencing
 
@@ -125,7 +126,10 @@ func (m *machine) initPool() error {
 }
 
 func (m *machine) setIdentity(i *member.Identity) error {
-	m.identity = i
+	for _, other := range m.w.machines {
+		other.superseded = other.superseded || other.number() == i.ID
+	}
+	m.identity, m.superseded = i, false
 	m.w.changed.Broadcast()
 	return i.Write(m.storage.State())
 }

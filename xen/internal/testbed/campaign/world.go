@@ -317,4 +317,6 @@ func (w *world) poll(limit time.Duration, holds func() bool) bool {
 	return false
 }
 
-func (w *world) belongs(m *machine) bool { return m.identity != nil && w.members.Has(m.identity.ID) }
+func (w *world) belongs(m *machine) bool {
+	return m.identity != nil && !m.superseded && w.members.Has(m.identity.ID)
+}
