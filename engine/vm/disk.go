@@ -104,7 +104,7 @@ func (d *disk) opened(ev *model.Event) bool {
 	return true
 }
 
-const wentBack = "its host's log went back, as after a restore from an image, so the copy may be as old; "
+const wentBack = "its host's log went back, or may have, as after a restore from an image, so the copy may be as old; "
 
 // sayLacks says, once, that the copy lost what it had called durable.
 func (d *disk) sayLacks(unfit bool) {

@@ -22,6 +22,8 @@ type Evidence struct {
 	Self model.NodeID
 	// Decides says that the engine of Self expects its proposals to be decided.
 	Decides bool
+	// Behind says that another member has reported a change to a VM that the log of Self lacks.
+	Behind bool
 	// Exclusion is why the other members refuse this machine, if they do.
 	Exclusion string
 

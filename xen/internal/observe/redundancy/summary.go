@@ -18,6 +18,9 @@ func (j *judge) summary() (text string, redundant bool) {
 	if problem := cmp.Or(j.outage(), j.dropped(), j.oneCopy(), j.quorumRisk(), j.failoverRisk()); problem != "" {
 		return problem, false
 	}
+	if j.Behind {
+		return j.Names[j.Self] + " is still catching up with the pool's log. Other members have newer information.", false
+	}
 	if unprotected := j.inState(v1.VM_UNPROTECTED); len(unprotected) > 0 {
 		return "Any one host may fail, but " + subject(unprotected, "has level none and stops with its host.", "have level none and stop with their hosts."), true
 	}

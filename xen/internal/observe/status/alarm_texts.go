@@ -62,6 +62,11 @@ func (r *Reporter) describeStaleCopy(c *pool.Config, hosts model.NodeSet) string
 	if other := r.node.MemberName(c.Homes.Other(hosts.First())); other != "" {
 		text += fmt.Sprintf(". If the copy on %s is newer: %s", other, api.Command("force-start", vm, "--on", other))
 	}
+	if c.Recovery != model.NoNode {
+		recovery := r.node.MemberName(c.Recovery)
+		text += fmt.Sprintf(". If the recovery copy on %s is the newest: %s, then %s", recovery,
+			api.Command("stop", vm), api.Command("force-start", vm, "--on", recovery))
+	}
 	return text
 }
 

@@ -72,7 +72,30 @@ func (w *view) evidence() *redundancy.Evidence {
 		}
 		e.VMs = append(e.VMs, v)
 	}
+	for id := range e.Answered.Without(w.self).All() {
+		e.Behind = e.Behind || w.knowsMore(&w.reports[id], e.VMs)
+	}
 	return e
+}
+
+// knowsMore reports whether a report shows that the log here lacks a decision about a VM. A VM that runs according to this log needs its
+// host's confirmation anyway, but nobody confirms that one is still off, or does not exist.
+func (w *view) knowsMore(r *report, vms []redundancy.VM) bool {
+	for name, reported := range r.vms {
+		known, current := false, false
+		for i := range vms {
+			if v := &vms[i]; v.Name == name {
+				known = true
+				current = current || !v.Off || v.Gen >= reported.Gen
+			}
+		}
+		// A VM that is unknown here may also have been removed since the report.
+		added := !known && v1.VM_State(reported.State) != v1.VM_OFF && r.applied == w.pool.Applied()
+		if added || known && !current {
+			return true
+		}
+	}
+	return false
 }
 
 // reportsChange reports whether a host has last said that its copy of a VM was changed from dom0.

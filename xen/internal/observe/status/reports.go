@@ -181,7 +181,7 @@ func (r *Reporter) Progress() (progress []cluster.Progress) {
 			progress = append(progress, cluster.Progress{
 				BackupPercent: backupPercent,
 
-				Name: v.Name, Revision: v.Revision, State: int32(v.State),
+				Name: v.Name, Revision: v.Revision, Gen: w.facts.VMs[i].Gen, State: int32(v.State),
 				Note: v.Note, CopiedPercent: v.CopiedPercent, ReadyInSeconds: v.ReadyInSeconds, Cost: costToWire(v.Cost),
 				Checkpoints: checkpointsToWire(v.Checkpoints), RecoveryBehind: w.recoveryBehind(&w.facts.VMs[i].Config),
 				Migration: migrationToWire(v.Migration),

@@ -120,7 +120,9 @@ type GrowRequest struct {
 type Progress struct {
 	Name     string `json:"name"`
 	Revision string `json:"revision"`
-	State    int32  `json:"state"` // a VM_State of the operators' API
+	// Gen is the revision as a number. Earlier releases omit it.
+	Gen   model.Gen `json:"generation,omitempty"`
+	State int32     `json:"state"` // a VM_State of the operators' API
 
 	Note           string  `json:"note,omitempty"`
 	CopiedPercent  *uint32 `json:"copiedPercent,omitempty"`
