@@ -72,26 +72,21 @@ func (w *view) evidence() *redundancy.Evidence {
 		}
 		e.VMs = append(e.VMs, v)
 	}
-	for id := range e.Answered.Without(w.self).All() {
-		e.Behind = e.Behind || w.knowsMore(&w.reports[id], e.VMs)
+	for id := range (e.Answered & w.members.All()).Without(w.self).All() {
+		e.Behind = e.Behind || w.reports[id].knowsMore(w.pool.Applied(), e.VMs)
 	}
 	return e
 }
 
-// knowsMore reports whether a report shows that the log here lacks a decision about a VM. A VM that runs according to this log needs its
-// host's confirmation anyway, but nobody confirms that one is still off, or does not exist.
-func (w *view) knowsMore(r *report, vms []redundancy.VM) bool {
+// knowsMore reports whether the member has applied a decision about a VM that the log here lacks. A VM that runs according to this log
+// needs its host's confirmation anyway, but nobody confirms that one is still off, or does not exist.
+func (r *report) knowsMore(applied uint64, vms []redundancy.VM) bool {
+	if r.readiness == nil || r.readiness.Applied <= applied {
+		return false
+	}
 	for name, reported := range r.vms {
-		known, current := false, false
-		for i := range vms {
-			if v := &vms[i]; v.Name == name {
-				known = true
-				current = current || !v.Off || v.Gen >= reported.Gen
-			}
-		}
-		// A VM that is unknown here may also have been removed since the report.
-		added := !known && v1.VM_State(reported.State) != v1.VM_OFF && r.applied == w.pool.Applied()
-		if added || known && !current {
+		i := slices.IndexFunc(vms, func(v redundancy.VM) bool { return v.Name == name })
+		if i < 0 || vms[i].Off && vms[i].Gen.String() != reported.Revision {
 			return true
 		}
 	}

@@ -151,6 +151,7 @@ func (r *Reporter) answerReport(_ context.Context, request *cluster.Request, rep
 	}
 	_ = r.node.Do(func() { // if the daemon ends, so does the connection
 		reply.Progress, reply.Readiness = r.Progress(), r.cfg.Inventory.Readiness()
+		reply.Readiness.Applied = r.node.Pool().Applied()
 		for _, c := range r.node.Pool().VMs() {
 			if c.Homes.Has(r.node.Self()) && r.changedHere(c.VM) {
 				reply.Readiness.Changed = append(reply.Readiness.Changed, c.VM)
@@ -181,7 +182,7 @@ func (r *Reporter) Progress() (progress []cluster.Progress) {
 			progress = append(progress, cluster.Progress{
 				BackupPercent: backupPercent,
 
-				Name: v.Name, Revision: v.Revision, Gen: w.facts.VMs[i].Gen, State: int32(v.State),
+				Name: v.Name, Revision: v.Revision, State: int32(v.State),
 				Note: v.Note, CopiedPercent: v.CopiedPercent, ReadyInSeconds: v.ReadyInSeconds, Cost: costToWire(v.Cost),
 				Checkpoints: checkpointsToWire(v.Checkpoints), RecoveryBehind: w.recoveryBehind(&w.facts.VMs[i].Config),
 				Migration: migrationToWire(v.Migration),

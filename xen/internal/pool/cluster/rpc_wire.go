@@ -120,9 +120,7 @@ type GrowRequest struct {
 type Progress struct {
 	Name     string `json:"name"`
 	Revision string `json:"revision"`
-	// Gen is the revision as a number. Earlier releases omit it.
-	Gen   model.Gen `json:"generation,omitempty"`
-	State int32     `json:"state"` // a VM_State of the operators' API
+	State    int32  `json:"state"` // a VM_State of the operators' API
 
 	Note           string  `json:"note,omitempty"`
 	CopiedPercent  *uint32 `json:"copiedPercent,omitempty"`
@@ -158,6 +156,8 @@ type Readiness struct {
 	// Voters are those of its own control log. CanVote is false while it has to catch up with that log.
 	Voters  model.NodeSet `json:"voters"`
 	CanVote bool          `json:"canVote"`
+	// Applied is its position in that log. Earlier releases omit it.
+	Applied uint64 `json:"applied,omitempty"`
 	// Broken, Stale and Unbootable are as in Reply, but as of the host's last check.
 	Broken     map[string]string `json:"broken,omitempty"`
 	Stale      []model.VMID      `json:"stale,omitempty"`
