@@ -143,12 +143,7 @@ func (o *opener) noteOpened(f *finding) {
 
 // admitClosed is for the guard of a stopped VM, and for what is done to its copy without opening it. It changes no state of a claim.
 func (o *opener) admitClosed(r *role) error {
-	switch {
-	case o.copy != nil:
-		return nil
-	case o.reusedWhileAway(r): // keep-copy would start the VM on somebody else's data
-		return disk.ErrOther
-	case o.stillAdmitted(r):
+	if o.copy != nil || o.stillAdmitted(r) {
 		return nil
 	}
 	f, err := o.examine(r)
@@ -168,24 +163,6 @@ func (o *opener) admitClosed(r *role) error {
 	}
 	toBeCreated := func(c claim.Claim) bool { return c.Identity == "" }
 	return o.claims.Admit(slices.DeleteFunc(f.claims, toBeCreated)...)
-}
-
-// reusedWhileAway reports whether a device that its owner may have taken for free has nothing of the VM's data any more.
-func (o *opener) reusedWhileAway(r *role) bool {
-	for i, d := range r.disks {
-		c, claimed := o.claims.Get(claim.Key{Owner: o.owner, Disk: d.file})
-		if !claimed || d.Own == "" || r.inSync() || r.placementSince(c) != runner.PlacementInterrupted {
-			continue
-		}
-		path, found := o.claims.Locate(c)
-		if !found {
-			continue
-		}
-		if match, err := disk.Recognize(o.place, i, path, c.Samples); err == nil && match == disk.MatchNone {
-			return true
-		}
-	}
-	return false
 }
 
 // stillAdmitted reports whether all that was admitted is still so. It reads no disk.

@@ -234,6 +234,26 @@ func (o *opener) checkReuse(f *finding, r *role) error {
 	return nil
 }
 
+// reusedWhileAway returns a device that its owner may have taken for free, and that has nothing of the VM's data any more, or "".
+// It is asked before an operator chooses the copy, which then counts as in sync and is accepted as it is.
+func (o *opener) reusedWhileAway(r *role) string {
+	for i, d := range r.disks {
+		c, claimed := o.claims.Get(claim.Key{Owner: o.owner, Disk: d.file})
+		inDoubt := claimed && !c.Replaced && !r.inSync() && r.placementSince(c) == runner.PlacementInterrupted
+		if d.Own == "" || !inDoubt {
+			continue
+		}
+		path, found := o.claims.Locate(c)
+		if !found {
+			continue
+		}
+		if match, err := disk.Recognize(o.place, i, path, c.Samples); err == nil && match == disk.MatchNone {
+			return path
+		}
+	}
+	return ""
+}
+
 // openingWrites reports whether opening the copy may write to its disks, to complete what an earlier daemon began.
 func (o *opener) openingWrites(f *finding, r *role) bool {
 	if f.head == nil {

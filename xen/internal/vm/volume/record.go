@@ -168,6 +168,7 @@ func (o *opener) contents(r *role, lost bool) (*Contents, error) {
 	if o.copy != nil {
 		return &Contents{Record: new(o.record.get().CopyRecord), Doubtful: lost}, nil
 	}
+	reused := o.reusedWhileAway(r) // before the choice hides the real placement
 	r.chosen = true
 	f, err := o.examine(r)
 	if err != nil || f.record == nil {
@@ -177,6 +178,9 @@ func (o *opener) contents(r *role, lost bool) (*Contents, error) {
 	contents := &Contents{Record: &f.record.CopyRecord, Doubtful: f.obstacle != nil || f.replaced() || state.Lost}
 	if f.obstacle != nil && !f.edited {
 		contents.Unusable = f.obstacle.Error()
+	} else if reused != "" {
+		contents.Unusable = reused + " has none of the VM's data any more, and may have another owner by now. " +
+			"To run the VM on what is there, forget it and protect it anew"
 	}
 	return contents, nil
 }
