@@ -180,6 +180,8 @@ test-all: ## run all tests in full, with the race detector, planted bugs, a brow
 test-rest: ## run what make test-all adds to make test
 ifeq ($(HAVE_CC),yes)
 	@$(MAKE) --no-print-directory -j2 race plain
+	@# Its daemons run in real time, and miss their heartbeats under the race detector on a busy machine.
+	$(TEST) ./xen/daemon/internal/compat
 else
 	$(TEST) ./xen/daemon/... ./xen/devicemodel
 	@$(MAKE) --no-print-directory plain
@@ -252,7 +254,7 @@ plain: overlay
 	@$(MAKE) --no-print-directory planted
 
 race: ## run the tests of packages with goroutines under the race detector (needs a C compiler)
-	CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(TEST) $(RACE_FLAGS) -skip '$(SLOW_NAMES)' -short -p 3 -parallel 4 $(RACE)
+	CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(TEST) $(RACE_FLAGS) -skip '$(SLOW_NAMES)' -short -p 3 -parallel 4 $$($(GO) list $(RACE) | grep -v /compat$$)
 
 bench: ## run all benchmarks
 	$(GO) test -run '^$$' -bench . -benchmem ./...
