@@ -32,6 +32,9 @@ func multiplex() *yamux.Config {
 // a server that is merely slow is not interrupted for ever.
 const patience = 500 * time.Millisecond
 
+// maxPatience ends the doubling. Greetings are lost while a host boots, which can take many minutes.
+const maxPatience = 30 * time.Second
+
 // greet opens the talk on the lab's side. A greeting can be lost when the server did not notice yet that an earlier
 // talk has ended. greet then sends it again, and only the answer to the newest counts.
 func greet(conn io.ReadWriter) error {
@@ -80,7 +83,7 @@ func (g *greeter) send(next time.Duration) error {
 		return err
 	}
 	g.newest = greeting + hex.EncodeToString(number[:]) + "\n"
-	g.timer = time.AfterFunc(next, func() { _ = g.send(2 * next) }) // an error shows in reading as well
+	g.timer = time.AfterFunc(next, func() { _ = g.send(min(2*next, maxPatience)) }) // an error shows in reading as well
 	_, err := io.WriteString(g.conn, g.newest)
 	return err
 }
