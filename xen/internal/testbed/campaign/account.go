@@ -113,8 +113,12 @@ func (w *world) checkAddedDevice(c *command, v *vm) error {
 }
 
 // checkClaimedDevice lets an operator claim the device that has the VM's copy, or by mistake one that has another VM's. Neither gives
-// up any data.
+// up any data. A volume that was changed from dom0 is claimed only when keep-copy has asked for that.
 func (w *world) checkClaimedDevice(c *command, v *vm) error {
+	ownVolume := len(c.args) >= 3 && c.args[2] == v.current.volume && c.at.foreign[v.current.volume] == nil
+	if w.choiceRefused && ownVolume {
+		return nil
+	}
 	if len(c.args) < 3 || c.at.userOf(c.args[2]) == nil || w.overrides > 0 || v.current.edited {
 		return errors.New("the device may have data that a resync would destroy")
 	}

@@ -195,6 +195,7 @@ func (w *world) beginProgram(c *command, limit time.Duration, program CommandLin
 		if w.unsettle(spreadTime); c.exit != 0 && !c.refused() || slices.Contains(c.args, "--no-wait") {
 			w.unsettle(patience) // its order may still be pending
 		}
+		w.choiceRefused = c.args[0] == "keep-copy" && c.refused()
 		delete(w.commands, c)
 		w.changed.Broadcast()
 	}

@@ -111,6 +111,8 @@ type world struct {
 	changed   *sync.Cond // anything that a goroutine may wait for
 	quiescing bool
 
+	choiceRefused bool // the command that ended last was a keep-copy that was refused
+
 	folder     string
 	holdfast   CommandLine
 	log        *slog.Logger

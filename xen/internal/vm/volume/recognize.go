@@ -51,15 +51,21 @@ func (r *role) placementSince(c claim.Claim) runner.Placement {
 	return runner.PlacementSince(&r.Config, r.self, c.Gen)
 }
 
+// claimCommand returns the command that puts the ith disk on a device.
+func (r *role) claimCommand(i int, device string) string {
+	command := api.Command("claim", r.head.Name, device, "--on", r.host)
+	if len(r.disks) > 1 {
+		command += " --disk " + r.disks[i].vdev
+	}
+	return command
+}
+
 // advice says what an operator can do about the ith disk.
 func (r *role) advice(i int) string {
 	if i >= len(r.disks) || r.disks[i].Own == "" {
 		return "Move it out of that folder"
 	}
-	use := api.Command("claim", r.head.Name, "DEVICE", "--on", r.host)
-	if len(r.disks) > 1 {
-		use += " --disk " + r.disks[i].vdev
-	}
+	use := r.claimCommand(i, "DEVICE")
 	if r.InSync == model.Nodes(r.self) { // files could not be filled from anywhere
 		return "To use that or another device: " + use
 	}
@@ -234,9 +240,9 @@ func (o *opener) checkReuse(f *finding, r *role) error {
 	return nil
 }
 
-// reusedWhileAway returns a device that its owner may have taken for free, and that has nothing of the VM's data any more, or "".
+// reusedWhileAway returns an error about a device that its owner may have taken for free, and that has other data than it had.
 // It is asked before an operator chooses the copy, which then counts as in sync and is accepted as it is.
-func (o *opener) reusedWhileAway(r *role) string {
+func (o *opener) reusedWhileAway(r *role) error {
 	for i, d := range r.disks {
 		c, claimed := o.claims.Get(claim.Key{Owner: o.owner, Disk: d.file})
 		inDoubt := claimed && !c.Replaced && !r.inSync() && r.placementSince(c) == runner.PlacementInterrupted
@@ -247,11 +253,12 @@ func (o *opener) reusedWhileAway(r *role) string {
 		if !found {
 			continue
 		}
-		if match, err := disk.Recognize(o.place, i, path, c.Samples); err == nil && match == disk.MatchNone {
-			return path
+		if match, err := disk.Recognize(o.place, i, path, c.Samples); err == nil && match.Contradicts() {
+			return fmt.Errorf("%s has other data than it had, and may have another owner by now. If you have changed it for this VM, "+
+				"confirm that while the VM is off: %s", path, r.claimCommand(i, path))
 		}
 	}
-	return ""
+	return nil
 }
 
 // openingWrites reports whether opening the copy may write to its disks, to complete what an earlier daemon began.

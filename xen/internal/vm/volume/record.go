@@ -178,9 +178,8 @@ func (o *opener) contents(r *role, lost bool) (*Contents, error) {
 	contents := &Contents{Record: &f.record.CopyRecord, Doubtful: f.obstacle != nil || f.replaced() || state.Lost}
 	if f.obstacle != nil && !f.edited {
 		contents.Unusable = f.obstacle.Error()
-	} else if reused != "" {
-		contents.Unusable = reused + " has none of the VM's data any more, and may have another owner by now. " +
-			"To run the VM on what is there, forget it and protect it anew"
+	} else if reused != nil {
+		contents.Unusable = reused.Error()
 	}
 	return contents, nil
 }
