@@ -89,7 +89,7 @@ func (m *lastResortCommands) checkKeptCopy(p *plan, c *pool.Config, host model.N
 	case running && c.Off:
 		return refuse(model.CodeBusy, p.vm+" is still shutting down.", p.command+" --when-ready")
 	case !changed.Has(host) && !c.InSync.Has(host):
-		return refuse(model.CodeInvalid, fmt.Sprintf("The copy of %s on %s is out of date, and was not changed from dom0.", p.vm, on),
+		return refuse(model.CodeInvalid, fmt.Sprintf("The copy of %s on %s is out of date, and no change from dom0 was found.", p.vm, on),
 			api.Command("force-start", p.vm, "--on", on))
 	case running && changed.Has(host):
 		return refuse(model.CodeInvalid, p.vm+" is running from its other copy. Stop it first. What it has written there will be lost.",
