@@ -20,8 +20,7 @@ import (
 // branch of that, nothing would keep the later writes there from being overwritten.
 func (n *Node) mayBeOld(t *tenant) bool {
 	cfg := t.Config()
-	// An unusable copy would prevent the override for all VMs, so MayBeRestored distrusts it instead.
-	othersMayHaveMore := cfg.InSync.Len() > 1 || t.SharesBranch() && !t.CopyUnusable()
+	othersMayHaveMore := cfg.InSync.Len() > 1 || t.SharesBranch()
 	return cfg.InSync.Has(n.cfg.ID) && othersMayHaveMore && !cfg.Shared && !t.HasInstance()
 }
 

@@ -101,6 +101,12 @@ func (n *Node) StaleWhileOff(id model.VMID) bool {
 	return t != nil && t.StaleWhileOff()
 }
 
+// CopyUnusable reports whether a VM cannot be started from this host's copy at present, even by force.
+func (n *Node) CopyUnusable(id model.VMID) bool {
+	t := n.vm(id)
+	return t != nil && t.CopyUnusable()
+}
+
 // beforeWrite has a write to the VM's copy wait until the VM's standing is durable, if the write changes that.
 func (n *Node) beforeWrite(t *tenant) {
 	if t.Writes(n.unheard()) {

@@ -171,12 +171,19 @@ func (v *VM) partnerRecorded() bool {
 	return v.partner.report.session == session
 }
 
-// SharesBranch reports whether a copy that is not in sync may have the newest branch of the one here, or get it without a new one. That
-// is a recovery copy, the copy of a guest that runs on this one from the other home, or one whose resync is complete.
+// SharesBranch reports whether a copy that is not in sync may have the newest branch of the one here, and get a guest's writes without
+// a new one. That is a recovery copy, the copy of a guest that runs on this one from the other home, or one that was given the record.
 func (v *VM) SharesBranch() bool {
-	own := v.disk.record.own
-	rejoining := own != nil && !own.Private && own.Newest().Gen == v.cfg.Gen
-	return v.cfg.Recovery != model.NoNode || !v.isPrimary() || rejoining
+	switch own := v.disk.record.own; {
+	case v.cfg.Recovery != model.NoNode, !v.isPrimary():
+		return true
+	case v.cfg.Off: // no copy joins a guest that is shutting down, and the next guest begins a branch
+		return false
+	case own == nil:
+		return v.disk.state != open // else the runner keeps no records
+	default:
+		return !own.Private
+	}
 }
 
 // CopyUnusable reports whether the VM cannot be started from the copy here at present, even by force.

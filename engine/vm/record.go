@@ -154,6 +154,13 @@ func (r *record) hasNewPartner() bool {
 	return shared && r.alone() && partner != model.NoNode && r.own.Newest().Gen < r.cfg.HomeSince(partner)
 }
 
+// hasNewRecoveryCopy reports whether a recovery copy is to get a private branch that is older than it. The writes that it gets must not
+// count as part of that branch, of which an image of this host believes that it has all.
+func (r *record) hasNewRecoveryCopy() bool {
+	private := r.own.Private && !r.own.Partial
+	return private && r.alone() && r.cfg.Recovery != model.NoNode && r.own.Newest().Gen < r.cfg.History
+}
+
 // update records what is due while the copy is open.
 func (r *record) update() {
 	switch own := r.own; {
@@ -171,7 +178,7 @@ func (r *record) update() {
 		next := r.branched()
 		next.Private = false
 		r.store(next)
-	case r.hasNewPartner(), r.mayHavePartedEarlier():
+	case r.hasNewPartner(), r.hasNewRecoveryCopy(), r.mayHavePartedEarlier():
 		r.store(r.branched())
 	case r.retryAt != 0 && r.storing == 0 && r.now() >= r.retryAt:
 		r.store(*own)

@@ -219,9 +219,12 @@ func (v *VM) openSession() {
 
 // join replicates to a copy whose disk is complete until its proof is complete too, and proposes it.
 func (v *VM) join() {
+	if v.cfg.Off {
+		return // the copy joins when the guest has ended; SharesBranch relies on that
+	}
 	p, recorded := v.pairing.primary, v.partnerRecorded()
 	if p.State() == pair.Passing {
-		if (v.cfg.Off || v.instance.leaving) && v.cfg.Level == model.LevelFT {
+		if v.instance.leaving && v.cfg.Level == model.LevelFT {
 			return // the guest is shutting down: its memory is not worth a copy
 		}
 		v.pairing.begin(v.instance.gen)

@@ -73,7 +73,9 @@ func (m *lastResortCommands) planForceStart(r request, answer copyAnswer) (*plan
 	if err := m.refuseWhileRestoring(&c); err != nil && c.InSync.Has(host) {
 		return nil, err
 	}
-	if err := m.refuseIncomplete(&c, host, answer); err != nil {
+	// declare-dead may demand this command, so one unusable copy would prevent it for all VMs. Such a copy is not started anyway.
+	precedesOverride := !m.node.Decides() && host == m.node.Self() && c.InSync.Has(host)
+	if err := m.refuseIncomplete(&c, host, answer); err != nil && !precedesOverride {
 		return nil, err
 	}
 	p.action = fmt.Sprintf("start %s on %s from the copy there", p.vm, on)
