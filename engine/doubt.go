@@ -20,7 +20,8 @@ import (
 // branch of that, nothing would keep the later writes there from being overwritten.
 func (n *Node) mayBeOld(t *tenant) bool {
 	cfg := t.Config()
-	othersMayHaveMore := cfg.InSync.Len() > 1 || t.SharesBranch()
+	// An unusable copy would prevent the override for all VMs, so MayBeRestored distrusts it instead.
+	othersMayHaveMore := cfg.InSync.Len() > 1 && !t.CopyPartial() || t.SharesBranch() && !t.CopyUnusable()
 	return cfg.InSync.Has(n.cfg.ID) && othersMayHaveMore && !cfg.Shared && !t.HasInstance()
 }
 

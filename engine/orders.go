@@ -45,6 +45,8 @@ func (n *Node) carryOut(o *model.Order, from asker, until model.Time) {
 	case cmd.Kind == pool.KindOverride:
 		n.declareDead(*cmd, from, until)
 		return
+	case o.Kind == model.OrderForceStart && o.ConsentOnly:
+		pending.consentOnly = true
 	case o.Kind == model.OrderForceStart:
 		if in := n.refuseStart(cmd.VM); in != (obstacle{}) {
 			n.deny(&from, in)

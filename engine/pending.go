@@ -32,6 +32,8 @@ type pendingOrder struct {
 	// regrows: it is an OrderGrow with Regrow for a VM without a guest.
 	regrows bool
 	late    bool // that its time is over, and it may still be decided, was said
+
+	consentOnly bool // see model.Order
 }
 
 // orderBook is what a node keeps about orders.
@@ -119,6 +121,9 @@ func (n *Node) push(o *pendingOrder, before []pendingOrder, busy bool) (in obsta
 	}
 	if in != (obstacle{}) {
 		return in, false
+	}
+	if o.consentOnly {
+		return obstacle{Code: model.CodeInvalid, Why: "the pool has quorum again, and the copy on this host cannot be used"}, true
 	}
 	return n.ask(o)
 }

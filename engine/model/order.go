@@ -113,6 +113,9 @@ type Order struct {
 	Disk Space
 	// Regrow, with OrderGrow: a copy has that size already, because an override has made its growth void. No guest has to run then.
 	Regrow bool
+	// ConsentOnly, with OrderForceStart on the host that is given the order: it only allows an OrderDeclareDead that follows, and is
+	// refused if quorum returns first.
+	ConsentOnly bool
 	// Witness, with OrderJoin: the member only votes.
 	Witness bool
 	// Move, with OrderMigrate and OrderHandOver: the order is refused if the VM cannot move in that way. Within is the time until the move

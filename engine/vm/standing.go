@@ -93,7 +93,12 @@ func (v *VM) Overrides() {
 }
 
 // MayBeRestored takes that no member had confirmed this host's log when it was told to decide alone. It follows Overrides.
-func (v *VM) MayBeRestored() { v.standing.Unconfirmed = v.standing.Overrode }
+func (v *VM) MayBeRestored() {
+	v.standing.Unconfirmed = v.standing.Overrode
+	if v.disk.record.alone() && v.SharesBranch() && v.CopyUnusable() && !v.HasInstance() {
+		v.Distrust() // no forced start could be ordered, so it needs one when it works again
+	}
+}
 
 // Writes takes that the copy here is written to while some hosts are unheard. It reports whether the write has to wait until the
 // Standing is durable.

@@ -91,8 +91,8 @@ func (m *lastResortCommands) outcomeWithout(c *pool.Config, name string, dead mo
 		return "stays off: its newest data is only on " + events.List(n.MemberNames(c.InSync))
 	case c.Primary == n.Self() && n.Runs(c.VM):
 		return "continues to run here"
-	case c.InSync&^dead == model.Nodes(n.Self()) && n.Engine().CopyUnusable(c.VM):
-		return "stays off: its copy here cannot be used. See " + api.Command("status", name)
+	case c.InSync&^dead == model.Nodes(n.Self()) && (n.Engine().CopyUnusable(c.VM) || n.Engine().OnlyCopyStale(c.VM)):
+		return "stays off while its copy here cannot be used. See " + api.Command("status", name)
 	case !dead.Has(c.Primary) && (c.Homes & dead).Empty():
 		return fmt.Sprintf("starts %s, unless it is running already", m.onHost(c.Primary))
 	case !dead.Has(c.Primary):

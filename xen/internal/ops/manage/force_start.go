@@ -73,15 +73,22 @@ func (m *lastResortCommands) planForceStart(r request, answer copyAnswer) (*plan
 	if err := m.refuseWhileRestoring(&c); err != nil && c.InSync.Has(host) {
 		return nil, err
 	}
-	// declare-dead may demand this command, so one unusable copy would prevent it for all VMs. Such a copy is not started anyway.
+	// declare-dead may demand this command, so one unusable copy would prevent it for all VMs.
 	precedesOverride := !m.node.Decides() && host == m.node.Self() && c.InSync.Has(host)
-	if err := m.refuseIncomplete(&c, host, answer); err != nil && !precedesOverride {
-		return nil, err
+	if err := m.refuseIncomplete(&c, host, answer); err != nil {
+		if !precedesOverride {
+			return nil, err
+		}
+		p.order.ConsentOnly = true
 	}
 	p.action = fmt.Sprintf("start %s on %s from the copy there", p.vm, on)
 	p.consequence = fmt.Sprintf("%s will start on %s from the copy there. All writes acknowledged since that copy was last in sync are LOST.", p.vm, on)
 	p.result = fmt.Sprintf("%s is starting on %s from the copy there.", p.vm, on)
 	switch others := c.Hosts().Without(host); {
+	case p.order.ConsentOnly:
+		p.consequence = fmt.Sprintf("The copy of %s on %s cannot be used now. After declare-dead, %[1]s may start from it as soon as it can. "+
+			"All writes acknowledged since it was last in sync are then LOST.", p.vm, on)
+		p.result = fmt.Sprintf("%s may start from the copy on %s as soon as that can be used.", p.vm, on)
 	case c.Shared:
 		p.action, p.result = fmt.Sprintf("start %s on %s without waiting", p.vm, on), fmt.Sprintf("%s is starting on %s.", p.vm, on)
 		p.consequence = fmt.Sprintf("%s will start on %s at once. If it still runs on %s, both write to the shared storage, and its data is DESTROYED.",
