@@ -268,6 +268,10 @@ func (o *opener) remove(r *role, gen model.Gen, proof model.Proof) (runner.CopyA
 		if err := o.claims.Put(f.claims...); err != nil {
 			return action, err
 		}
+		// The proof does not cover removed disks, whose files are still here if the copy has not been opened since.
+		if err := o.place.SetAsideRemoved(); err != nil && !errors.Is(err, claim.ErrNotClaimed) {
+			return action, err
+		}
 		return action, eraseCopy(permit, o.place, math.MaxUint64)
 	}
 	return action, nil
