@@ -19,6 +19,9 @@ type Config struct {
 	// Linger is how long the mark of an extent stays after a write at least, and twice that at most, while more than ActiveExtents are marked.
 	// Longer: a guest that writes all over its disk waits for fewer records, and a resync copies more. 0: no mark stays.
 	Linger time.Duration
+	// MarkAhead is how many extents are marked ahead of a sequential writer at most. More: it waits for fewer records, and a resync
+	// copies up to that many extents in vain. 0: none.
+	MarkAhead uint32
 	// CopyDepth is the number of extents copied at the same time while the guest
 	// is idle; while it is busy, one. At least 1.
 	CopyDepth int

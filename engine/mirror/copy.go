@@ -73,11 +73,11 @@ func (p *Primary) nextDirty() (uint32, bool) {
 	}
 }
 
-// writesTo reports whether a write to extent x is under way in one of the phases.
+// writesTo reports whether a write that marks extent x is under way in one of the phases.
 func (p *Primary) writesTo(x uint32, phases ...opPhase) bool {
 	for i := range p.ops.order {
 		if o := p.ops.at(i); o.isWrite() && slices.Contains(phases, o.phase) {
-			if first, last := o.io.Extents(p.cfg.ExtentSectors); first <= x && x <= last {
+			if first, last := p.cfg.intentOf(&o.io, o.beyond); first <= x && x <= last {
 				return true
 			}
 		}

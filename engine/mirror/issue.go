@@ -64,6 +64,7 @@ func (p *Primary) sendWrite(now model.Time, o *op, out *model.Effects) {
 	o.went(now, p.cfg.Resend, 2*p.cfg.Resend)
 	m := out.Send(model.MsgWrite, p.partner, p.vm)
 	m.Gen, m.Session, m.Seq, m.IO, m.Epoch, m.ID = p.gen, p.session, o.seq, o.io, o.epoch, o.id
+	m.Count = o.beyond
 	if o.hold {
 		m.Flags |= model.FlagHold
 	}
@@ -74,7 +75,7 @@ func (p *Primary) touch(o *op) {
 	if !o.io.FUA { // else it leaves nothing to flush
 		p.changes++
 	}
-	first, last := o.io.Extents(p.cfg.ExtentSectors)
+	first, last := p.cfg.intentOf(&o.io, o.beyond)
 	for x := first; x <= last; x++ {
 		p.stamps[x] = p.stamp
 		p.marked.Set(x)

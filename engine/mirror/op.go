@@ -32,14 +32,15 @@ const (
 type op struct {
 	kind    opKind
 	phase   opPhase
-	need    side // copies that must finish before the guest gets its answer
-	busy    side // copies at work; the slot is free when there is none
-	owed    bool // the local copy is to do it, but has failed or was not asked
-	repair  bool // the local copy could not read it
-	stale   bool // a write to the sectors of this read was under way meanwhile: its answer must not mend them
-	intents bool // its intent record is durable
-	ahead   bool // it went to the other copy already, and the local one gets it when that record is durable
-	refused bool // in phaseIntent: the last copy has failed to write its record, and is asked again after Resend
+	need    side   // copies that must finish before the guest gets its answer
+	busy    side   // copies at work; the slot is free when there is none
+	owed    bool   // the local copy is to do it, but has failed or was not asked
+	repair  bool   // the local copy could not read it
+	stale   bool   // a write to the sectors of this read was under way meanwhile: its answer must not mend them
+	intents bool   // its intent record is durable
+	ahead   bool   // it went to the other copy already, and the local one gets it when that record is durable
+	refused bool   // in phaseIntent: the last copy has failed to write its record, and is asked again after Resend
+	beyond  uint32 // how many extents it marks beyond its own
 	io      model.IO
 	id      uint64
 	seq     model.Seq

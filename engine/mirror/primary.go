@@ -37,6 +37,7 @@ type Primary struct {
 	recorded model.Bitmap // extents with durable intent on the local copy
 	stamps   []uint64     // per extent: the stamp at its last write
 	stamp    uint64
+	streams  streams
 	resync   resync
 	compare  comparison
 	wakeAt   model.Time
@@ -277,7 +278,7 @@ func (p *Primary) Request(now model.Time, io *model.IO, out *model.Effects) {
 		return
 	}
 	o := p.ops.add(opGuest)
-	o.io = *io
+	o.io, o.beyond = *io, p.extentsAhead(io)
 	p.admit(now, o, len(p.ops.order)-1, out)
 	p.finish(o, out)
 }
@@ -343,7 +344,7 @@ func (p *Primary) mark(o *op, out *model.Effects) bool {
 func (p *Primary) record(o *op, out *model.Effects) {
 	e := out.Add(model.EffectIntent, p.vm)
 	e.ID = o.id
-	e.First, e.Last = o.io.Extents(p.cfg.ExtentSectors)
+	e.First, e.Last = p.cfg.intentOf(&o.io, o.beyond)
 }
 
 // noRecord is said of a last copy that does not take records; see IntentDone.
@@ -389,7 +390,7 @@ func (p *Primary) IntentDone(now model.Time, id uint64, failed bool, out *model.
 		p.settle(now, out)
 		return
 	}
-	first, last := o.io.Extents(p.cfg.ExtentSectors)
+	first, last := p.cfg.intentOf(&o.io, o.beyond)
 	for x := first; x <= last; x++ {
 		p.marked.Set(x)
 		p.recorded.Set(x)

@@ -27,6 +27,8 @@ type slot struct {
 	id    uint64
 	seq   model.Seq
 	epoch model.Epoch
+
+	beyond uint32 // how many extents it marks beyond its own
 }
 
 // Replica is the mirror on the other host. See NewReplica.
@@ -102,7 +104,7 @@ func (r *Replica) Unchanged(session uint64, seq model.Seq, extents model.Bitmap)
 		if s.seq != seq {
 			return false // a newer one took its place
 		}
-		first, last := s.io.Extents(r.cfg.ExtentSectors)
+		first, last := r.cfg.intentOf(&s.io, s.beyond)
 		for x := first; x <= last; x++ {
 			extents.Clear(x)
 		}
@@ -153,7 +155,7 @@ func (r *Replica) Attached(out *model.Effects) {
 	r.whole = false
 	for i := range r.slots {
 		if s := &r.slots[i]; s.phase == slotIntent {
-			first, last := s.io.Extents(r.cfg.ExtentSectors)
+			first, last := r.cfg.intentOf(&s.io, s.beyond)
 			for x := first; x <= last; x++ {
 				settled.Clear(x)
 			}
@@ -196,7 +198,7 @@ func (r *Replica) Write(m *model.Message, out *model.Effects) {
 	if s.seq == m.Seq {
 		return // the same one again
 	}
-	*s = slot{phase: slotArrived, hold: m.Flags.Has(model.FlagHold), io: m.IO, seq: m.Seq, epoch: m.Epoch}
+	*s = slot{phase: slotArrived, hold: m.Flags.Has(model.FlagHold), io: m.IO, seq: m.Seq, epoch: m.Epoch, beyond: m.Count}
 	for {
 		next := &r.slots[(r.received+1)%window]
 		if next.seq != r.received+1 {
@@ -239,7 +241,7 @@ func (r *Replica) start(s *slot, out *model.Effects) bool {
 		}
 	}
 	s.id = r.newID()
-	first, last := s.io.Extents(r.cfg.ExtentSectors)
+	first, last := r.cfg.intentOf(&s.io, s.beyond)
 	cold := false
 	for x := first; x <= last; x++ {
 		cold = cold || (!r.marked.Has(x) && !r.before.Has(x))
@@ -285,7 +287,7 @@ func (r *Replica) IntentDone(id uint64, failed bool, out *model.Effects) {
 			r.fail(out)
 			return
 		}
-		first, last := s.io.Extents(r.cfg.ExtentSectors)
+		first, last := r.cfg.intentOf(&s.io, s.beyond)
 		for x := first; x <= last; x++ {
 			r.marked.Set(x)
 		}
