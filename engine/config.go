@@ -45,7 +45,7 @@ type Config struct {
 
 	Timing Timing
 	// Lease holds the times of leases for VMs on shared storage; the zero value means lease.Default. Safety
-	// depends on them, and on nothing else of this kind (R8).
+	// depends on them and on Pair.Lease, and on no other time (R8).
 	Lease  lease.Config
 	Pair   pair.Timing
 	Mirror mirror.Config
@@ -153,6 +153,8 @@ func (c *Config) Validate() error {
 		return fmt.Errorf("%w: Voters is %d, want 3, 5, or 0 for what suits the pool", ErrConfig, c.Voters)
 	case c.Pair.Epoch <= 0 || c.Pair.EpochMax < c.Pair.Epoch || c.Pair.Resend <= 0 || c.Pair.AckTimeout < c.Pair.Resend:
 		return fmt.Errorf("%w: pair timing %+v: all must be positive, EpochMax at least Epoch and AckTimeout at least Resend", ErrConfig, c.Pair)
+	case c.Pair.Lease < 0 || c.Pair.Lease > pair.MaxLease:
+		return fmt.Errorf("%w: the pair's Lease is %v, want 0 to %v", ErrConfig, c.Pair.Lease, pair.MaxLease)
 	case c.Pair.EpochIdle < 0 || c.Pair.EpochStretch < 0:
 		return fmt.Errorf("%w: pair timing %+v: EpochIdle and EpochStretch must not be negative", ErrConfig, c.Pair)
 	}

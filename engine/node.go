@@ -6,6 +6,7 @@ import (
 	"holdfast/engine/control"
 	"holdfast/engine/lease"
 	"holdfast/engine/model"
+	"holdfast/engine/pair"
 	"holdfast/engine/pool"
 	"holdfast/engine/vm"
 )
@@ -194,6 +195,7 @@ func (n *Node) calm() bool {
 func (n *Node) clock(now model.Time, ev *model.Event) {
 	if ev.Kind == model.EventStart {
 		n.now, n.incarnation = now, ev.ID
+		n.settings.EarlierLeasesEnd = now.Add(pair.LeaseWait(n.cfg.Pair.Lease))
 		n.greet()
 		n.sayReset(ev)
 		n.touchAll()
@@ -226,6 +228,9 @@ func (n *Node) handle(ev *model.Event) {
 		n.leave(ev.Flags.Has(model.FlagOn))
 	case model.EventHeartbeatInterval:
 		n.setInterval(ev.Count)
+	case model.EventOutputLease:
+		n.settings.OutputLease = min(max(ev.Duration, 0), n.cfg.Pair.Lease)
+		n.touchAll()
 	case model.EventPlacement:
 		n.limit(ev)
 	case model.EventKept:

@@ -76,6 +76,10 @@ var catch = map[planted.Bug]struct {
 	planted.ImageTrusted:        {"image/secondary-ha", []string{"R7"}},
 	planted.RivalOverwritten:    {"found/rival-overrides-recovery-copy", []string{"R5"}},
 	planted.ReleaseBothEpochs:   {"ft/overlap-power-loss", []string{"R1"}},
+
+	planted.OutputLeaseIgnored:   {"ha/lease-isolated-primary", []string{"R2"}},
+	planted.OutputLeaseForgotten: {"ha/lease-secondary-restarts", []string{"R2"}},
+	planted.OutputLeaseKept:      {"ha/lease-migrate", []string{"R1"}},
 }
 
 // Bounds of the search for a bug, in seeds.

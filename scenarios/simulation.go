@@ -116,6 +116,7 @@ func Timing(s *script.Script) sim.Timing {
 	t.EpochMax = s.Value(script.SettingEpochMax)
 	t.Epoch = s.Value(script.SettingEpoch)
 	t.EpochIdle = s.Value(script.SettingEpochIdle)
+	t.OutputLease = s.Value(script.SettingOutputLease)
 	return t
 }
 

@@ -9,6 +9,8 @@ import (
 // clock is the monotonic clock that a member's daemon and guests live by. Its source may run
 // too fast, too slow, not at all, or jump, back as well; the clock itself never goes back.
 type clock struct {
+	faulty bool // it has ever jumped, stopped, or drifted more than a lease allows (for checks)
+
 	offset  time.Duration // of the source to the true time
 	drift   int64         // parts per million
 	since   model.Time    // true time since which it drifts
@@ -48,6 +50,7 @@ func (c *clock) when(t, now model.Time) model.Time {
 
 // setDrift changes the drift, from now on.
 func (c *clock) setDrift(now model.Time, ppm int64) {
+	c.faulty = c.faulty || max(ppm, -ppm) > leaseDriftPPM
 	if c.stopped {
 		now = c.at
 	}
@@ -90,6 +93,7 @@ func (w *World) ClockJump(id model.NodeID, d time.Duration) {
 	m := w.nodes[id]
 	m.time()
 	m.clock.offset += d
+	m.clock.faulty = true
 	m.time()
 	m.rearm()
 }
@@ -104,6 +108,7 @@ func (w *World) ClockDrift(id model.NodeID, ppm int) {
 func (w *World) ClockStop(id model.NodeID) {
 	m := w.nodes[id]
 	m.clock.stop(w.now)
+	m.clock.faulty = true
 	m.disturb()
 	m.wakeID++ // the wake-up under way does not come
 }

@@ -191,6 +191,9 @@ func (m *member) begin() {
 	if !m.nic {
 		m.tell(&model.Event{Kind: model.EventNIC})
 	}
+	if lease := w.opt.Timing.OutputLease; lease > 0 && !m.old {
+		m.tell(&model.Event{Kind: model.EventOutputLease, Duration: lease})
+	}
 	w.orderVMs(m)
 }
 

@@ -54,6 +54,8 @@ type Timing struct {
 	Compare    time.Duration // default a week
 	Lease      lease.Config  // default lease.Default
 	EpochIdle  time.Duration // default 0: EpochMax
+
+	OutputLease time.Duration // default 0: barriers
 }
 
 // VM is one protected machine and its clients.
@@ -149,6 +151,7 @@ func (o *Options) engineConfig(id model.NodeID) engine.Config {
 	pair.Epoch, pair.AckTimeout = o.Timing.Epoch, o.Timing.AckTimeout
 	pair.EpochMax = max(o.Timing.EpochMax, pair.Epoch)
 	pair.EpochIdle, pair.Overlap = o.Timing.EpochIdle, o.Overlap
+	pair.Lease = o.Timing.OutputLease
 	pair.Resend = min(pair.Resend, pair.AckTimeout)
 	return engine.Config{
 		ID: id, Hosts: hosts, Witnesses: witnesses, Witness: int(id) > len(o.Hosts), Contacts: contacts, Voters: o.Voters, Seed: o.Seed, Timing: o.Timing.Engine, Lease: o.Timing.Lease, Pair: pair,

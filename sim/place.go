@@ -338,8 +338,10 @@ func (p *place) perform(e *model.Effect) {
 			p.stopCopy(e.Session)
 		}
 	case model.EffectCapture:
+		p.plug.lease.checkpointed = true
 		p.capture(e)
 	case model.EffectHold:
+		p.plug.lease = outputLease{}
 		p.plug.block()
 	case model.EffectPass:
 		p.pass()
@@ -347,7 +349,10 @@ func (p *place) perform(e *model.Effect) {
 	case model.EffectDrop:
 		p.dropOutput()
 	case model.EffectMark:
+		p.plug.markedAt = p.m.time()
 		p.plug.mark(e.Epoch)
+	case model.EffectLease:
+		p.takeLease(e)
 	case model.EffectRelease:
 		p.release()
 		p.w.stage(StageReleased, p)

@@ -19,6 +19,9 @@ type plug struct {
 	queue   []output
 	current int   // packets that came since the newest mark
 	marks   []int // for each mark, oldest first, the packets that came between the mark before and it
+
+	markedAt model.Time // of the newest barrier, on the host's clock
+	lease    outputLease
 }
 
 // output is one packet in a plug. epoch is the first mark that was set behind it (for checks); 0: none yet.
@@ -75,7 +78,7 @@ func (p *place) dropOutput() {
 
 // askOutput tells the engine, once until the next mark, that output waits.
 func (p *place) askOutput() {
-	if p.plug.asked || len(p.plug.queue) == 0 || p.m.node == nil || p.inst.voided != p.m.life {
+	if p.plug.asked || len(p.plug.queue) == 0 && !p.leaseInForce() || p.m.node == nil || p.inst.voided != p.m.life {
 		return
 	}
 	p.plug.asked = true
@@ -90,6 +93,10 @@ func (p *place) output(pkt *guest.Packet) {
 	if g.passing || p.w.sabotage.LeakOutput {
 		p.w.monitor.released(p, 0)
 		p.leave(pkt)
+		return
+	}
+	if p.leaseInForce() {
+		p.passLeased(pkt)
 		return
 	}
 	g.take(output{pkt: *pkt, at: p.w.now})
@@ -108,6 +115,7 @@ func (p *place) pass() {
 		g.queue[i].epoch = 0 // nobody acknowledged it: the log has to allow it
 	}
 	g.unplug()
+	g.lease = outputLease{}
 	p.letGo(len(g.queue))
 }
 

@@ -114,7 +114,7 @@ func (t Timing) withDefaults() Timing {
 	if t.Lease.Timeout != 0 {
 		d.Lease = t.Lease
 	}
-	d.EpochIdle = t.EpochIdle
+	d.EpochIdle, d.OutputLease = t.EpochIdle, t.OutputLease
 	return d
 }
 

@@ -268,6 +268,11 @@ const (
 	// Performed when the record is durable, or the disk has not answered for the I/O timeout.
 	// If it fails: FlagError, and those two effects fail until a record is stored. After an EventClosed it may get no answer.
 	EffectRecord
+	// EffectLease: the output of VM, including what waits, needs no release until Count microseconds after the newest EffectMark was
+	// begun. Node has granted that. The lease must end in time even if the runner does not run. It also ends with Count 0, and with
+	// EffectHold, EffectPass, EffectDrop and EffectDestroy. The runner renews it with an EventOutput. The plug has no mark if Count is set.
+	// Performed when the plug follows it. If it fails, or the runner has no leases: output waits for barriers.
+	EffectLease
 )
 
 var effectNames = [...]string{
@@ -286,6 +291,7 @@ var effectNames = [...]string{
 	EffectRecoveryOpen: "recovery-open", EffectRecoveryStore: "recovery-store", EffectRecoverySeal: "recovery-seal",
 	EffectRecoveryApply: "recovery-apply", EffectRecoveryDrop: "recovery-drop",
 	EffectTestStart: "test-start", EffectTestStop: "test-stop", EffectExtentSum: "extent-sum", EffectRecord: "record",
+	EffectLease: "lease",
 }
 
 func (k EffectKind) String() string { return name(effectNames[:], int(k)) }

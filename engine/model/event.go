@@ -144,6 +144,9 @@ const (
 	// EventMovable: the guest of VM can move live to Hosts, at any level. A planned move to another host shuts it down first. The newest
 	// one counts. Without any, a planned move below level ft destroys the guest at once.
 	EventMovable
+	// EventOutputLease: this host asks for and grants output leases of Duration from now on, up to pair.Timing.Lease. With 0, and until
+	// the first such event, every reply waits for a barrier.
+	EventOutputLease
 )
 
 var eventNames = [...]string{
@@ -157,7 +160,7 @@ var eventNames = [...]string{
 	EventClosed: "closed", EventShutdownTime: "shutdown-time",
 	EventHeartbeatInterval: "heartbeat-interval", EventLatencyTarget: "latency-target", EventDirty: "dirty",
 	EventPlacement: "placement", EventRecorded: "recorded", EventKept: "kept", EventUnbootable: "unbootable", EventCost: "cost",
-	EventMovable: "movable",
+	EventMovable: "movable", EventOutputLease: "output-lease",
 }
 
 func (k EventKind) String() string { return name(eventNames[:], int(k)) }

@@ -32,16 +32,16 @@ const (
 	// Epoch, Session, Seq (last disk write of the epoch), Count (pages),
 	// Flags (FlagFull, FlagFinal, FlagDurable). FlagOn, from Protocol7 on: it was captured while the one before was unacknowledged.
 	MsgCheckpoint
-	// MsgBarrier asks for leave to let the output before it go: VM, Gen, Epoch.
+	// MsgBarrier asks for leave to let the output before it go: VM, Gen, Epoch. Count asks for a lease of so many microseconds.
 	MsgBarrier
-	// MsgAck acknowledges a checkpoint or barrier, and with it all before: VM, Gen, Epoch.
+	// MsgAck acknowledges a checkpoint or barrier, and with it all before: VM, Gen, Epoch. Count grants a lease.
 	MsgAck
 	// MsgRefuse says that a checkpoint, barrier or mirror message was not and will
 	// not be accepted: VM, Gen (the newest the sender knows), Epoch, Session.
 	MsgRefuse
 
 	// MsgWrite carries one guest write: VM, Gen, Session, Seq, IO, Epoch and
-	// FlagHold if it must wait for the epoch's commit.
+	// FlagHold if it must wait for the epoch's commit. Count is how many extents after it should be marked too.
 	MsgWrite
 	// MsgFlush asks for everything up to Seq to be durable: VM, Gen, Session, Seq,
 	// ID.

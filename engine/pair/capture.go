@@ -21,6 +21,7 @@ func (p *Primary) HandOver(now model.Time) {
 
 // Capture ends the running epoch, as soon as the guest stands still. final: the guest is to stay suspended.
 func (p *Primary) Capture(now model.Time, gen model.Gen, final bool, out *model.Effects) {
+	p.endLease(out) // what the guest says after this checkpoint must wait for the next one (R1)
 	if p.upgrade == upgradeCopied {
 		p.upgrade = upgradeCaptures
 	}

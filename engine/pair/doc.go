@@ -8,7 +8,7 @@
 //
 //	ft           a checkpoint of memory, CPU and devices plus the epoch's disk writes
 //	ha, restart  a barrier: the partner's word that it has not taken over yet
-//	             (disk writes are in the mirror already)
+//	             (disk writes are in the mirror already), or a lease that came with one: see lease.go
 //
 // The primary's side:
 //

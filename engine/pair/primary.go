@@ -7,7 +7,7 @@ import (
 	"holdfast/engine/planted"
 )
 
-// Timing holds the pair's time-outs. They decide only when somebody proposes
+// Timing holds the pair's time-outs. Except for Lease, they decide only when somebody proposes
 // something or sends it again, never what is safe (R8).
 type Timing struct {
 	// Epoch is the least time from the end of one capture to the beginning of the next, which counts while output waits. Longer
@@ -37,6 +37,9 @@ type Timing struct {
 	// EpochStretch is the length up to which an epoch without output outlasts EpochMax and DirtyPages if its checkpoint is expensive,
 	// so that the guest loses about 6 % of its time. It has the drawbacks of EpochIdle. 0: those two always hold.
 	EpochStretch time.Duration
+	// Lease is the longest output lease that this host takes part in, up to MaxLease; see model.EventOutputLease. A node cannot know
+	// what its earlier incarnation has granted, so it boots no VM for LeaseWait(Lease) after its start. 0: there are no leases.
+	Lease time.Duration
 }
 
 // State is the primary's side of the pair.
@@ -71,6 +74,9 @@ type Primary struct {
 
 	holds bool // the plug holds output
 	marks int  // marks in it that were not released
+
+	wantedLease time.Duration // what a barrier asks for
+	leased      bool          // the runner may have a lease
 
 	sent    model.Message // the oldest unacknowledged checkpoint or barrier; Kind 0: none
 	next    model.Message // the checkpoint after it, if epochs overlap; Kind 0: none
@@ -176,6 +182,7 @@ func (p *Primary) Continue(gen model.Gen) {
 
 // drop forgets what is under way with the present peer.
 func (p *Primary) drop(out *model.Effects) {
+	p.endLease(out)
 	if p.copying || p.Upgrading() {
 		out.Add(model.EffectPrecopy, p.vm).Session = p.session
 	}
@@ -212,6 +219,7 @@ func (p *Primary) barrier(now model.Time, gen model.Gen, out *model.Effects) {
 		out.Add(model.EffectMark, p.vm).Epoch = p.epoch
 	}
 	p.sent = model.Message{Kind: model.MsgBarrier, To: p.partner, VM: p.vm, Gen: gen, Epoch: p.epoch, Session: p.session}
+	p.sent.Count = microseconds(p.wantedLease)
 	p.epoch++
 	p.await(now)
 	p.transmit(now, out)
@@ -241,6 +249,8 @@ func (p *Primary) Ack(now model.Time, m *model.Message, gen model.Gen, out *mode
 	case Holding:
 		if p.checkpoints {
 			p.reschedule(now)
+		} else {
+			p.takeGrant(m, out)
 		}
 		p.barrier(now, gen, out)
 	}

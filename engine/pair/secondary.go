@@ -139,17 +139,12 @@ func (s *Secondary) Sealed(epoch model.Epoch, out *model.Effects) (applied model
 }
 
 // Barrier answers a barrier: the partner has not taken over.
-func (s *Secondary) Barrier(m *model.Message, out *model.Effects) {
-	if m.Session != s.session || s.Renounced(m.Gen) {
-		s.refuse(m, out)
-		return
-	}
-	s.ack(m, out)
-}
+func (s *Secondary) Barrier(m *model.Message, out *model.Effects) { s.Grant(m, 0, out) }
 
-func (s *Secondary) ack(m *model.Message, out *model.Effects) {
+func (s *Secondary) ack(m *model.Message, out *model.Effects) *model.Message {
 	a := out.Send(model.MsgAck, m.From, s.vm)
 	a.Gen, a.Epoch, a.Session = m.Gen, m.Epoch, m.Session
+	return a
 }
 
 func (s *Secondary) refuse(m *model.Message, out *model.Effects) {

@@ -134,6 +134,13 @@ const (
 	DaemonSkipsDuplicateCheck
 	// DaemonSkipsOwnFileList deletes and renames files in a copy's folder that Holdfast did not create.
 	DaemonSkipsOwnFileList
+
+	// OutputLeaseIgnored boots a VM while the lease that this host has granted may still be in force.
+	OutputLeaseIgnored
+	// OutputLeaseForgotten does so only if an earlier incarnation of the daemon has granted it.
+	OutputLeaseForgotten
+	// OutputLeaseKept leaves a lease in force when a live migration changes to checkpoints.
+	OutputLeaseKept
 	numBugs
 )
 
@@ -143,12 +150,12 @@ const firstInDaemon = DaemonReleasesEarly
 func (b Bug) String() string { return about[b].name }
 
 // All lists every bug that is planted in the engine.
-func All() []Bug { return span(None+1, firstInDaemon) }
+func All() []Bug { return append(span(None+1, firstInDaemon), span(OutputLeaseIgnored, numBugs)...) }
 
 // InDaemon lists every bug that is planted in the daemon.
 func InDaemon() []Bug {
 	// Released constants keep their values, so the list continues after the bugs of OnXen.
-	return append(span(firstInDaemon, XenLosesAVX), span(DaemonSkipsIdentityCheck, numBugs)...)
+	return append(span(firstInDaemon, XenLosesAVX), span(DaemonSkipsIdentityCheck, OutputLeaseIgnored)...)
 }
 
 // OnXen lists every bug that shows only with a real guest. "holdfast qualify" must find them.

@@ -200,7 +200,7 @@ func (v *VM) fromPrimary(m *model.Message) {
 	case model.MsgCheckpoint:
 		v.pairing.secondary.Checkpoint(m, r.Received(), v.out())
 	case model.MsgBarrier:
-		v.pairing.secondary.Barrier(m, v.out())
+		v.answerBarrier(m)
 	case model.MsgWrite:
 		v.resyncWrites(m.Session)
 		v.disk.asked(m)

@@ -50,6 +50,7 @@ func (v *VM) bringUp() {
 		if v.cfg.Off {
 			v.resyncWhileOff()
 		}
+	case v.awaitsLease():
 	case !i.mayLaunch() && v.passesOn():
 	case !i.mayLaunch():
 		v.endIdle()

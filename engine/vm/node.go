@@ -94,6 +94,11 @@ type Settings struct {
 	Pair     pair.Timing
 	Lease    lease.Config
 	Recovery dr.Config
+
+	// OutputLease is the length of the output leases that the node asks for and grants at present.
+	OutputLease time.Duration
+	// EarlierLeasesEnd is when those have run out that an earlier incarnation of the node may have granted.
+	EarlierLeasesEnd model.Time
 }
 
 // Timing holds those of the node's intervals that its VMs keep; engine.Timing says what each is for.
@@ -116,7 +121,8 @@ type local struct {
 	id     model.VMID
 	lookAt model.Time // when reconcile has to look again at the latest
 
-	standing Standing
+	standing  Standing
+	leaseEnds model.Time // when the output leases that this host has granted have run out for certain
 }
 
 func (c *common) now() model.Time     { return c.node.Now() }

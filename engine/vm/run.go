@@ -26,6 +26,7 @@ func (v *VM) run() {
 		return
 	}
 	v.route.update(v.instance.gen)
+	v.askForLease()
 	if !v.cfg.Off && v.instance.hangs() {
 		v.bootAnew()
 		return
