@@ -27,13 +27,15 @@ for daemon in ovs-vswitchd ovsdb-server; do
 	while [ -e /proc/$pid/fd/0 ]; do sleep 0.1; done
 done` + startSwitch
 
-	// switchHost moves a host's NIC into a bond of Open vSwitch, whose other member has no cable. The host gets an address in VLAN 30,
-	// which is tagged on the wire.
-	switchHost = `set -e
+	loadSwitch = `set -e
 for module in $(cat /etc/lab/modules-openvswitch); do [ -d /sys/module/$(basename $module .ko | tr - _) ] || insmod $module; done
 modprobe veth
 mkdir -p /run/openvswitch
-ovsdb-tool create /tmp/conf.db /usr/share/openvswitch/vswitch.ovsschema` + startSwitch + `
+ovsdb-tool create /tmp/conf.db /usr/share/openvswitch/vswitch.ovsschema` + startSwitch
+
+	// switchHost moves a host's NIC into a bond of Open vSwitch, whose other member has no cable. The host gets an address in VLAN 30,
+	// which is tagged on the wire.
+	switchHost = loadSwitch + `
 ip link set lan nomaster
 ip link add spare type veth peer name nowhere
 ovs-vsctl add-br sw0 -- add-bond sw0 bond0 lan spare trunks=30 -- add-port sw0 vlan30 tag=30 -- set Interface vlan30 type=internal

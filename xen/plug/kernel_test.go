@@ -64,14 +64,20 @@ func (w *wire) socket(device string) int {
 }
 
 // send sends an epoch's frames and returns their numbers.
-func (w *wire) send() (numbers []byte) {
+func (w *wire) send() []byte {
+	numbers := w.transmit()
+	w.expect(nil)
+	return numbers
+}
+
+// transmit is send for frames that need not be held.
+func (w *wire) transmit() (numbers []byte) {
 	for range 40 { // more than an ifb takes at once
 		frame := announcement(w.guest.Attrs().HardwareAddr)
 		frame[12], frame[13], frame[14] = testProtocol>>8, testProtocol&0xff, w.next
 		require.NoError(w, send(w.out, w.guest, frame))
 		numbers, w.next = append(numbers, w.next), w.next+1
 	}
-	w.expect(nil)
 	return numbers
 }
 

@@ -8,6 +8,8 @@
 //
 // The kernel has the packets and keeps holding them if the daemon dies. The marks belong to the Plug and die with it: what lies
 // before a forgotten mark waits for Pass or Drop.
+//
+// Under a lease, a BPF program before the redirect lets packets go straight to the bridge, until a deadline that the kernel enforces.
 package plug
 
 import (
@@ -17,10 +19,12 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"holdfast/xen/internal/base/worker"
 	"holdfast/xen/netdev"
 )
 
@@ -36,6 +40,13 @@ type Plug struct {
 	qdiscs qdiscs
 	buffer buffer
 	marks  int // never changes
+
+	bypass    *bypass // nil until the first lease; a change needs both locks
+	leaseEnd  time.Time
+	gone      bool // the card was unplugged, as an emulated one is by a guest with PV drivers
+	earlyMark bool // see releaseWaiting
+	filters   sync.Mutex
+	switching worker.Queue // switches the bell
 }
 
 // Insert puts a plug between a guest's card and the rest of the network; what the guest says waits from then on. An earlier
@@ -85,26 +96,6 @@ func (p *Plug) insert() error {
 	return p.intercept(guest, earlier)
 }
 
-// intercept leads the guest's output into the queue. earlier says that an earlier daemon may have done so.
-func (p *Plug) intercept(guest netlink.Link, earlier bool) error {
-	entrance := ingress(guest)
-	if err := netlink.QdiscAdd(entrance); err != nil && !errors.Is(err, unix.EEXIST) {
-		return fmt.Errorf("intercept the guest's output (module sch_ingress): %w", err)
-	}
-	redirect := &netlink.MatchAll{
-		FilterAttrs: netlink.FilterAttrs{LinkIndex: guest.Attrs().Index, Parent: netlink.HANDLE_MIN_INGRESS, Priority: 1, Handle: 1, Protocol: unix.ETH_P_ALL},
-		Actions:     []netlink.Action{netlink.NewMirredAction(p.queue.Attrs().Index)},
-	}
-	err := netlink.FilterAdd(redirect)
-	if errors.Is(err, unix.EEXIST) && earlier {
-		err = nil // an earlier life led it there
-	}
-	if err != nil {
-		return fmt.Errorf("redirect it through the plug (modules cls_matchall, act_mirred): %w", err)
-	}
-	return nil
-}
-
 // ingress is where what the guest sends enters dom0. What it is sent leaves there too, which package overhear uses.
 //
 // It must not be a qdisc of the kind "ingress". Open vSwitch deletes that from its ports whenever it starts, but it names the kind in
@@ -147,6 +138,12 @@ func (p *Plug) hangUp() {
 		_ = p.socket.Close()
 	}
 	_ = p.qdiscs.socket.Close()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.bypass != nil {
+		p.bypass.close()
+		p.bypass = nil
+	}
 }
 
 func (p *Plug) locked(what string, do func() error) error {
@@ -158,15 +155,29 @@ func (p *Plug) locked(what string, do func() error) error {
 	return nil
 }
 
+// withoutLease is locked for a command that ends the lease.
+func (p *Plug) withoutLease(what string, do func() error) error {
+	return p.locked(what, func() error {
+		p.endLease()
+		p.earlyMark = false
+		return do()
+	})
+}
+
 // Marks returns how many unreleased marks the plug can hold: 1 or 2.
 func (p *Plug) Marks() int { return p.marks }
 
 // Hold makes what the guest says from now on wait, and forgets the marks.
-func (p *Plug) Hold() error { return p.locked("hold", p.buffer.hold) }
+func (p *Plug) Hold() error { return p.withoutLease("hold", p.buffer.hold) }
 
 // Mark remembers where in the output an epoch ends, if it waits at all. It fails if the plug already has as many marks as it can hold.
 func (p *Plug) Mark() error {
 	return p.locked("mark", func() error {
+		if p.earlyMark {
+			p.earlyMark = false
+			p.switching.Add(p.bell.ring) // for what has come since
+			return nil
+		}
 		p.bell.reset()
 		return p.buffer.mark()
 	})
@@ -176,17 +187,14 @@ func (p *Plug) Mark() error {
 func (p *Plug) Release() error { return p.locked("release", p.buffer.release) }
 
 // Pass lets everything go, now and from now on.
-func (p *Plug) Pass() error { return p.locked("pass", p.buffer.pass) }
+func (p *Plug) Pass() error { return p.withoutLease("pass", p.buffer.pass) }
 
 // Drop puts a new plug, which holds, in the place of this one.
-func (p *Plug) Drop() error { return p.locked("drop", p.rebuild) }
+func (p *Plug) Drop() error { return p.withoutLease("drop", p.rebuild) }
 
 // Shut drops what waits, and all that the guest still says.
 func (p *Plug) Shut() error {
-	if err := netlink.LinkSetDown(p.queue); err != nil {
-		return fmt.Errorf("plug of %s: shut: %w", p.card, err)
-	}
-	return nil
+	return p.withoutLease("shut", func() error { return netlink.LinkSetDown(p.queue) })
 }
 
 // Remove takes the plug away. The card may be gone, or go on without it.

@@ -25,6 +25,7 @@ type bell struct {
 	mu      sync.Mutex
 	rung    bool
 	waiter  func() // nil: nobody waits
+	reading bool   // a goroutine is in wait
 	headers *nonblock.Batch
 	traffic traffic
 	told    bool // Spoke has reported output since the last mark
@@ -74,7 +75,8 @@ func (b *bell) Spoke(then func()) bool {
 		b.rung, b.told = false, true
 		return true
 	}
-	if b.waiter == nil {
+	if !b.reading {
+		b.reading = true
 		go b.wait()
 	}
 	b.waiter = then
@@ -115,6 +117,25 @@ func (b *bell) reset() {
 	b.traffic.reset()
 }
 
+// bind has the bell listen for a protocol below 256. That fails only if the card or the plug is gone.
+func (b *bell) bind(device int, protocol uint16) {
+	_ = b.raw.Control(func(socket uintptr) {
+		_ = unix.Bind(int(socket), &unix.SockaddrLinklayer{Protocol: protocol << 8, Ifindex: device})
+	})
+}
+
+// ring reports output that the socket has not seen.
+func (b *bell) ring() {
+	b.mu.Lock()
+	then := b.waiter
+	b.rung, b.waiter = true, nil
+	b.traffic.unknown()
+	b.mu.Unlock()
+	if then != nil {
+		then()
+	}
+}
+
 func (b *bell) wait() {
 	var then func()
 	err := b.raw.Read(func(socket uintptr) bool {
@@ -123,10 +144,10 @@ func (b *bell) wait() {
 		if !b.drain(socket) {
 			return false
 		}
-		then, b.rung, b.waiter = b.waiter, true, nil
+		then, b.rung, b.waiter, b.reading = b.waiter, true, nil, false
 		return true
 	})
-	if err == nil { // else the plug was removed
+	if err == nil && then != nil { // else the plug was removed, or ring has come first
 		then()
 	}
 }

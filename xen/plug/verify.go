@@ -12,7 +12,9 @@ import (
 // Verify reports whether the card's output bypasses the plug, because another program has removed its filter, and puts that back. An
 // error with bypassed means that the output still does so. Verify must not be called during or after Remove.
 func (p *Plug) Verify() (bypassed bool, err error) {
-	guest := &netlink.Device{LinkAttrs: netlink.LinkAttrs{Index: p.index}}
+	p.filters.Lock()
+	defer p.filters.Unlock()
+	guest := p.device()
 	filters, err := netlink.FilterList(guest, netlink.HANDLE_MIN_INGRESS)
 	if err != nil {
 		return false, fmt.Errorf("plug of %s: list its filters: %w", p.card, err)
@@ -31,8 +33,8 @@ func (p *Plug) Verify() (bypassed bool, err error) {
 
 func (p *Plug) leadsHere(f netlink.Filter) bool {
 	all, is := f.(*netlink.MatchAll)
-	return is && slices.ContainsFunc(all.Actions, func(a netlink.Action) bool {
+	return is && all.Priority == filterPriority && slices.ContainsFunc(all.Actions, func(a netlink.Action) bool {
 		redirect, is := a.(*netlink.MirredAction)
-		return is && redirect.Ifindex == p.queue.Attrs().Index
+		return is && all.Priority == filterPriority && redirect.Ifindex == p.queue.Attrs().Index
 	})
 }
