@@ -24,6 +24,8 @@ type Hooks struct {
 	Clock func(uptime model.Time) model.Time
 	// Immovable reports in the loop whether a guest is to be treated as one that cannot migrate live, whatever its configuration.
 	Immovable func(vm string) bool
+	// AlwaysLease has the host use output leases of the engine's longest length, whatever the pool's settings say.
+	AlwaysLease bool
 	// DialOut opens the connections for notifications, in place of the system's network.
 	DialOut func(ctx context.Context, network, address string) (net.Conn, error)
 }

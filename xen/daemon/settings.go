@@ -28,12 +28,13 @@ func engineConfig(i *member.Identity) engine.Config {
 	pair.AckTimeout, pair.Resend = 10*time.Second, 2*time.Second
 	pair.Epoch, pair.EpochMax, pair.EpochIdle = time.Millisecond, time.Second, 10*time.Second
 	pair.EpochStretch, pair.Overlap = 20*time.Second, true
+	pair.Lease = node.DefaultFailureDetection / 2
 	c := engine.Config{
 		ID: i.ID, Hosts: model.Nodes(i.Founder), Witness: i.Role == member.Witness && i.ID != i.Founder,
 		Seed: uint64(i.ID), Timing: timing, Pair: pair, Lease: sharedstorage.Lease(),
 		// One blank extent stands for the disk of a VM that has none.
 		Mirror: mirror.Config{
-			Extents: 1, ExtentSectors: 1, ActiveExtents: 1024, Linger: 30 * time.Second,
+			Extents: 1, ExtentSectors: 1, ActiveExtents: 1024, Linger: 30 * time.Second, MarkAhead: 64,
 			CopyDepth: 4, IOTimeout: member.DiskTimeout, Resend: time.Second, Compare: mirror.Week,
 		},
 		// The window carries 5,000 writes a second at a round trip of 100 ms. Package volume bounds their memory. TCP repeats what is

@@ -164,6 +164,7 @@ func (p *parts) openGuests(cfg *Config) {
 		Hypervisor: cfg.Hypervisor, Toolstack: bridges.Toolstack(), Network: bridges.Network(guestnet.Of(cfg.Hypervisor)), Volumes: p.volumes,
 		Shared: p.shared, Budget: p.budget, DirtyPoll: cfg.DirtyPoll, PacketMirroring: !cfg.Quiet, RecoveryTestTime: cfg.RecoveryTestTime,
 		PeerGuestEnded:  func(c *pool.Config) bool { return p.inventory.PeerGuestEnded(c) },
+		OutputLease:     p.outputLease(cfg),
 		ShortOfMemory:   func() bool { return p.inventory.ShortOfMemory() },
 		ShutdownTimeout: func(vm model.VMID) time.Duration { return p.placement.ShutdownTimeout(vm) },
 		Turn:            func(ctx context.Context, vm model.VMID) <-chan struct{} { return p.placement.Turn(ctx, vm) },
@@ -177,7 +178,8 @@ func (p *parts) openCluster(cfg *Config) (err error) {
 	}
 	p.cluster, err = cluster.Open(cluster.Config{
 		Node: p.node, Events: p.events, Pool: cfg.Pool, Version: cfg.Version, State: cfg.State, Invitations: cfg.Invitations,
-		Clock: cfg.Clock, Key: cfg.Key, Boot: cfg.Boot, Silence: cfg.Silence, Poll: cfg.Poll, Network: cfg.Network, Cable: cfg.Cable,
+		Founding: func() model.Order { return p.firstSettings(cfg) },
+		Clock:    cfg.Clock, Key: cfg.Key, Boot: cfg.Boot, Silence: cfg.Silence, Poll: cfg.Poll, Network: cfg.Network, Cable: cfg.Cable,
 		Throttle: p.volumes.Throttle, Message: p.guests.Receive, Stream: stream, Recovery: p.guests.ServeRecovery,
 		Peers: cfg.Peers,
 	})

@@ -92,6 +92,8 @@ func (n *Network) Count(ctx context.Context, guest string) (uint64, error) {
 
 // Card is a guest's network card. Its plug holds two marks, like that of package plug.
 type Card struct {
+	lease lease
+
 	host  *Host
 	guest string
 	led   atomic.Bool // its traffic leaves by way of another host
@@ -179,17 +181,25 @@ func (c *Card) say(said func()) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.lease.end.IsZero() {
+		c.ring()
+	} else {
+		c.lease.sent = true
+	}
+	switch {
+	case c.shut:
+	case c.passes || time.Now().Before(c.lease.end):
+		packet()
+	default:
+		c.queue = append(c.queue, packet)
+	}
+}
+
+func (c *Card) ring() {
 	c.spoke = true
 	if c.waiter != nil {
 		go c.waiter()
 		c.waiter = nil
-	}
-	switch {
-	case c.shut:
-	case c.passes:
-		packet()
-	default:
-		c.queue = append(c.queue, packet)
 	}
 }
 
@@ -200,6 +210,7 @@ func (c *Card) Hold() error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.endLease()
 	c.passes, c.marks = false, nil
 	return nil
 }
@@ -245,6 +256,7 @@ func (c *Card) Pass() error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.endLease()
 	c.passes, c.marks = true, nil
 	c.leave(len(c.queue))
 	return nil
@@ -264,6 +276,7 @@ func (c *Card) leave(n int) {
 func (c *Card) Drop() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.endLease()
 	c.passes, c.queue, c.marks = false, nil, nil
 	return nil
 }

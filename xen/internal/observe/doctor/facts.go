@@ -23,7 +23,8 @@ type facts struct {
 	Paths     []path  `json:"paths,omitempty"`
 	Memory    memory  `json:"memory,omitzero"`
 	Storage   storage `json:"storage,omitzero"`
-	OldNBD    bool    `json:"oldNBD,omitempty"` // see System
+	OldNBD    bool    `json:"oldNBD,omitempty"`   // see System
+	Physical  *bool   `json:"physical,omitempty"` // see IsPhysical; nil: the release has no output leases
 
 	Qualification Qualification `json:"qualification,omitzero"`
 }
@@ -74,6 +75,7 @@ func (c *Checker) gather(within time.Duration) (*facts, error) {
 	}
 	if system := c.cfg.System; system != nil {
 		f.Memory, f.OldNBD = readMemory(system), system.OldNBD()
+		f.Physical = new(IsPhysical(system))
 		f.Memory.Budget, f.Memory.BudgetUsed, _ = c.cfg.Budget.Usage()
 		f.Storage, err = share(ctx, &c.flights, "storage", func() (storage, error) { return readStorage(system, places), nil })
 		if err != nil {

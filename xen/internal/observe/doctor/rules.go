@@ -26,6 +26,7 @@ var checks = []struct {
 	{"free-space", checkFreeSpace},
 	{"versions", checkVersions},
 	{"clocks", checkClocks},
+	{"output-lease", checkOutputLease},
 	{"notifications", checkNotifications},
 	{"drill", checkDrill},
 	{"qualification", checkQualification},

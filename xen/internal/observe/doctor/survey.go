@@ -25,6 +25,7 @@ type survey struct {
 
 	notifies    bool   // mail or a webhook is configured
 	mailMissing string // the setting that a half-configured mail channel lacks
+	outputLease settings.OutputLease
 	alerts      *v1.AlertStatusResponse
 }
 
@@ -207,5 +208,6 @@ func (c *Checker) complete(s *survey, n *node.Snapshot, replies []*member, machi
 		}
 	}
 	values := settings.Read(n)
+	s.outputLease = values.OutputLease
 	s.notifies, s.mailMissing = values.Notifies(), values.Mail.Missing()
 }

@@ -40,6 +40,7 @@ func Parse(set map[string]string) Values {
 		Remote: Remote{Enabled: get("remote.enabled") == "on", Session: duration("remote.session")},
 		Zone:   time.Local,
 	}
+	v.OutputLease = OutputLease(get("output-lease"))
 	v.Remote.Port, _ = strconv.Atoi(get("remote.port"))
 	v.Mail.Host, v.Mail.Port = setting.HostPort(get("mail.server"))
 	recipients, _ := mail.ParseAddressList(get("mail.to"))

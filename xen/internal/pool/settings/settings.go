@@ -28,7 +28,22 @@ type Values struct {
 	// Zone is the time zone of the daily report, and of the times in messages.
 	Zone   *time.Location
 	Remote Remote
+
+	OutputLease OutputLease
 }
+
+// OutputLease says which hosts let the output of VMs at levels ha and restart pass under a lease.
+type OutputLease string
+
+// The values of output-lease.
+const (
+	LeaseOff  OutputLease = "off"
+	LeaseAuto OutputLease = "auto"
+	LeaseOn   OutputLease = "on"
+)
+
+// Applies reports whether a host uses leases. physical says that it is known to be no virtual machine.
+func (l OutputLease) Applies(physical bool) bool { return l == LeaseOn || l == LeaseAuto && physical }
 
 // Mail says how mail is sent.
 type Mail struct {

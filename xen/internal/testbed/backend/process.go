@@ -69,7 +69,7 @@ func (p *process) config() daemon.Config {
 	e.Pair.EpochIdle, e.Pair.Overlap = timing.EpochIdle, true
 	e.Pair.AckTimeout, e.Pair.Resend = timing.AckTimeout, min(e.Pair.Resend, timing.AckTimeout)
 	e.Mirror.IOTimeout, e.Mirror.Resend, e.Mirror.Compare = timing.IOTimeout, min(50*time.Millisecond, timing.IOTimeout/4), timing.Compare
-	e.Lease = timing.Lease
+	e.Lease, e.Pair.Lease = timing.Lease, timing.OutputLease
 	e.Mirror.Linger = 100 * time.Millisecond
 	// Scripts count on when the simulator's journal of 128 entries overflows. A guest here splits each write in two.
 	e.Recovery, cfg.RecoveryTestTime = dr.Config{Journal: 2 * 128, Window: 2 * 64, CopyDepth: 4}, recoveryTestTime
@@ -89,6 +89,7 @@ func (p *process) config() daemon.Config {
 		}
 	}
 	cfg.Hooks = daemon.Hooks{Step: p.onStep, Effect: p.onEffect, Stage: p.onStage, Clock: m.clock.reader(), Immovable: m.pool.immovable}
+	cfg.Hooks.AlwaysLease = !m.old
 	cfg.Started = func(d *daemon.Daemon) { m.pool.after(0, func() { p.daemon = d }) }
 	return cfg
 }

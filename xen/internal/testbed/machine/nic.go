@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"slices"
+	"time"
 
 	"holdfast/sim/guest"
 	"holdfast/xen/hypervisor"
@@ -15,8 +16,10 @@ import (
 type plug struct {
 	passing, shut bool
 	queue         []guest.Packet
-	current       int   // packets since the newest mark
-	marked        []int // packets of each marked epoch, oldest first
+	current       int       // packets since the newest mark
+	marked        []int     // packets of each marked epoch, oldest first
+	leaseEnd      time.Time // zero: there is no lease, not even one that has run out
+	sent          bool
 }
 
 // nic is what the host's kernel has of a guest's network interface. It outlives the daemon.
@@ -37,7 +40,21 @@ func (n *nic) insertPlug() {
 	if n.plug == nil {
 		n.plug = &plug{}
 	}
-	n.spoke, n.waiter = false, nil
+	n.spoke, n.waiter, n.plug.leaseEnd = false, nil, time.Time{}
+}
+
+func (n *nic) ring() {
+	if n.spoke = true; n.waiter != nil {
+		go n.waiter()
+		n.waiter = nil
+	}
+}
+
+func (n *nic) endLease() {
+	if n.plug.sent {
+		n.ring()
+	}
+	n.plug.leaseEnd, n.plug.sent = time.Time{}, false
 }
 
 // transmit takes a packet from the guest.
@@ -46,16 +63,17 @@ func (d *domain) transmit(p *guest.Packet) {
 		return
 	}
 	n := &d.nic
-	if n.spoke = true; n.waiter != nil {
-		go n.waiter()
-		n.waiter = nil
+	if n.plug != nil && !n.plug.leaseEnd.IsZero() {
+		n.plug.sent = true
+	} else {
+		n.ring()
 	}
 	if n.tell != (hypervisor.Tunnel{}) && p.Kind == guest.Reply {
 		frame, _ := binary.Append(nil, binary.LittleEndian, p) // it has a fixed size
 		n.said = append(n.said, frame)
 	}
 	switch {
-	case n.plug == nil || n.plug.passing:
+	case n.plug == nil || n.plug.passing || time.Now().Before(n.plug.leaseEnd):
 		d.emit(p)
 	case !n.plug.shut:
 		n.plug.queue = append(n.plug.queue, *p)
@@ -150,6 +168,7 @@ func (c *card) configure(do func(*nic)) error {
 
 func (c *card) Hold() error {
 	return c.command(func(p *plug) {
+		c.d.nic.endLease()
 		c.passing, p.passing, p.current, p.marked = false, false, 0, nil
 	})
 }
@@ -185,6 +204,26 @@ func (c *card) Pass() error {
 		c.d.release(len(p.queue))
 		c.passing, *p = true, plug{passing: true}
 	})
+}
+
+func (c *card) Lease(until time.Time) error {
+	return c.command(func(p *plug) {
+		if !time.Now().Before(until) {
+			c.d.nic.endLease()
+			return
+		}
+		c.d.release(p.current)
+		p.leaseEnd, p.current = until, 0
+	})
+}
+
+func (c *card) Sent() (sent bool) {
+	c.local(func(n *nic) {
+		if n.plug != nil {
+			sent, n.plug.sent = n.plug.sent, false
+		}
+	})
+	return sent
 }
 
 func (c *card) Drop() error { return c.command(func(p *plug) { c.passing, *p = false, plug{} }) }

@@ -4,6 +4,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/internal/vm/guestnet"
 	"holdfast/xen/internal/vm/volume"
+	"time"
 )
 
 // handlers perform the effects on domains and tunnels.
@@ -26,6 +27,7 @@ var handlers = map[model.EffectKind]func(*VM, *model.Effect){
 
 	model.EffectAnnounce: func(v *VM, _ *model.Effect) { v.port.Redirect(model.NoNode) },
 	model.EffectVia:      func(v *VM, e *model.Effect) { v.port.Redirect(e.Node) },
+	model.EffectLease:    whileRunning((*instance).lease),
 	model.EffectForward:  (*VM).forward,
 }
 
@@ -82,6 +84,8 @@ func (i *instance) commandPlugs(e *model.Effect) {
 		i.source.Released()
 	}
 }
+
+func (i *instance) lease(e *model.Effect) { i.output.Lease(time.Duration(e.Count) * time.Microsecond) }
 
 func (i *instance) capture(e *model.Effect) {
 	i.output.Capturing(e.Flags.Has(model.FlagFull))

@@ -41,7 +41,8 @@ type Config struct {
 	Budget           *budget.Budget // of memory for checkpoints
 	DirtyPoll        time.Duration  // see checkpoint.Config
 	PacketMirroring  bool
-	RecoveryTestTime time.Duration // 0: DefaultRecoveryTestTime
+	OutputLease      func() time.Duration // the length that this host uses at present; it is called in the loop
+	RecoveryTestTime time.Duration        // 0: DefaultRecoveryTestTime
 
 	// PeerGuestEnded reports whether a VM's primary, which is another host, has said that its guest is gone.
 	PeerGuestEnded func(*pool.Config) bool
@@ -55,6 +56,8 @@ type Config struct {
 
 // Host has the VMs on this host. Its methods are for the loop, unless they say otherwise.
 type Host struct {
+	outputLease time.Duration // as the engine knows it
+
 	cfg    Config
 	vms    map[model.VMID]*VM
 	uplink guestnet.Uplink
@@ -174,6 +177,10 @@ func (h *Host) definitions() (all []hypervisor.Definition) {
 
 func (h *Host) poll() {
 	n := h.cfg.Node
+	if length := h.cfg.OutputLease(); length != h.outputLease {
+		h.outputLease = length
+		n.Step(&model.Event{Kind: model.EventOutputLease, Duration: length})
+	}
 	for _, c := range n.Pool().VMs() {
 		if c.Off && c.Homes.Has(n.Self()) {
 			h.Get(c.VM) // its copy has to be guarded, although the engine wants nothing of it

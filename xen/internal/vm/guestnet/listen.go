@@ -28,7 +28,7 @@ func (o *Output) Listen() {
 	if found <= o.reported {
 		return
 	}
-	o.reported = found
+	o.reported, o.lease.sentAt = found, time.Now()
 	if o.port.noteHeld(); found == onlyAcks {
 		env.Later(model.Event{Kind: model.EventOutput, Flags: model.FlagUnsure})
 		return

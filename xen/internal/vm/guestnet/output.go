@@ -40,6 +40,7 @@ type Output struct {
 	pacer         pacer
 	waits         latencyWindow
 	waiters       []commitWaiter
+	lease         lease
 
 	commit     commitState
 	failedAt   time.Time // when a plug last failed
@@ -120,6 +121,7 @@ func (o *Output) Perform(kind model.EffectKind) {
 		o.endWaiters(errUncommitted)
 		o.command(kind, "drop its output", NIC.Drop)
 	case model.EffectMark:
+		o.lease.markedAt = time.Now()
 		o.Marking()
 		o.command(kind, "mark its output", NIC.Mark)
 	case model.EffectRelease:
