@@ -46,8 +46,8 @@ RACE_FLAGS  = -race -overlay= $(foreach p,edwards25519/... mlkem,-gcflags=crypto
 TEST        = GODEBUG=tlsmlkem=0 $(GO) test $(LIGHT) -vet=off -timeout $(TEST_TIME)
 # Misfortunes in make disk-test.
 DISK_ROUNDS ?= 30
-# The size of each of the five disks in make disk-bench.
-DISK_MIB   ?= 256
+# More flags of make cost-bench: -flush-delay, -link-delay, -cold-gib and -processors.
+COST       ?=
 # A regular expression for the rows of make ft-bench, such as whole-5000 or light; references are rows too.
 ROWS       ?= .
 # More flags of make workload-bench, such as -rows fio -columns unprotected,ha -profile.
@@ -103,7 +103,7 @@ NO_RELEASED = the released commit $(RELEASED) is not in this checkout (a shallow
 HAVE_CC := $(shell command -v "$$($(GO) env CC)" >/dev/null 2>&1 && echo yes)
 
 .DEFAULT_GOAL := build
-.PHONY: help build try test-deps debian-test-deps browser-test browser-bench script-test script-lint package api reference certify campaign campaign-daemon campaign-coverage explore seeded overlay test test-all test-rest plain race bench ft-bench large-bench idle-bench import-deps disk-deps disk-test disk-bench portable apidiff lint fmt fuzz planted lab-deps lab-avx-deps lab lab-test lab-ci lab-baseline demo stock-deps stock-demo workload-deps workload-bench clean
+.PHONY: cost-bench help build try test-deps debian-test-deps browser-test browser-bench script-test script-lint package api reference certify campaign campaign-daemon campaign-coverage explore seeded overlay test test-all test-rest plain race bench ft-bench large-bench idle-bench import-deps disk-deps disk-test disk-bench portable apidiff lint fmt fuzz planted lab-deps lab-avx-deps lab lab-test lab-ci lab-baseline demo stock-deps stock-demo workload-deps workload-bench clean
 
 help: ## list the targets
 	@grep -E '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /  \1\t/' | expand -t 12
@@ -263,23 +263,22 @@ import-deps: ## install the programs that write archives and images for the test
 	command -v qemu-img && command -v xva-img || \
 	  { apt-get -q update && DEBIAN_FRONTEND=noninteractive apt-get -q -y install --no-install-recommends qemu-utils xva-img; }
 
-disk-deps: ## install the programs that disk-test and disk-bench use (Debian or a relative, as root)
+disk-deps: ## install the programs that disk-test and cost-bench use (Debian or a relative, as root)
 	DEBIAN_FRONTEND=noninteractive apt-get -q -y install --no-install-recommends fio libnbd-bin qemu-utils e2fsprogs
 
 disk-test: ## have hosts, disks and links fail while a guest writes, DISK_ROUNDS times (default 30), and programs of others use its disk
 	HOLDFAST_ROUNDS=$(DISK_ROUNDS) $(GO) test -count=1 -timeout 12h -run Disk -v ./xen/daemon
 
-disk-bench: ## compare a guest's disk with qemu-nbd, and a mirrored write with one to the other host's copy; disks of DISK_MIB (default 256)
-	GOGC= HOLDFAST_BENCH_MIB=$(DISK_MIB) $(GO) test -run '^$$' -bench Disk -benchtime 1x -timeout 2h ./xen/daemon # as the daemon has it on hosts
+cost-bench: ## count the wake-ups, system calls and syncs of idling, a reply and disk requests; ROWS chooses rows, such as warm/commit
+	GOGC= $(GO) test $(LIGHT) -run '^$$' -bench 'Cost/$(value ROWS)' -benchtime 1x -timeout 1h ./xen/daemon/internal/costbench $(COST)
+
+disk-bench idle-bench: cost-bench
 
 ft-bench: ## measure checkpoints between two daemons without Xen, beside memcpy, bare TLS and QEMU's multifd; ROWS chooses rows
 	HOLDFAST_FT_ROWS='$(value ROWS)' $(GO) test $(LIGHT) -run '^$$' -bench FT -benchtime 1x -timeout 1h ./xen/internal/testbed/ftbench
 
 large-bench: ## measure the pauses and the first copy's heap of a sparse 256 GiB guest, on a fake of Xen, and reads of a 4 TiB disk
 	$(GO) test -p 1 -run '^$$' -bench Large -benchtime 1x ./xen/capture ./xen/internal/vm/checkpoint ./xen/disk
-
-idle-bench: ## print the memory and the processor's share of daemons that have nothing to do
-	$(GO) test -run '^$$' -bench Idle -benchtime 1x ./xen/daemon
 
 portable: ## build the part of holdfast that proves for macOS and Windows; it is not run
 	@for system in darwin windows; do echo "build for $$system"; CGO_ENABLED=0 GOOS=$$system GOARCH=$(ARCH) $(GO) build -o /dev/null ./cmd/holdfast || exit 1; done

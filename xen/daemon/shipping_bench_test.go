@@ -35,7 +35,7 @@ func BenchmarkRecoveryCopy(b *testing.B) {
 	each := time.Duration(number("HOLDFAST_BENCH_MS", 300)) * time.Millisecond
 	p := daemontest.StartServers(b)
 	remote := []int{p.JoinRemote("c").Pid()}
-	without, with := guestDisk(b, "without", "ha", 0, 0), protected(b, p, "with", "ha")
+	without, with := protected(b, daemontest.StartServers(b), "without", "ha"), protected(b, p, "with", "ha")
 	occupy(b, without)
 	occupy(b, with)
 	limit := func(b *testing.B, mbit int64) {

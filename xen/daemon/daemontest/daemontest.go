@@ -58,6 +58,8 @@ type Member struct {
 	Way daemon.DiskWay
 	// Lag is how much longer its disks take to make something durable, from the next Start of a process of StartServers on.
 	Lag time.Duration
+	// LinkDelay is how much later all that it sends arrives, from then on.
+	LinkDelay time.Duration
 	// Frail has its disks heed Fault from then on.
 	Frail bool
 	// Settings end the configurations of the guests that it protects.

@@ -25,7 +25,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/daemon"
 	"holdfast/xen/disk/device/devicetest"
-	"holdfast/xen/hypervisor/memory"
+	"holdfast/xen/internal/testbed/slownet"
 	"holdfast/xen/member"
 )
 
@@ -43,6 +43,7 @@ const variable = "HOLDFAST_TEST_MEMBER"
 type process struct {
 	command *exec.Cmd
 	input   io.WriteCloser
+	output  *bufio.Reader
 	bad     bool // its disks lose what was not made durable
 	lives   uint64
 }
@@ -56,6 +57,7 @@ type setup struct {
 	Seed      uint64 // of what its disks lose; 0: nothing
 	Lag       time.Duration
 	Frail     bool
+	LinkDelay time.Duration
 }
 
 func (p *process) start(m *Member) {
@@ -63,7 +65,7 @@ func (p *process) start(m *Member) {
 	if p.bad {
 		p.lives++
 	}
-	text, err := json.Marshal(setup{m.identity, m.addresses, m.folder, m.Socket, p.lives, m.Lag, m.Frail})
+	text, err := json.Marshal(setup{m.identity, m.addresses, m.folder, m.Socket, p.lives, m.Lag, m.Frail, m.LinkDelay})
 	require.NoError(m.t, err)
 	p.command = exec.Command(os.Args[0])
 	p.command.Env = append(os.Environ(), variable+"="+string(text))
@@ -73,7 +75,8 @@ func (p *process) start(m *Member) {
 	out, err := p.command.StdoutPipe()
 	require.NoError(m.t, err)
 	require.NoError(m.t, p.command.Start())
-	said, err := bufio.NewReader(out).ReadString('\n')
+	p.output = bufio.NewReader(out)
+	said, err := p.output.ReadString('\n')
 	require.NoError(m.t, err, "the daemon of %s did not start: %s", m.identity.Name, said)
 }
 
@@ -129,14 +132,14 @@ func Main() {
 // run is the life of a member's process.
 func (s *setup) run() error {
 	ctx, stop := context.WithCancelCause(context.Background())
-	faults := &faults{}
+	faults, meter := &faults{}, &meter{lag: s.Lag}
 	m := &Member{folder: s.Folder, Socket: s.Socket, identity: s.Identity, addresses: s.Addresses}
 	shelf := devicetest.New(s.Seed)
 	shelf.Fault = faults.device
 	if s.Seed != 0 || s.Frail {
 		m.Devices = shelf
-	} else if s.Lag > 0 {
-		m.Devices = devicetest.Lagging(s.Lag)
+	} else {
+		m.Devices = meter
 	}
 	cfg := m.config()
 	if s.Seed != 0 {
@@ -144,15 +147,19 @@ func (s *setup) run() error {
 	} else {
 		cfg.Engine.Mirror.Compare = mirror.Week // as always, but for other tests
 	}
-	cfg.Cable = faults.cable
+	cfg.Cable, cfg.Hooks.Effect = faults.cable, meter.countEffect
+	if s.LinkDelay > 0 {
+		cfg.Network = slownet.Network{Delay: s.LinkDelay}
+	}
 	if s.Identity.Role == member.Host {
-		network := &memory.Network{}
-		cfg.Hypervisor = network.NewHost()
+		cfg.Hypervisor = meter.network.NewHost()
 	}
 	m.serve(ctx, &cfg, stop, func(*daemon.Daemon) { fmt.Println("ready") })
 	go func() {
 		for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-			faults.set(lines.Text())
+			if !meter.answer(ctx, lines.Text()) {
+				faults.set(lines.Text())
+			}
 		}
 		stop(errStopped) // the test has ended
 	}()

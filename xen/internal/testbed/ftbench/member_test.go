@@ -16,6 +16,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/api"
 	"holdfast/xen/daemon"
+	"holdfast/xen/internal/testbed/slownet"
 	"holdfast/xen/member"
 )
 
@@ -77,7 +78,7 @@ func (m *Member) Start(s Setup, _ *None) (err error) {
 	cfg.BePatient(s.Row.Patience)
 	cfg.CheckpointMemory, cfg.State, cfg.Boot, cfg.Cable = s.Row.budget(), s.Folder, "first", m.wire.add
 	if s.Row.Delay > 0 {
-		cfg.Network = delayedNetwork{s.Row.Delay}
+		cfg.Network = slownet.Network{Delay: s.Row.Delay}
 	}
 	cfg.Log = slog.New(slog.NewTextHandler(os.Stderr, nil)).With("member", s.Identity.Name)
 	if s.Identity.Role == member.Host {

@@ -1,4 +1,5 @@
-package ftbench
+// Package slownet gives benchmarks links with a real delay.
+package slownet
 
 import (
 	"context"
@@ -16,10 +17,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// delayedNetwork is a link.Network on TCP that delays each write. It has no bandwidth limit.
-type delayedNetwork struct{ delay time.Duration }
+// Network is a link.Network on TCP that delays each write. It has no bandwidth limit.
+type Network struct{ Delay time.Duration }
 
-func (n delayedNetwork) Listen(ctx context.Context, address string) (net.Listener, error) {
+func (n Network) Listen(ctx context.Context, address string) (net.Listener, error) {
 	l, err := (&net.ListenConfig{Control: withoutPacing}).Listen(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
@@ -27,11 +28,11 @@ func (n delayedNetwork) Listen(ctx context.Context, address string) (net.Listene
 	return delayedListener{l, n}, nil
 }
 
-func (n delayedNetwork) Dial(ctx context.Context, _, address string) (net.Conn, error) {
+func (n Network) Dial(ctx context.Context, _, address string) (net.Conn, error) {
 	return n.wrap((&net.Dialer{Control: withoutPacing}).DialContext(ctx, "tcp", address))
 }
 
-func (n delayedNetwork) wrap(conn net.Conn, err error) (net.Conn, error) {
+func (n Network) wrap(conn net.Conn, err error) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -40,7 +41,7 @@ func (n delayedNetwork) wrap(conn net.Conn, err error) (net.Conn, error) {
 		return nil, errors.Join(err, conn.Close())
 	}
 	c := &delayedConn{
-		Conn: conn, delay: n.delay, timer: os.NewFile(uintptr(fd), "timer"), timerFD: fd,
+		Conn: conn, delay: n.Delay, timer: os.NewFile(uintptr(fd), "timer"), timerFD: fd,
 		queue: make(chan delayedWrite, 256), closed: make(chan struct{}),
 	}
 	go c.forward()
@@ -54,7 +55,7 @@ func withoutPacing(_, _ string, c syscall.RawConn) error {
 
 type delayedListener struct {
 	net.Listener
-	network delayedNetwork
+	network Network
 }
 
 func (l delayedListener) Accept() (net.Conn, error) { return l.network.wrap(l.Listener.Accept()) }
@@ -132,7 +133,7 @@ func (c *delayedConn) send(w delayedWrite) error {
 }
 
 func TestDelayedNetworkDeliversLateAndInOrder(t *testing.T) {
-	network := delayedNetwork{20 * time.Millisecond}
+	network := Network{20 * time.Millisecond}
 	listener, err := network.Listen(t.Context(), "127.0.0.1:0")
 	require.NoError(t, err)
 	defer listener.Close()
@@ -152,5 +153,5 @@ func TestDelayedNetworkDeliversLateAndInOrder(t *testing.T) {
 	got, err := io.ReadAll(far)
 	require.NoError(t, err)
 	require.Equal(t, "one two", string(got))
-	require.GreaterOrEqual(t, time.Since(began), network.delay)
+	require.GreaterOrEqual(t, time.Since(began), network.Delay)
 }

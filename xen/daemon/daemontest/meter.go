@@ -1,0 +1,109 @@
+package daemontest
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
+
+	"holdfast/engine/model"
+	"holdfast/xen/disk/device"
+	"holdfast/xen/hypervisor/memory"
+)
+
+// Counts are what a process of StartServers has done since it started.
+type Counts struct {
+	Syncs    int64 // of the devices and files of its copies
+	LogSyncs int64 // those of write-intent logs among them
+	Requests int64 // writes, flushes and barriers that the other host has to answer
+}
+
+// Counts returns the member's.
+func (m *Member) Counts() (c Counts) {
+	_, err := fmt.Sscan(m.query("counts"), &c.Syncs, &c.LogSyncs, &c.Requests)
+	require.NoError(m.t, err)
+	return c
+}
+
+// AskGuest sends a request to a guest in the member's process, and waits for the reply.
+func (m *Member) AskGuest(name string) { require.Equal(m.t, "<nil>", m.query("ask "+name)) }
+
+func (m *Member) query(text string) string {
+	_, err := fmt.Fprintln(m.process.input, text)
+	require.NoError(m.t, err)
+	answer, err := m.process.output.ReadString('\n')
+	require.NoError(m.t, err)
+	return strings.TrimSpace(answer)
+}
+
+// meter is the process's end of that. It is also the device.Opener that counts and delays syncs.
+type meter struct {
+	lag                       time.Duration
+	network                   memory.Network
+	syncs, logSyncs, requests atomic.Int64
+}
+
+// answer prints the answer to a query, and reports whether the line is one.
+func (m *meter) answer(ctx context.Context, line string) bool {
+	switch verb, guest, _ := strings.Cut(line, " "); verb {
+	case "counts":
+		fmt.Println(m.syncs.Load(), m.logSyncs.Load(), m.requests.Load())
+	case "ask":
+		_, err := m.network.Count(ctx, guest)
+		fmt.Println(err)
+	default:
+		return false
+	}
+	return true
+}
+
+func (m *meter) countEffect(e *model.Effect) {
+	if kind := e.Message.Kind; e.Kind == model.EffectSend && (kind == model.MsgWrite || kind == model.MsgFlush || kind == model.MsgBarrier) {
+		m.requests.Add(1)
+	}
+}
+
+func (m *meter) Open(path string, size int64) (device.Device, error) {
+	return m.wrap(device.System.Open, path, size)
+}
+
+func (m *meter) Create(path string, size int64) (device.Device, error) {
+	return m.wrap(device.System.Create, path, size)
+}
+
+func (m *meter) wrap(open func(string, int64) (device.Device, error), path string, size int64) (device.Device, error) {
+	d, err := open(path, size)
+	if err != nil {
+		return nil, err
+	}
+	return meteredDevice{d.(systemDevice), m, strings.HasPrefix(filepath.Base(path), "marks")}, nil
+}
+
+// systemDevice has the optional methods of a device of device.System.
+type systemDevice interface {
+	device.Device
+	Evict(at, size int64)
+	Discard(at, size int64) error
+	NextData(at int64) int64
+}
+
+type meteredDevice struct {
+	systemDevice
+	meter *meter
+	isLog bool
+}
+
+func (d meteredDevice) Sync() error {
+	if d.meter.syncs.Add(1); d.isLog {
+		d.meter.logSyncs.Add(1)
+	}
+	left := unix.NsecToTimespec(int64(d.meter.lag))
+	for d.meter.lag > 0 && unix.Nanosleep(&left, &left) == unix.EINTR { // in the kernel, as it would wait for a disk
+	}
+	return d.systemDevice.Sync()
+}
