@@ -36,9 +36,6 @@ func (a *asking) printCost(v *v1.VM) {
 		}
 		return
 	}
-	if c.SpeedShare != nil {
-		fmt.Fprintf(a.Out, "\nspeed: about %s of unprotected in the last 10 seconds\n", speedPercent(c))
-	}
 	latency, pause := "-", "-"
 	if c.AddedLatencyP99Ms > 0 {
 		latency = fmt.Sprintf("%.1f ms median, %.1f ms p99", c.AddedLatencyP50Ms, c.AddedLatencyP99Ms)
@@ -58,6 +55,3 @@ func (a *asking) printCost(v *v1.VM) {
 		fmt.Fprintf(a.Out, "\nadvice: %s\n", c.Advice)
 	}
 }
-
-// speedPercent never says 0 %, which would read as a guest that has stopped.
-func speedPercent(c *v1.Cost) string { return fmt.Sprintf("%.0f %%", max(100*c.GetSpeedShare(), 1)) }

@@ -264,8 +264,6 @@ throttled       25.0 % of the time
 	slow := &v1.VM{Cost: &v1.Cost{PauseMs: 41, CheckpointsPerSecond: 0.6, SpeedShare: new(0.042), Advice: "db is slow: holdfast protect db ha"}}
 	a.printCost(slow)
 	require.Equal(t, `
-speed: about 4 % of unprotected in the last 10 seconds
-
 COST            LAST MINUTE
 added latency   - (target: auto)
 pause           41.0 ms median
@@ -275,6 +273,5 @@ throttled       0.0 % of the time
 
 advice: db is slow: holdfast protect db ha
 `, out.String())
-	require.Equal(t, "keeps about 4 % of its speed", note(slow))
-	require.Empty(t, note(&v1.VM{Cost: &v1.Cost{PauseMs: 41}}), "not measured")
+	require.Empty(t, note(slow), "the share is only an estimate")
 }

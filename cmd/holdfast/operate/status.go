@@ -278,9 +278,6 @@ func copyOf(v *v1.VM) string {
 
 // note adds to what the member says when a copy will be complete.
 func note(v *v1.VM) string {
-	if v.Note == "" && v.Cost.GetSpeedShare() > 0 {
-		return "keeps about " + speedPercent(v.Cost) + " of its speed"
-	}
 	if v.ReadyInSeconds == nil {
 		return v.Note
 	}

@@ -57,7 +57,7 @@ var definitions = []struct {
 	}},
 	{"Checkpoints at level ft", []definition{
 		{"holdfast_vm_speed_ratio", "gauge", "vm",
-			"On the primary: the share of its unprotected speed that the VM kept in the last 10 s. Absent unless it is redundant"},
+			"On the primary: a rough estimate of the share of its unprotected speed that the VM kept in the last 10 s. Absent unless it is redundant"},
 		{"holdfast_vm_checkpoints_total", "counter", "vm method", "On the primary: checkpoints by method, `transparent` or `cooperative`"},
 		{"holdfast_vm_checkpoint_attempts_total", "counter", "vm",
 			"On the primary: attempts to pause the VM at a moment that is safe for a transparent checkpoint"},

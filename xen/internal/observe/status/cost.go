@@ -33,7 +33,7 @@ func describeCost(name string, g guest.State) *v1.Cost {
 		SpeedShare: measured(g.SpeedShare),
 	}
 	if g.Slow {
-		c.Advice = name + " has recently run at less than half its speed, and would be faster at level ha, " +
+		c.Advice = name + " has recently spent much time on checkpoints, and would be faster at level ha, " +
 			"where a host failure reboots it: " + api.Command("protect", name, model.LevelHA.String())
 	}
 	return c

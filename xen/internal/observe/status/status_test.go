@@ -62,7 +62,7 @@ func TestGaugesOfAVM(t *testing.T) {
 }
 
 func TestSpeedShareAndAdviceReachOtherMembers(t *testing.T) {
-	const advice = "db has recently run at less than half its speed, and would be faster at level ha, where a host failure reboots it: " +
+	const advice = "db has recently spent much time on checkpoints, and would be faster at level ha, where a host failure reboots it: " +
 		"holdfast protect db ha"
 	report := func(g guest.State) string {
 		text, err := json.Marshal(costToWire(describeCost("db", g)))

@@ -107,10 +107,9 @@ func TestSpeedAndAdvice(t *testing.T) {
 	b.seeText("main", "Checkpoints")
 	assert.Zero(t, b.count("#speed"), "it is not measured")
 
-	const advice = "db has recently run at less than half its speed, and would be faster at level ha, where a host failure reboots it: " +
+	const advice = "db has recently spent much time on checkpoints, and would be faster at level ha, where a host failure reboots it: " +
 		"holdfast protect db ha"
 	b.addToAnswers("cost", map[string]any{"speedShare": 0.314, "advice": advice})
-	b.seeText("#speed", "about 31 %")
 	b.seeText(".notice code", "holdfast protect db ha")
 	b.checkPage("slow-vm", live)
 }

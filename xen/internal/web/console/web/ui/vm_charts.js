@@ -26,23 +26,9 @@ export function vmCharts(vm) {
       range,
       (choice) => (range = choice),
     ),
-    vm.cost && speed(vm.cost),
+    vm.cost?.advice && notice("idle", prose(vm.cost.advice)),
     loaded(history, (data) => charts(vm, data)),
   );
-}
-
-/** @param {API.Cost} cost */
-function speed({ speedShare, advice }) {
-  return [
-    speedShare !== undefined &&
-      h(
-        "figure.chart",
-        { id: "speed" },
-        h("figcaption", null, h("h3", null, "Speed"), h("p", null, "What the VM keeps of its unprotected speed")),
-        h("p.legend", null, h("span", null, "Last 10 s", h("strong", null, `about ${Math.max(Math.round(100 * speedShare), 1)} %`))),
-      ),
-    advice && notice("idle", prose(advice)),
-  ];
 }
 
 /**
