@@ -49,6 +49,9 @@ func Draw(seed uint64) *Plan {
 		}
 		a.add("settle")
 	}
+	if seed%3 == 2 {
+		a.add("any$ settings output-lease=on")
+	}
 	shared := !a.mixed && a.remote == "" && a.chance(0.15)
 	for i, vm := range []string{"db", "web", "mail"}[:pick(a, 1, 1, 2, 2, 2, 3)] {
 		a.vm, a.vms = vm, append(a.vms, vm)

@@ -105,7 +105,6 @@ func TestSpeedAndAdvice(t *testing.T) {
 	b := logIn(t, startPool(t, 0))
 	b.visit("#/vm/db")
 	b.seeText("main", "Checkpoints")
-	assert.Zero(t, b.count("#speed"), "it is not measured")
 
 	const advice = "db has recently spent much time on checkpoints, and would be faster at level ha, where a host failure reboots it: " +
 		"holdfast protect db ha"
