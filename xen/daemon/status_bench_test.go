@@ -8,6 +8,7 @@ import (
 
 	"connectrpc.com/connect"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
 
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
@@ -60,4 +61,11 @@ func BenchmarkStatus(b *testing.B) {
 	}
 	b.ReportMetric(1000*(processorTime(b)-before).Seconds()/float64(len(times)), "cpu-ms/op")
 	b.ReportMetric(1000*slices.Max(times).Seconds(), "max-ms")
+}
+
+// processorTime returns what this process has used.
+func processorTime(b *testing.B) time.Duration {
+	var u unix.Rusage
+	require.NoError(b, unix.Getrusage(unix.RUSAGE_SELF, &u))
+	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
