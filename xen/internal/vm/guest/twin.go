@@ -65,10 +65,10 @@ func (v *VM) twinListener() *guestnet.Listener {
 	return v.twin.listener
 }
 
-// awaitsGuest reports whether the twin is the target of a live migration that may still succeed.
+// awaitsGuest reports whether the twin is the target of a live migration that may still succeed. This host's log may not show it as the
+// secondary yet, so a checkpoint counts until the engine discards it.
 func (v *VM) awaitsGuest(c *pool.Config) bool {
-	self := v.env.Node.Self()
-	return v.twin != nil && (c.Secondary == self || c.Primary == self) && v.twin.standby.InUse()
+	return v.twin != nil && c.Homes.Has(v.env.Node.Self()) && v.twin.standby.InUse()
 }
 
 // dropTwin destroys the twin, if there is one.
