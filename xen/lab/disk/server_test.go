@@ -220,8 +220,8 @@ func TestOneLateOperation(t *testing.T) {
 
 func TestFaultEndsByItself(t *testing.T) {
 	d, _, c := served(t)
-	inject(t, d, "disk-hang a db for 80ms")
 	start := time.Now()
+	inject(t, d, "disk-hang a db for 80ms")
 	require.Zero(t, c.write("a"), "it completes when the fault ends")
 	require.GreaterOrEqual(t, time.Since(start), 80*time.Millisecond)
 	require.Empty(t, d.Stats().Faults)
