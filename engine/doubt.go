@@ -21,7 +21,7 @@ import (
 func (n *Node) mayBeOld(t *tenant) bool {
 	cfg := t.Config()
 	// An unusable copy would prevent the override for all VMs, so MayBeRestored distrusts it instead.
-	othersMayHaveMore := cfg.InSync.Len() > 1 && !t.CopyPartial() || t.SharesBranch() && !t.CopyUnusable()
+	othersMayHaveMore := cfg.InSync.Len() > 1 || t.SharesBranch() && !t.CopyUnusable()
 	return cfg.InSync.Has(n.cfg.ID) && othersMayHaveMore && !cfg.Shared && !t.HasInstance()
 }
 

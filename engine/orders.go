@@ -47,6 +47,7 @@ func (n *Node) carryOut(o *model.Order, from asker, until model.Time) {
 		return
 	case o.Kind == model.OrderForceStart && o.ConsentOnly:
 		pending.consentOnly = true
+		n.out.Notify(model.NoticeOverride, cmd.VM, cmd.Node)
 	case o.Kind == model.OrderForceStart:
 		if in := n.refuseStart(cmd.VM); in != (obstacle{}) {
 			n.deny(&from, in)

@@ -115,6 +115,8 @@ func (n *Node) judge(o *model.Order) obstacle {
 		return stillHeard
 	case o.Kind == model.OrderDeclareDead:
 		return n.oldCopy()
+	case o.Kind == model.OrderForceStart && o.ConsentOnly && (n.log.Probation() || n.lacksEntries()):
+		return obstacle{}
 	case o.Kind == model.OrderForceStart && o.Node == n.cfg.ID && (n.log.Probation() || !n.Decides() && n.lacksEntries()):
 		return n.refuseStart(o.VM)
 	}

@@ -187,10 +187,7 @@ func (v *VM) SharesBranch() bool {
 }
 
 // CopyUnusable reports whether the VM cannot be started from the copy here at present, even by force.
-func (v *VM) CopyUnusable() bool { return v.disk.broken || v.CopyPartial() }
-
-// CopyPartial reports whether the copy here is incomplete, so that it is neither started nor the source of a resync.
-func (v *VM) CopyPartial() bool { return v.disk.record.partial() }
+func (v *VM) CopyUnusable() bool { return v.disk.broken || v.disk.record.partial() }
 
 // partnerRecord returns the record that the other home has reported under the present configuration; nil and true: it keeps none.
 func (v *VM) partnerRecord() (record *model.CopyRecord, known bool) {

@@ -74,7 +74,8 @@ func (m *lastResortCommands) planForceStart(r request, answer copyAnswer) (*plan
 		return nil, err
 	}
 	// declare-dead may demand this command, so one unusable copy would prevent it for all VMs.
-	precedesOverride := !m.node.Decides() && host == m.node.Self() && c.InSync.Has(host)
+	exempt := c.InSync.Len() == 1 && m.node.Engine().CopyUnusable(c.VM)
+	precedesOverride := !m.node.Decides() && host == m.node.Self() && c.InSync.Has(host) && !exempt
 	if err := m.refuseIncomplete(&c, host, answer); err != nil {
 		if !precedesOverride {
 			return nil, err
