@@ -21,6 +21,7 @@ type twin struct {
 	standby  *checkpoint.Standby
 	listener *guestnet.Listener // nil until the domain exists
 	dropped  bool               // mirrored packets, when the last checkpoint arrived
+	sealedIn model.Gen          // the generation of its newest sealed checkpoint
 
 	failures     int // of attempts to resume it
 	firstFailure time.Time
@@ -65,10 +66,14 @@ func (v *VM) twinListener() *guestnet.Listener {
 	return v.twin.listener
 }
 
-// awaitsGuest reports whether the twin is the target of a live migration that may still succeed. This host's log may not show it as the
-// secondary yet, so a checkpoint counts until the engine discards it.
+// awaitsGuest reports whether the twin is the target of a live migration that may still succeed.
 func (v *VM) awaitsGuest(c *pool.Config) bool {
-	return v.twin != nil && c.Homes.Has(v.env.Node.Self()) && v.twin.standby.InUse()
+	if v.twin == nil {
+		return false
+	}
+	self := v.env.Node.Self()
+	logIsBehind := c.Gen < v.twin.sealedIn // so it may not show this host as the secondary yet
+	return (c.Secondary == self || c.Primary == self || logIsBehind) && v.twin.standby.InUse()
 }
 
 // dropTwin destroys the twin, if there is one.
@@ -98,6 +103,7 @@ func (v *VM) seal(e *model.Effect) {
 	if v.twin == nil || !v.twin.standby.Holds(e.Epoch) {
 		return
 	}
+	v.twin.sealedIn = e.Gen
 	ev := model.Event{Kind: model.EventSealed, ID: e.Session, Epoch: e.Epoch}
 	if v.volume == nil {
 		v.env.At(api.StageSealed)
