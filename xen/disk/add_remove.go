@@ -12,6 +12,7 @@ import (
 	"holdfast/xen/disk/layout"
 	"holdfast/xen/disk/marks"
 	"holdfast/xen/disk/sums"
+	"holdfast/xen/internal/base/claim"
 )
 
 // An added disk enlarges the copy, as growth does. A removed disk keeps its place in the copy's space, which then reads as zeros.
@@ -90,7 +91,9 @@ func (p Place) SetAsideRemoved() error {
 		if _, err := os.Lstat(to); err == nil {
 			return &fs.PathError{Op: "keep " + from + " as", Path: to, Err: fs.ErrExist}
 		}
-		if err := p.devices().Rename(from, to); err != nil {
+		if err := p.devices().Rename(from, to); errors.Is(err, claim.ErrNotClaimed) {
+			continue // it is not erased with the copy either
+		} else if err != nil {
 			return err
 		}
 		if err := errors.Join(p.devices().SyncFolder(p.RemovedFolder()), p.devices().SyncFolder(p.Folder)); err != nil {

@@ -269,7 +269,7 @@ func (o *opener) remove(r *role, gen model.Gen, proof model.Proof) (runner.CopyA
 			return action, err
 		}
 		// The proof does not cover removed disks, whose files are still here if the copy has not been opened since.
-		if err := o.place.SetAsideRemoved(); err != nil && !errors.Is(err, claim.ErrNotClaimed) {
+		if err := o.place.SetAsideRemoved(); err != nil {
 			return action, err
 		}
 		return action, eraseCopy(permit, o.place, math.MaxUint64)
