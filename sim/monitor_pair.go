@@ -136,6 +136,7 @@ func (o *monitor) starting(p *place, gen model.Gen) {
 			o.breaks("R2", p, "generation %v is started a second time", gen)
 		}
 	}
+	o.startingAfterLease(p, gen)
 	if p.lost && o.vms[p.vm.id].forced != p.m.id {
 		o.breaks("R5", p, "generation %v starts from a copy that lost what it had promised", gen)
 	}

@@ -55,3 +55,16 @@ func (o *monitor) releasedByLease(p *place) {
 		o.breaks("R2", p, "output of generation %v leaves under a lease; generation %v is on %s", p.inst.gen, other.inst.gen, grantor.name)
 	}
 }
+
+// startingAfterLease checks that no instance could still speak under a lease of the host that starts the VM (R2). A guest that waits for
+// its disk happens to be silent, which must not hide that.
+func (o *monitor) startingAfterLease(p *place, gen model.Gen) {
+	for _, m := range o.w.nodes {
+		if m == nil || !m.powered || m.clock.faulty || p.m.clock.faulty {
+			continue
+		}
+		if old := m.place(p.vm.id); old != nil && old.inst.present && old.plug.lease.grantor == p.m.id && old.leaseInForce() {
+			o.breaks("R2", p, "generation %v is started while the instance on %s has a lease", gen, m.name)
+		}
+	}
+}
