@@ -63,7 +63,7 @@ func (o *monitor) startingAfterLease(p *place, gen model.Gen) {
 		if m == nil || !m.powered || m.clock.faulty || p.m.clock.faulty {
 			continue
 		}
-		if old := m.place(p.vm.id); old != nil && old.inst.present && old.plug.lease.grantor == p.m.id && old.leaseInForce() {
+		if old := m.vms[p.vm.id]; old != nil && old.inst.present && old.plug.lease.grantor == p.m.id && old.leaseInForce() {
 			o.breaks("R2", p, "generation %v is started while the instance on %s has a lease", gen, m.name)
 		}
 	}

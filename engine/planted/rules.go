@@ -80,9 +80,9 @@ var about = [numBugs]struct {
 	DaemonSkipsDuplicateCheck: {"daemon-skips-duplicate-check", []string{"R11"}, Log},
 	DaemonSkipsOwnFileList:    {"daemon-skips-own-file-list", []string{"R11"}, Resync},
 
-	OutputLeaseIgnored: {"output-lease-ignored", []string{"R2", "R8"}, Leases},
+	OutputLeaseIgnored:   {"output-lease-ignored", []string{"R2", "R8"}, Leases},
 	OutputLeaseForgotten: {"output-lease-forgotten", []string{"R2", "R8"}, Leases},
-	OutputLeaseKept: {"output-lease-kept", []string{"R1"}, Leases},
+	OutputLeaseKept:      {"output-lease-kept", []string{"R1"}, Leases},
 
 	XenLosesAVX:  {"xen-loses-avx", []string{"R13"}, Epochs},
 	XenSkipsPage: {"xen-skips-page", []string{"R13"}, Epochs},

@@ -163,7 +163,7 @@ var (
 	CheckpointTooLarge = define("checkpoint-too-large", Warning, "A checkpoint of {vm} did not fit into the memory for checkpoints on {member}, so it is not redundant until its memory is resynced. If that happens again: {advice}.")
 	TwinFailed         = define("twin-failed", Warning, "{vm} cannot resume from a checkpoint on {member}: {reason}.")
 	PlugFailed         = define("plug-failed", Warning, "The network buffer of {vm} failed ({reason}). It keeps running, and its other copy is resynced.")
-	LeaseUnavailable = define("lease-unavailable", Normal, "The replies of {vm} wait for its other host, because this kernel cannot enforce a lease ({reason}).")
+	LeaseUnavailable   = define("lease-unavailable", Normal, "The replies of {vm} wait for its other host, because this kernel cannot enforce a lease ({reason}).")
 )
 
 // Events about disks and shared storage.
