@@ -192,6 +192,9 @@ func (m *machine) config(p *process) (daemon.Config, error) {
 	cfg.Engine.Pair.Epoch, cfg.Engine.Mirror.Linger = 50*time.Millisecond, 5*time.Second
 	cfg.DirtyPoll, cfg.RecoveryTestTime, cfg.CheckpointMemory = time.Second, 2*time.Second, 64<<20
 	cfg.Engine.Mirror.ActiveExtents = 1 // or these small disks would keep all their marks, and every resync would be a full one
+	if !w.leases {
+		cfg.Engine.Pair.Lease = 0 // the wait for earlier leases would hide races in the first second of a daemon
+	}
 	if w.scrubs {
 		cfg.Engine.Mirror.Compare = 5 * time.Second
 	}

@@ -81,6 +81,7 @@ func Run(t *testing.T, p *Plan, holdfast CommandLine, trace io.Writer) (result R
 	synctest.Test(t, func(*testing.T) {
 		time.Sleep(time.Until(planStart))
 		w := newWorld(folder, holdfast, trace)
+		w.leases = strings.Contains(p.String(), "output-lease")
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		defer w.close()
@@ -130,6 +131,7 @@ type world struct {
 	machines []*machine
 	turn     int
 	scrubs   bool // daemons that start compare their copies within seconds
+	leases   bool // the plan sets output-lease
 	packages int  // how often a new one was installed
 
 	linkLatency, diskLatency time.Duration
