@@ -12,7 +12,7 @@ const Witness = "w"
 
 // The witness's memory in MiB, and its number, from which its addresses follow as those of hosts do from theirs.
 const (
-	witnessMemory = 256
+	witnessMemory = 384
 	witnessNumber = 9
 )
 
