@@ -253,8 +253,10 @@ plain: overlay
 	$(GO) test $(LIGHT) -vet=off ./xen/link
 	@$(MAKE) --no-print-directory planted
 
+# Go's runtime gives all timers of a synctest bubble one context of the race detector, which crashes when two threads fire them at
+# once (golang/go#78156). So each test program gets one processor. The detector judges by synchronization, not by timing.
 race: ## run the tests of packages with goroutines under the race detector (needs a C compiler)
-	CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(TEST) $(RACE_FLAGS) -skip '$(SLOW_NAMES)' -short -p 3 -parallel 4 $$($(GO) list $(RACE) | grep -v /compat$$)
+	CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(TEST) $(RACE_FLAGS) -skip '$(SLOW_NAMES)' -short -cpu 1 -p 3 -parallel 4 $$($(GO) list $(RACE) | grep -v /compat$$)
 
 bench: ## run all benchmarks
 	$(GO) test -run '^$$' -bench . -benchmem ./...
