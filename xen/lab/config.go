@@ -51,6 +51,9 @@ type Config struct {
 	// Guest, if not nil, runs on the first host from the start: that host continues a state that was saved while the
 	// guest served. Not together with Cold.
 	Guest *Guest
+	// CloneOn, if not empty, names another host that continues the same state. Its guest has the same addresses, until the caller
+	// changes them.
+	CloneOn string
 	// Witness adds a small machine without Xen, on the management network only.
 	Witness bool
 	// Daemon, if not empty, is the absolute path of a folder with a program that every machine keeps running; see package daemon.

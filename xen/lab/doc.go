@@ -19,7 +19,7 @@
 //
 // # Machines
 //
-// The hosts a, b and c have 2 GiB and one CPU each, and their addresses end in 1, 2 and 3. The witness w has 256 MiB, and is only on
+// The hosts a, b and c have 2 GiB and one CPU each, and their addresses end in 1, 2 and 3. The witness w has 384 MiB, and is only on
 // mgmt, at 10.77.0.10. Guest N has the address 10.77.8.(101+N).
 //
 //	mgmt            10.77.0.0/24               all members

@@ -198,7 +198,7 @@ func (l *Lab) plug(p *Prepared, n *network) (hosts []*Host, err error) {
 		}
 		h := &Host{config: c, identity: l.config.identity(name), say: l.say, disks: map[string]*served{}, down: func() []wire.Segment { return n.Down(name) }}
 		h.identity.Daemon = runs
-		if i == 0 && p.GuestState != nil {
+		if (i == 0 || name == l.config.CloneOn) && p.GuestState != nil {
 			h.first = p.GuestState
 		}
 		if s := l.config.Stock; s != nil {

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"holdfast/xen/lab"
 	"holdfast/xen/lab/agent"
 	"holdfast/xen/lab/image"
@@ -26,7 +28,7 @@ const (
 	shellPort   = 23
 	// stepLimit bounds each step that is not a measurement. The longest is the first copy of the disk.
 	stepLimit = 10 * time.Minute
-	warmUp    = 2 * time.Second
+	warmUp    = time.Second
 )
 
 // hosts are the guest's host and the second one.
@@ -43,7 +45,8 @@ func linear(name string, start, sectors int) string {
 // bench is a running lab with the guest.
 type bench struct {
 	options
-	lab *lab.Client
+	lab         *lab.Client
+	guestNumber int // of the guest in which workloads run
 	// The rest is set only for a lab that this process runs.
 	stop  context.CancelFunc
 	ended chan struct{}
@@ -75,7 +78,7 @@ func start(ctx context.Context, o options, columns []protection) (*bench, error)
 	if err != nil {
 		return nil, err
 	}
-	c.Processors = o.cpus
+	c.Hosts, c.CloneOn, c.Processors = 3, baselineHost, o.cpus
 	c.Guest = &lab.Guest{Name: guestName, Kind: lab.PVH, Memory: guestMemory, Service: lab.Redis, Image: system, Disk: guestVolume, Setup: makeVolume}
 	if slices.ContainsFunc(columns, func(p protection) bool { return p.holdfast }) {
 		if c.Daemon, err = os.MkdirTemp("", "holdfast-bench-"); err != nil {
@@ -100,12 +103,26 @@ func start(ctx context.Context, o options, columns []protection) (*bench, error)
 	case <-b.ended:
 		return nil, fmt.Errorf("starting the lab: %w", cmp.Or(b.close(), context.Cause(life)))
 	}
-	for _, w := range o.rows {
-		if err := cmp.Or(b.measure(ctx, w, warmUp).err, b.settle(ctx)); err != nil {
-			return nil, errors.Join(fmt.Errorf("warming up %s: %w", w, err), b.close())
-		}
+	if err := b.separateClone(ctx); err != nil {
+		return nil, errors.Join(fmt.Errorf("changing the addresses of the unprotected guest: %w", err), b.close())
+	}
+	var guests errgroup.Group
+	for _, guest := range []*bench{b, b.baseline()} {
+		guests.Go(func() error { return guest.warmUp(ctx) })
+	}
+	if err := guests.Wait(); err != nil {
+		return nil, errors.Join(err, b.close())
 	}
 	return b, nil
+}
+
+func (b *bench) warmUp(ctx context.Context) error {
+	for _, w := range b.rows {
+		if err := b.measure(ctx, w, warmUp).err; err != nil {
+			return fmt.Errorf("warming up %s: %w", w, err)
+		}
+	}
+	return nil
 }
 
 // close ends the lab if this process runs it.
@@ -152,7 +169,7 @@ func (b *bench) steps(ctx context.Context, all ...step) error {
 
 // dial connects to a port of the guest. The connection is closed when ctx ends.
 func (b *bench) dial(ctx context.Context, port int) (net.Conn, error) {
-	conn, err := b.lab.Dial(ctx, fmt.Sprintf("%s:%d", lab.GuestAddress(0), port))
+	conn, err := b.lab.Dial(ctx, fmt.Sprintf("%s:%d", lab.GuestAddress(b.guestNumber), port))
 	if err == nil {
 		context.AfterFunc(ctx, func() { conn.Close() })
 	}

@@ -70,15 +70,16 @@ func digest(dir string) (string, error) {
 	return fmt.Sprintf("%x", sum.Sum(nil)), nil
 }
 
-// level returns the column of one of Holdfast's levels.
-func level(name string) protection {
+// level returns the column of one of Holdfast's levels. lease is the value of the setting output-lease.
+func level(column, name, lease string) protection {
 	return protection{
-		name: name, holdfast: true,
+		name: column, holdfast: true,
 		enter: func(ctx context.Context, b *bench) error {
 			if err := b.formPool(ctx); err != nil {
 				return err
 			}
-			if _, err := b.onHost(ctx, "a", "holdfast protect "+guestName+" "+name+" --when-ready\n"+awaitRedundant); err != nil {
+			script := fmt.Sprintf("holdfast protect %s %s --when-ready\nholdfast settings output-lease=%s\n", guestName, name, lease)
+			if _, err := b.onHost(ctx, "a", script+awaitRedundant); err != nil {
 				return err
 			}
 			return b.replaceDaemons(ctx) // last, because it waits for a redundant guest after each restart
@@ -168,7 +169,6 @@ func (b *bench) pushPrograms(ctx context.Context, member string) error {
 // vmStatus is the guest's part of "holdfast status --json".
 type vmStatus struct {
 	Level, State, RunsOn, Note string
-	Cost                       struct{ SpeedShare float64 }
 }
 
 func parseStatus(text string) (vmStatus, error) {
@@ -186,12 +186,6 @@ func checkStatus(text, level string) error {
 		err = fmt.Errorf("the guest is %s at level %s on host %s: %s", strings.ToLower(vm.State), vm.Level, vm.RunsOn, vm.Note)
 	}
 	return err
-}
-
-// claimedShare returns the share of its speed that the guest keeps according to a status, or 0 if that claims none.
-func claimedShare(status string) float64 {
-	vm, _ := parseStatus(status) // checkStatus reports the error
-	return vm.Cost.SpeedShare
 }
 
 // saveLogs saves the daemons' logs. It only reports a failure, which must not hide the column's own.

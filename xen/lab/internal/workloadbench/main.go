@@ -5,9 +5,9 @@
 // it. Clients run on this computer, outside the hosts, and rates are counted by the receiver, in real time.
 //
 // Every lab resumes the same saved state of the running guest, and first runs each workload briefly, because the
-// emulator translates code when it first runs. The unprotected guest and Holdfast's levels share a lab. DRBD and Remus
-// get new ones, so that nothing has to be undone. The speed of the emulator drifts, so every lab first measures the
-// unprotected guest, and a share compares two figures of the same lab. The table has the medians of several rounds.
+// emulator translates code when it first runs. Holdfast's levels share a lab. DRBD and Remus get new ones, so that
+// nothing has to be undone. The speed of the emulator drifts, so the guest takes short turns with an unprotected clone on a
+// third host, until its share repeats. The table has the medians of several rounds.
 //
 // With -keep, the lab stays up at the end until "holdfast lab --lab bench down". Further runs find it, replace its daemons if
 // they have other ones, and so measure Holdfast's levels without another first copy of the disk.
@@ -37,6 +37,7 @@ type options struct {
 	length  time.Duration // of one measurement
 	limit   time.Duration // after which a workload counts as not finished
 	rounds  int
+	turns   int // the most for one figure
 	cpus    int
 	labName string
 	profile bool
@@ -60,12 +61,13 @@ func main() {
 func parseOptions(args []string) (o options, err error) {
 	f := flag.NewFlagSet("workload-bench", flag.ContinueOnError)
 	rows := f.String("rows", strings.Join(names(workloads), ","), "workloads, separated by commas")
-	columns := f.String("columns", "unprotected,ha,ft,drbd,remus", "ways to protect the guest, separated by commas; there is also restart")
+	columns := f.String("columns", "unprotected,ha,barriers,ft,drbd,remus", "ways to protect the guest, separated by commas; there is also restart")
 	f.StringVar(&o.daemon, "daemon", "bin/host", "`folder` with the files that hosts get of Holdfast")
 	f.StringVar(&o.out, "out", "out/workload-bench", "`folder` for the daemons' logs, statuses and profiles")
-	f.DurationVar(&o.length, "time", 10*time.Second, "length of one measurement, in whole seconds")
+	f.DurationVar(&o.length, "time", 3*time.Second, "length of one measurement, in whole seconds")
 	f.DurationVar(&o.limit, "limit", 2*time.Minute, "time after which a workload counts as not finished")
 	f.IntVar(&o.rounds, "rounds", 1, "how often the whole table is measured, each time in new labs")
+	f.IntVar(&o.turns, "turns", 5, "most turns with the unprotected guest, for a share that does not repeat within 15 %")
 	f.IntVar(&o.cpus, "host-cpus", 1, "CPUs of each host; with more, dom0 needs a system call to read the clock, and the hosts need a core for each")
 	f.StringVar(&o.labName, "lab", "bench", "`name` of the lab")
 	f.BoolVar(&o.profile, "profile", false, "print where each host's CPU time went, and save the CPU profiles of daemons that were built with the tag profile")
@@ -78,6 +80,8 @@ func parseOptions(args []string) (o options, err error) {
 		return o, fmt.Errorf("unexpected argument %q; -h lists the flags", f.Arg(0))
 	case o.length < time.Second || o.length%time.Second != 0 || o.limit <= o.length:
 		return o, fmt.Errorf("-time %v -limit %v: the time is in whole seconds, and the limit is longer", o.length, o.limit)
+	case o.turns < 1:
+		return o, fmt.Errorf("-turns %d: expected at least 1", o.turns)
 	case o.rounds < 1 || o.rounds > 1 && o.keep:
 		return o, fmt.Errorf("-rounds %d: expected at least 1, and only 1 with -keep", o.rounds)
 	}
@@ -115,17 +119,16 @@ func say(format string, args ...any) {
 	fmt.Fprintf(os.Stderr, "%4.0f s  %s\n", time.Since(started).Seconds(), fmt.Sprintf(format, args...))
 }
 
-// labs returns the columns that each lab of a run measures.
+// labs returns the columns that each lab of a run measures. The unprotected guest is measured along with the others, if there are any.
 func (o *options) labs() [][]protection {
-	var base []protection
 	columns := o.columns
-	if columns[0].name == unprotected {
-		base, columns = columns[:1:1], columns[1:]
+	if columns[0].name == unprotected && len(columns) > 1 {
+		columns = columns[1:]
 	}
-	round := [][]protection{base}
+	var round [][]protection
 	for i, p := range columns {
-		if p.ownLab && i > 0 {
-			round = append(round, base)
+		if p.ownLab || i == 0 {
+			round = append(round, nil)
 		}
 		round[len(round)-1] = append(round[len(round)-1], p)
 	}
@@ -146,7 +149,7 @@ func run(ctx context.Context, o options) (err error) {
 		fmt.Print(out)
 		return err
 	}
-	if b != nil && (o.rounds > 1 || slices.ContainsFunc(o.columns, func(p protection) bool { return !p.holdfast })) {
+	if b != nil && (o.rounds > 1 || slices.ContainsFunc(o.columns, func(p protection) bool { return p.ownLab })) {
 		return fmt.Errorf(`a kept lab measures only Holdfast's levels, in one round; "holdfast lab --lab %s down" ends it`, o.labName)
 	}
 	for _, w := range o.rows {
@@ -170,7 +173,6 @@ func run(ctx context.Context, o options) (err error) {
 				break
 			}
 		}
-		t.nextLab()
 		for _, p := range columns {
 			if failed := b.column(ctx, p, t); failed != nil {
 				err = errors.Join(err, fmt.Errorf("%s: %w", p, failed))
@@ -197,19 +199,13 @@ func (b *bench) column(ctx context.Context, p protection, t *table) error {
 		return err
 	}
 	for _, w := range b.rows {
-		stopProfile := func() {}
-		if b.profile {
-			stopProfile = b.startProfile(ctx, p.name+"-"+w.name, p.holdfast)
-		}
-		r := b.measure(ctx, w, b.length)
-		stopProfile()
+		r := b.measureCell(ctx, w, p)
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 		// A figure counts only if the guest is still protected.
 		status, err := p.check(ctx, b)
 		if p.holdfast {
-			r.claimed = claimedShare(status)
 			err = errors.Join(err, os.WriteFile(filepath.Join(b.out, p.name+"-"+w.name+"-status.json"), []byte(status), 0o644))
 		}
 		if err != nil {
@@ -217,9 +213,24 @@ func (b *bench) column(ctx context.Context, p protection, t *table) error {
 		}
 		t.add(w, p, r)
 		say("%s: %s: %s", p, w.title, r.describe())
-		if err := b.settle(ctx); err != nil {
-			return err
-		}
 	}
 	return nil
+}
+
+// measureCell measures a workload, in turns with the unprotected guest if that is a column too.
+func (b *bench) measureCell(ctx context.Context, w workload, p protection) result {
+	baseline := func() result { return b.baseline().measure(ctx, w, b.length) }
+	protected := func() result {
+		if b.profile {
+			defer b.startProfile(ctx, p.name+"-"+w.name, p.holdfast)()
+		}
+		return b.measure(ctx, w, b.length)
+	}
+	switch {
+	case p.name == unprotected:
+		return baseline()
+	case b.columns[0].name == unprotected:
+		return alternate(b.turns, baseline, protected)
+	}
+	return protected()
 }

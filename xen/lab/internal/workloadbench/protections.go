@@ -29,7 +29,7 @@ var protections = []protection{
 		enter: func(context.Context, *bench) error { return nil },
 		check: func(context.Context, *bench) (string, error) { return "", nil },
 	},
-	level("restart"), level("ha"), level("ft"),
+	level("restart", "restart", "on"), level("ha", "ha", "on"), level("barriers", "ha", "off"), level("ft", "ft", "off"),
 	{name: "drbd", ownLab: true, enter: enterDRBD, check: checkDRBD},
 	{name: "remus", ownLab: true, enter: enterRemus, check: checkRemus},
 }

@@ -7,18 +7,22 @@ import (
 	"strings"
 )
 
-// result is one measurement.
+// result is one measurement, or the medians of several turns.
 type result struct {
-	rate    float64
-	share   float64 // of the unprotected rate in the same lab; 0 for none
-	claimed float64 // the share that Holdfast's status claims; 0 for none
-	err     error   // if not nil, there is no rate
+	rate     float64
+	base     float64 // the rate of the unprotected guest in the same turns; 0 for none
+	share    float64 // of that rate
+	unsteady bool    // the share did not repeat
+	err      error   // if not nil, there is no rate
 }
 
 // describe returns the rate, or why there is none.
 func (r result) describe() string {
 	if r.err != nil {
 		return r.err.Error()
+	}
+	if r.base > 0 {
+		return fmt.Sprintf("%s (%.2f)", figure(r.rate), r.share)
 	}
 	return figure(r.rate)
 }
@@ -38,29 +42,24 @@ func figure(rate float64) string {
 type table struct {
 	options
 	results map[[2]string][]result // by row and column
-	bases   map[string]float64     // the unprotected rates in the present lab, by row
 }
 
-func newTable(o options) *table { return &table{o, map[[2]string][]result{}, map[string]float64{}} }
-
-// nextLab keeps the measurements that follow from being compared with earlier ones.
-func (t *table) nextLab() { clear(t.bases) }
+func newTable(o options) *table { return &table{o, map[[2]string][]result{}} }
 
 // add records a measurement.
 func (t *table) add(w workload, p protection, r result) {
-	if base := t.bases[w.name]; base > 0 {
-		r.share = r.rate / base
-	} else if p.name == unprotected && r.err == nil {
-		t.bases[w.name] = r.rate
+	if r.base > 0 {
+		t.add(w, protection{name: unprotected}, result{rate: r.base})
 	}
 	key := [2]string{w.name, p.name}
 	t.results[key] = append(t.results[key], r)
 }
 
-// cell returns the median rate, followed by the median and range of its share of the unprotected one, and by the median share
-// that status claims. One round without a rate leaves the cell without one, because the other rounds would flatter it.
+// cell returns the median rate, followed by the median and range of its share of the unprotected one, and by the number of rounds
+// in which that did not repeat. One round without a rate leaves the cell without one, because the other rounds would flatter it.
 func (t *table) cell(row, column string) string {
-	var rates, shares, claims []float64
+	var rates, shares []float64
+	unsteady := 0
 	for _, r := range t.results[[2]string{row, column}] {
 		switch {
 		case errors.Is(r.err, errUnfinished):
@@ -72,8 +71,8 @@ func (t *table) cell(row, column string) string {
 		if r.share > 0 {
 			shares = append(shares, r.share)
 		}
-		if r.claimed > 0 {
-			claims = append(claims, r.claimed)
+		if r.unsteady {
+			unsteady++
 		}
 	}
 	if len(rates) == 0 {
@@ -86,8 +85,8 @@ func (t *table) cell(row, column string) string {
 	if len(shares) > 1 {
 		notes = append(notes, fmt.Sprintf("%.2f to %.2f", slices.Min(shares), slices.Max(shares)))
 	}
-	if len(claims) > 0 {
-		notes = append(notes, fmt.Sprintf("status %.2f", median(claims)))
+	if unsteady > 0 {
+		notes = append(notes, fmt.Sprintf("%d unsteady", unsteady))
 	}
 	if len(notes) == 0 {
 		return figure(median(rates))
@@ -129,8 +128,8 @@ func (t *table) String() string {
 			b.WriteString("|\n")
 		}
 	}
-	fmt.Fprintf(&b, "\nIn parentheses: the share of the unprotected figure in the same lab, its range, and the share that holdfast status claims.\n"+
-		"Rounds: %d, of %v for each workload; figures are medians. Emulated CPUs per host: %d. Holdfast encrypts with ChaCha20; DRBD and Remus do not encrypt.\n"+
+	fmt.Fprintf(&b, "\nIn parentheses: the share of the unprotected figure in the same turns, its range, and the rounds in which it did not repeat within 15 %%.\n"+
+		"Rounds: %d, with turns of %v; figures are medians. Emulated CPUs per host: %d. Holdfast encrypts with ChaCha20; DRBD and Remus do not encrypt.\n"+
 		"Debian's xl remus neither holds back replies nor replicates the disk.\n", t.rounds, t.length, t.cpus)
 	return b.String()
 }

@@ -9,9 +9,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/protobuf/encoding/protojson"
 
-	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/lab/daemon"
 )
 
@@ -73,34 +71,46 @@ func TestAFigureNeedsARedundantGuestAtItsLevel(t *testing.T) {
 	require.Error(t, checkStatus("", "ft"))
 }
 
-func TestClaimedShareIsReadFromTheStatus(t *testing.T) {
-	status, err := protojson.Marshal(&v1.StatusResponse{Vms: []*v1.VM{{Cost: &v1.Cost{SpeedShare: new(0.25)}}}})
-	require.NoError(t, err)
-	require.Equal(t, 0.25, claimedShare(string(status)))
-	require.Zero(t, claimedShare(`{"vms": [{"name": "db"}]}`))
+func TestTurnsAlternateUntilAShareRepeats(t *testing.T) {
+	var order string
+	rates := func(name string, all ...float64) func() result {
+		return func() (r result) {
+			order += name
+			r.rate, all = all[0], all[1:]
+			return r
+		}
+	}
+	r := alternate(5, rates("u", 100, 200, 50), rates("p", 20, 100, 27))
+	require.Equal(t, result{rate: 27, base: 100, share: 0.5}, r)
+	require.Equal(t, "uppuup", order)
+
+	require.True(t, alternate(2, rates("u", 100, 100), rates("p", 20, 50)).unsteady)
+
+	unfinished := func() result { return result{err: errUnfinished} }
+	require.ErrorIs(t, alternate(5, rates("u", 100), unfinished).err, errUnfinished)
+	require.EqualError(t, alternate(5, unfinished, rates("p", 100)).err, "the unprotected guest: not finished")
 }
 
 func TestTableShowsSharesAndNoFigureForAnUnfinishedWorkload(t *testing.T) {
 	o, err := parseOptions([]string{"-rows", "xz,redis1", "-columns", "unprotected,ha,ft", "-limit", "45s"})
 	require.NoError(t, err)
 	table := newTable(o)
-	table.add(o.rows[0], o.columns[0], result{rate: 150})
-	table.add(o.rows[0], o.columns[1], result{rate: 75, claimed: 0.6})
+	table.add(o.rows[0], o.columns[1], result{rate: 75, base: 150, share: 0.5, unsteady: true})
 	table.add(o.rows[0], o.columns[2], result{rate: 7, err: errUnfinished})
 	table.add(o.rows[1], o.columns[0], result{err: errors.New("connection refused")})
 	table.add(o.rows[1], o.columns[1], result{rate: 7.891})
 	got, _, _ := strings.Cut(table.String(), "\n\n")
-	require.Equal(t, `| Workload                    | unprotected | ha                       | ft                   |
-|-----------------------------|-------------|--------------------------|----------------------|
-| xz -6, kB/s                 | 150         | 75.0 (0.50, status 0.60) | not finished in 45 s |
-| Redis, 1 client, requests/s | failed      | 7.89                     | not measured         |`, got)
+	require.Equal(t, `| Workload                    | unprotected | ha                      | ft                   |
+|-----------------------------|-------------|-------------------------|----------------------|
+| xz -6, kB/s                 | 150         | 75.0 (0.50, 1 unsteady) | not finished in 45 s |
+| Redis, 1 client, requests/s | failed      | 7.89                    | not measured         |`, got)
 }
 
-func TestEveryLabMeasuresTheUnprotectedGuestFirst(t *testing.T) {
+func TestOnlyHoldfastsLevelsShareALab(t *testing.T) {
 	for args, want := range map[string]string{
-		"":                                  "unprotected ha ft; unprotected drbd; unprotected remus",
-		"-columns unprotected,ha -rounds 2": "unprotected ha; unprotected ha",
-		"-columns unprotected,drbd":         "unprotected drbd",
+		"":                                  "ha barriers ft; drbd; remus",
+		"-columns unprotected,ha -rounds 2": "ha; ha",
+		"-columns unprotected,drbd":         "drbd",
 		"-columns unprotected":              "unprotected",
 		"-columns ft,remus":                 "ft; remus",
 	} {
@@ -119,14 +129,11 @@ func TestSharesCompareFiguresOfOneLab(t *testing.T) {
 	require.NoError(t, err)
 	table := newTable(o)
 	for _, rates := range [][2]float64{{100, 90}, {200, 100}, {50, 40}} {
-		table.nextLab()
-		table.add(o.rows[0], o.columns[0], result{rate: rates[0]})
-		table.add(o.rows[0], o.columns[1], result{rate: rates[1]})
+		table.add(o.rows[0], o.columns[1], result{rate: rates[1], base: rates[0], share: rates[1] / rates[0]})
 	}
 	require.Equal(t, "100", table.cell("xz", unprotected))
 	require.Equal(t, "90.0 (0.80, 0.50 to 0.90)", table.cell("xz", "ha"))
 
-	table.nextLab()
 	table.add(o.rows[0], o.columns[1], result{rate: 90})
 	require.Equal(t, "90.0 (0.80, 0.50 to 0.90)", table.cell("xz", "ha"), "a lab without an unprotected figure gives no share")
 

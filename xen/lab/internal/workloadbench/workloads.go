@@ -40,13 +40,16 @@ var workloads = []workload{
 
 var errUnfinished = errors.New("not finished")
 
-// measure runs a workload within the limit.
+// measure runs a workload within the limit, and leaves the guest ready for the next.
 func (b *bench) measure(ctx context.Context, w workload, length time.Duration) result {
-	ctx, cancel := context.WithTimeoutCause(ctx, b.limit, errUnfinished)
-	defer cancel()
-	rate, err := w.run(ctx, b, int(length.Seconds()))
-	if err != nil && ctx.Err() != nil {
-		err = context.Cause(ctx)
+	limited, cancel := context.WithTimeoutCause(ctx, b.limit, errUnfinished)
+	rate, err := w.run(limited, b, int(length.Seconds()))
+	if err != nil && limited.Err() != nil {
+		err = context.Cause(limited)
+	}
+	cancel()
+	if err != nil || w.client != "" {
+		err = errors.Join(err, b.settle(ctx))
 	}
 	return result{rate: rate, err: err}
 }
@@ -54,8 +57,14 @@ func (b *bench) measure(ctx context.Context, w workload, length time.Duration) r
 // xzRate is about how many bytes the unprotected guest compresses in a second.
 const xzRate = 250_000
 
+// xzSeconds is the least that a measurement compresses for. With less input, xz would rewrite less memory, and flatter level ft.
+const xzSeconds = 10
+
 // xz compresses a fixed amount. It reads the wall clock, because the monotonic one stops while Remus suspends the guest.
 func xz(ctx context.Context, b *bench, seconds int) (float64, error) {
+	if time.Duration(seconds)*time.Second > warmUp {
+		seconds = max(seconds, xzSeconds)
+	}
 	size := seconds * xzRate
 	out, err := b.inGuest(ctx, fmt.Sprintf(`head -c %d /usr/lib/postgresql/15/bin/postgres >/run/xz.in
 stat -c %%s /run/xz.in; date +%%s.%%N; xz -6 </run/xz.in >/dev/null; date +%%s.%%N`, size))
@@ -98,7 +107,7 @@ func parseFio(out string) (float64, error) {
 
 // client returns a command of this computer that connects to a port of the guest. Both iperf3 and pgbench take the port with -p.
 func (b *bench) client(ctx context.Context, port int, program string, args ...string) (*exec.Cmd, error) {
-	local, err := b.lab.Forward(ctx, fmt.Sprintf("%s:%d", lab.GuestAddress(0), port))
+	local, err := b.lab.Forward(ctx, fmt.Sprintf("%s:%d", lab.GuestAddress(b.guestNumber), port))
 	if err != nil {
 		return nil, err
 	}
