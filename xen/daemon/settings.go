@@ -26,7 +26,7 @@ func engineConfig(i *member.Identity) engine.Config {
 	timing.ProposeEvery, timing.ColdStartAfter = 500*time.Millisecond, 30*time.Second
 	pair := engine.DefaultPair()
 	pair.AckTimeout, pair.Resend = 10*time.Second, 2*time.Second
-	pair.Epoch, pair.EpochMax, pair.EpochIdle = time.Millisecond, time.Second, 10*time.Second
+	pair.Epoch, pair.EpochMax, pair.EpochIdle = 100*time.Microsecond, time.Second, 10*time.Second
 	pair.EpochStretch, pair.Overlap = 20*time.Second, true
 	pair.Lease = node.DefaultFailureDetection / 2
 	c := engine.Config{

@@ -148,6 +148,9 @@ func (s *Sender) Resize(window, cachePages int) {
 	s.encoder.Resize(cachePages)
 }
 
+// Encoder returns the one of checkpoints, for state.Pages.Base. It is for the goroutine that calls Checkpoint.
+func (s *Sender) Encoder() *state.Encoder { return s.encoder }
+
 // Limit returns how many pages a checkpoint should have at most. It is known when Twin has returned, unless the other home is of an earlier version.
 func (s *Sender) Limit() (pages int, known bool) {
 	s.mu.Lock()

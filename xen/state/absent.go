@@ -37,6 +37,9 @@ const (
 // EncodeAbsent appends the absent ranges from first on to b, no more than fit into MostBytes, and returns how many it took.
 // All of them must be encoded and sent before the pages: a frame that is in both has memory.
 func (e *Encoder) EncodeAbsent(b []byte, p *Pages, first int) ([]byte, int) {
+	for i := range p.unchanged {
+		p.Page(i) // the receiver may be about to give its own copy up
+	}
 	n := min(partRanges, len(p.Absent)-first)
 	b = binary.LittleEndian.AppendUint32(b, absentPart|uint32(n))
 	for _, r := range p.Absent[first : first+n] {

@@ -1,5 +1,7 @@
 package state
 
+import "bytes"
+
 // deltaCache keeps pages as the receiver has them, as the bases of deltas. The zero value keeps none.
 //
 // While it has room it admits every page. Once it is full it admits only one miss in admitEvery, and evicts by CLOCK. A cache that
@@ -53,6 +55,14 @@ func (c *deltaCache) claim(entries []*cachedPage, frames []Frame, recurring bool
 		entries = append(entries, entry)
 	}
 	return entries
+}
+
+// equal returns what the receiver has of a frame if that equals page, and otherwise nil. Several goroutines may call it at once.
+func (c *deltaCache) equal(f Frame, page []byte) *[PageBytes]byte {
+	if entry := c.index[f]; entry != nil && entry.valid && bytes.Equal(entry.content[:], page) {
+		return entry.content
+	}
+	return nil
 }
 
 // admit returns an empty entry for a frame that has none, or nil.

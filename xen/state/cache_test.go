@@ -227,3 +227,38 @@ func BenchmarkEncodeLightChanges(b *testing.B) {
 	}
 	b.ReportMetric(float64(size)/1e6, "wire-MB")
 }
+
+// Pages that are compared instead of copied arrive too, although their entries are evicted, their frames given up, or they are patched.
+func TestTwinEqualsGuestWhenPagesAreCompared(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		m := newMirror(t, rapid.IntRange(0, 8).Draw(t, "cached"))
+		for range rapid.IntRange(1, 30).Draw(t, "checkpoints") {
+			frames := rapid.SliceOfNDistinct(rapid.SampledFrom([]Frame{0, 1, 2, 3, 4, 5, 6, 7}), 1, 8, rapid.ID).Draw(t, "frames")
+			for _, f := range frames {
+				m.write(f, 0, rapid.SampledFrom([]int{0, 0, 9, PageBytes}).Draw(t, "length"))
+			}
+			m.pages.Reset()
+			m.pages.Base, m.pages.Recurring = m.encoder, rapid.Bool().Draw(t, "recurring")
+			m.pages.AddAll(frames, func(i int) []byte { return m.guest[frames[i]] })
+			switch first := frames[0]; rapid.IntRange(0, 3).Draw(t, "afterwards") {
+			case 2:
+				m.pages.AddAbsent(Range{first, first + 1})
+			case 3:
+				m.guest[first][100]++
+				m.pages.Page(0)[100]++
+			}
+			m.checkpoint()
+		}
+	})
+}
+
+func TestEncodingConsumesTheRoomOfALargeCheckpoint(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(maxThreads))
+	m := newMirror(t, 1000)
+	for range 2 {
+		m.touch(0, 3*threadPages+300)
+		m.pages.Consume = true
+		m.checkpoint()
+		require.Equal(t, KeptPages, m.pages.Room())
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 )
@@ -79,6 +80,7 @@ func (e *Encoder) EncodeAll(p *Pages, begin func(room int) []byte, emit func(par
 		e.encodeBatch(p, first, n, threads, begin, emit)
 		first += n
 	}
+	p.parts = slices.DeleteFunc(p.parts, func(room []byte) bool { return room == nil })
 }
 
 // encodeBatch encodes n pages from first on. Each thread takes every threads-th part.
@@ -90,6 +92,7 @@ func (e *Encoder) encodeBatch(p *Pages, first, n, threads int, begin func(room i
 		for i := thread; i < len(parts); i += threads {
 			entries := e.entries[i*PartPages : min((i+1)*PartPages, n)]
 			parts[i] = e.appendPart(begin(4+len(entries)*(8+PageBytes)), p, first+i*PartPages, entries)
+			p.encoded(first + i*PartPages)
 		}
 	}
 	var others sync.WaitGroup
@@ -108,10 +111,12 @@ func (e *Encoder) appendPart(b []byte, p *Pages, first int, entries []*cachedPag
 	var sent [PartPages]uint16
 	n := 0
 	for i, entry := range entries {
-		if entry == nil || !entry.valid || !bytes.Equal(entry.content[:], p.Page(first+i)) {
+		cached := entry != nil && entry.valid
+		unchanged := p.isUnchanged(first+i) || cached && bytes.Equal(entry.content[:], p.Page(first+i))
+		if !unchanged {
 			sent[n] = uint16(i)
 			n++
-		} else {
+		} else if cached {
 			entry.referenced = true
 		}
 	}

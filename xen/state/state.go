@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"holdfast/engine/planted"
+	"holdfast/xen/buffer"
 )
 
 // Frame is the number of a page in a guest's own view of its memory.
@@ -32,17 +33,26 @@ type Pages struct {
 	Absent []Range
 	// Recurring says that the next checkpoint will have the same pages again, so that an Encoder should cache all of them.
 	Recurring bool
-	data      []byte
-	roomy     int // how often in a row most of the room was not needed
+	// Base, if set, is the Encoder that gets these pages next. AddAll then does not copy a page that equals the one in its cache.
+	Base *Encoder
+	// Consume lets EncodeAll reuse the room of each part that it has encoded, but for the first KeptPages. So a checkpoint is not in
+	// memory twice. The contents of the pages are gone afterwards.
+	Consume bool
+
+	parts     [][]byte           // room for PartPages pages each, in pooled buffers of the size that an encoded part has
+	unchanged []*[PageBytes]byte // by page: its content in the cache of Base, or nil if it was copied; may be shorter than Frames
+	roomy     int                // how often in a row most of the room was not needed
 }
 
 // Add copies a page.
 func (p *Pages) Add(f Frame, page []byte) {
+	p.Grow(1)
 	p.Frames = append(p.Frames, f)
-	p.data = append(p.data, page...)
+	copy(p.place(p.Len()-1), page)
 }
 
-// AddAll copies the pages of many frames. page returns the PageBytes of frames[i]. For a large set it is called from several
+// AddAll copies the pages of many frames. page returns the PageBytes of frames[i]; with a Base, no frame may occur twice.
+// For a large set it is called from several
 // goroutines at once. AddAll allocates no room that Grow or Prepare has made.
 func (p *Pages) AddAll(frames []Frame, page func(i int) []byte) {
 	if planted.On(planted.XenSkipsPage) {
@@ -56,7 +66,10 @@ func (p *Pages) AddAll(frames []Frame, page func(i int) []byte) {
 	}
 	p.Grow(len(frames))
 	first := p.Len()
-	p.Frames, p.data = append(p.Frames, frames...), p.data[:len(p.data)+len(frames)*PageBytes]
+	p.Frames = append(p.Frames, frames...)
+	if p.Base != nil && first == 0 { // an earlier page of the same frame would change the cache
+		p.unchanged = append(p.unchanged[:0], make([]*[PageBytes]byte, len(frames))...)
+	}
 	threads := threadsFor(len(frames))
 	if threads == 1 {
 		p.fill(first, 0, len(frames), page)
@@ -73,7 +86,13 @@ func (p *Pages) AddAll(frames []Frame, page func(i int) []byte) {
 // fill copies page(i) to the place first+i, for each i from begin up to end.
 func (p *Pages) fill(first, begin, end int, page func(i int) []byte) {
 	for i := begin; i < end; i++ {
-		copy(p.Page(first+i), page(i)[:PageBytes])
+		at, content := first+i, page(i)[:PageBytes]
+		if at < len(p.unchanged) {
+			p.unchanged[at] = p.Base.cache.equal(p.Frames[at], content)
+		}
+		if !p.isUnchanged(at) {
+			copy(p.place(at), content)
+		}
 	}
 }
 
@@ -92,36 +111,45 @@ func threadsFor(pages int) int {
 	return min(pages/threadPages, runtime.GOMAXPROCS(0), maxThreads)
 }
 
-// Page returns the content of the i-th page.
-func (p *Pages) Page(i int) []byte { return p.data[i*PageBytes : (i+1)*PageBytes : (i+1)*PageBytes] }
+// Page returns the content of the i-th page. The caller may change it.
+func (p *Pages) Page(i int) []byte {
+	if p.isUnchanged(i) {
+		copy(p.place(i), p.unchanged[i][:])
+		p.unchanged[i] = nil
+	}
+	return p.place(i)
+}
+
+func (p *Pages) place(i int) []byte {
+	return p.parts[i/PartPages][i%PartPages*PageBytes:][:PageBytes:PageBytes]
+}
+
+// isUnchanged reports whether the i-th page was not copied, because the receiver has it.
+func (p *Pages) isUnchanged(i int) bool { return i < len(p.unchanged) && p.unchanged[i] != nil }
 
 // Len returns how many there are.
 func (p *Pages) Len() int { return len(p.Frames) }
 
 // Grow makes room for n more pages, so that Add costs no time while a guest stands still.
 func (p *Pages) Grow(n int) {
-	if need := len(p.data) + n*PageBytes; need > cap(p.data) {
-		data := make([]byte, len(p.data), need)
-		copy(data, p.data)
-		p.data = data
+	for p.Room() < p.Len()+n {
+		p.parts = append(p.parts, buffer.Get(MostBytes))
 	}
 	p.Frames = slices.Grow(p.Frames, n)
 }
 
 // Room returns how many pages fit without an allocation, including those that are there.
-func (p *Pages) Room() int { return cap(p.data) / PageBytes }
+func (p *Pages) Room() int { return len(p.parts) * PartPages }
 
 // Prepare forgets the pages and makes room for at least n. It writes to new room once, because the kernel provides memory only at
 // the first write, and that takes far longer than the copy.
 func (p *Pages) Prepare(n int) {
-	p.Frames, p.Absent, p.data = p.Frames[:0], p.Absent[:0], p.data[:0]
-	if n <= p.Room() {
-		return
-	}
-	p.data, p.roomy = nil, 0 // the collector may take the old room first
+	p.forget()
+	before := p.Room()
 	p.Grow(n)
-	for at, room := 0, p.data[:cap(p.data)]; at < len(room); at += PageBytes {
-		room[at] = 0
+	for i := before; i < p.Room(); i++ {
+		p.place(i)[0] = 0
+		p.roomy = 0
 	}
 }
 
@@ -134,13 +162,33 @@ const (
 
 // Reset forgets the pages. It keeps their room, but not for ever that of a single large checkpoint.
 func (p *Pages) Reset() {
-	if p.roomy++; cap(p.data) <= max(usualRoom, 4*len(p.data)) {
+	if p.roomy++; p.Room() <= max(usualRoom/PageBytes, 4*p.Len()) {
 		p.roomy = 0
 	}
 	if p.roomy == patience {
 		*p = Pages{}
 	}
-	p.Frames, p.Absent, p.Recurring, p.data = p.Frames[:0], p.Absent[:0], false, p.data[:0]
+	p.forget()
+	p.Recurring, p.Base, p.Consume = false, nil, false
+}
+
+func (p *Pages) forget() {
+	clear(p.unchanged)
+	p.Frames, p.Absent, p.unchanged = p.Frames[:0], p.Absent[:0], p.unchanged[:0]
+}
+
+const (
+	// KeptPages is the room that Consume leaves. The encoded parts of a checkpoint take the room of at most twice as many pages besides.
+	KeptPages = maxThreads * PartPages
+	keptParts = KeptPages / PartPages
+)
+
+// encoded gives up the room of the part that begins with page first, if Consume says so.
+func (p *Pages) encoded(first int) {
+	if part := first / PartPages; p.Consume && part >= keptParts {
+		buffer.NewLease(p.parts[part]).Release()
+		p.parts[part] = nil
+	}
 }
 
 // Machine is all of a guest but its memory.

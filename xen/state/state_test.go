@@ -24,10 +24,10 @@ func TestRoomFollowsTheCheckpoints(t *testing.T) {
 	for range 3 {
 		take(large, 1)
 		take(10, patience-1)
-		require.Equal(t, large*PageBytes, cap(p.data), "a guest that is busy again and again keeps its room")
+		require.Equal(t, large, p.Room(), "a guest that is busy again and again keeps its room")
 	}
 	take(10, 2)
-	require.LessOrEqual(t, cap(p.data), usualRoom)
+	require.LessOrEqual(t, p.Room()*PageBytes, usualRoom)
 	require.Equal(t, 10, p.Len())
 }
 
@@ -45,7 +45,9 @@ func TestAddAllEqualsAdd(t *testing.T) {
 		}
 		all.AddAll(frames, page)
 		require.Equal(t, one.Frames, all.Frames)
-		require.True(t, bytes.Equal(one.data, all.data), "%d pages", n)
+		for i := range one.Len() {
+			require.True(t, bytes.Equal(one.Page(i), all.Page(i)), "page %d of %d", i, n)
+		}
 	}
 }
 
@@ -53,10 +55,10 @@ func TestPreparedPagesDoNotAllocate(t *testing.T) {
 	var p Pages
 	frames, page := make([]Frame, 500), func(int) []byte { return blankPage[:] }
 	p.Prepare(len(frames))
-	room := &p.data[:1][0]
+	room := &p.place(0)[0]
 	require.Zero(t, testing.AllocsPerRun(3, func() {
 		p.Reset()
 		p.AddAll(frames, page)
 	}))
-	require.Same(t, room, &p.data[0])
+	require.Same(t, room, &p.place(0)[0])
 }

@@ -1,16 +1,18 @@
 // Package budget divides one host's checkpoint memory among its VMs.
 //
-//	┌─ share ─┬─ share ─┬─ share ─┬──────── common reserve ────────┐
-//	└────── half of the limit ────┴─────────── the other half ─────┘
+//	┌─ own ─┬─ own ─┬─ own ─┬─────── for loans ───────┬─ common reserve ─┐
+//	└────────── 3/8 ────────┴────────── 3/8 ──────────┴─────── 1/4 ──────┘
 //
-// Each VM that sends or receives checkpoints has an equal share, which no other VM can take. It plans to stay within its share, and borrows from the
-// reserve when a checkpoint turns out larger. A reservation succeeds or fails at once. Nothing ever waits for the budget, so two hosts that send to each
-// other cannot deadlock, and a stalled VM delays no other.
+// Each VM that sends or receives checkpoints has a share, which no other VM can take: an equal part of its own, and a loan while it is
+// busy. A VM that is alone has both in full. It plans to stay within its share, and takes from the reserve when a checkpoint turns out
+// larger. A reservation succeeds or fails at once. Nothing ever waits for the budget, so two hosts that send to each other cannot
+// deadlock, and a stalled VM delays no other.
 package budget
 
 import (
 	"math"
 	"sync"
+	"time"
 )
 
 // Budget is a host's checkpoint memory. It is safe for concurrent use, as its accounts are.
@@ -33,12 +35,25 @@ func (b *Budget) Usage() (limit, used, peak int64) {
 	return b.limit, b.used, b.peak
 }
 
-func (b *Budget) share() int64 { return b.limit / 2 / int64(max(len(b.open), 1)) }
+// half returns half of what is not the reserve.
+func (b *Budget) half() int64 { return b.limit / 8 * 3 }
+
+// own returns the share of an account without a loan.
+func (b *Budget) own() int64 { return b.half() / int64(max(len(b.open), 1)) }
+
+func (b *Budget) share(a *Account) int64 {
+	if len(b.open) <= 1 {
+		return 2 * b.half()
+	}
+	return b.own() + a.loan
+}
 
 // Account is one VM's use of a budget. The zero value belongs to no budget and has no limit.
 type Account struct {
-	budget *Budget
-	used   int64
+	budget    *Budget
+	used      int64
+	loan      int64
+	busyUntil time.Time // zero: it wants no loan
 }
 
 // Account returns a new account. It has no share of its own until it is opened. It must not be copied after its first use.
@@ -59,10 +74,11 @@ func (a *Account) count(n int) {
 	defer b.mu.Unlock()
 	if b.open[a] += n; b.open[a] <= 0 {
 		delete(b.open, a)
+		a.loan, a.busyUntil = 0, time.Time{}
 	}
 }
 
-// Share returns how many bytes the account can count on. It changes when accounts are opened or closed.
+// Share returns how many bytes the account can count on. It changes when accounts are opened or closed, and with its own Need.
 func (a *Account) Share() int64 {
 	b := a.budget
 	if b == nil {
@@ -70,7 +86,49 @@ func (a *Account) Share() int64 {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.share()
+	return b.share(a)
+}
+
+// busyTime is how long an account keeps its loan after it has last needed one.
+const busyTime = 30 * time.Second
+
+// Need tells what share the VM's last checkpoint would have filled, and adjusts its loan. Busy accounts get equal loans. A loan
+// shrinks only here, when its VM can plan for less, and grows only by what the others have given back.
+func (a *Account) Need(bytes int64) {
+	b := a.budget
+	if b == nil {
+		return
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	now := time.Now()
+	if bytes > b.own()/2 && b.open[a] > 0 {
+		a.busyUntil = now.Add(busyTime)
+	}
+	if !now.Before(a.busyUntil) {
+		a.loan = 0
+		return
+	}
+	free, busy := b.half(), int64(1)
+	for other := range b.open {
+		if other == a {
+			continue
+		}
+		free -= max(other.loan, other.used-b.own())
+		if now.Before(other.busyUntil) {
+			busy++
+		}
+	}
+	a.loan = min(b.half()/busy, max(free, a.loan))
+}
+
+// Repay gives up the loan of a VM whose checkpoints have ended.
+func (a *Account) Repay() {
+	if b := a.budget; b != nil {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		a.loan, a.busyUntil = 0, time.Time{}
+	}
 }
 
 // Reserve takes n bytes if they are free, and reports whether it did. It never takes the unused part of another account's share.
@@ -81,11 +139,11 @@ func (a *Account) Reserve(n int64) bool {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	free, share := b.limit-b.used, b.share()
-	if b.open[a] == 0 || a.used+n > share {
+	free := b.limit - b.used
+	if b.open[a] == 0 || a.used+n > b.share(a) {
 		for other := range b.open {
 			if other != a {
-				free -= max(share-other.used, 0)
+				free -= max(b.share(other)-other.used, 0)
 			}
 		}
 	}

@@ -2,6 +2,8 @@ package budget
 
 import (
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"pgregory.net/rapid"
@@ -11,17 +13,17 @@ func TestSharesFollowOpenAccounts(t *testing.T) {
 	b := New(1200)
 	one, two := b.Account(), b.Account()
 	one.Open()
-	require.EqualValues(t, 600, one.Share())
+	require.EqualValues(t, 900, one.Share())
 	require.True(t, one.Reserve(1200), "alone it may borrow everything")
 	require.False(t, one.Reserve(1))
 	one.Release(1200)
 
 	two.Open()
-	require.EqualValues(t, 300, one.Share())
-	require.False(t, one.Reserve(901), "the other share is not for borrowing")
-	require.True(t, one.Reserve(900))
+	require.EqualValues(t, 225, one.Share())
+	require.False(t, one.Reserve(976), "the other share is not for borrowing")
+	require.True(t, one.Reserve(975))
 	two.Close()
-	require.True(t, one.Reserve(300))
+	require.True(t, one.Reserve(225))
 }
 
 // Whatever the other accounts do, each gets its share, and the total stays within the limit.
@@ -38,6 +40,9 @@ func TestShareIsGuaranteed(t *testing.T) {
 		for range 100 {
 			i, n := rapid.IntRange(0, len(accounts)-1).Draw(t, "account"), rapid.Int64Range(-limit, limit).Draw(t, "bytes")
 			switch a := &accounts[i]; {
+			case n%5 == 0:
+				a.Need(n)
+				n = 0
 			case n < 0:
 				n = max(n, -held[i])
 				a.Release(-n)
@@ -50,5 +55,35 @@ func TestShareIsGuaranteed(t *testing.T) {
 			require.Equal(t, total, used)
 			require.LessOrEqual(t, peak, int64(limit))
 		}
+	})
+}
+
+func TestIdleAccountsLendToBusyOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := New(1600)
+		one, two, idle := b.Account(), b.Account(), b.Account()
+		one.Open()
+		two.Open()
+		idle.Open()
+		shares := func() []int64 { return []int64{one.Share(), two.Share(), idle.Share()} }
+		idle.Need(10)
+		one.Need(200)
+		two.Need(200)
+		require.Equal(t, []int64{800, 200, 200}, shares(), "a loan is not taken away in the middle of an epoch")
+
+		require.True(t, one.Reserve(800))
+		one.Need(800)
+		two.Need(200)
+		require.Equal(t, []int64{500, 200, 200}, shares(), "memory that is still in use is not lent again")
+		one.Release(800)
+		two.Need(200)
+		require.Equal(t, []int64{500, 500, 200}, shares())
+
+		time.Sleep(busyTime)
+		one.Need(10)
+		two.Need(500)
+		require.Equal(t, []int64{200, 800, 200}, shares())
+		two.Repay()
+		require.Equal(t, []int64{200, 200, 200}, shares())
 	})
 }

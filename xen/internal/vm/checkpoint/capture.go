@@ -88,7 +88,8 @@ func (c *copier) send(epoch model.Epoch, machine *state.Machine) {
 	sender := c.sender.Load()
 	sender.Cork()
 	began, unchanged := time.Now(), sender.Unchanged()
-	c.pages.Recurring = c.hot.kept > 0
+	c.pages.Recurring, c.pages.Consume = c.hot.kept > 0, c.buffers.consume
+	c.hot.regions = countRegions(c.pages.Frames)
 	sender.Checkpoint(epoch, &c.pages, machine)
 	changed := c.pages.Len() - (sender.Unchanged() - unchanged)
 	c.hot.encoded(c.pages.Len(), changed, c.copying+time.Since(began))
@@ -153,6 +154,7 @@ func (c *copier) stage(full bool) (machine state.Machine, err error) {
 // nextEpoch sets up the epoch that follows a checkpoint of so many pages, and reports whether it may end before that is acknowledged.
 func (c *copier) nextEpoch(epoch model.Epoch, pages int, machine *state.Machine) (overlap bool) {
 	c.ahead.begin(epoch)
+	c.Account.Need(int64(pages) * sharePerPage)
 	if !c.canOverlap(pages) {
 		c.buffers.queued = 0
 		c.limitEpoch(0)

@@ -40,6 +40,7 @@ type copier struct {
 	copying     time.Duration // the part of that in which its state was copied
 	hot         hotSet
 	pace        pace
+	realTime    bool            // the meter reads the clocks of the machine
 	costCounted func(dirty int) // see costTrigger
 }
 
@@ -119,6 +120,7 @@ func (c *copier) close() {
 func (c *copier) open(memory hypervisor.Source) {
 	if c.memory = capability.OfSource(memory); c.memory.Meter != nil {
 		c.memory.Meter.KeepLog(c.keepLog)
+		c.realTime = true
 		c.meter.begin(c.memory.Meter, processCPU, &c.Env.Stall)
 	}
 }

@@ -11,8 +11,8 @@
 //
 // # Memory
 //
-// On the primary, a VM's share of the budget holds one checkpoint both as raw pages and encoded, the encoded one that it overlaps, and
-// in one quarter the delta cache. On the secondary, one half buffers checkpoints, and the other the disk writes that wait for them,
+// On the primary, a VM's share of the budget holds the delta cache and one checkpoint, with the small one that it may overlap. So
+// it is about two and a half times the hot set. On the secondary, one half buffers checkpoints, and the other the disk writes that wait for them,
 // with any excess in files. The side with less room sets the VM's checkpoint limit.
 //
 // The staging buffer grows before the guest is stopped, so only a sudden burst allocates during the pause. The engine gets

@@ -1,6 +1,10 @@
 package checkpoint
 
-import "time"
+import (
+	"time"
+
+	"holdfast/xen/state"
+)
 
 // hotSet decides whether a checkpoint cleans the dirty log. After a cleaning the guest faults on every page that it writes to, and a
 // busy guest writes to much the same pages in every epoch. A page that stays in the log costs no fault, but each later checkpoint
@@ -14,6 +18,7 @@ type hotSet struct {
 	carried, fresh int // pages in the log of the last checkpoint: those that the one before had left there, and the others
 
 	changed  int // of the pages of that checkpoint
+	regions  int // that its pages lie in
 	hot      int // carried pages that had changed again, when there last were some
 	hotAt    time.Time
 	copyCost time.Duration // to copy one page and compare it
@@ -21,8 +26,11 @@ type hotSet struct {
 
 const (
 	// cleaningFaults is what a cleaning costs for each page that changes in every epoch. It also covers the pages that change less
-	// often, and the page tables that Xen has to recompute for all that the guest reads.
+	// often, and those that the guest only reads.
 	cleaningFaults = 4
+	// regionFaults is what it costs besides for each region of regionPages with a hot page: at the first access, Xen recomputes all
+	// entries of that page table.
+	regionFaults, regionPages = 8, 512
 	// hotRetry is how long a guest without a hot set has every log cleaned. Only a series can show that it has got one.
 	hotRetry = 2 * time.Second
 	// A series ends anyway when it is seriesCleanings times as long as its cleaning costs. Before 4.19, Xen does not log writes to a page
@@ -40,13 +48,23 @@ func (h *hotSet) keep(pages, most int, fault time.Duration) bool {
 	}
 	hot := min(h.hot, pages)
 	h.waste += time.Duration(pages-hot) * h.copyCost
-	cleaning := time.Duration(hot) * cleaningFaults * fault
+	cleaning := time.Duration(hot*cleaningFaults+min(hot, h.regions)*regionFaults) * fault
 	if pages > most || h.waste >= cleaning || time.Since(h.began) > seriesCleanings*cleaning {
 		h.cleaned()
 		return false
 	}
 	h.kept = pages
 	return true
+}
+
+// countRegions returns the number of regions in which sorted frames lie.
+func countRegions(frames []state.Frame) (regions int) {
+	for i, f := range frames {
+		if i == 0 || f/regionPages != frames[i-1]/regionPages {
+			regions++
+		}
+	}
+	return regions
 }
 
 func (h *hotSet) cleaned() { h.kept, h.waste = 0, 0 }
@@ -71,7 +89,7 @@ func (h *hotSet) encoded(pages, changed int, took time.Duration) {
 // keepLog is the hypervisor's question in each checkpoint: see hypervisor.Meter.
 func (c *copier) keepLog(pages int, may bool) bool {
 	// Unchanged pages are recognized only in the cache, and they count towards the limit of the next checkpoint.
-	most := min(c.buffers.cache, c.pageLimit(c.sender.Load())*3/4)
+	most := min(c.buffers.cache, hotPages(c.pageLimit(c.sender.Load())))
 	if !may {
 		most = -1
 	}

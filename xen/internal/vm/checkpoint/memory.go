@@ -13,7 +13,7 @@ import (
 
 // A VM's share of the host's checkpoint memory (package budget) is spent like this:
 //
-//	sending    ¼ delta cache, ¾ one checkpoint: the copied pages and their encoded parts, with those of a small one before it
+//	sending    the delta cache, and one checkpoint, whose encoded parts take the place of its copied pages
 //	receiving  ½ checkpoints until they are in the twin, ½ disk writes held for their epoch; more writes go to files
 //
 // The throttle keeps a checkpoint near the smaller of the two hosts' limits. What the guest dirties beyond that, between two polls or
@@ -40,6 +40,7 @@ type sendBuffers struct {
 	queued   int64 // what the sender may still keep of earlier pages when the next checkpoint is taken
 	cache    int   // pages in the delta cache
 	staged   int   // pages that copier.pages has room for
+	consume  bool  // the checkpoint is too large to be held twice; see state.Pages.Consume
 }
 
 // open claims a share for the source, unless it has one.
@@ -71,19 +72,35 @@ func (b *sendBuffers) resize(bytes int64) error {
 	return nil
 }
 
+// hotPages returns how many pages may stay in the dirty log under a checkpoint limit. With more, every epoch would be cut short.
+func hotPages(limit int) int { return limit - limit/nearShare - 1 }
+
+// sharePerPage is what each page of the checkpoint limit takes: its part of a cache for hotPages, and its part of the room for a checkpoint.
+const sharePerPage = replica.CachedPageBytes*(nearShare-1)/nearShare + replica.EncodedPageBytes*9/8 + 1
+
+// pagesHeldTwice is how many pages of a checkpoint can be in memory both copied and encoded.
+const pagesHeldTwice = 2 * state.KeptPages
+
 // cachePages returns the size of the delta cache that the present share allows.
-func (b *sendBuffers) cachePages() int {
-	return int(b.account.Share() / 4 / replica.CachedPageBytes)
+func (b *sendBuffers) cachePages() int { return max(hotPages(b.pagesWithinShare()), 0) }
+
+func (b *sendBuffers) pagesWithinShare() int {
+	share := b.account.Share() - replica.PartBytes - state.PartPages // for rounding the room up
+	small := share / (sharePerPage + replica.EncodedPageBytes)
+	large := (share - pagesHeldTwice*replica.EncodedPageBytes) / sharePerPage
+	return int(max(small, large))
 }
 
 // pageLimit returns how many pages a checkpoint may have to stay within the share, with an eighth more room than it needs.
-func (b *sendBuffers) pageLimit() int {
-	room := b.account.Share() - int64(b.cachePages())*replica.CachedPageBytes
-	return max(int(room/(state.PageBytes*9/8+replica.EncodedPageBytes)), minPageLimit)
-}
+func (b *sendBuffers) pageLimit() int { return max(b.pagesWithinShare(), minPageLimit) }
 
 // roomLimit returns for how many pages the source may keep room. It is above the limit, which a throttled guest overshoots a little.
-func (b *sendBuffers) roomLimit() int { return b.pageLimit() * 9 / 8 }
+func (b *sendBuffers) roomLimit() int { return wholeParts(b.pageLimit() * 9 / 8) }
+
+// wholeParts rounds pages up to the unit in which state.Pages has room.
+func wholeParts(pages int) int {
+	return (pages + state.PartPages - 1) / state.PartPages * state.PartPages
+}
 
 // pageLimit returns how many pages a checkpoint may have to stay within the VM's share on both hosts.
 func (c *copier) pageLimit(sender *replica.Sender) int {
@@ -100,6 +117,7 @@ const minPageLimit = 128
 // reserveWindow makes room for a round of the first copy: one batch of pages, and as many parts under way as the share allows.
 func (c *copier) reserveWindow() error {
 	b := &c.buffers
+	b.account.Need(int64(c.missing.Len()) * sharePerPage)
 	window := min(max(b.account.Share()/replica.PartBytes-2, 1), replica.Window)
 	c.pages, b.cache, b.staged = state.Pages{}, 0, state.PartPages
 	if err := b.resize((window + 2) * replica.PartBytes); err != nil {
@@ -132,21 +150,26 @@ func (c *copier) beginCheckpoint(full bool) {
 		b.staged = room
 		c.pages.Prepare(room)
 	}
+	if c.hot.kept > 0 { // otherwise nearly every page has changed
+		c.pages.Base = sender.Encoder()
+	}
 }
 
 // stagingRoom returns for how many pages to have room, given the present room and the pages that a checkpoint is expected to have. The
 // guest dirties more until it is suspended, so some room is spare. It grows in large steps, so that it rarely has to.
-// For a checkpoint above the limit it does not grow, because that room would be replaced at once.
 func stagingRoom(room, expected, limit int) int {
-	if room >= expected+expected/8+minPageLimit || expected > limit {
+	if room >= expected+expected/8+minPageLimit {
 		return room
 	}
 	return min(expected+expected/2+2*minPageLimit, limit)
 }
 
-// bytes returns the memory for the cache, for what is queued, for room for staged pages, and for one more encoded checkpoint.
+// bytes returns the memory for the cache, for what is queued, for room for staged pages, and for encoding a checkpoint.
 func (b *sendBuffers) bytes(staged, pages, other int) int64 {
-	return int64(b.cache)*replica.CachedPageBytes + b.queued + int64(staged)*state.PageBytes + encodedBytes(pages, other)
+	if b.consume {
+		pages = min(pages, pagesHeldTwice)
+	}
+	return int64(b.cache)*replica.CachedPageBytes + b.queued + encodedBytes(wholeParts(staged)+pages, other)
 }
 
 // encodedBytes returns the memory for so many pages and other bytes, until they are confirmed.
@@ -158,6 +181,7 @@ func encodedBytes(pages, other int) int64 {
 func (c *copier) reserveCheckpoint(pages, other int) error {
 	b := &c.buffers
 	staged := max(b.staged, pages)
+	b.consume = staged+pages > b.roomLimit()
 	err := b.resize(b.bytes(staged, pages, other))
 	if err == nil {
 		b.staged = staged
@@ -169,6 +193,7 @@ func (c *copier) reserveCheckpoint(pages, other int) error {
 func (c *copier) releaseBuffers() {
 	if b := &c.buffers; b.account != nil {
 		b.account.Release(b.reserved)
+		b.account.Repay()
 		c.pages, *b = state.Pages{}, sendBuffers{account: b.account}
 	}
 }

@@ -50,3 +50,10 @@ func TestRoomIsMadeBeforeThePause(t *testing.T) {
 	c.beginCheckpoint(false)
 	require.LessOrEqual(t, c.pages.Room(), c.buffers.roomLimit(), "room beyond a smaller share is given back")
 }
+
+func TestHotSetTakesLessThanThreeTimesItsSizeOfAShare(t *testing.T) {
+	account := budget.New(256 << 20).Account()
+	var b sendBuffers
+	b.open(&account)
+	require.Greater(t, int64(b.cachePages())*state.PageBytes*3, account.Share())
+}

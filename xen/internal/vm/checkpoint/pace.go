@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"holdfast/engine/model"
 )
 
@@ -25,8 +27,10 @@ func (p *pace) released(total times) {
 }
 
 const (
-	// leastTurn is the least that is worth waiting for: timers are no more precise.
-	leastTurn = time.Millisecond
+	// leastTurn is the least that is worth waiting for: about two switches to the guest and back.
+	leastTurn = 100 * time.Microsecond
+	// leastCost is the least cost of an epoch that the engine hears of.
+	leastCost = time.Millisecond
 	// longestTurn bounds what a turn adds to the delay of a reply.
 	longestTurn = 500 * time.Millisecond
 	// turnSteps is how often the guest is looked at in a turn.
@@ -41,9 +45,7 @@ func (c *copier) awaitTurn() {
 	step, end := max(owed/turnSteps, leastTurn), time.Now().Add(min(2*owed, longestTurn))
 	total, busy := c.meter.measure()
 	for busy && total.since(c.pace.began).useful()+leastTurn <= owed && time.Now().Before(end) && !c.throttle.near.Load() {
-		select {
-		case <-time.After(step):
-		case <-c.ctx.Done():
+		if !c.sleep(step) {
 			return
 		}
 		before := total
@@ -52,6 +54,21 @@ func (c *copier) awaitTurn() {
 		busy = d.running >= d.wall/2 || busy && d.running >= d.wall/4 // a timer tick makes an idle guest runnable too
 	}
 	c.pace.began = total
+}
+
+// sleep waits, and reports whether the instance still runs.
+func (c *copier) sleep(d time.Duration) bool {
+	if d < time.Millisecond && c.realTime { // Go's poller would round it up to that
+		rest := unix.NsecToTimespec(int64(d))
+		_ = unix.Nanosleep(&rest, nil) // a signal only shortens one step
+		return c.ctx.Err() == nil
+	}
+	select {
+	case <-time.After(d):
+		return true
+	case <-c.ctx.Done():
+		return false
+	}
 }
 
 // epochCost estimates the cost that a longer epoch would spread over more time. Pages that the guest goes on dirtying at a steady rate
@@ -82,7 +99,7 @@ func (e *epochCost) update(dirty int) (cost time.Duration, news bool) {
 	steady := int(float64(dirty-e.dirty) * float64(age) / float64(lately))
 	e.dirty, e.countedAt = dirty, now
 	cost = e.of(max(min(dirty, e.unsure), e.kept, dirty-max(steady, 0)))
-	if cost < leastTurn || 4*cost > 3*e.told && 3*cost < 4*e.told {
+	if cost < leastCost || 4*cost > 3*e.told && 3*cost < 4*e.told {
 		return 0, false
 	}
 	e.told = cost

@@ -23,7 +23,8 @@ func TestBusyGuestGetsItsTurnBeforeACheckpoint(t *testing.T) {
 		"a processor of its own":    {pause: 40 * ms, commit: 120 * ms, meanwhile: running, work: time.Hour},
 		"replies wait only so long": {pause: time.Second, commit: 9 * time.Second, meanwhile: preempted, work: time.Hour, want: longestTurn},
 		"near the limit":            {pause: 40 * ms, commit: 120 * ms, meanwhile: preempted, work: time.Hour, near: true},
-		"too short to wait for":     {pause: ms / 2, meanwhile: running, work: time.Hour},
+		"less than a millisecond":   {pause: ms / 2, meanwhile: running, work: time.Hour, want: ms / 2},
+		"too short to wait for":     {pause: leastTurn / 2, meanwhile: running, work: time.Hour},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -149,7 +149,7 @@ func (s *Source) Capture(e *model.Effect) {
 			s.reportOverflow(err)
 			env.Step(ev)
 			c.guest.Captured()
-			if cost >= leastTurn {
+			if cost >= leastCost {
 				env.Step(model.Event{Kind: model.EventCost, Duration: cost})
 			}
 		})

@@ -128,6 +128,7 @@ func (s *Standby) newReceiver(id runner.StreamID, hello replica.Hello) *replica.
 				c.Release()
 				return
 			}
+			s.cfg.Account.Need(int64(m.Count) * sharePerPage)
 			s.twin.Received(m.Flags.Has(model.FlagOn))
 			env.At(api.StageReceived)
 			env.Node.Step(&model.Event{Kind: model.EventMessage, Message: *m})
@@ -154,6 +155,7 @@ func (s *Standby) closeReceiver() {
 func (s *Standby) Discard() {
 	s.checkpoints.Discard()
 	s.closeReceiver()
+	s.cfg.Account.Repay()
 }
 
 // Arrived reports whether the checkpoint that a MsgCheckpoint is about has arrived.
