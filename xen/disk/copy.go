@@ -167,7 +167,13 @@ func (c *Copy) Write(sector uint64, b []byte, durable bool) error {
 	return c.WriteSummed(sector, sums.Data{Bytes: b}, durable)
 }
 
-// WriteSummed does so, and keeps the sums that come with the bytes.
+// ChecksumsCached reports whether a write of these sectors would find its checksums in memory. It never waits for a device.
+func (c *Copy) ChecksumsCached(sector uint64, count uint32) bool {
+	s, _, _ := c.span(int64(sector)*Sector, int(count)*Sector)
+	return c.sums.Cached(s.first, s.last)
+}
+
+// WriteSummed is like Write, and keeps the sums that come with the bytes.
 func (c *Copy) WriteSummed(sector uint64, d sums.Data, durable bool) error {
 	at, b := int64(sector)*Sector, d.Bytes
 	s, begin, end := c.span(at, len(b))

@@ -26,6 +26,10 @@ type coding interface {
 	// put sends a message, or keeps it until there are enough or flush is called.
 	put(p packet) error
 	flush() error
+	// encrypt leaves all that was put in the buffer of the wire.
+	encrypt() error
+	// drained reports whether next would probably have to wait.
+	drained() bool
 	// next waits for a message. The error wraps ErrMessage if what comes is none.
 	next() (*model.Message, error)
 }
@@ -83,6 +87,10 @@ func (r *records) put(p packet) error {
 	}
 	return nil
 }
+
+func (r *records) encrypt() error { return r.Flush() }
+
+func (r *records) drained() bool { return r.Reader.Buffered() == 0 && r.wire.drained() }
 
 func (r *records) flush() error { return errors.Join(r.Flush(), r.wire.flush()) }
 

@@ -78,7 +78,8 @@ type Config struct {
 	// Poll is how long the reader of a data connection busy-polls for the next message before it sleeps. 0: never. It is
 	// ignored on connections without a descriptor.
 	Poll time.Duration
-	// Message takes a received message, and owns its data. While it waits the connection is not read. alone is always false.
+	// Message takes a received message, and owns its data. While it waits the connection is not read. alone says that
+	// no other has arrived behind it.
 	Message func(link model.Link, m *model.Message, alone bool)
 	// Deprecated: Readers is ignored.
 	Readers *turns.Group

@@ -51,7 +51,7 @@ func (n *Net) take(link model.Link, from model.NodeID, in coding) {
 		case model.MsgHeartbeat:
 			n.heartbeat(from, link)
 		}
-		n.cfg.Message(link, m, false)
+		n.cfg.Message(link, m, in.drained())
 	}
 }
 

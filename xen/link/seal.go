@@ -109,6 +109,10 @@ func (s *sealed) put(p packet) error {
 	return nil
 }
 
+func (s *sealed) encrypt() error { return nil }
+
+func (s *sealed) drained() bool { return s.wire.drained() }
+
 func (s *sealed) flush() error { return s.wire.flush() }
 
 func (s *sealed) seal(b []byte) error {

@@ -4,11 +4,13 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"holdfast/engine/model"
 	"holdfast/xen/buffer"
+	"holdfast/xen/internal/base/nonblock"
 )
 
 const (
@@ -17,9 +19,11 @@ const (
 	// queuedData and queuedParts bound a data route's queue, in bytes and in messages.
 	queuedData  = 128 << 20
 	queuedParts = 8192
+	// largestDirect is the most that the caller of Send encrypts itself.
+	largestDirect = 32 << 10
 )
 
-// sender keeps one route connected and sends its queue in batches. Only its goroutine writes to its outlets.
+// sender keeps one route connected and sends its queue in batches.
 type sender struct {
 	n       *Net
 	route   route
@@ -29,6 +33,7 @@ type sender struct {
 	ctx     context.Context
 	stop    context.CancelFunc
 	backoff time.Duration // see pause
+	writing sync.Mutex    // held by whoever writes to an outlet; only the sender's goroutine waits for it
 
 	// out is the connection that the sender has dialled; nil: there is none.
 	out atomic.Pointer[outlet]
@@ -59,19 +64,19 @@ func (n *Net) newSender(r route, address string) *sender {
 }
 
 // Send queues a message for a member. It never waits: without a route, or room in its queue, the message is lost.
-// The last argument is ignored.
-func (n *Net) Send(link model.Link, m *model.Message, _ bool) {
+// alone says that the caller has no batch to send, so a small message may leave in its own goroutine.
+func (n *Net) Send(link model.Link, m *model.Message, alone bool) {
 	n.mu.Lock()
 	s := n.senders[route{to: m.To, link: link}]
 	n.mu.Unlock()
 	if s != nil {
-		s.add(m, nil)
+		s.add(m, nil, alone)
 	}
 }
 
 // SendData is like Send for a message with a guest's disk data, which takes a connection of its own. It does not copy the
 // data, and holds their lease until they are sent.
-func (n *Net) SendData(link model.Link, m *model.Message, lease *buffer.Lease, _ bool) {
+func (n *Net) SendData(link model.Link, m *model.Message, lease *buffer.Lease, alone bool) {
 	r := route{m.To, link, true}
 	n.mu.Lock()
 	s := n.senders[r]
@@ -81,11 +86,11 @@ func (n *Net) SendData(link model.Link, m *model.Message, lease *buffer.Lease, _
 	}
 	n.mu.Unlock()
 	if s != nil && s.waiting.Load() < queuedData {
-		s.add(m, lease)
+		s.add(m, lease, alone)
 	}
 }
 
-func (s *sender) add(m *model.Message, lease *buffer.Lease) {
+func (s *sender) add(m *model.Message, lease *buffer.Lease, alone bool) {
 	p := packet{fields: make([]byte, 0, 128+len(m.Sums)), lease: lease, progress: m.Progress()}
 	if s.route.data {
 		p.fields, p.data = encodeFields(p.fields, m), m.Data
@@ -96,13 +101,41 @@ func (s *sender) add(m *model.Message, lease *buffer.Lease) {
 		s.n.cfg.Log.Error("message too large to send", "kind", m.Kind, "to", m.To, "bytes", p.size())
 		return
 	}
+	if alone && s.sendDirect(p) {
+		return
+	}
 	lease.Hold()
+	s.waiting.Add(p.size())
 	select {
 	case s.queue <- p:
-		s.waiting.Add(p.size())
 	default:
+		s.waiting.Add(-p.size())
 		lease.Release()
 	}
+}
+
+// sendDirect sends a packet without the queue, if it would overtake none, and reports whether it did. It never waits.
+func (s *sender) sendDirect(p packet) bool {
+	if p.size() > largestDirect || !s.writing.TryLock() {
+		return false
+	}
+	o := s.way()
+	if s.waiting.Load() > 0 || o == nil || !nonblock.CanTry(o.wire.Conn) {
+		s.writing.Unlock()
+		return false
+	}
+	err := errors.Join(o.put(p), o.encrypt())
+	if err == nil && o.wire.tryFlush() {
+		s.writing.Unlock()
+		return true
+	}
+	go func() { // the socket is full or broken
+		defer s.writing.Unlock()
+		if errors.Join(err, o.wire.SetWriteDeadline(time.Now().Add(s.n.cfg.Silence)), o.flush()) != nil {
+			_ = o.wire.Close() // whoever dialled it dials again
+		}
+	}()
+	return true
 }
 
 // run keeps the route connected.
@@ -196,6 +229,8 @@ func (s *sender) way() *outlet {
 // batch sends p and what waits behind it, until there is enough for one system call. It skips an acknowledgement that the next
 // one supersedes.
 func (s *sender) batch(o *outlet, p packet) error {
+	s.writing.Lock()
+	defer s.writing.Unlock()
 	err := o.wire.SetWriteDeadline(time.Now().Add(s.n.cfg.Silence))
 	for bytes, more := int64(0), true; more; {
 		var next packet

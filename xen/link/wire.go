@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"holdfast/xen/internal/base/iolock"
+	"holdfast/xen/internal/base/nonblock"
 )
 
 // wire is a connection below its encryption. That reads and writes small parts, and each would cost a call of the kernel and wake the other end. The wire
@@ -120,6 +121,18 @@ func (w *wire) flush() error {
 	defer w.mu.Unlock()
 	return w.send()
 }
+
+// tryFlush sends as much as the socket takes without waiting, and reports whether that was all.
+func (w *wire) tryFlush() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	sent := nonblock.TryWrite(w.Conn, w.waiting)
+	w.waiting = append(w.waiting[:0], w.waiting[sent:]...)
+	return len(w.waiting) == 0
+}
+
+// drained reports whether all that was received has been read.
+func (w *wire) drained() bool { return w.reader == nil || w.reader.Buffered() == 0 }
 
 func (w *wire) send() error {
 	if len(w.waiting) == 0 {

@@ -3,6 +3,7 @@ package device
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -13,6 +14,8 @@ import (
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
+
+	"holdfast/xen/internal/base/aio"
 )
 
 // Device keeps bytes. Its methods may be called from several goroutines; what two of them write to the same place at once is theirs to order.
@@ -172,6 +175,10 @@ type file struct {
 	reading atomic.Int32 // reads under way
 	writing sync.RWMutex // writes share it; zeros that are written ahead have it alone
 
+	// shared is a second handle of a block device, without O_EXCL, for flushes. The kernel holds a handle for a moment after its
+	// flush, and an exclusive one would make the next Open fail.
+	shared *os.File
+
 	blockDevice  bool
 	preallocated bool // it came from Create, and keeps its space
 }
@@ -218,7 +225,9 @@ func create(path string, size int64) (Device, error) {
 
 // claim keeps others away, as far as the kernel can.
 func claim(f *os.File, size int64) (Device, error) {
+	var shared *os.File
 	fail := func(err error) (Device, error) {
+		_ = shared.Close() // it may be nil
 		return nil, errors.Join(fmt.Errorf("disk %s: %w", f.Name(), err), f.Close())
 	}
 	info, err := f.Stat()
@@ -235,8 +244,11 @@ func claim(f *os.File, size int64) (Device, error) {
 		if err != nil {
 			return fail(err)
 		}
-		_ = f.Close()
-		f, d.File = own, own
+		shared, f = f, own
+		d.shared, d.File = shared, own
+		if again, err := own.Stat(); err != nil || !os.SameFile(info, again) {
+			return fail(cmp.Or(err, errors.New("it was replaced while it was opened")))
+		}
 		if d.size, err = f.Seek(0, io.SeekEnd); err != nil {
 			return fail(err)
 		}
@@ -259,6 +271,7 @@ func (f *file) Close() error {
 		defer f.writing.Unlock()
 		_ = raw.Control(func(fd uintptr) { _ = unix.Flock(int(fd), unix.LOCK_UN) }) // if it fails, closing releases the lock
 	}
+	_ = f.shared.Close() // it may be nil
 	return f.File.Close()
 }
 
@@ -310,12 +323,12 @@ func (f *file) Size() int64 { return f.size }
 
 // Sync makes durable what was written, and of the file's own data what is needed to read it.
 func (f *file) Sync() error {
-	raw, err := f.SyscallConn()
+	raw, err := cmp.Or(f.shared, f.File).SyscallConn()
 	if err != nil {
 		return err
 	}
 	var failure error
-	if err := raw.Control(func(fd uintptr) { failure = unix.Fdatasync(int(fd)) }); err != nil {
+	if err := raw.Control(func(fd uintptr) { failure = aio.Fdatasync(fd) }); err != nil {
 		return err
 	}
 	if failure != nil {

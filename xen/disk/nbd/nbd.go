@@ -62,7 +62,8 @@ type Export struct {
 	SectorSize int
 	// Trim offers clients to discard sectors.
 	Trim bool
-	// Handle takes a request, in the goroutine that reads its connection. While it waits, so does the client. alone is always false.
+	// Handle takes a request, in the goroutine that reads its connection. While it waits, so does the client. alone says that
+	// the connection has no other request.
 	Handle func(r *Request, alone bool)
 	// Room bounds the requests under way, of all connections together.
 	Room *Room
@@ -123,7 +124,7 @@ func (e *Export) requests(c *conn, r *bufio.Reader) error {
 		if command == commandRead || command == commandWrite {
 			q.Length = int(min(length, Largest))
 		}
-		c.begin(q)
+		only := c.begin(q)
 		if command == commandWrite {
 			q.Data = buffer.Get(q.Length)
 			if _, err := io.ReadFull(r, q.Data); err != nil {
@@ -135,7 +136,7 @@ func (e *Export) requests(c *conn, r *bufio.Reader) error {
 			c.send(q, wrong, nil)
 			continue
 		}
-		e.Handle(q, false)
+		e.Handle(q, only && r.Buffered() == 0)
 	}
 }
 

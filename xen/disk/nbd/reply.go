@@ -31,6 +31,7 @@ func (q *Request) Reply(err error, data ...[]byte) {
 // conn is a connection with requests under way.
 type conn struct {
 	raw   net.Conn
+	small net.Conn // raw, for writes of one part
 	room  *Room
 	ended chan struct{} // closed when nothing is written any more
 
@@ -53,7 +54,7 @@ type batch struct {
 const ahead = 1 << 20
 
 func newConn(raw net.Conn, room *Room) *conn {
-	c := &conn{raw: raw, room: room, ended: make(chan struct{})}
+	c := &conn{raw: raw, small: nonblock.Wrap(raw), room: room, ended: make(chan struct{})}
 	c.more, c.answered = sync.NewCond(&c.mu), sync.NewCond(&c.mu)
 	if s, ok := raw.(syscall.Conn); ok {
 		if socket, err := s.SyscallConn(); err == nil { // best effort: only root may force the size
@@ -93,7 +94,7 @@ func (c *conn) send(q *Request, number uint32, data [][]byte) {
 	c.add(batch{parts, 1, q.taken})
 }
 
-// add queues replies for the writing goroutine. The room bounds that queue.
+// add writes replies at once, or queues them for the writing goroutine. The room bounds that queue.
 func (c *conn) add(b batch) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -101,16 +102,25 @@ func (c *conn) add(b batch) {
 		c.room.give(b.taken)
 		return
 	}
+	// If these are all that the client waits for, nothing else is queued or being written, and no further reply would join them.
+	if c.busy == b.replies && len(b.parts) == 1 {
+		b.parts[0] = b.parts[0][nonblock.TryWrite(c.small, b.parts[0]):]
+		if len(b.parts[0]) == 0 {
+			c.written(b)
+			return
+		}
+	}
 	c.out = batch{append(c.out.parts, b.parts...), c.out.replies + b.replies, c.out.taken + b.taken}
 	c.more.Signal()
 }
 
-// begin notes a request, and waits for room for it.
-func (c *conn) begin(q *Request) {
+// begin notes a request, and waits for room for it. It reports whether that is the only one without a reply.
+func (c *conn) begin(q *Request) bool {
 	q.taken = c.room.take(q.Length)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.busy++
+	return c.busy == 1
 }
 
 // drain waits until every request has its reply.
@@ -125,7 +135,6 @@ func (c *conn) drain() {
 // write writes replies, all that wait at once.
 func (c *conn) write() {
 	defer close(c.ended)
-	small := nonblock.Wrap(c.raw)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for !c.closed {
@@ -138,18 +147,23 @@ func (c *conn) write() {
 		c.mu.Unlock()
 		to := c.raw // only this one writes several parts in one system call
 		if len(out.parts) == 1 {
-			to = small
+			to = c.small
 		}
 		if _, err := out.parts.WriteTo(to); err != nil {
 			_ = c.raw.Close() // ends the reading
 		}
-		c.room.give(out.taken)
 		c.mu.Lock()
-		if c.busy -= out.replies; c.busy == 0 {
-			c.answered.Broadcast()
-		}
+		c.written(out)
 	}
 	c.room.give(c.out.taken)
+}
+
+// written ends the requests of a batch. mu is held.
+func (c *conn) written(b batch) {
+	c.room.give(b.taken)
+	if c.busy -= b.replies; c.busy == 0 {
+		c.answered.Broadcast()
+	}
 }
 
 // close ends the connection. Replies that come later go nowhere.

@@ -40,7 +40,8 @@ const (
 // page is a part of the sums in memory.
 type page struct {
 	number int64
-	users  int // goroutines that have it or wait for it; guarded by Sums.mu
+	users  int  // goroutines that have it or wait for it; guarded by Sums.mu
+	loaded bool // it had its sums when it was last released; guarded by Sums.mu
 
 	mu    iolock.Mutex   // held while the page is used, read from the device or written to it
 	sums  *[pageSums]Sum // nil: not read yet
@@ -101,6 +102,7 @@ func (s *Sums) release(p *page, drop bool) (dropped bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	p.users--
+	p.loaded = p.sums != nil
 	if dropped = p.users == 0 && (drop || p.sums == nil); dropped {
 		delete(s.pages, p.number)
 	}
@@ -174,6 +176,18 @@ func (s *Sums) write(p *page) error {
 	}
 	p.dirty = false
 	return nil
+}
+
+// Cached reports whether the sums of the blocks from first to last are in memory.
+func (s *Sums) Cached(first, last int64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for number := first / pageSums; number <= last/pageSums; number++ {
+		if p := s.pages[number]; p == nil || !p.loaded {
+			return false
+		}
+	}
+	return true
 }
 
 // Read returns the sums of the blocks from first on, as many as there is room for.

@@ -10,6 +10,7 @@
 // If later effects of the same VM must not overtake that work, the handler calls Defer.
 //
 // Methods are for the loop, unless their comment says otherwise. Between Open and Run, the caller of Open counts as the loop.
+// So does the caller of TryInline: on an idle host, a request runs from socket to socket in the goroutine that has read it.
 // In tests, a query or a step outside the loop panics, and so does a call that waits inside it.
 //
 // Parts that only report on the pool get the node as an Observed, and read a Snapshot.

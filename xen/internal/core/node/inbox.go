@@ -21,6 +21,8 @@ type inbox struct {
 	room    *sync.Cond // and Post here
 	calls   []func()
 	closed  bool
+	parked  bool // the goroutine of Run waits for calls
+	inline  bool // another goroutine is the loop meanwhile
 
 	stopped chan struct{} // closed when no call is running, and none will
 	stop    func()
@@ -43,8 +45,30 @@ func (b *inbox) put(f func(), wait bool) bool {
 		return false
 	}
 	b.calls = append(b.calls, f)
-	b.arrived.Signal()
+	if !b.inline {
+		b.arrived.Signal()
+	}
 	return true
+}
+
+// beginInline makes the caller the loop if that has nothing to do, and reports whether it did.
+func (b *inbox) beginInline() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !b.parked || b.inline || b.closed || len(b.calls) > 0 {
+		return false
+	}
+	b.inline = true
+	return true
+}
+
+func (b *inbox) endInline() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.inline = false
+	if len(b.calls) > 0 || b.closed {
+		b.arrived.Signal()
+	}
 }
 
 func (b *inbox) close() {
@@ -61,9 +85,11 @@ func (b *inbox) run(ctx context.Context) {
 	var batch []func()
 	for ctx.Err() == nil {
 		b.mu.Lock()
-		for len(b.calls) == 0 && !b.closed {
+		b.parked = true
+		for b.inline || len(b.calls) == 0 && !b.closed {
 			b.arrived.Wait()
 		}
+		b.parked = false
 		batch, b.calls = b.calls, batch[:0]
 		b.room.Broadcast()
 		b.mu.Unlock()
@@ -78,6 +104,29 @@ func (b *inbox) run(ctx context.Context) {
 func (n *Node) Post(f func()) bool {
 	n.owner.assertNotInLoop()
 	return n.ctx.Err() == nil && n.inbox.put(f, true)
+}
+
+// TryInline calls f as the loop, in the caller's goroutine, if the loop is idle. That saves waking a thread. Otherwise it returns false,
+// and the caller posts f. It is for a goroutine that has nothing else to do, holds no lock, and recovers from no panic.
+func (n *Node) TryInline(f func()) bool {
+	if !n.inbox.beginInline() {
+		return false
+	}
+	loop := n.owner.goroutine.Load()
+	n.owner.acquire()
+	running := n.ctx.Err() == nil
+	if running {
+		f()
+	}
+	n.owner.goroutine.Store(loop)
+	n.inbox.endInline()
+	return running
+}
+
+// Inline reports whether the present call came through TryInline. No other call waited then, so its messages have no batch to join.
+func (n *Node) Inline() bool {
+	n.owner.assertInLoop()
+	return n.inbox.inline
 }
 
 // Do is Post, and waits until f has returned. Its error is ErrStopping.

@@ -120,7 +120,12 @@ func (n *Node) setWake(e *model.Effect) {
 		n.wake.Reset(wait)
 		return
 	}
-	n.wake = time.AfterFunc(wait, func() { n.Later(model.Event{Kind: model.EventWake}) })
+	wake := func() { n.Step(&model.Event{Kind: model.EventWake}) }
+	n.wake = time.AfterFunc(wait, func() {
+		if !n.TryInline(wake) {
+			n.Soon(wake)
+		}
+	})
 }
 
 // The methods below may be called from any goroutine.

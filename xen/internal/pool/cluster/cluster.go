@@ -134,15 +134,18 @@ func (c *Cluster) Close() error {
 // Links returns the connections to the other members. It may be called from any goroutine.
 func (c *Cluster) Links() *link.Net { return c.links }
 
-func (c *Cluster) receive(l model.Link, m *model.Message, _ bool) {
+func (c *Cluster) receive(l model.Link, m *model.Message, alone bool) {
 	if c.cfg.Throttle != nil {
 		c.cfg.Throttle(m)
 	}
-	c.node.Post(func() {
+	deliver := func() {
 		if !c.Withdrawn() && c.Accepts(m) {
 			c.cfg.Message(l, m)
 		}
-	})
+	}
+	if !alone || !c.node.TryInline(deliver) {
+		c.node.Post(deliver)
+	}
 }
 
 func (c *Cluster) serveRecovery(l model.Link, from model.NodeID, conn net.Conn) {

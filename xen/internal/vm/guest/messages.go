@@ -23,7 +23,7 @@ func (h *Host) Send(e *model.Effect) {
 	case v != nil && v.volume != nil && v.volume.Send(e.Link, m):
 	default:
 		volume.AnnounceDiscards(m)
-		h.cfg.Links.Send(e.Link, m, false)
+		h.cfg.Links.Send(e.Link, m, h.cfg.Node.Inline())
 		if v != nil && m.Kind == model.MsgAck {
 			v.env.At(api.StageAcknowledged)
 		}

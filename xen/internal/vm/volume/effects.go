@@ -230,7 +230,7 @@ func (v *Volume) writeExtent(e *model.Effect) {
 // write writes or discards sectors. It releases the lease of the data only then: a stalled disk may take it long after the engine gave up.
 func (v *Volume) write(id uint64, io model.IO, data sums.Data) {
 	queue := v.writer
-	if io.FUA || data.Discard {
+	if c := v.copy.open; io.FUA || data.Discard || c != nil && !c.ChecksumsCached(io.Sector, io.Count) {
 		queue = nil // these take long, but no longer in parallel
 	}
 	v.start(operation{

@@ -72,7 +72,7 @@ func (v *Volume) Offer(running bool) {
 	for i, d := range v.disks {
 		f.exports = append(f.exports, &nbd.Export{
 			Name: d.Name, Size: d.Size, SectorSize: d.properties.SectorSize, Trim: d.properties.Discard, Room: room,
-			Handle: func(r *nbd.Request, _ bool) { f.receive(i, r) },
+			Handle: func(r *nbd.Request, alone bool) { f.receive(i, r, alone) },
 		})
 	}
 	f.listeners = v.listen(f.exports)
@@ -106,7 +106,7 @@ func (v *Volume) Withdraw() {
 }
 
 // receive runs on the client's goroutine. The checksums are computed here, outside the loop and while the data is in the processor's cache.
-func (f *frontend) receive(index int, q *nbd.Request) {
+func (f *frontend) receive(index int, q *nbd.Request, alone bool) {
 	stall := &f.v.env.Stall
 	stall.AddRequests(1)
 	r := &request{Request: q, disk: index, data: sums.Summed(q.Offset, q.Data), stall: stall}
@@ -114,7 +114,10 @@ func (f *frontend) receive(index int, q *nbd.Request) {
 		r.data.Lease = buffer.NewLease(q.Data)
 	}
 	add := func() { f.add(r) }
-	if !f.v.gate.hold(add) && !f.v.node.Post(add) {
+	if f.v.gate.hold(add) || alone && f.v.node.TryInline(add) {
+		return
+	}
+	if !f.v.node.Post(add) {
 		r.Reply(net.ErrClosed)
 	}
 }

@@ -69,6 +69,7 @@ func (v *Volume) start(op operation) {
 		return
 	}
 	fence.running.Add(1)
+	v.inFlight.Add(1)
 	run := func() {
 		<-fence.lifted
 		err := v.held.writes.Settle(c, op.outsideEpoch)
@@ -78,7 +79,10 @@ func (v *Volume) start(op operation) {
 			v.env.Stall.AddOperations(-1)
 		}
 		fence.running.Done()
-		v.post(fence.round, op.done, err)
+		done, last := v.inRound(fence.round, op.done, err), v.inFlight.Add(-1) == 0
+		if !last || !v.node.TryInline(done) {
+			v.node.Soon(done)
+		}
 	}
 	if op.queue == nil {
 		go run()
@@ -90,11 +94,15 @@ func (v *Volume) start(op operation) {
 // post calls done in the loop, unless its round of I/O has been ended. It does not wait, because a closed write-intent log
 // answers in the loop itself.
 func (v *Volume) post(round uint64, done func(error), err error) {
-	v.node.Soon(func() {
+	v.node.Soon(v.inRound(round, done, err))
+}
+
+func (v *Volume) inRound(round uint64, done func(error), err error) func() {
+	return func() {
 		if v.io.round == round {
 			done(err)
 		}
-	})
+	}
 }
 
 // startDetached begins an operation whose result does not go to the engine, and so also arrives after endIO.

@@ -82,7 +82,7 @@ func (v *Volume) Send(l model.Link, m *model.Message) bool {
 	}
 	loaded := *m
 	if lease, ok := v.load(&loaded); ok {
-		v.store.cfg.Links.SendData(l, &loaded, lease, false)
+		v.store.cfg.Links.SendData(l, &loaded, lease, v.node.Inline())
 	}
 	return true
 }

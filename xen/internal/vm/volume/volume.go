@@ -2,6 +2,7 @@ package volume
 
 import (
 	"maps"
+	"sync/atomic"
 	"time"
 
 	"holdfast/engine/model"
@@ -47,6 +48,7 @@ type Volume struct {
 
 	copy     copyState
 	io       ioFence
+	inFlight atomic.Int32 // operations from start
 	payloads payloads
 	front    *frontend // of the instance or of a paused domain; nil: the disks are not offered
 	gate     epochGate
