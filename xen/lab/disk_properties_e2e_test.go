@@ -109,7 +109,7 @@ func TestBootDiskProperties(t *testing.T) {
 
 // foundPatientPool makes a pool of a, b and w that tolerates a busy computer.
 func foundPatientPool(ok func(args ...string) string) {
-	const patient = "echo 'patience = 10' > /etc/holdfast/holdfast.toml; "
+	const patient = `printf 'patience = 10\n[metrics]\nlisten = "127.0.0.1:9472"\n' > /etc/holdfast/holdfast.toml; `
 	joins := joinLine.FindAllString(ok("exec", "a", patient+"holdfast init lab --management 10.77.0.1 --a1 10.77.1.1 --a2 10.77.2.1"), -1)
 	ok("exec", "b", patient+joins[0]+" --management 10.77.0.2 --a1 10.77.1.2 --a2 10.77.2.2; sync")
 	ok("exec", "w", patient+joins[1]+" --management 10.77.0.10")

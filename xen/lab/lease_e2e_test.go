@@ -28,7 +28,7 @@ func TestOutputLease(t *testing.T) {
 	run := tool(t)
 	pool := func(t *testing.T, number int) *probePool {
 		guest := lab.Guest{Name: "db", Number: number, Kind: lab.PVH, Memory: 128}
-		return &probePool{T: t, lab: lab.NewClient(config), config: config, level: "ha", guest: guest, limit: 4 * time.Minute}
+		return &probePool{T: t, lab: lab.NewClient(config), config: config, level: "ha", guest: guest, limit: 2 * time.Minute}
 	}
 	ok := func(args ...string) string {
 		out, err := run(args...)
