@@ -13,6 +13,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -172,6 +173,19 @@ type stream struct {
 	stop   context.CancelFunc
 	ended  chan struct{}
 	err    error // why it has ended
+
+	mu    sync.Mutex
+	trips []roundTrip
+}
+
+// roundTrip is the time of one echo.
+type roundTrip struct{ sent, received time.Time }
+
+// echoedWithin reports whether an echo both began and ended between two times.
+func (s *stream) echoedWithin(from, to time.Time) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(s.trips, func(r roundTrip) bool { return r.sent.After(from) && r.received.Before(to) })
 }
 
 var errCorrupted = errors.New("a TCP stream through the guest was corrupted")
@@ -187,8 +201,12 @@ func (g *guest) startStream(ctx context.Context) (*stream, error) {
 	go func() {
 		defer close(s.ended)
 		for s.err == nil && sleep(ctx, 100*time.Millisecond) {
+			sent := time.Now()
 			if s.err = echo(conn, 4<<10); s.err == nil {
 				s.echoes.Add(1)
+				s.mu.Lock()
+				s.trips = append(s.trips, roundTrip{sent, time.Now()})
+				s.mu.Unlock()
 			}
 		}
 	}()

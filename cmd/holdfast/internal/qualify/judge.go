@@ -107,9 +107,12 @@ func (p *play) judgeGuest(pause time.Duration) {
 // logLag is how much later than the primary this host may learn that the pool lets that go on alone.
 const logLag = time.Second
 
+// leaseWait is the longest that a secondary waits for a lease that it has granted.
+const leaseWait = 1250 * time.Millisecond
+
 // judgeCuts looks for operations that began and ended while the other host could acknowledge nothing, and was still counted on.
 func (p *play) judgeCuts(h *history.History) {
-	early := 0
+	early, outlasted := 0, false
 	for _, c := range p.cuts {
 		for _, at := range p.losses { // the guest or its host may be gone before the cut is healed
 			if at > c.from {
@@ -125,6 +128,7 @@ func (p *play) judgeCuts(h *history.History) {
 		if until <= c.from && c.to-c.from > pollInterval+logLag {
 			p.fail("undecided", "the pool gave the second copy up before the cut could show whether replies wait for it")
 		}
+		outlasted = outlasted || p.stream.echoedWithin(p.zero.Add(c.from+leaseWait), p.zero.Add(until))
 		for i := range h.Operations {
 			o := &h.Operations[i]
 			needsOther := p.step.Method != "" || o.Func != history.Read && o.Status == history.OK
@@ -138,6 +142,8 @@ func (p *play) judgeCuts(h *history.History) {
 		p.fail("R1", "%s: the guest answered while its replication was cut", releasedEarly)
 	case early > 0:
 		p.fail("R4", "writes completed before the second copy had them: %d were acknowledged while replication was cut", early)
+	case outlasted:
+		p.fail("R2", "the guest still answered %v after its replication was cut, when every lease has run out and a successor may speak", leaseWait)
 	}
 }
 
