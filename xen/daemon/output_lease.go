@@ -3,6 +3,7 @@ package daemon
 import (
 	"time"
 
+	"holdfast/engine/model"
 	"holdfast/xen/internal/observe/doctor"
 	"holdfast/xen/internal/pool/settings"
 )
@@ -19,4 +20,13 @@ func (p *parts) outputLease(cfg *Config) func() time.Duration {
 		}
 		return 0
 	}
+}
+
+// firstSettings returns the order that gives a new pool the settings which existing pools do not get, or a zero order.
+func (p *parts) firstSettings(cfg *Config) model.Order {
+	if !cfg.InspectMachine || p.node.Document(settings.Key).Revision != 0 {
+		return model.Order{}
+	}
+	order, _, _ := settings.Change(p.node, map[string]string{"output-lease": string(settings.LeaseAuto)}) // it is valid
+	return order
 }

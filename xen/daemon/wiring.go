@@ -178,7 +178,8 @@ func (p *parts) openCluster(cfg *Config) (err error) {
 	}
 	p.cluster, err = cluster.Open(cluster.Config{
 		Node: p.node, Events: p.events, Pool: cfg.Pool, Version: cfg.Version, State: cfg.State, Invitations: cfg.Invitations,
-		Clock: cfg.Clock, Key: cfg.Key, Boot: cfg.Boot, Silence: cfg.Silence, Poll: cfg.Poll, Network: cfg.Network, Cable: cfg.Cable,
+		Founding: func() model.Order { return p.firstSettings(cfg) },
+		Clock:    cfg.Clock, Key: cfg.Key, Boot: cfg.Boot, Silence: cfg.Silence, Poll: cfg.Poll, Network: cfg.Network, Cable: cfg.Cable,
 		Throttle: p.volumes.Throttle, Message: p.guests.Receive, Stream: stream, Recovery: p.guests.ServeRecovery,
 		Peers: cfg.Peers,
 	})

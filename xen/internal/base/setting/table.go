@@ -7,7 +7,7 @@ var Table = []Setting{
 			"stalls for that long loses its VMs too. Each machine multiplies it by patience in its holdfast.toml."},
 	{Name: "output-lease", Scope: Pool, Type: oneOf("off", "auto", "on"), Default: "off",
 		Help: "Whether replies at levels ha and restart leave without waiting for the other host, which relies on the hosts' clocks. " +
-			"With auto, they do so between physical hosts."},
+			"With auto, which a new pool is given, they do so between physical hosts."},
 
 	{Name: "mail.server", Scope: Pool, Type: server,
 		Help: "The SMTP server, on port 587 if none is given, or on 465 with mail.security=tls."},

@@ -44,7 +44,7 @@ func checkOutputLease(s *survey, r *report) string {
 			remedy("Unless you know that all hosts are physical, use leases only where that is certain.").command("holdfast settings output-lease=auto")
 	case s.outputLease == settings.LeaseOff && len(physical) > 1:
 		r.add(advice, subject{}, "At levels ha and restart, every reply waits for the other host, because output-lease is off.").
-			remedy("A lease removes that cost, but relies on the hosts' clocks, and has not been tested on Xen.").command("holdfast settings output-lease=auto")
+			remedy("A lease removes that cost, but relies on the hosts' clocks.").command("holdfast settings output-lease=auto")
 	case s.outputLease == settings.LeaseOff:
 		return "Replies wait for the other host, because output-lease is off."
 	case len(doubtful) > 0:

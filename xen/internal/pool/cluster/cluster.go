@@ -36,6 +36,8 @@ type Config struct {
 	State   string // the folder for what must survive a power cut
 	// Invitations are those that the founder made before the pool existed.
 	Invitations []member.Invitation
+	// Founding returns what the founder still has to store before those, or a zero order. It is called in the loop.
+	Founding func() model.Order
 	// Peers are further addresses at which other members may be.
 	Peers member.Peers
 	// Clock is the machine's wall clock.
