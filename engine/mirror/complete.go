@@ -100,6 +100,9 @@ func (p *Primary) MirrorAck(now model.Time, m *model.Message, out *model.Effects
 		}
 		o.busy &^= remote
 		o.need &^= remote
+		if o.id == p.flushAhead.id {
+			p.flushAhead.acked = true
+		}
 		if o.isWrite() {
 			p.touch(o)
 		}
@@ -164,7 +167,7 @@ func (p *Primary) finish(o *op, out *model.Effects) {
 // complete answers the guest, or takes the next step of one of the mirror's own operations.
 func (p *Primary) complete(o *op, failed bool, out *model.Effects) {
 	o.phase = phaseDone
-	if o.io.Op == model.OpFlush && !failed {
+	if o.io.Op == model.OpFlush && o.kind != opFlushAhead && !failed {
 		p.flushed = o.changes
 	}
 	switch o.kind {

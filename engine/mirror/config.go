@@ -22,6 +22,9 @@ type Config struct {
 	// MarkAhead is how many extents are marked ahead of a sequential writer at most. More: it waits for fewer records, and a resync
 	// copies up to that many extents in vain. 0: none.
 	MarkAhead uint32
+	// FlushAhead is after how many equal bursts of writes the replica's flush is sent before the guest asks for it. Fewer: more
+	// commits save a round trip, and more flushes are in vain. 0: never.
+	FlushAhead int
 	// CopyDepth is the number of extents copied at the same time while the guest
 	// is idle; while it is busy, one. At least 1.
 	CopyDepth int

@@ -126,6 +126,7 @@ func TestMachine(t *testing.T) {
 				w.ft, w.version = part.ft, model.Protocol5
 				w.cfg.Linger = rapid.SampledFrom([]time.Duration{0, 5 * time.Millisecond}).Draw(t, "linger")
 				w.cfg.MarkAhead = rapid.Uint32Range(0, 4).Draw(t, "mark ahead")
+				w.cfg.FlushAhead = rapid.IntRange(0, 1).Draw(t, "flush ahead")
 				w.inSync, w.savesProgress = model.Nodes(1), rapid.Bool().Draw(t, "saves progress")
 				if rapid.Bool().Draw(t, "first copy") {
 					w.disks[2].marks.Fill(extents)

@@ -10,11 +10,12 @@ import (
 type opKind uint8
 
 const (
-	opFree   opKind = iota
-	opGuest         // the guest waits for it
-	opRepair        // rewrites what a copy could not read
-	opJoin          // makes a copy durable before it may join the in-sync set
-	opStable        // makes both copies durable before marks are forgotten
+	opFree       opKind = iota
+	opGuest             // the guest waits for it
+	opRepair            // rewrites what a copy could not read
+	opJoin              // makes a copy durable before it may join the in-sync set
+	opStable            // makes both copies durable before marks are forgotten
+	opFlushAhead        // makes the remote copy durable before the guest asks for that
 )
 
 // opPhase says what an operation waits for.

@@ -31,6 +31,7 @@ type Primary struct {
 	// changes rises with every write that begins or ends on a copy, and when another copy counts. flushed is what it was when the
 	// newest flush that succeeded began. If they are equal there is nothing to make durable.
 	changes, flushed uint64
+	flushAhead       flushAhead
 
 	ops      table
 	marked   extentSet    // extents with write intent, on one of the copies at least
@@ -273,14 +274,21 @@ func (p *Primary) Request(now model.Time, io *model.IO, out *model.Effects) {
 		e.IO, e.Flags = *io, model.FlagError
 		return
 	}
+	flushFollows := p.flushAhead.predictsFlush(io, p.cfg.FlushAhead)
 	if io.Op == model.OpFlush && p.changes == p.flushed {
 		out.Add(model.EffectComplete, p.vm).IO = *io
+		return
+	}
+	if io.Op == model.OpFlush && p.joinFlushAhead(now, io, out) {
 		return
 	}
 	o := p.ops.add(opGuest)
 	o.io, o.beyond = *io, p.extentsAhead(io)
 	p.admit(now, o, len(p.ops.order)-1, out)
 	p.finish(o, out)
+	if flushFollows && o.phase == phaseIssued {
+		p.sendFlushAhead(now, out)
+	}
 }
 
 // admit moves an operation on as far as it can go. rank is its place in the order.

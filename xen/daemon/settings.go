@@ -34,7 +34,7 @@ func engineConfig(i *member.Identity) engine.Config {
 		Seed: uint64(i.ID), Timing: timing, Pair: pair, Lease: sharedstorage.Lease(),
 		// One blank extent stands for the disk of a VM that has none.
 		Mirror: mirror.Config{
-			Extents: 1, ExtentSectors: 1, ActiveExtents: 1024, Linger: 30 * time.Second, MarkAhead: 64,
+			Extents: 1, ExtentSectors: 1, ActiveExtents: 1024, Linger: 30 * time.Second, MarkAhead: 64, FlushAhead: 2,
 			CopyDepth: 4, IOTimeout: member.DiskTimeout, Resend: time.Second, Compare: mirror.Week,
 		},
 		// The window carries 5,000 writes a second at a round trip of 100 ms. Package volume bounds their memory. TCP repeats what is
