@@ -114,7 +114,7 @@ func TestCheckpointOfTheLimitFitsTheShare(t *testing.T) {
 	limit, _ := p.Limit()
 	p.send(1, limit)
 	c := await(t, p.whole)
-	require.InEpsilon(t, 8<<20, p.used(), 0.02)
+	require.InEpsilon(t, 12<<20, p.used(), 0.02)
 	c.Release()
 	require.Eventually(t, func() bool { return p.used() == 0 }, time.Minute, time.Millisecond)
 }

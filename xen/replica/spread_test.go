@@ -295,14 +295,14 @@ func TestSlowTwinIsNotBlamedOnALink(t *testing.T) {
 
 func TestEarlyPartsStayWithinTheShare(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const memory = 12 << 20 // half of it is the share
+		const memory = 8 << 20 // three quarters of it are the share
 		l := newTwoLinks(t, true, true, memory)
 		time.AfterFunc(30*time.Millisecond, func() { l.change(1, func(w *sim.Wire) { w.Cut = true }) })
 		require.Less(t, l.firstCopy(t, large()[0]), aloneTime+2*patience)
 		_, used, peak := l.budget.Usage()
 		require.Zero(t, used)
 		require.Greater(t, peak, 2*receivedBytes(state.PartPages*state.PageBytes))
-		require.LessOrEqual(t, peak, int64(memory/2))
+		require.LessOrEqual(t, peak, int64(memory*3/4))
 	})
 }
 

@@ -34,6 +34,7 @@ type Pages struct {
 	// Recurring says that the next checkpoint will have the same pages again, so that an Encoder should cache all of them.
 	Recurring bool
 	// Base, if set, is the Encoder that gets these pages next. AddAll then does not copy a page that equals the one in its cache.
+	// Page must not be called once encoding has begun.
 	Base *Encoder
 	// Consume lets EncodeAll reuse the room of each part that it has encoded, but for the first KeptPages. So a checkpoint is not in
 	// memory twice. The contents of the pages are gone afterwards.

@@ -50,10 +50,11 @@ func (b *Budget) share(a *Account) int64 {
 
 // Account is one VM's use of a budget. The zero value belongs to no budget and has no limit.
 type Account struct {
-	budget    *Budget
-	used      int64
-	loan      int64
-	busyUntil time.Time // zero: it wants no loan
+	budget   *Budget
+	used     int64
+	loan     int64
+	need     int64 // the largest of late
+	neededAt time.Time
 }
 
 // Account returns a new account. It has no share of its own until it is opened. It must not be copied after its first use.
@@ -74,7 +75,7 @@ func (a *Account) count(n int) {
 	defer b.mu.Unlock()
 	if b.open[a] += n; b.open[a] <= 0 {
 		delete(b.open, a)
-		a.loan, a.busyUntil = 0, time.Time{}
+		a.loan, a.need = 0, 0
 	}
 }
 
@@ -89,10 +90,14 @@ func (a *Account) Share() int64 {
 	return b.share(a)
 }
 
-// busyTime is how long an account keeps its loan after it has last needed one.
-const busyTime = 30 * time.Second
+const (
+	// needTime is how long an account's largest need counts.
+	needTime = 30 * time.Second
+	// headroom is how many times its need an account may have. A throttled VM cannot show more need than its share.
+	headroom = 3
+)
 
-// Need tells what share the VM's last checkpoint would have filled, and adjusts its loan. Busy accounts get equal loans. A loan
+// Need tells what share the VM's last checkpoint would have filled, and adjusts its loan. Loans that compete become equal. A loan
 // shrinks only here, when its VM can plan for less, and grows only by what the others have given back.
 func (a *Account) Need(bytes int64) {
 	b := a.budget
@@ -101,33 +106,33 @@ func (a *Account) Need(bytes int64) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	now := time.Now()
-	if bytes > b.own()/2 && b.open[a] > 0 {
-		a.busyUntil = now.Add(busyTime)
+	if now := time.Now(); b.open[a] > 0 && (bytes >= a.need || now.Sub(a.neededAt) >= needTime) {
+		a.need, a.neededAt = bytes, now
 	}
-	if !now.Before(a.busyUntil) {
-		a.loan = 0
-		return
-	}
-	free, busy := b.half(), int64(1)
+	free, unwanted, borrowers := b.half(), b.half(), int64(1)
 	for other := range b.open {
 		if other == a {
 			continue
 		}
 		free -= max(other.loan, other.used-b.own())
-		if now.Before(other.busyUntil) {
-			busy++
+		if wanted := b.wanted(other); wanted > 0 {
+			unwanted -= wanted
+			borrowers++
 		}
 	}
-	a.loan = min(b.half()/busy, max(free, a.loan))
+	fair := max(b.half()/borrowers, unwanted)
+	a.loan = min(b.wanted(a), fair, max(free, a.loan))
 }
+
+// wanted returns the loan that an account would like.
+func (b *Budget) wanted(a *Account) int64 { return max(headroom*a.need-b.own(), 0) }
 
 // Repay gives up the loan of a VM whose checkpoints have ended.
 func (a *Account) Repay() {
 	if b := a.budget; b != nil {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		a.loan, a.busyUntil = 0, time.Time{}
+		a.loan, a.need = 0, 0
 	}
 }
 

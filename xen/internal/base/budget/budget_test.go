@@ -67,7 +67,9 @@ func TestIdleAccountsLendToBusyOnes(t *testing.T) {
 		idle.Open()
 		shares := func() []int64 { return []int64{one.Share(), two.Share(), idle.Share()} }
 		idle.Need(10)
-		one.Need(200)
+		one.Need(100)
+		require.Equal(t, []int64{300, 200, 200}, shares(), "a loan follows the need")
+		one.Need(300)
 		two.Need(200)
 		require.Equal(t, []int64{800, 200, 200}, shares(), "a loan is not taken away in the middle of an epoch")
 
@@ -79,7 +81,7 @@ func TestIdleAccountsLendToBusyOnes(t *testing.T) {
 		two.Need(200)
 		require.Equal(t, []int64{500, 500, 200}, shares())
 
-		time.Sleep(busyTime)
+		time.Sleep(needTime)
 		one.Need(10)
 		two.Need(500)
 		require.Equal(t, []int64{200, 800, 200}, shares())

@@ -17,8 +17,8 @@ import (
 //	receiving  ½ checkpoints until they are in the twin, ½ disk writes held for their epoch; more writes go to files
 //
 // The throttle keeps a checkpoint near the smaller of the two hosts' limits. What the guest dirties beyond that, between two polls or
-// while it suspends, is borrowed from the common reserve. If that is used up too, the checkpoint fails before any page is copied, and
-// the twin is resynced.
+// while it suspends, is borrowed from the common reserve. If that is used up too, the cache is given up. Failing that, the checkpoint
+// fails before any page is copied, and the twin is resynced.
 
 // maxDefaultMemory caps the default, because a dom0 that balloons starts with all of the machine's memory and loses most of it to guests.
 const maxDefaultMemory = 2 << 30
@@ -117,7 +117,6 @@ const minPageLimit = 128
 // reserveWindow makes room for a round of the first copy: one batch of pages, and as many parts under way as the share allows.
 func (c *copier) reserveWindow() error {
 	b := &c.buffers
-	b.account.Need(int64(c.missing.Len()) * sharePerPage)
 	window := min(max(b.account.Share()/replica.PartBytes-2, 1), replica.Window)
 	c.pages, b.cache, b.staged = state.Pages{}, 0, state.PartPages
 	if err := b.resize((window + 2) * replica.PartBytes); err != nil {
@@ -183,6 +182,11 @@ func (c *copier) reserveCheckpoint(pages, other int) error {
 	staged := max(b.staged, pages)
 	b.consume = staged+pages > b.roomLimit()
 	err := b.resize(b.bytes(staged, pages, other))
+	if err != nil && b.cache > 0 { // whole pages cost less than a resync
+		b.cache = 0
+		c.sender.Load().Resize(replica.Window, 0)
+		err = b.resize(b.bytes(staged, pages, other))
+	}
 	if err == nil {
 		b.staged = staged
 	}

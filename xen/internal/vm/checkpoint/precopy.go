@@ -95,6 +95,7 @@ func (c *copier) converge() error {
 		if err := c.addChanged(); err != nil {
 			return err
 		}
+		c.Account.Need(int64(c.missing.Len()) * sharePerPage)
 		rest, limit := c.missing.Len(), c.pageLimit(c.sender.Load())
 		stuck := rest*100 > before*stuckPercent
 		converged := rest <= limit/2 && (rest <= fewPages || stuck || throttled)

@@ -123,12 +123,12 @@ func (s *Standby) newReceiver(id runner.StreamID, hello replica.Hello) *replica.
 		return err
 	}
 	complete := func(c *replica.Checkpoint, m *model.Message) {
+		s.cfg.Account.Need(int64(m.Count) * sharePerPage) // in time for the confirmation, which tells the limit
 		env.Node.Post(func() {
 			if !s.twin.Current() || !s.checkpoints.Add(id, m.Epoch, c) {
 				c.Release()
 				return
 			}
-			s.cfg.Account.Need(int64(m.Count) * sharePerPage)
 			s.twin.Received(m.Flags.Has(model.FlagOn))
 			env.At(api.StageReceived)
 			env.Node.Step(&model.Event{Kind: model.EventMessage, Message: *m})
