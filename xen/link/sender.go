@@ -204,8 +204,7 @@ func (s *sender) serve(conn *tls.Conn) {
 	for {
 		select {
 		case p := <-s.queue:
-			if o := s.way(); s.batch(o, p) != nil {
-				_ = o.wire.Close() // whoever dialled it dials again
+			if s.batch(s.way(), p) != nil {
 				return
 			}
 		case <-ended:
@@ -247,8 +246,11 @@ func (s *sender) batch(o *outlet, p packet) error {
 		p.lease.Release()
 		p = next
 	}
-	if err != nil {
-		return err
+	if err == nil {
+		err = o.flush()
 	}
-	return o.flush()
+	if err != nil {
+		_ = o.wire.Close() // before anything can follow half a message
+	}
+	return err
 }

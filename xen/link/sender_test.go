@@ -148,7 +148,7 @@ func TestQueuedDataStay(t *testing.T) {
 	s, out, send := byHand(t, route{data: true})
 	data := []byte("block")
 	lease := buffer.NewLease(data)
-	s.add(&model.Message{Kind: model.MsgWrite, Data: data}, lease)
+	s.add(&model.Message{Kind: model.MsgWrite, Data: data}, lease, false)
 	lease.Release()
 	clear(buffer.Get(len(data)))
 	send()
@@ -167,7 +167,7 @@ func TestOnlyOutdatedProgressIsLeftOut(t *testing.T) {
 
 	s, out, send := byHand(t, route{})
 	for _, m := range append([]model.Message{ack(1, 7, 1), ack(1, 7, 2)}, needed...) {
-		s.add(&m, nil)
+		s.add(&m, nil, false)
 	}
 	send()
 	require.Equal(t, needed, out.all)
@@ -258,4 +258,28 @@ func TestHeartbeatCarriesTheEarlierIndex(t *testing.T) {
 	received, err := Decode(Encode(nil, sent))
 	require.NoError(t, err)
 	require.Equal(t, sent, received)
+}
+
+// The receiver reads nothing until all is sent, so a direct write finds the socket full, and the later messages take the queue.
+func TestDirectSendsNeitherWaitNorOvertake(t *testing.T) {
+	a, b := twoEnds(t)
+	arrived := make(chan uint64)
+	a.Silence, b.Silence = time.Minute, time.Minute
+	b.Message = func(_ model.Link, m *model.Message, _ bool) {
+		select {
+		case arrived <- m.ID:
+		case <-t.Context().Done():
+		}
+	}
+	b.open(t)
+	sender := a.open(t)
+	for _, messages := range []uint64{1, 1000, 1000} {
+		for id := range messages {
+			m := write(id, largestDirect/2)
+			sender.SendData(model.LinkA1, &m, nil, true)
+		}
+		for id := range messages {
+			require.Equal(t, id, next(t, arrived))
+		}
+	}
 }

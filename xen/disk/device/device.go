@@ -175,8 +175,8 @@ type file struct {
 	reading atomic.Int32 // reads under way
 	writing sync.RWMutex // writes share it; zeros that are written ahead have it alone
 
-	// shared is a second handle of a block device, without O_EXCL, for flushes. The kernel holds a handle for a moment after its
-	// flush, and an exclusive one would make the next Open fail.
+	// shared is a second, read-only handle for flushes. The kernel holds a handle for a moment after its flush. An exclusive one
+	// would make the next Open fail, and the late close of a writable one would look like another program's.
 	shared *os.File
 
 	blockDevice  bool
@@ -225,9 +225,7 @@ func create(path string, size int64) (Device, error) {
 
 // claim keeps others away, as far as the kernel can.
 func claim(f *os.File, size int64) (Device, error) {
-	var shared *os.File
 	fail := func(err error) (Device, error) {
-		_ = shared.Close() // it may be nil
 		return nil, errors.Join(fmt.Errorf("disk %s: %w", f.Name(), err), f.Close())
 	}
 	info, err := f.Stat()
@@ -244,11 +242,8 @@ func claim(f *os.File, size int64) (Device, error) {
 		if err != nil {
 			return fail(err)
 		}
-		shared, f = f, own
-		d.shared, d.File = shared, own
-		if again, err := own.Stat(); err != nil || !os.SameFile(info, again) {
-			return fail(cmp.Or(err, errors.New("it was replaced while it was opened")))
-		}
+		_ = f.Close()
+		f, d.File = own, own
 		if d.size, err = f.Seek(0, io.SeekEnd); err != nil {
 			return fail(err)
 		}
@@ -260,6 +255,9 @@ func claim(f *os.File, size int64) (Device, error) {
 	}
 	if d.size < size {
 		return fail(fmt.Errorf("%w: it has %d bytes of %d", ErrSize, d.size, size))
+	}
+	if d.shared, err = os.Open(fmt.Sprint("/proc/self/fd/", f.Fd())); err != nil { // the name may lead elsewhere by now
+		return fail(err)
 	}
 	return d, nil
 }
