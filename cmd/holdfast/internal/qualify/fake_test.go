@@ -42,6 +42,7 @@ type world struct {
 	// What is wrong with the guest.
 	finding    string
 	ungated    bool // it replies without waiting
+	leaky      bool // only its echoes do not wait, as under a lease that never ends
 	forgetful  bool // a boot loses its registers
 	clockSpeed time.Duration
 }
@@ -149,7 +150,7 @@ func (w *world) dial(ctx context.Context, _ string, port int) (net.Conn, error) 
 	near, far := net.Pipe()
 	go func() {
 		defer far.Close()
-		w.serve(port, far, gated{Conn: far, w: w, boot: boot})
+		w.serve(port, far, gated{Conn: far, w: w, boot: boot, echo: port == service.EchoPort})
 	}()
 	return near, nil
 }
@@ -159,10 +160,15 @@ type gated struct {
 	net.Conn
 	w     *world
 	boot  int
+	echo  bool
 	token uint64 // in the next write
 }
 
 func (g gated) Write(p []byte) (int, error) {
+	var leaks bool
+	if g.w.change(func() { leaks = g.w.leaky && g.echo }); leaks {
+		return g.Conn.Write(p)
+	}
 	if boot, err := g.w.gate(g.w.t.Context(), g.token); err != nil || boot != g.boot {
 		return 0, syscall.ECONNRESET
 	}

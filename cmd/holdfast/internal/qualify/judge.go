@@ -125,7 +125,8 @@ func (p *play) judgeCuts(h *history.History) {
 				until = min(s.at-logLag, c.to)
 			}
 		}
-		if until <= c.from && c.to-c.from > pollInterval+logLag {
+		missed := func(span time.Duration) bool { return until <= c.from+span && c.to-c.from > span+pollInterval+logLag }
+		if missed(0) || p.step.Method == "" && missed(leaseWait) {
 			p.fail("undecided", "the pool gave the second copy up before the cut could show whether replies wait for it")
 		}
 		outlasted = outlasted || p.stream.echoedWithin(p.zero.Add(c.from+leaseWait), p.zero.Add(until))

@@ -120,6 +120,7 @@ func TestFailuresNameTheirCause(t *testing.T) {
 	}{
 		{"pvh-ft-failover-transparent", "R1", "output was released before its checkpoint was acknowledged", func(w *world) { w.ungated = true }},
 		{"pvh-ha-crash", "R4", "writes completed before the second copy had them", func(w *world) { w.ungated = true }},
+		{"hvm-ha-crash", "R2", "every lease has run out", func(w *world) { w.leaky = true }},
 		{"pvh-restart-crash", "history", "", func(w *world) { w.forgetful = true }},
 		{"pvh-ft-move-cooperative", "R13", "the guest found that its AVX is broken", func(w *world) { w.finding = "its AVX is broken" }},
 		{"pvh-ha-move", "undecided", "the guest's wall clock advanced by", func(w *world) { w.clockSpeed = 3 }},

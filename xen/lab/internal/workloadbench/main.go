@@ -199,6 +199,9 @@ func (b *bench) column(ctx context.Context, p protection, t *table) error {
 		return err
 	}
 	for _, w := range b.rows {
+		if err := b.settle(ctx); err != nil {
+			return err
+		}
 		r := b.measureCell(ctx, w, p)
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
