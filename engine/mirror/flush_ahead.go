@@ -37,6 +37,8 @@ func (a *flushAhead) predictsFlush(io *model.IO, minRepeats int) bool {
 	case io.Op == model.OpWrite && !io.FUA:
 		a.writes++
 		return minRepeats > 0 && a.repeats >= minRepeats && a.writes == a.burst
+	case io.Op == model.OpWrite && a.writes > 0 && a.writes == a.burst:
+		a.repeats = 0 // it would follow the flush that is sent ahead
 	case io.Op == model.OpFlush && a.writes > 0:
 		if a.writes != a.burst {
 			a.burst, a.repeats = a.writes, 0

@@ -91,8 +91,8 @@ func (a *Account) Share() int64 {
 }
 
 const (
-	// needTime is how long an account's largest need counts.
-	needTime = 30 * time.Second
+	// needHalfLife is after how long an account's largest need counts half.
+	needHalfLife = 15 * time.Second
 	// headroom is how many times its need an account may have. A throttled VM cannot show more need than its share.
 	headroom = 3
 )
@@ -106,8 +106,12 @@ func (a *Account) Need(bytes int64) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if now := time.Now(); b.open[a] > 0 && (bytes >= a.need || now.Sub(a.neededAt) >= needTime) {
-		a.need, a.neededAt = bytes, now
+	if b.open[a] == 0 {
+		return
+	}
+	// With the headroom, half of the need still leaves room for the checkpoint that has set it.
+	if now, periods := time.Now(), time.Since(a.neededAt)/needHalfLife; bytes >= a.need || periods > 0 {
+		a.need, a.neededAt = max(bytes, a.need>>periods), now
 	}
 	free, unwanted, borrowers := b.half(), b.half(), int64(1)
 	for other := range b.open {

@@ -81,7 +81,7 @@ func TestIdleAccountsLendToBusyOnes(t *testing.T) {
 		two.Need(200)
 		require.Equal(t, []int64{500, 500, 200}, shares())
 
-		time.Sleep(needTime)
+		time.Sleep(4 * needHalfLife)
 		one.Need(10)
 		two.Need(500)
 		require.Equal(t, []int64{200, 800, 200}, shares())

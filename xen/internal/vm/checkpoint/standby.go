@@ -127,6 +127,7 @@ func (s *Standby) newReceiver(id runner.StreamID, hello replica.Hello) *replica.
 		env.Node.Post(func() {
 			if !s.twin.Current() || !s.checkpoints.Add(id, m.Epoch, c) {
 				c.Release()
+				s.cfg.Account.Repay()
 				return
 			}
 			s.twin.Received(m.Flags.Has(model.FlagOn))
