@@ -165,6 +165,9 @@ func (n *Node) NewWorker() *worker.Queue {
 	return &worker.Queue{Overflow: func() { n.Fail(errors.New("a queue of the daemon has overflowed, because a device does not respond")) }}
 }
 
+// Tick is like Sleep for periodic work. It waits until the uptime is a multiple of the period, so that all such work shares one wake-up.
+func (n *Node) Tick(period time.Duration) bool { return n.Sleep(period - n.Uptime()%period) }
+
 // Sleep waits outside the loop. It returns false if the node ends first.
 func (n *Node) Sleep(d time.Duration) bool {
 	n.owner.assertNotInLoop()

@@ -19,6 +19,7 @@ type Observed interface {
 	Log() *slog.Logger
 	Uptime() time.Duration
 	Sleep(time.Duration) bool
+	Tick(period time.Duration) bool
 
 	Snapshot() (*Snapshot, error)
 	Inspect(func(*Snapshot)) error

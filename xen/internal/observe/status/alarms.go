@@ -70,7 +70,7 @@ func (r *Reporter) Run() {
 			r.publishBootFailures()
 			r.publishAlarms()
 		}
-		if !r.node.Post(r.announceAlarms) || !r.node.Sleep(alarmInterval) {
+		if !r.node.Post(r.announceAlarms) || !r.node.Tick(alarmInterval) {
 			return
 		}
 	}

@@ -165,7 +165,7 @@ func (m *lastResortCommands) nextChoiceStep(vm model.VMID, want volume.KeptCopy)
 }
 
 func (m *lastResortCommands) continueChoices() {
-	for m.cfg.Hypervisor != nil && m.node.Sleep(time.Second) {
+	for m.cfg.Hypervisor != nil && m.node.Tick(time.Second) {
 		abandoned, _ := inLoop(m.node, m.abandonedChoices) // or the daemon ends
 		for vm, kept := range abandoned {
 			if err := m.completeChoice(m.node.Context(), vm, kept); err != nil {

@@ -88,7 +88,7 @@ func New(cfg Config) *Controller {
 
 // Run takes this host's steps until the node ends.
 func (c *Controller) Run() {
-	for n := c.node; n.Sleep(interval); {
+	for n := c.node; n.Tick(interval); {
 		if time.Now().Before(c.goingUntil) {
 			continue
 		}

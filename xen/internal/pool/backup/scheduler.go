@@ -96,7 +96,7 @@ func (s *Scheduler) Percent(r Record) *uint32 {
 
 // Run makes backups until the node ends. It is not for the loop.
 func (s *Scheduler) Run() {
-	for s.node.Sleep(checkInterval) {
+	for s.node.Tick(checkInterval) {
 		var orders []model.Order
 		_ = s.node.Do(func() { orders = s.check() }) // or the daemon ends
 		for _, order := range orders {

@@ -34,7 +34,7 @@ func (c *Cluster) probe(name, address string) {
 			err := c.links.Probe(n.Context(), id, to)
 			n.Post(func() { c.wrongPeers[name] = errors.Is(err, link.ErrStranger) })
 		}
-		if !n.Sleep(probeInterval) {
+		if !n.Tick(probeInterval) {
 			return
 		}
 	}

@@ -55,7 +55,7 @@ type task struct {
 
 // Run works until the daemon ends.
 func (k *Keeper) Run() {
-	for k.node.Sleep(interval) {
+	for k.node.Tick(interval) {
 		k.forgetDeleted()
 		if err := k.cfg.Volumes.Claims().Save(); err != nil {
 			k.node.Log().Debug("the claims on devices are not stored yet", "reason", err)

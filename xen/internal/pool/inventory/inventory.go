@@ -104,7 +104,7 @@ func (inv *Inventory) Run() {
 	if inv.cfg.CPUMeter != nil {
 		go inv.watchLoad()
 	}
-	for inv.node.Sleep(node.PollInterval) {
+	for inv.node.Tick(node.PollInterval) {
 		inv.refreshStopping(inv.node.Context())
 	}
 }

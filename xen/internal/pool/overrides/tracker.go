@@ -142,7 +142,7 @@ func (t *Tracker) Close(ctx context.Context, accepted []Change) error {
 
 // Run announces and publishes changes until the daemon ends. It is not for the loop.
 func (t *Tracker) Run() {
-	for t.node.Sleep(node.PollInterval) {
+	for t.node.Tick(node.PollInterval) {
 		var write model.Order
 		err := t.node.Do(func() {
 			t.announce()

@@ -13,7 +13,7 @@ import (
 // Run asks about the recovery copies on this host, and stores the answers, until the daemon ends. It is not for the loop.
 func (t *Tracker) Run() {
 	n := t.node
-	for n.Sleep(interval) {
+	for n.Tick(interval) {
 		var hosts model.NodeSet
 		var kept []cluster.RecoveryReport
 		if n.Do(func() { hosts, kept = t.kept() }) != nil {

@@ -157,14 +157,14 @@ func (h *Host) Run() {
 		return
 	}
 	go func() {
-		for n.Sleep(node.PollInterval) {
+		for n.Tick(node.PollInterval) {
 			var guests []hypervisor.Definition
 			if n.Do(func() { guests = h.definitions() }) == nil {
 				n.Post(h.uplink.Check(guests))
 			}
 		}
 	}()
-	for n.Sleep(node.PollInterval) && n.Do(h.poll) == nil {
+	for n.Tick(node.PollInterval) && n.Do(h.poll) == nil {
 	}
 }
 

@@ -176,7 +176,7 @@ func (h *Host) Run() {
 	if len(h.inherited) > 0 {
 		go h.resolveInherited()
 	}
-	for running := false; h.node.Sleep(node.PollInterval) && h.node.Do(func() { running = h.poll() }) == nil; {
+	for running := false; h.node.Tick(node.PollInterval) && h.node.Do(func() { running = h.poll() }) == nil; {
 		if running {
 			h.stopUnused()
 		}

@@ -50,6 +50,7 @@ func TestAttacherWithoutInterposer(t *testing.T) {
 
 // testInterposer answers Bypassed from a channel, so that a test decides when.
 type testInterposer struct {
+	events uint64 // it belongs to the loop
 	plainAttacher
 	backing      string
 	interposeErr error
@@ -127,4 +128,30 @@ func TestFromWay(t *testing.T) {
 	require.NotImplements(t, (*Describer)(nil), plain)
 	require.Implements(t, (*Interposer)(nil), describing)
 	require.Implements(t, (*Describer)(nil), describing)
+}
+
+func (i *testInterposer) DeviceEvents() uint64 { return i.events }
+
+func TestBypassIsLookedForAfterADeviceEvent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		v, bypassed := takeIn(t, nil)
+		looks := func(events uint64) bool {
+			v.do(func() {
+				v.store.cfg.Attacher.(*testInterposer).events = events
+				v.Poll()
+			})
+			synctest.Wait()
+			select {
+			case bypassed <- false:
+				return true
+			default:
+				return false
+			}
+		}
+		require.True(t, looks(7))
+		require.False(t, looks(7))
+		require.True(t, looks(8))
+		time.Sleep(bypassRecheck)
+		require.True(t, looks(8))
+	})
 }

@@ -24,7 +24,14 @@ const (
 type bypassState struct {
 	interposed *[]guestDisk // the disks to watch, or nil; a pointer, so that a late result can tell that it is out of date
 	failures   int          // to interpose, in a row
+
+	// At the last look for a bypass.
+	deviceEvents uint64
+	lookedAt     time.Time
 }
+
+// bypassRecheck is how often the devices are looked at although the kernel has reported no change.
+const bypassRecheck = 10 * time.Second
 
 // Adopt gives the mirror to a running guest that the engine has taken on, or has confirmed after an interruption.
 func (v *Volume) Adopt() {
@@ -93,6 +100,11 @@ func (v *Volume) watchForBypass() {
 	if watched == nil || len(*watched) == 0 || !v.guest.Domains().Running {
 		return
 	}
+	count := deviceEvents(v.store.cfg.Attacher)
+	if count != 0 && count == v.bypass.deviceEvents && time.Since(v.bypass.lookedAt) < bypassRecheck {
+		return
+	}
+	v.bypass.deviceEvents, v.bypass.lookedAt = count, time.Now()
 	v.monitor.AddOnce("bypass", func() {
 		for _, d := range *watched {
 			bypassed, err := v.opener.bypassed(d)
@@ -103,6 +115,7 @@ func (v *Volume) watchForBypass() {
 				if v.bypass.interposed != watched || !v.guest.Domains().Running {
 					return
 				}
+				v.bypass.deviceEvents = 0 // the next poll looks again
 				if v.env.Failed("check that the guest uses the mirror", err); bypassed {
 					v.sayBypassed(d.Disk)
 					v.remirror()

@@ -45,3 +45,16 @@ func (a wayAdapter) HasBacking(d Disk) bool            { return a.way.Stepped(d.
 func (a wayAdapter) Interpose(d Disk, to string) error { return a.way.StepIn(d.Own, to, d.Size) }
 func (a wayAdapter) Bypassed(d Disk) (bool, error)     { return a.way.Strayed(d.Own) }
 func (a wayAdapter) Restore(d Disk) error              { return a.way.StepOut(d.Name, d.Own) }
+
+// deviceEventer is a Way or an Attacher that counts the changes of the host's devices, as kernel.Way does. It is called in the loop.
+type deviceEventer interface{ DeviceEvents() uint64 }
+
+// deviceEvents returns 0 if source does not count them.
+func deviceEvents(source any) uint64 {
+	if counter, can := source.(deviceEventer); can {
+		return counter.DeviceEvents()
+	}
+	return 0
+}
+
+func (a wayAdapter) DeviceEvents() uint64 { return deviceEvents(a.way) }
