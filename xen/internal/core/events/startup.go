@@ -15,8 +15,9 @@ type startup struct {
 	replayed    bool                     // the engine's first step, which replays the log, is over
 	forgotten   map[model.VMID]model.Gen // VMs that were forgotten, and in which generation
 	off         map[model.VMID]model.Gen // VMs that were off and had no guest here
-	maintenance bool                     // this host was in maintenance, and still is
-	evacuated   bool                     // and it had no guest
+	generations map[model.VMID]model.Gen
+	maintenance bool // this host was in maintenance, and still is
+	evacuated   bool // and it had no guest
 }
 
 // update is called after each step of the engine.
@@ -27,7 +28,9 @@ func (s *startup) update(n *node.Node, running func(model.VMID) bool) {
 		for _, past := range state.Forgotten() {
 			s.forgotten[past.VM] = past.Gen
 		}
+		s.generations = map[model.VMID]model.Gen{}
 		for _, c := range state.VMs() {
+			s.generations[c.VM] = c.Gen
 			if c.Off {
 				s.off[c.VM] = c.Gen
 			}
@@ -44,6 +47,8 @@ func (s *startup) restates(n *model.Notice) bool {
 	switch n.Kind {
 	case model.NoticeForgotten:
 		return !s.replayed || n.Gen <= s.forgotten[n.VM]
+	case model.NoticeProtected:
+		return !s.replayed || n.Gen != 0 && n.Gen < s.generations[n.VM]
 	case model.NoticeOff:
 		gen, off := s.off[n.VM]
 		return off && gen == n.Gen

@@ -20,6 +20,9 @@ const (
 	ConfigFile = "holdfast.toml"
 )
 
+// Due reports whether a poll should repeat what was last done at a time. Without a margin, jitter would postpone it by a whole poll.
+func Due(last time.Time, every time.Duration) bool { return time.Since(last) >= every-PollInterval/4 }
+
 // Config is what a Node needs.
 type Config struct {
 	Engine engine.Config

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/core/node"
 )
 
 // Verifier is a NIC whose plug another program can take out of the path. Verify reports whether that has happened, and puts the plug
@@ -20,7 +21,7 @@ var errBypassed = errors.New("another program removed its tc filter, so output m
 
 // verify looks after the plugs from time to time. It uses the tunnels worker, so that releases do not wait for it.
 func (o *Output) verify() {
-	if time.Since(o.verifiedAt) < verifyEvery {
+	if !node.Due(o.verifiedAt, verifyEvery) {
 		return
 	}
 	o.verifiedAt = time.Now()

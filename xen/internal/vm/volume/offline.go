@@ -154,7 +154,7 @@ func (g *offlineGuard) advance() {
 		}
 		// A copy that was gone is left to the engine once that opens it, because it has to be resynced.
 		remade := lacksCopy(g.noBaseline) && v.copy.request != 0 && v.copy.err == nil
-		retries := g.failure(&c) != nil && !remade && time.Since(g.polledAt) >= baselinePollInterval
+		retries := g.failure(&c) != nil && !remade && node.Due(g.polledAt, baselinePollInterval)
 		if !c.Off {
 			v.opener.writers.Reset() // nothing guards the copy of a running VM
 		}
@@ -196,7 +196,7 @@ func (g *offlineGuard) advanceClosed(c *pool.Config) {
 				g.checksDone = wanted
 			}
 		})
-	case time.Since(g.polledAt) >= baselinePollInterval:
+	case node.Due(g.polledAt, baselinePollInterval):
 		g.polledAt = time.Now()
 		g.check((*disk.Baseline).Poll, func(err error) { // a missing disk matters only when the VM starts
 			if err == nil && g.sizedFor != g.v.head.Extents {

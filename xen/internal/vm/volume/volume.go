@@ -115,7 +115,7 @@ const tidyInterval = 2 * time.Second
 func (v *Volume) Poll() {
 	v.watchForBypass()
 	v.PollOffline()
-	if time.Since(v.tidiedAt) < tidyInterval {
+	if !node.Due(v.tidiedAt, tidyInterval) {
 		return
 	}
 	v.tidiedAt = time.Now()
