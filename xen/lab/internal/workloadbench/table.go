@@ -68,7 +68,7 @@ func (t *table) cell(row, column string) string {
 			return "failed"
 		}
 		rates = append(rates, r.rate)
-		if r.share > 0 {
+		if r.base > 0 {
 			shares = append(shares, r.share)
 		}
 		if r.unsteady {

@@ -137,6 +137,9 @@ func TestSharesCompareFiguresOfOneLab(t *testing.T) {
 	table.add(o.rows[0], o.columns[1], result{rate: 90})
 	require.Equal(t, "90.0 (0.80, 0.50 to 0.90)", table.cell("xz", "ha"), "a lab without an unprotected figure gives no share")
 
+	table.add(o.rows[0], o.columns[1], result{base: 100})
+	require.Equal(t, "90.0 (0.65, 0.00 to 0.90)", table.cell("xz", "ha"), "a share of 0 counts")
+
 	table.add(o.rows[0], o.columns[1], result{err: errUnfinished})
 	require.Equal(t, "not finished in 120 s", table.cell("xz", "ha"))
 }
