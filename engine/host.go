@@ -90,7 +90,7 @@ func (c *Config) settings() *vm.Settings {
 		Timing: vm.Timing{
 			SuspectAfter: t.SuspectAfter, PromoteWait: t.PromoteWait, ColdStartAfter: t.ColdStartAfter,
 			ProposeEvery: t.ProposeEvery, ReportEvery: t.ReportEvery, RepairEvery: t.RepairEvery, RehomeAfter: t.RehomeAfter,
-			ShutdownAfter: t.ShutdownAfter, HangAfter: t.HangAfter,
+			ShutdownAfter: t.ShutdownAfter, HangAfter: t.HangAfter, Grid: t.Grid,
 		},
 	}
 }

@@ -90,7 +90,7 @@ func New(cfg Config, records []model.Record) (*Node, error) {
 	voters := pool.FirstVoters(n.pool.Members(), cfg.Voters)
 	n.log, err = control.New(control.Config{
 		ID: cfg.ID, Voters: voters, Learners: (cfg.Hosts | cfg.Witnesses) &^ voters,
-		Witness: cfg.Witness || cfg.Witnesses.Has(cfg.ID), Seed: cfg.Seed,
+		Witness: cfg.Witness || cfg.Witnesses.Has(cfg.ID), Seed: cfg.Seed, Grid: cfg.Timing.Grid,
 	}, store)
 	if err != nil {
 		return nil, fmt.Errorf("engine: node %d: %w", cfg.ID, err)

@@ -89,7 +89,7 @@ func (n *Node) patience(p *peer, l int) time.Duration {
 
 // heartbeat tells every peer on every link that this node lives and whom it hears.
 func (n *Node) heartbeat() {
-	n.heartbeatAt = n.now.Add(n.beatEvery())
+	n.heartbeatAt = n.now.AddAligned(n.beatEvery(), n.cfg.Timing.Grid)
 	n.gossip++
 	position, hears, badly := n.log.Position(), n.hears(), n.heardBadly()
 	n.tellRemote()

@@ -59,6 +59,9 @@ type Config struct {
 	// replaced by a snapshot of the pool's state. Default 1024. Small: frequent
 	// rewriting; large: longer restart and a larger store.
 	CompactAfter uint64
+
+	// Grid brings the leader's ticks forward to its multiples. Default 0: none.
+	Grid time.Duration
 }
 
 // Defaults of Config.

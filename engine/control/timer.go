@@ -84,7 +84,7 @@ func (l *Log) electionTime() time.Duration {
 func (l *Log) NextWake() model.Time {
 	switch {
 	case l.role.leading:
-		return l.tickedAt.Add(l.tickEvery)
+		return l.tickedAt.AddAligned(l.tickEvery, l.cfg.Grid)
 	case l.mayCampaign():
 		return l.campaignAt
 	default:

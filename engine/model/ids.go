@@ -143,6 +143,16 @@ func (t Time) Add(d time.Duration) Time {
 	return t + Time(d)
 }
 
+// AddAligned is like Add, and rounds down to a multiple of grid, so that periodic work shares its wake-ups. A grid of zero, or one
+// that is longer than d, has no effect.
+func (t Time) AddAligned(d, grid time.Duration) Time {
+	due := t.Add(d)
+	if grid <= 0 || d < grid || due == Never {
+		return due
+	}
+	return due - due%Time(grid)
+}
+
 // Sub returns the time from u to t.
 func (t Time) Sub(u Time) time.Duration { return time.Duration(t - u) }
 

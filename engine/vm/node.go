@@ -105,7 +105,7 @@ type Settings struct {
 type Timing struct {
 	SuspectAfter, PromoteWait, ColdStartAfter           time.Duration
 	ProposeEvery, ReportEvery, RepairEvery, RehomeAfter time.Duration
-	ShutdownAfter, HangAfter                            time.Duration
+	ShutdownAfter, HangAfter, Grid                      time.Duration
 }
 
 // common is what all parts of a VM stand on: the node, and which configurations hold. Only the VM changes it.

@@ -148,7 +148,7 @@ func (p *partner) sayNone(why error) {
 
 // toldNow notes that the other home is being told what there is here. tellSoon notes that it is to be told at the next
 // instant, and hush that it is told no more.
-func (p *partner) toldNow()  { p.tellAt = p.now().Add(p.Timing.ReportEvery) }
+func (p *partner) toldNow()  { p.tellAt = p.now().AddAligned(p.Timing.ReportEvery, p.Timing.Grid) }
 func (p *partner) tellSoon() { p.tellAt = p.now() }
 func (p *partner) hush()     { p.tellAt = model.Never }
 

@@ -24,6 +24,7 @@ func engineConfig(i *member.Identity) engine.Config {
 	timing := engine.DefaultTiming()
 	timing.Heartbeat, timing.SuspectAfter, timing.PromoteWait = 250*time.Millisecond, node.DefaultFailureDetection, 250*time.Millisecond
 	timing.ProposeEvery, timing.ColdStartAfter = 500*time.Millisecond, 30*time.Second
+	timing.Grid = timing.Heartbeat // node.Tick uses the same instants
 	pair := engine.DefaultPair()
 	pair.AckTimeout, pair.Resend = 10*time.Second, 2*time.Second
 	pair.Epoch, pair.EpochMax, pair.EpochIdle = 100*time.Microsecond, time.Second, 10*time.Second

@@ -39,23 +39,23 @@ func tagged(frame []byte, id uint16) []byte {
 // Announce tells the switches of the guest's network that the guest is here. It sends a frame with the guest's address
 // into the bridge that the card belongs to, in each of the card's VLANs.
 func (p *Plug) Announce() error {
+	p.announcer.mu.Lock()
+	defer p.announcer.mu.Unlock()
 	if err := p.announce(); err != nil {
+		p.announcer.reset() // the next attempt inherits nothing
 		return fmt.Errorf("announce %s: %w", p.card, err)
 	}
 	return nil
 }
 
 func (p *Plug) announce() error {
-	card, err := netlink.LinkByName(p.card)
-	if err != nil {
+	a := &p.announcer
+	if err := a.refresh(p.card); err != nil {
 		return err
 	}
-	if card.Attrs().MasterIndex == 0 || len(p.guest) != 6 {
+	card, bridge, socket := a.card, a.bridge, a.packets
+	if bridge == nil || len(p.guest) != 6 {
 		return nil // routed, or without an address: there is no switch that could learn
-	}
-	bridge, err := netlink.LinkByIndex(card.Attrs().MasterIndex)
-	if err != nil {
-		return err
 	}
 	if bridge.Type() == "openvswitch" {
 		config, err := openvswitch.Read()
@@ -64,11 +64,6 @@ func (p *Plug) announce() error {
 		}
 		return config.Inject(card.Attrs().Name, announcement(p.guest))
 	}
-	socket, err := unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0)
-	if err != nil {
-		return err
-	}
-	defer unix.Close(socket)
 	if netdev.FiltersVLANs(bridge) {
 		return announceOnUplinks(socket, card, announcement(p.guest))
 	}

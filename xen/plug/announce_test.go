@@ -47,3 +47,26 @@ $vlan add dev cable vid 30-32; $vlan add dev cable vid 31 pvid`)
 	}, time.Minute, 50*time.Millisecond)
 	require.ElementsMatch(t, []string{"dev cable vlan 30", "dev cable vlan 31"}, learned)
 }
+
+func TestAnnounceFollowsTheCardToAnotherBridge(t *testing.T) {
+	spaces.Need(t)
+	host := spaces.Host(t, "hf-follow")
+	spaces.Sh(t, `
+ip="ip -n hf-follow"
+$ip link add name switch up type bridge
+$ip link add vif7.0 type veth peer name guest
+for n in 0 1; do
+	$ip link add name xenbr$n up type bridge
+	$ip link add lan$n type veth peer name cable$n
+	$ip link set lan$n up master xenbr$n; $ip link set cable$n up master switch
+done`)
+	p := &Plug{card: "vif7.0", guest: net.HardwareAddr{0, 0x16, 0x3e, 0, 0, 7}}
+	defer p.announcer.close()
+	for _, n := range []string{"0", "1"} {
+		spaces.Sh(t, "ip -n hf-follow link set vif7.0 master xenbr"+n)
+		require.Eventually(t, func() bool { // the ports take a moment until they forward
+			host(func() { assert.NoError(t, p.Announce()) })
+			return strings.Contains(spaces.Sh(t, "bridge -n hf-follow fdb show br switch"), p.guest.String()+" dev cable"+n)
+		}, time.Minute, 50*time.Millisecond)
+	}
+}

@@ -35,6 +35,7 @@ type Plug struct {
 	guest net.HardwareAddr // the guest's own end
 	queue netlink.Link
 	*bell
+	announcer announcer
 
 	mu     sync.Mutex
 	qdiscs qdiscs
@@ -138,6 +139,7 @@ func (p *Plug) hangUp() {
 		_ = p.socket.Close()
 	}
 	_ = p.qdiscs.socket.Close()
+	p.announcer.close()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.bypass != nil {

@@ -3,6 +3,7 @@ package state
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 )
 
 // Range is the frames from First up to, and not including, End.
@@ -37,10 +38,8 @@ const (
 // EncodeAbsent appends the absent ranges from first on to b, no more than fit into MostBytes, and returns how many it took.
 // All of them must be encoded and sent before the pages: a frame that is in both has memory.
 func (e *Encoder) EncodeAbsent(b []byte, p *Pages, first int) ([]byte, int) {
-	for i := range p.unchanged {
-		p.Page(i) // the receiver may be about to give its own copy up
-	}
 	n := min(partRanges, len(p.Absent)-first)
+	p.restoreWithin(p.Absent[first : first+n])
 	b = binary.LittleEndian.AppendUint32(b, absentPart|uint32(n))
 	for _, r := range p.Absent[first : first+n] {
 		b = binary.LittleEndian.AppendUint64(b, uint64(r.First))
@@ -48,6 +47,20 @@ func (e *Encoder) EncodeAbsent(b []byte, p *Pages, first int) ([]byte, int) {
 		e.cache.forget(r)
 	}
 	return b, n
+}
+
+// mostSearched is the number of ranges above which copying a page costs less than looking for it in them.
+const mostSearched = 64
+
+// restoreWithin copies the unchanged pages that lie in absent ranges after all, because the receiver gives up its own copies.
+// Nearly every checkpoint has a few such ranges, and hardly any has a page in one.
+func (p *Pages) restoreWithin(absent []Range) {
+	for i := range p.unchanged {
+		covers := func(r Range) bool { return r.First <= p.Frames[i] && p.Frames[i] < r.End }
+		if p.isUnchanged(i) && (len(absent) > mostSearched || slices.ContainsFunc(absent, covers)) {
+			p.Page(i)
+		}
+	}
 }
 
 // decodeAbsent reads the n ranges of such a part.

@@ -262,3 +262,17 @@ func TestEncodingConsumesTheRoomOfALargeCheckpoint(t *testing.T) {
 		require.Equal(t, KeptPages, m.pages.Room())
 	}
 }
+
+func TestAHoleLeavesUnchangedPagesUncopied(t *testing.T) {
+	m := newMirror(t, 100)
+	for range 3 {
+		m.touch(0, 2)
+		m.checkpoint()
+	}
+	m.pages.Base = m.encoder
+	m.pages.AddAll([]Frame{0, 1}, func(i int) []byte { return m.guest[Frame(i)] })
+	m.pages.AddAbsent(Range{1, 50})
+	m.encoder.EncodeAbsent(nil, &m.pages, 0)
+	require.True(t, m.pages.isUnchanged(0))
+	require.False(t, m.pages.isUnchanged(1))
+}

@@ -124,11 +124,8 @@ func (n *Node) setWake(e *model.Effect) {
 		return
 	}
 	wake := func() { n.Step(&model.Event{Kind: model.EventWake}) }
-	n.wake = time.AfterFunc(wait, func() {
-		if !n.TryInline(wake) {
-			n.Soon(wake)
-		}
-	})
+	// Not inline, so that a heartbeat shares its packet with the other messages that are due.
+	n.wake = time.AfterFunc(wait, func() { n.Soon(wake) })
 }
 
 // The methods below may be called from any goroutine.
