@@ -35,15 +35,21 @@ func (b *Budget) Usage() (limit, used, peak int64) {
 	return b.limit, b.used, b.peak
 }
 
-// half returns half of what is not the reserve.
-func (b *Budget) half() int64 { return b.limit / 8 * 3 }
+// shareable returns the budget without its reserve, which is a quarter.
+func (b *Budget) shareable() int64 { return b.limit - b.limit/4 }
+
+// guaranteed returns the part that is split equally among the accounts.
+func (b *Budget) guaranteed() int64 { return b.shareable() / 2 }
+
+// lendable returns the part that follows need.
+func (b *Budget) lendable() int64 { return b.shareable() - b.guaranteed() }
 
 // own returns the share of an account without a loan.
-func (b *Budget) own() int64 { return b.half() / int64(max(len(b.open), 1)) }
+func (b *Budget) own() int64 { return b.guaranteed() / int64(max(len(b.open), 1)) }
 
 func (b *Budget) share(a *Account) int64 {
 	if len(b.open) <= 1 {
-		return 2 * b.half()
+		return b.shareable()
 	}
 	return b.own() + a.loan
 }
@@ -113,7 +119,7 @@ func (a *Account) Need(bytes int64) {
 	if now, periods := time.Now(), time.Since(a.neededAt)/needHalfLife; bytes >= a.need || periods > 0 {
 		a.need, a.neededAt = max(bytes, a.need>>periods), now
 	}
-	free, unwanted, borrowers := b.half(), b.half(), int64(1)
+	free, unwanted, borrowers := b.lendable(), b.lendable(), int64(1)
 	for other := range b.open {
 		if other == a {
 			continue
@@ -124,7 +130,7 @@ func (a *Account) Need(bytes int64) {
 			borrowers++
 		}
 	}
-	fair := max(b.half()/borrowers, unwanted)
+	fair := max(b.lendable()/borrowers, unwanted)
 	a.loan = min(b.wanted(a), fair, max(free, a.loan))
 }
 

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"holdfast/xen/state"
 )
 
 // series takes checkpoints of a guest that writes to the same hot pages in each epoch, and to fresh ones only once.
@@ -53,5 +55,15 @@ func TestDirtyLogIsKeptWhileThatCostsLess(t *testing.T) {
 
 		s.run(1, 50_001, 0)
 		require.Zero(t, s.logged, "it does not fit")
+	})
+}
+
+func TestScatteredHotSetIsCleanedLessOften(t *testing.T) {
+	require.Equal(t, 3, countRegions([]state.Frame{0, 511, 512, 5000}))
+	synctest.Test(t, func(t *testing.T) {
+		dense, scattered := series{hotSet: hotSet{regions: 2}}, series{hotSet: hotSet{regions: 1000}}
+		denseFaults, _ := dense.run(1000, 1000, 100)
+		scatteredFaults, _ := scattered.run(1000, 1000, 100)
+		require.Less(t, scatteredFaults, denseFaults)
 	})
 }

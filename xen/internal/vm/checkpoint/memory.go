@@ -84,11 +84,14 @@ const pagesHeldTwice = 2 * state.KeptPages
 // cachePages returns the size of the delta cache that the present share allows.
 func (b *sendBuffers) cachePages() int { return max(hotPages(b.pagesWithinShare()), 0) }
 
+// pagesWithinShare returns the largest checkpoint limit that the share pays for. Each page takes sharePerPage, and up to pagesHeldTwice
+// of them are also held in encoded form.
 func (b *sendBuffers) pagesWithinShare() int {
 	share := b.account.Share() - replica.PartBytes - state.PartPages // for rounding the room up
-	small := share / (sharePerPage + replica.EncodedPageBytes)
-	large := (share - pagesHeldTwice*replica.EncodedPageBytes) / sharePerPage
-	return int(max(small, large))
+	if pages := share / (sharePerPage + replica.EncodedPageBytes); pages < pagesHeldTwice {
+		return int(pages)
+	}
+	return int((share - pagesHeldTwice*replica.EncodedPageBytes) / sharePerPage)
 }
 
 // pageLimit returns how many pages a checkpoint may have to stay within the share, with an eighth more room than it needs.

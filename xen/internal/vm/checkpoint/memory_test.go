@@ -57,3 +57,22 @@ func TestHotSetTakesLessThanThreeTimesItsSizeOfAShare(t *testing.T) {
 	b.open(&account)
 	require.Greater(t, int64(b.cachePages())*state.PageBytes*3, account.Share())
 }
+
+func TestOversizedCheckpointTakesThePlaceOfTheCache(t *testing.T) {
+	account := budget.New(256 << 20).Account()
+	c := &copier{shared: &shared{}}
+	c.buffers.open(&account)
+	unreachable := func(context.Context) (net.Conn, error) { return nil, net.ErrClosed }
+	sender := replica.NewSender(t.Context(), replica.Hello{}, unreachable, func(model.Epoch) {}, func() {})
+	defer sender.Close()
+	c.sender.Store(sender)
+
+	c.beginCheckpoint(false)
+	require.NoError(t, c.reserveCheckpoint(200<<20/state.PageBytes, 0))
+	require.Zero(t, c.buffers.cache)
+	require.ErrorIs(t, c.reserveCheckpoint(256<<20/state.PageBytes, 0), replica.ErrTooLarge)
+
+	c.beginCheckpoint(false)
+	require.NoError(t, c.reserveCheckpoint(minPageLimit, 0))
+	require.Positive(t, c.buffers.cache)
+}

@@ -143,7 +143,8 @@ func (b *bench) replaceDaemons(ctx context.Context) error {
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
-	const restart = "kill $(cat /run/daemon.pid); sleep 1\n"
+	// Asking for the status at once would take half of the only CPU from the starting daemon, which must be back before it is suspected.
+	const restart = "kill $(cat /run/daemon.pid); sleep 12\n"
 	return b.steps(ctx, step{lab.Witness, restart + awaitRedundant}, step{"b", restart + awaitRedundant},
 		step{"a", restart + awaitRedundant + "\nprintf " + sum + " >/" + digestFile})
 }
