@@ -100,8 +100,8 @@ type Timing struct {
 	// shares a VM with it. That member suspects this one so many times later. Default 10. 1 makes no difference between
 	// members.
 	Far int
-	// Grid brings heartbeats, the leader's ticks and reports forward to its multiples, so that they leave together. It delays nothing,
-	// and moves no timeout. Default 0: each keeps its own phase.
+	// Grid brings heartbeats, the leader's ticks and reports forward to its multiples, so that they leave together. It does not affect
+	// when a member is suspected. Default 0: each keeps its own phase.
 	Grid time.Duration
 }
 

@@ -74,7 +74,7 @@ func (l *Log) judgeLeader() bool {
 	if l.since == 0 {
 		l.since = l.now
 	}
-	if l.now.Sub(l.since) < l.cfg.ElectionTimeout/4 {
+	if l.now < l.since.AddAligned(l.cfg.ElectionTimeout/4, l.cfg.Grid) {
 		return false
 	}
 	if l.poor != lead {

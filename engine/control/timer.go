@@ -240,7 +240,7 @@ func (l *Log) retrySnapshots(now model.Time) {
 			*since = 0
 		case *since == 0:
 			*since = now
-		case now.Sub(*since) >= l.cfg.HeartbeatEvery:
+		case now >= since.AddAligned(l.cfg.HeartbeatEvery, l.cfg.Grid):
 			*since = 0
 			late = late.With(model.NodeID(id))
 		}

@@ -17,9 +17,16 @@ func TestAddAlignedDelaysNothingAndStaysInTheFuture(t *testing.T) {
 		due := now.AddAligned(d, grid)
 		require.Greater(t, due, now)
 		require.LessOrEqual(t, due, now.Add(d))
-		if grid > 0 && grid <= d {
-			require.Zero(t, due%model.Time(grid))
-			require.Less(t, now.Add(d).Sub(due), grid)
-		}
+		require.GreaterOrEqual(t, due.Sub(now), d-d/4)
 	})
+}
+
+func TestAddAlignedReachesTheGridWithinFourIntervals(t *testing.T) {
+	const grid = 100
+	for at := range model.Time(grid) {
+		for range 4 {
+			at = at.AddAligned(grid, grid)
+		}
+		require.Zero(t, at%grid)
+	}
 }

@@ -144,13 +144,14 @@ func (t Time) Add(d time.Duration) Time {
 }
 
 // AddAligned is like Add, and rounds down to a multiple of grid, so that periodic work shares its wake-ups. A grid of zero, or one
-// that is longer than d, has no effect.
+// that is longer than d, has no effect. It takes at most a quarter off d, because a heartbeat that follows a late one too closely
+// would not count in its link's favour.
 func (t Time) AddAligned(d, grid time.Duration) Time {
 	due := t.Add(d)
 	if grid <= 0 || d < grid || due == Never {
 		return due
 	}
-	return due - due%Time(grid)
+	return due - min(due%Time(grid), Time(d/4))
 }
 
 // Sub returns the time from u to t.

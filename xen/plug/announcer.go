@@ -51,14 +51,14 @@ func (a *announcer) openSockets() (err error) {
 	}
 	err = unix.Bind(a.changes, &unix.SockaddrNetlink{Family: unix.AF_NETLINK, Groups: unix.RTMGRP_LINK})
 	if err == nil {
-		// Frames that a stalled NIC holds count against the socket, and must not block the caller.
-		a.packets, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC|unix.SOCK_NONBLOCK, 0)
+		a.packets, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0)
 	}
 	if err != nil {
 		return errors.Join(err, unix.Close(a.changes))
 	}
 	a.open = true
-	return nil
+	// Frames that a stalled NIC holds count against the socket, and must not block the caller for good.
+	return unix.SetsockoptTimeval(a.packets, unix.SOL_SOCKET, unix.SO_SNDTIMEO, &unix.Timeval{Usec: 100_000})
 }
 
 // drainChanges discards the waiting notifications, and reports whether there were any. An error, such as an overflow, counts as one.
