@@ -145,6 +145,47 @@ declare namespace API {
     truncated: boolean;
     error: string;
   }
+  interface Operation {
+    id: string;
+    command: string;
+    action: string;
+    author: string;
+    vm: string;
+    member: string;
+    owner: string;
+    state: Operation_State;
+    code: string;
+    text: string;
+    warning: string;
+    next: string;
+    percent?: number;
+    cancellable: boolean;
+    started?: string;
+    ended?: string;
+    revision: number;
+  }
+  type Operation_State = "STATE_UNSPECIFIED" | "RUNNING" | "SUCCEEDED" | "REFUSED" | "FAILED" | "CANCELLED" | "NOT_KNOWN";
+  interface ListOperationsRequest {
+    about: string;
+  }
+  interface ListOperationsResponse {
+    operations: Operation[];
+    unreachable: string[];
+  }
+  interface WaitOperationRequest {
+    id: string;
+    revision: number;
+    withinSeconds: number;
+  }
+  interface WaitOperationResponse {
+    operation?: Operation;
+  }
+  interface CancelOperationRequest {
+    id: string;
+  }
+  interface CancelOperationResponse {
+    operation?: Operation;
+  }
   interface HaltRequest {
     vm: string;
     stage: string;
@@ -185,6 +226,14 @@ declare namespace API {
     mutes: Muted[];
     lastDrill?: Drill;
     powerDown?: PowerDownState;
+    toDoItems: ToDo[];
+  }
+  interface ToDo {
+    code: string;
+    vm: string;
+    member: string;
+    text: string;
+    command: string;
   }
   interface PowerDown {
     except: string[];
@@ -335,6 +384,7 @@ declare namespace API {
     untilBoot: boolean;
     force: boolean;
     shutdownSeconds?: number;
+    moveBack: boolean;
     protect?: Protect;
     start?: AboutVM;
     stop?: AboutVM;
@@ -515,12 +565,14 @@ declare namespace API {
     percent?: number;
     overdue: boolean;
     failure: string;
+    verified?: string;
   }
   interface Backups_Stored {
     time?: string;
     bytes: string;
     to: string;
     host: string;
+    verified: boolean;
   }
   interface Restore {
     vm: string;
@@ -615,6 +667,9 @@ declare namespace API {
     placement?: Placement;
     config?: Configuration;
     impact: string;
+    operationId: string;
+    vm: string;
+    member: string;
   }
   type DoResponse_State = "STATE_UNSPECIFIED" | "DONE" | "REFUSED" | "ACCEPTED" | "NOT_KNOWN" | "POSSIBLE";
   interface Event {
@@ -719,6 +774,7 @@ declare namespace API {
     status?: StatusResponse;
     links: MemberLink[];
     guests: HostGuests[];
+    operations: Operation[];
   }
   interface MemberLink {
     from: string;
@@ -777,6 +833,9 @@ declare namespace API {
     "Alerts/Status": [AlertStatusRequest, AlertStatusResponse];
     "Diagnostics/Doctor": [DoctorRequest, DoctorResponse];
     "Diagnostics/Support": [SupportRequest, SupportResponse];
+    "Operations/List": [ListOperationsRequest, ListOperationsResponse];
+    "Operations/Wait": [WaitOperationRequest, WaitOperationResponse];
+    "Operations/Cancel": [CancelOperationRequest, CancelOperationResponse];
     "Pool/Status": [StatusRequest, StatusResponse];
     "Pool/Do": [DoRequest, DoResponse];
     "Pool/Events": [EventsRequest, EventsResponse];

@@ -77,7 +77,7 @@ func (x PowerDownState_Phase) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use PowerDownState_Phase.Descriptor instead.
 func (PowerDownState_Phase) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{9, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{10, 0}
 }
 
 type VM_State int32
@@ -147,7 +147,7 @@ func (x VM_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use VM_State.Descriptor instead.
 func (VM_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{11, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{12, 0}
 }
 
 type Recovery_State int32
@@ -208,7 +208,7 @@ func (x Recovery_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Recovery_State.Descriptor instead.
 func (Recovery_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{12, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{13, 0}
 }
 
 type Migration_Method int32
@@ -257,7 +257,7 @@ func (x Migration_Method) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Migration_Method.Descriptor instead.
 func (Migration_Method) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{16, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{17, 0}
 }
 
 type Member_State int32
@@ -312,7 +312,7 @@ func (x Member_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Member_State.Descriptor instead.
 func (Member_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{20, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{21, 0}
 }
 
 type Member_Vote int32
@@ -364,7 +364,7 @@ func (x Member_Vote) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Member_Vote.Descriptor instead.
 func (Member_Vote) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{20, 1}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{21, 1}
 }
 
 type Drill_State int32
@@ -419,7 +419,7 @@ func (x Drill_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Drill_State.Descriptor instead.
 func (Drill_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{34, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{35, 0}
 }
 
 type Drill_Notification int32
@@ -471,7 +471,7 @@ func (x Drill_Notification) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Drill_Notification.Descriptor instead.
 func (Drill_Notification) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{34, 1}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{35, 1}
 }
 
 type DoResponse_State int32
@@ -529,7 +529,7 @@ func (x DoResponse_State) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DoResponse_State.Descriptor instead.
 func (DoResponse_State) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{58, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{59, 0}
 }
 
 type Event_Weight int32
@@ -584,7 +584,7 @@ func (x Event_Weight) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Event_Weight.Descriptor instead.
 func (Event_Weight) EnumDescriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{59, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{60, 0}
 }
 
 type HaltRequest struct {
@@ -910,9 +910,10 @@ type StatusResponse struct {
 	BrokenRules         []string  `protobuf:"bytes,36,rep,name=broken_rules,json=brokenRules,proto3" json:"broken_rules,omitempty"` // the policies that do not hold now, as sentences; to_do has them too
 	// Recommendations that are not urgent, such as to set up notifications. Unlike to_do, they affect no metric.
 	Advice        []string        `protobuf:"bytes,70,rep,name=advice,proto3" json:"advice,omitempty"`
-	Mutes         []*Muted        `protobuf:"bytes,71,rep,name=mutes,proto3" json:"mutes,omitempty"`                           // those that are in effect
-	LastDrill     *Drill          `protobuf:"bytes,72,opt,name=last_drill,json=lastDrill,proto3" json:"last_drill,omitempty"`  // absent if there has been none
-	PowerDown     *PowerDownState `protobuf:"bytes,140,opt,name=power_down,json=powerDown,proto3" json:"power_down,omitempty"` // absent unless one is in progress; summary then says how far it is
+	Mutes         []*Muted        `protobuf:"bytes,71,rep,name=mutes,proto3" json:"mutes,omitempty"`                             // those that are in effect
+	LastDrill     *Drill          `protobuf:"bytes,72,opt,name=last_drill,json=lastDrill,proto3" json:"last_drill,omitempty"`    // absent if there has been none
+	PowerDown     *PowerDownState `protobuf:"bytes,140,opt,name=power_down,json=powerDown,proto3" json:"power_down,omitempty"`   // absent unless one is in progress; summary then says how far it is
+	ToDoItems     []*ToDo         `protobuf:"bytes,160,rep,name=to_do_items,json=toDoItems,proto3" json:"to_do_items,omitempty"` // to_do for programs: the same items in the same order. Earlier releases leave it empty.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1080,6 +1081,90 @@ func (x *StatusResponse) GetPowerDown() *PowerDownState {
 	return nil
 }
 
+func (x *StatusResponse) GetToDoItems() []*ToDo {
+	if x != nil {
+		return x.ToDoItems
+	}
+	return nil
+}
+
+// ToDo is something that a person has to do.
+type ToDo struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Code          string                 `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`       // its kind, such as CANNOT_LEAVE
+	Vm            string                 `protobuf:"bytes,2,opt,name=vm,proto3" json:"vm,omitempty"`           // the VM that it is about, if any
+	Member        string                 `protobuf:"bytes,3,opt,name=member,proto3" json:"member,omitempty"`   // the member that it is about, if any
+	Text          string                 `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`       // for people; the wording may change
+	Command       string                 `protobuf:"bytes,5,opt,name=command,proto3" json:"command,omitempty"` // the command that resolves it, if there is one
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ToDo) Reset() {
+	*x = ToDo{}
+	mi := &file_holdfast_v1_pool_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ToDo) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ToDo) ProtoMessage() {}
+
+func (x *ToDo) ProtoReflect() protoreflect.Message {
+	mi := &file_holdfast_v1_pool_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ToDo.ProtoReflect.Descriptor instead.
+func (*ToDo) Descriptor() ([]byte, []int) {
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ToDo) GetCode() string {
+	if x != nil {
+		return x.Code
+	}
+	return ""
+}
+
+func (x *ToDo) GetVm() string {
+	if x != nil {
+		return x.Vm
+	}
+	return ""
+}
+
+func (x *ToDo) GetMember() string {
+	if x != nil {
+		return x.Member
+	}
+	return ""
+}
+
+func (x *ToDo) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *ToDo) GetCommand() string {
+	if x != nil {
+		return x.Command
+	}
+	return ""
+}
+
 // PowerDown shuts all VMs down in reverse start order, and then powers the hosts off. When those have booted again, the VMs that ran
 // are started. It needs an administrator, and the pool's name in DoRequest.confirm, or "pool" if it has none.
 // DoRequest.shutdown_seconds applies to each guest. StatusResponse.power_down has the progress.
@@ -1093,7 +1178,7 @@ type PowerDown struct {
 
 func (x *PowerDown) Reset() {
 	*x = PowerDown{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[8]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1105,7 +1190,7 @@ func (x *PowerDown) String() string {
 func (*PowerDown) ProtoMessage() {}
 
 func (x *PowerDown) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[8]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1118,7 +1203,7 @@ func (x *PowerDown) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PowerDown.ProtoReflect.Descriptor instead.
 func (*PowerDown) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{8}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PowerDown) GetExcept() []string {
@@ -1148,7 +1233,7 @@ type PowerDownState struct {
 
 func (x *PowerDownState) Reset() {
 	*x = PowerDownState{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[9]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1160,7 +1245,7 @@ func (x *PowerDownState) String() string {
 func (*PowerDownState) ProtoMessage() {}
 
 func (x *PowerDownState) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[9]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1173,7 +1258,7 @@ func (x *PowerDownState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PowerDownState.ProtoReflect.Descriptor instead.
 func (*PowerDownState) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{9}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PowerDownState) GetPhase() PowerDownState_Phase {
@@ -1220,7 +1305,7 @@ type PoolSettings struct {
 
 func (x *PoolSettings) Reset() {
 	*x = PoolSettings{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[10]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1232,7 +1317,7 @@ func (x *PoolSettings) String() string {
 func (*PoolSettings) ProtoMessage() {}
 
 func (x *PoolSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[10]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1245,7 +1330,7 @@ func (x *PoolSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolSettings.ProtoReflect.Descriptor instead.
 func (*PoolSettings) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{10}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PoolSettings) GetFailureDetectionMs() uint32 {
@@ -1324,7 +1409,7 @@ type VM struct {
 
 func (x *VM) Reset() {
 	*x = VM{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[11]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1336,7 +1421,7 @@ func (x *VM) String() string {
 func (*VM) ProtoMessage() {}
 
 func (x *VM) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[11]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1349,7 +1434,7 @@ func (x *VM) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VM.ProtoReflect.Descriptor instead.
 func (*VM) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{11}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *VM) GetName() string {
@@ -1630,7 +1715,7 @@ type Recovery struct {
 
 func (x *Recovery) Reset() {
 	*x = Recovery{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[12]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1642,7 +1727,7 @@ func (x *Recovery) String() string {
 func (*Recovery) ProtoMessage() {}
 
 func (x *Recovery) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[12]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1655,7 +1740,7 @@ func (x *Recovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovery.ProtoReflect.Descriptor instead.
 func (*Recovery) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{12}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Recovery) GetState() Recovery_State {
@@ -1728,7 +1813,7 @@ type AddRecovery struct {
 
 func (x *AddRecovery) Reset() {
 	*x = AddRecovery{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[13]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1740,7 +1825,7 @@ func (x *AddRecovery) String() string {
 func (*AddRecovery) ProtoMessage() {}
 
 func (x *AddRecovery) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[13]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1753,7 +1838,7 @@ func (x *AddRecovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddRecovery.ProtoReflect.Descriptor instead.
 func (*AddRecovery) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{13}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AddRecovery) GetVm() string {
@@ -1801,7 +1886,7 @@ type BridgeMap struct {
 
 func (x *BridgeMap) Reset() {
 	*x = BridgeMap{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[14]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1813,7 +1898,7 @@ func (x *BridgeMap) String() string {
 func (*BridgeMap) ProtoMessage() {}
 
 func (x *BridgeMap) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[14]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1826,7 +1911,7 @@ func (x *BridgeMap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BridgeMap.ProtoReflect.Descriptor instead.
 func (*BridgeMap) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{14}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *BridgeMap) GetNames() map[string]string {
@@ -1857,7 +1942,7 @@ type Cost struct {
 
 func (x *Cost) Reset() {
 	*x = Cost{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[15]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1869,7 +1954,7 @@ func (x *Cost) String() string {
 func (*Cost) ProtoMessage() {}
 
 func (x *Cost) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[15]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1882,7 +1967,7 @@ func (x *Cost) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cost.ProtoReflect.Descriptor instead.
 func (*Cost) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{15}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Cost) GetPauseMs() float64 {
@@ -1955,7 +2040,7 @@ type Migration struct {
 
 func (x *Migration) Reset() {
 	*x = Migration{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[16]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1967,7 +2052,7 @@ func (x *Migration) String() string {
 func (*Migration) ProtoMessage() {}
 
 func (x *Migration) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[16]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1980,7 +2065,7 @@ func (x *Migration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Migration.ProtoReflect.Descriptor instead.
 func (*Migration) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{16}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Migration) GetMethod() Migration_Method {
@@ -2032,7 +2117,7 @@ type Checkpoints struct {
 
 func (x *Checkpoints) Reset() {
 	*x = Checkpoints{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2044,7 +2129,7 @@ func (x *Checkpoints) String() string {
 func (*Checkpoints) ProtoMessage() {}
 
 func (x *Checkpoints) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[17]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2057,7 +2142,7 @@ func (x *Checkpoints) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Checkpoints.ProtoReflect.Descriptor instead.
 func (*Checkpoints) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{17}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Checkpoints) GetMethod() string {
@@ -2092,7 +2177,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2104,7 +2189,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[18]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2117,7 +2202,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{18}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Disk) GetName() string {
@@ -2147,7 +2232,7 @@ type NIC struct {
 
 func (x *NIC) Reset() {
 	*x = NIC{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2159,7 +2244,7 @@ func (x *NIC) String() string {
 func (*NIC) ProtoMessage() {}
 
 func (x *NIC) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[19]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2172,7 +2257,7 @@ func (x *NIC) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NIC.ProtoReflect.Descriptor instead.
 func (*NIC) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{19}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *NIC) GetNumber() uint32 {
@@ -2234,7 +2319,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2246,7 +2331,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[20]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2259,7 +2344,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{20}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Member) GetName() string {
@@ -2420,7 +2505,7 @@ type Link struct {
 
 func (x *Link) Reset() {
 	*x = Link{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2432,7 +2517,7 @@ func (x *Link) String() string {
 func (*Link) ProtoMessage() {}
 
 func (x *Link) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[21]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2445,7 +2530,7 @@ func (x *Link) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Link.ProtoReflect.Descriptor instead.
 func (*Link) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{21}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Link) GetName() string {
@@ -2483,6 +2568,8 @@ type DoRequest struct {
 	Force bool `protobuf:"varint,8,opt,name=force,proto3" json:"force,omitempty"`
 	// For stop and power_down: how long the guest may take to shut down before it is destroyed. The default is its shutdown-timeout.
 	ShutdownSeconds *uint32 `protobuf:"varint,9,opt,name=shutdown_seconds,json=shutdownSeconds,proto3,oneof" json:"shutdown_seconds,omitempty"`
+	// For resume: also move back the VMs that left the host for its maintenance.
+	MoveBack bool `protobuf:"varint,160,opt,name=move_back,json=moveBack,proto3" json:"move_back,omitempty"`
 	// Types that are valid to be assigned to Order:
 	//
 	//	*DoRequest_Protect
@@ -2534,7 +2621,7 @@ type DoRequest struct {
 
 func (x *DoRequest) Reset() {
 	*x = DoRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2546,7 +2633,7 @@ func (x *DoRequest) String() string {
 func (*DoRequest) ProtoMessage() {}
 
 func (x *DoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[22]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2559,7 +2646,7 @@ func (x *DoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DoRequest.ProtoReflect.Descriptor instead.
 func (*DoRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{22}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DoRequest) GetOrderId() string {
@@ -2623,6 +2710,13 @@ func (x *DoRequest) GetShutdownSeconds() uint32 {
 		return *x.ShutdownSeconds
 	}
 	return 0
+}
+
+func (x *DoRequest) GetMoveBack() bool {
+	if x != nil {
+		return x.MoveBack
+	}
+	return false
 }
 
 func (x *DoRequest) GetOrder() isDoRequest_Order {
@@ -3298,7 +3392,7 @@ type Set struct {
 
 func (x *Set) Reset() {
 	*x = Set{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3310,7 +3404,7 @@ func (x *Set) String() string {
 func (*Set) ProtoMessage() {}
 
 func (x *Set) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[23]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3323,7 +3417,7 @@ func (x *Set) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Set.ProtoReflect.Descriptor instead.
 func (*Set) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{23}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Set) GetName() string {
@@ -3368,7 +3462,7 @@ type Policies struct {
 
 func (x *Policies) Reset() {
 	*x = Policies{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3380,7 +3474,7 @@ func (x *Policies) String() string {
 func (*Policies) ProtoMessage() {}
 
 func (x *Policies) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[24]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3393,7 +3487,7 @@ func (x *Policies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Policies.ProtoReflect.Descriptor instead.
 func (*Policies) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{24}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Policies) GetHosts() map[string]*Policies_Settings {
@@ -3443,7 +3537,7 @@ type Apart struct {
 
 func (x *Apart) Reset() {
 	*x = Apart{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3455,7 +3549,7 @@ func (x *Apart) String() string {
 func (*Apart) ProtoMessage() {}
 
 func (x *Apart) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[25]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3468,7 +3562,7 @@ func (x *Apart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Apart.ProtoReflect.Descriptor instead.
 func (*Apart) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{25}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Apart) GetVms() []string {
@@ -3504,7 +3598,7 @@ type Mute struct {
 
 func (x *Mute) Reset() {
 	*x = Mute{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3516,7 +3610,7 @@ func (x *Mute) String() string {
 func (*Mute) ProtoMessage() {}
 
 func (x *Mute) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[26]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3529,7 +3623,7 @@ func (x *Mute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mute.ProtoReflect.Descriptor instead.
 func (*Mute) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{26}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Mute) GetName() string {
@@ -3566,7 +3660,7 @@ type Muted struct {
 
 func (x *Muted) Reset() {
 	*x = Muted{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3578,7 +3672,7 @@ func (x *Muted) String() string {
 func (*Muted) ProtoMessage() {}
 
 func (x *Muted) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[27]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3591,7 +3685,7 @@ func (x *Muted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Muted.ProtoReflect.Descriptor instead.
 func (*Muted) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{27}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Muted) GetName() string {
@@ -3634,7 +3728,7 @@ type Apply struct {
 
 func (x *Apply) Reset() {
 	*x = Apply{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3646,7 +3740,7 @@ func (x *Apply) String() string {
 func (*Apply) ProtoMessage() {}
 
 func (x *Apply) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[28]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3659,7 +3753,7 @@ func (x *Apply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Apply.ProtoReflect.Descriptor instead.
 func (*Apply) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{28}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Apply) GetFile() string {
@@ -3695,7 +3789,7 @@ type PolicyPlan struct {
 
 func (x *PolicyPlan) Reset() {
 	*x = PolicyPlan{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3707,7 +3801,7 @@ func (x *PolicyPlan) String() string {
 func (*PolicyPlan) ProtoMessage() {}
 
 func (x *PolicyPlan) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[29]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3720,7 +3814,7 @@ func (x *PolicyPlan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyPlan.ProtoReflect.Descriptor instead.
 func (*PolicyPlan) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{29}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PolicyPlan) GetChanges() []string {
@@ -3757,7 +3851,7 @@ type Place struct {
 
 func (x *Place) Reset() {
 	*x = Place{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3769,7 +3863,7 @@ func (x *Place) String() string {
 func (*Place) ProtoMessage() {}
 
 func (x *Place) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[30]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3782,7 +3876,7 @@ func (x *Place) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Place.ProtoReflect.Descriptor instead.
 func (*Place) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{30}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Place) GetVm() string {
@@ -3824,7 +3918,7 @@ type Placement struct {
 
 func (x *Placement) Reset() {
 	*x = Placement{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3836,7 +3930,7 @@ func (x *Placement) String() string {
 func (*Placement) ProtoMessage() {}
 
 func (x *Placement) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[31]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3849,7 +3943,7 @@ func (x *Placement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Placement.ProtoReflect.Descriptor instead.
 func (*Placement) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{31}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Placement) GetRunsOn() string {
@@ -3881,7 +3975,7 @@ type Migrate struct {
 
 func (x *Migrate) Reset() {
 	*x = Migrate{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3893,7 +3987,7 @@ func (x *Migrate) String() string {
 func (*Migrate) ProtoMessage() {}
 
 func (x *Migrate) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[32]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3906,7 +4000,7 @@ func (x *Migrate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Migrate.ProtoReflect.Descriptor instead.
 func (*Migrate) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{32}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Migrate) GetVm() string {
@@ -3943,7 +4037,7 @@ type Grow struct {
 
 func (x *Grow) Reset() {
 	*x = Grow{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3955,7 +4049,7 @@ func (x *Grow) String() string {
 func (*Grow) ProtoMessage() {}
 
 func (x *Grow) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[33]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3968,7 +4062,7 @@ func (x *Grow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grow.ProtoReflect.Descriptor instead.
 func (*Grow) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{33}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Grow) GetVm() string {
@@ -4014,7 +4108,7 @@ type Drill struct {
 
 func (x *Drill) Reset() {
 	*x = Drill{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4026,7 +4120,7 @@ func (x *Drill) String() string {
 func (*Drill) ProtoMessage() {}
 
 func (x *Drill) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[34]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4039,7 +4133,7 @@ func (x *Drill) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drill.ProtoReflect.Descriptor instead.
 func (*Drill) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{34}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Drill) GetHost() string {
@@ -4154,7 +4248,7 @@ type Configure struct {
 
 func (x *Configure) Reset() {
 	*x = Configure{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4166,7 +4260,7 @@ func (x *Configure) String() string {
 func (*Configure) ProtoMessage() {}
 
 func (x *Configure) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[35]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4179,7 +4273,7 @@ func (x *Configure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Configure.ProtoReflect.Descriptor instead.
 func (*Configure) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{35}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Configure) GetVm() string {
@@ -4271,7 +4365,7 @@ type NewDisk struct {
 
 func (x *NewDisk) Reset() {
 	*x = NewDisk{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4283,7 +4377,7 @@ func (x *NewDisk) String() string {
 func (*NewDisk) ProtoMessage() {}
 
 func (x *NewDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[36]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4296,7 +4390,7 @@ func (x *NewDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewDisk.ProtoReflect.Descriptor instead.
 func (*NewDisk) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{36}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *NewDisk) GetName() string {
@@ -4333,7 +4427,7 @@ type Configuration struct {
 
 func (x *Configuration) Reset() {
 	*x = Configuration{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4345,7 +4439,7 @@ func (x *Configuration) String() string {
 func (*Configuration) ProtoMessage() {}
 
 func (x *Configuration) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[37]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4358,7 +4452,7 @@ func (x *Configuration) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Configuration.ProtoReflect.Descriptor instead.
 func (*Configuration) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{37}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Configuration) GetCurrent() string {
@@ -4401,7 +4495,7 @@ type MoveCopy struct {
 
 func (x *MoveCopy) Reset() {
 	*x = MoveCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4413,7 +4507,7 @@ func (x *MoveCopy) String() string {
 func (*MoveCopy) ProtoMessage() {}
 
 func (x *MoveCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[38]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4426,7 +4520,7 @@ func (x *MoveCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveCopy.ProtoReflect.Descriptor instead.
 func (*MoveCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{38}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *MoveCopy) GetVm() string {
@@ -4461,7 +4555,7 @@ type ForceStart struct {
 
 func (x *ForceStart) Reset() {
 	*x = ForceStart{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4473,7 +4567,7 @@ func (x *ForceStart) String() string {
 func (*ForceStart) ProtoMessage() {}
 
 func (x *ForceStart) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[39]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4486,7 +4580,7 @@ func (x *ForceStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceStart.ProtoReflect.Descriptor instead.
 func (*ForceStart) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{39}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ForceStart) GetVm() string {
@@ -4514,7 +4608,7 @@ type KeepCopy struct {
 
 func (x *KeepCopy) Reset() {
 	*x = KeepCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4526,7 +4620,7 @@ func (x *KeepCopy) String() string {
 func (*KeepCopy) ProtoMessage() {}
 
 func (x *KeepCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[40]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4539,7 +4633,7 @@ func (x *KeepCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepCopy.ProtoReflect.Descriptor instead.
 func (*KeepCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{40}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *KeepCopy) GetVm() string {
@@ -4568,7 +4662,7 @@ type Backup struct {
 
 func (x *Backup) Reset() {
 	*x = Backup{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4580,7 +4674,7 @@ func (x *Backup) String() string {
 func (*Backup) ProtoMessage() {}
 
 func (x *Backup) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[41]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4593,7 +4687,7 @@ func (x *Backup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backup.ProtoReflect.Descriptor instead.
 func (*Backup) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{41}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Backup) GetVm() string {
@@ -4622,13 +4716,14 @@ type Backups struct {
 	Percent       *uint32                `protobuf:"varint,7,opt,name=percent,proto3,oneof" json:"percent,omitempty"` // progress of the backup that is being made
 	Overdue       bool                   `protobuf:"varint,8,opt,name=overdue,proto3" json:"overdue,omitempty"`       // there has been no backup for one and a half intervals
 	Failure       string                 `protobuf:"bytes,9,opt,name=failure,proto3" json:"failure,omitempty"`        // the destination, the host, and why the last attempt failed there; empty: it did not
+	Verified      *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=verified,proto3" json:"verified,omitempty"`     // when one of its backups was last read back and checked; absent: never
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Backups) Reset() {
 	*x = Backups{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4640,7 +4735,7 @@ func (x *Backups) String() string {
 func (*Backups) ProtoMessage() {}
 
 func (x *Backups) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[42]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4653,7 +4748,7 @@ func (x *Backups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backups.ProtoReflect.Descriptor instead.
 func (*Backups) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{42}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Backups) GetTo() string {
@@ -4719,6 +4814,13 @@ func (x *Backups) GetFailure() string {
 	return ""
 }
 
+func (x *Backups) GetVerified() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Verified
+	}
+	return nil
+}
+
 // Restore replaces the disks of a VM that is off with those of a backup, and starts it. Send it to a host with an in-sync copy.
 type Restore struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4731,7 +4833,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4743,7 +4845,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[43]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4756,7 +4858,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{43}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Restore) GetVm() string {
@@ -4784,7 +4886,7 @@ type DiscardCopy struct {
 
 func (x *DiscardCopy) Reset() {
 	*x = DiscardCopy{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4796,7 +4898,7 @@ func (x *DiscardCopy) String() string {
 func (*DiscardCopy) ProtoMessage() {}
 
 func (x *DiscardCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[44]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4809,7 +4911,7 @@ func (x *DiscardCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscardCopy.ProtoReflect.Descriptor instead.
 func (*DiscardCopy) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{44}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *DiscardCopy) GetVm() string {
@@ -4839,7 +4941,7 @@ type Claim struct {
 
 func (x *Claim) Reset() {
 	*x = Claim{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4851,7 +4953,7 @@ func (x *Claim) String() string {
 func (*Claim) ProtoMessage() {}
 
 func (x *Claim) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[45]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4864,7 +4966,7 @@ func (x *Claim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Claim.ProtoReflect.Descriptor instead.
 func (*Claim) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{45}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Claim) GetVm() string {
@@ -4906,7 +5008,7 @@ type Unclaim struct {
 
 func (x *Unclaim) Reset() {
 	*x = Unclaim{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4918,7 +5020,7 @@ func (x *Unclaim) String() string {
 func (*Unclaim) ProtoMessage() {}
 
 func (x *Unclaim) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[46]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4931,7 +5033,7 @@ func (x *Unclaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unclaim.ProtoReflect.Descriptor instead.
 func (*Unclaim) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{46}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Unclaim) GetVm() string {
@@ -4967,7 +5069,7 @@ type Protect struct {
 
 func (x *Protect) Reset() {
 	*x = Protect{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4979,7 +5081,7 @@ func (x *Protect) String() string {
 func (*Protect) ProtoMessage() {}
 
 func (x *Protect) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[47]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4992,7 +5094,7 @@ func (x *Protect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Protect.ProtoReflect.Descriptor instead.
 func (*Protect) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{47}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Protect) GetVm() string {
@@ -5051,7 +5153,7 @@ type ProtectGuest struct {
 
 func (x *ProtectGuest) Reset() {
 	*x = ProtectGuest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5063,7 +5165,7 @@ func (x *ProtectGuest) String() string {
 func (*ProtectGuest) ProtoMessage() {}
 
 func (x *ProtectGuest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[48]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5076,7 +5178,7 @@ func (x *ProtectGuest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProtectGuest.ProtoReflect.Descriptor instead.
 func (*ProtectGuest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{48}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ProtectGuest) GetVm() string {
@@ -5133,7 +5235,7 @@ type CreateVM struct {
 
 func (x *CreateVM) Reset() {
 	*x = CreateVM{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5145,7 +5247,7 @@ func (x *CreateVM) String() string {
 func (*CreateVM) ProtoMessage() {}
 
 func (x *CreateVM) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[49]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5158,7 +5260,7 @@ func (x *CreateVM) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateVM.ProtoReflect.Descriptor instead.
 func (*CreateVM) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{49}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *CreateVM) GetVm() string {
@@ -5242,7 +5344,7 @@ type ChangeDisc struct {
 
 func (x *ChangeDisc) Reset() {
 	*x = ChangeDisc{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5254,7 +5356,7 @@ func (x *ChangeDisc) String() string {
 func (*ChangeDisc) ProtoMessage() {}
 
 func (x *ChangeDisc) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[50]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5267,7 +5369,7 @@ func (x *ChangeDisc) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeDisc.ProtoReflect.Descriptor instead.
 func (*ChangeDisc) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{50}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ChangeDisc) GetVm() string {
@@ -5295,7 +5397,7 @@ type Reboot struct {
 
 func (x *Reboot) Reset() {
 	*x = Reboot{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5307,7 +5409,7 @@ func (x *Reboot) String() string {
 func (*Reboot) ProtoMessage() {}
 
 func (x *Reboot) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[51]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5320,7 +5422,7 @@ func (x *Reboot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reboot.ProtoReflect.Descriptor instead.
 func (*Reboot) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{51}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Reboot) GetVm() string {
@@ -5359,7 +5461,7 @@ type Import struct {
 
 func (x *Import) Reset() {
 	*x = Import{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5371,7 +5473,7 @@ func (x *Import) String() string {
 func (*Import) ProtoMessage() {}
 
 func (x *Import) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[52]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5384,7 +5486,7 @@ func (x *Import) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Import.ProtoReflect.Descriptor instead.
 func (*Import) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{52}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Import) GetVm() string {
@@ -5455,7 +5557,7 @@ type ImportDisk struct {
 
 func (x *ImportDisk) Reset() {
 	*x = ImportDisk{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5467,7 +5569,7 @@ func (x *ImportDisk) String() string {
 func (*ImportDisk) ProtoMessage() {}
 
 func (x *ImportDisk) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[53]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5480,7 +5582,7 @@ func (x *ImportDisk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportDisk.ProtoReflect.Descriptor instead.
 func (*ImportDisk) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{53}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ImportDisk) GetName() string {
@@ -5516,7 +5618,7 @@ type Staged struct {
 
 func (x *Staged) Reset() {
 	*x = Staged{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[54]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5528,7 +5630,7 @@ func (x *Staged) String() string {
 func (*Staged) ProtoMessage() {}
 
 func (x *Staged) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[54]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5541,7 +5643,7 @@ func (x *Staged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Staged.ProtoReflect.Descriptor instead.
 func (*Staged) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{54}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Staged) GetFolder() string {
@@ -5574,7 +5676,7 @@ type AboutVM struct {
 
 func (x *AboutVM) Reset() {
 	*x = AboutVM{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[55]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5586,7 +5688,7 @@ func (x *AboutVM) String() string {
 func (*AboutVM) ProtoMessage() {}
 
 func (x *AboutVM) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[55]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5599,7 +5701,7 @@ func (x *AboutVM) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutVM.ProtoReflect.Descriptor instead.
 func (*AboutVM) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{55}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *AboutVM) GetVm() string {
@@ -5618,7 +5720,7 @@ type AboutMember struct {
 
 func (x *AboutMember) Reset() {
 	*x = AboutMember{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[56]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5630,7 +5732,7 @@ func (x *AboutMember) String() string {
 func (*AboutMember) ProtoMessage() {}
 
 func (x *AboutMember) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[56]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5643,7 +5745,7 @@ func (x *AboutMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AboutMember.ProtoReflect.Descriptor instead.
 func (*AboutMember) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{56}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *AboutMember) GetMember() string {
@@ -5662,7 +5764,7 @@ type Clear struct {
 
 func (x *Clear) Reset() {
 	*x = Clear{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[57]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5674,7 +5776,7 @@ func (x *Clear) String() string {
 func (*Clear) ProtoMessage() {}
 
 func (x *Clear) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[57]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5687,29 +5789,35 @@ func (x *Clear) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Clear.ProtoReflect.Descriptor instead.
 func (*Clear) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{57}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{58}
 }
 
 type DoResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	State         DoResponse_State       `protobuf:"varint,1,opt,name=state,proto3,enum=holdfast.v1.DoResponse_State" json:"state,omitempty"`
-	Code          string                 `protobuf:"bytes,2,opt,name=code,proto3" json:"code,omitempty"` // the reason, for scripts: NO_MAJORITY, UNKNOWN_VM, …
-	Text          string                 `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"` // the reason, for people
-	Next          string                 `protobuf:"bytes,4,opt,name=next,proto3" json:"next,omitempty"` // a suggested next command, if any
-	OrderId       string                 `protobuf:"bytes,5,opt,name=order_id,json=orderId,proto3" json:"order_id,omitempty"`
-	Staged        *Staged                `protobuf:"bytes,60,opt,name=staged,proto3" json:"staged,omitempty"`  // the answer to the first operation of an Import
-	Warning       string                 `protobuf:"bytes,6,opt,name=warning,proto3" json:"warning,omitempty"` // the end of text, if that says what the order left unchecked or undone
-	PolicyPlan    *PolicyPlan            `protobuf:"bytes,35,opt,name=policy_plan,json=policyPlan,proto3" json:"policy_plan,omitempty"`
-	Placement     *Placement             `protobuf:"bytes,36,opt,name=placement,proto3" json:"placement,omitempty"`
-	Config        *Configuration         `protobuf:"bytes,50,opt,name=config,proto3" json:"config,omitempty"` // the answer to show_config
-	Impact        string                 `protobuf:"bytes,70,opt,name=impact,proto3" json:"impact,omitempty"` // in the answer to a dry run: what guests and their clients would notice
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	State      DoResponse_State       `protobuf:"varint,1,opt,name=state,proto3,enum=holdfast.v1.DoResponse_State" json:"state,omitempty"`
+	Code       string                 `protobuf:"bytes,2,opt,name=code,proto3" json:"code,omitempty"` // the reason, for scripts: NO_MAJORITY, UNKNOWN_VM, …
+	Text       string                 `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"` // the reason, for people
+	Next       string                 `protobuf:"bytes,4,opt,name=next,proto3" json:"next,omitempty"` // a suggested next command, if any
+	OrderId    string                 `protobuf:"bytes,5,opt,name=order_id,json=orderId,proto3" json:"order_id,omitempty"`
+	Staged     *Staged                `protobuf:"bytes,60,opt,name=staged,proto3" json:"staged,omitempty"`  // the answer to the first operation of an Import
+	Warning    string                 `protobuf:"bytes,6,opt,name=warning,proto3" json:"warning,omitempty"` // the end of text, if that says what the order left unchecked or undone
+	PolicyPlan *PolicyPlan            `protobuf:"bytes,35,opt,name=policy_plan,json=policyPlan,proto3" json:"policy_plan,omitempty"`
+	Placement  *Placement             `protobuf:"bytes,36,opt,name=placement,proto3" json:"placement,omitempty"`
+	Config     *Configuration         `protobuf:"bytes,50,opt,name=config,proto3" json:"config,omitempty"` // the answer to show_config
+	Impact     string                 `protobuf:"bytes,70,opt,name=impact,proto3" json:"impact,omitempty"` // in the answer to a dry run: what guests and their clients would notice
+	// The record that follows the command until it has had its effect: see Operations. DONE only says that the pool has decided.
+	// It is empty for a dry run or a query, for a command that was refused before it began, and from an earlier release.
+	OperationId string `protobuf:"bytes,160,opt,name=operation_id,json=operationId,proto3" json:"operation_id,omitempty"`
+	// What a refusal is about, if it is about a VM or a member.
+	Vm            string `protobuf:"bytes,161,opt,name=vm,proto3" json:"vm,omitempty"`
+	Member        string `protobuf:"bytes,162,opt,name=member,proto3" json:"member,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DoResponse) Reset() {
 	*x = DoResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[58]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5721,7 +5829,7 @@ func (x *DoResponse) String() string {
 func (*DoResponse) ProtoMessage() {}
 
 func (x *DoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[58]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5734,7 +5842,7 @@ func (x *DoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DoResponse.ProtoReflect.Descriptor instead.
 func (*DoResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{58}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *DoResponse) GetState() DoResponse_State {
@@ -5814,6 +5922,27 @@ func (x *DoResponse) GetImpact() string {
 	return ""
 }
 
+func (x *DoResponse) GetOperationId() string {
+	if x != nil {
+		return x.OperationId
+	}
+	return ""
+}
+
+func (x *DoResponse) GetVm() string {
+	if x != nil {
+		return x.Vm
+	}
+	return ""
+}
+
+func (x *DoResponse) GetMember() string {
+	if x != nil {
+		return x.Member
+	}
+	return ""
+}
+
 // Event is one thing that happened.
 type Event struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -5831,7 +5960,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[59]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5843,7 +5972,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[59]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5856,7 +5985,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{59}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *Event) GetNumber() uint64 {
@@ -5927,7 +6056,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[60]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5939,7 +6068,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[60]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5952,7 +6081,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{60}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *EventsRequest) GetAfter() string {
@@ -5994,7 +6123,7 @@ type EventsResponse struct {
 
 func (x *EventsResponse) Reset() {
 	*x = EventsResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[61]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6006,7 +6135,7 @@ func (x *EventsResponse) String() string {
 func (*EventsResponse) ProtoMessage() {}
 
 func (x *EventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[61]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6019,7 +6148,7 @@ func (x *EventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsResponse.ProtoReflect.Descriptor instead.
 func (*EventsResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{61}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *EventsResponse) GetEvents() []*Event {
@@ -6054,7 +6183,7 @@ type WaitRequest struct {
 
 func (x *WaitRequest) Reset() {
 	*x = WaitRequest{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[62]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6066,7 +6195,7 @@ func (x *WaitRequest) String() string {
 func (*WaitRequest) ProtoMessage() {}
 
 func (x *WaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[62]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6079,7 +6208,7 @@ func (x *WaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
 func (*WaitRequest) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{62}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *WaitRequest) GetAfter() string {
@@ -6114,7 +6243,7 @@ type WaitResponse struct {
 
 func (x *WaitResponse) Reset() {
 	*x = WaitResponse{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[63]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6126,7 +6255,7 @@ func (x *WaitResponse) String() string {
 func (*WaitResponse) ProtoMessage() {}
 
 func (x *WaitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[63]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6139,7 +6268,7 @@ func (x *WaitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitResponse.ProtoReflect.Descriptor instead.
 func (*WaitResponse) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{63}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *WaitResponse) GetStatus() *StatusResponse {
@@ -6172,7 +6301,7 @@ type Policies_Settings struct {
 
 func (x *Policies_Settings) Reset() {
 	*x = Policies_Settings{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[69]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6184,7 +6313,7 @@ func (x *Policies_Settings) String() string {
 func (*Policies_Settings) ProtoMessage() {}
 
 func (x *Policies_Settings) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[69]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6197,7 +6326,7 @@ func (x *Policies_Settings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Policies_Settings.ProtoReflect.Descriptor instead.
 func (*Policies_Settings) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{24, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{25, 0}
 }
 
 func (x *Policies_Settings) GetValues() map[string]string {
@@ -6222,7 +6351,7 @@ type Drill_Interruption struct {
 
 func (x *Drill_Interruption) Reset() {
 	*x = Drill_Interruption{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[74]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6234,7 +6363,7 @@ func (x *Drill_Interruption) String() string {
 func (*Drill_Interruption) ProtoMessage() {}
 
 func (x *Drill_Interruption) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[74]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6247,7 +6376,7 @@ func (x *Drill_Interruption) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drill_Interruption.ProtoReflect.Descriptor instead.
 func (*Drill_Interruption) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{34, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{35, 0}
 }
 
 func (x *Drill_Interruption) GetVm() string {
@@ -6289,15 +6418,16 @@ type Backups_Stored struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Time          *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"` // the instant that its disks show
 	Bytes         uint64                 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	To            string                 `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`     // its destination
-	Host          string                 `protobuf:"bytes,4,opt,name=host,proto3" json:"host,omitempty"` // the host that stored it
+	To            string                 `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`              // its destination
+	Host          string                 `protobuf:"bytes,4,opt,name=host,proto3" json:"host,omitempty"`          // the host that stored it
+	Verified      bool                   `protobuf:"varint,5,opt,name=verified,proto3" json:"verified,omitempty"` // it was read back from its destination, and matched its checksums
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Backups_Stored) Reset() {
 	*x = Backups_Stored{}
-	mi := &file_holdfast_v1_pool_proto_msgTypes[75]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6309,7 +6439,7 @@ func (x *Backups_Stored) String() string {
 func (*Backups_Stored) ProtoMessage() {}
 
 func (x *Backups_Stored) ProtoReflect() protoreflect.Message {
-	mi := &file_holdfast_v1_pool_proto_msgTypes[75]
+	mi := &file_holdfast_v1_pool_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6322,7 +6452,7 @@ func (x *Backups_Stored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Backups_Stored.ProtoReflect.Descriptor instead.
 func (*Backups_Stored) Descriptor() ([]byte, []int) {
-	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{42, 0}
+	return file_holdfast_v1_pool_proto_rawDescGZIP(), []int{43, 0}
 }
 
 func (x *Backups_Stored) GetTime() *timestamppb.Timestamp {
@@ -6353,6 +6483,13 @@ func (x *Backups_Stored) GetHost() string {
 	return ""
 }
 
+func (x *Backups_Stored) GetVerified() bool {
+	if x != nil {
+		return x.Verified
+	}
+	return false
+}
+
 var File_holdfast_v1_pool_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_pool_proto_rawDesc = "" +
@@ -6370,7 +6507,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"&\n" +
 	"\x0eInviteResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\"\x0f\n" +
-	"\rStatusRequest\"\xc6\x05\n" +
+	"\rStatusRequest\"\xfa\x05\n" +
 	"\x0eStatusResponse\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\tR\x02by\x12/\n" +
@@ -6393,7 +6530,14 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\n" +
 	"last_drill\x18H \x01(\v2\x12.holdfast.v1.DrillR\tlastDrill\x12;\n" +
 	"\n" +
-	"power_down\x18\x8c\x01 \x01(\v2\x1b.holdfast.v1.PowerDownStateR\tpowerDown\";\n" +
+	"power_down\x18\x8c\x01 \x01(\v2\x1b.holdfast.v1.PowerDownStateR\tpowerDown\x122\n" +
+	"\vto_do_items\x18\xa0\x01 \x03(\v2\x11.holdfast.v1.ToDoR\ttoDoItems\"p\n" +
+	"\x04ToDo\x12\x12\n" +
+	"\x04code\x18\x01 \x01(\tR\x04code\x12\x0e\n" +
+	"\x02vm\x18\x02 \x01(\tR\x02vm\x12\x16\n" +
+	"\x06member\x18\x03 \x01(\tR\x06member\x12\x12\n" +
+	"\x04text\x18\x04 \x01(\tR\x04text\x12\x18\n" +
+	"\acommand\x18\x05 \x01(\tR\acommand\";\n" +
 	"\tPowerDown\x12\x16\n" +
 	"\x06except\x18\x01 \x03(\tR\x06except\x12\x16\n" +
 	"\x06cancel\x18\x02 \x01(\bR\x06cancel\"\x91\x02\n" +
@@ -6599,7 +6743,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x10_disk_free_bytes\"*\n" +
 	"\x04Link\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02up\x18\x02 \x01(\bR\x02up\"\xda\x13\n" +
+	"\x02up\x18\x02 \x01(\bR\x02up\"\xf8\x13\n" +
 	"\tDoRequest\x12\x19\n" +
 	"\border_id\x18\x01 \x01(\tR\aorderId\x12\x16\n" +
 	"\x06expect\x18\x02 \x01(\tR\x06expect\x12%\n" +
@@ -6610,7 +6754,8 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\n" +
 	"until_boot\x18\a \x01(\bR\tuntilBoot\x12\x14\n" +
 	"\x05force\x18\b \x01(\bR\x05force\x12.\n" +
-	"\x10shutdown_seconds\x18\t \x01(\rH\x01R\x0fshutdownSeconds\x88\x01\x01\x120\n" +
+	"\x10shutdown_seconds\x18\t \x01(\rH\x01R\x0fshutdownSeconds\x88\x01\x01\x12\x1c\n" +
+	"\tmove_back\x18\xa0\x01 \x01(\bR\bmoveBack\x120\n" +
 	"\aprotect\x18\n" +
 	" \x01(\v2\x14.holdfast.v1.ProtectH\x00R\aprotect\x12,\n" +
 	"\x05start\x18\v \x01(\v2\x14.holdfast.v1.AboutVMH\x00R\x05start\x12*\n" +
@@ -6812,7 +6957,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x02on\x18\x02 \x01(\tR\x02on\"D\n" +
 	"\x06Backup\x12\x0e\n" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\x12*\n" +
-	"\x11spill_limit_bytes\x18\x02 \x01(\x04R\x0fspillLimitBytes\"\x96\x03\n" +
+	"\x11spill_limit_bytes\x18\x02 \x01(\x04R\x0fspillLimitBytes\"\xeb\x03\n" +
 	"\aBackups\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\tR\x02to\x12#\n" +
 	"\revery_seconds\x18\x02 \x01(\rR\feverySeconds\x12\x0e\n" +
@@ -6822,12 +6967,15 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x04next\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x04next\x12\x1d\n" +
 	"\apercent\x18\a \x01(\rH\x00R\apercent\x88\x01\x01\x12\x18\n" +
 	"\aoverdue\x18\b \x01(\bR\aoverdue\x12\x18\n" +
-	"\afailure\x18\t \x01(\tR\afailure\x1ar\n" +
+	"\afailure\x18\t \x01(\tR\afailure\x126\n" +
+	"\bverified\x18\n" +
+	" \x01(\v2\x1a.google.protobuf.TimestampR\bverified\x1a\x8e\x01\n" +
 	"\x06Stored\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x0e\n" +
 	"\x02to\x18\x03 \x01(\tR\x02to\x12\x12\n" +
-	"\x04host\x18\x04 \x01(\tR\x04hostB\n" +
+	"\x04host\x18\x04 \x01(\tR\x04host\x12\x1a\n" +
+	"\bverified\x18\x05 \x01(\bR\bverifiedB\n" +
 	"\n" +
 	"\b_percent\"5\n" +
 	"\aRestore\x12\x0e\n" +
@@ -6900,7 +7048,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x02vm\x18\x01 \x01(\tR\x02vm\"%\n" +
 	"\vAboutMember\x12\x16\n" +
 	"\x06member\x18\x01 \x01(\tR\x06member\"\a\n" +
-	"\x05Clear\"\xfd\x03\n" +
+	"\x05Clear\"\xcb\x04\n" +
 	"\n" +
 	"DoResponse\x123\n" +
 	"\x05state\x18\x01 \x01(\x0e2\x1d.holdfast.v1.DoResponse.StateR\x05state\x12\x12\n" +
@@ -6914,7 +7062,10 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"policyPlan\x124\n" +
 	"\tplacement\x18$ \x01(\v2\x16.holdfast.v1.PlacementR\tplacement\x122\n" +
 	"\x06config\x182 \x01(\v2\x1a.holdfast.v1.ConfigurationR\x06config\x12\x16\n" +
-	"\x06impact\x18F \x01(\tR\x06impact\"`\n" +
+	"\x06impact\x18F \x01(\tR\x06impact\x12\"\n" +
+	"\foperation_id\x18\xa0\x01 \x01(\tR\voperationId\x12\x0f\n" +
+	"\x02vm\x18\xa1\x01 \x01(\tR\x02vm\x12\x17\n" +
+	"\x06member\x18\xa2\x01 \x01(\tR\x06member\"`\n" +
 	"\x05State\x12\x15\n" +
 	"\x11STATE_UNSPECIFIED\x10\x00\x12\b\n" +
 	"\x04DONE\x10\x01\x12\v\n" +
@@ -6978,7 +7129,7 @@ func file_holdfast_v1_pool_proto_rawDescGZIP() []byte {
 }
 
 var file_holdfast_v1_pool_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 76)
+var file_holdfast_v1_pool_proto_msgTypes = make([]protoimpl.MessageInfo, 77)
 var file_holdfast_v1_pool_proto_goTypes = []any{
 	(PowerDownState_Phase)(0),     // 0: holdfast.v1.PowerDownState.Phase
 	(VM_State)(0),                 // 1: holdfast.v1.VM.State
@@ -6998,198 +7149,201 @@ var file_holdfast_v1_pool_proto_goTypes = []any{
 	(*InviteResponse)(nil),        // 15: holdfast.v1.InviteResponse
 	(*StatusRequest)(nil),         // 16: holdfast.v1.StatusRequest
 	(*StatusResponse)(nil),        // 17: holdfast.v1.StatusResponse
-	(*PowerDown)(nil),             // 18: holdfast.v1.PowerDown
-	(*PowerDownState)(nil),        // 19: holdfast.v1.PowerDownState
-	(*PoolSettings)(nil),          // 20: holdfast.v1.PoolSettings
-	(*VM)(nil),                    // 21: holdfast.v1.VM
-	(*Recovery)(nil),              // 22: holdfast.v1.Recovery
-	(*AddRecovery)(nil),           // 23: holdfast.v1.AddRecovery
-	(*BridgeMap)(nil),             // 24: holdfast.v1.BridgeMap
-	(*Cost)(nil),                  // 25: holdfast.v1.Cost
-	(*Migration)(nil),             // 26: holdfast.v1.Migration
-	(*Checkpoints)(nil),           // 27: holdfast.v1.Checkpoints
-	(*Disk)(nil),                  // 28: holdfast.v1.Disk
-	(*NIC)(nil),                   // 29: holdfast.v1.NIC
-	(*Member)(nil),                // 30: holdfast.v1.Member
-	(*Link)(nil),                  // 31: holdfast.v1.Link
-	(*DoRequest)(nil),             // 32: holdfast.v1.DoRequest
-	(*Set)(nil),                   // 33: holdfast.v1.Set
-	(*Policies)(nil),              // 34: holdfast.v1.Policies
-	(*Apart)(nil),                 // 35: holdfast.v1.Apart
-	(*Mute)(nil),                  // 36: holdfast.v1.Mute
-	(*Muted)(nil),                 // 37: holdfast.v1.Muted
-	(*Apply)(nil),                 // 38: holdfast.v1.Apply
-	(*PolicyPlan)(nil),            // 39: holdfast.v1.PolicyPlan
-	(*Place)(nil),                 // 40: holdfast.v1.Place
-	(*Placement)(nil),             // 41: holdfast.v1.Placement
-	(*Migrate)(nil),               // 42: holdfast.v1.Migrate
-	(*Grow)(nil),                  // 43: holdfast.v1.Grow
-	(*Drill)(nil),                 // 44: holdfast.v1.Drill
-	(*Configure)(nil),             // 45: holdfast.v1.Configure
-	(*NewDisk)(nil),               // 46: holdfast.v1.NewDisk
-	(*Configuration)(nil),         // 47: holdfast.v1.Configuration
-	(*MoveCopy)(nil),              // 48: holdfast.v1.MoveCopy
-	(*ForceStart)(nil),            // 49: holdfast.v1.ForceStart
-	(*KeepCopy)(nil),              // 50: holdfast.v1.KeepCopy
-	(*Backup)(nil),                // 51: holdfast.v1.Backup
-	(*Backups)(nil),               // 52: holdfast.v1.Backups
-	(*Restore)(nil),               // 53: holdfast.v1.Restore
-	(*DiscardCopy)(nil),           // 54: holdfast.v1.DiscardCopy
-	(*Claim)(nil),                 // 55: holdfast.v1.Claim
-	(*Unclaim)(nil),               // 56: holdfast.v1.Unclaim
-	(*Protect)(nil),               // 57: holdfast.v1.Protect
-	(*ProtectGuest)(nil),          // 58: holdfast.v1.ProtectGuest
-	(*CreateVM)(nil),              // 59: holdfast.v1.CreateVM
-	(*ChangeDisc)(nil),            // 60: holdfast.v1.ChangeDisc
-	(*Reboot)(nil),                // 61: holdfast.v1.Reboot
-	(*Import)(nil),                // 62: holdfast.v1.Import
-	(*ImportDisk)(nil),            // 63: holdfast.v1.ImportDisk
-	(*Staged)(nil),                // 64: holdfast.v1.Staged
-	(*AboutVM)(nil),               // 65: holdfast.v1.AboutVM
-	(*AboutMember)(nil),           // 66: holdfast.v1.AboutMember
-	(*Clear)(nil),                 // 67: holdfast.v1.Clear
-	(*DoResponse)(nil),            // 68: holdfast.v1.DoResponse
-	(*Event)(nil),                 // 69: holdfast.v1.Event
-	(*EventsRequest)(nil),         // 70: holdfast.v1.EventsRequest
-	(*EventsResponse)(nil),        // 71: holdfast.v1.EventsResponse
-	(*WaitRequest)(nil),           // 72: holdfast.v1.WaitRequest
-	(*WaitResponse)(nil),          // 73: holdfast.v1.WaitResponse
-	nil,                           // 74: holdfast.v1.PoolSettings.ValuesEntry
-	nil,                           // 75: holdfast.v1.Recovery.BridgesEntry
-	nil,                           // 76: holdfast.v1.BridgeMap.NamesEntry
-	nil,                           // 77: holdfast.v1.Member.AddressesEntry
-	nil,                           // 78: holdfast.v1.Set.PolicyEntry
-	(*Policies_Settings)(nil),     // 79: holdfast.v1.Policies.Settings
-	nil,                           // 80: holdfast.v1.Policies.HostsEntry
-	nil,                           // 81: holdfast.v1.Policies.GroupsEntry
-	nil,                           // 82: holdfast.v1.Policies.VmsEntry
-	nil,                           // 83: holdfast.v1.Policies.Settings.ValuesEntry
-	(*Drill_Interruption)(nil),    // 84: holdfast.v1.Drill.Interruption
-	(*Backups_Stored)(nil),        // 85: holdfast.v1.Backups.Stored
-	(*timestamppb.Timestamp)(nil), // 86: google.protobuf.Timestamp
+	(*ToDo)(nil),                  // 18: holdfast.v1.ToDo
+	(*PowerDown)(nil),             // 19: holdfast.v1.PowerDown
+	(*PowerDownState)(nil),        // 20: holdfast.v1.PowerDownState
+	(*PoolSettings)(nil),          // 21: holdfast.v1.PoolSettings
+	(*VM)(nil),                    // 22: holdfast.v1.VM
+	(*Recovery)(nil),              // 23: holdfast.v1.Recovery
+	(*AddRecovery)(nil),           // 24: holdfast.v1.AddRecovery
+	(*BridgeMap)(nil),             // 25: holdfast.v1.BridgeMap
+	(*Cost)(nil),                  // 26: holdfast.v1.Cost
+	(*Migration)(nil),             // 27: holdfast.v1.Migration
+	(*Checkpoints)(nil),           // 28: holdfast.v1.Checkpoints
+	(*Disk)(nil),                  // 29: holdfast.v1.Disk
+	(*NIC)(nil),                   // 30: holdfast.v1.NIC
+	(*Member)(nil),                // 31: holdfast.v1.Member
+	(*Link)(nil),                  // 32: holdfast.v1.Link
+	(*DoRequest)(nil),             // 33: holdfast.v1.DoRequest
+	(*Set)(nil),                   // 34: holdfast.v1.Set
+	(*Policies)(nil),              // 35: holdfast.v1.Policies
+	(*Apart)(nil),                 // 36: holdfast.v1.Apart
+	(*Mute)(nil),                  // 37: holdfast.v1.Mute
+	(*Muted)(nil),                 // 38: holdfast.v1.Muted
+	(*Apply)(nil),                 // 39: holdfast.v1.Apply
+	(*PolicyPlan)(nil),            // 40: holdfast.v1.PolicyPlan
+	(*Place)(nil),                 // 41: holdfast.v1.Place
+	(*Placement)(nil),             // 42: holdfast.v1.Placement
+	(*Migrate)(nil),               // 43: holdfast.v1.Migrate
+	(*Grow)(nil),                  // 44: holdfast.v1.Grow
+	(*Drill)(nil),                 // 45: holdfast.v1.Drill
+	(*Configure)(nil),             // 46: holdfast.v1.Configure
+	(*NewDisk)(nil),               // 47: holdfast.v1.NewDisk
+	(*Configuration)(nil),         // 48: holdfast.v1.Configuration
+	(*MoveCopy)(nil),              // 49: holdfast.v1.MoveCopy
+	(*ForceStart)(nil),            // 50: holdfast.v1.ForceStart
+	(*KeepCopy)(nil),              // 51: holdfast.v1.KeepCopy
+	(*Backup)(nil),                // 52: holdfast.v1.Backup
+	(*Backups)(nil),               // 53: holdfast.v1.Backups
+	(*Restore)(nil),               // 54: holdfast.v1.Restore
+	(*DiscardCopy)(nil),           // 55: holdfast.v1.DiscardCopy
+	(*Claim)(nil),                 // 56: holdfast.v1.Claim
+	(*Unclaim)(nil),               // 57: holdfast.v1.Unclaim
+	(*Protect)(nil),               // 58: holdfast.v1.Protect
+	(*ProtectGuest)(nil),          // 59: holdfast.v1.ProtectGuest
+	(*CreateVM)(nil),              // 60: holdfast.v1.CreateVM
+	(*ChangeDisc)(nil),            // 61: holdfast.v1.ChangeDisc
+	(*Reboot)(nil),                // 62: holdfast.v1.Reboot
+	(*Import)(nil),                // 63: holdfast.v1.Import
+	(*ImportDisk)(nil),            // 64: holdfast.v1.ImportDisk
+	(*Staged)(nil),                // 65: holdfast.v1.Staged
+	(*AboutVM)(nil),               // 66: holdfast.v1.AboutVM
+	(*AboutMember)(nil),           // 67: holdfast.v1.AboutMember
+	(*Clear)(nil),                 // 68: holdfast.v1.Clear
+	(*DoResponse)(nil),            // 69: holdfast.v1.DoResponse
+	(*Event)(nil),                 // 70: holdfast.v1.Event
+	(*EventsRequest)(nil),         // 71: holdfast.v1.EventsRequest
+	(*EventsResponse)(nil),        // 72: holdfast.v1.EventsResponse
+	(*WaitRequest)(nil),           // 73: holdfast.v1.WaitRequest
+	(*WaitResponse)(nil),          // 74: holdfast.v1.WaitResponse
+	nil,                           // 75: holdfast.v1.PoolSettings.ValuesEntry
+	nil,                           // 76: holdfast.v1.Recovery.BridgesEntry
+	nil,                           // 77: holdfast.v1.BridgeMap.NamesEntry
+	nil,                           // 78: holdfast.v1.Member.AddressesEntry
+	nil,                           // 79: holdfast.v1.Set.PolicyEntry
+	(*Policies_Settings)(nil),     // 80: holdfast.v1.Policies.Settings
+	nil,                           // 81: holdfast.v1.Policies.HostsEntry
+	nil,                           // 82: holdfast.v1.Policies.GroupsEntry
+	nil,                           // 83: holdfast.v1.Policies.VmsEntry
+	nil,                           // 84: holdfast.v1.Policies.Settings.ValuesEntry
+	(*Drill_Interruption)(nil),    // 85: holdfast.v1.Drill.Interruption
+	(*Backups_Stored)(nil),        // 86: holdfast.v1.Backups.Stored
+	(*timestamppb.Timestamp)(nil), // 87: google.protobuf.Timestamp
 }
 var file_holdfast_v1_pool_proto_depIdxs = []int32{
-	86,  // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
-	21,  // 1: holdfast.v1.StatusResponse.vms:type_name -> holdfast.v1.VM
-	30,  // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
-	20,  // 3: holdfast.v1.StatusResponse.settings:type_name -> holdfast.v1.PoolSettings
-	34,  // 4: holdfast.v1.StatusResponse.policies:type_name -> holdfast.v1.Policies
-	37,  // 5: holdfast.v1.StatusResponse.mutes:type_name -> holdfast.v1.Muted
-	44,  // 6: holdfast.v1.StatusResponse.last_drill:type_name -> holdfast.v1.Drill
-	19,  // 7: holdfast.v1.StatusResponse.power_down:type_name -> holdfast.v1.PowerDownState
-	0,   // 8: holdfast.v1.PowerDownState.phase:type_name -> holdfast.v1.PowerDownState.Phase
-	86,  // 9: holdfast.v1.PowerDownState.time:type_name -> google.protobuf.Timestamp
-	74,  // 10: holdfast.v1.PoolSettings.values:type_name -> holdfast.v1.PoolSettings.ValuesEntry
-	1,   // 11: holdfast.v1.VM.state:type_name -> holdfast.v1.VM.State
-	28,  // 12: holdfast.v1.VM.disks:type_name -> holdfast.v1.Disk
-	25,  // 13: holdfast.v1.VM.cost:type_name -> holdfast.v1.Cost
-	27,  // 14: holdfast.v1.VM.checkpoints:type_name -> holdfast.v1.Checkpoints
-	29,  // 15: holdfast.v1.VM.nics:type_name -> holdfast.v1.NIC
-	22,  // 16: holdfast.v1.VM.recovery:type_name -> holdfast.v1.Recovery
-	52,  // 17: holdfast.v1.VM.backups:type_name -> holdfast.v1.Backups
-	26,  // 18: holdfast.v1.VM.migration:type_name -> holdfast.v1.Migration
-	2,   // 19: holdfast.v1.Recovery.state:type_name -> holdfast.v1.Recovery.State
-	86,  // 20: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
-	75,  // 21: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
-	24,  // 22: holdfast.v1.AddRecovery.bridges:type_name -> holdfast.v1.BridgeMap
-	76,  // 23: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
-	3,   // 24: holdfast.v1.Migration.method:type_name -> holdfast.v1.Migration.Method
-	4,   // 25: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
-	31,  // 26: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
-	5,   // 27: holdfast.v1.Member.vote:type_name -> holdfast.v1.Member.Vote
-	77,  // 28: holdfast.v1.Member.addresses:type_name -> holdfast.v1.Member.AddressesEntry
-	57,  // 29: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
-	65,  // 30: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
-	65,  // 31: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
-	65,  // 32: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
-	42,  // 33: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
-	66,  // 34: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
-	66,  // 35: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
-	67,  // 36: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
-	66,  // 37: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
-	48,  // 38: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
-	66,  // 39: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
-	49,  // 40: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
-	62,  // 41: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
-	59,  // 42: holdfast.v1.DoRequest.create_vm:type_name -> holdfast.v1.CreateVM
-	60,  // 43: holdfast.v1.DoRequest.change_disc:type_name -> holdfast.v1.ChangeDisc
-	61,  // 44: holdfast.v1.DoRequest.reboot:type_name -> holdfast.v1.Reboot
-	65,  // 45: holdfast.v1.DoRequest.delete_vm:type_name -> holdfast.v1.AboutVM
-	43,  // 46: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
-	50,  // 47: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
-	51,  // 48: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
-	53,  // 49: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
-	54,  // 50: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
-	55,  // 51: holdfast.v1.DoRequest.claim:type_name -> holdfast.v1.Claim
-	56,  // 52: holdfast.v1.DoRequest.unclaim:type_name -> holdfast.v1.Unclaim
-	33,  // 53: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
-	20,  // 54: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
-	35,  // 55: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
-	38,  // 56: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
-	40,  // 57: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
-	23,  // 58: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
-	65,  // 59: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
-	65,  // 60: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
-	65,  // 61: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
-	65,  // 62: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
-	65,  // 63: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
-	45,  // 64: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
-	57,  // 65: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
-	58,  // 66: holdfast.v1.DoRequest.protect_guest:type_name -> holdfast.v1.ProtectGuest
-	36,  // 67: holdfast.v1.DoRequest.mute:type_name -> holdfast.v1.Mute
-	18,  // 68: holdfast.v1.DoRequest.power_down:type_name -> holdfast.v1.PowerDown
-	66,  // 69: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
-	66,  // 70: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
-	78,  // 71: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
-	80,  // 72: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
-	81,  // 73: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
-	82,  // 74: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
-	35,  // 75: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
-	86,  // 76: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
-	3,   // 77: holdfast.v1.Migrate.method:type_name -> holdfast.v1.Migration.Method
-	86,  // 78: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
-	6,   // 79: holdfast.v1.Drill.state:type_name -> holdfast.v1.Drill.State
-	84,  // 80: holdfast.v1.Drill.vms:type_name -> holdfast.v1.Drill.Interruption
-	7,   // 81: holdfast.v1.Drill.notification:type_name -> holdfast.v1.Drill.Notification
-	46,  // 82: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
-	85,  // 83: holdfast.v1.Backups.last:type_name -> holdfast.v1.Backups.Stored
-	86,  // 84: holdfast.v1.Backups.next:type_name -> google.protobuf.Timestamp
-	63,  // 85: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
-	8,   // 86: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
-	64,  // 87: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
-	39,  // 88: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
-	41,  // 89: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
-	47,  // 90: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
-	86,  // 91: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
-	9,   // 92: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
-	86,  // 93: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
-	69,  // 94: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
-	17,  // 95: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
-	69,  // 96: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
-	83,  // 97: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
-	79,  // 98: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	79,  // 99: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	79,  // 100: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	86,  // 101: holdfast.v1.Backups.Stored.time:type_name -> google.protobuf.Timestamp
-	16,  // 102: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
-	32,  // 103: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
-	70,  // 104: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
-	72,  // 105: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
-	14,  // 106: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
-	10,  // 107: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
-	12,  // 108: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
-	17,  // 109: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
-	68,  // 110: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
-	71,  // 111: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
-	73,  // 112: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
-	15,  // 113: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
-	11,  // 114: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
-	13,  // 115: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
-	109, // [109:116] is the sub-list for method output_type
-	102, // [102:109] is the sub-list for method input_type
-	102, // [102:102] is the sub-list for extension type_name
-	102, // [102:102] is the sub-list for extension extendee
-	0,   // [0:102] is the sub-list for field type_name
+	87,  // 0: holdfast.v1.StatusResponse.as_of:type_name -> google.protobuf.Timestamp
+	22,  // 1: holdfast.v1.StatusResponse.vms:type_name -> holdfast.v1.VM
+	31,  // 2: holdfast.v1.StatusResponse.members:type_name -> holdfast.v1.Member
+	21,  // 3: holdfast.v1.StatusResponse.settings:type_name -> holdfast.v1.PoolSettings
+	35,  // 4: holdfast.v1.StatusResponse.policies:type_name -> holdfast.v1.Policies
+	38,  // 5: holdfast.v1.StatusResponse.mutes:type_name -> holdfast.v1.Muted
+	45,  // 6: holdfast.v1.StatusResponse.last_drill:type_name -> holdfast.v1.Drill
+	20,  // 7: holdfast.v1.StatusResponse.power_down:type_name -> holdfast.v1.PowerDownState
+	18,  // 8: holdfast.v1.StatusResponse.to_do_items:type_name -> holdfast.v1.ToDo
+	0,   // 9: holdfast.v1.PowerDownState.phase:type_name -> holdfast.v1.PowerDownState.Phase
+	87,  // 10: holdfast.v1.PowerDownState.time:type_name -> google.protobuf.Timestamp
+	75,  // 11: holdfast.v1.PoolSettings.values:type_name -> holdfast.v1.PoolSettings.ValuesEntry
+	1,   // 12: holdfast.v1.VM.state:type_name -> holdfast.v1.VM.State
+	29,  // 13: holdfast.v1.VM.disks:type_name -> holdfast.v1.Disk
+	26,  // 14: holdfast.v1.VM.cost:type_name -> holdfast.v1.Cost
+	28,  // 15: holdfast.v1.VM.checkpoints:type_name -> holdfast.v1.Checkpoints
+	30,  // 16: holdfast.v1.VM.nics:type_name -> holdfast.v1.NIC
+	23,  // 17: holdfast.v1.VM.recovery:type_name -> holdfast.v1.Recovery
+	53,  // 18: holdfast.v1.VM.backups:type_name -> holdfast.v1.Backups
+	27,  // 19: holdfast.v1.VM.migration:type_name -> holdfast.v1.Migration
+	2,   // 20: holdfast.v1.Recovery.state:type_name -> holdfast.v1.Recovery.State
+	87,  // 21: holdfast.v1.Recovery.complete_until:type_name -> google.protobuf.Timestamp
+	76,  // 22: holdfast.v1.Recovery.bridges:type_name -> holdfast.v1.Recovery.BridgesEntry
+	25,  // 23: holdfast.v1.AddRecovery.bridges:type_name -> holdfast.v1.BridgeMap
+	77,  // 24: holdfast.v1.BridgeMap.names:type_name -> holdfast.v1.BridgeMap.NamesEntry
+	3,   // 25: holdfast.v1.Migration.method:type_name -> holdfast.v1.Migration.Method
+	4,   // 26: holdfast.v1.Member.state:type_name -> holdfast.v1.Member.State
+	32,  // 27: holdfast.v1.Member.links:type_name -> holdfast.v1.Link
+	5,   // 28: holdfast.v1.Member.vote:type_name -> holdfast.v1.Member.Vote
+	78,  // 29: holdfast.v1.Member.addresses:type_name -> holdfast.v1.Member.AddressesEntry
+	58,  // 30: holdfast.v1.DoRequest.protect:type_name -> holdfast.v1.Protect
+	66,  // 31: holdfast.v1.DoRequest.start:type_name -> holdfast.v1.AboutVM
+	66,  // 32: holdfast.v1.DoRequest.stop:type_name -> holdfast.v1.AboutVM
+	66,  // 33: holdfast.v1.DoRequest.forget:type_name -> holdfast.v1.AboutVM
+	43,  // 34: holdfast.v1.DoRequest.migrate:type_name -> holdfast.v1.Migrate
+	67,  // 35: holdfast.v1.DoRequest.maintain:type_name -> holdfast.v1.AboutMember
+	67,  // 36: holdfast.v1.DoRequest.resume:type_name -> holdfast.v1.AboutMember
+	68,  // 37: holdfast.v1.DoRequest.clear:type_name -> holdfast.v1.Clear
+	67,  // 38: holdfast.v1.DoRequest.leave:type_name -> holdfast.v1.AboutMember
+	49,  // 39: holdfast.v1.DoRequest.move_copy:type_name -> holdfast.v1.MoveCopy
+	67,  // 40: holdfast.v1.DoRequest.declare_dead:type_name -> holdfast.v1.AboutMember
+	50,  // 41: holdfast.v1.DoRequest.force_start:type_name -> holdfast.v1.ForceStart
+	63,  // 42: holdfast.v1.DoRequest.import_vm:type_name -> holdfast.v1.Import
+	60,  // 43: holdfast.v1.DoRequest.create_vm:type_name -> holdfast.v1.CreateVM
+	61,  // 44: holdfast.v1.DoRequest.change_disc:type_name -> holdfast.v1.ChangeDisc
+	62,  // 45: holdfast.v1.DoRequest.reboot:type_name -> holdfast.v1.Reboot
+	66,  // 46: holdfast.v1.DoRequest.delete_vm:type_name -> holdfast.v1.AboutVM
+	44,  // 47: holdfast.v1.DoRequest.grow:type_name -> holdfast.v1.Grow
+	51,  // 48: holdfast.v1.DoRequest.keep_copy:type_name -> holdfast.v1.KeepCopy
+	52,  // 49: holdfast.v1.DoRequest.backup:type_name -> holdfast.v1.Backup
+	54,  // 50: holdfast.v1.DoRequest.restore:type_name -> holdfast.v1.Restore
+	55,  // 51: holdfast.v1.DoRequest.discard_copy:type_name -> holdfast.v1.DiscardCopy
+	56,  // 52: holdfast.v1.DoRequest.claim:type_name -> holdfast.v1.Claim
+	57,  // 53: holdfast.v1.DoRequest.unclaim:type_name -> holdfast.v1.Unclaim
+	34,  // 54: holdfast.v1.DoRequest.set:type_name -> holdfast.v1.Set
+	21,  // 55: holdfast.v1.DoRequest.settings:type_name -> holdfast.v1.PoolSettings
+	36,  // 56: holdfast.v1.DoRequest.apart:type_name -> holdfast.v1.Apart
+	39,  // 57: holdfast.v1.DoRequest.apply:type_name -> holdfast.v1.Apply
+	41,  // 58: holdfast.v1.DoRequest.place:type_name -> holdfast.v1.Place
+	24,  // 59: holdfast.v1.DoRequest.add_recovery:type_name -> holdfast.v1.AddRecovery
+	66,  // 60: holdfast.v1.DoRequest.remove_recovery:type_name -> holdfast.v1.AboutVM
+	66,  // 61: holdfast.v1.DoRequest.test_recovery:type_name -> holdfast.v1.AboutVM
+	66,  // 62: holdfast.v1.DoRequest.fail_over:type_name -> holdfast.v1.AboutVM
+	66,  // 63: holdfast.v1.DoRequest.fail_back:type_name -> holdfast.v1.AboutVM
+	66,  // 64: holdfast.v1.DoRequest.show_config:type_name -> holdfast.v1.AboutVM
+	46,  // 65: holdfast.v1.DoRequest.configure:type_name -> holdfast.v1.Configure
+	58,  // 66: holdfast.v1.DoRequest.protect_shared:type_name -> holdfast.v1.Protect
+	59,  // 67: holdfast.v1.DoRequest.protect_guest:type_name -> holdfast.v1.ProtectGuest
+	37,  // 68: holdfast.v1.DoRequest.mute:type_name -> holdfast.v1.Mute
+	19,  // 69: holdfast.v1.DoRequest.power_down:type_name -> holdfast.v1.PowerDown
+	67,  // 70: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
+	67,  // 71: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
+	79,  // 72: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
+	81,  // 73: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
+	82,  // 74: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
+	83,  // 75: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
+	36,  // 76: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
+	87,  // 77: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
+	3,   // 78: holdfast.v1.Migrate.method:type_name -> holdfast.v1.Migration.Method
+	87,  // 79: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
+	6,   // 80: holdfast.v1.Drill.state:type_name -> holdfast.v1.Drill.State
+	85,  // 81: holdfast.v1.Drill.vms:type_name -> holdfast.v1.Drill.Interruption
+	7,   // 82: holdfast.v1.Drill.notification:type_name -> holdfast.v1.Drill.Notification
+	47,  // 83: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
+	86,  // 84: holdfast.v1.Backups.last:type_name -> holdfast.v1.Backups.Stored
+	87,  // 85: holdfast.v1.Backups.next:type_name -> google.protobuf.Timestamp
+	87,  // 86: holdfast.v1.Backups.verified:type_name -> google.protobuf.Timestamp
+	64,  // 87: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
+	8,   // 88: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
+	65,  // 89: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
+	40,  // 90: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
+	42,  // 91: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
+	48,  // 92: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
+	87,  // 93: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
+	9,   // 94: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
+	87,  // 95: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
+	70,  // 96: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
+	17,  // 97: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
+	70,  // 98: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
+	84,  // 99: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
+	80,  // 100: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	80,  // 101: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	80,  // 102: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	87,  // 103: holdfast.v1.Backups.Stored.time:type_name -> google.protobuf.Timestamp
+	16,  // 104: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
+	33,  // 105: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
+	71,  // 106: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
+	73,  // 107: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
+	14,  // 108: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
+	10,  // 109: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
+	12,  // 110: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
+	17,  // 111: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
+	69,  // 112: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
+	72,  // 113: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
+	74,  // 114: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
+	15,  // 115: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
+	11,  // 116: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
+	13,  // 117: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
+	111, // [111:118] is the sub-list for method output_type
+	104, // [104:111] is the sub-list for method input_type
+	104, // [104:104] is the sub-list for extension type_name
+	104, // [104:104] is the sub-list for extension extendee
+	0,   // [0:104] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_pool_proto_init() }
@@ -7197,14 +7351,14 @@ func file_holdfast_v1_pool_proto_init() {
 	if File_holdfast_v1_pool_proto != nil {
 		return
 	}
-	file_holdfast_v1_pool_proto_msgTypes[10].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[11].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[12].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[13].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[15].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[14].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[16].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[20].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[22].OneofWrappers = []any{
+	file_holdfast_v1_pool_proto_msgTypes[17].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[21].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[23].OneofWrappers = []any{
 		(*DoRequest_Protect)(nil),
 		(*DoRequest_Start)(nil),
 		(*DoRequest_Stop)(nil),
@@ -7248,18 +7402,18 @@ func file_holdfast_v1_pool_proto_init() {
 		(*DoRequest_Drill)(nil),
 		(*DoRequest_RestartDaemon)(nil),
 	}
-	file_holdfast_v1_pool_proto_msgTypes[23].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[34].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[24].OneofWrappers = []any{}
 	file_holdfast_v1_pool_proto_msgTypes[35].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[42].OneofWrappers = []any{}
-	file_holdfast_v1_pool_proto_msgTypes[74].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[36].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[43].OneofWrappers = []any{}
+	file_holdfast_v1_pool_proto_msgTypes[75].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_holdfast_v1_pool_proto_rawDesc), len(file_holdfast_v1_pool_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   76,
+			NumMessages:   77,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -281,9 +281,10 @@ func (x *PollResponse) GetSimulated() bool {
 // Snapshot is the pool as the responding member sees it.
 type Snapshot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Status        *StatusResponse        `protobuf:"bytes,1,opt,name=status,proto3" json:"status,omitempty"` // a change of only as_of or cursor makes no new revision
-	Links         []*MemberLink          `protobuf:"bytes,2,rep,name=links,proto3" json:"links,omitempty"`   // between all pairs of members
-	Guests        []*HostGuests          `protobuf:"bytes,3,rep,name=guests,proto3" json:"guests,omitempty"` // one entry for each host, in the order of status.members
+	Status        *StatusResponse        `protobuf:"bytes,1,opt,name=status,proto3" json:"status,omitempty"`         // a change of only as_of or cursor makes no new revision
+	Links         []*MemberLink          `protobuf:"bytes,2,rep,name=links,proto3" json:"links,omitempty"`           // between all pairs of members
+	Guests        []*HostGuests          `protobuf:"bytes,3,rep,name=guests,proto3" json:"guests,omitempty"`         // one entry for each host, in the order of status.members
+	Operations    []*Operation           `protobuf:"bytes,4,rep,name=operations,proto3" json:"operations,omitempty"` // all that are running and the most recent others, the newest first
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -335,6 +336,13 @@ func (x *Snapshot) GetLinks() []*MemberLink {
 func (x *Snapshot) GetGuests() []*HostGuests {
 	if x != nil {
 		return x.Guests
+	}
+	return nil
+}
+
+func (x *Snapshot) GetOperations() []*Operation {
+	if x != nil {
+		return x.Operations
 	}
 	return nil
 }
@@ -830,7 +838,7 @@ var File_holdfast_v1_watch_proto protoreflect.FileDescriptor
 
 const file_holdfast_v1_watch_proto_rawDesc = "" +
 	"\n" +
-	"\x17holdfast/v1/watch.proto\x12\vholdfast.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16holdfast/v1/pool.proto\"Q\n" +
+	"\x17holdfast/v1/watch.proto\x12\vholdfast.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1choldfast/v1/operations.proto\x1a\x16holdfast/v1/pool.proto\"Q\n" +
 	"\vPollRequest\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\tR\brevision\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\tR\x05after\x12\x10\n" +
@@ -842,11 +850,14 @@ const file_holdfast_v1_watch_proto_rawDesc = "" +
 	"\x06cursor\x18\x04 \x01(\tR\x06cursor\x12\x12\n" +
 	"\x04anew\x18\x05 \x01(\bR\x04anew\x12/\n" +
 	"\x05as_of\x18\x06 \x01(\v2\x1a.google.protobuf.TimestampR\x04asOf\x12\x1c\n" +
-	"\tsimulated\x18\a \x01(\bR\tsimulated\"\x9f\x01\n" +
+	"\tsimulated\x18\a \x01(\bR\tsimulated\"\xd7\x01\n" +
 	"\bSnapshot\x123\n" +
 	"\x06status\x18\x01 \x01(\v2\x1b.holdfast.v1.StatusResponseR\x06status\x12-\n" +
 	"\x05links\x18\x02 \x03(\v2\x17.holdfast.v1.MemberLinkR\x05links\x12/\n" +
-	"\x06guests\x18\x03 \x03(\v2\x17.holdfast.v1.HostGuestsR\x06guests\"\xba\x01\n" +
+	"\x06guests\x18\x03 \x03(\v2\x17.holdfast.v1.HostGuestsR\x06guests\x126\n" +
+	"\n" +
+	"operations\x18\x04 \x03(\v2\x16.holdfast.v1.OperationR\n" +
+	"operations\"\xba\x01\n" +
 	"\n" +
 	"MemberLink\x12\x12\n" +
 	"\x04from\x18\x01 \x01(\tR\x04from\x12\x0e\n" +
@@ -928,6 +939,7 @@ var file_holdfast_v1_watch_proto_goTypes = []any{
 	(*Event)(nil),                 // 12: holdfast.v1.Event
 	(*timestamppb.Timestamp)(nil), // 13: google.protobuf.Timestamp
 	(*StatusResponse)(nil),        // 14: holdfast.v1.StatusResponse
+	(*Operation)(nil),             // 15: holdfast.v1.Operation
 }
 var file_holdfast_v1_watch_proto_depIdxs = []int32{
 	4,  // 0: holdfast.v1.PollResponse.snapshot:type_name -> holdfast.v1.Snapshot
@@ -936,26 +948,27 @@ var file_holdfast_v1_watch_proto_depIdxs = []int32{
 	14, // 3: holdfast.v1.Snapshot.status:type_name -> holdfast.v1.StatusResponse
 	5,  // 4: holdfast.v1.Snapshot.links:type_name -> holdfast.v1.MemberLink
 	6,  // 5: holdfast.v1.Snapshot.guests:type_name -> holdfast.v1.HostGuests
-	0,  // 6: holdfast.v1.MemberLink.state:type_name -> holdfast.v1.MemberLink.State
-	7,  // 7: holdfast.v1.HostGuests.guests:type_name -> holdfast.v1.Guest
-	1,  // 8: holdfast.v1.HistoryRequest.range:type_name -> holdfast.v1.HistoryRequest.Range
-	13, // 9: holdfast.v1.HistoryResponse.start:type_name -> google.protobuf.Timestamp
-	13, // 10: holdfast.v1.HistoryResponse.end:type_name -> google.protobuf.Timestamp
-	10, // 11: holdfast.v1.HistoryResponse.points:type_name -> holdfast.v1.HistoryPoint
-	13, // 12: holdfast.v1.HistoryPoint.time:type_name -> google.protobuf.Timestamp
-	11, // 13: holdfast.v1.HistoryPoint.pause_ms:type_name -> holdfast.v1.Figure
-	11, // 14: holdfast.v1.HistoryPoint.added_latency_p50_ms:type_name -> holdfast.v1.Figure
-	11, // 15: holdfast.v1.HistoryPoint.added_latency_p99_ms:type_name -> holdfast.v1.Figure
-	11, // 16: holdfast.v1.HistoryPoint.recovery_age_ms:type_name -> holdfast.v1.Figure
-	2,  // 17: holdfast.v1.Watch.Poll:input_type -> holdfast.v1.PollRequest
-	8,  // 18: holdfast.v1.Watch.History:input_type -> holdfast.v1.HistoryRequest
-	3,  // 19: holdfast.v1.Watch.Poll:output_type -> holdfast.v1.PollResponse
-	9,  // 20: holdfast.v1.Watch.History:output_type -> holdfast.v1.HistoryResponse
-	19, // [19:21] is the sub-list for method output_type
-	17, // [17:19] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	15, // 6: holdfast.v1.Snapshot.operations:type_name -> holdfast.v1.Operation
+	0,  // 7: holdfast.v1.MemberLink.state:type_name -> holdfast.v1.MemberLink.State
+	7,  // 8: holdfast.v1.HostGuests.guests:type_name -> holdfast.v1.Guest
+	1,  // 9: holdfast.v1.HistoryRequest.range:type_name -> holdfast.v1.HistoryRequest.Range
+	13, // 10: holdfast.v1.HistoryResponse.start:type_name -> google.protobuf.Timestamp
+	13, // 11: holdfast.v1.HistoryResponse.end:type_name -> google.protobuf.Timestamp
+	10, // 12: holdfast.v1.HistoryResponse.points:type_name -> holdfast.v1.HistoryPoint
+	13, // 13: holdfast.v1.HistoryPoint.time:type_name -> google.protobuf.Timestamp
+	11, // 14: holdfast.v1.HistoryPoint.pause_ms:type_name -> holdfast.v1.Figure
+	11, // 15: holdfast.v1.HistoryPoint.added_latency_p50_ms:type_name -> holdfast.v1.Figure
+	11, // 16: holdfast.v1.HistoryPoint.added_latency_p99_ms:type_name -> holdfast.v1.Figure
+	11, // 17: holdfast.v1.HistoryPoint.recovery_age_ms:type_name -> holdfast.v1.Figure
+	2,  // 18: holdfast.v1.Watch.Poll:input_type -> holdfast.v1.PollRequest
+	8,  // 19: holdfast.v1.Watch.History:input_type -> holdfast.v1.HistoryRequest
+	3,  // 20: holdfast.v1.Watch.Poll:output_type -> holdfast.v1.PollResponse
+	9,  // 21: holdfast.v1.Watch.History:output_type -> holdfast.v1.HistoryResponse
+	20, // [20:22] is the sub-list for method output_type
+	18, // [18:20] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_watch_proto_init() }
@@ -963,6 +976,7 @@ func file_holdfast_v1_watch_proto_init() {
 	if File_holdfast_v1_watch_proto != nil {
 		return
 	}
+	file_holdfast_v1_operations_proto_init()
 	file_holdfast_v1_pool_proto_init()
 	file_holdfast_v1_watch_proto_msgTypes[8].OneofWrappers = []any{}
 	type x struct{}
