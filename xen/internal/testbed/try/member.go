@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/http"
 	"net/netip"
@@ -161,6 +162,7 @@ func (m *Member) config(sockets *memnet.Stack) daemon.Config {
 		cfg.GuestConfigs, cfg.Reset = m.folder, m.reset
 		cfg.PowerOff = m.shutDown
 		cfg.Backups = member.Destinations{backupDestination: {Folder: m.pool.folder}}
+		maps.Copy(cfg.Backups, m.pool.options.Backups)
 	}
 	return cfg
 }

@@ -45,6 +45,8 @@ type Options struct {
 	BootTime time.Duration
 	// Patience is how many times longer than real ones the members wait for each other, for tests on a busy machine.
 	Patience int
+	// Backups are the destinations that the hosts have besides the standard one.
+	Backups member.Destinations
 	// Log gets the daemons' logs; nil: nothing does.
 	Log *slog.Logger
 }
