@@ -121,7 +121,8 @@ func only(s *v1.StatusResponse, name string, code int) (int, error) {
 	var all []string
 	for _, v := range s.Vms {
 		if all = append(all, v.Name); v.Name == name {
-			s.Vms, s.Members, s.ToDo, s.Policies = []*v1.VM{v}, nil, nil, nil
+			s.Vms, s.Members, s.Policies = []*v1.VM{v}, nil, nil
+			s.ToDo, s.ToDoItems = nil, nil
 			if v.State == v1.VM_REDUNDANT && !v.NeedsMajority && v.Risk == "" && len(v.UnmanagedOn) == 0 {
 				code = 0
 			} else if code == 0 {

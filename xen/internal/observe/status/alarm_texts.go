@@ -11,6 +11,7 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/core/todo"
 )
 
 // Each describe function says what some hosts have found out about a VM, and what to do. The same text serves as event, to-do item
@@ -78,17 +79,17 @@ func (r *Reporter) onlyCopyStale(c *pool.Config) bool {
 
 // addStaleCopies adds those VMs.
 func (w *view) addStaleCopies(s *v1.StatusResponse) {
-	var todo []string
+	var items []todo.Item
 	for i, c := range w.pool.VMs() {
 		if !w.onlyCopyStale(&c) {
 			continue
 		}
-		todo = append(todo, asItem(w.describeStaleCopy(&c, c.InSync)))
+		items = append(items, w.alarmItem(todo.StaleCopy, &c, c.InSync, w.describeStaleCopy))
 		if !c.Off {
 			s.Vms[i].Note = fmt.Sprintf("needs your decision: its only copy, on %s, may be out of date", w.node.MemberName(c.InSync.First()))
 		}
 	}
-	s.ToDo = append(todo, s.ToDo...)
+	w.toDo = append(items, w.toDo...)
 }
 
 // hazard says, after a VM's name, what was done to it that no failover would preserve. It returns "" if nothing was.
@@ -104,29 +105,29 @@ func (r *Reporter) hazard(c *pool.Config) string {
 
 // addOutsideChanges adds what was done to VMs without Holdfast: disks written from dom0, devices attached and domains created with xl.
 func (w *view) addOutsideChanges(s *v1.StatusResponse) {
-	var urgent, later []string
+	var urgent, later []todo.Item
 	for i, c := range w.pool.VMs() {
 		v := s.Vms[i]
 		if hosts := w.alarms.hosts(events.DiskChanged, c.VM); !hosts.Empty() {
 			v.ChangedOn = w.node.MemberNames(hosts)
 			v.Note = fmt.Sprintf("its disk on %s was changed from dom0: holdfast keep-copy", events.List(v.ChangedOn))
-			later = append(later, asItem(w.DescribeChangedDisk(&c, hosts)))
+			later = append(later, w.alarmItem(todo.DiskChanged, &c, hosts, w.DescribeChangedDisk))
 		}
 		if hosts := w.alarms.hosts(events.UnmanagedDevice, c.VM); hosts.Has(c.Primary) {
-			urgent = append(urgent, asItem(w.describeUnmanagedDevice(&c, hosts)))
+			urgent = append(urgent, w.alarmItem(todo.UnmanagedDevice, &c, hosts, w.describeUnmanagedDevice))
 		}
 		if hosts := w.UnmanagedOn(c.VM); !hosts.Empty() {
 			v.UnmanagedOn = w.node.MemberNames(hosts)
-			urgent = append(urgent, asItem(w.describeUnmanagedDomain(&c, hosts)))
+			urgent = append(urgent, w.alarmItem(todo.UnmanagedDomain, &c, hosts, w.describeUnmanagedDomain))
 		}
 		v.Note = cmp.Or(w.facts.VMs[i].Hazard, v.Note)
 	}
-	s.ToDo = slices.Concat(urgent, s.ToDo, later)
+	w.toDo = slices.Concat(urgent, w.toDo, later)
 }
 
 // addSplitBrains adds the diverged copies, which every member shows until an operator has chosen.
 func (w *view) addSplitBrains(s *v1.StatusResponse) {
-	var todo []string
+	var items []todo.Item
 	for i, c := range w.pool.VMs() {
 		if v, hosts := s.Vms[i], w.DivergedOn(c.VM); !hosts.Empty() {
 			v.DivergedOn, v.CopiedPercent = w.node.MemberNames(hosts), nil
@@ -134,10 +135,15 @@ func (w *view) addSplitBrains(s *v1.StatusResponse) {
 			if hosts&c.Hosts() == 0 {
 				v.Note = fmt.Sprintf("a leftover copy on %s is kept until you choose", events.List(v.DivergedOn))
 			}
-			todo = append(todo, asItem(w.DescribeSplitBrain(&c, hosts)))
+			items = append(items, w.alarmItem(todo.SplitBrain, &c, hosts, w.DescribeSplitBrain))
 		}
 	}
-	s.ToDo = append(todo, s.ToDo...)
+	w.toDo = append(items, w.toDo...)
+}
+
+// alarmItem returns the to-do for an alarm that some hosts have about a VM. Its subject is the first of them.
+func (w *view) alarmItem(kind *todo.Kind, c *pool.Config, hosts model.NodeSet, describe func(*pool.Config, model.NodeSet) string) todo.Item {
+	return kind.Item(w.node.VMName(c.VM), w.node.MemberName(hosts.First()), asItem(describe(c, hosts)))
 }
 
 // asItem makes a sentence an item of the to-do list, which begins in lower case.

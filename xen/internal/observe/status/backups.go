@@ -8,6 +8,7 @@ import (
 
 	"holdfast/engine/pool"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/core/todo"
 	"holdfast/xen/internal/pool/backup"
 	"holdfast/xen/internal/pool/settings"
 )
@@ -32,14 +33,16 @@ func (w *view) addBackups(v *v1.VM, c *pool.Config) {
 }
 
 // backupsToDo returns the items for backups that fail or are overdue.
-func backupsToDo(vms []*v1.VM) (todo []string) {
+func backupsToDo(vms []*v1.VM) (items []todo.Item) {
 	for _, v := range vms {
 		switch b := v.Backups; {
 		case b.GetFailure() != "":
-			todo = append(todo, fmt.Sprintf("the backup of %s cannot be stored in %s. It is retried.", v.Name, b.Failure))
+			text := fmt.Sprintf("the backup of %s cannot be stored in %s. It is retried.", v.Name, b.Failure)
+			items = append(items, todo.BackupFailing.Item(v.Name, "", text))
 		case b.GetOverdue():
-			todo = append(todo, fmt.Sprintf("the backup of %s is overdue. Check the events of %s.", v.Name, v.RunsOn))
+			text := fmt.Sprintf("the backup of %s is overdue. Check the events of %s.", v.Name, v.RunsOn)
+			items = append(items, todo.BackupOverdue.Item(v.Name, "", text))
 		}
 	}
-	return todo
+	return items
 }

@@ -11,6 +11,7 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/core/todo"
 )
 
 // bootFailures is a VM's document with the errors that the alarm boot-failed quotes, by host.
@@ -92,16 +93,16 @@ func (r *Reporter) DescribeBootFailure(c *pool.Config, hosts model.NodeSet) stri
 
 // addBootFailures adds the hosts that have failed to boot a VM.
 func (w *view) addBootFailures(s *v1.StatusResponse) {
-	var todo []string
+	var items []todo.Item
 	for i, c := range w.pool.VMs() {
 		hosts := w.BootFailedOn(&c)
 		if hosts.Empty() {
 			continue
 		}
-		todo = append(todo, asItem(w.DescribeBootFailure(&c, hosts)))
+		items = append(items, w.alarmItem(todo.BootFailed, &c, hosts, w.DescribeBootFailure))
 		if v := s.Vms[i]; v.State == v1.VM_STARTING && hosts.Has(c.Primary) {
 			v.Note = "fails to boot on " + v.RunsOn
 		}
 	}
-	s.ToDo = append(todo, s.ToDo...)
+	w.toDo = append(items, w.toDo...)
 }

@@ -8,29 +8,32 @@ import (
 	"holdfast/engine/pool"
 	"holdfast/xen/api"
 	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/core/todo"
 )
 
 // duplicatesToDo returns an item for each name and device that two VMs have.
-func (r *Reporter) duplicatesToDo() []string {
-	var todo []string
+func (r *Reporter) duplicatesToDo() []todo.Item {
+	var items []todo.Item
 	for _, d := range r.node.Duplicates() {
-		todo = append(todo, r.describeDuplicate(d))
+		items = append(items, r.describeDuplicate(d))
 	}
-	return slices.Compact(todo) // a shared disk is found by its path and by its identity
+	return slices.Compact(items) // a shared disk is found by its path and by its identity
 }
 
-func (r *Reporter) describeDuplicate(d pool.Duplicate) string {
+func (r *Reporter) describeDuplicate(d pool.Duplicate) todo.Item {
 	first, second := r.node.VMName(d.First.VM), r.node.VMName(d.Second.VM)
 	if vm := pendingUser(d); vm != 0 {
-		return fmt.Sprintf("%s and %s are both configured to use %s. Discard the pending change: %s",
+		text := fmt.Sprintf("%s and %s are both configured to use %s. Discard the pending change: %s",
 			first, second, d.Second.Name, api.Command("config", r.node.VMName(vm), "--discard"))
+		return todo.DuplicatePending.Item(r.node.VMName(vm), "", text)
 	}
 	problem := fmt.Sprintf("%s and %s both use %s, and may overwrite each other's data.", first, second, d.Second.Name)
 	if d.Second.Kind == pool.ResourceName {
 		problem = fmt.Sprintf("two VMs are named %s. Commands know the second one as %s.", first, second)
 	}
-	return fmt.Sprintf("%s Remove one of them from the pool, which keeps its disks. For example: %s, then %s",
+	text := fmt.Sprintf("%s Remove one of them from the pool, which keeps its disks. For example: %s, then %s",
 		problem, api.Command("stop", second), api.Command("forget", second, "--force"))
+	return todo.Duplicate.Item(second, "", text)
 }
 
 // pendingUser returns the VM that has a duplicate only in its pending configuration, or 0.

@@ -9,11 +9,12 @@ import (
 	"holdfast/engine/policy"
 	"holdfast/xen/api"
 	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/core/todo"
 	"holdfast/xen/internal/pool/placement"
 )
 
 // LeaveObstacles says why a host could not hand all its copies to other hosts now, and what to do. The pool keeps trying.
-func (r *Reporter) LeaveObstacles(host model.NodeID) (obstacles []string) {
+func (r *Reporter) LeaveObstacles(host model.NodeID) (items []todo.Item) {
 	n := r.node
 	heard, _ := n.Reach()
 	members, view := n.Pool().Members(), n.Pool().View()
@@ -38,12 +39,14 @@ func (r *Reporter) LeaveObstacles(host model.NodeID) (obstacles []string) {
 	slices.Sort(homeless)
 	slices.Sort(off)
 	if len(homeless) > 0 {
-		obstacles = append(obstacles, fmt.Sprintf("%s cannot leave until another host can take its copy of %s. %s. "+
+		text := fmt.Sprintf("%s cannot leave until another host can take its copy of %s. %s. "+
 			"Add a host, choose one with holdfast move-copy, or cancel with %s.",
-			name, events.Some(homeless), r.cfg.Placement.Named(why, placement.Proposal{}), api.Command("resume", name)))
+			name, events.Some(homeless), r.cfg.Placement.Named(why, placement.Proposal{}), api.Command("resume", name))
+		items = append(items, todo.CannotLeave.Item("", name, text))
 	}
 	if len(off) > 0 {
-		obstacles = append(obstacles, fmt.Sprintf("%s cannot leave while it has a copy of a VM that is off. Start or forget %s.", name, events.Some(off)))
+		text := fmt.Sprintf("%s cannot leave while it has a copy of a VM that is off. Start or forget %s.", name, events.Some(off))
+		items = append(items, todo.CannotLeave.Item("", name, text))
 	}
-	return obstacles
+	return items
 }

@@ -1,14 +1,26 @@
 package status
 
-import "holdfast/xen/internal/pool/overrides"
+import (
+	"holdfast/xen/internal/core/todo"
+	"holdfast/xen/internal/pool/overrides"
+)
 
 // overridesToDo returns an item for each VM that a quorum override has dropped, revived or rolled back.
-func (r *Reporter) overridesToDo() []string {
-	var todo []string
+func (r *Reporter) overridesToDo() []todo.Item {
+	var items []todo.Item
 	for _, change := range r.cfg.Overrides.Open() {
-		todo = append(todo, asItem(r.cfg.Overrides.Describe(change)))
+		kind := todo.RolledBack
+		switch {
+		case change.Kind == overrides.Dropped && r.node.FindVM(change.Name) != 0:
+			kind = todo.DroppedEarlier
+		case change.Kind == overrides.Dropped:
+			kind = todo.Dropped
+		case change.Kind == overrides.Revived:
+			kind = todo.Revived
+		}
+		items = append(items, kind.Item(change.Name, "", asItem(r.cfg.Overrides.Describe(change))))
 	}
-	return todo
+	return items
 }
 
 // droppedVMs returns the names of the VMs that an override has dropped, and about which no operator has decided.

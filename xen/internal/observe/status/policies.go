@@ -23,8 +23,11 @@ func (w *view) addPolicies(s *v1.StatusResponse) {
 		m.Site = policies.Host(m.Name).Site
 		m.CapacityBytes, m.CommittedBytes = uint64(placed.Rules.Host(id).Memory)<<20, placed.Load(id).Memory()<<20
 	}
-	s.BrokenRules = append(rules.Broken(placement.Proposal{}), rules.WrongLevels()...)
-	s.ToDo = append(s.ToDo, s.BrokenRules...)
+	broken := append(rules.Broken(placement.Proposal{}), rules.WrongLevels()...)
+	for _, item := range broken {
+		s.BrokenRules = append(s.BrokenRules, item.Text)
+	}
+	w.toDo = append(w.toDo, broken...)
 	if !policies.Empty() {
 		s.Policies = describePolicies(policies)
 	}

@@ -11,12 +11,13 @@ import (
 	"holdfast/engine/pool"
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/core/todo"
 	"holdfast/xen/internal/pool/cluster"
 )
 
 // addRecoveryCopies adds the state of each recovery copy, and what a person has to do about it.
 func (w *view) addRecoveryCopies(s *v1.StatusResponse) {
-	var urgent []string
+	var urgent []todo.Item
 	for i, c := range w.pool.VMs() {
 		if c.Recovery == model.NoNode {
 			continue
@@ -24,12 +25,12 @@ func (w *view) addRecoveryCopies(s *v1.StatusResponse) {
 		v := s.Vms[i]
 		v.Recovery = w.Recovery(&c)
 		if w.siteLost(&c, v.Recovery) {
-			urgent = append(urgent, w.failOverAdvice(&c, v.Recovery))
-		} else if todo := w.recoveryToDo(&c, v); todo != "" {
-			s.ToDo = append(s.ToDo, todo)
+			urgent = append(urgent, todo.SiteLost.Item(v.Name, v.RecoveryCopy, w.failOverAdvice(&c, v.Recovery)))
+		} else if item, found := w.recoveryToDo(&c, v); found {
+			w.toDo = append(w.toDo, item)
 		}
 	}
-	s.ToDo = append(urgent, s.ToDo...)
+	w.toDo = append(urgent, w.toDo...)
 }
 
 // RefreshRecovery asks other hosts for what Recovery needs. It must not be called in the loop.
@@ -104,27 +105,32 @@ func (r *Reporter) FailOverCommands(c *pool.Config) string {
 	return fmt.Sprintf("on %s, run %s, then %s", n.MemberName(c.Recovery), api.Command("declare-dead", n.MemberName(c.Primary)), failOver)
 }
 
-// recoveryToDo returns what a person has to do about the recovery copy of a VM whose host is reachable, or "". An unreachable
+// recoveryToDo returns what a person has to do about the recovery copy of a VM whose host is reachable. An unreachable
 // host has an item of its own.
-func (w *view) recoveryToDo(c *pool.Config, v *v1.VM) string {
+func (w *view) recoveryToDo(c *pool.Config, v *v1.VM) (item todo.Item, found bool) {
 	r := v.Recovery
 	switch late := r.AgeMs == nil || r.GetAgeMs() > uint64(r.TargetMs); {
 	case r.FailedOver && r.State == v1.Recovery_ON_TARGET:
-		return fmt.Sprintf("%s runs on its recovery host %s, and %s has caught up. To return it, with one reboot: %s",
+		text := fmt.Sprintf("%s runs on its recovery host %s, and %s has caught up. To return it, with one reboot: %s",
 			v.Name, v.RunsOn, v.RecoveryCopy, api.Command("fail-back", v.Name))
+		return todo.CanFailBack.Item(v.Name, v.RunsOn, text), true
 	case r.FailedOver && !w.heard.Has(c.Recovery):
 	case r.State != v1.Recovery_FIRST_COPY && late && w.recoveryBehind(c):
-		return fmt.Sprintf("%s is off, and its recovery copy on %s may lack its last writes. Check the link to %[2]s, and its disk.", v.Name, v.RecoveryCopy)
+		text := fmt.Sprintf("%s is off, and its recovery copy on %s may lack its last writes. Check the link to %[2]s, and its disk.", v.Name, v.RecoveryCopy)
+		return todo.RecoveryBehind.Item(v.Name, v.RecoveryCopy, text), true
 	case r.FailedOver && c.Off:
-		return fmt.Sprintf("%s is off on its recovery host %s, and can return to %s only while it runs. Start it first: %s",
+		text := fmt.Sprintf("%s is off on its recovery host %s, and can return to %s only while it runs. Start it first: %s",
 			v.Name, v.RunsOn, v.RecoveryCopy, api.Command("start", v.Name))
+		return todo.FailedOverOff.Item(v.Name, v.RunsOn, text), true
 	case r.State == v1.Recovery_LATE && r.BandwidthBitsPerSecond != 0:
-		return fmt.Sprintf("%s Check the link to %s, its disk, and the limit of %s.",
+		text := fmt.Sprintf("%s Check the link to %s, its disk, and the limit of %s.",
 			describeLateness(v), v.RecoveryCopy, api.BitRate(r.BandwidthBitsPerSecond))
+		return todo.RecoveryLate.Item(v.Name, v.RecoveryCopy, text), true
 	case r.State == v1.Recovery_LATE || r.State == v1.Recovery_CUT_OFF && w.heard.Has(c.Primary) && late:
-		return fmt.Sprintf("%s Check the link to %s, and its disk.", describeLateness(v), v.RecoveryCopy)
+		text := fmt.Sprintf("%s Check the link to %s, and its disk.", describeLateness(v), v.RecoveryCopy)
+		return todo.RecoveryLate.Item(v.Name, v.RecoveryCopy, text), true
 	}
-	return ""
+	return todo.Item{}, false
 }
 
 // recoveryBehind reports whether a VM is off, and its host has not seen the recovery copy get its last writes. The copy's age does

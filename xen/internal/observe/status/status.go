@@ -23,6 +23,7 @@ import (
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/metrics"
 	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/core/todo"
 	"holdfast/xen/internal/observe/redundancy"
 	"holdfast/xen/internal/pool/backup"
 	"holdfast/xen/internal/pool/cluster"
@@ -118,6 +119,7 @@ type view struct {
 
 	broken    [model.MaxNode + 1]map[string]string // by host and VM, why a copy cannot be used
 	resyncing map[string]bool                      // the VMs with one copy whose resync nothing is known to hinder; describeVM fills it in
+	toDo      []todo.Item                          // the most urgent first; status collects them
 }
 
 func (r *Reporter) view() *view {
@@ -141,7 +143,7 @@ func (w *view) status() *v1.StatusResponse {
 	for id := range w.members.All().All() {
 		s.Members = append(s.Members, w.describeMember(id))
 	}
-	s.ToDo = append(w.cfg.Shared.ToDo(), w.toDo(s)...)
+	w.toDo = append(w.cfg.Shared.ToDo(), w.poolToDo(s)...)
 	if w.cfg.LastDrill != nil {
 		s.LastDrill = w.cfg.LastDrill()
 	}
@@ -150,8 +152,12 @@ func (w *view) status() *v1.StatusResponse {
 	w.addPolicies(s)
 	w.addRecoveryCopies(s)
 	w.addAlarms(s)
+	s.ToDoItems = describeToDo(w.toDo)
 	if w.cfg.PowerDown != nil {
 		w.cfg.PowerDown(s)
+	}
+	for _, item := range s.ToDoItems {
+		s.ToDo = append(s.ToDo, item.Text)
 	}
 	return s
 }

@@ -8,29 +8,31 @@ import (
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	v1 "holdfast/xen/api/holdfast/v1"
-	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/core/todo"
 	"holdfast/xen/internal/pool/copies"
 )
 
-// toDo returns what a person has to do, the most urgent first. The items for alarms are added later.
-func (w *view) toDo(s *v1.StatusResponse) []string {
-	todo := w.cfg.Cluster.IdentityToDo()
+// poolToDo returns what a person has to do, the most urgent first. The items for alarms are added later.
+func (w *view) poolToDo(s *v1.StatusResponse) []todo.Item {
+	items := w.cfg.Cluster.IdentityToDo()
 	if w.cfg.Cluster.Exclusion() != "" {
-		return todo // the others are not silent: they refuse this machine
+		return items // the others are not silent: they refuse this machine
 	}
-	todo = slices.Concat(todo, w.deadlockToDo(), w.duplicatesToDo(), w.overridesToDo())
+	items = slices.Concat(items, w.deadlockToDo(), w.duplicatesToDo(), w.overridesToDo())
 	for _, m := range s.Members {
-		todo = append(todo, w.memberToDo(m)...)
+		items = append(items, w.memberToDo(m)...)
 	}
 	for id := range w.members.Leaving.All() {
-		todo = append(todo, w.LeaveObstacles(id)...)
+		items = append(items, w.LeaveObstacles(id)...)
 	}
 	for _, name := range w.node.MemberNames(w.node.LeftVoters() & w.heard) {
-		todo = append(todo, name+" has left the pool, but still votes until another member can take over. Keep it running until then.")
+		text := name + " has left the pool, but still votes until another member can take over. Keep it running until then."
+		items = append(items, todo.StillVotes.Item("", name, text))
 	}
 	for _, name := range w.node.MemberNames(w.guestNetworkDown()) {
-		todo = append(todo, fmt.Sprintf("the guest network on %s is down. "+
-			"Traffic of VMs at levels ha and ft is redirected through the other host. Check the cable.", name))
+		text := fmt.Sprintf("the guest network on %s is down. "+
+			"Traffic of VMs at levels ha and ft is redirected through the other host. Check the cable.", name)
+		items = append(items, todo.GuestNetworkDown.Item("", name, text))
 	}
 	for _, v := range s.Vms {
 		hosts := []string{v.OtherCopy}
@@ -39,75 +41,98 @@ func (w *view) toDo(s *v1.StatusResponse) []string {
 		}
 		for _, host := range hosts {
 			if why := w.cfg.Inventory.Unbootable(host, v.Name); why != "" {
-				todo = append(todo, fmt.Sprintf("%s could not boot %s: %s. Fix that on %[1]s.", host, v.Name, why))
+				text := fmt.Sprintf("%s could not boot %s: %s. Fix that on %[1]s.", host, v.Name, why)
+				items = append(items, todo.Unbootable.Item(v.Name, host, text))
 			}
 		}
 		if v.State == v1.VM_OUT_OF_SERVICE {
-			todo = append(todo, v.Name+" failed too often and is out of service. Repair it, then run: holdfast clear")
+			text := v.Name + " failed too often and is out of service. Repair it, then run: holdfast clear"
+			items = append(items, todo.OutOfService.Item(v.Name, "", text))
 		}
 	}
 	switch hosts := w.members.Hosts.Len(); {
 	case hosts < pool.MinHosts:
-		todo = append(todo, "the pool has only one host and cannot protect any VM. Add a second one: holdfast invite host NAME")
+		text := "the pool has only one host and cannot protect any VM. Add a second one: holdfast invite host NAME"
+		items = append(items, todo.OneHost.Item("", "", text))
 	case hosts == pool.MinHosts && w.members.Witness == model.NoNode:
-		todo = append(todo, "the pool has no witness, so neither host can continue without the other. Add one: holdfast invite witness NAME")
+		text := "the pool has no witness, so neither host can continue without the other. Add one: holdfast invite witness NAME"
+		items = append(items, todo.NoWitness.Item("", "", text))
 	}
-	return slices.Concat(todo, w.cfg.Cluster.ToDo(), w.cfg.Inventory.ToDo(), copies.ToDo(w.node), backupsToDo(s.Vms))
+	return slices.Concat(items, w.cfg.Cluster.ToDo(), w.cfg.Inventory.ToDo(), copies.ToDo(w.node), backupsToDo(s.Vms))
 }
 
 // deadlockToDo says how to get out of a pool in which too many voters have lost a part of their log.
-func (w *view) deadlockToDo() []string {
+func (w *view) deadlockToDo() []todo.Item {
 	voters := w.facts.Deadlocked()
 	// For a moment, that is also how a pool looks whose members are starting.
 	if voters.Empty() || w.node.Uptime() < maxReportAge {
 		return nil
 	}
-	return []string{fmt.Sprintf("the pool has no quorum, because the log is incomplete on %s, as after a restore from an image. "+
-		"If that lasts for a minute and no other voter can return, switch off all members but the host with the newest data, "+
-		"run holdfast declare-dead there, and switch them on again.", events.List(w.node.MemberNames(voters)))}
+	var items []todo.Item
+	for _, name := range w.node.MemberNames(voters) {
+		text := fmt.Sprintf("the pool has no quorum, because the log is incomplete on %s, as after a restore from an image. "+
+			"If that lasts for a minute and no other voter can return, switch off all members but the host with the newest data, "+
+			"run holdfast declare-dead there, and switch them on again.", name)
+		items = append(items, todo.LogIncomplete.Item("", name, text))
+	}
+	return items
 }
 
 // memberToDo returns what a person has to do about one member.
-func (w *view) memberToDo(m *v1.Member) (todo []string) {
+func (w *view) memberToDo(m *v1.Member) (items []todo.Item) {
 	id := w.node.FindMember(m.Name)
 	if m.State == v1.Member_SILENT {
-		return []string{w.silentAdvice(id)}
+		return []todo.Item{w.silentAdvice(id)}
 	}
 	for _, l := range m.Links {
 		if !l.Up {
-			todo = append(todo, fmt.Sprintf("link %s between %s and %s is down. Check the cable.", l.Name, w.node.SelfName(), m.Name))
+			text := fmt.Sprintf("link %s between %s and %s is down. Check the cable.", l.Name, w.node.SelfName(), m.Name)
+			items = append(items, todo.LinkDown.Item("", m.Name, text))
 		}
 	}
 	broken := w.cfg.Inventory.Broken(id)
 	for _, vm := range slices.Sorted(maps.Keys(broken)) {
-		todo = append(todo, fmt.Sprintf("the copy of %s on %s cannot be used: %s. Resync starts automatically once that is repaired.",
-			vm, m.Name, broken[vm]))
+		text := fmt.Sprintf("the copy of %s on %s cannot be used: %s. Resync starts automatically once that is repaired.",
+			vm, m.Name, broken[vm])
+		items = append(items, todo.CopyUnusable.Item(vm, m.Name, text))
 	}
 	corrupt := w.cfg.Inventory.Corrupt(id)
 	for _, vm := range slices.Sorted(maps.Keys(corrupt)) {
-		todo = append(todo, fmt.Sprintf("%s cannot be read on %s. If %s needs that data, restore it from a backup: "+
-			"the sectors are readable again once they are rewritten.", corrupt[vm], m.Name, vm))
+		text := fmt.Sprintf("%s cannot be read on %s. If %s needs that data, restore it from a backup: "+
+			"the sectors are readable again once they are rewritten.", corrupt[vm], m.Name, vm)
+		items = append(items, todo.CorruptSectors.Item(vm, m.Name, text))
 	}
 	for _, component := range m.OutOfService {
 		if component == "host" {
-			todo = append(todo, "host "+m.Name+" is out of service after a failure, and its copies are not resynced. Repair it, then run: holdfast clear")
+			text := "host " + m.Name + " is out of service after a failure, and its copies are not resynced. Repair it, then run: holdfast clear"
+			items = append(items, todo.OutOfService.Item("", m.Name, text))
 			continue
 		}
-		todo = append(todo, fmt.Sprintf("the %s on %s failed too often and is out of service. Repair it, then run: holdfast clear", component, m.Name))
+		text := fmt.Sprintf("the %s on %s failed too often and is out of service. Repair it, then run: holdfast clear", component, m.Name)
+		items = append(items, todo.OutOfService.Item("", m.Name, text))
 	}
-	return todo
+	return items
 }
 
 // silentAdvice says what to do about a member that this one does not hear.
-func (w *view) silentAdvice(id model.NodeID) string {
+func (w *view) silentAdvice(id model.NodeID) todo.Item {
 	name := w.node.MemberName(id)
-	text := name + " is unreachable. Check its power and its cables."
+	kind, text := todo.Unreachable, name+" is unreachable. Check its power and its cables."
 	if w.members.Maintenance.Has(id) {
-		text = name + " is in maintenance and unreachable. Switch it on when the work is done."
+		kind, text = todo.OffForMaintenance, name+" is in maintenance and unreachable. Switch it on when the work is done."
 	}
 	// A machine whose addresses have changed may be the one that is cut off, or a clone.
 	if !w.quorum && id != w.members.Witness && w.members.Hosts.Has(w.self) && !w.cfg.Cluster.Moved() {
 		text += fmt.Sprintf(" If you know that it is off, %s can continue alone: holdfast declare-dead %s", w.node.SelfName(), name)
 	}
-	return text
+	return kind.Item("", name, text)
+}
+
+// describeToDo converts items to those of the API.
+func describeToDo(items []todo.Item) []*v1.ToDo {
+	var described []*v1.ToDo
+	for _, i := range items {
+		described = append(described, &v1.ToDo{Code: i.Code, Vm: i.VM, Member: i.Member, Text: i.Text, Command: i.Command})
+	}
+	return described
 }

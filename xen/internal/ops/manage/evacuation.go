@@ -89,7 +89,7 @@ func (m *moveCommands) planLeave(r request) (*plan, error) {
 	}
 	if r.DryRun || r.NoWait { // a caller that waits follows them in the status, and would repeat a warning when it is no longer true
 		for _, obstacle := range m.cfg.Status.LeaveObstacles(p.order.Node) {
-			p.warning += " " + obstacle
+			p.warning += " " + obstacle.Text
 		}
 	}
 	return p, nil

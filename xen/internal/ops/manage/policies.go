@@ -152,9 +152,9 @@ func (m *settingCommands) storePolicies(after *policyfile.Policies, edit policyE
 // warnOfBrokenRules names the rules that do not hold yet. That is no reason to refuse them: the pool moves VMs to satisfy its rules.
 func (m *settingCommands) warnOfBrokenRules(p *plan, after *policyfile.Policies) {
 	before := m.cfg.Placement.Broken(placement.Proposal{})
-	for _, sentence := range m.cfg.Placement.Broken(placement.Proposal{Policies: after}) {
-		if !slices.Contains(before, sentence) {
-			p.warning += " Note: " + sentence
+	for _, broken := range m.cfg.Placement.Broken(placement.Proposal{Policies: after}) {
+		if !slices.Contains(before, broken) {
+			p.warning += " Note: " + broken.Text
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/core/todo"
 	"holdfast/xen/link"
 )
 
@@ -54,7 +55,7 @@ func (c *Cluster) sought(name, address string) (model.NodeID, string) {
 }
 
 // peersToDo names the entries of Config.Peers that lead nowhere, while that may be why this member has no quorum.
-func (c *Cluster) peersToDo() (todo []string) {
+func (c *Cluster) peersToDo() (items []todo.Item) {
 	if c.node.Decides() {
 		return nil
 	}
@@ -63,14 +64,17 @@ func (c *Cluster) peersToDo() (todo []string) {
 		correct := fmt.Sprintf("If that is the wrong address: holdfast address %s=ADDRESS", name)
 		switch {
 		case c.node.FindMember(name) == model.NoNode:
-			todo = append(todo, fmt.Sprintf("%s has an address for %s, which is no member of the pool. Remove it: holdfast address %[2]s=", node.ConfigFile, name))
+			text := fmt.Sprintf("%s has an address for %s, which is no member of the pool. Remove it: holdfast address %[2]s=", node.ConfigFile, name)
+			items = append(items, todo.PeerUnknown.Item("", name, text))
 		case id != model.NoNode && c.wrongPeers[name]:
-			todo = append(todo, fmt.Sprintf("the machine at %s is not %s. %s", address, name, correct))
+			text := fmt.Sprintf("the machine at %s is not %s. %s", address, name, correct)
+			items = append(items, todo.PeerNotFound.Item("", name, text))
 		case id != model.NoNode:
-			todo = append(todo, fmt.Sprintf("%s does not answer at %s yet. %s", name, address, correct))
+			text := fmt.Sprintf("%s does not answer at %s yet. %s", name, address, correct)
+			items = append(items, todo.PeerNotFound.Item("", name, text))
 		}
 	}
-	return todo
+	return items
 }
 
 // noteAddresses reports a member whose addresses in the pool's log have changed.

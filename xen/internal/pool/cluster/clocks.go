@@ -6,6 +6,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/core/todo"
 )
 
 const (
@@ -73,11 +74,11 @@ func (c *Cluster) describeSkew(id model.NodeID) string {
 		c.node.SelfName(), c.node.MemberName(id), c.clocks[id].ahead.Abs().Round(time.Second))
 }
 
-func (c *Cluster) clocksToDo() (todo []string) {
+func (c *Cluster) clocksToDo() (items []todo.Item) {
 	for id, r := range c.clocks {
 		if r.skewed() {
-			todo = append(todo, c.describeSkew(model.NodeID(id)))
+			items = append(items, todo.ClockSkew.Item("", c.node.MemberName(model.NodeID(id)), c.describeSkew(model.NodeID(id))))
 		}
 	}
-	return todo
+	return items
 }

@@ -10,6 +10,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/core/todo"
 	"holdfast/xen/link"
 	"holdfast/xen/member"
 )
@@ -127,26 +128,28 @@ func (c *Cluster) Moved() bool {
 }
 
 // IdentityToDo returns what an operator has to do about clones, revoked keys and changed addresses.
-func (c *Cluster) IdentityToDo() (todo []string) {
+func (c *Cluster) IdentityToDo() (items []todo.Item) {
 	n := c.node
 	rejoin := fmt.Sprintf("to make this machine a new member, remove identity.json from %s, restart holdfastd, and run holdfast invite on a member.", c.cfg.State)
 	switch {
 	case c.Withdrawn():
-		return []string{rejoin, fmt.Sprintf("to make it replace %s, switch the original off permanently, remove %s here, and restart holdfastd.", n.SelfName(), member.ClonePath(c.cfg.State))}
+		replace := fmt.Sprintf("to make it replace %s, switch the original off permanently, remove %s here, and restart holdfastd.", n.SelfName(), member.ClonePath(c.cfg.State))
+		return []todo.Item{todo.Excluded.Item("", n.SelfName(), rejoin), todo.Excluded.Item("", n.SelfName(), replace)}
 	case c.refusal() != nil:
-		return []string{rejoin}
+		return []todo.Item{todo.Excluded.Item("", n.SelfName(), rejoin)}
 	case c.Moved() && !n.Decides():
 		listed, _ := n.Described(n.Self())
 		addresses := slices.DeleteFunc(listed.Addresses[:], func(a string) bool { return a == "" })
-		todo = append(todo, fmt.Sprintf("the addresses of %s have changed, and the pool still has the old ones: %s. It is updated as soon as %[1]s has quorum. "+
+		text := fmt.Sprintf("the addresses of %s have changed, and the pool still has the old ones: %s. It is updated as soon as %[1]s has quorum. "+
 			"Check routes and firewalls, or put the old addresses back in %[3]s. If other members have new addresses too, name them: holdfast address NAME=ADDRESS",
-			n.SelfName(), strings.Join(addresses, ", "), node.ConfigFile))
+			n.SelfName(), strings.Join(addresses, ", "), node.ConfigFile)
+		items = append(items, todo.AddressesChanged.Item("", n.SelfName(), text))
 	}
-	todo = append(todo, c.peersToDo()...)
+	items = append(items, c.peersToDo()...)
 	for id := range n.Pool().Members().All().All() {
 		for _, address := range c.Clones(id) {
-			todo = append(todo, cloneAdvice(n.MemberName(id), address))
+			items = append(items, todo.Clone.Item("", n.MemberName(id), cloneAdvice(n.MemberName(id), address)))
 		}
 	}
-	return todo
+	return items
 }

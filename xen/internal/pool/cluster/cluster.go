@@ -22,6 +22,7 @@ import (
 	"holdfast/xen/internal/base/worker"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/core/todo"
 	"holdfast/xen/link"
 	"holdfast/xen/member"
 )
@@ -77,7 +78,7 @@ type Cluster struct {
 	release   hypervisor.Release
 	trust     trust
 	refusals  refusals
-	strangers map[string]sighting // by their description
+	strangers map[todo.Item]sighting
 	clocks    [model.MaxNode + 1]clockReading
 
 	listed     [model.MaxNode + 1]link.Member // as the pool's log had them last
@@ -89,7 +90,7 @@ type Cluster struct {
 // Open listens on this member's addresses, and begins to connect to the others.
 func Open(cfg Config) (*Cluster, error) {
 	n := cfg.Node
-	c := &Cluster{cfg: cfg, node: n, left: make(chan struct{}, 1), disk: n.NewWorker(), strangers: map[string]sighting{}}
+	c := &Cluster{cfg: cfg, node: n, left: make(chan struct{}, 1), disk: n.NewWorker(), strangers: map[todo.Item]sighting{}}
 	c.refusals.clones, c.wrongPeers = map[clone]time.Time{}, map[string]bool{}
 	var err error
 	if c.refusals.withdrawn, err = member.ReadClone(cfg.State); err != nil {
@@ -155,12 +156,12 @@ func (c *Cluster) serveRecovery(l model.Link, from model.NodeID, conn net.Conn) 
 }
 
 // ToDo returns what an operator has to do about strangers, clocks and missing links.
-func (c *Cluster) ToDo() []string {
+func (c *Cluster) ToDo() []todo.Item {
 	return slices.Concat(c.strangersToDo(), c.clocksToDo(), c.linksToDo())
 }
 
 // linksToDo names the links on which only one of two hosts has an address. In a larger pool the hosts need not all have the same links.
-func (c *Cluster) linksToDo() (todo []string) {
+func (c *Cluster) linksToDo() (items []todo.Item) {
 	hosts := c.node.Pool().Members().Hosts
 	if hosts.Len() != pool.MinHosts {
 		return nil
@@ -174,9 +175,10 @@ func (c *Cluster) linksToDo() (todo []string) {
 			}
 		}
 		if len(missing) > 0 {
-			todo = append(todo, fmt.Sprintf("%s has no address on %s, although %s has one, so replication uses another network. Set it in %s on %[1]s, then run: systemctl restart holdfastd",
-				host.Name, events.List(missing), other.Name, node.ConfigFile))
+			text := fmt.Sprintf("%s has no address on %s, although %s has one, so replication uses another network. Set it in %s on %[1]s, then run: systemctl restart holdfastd",
+				host.Name, events.List(missing), other.Name, node.ConfigFile)
+			items = append(items, todo.LinkMissing.Item("", host.Name, text))
 		}
 	}
-	return todo
+	return items
 }

@@ -59,7 +59,7 @@ func TestStrangerIsReportedOnlyIfItStays(t *testing.T) {
 		connectFor(3 * strangerGrace)
 		require.Equal(t, []string{"stranger"}, eventKinds(c))
 		require.Len(t, c.ToDo(), 1)
-		require.Contains(t, c.ToDo()[0], "from 192.0.2.7 on a1")
+		require.Contains(t, c.ToDo()[0].Text, "from 192.0.2.7 on a1")
 		time.Sleep(strangerExpiry)
 		require.Empty(t, c.ToDo())
 	})
@@ -73,7 +73,7 @@ func TestClockSkewIsReportedOnce(t *testing.T) {
 	c.recheckClock(2)
 	c.noteClock(2, -2*time.Hour)
 	require.Equal(t, []string{"clock"}, eventKinds(c))
-	require.Contains(t, c.ToDo()[0], "differ by 2h0m0s")
+	require.Contains(t, c.ToDo()[0].Text, "differ by 2h0m0s")
 	c.noteClock(2, time.Second)
 	require.Empty(t, c.ToDo())
 }

@@ -11,6 +11,7 @@ import (
 	"holdfast/engine/model"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/core/todo"
 	"holdfast/xen/link"
 )
 
@@ -41,28 +42,29 @@ func (c *Cluster) sawStranger(l model.Link, of model.NodeID, address string, rea
 	if of != model.NoNode {
 		text = fmt.Sprintf("the machine at %s on %s is not %s: it belongs to another pool or was reinstalled. Check the addresses of both", address, l, n.MemberName(of))
 	}
+	item := todo.Stranger.Item("", n.MemberName(of), text+".")
 	now := time.Now()
-	maps.DeleteFunc(c.strangers, func(_ string, s sighting) bool { return now.Sub(s.last) > strangerExpiry })
-	before, seen := c.strangers[text]
+	maps.DeleteFunc(c.strangers, func(_ todo.Item, s sighting) bool { return now.Sub(s.last) > strangerExpiry })
+	before, seen := c.strangers[item]
 	if !seen {
 		before.first = now
 	}
 	s := sighting{before.first, now}
-	c.strangers[text] = s
+	c.strangers[item] = s
 	if s.confirmed() && !before.confirmed() {
 		n.Log().Warn("a peer has an unexpected key", "address", address, "network", l, "reason", reason)
 		c.cfg.Events.Say(events.Stranger, "", n.MemberName(of), capitalize(text)+".")
 	}
 }
 
-func (c *Cluster) strangersToDo() (todo []string) {
-	for text, s := range c.strangers {
+func (c *Cluster) strangersToDo() (items []todo.Item) {
+	for item, s := range c.strangers {
 		if s.confirmed() && time.Since(s.last) < strangerExpiry {
-			todo = append(todo, text+".")
+			items = append(items, item)
 		}
 	}
-	slices.Sort(todo)
-	return todo
+	slices.SortFunc(items, func(a, b todo.Item) int { return strings.Compare(a.Text, b.Text) })
+	return items
 }
 
 // capitalize turns an item of the to-do list into the text of an event.

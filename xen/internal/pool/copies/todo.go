@@ -12,6 +12,7 @@ import (
 	"holdfast/xen/api"
 	"holdfast/xen/internal/base/claim"
 	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/core/todo"
 	"holdfast/xen/internal/pool/cluster"
 )
 
@@ -32,21 +33,24 @@ func unusedKey(host model.NodeID) model.DocumentKey {
 }
 
 // ToDo returns what operators have to do about the unused disks of all hosts. It is for the loop.
-func ToDo(n *node.Node) (todo []string) {
+func ToDo(n *node.Node) (items []todo.Item) {
 	for id := range n.Pool().Members().Hosts.All() {
 		var all []unusedDisks
 		n.Read(unusedKey(id), &all)
 		host := n.MemberName(id)
 		for _, u := range all {
-			text := "a copy of %s was set aside on %s: see %s, and any device that it was on. It may have data that no other copy has. " +
+			kind := todo.CopySetAside
+			format := "a copy of %s was set aside on %s: see %s, and any device that it was on. It may have data that no other copy has. " +
 				"When you have checked it, delete that folder, or keep it and run: %s"
 			if u.Claimed {
-				text = "the pool no longer has %s, but %s still has its disks, such as %s. Protect the VM again, or hand them back: %s"
+				kind = todo.OrphanedDisks
+				format = "the pool no longer has %s, but %s still has its disks, such as %s. Protect the VM again, or hand them back: %s"
 			}
-			todo = append(todo, fmt.Sprintf(text, u.VM, host, u.Path, api.Command("unclaim", u.VM, "--on", host)))
+			text := fmt.Sprintf(format, u.VM, host, u.Path, api.Command("unclaim", u.VM, "--on", host))
+			items = append(items, kind.Item(u.VM, host, text))
 		}
 	}
-	return todo
+	return items
 }
 
 // Orphans returns one claim of each VM that an override has dropped from the pool. Those of a forgotten VM end by themselves. It is

@@ -3,6 +3,7 @@ package inventory
 import (
 	"holdfast/engine/model"
 	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/core/todo"
 	"holdfast/xen/internal/vm/guestconfig"
 )
 
@@ -51,11 +52,12 @@ func (inv *Inventory) updateUnfit() {
 
 // ToDo names the hosts whose versions rule out level ft between them, and the ft VMs whose hosts have come to differ in their processors,
 // or that have Viridian groups or lack an HPET, which an earlier release allowed.
-func (inv *Inventory) ToDo() (todo []string) {
+func (inv *Inventory) ToDo() (items []todo.Item) {
 	hosts := inv.node.Pool().Members().Hosts
 	for other := range hosts.Without(hosts.First()).All() {
 		if why := guestconfig.VersionConflict(inv.host(hosts.First()), inv.host(other), true); why != "" {
-			todo = append(todo, why+". Level ft is not possible between them. Install the same version on both")
+			text := why + ". Level ft is not possible between them. Install the same version on both"
+			items = append(items, todo.VersionsDiffer.Item("", inv.node.MemberName(other), text))
 		}
 	}
 	for _, c := range inv.node.Pool().VMs() {
@@ -64,12 +66,12 @@ func (inv *Inventory) ToDo() (todo []string) {
 		}
 		if spec := inv.spec(c.VM); spec != nil {
 			if err := spec.CheckProcessors(inv.host(c.Primary), inv.host(c.Homes.Other(c.Primary))); err != nil {
-				todo = append(todo, err.Error())
+				items = append(items, todo.UnfitForFT.Item(inv.node.VMName(c.VM), "", err.Error()))
 			}
 			if err := spec.CheckViridian(); err != nil {
-				todo = append(todo, err.Error())
+				items = append(items, todo.UnfitForFT.Item(inv.node.VMName(c.VM), "", err.Error()))
 			}
 		}
 	}
-	return todo
+	return items
 }

@@ -10,6 +10,7 @@ import (
 	"holdfast/engine/policy"
 	"holdfast/xen/api"
 	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/core/todo"
 	"holdfast/xen/internal/pool/policyfile"
 )
 
@@ -26,16 +27,20 @@ func (c *Controller) Named(text string, p Proposal) string {
 	})
 }
 
-// Broken returns a sentence for each placement rule that does not hold after a proposal.
-func (c *Controller) Broken(p Proposal) (sentences []string) {
+// Broken returns a to-do for each placement rule that does not hold after a proposal.
+func (c *Controller) Broken(p Proposal) (items []todo.Item) {
 	if p.Policies == nil && !c.Active() {
 		return nil
 	}
 	view := c.View(p)
 	for _, b := range view.Broken() {
-		sentences = append(sentences, c.describe(&view, b))
+		if b.Kind == policy.BreachRoom {
+			items = append(items, todo.Overcommitted.Item("", c.node.MemberName(b.Node), c.describe(&view, b)))
+		} else {
+			items = append(items, todo.RuleBroken.Item(c.node.VMName(b.VM), "", c.describe(&view, b)))
+		}
 	}
-	return append(sentences, c.siteRisks(cmp.Or(p.Policies, c.Policies()))...)
+	return append(items, c.siteRisks(cmp.Or(p.Policies, c.Policies()))...)
 }
 
 func (c *Controller) describe(view *policy.View, b policy.Breach) string {
@@ -59,21 +64,22 @@ func (c *Controller) describe(view *policy.View, b policy.Breach) string {
 	return fmt.Sprintf("the recovery copy of %s is not at another site (%s).", vm, c.Named(view.Describe(b), Proposal{}))
 }
 
-// WrongLevels returns a sentence for each VM that does not have the level of its group.
-func (c *Controller) WrongLevels() (sentences []string) {
+// WrongLevels returns a to-do for each VM that does not have the level of its group.
+func (c *Controller) WrongLevels() (items []todo.Item) {
 	policies := c.Policies()
 	for _, v := range c.node.Pool().VMs() {
 		name := c.node.VMName(v.VM)
 		if want := policies.VM(name); want.HasLevel && want.Level != v.Level {
-			sentences = append(sentences, fmt.Sprintf("%s has level %v, but its group %s has level %v. Run: %s",
-				name, v.Level, want.Group, want.Level, api.Command("protect", name, want.Level.String())))
+			command := api.Command("protect", name, want.Level.String())
+			text := fmt.Sprintf("%s has level %v, but its group %s has level %v. Run: %s", name, v.Level, want.Group, want.Level, command)
+			items = append(items, todo.WrongLevel.Item(name, "", text).WithCommand(command))
 		}
 	}
-	return sentences
+	return items
 }
 
 // siteRisks names each site that has one half of a split pair, and whose loss would take the pool's quorum with it.
-func (c *Controller) siteRisks(policies *policyfile.Policies) (sentences []string) {
+func (c *Controller) siteRisks(policies *policyfile.Policies) (items []todo.Item) {
 	n := c.node
 	siteOf := func(id model.NodeID) string { return policies.Host(n.MemberName(id)).Site }
 	var split []string
@@ -93,12 +99,14 @@ func (c *Controller) siteRisks(policies *policyfile.Policies) (sentences []strin
 		}
 		switch {
 		case witness != model.NoNode && siteOf(witness) == site:
-			sentences = append(sentences, fmt.Sprintf("the witness %s shares site %s with a host of a split pair, "+
-				"so the loss of that site can cost the pool its quorum. Move the witness to a third site.", n.MemberName(witness), site))
+			text := fmt.Sprintf("the witness %s shares site %s with a host of a split pair, "+
+				"so the loss of that site can cost the pool its quorum. Move the witness to a third site.", n.MemberName(witness), site)
+			items = append(items, todo.SiteRisk.Item("", "", text))
 		case 2*there >= voters.Len():
-			sentences = append(sentences, fmt.Sprintf("site %s has %d of the pool's %d voters, so no VM can fail over if it is lost. "+
-				"A split pair needs a witness at a third site.", site, there, voters.Len()))
+			text := fmt.Sprintf("site %s has %d of the pool's %d voters, so no VM can fail over if it is lost. "+
+				"A split pair needs a witness at a third site.", site, there, voters.Len())
+			items = append(items, todo.SiteRisk.Item("", "", text))
 		}
 	}
-	return sentences
+	return items
 }

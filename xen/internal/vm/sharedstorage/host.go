@@ -13,6 +13,7 @@ import (
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/metrics"
 	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/core/todo"
 )
 
 // Lease returns the times of the lease on Xen. They are no setting, because safety depends on both homes of a VM having the same:
@@ -249,17 +250,18 @@ func (h *Host) resolveInherited() {
 }
 
 // ToDo returns what a person has to know about this member now.
-func (h *Host) ToDo() (todo []string) {
+func (h *Host) ToDo() (items []todo.Item) {
 	self := h.node.SelfName()
 	guarded := func(c pool.Config) bool { return c.Shared && h.node.Runs(c.VM) }
 	if !h.node.Decides() && slices.ContainsFunc(h.node.Pool().VMs(), guarded) {
-		todo = append(todo, fmt.Sprintf("%s runs a VM on shared storage, so its watchdog resets it within %v of losing quorum. Restore its links.",
-			self, h.node.Settings().Lease.Timeout))
+		text := fmt.Sprintf("%s runs a VM on shared storage, so its watchdog resets it within %v of losing quorum. Restore its links.",
+			self, h.node.Settings().Lease.Timeout)
+		items = append(items, todo.WatchdogReset.Item("", self, text))
 	}
 	if h.problem != "" {
-		todo = append(todo, h.problem)
+		items = append(items, todo.WatchdogUnusable.Item("", self, h.problem))
 	}
-	return todo
+	return items
 }
 
 // Close stops the watchdog if no guest can write to shared storage. Otherwise the timers run on, and the next daemon takes them over.

@@ -1,0 +1,84 @@
+package todo
+
+// The catalogue has a row for every kind of to-do. Codes are a promise to scripts. In a meaning, {vm} and {member} show which
+// subject the items have.
+//
+// After a change, "make reference" rewrites docs/reference/codes.md.
+
+// To-dos about the pool and its members.
+var (
+	OneHost           = define("ONE_HOST", "The pool has only one host.").resolvedBy("invite host NAME")
+	NoWitness         = define("NO_WITNESS", "The pool has two hosts and no witness.").resolvedBy("invite witness NAME")
+	LogIncomplete     = define("LOG_INCOMPLETE", "The pool has no quorum, because {member} has lost a part of its log.").resolvedBy("declare-dead HOST")
+	Unreachable       = define("UNREACHABLE", "{member} is unreachable.")
+	OffForMaintenance = define("OFF_FOR_MAINTENANCE", "{member} is in maintenance and unreachable.")
+	OutOfService      = define("OUT_OF_SERVICE", "{member}, one of its components, or {vm} has failed too often.").resolvedBy("clear")
+	CannotLeave       = define("CANNOT_LEAVE", "{member} cannot hand over all its copies. The command cancels its departure.").resolvedBy("resume {member}")
+	StillVotes        = define("STILL_VOTES", "{member} has left the pool, but must keep running until another member has its vote.")
+	ClockSkew         = define("CLOCK_SKEW", "The clock of {member} differs from that of the member that was asked.")
+	VersionsDiffer    = define("VERSIONS_DIFFER", "The software versions of {member} and another host rule out level ft between them.")
+	WatchdogReset     = define("WATCHDOG_RESET", "{member} runs a VM on shared storage without quorum, so its watchdog will reset it.")
+	WatchdogUnusable  = define("WATCHDOG_UNUSABLE", "{member} is unfit for VMs on shared storage.")
+)
+
+// To-dos about networks and identities.
+var (
+	LinkDown         = define("LINK_DOWN", "A link between {member} and the member that was asked is down.")
+	LinkMissing      = define("LINK_MISSING", "{member} has no address on a link on which the other host has one.")
+	GuestNetworkDown = define("GUEST_NETWORK_DOWN", "The guest network on {member} is down.")
+	AddressesChanged = define("ADDRESSES_CHANGED", "{member} has new addresses, and no quorum with which to publish them.").resolvedBy("address NAME=ADDRESS")
+	PeerNotFound     = define("PEER_NOT_FOUND", "{member} does not answer at the address that was configured for it.").resolvedBy("address {member}=ADDRESS")
+	PeerUnknown      = define("PEER_UNKNOWN", "An address is configured for {member}, which is not in the pool.").resolvedBy("address {member}=")
+	Stranger         = define("STRANGER", "A machine with an unknown key connects, or has the address of {member}.")
+	Clone            = define("CLONE", "A second machine has the key of {member}.")
+	Excluded         = define("EXCLUDED", "The other members refuse this machine as {member}.")
+)
+
+// To-dos about VMs.
+var (
+	Unbootable       = define("UNBOOTABLE", "{member} lacks something that it would need to boot {vm}.")
+	BootFailed       = define("BOOT_FAILED", "{member} has repeatedly failed to boot {vm}.").resolvedBy("clear")
+	UnfitForFT       = define("UNFIT_FOR_FT", "The configuration of {vm}, or the processors of its hosts, do not suit level ft.")
+	UnmanagedDomain  = define("UNMANAGED_DOMAIN", "{vm} was started on {member} outside Holdfast.")
+	UnmanagedDevice  = define("UNMANAGED_DEVICE", "A device was attached to {vm} on {member} outside Holdfast.")
+	Duplicate        = define("DUPLICATE", "{vm} has the name or a device of another VM. Stop it first.").resolvedBy("forget {vm} --force")
+	DuplicatePending = define("DUPLICATE_PENDING", "The pending configuration of {vm} has a device of another VM.").resolvedBy("config {vm} --discard")
+	Dropped          = define("DROPPED", "An override has dropped {vm} from the pool.").resolvedBy("protect {vm} LEVEL --from FILE --boot")
+	DroppedEarlier   = define("DROPPED_EARLIER", "{vm} may lack writes of an earlier VM of its name, which an override has dropped.").resolvedBy("clear")
+	Revived          = define("REVIVED", "An override has brought back {vm}, which had been removed.").resolvedBy("clear")
+	RolledBack       = define("ROLLED_BACK", "An override may have undone changes to {vm}.").resolvedBy("clear")
+)
+
+// To-dos about the copies of disks.
+var (
+	CopyUnusable   = define("COPY_UNUSABLE", "The copy of {vm} on {member} cannot be used.")
+	CorruptSectors = define("CORRUPT_SECTORS", "Some sectors of {vm} cannot be read on {member}.")
+	DiskChanged    = define("DISK_CHANGED", "The disk of {vm} on {member} was changed from dom0.").resolvedBy("keep-copy {vm} --on HOST")
+	SplitBrain     = define("SPLIT_BRAIN", "The copy of {vm} on {member} has writes that the current copy lacks.").resolvedBy("discard-copy {vm} --on {member}")
+	StaleCopy      = define("STALE_COPY", "The only in-sync copy of {vm}, on {member}, may be out of date.").resolvedBy("force-start {vm} --on HOST")
+	CopySetAside   = define("COPY_SET_ASIDE", "{member} has set aside a former copy of {vm}.").resolvedBy("unclaim {vm} --on {member}")
+	OrphanedDisks  = define("ORPHANED_DISKS", "{member} still has the disks of {vm}, which is not in the pool.").resolvedBy("unclaim {vm} --on {member}")
+)
+
+// To-dos about policies.
+var (
+	Overcommitted = define("OVERCOMMITTED", "VMs use and reserve more memory than {member} has.")
+	RuleBroken    = define("RULE_BROKEN", "A placement rule for {vm} does not hold.")
+	WrongLevel    = define("WRONG_LEVEL", "{vm} does not have the level of its group.").resolvedBy("protect {vm} LEVEL")
+	SiteRisk      = define("SITE_RISK", "The loss of one site would cost the pool its quorum.")
+)
+
+// To-dos about recovery copies.
+var (
+	SiteLost       = define("SITE_LOST", "Only its recovery copy on {member} could bring {vm} back.").resolvedBy("recovery start {vm}")
+	RecoveryLate   = define("RECOVERY_LATE", "The recovery copy of {vm} on {member} is older than its target.")
+	RecoveryBehind = define("RECOVERY_BEHIND", "{vm} is off, and its recovery copy on {member} may lack its last writes.")
+	CanFailBack    = define("CAN_FAIL_BACK", "{vm} runs on its recovery host {member}, and can return.").resolvedBy("fail-back {vm}")
+	FailedOverOff  = define("FAILED_OVER_OFF", "{vm} is off on its recovery host {member}, and can return only while it runs.").resolvedBy("start {vm}")
+)
+
+// To-dos about backups. Their codes begin with BACKUP_.
+var (
+	BackupFailing = define("BACKUP_FAILING", "The scheduled backup of {vm} cannot be stored.")
+	BackupOverdue = define("BACKUP_OVERDUE", "The scheduled backup of {vm} is overdue.")
+)
