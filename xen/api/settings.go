@@ -1,6 +1,9 @@
 package api
 
 import (
+	"fmt"
+	"slices"
+
 	"google.golang.org/protobuf/proto"
 
 	v1 "holdfast/xen/api/holdfast/v1"
@@ -19,8 +22,11 @@ func Settings[R *v1.Set | *v1.PoolSettings](request R) (keys []string, help stri
 // PutSetting adds KEY=VALUE to a request. It fails only if the key has a field of its own that cannot hold the value. All other
 // checks are left to the daemon, whose release may have other keys and ranges.
 func PutSetting[R *v1.Set | *v1.PoolSettings](request R, key, value string) error {
-	if s := setting.Find(scopesOf(request), key); s != nil && s.Field != "" {
-		return s.SetField(any(request).(proto.Message), value)
+	if s := setting.Find(scopesOf(request), key); s != nil {
+		if s.Field != "" {
+			return s.SetField(any(request).(proto.Message), value)
+		}
+		value = s.Type.Respell(value)
 	}
 	var values *map[string]string
 	switch r := any(request).(type) {
@@ -34,6 +40,16 @@ func PutSetting[R *v1.Set | *v1.PoolSettings](request R, key, value string) erro
 	}
 	(*values)[key] = value
 	return nil
+}
+
+// ParseLevel returns the name that requests have for a protection level, which may be given by its label in the console.
+func ParseLevel(text string) (string, error) {
+	levels := setting.Find(setting.Group, "level").Type
+	level := levels.Respell(text)
+	if !slices.Contains(levels.Choices, level) {
+		return "", fmt.Errorf("there is no level %q; use restart, ha, ft or none", text)
+	}
+	return level, nil
 }
 
 func scopesOf(request any) setting.Scope {

@@ -73,7 +73,7 @@ func (s *Setting) Parse(value string) (string, error) {
 	case !s.Type.multiline && len(value) > maxLine:
 		return "", fmt.Errorf("use at most %d bytes", maxLine)
 	}
-	if stored, valid := s.Type.parse(value); valid {
+	if stored, valid := s.Type.parse(s.Type.Respell(value)); valid {
 		return stored, nil
 	}
 	return "", errors.New("use " + s.Type.Range)

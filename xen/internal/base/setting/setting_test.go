@@ -44,6 +44,19 @@ func TestFieldsOfReleasedRequests(t *testing.T) {
 	require.Empty(t, Find(VM, "latency-target").FromField((*v1.Set)(nil)))
 }
 
+func TestValuesAreSentAndStoredAsEarlierReleasesSpellThem(t *testing.T) {
+	for _, c := range []struct{ name, given, want string }{
+		{"backup-every", "7d", "168h"}, {"repair", "30d", "720h"}, {"alert.repeat", "1.5d", "36h"}, {"alert.repeat", "off", "off"},
+		{"alert.after", "60s", "60s"}, {"memory", "4096", "4GiB"}, {"memory", "1.5 gb", "1536MiB"}, {"level", "auto-restart", "restart"},
+	} {
+		s := Find(^Scope(0), c.name)
+		stored, err := s.Parse(c.given)
+		require.NoError(t, err)
+		require.Equal(t, c.want, stored)
+		require.Equal(t, c.want, s.Type.Respell(c.given))
+	}
+}
+
 func FuzzStoredValuesParseToThemselves(f *testing.F) {
 	for i := range Table {
 		f.Add(uint8(i), Table[i].Default)

@@ -45,7 +45,7 @@ var Table = []Setting{
 			"cooperative the guest always suspends itself."},
 	{Name: "group", Scope: VM, Type: name, Help: "The group whose settings it inherits, which exists as soon as it has a VM."},
 
-	{Name: "level", Scope: Group, Type: oneOf("none", "restart", "ha", "ft"),
+	{Name: "level", Scope: Group, Type: level,
 		Help: "The level of its VMs. One that is off keeps its level until you start it and repeat the command."},
 	{Name: "apart", Scope: Group, Type: oneOf("hosts", "copies"),
 		Help: "With hosts its VMs run on different hosts, and with copies no host has a copy of two of them either."},

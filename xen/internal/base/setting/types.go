@@ -14,16 +14,34 @@ import (
 	"time"
 
 	"holdfast/engine/model"
+	"holdfast/xen/internal/base/names"
+	"holdfast/xen/internal/base/units"
 )
 
 // Type is a set of valid values.
 type Type struct {
 	// Range describes them, in words that can follow "use".
 	Range string
+	// Choices are all valid values, if they are a few words.
+	Choices []string
 
 	parse     func(value string) (stored string, valid bool)
+	respell   func(value string) string // see Respell; nil: all releases know the same spellings
 	multiline bool
 	zero      string // the word for a numeric field's 0, if it has one besides Reset
+}
+
+// Respell returns a value as earlier releases spell it, such as 168h for 7d. That is how it is sent and stored.
+func (t Type) Respell(value string) string {
+	if t.respell == nil {
+		return value
+	}
+	return t.respell(value)
+}
+
+func (t Type) respelled(respell func(string) string) Type {
+	t.respell = respell
+	return t
 }
 
 // verbatim is a type whose values are stored as they are given.
@@ -32,7 +50,7 @@ func verbatim(words string, valid func(string) bool) Type {
 }
 
 func (t Type) orOff() Type {
-	return Type{Range: t.Range + ", or off", parse: func(s string) (string, bool) {
+	return Type{Range: t.Range + ", or off", respell: t.respell, parse: func(s string) (string, bool) {
 		if s == "off" {
 			return s, true
 		}
@@ -42,7 +60,7 @@ func (t Type) orOff() Type {
 
 func oneOf(words ...string) Type {
 	last := len(words) - 1
-	return Type{Range: strings.Join(words[:last], ", ") + " or " + words[last], parse: func(s string) (string, bool) {
+	return Type{Range: strings.Join(words[:last], ", ") + " or " + words[last], Choices: words, parse: func(s string) (string, bool) {
 		if s = strings.ToLower(s); s == Reset {
 			return "", slices.Contains(words, s)
 		}
@@ -51,12 +69,12 @@ func oneOf(words ...string) Type {
 }
 
 func duration(least, most string) Type {
-	low, _ := time.ParseDuration(least)
-	high, _ := time.ParseDuration(most)
+	low, _ := units.ParseDuration(least)
+	high, _ := units.ParseDuration(most)
 	return verbatim("a time from "+least+" to "+most, func(s string) bool {
-		d, err := time.ParseDuration(s)
+		d, err := units.ParseDuration(s)
 		return err == nil && low <= d && d <= high
-	})
+	}).respelled(units.WithoutDays)
 }
 
 // milliseconds is the type of a time with a Field. The word zero, if there is one, means the same as no value.
@@ -76,7 +94,7 @@ func milliseconds(least, most uint32, zero string) Type {
 
 var (
 	text  = verbatim("one line of text", func(string) bool { return true })
-	onOff = Type{Range: "on or off", parse: func(s string) (string, bool) {
+	onOff = Type{Range: "on or off", Choices: []string{"on", "off"}, parse: func(s string) (string, bool) {
 		s = map[string]string{"on": "on", "true": "on", "off": "off", "false": "off"}[strings.ToLower(s)]
 		return s, s != ""
 	}}
@@ -115,19 +133,25 @@ var (
 	})
 	wait = Type{Range: "whole seconds up to an hour, such as 30s or 5m", parse: func(s string) (string, bool) {
 		return seconds(s, 0, time.Hour)
-	}}
+	}}.respelled(units.WithoutDays)
 	repair = Type{Range: "auto, always, never or a mean time between failures from 1s to 8760h", parse: func(s string) (string, bool) {
 		if word, valid := oneOf("auto", "always", "never").parse(s); valid {
 			return word, true
 		}
 		return seconds(s, time.Second, model.MaxMTBF)
-	}}
+	}}.respelled(units.WithoutDays)
+	level = oneOf("none", "restart", "ha", "ft").respelled(func(s string) string {
+		if strings.EqualFold(s, "auto-restart") { // its label in the console
+			return "restart"
+		}
+		return s
+	})
 
 	name = Type{Range: "a name of up to 63 letters, digits, dots, hyphens and underscores, or none", parse: func(s string) (string, bool) {
 		if s == "none" {
 			return "", true
 		}
-		return s, namePattern.MatchString(s)
+		return s, names.Check(s) == nil
 	}}
 	startOrder = Type{Range: "a number from 1 to 1000, or none", parse: func(s string) (string, bool) {
 		if n, err := strconv.Atoi(s); err == nil {
@@ -135,39 +159,30 @@ var (
 		}
 		return "", s == "none"
 	}}
-	destination = verbatim("the name of a destination", func(s string) bool { return namePattern.MatchString(s) }).orOff()
-	interval    = Type{Range: "a time from 10s to 24h, or whole days up to 720h, such as 168h", parse: func(s string) (string, bool) {
+	destination = verbatim("the name of a destination", func(s string) bool { return names.Check(s) == nil }).orOff()
+	interval    = Type{Range: "a time from 10s to 24h, or whole days up to 30d, such as 7d", parse: func(s string) (string, bool) {
 		const day = 24 * time.Hour
-		d, _ := time.ParseDuration(s)
+		d, _ := units.ParseDuration(s)
 		stored, valid := seconds(s, 10*time.Second, 30*day)
 		return stored, valid && (d < day || d%day == 0)
-	}}
+	}}.respelled(units.WithoutDays)
 	count = Type{Range: "a number from 1 to 1000", parse: func(s string) (string, bool) {
 		n, err := strconv.Atoi(s)
 		return strconv.Itoa(n), err == nil && 1 <= n && n <= 1000
 	}}
 	size = Type{Range: "a size with its unit, such as 60GiB, or auto", parse: func(s string) (string, bool) {
-		switch mib := Mebibytes(s); {
-		case mib == 0:
-			return "", s == "auto"
-		case mib%1024 == 0:
-			return fmt.Sprintf("%dGiB", mib/1024), true
-		default:
-			return fmt.Sprintf("%dMiB", mib), true
+		if s == "auto" {
+			return "", true
 		}
-	}}
+		return s, Mebibytes(s) != 0
+	}}.respelled(respellMemory)
 )
 
-var (
-	namePattern = regexp.MustCompile(`^[\pL\pN][\pL\pM\pN._-]{0,62}$`)
-	hostPattern = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]*$`)
-	// Sizes have units of 1024, however they are spelled, as in xl's configurations and in the status.
-	sizePattern = regexp.MustCompile(`^(?i)([0-9]+(?:\.[0-9]+)?) ?([MGT])(?:i?B)?$`)
-)
+var hostPattern = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]*$`)
 
 // seconds parses a time in whole seconds, and stores it in the largest unit that needs no fraction.
 func seconds(s string, least, most time.Duration) (string, bool) {
-	switch d, err := time.ParseDuration(s); {
+	switch d, err := units.ParseDuration(s); {
 	case err != nil || d < least || d > most || d%time.Second != 0:
 		return "", false
 	case d != 0 && d%time.Hour == 0:
@@ -181,27 +196,35 @@ func seconds(s string, least, most time.Duration) (string, bool) {
 
 // Milliseconds returns a positive time in whole milliseconds, which is also the unit of a bare number, or 0 for anything else.
 func Milliseconds(s string) uint32 {
-	if strings.Trim(s, "0123456789") == "" {
+	if units.IsBareNumber(s) {
 		s += "ms"
 	}
-	d, err := time.ParseDuration(s)
+	d, err := units.ParseDuration(s)
 	if ms := uint32(d.Milliseconds()); err == nil && time.Duration(ms)*time.Millisecond == d {
 		return ms
 	}
 	return 0
 }
 
-// Mebibytes returns a size in MiB, or 0 for anything but a valid size.
+// Mebibytes returns a host's memory in MiB, or 0 for anything but a valid size.
 func Mebibytes(s string) uint32 {
-	parts := sizePattern.FindStringSubmatch(s)
-	if parts == nil {
+	mib, err := units.ParseMemory(s)
+	probablyGiB := units.IsBareNumber(s) && mib < 1024 // as MiB, it would leave no room for the host's VMs
+	if err != nil || probablyGiB || mib > model.MaxMemory {
 		return 0
 	}
-	n, err := strconv.ParseFloat(parts[1], 64)
-	if n *= float64(int(1) << (10 * strings.Index("MGT", strings.ToUpper(parts[2])))); err != nil || n > model.MaxMemory {
-		return 0
+	return uint32(mib)
+}
+
+func respellMemory(s string) string {
+	switch mib := Mebibytes(s); {
+	case mib == 0:
+		return s
+	case mib%1024 == 0:
+		return fmt.Sprintf("%dGiB", mib/1024)
+	default:
+		return fmt.Sprintf("%dMiB", mib)
 	}
-	return uint32(n)
 }
 
 // HostPort splits HOST or HOST:PORT. The port is 0 if there is none, and the host is empty if s is not valid.

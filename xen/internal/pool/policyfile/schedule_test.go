@@ -27,7 +27,7 @@ backup-to = "off"
 	assert.Equal(t, p, parse(t, p.Format()))
 
 	for key, values := range map[string][]string{
-		keyBackupTo: {"/mnt/backup", "a b", "$(id)"}, keyBackupEvery: {"9s", "36h", "744h", "1d"}, keyBackupAt: {"24:00"}, keyBackupKeep: {"0", "all"},
+		keyBackupTo: {"/mnt/backup", "a b", "$(id)"}, keyBackupEvery: {"9s", "36h", "744h", "31d"}, keyBackupAt: {"24:00"}, keyBackupKeep: {"0", "all"},
 	} {
 		for _, value := range values {
 			assert.Error(t, p.Set(VM, "db", key, value), value)
