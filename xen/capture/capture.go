@@ -160,7 +160,7 @@ func (g *Guest) Close() error {
 func (g *Guest) Stop(ctx context.Context) error {
 	err := g.prepare()
 	if err == nil {
-		err = g.stop(ctx)
+		err = g.stopAwake(ctx)
 	}
 	if err != nil {
 		g.housekeeper.resume(g.often) // GoOn will not follow

@@ -210,3 +210,14 @@ func GoOn(d hypercall.Domain) error {
 	}
 	return errors.Join(m.GoOn(), m.Close())
 }
+
+// Wake wakes a guest that has suspended to RAM. It fails for one that is awake.
+func Wake(d hypercall.Domain) error {
+	m, err := open(d, toolSocket)
+	if err != nil {
+		return err
+	}
+	return errors.Join(m.wake(), m.Close())
+}
+
+func (m *Model) wake() error { return m.do("wake the guest", "system_wakeup", nil, nil) }

@@ -105,3 +105,24 @@ func BenchmarkCheckpoint(b *testing.B) {
 		})
 	}
 }
+
+func TestWake(t *testing.T) {
+	m := startQEMU(t)
+	await := func(want string) {
+		require.Eventually(t, func() bool {
+			var got struct{ Status string }
+			return m.do("report its state", "query-status", nil, &got) == nil && got.Status == want
+		}, time.Minute, 10*time.Millisecond)
+	}
+	for _, out := range []string{
+		"/w 0xcf8 0x80000b40", "/w 0xcfc 0x601", // put the power management registers of the PIIX4 at port 0x600
+		"/w 0xcf8 0x80000b80", "/b 0xcfc 1", // enable them
+		"/h 0x604 0x2400", // enter S3
+	} {
+		require.NoError(t, m.do("write to a port", "human-monitor-command", map[string]string{"command-line": "o " + out}, nil))
+	}
+	await("suspended")
+	takeState(t, m) // a checkpoint that began just as the guest went to sleep
+	require.NoError(t, m.wake())
+	await("running")
+}

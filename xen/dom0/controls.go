@@ -18,10 +18,23 @@ func (d *domain) CanReboot() (bool, error) {
 
 // AskToReboot implements hypervisor.Rebooter.
 func (d *domain) AskToReboot() error {
-	if _, err := d.host.xen.Info(d.number); err != nil { // the request would stay in xenstore for ever
+	info, err := d.host.xen.Info(d.number)
+	if err == nil && info.Emulated {
+		err = capture.Wake(context.Background(), d.host.xen, d.number)
+	}
+	if err != nil { // the request would stay in xenstore for ever
 		return err
 	}
 	return capture.Ask(context.Background(), d.host.store, d.number, capture.Reboot)
+}
+
+// Sleeps implements hypervisor.Sleeper.
+func (d *domain) Sleeps() (bool, error) {
+	info, err := d.host.xen.Info(d.number)
+	if err != nil || !info.Emulated {
+		return false, err
+	}
+	return capture.Sleeps(d.host.xen, d.number)
 }
 
 // ChangeDisc implements hypervisor.DiscChanger. Unlike xl cd-insert, it does not depend on the guest to open the tray, which a twin never does.

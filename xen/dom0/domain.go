@@ -54,6 +54,9 @@ func (d *domain) PowerOff() error {
 		return err
 	}
 	if info.Emulated { // a guest that is none has Xen's drivers, and sees the request as soon as they work
+		if err := capture.Wake(context.Background(), d.host.xen, d.number); err != nil {
+			return err
+		}
 		if drivers, err := d.host.xen.HasDrivers(d.number); err != nil || !drivers {
 			return errors.Join(err, d.host.xen.PressPower(d.number))
 		}

@@ -14,3 +14,9 @@ type DiscChanger interface {
 	// that is so already. The domain may be a twin.
 	ChangeDisc(image string) error
 }
+
+// Sleeper is a Domain whose guest may suspend to RAM (ACPI S3). It is Alive meanwhile. PowerOff, AskToReboot and Source.Stop wake it.
+type Sleeper interface {
+	// Sleeps reports whether it has done so.
+	Sleeps() (bool, error)
+}

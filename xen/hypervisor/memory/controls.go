@@ -16,6 +16,12 @@ func (d *Domain) AskToReboot() error {
 	return nil
 }
 
+// SetAsleep sets what Sleeps reports.
+func (d *Domain) SetAsleep(asleep bool) { d.asleep.Store(asleep) }
+
+// Sleeps implements hypervisor.Sleeper.
+func (d *Domain) Sleeps() (bool, error) { return d.asleep.Load(), nil }
+
 // ChangeDisc implements hypervisor.DiscChanger.
 func (d *Domain) ChangeDisc(image string) error {
 	if d.isGone() {

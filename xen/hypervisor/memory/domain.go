@@ -35,6 +35,8 @@ type Domain struct {
 	// noDrivers is set by RemoveDrivers, and disc by ChangeDisc.
 	noDrivers atomic.Bool
 	disc      atomic.Pointer[string]
+	// asleep is set by SetAsleep.
+	asleep atomic.Bool
 	// bootTime is that of Host.BootFromDisk.
 	bootTime time.Duration
 

@@ -42,6 +42,7 @@ type Domain struct {
 	DiscChanger   hypervisor.DiscChanger
 	DiskReporter  hypervisor.DiskReporter
 	CacheBypasser hypervisor.CacheBypasser
+	Sleeper       hypervisor.Sleeper
 }
 
 // FullDomain has all of them.
@@ -51,11 +52,15 @@ type FullDomain interface {
 	hypervisor.DiscChanger
 	hypervisor.DiskReporter
 	hypervisor.CacheBypasser
+	hypervisor.Sleeper
 }
 
 // OfDomain returns the capabilities of d, which may be nil.
 func OfDomain(d hypervisor.Domain) Domain {
-	return Domain{as[hypervisor.Rebooter](d), as[hypervisor.DiscChanger](d), as[hypervisor.DiskReporter](d), as[hypervisor.CacheBypasser](d)}
+	return Domain{
+		as[hypervisor.Rebooter](d), as[hypervisor.DiscChanger](d), as[hypervisor.DiskReporter](d), as[hypervisor.CacheBypasser](d),
+		as[hypervisor.Sleeper](d),
+	}
 }
 
 // Source is a hypervisor.Source with its capabilities.
