@@ -121,11 +121,17 @@ func (p Place) blank(old []int64, guard func(step func() error) error) error {
 		if d.Path == "" || d.Size == old[i] {
 			continue
 		}
+		path := p.path(&d)
+		if p.Extensible != nil && p.Extensible(path) {
+			if err := guard(func() error { return p.devices().Extend(path, d.Size) }); err != nil {
+				return err
+			}
+		}
 		from := old[i]
 		if p.KeepAdded {
 			from = d.Size // it still has to be large enough
 		}
-		if err := p.devices().Blank(p.path(&d), from, d.Size, guard); err != nil {
+		if err := p.devices().Blank(path, from, d.Size, guard); err != nil {
 			return err
 		}
 	}

@@ -39,6 +39,8 @@ type Place struct {
 	Failed bool
 	// KeepAdded says that growth must not zero the space that it adds to a disk with a Path. That space then counts as different from the other copy.
 	KeepAdded bool
+	// Extensible reports whether growth may enlarge the file at the Path of a disk; nil: it never may.
+	Extensible func(path string) bool
 	// Supersedes is the latest generation whose copy may be taken over although the wanted one is of an earlier generation, as a recovery
 	// copy is. Its data stays, and all of it counts as different from the other one.
 	Supersedes model.Gen

@@ -50,6 +50,11 @@ func hasSpare(p disk.Place, sizes []int64) (spare bool) {
 // addedData returns a device that has data in the space by which a copy with the given sizes is to grow, or "".
 func addedData(p disk.Place, sizes []int64) (path string, err error) {
 	presentSizes(p, sizes, func(d disk.Disk, present int64) {
+		if p.Extensible != nil && p.Extensible(d.Path) {
+			if size, err := device.SizeOf(d.Path); err == nil { // what the file is yet to get is blank
+				d.Size = min(d.Size, size)
+			}
+		}
 		blank, failure := isBlank(d.Path, present, d.Size)
 		if err = errors.Join(err, failure); !blank {
 			path = d.Path

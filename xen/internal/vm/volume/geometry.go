@@ -113,6 +113,7 @@ func fileOf(name string, removed []hypervisor.RemovedDisk) string {
 func (v *Volume) placeFor(g geometry) disk.Place {
 	p := v.store.Place(g.head.Name)
 	p.Devices, p.Parts = v.opener.access, g.parts
+	p.Extensible = func(path string) bool { return v.store.isExtensible(g.head.Name, path) }
 	for _, d := range g.disks {
 		p.Disks = append(p.Disks, disk.Disk{Path: d.Own, File: d.file, Size: d.Size, Thin: d.Own != "" && d.properties.Discard})
 	}

@@ -2,6 +2,7 @@ package volume
 
 import (
 	"fmt"
+	"os"
 	"slices"
 
 	"holdfast/xen/disk"
@@ -33,7 +34,7 @@ func (s *Store) Grown(definition hypervisor.Definition, name string, bytes int64
 				return nil, fmt.Errorf("disk %s of %s has sectors of %d bytes, and %d is not a multiple of that", name, definition.Name, sector, size)
 			}
 		case name == "" && g.disks[i].Own != "":
-			available, err := s.ownDeviceSize(definition.Name, g.disks[i])
+			_, available, err := s.ownDevice(definition.Name, g.disks[i])
 			if err != nil {
 				return nil, err
 			}
@@ -59,20 +60,50 @@ func (s *Store) Grown(definition hypervisor.Definition, name string, bytes int64
 	return &grown, err
 }
 
-// ownDeviceSize returns the size of the device that the guest brought. An interposed one counts with its backing device.
-func (s *Store) ownDeviceSize(vm string, guest guestDisk) (size int64, err error) {
+// CheckGrowth returns an error if a device that the guest brought on this host is too small for its grown disk. It must not be called
+// in the loop.
+func (s *Store) CheckGrowth(definition hypervisor.Definition, grown *hypervisor.Disks) error {
+	g, err := s.geometryOf(0, definition.Name, definition.Disks)
+	if err != nil {
+		return err
+	}
+	for i, d := range g.disks {
+		if d.Own == "" {
+			continue
+		}
+		path, available, err := s.ownDevice(definition.Name, d)
+		if err != nil {
+			return err
+		}
+		if needed := grown.All()[i].Size; available < needed && !s.isExtensible(definition.Name, path) {
+			return fmt.Errorf("the device %s is too small: it has %d bytes of %d. Enlarge that file or volume first", d.Own, available, needed)
+		}
+	}
+	return nil
+}
+
+// isExtensible reports whether a guest's own device is a file that Holdfast has made, and so enlarges by itself. That is a write like
+// any other, which the file's claim has to authorize.
+func (s *Store) isExtensible(vm, path string) bool {
+	info, err := os.Lstat(path)
+	return err == nil && info.Mode().IsRegular() && s.isImported(vm, path)
+}
+
+// ownDevice returns the path and size of the device that the guest brought. An interposed one counts with its backing device.
+func (s *Store) ownDevice(vm string, guest guestDisk) (path string, size int64, err error) {
 	c, _ := s.claims.Find(func(c claim.Claim) bool { return c.Name == vm && c.Disk == guest.file && !c.Created && c.Exclusive() })
 	d, err := locate(s.claims, c, guest.Disk)
 	if err != nil {
-		return 0, err
+		return "", 0, err
 	}
-	path := d.Own
+	path = d.Own
 	if interposer := s.cfg.interposer(); interposer.HasBacking(d) {
 		if path, err = interposer.Backing(d); err != nil {
-			return 0, err
+			return "", 0, err
 		}
 	}
-	return device.SizeOf(path)
+	size, err = device.SizeOf(path)
+	return path, size, err
 }
 
 // PrepareGrowth makes the copy ready for larger disks. That can take hours on a device that has to be zeroed by writing. It must not be
