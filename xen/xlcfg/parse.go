@@ -31,15 +31,20 @@ type setting struct {
 
 // parser follows the grammar of libxlu_cfg_y.y and libxlu_cfg_l.l in Xen's tools/libs/util.
 type parser struct {
-	rest     string
-	line     int
-	settings map[string]setting
-	mistake  error // the first one that xl rejects and Parse tolerates
+	size       int // of the whole text
+	rest       string
+	line       int
+	settings   map[string]setting
+	statements []statement
+	mistake    error // the first one that xl rejects and Parse tolerates
 }
 
 func newParser(text string) *parser {
-	return &parser{rest: text, line: 1, settings: map[string]setting{}}
+	return &parser{size: len(text), rest: text, line: 1, settings: map[string]setting{}}
 }
+
+// offset returns how many bytes have been read.
+func (p *parser) offset() int { return p.size - len(p.rest) }
 
 func errorAt(line int, format string, args ...any) error {
 	return fmt.Errorf("%w: line %d: %s", ErrSyntax, line, fmt.Sprintf(format, args...))
@@ -88,6 +93,7 @@ var (
 // assignment reads the rest of a statement that begins with a name.
 func (p *parser) assignment(name token) error {
 	var s setting
+	from := p.offset() - len(name.text)
 	t := p.next()
 	if t.kind == '+' {
 		if !strings.HasPrefix(p.rest, "=") {
@@ -107,6 +113,7 @@ func (p *parser) assignment(name token) error {
 		return err
 	}
 	p.store(name.text, s)
+	p.statements = append(p.statements, statement{span{from, p.offset()}, name.text, s.added})
 	if t = p.next(); t.kind != '\n' && t.kind != ';' && t.kind != end {
 		return unexpected(t, "a new line")
 	}

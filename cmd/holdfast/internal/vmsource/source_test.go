@@ -97,6 +97,8 @@ func TestConfig(t *testing.T) {
 type = "hvm"
 memory = 64
 serial = "pty"
+acpi_s3 = 0
+acpi_s4 = 0
 bios = "ovmf"
 viridian = [ "defaults", "!time_ref_count" ]
 vif = [ "mac=5e:11:22:33:44:55,bridge=br1,model=e1000" ]

@@ -67,7 +67,8 @@ var (
 // guestName turns a label such as "Mail (old)" into a name that is safe in a path and on a command line.
 func guestName(label string) string {
 	name := unsafeInName.ReplaceAllString(label, "-")
-	return strings.Trim(name[:min(len(name), maxNameBytes)], "-.")
+	name = strings.TrimRight(name[:min(len(name), maxNameBytes)], "-.")
+	return strings.TrimLeft(name, "-._")
 }
 
 // diskName returns the name of a guest's nth disk, counted from 0 and below 702.
@@ -143,6 +144,8 @@ func (vm *VM) Config(extra []Setting) string {
 	set("vcpus", vm.VCPUs)
 	if vm.Type == xlcfg.TypeHVM {
 		set("serial", `"pty"`)
+		set("acpi_s3", 0) // a guest that sleeps or hibernates serves nobody
+		set("acpi_s4", 0)
 		if vm.UEFI {
 			set("bios", `"ovmf"`)
 		}

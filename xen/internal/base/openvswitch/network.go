@@ -24,6 +24,12 @@ type Network struct {
 // notation is that of bridge= in xl-network-configuration(5): BRIDGE[.TAG][:TRUNK[:TRUNK…]].
 var notation = regexp.MustCompile(`^([^.:]+)(?:\.([0-9]+))?((?::[0-9]+)*)$`)
 
+// ValidNetwork reports whether a text has that notation, with VLANs that can exist.
+func ValidNetwork(text string) bool {
+	_, valid := parseNetwork(text)
+	return valid
+}
+
 func parseNetwork(text string) (n Network, valid bool) {
 	match := notation.FindStringSubmatch(text)
 	if match == nil {

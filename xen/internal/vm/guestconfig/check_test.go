@@ -8,6 +8,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/base/names"
 	"holdfast/xen/xlcfg"
 )
 
@@ -99,10 +100,10 @@ func TestViridianTimeIsRefusedAtFT(t *testing.T) {
 }
 
 func TestCheckName(t *testing.T) {
-	for _, name := range []string{"db", "my db", "größer", "a.b-c_d", strings.Repeat("x", maxNameBytes)} {
+	for _, name := range []string{"db", "my db", "größer", "a.b-c_d", strings.Repeat("x", names.MaxVMBytes)} {
 		require.NoError(t, checkName(name))
 	}
-	for _, name := range []string{"a/b", ".", "..", ".hidden", "-h", "a\nb", strings.Repeat("x", maxNameBytes+1)} {
+	for _, name := range []string{"a/b", ".", "..", ".hidden", "-h", "a\nb", strings.Repeat("x", names.MaxVMBytes+1)} {
 		require.Error(t, checkName(name), name)
 	}
 }

@@ -86,7 +86,10 @@ func (s *Spec) CheckNewDisk(name string) error {
 // Changes describes for people how one configuration of a guest differs from another. It names only the values of memory, vCPUs, NICs
 // and disks, because others may be secret.
 func Changes(t Toolstack, before, after *Spec) (changes []string) {
-	keys, _ := t.Diff(before.Definition.Config, after.Definition.Config) // both were parsed
+	keys, _ := t.Diff(before.Definition.Config, after.Definition.Config)         // both were parsed
+	if !slices.Contains(keys, "vif") && !slices.Equal(before.NICs, after.NICs) { // Diff overlooks a VLAN that was removed
+		keys = append(keys, "vif")
+	}
 	for _, key := range keys {
 		var details []string
 		switch key {

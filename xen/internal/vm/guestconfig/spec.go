@@ -65,6 +65,7 @@ type Disk struct {
 type NIC struct {
 	ID                int // its number within the guest
 	MAC, Bridge, VLAN string
+	OpenVSwitch       bool // its configuration names the script for Open vSwitch
 	// Unsupported is why Holdfast cannot control its traffic, as a phrase such as "is routed".
 	Unsupported string
 }

@@ -9,6 +9,7 @@
 package guestconfig
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,6 +19,7 @@ import (
 
 	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
+	"holdfast/xen/internal/base/names"
 )
 
 // Toolstack reads guest configurations and creates domains from them. It is safe for concurrent use.
@@ -32,7 +34,7 @@ type Toolstack interface {
 	Complete(*Spec) hypervisor.Definition
 	// Compose returns the configuration of a new guest, with settings that work at every level, or what is wrong with the template.
 	Compose(Template) (string, error)
-	// Relocate returns the configuration of the same guest on new disks. It fails for a name that is unsafe in a path.
+	// Relocate returns the configuration of the same guest on new disks. It fails for a name that is not valid.
 	Relocate(config string, to Relocation) (string, error)
 	// Isolate returns a definition whose guest has no NICs.
 	Isolate(hypervisor.Definition) hypervisor.Definition
@@ -43,6 +45,10 @@ type Toolstack interface {
 	Edit(config string, e Edit) (string, error)
 	// Inherit returns a configuration that is to replace another one, with the UUID, MAC addresses and VLANs of that where it has none.
 	Inherit(config, replaced string) (string, error)
+	// Ignored returns a sentence for each part of such a configuration that will have no effect.
+	Ignored(config, replaced string) []string
+	// Compact returns a configuration without the lines that later ones override.
+	Compact(config string) string
 	// Redact returns the settings of a configuration, without its comments and without the values that may be secret.
 	Redact(config string) string
 	// Mask is like Redact, but its result is for Diff. A configuration that cannot be read is returned unchanged.
@@ -85,16 +91,16 @@ func ParseNew(t Toolstack, name, config string) (*Spec, error) {
 	return s, checkName(name)
 }
 
-// maxNameBytes limits a guest's name: the sockets of its disks are named after it, and the path of a socket has 107 bytes.
-const maxNameBytes = 80
-
 // keptFolder matches the names under which the disks of another VM may lie beside the copies.
 var keptFolder = regexp.MustCompile(`\.(removed|released(-\d+)?)$`)
 
-// checkName refuses a name that is unsafe in a path or on a command line.
+// checkNewName refuses a name that an operator may not choose for a VM.
+func checkNewName(name string) error { return cmp.Or(names.CheckVM(name), checkName(name)) }
+
+// checkName refuses a name that is unsafe in a path or on a command line. A guest that exists, or is in a backup, keeps any other.
 func checkName(name string) error {
 	unsafe := func(r rune) bool { return r == '/' || unicode.IsControl(r) }
-	if len(name) > maxNameBytes || strings.HasPrefix(name, ".") || strings.HasPrefix(name, "-") || strings.ContainsFunc(name, unsafe) {
+	if len(name) > names.MaxVMBytes || strings.HasPrefix(name, ".") || strings.HasPrefix(name, "-") || strings.ContainsFunc(name, unsafe) {
 		return fmt.Errorf("%q is not valid as a file name, and Holdfast names files after the VM. Rename the VM in its configuration and with xl rename", name)
 	}
 	if keptFolder.MatchString(name) {

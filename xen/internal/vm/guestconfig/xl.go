@@ -54,7 +54,7 @@ func (xl) Parse(d hypervisor.Definition) (*Spec, error) {
 		}
 	}
 	for _, n := range c.NICs() {
-		s.NICs = append(s.NICs, NIC{ID: n.ID, MAC: n.MAC, Bridge: n.Bridge, VLAN: n.VLAN, Unsupported: n.Unsupported()})
+		s.NICs = append(s.NICs, NIC{ID: n.ID, MAC: n.MAC, Bridge: n.Bridge, VLAN: n.VLAN, OpenVSwitch: n.OpenVSwitch(), Unsupported: n.Unsupported()})
 	}
 	return s, nil
 }

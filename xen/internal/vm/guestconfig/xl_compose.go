@@ -19,7 +19,8 @@ type Template struct {
 }
 
 // xlMachine is what every new guest has: devices for which any installer has drivers, and whose state a checkpoint can hold. It boots
-// from its disc only while its disk has no boot loader. The tablet makes the pointer follow that of a remote screen.
+// from its disc only while its disk has no boot loader. The tablet makes the pointer follow that of a remote screen. It has no
+// sleep states, because a guest that sleeps or hibernates serves nobody.
 const xlMachine = `type = "hvm"
 boot = "cd"
 vga = "stdvga"
@@ -27,6 +28,8 @@ vnc = 0
 serial = "pty"
 usb = 1
 usbdevice = "tablet"
+acpi_s3 = 0
+acpi_s4 = 0
 `
 
 // xlPresets add to that for each operating system. That for Windows has none of the groups that CheckViridian refuses.
@@ -43,7 +46,6 @@ const (
 )
 
 var (
-	plainName  = regexp.MustCompile(`^[A-Za-z0-9][\w.-]*$`)
 	bridgeName = regexp.MustCompile(`^[\w.:-]*$`)
 	// discPath excludes the comma, because libxl puts a path among QEMU's options without escaping it.
 	discPath = regexp.MustCompile(`^/[^,"'\\[:cntrl:]]*\.(?i:iso)$`)
@@ -58,11 +60,12 @@ func CheckDiscPath(path string) error {
 }
 
 func (t *Template) check() error {
+	if err := checkNewName(t.Name); err != nil {
+		return err
+	}
 	_, known := xlPresets[t.OS]
 	bad := slices.IndexFunc(t.Bridges, func(bridge string) bool { return !bridgeName.MatchString(bridge) })
 	switch {
-	case !plainName.MatchString(t.Name) || checkName(t.Name) != nil:
-		return fmt.Errorf("%q is not valid as the name of a VM. Use up to %d letters, digits, dots and hyphens", t.Name, maxNameBytes)
 	case !known:
 		return fmt.Errorf("there is no preset for %q. Use linux or windows", t.OS)
 	case t.MemoryMiB < minMemoryMiB:

@@ -7,11 +7,14 @@ import (
 	"maps"
 	"net"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
 	"holdfast/engine/model"
+	"holdfast/xen/internal/base/openvswitch"
+	"holdfast/xen/internal/vlan"
 	"holdfast/xen/xlcfg"
 )
 
@@ -95,11 +98,20 @@ func (t *xlText) addNIC(spec string) error {
 			return fmt.Errorf("a NIC has no option %q. Write it as in xl.cfg(5), such as bridge=xenbr1,vlan=30", key)
 		}
 	}
+	if vlans, given := xlcfg.Option(spec, "vlan"); given && vlans == "" {
+		return errors.New("the option vlan needs a number, as in vlan=30. Leave it out for a NIC without a VLAN")
+	}
 	mac, given := xlcfg.Option(spec, "mac")
 	if !given {
-		spec = xlcfg.SetOption(spec, "mac", newMAC())
-	} else if parsed, err := net.ParseMAC(mac); err != nil || len(parsed) != 6 || parsed[0]&1 != 0 || slices.Max(parsed) == 0 {
+		mac = newMAC()
+	}
+	parsed, err := net.ParseMAC(mac)
+	if err != nil || len(parsed) != 6 || parsed[0]&1 != 0 || slices.Max(parsed) == 0 {
 		return fmt.Errorf("%q is not the MAC address of a NIC", mac)
+	}
+	spec = xlcfg.SetOption(spec, "mac", parsed.String())
+	if err := checkNewNIC(spec); err != nil {
+		return err
 	}
 	nics, id := t.parsed().NICs(), 0
 	for _, nic := range nics {
@@ -110,6 +122,22 @@ func (t *xlText) addNIC(spec string) error {
 	}
 	*t = xlText(xlcfg.AppendToList(string(*t), "vif", spec))
 	return nil
+}
+
+// wholeMAC matches the addresses that xl reads completely. It silently fills any other with zeros.
+var wholeMAC = regexp.MustCompile(`^(?i)(0x)?[0-9a-f]{1,2}([^0-9a-f](0x)?[0-9a-f]{1,2}){5}$`)
+
+// checkNewNIC refuses a NIC that would not get the address or the VLANs that it seems to have.
+func checkNewNIC(spec string) error {
+	if mac, _ := xlcfg.Option(spec, "mac"); mac != "" && !wholeMAC.MatchString(mac) {
+		return fmt.Errorf("the MAC address %q would be misread by xl. Write it as in 00:16:3e:12:34:56", mac)
+	}
+	nic := xlcfg.Config{"vif": {spec}}.NICs()[0]
+	if nic.OpenVSwitch() && nic.Bridge != "" && !openvswitch.ValidNetwork(nic.Bridge) {
+		return fmt.Errorf("%q is not valid for Open vSwitch. Write bridge=NAME, NAME.TAG or NAME:TRUNK:TRUNK, with VLANs up to 4095", nic.Bridge)
+	}
+	_, err := vlan.Parse(nic.VLAN)
+	return err
 }
 
 func (t *xlText) removeDisk(name string) error {
@@ -148,6 +176,11 @@ func (xl) Inherit(config, replaced string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	for _, spec := range c["vif"] {
+		if err := checkNewNIC(spec); err != nil && !slices.Contains(old["vif"], spec) {
+			return "", err
+		}
+	}
 	if c.Text("uuid") == "" && old.Text("uuid") != "" {
 		config = xlcfg.SetText(config, "uuid", old.Text("uuid"))
 	}
@@ -158,11 +191,37 @@ func (xl) Inherit(config, replaced string) (string, error) {
 		if nic.MAC == "" {
 			spec = xlcfg.SetOption(spec, "mac", cmp.Or(before.MAC, newMAC()))
 		}
-		if nic.VLAN == "" && before.VLAN != "" && before.Bridge == nic.Bridge {
+		if inheritsVLAN(nic, before) {
 			spec = xlcfg.SetOption(spec, "vlan", before.VLAN)
 		}
 		return spec, true
 	}), nil
+}
+
+func inheritsVLAN(nic, before xlcfg.NIC) bool {
+	return nic.VLAN == "" && before.VLAN != "" && before.Bridge == nic.Bridge
+}
+
+func (xl) Ignored(config, replaced string) (sentences []string) {
+	if _, overridden := xlcfg.Compact(config); len(overridden) > 0 {
+		sentences = append(sentences, fmt.Sprintf("The file sets %s more than once, and only the last line of a setting has an effect.",
+			strings.Join(overridden, ", ")))
+	}
+	c, _ := xlcfg.Parse(config) // Inherit has accepted both
+	old, _ := xlcfg.Parse(replaced)
+	nics := c.NICs()
+	for i, before := range matchNICs(nics, old.NICs()) {
+		if inheritsVLAN(nics[i], before) {
+			sentences = append(sentences, fmt.Sprintf("NIC %d keeps vlan=%s, although the file omits it. To remove that, use --remove-nic and --add-nic.",
+				nics[i].ID, before.VLAN))
+		}
+	}
+	return sentences
+}
+
+func (xl) Compact(config string) string {
+	compacted, _ := xlcfg.Compact(config)
+	return compacted
 }
 
 // matchNICs returns the old NIC that each new one stands for, or a zero one.
@@ -186,7 +245,7 @@ func matchNICs(nics, old []xlcfg.NIC) []xlcfg.NIC {
 
 // publicSettings cannot hold a secret. Any other one may, as vncpasswd, vfb, the kernel's command line and QEMU's arguments do.
 var publicSettings = strings.Fields(`name uuid type builder memory maxmem vcpus maxvcpus cpus cpuid vif disk kernel ramdisk bootloader
-	firmware bios boot on_poweroff on_reboot on_crash on_watchdog tsc_mode viridian vnc vnclisten vga serial xen_platform_pci`)
+	firmware bios boot on_poweroff on_reboot on_crash on_watchdog tsc_mode viridian vnc vnclisten vga serial xen_platform_pci acpi_s3 acpi_s4`)
 
 const hidden = "(hidden)"
 

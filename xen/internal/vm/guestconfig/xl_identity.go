@@ -13,31 +13,25 @@ import (
 )
 
 func (xl) Complete(s *Spec) hypervisor.Definition {
-	d, added := s.Definition, ""
-	c, _ := xlcfg.Parse(d.Config) // Parse has accepted it
+	d := s.Definition
 	if s.UUID == "" {
 		id := newUUID()
 		if s.Running != nil {
 			id = s.Running.UUID
 		}
-		added += "uuid = " + xlcfg.Quote(id) + "\n"
+		d.Config = xlcfg.SetText(d.Config, "uuid", id)
 	}
-	vifs := slices.Clone(c["vif"])
-	for i, nic := range s.NICs {
+	d.Config = xlcfg.EditList(d.Config, "vif", func(i int, spec string) (string, bool) {
+		nic := s.NICs[i]
 		mac, vlans := s.nicIdentity(nic)
 		if nic.MAC == "" {
-			vifs[i] = xlcfg.SetOption(vifs[i], "mac", mac)
+			spec = xlcfg.SetOption(spec, "mac", mac)
 		}
 		if nic.VLAN == "" && vlans != "" {
-			vifs[i] = xlcfg.SetOption(vifs[i], "vlan", vlans)
+			spec = xlcfg.SetOption(spec, "vlan", vlans)
 		}
-	}
-	if !slices.Equal(vifs, c["vif"]) {
-		added += xlList("vif", vifs)
-	}
-	if added != "" {
-		d.Config = strings.TrimRight(d.Config, "\n") + "\n# Fixed by Holdfast, so that every copy is the same machine.\n" + added
-	}
+		return spec, true
+	})
 	return d
 }
 

@@ -15,12 +15,17 @@ type Relocation struct {
 	NewIdentity bool   // it gets another UUID and other MAC addresses
 }
 
-func (xl) Relocate(config string, r Relocation) (string, error) {
+func (x xl) Relocate(config string, r Relocation) (string, error) {
 	if err := checkName(r.Name); err != nil {
 		return "", err
 	}
 	c, err := xlcfg.Parse(config)
 	if err != nil {
+		return "", err
+	}
+	// Only the configuration from a backup has both the name and disks. An import has no disks yet.
+	hasNameAlready := c.Text("name") == r.Name && len(c["disk"]) > 0
+	if err := checkNewName(r.Name); err != nil && !hasNameAlready {
 		return "", err
 	}
 	disks, err := xlRelocatedDisks(c, r.Disks)
@@ -29,7 +34,7 @@ func (xl) Relocate(config string, r Relocation) (string, error) {
 	}
 	config = strings.TrimRight(config, "\n") + "\n" // the last setting of a name counts
 	if c.Text("name") != r.Name {
-		config += "name = " + xlcfg.Quote(r.Name) + "\n"
+		config = xlcfg.SetText(config, "name", r.Name)
 	}
 	if r.NewIdentity {
 		vifs := slices.Clone(c["vif"])
@@ -41,7 +46,7 @@ func (xl) Relocate(config string, r Relocation) (string, error) {
 	if !slices.Equal(disks, c["disk"]) {
 		config += xlList("disk", disks)
 	}
-	return config, nil
+	return x.Compact(config), nil
 }
 
 // xlRelocatedDisks returns the disks and CD drives of a configuration, with the disks on new targets.
