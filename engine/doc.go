@@ -48,12 +48,12 @@
 //	├──► partner                            the other home: what it said, and what it is worth
 //	├──► route ──► partner                  the way of the guest's network traffic
 //	├──► shipping ──► disk, pairing         what the guest writes, on its way to the recovery copy
-//	├──► recovery ──► disk, wish            the recovery copy, if this host has it
+//	├──► recovery ──► disk, pendingMove     the recovery copy, if this host has it
 //	├──► storage                            shared storage, where there is no copy
 //	├──► move                               a planned move: live, or with a shutdown
 //	├──► probe                              whether the target of a planned move answers
 //	├──► proposal                           the next generation, which the log is asked for
-//	└──► wish ──► partner                   an operator's order that takes several steps
+//	└──► pendingMove ──► partner            an operator's order that takes several steps
 //
 // # Three ways through the engine
 //
@@ -105,12 +105,25 @@
 //
 // # Operators' commands
 //
-// Any member accepts an Order, and returns one final outcome. The log applies each member's orders in sequence, exactly once. The log
-// itself changes members, components, policies and documents, and switches VMs on and off. A VM's primary changes its level, migrates
-// it, and moves its second copy. The host of a recovery copy starts and tests that copy.
+// Any member accepts an Order, and gives it one final answer. A command that cannot finish at once waits in one of four stages:
 //
-// An order that cannot be decided in time is refused. If it may still be in flight, the member proposes an empty one with the same
-// sequence number, and the log applies whichever comes first. Without quorum, the outcome is unknown.
+//	order ──► forwardedCommand ══► receipt, on the host that has to carry it out
+//	  │                               │
+//	  └───────────► dispatch ◄────────┘
+//	                   ├─► logCommand         one entry of the log: members, policies, documents, levels, on and off
+//	                   ├─► pendingOverride    declare-dead
+//	                   └─► vm.pendingMove     a migration, a move of the second copy, a start from the recovery copy, a fail-back
+//
+// All four follow the state machine that package internal/lifecycle draws, and end in Node.answer. A command that still waits at its
+// deadline is refused. The stages differ in what they wait for, and in what they do with a command that is in flight by then:
+//
+//	stage             waits for                     in flight at the deadline
+//	forwardedCommand  a destination that answers    its outcome is unknown, unless an answer or a report of progress comes soon
+//	logCommand        quorum, and its turn          it is withdrawn through the log, which takes quorum
+//	pendingOverride   the member's silence          never
+//	pendingMove       a target that is ready        a guest's move is completed, and a proposal is withdrawn
+//
+// operations.go has the queue that retries the first three. A pending move advances whenever its VM is reconciled.
 //
 // # Failure detection
 //

@@ -41,7 +41,7 @@ func (n *Node) oldCopy() obstacle {
 		why = "another member had entries of the pool's log that this host lacks"
 	}
 	for _, t := range n.vms {
-		if n.mayBeOld(t) && n.forcedStart(t.ID()) < 0 {
+		if n.mayBeOld(t) && n.forcedStart(t.ID()) == nil {
 			return obstacle{Code: model.CodeOldCopy, Why: fmt.Sprintf("%s; its copy of VM %d may be older than what the others acknowledged since "+
 				"generation %v, the newest that it knows; bring another member back, or, if what is missing may be lost, force the start of the VM from this copy and declare the other one dead while that waits", why, t.ID(), t.Config().Gen)}
 		}
@@ -49,20 +49,19 @@ func (n *Node) oldCopy() obstacle {
 	return obstacle{}
 }
 
-// forcedStart returns the place of the waiting order to start a VM from the copy here, or -1.
-func (n *Node) forcedStart(vm model.VMID) int {
-	return slices.IndexFunc(n.orders, func(o pendingOrder) bool {
-		return o.cmd.Kind == pool.KindStart && o.cmd.Override && o.cmd.Node == n.cfg.ID && o.cmd.VM == vm && !o.asked()
+// forcedStart returns the waiting command to start a VM from the copy here, or nil.
+func (n *Node) forcedStart(vm model.VMID) *logCommand {
+	return find(n.logCommands, func(c *logCommand) bool {
+		forcedHere := c.cmd.Kind == pool.KindStart && c.cmd.Override && c.cmd.Node == n.cfg.ID
+		return forcedHere && c.cmd.VM == vm && !c.inFlight()
 	})
 }
 
 // grantStarts answers the forced starts that follow from this host's deciding alone.
 func (n *Node) grantStarts() {
 	for _, t := range n.vms {
-		if i := n.forcedStart(t.ID()); i >= 0 && n.mayBeOld(t) {
-			from := n.orders[i].from
-			n.orders = slices.Delete(n.orders, i, i+1)
-			n.done(&from)
+		if c := n.forcedStart(t.ID()); c != nil && n.mayBeOld(t) {
+			n.logCommands.finish(n, c, none)
 		}
 	}
 }

@@ -28,8 +28,8 @@ func (n *Node) makeExclusive(cmd *pool.Command) obstacle {
 const versionPatience = 3 * time.Second
 
 // awaitsVersions reports whether an order is still in that time. It could not be made exclusive yet.
-func (n *Node) awaitsVersions(o *pendingOrder) bool {
-	if n.now >= o.given.Add(min(versionPatience, o.until.Sub(o.given)/2)) || len(n.pool.Acquired(&o.cmd)) == 0 {
+func (n *Node) awaitsVersions(c *logCommand) bool {
+	if !c.InGracePeriod(n.now, versionPatience) || len(n.pool.Acquired(&c.cmd)) == 0 {
 		return false
 	}
 	return slices.ContainsFunc(n.others, func(id model.NodeID) bool { return n.knownProtocol(id) == 0 })

@@ -1,6 +1,8 @@
 package engine
 
 import (
+	"slices"
+
 	"holdfast/engine/model"
 	"holdfast/engine/planted"
 	"holdfast/engine/pool"
@@ -41,7 +43,7 @@ func (n *Node) fault(part pool.Part) bool {
 	}
 	if rule.Mode == model.RepairNever {
 		if _, reported := n.retiring(part); n.member() && !reported {
-			n.keepOrder(pendingOrder{cmd: cmd, until: model.Never})
+			n.submit(&logCommand{operation: n.newOperation(caller{internal: true}, model.Never), cmd: cmd})
 		}
 		return true
 	}
@@ -57,8 +59,8 @@ func (n *Node) outOfService(part pool.Part) bool {
 // retiring reports whether this node asks the log to count a fault that takes a part out of service. It also reports
 // whether the node was told of no clear since.
 func (n *Node) retiring(part pool.Part) (asked, uncleared bool) {
-	for i := range n.orders {
-		switch cmd := &n.orders[i].cmd; {
+	for i := range n.logCommands {
+		switch cmd := &n.logCommands[i].cmd; {
 		case cmd.Kind == pool.KindClear:
 			uncleared = false
 		case cmd.Kind == pool.KindFault && cmd.Part() == part:
@@ -66,6 +68,27 @@ func (n *Node) retiring(part pool.Part) (asked, uncleared bool) {
 		}
 	}
 	return asked, uncleared
+}
+
+// dropFaults drops the queued faults of a part that is out of service already. Otherwise they could take it out again after an operator
+// has cleared it. Faults that are queued behind a clear are new, and stay.
+func (n *Node) dropFaults(part pool.Part) {
+	if !n.pool.Retired(part) {
+		return
+	}
+	cleared := false
+	n.logCommands = slices.DeleteFunc(n.logCommands, func(c *logCommand) bool {
+		cleared = cleared || c.cmd.Kind == pool.KindClear
+		return !cleared && c.cmd.Kind == pool.KindFault && c.cmd.Part() == part
+	})
+}
+
+// heardAgain withdraws an undecided fault that would take a host out of service, because this member may be the only one that lost it.
+func (n *Node) heardAgain(id model.NodeID) {
+	if n.ruleOf(hostPart(id)).Mode == model.RepairNever {
+		n.peers[id].loss.owed = false
+	}
+	n.logCommands = slices.DeleteFunc(n.logCommands, func(c *logCommand) bool { return c.cmd.Kind == pool.KindFault && c.cmd.Part() == hostPart(id) })
 }
 
 // faulted takes that the log counted a fault. What an earlier life counted is learnt again at

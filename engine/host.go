@@ -73,13 +73,8 @@ func (h host) Propose(cmd *pool.Command) {
 // Answer gives the answer to the order that the VM was carrying out.
 func (h host) Answer(id model.VMID, in obstacle) {
 	t := h.vm(id)
-	from := t.asker
-	t.asker = asker{}
-	if in == (obstacle{}) {
-		h.done(&from)
-	} else {
-		h.deny(&from, in)
-	}
+	h.answer(t.caller, in)
+	t.caller = caller{}
 }
 
 // settings returns what the node's VMs are told of its configuration.

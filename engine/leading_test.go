@@ -36,14 +36,14 @@ func decide(n *Node, cmd pool.Command) {
 // settle lets time pass, and has the log decide what the node asks for, until nothing is left to decide.
 func settle(t *testing.T, n *Node) {
 	for range 100 {
-		if len(n.orders) == 0 {
+		if len(n.logCommands) == 0 {
 			return
 		}
-		n.now = max(n.now, n.ordersAt())
-		n.pushOrders()
+		n.now = max(n.now, n.operationsDueAt())
+		n.advanceOperations()
 		n.drain()
 	}
-	require.Empty(t, n.orders)
+	require.Empty(t, n.logCommands)
 }
 
 // learn has the node learn by a snapshot what was decided after before was taken, when the log has gone on since.

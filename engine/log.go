@@ -58,13 +58,13 @@ func (n *Node) apply(index uint64, data []byte) {
 	result := n.pool.Apply(index, cmd)
 	n.membersChanged(before, &cmd)
 	if cmd.By == n.cfg.ID && cmd.Incarnation == n.incarnation {
-		n.answered(&cmd, result.Refused)
+		n.resolveFromEntry(&cmd, result.Refused)
 	}
 	n.dropFaults(cmd.Part())
 	if before.All().Has(n.cfg.ID) && !n.member() {
-		n.giveUpOrders()
+		n.abandonLogCommands()
 	}
-	n.resumeOrders()
+	n.wakeLogCommands()
 	if result.OK {
 		n.sayDocument(&cmd)
 		switch cmd.Kind {
@@ -117,11 +117,11 @@ func (n *Node) restore(snapshot []byte) {
 	was, before := n.member(), n.pool
 	n.pool = state
 	n.rely.newest, n.rely.all = unnumbered, unnumbered
-	n.learned()
+	n.resolveFromSnapshot()
 	n.endDropped(before)
 	n.compareDocuments(before)
 	if snapshot != nil && was && !n.member() {
-		n.giveUpOrders()
+		n.abandonLogCommands()
 	}
 	for _, t := range n.vms {
 		if n.forgotten(t) {

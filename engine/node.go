@@ -56,7 +56,7 @@ type Node struct {
 	logBusy                  bool   // the control log may have something to say
 	tokens                   uint64
 	sessions                 uint64
-	orderBook
+	operations
 	troubles []troubled
 	governor governor
 
@@ -172,7 +172,7 @@ func (n *Node) Step(now model.Time, ev *model.Event) []model.Effect {
 			n.reconcile()
 		}
 		n.recount()
-		n.ownDue = min(n.heartbeatAt, n.detectAt, n.log.NextWake(), n.ordersAt(), n.leaseAt())
+		n.ownDue = min(n.heartbeatAt, n.detectAt, n.log.NextWake(), n.operationsDueAt(), n.leaseAt())
 	}
 	n.ship()
 	n.attest()
@@ -275,8 +275,8 @@ func (n *Node) timers() {
 		n.log.Wake(n.now)
 		n.logBusy = true
 	}
-	if n.now >= n.ordersAt() {
-		n.pushOrders()
+	if n.now >= n.operationsDueAt() {
+		n.advanceOperations()
 	}
 	if !n.inventoried {
 		return

@@ -3,68 +3,139 @@ package engine
 import (
 	"time"
 
+	"holdfast/engine/internal/lifecycle"
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
 	"holdfast/engine/vm"
 )
 
-// order takes an operator's order. What the pool's log decides becomes a command. Some orders only the host can carry
-// out that runs the VM, or has its recovery copy. The order is passed on to that host and becomes a wish there, which
-// its next steps follow.
+// order accepts an operator's command. The package comment shows its way from here.
 func (n *Node) order(o *model.Order) {
-	from := asker{id: o.ID, vm: o.VM, node: o.Node}
-	if to, in := n.destination(o); to != n.cfg.ID || in != (obstacle{}) {
-		n.passOn(o, from)
+	from := caller{id: o.ID, vm: o.VM, node: o.Node}
+	deadline := n.now.Add(o.Patience())
+	if to, reason := n.destination(o); to == n.cfg.ID && reason == none {
+		n.carryOut(o, from, deadline)
 		return
 	}
-	n.carryOut(o, from, n.now.Add(o.Patience()))
+	n.forwarded = append(n.forwarded, &forwardedCommand{operation: n.newOperation(from, deadline), order: *o})
+	n.forwarded.advance(n, n.stepForwarded)
 }
 
-// carryOut has an order carried out that this member can take itself.
-func (n *Node) carryOut(o *model.Order, from asker, until model.Time) {
-	if gen := n.pool.VM(o.VM).Gen; o.Expect != 0 && o.Expect != gen {
-		n.deny(&from, vm.Because(pool.ErrStale))
-		return
+// destination returns the member that has to carry out a command, or why there is none.
+func (n *Node) destination(o *model.Order) (to model.NodeID, reason obstacle) {
+	cfg := n.pool.VM(o.VM)
+	switch o.Kind {
+	case model.OrderForceStart:
+		to, reason = o.Node, obstacle{Code: model.CodeInvalid, Why: "specify the host whose copy the VM starts from"}
+	case model.OrderDiscardCopy:
+		to, reason = o.Node, obstacle{Code: model.CodeInvalid, Why: "specify the host whose copy is discarded"}
+	case model.OrderLevel, model.OrderMigrate, model.OrderHandOver, model.OrderReplaceHome, model.OrderFailBack:
+		to, reason = cfg.Primary, unknownVM
+	case model.OrderFailOver, model.OrderTestFailOver:
+		to, reason = cfg.Recovery, obstacle{Code: model.CodeRecoveryCopy, Why: "the VM has no recovery copy"}
+		if cfg.Gen == 0 {
+			reason = unknownVM
+		}
+	default:
+		to = n.cfg.ID
 	}
-	pending := pendingOrder{cmd: n.command(o), from: from, until: until, fixed: o.Expect != 0, regrows: o.Regrow && !n.Runs(o.VM)}
-	cmd := &pending.cmd
-	if pending.fixed {
+	if to == model.NoNode {
+		return to, reason
+	}
+	return to, none
+}
+
+var unknownVM = obstacle{Code: model.CodeUnknownVM, Why: "this member knows no such VM"}
+
+// carryOut starts a command whose destination is this member.
+func (n *Node) carryOut(o *model.Order, from caller, deadline model.Time) {
+	state, outcome := n.dispatch(o, n.newOperation(from, deadline))
+	if state == lifecycle.Finished {
+		n.answer(from, outcome)
+	}
+}
+
+// dispatch finishes a command at once, or hands it over to the stage that carries it out.
+func (n *Node) dispatch(o *model.Order, op operation) (lifecycle.State, obstacle) {
+	cmd := n.command(o)
+	switch {
+	case o.Expect != 0 && o.Expect != n.pool.VM(o.VM).Gen:
+		return lifecycle.Finished, vm.Because(pool.ErrStale)
+	case o.Kind == model.OrderDiscardCopy:
+		return lifecycle.Finished, n.discardCopy(o.VM)
+	case cmd.Kind == 0:
+		return n.dispatchToVM(o, op)
+	}
+	if o.Expect != 0 {
 		cmd.Expect = o.Expect
 	}
-	if reason := n.tooOld(cmd.Format()); cmd.Kind != 0 && cmd.Kind != pool.KindOverride && reason != "" {
-		n.deny(&from, obstacle{Code: model.CodeOldMember, Why: reason})
-		return
+	if cmd.Kind == pool.KindOverride {
+		n.declareDead(&pendingOverride{operation: op, cmd: cmd})
+		return lifecycle.HandedOver, none
 	}
-	switch {
-	case o.Kind == model.OrderDiscardCopy:
-		n.discardCopy(o.VM, from)
-		return
-	case cmd.Kind == 0:
-		n.orderSteps(o, from, until)
-		return
-	case cmd.Kind == pool.KindOverride:
-		n.declareDead(*cmd, from, until)
-		return
-	case o.Kind == model.OrderForceStart && o.ConsentOnly:
-		pending.consentOnly = true
-		n.out.Notify(model.NoticeOverride, cmd.VM, cmd.Node)
-	case o.Kind == model.OrderForceStart:
-		if in := n.refuseStart(cmd.VM); in != (obstacle{}) {
-			n.deny(&from, in)
-			return
-		}
-		n.vm(cmd.VM).Force()
-		pending.fixed, cmd.Expect = true, n.pool.VM(cmd.VM).Gen
-		n.out.Notify(model.NoticeOverride, cmd.VM, cmd.Node)
-	}
-	if _, err := pool.Decode(cmd.Encode()); err != nil { // what nobody could read must not get into the log
-		n.deny(&from, obstacle{Code: model.CodeInvalid, Why: err.Error()})
-		return
-	}
-	n.keepOrder(pending)
+	return n.dispatchToLog(o, &logCommand{operation: op, cmd: cmd, pinned: o.Expect != 0, regrows: o.Regrow && !n.Runs(o.VM)})
 }
 
-// command returns the command that the log decides for an order; Kind 0: it decides none.
+// dispatchToLog checks a command that the control log decides, and queues it.
+func (n *Node) dispatchToLog(o *model.Order, c *logCommand) (lifecycle.State, obstacle) {
+	if why := n.tooOld(c.cmd.Format()); why != "" {
+		return lifecycle.Finished, obstacle{Code: model.CodeOldMember, Why: why}
+	}
+	if o.Kind == model.OrderForceStart {
+		c.consentOnly = o.ConsentOnly
+		if !c.consentOnly {
+			if reason := n.refuseStart(o.VM); reason != none {
+				return lifecycle.Finished, reason
+			}
+			// The operator accepts a loss of data as things are now, and not in whatever generation follows.
+			n.vm(o.VM).Force()
+			c.pinned, c.cmd.Expect = true, n.pool.VM(o.VM).Gen
+		}
+		n.out.Notify(model.NoticeOverride, o.VM, o.Node)
+	}
+	// An entry that cannot be decoded would stop every member that applies it.
+	if _, err := pool.Decode(c.cmd.Encode()); err != nil {
+		return lifecycle.Finished, obstacle{Code: model.CodeInvalid, Why: err.Error()}
+	}
+	n.submit(c)
+	return lifecycle.HandedOver, none
+}
+
+// dispatchToVM makes a command the VM's pending move. The VM reports the outcome through host.Answer.
+func (n *Node) dispatchToVM(o *model.Order, op operation) (lifecycle.State, obstacle) {
+	t := n.vm(o.VM)
+	reason := n.refuseMove(t, o)
+	if reason == none {
+		reason = t.Order(o, op.Deadline)
+	}
+	if reason != none {
+		return lifecycle.Finished, reason
+	}
+	t.caller = op.caller // not earlier, because Order may answer the caller of a move that it replaces
+	n.touch(t)
+	return lifecycle.HandedOver, none
+}
+
+// refuseMove returns why a command cannot become the pending move of a VM. t is nil if this host does not have the VM.
+func (n *Node) refuseMove(t *tenant, o *model.Order) obstacle {
+	switch {
+	case o.Kind > model.OrderGrow:
+		return obstacle{Code: model.CodeInvalid, Why: "there is no such operation"}
+	case t == nil:
+		return vm.NotHere
+	}
+	return t.Refuse(o)
+}
+
+// refuseStart returns why a forced start from this host's copy must not happen.
+func (n *Node) refuseStart(id model.VMID) obstacle {
+	if t := n.vm(id); t != nil {
+		return t.RefuseStart()
+	}
+	return vm.NotHere
+}
+
+// command translates an order into an entry of the control log. Its Kind is 0 if no single entry carries the order out.
 func (n *Node) command(o *model.Order) pool.Command {
 	cmd := pool.Command{VM: o.VM, By: n.cfg.ID, Incarnation: n.incarnation, Node: o.Node}
 	switch o.Kind {
@@ -77,18 +148,19 @@ func (n *Node) command(o *model.Order) pool.Command {
 		cmd.Kind = pool.KindOverride
 	case model.OrderForceStart:
 		cmd.Kind, cmd.Override = pool.KindStart, true
-		if cmd.Relaxed = n.pool.NeedsRelaxed(&cmd); cmd.Relaxed {
+		cmd.Relaxed = n.pool.NeedsRelaxed(&cmd)
+		if cmd.Relaxed {
 			cmd.By, cmd.Homes = o.Node, n.homesWith(o.VM, o.Node)
 		}
-	case model.OrderJoin, model.OrderLeave:
-		joins := o.Kind == model.OrderJoin
-		switch {
-		case joins && o.Witness || !joins && o.Node != model.NoNode && o.Node == n.pool.Members().Witness:
-			cmd.Kind, cmd.Override = pool.KindWitness, !joins
-		case joins:
-			cmd.Kind = pool.KindJoin
-		default:
-			cmd.Kind = pool.KindLeave
+	case model.OrderJoin:
+		cmd.Kind = pool.KindJoin
+		if o.Witness {
+			cmd.Kind = pool.KindWitness
+		}
+	case model.OrderLeave:
+		cmd.Kind = pool.KindLeave
+		if o.Node != model.NoNode && o.Node == n.pool.Members().Witness {
+			cmd.Kind, cmd.Override = pool.KindWitness, true
 		}
 	case model.OrderPolicy:
 		cmd.Kind, cmd.Policy = pool.KindPolicy, o.Policy
@@ -107,7 +179,8 @@ func (n *Node) command(o *model.Order) pool.Command {
 	case model.OrderStop:
 		cmd.Kind = pool.KindOff
 	case model.OrderStart:
-		if cmd.Kind = pool.KindOn; o.Data != "" {
+		cmd.Kind = pool.KindOn
+		if o.Data != "" {
 			cmd.Disk, cmd.Number, cmd.Data = o.Disk, o.Number, o.Data
 		}
 	case model.OrderForget:
@@ -120,79 +193,4 @@ func (n *Node) command(o *model.Order) pool.Command {
 		cmd.Kind, cmd.Data = pool.KindDocuments, o.Data
 	}
 	return cmd
-}
-
-// orderOverride makes this node decide alone, because an operator knows that the other one is dead. What the others
-// decided without it is void. So the VMs go on in generations above theirs, of an era that no other override has.
-// Members of the first version could not read that, nor a pool with recovery copies.
-func (n *Node) orderOverride(cmd pool.Command, from asker) {
-	_, err := n.pool.Check(cmd)
-	in := vm.Because(err)
-	n.log.Unapplied(func(_ uint64, data []byte) {
-		if _, err := n.read(data); err != nil {
-			in = obstacle{Code: model.CodeOldMember, Why: "upgrade this member first, which would have to decide what it cannot read: " + err.Error()}
-		}
-	})
-	if n.hearsOf(cmd.Node) {
-		in = stillHeard
-	}
-	if in == (obstacle{}) {
-		in = n.oldCopy()
-	}
-	if in != (obstacle{}) {
-		n.deny(&from, in)
-		return
-	}
-	n.grantStarts()
-	n.noteOverride()
-	plain := n.tooOld(model.Protocol2) != "" && n.pool.Format() < model.Protocol2 || n.cfg.Protocol < model.Protocol2
-	n.log.ForceAlone(n.now, func(era uint64) []byte {
-		if !plain && era <= model.MaxEra {
-			cmd.Expect = model.Gen(era)
-		}
-		return cmd.Encode()
-	})
-	n.logBusy = true
-	n.out.Notify(model.NoticeOverride, 0, cmd.Node)
-	n.done(&from)
-}
-
-// hearsOf reports whether another member is heard, here or by somebody who is heard: it would go on deciding what an override makes void.
-func (n *Node) hearsOf(id model.NodeID) bool {
-	p := &n.peers[id&model.MaxNode]
-	return p.id != model.NoNode && p.incarnation != 0 && (!p.suspected || n.vouched(id))
-}
-
-// refuseStart returns why an operator's start at his word must not happen.
-func (n *Node) refuseStart(id model.VMID) obstacle {
-	if t := n.vm(id); t != nil {
-		return t.RefuseStart()
-	}
-	return vm.NotHere
-}
-
-// orderSteps has a VM carry out an order that takes this host several steps.
-func (n *Node) orderSteps(o *model.Order, from asker, until model.Time) {
-	t := n.vm(o.VM)
-	in := n.refuseSteps(t, o)
-	if in == (obstacle{}) {
-		in = t.Order(o, until)
-	}
-	if in != (obstacle{}) {
-		n.deny(&from, in)
-		return
-	}
-	t.asker = from
-	n.touch(t)
-}
-
-// refuseSteps returns why this host cannot carry out an order that takes it several steps.
-func (n *Node) refuseSteps(t *tenant, o *model.Order) obstacle {
-	switch {
-	case o.Kind > model.OrderGrow:
-		return obstacle{Code: model.CodeInvalid, Why: "there is no such operation"}
-	case t == nil:
-		return vm.NotHere
-	}
-	return t.Refuse(o)
 }

@@ -45,7 +45,7 @@ func TestCodes(t *testing.T) {
 			n.drain()
 			require.Equal(t, map[uint64]model.Code{4: c.code}, answers(n))
 			require.Len(t, said(n), 1)
-			require.Empty(t, n.orders)
+			require.Empty(t, n.logCommands)
 		})
 	}
 	for c := model.CodeNone; c < model.NumCodes; c++ {
@@ -76,24 +76,24 @@ func TestTimeIsOver(t *testing.T) {
 	n.log = testNode(t, 1).log // one that hears nobody
 	n.order(&model.Order{Kind: model.OrderMaintain, Node: 2, ID: 1})
 	n.now = n.now.Add(model.OrderPatience - time.Millisecond)
-	n.pushOrders()
+	n.advanceOperations()
 	require.Empty(t, answers(n))
 	n.now = n.now.Add(time.Second)
-	n.pushOrders()
+	n.advanceOperations()
 	require.Equal(t, map[uint64]model.Code{1: model.CodeNoMajority}, answers(n))
-	require.Empty(t, n.orders)
+	require.Empty(t, n.logCommands)
 
 	for _, faster := range []bool{false, true} {
 		n.log = alone
 		n.out.Reset()
 		n.order(&model.Order{Kind: model.OrderMaintain, Node: 3, ID: 2, Within: time.Second})
-		sent := n.orders[0].sent
+		sent := n.logCommands[0].proposal
 		require.NotZero(t, sent.Kind)
 		if !faster {
 			// The leader that was asked is gone with it.
 			n.log = testNode(t, 1).log
 			n.now = n.now.Add(2 * time.Second)
-			n.pushOrders()
+			n.advanceOperations()
 			require.True(t, noticed(n, model.NoticeWaits))
 			require.Empty(t, answers(n))
 			withdraw := sent.Void()
@@ -139,10 +139,10 @@ func TestOrderGoesOn(t *testing.T) {
 	n := leading(t)
 	protect(n, model.LevelHA)
 	n.order(&model.Order{Kind: model.OrderStop, VM: 7, ID: 1})
-	n.orders[0].sent.Expect-- // as if the generation had moved
-	before := n.orders[0].sent
-	n.answered(&before, pool.ErrStale)
-	require.Len(t, n.orders, 1)
+	n.logCommands[0].proposal.Expect-- // as if the generation had moved
+	before := n.logCommands[0].proposal
+	n.resolveFromEntry(&before, pool.ErrStale)
+	require.Len(t, n.logCommands, 1)
 	settle(t, n)
 	require.True(t, n.pool.VM(7).Off)
 	require.Equal(t, map[uint64]model.Code{1: 0}, answers(n))

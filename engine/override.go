@@ -3,29 +3,82 @@ package engine
 import (
 	"slices"
 
+	"holdfast/engine/internal/lifecycle"
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
+	"holdfast/engine/vm"
 )
 
-// waitingOverride is a declare-dead for a member that is not suspected yet. A host that has just lost its power looks alive until its
-// heartbeats are overdue. So the order waits: the member's next heartbeat refuses it, and its silence lets it through.
-type waitingOverride struct {
-	cmd   pool.Command
-	from  asker
-	given model.Time
-	until model.Time // a member that anybody still hears by then is alive
-	at    model.Time // when to look at it again
+// pendingOverride is a declare-dead. A host that has just lost its power looks alive until its heartbeats are overdue, so the command
+// waits: the member's next heartbeat refuses it, and its silence lets it through. It needs no other member, and so is never in flight.
+type pendingOverride struct {
+	operation
+	cmd pool.Command
 }
 
-// declareDead carries out an override, or has it wait until the member's silence is certain.
-func (n *Node) declareDead(cmd pool.Command, from asker, until model.Time) {
-	until = min(until, n.silenceKnownAt(cmd.Node))
-	if !n.hearsOf(cmd.Node) || n.now >= until {
-		n.orderOverride(cmd, from)
-		return
+var stillHeard = obstacle{Code: model.CodeRunning, Why: "the member that is declared dead still responds; power it off, and try again"}
+
+// declareDead queues an override, and takes its first step.
+func (n *Node) declareDead(o *pendingOverride) {
+	o.Deadline = min(o.Deadline, n.silenceKnownAt(o.cmd.Node)) // a member that anybody still hears by then is alive
+	n.overrides = append(n.overrides, o)
+	n.overrides.advanceOne(n, o, n.stepOverride)
+}
+
+// stepOverride finishes an override once its member has turned out to be alive or silent.
+func (n *Node) stepOverride(o *pendingOverride) (lifecycle.State, obstacle) {
+	switch {
+	case n.heardSince(o.cmd.Node, o.Accepted):
+		return lifecycle.Finished, stillHeard
+	case n.hearsOf(o.cmd.Node):
+		o.retryAt = min(o.Deadline, n.now.Add(n.cfg.Timing.Heartbeat))
+		return lifecycle.Waiting, stillHeard
 	}
-	at := min(until, n.now.Add(n.cfg.Timing.Heartbeat))
-	n.overrides = append(n.overrides, waitingOverride{cmd: cmd, from: from, given: n.now, until: until, at: at})
+	return lifecycle.Finished, n.overrideQuorum(o.cmd)
+}
+
+// overrideQuorum makes this member decide alone, or returns why it must not. Whatever the others decided without it becomes void, so
+// the VMs continue in a new era, whose generations are higher than any of theirs.
+func (n *Node) overrideQuorum(cmd pool.Command) obstacle {
+	_, err := n.pool.Check(cmd)
+	reason := vm.Because(err)
+	n.log.Unapplied(func(_ uint64, data []byte) {
+		if _, err := n.read(data); err != nil {
+			reason = obstacle{Code: model.CodeOldMember, Why: "upgrade this member first, which would have to decide what it cannot read: " + err.Error()}
+		}
+	})
+	if reason == none {
+		reason = n.oldCopy()
+	}
+	if reason != none {
+		return reason
+	}
+	n.grantStarts()
+	n.noteOverride()
+	// Members of protocol 1 cannot read an era. That no longer matters if the log has other entries that they cannot read.
+	poolAllowsEra := n.tooOld(model.Protocol2) == "" || n.pool.Format() >= model.Protocol2
+	n.log.ForceAlone(n.now, func(era uint64) []byte {
+		if poolAllowsEra && n.cfg.Protocol >= model.Protocol2 && era <= model.MaxEra {
+			cmd.Expect = model.Gen(era)
+		}
+		return cmd.Encode()
+	})
+	n.logBusy = true
+	n.out.Notify(model.NoticeOverride, 0, cmd.Node)
+	return none
+}
+
+// hearsOf reports whether this member hears another one, directly or through a third. That one would keep making decisions that an
+// override discards.
+func (n *Node) hearsOf(id model.NodeID) bool {
+	p := &n.peers[id&model.MaxNode]
+	everHeard := p.id != model.NoNode && p.incarnation != 0
+	return everHeard && (!p.suspected || n.vouched(id))
+}
+
+// heardSince reports whether a heartbeat of a member has come after an instant.
+func (n *Node) heardSince(id model.NodeID, since model.Time) bool {
+	return slices.ContainsFunc(n.peers[id&model.MaxNode].links[:], func(l link) bool { return l.heardAt > since })
 }
 
 // silenceKnownAt returns when everybody suspects a member that died right after its last heartbeat to this one. The others get one more
@@ -38,39 +91,6 @@ func (n *Node) silenceKnownAt(id model.NodeID) (at model.Time) {
 		}
 	}
 	return at
-}
-
-// pushOverrides answers the overrides whose member has turned out to be silent or alive.
-func (n *Node) pushOverrides() {
-	kept := n.overrides[:0]
-	for _, o := range n.overrides {
-		switch {
-		case n.now < o.at:
-			kept = append(kept, o)
-		case n.heardSince(o.cmd.Node, o.given):
-			n.deny(&o.from, stillHeard)
-		case !n.hearsOf(o.cmd.Node) || n.now >= o.until:
-			n.orderOverride(o.cmd, o.from)
-		default:
-			o.at = min(o.until, n.now.Add(n.cfg.Timing.Heartbeat))
-			kept = append(kept, o)
-		}
-	}
-	n.overrides = kept
-}
-
-// overridesAt returns when pushOverrides has something to do.
-func (n *Node) overridesAt() model.Time {
-	at := model.Never
-	for i := range n.overrides {
-		at = min(at, n.overrides[i].at)
-	}
-	return at
-}
-
-// heardSince reports whether a heartbeat of a member has come after an instant.
-func (n *Node) heardSince(id model.NodeID, since model.Time) bool {
-	return slices.ContainsFunc(n.peers[id&model.MaxNode].links[:], func(l link) bool { return l.heardAt > since })
 }
 
 // AfterOverride returns the state from which this member would continue if it were told to decide alone now. An override applies the

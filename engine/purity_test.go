@@ -90,7 +90,7 @@ func forAll(reason string, names ...string) map[string]string {
 const floating = "floating point: fused multiply-add differs between processors"
 
 // forTests are the folders below engine that only tests import.
-var forTests = []string{"internal"}
+var forTests = []string{"internal/golden", "internal/hunt"}
 
 // A pureCheck looks for what makes a package impure.
 type pureCheck struct {
@@ -121,7 +121,8 @@ func (c *pureCheck) file(f *ast.File) {
 }
 
 func (c *pureCheck) imported(spec *ast.ImportSpec, path string) {
-	if allowed[path] != "" || path == "holdfast/engine" || strings.HasPrefix(path, "holdfast/engine/") && !strings.Contains(path, "/internal/") {
+	folder, inEngine := strings.CutPrefix(path, "holdfast/engine/")
+	if allowed[path] != "" || path == "holdfast/engine" || inEngine && !slices.Contains(forTests, folder) {
 		return
 	}
 	for p := path; p != "."; p = filepath.Dir(p) {
@@ -220,11 +221,11 @@ func TestEngineIsPure(t *testing.T) {
 	fset := token.NewFileSet()
 	from := compiled(t, fset)
 	for dir, files := range packages(t, fset, ".") {
-		if slices.Contains(forTests, strings.Split(dir, string(filepath.Separator))[0]) {
+		if slices.Contains(forTests, filepath.ToSlash(dir)) {
 			continue
 		}
 		// One build at a time: files with the opposite build tag define the same names.
-		files = slices.DeleteFunc(files, func(f *ast.File) bool { return strings.HasSuffix(fset.Position(f.Pos()).Filename, "on.go") })
+		files = slices.DeleteFunc(files, func(f *ast.File) bool { return filepath.Base(fset.Position(f.Pos()).Filename) == "on.go" })
 		for _, what := range impurities(fset, files, from) {
 			t.Error(what)
 		}

@@ -20,9 +20,9 @@ func (n *Node) receive(ev *model.Event) {
 	case model.MsgControl:
 		n.receiveControl(m)
 	case model.MsgOrder:
-		n.takeErrand(m)
+		n.receiveOrder(m)
 	case model.MsgAnswer:
-		n.errandDone(m)
+		n.receiveAnswer(m)
 	default:
 		if t := n.vm(m.VM); t != nil {
 			if carriesDiskData(m.Kind) && m.From == t.Config().Primary {
@@ -66,7 +66,7 @@ func (n *Node) receiveControl(m *model.Message) {
 	}
 	n.drain() // one message between two drains, so that what it answers to is settled
 	if err := n.log.Receive(n.now, m.From, m.Incarnation, m.Data); err != nil {
-		n.refuse(0, m.From, err.Error())
+		n.out.Notify(model.NoticeRefused, 0, m.From).Detail = err.Error()
 	}
 	n.logBusy = true
 }

@@ -19,13 +19,15 @@ type roster struct {
 	erased  map[model.VMID]bool // the VMs whose copy this life has had erased
 	dropped bool                // a VM is not at home here any more
 
+	past map[model.VMID]model.Gen // the forgotten VMs that this life has let go, with their last generation
+
 	leaseUnused bool // a VM on shared storage was forgotten, and nothing of it is left here
 }
 
 // tenant is a VM in the roster.
 type tenant struct {
 	*vm.VM
-	asker   asker    // who waits for the answer to the order that the VM carries out
+	caller  caller   // who waits for the answer to the order that the VM carries out
 	decided uint64   // number of the record that holds its newest decision
 	stale   bool     // it has to be reconciled
 	index   int      // in the list of VMs

@@ -116,10 +116,9 @@ func (n *Node) beforeWrite(t *tenant) {
 }
 
 // discardCopy carries out the order to give up a diverged copy.
-func (n *Node) discardCopy(id model.VMID, from asker) {
+func (n *Node) discardCopy(id model.VMID) obstacle {
 	if in := n.refuseDiscard(id); in != (obstacle{}) {
-		n.deny(&from, in)
-		return
+		return in
 	}
 	t := n.vm(id)
 	t.Discard()
@@ -127,7 +126,7 @@ func (n *Node) discardCopy(id model.VMID, from asker) {
 	n.touch(t)
 	n.writeNote()
 	t.decided = unnumbered
-	n.done(&from)
+	return none
 }
 
 // refuseDiscard returns why this host's copy of a VM cannot be given up.

@@ -106,7 +106,7 @@ func (n *Node) Judge(o *model.Order) (model.Code, string) {
 // Moot reports whether what an order asks for is so already. Such an order counts as done, whatever Judge has against it.
 func (n *Node) Moot(o *model.Order) bool {
 	cmd := n.command(o)
-	return n.Decides() && n.agreed(&cmd)
+	return n.Decides() && n.inEffect(&cmd)
 }
 
 func (n *Node) judge(o *model.Order) obstacle {
@@ -137,13 +137,13 @@ func (n *Node) judge(o *model.Order) obstacle {
 	case o.Kind == model.OrderDiscardCopy && to == n.cfg.ID:
 		return n.refuseDiscard(o.VM)
 	case cmd.Kind == 0 && to == n.cfg.ID:
-		return n.refuseSteps(n.vm(o.VM), o)
+		return n.refuseMove(n.vm(o.VM), o)
 	case cmd.Kind == 0 || cmd.Kind == pool.KindOverride:
 		return obstacle{}
 	case cmd.Kind == pool.KindCreate && o.Homes.Empty():
 		cmd.Homes = model.Nodes(o.Node) // the other one is chosen later
 		return vm.Because(n.pool.CheckResources(&cmd))
-	case cmd.Kind.ForVM() && cmd.Kind != pool.KindCreate || cmd.Kind == pool.KindForget:
+	case changesVM(cmd.Kind) || cmd.Kind == pool.KindForget:
 		cmd.Expect = gen
 	}
 	if in = n.relax(&cmd); in != (obstacle{}) {

@@ -19,17 +19,17 @@ func (v *VM) reconcileElsewhere() {
 	}
 	if v.shipping.last != nil && v.cfg.Cause == pool.KindFailBack {
 		v.notify(model.NoticeFailedBack, v.cfg.Primary).Gen = v.cfg.Gen
-		v.wish.granted()
+		v.pendingMove.finish(success)
 	}
-	if v.shipping.stay(); v.wish.is(model.OrderFailBack) {
-		v.wish.denied(OutcomeUnknown)
+	if v.shipping.stay(); v.pendingMove.is(model.OrderFailBack) {
+		v.pendingMove.finish(OutcomeUnknown)
 	}
 	if v.cfg.Recovery != v.Self {
 		v.recovery.leave()
 		return
 	}
 	v.recovery.keep()
-	if v.wish.is(model.OrderFailOver) {
+	if v.pendingMove.is(model.OrderFailOver) {
 		v.failOver()
 	}
 	v.proposal.settle()
@@ -56,12 +56,12 @@ func (v *VM) failOver() {
 		return // the copy is being opened
 	}
 	var in Obstacle
-	switch late := v.wish.overdue(); {
+	switch {
 	case v.node.Peer(v.cfg.Primary).Answers():
 		in = primaryAlive
 	case !r.hasPoint():
 		in = noPoint
-	case late:
+	case v.pendingMove.Expired(v.now()):
 		in = Undecided
 	}
 	pending := r.askedIn == v.cfg.Gen
@@ -70,7 +70,7 @@ func (v *VM) failOver() {
 	case in != (Obstacle{}) && pending:
 		v.proposal.make(pool.Command{Kind: pool.KindBump})
 	case in != (Obstacle{}):
-		v.wish.denied(in)
+		v.pendingMove.finish(in)
 	case r.target.Settled():
 		r.asks()
 		v.proposal.make(pool.Command{Kind: pool.KindFailOver, Node: v.Self})
@@ -86,7 +86,7 @@ func (v *VM) beginReturn() bool {
 	if v.move.goesBack(v.returning()); v.move.returns {
 		return true
 	}
-	if !v.wish.is(model.OrderFailBack) || !v.shipping.mayReturn() || v.instance.stopped() {
+	if !v.pendingMove.is(model.OrderFailBack) || !v.shipping.mayReturn() || v.instance.stopped() {
 		return false
 	}
 	if !v.dismissPartner() {
@@ -101,7 +101,7 @@ func (v *VM) beginReturn() bool {
 
 // returning reports whether the end of the guest begins the last step of a fail-back.
 func (v *VM) returning() bool {
-	return v.move.returns && v.wish.is(model.OrderFailBack) && v.isPrimary() && !v.instance.stopped()
+	return v.move.returns && v.pendingMove.is(model.OrderFailBack) && v.isPrimary() && !v.instance.stopped()
 }
 
 // returns does the next step of a fail-back, while no instance runs; false: there is none, or it was given up.
@@ -119,7 +119,7 @@ func (v *VM) returns() bool {
 	}
 	if why != "" {
 		s.stay()
-		v.wish.denied(Obstacle{model.CodeFailed, "the guest was stopped, but " + why + "; the VM is started here again"})
+		v.pendingMove.finish(Obstacle{model.CodeFailed, "the guest was stopped, but " + why + "; the VM is started here again"})
 		return false
 	}
 	if s.last.Current() || planted.On(planted.FailBackEarly) {

@@ -12,11 +12,11 @@ import (
 // The rest of a VM describes what exists whatever the log says: the guest, the copy, the other home, and the session with it.
 type history struct {
 	common
-	proposal proposal
-	wish     wish
-	idle     idle
-	shipping shipping
-	recovery recovery
+	proposal    proposal
+	pendingMove pendingMove
+	idle        idle
+	shipping    shipping
+	recovery    recovery
 
 	// The parts that outlast a history point to their share of it.
 	ofInstance instanceHistory
@@ -49,12 +49,12 @@ type storageHistory struct {
 func (v *VM) newHistory() history {
 	c := &v.common
 	return history{
-		common:   common{local: v.local},
-		proposal: proposal{common: c, againAt: model.Never},
-		wish:     wish{common: c, partner: &v.partner},
-		idle:     idle{common: c},
-		shipping: shipping{common: c, disk: &v.disk, pairing: &v.pairing},
-		recovery: recovery{common: c, disk: &v.disk, wish: &v.wish},
+		common:      common{local: v.local},
+		proposal:    proposal{common: c, againAt: model.Never},
+		pendingMove: pendingMove{common: c, partner: &v.partner},
+		idle:        idle{common: c},
+		shipping:    shipping{common: c, disk: &v.disk, pairing: &v.pairing},
+		recovery:    recovery{common: c, disk: &v.disk, pendingMove: &v.pendingMove},
 	}
 }
 
@@ -103,12 +103,12 @@ func (v *VM) cancelWork() {
 	v.endIdle()
 	v.recovery.endTest(copyGone)
 	switch {
-	case v.wish.is(model.OrderFailOver):
-		v.wish.denied(copyGone)
+	case v.pendingMove.is(model.OrderFailOver):
+		v.pendingMove.finish(copyGone)
 	case v.shipping.last != nil: // its guest was stopped for a fail-back
-		v.wish.denied(OutcomeUnknown)
+		v.pendingMove.finish(OutcomeUnknown)
 	default:
-		v.wish.denied(overruled)
+		v.pendingMove.finish(overruled)
 	}
 }
 

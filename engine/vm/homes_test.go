@@ -112,7 +112,7 @@ func TestOutOfServiceStays(t *testing.T) {
 			n.retired[pool.Part{Component: model.ComponentVM, VM: 7}] = true
 			in := v.Order(&model.Order{Kind: c.kind, VM: 7, Node: 2}, model.Never)
 			require.Equal(t, retired, in)
-			require.Zero(t, v.wish.kind)
+			require.Zero(t, v.pendingMove.kind)
 		})
 	}
 }

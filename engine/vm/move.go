@@ -77,7 +77,9 @@ func (v *VM) Moving() model.Move {
 }
 
 // MoveBegun reports whether an order to move the VM has got so far that it runs to its end, however long that takes.
-func (v *VM) MoveBegun() bool { return v.wish.kind != 0 && (v.Moving() != 0 || v.shipping.last != nil) }
+func (v *VM) MoveBegun() bool {
+	return v.pendingMove.kind != 0 && (v.Moving() != 0 || v.shipping.last != nil)
+}
 
 // refuseMove returns why the VM cannot move in the way that an operator asks for.
 func (v *VM) refuseMove(how model.Move) Obstacle {
@@ -145,13 +147,13 @@ func (v *VM) MovesForRules() bool {
 
 // giveAway does the next step of handing the VM over to the other home.
 func (v *VM) giveAway() {
-	switch how := v.wish.way(); {
+	switch how := v.pendingMove.method; {
 	case v.cfg.Protection() == model.LevelFT || v.switching():
 		v.handOver()
 	case how != model.MoveShutdown && v.canMoveLive():
 		v.move.pause()
 		v.copyMemory()
-	case how == model.MoveLive || !v.wish.is(model.OrderMigrate) && v.movable() && !v.instance.leaving && v.move.waits():
+	case how == model.MoveLive || !v.pendingMove.is(model.OrderMigrate) && v.movable() && !v.instance.leaving && v.move.waits():
 		v.cancelLive()
 	default:
 		if v.cancelLive(); v.stopsFor(v.partner.home) {
@@ -181,7 +183,7 @@ func (m *move) queues() bool {
 
 // copyMemory begins a live attempt, unless one is under way. An operator's order does not wait.
 func (v *VM) copyMemory() {
-	if !v.move.live && (v.wish.is(model.OrderMigrate) || !v.move.rests() && !v.pairing.rests() && !v.move.queues()) {
+	if !v.move.live && (v.pendingMove.is(model.OrderMigrate) || !v.move.rests() && !v.pairing.rests() && !v.move.queues()) {
 		v.move.beginLive(v.partner.home)
 		v.pairing.upgrade(v.instance.gen)
 	}
@@ -225,8 +227,8 @@ func (v *VM) reviewLive() {
 	case p == nil || !p.Upgrading():
 		v.move.endLive(true)
 		failed := Obstacle{model.CodeFailed, "the live migration has failed, and the guest runs on where it was; try again, or move it with a shutdown"}
-		if v.wish.is(model.OrderMigrate) {
-			v.wish.denied(failed)
+		if v.pendingMove.is(model.OrderMigrate) {
+			v.pendingMove.finish(failed)
 			return
 		}
 		notice := v.notify(model.NoticeRefused, v.Self)
@@ -245,7 +247,7 @@ func (v *VM) hindersMove() Obstacle {
 	case !v.yields():
 		return otherSilent
 	}
-	return v.refuseMove(v.wish.way())
+	return v.refuseMove(v.pendingMove.method)
 }
 
 // stopsFor has the guest shut down for a move, once the target has answered. It reports whether the guest is to be destroyed instead.

@@ -18,17 +18,17 @@ func (v *VM) Order(o *model.Order, until model.Time) Obstacle {
 	if in := v.Refuse(o); in != (Obstacle{}) {
 		return in
 	}
-	if v.wish.kind != 0 {
-		if o.Kind != model.OrderFailOver || !v.wish.is(model.OrderTestFailOver) {
-			return busy
-		}
+	if o.Kind == model.OrderFailOver && v.pendingMove.is(model.OrderTestFailOver) { // an emergency does not wait for a test
 		v.recovery.endTest(Obstacle{model.CodeBusy, "the VM is started from the recovery copy, which ends the test"})
+	} else if v.pendingMove.kind != 0 {
+		return busy
 	}
-	v.wish.make(o.Kind, until)
+	if o.Kind == model.OrderMigrate || o.Kind == model.OrderHandOver {
+		v.pendingMove.start(model.OrderMigrate, v.wayFor(o.Move), until)
+		return Obstacle{}
+	}
+	v.pendingMove.start(o.Kind, model.MoveDefault, until)
 	switch o.Kind {
-	case model.OrderMigrate, model.OrderHandOver:
-		v.wish.make(model.OrderMigrate, until)
-		v.wish.choose(v.wayFor(o.Move))
 	case model.OrderReplaceHome:
 		v.partner.replace(o.Homes.First(), false)
 	case model.OrderFailOver:
@@ -152,62 +152,4 @@ func (v *VM) Force() { v.instance.force() }
 func (v *VM) CanBeAlone() bool {
 	m := v.disk.mirror
 	return v.instance.state == running && m != nil && !m.LocalFailed() && v.cfg.InSync.Has(v.Self)
-}
-
-// endWish gives up a wish whose time is over, unless it has begun: then it comes true, or something is in its way. It also gives up a move
-// whose target was lost before it answered.
-func (v *VM) endWish() {
-	switch {
-	case v.wish.is(model.OrderMigrate) && (v.probe.lost() || v.probe.pending() && !v.complete()):
-		v.wish.denied(otherSilent)
-	case v.wish.is(model.OrderMigrate) && v.hindersMove() != (Obstacle{}):
-		v.wish.denied(v.hindersMove())
-	case v.wish.is(model.OrderFailBack) && v.probe.lost():
-		v.wish.denied(Obstacle{model.CodeNoAnswer, "the host to which the VM is to return does not answer"})
-	}
-	if !v.wish.overdue() {
-		return
-	}
-	switch v.wish.kind {
-	case model.OrderMigrate:
-		if p := v.pairing.primary; v.instance.state == running && v.Moving() == 0 && (p == nil || !p.Suspended()) {
-			v.wish.denied(otherSilent)
-		}
-	case model.OrderReplaceHome:
-		if v.partner.askedIn != v.cfg.Gen {
-			v.wish.denied(Obstacle{model.CodeNoAnswer, "the second copy could not be moved in time; check the new host, and try again"})
-		}
-	case model.OrderFailBack:
-		if v.shipping.last == nil && !v.move.returns {
-			v.wish.denied(Obstacle{model.CodeOtherHomeNotReady, "the copy at the former homes has not caught up in time; try again when it has"})
-		}
-	}
-}
-
-// moved ends the wishes that the next configuration makes of no account, because the VM runs elsewhere by then, or was started anew.
-func (v *VM) moved(next *pool.Config) {
-	if v.wish.is(model.OrderMigrate) {
-		if next.Primary == v.Self {
-			v.wish.denied(Obstacle{model.CodeFailed, "the VM could not be moved to its other host; try again"})
-		} else {
-			v.wish.granted()
-		}
-	}
-	if next.Primary == v.Self {
-		return
-	}
-	if v.wish.is(model.OrderReplaceHome) {
-		v.wish.denied(Obstacle{model.CodeNotHere, "the VM runs on its other home by now; try again if it still needs another second home"})
-	}
-	v.partner.stay()
-}
-
-// endWishForPartner ends the wishes that were about the other home, because that is another host now.
-func (v *VM) endWishForPartner(home model.NodeID) {
-	switch {
-	case v.wish.is(model.OrderReplaceHome) && home == v.partner.instead:
-		v.wish.granted()
-	case v.wish.is(model.OrderReplaceHome) || v.wish.is(model.OrderMigrate):
-		v.wish.denied(Obstacle{model.CodeNotHere, "the VM has another second home by now; check the status, and try again if necessary"})
-	}
 }

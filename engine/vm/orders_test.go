@@ -10,8 +10,8 @@ import (
 	"holdfast/engine/pool"
 )
 
-// TestWishesEnd: what an operator wanted of the homes of a VM does not come true when nobody expects it any more, and has an answer.
-func TestWishesEnd(t *testing.T) {
+// TestPendingMovesEnd: what an operator wanted of the homes of a VM does not come true when nobody expects it any more, and has an answer.
+func TestPendingMovesEnd(t *testing.T) {
 	for name, c := range map[string]struct {
 		kind     model.OrderKind
 		governed bool
@@ -26,7 +26,7 @@ func TestWishesEnd(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			v := homes(1, 2)
 			if c.kind != 0 {
-				v.wish.make(c.kind, model.Never)
+				v.pendingMove.start(c.kind, model.MoveDefault, model.Never)
 			}
 			if c.kind != model.OrderMigrate {
 				v.partner.replace(3, c.governed)
@@ -39,28 +39,28 @@ func TestWishesEnd(t *testing.T) {
 				require.Len(t, v.n().answered, 1)
 				require.Equal(t, c.code, v.n().answered[0].Code)
 			}
-			require.Zero(t, v.wish.kind)
+			require.Zero(t, v.pendingMove.kind)
 			require.Zero(t, v.partner.instead)
 		})
 	}
 
 	v := homes(1, 2) // out of service, it is told that it stays, and does not move when it is cleared
-	v.instance.state, v.wish.kind = running, model.OrderMigrate
+	v.instance.state, v.pendingMove.kind = running, model.OrderMigrate
 	v.n().retired[pool.Part{Component: model.ComponentVM, VM: 7}] = true
 	v.sayStays()
 	require.Equal(t, []Obstacle{retired}, v.n().answered)
-	require.Zero(t, v.wish.kind)
+	require.Zero(t, v.pendingMove.kind)
 }
 
-// TestWishInTime: a VM does not move minutes after somebody wanted it.
-func TestWishInTime(t *testing.T) {
+// TestPendingMoveInTime: a VM does not move minutes after somebody wanted it.
+func TestPendingMoveInTime(t *testing.T) {
 	v := homes(1, 2)
 	v.instance.state = running
-	v.wish.make(model.OrderMigrate, v.n().now.Add(time.Second))
-	v.endWish()
+	v.pendingMove.start(model.OrderMigrate, model.MoveDefault, v.n().now.Add(time.Second))
+	v.reviewPendingMove()
 	require.Empty(t, v.n().answered)
 	v.n().now = v.n().now.Add(time.Second)
-	v.endWish()
+	v.reviewPendingMove()
 	require.Equal(t, []Obstacle{otherSilent}, v.n().answered)
 	require.False(t, v.elsewhere())
 }

@@ -8,8 +8,8 @@ import (
 // recovery is the VM's copy at another place, if this host has it.
 type recovery struct {
 	*common
-	disk *disk
-	wish *wish
+	disk        *disk
+	pendingMove *pendingMove
 
 	target    *dr.Target // nil: the copy is not open
 	opening   uint64     // the number of the opening under way; 0: none
@@ -60,16 +60,16 @@ func (r *recovery) fail() {
 // happen no more: what was proposed names a generation that is past. A test ends without an outcome.
 func (r *recovery) leave() {
 	switch {
-	case !r.wish.is(model.OrderFailOver):
+	case !r.pendingMove.is(model.OrderFailOver):
 	case r.isPrimary():
 		notice := r.notify(model.NoticeFailedOver, r.Self)
 		notice.Gen = r.cfg.Gen
 		if r.target != nil {
 			_, notice.Epoch = r.target.Point()
 		}
-		r.wish.granted()
+		r.pendingMove.finish(success)
 	default:
-		r.wish.denied(copyGone)
+		r.pendingMove.finish(copyGone)
 	}
 	r.target, r.opening = nil, 0
 	r.endTest(copyGone)
@@ -90,7 +90,7 @@ func (r *recovery) endTest(in Obstacle) {
 	if r.testing != 0 {
 		r.testing = 0
 		r.out().Add(model.EffectTestStop, r.id)
-		r.wish.denied(in)
+		r.pendingMove.finish(in)
 	}
 }
 
@@ -105,9 +105,9 @@ func (r *recovery) tested(failed bool) {
 	notice.Gen, notice.Epoch = r.cfg.Gen, r.testPoint
 	r.out().Add(model.EffectTestStop, r.id)
 	if failed {
-		r.wish.denied(Obstacle{model.CodeFailed, "the VM did not serve from its recovery copy"})
+		r.pendingMove.finish(Obstacle{model.CodeFailed, "the VM did not serve from its recovery copy"})
 	} else {
-		r.wish.granted()
+		r.pendingMove.finish(success)
 	}
 }
 

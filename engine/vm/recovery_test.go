@@ -47,13 +47,13 @@ func TestTakeOver(t *testing.T) {
 				point = 0
 			}
 			v.recovery.askedIn, v.recovery.target = c.asked, dr.NewTarget(0, 7, settings.Recovery, 1, c.history, gen, point)
-			v.wish.make(model.OrderFailOver, model.Never)
+			v.pendingMove.start(model.OrderFailOver, model.MoveDefault, model.Never)
 			n.out.Reset()
 
 			v.failOver()
 			require.Equal(t, c.want, v.proposal.cmd.Kind)
 			require.Equal(t, c.refused, len(n.answered) > 0)
-			require.Equal(t, c.refused, !v.wish.is(model.OrderFailOver))
+			require.Equal(t, c.refused, !v.pendingMove.is(model.OrderFailOver))
 			if c.want == pool.KindFailOver {
 				require.EqualValues(t, gen, v.recovery.askedIn)
 			}
@@ -142,7 +142,7 @@ func TestOverruledOrders(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			n := testNode(3)
 			v := n.vm()
-			v.cfg, v.recovery.testing, v.wish.kind = cfg, c.testing, c.kind
+			v.cfg, v.recovery.testing, v.pendingMove.kind = cfg, c.testing, c.kind
 			n.out.Reset()
 			v.Overrule()
 			require.Equal(t, c.refused, len(n.answered) > 0)

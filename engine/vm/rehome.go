@@ -16,8 +16,8 @@ func (v *VM) rehome() bool {
 	if v.cfg.Off {
 		return false
 	}
-	if v.wish.is(model.OrderReplaceHome) && v.now() >= v.wish.until && v.partner.askedIn == v.cfg.Gen {
-		v.proposal.make(pool.Command{Kind: pool.KindBump}) // the wish is taken back, and the other home may still be decided
+	if v.pendingMove.is(model.OrderReplaceHome) && v.pendingMove.Expired(v.now()) && v.partner.askedIn == v.cfg.Gen {
+		v.proposal.make(pool.Command{Kind: pool.KindBump}) // the move is withdrawn, and the other home may still be decided
 		return true
 	}
 	if v.cfg.Level == model.LevelNone && v.partner.instead == model.NoNode && !v.node.Members().Leaving.Has(other) {
@@ -69,10 +69,10 @@ func (v *VM) successor() model.NodeID {
 	if err == nil {
 		return to
 	}
-	if able == model.Nodes(v.partner.instead) { // a wish that cannot be met must not be in the way of what can
+	if able == model.Nodes(v.partner.instead) { // a move that cannot be made must not be in the way of what can
 		v.partner.stay()
-		if v.wish.is(model.OrderReplaceHome) {
-			v.wish.denied(Because(err))
+		if v.pendingMove.is(model.OrderReplaceHome) {
+			v.pendingMove.finish(Because(err))
 			return model.NoNode
 		}
 	}
@@ -119,14 +119,14 @@ func (v *VM) yields() bool {
 	return !v.partner.cannotRun() && !v.partner.unbootable() && !v.instance.stopped() && v.elsewhere() && v.complete() && !v.partner.peer().Silent
 }
 
-// elsewhere reports whether the VM should run on the other home. An operator's wish always counts. The other reasons
+// elsewhere reports whether the VM should run on the other home. An operator's command always counts. The other reasons
 // count unless the other home is to be emptied: this host leaves the pool or is in maintenance, a network port here is
 // out of service, or a policy wants it.
 func (v *VM) elsewhere() bool {
 	members := v.node.Members()
 	avoid := members.Leaving | members.Maintenance
 	switch {
-	case v.wish.is(model.OrderMigrate):
+	case v.pendingMove.is(model.OrderMigrate):
 		return true
 	case avoid.Has(v.partner.home):
 		return false
@@ -157,7 +157,7 @@ func (v *VM) complete() bool {
 // emptied, or the disk here may have failed. But nobody starts the VM on the other home, and it gets another second
 // home only while it runs.
 func (v *VM) sayStays() {
-	members, migrates := v.node.Members(), v.wish.is(model.OrderMigrate)
+	members, migrates := v.node.Members(), v.pendingMove.is(model.OrderMigrate)
 	wanted := members.Leaving&v.cfg.Homes != 0 || members.Maintenance.Has(v.Self) && !v.LeftAlone()
 	if v.instance.state != absent {
 		m := v.disk.mirror
@@ -175,7 +175,7 @@ func (v *VM) sayStays() {
 		notice.Gen, notice.Code, notice.Detail = v.cfg.Gen, why.Code, why.Why
 	}
 	if migrates {
-		v.wish.denied(why)
+		v.pendingMove.finish(why)
 	}
 }
 

@@ -89,7 +89,7 @@ func (v *VM) Take(next *pool.Config) {
 		v.disk.goOnAlone()
 	}
 	if home := next.Partner(v.Self); home != v.partner.home {
-		v.endWishForPartner(home)
+		v.secondHomeChanged(home)
 		v.partner.meet(home)
 	}
 	v.proposal.decided()
@@ -121,7 +121,7 @@ func (v *VM) Forgotten() {
 		v.endGuest()
 	}
 	v.recovery.endTest(Because(pool.ErrUnknownVM))
-	v.wish.denied(Because(pool.ErrUnknownVM))
+	v.pendingMove.finish(Because(pool.ErrUnknownVM))
 	v.notify(model.NoticeForgotten, v.Self).Gen = v.cfg.Gen
 }
 
@@ -144,7 +144,7 @@ func (v *VM) Reconcile() (keeps bool) {
 	if v.isPrimary() {
 		v.reviewLive()
 	}
-	v.endWish()
+	v.reviewPendingMove()
 	if v.isPrimary() {
 		v.sayStays()
 	}

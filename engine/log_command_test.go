@@ -18,6 +18,11 @@ func never(n *Node, part pool.Part) {
 	decide(n, rule)
 }
 
+// waitingFault returns the fault of a part, as a command that has not been proposed yet.
+func waitingFault(n *Node, part pool.Part) *logCommand {
+	return &logCommand{operation: n.newOperation(caller{internal: true}, model.Never), cmd: n.about(pool.KindFault, part)}
+}
+
 var (
 	ownDisk = pool.Part{Component: model.ComponentDisk, Node: 1, VM: 7}
 	ownVM   = pool.Part{Component: model.ComponentVM, VM: 7}
@@ -29,9 +34,9 @@ func TestLaterOrderStands(t *testing.T) {
 	n := leading(t)
 	n.order(&model.Order{Kind: model.OrderMaintain, Node: 2, ID: 1})
 	n.order(&model.Order{Kind: model.OrderResume, Node: 2, ID: 2})
-	require.Len(t, n.orders, 2)
-	first := n.orders[0].sent
-	require.True(t, n.orders[0].asked() && !n.orders[1].asked(), "one at a time")
+	require.Len(t, n.logCommands, 2)
+	first := n.logCommands[0].proposal
+	require.True(t, n.logCommands[0].inFlight() && !n.logCommands[1].inFlight(), "one at a time")
 	settle(t, n)
 	decide(n, first)
 	require.Empty(t, n.pool.Members().Maintenance)
@@ -65,8 +70,8 @@ func TestOrderInSnapshot(t *testing.T) {
 			before := n.pool.Snapshot()
 			goOn(n)
 			n.order(&model.Order{Kind: model.OrderMaintain, Node: 2, ID: 1})
-			learn(t, n, before, append([]pool.Command{n.orders[0].sent}, c.since...)...)
-			require.Empty(t, n.orders)
+			learn(t, n, before, append([]pool.Command{n.logCommands[0].proposal}, c.since...)...)
+			require.Empty(t, n.logCommands)
 			require.Equal(t, map[uint64]model.Code{1: c.code}, answers(n))
 			n.logBusy = true
 			n.drain() // what was asked for comes after all
@@ -112,13 +117,13 @@ func TestFaultAfterClear(t *testing.T) {
 	n := leading(t)
 	never(n, ownVM)
 	n.fault(ownVM)
-	first := n.orders[0].sent
+	first := n.logCommands[0].proposal
 	n.order(&model.Order{Kind: model.OrderClear})
 	n.fault(ownVM)
 	n.fault(ownVM)
-	require.Len(t, n.orders, 3)
+	require.Len(t, n.logCommands, 3)
 	decide(n, first)
-	require.Len(t, n.orders, 2)
+	require.Len(t, n.logCommands, 2)
 	settle(t, n)
 	require.True(t, n.pool.Retired(ownVM))
 	require.EqualValues(t, 1, n.pool.Health(ownVM).Faults)
@@ -129,7 +134,7 @@ func TestHeardAgain(t *testing.T) {
 	n := leading(t)
 	never(n, hostPart(2))
 	n.fault(ownDisk)
-	n.orders = append(n.orders, pendingOrder{cmd: n.about(pool.KindFault, hostPart(2)), until: model.Never}) // it waits
+	n.logCommands = append(n.logCommands, waitingFault(n, hostPart(2))) // it waits
 	n.heardAgain(3)
 	require.True(t, n.outOfService(hostPart(2)))
 	n.heardAgain(2)
@@ -148,12 +153,12 @@ func TestOrdersOfOneThatLeft(t *testing.T) {
 		n.order(&model.Order{Kind: model.OrderMaintain, Node: 2, ID: 2})
 		n.order(&model.Order{Kind: model.OrderCreate, VM: 7, Node: 2, Level: model.LevelHA, Homes: model.Nodes(2, 3), ID: 3})
 		if snapshot {
-			learn(t, n, before, n.orders[0].sent)
+			learn(t, n, before, n.logCommands[0].proposal)
 		} else {
 			n.drain()
 		}
 		require.False(t, n.member())
-		require.Empty(t, n.orders)
+		require.Empty(t, n.logCommands)
 		require.Equal(t, snapshot, answers(n)[1] != model.CodeNone, "it has left, and does not know by whose order")
 		require.Equal(t, model.CodeNoMember, answers(n)[2])
 		require.Equal(t, model.CodeNoMember, answers(n)[3])
@@ -172,7 +177,7 @@ func TestFaultAfterSnapshot(t *testing.T) {
 	before := n.pool.Snapshot()
 	goOn(n)
 	n.fault(ownDisk)
-	learn(t, n, before, n.orders[0].sent, pool.Command{Kind: pool.KindClear, By: 2})
+	learn(t, n, before, n.logCommands[0].proposal, pool.Command{Kind: pool.KindClear, By: 2})
 	n.fault(ownDisk)
 	settle(t, n)
 	require.True(t, n.pool.Retired(ownDisk))
@@ -209,7 +214,7 @@ func TestCreationWaitsForOrders(t *testing.T) {
 func TestClearedByOthers(t *testing.T) {
 	n := leading(t)
 	never(n, ownVM)
-	n.orders = append(n.orders, pendingOrder{cmd: n.about(pool.KindFault, ownVM), until: model.Never})
+	n.logCommands = append(n.logCommands, waitingFault(n, ownVM))
 	decide(n, pool.Command{Kind: pool.KindFault, By: 2, Incarnation: 9, Component: model.ComponentVM, VM: 7, Expect: 1})
 	require.True(t, n.pool.Retired(ownVM))
 	decide(n, pool.Command{Kind: pool.KindClear, By: 2, Incarnation: 9, Expect: 2})
@@ -222,7 +227,7 @@ func TestFaultWhileLogBeginsAnew(t *testing.T) {
 	n := leading(t)
 	never(n, ownDisk)
 	state := n.pool.Snapshot()
-	n.orders = append(n.orders, pendingOrder{cmd: n.about(pool.KindFault, ownDisk), until: model.Never})
+	n.logCommands = append(n.logCommands, waitingFault(n, ownDisk))
 	n.restore(nil)
 	n.now = n.now.Add(time.Minute)
 	n.peers[1].id = 0
@@ -259,7 +264,7 @@ func TestNeverPutBack(t *testing.T) {
 	never(n, ownDisk)
 	require.True(t, n.fault(ownDisk))
 	require.True(t, n.outOfService(ownDisk))
-	fault := n.orders[0].sent
+	fault := n.logCommands[0].proposal
 	settle(t, n)
 	require.True(t, n.pool.Retired(ownDisk))
 	require.True(t, noticed(n, model.NoticeRetired))
@@ -267,7 +272,7 @@ func TestNeverPutBack(t *testing.T) {
 	decide(n, fault)
 	require.False(t, n.outOfService(ownDisk))
 
-	n.orders = append(n.orders, pendingOrder{cmd: n.about(pool.KindFault, ownDisk), until: model.Never})
+	n.logCommands = append(n.logCommands, waitingFault(n, ownDisk))
 	decide(n, pool.Command{Kind: pool.KindRepair, By: 2, Component: ownDisk.Component, Node: 1, VM: 7, Repair: model.Repair{Mode: model.RepairAlways}})
 	settle(t, n)
 	require.False(t, n.outOfService(ownDisk), "the rule is another one now")

@@ -1,0 +1,222 @@
+package engine
+
+import (
+	"slices"
+	"time"
+
+	"holdfast/engine/internal/lifecycle"
+	"holdfast/engine/model"
+	"holdfast/engine/policy"
+	"holdfast/engine/pool"
+	"holdfast/engine/vm"
+)
+
+// logCommand is a command that the control log decides: an operator's, or the fault of a component that is never put back into service.
+// This file proposes it, and log_outcome.go handles the decision.
+//
+// A member has one in flight at a time, under a sequence number that the log accepts once. So its commands are decided in the order in
+// which they were proposed, and a duplicate that arrives late changes nothing.
+type logCommand struct {
+	operation
+	cmd      pool.Command // what the caller wants
+	proposal pool.Command // cmd as it was proposed; zero while the command waits
+
+	pinned          bool // it applies only to the generation in cmd.Expect
+	regrows         bool // it repeats a growth that an override undid, which needs no running guest
+	consentOnly     bool // see model.Order.ConsentOnly
+	timeoutReported bool // the caller knows that the deadline passed; the command may still commit
+}
+
+var (
+	noMajority = obstacle{Code: model.CodeNoMajority, Why: "the pool has no quorum; restore the connection to another member, and try again"}
+	noMember   = obstacle{Code: model.CodeNoMember, Why: "this member does not belong to the pool; run the command on one that does"}
+	mayCommit  = obstacle{Code: model.CodeNoMajority, Why: "it was proposed before quorum was lost, and may still be carried out; the outcome is reported when quorum returns"}
+)
+
+func (c *logCommand) inFlight() bool { return c.proposal.Kind != 0 }
+
+// needsPlacement reports whether the command creates a VM and leaves the choice of its hosts to this member.
+func (c *logCommand) needsPlacement() bool { return c.cmd.Kind == pool.KindCreate && c.cmd.Homes == 0 }
+
+// conflictsWith reports whether both commands change one VM's level, or both its recovery copy. The later one must not overtake the other.
+func (c *logCommand) conflictsWith(other *logCommand) bool {
+	level := c.cmd.Kind == pool.KindLevel && other.cmd.Kind == pool.KindLevel
+	recovery := c.cmd.Kind.Recovery() && other.cmd.Kind.Recovery()
+	return (level || recovery) && c.cmd.VM == other.cmd.VM
+}
+
+// submit queues a command. It replaces the waiting commands whose effect it would only undo.
+func (n *Node) submit(c *logCommand) {
+	for _, earlier := range slices.Clone(n.logCommands) {
+		removesCopy := c.cmd.Kind == pool.KindRemoveRecovery && earlier.cmd.Kind == pool.KindAddRecovery
+		undoes := c.conflictsWith(earlier) && (c.cmd.Kind == pool.KindLevel || removesCopy)
+		if undoes && !earlier.inFlight() {
+			n.logCommands.finish(n, earlier, obstacle{Code: model.CodeReplaced, Why: "a later operation has replaced it"})
+		}
+	}
+	n.logCommands = append(n.logCommands, c)
+	n.advanceLogCommands()
+}
+
+// advanceLogCommands takes the steps that are due, and proposes at most one command.
+func (n *Node) advanceLogCommands() {
+	busy := slices.ContainsFunc(n.logCommands, (*logCommand).inFlight)
+	n.logCommands.advance(n, func(c *logCommand) (lifecycle.State, obstacle) {
+		switch {
+		case c.inFlight():
+			return n.proposeAgain(c)
+		case busy:
+			return lifecycle.Waiting, vm.Undecided
+		}
+		state, reason := n.proposeWhenReady(c)
+		busy = c.inFlight()
+		return state, reason
+	})
+}
+
+// proposeWhenReady takes the step of a waiting command whose turn it is.
+func (n *Node) proposeWhenReady(c *logCommand) (lifecycle.State, obstacle) {
+	switch reason := n.waitsFor(c); {
+	case reason != none:
+		return lifecycle.Waiting, reason
+	case c.Expired(n.now):
+		return lifecycle.Finished, vm.Undecided
+	case c.consentOnly:
+		return lifecycle.Finished, obstacle{Code: model.CodeInvalid, Why: "the pool has quorum again, and the copy on this host cannot be used"}
+	}
+	cmd, reason := n.buildProposal(c)
+	if reason != none {
+		return lifecycle.Finished, reason
+	}
+	if !n.propose(&cmd) {
+		return lifecycle.Waiting, noMajority
+	}
+	if changesVM(cmd.Kind) && !cmd.Kind.Recovery() {
+		notice := n.out.Notify(model.NoticeProposed, cmd.VM, cmd.Node)
+		notice.Gen, notice.Detail = cmd.Expect, cmd.Kind.String()
+	}
+	c.proposal = cmd
+	return lifecycle.InFlight, none
+}
+
+// proposeAgain repeats a proposal, which may have been lost with a leader. After the deadline it proposes an empty entry with the same
+// sequence number instead. The log accepts whichever of the two comes first, and so settles the outcome.
+func (n *Node) proposeAgain(c *logCommand) (lifecycle.State, obstacle) {
+	cmd := c.proposal
+	if c.Expired(n.now) {
+		if cmd.OrderNumber() == 0 { // older formats have no sequence number, and cannot be withdrawn
+			return lifecycle.Finished, vm.OutcomeUnknown
+		}
+		cmd = cmd.Void()
+	}
+	// A member that forwarded the command watches the deadline itself.
+	reportsTimeout := c.caller.remote == nil && !c.timeoutReported
+	if n.decidable() {
+		n.propose(&cmd)
+	} else if c.Expired(n.now) && reportsTimeout {
+		c.timeoutReported = true
+		n.notifyCaller(c.caller, model.NoticeWaits, mayCommit)
+	}
+	return lifecycle.InFlight, none
+}
+
+// exposedGrace is how long a change of a recovery copy waits for an exposed VM to be protected. That often takes only a moment, and a
+// new generation would undo its last steps.
+const exposedGrace = 2 * time.Second
+
+// waitsFor returns what keeps a command from being proposed now, and may go away by itself.
+func (n *Node) waitsFor(c *logCommand) obstacle {
+	cmd, cfg := c.cmd, n.pool.VM(c.cmd.VM)
+	cmd.Expect = cfg.Gen
+	earlier := n.logCommands[:slices.Index(n.logCommands, c)]
+	growsRunningVM := cmd.Kind == pool.KindGrow && !cfg.Off && !c.regrows
+	switch {
+	case !n.member():
+		return noMember
+	case !n.decidable():
+		return noMajority
+	case slices.ContainsFunc(earlier, c.conflictsWith), n.awaitsVersions(c):
+		return obstacle{Code: model.CodeBusy, Why: "an earlier operation on the VM is pending; try again"}
+	case cmd.Kind == pool.KindLevel, growsRunningVM:
+		// Both may leave this host with the only copy in sync. A command that the log would refuse need not wait for that.
+		if _, err := n.pool.Check(cmd); err == nil && !n.vm(cmd.VM).CanBeAlone() {
+			return obstacle{Code: model.CodeNotProtected, Why: "the VM does not run on a copy of its own that is in sync; wait until it does"}
+		}
+	case cmd.Kind.Recovery():
+		cmd.Relaxed = n.pool.NeedsRelaxed(&cmd) && !c.InGracePeriod(n.now, exposedGrace)
+		if _, err := n.pool.Check(cmd); isAny(err, pool.ErrUnknownVM, pool.ErrExposed) && !n.inEffect(&cmd) {
+			return vm.Because(err)
+		}
+	}
+	return none
+}
+
+// buildProposal completes a command from the pool's current state, in a format that the members can read.
+func (n *Node) buildProposal(c *logCommand) (pool.Command, obstacle) {
+	cmd, cfg := c.cmd, n.pool.VM(c.cmd.VM)
+	if c.needsPlacement() {
+		if reason := n.chooseHomes(&cmd); reason != none {
+			return cmd, reason
+		}
+	}
+	if (changesVM(cmd.Kind) || cmd.Kind == pool.KindForget) && !c.pinned {
+		cmd.Expect = cfg.Gen // the operator wants the result, whatever has happened to the VM meanwhile
+	}
+	cmd.KeepCopy = cmd.Kind == pool.KindLevel && cfg.CanKeepCopy(cmd.Level) && n.allSpeak(model.Protocol7)
+	// A command that is in effect already does without the newer format: the log refuses it, and it counts as done.
+	if reason := n.relax(&cmd); reason != none && !n.inEffect(&cmd) {
+		return cmd, reason
+	}
+	if reason := n.makeExclusive(&cmd); reason != none {
+		return cmd, reason
+	}
+	n.lastProposed++
+	usesFormat3 := max(cmd.Format(), n.pool.Format()) >= model.Protocol3
+	if cmd.Kind.Numbered() {
+		cmd.Expect = model.Gen(n.lastProposed)
+	} else if usesFormat3 && n.tooOld(model.Protocol3) == "" { // a sequence number alone is no reason to raise the log's format
+		cmd.Order = n.lastProposed
+	}
+	return cmd, none
+}
+
+// changesVM reports whether commands of a kind give an existing VM its next generation.
+func changesVM(kind pool.Kind) bool { return kind.ForVM() && kind != pool.KindCreate }
+
+// chooseHomes fills in the hosts of a new VM, or returns why there are none.
+func (n *Node) chooseHomes(cmd *pool.Command) obstacle {
+	if cmd.Node != model.NoNode && !n.pool.Members().Staying().Has(cmd.Node) {
+		return obstacle{Code: model.CodeUnavailable, Why: "the VM's home must be a host of the pool that stays"}
+	}
+	if n.pool.Members().Maintenance.Has(cmd.Node) {
+		return vm.Because(pool.ErrMaintenance)
+	}
+	primary, second, err := n.pool.Place(policy.Request{VM: cmd.VM, Level: cmd.Level, Primary: cmd.Node, Among: n.able()})
+	if err != nil {
+		return vm.Because(err)
+	}
+	cmd.Node, cmd.Homes = primary, model.Nodes(primary, second)
+	return none
+}
+
+// relax marks a command that needs the relaxed rules of format 8, or returns why the pool cannot use them yet.
+func (n *Node) relax(cmd *pool.Command) obstacle {
+	needed := n.pool.NeedsRelaxed(cmd)
+	why := n.tooOld(model.Protocol8)
+	cmd.Relaxed = needed && why == ""
+	if needed && why != "" {
+		return obstacle{Code: model.CodeOldMember, Why: why}
+	}
+	return none
+}
+
+// allSpeak reports whether every member spoke a protocol when it was last heard. Unlike tooOld it counts absent members, because a
+// command that also works in an older format must not lock them out.
+func (n *Node) allSpeak(protocol uint8) bool {
+	for rest := n.pool.Members().All().Without(n.cfg.ID); !rest.Empty(); rest = rest.Without(rest.First()) {
+		if n.peers[rest.First()].protocol < protocol {
+			return false
+		}
+	}
+	return n.tooOld(protocol) == ""
+}

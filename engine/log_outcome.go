@@ -1,0 +1,150 @@
+package engine
+
+import (
+	"errors"
+	"slices"
+
+	"holdfast/engine/model"
+	"holdfast/engine/policy"
+	"holdfast/engine/pool"
+	"holdfast/engine/vm"
+)
+
+// resolveFromEntry handles the log's decision on an entry that this incarnation proposed.
+func (n *Node) resolveFromEntry(entry *pool.Command, refused error) {
+	c := find(n.logCommands, (*logCommand).inFlight)
+	switch {
+	case c == nil || !c.decidedBy(entry):
+		n.reportRefusal(entry, refused)
+	case refused == nil || n.inEffect(&c.proposal):
+		n.logCommands.finish(n, c, none)
+	case *entry != c.proposal: // its withdrawal reached the log first
+		n.logCommands.finish(n, c, vm.Undecided)
+	case n.worthRetrying(c, refused):
+		c.proposal, c.retryAt = pool.Command{}, n.now
+	default:
+		n.logCommands.finish(n, c, vm.Because(refused))
+	}
+}
+
+// decidedBy reports whether an entry is the command's proposal or its withdrawal.
+func (c *logCommand) decidedBy(entry *pool.Command) bool {
+	if number := c.proposal.OrderNumber(); number != 0 {
+		return entry.OrderNumber() == number
+	}
+	return *entry == c.proposal
+}
+
+// worthRetrying reports whether the log refused a proposal because the pool changed after it was built. A new one may then succeed.
+func (n *Node) worthRetrying(c *logCommand, refused error) bool {
+	if c.needsPlacement() {
+		homesUnfit := isAny(refused, policy.ErrNoPlace, pool.ErrMaintenance, pool.ErrLeaving, pool.ErrHomes)
+		return homesUnfit && !errors.Is(refused, pool.ErrExists)
+	}
+	needsNewerFormat := !c.proposal.Relaxed && n.pool.NeedsRelaxed(&c.proposal)
+	outdated := errors.Is(refused, pool.ErrStale) || needsNewerFormat
+	becameExposed := c.cmd.Kind.Recovery() && errors.Is(refused, pool.ErrExposed)
+	return outdated && !c.pinned || becameExposed
+}
+
+// resolveFromSnapshot finishes the command in flight if a snapshot covers its decision. A snapshot has only the resulting state, so the
+// outcome is unknown unless that state still shows the command's effect.
+func (n *Node) resolveFromSnapshot() {
+	c := find(n.logCommands, (*logCommand).inFlight)
+	if c == nil {
+		return
+	}
+	cfg := n.pool.VM(c.proposal.VM)
+	decided := c.proposal.Kind.ForVM() && cfg.Gen > c.proposal.Expect
+	if c.proposal.OrderNumber() != 0 {
+		decided = n.pool.Decided(&c.proposal)
+	}
+	madeGeneration := cfg.Cause == c.proposal.Kind && cfg.By == n.cfg.ID && cfg.Incarnation == n.incarnation
+	if decided && (madeGeneration || n.inEffect(&c.proposal)) {
+		n.logCommands.finish(n, c, none)
+	} else if decided {
+		n.logCommands.finish(n, c, vm.OutcomeUnknown)
+	}
+}
+
+// inEffect reports whether the pool is already as a command wants it, as far as this member knows. Such a command counts as done even if
+// the log refuses it, which makes it safe to repeat.
+func (n *Node) inEffect(cmd *pool.Command) bool {
+	cfg, members := n.pool.VM(cmd.VM), n.pool.Members()
+	switch cmd.Kind {
+	case pool.KindPolicy:
+		return n.pool.Rules().Stated(cmd.Node, cmd.VM, cmd.Policy)
+	case pool.KindClear:
+		return !n.pool.Troubled()
+	case pool.KindRepair:
+		return n.pool.Health(cmd.Part()).Rule == cmd.Repair
+	case pool.KindLevel:
+		return cfg.Gen != 0 && cfg.Level == cmd.Level
+	case pool.KindGrow:
+		return cfg.Gen != 0 && cfg.Disk == cmd.Disk
+	case pool.KindMaintain:
+		return members.Hosts.Has(cmd.Node) && members.Maintenance.Has(cmd.Node) != cmd.Override
+	case pool.KindJoin:
+		return members.Staying().Has(cmd.Node)
+	case pool.KindLeave:
+		return members.Leaving.Has(cmd.Node)
+	case pool.KindWitness:
+		return !cmd.Override && members.Witness == cmd.Node
+	case pool.KindAddRecovery:
+		return cfg.Recovery == cmd.Node && cfg.TargetMS == cmd.TargetMS
+	case pool.KindRemoveRecovery:
+		return cfg.Gen != 0 && cfg.Recovery == model.NoNode
+	case pool.KindOff, pool.KindOn:
+		written := cmd.Data == "" || n.pool.Document(cmd.DocumentKey()).Data == cmd.Data
+		return cfg.Gen != 0 && cfg.Off == (cmd.Kind == pool.KindOff) && written
+	case pool.KindDocument, pool.KindDocuments:
+		writes := cmd.Writes()
+		return len(writes) > 0 && !slices.ContainsFunc(writes, func(w pool.Command) bool { return n.pool.Document(w.DocumentKey()).Data != w.Data })
+	}
+	return false
+}
+
+// operatorKinds are changes of a VM that this member proposes as a logCommand, whose caller learns of a refusal.
+var operatorKinds = []pool.Kind{pool.KindCreate, pool.KindLevel, pool.KindGrow, pool.KindOff, pool.KindAddRecovery, pool.KindRemoveRecovery}
+
+// reportRefusal reports a refused entry that no caller waits for (R10): an override, or a VM's own proposal. It ignores duplicates of
+// what has been answered or accepted before.
+func (n *Node) reportRefusal(entry *pool.Command, refused error) {
+	if refused == nil || entry.OrderNumber() != 0 || slices.Contains(operatorKinds, entry.Kind) {
+		return
+	}
+	t := n.vm(entry.VM)
+	lostProposal := entry.Kind.ForVM() && t != nil && entry.Expect > t.Won()
+	if lostProposal {
+		notice := n.out.Notify(model.NoticeRefused, entry.VM, n.cfg.ID)
+		notice.Gen, notice.Detail = entry.Expect, refused.Error()
+	} else if entry.Kind == pool.KindOverride {
+		n.out.Notify(model.NoticeRefused, entry.VM, n.cfg.ID).Detail = refused.Error()
+	}
+}
+
+// wakeLogCommands makes the waiting commands due, because a decision may have removed what they wait for.
+func (n *Node) wakeLogCommands() {
+	for _, c := range n.logCommands {
+		if !c.inFlight() {
+			c.retryAt = n.now
+		}
+	}
+}
+
+// abandonLogCommands finishes all commands when this member has left the pool. From then on the log refuses its numbered entries, but
+// it may still accept one of an older format.
+func (n *Node) abandonLogCommands() {
+	for _, c := range slices.Clone(n.logCommands) {
+		outcome := noMember
+		if c.inFlight() && c.proposal.OrderNumber() == 0 {
+			outcome = vm.OutcomeUnknown
+		}
+		n.logCommands.finish(n, c, outcome)
+	}
+}
+
+// isAny reports whether err wraps one of the targets.
+func isAny(err error, targets ...error) bool {
+	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
+}
