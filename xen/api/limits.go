@@ -34,7 +34,8 @@ var maxBytes = byField(map[int]string{
 		Place.level PoolSettings.customized Protect.vm Protect.level ProtectGuest.vm ProtectGuest.level RemoveUserRequest.user
 		Restore.vm Set.policy Set.checkpoint_method
 		ChangeDisc.vm CreateVM.vm CreateVM.level CreateVM.os CreateVM.bridges Reboot.vm Claim.vm Claim.disk Unclaim.vm
-		QualificationRun.id CreateProbeRequest.type CreateProbeRequest.bridge InjectRequest.vm`,
+		QualificationRun.id CreateProbeRequest.type CreateProbeRequest.bridge InjectRequest.vm
+		WaitOperationRequest.id CancelOperationRequest.id`,
 
 	// Paths, secrets and other lines.
 	4 << 10: `Apply.file_name ChangeDisc.iso Claim.device CreateVM.iso Configure.add_nics DoRequest.order_id Import.folder LogInRequest.secret NewDisk.device
@@ -45,7 +46,7 @@ var maxBytes = byField(map[int]string{
 		AboutMember.member AddRecovery.on Claim.on Unclaim.on DiscardCopy.on DoRequest.confirm EventsRequest.about EventsRequest.after ForceStart.on
 		Import.second KeepCopy.on Migrate.to MoveCopy.from MoveCopy.to Mute.name PollRequest.after Protect.second ProtectGuest.on
 		ProtectGuest.second Set.name SupportRequest.member WaitRequest.after
-		PowerDown.except QualificationRun.partner`,
+		PowerDown.except QualificationRun.partner ListOperationsRequest.about`,
 
 	// Files. They are parsed outside the loop, which gets only what the pool's log could store.
 	256 << 10: `Apply.file Configure.config Import.config Protect.config Restore.manifest`,

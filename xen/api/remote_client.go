@@ -90,7 +90,9 @@ type failover struct {
 }
 
 // repeatable are the calls that another member can answer in place of one that has failed.
-var repeatable = []string{rpc.PoolStatusProcedure, rpc.PoolWaitProcedure, rpc.PoolEventsProcedure}
+var repeatable = []string{
+	rpc.PoolStatusProcedure, rpc.PoolWaitProcedure, rpc.PoolEventsProcedure, rpc.OperationsListProcedure, rpc.OperationsWaitProcedure,
+}
 
 func (f *failover) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.URL.Path == rpc.AccessRedeemProcedure {

@@ -36,6 +36,10 @@ var leastRole = map[string]Role{
 	rpc.QualificationFlushProcedure:       Admin,
 	rpc.QualificationEndProcedure:         Admin,
 
+	rpc.OperationsListProcedure:   Viewer,
+	rpc.OperationsWaitProcedure:   Viewer,
+	rpc.OperationsCancelProcedure: Operator,
+
 	rpc.WatchPollProcedure:    Viewer,
 	rpc.WatchHistoryProcedure: Viewer,
 

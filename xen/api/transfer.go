@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"sync"
+	"time"
 
 	"connectrpc.com/connect"
 
@@ -44,6 +46,18 @@ type transfer struct {
 	started bool          // data has been sent
 }
 
+// upload is the body of an upload.
+type upload struct {
+	io.Reader
+	control *http.ResponseController
+	once    sync.Once
+}
+
+// Interrupt fails a Read that waits for the client, and the later ones. The answer can still be sent.
+func (u *upload) Interrupt() {
+	u.once.Do(func() { _ = u.control.SetReadDeadline(time.Now()) }) // or the client is gone
+}
+
 func handleTransfers(mux *http.ServeMux, member Transferer) {
 	route := func(path string, run func(context.Context, *transfer) (*v1.DoResponse, error)) {
 		mux.HandleFunc("POST "+path, func(w http.ResponseWriter, r *http.Request) {
@@ -72,7 +86,9 @@ func handleTransfers(mux *http.ServeMux, member Transferer) {
 		return member.Download(ctx, t.giver, &t.order, t)
 	})
 	route(uploadPath, func(ctx context.Context, t *transfer) (*v1.DoResponse, error) {
-		return member.Upload(ctx, t.giver, &t.order, t.rest)
+		body := &upload{Reader: t.rest, control: http.NewResponseController(t.w)}
+		defer body.once.Do(func() {}) // the response must not be touched after its handler has returned
+		return member.Upload(ctx, t.giver, &t.order, body)
 	})
 }
 

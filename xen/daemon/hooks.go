@@ -7,6 +7,7 @@ import (
 	"holdfast/engine"
 	"holdfast/engine/model"
 	"holdfast/xen/api"
+	v1 "holdfast/xen/api/holdfast/v1"
 )
 
 // Hooks let a test harness follow a daemon. Each may be nil. A hook that blocks holds up its caller, which is how a harness
@@ -18,6 +19,8 @@ type Hooks struct {
 	Effect func(*model.Effect)
 	// Stage is called by the goroutine that takes a VM to a stage.
 	Stage func(vm string, stage api.Stage)
+	// Operation is called when an operation of this member begins, and when it ends. A scheduled backup has no request.
+	Operation func(*v1.Operation, *v1.DoRequest)
 	// Stream wraps each checkpoint stream that arrives.
 	Stream func(net.Conn) net.Conn
 	// Clock turns the time since the daemon started into what the engine's clock shows, which must never go back.

@@ -30,6 +30,7 @@ func (p *parts) services() []api.Service {
 		p.remote.Service(),
 		api.NewService[holdfastv1connect.AlertsHandler](holdfastv1connect.NewAlertsHandler, notify.Service{Notifier: p.notifier}),
 		api.NewService[holdfastv1connect.DiagnosticsHandler](holdfastv1connect.NewDiagnosticsHandler, p.diagnostics),
+		api.NewService[holdfastv1connect.OperationsHandler](holdfastv1connect.NewOperationsHandler, p.operations),
 		api.NewService[holdfastv1connect.QualificationHandler](holdfastv1connect.NewQualificationHandler, p.qualify),
 		api.NewService[holdfastv1connect.WatchHandler](holdfastv1connect.NewWatchHandler, p.watch),
 	}

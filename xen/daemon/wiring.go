@@ -35,6 +35,7 @@ import (
 	"holdfast/xen/internal/pool/cluster"
 	"holdfast/xen/internal/pool/copies"
 	"holdfast/xen/internal/pool/inventory"
+	"holdfast/xen/internal/pool/operations"
 	"holdfast/xen/internal/pool/overrides"
 	"holdfast/xen/internal/pool/placement"
 	"holdfast/xen/internal/pool/rpo"
@@ -63,6 +64,7 @@ type parts struct {
 	budget      *budget.Budget
 	guests      *guest.Host
 	cluster     *cluster.Cluster
+	operations  *operations.Registry
 	inventory   *inventory.Inventory
 	copies      *copies.Keeper
 	placement   *placement.Controller
@@ -196,6 +198,7 @@ func (p *parts) openCluster(cfg *Config) (err error) {
 }
 
 func (p *parts) openManagement(cfg *Config) {
+	p.operations = operations.New(operations.Config{Node: p.node, Events: p.events, Cluster: p.cluster, Observe: cfg.Hooks.Operation})
 	p.inventory = inventory.New(inventory.Config{
 		Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Volumes: p.volumes,
 		Shared: p.shared, Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor, Screener: p.can.Screener, CPUMeter: p.can.CPUMeter,
@@ -223,7 +226,7 @@ func (p *parts) openManagement(cfg *Config) {
 	})
 	p.openDisruptions(cfg)
 	p.manager = manage.New(manage.Config{
-		Upgrade: p.upgrade, Drill: p.drill, Copies: p.copies, Lister: p.can.Lister, Power: p.power, Pool: cfg.Pool,
+		Operations: p.operations, Upgrade: p.upgrade, Drill: p.drill, Copies: p.copies, Lister: p.can.Lister, Power: p.power, Pool: cfg.Pool,
 		Node: p.node, Events: p.events, Metrics: p.metrics, Breakpoints: &p.breakpoints, Toolstack: p.toolstack, Hypervisor: cfg.Hypervisor,
 		Volumes: p.volumes, Guests: p.guests, Cluster: p.cluster, Inventory: p.inventory, Status: p.status, Boot: cfg.Boot,
 		Placement: p.placement, Shared: p.shared, GuestConfigs: guestconfig.Folder(cfg.GuestConfigs), Overrides: p.overrides,
@@ -237,6 +240,7 @@ func (p *parts) openManagement(cfg *Config) {
 	p.history = history.New(history.Config{Node: p.node, Cluster: p.cluster, Status: p.status})
 	p.watch = watch.New(watch.Config{
 		Node: p.node, Events: p.events, Cluster: p.cluster, Status: p.status, Guests: p.manager, History: p.history, Simulated: cfg.Simulated,
+		Operations: p.operations,
 	})
 }
 

@@ -24,7 +24,7 @@ var restricted = map[string]struct{ to, because string }{
 	"holdfast/xen/xlcfg":       {"vm/guestconfig", "the others must work with any toolstack"},
 	"holdfast/xen/disk/nbd":    {"vm/volume", "it alone serves disks"},
 	"holdfast/xen/api/holdfast/v1": {
-		"ops observe web core/events base/bundle", "the API's schema must be free to change without touching replication",
+		"ops observe web core/events pool/operations base/bundle", "the API's schema must be free to change without touching replication",
 	},
 	"holdfast/sim": {"", "what both runners share belongs in engine/runner"},
 }

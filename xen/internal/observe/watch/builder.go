@@ -149,6 +149,7 @@ func (b *builder) build() error {
 	}); err != nil {
 		return err
 	}
+	snapshot.Operations = b.cfg.Operations.Recent(b.heard)
 	b.publish(published{snapshot, revisionOf(snapshot), at})
 	return nil
 }

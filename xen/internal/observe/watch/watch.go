@@ -31,6 +31,7 @@ import (
 	"holdfast/xen/internal/observe/history"
 	"holdfast/xen/internal/observe/status"
 	"holdfast/xen/internal/pool/cluster"
+	"holdfast/xen/internal/pool/operations"
 )
 
 const (
@@ -46,12 +47,13 @@ var errHung = errors.New("the daemon does not respond")
 
 // Config is what a Service needs.
 type Config struct {
-	Node    node.Observed
-	Events  *events.Log
-	Cluster *cluster.Cluster
-	Status  *status.Reporter
-	Guests  GuestSource
-	History *history.Recorder
+	Node       node.Observed
+	Events     *events.Log
+	Cluster    *cluster.Cluster
+	Status     *status.Reporter
+	Guests     GuestSource
+	History    *history.Recorder
+	Operations *operations.Registry
 	// Simulated says that the pool's hosts and guests are not real.
 	Simulated bool
 }

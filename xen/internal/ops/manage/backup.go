@@ -16,6 +16,7 @@ import (
 	"holdfast/xen/internal/base/snapshot"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/pool/backup"
+	"holdfast/xen/internal/pool/operations"
 	"holdfast/xen/internal/vm/guest"
 	"holdfast/xen/internal/vm/volume"
 )
@@ -44,7 +45,11 @@ func (m *backupCommands) planBackup(r request) (*plan, error) {
 	case restoring:
 		return nil, refuse(model.CodeBusy, p.vm+" is being restored.", "")
 	case disks.HasImage():
-		return nil, refuse(model.CodeBusy, "Another backup of "+p.vm+" is in progress.", "")
+		next := api.Command("operations", p.vm)
+		if id := m.cfg.Operations.Running("backup", p.vm); id != "" {
+			next = api.Command("cancel", id)
+		}
+		return nil, refuse(model.CodeBusy, "Another backup of "+p.vm+" is in progress. Wait for it, or cancel it.", next)
 	case !c.InSync.Has(self):
 		return nil, refuse(model.CodeOtherHomeNotReady, fmt.Sprintf("%s runs from its copy on %s, because the one on %s is out of sync.",
 			p.vm, m.node.MemberName(c.InSync.First()), m.node.SelfName()), "holdfast status")
@@ -69,26 +74,52 @@ func (m *backupCommands) backUp(ctx context.Context, r request, to io.Writer) (*
 	if err != nil {
 		return nil, err
 	}
+	p.record = m.runner.beginRecord(r, p)
+	ctx = p.record.Cancellable(ctx)
 	counted, began := &countingWriter{to: to}, time.Now()
-	instant, err := m.writeBackup(ctx, r, p, counted, func(uint32) {})
-	if errors.As(err, new(answerError)) {
+	instant, err := m.writeBackup(ctx, r, p, counted, p.record.SetPercent)
+	if refusal, is := errors.AsType[answerError](err); is {
+		p.record.Report(outcomeOf(p, refusal.answer))
+		refusal.answer.OperationId = p.record.ID()
 		return nil, err
 	}
 	m.cfg.Metrics.Backup(p.vm, err == nil, instant)
 	if err != nil {
-		text := fmt.Sprintf("The backup of %s failed: %s.", p.vm, explainBackupFailure(ctx, err, counted.err))
+		text := describeFailedBackup(ctx, p, err, counted.err)
 		m.cfg.Events.ActionAs(events.BackupFailed, r.principal.Name, p.vm, "", p.action, text)
-		return nil, refuse(model.CodeFailed, text, "")
+		return nil, failTransfer(p, text)
 	}
 	answer := p.answer(v1.DoResponse_DONE, fmt.Sprintf("Backed up %s as of %s: %s in %s.",
 		p.vm, instant.Format("2006-01-02 15:04:05 MST"), api.Size(counted.n), time.Since(began).Round(100*time.Millisecond)))
-	answer.OrderId = r.OrderId
+	answer.OrderId, answer.OperationId = r.OrderId, p.record.ID()
+	p.record.Succeed(answer.Text)
 	m.cfg.Events.ActionAs(events.Backup, r.principal.Name, p.vm, "", p.action, answer.Text)
 	return answer, nil
 }
 
+// abortWhenLost ends a backup as soon as ctx ends or its image is lost. Its writer cannot, while it waits for a reader that hangs.
+func abortWhenLost(ctx context.Context, p *plan, image *volume.Image) {
+	select {
+	case <-ctx.Done():
+		image.Close()
+	case <-image.Failed():
+		if errors.Is(image.Err(), snapshot.ErrClosed) { // by the writer
+			return
+		}
+	}
+	if p.record != nil {
+		p.record.Fail(describeFailedBackup(ctx, p, image.Err(), nil))
+	}
+}
+
+func describeFailedBackup(ctx context.Context, p *plan, err, sendErr error) string {
+	return fmt.Sprintf("The backup of %s failed: %s.", p.vm, explainBackupFailure(ctx, err, sendErr))
+}
+
 func explainBackupFailure(ctx context.Context, err, sendErr error) string {
 	switch reason := events.Reason(err); {
+	case errors.Is(context.Cause(ctx), operations.ErrCancelled):
+		return context.Cause(ctx).Error()
 	case ctx.Err() != nil || sendErr != nil:
 		return "it was interrupted"
 	case errors.Is(err, snapshot.ErrFull):
@@ -141,6 +172,7 @@ func (m *backupCommands) writeBackup(
 		return instant, err
 	}
 	defer image.Close()
+	go abortWhenLost(ctx, p, image)
 	if manifest.Running {
 		select {
 		case err = <-committed:

@@ -51,7 +51,7 @@ func (m *moveCommands) awaitGuest(ctx context.Context, id model.VMID, host model
 		case home.Running:
 			return nil
 		case home.BootFailure != "":
-			return fmt.Errorf("%s failed to boot %s: %s. It goes back to its other host", name, vm, home.BootFailure)
+			return definiteError{fmt.Errorf("%s failed to boot %s: %s. It goes back to its other host", name, vm, home.BootFailure)}
 		case !answered && !heard:
 			return fmt.Errorf("%s was lost before it ran %s", name, vm)
 		case c.Primary == host && !c.Off:

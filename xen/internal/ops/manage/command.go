@@ -171,10 +171,10 @@ func (m *runner) execute(ctx context.Context, r request, c command) (_ *v1.DoRes
 			return op.answer, nil
 		case <-time.After(progressInterval):
 			if text := m.moveProgress(ctx, r); text != "" {
-				return accepted(r.OrderId, text), nil
+				return op.label(accepted(text)), nil
 			}
 		case <-late:
-			return inLoop(m.node, func() *v1.DoResponse { return m.pending(r) })
+			return inLoop(m.node, func() *v1.DoResponse { return op.label(m.pending(r)) })
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
@@ -185,7 +185,7 @@ func (m *runner) execute(ctx context.Context, r request, c command) (_ *v1.DoRes
 func (m *runner) pending(r request) *v1.DoResponse {
 	n := m.node
 	c := n.Pool().VM(n.FindVM(r.GetStart().GetVm()))
-	answer := accepted(r.OrderId, cmp.Or(m.cfg.Status.DescribeCheck(&c), "Accepted, and still in progress."))
+	answer := accepted(cmp.Or(m.cfg.Status.DescribeCheck(&c), "Accepted, and still in progress."))
 	if !n.Decides() {
 		answer.Code = codeName(model.CodeNoMajority)
 		answer.Text = n.SelfName() + " has no quorum, so the operation is pending. It may still be carried out when quorum returns."
@@ -193,6 +193,6 @@ func (m *runner) pending(r request) *v1.DoResponse {
 	return answer
 }
 
-func accepted(id, text string) *v1.DoResponse {
-	return &v1.DoResponse{State: v1.DoResponse_ACCEPTED, Text: text, Next: "holdfast events", OrderId: id}
+func accepted(text string) *v1.DoResponse {
+	return &v1.DoResponse{State: v1.DoResponse_ACCEPTED, Text: text, Next: "holdfast events"}
 }

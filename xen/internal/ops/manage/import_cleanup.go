@@ -93,6 +93,9 @@ func (m *importCommands) cleanUpImports() {
 					m.node.Log().Warn("cannot settle an unfinished import yet", "folder", i, "error", err)
 				}
 			}
+			if err == nil {
+				m.abandonRecords(func(i staging.Import) bool { return !slices.Contains(all, i) })
+			}
 			earlier = all
 			return nil
 		})
@@ -137,7 +140,20 @@ func (m *importCommands) settleImport(ctx context.Context, i staging.Import, may
 	}
 	m.cfg.Metrics.ImportEnded("abandoned")
 	m.cfg.Events.Say(events.ImportAbandoned, i.VM(), "")
+	m.abandonRecords(func(other staging.Import) bool { return other == i })
 	return nil
+}
+
+// abandonRecords ends the records of the imports whose files are gone. It must not be called in the loop.
+func (m *importCommands) abandonRecords(gone func(staging.Import) bool) {
+	_ = m.node.Do(func() { // or the daemon ends
+		for folder, record := range m.runner.staged {
+			if gone(staging.Import(folder)) {
+				record.Fail("The import was given up, and its files are removed.")
+				delete(m.runner.staged, folder)
+			}
+		}
+	})
 }
 
 // importUsed reports whether a VM of the pool has its disks in an import's folder, and whether an operation is about to add such a VM.

@@ -151,7 +151,7 @@ func (m *lastResortCommands) nextChoiceStep(vm model.VMID, want volume.KeptCopy)
 	case !same || !pending:
 		step.err = errors.New("another operation on the VM came in between")
 	case restore.Err != nil:
-		step.err = restore.Err
+		step.err = definiteError{restore.Err}
 	case c.Off && kept.Gen != c.Gen: // the document lasts for one more generation, and the start needs that one
 		kept.Gen = c.Gen
 		step.order = m.node.Write(volume.KeptCopyKey(vm), kept)

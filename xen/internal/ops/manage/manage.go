@@ -3,13 +3,16 @@
 //
 // A command (v1.DoRequest) becomes an operation, which passes through these steps. All but plan and submit are optional.
 //
-//	inspect ──► plan ──► begin ──► prepare ──► submit ──► follow up ──► answer
+//	inspect ──► plan ──► begin ──► prepare ──► submit ──► follow up ──► answer ──► effect
 //	(caller)    (loop)   (loop)    (goroutine) (loop)     (goroutine)
 //
 // Before them, the runner checks the caller's role, and forwards a command that another host has to run. Inspect gathers what takes
 // time to find out: from other hosts, the hypervisor or devices. Plan decides from that and from the pool's state, and changes
 // nothing. The runner then checks the confirmation; a dry run asks the host that would carry the plan out, and ends. Submit hands the
 // engine the plan's model.Order. The type plan describes the rest.
+//
+// From begin on, an operation has a record that every member shows. The answer says that the pool has decided. If the command has a
+// goal (see api.GoalOf), the follower keeps the record running until a status shows that goal reached, or out of reach.
 //
 // table.go has one row for each command. Related commands are the methods of one type, such as recoveryCommands, over the shared
 // core. To add a command, add its message to the API schema, write its planner, and add its row.
@@ -42,6 +45,7 @@ import (
 	"holdfast/xen/internal/pool/cluster"
 	"holdfast/xen/internal/pool/copies"
 	"holdfast/xen/internal/pool/inventory"
+	"holdfast/xen/internal/pool/operations"
 	"holdfast/xen/internal/pool/overrides"
 	"holdfast/xen/internal/pool/placement"
 	"holdfast/xen/internal/vm/guest"
@@ -67,6 +71,7 @@ type Config struct {
 	Cluster     *cluster.Cluster
 	Inventory   *inventory.Inventory
 	Placement   *placement.Controller
+	Operations  *operations.Registry
 	Overrides   *overrides.Tracker
 	Status      *status.Reporter
 	Upgrade     *upgrade.Coordinator
@@ -127,7 +132,8 @@ func assemble(cfg Config) *Manager {
 	c := &core{cfg: cfg, node: cfg.Node}
 	m := &Manager{core: c}
 	m.reverter = &reverter{core: c}
-	m.runner = &runner{core: c, reverter: m.reverter}
+	m.runner = &runner{core: c, reverter: m.reverter, staged: map[string]*operations.Record{}}
+	m.runner.follower = &follower{core: c, woken: make(chan struct{}, 1)}
 	m.admission = &admission{core: c}
 	m.protect = &protectCommands{core: c, runner: m.runner, admission: m.admission}
 	m.imports = &importCommands{core: c, runner: m.runner, admission: m.admission, protect: m.protect, created: make(chan struct{}, 1)}

@@ -11,16 +11,20 @@ import (
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/pool/operations"
 )
 
 // runner authorizes commands, forwards them, and takes their operations through the steps of their plans.
 type runner struct {
 	*core
 	reverter *reverter
+	follower *follower
 
 	commands   map[string]command
 	operations []*operation // the most recent ones, the newest last
 	forwarded  []string     // the IDs of the most recent commands that were sent on to a host
+
+	staged map[string]*operations.Record // of the imports whose callers are writing the disks, by folder
 }
 
 // operation is a command that is being carried out, or has been. The loop owns it; callers wait on its channels, and read answer
@@ -28,7 +32,12 @@ type runner struct {
 type operation struct {
 	id        string // chosen by the caller; may be empty
 	principal string
+	request   *v1.DoRequest // nil after the answer, as is plan
 	plan      *plan
+
+	record *operations.Record // what every member shows of it; nil for a dry run, and if it was refused before it began
+	effect *effect            // what the record waits for after the answer; nil: nothing
+	failed bool               // it has begun, and certainly will not have its effect
 
 	begun  chan struct{} // closed when the plan's begin is over, or the command was answered before it
 	done   chan struct{} // closed when there is an answer
@@ -43,7 +52,7 @@ func (m *runner) start(r request, planner planner) *operation {
 	if i := slices.IndexFunc(m.operations, func(op *operation) bool { return op.id == r.OrderId }); i >= 0 && r.OrderId != "" {
 		return m.operations[i]
 	}
-	op := &operation{id: r.OrderId, principal: r.principal.Name, begun: make(chan struct{}), done: make(chan struct{})}
+	op := &operation{id: r.OrderId, principal: r.principal.Name, request: r.DoRequest, begun: make(chan struct{}), done: make(chan struct{})}
 	var err error
 	switch op.plan, err = m.plan(r, planner); {
 	case err != nil:
@@ -54,6 +63,8 @@ func (m *runner) start(r request, planner planner) *operation {
 	default:
 		m.operations = append(m.operations, op)
 		m.operations = slices.Delete(m.operations, 0, max(0, len(m.operations)-maxOperations))
+		op.record = m.recordFor(r, op.plan)
+		m.follower.add(op)
 		m.begin(op)
 		return op
 	}
@@ -71,7 +82,7 @@ func (m *runner) begin(op *operation) {
 		defer close(op.begun)
 		if err != nil {
 			m.operations = slices.DeleteFunc(m.operations, func(other *operation) bool { return other == op }) // it may be tried again
-			op.finish(m.answerOf(err))
+			m.answer(op, m.answerOf(err))
 			return
 		}
 		m.prepare(op)
@@ -114,6 +125,7 @@ func (m *runner) submit(op *operation) {
 		case n.Kind == model.NoticeDone && p.followUp != nil:
 			m.followUp(op)
 		case n.Kind == model.NoticeRefused && !m.migratedMeanwhile(p, n.Code):
+			op.failed = n.Code == model.CodeFailed
 			m.conclude(op, m.answerOf(m.explain(p, n.Code, n.Detail)))
 		default:
 			m.conclude(op, p.answer(v1.DoResponse_DONE, p.result))
@@ -126,6 +138,7 @@ func (m *runner) followUp(op *operation) {
 	m.outside(p.followUp, func(err error) {
 		answer := p.answer(v1.DoResponse_DONE, p.result)
 		if err != nil {
+			op.failed = errors.As(err, new(definiteError))
 			answer = incomplete(p, events.Sentence(m.node, err.Error()))
 		}
 		m.conclude(op, answer)
@@ -138,10 +151,10 @@ func (m *runner) conclude(op *operation, answer *v1.DoResponse) {
 	outcome := strings.Replace(answer.Text, p.confidential, "", 1)
 	m.cfg.Events.Action(op.principal, p.vm, p.member, "%s asked to %s. %s", op.principal, p.action, outcome)
 	if p.undo != nil && answer.State == v1.DoResponse_REFUSED {
-		p.undo(func() { op.finish(answer) })
+		p.undo(func() { m.answer(op, answer) })
 		return
 	}
-	op.finish(answer)
+	m.answer(op, answer)
 }
 
 // outside runs a step in a goroutine of its own, and then hands its result to the loop. The step outlives the caller's request.
@@ -153,8 +166,18 @@ func (m *runner) outside(step func(context.Context) error, then func(error)) {
 }
 
 func (op *operation) finish(answer *v1.DoResponse) {
-	answer.OrderId, op.answer, op.plan = op.id, answer, nil
+	op.answer = op.label(answer)
+	op.request, op.plan = nil, nil
 	close(op.done)
+}
+
+// label adds the operation's IDs to an answer.
+func (op *operation) label(answer *v1.DoResponse) *v1.DoResponse {
+	answer.OrderId = op.id
+	if op.record != nil {
+		answer.OperationId = op.record.ID()
+	}
+	return answer
 }
 
 // awaitBegin answers a caller who does not wait for the outcome. It must not be called in the loop.
@@ -171,7 +194,7 @@ func (op *operation) awaitBegin(ctx context.Context) (*v1.DoResponse, error) {
 	if err := context.Cause(ctx); errors.Is(err, node.ErrStopping) {
 		return nil, err
 	}
-	return accepted(op.id, "Accepted."), nil
+	return op.label(accepted("Accepted.")), nil
 }
 
 // plan plans a request, and applies the options that all commands have.

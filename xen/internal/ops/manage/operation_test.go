@@ -18,6 +18,7 @@ import (
 	"holdfast/xen/internal/core/node/nodetest"
 	"holdfast/xen/internal/ops/power"
 	"holdfast/xen/internal/pool/cluster"
+	"holdfast/xen/internal/pool/operations"
 	"holdfast/xen/internal/pool/overrides"
 )
 
@@ -35,7 +36,8 @@ func startAlone(t *testing.T) *Manager {
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, c.Close()) })
 	tracker := overrides.New(overrides.Config{Node: n, Events: log, Cluster: c, State: state})
-	m := New(Config{Node: n, Events: log, Cluster: c, Overrides: tracker, Power: power.New(power.Config{Node: n, Events: log, Cluster: c})})
+	records := operations.New(operations.Config{Node: n, Events: log, Cluster: c})
+	m := New(Config{Node: n, Operations: records, Events: log, Cluster: c, Overrides: tracker, Power: power.New(power.Config{Node: n, Events: log, Cluster: c})})
 	nodetest.Run(t, n)
 	require.NoError(t, n.Commit(t.Context(), model.Order{Kind: model.OrderClear, Within: time.Minute}))
 	return m

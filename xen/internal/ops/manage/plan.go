@@ -12,6 +12,7 @@ import (
 	"holdfast/xen/api"
 	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/pool/operations"
 )
 
 // plan is what a command means: one order for the engine, the optional steps around it, and the words for the operator.
@@ -38,6 +39,9 @@ type plan struct {
 	// These are for commands that change policies. setsLevelOf says which VMs are to get the level of their group; nil: none.
 	policies    *v1.PolicyPlan
 	setsLevelOf func(vm string) bool
+
+	// record is that of a command that carries disk data, which begins with the transfer. It is nil for any other.
+	record *operations.Record
 
 	// begin comes first, and a caller that does not wait for the answer still waits for it. undo reverts it if the order is
 	// refused, and must not step the engine. Both return at once, and call done in the loop.

@@ -1,11 +1,13 @@
 package manage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"holdfast/engine/model"
 	"holdfast/engine/pool"
@@ -156,24 +158,41 @@ func (m *backupCommands) restore(ctx context.Context, r request, from io.Reader)
 	if err != nil {
 		return nil, err
 	}
-	defer stage.Close()
+	p.record = m.runner.beginRecord(r, p)
+	p.record.Report(&v1.Operation{State: v1.Operation_RUNNING, Text: "The backup is being received and verified."})
+	ctx = p.record.Cancellable(ctx)
+	if upload, can := from.(interface{ Interrupt() }); can { // its sender may hang
+		defer context.AfterFunc(ctx, upload.Interrupt)()
+	}
 	err = backup.Extract(func(disk int, b []byte, offset int64) error { return stage.WriteAt(indexes[disk], b, offset) })
 	if err == nil {
 		err = errors.Join(stage.Sync(), ctx.Err())
 	}
+	err = cmp.Or(p.record.Commit(), err)
 	if err != nil {
 		m.cfg.Metrics.Restore(p.vm, false)
 		m.cfg.Events.ActionAs(events.RestoreFailed, r.principal.Name, p.vm, "", p.action, events.Reason(err))
-		return nil, err
+		stage.Close() // before anybody hears that the next restore can begin
+		return nil, failTransfer(p, capitalize(strings.TrimSuffix(err.Error(), "."))+".")
 	}
+	defer stage.Close()
 	op, err := inLoop(m.node, func() *operation {
-		return m.runner.start(r, func(r request) (*plan, error) { return m.planRestore(r, &backup.Manifest, stage) })
+		return m.runner.start(r, func(r request) (*plan, error) {
+			final, err := m.planRestore(r, &backup.Manifest, stage)
+			if err == nil {
+				final.record = p.record
+			}
+			return final, err
+		})
 	})
 	if err != nil {
 		return nil, err
 	}
 	select { // also without the caller: the stage is needed until the pool has decided
 	case <-op.done:
+		if op.record != p.record { // it was refused, or repeats an earlier request
+			p.record.Report(outcomeOf(p, op.answer))
+		}
 		return op.answer, nil
 	case <-m.node.Context().Done():
 		return nil, context.Cause(m.node.Context())

@@ -70,6 +70,14 @@ func (m *backupCommands) transfer(
 	})
 }
 
+// failTransfer ends the record of a transfer, and returns the answer.
+func failTransfer(p *plan, text string) error {
+	p.record.Fail(text)
+	refusal := refuse(model.CodeFailed, text, "")
+	refusal.answer.OperationId = p.record.ID()
+	return refusal
+}
+
 // onlyDryRun returns the planner with which Do handles a command that carries disk data.
 func onlyDryRun(route string, planner planner) planner {
 	return func(r request) (*plan, error) {

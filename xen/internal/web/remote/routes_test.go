@@ -57,6 +57,10 @@ var routes = map[string]string{
 	"/holdfast.v1.Access/ListUsers":  admins,
 	"/holdfast.v1.Access/RemoveUser": admins,
 
+	"/holdfast.v1.Operations/List":   viewers,
+	"/holdfast.v1.Operations/Wait":   viewers,
+	"/holdfast.v1.Operations/Cancel": operators,
+
 	"/holdfast.v1.Watch/Poll":          viewers,
 	"/holdfast.v1.Watch/History":       viewers,
 	"/holdfast.v1.Alerts/Status":       viewers,

@@ -1,0 +1,144 @@
+// Package goal defines when each command has had its effect. The pool answers a command when it has decided; the effect may take much
+// longer, or never come.
+//
+// A goal judges statuses that include that decision. The daemon uses it to end an operation's record, and a client uses it only if
+// there is no record to wait for. The package has no state, and does no I/O.
+package goal
+
+import (
+	"slices"
+	"strings"
+
+	v1 "holdfast/xen/api/holdfast/v1"
+)
+
+// A Goal returns the progress of a command: the state, code, text, warning, next command and percentage of its record.
+type Goal = func(*v1.StatusResponse) *v1.Operation
+
+// The codes that goals give. docs/reference/api.md describes them.
+const (
+	codeSuperseded   = "SUPERSEDED"
+	codeUnconfirmed  = "UNCONFIRMED"
+	codeStarting     = "STARTING"
+	codeStopping     = "STOPPING"
+	codeMoving       = "MOVING"
+	codeNotProtected = "NOT_PROTECTED"
+	codeOff          = "OFF"
+	codeOutOfService = "OUT_OF_SERVICE"
+	codeNoAnswer     = "NO_ANSWER"
+	codeCannotLeave  = "CANNOT_LEAVE"
+	codeFailed       = "FAILED"
+)
+
+// Of returns the goal of a command that was answered with DONE, or nil if that answer already means its effect.
+func Of(r *v1.DoRequest, answer *v1.DoResponse) Goal {
+	switch order := r.Order.(type) {
+	case *v1.DoRequest_Protect:
+		return aboutVM(order.Protect, protectedAt(order.Protect.Level))
+	case *v1.DoRequest_ProtectGuest:
+		return aboutVM(order.ProtectGuest, protectedAt(order.ProtectGuest.Level))
+	case *v1.DoRequest_ProtectShared:
+		return aboutVM(order.ProtectShared, protectedAt(order.ProtectShared.Level))
+	case *v1.DoRequest_CreateVm:
+		return aboutVM(order.CreateVm, established)
+	case *v1.DoRequest_ImportVm:
+		if order.ImportVm.Folder != "" && !order.ImportVm.Cancel {
+			return aboutVM(order.ImportVm, established)
+		}
+	case *v1.DoRequest_Restore:
+		return aboutVM(order.Restore, restored)
+	case *v1.DoRequest_Start:
+		return aboutVM(order.Start, started)
+	case *v1.DoRequest_KeepCopy:
+		return aboutVM(order.KeepCopy, started)
+	case *v1.DoRequest_ForceStart:
+		return aboutVM(order.ForceStart, started)
+	case *v1.DoRequest_Stop:
+		return aboutVM(order.Stop, stopped(r.UntilBoot))
+	case *v1.DoRequest_Grow:
+		return aboutVM(order.Grow, grown)
+	case *v1.DoRequest_MoveCopy:
+		return aboutVM(order.MoveCopy, copiedTo(order.MoveCopy.To))
+	case *v1.DoRequest_AddRecovery:
+		return aboutVM(order.AddRecovery, recoverable)
+	case *v1.DoRequest_FailOver:
+		return aboutVM(order.FailOver, failedOver)
+	case *v1.DoRequest_FailBack:
+		return aboutVM(order.FailBack, failedBack)
+	case *v1.DoRequest_Maintain:
+		return withQuorum(evacuated(order.Maintain.Member, r.UntilBoot))
+	case *v1.DoRequest_RestartDaemon:
+		return withQuorum(upgraded(order.RestartDaemon.Member))
+	case *v1.DoRequest_Drill:
+		return withQuorum(drilled(order.Drill.Member, r.Expect))
+
+	// The loss of quorum is a part of these effects: a member that has left has none, and neither has a pool that powers off.
+	case *v1.DoRequest_Leave:
+		return left(order.Leave.Member)
+	case *v1.DoRequest_PowerDown:
+		if order.PowerDown.Cancel {
+			return withQuorum(poweredUp)
+		}
+		return poweredDown
+	}
+	if vms := answer.GetPolicyPlan().GetLevelChanges(); len(vms) > 0 {
+		return withQuorum(allProtected(vms, strings.TrimSpace(strings.TrimSuffix(answer.Text, answer.Warning))))
+	}
+	return nil
+}
+
+// withQuorum keeps a goal from succeeding on a status that may be outdated.
+func withQuorum(goal Goal) Goal {
+	return func(s *v1.StatusResponse) *v1.Operation {
+		progress := goal(s)
+		if progress.State == v1.Operation_SUCCEEDED && !s.Majority {
+			return waiting(codeUnconfirmed, s.By+" has no quorum, so it cannot confirm the outcome yet.")
+		}
+		return progress
+	}
+}
+
+func succeeded(text string) *v1.Operation {
+	return &v1.Operation{State: v1.Operation_SUCCEEDED, Text: text}
+}
+
+func waiting(code, text string) *v1.Operation {
+	return &v1.Operation{State: v1.Operation_RUNNING, Code: code, Text: text}
+}
+
+func failed(code, text string) *v1.Operation {
+	return &v1.Operation{State: v1.Operation_FAILED, Code: code, Text: text}
+}
+
+// superseded is the outcome of a command that a later one has taken back.
+func superseded(text string) *v1.Operation {
+	return &v1.Operation{State: v1.Operation_CANCELLED, Code: codeSuperseded, Text: text}
+}
+
+// named returns the VM or member with a name, or nil.
+func named[T interface{ GetName() string }](all []T, name string) (found T) {
+	if i := slices.IndexFunc(all, func(candidate T) bool { return candidate.GetName() == name }); i >= 0 {
+		return all[i]
+	}
+	return found
+}
+
+func isSilent(s *v1.StatusResponse, member string) bool {
+	return named(s.Members, member).GetState() == v1.Member_SILENT
+}
+
+// toDos returns the to-dos that match, one in each line. An earlier release has only their texts, so those that name the subject
+// stand in. They are only shown, and decide nothing.
+func toDos(s *v1.StatusResponse, subject string, matches func(*v1.ToDo) bool) string {
+	var lines []string
+	for i, text := range s.ToDo {
+		relevant := slices.Contains(strings.Fields(text), subject)
+		if i < len(s.ToDoItems) {
+			relevant = matches(s.ToDoItems[i])
+		}
+		if relevant {
+			lines = append(lines, text)
+		}
+	}
+	return strings.Join(lines, "\n")
+}

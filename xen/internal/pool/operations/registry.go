@@ -1,0 +1,200 @@
+// Package operations keeps the records of commands and scheduled backups, and serves them on every member.
+//
+//	Begin ──► RUNNING ──► SUCCEEDED, REFUSED, FAILED, CANCELLED or NOT_KNOWN
+//
+// The member that carries an operation out owns its record. Only the owner changes it, and ends it exactly once. The other members
+// hold copies, which the owner sends them as they change. A copy counts as running only while its owner is reachable and says so.
+// Otherwise it is shown as NOT_KNOWN: for good if that daemon has ended, and until it returns if it was only cut off.
+//
+// Records are not in the control log, so they need no quorum and do not concern members of earlier releases. They are not on disk
+// either: a daemon that starts gets them from the others, and the events are the durable history.
+//
+// A mutex guards the state. Begin and the methods of a Record never wait, and may be called in the node's loop. No goroutine runs
+// while all reachable members are up to date.
+//
+// The wiring calls New before it starts the node.
+package operations
+
+import (
+	"cmp"
+	"crypto/rand"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"holdfast/engine/model"
+	v1 "holdfast/xen/api/holdfast/v1"
+	"holdfast/xen/internal/core/events"
+	"holdfast/xen/internal/core/node"
+	"holdfast/xen/internal/pool/cluster"
+)
+
+const (
+	// maxRunning is how many operations of its own a member follows.
+	maxRunning = 1000
+	// maxEnded is how many other records are kept. Up to maxBurst stay for burstTime, so that their callers can fetch the outcome.
+	maxEnded  = 200
+	maxBurst  = 1000
+	burstTime = time.Minute
+	// maxRecent is how many of those a live view gets.
+	maxRecent = 20
+
+	codeUnknown = "OUTCOME_UNKNOWN"
+)
+
+// Config is what a Registry needs.
+type Config struct {
+	Node    *node.Node
+	Events  *events.Log
+	Cluster *cluster.Cluster
+	// Observe is called when an operation of this member begins and when it ends; it may be nil.
+	Observe func(*v1.Operation, *v1.DoRequest)
+}
+
+// Registry has the records that one member knows.
+type Registry struct {
+	cfg  Config
+	name string // of this member
+	// incarnation tells this run of the daemon from all others in the pool. The IDs of its operations begin with it.
+	incarnation string
+
+	mu      sync.Mutex
+	entries map[string]*entry // by ID
+	running []*Record         // of this incarnation, the oldest first
+	begun   int
+	version uint64        // counts the changes to this incarnation's records
+	changed chan struct{} // closed and replaced whenever a record changes
+	peers   [model.MaxNode + 1]peer
+	sending model.NodeSet // the peers for which a goroutine runs
+}
+
+type entry struct {
+	op      *v1.Operation // replaced, and never modified
+	version uint64        // of the Registry at its last change; 0: it is a copy
+	stored  time.Time
+}
+
+// New returns a Registry, and registers it with the node and the cluster.
+func New(cfg Config) *Registry {
+	const incarnationLength = 6 // 30 bits
+	r := &Registry{
+		cfg: cfg, name: cfg.Node.SelfName(), incarnation: strings.ToLower(rand.Text()[:incarnationLength]),
+		entries: map[string]*entry{}, changed: make(chan struct{}),
+		version: 1, // so that each peer has something to confirm, and learns of this incarnation
+	}
+	cluster.Handle(cfg.Cluster, methodExchange, r.answerExchange)
+	cluster.Handle(cfg.Cluster, methodCancel, r.answerCancel)
+	cfg.Node.OnNotice(func(n *model.Notice) {
+		if n.Kind == model.NoticeJoined || n.Kind == model.NoticeHeard {
+			cfg.Node.Soon(r.sendToAll)
+		}
+	})
+	go r.greet()
+	return r
+}
+
+// Recent returns the running operations and the most recent others, the newest first. heard are the reachable members.
+func (r *Registry) Recent(heard model.NodeSet) (recent []*v1.Operation) {
+	all := r.all(heard)
+	ended := slices.DeleteFunc(slices.Clone(all), isRunning)
+	slices.SortStableFunc(ended, lastActiveFirst)
+	ended = ended[:min(len(ended), maxRecent)]
+	return slices.DeleteFunc(all, func(op *v1.Operation) bool { return !isRunning(op) && !slices.Contains(ended, op) })
+}
+
+// Running returns the ID of an operation that this member is running on a VM, or "".
+func (r *Registry) Running(command, vm string) string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, record := range r.running {
+		if record.spec.Command == command && record.spec.VM == vm {
+			return record.id
+		}
+	}
+	return ""
+}
+
+// all returns every record, the newest first.
+func (r *Registry) all(heard model.NodeSet) (all []*v1.Operation) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, e := range r.entries {
+		all = append(all, r.view(e, heard))
+	}
+	slices.SortFunc(all, func(a, b *v1.Operation) int {
+		return cmp.Or(b.Started.AsTime().Compare(a.Started.AsTime()), len(b.Id)-len(a.Id), cmp.Compare(b.Id, a.Id))
+	})
+	return all
+}
+
+func isRunning(op *v1.Operation) bool { return op.GetState() == v1.Operation_RUNNING }
+
+func lastActiveFirst(a, b *v1.Operation) int {
+	return cmp.Or(b.Ended, b.Started).AsTime().Compare(cmp.Or(a.Ended, a.Started).AsTime())
+}
+
+// The methods below need the mutex.
+
+// runner returns the member that last said that it runs an operation, or NoNode.
+func (r *Registry) runner(e *entry) model.NodeID {
+	switch {
+	case !isRunning(e.op):
+		return model.NoNode
+	case e.version != 0:
+		return r.cfg.Node.Self()
+	}
+	for id := range r.peers {
+		if slices.Contains(r.peers[id].running, e.op.Id) {
+			return model.NodeID(id)
+		}
+	}
+	return model.NoNode
+}
+
+// view returns a record as callers see it.
+func (r *Registry) view(e *entry, heard model.NodeSet) *v1.Operation {
+	runner := r.runner(e)
+	if !isRunning(e.op) || runner != model.NoNode && heard.Has(runner) {
+		return e.op
+	}
+	why := e.op.Owner + " is unreachable"
+	if runner == model.NoNode {
+		why = "The daemon of " + e.op.Owner + " has stopped following it"
+	}
+	op := proto.CloneOf(e.op)
+	setProgress(op, unknownOutcome(why))
+	return op
+}
+
+func unknownOutcome(why string) *v1.Operation {
+	return &v1.Operation{
+		State: v1.Operation_NOT_KNOWN, Code: codeUnknown, Next: "holdfast status",
+		Text: fmt.Sprintf("%s, so the outcome is unknown. Check before you repeat it.", why),
+	}
+}
+
+// announce wakes those who wait for a change, and drops the oldest records.
+func (r *Registry) announce() {
+	close(r.changed)
+	r.changed = make(chan struct{})
+
+	var ended []*entry
+	for _, e := range r.entries {
+		if r.runner(e) == model.NoNode {
+			ended = append(ended, e)
+		}
+	}
+	if len(ended) <= maxEnded {
+		return
+	}
+	slices.SortFunc(ended, func(a, b *entry) int { return lastActiveFirst(a.op, b.op) })
+	for i := maxEnded; i < len(ended); i++ {
+		if i >= maxBurst || time.Since(ended[i].stored) > burstTime {
+			delete(r.entries, ended[i].op.Id)
+		}
+	}
+}
