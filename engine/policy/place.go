@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"holdfast/engine/model"
 	"holdfast/engine/planted"
@@ -114,15 +115,22 @@ func (v *View) Place(q Request) (primary, second model.NodeID, err error) {
 	return model.NoNode, model.NoNode, refusal(reasons)
 }
 
+// NoPlaceError is ErrNoPlace with its reasons.
+type NoPlaceError struct {
+	// Reasons says what is in the way on each host.
+	Reasons string
+}
+
+func (e NoPlaceError) Error() string { return ErrNoPlace.Error() + ": " + e.Reasons }
+
+// Unwrap returns ErrNoPlace.
+func (NoPlaceError) Unwrap() error { return ErrNoPlace }
+
 func refusal(reasons []string) error {
 	if len(reasons) == 0 {
-		return fmt.Errorf("%w: there is no host to choose from", ErrNoPlace)
+		return NoPlaceError{"there is no host to choose from"}
 	}
-	text := reasons[0]
-	for _, why := range reasons[1:] {
-		text += "; " + why
-	}
-	return fmt.Errorf("%w: %s", ErrNoPlace, text)
+	return NoPlaceError{strings.Join(reasons, "; ")}
 }
 
 // candidates returns the hosts that can be a home that may be decided already.

@@ -33,5 +33,6 @@ func DialWith(dial func(context.Context) (net.Conn, error)) holdfastv1connect.Po
 // service's generated constructor.
 func ServiceClient[T any](pool holdfastv1connect.PoolClient, newClient func(connect.HTTPClient, string, ...connect.ClientOption) T) T {
 	noGzip := connect.WithAcceptCompression("gzip", nil, nil) // on a local socket it only costs the daemon time
-	return newClient(pool.(client).http, baseURL, connect.WithProtoJSON(), noGzip, connect.WithInterceptors(connect.UnaryInterceptorFunc(forOlderDaemons)))
+	interceptors := connect.WithInterceptors(connect.UnaryInterceptorFunc(onlyUTF8), connect.UnaryInterceptorFunc(forOlderDaemons))
+	return newClient(pool.(client).http, baseURL, connect.WithProtoJSON(), noGzip, interceptors)
 }

@@ -61,6 +61,9 @@ func (c client) Upload(ctx context.Context, order *v1.DoRequest, from io.Reader)
 }
 
 func (c client) post(ctx context.Context, path string, order *v1.DoRequest, data io.Reader) (*http.Response, error) {
+	if err := checkUTF8(order); err != nil {
+		return nil, err
+	}
 	line, err := protojson.Marshal(order) // without the fields that are not set, which an older daemon may not know
 	if err != nil {
 		return nil, err

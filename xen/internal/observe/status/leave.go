@@ -1,9 +1,9 @@
 package status
 
 import (
+	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"holdfast/engine/model"
 	"holdfast/engine/policy"
@@ -29,9 +29,10 @@ func (r *Reporter) LeaveObstacles(host model.NodeID) (items []todo.Item) {
 			continue
 		}
 		request := policy.Request{VM: c.VM, Level: c.Level, Primary: c.Homes.Other(host), Among: members.Staying() & heard &^ c.Hosts()}
-		if _, _, err := view.Place(request); err != nil {
+		_, _, err := view.Place(request)
+		if noPlace, is := errors.AsType[policy.NoPlaceError](err); is {
 			if homeless = append(homeless, n.VMName(c.VM)); why == "" {
-				why = "For " + n.VMName(c.VM) + ", " + strings.TrimPrefix(err.Error(), policy.ErrNoPlace.Error()+": ")
+				why = "No host qualifies for " + n.VMName(c.VM) + ": " + noPlace.Reasons
 			}
 		}
 	}
