@@ -210,6 +210,7 @@ func (p *parts) openManagement(cfg *Config) {
 	p.placement = placement.New(placement.Config{Node: p.node, Events: p.events, Cluster: p.cluster, Guests: p.guests, Inventory: p.inventory})
 	p.backups = backup.New(backup.Config{
 		Node: p.node, Events: p.events, Metrics: p.metrics, Cluster: p.cluster, Placement: p.placement, Pool: cfg.Pool, Destinations: cfg.Backups,
+		Operations: p.operations,
 		Write: func(ctx context.Context, vm string, to io.Writer, progress func(uint32)) (time.Time, error) {
 			return p.manager.WriteBackup(ctx, vm, to, progress)
 		},

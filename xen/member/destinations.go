@@ -19,8 +19,10 @@ type Destination struct {
 	Folder string `toml:"folder,omitempty"`
 	// Command is a script for bash that stores its standard input, and succeeds only if that is durable.
 	Command string `toml:"command,omitempty"`
-	// Prune is a script that deletes old backups. It runs after Command has succeeded.
+	// Prune is a script that deletes old backups. It runs after Command and Verify have succeeded.
 	Prune string `toml:"prune,omitempty"`
+	// Verify is a script that prints the backup that Command has just stored. With it, a backup counts only if that copy is intact.
+	Verify string `toml:"verify,omitempty"`
 }
 
 // BackupDestinations returns Config.Backups, or nil.
@@ -35,7 +37,7 @@ func (all Destinations) validate() error {
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		stored, err := setting.Find(setting.VM, "backup-to").Parse(name)
 		switch d := all[name]; {
-		case err != nil || stored != name || name == "off":
+		case err != nil || stored == "" || name == "off":
 			return fmt.Errorf("backups.%q: a name has up to 63 letters, digits, dots, hyphens and underscores, and is not off or default", name)
 		case (d.Folder == "") == (strings.TrimSpace(d.Command) == ""):
 			return fmt.Errorf("backups.%s needs either a folder or a command", name)
@@ -43,6 +45,8 @@ func (all Destinations) validate() error {
 			return fmt.Errorf("backups.%s.folder is %q: an absolute path is needed", name, d.Folder)
 		case d.Folder != "" && d.Prune != "":
 			return fmt.Errorf("backups.%s.prune is only for a command: Holdfast itself deletes old backups in a folder", name)
+		case d.Folder != "" && d.Verify != "":
+			return fmt.Errorf("backups.%s.verify is only for a command: Holdfast itself reads back the backups in a folder", name)
 		}
 	}
 	return nil

@@ -18,11 +18,15 @@ func TestDestinations(t *testing.T) {
 	assert.Equal(t, Destinations{"nas": {Folder: "/mnt/nas"}, "vault": {Command: "set -x\nstore \"$HOLDFAST_VM\"", Prune: "forget"}},
 		again.BackupDestinations())
 
+	_, err = parseConfig("[backups.no]\nfolder = '/mnt/oslo'")
+	assert.NoError(t, err, "a stored schedule may name it")
+
 	for text, want := range map[string]string{
 		"[backups.nas]\nprune = 'x'":                  "backups.nas needs either a folder or a command",
 		"[backups.nas]\nfolder = '/x'\ncommand = 'x'": "backups.nas needs either a folder or a command",
 		"[backups.nas]\nfolder = 'x'":                 "an absolute path is needed",
 		"[backups.nas]\nfolder = '/x'\nprune = 'x'":   "only for a command",
+		"[backups.nas]\nfolder = '/x'\nverify = 'x'":  "only for a command",
 		"[backups.nas]\ndirectory = '/x'":             `line 2, column 1: there is no setting "backups.nas.directory"`,
 		"[backups]\nfolder = '/x'":                    "line 2",
 		"[backups.off]\nfolder = '/x'":                "is not off or default",

@@ -19,7 +19,7 @@ func backupCommand(t Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "backup VM FILE|-", Short: "Write an image of a VM's disks and its configuration",
 		Long: `Writes all disks of a VM as they are at one instant, as after a power failure. The VM keeps running and stays
-redundant. This works on any member. FILE appears only when the backup is complete, and replaces an earlier
+redundant. This works on any member. FILE appears only when the backup is verified, and replaces an earlier
 backup of the same VM. With -, the backup goes to standard output, and all messages to standard error.
 For regular backups, give the VM a schedule: holdfast set VM backup-to=DESTINATION`,
 		Example: "  holdfast backup db /mnt/backup/db.tar\n  holdfast backup db - | zstd | ssh vault 'cat > db.tar.zst'",
@@ -69,6 +69,7 @@ func (o *ordering) backUp(ctx context.Context, r *v1.DoRequest, path string) (er
 			return unwritable(err)
 		}
 		defer file.discard()
+		file.verify = func(from io.Reader) error { return o.verifyBackup(ctx, from) }
 		to = file
 	}
 	answer, err := o.download(ctx, r, to)
@@ -76,7 +77,9 @@ func (o *ordering) backUp(ctx context.Context, r *v1.DoRequest, path string) (er
 		return err
 	}
 	if answer.State == v1.DoResponse_DONE && file != nil {
-		if err := file.commit(); err != nil {
+		if err := file.commit(); errors.Is(err, context.Canceled) {
+			return errBackupInterrupted
+		} else if err != nil {
 			return unwritable(err)
 		}
 	}
@@ -84,6 +87,20 @@ func (o *ordering) backUp(ctx context.Context, r *v1.DoRequest, path string) (er
 		return &Exit{exitRefused, answer.Text}
 	}
 	return o.finish(ctx, answer, nil)
+}
+
+// verifyBackup reads a backup that has just been written.
+func (o *ordering) verifyBackup(ctx context.Context, from io.Reader) error {
+	progress := o.meter()
+	defer progress.end()
+	backup, err := api.NewArchiveReader(from)
+	if err == nil {
+		err = progress.extract("reading it back", backup, func(int, []byte, int64) error { return ctx.Err() })
+	}
+	if err != nil {
+		return fmt.Errorf("it cannot be read back: %w", err)
+	}
+	return nil
 }
 
 var errBackupInterrupted = &Exit{exitInterrupted, "interrupted; no backup was made"}

@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -20,8 +21,9 @@ type backupFile struct {
 	*os.File
 	path        string
 	replaceable func(path string) error
-	temporary   string // empty for a pipe or a tape, which is written directly
-	named       bool   // the file has the temporary name
+	verify      func(file io.Reader) error // may be nil
+	temporary   string                     // empty for a pipe or a tape, which is written directly
+	named       bool                       // the file has the temporary name
 
 	written, flushed int64
 }
@@ -127,14 +129,7 @@ func (b *backupFile) commit() error {
 	if err := b.Sync(); err != nil {
 		return err
 	}
-	if !b.named {
-		err := unix.Linkat(unix.AT_FDCWD, "/proc/self/fd/"+strconv.Itoa(int(b.Fd())), unix.AT_FDCWD, b.temporary, unix.AT_SYMLINK_FOLLOW)
-		if err != nil {
-			return fmt.Errorf("create %s: %w", b.path, err)
-		}
-		b.named = true
-	}
-	if err := b.Close(); err != nil {
+	if err := b.closeVerified(); err != nil {
 		return err
 	}
 	if err := b.checkReplaceable(); err != nil { // another command may have written it meanwhile
@@ -148,6 +143,41 @@ func (b *backupFile) commit() error {
 		return err
 	}
 	return errors.Join(folder.Sync(), folder.Close())
+}
+
+// closeVerified closes the file, and leaves it under its temporary name if it can be read back.
+func (b *backupFile) closeVerified() error {
+	if b.named {
+		if err := b.Close(); err != nil { // some network file systems store a file only then
+			return err
+		}
+		return b.readBack(b.temporary)
+	}
+	unnamed := "/proc/self/fd/" + strconv.Itoa(int(b.Fd()))
+	if err := b.readBack(unnamed); err != nil {
+		return err
+	}
+	if err := unix.Linkat(unix.AT_FDCWD, unnamed, unix.AT_FDCWD, b.temporary, unix.AT_SYMLINK_FOLLOW); err != nil {
+		return fmt.Errorf("create %s: %w", b.path, err)
+	}
+	b.named = true
+	return b.Close()
+}
+
+// readBack verifies what the disk or server has of the file. That must be synced, because only clean pages leave the page cache.
+func (b *backupFile) readBack(path string) error {
+	if b.verify == nil {
+		return nil
+	}
+	file, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	if err := unix.Fadvise(int(file.Fd()), 0, 0, unix.FADV_DONTNEED); err != nil {
+		return err
+	}
+	return b.verify(file)
 }
 
 // discard removes the file, unless it was committed.

@@ -1,6 +1,8 @@
 package operate
 
 import (
+	"crypto/rand"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,12 +13,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	v1 "holdfast/xen/api/holdfast/v1"
 	"holdfast/xen/daemon/daemontest"
 	"holdfast/xen/member"
 )
 
-// TestResticRecipe follows docs/backup.md, in real time. Only the paths differ.
-func TestResticRecipe(t *testing.T) {
+// resticRecipe sets up a repository as docs/backup.md says. Only the paths differ. shell runs a script in folder, with restic's
+// environment, and fetch is the manual's command for the newest backup.
+func resticRecipe(t *testing.T, folder string) (p *daemontest.Pool, shell func(script string) string, fetch string) {
 	if testing.Short() {
 		t.Skip("restic takes seconds for each command")
 	}
@@ -24,7 +28,6 @@ func TestResticRecipe(t *testing.T) {
 	daemontest.Program(t, "restic")
 	page, err := os.ReadFile("../../../docs/backup.md")
 	require.NoError(t, err)
-	folder := t.TempDir()
 	here := strings.NewReplacer("/etc/holdfast", folder, "sftp:vault:/srv", folder, "/var/cache", folder+"/cache")
 	quoted := func(pattern string) string {
 		found := regexp.MustCompile(pattern).FindSubmatch(page)
@@ -37,7 +40,7 @@ func TestResticRecipe(t *testing.T) {
 	}
 	write("restic.password", "secret")
 	environment := write("restic.env", quoted("(?s)```bash\n(export RESTIC_.*?)```"))
-	shell := func(script string) string {
+	shell = func(script string) string {
 		cmd := exec.CommandContext(t.Context(), "bash", "-ec", ". "+environment+"; "+script)
 		cmd.Dir = folder
 		out, err := cmd.CombinedOutput()
@@ -47,12 +50,46 @@ func TestResticRecipe(t *testing.T) {
 	shell("restic init")
 	config, err := member.ReadConfig(write("holdfast.toml", quoted("(?s)```toml\n(\\[backups.vault\\].*?)```")))
 	require.NoError(t, err)
+	return startWithDestinations(t, config.BackupDestinations()), shell, quoted(`\$ (restic dump .*)\n`)
+}
 
-	g := newDiskGuest(t, startWithDestinations(t, config.BackupDestinations()), "ha")
+func TestResticDeduplicates(t *testing.T) {
+	const size = 96 << 20
+	p, shell, _ := resticRecipe(t, t.TempDir())
+	p.A.ProtectDisk("db", "none", size)
+	p.A.Await(func(s *v1.StatusResponse) bool { return find(s, "db").State == v1.VM_UNPROTECTED })
+	disk, err := daemontest.DialDisk(p.A.Disk("db"))
+	require.NoError(t, err)
+	data := make([]byte, 1<<20)
+	for at := 0; at < size; at += len(data) {
+		_, _ = rand.Read(data)
+		require.NoError(t, disk.Write(int64(at), data))
+	}
+	require.NoError(t, disk.Close())
+
+	repositoryAfter := func(setting string) (bytes float64) {
+		succeeds(t, p.W, "set", "db", setting)
+		awaitBackup(p.W, "a")
+		_, err := fmt.Sscan(shell("du -sb --exclude locks restic"), &bytes)
+		require.NoError(t, err)
+		return bytes
+	}
+	first := repositoryAfter("backup-to=vault")
+	added := repositoryAfter("backup-every=10s") - first
+	t.Logf("the second backup added %.2f MiB, or %.2f %%", added/(1<<20), 100*added/size)
+	require.Greater(t, first, float64(size))
+	require.Less(t, added, 0.02*size)
+	succeeds(t, p.W, "set", "db", "backup-to=off")
+	awaitNoBackupOperation(t, p.A)
+}
+
+func TestResticRecipe(t *testing.T) {
+	folder := t.TempDir()
+	p, shell, fetch := resticRecipe(t, folder)
+	g := newDiskGuest(t, p, "ha")
 	g.serves(g.A, blocks{"A": diskBlocks})
 	succeeds(t, g.W, "set", "db", "backup-to=vault", "backup-every=10s", "backup-keep=1")
-	awaitBackup(g.W, "a")
-	fetch := quoted(`\$ (restic dump .*)\n`)
+	require.True(t, awaitBackup(g.W, "a").Verified)
 	shell(strings.Replace(fetch, "dump", "dump --no-lock", 1)) // the host may be pruning
 	require.Equal(t, blocks{"A": diskBlocks}, blocksIn(t, filepath.Join(folder, "db.tar")))
 

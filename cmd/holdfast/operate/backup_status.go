@@ -12,14 +12,19 @@ import (
 // withBackupNote adds the state of a VM's scheduled backups to its note.
 func withBackupNote(note string, v *v1.VM, now time.Time) string {
 	b := v.Backups
-	if b.GetTo() == "" {
+	if b == nil {
 		return note
 	}
 	text := "no backup yet"
 	if b.Last != nil {
 		text = "last backup " + briefly(max(now.Sub(b.Last.Time.AsTime()), 0).Truncate(time.Minute)) + " ago"
 	}
+	if b.Last.GetVerified() {
+		text += ", verified"
+	}
 	switch {
+	case b.To == "":
+		text += ", backup-to is off"
 	case b.Percent != nil:
 		text += fmt.Sprintf(", next at %d %%", b.GetPercent())
 	case b.Failure != "":
@@ -56,7 +61,11 @@ func (a *asking) printBackups(v *v1.VM) {
 	if l := b.Last; l != nil {
 		last = fmt.Sprintf("%s, %s, in %s on %s", api.Time(l.Time.AsTime()), api.Size(l.Bytes), l.To, l.Host)
 	}
-	a.table([][]string{{"BACKUP TO", "SCHEDULE", "KEEP", "LAST", "NEXT"}, {to, schedule, keep, last, next}})
+	verified := "never"
+	if b.Verified != nil {
+		verified = api.Time(b.Verified.AsTime())
+	}
+	a.table([][]string{{"BACKUP TO", "SCHEDULE", "KEEP", "LAST", "NEXT", "VERIFIED"}, {to, schedule, keep, last, next, verified}})
 	if b.Failure != "" {
 		fmt.Fprintf(a.Out, "\nIts backup cannot be stored in %s.\n", b.Failure)
 	}

@@ -37,6 +37,18 @@ func testBackupBecomesANewVM(t *testing.T) {
 	require.Len(t, g.B.Status().Vms, 2)
 }
 
+func TestNewVMGetsAnEmptyDrive(t *testing.T) {
+	daemontest.Virtual(t, func(t *testing.T) {
+		disc, backup := saveDisc(t, "install.iso"), t.TempDir()+"/db.tar"
+		g := createdGuest(t, "ha", "--iso", disc)
+		succeeds(t, g.A, "backup", "db", backup)
+		_, stderr, code := holdfast(t, g.A.Socket, "restore", "copy", backup, "--level", "none", "--confirm", "copy")
+		require.Zero(t, code, stderr)
+		require.Contains(t, stderr, disc)
+		require.Contains(t, succeeds(t, g.A, "disc", "copy", disc), "has the disc")
+	})
+}
+
 func TestBackupsConfigurationIsShownBeforeItRuns(t *testing.T) {
 	var out strings.Builder
 	r := restoring{name: "copy", backup: &api.ArchiveReader{Manifest: api.Manifest{VM: "db", Config: "bootloader = '/opt/other' #\r\x1b[2K\n"}}}

@@ -83,6 +83,20 @@ func TestStoredBackupOpens(t *testing.T) {
 	}
 }
 
+func TestUnchangedDataGivesUnchangedBytes(t *testing.T) {
+	pieces := func(instant time.Time) []byte {
+		var b bytes.Buffer
+		manifest := example
+		manifest.Time = instant
+		w, err := NewWriter(&b, manifest)
+		require.NoError(t, err)
+		require.NoError(t, w.WriteAt(0, exampleDisks()[0], 0))
+		require.NoError(t, w.Close())
+		return b.Bytes()[bytes.Index(b.Bytes(), []byte(diskFolder)) : b.Len()-trailerSize]
+	}
+	require.Equal(t, pieces(example.Time), pieces(example.Time.Add(time.Hour+time.Millisecond)))
+}
+
 func TestHolesAreLeftOut(t *testing.T) {
 	for holes := range 8 {
 		disks, size := exampleDisks(), 0

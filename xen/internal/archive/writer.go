@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"strconv"
+	"time"
 
 	"github.com/cespare/xxhash/v2"
 )
@@ -15,6 +16,10 @@ import (
 const holeSize = 64 << 10
 
 var zeros [holeSize]byte
+
+// pieceTime is the modification time of all pieces. It is constant so that unchanged data gives unchanged bytes, which restic or Borg
+// can deduplicate. It is not 0, of which GNU tar warns.
+var pieceTime = time.Date(2000, time.January, 1, 0, 0, 0, 0, time.UTC)
 
 // Writer writes an archive.
 type Writer struct {
@@ -36,7 +41,7 @@ func NewWriter(to io.Writer, m Manifest) (*Writer, error) {
 	}
 	w := &Writer{manifest: m, to: to, sum: xxhash.New()}
 	w.tar = tar.NewWriter(io.MultiWriter(w.sum, to))
-	return w, w.member(manifestName, append(text, '\n'))
+	return w, w.member(manifestName, append(text, '\n'), m.Time)
 }
 
 // WriteAt adds data of a disk, given by its index in the manifest, and leaves out the zeros in it. Each range may be given only once.
@@ -53,7 +58,7 @@ func (w *Writer) WriteAt(disk int, b []byte, offset int64) error {
 		if at == begin {
 			continue
 		}
-		if err := w.member(diskFolder+d.Name+"/"+strconv.FormatInt(offset+int64(begin), 10), b[begin:min(len(b), at)]); err != nil {
+		if err := w.member(diskFolder+d.Name+"/"+strconv.FormatInt(offset+int64(begin), 10), b[begin:min(len(b), at)], pieceTime); err != nil {
 			return err
 		}
 	}
@@ -62,8 +67,8 @@ func (w *Writer) WriteAt(disk int, b []byte, offset int64) error {
 
 func isZero(b []byte) bool { return bytes.Equal(b, zeros[:len(b)]) }
 
-func (w *Writer) member(name string, data []byte) error {
-	if err := w.tar.WriteHeader(header(name, int64(len(data)), w.manifest.Time)); err != nil {
+func (w *Writer) member(name string, data []byte, modified time.Time) error {
+	if err := w.tar.WriteHeader(header(name, int64(len(data)), modified)); err != nil {
 		return err
 	}
 	_, err := w.tar.Write(data)

@@ -62,7 +62,7 @@ var Table = []Setting{
 	{Name: "backup-every", Scope: Group | VM, Type: interval, Default: "24h", Help: "The time between backups. Weeks begin on Sunday."},
 	{Name: "backup-at", Scope: Group | VM, Type: timeOfDay, Default: "02:00", Help: "When a day's first backup is made, in the pool's time-zone."},
 	{Name: "backup-keep", Scope: Group | VM, Type: count, Default: "7",
-		Help: "How many backups are kept. One that is made out of turn does not push out an older one."},
+		Help: "How many backups are kept. An extra one, as after a change of backup-to, does not make a regular one expire sooner."},
 	// A host's reboot has to end before systemd gives up on it: see holdfast-shutdown.service.
 	{Name: "shutdown-timeout", Scope: Group | VM, Type: duration("1s", "15m"), Default: "1m",
 		Help: "How long the guest may take to shut down before it is destroyed, when it is stopped or cannot migrate live."},

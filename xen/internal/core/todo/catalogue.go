@@ -79,6 +79,10 @@ var (
 
 // To-dos about backups. Their codes begin with BACKUP_.
 var (
-	BackupFailing = define("BACKUP_FAILING", "The scheduled backup of {vm} cannot be stored.")
-	BackupOverdue = define("BACKUP_OVERDUE", "The scheduled backup of {vm} is overdue.")
+	BackupFailing     = define("BACKUP_FAILING", "The scheduled backup of {vm} cannot be stored.")
+	BackupOverdue     = define("BACKUP_OVERDUE", "The scheduled backup of {vm} is overdue.")
+	BackupNotPruned   = define("BACKUP_NOT_PRUNED", "Old backups of {vm} are not deleted.")
+	BackupUnscheduled = define("BACKUP_UNSCHEDULED", "{vm} has lost its backup schedule, or has one without a destination.").
+				resolvedBy("set {vm} backup-to=NAME")
+	BackupImpossible = define("BACKUP_IMPOSSIBLE", "{vm} has a backup schedule, but no mirrored disks.").resolvedBy("set {vm} backup-to=off")
 )

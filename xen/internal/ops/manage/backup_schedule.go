@@ -99,7 +99,7 @@ func (c scheduleChange) redirects() bool { return c.after.To != "" && c.after.To
 
 // admitSchedules checks who may make a plan's changes to backup schedules, and warns of the hosts that could not follow them.
 func (m *settingCommands) admitSchedules(r request, via api.Via, p *plan, after *policyfile.Policies, survey destinationSurvey) error {
-	var warnings []string
+	warnings := m.unscheduledWarnings(after)
 	for _, c := range m.scheduleChanges(after) {
 		if r.principal.Role < api.Admin {
 			_, err := m.runner.deny(r)
@@ -112,12 +112,12 @@ func (m *settingCommands) admitSchedules(r request, via api.Via, p *plan, after 
 			if name := m.node.VMName(c.vm); via == api.ViaBrowser { // a browser cannot lose data
 				return refuse(model.CodeInvalid, "That would delete backups of "+name+", which the console may not do. Use the command line.", p.command)
 			}
-			warnings = append(warnings, "Backups that are no longer kept are deleted once the next one is stored.")
+			if c.after.To != "" {
+				warnings = append(warnings, "Backups that are no longer kept are deleted once the next one is stored.")
+			}
 		}
 		if c.redirects() {
-			for host := range m.node.Pool().VM(c.vm).Homes.All() {
-				warnings = append(warnings, survey.lacks(host, m.node.MemberName(host), c.after.To))
-			}
+			warnings = append(warnings, m.destinationWarnings(c, survey)...)
 		}
 	}
 	slices.Sort(warnings)
@@ -127,6 +127,46 @@ func (m *settingCommands) admitSchedules(r request, via api.Via, p *plan, after 
 		}
 	}
 	return nil
+}
+
+// unscheduledWarnings names the VMs that lose their schedule with a change of the policies, and those that get only half of one.
+func (m *settingCommands) unscheduledWarnings(after *policyfile.Policies) (warnings []string) {
+	before := m.cfg.Placement.Policies()
+	var lost, half []string
+	for _, name := range m.vmNames() {
+		was, is := before.Schedule(name), after.Schedule(name)
+		becomesHalf := after.HasHalfSchedule(name) && !before.HasHalfSchedule(name)
+		switch {
+		case is.To != "":
+		case was.To != "":
+			lost = append(lost, name)
+		case was != is || becomesHalf:
+			half = append(half, name)
+		}
+	}
+	if len(lost) > 0 {
+		warnings = append(warnings, scheduleEnds(lost...))
+	}
+	if len(half) > 0 {
+		warnings = append(warnings, "No backups of "+events.List(half)+" are made, because backup-to is off.")
+	}
+	return warnings
+}
+
+func scheduleEnds(vms ...string) string {
+	return events.List(vms) + " will no longer be backed up. Existing backups are kept."
+}
+
+// destinationWarnings returns why a VM's backups could not reach its new destination. Some of the sentences may be empty.
+func (m *settingCommands) destinationWarnings(change scheduleChange, survey destinationSurvey) (warnings []string) {
+	c := m.node.Pool().VM(change.vm)
+	if !backup.Possible(m.node, &c) {
+		return []string{m.node.VMName(c.VM) + " cannot be backed up, because the pool mirrors none of its disks."}
+	}
+	for host := range c.Homes.All() {
+		warnings = append(warnings, survey.lacks(host, m.node.MemberName(host), change.after.To))
+	}
+	return warnings
 }
 
 // lacks returns a sentence if a host could not store backups in a destination, and otherwise "".

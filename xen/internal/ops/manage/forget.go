@@ -58,6 +58,9 @@ func (m *forgetPlanner) planForget(r request) (*plan, error) {
 	c := m.node.Pool().VM(p.order.VM)
 	p.action = "remove " + p.vm + " from the pool"
 	p.result = p.vm + " was removed from the pool. Its configuration file lacks any changes that holdfast config made. Its disks stay where they are."
+	if m.cfg.Placement.Policies().Schedule(p.vm).To != "" {
+		p.warning += " " + scheduleEnds(p.vm)
+	}
 	definition, _ := m.node.Definition(c.VM)
 	if definition.Disks == nil {
 		return p, nil

@@ -68,7 +68,8 @@ func put(ctx context.Context, d destination, s series, data []byte, instant time
 			return err
 		}
 	}
-	return u.commit(instant)
+	_, err = u.commit(instant)
+	return err
 }
 
 func (f folder) names(t *testing.T) (names []string) {
@@ -123,9 +124,22 @@ func TestRetentionKeepsItsHistory(t *testing.T) {
 	assert.Len(t, f.names(t), nightly.Keep, "nor does a long pause")
 
 	later := monday.Add(60 * day)
-	require.NoError(t, put(t.Context(), f, nightly, make([]byte, 4096), later))
+	assert.ErrorContains(t, put(t.Context(), f, nightly, make([]byte, 4096), later), "cannot be read back")
 	assert.ErrorContains(t, f.prune(t.Context(), nightly, later), "cannot be read back")
-	assert.Len(t, f.names(t), nightly.Keep+1)
+	assert.Len(t, f.names(t), nightly.Keep)
+}
+
+func TestLateBackupAfterOneOutOfTurn(t *testing.T) {
+	for _, late := range []time.Duration{time.Second, 5 * time.Hour} {
+		f := folder(t.TempDir())
+		for _, after := range []time.Duration{0, 9 * time.Hour, day + late} {
+			f.backUp(t, monday.Add(after))
+		}
+		assert.Contains(t, f.names(t), nightly.fileName(monday))
+		f.backUp(t, monday.Add(2*day))
+		assert.Len(t, f.names(t), nightly.Keep)
+	}
+	assert.NoError(t, program{forget: `[ "$HOLDFAST_KEEP_HOURS" = 36 ]`}.prune(t.Context(), nightly, monday))
 }
 
 func TestFolderIsNeitherCreatedNorFilled(t *testing.T) {

@@ -32,7 +32,7 @@ func (s series) fileName(instant time.Time) string {
 	return fmt.Sprintf("%s-%s-%s.tar", strings.ReplaceAll(s.vm, "/", "_"), instant.UTC().Format("20060102T150405Z"), s.id)
 }
 
-func (f folder) begin(_ context.Context, s series) (upload, error) {
+func (f folder) begin(ctx context.Context, s series) (upload, error) {
 	entries, err := os.ReadDir(string(f))
 	if err != nil {
 		return nil, err
@@ -50,7 +50,7 @@ func (f folder) begin(_ context.Context, s series) (upload, error) {
 	if err != nil {
 		return nil, f.explain(err)
 	}
-	return &fileUpload{folder: f, series: s, file: file}, nil
+	return &fileUpload{ctx: ctx, folder: f, series: s, file: file}, nil
 }
 
 func (f folder) checkRoom() error {
@@ -74,6 +74,7 @@ func (f folder) explain(err error) error {
 
 type fileUpload struct {
 	folder
+	ctx              context.Context
 	series           series
 	file             *os.File
 	written, flushed int64
@@ -89,22 +90,39 @@ func (u *fileUpload) Write(b []byte) (int, error) {
 	return n, u.checkRoom()
 }
 
-func (u *fileUpload) commit(instant time.Time) error {
-	err := errors.Join(u.file.Sync(), u.file.Close())
-	if err == nil {
-		err = os.Rename(u.file.Name(), filepath.Join(string(u.folder), u.series.fileName(instant)))
+// commit names the file only after it has been read back, so that a damaged one never counts among those that are kept. Both steps
+// go by its path, and so fail if the folder is on another file system by now.
+func (u *fileUpload) commit(instant time.Time) (evidence, error) {
+	if err := errors.Join(u.file.Sync(), u.file.Close()); err != nil {
+		return evidence{}, u.explain(err)
 	}
-	if err == nil {
-		err = atomicfile.SyncFolder(string(u.folder))
+	if err := u.readBack(instant); err != nil {
+		return evidence{}, fmt.Errorf("it cannot be read back: %w", u.explain(err))
 	}
-	return u.explain(err)
+	if err := os.Rename(u.file.Name(), filepath.Join(string(u.folder), u.series.fileName(instant))); err != nil {
+		return evidence{}, u.explain(err)
+	}
+	return evidence{verified: true}, u.explain(atomicfile.SyncFolder(string(u.folder)))
+}
+
+func (u *fileUpload) readBack(instant time.Time) error {
+	file, err := os.Open(u.file.Name())
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	// The pages are clean after the sync, so this evicts them, and the data comes from the disk or server.
+	if err := unix.Fadvise(int(file.Fd()), 0, 0, unix.FADV_DONTNEED); err != nil {
+		return err
+	}
+	return u.series.verify(file, instant, u.ctx.Err)
 }
 
 func (u *fileUpload) close() {
 	_, _ = u.file.Close(), os.Remove(u.file.Name()) // both fail after a commit
 }
 
-func (f folder) prune(_ context.Context, s series, newest time.Time) error {
+func (f folder) prune(ctx context.Context, s series, newest time.Time) error {
 	entries, err := os.ReadDir(string(f))
 	if err != nil {
 		return err
@@ -114,10 +132,12 @@ func (f folder) prune(_ context.Context, s series, newest time.Time) error {
 	for _, e := range slices.Backward(entries) {
 		instant, own := f.instantOf(s, e)
 		switch {
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
 		case !own || instant.After(newest):
 		case kept == 0 && !instant.Equal(newest):
 			return fmt.Errorf("%s cannot be read back from %s", s.fileName(newest), string(f))
-		case kept < s.Keep || newest.Sub(instant) <= s.History():
+		case kept < s.Keep || s.Retains(instant, newest):
 			kept++
 		default:
 			failures = append(failures, os.Remove(filepath.Join(string(f), e.Name())))

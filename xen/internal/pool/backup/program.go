@@ -4,63 +4,35 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"math"
 	"os"
-	"os/exec"
-	"strconv"
-	"strings"
+	"regexp"
 	"sync/atomic"
-	"syscall"
 	"time"
-	"unicode"
 
 	"golang.org/x/sys/unix"
 )
 
-// program is a destination that consists of two shell scripts.
+// program is a destination that consists of shell scripts.
 type program struct {
 	store  string // gets a backup on its standard input
+	fetch  string // prints the newest backup; may be empty
 	forget string // deletes old ones; may be empty
 }
 
-// stallTimeout is how long a script may take no input, or run on after the last, before it is killed.
-const stallTimeout = 4 * time.Hour
+// What can be wrong with a store script that succeeds. Only the first matters if there is a fetch script, whose evidence is better.
+var (
+	errUnread         = errors.New("the command ended before it had read the whole backup")
+	errSeveralReaders = errors.New("several programs of the command each read a part of the backup. " +
+		"Use ssh -n or </dev/null in the lines that do not store it, or give the destination a verify script")
+	errDiscarded = errors.New("the command printed data to its standard output, which is discarded. " +
+		"Redirect that, or give the destination a verify script")
+	errUnwatched = errors.New("the kernel did not report which programs read the backup. Give the destination a verify script")
+)
 
-var errStalled = fmt.Errorf("the command made no progress for %v", stallTimeout)
-
-// launcher runs the script $1. The daemon is exempt from the OOM killer, and its scripts must not be.
-const launcher = `{ echo 500 >/proc/self/oom_score_adj; } 2>/dev/null; exec nice bash -e -o pipefail -c "$1" 3<&- 4>&-`
-
-// guard keeps a script from ever seeing the end of an incomplete backup, which restic or Borg would store as a whole one, even if the
-// daemon is killed. It holds the script's input open as descriptor 4. Unless the daemon confirms the backup with a line on descriptor 3
-// before it closes that, the guard kills the process group.
-const guard = `{ read -r _ <&3 || kill -KILL 0; } </dev/null >/dev/null 2>&1 & `
-
-// command returns a script's command, which is killed with its children when ctx ends.
-func (s series) command(ctx context.Context, prefix, script string) (*exec.Cmd, *errorTail) {
-	cmd, output := exec.CommandContext(ctx, "/bin/sh", "-c", prefix+launcher, "sh", script), &errorTail{}
-	cmd.Env = []string{
-		"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/root",
-		"HOLDFAST_POOL=" + s.pool, "HOLDFAST_VM=" + s.vm, "HOLDFAST_ID=" + s.id,
-		"HOLDFAST_KEEP=" + strconv.Itoa(s.Keep), "HOLDFAST_KEEP_HOURS=" + strconv.Itoa(int(s.History().Hours())),
-	}
-	cmd.Dir, cmd.Stderr, cmd.SysProcAttr = "/", output, &syscall.SysProcAttr{Setpgid: true}
-	cmd.Cancel = func() error { return unix.Kill(-cmd.Process.Pid, unix.SIGKILL) }
-	cmd.WaitDelay = time.Second // a process that stays, such as the master connection of ssh, keeps stderr open
-	return cmd, output
-}
-
-// outcome explains the result of a command.
-func outcome(ctx context.Context, err error, output *errorTail) error {
-	switch {
-	case err == nil || errors.Is(err, exec.ErrWaitDelay):
-		return nil
-	case ctx.Err() != nil:
-		return context.Cause(ctx)
-	case output.String() != "":
-		return fmt.Errorf("the command ended with %w: %s", err, output)
-	}
-	return fmt.Errorf("the command ended with %w", err)
-}
+// usesTee matches a script that may well store what it prints.
+var usesTee = regexp.MustCompile(`\btee\b`)
 
 func (p program) prune(ctx context.Context, s series, _ time.Time) error {
 	if p.forget == "" {
@@ -69,91 +41,150 @@ func (p program) prune(ctx context.Context, s series, _ time.Time) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, stallTimeout, errStalled)
 	defer cancel()
 	cmd, output := s.command(ctx, "", p.forget)
+	// Without the half interval, a backup that began late would put the oldest regular one out of range.
+	cmd.Env = append(cmd.Env, fmt.Sprintf("HOLDFAST_KEEP_HOURS=%.0f", math.Round(s.History().Hours()+s.Every.Hours()/2)))
 	return outcome(ctx, cmd.Run(), output)
 }
 
 // pipeUpload is a script that reads a backup.
 type pipeUpload struct {
-	data, confirm *os.File
-	kill          context.CancelCauseFunc
-	stall         *time.Timer
-	complete      atomic.Bool // all data is in the pipe
+	*watchedPipe
+	program program
+	series  series
+	confirm *os.File // see guard
 
-	ended chan struct{}
-	err   error // is set before ended is closed
+	ctx      context.Context
+	kill     context.CancelCauseFunc
+	stall    *time.Timer
+	written  int64
+	complete atomic.Bool // all data is in the pipe
+
+	ended   chan struct{} // the following fields may be read once this is closed
+	err     error
+	printed discardedOutput
 }
 
 func (p program) begin(ctx context.Context, s series) (upload, error) {
-	input, data, err := os.Pipe()
+	pipe, err := newWatchedPipe()
 	if err != nil {
 		return nil, err
 	}
 	confirmation, confirm, err := os.Pipe()
 	if err != nil {
-		return nil, errors.Join(err, input.Close(), data.Close())
+		pipe.close()
+		return nil, err
 	}
 	defer confirmation.Close()
-	u := &pipeUpload{data: data, confirm: confirm, ended: make(chan struct{})}
-	ctx, u.kill = context.WithCancelCause(ctx)
+	u := &pipeUpload{watchedPipe: pipe, program: p, series: s, confirm: confirm, ended: make(chan struct{})}
+	u.ctx, u.kill = context.WithCancelCause(ctx)
 	u.stall = time.AfterFunc(stallTimeout, func() { u.kill(errStalled) })
-	cmd, output := s.command(ctx, guard, p.store)
-	cmd.Stdin, cmd.ExtraFiles = input, []*os.File{confirmation, data}
+
+	cmd, output := s.command(u.ctx, guard, p.store)
+	cmd.Stdin, cmd.Stdout, cmd.ExtraFiles = u.input, &u.printed, []*os.File{confirmation, u.data}
 	err = cmd.Start()
+	_ = unix.SetNonblock(int(u.data.Fd()), true) // Start has made it blocking, and a deadline would not interrupt a write
 	go func(err error) {
 		defer close(u.ended)
-		defer input.Close() // fails a write that waits
 		if err == nil {
 			err = cmd.Wait()
 		}
-		if u.err = outcome(ctx, err, output); u.err == nil && (!u.complete.Load() || !isEmpty(input)) {
-			u.err = errors.New("the command ended before it had read the whole backup")
+		u.err = outcome(u.ctx, err, output)
+		if u.err == nil && (!u.complete.Load() || !u.isEmpty()) {
+			u.err = errUnread
 		}
-		_ = confirm.Close() // the guard ends what a failed script has left running, which may hold the pipe open
+		if u.err != nil {
+			_ = confirm.Close() // the guard ends what the script has left running
+		}
+		_ = u.data.SetWriteDeadline(time.Now())
 	}(err)
 	return u, nil
 }
 
-func isEmpty(pipe *os.File) bool {
-	unread, err := unix.IoctlGetInt(int(pipe.Fd()), unix.TIOCINQ)
-	return err == nil && unread == 0
-}
-
 func (u *pipeUpload) Write(b []byte) (int, error) {
 	n, err := u.data.Write(b)
-	if u.stall.Reset(stallTimeout); err != nil {
-		<-u.ended // nothing else breaks the pipe
+	if err != nil {
+		<-u.ended // nothing else fails a write
 		return n, u.err
 	}
-	return n, nil
+	u.written += int64(n)
+	u.stall.Reset(stallTimeout)
+	return n, u.checkReaders()
 }
 
-func (u *pipeUpload) commit(time.Time) error {
+func (u *pipeUpload) checkReaders() error {
+	if u.program.fetch == "" && u.countReaders() > 1 {
+		return errSeveralReaders
+	}
+	return nil
+}
+
+func (u *pipeUpload) commit(instant time.Time) (evidence, error) {
+	if err := u.finishInput(); err != nil {
+		return evidence{}, err
+	}
+	if u.program.fetch != "" {
+		if err := u.readBack(instant); err != nil {
+			return evidence{}, fmt.Errorf("verify: %w", err)
+		}
+		return evidence{verified: true}, nil
+	}
+	discarded := u.printed.resemblesBackup(u.written)
+	switch {
+	case discarded && !usesTee.MatchString(u.program.store):
+		return evidence{}, errDiscarded
+	case discarded:
+		return evidence{doubt: errDiscarded}, nil
+	case u.countReaders() == 0:
+		return evidence{doubt: errUnwatched}, nil
+	}
+	return evidence{}, u.checkReaders()
+}
+
+// finishInput lets the script see the end of its input, and waits for it. The readers are checked first, because the script's later
+// lines may replace an older backup.
+func (u *pipeUpload) finishInput() error {
 	u.complete.Store(true)
+	for !u.isEmpty() {
+		select {
+		case <-u.ended:
+			return u.err
+		case <-time.After(20 * time.Millisecond):
+		}
+	}
+	if err := u.checkReaders(); err != nil {
+		return err
+	}
 	_, _ = u.confirm.WriteString("\n") // these fail only if the script has ended, and its result says why
 	_ = u.data.Close()
 	<-u.ended
 	return u.err
 }
 
+// readBack runs the fetch script, and checks what that prints.
+func (u *pipeUpload) readBack(instant time.Time) error {
+	from, to := io.Pipe()
+	cmd, output := u.series.command(u.ctx, "", u.program.fetch)
+	cmd.Stdout = to
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		to.CloseWithError(outcome(u.ctx, cmd.Run(), output))
+	}()
+	u.stall.Reset(stallTimeout)
+	err := u.series.verify(from, instant, func() error {
+		u.stall.Reset(stallTimeout)
+		return nil
+	})
+	u.kill(nil)
+	_ = from.Close()
+	<-ended
+	return err
+}
+
 func (u *pipeUpload) close() {
 	u.stall.Stop()
 	u.kill(nil)
 	<-u.ended
-	_ = u.data.Close()
-}
-
-// errorTail keeps the end of a script's errors.
-type errorTail struct{ tail []byte }
-
-func (l *errorTail) Write(b []byte) (int, error) {
-	const most = 300
-	l.tail = append(l.tail, b...)
-	l.tail = l.tail[max(0, len(l.tail)-most):]
-	return len(b), nil
-}
-
-// String returns it as one line of valid text.
-func (l *errorTail) String() string {
-	separates := func(r rune) bool { return unicode.IsSpace(r) || unicode.IsControl(r) }
-	return strings.Join(strings.FieldsFunc(strings.ToValidUTF8(string(l.tail), ""), separates), " ")
+	_ = u.confirm.Close()
+	u.watchedPipe.close()
 }

@@ -19,6 +19,20 @@ type Record struct {
 	Last Stored `json:"last,omitzero"`
 	// Failure says why no later one was stored; empty: nothing is known to be wrong.
 	Failure string `json:"failure,omitempty"`
+	// Verified is when a backup was last read back and checked; zero: never.
+	Verified time.Time `json:"verified,omitzero"`
+	// NotPruned says why the backups before Last were not deleted, in the form of Failure.
+	NotPruned string `json:"notPruned,omitempty"`
+	// Cancelled is the last attempt, if an operator has cancelled it. It is not repeated before the schedule's next time.
+	Cancelled Cancelled `json:"cancelled,omitzero"`
+	// Mounts are those of the folders that were used last, the oldest first.
+	Mounts []Mount `json:"mounts,omitempty"`
+}
+
+// Cancelled says when a backup to a destination was cancelled.
+type Cancelled struct {
+	Time time.Time `json:"time"`
+	To   string    `json:"to"`
 }
 
 // Stored describes a backup that its destination has accepted.
@@ -27,6 +41,8 @@ type Stored struct {
 	Bytes int64     `json:"bytes"`
 	To    string    `json:"to"`
 	Host  string    `json:"host"`
+	// Verified says that it was read back, and matched its checksum.
+	Verified bool `json:"verified,omitempty"`
 }
 
 func recordKey(vm model.VMID) model.DocumentKey {
@@ -48,16 +64,26 @@ const (
 
 // Next returns when the next backup is due. A time that is not after now means at once.
 func (r Record) Next(s policyfile.Schedule, now time.Time) time.Time {
-	if r.Last.To != s.To || r.Last.Time.Sub(now) > maxSkew {
+	to, last := r.Last.To, r.Last.Time
+	if r.Cancelled.To == s.To {
+		to, last = r.Cancelled.To, r.Cancelled.Time
+	}
+	if to != s.To || last.Sub(now) > maxSkew {
 		return now
 	}
-	return s.After(r.Last.Time.In(now.Location()))
+	return s.After(last.In(now.Location()))
 }
 
 // Overdue reports whether there has been no backup for one and a half intervals. The half is the time for making one.
 func (r Record) Overdue(s policyfile.Schedule, now time.Time) bool {
 	limit := s.Every + max(s.Every/2, minGrace)
 	return s.To != "" && !r.Since.IsZero() && now.Sub(r.Since).Abs() > limit && now.Sub(r.Last.Time).Abs() > limit
+}
+
+// Possible reports whether a VM has disks that can be backed up.
+func Possible(n *node.Node, c *pool.Config) bool {
+	definition, _ := n.Definition(c.VM)
+	return definition.Disks != nil && !c.Shared
 }
 
 // Host returns the host that backs up a VM. For one that is off, that is the first of some candidates that has all of its data.

@@ -3,6 +3,7 @@ package policyfile
 import (
 	"cmp"
 	"math"
+	"slices"
 	"strconv"
 	"time"
 
@@ -35,6 +36,21 @@ func (p *Policies) Schedule(vm string) Schedule {
 // GroupSchedule returns what the VMs of a group inherit.
 func (p *Policies) GroupSchedule(group string) Schedule { return scheduleOf(nil, p.Groups[group]) }
 
+// HasBackupChoice reports whether a VM or its group sets backup-to, be it to off.
+func (p *Policies) HasBackupChoice(vm string) bool { return p.setsForVM(vm, keyBackupTo) }
+
+// HasHalfSchedule reports whether the policies say when to back up a VM or what to keep, but neither where to nor that it is off.
+func (p *Policies) HasHalfSchedule(vm string) bool {
+	return p.setsForVM(vm, keyBackupEvery, keyBackupAt, keyBackupKeep) && !p.HasBackupChoice(vm)
+}
+
+// setsForVM reports whether a VM or its group has a value for one of some keys.
+func (p *Policies) setsForVM(vm string, keys ...string) bool {
+	own := p.VMs[vm]
+	group := p.Groups[own[keyGroup]]
+	return slices.ContainsFunc(keys, func(key string) bool { return own[key] != "" || group[key] != "" })
+}
+
 func scheduleOf(own, group Settings) Schedule {
 	get := func(key string) string { return cmp.Or(own[key], group[key], setting.Find(setting.VM, key).Default) }
 	s := Schedule{To: get(keyBackupTo), Every: max(duration(get(keyBackupEvery), day), time.Second), At: get(keyBackupAt)}
@@ -50,6 +66,19 @@ func scheduleOf(own, group Settings) Schedule {
 // History returns how far back the backups reach that are kept. Extra backups must not shorten that.
 func (s Schedule) History() time.Duration {
 	return time.Duration(min(int64(s.Keep-1), math.MaxInt64/int64(s.Every))) * s.Every
+}
+
+// Retains reports whether a backup of some instant is within the history, now that there is a newer one. It counts the times of the
+// schedule between the two, in the zone of newest, because backups begin late and days differ in length.
+func (s Schedule) Retains(instant, newest time.Time) bool {
+	next := instant.In(newest.Location())
+	for range s.Keep {
+		next = s.After(next)
+		if next.After(newest) {
+			return true
+		}
+	}
+	return newest.Sub(instant) <= s.History()
 }
 
 // After returns the first time of the schedule after t, in the zone of t. A day's backups begin At, whatever the day's length. Longer
