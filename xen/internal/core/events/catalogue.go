@@ -133,6 +133,7 @@ var (
 		"The stale copy of {vm} on {member} no longer needs a decision.")
 	BootFailed = alarm("boot-failed", Critical, "A host has repeatedly failed to boot a VM.",
 		"The failed boots of {vm} on {member} are no longer held against that host.")
+	Asleep = alarm("asleep", Warning, "A guest has suspended itself to RAM, and serves no clients.", "{vm} no longer sleeps on {member}.").alerting()
 )
 
 // Overridden is reported by package overrides.

@@ -68,6 +68,7 @@ type Inventory struct {
 	obstacles map[*guest.VM]obstacles // see updateMovable
 
 	unmanaged   map[model.VMID]bool // nil before the first scan
+	asleep      map[model.VMID]bool
 	hotplugged  map[model.VMID]bool
 	hotplugScan time.Time // when the last one ended
 }

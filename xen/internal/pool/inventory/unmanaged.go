@@ -11,9 +11,10 @@ import (
 // hotplugInterval is how often guests are checked for hot-plugged devices. That costs some dozen reads of xenstore for each.
 const hotplugInterval = 10 * time.Second
 
-// Scan looks for domains and devices that were added to this host outside Holdfast. It is not for the loop.
+// Scan looks for domains and devices that were added to this host outside Holdfast, and for guests that sleep. It is not for the loop.
 func (inv *Inventory) Scan() {
 	if inv.cfg.Hypervisor != nil {
+		inv.scanSleep()
 		inv.scanDevices()
 		inv.scanDomains()
 	}
