@@ -42,7 +42,7 @@ func (m *configCommands) planShowConfig(r request) (*plan, error) {
 		return nil, err
 	}
 	s, t := m.storedConfigs(p.order.VM), m.cfg.Toolstack
-	shown := &v1.Configuration{Current: s.definition.Config, Pending: s.pending.Config, Changes: m.pendingChanges(s)}
+	shown := &v1.Configuration{Current: t.Compact(s.definition.Config), Pending: t.Compact(s.pending.Config), Changes: m.pendingChanges(s)}
 	if shown.Redacted = r.principal.Role < api.Admin; shown.Redacted {
 		shown.Current, shown.Pending = t.Redact(shown.Current), t.Redact(shown.Pending)
 	}
@@ -83,10 +83,11 @@ func (m *configCommands) inspectConfigure(ctx context.Context, r request) (plann
 		return nil, err
 	}
 	var change *reconfiguration
+	var ignored []string
 	var invalid error
 	if s.vm.Gen != 0 { // else the planner refuses
 		var next node.PendingConfig
-		if next, invalid = m.editPending(s, asked); invalid == nil {
+		if next, ignored, invalid = m.editPending(s, asked); invalid == nil {
 			change, invalid = m.inspectChange(ctx, s, next)
 		}
 	}
@@ -94,6 +95,9 @@ func (m *configCommands) inspectConfigure(ctx context.Context, r request) (plann
 		p, err := m.planForVM(model.OrderDocument, "config", asked.GetVm())
 		if err != nil {
 			return nil, err
+		}
+		for _, sentence := range ignored {
+			p.warning += " " + sentence
 		}
 		switch p.command = configureLine(r); {
 		case !m.stillStored(s, p.order.VM):
@@ -108,11 +112,11 @@ func (m *configCommands) inspectConfigure(ctx context.Context, r request) (plann
 }
 
 // editPending returns a VM's pending configuration with the changes of a command. Its added disks are only the blank ones, and
-// those that were found earlier.
-func (m *configCommands) editPending(s storedConfigs, asked *v1.Configure) (next node.PendingConfig, err error) {
+// those that were found earlier. ignored says which parts of a file have no effect.
+func (m *configCommands) editPending(s storedConfigs, asked *v1.Configure) (next node.PendingConfig, ignored []string, err error) {
 	edit, blank, err := editOf(asked)
 	if err != nil {
-		return next, err
+		return next, nil, err
 	}
 	if next = s.pending; !s.hasPending || asked.Discard {
 		next = node.PendingConfig{
@@ -121,12 +125,14 @@ func (m *configCommands) editPending(s storedConfigs, asked *v1.Configure) (next
 	}
 	next.Added = slices.Concat(blank, next.Added)
 	if asked.Config != "" {
-		if next.Config, err = m.cfg.Toolstack.Inherit(asked.Config, next.Config); err != nil {
-			return next, err
+		replaced := next.Config
+		if next.Config, err = m.cfg.Toolstack.Inherit(asked.Config, replaced); err != nil {
+			return next, nil, err
 		}
+		ignored = m.cfg.Toolstack.Ignored(asked.Config, replaced)
 	}
 	next.Config, err = m.cfg.Toolstack.Edit(next.Config, edit)
-	return next, err
+	return next, ignored, err
 }
 
 // editOf returns the edits that a command asks for, and the blank disks among them.

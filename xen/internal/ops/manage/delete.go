@@ -60,6 +60,7 @@ func (m *forgetCommand) planDelete(r request) (*plan, error) {
 		}
 		return err
 	}
+	m.alsoEndMute(p)
 	return p, nil
 }
 

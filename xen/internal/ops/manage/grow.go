@@ -61,30 +61,15 @@ func (m *growCommand) inspectGrow(ctx context.Context, r request) (planner, erro
 	if definition.Disks != nil {
 		g.disks, g.err = m.cfg.Volumes.Grown(definition, r.GetGrow().Disk, int64(r.GetGrow().Bytes))
 		if g.err == nil {
-			g.err = cmp.Or(m.checkOwnDevices(definition, g.disks), m.checkOtherDevices(ctx, homes.Other(m.node.Self()), g))
+			g.err = cmp.Or(m.cfg.Volumes.CheckGrowth(definition, g.disks), m.checkOtherDevices(ctx, homes.Other(m.node.Self()), g))
 		}
 	}
 	return func(r request) (*plan, error) { return m.planGrow(r, g) }, nil
 }
 
-// checkOwnDevices returns an error if a device that the guest brought on this host is too small for its grown disk. The pool enlarges
-// only the files that it has created. It must not be called in the loop.
-func (m *growCommand) checkOwnDevices(definition hypervisor.Definition, grown *hypervisor.Disks) error {
-	largest, err := m.cfg.Volumes.Grown(definition, "", 0)
-	if err != nil {
-		return err
-	}
-	for i, d := range grown.All() {
-		if path, available := d.Devices[m.node.Self()], largest.All()[i].Size; path != "" && available < d.Size {
-			return fmt.Errorf("the device %s is too small: it has %d bytes of %d. Enlarge that file or volume first", path, available, d.Size)
-		}
-	}
-	return nil
-}
-
 const methodCheckGrowth = "manage.check-growth"
 
-// checkOtherDevices has a VM's other home do checkOwnDevices. If that cannot be asked, the growth itself finds out. It must not be
+// checkOtherDevices has a VM's other home call CheckGrowth. If that cannot be asked, the growth itself finds out. It must not be
 // called in the loop.
 func (m *growCommand) checkOtherDevices(ctx context.Context, host model.NodeID, g growth) error {
 	if host == model.NoNode {
@@ -110,7 +95,7 @@ func (m *growCommand) answerCheckGrowth(_ context.Context, _ model.NodeID, q *cl
 	if err != nil || definition.Disks == nil || q.Disks == nil || len(q.Disks.All()) != len(definition.Disks.All()) {
 		return &struct{}{}, err // its log is behind, or ahead
 	}
-	return &struct{}{}, m.checkOwnDevices(definition, q.Disks)
+	return &struct{}{}, m.cfg.Volumes.CheckGrowth(definition, q.Disks)
 }
 
 // planGrow plans to give a VM that runs on this host larger disks.

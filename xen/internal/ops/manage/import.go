@@ -247,11 +247,12 @@ func (m *importCommands) planStaging(p *plan, vm *newVM, staged *v1.Staged, dryR
 // checkImport refuses what protect does not have to check, because its guest already exists on this host.
 func (m *importCommands) checkImport(vm *newVM) error {
 	c, self := vm.candidate, m.admission.surveyed(vm.hosts, m.node.Self())
+	taken := m.requireFreeName(vm.Vm, "Choose another name.")
 	switch {
 	case c.specErr != nil:
 		return m.invalid(c.specErr)
-	case m.node.FindVM(vm.Vm) != 0 || m.node.FindMember(vm.Vm) != model.NoNode:
-		return refuse(model.CodeExists, fmt.Sprintf("The name %s is already in use in the pool. Choose another one.", vm.Vm), "holdfast status")
+	case taken != nil:
+		return taken
 	case c.domain != nil:
 		return refuse(model.CodeExists, fmt.Sprintf("A VM named %s is already running on %s. Choose another name.", vm.Vm, self.name), "xl list")
 	case !vm.elsewhere.Empty():

@@ -41,6 +41,7 @@ func (m *protectCommands) planNewVM(p *plan, r request, c *candidate, hosts surv
 		return refuseAs(codeStaleDisk, why+" If you have copied it back, or want the disks as they are, repeat the command with --force.", "")
 	}
 	p.result = fmt.Sprintf("%s was added to the pool at level %v.", p.vm, p.order.Level)
+	p.warning += m.describeInherited(p.vm)
 	reserve := func(context.Context) error { return nil }
 	if c.disks != nil && !imported { // an import's files are reserved when they exist
 		reserve = m.reservation(id, definition, c.disks.All())
@@ -58,14 +59,14 @@ func (m *protectCommands) planNewVM(p *plan, r request, c *candidate, hosts surv
 // unprotected on another must not be started a second time.
 func (m *protectCommands) checkCandidate(p *plan, c *candidate, boot bool) error {
 	self := m.node.SelfName()
+	taken := m.requireFreeName(p.vm, "Rename the VM in its configuration and with xl rename.")
 	switch {
 	case c.specErr != nil:
 		return m.invalid(c.specErr)
 	case m.cfg.Hypervisor == nil:
 		return refuse(model.CodeNotHere, self+" is the witness and runs no VMs. Run this command on the host of "+p.vm+".", "")
-	case m.node.FindMember(p.vm) != model.NoNode:
-		return refuse(model.CodeExists, "The pool has a member named "+p.vm+", and commands could not tell the two apart. "+
-			"Rename the VM in its configuration and with xl rename.", "")
+	case taken != nil:
+		return taken
 	case slices.ContainsFunc(m.cfg.Guests.All(), func(v *guest.VM) bool { return v.Definition().Name == p.vm }):
 		return refuse(model.CodeBusy, p.vm+" is being added to the pool or removed from it.", "holdfast status")
 	case c.domainErr != nil:

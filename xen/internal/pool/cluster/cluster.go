@@ -39,6 +39,8 @@ type Config struct {
 	Invitations []member.Invitation
 	// Founding returns what the founder still has to store before those, or a zero order. It is called in the loop.
 	Founding func() model.Order
+	// HasGroup, if set, reports whether a group of VMs has a name. It is called in the loop.
+	HasGroup func(name string) bool
 	// Peers are further addresses at which other members may be.
 	Peers member.Peers
 	// Clock is the machine's wall clock.

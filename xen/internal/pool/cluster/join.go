@@ -77,6 +77,8 @@ func (c *Cluster) checkName(name string) error {
 		return RefusedError(fmt.Sprintf("the pool already has a member named %s. Choose another name with --name, or remove that member first: holdfast leave %[1]s", name))
 	case c.node.FindVM(name) != 0:
 		return RefusedError(fmt.Sprintf("the pool has a VM named %s, and commands could not tell the two apart. Choose another name", name))
+	case c.cfg.HasGroup != nil && c.cfg.HasGroup(name):
+		return RefusedError(fmt.Sprintf("the pool has a group named %s, and commands could not tell the two apart. Choose another name", name))
 	}
 	return nil
 }

@@ -92,6 +92,9 @@ func (p *Policies) Names(kind Kind) []string {
 	return slices.Compact(names)
 }
 
+// HasGroup reports whether a group of some name exists.
+func (p *Policies) HasGroup(name string) bool { return slices.Contains(p.Names(Group), name) }
+
 // members returns the sorted names of each group's VMs.
 func (p *Policies) members() map[string][]string {
 	byGroup := map[string][]string{}
