@@ -57,7 +57,7 @@ func addressCommand(t Terminal) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return r.finish(cmd.Context(), answer, nil)
+			return r.finish(answer)
 		},
 	}
 	r.asking.flags(cmd)

@@ -172,7 +172,7 @@ func (o *ordering) mute(ctx context.Context, args []string, m *v1.Mute) error {
 			return errors.New("the name is empty; leave it out to mean the whole pool")
 		}
 	}
-	return o.order(ctx, &v1.DoRequest{Order: &v1.DoRequest_Mute{Mute: m}}, nil)
+	return o.order(ctx, &v1.DoRequest{Order: &v1.DoRequest_Mute{Mute: m}})
 }
 
 func describeMute(m *v1.Muted) string {

@@ -92,7 +92,7 @@ func (a *asking) printPlan(plan *v1.PolicyPlan) {
 	}
 }
 
-// changePolicies is like order, and waits until the VMs whose level changes are redundant again.
+// changePolicies is like order, and also prints the plan of a dry run.
 func (o *ordering) changePolicies(ctx context.Context, r *v1.DoRequest) error {
 	ctx, cancel := o.limited(ctx)
 	defer cancel()
@@ -103,22 +103,5 @@ func (o *ordering) changePolicies(ctx context.Context, r *v1.DoRequest) error {
 	if o.dryRun && !o.json {
 		o.printPlan(answer.PolicyPlan)
 	}
-	var until goal
-	if vms := answer.PolicyPlan.GetLevelChanges(); len(vms) > 0 {
-		until = allCopied(vms, strings.TrimSpace(strings.TrimSuffix(answer.Text, answer.Warning)), o.step())
-	}
-	return o.finish(ctx, answer, until)
-}
-
-// allCopied is the goal that none of some VMs is still getting its second copy.
-func allCopied(vms []string, result string, step uint32) goal {
-	return func(s *v1.StatusResponse) (bool, string) {
-		for i, name := range vms {
-			if v := find(s, name); v.State == v1.VM_ONE_COPY || v.State == v1.VM_UPGRADING {
-				_, progress := redundant(name, v.Level, step)(s)
-				return false, fmt.Sprintf("%d of %d: %s", i+1, len(vms), progress)
-			}
-		}
-		return true, result
-	}
+	return o.complete(ctx, r, answer)
 }

@@ -51,7 +51,7 @@ func (o *ordering) backUp(ctx context.Context, r *v1.DoRequest, path string) (er
 		if err := checkDestination(path, replaceable); err != nil {
 			return unwritable(err)
 		}
-		return o.order(ctx, r, nil)
+		return o.order(ctx, r)
 	}
 	var file *backupFile
 	to := terminal.Raw(o.Out)
@@ -86,7 +86,7 @@ func (o *ordering) backUp(ctx context.Context, r *v1.DoRequest, path string) (er
 	if answer.Code == "FAILED" && !o.json { // not a refusal, and its text says so
 		return &Exit{exitRefused, answer.Text}
 	}
-	return o.finish(ctx, answer, nil)
+	return o.finish(answer)
 }
 
 // verifyBackup reads a backup that has just been written.

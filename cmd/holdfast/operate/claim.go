@@ -29,7 +29,7 @@ Confirm by typing the VM's name, or with --confirm VM.`,
 			if err := o.revision(cmd.Context(), r, claim.Vm); err != nil {
 				return err
 			}
-			return o.risk(cmd.Context(), r, claim.Vm, confirm, nil)
+			return o.risk(cmd.Context(), r, claim.Vm, confirm)
 		},
 	}
 	o.flags(cmd)
@@ -52,7 +52,7 @@ hands back the devices of a copy that cannot be used, and the host makes a new c
 				return errNoHostOfDevice
 			}
 			unclaim.Vm = args[0]
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Unclaim{Unclaim: unclaim}}, nil)
+			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Unclaim{Unclaim: unclaim}})
 		},
 	}
 	o.flags(cmd)

@@ -141,7 +141,7 @@ func (o *ordering) showConfig(ctx context.Context, vm string, pending bool) erro
 	}
 	answer, config := r.Msg, r.Msg.Config
 	if o.json || config == nil {
-		return o.finish(ctx, answer, nil)
+		return o.finish(answer)
 	}
 	text := config.Current
 	if pending {
@@ -176,5 +176,5 @@ func (o *ordering) configure(ctx context.Context, change *v1.Configure, confirm 
 	if err != nil {
 		return err
 	}
-	return o.finish(ctx, answer, nil)
+	return o.finish(answer)
 }

@@ -53,7 +53,7 @@ func (o *ordering) enableRemote(ctx context.Context) error {
 	if err != nil || answer.State == v1.DoResponse_DONE {
 		return err
 	}
-	return o.finish(ctx, answer, nil)
+	return o.finish(answer)
 }
 
 func (a *asking) consoleLink(ctx context.Context, request *v1.CreateLinkRequest, caFile string) error {

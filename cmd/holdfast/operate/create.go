@@ -36,13 +36,8 @@ Both of its hosts need the ISO image at the same path.`,
 			if vm.Iso, err = o.discPath(vm.Iso); err != nil {
 				return err
 			}
-			vm.Vm, o.vm = args[0], args[0]
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_CreateVm{CreateVm: vm}}, func(s *v1.StatusResponse) (bool, string) {
-				if find(s, vm.Vm).State == v1.VM_OFF {
-					return true, vm.Vm + " was created, and has since been switched off."
-				}
-				return asRedundantAsPossible(s, vm.Vm, vm.Level, o.step())
-			})
+			vm.Vm = args[0]
+			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_CreateVm{CreateVm: vm}})
 		},
 	}
 	o.flags(cmd)
@@ -109,7 +104,7 @@ and keeps that disc after a reboot, migration or failover. Both of its hosts nee
 					return err
 				}
 			}
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_ChangeDisc{ChangeDisc: change}}, nil)
+			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_ChangeDisc{ChangeDisc: change}})
 		},
 	}
 	o.flags(cmd)
@@ -126,7 +121,7 @@ func rebootCommand(t Terminal) *cobra.Command {
 A guest that does not react is left running. Pending changes of its configuration need stop and start instead.`,
 		Args: names(1, "the name of one VM"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Reboot{Reboot: &v1.Reboot{Vm: args[0], Hard: hard}}}, nil)
+			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Reboot{Reboot: &v1.Reboot{Vm: args[0], Hard: hard}}})
 		},
 	}
 	o.flags(cmd)
@@ -148,7 +143,7 @@ or with --confirm VM.`,
 			if err := o.revision(cmd.Context(), r, args[0]); err != nil {
 				return err
 			}
-			return o.risk(cmd.Context(), r, args[0], confirm, nil)
+			return o.risk(cmd.Context(), r, args[0], confirm)
 		},
 	}
 	o.flags(cmd)

@@ -25,7 +25,7 @@ To use that copy instead, stop the VM and run force-start. Confirm by typing the
 			if err := o.revision(cmd.Context(), r, args[0]); err != nil {
 				return err
 			}
-			return o.risk(cmd.Context(), r, args[0], confirm, nil)
+			return o.risk(cmd.Context(), r, args[0], confirm)
 		},
 	}
 	o.flags(cmd)

@@ -56,7 +56,7 @@ func (d *drilling) run(ctx context.Context, host string) error {
 		return d.failed(ctx, err)
 	}
 	if d.dryRun || preview.Msg.State != v1.DoResponse_POSSIBLE {
-		return d.finish(ctx, preview.Msg, nil)
+		return d.finish(preview.Msg)
 	}
 	s, err := d.status(ctx) // the dry run has brought the host's boot up to date
 	if err != nil {
@@ -79,7 +79,7 @@ func (d *drilling) run(ctx context.Context, host string) error {
 		return err
 	}
 	if answer.State != v1.DoResponse_DONE || d.noWait {
-		return d.finish(ctx, answer, nil)
+		return d.finish(answer)
 	}
 	fmt.Fprintln(d.Err, answer.Text)
 	return d.follow(ctx, host, r.Expect)

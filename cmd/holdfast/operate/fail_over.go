@@ -1,8 +1,6 @@
 package operate
 
 import (
-	"fmt"
-
 	"github.com/spf13/cobra"
 
 	"holdfast/xen/api"
@@ -31,13 +29,12 @@ If the pool has lost its quorum with the site, the command says how to continue 
 			if err != nil {
 				return err
 			}
-			v, result := find(s, args[0]), ", from its recovery copy."
+			v := find(s, args[0])
 			if until := v.Recovery.GetCompleteUntil(); until != nil {
-				result += " It has all writes until " + api.Time(until.AsTime()) + "."
+				o.postscript = " It has all writes until " + api.Time(until.AsTime()) + "."
 			}
-			o.vm = v.Name
 			r := &v1.DoRequest{Order: &v1.DoRequest_FailOver{FailOver: &v1.AboutVM{Vm: v.Name}}, Expect: v.Revision}
-			return o.risk(cmd.Context(), r, v.Name, confirm, movedFrom(v, result))
+			return o.risk(cmd.Context(), r, v.Name, confirm)
 		},
 	}
 	o.flags(cmd)
@@ -54,27 +51,9 @@ func failBackCommand(t Terminal) *cobra.Command {
 The VM's own host must have caught up first. With --when-ready, the command waits for that.`,
 		Args: names(1, "the name of one VM"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			s, err := o.status(cmd.Context())
-			if err != nil {
-				return err
-			}
-			v := find(s, args[0])
-			o.vm = v.Name
-			r := &v1.DoRequest{Order: &v1.DoRequest_FailBack{FailBack: &v1.AboutVM{Vm: v.Name}}}
-			return o.order(cmd.Context(), r, movedFrom(v, " again. No write was lost."))
+			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_FailBack{FailBack: &v1.AboutVM{Vm: args[0]}}})
 		},
 	}
 	o.flags(cmd)
 	return cmd
-}
-
-// movedFrom is the goal that a VM runs on another host than before. result continues the sentence that says so.
-func movedFrom(before *v1.VM, result string) goal {
-	return func(s *v1.StatusResponse) (bool, string) {
-		v := find(s, before.Name)
-		if runs, _ := running(v.Name)(s); !runs || v.RunsOn == before.RunsOn {
-			return false, v.Name + " is being started"
-		}
-		return true, fmt.Sprintf("%s runs on %s%s", v.Name, v.RunsOn, result)
-	}
 }

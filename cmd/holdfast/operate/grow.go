@@ -33,7 +33,7 @@ Holdfast created, specify the disk and its new size instead.`,
 					return err
 				}
 			}
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Grow{Grow: g}}, copied(g.Vm, o.step()))
+			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Grow{Grow: g}})
 		},
 	}
 	o.flags(cmd)
@@ -49,14 +49,4 @@ func bytesOf(text string) (uint64, error) {
 		return 0, fmt.Errorf("%q is not a valid size; use a size such as 500M, 20G or 2T", text)
 	}
 	return n << shift, nil
-}
-
-// copied is the goal that a VM is as redundant as its level says.
-func copied(vm string, step uint32) goal {
-	return func(s *v1.StatusResponse) (bool, string) {
-		if v := find(s, vm); v.State != v1.VM_UNPROTECTED && v.State != v1.VM_OFF {
-			return redundant(vm, v.Level, step)(s)
-		}
-		return true, vm + " has the larger size."
-	}
 }

@@ -78,7 +78,7 @@ func (o *ordering) importVM(ctx context.Context, paths []string, f *importFlags)
 	case ctx.Err() != nil:
 		return &Exit{exitInterrupted, "interrupted; nothing was changed"}
 	default:
-		return o.finish(ctx, refusedInput(err), nil)
+		return o.finish(refusedInput(err))
 	}
 	if err := f.apply(&source.VM); err != nil {
 		return err

@@ -35,7 +35,7 @@ func TestCtrlCEndsTheLineOfTheProgress(t *testing.T) {
 		screen := &reader{want: "copying", enter: ctrlC}
 		var o ordering
 		o.Terminal, o.socket = Terminal{Err: screen, Watched: true, Dial: daemontest.Client}, daemontest.Start(t).A.Socket
-		_, err := o.reach(ctx, func(*v1.StatusResponse) (bool, string) { return false, "copying" })
+		err := o.reach(ctx, func(*v1.StatusResponse) (bool, string) { return false, "copying" })
 		require.ErrorContains(t, err, "interrupted")
 		require.Equal(t, "\r\x1b[Kcopying\n", screen.text.String())
 	})

@@ -26,7 +26,7 @@ copy is overwritten. Confirm by typing the VM's name, or with --confirm VM.`,
 			if err := o.revision(cmd.Context(), r, args[0]); err != nil {
 				return err
 			}
-			return o.risk(cmd.Context(), r, args[0], confirm, running(args[0]))
+			return o.risk(cmd.Context(), r, args[0], confirm)
 		},
 	}
 	o.flags(cmd)

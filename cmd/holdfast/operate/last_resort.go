@@ -22,7 +22,7 @@ what will happen to each VM. Confirm by typing the member's name, or with --conf
 		Args: names(1, "the name of one member"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			r := &v1.DoRequest{Order: &v1.DoRequest_DeclareDead{DeclareDead: &v1.AboutMember{Member: args[0]}}}
-			return o.risk(cmd.Context(), r, args[0], confirm, nil)
+			return o.risk(cmd.Context(), r, args[0], confirm)
 		},
 	}
 	o.flags(cmd)
@@ -48,7 +48,7 @@ name, or with --confirm VM.`,
 			if err := o.revision(cmd.Context(), r, args[0]); err != nil {
 				return err
 			}
-			return o.risk(cmd.Context(), r, args[0], confirm, nil)
+			return o.risk(cmd.Context(), r, args[0], confirm)
 		},
 	}
 	o.flags(cmd)
@@ -65,7 +65,7 @@ func moveCopyCommand(t Terminal) *cobra.Command {
 		Args: names(1, "the name of one VM"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			move.Vm = args[0]
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_MoveCopy{MoveCopy: move}}, nil)
+			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_MoveCopy{MoveCopy: move}})
 		},
 	}
 	o.flags(cmd)
@@ -94,9 +94,9 @@ func (o *ordering) revision(ctx context.Context, r *v1.DoRequest, vm string) err
 }
 
 // risk gives an order after which something may be lost. It first shows what that means, and has the name typed.
-func (o *ordering) risk(ctx context.Context, r *v1.DoRequest, name, confirm string, until goal) error {
+func (o *ordering) risk(ctx context.Context, r *v1.DoRequest, name, confirm string) error {
 	if o.dryRun {
-		return o.order(ctx, r, nil)
+		return o.order(ctx, r)
 	}
 	r.DryRun = true
 	answer, err := o.client().Do(ctx, connect.NewRequest(r))
@@ -104,10 +104,10 @@ func (o *ordering) risk(ctx context.Context, r *v1.DoRequest, name, confirm stri
 		return o.failed(ctx, err)
 	}
 	if answer.Msg.State != v1.DoResponse_POSSIBLE {
-		return o.finish(ctx, answer.Msg, nil)
+		return o.finish(answer.Msg)
 	}
 	if r.Confirm, err = o.confirm(ctx, name, confirm, answer.Msg.Text); err != nil {
 		return err
 	}
-	return o.order(ctx, r, until)
+	return o.order(ctx, r)
 }

@@ -38,7 +38,7 @@ for every shutdown, however long it takes. Under systemd, a host does this autom
 			if untilBoot {
 				return o.maintainUntilBoot(cmd.Context(), strings.Join(args, ""))
 			}
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Maintain{Maintain: &v1.AboutMember{Member: args[0]}}}, empty(args[0]))
+			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Maintain{Maintain: &v1.AboutMember{Member: args[0]}}})
 		},
 	}
 	o.flags(cmd)
@@ -60,7 +60,7 @@ func (o *ordering) maintainUntilBoot(ctx context.Context, host string) error {
 		return err
 	}
 	maintain := &v1.DoRequest{UntilBoot: true, Order: &v1.DoRequest_Maintain{Maintain: &v1.AboutMember{Member: self}}}
-	failure := o.order(ctx, maintain, moved(self))
+	failure := o.order(ctx, maintain)
 	if o.dryRun || o.noWait || ctx.Err() != nil {
 		return failure
 	}
@@ -70,7 +70,7 @@ func (o *ordering) maintainUntilBoot(ctx context.Context, host string) error {
 	}
 	if exit, is := errors.AsType[*Exit](failure); is && exit.Code == exitRefused && inState(status, self, v1.Member_MAINTENANCE) {
 		limited, cancel := o.limited(ctx)
-		_, err := o.reach(limited, moved(self)) // the earlier maintenance may still be migrating guests
+		_, err := o.follow(limited, maintain, &v1.DoResponse{}) // the earlier maintenance may still be migrating guests
 		failure = errors.Join(failure, err)
 		cancel()
 	}
@@ -86,26 +86,25 @@ func (o *ordering) shutDownGuests(ctx context.Context, host string, mayMove bool
 		return err
 	}
 	vms := left(status, host)
-	answers, failures, goals := make([]*v1.DoResponse, len(vms)), make([]error, len(vms)), make([]goal, len(vms))
+	answers, failures, requests := make([]*v1.DoResponse, len(vms)), make([]error, len(vms)), make([]*v1.DoRequest, len(vms))
 	quiet := *o
 	quiet.Err = io.Discard // the orders' progress would be interleaved
 	var orders sync.WaitGroup
 	for i, v := range vms {
 		r := &v1.DoRequest{UntilBoot: true, Order: &v1.DoRequest_Stop{Stop: &v1.AboutVM{Vm: v.Name}}}
-		goals[i] = ended(v.Name)
-		if mayMove && canMove(status, v) && v.Level != "ft" && v.Migration != nil {
+		if mayMove && api.CanMove(status, v) && v.Level != "ft" && v.Migration != nil {
 			r = &v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: &v1.Migrate{Vm: v.Name, To: v.OtherCopy, Method: v1.Migration_SHUTDOWN}}}
-			goals[i] = nil
 		}
+		requests[i] = r
 		orders.Go(func() { answers[i], failures[i] = quiet.give(ctx, r) })
 	}
 	orders.Wait()
 	for i, answer := range answers {
 		if answer != nil {
-			failures[i] = o.finish(ctx, answer, goals[i])
+			failures[i] = o.complete(ctx, requests[i], answer)
 		}
 	}
-	_, err = o.reach(ctx, func(s *v1.StatusResponse) (bool, string) {
+	err = o.reach(ctx, func(s *v1.StatusResponse) (bool, string) {
 		text := stillEnding(s, host)
 		return text == "", text
 	})
@@ -114,14 +113,6 @@ func (o *ordering) shutDownGuests(ctx context.Context, host string, mayMove bool
 
 func inState(s *v1.StatusResponse, member string, state v1.Member_State) bool {
 	return slices.ContainsFunc(s.Members, func(m *v1.Member) bool { return m.Name == member && m.State == state })
-}
-
-// canMove reports whether a VM is moving, or its other host could take it without a resync. One that is upgrading moves when it has
-// reached ft, and one whose migration has failed after the short resync that this may cost.
-func canMove(s *v1.StatusResponse, v *v1.VM) bool {
-	ready := v.State == v1.VM_REDUNDANT || v.State == v1.VM_UPGRADING || v.Migration.GetFailed()
-	unavailable := slices.ContainsFunc(s.Members, func(m *v1.Member) bool { return m.Name == v.OtherCopy && m.State != v1.Member_WELL })
-	return v.Migration.GetActive() || ready && v.OtherCopy != "" && !unavailable
 }
 
 // stillEnding names a guest that is shutting down on a host, or returns "".
@@ -134,19 +125,6 @@ func stillEnding(s *v1.StatusResponse, host string) string {
 	return ""
 }
 
-// stillRuns names the VMs that a host still runs, and says how far each move is.
-func stillRuns(host string, vms []*v1.VM) string {
-	text := fmt.Sprintf("%s still runs: %s", host, listed(vms))
-	for _, v := range vms {
-		if progress := api.DescribeMigration(v.Migration); progress != "" {
-			text += fmt.Sprintf("; %s %s", v.Name, progress)
-		} else if v.State == v1.VM_UNPROTECTED {
-			text += fmt.Sprintf("; %s is unprotected, and stays until you stop or protect it", v.Name)
-		}
-	}
-	return text
-}
-
 // left returns the VMs that a host is to run.
 func left(s *v1.StatusResponse, host string) (vms []*v1.VM) {
 	for _, v := range s.Vms {
@@ -155,77 +133,4 @@ func left(s *v1.StatusResponse, host string) (vms []*v1.VM) {
 		}
 	}
 	return vms
-}
-
-// arriving returns the VMs that are starting on their other host, or that it has yet to confirm. They come back to this one if they
-// do not boot there. That cannot happen at level none, nor while that host is unreachable.
-func arriving(s *v1.StatusResponse, host string) (vms []*v1.VM) {
-	for _, v := range s.Vms {
-		reachable := slices.ContainsFunc(s.Members, func(m *v1.Member) bool { return m.Name == v.RunsOn && m.State != v1.Member_SILENT })
-		if v.OtherCopy == host && v.Level != "none" && (v.State == v1.VM_STARTING || v.State == v1.VM_NOT_KNOWN && reachable) {
-			vms = append(vms, v)
-		}
-	}
-	return vms
-}
-
-// listed returns the names of VMs for people.
-func listed(vms []*v1.VM) string {
-	all := make([]string, len(vms))
-	for i, v := range vms {
-		all[i] = v.Name
-	}
-	return strings.Join(all, ", ")
-}
-
-// empty is the goal that no VM runs on a host.
-func empty(host string) goal {
-	return func(s *v1.StatusResponse) (bool, string) {
-		if vms := left(s, host); len(vms) > 0 {
-			return false, stillRuns(host, vms)
-		}
-		if vms := arriving(s, host); len(vms) > 0 {
-			return false, "still starting: " + listed(vms)
-		}
-		if text := stillEnding(s, host); text != "" {
-			return false, text
-		}
-		return true, fmt.Sprintf("No VM runs on %s any more, so it is ready for maintenance. Run \"holdfast resume %s\" afterwards.", host, host)
-	}
-}
-
-// moved is the goal that no VM runs on a host which another one could run at once.
-func moved(host string) goal {
-	return func(s *v1.StatusResponse) (bool, string) {
-		var movable, stuck []*v1.VM
-		for _, v := range left(s, host) {
-			if canMove(s, v) {
-				movable = append(movable, v)
-			} else {
-				stuck = append(stuck, v)
-			}
-		}
-		switch {
-		case len(movable) > 0:
-			return false, stillRuns(host, movable)
-		case len(arriving(s, host)) > 0:
-			return false, "still starting: " + listed(arriving(s, host))
-		case len(stuck) > 0:
-			return true, fmt.Sprintf("Cannot be moved to another host now: %s", listed(stuck))
-		}
-		return true, fmt.Sprintf("No VM runs on %s any more. Its maintenance ends at its next boot.", host)
-	}
-}
-
-// ended is the goal that a VM which was switched off has ended.
-func ended(vm string) goal {
-	return func(s *v1.StatusResponse) (bool, string) {
-		switch v := find(s, vm); {
-		case v.Ending || v.State != v1.VM_OFF:
-			return false, vm + " is being switched off"
-		case v.ForcedOff:
-			return true, vm + " did not shut down in time and was destroyed. It is off until this machine has booted."
-		}
-		return true, vm + " is off until this machine has booted."
-	}
 }

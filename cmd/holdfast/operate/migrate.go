@@ -42,7 +42,7 @@ A guest that cannot migrate live is shut down and booted there. --dry-run says w
 					r.To = v.OtherCopy
 				}
 			}
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: r}}, nil)
+			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Migrate{Migrate: r}})
 		},
 	}
 	o.flags(cmd)

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"regexp"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -23,7 +22,6 @@ import (
 func (o *ordering) createVM(ctx context.Context, vm *v1.Import, fill func(ctx context.Context, files []*os.File) error) error {
 	ctx, cancel := o.limited(ctx)
 	defer cancel()
-	o.vm, o.protects = vm.Vm, true
 
 	first := *o
 	first.noWait = false
@@ -35,7 +33,7 @@ func (o *ordering) createVM(ctx context.Context, vm *v1.Import, fill func(ctx co
 		if answer.Staged != nil && !o.json {
 			fmt.Fprintln(o.Out, answer.Staged.Config)
 		}
-		return first.finish(ctx, answer, nil)
+		return first.finish(answer)
 	}
 
 	vm = proto.CloneOf(vm)
@@ -47,20 +45,7 @@ func (o *ordering) createVM(ctx context.Context, vm *v1.Import, fill func(ctx co
 	if err != nil {
 		return err
 	}
-	return o.finish(ctx, answer, func(s *v1.StatusResponse) (bool, string) { return asRedundantAsPossible(s, vm.Vm, vm.Level, o.step()) })
-}
-
-// asRedundantAsPossible is the goal that a VM runs, and has the second copy of its level unless the host for that is down.
-func asRedundantAsPossible(s *v1.StatusResponse, vm, level string, step uint32) (bool, string) {
-	runs, text := running(vm)(s)
-	second := find(s, vm).OtherCopy
-	switch {
-	case level == "none":
-		return runs, text
-	case runs && slices.ContainsFunc(s.Members, func(m *v1.Member) bool { return m.Name == second && m.State == v1.Member_SILENT }):
-		return true, fmt.Sprintf("%s It has only one copy until %s is back.", text, second)
-	}
-	return redundant(vm, level, step)(s)
+	return o.complete(ctx, &v1.DoRequest{Order: &v1.DoRequest_ImportVm{ImportVm: vm}}, answer)
 }
 
 // bridgeList is the flag --bridge of a VM that is created: one bridge for all NICs, or one for each.

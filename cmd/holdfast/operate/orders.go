@@ -19,14 +19,12 @@ import (
 type simpleOrder struct {
 	use, short, long string
 	fill             func(r *v1.DoRequest, name string)
-	until            func(name string) goal // what to wait for after the pool has decided; nil: nothing
 }
 
 var simpleOrders = []simpleOrder{
 	{
 		use: "start VM", short: "Start a VM", long: "Starts a VM, and waits until it runs. Refuses if a disk was changed from dom0 while the VM was off: see keep-copy.",
-		fill:  func(r *v1.DoRequest, name string) { r.Order = &v1.DoRequest_Start{Start: &v1.AboutVM{Vm: name}} },
-		until: running,
+		fill: func(r *v1.DoRequest, name string) { r.Order = &v1.DoRequest_Start{Start: &v1.AboutVM{Vm: name}} },
 	},
 	{
 		use: "resume HOST", short: "End a host's maintenance, or cancel its leave",
@@ -42,7 +40,6 @@ var simpleOrders = []simpleOrder{
 		fill: func(r *v1.DoRequest, name string) {
 			r.Order = &v1.DoRequest_Leave{Leave: &v1.AboutMember{Member: name}}
 		},
-		until: gone,
 	},
 }
 
@@ -52,10 +49,7 @@ func (s simpleOrder) command(t Terminal) *cobra.Command {
 	cmd := &cobra.Command{Use: s.use, Short: s.short, Long: s.long, Args: names(1, "the name of one "+what), RunE: func(cmd *cobra.Command, args []string) error {
 		r := &v1.DoRequest{}
 		s.fill(r, args[0])
-		if s.until == nil {
-			return o.order(cmd.Context(), r, nil)
-		}
-		return o.order(cmd.Context(), r, s.until(args[0]))
+		return o.order(cmd.Context(), r)
 	}}
 	o.flags(cmd)
 	return cmd
@@ -69,7 +63,7 @@ func clearCommand(t Terminal) *cobra.Command {
 			"It also dismisses the to-dos about VMs that declare-dead has dropped, brought back or rolled back.",
 		Args: names(0, "no name"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Clear{Clear: &v1.Clear{}}}, nil)
+			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Clear{Clear: &v1.Clear{}}})
 		},
 	}
 	o.flags(cmd)
@@ -104,16 +98,12 @@ daemon stops. Confirm that by typing the VM's name, or with --confirm VM.`,
 			if level := args[1]; !slices.Contains(levels, level) {
 				return fmt.Errorf("there is no level %q; use restart, ha, ft or none", level)
 			}
-			var until goal
-			if args[1] != "none" {
-				until = redundant(args[0], args[1], o.step())
-			}
 			if cmd.Flags().Changed("on") {
 				if on == "" || from != "" || shared {
 					return errors.New("--on takes the name of a host, which uses its own configuration file; for --from or --shared, run the command on that host")
 				}
 				guest := &v1.ProtectGuest{Vm: args[0], Level: args[1], On: on, Second: second, Boot: boot}
-				return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_ProtectGuest{ProtectGuest: guest}, Force: force}, until)
+				return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_ProtectGuest{ProtectGuest: guest}, Force: force})
 			}
 			p := &v1.Protect{Vm: args[0], Level: args[1], Second: second, Boot: boot, ConfigIsDefault: from == ""}
 			config, err := o.configuration(cmd, args[0], from)
@@ -123,7 +113,7 @@ daemon stops. Confirm that by typing the VM's name, or with --confirm VM.`,
 			if p.Config = config; shared {
 				return o.protectShared(cmd.Context(), p, force, confirm)
 			}
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: p}, Force: force}, until)
+			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Protect{Protect: p}, Force: force})
 		},
 	}
 	o.flags(cmd)
@@ -179,7 +169,7 @@ says where the newest data is. Confirm by typing the VM's name, or with --confir
 					return err
 				}
 			}
-			return o.order(cmd.Context(), r, nil)
+			return o.order(cmd.Context(), r)
 		},
 	}
 	o.flags(cmd)

@@ -87,7 +87,7 @@ as soon as it can, and "holdfast status" shows the broken rule until then.`,
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			apart.Vms = args
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Apart{Apart: apart}}, nil)
+			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Apart{Apart: apart}})
 		},
 	}
 	o.flags(cmd)
@@ -112,7 +112,7 @@ Create the VM on the first host, and protect it there.`,
 			case place.MemoryMib == 0:
 				return fmt.Errorf("place needs the VM's memory in MiB: %s", strings.TrimSpace(cmd.Example))
 			}
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Place{Place: place}}, nil)
+			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Place{Place: place}})
 		},
 	}
 	o.flags(cmd)

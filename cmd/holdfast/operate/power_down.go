@@ -40,7 +40,7 @@ func powerDownCommand(t Terminal) *cobra.Command {
 				return err
 			}
 			if p.options.Cancel {
-				return p.order(cmd.Context(), r, poweredUp)
+				return p.order(cmd.Context(), r)
 			}
 			return p.run(cmd.Context(), r)
 		},
@@ -62,7 +62,7 @@ func (p *poweringDown) run(ctx context.Context, r *v1.DoRequest) (err error) {
 			return p.failed(ctx, err)
 		}
 		if preview.Msg.State != v1.DoResponse_POSSIBLE {
-			return p.finish(ctx, preview.Msg, nil)
+			return p.finish(preview.Msg)
 		}
 		s, err := p.status(ctx)
 		if err != nil {
@@ -72,32 +72,7 @@ func (p *poweringDown) run(ctx context.Context, r *v1.DoRequest) (err error) {
 			return err
 		}
 	}
-	ctx, cancel := p.limited(ctx)
-	defer cancel()
-	answer, err := p.give(ctx, r)
-	if err != nil {
-		return err
-	}
-	ended := false
-	err = p.finish(ctx, answer, func(s *v1.StatusResponse) (bool, string) {
-		phase := s.PowerDown.GetPhase()
-		if ended = phase != v1.PowerDownState_STOPPING_VMS && phase != v1.PowerDownState_POWERING_OFF; ended {
-			return true, "The power-down was cancelled, or a host has booted in the meantime."
-		}
-		return phase == v1.PowerDownState_POWERING_OFF, s.Summary
-	})
-	if err == nil && ended {
-		return exit(exitRefused)
-	}
-	return err
-}
-
-// poweredUp is the goal that a power-down is over.
-func poweredUp(s *v1.StatusResponse) (bool, string) {
-	if s.PowerDown != nil {
-		return false, s.Summary
-	}
-	return true, "The power-down is cancelled, and the VMs are starting."
+	return p.order(ctx, r)
 }
 
 // awaitPowerDown is for a host that shuts down, and must move no VM during a power-down. It waits until that has shut the VMs down,
@@ -107,7 +82,7 @@ func (o *ordering) awaitPowerDown(ctx context.Context, s *v1.StatusResponse) (do
 	if phase == v1.PowerDownState_STOPPING_VMS && !o.dryRun && !o.noWait {
 		ctx, cancel := o.limited(ctx)
 		defer cancel()
-		if _, err := o.reach(ctx, func(s *v1.StatusResponse) (bool, string) {
+		if err := o.reach(ctx, func(s *v1.StatusResponse) (bool, string) {
 			phase = s.PowerDown.GetPhase()
 			return phase != v1.PowerDownState_STOPPING_VMS, s.Summary
 		}); err != nil {
@@ -118,5 +93,5 @@ func (o *ordering) awaitPowerDown(ctx context.Context, s *v1.StatusResponse) (do
 		return false, nil
 	}
 	text := fmt.Sprintf("The pool is powering down, so no VM moves off %s.", s.By)
-	return true, o.finish(ctx, &v1.DoResponse{State: v1.DoResponse_DONE, Text: text}, nil)
+	return true, o.finish(&v1.DoResponse{State: v1.DoResponse_DONE, Text: text})
 }

@@ -22,7 +22,7 @@ func (o *ordering) protectShared(ctx context.Context, p *v1.Protect, force bool,
 		case err != nil:
 			return err
 		case answer.State != v1.DoResponse_POSSIBLE:
-			return o.finish(ctx, answer, nil)
+			return o.finish(answer)
 		case !o.Watched || o.json:
 			fmt.Fprintln(o.Err, answer.Text)
 		}
@@ -30,6 +30,5 @@ func (o *ordering) protectShared(ctx context.Context, p *v1.Protect, force bool,
 			return err
 		}
 	}
-	o.vm = p.Vm
-	return o.order(ctx, r, redundant(p.Vm, p.Level, o.step()))
+	return o.order(ctx, r)
 }

@@ -59,8 +59,7 @@ For a VM that has a recovery copy, it changes the settings that are given, and k
 			if err != nil {
 				return err
 			}
-			o.vm = add.Vm
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_AddRecovery{AddRecovery: add}}, recoverable(add.Vm, o.step()))
+			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_AddRecovery{AddRecovery: add}})
 		},
 	}
 	o.flags(cmd)
@@ -133,25 +132,6 @@ func parseBridgeMap(pairs []string) (*v1.BridgeMap, error) {
 	return bridges, nil
 }
 
-// recoverable is the goal that a VM could be started from its recovery copy. Its progress is told in steps of some percent.
-func recoverable(vm string, step uint32) goal {
-	return func(s *v1.StatusResponse) (bool, string) {
-		v := find(s, vm)
-		r := v.Recovery
-		switch {
-		case r == nil:
-			return true, vm + " has no recovery copy: it was removed in the meantime."
-		case r.State == v1.Recovery_FIRST_COPY && v.State == v1.VM_OFF:
-			return true, fmt.Sprintf("%s is off. Its first copy to %s begins when it is started.", vm, v.RecoveryCopy)
-		case r.State != v1.Recovery_FIRST_COPY && r.State != v1.Recovery_NOT_KNOWN && r.AgeMs != nil, v.State == v1.VM_OFF:
-			return true, fmt.Sprintf("%s: %s.", vm, recoveryNote(v))
-		case r.CopiedPercent != nil:
-			return false, fmt.Sprintf("%s: copying to %s  %d %%", vm, v.RecoveryCopy, r.GetCopiedPercent()/step*step)
-		}
-		return false, fmt.Sprintf("%s: waiting for %s", vm, v.RecoveryCopy)
-	}
-}
-
 func recoveryTestCommand(t Terminal) *cobra.Command {
 	o := ordering{asking: asking{Terminal: t}}
 	cmd := &cobra.Command{
@@ -164,7 +144,7 @@ The VM and its recovery copy are not affected.`,
 			if !o.json && !o.dryRun && !o.noWait {
 				fmt.Fprintf(o.Err, "Testing the recovery copy of %s. This takes about a minute.\n", args[0])
 			}
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_TestRecovery{TestRecovery: &v1.AboutVM{Vm: args[0]}}}, nil)
+			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_TestRecovery{TestRecovery: &v1.AboutVM{Vm: args[0]}}})
 		},
 	}
 	o.flags(cmd)
@@ -203,11 +183,11 @@ func (o *ordering) removeRecovery(ctx context.Context, vm, confirm string) error
 			return err
 		}
 		if answer.State != v1.DoResponse_POSSIBLE {
-			return o.finish(ctx, answer, nil)
+			return o.finish(answer)
 		}
 		if _, err := o.confirm(ctx, vm, confirm, answer.Text); err != nil {
 			return err
 		}
 	}
-	return o.order(ctx, r, nil)
+	return o.order(ctx, r)
 }

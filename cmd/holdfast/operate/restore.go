@@ -168,7 +168,7 @@ func (r *restoring) replace(ctx context.Context, vm *v1.VM) error {
 		return r.failed(ctx, err)
 	}
 	if r.dryRun || possible.Msg.State != v1.DoResponse_POSSIBLE {
-		return r.finish(ctx, possible.Msg, nil)
+		return r.finish(possible.Msg)
 	}
 	if request.Confirm, err = r.confirmName(ctx, possible.Msg.Text); err != nil {
 		return err
@@ -178,8 +178,7 @@ func (r *restoring) replace(ctx context.Context, vm *v1.VM) error {
 	if err != nil {
 		return err
 	}
-	r.vm = r.name
-	return r.finish(ctx, answer, restoredAndRedundant(r.name, r.step()))
+	return r.complete(ctx, request, answer)
 }
 
 // confirmName has the operator confirm the command, after saying what it means.
@@ -260,15 +259,4 @@ func (s *backupSource) Read(b []byte) (int, error) {
 		}
 	}
 	return n, err
-}
-
-// restoredAndRedundant is the goal that a restored VM runs, and is as redundant as it can be.
-func restoredAndRedundant(vm string, step uint32) goal {
-	return func(s *v1.StatusResponse) (bool, string) {
-		done, text := asRedundantAsPossible(s, vm, find(s, vm).Level, step)
-		if done {
-			text = vm + " is restored. " + text
-		}
-		return done, text
-	}
 }

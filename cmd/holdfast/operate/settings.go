@@ -49,7 +49,7 @@ func settingsCommand(t Terminal) *cobra.Command {
 					return err
 				}
 			}
-			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Settings{Settings: s}}, nil)
+			return o.order(cmd.Context(), &v1.DoRequest{Order: &v1.DoRequest_Settings{Settings: s}})
 		},
 	}
 	o.flags(cmd)

@@ -177,7 +177,7 @@ func (a *asking) print(s *v1.StatusResponse, whole bool) {
 		}
 		a.printLastDrill(s.LastDrill)
 	} else {
-		fmt.Fprintln(a.Out, sentence(s.Vms[0]))
+		fmt.Fprintln(a.Out, api.DescribeVM(s.Vms[0]))
 	}
 	vms := [][]string{{"VM", "LEVEL", "RUNS ON", "OTHER COPY", "STATE", "NOTE"}}
 	for _, v := range s.Vms {
@@ -214,30 +214,6 @@ func (a *asking) print(s *v1.StatusResponse, whole bool) {
 	if !whole && len(s.Members) == 1 {
 		a.printHostResources(s.Members[0], s.Vms)
 	}
-}
-
-// sentence says how one VM is.
-func sentence(v *v1.VM) string {
-	if len(v.UnmanagedOn) > 0 {
-		return fmt.Sprintf("%s %s.", v.Name, v.Note)
-	}
-	if v.Risk != "" && !v.NeedsMajority {
-		return v.Risk
-	}
-	switch v.State {
-	case v1.VM_REDUNDANT:
-		text := fmt.Sprintf("%s is redundant at level %s: %s.", v.Name, v.Level, meanings[v.Level])
-		if v.NeedsMajority {
-			text = fmt.Sprintf("Both copies of %s are in sync, but if a host fails now, %[1]s is blocked: the pool would lose quorum.", v.Name)
-		}
-		if v.ComparedPercent != nil {
-			text += fmt.Sprintf(" Its disks are being scrubbed: %d %%.", v.GetComparedPercent())
-		}
-		return text
-	case v1.VM_ONE_COPY:
-		return fmt.Sprintf("If %s fails now, %s stops.", v.RunsOn, v.Name)
-	}
-	return fmt.Sprintf("%s: %s", v.Name, v.Note)
 }
 
 // table prints rows below their heads, if there are any.

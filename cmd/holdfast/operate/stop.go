@@ -28,7 +28,7 @@ While the guest shuts down, another stop with --timeout replaces the time that i
 			if r.ShutdownSeconds, err = shutdownSeconds(cmd, timeout); err != nil {
 				return err
 			}
-			return o.order(cmd.Context(), r, stopped(args[0]))
+			return o.order(cmd.Context(), r)
 		},
 	}
 	o.flags(cmd)
@@ -45,25 +45,4 @@ func shutdownSeconds(cmd *cobra.Command, timeout time.Duration) (*uint32, error)
 		return nil, nil
 	}
 	return new(uint32((timeout + time.Second - 1) / time.Second)), nil
-}
-
-// stopped is the goal that the guest of a VM that was switched off has ended.
-func stopped(vm string) goal {
-	return func(s *v1.StatusResponse) (bool, string) {
-		v := find(s, vm)
-		switch {
-		case v.State != v1.VM_OFF:
-			return true, vm + " was switched off, but has since been started or removed from the pool: holdfast events " + vm
-		case v.Ending:
-			return false, vm + " is shutting down"
-		case v.ForcedOff:
-			return true, vm + " did not shut down in time and was destroyed. It stays off until it is started again."
-		}
-		for _, m := range s.Members {
-			if m.Name == v.RunsOn && m.State == v1.Member_SILENT {
-				return true, fmt.Sprintf("%s is switched off, but %s does not answer. If the VM still runs there, it is shut down when %[2]s is back.", vm, m.Name)
-			}
-		}
-		return true, vm + " is switched off and stays off until it is started again."
-	}
 }

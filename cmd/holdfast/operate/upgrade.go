@@ -61,7 +61,7 @@ func upgradeCommand(t Terminal) *cobra.Command {
 			} else if err != nil {
 				return err
 			}
-			return u.finish(ctx, answer, nil)
+			return u.finish(answer)
 		},
 	}
 	u.asking.flags(cmd)
@@ -88,7 +88,7 @@ func (u *upgrading) run(ctx context.Context) (*v1.DoResponse, error) {
 	if len(p.pending) > 0 {
 		fmt.Fprint(u.Err, p.describe())
 	}
-	if refusal != nil && (u.dryRun || !soon[refusal.Code]) {
+	if refusal != nil && (u.dryRun || !api.Temporary(refusal.Code)) {
 		return refusal, nil
 	}
 	return u.restartAll(ctx, p)
@@ -147,7 +147,7 @@ func (u *upgrading) restartAll(ctx context.Context, p *upgradePlan) (answer *v1.
 			return nil, err
 		case answer.State == v1.DoResponse_DONE:
 			restarting, before = p.pending[0].name, p.status
-		case answer.State == v1.DoResponse_NOT_KNOWN, answer.State == v1.DoResponse_REFUSED && soon[answer.Code]:
+		case answer.State == v1.DoResponse_NOT_KNOWN, answer.State == v1.DoResponse_REFUSED && api.Temporary(answer.Code):
 			u.progress.show("Waiting: " + answer.Text)
 			pause(ctx, rand.N(askAgain)) // two commands that refuse each other must not stay in step
 		case answer.State == v1.DoResponse_REFUSED && before != nil: // it would be wrong to say that nothing was changed
