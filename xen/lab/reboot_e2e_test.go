@@ -22,12 +22,90 @@ import (
 	"holdfast/xen/lab/machine"
 )
 
-// TestRebootOfStockHosts reboots both hosts in turn with a plain reboot, under a guest at level ha that pgbench keeps busy. The guest
+// TestRebootOfStockHosts reboots both hosts in turn with a plain reboot, under one guest at level ft and one at ha. First b goes with
+// the twin, and then a, whose guests migrate. Neither leaves a domain for xendomains to wait for, and the guests keep their memory,
+// their connections and their writes.
+//
+// If a lab named "twins" is running, the test uses it and leaves it running, so that -run can repeat single steps. HOLDFAST_DEB names a
+// package that is otherwise built.
+func TestRebootOfStockHosts(t *testing.T) {
+	needLab(t)
+	client := stockLab(t, "twins", func() []string {
+		return []string{"--guest", "--package", debOf(t, "HOLDFAST_DEB", "0.2.0", todaysTree)}
+	})
+	pool := stockPool{t, client, lab.StockGuest("first"), "ft"}
+	pool.runSteps([]stockStep{
+		{"protect", stockPool.protectBoth},
+		{"secondary", func(p stockPool) { p.rebootWithoutTwins("b", "a") }},
+		{"primary", func(p stockPool) { p.rebootWithoutTwins("a", "b") }},
+	})
+}
+
+// second returns the same pool with its other guest, which has level ha.
+func (p stockPool) second() stockPool {
+	p.guest, p.level = lab.StockGuest("second"), "ha"
+	p.guest.Number = 1
+	return p
+}
+
+// protectBoth boots the second guest on a, and protects both.
+func (p stockPool) protectBoth() {
+	ha := p.second()
+	if _, _, code := p.try("a", "xl domid "+ha.guest.Name); code != 0 {
+		require.NoError(p, lab.StartGuest(p.Context(), p.lab.Agent(p.Context(), "a"), ha.guest))
+	}
+	p.found("20") // while the guest boots
+	p.await("the second guest has booted", func() bool { return ha.storeValue("booted") == nil })
+	ha.protect()
+	p.protect()
+	// Frequent checkpoints would leave an emulated host little time for anything else.
+	p.must("a", "holdfast set "+p.guest.Name+" latency-target=1000ms --when-ready")
+}
+
+// listDomainsUnit records the domains that xendomains finds at a shutdown. Units stop in the reverse of their order.
+const listDomainsUnit = `[Unit]
+After=xen.service xendomains.service holdfastd.service
+Before=holdfast-shutdown.service
+
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecStart=/bin/rm -f /root/domains
+ExecStop=/bin/sh -c "/usr/sbin/xl list >/root/domains"
+TimeoutStopSec=10min
+`
+
+// rebootWithoutTwins reboots a host while clients use both guests, which end up on the other host.
+func (p stockPool) rebootWithoutTwins(host, other string) {
+	ha := p.second()
+	p.awaitRedundant()
+	p.must(host, "printf %s '"+listDomainsUnit+"' >/run/systemd/system/list-domains.service; systemctl start list-domains")
+	require.Contains(p, p.must(host, "xl list"), p.guest.Name)
+	p.underLoad(false, func() {
+		ha.underLoad(false, func() {
+			p.rebootMachine(host)
+			p.try(host, "dmesg -n 1; journalctl --no-pager --boot -1 --unit holdfast-shutdown --unit xendomains")
+			domains := p.must(host, "cat /root/domains")
+			require.Contains(p, domains, "Domain-0")
+			require.NotContains(p, domains, p.guest.Name)
+			require.NotContains(p, domains, ha.guest.Name)
+		})
+	})
+	p.awaitRedundant()
+	p.must(lab.Witness, "holdfast events --all")
+	var vms []string
+	for _, v := range p.status(lab.Witness).Vms {
+		vms = append(vms, v.Level+" on "+v.RunsOn)
+	}
+	require.ElementsMatch(p, []string{"ft on " + other, "ha on " + other}, vms)
+}
+
+// TestRebootUnderPgbench reboots both hosts in turn with a plain reboot, under a guest at level ha that pgbench keeps busy. The guest
 // must keep its boot ID and its connections, and have every transaction exactly once.
 //
 // It needs "make workload-deps". If a lab named "reboot" is running, the test uses it and leaves it running. HOLDFAST_DEB names a
 // package that is otherwise built.
-func TestRebootOfStockHosts(t *testing.T) {
+func TestRebootUnderPgbench(t *testing.T) {
 	needLab(t)
 	p := stockPool{t, stockLab(t, "reboot", func() []string { return []string{"--package", debOf(t, "HOLDFAST_DEB", "0.2.0", todaysTree)} }),
 		lab.Guest{Name: "db", Kind: lab.PVH, Memory: 384, Disk: "/dev/vg0/db"}, "ha"}

@@ -367,6 +367,7 @@ declare namespace API {
     installedVersion: string;
     installProblem: string;
     boot: string;
+    offAsPlanned: boolean;
   }
   type Member_State = "STATE_UNSPECIFIED" | "WELL" | "SILENT" | "MAINTENANCE" | "LEAVING";
   type Member_Vote = "VOTE_UNSPECIFIED" | "VOTER" | "NON_VOTER" | "CATCHING_UP";
@@ -425,6 +426,7 @@ declare namespace API {
     protectGuest?: ProtectGuest;
     mute?: Mute;
     powerDown?: PowerDown;
+    dropTwins?: AboutMember;
     drill?: AboutMember;
     restartDaemon?: AboutMember;
   }

@@ -2313,6 +2313,7 @@ type Member struct {
 	InstalledVersion string `protobuf:"bytes,70,opt,name=installed_version,json=installedVersion,proto3" json:"installed_version,omitempty"`
 	InstallProblem   string `protobuf:"bytes,71,opt,name=install_problem,json=installProblem,proto3" json:"install_problem,omitempty"` // why the installed daemon could not start, according to "holdfastd --check"
 	Boot             string `protobuf:"bytes,72,opt,name=boot,proto3" json:"boot,omitempty"`                                           // changes with each boot of its machine
+	OffAsPlanned     bool   `protobuf:"varint,170,opt,name=off_as_planned,json=offAsPlanned,proto3" json:"off_as_planned,omitempty"`   // it is silent because of its maintenance or a power-down
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -2494,6 +2495,13 @@ func (x *Member) GetBoot() string {
 	return ""
 }
 
+func (x *Member) GetOffAsPlanned() bool {
+	if x != nil {
+		return x.OffAsPlanned
+	}
+	return false
+}
+
 // Link is one network to a member.
 type Link struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2612,6 +2620,7 @@ type DoRequest struct {
 	//	*DoRequest_ProtectGuest
 	//	*DoRequest_Mute
 	//	*DoRequest_PowerDown
+	//	*DoRequest_DropTwins
 	//	*DoRequest_Drill
 	//	*DoRequest_RestartDaemon
 	Order         isDoRequest_Order `protobuf_oneof:"order"`
@@ -3086,6 +3095,15 @@ func (x *DoRequest) GetPowerDown() *PowerDown {
 	return nil
 }
 
+func (x *DoRequest) GetDropTwins() *AboutMember {
+	if x != nil {
+		if x, ok := x.Order.(*DoRequest_DropTwins); ok {
+			return x.DropTwins
+		}
+	}
+	return nil
+}
+
 func (x *DoRequest) GetDrill() *AboutMember {
 	if x != nil {
 		if x, ok := x.Order.(*DoRequest_Drill); ok {
@@ -3279,6 +3297,12 @@ type DoRequest_PowerDown struct {
 	PowerDown *PowerDown `protobuf:"bytes,140,opt,name=power_down,json=powerDown,proto3,oneof"`
 }
 
+type DoRequest_DropTwins struct {
+	// Destroy the twins on the responding host, as the last step before it shuts down. It must be in maintenance and run no guest,
+	// unless the pool is powering down. The other members go on without it until it has booted or is resumed.
+	DropTwins *AboutMember `protobuf:"bytes,170,opt,name=drop_twins,json=dropTwins,proto3,oneof"`
+}
+
 type DoRequest_Drill struct {
 	// Reset a host, as a power cut would, to rehearse its failure. It needs confirm, and Member.boot in expect, so that a repeated
 	// request cannot reset it again. A dry run says what each VM would notice. StatusResponse.last_drill has progress and result.
@@ -3370,6 +3394,8 @@ func (*DoRequest_ProtectGuest) isDoRequest_Order() {}
 func (*DoRequest_Mute) isDoRequest_Order() {}
 
 func (*DoRequest_PowerDown) isDoRequest_Order() {}
+
+func (*DoRequest_DropTwins) isDoRequest_Order() {}
 
 func (*DoRequest_Drill) isDoRequest_Order() {}
 
@@ -6698,7 +6724,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x10\n" +
 	"\x03mac\x18\x02 \x01(\tR\x03mac\x12\x16\n" +
 	"\x06bridge\x18\x03 \x01(\tR\x06bridge\x12\x12\n" +
-	"\x04vlan\x18\x04 \x01(\tR\x04vlan\"\xe7\a\n" +
+	"\x04vlan\x18\x04 \x01(\tR\x04vlan\"\x8e\b\n" +
 	"\x06Member\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04role\x18\x02 \x01(\tR\x04role\x12/\n" +
@@ -6723,7 +6749,8 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\taddresses\x182 \x03(\v2\".holdfast.v1.Member.AddressesEntryR\taddresses\x12+\n" +
 	"\x11installed_version\x18F \x01(\tR\x10installedVersion\x12'\n" +
 	"\x0finstall_problem\x18G \x01(\tR\x0einstallProblem\x12\x12\n" +
-	"\x04boot\x18H \x01(\tR\x04boot\x1a<\n" +
+	"\x04boot\x18H \x01(\tR\x04boot\x12%\n" +
+	"\x0eoff_as_planned\x18\xaa\x01 \x01(\bR\foffAsPlanned\x1a<\n" +
 	"\x0eAddressesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"R\n" +
@@ -6743,7 +6770,7 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\x10_disk_free_bytes\"*\n" +
 	"\x04Link\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02up\x18\x02 \x01(\bR\x02up\"\xf8\x13\n" +
+	"\x02up\x18\x02 \x01(\bR\x02up\"\xb4\x14\n" +
 	"\tDoRequest\x12\x19\n" +
 	"\border_id\x18\x01 \x01(\tR\aorderId\x12\x16\n" +
 	"\x06expect\x18\x02 \x01(\tR\x06expect\x12%\n" +
@@ -6800,7 +6827,9 @@ const file_holdfast_v1_pool_proto_rawDesc = "" +
 	"\rprotect_guest\x18F \x01(\v2\x19.holdfast.v1.ProtectGuestH\x00R\fprotectGuest\x12'\n" +
 	"\x04mute\x18G \x01(\v2\x11.holdfast.v1.MuteH\x00R\x04mute\x128\n" +
 	"\n" +
-	"power_down\x18\x8c\x01 \x01(\v2\x16.holdfast.v1.PowerDownH\x00R\tpowerDown\x120\n" +
+	"power_down\x18\x8c\x01 \x01(\v2\x16.holdfast.v1.PowerDownH\x00R\tpowerDown\x12:\n" +
+	"\n" +
+	"drop_twins\x18\xaa\x01 \x01(\v2\x18.holdfast.v1.AboutMemberH\x00R\tdropTwins\x120\n" +
 	"\x05drill\x18H \x01(\v2\x18.holdfast.v1.AboutMemberH\x00R\x05drill\x12A\n" +
 	"\x0erestart_daemon\x18I \x01(\v2\x18.holdfast.v1.AboutMemberH\x00R\rrestartDaemonB\a\n" +
 	"\x05orderB\x13\n" +
@@ -7291,59 +7320,60 @@ var file_holdfast_v1_pool_proto_depIdxs = []int32{
 	59,  // 67: holdfast.v1.DoRequest.protect_guest:type_name -> holdfast.v1.ProtectGuest
 	37,  // 68: holdfast.v1.DoRequest.mute:type_name -> holdfast.v1.Mute
 	19,  // 69: holdfast.v1.DoRequest.power_down:type_name -> holdfast.v1.PowerDown
-	67,  // 70: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
-	67,  // 71: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
-	79,  // 72: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
-	81,  // 73: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
-	82,  // 74: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
-	83,  // 75: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
-	36,  // 76: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
-	87,  // 77: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
-	3,   // 78: holdfast.v1.Migrate.method:type_name -> holdfast.v1.Migration.Method
-	87,  // 79: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
-	6,   // 80: holdfast.v1.Drill.state:type_name -> holdfast.v1.Drill.State
-	85,  // 81: holdfast.v1.Drill.vms:type_name -> holdfast.v1.Drill.Interruption
-	7,   // 82: holdfast.v1.Drill.notification:type_name -> holdfast.v1.Drill.Notification
-	47,  // 83: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
-	86,  // 84: holdfast.v1.Backups.last:type_name -> holdfast.v1.Backups.Stored
-	87,  // 85: holdfast.v1.Backups.next:type_name -> google.protobuf.Timestamp
-	87,  // 86: holdfast.v1.Backups.verified:type_name -> google.protobuf.Timestamp
-	64,  // 87: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
-	8,   // 88: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
-	65,  // 89: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
-	40,  // 90: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
-	42,  // 91: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
-	48,  // 92: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
-	87,  // 93: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
-	9,   // 94: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
-	87,  // 95: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
-	70,  // 96: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
-	17,  // 97: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
-	70,  // 98: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
-	84,  // 99: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
-	80,  // 100: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	80,  // 101: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	80,  // 102: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
-	87,  // 103: holdfast.v1.Backups.Stored.time:type_name -> google.protobuf.Timestamp
-	16,  // 104: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
-	33,  // 105: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
-	71,  // 106: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
-	73,  // 107: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
-	14,  // 108: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
-	10,  // 109: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
-	12,  // 110: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
-	17,  // 111: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
-	69,  // 112: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
-	72,  // 113: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
-	74,  // 114: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
-	15,  // 115: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
-	11,  // 116: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
-	13,  // 117: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
-	111, // [111:118] is the sub-list for method output_type
-	104, // [104:111] is the sub-list for method input_type
-	104, // [104:104] is the sub-list for extension type_name
-	104, // [104:104] is the sub-list for extension extendee
-	0,   // [0:104] is the sub-list for field type_name
+	67,  // 70: holdfast.v1.DoRequest.drop_twins:type_name -> holdfast.v1.AboutMember
+	67,  // 71: holdfast.v1.DoRequest.drill:type_name -> holdfast.v1.AboutMember
+	67,  // 72: holdfast.v1.DoRequest.restart_daemon:type_name -> holdfast.v1.AboutMember
+	79,  // 73: holdfast.v1.Set.policy:type_name -> holdfast.v1.Set.PolicyEntry
+	81,  // 74: holdfast.v1.Policies.hosts:type_name -> holdfast.v1.Policies.HostsEntry
+	82,  // 75: holdfast.v1.Policies.groups:type_name -> holdfast.v1.Policies.GroupsEntry
+	83,  // 76: holdfast.v1.Policies.vms:type_name -> holdfast.v1.Policies.VmsEntry
+	36,  // 77: holdfast.v1.Policies.apart:type_name -> holdfast.v1.Apart
+	87,  // 78: holdfast.v1.Muted.until:type_name -> google.protobuf.Timestamp
+	3,   // 79: holdfast.v1.Migrate.method:type_name -> holdfast.v1.Migration.Method
+	87,  // 80: holdfast.v1.Drill.time:type_name -> google.protobuf.Timestamp
+	6,   // 81: holdfast.v1.Drill.state:type_name -> holdfast.v1.Drill.State
+	85,  // 82: holdfast.v1.Drill.vms:type_name -> holdfast.v1.Drill.Interruption
+	7,   // 83: holdfast.v1.Drill.notification:type_name -> holdfast.v1.Drill.Notification
+	47,  // 84: holdfast.v1.Configure.add_disks:type_name -> holdfast.v1.NewDisk
+	86,  // 85: holdfast.v1.Backups.last:type_name -> holdfast.v1.Backups.Stored
+	87,  // 86: holdfast.v1.Backups.next:type_name -> google.protobuf.Timestamp
+	87,  // 87: holdfast.v1.Backups.verified:type_name -> google.protobuf.Timestamp
+	64,  // 88: holdfast.v1.Import.disks:type_name -> holdfast.v1.ImportDisk
+	8,   // 89: holdfast.v1.DoResponse.state:type_name -> holdfast.v1.DoResponse.State
+	65,  // 90: holdfast.v1.DoResponse.staged:type_name -> holdfast.v1.Staged
+	40,  // 91: holdfast.v1.DoResponse.policy_plan:type_name -> holdfast.v1.PolicyPlan
+	42,  // 92: holdfast.v1.DoResponse.placement:type_name -> holdfast.v1.Placement
+	48,  // 93: holdfast.v1.DoResponse.config:type_name -> holdfast.v1.Configuration
+	87,  // 94: holdfast.v1.Event.time:type_name -> google.protobuf.Timestamp
+	9,   // 95: holdfast.v1.Event.weight:type_name -> holdfast.v1.Event.Weight
+	87,  // 96: holdfast.v1.EventsRequest.since:type_name -> google.protobuf.Timestamp
+	70,  // 97: holdfast.v1.EventsResponse.events:type_name -> holdfast.v1.Event
+	17,  // 98: holdfast.v1.WaitResponse.status:type_name -> holdfast.v1.StatusResponse
+	70,  // 99: holdfast.v1.WaitResponse.events:type_name -> holdfast.v1.Event
+	84,  // 100: holdfast.v1.Policies.Settings.values:type_name -> holdfast.v1.Policies.Settings.ValuesEntry
+	80,  // 101: holdfast.v1.Policies.HostsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	80,  // 102: holdfast.v1.Policies.GroupsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	80,  // 103: holdfast.v1.Policies.VmsEntry.value:type_name -> holdfast.v1.Policies.Settings
+	87,  // 104: holdfast.v1.Backups.Stored.time:type_name -> google.protobuf.Timestamp
+	16,  // 105: holdfast.v1.Pool.Status:input_type -> holdfast.v1.StatusRequest
+	33,  // 106: holdfast.v1.Pool.Do:input_type -> holdfast.v1.DoRequest
+	71,  // 107: holdfast.v1.Pool.Events:input_type -> holdfast.v1.EventsRequest
+	73,  // 108: holdfast.v1.Pool.Wait:input_type -> holdfast.v1.WaitRequest
+	14,  // 109: holdfast.v1.Pool.Invite:input_type -> holdfast.v1.InviteRequest
+	10,  // 110: holdfast.v1.Pool.Halt:input_type -> holdfast.v1.HaltRequest
+	12,  // 111: holdfast.v1.Pool.GoOn:input_type -> holdfast.v1.GoOnRequest
+	17,  // 112: holdfast.v1.Pool.Status:output_type -> holdfast.v1.StatusResponse
+	69,  // 113: holdfast.v1.Pool.Do:output_type -> holdfast.v1.DoResponse
+	72,  // 114: holdfast.v1.Pool.Events:output_type -> holdfast.v1.EventsResponse
+	74,  // 115: holdfast.v1.Pool.Wait:output_type -> holdfast.v1.WaitResponse
+	15,  // 116: holdfast.v1.Pool.Invite:output_type -> holdfast.v1.InviteResponse
+	11,  // 117: holdfast.v1.Pool.Halt:output_type -> holdfast.v1.HaltResponse
+	13,  // 118: holdfast.v1.Pool.GoOn:output_type -> holdfast.v1.GoOnResponse
+	112, // [112:119] is the sub-list for method output_type
+	105, // [105:112] is the sub-list for method input_type
+	105, // [105:105] is the sub-list for extension type_name
+	105, // [105:105] is the sub-list for extension extendee
+	0,   // [0:105] is the sub-list for field type_name
 }
 
 func init() { file_holdfast_v1_pool_proto_init() }
@@ -7399,6 +7429,7 @@ func file_holdfast_v1_pool_proto_init() {
 		(*DoRequest_ProtectGuest)(nil),
 		(*DoRequest_Mute)(nil),
 		(*DoRequest_PowerDown)(nil),
+		(*DoRequest_DropTwins)(nil),
 		(*DoRequest_Drill)(nil),
 		(*DoRequest_RestartDaemon)(nil),
 	}

@@ -68,6 +68,7 @@ func (m *Manager) table() map[string]command {
 
 		// Members.
 		"maintain":       {role: api.Operator, inspect: m.moves.inspectMaintain, impact: m.moves.evacuationImpact},
+		"drop_twins":     {role: api.Operator, plan: m.moves.planDropTwins},
 		"leave":          {role: api.Operator, inspect: m.moves.inspectLeave, impact: m.moves.leaveImpact},
 		"resume":         {role: api.Operator, plan: m.moves.planResume, impact: says(resumeImpact)},
 		"clear":          {role: api.Operator, plan: m.planClear, impact: says(clearImpact)},

@@ -104,10 +104,10 @@ func (m *reverter) notice(n *model.Notice) {
 	switch n.Kind {
 	case model.NoticeEvacuated:
 		if u := m.untilBoot(); u.Resume && u.Boot == m.cfg.Boot {
-			m.node.Later(model.Event{Kind: model.EventLeaving, Flags: model.FlagOn})
+			m.cfg.Guests.SetDeparting(true)
 		}
 	case model.NoticeResumed:
-		m.node.Later(model.Event{Kind: model.EventLeaving})
+		m.cfg.Guests.SetDeparting(false)
 		if m.untilBoot().Resume { // there is no maintenance left to end; if this fails, afterBoot notices that
 			go func() { _ = m.changeUntilBoot(m.node.Context(), func(u *untilBoot) { u.Resume = false }) }()
 		}

@@ -1,7 +1,6 @@
 package guest
 
 import (
-	"holdfast/engine/model"
 	"holdfast/xen/hypervisor"
 	"holdfast/xen/internal/core/events"
 	"holdfast/xen/internal/vm/guestconfig"
@@ -40,12 +39,7 @@ func (v *VM) sameMachine(b hypervisor.Definition) bool {
 
 // reconfigure changes the definition of a VM without an instance, and destroys the paused domains that were made from the old one.
 func (v *VM) reconfigure(definition hypervisor.Definition) {
-	// The log can reach this host later than the first checkpoint of the new guest. The engine must not count on that any more.
-	if t := v.twin; t != nil && t.standby.HasCheckpoint() {
-		v.env.Later(model.Event{Kind: model.EventStandbyFailed, Flags: model.FlagLost})
-	}
-	v.dropPrecreated()
-	v.dropTwin()
+	v.dropPaused() // the log can reach this host later than the first checkpoint of the new guest
 	v.definition.Config, v.definition.Disks, v.outdated = definition.Config, definition.Disks, false
 	v.port.Redefine(definition)
 	if v.volume != nil && definition.Disks != nil {

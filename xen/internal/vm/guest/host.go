@@ -57,6 +57,7 @@ type Config struct {
 // Host has the VMs on this host. Its methods are for the loop, unless they say otherwise.
 type Host struct {
 	outputLease time.Duration // as the engine knows it
+	departing   bool          // see SetDeparting
 
 	cfg    Config
 	vms    map[model.VMID]*VM
@@ -188,6 +189,9 @@ func (h *Host) poll() {
 	}
 	for _, v := range h.All() {
 		v.poll()
+	}
+	if h.departing {
+		h.dropTwins(false)
 	}
 }
 

@@ -102,6 +102,7 @@ var orders = []struct{ field, body, want string }{
 	{"move_copy", `{"vm": "db", "from": "b", "to": "c"}`, operators},
 	{"grow", `{"vm": "db", "disk": "xvda", "bytes": 8388608}`, operators},
 	{"maintain", `{"member": "b"}`, operators},
+	{"drop_twins", `{"member": "b"}`, operatorsShell},
 	{"resume", `{"member": "b"}`, operators},
 	{"leave", `{"member": "b"}`, operators},
 	{"clear", `{}`, operators},
