@@ -3,7 +3,7 @@ package history
 import "olympos.io/encoding/edn"
 
 // plain reads the EDN that histories consist of: keywords, integers, texts without escapes, and pairs of these. Whatever else it
-// meets it leaves to package edn, which is slow and knows everything.
+// meets it leaves to package edn, which knows everything and is far slower: see BenchmarkEDN.
 type plain struct {
 	text []byte
 	at   int
@@ -155,7 +155,8 @@ func (p *plain) skip() bool {
 			p.at++
 			depth--
 		default:
-			begin, word := p.at, p.token()
+			begin := p.at
+			word := p.token()
 			if len(word) == 0 {
 				return false
 			}
