@@ -17,10 +17,10 @@ import (
 
 // This build is for hosts: the lab brings network stacks and clients of databases, which are three quarters of the program.
 
-// labProgram is this program with the lab.
+// labProgram is the name under which a user may have installed the full build beside this one. Releases have always looked for it.
 const labProgram = "holdfast-lab"
 
-var errNoLab = errors.New("the lab is a program of its own, " + labProgram + ", which is not installed here")
+var errNoLab = errors.New(`this build has neither the lab nor the daemon backend; run "make build" in Holdfast's source tree on Linux, and use bin/holdfast`)
 
 // handOver continues as the program with the lab, with the same arguments.
 func handOver() error {
@@ -33,32 +33,24 @@ func handOver() error {
 
 func (a *app) labCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "lab", Short: "Run real Xen hosts in emulated machines (needs " + labProgram + ")", DisableFlagParsing: true,
+		Use: "lab", Short: "Run real Xen hosts in emulated machines (not in this build)", DisableFlagParsing: true,
 		RunE: func(*cobra.Command, []string) error { return handOver() },
 	}
 }
 
-func driverNames() string { return "those of " + labProgram }
+func driverNames() string { return "none in this build" }
 
 func (*certifyFlags) checkLab() error { return handOver() }
 
 func (*app) openLab(*certifyFlags, stream) (scenarios.Backend, error) { return nil, errNoLab }
 
-// handOverDaemons hands over as well: the daemon is not in this program.
-func handOverDaemons() error {
-	if err := handOver(); !errors.Is(err, errNoLab) {
-		return err
-	}
-	return errors.New("--backend daemon needs Linux and the program " + labProgram + ", which is not installed here")
-}
-
-func openDaemons(*certifyFlags) (scenarios.Backend, error)                { return nil, handOverDaemons() }
-func daemonCampaign() (campaign.Backend, error)                           { return nil, handOverDaemons() }
-func drawPlan(uint64) (string, error)                                     { return "", handOverDaemons() }
+func openDaemons(*certifyFlags) (scenarios.Backend, error)                { return nil, handOver() }
+func daemonCampaign() (campaign.Backend, error)                           { return nil, handOver() }
+func drawPlan(uint64) (string, error)                                     { return "", handOver() }
 func planCommands() []*cobra.Command                                      { return nil }
-func (*app) replayPlan(context.Context, string, uint64, bool, bool) error { return handOverDaemons() }
-func (*app) reducePlan(context.Context, string, reduceFlags) error        { return handOverDaemons() }
+func (*app) replayPlan(context.Context, string, uint64, bool, bool) error { return handOver() }
+func (*app) reducePlan(context.Context, string, reduceFlags) error        { return handOver() }
 
-func (*exploration) daemons(context.Context) (campaign.Backend, error) { return nil, handOverDaemons() }
+func (*exploration) daemons(context.Context) (campaign.Backend, error) { return nil, handOver() }
 
 func asRemoteExit(error) (int, bool) { return 0, false }
