@@ -35,6 +35,7 @@ import (
 	"holdfast/xen/api/holdfast/v1/holdfastv1connect"
 	"holdfast/xen/lab"
 	"holdfast/xen/lab/agent"
+	"holdfast/xen/lab/internal/poolsetup"
 	"holdfast/xen/lab/workload"
 )
 
@@ -174,17 +175,10 @@ func (p stockPool) found(patience string) {
 			p.must(m, `printf '[Service]\nWatchdogSec=10min\nTimeoutStartSec=10min\n' >/etc/systemd/system/holdfastd.service.d/slow.conf`)
 			p.must(m, "systemctl daemon-reload; dmesg -n 1; sync") // the serial console takes most of a host's time when it is used
 		}
-		addresses := func(m string) string {
-			n := lab.Number(m)
-			if m == lab.Witness {
-				return " --management " + lab.Address("mgmt", n)
-			}
-			return " --management " + lab.Address("mgmt", n) + " --a1 " + lab.Address("alink0", n) + " --a2 " + lab.Address("alink1", n)
-		}
-		joins := regexp.MustCompile(`holdfast join \S+`).FindAllString(p.must("a", "holdfast init plant"+addresses("a")), -1)
+		joins := poolsetup.JoinCommands(p.must("a", "holdfast init plant"+poolsetup.AddressFlags("a")))
 		require.Len(p, joins, 2)
-		p.must("b", joins[0]+addresses("b"))
-		p.must(lab.Witness, joins[1]+addresses(lab.Witness))
+		p.must("b", joins[0]+poolsetup.AddressFlags("b"))
+		p.must(lab.Witness, joins[1]+poolsetup.AddressFlags(lab.Witness))
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"holdfast/xen/lab"
 	"holdfast/xen/lab/agent"
 	"holdfast/xen/lab/image"
+	"holdfast/xen/lab/internal/poolsetup"
 	"holdfast/xen/member"
 )
 
@@ -119,7 +120,7 @@ func (d *holdfast) Protect(ctx context.Context, p *Pool) error {
 			return err
 		}
 	}
-	found := "holdfast init plant" + addresses(p.Home)
+	found := "holdfast init plant" + poolsetup.AddressFlags(p.Home)
 	if p.Witness == "" {
 		found += " --no-witness"
 	}
@@ -127,39 +128,19 @@ func (d *holdfast) Protect(ctx context.Context, p *Pool) error {
 	if err != nil {
 		return err
 	}
-	joins := joinsIn(said)
+	joins := poolsetup.JoinCommands(said)
 	for i, name := range p.Machines()[1:] {
 		if i >= len(joins) {
 			return fmt.Errorf("holdfast init names no way to join for %s: %s", name, said)
 		}
 		p.Say("%s joins the pool", name)
-		if _, err := p.Shell(ctx, name, joins[i]+addresses(name)); err != nil {
+		if _, err := p.Shell(ctx, name, joins[i]+poolsetup.AddressFlags(name)); err != nil {
 			return err
 		}
 	}
 	p.Say("the second host gets its copy")
 	_, err = p.Shell(ctx, p.Home, fmt.Sprintf("holdfast protect %s %s", p.Guest.Name, p.Level))
 	return err
-}
-
-// addresses returns the flags that say where a machine is reached.
-func addresses(name string) string {
-	n := lab.Number(name)
-	flags := " --management " + lab.Address("mgmt", n)
-	if name != lab.Witness {
-		flags += " --a1 " + lab.Address("alink0", n) + " --a2 " + lab.Address("alink1", n)
-	}
-	return flags
-}
-
-// joinsIn returns the commands by which others join, as "holdfast init" prints them: that of a host comes first.
-func joinsIn(said string) (commands []string) {
-	for line := range strings.Lines(said) {
-		if line = strings.TrimSpace(line); strings.HasPrefix(line, "holdfast join ") {
-			commands = append(commands, line)
-		}
-	}
-	return commands
 }
 
 // Protected asks the hosts. One that hears no majority may know less than the other.

@@ -9,11 +9,11 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"sync"
 
 	"holdfast/xen/lab"
+	"holdfast/xen/lab/internal/poolsetup"
 )
 
 // members are the machines that run the daemon.
@@ -96,8 +96,6 @@ func level(column, name, lease string) protection {
 
 const awaitRedundant = `until holdfast status --json 2>/dev/null | grep -q '"state": *"REDUNDANT"'; do sleep 1; done`
 
-var joinCommand = regexp.MustCompile(`holdfast join \S+`)
-
 // formPool founds the pool, unless the lab has one.
 func (b *bench) formPool(ctx context.Context) error {
 	const marker = "/run/pool-formed"
@@ -107,20 +105,17 @@ func (b *bench) formPool(ctx context.Context) error {
 	configure := func(text string) string {
 		return "until grep -q waiting /var/log/daemon.log; do sleep 0.2; done\ncat >/etc/holdfast/holdfast.toml <<'END'\n" + text + "END\n"
 	}
-	addresses := func(host int) string {
-		return fmt.Sprintf(" --management %s --a1 %s --a2 %s", lab.Address("mgmt", host), lab.Address("alink0", host), lab.Address("alink1", host))
-	}
-	out, err := b.onHost(ctx, "a", configure(settings+hostSettings)+"holdfast init bench"+addresses(0))
+	out, err := b.onHost(ctx, "a", configure(settings+hostSettings)+"holdfast init bench"+poolsetup.AddressFlags("a"))
 	if err != nil {
 		return err
 	}
-	joins := joinCommand.FindAllString(out, -1)
+	joins := poolsetup.JoinCommands(out)
 	if len(joins) != 2 {
 		return fmt.Errorf("holdfast init printed %d commands to join, expected 2: %s", len(joins), out)
 	}
 	return b.steps(ctx,
-		step{"b", configure(settings+hostSettings) + joins[0] + addresses(1)},
-		step{lab.Witness, configure(settings) + joins[1] + " --management " + lab.Address("mgmt", lab.Number(lab.Witness))},
+		step{"b", configure(settings+hostSettings) + joins[0] + poolsetup.AddressFlags("b")},
+		step{lab.Witness, configure(settings) + joins[1] + poolsetup.AddressFlags(lab.Witness)},
 		step{"a", "touch " + marker})
 }
 
