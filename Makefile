@@ -321,8 +321,8 @@ fuzz: ## fuzz every parser for FUZZTIME each (default 10s)
 
 planted: overlay ## plant each of the protocol bugs: every one must be found; prints what found it (ROUNDS=3: random plans as well)
 	@mkdir -p out && rm -f out/planted.md out/planted-daemon.md out/planted-campaign.md
-	HOLDFAST_ROUNDS=$(ROUNDS) HOLDFAST_BUGS=$(BUGS) HOLDFAST_TABLE=$(CURDIR)/out/planted.md HOLDFAST_DAEMON_TABLE=$(CURDIR)/out/planted-daemon.md \
-	  HOLDFAST_CAMPAIGN_TABLE=$(CURDIR)/out/planted-campaign.md $(TEST) $(SEEDED) -count=1 -timeout 12h -tags planted -run Planted $(PLANTED); \
+	HOLDFAST_ROUNDS=$(ROUNDS) HOLDFAST_BUGS=$(BUGS) HOLDFAST_TABLES=$(CURDIR)/out \
+	  $(TEST) $(SEEDED) -count=1 -timeout 12h -tags planted -run Planted $(PLANTED); \
 	  status=$$?; cat out/planted.md out/planted-daemon.md out/planted-campaign.md 2>/dev/null; exit $$status
 
 lab-deps: ## install what the lab needs: QEMU and tools (Debian or a derivative; as root or with sudo)

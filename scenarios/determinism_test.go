@@ -45,7 +45,7 @@ func TestSameSeedInAnotherProcess(t *testing.T) {
 		t.Skip("each run is one goroutine")
 	}
 	const cases = 40
-	if os.Getenv("HOLDFAST_TRACES") != "" {
+	if os.Getenv("HOLDFAST_TEST_CHILD") != "" {
 		for i := range cases {
 			fmt.Println("trace", traceOf(t, i))
 		}
@@ -54,7 +54,7 @@ func TestSameSeedInAnotherProcess(t *testing.T) {
 	self, err := os.Executable()
 	require.NoError(t, err)
 	other := exec.Command(self, "-test.run", "^TestSameSeedInAnotherProcess$")
-	other.Env = append(os.Environ(), "HOLDFAST_TRACES=1")
+	other.Env = append(os.Environ(), "HOLDFAST_TEST_CHILD=1")
 	out, err := other.Output()
 	require.NoError(t, err)
 	i := 0

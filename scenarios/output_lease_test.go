@@ -59,11 +59,11 @@ func TestLibraryWithLeases(t *testing.T) {
 	}
 }
 
-// TestRandomPlansWithLeases runs HOLDFAST_LEASE_PLANS plans, by default 100.
+// TestRandomPlansWithLeases runs HOLDFAST_ROUNDS plans, by default 100.
 func TestRandomPlansWithLeases(t *testing.T) {
 	t.Parallel()
 	plans := 100
-	if text := os.Getenv("HOLDFAST_LEASE_PLANS"); text != "" {
+	if text := os.Getenv("HOLDFAST_ROUNDS"); text != "" {
 		var err error
 		plans, err = strconv.Atoi(text)
 		require.NoError(t, err)

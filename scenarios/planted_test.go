@@ -7,6 +7,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strconv"
@@ -96,7 +97,7 @@ type row struct {
 }
 
 // TestPlantedBugs plants each bug and demands that its script finds it. HOLDFAST_ROUNDS is the number of rounds, each with other seeds, in
-// which random plans look for it as well; none are usual. HOLDFAST_TABLE names the file that the table of what found it is written to.
+// which random plans look for it as well; none are usual. HOLDFAST_TABLES names the folder that the table of what found it is written to.
 // HOLDFAST_BUGS, names with commas, leaves all other bugs out.
 func TestPlantedBugs(t *testing.T) {
 	rounds, _ := strconv.Atoi(os.Getenv("HOLDFAST_ROUNDS"))
@@ -123,8 +124,8 @@ func TestPlantedBugs(t *testing.T) {
 	if only == "" && rounds > 0 {
 		require.Greater(t, byPlans, len(rows)/2, "bugs that random plans found")
 	}
-	if path := os.Getenv("HOLDFAST_TABLE"); path != "" {
-		require.NoError(t, os.WriteFile(path, []byte(table(rows)), 0o644))
+	if folder := os.Getenv("HOLDFAST_TABLES"); folder != "" {
+		require.NoError(t, os.WriteFile(filepath.Join(folder, "planted.md"), []byte(table(rows)), 0o644))
 	}
 }
 

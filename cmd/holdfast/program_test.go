@@ -16,7 +16,7 @@ import (
 
 // asProgram is the environment variable that makes this test the program under test: what it does is then covered by what
 // the test was built with, such as the race detector.
-const asProgram = "HOLDFAST_TEST_AS_PROGRAM"
+const asProgram = "HOLDFAST_TEST_CHILD"
 
 func TestMain(m *testing.M) {
 	if os.Getenv(asProgram) != "" {

@@ -33,7 +33,7 @@ func TestBoundGarbage(t *testing.T) {
 
 // inOwnProcess reports whether this process is there for one test. If not, it has the test done in such a one.
 func inOwnProcess(t *testing.T) bool {
-	const alone = "HOLDFAST_TEST_ALONE"
+	const alone = "HOLDFAST_TEST_CHILD"
 	if os.Getenv(alone) != "" {
 		return true
 	}

@@ -68,21 +68,7 @@
 // # Tests of checkpoints
 //
 // The tests of transparent checkpoints and of AVX run an unmodified Debian kernel with the load of package probe. A test that fails
-// saves the logs of the daemons, Xen, dom0 and the guest below out/lab. They read these variables, each with the prefix HOLDFAST_LAB_:
-//
-//	DEBIAN          the guest's kernel: 12 for Linux 6.1 (the default), 13 for Linux 6.12, or 14 for the newest in trixie-backports
-//	TYPE            pvh (the default), or hvm with an emulated NIC and IDE disk that the guest unplugs
-//	KERNEL_OPTIONS  more options for the guest's kernel
-//	VCPUS           the guest's vCPUs, each with one NIC queue and one disk queue (1)
-//	HOST_CPUS       the hosts' CPUs (1)
-//	CHECKPOINTS     how many must pass without a line in the kernel's log (1000); 0 skips that phase
-//	CUTS            the power cuts that follow (5)
-//	SECONDS         how long TestProbeGuest keeps up the load, without protection
-//	SEED            chooses the delays before the cuts, and the clients' operations
-//	PATIENCE        the members' setting patience (3); a higher one also extends the test's time limits
-//	METHOD          cooperative runs the cuts with that method, and allows its log lines
-//	KEEP            if set, the guest and the lab keep running, for a next test with the same guest
-//	BIN             the absolute path of a folder from "make build", instead of new programs
+// saves the logs of the daemons, Xen, dom0 and the guest below out/lab. docs/dev/variables.md lists the variables that they read.
 //
 // Under full load, Linux 6.1 usually logs a timing warning here. "hrtimer: interrupt took" means that three timer interrupts in a row
 // overran the next timer, which the lab's dom0s log too. "Long readout interval" comes from a busy computer. The TSC is marked unstable

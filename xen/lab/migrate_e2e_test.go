@@ -15,10 +15,10 @@ import (
 )
 
 // TestLiveMigration moves a guest at level ha between the hosts, and logs its pauses beside those of an equal guest under xl migrate.
-// The guest must keep its boot ID, its connection and its level. HOLDFAST_LAB_MOVES is the number of moves of each kind.
+// The guest must keep its boot ID, its connection and its level. HOLDFAST_ROUNDS is the number of moves of each kind.
 func TestLiveMigration(t *testing.T) {
 	needLab(t)
-	moves := envInt(t, "HOLDFAST_LAB_MOVES", 3)
+	moves := envInt(t, "HOLDFAST_ROUNDS", 3)
 	p := newProbePool(t, envInt(t, "HOLDFAST_LAB_DEBIAN", 12))
 	p.level = "ha"
 	l := p.connect()

@@ -15,7 +15,7 @@ import (
 )
 
 // env names the bug that a copy of the test binary runs with.
-const env = "HOLDFAST_PLANT"
+const env = "HOLDFAST_PLANTED"
 
 func init() {
 	for _, bug := range planted.All() {

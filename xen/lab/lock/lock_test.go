@@ -13,7 +13,7 @@ import (
 
 // TestMain lets the test program stand in for another process that holds a lock.
 func TestMain(m *testing.M) {
-	if name := os.Getenv("HOLDFAST_TEST_HOLD"); name != "" {
+	if name := os.Getenv("HOLDFAST_TEST_CHILD"); name != "" {
 		_, err := Take(name, "the test")
 		fmt.Println(err)
 		select {}
@@ -37,7 +37,7 @@ func TestOneHolderAtATime(t *testing.T) {
 func TestLockEndsWithItsProcess(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "lock")
 	other := exec.Command(os.Args[0])
-	other.Env = append(os.Environ(), "HOLDFAST_TEST_HOLD="+name)
+	other.Env = append(os.Environ(), "HOLDFAST_TEST_CHILD="+name)
 	out, err := other.StdoutPipe()
 	require.NoError(t, err)
 	require.NoError(t, other.Start())

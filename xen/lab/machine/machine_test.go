@@ -21,7 +21,7 @@ import (
 
 func TestMain(m *testing.M) {
 	fakeqemu.Main()
-	if dir := os.Getenv("HOLDFAST_TEST_START"); dir != "" {
+	if dir := os.Getenv("HOLDFAST_TEST_CHILD"); dir != "" {
 		startAndWait(dir)
 	}
 	os.Exit(m.Run())
@@ -232,7 +232,7 @@ func startAndWait(dir string) {
 func TestMachineEndsWithItsProcess(t *testing.T) {
 	c := config(t)
 	other := exec.Command(os.Args[0])
-	other.Env = append(os.Environ(), "HOLDFAST_TEST_START="+c.Dir)
+	other.Env = append(os.Environ(), "HOLDFAST_TEST_CHILD="+c.Dir)
 	out, err := other.StdoutPipe()
 	require.NoError(t, err)
 	require.NoError(t, other.Start())

@@ -5,6 +5,7 @@ package backend
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -32,7 +33,7 @@ var catch = map[planted.Bug]struct {
 const plantedSeeds = 60
 
 // TestPlantedBugs plants each of the daemon's bugs, and demands a safety verdict from its script. TestLibrary runs the same scripts without
-// them. HOLDFAST_BUGS, names with commas, leaves all other bugs out. HOLDFAST_DAEMON_TABLE names a file for the table of what found them.
+// them. HOLDFAST_BUGS, names with commas, leaves all other bugs out. HOLDFAST_TABLES names a folder for the table of what found them.
 func TestPlantedBugs(t *testing.T) {
 	only := os.Getenv("HOLDFAST_BUGS")
 	table := "\n| bug in the daemon | breaks | script | which names | seeds |\n|---|---|---|---|---|\n"
@@ -49,8 +50,8 @@ func TestPlantedBugs(t *testing.T) {
 		})
 	}
 	t.Log(table)
-	if path := os.Getenv("HOLDFAST_DAEMON_TABLE"); path != "" {
-		require.NoError(t, os.WriteFile(path, []byte(table), 0o644))
+	if folder := os.Getenv("HOLDFAST_TABLES"); folder != "" {
+		require.NoError(t, os.WriteFile(filepath.Join(folder, "planted-daemon.md"), []byte(table), 0o644))
 	}
 }
 

@@ -5,6 +5,7 @@ package campaign_test
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -16,7 +17,7 @@ import (
 )
 
 // bugVariable tells a worker which bug to plant.
-const bugVariable = "HOLDFAST_PLANTED_BUG"
+const bugVariable = "HOLDFAST_PLANTED"
 
 func init() {
 	beforeWork = func() {
@@ -42,7 +43,7 @@ var needs = map[planted.Bug]string{
 const plantedSeeds = 200
 
 // TestPlantedBugs demands that random plans find each bug that destroys data or makes status untrue, in a plan that passes without the
-// bug. HOLDFAST_BUGS, names with commas, leaves all other bugs out. HOLDFAST_CAMPAIGN_TABLE names a file for the table of what found them.
+// bug. HOLDFAST_BUGS, names with commas, leaves all other bugs out. HOLDFAST_TABLES names a folder for the table of what found them.
 func TestPlantedBugs(t *testing.T) {
 	only := os.Getenv("HOLDFAST_BUGS")
 	table := "\n| bug in the daemon | breaks | random plans report | seeds |\n|---|---|---|---|\n"
@@ -56,8 +57,8 @@ func TestPlantedBugs(t *testing.T) {
 		})
 	}
 	t.Log(table)
-	if path := os.Getenv("HOLDFAST_CAMPAIGN_TABLE"); path != "" {
-		require.NoError(t, os.WriteFile(path, []byte(table), 0o644))
+	if folder := os.Getenv("HOLDFAST_TABLES"); folder != "" {
+		require.NoError(t, os.WriteFile(filepath.Join(folder, "planted-campaign.md"), []byte(table), 0o644))
 	}
 }
 

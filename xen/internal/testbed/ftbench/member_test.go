@@ -21,7 +21,7 @@ import (
 )
 
 // memberVariable makes the test program a member of the pool, which the benchmark calls over the socket at file descriptor 3.
-const memberVariable = "HOLDFAST_FT_MEMBER"
+const memberVariable = "HOLDFAST_TEST_CHILD"
 
 func TestMain(m *testing.M) {
 	if os.Getenv(memberVariable) == "" {
