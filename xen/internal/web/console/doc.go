@@ -30,6 +30,10 @@
 //     The style sheet removes the colours.
 //   - An action is data. Describe it in actions, and use actionButton. That gives it the dry run, the check of the role, and the
 //     disabled state.
+//   - The daemon decides when an operation has ended. A dialog shows its record, and infers nothing from the status.
+//   - Decide by codes and fields, never by the wording of a message.
+//   - Commands' roles, settings and events come from the daemon's tables, which "make reference" writes to model/tables.js and
+//     model/catalogue.js.
 //   - Browser tests use the data- attributes and ARIA roles. Keep them stable.
 //
 // "make script-lint" checks the JSDoc types against the API's schema, "make script-test" runs the model in Node.js, and "make

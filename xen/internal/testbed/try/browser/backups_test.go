@@ -38,6 +38,7 @@ func TestBackupSchedule(t *testing.T) {
 	b.checkPage("backup-dialog", live)
 	confirm()
 	b.seeText("#last-backup", "s ago")
+	b.seeText("#last-verified", ":") // a time of day
 	b.seeText(card, "Every 24 h from 02:00 to nas, keeping 7")
 
 	schedule("backup-keep", "1", "the console may not")

@@ -30,11 +30,14 @@ const (
 	unreachable  = "net::ERR_"
 )
 
-func startPool(t testing.TB, vms int) *try.Pool {
+func startPool(t testing.TB, vms int) *try.Pool { return startPoolWith(t, try.Options{VMs: vms}) }
+
+func startPoolWith(t testing.TB, options try.Options) *try.Pool {
 	startChromium(t) // skips the test before it has cost anything
 	ctx, cancel := context.WithTimeout(t.Context(), 3*limit)
 	defer cancel()
-	p, err := try.Start(ctx, try.Options{VMs: vms, BootTime: 100 * time.Millisecond, Patience: 2})
+	options.BootTime, options.Patience = 100*time.Millisecond, 2
+	p, err := try.Start(ctx, options)
 	require.NoError(t, err)
 	t.Cleanup(func() { assert.NoError(t, p.Close()) })
 	return p
@@ -294,7 +297,7 @@ func TestMaintenanceIsDoneOnlyWhenTheHostIsEmpty(t *testing.T) {
 	b.screenshot("maintain-waiting")
 
 	require.NoError(t, p.SetPower("a", true))
-	b.seeText(dialog("done"), "No VM of the pool runs on b any more.")
+	b.seeText(dialog("done"), "No VM runs on b any more")
 	b.seeText(dialog("done"), "VMs outside the pool do not move")
 	b.screenshot("maintain-done")
 }

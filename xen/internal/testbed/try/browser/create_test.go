@@ -51,7 +51,7 @@ func TestVMFromCreateToDelete(t *testing.T) {
 	assert.Equal(t, 1, evaluate[int](b, `new Set([...document.querySelectorAll("dialog input")].map(e => getComputedStyle(e).color)).size`),
 		"a number must not look like a placeholder")
 	assert.Empty(t, levelOf(t, p.Member("a"), "erp"), "nothing happens before the confirmation")
-	confirm("erp has level ha")
+	confirm("erp is redundant at level ha")
 
 	b.visit("#/vm/erp")
 	b.seeText("#disc", "windows_server")

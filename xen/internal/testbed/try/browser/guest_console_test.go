@@ -3,6 +3,8 @@
 package browser
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/chromedp/cdproto/input"
@@ -89,7 +91,7 @@ func TestScreen(t *testing.T) {
 	b.seeKeys(1)
 	b.click(`[data-action=ctrl-alt-del]`)
 	b.seeKeys(4)
-	b.click(`input[name=line]`)
+	b.click(`[name=line]`)
 	b.press("a!" + kb.Enter) // with Shift
 	b.seeKeys(8)
 
@@ -98,6 +100,57 @@ func TestScreen(t *testing.T) {
 	b.see(connectedTo("a"))
 	b.seeKeys(0)
 	assert.Equal(t, 1, b.count(".display canvas"))
+}
+
+func TestPastedTextIsTypedWholeOrRefused(t *testing.T) {
+	t.Parallel()
+	b := logIn(t, startPool(t, 0))
+	b.visit("#/screen/db")
+	b.seeKeys(0)
+	// Records the keys that the guest is sent, and takes out the pause after each.
+	evaluate[bool](b, `{
+		const send = WebSocket.prototype.send, wait = setTimeout, keyEvent = 4, shift = 0xe1, characterMs = 50;
+		window.typed = "";
+		WebSocket.prototype.send = function (message) {
+			if (message[0] == keyEvent && message[1] && message[7] != shift) typed += String.fromCharCode(message[7]);
+			send.call(this, message);
+		};
+		window.setTimeout = (resume, ms) => wait(resume, ms == characterMs ? 0 : ms);
+		true
+	}`)
+	paste := func(text string) {
+		b.click(`[name=line]`)
+		evaluate[bool](b, `document.activeElement.select(), true`)
+		_, err := chromedp.Call(b.ctx, input.InsertText, input.InsertTextParams{Text: text})
+		require.NoError(t, err)
+		b.click(`[data-action=type-line]`)
+	}
+
+	paste("cd /srv/cache\nrm -r old\nls /srv/data")
+	assert.Contains(t, evaluate[string](b, `document.querySelector("[name=line]").validationMessage`), "several lines")
+	b.screenshot("paste-refused")
+
+	line := "echo ssh-rsa " + strings.Repeat("AAAAB3NzaC1yc2E", 24) + " ops >> .ssh/authorized_keys"
+	paste(line + "\n")
+	b.until(`typed.endsWith("\r")`)
+	assert.Equal(t, line+"\r", evaluate[string](b, `typed`))
+}
+
+func TestScreenFitsTheWindow(t *testing.T) {
+	t.Parallel()
+	b := logIn(t, startPool(t, 0))
+	b.visit("#/screen/db")
+	b.seeKeys(0)
+	for _, size := range [][2]int64{{1280, 900}, {1920, 1080}, {1280, 650}, {800, 1000}} {
+		b.do(chromedp.EmulateViewport(size[0], size[1]))
+		b.settle()
+		b.until(`(() => {
+			const frame = document.querySelector(".display"), picture = frame.querySelector("canvas");
+			return Math.abs(Math.min(frame.clientHeight - picture.clientHeight, frame.clientWidth - picture.clientWidth)) <= 1;
+		})()`)
+		assert.Zero(t, evaluate[int](b, `document.documentElement.scrollHeight - innerHeight`), "the page scrolls at %v", size)
+		b.screenshot(fmt.Sprintf("screen-%dx%d", size[0], size[1]))
+	}
 }
 
 func TestSerialConsole(t *testing.T) {

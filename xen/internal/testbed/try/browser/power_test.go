@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"holdfast/xen/api"
 	"holdfast/xen/internal/testbed/try"
 )
 
@@ -30,6 +31,10 @@ func TestResourcesAndLoad(t *testing.T) {
 func TestPowerDown(t *testing.T) {
 	t.Parallel()
 	p := startPool(t, 0)
+	link, err := p.Member("a").Link(t.Context(), "night-shift", api.Viewer)
+	require.NoError(t, err)
+	onHost := open(t, link)
+	onHost.expectNetworkErrors(unreachable)
 	b := logIn(t, p)
 	b.click(`[data-action=power-down]`)
 	b.click(`input[name=except]`)
@@ -46,15 +51,21 @@ func TestPowerDown(t *testing.T) {
 	require.Eventually(t, func() bool {
 		return !slices.ContainsFunc(p.State().Members, func(m try.MemberState) bool { return m.Powered == (m.Name == "a" || m.Name == "b") })
 	}, limit, 100*time.Millisecond)
+	b.seeText(`[data-member=a]`, "Off as planned")
+	b.screenshot("off-as-planned")
+	onHost.seeText(stale+" .summary", "a was powering off as planned")
+	consoles := evaluate[string](onHost, `document.querySelector(".consoles").textContent`)
+	require.Contains(t, consoles, "console on w")
+	require.NotContains(t, consoles, "console on b")
 
 	require.NoError(t, p.SetPower("a", true))
 	b.seeText(".summary", "The VMs wait up to 5 minutes for b.")
-	b.seeText("main", "start the VMs now: End power-down")
+	b.seeText(`[data-card="To do"] button`, "End power-down")
 	b.checkPage("power-returning", live)
 	b.click(`[data-action=cancel-power-down]`)
 	b.seeText(dialog("ready"), "These hosts are unreachable")
 	b.checkPage("power-down-cancel", live)
 	b.click(dialog("ready") + ` [data-action=confirm]`)
-	b.seeText(dialog("done"), "The VMs are starting.")
+	b.seeText(dialog("done"), "the VMs are starting.")
 	b.see(`[data-vm=db][data-state=ONE_COPY]`)
 }

@@ -5,7 +5,7 @@ import { summarize, timeline } from "../web/model/incidents.js";
 const healthy = {
   majority: true,
   brokenRules: [],
-  toDo: [],
+  toDoItems: [],
   vms: [{ name: "db", state: "REDUNDANT" }],
   members: [{ name: "a", state: "WELL", links: [] }],
 };
@@ -101,7 +101,9 @@ test("an alarm without a field in the status lasts while it is on the to-do list
   for (const kind of ["unmanaged-device", "stale-copy", "boot-failed"]) {
     const raised = `0 ! ${kind} db@a`;
     const endOf = (status, ...lines) => timeline(events(...lines), status)[0].end;
-    assert.equal(endOf({ ...healthy, toDo: [`${kind} happened. Do this.`] }, raised), Infinity);
+    const item = { code: kind.toUpperCase().replace("-", "_"), vm: "db", member: "a", text: "Any wording." };
+    assert.equal(endOf({ ...healthy, toDoItems: [item] }, raised), Infinity);
+    assert.equal(endOf({ ...healthy, toDoItems: [{ ...item, vm: "mail" }] }, raised), undefined);
     assert.equal(endOf(healthy, raised, `600 - ${kind}-cleared db@a`), 600_000);
     assert.equal(endOf(healthy, raised), undefined);
   }

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import test from "node:test";
-import { sendLine } from "../web/ui/screen.js";
+import { lineProblem, sendLine } from "../web/ui/screen.js";
 
 test("a long line is typed no faster than QEMU passes keys on", async (t) => {
   let elapsedMs = 0;
@@ -12,4 +12,12 @@ test("a long line is typed no faster than QEMU passes keys on", async (t) => {
   };
   await sendLine({ sendKey }, "A".repeat(200));
   assert.equal(events, 4 * 200 + 2);
+});
+
+test("a text that cannot be typed as it is has a problem", () => {
+  for (const text of ["", " ls ~ ", "x".repeat(2000)]) assert.equal(lineProblem(text), "");
+  assert.match(lineProblem("cd /srv\nrm -r old"), /several lines/);
+  assert.match(lineProblem("x".repeat(2001)), /2001 characters/);
+  assert.match(lineProblem("a\tb"), /"\\t"/);
+  assert.match(lineProblem("rm –r"), /"–"/);
 });

@@ -1,6 +1,5 @@
 // Creating a VM.
 
-import { protectedAt } from "../model/goals.js";
 import { levelLabel, levels } from "../model/states.js";
 import { dryRun } from "./operation.js";
 
@@ -51,8 +50,7 @@ export function createVM({ members }) {
   ];
   const mebibytes = (/** @type {string} */ gibibytes) => Math.ceil(Number(gibibytes) * 1024);
   return {
-    ...{ id: "create", title: "Create a VM", verb: "Create", role: "admin", fields },
-    goal: ({ vm, level }) => protectedAt(vm.trim(), level),
+    ...{ id: "create", command: "create_vm", title: "Create a VM", verb: "Create", fields },
     check: ({ vm, os, iso, disk, memory, vcpus, level, on, bridge }) =>
       dryRun({
         createVm: {

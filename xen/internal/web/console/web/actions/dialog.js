@@ -1,6 +1,6 @@
 // The one dialog through which every action goes.
 //
-//   edit ─► checking ─► ready ─► running ─► done, failed or unknown
+//   edit ─► checking ─► ready ─► running ─► done, failed, cancelled or unknown
 //    ▲          └─► refused ◄───────┘
 //    └── a field is changed                 denied: the user's role is too low
 
@@ -10,14 +10,17 @@ import { isStale, live } from "../core/live.js";
 import { redraw } from "../core/redraw.js";
 import { denial } from "../core/session.js";
 import { vmState } from "../model/states.js";
+import { commandRoles } from "../model/tables.js";
 import { otherConsoles } from "../ui/consoles.js";
 import { icon } from "../ui/icons.js";
 import { badge, copyable, notice, progress, withCommand } from "../ui/parts.js";
 import { formFields } from "./fields.js";
+import { follow } from "./operation.js";
 
 /** @typedef {import("../core/dom.js").Child} Child */
+/** @typedef {keyof typeof commandRoles} Command */
 /** @typedef {Record<string, string>} Values of the fields, by name */
-/** @typedef {"edit" | "checking" | "ready" | "running" | "done" | "failed" | "refused" | "unknown" | "denied"} Phase */
+/** @typedef {"edit" | "checking" | "ready" | "running" | "done" | "failed" | "cancelled" | "refused" | "unknown" | "denied"} Phase */
 /**
  * @typedef {object} Outcome
  * @property {Phase} phase
@@ -27,19 +30,21 @@ import { formFields } from "./fields.js";
  * @property {string[]} [changes]
  * @property {string} [command] to type, or a link to pass on
  * @property {boolean} [elsewhere] another member has to be asked
- * @property {(report: (text: string) => void) => Promise<Outcome>} [run] in the phase ready: carries out what was checked
+ * @property {string} [follows] the ID of the operation, until its outcome is known
+ * @property {number} [percent] how far that operation is
+ * @property {() => Promise<Outcome>} [run] in the phase ready: carries out what was checked
  */
 /**
  * @typedef {object} Action
- * @property {string} id
+ * @property {Command} [command] that it gives, which decides the role that it needs
+ * @property {string} [id] for tests; the default is the command, with hyphens
  * @property {string} title
  * @property {string} verb on the button that carries it out
  * @property {string} [intro]
- * @property {import("../core/session.js").Role} [role] the least; the default is operator
+ * @property {import("../core/session.js").Role} [role] if it gives no command, or a form of it that needs a higher role
  * @property {boolean} [disruptive]
  * @property {string} [vm] whose state is shown while it runs
  * @property {import("./fields.js").Field[]} [fields]
- * @property {(values: Values) => import("../model/goals.js").Goal} [goal] if the effect comes later than the answer
  * @property {string} [confirm] a name that has to be typed before it is carried out
  * @property {(values: Values) => Promise<Outcome>} check changes nothing
  */
@@ -50,7 +55,6 @@ import { formFields } from "./fields.js";
  * @property {Action} action
  * @property {Outcome} outcome
  * @property {Element | null} opener
- * @property {import("../model/goals.js").Goal} [goal] of the values that were checked, until it is reached
  * @property {string} [typed] to confirm
  */
 
@@ -58,9 +62,15 @@ import { formFields } from "./fields.js";
 let open;
 let opened = 0;
 
+/**
+ * The table lacks the commands of later releases, whose operations a mixed pool may list.
+ * @param {Action} action
+ */
+const roleFor = ({ role, command }) => role ?? (command && commandRoles[command]) ?? "admin";
+
 /** @param {Action} action */
 export function openDialog(action) {
-  const text = denial(action.role ?? "operator");
+  const text = denial(roleFor(action));
   open = { key: ++opened, action, outcome: { phase: text ? "denied" : "edit", text }, opener: document.activeElement };
   if (!text && !action.fields) check(open, {});
   redraw();
@@ -82,14 +92,15 @@ export function dismissDialog() {
  * @param {{class?: string, icon?: import("../ui/icons.js").IconName}} [style]
  */
 export function actionButton(action, label, style = {}) {
-  const why = denial(action.role ?? "operator");
+  const why = denial(roleFor(action));
+  const id = action.id ?? action.command?.replaceAll("_", "-");
   const symbol = why ? "lock" : style.icon;
   return h(
     "button",
     {
-      key: action.id,
+      key: id,
       class: style.class,
-      "data-action": action.id,
+      "data-action": id,
       title: why || action.title,
       disabled: isStale(),
       onclick: () => openDialog(action),
@@ -126,7 +137,6 @@ async function advance(state, waiting, step) {
  * @param {Values} values
  */
 function check(state, values) {
-  state.goal = state.action.goal?.(values);
   state.typed = "";
   advance(state, { phase: "checking" }, () => state.action.check(values));
 }
@@ -134,33 +144,11 @@ function check(state, values) {
 /** @param {Open} state */
 function confirm(state) {
   const { run, phase } = state.outcome;
-  if (!run || phase !== "ready" || !isConfirmed(state)) return;
-  /** @type {Outcome} */
-  const waiting = { phase: "running" };
-  const report = (/** @type {string} */ text) => {
-    waiting.text = text;
-    redraw();
-  };
-  advance(state, waiting, () => run(report));
+  if (run && phase === "ready" && isConfirmed(state)) advance(state, { phase: "running" }, run);
 }
 
 /** @param {Open} state */
 const isConfirmed = ({ action, typed }) => !action.confirm || typed === action.confirm;
-
-/**
- * Returns what to show. An operation that the pool has decided is in progress until the status shows its effect.
- * @param {Open} state
- * @returns {Outcome}
- */
-function currentOutcome(state) {
-  const { outcome, goal } = state;
-  if (outcome.phase !== "done" || !goal) return outcome;
-  if (isStale() || !live.pool) return { phase: "running", text: "This page is not current, so the effect is not known yet." };
-  const progress = goal(live.pool.status);
-  const current = { ...progress, warning: progress.warning || outcome.warning };
-  if (progress.phase !== "running") Object.assign(state, { outcome: current, goal: undefined });
-  return current;
-}
 
 /**
  * The field for the name. It is no input of the check, so typing into it does not repeat that.
@@ -179,8 +167,8 @@ function confirmation(state) {
 export function dialog() {
   if (!open) return undefined;
   const state = open;
-  const { action } = state;
-  const outcome = currentOutcome(state);
+  state.outcome = follow(state.outcome);
+  const { action, outcome } = state;
   const editable = ["edit", "checking", "ready", "refused"].includes(outcome.phase);
   const onsubmit = (/** @type {SubmitEvent & {target: HTMLFormElement}} */ event) => {
     event.preventDefault();
@@ -209,7 +197,7 @@ export function dialog() {
           result(outcome),
         ),
       outcome.phase === "ready" && action.confirm && confirmation(state),
-      ["running", "done"].includes(outcome.phase) && followedVM(action.vm),
+      ["running", "done"].includes(outcome.phase) && outcome.percent === undefined && followedVM(action.vm),
       isStale() && editable && notice("unknown", "This page is not current."),
       h("footer", null, buttons(state, outcome)),
     ),
@@ -217,11 +205,12 @@ export function dialog() {
 }
 
 /** @param {Outcome} outcome */
-function result({ phase, text = "", impact, warning, changes = [], command, elsewhere }) {
+function result({ phase, text = "", impact, warning, changes = [], command, elsewhere, percent }) {
   const explanation =
     text && h("p", null, withCommand(warning && text.endsWith(warning) ? text.slice(0, -warning.length) : text));
   const title = (/** @type {string} */ words) => h("p.strong", null, words);
   const waiting = (/** @type {Child} */ words) => h("div.waiting", null, h("span.spinner"), h("div", null, words));
+  const bar = percent !== undefined && progress("Progress", percent);
   /** @type {Record<Phase, Child>} */
   const main = {
     edit: null,
@@ -230,9 +219,10 @@ function result({ phase, text = "", impact, warning, changes = [], command, else
       impact && h("div.impact", null, h("h3", null, "Effect on VMs"), h("p", null, impact)),
       text !== impact && explanation,
     ],
-    running: waiting([title("In progress"), explanation, h("p.muted", null, "It continues if you close this dialog.")]),
+    running: waiting([title("In progress"), explanation, bar, h("p.muted", null, "It continues if you close this dialog.")]),
     done: notice("ok", title("Done"), explanation),
     failed: notice("bad", title("Failed"), explanation),
+    cancelled: notice("idle", title("Cancelled"), explanation),
     refused: notice("warn", title("Not possible. Nothing was changed."), explanation),
     unknown: notice(
       "unknown",
@@ -278,13 +268,12 @@ function followedVM(name) {
  */
 function buttons(state, { phase }) {
   const { action } = state;
-  const undecided = ["edit", "checking", "ready"].includes(phase);
   const disabled = isStale() || phase === "checking" || (phase === "ready" && !isConfirmed(state));
   const style = action.disruptive ? "danger" : "primary";
   // The second click of a double click on "Check" lands on this button.
   const onclick = (/** @type {MouseEvent} */ event) => event.detail > 1 || confirm(state);
   return [
-    h("button", { type: "button", "data-action": "close", onclick: dismissDialog }, undecided ? "Cancel" : "Close"),
+    h("button", { type: "button", "data-action": "close", onclick: dismissDialog }, "Close"),
     phase === "ready" && h("button", { type: "button", class: style, "data-action": "confirm", disabled, onclick }, action.verb),
     ["edit", "checking", "refused"].includes(phase) &&
       h(

@@ -1,13 +1,18 @@
-// Turns an operation of the API's call Do into the two steps of an action: the dry run, and the real one.
+// Turns a command into the steps of an action: the dry run, the real call, and the daemon's record of the operation. Only that
+// record says when the command has had its effect.
 
-import { call } from "../core/api.js";
-import { live } from "../core/live.js";
+import { call, CallError } from "../core/api.js";
+import { isStale, live } from "../core/live.js";
+import { every, resource } from "../core/resource.js";
 
 /** @typedef {import("../core/api.js").Draft<API.DoRequest>} Request */
 /** @typedef {import("./dialog.js").Outcome} Outcome */
 
 /** @type {Partial<Record<API.DoResponse_State, import("./dialog.js").Phase>>} */
 const phases = { POSSIBLE: "ready", DONE: "done", REFUSED: "refused" };
+
+/** @type {Partial<Record<API.Operation_State, import("./dialog.js").Phase>>} */
+const recordPhases = { RUNNING: "running", SUCCEEDED: "done", REFUSED: "refused", FAILED: "failed", CANCELLED: "cancelled" };
 
 /**
  * Makes a dry run. If that is possible, the outcome can run the operation.
@@ -18,7 +23,7 @@ const phases = { POSSIBLE: "ready", DONE: "done", REFUSED: "refused" };
 export async function dryRun(request, vm) {
   const expect = live.pool?.status.vms.find(({ name }) => name === vm)?.revision;
   const answer = await call("Pool/Do", { ...request, dryRun: true });
-  return { ...outcomeOf(answer), run: (report) => run({ ...request, expect }, report) };
+  return { ...outcomeOf(answer), run: () => run({ ...request, expect }) };
 }
 
 /**
@@ -31,10 +36,10 @@ export async function dryRunTwice(request) {
   const first = await dryRun(request);
   return {
     ...first,
-    async run(report) {
+    async run() {
       const second = await dryRun(request);
       if (second.phase !== "ready") return second;
-      if (second.impact === first.impact) return run(request, report);
+      if (second.impact === first.impact) return run(request);
       return { ...second, warning: "The pool has changed since the check, so nothing was done yet. This is the impact now." };
     },
   };
@@ -42,16 +47,15 @@ export async function dryRunTwice(request) {
 
 /**
  * @param {Request} request
- * @param {(text: string) => void} report
  * @returns {Promise<Outcome>}
  */
-async function run(request, report) {
+async function run(request) {
   const orderId = [...crypto.getRandomValues(new Uint32Array(4))].map((part) => part.toString(36)).join("");
   // After a failed call it is not sent again: a restarted daemon would not know the ID, and would repeat the operation.
   for (;;) {
     const answer = await call("Pool/Do", { ...request, orderId });
+    if (answer.operationId) return { ...outcomeOf(answer), phase: "running", text: "", follows: answer.operationId };
     if (answer.state !== "ACCEPTED" || answer.code !== "") return outcomeOf(answer);
-    report(answer.text);
   }
 }
 
@@ -60,8 +64,7 @@ async function run(request, report) {
  * @returns {Outcome}
  */
 function outcomeOf({ state, code, text, impact, warning, next, policyPlan }) {
-  // The API also reports a recovery test that did not pass as a refusal.
-  const phase = state === "REFUSED" && code === "FAILED" ? "failed" : (phases[state] ?? "unknown");
+  const phase = phases[state] ?? "unknown";
   return {
     ...{ phase, impact, warning },
     text: phase === "ready" ? text.replace(" Nothing was changed.", "") : text,
@@ -70,3 +73,59 @@ function outcomeOf({ state, code, text, impact, warning, next, policyPlan }) {
     elsewhere: code === "NOT_HERE" || code === "OTHER_HOST",
   };
 }
+
+/**
+ * Brings an outcome up to date with the record that it follows. An unknown outcome is followed further, because the member that
+ * knows it may return.
+ * @param {Outcome} outcome
+ * @returns {Outcome}
+ */
+export function follow(outcome) {
+  const id = outcome.follows;
+  if (!id) return outcome;
+  const listed = live.pool?.operations.find((candidate) => candidate.id === id);
+  const unknown = (/** @type {string} */ text) => /** @type {Outcome} */ ({ phase: "unknown", text, follows: id });
+  if (isStale()) return unknown("This page is not current. The operation may still be running.");
+  const record = listed ?? resource(`operation ${id}`, every(2), () => fetchRecord(id)).data;
+  if (record === undefined) return outcome;
+  if (record === null) return unknown("This member has no record of the operation.");
+  const phase = recordPhases[record.state] ?? "unknown";
+  const follows = phase === "running" || phase === "unknown" ? id : undefined;
+  return { ...outcome, phase, follows, text: record.text, warning: record.warning, percent: record.percent, command: remedy(record) };
+}
+
+/**
+ * Returns the command that helps after an operation has gone wrong. While it runs, its next command would take it back.
+ * @param {API.Operation} operation
+ */
+export const remedy = ({ state, next }) => (state === "RUNNING" || state === "SUCCEEDED" ? "" : next);
+
+/**
+ * Asks for a record that the snapshot lacks, because it is too new or too old. Returns null if there is none.
+ * @param {string} id
+ */
+async function fetchRecord(id) {
+  try {
+    return (await call("Operations/Wait", { id })).operation;
+  } catch (error) {
+    if (error instanceof CallError && error.code === "not_found") return null;
+    throw error;
+  }
+}
+
+/**
+ * @param {API.Operation} operation
+ * @returns {import("./dialog.js").Action}
+ */
+export const cancelOperation = ({ id, command, action }) => ({
+  id: "cancel-operation",
+  command: /** @type {import("./dialog.js").Command} */ (command),
+  title: `Cancel: ${action}`,
+  verb: "Cancel operation",
+  disruptive: true,
+  check: async () => ({
+    phase: "ready",
+    text: "The operation ends early. What it has done so far may remain.",
+    run: () => call("Operations/Cancel", { id }).then(() => ({ phase: "running", follows: id })),
+  }),
+});

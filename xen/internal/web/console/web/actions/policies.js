@@ -1,49 +1,16 @@
 // The actions that change policies. docs/reference/settings.md explains the keys.
 
 import { list } from "../model/format.js";
-import { levels } from "../model/states.js";
 import { changedValues } from "./fields.js";
 import { dryRun } from "./operation.js";
+import { settingFields } from "./setting_fields.js";
 
 /** @typedef {import("./dialog.js").Action} Action */
-/** @typedef {import("./fields.js").Field} Field */
 /** @typedef {"vms" | "groups" | "hosts"} Kind */
 
-/** @type {(name: string, label: string, ...options: string[]) => Field} */
-const choice = (name, label, ...options) => ({ name, label, options: [["", "Not set"], ...options] });
-
-/** @type {Field} */
-const repair = { name: "repair", label: "Repair", hint: "auto, always, never, or a mean time between failures such as 24h" };
-
-/** @type {Field[]} */
-const placement = [
-  choice("second", "Site of the second copy", "other-site", "same-site", "any"),
-  choice("balance", "Move the second copy to balance load", "on", "off"),
-  { name: "start-order", label: "Start order", hint: "1 to 1000. Lower numbers boot first." },
-  { name: "start-delay", label: "Start delay", hint: "How long later VMs wait after it has booted, such as 10s" },
-  { name: "start-timeout", label: "Start timeout", hint: "How long later VMs wait for it to boot, such as 2m" },
-  { name: "shutdown-timeout", label: "Shutdown timeout", hint: "How long it may take to shut down, up to 15m" },
-  repair,
-];
-
-/** @type {Field[]} */
-const schedule = [
-  { name: "backup-to", label: "Back up to", hint: "A destination in the hosts' holdfast.toml, or off" },
-  { name: "backup-every", label: "Time between backups", hint: "Such as 6h or 168h. The default is 24h." },
-  { name: "backup-at", label: "First backup of a day", hint: "The default is 02:00." },
-  { name: "backup-keep", label: "Backups to keep", hint: "The default is 7." },
-];
-
-/** @type {Record<Kind, Field[]>} */
-const keys = {
-  vms: [{ name: "group", label: "Group", hint: "It inherits the policies of its group." }, ...placement],
-  groups: [choice("level", "Level of its VMs", ...levels), choice("apart", "Keep apart", "hosts", "copies"), ...placement, ...schedule],
-  hosts: [
-    { name: "site", label: "Site" },
-    { name: "memory", label: "Memory for VMs", hint: "Such as 60GiB. Empty: as measured." },
-    repair,
-  ],
-};
+/** A VM's backup schedule has a dialog of its own. */
+const schedule = settingFields("VM", /^backup-/);
+const keys = { vms: settingFields("VM", /^(?!backup-)/), groups: settingFields("group"), hosts: settingFields("host") };
 
 /**
  * @param {API.StatusResponse} status
@@ -59,19 +26,22 @@ export function policiesOf(status, kind, name) {
  * @param {API.StatusResponse} status
  * @param {Kind} kind
  * @param {string} name
+ * @param {import("./fields.js").Field[]} offered
  * @returns {Action}
  */
-export function setPolicies(status, kind, name) {
+export function setPolicies(status, kind, name, offered = keys[kind]) {
   const current = policiesOf(status, kind, name);
   const isWitness = status.members.some((member) => member.name === name && member.role === "witness");
-  const fields = keys[kind]
+  const fields = offered
     .filter((field) => !isWitness || field.name === "site")
     .map((field) => ({ ...field, value: current[field.name] }));
   return {
     id: "set-policies",
+    command: "set",
     title: `Policies of ${name}`,
+    intro: current.group && `An empty field has the value of the group ${current.group}, or else the default.`,
     verb: "Save",
-    role: kind === "hosts" ? "admin" : "operator",
+    role: kind === "hosts" ? "admin" : undefined,
     fields,
     check: async (values) => dryRun({ set: { name, policy: changedValues(fields, values) } }),
   };
@@ -83,17 +53,7 @@ export function setPolicies(status, kind, name) {
  * @returns {Action}
  */
 export function setSchedule(status, name) {
-  const current = policiesOf(status, "vms", name);
-  const fields = schedule.map((field) => ({ ...field, value: current[field.name] }));
-  return {
-    id: "set-schedule",
-    title: `Backups of ${name}`,
-    intro: current.group && `An empty field has the value of the group ${current.group}, or else the default.`,
-    verb: "Save",
-    role: "admin",
-    fields,
-    check: async (values) => dryRun({ set: { name, policy: changedValues(fields, values) } }),
-  };
+  return { ...setPolicies(status, "vms", name, schedule), id: "set-schedule", title: `Backups of ${name}`, role: "admin" };
 }
 
 /**
@@ -102,6 +62,7 @@ export function setSchedule(status, name) {
  */
 export const setGroup = (vms) => ({
   id: "set-group",
+  command: "set",
   title: "Put a VM into a group",
   intro: "A group exists as soon as it has a VM.",
   verb: "Save",
@@ -114,7 +75,7 @@ export const setGroup = (vms) => ({
 
 /** @returns {Action} */
 export const addApart = () => ({
-  id: "apart",
+  command: "apart",
   title: "Keep VMs apart",
   intro: "No host runs two of them. A failover may still bring them together.",
   verb: "Add rule",
@@ -145,6 +106,7 @@ export const addApart = () => ({
  */
 export const removeApart = ({ vms }) => ({
   id: "remove-apart",
+  command: "apart",
   title: `Stop keeping ${list(vms)} apart`,
   verb: "Remove rule",
   check: () => dryRun({ apart: { vms, remove: true } }),

@@ -1,6 +1,5 @@
 // The actions that power the whole pool down, and take that back.
 
-import { poweredDown, poweredUp } from "../model/goals.js";
 import { dryRun } from "./operation.js";
 
 /**
@@ -11,11 +10,10 @@ export function powerDown({ pool, members }) {
   const confirm = pool || "pool";
   const hosts = members.filter(({ role }) => role === "host").map(({ name }) => name);
   return {
-    id: "power-down",
+    command: "power_down",
     title: "Power the pool down",
     intro: "All VMs shut down, and then the hosts power off. The console cannot switch them on again.",
     verb: "Power down",
-    role: "admin",
     disruptive: true,
     confirm,
     fields: [
@@ -28,7 +26,6 @@ export function powerDown({ pool, members }) {
         attributes: { min: 0, max: 86400 },
       },
     ],
-    goal: () => poweredDown(),
     check: ({ except, seconds }) =>
       dryRun({
         powerDown: { except: except.split(/[\s,]+/).filter(Boolean) },
@@ -41,9 +38,8 @@ export function powerDown({ pool, members }) {
 /** @returns {import("./dialog.js").Action} */
 export const cancelPowerDown = () => ({
   id: "cancel-power-down",
+  command: "power_down",
   title: "End the power-down",
   verb: "Start the VMs",
-  role: "admin",
-  goal: () => poweredUp,
   check: () => dryRun({ powerDown: { cancel: true } }),
 });

@@ -3,8 +3,10 @@
 import { call } from "../core/api.js";
 import { logOut } from "../core/session.js";
 import { list, moment } from "../model/format.js";
+import { routeRoles } from "../model/tables.js";
 import { changedValues } from "./fields.js";
 import { dryRun } from "./operation.js";
+import { settingField } from "./setting_fields.js";
 
 /** @typedef {import("./dialog.js").Action} Action */
 /** @typedef {import("./fields.js").Field} Field */
@@ -38,7 +40,7 @@ export function changeSettings(title, keys, current) {
     }
     return dryRun({ settings: { values } });
   };
-  return { id: `settings-${keys[0].name.split(".")[0]}`, title, verb: "Save", role: "admin", fields, check };
+  return { id: `settings-${keys[0].name.split(".")[0]}`, command: "settings", title, verb: "Save", fields, check };
 }
 
 /**
@@ -47,20 +49,11 @@ export function changeSettings(title, keys, current) {
  */
 export const changeFailureDetection = (current) => ({
   id: "settings-failure-detection",
+  command: "settings",
   title: "Failure detection",
-  intro: "A shorter time makes failovers faster, and a busy host more likely to count as failed.",
   verb: "Save",
-  role: "admin",
-  fields: [
-    {
-      name: "ms",
-      label: "Time in ms",
-      type: "number",
-      value: String(current),
-      attributes: { required: true, min: 200, max: 2000 },
-    },
-  ],
-  check: ({ ms }) => dryRun({ settings: { failureDetectionMs: Number(ms) } }),
+  fields: [{ ...settingField("failure-detection"), value: String(current), attributes: { min: 0 } }],
+  check: (values) => dryRun({ settings: { failureDetectionMs: Number(values["failure-detection"]) } }),
 });
 
 /**
@@ -69,7 +62,7 @@ export const changeFailureDetection = (current) => ({
  * @returns {Action}
  */
 export const mute = (status, name = "") => ({
-  id: "mute",
+  command: "mute",
   title: "Mute notifications",
   intro: "The console still shows everything, but no alerts are sent.",
   verb: "Mute",
@@ -103,6 +96,7 @@ export const mute = (status, name = "") => ({
  */
 export const unmute = (name) => ({
   id: "unmute",
+  command: "mute",
   title: `Unmute ${name || "the pool"}`,
   verb: "Unmute",
   check: () => dryRun({ mute: { name, seconds: 0 } }),
@@ -113,6 +107,7 @@ export const testNotifications = () => ({
   id: "test-notifications",
   title: "Send a test notification",
   verb: "Send",
+  role: routeRoles["Alerts/Test"],
   check: async () => ({
     phase: "ready",
     text: "Every member sends one message over every channel. That takes up to 30 seconds. VMs notice nothing.",
@@ -173,7 +168,7 @@ export const removeUser = (user) => ({
   id: "remove-user",
   title: `Remove ${user}`,
   verb: "Remove",
-  role: "admin",
+  role: routeRoles["Access/RemoveUser"],
   disruptive: true,
   check: async () => ({
     phase: "ready",

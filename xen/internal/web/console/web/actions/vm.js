@@ -1,10 +1,10 @@
 // The actions on a VM.
 
 import { bytes } from "../model/format.js";
-import { copiedTo, failedBack, protectedAt, recoverable, runsOn, started, stopped } from "../model/goals.js";
 import { levelMeaning } from "../model/states.js";
 import { isoField } from "./create.js";
 import { dryRun } from "./operation.js";
+import { settingField } from "./setting_fields.js";
 
 /** @typedef {import("./dialog.js").Action} Action */
 
@@ -16,16 +16,17 @@ const GiB = 2 ** 30;
  * @returns {Action}
  */
 export function changeLevel({ name, host, unmanaged }, level) {
-  const common = { id: "protect", intro: levelMeaning[level], vm: name, goal: () => protectedAt(name, level) };
+  const common = { intro: levelMeaning[level], vm: name };
   if (!unmanaged) {
     const check = () => dryRun({ protect: { vm: name, level } }, name);
-    return { ...common, title: `Change ${name} to level ${level}`, verb: "Change level", disruptive: level === "none", check };
+    const title = `Change ${name} to level ${level}`;
+    return { ...common, command: "protect", title, verb: "Change level", disruptive: level === "none", check };
   }
   return {
     ...common,
+    command: "protect_guest",
     title: `Protect ${name} at level ${level}`,
     verb: unmanaged.running ? "Protect" : "Start and protect",
-    role: "admin",
     check: () => dryRun({ protectGuest: { vm: name, on: host, level, boot: !unmanaged.running } }),
   };
 }
@@ -33,32 +34,30 @@ export function changeLevel({ name, host, unmanaged }, level) {
 /**
  * An action on a VM of the pool.
  * @param {API.VM} vm
+ * @param {Action["command"]} command
  * @param {Omit<Action, "check">} description
  * @param {(values: import("./dialog.js").Values) => import("./operation.js").Request} request
  * @returns {Action}
  */
-const about = (vm, description, request) => ({
+const about = (vm, command, description, request) => ({
   ...description,
+  command,
   vm: vm.name,
   check: async (values) => dryRun(request(values), vm.name),
 });
 
 /** @param {API.VM} vm */
 export const start = (vm) =>
-  about(vm, { id: "start", title: `Start ${vm.name}`, verb: "Start", goal: () => started(vm.name) }, () => ({
-    start: { vm: vm.name },
-  }));
+  about(vm, "start", { title: `Start ${vm.name}`, verb: "Start" }, () => ({ start: { vm: vm.name } }));
 
 /** @param {API.VM} vm */
 export const stop = (vm) =>
-  about(vm, { id: "stop", title: `Stop ${vm.name}`, verb: "Stop", disruptive: true, goal: () => stopped(vm.name) }, () => ({
-    stop: { vm: vm.name },
-  }));
+  about(vm, "stop", { title: `Stop ${vm.name}`, verb: "Stop", disruptive: true }, () => ({ stop: { vm: vm.name } }));
 
 /** @param {API.VM} vm */
 export function deleteVM(vm) {
   const confirm = vm.name;
-  return about(vm, { id: "delete", title: `Delete ${vm.name}`, verb: "Delete", role: "admin", disruptive: true, confirm }, () => ({
+  return about(vm, "delete_vm", { id: "delete", title: `Delete ${vm.name}`, verb: "Delete", disruptive: true, confirm }, () => ({
     deleteVm: { vm: vm.name },
     confirm,
   }));
@@ -75,34 +74,28 @@ export function reboot(vm) {
       ["hard", "Reset it without a shutdown"],
     ],
   };
-  const description = { id: "reboot", title: `Reboot ${vm.name}`, verb: "Reboot", disruptive: true, fields: [field] };
-  return about(vm, description, ({ method }) => ({ reboot: { vm: vm.name, hard: method === "hard" } }));
+  const description = { title: `Reboot ${vm.name}`, verb: "Reboot", disruptive: true, fields: [field] };
+  return about(vm, "reboot", description, ({ method }) => ({ reboot: { vm: vm.name, hard: method === "hard" } }));
 }
 
 /** @param {API.VM} vm */
 export function insertDisc(vm) {
   const fields = [{ ...isoField, value: vm.disc, attributes: { ...isoField.attributes, required: true } }];
-  return about(vm, { id: "insert-disc", title: `Disc of ${vm.name}`, verb: "Insert", role: "admin", fields }, ({ iso }) => ({
+  return about(vm, "change_disc", { id: "insert-disc", title: `Disc of ${vm.name}`, verb: "Insert", role: "admin", fields }, ({ iso }) => ({
     changeDisc: { vm: vm.name, iso: iso.trim() },
   }));
 }
 
 /** @param {API.VM} vm */
 export const ejectDisc = (vm) =>
-  about(vm, { id: "eject-disc", title: `Eject the disc of ${vm.name}`, verb: "Eject" }, () => ({ changeDisc: { vm: vm.name } }));
+  about(vm, "change_disc", { id: "eject-disc", title: `Eject the disc of ${vm.name}`, verb: "Eject" }, () => ({ changeDisc: { vm: vm.name } }));
 
 /** @param {API.VM} vm */
 export function migrate(vm) {
   const live = vm.level === "ft" || vm.migration?.method === "LIVE";
-  const description = {
-    id: "migrate",
-    title: `Migrate ${vm.name} to ${vm.otherCopy}`,
-    verb: "Migrate",
-    disruptive: !live,
-    goal: () => runsOn(vm.name, vm.otherCopy),
-  };
+  const description = { title: `Migrate ${vm.name} to ${vm.otherCopy}`, verb: "Migrate", disruptive: !live };
   // A guest that the dialog has promised a live migration is never shut down instead.
-  return about(vm, description, () => ({ migrate: { vm: vm.name, to: vm.otherCopy, method: live ? "LIVE" : undefined } }));
+  return about(vm, "migrate", description, () => ({ migrate: { vm: vm.name, to: vm.otherCopy, method: live ? "LIVE" : undefined } }));
 }
 
 /**
@@ -111,9 +104,8 @@ export function migrate(vm) {
  */
 export function moveCopy(vm, hosts) {
   const fields = [{ name: "to", label: `Move the copy from ${vm.otherCopy} to`, options: hosts }];
-  const goal = (/** @type {import("./dialog.js").Values} */ { to }) => copiedTo(vm.name, to);
-  const description = { id: "move-copy", title: `Move the second copy of ${vm.name}`, verb: "Move copy", fields, goal };
-  return about(vm, description, ({ to }) => ({ moveCopy: { vm: vm.name, from: vm.otherCopy, to } }));
+  const description = { title: `Move the second copy of ${vm.name}`, verb: "Move copy", fields };
+  return about(vm, "move_copy", description, ({ to }) => ({ moveCopy: { vm: vm.name, from: vm.otherCopy, to } }));
 }
 
 /** @param {API.VM} vm */
@@ -129,47 +121,23 @@ export function grow(vm) {
       attributes: { required: true, min: 0, step: "any" },
     },
   ];
-  return about(vm, { id: "grow", title: `Grow a disk of ${vm.name}`, verb: "Grow", fields }, ({ disk, size }) => ({
+  return about(vm, "grow", { title: `Grow a disk of ${vm.name}`, verb: "Grow", fields }, ({ disk, size }) => ({
     grow: { vm: vm.name, disk, bytes: String(Math.ceil(Number(size) * 1024) * (GiB / 1024)) },
   }));
 }
 
 /** @param {API.VM} vm */
 export function setLatencyTarget(vm) {
-  /** @type {import("./fields.js").Field} */
-  const field = {
-    name: "target",
-    label: "Latency target in ms",
-    type: "number",
-    value: vm.latencyTargetMs ? String(vm.latencyTargetMs) : "",
-    hint: "How long replies may be delayed at level ft. A longer time means fewer checkpoints.",
-    attributes: { min: 0, max: 1000, placeholder: "Automatic" },
-  };
-  return about(
-    vm,
-    { id: "latency-target", title: `Latency target of ${vm.name}`, verb: "Save", fields: [field] },
-    ({ target }) => ({
-      set: { name: vm.name, latencyTargetMs: Number(target) },
-    }),
-  );
+  const fields = [{ ...settingField("latency-target"), value: String(vm.latencyTargetMs || ""), attributes: { min: 0 } }];
+  const description = { id: "latency-target", title: `Latency target of ${vm.name}`, verb: "Save", fields };
+  return about(vm, "set", description, (values) => ({ set: { name: vm.name, latencyTargetMs: Number(values["latency-target"]) } }));
 }
 
 /** @param {API.VM} vm */
 export function setCheckpointMethod(vm) {
-  /** @type {import("./fields.js").Field} */
-  const field = {
-    name: "method",
-    label: "Checkpoint method",
-    value: vm.checkpointMethod,
-    options: [
-      ["", "Default"],
-      ["transparent", "Transparent where possible"],
-      ["cooperative", "Always cooperative"],
-    ],
-    hint: "A transparent checkpoint stops the guest from outside. For a cooperative one it suspends itself, which takes longer.",
-  };
-  const description = { id: "checkpoint-method", title: `Checkpoint method of ${vm.name}`, verb: "Save", fields: [field] };
-  return about(vm, description, ({ method }) => ({ set: { name: vm.name, checkpointMethod: method } }));
+  const fields = [{ ...settingField("checkpoint-method"), value: vm.checkpointMethod }];
+  const description = { id: "checkpoint-method", title: `Checkpoint method of ${vm.name}`, verb: "Save", fields };
+  return about(vm, "set", description, (values) => ({ set: { name: vm.name, checkpointMethod: values["checkpoint-method"] } }));
 }
 
 /**
@@ -199,7 +167,7 @@ export function setRecovery(vm, hosts) {
     },
   ];
   const [title, verb] = recovery ? [`Recovery copy of ${name}`, "Save"] : [`Add a recovery copy of ${name}`, "Add copy"];
-  return about(vm, { id: "add-recovery", title, verb, fields, goal: () => recoverable(name) }, ({ on, target, limit }) => ({
+  return about(vm, "add_recovery", { title, verb, fields }, ({ on, target, limit }) => ({
     addRecovery: {
       vm: name,
       on,
@@ -211,14 +179,13 @@ export function setRecovery(vm, hosts) {
 
 /** @param {API.VM} vm */
 export const testRecovery = (vm) =>
-  about(vm, { id: "test-recovery", title: `Test the recovery copy of ${vm.name}`, verb: "Run test" }, () => ({
+  about(vm, "test_recovery", { title: `Test the recovery copy of ${vm.name}`, verb: "Run test" }, () => ({
     testRecovery: { vm: vm.name },
   }));
 
 /** @param {API.VM} vm */
 export function failBack(vm) {
-  const goal = () => failedBack(vm.name);
-  return about(vm, { id: "fail-back", title: `Fail ${vm.name} back`, verb: "Fail back", disruptive: true, goal }, () => ({
+  return about(vm, "fail_back", { title: `Fail ${vm.name} back`, verb: "Fail back", disruptive: true }, () => ({
     failBack: { vm: vm.name },
   }));
 }

@@ -42,10 +42,13 @@ const shownBy = {
 };
 
 /**
- * Stands in for the others. An alarm's text is on the to-do list for as long as it lasts.
+ * Stands in for the others. For as long as an alarm lasts, there is a to-do with its code and VM.
  * @type {Test}
  */
-const isToDo = (event, status) => status.toDo.some((item) => item.toLowerCase() === event.text.toLowerCase());
+const isToDo = ({ kind, vm }, { toDoItems }) => {
+  const code = kind.toUpperCase().replaceAll("-", "_");
+  return toDoItems.some((item) => item.code === code && item.vm === vm);
+};
 
 /** How soon after a warning other events count as its consequences, whatever they are about. */
 const consequenceMs = 30_000;

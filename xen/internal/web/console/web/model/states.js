@@ -1,7 +1,9 @@
 // The word and the tone of each state. Each tone has a sign of its own, so colour only adds.
 
+import { settings } from "./tables.js";
+
 /** @typedef {"ok" | "busy" | "warn" | "bad" | "idle" | "unknown"} Tone */
-/** @typedef {{word: string, tone: Tone}} State */
+/** @typedef {{word: string, tone: Tone, final?: boolean}} State a final one stays true when the page is not current */
 
 /** @type {State} */
 export const unknown = { word: "Not known", tone: "unknown" };
@@ -9,7 +11,7 @@ export const unknown = { word: "Not known", tone: "unknown" };
 /** The tones, most urgent first. @type {Tone[]} */
 export const urgency = ["bad", "unknown", "warn", "busy", "ok", "idle"];
 
-export const levels = ["none", "restart", "ha", "ft"];
+export const levels = settings.level.choices;
 
 /**
  * Names a level on a button, where "restart" would read as a command.
@@ -66,9 +68,20 @@ const memberStates = {
  * @returns {State}
  */
 export function memberState(member) {
+  if (member.offAsPlanned) return { word: "Off as planned", tone: "idle" };
   if (member.state === "WELL" && member.outOfService.length + member.clones.length > 0) return { word: "Degraded", tone: "warn" };
   if (member.state === "WELL" && member.vote === "CATCHING_UP") return { word: "Catching up", tone: "busy" };
   return memberStates[member.state] ?? unknown;
+}
+
+/**
+ * Reports whether a member is meant to be off, or is about to be. The last status of a host that powers off predates its silence.
+ * @param {API.StatusResponse} status
+ * @param {string} name
+ */
+export function plannedOff({ members, powerDown }, name) {
+  const poweringDown = powerDown?.phase === "STOPPING_VMS" || powerDown?.phase === "POWERING_OFF";
+  return (poweringDown && powerDown.hosts.includes(name)) || members.some((member) => member.name === name && member.offAsPlanned);
 }
 
 /** @type {Partial<Record<API.MemberLink_State, State>>} */
@@ -88,6 +101,18 @@ const recoveryStates = {
 
 /** @param {API.Recovery} recovery */
 export const recoveryState = (recovery) => recoveryStates[recovery.state] ?? unknown;
+
+/** @type {Partial<Record<API.Operation_State, State>>} */
+const operationStates = {
+  RUNNING: { word: "In progress", tone: "busy" },
+  SUCCEEDED: { word: "Done", tone: "ok", final: true },
+  REFUSED: { word: "Refused", tone: "warn" },
+  FAILED: { word: "Failed", tone: "bad" },
+  CANCELLED: { word: "Cancelled", tone: "idle" },
+};
+
+/** @param {API.Operation} operation */
+export const operationState = (operation) => operationStates[operation.state] ?? unknown;
 
 /**
  * @param {API.Event} event

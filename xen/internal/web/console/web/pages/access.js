@@ -8,15 +8,9 @@ import { live } from "../core/live.js";
 import { resource } from "../core/resource.js";
 import { access, denial } from "../core/session.js";
 import { count, date, moment } from "../model/format.js";
+import { routeRoles } from "../model/tables.js";
 import { card, empty, facts, loaded, none, notice, table } from "../ui/parts.js";
 import { settingsCard, settingsPage } from "../ui/settings.js";
-
-/** @type {import("../actions/fields.js").Field[]} */
-const remote = [
-  { name: "remote.enabled", label: "Enabled", options: ["on", "off"], hint: "If you turn it off, this console stops working." },
-  { name: "remote.port", label: "Port", hint: "If you change it, the console moves there." },
-  { name: "remote.session", label: "A session lasts", hint: "Such as 12h, and at most 720h, which is 30 days" },
-];
 
 /** @param {import("../core/live.js").Pool} pool */
 export function accessPage({ status }) {
@@ -29,12 +23,12 @@ export function accessPage({ status }) {
   return settingsPage(
     "Access",
     card("Users", actionButton(createLink(), "Add a user", { icon: "plus" }), users()),
-    h("div.halves", null, settingsCard("Remote access", remote, status), card("Your session", null, session)),
+    h("div.halves", null, settingsCard("Remote access", /^remote\./, status), card("Your session", null, session)),
   );
 }
 
 function users() {
-  const why = denial("admin");
+  const why = denial(routeRoles["Access/ListUsers"]);
   if (why) return notice("idle", why);
   return loaded(
     resource("users", live.cursor, () => call("Access/ListUsers", {})),

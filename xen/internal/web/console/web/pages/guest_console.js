@@ -4,8 +4,9 @@ import { h } from "../core/dom.js";
 import { guestConsole, keepConnected } from "../core/guest_console.js";
 import { href } from "../core/router.js";
 import { denial } from "../core/session.js";
+import { routeRoles } from "../model/tables.js";
 import { badge, heading, hostLink, notFound, notice, prose, vmLink } from "../ui/parts.js";
-import { loadScreen, pressCtrlAltDel, typeLine } from "../ui/screen.js";
+import { lineProblem, loadScreen, pressCtrlAltDel, typeLine } from "../ui/screen.js";
 import { loadSerial } from "../ui/serial.js";
 
 const kinds = {
@@ -23,7 +24,7 @@ export const guestConsolePage =
     const vm = status.vms.find((candidate) => candidate.name === name);
     if (!vm) return notFound("No such VM", `The pool has no VM with the name ${name}.`);
     const title = `${kinds[kind].title} of ${name}`;
-    const denied = denial("operator");
+    const denied = denial(routeRoles[`/v1/${kind}`]);
     const tabs = Object.entries(kinds).map(([other, { title: label }]) =>
       h("a", { href: href(other, name), "aria-current": other === kind && "page" }, label),
     );
@@ -79,19 +80,35 @@ function releaseKeyboard(event) {
   document.querySelector("main")?.focus({ preventScroll: true });
 }
 
-/** The form is for phones, which show no keyboard for a picture, and for pasting. @param {boolean} disabled */
+/**
+ * The form is for phones, which show no keyboard for a picture, and for pasting. Its field is a textarea without maxlength, because
+ * a browser silently joins the lines that are pasted into an input, and cuts off what exceeds that length.
+ * @param {boolean} disabled
+ */
 function screenTools(disabled) {
+  // A copied line often includes its line break, which is the Enter that follows anyway.
+  const lineOf = (/** @type {HTMLTextAreaElement} */ field) => field.value.replace(/\n$/, "");
   const onsubmit = (/** @type {SubmitEvent & {target: HTMLFormElement}} */ event) => {
     event.preventDefault();
-    typeLine(String(new FormData(event.target).get("line")));
+    typeLine(lineOf(event.target.line));
     event.target.reset();
   };
+  // The browser shows the problem, and does not submit the form while there is one.
+  const oninput = (/** @type {{target: HTMLTextAreaElement}} */ { target }) => {
+    target.setCustomValidity(lineProblem(lineOf(target)));
+    target.reportValidity();
+  };
+  const onkeydown = (/** @type {KeyboardEvent & {target: HTMLTextAreaElement}} */ event) => {
+    if (event.key !== "Enter") return;
+    event.preventDefault();
+    if (!disabled) event.target.form?.requestSubmit();
+  };
   const label = "A line to type, as on a US keyboard";
-  const plainText = { autocomplete: "off", autocapitalize: "off", spellcheck: "false", pattern: "[ -~]*", maxlength: 200 };
+  const plainText = { autocomplete: "off", autocapitalize: "off", spellcheck: "false" };
   return h(
     "form",
     { onsubmit },
-    h("input", { name: "line", placeholder: label, "aria-label": label, ...plainText }),
+    h("textarea", { name: "line", rows: 1, placeholder: label, "aria-label": label, oninput, onkeydown, ...plainText }),
     h("button", { disabled, "data-action": "type-line" }, "Type and Enter"),
     h("button", { type: "button", disabled, "data-action": "ctrl-alt-del", onclick: pressCtrlAltDel }, "Ctrl+Alt+Del"),
     h("button", { type: "button", onclick: () => document.querySelector(".display")?.requestFullscreen?.() }, "Full screen"),

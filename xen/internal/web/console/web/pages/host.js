@@ -6,12 +6,12 @@ import { setPolicies } from "../actions/policies.js";
 import { mute } from "../actions/settings.js";
 import { h } from "../core/dom.js";
 import { bytes, list } from "../model/format.js";
-import { evacuated } from "../model/goals.js";
 import { allGuests } from "../model/guests.js";
 import { linkState, memberState } from "../model/states.js";
 import { guestTable } from "../ui/guest_table.js";
 import { manualCommands } from "../ui/manual.js";
 import { memoryBar } from "../ui/memory.js";
+import { operationsCard } from "../ui/operations.js";
 import { badge, card, empty, facts, heading, hostLink, notFound, notice, progress } from "../ui/parts.js";
 import { recentEvents } from "../ui/recent_events.js";
 import { powerButton, powerProblem } from "../ui/simulator.js";
@@ -37,7 +37,8 @@ export function hostPage(pool, name) {
   if (!member) return notFound("No such member", `The pool has no member with the name ${name}. It may have left.`);
   const isHost = member.role === "host";
   const silent = member.state === "SILENT";
-  const evacuation = member.state === "MAINTENANCE" ? evacuated(name)(status) : undefined;
+  const operations = pool.operations.filter((operation) => operation.member === name);
+  const busy = operations.some(({ ended }) => !ended);
   return {
     title: name,
     section: `host/${name}`,
@@ -56,11 +57,13 @@ export function hostPage(pool, name) {
       ),
       powerProblem(),
       problems(member),
-      evacuation?.phase === "running" && notice("warn", evacuation.text),
+      busy && operationsCard(operations),
       h("div.halves", null, machine(member, status), links(member, pool)),
       isHost && guests(pool, name),
+      !busy && operationsCard(operations),
       recentEvents(name),
       isHost &&
+        !member.offAsPlanned &&
         manualCommands(
           silent
             ? ["If you know that it is off, let its partner continue without quorum:", "declare-dead", name]
@@ -98,7 +101,7 @@ function machine(member, status) {
     facts(
       member.vote in votes && ["Quorum", votes[member.vote]],
       ["Version", version || "Not known"],
-      pending && ["Installed", [installedVersion, actionButton(restartDaemon(name, installedVersion), "Restart daemon", quiet)]],
+      pending && ["Installed", [installedVersion, actionButton(restartDaemon(name), "Restart daemon", quiet)]],
       cpus > 0 && ["CPUs", cpus],
       cpuPercent !== undefined && ["CPU load", progress("CPU load", cpuPercent)],
       Number(memoryBytes) > 0 && ["Memory", `${bytes(memoryBytes)}, ${bytes(freeBytes)} free`],

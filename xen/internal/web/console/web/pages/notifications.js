@@ -10,39 +10,6 @@ import { count, duration, moment } from "../model/format.js";
 import { badge, card, empty, facts, hostLink, loaded, none, notice, table } from "../ui/parts.js";
 import { settingsCard, settingsPage } from "../ui/settings.js";
 
-/** @typedef {import("../actions/fields.js").Field} Field */
-
-/** @type {Field[]} */
-const mail = [
-  { name: "mail.to", label: "Recipients", hint: "Addresses, with commas between them" },
-  { name: "mail.server", label: "Server", hint: "Such as smtp.example.org:587. It should not be a VM of this pool." },
-  { name: "mail.security", label: "Encryption", options: ["auto", "starttls", "tls", "none"] },
-  { name: "mail.from", label: "Sender" },
-  { name: "mail.user", label: "User" },
-  { name: "mail.password", label: "Password", type: "password" },
-  {
-    name: "mail.ca",
-    label: "CA certificate",
-    type: "lines",
-    hint: "In PEM format, if the members do not trust the server's certificate",
-  },
-];
-
-/** @type {Field[]} */
-const webhooks = [
-  { name: "webhook.url", label: "Webhook URL", hint: "An incoming webhook of Slack or Mattermost" },
-  { name: "heartbeat.url", label: "Heartbeat URL", hint: "For a service elsewhere that notices when the pool stops responding" },
-];
-
-/** @type {Field[]} */
-const timing = [
-  { name: "alert.after", label: "Warn after", hint: "How long redundancy may be lost before somebody is told, such as 60s" },
-  { name: "alert.repeat", label: "Repeat every", hint: "Such as 24h, or off" },
-  { name: "alert.quiet", label: "Planned work is quiet for", hint: "Such as 4h" },
-  { name: "report.at", label: "Daily report at", hint: "Such as 07:00, or off" },
-  { name: "time-zone", label: "Time zone", hint: "Such as Europe/Berlin, or local" },
-];
-
 /** @param {import("../core/live.js").Pool} pool */
 export function notificationsPage({ status }) {
   const detection = status.settings?.failureDetectionMs ?? 0;
@@ -52,16 +19,17 @@ export function notificationsPage({ status }) {
     h(
       "div.halves",
       null,
-      h("div", null, settingsCard("Mail", mail, status), settingsCard("Webhook and heartbeat", webhooks, status)),
+      h("div", null, settingsCard("Mail", /^mail\./, status), settingsCard("Webhook and heartbeat", /\.url$/, status)),
       h(
         "div",
         null,
-        settingsCard("Timing", timing, status),
+        settingsCard("Timing", /^(alert\.|report\.|time-zone)/, status),
         card(
           "Failure detection",
           actionButton(changeFailureDetection(detection), "Edit", { class: "quiet" }),
           facts(["A member has failed after", duration(detection)]),
         ),
+        settingsCard("Replies", /^output-/, status),
         mutes(status),
       ),
     ),

@@ -15,7 +15,8 @@ import { linkState, memberState, urgency } from "../model/states.js";
 import { eventList } from "../ui/event_list.js";
 import { sign } from "../ui/icons.js";
 import { memoryBar } from "../ui/memory.js";
-import { badge, card, empty, hostLink, loaded, none, prose, shown, table } from "../ui/parts.js";
+import { operationsCard } from "../ui/operations.js";
+import { badge, card, empty, hostLink, loaded, none, prose, shortList, shown, table } from "../ui/parts.js";
 import { fitsPicture, picture } from "../ui/picture.js";
 import { simulatorCard } from "../ui/simulator.js";
 import { sized } from "../ui/sized.js";
@@ -36,12 +37,13 @@ export function poolPage(pool) {
       empty("No VM is protected yet", "Choose a level for a VM on the page ", h("a", { href: href("guests") }, "VMs"), "."),
   );
   const simulator = simulatorCard();
+  const operations = operationsCard(pool.operations);
   const [wide, narrow] = simulator
     ? [
-        [overview, today()],
+        [overview, operations, today()],
         [simulator, toDo(pool.status)],
       ]
-    : [[overview], [toDo(pool.status), today()]];
+    : [[overview, operations], [toDo(pool.status), today()]];
   return {
     title: "",
     section: "pool",
@@ -111,44 +113,46 @@ function linkSummary(links) {
 
 /** @param {API.StatusResponse} status */
 function toDo(status) {
-  const items = status.toDo.map((text) => h("li", { key: text }, sign("warn"), h("p", null, withRemedy(status, text))));
-  const rest = items.slice(shownItems);
+  const items = status.toDoItems.map((item) => h("li", { key: item.text }, sign("warn"), toDoText(item, status)));
   const drill = status.lastDrill?.state === "RUNNING" && status.lastDrill;
   const notes = [
     ...(drill ? [`A drill of ${drill.host} is running. ${drill.summary}`] : []),
     ...status.mutes.map(({ name, until }) => `Notifications about ${name || "the pool"} are muted until ${moment(until)}.`),
     ...status.advice,
   ];
+  const canEndPowerDown = status.majority && status.powerDown && status.powerDown.phase !== "STARTING_VMS";
+  const settings = status.settings?.values ?? {};
+  const hasAlerts = (settings["mail.server"] && settings["mail.to"]) || settings["webhook.url"];
   const silent = status.members.find((member) => member.state === "SILENT");
   return card(
     "To do",
     items.length > 0 && actionButton(mute(status, silent?.name), "Mute", { class: "quiet", icon: "mute" }),
-    h("ul.items", { id: "to-do" }, items.length === 0 && nothingToDo(status), items.slice(0, shownItems)),
-    rest.length > 0 && h("details", null, h("summary", null, `${rest.length} more`), h("ul.items", null, rest)),
+    shortList("ul.items", items.length > 0 ? items : [nothingToDo(status)], shownItems),
     notes.length > 0 &&
       h(
         "ul.notes",
         null,
-        notes.map((text) => h("li", { key: text }, withRemedy(status, text))),
+        notes.map((text) => h("li", { key: text }, prose(text))),
       ),
+    !hasAlerts && h("a", { href: href("settings") }, "Set up alerts"),
+    canEndPowerDown && actionButton(cancelPowerDown(), "End power-down"),
   );
 }
 
 /**
- * Replaces the command at the end of a text with the console's button or form for it, if there is one.
+ * Shows a to-do with the button for its command, or else with a link to the page of its subject.
+ * @param {API.ToDo} item
  * @param {API.StatusResponse} status
- * @param {string} text
  */
-function withRemedy({ vms }, text) {
-  const at = text.lastIndexOf(": holdfast ");
-  const typed = at < 0 ? "" : text.slice(at + 2);
-  const vm = vms.find(({ name }) => typed === command("fail-back", name));
+function toDoText(item, { vms, members }) {
+  const vm = vms.find(({ name }) => name === item.vm);
+  const member = members.find(({ name }) => name === item.member);
   const remedy =
-    (typed === "holdfast clear" && actionButton(clear(), "Return to service")) ||
-    (typed === "holdfast power-down --cancel" && actionButton(cancelPowerDown(), "End power-down")) ||
-    (vm && actionButton(failBack(vm), "Fail back")) ||
-    (typed.startsWith("holdfast settings mail.") && h("a", { href: href("settings") }, "open Settings"));
-  return remedy ? [prose(`${text.slice(0, at).replace(/,? run$/, "")}: `), remedy] : prose(text);
+    (item.command === command("clear") && actionButton(clear(), "Return to service")) ||
+    (vm && item.command === command("fail-back", vm.name) && actionButton(failBack(vm), "Fail back")) ||
+    (vm && h("a", { href: href("vm", vm.name) }, `Go to ${vm.name}`)) ||
+    (member && h("a", { href: href("host", member.name) }, `Go to ${member.name}`));
+  return h("p", { "data-to-do": item.code }, prose(item.text), remedy);
 }
 
 /** @param {API.StatusResponse} status */

@@ -13,6 +13,7 @@ import { levelMeaning, recoveryState, vmState } from "../model/states.js";
 import { backups } from "../ui/backups.js";
 import { dial } from "../ui/dial.js";
 import { manualCommands } from "../ui/manual.js";
+import { operationsCard } from "../ui/operations.js";
 import { badge, card, facts, heading, hostLink, notFound, notice, progress, prose } from "../ui/parts.js";
 import { recentEvents } from "../ui/recent_events.js";
 import { vmCharts } from "../ui/vm_charts.js";
@@ -23,7 +24,7 @@ const quiet = { class: "quiet" };
  * @param {import("../core/live.js").Pool} pool
  * @param {string} name
  */
-export function vmPage({ status }, name) {
+export function vmPage({ status, operations }, name) {
   const vm = status.vms.find((candidate) => candidate.name === name);
   if (!vm)
     return notFound("No such VM", `The pool has no VM with the name ${name}. It may not be protected yet, or was removed.`);
@@ -49,7 +50,7 @@ export function vmPage({ status }, name) {
         actionButton(mute(status, name), "Mute", { icon: "mute" }),
         off && actionButton(actions.deleteVM(vm), "Delete"),
       ),
-      vm.note && !vm.note.startsWith("switched off") && notice(state.tone === "ok" ? "warn" : state.tone, prose(vm.note)),
+      vm.note && notice(state.tone === "ok" ? "warn" : state.tone, prose(vm.note)),
       vm.configPending && notice("idle", "Its configuration has changes that take effect when it is next started."),
       h(
         "div.columns",
@@ -58,6 +59,7 @@ export function vmPage({ status }, name) {
           "div",
           null,
           card("Level", null, h("div.level-choice", null, dial(guestOf(vm)), h("p", null, levelMeaning[vm.level]))),
+          operationsCard(operations.filter((operation) => operation.vm === name)),
           vmCharts(vm),
           recentEvents(name),
         ),

@@ -12,7 +12,7 @@ import { badge, card, facts, progress } from "./parts.js";
  */
 export function backups({ name, backups, sharedDisk }, status) {
   if (sharedDisk && !backups) return null;
-  const { to, everySeconds = 0, at, keep, last, next, percent, overdue, failure } = backups ?? {};
+  const { to, everySeconds = 0, at, keep, last, next, percent, overdue, failure, verified } = backups ?? {};
   const age = Date.parse(status.asOf ?? "") - Date.parse(last?.time ?? "");
   return card(
     "Backups",
@@ -27,6 +27,7 @@ export function backups({ name, backups, sharedDisk }, status) {
             overdue && badge({ word: "Overdue", tone: "warn" }),
           ],
         ],
+        ["Last verified", h("span", { id: "last-verified" }, verified ? moment(verified) : "Never")],
         last && ["Size", `${bytes(last.bytes)}, in ${last.to} on ${last.host}`],
         Boolean(failure) && ["Problem", [badge({ word: "Failing", tone: "warn" }), h("span", null, `Cannot store in ${failure}.`)]],
         Boolean(to) && ["Schedule", `Every ${duration(1000 * everySeconds)} from ${at} to ${to}, keeping ${keep}`],

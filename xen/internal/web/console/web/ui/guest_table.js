@@ -64,11 +64,12 @@ function row(guest) {
 }
 
 /** @param {Guest} guest */
-function detail({ vm, unmanaged }) {
+function detail({ vm, unmanaged, state }) {
   if (vm?.copiedPercent !== undefined)
     return h("p.sub", null, progress(`Resync of ${vm.name}`, vm.copiedPercent, vm.readyInSeconds));
   const recovery = vm?.recovery && recoveryState(vm.recovery);
-  const note = vm?.state === "OFF" && vm.note.startsWith("switched off") ? "" : (vm?.note ?? unmanaged?.obstacle);
+  const simplyOff = vm?.state === "OFF" && state.tone === "idle" && vm.restoredPercent === undefined;
+  const note = simplyOff ? "" : (vm?.note ?? unmanaged?.obstacle);
   const text = note || (recovery?.tone === "warn" && `Recovery copy: ${recovery.word.toLowerCase()}`);
   return text && h("p.sub", null, prose(text));
 }

@@ -18,7 +18,7 @@ import { icon, sign } from "./icons.js";
  */
 export function shown(state, firsthand = false) {
   const known = !isStale() && (firsthand || live.pool?.status.majority);
-  return known || state.tone !== "ok" ? state : { word: `Was ${state.word.toLowerCase()}`, tone: "unknown" };
+  return known || state.final || state.tone !== "ok" ? state : { word: `Was ${state.word.toLowerCase()}`, tone: "unknown" };
 }
 
 /**
@@ -65,6 +65,18 @@ export function facts(...rows) {
     null,
     rows.map((row) => row && h("div", { key: row[0] }, h("dt", null, row[0]), h("dd", null, row[1]))),
   );
+}
+
+/**
+ * A list that shows its first items, and folds the others away.
+ * @param {string} selector
+ * @param {Child[]} items
+ * @param {number} most
+ */
+export function shortList(selector, items, most) {
+  const rest = items.slice(most);
+  const folded = rest.length > 0 && h("details", null, h("summary", null, `${rest.length} more`), h(selector, null, rest));
+  return [h(selector, null, items.slice(0, most)), folded];
 }
 
 /**

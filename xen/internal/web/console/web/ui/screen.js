@@ -10,6 +10,9 @@ const keysym = { shift: 0xffe1, enter: 0xff0d };
 /** QEMU passes on one key event every 10 ms, and drops those that overflow its queue. A character takes up to four. */
 const characterMs = 50;
 
+/** A line of this length takes 100 seconds. */
+const longestLine = 2000;
+
 let typing = Promise.resolve();
 
 /**
@@ -31,7 +34,18 @@ export async function loadScreen(element) {
 
 export const pressCtrlAltDel = () => viewer?.sendCtrlAltDel();
 
-/** @param {string} text of printable ASCII characters */
+/**
+ * Returns why a text cannot be typed exactly as it is, or "".
+ * @param {string} text
+ */
+export function lineProblem(text) {
+  if (text.includes("\n")) return "The text has several lines. Paste one line at a time.";
+  if (text.length > longestLine) return `The line has ${text.length} characters, and the limit is ${longestLine}.`;
+  const [other] = /[^ -~]/u.exec(text) ?? [];
+  return other ? `The line contains ${JSON.stringify(other)}, which is not a printable ASCII character.` : "";
+}
+
+/** @param {string} text without a lineProblem */
 export function typeLine(text) {
   const connection = viewer; // after a reconnection the guest may show something else, so it must not get the rest
   if (connection) typing = typing.then(() => sendLine(connection, text));

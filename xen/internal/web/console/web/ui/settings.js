@@ -1,6 +1,7 @@
 // What the pages below Settings have in common.
 
 import { actionButton } from "../actions/dialog.js";
+import { settingFields } from "../actions/setting_fields.js";
 import { changeSettings, hiddenValue } from "../actions/settings.js";
 import { h } from "../core/dom.js";
 import { href } from "../core/router.js";
@@ -27,10 +28,11 @@ export function settingsPage(title, ...content) {
 /**
  * Shows some of the pool's settings, with a button that edits them.
  * @param {string} title
- * @param {import("../actions/fields.js").Field[]} keys
+ * @param {RegExp} names
  * @param {API.StatusResponse} status
  */
-export function settingsCard(title, keys, status) {
+export function settingsCard(title, names, status) {
+  const keys = settingFields("pool", names);
   const values = status.settings?.values ?? {};
   /** @type {[string, import("../core/dom.js").Child][]} */
   const rows = keys.map(({ name, label }) => [

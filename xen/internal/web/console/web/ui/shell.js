@@ -8,7 +8,7 @@ import { href, route } from "../core/router.js";
 import { access } from "../core/session.js";
 import { byName, clock, moment } from "../model/format.js";
 import { allGuests, needsAttention } from "../model/guests.js";
-import { memberState, verdict } from "../model/states.js";
+import { memberState, plannedOff, verdict } from "../model/states.js";
 import { otherConsoles } from "./consoles.js";
 import { icon, logo, sign } from "./icons.js";
 import { shown } from "./parts.js";
@@ -110,10 +110,11 @@ function headline(pool, large) {
   const { status } = pool;
   const stale = isStale();
   const { answer, word, state, tone } = verdict(status);
+  const silence = plannedOff(status, status.by) ? "was powering off as planned" : "does not answer";
   const text = stale
     ? [
         `Not current since ${moment(live.asOf)}`,
-        `${status.by} does not answer. This page shows what it said last, which may no longer be true.`,
+        `${status.by} ${silence}. This page shows what it said last, which may no longer be true.`,
       ]
     : [`${word}, ${state[0].toLowerCase() + state.slice(1)}`, status.summary + (status.redundant ? unmanagedNote(pool) : "")];
   return h(
