@@ -25,6 +25,7 @@ type facts struct {
 	Storage   storage `json:"storage,omitzero"`
 	OldNBD    bool    `json:"oldNBD,omitempty"`   // see System
 	Physical  *bool   `json:"physical,omitempty"` // see IsPhysical; nil: the release has no output leases
+	GuestMTU  int     `json:"guestMTU,omitempty"` // see readGuestMTU; 0: not known
 
 	Qualification Qualification `json:"qualification,omitzero"`
 }
@@ -83,6 +84,9 @@ func (c *Checker) gather(within time.Duration) (*facts, error) {
 		}
 	}
 	probes.Wait()
+	if !f.Simulated {
+		f.GuestMTU = readGuestMTU(c.cfg.System, f.Paths)
+	}
 	return f, nil
 }
 

@@ -65,9 +65,29 @@ func (i *netInterface) descend(system System, name string) {
 // device of an emulated NIC, or a tunnel.
 func guestPort(system System, name string) bool {
 	dir := netClass + name
-	subsystem, _ := system.ReadLink(dir + "/device/subsystem")
-	return filepath.Base(subsystem) == "xen-backend" || attribute(system, dir+"/tun_flags") != "" ||
+	return isXenBackend(system, name) || attribute(system, dir+"/tun_flags") != "" ||
 		strings.Contains(attribute(system, dir+"/uevent"), "DEVTYPE=vxlan")
+}
+
+// readGuestMTU returns the largest MTU of a host's guest bridges, or 0 if it has none. A bridge that carries a replication link
+// counts only through its guests, and so does one of Open vSwitch: Xen gives a guest's port the MTU of its bridge.
+func readGuestMTU(system System, paths []path) (largest int) {
+	for _, name := range entries(system, filepath.Clean(netClass)) {
+		isBridge := strings.Contains(attribute(system, netClass+name+"/uevent"), "DEVTYPE=bridge")
+		replicates := slices.ContainsFunc(paths, func(p path) bool {
+			return p.Link != linkManagement && slices.Contains(p.Interface.Stack, name)
+		})
+		if isBridge && !replicates || isXenBackend(system, name) {
+			mtu, _ := strconv.Atoi(attribute(system, netClass+name+"/mtu")) // 0 if it has gone meanwhile
+			largest = max(largest, mtu)
+		}
+	}
+	return largest
+}
+
+func isXenBackend(system System, name string) bool {
+	subsystem, _ := system.ReadLink(netClass + name + "/device/subsystem")
+	return filepath.Base(subsystem) == "xen-backend"
 }
 
 func readNIC(system System, name string) nic {

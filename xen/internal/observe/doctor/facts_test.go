@@ -59,6 +59,24 @@ func (fixture) Space(string) (free, total int64, err error) { return 1 << 30, 2 
 
 func (fixture) OldNBD() bool { return false }
 
+func TestTheGuestsMTUIsThatOfTheirBridges(t *testing.T) {
+	const host = `
+		sys/class/net/eth0/mtu=9216
+		sys/class/net/xenbr0/mtu=4000
+		sys/class/net/xenbr0/uevent=DEVTYPE=bridge
+		sys/class/net/xenbr1/mtu=9000
+		sys/class/net/xenbr1/uevent=DEVTYPE=bridge`
+	const guest = `
+		sys/class/net/vif3.0/mtu=9000
+		sys/class/net/vif3.0/device/subsystem -> ../../bus/xen-backend`
+	onBridge := func(link string) []path {
+		return []path{{Link: link, Interface: netInterface{Stack: []string{"xenbr1"}}}}
+	}
+	assert.Equal(t, 9000, readGuestMTU(newFixture(host), onBridge("mgmt")))
+	assert.Equal(t, 4000, readGuestMTU(newFixture(host), onBridge("a1")))
+	assert.Equal(t, 9000, readGuestMTU(newFixture(host+guest), onBridge("a1")))
+}
+
 func TestAnInterfaceIsFollowedToItsNICs(t *testing.T) {
 	f := newFixture(`
 		sys/class/net/xenbr0/mtu=9000

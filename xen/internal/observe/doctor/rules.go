@@ -28,6 +28,7 @@ var checks = []struct {
 	{"clocks", checkClocks},
 	{"output-lease", checkOutputLease},
 	{"notifications", checkNotifications},
+	{"backups", checkBackups},
 	{"drill", checkDrill},
 	{"qualification", checkQualification},
 }

@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"slices"
@@ -23,8 +24,10 @@ const (
 	leastMbit             = 1000
 	leastMbitForFT        = 10_000
 
+	standardMTU = 1500
+	jumboMTU    = 9000
+
 	// A guest's packet in a VXLAN tunnel also takes its Ethernet header, and the tunnel's VXLAN, UDP and IP headers.
-	guestMTU     = 1500
 	tunnelOverV4 = 14 + 8 + 8 + 20
 	tunnelOverV6 = 14 + 8 + 8 + 40
 )
@@ -235,7 +238,7 @@ func checkFullSize(r *report, it subject, e end) {
 	case e.Stalled:
 		f := r.add(critical, it, "Link %s carries small packets but not full-size ones, so it looks healthy while data stalls on it.", it.name).
 			remedy("Raise the MTU of the switches on the way, or lower it on both members.")
-		if e.Interface.MTU > guestMTU {
+		if e.Interface.MTU > standardMTU {
 			f.remedy("%s This does it on %s until the next boot.", f.Remedy, e.from.Name).command("ip link set %s mtu 1500", e.Interface.Name)
 		}
 	case e.FullSizeError != "":
@@ -248,6 +251,7 @@ func checkLinkMTU(r *report, it subject, small, large end) {
 	if small.Interface.MTU > large.Interface.MTU {
 		small, large = large, small
 	}
+	guestMTU := cmp.Or(max(small.from.facts.GuestMTU, large.from.facts.GuestMTU), standardMTU)
 	needed := guestMTU + tunnelOverV4
 	if small.Interface.Subnet.Addr().Is6() {
 		needed = guestMTU + tunnelOverV6
@@ -264,6 +268,6 @@ func checkLinkMTU(r *report, it subject, small, large end) {
 		r.add(advice, it, "Link %s has an MTU of %d. A VM's full-size packet needs %d in the VXLAN tunnel, so it is fragmented, which is slower.",
 			it.name, i.MTU, needed).
 			remedy("Raise the MTU at both ends, and on any switch between them. This does it on %s until the next boot.", small.from.Name).
-			command("ip link set %s mtu 9000", i.Name)
+			command("ip link set %s mtu %s", i.Name, fmt.Sprint(max(needed, jumboMTU)))
 	}
 }

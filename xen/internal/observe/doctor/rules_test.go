@@ -62,6 +62,7 @@ func healthy() plant {
 			{name: "mail", level: "ha", primary: "b", second: "a", memoryMiB: 2048},
 		},
 	}
+	p.status.Vms = []*v1.VM{{Name: "db", Disks: []*v1.Disk{{}}, Backups: &v1.Backups{To: "nas"}}, {Name: "diskless"}}
 	for _, m := range p.members {
 		p.alerts.Members = append(p.alerts.Members, &v1.AlertStatusResponse_Member{
 			Name: m.Name, Channels: []*v1.AlertStatusResponse_Channel{{Name: "mail", LastSuccess: timestamppb.New(now)}},
@@ -158,8 +159,18 @@ func TestRulesForTheMTU(t *testing.T) {
 		{"just room for it", func(p plant) { both(p, 1550) }, "", ""},
 		{"but not over IPv6", func(p plant) { both(p, 1550); p.nic("a1").Subnet = netip.MustParsePrefix("fd00::/64") },
 			"ADVICE mtu a1 between a and b", "ip link set eth1 mtu 9000"},
+		{"jumbo frames of guests", func(p plant) { p.b.facts.GuestMTU, p.a.facts.GuestMTU = 9000, 1500; both(p, 9050) },
+			"ADVICE mtu a2 between a and b", "ip link set eth2 mtu 9050"},
 		{"large packets vanish", func(p plant) { p.b.pathTo(p.a, "a1").Stalled = true }, "CRITICAL mtu a1 between a and b", "ip link set eth1 mtu 1500"},
 		{"the probe fails", func(p plant) { p.b.pathTo(p.a, "a1").FullSizeError = "reset" }, "NOT_CHECKED mtu a1 between a and b", ""},
+	})
+}
+
+func TestRulesForBackups(t *testing.T) {
+	testRules(t, []ruleCase{
+		{"no schedule", func(p plant) { p.status.Vms[0].Backups = nil }, "ADVICE backups", "holdfast set db backup-to=DESTINATION"},
+		{"overdue", func(p plant) { p.status.Vms[0].Backups.Overdue = true }, "WARNING backups db", "holdfast status db"},
+		{"failing", func(p plant) { p.status.Vms[0].Backups.Failure = "full" }, "WARNING backups db", "holdfast status db"},
 	})
 }
 
